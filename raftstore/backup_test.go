@@ -13,11 +13,11 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// backup returns a backup of a group with these entries, and the term and index it had.
-func backup(t *testing.T, entries ...string) (text []byte, was raftstore.Status) {
+// takeBackup returns a backup of a group with these entries, and the term and index it had.
+func takeBackup(t *testing.T, entries ...string) (text []byte, was raftstore.Status) {
 	t.Helper()
 	g := newGroup(t, "a", "b", "c")
-	l := g.leader()
+	l := g.awaitLeader()
 	g.propose(l, entries...)
 	var w bytes.Buffer
 	if err := l.BackupSnapshot(t.Context(), &w); err != nil {
@@ -30,11 +30,11 @@ func backup(t *testing.T, entries ...string) (text []byte, was raftstore.Status)
 // numbers, and grows by empty nodes.
 func TestRestore(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		entries := numbered(20)
-		text, was := backup(t, entries...)
+		entries := numberedEntries(20)
+		text, was := takeBackup(t, entries...)
 		dir := filepath.Join(t.TempDir(), "new")
 		result, err := raftstore.Restore(raftstore.Restoration{
-			Dir: dir, Self: server("x"), Backup: bytes.NewReader(text),
+			Dir: dir, Self: testServer("x"), Backup: bytes.NewReader(text),
 			Machine: &notes{}, Entry: func() ([]byte, error) { return []byte("a new generation"), nil },
 		})
 		if err != nil || result != 21 {
@@ -42,14 +42,14 @@ func TestRestore(t *testing.T) {
 		}
 		g := newGroup(t)
 		x := g.addNode("x", func(o *raftstore.Options) { o.Dir = dir })
-		if l := g.leader(); l.CurrentTerm() <= was.Term || l.Status().Last <= was.Last {
+		if l := g.awaitLeader(); l.CurrentTerm() <= was.Term || l.Status().Last <= was.Last {
 			t.Errorf("the new group is at %+v, the old one was at %+v", l.Status(), was)
 		}
 		entries = append(entries, "a new generation")
 		g.awaitSettled(entries, x)
 		for _, id := range []string{"y", "z"} {
 			g.addNode(id, nil)
-			if err := x.AddServer(t.Context(), server(id)); err != nil {
+			if err := x.AddServer(t.Context(), testServer(id)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -69,7 +69,7 @@ func TestRestoredNodeAmongItsOldPeers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
 				g := newGroup(t, "a", "b", "c")
-				g.propose(g.leader(), "old")
+				g.propose(g.awaitLeader(), "old")
 				g.awaitSettled([]string{"old"}, g.nodes["a"])
 				var text bytes.Buffer
 				if err := g.nodes["a"].BackupSnapshot(t.Context(), &text); err != nil {
@@ -80,7 +80,7 @@ func TestRestoredNodeAmongItsOldPeers(t *testing.T) {
 					g.stopNode(id)
 				}
 				if _, err := raftstore.Restore(raftstore.Restoration{
-					Dir: dir, Self: server("a"), Backup: &text, Machine: &notes{},
+					Dir: dir, Self: testServer("a"), Backup: &text, Machine: &notes{},
 					Entry: func() ([]byte, error) { return []byte("restored"), nil },
 				}); err != nil {
 					t.Fatal(err)
@@ -93,7 +93,7 @@ func TestRestoredNodeAmongItsOldPeers(t *testing.T) {
 					}
 				}
 				if !emptied { // emptied nodes found no group
-					g.propose(g.leader(), "by the others")
+					g.propose(g.awaitLeader(), "by the others")
 				}
 				a := g.addNode("a", func(o *raftstore.Options) { o.Dir = dir })
 				time.Sleep(10 * time.Second)
@@ -106,7 +106,7 @@ func TestRestoredNodeAmongItsOldPeers(t *testing.T) {
 				if emptied {
 					g.wantNoLeader("a")
 				} else {
-					wantError(t, a.AddServer(t.Context(), server("b")), raftstore.ErrOtherLog)
+					wantError(t, a.AddServer(t.Context(), testServer("b")), raftstore.ErrOtherLog)
 				}
 				if got := a.Status().Last; got != last {
 					t.Errorf("the log grew from %d to %d", last, got)
@@ -114,7 +114,7 @@ func TestRestoredNodeAmongItsOldPeers(t *testing.T) {
 				for _, id := range []string{"b", "c"} { // as they should have been started
 					g.stopNode(id)
 					g.addNode(id, nil)
-					if err := a.AddServer(t.Context(), server(id)); err != nil {
+					if err := a.AddServer(t.Context(), testServer(id)); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -127,7 +127,7 @@ func TestRestoredNodeAmongItsOldPeers(t *testing.T) {
 
 func TestRestoreRefuses(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		text, _ := backup(t, "one", "two")
+		text, _ := takeBackup(t, "one", "two")
 		damaged := bytes.Replace(slices.Clone(text), []byte("one"), []byte("ONE"), 1)
 		full := t.TempDir()
 		if err := os.WriteFile(filepath.Join(full, "raft.db"), nil, 0o600); err != nil {
@@ -149,7 +149,7 @@ func TestRestoreRefuses(t *testing.T) {
 		}
 		for _, test := range tests {
 			_, err := raftstore.Restore(raftstore.Restoration{
-				Dir: test.dir, Self: server("x"), Backup: bytes.NewReader(test.backup), Machine: &notes{},
+				Dir: test.dir, Self: testServer("x"), Backup: bytes.NewReader(test.backup), Machine: &notes{},
 			})
 			if err == nil || !strings.Contains(err.Error(), test.want) {
 				t.Errorf("%s: error %v, want one with %q", test.name, err, test.want)

@@ -16,14 +16,14 @@ import (
 func TestCatchUpBySnapshot(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t)
-		first := []raftstore.Server{server("a"), server("b"), server("c")}
+		first := []raftstore.Server{testServer("a"), testServer("b"), testServer("c")}
 		for _, s := range first {
 			g.addNode(s.ID, func(o *raftstore.Options) {
 				o.Dir, o.Bootstrap, o.TrailingLogs = t.TempDir(), first, 5
 			})
 		}
-		l := g.leader()
-		f := g.followers(l)[0]
+		l := g.awaitLeader()
+		f := g.followersOf(l)[0]
 		flow := startFlow(g, l)
 		for range 2 {
 			flow.pass(20)
@@ -77,7 +77,7 @@ func (f *flow) pass(n int) {
 	f.mu.Lock()
 	want := len(f.accepted) + n
 	f.mu.Unlock()
-	f.g.wait(func() bool {
+	f.g.waitUntil(func() bool {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		return len(f.accepted) >= want

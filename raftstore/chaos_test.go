@@ -34,12 +34,12 @@ func TestChaos(t *testing.T) {
 		t.Run(fmt.Sprint(latency), func(t *testing.T) {
 			seed := rand.Uint64()
 			t.Logf("seed %d", seed) // decides the faults; what becomes of them also depends on the scheduler
-			virtualtime.Test(t, func(t *testing.T) { chaos(t, rand.New(rand.NewPCG(seed, 0)), latency) })
+			virtualtime.Test(t, func(t *testing.T) { runChaos(t, rand.New(rand.NewPCG(seed, 0)), latency) })
 		})
 	}
 }
 
-func chaos(t *testing.T, random *rand.Rand, latency time.Duration) {
+func runChaos(t *testing.T, random *rand.Rand, latency time.Duration) {
 	g := newGroup(t, "a", "b", "c")
 	g.network.SetLatency(latency)
 	seen := &observed{terms: make(map[uint64]time.Time)}
@@ -49,8 +49,8 @@ func chaos(t *testing.T, random *rand.Rand, latency time.Duration) {
 	for _, id := range []string{"a", "b", "c"} {
 		n := g.nodes[id]
 		nodes = append(nodes, n)
-		clients.Go(func() { seen.lead(ctx, t, n) })
-		clients.Go(func() { seen.ask(ctx, n) })
+		clients.Go(func() { seen.recordTerms(ctx, t, n) })
+		clients.Go(func() { seen.requestConfirmations(ctx, n) })
 		clients.Go(func() { seen.propose(ctx, n) })
 	}
 	for n := 0; n < 250 || n < 2500 && seen.termCount() < leastTerms; n++ { // some faults hardly ever hit the leader
@@ -75,7 +75,7 @@ func chaos(t *testing.T, random *rand.Rand, latency time.Duration) {
 	clients.Wait()
 	state := g.end()
 	g.noFaults()
-	seen.check(t, state)
+	seen.checkHistory(t, state)
 }
 
 // leastTerms is how many it takes for the test to show anything.
@@ -87,7 +87,7 @@ func (o *observed) termCount() int {
 	return len(o.terms)
 }
 
-func (o *observed) lead(ctx context.Context, t *testing.T, n *node) {
+func (o *observed) recordTerms(ctx context.Context, t *testing.T, n *node) {
 	_ = n.Lead(ctx, func(ctx context.Context, term uint64) {
 		o.mu.Lock()
 		if _, ok := o.terms[term]; ok {
@@ -99,7 +99,7 @@ func (o *observed) lead(ctx context.Context, t *testing.T, n *node) {
 	})
 }
 
-func (o *observed) ask(ctx context.Context, n *node) {
+func (o *observed) requestConfirmations(ctx context.Context, n *node) {
 	for ctx.Err() == nil {
 		asked, term, mark := time.Now(), n.CurrentTerm(), n.Mark()
 		patient, cancel := context.WithTimeout(ctx, 3*time.Second)
@@ -125,7 +125,7 @@ func (o *observed) propose(ctx context.Context, n *node) {
 	}
 }
 
-func (o *observed) check(t *testing.T, state []string) {
+func (o *observed) checkHistory(t *testing.T, state []string) {
 	t.Logf("%d terms, %d answers, %d entries accepted, %d in the state",
 		len(o.terms), len(o.confirmed), len(o.accepted), len(state))
 	if len(o.terms) < leastTerms || len(o.confirmed) < 100 || len(o.accepted) < 100 {
@@ -155,7 +155,7 @@ func TestChaosOfDisks(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		ids := []string{"a", "b", "c"}
-		g.leader() // founding needs all three nodes at once
+		g.awaitLeader() // founding needs all three nodes at once
 		var accepted []string
 		for i := range 150 {
 			n := g.nodes[ids[rand.IntN(3)]]

@@ -111,7 +111,7 @@ func TestChecksumsFindDamage(t *testing.T) {
 // TestFileCutUnderARunningNode: the page that is read is not there any more. Go would end the process with a
 // dump of all goroutines; the node ends with a sentence, by way of its fault.
 func TestFileCutUnderARunningNode(t *testing.T) {
-	dir, _ := written(t)
+	dir, _ := populatedDir(t)
 	s, err := testStores(dir)
 	if err != nil {
 		t.Fatal(err)

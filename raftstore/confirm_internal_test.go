@@ -69,7 +69,7 @@ func TestQuorum(t *testing.T) {
 // Between losing the leadership and hearing of it, the node must find out by itself.
 func TestConfirmedLooksAtRaft(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		s := alone(t, newRecord())
+		s := singleNode(t, newRecord())
 		defer s.Close()
 		term := s.raft.CurrentTerm()
 		if _, leading := s.Confirmed(term); !leading {

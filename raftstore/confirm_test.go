@@ -11,8 +11,8 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// confirmed returns what n may answer in term; it must lead.
-func confirmed(t *testing.T, n *node, term uint64) uint64 {
+// confirmedMark returns what n may answer in term; it must lead.
+func confirmedMark(t *testing.T, n *node, term uint64) uint64 {
 	t.Helper()
 	mark, leading := n.Confirmed(term)
 	if !leading {
@@ -24,13 +24,13 @@ func confirmed(t *testing.T, n *node, term uint64) uint64 {
 func TestConfirmedByHeartbeats(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
+		l := g.awaitLeader()
 		term := l.CurrentTerm()
 		var slowest time.Duration
 		for range 200 {
 			began := time.Now()
 			mark := l.Mark()
-			if confirmed(t, l, term) >= mark {
+			if confirmedMark(t, l, term) >= mark {
 				t.Fatal("confirmed by what was sent before the mark")
 			}
 			if err := l.WaitConfirmed(t.Context(), term, mark); err != nil {
@@ -50,15 +50,15 @@ func TestConfirmedByHeartbeats(t *testing.T) {
 func TestConfirmedAlone(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a")
-		l := g.leader()
+		l := g.awaitLeader()
 		term := l.CurrentTerm()
-		kept := confirmed(t, l, term)
+		kept := confirmedMark(t, l, term)
 		for range 10 {
 			mark := l.Mark()
 			if kept >= mark {
 				t.Fatal("an earlier answer confirms a later mark")
 			}
-			if kept = confirmed(t, l, term); kept < mark {
+			if kept = confirmedMark(t, l, term); kept < mark {
 				t.Fatalf("confirmed up to %d, want %d", kept, mark)
 			}
 		}
@@ -69,17 +69,17 @@ func TestConfirmedAlone(t *testing.T) {
 func TestLateAnswersDoNotConfirm(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
+		l := g.awaitLeader()
 		term := l.CurrentTerm()
 		for range 20 {
-			for _, f := range g.followers(l) {
+			for _, f := range g.followersOf(l) {
 				g.network.Cut(f.id, l.id) // requests arrive, responses do not
 			}
 			time.Sleep(120 * time.Millisecond) // the leader has asked again
-			before, mark := confirmed(t, l, term), l.Mark()
+			before, mark := confirmedMark(t, l, term), l.Mark()
 			g.network.HealAll()
 			synctest.Wait()
-			if now := confirmed(t, l, term); now <= before || now >= mark {
+			if now := confirmedMark(t, l, term); now <= before || now >= mark {
 				t.Fatalf("confirmed up to %d when late answers arrived, want above %d and below %d",
 					now, before, mark)
 			}
@@ -94,19 +94,19 @@ func TestLateAnswersDoNotConfirm(t *testing.T) {
 func TestNonvotersDoNotConfirm(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
+		l := g.awaitLeader()
 		for _, id := range []string{"d", "e"} {
 			g.addNode(id, nil)
-			d := server(id)
+			d := testServer(id)
 			d.Nonvoter = true
 			if err := l.AddServer(t.Context(), d); err != nil {
 				t.Fatal(err)
 			}
 		}
 		term := l.CurrentTerm()
-		for _, n := range g.followers(l) {
+		for _, n := range g.followersOf(l) {
 			if n.id < "d" {
-				g.cut(l, n)
+				g.cutLinks(l, n)
 			}
 		}
 		heard := l.Status().Peers
@@ -130,7 +130,7 @@ func TestNonvotersDoNotConfirm(t *testing.T) {
 func TestDeposedLeaderIsNotConfirmed(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		old := g.leader()
+		old := g.awaitLeader()
 		term, mark := old.CurrentTerm(), uint64(0)
 		never := func() {
 			t.Helper()
@@ -143,7 +143,7 @@ func TestDeposedLeaderIsNotConfirmed(t *testing.T) {
 		waited := make(chan error, 1)
 		go func() { waited <- old.WaitConfirmed(t.Context(), term, mark) }()
 
-		l := g.leader(old.id)
+		l := g.awaitLeader(old.id)
 		never()
 		g.propose(l, "x")
 		g.network.HealAll()
@@ -153,16 +153,16 @@ func TestDeposedLeaderIsNotConfirmed(t *testing.T) {
 		}
 		wantError(t, <-waited, raftstore.ErrNotLeader)
 
-		if err := g.leader().TransferLeadership(t.Context(), old.id); err != nil {
+		if err := g.awaitLeader().TransferLeadership(t.Context(), old.id); err != nil {
 			t.Fatal(err)
 		}
-		if l = g.leader(); l != old {
+		if l = g.awaitLeader(); l != old {
 			t.Fatalf("%s leads, want %s", l.id, old.id)
 		}
 		if _, leading := old.Confirmed(term); leading {
 			t.Fatal("an old term was confirmed in a new one")
 		}
-		if confirmed(t, old, old.CurrentTerm()) < mark {
+		if confirmedMark(t, old, old.CurrentTerm()) < mark {
 			t.Fatal("not confirmed in the new term")
 		}
 	})
@@ -172,8 +172,8 @@ func TestDeposedLeaderIsNotConfirmed(t *testing.T) {
 func TestLeaderThatHearsNobodyStepsDown(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		old := g.leader()
-		for _, f := range g.followers(old) {
+		old := g.awaitLeader()
+		for _, f := range g.followersOf(old) {
 			g.network.Cut(f.id, old.id)
 		}
 		term, mark := old.CurrentTerm(), old.Mark()
@@ -181,14 +181,14 @@ func TestLeaderThatHearsNobodyStepsDown(t *testing.T) {
 		if now, leading := old.Confirmed(term); leading {
 			t.Fatalf("confirmed up to %d of %d without an answer", now, mark)
 		}
-		g.leader(old.id)
+		g.awaitLeader(old.id)
 	})
 }
 
 func TestThousandsWait(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
+		l := g.awaitLeader()
 		term := l.CurrentTerm()
 		var all sync.WaitGroup
 		for range 5000 {
@@ -209,9 +209,9 @@ func TestThousandsWait(t *testing.T) {
 func TestReadIndex(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
-		f := g.followers(l)[0]
-		g.propose(l, numbered(100)...)
+		l := g.awaitLeader()
+		f := g.followersOf(l)[0]
+		g.propose(l, numberedEntries(100)...)
 
 		// A follower asks the leader for an index, and then knows when its own state is new enough.
 		index, err := l.ReadIndex(t.Context())

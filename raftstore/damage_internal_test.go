@@ -31,9 +31,9 @@ func testStores(dir string) (*Stores, error) {
 	return openStores(dir, newRaftLog(slog.New(slog.DiscardHandler)))
 }
 
-// written makes a directory as a node leaves it that has run for a while: some transactions, deleted entries,
+// populatedDir makes a directory as a node leaves it that has run for a while: some transactions, deleted entries,
 // small and large ones, two snapshots.
-func written(t *testing.T) (dir string, all kept) {
+func populatedDir(t *testing.T) (dir string, all kept) {
 	t.Helper()
 	dir = t.TempDir()
 	s, err := testStores(dir)
@@ -122,8 +122,8 @@ func readSnapshots(s raft.SnapshotStore) (all []string, err error) {
 	return all, err
 }
 
-// copied is a copy of a directory.
-func copied(t *testing.T, from string) string {
+// copyDir is a copy of a directory.
+func copyDir(t *testing.T, from string) string {
 	t.Helper()
 	to := filepath.Join(t.TempDir(), "data")
 	if err := os.CopyFS(to, os.DirFS(from)); err != nil {
@@ -157,8 +157,8 @@ func (k kept) afterDamage(dir string) (refused bool, problem string) {
 // TestDamagedLog flips bits, one at a time: whatever the file holds, a node that opens it has all that was
 // written, or refuses.
 func TestDamagedLog(t *testing.T) {
-	from, all := written(t)
-	dir := copied(t, from)
+	from, all := populatedDir(t)
+	dir := copyDir(t, from)
 	path := filepath.Join(dir, logFile)
 	whole, err := os.ReadFile(path)
 	if err != nil {
@@ -210,8 +210,8 @@ func inUse(t *testing.T, path string) (pages []int) {
 
 // TestTornLog cuts the log at many lengths and writes pages of it wrongly.
 func TestTornLog(t *testing.T) {
-	from, all := written(t)
-	dir := copied(t, from)
+	from, all := populatedDir(t)
+	dir := copyDir(t, from)
 	path := filepath.Join(dir, logFile)
 	whole, err := os.ReadFile(path)
 	if err != nil {
@@ -255,7 +255,7 @@ func TestTornLog(t *testing.T) {
 
 // TestMissingLog: a log that is gone takes the votes with it. To begin a new one would be to vote twice.
 func TestMissingLog(t *testing.T) {
-	dir, all := written(t)
+	dir, all := populatedDir(t)
 	if err := os.Remove(filepath.Join(dir, logFile)); err != nil {
 		t.Fatal(err)
 	}

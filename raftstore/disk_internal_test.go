@@ -27,7 +27,7 @@ func newRecord() *record {
 	return &record{InmemStore: raft.NewInmemStore(), fail: make(map[string]error)}
 }
 
-func (r *record) note(key []byte) error {
+func (r *record) recordWrite(key []byte) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.writes = append(r.writes, string(key))
@@ -35,19 +35,19 @@ func (r *record) note(key []byte) error {
 }
 
 func (r *record) Set(key, value []byte) error {
-	return errors.Join(r.note(key), r.InmemStore.Set(key, value))
+	return errors.Join(r.recordWrite(key), r.InmemStore.Set(key, value))
 }
 
 func (r *record) SetUint64(key []byte, value uint64) error {
-	return errors.Join(r.note(key), r.InmemStore.SetUint64(key, value))
+	return errors.Join(r.recordWrite(key), r.InmemStore.SetUint64(key, value))
 }
 
 // StoreLogs can fail too.
 func (r *record) StoreLogs(entries []*raft.Log) error {
-	return errors.Join(r.note([]byte("log")), r.InmemStore.StoreLogs(entries))
+	return errors.Join(r.recordWrite([]byte("log")), r.InmemStore.StoreLogs(entries))
 }
 
-func watched(r *record) (watchedStable, watchedLog, *[]string) {
+func watchedStores(r *record) (watchedStable, watchedLog, *[]string) {
 	var faults []string
 	d := newDisk(time.Second, func(err error) { faults = append(faults, err.Error()) })
 	return newWatchedStable(r, d), watchedLog{log: r, disk: d}, &faults
@@ -56,7 +56,7 @@ func watched(r *record) (watchedStable, watchedLog, *[]string) {
 // The order matters when the machine stops in between: see watchedStable.
 func TestVoteIsWrittenCandidateFirst(t *testing.T) {
 	r := newRecord()
-	stable, _, _ := watched(r)
+	stable, _, _ := watchedStores(r)
 	if err := errors.Join(
 		stable.SetUint64([]byte(keyVoteTerm), 7), stable.Set([]byte(keyVoteCandidate), []byte("b")),
 	); err != nil {
@@ -74,7 +74,7 @@ func TestVoteIsWrittenCandidateFirst(t *testing.T) {
 func TestKeysOfRaft(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		r := newRecord()
-		s := alone(t, r)
+		s := singleNode(t, r)
 		defer s.Close()
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -91,7 +91,7 @@ func TestKeysOfRaft(t *testing.T) {
 }
 
 func TestTermDoesNotGoBack(t *testing.T) {
-	stable, _, faults := watched(newRecord())
+	stable, _, faults := watchedStores(newRecord())
 	for _, term := range []uint64{3, 3, 4} {
 		if err := stable.SetUint64([]byte(keyTerm), term); err != nil {
 			t.Fatal(err)
@@ -155,7 +155,7 @@ func TestFaults(t *testing.T) {
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			r := newRecord()
-			stable, log, faults := watched(r)
+			stable, log, faults := watchedStores(r)
 			if err := log.StoreLogs(entries(1, 9)); err != nil {
 				t.Fatal(err)
 			}

@@ -16,13 +16,13 @@ import (
 func TestDiskHangs(t *testing.T) {
 	victims := map[string]func(g *group, l *node) *node{
 		"leader":   func(_ *group, l *node) *node { return l },
-		"follower": func(g *group, l *node) *node { return g.followers(l)[0] },
+		"follower": func(g *group, l *node) *node { return g.followersOf(l)[0] },
 	}
 	for name, victim := range victims {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
 				g := newGroup(t, "a", "b", "c")
-				l := g.leader()
+				l := g.awaitLeader()
 				v := victim(g, l)
 				time.Sleep(time.Second) // nothing is being written
 				v.disk.Hang()
@@ -48,7 +48,7 @@ func TestDiskHangs(t *testing.T) {
 func TestSlowDiskIsNoFault(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
+		l := g.awaitLeader()
 		for range 5 {
 			l.disk.Hang()
 			time.AfterFunc(1900*time.Millisecond, l.disk.Resume)
@@ -63,12 +63,12 @@ func TestSlowDiskIsNoFault(t *testing.T) {
 func TestFollowerDiskFailsForAMoment(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
-		f := g.followers(l)[0]
+		l := g.awaitLeader()
+		f := g.followersOf(l)[0]
 		var entries []string
 		for range 10 {
 			f.disk.FailWrites(errors.New("no space"))
-			for _, e := range numbered(30) {
+			for _, e := range numberedEntries(30) {
 				g.propose(l, e)
 				entries = append(entries, e)
 				time.Sleep(10 * time.Millisecond)
@@ -83,8 +83,8 @@ func TestFollowerDiskFailsForAMoment(t *testing.T) {
 func TestFollowerDiskFails(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
-		f := g.followers(l)[0]
+		l := g.awaitLeader()
+		f := g.followersOf(l)[0]
 		f.disk.FailWrites(errors.New("no space"))
 		began := time.Now()
 		g.propose(l, "x")
@@ -102,8 +102,8 @@ func TestFollowerDiskFails(t *testing.T) {
 func TestDiskCannotBeRead(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
-		f := g.followers(l)[0]
+		l := g.awaitLeader()
+		f := g.followersOf(l)[0]
 		f.disk.FailReads(errors.New("bad block"))
 		g.network.Isolate(l.id) // an election reads
 		r := <-f.faults
@@ -118,9 +118,9 @@ func TestDiskCannotBeRead(t *testing.T) {
 func TestSlowFollowersKeepTheirLeader(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
+		l := g.awaitLeader()
 		term := l.CurrentTerm()
-		for _, f := range g.followers(l) {
+		for _, f := range g.followersOf(l) {
 			f.disk.Hang()
 			time.AfterFunc(1900*time.Millisecond, f.disk.Resume)
 		}
@@ -141,8 +141,8 @@ func TestRestart(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		var entries []string
-		for _, e := range numbered(12) {
-			l := g.leader()
+		for _, e := range numberedEntries(12) {
+			l := g.awaitLeader()
 			g.propose(l, e)
 			entries = append(entries, e)
 			g.stopNode(l.id)
@@ -154,8 +154,8 @@ func TestRestart(t *testing.T) {
 		for _, id := range []string{"a", "b", "c"} {
 			g.startNode(id)
 		}
-		l := g.leader()
-		g.awaitSettled(entries, l, g.followers(l)[0], g.followers(l)[1])
+		l := g.awaitLeader()
+		g.awaitSettled(entries, l, g.followersOf(l)[0], g.followersOf(l)[1])
 		g.noFaults()
 	})
 }
@@ -165,7 +165,7 @@ func TestRestart(t *testing.T) {
 func TestHangingLeaderIsStillConfirmed(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
+		l := g.awaitLeader()
 		l.disk.Hang()
 		go func() { _, _ = l.Propose(t.Context(), []byte("x")) }()
 		time.Sleep(time.Second)

@@ -11,11 +11,11 @@ import (
 func TestBusyLeaderStays(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
+		l := g.awaitLeader()
 		term := l.CurrentTerm()
 		g.network.SetLatency(130 * time.Millisecond)
 		time.Sleep(time.Minute)
-		if now := g.leader(); now != l || now.CurrentTerm() != term {
+		if now := g.awaitLeader(); now != l || now.CurrentTerm() != term {
 			t.Errorf("%s led term %d, now %s leads term %d", l.id, term, now.id, now.CurrentTerm())
 		}
 	})
@@ -27,9 +27,9 @@ func TestLostLeaderIsReplacedSoon(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		for range 10 {
 			time.Sleep(30 * time.Second)
-			l, began := g.leader(), time.Now()
+			l, began := g.awaitLeader(), time.Now()
 			g.network.Isolate(l.id)
-			g.leader(l.id)
+			g.awaitLeader(l.id)
 			if took := time.Since(began); took > 800*time.Millisecond {
 				t.Errorf("a new leader after %v", took)
 			}

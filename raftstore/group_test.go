@@ -78,7 +78,7 @@ func newGroup(t *testing.T, ids ...string) *group {
 	g := &group{t: t, network: raftstoretest.NewNetwork(), nodes: make(map[string]*node)}
 	var first []raftstore.Server
 	for _, id := range ids {
-		first = append(first, server(id))
+		first = append(first, testServer(id))
 	}
 	for _, id := range ids {
 		g.addNode(id, func(o *raftstore.Options) { o.Bootstrap = first })
@@ -93,7 +93,7 @@ func newGroup(t *testing.T, ids ...string) *group {
 	return g
 }
 
-func server(id string) raftstore.Server { return raftstore.Server{ID: id, Address: id + ":1"} }
+func testServer(id string) raftstore.Server { return raftstore.Server{ID: id, Address: id + ":1"} }
 
 // addNode starts a node that is new.
 func (g *group) addNode(id string, change func(*raftstore.Options)) *node {
@@ -141,8 +141,8 @@ func (g *group) stopNode(id string) {
 	}
 }
 
-// leader waits for a node other than the ones named that leads and is confirmed to.
-func (g *group) leader(not ...string) *node {
+// awaitLeader waits for a node other than the ones named that leads and is confirmed to.
+func (g *group) awaitLeader(not ...string) *node {
 	g.t.Helper()
 	for range 1000 {
 		for _, n := range g.nodes {
@@ -162,8 +162,8 @@ func (g *group) leader(not ...string) *node {
 	return nil
 }
 
-// followers returns the other nodes, in the order of their names.
-func (g *group) followers(leader *node) []*node {
+// followersOf returns the other nodes, in the order of their names.
+func (g *group) followersOf(leader *node) []*node {
 	var all []*node
 	for _, n := range g.nodes {
 		if n != leader {
@@ -174,8 +174,8 @@ func (g *group) followers(leader *node) []*node {
 	return all
 }
 
-// cut cuts both directions between one node and others.
-func (g *group) cut(one *node, others ...*node) {
+// cutLinks cuts both directions between one node and others.
+func (g *group) cutLinks(one *node, others ...*node) {
 	for _, o := range others {
 		g.network.CutBoth(one.id, o.id)
 	}
@@ -194,7 +194,7 @@ func (g *group) propose(n *node, entries ...string) {
 // awaitSettled waits until the nodes have all of want, and nothing else.
 func (g *group) awaitSettled(want []string, nodes ...*node) {
 	g.t.Helper()
-	g.wait(func() bool {
+	g.waitUntil(func() bool {
 		return !slices.ContainsFunc(nodes, func(n *node) bool { return !slices.Equal(n.machine.read(), want) })
 	}, func() string {
 		text := fmt.Sprintf("want %d entries", len(want))
@@ -208,14 +208,14 @@ func (g *group) awaitSettled(want []string, nodes ...*node) {
 // end proposes a last entry, waits until every node has it, and returns what they all have.
 func (g *group) end() []string {
 	g.t.Helper()
-	l := g.leader()
+	l := g.awaitLeader()
 	g.propose(l, "last")
 	state := l.machine.read()
 	g.awaitSettled(state, slices.Collect(maps.Values(g.nodes))...)
 	return state
 }
 
-func (g *group) wait(until func() bool, what func() string) {
+func (g *group) waitUntil(until func() bool, what func() string) {
 	g.t.Helper()
 	for range 3000 {
 		if until() {
@@ -237,7 +237,7 @@ func (g *group) noFaults() {
 	}
 }
 
-func numbered(n int) []string {
+func numberedEntries(n int) []string {
 	var all []string
 	for i := range n {
 		all = append(all, fmt.Sprint("entry ", i))

@@ -22,7 +22,7 @@ func newSupervisedGroup(t *testing.T, change func(*raftstore.Options), ids ...st
 	g.supervised = true
 	for _, id := range ids {
 		g.addNode(id, func(o *raftstore.Options) {
-			o.Bootstrap = servers(ids...)
+			o.Bootstrap = testServers(ids...)
 			if change != nil {
 				change(o)
 			}
@@ -31,9 +31,9 @@ func newSupervisedGroup(t *testing.T, change func(*raftstore.Options), ids ...st
 	return g
 }
 
-func servers(ids ...string) (all []raftstore.Server) {
+func testServers(ids ...string) (all []raftstore.Server) {
 	for _, id := range ids {
-		all = append(all, server(id))
+		all = append(all, testServer(id))
 	}
 	return all
 }
@@ -63,7 +63,7 @@ func (g *group) wantNoLeader(except ...string) {
 func (g *group) waitUntilWhole() string {
 	g.t.Helper()
 	var last raftstore.Status
-	g.wait(func() bool {
+	g.waitUntil(func() bool {
 		groups := make(map[string]bool)
 		for _, n := range g.nodes {
 			last = n.Status()
@@ -86,7 +86,7 @@ func TestEmptiedNodeDoesNotVote(t *testing.T) {
 				g := newSupervisedGroup(t, nil, "a", "b", "c")
 				id := g.waitUntilWhole()
 				g.stopNode("c")
-				g.propose(g.leader(), "accepted")
+				g.propose(g.awaitLeader(), "accepted")
 				g.stopNode("a")
 				g.wipeNode("b")
 				if !listed {
@@ -100,7 +100,7 @@ func TestEmptiedNodeDoesNotVote(t *testing.T) {
 					t.Errorf("the identity changed from %s to %s", id, got)
 				}
 				g.stopNode("a") // b has its vote again
-				g.propose(g.leader(), "later")
+				g.propose(g.awaitLeader(), "later")
 				g.awaitSettled([]string{"accepted", "later"}, g.nodes["b"], g.nodes["c"])
 				g.noFaults()
 			})
@@ -113,8 +113,8 @@ func TestEmptiedNodeRejoinsAsNonvoter(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, func(o *raftstore.Options) { o.TrailingLogs = 1 }, "a", "b", "c")
 		g.network.SetLatency(10 * time.Millisecond)
-		l := g.leader()
-		f, entries := g.followers(l)[0], numbered(10)
+		l := g.awaitLeader()
+		f, entries := g.followersOf(l)[0], numberedEntries(10)
 		g.propose(l, entries...)
 		if err := l.Snapshot(t.Context()); err != nil {
 			t.Fatal(err)
@@ -122,11 +122,11 @@ func TestEmptiedNodeRejoinsAsNonvoter(t *testing.T) {
 		for range 2 { // the second directory needs an admission of its own
 			g.wipeNode(f.id)
 			g.startNode(f.id)
-			g.wait(func() bool { return !f.Status().Empty }, func() string { return "it was not admitted" })
-			if slices.Contains(l.Servers(), server(f.id)) {
+			g.waitUntil(func() bool { return !f.Status().Empty }, func() string { return "it was not admitted" })
+			if slices.Contains(l.Servers(), testServer(f.id)) {
 				t.Fatal("it was admitted as a voter")
 			}
-			g.wait(func() bool { return slices.Contains(l.Servers(), server(f.id)) }, func() string { return "no vote" })
+			g.waitUntil(func() bool { return slices.Contains(l.Servers(), testServer(f.id)) }, func() string { return "no vote" })
 			if got := f.machine.read(); !slices.Equal(got, entries) {
 				t.Fatalf("it has a vote, and the entries %v", got)
 			}
@@ -139,8 +139,8 @@ func TestEmptiedNodeRejoinsAsNonvoter(t *testing.T) {
 func TestEmptiedNodeFillsNoQuorum(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a", "b", "c")
-		l := g.leader()
-		f := g.followers(l)
+		l := g.awaitLeader()
+		f := g.followersOf(l)
 		g.stopNode(f[0].id)
 		g.wipeNode(f[1].id)
 		g.startNode(f[1].id)
@@ -153,7 +153,7 @@ func TestEmptiedNodeFillsNoQuorum(t *testing.T) {
 func TestTwoEmptiedNodesFoundNothing(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a", "b", "c")
-		g.propose(g.leader(), "kept")
+		g.propose(g.awaitLeader(), "kept")
 		g.awaitSettled([]string{"kept"}, g.nodes["a"])
 		was := g.nodes["a"].Status()
 		g.stopNode("a")
@@ -192,19 +192,19 @@ func TestFoundingWaitsForAllNodes(t *testing.T) {
 func TestEmptiedSoleFounderRejoins(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a")
-		entries := numbered(600) // its first batch ends while it is the only member
-		g.propose(g.leader(), entries...)
+		entries := numberedEntries(600) // its first batch ends while it is the only member
+		g.propose(g.awaitLeader(), entries...)
 		for _, id := range []string{"b", "c"} {
 			g.addNode(id, nil)
-			if err := g.nodes["a"].AddServer(t.Context(), server(id)); err != nil {
+			if err := g.nodes["a"].AddServer(t.Context(), testServer(id)); err != nil {
 				t.Fatal(err)
 			}
 		}
 		g.wipeNode("a")
-		g.leader()
+		g.awaitLeader()
 		g.network.SetLatency(10 * time.Millisecond)
 		a := g.startNode("a")
-		g.wait(func() bool { return len(a.Servers()) == 1 }, func() string { return "a has not got the first batch" })
+		g.waitUntil(func() bool { return len(a.Servers()) == 1 }, func() string { return "a has not got the first batch" })
 		g.network.Isolate("a")
 		g.wantNoLeader("b", "c")
 		if leader, known := a.Leader(); known {
@@ -222,7 +222,7 @@ func TestEmptiedFoundersRememberLaterMembers(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a", "b", "c")
 		for _, id := range []string{"d", "e"} {
 			g.addNode(id, nil)
-			if err := g.leader().AddServer(t.Context(), server(id)); err != nil {
+			if err := g.awaitLeader().AddServer(t.Context(), testServer(id)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -242,7 +242,7 @@ func TestNodeOfAnotherGroup(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		other := newSupervisedGroup(t, nil, "a", "b", "c")
 		for range 3 {
-			if err := other.leader().TransferLeadership(t.Context(), ""); err != nil {
+			if err := other.awaitLeader().TransferLeadership(t.Context(), ""); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -251,9 +251,9 @@ func TestNodeOfAnotherGroup(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a", "b", "c")
 		g.waitUntilWhole()
 		g.stopNode("c")
-		g.propose(g.leader(), "ours")
+		g.propose(g.awaitLeader(), "ours")
 		g.nodes["c"].disk = other.nodes["c"].disk
-		was, l := g.startNode("c").Status(), g.leader()
+		was, l := g.startNode("c").Status(), g.awaitLeader()
 		term := l.CurrentTerm()
 		time.Sleep(10 * time.Second)
 		if is := g.nodes["c"].Status(); is.Last != was.Last || is.Leader != "" || l.CurrentTerm() != term {
@@ -262,7 +262,7 @@ func TestNodeOfAnotherGroup(t *testing.T) {
 		if got := l.Answering(t.Context()); len(got) != 2 {
 			t.Errorf("answering: %v", got)
 		}
-		wantError(t, l.AddServer(t.Context(), server("c")), raftstore.ErrOtherLog)
+		wantError(t, l.AddServer(t.Context(), testServer("c")), raftstore.ErrOtherLog)
 		g.stopNode(l.id)
 		g.wantNoLeader()
 	})
@@ -282,18 +282,18 @@ func TestRestoredGroupMeetsUnrestoredNodes(t *testing.T) {
 			g.stopNode(id)
 		}
 		dir := t.TempDir()
-		_, err := raftstore.Restore(raftstore.Restoration{Dir: dir, Self: server("a"), Backup: &text, Machine: &notes{}})
+		_, err := raftstore.Restore(raftstore.Restoration{Dir: dir, Self: testServer("a"), Backup: &text, Machine: &notes{}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		a := g.addNode("a", func(o *raftstore.Options) { o.Dir = dir })
 		g.addNode("d", nil)
-		if err := g.leader().AddServer(t.Context(), server("d")); err != nil {
+		if err := g.awaitLeader().AddServer(t.Context(), testServer("d")); err != nil {
 			t.Fatal(err)
 		}
 		g.startNode("b")
 		g.startNode("c")
-		g.propose(g.leader("a", "d"), "unrestored")
+		g.propose(g.awaitLeader("a", "d"), "unrestored")
 		time.Sleep(10 * time.Second)
 		g.propose(a, "restored")
 		g.awaitSettled([]string{"last", "restored"}, a, g.nodes["d"])
@@ -359,9 +359,9 @@ func TestMigration(t *testing.T) {
 		}
 		g.startNode("a")
 		g.startNode("b")
-		g.propose(g.leader(), "migrating")
+		g.propose(g.awaitLeader(), "migrating")
 		time.Sleep(5 * time.Second)
-		if id := g.leader().Status().Group; id != "" {
+		if id := g.awaitLeader().Status().Group; id != "" {
 			t.Fatalf("identity %s without c", id)
 		}
 		g.startNode("c")

@@ -35,8 +35,8 @@ func (d deaf) Close() error                                 { close(d.closed); r
 func (d deaf) Addr() net.Addr                               { return namedAddr("a:1") }
 func (d deaf) Dial(string, time.Duration) (net.Conn, error) { return nil, io.EOF }
 
-// alone starts a group of one and waits until it leads.
-func alone(t *testing.T, r *record) *Store {
+// singleNode starts a group of one and waits until it leads.
+func singleNode(t *testing.T, r *record) *Store {
 	t.Helper()
 	s, err := Open(Options{
 		ID: "a", Machine: nothing{}, Stream: deaf{make(chan struct{})},
@@ -58,7 +58,7 @@ func alone(t *testing.T, r *record) *Store {
 // twice. The first term must end all the same: its term may be over.
 func TestLeadershipLostAndWonUnseen(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		s := alone(t, newRecord())
+		s := singleNode(t, newRecord())
 		ctx, cancel := context.WithCancel(t.Context())
 		var began, ended int
 		done := make(chan struct{})

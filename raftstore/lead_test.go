@@ -23,26 +23,26 @@ type served struct {
 	ended  chan error
 }
 
-func lead(t *testing.T, n *node, work func(ctx context.Context, term uint64)) *served {
+func startLead(t *testing.T, n *node, work func(ctx context.Context, term uint64)) *served {
 	o := &served{t: t, ended: make(chan error, 1)}
 	gone := make(chan struct{})
 	t.Cleanup(func() { <-gone })
 	go func() {
 		defer close(gone)
 		o.ended <- n.Lead(t.Context(), func(ctx context.Context, term uint64) {
-			o.begin(term)
+			o.beginTerm(term)
 			if work != nil {
 				work(ctx, term)
 			}
 			<-ctx.Done()
 			time.Sleep(o.pause())
-			o.end()
+			o.endTerm()
 		})
 	}()
 	return o
 }
 
-func (o *served) begin(term uint64) {
+func (o *served) beginTerm(term uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.busy {
@@ -55,7 +55,7 @@ func (o *served) begin(term uint64) {
 	o.terms = append(o.terms, term)
 }
 
-func (o *served) end() {
+func (o *served) endTerm() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.busy = false
@@ -67,7 +67,7 @@ func (o *served) pause() time.Duration {
 	return o.linger
 }
 
-func (o *served) held() []uint64 {
+func (o *served) heldTerms() []uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return slices.Clone(o.terms)
@@ -81,7 +81,7 @@ func TestLeadBeginsAfterBarrier(t *testing.T) {
 		var accepted []string
 		took := make(chan *node, 10)
 		for _, n := range g.nodes {
-			lead(t, n, func(_ context.Context, term uint64) {
+			startLead(t, n, func(_ context.Context, term uint64) {
 				mu.Lock()
 				defer mu.Unlock()
 				if got := n.machine.read(); !slices.Equal(got, accepted) {
@@ -99,7 +99,7 @@ func TestLeadBeginsAfterBarrier(t *testing.T) {
 		for range 5 {
 			l := <-took
 			mu.Lock()
-			for _, e := range numbered(50) {
+			for _, e := range numberedEntries(50) {
 				g.propose(l, e)
 				accepted = append(accepted, e)
 			}
@@ -117,8 +117,8 @@ func TestLeadBeginsAfterBarrier(t *testing.T) {
 func TestLeadWaitsForOffice(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
-		o := lead(t, l, nil)
+		l := g.awaitLeader()
+		o := startLead(t, l, nil)
 		synctest.Wait()
 		o.mu.Lock()
 		o.linger = 20 * time.Second
@@ -127,16 +127,16 @@ func TestLeadWaitsForOffice(t *testing.T) {
 			if err := l.TransferLeadership(t.Context(), ""); err != nil {
 				t.Fatal(err)
 			}
-			if err := g.leader().TransferLeadership(t.Context(), l.id); err != nil {
+			if err := g.awaitLeader().TransferLeadership(t.Context(), l.id); err != nil {
 				t.Fatal(err)
 			}
-			g.leader()
+			g.awaitLeader()
 		}
-		if got := o.held(); len(got) != 1 {
+		if got := o.heldTerms(); len(got) != 1 {
 			t.Fatalf("served terms %v, want one still", got)
 		}
 		time.Sleep(20 * time.Second)
-		got := o.held()
+		got := o.heldTerms()
 		if len(got) != 2 || got[1] != l.CurrentTerm() {
 			t.Fatalf("served terms %v, want the first and that of term %d", got, l.CurrentTerm())
 		}
@@ -147,7 +147,7 @@ func TestLeadEnds(t *testing.T) {
 	t.Run("with its context", func(t *testing.T) {
 		virtualtime.Test(t, func(t *testing.T) {
 			g := newGroup(t, "a")
-			l := g.leader()
+			l := g.awaitLeader()
 			ctx, cancel := context.WithCancel(t.Context())
 			var over context.Context
 			ended := make(chan error)
@@ -163,12 +163,12 @@ func TestLeadEnds(t *testing.T) {
 	t.Run("with the store", func(t *testing.T) {
 		virtualtime.Test(t, func(t *testing.T) {
 			g := newGroup(t, "a")
-			l := g.leader()
-			o := lead(t, l, nil)
+			l := g.awaitLeader()
+			o := startLead(t, l, nil)
 			synctest.Wait()
 			g.stopNode("a")
 			wantError(t, <-o.ended, raftstore.ErrClosed)
-			if got := o.held(); len(got) != 1 {
+			if got := o.heldTerms(); len(got) != 1 {
 				t.Fatalf("served terms %v, want one", got)
 			}
 		})
@@ -179,16 +179,16 @@ func TestLeadEnds(t *testing.T) {
 func TestTransferThatFails(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
-		o := lead(t, l, nil)
-		f := g.followers(l)[0]
-		g.cut(f, l)
+		l := g.awaitLeader()
+		o := startLead(t, l, nil)
+		f := g.followersOf(l)[0]
+		g.cutLinks(f, l)
 		if err := l.TransferLeadership(t.Context(), f.id); err == nil {
 			t.Fatal("handed over to a node that cannot be reached")
 		}
 		time.Sleep(time.Second)
-		g.propose(g.leader(f.id), "x")
-		if got := o.held(); len(got) == 0 {
+		g.propose(g.awaitLeader(f.id), "x")
+		if got := o.heldTerms(); len(got) == 0 {
 			t.Fatal("nobody leads")
 		}
 	})

@@ -18,12 +18,12 @@ func TestAddServer(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := &group{}
 		*g = *newGroup(t, "a")
-		l := g.leader()
+		l := g.awaitLeader()
 		g.stopNode("a")
 		l.options.TrailingLogs = 1
 		g.startNode("a")
-		l = g.leader()
-		entries := numbered(30)
+		l = g.awaitLeader()
+		entries := numberedEntries(30)
 		g.propose(l, entries[:20]...)
 		if err := l.Snapshot(t.Context()); err != nil {
 			t.Fatal(err)
@@ -38,20 +38,20 @@ func TestAddServer(t *testing.T) {
 			if n.State() != raftstore.Follower || len(n.Servers()) != 0 {
 				t.Fatalf("%s is %s of %v", id, n.State(), n.Servers())
 			}
-			if err := l.AddServer(t.Context(), server(id)); err != nil {
+			if err := l.AddServer(t.Context(), testServer(id)); err != nil {
 				t.Fatal(err)
 			}
 			if got := len(n.machine.read()); got < 20 {
 				t.Fatalf("%s has a vote and %d entries", id, got)
 			}
 		}
-		want := []raftstore.Server{server("a"), server("b"), server("c")}
+		want := []raftstore.Server{testServer("a"), testServer("b"), testServer("c")}
 		if got := l.Servers(); !slices.Equal(got, want) {
 			t.Fatalf("members %v, want %v", got, want)
 		}
 		g.awaitSettled(entries, l, g.nodes["b"], g.nodes["c"])
 		g.network.Isolate("a")
-		g.propose(g.leader("a"), "without a")
+		g.propose(g.awaitLeader("a"), "without a")
 		g.noFaults()
 	})
 }
@@ -61,16 +61,16 @@ func TestAddServer(t *testing.T) {
 func TestAddServerTellsAll(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
-		slow := g.followers(l)[0]
+		l := g.awaitLeader()
+		slow := g.followersOf(l)[0]
 		g.addNode("d", nil)
 		slow.disk.Hang()
 		began := time.Now()
 		time.AfterFunc(500*time.Millisecond, slow.disk.Resume)
-		if err := l.AddServer(t.Context(), server("d")); err != nil {
+		if err := l.AddServer(t.Context(), testServer("d")); err != nil {
 			t.Fatal(err)
 		}
-		if !slices.Contains(slow.Servers(), server("d")) {
+		if !slices.Contains(slow.Servers(), testServer("d")) {
 			t.Errorf("after %v, %s knows the members %v", time.Since(began), slow.id, slow.Servers())
 		}
 	})
@@ -80,7 +80,7 @@ func TestAddServerTellsAll(t *testing.T) {
 func TestAddServerThatIsAway(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
+		l := g.awaitLeader()
 		last := l.Status().Last
 		refused := func(add raftstore.Server) {
 			t.Helper()
@@ -93,18 +93,18 @@ func TestAddServerThatIsAway(t *testing.T) {
 				t.Fatalf("members %v, last entry %d; want three and %d", l.Servers(), got.Last, last)
 			}
 		}
-		refused(server("d")) // nobody listens
+		refused(testServer("d")) // nobody listens
 		g.addNode("d", nil)
 		g.network.Isolate("d")
-		refused(server("d"))
+		refused(testServer("d"))
 		g.network.HealAll()
 		refused(raftstore.Server{ID: "e", Address: "d:1"})
 		wantError(t, l.Reach(t.Context(), raftstore.Server{ID: "e", Address: "d:1"}), raftstore.ErrUnreachable)
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		wantError(t, l.AddServer(ctx, server("d")), context.Canceled)
+		wantError(t, l.AddServer(ctx, testServer("d")), context.Canceled)
 
-		if err := l.AddServer(t.Context(), server("d")); err != nil {
+		if err := l.AddServer(t.Context(), testServer("d")); err != nil {
 			t.Fatal(err)
 		}
 		if d := l.Servers()[3]; d.Nonvoter {
@@ -116,7 +116,7 @@ func TestAddServerThatIsAway(t *testing.T) {
 		}
 		g.stopNode("d")
 		g.addNode("d", nil)
-		if err := l.AddServer(t.Context(), server("d")); err != nil {
+		if err := l.AddServer(t.Context(), testServer("d")); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -127,7 +127,7 @@ func TestAddServerThatIsAway(t *testing.T) {
 func TestAddServerThatDoesNotCatchUp(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
+		l := g.awaitLeader()
 		d := g.addNode("d", func(o *raftstore.Options) { o.StallLimit = time.Hour })
 		hang := func() { // it still answers a greeting, and takes no entry
 			t.Helper()
@@ -138,7 +138,7 @@ func TestAddServerThatDoesNotCatchUp(t *testing.T) {
 		hang()
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
-		err := l.AddServer(ctx, server("d"))
+		err := l.AddServer(ctx, testServer("d"))
 		wantError(t, err, raftstore.ErrBehind)
 		if ctx.Err() != nil || !strings.Contains(err.Error(), "taken out again") {
 			t.Errorf("error %v, context %v", err, ctx.Err())
@@ -151,7 +151,7 @@ func TestAddServerThatDoesNotCatchUp(t *testing.T) {
 		hang()
 		ctx, cancel = context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, cancel)
-		wantError(t, l.AddServer(ctx, server("d")), context.Canceled)
+		wantError(t, l.AddServer(ctx, testServer("d")), context.Canceled)
 		if got := l.Servers(); len(got) != 3 {
 			t.Fatalf("members %v", got)
 		}
@@ -163,7 +163,7 @@ func TestAddServerThatDoesNotCatchUp(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		wantError(t, l.AddServer(t.Context(), server("d")), raftstore.ErrRemoved)
+		wantError(t, l.AddServer(t.Context(), testServer("d")), raftstore.ErrRemoved)
 		hang()
 		if got := l.Servers(); len(got) != 3 {
 			t.Fatalf("members %v", got)
@@ -171,7 +171,7 @@ func TestAddServerThatDoesNotCatchUp(t *testing.T) {
 
 		// The leader is lost meanwhile: that is no "nothing was changed".
 		time.AfterFunc(time.Second, func() { g.network.Isolate(l.id) })
-		err = l.AddServer(t.Context(), server("d"))
+		err = l.AddServer(t.Context(), testServer("d"))
 		wantError(t, err, raftstore.ErrOutcomeUnknown)
 		if errors.Is(err, raftstore.ErrNotLeader) {
 			t.Errorf("error %v", err)
@@ -182,9 +182,9 @@ func TestAddServerThatDoesNotCatchUp(t *testing.T) {
 func TestChangesAreTheLeaders(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
-		f := g.followers(l)[0]
-		wantError(t, f.AddServer(t.Context(), server("d")), raftstore.ErrNotLeader)
+		l := g.awaitLeader()
+		f := g.followersOf(l)[0]
+		wantError(t, f.AddServer(t.Context(), testServer("d")), raftstore.ErrNotLeader)
 		wantError(t, f.RemoveServer(t.Context(), l.id), raftstore.ErrNotLeader)
 		wantError(t, f.TransferLeadership(t.Context(), f.id), raftstore.ErrNotLeader)
 		wantError(t, l.RemoveServer(t.Context(), "nobody"), raftstore.ErrUnknownServer)
@@ -201,8 +201,8 @@ func TestChangesAreTheLeaders(t *testing.T) {
 func TestRemoveServer(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
-		f := g.followers(l)[0]
+		l := g.awaitLeader()
+		f := g.followersOf(l)[0]
 		g.stopNode(f.id) // it is lost, and need not agree
 		if err := l.RemoveServer(t.Context(), f.id); err != nil {
 			t.Fatal(err)
@@ -213,8 +213,8 @@ func TestRemoveServer(t *testing.T) {
 		if err := l.RemoveServer(t.Context(), l.id); err != nil {
 			t.Fatal(err)
 		}
-		last := g.followers(l)[1]
-		if got := g.leader(l.id, f.id); got != last {
+		last := g.followersOf(l)[1]
+		if got := g.awaitLeader(l.id, f.id); got != last {
 			t.Fatalf("%s leads, want %s", got.id, last.id)
 		}
 		term := last.CurrentTerm()
@@ -228,7 +228,7 @@ func TestRemoveServer(t *testing.T) {
 			t.Error("the last member was removed")
 		}
 		// Now alone, it is confirmed by itself.
-		if mark := last.Mark(); confirmed(t, last, term) < mark {
+		if mark := last.Mark(); confirmedMark(t, last, term) < mark {
 			t.Error("the only member is not confirmed")
 		}
 	})
@@ -238,13 +238,13 @@ func TestTransferLeadership(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		for range 5 {
-			l := g.leader()
-			f := g.followers(l)[1]
+			l := g.awaitLeader()
+			f := g.followersOf(l)[1]
 			began := time.Now()
 			if err := l.TransferLeadership(t.Context(), f.id); err != nil {
 				t.Fatal(err)
 			}
-			if next := g.leader(); next != f {
+			if next := g.awaitLeader(); next != f {
 				t.Fatalf("%s leads, want %s", next.id, f.id)
 			}
 			if gap := time.Since(began); gap > 200*time.Millisecond {
@@ -259,8 +259,8 @@ func TestTransferLeadership(t *testing.T) {
 func TestTransferToNodeBehind(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
-		f, other := g.followers(l)[0], g.followers(l)[1]
+		l := g.awaitLeader()
+		f, other := g.followersOf(l)[0], g.followersOf(l)[1]
 		time.Sleep(time.Second)
 		refused := func(to, want string, within time.Duration) {
 			t.Helper()
@@ -279,7 +279,7 @@ func TestTransferToNodeBehind(t *testing.T) {
 		g.stopNode(f.id)
 		refused(f.id, f.id+" does not answer", raftstore.DefaultTiming().Election)
 		refused(f.id, f.id+" is 1 entry behind", raftstore.DefaultTiming().Election)
-		g.propose(l, numbered(134)...)
+		g.propose(l, numberedEntries(134)...)
 		refused(f.id, f.id+" is 136 entries behind", 0)
 		time.Sleep(25 * time.Second) // until attempts are ten seconds apart
 		g.startNode(f.id)
@@ -290,10 +290,10 @@ func TestTransferToNodeBehind(t *testing.T) {
 		if err := l.TransferLeadership(t.Context(), ""); err != nil {
 			t.Fatal(err)
 		}
-		if got := g.leader(); got != other {
+		if got := g.awaitLeader(); got != other {
 			t.Fatalf("%s leads, want %s", got.id, other.id)
 		}
-		g.wait(func() bool { return other.TransferLeadership(t.Context(), f.id) == nil },
+		g.waitUntil(func() bool { return other.TransferLeadership(t.Context(), f.id) == nil },
 			func() string { return f.id + " has not caught up" })
 	})
 }
@@ -301,9 +301,9 @@ func TestTransferToNodeBehind(t *testing.T) {
 func TestTransferToNobody(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c", "d", "e")
-		l := g.leader()
+		l := g.awaitLeader()
 		time.Sleep(time.Second)
-		followers := g.followers(l)
+		followers := g.followersOf(l)
 		for _, f := range followers[1:] {
 			f.disk.Hang()
 		}
@@ -325,7 +325,7 @@ func TestTransferToNobody(t *testing.T) {
 		}
 	})
 	virtualtime.Test(t, func(t *testing.T) {
-		if err := newGroup(t, "a").leader().TransferLeadership(t.Context(), ""); err == nil {
+		if err := newGroup(t, "a").awaitLeader().TransferLeadership(t.Context(), ""); err == nil {
 			t.Error("handed over to nobody")
 		}
 	})
@@ -335,9 +335,9 @@ func TestTransferToNobody(t *testing.T) {
 func TestSecondTransfer(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
+		l := g.awaitLeader()
 		time.Sleep(time.Second)
-		f := g.followers(l)[0]
+		f := g.followersOf(l)[0]
 		f.disk.Hang()
 		first := make(chan error)
 		go func() { first <- l.TransferLeadership(t.Context(), f.id) }()
@@ -348,7 +348,7 @@ func TestSecondTransfer(t *testing.T) {
 		}
 		f.disk.Resume()
 		time.Sleep(time.Second) // the node may still stand for the office that it was to take over
-		g.propose(g.leader(), "x")
+		g.propose(g.awaitLeader(), "x")
 		g.noFaults()
 	})
 }
@@ -356,8 +356,8 @@ func TestSecondTransfer(t *testing.T) {
 func TestAddressChange(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
-		f := g.followers(l)[0]
+		l := g.awaitLeader()
+		f := g.followersOf(l)[0]
 		g.stopNode(f.id)
 		moved := raftstore.Server{ID: f.id, Address: "elsewhere:7"}
 		if err := l.AddServer(t.Context(), moved); err != nil {
@@ -384,8 +384,8 @@ func TestAddressChange(t *testing.T) {
 func TestStatus(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
-		f := g.followers(l)[0]
+		l := g.awaitLeader()
+		f := g.followersOf(l)[0]
 		g.propose(l, "x", "y")
 		time.Sleep(time.Second)
 		s := l.Status()
@@ -404,7 +404,7 @@ func TestStatus(t *testing.T) {
 		if fs.Role != raftstore.Follower || fs.Leader != l.id || time.Since(fs.LastContact) > 200*time.Millisecond {
 			t.Errorf("follower's status %+v", fs)
 		}
-		if leader, ok := f.Leader(); !ok || leader != server(l.id) {
+		if leader, ok := f.Leader(); !ok || leader != testServer(l.id) {
 			t.Errorf("leader %v, %v", leader, ok)
 		}
 		g.stopNode(f.id)

@@ -15,7 +15,7 @@ import (
 
 // TestModes: nothing in the directory is for others, whatever the umask, and whatever an earlier release left.
 func TestModes(t *testing.T) {
-	dir, _ := written(t)
+	dir, _ := populatedDir(t)
 	opens := func() checkedSnapshots {
 		s, err := openSnapshots(dir, newRaftLog(slog.New(slog.DiscardHandler)))
 		if err != nil {

@@ -16,14 +16,14 @@ import (
 func TestProposeReachesEveryNode(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
-		entries := numbered(100)
+		l := g.awaitLeader()
+		entries := numberedEntries(100)
 		for i, e := range entries {
 			if got, err := l.Propose(t.Context(), []byte(e)); err != nil || got != i+1 {
 				t.Fatalf("propose: %v, %v, want %d", got, err, i+1)
 			}
 		}
-		g.awaitSettled(entries, l, g.followers(l)[0], g.followers(l)[1])
+		g.awaitSettled(entries, l, g.followersOf(l)[0], g.followersOf(l)[1])
 		g.noFaults()
 	})
 }
@@ -31,8 +31,8 @@ func TestProposeReachesEveryNode(t *testing.T) {
 func TestProposeRefused(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
-		f := g.followers(l)[0]
+		l := g.awaitLeader()
+		f := g.followersOf(l)[0]
 
 		_, err := f.Propose(t.Context(), []byte("x"))
 		wantError(t, err, raftstore.ErrNotLeader)
@@ -49,7 +49,7 @@ func TestProposeRefused(t *testing.T) {
 		g.stopNode(f.id)
 		_, err = f.Propose(t.Context(), []byte("x"))
 		wantError(t, err, raftstore.ErrClosed)
-		g.awaitSettled(nil, l, g.followers(l)[1])
+		g.awaitSettled(nil, l, g.followersOf(l)[1])
 	})
 }
 
@@ -58,12 +58,12 @@ func TestProposeRefused(t *testing.T) {
 func TestProposeOutcomeUnknown(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		old := g.leader()
+		old := g.awaitLeader()
 		g.network.Isolate(old.id)
 		_, err := old.Propose(t.Context(), []byte("lost"))
 		wantError(t, err, raftstore.ErrOutcomeUnknown)
 
-		l := g.leader(old.id)
+		l := g.awaitLeader(old.id)
 		g.propose(l, "kept")
 		g.network.HealAll()
 		g.awaitSettled([]string{"kept"}, old, l)
@@ -74,7 +74,7 @@ func TestProposeOutcomeUnknown(t *testing.T) {
 func TestProposeGivenUp(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
+		l := g.awaitLeader()
 		g.network.Isolate(l.id)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
@@ -88,20 +88,20 @@ func TestProposeGivenUp(t *testing.T) {
 func TestProposeOnFailingDisk(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
+		l := g.awaitLeader()
 		l.disk.FailWrites(errors.New("no space"))
 		_, err := l.Propose(t.Context(), []byte("x"))
 		wantError(t, err, raftstore.ErrOutcomeUnknown)
 		l.disk.FailWrites(nil)
-		g.propose(g.leader(), "y")
+		g.propose(g.awaitLeader(), "y")
 	})
 }
 
 func TestProposeConcurrently(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
-		entries := numbered(2000)
+		l := g.awaitLeader()
+		entries := numberedEntries(2000)
 		var all sync.WaitGroup
 		for _, e := range entries {
 			all.Go(func() { g.propose(l, e) })
@@ -121,7 +121,7 @@ func TestProposeConcurrently(t *testing.T) {
 func TestCloseWhileBusy(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
+		l := g.awaitLeader()
 		g.network.Isolate(l.id)
 		var all sync.WaitGroup
 		for range 100 {

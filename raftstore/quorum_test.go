@@ -16,7 +16,7 @@ func TestChangesThatWouldLoseTheQuorum(t *testing.T) {
 		"cut off": func(g *group, id string) { g.network.Isolate(id) },
 		"far behind": func(g *group, id string) { // it answers heartbeats
 			g.stopNode(id)
-			g.propose(g.leader(), numbered(100)...)
+			g.propose(g.awaitLeader(), numberedEntries(100)...)
 			g.nodes[id].options.StallLimit = time.Hour
 			g.startNode(id).disk.Hang()
 		},
@@ -25,8 +25,8 @@ func TestChangesThatWouldLoseTheQuorum(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
 				g := newGroup(t, "a", "b", "c")
-				l := g.leader()
-				healthy, lost := g.followers(l)[0], g.followers(l)[1]
+				l := g.awaitLeader()
+				healthy, lost := g.followersOf(l)[0], g.followersOf(l)[1]
 				lose(g, lost.id) // a moment ago: its last answer is recent
 				last := l.Status().Last
 				for _, id := range []string{healthy.id, l.id} {
@@ -44,7 +44,7 @@ func TestChangesThatWouldLoseTheQuorum(t *testing.T) {
 				}
 
 				// Either order of replacing the lost node keeps the quorum.
-				if err := l.AddServer(t.Context(), server("d")); err != nil {
+				if err := l.AddServer(t.Context(), testServer("d")); err != nil {
 					t.Fatal(err)
 				}
 				if err := l.RemoveServer(t.Context(), lost.id); err != nil {
@@ -60,9 +60,9 @@ func TestChangesThatWouldLoseTheQuorum(t *testing.T) {
 func TestMoveWhileAnotherNodeIsDown(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
-		f := g.followers(l)[0]
-		g.stopNode(g.followers(l)[1].id)
+		l := g.awaitLeader()
+		f := g.followersOf(l)[0]
+		g.stopNode(g.followersOf(l)[1].id)
 		g.stopNode(f.id)
 		stream, err := g.network.Host("elsewhere").Stream(1)
 		if err != nil {
@@ -74,7 +74,7 @@ func TestMoveWhileAnotherNodeIsDown(t *testing.T) {
 			t.Fatal(err)
 		}
 		// Only the moved node reaches the other, so it becomes the leader and moves itself.
-		if err := g.leader(l.id).AddServer(t.Context(), raftstore.Server{ID: f.id, Address: "elsewhere:1"}); err != nil {
+		if err := g.awaitLeader(l.id).AddServer(t.Context(), raftstore.Server{ID: f.id, Address: "elsewhere:1"}); err != nil {
 			t.Fatal(err)
 		}
 		g.propose(f, "x")
@@ -86,8 +86,8 @@ func TestConcurrentRemovals(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c", "d", "e")
 		g.network.SetLatency(time.Millisecond)
-		l := g.leader()
-		followers := g.followers(l)
+		l := g.awaitLeader()
+		followers := g.followersOf(l)
 		g.stopNode(followers[0].id)
 		results := make(chan error)
 		for _, f := range followers[1:] {

@@ -33,8 +33,8 @@ func TestCatchUpOnSlowLink(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
 				g := newSupervisedGroup(t, func(o *raftstore.Options) { o.TrailingLogs = 1 }, "a", "b", "c")
 				g.waitUntilWhole()
-				l := g.leader()
-				f := g.followers(l)[0]
+				l := g.awaitLeader()
+				f := g.followersOf(l)[0]
 				g.stopNode(f.id)
 				entries := slices.Repeat([]string{strings.Repeat("x", 64<<10)}, 24) // more than the network buffers
 				g.propose(l, entries...)
@@ -55,7 +55,7 @@ func TestCatchUpOnSlowLink(t *testing.T) {
 				}
 				time.Sleep(90 * time.Second) // the transfer takes 96
 				g.awaitSettled(entries, f)
-				g.wait(func() bool {
+				g.waitUntil(func() bool {
 					s := l.Status()
 					return !slices.ContainsFunc(s.Peers, func(p raftstore.Peer) bool { return p.Match != s.Last })
 				}, func() string { return "the leader has not seen it catch up" })

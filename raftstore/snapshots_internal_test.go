@@ -16,8 +16,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// newest is the directory of the newest snapshot.
-func newest(t *testing.T, dir string) string {
+// newestSnapshot is the directory of the newest snapshot.
+func newestSnapshot(t *testing.T, dir string) string {
 	t.Helper()
 	all, err := filepath.Glob(filepath.Join(dir, snapshotDir, "*"))
 	if err != nil || len(all) != 2 {
@@ -35,7 +35,7 @@ func (k kept) withoutNewest() kept {
 
 // TestDamagedSnapshot flips a bit in every byte of a snapshot. It is taken as it was written or passed over.
 func TestDamagedSnapshot(t *testing.T) {
-	dir, all := written(t)
+	dir, all := populatedDir(t)
 	s, err := openSnapshots(dir, newRaftLog(slog.New(slog.DiscardHandler)))
 	if err != nil {
 		t.Fatal(err)
@@ -43,7 +43,7 @@ func TestDamagedSnapshot(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 3))
 	passed := 0
 	for _, name := range []string{snapshotMeta, snapshotState, snapshotSum} {
-		path := filepath.Join(newest(t, dir), name)
+		path := filepath.Join(newestSnapshot(t, dir), name)
 		whole, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
@@ -96,12 +96,12 @@ func TestTornSnapshots(t *testing.T) {
 			return errors.Join(os.RemoveAll(path), os.MkdirAll(path, 0o700))
 		}, "", false},
 	}
-	from, all := written(t)
+	from, all := populatedDir(t)
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			dir := copied(t, from)
+			dir := copyDir(t, from)
 			old := filepath.Join(dir, snapshotDir)
-			if err := test.damage(filepath.Join(newest(t, dir), test.file)); err != nil {
+			if err := test.damage(filepath.Join(newestSnapshot(t, dir), test.file)); err != nil {
 				t.Fatal(err)
 			}
 			want := all.withoutNewest()
@@ -164,7 +164,7 @@ func TestDamagedSnapshotBeyondTheLog(t *testing.T) {
 			if err := s.Close(); err != nil {
 				t.Fatal(err)
 			}
-			if err := os.Truncate(filepath.Join(newest(t, dir), snapshotState), 1); err != nil {
+			if err := os.Truncate(filepath.Join(newestSnapshot(t, dir), snapshotState), 1); err != nil {
 				t.Fatal(err)
 			}
 			_, err = testStores(dir)
@@ -178,7 +178,7 @@ func TestDamagedSnapshotBeyondTheLog(t *testing.T) {
 // TestUnfinishedSnapshots are removed when the node starts again, and at once when they fail: each would take
 // as much room as the state, and raft never looks at them again.
 func TestUnfinishedSnapshots(t *testing.T) {
-	dir, all := written(t)
+	dir, all := populatedDir(t)
 	left := filepath.Join(dir, snapshotDir, "9-999-1234567890123.tmp")
 	if err := os.MkdirAll(left, 0o700); err != nil {
 		t.Fatal(err)

@@ -21,7 +21,7 @@ func onFiles(t *testing.T, dir string, change func(*raftstore.Options)) (*group,
 	g := newGroup(t)
 	n := g.addNode("a", func(o *raftstore.Options) {
 		o.Dir = dir
-		o.Bootstrap = []raftstore.Server{server("a")}
+		o.Bootstrap = []raftstore.Server{testServer("a")}
 		if change != nil {
 			change(o)
 		}
@@ -33,8 +33,8 @@ func TestFilesSurvive(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "raft")
 		g, n := onFiles(t, dir, func(o *raftstore.Options) { o.TrailingLogs = 5 })
-		entries := numbered(60)
-		g.propose(g.leader(), entries[:40]...)
+		entries := numberedEntries(60)
+		g.propose(g.awaitLeader(), entries[:40]...)
 		if err := n.Snapshot(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -45,11 +45,11 @@ func TestFilesSurvive(t *testing.T) {
 		g.propose(n, entries[40:50]...)
 		g.stopNode("a")
 		g.startNode("a")
-		g.propose(g.leader(), entries[50:]...)
+		g.propose(g.awaitLeader(), entries[50:]...)
 		g.awaitSettled(entries, n)
 		g.stopNode("a")
 		g.startNode("a")
-		g.leader()
+		g.awaitLeader()
 		g.awaitSettled(entries, n)
 		g.noFaults()
 	})
@@ -59,7 +59,7 @@ func TestFilesSurvive(t *testing.T) {
 func TestReadAfterSnapshot(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g, n := onFiles(t, t.TempDir(), nil)
-		g.propose(g.leader(), numbered(10)...)
+		g.propose(g.awaitLeader(), numberedEntries(10)...)
 		if err := n.Snapshot(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -69,7 +69,7 @@ func TestReadAfterSnapshot(t *testing.T) {
 		if got := n.Status().Applied; got != want {
 			t.Errorf("applied up to %d, want %d", got, want)
 		}
-		if got := len(g.leader().machine.read()); got != 10 {
+		if got := len(g.awaitLeader().machine.read()); got != 10 {
 			t.Errorf("read %d entries, want 10", got)
 		}
 	})
@@ -82,7 +82,7 @@ func TestSnapshotThatTheMachineRefuses(t *testing.T) {
 			dir := t.TempDir()
 			g, n := onFiles(t, dir, func(o *raftstore.Options) { o.TrailingLogs = trailing })
 			for range 2 {
-				g.propose(g.leader(), numbered(40)...)
+				g.propose(g.awaitLeader(), numberedEntries(40)...)
 				if err := n.Snapshot(t.Context()); err != nil {
 					t.Fatal(err)
 				}
@@ -98,7 +98,7 @@ func TestSnapshotThatTheMachineRefuses(t *testing.T) {
 				t.Errorf("opened: %v", err)
 			}
 			g.startNode("a")
-			if got := len(g.leader().machine.read()); got != 80 {
+			if got := len(g.awaitLeader().machine.read()); got != 80 {
 				t.Errorf("read %d entries, want 80", got)
 			}
 			g.stopNode("a")
@@ -120,7 +120,7 @@ func TestDirectoryInUse(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "in use by another process") {
 			t.Fatalf("opened twice: %v", err)
 		}
-		g.propose(g.leader(), "x") // the first does not notice
+		g.propose(g.awaitLeader(), "x") // the first does not notice
 	})
 }
 
@@ -205,9 +205,9 @@ func TestFormat(t *testing.T) {
 func TestBootstrapCountsOnce(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
-		l := g.leader()
+		l := g.awaitLeader()
 		g.addNode("d", nil)
-		if err := l.AddServer(t.Context(), server("d")); err != nil {
+		if err := l.AddServer(t.Context(), testServer("d")); err != nil {
 			t.Fatal(err)
 		}
 		for _, id := range []string{"a", "b", "c", "d"} {
@@ -216,7 +216,7 @@ func TestBootstrapCountsOnce(t *testing.T) {
 		for _, id := range []string{"a", "b", "c", "d"} {
 			g.startNode(id)
 		}
-		if got := len(g.leader().Servers()); got != 4 {
+		if got := len(g.awaitLeader().Servers()); got != 4 {
 			t.Fatalf("%d members, want 4", got)
 		}
 	})
@@ -233,11 +233,11 @@ func TestOpenRefuses(t *testing.T) {
 		"no name":      {func(o *raftstore.Options) { o.ID = "" }, "needs a name"},
 		"no machine":   {func(o *raftstore.Options) { o.Machine = nil }, "needs a machine"},
 		"no directory": {func(o *raftstore.Options) { o.Stores = nil }, "needs a data directory"},
-		"not a member": {members(server("a")), "not among the first members"},
+		"not a member": {members(testServer("a")), "not among the first members"},
 		"other address": {
 			members(raftstore.Server{ID: "z", Address: "y:1"}), "advertises z:1, and is y:1",
 		},
-		"two nodes of one name": {members(server("z"), server("b"), server("b")), "duplicate"},
+		"two nodes of one name": {members(testServer("z"), testServer("b"), testServer("b")), "duplicate"},
 		"lease above heartbeat": {func(o *raftstore.Options) {
 			o.Timing = raftstore.DefaultTiming()
 			o.Timing.LeaderLease = time.Second

@@ -15,7 +15,7 @@ func farGroup(t *testing.T, roundTrip time.Duration) *group {
 	t.Helper()
 	g := newGroup(t)
 	g.network.SetLatency(roundTrip / 2)
-	first := []raftstore.Server{server("a"), server("b"), server("c")}
+	first := []raftstore.Server{testServer("a"), testServer("b"), testServer("c")}
 	for _, s := range first {
 		g.addNode(s.ID, func(o *raftstore.Options) { o.Bootstrap, o.Timing = first, raftstore.WideTiming() })
 	}
@@ -27,7 +27,7 @@ func TestFarLeaderStays(t *testing.T) {
 		t.Run(roundTrip.String(), func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
 				g := farGroup(t, roundTrip)
-				l := g.leader()
+				l := g.awaitLeader()
 				term := l.CurrentTerm()
 				time.Sleep(10 * time.Minute)
 
@@ -52,7 +52,7 @@ func TestFarLeaderStays(t *testing.T) {
 				if late := took[len(took)*95/100]; late > 100*time.Millisecond {
 					t.Errorf("of 100 questions 5 wait for %v and more besides the round trip", late)
 				}
-				if now := g.leader(); now != l || now.CurrentTerm() != term {
+				if now := g.awaitLeader(); now != l || now.CurrentTerm() != term {
 					t.Errorf("%s led term %d, now %s leads term %d", l.id, term, now.id, now.CurrentTerm())
 				}
 			})
@@ -66,11 +66,11 @@ func TestFarLeaderIsReplaced(t *testing.T) {
 		g := farGroup(t, 200*time.Millisecond)
 		var took []time.Duration
 		for range 200 {
-			old := g.leader()
+			old := g.awaitLeader()
 			time.Sleep(2 * time.Second)
 			began := time.Now()
 			g.network.Isolate(old.id)
-			g.leader(old.id)
+			g.awaitLeader(old.id)
 			took = append(took, time.Since(began))
 			g.network.HealAll()
 			time.Sleep(2 * time.Second)

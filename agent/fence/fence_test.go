@@ -37,11 +37,11 @@ func newBench(t *testing.T, stop func(ctx context.Context) error) *bench {
 
 func (b *bench) now() hold.Instant { return hold.Instant(time.Since(b.start)) + 1 }
 
-func good(context.Context) error { return nil }
+func stopSucceeds(context.Context) error { return nil }
 
 func TestEndsAtTheInstant(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		b := newBench(t, good)
+		b := newBench(t, stopSucceeds)
 		defer b.Close()
 		until := b.now().Add(2700 * time.Millisecond)
 		b.Renew(until, false)
@@ -55,7 +55,7 @@ func TestEndsAtTheInstant(t *testing.T) {
 
 func TestWithin(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		b := newBench(t, good)
+		b := newBench(t, stopSucceeds)
 		defer b.Close()
 		begun := false
 		work := func(ctx context.Context) error {

@@ -9,8 +9,8 @@ import (
 // BenchmarkKernelRenewal is from Open to the kernel's answer: two transactions.
 func BenchmarkKernelRenewal(b *testing.B) {
 	w := newWorld(b)
-	k := w.open(w.options())
-	guard(b, k, w.service("main"))
+	k := w.openKernel(w.kernelOptions())
+	mustGuard(b, k, w.newService("main"))
 	for b.Loop() {
 		openFor(b, k, time.Minute)
 	}
@@ -22,21 +22,21 @@ func BenchmarkKernelRenewal(b *testing.B) {
 func BenchmarkKernelTraffic(b *testing.B) {
 	for name, fenced := range map[string]bool{"without": false, "with": true} {
 		w := newWorld(b)
-		w.host.serve(servicePort)
+		w.host.startServer(servicePort)
 		if fenced {
-			k := w.open(w.options())
-			guard(b, k, w.service("main"))
+			k := w.openKernel(w.kernelOptions())
+			mustGuard(b, k, w.newService("main"))
 			k.Open("main", Right{Endless: true})
 			awaitSettled(b, k, "main")
 		}
-		c, err := w.client.dial(w.host.at(servicePort))
+		c, err := w.client.dial(w.host.addrPort(servicePort))
 		if err != nil {
 			b.Fatal(err)
 		}
 		defer c.Close()
 		b.Run("words/"+name, func(b *testing.B) {
 			for b.Loop() {
-				if err := talk(c); err != nil {
+				if err := roundTrip(c); err != nil {
 					b.Fatal(err)
 				}
 			}

@@ -22,7 +22,7 @@ func TestKernelBounded(t *testing.T) {
 		if !b.Bounded("nobody") {
 			t.Error("an instance without rules is open without end")
 		}
-		b.rules.failing("renew", bad)
+		b.rules.failCall("renew", bad)
 		b.Open("main", Right{Endless: true})
 		see("ordered without end", false)
 		begun := time.Now()
@@ -31,7 +31,7 @@ func TestKernelBounded(t *testing.T) {
 			t.Errorf("%v after %v, want %v after %v", err, time.Since(begun), ErrTryingOn, shutTimeout)
 		}
 		see("the kernel has not confirmed the end", false)
-		b.rules.failing("renew", nil)
+		b.rules.failCall("renew", nil)
 		time.Sleep(2 * retryDelay)
 		synctest.Wait()
 		see("confirmed", true)
@@ -59,8 +59,8 @@ func TestKernelBounded(t *testing.T) {
 // Orders to guard and to let go of a service while the kernel refuses them: the latest counts.
 func TestKernelGuardAndLetGoTryOn(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *kernelBench) {
-		b.rules.failing("arrange", errors.New("bad kernel"))
-		b.rules.failing("shut", errors.New("no such set"))
+		b.rules.failCall("arrange", errors.New("bad kernel"))
+		b.rules.failCall("shut", errors.New("no such set"))
 		other := Service{Name: "other", Port: 3}
 		for _, err := range []error{
 			b.Guard(other, Right{Endless: true}), b.LetGo("other"), b.Guard(other, Right{}), b.LetGo("left"),
@@ -72,8 +72,8 @@ func TestKernelGuardAndLetGoTryOn(t *testing.T) {
 		if b.Bounded("other") {
 			t.Error("what is not gone yet may be open without end")
 		}
-		b.rules.failing("arrange", nil)
-		b.rules.failing("shut", nil)
+		b.rules.failCall("arrange", nil)
+		b.rules.failCall("shut", nil)
 		time.Sleep(2 * retryDelay)
 		synctest.Wait()
 		if got := b.rules.letGo; len(got) != 1 || got[0] != "left" {
@@ -96,13 +96,13 @@ func TestKernelShutsBesideWhatIsNotArranged(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *kernelBench) {
 		b.Open("main", Right{Endless: true})
 		synctest.Wait()
-		b.rules.failing("arrange", errors.New("bad kernel"))
+		b.rules.failCall("arrange", errors.New("bad kernel"))
 		b.rules.unknown = "other"
 		if err := b.Guard(Service{Name: "other", Port: 3}, Right{Until: b.now() + 1}); !errors.Is(err, ErrTryingOn) {
 			t.Errorf("%v, want %v", err, ErrTryingOn)
 		}
-		if err := b.Shut("main"); err != nil || b.rules.until("main") != 0 {
-			t.Errorf("open until %v, %v; want it closed", b.rules.until("main"), err)
+		if err := b.Shut("main"); err != nil || b.rules.openUntil("main") != 0 {
+			t.Errorf("open until %v, %v; want it closed", b.rules.openUntil("main"), err)
 		}
 	})
 }

@@ -23,7 +23,7 @@ const childOf = "WITNESSD_FENCE_CHILD"
 
 func TestMain(m *testing.M) {
 	if what := os.Getenv(childOf); what != "" {
-		if err := child(what); err != nil {
+		if err := runChild(what); err != nil {
 			fmt.Println(err)
 			os.Exit(1)
 		}
@@ -36,9 +36,9 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// child fences main and opens it for a life. It stops itself at the step of that renewal, or with step "none"
+// runChild fences main and opens it for a life. It stops itself at the step of that renewal, or with step "none"
 // renews on and on.
-func child(what string) error {
+func runChild(what string) error {
 	var namespace, life, step string
 	if _, err := fmt.Sscan(what, &namespace, &life, &step); err != nil {
 		return err
@@ -56,7 +56,7 @@ func child(what string) error {
 	armed := make(chan struct{})
 	var stops atomic.Int32
 	o := KernelOptions{
-		Table: table, Clock: now, Services: []StartService{{Service: w.service("main")}},
+		Table: table, Clock: now, Services: []StartService{{Service: w.newService("main")}},
 		seams: seams{netns: int(f.Fd()), at: func(at string) {
 			select {
 			case <-armed:
@@ -110,20 +110,20 @@ func TestKernelStoppedInRenewal(t *testing.T) {
 		t.Run(step, func(t *testing.T) {
 			const life = 2 * time.Second
 			w := newWorld(t)
-			w.host.serve(servicePort)
+			w.host.startServer(servicePort)
 			begun := now()
 			agent := w.agentOfTest(life, strings.ReplaceAll(step, " ", "_"))
 			eventually(t, "stopped", func() bool { return standstill.Is(t, agent.Process.Pid) })
 			if step == "sent" {
 				w.openUntil(begun.Add(life))
-			} else if w.client.passes(w.host.at(servicePort)) {
+			} else if w.client.canReach(w.host.addrPort(servicePort)) {
 				t.Error("open while stopped")
 			}
 			time.Sleep(life + slack)
 			closed := func() {
 				t.Helper()
 				for end := time.Now().Add(200 * time.Millisecond); time.Now().Before(end); {
-					if w.client.passes(w.host.at(servicePort)) {
+					if w.client.canReach(w.host.addrPort(servicePort)) {
 						t.Fatal("open although the right was over")
 					}
 				}
@@ -153,12 +153,12 @@ func TestKernelStoppedInRenewal(t *testing.T) {
 func TestKernelAgentKilled(t *testing.T) {
 	const life = 3 * time.Second // longer than an agent on a busy machine takes to renew, or to start
 	w := newWorld(t)
-	w.host.serve(servicePort)
+	w.host.startServer(servicePort)
 	agent := w.agentOfTest(life, "none")
 	eventually(t, "open", func() bool {
-		return w.client.passes(w.host.at(servicePort)) && newNetRules(table, int(w.host.file.Fd())).isOpen()
+		return w.client.canReach(w.host.addrPort(servicePort)) && newNetRules(table, int(w.host.file.Fd())).isOpen()
 	})
-	c, err := w.client.dial(w.host.at(servicePort))
+	c, err := w.client.dial(w.host.addrPort(servicePort))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -166,7 +166,7 @@ func TestKernelAgentKilled(t *testing.T) {
 	mustTalk := func() {
 		t.Helper()
 		for end := now().Add(life * 3 / 2); now() < end; time.Sleep(10 * time.Millisecond) {
-			if err := talk(c); err != nil {
+			if err := roundTrip(c); err != nil {
 				t.Fatalf("cut in spite of renewals: %v", err)
 			}
 		}
@@ -185,7 +185,7 @@ func TestKernelAgentKilled(t *testing.T) {
 	kill()
 	killed := now()
 	lastWord(t, c, killed.Add(life))
-	if w.client.passes(w.host.at(servicePort)) {
+	if w.client.canReach(w.host.addrPort(servicePort)) {
 		t.Error("open after the end")
 	}
 	list, err := newNetRules(table, int(w.host.file.Fd())).showTable()

@@ -14,45 +14,45 @@ import (
 // the rules. They survive changes of the others' rules.
 func TestKernelLeftRunsOut(t *testing.T) {
 	w := newWorld(t)
-	w.host.serve(servicePort)
-	k := w.open(w.options())
-	guard(t, k, w.service("main"))
-	c, until := w.connect(k, 2*time.Second)
+	w.host.startServer(servicePort)
+	k := w.openKernel(w.kernelOptions())
+	mustGuard(t, k, w.newService("main"))
+	c, until := w.openAndConnect(k, 2*time.Second)
 	if err := k.close(); err != nil {
 		t.Fatal(err)
 	}
 	var said strings.Builder
-	o := w.options()
+	o := w.kernelOptions()
 	o.Logger = slog.New(slog.NewTextHandler(&said, nil))
-	k = w.open(o)
+	k = w.openKernel(o)
 	for _, part := range []string{"level=WARN", "instance=main", "port=5432", "witness-agent fence remove"} {
 		if !strings.Contains(said.String(), part) {
 			t.Errorf("the start said %q, without %q", said.String(), part)
 		}
 	}
-	other := w.service("other")
+	other := w.newService("other")
 	other.Port = 6000
-	guard(t, k, other)
+	mustGuard(t, k, other)
 	untilCut(t, c, until)
-	if !w.partner.passes(w.host.at(servicePort)) {
+	if !w.partner.canReach(w.host.addrPort(servicePort)) {
 		t.Error("replication is cut")
 	}
-	guard(t, k, w.service("main"))
+	mustGuard(t, k, w.newService("main"))
 	openFor(t, k, enough)
-	if !w.client.passes(w.host.at(servicePort)) {
+	if !w.client.canReach(w.host.addrPort(servicePort)) {
 		t.Error("an instance that was left cannot be fenced again")
 	}
-	healthy(t, k)
+	expectHealthy(t, k)
 }
 
 // What is open for a longer time than the lease that the start knows of is cut with that right.
 func TestKernelStartShortens(t *testing.T) {
 	w := newWorld(t)
-	w.host.serve(servicePort)
-	k := w.open(w.options())
-	guard(t, k, w.service("main"))
+	w.host.startServer(servicePort)
+	k := w.openKernel(w.kernelOptions())
+	mustGuard(t, k, w.newService("main"))
 	openFor(t, k, enough)
-	c, err := w.client.dial(w.host.at(servicePort))
+	c, err := w.client.dial(w.host.addrPort(servicePort))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,10 +60,10 @@ func TestKernelStartShortens(t *testing.T) {
 	if err := k.close(); err != nil {
 		t.Fatal(err)
 	}
-	o := w.options()
+	o := w.kernelOptions()
 	until := now().Add(time.Second)
-	o.Services = []StartService{{Service: w.service("main"), Right: Right{Until: until}}}
-	if err := w.open(o).close(); err != nil { // the kernel alone must end it
+	o.Services = []StartService{{Service: w.newService("main"), Right: Right{Until: until}}}
+	if err := w.openKernel(o).close(); err != nil { // the kernel alone must end it
 		t.Fatal(err)
 	}
 	untilCut(t, c, until)
@@ -72,9 +72,9 @@ func TestKernelStartShortens(t *testing.T) {
 // Rules that come into force behind a lease that lasts cut nobody.
 func TestKernelGuardBehindARight(t *testing.T) {
 	w := newWorld(t)
-	w.host.serve(servicePort)
-	k := w.open(w.options())
-	c, err := w.client.dial(w.host.at(servicePort))
+	w.host.startServer(servicePort)
+	k := w.openKernel(w.kernelOptions())
+	c, err := w.client.dial(w.host.addrPort(servicePort))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +85,7 @@ func TestKernelGuardBehindARight(t *testing.T) {
 		defer close(done)
 		untilCut(t, c, until)
 	}()
-	if err := k.Guard(w.service("main"), Right{Until: until}); err != nil && !errors.Is(err, ErrTryingOn) {
+	if err := k.Guard(w.newService("main"), Right{Until: until}); err != nil && !errors.Is(err, ErrTryingOn) {
 		t.Fatal(err)
 	}
 	<-done
@@ -95,10 +95,10 @@ func TestKernelGuardBehindARight(t *testing.T) {
 // agent and after its next start.
 func TestKernelPartnerMovesHere(t *testing.T) {
 	w := newWorld(t)
-	w.host.serve(servicePort)
-	k := w.open(w.options())
-	guard(t, k, w.service("main"))
-	moved := w.service("main")
+	w.host.startServer(servicePort)
+	k := w.openKernel(w.kernelOptions())
+	mustGuard(t, k, w.newService("main"))
+	moved := w.newService("main")
 	moved.Partners = []netip.Addr{w.partner.ip4, w.host.ip4}
 	obeys := func() {
 		t.Helper()
@@ -106,14 +106,14 @@ func TestKernelPartnerMovesHere(t *testing.T) {
 			t.Errorf("%v, want %v", err, ErrPartnerHere)
 		}
 		openFor(t, k, enough)
-		if !w.client.passes(w.host.at(servicePort)) {
+		if !w.client.canReach(w.host.addrPort(servicePort)) {
 			t.Error("closed although it was opened")
 		}
-		shut(t, k, "main")
-		if w.client.passes(w.host.at(servicePort)) {
+		mustShut(t, k, "main")
+		if w.client.canReach(w.host.addrPort(servicePort)) {
 			t.Error("open although it was shut")
 		}
-		if w.host.passes(w.host.at(servicePort)) {
+		if w.host.canReach(w.host.addrPort(servicePort)) {
 			t.Error("this host's clients pass as the partner")
 		}
 	}
@@ -121,16 +121,16 @@ func TestKernelPartnerMovesHere(t *testing.T) {
 	if err := k.close(); err != nil {
 		t.Fatal(err)
 	}
-	o := w.options()
-	unknown := w.service("unknown")
+	o := w.kernelOptions()
+	unknown := w.newService("unknown")
 	unknown.Port, unknown.Partners = 6000, moved.Partners
 	o.Services = []StartService{{Service: moved}, {Service: unknown}}
-	k = w.open(o)
+	k = w.openKernel(o)
 	obeys()
 	if err := k.Shut("unknown"); err == nil || errors.Is(err, ErrTryingOn) {
 		t.Errorf("a service that was never fenced was shut: %v", err)
 	}
-	if !w.partner.passes(w.host.at(servicePort)) {
+	if !w.partner.canReach(w.host.addrPort(servicePort)) {
 		t.Error("the partner's own address does not pass")
 	}
 }
@@ -139,18 +139,18 @@ func TestKernelPartnerMovesHere(t *testing.T) {
 func TestKernelAddressesUnreadable(t *testing.T) {
 	w := newWorld(t)
 	bad := errors.New("no addresses")
-	o := w.options()
+	o := w.kernelOptions()
 	o.addresses = func() ([]netip.Addr, error) { return nil, bad }
 	if _, err := OpenKernel(t.Context(), o); !errors.Is(err, bad) {
 		t.Errorf("start: %v, want %v", err, bad)
 	}
-	o = w.options()
+	o = w.kernelOptions()
 	var list []netip.Addr
 	var failure error
 	o.addresses = func() ([]netip.Addr, error) { return slices.Clone(list), failure }
-	k := w.open(o)
+	k := w.openKernel(o)
 	failure = bad
-	if err := k.Guard(w.service("main"), Right{}); !errors.Is(err, bad) || errors.Is(err, ErrTryingOn) {
+	if err := k.Guard(w.newService("main"), Right{}); !errors.Is(err, bad) || errors.Is(err, ErrTryingOn) {
 		t.Errorf("guard: %v, want %v", err, bad)
 	}
 }

@@ -25,8 +25,8 @@ import (
 // Who passes a port that is closed, open, open for readers, and let go.
 func TestKernelWhoPasses(t *testing.T) {
 	w := newWorld(t)
-	w.host.serve(servicePort)
-	k := w.open(w.options())
+	w.host.startServer(servicePort)
+	k := w.openKernel(w.kernelOptions())
 	local := netip.MustParseAddr("127.0.0.1")
 	everybody := map[string]struct {
 		from *space
@@ -42,46 +42,46 @@ func TestKernelWhoPasses(t *testing.T) {
 			// A client whose packets are dropped without a word sends them again after a second, each time.
 			eventually(t, when+": "+name+" is told in less than half a second", func() bool {
 				before := time.Now()
-				if got := p.from.passes(netip.AddrPortFrom(p.to, servicePort)); got != clients {
+				if got := p.from.canReach(netip.AddrPortFrom(p.to, servicePort)); got != clients {
 					t.Errorf("%s: %s: passes %t, want %t", when, name, got, clients)
 				}
 				return time.Since(before) < 500*time.Millisecond
 			})
 		}
 		for _, to := range []netip.Addr{w.host.ip4, w.host.ip6} {
-			if !w.partner.passes(netip.AddrPortFrom(to, servicePort)) {
+			if !w.partner.canReach(netip.AddrPortFrom(to, servicePort)) {
 				t.Errorf("%s: the partner's replication does not pass to %v", when, to)
 			}
 		}
 	}
 	see("before", true)
-	guard(t, k, w.service("main"))
+	mustGuard(t, k, w.newService("main"))
 	see("guarded", false)
 	open := func(r Right) {
 		t.Helper()
 		k.Open("main", r)
-		eventually(t, "open", func() bool { return w.client.passes(w.host.at(servicePort)) })
+		eventually(t, "open", func() bool { return w.client.canReach(w.host.addrPort(servicePort)) })
 	}
 	open(Right{Until: now().Add(enough)})
 	see("open", true)
-	shut(t, k, "main")
+	mustShut(t, k, "main")
 	see("shut", false)
 	open(Right{Endless: true})
 	see("open without end", true)
-	shut(t, k, "main")
+	mustShut(t, k, "main")
 	see("shut again", false)
 	k.OpenForReads("main", now().Add(enough))
-	eventually(t, "open", func() bool { return w.client.passes(w.host.at(servicePort)) })
+	eventually(t, "open", func() bool { return w.client.canReach(w.host.addrPort(servicePort)) })
 	see("open for reads", true)
-	shut(t, k, "main")
+	mustShut(t, k, "main")
 	see("shut for reads", false)
-	insist(t, func() error { return k.LetGo("main") })
+	retryRequest(t, func() error { return k.LetGo("main") })
 	see("let go", true)
-	healthy(t, k)
+	expectHealthy(t, k)
 }
 
-// insist repeats an order until the kernel has done it, however busy this machine is.
-func insist(t testing.TB, order func() error) {
+// retryRequest repeats an order until the kernel has done it, however busy this machine is.
+func retryRequest(t testing.TB, order func() error) {
 	t.Helper()
 	eventually(t, "an order is done", func() bool {
 		err := order()
@@ -92,18 +92,18 @@ func insist(t testing.TB, order func() error) {
 	})
 }
 
-func shut(t testing.TB, k *Kernel, name string) {
+func mustShut(t testing.TB, k *Kernel, name string) {
 	t.Helper()
-	insist(t, func() error { return k.Shut(name) })
+	retryRequest(t, func() error { return k.Shut(name) })
 }
 
-func guard(t testing.TB, k *Kernel, s Service) {
+func mustGuard(t testing.TB, k *Kernel, s Service) {
 	t.Helper()
-	insist(t, func() error { return k.Guard(s, Right{}) })
+	retryRequest(t, func() error { return k.Guard(s, Right{}) })
 }
 
-// healthy waits for it: a turn that this machine has held up is a failure until the next one.
-func healthy(t testing.TB, k *Kernel) {
+// expectHealthy waits for it: a turn that this machine has held up is a failure until the next one.
+func expectHealthy(t testing.TB, k *Kernel) {
 	t.Helper()
 	eventually(t, "healthy", func() bool { return k.Healthy() == nil })
 }
@@ -111,11 +111,11 @@ func healthy(t testing.TB, k *Kernel) {
 // slack is what a cut may be late by. It is a promise, not a measurement: [tokenLife] and the kernel's ticks.
 const slack = leftLate
 
-// connect opens main, connects a client, and only then gives main a lease that ends soon.
-func (w *world) connect(k *Kernel, right time.Duration) (*net.TCPConn, hold.Instant) {
+// openAndConnect opens main, connects a client, and only then gives main a lease that ends soon.
+func (w *world) openAndConnect(k *Kernel, right time.Duration) (*net.TCPConn, hold.Instant) {
 	w.t.Helper()
 	openFor(w.t, k, enough)
-	c, err := w.client.dial(w.host.at(servicePort))
+	c, err := w.client.dial(w.host.addrPort(servicePort))
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -153,10 +153,10 @@ func TestKernelCutsByItself(t *testing.T) {
 	for name, local := range map[string]bool{"from another host": false, "on lo": true} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
-			srv := w.host.serve(servicePort)
-			k := w.open(w.options())
-			guard(t, k, w.service("main"))
-			from, to := w.client, w.host.at(servicePort)
+			srv := w.host.startServer(servicePort)
+			k := w.openKernel(w.kernelOptions())
+			mustGuard(t, k, w.newService("main"))
+			from, to := w.client, w.host.addrPort(servicePort)
 			if local {
 				from, to = w.host, netip.MustParseAddrPort("127.0.0.1:5432")
 			}
@@ -168,22 +168,22 @@ func TestKernelCutsByItself(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer c.Close()
-				if err := talk(c); err != nil {
+				if err := roundTrip(c); err != nil {
 					t.Fatal(err)
 				}
 				conns = append(conns, c)
 			}
 			busy, sender, waiter, listener := conns[0], conns[1], conns[2], conns[3]
-			at := srv.accepted(t, waiter)
+			at := srv.acceptedConn(t, waiter)
 			until := openFor(t, k, time.Second)
 			if err := k.close(); err != nil {
 				t.Fatal(err)
 			}
 			var all sync.WaitGroup
 			all.Go(func() { untilCut(t, busy, until) })
-			all.Go(func() { stream(t, srv.accepted(t, listener), listener, until) })
+			all.Go(func() { streamUntil(t, srv.acceptedConn(t, listener), listener, until) })
 			sleepUntil(until.Add(slack))
-			if err := talk(sender); !errors.Is(err, syscall.ECONNRESET) {
+			if err := roundTrip(sender); !errors.Is(err, syscall.ECONNRESET) {
 				t.Errorf("idle, then sends: %v, want a reset", err)
 			}
 			lateAnswer(t, at, waiter)
@@ -203,7 +203,7 @@ func untilCut(t *testing.T, c net.Conn, until hold.Instant) {
 func lastWord(t *testing.T, c net.Conn, until hold.Instant) time.Duration {
 	for {
 		sent := now()
-		err := talk(c)
+		err := roundTrip(c)
 		if err != nil {
 			t.Logf("talking: last word sent %v after the end, cut seen %v after it", sent.Sub(until), now().Sub(until))
 			return now().Sub(until)
@@ -216,8 +216,8 @@ func lastWord(t *testing.T, c net.Conn, until hold.Instant) time.Duration {
 	}
 }
 
-// stream has the server send the time all the time, to a client that only reads.
-func stream(t *testing.T, srv, c net.Conn, until hold.Instant) {
+// streamUntil has the server send the time all the time, to a client that only reads.
+func streamUntil(t *testing.T, srv, c net.Conn, until hold.Instant) {
 	go func() {
 		for {
 			if _, err := srv.Write(binary.NativeEndian.AppendUint64(nil, uint64(now()))); err != nil {
@@ -264,15 +264,15 @@ func lateAnswer(t *testing.T, srv, c net.Conn) {
 // Renewals and closings under traffic: nothing is cut that has a lease, and everything once it has none.
 func TestKernelUnderTraffic(t *testing.T) {
 	w := newWorld(t)
-	w.host.serve(servicePort)
-	k := w.open(w.options())
-	guard(t, k, w.service("main"))
+	w.host.startServer(servicePort)
+	k := w.openKernel(w.kernelOptions())
+	mustGuard(t, k, w.newService("main"))
 	openFor(t, k, enough)
 	var all sync.WaitGroup
 	var words, lastSent atomic.Int64
 	var shutting atomic.Bool
 	for range 6 {
-		c, err := w.client.dial(w.host.at(servicePort))
+		c, err := w.client.dial(w.host.addrPort(servicePort))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -280,7 +280,7 @@ func TestKernelUnderTraffic(t *testing.T) {
 		all.Go(func() {
 			for {
 				sent := now()
-				if err := talk(c); err != nil {
+				if err := roundTrip(c); err != nil {
 					if !shutting.Load() {
 						t.Errorf("cut in spite of its right: %v", err)
 					}
@@ -300,7 +300,7 @@ func TestKernelUnderTraffic(t *testing.T) {
 	}
 	shutting.Store(true)
 	begun := now()
-	shut(t, k, "main")
+	mustShut(t, k, "main")
 	closed := now()
 	all.Wait()
 	if d := hold.Instant(lastSent.Load()).Sub(closed); d > 0 {
@@ -312,12 +312,12 @@ func TestKernelUnderTraffic(t *testing.T) {
 // Clients on this host must not use the way that replication has to the partner's database once this host serves.
 func TestKernelClientsOnTheHost(t *testing.T) {
 	w := newWorld(t)
-	srv := w.partner.serve(partnerPort)
-	k := w.open(w.options())
-	guard(t, k, w.service("main"))
+	srv := w.partner.startServer(partnerPort)
+	k := w.openKernel(w.kernelOptions())
+	mustGuard(t, k, w.newService("main"))
 	as := func(uid uintptr, to netip.Addr) bool {
 		var c net.Conn
-		err := w.host.in(func() (err error) {
+		err := w.host.runInside(func() (err error) {
 			if _, _, no := unix.RawSyscall(unix.SYS_SETRESUID, uid, uid, uid); no != 0 {
 				return no
 			}
@@ -328,10 +328,10 @@ func TestKernelClientsOnTheHost(t *testing.T) {
 			return false
 		}
 		defer c.Close()
-		return talk(c) == nil
+		return roundTrip(c) == nil
 	}
 	agent := func(to netip.Addr) (c net.Conn, err error) {
-		err = w.host.in(func() (err error) {
+		err = w.host.runInside(func() (err error) {
 			c, err = dial.Context(t.Context(), "tcp", netip.AddrPortFrom(to, partnerPort).String())
 			return err
 		})
@@ -342,7 +342,7 @@ func TestKernelClientsOnTheHost(t *testing.T) {
 		for _, to := range []netip.Addr{w.partner.ip4, w.partner.ip6} {
 			c, err := agent(to)
 			if err == nil {
-				err = errors.Join(talk(c), c.Close())
+				err = errors.Join(roundTrip(c), c.Close())
 			}
 			if err != nil {
 				t.Errorf("%s: the agent does not reach its partner's database at %v: %v", when, to, err)
@@ -356,7 +356,7 @@ func TestKernelClientsOnTheHost(t *testing.T) {
 		}
 	}
 	see("closed", true)
-	waiter, err := w.host.dial(w.partner.at(partnerPort))
+	waiter, err := w.host.dial(w.partner.addrPort(partnerPort))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -368,15 +368,15 @@ func TestKernelClientsOnTheHost(t *testing.T) {
 	defer asked.Close()
 	openFor(t, k, enough)
 	see("open", false)
-	if err := talk(asked); err != nil {
+	if err := roundTrip(asked); err != nil {
 		t.Errorf("a connection that the agent had to the partner's database before this host was opened: %v", err)
 	}
-	_, _ = srv.accepted(t, waiter).Write([]byte("committed"))
+	_, _ = srv.acceptedConn(t, waiter).Write([]byte("committed"))
 	_ = waiter.SetReadDeadline(time.Now().Add(300 * time.Millisecond))
 	if n, _ := waiter.Read(make([]byte, 100)); n > 0 {
 		t.Error("a client on this host got an answer from the partner's database after this host was opened")
 	}
-	if err := talk(waiter); !errors.Is(err, syscall.ECONNRESET) {
+	if err := roundTrip(waiter); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("a client on this host goes on with the partner's database: %v, want a reset", err)
 	}
 	k.OpenForReads("main", now().Add(enough))
@@ -385,53 +385,53 @@ func TestKernelClientsOnTheHost(t *testing.T) {
 	k.Open("main", Right{Endless: true})
 	awaitSettled(t, k, "main")
 	see("open without end", false)
-	shut(t, k, "main")
+	mustShut(t, k, "main")
 	see("shut", true)
 }
 
 // What is changed in the service takes effect at once, and nothing of it cuts who has a lease.
 func TestKernelGuardsAnew(t *testing.T) {
 	w := newWorld(t)
-	w.host.serve(servicePort)
-	k := w.open(w.options())
-	s := w.service("main")
+	w.host.startServer(servicePort)
+	k := w.openKernel(w.kernelOptions())
+	s := w.newService("main")
 	s.Partners, s.PartnerPort = nil, 0
-	guard(t, k, s)
-	if w.partner.passes(w.host.at(servicePort)) {
+	mustGuard(t, k, s)
+	if w.partner.canReach(w.host.addrPort(servicePort)) {
 		t.Error("a partner that is not known passes")
 	}
 	openFor(t, k, enough)
-	c, err := w.client.dial(w.host.at(servicePort))
+	c, err := w.client.dial(w.host.addrPort(servicePort))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	s = w.service("main")
+	s = w.newService("main")
 	s.Addresses = []netip.Addr{w.host.ip4}
-	guard(t, k, s)
-	guard(t, k, s)
-	if err := talk(c); err != nil {
+	mustGuard(t, k, s)
+	mustGuard(t, k, s)
+	if err := roundTrip(c); err != nil {
 		t.Errorf("cut by new rules: %v", err)
 	}
-	other := w.service("other")
+	other := w.newService("other")
 	other.Port = 6000
-	guard(t, k, other)
-	if err := talk(c); err != nil {
+	mustGuard(t, k, other)
+	if err := roundTrip(c); err != nil {
 		t.Errorf("cut by the rules of another: %v", err)
 	}
-	shut(t, k, "main")
-	if !w.partner.passes(w.host.at(servicePort)) {
+	mustShut(t, k, "main")
+	if !w.partner.canReach(w.host.addrPort(servicePort)) {
 		t.Error("the partner does not pass once it is known")
 	}
-	if w.client.passes(w.host.at(servicePort)) || !w.client.passes(netip.AddrPortFrom(w.host.ip6, servicePort)) {
+	if w.client.canReach(w.host.addrPort(servicePort)) || !w.client.canReach(netip.AddrPortFrom(w.host.ip6, servicePort)) {
 		t.Error("with an address of its own the service is fenced there and only there")
 	}
 }
 
 func TestKernelCannotFence(t *testing.T) {
 	w := newWorld(t)
-	k := w.open(w.options())
-	s := w.service("main")
+	k := w.openKernel(w.kernelOptions())
+	s := w.newService("main")
 	for name, p := range map[string]netip.Addr{
 		"own": w.host.ip4, "own, IPv6": w.host.ip6, "loopback": netip.MustParseAddr("127.0.0.2"),
 		"own, mapped": netip.AddrFrom16(w.host.ip4.As16()),
@@ -445,7 +445,7 @@ func TestKernelCannotFence(t *testing.T) {
 		t.Error("an instance without rules was shut")
 	}
 	k.Open("main", Right{Endless: true})
-	insist(t, func() error { return k.LetGo("main") })
+	retryRequest(t, func() error { return k.LetGo("main") })
 	for _, s := range []Service{{Port: 1}, {Name: "x"}, {Name: strings.Repeat("x", 300), Port: 1}} {
 		if err := k.Guard(s, Right{}); err == nil {
 			t.Errorf("%+v was guarded", s)
@@ -465,34 +465,34 @@ func TestKernelFlushedByOthers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
-			w.host.serve(servicePort)
-			k := w.open(w.options())
-			other := w.service("closed")
+			w.host.startServer(servicePort)
+			k := w.openKernel(w.kernelOptions())
+			other := w.newService("closed")
 			other.Port = 6000
-			w.host.serve(other.Port)
-			for _, s := range []Service{w.service("main"), other} {
-				guard(t, k, s)
+			w.host.startServer(other.Port)
+			for _, s := range []Service{w.newService("main"), other} {
+				mustGuard(t, k, s)
 			}
-			c, until := w.connect(k, 3*time.Second)
+			c, until := w.openAndConnect(k, 3*time.Second)
 			before := time.Now()
 			if act != nil {
-				w.others(act)
+				w.editRuleset(act)
 			} else {
-				run(t, "ip", "netns", "exec", w.host.name, "nft", "add table inet "+table+" { flags dormant ; }")
+				runCommand(t, "ip", "netns", "exec", w.host.name, "nft", "add table inet "+table+" { flags dormant ; }")
 			}
-			eventually(t, "closed again", func() bool { return !w.client.passes(w.host.at(other.Port)) })
+			eventually(t, "closed again", func() bool { return !w.client.canReach(w.host.addrPort(other.Port)) })
 			t.Logf("closed again after %v", time.Since(before))
 			untilCut(t, c, until)
 			if n := k.Stats().Rebuilt; n != 1 {
 				t.Errorf("rebuilt %d times, want once", n)
 			}
-			healthy(t, k)
+			expectHealthy(t, k)
 		})
 	}
 }
 
-// others does something with the ruleset of the fenced host.
-func (w *world) others(act func(c *nftables.Conn)) {
+// editRuleset does something with the ruleset of the fenced host.
+func (w *world) editRuleset(act func(c *nftables.Conn)) {
 	w.t.Helper()
 	c, err := nftables.New(nftables.WithNetNSFd(int(w.host.file.Fd())))
 	if err != nil {
@@ -512,12 +512,12 @@ func TestKernelReplacesAnotherLayout(t *testing.T) {
 		chain input { type filter hook input priority -10; policy accept; tcp dport @old reject with tcp reset; }
 	}`
 	w := newWorld(t)
-	w.host.serve(servicePort)
-	closed := w.service("closed")
+	w.host.startServer(servicePort)
+	closed := w.newService("closed")
 	closed.Port = 6000
-	w.host.serve(closed.Port)
-	run(t, "ip", "netns", "exec", w.host.name, "nft", foreign)
-	c, err := w.client.dial(w.host.at(servicePort))
+	w.host.startServer(closed.Port)
+	runCommand(t, "ip", "netns", "exec", w.host.name, "nft", foreign)
+	c, err := w.client.dial(w.host.addrPort(servicePort))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -530,16 +530,16 @@ func TestKernelReplacesAnotherLayout(t *testing.T) {
 			case <-done:
 				return
 			default:
-				if w.client.passes(w.host.at(closed.Port)) {
+				if w.client.canReach(w.host.addrPort(closed.Port)) {
 					t.Error("the closed port was open for a moment")
 				}
 			}
 		}
 	})
-	o := w.options()
+	o := w.kernelOptions()
 	until := now().Add(3 * time.Second)
-	o.Services = []StartService{{Service: w.service("main"), Right: Right{Until: until}}, {Service: closed}}
-	w.open(o)
+	o.Services = []StartService{{Service: w.newService("main"), Right: Right{Until: until}}, {Service: closed}}
+	w.openKernel(o)
 	untilCut(t, c, until)
 	close(done)
 	all.Wait()
@@ -549,43 +549,43 @@ func TestKernelReplacesAnotherLayout(t *testing.T) {
 // instances that are not there any more are let go.
 func TestKernelTakesOver(t *testing.T) {
 	w := newWorld(t)
-	w.host.serve(servicePort)
-	gone := w.service("gone")
+	w.host.startServer(servicePort)
+	gone := w.newService("gone")
 	gone.Port = 6000
-	w.host.serve(gone.Port)
-	k := w.open(w.options())
-	for _, s := range []Service{w.service("main"), gone} {
-		guard(t, k, s)
+	w.host.startServer(gone.Port)
+	k := w.openKernel(w.kernelOptions())
+	for _, s := range []Service{w.newService("main"), gone} {
+		mustGuard(t, k, s)
 	}
-	c, until := w.connect(k, 3*time.Second)
+	c, until := w.openAndConnect(k, 3*time.Second)
 	if err := k.close(); err != nil {
 		t.Fatal(err)
 	}
-	if w.client.passes(w.host.at(gone.Port)) {
+	if w.client.canReach(w.host.addrPort(gone.Port)) {
 		t.Error("Close has opened a port")
 	}
-	o := w.options()
-	o.Services = []StartService{{Service: w.service("main")}}
-	k = w.open(o)
-	if err := talk(c); err != nil {
+	o := w.kernelOptions()
+	o.Services = []StartService{{Service: w.newService("main")}}
+	k = w.openKernel(o)
+	if err := roundTrip(c); err != nil {
 		t.Errorf("cut by a new start: %v", err)
 	}
-	if w.client.passes(w.host.at(gone.Port)) {
+	if w.client.canReach(w.host.addrPort(gone.Port)) {
 		t.Error("an instance that the new start was not told of was opened")
 	}
-	insist(t, func() error { return k.LetGo(gone.Name) })
-	if !w.client.passes(w.host.at(gone.Port)) {
+	retryRequest(t, func() error { return k.LetGo(gone.Name) })
+	if !w.client.canReach(w.host.addrPort(gone.Port)) {
 		t.Error("an instance that the new start was not told of cannot be let go")
 	}
 	untilCut(t, c, until)
-	healthy(t, k)
+	expectHealthy(t, k)
 }
 
 // The kernel is slow, or its answers are lost: nothing opens late, and the next attempt works.
 func TestKernelSlow(t *testing.T) {
 	w := newWorld(t)
-	w.host.serve(servicePort)
-	o := w.options()
+	w.host.startServer(servicePort)
+	o := w.kernelOptions()
 	var armed atomic.Bool
 	var spent atomic.Int64 // by the next attempt, for the clock of the rights
 	var ahead atomic.Int64
@@ -596,14 +596,14 @@ func TestKernelSlow(t *testing.T) {
 		}
 	}
 	o.Clock = func() hold.Instant { return now().Add(time.Duration(ahead.Load())) }
-	k := w.open(o)
-	guard(t, k, w.service("main"))
+	k := w.openKernel(o)
+	mustGuard(t, k, w.newService("main"))
 	armed.Store(true)
 	openFor(t, k, enough)
 	if k.Stats().Late == 0 {
 		t.Error("a late renewal was not counted")
 	}
-	if !w.client.passes(w.host.at(servicePort)) {
+	if !w.client.canReach(w.host.addrPort(servicePort)) {
 		t.Error("the second attempt did not open")
 	}
 	// The right is over when the attempt is, however long this machine takes to begin it.
@@ -613,32 +613,32 @@ func TestKernelSlow(t *testing.T) {
 	if armed.Load() {
 		t.Error("closed without an attempt to open: the test tests nothing")
 	}
-	if w.client.passes(w.host.at(servicePort)) {
+	if w.client.canReach(w.host.addrPort(servicePort)) {
 		t.Error("open for a right that is over")
 	}
 }
 
 func TestKernelAnswersLost(t *testing.T) {
 	w := newWorld(t)
-	w.host.serve(servicePort)
-	o := w.options()
+	w.host.startServer(servicePort)
+	o := w.kernelOptions()
 	var rules *deaf
 	o.dial = func(o KernelOptions) (ruleset, error) {
 		r, err := openRuleset(o)
 		rules = &deaf{netRules: r.(*netRules)}
 		return rules, err
 	}
-	k := w.open(o)
-	guard(t, k, w.service("main"))
+	k := w.openKernel(o)
+	mustGuard(t, k, w.newService("main"))
 	openFor(t, k, enough)
 	rules.next.Store(true)
-	shut(t, k, "main")
-	if w.client.passes(w.host.at(servicePort)) {
+	mustShut(t, k, "main")
+	if w.client.canReach(w.host.addrPort(servicePort)) {
 		t.Error("open although it was shut")
 	}
 	rules.next.Store(true)
 	openFor(t, k, enough)
-	if !w.client.passes(w.host.at(servicePort)) {
+	if !w.client.canReach(w.host.addrPort(servicePort)) {
 		t.Error("closed although it was opened")
 	}
 	if n := rules.lost.Load(); n != 2 {
@@ -654,14 +654,14 @@ type deaf struct {
 }
 
 func (d *deaf) shut(services []Service) error {
-	return d.hear(func() error { return d.netRules.shut(services) })
+	return d.interceptCall(func() error { return d.netRules.shut(services) })
 }
 
 func (d *deaf) renew(states func() []state) error {
-	return d.hear(func() error { return d.netRules.renew(states) })
+	return d.interceptCall(func() error { return d.netRules.renew(states) })
 }
 
-func (d *deaf) hear(order func() error) error {
+func (d *deaf) interceptCall(order func() error) error {
 	if !d.next.CompareAndSwap(true, false) {
 		return order()
 	}
@@ -689,8 +689,8 @@ func (d *deaf) hear(order func() error) error {
 
 func TestKernelShowAndRemove(t *testing.T) {
 	w := newWorld(t)
-	w.host.serve(servicePort)
-	o := w.options()
+	w.host.startServer(servicePort)
+	o := w.kernelOptions()
 	rules := func() *netRules { return newNetRules(table, o.netns) }
 	if _, err := rules().showTable(); err == nil {
 		t.Error("shows what is not there")
@@ -698,15 +698,15 @@ func TestKernelShowAndRemove(t *testing.T) {
 	if err := rules().removeTable(); err != nil {
 		t.Errorf("nothing to remove: %v", err)
 	}
-	run(t, "ip", "netns", "exec", w.host.name, "nft", "add table inet "+table+" { chain of_others { } ; }")
+	runCommand(t, "ip", "netns", "exec", w.host.name, "nft", "add table inet "+table+" { chain of_others { } ; }")
 	if err := rules().removeTable(); err == nil {
 		t.Error("removed the table of others")
 	}
-	k := w.open(o)
+	k := w.openKernel(o)
 	for i, name := range []string{"closed", "endless", "main", "reads", "un_usual name"} {
-		s := w.service(name)
+		s := w.newService(name)
 		s.Port = uint16(6000 + i)
-		guard(t, k, s)
+		mustGuard(t, k, s)
 	}
 	k.Open("endless", Right{Endless: true})
 	k.Open("main", Right{Until: now().Add(enough)})
@@ -739,21 +739,21 @@ func TestKernelShowAndRemove(t *testing.T) {
 	if err := rules().removeTable(); err != nil {
 		t.Fatal(err)
 	}
-	if out := run(t, "ip", "netns", "exec", w.host.name, "nft", "list", "ruleset"); strings.TrimSpace(out) != "" {
+	if out := runCommand(t, "ip", "netns", "exec", w.host.name, "nft", "list", "ruleset"); strings.TrimSpace(out) != "" {
 		t.Errorf("left after removal:\n%s", out)
 	}
 }
 
 func TestTryKernel(t *testing.T) {
 	w := newWorld(t)
-	err := w.host.in(func() error { return TryKernel(t.Context(), table) })
+	err := w.host.runInside(func() error { return TryKernel(t.Context(), table) })
 	if err != nil {
 		t.Error(err)
 	}
-	if out := run(t, "ip", "netns", "exec", w.host.name, "nft", "list", "ruleset"); strings.TrimSpace(out) != "" {
+	if out := runCommand(t, "ip", "netns", "exec", w.host.name, "nft", "list", "ruleset"); strings.TrimSpace(out) != "" {
 		t.Errorf("left after the trial:\n%s", out)
 	}
-	err = w.host.in(func() error {
+	err = w.host.runInside(func() error {
 		none := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 		var sets [2]unix.CapUserData
 		if err := unix.Capset(&none, &sets[0]); err != nil {
@@ -766,7 +766,7 @@ func TestTryKernel(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := w.host.in(func() error { return TryKernel(ctx, table) }); err == nil {
+	if err := w.host.runInside(func() error { return TryKernel(ctx, table) }); err == nil {
 		t.Error("a trial that was called off has worked")
 	}
 }

@@ -59,13 +59,13 @@ func newWorld(t testing.TB) *world {
 	prefix := fmt.Sprintf("wfk%d-%d", os.Getpid(), worlds.Add(1))
 	w := &world{t: t}
 	w.client = newSpace(t, prefix+"c", 3)
-	run(t, "ip", "-n", w.client.name, "link", "add", "br0", "type", "bridge")
+	runCommand(t, "ip", "-n", w.client.name, "link", "add", "br0", "type", "bridge")
 	w.client.setUp("br0")
 	w.host, w.partner = newSpace(t, prefix+"h", 1), newSpace(t, prefix+"p", 2)
 	for i, s := range []*space{w.host, w.partner} {
 		end := fmt.Sprintf("v%d", i)
-		run(t, "ip", "link", "add", end, "netns", w.client.name, "type", "veth", "peer", "name", "eth0", "netns", s.name)
-		run(t, "ip", "-n", w.client.name, "link", "set", end, "master", "br0", "up")
+		runCommand(t, "ip", "link", "add", end, "netns", w.client.name, "type", "veth", "peer", "name", "eth0", "netns", s.name)
+		runCommand(t, "ip", "-n", w.client.name, "link", "set", end, "master", "br0", "up")
 		s.setUp("eth0")
 	}
 	for _, from := range []*space{w.client, w.partner} {
@@ -85,14 +85,14 @@ func newWorld(t testing.TB) *world {
 
 func newSpace(t testing.TB, name string, number int) *space {
 	t.Helper()
-	run(t, "ip", "netns", "add", name)
-	t.Cleanup(func() { run(t, "ip", "netns", "del", name) })
+	runCommand(t, "ip", "netns", "add", name)
+	t.Cleanup(func() { runCommand(t, "ip", "netns", "del", name) })
 	f, err := os.Open(filepath.Join("/run/netns", name))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = f.Close() })
-	run(t, "ip", "-n", name, "link", "set", "lo", "up")
+	runCommand(t, "ip", "-n", name, "link", "set", "lo", "up")
 	return &space{
 		t: t, name: name, file: f, ip4: netip.MustParseAddr(fmt.Sprintf("10.77.0.%d", number)),
 		ip6: netip.MustParseAddr(fmt.Sprintf("fd77::%d", number)),
@@ -100,12 +100,12 @@ func newSpace(t testing.TB, name string, number int) *space {
 }
 
 func (s *space) setUp(device string) {
-	run(s.t, "ip", "-n", s.name, "addr", "add", s.ip4.String()+"/24", "dev", device)
-	run(s.t, "ip", "-n", s.name, "addr", "add", s.ip6.String()+"/64", "dev", device, "nodad")
-	run(s.t, "ip", "-n", s.name, "link", "set", device, "up")
+	runCommand(s.t, "ip", "-n", s.name, "addr", "add", s.ip4.String()+"/24", "dev", device)
+	runCommand(s.t, "ip", "-n", s.name, "addr", "add", s.ip6.String()+"/64", "dev", device, "nodad")
+	runCommand(s.t, "ip", "-n", s.name, "link", "set", device, "up")
 }
 
-func run(t testing.TB, command ...string) string {
+func runCommand(t testing.TB, command ...string) string {
 	t.Helper()
 	out, err := exec.Command(command[0], command[1:]...).CombinedOutput()
 	if err != nil {
@@ -114,8 +114,8 @@ func run(t testing.TB, command ...string) string {
 	return string(out)
 }
 
-// in runs work on a thread in the namespace. Sockets that it makes stay there.
-func (s *space) in(work func() error) error {
+// runInside runs work on a thread in the namespace. Sockets that it makes stay there.
+func (s *space) runInside(work func() error) error {
 	done := make(chan error)
 	go func() {
 		runtime.LockOSThread() // and never unlocked: the thread ends with the goroutine
@@ -134,7 +134,7 @@ func (s *space) dial(address netip.AddrPort) (*net.TCPConn, error) {
 
 func (s *space) dialWithin(d time.Duration, address netip.AddrPort) (*net.TCPConn, error) {
 	var c net.Conn
-	err := s.in(func() (err error) {
+	err := s.runInside(func() (err error) {
 		// A keepalive would bring the reset that a client is to get without sending anything.
 		c, err = (&net.Dialer{Timeout: d, KeepAlive: -1}).Dial("tcp", address.String())
 		return err
@@ -152,10 +152,10 @@ type server struct {
 	conns []net.Conn
 }
 
-func (s *space) serve(port uint16) *server {
+func (s *space) startServer(port uint16) *server {
 	s.t.Helper()
 	srv := &server{}
-	err := s.in(func() (err error) {
+	err := s.runInside(func() (err error) {
 		srv.Listener, err = net.Listen("tcp", fmt.Sprintf(":%d", port))
 		return err
 	})
@@ -180,8 +180,8 @@ func (s *server) run() {
 	}
 }
 
-// accepted is the connection from the client's address, as the server has it.
-func (s *server) accepted(t testing.TB, client net.Conn) net.Conn {
+// acceptedConn is the connection from the client's address, as the server has it.
+func (s *server) acceptedConn(t testing.TB, client net.Conn) net.Conn {
 	t.Helper()
 	var found net.Conn
 	eventually(t, "the server has the client's connection", func() bool {
@@ -209,7 +209,7 @@ func (s *server) stop() {
 // now is the clock of the tests' rights.
 func now() hold.Instant { return clock.Boot[hold.Instant]() }
 
-func (w *world) service(name string) Service {
+func (w *world) newService(name string) Service {
 	return Service{
 		Name: name, Port: servicePort, Partners: []netip.Addr{w.partner.ip4, w.partner.ip6}, PartnerPort: partnerPort,
 		User: databaseUser,
@@ -218,7 +218,7 @@ func (w *world) service(name string) Service {
 
 const databaseUser = 777
 
-func (w *world) options() KernelOptions {
+func (w *world) kernelOptions() KernelOptions {
 	return KernelOptions{
 		Table: table, Clock: now, Logger: slog.New(slog.NewTextHandler(w.t.Output(), nil)), seams: seams{
 			netns:     int(w.host.file.Fd()),
@@ -227,7 +227,7 @@ func (w *world) options() KernelOptions {
 	}
 }
 
-func (w *world) open(o KernelOptions) *Kernel {
+func (w *world) openKernel(o KernelOptions) *Kernel {
 	w.t.Helper()
 	k, err := OpenKernel(w.t.Context(), o)
 	if err != nil {
@@ -247,8 +247,8 @@ func (k *Kernel) close() error {
 	}
 }
 
-// at is the service's address on a host.
-func (s *space) at(port uint16) netip.AddrPort { return netip.AddrPortFrom(s.ip4, port) }
+// addrPort is the service's address on a host.
+func (s *space) addrPort(port uint16) netip.AddrPort { return netip.AddrPortFrom(s.ip4, port) }
 
 // enough is how long tests wait for what must happen, and how long a lease lasts whose end they do not wait for. No
 // machine is so busy that it takes longer.
@@ -264,8 +264,8 @@ func eventually(t testing.TB, what string, ok func() bool) {
 	}
 }
 
-// passes reports whether a client of the space can talk to the address.
-func (s *space) passes(address netip.AddrPort) bool {
+// canReach reports whether a client of the space can talk to the address.
+func (s *space) canReach(address netip.AddrPort) bool {
 	c, err := s.dial(address)
 	if err != nil {
 		if !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, syscall.ECONNRESET) {
@@ -274,11 +274,11 @@ func (s *space) passes(address netip.AddrPort) bool {
 		return false
 	}
 	defer c.Close()
-	return talk(c) == nil
+	return roundTrip(c) == nil
 }
 
-// talk sends something and waits for the echo.
-func talk(c net.Conn) error {
+// roundTrip sends something and waits for the echo.
+func roundTrip(c net.Conn) error {
 	_ = c.SetDeadline(time.Now().Add(enough))
 	return ping(c)
 }

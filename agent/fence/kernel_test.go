@@ -29,20 +29,20 @@ type fakeRules struct {
 	unknown  string // has no sets: closing it fails
 }
 
-func (r *fakeRules) call(name string) error {
+func (r *fakeRules) recordCall(name string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.calls = append(r.calls, name)
 	return r.fail[name]
 }
 
-func (r *fakeRules) failing(name string, err error) {
+func (r *fakeRules) failCall(name string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.fail[name] = err
 }
 
-func (r *fakeRules) count(name string) (n int) {
+func (r *fakeRules) countCalls(name string) (n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, c := range r.calls {
@@ -54,7 +54,7 @@ func (r *fakeRules) count(name string) (n int) {
 }
 
 func (r *fakeRules) shut(services []Service) error {
-	if err := r.call("shut"); err != nil {
+	if err := r.recordCall("shut"); err != nil {
 		return err
 	}
 	r.mu.Lock()
@@ -69,7 +69,7 @@ func (r *fakeRules) shut(services []Service) error {
 }
 
 func (r *fakeRules) renew(states func() []state) error {
-	if err := r.call("renew"); err != nil {
+	if err := r.recordCall("renew"); err != nil {
 		return err
 	}
 	r.token()
@@ -89,7 +89,7 @@ func (r *fakeRules) renew(states func() []state) error {
 }
 
 func (r *fakeRules) installRules(makePlan func() plan) error {
-	if err := r.call("arrange"); err != nil {
+	if err := r.recordCall("arrange"); err != nil {
 		return err
 	}
 	p := makePlan()
@@ -103,13 +103,13 @@ func (r *fakeRules) installRules(makePlan func() plan) error {
 	return nil
 }
 
-func (r *fakeRules) listInstances() ([]Shown, error) { return nil, r.call("left") }
+func (r *fakeRules) listInstances() ([]Shown, error) { return nil, r.recordCall("left") }
 
-func (r *fakeRules) checkIntact() error       { return r.call("intact") }
+func (r *fakeRules) checkIntact() error       { return r.recordCall("intact") }
 func (r *fakeRules) changes() <-chan struct{} { return nil }
-func (r *fakeRules) close() error             { return r.call("close") }
+func (r *fakeRules) close() error             { return r.recordCall("close") }
 
-func (r *fakeRules) until(name string) hold.Instant {
+func (r *fakeRules) openUntil(name string) hold.Instant {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.opened[name]
@@ -178,24 +178,24 @@ func TestKernelRenewsAndCloses(t *testing.T) {
 		b.Open("main", Right{Until: until})
 		b.Open("nobody", Right{Endless: true})
 		synctest.Wait()
-		if got := b.rules.until("main"); got != until {
+		if got := b.rules.openUntil("main"); got != until {
 			t.Errorf("open until %v, want %v", got, until)
 		}
 		time.Sleep(time.Second)
 		synctest.Wait()
-		if got := b.rules.until("main"); got != 0 {
+		if got := b.rules.openUntil("main"); got != 0 {
 			t.Error("the end of the right was left to the kernel alone")
 		}
 		time.Sleep(time.Minute)
-		if n := b.rules.count("shut"); n != 1 {
+		if n := b.rules.countCalls("shut"); n != 1 {
 			t.Errorf("closed %d times, want once", n)
 		}
 		b.Open("main", Right{Until: b.now().Add(shortestOpening - 1)})
 		synctest.Wait()
-		if got := b.rules.until("main"); got != 0 {
+		if got := b.rules.openUntil("main"); got != 0 {
 			t.Error("opened for a right that is as good as over")
 		}
-		if n := b.rules.count("renew"); n != 2 {
+		if n := b.rules.countCalls("renew"); n != 2 {
 			t.Errorf("%d renewals, want 2", n)
 		}
 	})
@@ -209,7 +209,7 @@ func TestKernelShortens(t *testing.T) {
 		until := b.now().Add(time.Second)
 		b.Open("main", Right{Until: until})
 		synctest.Wait()
-		if got := b.rules.until("main"); got != until {
+		if got := b.rules.openUntil("main"); got != until {
 			t.Errorf("open until %v, want %v", got, until)
 		}
 	})
@@ -237,10 +237,10 @@ func TestKernelCoalesces(t *testing.T) {
 		if err := b.Healthy(); err != nil {
 			t.Error(err)
 		}
-		if got := b.rules.until("main"); got != 0 {
+		if got := b.rules.openUntil("main"); got != 0 {
 			t.Error("an Open was done after the Shut that followed it")
 		}
-		if n := b.rules.count("renew"); n > 2 {
+		if n := b.rules.countCalls("renew"); n > 2 {
 			t.Errorf("%d renewals for 100 orders at once", n)
 		}
 		if err := b.Shut("main"); err != nil {
@@ -258,7 +258,7 @@ func TestKernelShutBetweenTokenAndClock(t *testing.T) {
 		}
 		b.Open("main", Right{Endless: true})
 		time.Sleep(time.Second)
-		if got := b.rules.until("main"); got != 0 {
+		if got := b.rules.openUntil("main"); got != 0 {
 			t.Error("opened after it was shut")
 		}
 	})
@@ -269,8 +269,8 @@ func TestKernelFailsAndTriesOn(t *testing.T) {
 		b.Open("main", Right{Endless: true})
 		synctest.Wait()
 		bad := errors.New("bad kernel")
-		b.rules.failing("shut", bad)
-		b.rules.failing("arrange", bad)
+		b.rules.failCall("shut", bad)
+		b.rules.failCall("arrange", bad)
 		if err := b.Shut("main"); !errors.Is(err, bad) {
 			t.Errorf("shut: %v, want %v", err, bad)
 		}
@@ -281,20 +281,20 @@ func TestKernelFailsAndTriesOn(t *testing.T) {
 		if err := b.Healthy(); !errors.Is(err, bad) {
 			t.Errorf("healthy is %v, want %v", err, bad)
 		}
-		b.rules.failing("shut", nil)
-		b.rules.failing("arrange", nil)
+		b.rules.failCall("shut", nil)
+		b.rules.failCall("arrange", nil)
 		time.Sleep(2 * retryDelay)
 		synctest.Wait()
-		if got := b.rules.until("main"); got != 0 || b.Healthy() != nil {
+		if got := b.rules.openUntil("main"); got != 0 || b.Healthy() != nil {
 			t.Errorf("open until %v, healthy %v; want it closed at last", got, b.Healthy())
 		}
-		b.rules.failing("renew", errTokenOut)
+		b.rules.failCall("renew", errTokenOut)
 		b.Open("main", Right{Endless: true})
 		time.Sleep(time.Second)
-		b.rules.failing("renew", nil)
+		b.rules.failCall("renew", nil)
 		time.Sleep(2 * retryDelay)
 		synctest.Wait()
-		if b.rules.until("main") == 0 || b.Stats().Late == 0 {
+		if b.rules.openUntil("main") == 0 || b.Stats().Late == 0 {
 			t.Errorf("not opened, or not counted: %+v", b.Stats())
 		}
 	})
@@ -311,7 +311,7 @@ func TestKernelAfterSleep(t *testing.T) {
 		b.slept.Store(int64(time.Minute))
 		time.Sleep(longestLate)
 		synctest.Wait()
-		if got := b.rules.until("main"); got != 0 {
+		if got := b.rules.openUntil("main"); got != 0 {
 			t.Error("still open after the host has slept")
 		}
 	})
@@ -328,7 +328,7 @@ func TestKernelSleepsInRenewal(t *testing.T) {
 		b.Open("main", Right{Until: until})
 		time.Sleep(longestLate)
 		synctest.Wait()
-		if got := b.rules.until("main"); got != until {
+		if got := b.rules.openUntil("main"); got != until {
 			t.Errorf("open until %v, want %v", got, until)
 		}
 	})
@@ -337,21 +337,21 @@ func TestKernelSleepsInRenewal(t *testing.T) {
 func TestKernelLooksAfterItsRules(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *kernelBench) {
 		time.Sleep(10 * checkInterval)
-		if n := b.rules.count("intact"); n < 9 || n > 11 {
+		if n := b.rules.countCalls("intact"); n < 9 || n > 11 {
 			t.Errorf("looked %d times in %v", n, 10*checkInterval)
 		}
-		before := b.rules.count("arrange")
-		b.rules.failing("intact", errLost)
-		b.rules.failing("arrange", errors.New("not now"))
+		before := b.rules.countCalls("arrange")
+		b.rules.failCall("intact", errLost)
+		b.rules.failCall("arrange", errors.New("not now"))
 		time.Sleep(checkInterval + retryDelay)
-		b.rules.failing("intact", nil)
-		b.rules.failing("arrange", nil)
+		b.rules.failCall("intact", nil)
+		b.rules.failCall("arrange", nil)
 		time.Sleep(checkInterval)
 		synctest.Wait()
 		if b.Stats().Rebuilt == 0 {
 			t.Error("not counted")
 		}
-		if b.rules.count("arrange") == before || b.Healthy() != nil {
+		if b.rules.countCalls("arrange") == before || b.Healthy() != nil {
 			t.Error("not put back")
 		}
 	})
@@ -359,18 +359,18 @@ func TestKernelLooksAfterItsRules(t *testing.T) {
 
 func TestKernelGuardWaitsForTheKernel(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *kernelBench) {
-		b.rules.failing("arrange", errors.New("bad kernel"))
+		b.rules.failCall("arrange", errors.New("bad kernel"))
 		other := Service{Name: "other", Port: 3}
 		if err := b.Guard(other, Right{}); err == nil || strings.Contains(strings.Join(b.rules.arranged, ","), "other") {
 			t.Errorf("guard: %v", err)
 		}
-		b.rules.failing("arrange", nil)
+		b.rules.failCall("arrange", nil)
 		if err := b.Guard(other, Right{}); err != nil {
 			t.Error(err)
 		}
-		n := b.rules.count("arrange")
-		if err := b.Guard(other, Right{}); err != nil || b.rules.count("arrange") != n {
-			t.Errorf("guarded again: %v, %d changes", err, b.rules.count("arrange")-n)
+		n := b.rules.countCalls("arrange")
+		if err := b.Guard(other, Right{}); err != nil || b.rules.countCalls("arrange") != n {
+			t.Errorf("guarded again: %v, %d changes", err, b.rules.countCalls("arrange")-n)
 		}
 		if err := b.LetGo("other"); err != nil || strings.Join(b.rules.arranged, ",") != "main" {
 			t.Errorf("let go: %v, %v", err, b.rules.arranged)

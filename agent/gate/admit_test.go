@@ -18,7 +18,7 @@ import (
 func TestWaits(t *testing.T) {
 	forEachCarrier(t, func(t *testing.T, plain bool) {
 		h, other := newHouse(t, plain, nil), newHouse(t, plain, nil)
-		other.serve(time.Minute)
+		other.routeLocal(time.Minute)
 		waits := func() *net.TCPConn {
 			c := h.dial()
 			if _, err := io.WriteString(c, "first "); err != nil {
@@ -36,22 +36,22 @@ func TestWaits(t *testing.T) {
 			roundTrip(t, c, "second")
 		}
 		c := waits()
-		h.serve(time.Minute)
+		h.routeLocal(time.Minute)
 		served(c)
 		h.Route(Route{})
 		mustReset(t, c)
 		c = waits()
-		h.follow(other)
+		h.routeToPartner(other)
 		served(c)
 		// A lease that is over before it is heard of lets nobody in.
 		h.Route(Route{})
 		c = waits()
-		h.serve(-time.Millisecond)
+		h.routeLocal(-time.Millisecond)
 		time.Sleep(20 * time.Millisecond)
 		if s := h.Stats(); s.Waiting != 1 {
 			t.Errorf("with a right that is over: %+v", s)
 		}
-		h.serve(time.Minute)
+		h.routeLocal(time.Minute)
 		served(c)
 	})
 }
@@ -63,14 +63,14 @@ func TestWaitEnds(t *testing.T) {
 	if took := time.Since(began); took < 100*time.Millisecond || took > waitTimeout/2 {
 		t.Errorf("refused after %v", took)
 	}
-	eventually(t, "it is counted", func() bool { return refusals(h, refusedNoRoute) == 1 })
+	eventually(t, "it is counted", func() bool { return countRefusals(h, refusedNoRoute) == 1 })
 	// Without any wait there is one attempt.
 	h = newHouse(t, false, func(o *Options) { o.Wait = 0 })
-	h.serve(time.Minute)
+	h.routeLocal(time.Minute)
 	roundTrip(t, h.dial(), "at once")
 }
 
-func refusals(h *testGate, reason string) int {
+func countRefusals(h *testGate, reason string) int {
 	return int(counterValue(h.t, h.m.refused.WithLabelValues(reason)))
 }
 
@@ -103,7 +103,7 @@ func TestLeavesWhileWaiting(t *testing.T) {
 			eventually(t, "it waits", func() bool { return h.Stats().Waiting == 1 })
 			end(c)
 			eventually(t, "its place is free", func() bool { return h.clients.Load() == 0 })
-			if n := refusals(h, clientGone); n != 1 {
+			if n := countRefusals(h, clientGone); n != 1 {
 				t.Errorf("counted %d times", n)
 			}
 		})
@@ -113,7 +113,7 @@ func TestLeavesWhileWaiting(t *testing.T) {
 // TestDatabaseComesLater: the route is local, but the database does not take connections yet.
 func TestDatabaseComesLater(t *testing.T) {
 	h := newHouse(t, false, nil)
-	h.serve(time.Minute)
+	h.routeLocal(time.Minute)
 	_ = h.db.listen.Close()
 	c := h.dial()
 	eventually(t, "it is tried again", func() bool {
@@ -124,7 +124,7 @@ func TestDatabaseComesLater(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	go h.db.accept(l)
+	go h.db.acceptLoop(l)
 	roundTrip(t, c, "hello")
 }
 
@@ -132,7 +132,7 @@ func TestDatabaseComesLater(t *testing.T) {
 // own time limit, and the client goes to the next primary.
 func TestRightEndsWhileDialing(t *testing.T) {
 	other := newHouse(t, false, nil)
-	other.serve(time.Minute)
+	other.routeLocal(time.Minute)
 	var h *testGate
 	ended := make(chan error, 1)
 	h = newHouse(t, false, func(o *Options) {
@@ -141,13 +141,13 @@ func TestRightEndsWhileDialing(t *testing.T) {
 			if address == other.address {
 				return dial(ctx, address)
 			}
-			h.follow(other)
+			h.routeToPartner(other)
 			<-ctx.Done()
 			ended <- ctx.Err()
 			return nil, ctx.Err()
 		}
 	})
-	h.serve(time.Minute)
+	h.routeLocal(time.Minute)
 	roundTrip(t, h.dial(), "hello")
 	if err := <-ended; !errors.Is(err, context.Canceled) {
 		t.Errorf("the attempt ended with %v, want %v", err, context.Canceled)
@@ -159,12 +159,12 @@ func TestMaxConnections(t *testing.T) {
 		h := newHouse(t, plain, func(o *Options) { o.MaxConnections = 2 })
 		waiting := h.dial()
 		eventually(t, "one waits", func() bool { return h.Stats().Waiting == 1 })
-		h.serve(time.Minute)
+		h.routeLocal(time.Minute)
 		roundTrip(t, waiting, "a")
 		second := h.dial()
 		roundTrip(t, second, "b")
 		mustRefuse(t, h.address)
-		if n := refusals(h, refusedFull); n != 1 {
+		if n := countRefusals(h, refusedFull); n != 1 {
 			t.Errorf("refused %d", n)
 		}
 		_ = second.Close()
@@ -202,8 +202,8 @@ func TestAllow(t *testing.T) {
 				return
 			}
 			mustRefuse(t, h.address)
-			if n := refusals(h, refusedAddress); n != 1 || h.db.came() != 0 {
-				t.Errorf("refused %d, at the database %d", n, h.db.came())
+			if n := countRefusals(h, refusedAddress); n != 1 || h.db.connCount() != 0 {
+				t.Errorf("refused %d, at the database %d", n, h.db.connCount())
 			}
 		})
 	}
@@ -212,7 +212,7 @@ func TestAllow(t *testing.T) {
 // TestSecondListener: one at a time, and again when the first has ended.
 func TestSecondListener(t *testing.T) {
 	h := newHouse(t, false, nil)
-	h.serve(time.Minute)
+	h.routeLocal(time.Minute)
 	c := h.dial()
 	roundTrip(t, c, "hello")
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -282,8 +282,8 @@ func TestMetrics(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	a := newHouse(t, false, func(o *Options) { o.Instance, o.Registerer = "a", reg })
 	b := newHouse(t, false, func(o *Options) { o.Instance, o.Registerer = "b", reg })
-	a.serve(time.Minute)
-	b.follow(a)
+	a.routeLocal(time.Minute)
+	b.routeToPartner(a)
 	roundTrip(t, b.dial(), "hello")
 	values := func() map[string]float64 {
 		families, err := reg.Gather()

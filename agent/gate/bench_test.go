@@ -36,7 +36,7 @@ func BenchmarkCarry(b *testing.B) {
 		b.Fatal(err)
 	}
 	go func() { _ = g.Serve(b.Context(), door) }()
-	g.Route(Route{Local: true, Until: clock().Add(time.Hour), PartnerHosts: loopback()})
+	g.Route(Route{Local: true, Until: clock().Add(time.Hour), PartnerHosts: loopbackAddrs()})
 	for _, size := range []struct {
 		name  string
 		bytes int

@@ -22,10 +22,10 @@ func TestHalfClose(t *testing.T) {
 			for _, first := range []string{"client", "database"} {
 				t.Run(fmt.Sprint(first, " ", size), func(t *testing.T) {
 					h := newHouse(t, plain, nil)
-					arrivals := h.db.arrivals()
-					h.serve(time.Minute)
+					arrivals := h.db.acceptedConns()
+					h.routeLocal(time.Minute)
 					a := h.dial()
-					b := next(t, arrivals)
+					b := nextConn(t, arrivals)
 					if first == "database" {
 						a, b = b, a
 					}
@@ -50,14 +50,14 @@ func TestHalfClose(t *testing.T) {
 func TestBytes(t *testing.T) {
 	forEachCarrier(t, func(t *testing.T, plain bool) {
 		h := newHouse(t, plain, nil)
-		arrivals := h.db.arrivals()
-		h.serve(time.Minute)
+		arrivals := h.db.acceptedConns()
+		h.routeLocal(time.Minute)
 		var all sync.WaitGroup
 		for i := range 8 {
 			c := h.dial()
-			server := next(t, arrivals)
+			server := nextConn(t, arrivals)
 			for j, ends := range [][2]*net.TCPConn{{c, server}, {server, c}} {
-				all.Go(func() { transfer(t, uint64(2*i+j), ends[0], ends[1]) })
+				all.Go(func() { transferRandom(t, uint64(2*i+j), ends[0], ends[1]) })
 			}
 		}
 		all.Wait()
@@ -65,7 +65,7 @@ func TestBytes(t *testing.T) {
 	})
 }
 
-func transfer(t *testing.T, seed uint64, from, to *net.TCPConn) {
+func transferRandom(t *testing.T, seed uint64, from, to *net.TCPConn) {
 	random := rand.New(rand.NewPCG(seed, 1))
 	sent, got := sha256.New(), sha256.New()
 	go func() {
@@ -112,16 +112,16 @@ func TestSlowReader(t *testing.T) {
 	forEachCarrier(t, func(t *testing.T, plain bool) {
 		const streams = 12
 		h := newHouse(t, plain, nil)
-		arrivals := h.db.arrivals()
-		h.serve(time.Minute)
-		before := heap()
+		arrivals := h.db.acceptedConns()
+		h.routeLocal(time.Minute)
+		before := heapBytes()
 		var clients []*net.TCPConn
 		written := make(chan int, streams)
 		chunk := make([]byte, 64<<10)
 		for range streams {
 			c := h.dial()
 			clients = append(clients, c)
-			server := next(t, arrivals)
+			server := nextConn(t, arrivals)
 			go func() {
 				n, still := 0, 0
 				for still < 5 { // as long as nothing moves for a second
@@ -141,13 +141,13 @@ func TestSlowReader(t *testing.T) {
 		for range streams {
 			total += <-written
 		}
-		grown := heap() - before
+		grown := heapBytes() - before
 		t.Logf("%d MB are under way on %d connections; the heap has grown by %d KB", total>>20, streams, grown>>10)
 		// A block for each and what was set aside; the rest is in the kernel's buffers, which bound themselves.
 		if limit := int64(streams*2*blockSize + 4<<20); grown > limit {
 			t.Errorf("the heap has grown by %d, want at most %d", grown, limit)
 		}
-		h.db.handle(func(c net.Conn) {
+		h.db.setHandler(func(c net.Conn) {
 			defer c.Close()
 			_, _ = io.Copy(c, c)
 		})
@@ -167,7 +167,7 @@ func TestSlowReader(t *testing.T) {
 	})
 }
 
-func heap() int64 {
+func heapBytes() int64 {
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
@@ -180,13 +180,13 @@ func TestPeerBreaks(t *testing.T) {
 		for _, first := range []string{"client", "database"} {
 			t.Run(first+" breaks when "+state, func(t *testing.T) {
 				h := newHouse(t, false, nil)
-				arrivals := h.db.arrivals()
-				h.serve(time.Minute)
+				arrivals := h.db.acceptedConns()
+				h.routeLocal(time.Minute)
 				a := h.dial()
-				b := next(t, arrivals)
+				b := nextConn(t, arrivals)
 				// Before a word has gone through, the gate may not know yet that its connection was accepted: a reset
 				// would be one of an attempt, which it makes again.
-				pass(t, a, b)
+				passBytes(t, a, b)
 				if first == "database" {
 					a, b = b, a
 				}
@@ -211,8 +211,8 @@ func TestPeerBreaks(t *testing.T) {
 	}
 }
 
-// pass sends a word through the gate.
-func pass(t *testing.T, from, to net.Conn) {
+// passBytes sends a word through the gate.
+func passBytes(t *testing.T, from, to net.Conn) {
 	t.Helper()
 	word := []byte("hello")
 	if _, err := from.Write(word); err != nil {
@@ -230,13 +230,13 @@ func pass(t *testing.T, from, to net.Conn) {
 func TestSlowReaderOfMessages(t *testing.T) {
 	forEachCarrier(t, func(t *testing.T, plain bool) {
 		h := newHouse(t, plain, func(o *Options) { o.Threads = 1 })
-		arrivals := h.db.arrivals()
-		h.serve(time.Minute)
+		arrivals := h.db.acceptedConns()
+		h.routeLocal(time.Minute)
 		chatter := h.dial()
-		answerer := next(t, arrivals)
+		answerer := nextConn(t, arrivals)
 		go func() { _, _ = io.Copy(answerer, answerer) }()
 		slow := h.dial()
-		server := next(t, arrivals)
+		server := nextConn(t, arrivals)
 		message := bytes.Repeat([]byte("message "), 1000) // less than a block
 		sent := 0
 		for {
@@ -272,12 +272,12 @@ func TestNothingIsLeft(t *testing.T) {
 		run := func() {
 			h := newHouse(t, plain, nil)
 			other := newHouse(t, plain, nil)
-			arrivals := h.db.arrivals()
-			h.serve(time.Minute)
+			arrivals := h.db.acceptedConns()
+			h.routeLocal(time.Minute)
 			var mine []net.Conn
 			for i := range 30 {
 				c := h.dial()
-				server := next(t, arrivals)
+				server := nextConn(t, arrivals)
 				mine = append(mine, c, server)
 				go func() { _, _ = io.CopyN(server, zeros{}, 4<<20) }()
 				switch i % 3 {
@@ -290,7 +290,7 @@ func TestNothingIsLeft(t *testing.T) {
 				}
 			}
 			h.Route(Route{})
-			h.follow(other)
+			h.routeToPartner(other)
 			mine = append(mine, h.dial())
 			// More than one, if the lease ended while a connection to the database was being made.
 			eventually(t, "one waits at the other", func() bool { return other.Stats().Waiting >= 1 })
@@ -303,17 +303,17 @@ func TestNothingIsLeft(t *testing.T) {
 			}
 		}
 		run()
-		files, routines := descriptors(t), runtime.NumGoroutine()
+		files, routines := countDescriptors(t), runtime.NumGoroutine()
 		for range 3 {
 			run()
 		}
 		eventually(t, fmt.Sprintf("%d goroutines and %d descriptors are left", routines, files), func() bool {
-			return runtime.NumGoroutine() <= routines && descriptors(t) <= files
+			return runtime.NumGoroutine() <= routines && countDescriptors(t) <= files
 		})
 	})
 }
 
-func descriptors(t *testing.T) int {
+func countDescriptors(t *testing.T) int {
 	entries, err := os.ReadDir("/proc/self/fd")
 	if err != nil {
 		t.Skip("this system does not list a process's descriptors")

@@ -130,7 +130,7 @@ func TestFrozenStream(t *testing.T) {
 	var most int64
 	for range 5 {
 		db := newDatabase(t, "127.0.0.1")
-		db.handle(func(c net.Conn) { _, _ = io.Copy(c, zeros{}) })
+		db.setHandler(func(c net.Conn) { _, _ = io.Copy(c, zeros{}) })
 		gate := startChild(t, db.address)
 		c := dial(t, gate.address)
 		if _, err := io.CopyN(io.Discard, c, 50<<20); err != nil {
@@ -157,7 +157,7 @@ func readSent(t *testing.T, c *net.TCPConn) {
 	buf := make([]byte, 1<<20)
 	// Bytes that go from one buffer to the other while both are looked at may be in neither; they are there next time.
 	for empty := 0; empty < 2; {
-		if !buffered(t, c) {
+		if !isBuffered(t, c) {
 			empty++
 			continue
 		}
@@ -170,8 +170,8 @@ func readSent(t *testing.T, c *net.TCPConn) {
 	_ = c.SetReadDeadline(time.Time{})
 }
 
-// buffered reports whether the kernel has bytes that were sent to an end of a connection on this host and not read.
-func buffered(t *testing.T, c *net.TCPConn) bool {
+// isBuffered reports whether the kernel has bytes that were sent to an end of a connection on this host and not read.
+func isBuffered(t *testing.T, c *net.TCPConn) bool {
 	t.Helper()
 	list, err := os.ReadFile("/proc/net/tcp")
 	if err != nil {
@@ -194,12 +194,12 @@ func buffered(t *testing.T, c *net.TCPConn) bool {
 // nowhere.
 func TestFrozenMessages(t *testing.T) {
 	db := newDatabase(t, "127.0.0.1")
-	arrivals := db.arrivals()
+	arrivals := db.acceptedConns()
 	gate := startChild(t, db.address)
 	var clients, servers []*net.TCPConn
 	for range 20 {
 		c := dial(t, gate.address)
-		s := next(t, arrivals)
+		s := nextConn(t, arrivals)
 		clients, servers = append(clients, c), append(servers, s)
 		for _, ends := range [][2]*net.TCPConn{{c, s}, {s, c}} {
 			if _, err := io.WriteString(ends[0], "in time"); err != nil {
@@ -233,7 +233,7 @@ func TestFrozenMessages(t *testing.T) {
 func TestIdle(t *testing.T) {
 	const connections = 5000
 	db := newDatabase(t, "127.0.0.1")
-	arrivals := db.arrivals()
+	arrivals := db.acceptedConns()
 	gate := startChild(t, db.address)
 	const atOnce = 100
 	talk := func(from, to []*net.TCPConn) {
@@ -254,12 +254,12 @@ func TestIdle(t *testing.T) {
 			clients = append(clients, dial(t, gate.address))
 		}
 		for range atOnce {
-			servers = append(servers, next(t, arrivals))
+			servers = append(servers, nextConn(t, arrivals))
 		}
 		talk(clients, servers)
 		talk(servers, clients)
 	}
-	memory := resident(t, gate.Process.Pid)
+	memory := residentSize(t, gate.Process.Pid)
 	t.Logf("%d idle connections: %.1f MB", connections, float64(memory)/1e6)
 	if memory > 100e6 && !raceDetector {
 		t.Errorf("the process has %d bytes", memory)
@@ -273,7 +273,7 @@ func TestIdle(t *testing.T) {
 	}
 }
 
-func resident(t *testing.T, pid int) int64 {
+func residentSize(t *testing.T, pid int) int64 {
 	t.Helper()
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {

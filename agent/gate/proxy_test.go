@@ -21,9 +21,9 @@ func TestProxyProtocol(t *testing.T) {
 				t.Run(host+" "+way, func(t *testing.T) {
 					proxied := func(o *Options) { o.ProxyProtocol = true }
 					front, primary := newHouseOn(t, host, plain, nil), newHouseOn(t, host, plain, proxied)
-					arrivals := primary.db.arrivals()
-					primary.serve(time.Minute)
-					front.follow(primary)
+					arrivals := primary.db.acceptedConns()
+					primary.routeLocal(time.Minute)
+					front.routeToPartner(primary)
 					if way == "local" {
 						front = primary
 					}
@@ -31,7 +31,7 @@ func TestProxyProtocol(t *testing.T) {
 					if _, err := io.WriteString(c, "hello"); err != nil {
 						t.Fatal(err)
 					}
-					server := next(t, arrivals)
+					server := nextConn(t, arrivals)
 					r := bufio.NewReader(server)
 					header, err := proxyproto.Read(r)
 					if err != nil {
@@ -64,8 +64,8 @@ func TestAllowByGate(t *testing.T) {
 	for _, tt := range tests {
 		front := newHouse(t, false, nil)
 		primary := newHouse(t, false, func(o *Options) { o.Allow = []netip.Prefix{netip.MustParsePrefix(tt.allow)} })
-		primary.serve(time.Minute)
-		front.follow(primary)
+		primary.routeLocal(time.Minute)
+		front.routeToPartner(primary)
 		if tt.ok {
 			roundTrip(t, front.dial(), "hello")
 		} else {
@@ -79,8 +79,8 @@ func TestNoLoop(t *testing.T) {
 	forEachCarrier(t, func(t *testing.T, plain bool) {
 		brief := func(o *Options) { o.Wait = 300 * time.Millisecond }
 		a, b := newHouse(t, plain, brief), newHouse(t, plain, brief)
-		a.follow(b)
-		b.follow(a)
+		a.routeToPartner(b)
+		b.routeToPartner(a)
 		began := time.Now()
 		if err := mustEnd(t, a.dial()); err == nil {
 			t.Error("it ends without an error")
@@ -94,11 +94,11 @@ func TestNoLoop(t *testing.T) {
 		}
 		// A connection that a gate has handed on is served as soon as its gate may.
 		a, b = newHouse(t, plain, nil), newHouse(t, plain, nil)
-		a.follow(b)
-		b.follow(a)
+		a.routeToPartner(b)
+		b.routeToPartner(a)
 		c := a.dial()
 		eventually(t, "it waits at the other gate", func() bool { return b.Stats().Waiting == 1 })
-		b.serve(time.Minute)
+		b.routeLocal(time.Minute)
 		roundTrip(t, c, "hello")
 	})
 }
@@ -150,8 +150,8 @@ func TestHeaderDetection(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			h := newHouse(t, false, nil)
-			arrivals := h.db.arrivals()
-			h.serve(time.Minute)
+			arrivals := h.db.acceptedConns()
+			h.routeLocal(time.Minute)
 			from := h.dial
 			if tt.gates {
 				from = func() *net.TCPConn { return dialFromGateHost(t, h.address) }
@@ -165,7 +165,7 @@ func TestHeaderDetection(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			server := next(t, arrivals)
+			server := nextConn(t, arrivals)
 			got := make([]byte, len(tt.want))
 			if _, err := io.ReadFull(server, got); err != nil || string(got) != tt.want {
 				t.Errorf("the database got %.60q, %v; want %.60q", got, err, tt.want)
@@ -219,8 +219,8 @@ func dialFromGateHost(t *testing.T, address string) *net.TCPConn {
 func TestSilentClient(t *testing.T) {
 	t.Parallel()
 	h := newHouse(t, false, nil)
-	h.db.handle(func(c net.Conn) { _, _ = io.WriteString(c, "welcome") })
-	h.serve(time.Minute)
+	h.db.setHandler(func(c net.Conn) { _, _ = io.WriteString(c, "welcome") })
+	h.routeLocal(time.Minute)
 	c := dialFromGateHost(t, h.address)
 	got := make([]byte, 7)
 	_ = c.SetReadDeadline(time.Now().Add(waitTimeout))
@@ -232,13 +232,13 @@ func TestSilentClient(t *testing.T) {
 // TestGateWithoutClient: a gate header without a client address is refused, regardless of the allow list.
 func TestGateWithoutClient(t *testing.T) {
 	h := newHouse(t, false, nil)
-	h.serve(time.Minute)
+	h.routeLocal(time.Minute)
 	c := dialFromGateHost(t, h.address)
 	if _, err := c.Write(gateHello(t, gateGreet+"x", proxyproto.LOCAL)); err != nil {
 		t.Fatal(err)
 	}
 	mustReset(t, c)
-	if n := refusals(h, refusedHeader); n != 1 {
+	if n := countRefusals(h, refusedHeader); n != 1 {
 		t.Errorf("refused %d", n)
 	}
 }

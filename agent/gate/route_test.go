@@ -51,10 +51,10 @@ func TestWay(t *testing.T) {
 func TestLocal(t *testing.T) {
 	forEachCarrier(t, func(t *testing.T, plain bool) {
 		h := newHouse(t, plain, nil)
-		h.serve(time.Minute)
+		h.routeLocal(time.Minute)
 		c := h.dial()
 		roundTrip(t, c, "hello")
-		h.serve(2 * time.Minute)
+		h.routeLocal(2 * time.Minute)
 		h.Route(Route{Local: true, Endless: true})
 		roundTrip(t, c, "again")
 		// Bytes are counted after they have been passed.
@@ -72,21 +72,21 @@ func TestLocal(t *testing.T) {
 func TestPartner(t *testing.T) {
 	forEachCarrier(t, func(t *testing.T, plain bool) {
 		mirror, primary := newHouse(t, plain, nil), newHouse(t, plain, nil)
-		primary.serve(time.Minute)
-		mirror.follow(primary)
+		primary.routeLocal(time.Minute)
+		mirror.routeToPartner(primary)
 		c := mirror.dial()
 		roundTrip(t, c, "hello")
-		if mirror.db.came() != 0 || primary.db.came() != 1 {
-			t.Errorf("connections: %d at the mirror's database, %d at the primary's", mirror.db.came(), primary.db.came())
+		if mirror.db.connCount() != 0 || primary.db.connCount() != 1 {
+			t.Errorf("connections: %d at the mirror's database, %d at the primary's", mirror.db.connCount(), primary.db.connCount())
 		}
 		if s := mirror.Stats(); s.Partner != 1 || s.Local != 0 {
 			t.Errorf("at the mirror's gate: %+v", s)
 		}
 		// A lease of its own, and the partner is not primary any more.
-		mirror.serve(time.Minute)
+		mirror.routeLocal(time.Minute)
 		mustReset(t, c)
 		roundTrip(t, mirror.dial(), "here")
-		if mirror.db.came() != 1 {
+		if mirror.db.connCount() != 1 {
 			t.Error("the new connection is not at the new primary")
 		}
 		eventually(t, "the old relay is off the list", func() bool { // the client hears of its end first
@@ -100,19 +100,19 @@ func TestCut(t *testing.T) {
 	end := map[string]func(h *testGate){
 		"right lost":    func(h *testGate) { h.Route(Route{}) },
 		"to partner":    func(h *testGate) { h.Route(Route{Partner: "127.0.0.1:1"}) },
-		"own clock":     func(h *testGate) { h.serve(5 * time.Millisecond) },
-		"late renewal":  func(h *testGate) { h.serve(-time.Millisecond) },
-		"serving again": func(h *testGate) { h.Route(Route{}); h.serve(time.Minute) },
+		"own clock":     func(h *testGate) { h.routeLocal(5 * time.Millisecond) },
+		"late renewal":  func(h *testGate) { h.routeLocal(-time.Millisecond) },
+		"serving again": func(h *testGate) { h.Route(Route{}); h.routeLocal(time.Minute) },
 	}
 	for name, end := range end {
 		t.Run(name, func(t *testing.T) {
 			forEachCarrier(t, func(t *testing.T, plain bool) {
 				h := newHouse(t, plain, nil)
-				arrivals := h.db.arrivals()
+				arrivals := h.db.acceptedConns()
 				for range 15 {
-					h.serve(time.Minute)
+					h.routeLocal(time.Minute)
 					c := h.dial()
-					server := next(t, arrivals)
+					server := nextConn(t, arrivals)
 					eventually(t, "it is carried", func() bool { return h.Stats().Local == 1 })
 					end(h)
 					mustReset(t, c)
@@ -159,7 +159,7 @@ func TestClockBeforeTransfer(t *testing.T) {
 				var now atomic.Int64
 				now.Store(1000)
 				db := newDatabase(t, "127.0.0.1")
-				arrivals := db.arrivals()
+				arrivals := db.acceptedConns()
 				g := New(Options{Clock: func() hold.Instant { return hold.Instant(now.Load()) }})
 				if err := g.startCarriers(); err != nil {
 					t.Fatal(err)
@@ -173,7 +173,7 @@ func TestClockBeforeTransfer(t *testing.T) {
 				}
 				g.clients.Add(1)
 				g.startRelay(&relay{way: w, client: gateSide, server: toServer})
-				server := next(t, arrivals)
+				server := nextConn(t, arrivals)
 				talk := func(from, to net.Conn) {
 					if _, err := io.WriteString(from, "in time"); err != nil {
 						t.Fatal(err)
@@ -225,7 +225,7 @@ func socketPair(t *testing.T) (a, b *net.TCPConn) {
 func BenchmarkRenewal(b *testing.B) {
 	clock := clockFrom(time.Now())
 	g := New(Options{Clock: clock})
-	r := Route{Local: true, PartnerHosts: loopback()}
+	r := Route{Local: true, PartnerHosts: loopbackAddrs()}
 	for b.Loop() {
 		r.Until = clock().Add(time.Minute)
 		g.Route(r)

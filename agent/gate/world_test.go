@@ -41,11 +41,11 @@ type carriage struct {
 	plain bool
 }
 
-func carriages() []carriage { return []carriage{{"fast", false}, {"plain", true}} }
+func carrierModes() []carriage { return []carriage{{"fast", false}, {"plain", true}} }
 
 // forEachCarrier runs a test with the system's carriers and with the plain one.
 func forEachCarrier(t *testing.T, f func(t *testing.T, plain bool)) {
-	for _, c := range carriages() {
+	for _, c := range carrierModes() {
 		t.Run(c.name, func(t *testing.T) { f(t, c.plain) })
 	}
 }
@@ -105,20 +105,20 @@ func (w tester) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// serve gives the gate a lease for a while.
-func (h *testGate) serve(d time.Duration) {
-	h.Route(Route{Local: true, Until: h.clock().Add(d), PartnerHosts: loopback()})
+// routeLocal gives the gate a lease for a while.
+func (h *testGate) routeLocal(d time.Duration) {
+	h.Route(Route{Local: true, Until: h.clock().Add(d), PartnerHosts: loopbackAddrs()})
 }
 
-func (h *testGate) follow(partner *testGate) {
-	h.Route(Route{Partner: partner.address, PartnerHosts: loopback()})
+func (h *testGate) routeToPartner(partner *testGate) {
+	h.Route(Route{Partner: partner.address, PartnerHosts: loopbackAddrs()})
 }
 
 // gateHost is the address that gates connect from here, so that they can be told from clients; ::1 has no such
 // neighbor.
 const gateHost = "127.0.0.2"
 
-func loopback() []netip.Addr {
+func loopbackAddrs() []netip.Addr {
 	return []netip.Addr{netip.MustParseAddr(gateHost), netip.MustParseAddr("::1")}
 }
 
@@ -233,22 +233,22 @@ func newDatabase(t testing.TB, host string) *database {
 		t.Fatal(err)
 	}
 	d := &database{t: t, address: l.Addr().String(), listen: l}
-	d.handle(func(c net.Conn) {
+	d.setHandler(func(c net.Conn) {
 		defer c.Close()
 		_, _ = io.Copy(c, c)
 	})
-	go d.accept(l)
+	go d.acceptLoop(l)
 	t.Cleanup(d.close)
 	return d
 }
 
-func (d *database) handle(f func(net.Conn)) {
+func (d *database) setHandler(f func(net.Conn)) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.serve = f
 }
 
-func (d *database) accept(l net.Listener) {
+func (d *database) acceptLoop(l net.Listener) {
 	for {
 		c, err := l.Accept()
 		if err != nil {
@@ -262,8 +262,8 @@ func (d *database) accept(l net.Listener) {
 	}
 }
 
-// came is how many connections there have been.
-func (d *database) came() int {
+// connCount is how many connections there have been.
+func (d *database) connCount() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return len(d.conns)
@@ -278,14 +278,14 @@ func (d *database) close() {
 	}
 }
 
-// arrivals makes the database hand its connections to the test.
-func (d *database) arrivals() <-chan *net.TCPConn {
+// acceptedConns makes the database hand its connections to the test.
+func (d *database) acceptedConns() <-chan *net.TCPConn {
 	ch := make(chan *net.TCPConn, 10000)
-	d.handle(func(c net.Conn) { ch <- c.(*net.TCPConn) })
+	d.setHandler(func(c net.Conn) { ch <- c.(*net.TCPConn) })
 	return ch
 }
 
-func next(t testing.TB, ch <-chan *net.TCPConn) *net.TCPConn {
+func nextConn(t testing.TB, ch <-chan *net.TCPConn) *net.TCPConn {
 	t.Helper()
 	select {
 	case c := <-ch:

@@ -9,29 +9,29 @@ import (
 // Who awaits hooks goes on when they have ended, or when his own time is over; then they go on too. Only hooks that
 // name the event are asked: those for all events are from before it was there.
 func TestAwait(t *testing.T) {
-	script := "touch $0/asked; " + until("go") + "touch $0/told"
+	script := "touch $0/asked; " + waitScript("go") + "touch $0/told"
 	releasing := Hook{On: []Name{Releasing}, Command: []string{"/bin/sh", "-c", script, "DIR"}}
 	b := newBenchOf(t, releasing, Hook{Command: []string{"/bin/sh", "-c", "touch $0/all", "DIR"}})
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		b.Await(t.Context(), event("main", Releasing, 7))
+		b.Await(t.Context(), newEvent("main", Releasing, 7))
 	}()
-	b.await("asked")
+	b.awaitFile("asked")
 	select {
 	case <-done:
 		t.Fatal("the hook was not waited for")
 	default:
 	}
-	b.make("go")
+	b.createFile("go")
 	<-done
-	b.await("told")
-	if got := b.wait(1); len(got) != 1 || !got[0].OK || got[0].Event != Releasing {
+	b.awaitFile("told")
+	if got := b.awaitResults(1); len(got) != 1 || !got[0].OK || got[0].Event != Releasing {
 		t.Errorf("results %+v", got)
 	}
 	short, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
-	newBenchOf(t, Hook{On: []Name{Releasing}, Command: []string{"/bin/sleep", "60"}}).Await(short, event("main", Releasing, 7))
-	b.Await(t.Context(), event("main", Primary, 8)) // and one that only the other wants
-	b.await("all")
+	newBenchOf(t, Hook{On: []Name{Releasing}, Command: []string{"/bin/sleep", "60"}}).Await(short, newEvent("main", Releasing, 7))
+	b.Await(t.Context(), newEvent("main", Primary, 8)) // and one that only the other wants
+	b.awaitFile("all")
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/witnessd/witnessd/test/standstill"
 )
 
-// gone waits until no process of the group is left.
-func gone(t *testing.T, group int) {
+// expectGroupGone waits until no process of the group is left.
+func expectGroupGone(t *testing.T, group int) {
 	t.Helper()
 	defer syscall.Kill(-group, syscall.SIGKILL)
 	eventually(t, "nothing of the command's group runs", func() bool {
@@ -24,7 +24,7 @@ func gone(t *testing.T, group int) {
 	})
 }
 
-func number(t *testing.T, s string) int {
+func mustAtoi(t *testing.T, s string) int {
 	t.Helper()
 	n, err := strconv.Atoi(strings.TrimSpace(s))
 	if err != nil {
@@ -53,9 +53,9 @@ func TestTimeLimit(t *testing.T) {
 				Command: []string{"/bin/sh", "-c", "began() { echo $$ > $0/pid; touch $0/began; }; " + tt.script, "DIR"}})
 			times, end := make(chan time.Duration, 3), make(chan time.Time)
 			b.after = func(d time.Duration) <-chan time.Time { times <- d; return end }
-			b.Run(event("main", Primary, 1))
-			b.await("began")
-			group := number(t, b.file("pid"))
+			b.Run(newEvent("main", Primary, 1))
+			b.awaitFile("began")
+			group := mustAtoi(t, b.file("pid"))
 			if tt.name == "is stopped" {
 				standstill.Stop(t, group)
 			}
@@ -67,17 +67,17 @@ func TestTimeLimit(t *testing.T) {
 				select {
 				case end <- time.Time{}:
 				case <-b.news:
-					t.Fatalf("it did not need %v: %+v", want, b.wait(1))
+					t.Fatalf("it did not need %v: %+v", want, b.awaitResults(1))
 				}
 			}
 			runOut(limit)
 			if tt.force {
 				runOut(grace)
 			}
-			if got := b.wait(1)[0]; got.OK || !strings.HasPrefix(got.Detail, "ended at its time limit of 1s") {
+			if got := b.awaitResults(1)[0]; got.OK || !strings.HasPrefix(got.Detail, "ended at its time limit of 1s") {
 				t.Errorf("%+v", got)
 			}
-			gone(t, group)
+			expectGroupGone(t, group)
 			if tt.name == "clears up first" {
 				b.file("clear")
 			}
@@ -89,9 +89,9 @@ func TestTimeLimit(t *testing.T) {
 // left alone.
 func TestLeftBehind(t *testing.T) {
 	b := newBench(t, `sleep 600 & echo $! > $0/pid; echo started`, "echo next")
-	b.Run(event("main", Primary, 1))
-	done := b.wait(2)
-	pid := number(t, b.file("pid"))
+	b.Run(newEvent("main", Primary, 1))
+	done := b.awaitResults(2)
+	pid := mustAtoi(t, b.file("pid"))
 	defer syscall.Kill(pid, syscall.SIGKILL)
 	if got := done[0]; !got.OK || got.Detail != "left something running that holds its output: started" {
 		t.Errorf("%+v", got)
@@ -117,8 +117,8 @@ func TestInheritsNoFiles(t *testing.T) {
 	}
 	defer listener.Close()
 	b := newBenchOf(t, Hook{Command: []string{"/bin/sh", "-c", `for f in /proc/self/fd/*; do readlink $f; done; pwd`}})
-	b.Run(event("main", Primary, 1))
-	got := strings.Fields(b.wait(1)[0].Detail)
+	b.Run(newEvent("main", Primary, 1))
+	got := strings.Fields(b.awaitResults(1)[0].Detail)
 	// Standard input, the pipe twice, and the directory; nothing else.
 	var open []string
 	for _, f := range got {
@@ -136,19 +136,19 @@ func TestLikeOthers(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("only root may be ahead of others")
 	}
-	favour(t, -5, "500") // less than 0 is not for every root
+	raisePriority(t, -5, "500") // less than 0 is not for every root
 	// The runner does it when the hook runs already, the score last.
 	b := newBench(t, `while grep -q 500 /proc/$$/oom_score_adj; do sleep 0.01; done
 		cat /proc/$$/oom_score_adj; cut -d' ' -f19 /proc/$$/stat; ps -o pgid= -p $$; echo $$`)
-	b.Run(event("main", Primary, 1))
-	got := strings.Fields(b.wait(1)[0].Detail)
+	b.Run(newEvent("main", Primary, 1))
+	got := strings.Fields(b.awaitResults(1)[0].Detail)
 	if len(got) != 4 || got[0] != "0" || got[1] != "0" || got[2] != got[3] {
 		t.Errorf("out-of-memory score, nice value, group and process: %v", got)
 	}
 }
 
-// favour makes this process, all threads of it, what an agent is in its unit, for the time of a test.
-func favour(t *testing.T, nice int, score string) {
+// raisePriority makes this process, all threads of it, what an agent is in its unit, for the time of a test.
+func raisePriority(t *testing.T, nice int, score string) {
 	t.Helper()
 	set := func(nice int, score string) {
 		tasks, err := os.ReadDir("/proc/self/task")
@@ -156,7 +156,7 @@ func favour(t *testing.T, nice int, score string) {
 			t.Fatal(err)
 		}
 		for _, task := range tasks {
-			if err := syscall.Setpriority(syscall.PRIO_PROCESS, number(t, task.Name()), nice); err != nil &&
+			if err := syscall.Setpriority(syscall.PRIO_PROCESS, mustAtoi(t, task.Name()), nice); err != nil &&
 				!errors.Is(err, syscall.ESRCH) {
 				t.Fatal(err)
 			}

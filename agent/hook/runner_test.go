@@ -55,8 +55,8 @@ func newBenchOf(t *testing.T, hooks ...Hook) *bench {
 // enough is how long tests wait for what must happen. No machine is so busy that it takes longer.
 const enough = time.Minute
 
-// wait returns the results once there are so many.
-func (b *bench) wait(n int) []Result {
+// awaitResults returns the results once there are so many.
+func (b *bench) awaitResults(n int) []Result {
 	b.t.Helper()
 	late := time.After(enough)
 	for {
@@ -82,8 +82,8 @@ func (b *bench) file(name string) string {
 	return string(raw)
 }
 
-// await waits until a command has made a file.
-func (b *bench) await(name string) {
+// awaitFile waits until a command has made a file.
+func (b *bench) awaitFile(name string) {
 	b.t.Helper()
 	eventually(b.t, "a command has made "+name, func() bool {
 		_, err := os.Stat(filepath.Join(b.dir, name))
@@ -100,16 +100,16 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-func (b *bench) make(name string) {
+func (b *bench) createFile(name string) {
 	if err := os.WriteFile(filepath.Join(b.dir, name), nil, 0o600); err != nil {
 		b.t.Fatal(err)
 	}
 }
 
-// until is shell for: wait for a file.
-func until(name string) string { return "while ! test -e $0/" + name + "; do sleep 0.01; done; " }
+// waitScript is shell for: wait for a file.
+func waitScript(name string) string { return "while ! test -e $0/" + name + "; do sleep 0.01; done; " }
 
-func event(instance string, name Name, epoch uint64) Event {
+func newEvent(instance string, name Name, epoch uint64) Event {
 	return Event{
 		Change: Change{Name: name, Role: "primary", OldRole: "mirror"}, Pair: "payroll", PairID: "p-1", Host: "db1",
 		Instance: instance, Partner: "db2", Engine: "postgres", Epoch: epoch, Reason: "an operator asked",
@@ -117,7 +117,7 @@ func event(instance string, name Name, epoch uint64) Event {
 }
 
 func TestEnvironment(t *testing.T) {
-	e := event("main", Primary, 7)
+	e := newEvent("main", Primary, 7)
 	e.Reason = "a\x00b"
 	inherited := map[string]string{"PATH": "/sbin", "TZ": "UTC", "HOME": "/root", "NOTIFY_SOCKET": "/run/x", "LD_PRELOAD": "x"}
 	got := buildEnv(e, 42, func(name string) (string, bool) { v, ok := inherited[name]; return v, ok })
@@ -139,8 +139,8 @@ func TestEnvironmentOfACommand(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", "/run/systemd/notify")
 	t.Setenv("TZ", "UTC")
 	b := newBenchOf(t, Hook{Command: []string{"/usr/bin/env"}})
-	b.Run(event("main", Primary, 7))
-	got := b.wait(1)[0]
+	b.Run(newEvent("main", Primary, 7))
+	got := b.awaitResults(1)[0]
 	if !got.OK || !strings.Contains(got.Detail, "WITNESS_EPOCH=7") || !strings.Contains(got.Detail, "TZ=UTC") ||
 		strings.Contains(got.Detail, "NOTIFY_SOCKET") || strings.Contains(got.Detail, "HOME=") {
 		t.Errorf("%+v", got)
@@ -166,15 +166,15 @@ func TestResults(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			b := newBench(t, tt.script)
-			b.Run(event("main", Mirror, 1))
-			if got := b.wait(1)[0]; got.OK != tt.ok || got.Detail != tt.detail {
+			b.Run(newEvent("main", Mirror, 1))
+			if got := b.awaitResults(1)[0]; got.OK != tt.ok || got.Detail != tt.detail {
 				t.Errorf("%+v", got)
 			}
 		})
 	}
 	b := newBenchOf(t, Hook{Command: []string{"/nowhere/program"}})
-	b.Run(event("main", Mirror, 1))
-	if got := b.wait(1)[0]; got.OK || !strings.HasPrefix(got.Detail, "not started: ") {
+	b.Run(newEvent("main", Mirror, 1))
+	if got := b.awaitResults(1)[0]; got.OK || !strings.HasPrefix(got.Detail, "not started: ") {
 		t.Errorf("%+v", got)
 	}
 }
@@ -182,8 +182,8 @@ func TestResults(t *testing.T) {
 // TestEndOfTheOutputIsKept: of much output, in the order in which it was printed.
 func TestEndOfTheOutputIsKept(t *testing.T) {
 	b := newBench(t, `i=0; while test $i -lt 20000; do echo "line $i"; i=$((i+1)); done; echo last words; exit 1`)
-	b.Run(event("main", Mirror, 1))
-	got := b.wait(1)[0].Detail
+	b.Run(newEvent("main", Mirror, 1))
+	got := b.awaitResults(1)[0].Detail
 	if !strings.HasPrefix(got, "exit status 1: ...") || !strings.HasSuffix(got, "line 19998 line 19999 last words") ||
 		len(got) > keptOutput+30 {
 		t.Errorf("%q", got)
@@ -202,15 +202,15 @@ func TestOrder(t *testing.T) {
 	slow := `sleep 0.05; echo "$WITNESS_EVENT $WITNESS_EPOCH $WITNESS_SEQUENCE slow" >> $0/log`
 	quick := `echo "$WITNESS_EVENT $WITNESS_EPOCH $WITNESS_SEQUENCE quick" >> $0/log`
 	b := newBench(t, slow, quick)
-	b.Run(event("main", Fenced, 4))
-	b.Run(event("main", Mirror, 5))
-	b.Run(event("main", Primary, 6))
-	b.wait(6)
+	b.Run(newEvent("main", Fenced, 4))
+	b.Run(newEvent("main", Mirror, 5))
+	b.Run(newEvent("main", Primary, 6))
+	b.awaitResults(6)
 	want := "fenced 4 1 slow\nfenced 4 2 quick\nmirror 5 3 slow\nmirror 5 4 quick\nprimary 6 5 slow\nprimary 6 6 quick\n"
 	if got := b.file("log"); got != want {
 		t.Errorf("got\n%s", got)
 	}
-	for i, r := range b.wait(6) {
+	for i, r := range b.awaitResults(6) {
 		if r.Sequence != uint64(i+1) || !r.OK {
 			t.Errorf("result %d: %+v", i, r)
 		}
@@ -219,10 +219,10 @@ func TestOrder(t *testing.T) {
 
 // TestSideBySide: one instance's hook does not hold up another's. Each waits here for the other to begin.
 func TestSideBySide(t *testing.T) {
-	b := newBench(t, "touch $0/$WITNESS_INSTANCE; "+until("a")+until("b"))
-	b.Run(event("a", Primary, 1))
-	b.Run(event("b", Primary, 1))
-	for _, r := range b.wait(2) {
+	b := newBench(t, "touch $0/$WITNESS_INSTANCE; "+waitScript("a")+waitScript("b"))
+	b.Run(newEvent("a", Primary, 1))
+	b.Run(newEvent("b", Primary, 1))
+	for _, r := range b.awaitResults(2) {
 		if !r.OK {
 			t.Errorf("%+v", r)
 		}
@@ -236,12 +236,12 @@ func TestWhichHooksRun(t *testing.T) {
 		Hook{Instances: []string{"other"}, Command: []string{"/bin/echo", "other only"}},
 		Hook{On: []Name{Fenced, Primary}, Instances: []string{"main"}, Command: []string{"/bin/echo", "both"}},
 		Hook{Command: command})
-	b.Run(event("main", Primary, 1))
-	b.Run(event("main", Mirror, 1))
-	b.wait(4)
-	b.Run(event("other", Fenced, 1))
+	b.Run(newEvent("main", Primary, 1))
+	b.Run(newEvent("main", Mirror, 1))
+	b.awaitResults(4)
+	b.Run(newEvent("other", Fenced, 1))
 	var got []string
-	for _, r := range b.wait(6) {
+	for _, r := range b.awaitResults(6) {
 		got = append(got, fmt.Sprint(r.Event, " ", r.Detail))
 	}
 	if want := []string{"primary primary only", "primary both", "primary ", "mirror ", "fenced other only", "fenced "}; !slices.Equal(got, want) {
@@ -252,12 +252,12 @@ func TestWhichHooksRun(t *testing.T) {
 // TestNeverBlocks: Run never waits for hooks, and the newest event is delivered. The first hook exits only after
 // all events are queued.
 func TestNeverBlocks(t *testing.T) {
-	b := newBench(t, "echo $WITNESS_EPOCH >> $0/log; touch $0/began; "+until("go"), "true")
-	b.Run(event("main", Primary, 1))
-	b.await("began")
+	b := newBench(t, "echo $WITNESS_EPOCH >> $0/log; touch $0/began; "+waitScript("go"), "true")
+	b.Run(newEvent("main", Primary, 1))
+	b.awaitFile("began")
 	const events = 1000
 	for epoch := uint64(2); epoch <= events; epoch++ {
-		b.Run(event("main", Primary, epoch))
+		b.Run(newEvent("main", Primary, epoch))
 	}
 	if got, want := b.Dropped(), uint64(events-1-queueLimit); got != want {
 		t.Errorf("%d events dropped, want %d", got, want)
@@ -266,8 +266,8 @@ func TestNeverBlocks(t *testing.T) {
 	if got := b.Unconfirmed("main", 5); len(got) != 0 {
 		t.Errorf("to confirm: %+v", got)
 	}
-	b.make("go")
-	done := b.wait(2 * events)
+	b.createFile("go")
+	done := b.awaitResults(2 * events)
 	var ran []string
 	for epoch := events - queueLimit + 1; epoch <= events; epoch++ {
 		ran = append(ran, fmt.Sprint(epoch))
@@ -295,10 +295,10 @@ func TestUnconfirmed(t *testing.T) {
 		t.Errorf("before anything ran: %+v", got)
 	}
 	for epoch := range uint64(5) {
-		b.Run(event("main", Primary, epoch))
+		b.Run(newEvent("main", Primary, epoch))
 	}
-	b.Run(event("other", Primary, 1))
-	b.wait(6)
+	b.Run(newEvent("other", Primary, 1))
+	b.awaitResults(6)
 	sequences := func(instance string, most int) (list []uint64) {
 		for _, r := range b.Unconfirmed(instance, most) {
 			list = append(list, r.Sequence)
@@ -317,17 +317,17 @@ func TestUnconfirmed(t *testing.T) {
 		t.Errorf("of the other instance: %v", got)
 	}
 	b.Confirm("main", 99)
-	of := event("main", Fenced, 1)
+	of := newEvent("main", Fenced, 1)
 	of.PairID = "p-0"
 	b.Run(of)
-	b.Run(event("main", Primary, 1))
-	b.wait(8)
+	b.Run(newEvent("main", Primary, 1))
+	b.awaitResults(8)
 	if got := sequences("main", 100); !slices.Equal(got, []uint64{8}) {
 		t.Errorf("after the instance has changed its pair: %v", got)
 	}
 	for n := range keptLimit + 10 {
-		b.Run(event("main", Primary, 9))
-		b.wait(8 + n + 1)
+		b.Run(newEvent("main", Primary, 9))
+		b.awaitResults(8 + n + 1)
 	}
 	if got := sequences("main", 1000); len(got) != keptLimit {
 		t.Errorf("%d results are kept when nobody confirms", len(got))
@@ -339,12 +339,12 @@ func TestUnconfirmed(t *testing.T) {
 func TestClose(t *testing.T) {
 	b := newBench(t, "touch $0/began; sleep 600", "touch $0/second")
 	b.after = func(time.Duration) <-chan time.Time { return nil }
-	b.Run(event("main", Primary, 1))
-	b.Run(event("main", Fenced, 1))
-	b.await("began")
+	b.Run(newEvent("main", Primary, 1))
+	b.Run(newEvent("main", Fenced, 1))
+	b.awaitFile("began")
 	b.Close()
-	b.Run(event("main", Primary, 2))
-	done := b.wait(1)
+	b.Run(newEvent("main", Primary, 2))
+	done := b.awaitResults(1)
 	if len(done) != 1 || done[0].OK || !strings.HasPrefix(done[0].Detail, "ended because the agent stops") {
 		t.Errorf("%+v", done)
 	}

@@ -63,7 +63,7 @@ func (b *bouncer) start() {
 	if err := b.process.Start(); err != nil {
 		b.t.Fatal(err)
 	}
-	b.eventually("PgBouncer answers", func() bool { return b.paused() != "" })
+	b.eventually("PgBouncer answers", func() bool { return b.pausedState() != "" })
 }
 
 func (b *bouncer) kill() {
@@ -71,14 +71,14 @@ func (b *bouncer) kill() {
 	_ = b.process.Wait()
 }
 
-func (b *bouncer) console() string {
+func (b *bouncer) consoleDSN() string {
 	host, port, _ := strings.Cut(b.address, ":")
 	return fmt.Sprintf("host=%s port=%s user=witness sslmode=disable", host, port)
 }
 
-// paused is PgBouncer's own word: 1 or 0; "" if it does not answer.
-func (b *bouncer) paused() string {
-	config, err := parse(b.console())
+// pausedState is PgBouncer's own word: 1 or 0; "" if it does not answer.
+func (b *bouncer) pausedState() string {
+	config, err := parse(b.consoleDSN())
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -114,20 +114,20 @@ func (b *bouncer) eventually(what string, is func() bool) {
 	}
 }
 
-// order is a person's.
-func (b *bouncer) order(order string) {
+// execCommand is a person's.
+func (b *bouncer) execCommand(order string) {
 	b.t.Helper()
-	if _, err := execConsole(b.t.Context(), b.console(), order+` "Payroll"`); err != nil {
+	if _, err := execConsole(b.t.Context(), b.consoleDSN(), order+` "Payroll"`); err != nil {
 		b.t.Fatal(err)
 	}
 }
 
-func (b *bouncer) poolers() *Poolers {
-	return b.started(filepath.Join(b.t.TempDir(), "held"), b.console())
+func (b *bouncer) newPoolers() *Poolers {
+	return b.poolersWithMarker(filepath.Join(b.t.TempDir(), "held"), b.consoleDSN())
 }
 
-// started is what a start of an agent has, whose former starts have left note.
-func (b *bouncer) started(note, console string) *Poolers {
+// poolersWithMarker is what a start of an agent has, whose former starts have left note.
+func (b *bouncer) poolersWithMarker(note, console string) *Poolers {
 	c := Default()
 	c.Consoles, c.Databases = []string{console}, []string{"Payroll"}
 	if err := c.Validate(); err != nil {
@@ -141,14 +141,14 @@ func (b *bouncer) started(note, console string) *Poolers {
 // Clients are held from the return of Pause on until either host lets them go on.
 func TestPauseAndResume(t *testing.T) {
 	b := newBouncer(t)
-	old, next := b.poolers(), b.poolers()
+	old, next := b.newPoolers(), b.newPoolers()
 	for _, who := range []*Poolers{old, next, old, next} {
-		if old.Pause(t.Context()); b.paused() != "1" {
+		if old.Pause(t.Context()); b.pausedState() != "1" {
 			t.Fatal("clients are not held")
 		}
 		next.Suspect(t.Context())
 		who.Resume()
-		b.eventually("clients go on", func() bool { return b.paused() == "0" })
+		b.eventually("clients go on", func() bool { return b.pausedState() == "0" })
 	}
 	next.Resume()
 	next.running.Wait() // what is not held needs no second try
@@ -161,15 +161,15 @@ func TestPauseAndResume(t *testing.T) {
 func TestRestart(t *testing.T) {
 	b := newBouncer(t)
 	note := filepath.Join(t.TempDir(), "held")
-	b.started(note, b.console()).Pause(t.Context())
-	next := b.started(note, b.console())
+	b.poolersWithMarker(note, b.consoleDSN()).Pause(t.Context())
+	next := b.poolersWithMarker(note, b.consoleDSN())
 	next.Resume()
-	b.eventually("clients go on", func() bool { return b.paused() == "0" })
+	b.eventually("clients go on", func() bool { return b.pausedState() == "0" })
 	next.running.Wait()
-	b.order("PAUSE")
-	last := b.started(note, b.console())
+	b.execCommand("PAUSE")
+	last := b.poolersWithMarker(note, b.consoleDSN())
 	last.Resume()
-	if last.running.Wait(); last.Hold() || b.paused() != "1" {
+	if last.running.Wait(); last.Hold() || b.pausedState() != "1" {
 		t.Error("the PAUSE of a person was ended")
 	}
 }
@@ -181,11 +181,11 @@ func TestLatePause(t *testing.T) {
 	if err := os.WriteFile(note, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	p := b.started(note, b.console())
+	p := b.poolersWithMarker(note, b.consoleDSN())
 	p.Resume()
 	time.Sleep(2 * retryDelay)
-	b.order("PAUSE")
-	b.eventually("clients go on", func() bool { return b.paused() == "0" })
+	b.execCommand("PAUSE")
+	b.eventually("clients go on", func() bool { return b.pausedState() == "0" })
 }
 
 // The connection of a PAUSE that is not answered is gone when Pause returns, so that nothing sends it again.
@@ -198,7 +198,7 @@ func TestPauseIsAborted(t *testing.T) {
 	defer listener.Close()
 	ended := make(chan error, 1)
 	go func() { ended <- withhold(listener, b.address) }()
-	p := b.started(filepath.Join(t.TempDir(), "held"), "user=witness sslmode=disable host=127.0.0.1 port="+
+	p := b.poolersWithMarker(filepath.Join(t.TempDir(), "held"), "user=witness sslmode=disable host=127.0.0.1 port="+
 		strings.TrimPrefix(listener.Addr().String(), "127.0.0.1:"))
 	p.Pause(t.Context())
 	select {
@@ -239,19 +239,19 @@ func withhold(listener net.Listener, address string) error {
 // does not answer.
 func TestCheck(t *testing.T) {
 	b := newBouncer(t)
-	c := b.poolers().config
-	if err := c.Check(t.Context(), b.console()); err != nil {
+	c := b.newPoolers().config
+	if err := c.Check(t.Context(), b.consoleDSN()); err != nil {
 		t.Error(err)
 	}
-	reader := strings.Replace(b.console(), "witness", "reader", 1)
+	reader := strings.Replace(b.consoleDSN(), "witness", "reader", 1)
 	if err := c.Check(t.Context(), reader); err == nil || !strings.Contains(err.Error(), "obey") {
 		t.Errorf("a user that may only look: %v", err)
 	}
 	c.Databases = append(c.Databases, "sales")
-	if err := c.Check(t.Context(), b.console()); err == nil || !strings.Contains(err.Error(), "sales") {
+	if err := c.Check(t.Context(), b.consoleDSN()); err == nil || !strings.Contains(err.Error(), "sales") {
 		t.Errorf("a database that is not there: %v", err)
 	}
-	if b.kill(); c.Check(t.Context(), b.console()) == nil {
+	if b.kill(); c.Check(t.Context(), b.consoleDSN()) == nil {
 		t.Error("no error although it is down")
 	}
 }
@@ -259,7 +259,7 @@ func TestCheck(t *testing.T) {
 // A PgBouncer that is away costs no more than the wait, and is told when it is back.
 func TestAway(t *testing.T) {
 	b := newBouncer(t)
-	p := b.poolers()
+	p := b.newPoolers()
 	if err := b.process.Process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
@@ -271,7 +271,7 @@ func TestAway(t *testing.T) {
 	if err := b.process.Process.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
-	b.eventually("clients go on", func() bool { return b.paused() == "0" })
+	b.eventually("clients go on", func() bool { return b.pausedState() == "0" })
 }
 
 func TestValidate(t *testing.T) {

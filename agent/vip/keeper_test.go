@@ -35,12 +35,12 @@ type world struct {
 	stops     time.Duration   // this process is stopped for so long before the next put
 }
 
-func (n *world) has() bool { return n.permanent || n.dynamic || time.Now().Before(n.until) }
+func (n *world) hasAddress() bool { return n.permanent || n.dynamic || time.Now().Before(n.until) }
 
 func (n *fakeNetwork) findAddress(a netip.Prefix) (binding, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return binding{address: a, link: net.Interface{Name: "eth0"}, there: n.has(), permanent: n.permanent,
+	return binding{address: a, link: net.Interface{Name: "eth0"}, there: n.hasAddress(), permanent: n.permanent,
 		dynamic: n.dynamic}, nil
 }
 
@@ -99,21 +99,21 @@ type bench struct {
 	began   time.Time
 }
 
-// kernel is the network when the keeper has done what is due.
-func (b bench) kernel() world {
+// kernelState is the network when the keeper has done what is due.
+func (b bench) kernelState() world {
 	synctest.Wait()
 	b.network.mu.Lock()
 	defer b.network.mu.Unlock()
 	return b.network.world
 }
 
-func (b bench) has() bool {
-	w := b.kernel()
-	return w.has()
+func (b bench) hasAddress() bool {
+	w := b.kernelState()
+	return w.hasAddress()
 }
 
-// change is what somebody else does to the network.
-func (b bench) change(how func(w *world)) {
+// changeNetwork is what somebody else does to the network.
+func (b bench) changeNetwork(how func(w *world)) {
 	b.network.mu.Lock()
 	defer b.network.mu.Unlock()
 	how(&b.network.world)
@@ -121,18 +121,18 @@ func (b bench) change(how func(w *world)) {
 
 func (b bench) now() hold.Instant { return hold.Instant(time.Hour).Add(time.Since(b.began)) }
 
-func (b bench) lease(left time.Duration) hold.Renew {
+func (b bench) newLease(left time.Duration) hold.Renew {
 	return hold.Renew{Epoch: 1, Until: b.now().Add(left)}
 }
 
-// renews gives a lease of 2.7 s every 500 ms, for as long as it says.
-func (b bench) renews(d time.Duration) {
+// renewFor gives a lease of 2.7 s every 500 ms, for as long as it says.
+func (b bench) renewFor(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(500 * time.Millisecond) {
-		b.Extend(b.lease(2700 * time.Millisecond))
+		b.Extend(b.newLease(2700 * time.Millisecond))
 	}
 }
 
-func keeping(t *testing.T, n *fakeNetwork, o Options, test func(t *testing.T, b bench)) {
+func withKeeper(t *testing.T, n *fakeNetwork, o Options, test func(t *testing.T, b bench)) {
 	t.Helper()
 	virtualtime.Test(t, func(t *testing.T) {
 		n.began = time.Now()
@@ -147,19 +147,19 @@ func keeping(t *testing.T, n *fakeNetwork, o Options, test func(t *testing.T, b 
 
 // The address is there while the lease is renewed, and gone when it ends.
 func TestEndsWithTheRight(t *testing.T) {
-	keeping(t, &fakeNetwork{}, Options{}, func(t *testing.T, b bench) {
-		if time.Sleep(time.Minute); b.has() {
+	withKeeper(t, &fakeNetwork{}, Options{}, func(t *testing.T, b bench) {
+		if time.Sleep(time.Minute); b.hasAddress() {
 			t.Fatal("it was taken without a right")
 		}
-		b.renews(10 * time.Second)
-		if !b.has() || len(b.Held()) != 1 {
+		b.renewFor(10 * time.Second)
+		if !b.hasAddress() || len(b.Held()) != 1 {
 			t.Fatal("it is not there while the right is renewed")
 		}
-		b.Extend(b.lease(2700 * time.Millisecond))
-		if time.Sleep(2600 * time.Millisecond); !b.has() {
+		b.Extend(b.newLease(2700 * time.Millisecond))
+		if time.Sleep(2600 * time.Millisecond); !b.hasAddress() {
 			t.Error("it went before the right was over")
 		}
-		if time.Sleep(200 * time.Millisecond); b.has() || len(b.Held()) != 0 {
+		if time.Sleep(200 * time.Millisecond); b.hasAddress() || len(b.Held()) != 0 {
 			t.Error("it is still there 100 ms after the right's end")
 		}
 	})
@@ -169,11 +169,11 @@ func TestEndsWithTheRight(t *testing.T) {
 func TestEndsWithoutTheAgent(t *testing.T) {
 	for _, millis := range []int{750, 2700, 3100, 3400, 11500} {
 		lease := time.Duration(millis) * time.Millisecond
-		keeping(t, &fakeNetwork{}, Options{}, func(t *testing.T, b bench) {
-			right := b.lease(lease)
+		withKeeper(t, &fakeNetwork{}, Options{}, func(t *testing.T, b bench) {
+			right := b.newLease(lease)
 			b.Extend(right)
 			time.Sleep(150 * time.Millisecond) // after the question whether another has it
-			late := b.now().Add(time.Until(b.kernel().until)).Sub(right.Until)
+			late := b.now().Add(time.Until(b.kernelState().until)).Sub(right.Until)
 			if late < -700*time.Millisecond || late > 600*time.Millisecond {
 				t.Errorf("a lease with %v left: it would go %v after its end", lease, late)
 			}
@@ -183,16 +183,16 @@ func TestEndsWithoutTheAgent(t *testing.T) {
 
 // A sole right gives a long life that has an end; before the pair is armed it is short again.
 func TestSoleRight(t *testing.T) {
-	keeping(t, &fakeNetwork{}, Options{}, func(t *testing.T, b bench) {
+	withKeeper(t, &fakeNetwork{}, Options{}, func(t *testing.T, b bench) {
 		b.Extend(hold.Renew{Epoch: 1, Endless: true})
-		if time.Sleep(2 * time.Hour); !b.has() || b.Bounded() {
-			t.Errorf("after two hours: there %t, bounded %t", b.has(), b.Bounded())
+		if time.Sleep(2 * time.Hour); !b.hasAddress() || b.Bounded() {
+			t.Errorf("after two hours: there %t, bounded %t", b.hasAddress(), b.Bounded())
 		}
-		if left := time.Until(b.kernel().until); left > soleLife || left < soleLife-2*soleRefreshInterval {
+		if left := time.Until(b.kernelState().until); left > soleLife || left < soleLife-2*soleRefreshInterval {
 			t.Errorf("it would stay for %v without its agent", left)
 		}
-		b.Extend(b.lease(3 * time.Second))
-		if left := time.Until(b.kernel().until); !b.Bounded() || left > 3*time.Second {
+		b.Extend(b.newLease(3 * time.Second))
+		if left := time.Until(b.kernelState().until); !b.Bounded() || left > 3*time.Second {
 			t.Errorf("with a lease: bounded %t, left %v", b.Bounded(), left)
 		}
 	})
@@ -200,18 +200,18 @@ func TestSoleRight(t *testing.T) {
 
 // What is dropped is gone at once; what cannot be dropped is tried again.
 func TestDrop(t *testing.T) {
-	keeping(t, &fakeNetwork{}, Options{}, func(t *testing.T, b bench) {
-		b.renews(time.Second)
-		if err := b.Drop(); err != nil || b.has() {
-			t.Errorf("dropped: %v, there %t", err, b.has())
+	withKeeper(t, &fakeNetwork{}, Options{}, func(t *testing.T, b bench) {
+		b.renewFor(time.Second)
+		if err := b.Drop(); err != nil || b.hasAddress() {
+			t.Errorf("dropped: %v, there %t", err, b.hasAddress())
 		}
-		b.renews(time.Second)
-		b.change(func(w *world) { w.broken = errors.New("busy") })
+		b.renewFor(time.Second)
+		b.changeNetwork(func(w *world) { w.broken = errors.New("busy") })
 		if err := b.Drop(); err == nil {
 			t.Error("no error although it is still there")
 		}
-		b.change(func(w *world) { w.broken = nil })
-		if time.Sleep(retryDelay); b.has() {
+		b.changeNetwork(func(w *world) { w.broken = nil })
+		if time.Sleep(retryDelay); b.hasAddress() {
 			t.Error("it was not tried again")
 		}
 	})
@@ -220,21 +220,21 @@ func TestDrop(t *testing.T) {
 // An address that others answer for is not taken, unless the partner has had it: that one may answer for a moment.
 func TestOthersAnswer(t *testing.T) {
 	stranger := net.HardwareAddr{2, 0, 0, 0, 0, 1}
-	keeping(t, &fakeNetwork{world: world{other: stranger}}, Options{}, func(t *testing.T, b bench) {
-		b.renews(5 * time.Second)
-		if trouble := b.Show()[0].Trouble; b.has() || !strings.Contains(trouble, stranger.String()) {
-			t.Errorf("there %t, trouble %q", b.has(), trouble)
+	withKeeper(t, &fakeNetwork{world: world{other: stranger}}, Options{}, func(t *testing.T, b bench) {
+		b.renewFor(5 * time.Second)
+		if trouble := b.Show()[0].Trouble; b.hasAddress() || !strings.Contains(trouble, stranger.String()) {
+			t.Errorf("there %t, trouble %q", b.hasAddress(), trouble)
 		}
-		b.change(func(w *world) { w.other = nil })
-		if b.renews(2 * time.Second); !b.has() || b.Show()[0].Trouble != "" {
+		b.changeNetwork(func(w *world) { w.other = nil })
+		if b.renewFor(2 * time.Second); !b.hasAddress() || b.Show()[0].Trouble != "" {
 			t.Error("it was not taken when the other was gone")
 		}
 	})
-	keeping(t, &fakeNetwork{world: world{other: stranger}}, Options{}, func(t *testing.T, b bench) {
+	withKeeper(t, &fakeNetwork{world: world{other: stranger}}, Options{}, func(t *testing.T, b bench) {
 		b.HeldByPartner([]string{address, "10.0.0.10"})
-		b.Extend(b.lease(3 * time.Second))
-		if time.Sleep(time.Millisecond); !b.has() || b.kernel().queries > 0 {
-			t.Errorf("not taken from the partner at once: there %t, asked %d times", b.has(), b.kernel().queries)
+		b.Extend(b.newLease(3 * time.Second))
+		if time.Sleep(time.Millisecond); !b.hasAddress() || b.kernelState().queries > 0 {
+			t.Errorf("not taken from the partner at once: there %t, asked %d times", b.hasAddress(), b.kernelState().queries)
 		}
 	})
 }
@@ -242,15 +242,15 @@ func TestOthersAnswer(t *testing.T) {
 // Neighbours hear of it at once, again when the former owner must have lost it, and then every minute; and of an
 // address that somebody has taken away and that was put back.
 func TestAnnounces(t *testing.T) {
-	keeping(t, &fakeNetwork{}, Options{}, func(t *testing.T, b bench) {
-		b.renews(4 * time.Minute)
-		if n := len(b.kernel().announced); n < 6 || n > 8 || b.kernel().announced[0] > 110*time.Millisecond {
-			t.Errorf("announced %v", b.kernel().announced)
+	withKeeper(t, &fakeNetwork{}, Options{}, func(t *testing.T, b bench) {
+		b.renewFor(4 * time.Minute)
+		if n := len(b.kernelState().announced); n < 6 || n > 8 || b.kernelState().announced[0] > 110*time.Millisecond {
+			t.Errorf("announced %v", b.kernelState().announced)
 		}
-		before := len(b.kernel().announced)
-		b.change(func(w *world) { w.until = time.Time{} })
-		if b.renews(time.Second); !b.has() || len(b.kernel().announced) == before {
-			t.Errorf("after somebody has removed it: there %t, announced %d times", b.has(), len(b.kernel().announced)-before)
+		before := len(b.kernelState().announced)
+		b.changeNetwork(func(w *world) { w.until = time.Time{} })
+		if b.renewFor(time.Second); !b.hasAddress() || len(b.kernelState().announced) == before {
+			t.Errorf("after somebody has removed it: there %t, announced %d times", b.hasAddress(), len(b.kernelState().announced)-before)
 		}
 	})
 }
@@ -258,11 +258,11 @@ func TestAnnounces(t *testing.T) {
 // An agent that was stopped while it told the kernel, and goes on when the lease is over, takes it back, and tells no
 // neighbor.
 func TestStoppedMeanwhile(t *testing.T) {
-	keeping(t, &fakeNetwork{world: world{stops: time.Minute}}, Options{}, func(t *testing.T, b bench) {
-		b.Extend(b.lease(3 * time.Second))
+	withKeeper(t, &fakeNetwork{world: world{stops: time.Minute}}, Options{}, func(t *testing.T, b bench) {
+		b.Extend(b.newLease(3 * time.Second))
 		time.Sleep(time.Minute + time.Second)
-		if b.has() || len(b.kernel().announced) > 0 || len(b.kernel().lives) != 1 {
-			t.Errorf("there %t, announced %v, put %d times", b.has(), b.kernel().announced, len(b.kernel().lives))
+		if b.hasAddress() || len(b.kernelState().announced) > 0 || len(b.kernelState().lives) != 1 {
+			t.Errorf("there %t, announced %v, put %d times", b.hasAddress(), b.kernelState().announced, len(b.kernelState().lives))
 		}
 	})
 }
@@ -271,27 +271,27 @@ func TestStoppedMeanwhile(t *testing.T) {
 func TestStart(t *testing.T) {
 	found := func() *fakeNetwork { return &fakeNetwork{world: world{until: time.Now().AddDate(100, 0, 0)}} }
 	lasting := hold.Renew{Epoch: 1, Until: hold.Instant(time.Hour + 2*time.Second)}
-	keeping(t, found(), Options{Found: lasting}, func(t *testing.T, b bench) {
-		if time.Sleep(time.Second); !b.has() || b.kernel().queries > 0 {
-			t.Errorf("with a right that lasts: there %t, asked %d times", b.has(), b.kernel().queries)
+	withKeeper(t, found(), Options{Found: lasting}, func(t *testing.T, b bench) {
+		if time.Sleep(time.Second); !b.hasAddress() || b.kernelState().queries > 0 {
+			t.Errorf("with a right that lasts: there %t, asked %d times", b.hasAddress(), b.kernelState().queries)
 		}
-		if time.Sleep(2 * time.Second); b.has() {
+		if time.Sleep(2 * time.Second); b.hasAddress() {
 			t.Error("it has outlived the right that was found")
 		}
 	})
-	keeping(t, found(), Options{}, func(t *testing.T, b bench) {
-		if time.Sleep(time.Millisecond); b.has() {
+	withKeeper(t, found(), Options{}, func(t *testing.T, b bench) {
+		if time.Sleep(time.Millisecond); b.hasAddress() {
 			t.Error("there without a right")
 		}
 	})
 	free := Options{Free: true}
-	keeping(t, found(), free, func(t *testing.T, b bench) {
-		if time.Sleep(time.Hour); !b.has() {
+	withKeeper(t, found(), free, func(t *testing.T, b bench) {
+		if time.Sleep(time.Hour); !b.hasAddress() {
 			t.Error("taken from an instance that is in no pair")
 		}
 	})
-	keeping(t, &fakeNetwork{}, free, func(t *testing.T, b bench) {
-		if time.Sleep(time.Hour); b.has() {
+	withKeeper(t, &fakeNetwork{}, free, func(t *testing.T, b bench) {
+		if time.Sleep(time.Hour); b.hasAddress() {
 			t.Error("added for an instance that is in no pair")
 		}
 	})
@@ -300,19 +300,19 @@ func TestStart(t *testing.T) {
 // An address of the host's own is left alone, until it is taken out of the configuration.
 func TestHostsOwn(t *testing.T) {
 	for _, n := range []*fakeNetwork{{world: world{dynamic: true}}, {world: world{permanent: true}}} {
-		keeping(t, n, Options{}, func(t *testing.T, b bench) {
-			if b.kernel().dynamic {
-				b.renews(5 * time.Second)
+		withKeeper(t, n, Options{}, func(t *testing.T, b bench) {
+			if b.kernelState().dynamic {
+				b.renewFor(5 * time.Second)
 			}
 			time.Sleep(5 * time.Second)
-			if trouble := b.Show()[0].Trouble; len(b.kernel().lives) > 0 || !strings.Contains(trouble, "ip address del") {
-				t.Errorf("given lives %v, trouble %q", b.kernel().lives, trouble)
+			if trouble := b.Show()[0].Trouble; len(b.kernelState().lives) > 0 || !strings.Contains(trouble, "ip address del") {
+				t.Errorf("given lives %v, trouble %q", b.kernelState().lives, trouble)
 			}
-			if err := b.Drop(); err != nil || !b.has() {
-				t.Errorf("after the right: there %t, %v", b.has(), err)
+			if err := b.Drop(); err != nil || !b.hasAddress() {
+				t.Errorf("after the right: there %t, %v", b.hasAddress(), err)
 			}
-			b.change(func(w *world) { w.permanent, w.dynamic = false, false })
-			if b.renews(2 * time.Second); !b.has() || b.Show()[0].Trouble != "" {
+			b.changeNetwork(func(w *world) { w.permanent, w.dynamic = false, false })
+			if b.renewFor(2 * time.Second); !b.hasAddress() || b.Show()[0].Trouble != "" {
 				t.Error("not taken when it was free")
 			}
 		})
@@ -321,10 +321,10 @@ func TestHostsOwn(t *testing.T) {
 
 // An address that the kernel refuses keeps no pair from arming.
 func TestRefusedByTheKernel(t *testing.T) {
-	keeping(t, &fakeNetwork{world: world{broken: errors.New("permission denied")}}, Options{}, func(t *testing.T, b bench) {
+	withKeeper(t, &fakeNetwork{world: world{broken: errors.New("permission denied")}}, Options{}, func(t *testing.T, b bench) {
 		b.Extend(hold.Renew{Epoch: 1, Endless: true})
 		time.Sleep(time.Second)
-		b.Extend(b.lease(3 * time.Second))
+		b.Extend(b.newLease(3 * time.Second))
 		if time.Sleep(time.Second); !b.Bounded() || b.Show()[0].Trouble == "" {
 			t.Errorf("bounded %t, trouble %q", b.Bounded(), b.Show()[0].Trouble)
 		}
@@ -333,12 +333,12 @@ func TestRefusedByTheKernel(t *testing.T) {
 
 // What somebody takes from a sole primary is put back at once.
 func TestTakenAway(t *testing.T) {
-	keeping(t, &fakeNetwork{}, Options{}, func(t *testing.T, b bench) {
+	withKeeper(t, &fakeNetwork{}, Options{}, func(t *testing.T, b bench) {
 		b.Extend(hold.Renew{Epoch: 1, Endless: true})
 		time.Sleep(5 * time.Second)
-		b.change(func(w *world) { w.until = time.Time{} })
-		b.kernel().lost()
-		if time.Sleep(time.Millisecond); !b.has() {
+		b.changeNetwork(func(w *world) { w.until = time.Time{} })
+		b.kernelState().lost()
+		if time.Sleep(time.Millisecond); !b.hasAddress() {
 			t.Error("it is still away")
 		}
 	})

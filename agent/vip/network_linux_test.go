@@ -25,7 +25,7 @@ const childOf = "WITNESSD_VIP_CHILD"
 
 func TestMain(m *testing.M) {
 	if what := os.Getenv(childOf); what != "" {
-		if err := child(what); err != nil {
+		if err := runChild(what); err != nil {
 			fmt.Println(err)
 			os.Exit(1)
 		}
@@ -35,8 +35,8 @@ func TestMain(m *testing.M) {
 
 const virtual4, virtual6 = "10.77.0.9", "fd77::9"
 
-// child keeps the addresses with a lease that it renews all the time, and prints where they are when that changes.
-func child(what string) error {
+// runChild keeps the addresses with a lease that it renews all the time, and prints where they are when that changes.
+func runChild(what string) error {
 	text, _, partner := strings.Cut(what, " ")
 	life, err := time.ParseDuration(text)
 	if err != nil {
@@ -80,29 +80,29 @@ func newLab(t *testing.T) lab {
 	name := fmt.Sprintf("wfv%d-%d", os.Getpid(), labs.Add(1))
 	l := lab{t: t, client: name + "c", a: name + "a", b: name + "b"}
 	for i, space := range []string{l.client, l.a, l.b} {
-		l.ip("netns add " + space)
-		t.Cleanup(func() { l.ip("netns del " + space) })
+		l.runIP("netns add " + space)
+		t.Cleanup(func() { l.runIP("netns del " + space) })
 		device := "eth0"
 		if space == l.client {
-			l.ip("-n " + space + " link add eth0 type bridge")
+			l.runIP("-n " + space + " link add eth0 type bridge")
 		} else {
-			l.ip(fmt.Sprintf("-n %s link add eth0 type veth peer name port%d netns %s", space, i, l.client))
-			l.ip(fmt.Sprintf("-n %s link set port%d master eth0 up", l.client, i))
+			l.runIP(fmt.Sprintf("-n %s link add eth0 type veth peer name port%d netns %s", space, i, l.client))
+			l.runIP(fmt.Sprintf("-n %s link set port%d master eth0 up", l.client, i))
 		}
-		l.ip(fmt.Sprintf("-n %s addr add 10.77.0.%d/24 dev %s", space, i+1, device))
-		l.ip(fmt.Sprintf("-n %s addr add fd77::%d/64 dev %s nodad", space, i+1, device))
-		l.ip(fmt.Sprintf("-n %s link set %s up", space, device))
-		l.ip(fmt.Sprintf("-n %s link set lo up", space))
+		l.runIP(fmt.Sprintf("-n %s addr add 10.77.0.%d/24 dev %s", space, i+1, device))
+		l.runIP(fmt.Sprintf("-n %s addr add fd77::%d/64 dev %s nodad", space, i+1, device))
+		l.runIP(fmt.Sprintf("-n %s link set %s up", space, device))
+		l.runIP(fmt.Sprintf("-n %s link set lo up", space))
 	}
 	l.eventually("the network is there", func() bool { return l.mac("10.77.0.2") != "" && l.mac("fd77::3") != "" })
 	// Until then an interface has no address to speak of neighbors from.
 	l.eventually("link-local addresses", func() bool {
-		return !strings.Contains(l.ip("-n "+l.a+" addr")+l.ip("-n "+l.b+" addr"), "tentative")
+		return !strings.Contains(l.runIP("-n "+l.a+" addr")+l.runIP("-n "+l.b+" addr"), "tentative")
 	})
 	return l
 }
 
-func (l lab) ip(command string) string {
+func (l lab) runIP(command string) string {
 	l.t.Helper()
 	out, err := exec.Command("ip", strings.Fields(command)...).CombinedOutput()
 	if err != nil {
@@ -124,7 +124,7 @@ func (l lab) eventually(what string, is func() bool) {
 func (l lab) mac(address string) string {
 	for range 20 {
 		_ = exec.Command("ip", "netns", "exec", l.client, "bash", "-c", "echo >/dev/udp/"+address+"/9").Run()
-		if mac := l.known(address); mac != "" {
+		if mac := l.neighborEntry(address); mac != "" {
 			return mac
 		}
 		time.Sleep(10 * time.Millisecond)
@@ -132,28 +132,28 @@ func (l lab) mac(address string) string {
 	return ""
 }
 
-// known is where the client would send to, without a question of its own.
-func (l lab) known(address string) string {
-	_, mac, _ := strings.Cut(l.ip("-n "+l.client+" neigh show "+address), "lladdr ")
+// neighborEntry is where the client would send to, without a question of its own.
+func (l lab) neighborEntry(address string) string {
+	_, mac, _ := strings.Cut(l.runIP("-n "+l.client+" neigh show "+address), "lladdr ")
 	mac, _, _ = strings.Cut(mac, " ")
 	return mac
 }
 
 // macOf is the hardware address of a host.
 func (l lab) macOf(space string) string {
-	_, mac, _ := strings.Cut(l.ip("-n "+space+" link show eth0"), "link/ether ")
+	_, mac, _ := strings.Cut(l.runIP("-n "+space+" link show eth0"), "link/ether ")
 	mac, _, _ = strings.Cut(mac, " ")
 	return mac
 }
 
-// has is how many of the two addresses a host has.
-func (l lab) has(space string) int {
-	all := l.ip("-n " + space + " -o addr show dev eth0")
+// countAddresses is how many of the two addresses a host has.
+func (l lab) countAddresses(space string) int {
+	all := l.runIP("-n " + space + " -o addr show dev eth0")
 	return strings.Count(all, virtual4+"/") + strings.Count(all, virtual6+"/")
 }
 
-// agent starts a child on a host, and returns what it prints.
-func (l lab) agent(space, what string) (*exec.Cmd, *bufio.Scanner) {
+// startAgent starts a child on a host, and returns what it prints.
+func (l lab) startAgent(space, what string) (*exec.Cmd, *bufio.Scanner) {
 	l.t.Helper()
 	c := exec.Command("ip", "netns", "exec", space, os.Args[0])
 	c.Env = append(os.Environ(), childOf+"="+what)
@@ -180,33 +180,33 @@ func TestAgentGone(t *testing.T) {
 	for name, signal := range map[string]syscall.Signal{"killed": syscall.SIGKILL, "frozen": syscall.SIGSTOP} {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t)
-			agent, _ := l.agent(l.a, life.String())
-			l.eventually("a has the addresses", func() bool { return l.has(l.a) == 2 })
+			agent, _ := l.startAgent(l.a, life.String())
+			l.eventually("a has the addresses", func() bool { return l.countAddresses(l.a) == 2 })
 			for _, address := range []string{virtual4, virtual6} {
 				if got := l.mac(address); got != l.macOf(l.a) {
 					t.Errorf("%s is at %q, want a", address, got)
 				}
 			}
-			if from := l.ip("-n " + l.a + " route get 10.77.0.1"); !strings.Contains(from, "src 10.77.0.2") {
+			if from := l.runIP("-n " + l.a + " route get 10.77.0.1"); !strings.Contains(from, "src 10.77.0.2") {
 				t.Errorf("the host speaks from a virtual address: %s", from)
 			}
 			time.Sleep(2 * life) // it must stay while the lease is renewed
-			if l.has(l.a) != 2 {
+			if l.countAddresses(l.a) != 2 {
 				t.Fatal("lost in spite of renewals")
 			}
 			if err := agent.Process.Signal(signal); err != nil {
 				t.Fatal(err)
 			}
 			gone := time.Now()
-			l.eventually("gone", func() bool { return l.has(l.a) == 0 })
+			l.eventually("gone", func() bool { return l.countAddresses(l.a) == 0 })
 			// A lease with 2.7 s left has a guard of 300 ms.
 			if late := time.Since(gone) - life - 300*time.Millisecond; late > time.Second || late < -time.Second {
 				t.Errorf("gone %v after the lease's end", late)
 			}
-			l.agent(l.b, life.String()+" partner")
+			l.startAgent(l.b, life.String()+" partner")
 			// The client must learn it from the announcement alone: it has the old place still in mind.
 			l.eventually("the client knows b", func() bool {
-				return l.known(virtual4) == l.macOf(l.b) && l.known(virtual6) == l.macOf(l.b)
+				return l.neighborEntry(virtual4) == l.macOf(l.b) && l.neighborEntry(virtual6) == l.macOf(l.b)
 			})
 		})
 	}
@@ -215,13 +215,13 @@ func TestAgentGone(t *testing.T) {
 // An address that another machine has, or that the host has for good, is not taken.
 func TestTaken(t *testing.T) {
 	l := newLab(t)
-	l.ip("-n " + l.client + " addr add " + virtual4 + "/32 dev eth0")
-	l.ip("-n " + l.client + " addr add " + virtual6 + "/128 dev eth0 nodad")
-	_, says := l.agent(l.a, "3s")
+	l.runIP("-n " + l.client + " addr add " + virtual4 + "/32 dev eth0")
+	l.runIP("-n " + l.client + " addr add " + virtual6 + "/128 dev eth0 nodad")
+	_, says := l.startAgent(l.a, "3s")
 	for says.Scan() && strings.Count(says.Text(), l.macOf(l.client)) != 2 {
 		t.Log(says.Text())
 	}
-	if l.has(l.a) != 0 {
+	if l.countAddresses(l.a) != 0 {
 		t.Error("taken from another machine")
 	}
 	if err := says.Err(); err != nil {

@@ -80,7 +80,7 @@ func (p *testListener) takeRejections(what string, want ...string) {
 	p.turned = nil
 }
 
-func (p *testListener) knock() net.Conn {
+func (p *testListener) dialRaw() net.Conn {
 	p.Helper()
 	c, err := net.Dial("tcp", p.l.Addr().String())
 	if err != nil {
@@ -90,10 +90,10 @@ func (p *testListener) knock() net.Conn {
 	return c
 }
 
-// come is an identity with a certificate that is let in.
-func (p *testListener) come(who *identity.Keeper) (net.Conn, *admission.Conn) {
+// connectAs is an identity with a certificate that is let in.
+func (p *testListener) connectAs(who *identity.Keeper) (net.Conn, *admission.Conn) {
 	p.Helper()
-	raw, ends := p.knock(), make(chan net.Conn, 1)
+	raw, ends := p.dialRaw(), make(chan net.Conn, 1)
 	go func() {
 		c, _ := who.Client(raw, 5*time.Second, identity.Only(identity.Node))
 		ends <- c
@@ -105,7 +105,7 @@ func (p *testListener) come(who *identity.Keeper) (net.Conn, *admission.Conn) {
 	return <-ends, c.(*admission.Conn)
 }
 
-func closed(c net.Conn) bool {
+func isClosed(c net.Conn) bool {
 	_ = c.SetReadDeadline(time.Now().Add(200 * time.Millisecond))
 	_, err := c.Read(make([]byte, 1))
 	return err != nil && !errors.Is(err, os.ErrDeadlineExceeded)
@@ -114,19 +114,19 @@ func closed(c net.Conn) bool {
 func TestHandshakes(t *testing.T) {
 	p := newPorch(t)
 	go func() { _, _ = p.l.Accept() }() // the first call begins to listen
-	silent := []net.Conn{p.knock(), p.knock(), p.knock()}
+	silent := []net.Conn{p.dialRaw(), p.dialRaw(), p.dialRaw()}
 	p.takeRejections("a third at once", admission.Handshakes)
 	time.Sleep(500 * time.Millisecond)
-	last := p.knock()
+	last := p.dialRaw()
 	p.takeRejections("one more when the others have had their chance", admission.Handshakes)
 	gone := 0
 	for _, c := range silent {
-		if closed(c) {
+		if isClosed(c) {
 			gone++
 		}
 	}
-	if gone != 2 || closed(last) {
-		t.Errorf("%d of three are gone, want two; the last one is gone: %t", gone, closed(last))
+	if gone != 2 || isClosed(last) {
+		t.Errorf("%d of three are gone, want two; the last one is gone: %t", gone, isClosed(last))
 	}
 	begun := time.Now()
 	if err := p.l.Close(); err != nil || time.Since(begun) > time.Second {
@@ -140,7 +140,7 @@ func TestBusy(t *testing.T) {
 	p.late.Store(int64(150 * time.Millisecond))
 	begun := time.Now()
 	for range 4 {
-		p.come(p.house.Keeper(identity.Host, "db1"))
+		p.connectAs(p.house.Keeper(identity.Host, "db1"))
 	}
 	if took := time.Since(begun); took < 90*time.Millisecond {
 		t.Errorf("four came in %v", took)
@@ -150,22 +150,22 @@ func TestBusy(t *testing.T) {
 func TestGuests(t *testing.T) {
 	p := newPorch(t)
 	db1 := p.house.Keeper(identity.Host, "db1")
-	oldest, guest := p.come(db1)
+	oldest, guest := p.connectAs(db1)
 	if guest.Info.Peer.Name != "db1" {
 		t.Errorf("%v is there", guest.Info.Peer)
 	}
-	_, second := p.come(db1)
-	p.come(p.house.Keeper(identity.Host, "db2"))
+	_, second := p.connectAs(db1)
+	p.connectAs(p.house.Keeper(identity.Host, "db2"))
 	p.takeRejections("two of one, one of another")
 	_ = second.Close()
-	p.come(db1)
+	p.connectAs(db1)
 	p.takeRejections("one after another has left")
-	p.come(db1)
+	p.connectAs(db1)
 	p.takeRejections("a third", admission.Connections)
-	if !closed(oldest) {
+	if !isClosed(oldest) {
 		t.Error("the oldest of too many stays open")
 	}
-	_, _ = p.knock().Write([]byte("GET / HTTP/1.1\r\n\r\n"))
+	_, _ = p.dialRaw().Write([]byte("GET / HTTP/1.1\r\n\r\n"))
 	p.takeRejections("no TLS", admission.FailedHandshake)
 }
 
@@ -178,7 +178,7 @@ func TestReunion(t *testing.T) {
 	var coming sync.WaitGroup
 	for range 400 {
 		coming.Go(func() {
-			if err := p.visit(db1, 30*time.Second); err != nil {
+			if err := p.tryConnect(db1, 30*time.Second); err != nil {
 				t.Error(err)
 			}
 		})
@@ -192,9 +192,9 @@ func TestSilentCrowd(t *testing.T) {
 	p := newPorchFor(t, 256, 10*time.Second)
 	go p.serve()
 	for range admission.ServedAtOnce() {
-		p.knock()
+		p.dialRaw()
 	}
-	if err := p.visit(p.house.Keeper(identity.Host, "db1"), 3*time.Second); err != nil {
+	if err := p.tryConnect(p.house.Keeper(identity.Host, "db1"), 3*time.Second); err != nil {
 		t.Error(err)
 	}
 }
@@ -211,13 +211,13 @@ func (p *testListener) serve() {
 	}
 }
 
-// visit comes in once and leaves.
-func (p *testListener) visit(who *identity.Keeper, patience time.Duration) error {
+// tryConnect comes in once and leaves.
+func (p *testListener) tryConnect(who *identity.Keeper, timeout time.Duration) error {
 	raw, err := net.Dial("tcp", p.l.Addr().String())
 	if err != nil {
 		return err
 	}
-	c, err := who.Client(raw, patience, identity.Only(identity.Node))
+	c, err := who.Client(raw, timeout, identity.Only(identity.Node))
 	if err != nil {
 		return err
 	}
@@ -239,15 +239,15 @@ func TestTurns(t *testing.T) {
 	}()
 	hello := make(chan struct{}, 2)
 	for _, name := range []string{"db1", "db2"} {
-		raw := &heard{Conn: p.knock(), said: hello}
-		patience := 10 * time.Second
+		raw := &heard{Conn: p.dialRaw(), said: hello}
+		timeout := 10 * time.Second
 		if name == "db1" {
-			patience = shake
+			timeout = shake
 		}
 		who := p.house.Keeper(identity.Host, name)
 		done := make(chan error, 1)
 		go func() {
-			_, err := who.Client(raw, patience, identity.Only(identity.Node))
+			_, err := who.Client(raw, timeout, identity.Only(identity.Node))
 			done <- err
 		}()
 		<-hello
@@ -288,7 +288,7 @@ func (h *heard) Write(b []byte) (int, error) {
 func TestOnlyHostsAreHeldUp(t *testing.T) {
 	for kind, want := range map[identity.Kind]int64{identity.Host: 1, identity.Node: 0} {
 		p := newPorch(t)
-		there, here := p.come(p.house.Keeper(kind, "x"))
+		there, here := p.connectAs(p.house.Keeper(kind, "x"))
 		if _, err := there.Write([]byte{1}); err != nil {
 			t.Fatal(err)
 		}

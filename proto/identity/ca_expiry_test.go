@@ -14,8 +14,8 @@ import (
 
 const day = 24 * hour
 
-// lasting returns b's certificate again with the same key, ten years old and with another end.
-func (b *branch) lasting(t *testing.T, issuer *branch, left time.Duration) *branch {
+// withLifetime returns b's certificate again with the same key, ten years old and with another end.
+func (b *branch) withLifetime(t *testing.T, issuer *branch, left time.Duration) *branch {
 	t.Helper()
 	template := *b.cert
 	template.NotBefore, template.NotAfter = time.Now().AddDate(-10, 0, 0), time.Now().Add(left)
@@ -30,7 +30,7 @@ func (b *branch) lasting(t *testing.T, issuer *branch, left time.Duration) *bran
 	return &branch{cert, b.key}
 }
 
-func pems(all ...*branch) (raw []byte) {
+func joinPEM(all ...*branch) (raw []byte) {
 	for _, b := range all {
 		raw = slices.Concat(raw, certPEM(b))
 	}
@@ -38,10 +38,10 @@ func pems(all ...*branch) (raw []byte) {
 }
 
 func TestCAExpiry(t *testing.T) {
-	root, other := (*branch)(nil).sign(t, signing("root")), (*branch)(nil).sign(t, signing("other"))
-	middle := root.sign(t, signing("middle"))
-	rootFor := func(left time.Duration) *branch { return root.lasting(t, root, left) }
-	middleFor := func(left time.Duration) *branch { return middle.lasting(t, root, left) }
+	root, other := (*branch)(nil).sign(t, caTemplate("root")), (*branch)(nil).sign(t, caTemplate("other"))
+	middle := root.sign(t, caTemplate("middle"))
+	rootFor := func(left time.Duration) *branch { return root.withLifetime(t, root, left) }
+	middleFor := func(left time.Duration) *branch { return middle.withLifetime(t, root, left) }
 	const long = 1000 * day
 	for name, c := range map[string]struct {
 		chain, trusted []*branch
@@ -60,9 +60,9 @@ func TestCAExpiry(t *testing.T) {
 		"unused root":          {[]*branch{middleFor(long)}, []*branch{other, rootFor(long)}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f, leaf := middle.files(t, root, "witness://house/host/db1")
-			writeTestFile(t, f.Cert, pems(append([]*branch{leaf}, c.chain...)...))
-			writeTestFile(t, f.CA, pems(c.trusted...))
+			f, leaf := middle.writeFiles(t, root, "witness://house/host/db1")
+			writeTestFile(t, f.Cert, joinPEM(append([]*branch{leaf}, c.chain...)...))
+			writeTestFile(t, f.CA, joinPEM(c.trusted...))
 			k := identitytest.Open(t, f, identity.Host)
 			got := k.CAWarning()
 			if (got == "") != (c.want == nil) ||
@@ -81,13 +81,13 @@ func TestCAExpiryOfPeers(t *testing.T) {
 	var files []identity.Files
 	var roots []*branch
 	for _, who := range []string{"node/n1", "host/db1"} {
-		root := (*branch)(nil).sign(t, signing("root of "+who))
-		root = root.lasting(t, root, 1000*day)
-		f, _ := root.sign(t, signing("middle")).lasting(t, root, 1000*day).files(t, root, "witness://house/"+who)
+		root := (*branch)(nil).sign(t, caTemplate("root of "+who))
+		root = root.withLifetime(t, root, 1000*day)
+		f, _ := root.sign(t, caTemplate("middle")).withLifetime(t, root, 1000*day).writeFiles(t, root, "witness://house/"+who)
 		files, roots = append(files, f), append(roots, root)
 	}
-	writeTestFile(t, files[0].CA, pems(roots[0], roots[1].lasting(t, roots[1], day)))
-	writeTestFile(t, files[1].CA, pems(roots...))
+	writeTestFile(t, files[0].CA, joinPEM(roots[0], roots[1].withLifetime(t, roots[1], day)))
+	writeTestFile(t, files[1].CA, joinPEM(roots...))
 	node, host := identitytest.Open(t, files[0], identity.Node), identitytest.Open(t, files[1], identity.Host)
 	anyone := identity.Only(identity.Node, identity.Host)
 	if _, _, err := identitytest.Connect(t, host, node, anyone, anyone); err != nil {
@@ -98,7 +98,7 @@ func TestCAExpiryOfPeers(t *testing.T) {
 		warn bool
 	}{{day, true}, {2 * day, true}, {1000 * day, false}} {
 		if step.left != day {
-			writeTestFile(t, files[0].CA, pems(roots[0], roots[1].lasting(t, roots[1], step.left)))
+			writeTestFile(t, files[0].CA, joinPEM(roots[0], roots[1].withLifetime(t, roots[1], step.left)))
 			node.Reload(t.Context())
 		}
 		if got := node.CAWarning(); strings.Contains(got, "root of host/db1") != step.warn || host.CAWarning() != "" {

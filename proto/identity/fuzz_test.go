@@ -48,8 +48,8 @@ func FuzzToken(f *testing.F) {
 	})
 }
 
-// seeds are what a CA has written, whole, and spoilt as copies are.
-func seeds(f *testing.F) (ca []byte) {
+// addSeeds are what a CA has written, whole, and spoilt as copies are.
+func addSeeds(f *testing.F) (ca []byte) {
 	f.Helper()
 	house := identitytest.New(f, "house")
 	for _, raw := range [][]byte{house.CertPEM(), house.Revoked()} {
@@ -67,7 +67,7 @@ func seeds(f *testing.F) (ca []byte) {
 // FuzzCertificates reads any file as certificates, as a node's answer to a renewal is read. Each mark of a beginning
 // that is taken has brought one.
 func FuzzCertificates(f *testing.F) {
-	seeds(f)
+	addSeeds(f)
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		list, err := identity.Certificates(raw)
 		if err != nil {
@@ -85,7 +85,7 @@ func FuzzCertificates(f *testing.F) {
 // FuzzRevoked reads any file as lists of revoked certificates. What holds none is an error, and so is what holds more
 // than was taken.
 func FuzzRevoked(f *testing.F) {
-	signers, err := identity.Certificates(seeds(f))
+	signers, err := identity.Certificates(addSeeds(f))
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -165,13 +165,13 @@ func (b *branch) sign(t *testing.T, template *x509.Certificate) *branch {
 	return &branch{cert, key}
 }
 
-func signing(name string) *x509.Certificate {
+func caTemplate(name string) *x509.Certificate {
 	return &x509.Certificate{Subject: pkix.Name{CommonName: name}, IsCA: true,
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign}
 }
 
-// files makes those of an identity below b, which is below root.
-func (b *branch) files(t *testing.T, root *branch, text string) (identity.Files, *branch) {
+// writeFiles makes those of an identity below b, which is below root.
+func (b *branch) writeFiles(t *testing.T, root *branch, text string) (identity.Files, *branch) {
 	t.Helper()
 	u, err := url.Parse(text)
 	if err != nil {
@@ -212,11 +212,11 @@ func (b *branch) revoke(t *testing.T, of ...*branch) []byte {
 
 // TestIntermediateLists: the list of an intermediate CA counts, that of one's own and that of a peer.
 func TestIntermediateLists(t *testing.T) {
-	root := (*branch)(nil).sign(t, signing("root"))
-	ours, theirs := root.sign(t, signing("ours")), root.sign(t, signing("theirs"))
-	f, _ := ours.files(t, root, "witness://house/node/n1")
+	root := (*branch)(nil).sign(t, caTemplate("root"))
+	ours, theirs := root.sign(t, caTemplate("ours")), root.sign(t, caTemplate("theirs"))
+	f, _ := ours.writeFiles(t, root, "witness://house/node/n1")
 	for _, issuer := range []*branch{ours, theirs} {
-		hostFiles, leaf := issuer.files(t, root, "witness://house/host/db1")
+		hostFiles, leaf := issuer.writeFiles(t, root, "witness://house/host/db1")
 		host := identitytest.Open(t, hostFiles, identity.Host)
 		writeTestFile(t, f.Revoked, slices.Concat(ours.revoke(t), theirs.revoke(t)))
 		node := identitytest.Open(t, f, identity.Node)
@@ -230,7 +230,7 @@ func TestIntermediateLists(t *testing.T) {
 		}
 	}
 	// Another's list says nothing of ours, though it has a certificate of the same number.
-	hostFiles, leaf := ours.files(t, root, "witness://house/host/db1")
+	hostFiles, leaf := ours.writeFiles(t, root, "witness://house/host/db1")
 	writeTestFile(t, f.Revoked, slices.Concat(ours.revoke(t), theirs.revoke(t, leaf)))
 	if got := handshakeResult(t, identitytest.Open(t, hostFiles, identity.Host), identitytest.Open(t, f, identity.Node)); got != "" {
 		t.Errorf("revoked by another authority: %s", got)

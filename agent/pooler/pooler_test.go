@@ -244,7 +244,7 @@ func TestCheck(t *testing.T) {
 		t.Error(err)
 	}
 	reader := strings.Replace(b.consoleDSN(), "witness", "reader", 1)
-	if err := c.Check(t.Context(), reader); err == nil || !strings.Contains(err.Error(), "obey") {
+	if err := c.Check(t.Context(), reader); err == nil || !strings.Contains(err.Error(), "not in its admin_users") {
 		t.Errorf("a user that may only look: %v", err)
 	}
 	c.Databases = append(c.Databases, "sales")

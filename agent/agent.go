@@ -24,6 +24,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hook"
 	"github.com/witnessd/witnessd/agent/internal/httpapi"
 	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/agent/link/partner"
 	"github.com/witnessd/witnessd/agent/state"
 	"github.com/witnessd/witnessd/agent/watchdog"
 	"github.com/witnessd/witnessd/internal/clock"
@@ -76,7 +77,7 @@ type Agent struct {
 
 	instances  []*instance
 	witness    *link.Witness
-	partners   *link.Partners
+	partners   *partner.Partners
 	events     chan event
 	stopped    chan struct{} // closed when the loop has ended
 	failed     chan error    // receives the error of an essential background task
@@ -280,7 +281,7 @@ func (a *Agent) startSessions(ctx context.Context, listener net.Listener) {
 	for _, i := range a.instances {
 		compare.instances = append(compare.instances, comparedInstance{engine: i.engine, file: i.file, log: i.log})
 	}
-	a.partners = link.NewPartners(link.PartnerOptions{
+	a.partners = partner.NewPartners(partner.Options{
 		Host: a.config.Host, Start: a.start, Dial: a.opts.Dial, Logger: a.log, Identity: a.cert.Identity,
 		OnAnswer: func(partner string, seq uint64, says []hold.Says) {
 			a.post(partnerAnswer{partner: partner, seq: seq, says: says})

@@ -7,7 +7,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/agent/link/partner"
 	"github.com/witnessd/witnessd/agent/state"
 )
 
@@ -27,10 +27,10 @@ type comparedInstance struct {
 }
 
 // run passes the partner's configuration to each engine that detects drift, until ctx is canceled.
-func (x *comparer) run(ctx context.Context, partners *link.Partners) {
+func (x *comparer) run(ctx context.Context, partners *partner.Partners) {
 	ticker := time.NewTicker(compareInterval)
 	defer ticker.Stop()
-	known := map[string]link.Description{} // by pair
+	known := map[string]partner.Description{} // by pair
 	for {
 		for _, i := range x.instances {
 			if c, ok := i.engine.(engine.Comparer); ok {
@@ -48,7 +48,8 @@ func (x *comparer) run(ctx context.Context, partners *link.Partners) {
 // compareWithPartner keeps the last known configuration while the partner is unreachable: it is unlikely to
 // change.
 func (x *comparer) compareWithPartner(
-	ctx context.Context, partners *link.Partners, i comparedInstance, c engine.Comparer, known map[string]link.Description,
+	ctx context.Context, partners *partner.Partners, i comparedInstance, c engine.Comparer,
+	known map[string]partner.Description,
 ) {
 	file, ok := i.loadPair()
 	if !ok {

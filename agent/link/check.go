@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/link/internal/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -14,18 +15,18 @@ import (
 func checkAnswer(m *witnessv1.Answer) error {
 	switch {
 	case m.GetTerm() == 0:
-		return malformed("answer without a term")
-	case len(m.GetPairs()) > maxPairs || len(m.GetRemoved()) > maxPairs:
-		return malformed("answer about more than %d pairs", maxPairs)
+		return wire.Malformed("answer without a term")
+	case len(m.GetPairs()) > wire.MaxPairs || len(m.GetRemoved()) > wire.MaxPairs:
+		return wire.Malformed("answer about more than %d pairs", wire.MaxPairs)
 	}
 	return nil
 }
 
 func checkPairNames(m *witnessv1.PairAnswer) error {
 	return cmp.Or(
-		checkName("the pair's id", m.GetPair()),
-		checkOptionalName("the pair's name", m.GetName()),
-		checkOptionalName("the instance's name", m.GetInstance()))
+		wire.CheckName("the pair's id", m.GetPair()),
+		wire.CheckOptionalName("the pair's name", m.GetName()),
+		wire.CheckOptionalName("the instance's name", m.GetInstance()))
 }
 
 // checkPairState rejects impossible values. hold relies on this: with an unbounded lease or no safety margin, a
@@ -33,55 +34,35 @@ func checkPairNames(m *witnessv1.PairAnswer) error {
 func checkPairState(s hold.WitnessSays) error {
 	t := s.Timing
 	err := cmp.Or(
-		checkOptionalName("the primary", s.Primary), checkOptionalName("the mirror", s.Mirror),
-		checkOptionalName("the partner's host", s.Peer.Host),
-		checkOptionalName("the partner's instance", s.Peer.Instance),
-		checkOptionalName("the partner's system id", s.Peer.SystemID),
-		checkLength("lease", s.Lease), checkLength("longest lease", s.Longest),
-		checkLength("policy: heartbeat", t.Heartbeat), checkLength("policy: lease", t.Lease),
-		checkLength("policy: guard", t.Guard), checkLength("policy: mirror timeout", t.MirrorTimeout),
+		wire.CheckOptionalName("the primary", s.Primary), wire.CheckOptionalName("the mirror", s.Mirror),
+		wire.CheckOptionalName("the partner's host", s.Peer.Host),
+		wire.CheckOptionalName("the partner's instance", s.Peer.Instance),
+		wire.CheckOptionalName("the partner's system id", s.Peer.SystemID),
+		wire.CheckLength("lease", s.Lease), wire.CheckLength("longest lease", s.Longest),
+		wire.CheckLength("policy: heartbeat", t.Heartbeat), wire.CheckLength("policy: lease", t.Lease),
+		wire.CheckLength("policy: guard", t.Guard), wire.CheckLength("policy: mirror timeout", t.MirrorTimeout),
 	)
 	switch {
 	case err != nil:
 		return err
-	case len(s.Peer.LinkAddress) > maxAddress || len(s.Peer.ServiceAddress) > maxAddress:
-		return malformed("address of more than %d bytes", maxAddress)
+	case len(s.Peer.LinkAddress) > wire.MaxAddress || len(s.Peer.ServiceAddress) > wire.MaxAddress:
+		return wire.Malformed("address of more than %d bytes", wire.MaxAddress)
 	case s.Forming != (s.Epoch == 0):
-		return malformed("epoch %d while forming is %t", s.Epoch, s.Forming)
+		return wire.Malformed("epoch %d while forming is %t", s.Epoch, s.Forming)
 	case s.Epoch > 0 && s.Primary == "":
-		return malformed("epoch %d has no primary", s.Epoch)
+		return wire.Malformed("epoch %d has no primary", s.Epoch)
 	case t.Heartbeat == 0 || t.Guard == 0 || t.MirrorTimeout == 0 || t.Lease <= t.Guard:
-		return malformed("policy with heartbeat %v, lease %v, guard %v, mirror timeout %v",
+		return wire.Malformed("policy with heartbeat %v, lease %v, guard %v, mirror timeout %v",
 			t.Heartbeat, t.Lease, t.Guard, t.MirrorTimeout)
 	case s.Longest == 0 || s.Lease > s.Longest:
-		return malformed("lease of %v, the longest is %v", s.Lease, s.Longest)
-	}
-	return nil
-}
-
-// checkPairs validates the pairs in a partner's message.
-func checkPairs(list []*witnessv1.PartnerSays) error {
-	if len(list) > maxPairs {
-		return malformed("%d pairs, more than %d", len(list), maxPairs)
-	}
-	for _, m := range list {
-		err := cmp.Or(
-			checkName("the pair's id", m.GetPair()),
-			checkOptionalName("the primary", m.GetPrimary()),
-			checkOptionalName("the system id", m.GetEngine().GetSystemId()),
-			checkLength("longest lease", m.GetLongestLease().AsDuration()),
-			checkLength("lease", m.GetLease().AsDuration()),
-		)
-		if err != nil {
-			return err
-		}
+		return wire.Malformed("lease of %v, the longest is %v", s.Lease, s.Longest)
 	}
 	return nil
 }
 
 // unknownValue returns the error for an enum value from a newer witness.
 func unknownValue(what string, value fmt.Stringer) error {
-	return malformed("%s %v is not known to this agent", what, value)
+	return wire.Malformed("%s %v is not known to this agent", what, value)
 }
 
 // decodeProblem is a part of a message that was not understood.

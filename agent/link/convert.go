@@ -7,6 +7,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/hook"
+	"github.com/witnessd/witnessd/agent/link/internal/wire"
 	"github.com/witnessd/witnessd/agent/vip"
 	"github.com/witnessd/witnessd/internal/reporting"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -18,7 +19,7 @@ import (
 func heartbeatRequest(h Heartbeat) *witnessv1.SessionRequest {
 	m := &witnessv1.Heartbeat{
 		Sequence: h.Sequence, TermHeard: h.TermHeard, Pairs: make([]*witnessv1.PairReport, len(h.Pairs)),
-		ReportInterval: encodeDuration(h.ReportInterval),
+		ReportInterval: wire.EncodeDuration(h.ReportInterval),
 	}
 	for i, p := range h.Pairs {
 		m.Pairs[i] = pairReport(p)
@@ -28,13 +29,13 @@ func heartbeatRequest(h Heartbeat) *witnessv1.SessionRequest {
 
 func pairReport(p PairReport) *witnessv1.PairReport {
 	return &witnessv1.PairReport{
-		Pair:                      toUTF8(p.Pair),
+		Pair:                      wire.ToUTF8(p.Pair),
 		Member:                    encodeMember(p.Member),
 		FileKnown:                 p.Known,
 		Epoch:                     uint64(p.Epoch),
-		EpochPrimary:              toUTF8(p.Primary),
+		EpochPrimary:              wire.ToUTF8(p.Primary),
 		Revision:                  uint64(p.Revision),
-		LongestLease:              encodeDuration(p.Longest),
+		LongestLease:              wire.EncodeDuration(p.Longest),
 		Released:                  uint64(p.Released),
 		ReleasedEverything:        p.ReleasedEverything,
 		PartnerReleased:           uint64(p.PartnerReleased),
@@ -42,30 +43,30 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 		AskLease:                  p.AskLease,
 		Request:                   encodeRequest(p.Request),
 		RequestRevision:           uint64(p.RequestRevision),
-		RequestCause:              limitText(p.RequestCause),
-		Promise:                   encodeDuration(p.Promise),
+		RequestCause:              wire.LimitText(p.RequestCause),
+		Promise:                   wire.EncodeDuration(p.Promise),
 		HearsPartner:              p.HearsPartner,
 		Serving:                   p.Serving,
-		ServesFor:                 encodeDuration(p.ServesFor),
+		ServesFor:                 wire.EncodeDuration(p.ServesFor),
 		Unmanaged:                 p.Unmanaged,
 		OtherRight:                p.OtherRight,
 		ShuttingDown:              p.ShuttingDown,
 		AskSwitchover:             p.AskSwitchover,
 		ReadsMirrorDrained:        true,
 		MirrorOptional:            p.MirrorOptional,
-		FenceLevel:                toUTF8(p.FenceLevel),
-		FenceNote:                 limitText(p.FenceNote),
+		FenceLevel:                wire.ToUTF8(p.FenceLevel),
+		FenceNote:                 wire.LimitText(p.FenceNote),
 		Watchdog:                  p.Watchdog,
 		Hooks:                     hookResults(p.Hooks),
-		Complaint:                 limitText(p.Complaint),
-		Engine:                    engineState(p.Engine),
+		Complaint:                 wire.LimitText(p.Complaint),
+		Engine:                    wire.EngineState(p.Engine),
 		Shared:                    sharedState(p.Shared),
 		Addresses:                 virtualAddresses(p.Addresses),
 		Drill:                     drillState(p.Drill),
 		Program:                   programState(p.Program),
 		Established:               p.Established,
 		Duplicate:                 p.Duplicate,
-		PartnerIncarnation:        limitText(p.PartnerIncarnation),
+		PartnerIncarnation:        wire.LimitText(p.PartnerIncarnation),
 		PartnerUnknown:            p.PartnerUnknown,
 		Challenge:                 p.Challenge,
 		Override:                  p.Override,
@@ -78,8 +79,8 @@ func programState(s ProgramState) *witnessv1.ProgramState {
 		return nil
 	}
 	return &witnessv1.ProgramState{
-		Order: &witnessv1.ProgramOrder{Campaign: toUTF8(s.Order.Campaign), Program: toUTF8(s.Order.Program)},
-		Ended: s.Ended, Ok: s.OK, Detail: limitText(s.Detail),
+		Order: &witnessv1.ProgramOrder{Campaign: wire.ToUTF8(s.Order.Campaign), Program: wire.ToUTF8(s.Order.Program)},
+		Ended: s.Ended, Ok: s.OK, Detail: wire.LimitText(s.Detail),
 	}
 }
 
@@ -87,7 +88,7 @@ func virtualAddresses(list []vip.Address) []*witnessv1.VirtualAddress {
 	var out []*witnessv1.VirtualAddress
 	for _, a := range list {
 		out = append(out, &witnessv1.VirtualAddress{
-			Address: toUTF8(a.Address), Interface: toUTF8(a.Interface), Trouble: limitText(a.Trouble),
+			Address: wire.ToUTF8(a.Address), Interface: wire.ToUTF8(a.Interface), Trouble: wire.LimitText(a.Trouble),
 		})
 	}
 	return out
@@ -97,8 +98,9 @@ func hookResults(list []hook.Result) []*witnessv1.HookResult {
 	out := make([]*witnessv1.HookResult, len(list))
 	for i, h := range list {
 		out[i] = &witnessv1.HookResult{
-			Sequence: h.Sequence, Event: toUTF8(string(h.Event)), Epoch: h.Epoch, Command: limitText(h.Command), Ok: h.OK,
-			Detail: limitText(h.Detail), Took: encodeDuration(h.Took),
+			Sequence: h.Sequence, Event: wire.ToUTF8(string(h.Event)), Epoch: h.Epoch,
+			Command: wire.LimitText(h.Command), Ok: h.OK,
+			Detail: wire.LimitText(h.Detail), Took: wire.EncodeDuration(h.Took),
 		}
 	}
 	return out
@@ -106,8 +108,9 @@ func hookResults(list []hook.Result) []*witnessv1.HookResult {
 
 func encodeMember(m Member) *witnessv1.Member {
 	return &witnessv1.Member{
-		Host: toUTF8(m.Host), Instance: toUTF8(m.Instance), LinkAddress: toUTF8(m.LinkAddress),
-		ServiceAddress: toUTF8(m.ServiceAddress), Engine: toUTF8(m.Engine), SystemId: toUTF8(m.SystemID), Place: m.Place,
+		Host: wire.ToUTF8(m.Host), Instance: wire.ToUTF8(m.Instance), LinkAddress: wire.ToUTF8(m.LinkAddress),
+		ServiceAddress: wire.ToUTF8(m.ServiceAddress), Engine: wire.ToUTF8(m.Engine),
+		SystemId: wire.ToUTF8(m.SystemID), Place: m.Place,
 	}
 }
 
@@ -132,7 +135,7 @@ func decodeAnswer(m *witnessv1.Answer) (Answer, []decodeProblem) {
 	for _, p := range m.GetPairs() {
 		answer, err := pairAnswer(p, a.Term)
 		if err != nil {
-			odd = append(odd, decodeProblem{pair: limitText(p.GetPair()), what: err.Error()})
+			odd = append(odd, decodeProblem{pair: wire.LimitText(p.GetPair()), what: err.Error()})
 		}
 		if answer.Pair != "" {
 			answer.Says.ReportInterval = a.ReportInterval
@@ -140,7 +143,7 @@ func decodeAnswer(m *witnessv1.Answer) (Answer, []decodeProblem) {
 		}
 	}
 	for _, id := range m.GetRemoved() {
-		if err := checkName("a removed pair's id", id); err != nil {
+		if err := wire.CheckName("a removed pair's id", id); err != nil {
 			odd = append(odd, decodeProblem{what: err.Error()})
 			continue
 		}
@@ -162,7 +165,7 @@ func pairAnswer(m *witnessv1.PairAnswer, term uint64) (PairAnswer, error) {
 	a := PairAnswer{
 		Pair: m.GetPair(), Name: m.GetName(), Instance: m.GetInstance(), Mute: true, HooksRecorded: m.GetHooksRecorded(),
 	}
-	a.Says = hold.WitnessSays{Term: term, Name: m.GetName(), Refused: limitText(m.GetRefused())}
+	a.Says = hold.WitnessSays{Term: term, Name: m.GetName(), Refused: wire.LimitText(m.GetRefused())}
 	a.IncumbentAge = m.GetIncumbentAge().AsDuration()
 	if m.GetMute() {
 		return a, nil
@@ -181,7 +184,9 @@ func pairAnswer(m *witnessv1.PairAnswer, term uint64) (PairAnswer, error) {
 	says.Term, says.Name, says.Refused = a.Says.Term, a.Says.Name, a.Says.Refused
 	a.Mute, a.Says, a.Shared = false, says, sharedOf(m.GetPair(), m.GetShared())
 	a.Drill = drillOf(m.GetDrill())
-	a.Run = ProgramOrder{Campaign: limitText(m.GetRun().GetCampaign()), Program: limitText(m.GetRun().GetProgram())}
+	a.Run = ProgramOrder{
+		Campaign: wire.LimitText(m.GetRun().GetCampaign()), Program: wire.LimitText(m.GetRun().GetProgram()),
+	}
 	return a, nil
 }
 
@@ -310,82 +315,4 @@ func decodePeer(m *witnessv1.Member) hold.Peer {
 		Host: m.GetHost(), Instance: m.GetInstance(), LinkAddress: m.GetLinkAddress(),
 		ServiceAddress: m.GetServiceAddress(), SystemID: m.GetSystemId(),
 	}
-}
-
-func encodePartnerPairs(list []hold.Says) []*witnessv1.PartnerSays {
-	out := make([]*witnessv1.PartnerSays, len(list))
-	for i, s := range list {
-		out[i] = &witnessv1.PartnerSays{
-			Pair:               toUTF8(s.Pair),
-			Epoch:              uint64(s.Epoch),
-			Primary:            toUTF8(s.Primary),
-			Revision:           uint64(s.Revision),
-			LongestLease:       encodeDuration(s.Longest),
-			Released:           uint64(s.Released),
-			ReleasedEverything: s.ReleasedEverything,
-			AskLease:           s.AskLease,
-			Lease:              encodeDuration(s.Lease),
-			Refused:            limitText(s.Refused),
-			ReleaseAsked:       uint64(s.ReleaseAsked),
-			ShuttingDown:       s.ShuttingDown,
-			MirrorOptional:     s.MirrorOptional,
-			Engine:             engineState(s.Engine),
-			GateAddress:        toUTF8(s.GateAddress),
-			Serving:            s.Serving,
-			Addresses:          s.Addresses,
-			Incarnation:        toUTF8(s.Incarnation),
-			Established:        s.Established,
-			Contested:          s.Contested,
-			IncumbentAge:       encodeDuration(s.IncumbentAge),
-			Override:           s.Override,
-		}
-	}
-	return out
-}
-
-func decodePartnerPairs(list []*witnessv1.PartnerSays) []hold.Says {
-	out := make([]hold.Says, len(list))
-	for i, m := range list {
-		out[i] = hold.Says{
-			Pair:               m.GetPair(),
-			Epoch:              hold.Epoch(m.GetEpoch()),
-			Primary:            m.GetPrimary(),
-			Revision:           hold.Revision(m.GetRevision()),
-			Longest:            m.GetLongestLease().AsDuration(),
-			Released:           hold.Epoch(m.GetReleased()),
-			ReleasedEverything: m.GetReleasedEverything(),
-			AskLease:           m.GetAskLease(),
-			Lease:              m.GetLease().AsDuration(),
-			Refused:            limitText(m.GetRefused()),
-			ReleaseAsked:       hold.Epoch(m.GetReleaseAsked()),
-			ShuttingDown:       m.GetShuttingDown(),
-			MirrorOptional:     m.GetMirrorOptional(),
-			Engine:             engineOf(m.GetEngine()),
-			GateAddress:        dropIfTooLong(m.GetGateAddress()),
-			Serving:            m.GetServing(),
-			Addresses:          m.GetAddresses(),
-			Incarnation:        dropIfTooLong(m.GetIncarnation()),
-			Established:        m.GetEstablished(),
-			Contested:          m.GetContested(),
-			IncumbentAge:       m.GetIncumbentAge().AsDuration(),
-			Override:           m.GetOverride(),
-		}
-	}
-	return out
-}
-
-// dropIfTooLong discards an oversized value. A partner's invalid gate address must not cost it its leases.
-func dropIfTooLong(s string) string {
-	if len(s) > maxAddress {
-		return ""
-	}
-	return s
-}
-
-// encodeDuration omits zero, because a missing duration decodes as zero.
-func encodeDuration(d time.Duration) *durationpb.Duration {
-	if d == 0 {
-		return nil
-	}
-	return durationpb.New(d)
 }

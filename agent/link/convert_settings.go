@@ -2,6 +2,7 @@ package link
 
 import (
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/link/internal/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -29,7 +30,7 @@ func sharedState(r engine.SharedState) *witnessv1.SharedState {
 func limitTexts(list []string) []string {
 	out := make([]string, len(list))
 	for i, t := range list {
-		out[i] = limitText(t)
+		out[i] = wire.LimitText(t)
 	}
 	return out
 }

@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/link/internal/wire"
 	"github.com/witnessd/witnessd/internal/pulse"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -102,11 +103,11 @@ func TestHeartbeatIsWhole(t *testing.T) {
 func TestSaysAreWhole(t *testing.T) {
 	var says hold.Says
 	fill(reflect.ValueOf(&says).Elem())
-	m := encodePartnerPairs([]hold.Says{says})[0]
+	m := wire.EncodePartnerPairs([]hold.Says{says})[0]
 	if forgotten := empty(m.ProtoReflect()); fmt.Sprint(forgotten) != "[witness.v1.Warning.host]" { // it is the witness's
 		t.Errorf("not converted: %v", forgotten)
 	}
-	if got := encodePartnerPairs(decodePartnerPairs([]*witnessv1.PartnerSays{m}))[0]; !proto.Equal(got, m) {
+	if got := wire.EncodePartnerPairs(wire.DecodePartnerPairs([]*witnessv1.PartnerSays{m}))[0]; !proto.Equal(got, m) {
 		t.Errorf("there and back: got %v, want %v", got, m)
 	}
 }
@@ -150,7 +151,7 @@ func TestNoFieldOfAReportIsForgotten(t *testing.T) {
 func TestNoFieldOfSaysIsForgotten(t *testing.T) {
 	var says hold.Says
 	fill(reflect.ValueOf(&says).Elem())
-	got := decodePartnerPairs(encodePartnerPairs([]hold.Says{says}))[0]
+	got := wire.DecodePartnerPairs(wire.EncodePartnerPairs([]hold.Says{says}))[0]
 	leaves(reflect.ValueOf(got), "", func(field string, v reflect.Value) {
 		if v.IsZero() != onlyHere(field) {
 			t.Errorf("%s came back: %t", field, !v.IsZero())
@@ -161,7 +162,7 @@ func TestNoFieldOfSaysIsForgotten(t *testing.T) {
 // TestNoFieldOfTheRecordIsForgotten: every field that hold needs from the witness is converted.
 func TestNoFieldOfTheRecordIsForgotten(t *testing.T) {
 	got, odd := decodeAnswer(&witnessv1.Answer{
-		Term: 7, ReportInterval: encodeDuration(time.Second), Pairs: []*witnessv1.PairAnswer{goodAnswer()},
+		Term: 7, ReportInterval: wire.EncodeDuration(time.Second), Pairs: []*witnessv1.PairAnswer{goodAnswer()},
 	})
 	if len(odd) > 0 {
 		t.Fatal(odd)
@@ -287,8 +288,8 @@ func TestSaysThereAndBack(t *testing.T) {
 			Following: rapid.Bool().Draw(t, "following"), Promotable: rapid.Bool().Draw(t, "promotable"),
 			Replayed: rapid.Uint64().Draw(t, "replayed"),
 			Shown: hold.Shown{
-				NotPromotable: rapid.StringN(0, -1, maxText).Draw(t, "why not"),
-				Step:          rapid.StringN(0, -1, maxText).Draw(t, "step"),
+				NotPromotable: rapid.StringN(0, -1, wire.MaxText).Draw(t, "why not"),
+				Step:          rapid.StringN(0, -1, wire.MaxText).Draw(t, "step"),
 			},
 		}
 	})
@@ -299,14 +300,14 @@ func TestSaysThereAndBack(t *testing.T) {
 			Revision: hold.Revision(rapid.Uint64().Draw(t, "revision")),
 			Longest:  length.Draw(t, "longest"), Released: hold.Epoch(rapid.Uint64().Draw(t, "released")),
 			ReleasedEverything: rapid.Bool().Draw(t, "everything"), AskLease: rapid.Bool().Draw(t, "ask"),
-			Lease: length.Draw(t, "lease"), Refused: rapid.StringN(0, -1, maxText).Draw(t, "refused"),
+			Lease: length.Draw(t, "lease"), Refused: rapid.StringN(0, -1, wire.MaxText).Draw(t, "refused"),
 			ReleaseAsked: hold.Epoch(rapid.Uint64().Draw(t, "release asked")), Engine: engine.Draw(t, "engine"),
-			GateAddress: rapid.StringN(0, -1, maxAddress).Draw(t, "gate"), Serving: rapid.Bool().Draw(t, "serving"),
+			GateAddress: rapid.StringN(0, -1, wire.MaxAddress).Draw(t, "gate"), Serving: rapid.Bool().Draw(t, "serving"),
 		}
 	})
 	rapid.Check(t, func(t *rapid.T) {
 		want := rapid.SliceOf(says).Draw(t, "says")
-		raw, err := proto.Marshal(&witnessv1.LinkRequest{Pairs: encodePartnerPairs(want)})
+		raw, err := proto.Marshal(&witnessv1.LinkRequest{Pairs: wire.EncodePartnerPairs(want)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -314,7 +315,7 @@ func TestSaysThereAndBack(t *testing.T) {
 		if err := proto.Unmarshal(raw, &m); err != nil {
 			t.Fatal(err)
 		}
-		if got := decodePartnerPairs(m.GetPairs()); len(got)+len(want) > 0 && !reflect.DeepEqual(got, want) {
+		if got := wire.DecodePartnerPairs(m.GetPairs()); len(got)+len(want) > 0 && !reflect.DeepEqual(got, want) {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
 	})
@@ -417,11 +418,11 @@ func TestMute(t *testing.T) {
 		},
 		{
 			"a primary of many letters",
-			func(m *witnessv1.PairAnswer) { m.Primary = strings.Repeat("x", maxName+1) }, "the primary is 129 bytes",
+			func(m *witnessv1.PairAnswer) { m.Primary = strings.Repeat("x", wire.MaxName+1) }, "the primary is 129 bytes",
 		},
 		{
 			"an address of many letters",
-			func(m *witnessv1.PairAnswer) { m.Partner.LinkAddress = strings.Repeat("x", maxAddress+1) }, "address",
+			func(m *witnessv1.PairAnswer) { m.Partner.LinkAddress = strings.Repeat("x", wire.MaxAddress+1) }, "address",
 		},
 	}
 	for _, tt := range tests {
@@ -447,7 +448,7 @@ func TestMute(t *testing.T) {
 // TestAnswerWithoutNames: what cannot be called by a name is left out, and the rest of the answer stands.
 func TestAnswerWithoutNames(t *testing.T) {
 	long := goodAnswer()
-	long.Pair = strings.Repeat("x", maxName+1)
+	long.Pair = strings.Repeat("x", wire.MaxName+1)
 	m := &witnessv1.Answer{
 		Sequence: 1, Term: 2, Pairs: []*witnessv1.PairAnswer{nil, long, goodAnswer()},
 		Removed: []string{"", "p-9", long.Pair},
@@ -475,15 +476,15 @@ func TestTotal(t *testing.T) {
 		_ = odd
 		r := &witnessv1.LinkRequest{}
 		random(t, r.ProtoReflect(), 3)
-		says := decodePartnerPairs(r.GetPairs())
-		if checkPairs(r.GetPairs()) == nil {
+		says := wire.DecodePartnerPairs(r.GetPairs())
+		if wire.CheckPairs(r.GetPairs()) == nil {
 			for _, s := range says {
 				if s.Lease < 0 || s.Longest < 0 || s.Pair == "" {
 					t.Errorf("passed: %+v", s)
 				}
 			}
 		}
-		_ = encodePartnerPairs(says)
+		_ = wire.EncodePartnerPairs(says)
 	})
 }
 
@@ -533,14 +534,14 @@ func scalar(t *rapid.T, f protoreflect.FieldDescriptor) protoreflect.Value {
 // TestText: a database's words are in whatever encoding it likes, and as many as it likes.
 func TestText(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s := string(rapid.SliceOfN(rapid.Byte(), 0, 3*maxText).Draw(t, "bytes"))
-		got := limitText(s)
-		if !utf8.ValidString(got) || len(got) > maxText {
+		s := string(rapid.SliceOfN(rapid.Byte(), 0, 3*wire.MaxText).Draw(t, "bytes"))
+		got := wire.LimitText(s)
+		if !utf8.ValidString(got) || len(got) > wire.MaxText {
 			t.Errorf("%d bytes became %q", len(s), got)
 		}
 	})
-	if got, want := limitText("x"+strings.Repeat("é", maxText)), "x"+strings.Repeat("é", maxText/2-1); got != want {
-		t.Errorf("cut to %d bytes, want %d whole letters", len(got), maxText/2)
+	if got, want := wire.LimitText("x"+strings.Repeat("é", wire.MaxText)), "x"+strings.Repeat("é", wire.MaxText/2-1); got != want {
+		t.Errorf("cut to %d bytes, want %d whole letters", len(got), wire.MaxText/2)
 	}
 	latin := "connexion refus\xe9e"
 	m := heartbeatRequest(Heartbeat{Pairs: []PairReport{{Report: hold.Report{
@@ -552,18 +553,18 @@ func TestText(t *testing.T) {
 }
 
 func TestPace(t *testing.T) {
-	var p retryBackoff
+	var p wire.RetryBackoff
 	for i := range 100 {
-		d := p.nextDelay(false, false)
-		longest := min(maxDelay, minDelay<<min(i+1, 20))
+		d := p.NextDelay(false, false)
+		longest := min(wire.MaxDelay, wire.MinDelay<<min(i+1, 20))
 		if d < longest/2 || d >= longest {
 			t.Errorf("failure %d: %v, want from %v to %v", i+1, d, longest/2, longest)
 		}
 	}
-	if d := p.nextDelay(true, false); d >= 2*minDelay {
+	if d := p.NextDelay(true, false); d >= 2*wire.MinDelay {
 		t.Errorf("after it was up for a while: %v", d)
 	}
-	if d := p.nextDelay(true, true); d < refusedDelay {
+	if d := p.NextDelay(true, true); d < wire.RefusedDelay {
 		t.Errorf("after a refusal: %v", d)
 	}
 }

@@ -31,6 +31,8 @@ const (
 	probeIntervals = 400
 )
 
+var errElsewhere = errors.New("the node is reached at another address")
+
 var errSpare = errors.New("two other sessions are enough")
 
 // jitter returns a random duration between a quarter of d and d.

@@ -1,4 +1,4 @@
-// Package link connects an agent to the witness nodes ([Witness]) and to its partners' agents ([Partners]). It
+// Package link connects an agent to the witness nodes ([Witness]); package partner connects it to other agents. It
 // converts between protobuf messages and the values of agent/hold, maintains connections, and makes no decisions.
 //
 // # What it promises
@@ -8,7 +8,7 @@
 //   - No connection waits for another: each has its own goroutines, and nothing is shared that can be held.
 //   - What is handed to a callback was understood in full. A pair of which anything was not understood is
 //     mute; an invalid message closes its connection and is never acted on.
-//   - When Run and Serve have returned, no goroutine is left and no callback comes any more.
+//   - When Run has returned, no goroutine is left and no callback comes any more.
 //
 // # What it does not promise
 //

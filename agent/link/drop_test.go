@@ -3,6 +3,7 @@ package link
 import (
 	"testing"
 
+	"github.com/witnessd/witnessd/agent/link/internal/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -10,8 +11,8 @@ import (
 // to the same node. The session must not become the preferred one: nothing that is put there is ever sent.
 func TestAnswerOfADroppedSession(t *testing.T) {
 	w := NewWitness(WitnessOptions{})
-	other := newOutbox[*witnessv1.SessionRequest]()
-	dropped := &session{witness: w, endpoint: "n1:1", out: newOutbox[*witnessv1.SessionRequest]()}
+	other := wire.NewOutbox[*witnessv1.SessionRequest]()
+	dropped := &session{witness: w, endpoint: "n1:1", out: wire.NewOutbox[*witnessv1.SessionRequest]()}
 	dropped.stop = func(error) {}
 	w.sessions["n1:1"] = dropped
 	w.sessions["n2:1"] = &session{witness: w, endpoint: "n2:1", out: other}

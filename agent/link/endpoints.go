@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/link/internal/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -55,7 +56,7 @@ func (w *Witness) Endpoints() []string {
 }
 
 // activateSession makes a session available for heartbeats.
-func (w *Witness) activateSession(s *session, m *witnessv1.Welcome, out outbox[*witnessv1.SessionRequest]) {
+func (w *Witness) activateSession(s *session, m *witnessv1.Welcome, out wire.Outbox[*witnessv1.SessionRequest]) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if s.paused != nil {
@@ -69,7 +70,7 @@ func (w *Witness) activateSession(s *session, m *witnessv1.Welcome, out outbox[*
 	}
 	s.node, s.out, s.failed = m.GetNode(), out, time.Time{}
 	w.applyWelcomeLocked(s, m)
-	w.welcomes.put(struct{}{})
+	w.welcomes.Put(struct{}{})
 }
 
 // handleWelcome applies a later Welcome on a running session.
@@ -77,7 +78,7 @@ func (w *Witness) handleWelcome(s *session, m *witnessv1.Welcome) {
 	w.mu.Lock()
 	w.applyWelcomeLocked(s, m)
 	w.mu.Unlock()
-	w.welcomes.put(struct{}{})
+	w.welcomes.Put(struct{}{})
 }
 
 // applyWelcomeLocked records which nodes a Welcome names, and who leads.
@@ -95,8 +96,8 @@ func (w *Witness) applyWelcomeLocked(s *session, m *witnessv1.Welcome) {
 func usableNodes(m *witnessv1.Welcome) []*witnessv1.WitnessNode {
 	var nodes []*witnessv1.WitnessNode
 	for _, n := range m.GetNodes() {
-		bad := checkName("node", n.GetId()) != nil || checkAddress(n.GetApiAddress()) != nil
-		if !bad && len(nodes) < maxNodes {
+		bad := wire.CheckName("node", n.GetId()) != nil || wire.CheckAddress(n.GetApiAddress()) != nil
+		if !bad && len(nodes) < wire.MaxNodes {
 			nodes = append(nodes, n)
 		}
 	}
@@ -137,7 +138,7 @@ func (w *Witness) reconcileSessions(ctx context.Context) {
 		}
 	}
 	for _, n := range named {
-		if reached[n.GetId()] == nil && w.sessions[n.GetApiAddress()] == nil && learned < maxNodes {
+		if reached[n.GetId()] == nil && w.sessions[n.GetApiAddress()] == nil && learned < wire.MaxNodes {
 			w.addSessionLocked(ctx, n.GetApiAddress(), false)
 			learned++
 			if w.missed >= unanswered {
@@ -174,8 +175,8 @@ func (w *Witness) dropSessionLocked(s *session) {
 	s.stop(errElsewhere)
 }
 
-// forgetEndpoint gives a learned endpoint up if the leader answers and no node that answers names it. Without the leader, the
-// only list may be that of a removed or emptied node.
+// forgetEndpoint gives a learned endpoint up if the leader answers and no node that answers names it. Without the
+// leader, the only list may be that of a removed or emptied node.
 func (w *Witness) forgetEndpoint(s *session) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

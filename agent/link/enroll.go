@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/witnessd/witnessd/agent/link/internal/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 )
@@ -15,7 +16,7 @@ import (
 // Enroll presents a token to each node in turn until one signs the request. It returns the certificate and the
 // node's trusted CAs as PEM.
 func Enroll(
-	ctx context.Context, endpoints []string, dial dialFunc, token identity.Token, host string, request []byte,
+	ctx context.Context, endpoints []string, dial wire.DialFunc, token identity.Token, host string, request []byte,
 ) (certificate, authorities []byte, err error) {
 	call := func(ctx context.Context, c witnessv1.EnrollServiceClient) error {
 		m, err := c.Enroll(ctx, &witnessv1.EnrollRequest{Token: token.String(), Host: host, Request: string(request)})
@@ -27,7 +28,7 @@ func Enroll(
 
 // Renew asks each node in turn to sign the request, authenticating as who.
 func Renew(
-	ctx context.Context, endpoints []string, dial dialFunc, who *identity.Keeper, request []byte,
+	ctx context.Context, endpoints []string, dial wire.DialFunc, who *identity.Keeper, request []byte,
 ) (certificate []byte, err error) {
 	call := func(ctx context.Context, c witnessv1.EnrollServiceClient) error {
 		m, err := c.Renew(ctx, &witnessv1.RenewRequest{Request: string(request)})
@@ -48,42 +49,25 @@ const NoAuthority Refused = "NO_AUTHORITY"
 // tryEach tries the endpoints until one succeeds or refuses definitively. An error from a node that has no leader
 // or is stopping is not definitive.
 func tryEach(
-	ctx context.Context, endpoints []string, dial dialFunc, who credentials.TransportCredentials,
+	ctx context.Context, endpoints []string, dial wire.DialFunc, who credentials.TransportCredentials,
 	call func(context.Context, witnessv1.EnrollServiceClient) error,
 ) error {
 	if dial == nil {
-		dial = dialTCP
+		dial = wire.DialTCP
 	}
 	var all []error
 	for _, endpoint := range endpoints {
-		err := callOnce(ctx, endpoint, dial, who, func(ctx context.Context, c *grpc.ClientConn) error {
+		err := wire.CallOnce(ctx, endpoint, dial, who, func(ctx context.Context, c *grpc.ClientConn) error {
 			return call(ctx, witnessv1.NewEnrollServiceClient(c))
 		})
 		if err == nil {
 			return nil
 		}
-		reason, detail, refused := classifyError(err)
+		reason, detail, refused := wire.ClassifyError(err)
 		all = append(all, fmt.Errorf("%s: %s (%w)", endpoint, detail, Refused(reason)))
 		if refused && reason != ReasonTLS { // a TLS failure concerns only that node
 			break
 		}
 	}
 	return errors.Join(all...)
-}
-
-// callOnce makes one call on a connection of its own.
-func callOnce(
-	ctx context.Context, endpoint string, dial dialFunc, who credentials.TransportCredentials,
-	call func(context.Context, *grpc.ClientConn) error,
-) error {
-	obstacle := &identity.Obstacle{}
-	conn, err := grpc.NewClient(grpcTarget(endpoint),
-		dialOptions(dial, obstacle.Noting(who, explainHandshake), withPartners().pings)...)
-	if err != nil {
-		return err
-	}
-	defer conn.Close() // does not affect the result
-	ctx, cancel := context.WithTimeout(ctx, 2*openTimeout)
-	defer cancel()
-	return preferTLSError(obstacle, call(ctx, conn))
 }

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/witnessd/witnessd/agent/link/internal/wire"
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
@@ -15,10 +16,10 @@ import (
 // after the handshake, because in TLS 1.3 only the first response shows a rejection. serves is the peer's health,
 // and do is the remedy for a certificate error.
 func Greet(
-	ctx context.Context, endpoint string, dial dialFunc, who *identity.Keeper, accept identity.Accept,
+	ctx context.Context, endpoint string, dial wire.DialFunc, who *identity.Keeper, accept identity.Accept,
 ) (serves bool, do string, err error) {
 	if dial == nil {
-		dial = dialTCP
+		dial = wire.DialTCP
 	}
 	raw, err := dial(ctx, endpoint) // dial here, because gRPC would obscure the error
 	if err != nil {
@@ -26,7 +27,7 @@ func Greet(
 	}
 	defer raw.Close()
 	dial = func(context.Context, string) (net.Conn, error) { return raw, nil }
-	err = callOnce(ctx, endpoint, dial, who.Dialer(accept), func(ctx context.Context, c *grpc.ClientConn) error {
+	err = wire.CallOnce(ctx, endpoint, dial, who.Dialer(accept), func(ctx context.Context, c *grpc.ClientConn) error {
 		m, err := healthv1.NewHealthClient(c).Check(ctx, &healthv1.HealthCheckRequest{})
 		serves = m.GetStatus() == healthv1.HealthCheckResponse_SERVING
 		return err
@@ -34,10 +35,10 @@ func Greet(
 	if err == nil {
 		return serves, "", nil
 	}
-	if wrong, ok := errors.AsType[*tlsError](err); ok {
-		do = wrong.do
+	if wrong, ok := errors.AsType[*wire.TLSError](err); ok {
+		do = wrong.Remedy
 	}
-	_, detail, _ := classifyError(err)
+	_, detail, _ := wire.ClassifyError(err)
 	return false, do, errors.New(detail)
 }
 
@@ -49,7 +50,7 @@ const memberService = "witness.member"
 func IsNoMember(ctx context.Context, endpoint string, who *identity.Keeper) bool {
 	var m *healthv1.HealthCheckResponse
 	node := who.Dialer(identity.Only(identity.Node))
-	err := callOnce(ctx, endpoint, dialTCP, node, func(ctx context.Context, c *grpc.ClientConn) (err error) {
+	err := wire.CallOnce(ctx, endpoint, wire.DialTCP, node, func(ctx context.Context, c *grpc.ClientConn) (err error) {
 		m, err = healthv1.NewHealthClient(c).Check(ctx, &healthv1.HealthCheckRequest{Service: memberService})
 		return err
 	})

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/agent/link/partner"
 	"github.com/witnessd/witnessd/internal/identitytest"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/test/virtualtime"
@@ -103,7 +104,7 @@ func TestRefusedOverTCP(t *testing.T) {
 		t.Fatal(err)
 	}
 	// As a node, which is what a renewal asks for.
-	b := link.NewPartners(link.PartnerOptions{Host: "db2", Identity: house.Keeper(identity.Node, "n1")})
+	b := partner.NewPartners(partner.Options{Host: "db2", Identity: house.Keeper(identity.Node, "n1")})
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	defer running.Wait()

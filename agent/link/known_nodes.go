@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/link/internal/wire"
 	"github.com/witnessd/witnessd/internal/safefile"
 	"github.com/witnessd/witnessd/internal/textfile"
 )
@@ -48,7 +49,9 @@ func LoadKnownNodes(path string) (KnownNodes, error) {
 	if err := json.Unmarshal(raw, &known); err != nil {
 		return KnownNodes{}, fmt.Errorf("%s is damaged", path)
 	}
-	known.Learned = slices.DeleteFunc(known.Learned, func(address string) bool { return checkAddress(address) != nil })
+	known.Learned = slices.DeleteFunc(known.Learned, func(address string) bool {
+		return wire.CheckAddress(address) != nil
+	})
 	known.Learned = known.Learned[:min(len(known.Learned), maxKnownNodes)]
 	return known, nil
 }

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/agent/link/partner"
 	"github.com/witnessd/witnessd/internal/identitytest"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
@@ -39,13 +39,13 @@ func TestDescribe(t *testing.T) {
 		_, a, b := couple(t)
 		defer b.end()
 		defer a.end()
-		var known link.Description
+		var known partner.Description
 		for _, tt := range []struct {
 			says string
 			fail string
 		}{
-			{"", ""}, {"one", ""}, {"one", ""}, {"two", ""}, {strings.Repeat("x", link.MaxDescription), ""}, {"", ""},
-			{strings.Repeat("x", link.MaxDescription+1), "bytes, more than"},
+			{"", ""}, {"one", ""}, {"one", ""}, {"two", ""}, {strings.Repeat("x", partner.MaxDescription), ""}, {"", ""},
+			{strings.Repeat("x", partner.MaxDescription+1), "bytes, more than"},
 		} {
 			b.describe([]byte(tt.says))
 			got, err := a.Describe(t.Context(), "db2", "p-1", known)
@@ -60,10 +60,10 @@ func TestDescribe(t *testing.T) {
 			}
 			known = got
 		}
-		if got, err := a.Describe(t.Context(), "db2", "p-2", link.Description{}); err != nil || got.Text != nil {
+		if got, err := a.Describe(t.Context(), "db2", "p-2", partner.Description{}); err != nil || got.Text != nil {
 			t.Errorf("another pair: %q, %v", got.Text, err)
 		}
-		if _, err := a.Describe(t.Context(), "db3", "p-1", link.Description{}); err == nil {
+		if _, err := a.Describe(t.Context(), "db3", "p-1", partner.Description{}); err == nil {
 			t.Error("a host without a link has answered")
 		}
 	})
@@ -119,7 +119,7 @@ func TestDescribeFormerRelease(t *testing.T) {
 		go func() { defer close(ended); _ = server.Serve(listener) }()
 		defer func() { server.Stop(); <-ended }()
 		dial := func(ctx context.Context, address string) (net.Conn, error) { return n.dial(ctx, address) }
-		got, err := link.Describe(t.Context(), "db2.example:1", dial, house.Keeper(identity.Host, "db1"),
+		got, err := partner.Describe(t.Context(), "db2.example:1", dial, house.Keeper(identity.Host, "db1"),
 			identity.Named(identity.Host, "db2"), "p-1")
 		if err != nil || got.Text != nil {
 			t.Errorf("%q, %v", got.Text, err)

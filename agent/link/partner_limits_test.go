@@ -14,6 +14,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/agent/link/partner"
 	"github.com/witnessd/witnessd/internal/admission"
 	"github.com/witnessd/witnessd/internal/identitytest"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -66,7 +67,7 @@ func TestWhoMayLink(t *testing.T) {
 		},
 		{
 			name: "a host that shares no pair", who: host("eve"), says: "db1", code: codes.Unavailable,
-			want: "host db2 knows of no pair that it shares with host eve", turned: link.TurnedStranger,
+			want: "host db2 knows of no pair that it shares with host eve", turned: partner.TurnedStranger,
 		},
 		{
 			name: "a node", who: identity.Identity{Kind: identity.Node, Name: "db1"}, says: "db1", code: codes.Unavailable,
@@ -127,7 +128,7 @@ func TestStrangersTakeNoRoom(t *testing.T) {
 		synctest.Wait()
 		a.ask("db2", 1)
 		expect(t, "answers", a.answers.all(), []string{"db2 1 1"})
-		for _, reason := range []string{link.TurnedStranger, "connections"} {
+		for _, reason := range []string{partner.TurnedStranger, "connections"} {
 			if !slices.Contains(b.turned.all(), reason) {
 				t.Errorf("no rejection for %q", reason)
 			}
@@ -156,7 +157,7 @@ func TestLinksOfOne(t *testing.T) {
 		if s := status.Convert(err); s.Code() != codes.ResourceExhausted || !strings.Contains(s.Message(), "8 links are open") {
 			t.Errorf("link 9: %v", err)
 		}
-		expect(t, "turned away", b.turned.all(), []string{link.TurnedLinks})
+		expect(t, "turned away", b.turned.all(), []string{partner.TurnedLinks})
 		if err := asks(t, callAs(t, n, b.address, house.Keeper(identity.Host, "db3")), "db3"); err != nil {
 			t.Errorf("the link of another partner: %v", err)
 		}
@@ -194,7 +195,7 @@ func TestFlood(t *testing.T) {
 		if asked := len(b.asked.all()); asked < 100 || asked > 200+10*50+1 {
 			t.Errorf("asked %d times in 10 s", asked)
 		}
-		if !slices.Contains(b.turned.all(), link.TurnedRequests) {
+		if !slices.Contains(b.turned.all(), partner.TurnedRequests) {
 			t.Error("not counted")
 		}
 	})
@@ -247,7 +248,7 @@ func TestMirrorReplaced(t *testing.T) {
 		a.SetPeers(map[string]string{"db3": b.address}) // which db2 still has
 		b.ask("db1", 2)
 		expect(t, "answers after the replacement", b.answers.all(), []string{"db1 1 1"})
-		expect(t, "turned away", a.turned.all()[0], link.TurnedStranger)
+		expect(t, "turned away", a.turned.all()[0], partner.TurnedStranger)
 		a.ask("db3", 1)
 		time.Sleep(5 * time.Second)
 		a.ask("db3", 2)

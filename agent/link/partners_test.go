@@ -21,6 +21,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/agent/link/partner"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/test/virtualtime"
@@ -28,7 +29,7 @@ import (
 
 // host is one host's Partners with what it was told.
 type host struct {
-	*link.Partners
+	*partner.Partners
 	name, address string
 	asked         list[string]
 	answers       list[string]
@@ -49,7 +50,7 @@ func newHostAs(t *testing.T, n *network, name string, who *identity.Keeper) *hos
 	t.Helper()
 	h := &host{name: name, address: name + ".example:7412"}
 	h.reply = func(_ context.Context, _ string, says []hold.Says) ([]hold.Says, error) { return says, nil }
-	h.Partners = link.NewPartners(link.PartnerOptions{
+	h.Partners = partner.NewPartners(partner.Options{
 		Host: name, Start: "start of " + name, Dial: n.dial, Identity: who,
 		OnAnswer: func(partner string, sequence uint64, says []hold.Says) {
 			h.answers.add(fmt.Sprintf("%s %d %d", partner, sequence, len(says)))
@@ -620,10 +621,10 @@ func TestOverTCP(t *testing.T) {
 		t.Fatal(err)
 	}
 	answered := make(chan uint64, 100)
-	a := link.NewPartners(link.PartnerOptions{
+	a := partner.NewPartners(partner.Options{
 		Host: "db1", Start: "s", OnAnswer: func(_ string, sequence uint64, _ []hold.Says) { answered <- sequence },
 	})
-	b := link.NewPartners(link.PartnerOptions{
+	b := partner.NewPartners(partner.Options{
 		Host: "db2", Start: "s",
 		OnAsk: func(_ context.Context, _ string, says []hold.Says) ([]hold.Says, error) { return says, nil },
 	})
@@ -666,7 +667,7 @@ func TestServeEndsWithItsListener(t *testing.T) {
 		if err := listener.Close(); err != nil {
 			t.Fatal(err)
 		}
-		p := link.NewPartners(link.PartnerOptions{Host: "db1"})
+		p := partner.NewPartners(partner.Options{Host: "db1"})
 		if err := p.Serve(t.Context(), listener); err == nil {
 			t.Error("serving on a closed listener ended without an error")
 		}

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/witnessd/witnessd/agent/link/internal/wire"
 	"github.com/witnessd/witnessd/internal/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
@@ -24,19 +25,19 @@ type session struct {
 	stop       context.CancelCauseFunc
 
 	// Owned by the goroutine in run.
-	backoff  retryBackoff
+	backoff  wire.RetryBackoff
 	settled  <-chan time.Time // ready when the connection has been up for long enough
 	reported SessionState     // last given to OnState
 	refused  bool             // in the last try
 
 	// Guarded by Witness.mu.
-	node    string                            // who answered there last
-	nodes   []*witnessv1.WitnessNode          // of its last Welcome
-	outside bool                              // that Welcome named no leader, and the node is no member
-	out     outbox[*witnessv1.SessionRequest] // nil unless the session is up
-	end     context.CancelCauseFunc           // cancels the current attempt and its connection
-	reached time.Time                         // when the current attempt's TCP connect succeeded, or zero
-	failed  time.Time                         // when the last attempt failed, or zero
+	node    string                                 // who answered there last
+	nodes   []*witnessv1.WitnessNode               // of its last Welcome
+	outside bool                                   // that Welcome named no leader, and the node is no member
+	out     wire.Outbox[*witnessv1.SessionRequest] // nil unless the session is up
+	end     context.CancelCauseFunc                // cancels the current attempt and its connection
+	reached time.Time                              // when the current attempt's TCP connect succeeded, or zero
+	failed  time.Time                              // when the last attempt failed, or zero
 	// paused is non-nil while the session is paused, and is closed to resume it.
 	paused chan struct{}
 }
@@ -66,12 +67,12 @@ func (s *session) run(ctx context.Context) {
 		if spare {
 			continue
 		}
-		reason, detail, refused := classifyError(err)
+		reason, detail, refused := wire.ClassifyError(err)
 		s.refused = refused
 		s.reportState(SessionState{Reason: reason, Detail: detail})
 		s.witness.handleFailure(s)
-		delay := s.backoff.nextDelay(hasFired(s.settled), refused)
-		if s.backoff.failures >= forgetAfter && s.witness.forgetEndpoint(s) {
+		delay := s.backoff.NextDelay(wire.HasFired(s.settled), refused)
+		if s.backoff.Failures >= forgetAfter && s.witness.forgetEndpoint(s) {
 			s.reportState(SessionState{Reason: reason, Detail: detail, Forgotten: true})
 			return
 		}
@@ -110,7 +111,7 @@ func (s *session) connectOnce(ctx context.Context) error {
 	open := func(ctx context.Context, conn grpc.ClientConnInterface) (sessionStream, error) {
 		return witnessv1.NewAgentServiceClient(conn).Session(ctx)
 	}
-	return runConnection(ctx, s.endpoint, s.dialSocket,
+	return wire.RunConnection(ctx, s.endpoint, s.dialSocket,
 		s.witness.options.Identity.Dialer(identity.Only(identity.Node)), s.witness.withNodes(), open, s.runStream)
 }
 
@@ -128,20 +129,20 @@ func (s *session) runStream(
 	}
 	welcome := first.GetWelcome()
 	if welcome == nil {
-		return malformed("the first message of a session is no welcome")
+		return wire.Malformed("the first message of a session is no welcome")
 	}
-	if err := checkOptionalName("the node's name", welcome.GetNode()); err != nil {
+	if err := wire.CheckOptionalName("the node's name", welcome.GetNode()); err != nil {
 		return err
 	}
 	opened()
-	s.settled = time.After(minStableTime)
+	s.settled = time.After(wire.MinStableTime)
 
-	out := newOutbox[*witnessv1.SessionRequest]()
+	out := wire.NewOutbox[*witnessv1.SessionRequest]()
 	var beside sync.WaitGroup
 	defer beside.Wait()
 	defer fail(nil)
 	asIs := func(m *witnessv1.SessionRequest) *witnessv1.SessionRequest { return m }
-	beside.Go(func() { sendLoop(ctx, stream, out, asIs, fail) })
+	beside.Go(func() { wire.SendLoop(ctx, stream, out, asIs, fail) })
 
 	s.witness.activateSession(s, welcome, out)
 	defer s.witness.handleDisconnect(s)
@@ -189,7 +190,7 @@ func (s *session) reportUp(ctx context.Context, beside *sync.WaitGroup) {
 		return
 	}
 	beside.Go(func() {
-		if clock.Sleep(ctx, minStableTime) == nil {
+		if clock.Sleep(ctx, wire.MinStableTime) == nil {
 			s.reportState(SessionState{Up: true})
 		}
 	})

@@ -13,6 +13,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/hook"
+	"github.com/witnessd/witnessd/agent/link/internal/wire"
 	"github.com/witnessd/witnessd/agent/vip"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
@@ -28,14 +29,14 @@ type WitnessOptions struct {
 	Version     string
 	HTTPAddress string // of the agent's own HTTP endpoints; may be empty
 
-	Endpoints []string     // host:port of nodes; the others are learned from them
-	NodesFile string       // where learned nodes are saved, see KnownNodes; empty: nowhere
-	Dial      dialFunc     // nil: TCP
-	Logger    *slog.Logger // nil: none
+	Endpoints []string      // host:port of nodes; the others are learned from them
+	NodesFile string        // where learned nodes are saved, see KnownNodes; empty: nowhere
+	Dial      wire.DialFunc // nil: TCP
+	Logger    *slog.Logger  // nil: none
 	// Identity authenticates this host; nil disables authentication.
 	Identity *identity.Keeper
 	// NewClient is for the benchmark, which has thousands of agents in one process; nil: that of gRPC for Go.
-	NewClient clientFunc
+	NewClient wire.ClientFunc
 
 	OnAnswer func(Answer)
 	// OnNudge asks for a heartbeat now. Every node may pass the same nudge on. May be nil.
@@ -43,17 +44,6 @@ type WitnessOptions struct {
 	// OnState is called when what is known of a session has changed, and when one is up. A heartbeat that was
 	// sent while no session was up is lost, so the first one up is a reason to send another. May be nil.
 	OnState func(SessionState)
-}
-
-// SessionState is what is known of one endpoint.
-type SessionState struct {
-	Endpoint string
-	Node     string // the peer last reached there; empty if none yet
-	Up       bool
-	Reason   string // machine-readable cause if not up; from the peer or this package
-	Detail   string // human-readable cause
-	// Forgotten: the endpoint was learned, leads nowhere, and is not tried any more.
-	Forgotten bool
 }
 
 // PairReport is one instance's part of a heartbeat.
@@ -146,9 +136,9 @@ type Witness struct {
 	options  WitnessOptions
 	hello    *witnessv1.SessionRequest
 	problems problemLog
-	running  sync.WaitGroup   // one for each session
-	welcomes outbox[struct{}] // signaled on each Welcome
-	reviews  outbox[struct{}] // signaled after reconcileSessions
+	running  sync.WaitGroup        // one for each session
+	welcomes wire.Outbox[struct{}] // signaled on each Welcome
+	reviews  wire.Outbox[struct{}] // signaled after reconcileSessions
 
 	mu       sync.Mutex
 	sessions map[string]*session // by endpoint
@@ -171,7 +161,7 @@ type Witness struct {
 // NewWitness prepares the sessions; Run opens them.
 func NewWitness(o WitnessOptions) *Witness {
 	if o.Dial == nil {
-		o.Dial = dialTCP
+		o.Dial = wire.DialTCP
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -185,12 +175,13 @@ func NewWitness(o WitnessOptions) *Witness {
 	return &Witness{
 		options: o,
 		hello: &witnessv1.SessionRequest{Message: &witnessv1.SessionRequest_Hello{Hello: &witnessv1.Hello{
-			Host: toUTF8(o.Host), AgentId: toUTF8(o.AgentID), Start: toUTF8(o.Start), Version: toUTF8(o.Version),
-			HttpAddress: toUTF8(o.HTTPAddress), Incarnation: toUTF8(o.Incarnation),
+			Host: wire.ToUTF8(o.Host), AgentId: wire.ToUTF8(o.AgentID), Start: wire.ToUTF8(o.Start),
+			Version:     wire.ToUTF8(o.Version),
+			HttpAddress: wire.ToUTF8(o.HTTPAddress), Incarnation: wire.ToUTF8(o.Incarnation),
 		}}},
 		problems: problemLog{log: o.Logger},
-		welcomes: newOutbox[struct{}](),
-		reviews:  newOutbox[struct{}](),
+		welcomes: wire.NewOutbox[struct{}](),
+		reviews:  wire.NewOutbox[struct{}](),
 		sessions: map[string]*session{},
 	}
 }
@@ -215,7 +206,7 @@ func (w *Witness) Run(ctx context.Context) error {
 		select {
 		case <-w.welcomes:
 			w.reconcileSessions(ctx)
-			w.reviews.put(struct{}{})
+			w.reviews.Put(struct{}{})
 		case <-ctx.Done():
 			w.running.Wait()
 			return nil
@@ -228,11 +219,11 @@ func (o *WitnessOptions) check() error {
 		return errors.New("no endpoints")
 	}
 	for _, endpoint := range o.Endpoints {
-		if err := checkAddress(endpoint); err != nil {
+		if err := wire.CheckAddress(endpoint); err != nil {
 			return err
 		}
 	}
-	return cmp.Or(checkName("host", o.Host), checkName("agent id", o.AgentID), checkName("start", o.Start))
+	return cmp.Or(wire.CheckName("host", o.Host), wire.CheckName("agent id", o.AgentID), wire.CheckName("start", o.Start))
 }
 
 // Send sends by the preferred node, or by all if there is none or an answer is overdue. It never waits. A session that
@@ -249,12 +240,13 @@ func (w *Witness) Send(h Heartbeat, overdue bool) {
 	m := heartbeatRequest(h) // shared by all sessions, read-only
 	for _, s := range w.sessions {
 		if s.isUp() && (only == nil || s == only) {
-			s.out.put(m)
+			s.out.Put(m)
 		}
 	}
 }
 
-// handleNudge asks for a heartbeat. An idle host ignores a broadcast, unless the former leader left a report unanswered.
+// handleNudge asks for a heartbeat. An idle host ignores a broadcast, unless the former leader left a report
+// unanswered.
 func (w *Witness) handleNudge(m *witnessv1.Nudge) {
 	w.mu.Lock()
 	ignore := m.GetBroadcast() && w.idle && w.answered == w.sent
@@ -270,7 +262,7 @@ func (w *Witness) recordAnswer(s *session, m *witnessv1.Answer) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if sequence == 0 || sequence > w.sent {
-		return malformed("answer to heartbeat %d, the newest is %d", sequence, w.sent)
+		return wire.Malformed("answer to heartbeat %d, the newest is %d", sequence, w.sent)
 	}
 	if first := sequence > w.answered; s.isUp() && (first || sequence == w.answered && s.node == w.leader) {
 		w.preferred = s // an answer of the leader itself is as good as the one that overtook it, and costs no other node

@@ -8,7 +8,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/fence"
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/agent/link/partner"
 	"github.com/witnessd/witnessd/internal/admission"
 )
 
@@ -37,10 +37,10 @@ func NewMetrics(reg *prometheus.Registry) *Metrics {
 	m.rejected = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "witness_agent_turned_away_total",
 		Help: "Connections, links and requests from other hosts that this agent rejected or throttled, by reason (" +
-			strings.Join(link.TurnedAway(), ", ") + "; http: on the metrics and role endpoints).",
+			strings.Join(partner.TurnedAway(), ", ") + "; http: on the metrics and role endpoints).",
 	}, []string{"reason"})
 	// A rate over a series that appears with its first count misses that count.
-	for _, reason := range append(link.TurnedAway(), admission.Web) {
+	for _, reason := range append(partner.TurnedAway(), admission.Web) {
 		m.rejected.WithLabelValues(reason)
 	}
 	reg.MustRegister(m.Heartbeats, m.Answers, m.Fences, m.RoundTrip, m.rejected)

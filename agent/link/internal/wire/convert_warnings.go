@@ -1,4 +1,4 @@
-package link
+package wire
 
 import (
 	"github.com/witnessd/witnessd/agent/hold"
@@ -20,11 +20,12 @@ func encodeWarnings(list []hold.Warning) []*witnessv1.Warning {
 			continue
 		}
 		m := &witnessv1.Warning{
-			Code: limitText(w.Code), Severity: witnessv1.Severity(w.Severity), Text: limitText(w.Text), Remedy: limitText(w.Remedy),
+			Code: LimitText(w.Code), Severity: witnessv1.Severity(w.Severity), Text: LimitText(w.Text),
+			Remedy:   LimitText(w.Remedy),
 			NotReady: w.NotReady, BlocksSwitchover: w.BlocksSwitchover, BlocksRestart: w.BlocksRestart,
 		}
-		if len(w.Command) <= maxText { // a truncated command could do harm
-			m.Command, m.CommandHost = toUTF8(w.Command), limitText(w.CommandHost)
+		if len(w.Command) <= MaxText { // a truncated command could do harm
+			m.Command, m.CommandHost = ToUTF8(w.Command), LimitText(w.CommandHost)
 		}
 		if size += len(m.GetText()) + len(m.GetRemedy()) + len(m.GetCommand()); size > maxWarningBytes {
 			m.Text, m.Remedy, m.Command, m.CommandHost = "see the agent's log", "", "", ""
@@ -38,8 +39,8 @@ func warningsOf(list []*witnessv1.Warning) []hold.Warning {
 	var out []hold.Warning
 	for _, m := range list[:min(len(list), maxWarnings)] {
 		out = append(out, hold.Warning{
-			Code: limitText(m.GetCode()), Severity: hold.Severity(m.GetSeverity()), Text: limitText(m.GetText()),
-			Remedy: limitText(m.GetRemedy()), Command: limitText(m.GetCommand()), CommandHost: limitText(m.GetCommandHost()),
+			Code: LimitText(m.GetCode()), Severity: hold.Severity(m.GetSeverity()), Text: LimitText(m.GetText()),
+			Remedy: LimitText(m.GetRemedy()), Command: LimitText(m.GetCommand()), CommandHost: LimitText(m.GetCommandHost()),
 			NotReady: m.GetNotReady(), BlocksSwitchover: m.GetBlocksSwitchover(), BlocksRestart: m.GetBlocksRestart(),
 		})
 	}

@@ -1,4 +1,4 @@
-package link
+package partner
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/witnessd/witnessd/agent/link/internal/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -17,9 +18,9 @@ func (p *Partners) Password(ctx context.Context, host, pair string) (string, err
 	if conn == nil {
 		return "", fmt.Errorf("ask the agent of %s for the replication password: %w", host, errNoLink)
 	}
-	ctx, cancel := context.WithTimeout(ctx, openTimeout)
+	ctx, cancel := context.WithTimeout(ctx, wire.OpenTimeout)
 	defer cancel()
-	m, err := witnessv1.NewPartnerServiceClient(conn).Password(ctx, &witnessv1.PasswordRequest{Pair: toUTF8(pair)})
+	m, err := witnessv1.NewPartnerServiceClient(conn).Password(ctx, &witnessv1.PasswordRequest{Pair: wire.ToUTF8(pair)})
 	if status.Code(err) == codes.Unimplemented {
 		err = errors.New("it is of an earlier release, which does not tell; upgrade it")
 	}

@@ -1,7 +1,8 @@
-package link
+package partner
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -9,16 +10,17 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/link/internal/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// PartnerOptions configures [Partners]. Callbacks run concurrently on the links' goroutines; one that blocks
+// Options configures [Partners]. Callbacks run concurrently on the links' goroutines; one that blocks
 // stalls only its own link.
-type PartnerOptions struct {
+type Options struct {
 	Host   string // this host, as pairs name it
 	Start  string // of this start of the agent
-	Dial   dialFunc
+	Dial   wire.DialFunc
 	Logger *slog.Logger // nil: none
 	// Identity authenticates this host as client and server; nil disables authentication.
 	Identity *identity.Keeper
@@ -36,7 +38,7 @@ type PartnerOptions struct {
 	OnPassword func(partner, pair string) string
 	// OnState is called when what is known of the link to a partner has changed: Node is its host, Endpoint
 	// its address. A link is up from its first answer on. May be nil.
-	OnState func(SessionState)
+	OnState func(wire.SessionState)
 	// OnStranger is called each time a partner refuses a link because it does not yet, or no longer, know a pair
 	// with this host. May be nil.
 	OnStranger func(partner string)
@@ -53,10 +55,18 @@ const (
 	handlerTimeout = time.Second
 )
 
+const reasonTooManyLinks = "TOO_MANY_LINKS"
+
+var (
+	errSilent   = errors.New("requests went unanswered for " + responseTimeout.String())
+	errNoLink   = errors.New("there is no link to it now")
+	errUnwanted = errors.New("no pair has its partner there any more")
+)
+
 // Partners keeps one link to each partner host, and answers the links that partners keep to this host.
 type Partners struct {
-	options PartnerOptions
-	changed outbox[struct{}]
+	options Options
+	changed wire.Outbox[struct{}]
 
 	mu      sync.Mutex
 	peers   map[string]string // wanted: link address by host
@@ -65,15 +75,15 @@ type Partners struct {
 }
 
 // NewPartners prepares the links; Run opens them, Serve answers.
-func NewPartners(o PartnerOptions) *Partners {
+func NewPartners(o Options) *Partners {
 	if o.Dial == nil {
-		o.Dial = dialTCP
+		o.Dial = wire.DialTCP
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	if o.OnState == nil {
-		o.OnState = func(SessionState) {}
+		o.OnState = func(wire.SessionState) {}
 	}
 	if o.OnDescribe == nil {
 		o.OnDescribe = func(string, string) []byte { return nil }
@@ -89,7 +99,7 @@ func NewPartners(o PartnerOptions) *Partners {
 	}
 	return &Partners{
 		options: o,
-		changed: newOutbox[struct{}](),
+		changed: wire.NewOutbox[struct{}](),
 		callers: map[string]*partnerClient{},
 		inbound: map[string]*inboundPeer{},
 	}
@@ -105,13 +115,13 @@ func (p *Partners) SetPeers(addresses map[string]string) {
 	}
 	p.mu.Unlock()
 	if !same {
-		p.changed.put(struct{}{})
+		p.changed.Put(struct{}{})
 	}
 }
 
 // Run keeps the links until ctx ends. It is called once.
 func (p *Partners) Run(ctx context.Context) error {
-	if err := checkName("host", p.options.Host); err != nil {
+	if err := wire.CheckName("host", p.options.Host); err != nil {
 		return fmt.Errorf("links to partners: %w", err)
 	}
 	var running sync.WaitGroup
@@ -157,8 +167,9 @@ func (p *Partners) Send(host string, sequence uint64, says []hold.Says) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if c := p.callers[host]; c != nil && c.out != nil {
-		c.out.put(&witnessv1.LinkRequest{
-			Host: toUTF8(p.options.Host), Start: toUTF8(p.options.Start), Sequence: sequence, Pairs: encodePartnerPairs(says),
+		c.out.Put(&witnessv1.LinkRequest{
+			Host: wire.ToUTF8(p.options.Host), Start: wire.ToUTF8(p.options.Start), Sequence: sequence,
+			Pairs: wire.EncodePartnerPairs(says),
 		})
 	}
 }

@@ -1,4 +1,4 @@
-package link
+package partner
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/witnessd/witnessd/agent/link/internal/wire"
 	"github.com/witnessd/witnessd/internal/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
@@ -24,13 +25,13 @@ type partnerClient struct {
 	stop     context.CancelCauseFunc
 
 	// Owned by the goroutine in run.
-	backoff  retryBackoff
+	backoff  wire.RetryBackoff
 	settled  <-chan time.Time
-	reported SessionState
+	reported wire.SessionState
 
 	// Guarded by Partners.mu.
-	out  outbox[*witnessv1.LinkRequest] // nil unless the link is up
-	conn grpc.ClientConnInterface       // of the last try
+	out  wire.Outbox[*witnessv1.LinkRequest] // nil unless the link is up
+	conn grpc.ClientConnInterface            // of the last try
 }
 
 func (c *partnerClient) run(ctx context.Context) {
@@ -44,16 +45,16 @@ func (c *partnerClient) run(ctx context.Context) {
 		}
 		// Hold counts a lease as the mirror's by the name of the host that was called (rule R7).
 		who := c.partners.options.Identity.Dialer(identity.Named(identity.Host, c.host))
-		err := runConnection(ctx, c.address, c.partners.options.Dial, who, withPartners(), open, c.runStream)
+		err := wire.RunConnection(ctx, c.address, c.partners.options.Dial, who, wire.WithPartners(), open, c.runStream)
 		if c.checkStopped(ctx) {
 			return
 		}
-		reason, detail, refused := classifyError(err)
-		c.reportState(SessionState{Reason: reason, Detail: detail})
-		delay := c.backoff.nextDelay(hasFired(c.settled), refused)
-		if reason == ReasonNotPartner {
+		reason, detail, refused := wire.ClassifyError(err)
+		c.reportState(wire.SessionState{Reason: reason, Detail: detail})
+		delay := c.backoff.NextDelay(wire.HasFired(c.settled), refused)
+		if reason == wire.ReasonNotPartner {
 			c.partners.options.OnStranger(c.host)
-			delay = notPartnerDelay/2 + rand.N(notPartnerDelay/2)
+			delay = wire.NotPartnerDelay/2 + rand.N(wire.NotPartnerDelay/2)
 		}
 		if clock.Sleep(ctx, delay) != nil {
 			c.checkStopped(ctx)
@@ -68,7 +69,7 @@ func (c *partnerClient) checkStopped(ctx context.Context) bool {
 		return false
 	}
 	if errors.Is(context.Cause(ctx), errUnwanted) {
-		c.reportState(SessionState{Reason: ReasonNotReached, Detail: errUnwanted.Error(), Forgotten: true})
+		c.reportState(wire.SessionState{Reason: wire.ReasonNotReached, Detail: errUnwanted.Error(), Forgotten: true})
 	}
 	return true
 }
@@ -81,12 +82,12 @@ func (c *partnerClient) runStream(
 	pending := newPending(func() { fail(errSilent) })
 	defer pending.stop()
 
-	out := newOutbox[*witnessv1.LinkRequest]()
+	out := wire.NewOutbox[*witnessv1.LinkRequest]()
 	var sender sync.WaitGroup
 	defer sender.Wait()
 	defer fail(nil)
 	sender.Go(func() {
-		sendLoop(ctx, stream, out, func(m *witnessv1.LinkRequest) *witnessv1.LinkRequest {
+		wire.SendLoop(ctx, stream, out, func(m *witnessv1.LinkRequest) *witnessv1.LinkRequest {
 			pending.recordSent(m.GetSequence())
 			return m
 		}, fail)
@@ -106,10 +107,10 @@ func (c *partnerClient) runStream(
 			return err
 		}
 		if c.settled == nil { // only the first response proves that the link is up
-			c.settled = time.After(minStableTime)
-			c.reportState(SessionState{Up: true})
+			c.settled = time.After(wire.MinStableTime)
+			c.reportState(wire.SessionState{Up: true})
 		}
-		c.partners.options.OnAnswer(c.host, message.GetSequence(), decodePartnerPairs(message.GetPairs()))
+		c.partners.options.OnAnswer(c.host, message.GetSequence(), wire.DecodePartnerPairs(message.GetPairs()))
 	}
 }
 
@@ -117,18 +118,18 @@ func (c *partnerClient) runStream(
 // R7), and the address may be outdated.
 func (c *partnerClient) checkResponse(m *witnessv1.LinkResponse) error {
 	if m.GetHost() != c.host {
-		return malformed("%s is answered by host %q, not by %s", c.address, limitText(m.GetHost()), c.host)
+		return wire.Malformed("%s is answered by host %q, not by %s", c.address, wire.LimitText(m.GetHost()), c.host)
 	}
-	return checkPairs(m.GetPairs())
+	return wire.CheckPairs(m.GetPairs())
 }
 
-func (c *partnerClient) setOut(out outbox[*witnessv1.LinkRequest]) {
+func (c *partnerClient) setOut(out wire.Outbox[*witnessv1.LinkRequest]) {
 	c.partners.mu.Lock()
 	defer c.partners.mu.Unlock()
 	c.out = out
 }
 
-func (c *partnerClient) reportState(state SessionState) {
+func (c *partnerClient) reportState(state wire.SessionState) {
 	state.Endpoint, state.Node = c.address, c.host
 	if state != c.reported {
 		c.reported = state
@@ -170,7 +171,7 @@ func (p *pending) recordAnswer(sequence uint64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if sequence <= p.last || sequence > p.newest {
-		return malformed("answer to request %d; the newest is %d, of which %d was answered last",
+		return wire.Malformed("answer to request %d; the newest is %d, of which %d was answered last",
 			sequence, p.newest, p.last)
 	}
 	p.last = sequence

@@ -1,4 +1,4 @@
-package link
+package partner
 
 import (
 	"cmp"
@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 
+	"github.com/witnessd/witnessd/agent/link/internal/wire"
 	"github.com/witnessd/witnessd/internal/admission"
 	"github.com/witnessd/witnessd/internal/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -27,14 +28,14 @@ func (p *Partners) Serve(ctx context.Context, listener net.Listener) error {
 	listener, inside := p.wrapListener(listener)
 	server := grpc.NewServer(
 		grpc.Creds(inside),
-		grpc.MaxRecvMsgSize(maxMessage), grpc.MaxSendMsgSize(maxMessage),
-		grpc.MaxConcurrentStreams(maxStreams), grpc.MaxHeaderListSize(16<<10),
-		grpc.ConnectionTimeout(openTimeout),
+		grpc.MaxRecvMsgSize(wire.MaxMessage), grpc.MaxSendMsgSize(wire.MaxMessage),
+		grpc.MaxConcurrentStreams(wire.MaxStreams), grpc.MaxHeaderListSize(16<<10),
+		grpc.ConnectionTimeout(wire.OpenTimeout),
 		grpc.KeepaliveParams(keepalive.ServerParameters{
-			Time: KeepaliveTime, Timeout: KeepaliveTimeout, MaxConnectionIdle: time.Minute,
+			Time: wire.KeepaliveTime, Timeout: wire.KeepaliveTimeout, MaxConnectionIdle: time.Minute,
 		}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{
-			MinTime: KeepaliveMinTime, PermitWithoutStream: true,
+			MinTime: wire.KeepaliveMinTime, PermitWithoutStream: true,
 		}),
 		grpc.WaitForHandlers(true),
 	)
@@ -69,7 +70,7 @@ func (a *partnerServer) Link(stream linkServer) error {
 	}
 	defer a.partners.releaseLink(who)
 	ctx, cancel := context.WithCancel(stream.Context())
-	requests := newOutbox[*witnessv1.LinkRequest]()
+	requests := wire.NewOutbox[*witnessv1.LinkRequest]()
 	var answering sync.WaitGroup
 	answering.Go(func() { a.answerRequests(ctx, stream, requests) })
 	err = a.receiveRequests(stream, who, requests)
@@ -81,7 +82,9 @@ func (a *partnerServer) Link(stream linkServer) error {
 type linkServer = grpc.BidiStreamingServer[witnessv1.LinkRequest, witnessv1.LinkResponse]
 
 // receiveRequests returns when the stream ends or delivers an invalid request.
-func (a *partnerServer) receiveRequests(stream linkServer, who *inboundPeer, requests outbox[*witnessv1.LinkRequest]) error {
+func (a *partnerServer) receiveRequests(
+	stream linkServer, who *inboundPeer, requests wire.Outbox[*witnessv1.LinkRequest],
+) error {
 	var last *witnessv1.LinkRequest
 	for {
 		m, err := stream.Recv()
@@ -95,7 +98,7 @@ func (a *partnerServer) receiveRequests(stream linkServer, who *inboundPeer, req
 			return err // gRPC's own
 		}
 		if who.proved && who.name != m.GetHost() {
-			return status.Errorf(codes.PermissionDenied, "host %s speaks for host %q", who.name, limitText(m.GetHost()))
+			return status.Errorf(codes.PermissionDenied, "host %s speaks for host %q", who.name, wire.LimitText(m.GetHost()))
 		}
 		if err := a.partners.checkPartner(who); err != nil { // the partner may have been replaced
 			return err
@@ -103,7 +106,7 @@ func (a *partnerServer) receiveRequests(stream linkServer, who *inboundPeer, req
 		if err := a.checkRequest(m, last); err != nil {
 			return status.Error(codes.InvalidArgument, err.Error())
 		}
-		requests.put(m)
+		requests.Put(m)
 		last = m
 		if wait := a.partners.countRequest(who); wait > 0 {
 			// Apply backpressure, because all partners share the agent's loop.
@@ -117,22 +120,24 @@ func (a *partnerServer) receiveRequests(stream linkServer, who *inboundPeer, req
 
 // checkRequest rejects an invalid request. last is the previous request on the stream, or nil.
 func (a *partnerServer) checkRequest(m, last *witnessv1.LinkRequest) error {
-	if err := cmp.Or(checkName("host", m.GetHost()), checkName("start", m.GetStart())); err != nil {
+	if err := cmp.Or(wire.CheckName("host", m.GetHost()), wire.CheckName("start", m.GetStart())); err != nil {
 		return err
 	}
 	switch {
 	case m.GetHost() == a.partners.options.Host:
-		return malformed("%s is the name of this host: two agents use it", m.GetHost())
+		return wire.Malformed("%s is the name of this host: two agents use it", m.GetHost())
 	case last != nil && (m.GetHost() != last.GetHost() || m.GetStart() != last.GetStart()):
-		return malformed("the link of host %s speaks for %s", last.GetHost(), m.GetHost())
+		return wire.Malformed("the link of host %s speaks for %s", last.GetHost(), m.GetHost())
 	case m.GetSequence() <= last.GetSequence():
-		return malformed("request %d after request %d", m.GetSequence(), last.GetSequence())
+		return wire.Malformed("request %d after request %d", m.GetSequence(), last.GetSequence())
 	}
-	return checkPairs(m.GetPairs())
+	return wire.CheckPairs(m.GetPairs())
 }
 
 // answerRequests passes requests to the agent one at a time, and sends the responses.
-func (a *partnerServer) answerRequests(ctx context.Context, stream linkServer, requests outbox[*witnessv1.LinkRequest]) {
+func (a *partnerServer) answerRequests(
+	ctx context.Context, stream linkServer, requests wire.Outbox[*witnessv1.LinkRequest],
+) {
 	for {
 		select {
 		case m := <-requests:
@@ -154,12 +159,13 @@ func (a *partnerServer) answerRequests(ctx context.Context, stream linkServer, r
 func (a *partnerServer) callHandler(ctx context.Context, m *witnessv1.LinkRequest) (*witnessv1.LinkResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, handlerTimeout)
 	defer cancel()
-	says, err := a.partners.options.OnAsk(ctx, m.GetHost(), decodePartnerPairs(m.GetPairs()))
+	says, err := a.partners.options.OnAsk(ctx, m.GetHost(), wire.DecodePartnerPairs(m.GetPairs()))
 	if err != nil {
 		return nil, err
 	}
 	o := a.partners.options
 	return &witnessv1.LinkResponse{
-		Host: toUTF8(o.Host), Start: toUTF8(o.Start), Sequence: m.GetSequence(), Pairs: encodePartnerPairs(says),
+		Host: wire.ToUTF8(o.Host), Start: wire.ToUTF8(o.Start), Sequence: m.GetSequence(),
+		Pairs: wire.EncodePartnerPairs(says),
 	}, nil
 }

@@ -1,4 +1,4 @@
-package link
+package partner
 
 import (
 	"bytes"
@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/witnessd/witnessd/agent/link/internal/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 )
@@ -54,29 +55,31 @@ func (p *Partners) linkTo(host string) grpc.ClientConnInterface {
 
 // Describe asks the agent at an address, for a program that keeps no link.
 func Describe(
-	ctx context.Context, endpoint string, dial dialFunc, who *identity.Keeper, accept identity.Accept, pair string,
+	ctx context.Context, endpoint string, dial wire.DialFunc, who *identity.Keeper, accept identity.Accept, pair string,
 ) (Description, error) {
 	if dial == nil {
-		dial = dialTCP
+		dial = wire.DialTCP
 	}
 	var found Description
-	err := callOnce(ctx, endpoint, dial, who.Dialer(accept), func(ctx context.Context, c *grpc.ClientConn) error {
+	err := wire.CallOnce(ctx, endpoint, dial, who.Dialer(accept), func(ctx context.Context, c *grpc.ClientConn) error {
 		var err error
 		found, err = fetchDescription(ctx, c, pair, Description{})
 		return err
 	})
 	if err != nil {
-		_, detail, _ := classifyError(err)
+		_, detail, _ := wire.ClassifyError(err)
 		return Description{}, fmt.Errorf("ask %s for its configuration: %s", endpoint, detail)
 	}
 	return found, nil
 }
 
-func fetchDescription(ctx context.Context, conn grpc.ClientConnInterface, pair string, known Description) (Description, error) {
-	ctx, cancel := context.WithTimeout(ctx, openTimeout)
+func fetchDescription(
+	ctx context.Context, conn grpc.ClientConnInterface, pair string, known Description,
+) (Description, error) {
+	ctx, cancel := context.WithTimeout(ctx, wire.OpenTimeout)
 	defer cancel()
 	m, err := witnessv1.NewPartnerServiceClient(conn).Describe(ctx,
-		&witnessv1.DescribeRequest{Pair: toUTF8(pair), Known: known.stamp}, grpc.MaxCallRecvMsgSize(MaxDescription+1024))
+		&witnessv1.DescribeRequest{Pair: wire.ToUTF8(pair), Known: known.stamp}, grpc.MaxCallRecvMsgSize(MaxDescription+1024))
 	switch {
 	case status.Code(err) == codes.Unimplemented:
 		return Description{}, nil
@@ -118,7 +121,7 @@ func (a *partnerServer) admitCall(ctx context.Context, pair string) (*inboundPee
 	if a.partners.countRequest(who) > 0 {
 		a.partners.options.OnTurnedAway(TurnedRequests)
 		err = status.Error(codes.ResourceExhausted, "asked too often")
-	} else if bad := checkName("the pair's id", pair); bad != nil {
+	} else if bad := wire.CheckName("the pair's id", pair); bad != nil {
 		err = status.Error(codes.InvalidArgument, bad.Error())
 	}
 	if err != nil {

@@ -1,10 +1,12 @@
-package link
+package partner
 
 import (
 	"net"
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/agent/link/internal/wire"
 )
 
 func TestAcceptedConnectionsHaveAUserTimeout(t *testing.T) {
@@ -30,7 +32,7 @@ func TestAcceptedConnectionsHaveAUserTimeout(t *testing.T) {
 	}
 	defer file.Close()
 	got, err := unix.GetsockoptInt(int(file.Fd()), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT)
-	if err != nil || int64(got) != KeepaliveTimeout.Milliseconds() {
+	if err != nil || int64(got) != wire.KeepaliveTimeout.Milliseconds() {
 		t.Errorf("TCP_USER_TIMEOUT is %d ms, %v", got, err)
 	}
 }

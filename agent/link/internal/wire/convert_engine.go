@@ -1,17 +1,17 @@
-package link
+package wire
 
 import (
 	"github.com/witnessd/witnessd/agent/hold"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// engineState omits fields that only matter locally, such as the health check's start time and the length of a
+// EngineState omits fields that only matter locally, such as the health check's start time and the length of a
 // stall.
-func engineState(e hold.Look) *witnessv1.EngineState {
+func EngineState(e hold.Look) *witnessv1.EngineState {
 	return &witnessv1.EngineState{
 		Running:        e.Running,
 		Role:           e.Role.String(),
-		SystemId:       toUTF8(e.SystemID),
+		SystemId:       ToUTF8(e.SystemID),
 		Timeline:       e.Timeline,
 		Position:       e.Position,
 		MirrorAttached: e.MirrorAttached,
@@ -19,20 +19,20 @@ func engineState(e hold.Look) *witnessv1.EngineState {
 		Commits:        e.Commits.String(),
 		Following:      e.Following,
 		Promotable:     e.Promotable,
-		NotPromotable:  limitText(e.NotPromotable),
-		Step:           limitText(e.Step),
+		NotPromotable:  LimitText(e.NotPromotable),
+		Step:           LimitText(e.Step),
 		Replayed:       e.Replayed,
-		Warning:        limitText(e.Warning),
+		Warning:        LimitText(e.Warning),
 		Warnings:       encodeWarnings(e.Warnings),
-		LossBound:      encodeDuration(e.LossBound),
+		LossBound:      EncodeDuration(e.LossBound),
 		NeedsRelease:   e.NeedsRelease,
-		ServeIn:        encodeDuration(e.ServeIn),
+		ServeIn:        EncodeDuration(e.ServeIn),
 		Watched:        e.Watched,
 		Databases:      encodeDatabases(e.Databases),
 		CertWarning:    e.CertWarning,
 		OnlyKept:       e.OnlyKept,
-		Run:            limitText(e.Run),
-		Lacks:          encodeDuration(e.Lacks),
+		Run:            LimitText(e.Run),
+		Lacks:          EncodeDuration(e.Lacks),
 		LacksMore:      e.LacksMore,
 	}
 }
@@ -41,10 +41,10 @@ func encodeDatabases(list []hold.Database) []*witnessv1.DatabaseState {
 	var out []*witnessv1.DatabaseState
 	for _, d := range list {
 		m := &witnessv1.DatabaseState{
-			Name: toUTF8(d.Name), Role: toUTF8(d.Role), Status: toUTF8(d.Status), Detail: limitText(d.Detail),
+			Name: ToUTF8(d.Name), Role: ToUTF8(d.Role), Status: ToUTF8(d.Status), Detail: LimitText(d.Detail),
 		}
 		for _, s := range d.Sets {
-			m.Sets = append(m.Sets, toUTF8(s))
+			m.Sets = append(m.Sets, ToUTF8(s))
 		}
 		out = append(out, m)
 	}
@@ -69,7 +69,7 @@ func engineOf(m *witnessv1.EngineState) hold.Look {
 		NeedsRelease:   m.GetNeedsRelease(),
 		Watched:        m.GetWatched(),
 		Shown: hold.Shown{
-			NotPromotable: limitText(m.GetNotPromotable()), Step: limitText(m.GetStep()), Warning: limitText(m.GetWarning()),
+			NotPromotable: LimitText(m.GetNotPromotable()), Step: LimitText(m.GetStep()), Warning: LimitText(m.GetWarning()),
 			CertWarning: m.GetCertWarning(), ServeIn: m.GetServeIn().AsDuration(), Databases: databasesOf(m.GetDatabases()),
 			Lacks: m.GetLacks().AsDuration(), LacksMore: m.GetLacksMore(), OnlyKept: m.GetOnlyKept(),
 			Warnings: warningsOf(m.GetWarnings()),
@@ -81,7 +81,7 @@ func databasesOf(list []*witnessv1.DatabaseState) []hold.Database {
 	var out []hold.Database
 	for _, m := range list {
 		out = append(out, hold.Database{
-			Name: m.GetName(), Sets: m.GetSets(), Role: m.GetRole(), Status: m.GetStatus(), Detail: limitText(m.GetDetail()),
+			Name: m.GetName(), Sets: m.GetSets(), Role: m.GetRole(), Status: m.GetStatus(), Detail: LimitText(m.GetDetail()),
 		})
 	}
 	return out

@@ -1,4 +1,4 @@
-package link
+package wire
 
 import (
 	"errors"
@@ -20,17 +20,11 @@ const (
 	ReasonTLS = "TLS_FAILED"
 	// ReasonNotPartner means that the partner knows no pair with this host.
 	ReasonNotPartner = "NOT_A_PARTNER"
-
-	reasonTooManyLinks = "TOO_MANY_LINKS"
 )
 
 var (
 	errNotOpened = errors.New("no answer to the opening of the connection in time")
-	errSilent    = errors.New("requests went unanswered for " + responseTimeout.String())
 	errEnded     = errors.New("the other side ended the stream")
-	errElsewhere = errors.New("the node is reached at another address")
-	errNoLink    = errors.New("there is no link to it now")
-	errUnwanted  = errors.New("no pair has its partner there any more")
 )
 
 // malformedError describes an invalid message.
@@ -38,12 +32,13 @@ type malformedError struct{ what string }
 
 func (e *malformedError) Error() string { return "malformed message: " + e.what }
 
-func malformed(format string, args ...any) error {
+// Malformed returns the error for an invalid message.
+func Malformed(format string, args ...any) error {
 	return &malformedError{what: fmt.Sprintf(format, args...)}
 }
 
-// newRefusal returns a gRPC error with a machine-readable reason.
-func newRefusal(code codes.Code, reason, format string, args ...any) error {
+// NewRefusal returns a gRPC error with a machine-readable reason.
+func NewRefusal(code codes.Code, reason, format string, args ...any) error {
 	s := status.Newf(code, format, args...)
 	if detailed, err := s.WithDetails(&errdetails.ErrorInfo{Reason: reason, Domain: "witnessd"}); err == nil {
 		s = detailed
@@ -51,14 +46,14 @@ func newRefusal(code codes.Code, reason, format string, args ...any) error {
 	return s.Err()
 }
 
-// classifyError returns a reason code and a message for a connection's error. refused means that an immediate
+// ClassifyError returns a reason code and a message for a connection's error. refused means that an immediate
 // retry would fail the same way.
-func classifyError(err error) (reason, detail string, refused bool) {
+func ClassifyError(err error) (reason, detail string, refused bool) {
 	if wrong, ok := errors.AsType[*malformedError](err); ok {
 		return ReasonMalformed, wrong.what, true
 	}
-	if _, ok := errors.AsType[*tlsError](err); ok {
-		return ReasonTLS, limitText(err.Error()), true
+	if _, ok := errors.AsType[*TLSError](err); ok {
+		return ReasonTLS, LimitText(err.Error()), true
 	}
 	if errors.Is(err, io.EOF) {
 		err = errEnded
@@ -71,11 +66,22 @@ func classifyError(err error) (reason, detail string, refused bool) {
 		if info, ok := d.(*errdetails.ErrorInfo); ok && info.GetReason() != "" {
 			// These two codes are transient.
 			passing := s.Code() == codes.Unavailable || s.Code() == codes.Aborted
-			return limitText(info.GetReason()), limitText(s.Message()), !passing
+			return LimitText(info.GetReason()), LimitText(s.Message()), !passing
 		}
 	}
 	if s.Code() == codes.Unavailable {
-		return ReasonNotReached, limitText(s.Message()), false
+		return ReasonNotReached, LimitText(s.Message()), false
 	}
-	return ReasonNotReached, limitText(s.Code().String() + ": " + s.Message()), false
+	return ReasonNotReached, LimitText(s.Code().String() + ": " + s.Message()), false
+}
+
+// SessionState is what is known of one endpoint.
+type SessionState struct {
+	Endpoint string
+	Node     string // the peer last reached there; empty if none yet
+	Up       bool
+	Reason   string // machine-readable cause if not up; from the peer or this package
+	Detail   string // human-readable cause
+	// Forgotten: the endpoint was learned, leads nowhere, and is not tried any more.
+	Forgotten bool
 }

@@ -1,4 +1,4 @@
-package link
+package partner
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/witnessd/witnessd/agent/link/internal/wire"
 	"github.com/witnessd/witnessd/internal/admission"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/proto/identity"
@@ -51,7 +52,7 @@ func (p *Partners) wrapListener(l net.Listener) (net.Listener, credentials.Trans
 		Identity: p.options.Identity, Accept: identity.Only(identity.Host), Protocols: []string{identity.HTTP2},
 		Turned: p.options.OnTurnedAway, Log: p.options.Logger,
 		Limits: admission.Limits{
-			Shake: openTimeout, Chance: 100 * time.Millisecond, ShakesOfOne: 32, Shakes: 512,
+			Shake: wire.OpenTimeout, Chance: 100 * time.Millisecond, ShakesOfOne: 32, Shakes: 512,
 			OpenOf: func(identity.Identity) int { return 16 },
 		},
 	}), admission.Inside()
@@ -74,14 +75,15 @@ func (p *Partners) admitLink(ctx context.Context) (*inboundPeer, error) {
 	who, proved := identity.PeerOf(ctx)
 	g, limit := &inboundPeer{name: who.Name, proved: proved, left: requestBurst, at: clock.Now()}, maxLinksPerPartner
 	if !proved {
-		limit = maxLinks
+		limit = wire.MaxLinks
 	}
 	if err := p.checkPartner(g); err != nil {
 		return nil, err
 	}
 	if g = p.acquireLink(g, limit); g == nil {
 		p.options.OnTurnedAway(TurnedLinks)
-		return nil, newRefusal(codes.ResourceExhausted, reasonTooManyLinks, "%d links are open here, no more are taken", limit)
+		return nil, wire.NewRefusal(codes.ResourceExhausted, reasonTooManyLinks,
+			"%d links are open here, no more are taken", limit)
 	}
 	return g, nil
 }
@@ -117,7 +119,8 @@ func (p *Partners) checkPartner(g *inboundPeer) error {
 		return nil
 	}
 	p.options.OnTurnedAway(TurnedStranger)
-	return newRefusal(codes.Unavailable, ReasonNotPartner, "host %s knows of no pair that it shares with host %s",
+	return wire.NewRefusal(codes.Unavailable, wire.ReasonNotPartner,
+		"host %s knows of no pair that it shares with host %s",
 		p.options.Host, g.name)
 }
 

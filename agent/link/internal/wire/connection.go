@@ -1,4 +1,4 @@
-package link
+package wire
 
 import (
 	"context"
@@ -29,52 +29,35 @@ const (
 	KeepaliveMinTime = 5 * time.Second
 )
 
-// ReserveTime and ReserveTimeout are the keepalive of witness sessions. Pings matter mainly for the reserve
-// session, since missing answers reveal a dead active one. The timeout is long because disconnecting a busy node
-// costs it another handshake. The ping interval grows with the report interval, up to longestReserveTime.
 const (
-	ReserveTime    = 30 * time.Second
-	ReserveTimeout = 10 * time.Second
-
-	longestReserveTime = 2 * time.Minute
-)
-
-const (
-	// openTimeout bounds a TCP connect, and opening a stream to a partner.
-	openTimeout = 3 * time.Second
-	// nodeOpenTimeout bounds opening a stream to a node. In a reconnect storm a node serves agents in order, and a
+	// OpenTimeout bounds a TCP connect, and opening a stream to a partner.
+	OpenTimeout = 3 * time.Second
+	// NodeOpenTimeout bounds opening a stream to a node. In a reconnect storm a node serves agents in order, and a
 	// retry adds work and goes to the back of the queue. So the timeout exceeds the time to drain a full listen
 	// backlog (4,096); otherwise every agent would give up before its turn. Other nodes are dialed much sooner;
 	// see handshakeWait.
-	nodeOpenTimeout = time.Minute
+	NodeOpenTimeout = time.Minute
 )
 
-// connOptions holds a connection's timeouts and its gRPC implementation.
-type connOptions struct {
-	open      time.Duration // until the stream is open
-	pings     keepalive.ClientParameters
-	newClient clientFunc // see WitnessOptions
+// ConnOptions holds a connection's timeouts and its gRPC implementation.
+type ConnOptions struct {
+	Open      time.Duration // until the stream is open
+	Pings     keepalive.ClientParameters
+	NewClient ClientFunc // see WitnessOptions
 }
 
-func (w *Witness) withNodes() connOptions {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	interval := min(ReserveTime+spreadIntervals*w.reportInterval, longestReserveTime)
-	pings := keepalive.ClientParameters{Time: interval, Timeout: ReserveTimeout}
-	return connOptions{nodeOpenTimeout, pings, w.options.NewClient}
-}
-
-func withPartners() connOptions {
+// WithPartners returns the options for a connection to a partner.
+func WithPartners() ConnOptions {
 	pings := keepalive.ClientParameters{Time: KeepaliveTime, Timeout: KeepaliveTimeout}
-	return connOptions{open: openTimeout, pings: pings}
+	return ConnOptions{Open: OpenTimeout, Pings: pings}
 }
 
 // openClient returns a gRPC client over dial. The caller closes the socket and then calls done.
-func (o connOptions) openClient(
-	ctx context.Context, endpoint string, dial dialFunc, who credentials.TransportCredentials,
+func (o ConnOptions) openClient(
+	ctx context.Context, endpoint string, dial DialFunc, who credentials.TransportCredentials,
 ) (client grpc.ClientConnInterface, done func(), err error) {
-	if o.newClient == nil {
-		c, err := grpc.NewClient(grpcTarget(endpoint), dialOptions(dial, who, o.pings)...)
+	if o.NewClient == nil {
+		c, err := grpc.NewClient(grpcTarget(endpoint), dialOptions(dial, who, o.Pings)...)
 		return c, func() { _ = c.Close() }, err
 	}
 	conn, err := dial(ctx, endpoint)
@@ -84,26 +67,26 @@ func (o connOptions) openClient(
 	if err != nil {
 		return nil, nil, err
 	}
-	return o.newClient(conn, o.pings.Time), func() { _ = conn.Close() }, nil
+	return o.NewClient(conn, o.Pings.Time), func() { _ = conn.Close() }, nil
 }
 
 // grpcTarget is an endpoint as gRPC takes it. gRPC parses it as a URL, so the % of an IPv6 zone must be escaped.
 func grpcTarget(endpoint string) string { return "passthrough:///" + url.PathEscape(endpoint) }
 
-// runConnection opens a connection with one stream, runs talk on it, and closes both. Each attempt has a new
+// RunConnection opens a connection with one stream, runs talk on it, and closes both. Each attempt has a new
 // connection, so no half-dead socket, flow-control window or gRPC backoff carries over.
 //
 // who authenticates both sides. talk must call opened before the open timeout, once the peer has responded. It
 // can abort the stream with fail.
-func runConnection[S any](
-	ctx context.Context, endpoint string, dial dialFunc, who credentials.TransportCredentials, with connOptions,
+func RunConnection[S any](
+	ctx context.Context, endpoint string, dial DialFunc, who credentials.TransportCredentials, with ConnOptions,
 	open func(context.Context, grpc.ClientConnInterface) (S, error),
 	talk func(ctx context.Context, stream S, opened func(), fail context.CancelCauseFunc) error,
 ) error {
 	outer := ctx
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	limit := time.AfterFunc(with.open, func() { fail(errNotOpened) })
+	limit := time.AfterFunc(with.Open, func() { fail(errNotOpened) })
 	defer limit.Stop()
 
 	sockets, obstacle := sockets{dial: dial}, &identity.Obstacle{}
@@ -132,15 +115,15 @@ const (
 )
 
 func dialOptions(
-	dial dialFunc, who credentials.TransportCredentials, pings keepalive.ClientParameters,
+	dial DialFunc, who credentials.TransportCredentials, pings keepalive.ClientParameters,
 ) []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(who),
 		grpc.WithContextDialer(dial),
 		grpc.WithKeepaliveParams(pings),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: nodeOpenTimeout}),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: NodeOpenTimeout}),
 		grpc.WithDefaultCallOptions(
-			grpc.MaxCallRecvMsgSize(maxMessage), grpc.MaxCallSendMsgSize(maxMessage), grpc.WaitForReady(false)),
+			grpc.MaxCallRecvMsgSize(MaxMessage), grpc.MaxCallSendMsgSize(MaxMessage), grpc.WaitForReady(false)),
 		grpc.WithDisableServiceConfig(),
 		// Messages are small and few. With windows of a fixed size gRPC sends no ping of its own after each of them, and
 		// with small buffers a connection costs either side little.
@@ -149,13 +132,14 @@ func dialOptions(
 	}
 }
 
-// clientFunc runs gRPC on a connection after its handshake, and pings after pingTime of inactivity.
-type clientFunc = func(conn net.Conn, pingTime time.Duration) grpc.ClientConnInterface
+// ClientFunc runs gRPC on a connection after its handshake, and pings after pingTime of inactivity.
+type ClientFunc = func(conn net.Conn, pingTime time.Duration) grpc.ClientConnInterface
 
-// dialFunc opens a socket.
-type dialFunc = func(ctx context.Context, address string) (net.Conn, error)
+// DialFunc opens a socket.
+type DialFunc = func(ctx context.Context, address string) (net.Conn, error)
 
-func dialTCP(ctx context.Context, address string) (net.Conn, error) {
+// DialTCP is the default DialFunc.
+func DialTCP(ctx context.Context, address string) (net.Conn, error) {
 	return dial.Context(ctx, "tcp", address)
 }
 
@@ -163,7 +147,7 @@ var errClosed = errors.New("connection closed")
 
 // sockets tracks the sockets that gRPC has opened for one connection.
 type sockets struct {
-	dial dialFunc
+	dial DialFunc
 
 	mu     sync.Mutex
 	opened []net.Conn
@@ -171,7 +155,7 @@ type sockets struct {
 }
 
 func (s *sockets) open(ctx context.Context, address string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, openTimeout)
+	ctx, cancel := context.WithTimeout(ctx, OpenTimeout)
 	defer cancel()
 	conn, err := s.dial(ctx, address)
 	if err != nil {
@@ -195,9 +179,9 @@ func (s *sockets) close() {
 	}
 }
 
-// sendLoop sends queued messages until the stream ends.
-func sendLoop[T, Q, A any](
-	ctx context.Context, stream grpc.BidiStreamingClient[Q, A], out outbox[T],
+// SendLoop sends queued messages until the stream ends.
+func SendLoop[T, Q, A any](
+	ctx context.Context, stream grpc.BidiStreamingClient[Q, A], out Outbox[T],
 	message func(T) *Q, fail context.CancelCauseFunc,
 ) {
 	for {
@@ -215,4 +199,21 @@ func sendLoop[T, Q, A any](
 			return
 		}
 	}
+}
+
+// CallOnce makes one call on a connection of its own.
+func CallOnce(
+	ctx context.Context, endpoint string, dial DialFunc, who credentials.TransportCredentials,
+	call func(context.Context, *grpc.ClientConn) error,
+) error {
+	obstacle := &identity.Obstacle{}
+	conn, err := grpc.NewClient(grpcTarget(endpoint),
+		dialOptions(dial, obstacle.Noting(who, explainHandshake), WithPartners().Pings)...)
+	if err != nil {
+		return err
+	}
+	defer conn.Close() // does not affect the result
+	ctx, cancel := context.WithTimeout(ctx, 2*OpenTimeout)
+	defer cancel()
+	return preferTLSError(obstacle, call(ctx, conn))
 }

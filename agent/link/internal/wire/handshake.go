@@ -1,4 +1,4 @@
-package link
+package wire
 
 import (
 	"context"
@@ -11,18 +11,18 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// tlsError is a certificate problem and its remedy.
-type tlsError struct {
+// TLSError is a certificate problem and its remedy.
+type TLSError struct {
 	error
-	do string
+	Remedy string
 }
 
-func (e *tlsError) Unwrap() error { return e.error }
+func (e *TLSError) Unwrap() error { return e.error }
 
-// explainHandshake returns a tlsError for a failed handshake, or nil if the network was the cause.
+// explainHandshake returns a TLSError for a failed handshake, or nil if the network was the cause.
 func explainHandshake(err error) error {
 	if alert := identity.Refusal(err); alert != nil {
-		return &tlsError{
+		return &TLSError{
 			fmt.Errorf("it does not take this host's certificate (%w): has that expired, was it revoked, is its CA trusted "+
 				"there?", alert),
 			"get this host a new certificate, with the present ca.crt: witnessctl certs host, or move its tls.* and ca.crt " +
@@ -34,12 +34,12 @@ func explainHandshake(err error) error {
 		return nil
 	}
 	if _, plain := errors.AsType[tls.RecordHeaderError](err); plain {
-		return &tlsError{
+		return &TLSError{
 			fmt.Errorf("it speaks no TLS: was it started with --insecure? (%w)", err),
 			"start it without --insecure, or fix the address if something else listens there",
 		}
 	}
-	return &tlsError{
+	return &TLSError{
 		fmt.Errorf("its certificate is not taken here: %w", err),
 		"check the address, and that both sides have the current ca.crt and a certificate from that CA " +
 			"(docs/security.md, Rotation)",

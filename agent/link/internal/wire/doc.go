@@ -1,0 +1,3 @@
+// Package wire holds what witness sessions and partner links share: gRPC connections, backoff, error
+// classification, message limits and conversions.
+package wire

@@ -23,19 +23,19 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Fate is what would become of a pair.
+// Fate is the predicted outcome for a pair.
 type Fate int32
 
 const (
-	// Not said; never valid.
+	// Unspecified; never valid.
 	Fate_FATE_UNSPECIFIED Fate = 0
-	// Nobody would serve until something that was lost is back, or a person decides.
+	// No host would accept writes until a lost host or node returns, or an operator intervenes.
 	Fate_FATE_DOWN Fate = 1
-	// It cannot be told: it depends on what the leader does not know, or on what is under way.
+	// The outcome depends on information that the leader lacks, or on an operation in progress.
 	Fate_FATE_UNKNOWN Fate = 2
 	// The mirror would take over.
 	Fate_FATE_MOVES Fate = 3
-	// The primary would serve on.
+	// The primary would keep accepting writes.
 	Fate_FATE_SERVES Fate = 4
 )
 
@@ -84,7 +84,7 @@ func (Fate) EnumDescriptor() ([]byte, []int) {
 	return file_witness_v1_admin_proto_rawDescGZIP(), []int{0}
 }
 
-// AsOf says where an answer comes from and how old it can be.
+// AsOf describes the source and freshness of a response.
 type AsOf struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node whose state was read.
@@ -95,10 +95,9 @@ type AsOf struct {
 	Term uint64 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
 	// Index of the last log entry that is in the answer.
 	Index uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
-	// The answer is what one node knows by itself: it may lack the latest, and what agents report only the
-	// leader knows.
+	// The response comes from one node's local state. It may miss recent changes, and only the leader has agent reports.
 	Stale bool `protobuf:"varint,5,opt,name=stale,proto3" json:"stale,omitempty"`
-	// How long ago the node last heard from a leader; zero on the leader.
+	// Time since the node's last contact with a leader; zero on the leader.
 	Age *durationpb.Duration `protobuf:"bytes,6,opt,name=age,proto3" json:"age,omitempty"`
 	// Wall clock of the node.
 	At            *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=at,proto3" json:"at,omitempty"`
@@ -185,74 +184,74 @@ func (x *AsOf) GetAt() *timestamppb.Timestamp {
 	return nil
 }
 
-// Pair is a pair as it is recorded, and what its hosts have reported.
+// Pair is a pair's replicated record together with its hosts' latest reports.
 type Pair struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Unique for ever.
+	// Unique id, never reused.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Unique among the pairs that are not removed.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Where it is in its life.
+	// Lifecycle stage.
 	Stage Stage `protobuf:"varint,3,opt,name=stage,proto3,enum=witness.v1.Stage" json:"stage,omitempty"`
 	// Counter of accepted commands.
 	Revision uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
-	// Counter of who may serve.
+	// The epoch, which increases each time a primary is appointed.
 	Epoch uint64 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// Host that may.
+	// The host that may accept writes in this epoch.
 	Primary string `protobuf:"bytes,6,opt,name=primary,proto3" json:"primary,omitempty"`
-	// Host that follows.
+	// The host of the mirror (synchronous standby).
 	Mirror string `protobuf:"bytes,7,opt,name=mirror,proto3" json:"mirror,omitempty"`
-	// Both halves, in the order in which they were created.
+	// Both members, in creation order.
 	Members []*Member `protobuf:"bytes,8,rep,name=members,proto3" json:"members,omitempty"`
-	// What the primary's service rests on.
+	// Whether the primary needs a write lease.
 	Right Right `protobuf:"varint,9,opt,name=right,proto3,enum=witness.v1.Right" json:"right,omitempty"`
-	// Who decides.
+	// Failover mode.
 	Mode Mode `protobuf:"varint,10,opt,name=mode,proto3,enum=witness.v1.Mode" json:"mode,omitempty"`
 	// Who paused it and why; absent in mode automatic.
 	Pause *PauseNote `protobuf:"bytes,11,opt,name=pause,proto3" json:"pause,omitempty"`
-	// The timing in force.
+	// The timing in effect.
 	Policy *Policy `protobuf:"bytes,12,opt,name=policy,proto3" json:"policy,omitempty"`
 	// Longest lease that may be outstanding.
 	LongestLease *durationpb.Duration `protobuf:"bytes,13,opt,name=longest_lease,json=longestLease,proto3" json:"longest_lease,omitempty"`
-	// What is under way; absent if nothing.
+	// The operation in progress; absent if none.
 	Procedure *Procedure `protobuf:"bytes,14,opt,name=procedure,proto3" json:"procedure,omitempty"`
 	// How the last procedure ended; absent before the first.
 	Last *Outcome `protobuf:"bytes,15,opt,name=last,proto3" json:"last,omitempty"`
 	// When the last command was accepted, by the leader's wall clock.
 	Changed *timestamppb.Timestamp `protobuf:"bytes,16,opt,name=changed,proto3" json:"changed,omitempty"`
-	// When the present epoch began, by the leader's wall clock.
+	// When the current epoch began, by the leader's wall clock.
 	EpochChanged *timestamppb.Timestamp `protobuf:"bytes,17,opt,name=epoch_changed,json=epochChanged,proto3" json:"epoch_changed,omitempty"`
-	// What the hosts have reported to this leader, in the order of members; empty in a stale answer.
+	// The hosts' reports to this leader, in the order of members; empty in a stale response.
 	Hosts []*HostState `protobuf:"bytes,18,rep,name=hosts,proto3" json:"hosts,omitempty"`
 	// The mirror would be promoted if the primary were lost now, and the readiness checks of both hosts pass; never set
-	// in a stale answer.
+	// in a stale response.
 	FailoverReady bool `protobuf:"varint,19,opt,name=failover_ready,json=failoverReady,proto3" json:"failover_ready,omitempty"`
-	// Why it would not, as the first precondition that fails; absent if it would, and in a stale answer.
+	// The first failed precondition for failover; absent if there is none, and in a stale response.
 	FailoverBlocked *Precondition `protobuf:"bytes,20,opt,name=failover_blocked,json=failoverBlocked,proto3" json:"failover_blocked,omitempty"`
 	// How long the primary may still hold a lease of the witness, by the leader's clock; zero: it holds none.
 	LeaseLeft *durationpb.Duration `protobuf:"bytes,21,opt,name=lease_left,json=leaseLeft,proto3" json:"lease_left,omitempty"`
-	// Where the above comes from.
+	// Source and freshness of the response.
 	AsOf *AsOf `protobuf:"bytes,22,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"`
-	// KEY=VALUE each, sorted. A user whose certificate has labels may touch only pairs that carry all of them.
+	// KEY=VALUE each, sorted. A user whose certificate has labels may access only pairs that carry all of them.
 	Labels []string `protobuf:"bytes,23,rep,name=labels,proto3" json:"labels,omitempty"`
-	// What was set for both hosts; absent if nothing ever was.
+	// Configuration shared by both hosts; absent if never set.
 	Shared *Shared `protobuf:"bytes,24,opt,name=shared,proto3" json:"shared,omitempty"`
-	// What it would cost if the primary's host were lost now; absent in a stale answer, and until the pair works.
+	// Estimated impact of losing the primary's host now; absent in a stale response and until the pair is operational.
 	Estimate *Estimate `protobuf:"bytes,25,opt,name=estimate,proto3" json:"estimate,omitempty"`
-	// What the last failover, switchover or outage has cost; absent before the first.
+	// Impact of the last failover, switchover or outage; absent before the first.
 	Cost *Cost `protobuf:"bytes,26,opt,name=cost,proto3" json:"cost,omitempty"`
-	// What both hosts stand in and may be lost with, KEY=VALUE each: a rack, a hypervisor, but not a site.
+	// Failure domains that both hosts share, as KEY=VALUE, such as a rack or hypervisor. Sites are excluded.
 	SharedPlaces []string `protobuf:"bytes,27,rep,name=shared_places,json=sharedPlaces,proto3" json:"shared_places,omitempty"`
-	// Those of its hosts that are drained: no planned change makes them primary. A failover does all the same.
+	// The pair's drained hosts. Planned operations never promote them, but a failover does.
 	Drained []*HostDrain `protobuf:"bytes,28,rep,name=drained,proto3" json:"drained,omitempty"`
-	// The drill that is under way; absent if none is.
+	// The drill in progress; absent if none is.
 	Drill *Drill `protobuf:"bytes,30,opt,name=drill,proto3" json:"drill,omitempty"`
 	// When the last drill began, by the leader's wall clock; absent: none ever did.
 	Drilled *timestamppb.Timestamp `protobuf:"bytes,31,opt,name=drilled,proto3" json:"drilled,omitempty"`
-	// The last drill that has ended did all that it was for.
+	// The last finished drill succeeded.
 	DrillDone bool `protobuf:"varint,32,opt,name=drill_done,json=drillDone,proto3" json:"drill_done,omitempty"`
-	// FATE_MOVES if the primary serves now and the pair would survive the loss of either host; else the prediction that
-	// says otherwise, as ListPredictions makes it. Absent in a stale answer, and from a node of an earlier release.
+	// FATE_MOVES if the primary accepts writes and the pair would survive the loss of either host; otherwise the adverse
+	// prediction, as in ListPredictions. Absent in a stale response and from nodes of earlier releases.
 	NextFault     *Prediction `protobuf:"bytes,33,opt,name=next_fault,json=nextFault,proto3" json:"next_fault,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -512,16 +511,16 @@ func (x *Pair) GetNextFault() *Prediction {
 	return nil
 }
 
-// Estimate is what it would cost clients if the primary's host were lost now. policy.rto and policy.rpo are the targets.
+// Estimate is the expected impact of losing the primary's host now. policy.rto and policy.rpo are the targets.
 type Estimate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How long nobody would serve; while nobody serves, counted from when that began.
+	// Expected write downtime. During an outage, it is counted from the start of that outage.
 	Outage *durationpb.Duration `protobuf:"bytes,1,opt,name=outage,proto3" json:"outage,omitempty"`
-	// Why it may be longer, or cannot be told, as a sentence without a stop; empty: it is an estimate of all.
+	// Why the downtime may be longer or is unknown, without a final period; empty: the estimate is complete.
 	OutageOpen string `protobuf:"bytes,2,opt,name=outage_open,json=outageOpen,proto3" json:"outage_open,omitempty"`
-	// How much time's worth of acknowledged commits would be lost.
+	// Time span of the acknowledged commits lost.
 	Loss *durationpb.Duration `protobuf:"bytes,3,opt,name=loss,proto3" json:"loss,omitempty"`
-	// Why it may be more, or cannot be told; empty: it is an estimate of all.
+	// Why the loss may be greater or is unknown; empty: the estimate is complete.
 	LossOpen      string `protobuf:"bytes,4,opt,name=loss_open,json=lossOpen,proto3" json:"loss_open,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -585,7 +584,7 @@ func (x *Estimate) GetLossOpen() string {
 	return ""
 }
 
-// Cost is what a change of primary, or an outage without one, has cost clients.
+// Cost is the write downtime and data loss caused by a change of primary, or by an outage without one.
 type Cost struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The procedure that it belongs to; empty: the primary stayed the same.
@@ -596,17 +595,17 @@ type Cost struct {
 	To string `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
 	// When it was decided, by the leader's wall clock.
 	At *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=at,proto3" json:"at,omitempty"`
-	// The new primary has served. Until then the outage counts up to the decision.
+	// The new primary has started accepting writes. Until then, outage covers only the time up to the decision.
 	Served bool `protobuf:"varint,5,opt,name=served,proto3" json:"served,omitempty"`
-	// From the last moment at which the old primary could serve to the first at which the new one did.
+	// Time from when the old primary could last accept writes until the new primary first did.
 	Outage *durationpb.Duration `protobuf:"bytes,6,opt,name=outage,proto3" json:"outage,omitempty"`
-	// It was longer: the leader that knew the beginning is gone.
+	// outage is a lower bound, because the leader that saw its start was lost.
 	OutageMore bool `protobuf:"varint,7,opt,name=outage_more,json=outageMore,proto3" json:"outage_more,omitempty"`
-	// How much time's worth of acknowledged commits was lost, at most.
+	// Time span of the acknowledged commits lost, at most.
 	Loss *durationpb.Duration `protobuf:"bytes,8,opt,name=loss,proto3" json:"loss,omitempty"`
-	// It may be more: the primary had not told all.
+	// loss may be understated, because the primary's reports were incomplete.
 	LossMore bool `protobuf:"varint,9,opt,name=loss_more,json=lossMore,proto3" json:"loss_more,omitempty"`
-	// How much of the old primary's log was lost: PostgreSQL: bytes, demo: entries; zero: nothing, or not known.
+	// How much of the old primary's log was lost: PostgreSQL: bytes, demo: entries; zero: nothing, or unknown.
 	Log           uint64 `protobuf:"varint,10,opt,name=log,proto3" json:"log,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -712,14 +711,14 @@ func (x *Cost) GetLog() uint64 {
 	return 0
 }
 
-// SetLabelsRequest asks for other labels.
+// SetLabelsRequest replaces a pair's labels.
 type SetLabelsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name or id of the pair.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
-	// All labels that it shall have, KEY=VALUE each; at most 16.
+	// The complete new set of labels, as KEY=VALUE; at most 16.
 	Labels []string `protobuf:"bytes,2,rep,name=labels,proto3" json:"labels,omitempty"`
-	// Who asks.
+	// The requester, recorded in the history.
 	By            string `protobuf:"bytes,3,opt,name=by,proto3" json:"by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -779,7 +778,7 @@ func (x *SetLabelsRequest) GetBy() string {
 // SetLabelsResponse returns the pair.
 type SetLabelsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The pair as it now is.
+	// The current state of the pair.
 	Pair          *Pair `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -822,12 +821,12 @@ func (x *SetLabelsResponse) GetPair() *Pair {
 	return nil
 }
 
-// PauseNote says who asked the witness not to decide, and why.
+// PauseNote records who paused automatic failover, and why.
 type PauseNote struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Who.
 	By string `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
-	// Why, in the operator's words.
+	// The reason given by the requester.
 	Reason        string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -877,23 +876,23 @@ func (x *PauseNote) GetReason() string {
 	return ""
 }
 
-// HostState is what the leader knows of one host of a pair.
+// HostState is the leader's view of one host of a pair.
 type HostState struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The host's name.
 	Host string `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
 	// This leader has received a report of the host on this pair.
 	Heard bool `protobuf:"varint,2,opt,name=heard,proto3" json:"heard,omitempty"`
-	// The host counts as heard: its report is at most one lease old, or its next one is not overdue yet.
+	// The host counts as reachable: its report is at most one lease old, or the next report is not yet overdue.
 	Fresh bool `protobuf:"varint,3,opt,name=fresh,proto3" json:"fresh,omitempty"`
 	// How old the report is.
 	Age *durationpb.Duration `protobuf:"bytes,4,opt,name=age,proto3" json:"age,omitempty"`
 	// The report; absent if none was received.
 	Report *PairReport `protobuf:"bytes,5,opt,name=report,proto3" json:"report,omitempty"`
-	// The agent, as it introduced itself; absent if it has no session.
+	// The agent's Hello; absent if it has no session.
 	Agent *Hello `protobuf:"bytes,6,opt,name=agent,proto3" json:"agent,omitempty"`
-	// How far the host has come on its way into the pair. Absent once its agent has announced itself for it, in answers with
-	// several pairs, and in a stale one.
+	// The host's progress in joining the pair. Absent once its agent has announced itself for the pair, in responses with
+	// several pairs, and in stale responses.
 	Arrival *Arrival `protobuf:"bytes,7,opt,name=arrival,proto3" json:"arrival,omitempty"`
 	// A second machine that runs under the host's name; absent: none.
 	Duplicate     *DuplicateHost `protobuf:"bytes,40,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
@@ -992,7 +991,7 @@ type DuplicateHost struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Where the copy connects from.
 	Address string `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
-	// Where the host itself connects from; empty: this leader has not heard it.
+	// The address that the original host connects from; empty: it has not contacted this leader.
 	IncumbentAddress string `protobuf:"bytes,2,opt,name=incumbent_address,json=incumbentAddress,proto3" json:"incumbent_address,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -1042,22 +1041,22 @@ func (x *DuplicateHost) GetIncumbentAddress() string {
 	return ""
 }
 
-// Arrival is what the witness knows of a host that is new to a pair. A host may be named before it is installed, so a name that
-// is misspelt is no error: it is a host that never comes.
+// Arrival is the status of a host that has yet to join a pair. A host may be named before it is installed, so a
+// misspelled name is not an error; that host simply never connects.
 type Arrival struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What it lacks, for programs: AGENT_SILENT, NOT_ENROLLED or HOST_UNKNOWN; empty: nothing, its agent is there.
+	// Machine-readable reason: AGENT_SILENT, NOT_ENROLLED or HOST_UNKNOWN; empty: the agent is connected.
 	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The same for people, as a sentence without a stop.
+	// Human-readable reason, without a final period.
 	Detail string `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
-	// What can be done about it.
+	// Suggested remedy.
 	Do string `protobuf:"bytes,3,opt,name=do,proto3" json:"do,omitempty"`
-	// When the witness last gave it a certificate; absent: never, as far as the history goes back. Of certificates that were
-	// made elsewhere the witness hears with the agent.
+	// When the witness last issued the host a certificate; absent: not within the retained history. The witness learns of
+	// externally issued certificates only when the agent connects.
 	Certified *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=certified,proto3" json:"certified,omitempty"`
-	// Until when a token waits for it to enroll; absent: there is none.
+	// When the host's enrollment token expires; absent: there is none.
 	TokenExpires *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=token_expires,json=tokenExpires,proto3" json:"token_expires,omitempty"`
-	// Known hosts with names like that of an unknown one, the likeliest first.
+	// For an unknown host, known hosts with similar names, best match first.
 	Similar       []string `protobuf:"bytes,6,rep,name=similar,proto3" json:"similar,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1135,22 +1134,22 @@ func (x *Arrival) GetSimilar() []string {
 	return nil
 }
 
-// CreatePairRequest asks for a new pair.
+// CreatePairRequest requests a new pair.
 type CreatePairRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Up to 63 letters, digits, '-', '_' and '.'.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The two halves: host and instance of each, as their agents call them; the rest is announced by the agents. Without
-	// an instance it is "main", or the only one there that has no pair.
+	// The two members. Set host and instance as in the agents' configuration; the agents announce the other fields. The
+	// instance defaults to "main", or to the host's only unpaired instance.
 	Members []*Member `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"`
-	// The host that serves first: the one with the data.
+	// The initial primary: the host that has the data.
 	Primary string `protobuf:"bytes,3,opt,name=primary,proto3" json:"primary,omitempty"`
-	// Who decides; unspecified: automatic.
+	// Failover mode; unspecified: automatic.
 	Mode Mode `protobuf:"varint,4,opt,name=mode,proto3,enum=witness.v1.Mode" json:"mode,omitempty"`
 	// Timing: the name of a profile, or durations; those that are missing are taken from the profile, which is
 	// "default" if none is named.
 	Policy *Policy `protobuf:"bytes,5,opt,name=policy,proto3" json:"policy,omitempty"`
-	// Who asks.
+	// The requester, recorded in the history.
 	By            string `protobuf:"bytes,6,opt,name=by,proto3" json:"by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1231,9 +1230,9 @@ func (x *CreatePairRequest) GetBy() string {
 // CreatePairResponse returns the pair.
 type CreatePairResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The pair as it now is.
+	// The current state of the pair.
 	Pair *Pair `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
-	// False: it was there before.
+	// False if the pair already existed.
 	Created       bool `protobuf:"varint,2,opt,name=created,proto3" json:"created,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1286,11 +1285,11 @@ func (x *CreatePairResponse) GetCreated() bool {
 // GetPairRequest names a pair.
 type GetPairRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name or id.
+	// Name or id of the pair.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
-	// Answer at once from this node's own state.
+	// Respond immediately from this node's local state.
 	Stale bool `protobuf:"varint,2,opt,name=stale,proto3" json:"stale,omitempty"`
-	// Also say how the witness itself is, which takes as long as its slowest node, half a second at most.
+	// Also return the witness's status. This waits for the slowest node, for at most 500 ms.
 	Witness       bool `protobuf:"varint,3,opt,name=witness,proto3" json:"witness,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1347,12 +1346,12 @@ func (x *GetPairRequest) GetWitness() bool {
 	return false
 }
 
-// GetPairResponse returns it.
+// GetPairResponse returns the pair.
 type GetPairResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The pair.
 	Pair *Pair `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
-	// The witness itself, if that was asked for: what GetStatus answers.
+	// The result of GetStatus, if requested.
 	Witness       *GetStatusResponse `protobuf:"bytes,2,opt,name=witness,proto3" json:"witness,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1402,10 +1401,10 @@ func (x *GetPairResponse) GetWitness() *GetStatusResponse {
 	return nil
 }
 
-// ListPairsRequest asks for all pairs.
+// ListPairsRequest requests all pairs.
 type ListPairsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Answer at once from this node's own state.
+	// Respond immediately from this node's local state.
 	Stale         bool `protobuf:"varint,1,opt,name=stale,proto3" json:"stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1448,12 +1447,12 @@ func (x *ListPairsRequest) GetStale() bool {
 	return false
 }
 
-// ListPairsResponse returns them.
+// ListPairsResponse returns the pairs.
 type ListPairsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// By name.
+	// Sorted by name.
 	Pairs []*Pair `protobuf:"bytes,1,rep,name=pairs,proto3" json:"pairs,omitempty"`
-	// Where they come from.
+	// Source and freshness of the response.
 	AsOf          *AsOf `protobuf:"bytes,2,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1503,7 +1502,7 @@ func (x *ListPairsResponse) GetAsOf() *AsOf {
 	return nil
 }
 
-// WatchPairsRequest asks for all pairs and their changes.
+// WatchPairsRequest requests all pairs and their changes.
 type WatchPairsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Only this pair (name or id); empty: all.
@@ -1552,8 +1551,7 @@ func (x *WatchPairsRequest) GetPair() string {
 // WatchPairsResponse is one part of the view. Many pairs come in several messages.
 type WatchPairsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Forget all that was sent before: a full view begins. Set in the first message, and again when the stream
-	// goes on with another leader.
+	// Discard all earlier state: a full view follows. Set in the first message and after a leader change.
 	Reset_ bool `protobuf:"varint,1,opt,name=reset,proto3" json:"reset,omitempty"`
 	// The full view, a change, or a refresh is complete with this message.
 	Complete bool `protobuf:"varint,2,opt,name=complete,proto3" json:"complete,omitempty"`
@@ -1561,7 +1559,7 @@ type WatchPairsResponse struct {
 	Pairs []*Pair `protobuf:"bytes,3,rep,name=pairs,proto3" json:"pairs,omitempty"`
 	// Ids of pairs that were removed.
 	Removed []string `protobuf:"bytes,4,rep,name=removed,proto3" json:"removed,omitempty"`
-	// Where they come from.
+	// Source and freshness of the response.
 	AsOf          *AsOf `protobuf:"bytes,5,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1635,7 +1633,7 @@ func (x *WatchPairsResponse) GetAsOf() *AsOf {
 // ExplainPairRequest names a pair.
 type ExplainPairRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name or id.
+	// Name or id of the pair.
 	Pair          string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1678,7 +1676,7 @@ func (x *ExplainPairRequest) GetPair() string {
 	return ""
 }
 
-// ExplainPairResponse answers every question that a pair raises.
+// ExplainPairResponse has a verdict forevery decision that applies to the pair.
 type ExplainPairResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The pair at the same moment.
@@ -1736,15 +1734,15 @@ func (x *ExplainPairResponse) GetVerdicts() []*Verdict {
 // Verdict answers one question with its reasons.
 type Verdict struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The question, for people.
+	// The question, for display.
 	Question string `protobuf:"bytes,1,opt,name=question,proto3" json:"question,omitempty"`
-	// Yes.
+	// The answer is yes.
 	Ok bool `protobuf:"varint,2,opt,name=ok,proto3" json:"ok,omitempty"`
-	// Yes, apart from what only the loss of the primary would bring about.
+	// All preconditions hold, except those that require the loss of the primary.
 	Ready bool `protobuf:"varint,3,opt,name=ready,proto3" json:"ready,omitempty"`
-	// All that must hold, in the order in which it is looked at.
+	// All preconditions, in evaluation order.
 	Preconditions []*Precondition `protobuf:"bytes,4,rep,name=preconditions,proto3" json:"preconditions,omitempty"`
-	// The question, for programs: FAILOVER, SWITCHOVER, FENCE, FORM, ADOPT.
+	// The question, as a machine-readable code: FAILOVER, SWITCHOVER, FENCE, FORM, ADOPT.
 	Asked         string `protobuf:"bytes,5,opt,name=asked,proto3" json:"asked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1818,15 +1816,15 @@ func (x *Verdict) GetAsked() string {
 // Precondition is one thing that must hold before a decision is taken.
 type Precondition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Short name, for people.
+	// Short name, for display.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// It holds.
+	// The precondition is met.
 	Ok bool `protobuf:"varint,2,opt,name=ok,proto3" json:"ok,omitempty"`
-	// Why it does not, for programs; empty if it holds.
+	// Machine-readable failure reason; empty if the precondition is met.
 	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The values that decide it, as a sentence without a stop.
+	// The values that decide it, without a final period.
 	Detail string `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
-	// A healthy primary keeps it from holding: no cause for concern.
+	// The precondition requires the loss of the primary, so it is expected to fail on a healthy pair.
 	PrimaryLoss   bool `protobuf:"varint,5,opt,name=primary_loss,json=primaryLoss,proto3" json:"primary_loss,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1897,11 +1895,11 @@ func (x *Precondition) GetPrimaryLoss() bool {
 	return false
 }
 
-// ListPredictionsRequest says what is lost, all of it at once.
+// ListPredictionsRequest names hosts and nodes that are assumed to fail simultaneously.
 type ListPredictionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// host=NAME, node=NAME, or KEY=VALUE for all hosts and nodes that stand there; joined by "/" only those that stand in
-	// each of several places, as in site=a/rack=4.
+	// Selectors: host=NAME, node=NAME, or KEY=VALUE for all hosts and nodes with that topology label. Labels joined by
+	// "/" must all match, as in site=a/rack=4.
 	Lost          []string `protobuf:"bytes,1,rep,name=lost,proto3" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1944,20 +1942,20 @@ func (x *ListPredictionsRequest) GetLost() []string {
 	return nil
 }
 
-// ListPredictionsResponse says what would become of the pairs.
+// ListPredictionsResponse has a prediction for each pair.
 type ListPredictionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The hosts that would be lost, of the pairs that the asker may see.
+	// The hosts that would be lost, of the pairs that the caller may see.
 	Hosts []string `protobuf:"bytes,1,rep,name=hosts,proto3" json:"hosts,omitempty"`
 	// The nodes of the witness that would be lost.
 	Nodes []string `protobuf:"bytes,2,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	// How many nodes with a vote would be left.
+	// Number of remaining voters.
 	VotersLeft uint32 `protobuf:"varint,3,opt,name=voters_left,json=votersLeft,proto3" json:"voters_left,omitempty"`
-	// How many are needed to decide.
+	// Number of voters needed for a quorum.
 	VotersNeeded uint32 `protobuf:"varint,4,opt,name=voters_needed,json=votersNeeded,proto3" json:"voters_needed,omitempty"`
 	// Every pair, the worst first, and then by name.
 	Pairs []*Prediction `protobuf:"bytes,5,rep,name=pairs,proto3" json:"pairs,omitempty"`
-	// Where the answer comes from.
+	// Source and freshness of the response.
 	AsOf          *AsOf `protobuf:"bytes,6,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2040,15 +2038,15 @@ type Prediction struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the pair.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
-	// What would become of it.
+	// The predicted outcome.
 	Fate Fate `protobuf:"varint,2,opt,name=fate,proto3,enum=witness.v1.Fate" json:"fate,omitempty"`
-	// The host that would serve; empty: none, or it cannot be told.
+	// The host that would accept writes; empty: none, or unknown.
 	Host string `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
-	// How long nobody would serve until the mirror does; absent if it would not take over.
+	// Write downtime until the mirror takes over; absent if it would not.
 	Outage *durationpb.Duration `protobuf:"bytes,4,opt,name=outage,proto3" json:"outage,omitempty"`
-	// Why it would be down, or cannot be told, for programs.
+	// Machine-readable reason for FATE_DOWN or FATE_UNKNOWN.
 	Reason string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The same for people. Of a pair that would serve on, on what; empty: it would notice nothing.
+	// Human-readable reason. For FATE_SERVES, what the primary would depend on; empty: the pair would be unaffected.
 	Detail        string `protobuf:"bytes,6,opt,name=detail,proto3" json:"detail,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2126,20 +2124,20 @@ func (x *Prediction) GetDetail() string {
 	return ""
 }
 
-// SwitchoverRequest asks for a planned change of primary.
+// SwitchoverRequest requests a planned change of primary.
 type SwitchoverRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name or id.
+	// Name or id of the pair.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	// Host that is to be primary; empty: the mirror.
 	Target string `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"`
-	// Revision that this was decided on; zero: any.
+	// Revision that the pair must still have; zero skips the check.
 	ExpectedRevision uint64 `protobuf:"varint,3,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
-	// Epoch that this was decided on; zero: any.
+	// Epoch that the pair must still have; zero skips the check.
 	ExpectedEpoch uint64 `protobuf:"varint,4,opt,name=expected_epoch,json=expectedEpoch,proto3" json:"expected_epoch,omitempty"`
-	// Who asks.
+	// The requester, recorded in the history.
 	By string `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"`
-	// Why.
+	// The reason, recorded in the history.
 	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Switch over although the mirror reports a critical warning; otherwise that is refused with CRITICAL_WARNING.
 	AcceptWarnings bool `protobuf:"varint,7,opt,name=accept_warnings,json=acceptWarnings,proto3" json:"accept_warnings,omitempty"`
@@ -2226,12 +2224,12 @@ func (x *SwitchoverRequest) GetAcceptWarnings() bool {
 	return false
 }
 
-// SwitchoverResponse says that it is under way.
+// SwitchoverResponse confirms that the operation is in progress.
 type SwitchoverResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id of the procedure, for WatchProcedure.
 	Procedure string `protobuf:"bytes,1,opt,name=procedure,proto3" json:"procedure,omitempty"`
-	// The pair as it now is.
+	// The current state of the pair.
 	Pair          *Pair `protobuf:"bytes,2,opt,name=pair,proto3" json:"pair,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2281,22 +2279,22 @@ func (x *SwitchoverResponse) GetPair() *Pair {
 	return nil
 }
 
-// ForceFailoverRequest asks for a forced failover.
+// ForceFailoverRequest requests a forced failover.
 type ForceFailoverRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name or id.
+	// Name or id of the pair.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	// The epoch that the operator saw; required.
 	ExpectedEpoch uint64 `protobuf:"varint,2,opt,name=expected_epoch,json=expectedEpoch,proto3" json:"expected_epoch,omitempty"`
-	// Revision that this was decided on; zero: any.
+	// Revision that the pair must still have; zero skips the check.
 	ExpectedRevision uint64 `protobuf:"varint,3,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
 	// Commits that the mirror lacks may be lost.
 	AcceptLoss bool `protobuf:"varint,4,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
 	// The operator states that this host, the primary, is off or cut from its clients; empty: not stated.
 	HostOff string `protobuf:"bytes,5,opt,name=host_off,json=hostOff,proto3" json:"host_off,omitempty"`
-	// Who asks.
+	// The requester, recorded in the history.
 	By string `protobuf:"bytes,6,opt,name=by,proto3" json:"by,omitempty"`
-	// Why.
+	// The reason, recorded in the history.
 	Reason        string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2381,12 +2379,12 @@ func (x *ForceFailoverRequest) GetReason() string {
 	return ""
 }
 
-// ForceFailoverResponse says that it is under way.
+// ForceFailoverResponse confirms that the operation is in progress.
 type ForceFailoverResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id of the procedure, for WatchProcedure.
 	Procedure string `protobuf:"bytes,1,opt,name=procedure,proto3" json:"procedure,omitempty"`
-	// The pair as it now is.
+	// The current state of the pair.
 	Pair          *Pair `protobuf:"bytes,2,opt,name=pair,proto3" json:"pair,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2436,20 +2434,20 @@ func (x *ForceFailoverResponse) GetPair() *Pair {
 	return nil
 }
 
-// PauseRequest keeps the witness from deciding by itself.
+// PauseRequest disables automatic failover.
 type PauseRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name or id.
+	// Name or id of the pair.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	// Manual (also if unspecified) or observe.
 	Mode Mode `protobuf:"varint,2,opt,name=mode,proto3,enum=witness.v1.Mode" json:"mode,omitempty"`
-	// Revision that this was decided on; zero: any.
+	// Revision that the pair must still have; zero skips the check.
 	ExpectedRevision uint64 `protobuf:"varint,3,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
-	// Epoch that this was decided on; zero: any.
+	// Epoch that the pair must still have; zero skips the check.
 	ExpectedEpoch uint64 `protobuf:"varint,4,opt,name=expected_epoch,json=expectedEpoch,proto3" json:"expected_epoch,omitempty"`
-	// Who asks.
+	// The requester, recorded in the history.
 	By string `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"`
-	// Why.
+	// The reason, recorded in the history.
 	Reason        string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2527,10 +2525,10 @@ func (x *PauseRequest) GetReason() string {
 	return ""
 }
 
-// PauseResponse says that it is done.
+// PauseResponse confirms the change.
 type PauseResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The pair as it now is.
+	// The current state of the pair.
 	Pair          *Pair `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2573,18 +2571,18 @@ func (x *PauseResponse) GetPair() *Pair {
 	return nil
 }
 
-// ResumeRequest lets the witness decide again.
+// ResumeRequest re-enables automatic failover.
 type ResumeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name or id.
+	// Name or id of the pair.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
-	// Revision that this was decided on; zero: any.
+	// Revision that the pair must still have; zero skips the check.
 	ExpectedRevision uint64 `protobuf:"varint,2,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
-	// Epoch that this was decided on; zero: any.
+	// Epoch that the pair must still have; zero skips the check.
 	ExpectedEpoch uint64 `protobuf:"varint,3,opt,name=expected_epoch,json=expectedEpoch,proto3" json:"expected_epoch,omitempty"`
-	// Who asks.
+	// The requester, recorded in the history.
 	By string `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`
-	// Why.
+	// The reason, recorded in the history.
 	Reason        string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2655,10 +2653,10 @@ func (x *ResumeRequest) GetReason() string {
 	return ""
 }
 
-// ResumeResponse says that it is done.
+// ResumeResponse confirms the change.
 type ResumeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The pair as it now is; it is armed once its primary has asked for it.
+	// The current state of the pair; it is armed once its primary has asked for it.
 	Pair          *Pair `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2704,15 +2702,15 @@ func (x *ResumeResponse) GetPair() *Pair {
 // SetPolicyRequest changes the timing of a pair.
 type SetPolicyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name or id.
+	// Name or id of the pair.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	// The name of a profile, or durations; those that are missing stay as they are.
 	Policy *Policy `protobuf:"bytes,2,opt,name=policy,proto3" json:"policy,omitempty"`
-	// Revision that this was decided on; zero: any.
+	// Revision that the pair must still have; zero skips the check.
 	ExpectedRevision uint64 `protobuf:"varint,3,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
-	// Epoch that this was decided on; zero: any.
+	// Epoch that the pair must still have; zero skips the check.
 	ExpectedEpoch uint64 `protobuf:"varint,4,opt,name=expected_epoch,json=expectedEpoch,proto3" json:"expected_epoch,omitempty"`
-	// Who asks.
+	// The requester, recorded in the history.
 	By            string `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2783,10 +2781,10 @@ func (x *SetPolicyRequest) GetBy() string {
 	return ""
 }
 
-// SetPolicyResponse says that it is done.
+// SetPolicyResponse confirms the change.
 type SetPolicyResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The pair as it now is.
+	// The current state of the pair.
 	Pair          *Pair `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2829,22 +2827,22 @@ func (x *SetPolicyResponse) GetPair() *Pair {
 	return nil
 }
 
-// ConfigureRequest changes what is set for both hosts. Without a change both read their configuration anew.
+// ConfigureRequest changes the configuration shared by both hosts. With no changes, both hosts only reload.
 type ConfigureRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name or id.
+	// Name or id of the pair.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
-	// Settings that get a value.
+	// Settings to set.
 	Set []*Setting `protobuf:"bytes,2,rep,name=set,proto3" json:"set,omitempty"`
-	// Settings that are given back to each host's own configuration.
+	// Settings to revert to each host's own configuration.
 	Unset []string `protobuf:"bytes,3,rep,name=unset,proto3" json:"unset,omitempty"`
-	// Login rules that are added behind those that are there.
+	// pg_hba.conf rules to append.
 	Allow []string `protobuf:"bytes,4,rep,name=allow,proto3" json:"allow,omitempty"`
-	// Login rules that are taken away.
+	// pg_hba.conf rules to remove.
 	Disallow []string `protobuf:"bytes,5,rep,name=disallow,proto3" json:"disallow,omitempty"`
-	// Revision that this was decided on; zero: any.
+	// Revision that the pair must still have; zero skips the check.
 	ExpectedRevision uint64 `protobuf:"varint,6,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
-	// Who asks.
+	// The requester, recorded in the history.
 	By            string `protobuf:"bytes,7,opt,name=by,proto3" json:"by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2929,10 +2927,10 @@ func (x *ConfigureRequest) GetBy() string {
 	return ""
 }
 
-// ConfigureResponse says that both hosts are being told.
+// ConfigureResponse confirms that the change is being sent to both hosts.
 type ConfigureResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The pair as it now is.
+	// The current state of the pair.
 	Pair          *Pair `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2975,21 +2973,21 @@ func (x *ConfigureResponse) GetPair() *Pair {
 	return nil
 }
 
-// RestartRequest starts both databases anew.
+// RestartRequest restarts both databases.
 type RestartRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name or id.
+	// Name or id of the pair.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
-	// The primary's database starts anew in its place, and no client is served meanwhile: for a pair whose mirror
-	// cannot take over, and for a setting that a mirror may not have lower than its primary.
+	// Restart the primary in place, with downtime. Use it if the mirror cannot take over, or for a setting that must not
+	// be lower on a mirror than on its primary.
 	Interrupt bool `protobuf:"varint,2,opt,name=interrupt,proto3" json:"interrupt,omitempty"`
-	// Revision that this was decided on; zero: any.
+	// Revision that the pair must still have; zero skips the check.
 	ExpectedRevision uint64 `protobuf:"varint,3,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
-	// Epoch that this was decided on; zero: any.
+	// Epoch that the pair must still have; zero skips the check.
 	ExpectedEpoch uint64 `protobuf:"varint,4,opt,name=expected_epoch,json=expectedEpoch,proto3" json:"expected_epoch,omitempty"`
-	// Who asks.
+	// The requester, recorded in the history.
 	By string `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"`
-	// Why, for the history.
+	// The reason, recorded in the history.
 	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Restart although the mirror, which becomes primary, reports a critical warning.
 	AcceptWarnings bool `protobuf:"varint,7,opt,name=accept_warnings,json=acceptWarnings,proto3" json:"accept_warnings,omitempty"`
@@ -3076,10 +3074,10 @@ func (x *RestartRequest) GetAcceptWarnings() bool {
 	return false
 }
 
-// RestartResponse says that it has begun.
+// RestartResponse confirms that the operation has begun.
 type RestartResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The pair as it now is.
+	// The current state of the pair.
 	Pair *Pair `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	// Id to watch.
 	Procedure     string `protobuf:"bytes,2,opt,name=procedure,proto3" json:"procedure,omitempty"`
@@ -3131,18 +3129,18 @@ func (x *RestartResponse) GetProcedure() string {
 	return ""
 }
 
-// ReplaceMirrorRequest puts another host in the mirror's place.
+// ReplaceMirrorRequest replaces the mirror with another host.
 type ReplaceMirrorRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name or id.
+	// Name or id of the pair.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	// Host and instance of the new mirror, as its agent calls them.
 	Member *Member `protobuf:"bytes,2,opt,name=member,proto3" json:"member,omitempty"`
-	// Revision that this was decided on; zero: any.
+	// Revision that the pair must still have; zero skips the check.
 	ExpectedRevision uint64 `protobuf:"varint,3,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
-	// Epoch that this was decided on; zero: any.
+	// Epoch that the pair must still have; zero skips the check.
 	ExpectedEpoch uint64 `protobuf:"varint,4,opt,name=expected_epoch,json=expectedEpoch,proto3" json:"expected_epoch,omitempty"`
-	// Who asks.
+	// The requester, recorded in the history.
 	By            string `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3213,10 +3211,10 @@ func (x *ReplaceMirrorRequest) GetBy() string {
 	return ""
 }
 
-// ReplaceMirrorResponse says that it is done.
+// ReplaceMirrorResponse confirms the change.
 type ReplaceMirrorResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The pair as it now is.
+	// The current state of the pair.
 	Pair          *Pair `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3259,20 +3257,20 @@ func (x *ReplaceMirrorResponse) GetPair() *Pair {
 	return nil
 }
 
-// RemovePairRequest takes the pair out of the witness's care.
+// RemovePairRequest removes a pair from the witness.
 type RemovePairRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name or id.
+	// Name or id of the pair.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	// The operator states that this host, the primary, is off; empty: not stated.
 	HostOff string `protobuf:"bytes,2,opt,name=host_off,json=hostOff,proto3" json:"host_off,omitempty"`
-	// Revision that this was decided on; zero: any.
+	// Revision that the pair must still have; zero skips the check.
 	ExpectedRevision uint64 `protobuf:"varint,3,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
-	// Epoch that this was decided on; zero: any.
+	// Epoch that the pair must still have; zero skips the check.
 	ExpectedEpoch uint64 `protobuf:"varint,4,opt,name=expected_epoch,json=expectedEpoch,proto3" json:"expected_epoch,omitempty"`
-	// Who asks.
+	// The requester, recorded in the history.
 	By string `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"`
-	// Why.
+	// The reason, recorded in the history.
 	Reason        string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3350,12 +3348,12 @@ func (x *RemovePairRequest) GetReason() string {
 	return ""
 }
 
-// RemovePairResponse says that it is under way, or done.
+// RemovePairResponse confirms that the operation is in progress, or done.
 type RemovePairResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id of the procedure, for WatchProcedure; empty: the pair is removed.
 	Procedure string `protobuf:"bytes,1,opt,name=procedure,proto3" json:"procedure,omitempty"`
-	// The pair as it now is.
+	// The current state of the pair.
 	Pair          *Pair `protobuf:"bytes,2,opt,name=pair,proto3" json:"pair,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3405,16 +3403,16 @@ func (x *RemovePairResponse) GetPair() *Pair {
 	return nil
 }
 
-// AdoptPairRequest speaks for an epoch file that is gone for good.
+// AdoptPairRequest declares a host's epoch file permanently lost.
 type AdoptPairRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name or id.
+	// Name or id of the pair.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	// The host whose file is gone.
 	Host string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
-	// Revision that this was decided on; zero: any.
+	// Revision that the pair must still have; zero skips the check.
 	ExpectedRevision uint64 `protobuf:"varint,3,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
-	// Who asks.
+	// The requester, recorded in the history.
 	By            string `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3478,10 +3476,10 @@ func (x *AdoptPairRequest) GetBy() string {
 	return ""
 }
 
-// AdoptPairResponse says that the word was taken.
+// AdoptPairResponse confirms that the declaration was accepted.
 type AdoptPairResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The pair as it now is; it is ready once the other conditions hold (see ExplainPair).
+	// The current state of the pair; it is ready once the other conditions hold (see ExplainPair).
 	Pair          *Pair `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3529,7 +3527,7 @@ type ExplainDrillRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its name or id.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
-	// How far the drill would go.
+	// The kind of drill.
 	Degree        DrillDegree `protobuf:"varint,2,opt,name=degree,proto3,enum=witness.v1.DrillDegree" json:"degree,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3584,13 +3582,13 @@ type ExplainDrillResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The pair.
 	Pair *Pair `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
-	// May it begin now?
+	// Whether the drill could start now.
 	Verdict *Verdict `protobuf:"bytes,2,opt,name=verdict,proto3" json:"verdict,omitempty"`
-	// For how long clients could not write when the mirror takes over, about.
+	// Estimated write downtime when the mirror takes over.
 	Away *durationpb.Duration `protobuf:"bytes,3,opt,name=away,proto3" json:"away,omitempty"`
-	// The same on the way home.
+	// Estimated write downtime during failback.
 	Home *durationpb.Duration `protobuf:"bytes,4,opt,name=home,proto3" json:"home,omitempty"`
-	// For how long the former primary is silent; absent: it is not.
+	// How long the former primary simulates being unreachable; absent: it does not.
 	Silence       *durationpb.Duration `protobuf:"bytes,5,opt,name=silence,proto3" json:"silence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3661,20 +3659,20 @@ func (x *ExplainDrillResponse) GetSilence() *durationpb.Duration {
 	return nil
 }
 
-// StartDrillRequest asks for a drill.
+// StartDrillRequest requests a drill.
 type StartDrillRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The pair's name or id.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
-	// How far it goes.
+	// The kind of drill.
 	Degree DrillDegree `protobuf:"varint,2,opt,name=degree,proto3,enum=witness.v1.DrillDegree" json:"degree,omitempty"`
 	// Refuse if the pair has changed since.
 	ExpectedRevision uint64 `protobuf:"varint,3,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
 	// Refuse if the epoch has changed since.
 	ExpectedEpoch uint64 `protobuf:"varint,4,opt,name=expected_epoch,json=expectedEpoch,proto3" json:"expected_epoch,omitempty"`
-	// Who asks.
+	// The requester, recorded in the history.
 	By string `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"`
-	// Why.
+	// The reason, recorded in the history.
 	Reason        string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3752,7 +3750,7 @@ func (x *StartDrillRequest) GetReason() string {
 	return ""
 }
 
-// StartDrillResponse tells of the drill.
+// StartDrillResponse identifies the new drill.
 type StartDrillResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The drill's id.
@@ -3807,12 +3805,12 @@ func (x *StartDrillResponse) GetPair() *Pair {
 	return nil
 }
 
-// StopDrillRequest asks for the end of a pair's drill.
+// StopDrillRequest aborts a pair's drill.
 type StopDrillRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The pair's name or id.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
-	// Who asks.
+	// The requester, recorded in the history.
 	By string `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
 	// Refuse if the pair has changed since.
 	ExpectedRevision uint64 `protobuf:"varint,3,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
@@ -3871,7 +3869,7 @@ func (x *StopDrillRequest) GetExpectedRevision() uint64 {
 	return 0
 }
 
-// StopDrillResponse tells of the pair.
+// StopDrillResponse returns the pair.
 type StopDrillResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The pair after the order.
@@ -3963,10 +3961,10 @@ func (x *GetProcedureRequest) GetProcedure() string {
 	return ""
 }
 
-// GetProcedureResponse returns it.
+// GetProcedureResponse returns the procedure.
 type GetProcedureResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The procedure as it now is.
+	// The current state of the procedure.
 	State         *ProcedureState `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4058,7 +4056,7 @@ func (x *WatchProcedureRequest) GetProcedure() string {
 // WatchProcedureResponse is one step.
 type WatchProcedureResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The procedure as it now is; the last message has an outcome.
+	// The current state of the procedure; the last message has an outcome.
 	State         *ProcedureState `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4101,20 +4099,20 @@ func (x *WatchProcedureResponse) GetState() *ProcedureState {
 	return nil
 }
 
-// ProcedureState is a procedure, under way or ended.
+// ProcedureState is a procedure, in progress or ended.
 type ProcedureState struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The pair's id.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	// The pair's name.
 	PairName string `protobuf:"bytes,2,opt,name=pair_name,json=pairName,proto3" json:"pair_name,omitempty"`
-	// The procedure, in its present or last step. Of one that ended some time ago only the id may be known.
+	// The procedure at its current or final step. For an older procedure, only the id may be known.
 	Procedure *Procedure `protobuf:"bytes,3,opt,name=procedure,proto3" json:"procedure,omitempty"`
-	// How it ended; absent while it is under way.
+	// The outcome; absent while it is in progress.
 	Outcome *Outcome `protobuf:"bytes,4,opt,name=outcome,proto3" json:"outcome,omitempty"`
-	// While it is under way: what it waits for, for people.
+	// While it is in progress: what it waits for, for display.
 	WaitsFor string `protobuf:"bytes,5,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`
-	// Where this comes from.
+	// Source and freshness of the response.
 	AsOf          *AsOf `protobuf:"bytes,6,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4192,14 +4190,14 @@ func (x *ProcedureState) GetAsOf() *AsOf {
 	return nil
 }
 
-// Event is one line of the history.
+// Event is one history entry.
 type Event struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Rises by one with each event of the witness.
+	// Increases by one with each event of the witness.
 	Sequence uint64 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	// When, by the leader's wall clock.
 	At *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
-	// What happened, for programs; never renamed.
+	// What happened, as a machine-readable code; never renamed.
 	Kind string `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The pair's id.
 	Pair string `protobuf:"bytes,4,opt,name=pair,proto3" json:"pair,omitempty"`
@@ -4209,27 +4207,27 @@ type Event struct {
 	Revision uint64 `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The pair's epoch afterwards.
 	Epoch uint64 `protobuf:"varint,7,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// The host concerned, if one is.
+	// The host concerned, if any.
 	Host string `protobuf:"bytes,8,opt,name=host,proto3" json:"host,omitempty"`
-	// Id of the procedure concerned, if one is.
+	// Id of the procedure concerned, if any.
 	Procedure string `protobuf:"bytes,9,opt,name=procedure,proto3" json:"procedure,omitempty"`
-	// Why, as a sentence without a stop.
+	// Human-readable reason, without a final period.
 	Cause string `protobuf:"bytes,10,opt,name=cause,proto3" json:"cause,omitempty"`
-	// Who asked; empty for the witness itself.
+	// The requester; empty for the witness itself.
 	By string `protobuf:"bytes,11,opt,name=by,proto3" json:"by,omitempty"`
-	// What was asked for, of kinds CHANGE and CHANGE_REFUSED: the call, by its name in this API.
+	// For CHANGE and CHANGE_REFUSED events, the name of the RPC.
 	Call string `protobuf:"bytes,12,opt,name=call,proto3" json:"call,omitempty"`
 	// The network address that it came from.
 	From string `protobuf:"bytes,13,opt,name=from,proto3" json:"from,omitempty"`
-	// The request as JSON, its texts cut where they are long. At the end of a drill, a change of primary or an outage: the
+	// The request as JSON, with long strings truncated. At the end of a drill, a change of primary or an outage: the
 	// measured figures, as JSON.
 	Request string `protobuf:"bytes,14,opt,name=request,proto3" json:"request,omitempty"`
 	// The pair's revision that the change was decided on; zero: no pair that was there is concerned.
 	BasedOn uint64 `protobuf:"varint,15,opt,name=based_on,json=basedOn,proto3" json:"based_on,omitempty"`
-	// OK, a refusal's reason, STARTED (a change to the nodes, before it is made; settings that the hosts have yet to accept)
-	// or OUTCOME_UNKNOWN (the asker gave up, or the leader was lost, while it was under way).
+	// OK, the reason for a rejection, STARTED (a membership change not yet made, or settings that the hosts have yet to
+	// accept) or OUTCOME_UNKNOWN (the caller canceled, or the leader was lost, during the call).
 	Outcome string `protobuf:"bytes,16,opt,name=outcome,proto3" json:"outcome,omitempty"`
-	// The chain over all events up to this one: docs/security.md says how it is made. Empty: recorded by an older release.
+	// Hash chain over all events up to this one, as defined in docs/security.md. Empty: recorded by an older release.
 	Hash          []byte `protobuf:"bytes,17,opt,name=hash,proto3" json:"hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4384,7 +4382,7 @@ func (x *Event) GetHash() []byte {
 	return nil
 }
 
-// ListEventsRequest asks for a part of the history.
+// ListEventsRequest requests a part of the history.
 type ListEventsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Only events of this pair (name or id, also of a removed pair); empty: all.
@@ -4393,12 +4391,13 @@ type ListEventsRequest struct {
 	After *uint64 `protobuf:"varint,2,opt,name=after,proto3,oneof" json:"after,omitempty"`
 	// How many at most; zero: 100.
 	Limit uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Answer at once from this node's own state.
+	// Respond immediately from this node's local state.
 	Stale bool `protobuf:"varint,4,opt,name=stale,proto3" json:"stale,omitempty"`
-	// Only what is kept for years: who served and why, what it cost, and what people changed. There are gaps between the
-	// sequences then, and a node of an earlier release answers with events of all kinds.
+	// Return only the long-term history, which is kept for years: changes of primary, their causes and impact, and
+	// operator changes. Sequences then have gaps. Nodes of earlier releases return all kinds of events.
 	Lasting bool `protobuf:"varint,5,opt,name=lasting,proto3" json:"lasting,omitempty"`
-	// Of the lasting events, only those that end a failover, an outage or a drill. A node of an earlier release ignores it.
+	// Of the lasting events, only those that end a failover, an outage or a drill. A node of an earlier release ignores
+	// it.
 	Incidents     bool `protobuf:"varint,6,opt,name=incidents,proto3" json:"incidents,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4476,7 +4475,7 @@ func (x *ListEventsRequest) GetIncidents() bool {
 	return false
 }
 
-// ListEventsResponse returns it.
+// ListEventsResponse returns the events.
 type ListEventsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Oldest first.
@@ -4485,7 +4484,7 @@ type ListEventsResponse struct {
 	Oldest uint64 `protobuf:"varint,2,opt,name=oldest,proto3" json:"oldest,omitempty"`
 	// Sequence of the newest event, of any pair.
 	Newest uint64 `protobuf:"varint,3,opt,name=newest,proto3" json:"newest,omitempty"`
-	// Where they come from.
+	// Source and freshness of the response.
 	AsOf          *AsOf `protobuf:"bytes,4,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4549,12 +4548,12 @@ func (x *ListEventsResponse) GetAsOf() *AsOf {
 	return nil
 }
 
-// WatchEventsRequest asks for events as they happen.
+// WatchEventsRequest requests events as they happen.
 type WatchEventsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Only events of this pair (name or id); empty: all.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
-	// First those with a higher sequence that the witness still has; absent: only what happens from now on.
+	// First replay the retained events with a higher sequence; absent: send only new events.
 	After         *uint64 `protobuf:"varint,2,opt,name=after,proto3,oneof" json:"after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4604,14 +4603,14 @@ func (x *WatchEventsRequest) GetAfter() uint64 {
 	return 0
 }
 
-// WatchEventsResponse brings some.
+// WatchEventsResponse is a batch of events.
 type WatchEventsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Oldest first; each event comes once. May be empty: the stream is alive.
+	// Oldest first; each event is sent once. An empty batch is a keepalive.
 	Events []*Event `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
 	// Events were lost before these: the history no longer holds them.
 	Missed bool `protobuf:"varint,2,opt,name=missed,proto3" json:"missed,omitempty"`
-	// Everything up to this sequence was sent, or is of other pairs: go on after it in another stream.
+	// All matching events up to this sequence have been sent. Pass it as `after` to resume in a new stream.
 	Through       uint64 `protobuf:"varint,3,opt,name=through,proto3" json:"through,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -54,74 +54,74 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// AdminService is what people and their programs call, on any node of the witness: a follower asks the leader.
+// AdminService is the API for operators and automation. Any node accepts calls; followers forward them to the leader.
 //
-// A field `pair` takes a pair's name or its id. `by` and `reason` go into the history as they are given.
-// `expected_revision` and `expected_epoch` are what the caller has read and decided on; zero means "whatever
-// it is now". A refusal is a status with google.rpc.ErrorInfo: `reason` is for programs and is never renamed,
-// `metadata` holds `pair`, `leader` and, in `do`, what can be done about it.
+// A `pair` field takes a pair's name or id. `by` and `reason` are recorded in the history verbatim. `expected_revision`
+// and `expected_epoch` make a call conditional on the state that the caller read; zero skips the check. A rejected call
+// returns a status with google.rpc.ErrorInfo: `reason` is a stable, machine-readable code, and `metadata` holds `pair`,
+// `leader` and `do` (the suggested remedy).
 //
-// An answer is read after an exchange of the leader with a quorum, so it holds all that was accepted before
-// the call. With `stale` it is what the node at hand knows by itself, and says how old that may be.
+// The leader confirms each read with a quorum, so a response includes every change accepted before the call. With
+// `stale`, the contacted node responds from its local state and reports how old that state may be.
 type AdminServiceClient interface {
-	// CreatePair makes a new pair. The same name with the same hosts again is not an error: the pair is returned.
+	// CreatePair creates a pair. It is idempotent: the same name and hosts return the existing pair.
 	CreatePair(ctx context.Context, in *CreatePairRequest, opts ...grpc.CallOption) (*CreatePairResponse, error)
-	// GetPair returns one pair; a removed one only by its id.
+	// GetPair returns one pair. A removed pair can be looked up only by id.
 	GetPair(ctx context.Context, in *GetPairRequest, opts ...grpc.CallOption) (*GetPairResponse, error)
 	// ListPairs returns all pairs that are not removed, by name.
 	ListPairs(ctx context.Context, in *ListPairsRequest, opts ...grpc.CallOption) (*ListPairsResponse, error)
-	// WatchPairs sends all pairs, then each change, and at least every second what the agents have reported.
-	// From 3,000 agents on changes come once a second, and reports after a second for each thousand agents; while the
-	// leader answers these late, both take up to twice that. A message comes every second all the same.
+	// WatchPairs streams all pairs, then every change, and the agents' reports at least once a second. With 3,000 agents
+	// or more, changes are sent once a second and reports at an interval of one second per 1,000 agents. Both intervals
+	// may double while the leader's heartbeat responses are late. A message is still sent every second.
 	WatchPairs(ctx context.Context, in *WatchPairsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchPairsResponse], error)
-	// ExplainPair says what the witness would do with the pair now, and why not.
+	// ExplainPair reports which decisions the witness could make for the pair now, and what blocks the others.
 	ExplainPair(ctx context.Context, in *ExplainPairRequest, opts ...grpc.CallOption) (*ExplainPairResponse, error)
-	// ListPredictions says what would become of each pair if hosts and nodes were lost now.
+	// ListPredictions predicts the effect on each pair of losing the given hosts and nodes now.
 	ListPredictions(ctx context.Context, in *ListPredictionsRequest, opts ...grpc.CallOption) (*ListPredictionsResponse, error)
 	// Switchover starts a planned change of primary, without loss.
 	Switchover(ctx context.Context, in *SwitchoverRequest, opts ...grpc.CallOption) (*SwitchoverResponse, error)
-	// ForceFailover starts a change of primary that an operator takes the responsibility for.
+	// ForceFailover starts a failover at the operator's own risk.
 	ForceFailover(ctx context.Context, in *ForceFailoverRequest, opts ...grpc.CallOption) (*ForceFailoverResponse, error)
-	// Pause keeps the witness from deciding by itself.
+	// Pause disables automatic failover.
 	Pause(ctx context.Context, in *PauseRequest, opts ...grpc.CallOption) (*PauseResponse, error)
-	// Resume lets the witness decide again.
+	// Resume re-enables automatic failover.
 	Resume(ctx context.Context, in *ResumeRequest, opts ...grpc.CallOption) (*ResumeResponse, error)
 	// SetPolicy changes the timing of a pair.
 	SetPolicy(ctx context.Context, in *SetPolicyRequest, opts ...grpc.CallOption) (*SetPolicyResponse, error)
-	// Configure sets settings and login rules on both hosts, and has both read their configuration anew. Who waits for
-	// the pair's shared.trial to end knows whether they were taken.
+	// Configure changes settings and pg_hba.conf rules on both hosts and reloads their configuration. Wait for the pair's
+	// shared.trial to clear to learn whether the change was accepted.
 	Configure(ctx context.Context, in *ConfigureRequest, opts ...grpc.CallOption) (*ConfigureResponse, error)
-	// Restart starts both databases anew, the mirror's first, with a switchover in between.
+	// Restart performs a rolling restart of both databases: the mirror first, with a switchover in between.
 	Restart(ctx context.Context, in *RestartRequest, opts ...grpc.CallOption) (*RestartResponse, error)
-	// ReplaceMirror puts another host in the mirror's place.
+	// ReplaceMirror replaces the mirror with another host.
 	ReplaceMirror(ctx context.Context, in *ReplaceMirrorRequest, opts ...grpc.CallOption) (*ReplaceMirrorResponse, error)
 	// RemovePair removes the pair. Its primary keeps running; the agent stops a PostgreSQL or MariaDB mirror and keeps
 	// its data.
 	RemovePair(ctx context.Context, in *RemovePairRequest, opts ...grpc.CallOption) (*RemovePairResponse, error)
-	// SetLabels replaces the labels of a pair, which limit who may touch it.
+	// SetLabels replaces the labels of a pair, which limit who may access it.
 	SetLabels(ctx context.Context, in *SetLabelsRequest, opts ...grpc.CallOption) (*SetLabelsResponse, error)
-	// AdoptPair speaks, after a restore of the witness, for a host whose epoch file is gone for good.
+	// AdoptPair lets a pair recover from a witness restore although one host's epoch file is permanently lost.
 	AdoptPair(ctx context.Context, in *AdoptPairRequest, opts ...grpc.CallOption) (*AdoptPairResponse, error)
-	// GetProcedure returns a procedure, under way or ended.
+	// GetProcedure returns a procedure, in progress or ended.
 	GetProcedure(ctx context.Context, in *GetProcedureRequest, opts ...grpc.CallOption) (*GetProcedureResponse, error)
-	// WatchProcedure sends a procedure at once and at each of its steps, and ends with its outcome.
+	// WatchProcedure streams a procedure's current state, every later step, and finally its outcome.
 	WatchProcedure(ctx context.Context, in *WatchProcedureRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchProcedureResponse], error)
-	// ExplainCampaign says what an order for many pairs would do, and what could not begin now.
+	// ExplainCampaign is a dry run of a campaign (a rolling operation): it returns the plan and any blocked steps.
 	ExplainCampaign(ctx context.Context, in *ExplainCampaignRequest, opts ...grpc.CallOption) (*ExplainCampaignResponse, error)
-	// StartCampaign has the witness carry out an order for many pairs.
+	// StartCampaign starts a rolling operation on many pairs.
 	StartCampaign(ctx context.Context, in *StartCampaignRequest, opts ...grpc.CallOption) (*StartCampaignResponse, error)
-	// StopCampaign keeps a campaign from beginning anything more.
+	// StopCampaign prevents a campaign from starting further steps.
 	StopCampaign(ctx context.Context, in *StopCampaignRequest, opts ...grpc.CallOption) (*StopCampaignResponse, error)
-	// ListCampaigns returns campaigns, and what the pairs do not say of hosts: which are drained, and which are in none.
+	// ListCampaigns returns campaigns, drained hosts, and hosts that belong to no pair.
 	ListCampaigns(ctx context.Context, in *ListCampaignsRequest, opts ...grpc.CallOption) (*ListCampaignsResponse, error)
-	// WatchCampaign sends a campaign at once and whenever it comes on, and ends with its outcome.
+	// WatchCampaign streams a campaign's current state, its progress, and finally its outcome.
 	WatchCampaign(ctx context.Context, in *WatchCampaignRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchCampaignResponse], error)
-	// ExplainDrill says whether a drill may begin now, and what it would cost clients. It changes nothing.
+	// ExplainDrill is a dry run: it reports whether a drill could start now, and the expected write downtime.
 	ExplainDrill(ctx context.Context, in *ExplainDrillRequest, opts ...grpc.CallOption) (*ExplainDrillResponse, error)
-	// StartDrill rehearses the loss of a primary, and brings the primary home, whichever node leads. What was measured is in
-	// the event that ends the drill (kinds DRILL_DONE and DRILL_FAILED), as JSON in its request.
+	// StartDrill rehearses the loss of a primary and then fails back. The drill survives leader changes. Its final event
+	// (DRILL_DONE or DRILL_FAILED) carries the measurements as JSON in the request field.
 	StartDrill(ctx context.Context, in *StartDrillRequest, opts ...grpc.CallOption) (*StartDrillResponse, error)
-	// StopDrill ends a drill before its time. A change of primary that is under way is finished, and nothing more is moved.
+	// StopDrill aborts a drill. A change of primary in progress completes, but no further one starts.
 	StopDrill(ctx context.Context, in *StopDrillRequest, opts ...grpc.CallOption) (*StopDrillResponse, error)
 	// ListEvents returns a part of the history, oldest first.
 	ListEvents(ctx context.Context, in *ListEventsRequest, opts ...grpc.CallOption) (*ListEventsResponse, error)
@@ -467,74 +467,74 @@ type AdminService_WatchEventsClient = grpc.ServerStreamingClient[WatchEventsResp
 // All implementations must embed UnimplementedAdminServiceServer
 // for forward compatibility.
 //
-// AdminService is what people and their programs call, on any node of the witness: a follower asks the leader.
+// AdminService is the API for operators and automation. Any node accepts calls; followers forward them to the leader.
 //
-// A field `pair` takes a pair's name or its id. `by` and `reason` go into the history as they are given.
-// `expected_revision` and `expected_epoch` are what the caller has read and decided on; zero means "whatever
-// it is now". A refusal is a status with google.rpc.ErrorInfo: `reason` is for programs and is never renamed,
-// `metadata` holds `pair`, `leader` and, in `do`, what can be done about it.
+// A `pair` field takes a pair's name or id. `by` and `reason` are recorded in the history verbatim. `expected_revision`
+// and `expected_epoch` make a call conditional on the state that the caller read; zero skips the check. A rejected call
+// returns a status with google.rpc.ErrorInfo: `reason` is a stable, machine-readable code, and `metadata` holds `pair`,
+// `leader` and `do` (the suggested remedy).
 //
-// An answer is read after an exchange of the leader with a quorum, so it holds all that was accepted before
-// the call. With `stale` it is what the node at hand knows by itself, and says how old that may be.
+// The leader confirms each read with a quorum, so a response includes every change accepted before the call. With
+// `stale`, the contacted node responds from its local state and reports how old that state may be.
 type AdminServiceServer interface {
-	// CreatePair makes a new pair. The same name with the same hosts again is not an error: the pair is returned.
+	// CreatePair creates a pair. It is idempotent: the same name and hosts return the existing pair.
 	CreatePair(context.Context, *CreatePairRequest) (*CreatePairResponse, error)
-	// GetPair returns one pair; a removed one only by its id.
+	// GetPair returns one pair. A removed pair can be looked up only by id.
 	GetPair(context.Context, *GetPairRequest) (*GetPairResponse, error)
 	// ListPairs returns all pairs that are not removed, by name.
 	ListPairs(context.Context, *ListPairsRequest) (*ListPairsResponse, error)
-	// WatchPairs sends all pairs, then each change, and at least every second what the agents have reported.
-	// From 3,000 agents on changes come once a second, and reports after a second for each thousand agents; while the
-	// leader answers these late, both take up to twice that. A message comes every second all the same.
+	// WatchPairs streams all pairs, then every change, and the agents' reports at least once a second. With 3,000 agents
+	// or more, changes are sent once a second and reports at an interval of one second per 1,000 agents. Both intervals
+	// may double while the leader's heartbeat responses are late. A message is still sent every second.
 	WatchPairs(*WatchPairsRequest, grpc.ServerStreamingServer[WatchPairsResponse]) error
-	// ExplainPair says what the witness would do with the pair now, and why not.
+	// ExplainPair reports which decisions the witness could make for the pair now, and what blocks the others.
 	ExplainPair(context.Context, *ExplainPairRequest) (*ExplainPairResponse, error)
-	// ListPredictions says what would become of each pair if hosts and nodes were lost now.
+	// ListPredictions predicts the effect on each pair of losing the given hosts and nodes now.
 	ListPredictions(context.Context, *ListPredictionsRequest) (*ListPredictionsResponse, error)
 	// Switchover starts a planned change of primary, without loss.
 	Switchover(context.Context, *SwitchoverRequest) (*SwitchoverResponse, error)
-	// ForceFailover starts a change of primary that an operator takes the responsibility for.
+	// ForceFailover starts a failover at the operator's own risk.
 	ForceFailover(context.Context, *ForceFailoverRequest) (*ForceFailoverResponse, error)
-	// Pause keeps the witness from deciding by itself.
+	// Pause disables automatic failover.
 	Pause(context.Context, *PauseRequest) (*PauseResponse, error)
-	// Resume lets the witness decide again.
+	// Resume re-enables automatic failover.
 	Resume(context.Context, *ResumeRequest) (*ResumeResponse, error)
 	// SetPolicy changes the timing of a pair.
 	SetPolicy(context.Context, *SetPolicyRequest) (*SetPolicyResponse, error)
-	// Configure sets settings and login rules on both hosts, and has both read their configuration anew. Who waits for
-	// the pair's shared.trial to end knows whether they were taken.
+	// Configure changes settings and pg_hba.conf rules on both hosts and reloads their configuration. Wait for the pair's
+	// shared.trial to clear to learn whether the change was accepted.
 	Configure(context.Context, *ConfigureRequest) (*ConfigureResponse, error)
-	// Restart starts both databases anew, the mirror's first, with a switchover in between.
+	// Restart performs a rolling restart of both databases: the mirror first, with a switchover in between.
 	Restart(context.Context, *RestartRequest) (*RestartResponse, error)
-	// ReplaceMirror puts another host in the mirror's place.
+	// ReplaceMirror replaces the mirror with another host.
 	ReplaceMirror(context.Context, *ReplaceMirrorRequest) (*ReplaceMirrorResponse, error)
 	// RemovePair removes the pair. Its primary keeps running; the agent stops a PostgreSQL or MariaDB mirror and keeps
 	// its data.
 	RemovePair(context.Context, *RemovePairRequest) (*RemovePairResponse, error)
-	// SetLabels replaces the labels of a pair, which limit who may touch it.
+	// SetLabels replaces the labels of a pair, which limit who may access it.
 	SetLabels(context.Context, *SetLabelsRequest) (*SetLabelsResponse, error)
-	// AdoptPair speaks, after a restore of the witness, for a host whose epoch file is gone for good.
+	// AdoptPair lets a pair recover from a witness restore although one host's epoch file is permanently lost.
 	AdoptPair(context.Context, *AdoptPairRequest) (*AdoptPairResponse, error)
-	// GetProcedure returns a procedure, under way or ended.
+	// GetProcedure returns a procedure, in progress or ended.
 	GetProcedure(context.Context, *GetProcedureRequest) (*GetProcedureResponse, error)
-	// WatchProcedure sends a procedure at once and at each of its steps, and ends with its outcome.
+	// WatchProcedure streams a procedure's current state, every later step, and finally its outcome.
 	WatchProcedure(*WatchProcedureRequest, grpc.ServerStreamingServer[WatchProcedureResponse]) error
-	// ExplainCampaign says what an order for many pairs would do, and what could not begin now.
+	// ExplainCampaign is a dry run of a campaign (a rolling operation): it returns the plan and any blocked steps.
 	ExplainCampaign(context.Context, *ExplainCampaignRequest) (*ExplainCampaignResponse, error)
-	// StartCampaign has the witness carry out an order for many pairs.
+	// StartCampaign starts a rolling operation on many pairs.
 	StartCampaign(context.Context, *StartCampaignRequest) (*StartCampaignResponse, error)
-	// StopCampaign keeps a campaign from beginning anything more.
+	// StopCampaign prevents a campaign from starting further steps.
 	StopCampaign(context.Context, *StopCampaignRequest) (*StopCampaignResponse, error)
-	// ListCampaigns returns campaigns, and what the pairs do not say of hosts: which are drained, and which are in none.
+	// ListCampaigns returns campaigns, drained hosts, and hosts that belong to no pair.
 	ListCampaigns(context.Context, *ListCampaignsRequest) (*ListCampaignsResponse, error)
-	// WatchCampaign sends a campaign at once and whenever it comes on, and ends with its outcome.
+	// WatchCampaign streams a campaign's current state, its progress, and finally its outcome.
 	WatchCampaign(*WatchCampaignRequest, grpc.ServerStreamingServer[WatchCampaignResponse]) error
-	// ExplainDrill says whether a drill may begin now, and what it would cost clients. It changes nothing.
+	// ExplainDrill is a dry run: it reports whether a drill could start now, and the expected write downtime.
 	ExplainDrill(context.Context, *ExplainDrillRequest) (*ExplainDrillResponse, error)
-	// StartDrill rehearses the loss of a primary, and brings the primary home, whichever node leads. What was measured is in
-	// the event that ends the drill (kinds DRILL_DONE and DRILL_FAILED), as JSON in its request.
+	// StartDrill rehearses the loss of a primary and then fails back. The drill survives leader changes. Its final event
+	// (DRILL_DONE or DRILL_FAILED) carries the measurements as JSON in the request field.
 	StartDrill(context.Context, *StartDrillRequest) (*StartDrillResponse, error)
-	// StopDrill ends a drill before its time. A change of primary that is under way is finished, and nothing more is moved.
+	// StopDrill aborts a drill. A change of primary in progress completes, but no further one starts.
 	StopDrill(context.Context, *StopDrillRequest) (*StopDrillResponse, error)
 	// ListEvents returns a part of the history, oldest first.
 	ListEvents(context.Context, *ListEventsRequest) (*ListEventsResponse, error)

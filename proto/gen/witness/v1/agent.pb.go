@@ -22,15 +22,15 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Request is what a primary's agent asks of the record.
+// Request is a change to the pair's record that the primary's agent requests.
 type Request int32
 
 const (
 	// Nothing.
 	Request_REQUEST_UNSPECIFIED Request = 0
-	// Make the right leased.
+	// Arm the pair: set RIGHT_LEASED.
 	Request_REQUEST_ARM Request = 1
-	// Make the right sole.
+	// Expose the pair: set RIGHT_SOLE.
 	Request_REQUEST_EXPOSE Request = 2
 )
 
@@ -75,10 +75,10 @@ func (Request) EnumDescriptor() ([]byte, []int) {
 	return file_witness_v1_agent_proto_rawDescGZIP(), []int{0}
 }
 
-// SessionRequest is what an agent sends.
+// SessionRequest is a message from an agent.
 type SessionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One of them.
+	// The payload.
 	//
 	// Types that are valid to be assigned to Message:
 	//
@@ -162,10 +162,10 @@ func (*SessionRequest_Hello) isSessionRequest_Message() {}
 
 func (*SessionRequest_Heartbeat) isSessionRequest_Message() {}
 
-// SessionResponse is what the witness sends.
+// SessionResponse is a message from the witness.
 type SessionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One of them.
+	// The payload.
 	//
 	// Types that are valid to be assigned to Message:
 	//
@@ -266,23 +266,23 @@ func (*SessionResponse_Answer) isSessionResponse_Message() {}
 
 func (*SessionResponse_Nudge) isSessionResponse_Message() {}
 
-// Hello says who speaks.
+// Hello identifies the agent.
 type Hello struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The host's name.
 	Host string `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
-	// Identifies the agent's state directory for ever: two agents that claim one host differ in it.
+	// Permanent id of the agent's state directory. It distinguishes two agents that claim the same host name.
 	AgentId string `protobuf:"bytes,2,opt,name=agent_id,json=agentId,proto3" json:"agent_id,omitempty"`
-	// Identifies this start of the agent.
+	// Identifies this run of the agent.
 	Start string `protobuf:"bytes,3,opt,name=start,proto3" json:"start,omitempty"`
-	// Version of the agent's program, for screens.
+	// Version of the agent's program, for display.
 	Version string `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
-	// Where the agent's own HTTP endpoints are, for screens; may be empty.
+	// Where the agent's own HTTP endpoints are, for display; may be empty.
 	HttpAddress string `protobuf:"bytes,5,opt,name=http_address,json=httpAddress,proto3" json:"http_address,omitempty"`
-	// The agent reads answers that say only that nothing is new.
+	// The agent supports Answer.same.
 	ReadsSame bool `protobuf:"varint,6,opt,name=reads_same,json=readsSame,proto3" json:"reads_same,omitempty"`
-	// Identifies this boot of this machine: a copy of the host's disk has the same agent_id, and differs in this. Empty: the
-	// agent is of an earlier release.
+	// Identifies this boot of this machine: a copy of the host's disk has the same agent_id, and differs in this. Empty:
+	// the agent is of an earlier release.
 	Incarnation string `protobuf:"bytes,40,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// The IP address that the agent connects from. The node fills it in.
 	Address       string `protobuf:"bytes,41,opt,name=address,proto3" json:"address,omitempty"`
@@ -376,21 +376,21 @@ func (x *Hello) GetAddress() string {
 	return ""
 }
 
-// Welcome says who answers.
+// Welcome identifies the witness node.
 type Welcome struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node that this session is with.
 	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	// The nodes of the witness, so that an agent learns of added ones.
 	Nodes []*WitnessNode `protobuf:"bytes,2,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	// The node that leads now, as far as this one knows; another Welcome tells of the next one. Heartbeats are best sent
-	// there: any other node has to pass them on.
+	// The current leader as known to this node; a new Welcome announces a change. Agents should prefer the leader,
+	// because other nodes must relay their heartbeats.
 	Leader string `protobuf:"bytes,3,opt,name=leader,proto3" json:"leader,omitempty"`
-	// The node reads heartbeats that say only that nothing is new.
+	// The node supports Heartbeat.same.
 	ReadsSame bool `protobuf:"varint,4,opt,name=reads_same,json=readsSame,proto3" json:"reads_same,omitempty"`
 	// As in the latest Answer that has passed through this node.
 	Slower uint32 `protobuf:"varint,5,opt,name=slower,proto3" json:"slower,omitempty"`
-	// Likewise. The longer it is, the longer an agent that has a session waits before it opens another one.
+	// Also from the latest Answer. The longer it is, the longer a connected agent waits before opening another session.
 	ReportInterval *durationpb.Duration `protobuf:"bytes,6,opt,name=report_interval,json=reportInterval,proto3" json:"report_interval,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -569,17 +569,17 @@ func (x *Nudge) GetBroadcast() bool {
 	return false
 }
 
-// Heartbeat reports and asks for all pairs of a host. It is never written to the log.
+// Heartbeat carries the reports and requests for all pairs of a host. It is never written to the Raft log.
 type Heartbeat struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Rises with every heartbeat of this start; the answer quotes it.
+	// Increases with every heartbeat since the agent started; the answer echoes it.
 	Sequence uint64 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	// Term of the newest answer this start has had.
+	// Term of the latest answer received since the agent started.
 	TermHeard uint64 `protobuf:"varint,2,opt,name=term_heard,json=termHeard,proto3" json:"term_heard,omitempty"`
 	// One report for each instance that the agent has, paired or not.
 	Pairs []*PairReport `protobuf:"bytes,3,rep,name=pairs,proto3" json:"pairs,omitempty"`
-	// Instead of reports: they are those of the last heartbeat of this session that had some, but for what is here, one
-	// for each of them. Only for a node that reads it.
+	// Replaces pairs with one delta for each report in this session's last full heartbeat. Sent only to nodes that set
+	// Welcome.reads_same.
 	Same []*Pulse `protobuf:"bytes,4,rep,name=same,proto3" json:"same,omitempty"`
 	// The next heartbeat follows within this time, or at once on any change. Unset: within a third of the lease.
 	ReportInterval *durationpb.Duration `protobuf:"bytes,5,opt,name=report_interval,json=reportInterval,proto3" json:"report_interval,omitempty"`
@@ -652,7 +652,7 @@ func (x *Heartbeat) GetReportInterval() *durationpb.Duration {
 	return nil
 }
 
-// Pulse is what changes in a report from one heartbeat to the next although nothing is new.
+// Pulse holds the report fields that change with every heartbeat even in a steady state.
 type Pulse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// PairReport.promise, in nanoseconds.
@@ -734,64 +734,64 @@ func (x *Pulse) GetReplayed() uint64 {
 	return 0
 }
 
-// PairReport is what an agent says of one instance and its pair.
+// PairReport is an agent's report on one instance and its pair.
 type PairReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The pair, empty while the agent does not know of one for this instance.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
-	// What the agent announces of itself; the instance's name is in it.
+	// The agent's description of its member, including the instance name.
 	Member *Member `protobuf:"bytes,2,opt,name=member,proto3" json:"member,omitempty"`
 	// The epoch file exists for this pair.
 	FileKnown bool `protobuf:"varint,3,opt,name=file_known,json=fileKnown,proto3" json:"file_known,omitempty"`
-	// Highest epoch heard.
+	// Highest epoch received.
 	Epoch uint64 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// That epoch's primary.
 	EpochPrimary string `protobuf:"bytes,5,opt,name=epoch_primary,json=epochPrimary,proto3" json:"epoch_primary,omitempty"`
-	// Revision heard.
+	// Latest revision received.
 	Revision uint64 `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
 	// Longest lease that may be outstanding.
 	LongestLease *durationpb.Duration `protobuf:"bytes,7,opt,name=longest_lease,json=longestLease,proto3" json:"longest_lease,omitempty"`
 	// Highest epoch that this host released.
 	Released uint64 `protobuf:"varint,8,opt,name=released,proto3" json:"released,omitempty"`
-	// The release said that the mirror has everything.
+	// The release confirmed that the mirror has all commits.
 	ReleasedEverything bool `protobuf:"varint,9,opt,name=released_everything,json=releasedEverything,proto3" json:"released_everything,omitempty"`
 	// Highest epoch that the partner told this host it had released.
 	PartnerReleased uint64 `protobuf:"varint,10,opt,name=partner_released,json=partnerReleased,proto3" json:"partner_released,omitempty"`
-	// That release said that the mirror has everything.
+	// That release confirmed that the mirror has all commits.
 	PartnerReleasedEverything bool `protobuf:"varint,11,opt,name=partner_released_everything,json=partnerReleasedEverything,proto3" json:"partner_released_everything,omitempty"`
-	// A lease is asked for.
+	// A lease is requested.
 	AskLease bool `protobuf:"varint,12,opt,name=ask_lease,json=askLease,proto3" json:"ask_lease,omitempty"`
-	// What is asked of the record.
+	// The requested change to the record.
 	Request Request `protobuf:"varint,13,opt,name=request,proto3,enum=witness.v1.Request" json:"request,omitempty"`
 	// The revision that the request names.
 	RequestRevision uint64 `protobuf:"varint,14,opt,name=request_revision,json=requestRevision,proto3" json:"request_revision,omitempty"`
-	// Why it is asked, in words.
+	// Human-readable reason for the request.
 	RequestCause string `protobuf:"bytes,15,opt,name=request_cause,json=requestCause,proto3" json:"request_cause,omitempty"`
-	// How long this host's own promise to the primary still runs; zero: none.
+	// Time left on the lease that this host granted to the primary; zero: none.
 	Promise *durationpb.Duration `protobuf:"bytes,16,opt,name=promise,proto3" json:"promise,omitempty"`
 	// The partner's agent answered within one lease.
 	HearsPartner bool `protobuf:"varint,17,opt,name=hears_partner,json=hearsPartner,proto3" json:"hears_partner,omitempty"`
 	// Clients may write here, as primary of the epoch.
 	Serving bool `protobuf:"varint,18,opt,name=serving,proto3" json:"serving,omitempty"`
-	// How long the right still lasts; negative: no end.
+	// Time left on the write lease; negative: unlimited.
 	ServesFor *durationpb.Duration `protobuf:"bytes,19,opt,name=serves_for,json=servesFor,proto3" json:"serves_for,omitempty"`
-	// The agent has let go of the instance, for a remove.
+	// The agent has stopped managing the instance, because the pair is being removed.
 	Unmanaged bool `protobuf:"varint,20,opt,name=unmanaged,proto3" json:"unmanaged,omitempty"`
-	// A right or a promise is outstanding under another pair id.
+	// A write lease, held or granted, is outstanding under another pair id.
 	OtherRight bool `protobuf:"varint,21,opt,name=other_right,json=otherRight,proto3" json:"other_right,omitempty"`
-	// The strongest fence in force: kernel, gate, watchdog, engine.
+	// The strongest fence in effect: kernel, gate, watchdog, engine.
 	FenceLevel string `protobuf:"bytes,22,opt,name=fence_level,json=fenceLevel,proto3" json:"fence_level,omitempty"`
-	// What keeps the host from its part, with what to do.
+	// The error that keeps the host from fulfilling its role, with a remedy.
 	Complaint string `protobuf:"bytes,23,opt,name=complaint,proto3" json:"complaint,omitempty"`
 	// The database instance.
 	Engine *EngineState `protobuf:"bytes,24,opt,name=engine,proto3" json:"engine,omitempty"`
-	// Why no stronger fence is in force, with what to do; empty at level kernel.
+	// Why no stronger fence is in effect, with a remedy; empty at level kernel.
 	FenceNote string `protobuf:"bytes,25,opt,name=fence_note,json=fenceNote,proto3" json:"fence_note,omitempty"`
-	// A watchdog ends the agent, or the host, when the agent hangs.
+	// A watchdog kills the agent or resets the host if the agent hangs.
 	Watchdog bool `protobuf:"varint,26,opt,name=watchdog,proto3" json:"watchdog,omitempty"`
 	// Hooks that ended and that the witness has not confirmed, oldest first; at most a few at a time.
 	Hooks []*HookResult `protobuf:"bytes,27,rep,name=hooks,proto3" json:"hooks,omitempty"`
-	// How the host has taken on what was set for both; absent: its engine takes nothing on, or the agent is older.
+	// Result of applying the shared configuration; absent: the engine or the agent's release does not support it.
 	Shared *SharedState `protobuf:"bytes,28,opt,name=shared,proto3" json:"shared,omitempty"`
 	// The instance's virtual addresses.
 	Addresses []*VirtualAddress `protobuf:"bytes,29,rep,name=addresses,proto3" json:"addresses,omitempty"`
@@ -811,11 +811,11 @@ type PairReport struct {
 	Established bool `protobuf:"varint,40,opt,name=established,proto3" json:"established,omitempty"`
 	// This machine has found that it is a copy of the host, and stays fenced.
 	Duplicate bool `protobuf:"varint,41,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
-	// The partner's incarnation that this host has heard within a lease; empty: none.
+	// The partner incarnation that contacted this host within the last lease; empty: none.
 	PartnerIncarnation string `protobuf:"bytes,42,opt,name=partner_incarnation,json=partnerIncarnation,proto3" json:"partner_incarnation,omitempty"`
 	// The epoch was begun by an operator on its primary's host (break glass), not by the witness.
 	Override bool `protobuf:"varint,43,opt,name=override,proto3" json:"override,omitempty"`
-	// The agent has just started and has not heard the partner yet, so an empty partner_incarnation means nothing.
+	// The agent has just started and has had no contact with the partner, so an empty partner_incarnation means nothing.
 	PartnerUnknown bool `protobuf:"varint,44,opt,name=partner_unknown,json=partnerUnknown,proto3" json:"partner_unknown,omitempty"`
 	// Repeated from the latest answer.
 	Challenge uint64 `protobuf:"varint,45,opt,name=challenge,proto3" json:"challenge,omitempty"`
@@ -1149,10 +1149,10 @@ func (x *PairReport) GetUrgent() bool {
 	return false
 }
 
-// ProgramOrder asks a host for a program that its administrator has named in the agent's configuration.
+// ProgramOrder asks a host to run a script listed in its agent's configuration.
 type ProgramOrder struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The campaign that it belongs to. An agent runs no program twice for one.
+	// The campaign's id. An agent runs a script at most once per campaign.
 	Campaign string `protobuf:"bytes,1,opt,name=campaign,proto3" json:"campaign,omitempty"`
 	// The program's name.
 	Program       string `protobuf:"bytes,2,opt,name=program,proto3" json:"program,omitempty"`
@@ -1204,16 +1204,16 @@ func (x *ProgramOrder) GetProgram() string {
 	return ""
 }
 
-// ProgramState is how far a program has come.
+// ProgramState is the progress of a program.
 type ProgramState struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What was ordered.
+	// The request being executed.
 	Order *ProgramOrder `protobuf:"bytes,1,opt,name=order,proto3" json:"order,omitempty"`
-	// It has ended.
+	// The script has finished.
 	Ended bool `protobuf:"varint,2,opt,name=ended,proto3" json:"ended,omitempty"`
-	// It ended with exit status 0 within its time limit.
+	// The command exited with status 0 before its timeout.
 	Ok bool `protobuf:"varint,3,opt,name=ok,proto3" json:"ok,omitempty"`
-	// How it ended, and the end of what it printed.
+	// The exit status and the tail of the output.
 	Detail        string `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1277,14 +1277,14 @@ func (x *ProgramState) GetDetail() string {
 	return ""
 }
 
-// VirtualAddress is one that moves with the right to serve.
+// VirtualAddress is a virtual IP address (VIP) that moves with the write lease.
 type VirtualAddress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The address, without a prefix length.
 	Address string `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
 	// The interface of this host that has it; empty: it is not on this host.
 	Interface string `protobuf:"bytes,2,opt,name=interface,proto3" json:"interface,omitempty"`
-	// What keeps it from being where it should, with what to do.
+	// Why the address is not assigned as it should be, with a remedy.
 	Trouble       string `protobuf:"bytes,3,opt,name=trouble,proto3" json:"trouble,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1341,20 +1341,21 @@ func (x *VirtualAddress) GetTrouble() string {
 	return ""
 }
 
-// HookResult is how one command that runs on a change of role ended, or a step of a rescue. It is recorded in the pair's history.
+// HookResult is the result of a role-change hook or a rescue step. It is recorded in the pair's history.
 type HookResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Rises with every hook of this start of the agent.
+	// Increases with every hook since the agent started.
 	Sequence uint64 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	// What happened: primary, mirror, fenced, or releasing, which comes before a planned change; rescue for a step that the agent took by itself on a watched instance.
+	// The trigger: primary, mirror, fenced, releasing (before a planned change), or rescue (a step that the agent took
+	// automatically on a watched instance).
 	Event string `protobuf:"bytes,2,opt,name=event,proto3" json:"event,omitempty"`
 	// The epoch in which it happened.
 	Epoch uint64 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// The command's first word.
 	Command string `protobuf:"bytes,4,opt,name=command,proto3" json:"command,omitempty"`
-	// It ended with exit status 0 within its time limit.
+	// The command exited with status 0 before its timeout.
 	Ok bool `protobuf:"varint,5,opt,name=ok,proto3" json:"ok,omitempty"`
-	// How it ended, and the end of what it printed.
+	// The exit status and the tail of the output.
 	Detail string `protobuf:"bytes,6,opt,name=detail,proto3" json:"detail,omitempty"`
 	// How long it ran.
 	Took          *durationpb.Duration `protobuf:"bytes,7,opt,name=took,proto3" json:"took,omitempty"`
@@ -1441,7 +1442,7 @@ func (x *HookResult) GetTook() *durationpb.Duration {
 	return nil
 }
 
-// Answer answers one heartbeat, after an exchange with a quorum that began after the heartbeat's receipt.
+// Answer is the response to one heartbeat. It follows a quorum check that began after the heartbeat was received.
 type Answer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The heartbeat's sequence.
@@ -1452,11 +1453,11 @@ type Answer struct {
 	Pairs []*PairAnswer `protobuf:"bytes,3,rep,name=pairs,proto3" json:"pairs,omitempty"`
 	// Pairs of the heartbeat that were removed, or that name another host instead: the agent forgets their ids.
 	Removed []string `protobuf:"bytes,4,rep,name=removed,proto3" json:"removed,omitempty"`
-	// Term, pairs and removed are those of the last answer of this session without this: the same leases are granted once
-	// more. Only earlier releases send it, and only to an agent that reads it.
+	// term, pairs and removed repeat this session's last full answer, and the same leases are granted again. Only earlier
+	// releases send it, and only to agents that set Hello.reads_same.
 	Same bool `protobuf:"varint,5,opt,name=same,proto3" json:"same,omitempty"`
-	// For agents that do not read report_interval: heartbeats are to come so many percent slower than the policies say,
-	// as far as leases have room for it.
+	// For agents that do not support report_interval: the percentage by which to lengthen the policies' heartbeat
+	// interval, as far as the leases allow.
 	Slower uint32 `protobuf:"varint,6,opt,name=slower,proto3" json:"slower,omitempty"`
 	// Permits a mirror to be silent for longer than a lease. Only witnesses that send no report_interval set it.
 	Rest bool `protobuf:"varint,7,opt,name=rest,proto3" json:"rest,omitempty"`
@@ -1561,46 +1562,46 @@ type PairAnswer struct {
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// The host's own instance.
 	Instance string `protobuf:"bytes,3,opt,name=instance,proto3" json:"instance,omitempty"`
-	// Nothing below may be believed: the witness says nothing about this pair now. Why is in refused, which is empty
-	// while a new primary waits for its turn.
+	// The witness withholds this pair's state, so the fields below must be ignored. refused has the reason; it is empty
+	// while a new primary is queued.
 	Mute bool `protobuf:"varint,4,opt,name=mute,proto3" json:"mute,omitempty"`
-	// Where the pair is in its life.
+	// Lifecycle stage.
 	Stage Stage `protobuf:"varint,5,opt,name=stage,proto3,enum=witness.v1.Stage" json:"stage,omitempty"`
 	// Counter of accepted commands.
 	Revision uint64 `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
-	// Counter of who may serve.
+	// The epoch, which increases each time a primary is appointed.
 	Epoch uint64 `protobuf:"varint,7,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// Who may.
+	// The host that may accept writes in this epoch.
 	Primary string `protobuf:"bytes,8,opt,name=primary,proto3" json:"primary,omitempty"`
-	// Who follows.
+	// The mirror's host.
 	Mirror string `protobuf:"bytes,9,opt,name=mirror,proto3" json:"mirror,omitempty"`
-	// What the primary's service rests on.
+	// Whether the primary needs a write lease.
 	Right Right `protobuf:"varint,10,opt,name=right,proto3,enum=witness.v1.Right" json:"right,omitempty"`
-	// Who decides.
+	// Failover mode.
 	Mode Mode `protobuf:"varint,11,opt,name=mode,proto3,enum=witness.v1.Mode" json:"mode,omitempty"`
-	// The timing in force.
+	// The timing in effect.
 	Policy *Policy `protobuf:"bytes,12,opt,name=policy,proto3" json:"policy,omitempty"`
 	// Longest lease that may be outstanding.
 	LongestLease *durationpb.Duration `protobuf:"bytes,13,opt,name=longest_lease,json=longestLease,proto3" json:"longest_lease,omitempty"`
-	// What is under way; absent if nothing.
+	// The operation in progress; absent if none.
 	Procedure *Procedure `protobuf:"bytes,14,opt,name=procedure,proto3" json:"procedure,omitempty"`
 	// The partner's half of the pair.
 	Partner *Member `protobuf:"bytes,15,opt,name=partner,proto3" json:"partner,omitempty"`
 	// The lease that this answer grants for the epoch above, counted from when the heartbeat was sent; zero: none.
 	Lease *durationpb.Duration `protobuf:"bytes,16,opt,name=lease,proto3" json:"lease,omitempty"`
-	// Why no lease was granted although one was asked for.
+	// Why no lease was granted although one was requested.
 	Refused string `protobuf:"bytes,17,opt,name=refused,proto3" json:"refused,omitempty"`
-	// Highest epoch of which the witness has heard the release; the partner need not wait for its leases.
+	// Highest epoch that the witness knows to be released; the partner need not wait for its leases to expire.
 	Released uint64 `protobuf:"varint,18,opt,name=released,proto3" json:"released,omitempty"`
-	// Hooks of this start of the agent up to this sequence are in the history and need not be reported again.
+	// Hooks of this run of the agent up to this sequence are in the history and need not be reported again.
 	HooksRecorded uint64 `protobuf:"varint,19,opt,name=hooks_recorded,json=hooksRecorded,proto3" json:"hooks_recorded,omitempty"`
-	// What was set for both hosts; absent if the heartbeat said that the host has it.
+	// The shared configuration; absent if the heartbeat showed that the host already has it.
 	Shared *Shared `protobuf:"bytes,20,opt,name=shared,proto3" json:"shared,omitempty"`
-	// The run of the host's own instance that is to end, so that the next one begins; empty: none is.
+	// Restart the host's instance if its EngineState.run has this value; empty: no restart.
 	Restart string `protobuf:"bytes,21,opt,name=restart,proto3" json:"restart,omitempty"`
-	// What the drill under way wants of the host; absent: nothing.
+	// The host's task in the current drill; absent: none.
 	Drill *DrillOrder `protobuf:"bytes,30,opt,name=drill,proto3" json:"drill,omitempty"`
-	// The program that the host shall run now; absent: none.
+	// The program that the host must run now; absent: none.
 	Run *ProgramOrder `protobuf:"bytes,31,opt,name=run,proto3" json:"run,omitempty"`
 	// The mirror's host was drained and may be switched off: the primary is to release commits, and not to arm.
 	MirrorDrained bool `protobuf:"varint,32,opt,name=mirror_drained,json=mirrorDrained,proto3" json:"mirror_drained,omitempty"`
@@ -1608,7 +1609,8 @@ type PairAnswer struct {
 	IncumbentAge *durationpb.Duration `protobuf:"bytes,40,opt,name=incumbent_age,json=incumbentAge,proto3" json:"incumbent_age,omitempty"`
 	// The incarnation for which the witness reserves the partner's name; empty: none.
 	PartnerIncarnation string `protobuf:"bytes,41,opt,name=partner_incarnation,json=partnerIncarnation,proto3" json:"partner_incarnation,omitempty"`
-	// For the host to repeat in its reports, as proof that it still runs while another machine claims its name; zero: none.
+	// For the host to repeat in its reports, as proof that it still runs while another machine claims its name; zero:
+	// none.
 	Challenge     uint64 `protobuf:"varint,42,opt,name=challenge,proto3" json:"challenge,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

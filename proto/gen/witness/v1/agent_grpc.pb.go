@@ -26,10 +26,10 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// AgentService is what agents call on any node of the witness.
+// AgentService is the API for agents. Any witness node accepts calls.
 type AgentServiceClient interface {
-	// Session carries all pairs of one host. The first request is a hello; then heartbeats go up, and answers
-	// and nudges come down. A follower relays to the leader.
+	// Session carries all pairs of one host. The agent sends a Hello and then heartbeats; the witness sends answers and
+	// nudges. A follower relays the session to the leader.
 	Session(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[SessionRequest, SessionResponse], error)
 }
 
@@ -58,10 +58,10 @@ type AgentService_SessionClient = grpc.BidiStreamingClient[SessionRequest, Sessi
 // All implementations must embed UnimplementedAgentServiceServer
 // for forward compatibility.
 //
-// AgentService is what agents call on any node of the witness.
+// AgentService is the API for agents. Any witness node accepts calls.
 type AgentServiceServer interface {
-	// Session carries all pairs of one host. The first request is a hello; then heartbeats go up, and answers
-	// and nudges come down. A follower relays to the leader.
+	// Session carries all pairs of one host. The agent sends a Hello and then heartbeats; the witness sends answers and
+	// nudges. A follower relays the session to the leader.
 	Session(grpc.BidiStreamingServer[SessionRequest, SessionResponse]) error
 	mustEmbedUnimplementedAgentServiceServer()
 }

@@ -22,19 +22,19 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// CampaignKind is what a campaign does.
+// CampaignKind is the type of a campaign.
 type CampaignKind int32
 
 const (
-	// Not said; never valid.
+	// Unspecified; never valid.
 	CampaignKind_CAMPAIGN_KIND_UNSPECIFIED CampaignKind = 0
-	// Primaries leave hosts, and no planned change brings one there until they are undrained.
+	// Moves primaries off hosts and blocks planned moves to those hosts until they are undrained.
 	CampaignKind_CAMPAIGN_KIND_DRAIN CampaignKind = 1
-	// What drains have moved away comes back.
+	// Moves back the primaries that drains moved away.
 	CampaignKind_CAMPAIGN_KIND_UNDRAIN CampaignKind = 2
-	// Both databases of each pair start anew, the mirror's first, with a switchover in between.
+	// Both databases of each pair restart, the mirror's first, with a switchover in between.
 	CampaignKind_CAMPAIGN_KIND_RESTART CampaignKind = 3
-	// A program runs on each host, while no primary is there.
+	// Runs a script on each host while it has no primary.
 	CampaignKind_CAMPAIGN_KIND_RUN CampaignKind = 4
 )
 
@@ -83,21 +83,21 @@ func (CampaignKind) EnumDescriptor() ([]byte, []int) {
 	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{0}
 }
 
-// CampaignState is how far a step of a campaign has come.
+// CampaignState is the progress of a step of a campaign.
 type CampaignState int32
 
 const (
-	// Not said; never valid.
+	// Unspecified; never valid.
 	CampaignState_CAMPAIGN_STATE_UNSPECIFIED CampaignState = 0
-	// It has not begun.
+	// Not started.
 	CampaignState_CAMPAIGN_STATE_WAITING CampaignState = 1
-	// It is under way.
+	// In progress.
 	CampaignState_CAMPAIGN_STATE_BEGUN CampaignState = 2
-	// It is done.
+	// Succeeded.
 	CampaignState_CAMPAIGN_STATE_DONE CampaignState = 3
-	// It was tried, and not done.
+	// Failed.
 	CampaignState_CAMPAIGN_STATE_FAILED CampaignState = 4
-	// It was never tried. In a plan: it cannot begin now.
+	// Skipped. In a plan: it cannot begin now.
 	CampaignState_CAMPAIGN_STATE_LEFT CampaignState = 5
 )
 
@@ -148,20 +148,20 @@ func (CampaignState) EnumDescriptor() ([]byte, []int) {
 	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{1}
 }
 
-// CampaignOrder is what somebody wants done with many pairs.
+// CampaignOrder specifies a rolling operation on many pairs.
 type CampaignOrder struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// What to do.
 	Kind CampaignKind `protobuf:"varint,1,opt,name=kind,proto3,enum=witness.v1.CampaignKind" json:"kind,omitempty"`
-	// Drain, undrain, run: the hosts, host=NAME each, or a place such as site=north for all that stand there.
+	// Drain, undrain, run: host selectors, either host=NAME or a topology label such as site=north.
 	Where []string `protobuf:"bytes,2,rep,name=where,proto3" json:"where,omitempty"`
 	// Restart: names or ids of pairs.
 	Pairs []string `protobuf:"bytes,3,rep,name=pairs,proto3" json:"pairs,omitempty"`
 	// Run: the program, by its name in the agents' configurations.
 	Program string `protobuf:"bytes,4,opt,name=program,proto3" json:"program,omitempty"`
-	// How many pairs may be without a ready mirror at once because of it; zero: 4.
+	// Maximum number of pairs that the campaign leaves without a ready mirror at a time; zero: 4.
 	AtOnce uint32 `protobuf:"varint,5,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
-	// Undrain: primaries may come back, and none is brought back.
+	// Undrain: allow primaries on the hosts again, but do not move any back.
 	Stay          bool `protobuf:"varint,6,opt,name=stay,proto3" json:"stay,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -239,31 +239,31 @@ func (x *CampaignOrder) GetStay() bool {
 	return false
 }
 
-// Campaign is an order for many pairs that the witness carries out by itself, a few at a time. It goes on with the next
-// leader when one is lost, and begins nothing more after the first step that fails.
+// Campaign is a rolling operation that the witness runs on many pairs, a few at a time. It survives leader changes and
+// starts no further steps after the first failure.
 type Campaign struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Unique for ever.
+	// Unique id, never reused.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// What it does.
+	// The type of operation.
 	Kind CampaignKind `protobuf:"varint,2,opt,name=kind,proto3,enum=witness.v1.CampaignKind" json:"kind,omitempty"`
-	// What it does and where, for people.
+	// Human-readable summary of the operation and its targets.
 	Title string `protobuf:"bytes,3,opt,name=title,proto3" json:"title,omitempty"`
 	// Drain, undrain: the hosts.
 	Hosts []string `protobuf:"bytes,4,rep,name=hosts,proto3" json:"hosts,omitempty"`
 	// Run: the program.
 	Program string `protobuf:"bytes,5,opt,name=program,proto3" json:"program,omitempty"`
-	// How many pairs may be without a ready mirror at once.
+	// Maximum number of pairs that the campaign leaves without a ready mirror at a time.
 	AtOnce uint32 `protobuf:"varint,6,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
-	// Who asked.
+	// The requester.
 	By string `protobuf:"bytes,7,opt,name=by,proto3" json:"by,omitempty"`
-	// Why.
+	// The reason, recorded in the history.
 	Reason string `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
 	// When it began, by the leader's wall clock.
 	Started *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=started,proto3" json:"started,omitempty"`
-	// What there is to do, and what has become of it.
+	// The steps and their states.
 	Steps []*CampaignStep `protobuf:"bytes,10,rep,name=steps,proto3" json:"steps,omitempty"`
-	// How it ended; absent while it is under way.
+	// The outcome; absent while it is in progress.
 	Outcome       *CampaignOutcome `protobuf:"bytes,11,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -376,20 +376,20 @@ func (x *Campaign) GetOutcome() *CampaignOutcome {
 	return nil
 }
 
-// CampaignStep is what a campaign does with one pair, or on one host.
+// CampaignStep is a campaign's work on one pair or host.
 type CampaignStep struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the pair; empty: a program runs on the host.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	// The host that its primary leaves or comes back to, or that the program runs on.
 	Host string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
-	// How far it has come.
+	// The step's state.
 	State CampaignState `protobuf:"varint,3,opt,name=state,proto3,enum=witness.v1.CampaignState" json:"state,omitempty"`
-	// Why it failed, was left or cannot begin, for programs.
+	// Machine-readable reason why the step failed, was skipped or cannot start.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The same for people, or how the program ended.
+	// Human-readable reason, or how the program ended.
 	Detail string `protobuf:"bytes,5,opt,name=detail,proto3" json:"detail,omitempty"`
-	// What can be done about it.
+	// Suggested remedy.
 	Do            string `protobuf:"bytes,6,opt,name=do,proto3" json:"do,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -467,14 +467,14 @@ func (x *CampaignStep) GetDo() string {
 	return ""
 }
 
-// CampaignOutcome is how a campaign ended.
+// CampaignOutcome is the result of a campaign.
 type CampaignOutcome struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// All was done that was asked.
+	// All steps succeeded.
 	Done bool `protobuf:"varint,1,opt,name=done,proto3" json:"done,omitempty"`
-	// Why not, for programs.
+	// Stable, machine-readable failure reason.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	// How it ended, for people.
+	// Human-readable result.
 	Detail string `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
 	// When, by the leader's wall clock.
 	Ended         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=ended,proto3" json:"ended,omitempty"`
@@ -540,21 +540,21 @@ func (x *CampaignOutcome) GetEnded() *timestamppb.Timestamp {
 	return nil
 }
 
-// HostDrain says that no planned change brings a primary to a host. A failover goes there all the same.
+// HostDrain marks a host as drained. Planned operations never move a primary to it, but a failover does.
 type HostDrain struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The host.
 	Host string `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
-	// The campaign that keeps it so.
+	// The campaign that drained the host.
 	Campaign string `protobuf:"bytes,2,opt,name=campaign,proto3" json:"campaign,omitempty"`
-	// Who asked.
+	// The requester.
 	By string `protobuf:"bytes,3,opt,name=by,proto3" json:"by,omitempty"`
-	// Why.
+	// The reason, recorded in the history.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Since when, by the leader's wall clock.
 	Since *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=since,proto3" json:"since,omitempty"`
-	// Until when commits do not wait for the mirrors on the host; then their pairs arm again. Absent while the drain is
-	// under way, and if it did not succeed.
+	// Until this time, commits do not wait for the mirrors on the host; then their pairs are armed again. Absent while
+	// the drain is in progress, and if it failed.
 	CommitsReleasedUntil *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=commits_released_until,json=commitsReleasedUntil,proto3" json:"commits_released_until,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
@@ -632,10 +632,10 @@ func (x *HostDrain) GetCommitsReleasedUntil() *timestamppb.Timestamp {
 	return nil
 }
 
-// ExplainCampaignRequest asks what would be done.
+// ExplainCampaignRequest requests a dry run.
 type ExplainCampaignRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What is wanted.
+	// The requested operation.
 	Order         *CampaignOrder `protobuf:"bytes,1,opt,name=order,proto3" json:"order,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -678,7 +678,7 @@ func (x *ExplainCampaignRequest) GetOrder() *CampaignOrder {
 	return nil
 }
 
-// ExplainCampaignResponse says it. Nothing has begun.
+// ExplainCampaignResponse returns the plan. Nothing is started.
 type ExplainCampaignResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The campaign as it would begin. A step that cannot begin now is "left", with the reason.
@@ -724,14 +724,14 @@ func (x *ExplainCampaignResponse) GetCampaign() *Campaign {
 	return nil
 }
 
-// StartCampaignRequest has it done.
+// StartCampaignRequest starts a campaign.
 type StartCampaignRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What is wanted.
+	// The requested operation.
 	Order *CampaignOrder `protobuf:"bytes,1,opt,name=order,proto3" json:"order,omitempty"`
-	// Who asks.
+	// The requester, recorded in the history.
 	By string `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
-	// Why.
+	// The reason, recorded in the history.
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -788,7 +788,7 @@ func (x *StartCampaignRequest) GetReason() string {
 	return ""
 }
 
-// StartCampaignResponse says that it has begun.
+// StartCampaignResponse confirms that the operation has begun.
 type StartCampaignResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The campaign.
@@ -839,7 +839,7 @@ type StopCampaignRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its id.
 	Campaign string `protobuf:"bytes,1,opt,name=campaign,proto3" json:"campaign,omitempty"`
-	// Who asks.
+	// The requester, recorded in the history.
 	By            string `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -889,7 +889,7 @@ func (x *StopCampaignRequest) GetBy() string {
 	return ""
 }
 
-// StopCampaignResponse says that nothing more begins. Pairs that are on their way go on.
+// StopCampaignResponse confirms that no further steps start. Steps in progress continue.
 type StopCampaignResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The campaign.
@@ -935,10 +935,10 @@ func (x *StopCampaignResponse) GetCampaign() *Campaign {
 	return nil
 }
 
-// ListCampaignsRequest asks for campaigns.
+// ListCampaignsRequest requests campaigns.
 type ListCampaignsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Only this one; empty: all that are remembered.
+	// Return only this campaign; empty: all retained campaigns.
 	Campaign      string `protobuf:"bytes,1,opt,name=campaign,proto3" json:"campaign,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -981,14 +981,14 @@ func (x *ListCampaignsRequest) GetCampaign() string {
 	return ""
 }
 
-// ListCampaignsResponse returns them.
+// ListCampaignsResponse returns the campaigns.
 type ListCampaignsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// In the order in which they began. Among all of them, those that have ended come without their steps.
+	// In start order. When all campaigns are listed, finished ones omit their steps.
 	Campaigns []*Campaign `protobuf:"bytes,1,rep,name=campaigns,proto3" json:"campaigns,omitempty"`
 	// The hosts that are drained now, by name.
 	Drained []*HostDrain `protobuf:"bytes,2,rep,name=drained,proto3" json:"drained,omitempty"`
-	// The hosts whose agents are there and that are in no pair, by name.
+	// Hosts that have a connected agent but belong to no pair, sorted by name.
 	Free          []string `protobuf:"bytes,3,rep,name=free,proto3" json:"free,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1091,7 +1091,7 @@ func (x *WatchCampaignRequest) GetCampaign() string {
 	return ""
 }
 
-// WatchCampaignResponse is how it is now.
+// WatchCampaignResponse is the campaign's current state.
 type WatchCampaignResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The campaign; the last message has an outcome.

@@ -23,15 +23,15 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// DrillDegree is how far a drill goes.
+// DrillDegree is the kind of drill.
 type DrillDegree int32
 
 const (
-	// Not said; never valid.
+	// Unspecified; never valid.
 	DrillDegree_DRILL_DEGREE_UNSPECIFIED DrillDegree = 0
 	// A switchover to the mirror and back.
 	DrillDegree_DRILL_DEGREE_SWITCHOVER DrillDegree = 1
-	// The primary's agent falls silent, as if its host were lost; then a switchover back.
+	// The primary's agent stops communicating, as if its host were lost; then a switchover back.
 	DrillDegree_DRILL_DEGREE_PLUG DrillDegree = 2
 )
 
@@ -76,11 +76,11 @@ func (DrillDegree) EnumDescriptor() ([]byte, []int) {
 	return file_witness_v1_drill_proto_rawDescGZIP(), []int{0}
 }
 
-// DrillStep is what a drill waits for.
+// DrillStep is the condition that a drill is waiting for.
 type DrillStep int32
 
 const (
-	// Not said; never valid.
+	// Unspecified; never valid.
 	DrillStep_DRILL_STEP_UNSPECIFIED DrillStep = 0
 	// The writer's first row is acknowledged.
 	DrillStep_DRILL_STEP_WRITER DrillStep = 1
@@ -90,7 +90,7 @@ const (
 	DrillStep_DRILL_STEP_RETURN DrillStep = 3
 	// The former primary is primary again.
 	DrillStep_DRILL_STEP_HOME DrillStep = 4
-	// The writer has looked its rows up, and the pair is armed.
+	// The writer has verified its rows, and the pair is armed.
 	DrillStep_DRILL_STEP_COUNT DrillStep = 5
 )
 
@@ -141,21 +141,21 @@ func (DrillStep) EnumDescriptor() ([]byte, []int) {
 	return file_witness_v1_drill_proto_rawDescGZIP(), []int{1}
 }
 
-// DrillTask is what a drill wants of a host.
+// DrillTask is a host's task in a drill.
 type DrillTask int32
 
 const (
 	// Nothing.
 	DrillTask_DRILL_TASK_UNSPECIFIED DrillTask = 0
-	// Make the writer's table: the host is the primary.
+	// Create the test writer's table. Sent to the primary.
 	DrillTask_DRILL_TASK_OPEN DrillTask = 1
 	// Begin to write.
 	DrillTask_DRILL_TASK_WRITE DrillTask = 2
-	// Go on writing. An agent that does not write has been restarted, and says so.
+	// Continue writing. An agent that is not writing has been restarted, and reports that.
 	DrillTask_DRILL_TASK_GO_ON DrillTask = 3
-	// Look all rows up, and drop the table.
+	// Verify all rows and drop the table.
 	DrillTask_DRILL_TASK_COUNT DrillTask = 4
-	// Say nothing of the pair to anybody, once, for as long as silence says.
+	// Stop all communication about the pair for DrillOrder.silence. Performed only once.
 	DrillTask_DRILL_TASK_FALL DrillTask = 5
 )
 
@@ -206,10 +206,10 @@ func (DrillTask) EnumDescriptor() ([]byte, []int) {
 	return file_witness_v1_drill_proto_rawDescGZIP(), []int{2}
 }
 
-// DrillWindow is when a pair is drilled once a week, in UTC. Without a day it is never.
+// DrillWindow is the weekly window for automatic drills, in UTC. If day is unset, there are none.
 type DrillWindow struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How far the drill goes.
+	// The kind of drill.
 	Degree DrillDegree `protobuf:"varint,1,opt,name=degree,proto3,enum=witness.v1.DrillDegree" json:"degree,omitempty"`
 	// The day on which the window opens, 1 is Monday.
 	Day uint32 `protobuf:"varint,2,opt,name=day,proto3" json:"day,omitempty"`
@@ -279,26 +279,26 @@ func (x *DrillWindow) GetTo() uint32 {
 	return 0
 }
 
-// Drill is a rehearsal that is under way for a pair.
+// Drill is a rehearsal in progress for a pair.
 type Drill struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Unique for ever; the events of the drill name it as their procedure.
+	// Unique id, never reused; the events of the drill name it as their procedure.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// How far it goes.
+	// The kind of drill.
 	Degree DrillDegree `protobuf:"varint,2,opt,name=degree,proto3,enum=witness.v1.DrillDegree" json:"degree,omitempty"`
-	// What it waits for.
+	// The current step.
 	Step DrillStep `protobuf:"varint,3,opt,name=step,proto3,enum=witness.v1.DrillStep" json:"step,omitempty"`
-	// The primary of before, to which it comes back.
+	// The original primary, to which the drill fails back.
 	Home string `protobuf:"bytes,4,opt,name=home,proto3" json:"home,omitempty"`
-	// The mirror of before, on whose host the writer is.
+	// The original mirror, whose host runs the test writer.
 	Writer string `protobuf:"bytes,5,opt,name=writer,proto3" json:"writer,omitempty"`
-	// Who asked.
+	// The requester.
 	By string `protobuf:"bytes,6,opt,name=by,proto3" json:"by,omitempty"`
-	// Why, in the asker's words.
+	// The reason given by the requester.
 	Reason string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
 	// When it started, by the leader's wall clock.
 	Started *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=started,proto3" json:"started,omitempty"`
-	// Why it ends before its time; empty: it does not.
+	// Why the drill is being aborted; empty otherwise.
 	Trouble       string `protobuf:"bytes,9,opt,name=trouble,proto3" json:"trouble,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -397,14 +397,14 @@ func (x *Drill) GetTrouble() string {
 	return ""
 }
 
-// DrillOrder tells a host its part in the drill that is under way.
+// DrillOrder assigns a host its task in the current drill.
 type DrillOrder struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The drill's id.
 	Drill string `protobuf:"bytes,1,opt,name=drill,proto3" json:"drill,omitempty"`
-	// What it wants of this host now.
+	// The host's current task.
 	Task DrillTask `protobuf:"varint,2,opt,name=task,proto3,enum=witness.v1.DrillTask" json:"task,omitempty"`
-	// For how long the host falls silent.
+	// How long the host simulates being unreachable.
 	Silence       *durationpb.Duration `protobuf:"bytes,3,opt,name=silence,proto3" json:"silence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -461,28 +461,28 @@ func (x *DrillOrder) GetSilence() *durationpb.Duration {
 	return nil
 }
 
-// DrillState is what a host says of its part in drills.
+// DrillState is a host's report on drills.
 type DrillState struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Why it cannot take part in any; empty: it can.
+	// Why the host cannot take part in drills; empty: it can.
 	Unable string `protobuf:"bytes,1,opt,name=unable,proto3" json:"unable,omitempty"`
-	// The drill of which all below tells; empty: none since the agent started.
+	// The drill that the fields below describe; empty: none since the agent started.
 	Drill string `protobuf:"bytes,2,opt,name=drill,proto3" json:"drill,omitempty"`
 	// Rows are acknowledged.
 	Writing bool `protobuf:"varint,3,opt,name=writing,proto3" json:"writing,omitempty"`
-	// The rows were looked up, or cannot be.
+	// Verification of the rows has finished or is impossible.
 	Counted bool `protobuf:"varint,4,opt,name=counted,proto3" json:"counted,omitempty"`
 	// What went wrong.
 	Trouble string `protobuf:"bytes,5,opt,name=trouble,proto3" json:"trouble,omitempty"`
 	// How many rows were acknowledged.
 	Rows uint64 `protobuf:"varint,6,opt,name=rows,proto3" json:"rows,omitempty"`
-	// How many of them are not there in the end.
+	// Number of acknowledged rows that are missing at the end.
 	Lost uint64 `protobuf:"varint,7,opt,name=lost,proto3" json:"lost,omitempty"`
-	// How many of them are there more than once.
+	// Number of acknowledged rows that are duplicated.
 	Twice uint64 `protobuf:"varint,8,opt,name=twice,proto3" json:"twice,omitempty"`
-	// How much time's worth of rows is lost.
+	// Time span of the rows lost.
 	Loss *durationpb.Duration `protobuf:"bytes,9,opt,name=loss,proto3" json:"loss,omitempty"`
-	// For how long no row was acknowledged at each change of primary, in their order.
+	// Write downtime at each change of primary, in order.
 	Outages       []*durationpb.Duration `protobuf:"bytes,10,rep,name=outages,proto3" json:"outages,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

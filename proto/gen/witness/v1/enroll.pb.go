@@ -23,14 +23,14 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// CreateTokenRequest asks for a token.
+// CreateTokenRequest requests a token.
 type CreateTokenRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The host that may use it.
 	Host string `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
-	// How long; absent: an hour; at most a day.
+	// Validity period; default: 1 hour; maximum: 1 day.
 	Valid *durationpb.Duration `protobuf:"bytes,2,opt,name=valid,proto3" json:"valid,omitempty"`
-	// Who asks.
+	// The requester, recorded in the history.
 	By            string `protobuf:"bytes,3,opt,name=by,proto3" json:"by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -87,12 +87,12 @@ func (x *CreateTokenRequest) GetBy() string {
 	return ""
 }
 
-// CreateTokenResponse returns it. Nobody can ask for it again: the witness keeps a hash of its secret.
+// CreateTokenResponse returns the token. It cannot be retrieved later: the witness stores only a hash of the secret.
 type CreateTokenResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The whole token: its id, its secret, and the fingerprint of the authority, for the host to know the witness by.
+	// The full token: its id, its secret, and the CA fingerprint with which the host verifies the witness.
 	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
-	// What is kept of it.
+	// The stored metadata.
 	Kept          *Token `protobuf:"bytes,2,opt,name=kept,proto3" json:"kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -142,14 +142,14 @@ func (x *CreateTokenResponse) GetKept() *Token {
 	return nil
 }
 
-// Token is what is kept of a token.
+// Token is the stored metadata of an enrollment token.
 type Token struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Names it in lists.
+	// The token's public id.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The host that may use it.
 	Host string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
-	// When it is void.
+	// When the token expires.
 	Expires       *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=expires,proto3" json:"expires,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -206,7 +206,7 @@ func (x *Token) GetExpires() *timestamppb.Timestamp {
 	return nil
 }
 
-// ListTokensRequest asks for the outstanding tokens.
+// ListTokensRequest requests the outstanding tokens.
 type ListTokensRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -243,10 +243,10 @@ func (*ListTokensRequest) Descriptor() ([]byte, []int) {
 	return file_witness_v1_enroll_proto_rawDescGZIP(), []int{3}
 }
 
-// ListTokensResponse returns them.
+// ListTokensResponse returns the tokens.
 type ListTokensResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// By id.
+	// Sorted by id.
 	Tokens        []*Token `protobuf:"bytes,1,rep,name=tokens,proto3" json:"tokens,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -294,7 +294,7 @@ type RevokeTokenRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its id.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Who asks.
+	// The requester, recorded in the history.
 	By            string `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -344,7 +344,7 @@ func (x *RevokeTokenRequest) GetBy() string {
 	return ""
 }
 
-// RevokeTokenResponse says that it is void.
+// RevokeTokenResponse confirms the revocation.
 type RevokeTokenResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -381,14 +381,14 @@ func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
 	return file_witness_v1_enroll_proto_rawDescGZIP(), []int{6}
 }
 
-// EnrollRequest asks for a host's first certificate.
+// EnrollRequest requests a host's first certificate.
 type EnrollRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The whole token.
 	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
-	// The host that asks, by its configuration: a token of another is refused and stays good.
+	// The caller's configured host name. A token for another host is rejected and remains valid.
 	Host string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
-	// PKCS #10, PEM. Only its key counts.
+	// Certificate signing request (PKCS #10, PEM). Only its public key is used.
 	Request       string `protobuf:"bytes,3,opt,name=request,proto3" json:"request,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -445,15 +445,14 @@ func (x *EnrollRequest) GetRequest() string {
 	return ""
 }
 
-// EnrollResponse returns it.
+// EnrollResponse returns the certificate.
 type EnrollResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// PEM.
 	Certificate string `protobuf:"bytes,1,opt,name=certificate,proto3" json:"certificate,omitempty"`
-	// The certificates of the authorities that the node trusts, PEM, one after the other. The one that the token names is
-	// among them.
+	// PEM bundle of the CA certificates that the node trusts, including the one that the token names.
 	Authority string `protobuf:"bytes,2,opt,name=authority,proto3" json:"authority,omitempty"`
-	// The certificate's serial number, in hexadecimal digits: what a list of revoked certificates knows it by.
+	// The certificate's serial number in hexadecimal, as used in revocation lists.
 	Serial        string `protobuf:"bytes,3,opt,name=serial,proto3" json:"serial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -510,10 +509,10 @@ func (x *EnrollResponse) GetSerial() string {
 	return ""
 }
 
-// RenewRequest asks for the next certificate of the host whose certificate the connection shows.
+// RenewRequest renews the client certificate presented on this connection.
 type RenewRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// PKCS #10, PEM. Only its key counts, which must be that of the present certificate.
+	// Certificate signing request (PKCS #10, PEM). Only its public key is used; it must match the current certificate.
 	Request       string `protobuf:"bytes,1,opt,name=request,proto3" json:"request,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -556,7 +555,7 @@ func (x *RenewRequest) GetRequest() string {
 	return ""
 }
 
-// RenewResponse returns it.
+// RenewResponse returns the new certificate.
 type RenewResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// PEM.

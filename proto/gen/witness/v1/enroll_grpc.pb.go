@@ -30,17 +30,17 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// EnrollService gives hosts their certificates, where the nodes hold the key of an authority.
+// EnrollService issues host certificates. It requires the nodes to hold a CA key.
 type EnrollServiceClient interface {
-	// CreateToken makes a token with which one host may enroll, once.
+	// CreateToken creates a single-use enrollment token for one host.
 	CreateToken(ctx context.Context, in *CreateTokenRequest, opts ...grpc.CallOption) (*CreateTokenResponse, error)
 	// ListTokens returns the tokens that are outstanding, without their secrets.
 	ListTokens(ctx context.Context, in *ListTokensRequest, opts ...grpc.CallOption) (*ListTokensResponse, error)
-	// RevokeToken makes a token void.
+	// RevokeToken invalidates a token.
 	RevokeToken(ctx context.Context, in *RevokeTokenRequest, opts ...grpc.CallOption) (*RevokeTokenResponse, error)
-	// Enroll signs a host's first certificate. It needs no certificate, but a token.
+	// Enroll issues a host's first certificate. The caller authenticates with a token instead of a certificate.
 	Enroll(ctx context.Context, in *EnrollRequest, opts ...grpc.CallOption) (*EnrollResponse, error)
-	// Renew signs the next certificate of the host that asks.
+	// Renew issues a new certificate to the calling host.
 	Renew(ctx context.Context, in *RenewRequest, opts ...grpc.CallOption) (*RenewResponse, error)
 }
 
@@ -106,17 +106,17 @@ func (c *enrollServiceClient) Renew(ctx context.Context, in *RenewRequest, opts 
 // All implementations must embed UnimplementedEnrollServiceServer
 // for forward compatibility.
 //
-// EnrollService gives hosts their certificates, where the nodes hold the key of an authority.
+// EnrollService issues host certificates. It requires the nodes to hold a CA key.
 type EnrollServiceServer interface {
-	// CreateToken makes a token with which one host may enroll, once.
+	// CreateToken creates a single-use enrollment token for one host.
 	CreateToken(context.Context, *CreateTokenRequest) (*CreateTokenResponse, error)
 	// ListTokens returns the tokens that are outstanding, without their secrets.
 	ListTokens(context.Context, *ListTokensRequest) (*ListTokensResponse, error)
-	// RevokeToken makes a token void.
+	// RevokeToken invalidates a token.
 	RevokeToken(context.Context, *RevokeTokenRequest) (*RevokeTokenResponse, error)
-	// Enroll signs a host's first certificate. It needs no certificate, but a token.
+	// Enroll issues a host's first certificate. The caller authenticates with a token instead of a certificate.
 	Enroll(context.Context, *EnrollRequest) (*EnrollResponse, error)
-	// Renew signs the next certificate of the host that asks.
+	// Renew issues a new certificate to the calling host.
 	Renew(context.Context, *RenewRequest) (*RenewResponse, error)
 	mustEmbedUnimplementedEnrollServiceServer()
 }

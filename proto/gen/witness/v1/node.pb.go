@@ -23,7 +23,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Participation says whether a node takes part in Raft.
+// Participation states whether a node takes part in Raft.
 type Participation int32
 
 const (
@@ -88,10 +88,10 @@ func (Participation) EnumDescriptor() ([]byte, []int) {
 	return file_witness_v1_node_proto_rawDescGZIP(), []int{0}
 }
 
-// GetStatusRequest asks how the witness is.
+// GetStatusRequest requests the cluster's status.
 type GetStatusRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Only what the node at hand knows by itself.
+	// Return only the contacted node's local view.
 	Local         bool `protobuf:"varint,1,opt,name=local,proto3" json:"local,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -134,10 +134,10 @@ func (x *GetStatusRequest) GetLocal() bool {
 	return false
 }
 
-// GetStatusResponse says how the witness is, as seen from one node.
+// GetStatusResponse is the cluster's status as seen from one node.
 type GetStatusResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The node whose view this is: the leader, unless there is none or `local` was asked for.
+	// The node whose view this is: the leader, unless there is none or `local` was requested.
 	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	// The leader; empty: this node knows of none.
 	Leader string `protobuf:"bytes,2,opt,name=leader,proto3" json:"leader,omitempty"`
@@ -157,11 +157,11 @@ type GetStatusResponse struct {
 	At *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=at,proto3" json:"at,omitempty"`
 	// The leader has answered agents in its term, or, on another node, a leader is known.
 	Ready bool `protobuf:"varint,10,opt,name=ready,proto3" json:"ready,omitempty"`
-	// The hosts whose certificates want a person, of the pairs that the asker may see; pair show says why. Only the leader
-	// knows.
+	// Hosts with certificate warnings, among the pairs that the caller may see; `pair show` has the details. Only the
+	// leader sets it.
 	CertWarnings []string `protobuf:"bytes,11,rep,name=cert_warnings,json=certWarnings,proto3" json:"cert_warnings,omitempty"`
-	// What nodes have in common and may be lost with: anything smaller than a site, and a site without which the others
-	// could not decide. Only of nodes that answer.
+	// Failure domains that reachable nodes share: any domain smaller than a site, and any site whose loss would break the
+	// quorum.
 	SharedPlaces  []*SharedPlace `protobuf:"bytes,12,rep,name=shared_places,json=sharedPlaces,proto3" json:"shared_places,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -281,10 +281,10 @@ func (x *GetStatusResponse) GetSharedPlaces() []*SharedPlace {
 	return nil
 }
 
-// SharedPlace is where several nodes stand.
+// SharedPlace is a failure domain that contains several nodes.
 type SharedPlace struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The place, KEY=VALUE.
+	// The topology label, as KEY=VALUE.
 	Place string `protobuf:"bytes,1,opt,name=place,proto3" json:"place,omitempty"`
 	// The nodes, by id.
 	Nodes         []string `protobuf:"bytes,2,rep,name=nodes,proto3" json:"nodes,omitempty"`
@@ -336,7 +336,7 @@ func (x *SharedPlace) GetNodes() []string {
 	return nil
 }
 
-// NodeStatus is how one node is.
+// NodeStatus is the status of one node.
 type NodeStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its name.
@@ -345,13 +345,13 @@ type NodeStatus struct {
 	RaftAddress string `protobuf:"bytes,2,opt,name=raft_address,json=raftAddress,proto3" json:"raft_address,omitempty"`
 	// host:port of its gRPC API.
 	ApiAddress string `protobuf:"bytes,3,opt,name=api_address,json=apiAddress,proto3" json:"api_address,omitempty"`
-	// It has a vote.
+	// The node is a voter.
 	Voter bool `protobuf:"varint,4,opt,name=voter,proto3" json:"voter,omitempty"`
-	// It leads.
+	// The node is the leader.
 	Leader bool `protobuf:"varint,5,opt,name=leader,proto3" json:"leader,omitempty"`
-	// It answered this question; the fields below are its own words.
+	// The node responded to this request; the fields below are self-reported.
 	Reachable bool `protobuf:"varint,6,opt,name=reachable,proto3" json:"reachable,omitempty"`
-	// How long ago the leader last heard from it; absent: never, or not asked of the leader.
+	// Time since its last contact with the leader; absent: never, or this response is not the leader's.
 	LastContact *durationpb.Duration `protobuf:"bytes,7,opt,name=last_contact,json=lastContact,proto3" json:"last_contact,omitempty"`
 	// Version of its program.
 	Version string `protobuf:"bytes,8,opt,name=version,proto3" json:"version,omitempty"`
@@ -361,29 +361,29 @@ type NodeStatus struct {
 	Sessions uint32 `protobuf:"varint,10,opt,name=sessions,proto3" json:"sessions,omitempty"`
 	// Index of the last log entry that is in its state.
 	AppliedIndex uint64 `protobuf:"varint,11,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
-	// When its certificate runs out; absent with --insecure.
+	// When its certificate expires; absent with --insecure.
 	CertificateExpires *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=certificate_expires,json=certificateExpires,proto3" json:"certificate_expires,omitempty"`
-	// What of its certificate files, as they lie there now, is not in force or may be written by others; empty: nothing.
+	// Problems with its certificate files on disk: not in effect, or writable by other users; empty: none.
 	CertificateTrouble string `protobuf:"bytes,13,opt,name=certificate_trouble,json=certificateTrouble,proto3" json:"certificate_trouble,omitempty"`
-	// It was started with --insecure: nobody proves anything to it, and it obeys anybody. Of a node that is not reachable:
-	// whoever answers at its address speaks no TLS.
+	// The node runs with --insecure and accepts any request without authentication. For an unreachable node: the server
+	// at its address does not use TLS.
 	Insecure bool `protobuf:"varint,14,opt,name=insecure,proto3" json:"insecure,omitempty"`
-	// A change of authority is under way, and the node still has a certificate of the old one.
+	// A CA rotation is in progress, and the node's certificate is still from the old CA.
 	CertificateSuperseded bool `protobuf:"varint,15,opt,name=certificate_superseded,json=certificateSuperseded,proto3" json:"certificate_superseded,omitempty"`
-	// When its certificate should have been replaced: from then on it wants a person. Absent with --insecure.
+	// When its certificate is due for renewal by an operator. Absent with --insecure.
 	CertificateRenewBy *timestamppb.Timestamp `protobuf:"bytes,16,opt,name=certificate_renew_by,json=certificateRenewBy,proto3" json:"certificate_renew_by,omitempty"`
-	// Where it stands, by its configuration: KEY=VALUE each, sorted.
+	// Its configured topology labels, as KEY=VALUE, sorted.
 	Place []string `protobuf:"bytes,17,rep,name=place,proto3" json:"place,omitempty"`
-	// Bytes that are free where its data directory is; zero: not known.
+	// Free bytes on the file system of its data directory; zero: unknown.
 	DiskFree uint64 `protobuf:"varint,18,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"`
-	// How long its last change as the leader took until it was in force, most of it the disks of a majority; absent: it has
-	// made none since it started.
+	// Commit latency of its last change as leader, mostly disk writes on a majority of nodes; absent: no change since it
+	// started.
 	CommitTime *durationpb.Duration `protobuf:"bytes,19,opt,name=commit_time,json=commitTime,proto3" json:"commit_time,omitempty"`
 	// Whether it takes part in Raft, and why not. Unlike `reachable`, which is about its API, this decides the quorum.
 	Participation Participation `protobuf:"varint,20,opt,name=participation,proto3,enum=witness.v1.Participation" json:"participation,omitempty"`
 	// The witness that its data directory belongs to; empty: it has joined none, or the witness has no identity yet.
 	WitnessId string `protobuf:"bytes,21,opt,name=witness_id,json=witnessId,proto3" json:"witness_id,omitempty"`
-	// The CA certificate that expires first among those its connections depend on; absent: not known.
+	// The CA certificate that expires first among those its connections depend on; absent: unknown.
 	CaExpiry *CAExpiry `protobuf:"bytes,30,opt,name=ca_expiry,json=caExpiry,proto3" json:"ca_expiry,omitempty"`
 	// Its periodic backups; absent: its release writes none.
 	Backup        *BackupStatus `protobuf:"bytes,31,opt,name=backup,proto3" json:"backup,omitempty"`
@@ -740,7 +740,7 @@ func (x *BackupStatus) GetError() string {
 // AddNodeRequest names a new node.
 type AddNodeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its name, by its configuration.
+	// Its name, from its configuration.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// host:port where the other nodes reach it.
 	RaftAddress string `protobuf:"bytes,2,opt,name=raft_address,json=raftAddress,proto3" json:"raft_address,omitempty"`
@@ -801,7 +801,7 @@ func (x *AddNodeRequest) GetApiAddress() string {
 	return ""
 }
 
-// AddNodeResponse says that the node has a vote.
+// AddNodeResponse confirms that the node is a voter.
 type AddNodeResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -884,7 +884,7 @@ func (x *RemoveNodeRequest) GetId() string {
 	return ""
 }
 
-// RemoveNodeResponse says that it has none any more.
+// RemoveNodeResponse confirms the removal.
 type RemoveNodeResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -921,7 +921,7 @@ func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
 	return file_witness_v1_node_proto_rawDescGZIP(), []int{9}
 }
 
-// TransferLeadershipRequest asks for another leader.
+// TransferLeadershipRequest requests another leader.
 type TransferLeadershipRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node that is to lead; empty: whichever has the newest log.
@@ -967,7 +967,7 @@ func (x *TransferLeadershipRequest) GetTo() string {
 	return ""
 }
 
-// TransferLeadershipResponse says who leads.
+// TransferLeadershipResponse names the new leader.
 type TransferLeadershipResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The new leader.
@@ -1013,7 +1013,7 @@ func (x *TransferLeadershipResponse) GetLeader() string {
 	return ""
 }
 
-// SnapshotRequest asks for a backup.
+// SnapshotRequest requests a backup.
 type SnapshotRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1053,7 +1053,7 @@ func (*SnapshotRequest) Descriptor() ([]byte, []int) {
 // SnapshotResponse is a part of the file.
 type SnapshotResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The next bytes. The stream's end without an error is the file's end.
+	// The next chunk. The file is complete when the stream ends without an error.
 	Chunk         []byte `protobuf:"bytes,1,opt,name=chunk,proto3" json:"chunk,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -30,16 +30,16 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// WitnessService is about the witness itself: its nodes and its state.
+// WitnessService manages the witness cluster: its nodes and its state.
 type WitnessServiceClient interface {
-	// GetStatus says how the witness is. It is answered also without a leader.
+	// GetStatus returns the cluster's status. It also works without a leader.
 	GetStatus(ctx context.Context, in *GetStatusRequest, opts ...grpc.CallOption) (*GetStatusResponse, error)
-	// AddNode takes a started, empty node into the witness, or gives a member new addresses. It is refused with
-	// QUORUM_AT_RISK if the voters that answer would be no majority afterwards.
+	// AddNode adds a running, empty node to the witness, or updates a member's addresses. It fails with QUORUM_AT_RISK if
+	// the reachable voters would not form a majority afterwards.
 	AddNode(ctx context.Context, in *AddNodeRequest, opts ...grpc.CallOption) (*AddNodeResponse, error)
-	// RemoveNode takes a node out of the witness, for good. It is refused with QUORUM_AT_RISK like AddNode.
+	// RemoveNode permanently removes a node. Like AddNode, it can fail with QUORUM_AT_RISK.
 	RemoveNode(ctx context.Context, in *RemoveNodeRequest, opts ...grpc.CallOption) (*RemoveNodeResponse, error)
-	// TransferLeadership makes another node the leader, without a pause that anyone notices.
+	// TransferLeadership makes another node the leader, with no noticeable interruption.
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
 	// Snapshot streams the whole state as a file for `witnessd restore`.
 	Snapshot(ctx context.Context, in *SnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SnapshotResponse], error)
@@ -116,16 +116,16 @@ type WitnessService_SnapshotClient = grpc.ServerStreamingClient[SnapshotResponse
 // All implementations must embed UnimplementedWitnessServiceServer
 // for forward compatibility.
 //
-// WitnessService is about the witness itself: its nodes and its state.
+// WitnessService manages the witness cluster: its nodes and its state.
 type WitnessServiceServer interface {
-	// GetStatus says how the witness is. It is answered also without a leader.
+	// GetStatus returns the cluster's status. It also works without a leader.
 	GetStatus(context.Context, *GetStatusRequest) (*GetStatusResponse, error)
-	// AddNode takes a started, empty node into the witness, or gives a member new addresses. It is refused with
-	// QUORUM_AT_RISK if the voters that answer would be no majority afterwards.
+	// AddNode adds a running, empty node to the witness, or updates a member's addresses. It fails with QUORUM_AT_RISK if
+	// the reachable voters would not form a majority afterwards.
 	AddNode(context.Context, *AddNodeRequest) (*AddNodeResponse, error)
-	// RemoveNode takes a node out of the witness, for good. It is refused with QUORUM_AT_RISK like AddNode.
+	// RemoveNode permanently removes a node. Like AddNode, it can fail with QUORUM_AT_RISK.
 	RemoveNode(context.Context, *RemoveNodeRequest) (*RemoveNodeResponse, error)
-	// TransferLeadership makes another node the leader, without a pause that anyone notices.
+	// TransferLeadership makes another node the leader, with no noticeable interruption.
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)
 	// Snapshot streams the whole state as a file for `witnessd restore`.
 	Snapshot(*SnapshotRequest, grpc.ServerStreamingServer[SnapshotResponse]) error

@@ -25,15 +25,15 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Right is what the primary's service rests on.
+// Right states whether the primary needs a write lease.
 type Right int32
 
 const (
-	// Not said; never valid.
+	// Unspecified; never valid.
 	Right_RIGHT_UNSPECIFIED Right = 0
 	// No automatic promotion is permitted; the primary needs no lease.
 	Right_RIGHT_SOLE Right = 1
-	// A promotion is permitted; the primary serves only with a live lease.
+	// A promotion is permitted; the primary accepts writes only with a valid lease.
 	Right_RIGHT_LEASED Right = 2
 )
 
@@ -78,17 +78,17 @@ func (Right) EnumDescriptor() ([]byte, []int) {
 	return file_witness_v1_pair_proto_rawDescGZIP(), []int{0}
 }
 
-// Mode says who decides.
+// Mode selects automatic or manual failover.
 type Mode int32
 
 const (
-	// Not said; create reads it as automatic.
+	// Unspecified; create reads it as automatic.
 	Mode_MODE_UNSPECIFIED Mode = 0
-	// The witness fails over by itself.
+	// The witness fails over automatically.
 	Mode_MODE_AUTOMATIC Mode = 1
-	// Only an operator moves the right.
+	// Only an operator changes the primary.
 	Mode_MODE_MANUAL Mode = 2
-	// As manual, and the witness says in the events what it would have done.
+	// Like manual, but the witness records events for the actions it would have taken.
 	Mode_MODE_OBSERVE Mode = 3
 )
 
@@ -135,19 +135,19 @@ func (Mode) EnumDescriptor() ([]byte, []int) {
 	return file_witness_v1_pair_proto_rawDescGZIP(), []int{1}
 }
 
-// Stage is where a pair is in its life.
+// Stage is a pair's lifecycle stage.
 type Stage int32
 
 const (
-	// Not said; never valid.
+	// Unspecified; never valid.
 	Stage_STAGE_UNSPECIFIED Stage = 0
 	// Waits for both agents before its first epoch.
 	Stage_STAGE_FORMING Stage = 1
-	// Works.
+	// Operational.
 	Stage_STAGE_READY Stage = 2
 	// Waits, after a restore of the witness, for both agents' epoch files.
 	Stage_STAGE_RESTORED Stage = 3
-	// Is a tombstone.
+	// Removed; only a tombstone remains.
 	Stage_STAGE_REMOVED Stage = 4
 )
 
@@ -196,11 +196,11 @@ func (Stage) EnumDescriptor() ([]byte, []int) {
 	return file_witness_v1_pair_proto_rawDescGZIP(), []int{2}
 }
 
-// ProcedureKind is what a procedure does.
+// ProcedureKind is the type of a procedure.
 type ProcedureKind int32
 
 const (
-	// Not said; never valid.
+	// Unspecified; never valid.
 	ProcedureKind_PROCEDURE_KIND_UNSPECIFIED ProcedureKind = 0
 	// Unplanned change of primary.
 	ProcedureKind_PROCEDURE_KIND_FAILOVER ProcedureKind = 1
@@ -212,7 +212,7 @@ const (
 	ProcedureKind_PROCEDURE_KIND_REINSTATE ProcedureKind = 4
 	// Removal of the pair.
 	ProcedureKind_PROCEDURE_KIND_REMOVE ProcedureKind = 5
-	// Both databases start anew, one after the other.
+	// Both databases restart, one after the other.
 	ProcedureKind_PROCEDURE_KIND_RESTART ProcedureKind = 6
 )
 
@@ -265,23 +265,23 @@ func (ProcedureKind) EnumDescriptor() ([]byte, []int) {
 	return file_witness_v1_pair_proto_rawDescGZIP(), []int{3}
 }
 
-// ProcedureStep is what a procedure waits for.
+// ProcedureStep is the condition that a procedure is waiting for.
 type ProcedureStep int32
 
 const (
-	// Not said; never valid.
+	// Unspecified; never valid.
 	ProcedureStep_PROCEDURE_STEP_UNSPECIFIED ProcedureStep = 0
 	// The primary stops and releases its epoch.
 	ProcedureStep_PROCEDURE_STEP_RELEASE ProcedureStep = 1
-	// The primary's leases run out.
+	// The primary's leases expire.
 	ProcedureStep_PROCEDURE_STEP_WITHHOLD ProcedureStep = 2
 	// The fencing command succeeds.
 	ProcedureStep_PROCEDURE_STEP_FENCE ProcedureStep = 3
-	// The new primary serves.
+	// The new primary accepts writes.
 	ProcedureStep_PROCEDURE_STEP_PROMOTE ProcedureStep = 4
-	// The primary's agent lets go of its instance.
+	// The primary's agent stops managing its instance.
 	ProcedureStep_PROCEDURE_STEP_UNMANAGE ProcedureStep = 5
-	// The mirror's database starts anew and follows.
+	// The mirror's database restarts and resumes replication.
 	ProcedureStep_PROCEDURE_STEP_RESTART ProcedureStep = 6
 )
 
@@ -391,28 +391,28 @@ func (Severity) EnumDescriptor() ([]byte, []int) {
 	return file_witness_v1_pair_proto_rawDescGZIP(), []int{5}
 }
 
-// Procedure is what is under way for a pair.
+// Procedure is a multi-step operation on a pair, such as a failover.
 type Procedure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Unique for ever.
+	// Unique id, never reused.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// What it does.
+	// The type of operation.
 	Kind ProcedureKind `protobuf:"varint,2,opt,name=kind,proto3,enum=witness.v1.ProcedureKind" json:"kind,omitempty"`
-	// What it waits for.
+	// The current step.
 	Step ProcedureStep `protobuf:"varint,3,opt,name=step,proto3,enum=witness.v1.ProcedureStep" json:"step,omitempty"`
 	// The epoch that it ends.
 	Epoch uint64 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// The host that is to be primary.
 	Target string `protobuf:"bytes,5,opt,name=target,proto3" json:"target,omitempty"`
-	// Bound of the present step.
+	// Timeout of the current step.
 	Timeout *durationpb.Duration `protobuf:"bytes,6,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	// An operator accepted that commits may be lost.
 	AcceptLoss bool `protobuf:"varint,7,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
 	// The host that an operator stated to be off.
 	HostOff string `protobuf:"bytes,8,opt,name=host_off,json=hostOff,proto3" json:"host_off,omitempty"`
-	// Who asked; empty for the witness itself.
+	// The requester; empty for the witness itself.
 	By string `protobuf:"bytes,9,opt,name=by,proto3" json:"by,omitempty"`
-	// Why, in the asker's words.
+	// The reason given by the requester.
 	Reason string `protobuf:"bytes,10,opt,name=reason,proto3" json:"reason,omitempty"`
 	// When it started, by the leader's wall clock.
 	Started       *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=started,proto3" json:"started,omitempty"`
@@ -527,16 +527,16 @@ func (x *Procedure) GetStarted() *timestamppb.Timestamp {
 	return nil
 }
 
-// Outcome is how a procedure ended.
+// Outcome is the result of a procedure.
 type Outcome struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The procedure as it was in its last step.
 	Procedure *Procedure `protobuf:"bytes,1,opt,name=procedure,proto3" json:"procedure,omitempty"`
 	// False: it failed or was aborted.
 	Done bool `protobuf:"varint,2,opt,name=done,proto3" json:"done,omitempty"`
-	// Why, for programs.
+	// Machine-readable reason.
 	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Why, for people.
+	// Human-readable reason.
 	Detail string `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
 	// When, by the leader's wall clock.
 	Ended         *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=ended,proto3" json:"ended,omitempty"`
@@ -609,28 +609,28 @@ func (x *Outcome) GetEnded() *timestamppb.Timestamp {
 	return nil
 }
 
-// Policy is what an administrator chooses for a pair.
+// Policy holds a pair's timing and recovery targets.
 type Policy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the timing profile (fast, default, patient) or "custom".
 	Profile string `protobuf:"bytes,1,opt,name=profile,proto3" json:"profile,omitempty"`
-	// How often an agent asks and reports.
+	// Interval between an agent's heartbeats.
 	Heartbeat *durationpb.Duration `protobuf:"bytes,2,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`
 	// Length of each lease.
 	Lease *durationpb.Duration `protobuf:"bytes,3,opt,name=lease,proto3" json:"lease,omitempty"`
-	// Tail of a lease in which the holder has already stopped.
+	// Safety margin: the holder stops accepting writes this long before its lease expires.
 	Guard *durationpb.Duration `protobuf:"bytes,4,opt,name=guard,proto3" json:"guard,omitempty"`
-	// How long commits are held for a silent mirror before Expose.
+	// How long commits wait for an unreachable mirror before the pair is exposed (runs without a synchronous standby).
 	MirrorTimeout *durationpb.Duration `protobuf:"bytes,5,opt,name=mirror_timeout,json=mirrorTimeout,proto3" json:"mirror_timeout,omitempty"`
-	// Bound of a procedure's wait for a release.
+	// How long a procedure waits for the primary to step down.
 	ReleaseTimeout *durationpb.Duration `protobuf:"bytes,6,opt,name=release_timeout,json=releaseTimeout,proto3" json:"release_timeout,omitempty"`
-	// Bound of a procedure's wait for the new primary to serve.
+	// How long a procedure waits for the new primary to accept writes.
 	PromoteTimeout *durationpb.Duration `protobuf:"bytes,7,opt,name=promote_timeout,json=promoteTimeout,proto3" json:"promote_timeout,omitempty"`
-	// Target: how long clients may be without a primary. Nothing is decided by it. A profile leaves it as it is.
+	// Recovery time objective: the acceptable write downtime. It affects no decision, and profiles do not change it.
 	Rto *durationpb.Duration `protobuf:"bytes,8,opt,name=rto,proto3" json:"rto,omitempty"`
-	// Target: how much time's worth of acknowledged commits may be lost. Nothing is decided by it either.
+	// Recovery point objective: the acceptable time span of lost acknowledged commits. It affects no decision.
 	Rpo *durationpb.Duration `protobuf:"bytes,9,opt,name=rpo,proto3" json:"rpo,omitempty"`
-	// When the witness drills the pair by itself; absent in an answer: never; absent in a request: as before.
+	// Window for automatic drills. Absent in a response: none; absent in a request: unchanged.
 	Drills        *DrillWindow `protobuf:"bytes,20,opt,name=drills,proto3" json:"drills,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -739,9 +739,9 @@ func (x *Policy) GetDrills() *DrillWindow {
 // Member is one host's half of a pair.
 type Member struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The host's name, by its agent's configuration.
+	// The host's name, from its agent's configuration.
 	Host string `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
-	// The instance's name, by its agent's configuration.
+	// The instance's name, from its agent's configuration.
 	Instance string `protobuf:"bytes,2,opt,name=instance,proto3" json:"instance,omitempty"`
 	// Where the host's agent listens for its partner.
 	LinkAddress string `protobuf:"bytes,3,opt,name=link_address,json=linkAddress,proto3" json:"link_address,omitempty"`
@@ -751,7 +751,7 @@ type Member struct {
 	Engine string `protobuf:"bytes,5,opt,name=engine,proto3" json:"engine,omitempty"`
 	// Identity of the database that both copies share.
 	SystemId string `protobuf:"bytes,6,opt,name=system_id,json=systemId,proto3" json:"system_id,omitempty"`
-	// Where the host stands, by its agent's configuration: KEY=VALUE each, sorted; at most 8.
+	// Topology labels from the agent's configuration, as KEY=VALUE, sorted; at most 8.
 	Place         []string `protobuf:"bytes,7,rep,name=place,proto3" json:"place,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -841,52 +841,52 @@ type EngineState struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The process runs.
 	Running bool `protobuf:"varint,1,opt,name=running,proto3" json:"running,omitempty"`
-	// What the instance is, whatever the record says: primary, mirror, none.
+	// The instance's actual role, regardless of the record: primary, mirror, none.
 	Role string `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
 	// Identity of the database.
 	SystemId string `protobuf:"bytes,3,opt,name=system_id,json=systemId,proto3" json:"system_id,omitempty"`
 	// History of promotions.
 	Timeline uint64 `protobuf:"varint,4,opt,name=timeline,proto3" json:"timeline,omitempty"`
-	// Primary: end of its durable log; mirror: received and durable.
+	// WAL or binlog position. Primary: flushed; mirror: received and flushed.
 	Position uint64 `protobuf:"varint,5,opt,name=position,proto3" json:"position,omitempty"`
 	// Primary: the mirror receives changes now.
 	MirrorAttached bool `protobuf:"varint,6,opt,name=mirror_attached,json=mirrorAttached,proto3" json:"mirror_attached,omitempty"`
-	// Primary: what the mirror has confirmed.
+	// Primary: the position that the mirror has acknowledged.
 	MirrorFlushed uint64 `protobuf:"varint,7,opt,name=mirror_flushed,json=mirrorFlushed,proto3" json:"mirror_flushed,omitempty"`
-	// Primary: held, alone, unknown.
+	// Primary: the commit mode: held (synchronous), alone (asynchronous), unknown.
 	Commits string `protobuf:"bytes,8,opt,name=commits,proto3" json:"commits,omitempty"`
 	// Mirror: receives changes now.
 	Following bool `protobuf:"varint,9,opt,name=following,proto3" json:"following,omitempty"`
 	// It can be promoted.
 	Promotable bool `protobuf:"varint,10,opt,name=promotable,proto3" json:"promotable,omitempty"`
-	// Why it cannot.
+	// Why the instance cannot be promoted.
 	NotPromotable string `protobuf:"bytes,11,opt,name=not_promotable,json=notPromotable,proto3" json:"not_promotable,omitempty"`
-	// What a long step is doing.
+	// Progress of a long-running step.
 	Step string `protobuf:"bytes,12,opt,name=step,proto3" json:"step,omitempty"`
-	// Mirror: what reading clients can see of position.
+	// Mirror: the position up to which changes are visible to readers.
 	Replayed uint64 `protobuf:"varint,13,opt,name=replayed,proto3" json:"replayed,omitempty"`
 	// The texts and remedies of warnings, joined by "; ".
 	Warning string `protobuf:"bytes,14,opt,name=warning,proto3" json:"warning,omitempty"`
-	// For how long, at most, clients may have been told of commits that the mirror lacks, when a primary ends without
-	// proof that there were none; zero: the engine holds commits.
+	// Maximum time span of acknowledged commits that the mirror may lack if the primary stops without proof that none are
+	// missing; zero: commits wait for the mirror.
 	LossBound *durationpb.Duration `protobuf:"bytes,15,opt,name=loss_bound,json=lossBound,proto3" json:"loss_bound,omitempty"`
 	// Mirror: it is promoted only if the primary has released its epoch, or an operator accepts a loss.
 	NeedsRelease bool `protobuf:"varint,16,opt,name=needs_release,json=needsRelease,proto3" json:"needs_release,omitempty"`
-	// How long it would take from a promotion until it serves; zero: at once, or not known.
+	// Expected time from promotion to accepting writes; zero: immediate or unknown.
 	ServeIn *durationpb.Duration `protobuf:"bytes,17,opt,name=serve_in,json=serveIn,proto3" json:"serve_in,omitempty"`
-	// The agent only looks at the instance; such a pair never begins.
+	// The agent only monitors the instance; such a pair never gets its first epoch.
 	Watched bool `protobuf:"varint,18,opt,name=watched,proto3" json:"watched,omitempty"`
 	// The databases of the instance that move together, in their order.
 	Databases []*DatabaseState `protobuf:"bytes,19,rep,name=databases,proto3" json:"databases,omitempty"`
-	// The warning is, among other things, about the certificate of the host.
+	// At least one warning concerns the host's certificate.
 	CertWarning bool `protobuf:"varint,20,opt,name=cert_warning,json=certWarning,proto3" json:"cert_warning,omitempty"`
 	// Identifies this run of the instance's process; empty: it does not run, or its agent is older.
 	Run string `protobuf:"bytes,21,opt,name=run,proto3" json:"run,omitempty"`
-	// Primary that acknowledges commits alone: how old the oldest of them is that the mirror lacks; zero: not known.
+	// Asynchronous primary: age of the oldest acknowledged commit that the mirror lacks; zero: unknown.
 	Lacks *durationpb.Duration `protobuf:"bytes,22,opt,name=lacks,proto3" json:"lacks,omitempty"`
-	// It may be older: the agent has not seen the mirror have everything since it started.
+	// lacks is a lower bound: the mirror has not caught up since the agent started.
 	LacksMore bool `protobuf:"varint,23,opt,name=lacks_more,json=lacksMore,proto3" json:"lacks_more,omitempty"`
-	// The warning is only about what earlier rejoins have kept aside: nothing is wrong with the host.
+	// The only warning is about data saved by earlier rejoins; the host is healthy.
 	OnlyKept bool `protobuf:"varint,30,opt,name=only_kept,json=onlyKept,proto3" json:"only_kept,omitempty"`
 	// What an operator should fix, failed readiness checks included; the most severe first.
 	Warnings      []*Warning `protobuf:"bytes,31,rep,name=warnings,proto3" json:"warnings,omitempty"`
@@ -1226,16 +1226,16 @@ func (x *Warning) GetBlocksRestart() bool {
 	return false
 }
 
-// Shared is what an operator set for both hosts of a pair, in the words of their engine.
+// Shared is the configuration that an operator set for both hosts of a pair, in the engine's syntax.
 type Shared struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The pair's revision since which it is so; hosts say which one they have.
+	// The pair's revision at the last configuration change. Hosts report the revision they have.
 	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	// Settings, sorted by name.
 	Settings []*Setting `protobuf:"bytes,2,rep,name=settings,proto3" json:"settings,omitempty"`
-	// Login rules in their order; of PostgreSQL lines of pg_hba.conf.
+	// Client authentication rules, in order. For PostgreSQL, these are pg_hba.conf lines.
 	Logins []string `protobuf:"bytes,3,rep,name=logins,proto3" json:"logins,omitempty"`
-	// It is new: if a host refuses a part of it, what was before is in force again on both.
+	// The change is provisional: if a host rejects any part of it, both hosts roll back.
 	Trial         bool `protobuf:"varint,4,opt,name=trial,proto3" json:"trial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1354,16 +1354,16 @@ func (x *Setting) GetValue() string {
 	return ""
 }
 
-// SharedState is how a host has taken on what was set for both.
+// SharedState is the result of applying the shared configuration on one host.
 type SharedState struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The revision of what it has carried out, or refused; zero: nothing since its agent started.
+	// The revision last applied or rejected; zero: none since the agent started.
 	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	// What it refuses, a sentence each; then nothing of that revision is in force there.
+	// One message per rejected item. If there are any, no part of the revision is in effect on this host.
 	Refused []string `protobuf:"bytes,2,rep,name=refused,proto3" json:"refused,omitempty"`
-	// What is in its files and has no effect, a sentence each.
+	// One message per item that is in the host's files but has no effect.
 	WithoutEffect []string `protobuf:"bytes,3,rep,name=without_effect,json=withoutEffect,proto3" json:"without_effect,omitempty"`
-	// Settings that wait for a restart of the instance, by name, whoever changed them.
+	// Names of settings that need a restart of the instance, however they were changed.
 	RestartPending []string `protobuf:"bytes,4,rep,name=restart_pending,json=restartPending,proto3" json:"restart_pending,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -1427,14 +1427,14 @@ func (x *SharedState) GetRestartPending() []string {
 	return nil
 }
 
-// DatabaseState is one database of an instance, in the words of its engine, for people.
+// DatabaseState describes one database of an instance in the engine's terms, for display.
 type DatabaseState struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The database's name.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The sets that the agent's configuration names it in.
 	Sets []string `protobuf:"bytes,2,rep,name=sets,proto3" json:"sets,omitempty"`
-	// Principal, Mirror, Primary, Secondary, Resolving; empty: not known.
+	// Principal, Mirror, Primary, Secondary, Resolving; empty: unknown.
 	Role string `protobuf:"bytes,3,opt,name=role,proto3" json:"role,omitempty"`
 	// Synchronized, Synchronizing, Suspended, Disconnected and the like.
 	Status string `protobuf:"bytes,4,opt,name=status,proto3" json:"status,omitempty"`

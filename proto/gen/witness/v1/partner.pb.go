@@ -22,14 +22,14 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// LinkRequest is what the calling agent sends.
+// LinkRequest is a message from the calling agent.
 type LinkRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The caller's host; in each message, so that a message stands alone.
 	Host string `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
-	// Identifies this start of the calling agent.
+	// Identifies this run of the calling agent.
 	Start string `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`
-	// Rises with every request of this start; the response quotes it.
+	// Increases with every request since the agent started; the response echoes it.
 	Sequence uint64 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	// One for each pair that the two hosts share.
 	Pairs         []*PartnerSays `protobuf:"bytes,4,rep,name=pairs,proto3" json:"pairs,omitempty"`
@@ -100,7 +100,7 @@ type LinkResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The answering host.
 	Host string `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
-	// Identifies this start of the answering agent.
+	// Identifies this run of the answering agent.
 	Start string `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`
 	// The request's sequence.
 	Sequence uint64 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
@@ -168,44 +168,44 @@ func (x *LinkResponse) GetPairs() []*PartnerSays {
 	return nil
 }
 
-// PartnerSays is what an agent tells its partner about one pair.
+// PartnerSays is an agent's message to its partner about one pair.
 type PartnerSays struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The pair's id.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
-	// Highest epoch in the speaker's epoch file.
+	// Highest epoch in the sender's epoch file.
 	Epoch uint64 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// That epoch's primary.
 	Primary string `protobuf:"bytes,3,opt,name=primary,proto3" json:"primary,omitempty"`
-	// Revision in the speaker's epoch file.
+	// Revision in the sender's epoch file.
 	Revision uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
-	// Longest lease in the speaker's epoch file.
+	// Longest lease in the sender's epoch file.
 	LongestLease *durationpb.Duration `protobuf:"bytes,5,opt,name=longest_lease,json=longestLease,proto3" json:"longest_lease,omitempty"`
-	// Highest epoch that the speaker released.
+	// Highest epoch that the sender released.
 	Released uint64 `protobuf:"varint,6,opt,name=released,proto3" json:"released,omitempty"`
-	// The release said that the mirror has everything.
+	// The release confirmed that the mirror has all commits.
 	ReleasedEverything bool `protobuf:"varint,7,opt,name=released_everything,json=releasedEverything,proto3" json:"released_everything,omitempty"`
-	// Request: a lease for the epoch is asked for.
+	// Request: a lease for the epoch is requested.
 	AskLease bool `protobuf:"varint,8,opt,name=ask_lease,json=askLease,proto3" json:"ask_lease,omitempty"`
-	// Response: the lease granted for the epoch, counted by the asker from when it sent; zero: none.
+	// Response: the lease granted for the epoch, counted from when the request was sent; zero: none.
 	Lease *durationpb.Duration `protobuf:"bytes,9,opt,name=lease,proto3" json:"lease,omitempty"`
-	// Response: why no lease was granted although one was asked for.
+	// Response: why no lease was granted although one was requested.
 	Refused string `protobuf:"bytes,10,opt,name=refused,proto3" json:"refused,omitempty"`
-	// An operator asks the primary to release this epoch (the speaker has it from the record).
+	// An operator asks the primary to release this epoch (the sender has it from the record).
 	ReleaseAsked uint64 `protobuf:"varint,11,opt,name=release_asked,json=releaseAsked,proto3" json:"release_asked,omitempty"`
-	// The speaker's database, for the partner's information.
+	// The sender's database, for the partner's information.
 	Engine *EngineState `protobuf:"bytes,12,opt,name=engine,proto3" json:"engine,omitempty"`
-	// Where the speaker's gate takes clients, and the partner's gate for them; empty: it has none.
+	// Address of the sender's built-in TCP proxy, for clients and the partner's proxy; empty: none.
 	GateAddress string `protobuf:"bytes,13,opt,name=gate_address,json=gateAddress,proto3" json:"gate_address,omitempty"`
-	// The speaker lets clients write, as primary of the epoch.
+	// The sender lets clients write, as primary of the epoch.
 	Serving bool `protobuf:"varint,14,opt,name=serving,proto3" json:"serving,omitempty"`
-	// The virtual addresses that the speaker's host has.
+	// The virtual addresses that the sender's host has.
 	Addresses []string `protobuf:"bytes,15,rep,name=addresses,proto3" json:"addresses,omitempty"`
-	// The speaker's host is shutting down.
+	// The sender's host is shutting down.
 	ShuttingDown bool `protobuf:"varint,16,opt,name=shutting_down,json=shuttingDown,proto3" json:"shutting_down,omitempty"`
-	// The speaker is the primary, and its commits no longer wait for a mirror that is drained or shutting down.
+	// The sender is the primary, and its commits no longer wait for a mirror that is drained or shutting down.
 	MirrorOptional bool `protobuf:"varint,17,opt,name=mirror_optional,json=mirrorOptional,proto3" json:"mirror_optional,omitempty"`
-	// Identifies this boot of the speaker's machine; empty: its agent is of an earlier release.
+	// Identifies this boot of the sender's machine; empty: its agent is of an earlier release.
 	Incarnation string `protobuf:"bytes,40,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// That incarnation was accepted before, by the witness or by its partner.
 	Established bool `protobuf:"varint,41,opt,name=established,proto3" json:"established,omitempty"`
@@ -213,7 +213,7 @@ type PartnerSays struct {
 	IncumbentAge *durationpb.Duration `protobuf:"bytes,42,opt,name=incumbent_age,json=incumbentAge,proto3" json:"incumbent_age,omitempty"`
 	// The epoch was begun by an operator on its primary's host (break glass), not by the witness.
 	Override bool `protobuf:"varint,43,opt,name=override,proto3" json:"override,omitempty"`
-	// The witness refuses the speaker's incarnation.
+	// The witness refuses the sender's incarnation.
 	Contested     bool `protobuf:"varint,44,opt,name=contested,proto3" json:"contested,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -403,7 +403,7 @@ func (x *PartnerSays) GetContested() bool {
 	return false
 }
 
-// DescribeRequest asks for the description of one pair's instance.
+// DescribeRequest requests the description of one pair's instance.
 type DescribeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The pair's id.
@@ -458,12 +458,12 @@ func (x *DescribeRequest) GetKnown() []byte {
 	return nil
 }
 
-// DescribeResponse is the description, if it is not the known one.
+// DescribeResponse returns the description, unless the caller already has it.
 type DescribeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Changes with the description; empty: there is none now.
 	Stamp []byte `protobuf:"bytes,1,opt,name=stamp,proto3" json:"stamp,omitempty"`
-	// For the same engine to read; nothing secret is in it. Empty if the stamp is the known one.
+	// Engine-specific data without secrets. Empty if stamp equals DescribeRequest.known.
 	Description   []byte `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -513,7 +513,7 @@ func (x *DescribeResponse) GetDescription() []byte {
 	return nil
 }
 
-// PasswordRequest asks for the password of one pair's mirrors.
+// PasswordRequest requests a pair's replication password.
 type PasswordRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The pair's id.
@@ -559,7 +559,7 @@ func (x *PasswordRequest) GetPair() string {
 	return ""
 }
 
-// PasswordResponse is a secret.
+// PasswordResponse contains a secret.
 type PasswordResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Empty: the answering host has none.

@@ -28,16 +28,15 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// PartnerService is what the agents of a pair's two hosts call on each other.
+// PartnerService is the API between the agents of a pair's two hosts.
 type PartnerServiceClient interface {
 	// Link carries all pairs that two hosts share. The first request is a hello.
 	Link(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[LinkRequest, LinkResponse], error)
-	// Describe tells what decides whether clients are served by the answering host's instance, so that the caller can
-	// compare it with its own. An agent of an earlier release does not know the call, which is no error.
+	// Describe returns the configuration that determines whether clients can use this host's instance, so that the caller
+	// can detect drift. Agents of earlier releases do not implement it, which is not an error.
 	Describe(ctx context.Context, in *DescribeRequest, opts ...grpc.CallOption) (*DescribeResponse, error)
-	// Password tells with what the caller's database logs in at the answering host's, so that nobody has to carry it there.
-	// Only the pair's other host is told, and only if it has proved its name. An agent of an earlier release does not know
-	// the call.
+	// Password returns the replication password for this host's database, so that operators need not copy it. Only the
+	// pair's other host may call it, and it must be authenticated. Agents of earlier releases do not implement it.
 	Password(ctx context.Context, in *PasswordRequest, opts ...grpc.CallOption) (*PasswordResponse, error)
 }
 
@@ -86,16 +85,15 @@ func (c *partnerServiceClient) Password(ctx context.Context, in *PasswordRequest
 // All implementations must embed UnimplementedPartnerServiceServer
 // for forward compatibility.
 //
-// PartnerService is what the agents of a pair's two hosts call on each other.
+// PartnerService is the API between the agents of a pair's two hosts.
 type PartnerServiceServer interface {
 	// Link carries all pairs that two hosts share. The first request is a hello.
 	Link(grpc.BidiStreamingServer[LinkRequest, LinkResponse]) error
-	// Describe tells what decides whether clients are served by the answering host's instance, so that the caller can
-	// compare it with its own. An agent of an earlier release does not know the call, which is no error.
+	// Describe returns the configuration that determines whether clients can use this host's instance, so that the caller
+	// can detect drift. Agents of earlier releases do not implement it, which is not an error.
 	Describe(context.Context, *DescribeRequest) (*DescribeResponse, error)
-	// Password tells with what the caller's database logs in at the answering host's, so that nobody has to carry it there.
-	// Only the pair's other host is told, and only if it has proved its name. An agent of an earlier release does not know
-	// the call.
+	// Password returns the replication password for this host's database, so that operators need not copy it. Only the
+	// pair's other host may call it, and it must be authenticated. Agents of earlier releases do not implement it.
 	Password(context.Context, *PasswordRequest) (*PasswordResponse, error)
 	mustEmbedUnimplementedPartnerServiceServer()
 }

@@ -26,7 +26,7 @@ type RelayRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node that relays; in the first message.
 	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	// In the order in which they came.
+	// In arrival order.
 	Requests      []*RelayedRequest `protobuf:"bytes,2,rep,name=requests,proto3" json:"requests,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -81,7 +81,7 @@ type RelayedRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Number of the session; unique for the life of the stream.
 	Session uint64 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
-	// One of them.
+	// The payload.
 	//
 	// Types that are valid to be assigned to Message:
 	//
@@ -169,7 +169,7 @@ type isRelayedRequest_Message interface {
 }
 
 type RelayedRequest_Hello struct {
-	// The session begins: its agent's hello, whose reads_same speaks of the node that relays.
+	// Opens the session with the agent's Hello. Here, reads_same refers to the relaying node.
 	Hello *Hello `protobuf:"bytes,2,opt,name=hello,proto3,oneof"`
 }
 
@@ -189,14 +189,14 @@ func (*RelayedRequest_Heartbeat) isRelayedRequest_Message() {}
 
 func (*RelayedRequest_End) isRelayedRequest_Message() {}
 
-// SessionEnd says that a session is over.
+// SessionEnd closes a session.
 type SessionEnd struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Why, for programs; empty if the agent left.
+	// Machine-readable reason; empty if the agent left.
 	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Why, for people.
+	// Human-readable reason.
 	Detail string `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
-	// What can be done about it, for people.
+	// Suggested remedy.
 	Do            string `protobuf:"bytes,3,opt,name=do,proto3" json:"do,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -258,7 +258,7 @@ type RelayResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// In the order in which they are to be sent.
 	Responses []*RelayedResponse `protobuf:"bytes,1,rep,name=responses,proto3" json:"responses,omitempty"`
-	// The leader reads heartbeats that say only that nothing is new; in the first message. Only earlier releases set it.
+	// The leader supports Heartbeat.same. Set in the first message, and only by earlier releases.
 	ReadsSame     bool `protobuf:"varint,2,opt,name=reads_same,json=readsSame,proto3" json:"reads_same,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -313,7 +313,7 @@ type RelayedResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Number of the session.
 	Session uint64 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
-	// One of them.
+	// The payload.
 	//
 	// Types that are valid to be assigned to Message:
 	//

@@ -26,12 +26,12 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// RelayService is what the nodes of a witness call on each other.
+// RelayService is the API between witness nodes.
 type RelayServiceClient interface {
-	// Relay carries the agent sessions of a follower to the leader, in batches. It ends with the leader's term:
-	// the follower then opens the same sessions with the next leader, and no agent notices. The leader's first
-	// response has no batch and says that it hears the relay. What is received
-	// here is received when the leader receives it; a relay adds nothing of its own to a message.
+	// Relay forwards a follower's agent sessions to the leader in batches. The stream ends with the leader's term; the
+	// follower then reopens the sessions with the next leader, transparently to agents. The leader's first response has
+	// no batch and acknowledges the stream. A message counts as received when it reaches the leader, and the relay adds
+	// nothing to it.
 	Relay(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[RelayRequest, RelayResponse], error)
 }
 
@@ -60,12 +60,12 @@ type RelayService_RelayClient = grpc.BidiStreamingClient[RelayRequest, RelayResp
 // All implementations must embed UnimplementedRelayServiceServer
 // for forward compatibility.
 //
-// RelayService is what the nodes of a witness call on each other.
+// RelayService is the API between witness nodes.
 type RelayServiceServer interface {
-	// Relay carries the agent sessions of a follower to the leader, in batches. It ends with the leader's term:
-	// the follower then opens the same sessions with the next leader, and no agent notices. The leader's first
-	// response has no batch and says that it hears the relay. What is received
-	// here is received when the leader receives it; a relay adds nothing of its own to a message.
+	// Relay forwards a follower's agent sessions to the leader in batches. The stream ends with the leader's term; the
+	// follower then reopens the sessions with the next leader, transparently to agents. The leader's first response has
+	// no batch and acknowledges the stream. A message counts as received when it reaches the leader, and the relay adds
+	// nothing to it.
 	Relay(grpc.BidiStreamingServer[RelayRequest, RelayResponse]) error
 	mustEmbedUnimplementedRelayServiceServer()
 }

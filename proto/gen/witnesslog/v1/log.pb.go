@@ -4,28 +4,27 @@
 // 	protoc        (unknown)
 // source: witnesslog/v1/log.proto
 
-// Package witnesslog.v1 is what the witness's nodes write to disk and send to each other: the entries of the
-// replicated log and the snapshots that replace them. It is private: agents and clients speak witness.v1.
+// Package witnesslog.v1 defines the Raft log entries and snapshots that witness nodes store and replicate. It is
+// private: agents and clients use witness.v1.
 //
-// Two rules keep three nodes of neighbouring releases in one state. A number is never reused, for a log is
-// read by every later release. And nothing here is ever skipped: a node that meets a field, a command or an
-// enum value which it does not know stops and asks to be upgraded, for if it went on it would hold another
-// state than its peers. A new field or command is therefore proposed only once every node knows it.
+// Two rules keep nodes of adjacent releases consistent. First, a number is never reused, because every later release
+// must read the log. Second, nothing is skipped: a node that encounters an unknown field, command or enum value stops
+// and asks for an upgrade, because its state would otherwise diverge. A new field or command is therefore proposed only
+// once every node supports it.
 //
-// How that is known: what was added since the first release has a level, below, and each node says on its API
-// which level it reads. A leader that has heard of all members of the log that they read a level proposes a Raise
-// to it, and nothing of that level is proposed before the Raise is applied. From then on the log itself says that
-// its readers know the level: a node of an older release that is added later stops at the Raise.
+// Every addition since the first release has a format level, and each node reports the level it supports through its
+// API. Once all members support a level, the leader proposes a Raise. Nothing of that level is proposed until the Raise
+// is applied. A node of an older release that is added later stops at the Raise.
 //
 //   level 1: Raise, Delivered, Note.host, SnapshotHeader.level, SnapshotPart.cursor
-//   levels 2 and up: what says so below
+//   levels 2 and up: marked below
 //
-// On disk each entry is one format byte (1) and then an Entry. A snapshot is the eight bytes "WITNESS" and
-// the format byte, and then SnapshotParts, each behind its length and its CRC-32C (both four bytes, little
-// endian): first a header, last an end.
+// On disk, an entry is one format byte (1) followed by an Entry. A snapshot starts with eight bytes: "WITNESS" and the
+// format byte. SnapshotParts follow, each prefixed with its length and CRC-32C (four bytes each, little endian). The
+// first part is a header and the last is an end marker.
 //
-// Durations are int64 nanoseconds, as in the code that compares them. Wall-clock times are int64
-// milliseconds since 1970 and serve people only; no decision reads one.
+// Durations are int64 nanoseconds, as in the code that compares them. Wall-clock times are int64 milliseconds since
+// 1970 and are informational; no failover decision depends on them.
 
 package witnesslogv1
 
@@ -44,7 +43,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Right says on what the primary's service rests.
+// Right states whether the primary needs a write lease.
 type Right int32
 
 const (
@@ -52,7 +51,7 @@ const (
 	Right_RIGHT_UNSPECIFIED Right = 0
 	// No automatic promotion; the primary needs no lease.
 	Right_RIGHT_SOLE Right = 1
-	// A promotion is permitted; the primary serves only with a live lease.
+	// A promotion is permitted; the primary accepts writes only with a valid lease.
 	Right_RIGHT_LEASED Right = 2
 )
 
@@ -97,17 +96,17 @@ func (Right) EnumDescriptor() ([]byte, []int) {
 	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{0}
 }
 
-// Mode says who decides.
+// Mode selects automatic or manual failover.
 type Mode int32
 
 const (
-	// Refused by the rules, not by the format.
+	// Decodes, but is rejected by validation.
 	Mode_MODE_UNSPECIFIED Mode = 0
-	// The witness fails over by itself.
+	// The witness fails over automatically.
 	Mode_MODE_AUTOMATIC Mode = 1
-	// Only an operator moves the right.
+	// Only an operator changes the primary.
 	Mode_MODE_MANUAL Mode = 2
-	// As manual, and the witness says what it would have done.
+	// Like manual, but the witness records the actions it would have taken.
 	Mode_MODE_OBSERVE Mode = 3
 )
 
@@ -154,7 +153,7 @@ func (Mode) EnumDescriptor() ([]byte, []int) {
 	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{1}
 }
 
-// Stage is where a pair is in its life.
+// Stage is a pair's lifecycle stage.
 type Stage int32
 
 const (
@@ -215,11 +214,11 @@ func (Stage) EnumDescriptor() ([]byte, []int) {
 	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{2}
 }
 
-// ProcedureKind is what a procedure does (rule R13).
+// ProcedureKind is the type of a procedure (rule R13).
 type ProcedureKind int32
 
 const (
-	// Refused by the rules, not by the format.
+	// Decodes, but is rejected by validation.
 	ProcedureKind_PROCEDURE_KIND_UNSPECIFIED ProcedureKind = 0
 	// Unplanned, nothing lost.
 	ProcedureKind_PROCEDURE_KIND_FAILOVER ProcedureKind = 1
@@ -231,7 +230,7 @@ const (
 	ProcedureKind_PROCEDURE_KIND_REINSTATE ProcedureKind = 4
 	// The pair is taken out of management.
 	ProcedureKind_PROCEDURE_KIND_REMOVE ProcedureKind = 5
-	// Both databases start anew, one after the other. Of level 3.
+	// Both databases restart, one after the other. Since level 3.
 	ProcedureKind_PROCEDURE_KIND_RESTART ProcedureKind = 6
 )
 
@@ -284,23 +283,23 @@ func (ProcedureKind) EnumDescriptor() ([]byte, []int) {
 	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{3}
 }
 
-// ProcedureStep is what a procedure waits for.
+// ProcedureStep is the condition that a procedure is waiting for.
 type ProcedureStep int32
 
 const (
-	// Refused by the rules, not by the format.
+	// Decodes, but is rejected by validation.
 	ProcedureStep_PROCEDURE_STEP_UNSPECIFIED ProcedureStep = 0
 	// The primary stops and releases its epoch.
 	ProcedureStep_PROCEDURE_STEP_RELEASE ProcedureStep = 1
-	// The primary's leases run out while none is granted.
+	// The primary's leases expire while none is granted.
 	ProcedureStep_PROCEDURE_STEP_WITHHOLD ProcedureStep = 2
 	// The fencing command cuts the old primary off.
 	ProcedureStep_PROCEDURE_STEP_FENCE ProcedureStep = 3
-	// The new primary serves.
+	// The new primary accepts writes.
 	ProcedureStep_PROCEDURE_STEP_PROMOTE ProcedureStep = 4
 	// The primary confirms that it is no longer managed.
 	ProcedureStep_PROCEDURE_STEP_UNMANAGE ProcedureStep = 5
-	// The mirror's database starts anew and follows. Of level 3.
+	// The mirror's database restarts and resumes replication. Since level 3.
 	ProcedureStep_PROCEDURE_STEP_RESTART ProcedureStep = 6
 )
 
@@ -353,19 +352,19 @@ func (ProcedureStep) EnumDescriptor() ([]byte, []int) {
 	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{4}
 }
 
-// CampaignKind is what a campaign does.
+// CampaignKind is the type of a campaign.
 type CampaignKind int32
 
 const (
-	// Refused by the rules, not by the format.
+	// Decodes, but is rejected by validation.
 	CampaignKind_CAMPAIGN_KIND_UNSPECIFIED CampaignKind = 0
-	// Primaries leave hosts, and no planned change brings one there.
+	// Moves primaries off hosts and blocks planned moves to those hosts.
 	CampaignKind_CAMPAIGN_KIND_DRAIN CampaignKind = 1
-	// What drains have moved away comes back.
+	// Moves back the primaries that drains moved away.
 	CampaignKind_CAMPAIGN_KIND_UNDRAIN CampaignKind = 2
-	// Both databases of each pair start anew.
+	// Both databases of each pair restart.
 	CampaignKind_CAMPAIGN_KIND_RESTART CampaignKind = 3
-	// A program runs on each host, while no primary is there.
+	// Runs a script on each host while it has no primary.
 	CampaignKind_CAMPAIGN_KIND_RUN CampaignKind = 4
 )
 
@@ -414,21 +413,21 @@ func (CampaignKind) EnumDescriptor() ([]byte, []int) {
 	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{5}
 }
 
-// CampaignState is how far a step of a campaign has come.
+// CampaignState is the progress of a step of a campaign.
 type CampaignState int32
 
 const (
-	// Refused by the rules, not by the format.
+	// Decodes, but is rejected by validation.
 	CampaignState_CAMPAIGN_STATE_UNSPECIFIED CampaignState = 0
-	// It has not begun.
+	// Not started.
 	CampaignState_CAMPAIGN_STATE_WAITING CampaignState = 1
-	// It is under way.
+	// In progress.
 	CampaignState_CAMPAIGN_STATE_BEGUN CampaignState = 2
-	// It did what was asked.
+	// Succeeded.
 	CampaignState_CAMPAIGN_STATE_DONE CampaignState = 3
-	// It was tried, and did not.
+	// Failed.
 	CampaignState_CAMPAIGN_STATE_FAILED CampaignState = 4
-	// It was never tried.
+	// Skipped.
 	CampaignState_CAMPAIGN_STATE_LEFT CampaignState = 5
 )
 
@@ -479,15 +478,15 @@ func (CampaignState) EnumDescriptor() ([]byte, []int) {
 	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{6}
 }
 
-// DrillDegree is how far a drill goes. Of level 4.
+// DrillDegree is the kind of drill. Since level 4.
 type DrillDegree int32
 
 const (
-	// Refused by the rules, not by the format.
+	// Decodes, but is rejected by validation.
 	DrillDegree_DRILL_DEGREE_UNSPECIFIED DrillDegree = 0
 	// A switchover to the mirror and back.
 	DrillDegree_DRILL_DEGREE_SWITCHOVER DrillDegree = 1
-	// The primary's agent falls silent, as if its host were lost.
+	// The primary's agent stops communicating, as if its host were lost.
 	DrillDegree_DRILL_DEGREE_PLUG DrillDegree = 2
 )
 
@@ -532,11 +531,11 @@ func (DrillDegree) EnumDescriptor() ([]byte, []int) {
 	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{7}
 }
 
-// DrillStep is what a drill waits for. Of level 4.
+// DrillStep is the condition that a drill is waiting for. Since level 4.
 type DrillStep int32
 
 const (
-	// Refused by the rules, not by the format.
+	// Decodes, but is rejected by validation.
 	DrillStep_DRILL_STEP_UNSPECIFIED DrillStep = 0
 	// The writer's first row is acknowledged.
 	DrillStep_DRILL_STEP_WRITER DrillStep = 1
@@ -546,7 +545,7 @@ const (
 	DrillStep_DRILL_STEP_RETURN DrillStep = 3
 	// The former primary is primary again.
 	DrillStep_DRILL_STEP_HOME DrillStep = 4
-	// The writer has looked its rows up, and the pair is armed.
+	// The writer has verified its rows, and the pair is armed.
 	DrillStep_DRILL_STEP_COUNT DrillStep = 5
 )
 
@@ -618,7 +617,7 @@ type Entry struct {
 	//	*Entry_StepCampaign
 	//	*Entry_EndCampaign
 	Body isEntry_Body `protobuf_oneof:"body"`
-	// Who asked for the change. Without a body it records what was asked for elsewhere. Of level 2.
+	// Who requested the change. Without a body, it records a request that was handled elsewhere. Since level 2.
 	Audit         *Audit `protobuf:"bytes,7,opt,name=audit,proto3" json:"audit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -810,7 +809,7 @@ type Entry_RemoveNode struct {
 }
 
 type Entry_Raise struct {
-	// Everybody reads what a newer release writes.
+	// Raises the format level.
 	Raise *Raise `protobuf:"bytes,5,opt,name=raise,proto3,oneof"`
 }
 
@@ -820,37 +819,37 @@ type Entry_Delivered struct {
 }
 
 type Entry_SetLabels struct {
-	// A pair gets other labels. Of level 2.
+	// A pair gets other labels. Since level 2.
 	SetLabels *SetLabels `protobuf:"bytes,8,opt,name=set_labels,json=setLabels,proto3,oneof"`
 }
 
 type Entry_CreateToken struct {
-	// A host may enroll. Of level 2.
+	// Creates an enrollment token. Since level 2.
 	CreateToken *CreateToken `protobuf:"bytes,9,opt,name=create_token,json=createToken,proto3,oneof"`
 }
 
 type Entry_UseToken struct {
-	// A host enrolls. Of level 2.
+	// A host enrolls. Since level 2.
 	UseToken *UseToken `protobuf:"bytes,10,opt,name=use_token,json=useToken,proto3,oneof"`
 }
 
 type Entry_RevokeToken struct {
-	// A host may not enroll after all. Of level 2.
+	// Revokes an enrollment token. Since level 2.
 	RevokeToken *RevokeToken `protobuf:"bytes,11,opt,name=revoke_token,json=revokeToken,proto3,oneof"`
 }
 
 type Entry_StartCampaign struct {
-	// A campaign begins. Of level 4.
+	// A campaign begins. Since level 4.
 	StartCampaign *Campaign `protobuf:"bytes,12,opt,name=start_campaign,json=startCampaign,proto3,oneof"`
 }
 
 type Entry_StepCampaign struct {
-	// A campaign has come on with what no pair's record shows. Of level 4.
+	// Records campaign progress that no pair's record reflects. Since level 4.
 	StepCampaign *StepCampaign `protobuf:"bytes,13,opt,name=step_campaign,json=stepCampaign,proto3,oneof"`
 }
 
 type Entry_EndCampaign struct {
-	// A campaign ends. Of level 4.
+	// A campaign ends. Since level 4.
 	EndCampaign *EndCampaign `protobuf:"bytes,14,opt,name=end_campaign,json=endCampaign,proto3,oneof"`
 }
 
@@ -880,7 +879,7 @@ func (*Entry_StepCampaign) isEntry_Body() {}
 
 func (*Entry_EndCampaign) isEntry_Body() {}
 
-// PairCommand is a proposed change of one pair. Every node judges it by itself, from these fields alone.
+// PairCommand is a proposed change to one pair. Every node validates it independently, from these fields alone.
 type PairCommand struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The pair's id, without which a replay cannot find the record.
@@ -889,7 +888,7 @@ type PairCommand struct {
 	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The leader's term at the decision: each node compares it with the term of the log entry (rule R6).
 	Term uint64 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
-	// The leader's wall clock at the decision; durable because every node must tell the same history.
+	// The leader's wall clock at the decision; stored so that every node has the same history.
 	AtMs int64 `protobuf:"varint,4,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
 	// What the command changes. One message for each, never reused.
 	//
@@ -1195,7 +1194,7 @@ type PairCommand_Create struct {
 }
 
 type PairCommand_Announce struct {
-	// What a host's agent says of itself.
+	// Updates a member's description.
 	Announce *Announce `protobuf:"bytes,11,opt,name=announce,proto3,oneof"`
 }
 
@@ -1205,12 +1204,12 @@ type PairCommand_Begin struct {
 }
 
 type PairCommand_Arm struct {
-	// The right becomes leased.
+	// Sets RIGHT_LEASED.
 	Arm *Arm `protobuf:"bytes,13,opt,name=arm,proto3,oneof"`
 }
 
 type PairCommand_Expose struct {
-	// The right becomes sole.
+	// Sets RIGHT_SOLE.
 	Expose *Expose `protobuf:"bytes,14,opt,name=expose,proto3,oneof"`
 }
 
@@ -1235,7 +1234,7 @@ type PairCommand_SetPolicy struct {
 }
 
 type PairCommand_LowerLongest struct {
-	// No longer lease is outstanding any more.
+	// Lowers the bound on outstanding leases.
 	LowerLongest *LowerLongest `protobuf:"bytes,19,opt,name=lower_longest,json=lowerLongest,proto3,oneof"`
 }
 
@@ -1245,7 +1244,7 @@ type PairCommand_StartProcedure struct {
 }
 
 type PairCommand_StepProcedure struct {
-	// A procedure goes on.
+	// A procedure advances.
 	StepProcedure *StepProcedure `protobuf:"bytes,21,opt,name=step_procedure,json=stepProcedure,proto3,oneof"`
 }
 
@@ -1270,32 +1269,32 @@ type PairCommand_Adopt struct {
 }
 
 type PairCommand_Note struct {
-	// The history gets a line.
+	// Appends an event to the history.
 	Note *Note `protobuf:"bytes,26,opt,name=note,proto3,oneof"`
 }
 
 type PairCommand_Share struct {
-	// Other settings and login rules for both hosts. Of level 3.
+	// Changes the shared settings and pg_hba.conf rules. Since level 3.
 	Share *Share `protobuf:"bytes,27,opt,name=share,proto3,oneof"`
 }
 
 type PairCommand_SettleShared struct {
-	// These are kept or taken back. Of level 3.
+	// Confirms or rolls back a Share. Since level 3.
 	SettleShared *SettleShared `protobuf:"bytes,28,opt,name=settle_shared,json=settleShared,proto3,oneof"`
 }
 
 type PairCommand_StartDrill struct {
-	// A drill begins. Of level 4.
+	// A drill begins. Since level 4.
 	StartDrill *StartDrill `protobuf:"bytes,29,opt,name=start_drill,json=startDrill,proto3,oneof"`
 }
 
 type PairCommand_StepDrill struct {
-	// A drill goes on, or is given up. Of level 4.
+	// A drill advances, or is aborted. Since level 4.
 	StepDrill *StepDrill `protobuf:"bytes,30,opt,name=step_drill,json=stepDrill,proto3,oneof"`
 }
 
 type PairCommand_EndDrill struct {
-	// A drill ends. Of level 4.
+	// A drill ends. Since level 4.
 	EndDrill *EndDrill `protobuf:"bytes,31,opt,name=end_drill,json=endDrill,proto3,oneof"`
 }
 
@@ -1343,18 +1342,18 @@ func (*PairCommand_StepDrill) isPairCommand_Body() {}
 
 func (*PairCommand_EndDrill) isPairCommand_Body() {}
 
-// Create makes a new pair.
+// Create creates a pair.
 type Create struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What people call the pair; each node refuses a name that a live pair has.
+	// The pair's name; each node rejects a name that a live pair has.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The two hosts, in the order that the record keeps for ever.
+	// The two hosts, in the order that the record keeps forever.
 	Members []*Member `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"`
-	// The host that serves first.
+	// The initial primary.
 	Primary string `protobuf:"bytes,3,opt,name=primary,proto3" json:"primary,omitempty"`
-	// Who decides from the start.
+	// Initial failover mode.
 	Mode Mode `protobuf:"varint,4,opt,name=mode,proto3,enum=witnesslog.v1.Mode" json:"mode,omitempty"`
-	// The timing that both agents will be told.
+	// The timing that both agents will be sent.
 	Policy *Policy `protobuf:"bytes,5,opt,name=policy,proto3" json:"policy,omitempty"`
 	// The operator, for the history.
 	By            string `protobuf:"bytes,6,opt,name=by,proto3" json:"by,omitempty"`
@@ -1434,10 +1433,10 @@ func (x *Create) GetBy() string {
 	return ""
 }
 
-// Announce records what a host's agent says of itself.
+// Announce records an agent's description of its member.
 type Announce struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The member as it now is; durable because the partner's agent is told these addresses by any leader.
+	// The updated member; stored so that any leader can send its addresses to the partner's agent.
 	Member        *Member `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1480,7 +1479,7 @@ func (x *Announce) GetMember() *Member {
 	return nil
 }
 
-// Begin ends the forming (rule R16). It needs no more than its place in the log.
+// Begin completes the forming stage (rule R16). It needs no fields.
 type Begin struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1517,10 +1516,10 @@ func (*Begin) Descriptor() ([]byte, []int) {
 	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{4}
 }
 
-// Arm makes the right leased (rule R8).
+// Arm sets RIGHT_LEASED (rule R8).
 type Arm struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The primary that asked; each node refuses it from any other host.
+	// The primary that asked; each node rejects it from any other host.
 	Host          string `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1563,12 +1562,12 @@ func (x *Arm) GetHost() string {
 	return ""
 }
 
-// Expose makes the right sole (rule R8).
+// Expose sets RIGHT_SOLE (rule R8).
 type Expose struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The primary that asked; each node refuses it from any other host.
+	// The primary that asked; each node rejects it from any other host.
 	Host string `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
-	// Why, for the history.
+	// The reason, recorded in the history.
 	Cause         string `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1618,18 +1617,18 @@ func (x *Expose) GetCause() string {
 	return ""
 }
 
-// Promote moves the right to the mirror with a new epoch.
+// Promote makes the mirror the primary in a new epoch.
 type Promote struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The host that was decided on; each node refuses it unless it is the mirror.
+	// The host that was decided on; each node rejects it unless it is the mirror.
 	To string `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"`
-	// The procedure that this belongs to, or that of the failover which it starts: a new leader goes on with it.
+	// Id of the enclosing procedure, or of the failover that this command starts, so that a new leader can resume it.
 	Procedure string `protobuf:"bytes,2,opt,name=procedure,proto3" json:"procedure,omitempty"`
-	// That loss was accepted; each node refuses it unless the procedure accepts loss (rule R14).
+	// Whether loss was accepted; each node rejects it unless the procedure accepts loss (rule R14).
 	Forced bool `protobuf:"varint,3,opt,name=forced,proto3" json:"forced,omitempty"`
-	// Why, for the history.
+	// The reason, recorded in the history.
 	Cause string `protobuf:"bytes,4,opt,name=cause,proto3" json:"cause,omitempty"`
-	// What it has cost up to the decision: nobody can tell later. Of level 3.
+	// The impact up to the decision, which cannot be reconstructed later. Since level 3.
 	Toll          *Toll `protobuf:"bytes,5,opt,name=toll,proto3" json:"toll,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1700,18 +1699,18 @@ func (x *Promote) GetToll() *Toll {
 	return nil
 }
 
-// Toll is what a change of primary costs clients.
+// Toll is the write downtime and data loss caused by a change of primary.
 type Toll struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// For how long nobody has served.
+	// Write downtime.
 	OutageNs int64 `protobuf:"varint,1,opt,name=outage_ns,json=outageNs,proto3" json:"outage_ns,omitempty"`
-	// It was longer.
+	// outage_ns is a lower bound.
 	OutageMore bool `protobuf:"varint,2,opt,name=outage_more,json=outageMore,proto3" json:"outage_more,omitempty"`
-	// How much time's worth of acknowledged commits is lost.
+	// Time span of the acknowledged commits lost.
 	LossNs int64 `protobuf:"varint,3,opt,name=loss_ns,json=lossNs,proto3" json:"loss_ns,omitempty"`
-	// It may be more.
+	// loss_ns may be understated.
 	LossMore bool `protobuf:"varint,4,opt,name=loss_more,json=lossMore,proto3" json:"loss_more,omitempty"`
-	// How much of the old primary's log that is, as its engine counts.
+	// Amount of the old primary's WAL or binlog that was lost, in the engine's unit.
 	Log           uint64 `protobuf:"varint,5,opt,name=log,proto3" json:"log,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1782,7 +1781,7 @@ func (x *Toll) GetLog() uint64 {
 	return 0
 }
 
-// Cost is what the last change of primary has cost. It is durable because people ask for it after a change of leader.
+// Cost is the impact of the last change of primary. It is stored so that it survives a leader change.
 type Cost struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The procedure that it belongs to: its end completes the cost.
@@ -1793,7 +1792,7 @@ type Cost struct {
 	To string `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
 	// The leader's wall clock at the decision: the rest of the outage counts from there.
 	AtMs int64 `protobuf:"varint,4,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
-	// The new primary has served, so the cost is complete.
+	// The new primary has accepted writes, so the cost is complete.
 	Served bool `protobuf:"varint,5,opt,name=served,proto3" json:"served,omitempty"`
 	// The cost.
 	Toll          *Toll `protobuf:"bytes,6,opt,name=toll,proto3" json:"toll,omitempty"`
@@ -1873,10 +1872,10 @@ func (x *Cost) GetToll() *Toll {
 	return nil
 }
 
-// Reinstate gives the right back to the same primary with a new epoch (rule R9).
+// Reinstate re-promotes the same primary in a new epoch (rule R9).
 type Reinstate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Why, for the history.
+	// The reason, recorded in the history.
 	Cause         string `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1922,7 +1921,7 @@ func (x *Reinstate) GetCause() string {
 // SetMode pauses, resumes or observes.
 type SetMode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Who decides from now on; a new leader must know it before it decides anything.
+	// Failover mode from now on; a new leader must know it before it decides anything.
 	Mode Mode `protobuf:"varint,1,opt,name=mode,proto3,enum=witnesslog.v1.Mode" json:"mode,omitempty"`
 	// Who asked and why; the next operator reads it.
 	Pause         *Pause `protobuf:"bytes,2,opt,name=pause,proto3" json:"pause,omitempty"`
@@ -2029,10 +2028,10 @@ func (x *SetPolicy) GetBy() string {
 	return ""
 }
 
-// LowerLongest says that no lease longer than the policy's is outstanding (rule R12).
+// LowerLongest records that no lease longer than the policy's is outstanding (rule R12).
 type LowerLongest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The new longest length: a new leader waits so long before it declares anything expired (rule R4).
+	// The new bound. A new leader waits this long before it treats a lease as expired (rule R4).
 	ToNs          int64 `protobuf:"varint,1,opt,name=to_ns,json=toNs,proto3" json:"to_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2124,13 +2123,13 @@ func (x *StartProcedure) GetProcedure() *Procedure {
 // StepProcedure moves a procedure to its next step.
 type StepProcedure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The procedure that is meant; each node refuses it for any other.
+	// The procedure's id; each node rejects a mismatch.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// What is waited for now; a new leader resumes here.
+	// The current step; a new leader resumes here.
 	Step ProcedureStep `protobuf:"varint,2,opt,name=step,proto3,enum=witnesslog.v1.ProcedureStep" json:"step,omitempty"`
 	// How long the step may last; a new leader counts it again from its own start.
 	TimeoutNs int64 `protobuf:"varint,3,opt,name=timeout_ns,json=timeoutNs,proto3" json:"timeout_ns,omitempty"`
-	// Why, for the history.
+	// The reason, recorded in the history.
 	Cause         string `protobuf:"bytes,4,opt,name=cause,proto3" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2197,13 +2196,13 @@ func (x *StepProcedure) GetCause() string {
 // EndProcedure ends a procedure.
 type EndProcedure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The procedure that is meant; each node refuses it for any other.
+	// The procedure's id; each node rejects a mismatch.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Whether it did what was asked: a client that waits on the id asks any node.
+	// Whether it succeeded: a client that waits on the id asks any node.
 	Done bool `protobuf:"varint,2,opt,name=done,proto3" json:"done,omitempty"`
-	// Why not, by the stable name that clients switch on.
+	// Stable, machine-readable failure reason.
 	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
-	// How it ended, as a sentence.
+	// Human-readable result.
 	Detail        string `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2267,7 +2266,7 @@ func (x *EndProcedure) GetDetail() string {
 	return ""
 }
 
-// ReplaceMirror puts another host in the mirror's place (rule R16).
+// ReplaceMirror replaces the mirror with another host (rule R16).
 type ReplaceMirror struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The new mirror.
@@ -2325,7 +2324,7 @@ func (x *ReplaceMirror) GetBy() string {
 // Remove makes the pair a tombstone (rule R16).
 type Remove struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Why, for the history.
+	// The reason, recorded in the history.
 	Cause         string `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2375,9 +2374,9 @@ type Adopt struct {
 	Epoch uint64 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// The primary of the highest epoch reported.
 	Primary string `protobuf:"bytes,2,opt,name=primary,proto3" json:"primary,omitempty"`
-	// On whose word, for the history.
+	// The evidence for the decision, for the history.
 	Cause string `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
-	// The epoch was begun by a host, on an operator's word (rule R18). Of level 5.
+	// An operator started the epoch on the host (rule R18). Since level 5.
 	Override      bool `protobuf:"varint,40,opt,name=override,proto3" json:"override,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2441,16 +2440,16 @@ func (x *Adopt) GetOverride() bool {
 	return false
 }
 
-// Note writes a line into the history, and changes nothing that a decision rests on.
+// Note appends an event to the history. It affects no decision.
 type Note struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The fact's stable name.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The fact, as a sentence.
 	Cause string `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
-	// The host that it is about; empty for the primary. Of level 1.
+	// The host that it is about; empty for the primary. Since level 1.
 	Host string `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
-	// What an outage without a change of primary has cost; it becomes the pair's last cost. Of level 5.
+	// What an outage without a change of primary has cost; it becomes the pair's last cost. Since level 5.
 	Toll          *Toll `protobuf:"bytes,4,opt,name=toll,proto3" json:"toll,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2514,12 +2513,12 @@ func (x *Note) GetToll() *Toll {
 	return nil
 }
 
-// Share gives both hosts other settings and login rules. They are on trial until SettleShared.
+// Share changes the settings and pg_hba.conf rules of both hosts. The change is provisional until SettleShared.
 type Share struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// All settings from now on, sorted by name.
 	Settings []*Setting `protobuf:"bytes,1,rep,name=settings,proto3" json:"settings,omitempty"`
-	// All login rules from now on, in their order.
+	// All pg_hba.conf rules from now on, in their order.
 	Logins []*Login `protobuf:"bytes,2,rep,name=logins,proto3" json:"logins,omitempty"`
 	// The operator, for the history.
 	By            string `protobuf:"bytes,3,opt,name=by,proto3" json:"by,omitempty"`
@@ -2578,12 +2577,12 @@ func (x *Share) GetBy() string {
 	return ""
 }
 
-// SettleShared ends the trial of a pair's shared settings and login rules.
+// SettleShared confirms or rolls back a provisional Share.
 type SettleShared struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// They are kept; else those before them are in force again: a host has refused one.
+	// True confirms the change. False rolls it back, because a host rejected part of it.
 	Keep bool `protobuf:"varint,1,opt,name=keep,proto3" json:"keep,omitempty"`
-	// Why, for the history.
+	// The reason, recorded in the history.
 	Cause         string `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2636,7 +2635,7 @@ func (x *SettleShared) GetCause() string {
 // DrillWindow is when a pair is drilled once a week, in UTC.
 type DrillWindow struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How far the drill goes.
+	// The kind of drill.
 	Degree DrillDegree `protobuf:"varint,1,opt,name=degree,proto3,enum=witnesslog.v1.DrillDegree" json:"degree,omitempty"`
 	// The day on which the window opens, 1 is Monday.
 	Day uint32 `protobuf:"varint,2,opt,name=day,proto3" json:"day,omitempty"`
@@ -2706,28 +2705,28 @@ func (x *DrillWindow) GetTo() uint32 {
 	return 0
 }
 
-// Drill is a rehearsal that is under way. It is durable so that a new leader goes on with it, or ends it.
+// Drill is a rehearsal in progress. It is durable so that a new leader resumes it, or ends it.
 type Drill struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Unique for ever.
+	// Unique id, never reused.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// How far it goes.
+	// The kind of drill.
 	Degree DrillDegree `protobuf:"varint,2,opt,name=degree,proto3,enum=witnesslog.v1.DrillDegree" json:"degree,omitempty"`
-	// What it waits for.
+	// The current step.
 	Step DrillStep `protobuf:"varint,3,opt,name=step,proto3,enum=witnesslog.v1.DrillStep" json:"step,omitempty"`
 	// The epoch in which the step began: any other change of primary ends the drill.
 	Epoch uint64 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// The primary of before, to which it comes back.
+	// The original primary, to which the drill fails back.
 	Home string `protobuf:"bytes,5,opt,name=home,proto3" json:"home,omitempty"`
-	// The mirror of before, on whose host the writer is.
+	// The original mirror, whose host runs the test writer.
 	Writer string `protobuf:"bytes,6,opt,name=writer,proto3" json:"writer,omitempty"`
 	// The operator; empty for the witness itself.
 	By string `protobuf:"bytes,7,opt,name=by,proto3" json:"by,omitempty"`
-	// Why, in the operator's words.
+	// The reason given by the requester.
 	Reason string `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
-	// When it started, for people.
+	// When it started, for display.
 	StartedMs int64 `protobuf:"varint,9,opt,name=started_ms,json=startedMs,proto3" json:"started_ms,omitempty"`
-	// Why it ends before its time; absent: it does not.
+	// Why the drill is being aborted; absent otherwise.
 	Trouble       *Trouble `protobuf:"bytes,10,opt,name=trouble,proto3" json:"trouble,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2833,12 +2832,12 @@ func (x *Drill) GetTrouble() *Trouble {
 	return nil
 }
 
-// Trouble is why something ends before its time.
+// Trouble is the reason for an abort.
 type Trouble struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The stable name that clients switch on.
 	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The same as a sentence.
+	// Human-readable reason.
 	Detail        string `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2937,13 +2936,13 @@ func (x *StartDrill) GetDrill() *Drill {
 // StepDrill moves a drill to its next step.
 type StepDrill struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The drill that is meant; each node refuses it for any other.
+	// The drill's id; each node rejects a mismatch.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// What is waited for now.
+	// The current step.
 	Step DrillStep `protobuf:"varint,2,opt,name=step,proto3,enum=witnesslog.v1.DrillStep" json:"step,omitempty"`
-	// Why it is given up; absent: it is not.
+	// Why it is aborted; absent: it is not.
 	Trouble *Trouble `protobuf:"bytes,3,opt,name=trouble,proto3" json:"trouble,omitempty"`
-	// Why, for the history.
+	// The reason, recorded in the history.
 	Cause         string `protobuf:"bytes,4,opt,name=cause,proto3" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3010,13 +3009,13 @@ func (x *StepDrill) GetCause() string {
 // EndDrill ends a drill.
 type EndDrill struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The drill that is meant; each node refuses it for any other.
+	// The drill's id; each node rejects a mismatch.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Whether it came to its end, and nothing was lost.
+	// Whether the drill completed without data loss.
 	Done bool `protobuf:"varint,2,opt,name=done,proto3" json:"done,omitempty"`
-	// How it ended, as a sentence.
+	// Human-readable result.
 	Detail string `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
-	// What it has measured, as JSON: the chain over the events has it to the letter.
+	// The measurements as JSON. The event hash chain covers these exact bytes.
 	Measured      string `protobuf:"bytes,4,opt,name=measured,proto3" json:"measured,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3080,14 +3079,14 @@ func (x *EndDrill) GetMeasured() string {
 	return ""
 }
 
-// Shared is what an operator set for both hosts of a pair.
+// Shared is the configuration shared by both hosts of a pair.
 type Shared struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The pair's revision since which it is so: hosts say which one they have.
+	// The pair's revision at the last configuration change. Hosts report the revision they have.
 	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	// Settings of the database, sorted by name.
 	Settings []*Setting `protobuf:"bytes,2,rep,name=settings,proto3" json:"settings,omitempty"`
-	// Login rules, in their order.
+	// pg_hba.conf rules, in their order.
 	Logins        []*Login `protobuf:"bytes,3,rep,name=logins,proto3" json:"logins,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3199,10 +3198,10 @@ func (x *Setting) GetValue() string {
 	return ""
 }
 
-// Login is one login rule.
+// Login is one pg_hba.conf rule.
 type Login struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The rule as the database reads it; of PostgreSQL a line of pg_hba.conf.
+	// The rule as the database reads it; for PostgreSQL, a line of pg_hba.conf.
 	Rule          string `protobuf:"bytes,1,opt,name=rule,proto3" json:"rule,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3251,7 +3250,7 @@ type Restore struct {
 	// The new generation, the high part of every revision from now on, so that none of them was seen before.
 	// 0 stands for the one after the present: the entry can be written before the backup is read.
 	Generation uint64 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
-	// The wall clock of the restore; durable because every node must tell the same history.
+	// The wall clock of the restore; stored so that every node has the same history.
 	AtMs          int64 `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3304,7 +3303,7 @@ func (x *Restore) GetAtMs() int64 {
 // SetNode adds a witness node, or changes its addresses.
 type SetNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The node as it now is.
+	// The current state of the node.
 	Node          *Node `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3347,7 +3346,7 @@ func (x *SetNode) GetNode() *Node {
 	return nil
 }
 
-// RemoveNode takes a witness node out of the list that agents and clients are told.
+// RemoveNode removes a witness node from the list sent to agents and clients.
 type RemoveNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node's id.
@@ -3393,7 +3392,7 @@ func (x *RemoveNode) GetId() string {
 	return ""
 }
 
-// Raise says that every node reads what is of this level, so that it may be proposed.
+// Raise records that every node supports a format level, so entries of that level may be proposed.
 type Raise struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The level; it never falls.
@@ -3439,10 +3438,10 @@ func (x *Raise) GetLevel() uint32 {
 	return 0
 }
 
-// Delivered says how far webhooks have come in the history, so that the next leader goes on there.
+// Delivered records webhook delivery progress, so that the next leader can resume from it.
 type Delivered struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Those that have moved since; none of them ever moves back.
+	// The cursors that have advanced. A cursor never moves back.
 	Cursors       []*Cursor `protobuf:"bytes,1,rep,name=cursors,proto3" json:"cursors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3485,12 +3484,12 @@ func (x *Delivered) GetCursors() []*Cursor {
 	return nil
 }
 
-// Cursor is how far one webhook has come.
+// Cursor is the progress of one webhook.
 type Cursor struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The webhook, by its name in the configuration.
 	Webhook string `protobuf:"bytes,1,opt,name=webhook,proto3" json:"webhook,omitempty"`
-	// The last event that it is through with; 0 before the first.
+	// Sequence of the last processed event; 0 before the first.
 	Sequence      uint64 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3543,13 +3542,13 @@ func (x *Cursor) GetSequence() uint64 {
 // Token lets one host enroll, once. It is durable because any leader must know that it was used.
 type Token struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Names it in lists.
+	// The token's public id.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// SHA-256 of its secret: whoever reads the log cannot enroll with it.
+	// SHA-256 of the secret, so that access to the Raft log is not enough to enroll.
 	Hash []byte `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`
 	// The host that may use it.
 	Host string `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
-	// When it is void, by the wall clock.
+	// When the token expires, by the wall clock.
 	ExpiresMs     int64 `protobuf:"varint,4,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3613,7 +3612,7 @@ func (x *Token) GetExpiresMs() int64 {
 	return 0
 }
 
-// CreateToken makes a token, and drops those that have expired.
+// CreateToken creates a token, and drops those that have expired.
 type CreateToken struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The token.
@@ -3675,9 +3674,9 @@ type UseToken struct {
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// SHA-256 of the secret that was shown; each node compares it.
 	Hash []byte `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`
-	// The host that asks; each node refuses another's token.
+	// The host that asks; each node rejects another's token.
 	Host string `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
-	// The leader's wall clock: each node refuses a token that has expired by it.
+	// The leader's wall clock: each node rejects a token that has expired by it.
 	AtMs          int64 `protobuf:"varint,4,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3741,7 +3740,7 @@ func (x *UseToken) GetAtMs() int64 {
 	return 0
 }
 
-// RevokeToken makes a token void.
+// RevokeToken invalidates a token.
 type RevokeToken struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The token's id.
@@ -3787,10 +3786,10 @@ func (x *RevokeToken) GetId() string {
 	return ""
 }
 
-// SetLabels gives a pair other labels: they limit who may touch it, and say nothing to the protocol. Of level 2.
+// SetLabels replaces a pair's labels. They restrict access and do not affect the protocol. Since level 2.
 type SetLabels struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The pair's id; each node refuses an unknown one.
+	// The pair's id; each node rejects an unknown one.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	// All of its labels from now on, sorted.
 	Labels        []*Label `protobuf:"bytes,2,rep,name=labels,proto3" json:"labels,omitempty"`
@@ -3888,18 +3887,18 @@ func (x *Label) GetText() string {
 	return ""
 }
 
-// Audit records a change that somebody asked for, and what became of it. Of level 2.
+// Audit records a requested change and its result. Since level 2.
 type Audit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The leader's wall clock at the answer; durable because every node must tell the same history.
+	// The leader's wall clock at the answer; stored so that every node has the same history.
 	AtMs int64 `protobuf:"varint,1,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
 	// The pair's id; empty: the change is of the witness itself, or the pair was not found.
 	Pair string `protobuf:"bytes,2,opt,name=pair,proto3" json:"pair,omitempty"`
-	// The pair as the asker called it: the pair may be gone.
+	// The pair as the caller called it: the pair may be gone.
 	PairName string `protobuf:"bytes,3,opt,name=pair_name,json=pairName,proto3" json:"pair_name,omitempty"`
-	// Who asked, as the certificate says.
+	// The caller's identity, from its certificate.
 	By string `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`
-	// What was asked, and how it came out.
+	// The request and its result.
 	Asked         *Asked `protobuf:"bytes,5,opt,name=asked,proto3" json:"asked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3977,11 +3976,11 @@ type Asked struct {
 	Call string `protobuf:"bytes,1,opt,name=call,proto3" json:"call,omitempty"`
 	// The network address it came from.
 	From string `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
-	// The request as JSON, its texts cut where they are long.
+	// The request as JSON, with long strings truncated.
 	Request string `protobuf:"bytes,3,opt,name=request,proto3" json:"request,omitempty"`
 	// The pair's revision that the change was decided on.
 	BasedOn uint64 `protobuf:"varint,4,opt,name=based_on,json=basedOn,proto3" json:"based_on,omitempty"`
-	// OK, or the refusal's reason. Beside a body it is what became of that.
+	// OK, or the reason for a rejection. If the entry has a body, this is the result of applying it.
 	Outcome       string `protobuf:"bytes,5,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4052,31 +4051,31 @@ func (x *Asked) GetOutcome() string {
 	return ""
 }
 
-// Campaign is an order for many pairs, which the leader carries out a few at a time. It is durable so that the next leader
-// goes on with it, and so that what was moved can be brought back. Of level 4.
+// Campaign is a rolling operation that the leader runs on many pairs, a few at a time. It is stored so that the next
+// leader can resume it and primaries can be moved back. Since level 4.
 type Campaign struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its name for people and programs, over any change of leader.
+	// Id, stable across leader changes.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// What it does.
+	// The type of operation.
 	Kind CampaignKind `protobuf:"varint,2,opt,name=kind,proto3,enum=witnesslog.v1.CampaignKind" json:"kind,omitempty"`
-	// The hosts that it drains, or lets primaries back to.
+	// The hosts to drain or undrain.
 	Hosts []*CampaignHost `protobuf:"bytes,3,rep,name=hosts,proto3" json:"hosts,omitempty"`
 	// What the operator named instead of hosts, KEY=VALUE; empty: hosts.
 	Place string `protobuf:"bytes,4,opt,name=place,proto3" json:"place,omitempty"`
 	// The program that it runs, by its name in the agents' configurations.
 	Program string `protobuf:"bytes,5,opt,name=program,proto3" json:"program,omitempty"`
-	// How many pairs may be without a mirror at once because of it.
+	// Maximum number of pairs that the campaign leaves without a mirror at a time.
 	AtOnce uint64 `protobuf:"varint,6,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
-	// The operator: whoever finds a host drained must know whom to ask.
+	// The operator to contact about a drained host.
 	By string `protobuf:"bytes,7,opt,name=by,proto3" json:"by,omitempty"`
-	// Why, in the operator's words.
+	// The reason given by the requester.
 	Reason string `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
-	// When it started, for people.
+	// When it started, for display.
 	StartedMs int64 `protobuf:"varint,9,opt,name=started_ms,json=startedMs,proto3" json:"started_ms,omitempty"`
-	// What there is to do, and what has become of it.
+	// The steps and their states.
 	Steps []*CampaignStep `protobuf:"bytes,10,rep,name=steps,proto3" json:"steps,omitempty"`
-	// How it ended; absent while it is under way.
+	// The outcome; absent while it is in progress.
 	Outcome       *CampaignOutcome `protobuf:"bytes,11,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4235,18 +4234,18 @@ func (x *CampaignHost) GetHost() string {
 	return ""
 }
 
-// CampaignStep is what a campaign does with one pair, or on one host.
+// CampaignStep is a campaign's work on one pair or host.
 type CampaignStep struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The pair's id; empty: a program runs on the host.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	// The host that the primary leaves or goes back to, or that the program runs on.
 	Host string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
-	// How far it has come.
+	// The step's state.
 	State CampaignState `protobuf:"varint,3,opt,name=state,proto3,enum=witnesslog.v1.CampaignState" json:"state,omitempty"`
 	// Why it failed or was left, by the stable name that clients switch on.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The same as a sentence.
+	// Human-readable reason.
 	Detail        string `protobuf:"bytes,5,opt,name=detail,proto3" json:"detail,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4317,16 +4316,16 @@ func (x *CampaignStep) GetDetail() string {
 	return ""
 }
 
-// CampaignOutcome is how a campaign ended.
+// CampaignOutcome is the result of a campaign.
 type CampaignOutcome struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whether it did all that was asked.
+	// Whether it succeeded.
 	Done bool `protobuf:"varint,1,opt,name=done,proto3" json:"done,omitempty"`
-	// Why not, by the stable name that clients switch on.
+	// Stable, machine-readable failure reason.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	// How it ended, as a sentence.
+	// Human-readable result.
 	Detail string `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
-	// When it ended, for people.
+	// When it ended, for display.
 	EndedMs       int64 `protobuf:"varint,4,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4390,12 +4389,12 @@ func (x *CampaignOutcome) GetEndedMs() int64 {
 	return 0
 }
 
-// StepCampaign moves on a step that is no pair's procedure.
+// StepCampaign advances a step that is not a pair's procedure.
 type StepCampaign struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The campaign that is meant.
+	// The campaign's id.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// The step as it now is.
+	// The current state of the step.
 	Step          *CampaignStep `protobuf:"bytes,2,opt,name=step,proto3" json:"step,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4445,12 +4444,12 @@ func (x *StepCampaign) GetStep() *CampaignStep {
 	return nil
 }
 
-// EndCampaign ends a campaign. What is under way ends by itself; nothing begins any more.
+// EndCampaign ends a campaign. Steps in progress continue, but no new step starts.
 type EndCampaign struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The campaign that is meant.
+	// The campaign's id.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// How it ended.
+	// The outcome.
 	Outcome *CampaignOutcome `protobuf:"bytes,2,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	// The steps that could not be taken, and why.
 	Left          []*CampaignStep `protobuf:"bytes,3,rep,name=left,proto3" json:"left,omitempty"`
@@ -4577,20 +4576,20 @@ func (x *Node) GetApiAddress() string {
 // Member is one host's half of a pair.
 type Member struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The host by its agent's name; who is primary is said in these names.
+	// The host name from the agent's configuration. The primary is identified by this name.
 	Host string `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
 	// The database instance on that host: a host may hold several pairs.
 	Instance string `protobuf:"bytes,2,opt,name=instance,proto3" json:"instance,omitempty"`
 	// host:port of the agent's partner link: the partner must be reachable when the witness is not.
 	LinkAddress string `protobuf:"bytes,3,opt,name=link_address,json=linkAddress,proto3" json:"link_address,omitempty"`
-	// host:port of the database: the mirror follows it and the partner's gate forwards to it.
+	// host:port of the database, for replication and for the partner's proxy.
 	ServiceAddress string `protobuf:"bytes,4,opt,name=service_address,json=serviceAddress,proto3" json:"service_address,omitempty"`
 	// The kind of database: both copies must be of one kind, also when one host is away.
 	Engine string `protobuf:"bytes,5,opt,name=engine,proto3" json:"engine,omitempty"`
 	// The identity of the database: a host that comes back with another database must be recognised.
 	SystemId string `protobuf:"bytes,6,opt,name=system_id,json=systemId,proto3" json:"system_id,omitempty"`
-	// Where the host stands, KEY=VALUE each, sorted, separated by commas: who asks what the loss of a site would do must
-	// find the hosts that are down already. Of level 3.
+	// Topology labels as KEY=VALUE, sorted and comma-separated. Stored so that a prediction for the loss of a site
+	// includes hosts that are already down. Since level 3.
 	Place         string `protobuf:"bytes,7,opt,name=place,proto3" json:"place,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4681,23 +4680,23 @@ type Policy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The profile by name, or "custom": operators think in profiles.
 	Profile string `protobuf:"bytes,1,opt,name=profile,proto3" json:"profile,omitempty"`
-	// How often an agent reports: a new leader must know when silence begins.
+	// Heartbeat interval; a new leader needs it to detect unreachable hosts.
 	HeartbeatNs int64 `protobuf:"varint,2,opt,name=heartbeat_ns,json=heartbeatNs,proto3" json:"heartbeat_ns,omitempty"`
-	// The length of a lease: the wait that keeps two primaries apart.
+	// Lease duration; waiting for it prevents two primaries.
 	LeaseNs int64 `protobuf:"varint,3,opt,name=lease_ns,json=leaseNs,proto3" json:"lease_ns,omitempty"`
-	// The tail of a lease in which the holder has stopped: both agents must count the same.
+	// Safety margin: the holder stops this long before its lease expires. Both agents must use the same value.
 	GuardNs int64 `protobuf:"varint,4,opt,name=guard_ns,json=guardNs,proto3" json:"guard_ns,omitempty"`
-	// How long commits are held for a silent mirror: the bound that operators were promised.
+	// Maximum time that commits wait for an unreachable mirror.
 	MirrorTimeoutNs int64 `protobuf:"varint,5,opt,name=mirror_timeout_ns,json=mirrorTimeoutNs,proto3" json:"mirror_timeout_ns,omitempty"`
 	// How long a primary may take to release: a resumed procedure keeps to it.
 	ReleaseTimeoutNs int64 `protobuf:"varint,6,opt,name=release_timeout_ns,json=releaseTimeoutNs,proto3" json:"release_timeout_ns,omitempty"`
-	// How long a new primary may take to serve: a resumed procedure keeps to it.
+	// How long a new primary may take to accept writes: a resumed procedure keeps to it.
 	PromoteTimeoutNs int64 `protobuf:"varint,7,opt,name=promote_timeout_ns,json=promoteTimeoutNs,proto3" json:"promote_timeout_ns,omitempty"`
-	// How long clients may be without a primary: every node tells alike when that was missed. 0: 5 minutes. Of level 3.
+	// Recovery time objective; stored so that all nodes agree on when it was missed. 0: 5 minutes. Since level 3.
 	RtoNs int64 `protobuf:"varint,8,opt,name=rto_ns,json=rtoNs,proto3" json:"rto_ns,omitempty"`
-	// How much time's worth of commits may be lost, in the same way. 0: 5 minutes. Of level 3.
+	// Recovery point objective; stored for the same reason. 0: 5 minutes. Since level 3.
 	RpoNs int64 `protobuf:"varint,9,opt,name=rpo_ns,json=rpoNs,proto3" json:"rpo_ns,omitempty"`
-	// When the witness drills the pair by itself; absent: never. Of level 4.
+	// When the witness runs automatic drills; absent: never. Since level 4.
 	Drills        *DrillWindow `protobuf:"bytes,10,opt,name=drills,proto3" json:"drills,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4803,12 +4802,12 @@ func (x *Policy) GetDrills() *DrillWindow {
 	return nil
 }
 
-// Pause says who asked the witness not to decide, and why.
+// Pause records who paused automatic failover, and why.
 type Pause struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The operator: whoever finds the pair paused must know whom to ask.
+	// The operator to contact about the pause.
 	By string `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
-	// Why: whoever finds the pair paused must know whether it may be resumed.
+	// The reason, so that other operators can judge whether to resume.
 	Reason        string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4858,38 +4857,38 @@ func (x *Pause) GetReason() string {
 	return ""
 }
 
-// Procedure is what is under way, so that a new leader resumes it (rule R13).
+// Procedure is an operation in progress, stored so that a new leader can resume it (rule R13).
 type Procedure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The id that clients wait on, over any change of leader.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// What it does.
+	// The type of operation.
 	Kind ProcedureKind `protobuf:"varint,2,opt,name=kind,proto3,enum=witnesslog.v1.ProcedureKind" json:"kind,omitempty"`
-	// What it waits for: the place where a new leader resumes.
+	// The current step: the place where a new leader resumes.
 	Step ProcedureStep `protobuf:"varint,3,opt,name=step,proto3,enum=witnesslog.v1.ProcedureStep" json:"step,omitempty"`
 	// The epoch that it ends: a late step for another epoch is refused by it.
 	Epoch uint64 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// The host that is to serve when it is done.
+	// The host that is to accept writes when it is done.
 	Target string `protobuf:"bytes,5,opt,name=target,proto3" json:"target,omitempty"`
 	// How long the step may last, counted by each leader from when it first saw the step.
 	TimeoutNs int64 `protobuf:"varint,6,opt,name=timeout_ns,json=timeoutNs,proto3" json:"timeout_ns,omitempty"`
-	// That an operator accepted loss: a new leader must not have to ask again (rule R14).
+	// Whether an operator accepted loss: a new leader must not have to ask again (rule R14).
 	AcceptLoss bool `protobuf:"varint,7,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
 	// The host that an operator stated to be off: a statement that is acted on must be on record (rule R14).
 	HostOff string `protobuf:"bytes,8,opt,name=host_off,json=hostOff,proto3" json:"host_off,omitempty"`
 	// The operator, for the history.
 	By string `protobuf:"bytes,9,opt,name=by,proto3" json:"by,omitempty"`
-	// Why, for the history.
+	// The reason, recorded in the history.
 	Reason string `protobuf:"bytes,10,opt,name=reason,proto3" json:"reason,omitempty"`
-	// When it started, for people.
+	// When it started, for display.
 	StartedMs int64 `protobuf:"varint,11,opt,name=started_ms,json=startedMs,proto3" json:"started_ms,omitempty"`
-	// The labels that a pair must carry to be any business of the operator: a new leader must cut off nobody else's hosts.
-	// Of level 2.
+	// The labels that restrict the operator's access, so that a new leader fences no host outside that scope. Since level
+	// 2.
 	Limits []*Label `protobuf:"bytes,12,rep,name=limits,proto3" json:"limits,omitempty"`
-	// The run of the mirror's database that a restart ends: a new leader must not end the next one too. Of level 3.
+	// The run id of the mirror's database to restart, so that a new leader does not restart it twice. Since level 3.
 	Run string `protobuf:"bytes,13,opt,name=run,proto3" json:"run,omitempty"`
-	// The campaign that it is a step of: its end is the step's, in one entry, so that no leader takes the step twice. Of
-	// level 4.
+	// The campaign that this procedure is a step of. One entry completes both the procedure and the step, so no leader
+	// repeats the step. Since level 4.
 	Campaign      string `protobuf:"bytes,14,opt,name=campaign,proto3" json:"campaign,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5023,18 +5022,18 @@ func (x *Procedure) GetCampaign() string {
 	return ""
 }
 
-// Outcome is how the last procedure ended, kept so that a client which lost its connection still learns it.
+// Outcome is the result of the last procedure, kept so that a client which lost its connection still learns it.
 type Outcome struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The procedure as it was at its end.
 	Procedure *Procedure `protobuf:"bytes,1,opt,name=procedure,proto3" json:"procedure,omitempty"`
-	// Whether it did what was asked.
+	// Whether it succeeded.
 	Done bool `protobuf:"varint,2,opt,name=done,proto3" json:"done,omitempty"`
-	// Why not, by the stable name that clients switch on.
+	// Stable, machine-readable failure reason.
 	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
-	// How it ended, as a sentence.
+	// Human-readable result.
 	Detail string `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
-	// When it ended, for people.
+	// When it ended, for display.
 	EndedMs       int64 `protobuf:"varint,5,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5105,20 +5104,20 @@ func (x *Outcome) GetEndedMs() int64 {
 	return 0
 }
 
-// Pair is the record of one pair in a snapshot: what the log up to there had made of it.
+// Pair is the record of one pair as of the snapshot's index.
 type Pair struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The id, never reused: an agent's epoch file remembers it for as long as its host lives.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// What people call it.
+	// The pair's name.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Where it is in its life; a tombstone keeps the id taken.
+	// Lifecycle stage; a tombstone keeps the id taken.
 	Stage Stage `protobuf:"varint,3,opt,name=stage,proto3,enum=witnesslog.v1.Stage" json:"stage,omitempty"`
-	// The count of accepted commands: commands in the log behind the snapshot are compared with it (rule R6).
+	// The count of accepted commands: commands in the log after the snapshot are compared with it (rule R6).
 	Revision uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
-	// Who may serve, as a count that must never go back: the right rests on it.
+	// The epoch. It must never decrease, because write leases depend on it.
 	Epoch uint64 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// The host that may serve in this epoch.
+	// The host that may accept writes in this epoch.
 	Primary string `protobuf:"bytes,6,opt,name=primary,proto3" json:"primary,omitempty"`
 	// The host that may be promoted.
 	Mirror string `protobuf:"bytes,7,opt,name=mirror,proto3" json:"mirror,omitempty"`
@@ -5126,33 +5125,33 @@ type Pair struct {
 	Members []*Member `protobuf:"bytes,8,rep,name=members,proto3" json:"members,omitempty"`
 	// Whether a promotion is permitted: forgetting it could promote a mirror that misses commits.
 	Right Right `protobuf:"varint,9,opt,name=right,proto3,enum=witnesslog.v1.Right" json:"right,omitempty"`
-	// Who decides.
+	// Failover mode.
 	Mode Mode `protobuf:"varint,10,opt,name=mode,proto3,enum=witnesslog.v1.Mode" json:"mode,omitempty"`
 	// Who asked for this mode and why.
 	Pause *Pause `protobuf:"bytes,11,opt,name=pause,proto3" json:"pause,omitempty"`
-	// The timing that the agents were told.
+	// The timing that the agents were sent.
 	Policy *Policy `protobuf:"bytes,12,opt,name=policy,proto3" json:"policy,omitempty"`
 	// The longest lease that may be outstanding: a new leader's grace is as long (rules R4, R12).
 	LongestLeaseNs int64 `protobuf:"varint,13,opt,name=longest_lease_ns,json=longestLeaseNs,proto3" json:"longest_lease_ns,omitempty"`
-	// What is under way; absent if nothing is.
+	// The operation in progress; absent if none.
 	Procedure *Procedure `protobuf:"bytes,14,opt,name=procedure,proto3" json:"procedure,omitempty"`
 	// How the last procedure ended; absent before the first.
 	Last *Outcome `protobuf:"bytes,15,opt,name=last,proto3" json:"last,omitempty"`
-	// When the last command was accepted, for people.
+	// When the last command was accepted, for display.
 	ChangedMs int64 `protobuf:"varint,16,opt,name=changed_ms,json=changedMs,proto3" json:"changed_ms,omitempty"`
-	// When the present epoch was committed, for people.
+	// When the current epoch was committed, for display.
 	EpochChangedMs int64 `protobuf:"varint,17,opt,name=epoch_changed_ms,json=epochChangedMs,proto3" json:"epoch_changed_ms,omitempty"`
-	// What an operator set for both hosts; absent if nothing ever was. Of level 3.
+	// Configuration shared by both hosts; absent if never set. Since level 3.
 	Shared *Shared `protobuf:"bytes,18,opt,name=shared,proto3" json:"shared,omitempty"`
-	// What was in force before it, while it is on trial: any leader must be able to take it back. Of level 3.
+	// The previous configuration while a change is provisional, so that any leader can roll back. Since level 3.
 	Former *Shared `protobuf:"bytes,19,opt,name=former,proto3" json:"former,omitempty"`
-	// What the last change of primary has cost; absent before the first. Of level 3.
+	// What the last change of primary has cost; absent before the first. Since level 3.
 	Cost *Cost `protobuf:"bytes,20,opt,name=cost,proto3" json:"cost,omitempty"`
-	// The drill that is under way; absent if none is. Of level 4.
+	// The drill in progress; absent if none is. Since level 4.
 	Drill *Drill `protobuf:"bytes,21,opt,name=drill,proto3" json:"drill,omitempty"`
-	// When the last drill began: a leader must not begin this week's once more. Of level 4.
+	// When the last drill began: a leader must not begin this week's once more. Since level 4.
 	DrilledMs int64 `protobuf:"varint,22,opt,name=drilled_ms,json=drilledMs,proto3" json:"drilled_ms,omitempty"`
-	// The last drill that has ended did all that it was for. Of level 4.
+	// The last finished drill succeeded. Since level 4.
 	DrillDone     bool `protobuf:"varint,23,opt,name=drill_done,json=drillDone,proto3" json:"drill_done,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5349,29 +5348,28 @@ func (x *Pair) GetDrillDone() bool {
 	return false
 }
 
-// Event is one line of the history. The history is durable because an operator asks for it after the
-// failure that took the leader away.
+// Event is one history entry. The history is stored so that it survives the loss of the leader.
 type Event struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its number over all pairs, without gaps: a client that was cut off asks for what came after it.
 	Sequence uint64 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	// When, by the leader's wall clock, never before the event in front of it.
+	// The leader's wall-clock time; never earlier than that of the previous event.
 	AtMs int64 `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
 	// What happened, by its stable name.
 	Kind string `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The pair's id, which outlives the pair.
 	Pair string `protobuf:"bytes,4,opt,name=pair,proto3" json:"pair,omitempty"`
-	// The pair's name then: names may be given anew after a removal.
+	// The pair's name at the time; names can be reused after a removal.
 	PairName string `protobuf:"bytes,5,opt,name=pair_name,json=pairName,proto3" json:"pair_name,omitempty"`
 	// The revision that the record had afterwards, so that the line can be matched with a command.
 	Revision uint64 `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The epoch that the record had afterwards.
 	Epoch uint64 `protobuf:"varint,7,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// The host that it is about, if one.
+	// The host that it is about, if any.
 	Host string `protobuf:"bytes,8,opt,name=host,proto3" json:"host,omitempty"`
-	// The procedure that it belongs to, if one.
+	// The procedure that it belongs to, if any.
 	Procedure string `protobuf:"bytes,9,opt,name=procedure,proto3" json:"procedure,omitempty"`
-	// Why, as a sentence: it cannot be worked out later.
+	// Human-readable reason: it cannot be worked out later.
 	Cause string `protobuf:"bytes,10,opt,name=cause,proto3" json:"cause,omitempty"`
 	// The operator who asked; empty for the witness itself.
 	By string `protobuf:"bytes,11,opt,name=by,proto3" json:"by,omitempty"`
@@ -5504,11 +5502,11 @@ func (x *Event) GetHash() []byte {
 	return nil
 }
 
-// SnapshotPart is one piece of a snapshot. A snapshot comes in pieces so that neither side needs to hold the
-// whole of it in one message.
+// SnapshotPart is one part of a snapshot. A snapshot comes in parts so that neither side needs to hold the whole of it
+// in one message.
 type SnapshotPart struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What the piece holds. A piece without one was written by a newer release.
+	// What the part holds. A part without one was written by a newer release.
 	//
 	// Types that are valid to be assigned to Part:
 	//
@@ -5649,47 +5647,47 @@ type isSnapshotPart_Part interface {
 }
 
 type SnapshotPart_Header struct {
-	// The first piece.
+	// The first part.
 	Header *SnapshotHeader `protobuf:"bytes,1,opt,name=header,proto3,oneof"`
 }
 
 type SnapshotPart_Node struct {
-	// A witness node, in the order of ids.
+	// A witness node, sorted by id.
 	Node *Node `protobuf:"bytes,2,opt,name=node,proto3,oneof"`
 }
 
 type SnapshotPart_Pair struct {
-	// A pair or a tombstone, in the order of ids.
+	// A pair or a tombstone, sorted by id.
 	Pair *Pair `protobuf:"bytes,3,opt,name=pair,proto3,oneof"`
 }
 
 type SnapshotPart_Event struct {
-	// A line of the history, in the order of sequences.
+	// A history entry, sorted by sequence.
 	Event *Event `protobuf:"bytes,4,opt,name=event,proto3,oneof"`
 }
 
 type SnapshotPart_End struct {
-	// The last piece.
+	// The last part.
 	End *SnapshotEnd `protobuf:"bytes,5,opt,name=end,proto3,oneof"`
 }
 
 type SnapshotPart_Cursor struct {
-	// How far a webhook has come, in the order of names.
+	// A webhook's cursor, sorted by name.
 	Cursor *Cursor `protobuf:"bytes,6,opt,name=cursor,proto3,oneof"`
 }
 
 type SnapshotPart_Labels struct {
-	// The labels of a pair or tombstone, in the order of ids, behind the pairs.
+	// The labels of a pair or tombstone, sorted by id, after the pairs.
 	Labels *SetLabels `protobuf:"bytes,7,opt,name=labels,proto3,oneof"`
 }
 
 type SnapshotPart_Token struct {
-	// A token that is outstanding, in the order of ids.
+	// A token that is outstanding, sorted by id.
 	Token *Token `protobuf:"bytes,8,opt,name=token,proto3,oneof"`
 }
 
 type SnapshotPart_Campaign struct {
-	// A campaign, in the order in which they began, behind the pairs. Of level 4.
+	// A campaign, in the order in which they began, after the pairs. Since level 4.
 	Campaign *Campaign `protobuf:"bytes,9,opt,name=campaign,proto3,oneof"`
 }
 
@@ -5711,20 +5709,20 @@ func (*SnapshotPart_Token) isSnapshotPart_Part() {}
 
 func (*SnapshotPart_Campaign) isSnapshotPart_Part() {}
 
-// SnapshotHeader is what belongs to no pair.
+// SnapshotHeader holds the state that is not specific to a pair.
 type SnapshotHeader struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The index of the last log entry that the snapshot contains: none of these may be applied again.
 	AppliedIndex uint64 `protobuf:"varint,1,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
 	// How often the witness was restored: the revisions of new pairs begin with it (rule R15).
 	Generation uint64 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
-	// The number of the last event, so that numbers go on rising where no event is left.
+	// Sequence of the last event, so that numbering continues even if no events are retained.
 	LastSequence uint64 `protobuf:"varint,3,opt,name=last_sequence,json=lastSequence,proto3" json:"last_sequence,omitempty"`
 	// The time of the last event, so that the history never goes backwards.
 	LastAtMs int64 `protobuf:"varint,4,opt,name=last_at_ms,json=lastAtMs,proto3" json:"last_at_ms,omitempty"`
 	// The level that every node reads, see Raise.
 	Level uint32 `protobuf:"varint,5,opt,name=level,proto3" json:"level,omitempty"`
-	// The hash of the last event, so that the chain goes on where no event is left. Absent before level 2.
+	// Hash of the last event, so that the chain continues even if no events are retained. Absent before level 2.
 	Head          []byte `protobuf:"bytes,6,opt,name=head,proto3" json:"head,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5805,7 +5803,7 @@ func (x *SnapshotHeader) GetHead() []byte {
 // SnapshotEnd proves that nothing is missing: a snapshot cut short has none.
 type SnapshotEnd struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How many pieces came before this one.
+	// How many parts came before this one.
 	Parts         uint64 `protobuf:"varint,1,opt,name=parts,proto3" json:"parts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// retryInterval is the pause after every node was tried in vain. An election takes about half a second.
+	// retryInterval is the pause after every node has failed. An election takes about half a second.
 	retryInterval = 250 * time.Millisecond
 	// leaderWaitTimeout is how long a node may wait for an election before it reports that there is no leader. A request
 	// with less time would end with an unknown outcome instead of that clear answer.

@@ -57,8 +57,8 @@ func (e *handshakeError) Error() string { return e.detail }
 func explainHandshake(err error) error {
 	if alert := identity.Refusal(err); alert != nil {
 		return &handshakeError{
-			detail: fmt.Sprintf("the node rejects your certificate (%v): it has expired, it was revoked, or its "+
-				"authority is not trusted any more", alert),
+			detail: fmt.Sprintf("the node rejects your certificate (%v): it has expired, it was revoked, or its CA is no "+
+				"longer trusted", alert),
 			remedy: "get a new one, with the current ca.crt: run witnessctl certs user NAME --role ROLE --renew " +
 				"where the CA is",
 		}

@@ -99,7 +99,7 @@ func (w *watcher[M]) attempt(ctx context.Context, conn *connection) (done bool, 
 	case c.isClosed():
 		return true, ErrClosed
 	case errors.Is(err, errIdle):
-		u.record(Attempt{Endpoint: endpoint, Detail: "is silent"})
+		u.record(Attempt{Endpoint: endpoint, Detail: "stopped responding"})
 		c.retire(conn)
 	case kind == refused:
 		if refusal := newRefusal(err, endpoint); !refusal.isTransient() {

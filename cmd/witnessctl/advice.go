@@ -7,14 +7,14 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// subject is what a verb is about: a pair, or the nodes of the witness.
+// subject is the target of a command: a pair, or the nodes of the witness.
 type subject struct {
-	pair  string   // as it was called; empty if it is about none
-	near  []string // if there is no such pair: those with similar names
+	pair  string   // as the user typed it; empty if the command names no pair
+	near  []string // similar names, if the pair does not exist
 	nodes bool
 }
 
-// look is where to see how the subject is.
+// look returns the command that shows the subject's state.
 func (s subject) look() string {
 	if s.nodes {
 		return "witnessctl status"
@@ -22,8 +22,8 @@ func (s subject) look() string {
 	return "witnessctl pair show " + cmp.Or(s.pair, "NAME")
 }
 
-// advice is what to do about a refusal whose witness does not say it. Of a reason that is newer than this program it is
-// where to look.
+// advice returns the remedy for a refusal that came without one. For a reason code that is newer than this
+// program, it names a command with more information.
 func (s subject) advice(reason string, cmd *cobra.Command) string {
 	switch {
 	case s.nodes:
@@ -34,7 +34,7 @@ func (s subject) advice(reason string, cmd *cobra.Command) string {
 	return cmp.Or(pairAdvice(reason, cmp.Or(s.pair, "NAME")), s.whereToLook())
 }
 
-// meant is a question to who called a pair by a name that none has; empty: no pair has a similar one.
+// meant suggests pairs with similar names, or returns "" if there are none.
 func (s subject) meant() string {
 	if len(s.near) == 0 {
 		return ""
@@ -61,44 +61,44 @@ func nodeAdvice(reason string) string {
 	}
 }
 
-// pairAdvice goes by the reason.
+// pairAdvice returns the remedy for a reason code, or "" if there is none.
 func pairAdvice(reason, pair string) string {
 	explain := "see witnessctl pair explain " + pair
 	switch reason {
 	case "UNKNOWN_PAIR":
-		return "see witnessctl pair list; a removed pair is known by its id only"
+		return "see witnessctl pair list; a removed pair can be found only by its id"
 	case "NAME_TAKEN":
 		return "choose another name, or remove that pair first"
 	case "STALE_REVISION", "STALE_EPOCH":
-		return "read the pair again and decide on what it says now: witnessctl pair show " + pair
+		return "the pair has changed; check its state before you retry: witnessctl pair show " + pair
 	case "PROCEDURE_UNDER_WAY", "CHANGE_UNDECIDED":
-		return "wait for it to end: witnessctl pair watch " + pair
+		return "wait for it to finish: witnessctl pair watch " + pair
 	case "FORMING", "WITNESS_RESTORED", "AGENT_AHEAD_OF_RECORD", "GRACE", "LEASE_OUTSTANDING", "PROMISE_OUTSTANDING",
 		"MIRROR_NOT_HEARD_THIS_LEADER", "MIRROR_NOT_PROMOTABLE", "MIRROR_NOT_FOLLOWING", "EXPOSED", "TIMED_OUT",
 		"HOST_HAS_OTHER_RIGHT", "HOST_CONFLICT", "EPOCH_FILE_MISSING":
 		return explain
 	case "MIRROR_SILENT", "PRIMARY_SILENT", "HOST_SILENT":
-		return "look at the agent of that host; " + explain
+		return "check the agent on that host; " + explain
 	case "MODE_NOT_AUTOMATIC":
 		return "witnessctl pair resume " + pair
 	case "RIGHT_SOLE":
 		return "pause the pair first: witnessctl pair pause " + pair + " --reason ..."
 	case "MIRROR_HEARS_PRIMARY":
-		return "the primary is there: use witnessctl pair switchover " + pair
+		return "the primary is still running: use witnessctl pair switchover " + pair
 	case "HOST_OFF_NOT_CONFIRMED":
-		return "make sure that the primary is off or cut from its clients, then add --host-off HOST with its name"
+		return "make sure that the primary is powered off or isolated from its clients, then add --host-off HOST"
 	case "LOSS_NOT_ACCEPTED":
 		return "add --accept-loss if commits that the mirror lacks may be lost"
 	case "FENCING_FAILED":
-		return "cut the old primary off by hand, then ask again with --host-off HOST"
+		return "fence the old primary manually, then retry with --host-off HOST"
 	case "LOSS_NOT_EXCLUDED":
 		return "wait for the primary, or accept the loss: witnessctl pair failover " + pair + " --accept-loss ..."
 	case "ONLY_WATCHED":
-		return "to let the witness decide, give the instance another engine (docs/sql-server.md)"
+		return "for automatic failover, configure another engine for the instance (docs/sql-server.md)"
 	case "GROUP_CHANGE":
 		return "see witnessctl status"
 	case "PAIRS_NOT_READY", "STEP_FAILED":
-		return "fix what is named above, then repeat the command: what is done stays done"
+		return "fix the problems above, then repeat the command; completed steps are kept"
 	case "NO_SUCH_PROCEDURE":
 		return "see witnessctl pair list and witnessctl events"
 	default:

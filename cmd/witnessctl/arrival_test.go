@@ -11,7 +11,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// arriving is a pair just created: db1's agent is there, and nobody has heard of a host bd2.
+// withUnknownMirror makes a new pair whose agent on db1 is connected, and whose host bd2 is unknown.
 func arriving(p *witnessv1.Pair) {
 	p.Stage, p.Epoch, p.EpochChanged, p.Changed = witnessv1.Stage_STAGE_FORMING, 0, nil, nodetest.Ago(0)
 	p.Members[1].Host, p.Mirror, p.Hosts[1].Host = "bd2", "bd2", "bd2"
@@ -21,8 +21,7 @@ func arriving(p *witnessv1.Pair) {
 		Do: "install its agent", Similar: []string{"db2"}}
 }
 
-// TestCreateSaysWhoIsKnown: a misspelt host is told of at once, and so is an instance that an agent does not have, as soon
-// as it says so.
+// TestCreateSaysWhoIsKnown checks that a misspelled host and a missing instance are reported promptly.
 func TestCreateSaysWhoIsKnown(t *testing.T) {
 	at(t, func(c *console) {
 		start := time.Now()
@@ -47,7 +46,7 @@ func TestCreateSaysWhoIsKnown(t *testing.T) {
 	})
 }
 
-// TestCreateAgain: whoever repeats the command hears when the pair is not as he says.
+// TestCreateAgain checks that a repeated create reports how the existing pair differs.
 func TestCreateAgain(t *testing.T) {
 	at(t, func(c *console) {
 		c.Say("CreatePair", &witnessv1.CreatePairResponse{Pair: nodetest.Pair("sales")})
@@ -58,7 +57,7 @@ func TestCreateAgain(t *testing.T) {
 	})
 }
 
-// TestExplainSaysWhoIsKnown: so does whoever asks later why the pair does not begin.
+// TestExplainSaysWhoIsKnown checks that explain also reports the unknown host.
 func TestExplainSaysWhoIsKnown(t *testing.T) {
 	at(t, func(c *console) {
 		c.Say("ExplainPair", &witnessv1.ExplainPairResponse{Pair: nodetest.Pair("sales", arriving)})

@@ -64,10 +64,10 @@ func (c *certs) configuredAddresses(name string) ([]string, error) {
 	return addresses, nil
 }
 
-// nodeFolder is the folder that witness init writes for a node, to be copied to /etc there.
+// nodeFolder returns the directory that witness init writes for a node, to be copied to /etc there.
 func (c *certs) nodeFolder(name string) string { return c.path(filepath.Join("etc", name, "witnessd")) }
 
-// addressesText tells under which names gRPC clients can verify a node.
+// addressesText lists the names under which gRPC clients can verify a node.
 func addressesText(addresses []string) string {
 	const remedy = "--renew --address, once for each DNS name or IP address\n"
 	if len(addresses) == 0 {

@@ -8,14 +8,14 @@ import (
 	"path/filepath"
 )
 
-// file is one to be written.
+// file is a file to be written.
 type file struct {
 	path string
 	raw  []byte
 	mode os.FileMode
 }
 
-// create writes files that are not there yet: all of them, or none and nothing is left of any.
+// create writes new files. If one exists or cannot be written, none is left behind.
 func create(files ...file) error {
 	for _, f := range files {
 		if _, err := os.Lstat(f.path); err == nil {
@@ -36,7 +36,8 @@ func create(files ...file) error {
 }
 
 func there(path string) error {
-	return &usageError{text: path + " is there already", do: "take another --dir, or for a party's certificate --renew"}
+	return &usageError{text: path + " already exists", do: "use another --dir, or --renew to replace the " +
+		"certificate of a node, host or user"}
 }
 
 func (f file) create() error {
@@ -54,7 +55,7 @@ func (f file) create() error {
 	return nil
 }
 
-// replace puts each file in another's place in one step: a program that reads it meanwhile gets one of the two.
+// replace replaces each file atomically and sets its mode.
 func replace(files ...file) error {
 	for _, f := range files {
 		if err := f.replace(); err != nil {

@@ -17,7 +17,7 @@ import (
 	"github.com/witnessd/witnessd/proto/identity/authority"
 )
 
-// party makes certs node, certs host and certs user.
+// party returns the command certs node, certs host or certs user.
 func (c *certs) party(kind identity.Kind) *cobra.Command {
 	who := identity.Identity{Kind: kind}
 	var role, request string
@@ -26,14 +26,15 @@ func (c *certs) party(kind identity.Kind) *cobra.Command {
 	var renew bool
 	cmd := &cobra.Command{
 		Use: string(kind) + " NAME", Args: names("the " + string(kind) + "'s NAME"),
-		Short:             "make the certificate of a " + string(kind),
+		Short:             "issue a certificate for a " + string(kind),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	lasts := partyFor
 	if kind == identity.User {
 		lasts = userFor
-		cmd.Flags().StringVar(&role, "role", "", "what the user may do: viewer, operator or admin; `ROLE` is needed")
-		cmd.Flags().StringArrayVar(&labels, "label", nil, "only pairs with this label (`KEY=VALUE`, repeatable)")
+		cmd.Flags().StringVar(&role, "role", "", "the user's `role`: viewer, operator or admin (required)")
+		cmd.Flags().StringArrayVar(&labels, "label", nil, "limit the user to pairs with this label (`KEY=VALUE`, "+
+			"repeatable)")
 	}
 	if kind == identity.Node {
 		cmd.Long = nodeCertHelp
@@ -41,8 +42,9 @@ func (c *certs) party(kind identity.Kind) *cobra.Command {
 		cmd.Flags().StringSliceVar(&addresses, "address", nil,
 			"DNS name or IP `address` at which clients reach the node (repeatable)")
 	}
-	cmd.Flags().IntVar(&days, "days", lasts, "how many `days` it lasts")
-	cmd.Flags().StringVar(&request, "request", "", "sign this `file`'s request (PKCS #10, PEM) instead of making a key")
+	cmd.Flags().IntVar(&days, "days", lasts, "validity of the certificate, in `days`")
+	cmd.Flags().StringVar(&request, "request", "", "sign the CSR (PKCS #10, PEM) in this `file` instead of "+
+		"generating a key")
 	cmd.Flags().BoolVar(&renew, "renew", false, "replace the existing certificate and key; the former certificate "+
 		"is kept as tls-SERIAL.crt")
 	cmd.RunE = c.does(func(_ context.Context, args []string) error {
@@ -53,12 +55,12 @@ func (c *certs) party(kind identity.Kind) *cobra.Command {
 		}
 		where := "/etc/witnessd/tls on that " + string(kind)
 		if kind == identity.User {
-			where = "~/.config/witnessctl of that person"
+			where = "~/.config/witnessctl of that user"
 		}
 		next := "copy these files to " + where + ", the key with mode 0600, and remove the key here"
 		if m.authorities > 1 {
-			next = "one authority takes the place of another: everybody must have the new " + fileAuthority +
-				" before anybody\ngets this certificate (witnessctl certs trust --help). Then " + next
+			next = "a CA rotation is in progress: distribute the new " + fileAuthority +
+				" everywhere before you\ninstall this certificate (witnessctl certs trust --help). Then " + next
 		}
 		if kind == identity.Node {
 			next = addressesText(m.Addresses) + next
@@ -86,7 +88,7 @@ func (c *certs) issue(
 	}
 	dir := c.path(filepath.Join(string(who.Kind)+"s", who.Name))
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return made{}, fmt.Errorf("make the party's directory: %w", err)
+		return made{}, fmt.Errorf("create the certificate's directory: %w", err)
 	}
 	key, cert, err := sign(a, who, addresses, request, valid)
 	if err != nil {
@@ -94,7 +96,7 @@ func (c *certs) issue(
 	}
 	signed, err := identity.Certificates(cert)
 	if err != nil {
-		return made{}, fmt.Errorf("read what was signed: %w", err)
+		return made{}, fmt.Errorf("parse the new certificate: %w", err)
 	}
 	m := made{Identity: who.URI().String(), Serial: serialText(signed[0]), Expires: signed[0].NotAfter,
 		Addresses: authority.Addresses(signed[0]), authorities: 1 + len(a.Others())}
@@ -120,9 +122,9 @@ func (c *certs) issue(
 	return m, replace(files[len(files)-1])
 }
 
-// keepFormer keeps a copy of the certificate that is to be replaced, under its serial number: whoever finds out that it
-// was stolen needs it to revoke it. It says how, for a certificate does not end because there is another: not even that
-// of a user who has less rights now.
+// keepFormer saves the certificate that is about to be replaced under its serial number, so that it can still be
+// revoked. It returns instructions for that: a replaced certificate stays valid, even if the new one has fewer
+// privileges.
 func (c *certs) keepFormer(dir string) (said string, err error) {
 	former, err := readCert(filepath.Join(dir, fileCert))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -136,11 +138,11 @@ func (c *certs) keepFormer(dir string) (said string, err error) {
 	if err := replace(file{path, raw, 0o644}); err != nil || time.Now().After(former.NotAfter) {
 		return "", err
 	}
-	return fmt.Sprintf("\nthe FORMER certificate, %s, stays good until %s. To end it, when the new one is in use:\n"+
-		"  witnessctl certs revoke --dir %s %s", ownerOf(former), former.NotAfter.Format(time.DateOnly), c.dir, path), nil
+	return fmt.Sprintf("\nthe FORMER certificate, %s, stays valid until %s. Revoke it once the new one is in use:\n  "+
+		"witnessctl certs revoke --dir %s %s", ownerOf(former), former.NotAfter.Format(time.DateOnly), c.dir, path), nil
 }
 
-// sign makes a key, or takes the one of a request, and its certificate. key is nil with a request.
+// sign issues a certificate for a new key, or for the key in a CSR file. With a CSR, key is nil.
 func sign(
 	a *authority.Authority, who identity.Identity, addresses []string, request string, valid time.Duration,
 ) (key, cert []byte, err error) {

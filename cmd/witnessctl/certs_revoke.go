@@ -22,16 +22,16 @@ func (c *certs) revoke() *cobra.Command {
 	var serials []string
 	cmd := &cobra.Command{
 		Use: "revoke [FILE...]", Short: "revoke certificates",
-		Long: `Add certificates to the revocation list. Then copy that list to every node and host, beside ca.crt (or where
-tls.revoked says): connections with a revoked certificate are closed within seconds.
+		Long: `Add certificates to the revocation list (CRL). Then copy the list to every node and host, next to ca.crt
+or to the path in tls.revoked. Connections with a revoked certificate are closed within seconds.
 
-Name the certificates' files or, if you have no copy, their serial numbers with --serial. "witnessctl certs
-show" prints the serial number of a file, and everything that revoked.crl contains. For hosts that enroll and
-renew by themselves, "witnessctl events" has the numbers (CHANGE, calls Enroll and Renew).
+Name the certificate files or, if you have no copy, their serial numbers with --serial. "witnessctl certs
+show" prints the serial number of a file and the contents of revoked.crl. For hosts that enroll and renew
+automatically, the numbers are in "witnessctl events" (CHANGE, calls Enroll and Renew).
 
-Revoke all certificates of a stolen key that have not expired: --renew kept the former ones as tls-SERIAL.crt.
-But first install a new key and certificate (--renew), because a primary whose only certificate is revoked
-stops.`,
+If a key was stolen, revoke all its unexpired certificates; --renew saved the former ones as tls-SERIAL.crt.
+Install a new key and certificate (--renew) first, because a primary stops when its only certificate is
+revoked.`,
 		Example: `  witnessctl certs revoke witness-ca/hosts/db1/tls-*.crt
   witnessctl certs revoke --serial 3f21c0...`,
 		Args: cobra.ArbitraryArgs, // names of files
@@ -61,7 +61,7 @@ stops.`,
 		now := time.Now()
 		next, err := textfile.ReadAtMost(path, maxRevocationListSize)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("read the list of revoked certificates: %w", err)
+			return fmt.Errorf("read the revocation list: %w", err)
 		}
 		if next, err = a.Revoke(next, now, list...); err != nil {
 			return err
@@ -72,9 +72,9 @@ stops.`,
 		if err := replace(file{path, next, 0o644}); err != nil {
 			return err
 		}
-		do := "copy it to every node and host, beside ca.crt (or where tls.revoked says)"
+		do := "copy it to every node and host, next to ca.crt or to the path in tls.revoked"
 		if len(a.Others()) > 0 {
-			do += ", with the other authority's list behind it"
+			do += ", with the other CA's list appended"
 		}
 		m := made{Files: []string{path}, Revoked: c.named(list, numbers)}
 		return c.wrote(m, do)
@@ -82,28 +82,29 @@ stops.`,
 	return cmd
 }
 
-// parseSerials reads serial numbers as programs print them: 3f:21:c0, 0x3F21C0, 3f21c0.
+// parseSerials parses serial numbers in their common forms: 3f:21:c0, 0x3F21C0, 3f21c0.
 func parseSerials(all []string) ([]*big.Int, error) {
 	var numbers []*big.Int
 	for _, text := range all {
 		digits := strings.TrimPrefix(strings.ToLower(strings.NewReplacer(":", "", " ", "").Replace(text)), "0x")
 		n, ok := new(big.Int).SetString(digits, 16)
 		if !ok || n.Sign() <= 0 {
-			return nil, usagef("--serial %q is no hexadecimal number", text)
+			return nil, usagef("--serial %q is not a hexadecimal number", text)
 		}
 		numbers = append(numbers, n)
 	}
 	return numbers, nil
 }
 
-// revoked is a certificate that was revoked, for programs. Identity is empty where nobody here knows the number.
+// revoked is one result of certs revoke. Identity is empty if the CA directory has no certificate with that
+// serial number.
 type revoked struct {
 	Serial   string    `json:"serial"`
 	Identity string    `json:"identity,omitempty"`
 	Expires  time.Time `json:"expires,omitzero"`
 }
 
-// named says whose the certificates are, as far as the directory knows the numbers: a typing error reads like a thief.
+// named looks up the owners of revoked certificates, so that the user notices a mistyped serial number.
 func (c *certs) named(list []*x509.Certificate, numbers []*big.Int) []revoked {
 	issued := c.issued()
 	for _, n := range numbers {
@@ -122,18 +123,17 @@ func (c *certs) named(list []*x509.Certificate, numbers []*big.Int) []revoked {
 
 func (r revoked) text(dir string) string {
 	if r.Identity == "" {
-		return "revoked " + r.Serial + ": NO certificate in " + dir + " has that number. Those of hosts that enrolled " +
-			"themselves\nare in the events (witnessctl events); if it is not there either, look for a typing error"
+		return "revoked " + r.Serial + ": NO certificate in " + dir + " has that number. For hosts that enrolled with a " +
+			"token,\nsee witnessctl events; if it is not there either, check for a typo"
 	}
-	return fmt.Sprintf("revoked %s, which was good until %s, serial %s", r.Identity, r.Expires.Format(time.DateOnly),
+	return fmt.Sprintf("revoked %s, which was valid until %s, serial %s", r.Identity, r.Expires.Format(time.DateOnly),
 		r.Serial)
 }
 
-// issued are the certificates that lie in the authority's directory, by serial number. A file that cannot be read is
-// of none.
+// issued returns the certificates in the directory. Unreadable files are skipped.
 func (c *certs) issued() map[string]*x509.Certificate {
 	all := map[string]*x509.Certificate{}
-	paths, _ := fs.Glob(os.DirFS(c.dir), "*/*/tls*.crt") // the pattern is good
+	paths, _ := fs.Glob(os.DirFS(c.dir), "*/*/tls*.crt") // the pattern is valid
 	for _, name := range paths {
 		if cert, err := readCert(c.path(filepath.FromSlash(name))); err == nil {
 			all[serialText(cert)] = cert
@@ -142,7 +142,7 @@ func (c *certs) issued() map[string]*x509.Certificate {
 	return all
 }
 
-// ownerOf is whose a certificate is; empty: it has no name that a witness knows.
+// ownerOf returns a certificate's witness:// identity, or "" if it has none.
 func ownerOf(cert *x509.Certificate) string {
 	who, err := identity.Of(cert)
 	if err != nil {
@@ -151,7 +151,7 @@ func ownerOf(cert *x509.Certificate) string {
 	return who.URI().String()
 }
 
-// serialText is a certificate's serial number as this program prints and names it.
+// serialText formats a serial number for output and file names.
 func serialText(cert *x509.Certificate) string { return fmt.Sprintf("%x", cert.SerialNumber) }
 
 // maxRevocationListSize is the limit in bytes, enough for some hundred thousand certificates.

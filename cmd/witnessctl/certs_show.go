@@ -23,7 +23,7 @@ import (
 	"github.com/witnessd/witnessd/proto/identity/authority"
 )
 
-// made is what a command has written, for programs.
+// made is the output of the certs commands that write files.
 type made struct {
 	Identity string    `json:"identity,omitempty"`
 	Serial   string    `json:"serial,omitempty"`
@@ -37,7 +37,7 @@ type made struct {
 	former      string // what to do about the certificate that was replaced
 }
 
-// shown is one certificate, or one that a list of revoked ones names, for programs.
+// shown is an element of the output of certs show: a certificate, or an entry of a revocation list.
 type shown struct {
 	File     string    `json:"file"`
 	Identity string    `json:"identity"`
@@ -45,8 +45,7 @@ type shown struct {
 	From     time.Time `json:"from,omitzero"`
 	Expires  time.Time `json:"expires,omitzero"`
 	Issuer   string    `json:"issuer"`
-	// Authority is the id of the authority's key, which tells apart two of one name: of a party that of its issuer, of an
-	// authority its own.
+	// Authority is the key id of the issuing CA, or for a CA its own. It distinguishes two CAs with the same name.
 	Authority string    `json:"authority,omitempty"`
 	Revoked   time.Time `json:"revoked,omitzero"`
 	Trouble   string    `json:"trouble,omitempty"`
@@ -55,12 +54,11 @@ type shown struct {
 
 func (c *certs) show() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "show FILE...", Short: "show certificates: whose, how long, which are revoked",
-		Long: `Show all certificates in the files: whose they are, how long they last, and which authority signed them. Two
-authorities may have the same name; AUTHORITY, the first digits of their key's id, tells them apart. A
-certificate is shown as revoked if revoked.crl, in the authority's directory or beside the certificate,
-contains it. For a revocation list, the serial numbers and dates are shown, and the owners if the authority's
-directory has them.`,
+		Use: "show FILE...", Short: "show the owner, expiry and revocation of certificates",
+		Long: `Show the owner, expiry and issuing CA of every certificate in the files. Two CAs may have the same name,
+so the CA column shows the first digits of the key id. A certificate is shown as revoked if it is listed in
+revoked.crl, in the CA directory or next to the certificate. For a revocation list, the command shows serial
+numbers and dates, and the owners that the CA directory knows.`,
 		Example: `  witnessctl certs show witness-ca/*/*/tls.crt
   witnessctl certs show witness-ca/ca.crt witness-ca/revoked.crl`,
 		Args: cobra.MinimumNArgs(1),
@@ -87,7 +85,7 @@ directory has them.`,
 	return cmd
 }
 
-// contents are the certificates in a file, and those that its lists of revoked ones name.
+// contents lists the certificates and revocation list entries in a PEM file.
 func (c *certs) contents(path string) ([]shown, error) {
 	raw, err := textfile.Read(path)
 	if err != nil {
@@ -107,13 +105,13 @@ func (c *certs) contents(path string) ([]shown, error) {
 		case "X509 CRL":
 			list, err := x509.ParseRevocationList(block.Bytes)
 			if err != nil {
-				return nil, fmt.Errorf("read the list of revoked certificates %s: %w", path, err)
+				return nil, fmt.Errorf("read the revocation list %s: %w", path, err)
 			}
 			all = append(all, c.revokedBy(path, list)...)
 		}
 	}
 	if marks := bytes.Count(raw, []byte("-----BEGIN ")); found == 0 || marks != found {
-		return nil, fmt.Errorf("%s is no whole file of certificates (PEM)", path)
+		return nil, fmt.Errorf("%s is not a complete PEM certificate file", path)
 	}
 	return all, nil
 }
@@ -144,8 +142,8 @@ func (c *certs) revokedBy(path string, list *x509.RevocationList) []shown {
 	return all
 }
 
-// markRevoked says of each certificate since when it is revoked, as the list in the authority's directory and the one
-// beside its file know it.
+// markRevoked sets the revocation time of each certificate that is listed in the CA directory's revocation list
+// or in the one next to its file.
 func (c *certs) markRevoked(all []shown) error {
 	type key struct{ issuer, serial string }
 	since := map[key]time.Time{}
@@ -170,19 +168,19 @@ func (c *certs) markRevoked(all []shown) error {
 	return nil
 }
 
-// keyDigits is how much of a key's id is enough for people.
+// keyDigits is the number of digits of a key id that tables show.
 const keyDigits = 8
 
 func certTable(v view.View, all []shown, now time.Time) string {
 	t := table.Table{Columns: []table.Column{{Title: "FILE"}, {Title: "IDENTITY"}, {Title: "LEFT", Right: true},
-		{Title: "EXPIRES"}, {Title: "AUTHORITY", Drop: 2}, {Title: "SERIAL", Drop: 1}}}
+		{Title: "EXPIRES"}, {Title: "CA", Drop: 2}, {Title: "SERIAL", Drop: 1}}}
 	for _, s := range all {
 		who, left, end := table.Cell{Text: s.Identity}, leftOf(s, now), s.Expires.Format(time.DateOnly)
 		switch {
 		case s.Trouble != "":
 			who = table.Cell{Text: s.Trouble, Style: table.Bad}
 		case s.Identity == "":
-			who.Text = "(not in the authority's directory)"
+			who.Text = "(not in the CA directory)"
 		}
 		if s.Expires.IsZero() {
 			end = "-"
@@ -200,7 +198,7 @@ func certTable(v view.View, all []shown, now time.Time) string {
 	return text.String()
 }
 
-// leftOf is for how long a certificate is good.
+// leftOf formats the remaining validity of a certificate.
 func leftOf(s shown, now time.Time) table.Cell {
 	switch rest := s.Expires.Sub(now); {
 	case !s.Revoked.IsZero():
@@ -214,7 +212,7 @@ func leftOf(s shown, now time.Time) table.Cell {
 	}
 }
 
-// wrote says what was written and what to do next.
+// wrote prints the files that were written and the next step.
 func (c *certs) wrote(m made, next string) error {
 	return c.showValue(m, func(view.View) string {
 		var b strings.Builder
@@ -231,7 +229,7 @@ func (c *certs) wrote(m made, next string) error {
 	})
 }
 
-// showValue prints text for people, or the value as one document for programs.
+// showValue prints text in table format, and otherwise value as one JSON or YAML document.
 func (r *run) showValue(value any, text func(view.View) string) error {
 	if r.settings.Output == outputTable {
 		return r.write(text(r.view()))
@@ -250,7 +248,7 @@ func readCert(path string) (*x509.Certificate, error) {
 	}
 	block, _ := pem.Decode(raw)
 	if block == nil || block.Type != "CERTIFICATE" {
-		return nil, fmt.Errorf("%s begins with no certificate (PEM)", path)
+		return nil, fmt.Errorf("%s does not start with a PEM certificate", path)
 	}
 	cert, err := x509.ParseCertificate(block.Bytes)
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// office is where certificates are made: a directory of its own, and no witness. Time is that of the wall.
+// office runs offline commands in a temporary directory, in real time.
 type office struct {
 	t   *testing.T
 	dir string
@@ -23,7 +23,7 @@ type office struct {
 
 func newOffice(t *testing.T) office { return office{t, t.TempDir()} }
 
-// run runs witnessctl certs and returns the exit code and all that was printed; @ stands for the office's directory.
+// run runs witnessctl certs and returns the exit code and output. @ stands for the temporary directory.
 func (o office) run(line string) (int, string) {
 	o.t.Helper()
 	var out bytes.Buffer
@@ -90,7 +90,7 @@ type machine struct {
 	*identity.Keeper
 }
 
-// machine copies the files that were made in a directory, and starts.
+// machine loads a copy of the certificate files in a directory.
 func (o office) machine(kind identity.Kind, name, made string) *machine {
 	o.t.Helper()
 	m := &machine{office: o, name: name}
@@ -123,8 +123,8 @@ func connect(t *testing.T, from, to *identity.Keeper) (dialed, called net.Conn, 
 	return identitytest.Connect(t, from, to, anybody, anybody)
 }
 
-// TestChangeOfAuthority does what certs trust --help says. At no moment is a connection lost or refused, whoever gets
-// its files first; in the end the old authority counts nothing.
+// TestChangeOfAuthority follows certs trust --help. No connection may be lost or refused, in any order of
+// distribution, and the old CA must be untrusted at the end.
 func TestChangeOfAuthority(t *testing.T) {
 	o := newOffice(t)
 	o.do("init --witness house --dir @old")
@@ -185,7 +185,7 @@ func TestChangeOfAuthority(t *testing.T) {
 	o.refuses("init --witness garden --dir @other --trust @old/ca.crt", "of witness house")
 }
 
-// TestInitWritesAllOrNothing: beside an authority whose key lies elsewhere no new key is made.
+// TestInitWritesAllOrNothing checks that init writes no new key next to a CA whose key was moved away.
 func TestInitWritesAllOrNothing(t *testing.T) {
 	o := newOffice(t)
 	o.do("init --witness house --dir @ca")
@@ -197,14 +197,14 @@ func TestInitWritesAllOrNothing(t *testing.T) {
 	if got := o.list("ca"); !slices.Equal(got, []string{"ca.crt", "revoked.crl"}) || !bytes.Equal(before, o.read("ca/ca.crt")) {
 		t.Errorf("there is %q", got)
 	}
-	// What fails half way leaves nothing.
+	// A partial failure leaves no files.
 	err := create(file{filepath.Join(o.dir, "a"), nil, 0o600}, file{filepath.Join(o.dir, "none", "b"), nil, 0o600})
 	if _, missing := os.Stat(filepath.Join(o.dir, "a")); err == nil || missing == nil {
 		t.Errorf("%v, and the first file is left", err)
 	}
 }
 
-// TestRevokeWithoutFile: a certificate can be revoked after it was renewed, and by those who never had it.
+// TestRevokeWithoutFile revokes a certificate after its renewal, and by serial number.
 func TestRevokeWithoutFile(t *testing.T) {
 	o := newOffice(t)
 	o.do("init --witness house --dir @ca")
@@ -245,7 +245,7 @@ func TestRevokeWithoutFile(t *testing.T) {
 	o.refuses("revoke --dir @ca --serial xyz", "no hexadecimal number")
 }
 
-// TestAuthorityKeyIsPrivate: nothing is signed with a key that others may read without somebody hearing of it.
+// TestAuthorityKeyIsPrivate checks that a CA key that others can read is rejected.
 func TestAuthorityKeyIsPrivate(t *testing.T) {
 	o := newOffice(t)
 	o.do("init --witness house --dir @ca")
@@ -255,7 +255,7 @@ func TestAuthorityKeyIsPrivate(t *testing.T) {
 	o.refuses("host db1 --dir @ca", "chmod 600")
 }
 
-// TestRevokedIsNamed: a number that was mistyped does not look like a thief who is shut out.
+// TestRevokedIsNamed checks that a mistyped serial number does not look like a successful revocation.
 func TestRevokedIsNamed(t *testing.T) {
 	o := newOffice(t)
 	o.do("init --witness house --dir @ca")
@@ -295,7 +295,7 @@ func TestRevokedIsNamed(t *testing.T) {
 	}
 }
 
-// TestShowAllOfAFile: two authorities of one name are told apart, and a party's is known.
+// TestShowAllOfAFile checks that two CAs with the same name can be distinguished, also as issuers.
 func TestShowAllOfAFile(t *testing.T) {
 	o := newOffice(t)
 	o.do("init --witness house --dir @old")

@@ -17,20 +17,20 @@ import (
 
 func (c *certs) trust() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "trust [FILE...]", Short: "choose the authorities that everybody trusts",
-		Long: `Choose which authorities everybody trusts: the one in --dir, and those whose certificates are in the files. It
-writes a new ca.crt there and in the directory of each node, host and user.
+		Use: "trust [FILE...]", Short: "set the trusted CAs, to rotate the CA",
+		Long: `Set the CAs that nodes, hosts and users trust: the one in --dir, and those in the given files. The
+command writes a new ca.crt to the CA directory and to the directory of each node, host and user.
 
-To replace one authority with another without losing a connection:
+To rotate the CA without losing a connection:
 
   1. witnessctl certs init --witness NAME --dir new-ca --trust witness-ca/ca.crt
-     Copy new-ca/ca.crt, which names both, over the ca.crt of every node, host and person.
-  2. Make everybody a new certificate: witnessctl certs --dir new-ca node n1, and so on. Copy the files.
+     Copy new-ca/ca.crt, which contains both CAs, over the ca.crt of every node, host and user.
+  2. Reissue every certificate: witnessctl certs --dir new-ca node n1, and so on. Copy the files.
      Nodes that sign for hosts (authority: in their configuration) get new-ca's ca.crt and ca.key too.
-  3. When nobody has a certificate of the old authority any more: witnessctl certs --dir new-ca trust
-     Copy new-ca/ca.crt, which names the new one alone, to everybody again.
+  3. When no certificate of the old CA is in use: witnessctl certs --dir new-ca trust
+     Distribute new-ca/ca.crt again. It now contains only the new CA.
 
-Whoever is left out of a step is cut off by the next one.`,
+A node, host or user that misses a step is disconnected by the next one.`,
 		Args: cobra.ArbitraryArgs, // names of files
 	}
 	cmd.RunE = c.does(func(_ context.Context, args []string) error {
@@ -43,7 +43,7 @@ Whoever is left out of a step is cut off by the next one.`,
 		}
 		parties, err := fs.Glob(os.DirFS(c.dir), "*/*/"+fileAuthority)
 		if err != nil {
-			return fmt.Errorf("look for the parties' files: %w", err)
+			return fmt.Errorf("list the copies of ca.crt: %w", err)
 		}
 		var m made
 		for _, name := range append([]string{fileAuthority}, parties...) {
@@ -56,42 +56,42 @@ Whoever is left out of a step is cut off by the next one.`,
 		if len(a.Others()) > 0 {
 			return c.wrote(m, c.changing())
 		}
-		return c.wrote(m, "copy "+c.path(fileAuthority)+" over the "+fileAuthority+" of every node, host and person, if "+
-			"all of them have certificates\nof this authority: connections of others are closed within seconds")
+		return c.wrote(m, "copy "+c.path(fileAuthority)+" over the "+fileAuthority+" of every node, host and user, once "+
+			"all of them have certificates\nfrom this CA: other connections are closed within seconds")
 	})
 	return cmd
 }
 
-// changing says what comes next where everybody is to trust two authorities.
+// changing returns the next step while two CAs are trusted.
 func (c *certs) changing() string {
-	return "next: copy " + c.path(fileAuthority) + " over the " + fileAuthority + " of every node, host and person. " +
-		"Only then hand out certificates\nof this authority. witnessctl certs trust --help has all steps"
+	return "next: copy " + c.path(fileAuthority) + " over the " + fileAuthority + " of every node, host and user. " +
+		"Only then distribute certificates\nfrom this CA. See witnessctl certs trust --help for all steps"
 }
 
-// trusting lets everybody trust the authorities in the files too, and no others.
+// trusting replaces the additional CAs that a trusts with those in the files.
 func trusting(a *authority.Authority, files []string) error {
 	var all []*x509.Certificate
 	for _, path := range files {
 		raw, err := textfile.ReadRaw(path)
 		if err != nil {
-			return fmt.Errorf("read the other authority: %w", err)
+			return fmt.Errorf("read the other CA: %w", err)
 		}
 		list, err := identity.Certificates(raw)
 		if err != nil {
-			return fmt.Errorf("read the other authority %s: %w", path, err)
+			return fmt.Errorf("read the other CA %s: %w", path, err)
 		}
 		for _, cert := range list {
 			for _, u := range cert.URIs {
 				if u.Scheme == identity.Scheme && u.Host != a.Witness() {
-					return usagef("%s is of witness %s, and this authority of witness %s: parties of two witnesses do not speak "+
-						"to each other", path, u.Host, a.Witness())
+					return usagef("%s belongs to witness %s, but this CA belongs to witness %s: peers of different witnesses "+
+						"cannot connect", path, u.Host, a.Witness())
 				}
 			}
 		}
 		all = append(all, list...)
 	}
 	if err := a.Trust(all...); err != nil {
-		return usagef("trust others: %v", err)
+		return usagef("add the trusted CAs: %v", err)
 	}
 	return nil
 }

@@ -12,30 +12,30 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// changed prints what became of a change that is done with its answer.
+// changed prints the pair after a change that needs no procedure.
 func (r *run) changed(answer interface {
 	proto.Message
 	GetPair() *witnessv1.Pair
 }) error {
 	return r.show(answer, func(v view.View) string {
 		text := view.Line(answer.GetPair()) + "\n"
-		if view.Awaited(answer.GetPair()) { // it is a new mirror
+		if view.Awaited(answer.GetPair()) { // the mirror is new
 			text += v.Arrivals(answer.GetPair())
 		}
 		return text
 	})
 }
 
-// begun is a procedure that was started, by this command.
+// begun is a procedure that this command started.
 type begun struct {
 	id     string
-	pair   *witnessv1.Pair // as it was before
+	pair   *witnessv1.Pair // its state before the procedure
 	kind   witnessv1.ProcedureKind
-	answer proto.Message // nil if the answer got lost and the procedure was found again
+	answer proto.Message // nil if the response was lost and the procedure was looked up
 }
 
-// begin starts a procedure. The request names the pair by its id and the epoch that was read, so that it can
-// be repeated with another node after a try whose answer got lost: at most one of them can succeed.
+// begin starts a procedure. The request carries the pair's id and expected epoch, so it can be resent to another
+// node after a lost response: at most one attempt can succeed.
 func (r *run) begin(
 	ctx context.Context, b begun, reason string, start func() (id string, answer proto.Message, err error),
 ) (begun, error) {
@@ -48,7 +48,7 @@ func (r *run) begin(
 	if !ok || !refusal.OutcomeUnknown {
 		return b, err
 	}
-	// Refused perhaps because the earlier try was accepted.
+	// The refusal may mean that the earlier attempt was accepted.
 	now, readErr := r.getPair(ctx, b.pair.GetId(), false)
 	if readErr != nil {
 		return b, err
@@ -63,13 +63,13 @@ func (r *run) begin(
 	return b, err
 }
 
-// carry waits for a procedure that was begun, or says how to.
+// carry waits for a started procedure or, with noWait, prints the command that does.
 func (r *run) carry(ctx context.Context, b begun, noWait bool) error {
 	what := view.Kind(b.kind) + " of " + b.pair.GetName()
 	if noWait {
 		return r.show(cmp.Or[proto.Message](b.answer, &witnessv1.SwitchoverResponse{Procedure: b.id}),
 			func(view.View) string {
-				return what + " is under way: procedure " + b.id + "\nwatch it: witnessctl procedure wait " + b.id + "\n"
+				return what + " is in progress: procedure " + b.id + "\nwatch it: witnessctl procedure wait " + b.id + "\n"
 			})
 	}
 	if err := r.tell("%s: procedure %s\n", what, b.id); err != nil {

@@ -13,18 +13,18 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// completionTimeout is how long somebody waits who has pressed the tab key.
+// completionTimeout limits the delay after the user presses the tab key.
 const completionTimeout = time.Second
 
-// complete gives a flag of a command its completions.
+// complete sets the completion function of a flag.
 func complete(cmd *cobra.Command, flag string, f cobra.CompletionFunc) {
 	if err := cmd.RegisterFlagCompletionFunc(flag, f); err != nil {
-		panic(err) // the flag is not there: a mistake in this program
+		panic(err) // programming error: the flag is not defined
 	}
 }
 
-// known asks a node for what it knows by itself, which is enough to choose from, and soon there. Nothing is
-// said if nobody answers: a shell has no place for it.
+// known returns the pairs from one node's local state, which is fast and good enough for suggestions. It ignores
+// errors, because a shell cannot display them.
 func (r *run) known(cmd *cobra.Command) []*witnessv1.Pair {
 	if _, err := r.load(); err != nil {
 		return nil
@@ -44,11 +44,11 @@ func (r *run) known(cmd *cobra.Command) []*witnessv1.Pair {
 
 const (
 	reasonUnknownPair = "UNKNOWN_PAIR"
-	// manyNear is how many names a person looks at.
+	// manyNear limits the similar names in an error message.
 	manyNear = 3
 )
 
-// near are the pairs that may have been meant by a name that none has. Cobra finds them as it does commands.
+// near returns the pair names that resemble a misspelled one, using cobra's command suggestions.
 func (r *run) near(cmd *cobra.Command, name string) []string {
 	all := &cobra.Command{SuggestionsMinimumDistance: 2}
 	for _, p := range r.known(cmd) {
@@ -58,8 +58,8 @@ func (r *run) near(cmd *cobra.Command, name string) []string {
 	return near[:min(len(near), manyNear)]
 }
 
-// shells makes cobra's command for completion scripts say no to a shell that it does not know. What a script
-// is written to is set by now.
+// shells adds cobra's completion command and makes it reject unknown shells. Call it after SetOut, because cobra
+// captures the writer here.
 func shells(root *cobra.Command) {
 	root.InitDefaultCompletionCmd()
 	for _, cmd := range root.Commands() {
@@ -80,7 +80,7 @@ func missingShell(cmd *cobra.Command, args []string) error {
 func (r *run) completePair(
 	cmd *cobra.Command, args []string, prefix string,
 ) ([]cobra.Completion, cobra.ShellCompDirective) {
-	// As the value of a flag a name may come after arguments, as an argument it is the first.
+	// A pair name is the first argument, except as the value of events --pair.
 	if len(args) > 0 && cmd.Name() != "events" {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
@@ -115,7 +115,7 @@ func (r *run) completeHost(
 	return found, cobra.ShellCompDirectiveNoFileComp
 }
 
-// completeProcedure offers what is under way, and what ended last.
+// completeProcedure offers the running procedures, then the last finished one of each pair.
 func (r *run) completeProcedure(
 	cmd *cobra.Command, args []string, prefix string,
 ) ([]cobra.Completion, cobra.ShellCompDirective) {

@@ -48,7 +48,7 @@ func TestCompletion(t *testing.T) {
 	}
 }
 
-// TestCompletionUnreached: somebody who presses the tab key waits a second and is told nothing.
+// TestCompletionUnreached checks that completion gives up silently after a second.
 func TestCompletionUnreached(t *testing.T) {
 	at(t, func(c *console) {
 		for _, a := range []string{"w1:7401", "w2:7401", "w3:7401"} {

@@ -14,13 +14,13 @@ import (
 	"github.com/witnessd/witnessd/internal/view/table"
 )
 
-// canAsk says whether somebody is there who sees a question and can answer it.
+// canAsk reports whether a user can see a prompt and answer it.
 func (r *run) canAsk() bool { return r.inTerminal && r.errTerminal }
 
 const reasonHostOff = "HOST_OFF_NOT_CONFIRMED"
 
-// statingOff asks the witness. If it refuses only because nobody has stated that a host is off, and somebody is there
-// to, he types its name, for "yes" is typed too easily at night, and the witness is asked again.
+// statingOff calls start. If the witness needs confirmation that a host is off, it prompts the user and calls
+// start again. The user types the host's name, because "yes" is too easy to type without thinking.
 func (r *run) statingOff(ctx context.Context, host string, stated *string, ask func() (begun, error)) (begun, error) {
 	b, err := ask()
 	refusal, ok := errors.AsType[*client.RefusalError](err)
@@ -28,16 +28,15 @@ func (r *run) statingOff(ctx context.Context, host string, stated *string, ask f
 		return b, err
 	}
 	r.progress.say(refusal.Detail)
-	*stated, err = r.typed(ctx, fmt.Sprintf("Is %s off, or cut from its clients? "+
-		"If it is not, there will be two primaries.\n"+
-		"Type its name to state that it is, or nothing to leave things as they are: ", host), host)
+	*stated, err = r.typed(ctx, fmt.Sprintf("Is %s powered off, or isolated from its clients? If not, there will be "+
+		"two primaries.\nType its name to confirm, or press Enter to cancel: ", host), host)
 	if err != nil {
 		return b, err
 	}
 	return ask()
 }
 
-// typed asks for a host's name on the terminal.
+// typed prints a question and fails unless the user types the host's name.
 func (r *run) typed(ctx context.Context, question, host string) (string, error) {
 	if err := r.progress.around(func() error {
 		_, err := fmt.Fprint(r.err, table.Wrap(question, 0, ""))
@@ -50,7 +49,7 @@ func (r *run) typed(ctx context.Context, question, host string) (string, error) 
 		err  error
 	}
 	answers := make(chan answer, 1)
-	// Reading a terminal cannot be interrupted. If it must be, the program ends soon after.
+	// A terminal read cannot be canceled. The goroutine leaks after an interrupt, but the program then exits.
 	go func() {
 		text, err := bufio.NewReader(r.in).ReadString('\n')
 		answers <- answer{strings.TrimSpace(text), err}
@@ -75,11 +74,11 @@ func (r *run) typed(ctx context.Context, question, host string) (string, error) 
 const reasonCriticalWarning = "CRITICAL_WARNING"
 
 func acceptWarningsFlag(flags *pflag.FlagSet, accept *bool) {
-	flags.BoolVar(accept, "accept-warnings", false, "make the mirror primary although it reports a critical warning")
+	flags.BoolVar(accept, "accept-warnings", false, "promote the mirror even if it reports a critical warning")
 }
 
-// acceptingWarnings asks the witness. If it refuses only because the mirror has a critical warning, a user at a
-// terminal can confirm, and the witness is asked again.
+// acceptingWarnings calls start. If the witness refuses only because the mirror has a critical warning, it
+// prompts the user and calls start again.
 func (r *run) acceptingWarnings(
 	ctx context.Context, mirror string, accept *bool, ask func() (begun, error),
 ) (begun, error) {
@@ -88,8 +87,8 @@ func (r *run) acceptingWarnings(
 	if !ok || refusal.Reason != reasonCriticalWarning || !r.canAsk() {
 		return b, err
 	}
-	if _, err := r.typed(ctx, fmt.Sprintf("%s has a critical warning.\n"+
-		"Type its name to make it primary anyway, or nothing to leave things as they are: ", mirror), mirror); err != nil {
+	if _, err := r.typed(ctx, fmt.Sprintf("%s has a critical warning.\nType its name to promote it anyway, or press "+
+		"Enter to cancel: ", mirror), mirror); err != nil {
 		return b, err
 	}
 	*accept = true

@@ -24,14 +24,13 @@ const consoleOpenTimeout = 3 * time.Second
 func (r *run) console() *cobra.Command {
 	var port uint16
 	cmd := &cobra.Command{
-		Use: "console", Short: "show the witness in a browser on this machine",
-		Long: `Show the witness in a browser on this machine: what is down, which pairs would not survive the next fault and
-why, each pair with its hosts and its history, and an account of each failover. It changes by itself as things
-happen.
+		Use: "console", Short: "serve the web console on this machine",
+		Long: `Serve a web console on 127.0.0.1. It shows what is down, which pairs would not survive another failure
+and why, each pair's hosts and history, and a report on each failover. Pages update automatically.
 
-Open the address that is printed; it has a key in it, so keep it to yourself. The console asks the witness with
-your certificate and can do no more than you: an operator can switch over, pause, resume and drill pairs there, drain
-and undrain hosts, and stop campaigns, each after the witness has said what would happen. It ends with this command.`,
+Open the URL that is printed. It contains an access key, so do not share it. The console uses your
+certificate and has your privileges. An operator can switch over, pause, resume and drill pairs, drain and
+undrain hosts, and stop campaigns, each after a dry run. The console stops when this command exits.`,
 		Example: `  witnessctl console`,
 		Args:    names(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
@@ -49,7 +48,7 @@ and undrain hosts, and stop campaigns, each after the witness has said what woul
 		}
 		listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(int(port))))
 		if err != nil {
-			return &usageError{text: fmt.Sprintf("listen for a browser: %v", err), do: "choose another --port, or none"}
+			return &usageError{text: fmt.Sprintf("listen for a browser: %v", err), do: "choose another --port, or omit it"}
 		}
 		options := browser.Options{Witness: conn, Key: rand.Text(), Zone: r.zone}
 		if r.who.Role == "" || r.who.Role.Includes(identity.Operator) {

@@ -15,7 +15,7 @@ import (
 	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
 )
 
-// TestConsole opens the address that is printed, over a real socket: whoever has it sees the pairs, and nobody else.
+// TestConsole checks over a real socket that only the printed URL grants access.
 func TestConsole(t *testing.T) {
 	w := nodetest.New(t, "w1:7401")
 	w.Keeps(nodetest.Pair("sales"))

@@ -17,8 +17,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// console is a person or a script in front of witnessctl, and a witness of three nodes behind it. Time is
-// that of a bubble: nothing here waits.
+// console runs witnessctl against a fake three-node witness, in virtual time.
 type console struct {
 	*nodetest.Witness
 	t           *testing.T
@@ -30,7 +29,7 @@ type console struct {
 	took        time.Duration
 }
 
-// at runs a test with a console. Nothing in it is a terminal until the test says so.
+// at runs a test with a harness. By default no stream is a terminal.
 func at(t *testing.T, f func(c *console)) {
 	t.Helper()
 	virtualtime.Test(t, func(t *testing.T) {
@@ -46,7 +45,7 @@ func at(t *testing.T, f func(c *console)) {
 	})
 }
 
-// terminal makes all of it one, and types a line.
+// terminal makes all streams terminals, and types a line.
 func (c *console) terminal(typed string) {
 	c.surrounding.in = strings.NewReader(typed + "\n")
 	c.surrounding.inTerminal, c.surrounding.outTerminal, c.surrounding.errTerminal = true, true, true
@@ -89,7 +88,7 @@ func (c *console) expect(line string, code int, texts ...string) {
 	}
 }
 
-// golden runs a command line and compares all that comes of it with a file.
+// golden runs a command line and compares its output and exit code with a golden file.
 func (c *console) golden(name, line string) {
 	c.t.Helper()
 	code := c.run(line)
@@ -127,13 +126,13 @@ func (c *console) last(method string) proto.Message {
 	return calls[len(calls)-1].Request
 }
 
-// pair lets the witness know a pair.
+// pair makes GetPair and ListPairs return p.
 func (c *console) pair(p *witnessv1.Pair) {
 	c.Say("GetPair", &witnessv1.GetPairResponse{Pair: p})
 	c.Say("ListPairs", &witnessv1.ListPairsResponse{Pairs: []*witnessv1.Pair{p}, AsOf: p.GetAsOf()})
 }
 
-// paper takes what is printed, from whichever goroutine.
+// paper is an output buffer that is safe for concurrent use.
 type paper struct {
 	mu   sync.Mutex
 	text bytes.Buffer

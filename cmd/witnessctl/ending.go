@@ -36,16 +36,16 @@ type exitCode struct {
 
 func exitCodes() []exitCode {
 	return []exitCode{
-		{exitDone, "done", "what was asked is done, or shown"},
-		{exitFailed, "failed", "an error of witnessctl or an internal one of the witness; also: not confirmed"},
-		{exitUsage, "usage", "the command line or the configuration is wrong; nobody was asked"},
-		{exitRefused, "refused", "the witness refused, nothing was changed; also: pair explain --exit-code and " +
-			"pair drill, not ready; pair wait, time is over; pair configure, refused by a host; " +
-			"what-if --exit-code, a pair would not be served"},
-		{exitUnreached, "not reached", "no node answered in time, or the witness has no leader; " +
-			"also: the end of a procedure was not seen"},
-		{exitNotDone, "not done", "the procedure or campaign ended without reaching its goal"},
-		{exitInterrupted, "interrupted", "interrupted; a procedure that was started goes on"},
+		{exitDone, "done", "the command succeeded"},
+		{exitFailed, "failed", "an error in witnessctl, an internal error of the witness, or a declined prompt"},
+		{exitUsage, "usage", "invalid command line or configuration; no request was sent"},
+		{exitRefused, "refused", "the witness refused and nothing was changed; also: not ready (pair explain " +
+			"--exit-code, pair drill), timed out (pair wait), rejected by a host (pair configure), a pair would be down " +
+			"(what-if --exit-code)"},
+		{exitUnreached, "not reached", "no node responded in time, the witness has no leader, or the result of a " +
+			"procedure is unknown"},
+		{exitNotDone, "not done", "the procedure or campaign failed"},
+		{exitInterrupted, "interrupted", "interrupted; a procedure that was started keeps running"},
 	}
 }
 
@@ -58,7 +58,7 @@ func exitCodesHelp() string {
 	return b.String()
 }
 
-// ending is how a run ended when it did not end well: what, why, and what to do about it.
+// ending describes a failed command. With -o json it is the value of "error" in the last line on stderr.
 type ending struct {
 	Code     int               `json:"code"`
 	Word     string            `json:"word"`
@@ -76,54 +76,54 @@ func (e *usageError) Error() string { return e.text }
 
 func usagef(format string, args ...any) error { return &usageError{text: fmt.Sprintf(format, args...)} }
 
-// declined means that a person was asked and did not confirm.
+// declined means that the user did not confirm a prompt.
 type declined struct{ text string }
 
 func (e *declined) Error() string { return e.text }
 
-// notDone means that a procedure ended without having done what it was for.
+// notDone means that a procedure or campaign failed.
 type notDone struct{ outcome *witnessv1.Outcome }
 
 func (e *notDone) Error() string { return view.OutcomeText(e.outcome) }
 
-// unseen means that a procedure was started and its end was not seen here. It goes on.
+// unseen means that the command stopped watching a procedure or campaign, which keeps running.
 type unseen struct {
-	what, again string // how to go on watching
-	err         error  // why
+	what, again string // the procedure or campaign, and the command that resumes watching
+	err         error
 }
 
 func (e *unseen) Error() string {
-	return e.what + " goes on without this command; how it ends is not known here"
+	return e.what + " keeps running without this command; its result is unknown"
 }
 func (e *unseen) Unwrap() error { return e.err }
 
-// outside means that the node that was asked is no part of a witness.
+// outside means that the responding node is not a member of a witness.
 type outside struct {
 	node   string
-	others []string // API addresses of the witness that it was removed from; nil: it was not
+	others []string // API addresses of the witness that removed it; nil if it was never a member
 }
 
 func (e *outside) Error() string {
 	if len(e.others) > 0 {
 		return e.node + " was removed from the witness"
 	}
-	return e.node + " is no part of a witness: it waits for node add"
+	return e.node + " is not a member of a witness: it is waiting for node add"
 }
 
 func (e *outside) remedy() string {
 	if len(e.others) > 0 {
 		return "stop witnessd on " + e.node + ", and use the other nodes: --endpoint " + strings.Join(e.others, ",")
 	}
-	return "name a node of the witness with --endpoint, and have it take this one in, " +
-		"started with an empty data directory: witnessctl node add " + e.node
+	return "start this node with an empty data directory, point --endpoint at a member of the witness, and run: " +
+		"witnessctl node add " + e.node
 }
 
-// notReady is the answer of pair explain and what-if with --exit-code; everything was printed already.
+// notReady sets the exit code of a failed check or dry run whose result was already printed.
 type notReady struct{}
 
 func (notReady) Error() string { return "not ready" }
 
-// finish tells how a run ended and returns its exit code.
+// finish prints a command's error, if any, and returns the exit code.
 func (r *run) finish(cmd *cobra.Command, err error) int {
 	if err == nil {
 		return exitDone
@@ -156,16 +156,15 @@ func (r *run) finish(cmd *cobra.Command, err error) int {
 	return e.Code
 }
 
-// complain writes to stderr. If that cannot be, there is nobody left to tell.
+// complain ignores write errors, because there is nowhere left to report them.
 func (r *run) complain(format string, args ...any) {
 	_, _ = fmt.Fprintf(r.err, format, args...)
 }
 
-// meanwhile is what whoever finds the witness without a leader asks next.
-const meanwhile = "until then pairs go on as they are, without failover; " +
-	"pair list, pair show and events take --stale"
+// meanwhile explains what still works while the witness has no leader.
+const meanwhile = "until then pairs keep running, without failover; pair list, pair show and events work with --stale"
 
-// endingOf says what an error means for the one who asked. It looks at types and reasons, never at text.
+// endingOf maps an error to an exit code, a cause and a remedy. It uses types and reason codes, never text.
 func endingOf(cmd *cobra.Command, err error) ending {
 	e := ending{Code: exitFailed, What: cmd.CommandPath(), Why: rpcerror.Describe(err)}
 	about := subject{}
@@ -186,7 +185,7 @@ func endingOf(cmd *cobra.Command, err error) ending {
 		return e
 	}
 	if back, ok := errors.AsType[*takenBack](err); ok {
-		e.Code, e.Why, e.Do = exitRefused, back.why, "neither host has it; fix that and ask again"
+		e.Code, e.Why, e.Do = exitRefused, back.why, "it was rolled back on both hosts; fix the cause and retry"
 	}
 	if late, ok := errors.AsType[*notYet](err); ok {
 		e.Code, e.Why, e.Do = exitRefused, late.Error(), about.whereToLook()
@@ -196,19 +195,19 @@ func endingOf(cmd *cobra.Command, err error) ending {
 		about.pair = cmp.Or(about.pair, r.Metadata["pair"])
 		e.Do = cmp.Or(about.meant(), r.Remedy, about.advice(r.Reason, cmd))
 		if r.OutcomeUnknown {
-			e.Why += "; an earlier try of the same request was not answered and may have been accepted"
+			e.Why += "; an earlier attempt got no response and may have been accepted"
 		}
 	}
 	if u, ok := errors.AsType[*client.UnavailableError](err); ok {
 		e.Code, e.Why = exitUnreached, u.Error()
 		e.Do = cmp.Or(u.Remedy(),
-			"check --endpoint, "+envEndpoints+" or ~/.config/"+configName+", and whether the nodes run")
+			"check --endpoint, "+envEndpoints+" or ~/.config/"+configName+", and whether the nodes are running")
 		if u.NoLeader {
 			e.Why = "the witness has no leader; " + e.Why
-			e.Do = cmp.Or(u.Remedy(), "bring back nodes until a majority is up, witnessctl status names them; "+meanwhile)
+			e.Do = cmp.Or(u.Remedy(), "bring back nodes until a majority is up (see witnessctl status); "+meanwhile)
 		}
 		if u.OutcomeUnknown {
-			e.Do = "look before you ask again: " + about.look() + "; " + e.Do
+			e.Do = "check the state before you retry: " + about.look() + "; " + e.Do
 		}
 	}
 	if o, ok := errors.AsType[*outside](err); ok {
@@ -221,7 +220,7 @@ func endingOf(cmd *cobra.Command, err error) ending {
 		}
 	}
 	if s, ok := errors.AsType[*unseen](err); ok {
-		if e.Code == exitRefused { // to watch, which says nothing of what is watched
+		if e.Code == exitRefused { // only the watch was refused, not the procedure
 			e.Code = exitUnreached
 		}
 		if e.Why != "" {

@@ -50,7 +50,7 @@ func TestNodesDown(t *testing.T) {
 	}
 }
 
-// TestAllDown: what came of each endpoint is told, when the time is up.
+// TestAllDown checks that each endpoint's error is reported after the timeout.
 func TestAllDown(t *testing.T) {
 	at(t, func(c *console) {
 		c.Kill("w1:7401")
@@ -129,7 +129,7 @@ func TestElection(t *testing.T) {
 	})
 }
 
-// TestDoubt: a request whose answer is lost may have been accepted, and nothing else is said.
+// TestDoubt checks that a lost response is reported as an unknown outcome.
 func TestDoubt(t *testing.T) {
 	at(t, func(c *console) {
 		c.Do("Pause", waitThenFail(time.Hour, nil))
@@ -146,14 +146,14 @@ func TestDoubt(t *testing.T) {
 		c.expect("pair pause sales --reason test", exitRefused, "PROCEDURE_UNDER_WAY",
 			"an earlier try of the same request was not answered and may have been accepted")
 	})
-	at(t, func(c *console) { // to read leaves none
+	at(t, func(c *console) { // a read has no unknown outcome
 		c.Do("ListPairs", waitThenFail(time.Hour, nil))
 		c.expect("pair list", exitUnreached, "did not answer in time")
 		if strings.Contains(c.err.String(), "it is not known") {
 			t.Errorf("doubt where there is none:\n%s", c.err)
 		}
 	})
-	at(t, func(c *console) { // interrupted while nobody answers
+	at(t, func(c *console) { // interrupted while no node responds
 		ctx, cancel := context.WithCancel(c.ctx)
 		c.ctx = ctx
 		time.AfterFunc(time.Second, cancel)
@@ -163,7 +163,7 @@ func TestDoubt(t *testing.T) {
 	})
 }
 
-// TestPassing: a refusal that goes away by itself is waited out, one that the caller asked for is not.
+// TestPassing checks that transient refusals are retried, unless an --expect flag caused them.
 func TestPassing(t *testing.T) {
 	once := func(err error) nodetest.Answer {
 		first := true
@@ -193,7 +193,7 @@ func TestPassing(t *testing.T) {
 			c.expect(tt.line, tt.code)
 		})
 	}
-	at(t, func(c *console) { // one that does not go away is told as what it is
+	at(t, func(c *console) { // a persistent refusal is reported
 		c.Fail("Pause", undecided)
 		c.expect("pair pause sales --reason test --timeout 3s", exitRefused, "CHANGE_UNDECIDED", "try again")
 	})

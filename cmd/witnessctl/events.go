@@ -11,8 +11,8 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// eventsQuiet is how long the history may be silent while it is followed before another node is asked; a
-// node that has nothing to tell says so every second.
+// eventsQuiet is how long the event stream may be idle before another node is tried. A healthy node sends a
+// message every second.
 const eventsQuiet = 5 * time.Second
 
 func (r *run) events() *cobra.Command {
@@ -20,14 +20,16 @@ func (r *run) events() *cobra.Command {
 	var after uint64
 	var follow bool
 	cmd := &cobra.Command{
-		Use: "events", Short: "show what happened, oldest first",
-		Long: `Show the newest part of the history, oldest first. With --follow, go on with what happens from now on, until
-interrupted; no event is shown twice or left out when another node must be asked.
+		Use: "events", Short: "show the event history, oldest first",
+		Long: `Show the most recent events, oldest first. With --follow, keep printing new events until interrupted. No
+event is repeated or skipped when the command reconnects to another node.
 
-The witness keeps the last 10,000 events. Failovers, drills, their cost and what people changed are kept for years:
-the last 100 of each pair, and the last 5,000 changes to the witness itself. --lasting shows these.
+The witness keeps the last 10,000 events. It also keeps a long-term audit log of failovers, drills, their
+downtime and data loss, and changes by users: the last 100 entries of each pair, and the last 5,000 changes to
+the witness itself. --lasting shows this log.
 
-A change is one line. With -o json each event is a line of its own, and a change also has its audit record (CHANGE).`,
+Each change is shown once. With -o json each event is one line, and a change also has its audit record
+(CHANGE).`,
 		Example: `  witnessctl events --pair sales --follow
   witnessctl events --lasting --limit 1000 -o json`,
 		Args: names(), ValidArgsFunction: cobra.NoFileCompletions,
@@ -67,19 +69,19 @@ A change is one line. With -o json each event is a line of its own, and a change
 		return r.follow(ctx, &witnessv1.WatchEventsRequest{Pair: q.GetPair(), After: new(last)},
 			func(*witnessv1.Event) bool { return false })
 	})
-	cmd.Flags().StringVar(&q.Pair, "pair", "", "only events of this pair, by `name`, or of a removed one by id")
-	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep showing what happens")
-	cmd.Flags().Uint32Var(&q.Limit, "limit", 50, "show at most this `many`")
+	cmd.Flags().StringVar(&q.Pair, "pair", "", "show only events of the pair with this `name` (or id, if it was removed)")
+	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing new events")
+	cmd.Flags().Uint32Var(&q.Limit, "limit", 50, "maximum `number` of events")
 	cmd.Flags().BoolVar(&q.Lasting, "lasting", false,
-		"only what is kept for years: who served and why, and what people changed")
-	cmd.Flags().Uint64Var(&after, "after", 0, "the first events after this `number`, instead of the newest")
+		"show only the long-term audit log: changes of primary, and changes by users")
+	cmd.Flags().Uint64Var(&after, "after", 0, "start after this sequence `number` instead of showing the newest events")
 	staleFlag(cmd.Flags(), &q.Stale)
 	complete(cmd, "pair", r.completePair)
 	cmd.AddCommand(r.eventsVerify())
 	return cmd
 }
 
-// printEvents prints the next events of a history: all of them for programs, each change once for people.
+// printEvents prints the next events. Table output merges each change with its audit record.
 func (r *run) printEvents(events ...*witnessv1.Event) error {
 	if r.settings.Output == outputTable {
 		events = r.changes.Merge(events...)
@@ -92,7 +94,7 @@ func (r *run) printEvents(events ...*witnessv1.Event) error {
 	return nil
 }
 
-// follow prints events as they happen, each once, up to the one that ends it.
+// follow prints each new event once, until isLast returns true.
 func (r *run) follow(
 	ctx context.Context, q *witnessv1.WatchEventsRequest, ends func(*witnessv1.Event) bool,
 ) error {

@@ -20,28 +20,27 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// maxEventLine bounds one event of an export.
+// maxEventLine is the maximum size of one exported event, in bytes.
 const maxEventLine = 1 << 20
 
 func (r *run) eventsVerify() *cobra.Command {
 	var noted []string
 	cmd := &cobra.Command{
-		Use: "verify FILE", Short: "check that no event is missing or changed in an export",
-		Long: `Check an export of all pairs' events, written by "witnessctl events -o json". Each event carries a hash over
-itself and the event before it, so this finds every event that was removed, added, moved or changed. (The
-texts cause and pair_name are not covered.) The witness keeps only 10,000 events: export again with --after
-the last one, append to the same file, and verify the whole.
+		Use: "verify FILE", Short: "verify the hash chain of exported events",
+		Long: `Verify an export of all pairs' events, written by "witnessctl events -o json". Each event carries a hash
+of itself and the previous event, so any removed, added, reordered or modified event is detected. The fields
+cause and pair_name are not covered. The witness keeps only 10,000 events: export regularly with --after,
+append to the same file, and verify the whole file.
 
-The hashes alone cannot show that the end was cut off, or that everything was rewritten. So store the head
-hash that is printed somewhere else, out of reach of anybody who can change the export, and check it the next
-time with --head.
+The hashes alone cannot reveal a truncated or completely rewritten export. Store the printed head hash out of
+reach of anyone who can modify the export, and pass it with --head next time.
 
-The exit code is 1 if an event does not fit, if a head is not in the export, or if no event has a hash.`,
+The exit code is 1 if the chain is broken, a head is not in the export, or no event has a hash.`,
 		Example: `  witnessctl events verify events.json
   witnessctl events verify events.json --head 1000:16be588a...`,
 		Args: names("the FILE of the export"),
 	}
-	cmd.Flags().StringArrayVar(&noted, "head", nil, "`SEQUENCE:HASH` that was printed earlier (repeatable)")
+	cmd.Flags().StringArrayVar(&noted, "head", nil, "head (`SEQUENCE:HASH`) printed by an earlier run (repeatable)")
 	cmd.RunE = r.does(func(_ context.Context, args []string) error {
 		heads, err := parseHeads(noted)
 		if err != nil {
@@ -61,7 +60,7 @@ The exit code is 1 if an event does not fit, if a head is not in the export, or 
 	return cmd
 }
 
-// heads are hashes that somebody has noted down, by the sequence of their events.
+// heads maps event sequence numbers to hashes saved from earlier runs.
 type heads map[uint64]chain.Hash
 
 func parseHeads(noted []string) (heads, error) {
@@ -81,7 +80,7 @@ func parseHeads(noted []string) (heads, error) {
 	return all, nil
 }
 
-// verified is what was found of an export.
+// verified checks the events of an export in order.
 type verified struct {
 	Events int    `json:"events"`
 	First  uint64 `json:"first"`
@@ -97,18 +96,19 @@ type verified struct {
 
 func (v verified) text() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d events, %d to %d, are whole\n", v.Events, v.First, v.Last)
+	fmt.Fprintf(&b, "%d events, %d to %d, are intact\n", v.Events, v.First, v.Last)
 	if v.Bare > 0 {
-		fmt.Fprintf(&b, "BUT events %d to %d have no hash, and nothing proves them: so it is with what was recorded before "+
-			"every node knew of the chain\n", v.First, v.Bare)
+		fmt.Fprintf(&b, "BUT events %d to %d have no hash and cannot be verified; this is expected if they were "+
+			"recorded before all nodes supported the hash chain\n", v.First, v.Bare)
 	}
 	if v.Loose {
-		fmt.Fprintf(&b, "but what event %d says is proven only with the head before it: --head %d:HASH\n", v.First, v.First-1)
+		fmt.Fprintf(&b, "but the content of event %d can be verified only with the preceding head: --head %d:HASH\n",
+			v.First, v.First-1)
 	}
 	return b.String() + "head " + v.Head + "\n"
 }
 
-// verifyEvents follows the chain, and looks for the heads in it.
+// verifyEvents checks the hash chain of an export, and that it contains the saved heads.
 func verifyEvents(r io.Reader, noted heads) (verified, error) {
 	var v verified
 	lines := bufio.NewScanner(r)
@@ -119,7 +119,7 @@ func verifyEvents(r io.Reader, noted heads) (verified, error) {
 		}
 		e := &witnessv1.Event{}
 		if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(lines.Bytes(), e); err != nil {
-			return v, fmt.Errorf("line after event %d is no event: %w", v.Last, err)
+			return v, fmt.Errorf("the line after event %d is not an event: %w", v.Last, err)
 		}
 		if err := v.add(e, noted); err != nil {
 			return v, err
@@ -130,22 +130,22 @@ func verifyEvents(r io.Reader, noted heads) (verified, error) {
 	}
 	switch {
 	case v.Events == 0:
-		return v, errors.New("the export holds no event")
+		return v, errors.New("the export contains no events")
 	case v.Bare == v.Last:
-		return v, fmt.Errorf("none of the events %d to %d has a hash, so nothing proves them: they were recorded before "+
-			"every node knew of the chain, or the hashes were removed", v.First, v.Last)
+		return v, fmt.Errorf("none of the events %d to %d has a hash, so they cannot be verified: they were recorded "+
+			"before all nodes supported the hash chain, or the hashes were removed", v.First, v.Last)
 	}
 	for sequence := range noted {
 		if sequence > v.Last || sequence+1 < v.First {
-			return v, fmt.Errorf("event %d, of which the head was noted down, is not among events %d to %d: the export was "+
-				"cut, or is another part of the history", sequence, v.First, v.Last)
+			return v, fmt.Errorf("event %d, named by --head, is not among events %d to %d: the export is truncated, or "+
+				"covers another part of the history", sequence, v.First, v.Last)
 		}
 	}
 	v.Head = fmt.Sprintf("%d:%x", v.Last, v.head)
 	return v, nil
 }
 
-// add checks the next event.
+// add verifies the next event.
 func (v *verified) add(e *witnessv1.Event, noted heads) error {
 	n, raw := e.GetSequence(), e.GetHash()
 	before, known := v.head, true
@@ -157,7 +157,7 @@ func (v *verified) add(e *witnessv1.Event, noted heads) error {
 		before, known = noted[n-1]
 		known = known || n == 1 // the chain begins with zeroes
 	case n <= v.Last:
-		return fmt.Errorf("event %d comes after event %d: it is there twice, or out of order", n, v.Last)
+		return fmt.Errorf("event %d comes after event %d: it is a duplicate, or out of order", n, v.Last)
 	case n != v.Last+1:
 		return fmt.Errorf("event %d comes after event %d: events are missing, or out of order; an export of one pair, or "+
 			"by a user limited by labels, cannot be verified", n, v.Last)
@@ -169,15 +169,15 @@ func (v *verified) add(e *witnessv1.Event, noted heads) error {
 		return nil
 	}
 	if len(raw) != len(v.head) || chain.Hash(raw) == (chain.Hash{}) {
-		return fmt.Errorf("event %d has no whole hash", n)
+		return fmt.Errorf("event %d has no valid hash", n)
 	}
 	v.head = chain.Hash(raw)
 	v.Loose = v.Loose || !known
 	if known && chain.Next(before, linkOf(e)) != v.head {
-		return fmt.Errorf("event %d is not what was recorded, or does not follow event %d", n, n-1)
+		return fmt.Errorf("event %d was modified, or does not follow event %d", n, n-1)
 	}
 	if head, ok := noted[n]; ok && head != v.head {
-		return fmt.Errorf("event %d has not the hash that was noted down: the history was written anew", n)
+		return fmt.Errorf("the hash of event %d differs from --head: the history was rewritten", n)
 	}
 	return nil
 }

@@ -41,7 +41,7 @@ func history(t *testing.T, first, last, bare uint64, by string) (lines []string,
 
 var hash = regexp.MustCompile(`,"hash":"[^"]*"`)
 
-// TestVerifyEvents: an export is whole, or it is said where it is not.
+// TestVerifyEvents checks that each kind of tampering is detected and located.
 func TestVerifyEvents(t *testing.T) {
 	mixed, known := history(t, 1, 10, 5, "ann") // the first five were recorded before there was a chain
 	whole, ours := history(t, 1, 10, 0, "ann")
@@ -78,7 +78,7 @@ func TestVerifyEvents(t *testing.T) {
 		{"the first hash of a part out", whole[4:], func(l []string) []string { bare(l[:1]); return l }, nil, "event 6 is not what"},
 		{"all hashes out", whole, bare, nil, "none of the events 1 to 10 has a hash"},
 		{"all hashes out, and a head", whole, bare, heads{10: ours[10]}, "event 10 has no"},
-		{"written anew", forged, nil, nil, ""}, // nothing else can show it but
+		{"written anew", forged, nil, nil, ""}, // only a saved head reveals this
 		{"written anew, and a head", forged, nil, heads{7: ours[7]}, "event 7 has not the hash that was noted"},
 		{"written anew behind a head", forged[4:], nil, heads{4: ours[4]}, "event 5 is not what"},
 		{"the end cut off", mixed[:8], nil, heads{10: known[10]}, "event 10, of which the head was noted down, is not among"},
@@ -100,7 +100,7 @@ func TestVerifyEvents(t *testing.T) {
 	}
 }
 
-// TestVerifyCommand: the head that is printed is taken again, and what nothing proves is named.
+// TestVerifyCommand checks that the printed head is accepted, and that unverifiable events are named.
 func TestVerifyCommand(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "events.json")
 	write := func(lines []string) {

@@ -14,13 +14,13 @@ import (
 )
 
 func (r *run) fleet() *cobra.Command {
-	return group("fleet", "do the same with many pairs or hosts, and follow it",
-		"A campaign is an order for many pairs or hosts. It lives in the witness, which carries it out a few pairs at a "+
-			"time,\nand begins nothing more after the first that fails. \"host drain\" and \"host undrain\" are campaigns too.",
+	return group("fleet", "run and monitor rolling operations on many pairs or hosts",
+		"A campaign is a rolling operation on many pairs or hosts. The witness runs it a few pairs at a time, and "+
+			"starts\nno further step after the first failure. \"host drain\" and \"host undrain\" are campaigns too.",
 		r.fleetRestart(), r.fleetRun(), r.fleetList(), r.fleetShow(), r.fleetWait(), r.fleetStop())
 }
 
-// ordered is a campaign as the command line asks for it.
+// ordered holds the arguments and flags of a command that starts a campaign.
 type ordered struct {
 	order       *witnessv1.CampaignOrder
 	reason      string
@@ -28,10 +28,10 @@ type ordered struct {
 }
 
 func (o *ordered) define(flags *pflag.FlagSet) {
-	flags.Uint32Var(&o.order.AtOnce, "at-once", 4, "how `many` pairs may be without a ready mirror at once")
+	flags.Uint32Var(&o.order.AtOnce, "at-once", 4, "maximum `number` of pairs that are without a ready mirror at once")
 	reasonFlag(flags, &o.reason)
-	flags.BoolVar(&o.dry, "dry-run", false, "only say what would be done, and what could not begin now and why")
-	flags.BoolVar(&o.noWait, "no-wait", false, "start the campaign and do not wait for its end")
+	flags.BoolVar(&o.dry, "dry-run", false, "show the plan and any blocked steps, and change nothing")
+	flags.BoolVar(&o.noWait, "no-wait", false, "start the campaign and return immediately")
 }
 
 func (r *run) fleetRestart() *cobra.Command {
@@ -39,8 +39,8 @@ func (r *run) fleetRestart() *cobra.Command {
 	var pending bool
 	cmd := &cobra.Command{
 		Use: "restart PATTERN...", Short: "restart the databases of many pairs",
-		Long: `Restart both databases of each pair whose name fits a pattern, in which * stands for anything. It is done as by
-"pair restart": the mirror first, then a switchover, then the former primary.`,
+		Long: `Do a rolling restart of each pair whose name matches a pattern (* matches anything). As with "pair
+restart", the mirror restarts first, then the pair switches over, then the former primary restarts.`,
 		Example: `  witnessctl fleet restart '*' --pending --reason "shared_buffers"
   witnessctl fleet restart 'test-*' --dry-run`,
 		Args: some("PATTERN"), ValidArgsFunction: r.completePair,
@@ -57,20 +57,20 @@ func (r *run) fleetRestart() *cobra.Command {
 		return err
 	})
 	o.define(cmd.Flags())
-	cmd.Flags().BoolVar(&pending, "pending", false, "only pairs with settings that wait for a restart")
+	cmd.Flags().BoolVar(&pending, "pending", false, "restart only pairs with settings that are pending a restart")
 	return cmd
 }
 
 func (r *run) fleetRun() *cobra.Command {
 	o := &ordered{order: &witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_RUN}}
 	cmd := &cobra.Command{
-		Use: "run PROGRAM HOST|PLACE...", Short: "run a program on hosts, one after the other",
-		Long: `Run a program on hosts, one after the other and each while no primary is there: a minor upgrade for example.
-Hosts with mirrors come first. Before the next host, all pairs of the last one can fail over again; then the
-next one's primaries move away. The program must be named in the configuration of each host's agent
-("programs"), so no command line is sent to a host.
+		Use: "run PROGRAM HOST|PLACE...", Short: "run a configured script on hosts, one at a time",
+		Long: `Run a script, such as a minor upgrade, on one host at a time while that host has no primary. Hosts with
+mirrors go first. The witness waits until all pairs of a host can fail over again, and then moves the
+primaries off the next host. PROGRAM must be listed under "programs" in each agent's configuration: no command
+line is sent to a host.
 
-If the program fails on a host, it runs on no further one.`,
+If the script fails on one host, it does not run on the rest.`,
 		Example: `  witnessctl fleet run minor-upgrade db1 db2 --reason "PostgreSQL 17.6"
   witnessctl fleet run minor-upgrade site=north --dry-run`,
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -90,14 +90,15 @@ If the program fails on a host, it runs on no further one.`,
 	return cmd
 }
 
-// fitting are the ids of the pairs whose names fit one of the patterns.
+// fitting returns the ids of the pairs whose names match a pattern. With pending, it returns only those that need
+// a restart.
 func fitting(pairs []*witnessv1.Pair, patterns []string, pending bool) ([]string, error) {
 	var ids []string
 	for _, p := range pairs {
 		for _, pattern := range patterns {
 			fits, err := path.Match(pattern, p.GetName())
 			if err != nil {
-				return nil, usagef("%q is no pattern", pattern)
+				return nil, usagef("%q is not a valid pattern", pattern)
 			}
 			if fits && (!pending || waitsForRestart(p)) {
 				ids = append(ids, p.GetId())
@@ -106,7 +107,7 @@ func fitting(pairs []*witnessv1.Pair, patterns []string, pending bool) ([]string
 		}
 	}
 	if len(ids) == 0 {
-		return nil, usagef("no pair fits; see witnessctl pair list")
+		return nil, usagef("no pair matches; see witnessctl pair list")
 	}
 	return ids, nil
 }
@@ -134,7 +135,7 @@ func (r *run) fleetList() *cobra.Command {
 
 func (r *run) fleetShow() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "show CAMPAIGN", Short: "show a campaign with each of its steps",
+		Use: "show CAMPAIGN", Short: "show a campaign and its steps",
 		Args: names("CAMPAIGN"), ValidArgsFunction: r.completeCampaign,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
@@ -150,8 +151,9 @@ func (r *run) fleetShow() *cobra.Command {
 
 func (r *run) fleetWait() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "wait CAMPAIGN", Short: "follow a campaign to its end",
-		Long: `Follow a campaign to its end. After a drain, check as "host drain" does whether a reboot is safe now.`,
+		Use: "wait CAMPAIGN", Short: "wait for a campaign to finish",
+		Long: `Print the steps of a campaign until it finishes. After a drain, check whether a reboot is safe now, as
+"host drain" does.`,
 		Args: names("CAMPAIGN"), ValidArgsFunction: r.completeCampaign,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
@@ -166,8 +168,8 @@ func (r *run) fleetWait() *cobra.Command {
 
 func (r *run) fleetStop() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "stop CAMPAIGN", Short: "begin nothing more in a campaign",
-		Long: `Begin nothing more in a campaign. Pairs that are on their way go on. What was done stays as it is: a host stays
+		Use: "stop CAMPAIGN", Short: "stop a campaign",
+		Long: `Stop a campaign. Steps in progress finish, and no new ones start. Nothing is rolled back: a host stays
 drained until "host undrain".`,
 		Args: names("CAMPAIGN"), ValidArgsFunction: r.completeCampaign,
 	}
@@ -200,7 +202,7 @@ func (r *run) completeCampaign(
 	return found, cobra.ShellCompDirectiveNoFileComp
 }
 
-// some asks for one argument or more.
+// some requires one or more arguments; want names them in the error.
 func some(want string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 {

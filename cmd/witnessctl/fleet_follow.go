@@ -11,8 +11,8 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// campaign begins a campaign and follows it to its end, or says what it would do. What it returns is nil until the
-// campaign has begun.
+// campaign starts a campaign and waits for it, or prints its plan for a dry run. It returns a nil campaign if
+// none was started.
 func (r *run) campaign(ctx context.Context, o *ordered) (*witnessv1.Campaign, error) {
 	if o.dry {
 		a, err := admin(ctx, r, witnessv1.AdminServiceClient.ExplainCampaign,
@@ -38,7 +38,7 @@ func (r *run) campaign(ctx context.Context, o *ordered) (*witnessv1.Campaign, er
 	c := a.GetCampaign()
 	if o.noWait {
 		return c, r.show(a, func(view.View) string {
-			return c.GetTitle() + " is under way: campaign " + c.GetId() +
+			return c.GetTitle() + " is in progress: campaign " + c.GetId() +
 				"\nwatch it: witnessctl fleet wait " + c.GetId() + "\n"
 		})
 	}
@@ -48,16 +48,16 @@ func (r *run) campaign(ctx context.Context, o *ordered) (*witnessv1.Campaign, er
 	return r.followCampaign(ctx, c.GetId(), true)
 }
 
-// following is a campaign that is being watched to its end.
+// following holds the state of followCampaign.
 type following struct {
 	run   *run
 	start time.Time
 	told  map[string]witnessv1.CampaignState // by pair and host
-	now   atomic.Pointer[string]             // how far it is, for progress
+	now   atomic.Pointer[string]             // text of the progress line
 	last  *witnessv1.Campaign
 }
 
-// followCampaign prints each step of a campaign as it ends, over whichever nodes are there, until all have ended.
+// followCampaign prints the steps of a campaign until it finishes, and reconnects if a node fails.
 func (r *run) followCampaign(ctx context.Context, id string, begun bool) (*witnessv1.Campaign, error) {
 	nodes, err := r.witness()
 	if err != nil {
@@ -92,7 +92,7 @@ func (r *run) followCampaign(ctx context.Context, id string, begun bool) (*witne
 	return f.last, err
 }
 
-// each shows what is new in a message.
+// each prints the steps whose state has changed.
 func (f *following) each(m *witnessv1.WatchCampaignResponse) (done bool, err error) {
 	c := m.GetCampaign()
 	f.last = c

@@ -48,7 +48,7 @@ func TestHostDrain(t *testing.T) {
 			t.Errorf("asked for %q", got)
 		}
 
-		// A drain that is done is not safe unless what-if says so now.
+		// A finished drain is safe only if the current prediction agrees.
 		lost.VotersLeft = 1
 		c.Say("ListPredictions", lost)
 		c.expect("host drain db7", exitNotDone, "do NOT reboot db7", "lose its quorum")
@@ -71,7 +71,7 @@ func TestHostDrain(t *testing.T) {
 	})
 }
 
-// TestHostList: a silent host is named as such, and one without a pair is a host too.
+// TestHostList checks that unreachable and unpaired hosts are listed.
 func TestHostList(t *testing.T) {
 	at(t, func(c *console) {
 		c.Say("ListCampaigns", &witnessv1.ListCampaignsResponse{})

@@ -15,11 +15,11 @@ import (
 	"github.com/witnessd/witnessd/internal/view"
 )
 
-// position is how an error of the decoder says where: by line and column, or by the only key it can be.
+// position matches the location in a decoder error: line and column, or the key.
 var position = regexp.MustCompile(`\[\d+:\d+\]|timeout: `)
 
-// FuzzSettings reads any text as the configuration file, and any as the environment's endpoints. What is refused
-// says where; what is taken can be worked with.
+// FuzzSettings fuzzes the configuration file and the endpoints variable. Errors must have a location, and
+// accepted settings must be usable.
 func FuzzSettings(f *testing.F) {
 	f.Add([]byte("endpoints: [n1:7401, n2:7401]\ntimeout: 5s\noutput: json\ncolor: false\n"), "")
 	f.Add([]byte("# nothing\n"), " n1:7401, ,n2:7401 ")
@@ -79,7 +79,7 @@ func FuzzMember(f *testing.F) {
 	})
 }
 
-// FuzzRevision reads any word as a revision: what is taken is printed, and read again, as the same.
+// FuzzRevision checks that every accepted revision survives a round trip.
 func FuzzRevision(f *testing.F) {
 	for _, text := range []string{"12", "1.5", "16777215.1099511627775", "0.1", ".", "1.", "-1", "1.1099511627776", "1e3"} {
 		f.Add(text)

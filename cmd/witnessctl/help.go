@@ -10,7 +10,7 @@ import (
 	"github.com/witnessd/witnessd/internal/view/table"
 )
 
-// helps makes the help of all commands fit what it is read on.
+// helps wraps the help of all commands to the output width.
 func (r *run) helps(root *cobra.Command) {
 	width := r.width()
 	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), ".FlagUsages ",
@@ -20,8 +20,7 @@ func (r *run) helps(root *cobra.Command) {
 	})
 }
 
-// fill breaks the lines of a text anew. Those that begin with a space are of a list: each stays one, and goes on below
-// its last column.
+// fill rewraps paragraphs. An indented line is a list item, which continues under its last column.
 func fill(text string, width int) string {
 	const item = "  - "
 	var b strings.Builder

@@ -12,14 +12,14 @@ import (
 )
 
 func (r *run) host() *cobra.Command {
-	return group("host", "list hosts, and move primaries away for maintenance and back",
-		"A host has one database of each pair that it is in: the primary or the mirror.",
+	return group("host", "list hosts, and drain them for maintenance",
+		"A host is a database machine with an agent. It runs the primary or the mirror of each of its pairs.",
 		r.hostList(), r.hostDrain(), r.hostUndrain())
 }
 
 func (r *run) hostList() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "list", Short: "list hosts with what is on them",
+		Use: "list", Short: "list hosts with their numbers of primaries and mirrors",
 		Args: names(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, _ []string) error {
@@ -39,22 +39,21 @@ func (r *run) hostList() *cobra.Command {
 func (r *run) hostDrain() *cobra.Command {
 	o := &ordered{order: &witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN}}
 	cmd := &cobra.Command{
-		Use: "drain HOST|PLACE...", Short: "move all primaries away from hosts, and say when a reboot is safe",
-		Long: `Move the primaries of hosts to their mirrors, a few at a time and without loss. PLACE is for example
-site=north: all hosts that stand there.
+		Use: "drain HOST|PLACE...", Short: "move all primaries off hosts, and check that a reboot is safe",
+		Long: `Switch over all primaries on the given hosts, a few at a time and without data loss. PLACE selects all
+hosts with a location label, such as site=north.
 
-If a pair fails to move, no further one begins. Pairs that cannot move now are tried again for a minute, and
-named at the end.
+If a switchover fails, no further one starts. Pairs that cannot switch over yet are retried for a minute and
+listed at the end.
 
-The exit code is 0 only if a reboot is safe: no primary is left, "what-if" says that every pair of the hosts would keep
-serving without them, and the witness would keep its quorum. Otherwise, also if that is not known, it is 5.
+The exit code is 0 only if a reboot is safe: no primary is left, "what-if" predicts that every pair of these
+hosts stays up without them, and the witness would keep its quorum. Otherwise, or if that is unknown, it is 5.
 
-The host stays drained until "host undrain": no switchover and no restart of a pair brings a primary back to it.
+A host stays drained until "host undrain": no switchover or restart moves a primary to it. Replication to its
+mirrors becomes asynchronous, so even powering it off delays no client. Those pairs cannot fail over until
+"host undrain", or for one hour. Then they arm again, and a failover may go to the drained host.
 
-Commits stop waiting for the mirrors on the host, so that even switching it off delays no client. Those pairs cannot
-fail over until "host undrain", or for one hour. Then they arm again, and a failover may go to the drained host.
-
-The drain does not depend on this command: it goes on if you interrupt it, and when the leader fails. To stop it,
+The drain runs in the witness. It continues if you interrupt this command or the leader fails. To stop it,
 use "fleet stop".`,
 		Example: `  witnessctl host drain db7 --dry-run
   witnessctl host drain db7 --reason "new kernel" && ssh db7 reboot
@@ -76,11 +75,11 @@ use "fleet stop".`,
 func (r *run) hostUndrain() *cobra.Command {
 	o := &ordered{order: &witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_UNDRAIN}}
 	cmd := &cobra.Command{
-		Use: "undrain HOST|PLACE...", Short: "bring back the primaries that were moved away",
-		Long: `Let primaries come back to hosts, and bring back those that "host drain" moved away: no others, and only where
-the database on the host has caught up.`,
+		Use: "undrain HOST|PLACE...", Short: "end a drain and move the primaries back",
+		Long: `Allow primaries on the given hosts again, and switch back the pairs that "host drain" moved. A pair
+switches back only if its database on the host has caught up.`,
 		Example: `  witnessctl host undrain db7
-  witnessctl host undrain db7 --stay   # primaries may come back, and stay where they are`,
+  witnessctl host undrain db7 --stay   # end the drain without a switchover`,
 		Args: some("HOST or PLACE"), ValidArgsFunction: r.completeWhere,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
@@ -89,11 +88,11 @@ the database on the host has caught up.`,
 		return err
 	})
 	o.define(cmd.Flags())
-	cmd.Flags().BoolVar(&o.order.Stay, "stay", false, "bring nothing back; a later undrain still can")
+	cmd.Flags().BoolVar(&o.order.Stay, "stay", false, "do not move primaries back; a later undrain still can")
 	return cmd
 }
 
-// places makes of each argument what the API takes: a name alone is a host's.
+// places converts arguments to KEY=VALUE selectors. A bare name selects a host.
 func places(args []string) []string {
 	where := slices.Clone(args)
 	for i, arg := range where {
@@ -104,7 +103,7 @@ func places(args []string) []string {
 	return where
 }
 
-// completeWhere offers hosts and the places that they stand in.
+// completeWhere offers host names and location labels.
 func (r *run) completeWhere(
 	cmd *cobra.Command, _ []string, prefix string,
 ) ([]cobra.Completion, cobra.ShellCompDirective) {

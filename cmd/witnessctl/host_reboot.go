@@ -10,20 +10,20 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// A prediction is unknown while any change of its pair is being recorded, even a line of the history. That passes, so
-// it is asked for again.
+// A prediction is briefly unknown while any change to its pair is being committed, even an event, so it is
+// retried.
 const (
 	predictionRetries       = 10
 	predictionRetryInterval = 200 * time.Millisecond
 )
 
-// checkReboot tells whether the hosts of a drain that has ended may be rebooted now, and fails unless they may. It asks
-// what "what-if" asks, because the drain may have ended long ago, or under a leader of an earlier release. ended is
-// the result of following the drain.
+// checkReboot prints whether the hosts of a finished drain can be rebooted now, and fails if not. It requests a
+// fresh prediction, because the drain may have finished long ago or under a leader of an earlier release. ended
+// is the result of watching the drain.
 func (r *run) checkReboot(ctx context.Context, c *witnessv1.Campaign, where []string, ended error) error {
 	pairs, lost, err := r.predictLoss(ctx, where)
 	if err != nil {
-		r.progress.say("how the hosts are now could not be read: do not reboot them yet")
+		r.progress.say("cannot read the current state of the hosts: do not reboot them yet")
 		return cmp.Or(ended, err)
 	}
 	risks := view.RebootRisks(c.GetHosts(), pairs, lost)
@@ -38,12 +38,12 @@ func (r *run) checkReboot(ctx context.Context, c *witnessv1.Campaign, where []st
 	}
 	outcome := &witnessv1.Outcome{Reason: "NOT_SAFE", Detail: risks[0]}
 	if slices.ContainsFunc(pairs, func(p *witnessv1.Pair) bool { return slices.Contains(c.GetHosts(), p.GetPrimary()) }) {
-		outcome = &witnessv1.Outcome{Reason: "PRIMARY_CAME_BACK", Detail: "a primary is there again"}
+		outcome = &witnessv1.Outcome{Reason: "PRIMARY_CAME_BACK", Detail: "a primary has moved back to the host"}
 	}
 	return &notDone{outcome}
 }
 
-// predictLoss returns all pairs, and what would become of them if hosts or places were lost now.
+// predictLoss returns all pairs, and the predictions for losing the selected hosts now.
 func (r *run) predictLoss(
 	ctx context.Context, where []string,
 ) ([]*witnessv1.Pair, *witnessv1.ListPredictionsResponse, error) {

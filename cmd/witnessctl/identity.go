@@ -14,11 +14,11 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// warnInsecure is on every screen of a run without TLS.
-const warnInsecure = "INSECURE: no TLS (--insecure): nobody has proved who answers, and the witness obeys anybody"
+// warnInsecure is shown on every screen when TLS is off.
+const warnInsecure = "INSECURE: no TLS (--insecure): neither the witness nor its clients are authenticated"
 
-// remind says warnInsecure again when it may have left the screen. Whoever prints lines without end calls it after
-// each.
+// remind prints warnInsecure again when it may have scrolled off the screen. Commands with unbounded output call
+// it after each line.
 func (r *run) remind() {
 	if !r.globals.insecure || !r.errTerminal {
 		return
@@ -30,7 +30,7 @@ func (r *run) remind() {
 	}
 }
 
-// prove makes the credentials of whoever runs this program.
+// prove loads the user's certificate, and warns if it or the CA expires soon.
 func (r *run) prove(s *settings) (credentials.TransportCredentials, error) {
 	if r.credentials != nil {
 		return r.credentials, nil
@@ -40,9 +40,9 @@ func (r *run) prove(s *settings) (credentials.TransportCredentials, error) {
 		return (*identity.Keeper)(nil).Dialer(nil), nil
 	}
 	if s.TLS == "" {
-		return nil, &usageError{text: "no certificate says who asks",
+		return nil, &usageError{text: "no client certificate is configured",
 			do: "name a directory with tls.crt, tls.key and ca.crt with --tls or " + envTLS +
-				"; witnessctl certs user makes one"}
+				"; witnessctl certs user issues one"}
 	}
 	files := identity.Files{
 		Cert: filepath.Join(s.TLS, "tls.crt"), Key: filepath.Join(s.TLS, "tls.key"), CA: filepath.Join(s.TLS, "ca.crt"),
@@ -51,7 +51,7 @@ func (r *run) prove(s *settings) (credentials.TransportCredentials, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, &usageError{text: err.Error(),
 			do: "put tls.crt, tls.key and ca.crt there, or name their directory with --tls or " + envTLS +
-				"; witnessctl certs user makes them, and witnessctl witness init those of a new witness"}
+				"; create them with witnessctl certs user or, for a new witness, witnessctl witness init"}
 	}
 	if err != nil {
 		return nil, &usageError{text: err.Error(), do: "see witnessctl certs --help"}
@@ -67,8 +67,8 @@ func (r *run) prove(s *settings) (credentials.TransportCredentials, error) {
 			text: fmt.Sprintf("the certificate in %s expired %s ago", s.TLS, (-left).Round(time.Minute)),
 			do:   "get a new one: " + renewal(k.Self())}
 	}
-	if err := k.OutOfDate(); err != nil { // it has not begun: a matter of clocks
-		return nil, &usageError{text: err.Error(), do: "set this machine's clock, if that is wrong"}
+	if err := k.OutOfDate(); err != nil { // not valid yet: probably clock skew
+		return nil, &usageError{text: err.Error(), do: "check this machine's clock"}
 	}
 	if caWarning != "" {
 		r.progress.say(caWarning)
@@ -80,22 +80,22 @@ func (r *run) prove(s *settings) (credentials.TransportCredentials, error) {
 	return k.Dialer(identity.Only(identity.Node)), nil
 }
 
-// renewal is how a user gets another certificate with the same rights.
+// renewal returns the command that renews a user's certificate with the same privileges.
 func renewal(who identity.Identity) string {
 	words := []string{"witnessctl certs user", who.Name, "--role", string(who.Role)}
 	for _, label := range who.Labels {
 		words = append(words, "--label", label)
 	}
-	return strings.Join(words, " ") + " --renew, where the authority is"
+	return strings.Join(words, " ") + " --renew, where the CA is"
 }
 
-// noPairs is what an empty list says to those who cannot make a pair; empty: the usual.
+// noPairs returns the text of an empty pair list for users who cannot create pairs, and otherwise "".
 func noPairs(who identity.Identity) string {
 	switch {
 	case len(who.Labels) > 0:
-		return "no pairs with " + strings.Join(who.Labels, " and ") + ", which are all that your certificate shows"
+		return "no pairs with " + strings.Join(who.Labels, " and ") + "; your certificate is limited to these labels"
 	case who.Role != "" && who.Role != identity.Admin:
-		return "no pairs; an admin can make one"
+		return "no pairs; an admin can create one"
 	default:
 		return ""
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// secureNodes are the doors of nodes on loopback; with a nil Keeper they were started with --insecure.
+// secureNodes starts nodes on loopback. A nil Keeper stands for --insecure.
 func secureNodes(t *testing.T, who *identity.Keeper) string {
 	t.Helper()
 	var addresses []string
@@ -41,7 +41,7 @@ func secureNodes(t *testing.T, who *identity.Keeper) string {
 	return strings.Join(addresses, ",")
 }
 
-// TestNoTermsWithNodes: whoever has the wrong certificate, or none, reads so once, with what to do, and does not wait.
+// TestNoTermsWithNodes checks that a wrong or missing certificate is reported once, at once, and with a remedy.
 func TestNoTermsWithNodes(t *testing.T) {
 	house := identitytest.New(t, "house")
 	ann := identity.Identity{Kind: identity.User, Name: "ann", Role: identity.Viewer}
@@ -84,7 +84,7 @@ func TestNoTermsWithNodes(t *testing.T) {
 	}
 }
 
-// TestOwnCertificateEnds: a user is told in time, once, and how to get another one with the same rights.
+// TestOwnCertificateEnds checks the single early warning, and its renewal command.
 func TestOwnCertificateEnds(t *testing.T) {
 	const day = 24 * time.Hour
 	house := identitytest.New(t, "house")
@@ -112,7 +112,7 @@ func TestOwnCertificateEnds(t *testing.T) {
 	}
 }
 
-// TestNoPairs: nobody is sent to do what is not his to do.
+// TestNoPairs checks that only admins are advised to create a pair.
 func TestNoPairs(t *testing.T) {
 	for want, who := range map[string]identity.Identity{
 		"make one with: witnessctl pair create": {Role: identity.Admin},

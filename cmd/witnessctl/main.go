@@ -1,5 +1,5 @@
-// Witnessctl is how people speak to a witness: it shows pairs, says why they would or would not fail over,
-// and asks for what only a person may ask. Whatever it can do, anyone's program can do over the same API.
+// Witnessctl is the command-line client of the witness. It shows the state of pairs, explains whether they would
+// fail over, and requests changes. It uses only the public API. The commands are in internal/cli.
 package main
 
 import (
@@ -13,7 +13,7 @@ import (
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	// The first interrupt ends what runs with a word about what goes on without it; the second just ends it.
+	// The first interrupt cancels the command, which reports what keeps running. The second kills the process.
 	context.AfterFunc(ctx, stop)
 	os.Exit(execute(hangup.Within(ctx), system(), os.Args[1:]))
 }

@@ -15,13 +15,13 @@ func (r *run) nodeAdd() *cobra.Command {
 	var moved bool
 	cmd := &cobra.Command{
 		Use: "add ID --raft HOST:PORT --api HOST:PORT", Short: "add a running, empty node to the witness",
-		Long: `Add a node to the witness. It must be running with an empty data directory, and gets its vote when it
-has caught up. Agents learn about it by themselves; add its endpoint to the configurations of witnessctl and of
+		Long: `Add a node to the witness. It must be running with an empty data directory, and becomes a voter once it
+has caught up. Agents discover it automatically. Add its endpoint to the configuration of witnessctl and of
 new hosts.
 
-With --moved, change the addresses of a node that is already part of the witness. Without it such a name is
-refused, because the other nodes would lose that node. The change is refused if the voting nodes that answer would
-be no majority afterwards.
+With --moved, change the addresses of an existing member. Without that flag an existing ID is refused,
+because the other nodes would lose contact with that member. A change that would leave no majority of
+reachable voters is refused.
 
 ` + replaceNodeHelp,
 		Args: names("ID"), ValidArgsFunction: cobra.NoFileCompletions,
@@ -29,7 +29,7 @@ be no majority afterwards.
 	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
 		q.Id = args[0]
 		if q.GetRaftAddress() == "" || q.GetApiAddress() == "" {
-			return usagef("say where the node listens: --raft host:port and --api host:port")
+			return usagef("the node's addresses are required: --raft host:port and --api host:port")
 		}
 		r.patient()
 		if !moved {
@@ -43,18 +43,18 @@ be no majority afterwards.
 		}
 		return r.show(a, func(view.View) string {
 			if moved {
-				return fmt.Sprintf("%s has its new addresses; check with witnessctl status that it answers there\n", q.GetId())
+				return fmt.Sprintf("%s has its new addresses; check with witnessctl status that it is reachable\n", q.GetId())
 			}
-			return fmt.Sprintf("%s has a vote\n", q.GetId())
+			return fmt.Sprintf("%s is now a voter\n", q.GetId())
 		})
 	})
-	cmd.Flags().StringVar(&q.RaftAddress, "raft", "", "`host:port` at which the other nodes reach it")
-	cmd.Flags().StringVar(&q.ApiAddress, "api", "", "`host:port` of its API")
-	cmd.Flags().BoolVar(&moved, "moved", false, "this node is already part of the witness and has new addresses")
+	cmd.Flags().StringVar(&q.RaftAddress, "raft", "", "the node's Raft address, as `host:port`")
+	cmd.Flags().StringVar(&q.ApiAddress, "api", "", "the node's API address, as `host:port`")
+	cmd.Flags().BoolVar(&moved, "moved", false, "change the addresses of an existing member")
 	return cmd
 }
 
-// isNew refuses to give another address to a node by mistake. To repeat what was asked for is none.
+// isNew prevents changing a member's addresses by mistake. Repeating the same request is allowed.
 func (r *run) isNew(ctx context.Context, q *witnessv1.AddNodeRequest) error {
 	a, err := nodeCall(ctx, r, witnessv1.WitnessServiceClient.GetStatus, &witnessv1.GetStatusRequest{Local: true})
 	if err != nil {
@@ -63,8 +63,8 @@ func (r *run) isNew(ctx context.Context, q *witnessv1.AddNodeRequest) error {
 	for _, n := range a.GetNodes() {
 		if n.GetId() == q.GetId() && n.GetVoter() &&
 			(n.GetRaftAddress() != q.GetRaftAddress() || n.GetApiAddress() != q.GetApiAddress()) {
-			return &usageError{text: fmt.Sprintf("%s is a node of the witness already, with --raft %s --api %s", n.GetId(),
-				n.GetRaftAddress(), n.GetApiAddress()), do: "give a new node a name of its own; if this one has moved, add --moved"}
+			return &usageError{text: fmt.Sprintf("%s is already a member of the witness, with --raft %s --api %s", n.GetId(),
+				n.GetRaftAddress(), n.GetApiAddress()), do: "give a new node a unique ID; if this one has moved, add --moved"}
 		}
 	}
 	return nil

@@ -12,12 +12,11 @@ import (
 
 func (r *run) nodeRemove() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "remove ID", Short: "remove a node from the witness, for good",
-		Long: `Remove a node from the witness, for good: its data directory must be emptied before it can come back.
-The removal is refused if the voting nodes that answer would be no majority afterwards.
+		Use: "remove ID", Short: "remove a node from the witness permanently",
+		Long: `Remove a node from the witness permanently. It can rejoin only with an empty data directory. A removal
+that would leave no majority of reachable voters is refused.
 
-Revoke its certificate afterwards: the port between nodes accepts every valid certificate of a node of this
-witness.
+Revoke its certificate afterwards: the Raft port accepts any valid node certificate of this witness.
 
 ` + replaceNodeHelp,
 		Args: names("ID"), ValidArgsFunction: r.completeNode,

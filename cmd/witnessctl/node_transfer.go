@@ -13,9 +13,9 @@ import (
 func (r *run) nodeTransfer() *cobra.Command {
 	q := &witnessv1.TransferLeadershipRequest{}
 	cmd := &cobra.Command{
-		Use: "transfer", Short: "make another node the leader",
-		Long: `Make another node the leader, for instance before you upgrade the present one. No pair is affected. A node that
-is behind, or whose API the leader cannot reach, is refused.`,
+		Use: "transfer", Short: "transfer leadership to another node",
+		Long: `Transfer leadership to another node, for example before you upgrade the leader. No pair is affected. The
+transfer is refused if the node is behind or the leader cannot reach its API.`,
 		Args: names(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, _ []string) error {
@@ -25,12 +25,12 @@ is behind, or whose API the leader cannot reach, is refused.`,
 		}
 		return r.show(a, func(view.View) string {
 			if a.GetLeader() == "" {
-				return "the leader has stepped down; who leads now is not known yet: witnessctl status\n"
+				return "the leader has stepped down; the new leader is not known yet: see witnessctl status\n"
 			}
-			return fmt.Sprintf("%s leads\n", a.GetLeader())
+			return fmt.Sprintf("%s is now the leader\n", a.GetLeader())
 		})
 	})
-	cmd.Flags().StringVar(&q.To, "to", "", "the new leader `node` (default: the one with the newest log)")
+	cmd.Flags().StringVar(&q.To, "to", "", "`node` to become the leader (default: the most up-to-date one)")
 	complete(cmd, "to", r.completeNode)
 	return cmd
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/witnessd/witnessd/internal/view"
 )
 
-// show prints an answer: text for people, or the API's message as one document for programs.
+// show prints text in table format, and otherwise the API message as one JSON or YAML document.
 func (r *run) show(m proto.Message, text func(view.View) string) error {
 	switch r.settings.Output {
 	case outputJSON, outputYAML:
@@ -27,7 +27,7 @@ func (r *run) show(m proto.Message, text func(view.View) string) error {
 	}
 }
 
-// document prints one JSON document in the form that was asked for.
+// document prints a JSON document as indented JSON or as YAML.
 func (r *run) document(raw []byte) error {
 	if r.settings.Output == outputYAML {
 		text, err := yaml.JSONToYAML(raw)
@@ -43,7 +43,7 @@ func (r *run) document(raw []byte) error {
 	return r.write(b.String() + "\n")
 }
 
-// line prints one of many messages: a line of JSON, or a YAML document.
+// line prints one message of a stream: text, a line of JSON, or a YAML document.
 func (r *run) line(m proto.Message, text func(view.View) string) error {
 	if r.settings.Output == outputTable {
 		return r.write(text(r.view()))
@@ -61,8 +61,8 @@ func (r *run) line(m proto.Message, text func(view.View) string) error {
 	return r.write(string(raw) + "\n")
 }
 
-// encode returns a message as JSON on one line: the names of the schema, every field that has no presence,
-// 64-bit numbers as strings, as proto3 JSON has them.
+// encode returns a message as one line of proto3 JSON, with the schema's field names, default values included,
+// and 64-bit numbers as strings.
 func encode(m proto.Message) ([]byte, error) {
 	raw, err := protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true}.Marshal(m)
 	if err != nil {
@@ -73,7 +73,7 @@ func encode(m proto.Message) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// write prints on stdout, around the line that tells of progress.
+// write prints to stdout, after clearing the progress line.
 func (r *run) write(text string) error {
 	return r.progress.around(func() error {
 		_, err := io.WriteString(r.out, text)
@@ -81,7 +81,7 @@ func (r *run) write(text string) error {
 	})
 }
 
-// tell prints for people what is no part of the answer: on stdout, and on stderr if stdout is for programs.
+// tell prints text that is not part of the result: to stdout in table format, and otherwise to stderr.
 func (r *run) tell(format string, args ...any) error {
 	to := r.out
 	if r.settings.Output != outputTable {

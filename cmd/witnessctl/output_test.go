@@ -87,7 +87,7 @@ func TestStale(t *testing.T) {
 	}
 }
 
-// TestChanges: what each verb asks for, and that it says how the pair is afterwards.
+// TestChanges checks each command's request, and that it prints the pair's new state.
 func TestChanges(t *testing.T) {
 	p := nodetest.Pair("sales", nodetest.Paused)
 	tests := []struct {
@@ -169,7 +169,7 @@ func TestNodes(t *testing.T) {
 		c.Say("TransferLeadership", &witnessv1.TransferLeadershipResponse{})
 		c.expect("node transfer", exitDone, "not known yet")
 	})
-	at(t, func(c *console) { // a new node gets its time
+	at(t, func(c *console) { // adding a node has a longer timeout
 		c.Say("GetStatus", witnessStatus("w1", "w1"))
 		c.Do("AddNode", waitThenFail(20*time.Second, nil))
 		c.Do("AddNode", func(call nodetest.Call, send func(proto.Message) error) error {
@@ -199,7 +199,8 @@ func TestNodeAddedTwice(t *testing.T) {
 	})
 }
 
-// TestNodesNotDone: what is said of nodes sends nobody to a pair, and a deadline is no missing leader.
+// TestNodesNotDone checks that node errors give no advice about pairs, and that a timeout is not reported as a
+// missing leader.
 func TestNodesNotDone(t *testing.T) {
 	add := "node add w4 --raft w4:7400 --api w4:7401"
 	tests := []struct {
@@ -294,7 +295,7 @@ func TestStatus(t *testing.T) {
 		c.Say("GetStatus", s)
 		c.golden("status-removed", "status -e w1:7401")
 	})
-	at(t, func(c *console) { // one that is no part of a witness
+	at(t, func(c *console) { // a node that is not a member
 		s := witnessStatus("w4", "")
 		s.Nodes = []*witnessv1.NodeStatus{{Id: "w4", Reachable: true, Version: "1.0.0"}}
 		c.Say("GetStatus", s)
@@ -433,7 +434,7 @@ func TestSnapshot(t *testing.T) {
 	if got := read(); got != "half and half" {
 		t.Errorf("got %q", got)
 	}
-	at(t, func(c *console) { // nobody finishes: the older file stays, and nothing else
+	at(t, func(c *console) { // no node finishes: only the older file remains
 		c.Do("Snapshot", func(_ nodetest.Call, send func(proto.Message) error) error {
 			if err := send(chunk("ha")); err != nil {
 				return err

@@ -11,22 +11,24 @@ import (
 )
 
 func (r *run) pair() *cobra.Command {
-	return group("pair", "show, change and move pairs", "A pair is one database service kept on two hosts.",
+	return group("pair", "create, inspect, configure and switch over pairs",
+		"A pair is one database service on two hosts: a primary and "+
+			"its mirror (a synchronous standby).",
 		r.pairCreate(), r.pairList(), r.pairShow(), r.pairWatch(), r.pairWait(), r.pairExplain(),
 		r.pairSwitchover(), r.pairDrill(), r.pairFailover(), r.pairPause(), r.pairResume(), r.pairRemove(),
 		r.pairSet(), r.pairConfigure(), r.pairReload(), r.pairRestart(), r.pairReplaceMirror(), r.pairLabel(), r.pairAdopt())
 }
 
-// staleFlag is for reads only: a change is never decided on an old record.
+// staleFlag defines --stale. It is for reads only: changes always go through the leader.
 func staleFlag(flags *pflag.FlagSet, stale *bool) {
-	flags.BoolVar(stale, "stale", false, "answer from one node's own state, even without a leader; it may be old")
+	flags.BoolVar(stale, "stale", false, "read one node's local state, which needs no leader but may be out of date")
 }
 
 func reasonFlag(flags *pflag.FlagSet, reason *string) {
-	flags.StringVar(reason, "reason", "", "`why`, for the history and your colleagues")
+	flags.StringVar(reason, "reason", "", "`text` to record in the event history")
 }
 
-// expected is what a change was decided on; zero is whatever it is now.
+// expected holds the --expect flags. Zero matches any value.
 type expected struct {
 	revision revision
 	epoch    uint64
@@ -37,8 +39,7 @@ func (e *expected) define(flags *pflag.FlagSet) {
 	flags.Uint64Var(&e.epoch, "expect-epoch", 0, "refuse if the pair's `epoch` has changed")
 }
 
-// again are the refusals that a change may be tried again after: somebody else changed the pair at the same
-// moment, and the caller has not said that this matters.
+// again returns the refusals to retry. A concurrent change is retried unless --expect-revision was given.
 func (e *expected) again() []string {
 	if e.revision != 0 {
 		return nil
@@ -46,7 +47,7 @@ func (e *expected) again() []string {
 	return []string{"STALE_REVISION"}
 }
 
-// revision is a flag that takes 12 as well as 1.5.
+// revision is a flag value such as 12 or 1.5.
 type revision uint64
 
 func (v *revision) String() string { return view.Revision(uint64(*v)) }
@@ -57,7 +58,7 @@ func (v *revision) Set(text string) error {
 	return err
 }
 
-// member reads HOST[=INSTANCE]. Without an instance the witness chooses.
+// member parses HOST[=INSTANCE]. Without an instance, the witness chooses one.
 func member(text string) (*witnessv1.Member, error) {
 	host, instance, named := strings.Cut(text, "=")
 	if host == "" || named && instance == "" {

@@ -13,10 +13,11 @@ func (r *run) pairAdopt() *cobra.Command {
 	q := &witnessv1.AdoptPairRequest{}
 	var e expected
 	cmd := &cobra.Command{
-		Use: "adopt NAME --host HOST", Short: "after a restore, answer for a host that lost its epoch file",
-		Long: `After a restore of the witness, each pair waits until the agents of both its hosts have reported their epoch
-files. If a host or its file is gone for good, say so here. You confirm that this host does not serve, and
-never will because of what it remembers: name it with --host or, on a terminal, type its name when asked.`,
+		Use: "adopt NAME --host HOST", Short: "confirm after a restore that a host has lost its epoch file",
+		Long: `After a restore of the witness, each pair waits until both agents have reported their epoch files, which
+record the last known primary. Use this command if a host or its file is permanently lost. You confirm that
+the host accepts no writes, and will not come back as primary with its old state. Name it with --host, or type
+its name at the prompt.`,
 		Args: names("NAME"), ValidArgsFunction: r.completePair,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
@@ -37,13 +38,13 @@ never will because of what it remembers: name it with --host or, on a terminal, 
 		}
 		return r.changed(a)
 	})
-	cmd.Flags().StringVar(&q.Host, "host", "", "`host` whose epoch file is gone for good")
+	cmd.Flags().StringVar(&q.Host, "host", "", "`host` whose epoch file is permanently lost")
 	cmd.Flags().Var(&e.revision, "expect-revision", "refuse if the pair's `revision` has changed")
 	complete(cmd, "host", r.completeHost)
 	return cmd
 }
 
-// whichFile finds the one host that has not reported an epoch file, and has a person type its name.
+// whichFile finds the only host that has not reported an epoch file, and prompts for its name.
 func (r *run) whichFile(ctx context.Context, name string) (string, error) {
 	a, err := r.getPair(ctx, name, false)
 	if err != nil {
@@ -56,9 +57,9 @@ func (r *run) whichFile(ctx context.Context, name string) (string, error) {
 		}
 	}
 	if len(missing) != 1 {
-		return "", usagef("%d hosts of %s have reported no epoch file: name the one that you speak for with --host HOST",
+		return "", usagef("%d hosts of %s have reported no epoch file: choose one with --host HOST",
 			len(missing), name)
 	}
-	return r.typed(ctx, fmt.Sprintf("%s has reported no epoch file. If it still serves, there will be two primaries.\n"+
-		"Type its name to state that it does not: ", missing[0]), missing[0])
+	return r.typed(ctx, fmt.Sprintf("%s has reported no epoch file. If it still accepts writes, there will be two "+
+		"primaries.\nType its name to confirm that it does not: ", missing[0]), missing[0])
 }

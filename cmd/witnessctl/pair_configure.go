@@ -18,16 +18,17 @@ func (r *run) pairConfigure() *cobra.Command {
 	var set []string
 	var noWait bool
 	cmd := &cobra.Command{
-		Use: "configure NAME", Short: "change settings and login rules on both hosts",
-		Long: `Change settings of the databases, and login rules, on both hosts at once. Whatever a reload can apply is in
-force when the command ends. Settings that need a restart are named: see "witnessctl pair restart". If one
-host refuses a part, neither gets any of it. A host that is away catches up when it is back.
+		Use: "configure NAME", Short: "change settings and pg_hba.conf rules on both hosts",
+		Long: `Change database settings and pg_hba.conf rules on both hosts. Changes that need only a reload are in
+effect when the command returns. Settings that need a restart are listed: see "witnessctl pair restart". If
+either host rejects any part, the whole change is rolled back. An unreachable host applies the change when it
+returns.
 
-PostgreSQL: a setting overrides postgresql.conf, as with ALTER SYSTEM; --unset restores what was there before.
-A login rule is added at the end of pg_hba.conf on both hosts, after each host's own rules. You are told if
-something has no effect because of another setting or rule. Settings that run programs, load code, name files
-or belong to the agent are refused: set them on each host. There are two exceptions: shared_preload_libraries,
-if every library is installed on both hosts, and archive_mode, if both have an archive_command.`,
+PostgreSQL: a setting overrides postgresql.conf, as with ALTER SYSTEM; --unset restores the previous value. A
+rule is appended to pg_hba.conf, after each host's own rules. The command warns if another setting or rule
+overrides yours. Settings that run programs, load code, name files or are managed by the agent are refused:
+set them on each host. There are two exceptions: shared_preload_libraries, if every library is installed on
+both hosts, and archive_mode, if both have an archive_command.`,
 		Example: `  witnessctl pair configure sales --set work_mem=64MB --set max_connections=300
   witnessctl pair configure sales --allow 'host app app 10.0.0.0/8 scram-sha-256'
   witnessctl pair configure sales --unset work_mem`,
@@ -42,16 +43,17 @@ if every library is installed on both hosts, and archive_mode, if both have an a
 			q.Set = append(q.Set, &witnessv1.Setting{Name: strings.TrimSpace(name), Value: strings.TrimSpace(value)})
 		}
 		if len(q.GetSet())+len(q.GetUnset())+len(q.GetAllow())+len(q.GetDisallow()) == 0 {
-			return &usageError{text: "nothing is to be changed",
-				do: "see witnessctl pair show " + args[0] + " for what is set, or witnessctl pair reload " + args[0]}
+			return &usageError{text: "no change was given",
+				do: "see witnessctl pair show " + args[0] + " --verbose for the current settings, or " +
+					"witnessctl pair reload " + args[0]}
 		}
 		return r.configure(ctx, args[0], q, e, noWait)
 	})
 	flags := cmd.Flags()
-	flags.StringArrayVar(&set, "set", nil, "`SETTING=VALUE` for both hosts (repeatable)")
-	flags.StringArrayVar(&q.Unset, "unset", nil, "undo this `setting` (repeatable)")
-	flags.StringArrayVar(&q.Allow, "allow", nil, "add this login `rule` on both hosts (repeatable)")
-	flags.StringArrayVar(&q.Disallow, "disallow", nil, "remove this login `rule` again (repeatable)")
+	flags.StringArrayVar(&set, "set", nil, "set `SETTING=VALUE` on both hosts (repeatable)")
+	flags.StringArrayVar(&q.Unset, "unset", nil, "reset this `setting` (repeatable)")
+	flags.StringArrayVar(&q.Allow, "allow", nil, "add this pg_hba.conf `rule` on both hosts (repeatable)")
+	flags.StringArrayVar(&q.Disallow, "disallow", nil, "remove a `rule` that --allow added (repeatable)")
 	noWaitFlag(flags, &noWait)
 	flags.Var(&e.revision, "expect-revision", "refuse if the pair's `revision` has changed")
 	return cmd
@@ -59,9 +61,9 @@ if every library is installed on both hosts, and archive_mode, if both have an a
 
 func (r *run) pairReload() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "reload NAME", Short: "make the databases on both hosts reload their configuration",
-		Long: `Make the databases on both hosts reload their configuration after you have changed files there. Settings that
-need a restart are named.`,
+		Use: "reload NAME", Short: "reload the database configuration on both hosts",
+		Long: `Reload the database configuration on both hosts after you have edited files there. Settings that need a
+restart are listed.`,
 		Args: names("NAME"), ValidArgsFunction: r.completePair,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
@@ -70,10 +72,11 @@ need a restart are named.`,
 	return cmd
 }
 
-// trialPoll is how often the pair is read while its hosts take on what was set.
+// trialPoll is how often the pair is read while its hosts apply a change.
 const trialPoll = 300 * time.Millisecond
 
-// configure asks, and waits until the witness has heard from the hosts. It ends the trial in any case.
+// configure sends a change and waits until the hosts have applied or rejected it. The wait needs no timeout,
+// because the witness always ends the trial period.
 func (r *run) configure(
 	ctx context.Context, name string, q *witnessv1.ConfigureRequest, e expected, noWait bool,
 ) error {
@@ -84,7 +87,7 @@ func (r *run) configure(
 	}
 	p := a.GetPair()
 	asked := p.GetShared().GetRevision()
-	stop := r.progress.during(func() string { return "the hosts take it on" })
+	stop := r.progress.during(func() string { return "the hosts are applying the change" })
 	for p.GetShared().GetTrial() && !noWait {
 		select {
 		case <-ctx.Done():
@@ -113,12 +116,12 @@ func (r *run) configure(
 	return err
 }
 
-// takenBack means that a host refused what was set for both, and that neither has it.
+// takenBack means that a host rejected a configuration change, and both hosts rolled it back.
 type takenBack struct{ why string }
 
 func (t *takenBack) Error() string { return t.why }
 
-// whyTakenBack is in the history, with the words of the host.
+// whyTakenBack looks up the host's error message in the event history.
 func (r *run) whyTakenBack(ctx context.Context, p *witnessv1.Pair) string {
 	q := &witnessv1.ListEventsRequest{Pair: p.GetId(), Limit: 20}
 	a, err := admin(ctx, r, witnessv1.AdminServiceClient.ListEvents, q)
@@ -129,5 +132,5 @@ func (r *run) whyTakenBack(ctx context.Context, p *witnessv1.Pair) string {
 			}
 		}
 	}
-	return "a host refused it, or something else was set since; see witnessctl events --pair " + p.GetName()
+	return "a host rejected the change, or another change replaced it; see witnessctl events --pair " + p.GetName()
 }

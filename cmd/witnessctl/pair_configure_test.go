@@ -11,7 +11,7 @@ import (
 
 const loginRule = "host app app 10.0.0.0/8 scram-sha-256"
 
-// sharing is a pair whose hosts have what was set at revision 13, but for what the change says.
+// sharing returns a pair whose hosts have applied the settings of revision 13, after changes.
 func sharing(changes ...func(*witnessv1.Pair)) *witnessv1.Pair {
 	p := nodetest.Pair("sales", func(p *witnessv1.Pair) {
 		p.Shared = &witnessv1.Shared{Revision: 13, Settings: []*witnessv1.Setting{{Name: "max_connections", Value: "300"}},
@@ -49,7 +49,7 @@ func TestConfigure(t *testing.T) {
 	})
 }
 
-// TestConfigureRefused: the words of the host that refused are what the command ends with.
+// TestConfigureRefused checks that the command fails with the host's error message.
 func TestConfigureRefused(t *testing.T) {
 	at(t, func(c *console) {
 		c.pair(sharing(func(p *witnessv1.Pair) { p.Shared.Revision = 14 }))

@@ -19,18 +19,18 @@ func (r *run) pairCreate() *cobra.Command {
 	var wait time.Duration
 	var t timing
 	cmd := &cobra.Command{
-		Use: "create NAME --host HOST[=INSTANCE] --host HOST[=INSTANCE]", Short: "make a new pair",
-		Long: `Make a pair of two hosts. The first host named is the primary, unless --primary says otherwise: it has the
-data, and the other becomes its copy. INSTANCE is the name in the configuration of the host's agent. Without
-it, it is "main", or the only one there that has no pair.
+		Use: "create NAME --host HOST[=INSTANCE] --host HOST[=INSTANCE]", Short: "create a pair",
+		Long: `Create a pair from two hosts. The first host, or the one named by --primary, has the data and becomes the
+primary. The other becomes its mirror (synchronous standby). INSTANCE is an instance name in the agent's
+configuration. It defaults to "main", or to the host's only instance that is not in a pair.
 
-You may name a host before its agent is installed. The answer says what the witness knows about each host and
-what is missing, so that you notice a misspelt name. With --wait, a host that is still unknown after 15 s ends
-the command with exit code 3; the pair stays.
+You can name a host before its agent is installed. The output shows what the witness knows about each host,
+so that you notice a misspelled name. With --wait, the command exits with code 3 if a host is still unknown
+after 15 s; the pair is kept.
 
 Repeating the command with the same hosts is not an error.`,
 		Example: `  witnessctl pair create sales --host db1 --host db2 --profile patient
-  witnessctl pair create payroll --host db1 --host db2 --wait      # until the copy is made and would take over
+  witnessctl pair create payroll --host db1 --host db2 --wait      # until it is ready to fail over
   witnessctl pair create hr --host db1=hr --host db2=hr --primary db2`,
 		Args: names("NAME"),
 	}
@@ -55,14 +55,14 @@ Repeating the command with the same hosts is not an error.`,
 			q.Mode = m
 		}
 		if cmd.Flags().Changed("wait") && wait <= 0 {
-			return usagef("--wait=%v is no time to wait", wait)
+			return usagef("--wait=%v must be positive", wait)
 		}
 		return r.create(ctx, q, wait)
 	})
-	cmd.Flags().StringArrayVar(&hosts, "host", nil, "`HOST[=INSTANCE]` of one of the two hosts; give it twice")
-	cmd.Flags().StringVar(&primary, "primary", "", "`host` that serves first (default: the first --host)")
-	cmd.Flags().StringVar(&mode, "mode", "", "who decides: `automatic`, manual or observe (default automatic)")
-	cmd.Flags().DurationVar(&wait, "wait", 0, "wait until the pair is armed, at most so `long`")
+	cmd.Flags().StringArrayVar(&hosts, "host", nil, "one of the two hosts, as `HOST[=INSTANCE]`; give it twice")
+	cmd.Flags().StringVar(&primary, "primary", "", "initial primary `host` (default: the first --host)")
+	cmd.Flags().StringVar(&mode, "mode", "", "failover `mode`: automatic, manual (paused) or observe (default automatic)")
+	cmd.Flags().DurationVar(&wait, "wait", 0, "wait up to this `duration` until the pair is armed")
 	cmd.Flags().Lookup("wait").NoOptDefVal = "1h"
 	t.define(cmd)
 	complete(cmd, "mode", cobra.FixedCompletions([]string{"automatic", "manual", "observe"},
@@ -72,7 +72,7 @@ Repeating the command with the same hosts is not an error.`,
 	return cmd
 }
 
-// create makes a pair, and waits so long for it to be armed.
+// create creates a pair and, unless wait is zero, waits that long for it to arm.
 func (r *run) create(ctx context.Context, q *witnessv1.CreatePairRequest, wait time.Duration) error {
 	a, err := admin(ctx, r, witnessv1.AdminServiceClient.CreatePair, q)
 	if err != nil {
@@ -83,7 +83,7 @@ func (r *run) create(ctx context.Context, q *witnessv1.CreatePairRequest, wait t
 		name, now := a.GetPair().GetName(), a.GetPair().GetPrimary()
 		word := "created"
 		if !a.GetCreated() {
-			word = "was there before, unchanged"
+			word = "already exists, unchanged"
 			if now != q.GetPrimary() {
 				word += fmt.Sprintf(": its primary is %s, not %s (witnessctl pair switchover %s changes that)", now,
 					q.GetPrimary(), name)
@@ -108,8 +108,8 @@ func (r *run) create(ctx context.Context, q *witnessv1.CreatePairRequest, wait t
 	return (&awaiting{run: r, armed: true}).wait(ctx, a.GetPair().GetId(), wait)
 }
 
-// unknownHostTimeout is how long --wait allows for an agent that is just starting with a certificate made offline. The
-// witness cannot tell it from a misspelt name.
+// unknownHostTimeout is how long --wait allows for an agent that is just starting with a certificate issued
+// offline. The witness cannot distinguish it from a misspelled name.
 const unknownHostTimeout = 15 * time.Second
 
 // awaitKnownHosts fails if the witness still knows nothing of a host after unknownHostTimeout.
@@ -132,10 +132,10 @@ func unknownHosts(p *witnessv1.Pair) (names []string) {
 	return names
 }
 
-// arrivalTimeout is how long connected agents get to hear of a change and report on it.
+// arrivalTimeout is how long connected agents get to receive a change and report back.
 const arrivalTimeout = 2 * time.Second
 
-// arrived waits for the agents that are connected to report whether they have the instance.
+// arrived waits for the connected agents to report whether they have the instance.
 func (r *run) arrived(ctx context.Context, p *witnessv1.Pair) *witnessv1.Pair {
 	p, _ = r.pollPair(ctx, p, arrivalTimeout, view.Arriving)
 	return p

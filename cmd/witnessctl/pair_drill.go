@@ -13,20 +13,22 @@ import (
 func (r *run) pairDrill() *cobra.Command {
 	var d drill
 	cmd := &cobra.Command{
-		Use: "drill NAME", Short: "rehearse the loss of the primary, and measure it",
-		Long: `Rehearse the loss of a pair's primary. Without --switchover or --pull-plug this is a drill on paper: it says
-whether a drill could begin now, what it would do, and for how long clients could not write. Nothing is changed.
+		Use: "drill NAME", Short: "test a failover and measure its downtime",
+		Long: `Test the loss of a pair's primary. Without --switchover or --pull-plug this is a dry run: it shows
+whether a drill could start now, its steps, and the expected write downtime.
 
-  --switchover  the mirror becomes primary as planned, and the primary then comes home
-  --pull-plug   the primary's agent falls silent, as if its host were lost: its port closes, its database is killed,
-                the mirror takes over, and the primary then comes home
+  --switchover  switch over to the mirror, then switch back
+  --pull-plug   simulate a host failure, then fail back
 
-Clients lose their connections twice. A writer on the mirror's host measures for how long nobody can write, and in the
-end looks up every row that was acknowledged. The result is kept for years; see "witnessctl report".
+With --pull-plug the primary's agent stops reporting, its port is closed, its database is killed, and the
+mirror takes over.
 
-A drill begins only if nothing at all is wrong with the pair, its hosts and the witness, and one at a time at a site. It
-goes on if you interrupt this command. --stop ends it: nothing more is moved then. Whatever else happens to the pair
-ends it too, and the pair goes on serving where it is.
+Clients are disconnected twice. A test client on the mirror's host measures the write downtime, and finally
+verifies every acknowledged row. The result goes into the audit log; see "witnessctl report".
+
+A drill starts only if the pair, its hosts and the witness are fully healthy, and only one runs per site at a
+time. It continues if you interrupt this command. --stop aborts it, as does any other change to the pair; the
+primary then stays where it is.
 
 Confirm a drill by typing the primary's name, or with --confirm.`,
 		Example: `  witnessctl pair drill sales
@@ -41,17 +43,17 @@ Confirm a drill by typing the primary's name, or with --confirm.`,
 	})
 	flags := cmd.Flags()
 	flags.BoolVar(&d.switchover, drillSwitchover, false, "switch over to the mirror and back")
-	flags.BoolVar(&d.plug, drillPlug, false, "let the primary's host seem to be lost, and bring the primary back")
-	flags.BoolVar(&d.stop, "stop", false, "end the drill that is under way")
-	flags.StringVar(&d.confirmed, "confirm", "", "confirm that the service of this `host`, the primary, is interrupted")
-	flags.BoolVar(&d.noWait, "no-wait", false, "start the drill and do not wait for its end")
+	flags.BoolVar(&d.plug, drillPlug, false, "simulate the loss of the primary's host, then fail back")
+	flags.BoolVar(&d.stop, "stop", false, "abort the running drill")
+	flags.StringVar(&d.confirmed, "confirm", "", "confirm the interruption by naming the primary `host`")
+	flags.BoolVar(&d.noWait, "no-wait", false, "start the drill and return immediately")
 	reasonFlag(flags, &d.request.Reason)
 	cmd.MarkFlagsMutuallyExclusive(drillSwitchover, drillPlug, "stop")
 	complete(cmd, "confirm", r.completeHost)
 	return cmd
 }
 
-// drill is what a command line asks for.
+// drill holds the flags of pair drill.
 type drill struct {
 	switchover, plug, stop, noWait bool
 	confirmed                      string
@@ -111,7 +113,7 @@ func (r *run) drill(ctx context.Context, name string, d *drill) error {
 	}
 	if d.noWait {
 		return r.show(begun, func(view.View) string {
-			return "drill " + begun.GetDrill() + " is under way\n" + goesOn(p.GetName())
+			return "drill " + begun.GetDrill() + " is in progress\n" + goesOn(p.GetName())
 		})
 	}
 	if err := r.tell("drill %s\n%s", begun.GetDrill(), goesOn(p.GetName())); err != nil {
@@ -121,26 +123,26 @@ func (r *run) drill(ctx context.Context, name string, d *drill) error {
 }
 
 func goesOn(pair string) string {
-	return "watch it: witnessctl events --follow --pair " + pair + "\n" +
-		"end it:   witnessctl pair drill " + pair + " --stop\n"
+	return "watch it: witnessctl events --follow --pair " + pair + "\nstop it:  " +
+		"witnessctl pair drill " + pair + " --stop\n"
 }
 
-// confirmDrill asks for the name of the host whose service is interrupted: a wrong pair is noticed there.
+// confirmDrill requires the primary's name, so that the user notices a wrong pair.
 func (r *run) confirmDrill(ctx context.Context, d *drill, primary string) error {
 	switch {
 	case d.confirmed == primary:
 		return nil
 	case d.confirmed != "":
-		return usagef("--confirm names %s, and the primary is %s; nothing was changed", d.confirmed, primary)
+		return usagef("--confirm names %s, but the primary is %s; nothing was changed", d.confirmed, primary)
 	case !r.canAsk():
 		return usagef("a drill interrupts the service of %s: confirm that with --confirm %s", primary, primary)
 	}
-	_, err := r.typed(ctx, fmt.Sprintf("Clients of %s will lose their connections, twice.\n"+
-		"Type its name to begin, or nothing to leave things as they are: ", primary), primary)
+	_, err := r.typed(ctx, fmt.Sprintf("Clients of %s will be disconnected twice.\nType its name to start the drill, "+
+		"or press Enter to cancel: ", primary), primary)
 	return err
 }
 
-// followDrill prints what happens to the pair until the drill has ended.
+// followDrill prints the pair's events until the drill ends.
 func (r *run) followDrill(ctx context.Context, pair, id string, after uint64) error {
 	var last *witnessv1.Event
 	err := r.follow(ctx, &witnessv1.WatchEventsRequest{Pair: pair, After: new(after)}, func(e *witnessv1.Event) bool {

@@ -11,7 +11,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// plans lets the witness answer with a plan, and drill sales when it is told to.
+// plans scripts the plan and the execution of a drill of sales.
 func (c *console) plans(ends string, refused bool) {
 	verdict := &witnessv1.Verdict{Asked: "DRILL", Question: "may a drill begin now?", Ok: !refused, Preconditions: []*witnessv1.Precondition{
 		{Name: "pair would fail over", Ok: !refused, Reason: "EXPOSED", Detail: "db2 would take over"},

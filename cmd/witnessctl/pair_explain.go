@@ -12,14 +12,14 @@ import (
 func (r *run) pairExplain() *cobra.Command {
 	var code bool
 	cmd := &cobra.Command{
-		Use: "explain NAME", Short: "say whether a pair would fail over, and why not",
-		Long: `Say what the witness would do with a pair now: every precondition of every decision, whether it holds, and the
-values and limits that decide it. Critical warnings come first; other warnings, and differences between the hosts,
-are listed at the end.
+		Use: "explain NAME", Short: "explain whether a pair would fail over",
+		Long: `List the preconditions of each decision that the witness could make for a pair now, with their current
+values and limits. Critical warnings come first. Other warnings, including configuration drift between the
+hosts, come last.
 
-  pass   it holds
-  wait   it does not hold because the primary is healthy; it will when the primary is lost
-  FAIL   it does not hold: this is why the answer is no`,
+  pass   met
+  wait   not met while the primary is healthy; it will be when the primary is lost
+  FAIL   not met: this blocks the decision`,
 		Example: `  witnessctl pair explain sales --exit-code >/dev/null || echo "sales would not fail over"`,
 		Args:    names("NAME"), ValidArgsFunction: r.completePair,
 	}
@@ -37,12 +37,12 @@ are listed at the end.
 		return nil
 	})
 	cmd.Flags().BoolVar(&code, "exit-code", false,
-		"exit with 3 if the first answer is no, the primary does not serve or a warning is critical")
+		"exit with 3 if the first answer is no, the primary accepts no writes, or a warning is critical")
 	return cmd
 }
 
-// ready: the first question, which for a pair that works is automatic failover, could be answered yes. A pair that
-// would fail over and does not serve is not ready.
+// ready reports whether the first verdict, which for a running pair is automatic failover, is positive. A pair
+// that would fail over but accepts no writes is not ready.
 func ready(a *witnessv1.ExplainPairResponse) bool {
 	if a.GetPair().GetFailoverReady() && !view.Protected(a.GetPair()) {
 		return false

@@ -15,28 +15,31 @@ func (r *run) pairFailover() *cobra.Command {
 	var e expected
 	var force, noWait bool
 	cmd := &cobra.Command{
-		Use: "failover NAME --force --epoch N", Short: "force the mirror to become primary, on your responsibility",
-		Long: `Force the mirror to become primary although the witness would not decide that by itself. If both hosts are
-there, use switchover: it does the same without loss.
+		Use: "failover NAME --force --epoch N", Short: "force a failover, at the risk of data loss",
+		Long: `Promote the mirror although the witness would not do so automatically. If both hosts are up, use
+switchover instead, which loses no data.
 
---epoch is the epoch that you saw in pair show: if the pair has moved since, nothing is done. The witness first asks
-the primary to stop, by every path. If there is no answer:
-  - while the right is leased, it waits until the primary's leases have run out, and nothing is lost;
-  - while the right is sole, commits may be lost (--accept-loss), and the old primary may still be serving
-    clients. You must then confirm that it is off or cut off from its clients, by typing its name or with
-    --host-off HOST, or the witness must have a fencing command that succeeds.
+--epoch is the epoch that pair show prints, a counter that rises with each promotion. If it has changed,
+nothing is done. The witness first asks the primary to step down, over every path. If the primary does not
+respond:
 
-If you are wrong, there will be two primaries. Nothing is asked if stdin is not a terminal.`,
+  - if it needs a write lease (the pair was armed), the witness waits for the lease to expire,
+    and no data is lost;
+  - if it runs standalone (exposed or paused), commits may be lost (--accept-loss), and it may still
+    accept writes. Confirm that it is powered off or isolated from its clients, at the prompt or with
+    --host-off HOST, unless the witness has a fencing command that succeeds.
+
+A wrong confirmation causes split brain: two primaries. There is no prompt if stdin is not a terminal.`,
 		Example: `  witnessctl pair failover sales --force --epoch 7 --accept-loss --host-off db1 --reason "db1 burnt down"`,
 		Args:    names("NAME"), ValidArgsFunction: r.completePair,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
 		switch {
 		case !force:
-			return usagef("a forced failover needs --force; if both hosts are there, use: witnessctl pair switchover %s",
+			return usagef("a forced failover needs --force; if both hosts are up, use: witnessctl pair switchover %s",
 				args[0])
 		case q.GetExpectedEpoch() == 0:
-			return usagef("a forced failover needs --epoch with the epoch that you saw: witnessctl pair show %s", args[0])
+			return usagef("a forced failover needs --epoch with the current epoch: see witnessctl pair show %s", args[0])
 		}
 		q.ExpectedRevision = uint64(e.revision)
 		b, err := r.force(ctx, args[0], q, &e)
@@ -46,10 +49,10 @@ If you are wrong, there will be two primaries. Nothing is asked if stdin is not 
 		return r.carry(ctx, b, noWait)
 	})
 	flags := cmd.Flags()
-	flags.BoolVar(&force, "force", false, "needed, so that nobody forces a failover by mistake")
-	flags.Uint64Var(&q.ExpectedEpoch, "epoch", 0, "the pair's `epoch` as you saw it in pair show")
-	flags.BoolVar(&q.AcceptLoss, "accept-loss", false, "accept that commits which the mirror lacks are lost")
-	flags.StringVar(&q.HostOff, "host-off", "", "confirm that this `host`, the primary, is off or cut off")
+	flags.BoolVar(&force, "force", false, "confirm the forced failover (required)")
+	flags.Uint64Var(&q.ExpectedEpoch, "epoch", 0, "the pair's `epoch`, from pair show (required)")
+	flags.BoolVar(&q.AcceptLoss, "accept-loss", false, "accept the loss of commits that the mirror lacks")
+	flags.StringVar(&q.HostOff, "host-off", "", "confirm that this `host`, the primary, is powered off or isolated")
 	reasonFlag(flags, &q.Reason)
 	noWaitFlag(flags, &noWait)
 	flags.Var(&e.revision, "expect-revision", "refuse if the pair's `revision` has changed")
@@ -57,8 +60,8 @@ If you are wrong, there will be two primaries. Nothing is asked if stdin is not 
 	return cmd
 }
 
-// force asks for a forced failover. Whether the old primary must be stated to be off is the witness's to
-// say, which knows whether it answers and whether a fencing command can see to it; a person is asked then.
+// force requests a forced failover. The user is prompted only if the witness demands it, because only the witness
+// knows whether the primary responds and whether a fencing command exists.
 func (r *run) force(ctx context.Context, name string, q *witnessv1.ForceFailoverRequest, e *expected) (begun, error) {
 	a, err := r.getPair(ctx, name, false)
 	if err != nil {

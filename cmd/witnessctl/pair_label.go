@@ -15,7 +15,7 @@ import (
 func (r *run) pairLabel() *cobra.Command {
 	q := &witnessv1.SetLabelsRequest{}
 	cmd := &cobra.Command{
-		Use: "label NAME [KEY=VALUE...]", Short: "replace the labels of a pair, which limit who may use it",
+		Use: "label NAME [KEY=VALUE...]", Short: "set the labels that control access to a pair",
 		Long: `Replace all labels of a pair; name none to remove them. A user whose certificate has labels can see and change
 only pairs that have all of them. Only an admin whose own certificate has no labels can set labels.`,
 		Example: `  witnessctl pair label sales team=payroll env=prod`,

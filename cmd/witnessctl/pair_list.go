@@ -12,24 +12,27 @@ import (
 func (r *run) pairList() *cobra.Command {
 	q := &witnessv1.ListPairsRequest{}
 	cmd := &cobra.Command{
-		Use: "list", Aliases: []string{"ls"}, Short: "show all pairs on one screen, problems first",
-		Long: `Show all pairs on one screen. Those that need attention come first and have a "!".
+		Use: "list", Aliases: []string{"ls"}, Short: "list all pairs, problems first",
+		Long: `List all pairs. Those that need attention come first and are marked "!".
 
-STATE is the worst that is known about a pair:
-  TWO PRIMARIES       both hosts say that they serve: stop one of them now
-  no primary serving  the primary's agent is there, but clients cannot write
-  primary silent      the witness does not hear the primary's agent
-  restored            the witness was restored and waits for the epoch files of both agents
-  exposed             the primary commits alone: its mirror is gone or behind
-  not ready           something prevents a failover: see pair explain
-  forming             new: waits for both agents
+STATE is the most serious condition of a pair:
+  TWO PRIMARIES        split brain: both hosts accept writes; stop one now
+  no primary serving   the primary's agent is reporting, but clients cannot write
+  primary unreachable  the primary's agent is not reporting to the witness
+  restored             the witness was restored and is waiting for both agents' epoch files
+  exposed              running without a synchronous standby, so no automatic failover
+  not ready            something blocks a failover: see pair explain
+  at risk              would fail over, but a host has a critical warning
+  forming              new, and waiting for both agents
   failing over, switching over, forced failover, reinstating, removing
-                      a procedure is under way
-  paused, observing   nothing happens without an operator
-  armed               the mirror takes over if the primary is lost
+                       a procedure is in progress
+  paused, observing    automatic failover is turned off
+  watched              only monitored: the witness does not manage its failover
+  armed                ready to fail over automatically
 
-LAG is how far the mirror is behind; synced means that commits wait for it. AGE is the age of the older of the
-two hosts' reports. A "!" after a host means that its agent's report is overdue.`,
+EPOCH rises with each promotion. LEASE shows whether the primary needs a write lease; a standalone primary
+needs none. LAG is the replication lag; synced means that commits wait for the mirror. AGE is the age of the
+older of the two hosts' reports. A "!" after a host means that its report is overdue.`,
 		Args: names(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, _ []string) error {

@@ -13,17 +13,16 @@ func (r *run) pairPause() *cobra.Command {
 	var e expected
 	var observe bool
 	cmd := &cobra.Command{
-		Use: "pause NAME --reason WHY", Short: "stop the witness from deciding by itself",
-		Long: `Stop the witness from deciding by itself. The primary continues without needing a lease, and the mirror
-becomes primary only if an operator asks for it. With --observe the events say what the witness would have
-done.
+		Use: "pause NAME --reason TEXT", Short: "turn automatic failover off",
+		Long: `Turn automatic failover off (maintenance mode). The primary keeps running without a write lease, and the
+mirror is promoted only on request. With --observe, events record what the witness would have done.
 
 A pause lasts until pair resume. pair list shows the reason.`,
 		Args: names("NAME"), ValidArgsFunction: r.completePair,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
 		if q.GetReason() == "" {
-			return usagef("a pause needs --reason: whoever is on call next will ask")
+			return usagef("a pause needs --reason, for the next person on call")
 		}
 		q.Pair, q.By, q.Mode = args[0], r.globals.by, witnessv1.Mode_MODE_MANUAL
 		if observe {

@@ -17,13 +17,14 @@ func (r *run) pairRemove() *cobra.Command {
 	var noWait bool
 	cmd := &cobra.Command{
 		Use: "remove NAME", Short: "remove a pair; its primary keeps running",
-		Long: `Remove a pair. Its primary keeps running as an ordinary database. The mirror's agent stops its PostgreSQL or
-MariaDB server, now or when its host is back, so that no client reads old rows. No data are deleted. The pair's id
-is never used again. A SQL Server availability group needs another cluster manager afterwards: nothing makes it
-primary after a restart, and only a running agent renews its write lease beyond 7 days.
+		Long: `Remove a pair. Its primary keeps running as a standalone database. The mirror's agent stops its
+PostgreSQL or MariaDB server, now or when its host returns, so that no client reads stale data. No data is
+deleted. The pair's id is never reused. A SQL Server availability group needs another cluster manager
+afterwards: nothing promotes it after a restart, and only a running agent renews its write lease beyond 7
+days.
 
-The command ends when the primary's agent has released its instance. If that agent does not answer, you must
-confirm that its host is off, by typing its name or with --host-off.`,
+The command returns when the primary's agent has stopped managing its instance. If that agent is unreachable,
+confirm that its host is off, at the prompt or with --host-off.`,
 		Args: names("NAME"), ValidArgsFunction: r.completePair,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
@@ -43,9 +44,9 @@ confirm that its host is off, by typing its name or with --host-off.`,
 			return nil
 		}
 		if q.GetHostOff() != "" {
-			return r.tell("%sto use it as an ordinary database, see witness-agent free --help there\n", note)
+			return r.tell("%sto use it as a standalone database, see witness-agent free --help on that host\n", note)
 		}
-		return r.tell("the database of %s goes on as an ordinary one\n%s", b.pair.GetPrimary(), note)
+		return r.tell("the database on %s keeps running standalone\n%s", b.pair.GetPrimary(), note)
 	})
 	cmd.Flags().StringVar(&q.HostOff, "host-off", "", "confirm that this `host`, the primary, is off")
 	reasonFlag(cmd.Flags(), &q.Reason)

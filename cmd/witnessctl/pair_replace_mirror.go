@@ -20,9 +20,11 @@ func (r *run) pairReplaceMirror() *cobra.Command {
 	var host string
 	cmd := &cobra.Command{
 		Use: "replace-mirror NAME --host HOST[=INSTANCE]", Short: "replace the mirror with another host",
-		Long: `Replace the mirror with another host. The pair must be paused or exposed. The new mirror becomes a copy of the
-primary; the old one is no longer part of the pair. Its agent stops its PostgreSQL or MariaDB server, now or when
-its host is back, so that no client reads old rows. Its data are kept, and it can join a pair again.
+		Long: `Replace the mirror with another host. The pair must be paused or exposed. The new mirror is cloned from
+the primary. INSTANCE defaults as in "pair create".
+
+The old mirror leaves the pair. Its agent stops its PostgreSQL or MariaDB server, now or when its host
+returns, so that no client reads stale data. Its data is kept, and it can join a pair again.
 
 Prepare the new host first, with "witness-agent setup --mirror --partner PRIMARY".`,
 		Example: `  witnessctl pair pause sales --reason "new mirror"
@@ -46,7 +48,7 @@ Prepare the new host first, with "witness-agent setup --mirror --partner PRIMARY
 		q.ExpectedRevision, q.ExpectedEpoch = uint64(e.revision), cmp.Or(e.epoch, p.GetEpoch())
 		b, err := admin(ctx, r, witnessv1.AdminServiceClient.ReplaceMirror, q, e.again()...)
 		if refusal, ok := errors.AsType[*client.RefusalError](err); ok && refusal.OutcomeUnknown {
-			// Refused perhaps because the earlier try was accepted: then the record says so.
+			// The refusal may mean that the earlier attempt was accepted. The record shows whether it was.
 			now, readErr := r.getPair(ctx, p.GetId(), false)
 			if readErr == nil && now.GetPair().GetMirror() == q.GetMember().GetHost() {
 				return r.changed(now)
@@ -55,7 +57,7 @@ Prepare the new host first, with "witness-agent setup --mirror --partner PRIMARY
 		if err != nil {
 			return err
 		}
-		// Until the primary has reported in the new epoch, the witness would say that it does not serve.
+		// Until the primary has reported in the new epoch, the pair would be shown as down.
 		b.Pair, _ = r.pollPair(ctx, b.GetPair(), arrivalTimeout, func(now *witnessv1.Pair) bool {
 			return view.Arriving(now) || view.Serves(p) && !view.Serves(now)
 		})
@@ -64,7 +66,7 @@ Prepare the new host first, with "witness-agent setup --mirror --partner PRIMARY
 		}
 		return r.tell("%s", formerMirrorNote(p))
 	})
-	cmd.Flags().StringVar(&host, "host", "", "`HOST[=INSTANCE]` of the new mirror")
+	cmd.Flags().StringVar(&host, "host", "", "the new mirror, as `HOST[=INSTANCE]`")
 	e.define(cmd.Flags())
 	complete(cmd, "host", cobra.NoFileCompletions)
 	return cmd
@@ -77,14 +79,14 @@ func sameMember(p *witnessv1.Pair, m *witnessv1.Member) bool {
 	})
 }
 
-// formerMirrorNote says what becomes of the mirror of p, which has just left the pair. It is empty for SQL Server,
-// which goes on mirroring, and for a mirror that never reported.
+// formerMirrorNote describes what happens to the mirror of p, which has just left the pair. It returns "" for SQL
+// Server, which keeps mirroring, and for a mirror that never reported.
 func formerMirrorNote(p *witnessv1.Pair) string {
 	if slices.ContainsFunc(p.GetMembers(), func(m *witnessv1.Member) bool {
 		return strings.HasPrefix(m.GetEngine(), "sqlserver") || m.GetEngine() == ""
 	}) {
 		return ""
 	}
-	return "the agent of " + p.GetMirror() + " stops the former mirror when it hears of this; its data are kept, " +
-		"and it can join a pair again\n"
+	return "the agent of " + p.GetMirror() + " stops the former mirror once it is notified; its data is kept, and it " +
+		"can join a pair again\n"
 }

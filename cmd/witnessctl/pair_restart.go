@@ -15,14 +15,14 @@ func (r *run) pairRestart() *cobra.Command {
 	var e expected
 	var noWait bool
 	cmd := &cobra.Command{
-		Use: "restart NAME", Short: "restart both databases, one after the other",
-		Long: `Restart both databases, to apply settings that need it; "witnessctl pair show" names them. The mirror is
-restarted first. Then a switchover makes it the primary, and the former primary is restarted as its mirror. So
-the hosts have changed places afterwards.
+		Use: "restart NAME", Short: "restart both databases, one at a time",
+		Long: `Do a rolling restart, to apply the settings that "witnessctl pair show" lists as pending. The mirror
+restarts first. Then the pair switches over, and the former primary restarts as the mirror. The hosts have
+swapped roles afterwards.
 
-If no mirror can take over, nothing is restarted, unless you say --interrupt: then the primary is restarted in
-place, and clients have no database meanwhile. Use --interrupt also to lower a setting that must not be lower
-on the mirror than on the primary, such as max_connections.`,
+If the mirror cannot take over, nothing is restarted unless you pass --interrupt, which restarts the primary
+in place, with downtime. Use --interrupt also to lower a setting that must not be lower on the mirror than on
+the primary, such as max_connections.`,
 		Example: `  witnessctl pair restart sales --reason "more connections"`,
 		Args:    names("NAME"), ValidArgsFunction: r.completePair,
 	}
@@ -52,7 +52,7 @@ on the mirror than on the primary, such as max_connections.`,
 		return r.carry(ctx, b, noWait)
 	})
 	cmd.Flags().BoolVar(&q.Interrupt, "interrupt", false,
-		"restart the primary in place; clients have no database meanwhile")
+		"restart the primary in place, with downtime")
 	acceptWarningsFlag(cmd.Flags(), &q.AcceptWarnings)
 	reasonFlag(cmd.Flags(), &q.Reason)
 	noWaitFlag(cmd.Flags(), &noWait)

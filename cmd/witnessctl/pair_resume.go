@@ -12,9 +12,9 @@ func (r *run) pairResume() *cobra.Command {
 	q := &witnessv1.ResumeRequest{}
 	var e expected
 	cmd := &cobra.Command{
-		Use: "resume NAME", Short: "let the witness decide again",
-		Long: `Let the witness decide again. The pair is armed as soon as its primary has checked that the mirror has
-everything, which takes a moment: see pair watch.`,
+		Use: "resume NAME", Short: "turn automatic failover back on",
+		Long: `Turn automatic failover back on. The pair arms once the primary has verified that the mirror has caught
+up, which takes a moment: see pair watch.`,
 		Args: names("NAME"), ValidArgsFunction: r.completePair,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, args []string) error {

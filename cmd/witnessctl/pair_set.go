@@ -15,16 +15,16 @@ func (r *run) pairSet() *cobra.Command {
 	var t timing
 	var window, degree string
 	cmd := &cobra.Command{
-		Use: "set NAME --profile PROFILE", Short: "change the timing and the targets of a pair",
-		Long: `Change the timing of a pair: choose a profile, or change single durations. The witness refuses combinations
-that would break its guarantees.
+		Use: "set NAME --profile PROFILE", Short: "change a pair's timeouts, RTO, RPO and drill schedule",
+		Long: `Change the timeouts of a pair, with a profile or individually. The witness refuses combinations that
+would break its guarantees.
 
---rto and --rpo change what a failover may cost. Nothing is decided by these targets: pair show compares them
-with what a failover would cost now, and you are told when one is missed (events TARGET_AT_RISK and
-TARGET_MISSED).
+--rto and --rpo set the recovery time and recovery point objectives. They are alert thresholds only, and
+neither allow nor block a failover. pair show compares them with current estimates, and the events
+TARGET_AT_RISK and TARGET_MISSED report violations.
 
---drill-window has the witness drill the pair by itself, once a week (see "witnessctl pair drill"). A pair that is not
-ready is tried again until the window closes.`,
+--drill-window schedules a weekly drill (see "witnessctl pair drill"). A pair that is not ready is retried
+until the window closes.`,
 		Example: `  witnessctl pair set sales --rto 1m --rpo 10s
   witnessctl pair set sales --drill-window "sat 02:00-04:00" --drill-degree pull-plug`,
 		Args: names("NAME"), ValidArgsFunction: r.completePair,
@@ -52,15 +52,16 @@ ready is tried again until the window closes.`,
 		return r.show(a, func(v view.View) string { return view.Line(a.GetPair()) + "\n" + v.Policy(a.GetPair()) + "\n" })
 	})
 	t.define(cmd)
-	cmd.Flags().StringVar(&window, "drill-window", "", "drill it every `week`, as in \"sat 02:00-04:00\" (UTC), or off")
-	cmd.Flags().StringVar(&degree, "drill-degree", drillSwitchover, "`how` far these drills go: switchover or pull-plug")
+	cmd.Flags().StringVar(&window, "drill-window", "", "weekly drill `window` in UTC, such as \"sat 02:00-04:00\", "+
+		"or off")
+	cmd.Flags().StringVar(&degree, "drill-degree", drillSwitchover, "`kind` of scheduled drill: switchover or pull-plug")
 	complete(cmd, "drill-degree", cobra.FixedCompletions([]string{drillSwitchover, drillPlug},
 		cobra.ShellCompDirectiveNoFileComp))
 	e.define(cmd.Flags())
 	return cmd
 }
 
-// How far drills go, in the words of the command line.
+// Names of the drill kinds on the command line.
 const (
 	drillSwitchover = "switchover"
 	drillPlug       = "pull-plug"

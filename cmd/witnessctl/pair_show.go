@@ -15,12 +15,12 @@ func (r *run) pairShow() *cobra.Command {
 	var stale, databases bool
 	var choice view.Choice
 	cmd := &cobra.Command{
-		Use: "show NAME", Short: "show one pair: what is recorded, and what its hosts report",
-		Long: `Show one pair: what the witness has recorded, what each host reports and how old that is, whether the witness
-itself is well, and whether the pair would fail over if the primary were lost now.
+		Use: "show NAME", Short: "show a pair's primary, failover readiness and lag",
+		Long: `Show a pair's primary and mirror, whether it would fail over now, its replication lag, how to connect,
+and its warnings. --verbose adds leases, timeouts, shared settings and each host's full report.
 
-If a pair has several databases (SQL Server), each has a row. --databases shows only these rows, --set only
-those of a set named in the agents' configuration, and --exclude leaves some out.`,
+A pair with several databases (SQL Server) has a row for each with --verbose. --databases shows only these
+rows, --set only those of a set in the agents' configuration, and --exclude omits some.`,
 		Example: `  witnessctl pair show pool1 --databases --set User --exclude rtcshared`,
 		Args:    names("NAME"), ValidArgsFunction: r.completePair,
 	}
@@ -37,7 +37,7 @@ those of a set named in the agents' configuration, and --exclude leaves some out
 		}
 		return r.show(a, func(v view.View) string { return v.Show(p) + v.Witness(a.GetWitness()) })
 	})
-	cmd.Flags().BoolVar(&databases, "databases", false, "show only the rows of the databases")
+	cmd.Flags().BoolVar(&databases, "databases", false, "show only the per-database rows")
 	choiceFlags(cmd.Flags(), &choice)
 	staleFlag(cmd.Flags(), &stale)
 	return cmd
@@ -47,13 +47,13 @@ func (r *run) getPair(ctx context.Context, name string, stale bool) (*witnessv1.
 	return admin(ctx, r, witnessv1.AdminServiceClient.GetPair, &witnessv1.GetPairRequest{Pair: name, Stale: stale})
 }
 
-// choiceFlags are those that pick databases of a pair.
+// choiceFlags defines the flags that select databases.
 func choiceFlags(flags *pflag.FlagSet, c *view.Choice) {
-	flags.StringSliceVar(&c.Sets, "set", nil, "only databases of this `set`, as the agents' configuration names it")
-	flags.StringSliceVar(&c.Exclude, "exclude", nil, "leave this `database` out")
+	flags.StringSliceVar(&c.Sets, "set", nil, "show only databases of this `set` in the agents' configuration")
+	flags.StringSliceVar(&c.Exclude, "exclude", nil, "omit this `database`")
 }
 
-// chosen leaves only the databases in the answer that were picked, so that JSON says the same as the table.
+// chosen removes unselected databases from the response, so that JSON output matches the table.
 func chosen(p *witnessv1.Pair, c view.Choice) {
 	var names []string
 	for _, d := range view.DatabasesOf(p, c) {

@@ -17,14 +17,14 @@ func (r *run) pairSwitchover() *cobra.Command {
 	var e expected
 	var noWait, dry bool
 	cmd := &cobra.Command{
-		Use: "switchover NAME", Short: "make the mirror primary, without loss",
-		Long: `Make the mirror primary. The present primary stops, and hands over when the mirror has everything: nothing is
-lost. If that is not possible, the primary continues. Warnings about the mirror, and the time that it needs to
-serve, are shown before it begins. A critical warning, such as clients that the mirror would refuse, must be
-confirmed at the terminal or with --accept-warnings.
+		Use: "switchover NAME", Short: "swap primary and mirror without data loss",
+		Long: `Swap primary and mirror. The primary stops accepting writes and steps down once the mirror has every
+commit, so no data is lost. If that fails, it stays primary. The mirror's warnings and expected promotion time
+are shown first. A critical warning, such as a missing pg_hba.conf rule, must be confirmed at the prompt or
+with --accept-warnings.
 
-Each step is printed as it happens. The procedure does not depend on this command: it goes on if you interrupt
-it, or if the node that it talks to fails.`,
+Each step is printed as it happens. The switchover runs in the witness, and continues if you interrupt this
+command or a node fails.`,
 		Example: `  witnessctl pair switchover sales --reason "patch db1"`,
 		Args:    names("NAME"), ValidArgsFunction: r.completePair,
 	}
@@ -58,13 +58,13 @@ it, or if the node that it talks to fails.`,
 	acceptWarningsFlag(cmd.Flags(), &q.AcceptWarnings)
 	reasonFlag(cmd.Flags(), &q.Reason)
 	noWaitFlag(cmd.Flags(), &noWait)
-	cmd.Flags().BoolVar(&dry, "dry-run", false, "only say whether it could begin now, and what would move")
+	cmd.Flags().BoolVar(&dry, "dry-run", false, "check whether a switchover could start now, and change nothing")
 	e.define(cmd.Flags())
 	complete(cmd, "to", r.completeHost)
 	return cmd
 }
 
-// wouldSwitchOver answers the question that the witness asks itself first, and names what would move.
+// wouldSwitchOver prints the preconditions of a switchover, and what it would move.
 func (r *run) wouldSwitchOver(ctx context.Context, pair string, acceptWarnings bool) error {
 	a, err := admin(ctx, r, witnessv1.AdminServiceClient.ExplainPair, &witnessv1.ExplainPairRequest{Pair: pair})
 	if err != nil {

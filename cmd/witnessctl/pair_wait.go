@@ -15,7 +15,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// defaultWait is long enough for a small mirror to be cloned and short enough for a script that nobody watches.
+// defaultWait is long enough to clone a small mirror, and short enough for an unattended script.
 const defaultWait = 10 * time.Minute
 
 // confirmInterval is how often a pair that seems to be in the wanted state is read until its hosts have reported again.
@@ -25,40 +25,41 @@ func (r *run) pairWait() *cobra.Command {
 	w := &awaiting{run: r}
 	limit := defaultWait
 	cmd := &cobra.Command{
-		Use: "wait NAME --armed|--serving", Short: "wait until a pair is armed, or serves clients",
-		Long: `Wait until a pair is armed: clients can write, and it would survive the loss of either host, as "what-if"
-predicts it. Or wait until clients can write. Only reports that the hosts send after the wait has begun count.
-Meanwhile it says what it is waiting for.
+		Use: "wait NAME --armed|--serving", Short: "wait until a pair is armed or accepts writes",
+		Long: `Wait until a pair accepts writes (--serving), or until it would also survive the loss of either host, as
+"what-if" predicts it (--armed). Only reports that the hosts send after the wait has started count. State
+changes are printed meanwhile.
 
-The exit code is 0 on success, 3 if the time is over, and 4 if the witness could not be reached at the end.`,
+The exit code is 0 on success, 3 on timeout, and 4 if the witness was unreachable at the end.`,
 		Example: `  witnessctl pair create sales --host db1 --host db2 && witnessctl pair wait sales --armed --for 1h
   witnessctl pair wait sales --armed --for 1m || exit 1   # before the other host is restarted`,
 		Args: names("NAME"), ValidArgsFunction: r.completePair,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
 		if limit <= 0 {
-			return usagef("--for %v is no time to wait", limit)
+			return usagef("--for %v must be positive", limit)
 		}
 		return w.wait(ctx, args[0], limit)
 	})
-	cmd.Flags().BoolVar(&w.armed, "armed", false, "until the pair serves and would survive the loss of either host")
-	cmd.Flags().BoolVar(&w.serving, "serving", false, "until clients can write")
+	cmd.Flags().BoolVar(&w.armed, "armed", false, "wait until the pair accepts writes and would survive the loss of "+
+		"either host")
+	cmd.Flags().BoolVar(&w.serving, "serving", false, "wait until the pair accepts writes")
 	cmd.MarkFlagsOneRequired("armed", "serving")
-	cmd.Flags().DurationVar(&limit, "for", limit, "how `long` to wait")
+	cmd.Flags().DurationVar(&limit, "for", limit, "maximum `duration` of the wait")
 	return cmd
 }
 
-// awaiting is a pair that is to come into a state.
+// awaiting waits for a pair to reach a state.
 type awaiting struct {
 	run            *run
 	armed, serving bool
-	last           *witnessv1.Pair // nil: nothing was heard
-	began, heard   time.Time       // when the first and the last answer came
+	last           *witnessv1.Pair // nil until the first response
+	began, heard   time.Time       // times of the first and the latest response
 	polled         bool
 	shown          string // view.Change of the last line of progress
 }
 
-// notYet means that a pair did not come into a state in time.
+// notYet means that a pair did not reach a state in time.
 type notYet struct{ what, why string }
 
 func (e *notYet) Error() string { return e.what + ": " + e.why }
@@ -85,14 +86,14 @@ func (w *awaiting) wait(ctx context.Context, name string, limit time.Duration) e
 		if u, ok := errors.AsType[*client.UnavailableError](nodes.LastError()); ok && u.NoLeader {
 			return u
 		}
-		why := "was silent at the end of the wait; " + rpcerror.Last(nodes)
+		why := "was unreachable at the end of the wait; " + rpcerror.Last(nodes)
 		return &client.UnavailableError{Attempts: []client.Attempt{{Endpoint: "the witness", Detail: why}}}
 	default:
 		return &notYet{what: fmt.Sprintf("not %s within %s", w.state(), view.Duration(limit)), why: view.Line(w.last)}
 	}
 }
 
-// state names what is waited for.
+// state names the awaited state.
 func (w *awaiting) state() string {
 	switch {
 	case w.armed && w.serving:
@@ -104,7 +105,7 @@ func (w *awaiting) state() string {
 	}
 }
 
-// each says what is waited for whenever that changes.
+// each reports whether the wait is over, and prints the pair's state when it changes.
 func (w *awaiting) each(ctx context.Context, m *witnessv1.WatchPairsResponse) (done bool, err error) {
 	view.Date(m.GetPairs(), m.GetAsOf())
 	if w.heard = time.Now(); w.began.IsZero() {
@@ -126,8 +127,8 @@ func (w *awaiting) each(ctx context.Context, m *witnessv1.WatchPairsResponse) (d
 	return false, nil
 }
 
-// confirm reports whether the pair is in the wanted state by reports that are newer than the wait. An older one may be
-// the last of a host that has just died. It polls, because the watch sends reports only once a second.
+// confirm reports whether reports newer than the wait show the wanted state. An older report may be the last from
+// a host that has just died. It polls, because the watch sends reports only once a second.
 func (w *awaiting) confirm(ctx context.Context) bool {
 	// Messages of the watch queue up while it polls, and then seem newer than they are.
 	for current := !w.polled; w.reached(); current = true {
@@ -142,7 +143,7 @@ func (w *awaiting) confirm(ctx context.Context) bool {
 		asked := time.Now()
 		a, err := w.run.getPair(ctx, w.last.GetId(), false)
 		if err != nil {
-			return false // the watch goes on, and tells what is wrong
+			return false // the watch continues and reports the error
 		}
 		w.last, w.heard, w.polled = a.GetPair(), asked, true
 	}

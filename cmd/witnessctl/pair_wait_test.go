@@ -140,7 +140,7 @@ func TestWaitForNobody(t *testing.T) {
 	})
 }
 
-// TestWitnessOfPair: whoever looks at a pair sees whether the witness could fail it over at all.
+// TestWitnessOfPair checks that pair show includes the witness's quorum.
 func TestWitnessOfPair(t *testing.T) {
 	at(t, func(c *console) {
 		w := witnessStatus("w1", "w1")
@@ -163,7 +163,7 @@ func TestWitnessOfPair(t *testing.T) {
 	})
 }
 
-// TestBeforehand: what a switchover would bring is said before it begins.
+// TestBeforehand checks that warnings are printed before a switchover starts.
 func TestBeforehand(t *testing.T) {
 	p := nodetest.Pair("sales", func(p *witnessv1.Pair) {
 		e := p.GetHosts()[1].GetReport().GetEngine()
@@ -223,7 +223,7 @@ func TestWaitWithoutAQuorum(t *testing.T) {
 	})
 }
 
-// TestWaitRepeatsNoLine: messages of the watch that are older than what was polled since are no news.
+// TestWaitRepeatsNoLine checks that watch messages older than the last poll are not printed.
 func TestWaitRepeatsNoLine(t *testing.T) {
 	at(t, func(c *console) {
 		c.reports(func() *witnessv1.Pair { return nodetest.Pair("sales") })

@@ -17,15 +17,15 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// watchQuiet is how long a stream of pairs may be silent; the witness refreshes it every second.
+// watchQuiet is how long the pair stream may be idle. The witness refreshes it every second.
 const watchQuiet = 3 * time.Second
 
 func (r *run) pairWatch() *cobra.Command {
 	q := &witnessv1.WatchPairsRequest{}
 	cmd := &cobra.Command{
-		Use: "watch [NAME]", Short: "show all pairs, or one, as they change",
-		Long: `Show all pairs, or one, as they change, until interrupted. A terminal is repainted; elsewhere each change of a
-pair is a line. With -o json each message of the API is a line of its own.`,
+		Use: "watch [NAME]", Short: "watch one pair or all pairs for changes",
+		Long: `Watch one pair or all pairs until interrupted. A terminal is redrawn; otherwise each change of a pair is
+printed as a line. With -o json each API message is one line.`,
 		Args: oneOrNone, ValidArgsFunction: r.completePair,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
@@ -48,7 +48,7 @@ pair is a line. With -o json each message of the API is a line of its own.`,
 	return cmd
 }
 
-// watching is the view that a stream of pairs has built up.
+// watching holds the state received from a WatchPairs stream.
 type watching struct {
 	run *run
 	one bool
@@ -56,13 +56,12 @@ type watching struct {
 	mu    sync.Mutex
 	pairs map[string]*witnessv1.Pair // by id
 	asOf  *witnessv1.AsOf
-	lines map[string]string // what was printed last of each, by id
-	news  time.Time         // when something came last
-	told  bool              // that nothing comes
+	lines map[string]string // the last printed view.Change, by pair id
+	news  time.Time
+	told  bool // the stale warning was printed
 }
 
-// mind tells that nothing comes any more, until the returned function is called: what is on the screen must
-// not pass for the present.
+// mind warns when updates stop, until stop is called. An old screen must not be mistaken for the current state.
 func (w *watching) mind(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var minder sync.WaitGroup
@@ -91,10 +90,10 @@ func (w *watching) noNews() {
 	}
 	switch {
 	case w.run.outTerminal && w.run.settings.Output == outputTable && w.asOf != nil:
-		// An error of writing to the terminal is seen by the next who writes.
-		_ = w.paint("NO NEWS for " + view.Duration(silent) + ": what is below is old. " + rpcerror.Last(w.run.nodes))
+		// The next update reports a write error.
+		_ = w.paint("NO UPDATE for " + view.Duration(silent) + ": the data below is stale. " + rpcerror.Last(w.run.nodes))
 	case !w.told:
-		text := "no news from the witness for " + view.Duration(silent) + "; still trying"
+		text := "no update from the witness for " + view.Duration(silent) + "; still trying"
 		if tried := rpcerror.Last(w.run.nodes); tried != "" {
 			text += ": " + tried
 		}
@@ -143,12 +142,12 @@ func (w *watching) gone(p *witnessv1.Pair) error {
 	return w.run.write(p.GetName() + ": removed\n")
 }
 
-// paint shows everything anew, from the upper left corner on and without blanking the screen first.
+// paint overwrites the screen from the top left, without clearing it first, to avoid flicker.
 func (w *watching) paint(alarm string) error {
 	v := w.run.view()
 	_, height := w.run.size()
 	head := v.Screen.Paint(table.Cut(table.Clean(alarm), v.Screen.Width), table.Bad) + "\n"
-	if w.run.globals.insecure { // what was said on stderr is painted over
+	if w.run.globals.insecure { // the warning on stderr gets overwritten
 		head = v.Screen.Paint(table.Cut(warnInsecure, v.Screen.Width), table.Bad) + "\n" + head
 	}
 	pairs := slices.Collect(maps.Values(w.pairs))
@@ -161,7 +160,7 @@ func (w *watching) paint(alarm string) error {
 	return w.run.write(home + strings.ReplaceAll(text, "\n", clearLine+"\n") + clearRest)
 }
 
-// changes prints a line for each pair of which something else is to be said than before.
+// changes prints a line for each pair whose state has changed.
 func (w *watching) changes() error {
 	pairs := slices.Collect(maps.Values(w.pairs))
 	slices.SortFunc(pairs, func(a, b *witnessv1.Pair) int { return strings.Compare(a.GetName(), b.GetName()) })

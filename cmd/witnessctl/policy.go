@@ -9,7 +9,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// timing is the flags that make a policy.
+// timing holds the flags that make up a policy.
 type timing struct {
 	profile   string
 	durations map[string]*time.Duration
@@ -20,14 +20,14 @@ func (t *timing) define(cmd *cobra.Command) {
 	flags.StringVar(&t.profile, "profile", "", "timing `profile`: fast, default or patient")
 	t.durations = map[string]*time.Duration{}
 	for _, f := range []struct{ name, usage string }{
-		{"heartbeat", "how often an agent asks and reports"},
-		{"lease", "length of each lease"},
-		{"guard", "tail of a lease in which the holder has already stopped"},
-		{"mirror-timeout", "how long commits are held for a silent mirror"},
-		{"release-timeout", "limit of a procedure's wait for the primary to release"},
-		{"promote-timeout", "limit of a procedure's wait for the new primary to serve"},
-		{"rto", "target: how long clients may be without a primary (5m for a new pair)"},
-		{"rpo", "target: how much time's worth of acknowledged commits may be lost (5m for a new pair)"},
+		{"heartbeat", "interval between an agent's heartbeats"},
+		{"lease", "length of the primary's write lease"},
+		{"guard", "safety margin: how long before its lease expires the primary stops"},
+		{"mirror-timeout", "how long commits wait for an unresponsive mirror"},
+		{"release-timeout", "how long a procedure waits for the primary to step down"},
+		{"promote-timeout", "how long a procedure waits for the new primary to accept writes"},
+		{"rto", "alert threshold for write downtime (5m for a new pair)"},
+		{"rpo", "alert threshold for data loss (5m for a new pair)"},
 	} {
 		t.durations[f.name] = flags.Duration(f.name, 0, f.usage)
 	}
@@ -36,7 +36,7 @@ func (t *timing) define(cmd *cobra.Command) {
 	}, cobra.ShellCompDirectiveNoFileComp))
 }
 
-// policy returns what was asked for, nil if nothing was.
+// policy returns the requested policy, or nil if no flag was set.
 func (t *timing) policy() *witnessv1.Policy {
 	p := &witnessv1.Policy{
 		Profile: t.profile, Heartbeat: t.duration("heartbeat"), Lease: t.duration("lease"), Guard: t.duration("guard"),

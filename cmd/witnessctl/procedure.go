@@ -6,11 +6,11 @@ import (
 )
 
 func (r *run) procedure() *cobra.Command {
-	return group("procedure", "show and wait for procedures",
-		"A procedure is a change that takes more than one step. It lives in the witness and goes on by itself.",
+	return group("procedure", "show and wait for operations such as switchovers",
+		"A procedure is a multi-step operation, such as a switchover. It runs in the witness, independently of witnessctl.",
 		r.procedureShow(), r.procedureWait())
 }
 
 func noWaitFlag(flags *pflag.FlagSet, noWait *bool) {
-	flags.BoolVar(noWait, "no-wait", false, "start the procedure and do not wait for its end")
+	flags.BoolVar(noWait, "no-wait", false, "start the operation and return immediately")
 }

@@ -11,7 +11,7 @@ import (
 
 func (r *run) procedureShow() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "show ID", Short: "show what a procedure does, or how it ended",
+		Use: "show ID", Short: "show a procedure's current step or result",
 		Args: names("ID"), ValidArgsFunction: r.completeProcedure,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, args []string) error {

@@ -29,7 +29,7 @@ const (
 
 const procedureID = "0a1b2c3d-12"
 
-// course is how a procedure goes, by the time since its start. Every node tells the same.
+// course is the schedule of a fake procedure, relative to its start. All nodes share it.
 type course struct {
 	kind    witnessv1.ProcedureKind
 	steps   []stepAt
@@ -43,7 +43,7 @@ type stepAt struct {
 	step witnessv1.ProcedureStep
 }
 
-// state is what a node tells, and until when.
+// state returns the current state and when it changes.
 func (p *course) state() (*witnessv1.ProcedureState, time.Time) {
 	since := time.Since(p.started)
 	s := &witnessv1.ProcedureState{Pair: "sales-0a1b2c3d", PairName: "sales", AsOf: nodetest.AsOf()}
@@ -66,7 +66,7 @@ func (p *course) state() (*witnessv1.ProcedureState, time.Time) {
 	return s, until
 }
 
-// goes lets a procedure go its course from the moment a method is called.
+// goes starts a scripted procedure when a method is called.
 func (c *console) goes(method string, answer proto.Message, p *course) {
 	c.Do(method, func(_ nodetest.Call, send func(proto.Message) error) error {
 		p.started = time.Now()
@@ -119,7 +119,7 @@ func TestSwitchover(t *testing.T) {
 	})
 }
 
-// switched is the pair just after a switchover: db1 is about to follow db2, and complains of how that goes.
+// switched is the pair just after a switchover: db1 is attaching to db2, and reports a transient error.
 func switched(p *witnessv1.Pair) {
 	nodetest.Exposed(p)
 	p.Primary, p.Mirror, p.Epoch, p.EpochChanged = "db2", "db1", 8, nodetest.Ago(2*time.Second)
@@ -129,8 +129,7 @@ func switched(p *witnessv1.Pair) {
 	db2.Serving, db2.Epoch, db2.EpochPrimary, db2.Engine.Role = true, 8, "db2", "primary"
 }
 
-// TestAftermath: the last line after a change of primary tells what is on its way, and what is amiss only if
-// it is not on its way.
+// TestAftermath checks that the last line after a change of primary shows only problems that are not transient.
 func TestAftermath(t *testing.T) {
 	tests := []struct {
 		name   string
@@ -177,7 +176,7 @@ func TestSwitchoverNotDone(t *testing.T) {
 	})
 }
 
-// TestSwitchoverTakenBack: a primary that has just got its right back is no outage to wake somebody for.
+// TestSwitchoverTakenBack checks that a primary that was just re-promoted is not shown as an outage.
 func TestSwitchoverTakenBack(t *testing.T) {
 	at(t, func(c *console) {
 		c.pair(nodetest.Pair("sales", func(p *witnessv1.Pair) {
@@ -202,8 +201,7 @@ func TestNoWait(t *testing.T) {
 	})
 }
 
-// TestWaitAcrossNodes: the node that is watched dies, freezes or loses its leader in the midst of it, and the
-// steps go on as if nothing had been.
+// TestWaitAcrossNodes checks that the output continues when the watched node dies, freezes or loses its leader.
 func TestWaitAcrossNodes(t *testing.T) {
 	tests := []struct {
 		name string
@@ -213,7 +211,7 @@ func TestWaitAcrossNodes(t *testing.T) {
 		{"dies", func(c *console, node string) { c.Kill(node) }, 0},
 		{"dies and is started again", func(c *console, node string) { c.Kill(node); c.Start(node) }, 0},
 		{"freezes", func(c *console, node string) {
-			// What is connected says nothing any more, and what connects does not get through.
+			// Existing streams stall, and new connections hang.
 			c.silence("WatchProcedure", node)
 			c.Freeze(node)
 		}, procedureQuiet + time.Second},
@@ -245,7 +243,7 @@ func TestWaitAcrossNodes(t *testing.T) {
 
 const pauseOfTest = 300 * time.Millisecond
 
-// silence makes a node say nothing more in the streams of a method.
+// silence stalls a node's streams of a method.
 func (c *console) silence(method, node string) {
 	answer := c.Answering(method)
 	c.Do(method, func(call nodetest.Call, send func(proto.Message) error) error {
@@ -257,7 +255,7 @@ func (c *console) silence(method, node string) {
 	})
 }
 
-// TestWaitWithoutLeader: nobody can say how it goes for a while. That is no outcome.
+// TestWaitWithoutLeader checks that a period without a leader does not end the wait.
 func TestWaitWithoutLeader(t *testing.T) {
 	at(t, func(c *console) {
 		c.pair(nodetest.Pair("sales"))
@@ -279,7 +277,7 @@ func TestWaitWithoutLeader(t *testing.T) {
 	})
 }
 
-// TestWaitLost: nobody answers for a minute. The procedure goes on, and that is what is said.
+// TestWaitLost checks that after a minute without a response the procedure is reported as still running.
 func TestWaitLost(t *testing.T) {
 	at(t, func(c *console) {
 		c.pair(nodetest.Pair("sales"))
@@ -298,7 +296,7 @@ func TestWaitLost(t *testing.T) {
 	})
 }
 
-// TestWatchingRefused: the procedure was begun, and to watch it is refused. Not the switchover is.
+// TestWatchingRefused checks that a refused watch is not reported as a refused switchover.
 func TestWatchingRefused(t *testing.T) {
 	at(t, func(c *console) {
 		c.pair(nodetest.Pair("sales"))
@@ -379,7 +377,7 @@ func TestLostAnswer(t *testing.T) {
 	}
 }
 
-// TestProcedureWait: whoever comes later sees the same end, with the time since its start.
+// TestProcedureWait checks that a later wait shows the same outcome, timed from the procedure's start.
 func TestProcedureWait(t *testing.T) {
 	at(t, func(c *console) {
 		c.pair(nodetest.Pair("sales"))
@@ -418,7 +416,7 @@ func TestRemove(t *testing.T) {
 			steps: []stepAt{{0, unmanage}}, end: time.Second, outcome: done("db1 confirmed that it is no longer managed")})
 		c.golden("remove", "pair remove sales")
 	})
-	at(t, func(c *console) { // one that had not begun is gone at once
+	at(t, func(c *console) { // a pair that is still forming is removed at once
 		c.pair(nodetest.Pair("sales"))
 		c.Say("RemovePair", &witnessv1.RemovePairResponse{})
 		c.expect("pair remove sales", exitDone, "sales is removed")
@@ -429,7 +427,7 @@ var errHostOff = nodetest.Refusal(codes.FailedPrecondition, "HOST_OFF_NOT_CONFIR
 	"db1 serves alone by right and does not answer: it may still be serving clients",
 	"make sure that db1 is off or cut from its clients, then add --host-off db1")
 
-// needsWord refuses to force a failover until somebody states that db1 is off.
+// needsWord refuses a forced failover until the request confirms that db1 is off.
 func (c *console) needsWord() {
 	c.pair(nodetest.Pair("sales", nodetest.Exposed, nodetest.Silent("db1", time.Minute)))
 	c.goes("ForceFailover", &witnessv1.ForceFailoverResponse{Procedure: procedureID}, &course{kind: forced,

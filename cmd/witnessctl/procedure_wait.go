@@ -8,9 +8,9 @@ import (
 
 func (r *run) procedureWait() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "wait ID", Short: "print the steps of a procedure until it ends",
-		Long: `Print the steps of a procedure until it ends, like the command that started it. The exit code is 0 if it did
-what it was for, and 5 if not.`,
+		Use: "wait ID", Short: "wait for a procedure to finish",
+		Long: `Print the steps of a procedure until it finishes. The exit code is 0 if it succeeded, and 5 if it
+failed.`,
 		Args: names("ID"), ValidArgsFunction: r.completeProcedure,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, args []string) error {

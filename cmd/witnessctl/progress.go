@@ -12,24 +12,23 @@ import (
 	"github.com/witnessd/witnessd/internal/view/table"
 )
 
-// progress tells on stderr that something takes long: on a terminal in one line that is repainted, and
-// elsewhere in a line now and then.
+// progress reports slow operations on stderr: in one redrawn line on a terminal, and otherwise in periodic lines.
 type progress struct {
 	mu       sync.Mutex
 	err      io.Writer
 	terminal bool
-	width    func() int // of the terminal; 0 is not known
+	width    func() int // of the terminal; 0 if unknown
 	painted  bool
 }
 
-// How soon and how often a wait is told of.
+// When the first progress message appears, and how often it is repeated.
 const (
 	patience      = 2 * time.Second
 	tickTerminal  = time.Second
 	tickElsewhere = 10 * time.Second
 )
 
-// during tells what is going on until the returned function is called.
+// during displays the text that what returns, until stop is called.
 func (p *progress) during(what func() string) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var teller sync.WaitGroup
@@ -58,7 +57,7 @@ func (p *progress) tell(ctx context.Context, what func() string) {
 		text := table.Clean(fmt.Sprintf("... %s (%s)", what(), view.Duration(time.Since(start))))
 		p.mu.Lock()
 		if p.terminal {
-			// A line that the terminal would break could not be taken away again.
+			// A wrapped line could not be erased.
 			p.write("\r\x1b[K" + table.Cut(text, cmp.Or(p.width(), 80)-1))
 			p.painted = true
 		} else {
@@ -68,7 +67,7 @@ func (p *progress) tell(ctx context.Context, what func() string) {
 	}
 }
 
-// clear takes the repainted line away. The lock is held.
+// clear erases the progress line.
 func (p *progress) clear() {
 	if p.painted {
 		p.write("\r\x1b[K")
@@ -76,7 +75,7 @@ func (p *progress) clear() {
 	}
 }
 
-// around writes something else, in the place of the repainted line.
+// around erases the progress line and calls write with the lock held.
 func (p *progress) around(write func() error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -84,7 +83,7 @@ func (p *progress) around(write func() error) error {
 	return write()
 }
 
-// say tells something once.
+// say prints a message that stays on the screen.
 func (p *progress) say(text string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -92,7 +91,7 @@ func (p *progress) say(text string) {
 	p.write("... " + table.Clean(text) + "\n")
 }
 
-// write writes to stderr. Nothing is lost if that cannot be.
+// write ignores errors, because progress output is optional.
 func (p *progress) write(text string) {
 	_, _ = io.WriteString(p.err, text)
 }

@@ -35,7 +35,7 @@ func each(cmd *cobra.Command, f func(*cobra.Command)) {
 	}
 }
 
-// TestReference: the parts of docs/witnessctl.md that the commands write are as they write them now.
+// TestReference checks that the generated parts of docs/witnessctl.md are current.
 func TestReference(t *testing.T) {
 	raw, err := os.ReadFile(reference)
 	if err != nil {
@@ -56,7 +56,7 @@ func TestReference(t *testing.T) {
 	}
 }
 
-// replaced puts a text between the marks of a part.
+// replaced replaces the text between a section's markers.
 func replaced(t *testing.T, doc, part, text string) string {
 	t.Helper()
 	begin := "<!-- " + part + ": written by `go test ./cmd/witnessctl -run TestReference -update` -->\n"
@@ -99,7 +99,7 @@ func commandReference() string {
 			fmt.Fprintf(&b, "\n```sh\n%s\n```\n", unindent(cmd.Example))
 		}
 		flags := cmd.LocalNonPersistentFlags()
-		flags.AddFlagSet(cmd.PersistentFlags()) // those of a noun, for all its verbs
+		flags.AddFlagSet(cmd.PersistentFlags()) // flags that subcommands inherit
 		if flags.HasAvailableFlags() {
 			b.WriteString("\n" + flagTable(flags))
 		}
@@ -114,12 +114,12 @@ func commandReference() string {
 	return strings.TrimSuffix(b.String(), "\n")
 }
 
-// isNoun says whether a command does nothing without a verb.
+// isNoun reports whether a command only holds subcommands.
 func isNoun(cmd *cobra.Command) bool {
 	return reflect.ValueOf(cmd.RunE).Pointer() == reflect.ValueOf(missingVerb).Pointer()
 }
 
-// longText is the help of a command; what is indented in it is a list to be kept as it is.
+// longText converts a command's help to Markdown. Indented lines become code blocks.
 func longText(cmd *cobra.Command) string {
 	text := cmd.Long
 	if text == "" {
@@ -178,7 +178,7 @@ func flagTable(flags *pflag.FlagSet) string {
 	return b.String()
 }
 
-// TestEveryCommand: each has a help that says what it does, and takes no file for a name.
+// TestEveryCommand checks each command's summary, documentation and argument completion.
 func TestEveryCommand(t *testing.T) {
 	doc, err := os.ReadFile(reference)
 	if err != nil {
@@ -208,7 +208,7 @@ func TestEveryCommand(t *testing.T) {
 	})
 }
 
-// TestCommandsNamed: what we tell people to type exists.
+// TestCommandsNamed checks that the commands named in messages exist.
 func TestCommandsNamed(t *testing.T) {
 	var texts strings.Builder
 	doc, err := os.ReadFile(reference)

@@ -11,7 +11,7 @@ import (
 	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
 )
 
-// TestRefusals: what the witness says no with decides the exit code and what is printed, for every verb alike.
+// TestRefusals checks the exit code and message of each kind of refusal.
 func TestRefusals(t *testing.T) {
 	tests := []struct {
 		name string
@@ -74,7 +74,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// TestMisspeltPair: the pair that may have been meant is named, whatever was asked of the other.
+// TestMisspeltPair checks that commands suggest similar pair names.
 func TestMisspeltPair(t *testing.T) {
 	at(t, func(c *console) {
 		c.pair(nodetest.Pair("sales"))
@@ -106,7 +106,7 @@ func TestRefusalJSON(t *testing.T) {
 	})
 }
 
-// TestUsage: a mistake in the command line is told before anybody is asked.
+// TestUsage checks that usage errors are reported before any request is sent.
 func TestUsage(t *testing.T) {
 	tests := []struct{ line, want string }{
 		{"", "witnessctl needs a command"},

@@ -19,13 +19,13 @@ func (r *run) report() *cobra.Command {
 	var quarter string
 	var asCSV bool
 	cmd := &cobra.Command{
-		Use: "report", Short: "list the drills and outages of a quarter against their targets",
-		Long: `List the drills of a quarter: for how long clients could not write, what was lost, and whether that met the
-pair's targets (RTO and RPO) at that time. Below are the pairs that were not drilled to the end in that quarter, and
-the real failovers and outages. The outage of a drill with a pulled plug counts from the moment of the pull.
+		Use: "report", Short: "report a quarter's drills and outages against RTO and RPO",
+		Long: `List the drills of a quarter with their write downtime and data loss, and whether they met the RTO and
+RPO in effect at the time. The report also lists the pairs without a completed drill, and the real failovers
+and outages. The downtime of a --pull-plug drill counts from the simulated failure.
 
-Each drill names its event. With -o json the event's hash is there too: "witnessctl events verify" proves that an export
-of the history, and so the report, was not changed.`,
+Each drill refers to its event. -o json includes the event's hash, so that an auditor can check the report
+against an export verified with "witnessctl events verify".`,
 		Example: `  witnessctl report --quarter 2026Q4
   witnessctl report --quarter 2026Q4 --csv > drills.csv`,
 		Args: names(), ValidArgsFunction: cobra.NoFileCompletions,
@@ -56,12 +56,12 @@ of the history, and so the report, was not changed.`,
 		}
 		return r.document(raw)
 	})
-	cmd.Flags().StringVar(&quarter, "quarter", "", "the `quarter`, as in 2026Q4, in UTC (default: the present one)")
-	cmd.Flags().BoolVar(&asCSV, "csv", false, "write a table for a spreadsheet")
+	cmd.Flags().StringVar(&quarter, "quarter", "", "`quarter` in UTC, such as 2026Q4 (default: the current one)")
+	cmd.Flags().BoolVar(&asCSV, "csv", false, "write CSV")
 	return cmd
 }
 
-// lastingEvents are all that the witness keeps for years.
+// lastingEvents returns all long-term events.
 func (r *run) lastingEvents(ctx context.Context) ([]*witnessv1.Event, error) {
 	const page = 1000
 	var all []*witnessv1.Event
@@ -79,7 +79,7 @@ func (r *run) lastingEvents(ctx context.Context) ([]*witnessv1.Event, error) {
 	}
 }
 
-// reportCSV has a row for each drill, each pair without one, and each outage, whose kind is its degree.
+// reportCSV writes a row for each drill, undrilled pair and outage. An outage's kind is in the degree column.
 func (r *run) reportCSV(report view.DrillReport) error {
 	var b strings.Builder
 	w := csv.NewWriter(&b)
@@ -120,8 +120,7 @@ func (r *run) reportCSV(report view.DrillReport) error {
 	return r.write(b.String())
 }
 
-// plainCell keeps a text what it is: a spreadsheet takes one that begins like a formula for one, and would carry out
-// what somebody has typed as a reason.
+// plainCell prevents CSV injection: a spreadsheet would evaluate user text that starts like a formula.
 func plainCell(text string) string {
 	if text != "" && strings.ContainsRune("=+-@\t\r\n|%", rune(text[0])) {
 		return "'" + text

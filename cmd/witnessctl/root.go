@@ -9,18 +9,18 @@ import (
 
 const program = "witnessctl"
 
-const about = `witnessctl shows the pairs of databases that a witness looks after, says whether each would fail over
-and if not, why, and asks the witness for changes.
+const about = `witnessctl manages database pairs (a primary and its synchronous standby, the mirror) through the
+witness, the Raft cluster that decides on failovers.
 
-Name the nodes of the witness with --endpoint, in WITNESS_ENDPOINTS or in ~/.config/witnessctl.yaml. Each of
-them accepts every call; if one is down, the others are tried.`
+List the witness nodes with --endpoint, in WITNESS_ENDPOINTS or in ~/.config/witnessctl.yaml. Any node
+accepts any request; if one is down, the others are tried.`
 
 const examples = `  witnessctl pair list
   witnessctl pair explain sales
   witnessctl pair switchover sales --reason "patch db1"
   witnessctl pair list -o json | jq '.pairs[] | select(.failover_ready | not) | .name'`
 
-// root is the tree of commands.
+// root builds the command tree.
 func (r *run) root() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: program, Short: "show and change the pairs of a witness",
@@ -28,7 +28,7 @@ func (r *run) root() *cobra.Command {
 		SilenceUsage: true, SilenceErrors: true,
 		Args: cobra.ArbitraryArgs,
 	}
-	version := cmd.Flags().Bool("version", false, "print the release of witnessctl")
+	version := cmd.Flags().Bool("version", false, "print the version")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *version && len(args) == 0 {
 			return r.does(r.printVersion)(cmd, args)
@@ -43,14 +43,14 @@ func (r *run) root() *cobra.Command {
 	return cmd
 }
 
-// group is a noun whose verbs do the work.
+// group returns a command that only holds subcommands.
 func group(use, short, long string, verbs ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: short, Long: long, Args: cobra.ArbitraryArgs, RunE: missingVerb}
 	cmd.AddCommand(verbs...)
 	return cmd
 }
 
-// missingVerb is what a noun does without one: say which there are.
+// missingVerb handles a group command that was run without a valid subcommand.
 func missingVerb(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		if err := cmd.Help(); err != nil {
@@ -66,7 +66,7 @@ func missingVerb(cmd *cobra.Command, args []string) error {
 	return fmt.Errorf("%s", text)
 }
 
-// names asks for exactly these arguments.
+// names requires exactly the named arguments.
 func names(want ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -79,7 +79,7 @@ func names(want ...string) cobra.PositionalArgs {
 	}
 }
 
-// oneOrNone lets an argument be left out.
+// oneOrNone accepts at most one argument.
 func oneOrNone(cmd *cobra.Command, args []string) error {
 	if len(args) > 1 {
 		return fmt.Errorf("%s does not take %q", cmd.CommandPath(), args[1])

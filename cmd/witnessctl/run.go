@@ -18,19 +18,19 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// run is one run of the program.
+// run holds the state of one invocation.
 type run struct {
 	surroundings
 	globals  globals
-	settings *settings         // nil until they are needed
-	nodes    *client.Client    // nil until the witness is needed
-	who      identity.Identity // by the certificate; nobody where that is not known
+	settings *settings         // loaded on first use
+	nodes    *client.Client    // created on first use
+	who      identity.Identity // from the client certificate; zero if there is none
 	progress *progress
-	lines    int          // printed since warnInsecure was, see remind
-	changes  view.Changes // of the events that were printed
+	lines    int          // lines printed since the last warnInsecure
+	changes  view.Changes // merges printed events with their audit records
 }
 
-// execute carries out one command line and returns the exit code.
+// execute runs one command line and returns the exit code.
 func execute(ctx context.Context, s surroundings, args []string) int {
 	r := &run{surroundings: s}
 	r.progress = &progress{err: s.err, terminal: s.errTerminal, width: func() int {
@@ -38,7 +38,7 @@ func execute(ctx context.Context, s surroundings, args []string) int {
 		return width
 	}}
 	root := r.root()
-	root.SetArgs(append([]string{}, args...)) // nil would mean those of the process
+	root.SetArgs(append([]string{}, args...)) // with nil, cobra would use os.Args
 	root.SetIn(s.in)
 	root.SetOut(s.out)
 	root.SetErr(s.err)
@@ -51,10 +51,10 @@ func execute(ctx context.Context, s surroundings, args []string) int {
 	return r.finish(cmd, err)
 }
 
-// work is what a verb does with its arguments.
+// work is the body of a command.
 type work func(ctx context.Context, args []string) error
 
-// attempt is a verb that ran and did not end well. Every other error of a command line is a mistake in it.
+// attempt wraps an error from a command's body. Any other error comes from cobra and is a usage error.
 type attempt struct {
 	what  string
 	about subject
@@ -64,7 +64,7 @@ type attempt struct {
 func (a *attempt) Error() string { return a.what + ": " + a.err.Error() }
 func (a *attempt) Unwrap() error { return a.err }
 
-// does makes a verb of its work.
+// does adapts a command's body to cobra. It loads the settings first, and adds context to errors.
 func (r *run) does(do work) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		_, err := r.load()
@@ -92,7 +92,7 @@ func (r *run) does(do work) func(*cobra.Command, []string) error {
 	}
 }
 
-// witness returns the nodes to call.
+// witness returns the client for the witness, and creates it on first use.
 func (r *run) witness() (*client.Client, error) {
 	if r.nodes != nil {
 		return r.nodes, nil
@@ -116,7 +116,7 @@ func (r *run) witness() (*client.Client, error) {
 	return nodes, nil
 }
 
-// ask makes one call, with whichever node answers first.
+// ask makes one call on the first node that responds, and retries the refusals in retryOn.
 func ask[C, Q, A any](
 	ctx context.Context, r *run, service func(grpc.ClientConnInterface) C,
 	method func(C, context.Context, *Q, ...grpc.CallOption) (*A, error), request *Q, again ...string,
@@ -129,15 +129,15 @@ func ask[C, Q, A any](
 	defer cancel()
 	defer r.progress.during(func() string {
 		if tried := rpcerror.Last(nodes); tried != "" {
-			return "no answer from the witness yet: " + tried
+			return "no response from the witness yet: " + tried
 		}
-		return "no answer from the witness yet"
+		return "no response from the witness yet"
 	})()
-	// Every request that witnessctl sends is safe to repeat; see begin.
+	// Every request that witnessctl sends is safe to repeat; see startProcedure.
 	return method(service(nodes), ctx, request, client.Idempotent(), client.RetryOn(again...))
 }
 
-// admin calls the service for pairs.
+// admin calls a method of AdminService.
 func admin[Q, A any](
 	ctx context.Context, r *run,
 	method func(witnessv1.AdminServiceClient, context.Context, *Q, ...grpc.CallOption) (*A, error),
@@ -146,7 +146,7 @@ func admin[Q, A any](
 	return ask(ctx, r, witnessv1.NewAdminServiceClient, method, request, again...)
 }
 
-// adminStream opens a stream of that service, at whichever node is asked next.
+// adminStream returns a function that opens an AdminService stream on a connection.
 func adminStream[Q, A any](
 	method func(witnessv1.AdminServiceClient, context.Context, *Q, ...grpc.CallOption) (
 		grpc.ServerStreamingClient[A], error),
@@ -157,7 +157,7 @@ func adminStream[Q, A any](
 	}
 }
 
-// nodeCall calls the service for the witness itself.
+// nodeCall calls a method of WitnessService.
 func nodeCall[Q, A any](
 	ctx context.Context, r *run,
 	method func(witnessv1.WitnessServiceClient, context.Context, *Q, ...grpc.CallOption) (*A, error), request *Q,
@@ -165,14 +165,14 @@ func nodeCall[Q, A any](
 	return ask(ctx, r, witnessv1.NewWitnessServiceClient, method, request)
 }
 
-// pageWidth is that of a pager or a mail, in which people read what is no terminal. Programs read -o json.
+// pageWidth is the line width for pipes and files, which people read in a pager or an email.
 const pageWidth = 100
 
-// width is how long lines may be; 0 is no limit.
+// width returns the maximum line length, or 0 for no limit.
 func (r *run) width() int {
 	if r.outTerminal {
 		width, _ := r.size()
-		return cmp.Or(width, pageWidth) // a serial console does not say
+		return cmp.Or(width, pageWidth) // a serial console reports no size
 	}
 	if width, err := strconv.Atoi(r.getenv("COLUMNS")); err == nil && width >= 0 {
 		return width
@@ -180,7 +180,7 @@ func (r *run) width() int {
 	return pageWidth
 }
 
-// view is how things look here.
+// view returns a view for stdout.
 func (r *run) view() view.View {
 	screen := table.Screen{Width: r.width(), Color: r.outTerminal && r.settings.Color, Paper: !r.outTerminal}
 	return view.View{Zone: r.zone, NoPairs: noPairs(r.who), Screen: screen}

@@ -16,32 +16,31 @@ import (
 	"github.com/witnessd/witnessd/internal/textfile"
 )
 
-// Names of the environment's part of the settings.
+// Environment variables and file names.
 const (
 	envEndpoints = "WITNESS_ENDPOINTS"
 	envConfig    = "WITNESSCTL_CONFIG"
 	envTLS       = "WITNESS_TLS"
 	configName   = "witnessctl.yaml"
-	tlsName      = "witnessctl" // the directory beside it
+	tlsName      = "witnessctl" // the certificate directory next to the configuration file
 )
 
-// Where nothing else is said.
+// Defaults.
 const (
-	// defaultTimeout lets four nodes say that there is no leader, each of which waits for an election first.
+	// defaultTimeout is long enough for four nodes to wait for an election and then report that there is no leader.
 	defaultTimeout = 10 * time.Second
 	// defaultEndpoint is the API of a node on this machine.
 	defaultEndpoint = "localhost:7401"
 )
 
-// The forms of output.
+// Output formats.
 const (
 	outputTable = "table"
 	outputJSON  = "json"
 	outputYAML  = "yaml"
 )
 
-// settings say which witness and how to show things. A flag counts before the environment, and the
-// environment before the file.
+// settings is the effective configuration. Flags override the environment, which overrides the file.
 type settings struct {
 	Endpoints []string      `yaml:"endpoints"`
 	Timeout   time.Duration `yaml:"timeout"`
@@ -51,7 +50,7 @@ type settings struct {
 	TLS string `yaml:"tls"`
 }
 
-// globals are the flags of every command.
+// globals holds the flags of every command.
 type globals struct {
 	endpoints []string
 	config    string
@@ -65,21 +64,23 @@ type globals struct {
 
 func (g *globals) define(flags *pflag.FlagSet) {
 	flags.StringSliceVarP(&g.endpoints, "endpoint", "e", nil,
-		"`host:port` of a node's API; repeat it or separate by commas; any node will do (env "+envEndpoints+
+		"API address of a node, as `host:port`; repeatable or comma-separated (env "+envEndpoints+
 			"; default "+defaultEndpoint+")")
 	flags.StringVar(&g.config, "config", "", "configuration `file` (env "+envConfig+
 		"; default ~/.config/"+configName+")")
-	flags.DurationVar(&g.timeout, "timeout", 0, "how long to try for an answer (default "+defaultTimeout.String()+")")
-	flags.StringVarP(&g.output, "output", "o", "", "`form` of the output: table, json or yaml (default table)")
-	flags.BoolVar(&g.noColor, "no-color", false, "no colors (env NO_COLOR)")
-	flags.StringVar(&g.tls, "tls", "", "`directory` with tls.crt, tls.key and ca.crt, which say who asks (env "+envTLS+
+	flags.DurationVar(&g.timeout, "timeout", 0, "timeout of each request, "+
+		"including retries (default "+defaultTimeout.String()+")")
+	flags.StringVarP(&g.output, "output", "o", "", "output `format`: table, json or yaml (default table)")
+	flags.BoolVar(&g.noColor, "no-color", false, "disable colors (env NO_COLOR)")
+	flags.StringVar(&g.tls, "tls", "", "`directory` with your tls.crt, tls.key and ca.crt (env "+envTLS+
 		"; default ~/.config/"+tlsName+")")
-	flags.BoolVar(&g.insecure, "insecure", false, "no TLS, for a witness started with --insecure (for tests only)")
-	flags.StringVar(&g.by, "by", "", "on behalf of `whom`, for the history; the certificate says who asks "+
+	flags.BoolVar(&g.insecure, "insecure", false, "connect without TLS, to a witness started with --insecure (for "+
+		"tests only)")
+	flags.StringVar(&g.by, "by", "", "`name` to record in the history, in addition to the certificate's user "+
 		"(default user@host)")
 }
 
-// load puts the settings together once.
+// load merges file, environment and flags, and caches the result.
 func (r *run) load() (*settings, error) {
 	if r.settings != nil {
 		return r.settings, nil
@@ -116,13 +117,13 @@ func (r *run) load() (*settings, error) {
 		return nil, usagef("output %q is not table, json or yaml", s.Output)
 	}
 	if s.Timeout <= 0 {
-		return nil, usagef("timeout %v is not above zero", s.Timeout)
+		return nil, usagef("timeout %v must be positive", s.Timeout)
 	}
 	r.settings = s
 	return s, nil
 }
 
-// configDir is where a person's settings lie; empty: nowhere.
+// configDir returns the user's configuration directory, or "" if there is none.
 func (r *run) configDir() string {
 	if dir := r.getenv("XDG_CONFIG_HOME"); dir != "" || r.home == "" {
 		return dir
@@ -130,7 +131,7 @@ func (r *run) configDir() string {
 	return filepath.Join(r.home, ".config")
 }
 
-// loadFile reads the configuration file strictly: a key that is not known is a mistake, not a comment.
+// loadFile reads the configuration file and rejects unknown keys.
 func (r *run) loadFile(s *settings) error {
 	path := cmp.Or(r.globals.config, r.getenv(envConfig))
 	asked := path != ""
@@ -147,7 +148,7 @@ func (r *run) loadFile(s *settings) error {
 		return nil
 	case err != nil:
 		return &usageError{text: fmt.Sprintf("read configuration: %v", err),
-			do: "name a file that is there with --config or " + envConfig}
+			do: "name an existing file with --config or " + envConfig}
 	}
 	read := *s
 	err = textfile.YAML(raw, &read)
@@ -157,7 +158,7 @@ func (r *run) loadFile(s *settings) error {
 		*s = read
 	default:
 		return &usageError{text: fmt.Sprintf("configuration %s: %v", path, err),
-			do: "the file may say endpoints, tls, timeout, output and color: see docs/witnessctl.md"}
+			do: "valid keys are endpoints, tls, timeout, output and color: see docs/witnessctl.md"}
 	}
 	return nil
 }

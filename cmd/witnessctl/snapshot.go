@@ -19,24 +19,24 @@ import (
 
 func (r *run) snapshot() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "snapshot FILE", Short: "write a backup of the whole state of the witness",
-		Long: `Write the whole state of the witness to a file, for witnessd restore. An existing file is replaced only when
+		Use: "snapshot FILE", Short: "back up the state of the witness to a file",
+		Long: `Back up the state of the witness to a file, for witnessd restore. An existing file is replaced only when
 the new one is complete and on disk. Only its owner can read it.
 
-With --encrypt-to it is encrypted with age (age-encryption.org) while it is received, so that no plain copy is
-ever on disk. Make a key with age-keygen -o KEYFILE, keep KEYFILE away from the witness, and give the public
-key (age1...) here; witnessd restore needs --identity KEYFILE. If you name several recipients, each of them
-can decrypt the file.`,
+With --encrypt-to the backup is encrypted with age (age-encryption.org) as it is received, so no plaintext
+reaches the disk. Generate a key with age-keygen -o KEYFILE, store KEYFILE away from the witness, and pass the
+public key (age1...) here. witnessd restore then needs --identity KEYFILE. With several recipients, any one of
+them can decrypt the file.`,
 		Example: `  witnessctl snapshot /var/backups/witness-$(date +%F).snap
   witnessctl snapshot /var/backups/witness-$(date +%F).snap.age --encrypt-to @/etc/witnessd/backup.recipients`,
 		Args: names("FILE"),
 	}
 	var to []string
 	cmd.Flags().StringArrayVar(&to, "encrypt-to", nil,
-		"encrypt to this `recipient` (age1...), or to those in a file (@FILE), one to a line; repeatable")
+		"encrypt to this `recipient` (age1...), or to those in @FILE, one per line (repeatable)")
 	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
 		if args[0] == "-" {
-			return &usageError{text: "a snapshot is a file, complete or not there", do: "name it"}
+			return &usageError{text: "a snapshot cannot be written to standard output", do: "give a file name"}
 		}
 		recipients, err := parseRecipients(to)
 		if err != nil {
@@ -62,15 +62,15 @@ can decrypt the file.`,
 	return cmd
 }
 
-// backup writes the state beside the file and renames it when all of it is on disk.
+// backup downloads a snapshot to a temporary file, syncs it, and renames it.
 func (r *run) backup(ctx context.Context, name string, to []age.Recipient) (size int64, err error) {
 	nodes, err := r.witness()
 	if err != nil {
 		return 0, err
 	}
-	// A word on progress that nobody reads any more must not end the program while the draft is there.
+	// Writing progress to a closed pipe must not kill the process while the temporary file exists.
 	defer r.unread()()
-	f, err := os.CreateTemp(filepath.Dir(name), "."+filepath.Base(name)+".*") // for its owner only
+	f, err := os.CreateTemp(filepath.Dir(name), "."+filepath.Base(name)+".*") // mode 0600
 	if err != nil {
 		return 0, err
 	}
@@ -99,7 +99,7 @@ func (r *run) backup(ctx context.Context, name string, to []age.Recipient) (size
 	return size, syncDir(filepath.Dir(name))
 }
 
-// receive takes the stream, from its beginning again if another node must be asked.
+// receive receives the stream, and starts over if it has to switch nodes.
 func (r *run) receive(ctx context.Context, nodes *client.Client, draft *backupDraft) (int64, error) {
 	var size atomic.Int64
 	defer r.progress.during(func() string { return fmt.Sprintf("%d bytes so far", size.Load()) })()

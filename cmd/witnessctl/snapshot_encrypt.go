@@ -13,10 +13,10 @@ import (
 	"github.com/witnessd/witnessd/internal/textfile"
 )
 
-// secretKey begins the secret half of age's keys.
+// secretKey starts every age private key.
 const secretKey = "AGE-SECRET-KEY-"
 
-// parseRecipients reads whom a backup is encrypted to. Its errors repeat nothing that might be a secret.
+// parseRecipients parses the values of --encrypt-to. Its errors never quote a possible secret.
 func parseRecipients(given []string) ([]age.Recipient, error) {
 	var all []age.Recipient
 	for _, one := range given {
@@ -38,42 +38,41 @@ func parseRecipients(given []string) ([]age.Recipient, error) {
 		some, err := age.ParseRecipients(bytes.NewReader(raw))
 		if err != nil {
 			return nil, &usageError{text: fmt.Sprintf("%s: %v", where, err),
-				do: "give the public half of a key that age-keygen has made (age1...), or @FILE with one to a line"}
+				do: "pass a public key from age-keygen (age1...), or @FILE with one per line"}
 		}
 		all = append(all, some...)
 	}
 	if len(all) == 0 {
 		return nil, nil
 	}
-	// Not all kinds of recipients go together; that is told before anybody is asked.
+	// Some recipient types cannot be combined. Detect that before contacting the witness.
 	if _, err := age.Encrypt(io.Discard, all...); err != nil {
 		return nil, usagef("--encrypt-to: %v", err)
 	}
 	return all, nil
 }
 
-// noRecipient knows the keys that are taken for recipients by mistake.
+// noRecipient rejects the keys that are commonly mistaken for recipients.
 func noRecipient(where string, raw []byte) error {
 	switch {
 	case bytes.Contains(bytes.ToUpper(raw), []byte(secretKey)):
-		return &usageError{text: where + ": that is a secret key, and not for this command",
-			do: "give its public half, which age-keygen -y KEYFILE prints; where the secret half was typed, replace the key"}
+		return &usageError{text: where + ": this is a secret key, not a recipient",
+			do: "pass the public key, which age-keygen -y KEYFILE prints; if you typed the secret key, replace it"}
 	case bytes.HasPrefix(raw, []byte("ssh-")):
-		return &usageError{text: where + ": keys of SSH are not taken",
-			do: "make a key for backups with age-keygen -o KEYFILE, and give its public half (age1...)"}
+		return &usageError{text: where + ": SSH keys are not supported",
+			do: "generate a backup key with age-keygen -o KEYFILE, and pass its public key (age1...)"}
 	}
 	return nil
 }
 
-// backupDraft is the file of a backup while it is received. If the backup is for somebody, only what is encrypted
-// reaches the disk.
+// backupDraft writes a backup to its temporary file. With recipients, only ciphertext reaches the disk.
 type backupDraft struct {
 	file *os.File
 	to   []age.Recipient
-	into io.WriteCloser // nil: plain
+	into io.WriteCloser // nil without encryption
 }
 
-// begin throws away what another node has sent.
+// begin discards any partial download.
 func (d *backupDraft) begin() error {
 	_, err := d.file.Seek(0, io.SeekStart)
 	if err = errors.Join(err, d.file.Truncate(0)); err != nil || len(d.to) == 0 {
@@ -92,7 +91,7 @@ func (d *backupDraft) Write(chunk []byte) (int, error) {
 	return d.file.Write(chunk)
 }
 
-// finish returns the file's size when all of it is on disk.
+// finish completes and syncs the file, and returns its size.
 func (d *backupDraft) finish() (int64, error) {
 	if d.into != nil {
 		if err := d.into.Close(); err != nil {

@@ -75,7 +75,7 @@ func TestSnapshotEncrypted(t *testing.T) {
 	})
 }
 
-// TestRecipients: what is no recipient is told before anybody is asked, and a secret is not repeated.
+// TestRecipients checks that invalid recipients are rejected before any request, without echoing secrets.
 func TestRecipients(t *testing.T) {
 	dir := t.TempDir()
 	file := func(name, text string) string {

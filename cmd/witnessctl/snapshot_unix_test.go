@@ -40,14 +40,14 @@ func (h *halfway) Snapshot(
 	}
 }
 
-// TestSnapshotOfALostSession: when a terminal or a connection of ssh is gone, the program either takes its unfinished
-// file away or completes it.
+// TestSnapshotOfALostSession checks that after a hangup the program either removes or completes its temporary
+// file.
 func TestSnapshotOfALostSession(t *testing.T) {
 	if args := os.Getenv("WITNESSCTL_ARGS"); args != "" {
 		os.Args = append([]string{"witnessctl"}, strings.Fields(args)...)
 		main()
 	}
-	// What hears a signal leaves it to its children as it is by default, also when the tests run under nohup.
+	// Handling a signal resets it to its default in child processes, even if the tests run under nohup.
 	hangUps := make(chan os.Signal, 1)
 	signal.Notify(hangUps, syscall.SIGHUP)
 	t.Cleanup(func() { signal.Stop(hangUps) })
@@ -69,7 +69,7 @@ func TestSnapshotOfALostSession(t *testing.T) {
 		{"terminal closed, with nohup", "trap '' HUP;", hangUp, "halfhalf", exitDone},
 		{"nobody reads what it says", "", func(_ *testing.T, _ *os.Process, stderr io.Closer) {
 			_ = stderr.Close()
-			time.Sleep(patience + time.Second) // it says how far it is
+			time.Sleep(patience + time.Second) // wait for progress output
 		}, "halfhalf", exitDone},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -14,10 +14,12 @@ import (
 func (r *run) status() *cobra.Command {
 	q := &witnessv1.GetStatusRequest{}
 	cmd := &cobra.Command{
-		Use: "status", Short: "show the nodes of the witness, and how many may fail",
-		Long: `Show the nodes of the witness, which one leads, and how many more may fail before nothing can be decided.
-A node counts only if it has just answered the leader in Raft. The exit code is 4 unless the leader itself reports a
-quorum; what the first node knows is shown all the same. With --stale it is 4 only if that node knows of no leader.`,
+		Use: "status", Short: "show the witness nodes and their quorum",
+		Long: `Show the witness nodes, the leader, and how many more nodes can fail before the witness loses quorum. A
+node counts only if it has recently responded to the leader over Raft.
+
+The exit code is 4 unless the leader itself reports a quorum; the first node's view is printed in any case.
+With --stale it is 4 only if that node knows no leader.`,
 		Args: names(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, _ []string) error {
@@ -42,7 +44,7 @@ quorum; what the first node knows is shown all the same. With --stale it is 4 on
 	return cmd
 }
 
-// statusError is nil only if the status shows a witness that can decide, or with stale, a node that knows its leader.
+// statusError returns nil only if the witness has a quorum or, with stale, if the node knows its leader.
 func statusError(a *witnessv1.GetStatusResponse, stale bool) error {
 	try := client.Attempt{Endpoint: a.GetNode()}
 	switch {
@@ -54,14 +56,14 @@ func statusError(a *witnessv1.GetStatusResponse, stale bool) error {
 		return nil
 	case a.GetLeader() != a.GetNode():
 		try.Detail = "cannot reach the API of the leader " + a.GetLeader()
-		try.Remedy = "try again in a few seconds; if it lasts, check the firewall of " + a.GetLeader()
+		try.Remedy = "retry in a few seconds; if this persists, check the firewall of " + a.GetLeader()
 	default:
-		try.Detail, try.Remedy = "leads, but no majority of the nodes has confirmed that", "try again in a few seconds"
+		try.Detail, try.Remedy = "is the leader, but no majority has confirmed it", "try again in a few seconds"
 	}
 	return &client.UnavailableError{NoLeader: true, Attempts: []client.Attempt{try}}
 }
 
-// noLeaderAdvice says what to do about a witness without a leader.
+// noLeaderAdvice returns the remedy for a witness without a leader.
 func noLeaderAdvice(a *witnessv1.GetStatusResponse) string {
 	var down []string
 	for _, n := range a.GetNodes() {
@@ -71,14 +73,14 @@ func noLeaderAdvice(a *witnessv1.GetStatusResponse) string {
 	}
 	check := "check the network between the nodes"
 	if len(down) > 0 {
-		check = "look at witnessd on " + strings.Join(down, " and ") + ", and at the network between the nodes"
+		check = "check witnessd on " + strings.Join(down, " and ") + ", and the network between the nodes"
 	}
-	return check + "; if most nodes have lost their data for good, or their addresses have changed, use witnessd " +
+	return check + "; if most nodes have permanently lost their data or changed their addresses, use witnessd " +
 		"recover (docs/recovery.md); " + meanwhile
 }
 
-// anotherView asks the other nodes, of which one may know of a leader that this one is cut off from. Alone is
-// the view of a node that has not asked the others.
+// anotherView queries the other nodes, in case the first is cut off from the leader. alone is set if the result
+// is one node's local view.
 func (r *run) anotherView(
 	ctx context.Context, nodes *client.Client, mine *witnessv1.GetStatusResponse,
 ) (_ *witnessv1.GetStatusResponse, alone bool) {
@@ -93,7 +95,7 @@ func (r *run) anotherView(
 			return a, true
 		}
 		if err == nil && view.Outside(mine) && !view.Outside(a) {
-			mine, alone = a, true // a member's view says more, even without a leader
+			mine, alone = a, true // a member's view is more useful, even without a leader
 		}
 	}
 	return mine, alone

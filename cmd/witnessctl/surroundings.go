@@ -14,27 +14,27 @@ import (
 	"github.com/witnessd/witnessd/internal/hangup"
 )
 
-// surroundings are all that a run gets from the machine it runs on.
+// surroundings holds the process's dependencies on its machine, which tests replace.
 type surroundings struct {
 	in       io.Reader
 	out, err io.Writer
-	// What is a terminal: only there is anything asked, painted or repainted.
+	// Prompts, colors and redrawing are used only on terminals.
 	inTerminal, outTerminal, errTerminal bool
 	size                                 func() (width, height int) // of the terminal
 	getenv                               func(string) string
-	home                                 string         // where the configuration file is looked for; may be empty
-	by                                   string         // who asks, for the witness's history
+	home                                 string         // home directory; may be empty
+	by                                   string         // default of --by
 	zone                                 *time.Location // in which times are printed
 	dial                                 func(ctx context.Context, address string) (net.Conn, error)
 	unread                               func() (stop func()) // see hangup.Unread
 
-	credentials credentials.TransportCredentials // nil: by the settings
+	credentials credentials.TransportCredentials // if nil, they are loaded from the certificate directory
 }
 
 func system() surroundings {
 	home, err := os.UserHomeDir()
 	if err != nil {
-		home = "" // a service account may have none; flags and environment do
+		home = "" // a service account may have none; flags and variables still work
 	}
 	var dialer net.Dialer
 	return surroundings{
@@ -49,7 +49,7 @@ func system() surroundings {
 	}
 }
 
-// whoami is user@host; with sudo it is the person, not root.
+// whoami returns user@host. Under sudo it names the invoking user, not root.
 func whoami() string {
 	name := os.Getenv("SUDO_USER")
 	if name == "" {

@@ -18,7 +18,7 @@ import (
 
 func seconds(n int64) *durationpb.Duration { return &durationpb.Duration{Seconds: n} }
 
-// interruptAfter is somebody who presses Ctrl-C.
+// interruptAfter simulates Ctrl-C after a delay.
 func (c *console) interruptAfter(d time.Duration) {
 	ctx, cancel := context.WithCancel(c.ctx)
 	c.ctx = ctx
@@ -104,7 +104,7 @@ func TestWidth(t *testing.T) {
 	})
 }
 
-// TestPaper: in a pipe no column is left out and no name is cut, for nobody can look again on a wider screen.
+// TestPaper checks that piped output drops no column and truncates no name.
 func TestPaper(t *testing.T) {
 	name := strings.Repeat("payroll-", 7) + "eu1"
 	p := nodetest.Pair(name, nodetest.Silent("db1", time.Minute))
@@ -125,7 +125,7 @@ func (c *console) watched() {
 			if time.Since(start) >= 2*time.Second {
 				nodetest.Exposed(p)
 			}
-			p.AsOf = nil // said once, in the message
+			p.AsOf = nil // the message carries it once
 			m := &witnessv1.WatchPairsResponse{Reset_: first, Complete: true, AsOf: nodetest.AsOf(), Pairs: []*witnessv1.Pair{p}}
 			if time.Since(start) >= 4*time.Second {
 				m.Pairs, m.Removed = nil, []string{p.GetId()}
@@ -189,7 +189,7 @@ func TestWatchTerminal(t *testing.T) {
 			t.Errorf("got %q", last)
 		}
 	})
-	at(t, func(c *console) { // when nothing comes any more, what is on the screen is not passed off as the present
+	at(t, func(c *console) { // stale data is marked when updates stop
 		c.watched()
 		c.terminal("")
 		time.AfterFunc(1500*time.Millisecond, func() {
@@ -204,7 +204,7 @@ func TestWatchTerminal(t *testing.T) {
 			t.Errorf("got %q", frames[len(frames)-1])
 		}
 	})
-	at(t, func(c *console) { // a log is told once
+	at(t, func(c *console) { // a pipe gets the warning once
 		c.watched()
 		time.AfterFunc(1500*time.Millisecond, func() {
 			for _, a := range []string{"w1:7401", "w2:7401", "w3:7401"} {
@@ -218,7 +218,7 @@ func TestWatchTerminal(t *testing.T) {
 			t.Errorf("told %d times:\n%s", n, c.err)
 		}
 	})
-	at(t, func(c *console) { // one pair fills the screen with all that is known
+	at(t, func(c *console) { // a single pair is shown as by pair show
 		c.watched()
 		c.terminal("")
 		c.interruptAfter(500 * time.Millisecond)
@@ -265,7 +265,7 @@ func TestInsecureScreens(t *testing.T) {
 	})
 }
 
-// TestProgress: what takes longer than two seconds is told of, on a terminal in one line that goes away.
+// TestProgress checks that progress appears after two seconds, on a terminal in one line that is then erased.
 func TestProgress(t *testing.T) {
 	slow := func(c *console) {
 		c.Do("ListPairs", func(call nodetest.Call, send func(proto.Message) error) error {
@@ -291,7 +291,7 @@ func TestProgress(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	})
-	at(t, func(c *console) { // what is soon there is not told of
+	at(t, func(c *console) { // a fast call shows no progress
 		c.Do("ListPairs", func(call nodetest.Call, send func(proto.Message) error) error {
 			if err := waitThenFail(1900*time.Millisecond, nil)(call, send); err != nil {
 				return err
@@ -305,7 +305,7 @@ func TestProgress(t *testing.T) {
 	})
 }
 
-// TestSettings: a flag counts before the environment, and the environment before the file.
+// TestSettings checks that flags override the environment, which overrides the file.
 func TestSettings(t *testing.T) {
 	home := t.TempDir()
 	file := filepath.Join(home, ".config", "witnessctl.yaml")

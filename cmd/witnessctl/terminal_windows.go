@@ -6,14 +6,14 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// isTerminal also makes a console obey the sequences that color and repaint it.
+// isTerminal reports whether f is a console, and enables ANSI escape sequences on it.
 func isTerminal(f *os.File) bool {
 	console := windows.Handle(f.Fd())
 	var mode uint32
 	if windows.GetConsoleMode(console, &mode) != nil {
 		return false
 	}
-	// An input handle, or a console too old for it, refuses: it is a terminal all the same.
+	// This fails for input handles and old consoles, which are still terminals.
 	_ = windows.SetConsoleMode(console, mode|windows.ENABLE_VIRTUAL_TERMINAL_PROCESSING)
 	return true
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// checkText refuses what would go to the witness and is not UTF-8, which gRPC reports only as an internal error. File
-// names stay on this machine, and may be any bytes.
+// checkText rejects invalid UTF-8 in text for the witness, which gRPC would report only as an internal error.
+// File names stay local and may contain any bytes.
 func checkText(cmd *cobra.Command, args []string) error {
 	const advice = "is not valid UTF-8; set the terminal or the script to UTF-8, or use ASCII only"
 	for _, name := range []string{"reason", "by"} {

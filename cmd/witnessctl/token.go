@@ -17,8 +17,8 @@ import (
 )
 
 func (r *run) token() *cobra.Command {
-	return group("token", "let hosts fetch their own certificates",
-		"A token lets one host fetch its first certificate from the witness, if the nodes hold an authority's key.",
+	return group("token", "manage enrollment tokens for database hosts",
+		"A token lets one host get its first certificate from the witness. The nodes must have the CA key.",
 		r.tokenCreate(), r.tokenList(), r.tokenRevoke())
 }
 
@@ -33,10 +33,10 @@ func (r *run) tokenCreate() *cobra.Command {
 	q := &witnessv1.CreateTokenRequest{}
 	var valid time.Duration
 	cmd := &cobra.Command{
-		Use: "create --host HOST", Short: "make a token for a host",
-		Long: `Make a token for a host. It is printed once and works once: on that host, pass it on standard input to
-"witness-agent setup", or to "witness-agent enroll" if the host is configured already.`,
-		Example: `  witnessctl token create --host db1 | ssh db1 witness-agent enroll`,
+		Use: "create --host HOST", Short: "create an enrollment token for a host",
+		Long: `Create a single-use enrollment token for a host. It is printed only once. On that host, pass it on
+standard input to "witness-agent setup", or to "witness-agent enroll" if the agent is already configured.`,
+		Example: `  witnessctl token create --host db1 | ssh root@db1 witness-agent setup --witness w1,w2,w3 --partner db2`,
 		Args:    names(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, _ []string) error {
@@ -52,14 +52,14 @@ func (r *run) tokenCreate() *cobra.Command {
 			a.GetKept().GetExpires().AsTime().In(r.zone).Format(time.DateTime)))
 		return r.show(a, func(view.View) string { return a.GetToken() + "\n" })
 	})
-	cmd.Flags().StringVar(&q.Host, "host", "", "the `host` that may use it, as its agent's configuration names it")
-	cmd.Flags().DurationVar(&valid, "valid", time.Hour, "how `long` it works, a day at most")
+	cmd.Flags().StringVar(&q.Host, "host", "", "`host` that may use the token, as named in its agent's configuration")
+	cmd.Flags().DurationVar(&valid, "valid", time.Hour, "lifetime of the token, at most 24h")
 	complete(cmd, "host", cobra.NoFileCompletions)
 	return cmd
 }
 
-// createToken retries for a few seconds while the witness refuses with NODE_BEHIND. A new witness does so until its
-// leader has heard from every node, and scripts create tokens right after "witness init".
+// createToken retries for a few seconds while the witness refuses with NODE_BEHIND. A new witness does so until
+// every node has reported to the leader, and scripts create tokens right after "witness init".
 func (r *run) createToken(
 	ctx context.Context, q *witnessv1.CreateTokenRequest,
 ) (*witnessv1.CreateTokenResponse, error) {
@@ -81,7 +81,7 @@ func (r *run) createToken(
 
 func (r *run) tokenList() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "list", Short: "show the tokens that can still be used", Args: names(),
+		Use: "list", Short: "list the valid tokens", Args: names(),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, _ []string) error {
@@ -112,7 +112,7 @@ func (r *run) tokenRevoke() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return r.show(a, func(view.View) string { return "token " + args[0] + " is void\n" })
+		return r.show(a, func(view.View) string { return "token " + args[0] + " is revoked\n" })
 	})
 	return cmd
 }

@@ -12,9 +12,9 @@ import (
 
 func (r *run) version() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "version", Short: "print the release of witnessctl",
-		Long: `Print the release of witnessctl and the commit that it was built from, like witnessctl --version. See status
-for the releases of the nodes, and pair show for those of the agents.`,
+		Use: "version", Short: "print the version",
+		Long: `Print the version of witnessctl and the commit that it was built from, like -v or --version. See status
+for the versions of the nodes, and pair show for those of the agents.`,
 		Args: names(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	cmd.RunE = r.does(r.printVersion)

@@ -12,26 +12,26 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// How long a wait puts up with silence. A procedure goes on without us; only our view of it can be lost.
+// Timeouts for watching a procedure or campaign. They end only the watch, never the operation.
 const (
 	procedureQuiet = 3 * time.Second
 	procedureLost  = time.Minute
 )
 
-// waiting is a procedure that is being watched to its end.
+// waiting holds the state of followProcedure.
 type waiting struct {
 	run     *run
 	what    string
 	start   time.Time // when the procedure started, on this machine's clock
 	step    witnessv1.ProcedureStep
 	shown   bool
-	now     atomic.Pointer[string] // what it does, for progress
+	now     atomic.Pointer[string] // text of the progress line
 	outcome *witnessv1.Outcome
 	last    *witnessv1.WatchProcedureResponse
 }
 
-// wait prints each step of a procedure as it happens, over whichever nodes are there, until it has ended.
-// It was begun if somebody has seen it begin: then it goes on, whatever becomes of the watching.
+// wait prints the steps of a procedure until it finishes, and reconnects if a node fails. started means that the
+// procedure is known to exist, so that a refusal concerns only the watch.
 func (r *run) wait(ctx context.Context, id, what string, begun bool) error {
 	nodes, err := r.witness()
 	if err != nil {
@@ -51,7 +51,7 @@ func (r *run) wait(ctx context.Context, id, what string, begun bool) error {
 	switch {
 	case err != nil:
 		if refusal, ok := errors.AsType[*client.RefusalError](err); ok && !begun && !w.shown {
-			return refusal // nothing is known of such a procedure
+			return refusal // there is no such procedure
 		}
 		return &unseen{what: what, again: "witnessctl procedure wait " + id, err: err}
 	case !w.outcome.GetDone():
@@ -61,7 +61,7 @@ func (r *run) wait(ctx context.Context, id, what string, begun bool) error {
 	}
 }
 
-// each shows what is new in a message.
+// each prints a new step or the outcome.
 func (w *waiting) each(m *witnessv1.WatchProcedureResponse) (done bool, err error) {
 	s := m.GetState()
 	w.last = m
@@ -83,8 +83,8 @@ func (w *waiting) each(m *witnessv1.WatchProcedureResponse) (done bool, err erro
 	return false, w.run.tell("%s  %s\n", elapsed, line)
 }
 
-// result prints the end for programs, and for people how the pair is now: as far as it can be read, for
-// the procedure has ended in any case.
+// result prints the final message as JSON or YAML, or else the pair's new state. Failing to read the pair is not
+// an error, because the procedure has finished.
 func (w *waiting) result(ctx context.Context) error {
 	if w.run.settings.Output != outputTable {
 		return w.run.show(w.last, nil)
@@ -95,7 +95,7 @@ func (w *waiting) result(ctx context.Context) error {
 	}
 	now, err := w.run.getPair(ctx, pair, false)
 	if err != nil {
-		w.run.progress.say(fmt.Sprintf("how the pair is now could not be read: %v", err))
+		w.run.progress.say(fmt.Sprintf("cannot read the pair's current state: %v", err))
 		return nil
 	}
 	return w.run.write("now " + view.Aftermath(now.GetPair(), w.outcome) + "\n")

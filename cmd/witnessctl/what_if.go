@@ -15,25 +15,25 @@ func (r *run) whatIf() *cobra.Command {
 	q := &witnessv1.ListPredictionsRequest{}
 	var code bool
 	cmd := &cobra.Command{
-		Use: "what-if --lose WHAT", Short: "say what losing hosts, nodes or a site would do to the pairs",
-		Long: `Say what would become of each pair if hosts and nodes were lost now, all of them at once. Nothing is touched.
+		Use: "what-if --lose WHAT", Short: "predict the effect of losing hosts, nodes or a site",
+		Long: `Predict what would happen to each pair if the given hosts and nodes all failed now. Nothing is changed.
 
-WHAT is host=NAME, node=NAME, or a place, such as site=north or rack=4: all hosts and nodes whose configuration
-says that they stand there ("place"). If several sites have a rack 4, name one of them: site=north/rack=4.
+WHAT is host=NAME, node=NAME, or a location such as site=north or rack=4, which selects all hosts and nodes
+with that label under "place" in their configuration. If several sites have a rack 4, write site=north/rack=4.
 
-  stays down  nobody serves until something that was lost is back, or a person decides
-  not known   it depends on what the witness does not know now, or on what is under way
-  moves       the mirror takes over; AFTER is how long nobody serves until then
-  serves on   the primary does
+  stays down  no writes until a failed machine returns or an operator intervenes
+  unknown     the witness lacks current information, or an operation is in progress
+  fails over  the mirror takes over; AFTER is the write downtime
+  stays up    the primary keeps accepting writes
 
-Pairs that notice nothing are only counted, and of many with one fate the first are shown; -o json has all.`,
+Unaffected pairs are only counted, and long lists are shortened; -o json has all pairs.`,
 		Example: `  witnessctl what-if --lose site=north
   witnessctl what-if --lose host=db7,node=w2 --exit-code || exit 1   # before both are restarted`,
 		Args: names(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	cmd.RunE = r.does(func(ctx context.Context, _ []string) error {
 		if len(q.GetLost()) == 0 {
-			return usagef("nothing is named that would be lost; add --lose, such as --lose host=db1")
+			return usagef("--lose is required, for example --lose host=db1")
 		}
 		a, err := admin(ctx, r, witnessv1.AdminServiceClient.ListPredictions, q)
 		if err != nil {
@@ -48,13 +48,13 @@ Pairs that notice nothing are only counted, and of many with one fate the first 
 		return nil
 	})
 	cmd.Flags().StringSliceVar(&q.Lost, "lose", nil,
-		"`what` is lost: host=NAME, node=NAME or a place such as site=north; repeat it or separate by commas")
-	cmd.Flags().BoolVar(&code, "exit-code", false, "exit with 3 if a pair would stay down, or if that is not known")
+		"`selector` of what fails: host=NAME, node=NAME or a location such as site=north; repeatable or comma-separated")
+	cmd.Flags().BoolVar(&code, "exit-code", false, "exit with 3 if a pair would stay down, or if that is unknown")
 	complete(cmd, "lose", r.completeLost)
 	return cmd
 }
 
-// completeLost offers the hosts and the places that pairs are known to be in.
+// completeLost offers the hosts and location labels of all pairs.
 func (r *run) completeLost(
 	cmd *cobra.Command, _ []string, prefix string,
 ) ([]cobra.Completion, cobra.ShellCompDirective) {

@@ -17,47 +17,49 @@ import (
 	"github.com/witnessd/witnessd/proto/identity/authority"
 )
 
-// The ports that an annotated configuration has.
+// The ports of the example configuration.
 const (
 	portRaft = "7400"
 	portAPI  = "7401"
 )
 
 func (r *run) witnesses() *cobra.Command {
-	return group("witness", "prepare the nodes of a new witness",
-		"A witness is three nodes, or five, that decide together which host of a pair may serve.", r.witnessInit())
+	return group("witness", "set up a new witness",
+		"A witness is a Raft cluster of three or five nodes that decides which host of each pair is primary.",
+		r.witnessInit())
 }
 
 func (r *run) witnessInit() *cobra.Command {
 	i := installation{certs: &certs{run: r}}
 	copies := false
 	cmd := &cobra.Command{
-		Use: "init NODE NODE NODE", Short: "write all that the nodes of a new witness need",
-		Long: `Write the configuration and the certificates of a new witness: for each node one folder, which you copy to /etc
-on that node as it is. The answer says what to copy and what to run. With --copy that is done too, by scp and ssh as
-root; without it nothing is sent over the network.
+		Use: "init NODE NODE NODE", Short: "generate the configuration and certificates of a new witness",
+		Long: `Generate the configuration and certificates of a new witness: one directory per node, to be copied to
+/etc on that node. The output lists the commands to run. --copy runs them, with scp and ssh as root; without
+it nothing is sent over the network.
 
-NODE is the name by which the other nodes, the database hosts and you reach it, or NAME=ADDRESS. Name three
-nodes, or five. Each node's certificate is valid for its name and its address.
+NODE is the DNS name under which the other nodes, the database hosts and you reach the node, or NAME=ADDRESS.
+List three or five nodes. Each node's certificate is valid for its name and its address.
 
-The nodes get the authority's key too, so that database hosts fetch and renew their certificates by themselves
-(witnessctl token create). Whoever reads that key can be anybody. With --tokens=false it stays here, and you make
-and renew the hosts' certificates with witnessctl certs host.
+The nodes also get the CA key, so that database hosts can enroll (witnessctl token create) and renew their
+certificates automatically. Anyone with that key can impersonate any node, host or user. With --tokens=false
+it stays here, and you issue and renew host certificates with witnessctl certs host.
 
-You become the first admin: your certificate and the nodes' addresses are written to ~/.config, unless something
-is there already.
+You become the first admin: your certificate and the nodes' addresses are written to ~/.config, unless such
+files already exist.
 
-All files are ordinary ones that you may edit. Repeat the command as often as you like: it adds what is missing and
-leaves configurations as they are.`,
+You can edit all generated files. Repeating the command adds missing files and keeps existing
+configurations.`,
 		Example: `  witnessctl witness init witness1 witness2 witness3 --copy
   witnessctl witness init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --witness garden`,
 		Args: cobra.ArbitraryArgs, ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	cmd.Flags().StringVar(&i.dir, "dir", defaultAuthority, "`directory` for all that is written")
-	cmd.Flags().StringVar(&i.witness, "witness", "", "`name` of the witness, in all certificates (default house)")
-	cmd.Flags().StringVar(&i.admin, "admin", "", "`name` of the first admin (default: yours on this machine)")
-	cmd.Flags().BoolVar(&i.tokens, "tokens", true, "give the nodes the authority's key, so that hosts can enroll")
-	cmd.Flags().BoolVar(&copies, "copy", false, "copy the folders to the nodes and start these, by ssh as root")
+	cmd.Flags().StringVar(&i.dir, "dir", defaultAuthority, "output `directory`")
+	cmd.Flags().StringVar(&i.witness, "witness", "", "`name` of the witness, included in every certificate (default "+
+		"house)")
+	cmd.Flags().StringVar(&i.admin, "admin", "", "`name` of the first admin (default: your user name)")
+	cmd.Flags().BoolVar(&i.tokens, "tokens", true, "give the nodes the CA key, so that hosts can enroll")
+	cmd.Flags().BoolVar(&copies, "copy", false, "copy the files to the nodes and start witnessd, over ssh as root")
 	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
 		if i.admin == "" {
 			i.admin, _, _ = strings.Cut(r.globals.by, "@")
@@ -81,7 +83,7 @@ leaves configurations as they are.`,
 	return cmd
 }
 
-// copy does what would be next, node by node. A node that has a configuration keeps it. The commands may ask for
+// copy installs and starts one node after the other. An existing configuration is kept. ssh may prompt for
 // passwords.
 func (i *installation) copy(ctx context.Context) error {
 	for _, n := range i.nodes {
@@ -89,18 +91,18 @@ func (i *installation) copy(ctx context.Context) error {
 		cmd := exec.CommandContext(ctx, "sh", "-c", command)
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, i.run.err, i.run.err
 		if err := cmd.Run(); err != nil {
-			return fmt.Errorf("%w from this command; fix what it says and repeat witness init:\n%s", err, command)
+			return fmt.Errorf("%w from this command; fix the error and repeat witness init:\n%s", err, command)
 		}
 	}
 	return nil
 }
 
-// node is one of the first nodes.
+// node is an initial member of the witness.
 type node struct{ name, address string }
 
 func (n node) at(port string) string { return net.JoinHostPort(n.address, port) }
 
-// named reads the nodes of a command line.
+// named sets the nodes from command-line arguments.
 func (i *installation) named(args []string) error {
 	for _, arg := range args {
 		n, err := parseNode(arg)
@@ -113,13 +115,13 @@ func (i *installation) named(args []string) error {
 		i.nodes = append(i.nodes, n)
 	}
 	if len(i.nodes) != 3 && len(i.nodes) != 5 {
-		return &usageError{text: fmt.Sprintf("a witness has three nodes, or five; %d were named", len(i.nodes)),
+		return &usageError{text: fmt.Sprintf("a witness needs three or five nodes; %d were named", len(i.nodes)),
 			do: "for example: witnessctl witness init witness1 witness2 witness3"}
 	}
 	return nil
 }
 
-// parseNode reads NAME=ADDRESS or ADDRESS, whose first part is the name then.
+// parseNode parses NAME=ADDRESS, or a DNS name whose first label becomes the name.
 func parseNode(arg string) (node, error) {
 	name, address, both := strings.Cut(arg, "=")
 	if !both {
@@ -135,7 +137,7 @@ func parseNode(arg string) (node, error) {
 		address = ip.String()
 	default:
 		if err := identity.CheckName("the address of a node", address); err != nil {
-			return node{}, usagef("%v; its ports are in the files that are written", err)
+			return node{}, usagef("%v; to change ports, edit the generated files", err)
 		}
 	}
 	if _, err := authority.ParseAddress(address); err != nil {
@@ -147,11 +149,11 @@ func parseNode(arg string) (node, error) {
 	return node{name, address}, nil
 }
 
-// prepared is what witness init has done, for programs.
+// prepared is the output of witness init.
 type prepared struct {
 	Witness string    `json:"witness"`
 	Files   []written `json:"files"`
-	Next    []string  `json:"next"` // commands of a shell
+	Next    []string  `json:"next"` // shell commands that install the nodes
 }
 
 func (i *installation) wrote() prepared {
@@ -162,8 +164,8 @@ func (i *installation) wrote() prepared {
 	return p
 }
 
-// next is the command of a shell that gives a node its files and starts it. A node that may be known already may have a
-// configuration that somebody has changed there: that one stays.
+// next returns the shell command that copies a node's files and starts it. If known is set, the node may have an
+// edited configuration, which the command keeps.
 func (i *installation) next(n node, known bool) string {
 	folder, to := i.folder(n), "root@"+bracketed(n.address)+":"
 	give := "scp -rp " + shellWord(folder) + " " + to + "/etc/"
@@ -179,7 +181,7 @@ func (i *installation) next(n node, known bool) string {
 		nodeFiles)
 }
 
-// shellWord writes a word as a shell takes it, whatever is in it.
+// shellWord quotes a word for the shell if necessary.
 func shellWord(word string) string {
 	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_./:@%+,-="
 	if strings.Trim(word, plain) == "" {
@@ -188,7 +190,7 @@ func shellWord(word string) string {
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
-// bracketed is an address as scp takes it.
+// bracketed formats an address for scp.
 func bracketed(address string) string {
 	if strings.Contains(address, ":") {
 		return "[" + address + "]"
@@ -196,7 +198,7 @@ func bracketed(address string) string {
 	return address
 }
 
-// text says what lies where, and what to do with it unless that is done.
+// text describes the generated files and the remaining steps.
 func (i *installation) text(copied bool) string {
 	var b strings.Builder
 	count := map[string]int{}
@@ -207,18 +209,19 @@ func (i *installation) text(copied bool) string {
 		count[resultUnchanged])
 	for _, f := range i.files {
 		if f.Result == resultKept {
-			fmt.Fprintf(&b, "%s was there and is KEPT, though it would say something else now\n", f.Path)
+			fmt.Fprintf(&b, "%s differs from what would be generated now, and was KEPT\n", f.Path)
 		}
 	}
-	fmt.Fprintf(&b, "Let nobody else read %s: with its %s one can be anybody.\n\n", i.dir, fileAuthorityKey)
+	fmt.Fprintf(&b, "Keep %s private: anyone with its %s can impersonate any node, host or user.\n\n",
+		i.dir, fileAuthorityKey)
 	if copied {
-		b.WriteString("The nodes have their files and are started: witnessctl status\n\n")
+		b.WriteString("The nodes are installed and started: see witnessctl status\n\n")
 	} else {
-		b.WriteString("Next, where the package witnessd is installed on the nodes (--copy does it):\n\n" +
-			strings.Join(i.wrote().Next, "\n") + "\nwitnessctl status\n\n" +
-			"The witness starts to work when all of its nodes have been started.\n")
+		b.WriteString("Next, with the witnessd package installed on the nodes, run these commands (or use --copy):\n\n" +
+			strings.Join(i.wrote().Next, "\n") + "\nwitnessctl status\n\nThe witness becomes available once all its nodes " +
+			"have started.\n")
 	}
-	b.WriteString("Then the database hosts: ")
+	b.WriteString("Then set up the database hosts: see ")
 	if i.tokens {
 		b.WriteString("witnessctl token create --help\n")
 	} else {

@@ -18,8 +18,7 @@ import (
 	"github.com/witnessd/witnessd/proto/identity/authority"
 )
 
-// installation is what a new witness is made of. In its directory lies an authority, as witnessctl certs has it, and
-// below etc for each node the folder that belongs into /etc there.
+// installation generates the files of a new witness: a CA directory with one subdirectory per node below etc.
 type installation struct {
 	*certs
 	witness, admin string
@@ -29,10 +28,10 @@ type installation struct {
 	files []written
 }
 
-// written is a file that was written, or found.
+// written is a file that witness init wrote or found.
 type written struct {
 	Path string `json:"path"`
-	// Result is "new", "unchanged", or "kept" for one that says something else than would be written now.
+	// Result is "new", "unchanged", or "kept" for an existing file that differs from the generated one.
 	Result string `json:"result"`
 }
 
@@ -43,16 +42,16 @@ const (
 )
 
 const (
-	// nodeFiles is where a node looks for its files.
+	// nodeFiles is the configuration directory on a node.
 	nodeFiles = "/etc/witnessd"
-	// nodeConfig, nodeTLS and nodeAuthority are what lies there.
+	// Its entries.
 	nodeConfig, nodeTLS, nodeAuthority = "witnessd.yaml", "tls", "authority"
 )
 
-// folder is what is copied to /etc on a node.
+// folder returns the directory that is copied to /etc on a node.
 func (i *installation) folder(n node) string { return i.nodeFolder(n.name) }
 
-// parts are the folders in a node's folder.
+// parts returns the subdirectories of a node's staging directory.
 func (i *installation) parts() []string {
 	if i.tokens {
 		return []string{nodeTLS, nodeAuthority}
@@ -60,7 +59,7 @@ func (i *installation) parts() []string {
 	return []string{nodeTLS}
 }
 
-// known says whether a node's configuration was there before this run, so that the node may have it.
+// known reports whether a node's configuration existed before this run.
 func (i *installation) known(n node) bool {
 	return !slices.Contains(i.files, written{filepath.Join(i.folder(n), nodeConfig), resultNew})
 }
@@ -78,7 +77,7 @@ func (i *installation) write() error {
 	return i.writeAdmin()
 }
 
-// authority is the one in the directory; where none is, a new one.
+// authority returns the CA in the directory, and creates one if there is none.
 func (i *installation) authority() (*authority.Authority, error) {
 	_, err := os.Stat(i.path(fileAuthority))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -96,19 +95,19 @@ func (i *installation) authority() (*authority.Authority, error) {
 		return nil, err
 	}
 	if i.witness != "" && i.witness != a.Witness() {
-		return nil, &usageError{text: fmt.Sprintf("the authority in %s is that of witness %s", i.dir, a.Witness()),
-			do: "take another --dir for witness " + i.witness}
+		return nil, &usageError{text: fmt.Sprintf("the CA in %s belongs to witness %s", i.dir, a.Witness()),
+			do: "use another --dir for witness " + i.witness}
 	}
 	i.witness = a.Witness()
 	return a, nil
 }
 
-// party makes a certificate unless there is one, and puts what its owner needs into a folder.
+// party issues a certificate unless one exists, and copies it with its key and ca.crt to folder.
 func (i *installation) party(who identity.Identity, days int, folder string, addresses ...string) error {
 	from := i.path(filepath.Join(string(who.Kind)+"s", who.Name))
 	for _, name := range []string{fileCert, fileKey} {
 		if _, err := os.Stat(filepath.Join(from, name)); errors.Is(err, fs.ErrNotExist) {
-			// One without its key, as after it was copied, is of no use here.
+			// A certificate whose key was moved away must be reissued too.
 			if _, err := i.issue(who, addresses, "", time.Duration(days)*day, true); err != nil {
 				return err
 			}
@@ -127,7 +126,7 @@ func (i *installation) party(who identity.Identity, days int, folder string, add
 	return nil
 }
 
-// modeOf closes keys to others.
+// modeOf returns a file's mode. Keys are readable only by their owner.
 func modeOf(name string) os.FileMode {
 	if filepath.Ext(name) == ".key" {
 		return 0o600
@@ -159,7 +158,7 @@ func (i *installation) writeNode(a *authority.Authority, n node) error {
 	return i.put(file{filepath.Join(folder, nodeConfig), []byte(text), 0o644}, false)
 }
 
-// configuration is the annotated one, filled in for a node.
+// configuration fills in the example configuration for a node.
 func (i *installation) configuration(n node) (string, error) {
 	var nodes strings.Builder
 	for _, o := range i.nodes {
@@ -176,7 +175,8 @@ func (i *installation) configuration(n node) (string, error) {
 	return deploy.Fill(deploy.NodeConfig, values)
 }
 
-// writeAdmin lets whoever runs this be the first admin, with the settings of this program, unless he has some.
+// writeAdmin writes the first admin's certificate and witnessctl configuration, unless the user already has
+// others.
 func (i *installation) writeAdmin() error {
 	who := identity.Identity{Kind: identity.User, Name: i.admin, Role: identity.Admin}
 	folder := i.path(filepath.Join("users", i.admin))
@@ -203,14 +203,14 @@ func (i *installation) writeAdmin() error {
 	return i.put(file{filepath.Join(dir, configName), []byte(text), 0o644}, false)
 }
 
-// put writes a file with its folders. One that is there and says something else is replaced only if it is ours.
+// put writes a file and its parent directories. A different existing file is replaced only with overwrite.
 func (i *installation) put(f file, ours bool) error {
 	have, err := textfile.ReadRaw(f.path)
 	result := resultNew
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
-		return fmt.Errorf("look what is there already: %w", err)
+		return fmt.Errorf("read the existing file: %w", err)
 	case bytes.Equal(have, f.raw):
 		result = resultUnchanged
 	case !ours:
@@ -221,7 +221,7 @@ func (i *installation) put(f file, ours bool) error {
 		return nil
 	}
 	if err := os.MkdirAll(filepath.Dir(f.path), 0o700); err != nil {
-		return fmt.Errorf("make a folder: %w", err)
+		return fmt.Errorf("create a directory: %w", err)
 	}
 	return replace(f)
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd"
 )
 
-// init runs witnessctl witness init in an office, where home is its folder home.
+// init runs witnessctl witness init, with the subdirectory home as the home directory.
 func (o office) init(line string) (int, string) {
 	o.t.Helper()
 	var out bytes.Buffer
@@ -90,7 +90,7 @@ func TestWitnessInit(t *testing.T) {
 	}
 }
 
-// TestWitnessInitAgain: what is there stays, above all what a person has edited.
+// TestWitnessInitAgain checks that existing files are kept, especially edited ones.
 func TestWitnessInitAgain(t *testing.T) {
 	o := newOffice(t)
 	const nodes = "w1 w2 w3"
@@ -111,7 +111,7 @@ func TestWitnessInitAgain(t *testing.T) {
 	if _, out := o.init(nodes); !strings.Contains(out, edited+" was there and is KEPT") {
 		t.Errorf("nothing says what was kept:\n%s", out)
 	}
-	// The settings of a person who works with another witness are his.
+	// A user's settings for another witness are kept.
 	cert := o.read("home/.config/witnessctl/tls.crt")
 	code, out := o.init("x1 x2 x3 --witness garden --dir " + o.dir + "/garden")
 	if code != exitDone || strings.Count(out, "KEPT") != 2 ||
@@ -142,8 +142,7 @@ func TestWitnessInitRefuses(t *testing.T) {
 	}
 }
 
-// TestWitnessInitCopies: with --copy the nodes have their folders and are started, and a node that is not reached is told
-// of.
+// TestWitnessInitCopies checks that --copy installs and starts the nodes, and reports an unreachable one.
 func TestWitnessInitCopies(t *testing.T) {
 	o := newOffice(t)
 	done := filepath.Join(t.TempDir(), "done")

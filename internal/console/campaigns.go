@@ -34,7 +34,7 @@ func (c *Console) campaignRow(m *witnessv1.Campaign) campaignRow {
 	return o
 }
 
-// rehearsal is a drill that is under way.
+// rehearsal is a running drill.
 type rehearsal struct{ Pair, Text string }
 
 type campaignsData struct {
@@ -42,13 +42,13 @@ type campaignsData struct {
 	Drills          []rehearsal
 }
 
-// campaigns answers: what is being done with many pairs, and which are being drilled?
+// campaigns lists campaigns and running drills.
 func (c *Console) campaigns(r *http.Request) (page, error) {
 	p := c.look(r.Context())
 	ctx, cancel := context.WithTimeout(r.Context(), answer)
 	defer cancel()
 	a, err := c.admin().ListCampaigns(ctx, &witnessv1.ListCampaignsRequest{})
-	if err != nil && status.Code(err) != codes.PermissionDenied { // who may see only some pairs sees their drills
+	if err != nil && status.Code(err) != codes.PermissionDenied { // users limited by labels still see their drills
 		return page{}, err
 	}
 	d := campaignsData{}
@@ -77,7 +77,7 @@ func (c *Console) campaign(ctx context.Context, id string) (*witnessv1.Campaign,
 	return a.GetCampaigns()[0], nil
 }
 
-// oneCampaign answers: how far has it come, and what keeps the rest?
+// oneCampaign shows a campaign's progress and its blocked steps.
 func (c *Console) oneCampaign(r *http.Request) (page, error) {
 	m, err := c.campaign(r.Context(), r.PathValue("campaign"))
 	if err != nil {

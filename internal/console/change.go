@@ -13,39 +13,39 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// deed is a change that can be asked for here: of a pair, a host or a campaign.
+// deed is a change to a pair, host or campaign that the console offers.
 type deed struct {
-	Name   string // in the address
-	Title  string // of the page, before the name of what is changed
+	Name   string // in the URL
+	Title  string // of the page, followed by the subject's name
 	Button string
-	Reason bool // must be given
-	Typed  bool // the primary's name must be typed, so that a wrong page is noticed
-	// plan is the dry run: what the witness says of the change, and what that would do.
+	Reason bool // a reason is required
+	Typed  bool // the user must type the primary's name, to catch a wrong pair
+	// plan does a dry run and fills in the confirmation page.
 	plan func(context.Context, *Console, *confirmData) error
-	// do asks for it. It returns the page to go on with; empty: that of what was changed.
+	// do requests the change. It returns the redirect path, or "" for the subject's page.
 	do func(context.Context, witnessv1.AdminServiceClient, request) (string, error)
 }
 
-// request is what every change is asked for with.
+// request holds the values of a submitted confirmation form.
 type request struct {
 	subject, by, reason, target, typed string
 	epoch                              uint64
 	acceptWarnings                     bool
 }
 
-// deeds are the changes of what an address begins with.
+// deeds returns the actions by the first segment of their URL path.
 func deeds() map[string][]deed {
 	return map[string][]deed{"pairs": ofPairs(), "hosts": ofHosts(), "campaigns": ofCampaigns()}
 }
 
 type confirmData struct {
 	deed
-	Path     string // of the form; the page of what is changed is above it
+	Path     string // of the form
 	Back     string
-	Subject  string // the name of what is changed
-	Word     string // for a pair, as it is now
-	Look     string
-	Explains string // what it does
+	Subject  string // name of the pair, host or campaign
+	Word     string // the pair's current state
+	Class    string
+	Effect   string // the action's effect
 	Question question
 	Remarks  []view.Remark // of the host that would be primary
 	Moves    []string      // databases
@@ -53,15 +53,15 @@ type confirmData struct {
 	Plan     table.Table   // steps of a campaign
 	Target   string
 	Epoch    uint64
-	Given    string // the reason, if the form comes back
-	Wrong    string // why nothing was done
+	Given    string // the reason, when the form is shown again
+	Failure  string // why the action failed
 	May      bool
 	Accept   bool // a critical warning must be accepted
 
 	id string // of the subject, for the witness
 }
 
-// begin finds out which change an address is about, and of what.
+// begin finds the action and the subject that a URL names.
 func (c *Console) begin(r *http.Request) (*confirmData, error) {
 	kind, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
 	subject := r.PathValue("subject")
@@ -79,10 +79,10 @@ func (c *Console) begin(r *http.Request) (*confirmData, error) {
 			return d, nil
 		}
 	}
-	return nil, &missing{"there is no such change"}
+	return nil, &missing{"there is no such action"}
 }
 
-// confirm is the dry run of a change, and the form that asks for it.
+// confirm shows an action's dry run and its confirmation form.
 func (c *Console) confirm(r *http.Request) (page, error) {
 	return c.dryRun(r, "", "")
 }
@@ -92,7 +92,7 @@ func (c *Console) dryRun(r *http.Request, given, wrong string) (page, error) {
 	if err != nil {
 		return page{}, err
 	}
-	d.Given, d.Wrong = given, wrong
+	d.Given, d.Failure = given, wrong
 	ctx, cancel := context.WithTimeout(r.Context(), answer)
 	defer cancel()
 	if err := d.plan(ctx, c, d); err != nil {
@@ -101,10 +101,10 @@ func (c *Console) dryRun(r *http.Request, given, wrong string) (page, error) {
 	return page{Template: "confirm", Title: d.Title + " " + d.Subject, Data: d}, nil
 }
 
-// decide bounds how long a change may wait for the witness to take it.
+// decide limits the wait for the witness to accept a change.
 const decide = 10 * time.Second
 
-// change asks the witness for what somebody has confirmed, on the epoch that was shown.
+// change requests a confirmed change, conditional on the epoch that the form showed.
 func (c *Console) change(w http.ResponseWriter, r *http.Request) {
 	d, err := c.begin(r)
 	if err != nil {
@@ -114,7 +114,7 @@ func (c *Console) change(w http.ResponseWriter, r *http.Request) {
 	q := request{subject: d.id, by: c.options.By, reason: r.PostFormValue("reason"), target: r.PostFormValue("target"),
 		typed: r.PostFormValue("typed"), acceptWarnings: r.PostFormValue("accept") == "yes"}
 	if q.epoch, err = strconv.ParseUint(r.PostFormValue("epoch"), 10, 64); err != nil {
-		http.Error(w, "nothing was changed: the form says no epoch", http.StatusBadRequest)
+		http.Error(w, "nothing was changed: the form has no epoch", http.StatusBadRequest)
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), decide)
@@ -124,7 +124,7 @@ func (c *Console) change(w http.ResponseWriter, r *http.Request) {
 	case !utf8.ValidString(q.reason):
 		wrong, q.reason = "The reason is not valid UTF-8: type it again.", ""
 	case d.Reason && q.reason == "":
-		wrong = "Say why: whoever is on call next will ask."
+		wrong = "Enter a reason, for the next person on call."
 	case d.Typed && q.typed != q.target:
 		wrong = "Type the name of " + q.target + ", whose clients will lose their connections."
 	default:

@@ -11,15 +11,16 @@ import (
 func ofHosts() []deed {
 	return []deed{
 		campaign("drain", "Drain", "Drain it now", witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN,
-			"Its primaries move to their mirrors, a few at a time and without loss; clients of each lose their connections "+
-				"once. Commits then no longer wait for this host, so its pairs have no automatic failover until it is undrained, "+
-				"or for one hour. The drain is done only if every pair would keep serving without this host."),
+			"Its primaries switch over, a few at a time and without data loss; their clients are disconnected once. "+
+				"Commits then no longer wait for this host, so its pairs have no automatic failover until it is undrained, "+
+				"or for one hour. The drain succeeds only if every pair would stay up without this host."),
 		campaign("undrain", "Undrain", "Undrain it now", witnessv1.CampaignKind_CAMPAIGN_KIND_UNDRAIN,
-			"Primaries may come back here, and those that were moved away do, a few at a time and without loss."),
+			"Primaries are allowed on this host again. Those that the drain moved switch back, a few at a time and without "+
+				"data loss."),
 	}
 }
 
-// campaign is the deed that begins a campaign for a host.
+// campaign returns an action that starts a campaign for a host.
 func campaign(name, title, button string, kind witnessv1.CampaignKind, effect string) deed {
 	order := func(host string) *witnessv1.CampaignOrder {
 		return &witnessv1.CampaignOrder{Kind: kind, Where: []string{"host=" + host}}
@@ -28,7 +29,7 @@ func campaign(name, title, button string, kind witnessv1.CampaignKind, effect st
 		Name: name, Title: title, Button: button,
 		plan: func(ctx context.Context, c *Console, d *confirmData) error {
 			a, err := c.admin().ExplainCampaign(ctx, &witnessv1.ExplainCampaignRequest{Order: order(d.id)})
-			d.Explains, d.Plan = effect, view.Steps(a.GetCampaign()).Clean()
+			d.Effect, d.Plan = effect, view.Steps(a.GetCampaign()).Clean()
 			return err
 		},
 		do: func(ctx context.Context, a witnessv1.AdminServiceClient, q request) (string, error) {
@@ -45,8 +46,8 @@ func ofCampaigns() []deed {
 		Name: "stop", Title: "Stop", Button: "Stop it now",
 		plan: func(ctx context.Context, c *Console, d *confirmData) error {
 			m, err := c.campaign(ctx, d.id)
-			d.Explains = "Nothing more begins. Pairs that are on their way go on, and what was done stays as it is: a host " +
-				"stays drained until it is undrained."
+			d.Effect = "Steps in progress finish, and no new ones start. Nothing is rolled back: a host stays drained " +
+				"until it is undrained."
 			d.Plan, d.May = view.Steps(m).Clean(), m.GetOutcome() == nil
 			return err
 		},

@@ -24,8 +24,8 @@ func ofPairs() []deed {
 		{
 			Name: "pause", Title: "Pause", Button: "Pause now", Reason: true,
 			plan: planned("FAILOVER", func(p *witnessv1.Pair) string {
-				return fmt.Sprintf("The witness stops deciding about this pair. %s goes on without needing a lease. If it is "+
-					"lost, %s does not take over until somebody asks for it. The pause lasts until you resume.",
+				return fmt.Sprintf("Automatic failover is turned off. %s keeps running without a write lease. If it fails, %s "+
+					"is promoted only on request. The pause lasts until you resume.",
 					p.GetPrimary(), p.GetMirror())
 			}),
 			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q request) (string, error) {
@@ -38,8 +38,8 @@ func ofPairs() []deed {
 		{
 			Name: "resume", Title: "Resume", Button: "Resume now",
 			plan: planned("FAILOVER", func(p *witnessv1.Pair) string {
-				return fmt.Sprintf("The witness decides again. As soon as %s has everything, it takes over by itself if %s is "+
-					"lost.", p.GetMirror(), p.GetPrimary())
+				return fmt.Sprintf("Automatic failover is turned on. Once %s has caught up, it takes over if %s fails.",
+					p.GetMirror(), p.GetPrimary())
 			}),
 			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q request) (string, error) {
 				_, err := a.Resume(ctx, &witnessv1.ResumeRequest{
@@ -53,8 +53,8 @@ func ofPairs() []deed {
 		{
 			Name: "stop-drill", Title: "Stop the drill of", Button: "Stop it now",
 			plan: planned("", func(p *witnessv1.Pair) string {
-				return fmt.Sprintf("A change of primary that is under way is finished, and nothing more is moved. %s is primary "+
-					"now; the drill began on %s.", p.GetPrimary(), p.GetDrill().GetHome())
+				return fmt.Sprintf("A change of primary in progress finishes, and no further one starts. %s is primary now; "+
+					"the drill started on %s.", p.GetPrimary(), p.GetDrill().GetHome())
 			}),
 			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q request) (string, error) {
 				_, err := a.StopDrill(ctx, &witnessv1.StopDrillRequest{Pair: q.subject, By: q.by})
@@ -64,18 +64,18 @@ func ofPairs() []deed {
 	}
 }
 
-// planned plans a change that the witness does not refuse, whatever it answers to a question.
+// planned returns the dry run of an action that is allowed whatever the verdict is.
 func planned(asks string, effect func(*witnessv1.Pair) string) func(context.Context, *Console, *confirmData) error {
 	return func(ctx context.Context, c *Console, d *confirmData) error {
 		p, err := c.explain(ctx, d, asks)
 		if err == nil {
-			d.Explains = effect(p)
+			d.Effect = effect(p)
 		}
 		return err
 	}
 }
 
-// explain asks the witness how a pair is, and the question that tells whether the change makes sense.
+// explain reads a pair, and adds its state and the verdict of the given kind to the confirmation page.
 func (c *Console) explain(ctx context.Context, d *confirmData, asks string) (*witnessv1.Pair, error) {
 	a, err := c.admin().ExplainPair(ctx, &witnessv1.ExplainPairRequest{Pair: d.id})
 	if err != nil {
@@ -90,11 +90,11 @@ func (c *Console) explain(ctx context.Context, d *confirmData, asks string) (*wi
 	return a.GetPair(), nil
 }
 
-// of fills in how the pair is that is to be changed.
+// of copies a pair's state to the confirmation page.
 func (c *Console) of(d *confirmData, p *witnessv1.Pair) {
 	view.Date([]*witnessv1.Pair{p}, c.recent().asOf)
 	s := view.StateOf(p)
-	d.Word, d.Look, d.Target, d.Epoch = s.Word, look(s.Style()), p.GetMirror(), p.GetEpoch()
+	d.Word, d.Class, d.Target, d.Epoch = s.Word, look(s.Style()), p.GetMirror(), p.GetEpoch()
 }
 
 func questionOf(q *witnessv1.Verdict) question {
@@ -108,8 +108,8 @@ func planSwitchover(ctx context.Context, c *Console, d *confirmData) error {
 		return err
 	}
 	d.May, d.Accept = d.Question.ok || d.Question.waivable, d.Question.waivable
-	d.Explains = fmt.Sprintf("%s stops, and hands over to %s when that has everything: nothing is lost. Clients cannot "+
-		"write for about a second, and their connections end. If it is not possible, %s goes on.",
+	d.Effect = fmt.Sprintf("%s steps down once %s has every commit, so no data is lost. Clients are disconnected "+
+		"and cannot write for about a second. If the switchover fails, %s stays primary.",
 		p.GetPrimary(), p.GetMirror(), p.GetPrimary())
 	for _, m := range view.Remarks(p) {
 		if m.Host == d.Target {
@@ -122,10 +122,10 @@ func planSwitchover(ctx context.Context, c *Console, d *confirmData) error {
 	return nil
 }
 
-// drill is the deed of drills that go equally far.
+// drill returns an action that starts a drill of the given degree.
 func drill(name, title string, degree witnessv1.DrillDegree) deed {
 	return deed{
-		Name: name, Title: title, Button: "Begin the drill now", Typed: true,
+		Name: name, Title: title, Button: "Start the drill now", Typed: true,
 		plan: func(ctx context.Context, c *Console, d *confirmData) error {
 			a, err := c.admin().ExplainDrill(ctx, &witnessv1.ExplainDrillRequest{Pair: d.id, Degree: degree})
 			if err != nil {
@@ -133,7 +133,7 @@ func drill(name, title string, degree witnessv1.DrillDegree) deed {
 			}
 			c.of(d, a.GetPair())
 			r := view.RehearsalOf(a)
-			d.Explains, d.Steps = "This is a drill "+r.How+": "+r.Cost+".", r.Steps
+			d.Effect, d.Steps = "This is a drill "+r.How+": "+r.Cost+".", r.Steps
 			d.Question, d.May, d.Target = questionOf(a.GetVerdict()), a.GetVerdict().GetOk(), a.GetPair().GetPrimary()
 			return nil
 		},

@@ -1,6 +1,6 @@
-// Package console shows a witness in a browser: what is down, which pairs would not survive the next fault, and why. It
-// asks the public API and nothing else, and holds what it has heard in memory, so that a page never waits for
-// thousands of pairs.
+// Package console is the web console. It shows what is down, which pairs would not survive another failure, and
+// why. It uses only the public API, and caches the witness's state so that no page has to fetch thousands of
+// pairs.
 package console
 
 import (
@@ -15,23 +15,23 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Options say what is shown, and to whom.
+// Options configures a Console.
 type Options struct {
-	// Witness is the API, by way of whichever node answers.
+	// Witness is the connection to the API.
 	Witness grpc.ClientConnInterface
-	// By is on whose behalf changes are asked for. Empty: the console only shows.
+	// By is the name that is recorded for changes. If it is empty, the console is read-only.
 	By string
-	// Key must be in the address with which a browser comes for the first time. Empty: everybody may look.
+	// Key must be in the URL of a browser's first request. If it is empty, access is unrestricted.
 	Key string
-	// Names are those under which the console may be called, besides localhost and addresses.
+	// Names are the allowed Host headers, in addition to localhost and IP addresses.
 	Names []string
-	// Warning is on every page; empty: there is none.
+	// Warning, if set, is shown on every page.
 	Warning string
-	// Zone is that in which times are shown.
+	// Zone is the time zone for display.
 	Zone *time.Location
 }
 
-// Console is what all browsers that look at it have in common.
+// Console is an HTTP handler with a cache that all browsers share.
 type Console struct {
 	options Options
 	view    view.View
@@ -40,12 +40,12 @@ type Console struct {
 
 	mu      sync.Mutex
 	picture *picture      // the newest; never nil
-	changed chan struct{} // closed when there is a newer one
-	looked  time.Time     // somebody did
-	woken   chan struct{} // somebody looks again
+	changed chan struct{} // closed when the snapshot is replaced
+	looked  time.Time
+	woken   chan struct{} // signals a request to Run
 }
 
-// New makes a console. It knows nothing before Run.
+// New returns a console. It has no data until Run is called.
 func New(o Options) *Console {
 	c := &Console{
 		options: o, view: view.View{Zone: o.Zone}, guard: newGuard(o),
@@ -55,7 +55,7 @@ func New(o Options) *Console {
 	return c
 }
 
-// ServeHTTP answers browsers.
+// ServeHTTP implements [http.Handler].
 func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.guard.protect(c.routes()).ServeHTTP(w, r)
 }
@@ -88,7 +88,8 @@ func (c *Console) routes() http.Handler {
 	return mux
 }
 
-// latest is the newest picture. Somebody looks, so that there will be newer ones.
+// latest returns the latest snapshot, and a channel that is closed when it is replaced. It counts as activity,
+// which keeps updates coming.
 func (c *Console) latest() (*picture, <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -100,14 +101,14 @@ func (c *Console) latest() (*picture, <-chan struct{}) {
 	return c.picture, c.changed
 }
 
-// first bounds how long a page waits for the first picture.
+// first limits how long a page waits for the first snapshot.
 const first = 2 * time.Second
 
-// wakeTimeout bounds how long the first page after an idle time waits for a current picture.
+// wakeTimeout limits how long the first page after an idle period waits for a current snapshot.
 const wakeTimeout = maxProbes*probeTimeout + first
 
-// look is what a page is made of: the newest picture, or the first one if that comes soon, also the first after a time
-// in which nobody looked. Whoever has been looking sees an old one at once, and that it is old.
+// look returns the snapshot for a page. After startup or an idle period it waits briefly for fresh data.
+// Otherwise it returns at once, and the page marks stale data.
 func (c *Console) look(ctx context.Context) *picture {
 	timeout, ready := first, func(p *picture) bool { return p.asOf != nil && p.asked || p.trying != "" }
 	if c.left() && c.recent().asked {
@@ -129,7 +130,7 @@ func (c *Console) look(ctx context.Context) *picture {
 	}
 }
 
-// Look has the witness followed as if somebody looked at a page.
+// Look starts watching the witness as if a page had been requested.
 func (c *Console) Look() { c.latest() }
 
 func (c *Console) publish(change func(*picture)) {

@@ -22,7 +22,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// browser is one in front of a console, with a witness behind it. Time is that of a bubble.
+// browser sends requests to a console with a fake witness, in virtual time.
 type browser struct {
 	*nodetest.Witness
 	*nodetest.Fleet
@@ -158,7 +158,7 @@ func TestText(t *testing.T) {
 	})
 }
 
-// TestGuard: the page can switch databases over, so only who has the key may come, by the console's own name and pages.
+// TestGuard checks that requests need the key, an allowed Host header and a same-origin form.
 func TestGuard(t *testing.T) {
 	open(t, console.Options{By: "ann", Key: "secret"}, []*witnessv1.Pair{till()}, func(b *browser) {
 		b.Say("Pause", &witnessv1.PauseResponse{Pair: till()})
@@ -256,7 +256,7 @@ func TestSwitchoverDespiteCriticalWarning(t *testing.T) {
 	})
 }
 
-// stream is the answer that a browser listens to.
+// stream records a server-sent event stream.
 type stream struct {
 	*httptest.ResponseRecorder
 	heard chan struct{}
@@ -267,7 +267,7 @@ func (s stream) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// TestChanges: a browser hears of a change as soon as the console does, and of silence.
+// TestChanges checks that a browser is notified of changes at once, and of stale data.
 func TestChanges(t *testing.T) {
 	open(t, console.Options{}, nodetest.Many(100), func(b *browser) {
 		b.sees("/", "Nothing is down")
@@ -302,8 +302,8 @@ func TestChanges(t *testing.T) {
 	})
 }
 
-// TestFrozen: a node that goes on to be connected and says nothing more is left for another, and until then the page says
-// that it is old.
+// TestFrozen checks that the console leaves a connected node that stops sending, and marks the page as stale
+// until then.
 func TestFrozen(t *testing.T) {
 	open(t, console.Options{}, nodetest.Many(10), func(b *browser) {
 		watch, frozen := b.Answering("WatchPairs"), ""
@@ -335,7 +335,7 @@ func TestFrozen(t *testing.T) {
 	})
 }
 
-// TestIdle: nobody looks, so the witness is left alone, until somebody does again.
+// TestIdle checks that an idle console sends no requests until the next page view.
 func TestIdle(t *testing.T) {
 	open(t, console.Options{}, nodetest.Many(10), func(b *browser) {
 		b.sees("/", "Nothing is down")
@@ -350,8 +350,8 @@ func TestIdle(t *testing.T) {
 	})
 }
 
-// TestCampaigns: who may change pairs can drain a host, drill a pair and stop both here, each after the witness has said
-// what would happen; on a wall there are no such buttons.
+// TestCampaigns starts and stops a drain and a drill, each after a dry run. A read-only dashboard has no such
+// buttons.
 func TestCampaigns(t *testing.T) {
 	drain := nodetest.Drain(1)
 	ended := &witnessv1.Campaign{Id: "restart-b2c", Title: "restart of 2 pairs", By: "bob",

@@ -17,17 +17,17 @@ import (
 )
 
 const (
-	// patience is how long the witness is followed after the last look: all pairs every second are a load for it and
-	// for the line to it.
+	// patience is how long the witness is watched after the last request. Streaming all pairs every second loads
+	// the witness and the network.
 	patience = 10 * time.Second
-	// dead is how long a node may say nothing until another one is asked. One that is only busy is late, and would be
-	// later still if it had to begin again.
+	// dead is how long a node may send nothing before another is tried. It is generous, because reopening the
+	// stream would slow a busy node further.
 	dead = 2 * quiet
-	// pause is between two tries to follow it.
+	// pause is the delay before the stream is reopened.
 	pause = 500 * time.Millisecond
-	// ask is how often the witness is asked how it is itself.
+	// ask is how often the witness's status is polled.
 	ask = 2 * time.Second
-	// answer is how long a page waits for an answer.
+	// answer limits an API call for a page.
 	answer = 2 * time.Second
 	// leaderlessTimeout is how long a node without a leader may take for the status.
 	leaderlessTimeout = 10 * time.Second
@@ -36,7 +36,7 @@ const (
 	maxProbes    = 3
 )
 
-// Run follows the witness while somebody looks, until ctx ends.
+// Run keeps the cache current while the console is in use, until ctx is canceled.
 func (c *Console) Run(ctx context.Context) {
 	for {
 		select {
@@ -50,7 +50,7 @@ func (c *Console) Run(ctx context.Context) {
 	}
 }
 
-// left says whether nobody has looked for long.
+// left reports whether there was no request for idleTimeout.
 func (c *Console) left() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -107,7 +107,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-var errQuiet = errors.New("the witness says nothing")
+var errQuiet = errors.New("the witness stopped responding")
 
 // followPairs receives all pairs and their changes until the stream ends.
 func (c *Console) followPairs(ctx context.Context) {
@@ -156,18 +156,18 @@ func (c *Console) followPairs(ctx context.Context) {
 	}
 }
 
-// recent is the newest picture, for those who do not look.
+// recent returns the latest snapshot without counting as activity.
 func (c *Console) recent() *picture {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.picture
 }
 
-// askStatus asks how the witness is. Without a leader a node first waits for an election, and then for the nodes that
-// are down; meanwhile its own view replaces the last status, which says nothing of the present.
+// askStatus updates the witness's status. A node without a leader responds slowly, because it waits for an
+// election and then for the nodes that are down. Meanwhile its local view replaces the outdated status.
 func (c *Console) askStatus(ctx context.Context) {
 	set := func(s *witnessv1.GetStatusResponse, alone bool) {
-		if ctx.Err() == nil { // a request that the console has canceled says nothing about the witness
+		if ctx.Err() == nil { // a request that the console canceled is not a failure of the witness
 			c.publish(func(p *picture) { p.status, p.alone, p.statusCame, p.asked = s, alone, now(), true })
 		}
 	}
@@ -204,20 +204,20 @@ func (c *Console) preferNodeWithLeader(ctx context.Context) {
 	_, _ = c.admin().ListEvents(ctx, &witnessv1.ListEventsRequest{Limit: 1}) // only the choice of node matters
 }
 
-// needsOwnView reports whether the last status says less of a witness without a leader than one node's own view does.
+// needsOwnView reports whether a leaderless node's local view is more informative than the cached status.
 func (c *Console) needsOwnView() bool {
 	s := c.recent().status
 	return s == nil || s.GetLeader() != ""
 }
 
-// status returns the status of the witness, or with local the view of the node that answers.
+// status returns the witness's status or, with local, the responding node's own view.
 func (c *Console) status(ctx context.Context, local bool, timeout time.Duration) (*witnessv1.GetStatusResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return witnessv1.NewWitnessServiceClient(c.options.Witness).GetStatus(ctx, &witnessv1.GetStatusRequest{Local: local})
 }
 
-// askBackup looks for the last backup in the history: taking one is recorded as a change is.
+// askBackup finds the latest snapshot download in the audit log.
 func (c *Console) askBackup(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, answer)
 	defer cancel()
@@ -233,10 +233,10 @@ func (c *Console) askBackup(ctx context.Context) {
 	}
 }
 
-// why is what an error says to people.
+// why formats an error for display.
 func why(err error) string {
 	if errors.Is(err, io.EOF) {
-		return "the witness has ended the answer"
+		return "the witness closed the stream"
 	}
 	if st, ok := status.FromError(err); ok {
 		return st.Message()

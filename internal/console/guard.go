@@ -11,12 +11,12 @@ import (
 	"strings"
 )
 
-// guard keeps out whoever is not the person who started the console: other people of this machine, who have no key, and
-// other sites in that person's browser, which have no way to name or to read it.
+// guard restricts the console to the user who started it. The key keeps out other local users. The Host check and
+// the CSRF token keep out other sites in that user's browser.
 type guard struct {
-	key   string   // empty: everybody may look
-	names []string // under which it may be called
-	token string   // in every form
+	key   string   // if empty, access is unrestricted
+	names []string // allowed Host headers
+	token string   // CSRF token
 	sites *http.CrossOriginProtection
 }
 
@@ -24,8 +24,7 @@ func newGuard(o Options) *guard {
 	return &guard{key: o.Key, names: o.Names, token: rand.Text(), sites: http.NewCrossOriginProtection()}
 }
 
-// policy lets a page hold nothing but what the console itself serves. What others have written could not run even if it
-// were taken for a part of the page.
+// policy allows only the console's own resources, so injected markup could not run a script.
 const policy = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src 'self'; " +
 	"form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 
@@ -40,13 +39,15 @@ func (g *guard) protect(next http.Handler) http.Handler {
 		}
 		switch {
 		case !g.named(r.Host):
-			http.Error(w, "this console is not called "+host(r.Host)+": open it by its address", http.StatusMisdirectedRequest)
+			http.Error(w, "this console does not "+
+				"accept the host name "+host(r.Host)+": open it by its IP address",
+				http.StatusMisdirectedRequest)
 		case g.key != "" && r.URL.Path == "/enter":
 			g.enter(w, r)
 		case g.key != "" && !g.knows(r):
-			http.Error(w, "this browser has no key: open the address that witnessctl console has printed", http.StatusForbidden)
+			http.Error(w, "access key required: open the URL that witnessctl console printed", http.StatusForbidden)
 		case r.Method == http.MethodPost && g.forged(r) != nil:
-			http.Error(w, "nothing was changed: "+g.forged(r).Error()+"; go back, load the page again and repeat it",
+			http.Error(w, "nothing was changed: "+g.forged(r).Error()+"; go back, reload the page and retry",
 				http.StatusForbidden)
 		default:
 			next.ServeHTTP(w, r)
@@ -61,17 +62,17 @@ func host(address string) string {
 	return strings.Trim(address, "[]")
 }
 
-// named: a site that has its own name lead here would have a name of its own.
+// named checks the Host header, to prevent DNS rebinding.
 func (g *guard) named(address string) bool {
 	name := host(address)
 	_, err := netip.ParseAddr(name)
 	return err == nil || name == "localhost" || slices.Contains(g.names, name)
 }
 
-// enter gives a browser that has the key a cookie that only pages of the console send.
+// enter exchanges the key in the URL for a same-site cookie.
 func (g *guard) enter(w http.ResponseWriter, r *http.Request) {
 	if !equal(r.URL.Query().Get("key"), g.key) {
-		http.Error(w, "this is the address of another run: open the one that witnessctl console has printed",
+		http.Error(w, "invalid access key, perhaps from an earlier run: open the URL that witnessctl console printed",
 			http.StatusForbidden)
 		return
 	}
@@ -81,7 +82,7 @@ func (g *guard) enter(w http.ResponseWriter, r *http.Request) {
 	http.Redirect(w, r, "/", http.StatusSeeOther)
 }
 
-// cookie has the port in its name: a browser shows one machine's cookies to all of its ports.
+// cookie includes the port, because browsers send a host's cookies to all its ports.
 func cookie(r *http.Request) string {
 	_, port, _ := net.SplitHostPort(r.Host)
 	return "witness-console-" + port
@@ -92,13 +93,13 @@ func (g *guard) knows(r *http.Request) bool {
 	return err == nil && equal(c.Value, g.key)
 }
 
-// forged says why a form may be another site's.
+// forged returns an error if a form may come from another site.
 func (g *guard) forged(r *http.Request) error {
 	if err := g.sites.Check(r); err != nil {
 		return err
 	}
 	if !equal(r.PostFormValue("token"), g.token) {
-		return errors.New("the form is not of this run of the console")
+		return errors.New("the form's token is invalid or from an earlier run of the console")
 	}
 	return nil
 }

@@ -13,18 +13,18 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// machine is a host with all that its pairs say of it.
+// machine aggregates a host's reports for all its pairs.
 type machine struct {
 	view.Host
 	Agent             string
-	Fences            []string // the levels, one or several
-	Certificate       bool     // wants a person
-	Complaints        int
+	Fences            []string // distinct fencing levels
+	Certificate       bool     // it has a certificate warning
+	Problems          int
 	Down, Unprotected int
 	entries           []*entry
 }
 
-// machines are all hosts, those with trouble first.
+// machines returns all hosts, those with problems first.
 func machines(pairs []*entry) []*machine {
 	all := map[string]*machine{}
 	for _, e := range pairs {
@@ -38,7 +38,7 @@ func machines(pairs []*entry) []*machine {
 		}
 	}
 	return slices.SortedFunc(maps.Values(all), func(a, b *machine) int {
-		return cmp.Or(order(b.Silent, a.Silent), cmp.Compare(b.Complaints, a.Complaints),
+		return cmp.Or(order(b.Silent, a.Silent), cmp.Compare(b.Problems, a.Problems),
 			order(b.Certificate, a.Certificate), strings.Compare(a.Name, b.Name))
 	})
 }
@@ -74,12 +74,12 @@ func (m *machine) add(e *entry) {
 		}
 		m.Certificate = m.Certificate || r.GetEngine().GetCertWarning()
 		if r.GetComplaint() != "" || r.GetEngine().GetWarning() != "" {
-			m.Complaints++
+			m.Problems++
 		}
 	}
 }
 
-// Report is how old the newest word of a host is.
+// Report formats the age of the host's latest report.
 func (m *machine) Report() table.Cell {
 	if silent := m.Silence(); silent != "" {
 		return table.Cell{Text: silent, Style: table.Bad}
@@ -87,13 +87,13 @@ func (m *machine) Report() table.Cell {
 	return table.Cell{Text: view.Duration(m.Age) + " ago"}
 }
 
-// Pairs is how many it is in.
+// Pairs returns the number of the host's pairs.
 func (m *machine) Pairs() int { return len(m.entries) }
 
-// Fence is what ends service there.
+// Fence lists the host's fencing levels.
 func (m *machine) Fence() string { return strings.Join(m.Fences, ", ") }
 
-// Where is its place.
+// Where lists the host's location labels.
 func (m *machine) Where() string { return strings.Join(m.Place, ", ") }
 
 type hostsData struct {
@@ -116,7 +116,7 @@ func (c *Console) hosts(r *http.Request) (page, error) {
 	d.Hosts, d.Window = cut(r.URL, all)
 	ctx, cancel := context.WithTimeout(r.Context(), answer)
 	defer cancel()
-	// Who may see only some pairs may not ask that.
+	// Users limited by labels are denied this call.
 	if a, err := c.admin().ListCampaigns(ctx, &witnessv1.ListCampaignsRequest{}); err == nil {
 		d.Free = a.GetFree()
 	}
@@ -125,16 +125,16 @@ func (c *Console) hosts(r *http.Request) (page, error) {
 
 type hostData struct {
 	*machine
-	Says   []said
-	Rows   []row
-	Window window
+	Messages []said
+	Rows     []row
+	Window   window
 }
 
-// said is what a host says on one of its pairs, or on several.
+// said is an error, warning or note that a host reports for one or more pairs.
 type said struct {
 	Pairs []string
 	Text  string
-	Look  string
+	Class string
 }
 
 func (c *Console) host(r *http.Request) (page, error) {
@@ -142,9 +142,9 @@ func (c *Console) host(r *http.Request) (page, error) {
 	all := machines(c.look(r.Context()).pairs)
 	i := slices.IndexFunc(all, func(m *machine) bool { return m.Name == name })
 	if i < 0 {
-		return page{}, &missing{"no pair that you may see is on " + name}
+		return page{}, &missing{"none of the pairs visible to you is on " + name}
 	}
-	d := hostData{machine: all[i], Says: all[i].says()}
+	d := hostData{machine: all[i], Messages: all[i].says()}
 	entries := slices.Clone(all[i].entries)
 	slices.SortStableFunc(entries, func(a, b *entry) int { return cmp.Compare(a.rank, b.rank) })
 	entries, d.Window = cut(r.URL, entries)
@@ -152,7 +152,7 @@ func (c *Console) host(r *http.Request) (page, error) {
 	return page{Template: "host", Title: name, Data: d}, nil
 }
 
-// says puts together what a host says of several pairs in the same words.
+// says merges the identical messages of a host's pairs.
 func (m *machine) says() []said {
 	var list []said
 	add := func(pair, text string, style table.Style) {
@@ -162,7 +162,7 @@ func (m *machine) says() []said {
 		text = table.Clean(text)
 		i := slices.IndexFunc(list, func(s said) bool { return s.Text == text })
 		if i < 0 {
-			i, list = len(list), append(list, said{Text: text, Look: look(style)})
+			i, list = len(list), append(list, said{Text: text, Class: look(style)})
 		}
 		list[i].Pairs = append(list[i].Pairs, pair)
 	}

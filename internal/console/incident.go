@@ -16,27 +16,27 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// incidentPath names the pair too: the witness finds the events of a pair at once.
+// incidentPath returns an incident's URL. It includes the pair, because the witness looks up events by pair.
 func incidentPath(procedure, pair string) string {
 	return "/incidents/" + url.PathEscape(procedure) + "?" + url.Values{"pair": {pair}}.Encode()
 }
 
-// account is what is known of one failover.
+// account holds the events and figures of one failover.
 type account struct {
 	pair   *entry
-	cost   *witnessv1.Cost // nil: another has followed, and only the events tell
+	cost   *witnessv1.Cost // nil if a later change of primary has replaced it
 	events []*witnessv1.Event
-	before []*witnessv1.Event // what happened to the pair in the minutes before
+	before []*witnessv1.Event // the pair's events in the preceding leadUpInterval
 }
 
-// leadUp is how long before a decision what happened may have to do with it.
+// leadUp is how far before a failover events are considered relevant.
 const leadUp = 10 * time.Minute
 
 func (c *Console) account(r *http.Request) (*account, error) {
 	id, name := r.PathValue("procedure"), r.URL.Query().Get("pair")
 	e := c.look(r.Context()).find(name)
 	if e == nil {
-		return nil, &missing{"there is no pair " + name + " that you may see; it may have been removed"}
+		return nil, &missing{"there is no pair " + name + " visible to you; it may have been removed"}
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), answer)
 	defer cancel()
@@ -54,7 +54,8 @@ func (c *Console) account(r *http.Request) (*account, error) {
 		}
 	}
 	if len(a.events) == 0 {
-		return nil, &missing{"the witness no longer has the events of procedure " + id + ": it keeps the last of each pair"}
+		return nil, &missing{"the witness no longer has the events of procedure " + id + ": it keeps only the most " +
+			"recent events of each pair"}
 	}
 	first := a.events[0]
 	for _, one := range events {
@@ -72,14 +73,14 @@ type incidentData struct {
 	What     string
 	At       string
 	Decision event
-	By       string // who saw it
+	By       string // who detected the failure
 	Rule     string
 	Cost     string
 	Before   []event
 	Steps    []event
 }
 
-// incident answers, of one failover: what was seen, by whom and when, what was decided by which rule, and what it cost.
+// incident shows a failover's cause, the rule that allowed it, and its downtime and data loss.
 func (c *Console) incident(r *http.Request) (page, error) {
 	a, err := c.account(r)
 	if err != nil {
@@ -96,7 +97,7 @@ func (c *Console) incident(r *http.Request) (page, error) {
 	return page{Template: "incident", Title: "Incident of " + d.Pair, Data: d}, nil
 }
 
-// decision is the event that moved the right, or else the first.
+// decision returns the promotion, or else the first event.
 func (a *account) decision() *witnessv1.Event {
 	for _, e := range a.events {
 		if e.GetKind() == "PROMOTED" {
@@ -106,7 +107,7 @@ func (a *account) decision() *witnessv1.Event {
 	return a.events[0]
 }
 
-// toll is what it cost, by the pair's record or else by the last event that says it.
+// toll describes downtime and data loss, from the pair's record or else from the last event that states them.
 func (a *account) toll() string {
 	if a.cost != nil {
 		return view.Toll(a.pair.Pair)
@@ -116,38 +117,39 @@ func (a *account) toll() string {
 			return table.Clean("clients were " + said)
 		}
 	}
-	return "not known"
+	return "unknown"
 }
 
-// released says whether the old primary gave its right back by itself, so that nobody had to wait for its leases.
+// released reports whether the old primary released its epoch, so that the witness did not wait for its leases.
 func released(decision *witnessv1.Event) bool {
 	return strings.Contains(decision.GetCause(), "released epoch")
 }
 
-// seenBy is on whose word the right moved.
+// seenBy names the source of the evidence for the promotion.
 func seenBy(decision *witnessv1.Event) string {
 	if released(decision) {
-		return "the agent of the old primary, which told the witness"
+		return "the old primary's agent, which notified the witness"
 	}
-	return "the witness, and the agent of " + decision.GetHost() + ", whose own promise had run out"
+	return "the witness, and the agent of " + decision.GetHost() + ", whose lease to the old primary had expired"
 }
 
-// rule is what let the right move, by docs/rules.md.
+// rule names the rule of docs/rules.md that allowed the promotion.
 func rule(a *account, decision *witnessv1.Event) string {
 	force := func(e *witnessv1.Event) bool { return strings.HasPrefix(e.GetCause(), "forced ") }
 	switch {
 	case decision.GetKind() != "PROMOTED":
-		return "none: the right did not move"
+		return "none: the mirror was not promoted"
 	case slices.ContainsFunc(a.events, force):
-		return "R14: an operator forced it, after the primary had been asked to give its right back"
+		return "R14: an operator forced the failover, after the primary had been asked to step down"
 	case released(decision):
-		return "R9 and R5: the old primary gave its right back, which is final, and the mirror could be promoted"
+		return "R9 and R5: the old primary stepped down irrevocably, and the mirror could be promoted"
 	default:
-		return "R5: every lease of the old primary had run out, the mirror had every acknowledged commit, and said so itself"
+		return "R5: every lease of the old primary had expired, and the mirror confirmed that it had every acknowledged " +
+			"commit"
 	}
 }
 
-// incidentJSON is the same for programs: the messages of the API.
+// incidentJSON serves an incident's API messages as JSON.
 func (c *Console) incidentJSON(w http.ResponseWriter, r *http.Request) {
 	a, err := c.account(r)
 	if err != nil {
@@ -159,7 +161,7 @@ func (c *Console) incidentJSON(w http.ResponseWriter, r *http.Request) {
 	list := func(events []*witnessv1.Event) []json.RawMessage {
 		all := []json.RawMessage{}
 		for _, e := range events {
-			if raw, err := form.Marshal(e); err == nil { // what came as a message is one
+			if raw, err := form.Marshal(e); err == nil { // a received message always marshals
 				all = append(all, raw)
 			}
 		}
@@ -176,5 +178,5 @@ func (c *Console) incidentJSON(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	e := json.NewEncoder(w)
 	e.SetIndent("", "  ")
-	_ = e.Encode(out) // who is gone reads nothing
+	_ = e.Encode(out) // fails only if the client has disconnected
 }

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// maxIncidents is how many of the newest incidents are listed: the limit of one answer of the witness.
+	// maxIncidents limits the list to what one ListEvents response can hold.
 	maxIncidents = 1000
 	// incidentsInterval is how often the history is read while no pair has a new cost.
 	incidentsInterval = time.Minute
@@ -22,20 +22,20 @@ const (
 // incidentRow is a failover or an outage in a list.
 type incidentRow struct {
 	Pair, Path, What, At, Cost string
-	Missed                     bool // a target
+	Missed                     bool // the RTO or RPO was exceeded
 	at                         time.Time
 }
 
-// history is what was last read of the incidents.
+// history caches the list of incidents.
 type history struct {
 	incidents []view.Incident
-	read      time.Time // by the clock of this machine; zero: never
+	read      time.Time // local time; zero if never read
 	version   int64     // of the pairs when it was read, see incidentVersion
-	trouble   string    // why the last attempt failed; empty: it did not
+	trouble   string    // error of the last read, if any
 }
 
-// incidentVersion changes whenever an incident of a pair ends. The witness has to go through its whole history for the
-// list, so it is not asked in between.
+// incidentVersion returns a checksum that changes whenever an incident ends. Listing incidents scans the
+// witness's whole history, so the list is cached until then.
 func (p *picture) incidentVersion() (sum int64) {
 	for _, e := range p.pairs {
 		sum += e.GetCost().GetAt().AsTime().UnixMilli() + e.GetLast().GetEnded().AsTime().UnixMilli()
@@ -47,7 +47,7 @@ func (p *picture) incidentVersion() (sum int64) {
 	return sum
 }
 
-// readIncidents brings the picture's history up to date, and returns it.
+// readIncidents refreshes the snapshot's history if necessary, and returns it.
 func (c *Console) readIncidents(ctx context.Context, p *picture) history {
 	h, version := p.history, p.incidentVersion()
 	if h.version == version && now().Sub(h.read) < incidentsInterval {
@@ -55,7 +55,7 @@ func (c *Console) readIncidents(ctx context.Context, p *picture) history {
 	}
 	ctx, cancel := context.WithTimeout(ctx, answer)
 	defer cancel()
-	// A follower may not have the event yet that the leader's pairs tell of; without a leader it is all that there is.
+	// A follower may lag behind the leader's pairs, so a stale read is used only if there is no leader.
 	a, err := c.admin().ListEvents(ctx, &witnessv1.ListEventsRequest{
 		Lasting: true, Incidents: true, Limit: maxIncidents, Stale: !p.current(),
 	})
@@ -106,10 +106,10 @@ func recordedIncident(i view.Incident) incidentRow {
 	switch i.Kind {
 	case view.IncidentOutage:
 		r.What, r.Path = "outage of "+i.Host+", no failover", ""
-		return r // the event says why
+		return r // the event has the cause
 	case view.IncidentBreakGlass:
 		r.What, r.Path = i.Kind, ""
-		r.Cost = "outage and loss not known; " + strings.TrimPrefix(r.Cost, i.Kind+": ")
+		r.Cost = "outage and loss unknown; " + strings.TrimPrefix(r.Cost, i.Kind+": ")
 	case view.IncidentDrill:
 		r.What, r.Path = "drill: failover from "+i.Host, ""
 	}
@@ -125,7 +125,7 @@ type incidentsData struct {
 	Trouble string
 }
 
-// incidents answers: what is down, and which failovers and outages have there been?
+// incidents lists the pairs that are down, and past failovers and outages.
 func (c *Console) incidents(r *http.Request) (page, error) {
 	p := c.look(r.Context())
 	h := c.readIncidents(r.Context(), p)

@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// beat is how often a browser hears something although nothing is new, so that nothing grows old in silence.
+// beat is how often a browser refreshes without a change, so that it shows when data becomes stale.
 const beat = 2 * time.Second
 
-// changes tells a browser each time that there is something new. It then asks for its page again, so that there is one
-// way to make a page.
+// changes sends a server-sent event for each new snapshot. The browser then fetches its page again, so that pages
+// are rendered in only one way.
 func (c *Console) changes(w http.ResponseWriter, r *http.Request) {
 	out := http.NewResponseController(w)
-	// It ends when the browser leaves; a server's bounds are for answers that end by themselves.
+	// The stream lasts until the browser disconnects, so the server's timeouts must not apply.
 	_, _ = out.SetReadDeadline(time.Time{}), out.SetWriteDeadline(time.Time{})
 	w.Header().Set("Content-Type", "text/event-stream")
 	for {

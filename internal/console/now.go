@@ -10,17 +10,17 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// shownNow is how many pairs of one kind the first screen names; the others are a click away.
+// shownNow limits each list on the overview page.
 const shownNow = 12
 
 // row is a pair in a list.
 type row struct {
 	Name, Word, Note, Since string
-	Look                    string
+	Class                   string
 	Primary, Mirror         hostName
 }
 
-// hostName is a host of a pair, and whether its agent is silent.
+// hostName is a host of a pair, and whether it is unreachable.
 type hostName struct {
 	Name   string
 	Silent bool
@@ -30,7 +30,7 @@ func (c *Console) rows(list []*entry) []row {
 	var rows []row
 	for _, e := range list {
 		rows = append(rows, row{
-			Name: e.GetName(), Word: e.State.Word, Look: c.class(e.State.Style()),
+			Name: e.GetName(), Word: e.State.Word, Class: c.class(e.State.Style()),
 			Note: table.Clean(e.State.Note), Since: since(e),
 			Primary: named(e, e.GetPrimary()), Mirror: named(e, e.GetMirror()),
 		})
@@ -47,7 +47,7 @@ func named(e *entry, name string) hostName {
 	return hostName{Name: name}
 }
 
-// since is how long a pair has been as it is, if that is of interest and known.
+// since formats how long a pair has been unhealthy, or returns "" if it is healthy or the time is unknown.
 func since(e *entry) string {
 	length := max(0, e.GetAsOf().GetAt().AsTime().Sub(e.Since))
 	switch {
@@ -60,11 +60,11 @@ func since(e *entry) string {
 	}
 }
 
-// few are the first of a list, and how many there are.
+// few holds the first rows of a list, and its total length.
 type few struct {
 	Rows []row
 	All  int
-	More string // the rest, as a path; empty: there is none
+	More string // path of the full list; empty if all rows are shown
 }
 
 func (c *Console) few(list []*entry, more string) few {
@@ -82,11 +82,11 @@ type nowData struct {
 	Down, Unprotected, Warned few
 	Witness                   table.Cell
 	Incidents                 []incidentRow
-	Silent                    string // which hosts are, and for how long; empty: none is
+	Silent                    string // the unreachable hosts and the age of their reports
 	SilentHosts               string // how many
 }
 
-// now answers: is anything down, what would not survive the next fault, and may the witness lose a node?
+// now shows what is down, what would not survive another failure, and the witness's quorum.
 func (c *Console) now(r *http.Request) (page, error) {
 	p := c.look(r.Context())
 	d := nowData{
@@ -106,20 +106,20 @@ func (c *Console) now(r *http.Request) (page, error) {
 	for i, m := range silent {
 		hosts[i] = &m.Host
 	}
-	d.Silent, d.SilentHosts = view.Silent(hosts), plural(len(hosts), "host is silent", "hosts are silent")
+	d.Silent, d.SilentHosts = view.Silent(hosts), plural(len(hosts), "host is unreachable", "hosts are unreachable")
 	d.Headline, d.Survives = headline(p, d), survives(p, d)
-	return page{Template: "now", Title: "Now", Data: d}, nil
+	return page{Template: "now", Title: "Overview", Data: d}, nil
 }
 
-// headline is green only if every pair is known to serve and to be protected, and every node takes part.
+// headline is green only if every pair is known to be up and protected, and every node is active.
 func headline(p *picture, d nowData) table.Cell {
 	c := table.Cell{Text: "Nothing is down", Style: table.Good}
 	voters := view.Voters(p.status)
 	switch {
 	case !p.current() && p.status != nil && p.status.GetLeader() == "":
-		return table.Cell{Text: "The witness has no leader: the state of the pairs is not known", Style: table.Bad}
+		return table.Cell{Text: "The witness has no leader: the state of the pairs is unknown", Style: table.Bad}
 	case !p.current():
-		return table.Cell{Text: "The state of the pairs is not known", Style: table.Bad}
+		return table.Cell{Text: "The state of the pairs is unknown", Style: table.Bad}
 	case d.Down.All > 0:
 		c = table.Cell{Text: plural(d.Down.All, "pair", "pairs") + " of " + count(d.All) + " down", Style: table.Bad}
 	case !p.quorum():
@@ -137,13 +137,13 @@ func headline(p *picture, d nowData) table.Cell {
 	return c
 }
 
-// survives answers whether every pair would survive the next fault. What is not known is never yes.
+// survives shows whether every pair would survive another failure. An unknown state is never shown as yes.
 func survives(p *picture, d nowData) table.Cell {
 	switch watched := len(p.which((*entry).Watched)); {
 	case p.status != nil && p.status.GetLeader() == "":
 		return table.Cell{Text: "no, nothing can fail over while the witness has no leader", Style: table.Bad}
 	case !p.current():
-		return table.Cell{Text: "not known: what is shown is old", Style: table.Bad}
+		return table.Cell{Text: "unknown: the data is stale", Style: table.Bad}
 	case d.Down.All > 0 && d.Unprotected.All == 0:
 		return table.Cell{Text: "no, " + plural(d.Down.All, "pair is", "pairs are") + " down already", Style: table.Bad}
 	case d.Unprotected.All > 0:
@@ -153,22 +153,22 @@ func survives(p *picture, d nowData) table.Cell {
 		}
 		return c
 	case !p.quorum():
-		return table.Cell{Text: "not known: nothing can fail over without a quorum", Style: table.Bad}
+		return table.Cell{Text: "unknown: nothing can fail over without a quorum", Style: table.Bad}
 	case watched > 0:
-		return table.Cell{Text: "not known for " + plural(watched, "pair", "pairs") + " that the witness only watches"}
+		return table.Cell{Text: "unknown for " + plural(watched, "pair", "pairs") + " that the witness only monitors"}
 	}
 	return table.Cell{Text: "yes", Style: table.Good}
 }
 
-// witnessNow says whether the witness may lose a node; alone is as in [view.View.Status].
+// witnessNow shows whether the witness can lose a node; alone is as in [view.View.Status].
 func witnessNow(p *picture, s *witnessv1.GetStatusResponse, alone bool) table.Cell {
 	switch {
 	case s == nil:
-		return table.Cell{Text: "not known: no node has reported the status of the witness", Style: table.Bad}
+		return table.Cell{Text: "unknown: no node has reported the status of the witness", Style: table.Bad}
 	case s.GetLeader() == "":
-		return table.Cell{Text: "no leader is known: nothing can be decided", Style: table.Bad}
+		return table.Cell{Text: "no leader is known: no failover is possible", Style: table.Bad}
 	case alone, !p.current(), now().Sub(p.statusCame) > statusTimeout:
-		return table.Cell{Text: "not known: there is no news from the leader", Style: table.Bad}
+		return table.Cell{Text: "unknown: no recent update from the leader", Style: table.Bad}
 	default:
 		return view.Quorum(s)
 	}

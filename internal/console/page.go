@@ -18,38 +18,38 @@ import (
 //go:embed templates static
 var files embed.FS
 
-// page is one screen: what is the same on all of them, and its own data.
+// page is the input of a template: the common layout fields and the page's own data.
 type page struct {
 	Template string // its name
 	Title    string
 	Status   int // 0: 200
 	Data     any
 
-	// Filled in by serves.
+	// Set by renderPage.
 	Screens []screen
 	Down    int
-	Well    bool   // nothing is down, and that is known
-	Old     string // why what is shown may not be the present; empty: it is
+	Healthy bool   // all pairs are known to be up
+	Old     string // the stale data warning; empty if the data is current
 	Warning string
 	At      string
-	Changes bool // may be asked for here
+	Changes bool // actions are offered
 	Token   string
 }
 
-// screen is an entry of the navigation.
+// screen is an entry of the navigation bar.
 type screen struct {
 	Name, Path string
 	Here       bool
 }
 
-// missing is an error about something that is not there.
+// missing results in status 404.
 type missing struct{ text string }
 
 func (m *missing) Error() string { return m.text }
 
 type pages map[string]*template.Template
 
-// parsePages makes a template for each screen. They are a part of the program: one that does not parse is its fault.
+// parsePages parses the template of each page. They are embedded, so an error is a bug and panics.
 func parsePages(class func(table.Style) string) pages {
 	names, err := files.ReadDir("templates")
 	if err != nil {
@@ -69,7 +69,7 @@ func parsePages(class func(table.Style) string) pages {
 
 func functions(class func(table.Style) string) template.FuncMap {
 	return template.FuncMap{
-		"look":      class,
+		"class":     class,
 		"count":     count,
 		"pairs":     func(n int) string { return plural(n, "pair", "pairs") },
 		"campaigns": func(n int) string { return plural(n, "campaign", "campaigns") },
@@ -77,7 +77,7 @@ func functions(class func(table.Style) string) template.FuncMap {
 	}
 }
 
-// class is look, but nothing is green while the picture is old or the witness has no quorum.
+// class is like cssClass, but shows nothing in green while the data is stale or the witness has no quorum.
 func (c *Console) class(s table.Style) string {
 	if s == table.Good && !c.recent().trusted() {
 		return look(table.Faint)
@@ -85,7 +85,7 @@ func (c *Console) class(s table.Style) string {
 	return look(s)
 }
 
-// look is the class of a style, see static/console.css.
+// look returns the class of a style; see static/console.css.
 func look(s table.Style) string {
 	switch s {
 	case table.Strong:
@@ -103,7 +103,7 @@ func look(s table.Style) string {
 	}
 }
 
-// count writes a number as people read it.
+// count adds thousands separators.
 func count(n int) string {
 	text := fmt.Sprint(n)
 	for i := len(text) - 3; i > 0; i -= 3 {
@@ -119,12 +119,12 @@ func plural(n int, one, many string) string {
 	return count(n) + " " + many
 }
 
-// serves makes an answer of a page.
+// serves returns a handler that renders a page or its error.
 func (c *Console) serves(compose func(*http.Request) (page, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		p, err := compose(r)
 		if err != nil {
-			p = page{Template: "error", Title: "Not shown", Status: http.StatusBadGateway, Data: why(err)}
+			p = page{Template: "error", Title: "Page unavailable", Status: http.StatusBadGateway, Data: why(err)}
 			if _, ok := errors.AsType[*missing](err); ok {
 				p.Status = http.StatusNotFound
 			}
@@ -136,7 +136,7 @@ func (c *Console) serves(compose func(*http.Request) (page, error)) http.Handler
 func (c *Console) write(w http.ResponseWriter, r *http.Request, p page) {
 	now, _ := c.latest()
 	for _, s := range []screen{
-		{Name: "Now", Path: "/"}, {Name: "Pairs", Path: "/pairs"}, {Name: "Hosts", Path: "/hosts"},
+		{Name: "Overview", Path: "/"}, {Name: "Pairs", Path: "/pairs"}, {Name: "Hosts", Path: "/hosts"},
 		{Name: "Campaigns", Path: "/campaigns"}, {Name: "Witness", Path: "/witness"},
 		{Name: "Incidents", Path: "/incidents"},
 	} {
@@ -144,7 +144,7 @@ func (c *Console) write(w http.ResponseWriter, r *http.Request, p page) {
 		p.Screens = append(p.Screens, s)
 	}
 	p.Down = len(now.which((*entry).Down))
-	p.Well = p.Down == 0 && now.trusted()
+	p.Healthy = p.Down == 0 && now.trusted()
 	p.Old, p.At = c.doubt(now), c.moment(now.asOf.GetAt().AsTime())
 	if now.asOf == nil {
 		p.At = ""
@@ -153,37 +153,37 @@ func (c *Console) write(w http.ResponseWriter, r *http.Request, p page) {
 	p.Changes, p.Token = c.options.By != "", c.guard.token
 	var b bytes.Buffer
 	if err := c.pages[p.Template].Execute(&b, p); err != nil {
-		http.Error(w, "make the page: "+err.Error(), http.StatusInternalServerError)
+		http.Error(w, "render the page: "+err.Error(), http.StatusInternalServerError)
 		return
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	if p.Status != 0 {
 		w.WriteHeader(p.Status)
 	}
-	_, _ = w.Write(b.Bytes()) // who is gone reads nothing
+	_, _ = w.Write(b.Bytes()) // fails only if the client has disconnected
 }
 
-// doubt says why a picture may not be the present; empty: it is.
+// doubt explains why a snapshot may be out of date, or returns "" if it is current.
 func (c *Console) doubt(p *picture) string {
 	switch {
 	case p.asOf == nil && p.trying == "":
-		return "No answer from the witness yet."
+		return "No response from the witness yet."
 	case p.asOf == nil:
-		return "No answer from the witness: " + p.trying
+		return "No response from the witness: " + p.trying
 	case p.old():
-		text := "No news for " + view.Duration(now().Sub(p.came)) + ": what is shown is old."
+		text := "No update for " + view.Duration(now().Sub(p.came)) + ": the data is stale."
 		if p.trying != "" {
 			text += " " + p.trying
 		}
 		return text
 	case p.asOf.GetStale():
-		return "The witness has no leader: what is shown is the record of one node, without reports of hosts."
+		return "The witness has no leader: this is one node's stored state, without host reports."
 	default:
 		return ""
 	}
 }
 
-// moment is the time of day, with the date if it is another one.
+// moment formats a time in the console's zone.
 func (c *Console) moment(t time.Time) string {
 	if t.IsZero() {
 		return ""

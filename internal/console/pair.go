@@ -16,9 +16,9 @@ type pairData struct {
 	Writer    table.Cell
 	Failover  table.Cell
 	Why       string
-	Do        string   // what lets it fail over again
-	Drill     string   // the one that is under way
-	Mend      []string // why preconditions of a failover do not hold
+	Do        string   // how to restore automatic failover
+	Drill     string   // the running drill
+	Blockers  []string // details of the failed preconditions
 	Remarks   []view.Remark
 	Fences    []string
 	Titles    []table.Cell
@@ -28,12 +28,12 @@ type pairData struct {
 	Events    []event
 	Record    []view.Fact
 	Questions []question
-	Trouble   string // why a part is missing
+	Trouble   string // why part of the page is missing
 	Paused    bool
 	Busy      bool
 }
 
-// question is one about a pair, with its answer.
+// question is a verdict of ExplainPair, ready for display.
 type question struct {
 	Text          string
 	Answer        table.Cell
@@ -42,14 +42,14 @@ type question struct {
 	waivable      bool // only a critical warning is in the way
 }
 
-// epoch is one line of the history of who may serve.
+// epoch is an entry of a pair's history of primaries.
 type epoch struct {
 	Number   uint64
 	Host     string
 	From     string
-	Lasted   string // empty: it goes on
+	Lasted   string // empty for the current epoch
 	Cause    string
-	Incident string // path; empty: there is none
+	Incident string // path of the incident page, if any
 }
 
 func (c *Console) known(ctx context.Context, name string) (*entry, error) {
@@ -61,11 +61,11 @@ func (c *Console) known(ctx context.Context, name string) (*entry, error) {
 	case p.asOf == nil:
 		return nil, &missing{c.doubt(p)}
 	default:
-		return nil, &missing{"there is no pair " + name + " that you may see; it may have been removed"}
+		return nil, &missing{"there is no pair " + name + " visible to you; it may have been removed"}
 	}
 }
 
-// pair answers: who may write, would it fail over, and what must be mended?
+// pair shows a pair's primary, its failover readiness, and what to fix.
 func (c *Console) pair(r *http.Request) (page, error) {
 	e, err := c.known(r.Context(), r.PathValue("pair"))
 	if err != nil {
@@ -87,7 +87,7 @@ func (c *Console) pair(r *http.Request) (page, error) {
 		one := questionOf(q)
 		d.Questions = append(d.Questions, one)
 		if q.GetAsked() == "FAILOVER" || q.GetAsked() == "FORM" || q.GetAsked() == "ADOPT" {
-			d.Mend = append(d.Mend, failing(q)...)
+			d.Blockers = append(d.Blockers, failing(q)...)
 		}
 	}
 	d.Writer = view.Writer(p)
@@ -98,7 +98,7 @@ func (c *Console) pair(r *http.Request) (page, error) {
 		d.Titles, d.Hosts = lines[0].Cells, slices.DeleteFunc(lines[1:], unsaid)
 	}
 	if p.GetFailoverReady() && len(d.Remarks) > 0 && !d.Remarks[0].Critical() {
-		d.Note = "" // it is one of the remarks
+		d.Note = "" // the list of warnings repeats it
 	}
 	d.Databases = view.DatabasesOf(p, view.Choice{})
 	if p.GetDrill() != nil {
@@ -113,12 +113,12 @@ func (c *Console) pair(r *http.Request) (page, error) {
 	return page{Template: "pair", Title: p.GetName(), Data: d}, nil
 }
 
-// unsaid: no host has anything to say there.
+// unsaid reports whether no host has a value in a row.
 func unsaid(f view.Fact) bool {
 	return !slices.ContainsFunc(f.Cells, func(c table.Cell) bool { return c.Text != "-" })
 }
 
-// failing returns only the details: a precondition's name states what should be so, and would read as a fact.
+// failing returns only the details: a precondition's name states the requirement, and would read as a fact.
 func failing(q *witnessv1.Verdict) (details []string) {
 	for _, c := range q.GetPreconditions() {
 		if !c.GetOk() && !c.GetPrimaryLoss() {
@@ -128,15 +128,15 @@ func failing(q *witnessv1.Verdict) (details []string) {
 	return details
 }
 
-// failoverAnswer says whether a pair would fail over now, and why that is not a plain yes.
+// failoverAnswer returns whether a pair would fail over now, and the reason unless that is a plain yes.
 func failoverAnswer(p *witnessv1.Pair, seen *picture) (answer table.Cell, why string) {
 	switch {
 	case !seen.current():
-		return table.Cell{Text: "not known", Style: table.Bad}, "what is shown is old"
+		return table.Cell{Text: "unknown", Style: table.Bad}, "the data is stale"
 	case !p.GetFailoverReady():
 		return table.Cell{Text: "no", Style: table.Bad}, view.Blocked(p)
 	case !seen.quorum():
-		return table.Cell{Text: "not known", Style: table.Bad}, "the witness is not known to have a quorum"
+		return table.Cell{Text: "unknown", Style: table.Bad}, "the witness is not known to have a quorum"
 	case !view.Protected(p):
 		return table.Cell{Text: "yes, but", Style: table.Warn}, view.Unprotected(p)
 	case view.Critical(p) != "":
@@ -145,14 +145,13 @@ func failoverAnswer(p *witnessv1.Pair, seen *picture) (answer table.Cell, why st
 	return table.Cell{Text: "yes", Style: table.Good}, ""
 }
 
-// events are all that the witness still has of a pair, oldest first. The node at hand has them too, so that nobody
-// has to wait for a leader.
+// events returns a pair's events, oldest first. It uses a stale read, which needs no leader.
 func (c *Console) events(ctx context.Context, pair string) ([]*witnessv1.Event, error) {
 	a, err := c.admin().ListEvents(ctx, &witnessv1.ListEventsRequest{Pair: pair, Limit: 1000, Stale: true})
 	return a.GetEvents(), err
 }
 
-// epochs are the history of who may serve, the newest first.
+// epochs returns the history of primaries, newest first.
 func (c *Console) epochs(p *witnessv1.Pair, events []*witnessv1.Event) []epoch {
 	var list []epoch
 	var from []time.Time
@@ -174,7 +173,7 @@ func (c *Console) epochs(p *witnessv1.Pair, events []*witnessv1.Event) []epoch {
 	}
 	if len(list) == 0 && p.GetEpoch() > 0 {
 		list = []epoch{{Number: p.GetEpoch(), Host: p.GetPrimary(), From: c.moment(p.GetEpochChanged().AsTime()),
-			Cause: "the history no longer holds how it began"}}
+			Cause: "the event is no longer in the history"}}
 	}
 	slices.Reverse(list)
 	return list
@@ -183,17 +182,17 @@ func (c *Console) epochs(p *witnessv1.Pair, events []*witnessv1.Event) []epoch {
 // event is one line of the history.
 type event struct {
 	At, Kind, Cause, By, Host string
-	Look                      string
+	Class                     string
 }
 
-// told is a history for people, the newest first.
+// told formats events, newest first.
 func (c *Console) told(events []*witnessv1.Event) []event {
 	var list []event
 	for _, e := range new(view.Changes).Merge(events...) {
 		list = append(list, event{
 			At: c.moment(e.GetAt().AsTime()) + e.GetAt().AsTime().Format(".000"), Kind: e.GetKind(),
 			Cause: table.Clean(view.Cause(e)), By: table.Clean(e.GetBy()),
-			Host: e.GetHost(), Look: look(view.EventStyle(e.GetKind())),
+			Host: e.GetHost(), Class: look(view.EventStyle(e.GetKind())),
 		})
 	}
 	slices.Reverse(list)

@@ -11,23 +11,23 @@ import (
 
 type pairsData struct {
 	Query  string
-	By     string // what they are grouped by; empty: nothing
+	By     string // the grouping key, if any
 	Keys   []string
-	All    int // that there are
+	All    int // before the search
 	Found  int
 	Rows   []row
 	Groups []group
 	Window window
 }
 
-// group is pairs that have something in common.
+// group counts the pairs that share a value of the grouping key.
 type group struct {
 	Name                           string
 	Path                           string
 	All, Down, Unprotected, Warned int
 }
 
-// pairs is the list, searched and grouped here: a browser never holds more than a page of it.
+// pairs searches, groups and paginates on the server, so that a browser never holds more than one page.
 func (c *Console) pairs(r *http.Request) (page, error) {
 	p := c.look(r.Context())
 	q := r.URL.Query()
@@ -48,7 +48,7 @@ func pairsPath(query string) string {
 	return "/pairs?" + url.Values{"q": {query}}.Encode()
 }
 
-// search makes a test of words, all of which must fit: KEY=VALUE as a whole, anything else anywhere.
+// search returns a filter that requires every word of the query: KEY=VALUE exactly, others as substrings.
 func search(query string) func(*entry) bool {
 	words := strings.Fields(strings.ToLower(query))
 	return func(e *entry) bool {
@@ -62,6 +62,8 @@ func (e *entry) fits(word string) bool {
 		return e.Down()
 	case "is=unprotected":
 		return e.Unprotected()
+	case "state=primary-silent": // the name in release 0.2.0, which bookmarks may contain
+		word = "state=primary-unreachable"
 	case "is=warned":
 		return e.Warned()
 	}
@@ -71,7 +73,7 @@ func (e *entry) fits(word string) bool {
 	return strings.Contains(e.text, word)
 }
 
-// keys are what pairs can be grouped by, the most common first and then by name.
+// keys returns the most common keys, sorted by name.
 func keys(pairs []*entry) []string {
 	count := map[string]int{}
 	for _, e := range pairs {
@@ -89,7 +91,7 @@ func keys(pairs []*entry) []string {
 	return list
 }
 
-// groups puts together pairs with the same value of a key. Those that want a person most come first.
+// groups groups pairs by the value of a key. Groups with the most problems come first.
 func groups(pairs []*entry, by, query string) []group {
 	all := map[string]*group{}
 	for _, e := range pairs {

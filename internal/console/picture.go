@@ -10,58 +10,57 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// picture is what was heard of the witness up to a moment. It never changes, so that any number of pages can be made of
-// it at once.
+// picture is the cached state of the witness. It is immutable, so pages can read it concurrently.
 type picture struct {
 	pairs  []*entry // by name
 	asOf   *witnessv1.AsOf
-	came   time.Time                    // when the pairs did, by the clock of this machine
-	status *witnessv1.GetStatusResponse // nil: not known
-	asked  bool                         // for the status, and there was an answer or none
-	backup *witnessv1.Event             // that tells of the last one; nil: none is known
-	trying string                       // why nothing comes; empty: it does
+	came   time.Time                    // local time at which the pairs were received
+	status *witnessv1.GetStatusResponse // nil if unknown
+	asked  bool                         // a status request has finished or failed
+	backup *witnessv1.Event             // audit record of the last backup, if any
+	trying string                       // error of the pair stream, if any
 
-	alone      bool      // the status is the view of a node that has not asked the others
-	statusCame time.Time // by the clock of this machine
+	alone      bool      // the status is one node's local view
+	statusCame time.Time // local time
 	history    history
 }
 
-// quiet is how long the witness may say nothing: it sends what is new every second.
+// quiet is the age at which a snapshot is stale. The witness sends an update every second.
 const quiet = 3 * time.Second
 
-// old says whether what is shown may not be the present.
+// old reports whether updates have stopped.
 func (p *picture) old() bool { return now().Sub(p.came) > quiet }
 
-// statusTimeout is for how long a status counts as the present: it is asked for more often.
+// statusTimeout is the age at which a status is stale.
 const statusTimeout = ask + answer + time.Second
 
-// current reports whether the pairs are the present, as a leader has them.
+// current reports whether the pairs are recent and come from a leader.
 func (p *picture) current() bool { return p.asOf != nil && !p.asOf.GetStale() && !p.old() }
 
-// quorum reports whether the witness has just been seen with a quorum.
+// quorum reports whether a recent status shows a quorum.
 func (p *picture) quorum() bool {
 	return now().Sub(p.statusCame) <= statusTimeout && view.Voters(p.status).HasQuorum()
 }
 
-// trusted reports whether anything may be shown in green: the picture is the present, and failovers can be decided.
+// trusted reports whether anything may be shown in green: the data is current, and the witness has a quorum.
 func (p *picture) trusted() bool { return p.current() && p.quorum() }
 
-// entry is a pair with all that lists go by.
+// entry is a pair with precomputed sort and search keys.
 type entry struct {
 	*witnessv1.Pair
 	State view.State
 	Since time.Time // when the state began; zero: not known
-	Least bool      // it began earlier: that is when it was first seen
+	Least bool      // Since is only when the console first saw the state
 	rank  int       // see view.Rank
-	words []string  // KEY=VALUE each: what it can be found by, and grouped by
-	text  string    // in lower case: where a word is looked for
+	words []string  // KEY=VALUE tags for searching and grouping
+	text  string    // lower-case text for substring search
 }
 
 func newEntry(p *witnessv1.Pair, before *entry) *entry {
 	e := &entry{Pair: p, State: view.StateOf(p), Since: view.Since(p), rank: view.Rank(p)}
 	same := before != nil && before.State.Word == e.State.Word
 	switch {
-	case same && (e.Since.IsZero() || before.Since.Before(e.Since)): // a new leader has heard nobody for long
+	case same && (e.Since.IsZero() || before.Since.Before(e.Since)): // a new leader has no older reports
 		e.Since, e.Least = before.Since, before.Least
 	case e.Since.IsZero():
 		e.Since, e.Least = p.GetAsOf().GetAt().AsTime(), before == nil
@@ -84,31 +83,32 @@ func newEntry(p *witnessv1.Pair, before *entry) *entry {
 	return e
 }
 
-// sameWords: members and labels change with the record's revision, or without one; they are few.
+// sameWords reports whether next can reuse the tags. Labels are compared because they can change without a new
+// revision.
 func (e *entry) sameWords(next *entry) bool {
 	return e.State.Word == next.State.Word && e.GetRevision() == next.GetRevision() && e.GetName() == next.GetName() &&
 		slices.Equal(e.GetLabels(), next.GetLabels())
 }
 
-// Down says whether nobody is known to serve as it should be, also while a change of primary is under way.
+// Down reports whether the pair lacks a single working primary, including during a change of primary.
 func (e *entry) Down() bool {
 	return e.State.Level <= view.Outage || e.GetProcedure() != nil && len(e.GetHosts()) > 0 && !view.Serves(e.Pair)
 }
 
-// Unprotected says whether the loss of a host may be an outage that a person has to end, or lose rows.
+// Unprotected reports whether losing a host may lose data, or cause an outage that needs an operator.
 func (e *entry) Unprotected() bool {
 	return !e.Down() && (e.State.Level == view.Problem || !view.Protected(e.Pair) && e.State.Level != view.Fine)
 }
 
-// Watched says whether the pair is in order as far as the witness sees, which does not decide about it.
+// Watched reports whether the pair is healthy but only monitored by the witness.
 func (e *entry) Watched() bool { return e.State.Level == view.Fine && !view.Protected(e.Pair) }
 
-// Warned says whether something wants mending although the mirror would take over.
+// Warned reports whether the pair would fail over but needs attention.
 func (e *entry) Warned() bool {
 	return !e.Down() && !e.Unprotected() && e.State.Level != view.Fine
 }
 
-// find returns a pair by its name or id; nil if there is none.
+// find returns the pair with the given name or id, or nil.
 func (p *picture) find(name string) *entry {
 	for _, e := range p.pairs {
 		if e.GetName() == name || e.GetId() == name {
@@ -118,7 +118,7 @@ func (p *picture) find(name string) *entry {
 	return nil
 }
 
-// which are the pairs of which something is true, the worst first, and then by name.
+// which returns the matching pairs, worst first and then by name.
 func (p *picture) which(holds func(*entry) bool) []*entry {
 	var list []*entry
 	for _, e := range p.pairs {

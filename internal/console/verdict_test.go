@@ -64,7 +64,7 @@ func TestWithoutALeader(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		b.seesNoGreen("/witness", "no leader is known", ">down<")
 		b.seesNoGreen("/pairs")
-		b.seesNoGreen("/pairs/till", "not known")
+		b.seesNoGreen("/pairs/till", "unknown")
 	})
 }
 
@@ -74,8 +74,8 @@ func TestNotGreenWhenOld(t *testing.T) {
 		b.Kill("w1:7401")
 		b.Kill("w2:7401")
 		time.Sleep(4 * time.Second)
-		b.seesNoGreen("/", "The state of the pairs is not known", "not known: what is shown is old",
-			"not known: there is no news from the leader")
+		b.seesNoGreen("/", "The state of the pairs is unknown", "unknown: what is shown is old",
+			"unknown: there is no news from the leader")
 		b.seesNoGreen("/pairs")
 	})
 }
@@ -120,7 +120,7 @@ func TestBreakGlassIsAnIncident(t *testing.T) {
 	open(t, console.Options{}, nil, func(b *browser) {
 		b.Set(till(), &witnessv1.Event{Kind: "BREAK_GLASS", PairName: "till", Host: "db7", At: nodetest.Ago(time.Minute),
 			Cause: "break glass: db7 is primary"})
-		b.sees("/incidents", "break glass", "outage and loss not known; db7 is primary")
+		b.sees("/incidents", "break glass", "outage and loss unknown; db7 is primary")
 	})
 }
 

@@ -5,19 +5,19 @@ import (
 	"strconv"
 )
 
-// atOnce is how many rows one page holds.
+// atOnce is the number of rows per page.
 const atOnce = 100
 
-// window is the part of a long list that a page holds.
+// window locates one page of a long list.
 type window struct {
 	Page, Pages    int    // from 1
-	Earlier, Later string // paths; empty: there is none
+	Earlier, Later string // paths of the adjacent pages, if any
 }
 
-// cut returns the part of a list that an address asks for.
+// cut returns the page of a list that a URL requests.
 func cut[T any](at *url.URL, list []T) ([]T, window) {
 	w := window{Pages: max(1, (len(list)+atOnce-1)/atOnce)}
-	w.Page, _ = strconv.Atoi(at.Query().Get("page")) // what is no number is the first
+	w.Page, _ = strconv.Atoi(at.Query().Get("page")) // an invalid number selects the first page
 	w.Page = min(max(w.Page, 1), w.Pages)
 	if w.Page > 1 {
 		w.Earlier = turn(at, w.Page-1)

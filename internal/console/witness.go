@@ -13,14 +13,14 @@ type witnessData struct {
 	Quorum   table.Cell
 	Version  table.Cell
 	Nodes    table.Table
-	Says     []table.Cell // what must be mended
-	Backup   table.Cell   // by witnessctl snapshot
-	Periodic table.Cell   // the backups that nodes write
+	Messages []table.Cell
+	Backup   table.Cell // by witnessctl snapshot
+	Periodic table.Cell // the backups that nodes write
 	Disks    []table.Cell
 	Log      string
 }
 
-// witness answers: how are the nodes, and what must be mended there?
+// witness shows the nodes and their warnings.
 func (c *Console) witness(r *http.Request) (page, error) {
 	p := c.look(r.Context())
 	s, alone := p.status, p.alone
@@ -29,22 +29,22 @@ func (c *Console) witness(r *http.Request) (page, error) {
 		if s, err = c.status(r.Context(), true, answer); err != nil {
 			return page{}, err
 		}
-		alone = true // a node answers that at once, also without a leader
+		alone = true // a local view is available at once, even without a leader
 	}
 	return page{Template: "witness", Title: "Witness", Data: witnessData{
 		Quorum: witnessNow(p, s, alone), Version: view.Versions(s), Nodes: view.Nodes(s, alone).Clean(),
-		Says: view.ToMend(s), Disks: view.Disks(s), Backup: c.backup(p.backup, s), Log: view.Log(s),
+		Messages: view.ToMend(s), Disks: view.Disks(s), Backup: c.backup(p.backup, s), Log: view.Log(s),
 		Periodic: view.Backup(s),
 	}}, nil
 }
 
-// stale is when a backup is so old that somebody should ask why there is no newer one.
+// stale is the age at which the last backup is shown as a warning.
 const stale = 7 * 24 * time.Hour
 
-// backup says when the last one was taken, and by whom.
+// backup shows when the last backup was taken, and by whom.
 func (c *Console) backup(e *witnessv1.Event, s *witnessv1.GetStatusResponse) table.Cell {
 	if e == nil {
-		return table.Cell{Text: "none that the history tells of: see witnessctl snapshot", Style: table.Warn}
+		return table.Cell{Text: "none in the history: see witnessctl snapshot", Style: table.Warn}
 	}
 	ago := max(0, s.GetAt().AsTime().Sub(e.GetAt().AsTime()))
 	cell := table.Cell{Text: c.moment(e.GetAt().AsTime()) + ", " + view.Duration(ago) + " ago, by " + e.GetBy()}

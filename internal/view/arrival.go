@@ -8,23 +8,23 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Arriving says whether an agent that is there has not yet said anything of a new pair.
+// Arriving reports whether a connected agent has yet to send its first report for a new pair.
 func Arriving(p *witnessv1.Pair) bool {
 	return slices.ContainsFunc(p.GetHosts(), func(h *witnessv1.HostState) bool {
 		return !h.GetHeard() && h.GetArrival() != nil && h.GetArrival().GetReason() == ""
 	})
 }
 
-// Awaited says whether a host is new to a pair and has not announced itself for it.
+// Awaited reports whether a host is new to a pair and has not joined it yet.
 func Awaited(p *witnessv1.Pair) bool {
 	return slices.ContainsFunc(p.GetHosts(), func(h *witnessv1.HostState) bool { return h.GetArrival() != nil })
 }
 
-// Arrivals says of each host of a new pair whether the witness has heard of it, and what is missing.
+// Arrivals shows how far each host has got in joining a new pair.
 func (v View) Arrivals(p *witnessv1.Pair) string {
 	t := table.Table{Columns: []table.Column{{}, {}, {}, {Min: 30, Wrap: true}}}
 	for _, h := range p.GetHosts() {
-		told := table.Cell{Text: "its agent is there", Style: table.Good}
+		told := table.Cell{Text: "agent connected", Style: table.Good}
 		if c := h.GetReport().GetComplaint(); c != "" {
 			told = table.Cell{Text: c, Style: table.Bad}
 		} else if !h.GetHeard() {
@@ -37,7 +37,7 @@ func (v View) Arrivals(p *witnessv1.Pair) string {
 	return t.Render(v.Screen)
 }
 
-// missing is what a host lacks that was never heard for the pair; empty: nothing is known of that.
+// missing shows why a host has not reported for the pair. It is empty if the cause is unknown.
 func missing(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	a := h.GetArrival()
 	if a.GetReason() == "" {

@@ -10,7 +10,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// drained says which of a pair's hosts are drained, and why.
+// drained lists a pair's drained hosts with the reasons.
 func drained(p *witnessv1.Pair) string {
 	var hosts []string
 	for _, d := range p.GetDrained() {
@@ -31,7 +31,7 @@ func drainedBy(d *witnessv1.HostDrain) string {
 	return " (" + text + ")"
 }
 
-// Plan shows what a campaign would do, and what could not begin now.
+// Plan shows the dry run of a campaign.
 func (v View) Plan(c *witnessv1.Campaign) string {
 	ready, left := 0, 0
 	for _, s := range c.GetSteps() {
@@ -41,30 +41,31 @@ func (v View) Plan(c *witnessv1.Campaign) string {
 			ready++
 		}
 	}
-	head := fmt.Sprintf("%s, %d at once: %d can begin now, %d cannot", c.GetTitle(), c.GetAtOnce(), ready, left)
+	head := fmt.Sprintf("%s, %d at once: %d can start now, %d cannot", c.GetTitle(), c.GetAtOnce(), ready, left)
 	if len(c.GetSteps()) == 0 {
 		head = c.GetTitle() + ": no primary has to move"
 	}
 	return v.paragraph(head, "", table.Plain) + v.listed(Steps(c))
 }
 
-// Campaign shows how far a campaign has come.
+// Campaign shows a campaign's progress and steps.
 func (v View) Campaign(c *witnessv1.Campaign) string {
 	return v.paragraph(c.GetTitle()+" ("+c.GetId()+"), "+v.Begun(c)+": "+Progress(c), "", table.Plain) + v.listed(Steps(c))
 }
 
-// Begun says when a campaign began, who asked for it, and why.
+// Begun describes when a campaign started, who requested it, and why.
 func (v View) Begun(c *witnessv1.Campaign) string {
-	return "begun " + v.time(c.GetStarted()) + asked(c.GetBy(), c.GetReason())
+	return "started " + v.time(c.GetStarted()) + asked(c.GetBy(), c.GetReason())
 }
 
-// Campaigns shows all campaigns in a line each, and the hosts that are drained.
+// Campaigns lists campaigns, one per row.
 func (v View) Campaigns(m *witnessv1.ListCampaignsResponse) string {
 	if len(m.GetCampaigns()) == 0 {
 		return "no campaigns\n"
 	}
 	t := table.Table{Columns: []table.Column{
-		{Title: "CAMPAIGN"}, {Title: "WHAT"}, {Title: "BEGUN"}, {Title: "BY", Drop: 1}, {Title: "NOW", Min: 30, Wrap: true},
+		{Title: "CAMPAIGN"}, {Title: "WHAT"}, {Title: "STARTED"}, {Title: "BY", Drop: 1},
+		{Title: "STATUS", Min: 30, Wrap: true},
 	}}
 	for _, c := range m.GetCampaigns() {
 		t.Rows = append(t.Rows, []table.Cell{{Text: c.GetId()}, {Text: c.GetTitle()}, {Text: v.time(c.GetStarted())},
@@ -73,7 +74,7 @@ func (v View) Campaigns(m *witnessv1.ListCampaignsResponse) string {
 	return t.Render(v.Screen)
 }
 
-// CampaignStyle is how the progress of a campaign looks.
+// CampaignStyle returns the style of a campaign's progress.
 func CampaignStyle(c *witnessv1.Campaign) table.Style {
 	switch {
 	case c.GetOutcome() == nil:
@@ -85,7 +86,7 @@ func CampaignStyle(c *witnessv1.Campaign) table.Style {
 	}
 }
 
-// Progress says how far a campaign has come, or how it ended.
+// Progress describes a campaign's progress or outcome.
 func Progress(c *witnessv1.Campaign) string {
 	if o := c.GetOutcome(); o != nil {
 		if o.GetDone() {
@@ -103,10 +104,10 @@ func Progress(c *witnessv1.Campaign) string {
 		default:
 		}
 	}
-	return fmt.Sprintf("%d of %d done, %d under way", done, len(c.GetSteps()), under)
+	return fmt.Sprintf("%d of %d done, %d in progress", done, len(c.GetSteps()), under)
 }
 
-// Steps are the steps of a campaign, those that want a person first.
+// Steps returns the steps of a campaign, problems first.
 func Steps(c *witnessv1.Campaign) table.Table {
 	t := table.Table{Columns: []table.Column{
 		{Title: "PAIR", Min: 12, Good: whole}, {Title: "HOST", Min: 8, Good: whole}, {Title: "STEP"},
@@ -136,7 +137,7 @@ func (v View) listed(t table.Table) string {
 	return t.Render(v.Screen)
 }
 
-// Trouble lists the steps of a campaign that failed or were left.
+// Trouble lists the steps of a campaign that failed or were skipped.
 func (v View) Trouble(c *witnessv1.Campaign) string {
 	t := Steps(c)
 	t.Rows = slices.DeleteFunc(t.Rows, func(row []table.Cell) bool { return row[2].Style != table.Bad })
@@ -146,17 +147,20 @@ func (v View) Trouble(c *witnessv1.Campaign) string {
 func stepWord(c *witnessv1.Campaign, s *witnessv1.CampaignStep) string {
 	if c.GetId() == "" { // a plan
 		if s.GetState() == witnessv1.CampaignState_CAMPAIGN_STATE_LEFT {
-			return "cannot begin"
+			return "cannot start"
 		}
-		return "can begin"
+		return "can start"
 	}
 	if s.GetState() == witnessv1.CampaignState_CAMPAIGN_STATE_LEFT {
 		return "not done" // "left" would read as if the pair had left the host
 	}
+	if s.GetState() == witnessv1.CampaignState_CAMPAIGN_STATE_BEGUN {
+		return "running"
+	}
 	return word(s.GetState().String(), "CAMPAIGN_STATE_")
 }
 
-// CampaignStep tells that a step has come on; empty: that is not worth a line.
+// CampaignStep describes a step's new state, or returns "" if it is not worth a line.
 func CampaignStep(c *witnessv1.Campaign, s *witnessv1.CampaignStep) string {
 	subject, did := s.GetPair(), ""
 	switch c.GetKind() {
@@ -165,17 +169,17 @@ func CampaignStep(c *witnessv1.Campaign, s *witnessv1.CampaignStep) string {
 	case witnessv1.CampaignKind_CAMPAIGN_KIND_RESTART:
 		did = "was restarted"
 	default:
-		did = "has left " + s.GetHost()
+		did = "moved off " + s.GetHost()
 	}
 	if subject == "" {
-		subject, did = s.GetHost(), "is through with "+c.GetProgram()
+		subject, did = s.GetHost(), "has finished "+c.GetProgram()
 	}
 	switch s.GetState() {
 	case witnessv1.CampaignState_CAMPAIGN_STATE_DONE:
 		return strings.TrimSuffix(subject+" "+did+": "+s.GetDetail(), ": ")
 	case witnessv1.CampaignState_CAMPAIGN_STATE_BEGUN:
 		if s.GetPair() == "" {
-			return c.GetProgram() + " runs on " + subject
+			return c.GetProgram() + " is running on " + subject
 		}
 		return ""
 	case witnessv1.CampaignState_CAMPAIGN_STATE_FAILED:

@@ -9,7 +9,7 @@ import (
 // Changes shows each change once. The history has two events for most: what happened, and then the audit record of the
 // call (CHANGE). The zero value is ready for use.
 type Changes struct {
-	asked map[change]*witnessv1.Event // events that somebody asked for, until their audit record has come
+	asked map[change]*witnessv1.Event // requested changes whose audit record is still to come
 }
 
 // change identifies what a call has led to: a revision of a pair, or else an event by its sequence.

@@ -10,7 +10,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Choice picks databases of a pair.
+// Choice selects databases of a pair.
 type Choice struct {
 	Sets    []string // only databases of these sets; empty: all
 	Exclude []string // not these
@@ -32,10 +32,10 @@ type Database struct {
 	Detail                   string
 }
 
-// inaccessible is what Get-CsDatabaseMirrorState says of a database that cannot be looked at.
+// inaccessible is the value that Get-CsDatabaseMirrorState shows for a database that it cannot query.
 const inaccessible = "DatabaseInaccessibleOrMirroringNotEnabled"
 
-// DatabasesOf puts together what both hosts report, in the order of the recorded primary's host.
+// DatabasesOf merges the databases that both hosts report, in the primary's order.
 func DatabasesOf(p *witnessv1.Pair, c Choice) []Database {
 	var list []Database
 	add := func(name string, take func(*Database, *witnessv1.DatabaseState)) {
@@ -74,13 +74,13 @@ func DatabasesOf(p *witnessv1.Pair, c Choice) []Database {
 	return slices.DeleteFunc(list, func(d Database) bool { return !c.takes(d) })
 }
 
-// Databases shows one row for each database of a pair; empty if its engine has no such thing.
+// Databases shows one row per database, or returns "" if the engine reports none.
 func (v View) Databases(p *witnessv1.Pair, c Choice) string {
 	list := DatabasesOf(p, c)
 	if len(list) == 0 {
 		return ""
 	}
-	status := table.Column{Min: len("MirroringStatus"), Wrap: true} // where its title is broken
+	status := table.Column{Min: len("MirroringStatus"), Wrap: true} // the title wraps here
 	t := table.Table{Columns: []table.Column{{}, {}, {}, {}, status, status, {Min: 20, Wrap: true}}}
 	var title []table.Cell
 	for _, text := range []string{
@@ -105,21 +105,21 @@ func (v View) Databases(p *witnessv1.Pair, c Choice) string {
 	}
 	text := t.Beside(v.Screen).Render(v.Screen)
 	if stale {
-		text += "  (a host was not heard for a lease: its columns are as old as its report)\n"
+		text += "  (a host's report is overdue: its columns are stale)\n"
 	}
 	return text
 }
 
-// DatabasesOnly shows the rows of the databases, and how old they are.
+// DatabasesOnly shows the response header and the per-database rows.
 func (v View) DatabasesOnly(p *witnessv1.Pair) string {
 	text := v.Databases(p, Choice{})
 	if text == "" {
-		text = "no host of " + table.Clean(p.GetName()) + " reports databases of its own, or none was chosen\n"
+		text = "no host of " + table.Clean(p.GetName()) + " reports individual databases, or none matches the selection\n"
 	}
 	return v.header(p.GetAsOf()) + "\n\n" + text
 }
 
-// Moves says what a switchover would move, in which order.
+// Moves describes what a switchover would move, and in which order.
 func (v View) Moves(p *witnessv1.Pair) string {
 	var names []string
 	for _, d := range DatabasesOf(p, Choice{}) {
@@ -127,12 +127,12 @@ func (v View) Moves(p *witnessv1.Pair) string {
 	}
 	text := fmt.Sprintf("would make %s primary instead of %s", p.GetMirror(), p.GetPrimary())
 	if len(names) > 0 {
-		text += ", as one, in this order: " + strings.Join(names, ", ")
+		text += ", with all databases, in this order: " + strings.Join(names, ", ")
 	}
 	return "\n" + table.Wrap(table.Clean(text), v.Screen.Width, "") + "; nothing was changed\n"
 }
 
-// lossBound is what a failover without a word of the primary may cost.
+// lossBound shows the possible data loss of a failover in which the primary did not step down.
 func lossBound(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	e := h.GetReport().GetEngine()
 	bound := e.GetLossBound().AsDuration()
@@ -140,10 +140,10 @@ func lossBound(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	case bound <= 0:
 		return table.Cell{}
 	case e.GetNeedsRelease():
-		return table.Cell{Text: "nothing: policy strict, promoted only on the primary's word"}
+		return table.Cell{Text: "none: with policy strict, the mirror is promoted only if the primary steps down"}
 	default:
 		return table.Cell{
-			Text:  fmt.Sprintf("commits of at most %s, if the primary ends without a word", Duration(bound)),
+			Text:  fmt.Sprintf("up to %s of commits, if the primary fails without stepping down", Duration(bound)),
 			Style: table.Warn,
 		}
 	}

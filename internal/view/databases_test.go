@@ -70,7 +70,7 @@ func TestDatabasesFit(t *testing.T) {
 	}
 }
 
-// TestDatabaseOnOneHost: what cannot be looked at is said as Get-CsDatabaseMirrorState says it.
+// TestDatabaseOnOneHost checks that an inaccessible database is shown as by Get-CsDatabaseMirrorState.
 func TestDatabaseOnOneHost(t *testing.T) {
 	p := pool(func(p *witnessv1.Pair) { p.GetHosts()[1].GetReport().GetEngine().Databases = nil })
 	d := view.DatabasesOf(p, view.Choice{})[0]

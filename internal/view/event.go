@@ -11,7 +11,7 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// Events is what comes before the events of a history: whose it is, how old, and whether there are any.
+// Events returns the header of an event list, with a note if the list is empty.
 func (v View) Events(a *witnessv1.ListEventsResponse) string {
 	text := v.header(a.GetAsOf()) + "\n"
 	if len(a.GetEvents()) == 0 {
@@ -20,20 +20,20 @@ func (v View) Events(a *witnessv1.ListEventsResponse) string {
 	return text
 }
 
-// causeRoom is the least width for a cause beside the other columns.
+// causeRoom is the width that a cause needs to fit next to the other columns.
 const causeRoom = 60
 
-// Event tells one line of the history. The columns do not depend on other events, so that a history that
-// goes on keeps its shape; on a narrow screen the cause is below them.
+// Event formats one event. Column widths are fixed, so that streamed events line up. On a narrow screen the cause
+// goes on the next line.
 func (v View) Event(e *witnessv1.Event) string {
 	cause := Cause(e) + about(e.GetRequest())
 	switch {
 	case e.GetBy() != "" && e.GetFrom() != "" && e.GetCall() == "": // see Changes
-		cause += " (asked by " + e.GetBy() + " from " + e.GetFrom() + ")"
+		cause += " (requested by " + e.GetBy() + " from " + e.GetFrom() + ")"
 	case e.GetBy() != "":
-		cause += " (asked by " + e.GetBy() + ")"
+		cause += " (requested by " + e.GetBy() + ")"
 	}
-	name, epoch := "(the witness)", "" // what is of no pair
+	name, epoch := "(the witness)", "" // the event belongs to no pair
 	if e.GetPairName() != "" {
 		name, epoch = e.GetPairName(), fmt.Sprint("epoch ", e.GetEpoch())
 	}
@@ -60,9 +60,8 @@ func Cause(e *witnessv1.Event) string {
 	return e.GetCause()
 }
 
-// about says whom a change concerns that is of no pair: a host or a node, and the certificate that came of it. The
-// request may be cut, and is another's text, which must not read like a word of ours: what is no name is left to
-// -o json.
+// about extracts the host, node and certificate serial from an audited request. The request is untrusted and may
+// be truncated, so only valid names are shown; -o json has the rest.
 func about(request string) string {
 	d := json.NewDecoder(strings.NewReader(request))
 	if t, err := d.Token(); err != nil || t != json.Delim('{') {

@@ -7,8 +7,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Explain shows every question about a pair with its answer, and every precondition with the values that
-// decide it.
+// Explain shows each verdict on a pair with its preconditions and their values.
 func (v View) Explain(e *witnessv1.ExplainPairResponse) string {
 	p := e.GetPair()
 	s := StateOf(p)
@@ -25,7 +24,7 @@ func (v View) Explain(e *witnessv1.ExplainPairResponse) string {
 		b.WriteString("\n" + v.question(verdict))
 	}
 	if len(e.GetVerdicts()) == 0 {
-		b.WriteString("\nnothing is to be decided about a pair that is " + s.Word + "\n")
+		b.WriteString("\nthe witness makes no decisions for a pair that is " + s.Word + "\n")
 	}
 	return b.String()
 }
@@ -41,13 +40,13 @@ func (v View) question(q *witnessv1.Verdict) string {
 		t.Render(v.Screen)
 }
 
-// Answer is that to one question about a pair.
+// Answer formats the result of a verdict.
 func Answer(q *witnessv1.Verdict) table.Cell {
 	switch {
 	case q.GetOk():
 		return table.Cell{Text: "yes", Style: table.Good}
 	case q.GetReady():
-		return table.Cell{Text: "yes, when the primary's leases are over", Style: table.Good}
+		return table.Cell{Text: "yes, once the primary's leases expire", Style: table.Good}
 	case OnlyCriticalWarning(q):
 		return table.Cell{Text: "only with --accept-warnings", Style: table.Bad}
 	case q.GetAsked() == "FAILOVER" && firstFailure(q) == "READINESS_CHECK_FAILED":
@@ -57,7 +56,7 @@ func Answer(q *witnessv1.Verdict) table.Cell {
 	}
 }
 
-// Preconditions tells of each whether it holds, what it is, and the values that decide it.
+// Preconditions returns a row for each precondition: its result, name and values.
 func Preconditions(q *witnessv1.Verdict) [][]table.Cell {
 	var rows [][]table.Cell
 	for _, c := range q.GetPreconditions() {
@@ -67,7 +66,7 @@ func Preconditions(q *witnessv1.Verdict) [][]table.Cell {
 		case c.GetOk():
 		case c.GetPrimaryLoss():
 			mark = table.Cell{Text: "wait", Style: table.Faint}
-			detail += ", as it should while the primary is well (" + c.GetReason() + ")"
+			detail += ", as expected while the primary is healthy (" + c.GetReason() + ")"
 		default:
 			mark = table.Cell{Text: "FAIL", Style: table.Bad}
 			detail += " (" + c.GetReason() + ")"
@@ -77,7 +76,7 @@ func Preconditions(q *witnessv1.Verdict) [][]table.Cell {
 	return rows
 }
 
-// OnlyCriticalWarning says that a switchover is refused only for a critical warning, which can be accepted.
+// OnlyCriticalWarning reports whether a switchover is blocked only by a critical warning, which can be accepted.
 func OnlyCriticalWarning(q *witnessv1.Verdict) bool {
 	return firstFailure(q) == "CRITICAL_WARNING" // the witness checks it last
 }

@@ -11,7 +11,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// FuzzDuration prints any length: in a few characters, whatever an agent or a newer witness says.
+// FuzzDuration checks that every duration is formatted in a few characters.
 func FuzzDuration(f *testing.F) {
 	for _, d := range []time.Duration{0, 1, -1, 10 * time.Second, time.Hour, 48 * time.Hour, math.MaxInt64, math.MinInt64} {
 		f.Add(int64(d))
@@ -23,7 +23,7 @@ func FuzzDuration(f *testing.F) {
 	})
 }
 
-// FuzzProcedure puts any procedure into words; values of a newer witness have some, too.
+// FuzzProcedure checks that every procedure can be described, including enum values of a newer witness.
 func FuzzProcedure(f *testing.F) {
 	for _, p := range []*witnessv1.Procedure{
 		{Id: "p", Kind: 2, Step: 1, Target: "b"}, {}, {Kind: 99, Step: 99}, {Kind: -1, Step: -1},

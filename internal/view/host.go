@@ -11,22 +11,22 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Host is what pairs say of one of their hosts.
+// Host summarizes one host across its pairs.
 type Host struct {
 	Name               string
 	Place              []string
 	Primaries, Mirrors int
-	// Silent says that its agent is not heard for a pair of it: for longer than that pair's lease.
+	// Silent is set if the agent's report is overdue for at least one pair.
 	Silent bool
-	Heard  bool          // it ever was, by this leader
+	Heard  bool          // the current leader has received a report
 	Age    time.Duration // of its newest report
-	// Drained is who has drained it, and why; empty: nobody has.
+	// Drained describes who drained the host and why. It is empty if the host is not drained.
 	Drained string
 
 	duplicate string // see duplicateNote
 }
 
-// Add takes in what a pair says of the host.
+// Add includes a pair in the summary.
 func (h *Host) Add(p *witnessv1.Pair) {
 	if p.GetPrimary() == h.Name {
 		h.Primaries++
@@ -39,15 +39,15 @@ func (h *Host) Add(p *witnessv1.Pair) {
 			h.Drained = "drained" + drainedBy(d)
 		}
 	}
-	said := host(p, h.Name)
-	h.duplicate = cmp.Or(h.duplicate, duplicateNote(said))
-	h.Silent = h.Silent || !said.GetFresh()
-	if age := said.GetAge().AsDuration(); said.GetHeard() && (!h.Heard || age < h.Age) {
+	state := host(p, h.Name)
+	h.duplicate = cmp.Or(h.duplicate, duplicateNote(state))
+	h.Silent = h.Silent || !state.GetFresh()
+	if age := state.GetAge().AsDuration(); state.GetHeard() && (!h.Heard || age < h.Age) {
 		h.Heard, h.Age = true, age
 	}
 }
 
-// Silence says for how long nothing was heard of a silent host; empty: it is heard.
+// Silence describes how long an unreachable host has not reported, or returns "" for a reachable one.
 func (h *Host) Silence() string {
 	if !h.Silent {
 		return ""
@@ -55,19 +55,19 @@ func (h *Host) Silence() string {
 	return unheardFor(h.Heard, h.Age)
 }
 
-// silence is Silence with the host's name, for one pair.
+// silence is like Silence for one pair, and includes the host's name.
 func silence(h *witnessv1.HostState, name string) string {
 	return name + " " + unheardFor(h.GetHeard(), h.GetAge().AsDuration())
 }
 
 func unheardFor(heard bool, age time.Duration) string {
 	if !heard {
-		return "has not been heard by this leader"
+		return "has not reported to this leader"
 	}
-	return "has not been heard for " + Duration(age)
+	return "has not reported for " + Duration(age)
 }
 
-// Silent names the hosts that are silent; empty: none is.
+// Silent lists the unreachable hosts, or returns "" if there are none.
 func Silent(hosts []*Host) string {
 	var names []string
 	for _, h := range hosts {
@@ -78,7 +78,7 @@ func Silent(hosts []*Host) string {
 	return few(names, manyAlike)
 }
 
-// HostsOf are the hosts of pairs, by name, and those in no pair of which a witness has said something.
+// HostsOf returns the hosts of pairs, and the drained or unpaired hosts in more, sorted by name.
 func HostsOf(pairs []*witnessv1.Pair, more *witnessv1.ListCampaignsResponse) []*Host {
 	all := map[string]*Host{}
 	of := func(name string) *Host {
@@ -105,7 +105,7 @@ func HostsOf(pairs []*witnessv1.Pair, more *witnessv1.ListCampaignsResponse) []*
 	return list
 }
 
-// Note is what a person wants to know of a host beside its numbers.
+// Note returns the NOTE column of a host.
 func (h *Host) Note() table.Cell {
 	notes := slices.DeleteFunc([]string{h.duplicate, h.Silence(), h.Drained}, func(s string) bool { return s == "" })
 	c := table.Cell{Text: strings.Join(notes, "; "), Style: table.Warn}
@@ -118,10 +118,10 @@ func (h *Host) Note() table.Cell {
 	return c
 }
 
-// HostList shows each host with what it has, whether it is heard, and whether it is drained.
+// HostList shows each host's roles, location and problems.
 func (v View) HostList(hosts []*Host) string {
 	if len(hosts) == 0 {
-		return "no hosts: no agent is there, and there are no pairs\n"
+		return "no hosts: no agent is connected, and there are no pairs\n"
 	}
 	t := table.Table{Columns: []table.Column{
 		{Title: "HOST", Min: 8, Good: whole}, {Title: "PRIMARIES", Right: true}, {Title: "MIRRORS", Right: true},

@@ -12,7 +12,7 @@ import (
 const (
 	IncidentFailover = "failover"
 	IncidentForced   = "forced failover"
-	IncidentOutage   = "outage" // the same host serves again
+	IncidentOutage   = "outage" // the primary recovered without a failover
 	IncidentDrill    = "drill"  // a failover that a drill has caused
 	// IncidentBreakGlass has no figures: it happened while the witness was unreachable.
 	IncidentBreakGlass = "break glass"
@@ -28,8 +28,8 @@ type Incident struct {
 	Detail    string    `json:"detail"`
 	Event     uint64    `json:"event"`
 
-	// Measured says that the event has the figures below. That of a failover that failed has none, nor has one that was
-	// recorded while a node was of an earlier release.
+	// Measured is set if the event has the figures below. They are missing for a failed failover, and for events
+	// recorded while a node ran an earlier release.
 	Measured   bool  `json:"measured"`
 	OutageMs   int64 `json:"outage_ms"`
 	OutageMore bool  `json:"outage_more"`
@@ -54,8 +54,8 @@ func (i Incident) Result() string {
 	}
 }
 
-// IncidentsOf returns the incidents that events end, in their order. Of a failover that was given up and then
-// succeeded after all, the last event counts.
+// IncidentsOf extracts the incidents from events, in order. If a failover timed out and later succeeded, the last
+// event counts.
 func IncidentsOf(events []*witnessv1.Event) []Incident {
 	list, byProcedure := []Incident{}, map[string]int{}
 	for _, e := range events {
@@ -114,7 +114,7 @@ func exactDuration(ms int64) string {
 	return (time.Duration(ms) * time.Millisecond).Round(10 * time.Millisecond).String()
 }
 
-// Outage is how long clients were without a primary.
+// Outage formats an incident's write downtime.
 func (i Incident) Outage() string {
 	switch {
 	case i.Kind == IncidentBreakGlass:

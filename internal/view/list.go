@@ -14,12 +14,12 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// List shows a fleet on one screen: what wants a person comes first, and the last line counts.
+// List shows pairs, problems first, followed by their counts by state.
 func (v View) List(pairs []*witnessv1.Pair, asOf *witnessv1.AsOf) string {
 	return v.ListOf(pairs, asOf, 0)
 }
 
-// Date says for each pair of a list where it comes from, which a list says only once.
+// Date copies a list response's AsOf to the pairs that have none.
 func Date(pairs []*witnessv1.Pair, asOf *witnessv1.AsOf) {
 	for _, p := range pairs {
 		if p.GetAsOf() == nil {
@@ -43,18 +43,17 @@ func (v View) ListOf(pairs []*witnessv1.Pair, asOf *witnessv1.AsOf, height int) 
 	return text
 }
 
-// noteWidth is where a note ends in a list; pair show has all of it.
+// noteWidth truncates notes in a list; pair show prints them in full.
 const noteWidth = 200
 
-// rows shows each pair in a line. Notes that do not fit beside the rest are below it, unless there must be one line for
-// each pair.
+// rows renders the pair table. A note that does not fit goes below its row, unless oneLine is set.
 func (v View) rows(pairs []*witnessv1.Pair, oneLine bool) string {
 	if len(pairs) == 0 {
 		return ""
 	}
 	t := table.Table{Columns: []table.Column{
 		{}, {Title: "NAME", Min: 12, Good: whole}, {Title: "STATE"}, {Title: "PRIMARY", Min: 8, Good: whole},
-		{Title: "MIRROR", Min: 8, Good: whole}, {Title: "EPOCH", Right: true, Drop: 2}, {Title: "RIGHT", Drop: 3},
+		{Title: "MIRROR", Min: 8, Good: whole}, {Title: "EPOCH", Right: true, Drop: 2}, {Title: "LEASE", Drop: 3},
 		{Title: "MODE", Drop: 4}, {Title: "LAG", Right: true}, {Title: "AGE", Right: true, Drop: 1},
 		{Title: "NOTE", Min: 16, Good: 30},
 	}}
@@ -64,8 +63,8 @@ func (v View) rows(pairs []*witnessv1.Pair, oneLine bool) string {
 		t.Rows = append(t.Rows, []table.Cell{
 			{Text: mark(p, s), Style: s.Style()}, {Text: p.GetName()}, {Text: s.Word, Style: s.Style()},
 			v.hostCell(p, p.GetPrimary()), v.hostCell(p, p.GetMirror()),
-			{Text: strconv.FormatUint(p.GetEpoch(), 10)}, {Text: Right(p.GetRight())}, {Text: Mode(p.GetMode())},
-			{Text: Lag(p)}, {Text: oldest(p)}, {Text: s.Note},
+			{Text: strconv.FormatUint(p.GetEpoch(), 10)}, {Text: leaseRequirement(p.GetRight())},
+			{Text: Mode(p.GetMode())}, {Text: Lag(p)}, {Text: oldest(p)}, {Text: s.Note},
 		})
 	}
 	if !oneLine {
@@ -74,10 +73,10 @@ func (v View) rows(pairs []*witnessv1.Pair, oneLine bool) string {
 	return t.Render(v.Screen)
 }
 
-// whole is the width of a name that is not cut: two pairs may differ at the end of theirs.
+// whole keeps names untruncated where possible, because they may differ only at the end.
 const whole = 63
 
-// sorted returns the worst first, and then by name.
+// sorted returns a copy of pairs, worst first and then by name.
 func sorted(pairs []*witnessv1.Pair) []*witnessv1.Pair {
 	pairs = slices.Clone(pairs)
 	slices.SortStableFunc(pairs, func(a, b *witnessv1.Pair) int {
@@ -95,7 +94,7 @@ func Rank(p *witnessv1.Pair) int {
 	return n
 }
 
-// mark: "!" wants a person, "?" is not known to be so any more.
+// mark returns "!" for a problem and "?" for stale data.
 func mark(p *witnessv1.Pair, s State) string {
 	switch {
 	case p.GetAsOf().GetStale():
@@ -107,7 +106,7 @@ func mark(p *witnessv1.Pair, s State) string {
 	}
 }
 
-// hostCell names a host, with "!" if it is not heard.
+// hostCell names a host, with "!" if it is unreachable.
 func (v View) hostCell(p *witnessv1.Pair, name string) table.Cell {
 	if p.GetAsOf().GetStale() || host(p, name).GetFresh() {
 		return table.Cell{Text: name}
@@ -115,7 +114,7 @@ func (v View) hostCell(p *witnessv1.Pair, name string) table.Cell {
 	return table.Cell{Text: name, Mark: " !", Style: table.Bad}
 }
 
-// oldest is the age of the older report: what is shown is at least as new as this.
+// oldest formats the age of the older of the two hosts' reports.
 func oldest(p *witnessv1.Pair) string {
 	if len(p.GetHosts()) == 0 {
 		return "-"
@@ -130,10 +129,10 @@ func oldest(p *witnessv1.Pair) string {
 	return Duration(age)
 }
 
-// summary counts the pairs by state, the worst first.
+// summary counts the pairs in each state, worst first.
 func (v View) summary(pairs []*witnessv1.Pair) string {
 	if len(pairs) == 0 {
-		return cmp.Or(v.NoPairs, "no pairs; make one with: witnessctl pair create")
+		return cmp.Or(v.NoPairs, "no pairs; create one with: witnessctl pair create")
 	}
 	count := map[string]int{}
 	level := map[string]Level{}
@@ -163,36 +162,36 @@ func counted(pairs int) string {
 	return fmt.Sprintf("%d pairs", pairs)
 }
 
-// Line tells a pair in one line, for a log rather than a screen.
+// Line describes a pair in one line, for logs.
 func Line(p *witnessv1.Pair) string {
 	s := StateOf(p)
-	text := fmt.Sprintf("%s: %s, primary %s, mirror %s, epoch %d, right %s, mode %s", p.GetName(), s.Word,
-		p.GetPrimary(), p.GetMirror(), p.GetEpoch(), Right(p.GetRight()), Mode(p.GetMode()))
+	text := fmt.Sprintf("%s: %s, primary %s, mirror %s, epoch %d, lease %s, mode %s", p.GetName(), s.Word,
+		p.GetPrimary(), p.GetMirror(), p.GetEpoch(), leaseRequirement(p.GetRight()), Mode(p.GetMode()))
 	if s.Note != "" {
 		text += ": " + s.Note
 	}
 	return table.Clean(text)
 }
 
-// Aftermath is Line just after a procedure. When a primary was changed the other host begins to follow only
-// then; what it complains of in these moments is how that goes, and a person has nothing to do.
+// Aftermath is like Line, but does not present the transient state just after a change of primary as a problem.
+// The new mirror reports errors until it has attached, and no action is needed.
 func Aftermath(p *witnessv1.Pair, o *witnessv1.Outcome) string {
 	switch {
 	case resuming(p, o):
-		return table.Clean(fmt.Sprintf("%s: %s stays primary and is about to serve again, in epoch %d; "+
-			"see: witnessctl pair watch %s",
+		return table.Clean(fmt.Sprintf("%s: %s stays primary and is about to accept writes again, in epoch %d; see: "+
+			"witnessctl pair watch %s",
 			p.GetName(), p.GetPrimary(), p.GetEpoch(), p.GetName()))
 	case !attaching(p, o):
 		return Line(p)
 	}
-	return table.Clean(fmt.Sprintf("%s: primary %s serves, epoch %d; the new mirror %s is being attached, "+
-		"the pair arms by itself in a few seconds", p.GetName(), p.GetPrimary(), p.GetEpoch(), p.GetMirror()))
+	return table.Clean(fmt.Sprintf("%s: primary %s accepts writes, epoch %d; the new mirror %s is being attached, "+
+		"and the pair arms automatically in a few seconds", p.GetName(), p.GetPrimary(), p.GetEpoch(), p.GetMirror()))
 }
 
-// settling is how long a new mirror or a new pair may take before it is worth a word that it has not got far.
+// settling is how long a new mirror or pair may take before its state is shown as a problem.
 const settling = 10 * time.Second
 
-// resuming says whether a primary that had stopped for a change that failed has just got its right back.
+// resuming reports whether a primary that stepped down for a failed procedure has just been re-promoted.
 func resuming(p *witnessv1.Pair, o *witnessv1.Outcome) bool {
 	primary := host(p, p.GetPrimary())
 	return !o.GetDone() && p.GetProcedure() == nil && p.GetEpoch() > o.GetProcedure().GetEpoch() &&
@@ -200,7 +199,7 @@ func resuming(p *witnessv1.Pair, o *witnessv1.Outcome) bool {
 		primary.GetFresh() && !primary.GetReport().GetServing() && primary.GetReport().GetComplaint() == ""
 }
 
-// attaching says whether all that a pair lacks after its primary was changed is time.
+// attaching reports whether a pair is only waiting for its new mirror after a change of primary.
 func attaching(p *witnessv1.Pair, o *witnessv1.Outcome) bool {
 	switch o.GetProcedure().GetKind() {
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_SWITCHOVER, witnessv1.ProcedureKind_PROCEDURE_KIND_FAILOVER,
@@ -208,7 +207,7 @@ func attaching(p *witnessv1.Pair, o *witnessv1.Outcome) bool {
 	default:
 		return false
 	}
-	// A slow promotion takes its time in the new epoch.
+	// A slow promotion ends long after the epoch has changed.
 	young := recent(p.GetEpochChanged(), p.GetAsOf()) || recent(o.GetEnded(), p.GetAsOf())
 	if !o.GetDone() || !young || o.GetProcedure().GetTarget() != p.GetPrimary() ||
 		p.GetStage() != witnessv1.Stage_STAGE_READY || p.GetMode() != witnessv1.Mode_MODE_AUTOMATIC ||
@@ -219,20 +218,19 @@ func attaching(p *witnessv1.Pair, o *witnessv1.Outcome) bool {
 	return !bad
 }
 
-// recent says whether a moment was just before an answer, by the clock of the node that gave it.
+// recent reports whether t is within settleTimeout of a response, by the responding node's clock.
 func recent(t *timestamppb.Timestamp, now *witnessv1.AsOf) bool {
 	return t != nil && now.GetAt() != nil && now.GetAt().AsTime().Sub(t.AsTime()) < settling
 }
 
-// Change is what of a pair's line counts as a change: not the note, whose ages and distances always change, but the
-// steps of a rejoin that it tells of.
+// Change returns a string that changes when a pair's line should be printed again. It covers rejoin steps but not
+// the note, whose ages and lag change constantly.
 func Change(p *witnessv1.Pair) string {
 	return fmt.Sprint(StateOf(p).Word, p.GetPrimary(), p.GetMirror(), p.GetEpoch(), p.GetRight(), p.GetMode(),
 		p.GetProcedure().GetStep(), stride(host(p, p.GetMirror()).GetReport().GetEngine().GetStep()))
 }
 
-// stride is what of a step is worth a line: its name, and each tenth of the way ("clone 45 % (1.2 of 2.6 GB, ...)"
-// is in the fifth).
+// stride reduces a step such as "clone 45 % (1.2 of 2.6 GB, ...)" to its name and progress in tenths.
 func stride(step string) string {
 	name, rest, _ := strings.Cut(step, " ")
 	percent, _, found := strings.Cut(rest, " %")
@@ -242,5 +240,5 @@ func stride(step string) string {
 	return name
 }
 
-// Stamp is the time at which an answer was true, by the clock of the node that gave it.
+// Stamp formats the time of a response, by the responding node's clock.
 func (v View) Stamp(a *witnessv1.AsOf) string { return v.time(a.GetAt()) }

@@ -7,7 +7,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// plannedExposure explains a pair that is exposed on purpose, with what that costs and how it ends; empty: it is not.
+// plannedExposure explains why a pair is deliberately exposed and until when, or returns "" if it is not.
 func plannedExposure(p *witnessv1.Pair) string {
 	primary := host(p, p.GetPrimary())
 	if p.GetAsOf().GetStale() || !primary.GetFresh() || !primary.GetReport().GetMirrorOptional() {
@@ -33,7 +33,7 @@ func plannedExposure(p *witnessv1.Pair) string {
 	return p.GetMirror() + " is shutting down: commits do not wait for it; no failover until it is back"
 }
 
-// drainCost says what a successful drain of hosts means for the commits of the pairs whose mirrors are there.
+// drainCost describes how a successful drain affects the pairs whose mirrors are on the drained hosts.
 func drainCost(pairs []*witnessv1.Pair) (text string) {
 	var released, waiting []string
 	for _, p := range pairs {

@@ -6,7 +6,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Mend is what can be done so that a pair would fail over again; empty: it would, or that is not known.
+// Mend returns how to restore automatic failover, or "" if it works or no remedy is known.
 func Mend(p *witnessv1.Pair) string {
 	name, mirror := p.GetName(), p.GetMirror()
 	m, e := host(p, mirror), host(p, mirror).GetReport().GetEngine()
@@ -17,7 +17,7 @@ func Mend(p *witnessv1.Pair) string {
 	case !m.GetHeard() && !host(p, p.GetPrimary()).GetHeard():
 		return "" // the witness's leader has just changed
 	case p.GetProcedure() != nil:
-		return "wait for its end: witnessctl pair watch " + name
+		return "wait for it to finish: witnessctl pair watch " + name
 	case sole && !host(p, p.GetPrimary()).GetFresh():
 		return lostPrimaryRemedy(p)
 	case p.GetMode() != witnessv1.Mode_MODE_AUTOMATIC:
@@ -25,24 +25,24 @@ func Mend(p *witnessv1.Pair) string {
 	case checkFailed(p):
 		return checkRemedy(p)
 	case !m.GetFresh():
-		return "start " + mirror + " and its agent; on that host witness-agent doctor says what keeps it from the witness"
+		return "start " + mirror + " and its agent; if they are running, run witness-agent doctor on that host"
 	case sole && (e.GetStep() != "" || e.GetFollowing()):
 		if warns := warning(p); warns != "" {
-			return "fix what may keep " + mirror + " from having everything; " + warns
+			return "fix what may keep " + mirror + " from catching up; " + warns
 		}
-		return "nothing: the pair arms by itself when " + mirror + " has everything; witnessctl pair watch " + name +
-			" shows how far it is"
+		return "wait: the pair arms automatically once " + mirror + " has caught up; witnessctl pair watch " + name +
+			" shows the progress"
 	case m.GetReport().GetComplaint() != "":
-		return "fix what " + mirror + " complains of, and the pair arms by itself: " + m.GetReport().GetComplaint()
+		return "fix the error on " + mirror + ", and the pair arms automatically: " + m.GetReport().GetComplaint()
 	case sole:
-		return "look at the log of the agent of " + mirror + ", which should make it follow"
+		return "check the agent's log on " + mirror + " to see why it is not replicating"
 	default:
 		return ""
 	}
 }
 
-// lostPrimaryRemedy is for an unreachable primary whose right is sole. No mode lets such a pair fail over by itself, so
-// resuming a paused one would not help.
+// lostPrimaryRemedy is for an unreachable standalone primary. Such a pair cannot fail over automatically in any
+// mode, so resuming it would not help.
 func lostPrimaryRemedy(p *witnessv1.Pair) string {
 	primary, m := p.GetPrimary(), host(p, p.GetMirror())
 	switch {

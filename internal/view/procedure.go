@@ -10,7 +10,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Procedure shows a procedure that is under way, or how it ended.
+// Procedure shows a running or finished procedure.
 func (v View) Procedure(s *witnessv1.ProcedureState) string {
 	q := ProcedureOf(s)
 	var b strings.Builder
@@ -29,7 +29,7 @@ func (v View) Procedure(s *witnessv1.ProcedureState) string {
 	if q.GetStarted() != nil {
 		row("started", v.since(q.GetStarted(), s.GetAsOf()))
 	}
-	row("asked by", strings.TrimSuffix(q.GetBy()+": "+q.GetReason(), ": "))
+	row("requested by", strings.TrimSuffix(q.GetBy()+": "+q.GetReason(), ": "))
 	if o := s.GetOutcome(); o != nil {
 		row("ended", v.since(o.GetEnded(), s.GetAsOf()))
 		row("outcome", OutcomeText(o))
@@ -40,7 +40,7 @@ func (v View) Procedure(s *witnessv1.ProcedureState) string {
 	return b.String()
 }
 
-// ProcedureOf is the procedure in a state, under way or ended.
+// ProcedureOf returns the procedure of a state, whether running or finished.
 func ProcedureOf(s *witnessv1.ProcedureState) *witnessv1.Procedure {
 	if q := s.GetOutcome().GetProcedure(); s.GetProcedure() == nil && q != nil {
 		return q
@@ -48,7 +48,7 @@ func ProcedureOf(s *witnessv1.ProcedureState) *witnessv1.Procedure {
 	return s.GetProcedure()
 }
 
-// StepLine tells what a procedure does now.
+// StepLine describes a procedure's current step.
 func StepLine(s *witnessv1.ProcedureState) string {
 	q := s.GetProcedure()
 	text := Step(q.GetStep()) + ": " + cmp.Or(s.GetWaitsFor(), stepMeaning(s))
@@ -58,28 +58,28 @@ func StepLine(s *witnessv1.ProcedureState) string {
 	return table.Clean(text)
 }
 
-// stepMeaning says what a step waits for, if the witness does not.
+// stepMeaning describes a step for which the witness sent no description.
 func stepMeaning(s *witnessv1.ProcedureState) string {
 	q := s.GetProcedure()
 	switch q.GetStep() {
 	case witnessv1.ProcedureStep_PROCEDURE_STEP_RELEASE:
 		return fmt.Sprintf("the primary stops and releases epoch %d", q.GetEpoch())
 	case witnessv1.ProcedureStep_PROCEDURE_STEP_WITHHOLD:
-		return "the primary's leases run out"
+		return "waiting for the primary's leases to expire"
 	case witnessv1.ProcedureStep_PROCEDURE_STEP_FENCE:
-		return "the fencing command cuts the old primary off"
+		return "the fencing command isolates the old primary"
 	case witnessv1.ProcedureStep_PROCEDURE_STEP_PROMOTE:
-		return q.GetTarget() + " becomes primary and serves"
+		return q.GetTarget() + " is being promoted"
 	case witnessv1.ProcedureStep_PROCEDURE_STEP_UNMANAGE:
-		return q.GetTarget() + " lets go of its instance"
+		return q.GetTarget() + " stops managing its instance"
 	case witnessv1.ProcedureStep_PROCEDURE_STEP_RESTART:
-		return "the database of " + q.GetTarget() + " ends and starts anew"
+		return "the database of " + q.GetTarget() + " restarts"
 	default:
 		return "a step that this version of witnessctl does not know"
 	}
 }
 
-// OutcomeText tells how a procedure ended.
+// OutcomeText describes the result of a procedure.
 func OutcomeText(o *witnessv1.Outcome) string {
 	word := "done"
 	if !o.GetDone() {
@@ -92,7 +92,7 @@ func OutcomeText(o *witnessv1.Outcome) string {
 	return table.Clean(text)
 }
 
-// Age is how long ago a procedure started when its state was read, by the leader's clock.
+// Age returns how long before the response a procedure started, by the leader's clock.
 func Age(s *witnessv1.ProcedureState) time.Duration {
 	started, at := ProcedureOf(s).GetStarted(), s.GetAsOf().GetAt()
 	if started == nil || at == nil {

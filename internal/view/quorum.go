@@ -14,7 +14,7 @@ type VoterCount struct {
 	Active int // zero unless the status is the leader's: no other node observes the voters
 	Needed int // a majority of Total
 
-	ready bool // the leader has begun to decide
+	ready bool // the leader is ready to make decisions
 }
 
 // Voters counts the voting nodes in a status. It is the one source of every screen's statement about the quorum.
@@ -33,7 +33,7 @@ func Voters(s *witnessv1.GetStatusResponse) VoterCount {
 	return c
 }
 
-// HasQuorum reports whether a ready leader has just heard from a majority of the voters.
+// HasQuorum reports whether a ready leader is in contact with a majority of the voters.
 func (c VoterCount) HasQuorum() bool { return c.ready && c.Active >= c.Needed }
 
 // MayFail returns how many more voters the witness can lose; zero without a quorum.
@@ -44,8 +44,8 @@ func (c VoterCount) MayFail() int {
 	return c.Active - c.Needed
 }
 
-// contactTimeout is how old a node's last contact may be in the status of a leader of an older release, which does not
-// report participation. A leader hears from each healthy node several times a second.
+// contactTimeout is the maximum age of a node's last contact if the leader runs an older release, which does not
+// report participation. A healthy node responds several times a second.
 const contactTimeout = time.Second
 
 // TakesPart reports whether the leader has just seen a node take part in Raft. An API that answers proves nothing.
@@ -64,35 +64,35 @@ func fromLeader(s *witnessv1.GetStatusResponse) bool {
 	return s.GetLeader() != "" && s.GetLeader() == s.GetNode()
 }
 
-// Quorum says how many more nodes may fail.
+// Quorum describes how many more nodes may fail.
 func Quorum(s *witnessv1.GetStatusResponse) table.Cell {
 	c := Voters(s)
-	text := fmt.Sprintf("%d of %d voting nodes answer, %d are needed: ", c.Active, c.Total, c.Needed)
+	text := fmt.Sprintf("%d of %d voting nodes are up, %d are needed: ", c.Active, c.Total, c.Needed)
 	if c.Total == 1 {
-		text = fmt.Sprintf("%d of 1 voting node answers, 1 is needed: ", c.Active)
+		text = fmt.Sprintf("%d of 1 voting node is up, 1 is needed: ", c.Active)
 	}
 	switch {
 	case len(RemovedFrom(s)) > 0:
 		return table.Cell{Text: table.Clean(s.GetNode()) + " is no longer a member: the quorum is unknown", Style: table.Bad}
 	case s.GetLeader() == "":
-		return table.Cell{Text: "no leader, so no quorum: nothing can be decided", Style: table.Bad}
+		return table.Cell{Text: "no leader, so no quorum: no failover is possible", Style: table.Bad}
 	case !fromLeader(s):
 		return table.Cell{Text: "the leader " + table.Clean(s.GetLeader()) + " did not answer: the quorum is unknown",
 			Style: table.Bad}
 	case c.Active < c.Needed:
-		return table.Cell{Text: text + "nothing can be decided", Style: table.Bad}
+		return table.Cell{Text: text + "no failover is possible", Style: table.Bad}
 	case !c.HasQuorum():
 		return table.Cell{Text: text + "the leader is not ready", Style: table.Warn}
 	case c.Total == 1:
-		return table.Cell{Text: text + "a single node is no protection", Style: table.Warn}
+		return table.Cell{Text: text + "a single node has no redundancy", Style: table.Warn}
 	case c.MayFail() == 0:
-		return table.Cell{Text: text + "no other may fail", Style: table.Warn}
+		return table.Cell{Text: text + "one more failure loses quorum", Style: table.Warn}
 	default:
 		return table.Cell{Text: text + fmt.Sprintf("%d may fail", c.MayFail())}
 	}
 }
 
-// absence names, for the ROLE column, why a node that runs is known not to take part in Raft; empty: it is not.
+// absence returns the ROLE of a running node that is known not to take part in Raft, and otherwise "".
 func absence(s *witnessv1.GetStatusResponse, n *witnessv1.NodeStatus) string {
 	switch p := n.GetParticipation(); {
 	case p == witnessv1.Participation_PARTICIPATION_EMPTY:
@@ -110,7 +110,7 @@ func absence(s *witnessv1.GetStatusResponse, n *witnessv1.NodeStatus) string {
 	}
 }
 
-// participationWarnings says what to do about each node that runs and does not fully take part.
+// participationWarnings returns a warning for each running node that does not fully take part.
 func participationWarnings(s *witnessv1.GetStatusResponse) []table.Cell {
 	var list []table.Cell
 	for _, n := range s.GetNodes() {

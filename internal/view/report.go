@@ -12,28 +12,28 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// DrillReport is what an auditor asks for: what was drilled in a time, what was not, and what really failed.
+// DrillReport is the output of report: the drills, undrilled pairs and real outages of a period.
 type DrillReport struct {
 	From       time.Time `json:"from"`
 	Until      time.Time `json:"until"`
 	Drills     []Drilled `json:"drills"`
-	NotDrilled []string  `json:"not_drilled"` // pairs without a drill that came to its end
-	// Outages are the failovers and other outages that nobody had planned.
+	NotDrilled []string  `json:"not_drilled"` // pairs without a completed drill
+	// Outages are the unplanned failovers and outages.
 	Outages []Incident `json:"outages"`
 }
 
-// Drilled is one drill and what it has measured.
+// Drilled holds the measurements of one drill.
 type Drilled struct {
 	Pair   string    `json:"pair"`
 	Ended  time.Time `json:"ended"`
 	Result string    `json:"result"` // met, missed, rows lost, not finished
-	By     string    `json:"by"`     // empty: the pair's weekly window
+	By     string    `json:"by"`     // empty for a scheduled drill
 	Detail string    `json:"detail"`
 	Event  uint64    `json:"event"`
 	Hash   string    `json:"hash"` // of the event, in the chain
 
 	Degree   string `json:"degree"`
-	Reason   string `json:"reason"`    // why it ended before its time, for programs; empty: it did not
+	Reason   string `json:"reason"`    // reason code if the drill was aborted
 	OutageMs int64  `json:"outage_ms"` // when the mirror took over
 	HomeMs   int64  `json:"home_outage_ms"`
 	Rows     int64  `json:"rows"`
@@ -46,21 +46,21 @@ type Drilled struct {
 	RPOMet   bool   `json:"rpo_met"`
 }
 
-// ParseQuarter reads 2026Q4; without a text it is the quarter of now. Both ends are in UTC, the second is not part of
-// it.
+// ParseQuarter parses a quarter such as 2026Q4; "" means the quarter of now. The bounds are in UTC, and until is
+// exclusive.
 func ParseQuarter(text string, now time.Time) (from, until time.Time, err error) {
 	year, quarter := now.UTC().Year(), (int(now.UTC().Month())+2)/3
 	if text != "" {
 		n, err := fmt.Sscanf(strings.ToUpper(text), "%4dQ%1d", &year, &quarter)
 		if err != nil || n != 2 || len(text) != len("2026Q4") || year < 1970 || quarter < 1 || quarter > 4 {
-			return from, until, fmt.Errorf("%q is no quarter: write it as in 2026Q4", text)
+			return from, until, fmt.Errorf("%q is not a quarter: use the form 2026Q4", text)
 		}
 	}
 	from = time.Date(year, time.Month(3*quarter-2), 1, 0, 0, 0, 0, time.UTC)
 	return from, from.AddDate(0, 3, 0), nil
 }
 
-// DrillReportOf reads the drills of a time out of the history. A pair that was made later was nobody's to try.
+// DrillReportOf builds the report of a period from the history. Pairs created later do not count as undrilled.
 func DrillReportOf(from, until time.Time, pairs []*witnessv1.Pair, events []*witnessv1.Event) DrillReport {
 	r := DrillReport{From: from, Until: until, Drills: []Drilled{}, NotDrilled: []string{}}
 	tried, later := map[string]bool{}, map[string]bool{}
@@ -88,7 +88,7 @@ func DrillReportOf(from, until time.Time, pairs []*witnessv1.Pair, events []*wit
 
 func drilled(e *witnessv1.Event) Drilled {
 	var d Drilled
-	_ = json.Unmarshal([]byte(e.GetRequest()), &d) // nothing was measured if the pair itself went
+	_ = json.Unmarshal([]byte(e.GetRequest()), &d) // there are no figures if the pair was removed
 	d.Pair, d.Ended, d.By, d.Detail = e.GetPairName(), e.GetAt().AsTime(), e.GetBy(), e.GetCause()
 	d.Event, d.Hash = e.GetSequence(), hex.EncodeToString(e.GetHash())
 	done := DrillDone(e)
@@ -106,7 +106,7 @@ func drilled(e *witnessv1.Event) Drilled {
 	return d
 }
 
-// DrillReport is the report for people.
+// DrillReport renders the report as text.
 func (v View) DrillReport(r DrillReport) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "drills from %s to %s (UTC)\n\n", r.From.Format(time.DateOnly),
@@ -143,7 +143,7 @@ func (v View) DrillReport(r DrillReport) string {
 	return b.String() + "\n" + v.paragraph(rest, "  ", table.Plain) + "\n" + v.outages(r.Outages)
 }
 
-// outages is the part of the report that lists what was no drill.
+// outages renders the report's unplanned outages.
 func (v View) outages(list []Incident) string {
 	if len(list) == 0 {
 		return "no failover or outage was recorded\n"
@@ -180,6 +180,6 @@ func (v View) outages(list []Incident) string {
 	if total == 0 {
 		sum = "an unknown time"
 	}
-	return fmt.Sprintf("failovers and outages: %d, with %s without a primary in all\n\n", len(list), sum) +
+	return fmt.Sprintf("failovers and outages: %d, without a primary for %s in total\n\n", len(list), sum) +
 		t.Render(v.Screen)
 }

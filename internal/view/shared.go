@@ -9,7 +9,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Shared tells what is set for both hosts, and how each has taken it on.
+// Shared shows the settings of pair configure, and whether each host has applied them.
 func (v View) Shared(p *witnessv1.Pair) string {
 	var b strings.Builder
 	say := func(text string, style table.Style) {
@@ -34,7 +34,7 @@ func orNothing(list []string) string {
 	return strings.Join(list, "; ")
 }
 
-// shared lists what an operator set for both hosts.
+// shared lists the settings and rules that pair configure has set.
 func shared(p *witnessv1.Pair) []string {
 	var list []string
 	for _, s := range p.GetShared().GetSettings() {
@@ -43,21 +43,21 @@ func shared(p *witnessv1.Pair) []string {
 	return slices.Concat(list, p.GetShared().GetLogins())
 }
 
-// taken is how a host has taken on what was set for both; empty if nothing ever was.
+// taken shows whether a host has applied the shared settings. It is empty if there never were any.
 func taken(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	s := h.GetReport().GetShared()
 	switch {
 	case p.GetShared() == nil:
 		return table.Cell{}
 	case len(s.GetRefused()) > 0:
-		return table.Cell{Text: "refuses " + strings.Join(s.GetRefused(), "; "), Style: table.Bad}
+		return table.Cell{Text: "rejected " + strings.Join(s.GetRefused(), "; "), Style: table.Bad}
 	case s.GetRevision() != p.GetShared().GetRevision():
-		return table.Cell{Text: "does not have it yet", Style: table.Warn}
+		return table.Cell{Text: "not applied yet", Style: table.Warn}
 	case len(s.GetWithoutEffect()) > 0:
-		text := "has it, partly without effect: " + strings.Join(s.GetWithoutEffect(), "; ")
+		text := "applied, but partly overridden: " + strings.Join(s.GetWithoutEffect(), "; ")
 		return table.Cell{Text: text, Style: table.Warn}
 	default:
-		return table.Cell{Text: "has it"}
+		return table.Cell{Text: "applied"}
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Show tells all that is known of one pair: the record, and beside it what each host reports of itself.
+// Show renders pair show --verbose: the witness's record of a pair, and each host's full report.
 func (v View) Show(p *witnessv1.Pair) string {
 	var b strings.Builder
 	s := StateOf(p)
@@ -38,18 +38,18 @@ func (v View) Show(p *witnessv1.Pair) string {
 	return b.String()
 }
 
-// title is a pair's name and the word for it.
+// title renders a pair's name and state.
 func (v View) title(p *witnessv1.Pair, s State) string {
 	return v.Screen.Paint(table.Clean(p.GetName()), table.Strong) + "  " + v.Screen.Paint(s.Word, s.Style())
 }
 
-// Fact is what is told under one name: one field, or one for each host.
+// Fact is a labeled row, with one cell or one per host.
 type Fact struct {
 	Name  string
 	Cells []table.Cell
 }
 
-// record is Record for a terminal.
+// record renders rows that have one cell each.
 func (v View) record(p *witnessv1.Pair) string {
 	t := table.Table{Columns: []table.Column{{}, {Min: 30, Wrap: true}}}
 	for _, l := range v.Record(p) {
@@ -58,7 +58,7 @@ func (v View) record(p *witnessv1.Pair) string {
 	return t.Render(v.Screen)
 }
 
-// Record is what the witness has decided.
+// Record returns the witness's record of a pair.
 func (v View) Record(p *witnessv1.Pair) []Fact {
 	now := p.GetAsOf()
 	var lines []Fact
@@ -74,16 +74,16 @@ func (v View) Record(p *witnessv1.Pair) []Fact {
 		epoch = fmt.Sprintf("%d since %s", p.GetEpoch(), v.since(p.GetEpochChanged(), now))
 	}
 	row("epoch", epoch)
-	right := Right(p.GetRight())
+	right := leaseRequirement(p.GetRight()) + " (" + Right(p.GetRight()) + ")"
 	switch {
 	case p.GetStage() != witnessv1.Stage_STAGE_READY:
 	case p.GetRight() == witnessv1.Right_RIGHT_SOLE:
-		right += ": " + p.GetPrimary() + " needs no lease, and nobody else can become primary by itself"
+		right += ": " + p.GetPrimary() + " runs standalone, and the mirror is never promoted automatically"
 	case !now.GetStale():
-		right += ": " + p.GetPrimary() + " may hold a lease of the witness for another " +
+		right += ": " + p.GetPrimary() + " may hold a lease from the witness for another " +
 			Duration(p.GetLeaseLeft().AsDuration())
 	}
-	row("right", right)
+	row("write lease", right)
 	mode := Mode(p.GetMode())
 	if p.GetPause() != nil {
 		mode += ": " + pausedBy(p)
@@ -93,15 +93,15 @@ func (v View) Record(p *witnessv1.Pair) []Fact {
 		row("lag", lagText(p))
 	}
 	row("policy", policy(p))
-	if p.GetPolicy().GetRto() != nil { // an older node knows none
+	if p.GetPolicy().GetRto() != nil { // older nodes send no targets
 		row("RTO", rto(p))
 		row("RPO", rpo(p))
 	}
 	if p.GetCost() != nil {
-		row("last cost", v.cost(p))
+		row("last outage", v.cost(p))
 	}
 	if p.GetShared() != nil {
-		row("both hosts", orNothing(shared(p)))
+		row("settings", orNothing(shared(p)))
 	}
 	row("procedure", v.procedure(p.GetProcedure(), now))
 	if d := p.GetDrill(); d != nil {
@@ -111,9 +111,9 @@ func (v View) Record(p *witnessv1.Pair) []Fact {
 		if !p.GetDrillDone() {
 			ended = "NOT finished: see witnessctl events --lasting --pair " + p.GetName()
 		}
-		row("last drill", "begun "+v.since(p.GetDrilled(), now)+", "+ended)
+		row("last drill", "started "+v.since(p.GetDrilled(), now)+", "+ended)
 	}
-	row("last", v.outcome(p.GetLast(), now))
+	row("last procedure", v.outcome(p.GetLast(), now))
 	row("changed", v.since(p.GetChanged(), now))
 	return lines
 }
@@ -125,9 +125,9 @@ func lagText(p *witnessv1.Pair) string {
 	distance := func(from, to uint64) string { return size(max(from, to)-from, member(p, p.GetPrimary()).GetEngine()) }
 	switch {
 	case !primary.GetFresh():
-		return "not known: " + silence(primary, p.GetPrimary())
+		return "unknown: " + silence(primary, p.GetPrimary())
 	case !e.GetMirrorAttached():
-		return "not known: " + p.GetMirror() + " does not replicate"
+		return "unknown: " + p.GetMirror() + " does not replicate"
 	case e.GetMirrorFlushed() == 0: // the engine has no positions
 		return Lag(p)
 	}
@@ -138,17 +138,17 @@ func lagText(p *witnessv1.Pair) string {
 	return text
 }
 
-// half names a host and its instance.
+// half names a host, its instance and its address.
 func half(p *witnessv1.Pair, name string) string {
 	m := member(p, name)
 	text := name + ", instance " + m.GetInstance()
 	if m.GetEngine() != "" {
-		text += ", " + m.GetEngine() + " at " + cmp.Or(m.GetServiceAddress(), "an address that was not announced")
+		text += ", " + m.GetEngine() + " at " + cmp.Or(m.GetServiceAddress(), "an unknown address")
 	}
 	return text
 }
 
-// Policy is the timing of a pair and its targets, as Show has them.
+// Policy shows a pair's timeouts and targets.
 func (v View) Policy(p *witnessv1.Pair) string {
 	const name = "policy  "
 	return name + table.Wrap(policy(p), v.Screen.Width, strings.Repeat(" ", len(name))) + "\n" +
@@ -171,7 +171,7 @@ func policy(p *witnessv1.Pair) string {
 
 func (v View) procedure(q *witnessv1.Procedure, now *witnessv1.AsOf) string {
 	if q == nil {
-		return "none under way"
+		return "none in progress"
 	}
 	return fmt.Sprintf("%s (%s, limit %s), started %s%s", stepText(q), q.GetId(), setting(q.GetTimeout()),
 		v.since(q.GetStarted(), now), asked(q.GetBy(), q.GetReason()))
@@ -179,7 +179,7 @@ func (v View) procedure(q *witnessv1.Procedure, now *witnessv1.AsOf) string {
 
 func (v View) outcome(o *witnessv1.Outcome, now *witnessv1.AsOf) string {
 	if o == nil {
-		return "no procedure so far"
+		return "none"
 	}
 	q := o.GetProcedure()
 	done := "done"
@@ -198,18 +198,18 @@ func asked(by, reason string) string {
 	case by == "":
 		return ""
 	case reason == "":
-		return ", asked by " + by
+		return ", requested by " + by
 	default:
-		return ", asked by " + by + ": " + reason
+		return ", requested by " + by + ": " + reason
 	}
 }
 
-// verdict answers the question that everybody has.
+// verdict shows whether the pair would fail over and, if not, why and what to do.
 func (v View) verdict(p *witnessv1.Pair) string {
 	const question = "would fail over if the primary were lost now: "
 	switch {
 	case p.GetAsOf().GetStale():
-		return question + v.Screen.Paint("not known", table.Warn) + ": this answer is stale"
+		return question + v.Screen.Paint("unknown", table.Warn) + ": the data is stale"
 	case Protected(p):
 		return question + v.Screen.Paint("yes", table.Good)
 	case p.GetFailoverReady():
@@ -232,5 +232,5 @@ func (v View) verdict(p *witnessv1.Pair) string {
 	}
 }
 
-// Elapsed prints how long something has taken, in a column.
+// Elapsed formats a duration for a fixed-width column.
 func Elapsed(d time.Duration) string { return fmt.Sprintf("%7s", Duration(d)) }

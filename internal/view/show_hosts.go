@@ -10,7 +10,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// hosts is Hosts for a terminal.
+// hosts renders Hosts for a terminal.
 func (v View) hosts(p *witnessv1.Pair) string {
 	t := table.Table{Columns: []table.Column{{}}}
 	for range p.GetHosts() {
@@ -26,7 +26,7 @@ func (v View) hosts(p *witnessv1.Pair) string {
 	return t.Render(v.Screen)
 }
 
-// Hosts puts the two hosts side by side. The first line has their names, and none of its own.
+// Hosts returns both hosts' reports side by side. The first row is unlabeled and holds the host names.
 func Hosts(p *witnessv1.Pair) []Fact {
 	hosts := p.GetHosts()
 	title := Fact{}
@@ -35,7 +35,7 @@ func Hosts(p *witnessv1.Pair) []Fact {
 	}
 	lines := []Fact{title}
 	for _, line := range hostLines() {
-		said := !line.rare
+		visible := !line.rare
 		row := Fact{Name: line.name}
 		for _, h := range hosts {
 			c := table.Cell{Text: "-"}
@@ -45,24 +45,24 @@ func Hosts(p *witnessv1.Pair) []Fact {
 			if c.Text == "" {
 				c = table.Cell{Text: "-"}
 			}
-			said = said || c.Text != "-"
+			visible = visible || c.Text != "-"
 			if !h.GetFresh() && !line.always {
 				c.Style = table.Faint
 			}
 			row.Cells = append(row.Cells, c)
 		}
-		if said {
+		if visible {
 			lines = append(lines, row)
 		}
 	}
 	return lines
 }
 
-// hostTitle names a host, and says it if what is below is old.
+// hostTitle names a host, and marks a stale or missing report.
 func hostTitle(h *witnessv1.HostState) table.Cell {
 	switch {
 	case !h.GetHeard():
-		return table.Cell{Text: h.GetHost() + " ! nothing known", Style: table.Bad}
+		return table.Cell{Text: h.GetHost() + " ! no report", Style: table.Bad}
 	case !h.GetFresh():
 		return table.Cell{Text: h.GetHost() + " ! as of " + Duration(h.GetAge().AsDuration()) + " ago", Style: table.Bad}
 	default:
@@ -73,8 +73,8 @@ func hostTitle(h *witnessv1.HostState) table.Cell {
 // hostLine is one property of a host.
 type hostLine struct {
 	name   string
-	always bool // known also of a host that was never heard
-	rare   bool // most engines have nothing to say here: shown only if one does
+	always bool // does not depend on a report
+	rare   bool // shown only if a host has a value
 	cell   func(*witnessv1.Pair, *witnessv1.HostState) table.Cell
 }
 
@@ -87,30 +87,30 @@ func plain(text func(*witnessv1.PairReport) string) func(*witnessv1.Pair, *witne
 func hostLines() []hostLine {
 	return []hostLine{
 		{"recorded role", true, false, recordedRole},
-		{"arrival", true, true, missing},
-		{"place", true, true, standing},
+		{"joining", true, true, missing},
+		{"location", true, true, standing},
 		{"reported role", false, false, reportedRole},
-		{"serving", false, false, servingCell},
-		{"right lasts", false, false, rightLasts},
-		{"following", false, false, following},
+		{"accepts writes", false, false, servingCell},
+		{"write lease", false, false, rightLasts},
+		{"replicating", false, false, following},
 		{"position", false, false, func(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 			return table.Cell{Text: position(h.GetReport().GetEngine(), member(p, h.GetHost()).GetEngine())}
 		}},
 		{"commits", false, false, commits},
 		{"can be promoted", false, false, promotable},
-		{"may be lost", false, true, lossBound},
-		{"time to serve", false, true, timeToServe},
-		{"both hosts' settings", false, true, taken},
+		{"possible data loss", false, true, lossBound},
+		{"promotion time", false, true, timeToServe},
+		{"shared settings", false, true, taken},
 		{"restart pending", false, true, pending},
-		{"addresses", false, true, addresses},
-		{"doing", false, false, plain(func(r *witnessv1.PairReport) string { return r.GetEngine().GetStep() })},
+		{"virtual IPs", false, true, addresses},
+		{"current step", false, false, plain(func(r *witnessv1.PairReport) string { return r.GetEngine().GetStep() })},
 		{"fencing level", false, false, fencing},
-		{"why not stronger", false, false, plain((*witnessv1.PairReport).GetFenceNote)},
+		{"fencing note", false, false, plain((*witnessv1.PairReport).GetFenceNote)},
 		{"watchdog", false, false, plain(func(r *witnessv1.PairReport) string { return yes(r.GetWatchdog()) })},
-		{"hears partner", false, false, plain(func(r *witnessv1.PairReport) string { return yes(r.GetHearsPartner()) })},
-		{"epoch heard", false, false, epochHeard},
-		{"age", true, false, age},
-		{"complaint", false, false, func(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
+		{"partner reachable", false, false, plain(func(r *witnessv1.PairReport) string { return yes(r.GetHearsPartner()) })},
+		{"known epoch", false, false, epochHeard},
+		{"report age", true, false, age},
+		{"error", false, false, func(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 			return table.Cell{Text: h.GetReport().GetComplaint(), Style: table.Bad}
 		}},
 		{"warning", false, false, warningCodes},
@@ -161,26 +161,26 @@ func servingCell(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	if is != (h.GetHost() == p.GetPrimary()) {
 		c.Style = table.Warn
 	}
-	if !h.GetFresh() { // Its right has ended since, unless it is sole; nobody knows what its database does.
+	if !h.GetFresh() { // Any lease may have expired since, and the database's state is unknown.
 		c = table.Cell{Text: "unknown (was: " + c.Text + ")", Style: table.Warn}
 	}
 	return c
 }
 
-// rightLasts is the primary's own word on its right, and the mirror's on its promise, as of when they said it.
+// rightLasts shows the lease that the primary held, or that the mirror had granted, at the time of its report.
 func rightLasts(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	r := h.GetReport()
 	left := r.GetServesFor().AsDuration()
-	said := ", said " + Duration(h.GetAge().AsDuration()) + " ago"
+	asOf := ", as of " + Duration(h.GetAge().AsDuration()) + " ago"
 	switch {
 	case r.GetServing() && left < 0:
-		return table.Cell{Text: "no end (sole)" + said}
+		return table.Cell{Text: "not needed" + asOf}
 	case r.GetServing():
-		return table.Cell{Text: Duration(left) + said}
+		return table.Cell{Text: Duration(left) + asOf}
 	case h.GetHost() != p.GetPrimary() && r.GetPromise().AsDuration() > 0:
-		return table.Cell{Text: "none, promised for " + Duration(r.GetPromise().AsDuration()) + said}
+		return table.Cell{Text: "granted to the primary for " + Duration(r.GetPromise().AsDuration()) + asOf}
 	default:
-		return table.Cell{Text: "none" + said}
+		return table.Cell{Text: "none" + asOf}
 	}
 }
 
@@ -201,11 +201,23 @@ func commits(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	case h.GetHost() != p.GetPrimary():
 		return table.Cell{}
 	case e.GetCommits() == commitsHeld:
-		return table.Cell{Text: "held for the mirror"}
+		return table.Cell{Text: commitMode(e)}
 	case e.GetMirrorAttached():
-		return table.Cell{Text: e.GetCommits() + ", mirror " + Lag(p), Style: table.Warn}
+		return table.Cell{Text: commitMode(e) + ", lag " + Lag(p), Style: table.Warn}
 	default:
-		return table.Cell{Text: e.GetCommits() + ", no mirror attached", Style: table.Warn}
+		return table.Cell{Text: commitMode(e) + ", no mirror attached", Style: table.Warn}
+	}
+}
+
+// commitMode translates the primary's commit state to the usual replication terms.
+func commitMode(e *witnessv1.EngineState) string {
+	switch e.GetCommits() {
+	case commitsHeld:
+		return "synchronous"
+	case "alone":
+		return "asynchronous"
+	default:
+		return "commit mode unknown"
 	}
 }
 
@@ -226,7 +238,7 @@ const (
 	fenceEngine = "engine"
 )
 
-// needsAgent says whether a host is fenced by its agent alone: whatever ends the agent then ends the fence too.
+// needsAgent reports whether a host's fence depends on its agent, and so fails with it.
 func needsAgent(r *witnessv1.PairReport) bool {
 	level := r.GetFenceLevel()
 	return (level == fenceNone || level == fenceEngine) && !r.GetWatchdog()
@@ -240,8 +252,8 @@ func fencing(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	return table.Cell{Text: level}
 }
 
-// FenceWarnings names the hosts whose fence needs the agent: only one that does not ends a right by itself. A level is
-// told once.
+// FenceWarnings returns one warning per fencing level that depends on the agent. Such a fence does not enforce an
+// expired lease if the agent fails.
 func FenceWarnings(p *witnessv1.Pair) []string {
 	hosts := map[string][]string{}
 	for _, h := range p.GetHosts() {
@@ -255,8 +267,8 @@ func FenceWarnings(p *witnessv1.Pair) []string {
 		if len(on) > 1 {
 			verb, where = "fence", "either host"
 		}
-		texts = append(texts, strings.Join(on, " and ")+" "+verb+` at level "engine" without a watchdog: a killed or `+
-			"frozen agent does not fence, so one primary at a time (G1) is not promised if that happens on "+where)
+		texts = append(texts, strings.Join(on, " and ")+" "+verb+" at level \"engine\" without a watchdog: split brain "+
+			"(G1) is possible if the agent is killed or frozen on "+where)
 	}
 	if on := hosts[fenceNone]; len(on) > 0 {
 		verb, whose := "reports", "its agent"
@@ -264,12 +276,12 @@ func FenceWarnings(p *witnessv1.Pair) []string {
 			verb, whose = "report", "either agent"
 		}
 		texts = append(texts, strings.Join(on, " and ")+" "+verb+
-			" no fence: one primary at a time (G1) is not promised if "+whose+" fails")
+			" no fence: split brain (G1) is possible if "+whose+" fails")
 	}
 	return texts
 }
 
-// addresses are the virtual ones that the host has, and what keeps others from it.
+// addresses lists a host's virtual IP addresses and their errors.
 func addresses(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	var c table.Cell
 	var texts []string
@@ -290,7 +302,7 @@ func epochHeard(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	if !r.GetFileKnown() {
 		return table.Cell{Text: "none: no epoch file", Style: table.Warn}
 	}
-	c := table.Cell{Text: fmt.Sprintf("%d of %s", r.GetEpoch(), r.GetEpochPrimary())}
+	c := table.Cell{Text: fmt.Sprintf("%d, primary %s", r.GetEpoch(), r.GetEpochPrimary())}
 	if r.GetReleased() == r.GetEpoch() && r.GetReleased() > 0 {
 		c.Text += ", released"
 	}
@@ -303,9 +315,9 @@ func epochHeard(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 func age(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	switch {
 	case !h.GetHeard():
-		return table.Cell{Text: "not heard by this leader", Style: table.Bad}
+		return table.Cell{Text: "no report to this leader", Style: table.Bad}
 	case !h.GetFresh():
-		return table.Cell{Text: Duration(h.GetAge().AsDuration()) + ", older than a lease", Style: table.Bad}
+		return table.Cell{Text: Duration(h.GetAge().AsDuration()) + ", overdue", Style: table.Bad}
 	default:
 		return table.Cell{Text: Duration(h.GetAge().AsDuration())}
 	}
@@ -314,9 +326,9 @@ func age(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 func agent(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	a := h.GetAgent()
 	if a == nil {
-		return table.Cell{Text: "no session", Style: table.Warn}
+		return table.Cell{Text: "not connected", Style: table.Warn}
 	}
-	text := cmp.Or(a.GetVersion(), "version not said")
+	text := cmp.Or(a.GetVersion(), "unknown version")
 	if a.GetHttpAddress() != "" {
 		text += ", http " + a.GetHttpAddress()
 	}

@@ -6,14 +6,14 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Since is when the state of a pair began, by the clock of the node that answered. The zero time: the answer does not
-// say, and who has watched the pair may know.
+// Since returns when a pair entered its state, by the responding node's clock. It returns the zero time if the
+// response does not show that.
 func Since(p *witnessv1.Pair) time.Time {
 	at := p.GetAsOf().GetAt().AsTime()
 	switch s := StateOf(p); {
 	case p.GetProcedure() != nil:
 		return p.GetProcedure().GetStarted().AsTime()
-	case s.Word == "primary silent":
+	case s.Word == "primary unreachable":
 		return lastHeard(host(p, p.GetPrimary()), at)
 	case p.GetStage() != witnessv1.Stage_STAGE_READY, p.GetPause() != nil, s.Word == "exposed":
 		return p.GetChanged().AsTime()
@@ -24,7 +24,7 @@ func Since(p *witnessv1.Pair) time.Time {
 	}
 }
 
-// lastHeard is when a silent host was heard last.
+// lastHeard returns when an unreachable host last reported, or else the zero time.
 func lastHeard(h *witnessv1.HostState, at time.Time) time.Time {
 	if !h.GetHeard() || h.GetFresh() {
 		return time.Time{}

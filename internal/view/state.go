@@ -11,27 +11,26 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Level is how much a state wants a person.
+// Level is the severity of a state.
 type Level int
 
 // The levels, worst first.
 const (
-	Split     Level = iota // both hosts say that they serve
-	Outage                 // nobody is known to serve
-	Problem                // no automatic failover if something breaks now, or one that would do harm
-	Attention              // somebody's doing, or on its way
+	Split     Level = iota // both hosts accept writes
+	Outage                 // no host is known to accept writes
+	Problem                // automatic failover is unavailable, or would do harm
+	Attention              // deliberate, transient, or only a warning
 	Fine
 )
 
-// State is the one word for a pair, and why it is not "armed".
+// State is the name and severity of a pair's state, with an explanation unless all is well.
 type State struct {
 	Word  string
 	Level Level
 	Note  string
 }
 
-// StateOf finds the word for a pair: the worst that is known of it. Of a stale answer only the record is
-// known, and the word speaks of the record.
+// StateOf returns the most serious known condition of a pair. For a stale response it describes only the record.
 func StateOf(p *witnessv1.Pair) State {
 	s := stateOf(p)
 	// A copy of a host is named in every state, and first, because lists cut long notes.
@@ -65,13 +64,13 @@ func stateOf(p *witnessv1.Pair) State {
 			return s
 		}
 		silent := unheard(p)
-		if silent != "" && recent(p.GetChanged(), p.GetAsOf()) { // agents learn of a pair with their next heartbeat
+		if silent != "" && recent(p.GetChanged(), p.GetAsOf()) { // agents learn of a new pair with their next heartbeat
 			silent = "just created; waiting for both agents"
 		}
 		return State{"forming", Attention,
-			cmp.Or(complaint(p), silent, p.GetFailoverBlocked().GetDetail(), "waits for both agents")}
+			cmp.Or(complaint(p), silent, p.GetFailoverBlocked().GetDetail(), "waiting for both agents")}
 	case witnessv1.Stage_STAGE_RESTORED:
-		return State{"restored", Problem, cmp.Or(unheard(p), "waits for the epoch files of both agents")}
+		return State{"restored", Problem, cmp.Or(unheard(p), "waiting for the epoch files of both agents")}
 	case witnessv1.Stage_STAGE_REMOVED:
 		return State{"removed", Attention, p.GetLast().GetDetail()}
 	default:
@@ -87,7 +86,7 @@ func stateOf(p *witnessv1.Pair) State {
 	return recorded(p)
 }
 
-// watching: its agents only look at what somebody else decides about.
+// watching returns the state of a pair whose agents only monitor it, and whether p is such a pair.
 func watching(p *witnessv1.Pair) (State, bool) {
 	for _, h := range p.GetHosts() {
 		if !h.GetReport().GetEngine().GetWatched() {
@@ -103,30 +102,31 @@ func watching(p *witnessv1.Pair) (State, bool) {
 	return State{"watched", Fine, ""}, true
 }
 
-// serving looks at what the hosts report: does exactly the recorded primary serve?
+// serving returns a state and true unless the recorded primary is the only host that accepts writes. A running
+// procedure explains a missing primary, but not a second one.
 func serving(p *witnessv1.Pair) (State, bool) {
 	primary, mirror := host(p, p.GetPrimary()), host(p, p.GetMirror())
 	switch {
 	case primary.GetReport().GetServing() && servesUnasked(p, mirror):
-		return State{"TWO PRIMARIES", Split, mirror.GetHost() + " reports that it serves as well"}, true
+		return State{"TWO PRIMARIES", Split, mirror.GetHost() + " also reports that it accepts writes"}, true
 	case p.GetProcedure() != nil:
 		return State{}, false
 	case !primary.GetFresh():
-		return State{"primary silent", Outage, silence(primary, p.GetPrimary()) + because(p)}, true
+		return State{"primary unreachable", Outage, silence(primary, p.GetPrimary()) + because(p)}, true
 	case !primary.GetReport().GetServing() && p.GetEpoch() == 1 && recent(p.GetEpochChanged(), p.GetAsOf()) &&
 		primary.GetReport().GetComplaint() == "":
-		return State{"forming", Attention, p.GetPrimary() + " begins to serve"}, true
+		return State{"forming", Attention, p.GetPrimary() + " is starting to accept writes"}, true
 	case !primary.GetReport().GetServing():
 		return State{"no primary serving", Outage,
 			cmp.Or(primary.GetReport().GetComplaint(), primary.GetReport().GetEngine().GetStep(),
-				p.GetPrimary()+" is heard and lets no client write")}, true
+				p.GetPrimary()+" is reporting, but accepts no writes")}, true
 	default:
 		return State{}, false
 	}
 }
 
-// servesUnasked: the mirror has said so since the present epoch began, so it is no report that was
-// overtaken by the change of primary.
+// servesUnasked considers only a report from the current epoch. An older one may be from the time when that host
+// was primary.
 func servesUnasked(p *witnessv1.Pair, mirror *witnessv1.HostState) bool {
 	if !mirror.GetFresh() || !mirror.GetReport().GetServing() || p.GetEpochChanged() == nil {
 		return false
@@ -135,7 +135,7 @@ func servesUnasked(p *witnessv1.Pair, mirror *witnessv1.HostState) bool {
 	return mirror.GetAge().AsDuration() < epochAge-time.Second
 }
 
-// recorded is the word for what the record says, with what keeps an armed pair from failing over.
+// recorded derives the state from the record and, for an armed pair, from its blockers and warnings.
 func recorded(p *witnessv1.Pair) State {
 	stale := p.GetAsOf().GetStale()
 	switch {
@@ -190,10 +190,10 @@ func stepText(q *witnessv1.Procedure) string {
 }
 
 func pausedBy(p *witnessv1.Pair) string {
-	return cmp.Or(p.GetPause().GetReason(), "no reason given") + " (" + cmp.Or(p.GetPause().GetBy(), "nobody") + ")"
+	return cmp.Or(p.GetPause().GetReason(), "no reason given") + " (" + cmp.Or(p.GetPause().GetBy(), "unknown user") + ")"
 }
 
-// host is what is known of one host; of an unknown one, nothing.
+// host returns a host's state, or nil.
 func host(p *witnessv1.Pair, name string) *witnessv1.HostState {
 	for _, h := range p.GetHosts() {
 		if h.GetHost() == name {
@@ -212,7 +212,7 @@ func member(p *witnessv1.Pair, name string) *witnessv1.Member {
 	return nil
 }
 
-// complaint is what a host says that keeps it from its part.
+// complaint returns the first error that a host reports, or "".
 func complaint(p *witnessv1.Pair) string {
 	for _, h := range p.GetHosts() {
 		if c := h.GetReport().GetComplaint(); c != "" {
@@ -231,7 +231,7 @@ func unheard(p *witnessv1.Pair) string {
 	return ""
 }
 
-// because is what holds a failover up.
+// because returns a clause that explains what blocks a failover, or "".
 func because(p *witnessv1.Pair) string {
 	if p.GetFailoverReady() || p.GetFailoverBlocked() == nil || checkFailed(p) {
 		return ""
@@ -241,27 +241,27 @@ func because(p *witnessv1.Pair) string {
 
 const reasonNotAutomatic = "MODE_NOT_AUTOMATIC"
 
-// Blocked says what keeps a pair from failing over.
+// Blocked describes what prevents a failover.
 func Blocked(p *witnessv1.Pair) string {
 	b := p.GetFailoverBlocked()
 	if b.GetReason() == reasonNotAutomatic && p.GetMode() == witnessv1.Mode_MODE_MANUAL {
-		return "the pair is paused" // a node of an earlier release has other words
+		return "the pair is paused" // older nodes word this differently
 	}
 	return cmp.Or(b.GetDetail(), b.GetReason(), "the witness gives no reason")
 }
 
-// Serves says whether the recorded primary lets clients write.
+// Serves reports whether the recorded primary accepts writes.
 func Serves(p *witnessv1.Pair) bool {
 	h := host(p, p.GetPrimary())
 	return h.GetFresh() && h.GetReport().GetServing() && h.GetReport().GetEpoch() == p.GetEpoch()
 }
 
-// checkFailed says that a pair is not ready only because of a readiness check: a failover would still be attempted.
+// checkFailed reports whether only a readiness check has failed. A failover would still be attempted.
 func checkFailed(p *witnessv1.Pair) bool {
 	return p.GetFailoverBlocked().GetReason() == "READINESS_CHECK_FAILED"
 }
 
-// mirrorTrouble says why a primary is exposed.
+// mirrorTrouble explains why a pair has no synchronous standby.
 func mirrorTrouble(p *witnessv1.Pair) string {
 	if p.GetAsOf().GetStale() {
 		return ""
@@ -270,10 +270,10 @@ func mirrorTrouble(p *witnessv1.Pair) string {
 	e := m.GetReport().GetEngine()
 	switch {
 	case m.GetFresh() && e.GetStep() != "":
-		// What is being done about a complaint says more than the complaint, which stays until it has helped.
+		// The recovery step is more informative than the error, which remains until the step succeeds.
 		text := p.GetMirror() + ": " + e.GetStep()
 		if before := m.GetReport().GetComplaint(); before != "" {
-			text += "; before: " + before
+			text += "; last error: " + before
 		}
 		return text
 	case complaint(p) != "":
@@ -281,16 +281,16 @@ func mirrorTrouble(p *witnessv1.Pair) string {
 	case !m.GetFresh():
 		return silence(m, p.GetMirror())
 	case !e.GetFollowing():
-		return p.GetMirror() + " receives no changes"
+		return p.GetMirror() + " is not replicating"
 	}
 	lag := Lag(p)
-	if lag[0] >= '0' && lag[0] <= '9' { // a distance, and no word
-		return p.GetMirror() + " follows, and is behind by " + lag
+	if lag[0] >= '0' && lag[0] <= '9' { // a size rather than a state
+		return p.GetMirror() + " is replicating, and lags by " + lag
 	}
-	return p.GetMirror() + " follows: " + lag
+	return p.GetMirror() + " is replicating: " + lag
 }
 
-// Lag says how far the mirror is behind, by the primary's own word.
+// Lag formats the replication lag that the primary reports, for a table column.
 func Lag(p *witnessv1.Pair) string {
 	h := host(p, p.GetPrimary())
 	e := h.GetReport().GetEngine()
@@ -310,7 +310,7 @@ func Lag(p *witnessv1.Pair) string {
 
 const commitsHeld = "held"
 
-// Style is how a state looks.
+// Style returns the style of a state.
 func (s State) Style() table.Style {
 	switch s.Level {
 	case Fine:
@@ -322,20 +322,20 @@ func (s State) Style() table.Style {
 	}
 }
 
-// Loss says what a forced failover may lose, as far as that is known.
+// Loss describes what a forced failover may lose.
 func Loss(p *witnessv1.Pair) string {
 	h := host(p, p.GetPrimary())
 	if p.GetRight() == witnessv1.Right_RIGHT_LEASED {
-		return p.GetMirror() + " has every acknowledged commit: the right is leased"
+		return p.GetMirror() + " has every acknowledged commit: replication is synchronous"
 	}
 	text := fmt.Sprintf("commits of %s that %s lacks may be lost: ", p.GetPrimary(), p.GetMirror())
-	for _, name := range []string{p.GetPrimary(), p.GetMirror()} { // the distance takes both ends
+	for _, name := range []string{p.GetPrimary(), p.GetMirror()} { // the lag needs both positions
 		if h := host(p, name); !h.GetHeard() {
-			return text + "how many is not known, " + silence(h, name)
+			return text + "the amount is unknown, because " + silence(h, name)
 		}
 	}
 	e, m := h.GetReport().GetEngine(), host(p, p.GetMirror()).GetReport().GetEngine()
 	behind := max(e.GetPosition(), m.GetPosition()) - m.GetPosition()
-	return text + fmt.Sprintf("%s when %s was last heard %s ago, and whatever it committed since",
+	return text + fmt.Sprintf("%s when %s last reported %s ago, plus any later commits",
 		size(behind, member(p, p.GetPrimary()).GetEngine()), p.GetPrimary(), Duration(h.GetAge().AsDuration()))
 }

@@ -12,18 +12,17 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Status shows the witness itself: its nodes, and whether it can decide. Alone is the view of a node that has
-// not asked the others.
+// Status shows the witness's nodes and quorum. alone means that s is one node's local view.
 func (v View) Status(s *witnessv1.GetStatusResponse, alone bool) string {
 	if others := RemovedFrom(s); len(others) > 0 {
-		return v.Screen.Paint(table.Clean(s.GetNode()+" is no longer a member of the witness, and cannot tell its state"),
+		return v.Screen.Paint(table.Clean(s.GetNode()+" is no longer a member of the witness, and cannot report its state"),
 			table.Warn) + "\n" + table.Clean("the other nodes when it was removed: "+strings.Join(others, ", ")) + "\n"
 	}
 	var b strings.Builder
 	leader, style := "leader "+s.GetLeader(), table.Faint
 	switch s.GetLeader() {
 	case "":
-		leader, style = "NO LEADER IS KNOWN to it", table.Bad
+		leader, style = "NO LEADER IS KNOWN", table.Bad
 	case s.GetNode():
 		leader = "the leader"
 	}
@@ -33,30 +32,32 @@ func (v View) Status(s *witnessv1.GetStatusResponse, alone bool) string {
 
 	switch {
 	case Outside(s):
-		b.WriteString(v.Screen.Paint("this node waits for node add: it is no part of a witness", table.Warn) + "\n")
+		b.WriteString(v.Screen.Paint("this node is not a member of a witness: it is waiting for node add",
+			table.Warn) + "\n")
 	case alone:
-		b.WriteString("the view of one node, which has not asked the others whether they answer\n")
+		b.WriteString("this is one node's local view; the other nodes were not contacted\n")
 	default:
 		b.WriteString(v.quorum(s) + "\n")
 	}
 	if s.GetLeader() != "" && !s.GetReady() {
-		b.WriteString(v.Screen.Paint("not ready: the leader has not answered agents in its term yet", table.Warn) + "\n")
+		b.WriteString(v.Screen.Paint("not ready: the new leader is not serving agents yet", table.Warn) + "\n")
 	}
 	b.WriteString(v.versions(s) + v.sentences(ToMend(s)) + v.backupLine(s) + Log(s) + "\n")
 	return b.String()
 }
 
-// Log says how far the node that answered has come.
+// Log describes the responding node's pair count, Raft log position and generation.
 func Log(s *witnessv1.GetStatusResponse) string {
 	generation := "never restored"
 	if s.GetGeneration() > 0 {
 		generation = fmt.Sprintf("restored, generation %d", s.GetGeneration())
 	}
-	return fmt.Sprintf("%s, log at %d of %d, %s", counted(int(s.GetPairs())), s.GetAppliedIndex(), s.GetCommitIndex(),
+	return fmt.Sprintf("%s, Raft log applied to %d of %d, %s",
+		counted(int(s.GetPairs())), s.GetAppliedIndex(), s.GetCommitIndex(),
 		generation)
 }
 
-// versions says what the nodes that answer were built from: once, for they should be alike except during an upgrade.
+// versions renders Versions for a terminal.
 func (v View) versions(s *witnessv1.GetStatusResponse) string {
 	c := Versions(s)
 	if c.Text == "" {
@@ -65,12 +66,13 @@ func (v View) versions(s *witnessv1.GetStatusResponse) string {
 	return v.Screen.Paint(table.Wrap(c.Text, v.Screen.Width, ""), c.Style) + "\n"
 }
 
-// Versions is what versions tells; empty: no node answers.
+// Versions groups the reachable nodes by version, which should differ only during an upgrade. It is empty if no
+// node is reachable.
 func Versions(s *witnessv1.GetStatusResponse) table.Cell {
 	var versions []string
 	nodes := map[string][]string{}
 	for _, n := range s.GetNodes() {
-		if version := cmp.Or(n.GetVersion(), "a version that it does not say"); n.GetReachable() {
+		if version := cmp.Or(n.GetVersion(), "an unknown version"); n.GetReachable() {
 			if nodes[version] == nil {
 				versions = append(versions, version)
 			}
@@ -95,13 +97,13 @@ func Versions(s *witnessv1.GetStatusResponse) table.Cell {
 }
 
 const (
-	// expiresSoon is when a node's certificate needs a person, if the node is of a release that does not say.
+	// expiresSoon is how long before expiry to warn if an older node sends no renewal time.
 	expiresSoon = 30 * 24 * time.Hour
-	// namedHosts is how many hosts are named whose certificates want attention.
+	// namedHosts limits the hosts that a certificate warning names.
 	namedHosts = 5
 )
 
-// renewBy is when a node's certificate should have been replaced.
+// renewBy returns when a node's certificate is due for renewal.
 func renewBy(n *witnessv1.NodeStatus) time.Time {
 	if by := n.GetCertificateRenewBy(); by != nil {
 		return by.AsTime()
@@ -109,7 +111,7 @@ func renewBy(n *witnessv1.NodeStatus) time.Time {
 	return n.GetCertificateExpires().AsTime().Add(-expiresSoon)
 }
 
-// sentences puts each in a line.
+// sentences renders one cell per line.
 func (v View) sentences(list []table.Cell) string {
 	var b strings.Builder
 	for _, c := range list {
@@ -118,12 +120,12 @@ func (v View) sentences(list []table.Cell) string {
 	return b.String()
 }
 
-// ToMend says what about the nodes wants a person, a sentence each.
+// ToMend returns all warnings about the witness.
 func ToMend(s *witnessv1.GetStatusResponse) []table.Cell {
 	return slices.Concat(participationWarnings(s), caWarnings(s), certificates(s), backupFailures(s), sharedPlaces(s))
 }
 
-// certificates says what somebody must do about the certificates of nodes and hosts, a sentence each.
+// certificates returns the warnings about TLS and the certificates of nodes and hosts.
 func certificates(s *witnessv1.GetStatusResponse) []table.Cell {
 	var list []table.Cell
 	say := func(style table.Style, text string) {
@@ -131,47 +133,47 @@ func certificates(s *witnessv1.GetStatusResponse) []table.Cell {
 	}
 	for _, n := range s.GetNodes() {
 		if n.GetInsecure() && !n.GetReachable() {
-			say(table.Bad, "INSECURE: "+n.GetId()+" speaks no TLS, and the others do not hear it: was it started with "+
-				"--insecure?")
+			say(table.Bad, "INSECURE: "+n.GetId()+" does not use TLS, so the other nodes cannot reach it: was it started "+
+				"with --insecure?")
 			continue
 		}
 		if n.GetInsecure() {
-			say(table.Bad, "INSECURE: "+n.GetId()+" was started with --insecure and obeys anybody who reaches it")
+			say(table.Bad, "INSECURE: "+n.GetId()+" was started with --insecure and accepts unauthenticated requests")
 			continue
 		}
 		if trouble := n.GetCertificateTrouble(); trouble != "" {
-			say(table.Bad, "certificate files of "+n.GetId()+" are not in order: "+trouble)
+			say(table.Bad, "certificate files of "+n.GetId()+" have a problem: "+trouble)
 		}
 		if n.GetCertificateSuperseded() {
-			say(table.Warn, "a change of authority is under way, and "+n.GetId()+" still has a certificate of the old one")
+			say(table.Warn, "a CA rotation is in progress, and "+n.GetId()+" still has a certificate from the old CA")
 		}
 		switch left := n.GetCertificateExpires().AsTime().Sub(s.GetAt().AsTime()); {
 		case n.GetCertificateExpires() == nil, expiresWithCA(s, n):
 		case left <= 0:
-			say(table.Bad, "the certificate of "+n.GetId()+" has expired: it can make no new connection")
+			say(table.Bad, "the certificate of "+n.GetId()+" has expired: new connections fail")
 		case s.GetAt().AsTime().After(renewBy(n)):
 			say(table.Warn, "the certificate of "+n.GetId()+" expires in "+Duration(left))
 		}
 	}
 	if hosts := s.GetCertWarnings(); len(hosts) > 0 {
-		say(table.Warn, "certificates of hosts want attention (witnessctl pair show says why): "+few(hosts, namedHosts))
+		say(table.Warn, "hosts with certificate warnings (see witnessctl pair show): "+few(hosts, namedHosts))
 	}
 	return list
 }
 
-// Witness is the witness itself in one line, as Status has it, for whoever looks at a pair; empty if it was not told.
+// Witness summarizes the witness's status for pair show. It returns "" if s is nil.
 func (v View) Witness(s *witnessv1.GetStatusResponse) string {
 	if s == nil {
 		return ""
 	}
-	leader := "led by " + s.GetLeader()
+	leader := "leader " + s.GetLeader()
 	if s.GetLeader() == "" {
 		leader = v.Screen.Paint("NO LEADER IS KNOWN to "+table.Clean(s.GetNode()), table.Bad)
 	}
 	return "witness: " + leader + "; " + v.quorum(s) + "\n" + v.sentences(sharedPlaces(s))
 }
 
-// Outside says whether an answer is that of a node that is no part of a witness: not yet, or no more.
+// Outside reports whether the responding node is not yet, or no longer, a member of a witness.
 func Outside(s *witnessv1.GetStatusResponse) bool {
 	return s.GetLeader() == "" && !slices.ContainsFunc(s.GetNodes(), func(n *witnessv1.NodeStatus) bool {
 		// An empty node that knows other nodes is listed in their configuration, and needs no node add.
@@ -199,7 +201,7 @@ func RemovedFrom(s *witnessv1.GetStatusResponse) []string {
 	return others
 }
 
-// quorum is Quorum for a terminal.
+// quorum renders Quorum for a terminal.
 func (v View) quorum(s *witnessv1.GetStatusResponse) string {
 	c := Quorum(s)
 	return v.Screen.Paint(c.Text, c.Style)
@@ -238,7 +240,7 @@ func Nodes(s *witnessv1.GetStatusResponse, alone bool) table.Table {
 			row[5].Text = strconv.FormatUint(uint64(n.GetSessions()), 10)
 			row[6].Text = Duration(n.GetUptime().AsDuration())
 		case alone:
-			row[3].Text = "not asked"
+			row[3].Text = "not queried"
 		case TakesPart(s, n):
 			row[0], row[2] = table.Cell{Text: "!", Style: table.Warn}, table.Cell{Text: "no API", Style: table.Warn}
 		default:
@@ -256,7 +258,7 @@ func Nodes(s *witnessv1.GetStatusResponse, alone bool) table.Table {
 	return t
 }
 
-// behind is how many log entries a node lacks; "-" if there is no leader's log to compare with.
+// behind formats how many log entries a node lacks, or "-" if there is no leader to compare with.
 func behind(s *witnessv1.GetStatusResponse, n *witnessv1.NodeStatus) string {
 	if s.GetLeader() == "" || n.GetParticipation() == witnessv1.Participation_PARTICIPATION_OTHER_WITNESS {
 		return "-"
@@ -269,13 +271,13 @@ func behind(s *witnessv1.GetStatusResponse, n *witnessv1.NodeStatus) string {
 	return strconv.FormatUint(newest-min(newest, n.GetAppliedIndex()), 10)
 }
 
-// contact is how long ago the leader heard from a node.
+// contact formats the time since a node last responded to the leader.
 func contact(n *witnessv1.NodeStatus) string {
 	switch {
 	case n.GetLeader():
 		return "-"
 	case n.GetLastContact() == nil && n.GetReachable():
-		return "answers"
+		return "reachable"
 	case n.GetLastContact() == nil:
 		return "no answer"
 	default:
@@ -283,10 +285,10 @@ func contact(n *witnessv1.NodeStatus) string {
 	}
 }
 
-// scarce is how much room a node's log and its next snapshot must never lack.
+// scarce is the space, in bytes, that a node needs for its Raft log and next snapshot.
 const scarce = 1 << 30
 
-// Disks says of each node that answers how much room its disk has, and how fast the disks take a change.
+// Disks shows the free disk space of each reachable node, and the leader's commit latency.
 func Disks(s *witnessv1.GetStatusResponse) []table.Cell {
 	var list []table.Cell
 	for _, n := range s.GetNodes() {
@@ -298,7 +300,7 @@ func Disks(s *witnessv1.GetStatusResponse) []table.Cell {
 			c.Style = table.Bad
 		}
 		if took := n.GetCommitTime(); took != nil && n.GetLeader() {
-			c.Text += fmt.Sprintf("; its last change was on the disks of a majority after %v",
+			c.Text += fmt.Sprintf("; the last Raft commit took %v",
 				took.AsDuration().Round(100*time.Microsecond))
 		}
 		list = append(list, c)

@@ -7,14 +7,14 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// rto is how long clients may be without a primary, and would be if it were lost now.
+// rto compares the estimated write downtime of a failover with the RTO.
 func rto(p *witnessv1.Pair) string {
 	e, target := p.GetEstimate(), p.GetPolicy().GetRto()
 	return "target " + target.AsDuration().String() + estimated(target, e.GetOutage(), e.GetOutageOpen(),
 		e != nil, "a failover now would take about ")
 }
 
-// rpo is how much time's worth of commits may be lost, and would be.
+// rpo compares the estimated data loss of a failover with the RPO.
 func rpo(p *witnessv1.Pair) string {
 	e, target := p.GetEstimate(), p.GetPolicy().GetRpo()
 	if e != nil && e.GetLoss().AsDuration() == 0 && e.GetLossOpen() == "" {
@@ -42,7 +42,7 @@ func estimated(target, guess *durationpb.Duration, open string, known bool, woul
 	return text
 }
 
-// targets are the lines of rto and rpo.
+// targets renders the RTO and RPO lines.
 func (v View) targets(p *witnessv1.Pair) string {
 	if p.GetEstimate() == nil {
 		return ""
@@ -50,7 +50,7 @@ func (v View) targets(p *witnessv1.Pair) string {
 	return v.paragraph("RTO "+rto(p), "", table.Plain) + v.paragraph("RPO "+rpo(p), "", table.Plain)
 }
 
-// cost is what the last change of primary or outage has cost.
+// cost describes the last change of primary or outage, and its impact.
 func (v View) cost(p *witnessv1.Pair) string {
 	c := p.GetCost()
 	what := Kind(c.GetKind()) + " to " + c.GetTo()
@@ -61,22 +61,22 @@ func (v View) cost(p *witnessv1.Pair) string {
 }
 
 func lost(c *witnessv1.Cost, engine string) string {
-	text := "at most the commits of " + Duration(c.GetLoss().AsDuration()) + " lost"
+	text := "at most " + Duration(c.GetLoss().AsDuration()) + " of commits lost"
 	switch {
 	case c.GetLoss().AsDuration() == 0 && !c.GetLossMore():
 		return "nothing lost"
 	case c.GetLoss().AsDuration() == 0:
 		text = "an unknown number of commits lost"
 	case c.GetLossMore():
-		text = "the commits of more than " + Duration(c.GetLoss().AsDuration()) + " lost"
+		text = "more than " + Duration(c.GetLoss().AsDuration()) + " of commits lost"
 	}
 	if c.GetLog() > 0 {
-		text += " (" + size(c.GetLog(), engine) + " of log)"
+		text += " (" + size(c.GetLog(), engine) + " not replicated)"
 	}
 	return text
 }
 
-// Toll is what the last change of primary or outage has cost clients.
+// Toll describes the downtime and data loss of the last change of primary or outage.
 func Toll(p *witnessv1.Pair) string {
 	c, text := p.GetCost(), ""
 	if c.GetOutageMore() {
@@ -84,7 +84,7 @@ func Toll(p *witnessv1.Pair) string {
 	}
 	text += Duration(c.GetOutage().AsDuration()) + " without a primary"
 	if !c.GetServed() {
-		text += " before it, and " + c.GetTo() + " does not serve yet"
+		text += " before it, and " + c.GetTo() + " accepts no writes yet"
 	}
 	return text + ", " + lost(c, member(p, c.GetTo()).GetEngine())
 }

@@ -11,7 +11,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// TestTargets says in one line each what a failover would cost, as far as that is known.
+// TestTargets checks the RTO and RPO lines for each kind of estimate.
 func TestTargets(t *testing.T) {
 	long, short := durationpb.New(7*time.Minute), durationpb.New(4*time.Second)
 	for _, test := range []struct {

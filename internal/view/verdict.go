@@ -10,7 +10,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Protected reports whether a pair is known to serve now, and to survive the loss of either host.
+// Protected reports whether a pair is known to accept writes now, and to survive the loss of either host.
 func Protected(p *witnessv1.Pair) bool {
 	if next := p.GetNextFault(); next != nil {
 		return !Unserved(next)
@@ -18,23 +18,23 @@ func Protected(p *witnessv1.Pair) bool {
 	return p.GetFailoverReady() && Serves(p) && p.GetDrill() == nil // a node of an earlier release
 }
 
-// Unprotected says why a pair is not [Protected]; empty: it is.
+// Unprotected explains why a pair is not [Protected], or returns "" if it is.
 func Unprotected(p *witnessv1.Pair) string {
 	switch {
 	case Protected(p):
 		return ""
 	case p.GetAsOf().GetStale():
-		return "this answer is stale"
+		return "the data is stale"
 	case !p.GetFailoverReady():
 		return Blocked(p)
 	case p.GetNextFault() == nil && Serves(p):
-		return "a drill is under way"
+		return "a drill is in progress"
 	}
-	return cmp.Or(p.GetNextFault().GetDetail(), p.GetPrimary()+" is not known to serve")
+	return cmp.Or(p.GetNextFault().GetDetail(), p.GetPrimary()+" is not known to accept writes")
 }
 
-// RebootRisks lists what speaks against a reboot of hosts, given all pairs and the predictions for the loss of the
-// hosts; empty: every pair that is on them would keep serving, and the witness would keep its quorum.
+// RebootRisks lists the reasons not to reboot hosts, given all pairs and the predictions for losing those hosts.
+// It is empty if all their pairs would stay up and the witness would keep its quorum.
 func RebootRisks(hosts []string, pairs []*witnessv1.Pair, lost *witnessv1.ListPredictionsResponse) []string {
 	var primaries, risks []string
 	if lost.GetVotersLeft() < lost.GetVotersNeeded() {
@@ -60,7 +60,7 @@ func RebootRisks(hosts []string, pairs []*witnessv1.Pair, lost *witnessv1.ListPr
 	return risks
 }
 
-// Reboot tells whether hosts may be rebooted; risks are those of [RebootRisks].
+// Reboot shows whether hosts can be rebooted, given the result of [RebootRisks].
 func (v View) Reboot(hosts []string, pairs []*witnessv1.Pair, risks []string) string {
 	where := few(hosts, manyAlike)
 	if len(risks) > 0 {
@@ -76,7 +76,7 @@ func (v View) Reboot(hosts []string, pairs []*witnessv1.Pair, risks []string) st
 	return v.paragraph(text, "", table.Good) + v.paragraph(undrain, "", table.Plain)
 }
 
-// stillDrained tells which hosts stay drained although a reboot is not safe; empty: none does.
+// stillDrained names the hosts that stay drained although a reboot is not safe, or returns "".
 func (v View) stillDrained(hosts []string, pairs []*witnessv1.Pair) string {
 	var names []string
 	for _, h := range HostsOf(pairs, nil) {

@@ -260,7 +260,7 @@ func TestStatusVersions(t *testing.T) {
 	status("DIFFERENT VERSIONS: w1 runs v1.2.3 (0123456789ab); w2 runs v1.2.4 (ba9876543210, modified)")
 }
 
-// TestStatusCertificates: a node with two troubles has both said.
+// TestStatusCertificates checks that both problems of a node are shown.
 func TestStatusCertificates(t *testing.T) {
 	node := func(trouble string, left time.Duration) *witnessv1.NodeStatus {
 		return &witnessv1.NodeStatus{Id: "w1", CertificateTrouble: trouble, CertificateExpires: nodetest.Ago(-left)}
@@ -348,7 +348,7 @@ func TestEvent(t *testing.T) {
 	}
 }
 
-// TestEventNamesWhom: a change of no pair says of which host or node it was, whatever else somebody wrote there.
+// TestEventNamesWhom checks that an audit event shows its host or node, and no other request text.
 func TestEventNamesWhom(t *testing.T) {
 	for request, want := range map[string]string{
 		`{"host":"db1","valid":"3600s"}`:                          "OK, host db1 (asked by user ann)",
@@ -423,7 +423,7 @@ func TestLoss(t *testing.T) {
 	}
 }
 
-// TestChangeOfStep: a rejoin is told step by step and tenth by tenth, not at every second.
+// TestChangeOfStep checks that a rejoin is printed once per step and per tenth of its progress.
 func TestChangeOfStep(t *testing.T) {
 	at := func(step string) *witnessv1.Pair {
 		return nodetest.Pair("sales", nodetest.Exposed, func(p *witnessv1.Pair) {
@@ -451,7 +451,7 @@ func TestChangeOfStep(t *testing.T) {
 	}
 }
 
-// TestRemedies: a command to copy stays in one piece, however narrow the screen, and says where it belongs.
+// TestRemedies checks that a command is never wrapped, and that its host is named.
 func TestRemedies(t *testing.T) {
 	long := "sed -i -e '" + strings.Repeat("host app app samenet ", 9) + "' pg_hba.conf"
 	for want, w := range map[string]*witnessv1.Warning{

@@ -19,10 +19,10 @@ type Remark struct {
 	Code     string
 }
 
-// Critical says whether a failover would fail, lose acknowledged data or lock clients out.
+// Critical reports whether a failover would fail, lose acknowledged data or lock clients out.
 func (m Remark) Critical() bool { return m.Severity == witnessv1.Severity_SEVERITY_CRITICAL }
 
-// Label is the severity in a word.
+// Label returns the name of the severity.
 func (m Remark) Label() string {
 	switch m.Severity {
 	case witnessv1.Severity_SEVERITY_CRITICAL:
@@ -34,7 +34,7 @@ func (m Remark) Label() string {
 	}
 }
 
-// Style is how the severity looks.
+// Style returns the style of the severity.
 func (m Remark) Style() table.Style {
 	if m.Critical() {
 		return table.Bad
@@ -42,7 +42,7 @@ func (m Remark) Style() table.Style {
 	return table.Warn
 }
 
-// Remarks are the warnings of the hosts that are reporting, the most severe first.
+// Remarks formats the warnings of the reachable hosts, most severe first.
 func Remarks(p *witnessv1.Pair) []Remark {
 	var list []Remark
 	for _, w := range warnings(p) {
@@ -65,7 +65,7 @@ func Remarks(p *witnessv1.Pair) []Remark {
 	return list
 }
 
-// warnings are those of the hosts that are reporting, the most severe first.
+// warnings returns the warnings of the reachable hosts, most severe first.
 func warnings(p *witnessv1.Pair) []*witnessv1.Warning {
 	var list []*witnessv1.Warning
 	for _, h := range p.GetHosts() {
@@ -96,7 +96,7 @@ func Critical(p *witnessv1.Pair) string {
 	return ""
 }
 
-// warning is the most severe warning of a pair with its host's name; "" if it has none.
+// warning returns a pair's most severe warning with its host's name, or "".
 func warning(p *witnessv1.Pair) string {
 	if list := warnings(p); len(list) > 0 {
 		return list[0].GetHost() + ": " + list[0].GetText()
@@ -104,16 +104,16 @@ func warning(p *witnessv1.Pair) string {
 	return ""
 }
 
-// Beforehand is what to know before a host becomes primary: its warnings, and how long it takes to serve. Empty if
-// there is nothing.
+// Beforehand shows the warnings and expected promotion time of a host that is about to become primary, if there
+// are any.
 func (v View) Beforehand(p *witnessv1.Pair, target string) string {
 	name := cmp.Or(target, p.GetMirror())
 	text := v.remarks(p, func(m Remark) bool { return m.Host == name })
 	if text != "" {
-		text = v.paragraph(name+" warns, and would be primary:", "", table.Warn) + text
+		text = v.paragraph(name+" would become primary, and has warnings:", "", table.Warn) + text
 	}
 	if d := host(p, name).GetReport().GetEngine().GetServeIn().AsDuration(); d > 0 {
-		text += v.paragraph(name+" would serve about "+Duration(d)+" after it was made primary", "", table.Plain)
+		text += v.paragraph(name+" would accept writes about "+Duration(d)+" after its promotion", "", table.Plain)
 	}
 	return text
 }
@@ -147,7 +147,7 @@ func (v View) remarks(p *witnessv1.Pair, wanted func(Remark) bool) string {
 	return b.String()
 }
 
-// toCopy gives a command a line to itself, however narrow the screen: a break would become part of it.
+// toCopy puts a command on its own line and never wraps it, so that it can be copied.
 func toCopy(command string) string {
 	if command == "" {
 		return ""

@@ -9,16 +9,16 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// manyAlike is how many pairs with one fate are shown.
+// manyAlike limits lists of pairs or hosts.
 const manyAlike = 20
 
-// Unserved says whether nobody would serve a pair, as far as is known.
+// Unserved reports whether a pair would be down, or its outcome is unknown.
 func Unserved(p *witnessv1.Prediction) bool { return p.GetFate() < witnessv1.Fate_FATE_MOVES }
 
-// WhatIf says what would become of each pair, the worst first. Those that notice nothing are only counted.
+// WhatIf shows the prediction for each pair, worst first. Unaffected pairs are only counted.
 func (v View) WhatIf(m *witnessv1.ListPredictionsResponse) string {
 	t := table.Table{Columns: []table.Column{
-		{}, {Title: "PAIR", Min: 12, Good: whole}, {Title: "THEN"}, {Title: "PRIMARY", Min: 8, Good: whole},
+		{}, {Title: "PAIR", Min: 12, Good: whole}, {Title: "OUTCOME"}, {Title: "PRIMARY", Min: 8, Good: whole},
 		{Title: "AFTER", Right: true}, {Title: "WHY", Min: 16, Good: 30},
 	}}
 	count, shown := map[witnessv1.Fate]int{}, map[witnessv1.Fate]int{}
@@ -66,7 +66,7 @@ func (v View) prediction(p *witnessv1.Prediction) []table.Cell {
 	}
 }
 
-// fateText is what one pair does, or several do.
+// fateText names a predicted outcome, in singular or plural.
 func fateText(f witnessv1.Fate, pairs int) string {
 	s := "s"
 	if pairs > 1 {
@@ -76,17 +76,17 @@ func fateText(f witnessv1.Fate, pairs int) string {
 	case witnessv1.Fate_FATE_DOWN:
 		return "stay" + s + " down"
 	case witnessv1.Fate_FATE_UNKNOWN:
-		return "not known"
+		return "unknown"
 	case witnessv1.Fate_FATE_MOVES:
-		return "move" + s
+		return "fail" + s + " over"
 	case witnessv1.Fate_FATE_SERVES:
-		return "serve" + s + " on"
+		return "stay" + s + " up"
 	default:
 		return word(f.String(), "FATE_")
 	}
 }
 
-// machines names what would be lost, and says whether the nodes that are left can decide.
+// machines lists the failed machines, and whether the remaining nodes have a quorum.
 func (v View) machines(m *witnessv1.ListPredictionsResponse) string {
 	var lost []string
 	for _, name := range m.GetHosts() {
@@ -97,7 +97,7 @@ func (v View) machines(m *witnessv1.ListPredictionsResponse) string {
 	}
 	left, style := fmt.Sprintf("voting nodes: %d left, %d needed", m.GetVotersLeft(), m.GetVotersNeeded()), table.Plain
 	if m.GetVotersLeft() < m.GetVotersNeeded() {
-		left, style = left+": nothing can be decided", table.Bad
+		left, style = left+": no failover is possible", table.Bad
 	}
 	return v.paragraph("lost: "+few(lost, manyAlike), "", table.Plain) + v.paragraph(left, "", style) + "\n"
 }

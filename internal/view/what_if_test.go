@@ -52,7 +52,7 @@ func TestWhatIf(t *testing.T) {
 	}
 }
 
-// TestPlaces: who stands where, and what may be lost together.
+// TestPlaces checks that locations and shared failure domains are shown.
 func TestPlaces(t *testing.T) {
 	p := nodetest.Pair("payroll", func(p *witnessv1.Pair) {
 		p.Members[0].Place, p.Members[1].Place = []string{"rack=4", "site=north"}, []string{"rack=4", "site=north"}

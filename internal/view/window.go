@@ -11,7 +11,7 @@ import (
 
 func weekdays() []string { return []string{"mon", "tue", "wed", "thu", "fri", "sat", "sun"} }
 
-// ParseWindow reads when a pair is drilled every week, as in "sat 02:00-04:00" (UTC), or "off".
+// ParseWindow parses a weekly drill window such as "sat 02:00-04:00" (UTC), or "off".
 func ParseWindow(text string, degree witnessv1.DrillDegree) (*witnessv1.DrillWindow, error) {
 	words := strings.Fields(strings.ToLower(text))
 	if len(words) == 1 && words[0] == "off" {
@@ -25,12 +25,12 @@ func ParseWindow(text string, degree witnessv1.DrillDegree) (*witnessv1.DrillWin
 			return &witnessv1.DrillWindow{Degree: degree, Day: uint32(day + 1), From: minute(opens), To: minute(closes)}, nil
 		}
 	}
-	return nil, fmt.Errorf("%q is no weekly window: write it as in \"sat 02:00-04:00\", in UTC, or off", text)
+	return nil, fmt.Errorf("%q is not a weekly window: use the form \"sat 02:00-04:00\" (UTC), or off", text)
 }
 
 func minute(t time.Time) uint32 { return uint32(t.Hour()*60 + t.Minute()) }
 
-// Window says when a pair is drilled by itself.
+// Window formats a weekly drill window.
 func Window(w *witnessv1.DrillWindow) string {
 	day := int(w.GetDay())
 	if day < 1 || day > len(weekdays()) {

@@ -1,6 +1,6 @@
-// Package view turns what a witness answers into what people read: one word for the state of a pair, the
-// recorded and the reported side by side, and the age of everything that was reported. It is a function
-// of the messages; it asks nobody and knows no clock but the one in the answers.
+// Package view formats API responses for witnessctl and the web console, so that both use the same terms. It
+// keeps the witness's record apart from the hosts' reports, and marks stale data. Output depends only on the
+// messages: the package makes no calls and reads no clock.
 package view
 
 import (
@@ -17,16 +17,28 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// View is where and how something is shown.
+// View holds the display settings.
 type View struct {
 	Screen table.Screen
 	Zone   *time.Location
-	// NoPairs is said where there is none to show; empty: how to make one.
+	// NoPairs replaces the default text of an empty pair list.
 	NoPairs string
 }
 
-// Right names a right.
+// Right returns the API's name of a right: leased or sole.
 func Right(r witnessv1.Right) string { return word(r.String(), "RIGHT_") }
+
+// leaseRequirement describes a right by whether the primary needs a write lease.
+func leaseRequirement(r witnessv1.Right) string {
+	switch r {
+	case witnessv1.Right_RIGHT_LEASED:
+		return "needed"
+	case witnessv1.Right_RIGHT_SOLE:
+		return "none"
+	default:
+		return Right(r)
+	}
+}
 
 // Mode names a mode. Manual is what "pair pause" sets, and has the name of that state.
 func Mode(m witnessv1.Mode) string {
@@ -39,7 +51,7 @@ func Mode(m witnessv1.Mode) string {
 // Step names a step of a procedure.
 func Step(s witnessv1.ProcedureStep) string { return word(s.String(), "PROCEDURE_STEP_") }
 
-// Kind names what a procedure is.
+// Kind names a kind of procedure.
 func Kind(k witnessv1.ProcedureKind) string {
 	switch k {
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED:
@@ -55,7 +67,7 @@ func Kind(k witnessv1.ProcedureKind) string {
 	}
 }
 
-// deed names what a procedure does, with its target if it has one.
+// deed names a procedure with its target, if it has one.
 func deed(q *witnessv1.Procedure) string {
 	switch q.GetKind() {
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_UNSPECIFIED:
@@ -69,7 +81,7 @@ func deed(q *witnessv1.Procedure) string {
 	}
 }
 
-// word makes a word of an enum's name; a value that is newer than this program stays a number.
+// word converts an enum name to lower-case words. A value that is newer than this program stays a number.
 func word(name, prefix string) string {
 	return strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(name, prefix), "_", " "))
 }
@@ -100,7 +112,7 @@ func ParseRevision(text string) (uint64, error) {
 	return g<<generationShift | c, nil
 }
 
-// few are the first names of a list, and how many more there are.
+// few joins the first names of a list, and counts the rest.
 func few(names []string, many int) string {
 	text := strings.Join(names[:min(len(names), many)], ", ")
 	if more := len(names) - many; more > 0 {
@@ -109,11 +121,11 @@ func few(names []string, many int) string {
 	return text
 }
 
-// Duration prints a length as short as its reader can use it.
+// Duration formats a duration compactly, with less precision as it grows.
 func Duration(d time.Duration) string {
 	switch {
 	case d < 0:
-		return "-" + Duration(-max(d, -math.MaxInt64)) // the least of all has no opposite
+		return "-" + Duration(-max(d, -math.MaxInt64)) // MinInt64 cannot be negated
 	case d < 10*time.Second:
 		return fmt.Sprintf("%.1fs", d.Round(100*time.Millisecond).Seconds())
 	case d < time.Minute:
@@ -127,7 +139,7 @@ func Duration(d time.Duration) string {
 	}
 }
 
-// setting prints a length that somebody configured, which must not be rounded.
+// setting formats a configured duration without rounding.
 func setting(d *durationpb.Duration) string {
 	if d == nil {
 		return "-"
@@ -135,7 +147,7 @@ func setting(d *durationpb.Duration) string {
 	return d.AsDuration().String()
 }
 
-// time prints a moment.
+// time formats a timestamp in the view's zone.
 func (v View) time(t *timestamppb.Timestamp) string {
 	if t == nil {
 		return "-"
@@ -143,8 +155,7 @@ func (v View) time(t *timestamppb.Timestamp) string {
 	return t.AsTime().In(v.Zone).Format("2006-01-02 15:04:05 MST")
 }
 
-// since prints a moment and how long ago it was by the clock of the node that answered, so that the clock
-// of the reader's machine does not matter.
+// since formats a timestamp and its age by the responding node's clock, so that local clock skew does not matter.
 func (v View) since(t *timestamppb.Timestamp, now *witnessv1.AsOf) string {
 	if t == nil {
 		return "-"
@@ -156,7 +167,7 @@ func (v View) since(t *timestamppb.Timestamp, now *witnessv1.AsOf) string {
 	return fmt.Sprintf("%s (%s ago)", v.time(t), Duration(ago))
 }
 
-// size prints a distance between two positions in the log of an engine.
+// size formats the distance between two replication positions in the engine's unit.
 func size(n uint64, engine string) string {
 	if engine != enginePostgres {
 		return strconv.FormatUint(n, 10) + " entries"
@@ -174,7 +185,7 @@ func size(n uint64, engine string) string {
 
 const enginePostgres = "postgres"
 
-// position prints timeline and place in the way the engine's people know.
+// position formats a timeline and replication position in the engine's notation.
 func position(e *witnessv1.EngineState, engine string) string {
 	switch {
 	case e.GetTimeline() == 0:
@@ -186,7 +197,7 @@ func position(e *witnessv1.EngineState, engine string) string {
 	}
 }
 
-// yes or no.
+// yes formats a boolean.
 func yes(b bool) string {
 	if b {
 		return "yes"
@@ -194,7 +205,7 @@ func yes(b bool) string {
 	return "no"
 }
 
-// header says who answers and how old the answer is, so that old data is never taken for new.
+// header names the responding node and the age of its data, so that stale data is recognizable.
 func (v View) header(a *witnessv1.AsOf) string {
 	leader := "no leader is known"
 	style := table.Faint
@@ -210,7 +221,7 @@ func (v View) header(a *witnessv1.AsOf) string {
 	if !a.GetStale() {
 		return v.Screen.Paint(table.Wrap(text+"now", v.Screen.Width, ""), style)
 	}
-	text += Duration(a.GetAge().AsDuration()) + " ago. STALE: the record as this node knows it; no reports of hosts"
+	text += Duration(a.GetAge().AsDuration()) + " ago. STALE: this node's stored state, without host reports"
 	return v.Screen.Paint(table.Wrap(text, v.Screen.Width, ""), table.Bad)
 }
 

@@ -1,13 +1,11 @@
 package view
 
 import (
-	"fmt"
-
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Writer says on which host clients may write, until when, and by whose word.
+// Writer describes which host accepts writes, and who granted its lease.
 func Writer(p *witnessv1.Pair) table.Cell {
 	name, h := p.GetPrimary(), host(p, p.GetPrimary())
 	sole := p.GetRight() == witnessv1.Right_RIGHT_SOLE
@@ -15,32 +13,32 @@ func Writer(p *witnessv1.Pair) table.Cell {
 	case p.GetStage() != witnessv1.Stage_STAGE_READY:
 		return table.Cell{Text: "not decided: " + StateOf(p).Note, Style: table.Warn}
 	case !h.GetFresh() && sole:
-		return table.Cell{Text: name + " alone, without an end; but " + silence(h, name), Style: table.Bad}
+		return table.Cell{Text: name + " (standalone, no lease needed), but " + silence(h, name), Style: table.Bad}
 	case !h.GetFresh():
 		return table.Cell{
-			Text: "nobody is known to; " + silence(h, name) + ", and its right ends by itself", Style: table.Bad,
+			Text:  "unknown: " + silence(h, name) + ", and stops accepting writes when its lease expires",
+			Style: table.Bad,
 		}
 	case !h.GetReport().GetServing():
-		return table.Cell{Text: "nobody now; " + name + " is primary, and lets no client write", Style: table.Bad}
+		return table.Cell{Text: "none: " + name + " is primary, but accepts no writes", Style: table.Bad}
 	case sole:
-		return table.Cell{Text: name + ", without an end: nobody else can become primary by itself"}
+		return table.Cell{Text: name + " (standalone, no lease needed)"}
 	}
-	return table.Cell{Text: fmt.Sprintf("%s, for another %s%s", name, Duration(h.GetReport().GetServesFor().AsDuration()),
-		granted(p))}
+	return table.Cell{Text: name + granted(p)}
 }
 
-// granted says whose word the right of a primary with leases rests on.
+// granted names the sources of the primary's write lease.
 func granted(p *witnessv1.Pair) string {
 	m := host(p, p.GetMirror())
 	lease := p.GetLeaseLeft().AsDuration() > 0
 	promise := m.GetFresh() && m.GetReport().GetPromise().AsDuration() > 0
 	switch {
 	case lease && promise:
-		return ": the witness and " + p.GetMirror() + " have each granted a lease"
+		return ", with a write lease from the witness and " + p.GetMirror()
 	case lease:
-		return ": the witness has granted a lease"
+		return ", with a write lease from the witness"
 	case promise:
-		return ": " + p.GetMirror() + " has granted a lease, the witness has not"
+		return ", with a write lease from " + p.GetMirror() + " only, not from the witness"
 	default:
 		return ""
 	}

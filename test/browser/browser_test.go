@@ -40,7 +40,7 @@ type scene struct {
 	ctx      context.Context
 	address  string
 	mu       sync.Mutex
-	troubles []string // what the browser's console has said
+	troubles []string // messages of the browser's JavaScript console
 }
 
 func open(t *testing.T) *scene {
@@ -106,7 +106,7 @@ func (s *scene) run(steps ...chromedp.Action[chromedp.Void]) {
 	get(s, chromedp.Steps(steps...))
 }
 
-// get does something in the page, and returns what comes of it.
+// get runs an action in the page and returns its result.
 func get[T any](s *scene, a chromedp.Action[T]) T {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.ctx, 20*time.Second)
@@ -141,7 +141,7 @@ func (s *scene) value(expression string) string {
 
 const heading = `document.querySelector("h1").textContent`
 
-// TestConsole is one visit: what is seen at first, what happens meanwhile, and what somebody does.
+// TestConsole checks the first page load, live updates and search.
 func TestConsole(t *testing.T) {
 	s := open(t)
 	start := time.Now()
@@ -233,7 +233,7 @@ func TestKeyboard(t *testing.T) {
 	s.untroubled()
 }
 
-// TestDrain: a host is drained from its page, and how far that has come is seen without a new look.
+// TestDrain drains a host from its page, and checks that progress appears without a reload.
 func TestDrain(t *testing.T) {
 	s := open(t)
 	var left atomic.Int64
@@ -263,8 +263,8 @@ func (s *scene) untroubled() {
 	}
 }
 
-// TestPictures takes a picture of each screen, light and dark, wide and narrow, without a complaint of the browser. They
-// are kept in the directory that SCREENSHOTS names.
+// TestPictures takes screenshots of each page, light and dark, wide and narrow, and checks that the browser logs
+// no error. They are saved in the directory that SCREENSHOTS names.
 func TestPictures(t *testing.T) {
 	dir := cmp.Or(os.Getenv("SCREENSHOTS"), t.TempDir())
 	s := open(t)

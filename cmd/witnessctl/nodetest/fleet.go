@@ -16,7 +16,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Fleet is the pairs of a witness that answers whoever looks at them.
+// Fleet is the mutable set of pairs and events behind a fake witness's read methods.
 type Fleet struct {
 	mu      sync.Mutex
 	pairs   map[string]*witnessv1.Pair // by name
@@ -24,7 +24,7 @@ type Fleet struct {
 	events  []*witnessv1.Event
 }
 
-// Keeps has the witness look after pairs: it answers for them what people ask to look at.
+// Keeps installs handlers for the read methods that the console uses, backed by the given pairs.
 func (w *Witness) Keeps(pairs ...*witnessv1.Pair) *Fleet {
 	f := &Fleet{pairs: map[string]*witnessv1.Pair{}, changed: make(chan struct{})}
 	for _, p := range pairs {
@@ -61,7 +61,8 @@ func (w *Witness) Keeps(pairs ...*witnessv1.Pair) *Fleet {
 	return f
 }
 
-// Drain is the drain of a host with three pairs, of which so many have left. The next one is on its way, if any has.
+// Drain returns the drain of a host with three pairs, of which left have moved and the next is moving. With zero
+// it is a plan.
 func Drain(left int) *witnessv1.Campaign {
 	c := &witnessv1.Campaign{Id: "drain-k3x", Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN, Title: "drain of db7",
 		Hosts: []string{"db7"}, AtOnce: 4, By: "ann", Reason: "new kernel", Started: Ago(time.Minute)}
@@ -136,7 +137,7 @@ func (f *Fleet) Get(name string) *witnessv1.Pair {
 	return nil
 }
 
-// Set adds a pair, or puts it in the place of the one with its name.
+// Set adds or replaces a pair, and appends events to the history.
 func (f *Fleet) Set(p *witnessv1.Pair, events ...*witnessv1.Event) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -146,7 +147,7 @@ func (f *Fleet) Set(p *witnessv1.Pair, events ...*witnessv1.Event) {
 	f.changed = make(chan struct{})
 }
 
-// Remove takes a pair away.
+// Remove deletes a pair.
 func (f *Fleet) Remove(name string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -155,8 +156,8 @@ func (f *Fleet) Remove(name string) {
 	f.changed = make(chan struct{})
 }
 
-// Many are pairs as a large witness has them: most are well, and of the others some of each kind. Their hosts stand at
-// three sites.
+// Many returns a large fleet spread over three sites. Most pairs are healthy; a few are exposed, paused, blocked
+// or switching over.
 func Many(count int) []*witnessv1.Pair {
 	var all []*witnessv1.Pair
 	for i := range count {
@@ -177,7 +178,7 @@ func Many(count int) []*witnessv1.Pair {
 	return all
 }
 
-// At puts a pair on other hosts, each at a site of its own.
+// At moves a pair to other hosts, at two different sites.
 func At(primary, mirror string, site int) func(*witnessv1.Pair) {
 	return func(p *witnessv1.Pair) {
 		name := func(text string) string {
@@ -207,7 +208,7 @@ func At(primary, mirror string, site int) func(*witnessv1.Pair) {
 	}
 }
 
-// Explained is what a witness says of a pair when it is asked.
+// Explained returns a plausible ExplainPair response for a pair.
 func Explained(p *witnessv1.Pair) *witnessv1.ExplainPairResponse {
 	failover := &witnessv1.Verdict{
 		Question: "would " + p.GetMirror() + " take over if " + p.GetPrimary() + " were lost now?",
@@ -227,7 +228,7 @@ func Explained(p *witnessv1.Pair) *witnessv1.ExplainPairResponse {
 	return &witnessv1.ExplainPairResponse{Pair: p, Verdicts: []*witnessv1.Verdict{failover, switchover}}
 }
 
-// Status is a witness of three nodes that all answer.
+// Status returns the status of a healthy three-node witness.
 func Status() *witnessv1.GetStatusResponse {
 	s := &witnessv1.GetStatusResponse{
 		Node: "w1", Leader: "w1", Term: 7, CommitIndex: 4711, AppliedIndex: 4711, Pairs: 1, Ready: true,
@@ -244,7 +245,7 @@ func Status() *witnessv1.GetStatusResponse {
 	return s
 }
 
-// FailedOver are the events of a failover to a host, two minutes ago.
+// FailedOver returns the events of a failover to the pair's primary two minutes ago.
 func FailedOver(p *witnessv1.Pair) []*witnessv1.Event {
 	event := func(sequence uint64, ago time.Duration, kind, cause string) *witnessv1.Event {
 		return &witnessv1.Event{

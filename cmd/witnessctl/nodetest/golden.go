@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "write what is printed now into the golden files")
+var update = flag.Bool("update", false, "rewrite the golden files")
 
 // Golden compares with testdata/name, or writes it with -update.
 func Golden(t testing.TB, name, got string) {
@@ -31,5 +31,5 @@ func Golden(t testing.TB, name, got string) {
 	}
 }
 
-// Updating says whether the test run writes golden files.
+// Updating reports whether -update was given.
 func Updating() bool { return *update }

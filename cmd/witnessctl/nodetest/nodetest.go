@@ -1,6 +1,5 @@
-// Package nodetest is a witness for the tests of its clients: nodes in memory that answer what the test
-// tells them to, and that die, freeze and come back when it says so. It knows no rules; what a witness
-// would answer is the test's to say.
+// Package nodetest is a fake witness for testing clients. Its in-memory nodes return scripted responses, and can
+// be killed, frozen and restarted. It implements none of the witness's rules.
 package nodetest
 
 import (
@@ -30,10 +29,10 @@ type Call struct {
 	Request proto.Message
 }
 
-// Answer answers a call; what it sends before it returns nil is the answer, once or as a stream.
+// Answer handles a call. It calls send once for a unary method, and for each message of a stream.
 type Answer func(c Call, send func(proto.Message) error) error
 
-// Witness is the nodes of one.
+// Witness is a set of fake nodes that share their handlers.
 type Witness struct {
 	t       testing.TB
 	mu      sync.Mutex
@@ -81,7 +80,7 @@ func (w *Witness) Start(address string) {
 	w.nodes[address] = n
 }
 
-// Kill ends a node and all its connections.
+// Kill stops a node and closes its connections.
 func (w *Witness) Kill(address string) {
 	w.mu.Lock()
 	n := w.nodes[address]
@@ -93,7 +92,7 @@ func (w *Witness) Kill(address string) {
 	}
 }
 
-// Freeze lets a node accept connections and say nothing on them. Connections that are there go on.
+// Freeze makes a node accept new connections but never respond on them. Existing connections keep working.
 func (w *Witness) Freeze(address string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -116,14 +115,14 @@ func (w *Witness) Dial(ctx context.Context, address string) (net.Conn, error) {
 	}
 }
 
-// Do answers a method with a function. A method that nobody answers is not known to the nodes.
+// Do sets the handler of a method. A method without one returns Unimplemented.
 func (w *Witness) Do(method string, a Answer) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.answers[method] = a
 }
 
-// Say answers a method with messages.
+// Say makes a method return fixed messages.
 func (w *Witness) Say(method string, messages ...proto.Message) {
 	w.Do(method, func(_ Call, send func(proto.Message) error) error {
 		for _, m := range messages {
@@ -135,7 +134,7 @@ func (w *Witness) Say(method string, messages ...proto.Message) {
 	})
 }
 
-// Fail answers a method with an error.
+// Fail makes a method return an error.
 func (w *Witness) Fail(method string, err error) {
 	w.Do(method, func(Call, func(proto.Message) error) error { return err })
 }
@@ -153,7 +152,7 @@ func (w *Witness) Calls(method string) []Call {
 	return found
 }
 
-// Refusal is an error as the witness sends it.
+// Refusal builds a status error in the witness's format.
 func Refusal(code codes.Code, reason, detail, do string) error {
 	info := &errdetails.ErrorInfo{Reason: reason, Domain: "witnessd", Metadata: map[string]string{"leader": "w1"}}
 	message := detail
@@ -168,8 +167,8 @@ func Refusal(code codes.Code, reason, detail, do string) error {
 	return st.Err()
 }
 
-// register answers every method of a service. To gRPC each is a stream: one that is answered once is no
-// different on the wire.
+// register registers every method of a service as a stream. On the wire, a unary call is a stream with one
+// message.
 func (w *Witness) register(server *grpc.Server, address, service string) {
 	found, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(service))
 	if err != nil {
@@ -206,7 +205,7 @@ func (w *Witness) answer(address string, m protoreflect.MethodDescriptor, stream
 	return a(c, func(m proto.Message) error { return stream.SendMsg(m) })
 }
 
-// Answering returns how a method is answered now, to be wrapped.
+// Answering returns a method's current handler, so that a test can wrap it.
 func (w *Witness) Answering(method string) Answer {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -15,20 +15,19 @@ func Now() time.Time { return time.Date(2026, 11, 23, 12, 0, 0, 0, time.UTC) }
 // Ago is a moment before Now.
 func Ago(d time.Duration) *timestamppb.Timestamp { return timestamppb.New(Now().Add(-d)) }
 
-// AsOf is where an answer of the leader comes from.
+// AsOf returns the metadata of a current response from the leader.
 func AsOf() *witnessv1.AsOf {
 	return &witnessv1.AsOf{Node: "w2", Leader: "w1", Term: 7, Index: 4711, At: timestamppb.New(Now())}
 }
 
-// Stale is where an answer comes from that one node gave by itself.
+// Stale returns the metadata of a response from one node's local state.
 func Stale() *witnessv1.AsOf {
 	return &witnessv1.AsOf{
 		Node: "w3", Term: 6, Index: 4700, Stale: true, Age: durationpb.New(42 * time.Second), At: timestamppb.New(Now()),
 	}
 }
 
-// Pair is a pair that is well: db1 is primary, db2 its mirror, and it would fail over. The changes are made
-// to it in order.
+// Pair returns a healthy, armed pair with primary db1 and mirror db2, after applying changes in order.
 func Pair(name string, changes ...func(*witnessv1.Pair)) *witnessv1.Pair {
 	p := &witnessv1.Pair{
 		Id: name + "-0a1b2c3d", Name: name, Stage: witnessv1.Stage_STAGE_READY, Revision: 12, Epoch: 7,
@@ -88,7 +87,7 @@ func mirror() *witnessv1.HostState {
 	}
 }
 
-// Silent makes a host one that was last heard that long ago.
+// Silent marks a host as unreachable, with a last report of the given age.
 func Silent(host string, age time.Duration) func(*witnessv1.Pair) {
 	return func(p *witnessv1.Pair) {
 		for _, h := range p.GetHosts() {
@@ -99,14 +98,14 @@ func Silent(host string, age time.Duration) func(*witnessv1.Pair) {
 	}
 }
 
-// NeverHeard makes the hosts ones that this leader has not heard.
+// NeverHeard removes both hosts' reports, as after a change of leader.
 func NeverHeard(p *witnessv1.Pair) {
 	for i, h := range p.GetHosts() {
 		p.Hosts[i] = &witnessv1.HostState{Host: h.GetHost()}
 	}
 }
 
-// Blocked makes it a pair that would not fail over, for a reason.
+// Blocked blocks failover with the given reason.
 func Blocked(reason, detail string) func(*witnessv1.Pair) {
 	return func(p *witnessv1.Pair) {
 		p.FailoverReady = false
@@ -114,7 +113,7 @@ func Blocked(reason, detail string) func(*witnessv1.Pair) {
 	}
 }
 
-// Exposed lets db1 serve alone, and db2 be behind.
+// Exposed makes db1 run without a synchronous standby, with db2 lagging.
 func Exposed(p *witnessv1.Pair) {
 	p.Right = witnessv1.Right_RIGHT_SOLE
 	Blocked("EXPOSED", "right is sole: the mirror may lack acknowledged commits")(p)
@@ -129,7 +128,7 @@ func Exposed(p *witnessv1.Pair) {
 	p.GetHosts()[1].GetReport().Promise = nil
 }
 
-// Paused leaves the decisions to an operator.
+// Paused turns automatic failover off.
 func Paused(p *witnessv1.Pair) {
 	Exposed(p)
 	p.Mode = witnessv1.Mode_MODE_MANUAL
@@ -145,7 +144,7 @@ func UnderWay(kind witnessv1.ProcedureKind, step witnessv1.ProcedureStep) func(*
 	}
 }
 
-// Procedure is one that began two seconds ago.
+// Procedure returns a procedure that started two seconds ago.
 func Procedure(kind witnessv1.ProcedureKind, step witnessv1.ProcedureStep) *witnessv1.Procedure {
 	return &witnessv1.Procedure{
 		Id: "0a1b2c3d-12", Kind: kind, Step: step, Epoch: 7, Target: "db2", Timeout: durationpb.New(30 * time.Second),
@@ -153,7 +152,7 @@ func Procedure(kind witnessv1.ProcedureKind, step witnessv1.ProcedureStep) *witn
 	}
 }
 
-// Recorded leaves what one node knows by itself, which is only the record.
+// Recorded reduces a pair to the replicated record, as in a stale read.
 func Recorded(p *witnessv1.Pair) {
 	p.Hosts, p.FailoverReady, p.FailoverBlocked, p.LeaseLeft, p.AsOf = nil, false, nil, nil, Stale()
 	p.Estimate = nil

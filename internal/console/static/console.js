@@ -1,56 +1,56 @@
-// Keeps a page as new as the console is: it asks for the page again whenever the console says that something has
-// changed, and changes only what differs, so that focus, selection and open parts stay.
+// Live updates: fetches the page again whenever the console signals a change, and patches only the differences, so that
+// focus, selection and expanded sections are kept.
 "use strict";
 
 const old = document.getElementById("old");
-let source, asking, again, glance;
+let source, fetching, again, pollTimer;
 
-// Only a tab that is seen holds a connection: browsers allow six to one address. Another one looks now and then, because
-// its title says how many pairs are down.
+// Only a visible tab holds a connection, because browsers allow six per origin. A hidden tab polls, to keep the number of
+// pairs that are down current in its title.
 function listen() {
-  clearInterval(glance);
+  clearInterval(pollTimer);
   if (document.hidden) {
     source?.close();
     source = undefined;
-    glance = setInterval(refresh, 60000);
+    pollTimer = setInterval(refresh, 60000);
   } else if (!source) {
     source = new EventSource("/changes");
     source.onmessage = refresh;
     source.onerror = () => {
-      old.textContent = "The console does not answer: what is shown is old.";
+      old.textContent = "The console is not responding: the data is stale.";
     };
   }
 }
 
 async function refresh() {
-  if (asking) {
+  if (fetching) {
     again = true;
     return;
   }
-  asking = true;
+  fetching = true;
   const address = location.href;
   try {
-    const answer = await fetch(address);
-    const page = new DOMParser().parseFromString(await answer.text(), "text/html");
-    if (address === location.href && answer.headers.get("Content-Type")?.startsWith("text/html")) {
+    const response = await fetch(address);
+    const page = new DOMParser().parseFromString(await response.text(), "text/html");
+    if (address === location.href && response.headers.get("Content-Type")?.startsWith("text/html")) {
       for (const part of ["nav", "#at", "#old", "#main"]) {
-        renew(document.querySelector(part), page.querySelector(part));
+        patchElement(document.querySelector(part), page.querySelector(part));
       }
       document.title = page.title;
       document.querySelector("link[rel=icon]").href = page.querySelector("link[rel=icon]").href;
     }
   } catch {
-    old.textContent = "The console does not answer: what is shown is old.";
+    old.textContent = "The console is not responding: the data is stale.";
   }
-  asking = false;
+  fetching = false;
   if (again) {
     again = false;
     refresh();
   }
 }
 
-// renew makes one element like another, by as few changes as it can.
-function renew(now, next) {
+// patchElement updates an element to match another, with as few changes as possible.
+function patchElement(now, next) {
   if (now.isEqualNode(next)) return;
   for (const { name } of [...now.attributes]) {
     if (!next.hasAttribute(name) && name !== "open") now.removeAttribute(name);
@@ -58,18 +58,18 @@ function renew(now, next) {
   for (const { name, value } of next.attributes) {
     if (now.getAttribute(name) !== value) now.setAttribute(name, value);
   }
-  if (now.tagName === "FORM") return; // somebody may be typing there
+  if (now.tagName === "FORM") return; // the user may be typing
   const stay = new Set([...next.children].map((n) => n.id).filter(Boolean));
   let mine = now.firstChild;
   for (const child of [...next.childNodes]) {
     const same = child.id && [...now.children].find((n) => n.id === child.id);
-    // What stood before it and is gone makes room: an element that is moved would lose its focus.
+    // Remove obsolete siblings first, because moving an element would lose its focus.
     while (same && mine && mine !== same && !stay.has(mine.id)) mine = drop(mine);
     if (same && mine !== same) {
       now.insertBefore(same, mine);
-      renew(same, child);
+      patchElement(same, child);
     } else if (mine && mine.nodeName === child.nodeName && (mine.id || "") === (child.id || "")) {
-      if (child.nodeType === Node.ELEMENT_NODE) renew(mine, child);
+      if (child.nodeType === Node.ELEMENT_NODE) patchElement(mine, child);
       else if (mine.data !== child.data) mine.data = child.data;
       mine = mine.nextSibling;
     } else now.insertBefore(child, mine);
@@ -83,23 +83,23 @@ function drop(node) {
   return next;
 }
 
-// A list is searched while somebody types.
+// Search as the user types.
 const form = document.querySelector("form.search");
-let typed;
+let searchTimer;
 form?.addEventListener("input", () => {
-  clearTimeout(typed);
-  typed = setTimeout(() => {
+  clearTimeout(searchTimer);
+  searchTimer = setTimeout(() => {
     history.replaceState(null, "", form.action + "?" + new URLSearchParams(new FormData(form)));
     refresh();
   }, 100);
 });
 
-// A form that is being filled in is not changed behind its reader's back, and is sent once.
-const sure = document.querySelector("form.confirm");
-sure?.addEventListener("submit", () => {
-  sure.querySelector("button").disabled = true;
+// A confirmation page gets no live updates, and its form is submitted only once.
+const confirmForm = document.querySelector("form.confirm");
+confirmForm?.addEventListener("submit", () => {
+  confirmForm.querySelector("button").disabled = true;
 });
-if (!sure) {
+if (!confirmForm) {
   document.addEventListener("visibilitychange", listen);
   listen();
 }

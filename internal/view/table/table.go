@@ -1,6 +1,6 @@
-// Package table lays out text in columns that fit a screen: a column that may be narrowed is narrowed
-// first, then columns that may be left out are left out, and the reader is told which; names are cut last. On paper,
-// where nobody can look again on a wider screen, text is only wrapped.
+// Package table lays out text in columns that fit a screen. It first narrows flexible columns, then drops
+// optional ones with a note, and truncates names last. Output to a pipe or file is only wrapped, because its
+// reader cannot widen the screen and try again.
 package table
 
 import (
@@ -10,10 +10,10 @@ import (
 	"unicode/utf8"
 )
 
-// Style says how much a text should catch the eye.
+// Style is the emphasis or color of a text.
 type Style int
 
-// The styles, without which every text still says the same.
+// The styles. Output must be just as clear without them.
 const (
 	Plain Style = iota
 	Strong
@@ -23,7 +23,7 @@ const (
 	Bad
 )
 
-// Screen is what is written on.
+// Screen describes the output device.
 type Screen struct {
 	Width int // in characters; 0 is no limit
 	Color bool
@@ -45,35 +45,35 @@ func (s Screen) Paint(text string, style Style) string {
 // Cell is one field of a table.
 type Cell struct {
 	Text  string
-	Mark  string // behind the text, and never cut
+	Mark  string // a suffix that is never truncated
 	Style Style
 }
 
 func (c Cell) width() int { return utf8.RuneCountInString(c.Text) + utf8.RuneCountInString(c.Mark) }
 
-// Column says how a column may be made to fit.
+// Column describes a column and how it may shrink.
 type Column struct {
 	Title string
-	Right bool // numbers
+	Right bool // align right
 	Min   int  // above 0: may be narrowed to this many characters
 	Good  int  // above Min: narrowed below this only when no column can be left out any more
-	Wrap  bool // what a narrowed field does not hold goes on in the next line; otherwise it ends in "…"
+	Wrap  bool // wrap long text instead of truncating it with "…"
 	Drop  int  // above 0: may be left out, the highest first
 }
 
-// Table is rows of fields below titles. Without any title there is no line of titles.
+// Table holds columns and rows. The header line is omitted if no column has a title.
 type Table struct {
 	Columns []Column
 	Rows    [][]Cell
-	Below   []string // of each row a text in lines of their own below it; empty: none
+	Below   []string // optional text to print below each row
 }
 
 const (
 	gap   = 2       // spaces between columns
-	below = "     " // before a text below its row
+	below = "     " // indents the text below a row
 )
 
-// Render returns the table as lines that fit the screen, if that can be.
+// Render lays out the table to fit the screen as far as possible.
 func (t Table) Render(s Screen) string {
 	t = t.Clean()
 	hidden := []string(nil)
@@ -108,7 +108,7 @@ func (t Table) Render(s Screen) string {
 	return b.String()
 }
 
-// Clean returns a copy whose rows all have every column and no character that a terminal would obey.
+// Clean returns a copy in which every row has all columns and no control characters.
 func (t Table) Clean() Table {
 	rows := make([][]Cell, len(t.Rows))
 	for i, row := range t.Rows {
@@ -124,7 +124,7 @@ func (t Table) titled() bool {
 	return slices.ContainsFunc(t.Columns, func(c Column) bool { return c.Title != "" })
 }
 
-// dropped is the column to leave out next, -1 if none may be.
+// dropped returns the index of the next column to drop, or -1.
 func (t Table) dropped() int {
 	best := -1
 	for i, c := range t.Columns {
@@ -143,12 +143,11 @@ func (t Table) without(i int) Table {
 	return n
 }
 
-// good is how narrow a column may become before others are left out, least how narrow in the end; 0: not narrowed.
+// good is the limit for narrowing before columns are dropped, and minWidth the final one. Zero means fixed.
 func (c Column) good() int  { return max(c.Good, c.Min) }
 func (c Column) least() int { return c.Min }
 
-// Beside leaves the texts of the last column there as far as there is room for them beside the other columns, and puts
-// the others below their rows.
+// Beside moves the texts of the last column that do not fit the screen below their rows.
 func (t Table) Beside(s Screen) Table {
 	if s.Width <= 0 {
 		return t
@@ -169,7 +168,7 @@ func (t Table) Beside(s Screen) Table {
 	return t
 }
 
-// fit returns the width of each column, narrowed as far as it must be and floor lets it.
+// fit returns the column widths, narrowed to fit the screen but not below floor.
 func (t Table) fit(s Screen, floor func(Column) int) []int {
 	widths := make([]int, len(t.Columns))
 	for i, c := range t.Columns {
@@ -205,7 +204,7 @@ func total(widths []int) int {
 	return sum
 }
 
-// line writes one row, on several lines if a field is wrapped.
+// line writes one row, on several lines if a cell wraps.
 func (t Table) line(b *strings.Builder, s Screen, widths []int, row []Cell) {
 	fields := make([][]string, len(row))
 	height := 1
@@ -241,7 +240,7 @@ func (t Table) line(b *strings.Builder, s Screen, widths []int, row []Cell) {
 	}
 }
 
-// Cut shortens a text to a width and shows that it did.
+// Cut truncates text to a width, with an ellipsis.
 func Cut(text string, width int) string {
 	if utf8.RuneCountInString(text) <= width {
 		return text
@@ -252,7 +251,7 @@ func Cut(text string, width int) string {
 	return string([]rune(text)[:width-1]) + "…"
 }
 
-// wrap breaks a text at spaces into lines of a width; a longer word is broken where it must be.
+// wrap breaks text at spaces, and inside words that are longer than width.
 func wrap(text string, width int) []string {
 	if utf8.RuneCountInString(text) <= width || width <= 0 {
 		return []string{text}
@@ -277,7 +276,7 @@ func wrap(text string, width int) []string {
 	return append(lines, string(line))
 }
 
-// Wrap returns a text in lines of at most a width, 0 for no limit, each but the first after an indent.
+// Wrap wraps text to a width (0 for no limit), and indents all lines but the first.
 func Wrap(text string, width int, indent string) string {
 	text = Clean(text)
 	if width <= 0 {
@@ -287,7 +286,7 @@ func Wrap(text string, width int, indent string) string {
 	return strings.Join(lines, "\n"+indent)
 }
 
-// Behind returns a text that goes on in a line of which some characters are taken.
+// Behind wraps text that starts after taken characters of its first line.
 func Behind(taken int, text string, width int) string {
 	text = Clean(text)
 	if first, _, _ := strings.Cut(text, " "); width <= 0 || taken+utf8.RuneCountInString(first) > width {
@@ -296,8 +295,7 @@ func Behind(taken int, text string, width int) string {
 	return Wrap(strings.Repeat("x", taken)+text, width, "")[taken:]
 }
 
-// Clean replaces every character that a terminal would obey rather than show. What operators and agents
-// wrote elsewhere is shown here, and must not be able to move a cursor or to repaint a line.
+// Clean replaces control characters, so that text from users and agents cannot inject terminal escape sequences.
 func Clean(text string) string {
 	return strings.Map(func(r rune) rune {
 		switch {

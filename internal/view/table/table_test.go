@@ -69,7 +69,7 @@ a  b
 	}
 }
 
-// TestColor: colors change neither the width of a column nor what is said.
+// TestColor checks that colors change neither widths nor text.
 func TestColor(t *testing.T) {
 	s := sample()
 	s.Rows[0][0].Style = table.Bad

@@ -19,7 +19,7 @@ func Describe(err error) string {
 	case st == nil:
 		return err.Error()
 	case st.Code() == codes.Unimplemented:
-		return "this witness does not know the call: its version is older than that of witnessctl"
+		return "the witness does not support this call: it is older than witnessctl"
 	default:
 		return fmt.Sprintf("%s (%s)", st.Message(), st.Code())
 	}
@@ -32,7 +32,7 @@ func Remedy(err error) string {
 	case st == nil:
 		return ""
 	case st.Code() == codes.Unimplemented:
-		return "upgrade the nodes; witnessctl status says what they run"
+		return "upgrade the nodes; witnessctl status shows their versions"
 	}
 	node := ""
 	for _, detail := range st.Details() {
@@ -40,7 +40,7 @@ func Remedy(err error) string {
 			node = info.GetMetadata()["node"]
 		}
 	}
-	return "see the log of node " + cmp.Or(node, "that answered") + "; with --endpoint another one may do it"
+	return "see the log of node " + cmp.Or(node, "that answered") + ", or try another node with --endpoint"
 }
 
 // Last describes the failures behind a client's most recent retry, or returns "" if there was none.
@@ -52,7 +52,7 @@ func Last(c *client.Client) string {
 }
 
 // Retry describes a failed attempt after which another node is tried.
-func Retry(a client.Attempt) string { return a.Endpoint + " " + a.Detail + ": asking another node" }
+func Retry(a client.Attempt) string { return a.Endpoint + " " + a.Detail + ": trying another node" }
 
 // nodeFault returns the gRPC status of an error that package client has not classified, or nil.
 func nodeFault(err error) *status.Status {

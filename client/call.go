@@ -94,7 +94,7 @@ func (c *Client) NewStream(
 		context.AfterFunc(stream.Context(), func() {
 			cancelStream()
 			c.moveToBack(conn.node)
-			c.release(conn)
+			c.releaseConn(conn)
 		})
 		return nil
 	}})
@@ -116,9 +116,9 @@ func (c *Client) run(ctx context.Context, k *call) error {
 			return k.finalError(ctx, endpoints)
 		}
 		delay := retryInterval
-		if conn, err := c.acquire(ctx, u); err == nil {
-			done, err := c.attempt(ctx, k, conn, len(endpoints) > 1)
-			c.release(conn)
+		if conn, err := c.acquireConn(ctx, u); err == nil {
+			done, err := c.tryNode(ctx, k, conn, len(endpoints) > 1)
+			c.releaseConn(conn)
 			if done {
 				return err
 			}
@@ -135,8 +135,8 @@ func (c *Client) run(ctx context.Context, k *call) error {
 	}
 }
 
-// attempt sends the request to one node, and reports whether the call has its result.
-func (c *Client) attempt(ctx context.Context, k *call, conn *connection, hasOtherNodes bool) (done bool, err error) {
+// tryNode sends the request to one node, and reports whether the call has its result.
+func (c *Client) tryNode(ctx context.Context, k *call, conn *connection, hasOtherNodes bool) (done bool, err error) {
 	u, endpoint := &k.unavailable, conn.node.endpoint
 	resendable := k.readOnly || k.idempotent
 	attemptCtx := ctx
@@ -147,7 +147,7 @@ func (c *Client) attempt(ctx context.Context, k *call, conn *connection, hasOthe
 		defer cancel()
 	}
 	err = k.send(attemptCtx, conn)
-	switch kind, detail := classify(err); kind {
+	switch kind, detail := classifyError(err); kind {
 	case succeeded:
 		c.moveToFront(conn.node)
 		return true, nil
@@ -162,7 +162,7 @@ func (c *Client) attempt(ctx context.Context, k *call, conn *connection, hasOthe
 	case notProcessed:
 		remedy := noMemberRemedy(err)
 		u.NoLeader = u.NoLeader || isNoLeader(err) && remedy == ""
-		u.record(Attempt{Endpoint: endpoint, Detail: detail, Remedy: remedy})
+		u.recordAttempt(Attempt{Endpoint: endpoint, Detail: detail, Remedy: remedy})
 		c.moveToBack(conn.node)
 		if u.isPermanent(len(c.Endpoints())) {
 			return true, u
@@ -170,9 +170,9 @@ func (c *Client) attempt(ctx context.Context, k *call, conn *connection, hasOthe
 	case noResponse:
 		attempt := Attempt{Endpoint: endpoint, Detail: detail, timedOut: isTimeout(err)}
 		u.OutcomeUnknown = !k.readOnly
-		u.record(attempt)
+		u.recordAttempt(attempt)
 		if !errors.Is(ctx.Err(), context.Canceled) { // that is no fault of the node
-			c.retire(conn)
+			c.retireConn(conn)
 			c.moveToBack(conn.node)
 		}
 		if !resendable {
@@ -191,7 +191,7 @@ func (k *call) finalError(ctx context.Context, endpoints []string) error {
 	u := &k.unavailable
 	u.addMissing(endpoints)
 	if k.refusal == nil || errors.Is(ctx.Err(), context.Canceled) {
-		return u.finish(ctx)
+		return u.finalError(ctx)
 	}
 	k.refusal.OutcomeUnknown = u.OutcomeUnknown
 	return k.refusal

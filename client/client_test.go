@@ -59,8 +59,8 @@ func withClient(t *testing.T, test func(*testing.T, *fixture)) {
 	})
 }
 
-// hang is a node that never responds.
-func hang(c nodetest.Call) error {
+// blockUntilCanceled is a node that never responds.
+func blockUntilCanceled(c nodetest.Call) error {
 	<-c.Context.Done()
 	return status.FromContextError(c.Context.Err()).Err()
 }
@@ -121,8 +121,8 @@ func TestRetryOfChanges(t *testing.T) {
 		{"internal error", fail(codes.Internal, "INTERNAL"), nil, 1, codes.Internal},
 		{"leader lost", fail(codes.Unknown, "OUTCOME_UNKNOWN"), nil, 1, codes.Unknown},
 		{"connection lost", func(nodetest.Call) error { return status.Error(codes.Unavailable, "EOF") }, nil, 1, codes.Unknown},
-		{"no response", hang, nil, 1, codes.Unknown},
-		{"no response, idempotent", hang, []grpc.CallOption{client.Idempotent()}, 2, codes.OK},
+		{"no response", blockUntilCanceled, nil, 1, codes.Unknown},
+		{"no response, idempotent", blockUntilCanceled, []grpc.CallOption{client.Idempotent()}, 2, codes.OK},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			withClient(t, func(t *testing.T, f *fixture) {
@@ -164,7 +164,7 @@ func TestErrors(t *testing.T) {
 			t.Errorf("got %#v, want no leader on three nodes", err)
 		}
 
-		f.Do("GetPair", func(c nodetest.Call, _ sendFunc) error { return hang(c) })
+		f.Do("GetPair", func(c nodetest.Call, _ sendFunc) error { return blockUntilCanceled(c) })
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, cancel)
 		if err := get(ctx); !errors.Is(err, context.Canceled) || status.Code(err) != codes.Canceled {

@@ -44,9 +44,9 @@ type connection struct {
 	users int // guarded by Client.mu
 }
 
-// acquire returns a connection to the first node that accepts one, and records in u why others did not. The caller
+// acquireConn returns a connection to the first node that accepts one, and records in u why others did not. The caller
 // must release the connection.
-func (c *Client) acquire(ctx context.Context, u *UnavailableError) (*connection, error) {
+func (c *Client) acquireConn(ctx context.Context, u *UnavailableError) (*connection, error) {
 	type result struct {
 		node *node
 		conn *connection
@@ -62,7 +62,7 @@ func (c *Client) acquire(ctx context.Context, u *UnavailableError) (*connection,
 		close(results)
 		for r := range results {
 			if r.err == nil {
-				c.release(r.conn)
+				c.releaseConn(r.conn)
 			}
 		}
 	}()
@@ -116,8 +116,8 @@ func (c *Client) connect(ctx context.Context, n *node) (*connection, error) {
 		if conn.GetState() == connectivity.Ready {
 			return conn, nil
 		}
-		c.retire(conn)
-		c.release(conn)
+		c.retireConn(conn)
+		c.releaseConn(conn)
 	}
 	dialed, err := c.dial(ctx, n.endpoint)
 	if err != nil {
@@ -133,8 +133,8 @@ func (c *Client) connect(ctx context.Context, n *node) (*connection, error) {
 	return n.current, nil
 }
 
-// retire keeps new calls off a connection that the caller holds.
-func (c *Client) retire(conn *connection) {
+// retireConn keeps new calls off a connection that the caller holds.
+func (c *Client) retireConn(conn *connection) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if conn.node.current == conn {
@@ -142,7 +142,7 @@ func (c *Client) retire(conn *connection) {
 	}
 }
 
-func (c *Client) release(conn *connection) {
+func (c *Client) releaseConn(conn *connection) {
 	c.mu.Lock()
 	conn.users--
 	unused := conn.users == 0 && conn.node.current != conn && !c.closed

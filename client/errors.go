@@ -154,13 +154,13 @@ func (e *UnavailableError) isPermanent(endpoints int) bool {
 	return len(e.Attempts) == endpoints && !slices.ContainsFunc(e.Attempts, func(a Attempt) bool { return a.Remedy == "" })
 }
 
-func (e *UnavailableError) find(endpoint string) (index int, found bool) {
+func (e *UnavailableError) findAttempt(endpoint string) (index int, found bool) {
 	return slices.BinarySearchFunc(e.Attempts, endpoint,
 		func(a Attempt, endpoint string) int { return cmp.Compare(a.Endpoint, endpoint) })
 }
 
-func (e *UnavailableError) record(a Attempt) {
-	if i, found := e.find(a.Endpoint); found {
+func (e *UnavailableError) recordAttempt(a Attempt) {
+	if i, found := e.findAttempt(a.Endpoint); found {
 		e.Attempts[i] = a
 	} else {
 		e.Attempts = slices.Insert(e.Attempts, i, a)
@@ -172,21 +172,21 @@ func (e *UnavailableError) recordDialError(endpoint string, err error) {
 	if handshake, ok := errors.AsType[*handshakeError](err); ok {
 		a.Detail, a.Remedy = handshake.detail, handshake.remedy
 	}
-	e.record(a)
+	e.recordAttempt(a)
 }
 
 // addMissing lists the endpoints whose dial was abandoned because another node connected first. When there is no
 // leader, these are the nodes to look at.
 func (e *UnavailableError) addMissing(endpoints []string) {
 	for _, endpoint := range endpoints {
-		if _, found := e.find(endpoint); e.NoLeader && !found {
+		if _, found := e.findAttempt(endpoint); e.NoLeader && !found {
 			e.recordDialError(endpoint, errDialTimeout)
 		}
 	}
 }
 
-// finish returns the error of a call or watch that gives up.
-func (e *UnavailableError) finish(ctx context.Context) error {
+// finalError returns the error of a call or watch that gives up.
+func (e *UnavailableError) finalError(ctx context.Context) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return &CanceledError{OutcomeUnknown: e.OutcomeUnknown}
 	}

@@ -38,8 +38,8 @@ func runWithExampleNode(m *testing.M) error {
 	if err != nil {
 		return err
 	}
-	node, errNode := issue(ca, dir, identity.Identity{Kind: identity.Node, Name: "w1"})
-	user, errUser := issue(ca, dir, identity.Identity{Kind: identity.User, Name: "app", Role: identity.Operator})
+	node, errNode := issueCertificate(ca, dir, identity.Identity{Kind: identity.Node, Name: "w1"})
+	user, errUser := issueCertificate(ca, dir, identity.Identity{Kind: identity.User, Name: "app", Role: identity.Operator})
 	keeper, errOpen := identity.Open(node, identity.Node, nil)
 	tcp, errListen := net.Listen("tcp", "127.0.0.1:0")
 	if err := errors.Join(errNode, errUser, errOpen, errListen); err != nil {
@@ -57,7 +57,7 @@ func runWithExampleNode(m *testing.M) error {
 	return err
 }
 
-func issue(ca *authority.Authority, dir string, who identity.Identity) (identity.Files, error) {
+func issueCertificate(ca *authority.Authority, dir string, who identity.Identity) (identity.Files, error) {
 	who.Witness, dir = ca.Witness(), filepath.Join(dir, who.Name)
 	files := identity.Files{Cert: dir + "/tls.crt", Key: dir + "/tls.key", CA: dir + "/ca.crt"}
 	key, err := authority.NewKey()

@@ -52,12 +52,12 @@ func Watch[M any](ctx context.Context, c *Client, options WatchOptions, stream S
 		if options.UnavailableTimeout > 0 {
 			dialCtx, cancel = context.WithDeadline(ctx, w.lastProgress.Add(options.UnavailableTimeout))
 		}
-		conn, err := c.acquire(dialCtx, &w.unavailable)
+		conn, err := c.acquireConn(dialCtx, &w.unavailable)
 		cancel()
 		delay := retryInterval
 		if err == nil {
-			done, err := w.attempt(ctx, conn)
-			c.release(conn)
+			done, err := w.tryNode(ctx, conn)
+			c.releaseConn(conn)
 			if done {
 				return err
 			}
@@ -68,11 +68,11 @@ func Watch[M any](ctx context.Context, c *Client, options WatchOptions, stream S
 			return &w.unavailable
 		}
 		if options.UnavailableTimeout > 0 && now().Sub(w.lastProgress) >= options.UnavailableTimeout {
-			return w.unavailable.finish(ctx)
+			return w.unavailable.finalError(ctx)
 		}
 		c.setLastError(&w.unavailable)
 		if !sleep(ctx, delay) {
-			return w.unavailable.finish(ctx)
+			return w.unavailable.finalError(ctx)
 		}
 	}
 }
@@ -86,21 +86,21 @@ type watcher[M any] struct {
 	unavailable  UnavailableError // the failures since lastProgress
 }
 
-// attempt receives the stream from one node, and reports whether the watch has its result.
-func (w *watcher[M]) attempt(ctx context.Context, conn *connection) (done bool, err error) {
+// tryNode receives the stream from one node, and reports whether the watch has its result.
+func (w *watcher[M]) tryNode(ctx context.Context, conn *connection) (done bool, err error) {
 	c, u, endpoint := w.client, &w.unavailable, conn.node.endpoint
-	done, err = w.receive(ctx, conn)
-	switch kind, detail := classify(err); {
+	done, err = w.receiveMessages(ctx, conn)
+	switch kind, detail := classifyError(err); {
 	case done:
 		c.moveToFront(conn.node)
 		return true, err
 	case ctx.Err() != nil:
-		return true, u.finish(ctx)
+		return true, u.finalError(ctx)
 	case c.isClosed():
 		return true, ErrClosed
 	case errors.Is(err, errIdle):
-		u.record(Attempt{Endpoint: endpoint, Detail: "stopped responding"})
-		c.retire(conn)
+		u.recordAttempt(Attempt{Endpoint: endpoint, Detail: "stopped responding"})
+		c.retireConn(conn)
 	case kind == refused:
 		if refusal := newRefusal(err, endpoint); !refusal.isTransient() {
 			return true, refusal
@@ -109,18 +109,18 @@ func (w *watcher[M]) attempt(ctx context.Context, conn *connection) (done bool, 
 		return true, err
 	case kind == notProcessed:
 		u.NoLeader = u.NoLeader || isNoLeader(err)
-		u.record(Attempt{Endpoint: endpoint, Detail: detail})
+		u.recordAttempt(Attempt{Endpoint: endpoint, Detail: detail})
 	default:
-		u.record(Attempt{Endpoint: endpoint, Detail: detail})
+		u.recordAttempt(Attempt{Endpoint: endpoint, Detail: detail})
 		c.config.OnRetry(Attempt{Endpoint: endpoint, Detail: "ended the stream"})
-		c.retire(conn)
+		c.retireConn(conn)
 	}
 	c.moveToBack(conn.node)
 	return false, nil
 }
 
-// receive passes messages to Handle. If done is set, err is Handle's; otherwise it is why the stream ended.
-func (w *watcher[M]) receive(ctx context.Context, conn *connection) (done bool, err error) {
+// receiveMessages passes messages to Handle. If done is set, err is Handle's; otherwise it is why the stream ended.
+func (w *watcher[M]) receiveMessages(ctx context.Context, conn *connection) (done bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	idle := time.AfterFunc(w.idleTimeout, func() { cancel(errIdle) })

@@ -27,7 +27,7 @@ func TestWatchEvents(t *testing.T) {
 			if err := send(m); err != nil || c.Node == w2 {
 				return status.Error(codes.Unavailable, "lost")
 			}
-			return hang(c)
+			return blockUntilCanceled(c)
 		})
 		request := &witnessv1.WatchEventsRequest{After: new(uint64(4))}
 		var got []uint64
@@ -72,7 +72,7 @@ func TestWatchPairs(t *testing.T) {
 			case err != nil:
 				names = []string{client.ReasonOf(err).String()}
 			case len(got) == 1:
-				f.Do("WatchPairs", func(c nodetest.Call, _ sendFunc) error { return hang(c) })
+				f.Do("WatchPairs", func(c nodetest.Call, _ sendFunc) error { return blockUntilCanceled(c) })
 			case len(got) == 3:
 				f.Fail("WatchPairs", nodetest.Refusal(codes.PermissionDenied, "PERMISSION_DENIED", "no", ""))
 			}
@@ -93,7 +93,7 @@ func TestWaitProcedure(t *testing.T) {
 			if time.Now().After(end) {
 				state.Outcome = &witnessv1.Outcome{Done: true}
 			}
-			return errors.Join(send(&witnessv1.WatchProcedureResponse{State: state}), hang(c))
+			return errors.Join(send(&witnessv1.WatchProcedureResponse{State: state}), blockUntilCanceled(c))
 		})
 		if outcome, err := f.client.WaitProcedure(t.Context(), "p"); err != nil || !outcome.GetDone() {
 			t.Errorf("got %v, %v; want a successful outcome", outcome, err)

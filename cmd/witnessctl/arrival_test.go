@@ -12,7 +12,7 @@ import (
 )
 
 // withUnknownMirror makes a new pair whose agent on db1 is connected, and whose host bd2 is unknown.
-func arriving(p *witnessv1.Pair) {
+func withUnknownMirror(p *witnessv1.Pair) {
 	p.Stage, p.Epoch, p.EpochChanged, p.Changed = witnessv1.Stage_STAGE_FORMING, 0, nil, nodetest.Ago(0)
 	p.Members[1].Host, p.Mirror, p.Hosts[1].Host = "bd2", "bd2", "bd2"
 	nodetest.NeverHeard(p)
@@ -21,19 +21,19 @@ func arriving(p *witnessv1.Pair) {
 		Do: "install its agent", Similar: []string{"db2"}}
 }
 
-// TestCreateSaysWhoIsKnown checks that a misspelled host and a missing instance are reported promptly.
-func TestCreateSaysWhoIsKnown(t *testing.T) {
-	at(t, func(c *console) {
+// TestCreateReportsUnknownHost checks that a misspelled host and a missing instance are reported promptly.
+func TestCreateReportsUnknownHost(t *testing.T) {
+	withHarness(t, func(c *harness) {
 		start := time.Now()
-		c.Say("CreatePair", &witnessv1.CreatePairResponse{Created: true, Pair: nodetest.Pair("sales", arriving)})
+		c.Say("CreatePair", &witnessv1.CreatePairResponse{Created: true, Pair: nodetest.Pair("sales", withUnknownMirror)})
 		c.Do("GetPair", func(_ nodetest.Call, send func(proto.Message) error) error {
-			p := nodetest.Pair("sales", arriving)
+			p := nodetest.Pair("sales", withUnknownMirror)
 			if time.Since(start) > time.Second {
 				p.Hosts[0].Heard, p.Hosts[0].Report = true, &witnessv1.PairReport{Complaint: "db1 has no instance named mian"}
 			}
 			return send(&witnessv1.GetPairResponse{Pair: p})
 		})
-		c.golden("create-unknown", "pair create sales --host db1=mian --host bd2")
+		c.expectGolden("create-unknown", "pair create sales --host db1=mian --host bd2")
 		if c.took > 2*time.Second {
 			t.Errorf("took %v", c.took)
 		}
@@ -48,7 +48,7 @@ func TestCreateSaysWhoIsKnown(t *testing.T) {
 
 // TestCreateAgain checks that a repeated create reports how the existing pair differs.
 func TestCreateAgain(t *testing.T) {
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		c.Say("CreatePair", &witnessv1.CreatePairResponse{Pair: nodetest.Pair("sales")})
 		c.expect("pair create sales --host db1 --host db2 --primary db2", exitDone, "its primary is db1, not db2")
 		if c.run("pair create sales --host db1 --host db2"); strings.Contains(c.out.String(), "its primary is") {
@@ -57,10 +57,10 @@ func TestCreateAgain(t *testing.T) {
 	})
 }
 
-// TestExplainSaysWhoIsKnown checks that explain also reports the unknown host.
-func TestExplainSaysWhoIsKnown(t *testing.T) {
-	at(t, func(c *console) {
-		c.Say("ExplainPair", &witnessv1.ExplainPairResponse{Pair: nodetest.Pair("sales", arriving)})
+// TestExplainReportsUnknownHost checks that explain also reports the unknown host.
+func TestExplainReportsUnknownHost(t *testing.T) {
+	withHarness(t, func(c *harness) {
+		c.Say("ExplainPair", &witnessv1.ExplainPairResponse{Pair: nodetest.Pair("sales", withUnknownMirror)})
 		c.expect("pair explain sales", exitDone, "never heard of bd2", "Did you mean")
 		c.Say("ExplainPair", &witnessv1.ExplainPairResponse{Pair: nodetest.Pair("sales")})
 		if c.run("pair explain sales"); strings.Contains(c.out.String(), "instance") {

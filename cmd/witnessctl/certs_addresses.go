@@ -21,11 +21,11 @@ configuration that witnessctl witness init wrote for the node. With --address, i
 
 // nodeAddresses returns the addresses for a node's next certificate: those given, or else all that the CA's directory
 // records for the node. A plain renewal therefore never drops an address that clients rely on.
-func (c *certs) nodeAddresses(name string, given []string) ([]string, error) {
+func (c *certCommands) nodeAddresses(name string, given []string) ([]string, error) {
 	for _, address := range given {
 		if _, err := authority.ParseAddress(address); err != nil {
-			return nil, &usageError{text: err.Error(),
-				do: "give the DNS name or IP address that clients use, such as witness1.example.org or 10.0.0.1"}
+			return nil, &usageError{Text: err.Error(),
+				Remedy: "give the DNS name or IP address that clients use, such as witness1.example.org or 10.0.0.1"}
 		}
 	}
 	if len(given) > 0 {
@@ -33,9 +33,9 @@ func (c *certs) nodeAddresses(name string, given []string) ([]string, error) {
 	}
 	addresses, err := c.configuredAddresses(name)
 	if err != nil {
-		return nil, &usageError{text: err.Error(), do: "fix that file, or name the node's addresses with --address"}
+		return nil, &usageError{Text: err.Error(), Remedy: "fix that file, or name the node's addresses with --address"}
 	}
-	former, err := readCert(c.path(filepath.Join("nodes", name, fileCert)))
+	former, err := readCert(c.Path(filepath.Join("nodes", name, CertFile)))
 	if errors.Is(err, fs.ErrNotExist) {
 		return addresses, nil
 	}
@@ -48,8 +48,8 @@ func (c *certs) nodeAddresses(name string, given []string) ([]string, error) {
 // configuredAddresses returns the advertised addresses in the configuration that witness init wrote for a node, if
 // there is one. This is how a certificate of an older release, which has no addresses, gets them when it is renewed.
 // The file is searched, not decoded: only the node knows all of its keys.
-func (c *certs) configuredAddresses(name string) ([]string, error) {
-	raw, err := textfile.Read(filepath.Join(c.nodeFolder(name), nodeConfig))
+func (c *certCommands) configuredAddresses(name string) ([]string, error) {
+	raw, err := textfile.Read(filepath.Join(c.NodeDir(name), nodeConfig))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -64,8 +64,10 @@ func (c *certs) configuredAddresses(name string) ([]string, error) {
 	return addresses, nil
 }
 
-// nodeFolder returns the directory that witness init writes for a node, to be copied to /etc there.
-func (c *certs) nodeFolder(name string) string { return c.path(filepath.Join("etc", name, "witnessd")) }
+// NodeDir returns the directory that witness init writes for a node, to be copied to /etc there.
+func (c *certCommands) NodeDir(name string) string {
+	return c.Path(filepath.Join("etc", name, "witnessd"))
+}
 
 // addressesText lists the names under which gRPC clients can verify a node.
 func addressesText(addresses []string) string {

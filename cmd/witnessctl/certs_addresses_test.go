@@ -14,7 +14,7 @@ import (
 	"github.com/witnessd/witnessd/proto/identity/authority"
 )
 
-func (o office) wantAddresses(path string, want ...string) {
+func (o certFixture) wantAddresses(path string, want ...string) {
 	o.t.Helper()
 	cert, err := readCert(filepath.Join(o.dir, path))
 	if err != nil {
@@ -27,22 +27,22 @@ func (o office) wantAddresses(path string, want ...string) {
 
 // TestNodeAddresses follows a node's addresses through every way to issue or renew its certificate.
 func TestNodeAddresses(t *testing.T) {
-	o := newOffice(t)
-	o.inits("witness1.example n2=10.0.0.2 n3=[fd00::3]")
+	o := newCertFixture(t)
+	o.mustInit("witness1.example n2=10.0.0.2 n3=[fd00::3]")
 	o.wantAddresses("ca/etc/witness1/witnessd/tls/tls.crt", "witness1", "witness1.example")
 	o.wantAddresses("ca/etc/n2/witnessd/tls/tls.crt", "n2", "10.0.0.2")
 	o.wantAddresses("ca/etc/n3/witnessd/tls/tls.crt", "n3", "fd00::3")
 
 	// A certificate without the address, as older releases issued them, gets it from the node's configuration.
-	o.do("node n2 --dir @ca --renew --address n2")
+	o.mustRun("node n2 --dir @ca --renew --address n2")
 	o.wantAddresses("ca/nodes/n2/tls.crt", "n2")
-	o.do("node n2 --dir @ca --renew")
+	o.mustRun("node n2 --dir @ca --renew")
 	o.wantAddresses("ca/nodes/n2/tls.crt", "n2", "10.0.0.2")
 
-	o.do("node n4 --dir @ca --address a.example --address 10.0.0.4")
-	o.do("node n4 --dir @ca --renew")
+	o.mustRun("node n4 --dir @ca --address a.example --address 10.0.0.4")
+	o.mustRun("node n4 --dir @ca --renew")
 	o.wantAddresses("ca/nodes/n4/tls.crt", "n4", "a.example", "10.0.0.4")
-	if out := o.do("show @ca/nodes/n4/tls.crt"); !strings.Contains(out, "valid for n4, a.example, 10.0.0.4") {
+	if out := o.mustRun("show @ca/nodes/n4/tls.crt"); !strings.Contains(out, "valid for n4, a.example, 10.0.0.4") {
 		t.Errorf("certs show does not list the addresses:\n%s", out)
 	}
 
@@ -55,10 +55,10 @@ func TestNodeAddresses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o.write("request.pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: request}))
-	o.do("node n4 --dir @ca --renew --request @request.pem --address b.example")
+	o.writeFile("request.pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: request}))
+	o.mustRun("node n4 --dir @ca --renew --request @request.pem --address b.example")
 	o.wantAddresses("ca/nodes/n4/tls.crt", "n4", "b.example")
 
-	o.refuses("node n4 --dir @ca --renew --address *.example", "neither a DNS name nor an IP address")
+	o.mustFail("node n4 --dir @ca --renew --address *.example", "neither a DNS name nor an IP address")
 	o.wantAddresses("ca/nodes/n4/tls.crt", "n4", "b.example")
 }

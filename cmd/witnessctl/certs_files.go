@@ -8,26 +8,26 @@ import (
 	"path/filepath"
 )
 
-// file is a file to be written.
-type file struct {
-	path string
-	raw  []byte
-	mode os.FileMode
+// File is a file to be written.
+type File struct {
+	Path    string
+	Content []byte
+	Mode    os.FileMode
 }
 
-// create writes new files. If one exists or cannot be written, none is left behind.
-func create(files ...file) error {
+// CreateFiles writes new files. If one exists or cannot be written, none is left behind.
+func CreateFiles(files ...File) error {
 	for _, f := range files {
-		if _, err := os.Lstat(f.path); err == nil {
-			return there(f.path)
+		if _, err := os.Lstat(f.Path); err == nil {
+			return existsError(f.Path)
 		} else if !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("write: %w", err)
 		}
 	}
 	for n, f := range files {
-		if err := f.create(); err != nil {
+		if err := f.createNew(); err != nil {
 			for _, done := range files[:n] {
-				err = errors.Join(err, os.Remove(done.path))
+				err = errors.Join(err, os.Remove(done.Path))
 			}
 			return err
 		}
@@ -35,45 +35,45 @@ func create(files ...file) error {
 	return nil
 }
 
-func there(path string) error {
-	return &usageError{text: path + " already exists", do: "use another --dir, or --renew to replace the " +
+func existsError(path string) error {
+	return &usageError{Text: path + " already exists", Remedy: "use another --dir, or --renew to replace the " +
 		"certificate of a node, host or user"}
 }
 
-func (f file) create() error {
-	to, err := os.OpenFile(f.path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, f.mode)
+func (f File) createNew() error {
+	to, err := os.OpenFile(f.Path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, f.Mode)
 	if errors.Is(err, fs.ErrExist) {
-		return there(f.path)
+		return existsError(f.Path)
 	}
 	if err != nil {
 		return fmt.Errorf("write: %w", err)
 	}
-	_, err = to.Write(f.raw)
+	_, err = to.Write(f.Content)
 	if err = errors.Join(err, to.Sync(), to.Close()); err != nil {
-		return fmt.Errorf("write: %w", errors.Join(err, os.Remove(f.path)))
+		return fmt.Errorf("write: %w", errors.Join(err, os.Remove(f.Path)))
 	}
 	return nil
 }
 
-// replace replaces each file atomically and sets its mode.
-func replace(files ...file) error {
+// ReplaceFiles replaces each file atomically and sets its mode.
+func ReplaceFiles(files ...File) error {
 	for _, f := range files {
-		if err := f.replace(); err != nil {
-			return fmt.Errorf("write %s: %w", f.path, err)
+		if err := f.replaceAtomically(); err != nil {
+			return fmt.Errorf("write %s: %w", f.Path, err)
 		}
 	}
 	return nil
 }
 
-func (f file) replace() error {
-	to, err := os.CreateTemp(filepath.Dir(f.path), ".new-*")
+func (f File) replaceAtomically() error {
+	to, err := os.CreateTemp(filepath.Dir(f.Path), ".new-*")
 	if err != nil {
 		return err
 	}
-	_, err = to.Write(f.raw)
-	err = errors.Join(err, to.Chmod(f.mode), to.Sync(), to.Close())
+	_, err = to.Write(f.Content)
+	err = errors.Join(err, to.Chmod(f.Mode), to.Sync(), to.Close())
 	if err == nil {
-		err = os.Rename(to.Name(), f.path)
+		err = os.Rename(to.Name(), f.Path)
 	}
 	if err != nil {
 		return errors.Join(err, os.Remove(to.Name()))

@@ -18,7 +18,7 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-func (c *certs) revoke() *cobra.Command {
+func (c *certCommands) revokeCommand() *cobra.Command {
 	var serials []string
 	cmd := &cobra.Command{
 		Use: "revoke [FILE...]", Short: "revoke certificates",
@@ -37,11 +37,11 @@ revoked.`,
 		Args: cobra.ArbitraryArgs, // names of files
 	}
 	cmd.Flags().StringArrayVar(&serials, "serial", nil, "a certificate's serial `number`, hexadecimal (repeatable)")
-	cmd.RunE = c.does(func(_ context.Context, args []string) error {
+	cmd.RunE = c.runE(func(_ context.Context, args []string) error {
 		if len(args)+len(serials) == 0 {
 			return usagef("name the certificates' files, or their numbers with --serial")
 		}
-		a, err := c.open()
+		a, err := c.LoadCA()
 		if err != nil {
 			return err
 		}
@@ -57,7 +57,7 @@ revoked.`,
 		if err != nil {
 			return err
 		}
-		path := c.path(fileRevoked)
+		path := c.Path(CRLFile)
 		now := time.Now()
 		next, err := textfile.ReadAtMost(path, maxRevocationListSize)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -69,15 +69,15 @@ revoked.`,
 		if next, err = a.RevokeSerials(next, now, numbers...); err != nil {
 			return err
 		}
-		if err := replace(file{path, next, 0o644}); err != nil {
+		if err := ReplaceFiles(File{path, next, 0o644}); err != nil {
 			return err
 		}
 		do := "copy it to every node and host, next to ca.crt or to the path in tls.revoked"
 		if len(a.Others()) > 0 {
 			do += ", with the other CA's list appended"
 		}
-		m := made{Files: []string{path}, Revoked: c.named(list, numbers)}
-		return c.wrote(m, do)
+		m := CertsResult{Files: []string{path}, Revoked: c.describeRevoked(list, numbers)}
+		return c.printWritten(m, do)
 	})
 	return cmd
 }
@@ -96,17 +96,17 @@ func parseSerials(all []string) ([]*big.Int, error) {
 	return numbers, nil
 }
 
-// revoked is one result of certs revoke. Identity is empty if the CA directory has no certificate with that
+// RevokedCertificate is one result of certs revoke. Identity is empty if the CA directory has no certificate with that
 // serial number.
-type revoked struct {
+type RevokedCertificate struct {
 	Serial   string    `json:"serial"`
 	Identity string    `json:"identity,omitempty"`
 	Expires  time.Time `json:"expires,omitzero"`
 }
 
-// named looks up the owners of revoked certificates, so that the user notices a mistyped serial number.
-func (c *certs) named(list []*x509.Certificate, numbers []*big.Int) []revoked {
-	issued := c.issued()
+// describeRevoked looks up the owners of revoked certificates, so that the user notices a mistyped serial number.
+func (c *certCommands) describeRevoked(list []*x509.Certificate, numbers []*big.Int) []RevokedCertificate {
+	issued := c.issuedBySerial()
 	for _, n := range numbers {
 		cert := issued[n.Text(16)]
 		if cert == nil {
@@ -114,14 +114,14 @@ func (c *certs) named(list []*x509.Certificate, numbers []*big.Int) []revoked {
 		}
 		list = append(list, cert)
 	}
-	all := make([]revoked, len(list))
+	all := make([]RevokedCertificate, len(list))
 	for i, cert := range list {
-		all[i] = revoked{Serial: serialText(cert), Identity: ownerOf(cert), Expires: cert.NotAfter}
+		all[i] = RevokedCertificate{Serial: serialText(cert), Identity: ownerOf(cert), Expires: cert.NotAfter}
 	}
 	return all
 }
 
-func (r revoked) text(dir string) string {
+func (r RevokedCertificate) text(dir string) string {
 	if r.Identity == "" {
 		return "revoked " + r.Serial + ": NO certificate in " + dir + " has that number. For hosts that enrolled with a " +
 			"token,\nsee witnessctl events; if it is not there either, check for a typo"
@@ -130,12 +130,12 @@ func (r revoked) text(dir string) string {
 		r.Serial)
 }
 
-// issued returns the certificates in the directory. Unreadable files are skipped.
-func (c *certs) issued() map[string]*x509.Certificate {
+// issuedBySerial returns the certificates in the directory. Unreadable files are skipped.
+func (c *certCommands) issuedBySerial() map[string]*x509.Certificate {
 	all := map[string]*x509.Certificate{}
 	paths, _ := fs.Glob(os.DirFS(c.dir), "*/*/tls*.crt") // the pattern is valid
 	for _, name := range paths {
-		if cert, err := readCert(c.path(filepath.FromSlash(name))); err == nil {
+		if cert, err := readCert(c.Path(filepath.FromSlash(name))); err == nil {
 			all[serialText(cert)] = cert
 		}
 	}

@@ -23,13 +23,13 @@ import (
 	"github.com/witnessd/witnessd/proto/identity/authority"
 )
 
-// made is the output of the certs commands that write files.
-type made struct {
-	Identity string    `json:"identity,omitempty"`
-	Serial   string    `json:"serial,omitempty"`
-	Files    []string  `json:"files"`
-	Expires  time.Time `json:"expires,omitzero"`
-	Revoked  []revoked `json:"revoked,omitempty"`
+// CertsResult is the output of the certs commands that write files.
+type CertsResult struct {
+	Identity string               `json:"identity,omitempty"`
+	Serial   string               `json:"serial,omitempty"`
+	Files    []string             `json:"files"`
+	Expires  time.Time            `json:"expires,omitzero"`
+	Revoked  []RevokedCertificate `json:"revoked,omitempty"`
 	// Addresses are the DNS names and IP addresses for which a node's certificate is valid.
 	Addresses []string `json:"addresses,omitempty"`
 
@@ -37,8 +37,8 @@ type made struct {
 	former      string // what to do about the certificate that was replaced
 }
 
-// shown is an element of the output of certs show: a certificate, or an entry of a revocation list.
-type shown struct {
+// Certificate is an element of the output of certs show: a certificate, or an entry of a revocation list.
+type Certificate struct {
 	File     string    `json:"file"`
 	Identity string    `json:"identity"`
 	Serial   string    `json:"serial"`
@@ -52,7 +52,7 @@ type shown struct {
 	Addresses []string  `json:"addresses,omitempty"`
 }
 
-func (c *certs) show() *cobra.Command {
+func (c *certCommands) showCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "show FILE...", Short: "show the owner, expiry and revocation of certificates",
 		Long: `Show the owner, expiry and issuing CA of every certificate in the files. Two CAs may have the same name,
@@ -63,10 +63,10 @@ numbers and dates, and the owners that the CA directory knows.`,
   witnessctl certs show witness-ca/ca.crt witness-ca/revoked.crl`,
 		Args: cobra.MinimumNArgs(1),
 	}
-	cmd.RunE = c.does(func(_ context.Context, args []string) error {
-		all := []shown{}
+	cmd.RunE = c.runE(func(_ context.Context, args []string) error {
+		all := []Certificate{}
 		for _, path := range args {
-			list, err := c.contents(path)
+			list, err := c.inspectFile(path)
 			if err != nil {
 				return err
 			}
@@ -75,7 +75,7 @@ numbers and dates, and the owners that the CA directory knows.`,
 		if err := c.markRevoked(all); err != nil {
 			return err
 		}
-		return c.showValue(all, func(v view.View) string {
+		return c.printValue(all, func(v view.View) string {
 			if len(all) == 0 {
 				return "no certificate is revoked\n"
 			}
@@ -85,13 +85,13 @@ numbers and dates, and the owners that the CA directory knows.`,
 	return cmd
 }
 
-// contents lists the certificates and revocation list entries in a PEM file.
-func (c *certs) contents(path string) ([]shown, error) {
+// inspectFile lists the certificates and revocation list entries in a PEM file.
+func (c *certCommands) inspectFile(path string) ([]Certificate, error) {
 	raw, err := textfile.Read(path)
 	if err != nil {
 		return nil, fmt.Errorf("read certificates: %w", err)
 	}
-	var all []shown
+	var all []Certificate
 	found := 0
 	for block, rest := pem.Decode(raw); block != nil; block, rest = pem.Decode(rest) {
 		found++
@@ -101,13 +101,13 @@ func (c *certs) contents(path string) ([]shown, error) {
 			if err != nil {
 				return nil, fmt.Errorf("read the certificate %s: %w", path, err)
 			}
-			all = append(all, shownOf(path, cert))
+			all = append(all, describeCertificate(path, cert))
 		case "X509 CRL":
 			list, err := x509.ParseRevocationList(block.Bytes)
 			if err != nil {
 				return nil, fmt.Errorf("read the revocation list %s: %w", path, err)
 			}
-			all = append(all, c.revokedBy(path, list)...)
+			all = append(all, c.describeRevocations(path, list)...)
 		}
 	}
 	if marks := bytes.Count(raw, []byte("-----BEGIN ")); found == 0 || marks != found {
@@ -116,8 +116,8 @@ func (c *certs) contents(path string) ([]shown, error) {
 	return all, nil
 }
 
-func shownOf(path string, cert *x509.Certificate) shown {
-	one := shown{File: path, Identity: ownerOf(cert), Serial: serialText(cert), From: cert.NotBefore,
+func describeCertificate(path string, cert *x509.Certificate) Certificate {
+	one := Certificate{File: path, Identity: ownerOf(cert), Serial: serialText(cert), From: cert.NotBefore,
 		Expires: cert.NotAfter, Issuer: cert.Issuer.String(), Authority: hex.EncodeToString(cert.AuthorityKeyId)}
 	one.Addresses = authority.Addresses(cert)
 	if cert.IsCA {
@@ -128,11 +128,11 @@ func shownOf(path string, cert *x509.Certificate) shown {
 	return one
 }
 
-func (c *certs) revokedBy(path string, list *x509.RevocationList) []shown {
-	issued := c.issued()
-	var all []shown
+func (c *certCommands) describeRevocations(path string, list *x509.RevocationList) []Certificate {
+	issued := c.issuedBySerial()
+	var all []Certificate
 	for _, e := range list.RevokedCertificateEntries {
-		one := shown{File: path, Serial: e.SerialNumber.Text(16), Issuer: list.Issuer.String(),
+		one := Certificate{File: path, Serial: e.SerialNumber.Text(16), Issuer: list.Issuer.String(),
 			Authority: hex.EncodeToString(list.AuthorityKeyId), Revoked: e.RevocationTime}
 		if cert := issued[one.Serial]; cert != nil {
 			one.Identity, one.From, one.Expires = ownerOf(cert), cert.NotBefore, cert.NotAfter
@@ -144,15 +144,15 @@ func (c *certs) revokedBy(path string, list *x509.RevocationList) []shown {
 
 // markRevoked sets the revocation time of each certificate that is listed in the CA directory's revocation list
 // or in the one next to its file.
-func (c *certs) markRevoked(all []shown) error {
+func (c *certCommands) markRevoked(all []Certificate) error {
 	type key struct{ issuer, serial string }
 	since := map[key]time.Time{}
-	lists := map[string]bool{c.path(fileRevoked): true}
+	lists := map[string]bool{c.Path(CRLFile): true}
 	for _, s := range all {
-		lists[filepath.Join(filepath.Dir(s.File), fileRevoked)] = true
+		lists[filepath.Join(filepath.Dir(s.File), CRLFile)] = true
 	}
 	for path := range lists {
-		gone, err := c.contents(path)
+		gone, err := c.inspectFile(path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -171,11 +171,11 @@ func (c *certs) markRevoked(all []shown) error {
 // keyDigits is the number of digits of a key id that tables show.
 const keyDigits = 8
 
-func certTable(v view.View, all []shown, now time.Time) string {
+func certTable(v view.View, all []Certificate, now time.Time) string {
 	t := table.Table{Columns: []table.Column{{Title: "FILE"}, {Title: "IDENTITY"}, {Title: "LEFT", Right: true},
 		{Title: "EXPIRES"}, {Title: "CA", Drop: 2}, {Title: "SERIAL", Drop: 1}}}
 	for _, s := range all {
-		who, left, end := table.Cell{Text: s.Identity}, leftOf(s, now), s.Expires.Format(time.DateOnly)
+		who, left, end := table.Cell{Text: s.Identity}, validityCell(s, now), s.Expires.Format(time.DateOnly)
 		switch {
 		case s.Trouble != "":
 			who = table.Cell{Text: s.Trouble, Style: table.Bad}
@@ -198,8 +198,8 @@ func certTable(v view.View, all []shown, now time.Time) string {
 	return text.String()
 }
 
-// leftOf formats the remaining validity of a certificate.
-func leftOf(s shown, now time.Time) table.Cell {
+// validityCell formats the remaining validity of a certificate.
+func validityCell(s Certificate, now time.Time) table.Cell {
 	switch rest := s.Expires.Sub(now); {
 	case !s.Revoked.IsZero():
 		return table.Cell{Text: "revoked " + s.Revoked.Format(time.DateOnly), Style: table.Bad}
@@ -212,9 +212,9 @@ func leftOf(s shown, now time.Time) table.Cell {
 	}
 }
 
-// wrote prints the files that were written and the next step.
-func (c *certs) wrote(m made, next string) error {
-	return c.showValue(m, func(view.View) string {
+// printWritten prints the files that were written and the next step.
+func (c *certCommands) printWritten(m CertsResult, next string) error {
+	return c.printValue(m, func(view.View) string {
 		var b strings.Builder
 		for _, f := range m.Files {
 			b.WriteString("wrote " + f + "\n")
@@ -229,16 +229,16 @@ func (c *certs) wrote(m made, next string) error {
 	})
 }
 
-// showValue prints text in table format, and otherwise value as one JSON or YAML document.
-func (r *run) showValue(value any, text func(view.View) string) error {
+// printValue prints text in table format, and otherwise value as one JSON or YAML document.
+func (r *runner) printValue(value any, text func(view.View) string) error {
 	if r.settings.Output == outputTable {
-		return r.write(text(r.view()))
+		return r.write(text(r.newView()))
 	}
 	raw, err := json.Marshal(value)
 	if err != nil {
 		return fmt.Errorf("write JSON: %w", err)
 	}
-	return r.document(raw)
+	return r.printDocument(raw)
 }
 
 func readCert(path string) (*x509.Certificate, error) {

@@ -15,7 +15,7 @@ import (
 	"github.com/witnessd/witnessd/proto/identity/authority"
 )
 
-func (c *certs) trust() *cobra.Command {
+func (c *certCommands) trustCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "trust [FILE...]", Short: "set the trusted CAs, to rotate the CA",
 		Long: `Set the CAs that nodes, hosts and users trust: the one in --dir, and those in the given files. The
@@ -33,43 +33,43 @@ To rotate the CA without losing a connection:
 A node, host or user that misses a step is disconnected by the next one.`,
 		Args: cobra.ArbitraryArgs, // names of files
 	}
-	cmd.RunE = c.does(func(_ context.Context, args []string) error {
-		a, err := c.open()
+	cmd.RunE = c.runE(func(_ context.Context, args []string) error {
+		a, err := c.LoadCA()
 		if err != nil {
 			return err
 		}
-		if err := trusting(a, args); err != nil {
+		if err := setTrusted(a, args); err != nil {
 			return err
 		}
-		parties, err := fs.Glob(os.DirFS(c.dir), "*/*/"+fileAuthority)
+		parties, err := fs.Glob(os.DirFS(c.dir), "*/*/"+CAFile)
 		if err != nil {
 			return fmt.Errorf("list the copies of ca.crt: %w", err)
 		}
-		var m made
-		for _, name := range append([]string{fileAuthority}, parties...) {
-			path := c.path(filepath.FromSlash(name))
-			if err := replace(file{path, a.CertPEM(), 0o644}); err != nil {
+		var m CertsResult
+		for _, name := range append([]string{CAFile}, parties...) {
+			path := c.Path(filepath.FromSlash(name))
+			if err := ReplaceFiles(File{path, a.CertPEM(), 0o644}); err != nil {
 				return err
 			}
 			m.Files = append(m.Files, path)
 		}
 		if len(a.Others()) > 0 {
-			return c.wrote(m, c.changing())
+			return c.printWritten(m, c.rotationHint())
 		}
-		return c.wrote(m, "copy "+c.path(fileAuthority)+" over the "+fileAuthority+" of every node, host and user, once "+
+		return c.printWritten(m, "copy "+c.Path(CAFile)+" over the "+CAFile+" of every node, host and user, once "+
 			"all of them have certificates\nfrom this CA: other connections are closed within seconds")
 	})
 	return cmd
 }
 
-// changing returns the next step while two CAs are trusted.
-func (c *certs) changing() string {
-	return "next: copy " + c.path(fileAuthority) + " over the " + fileAuthority + " of every node, host and user. " +
+// rotationHint returns the next step while two CAs are trusted.
+func (c *certCommands) rotationHint() string {
+	return "next: copy " + c.Path(CAFile) + " over the " + CAFile + " of every node, host and user. " +
 		"Only then distribute certificates\nfrom this CA. See witnessctl certs trust --help for all steps"
 }
 
-// trusting replaces the additional CAs that a trusts with those in the files.
-func trusting(a *authority.Authority, files []string) error {
+// setTrusted replaces the additional CAs that a trusts with those in the files.
+func setTrusted(a *authority.Authority, files []string) error {
 	var all []*x509.Certificate
 	for _, path := range files {
 		raw, err := textfile.ReadRaw(path)

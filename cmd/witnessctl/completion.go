@@ -16,17 +16,17 @@ import (
 // completionTimeout limits the delay after the user presses the tab key.
 const completionTimeout = time.Second
 
-// complete sets the completion function of a flag.
-func complete(cmd *cobra.Command, flag string, f cobra.CompletionFunc) {
+// registerCompletion sets the completion function of a flag.
+func registerCompletion(cmd *cobra.Command, flag string, f cobra.CompletionFunc) {
 	if err := cmd.RegisterFlagCompletionFunc(flag, f); err != nil {
 		panic(err) // programming error: the flag is not defined
 	}
 }
 
-// known returns the pairs from one node's local state, which is fast and good enough for suggestions. It ignores
+// listPairsQuickly returns the pairs from one node's local state, which is fast and good enough for suggestions. It ignores
 // errors, because a shell cannot display them.
-func (r *run) known(cmd *cobra.Command) []*witnessv1.Pair {
-	if _, err := r.load(); err != nil {
+func (r *runner) listPairsQuickly(cmd *cobra.Command) []*witnessv1.Pair {
+	if _, err := r.loadSettings(); err != nil {
 		return nil
 	}
 	ctx := cmd.Context()
@@ -34,33 +34,33 @@ func (r *run) known(cmd *cobra.Command) []*witnessv1.Pair {
 		ctx = context.Background()
 	}
 	r.settings.Timeout = min(r.settings.Timeout, completionTimeout)
-	a, err := admin(ctx, r, witnessv1.AdminServiceClient.ListPairs, &witnessv1.ListPairsRequest{Stale: true})
+	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListPairs, &witnessv1.ListPairsRequest{Stale: true})
 	if err != nil {
 		return nil
 	}
-	view.Date(a.GetPairs(), a.GetAsOf())
+	view.SetAsOf(a.GetPairs(), a.GetAsOf())
 	return a.GetPairs()
 }
 
 const (
 	reasonUnknownPair = "UNKNOWN_PAIR"
-	// manyNear limits the similar names in an error message.
-	manyNear = 3
+	// maxSuggestions limits the similar names in an error message.
+	maxSuggestions = 3
 )
 
-// near returns the pair names that resemble a misspelled one, using cobra's command suggestions.
-func (r *run) near(cmd *cobra.Command, name string) []string {
+// similarPairs returns the pair names that resemble a misspelled one, using cobra's command suggestions.
+func (r *runner) similarPairs(cmd *cobra.Command, name string) []string {
 	all := &cobra.Command{SuggestionsMinimumDistance: 2}
-	for _, p := range r.known(cmd) {
+	for _, p := range r.listPairsQuickly(cmd) {
 		all.AddCommand(&cobra.Command{Use: p.GetName(), Run: func(*cobra.Command, []string) {}})
 	}
 	near := all.SuggestionsFor(name)
-	return near[:min(len(near), manyNear)]
+	return near[:min(len(near), maxSuggestions)]
 }
 
-// shells adds cobra's completion command and makes it reject unknown shells. Call it after SetOut, because cobra
+// addCompletionCommand adds cobra's completion command and makes it reject unknown shells. Call it after SetOut, because cobra
 // captures the writer here.
-func shells(root *cobra.Command) {
+func addCompletionCommand(root *cobra.Command) {
 	root.InitDefaultCompletionCmd()
 	for _, cmd := range root.Commands() {
 		if cmd.Name() == "completion" {
@@ -77,7 +77,7 @@ func missingShell(cmd *cobra.Command, args []string) error {
 	return fmt.Errorf("%s needs a shell: %s", cmd.CommandPath(), shells)
 }
 
-func (r *run) completePair(
+func (r *runner) completePair(
 	cmd *cobra.Command, args []string, prefix string,
 ) ([]cobra.Completion, cobra.ShellCompDirective) {
 	// A pair name is the first argument, except as the value of events --pair.
@@ -85,7 +85,7 @@ func (r *run) completePair(
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
 	var found []cobra.Completion
-	for _, p := range r.known(cmd) {
+	for _, p := range r.listPairsQuickly(cmd) {
 		if strings.HasPrefix(p.GetName(), prefix) {
 			found = append(found, cobra.CompletionWithDesc(p.GetName(), view.StateOf(p).Word+", primary "+p.GetPrimary()))
 		}
@@ -94,11 +94,11 @@ func (r *run) completePair(
 }
 
 // completeHost offers the hosts of the pair that was named.
-func (r *run) completeHost(
+func (r *runner) completeHost(
 	cmd *cobra.Command, args []string, prefix string,
 ) ([]cobra.Completion, cobra.ShellCompDirective) {
 	var found []cobra.Completion
-	for _, p := range r.known(cmd) {
+	for _, p := range r.listPairsQuickly(cmd) {
 		if len(args) == 0 || args[0] != p.GetName() && args[0] != p.GetId() {
 			continue
 		}
@@ -116,14 +116,14 @@ func (r *run) completeHost(
 }
 
 // completeProcedure offers the running procedures, then the last finished one of each pair.
-func (r *run) completeProcedure(
+func (r *runner) completeProcedure(
 	cmd *cobra.Command, args []string, prefix string,
 ) ([]cobra.Completion, cobra.ShellCompDirective) {
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
 	var under, ended []cobra.Completion
-	for _, p := range r.known(cmd) {
+	for _, p := range r.listPairsQuickly(cmd) {
 		if q := p.GetProcedure(); q != nil && strings.HasPrefix(q.GetId(), prefix) {
 			under = append(under, cobra.CompletionWithDesc(q.GetId(), view.Kind(q.GetKind())+" of "+p.GetName()))
 		}
@@ -134,14 +134,14 @@ func (r *run) completeProcedure(
 	return slices.Concat(under, ended), cobra.ShellCompDirectiveNoFileComp
 }
 
-func (r *run) completeNode(
+func (r *runner) completeNode(
 	cmd *cobra.Command, args []string, prefix string,
 ) ([]cobra.Completion, cobra.ShellCompDirective) {
-	if _, err := r.load(); err != nil || len(args) > 0 {
+	if _, err := r.loadSettings(); err != nil || len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
 	r.settings.Timeout = min(r.settings.Timeout, completionTimeout)
-	a, err := nodeCall(cmd.Context(), r, witnessv1.WitnessServiceClient.GetStatus, &witnessv1.GetStatusRequest{})
+	a, err := callWitness(cmd.Context(), r, witnessv1.WitnessServiceClient.GetStatus, &witnessv1.GetStatusRequest{})
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}

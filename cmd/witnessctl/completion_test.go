@@ -35,7 +35,7 @@ func TestCompletion(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.line, func(t *testing.T) {
-			at(t, func(c *console) {
+			withHarness(t, func(c *harness) {
 				c.Say("ListPairs", &witnessv1.ListPairsResponse{Pairs: pairs, AsOf: nodetest.AsOf()})
 				c.Say("GetStatus", &witnessv1.GetStatusResponse{Nodes: []*witnessv1.NodeStatus{{Id: "w1"}, {Id: "w2"}}})
 				c.expect("__complete "+tt.line, exitDone)
@@ -50,7 +50,7 @@ func TestCompletion(t *testing.T) {
 
 // TestCompletionUnreached checks that completion gives up silently after a second.
 func TestCompletionUnreached(t *testing.T) {
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		for _, a := range []string{"w1:7401", "w2:7401", "w3:7401"} {
 			c.Freeze(a)
 		}
@@ -63,6 +63,6 @@ func TestCompletionUnreached(t *testing.T) {
 
 func TestCompletionScripts(t *testing.T) {
 	for _, shell := range []string{"bash", "zsh", "fish", "powershell"} {
-		at(t, func(c *console) { c.expect("completion "+shell, exitDone, "witnessctl") })
+		withHarness(t, func(c *harness) { c.expect("completion "+shell, exitDone, "witnessctl") })
 	}
 }

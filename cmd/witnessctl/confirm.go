@@ -14,31 +14,31 @@ import (
 	"github.com/witnessd/witnessd/internal/view/table"
 )
 
-// canAsk reports whether a user can see a prompt and answer it.
-func (r *run) canAsk() bool { return r.inTerminal && r.errTerminal }
+// isInteractive reports whether a user can see a prompt and answer it.
+func (r *runner) isInteractive() bool { return r.inTerminal && r.errTerminal }
 
 const reasonHostOff = "HOST_OFF_NOT_CONFIRMED"
 
-// statingOff calls start. If the witness needs confirmation that a host is off, it prompts the user and calls
+// withHostOffPrompt calls start. If the witness needs confirmation that a host is off, it prompts the user and calls
 // start again. The user types the host's name, because "yes" is too easy to type without thinking.
-func (r *run) statingOff(ctx context.Context, host string, stated *string, ask func() (begun, error)) (begun, error) {
-	b, err := ask()
+func (r *runner) withHostOffPrompt(ctx context.Context, host string, confirmed *string, start func() (startedProcedure, error)) (startedProcedure, error) {
+	b, err := start()
 	refusal, ok := errors.AsType[*client.RefusalError](err)
-	if !ok || refusal.Reason != reasonHostOff || *stated != "" || !r.canAsk() {
+	if !ok || refusal.Reason != reasonHostOff || *confirmed != "" || !r.isInteractive() {
 		return b, err
 	}
-	r.progress.say(refusal.Detail)
-	*stated, err = r.typed(ctx, fmt.Sprintf("Is %s powered off, or isolated from its clients? If not, there will be "+
+	r.progress.printNote(refusal.Detail)
+	*confirmed, err = r.promptForHost(ctx, fmt.Sprintf("Is %s powered off, or isolated from its clients? If not, there will be "+
 		"two primaries.\nType its name to confirm, or press Enter to cancel: ", host), host)
 	if err != nil {
 		return b, err
 	}
-	return ask()
+	return start()
 }
 
-// typed prints a question and fails unless the user types the host's name.
-func (r *run) typed(ctx context.Context, question, host string) (string, error) {
-	if err := r.progress.around(func() error {
+// promptForHost prints a question and fails unless the user types the host's name.
+func (r *runner) promptForHost(ctx context.Context, question, host string) (string, error) {
+	if err := r.progress.withLineCleared(func() error {
 		_, err := fmt.Fprint(r.err, table.Wrap(question, 0, ""))
 		return err
 	}); err != nil {
@@ -64,9 +64,9 @@ func (r *run) typed(ctx context.Context, question, host string) (string, error) 
 		case a.text == host:
 			return host, nil
 		case a.text == "":
-			return "", &declined{"not confirmed; nothing was changed"}
+			return "", &declinedError{"not confirmed; nothing was changed"}
 		default:
-			return "", &declined{fmt.Sprintf("%q is not %s; nothing was changed", a.text, host)}
+			return "", &declinedError{fmt.Sprintf("%q is not %s; nothing was changed", a.text, host)}
 		}
 	}
 }
@@ -77,20 +77,20 @@ func acceptWarningsFlag(flags *pflag.FlagSet, accept *bool) {
 	flags.BoolVar(accept, "accept-warnings", false, "promote the mirror even if it reports a critical warning")
 }
 
-// acceptingWarnings calls start. If the witness refuses only because the mirror has a critical warning, it
+// withWarningPrompt calls start. If the witness refuses only because the mirror has a critical warning, it
 // prompts the user and calls start again.
-func (r *run) acceptingWarnings(
-	ctx context.Context, mirror string, accept *bool, ask func() (begun, error),
-) (begun, error) {
-	b, err := ask()
+func (r *runner) withWarningPrompt(
+	ctx context.Context, mirror string, accept *bool, start func() (startedProcedure, error),
+) (startedProcedure, error) {
+	b, err := start()
 	refusal, ok := errors.AsType[*client.RefusalError](err)
-	if !ok || refusal.Reason != reasonCriticalWarning || !r.canAsk() {
+	if !ok || refusal.Reason != reasonCriticalWarning || !r.isInteractive() {
 		return b, err
 	}
-	if _, err := r.typed(ctx, fmt.Sprintf("%s has a critical warning.\nType its name to promote it anyway, or press "+
+	if _, err := r.promptForHost(ctx, fmt.Sprintf("%s has a critical warning.\nType its name to promote it anyway, or press "+
 		"Enter to cancel: ", mirror), mirror); err != nil {
 		return b, err
 	}
 	*accept = true
-	return ask()
+	return start()
 }

@@ -21,7 +21,7 @@ import (
 // consoleOpenTimeout limits the wait for a node to accept a stream. The console then shows that none responds.
 const consoleOpenTimeout = 3 * time.Second
 
-func (r *run) console() *cobra.Command {
+func (r *runner) consoleCommand() *cobra.Command {
 	var port uint16
 	cmd := &cobra.Command{
 		Use: "console", Short: "serve the web console on this machine",
@@ -32,10 +32,10 @@ Open the URL that is printed. It contains an access key, so do not share it. The
 certificate and has your privileges. An operator can switch over, pause, resume and drill pairs, drain and
 undrain hosts, and stop campaigns, each after a dry run. The console stops when this command exits.`,
 		Example: `  witnessctl console`,
-		Args:    names(), ValidArgsFunction: cobra.NoFileCompletions,
+		Args:    exactArgs(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, _ []string) error {
-		who, err := r.prove(r.settings)
+	cmd.RunE = r.runE(func(ctx context.Context, _ []string) error {
+		who, err := r.loadCredentials(r.settings)
 		if err != nil {
 			return err
 		}
@@ -48,7 +48,7 @@ undrain hosts, and stop campaigns, each after a dry run. The console stops when 
 		}
 		listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(int(port))))
 		if err != nil {
-			return &usageError{text: fmt.Sprintf("listen for a browser: %v", err), do: "choose another --port, or omit it"}
+			return &usageError{Text: fmt.Sprintf("listen for a browser: %v", err), Remedy: "choose another --port, or omit it"}
 		}
 		options := browser.Options{Witness: conn, Key: rand.Text(), Zone: r.zone}
 		if r.who.Role == "" || r.who.Role.Includes(identity.Operator) {
@@ -57,7 +57,7 @@ undrain hosts, and stop campaigns, each after a dry run. The console stops when 
 		if r.globals.insecure {
 			options.Warning = warnInsecure
 		}
-		if err := r.tell("http://%s/enter?key=%s\n", listener.Addr(), options.Key); err != nil {
+		if err := r.printInfo("http://%s/enter?key=%s\n", listener.Addr(), options.Key); err != nil {
 			return errors.Join(err, listener.Close())
 		}
 		return errors.Join(serveConsole(ctx, browser.New(options), listener), conn.Close())

@@ -1,157 +1,67 @@
 package main
 
 import (
-	"google.golang.org/grpc/credentials/insecure"
-
-	"bytes"
 	"context"
+	"io"
+	"net/http"
+	"net/http/cookiejar"
+	"regexp"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
+	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
-	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// console runs witnessctl against a fake three-node witness, in virtual time.
-type console struct {
-	*nodetest.Witness
-	t           *testing.T
-	surrounding surroundings
-	ctx         context.Context
-	env         map[string]string
-	out, err    *paper
-	code        int
-	took        time.Duration
-}
-
-// at runs a test with a harness. By default no stream is a terminal.
-func at(t *testing.T, f func(c *console)) {
-	t.Helper()
-	virtualtime.Test(t, func(t *testing.T) {
-		c := &console{Witness: nodetest.New(t, "w1:7401", "w2:7401", "w3:7401"), t: t, ctx: t.Context(),
-			out: &paper{}, err: &paper{}, env: map[string]string{"WITNESS_ENDPOINTS": "w1:7401,w2:7401,w3:7401"}}
-		c.surrounding = surroundings{
-			credentials: insecure.NewCredentials(), // the network is in memory
-			in:          strings.NewReader(""), out: c.out, err: c.err, size: func() (int, int) { return 100, 24 },
-			getenv: func(name string) string { return c.env[name] }, by: "ann@desk", zone: time.UTC, dial: c.Dial,
-			unread: func() func() { return func() {} },
-		}
-		f(c)
-	})
-}
-
-// terminal makes all streams terminals, and types a line.
-func (c *console) terminal(typed string) {
-	c.surrounding.in = strings.NewReader(typed + "\n")
-	c.surrounding.inTerminal, c.surrounding.outTerminal, c.surrounding.errTerminal = true, true, true
-}
-
-// run runs a command line and returns the exit code.
-func (c *console) run(line string) int {
-	c.t.Helper()
-	c.out.reset()
-	c.err.reset()
-	start := time.Now()
-	c.code = execute(c.ctx, c.surrounding, words(line))
-	c.took = time.Since(start)
-	return c.code
-}
-
-// words splits a command line; single quotes keep spaces.
-func words(line string) []string {
-	var list []string
-	for i, part := range strings.Split(line, "'") {
-		if i%2 == 1 {
-			list = append(list, part)
-		} else {
-			list = append(list, strings.Fields(part)...)
+// TestConsole checks over a real socket that only the printed URL grants access.
+func TestConsole(t *testing.T) {
+	w := nodetest.New(t, "w1:7401")
+	w.Keeps(nodetest.Pair("sales"))
+	out, complaints := &syncBuffer{}, &syncBuffer{}
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	ended := make(chan int, 1)
+	go func() {
+		ended <- execute(ctx, environment{
+			credentials: insecure.NewCredentials(), in: strings.NewReader(""), out: out, err: complaints, dial: w.Dial,
+			getenv: func(string) string { return "" }, by: "ann@desk", zone: time.UTC,
+			size: func() (int, int) { return 100, 24 }, ignoreBrokenPipe: func() func() { return func() {} },
+		}, []string{"console", "--endpoint", "w1:7401"})
+	}()
+	var address string
+	for start := time.Now(); address == ""; time.Sleep(time.Millisecond) {
+		address = regexp.MustCompile(`http://127\.0\.0\.1:\S+`).FindString(out.String())
+		if time.Since(start) > 10*time.Second {
+			t.Fatalf("no address was printed: %s", complaints)
 		}
 	}
-	return list
-}
-
-// expect runs a command line and looks for an exit code, and for texts on stdout or stderr.
-func (c *console) expect(line string, code int, texts ...string) {
-	c.t.Helper()
-	if got := c.run(line); got != code {
-		c.t.Errorf("%s: exit code %d, want %d\n%s", line, got, code, c.both())
+	jar, err := cookiejar.New(nil)
+	if err != nil {
+		t.Fatal(err)
 	}
-	for _, text := range texts {
-		if !strings.Contains(c.both(), text) {
-			c.t.Errorf("%s: %q is not in what was printed:\n%s", line, text, c.both())
+	for _, tt := range []struct {
+		name, address string
+		client        http.Client
+		status        int
+		text          string
+	}{
+		{"with the key", address, http.Client{Jar: jar}, http.StatusOK, "Nothing is down"},
+		{"without", address[:strings.Index(address, "/enter")], http.Client{}, http.StatusForbidden, "no key"},
+	} {
+		r, err := tt.client.Get(tt.address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer r.Body.Close()
+		page, err := io.ReadAll(r.Body)
+		if err != nil || r.StatusCode != tt.status || !strings.Contains(string(page), tt.text) {
+			t.Errorf("%s: status %d (%v)\n%s", tt.name, r.StatusCode, err, page)
 		}
 	}
-}
-
-// golden runs a command line and compares its output and exit code with a golden file.
-func (c *console) golden(name, line string) {
-	c.t.Helper()
-	code := c.run(line)
-	var b strings.Builder
-	b.WriteString("$ witnessctl " + line + "\n" + c.out.String())
-	if text := c.err.String(); text != "" {
-		b.WriteString("--- stderr\n" + text)
+	interrupt()
+	if code := <-ended; code != exitDone {
+		t.Errorf("exit code %d\n%s", code, complaints)
 	}
-	if code != 0 {
-		b.WriteString("--- exit code " + exitWord(code) + "\n")
-	}
-	nodetest.Golden(c.t, name+".txt", b.String())
-}
-
-func exitWord(code int) string {
-	for _, e := range exitCodes() {
-		if e.code == code {
-			return e.word
-		}
-	}
-	return "without a meaning"
-}
-
-func (c *console) both() string {
-	return c.out.String() + "--- stderr\n" + c.err.String()
-}
-
-// last is the newest request of a method.
-func (c *console) last(method string) proto.Message {
-	c.t.Helper()
-	calls := c.Calls(method)
-	if len(calls) == 0 {
-		c.t.Fatalf("%s was not called", method)
-	}
-	return calls[len(calls)-1].Request
-}
-
-// pair makes GetPair and ListPairs return p.
-func (c *console) pair(p *witnessv1.Pair) {
-	c.Say("GetPair", &witnessv1.GetPairResponse{Pair: p})
-	c.Say("ListPairs", &witnessv1.ListPairsResponse{Pairs: []*witnessv1.Pair{p}, AsOf: p.GetAsOf()})
-}
-
-// paper is an output buffer that is safe for concurrent use.
-type paper struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-func (p *paper) Write(b []byte) (int, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.text.Write(b)
-}
-
-func (p *paper) String() string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.text.String()
-}
-
-func (p *paper) reset() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.text.Reset()
 }

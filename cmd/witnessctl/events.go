@@ -11,11 +11,11 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// eventsQuiet is how long the event stream may be idle before another node is tried. A healthy node sends a
+// eventsIdleTimeout is how long the event stream may be idle before another node is tried. A healthy node sends a
 // message every second.
-const eventsQuiet = 5 * time.Second
+const eventsIdleTimeout = 5 * time.Second
 
-func (r *run) events() *cobra.Command {
+func (r *runner) eventsCommand() *cobra.Command {
 	q := &witnessv1.ListEventsRequest{}
 	var after uint64
 	var follow bool
@@ -32,21 +32,21 @@ Each change is shown once. With -o json each event is one line, and a change als
 (CHANGE).`,
 		Example: `  witnessctl events --pair sales --follow
   witnessctl events --lasting --limit 1000 -o json`,
-		Args: names(), ValidArgsFunction: cobra.NoFileCompletions,
+		Args: exactArgs(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, _ []string) error {
+	cmd.RunE = r.runE(func(ctx context.Context, _ []string) error {
 		if cmd.Flags().Changed("after") {
 			q.After = new(after)
 		}
-		a, err := admin(ctx, r, witnessv1.AdminServiceClient.ListEvents, q)
+		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListEvents, q)
 		if err != nil {
 			return err
 		}
 		if q.After != nil && !q.GetLasting() && after+1 < a.GetOldest() {
-			r.progress.say("the history no longer holds the first of these events")
+			r.progress.printNote("the history no longer holds the first of these events")
 		}
 		if r.settings.Output == outputTable {
-			if err := r.write(r.view().Events(a)); err != nil {
+			if err := r.write(r.newView().Events(a)); err != nil {
 				return err
 			}
 		}
@@ -66,7 +66,7 @@ Each change is shown once. With -o json each event is one line, and a change als
 		if !follow {
 			return nil
 		}
-		return r.follow(ctx, &witnessv1.WatchEventsRequest{Pair: q.GetPair(), After: new(last)},
+		return r.followEvents(ctx, &witnessv1.WatchEventsRequest{Pair: q.GetPair(), After: new(last)},
 			func(*witnessv1.Event) bool { return false })
 	})
 	cmd.Flags().StringVar(&q.Pair, "pair", "", "show only events of the pair with this `name` (or id, if it was removed)")
@@ -76,38 +76,38 @@ Each change is shown once. With -o json each event is one line, and a change als
 		"show only the long-term audit log: changes of primary, and changes by users")
 	cmd.Flags().Uint64Var(&after, "after", 0, "start after this sequence `number` instead of showing the newest events")
 	staleFlag(cmd.Flags(), &q.Stale)
-	complete(cmd, "pair", r.completePair)
+	registerCompletion(cmd, "pair", r.completePair)
 	cmd.AddCommand(r.eventsVerify())
 	return cmd
 }
 
 // printEvents prints the next events. Table output merges each change with its audit record.
-func (r *run) printEvents(events ...*witnessv1.Event) error {
+func (r *runner) printEvents(events ...*witnessv1.Event) error {
 	if r.settings.Output == outputTable {
 		events = r.changes.Merge(events...)
 	}
 	for _, e := range events {
-		if err := r.line(e, func(v view.View) string { return v.Event(e) + "\n" }); err != nil {
+		if err := r.printStreamItem(e, func(v view.View) string { return v.Event(e) + "\n" }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// follow prints each new event once, until isLast returns true.
-func (r *run) follow(
-	ctx context.Context, q *witnessv1.WatchEventsRequest, ends func(*witnessv1.Event) bool,
+// followEvents prints each new event once, until isLast returns true.
+func (r *runner) followEvents(
+	ctx context.Context, q *witnessv1.WatchEventsRequest, isLast func(*witnessv1.Event) bool,
 ) error {
-	nodes, err := r.witness()
+	nodes, err := r.apiClient()
 	if err != nil {
 		return err
 	}
-	return client.Watch(ctx, nodes, client.WatchOptions{IdleTimeout: eventsQuiet},
+	return client.Watch(ctx, nodes, client.WatchOptions{IdleTimeout: eventsIdleTimeout},
 		client.Stream[witnessv1.WatchEventsResponse]{
 			Open: adminStream(witnessv1.AdminServiceClient.WatchEvents, q),
 			Handle: func(m *witnessv1.WatchEventsResponse) (bool, error) {
 				if m.GetMissed() {
-					r.progress.say("events are missing here: the history no longer holds them")
+					r.progress.printNote("events are missing here: the history no longer holds them")
 				}
 				for _, e := range m.GetEvents() {
 					if e.GetSequence() <= q.GetAfter() {
@@ -117,10 +117,10 @@ func (r *run) follow(
 					if err := r.printEvents(e); err != nil {
 						return false, err
 					}
-					if ends(e) {
+					if isLast(e) {
 						return true, nil
 					}
-					r.remind()
+					r.repeatInsecureWarning()
 				}
 				q.After = new(max(q.GetAfter(), m.GetThrough()))
 				return false, nil

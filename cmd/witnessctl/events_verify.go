@@ -23,8 +23,8 @@ import (
 // maxEventLine is the maximum size of one exported event, in bytes.
 const maxEventLine = 1 << 20
 
-func (r *run) eventsVerify() *cobra.Command {
-	var noted []string
+func (r *runner) eventsVerify() *cobra.Command {
+	var saved []string
 	cmd := &cobra.Command{
 		Use: "verify FILE", Short: "verify the hash chain of exported events",
 		Long: `Verify an export of all pairs' events, written by "witnessctl events -o json". Each event carries a hash
@@ -38,11 +38,11 @@ reach of anyone who can modify the export, and pass it with --head next time.
 The exit code is 1 if the chain is broken, a head is not in the export, or no event has a hash.`,
 		Example: `  witnessctl events verify events.json
   witnessctl events verify events.json --head 1000:16be588a...`,
-		Args: names("the FILE of the export"),
+		Args: exactArgs("the FILE of the export"),
 	}
-	cmd.Flags().StringArrayVar(&noted, "head", nil, "head (`SEQUENCE:HASH`) printed by an earlier run (repeatable)")
-	cmd.RunE = r.does(func(_ context.Context, args []string) error {
-		heads, err := parseHeads(noted)
+	cmd.Flags().StringArrayVar(&saved, "head", nil, "head (`SEQUENCE:HASH`) printed by an earlier run (repeatable)")
+	cmd.RunE = r.runE(func(_ context.Context, args []string) error {
+		heads, err := parseHeads(saved)
 		if err != nil {
 			return err
 		}
@@ -55,7 +55,7 @@ The exit code is 1 if the chain is broken, a head is not in the export, or no ev
 		if err != nil {
 			return err
 		}
-		return r.showValue(v, func(view.View) string { return v.text() })
+		return r.printValue(v, func(view.View) string { return v.text() })
 	})
 	return cmd
 }
@@ -63,9 +63,9 @@ The exit code is 1 if the chain is broken, a head is not in the export, or no ev
 // heads maps event sequence numbers to hashes saved from earlier runs.
 type heads map[uint64]chain.Hash
 
-func parseHeads(noted []string) (heads, error) {
+func parseHeads(saved []string) (heads, error) {
 	all := heads{}
-	for _, text := range noted {
+	for _, text := range saved {
 		sequence, hash, _ := strings.Cut(text, ":")
 		n, err := strconv.ParseUint(sequence, 10, 64)
 		raw, bad := hex.DecodeString(hash)
@@ -80,28 +80,28 @@ func parseHeads(noted []string) (heads, error) {
 	return all, nil
 }
 
-// verified checks the events of an export in order.
-type verified struct {
+// chainVerifier checks the events of an export in order.
+type chainVerifier struct {
 	Events int    `json:"events"`
 	First  uint64 `json:"first"`
 	Last   uint64 `json:"last"`
-	// Bare is the last of the events, from the first on, that have no hash; zero: all have one.
-	Bare uint64 `json:"last_without_hash,omitempty"`
-	// Loose says that only the place of the first event is proven, not what it says: the hash before it is not known.
-	Loose bool   `json:"first_not_proven,omitempty"`
-	Head  string `json:"head"`
+	// LastWithoutHash is the last of the events, from the first on, that have no hash; zero: all have one.
+	LastWithoutHash uint64 `json:"last_without_hash,omitempty"`
+	// FirstNotProven says that only the place of the first event is proven, not what it says: the hash before it is not known.
+	FirstNotProven bool   `json:"first_not_proven,omitempty"`
+	Head           string `json:"head"`
 
 	head chain.Hash
 }
 
-func (v verified) text() string {
+func (v chainVerifier) text() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d events, %d to %d, are intact\n", v.Events, v.First, v.Last)
-	if v.Bare > 0 {
+	if v.LastWithoutHash > 0 {
 		fmt.Fprintf(&b, "BUT events %d to %d have no hash and cannot be verified; this is expected if they were "+
-			"recorded before all nodes supported the hash chain\n", v.First, v.Bare)
+			"recorded before all nodes supported the hash chain\n", v.First, v.LastWithoutHash)
 	}
-	if v.Loose {
+	if v.FirstNotProven {
 		fmt.Fprintf(&b, "but the content of event %d can be verified only with the preceding head: --head %d:HASH\n",
 			v.First, v.First-1)
 	}
@@ -109,8 +109,8 @@ func (v verified) text() string {
 }
 
 // verifyEvents checks the hash chain of an export, and that it contains the saved heads.
-func verifyEvents(r io.Reader, noted heads) (verified, error) {
-	var v verified
+func verifyEvents(r io.Reader, saved heads) (chainVerifier, error) {
+	var v chainVerifier
 	lines := bufio.NewScanner(r)
 	lines.Buffer(nil, maxEventLine)
 	for lines.Scan() {
@@ -121,7 +121,7 @@ func verifyEvents(r io.Reader, noted heads) (verified, error) {
 		if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(lines.Bytes(), e); err != nil {
 			return v, fmt.Errorf("the line after event %d is not an event: %w", v.Last, err)
 		}
-		if err := v.add(e, noted); err != nil {
+		if err := v.checkEvent(e, saved); err != nil {
 			return v, err
 		}
 	}
@@ -131,11 +131,11 @@ func verifyEvents(r io.Reader, noted heads) (verified, error) {
 	switch {
 	case v.Events == 0:
 		return v, errors.New("the export contains no events")
-	case v.Bare == v.Last:
+	case v.LastWithoutHash == v.Last:
 		return v, fmt.Errorf("none of the events %d to %d has a hash, so they cannot be verified: they were recorded "+
 			"before all nodes supported the hash chain, or the hashes were removed", v.First, v.Last)
 	}
-	for sequence := range noted {
+	for sequence := range saved {
 		if sequence > v.Last || sequence+1 < v.First {
 			return v, fmt.Errorf("event %d, named by --head, is not among events %d to %d: the export is truncated, or "+
 				"covers another part of the history", sequence, v.First, v.Last)
@@ -145,8 +145,8 @@ func verifyEvents(r io.Reader, noted heads) (verified, error) {
 	return v, nil
 }
 
-// add verifies the next event.
-func (v *verified) add(e *witnessv1.Event, noted heads) error {
+// checkEvent verifies the next event.
+func (v *chainVerifier) checkEvent(e *witnessv1.Event, saved heads) error {
 	n, raw := e.GetSequence(), e.GetHash()
 	before, known := v.head, true
 	switch {
@@ -154,7 +154,7 @@ func (v *verified) add(e *witnessv1.Event, noted heads) error {
 		return fmt.Errorf("the event after event %d has no sequence", v.Last)
 	case v.Events == 0:
 		v.First = n
-		before, known = noted[n-1]
+		before, known = saved[n-1]
 		known = known || n == 1 // the chain begins with zeroes
 	case n <= v.Last:
 		return fmt.Errorf("event %d comes after event %d: it is a duplicate, or out of order", n, v.Last)
@@ -164,19 +164,19 @@ func (v *verified) add(e *witnessv1.Event, noted heads) error {
 	}
 	v.Events++
 	v.Last = n
-	if len(raw) == 0 && before == (chain.Hash{}) && noted[n] == (chain.Hash{}) {
-		v.Bare = n
+	if len(raw) == 0 && before == (chain.Hash{}) && saved[n] == (chain.Hash{}) {
+		v.LastWithoutHash = n
 		return nil
 	}
 	if len(raw) != len(v.head) || chain.Hash(raw) == (chain.Hash{}) {
 		return fmt.Errorf("event %d has no valid hash", n)
 	}
 	v.head = chain.Hash(raw)
-	v.Loose = v.Loose || !known
+	v.FirstNotProven = v.FirstNotProven || !known
 	if known && chain.Next(before, linkOf(e)) != v.head {
 		return fmt.Errorf("event %d was modified, or does not follow event %d", n, n-1)
 	}
-	if head, ok := noted[n]; ok && head != v.head {
+	if head, ok := saved[n]; ok && head != v.head {
 		return fmt.Errorf("the hash of event %d differs from --head: the history was rewritten", n)
 	}
 	return nil

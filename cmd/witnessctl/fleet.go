@@ -13,29 +13,29 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func (r *run) fleet() *cobra.Command {
-	return group("fleet", "run and monitor rolling operations on many pairs or hosts",
+func (r *runner) fleetCommand() *cobra.Command {
+	return groupCommand("fleet", "run and monitor rolling operations on many pairs or hosts",
 		"A campaign is a rolling operation on many pairs or hosts. The witness runs it a few pairs at a time, and "+
 			"starts\nno further step after the first failure. \"host drain\" and \"host undrain\" are campaigns too.",
 		r.fleetRestart(), r.fleetRun(), r.fleetList(), r.fleetShow(), r.fleetWait(), r.fleetStop())
 }
 
-// ordered holds the arguments and flags of a command that starts a campaign.
-type ordered struct {
+// campaignOptions holds the arguments and flags of a command that starts a campaign.
+type campaignOptions struct {
 	order       *witnessv1.CampaignOrder
 	reason      string
 	dry, noWait bool
 }
 
-func (o *ordered) define(flags *pflag.FlagSet) {
+func (o *campaignOptions) defineFlags(flags *pflag.FlagSet) {
 	flags.Uint32Var(&o.order.AtOnce, "at-once", 4, "maximum `number` of pairs that are without a ready mirror at once")
 	reasonFlag(flags, &o.reason)
 	flags.BoolVar(&o.dry, "dry-run", false, "show the plan and any blocked steps, and change nothing")
 	flags.BoolVar(&o.noWait, "no-wait", false, "start the campaign and return immediately")
 }
 
-func (r *run) fleetRestart() *cobra.Command {
-	o := &ordered{order: &witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_RESTART}}
+func (r *runner) fleetRestart() *cobra.Command {
+	o := &campaignOptions{order: &witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_RESTART}}
 	var pending bool
 	cmd := &cobra.Command{
 		Use: "restart PATTERN...", Short: "restart the databases of many pairs",
@@ -43,26 +43,26 @@ func (r *run) fleetRestart() *cobra.Command {
 restart", the mirror restarts first, then the pair switches over, then the former primary restarts.`,
 		Example: `  witnessctl fleet restart '*' --pending --reason "shared_buffers"
   witnessctl fleet restart 'test-*' --dry-run`,
-		Args: some("PATTERN"), ValidArgsFunction: r.completePair,
+		Args: atLeastOneArg("PATTERN"), ValidArgsFunction: r.completePair,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
-		a, err := admin(ctx, r, witnessv1.AdminServiceClient.ListPairs, &witnessv1.ListPairsRequest{})
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListPairs, &witnessv1.ListPairsRequest{})
 		if err != nil {
 			return err
 		}
-		if o.order.Pairs, err = fitting(a.GetPairs(), args, pending); err != nil {
+		if o.order.Pairs, err = matchPairs(a.GetPairs(), args, pending); err != nil {
 			return err
 		}
-		_, err = r.campaign(ctx, o)
+		_, err = r.runCampaign(ctx, o)
 		return err
 	})
-	o.define(cmd.Flags())
+	o.defineFlags(cmd.Flags())
 	cmd.Flags().BoolVar(&pending, "pending", false, "restart only pairs with settings that are pending a restart")
 	return cmd
 }
 
-func (r *run) fleetRun() *cobra.Command {
-	o := &ordered{order: &witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_RUN}}
+func (r *runner) fleetRun() *cobra.Command {
+	o := &campaignOptions{order: &witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_RUN}}
 	cmd := &cobra.Command{
 		Use: "run PROGRAM HOST|PLACE...", Short: "run a configured script on hosts, one at a time",
 		Long: `Run a script, such as a minor upgrade, on one host at a time while that host has no primary. Hosts with
@@ -81,18 +81,18 @@ If the script fails on one host, it does not run on the rest.`,
 		},
 		ValidArgsFunction: r.completeWhere,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
-		o.order.Program, o.order.Where = args[0], places(args[1:])
-		_, err := r.campaign(ctx, o)
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		o.order.Program, o.order.Where = args[0], placeSelectors(args[1:])
+		_, err := r.runCampaign(ctx, o)
 		return err
 	})
-	o.define(cmd.Flags())
+	o.defineFlags(cmd.Flags())
 	return cmd
 }
 
-// fitting returns the ids of the pairs whose names match a pattern. With pending, it returns only those that need
+// matchPairs returns the ids of the pairs whose names match a pattern. With pending, it returns only those that need
 // a restart.
-func fitting(pairs []*witnessv1.Pair, patterns []string, pending bool) ([]string, error) {
+func matchPairs(pairs []*witnessv1.Pair, patterns []string, pending bool) ([]string, error) {
 	var ids []string
 	for _, p := range pairs {
 		for _, pattern := range patterns {
@@ -118,80 +118,80 @@ func waitsForRestart(p *witnessv1.Pair) bool {
 	})
 }
 
-func (r *run) fleetList() *cobra.Command {
+func (r *runner) fleetList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list", Short: "list campaigns",
-		Args: names(), ValidArgsFunction: cobra.NoFileCompletions,
+		Args: exactArgs(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, _ []string) error {
-		a, err := admin(ctx, r, witnessv1.AdminServiceClient.ListCampaigns, &witnessv1.ListCampaignsRequest{})
+	cmd.RunE = r.runE(func(ctx context.Context, _ []string) error {
+		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListCampaigns, &witnessv1.ListCampaignsRequest{})
 		if err != nil {
 			return err
 		}
-		return r.show(a, func(v view.View) string { return v.Campaigns(a) })
+		return r.printResponse(a, func(v view.View) string { return v.Campaigns(a) })
 	})
 	return cmd
 }
 
-func (r *run) fleetShow() *cobra.Command {
+func (r *runner) fleetShow() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "show CAMPAIGN", Short: "show a campaign and its steps",
-		Args: names("CAMPAIGN"), ValidArgsFunction: r.completeCampaign,
+		Args: exactArgs("CAMPAIGN"), ValidArgsFunction: r.completeCampaign,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
-		a, err := admin(ctx, r, witnessv1.AdminServiceClient.ListCampaigns,
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListCampaigns,
 			&witnessv1.ListCampaignsRequest{Campaign: args[0]})
 		if err != nil {
 			return err
 		}
-		return r.show(a, func(v view.View) string { return v.Campaign(a.GetCampaigns()[0]) })
+		return r.printResponse(a, func(v view.View) string { return v.Campaign(a.GetCampaigns()[0]) })
 	})
 	return cmd
 }
 
-func (r *run) fleetWait() *cobra.Command {
+func (r *runner) fleetWait() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "wait CAMPAIGN", Short: "wait for a campaign to finish",
 		Long: `Print the steps of a campaign until it finishes. After a drain, check whether a reboot is safe now, as
 "host drain" does.`,
-		Args: names("CAMPAIGN"), ValidArgsFunction: r.completeCampaign,
+		Args: exactArgs("CAMPAIGN"), ValidArgsFunction: r.completeCampaign,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
 		c, err := r.followCampaign(ctx, args[0], false)
 		if c.GetKind() != witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN || c.GetOutcome() == nil {
 			return err
 		}
-		return r.checkReboot(ctx, c, places(c.GetHosts()), err)
+		return r.checkReboot(ctx, c, placeSelectors(c.GetHosts()), err)
 	})
 	return cmd
 }
 
-func (r *run) fleetStop() *cobra.Command {
+func (r *runner) fleetStop() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "stop CAMPAIGN", Short: "stop a campaign",
 		Long: `Stop a campaign. Steps in progress finish, and no new ones start. Nothing is rolled back: a host stays
 drained until "host undrain".`,
-		Args: names("CAMPAIGN"), ValidArgsFunction: r.completeCampaign,
+		Args: exactArgs("CAMPAIGN"), ValidArgsFunction: r.completeCampaign,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
-		a, err := admin(ctx, r, witnessv1.AdminServiceClient.StopCampaign,
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.StopCampaign,
 			&witnessv1.StopCampaignRequest{Campaign: args[0], By: r.globals.by})
 		if err != nil {
 			return err
 		}
-		return r.show(a, func(v view.View) string { return v.Campaign(a.GetCampaign()) })
+		return r.printResponse(a, func(v view.View) string { return v.Campaign(a.GetCampaign()) })
 	})
 	return cmd
 }
 
-func (r *run) completeCampaign(
+func (r *runner) completeCampaign(
 	cmd *cobra.Command, args []string, _ string,
 ) ([]cobra.Completion, cobra.ShellCompDirective) {
-	if _, err := r.load(); err != nil || len(args) > 0 {
+	if _, err := r.loadSettings(); err != nil || len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
 	r.settings.Timeout = min(r.settings.Timeout, completionTimeout)
-	a, err := admin(cmd.Context(), r, witnessv1.AdminServiceClient.ListCampaigns, &witnessv1.ListCampaignsRequest{})
+	a, err := callAdmin(cmd.Context(), r, witnessv1.AdminServiceClient.ListCampaigns, &witnessv1.ListCampaignsRequest{})
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
@@ -202,8 +202,8 @@ func (r *run) completeCampaign(
 	return found, cobra.ShellCompDirectiveNoFileComp
 }
 
-// some requires one or more arguments; want names them in the error.
-func some(want string) cobra.PositionalArgs {
+// atLeastOneArg requires one or more arguments; want names them in the error.
+func atLeastOneArg(want string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 {
 			return fmt.Errorf("%s needs %s", cmd.CommandPath(), want)

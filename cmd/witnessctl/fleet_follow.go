@@ -11,102 +11,102 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// campaign starts a campaign and waits for it, or prints its plan for a dry run. It returns a nil campaign if
+// runCampaign starts a campaign and waits for it, or prints its plan for a dry run. It returns a nil campaign if
 // none was started.
-func (r *run) campaign(ctx context.Context, o *ordered) (*witnessv1.Campaign, error) {
+func (r *runner) runCampaign(ctx context.Context, o *campaignOptions) (*witnessv1.Campaign, error) {
 	if o.dry {
-		a, err := admin(ctx, r, witnessv1.AdminServiceClient.ExplainCampaign,
+		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ExplainCampaign,
 			&witnessv1.ExplainCampaignRequest{Order: o.order})
 		if err != nil {
 			return nil, err
 		}
-		if err := r.show(a, func(v view.View) string { return v.Plan(a.GetCampaign()) }); err != nil {
+		if err := r.printResponse(a, func(v view.View) string { return v.Plan(a.GetCampaign()) }); err != nil {
 			return nil, err
 		}
 		for _, s := range a.GetCampaign().GetSteps() {
 			if s.GetState() == witnessv1.CampaignState_CAMPAIGN_STATE_LEFT {
-				return nil, notReady{}
+				return nil, notReadyError{}
 			}
 		}
 		return nil, nil
 	}
-	a, err := admin(ctx, r, witnessv1.AdminServiceClient.StartCampaign,
+	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.StartCampaign,
 		&witnessv1.StartCampaignRequest{Order: o.order, By: r.globals.by, Reason: o.reason})
 	if err != nil {
 		return nil, err
 	}
 	c := a.GetCampaign()
 	if o.noWait {
-		return c, r.show(a, func(view.View) string {
+		return c, r.printResponse(a, func(view.View) string {
 			return c.GetTitle() + " is in progress: campaign " + c.GetId() +
 				"\nwatch it: witnessctl fleet wait " + c.GetId() + "\n"
 		})
 	}
-	if err := r.tell("%s: campaign %s\n", c.GetTitle(), c.GetId()); err != nil {
+	if err := r.printInfo("%s: campaign %s\n", c.GetTitle(), c.GetId()); err != nil {
 		return c, err
 	}
 	return r.followCampaign(ctx, c.GetId(), true)
 }
 
-// following holds the state of followCampaign.
-type following struct {
-	run   *run
-	start time.Time
-	told  map[string]witnessv1.CampaignState // by pair and host
-	now   atomic.Pointer[string]             // text of the progress line
-	last  *witnessv1.Campaign
+// campaignWatcher holds the state of followCampaign.
+type campaignWatcher struct {
+	run     *runner
+	start   time.Time
+	printed map[string]witnessv1.CampaignState // by pair and host
+	status  atomic.Pointer[string]             // text of the progress line
+	last    *witnessv1.Campaign
 }
 
 // followCampaign prints the steps of a campaign until it finishes, and reconnects if a node fails.
-func (r *run) followCampaign(ctx context.Context, id string, begun bool) (*witnessv1.Campaign, error) {
-	nodes, err := r.witness()
+func (r *runner) followCampaign(ctx context.Context, id string, started bool) (*witnessv1.Campaign, error) {
+	nodes, err := r.apiClient()
 	if err != nil {
 		return nil, err
 	}
-	f := &following{run: r, start: time.Now(), told: map[string]witnessv1.CampaignState{}}
+	f := &campaignWatcher{run: r, start: time.Now(), printed: map[string]witnessv1.CampaignState{}}
 	text := "waiting for the witness"
-	f.now.Store(&text)
-	stop := r.progress.during(func() string { return *f.now.Load() })
+	f.status.Store(&text)
+	stop := r.progress.start(func() string { return *f.status.Load() })
 	err = client.Watch(ctx, nodes,
-		client.WatchOptions{IdleTimeout: procedureQuiet, UnavailableTimeout: procedureLost},
+		client.WatchOptions{IdleTimeout: procedureIdleTimeout, UnavailableTimeout: procedureWatchTimeout},
 		client.Stream[witnessv1.WatchCampaignResponse]{
 			Open:   adminStream(witnessv1.AdminServiceClient.WatchCampaign, &witnessv1.WatchCampaignRequest{Campaign: id}),
-			Handle: f.each,
+			Handle: f.handleUpdate,
 		})
 	stop()
 	if err != nil {
-		if refusal, ok := errors.AsType[*client.RefusalError](err); ok && !begun && f.last == nil {
+		if refusal, ok := errors.AsType[*client.RefusalError](err); ok && !started && f.last == nil {
 			return nil, refusal // there is no such campaign
 		}
-		return nil, &unseen{what: "campaign " + id, again: "witnessctl fleet wait " + id, err: err}
+		return nil, &watchLostError{what: "campaign " + id, resumeCommand: "witnessctl fleet wait " + id, err: err}
 	}
 	o := f.last.GetOutcome()
 	if r.settings.Output != outputTable {
-		err = r.show(&witnessv1.WatchCampaignResponse{Campaign: f.last}, nil)
+		err = r.printResponse(&witnessv1.WatchCampaignResponse{Campaign: f.last}, nil)
 	} else {
-		err = r.write(r.view().Trouble(f.last))
+		err = r.write(r.newView().Trouble(f.last))
 	}
 	if !o.GetDone() {
-		err = errors.Join(err, &notDone{&witnessv1.Outcome{Reason: o.GetReason(), Detail: o.GetDetail()}})
+		err = errors.Join(err, &notDoneError{&witnessv1.Outcome{Reason: o.GetReason(), Detail: o.GetDetail()}})
 	}
 	return f.last, err
 }
 
-// each prints the steps whose state has changed.
-func (f *following) each(m *witnessv1.WatchCampaignResponse) (done bool, err error) {
+// handleUpdate prints the steps whose state has changed.
+func (f *campaignWatcher) handleUpdate(m *witnessv1.WatchCampaignResponse) (done bool, err error) {
 	c := m.GetCampaign()
 	f.last = c
 	now := c.GetTitle() + ": " + view.Progress(c)
-	f.now.Store(&now)
+	f.status.Store(&now)
 	elapsed := view.Elapsed(time.Since(f.start))
 	for _, s := range c.GetSteps() {
 		subject := s.GetPair() + "@" + s.GetHost()
-		if f.told[subject] == s.GetState() {
+		if f.printed[subject] == s.GetState() {
 			continue
 		}
-		f.told[subject] = s.GetState()
+		f.printed[subject] = s.GetState()
 		if text := view.CampaignStep(c, s); text != "" {
-			if err := f.run.tell("%s  %s\n", elapsed, text); err != nil {
+			if err := f.run.printInfo("%s  %s\n", elapsed, text); err != nil {
 				return true, err
 			}
 		}
@@ -114,5 +114,5 @@ func (f *following) each(m *witnessv1.WatchCampaignResponse) (done bool, err err
 	if c.GetOutcome() == nil {
 		return false, nil
 	}
-	return true, f.run.tell("%s  %s\n", elapsed, view.Progress(c))
+	return true, f.run.printInfo("%s  %s\n", elapsed, view.Progress(c))
 }

@@ -24,7 +24,7 @@ func TestHostDrain(t *testing.T) {
 	const waiting, begun, done, left = witnessv1.CampaignState_CAMPAIGN_STATE_WAITING,
 		witnessv1.CampaignState_CAMPAIGN_STATE_BEGUN, witnessv1.CampaignState_CAMPAIGN_STATE_DONE,
 		witnessv1.CampaignState_CAMPAIGN_STATE_LEFT
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		c.expect("host drain", exitUsage, "host drain needs HOST or PLACE")
 		plan := drainOf(waiting, left)
 		plan.Id, plan.Steps[1].Detail, plan.Steps[1].Reason = "", "db8 is silent", "MIRROR_SILENT"
@@ -42,8 +42,8 @@ func TestHostDrain(t *testing.T) {
 		lost := &witnessv1.ListPredictionsResponse{VotersLeft: 3, VotersNeeded: 2,
 			Pairs: []*witnessv1.Prediction{{Pair: "paira", Fate: witnessv1.Fate_FATE_SERVES}}}
 		c.Say("ListPredictions", lost)
-		c.golden("host-drain", "host drain db7 site=north")
-		order := c.last("StartCampaign").(*witnessv1.StartCampaignRequest).GetOrder()
+		c.expectGolden("host-drain", "host drain db7 site=north")
+		order := c.lastRequest("StartCampaign").(*witnessv1.StartCampaignRequest).GetOrder()
 		if got := order.GetWhere(); len(got) != 2 || got[0] != "host=db7" || got[1] != "site=north" {
 			t.Errorf("asked for %q", got)
 		}
@@ -66,14 +66,14 @@ func TestHostDrain(t *testing.T) {
 		end.Outcome = &witnessv1.CampaignOutcome{Reason: "PAIRS_NOT_READY", Detail: "pairb cannot be moved now"}
 		c.Say("ListPairs", &witnessv1.ListPairsResponse{Pairs: []*witnessv1.Pair{moved}, AsOf: nodetest.AsOf()})
 		c.Say("WatchCampaign", &witnessv1.WatchCampaignResponse{Campaign: end})
-		c.golden("host-drain-not-done", "host drain db7")
+		c.expectGolden("host-drain-not-done", "host drain db7")
 		c.expect("host drain db7", exitNotDone, "do NOT reboot db7", "pairb cannot be moved now", "db8 is silent")
 	})
 }
 
 // TestHostList checks that unreachable and unpaired hosts are listed.
 func TestHostList(t *testing.T) {
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		c.Say("ListCampaigns", &witnessv1.ListCampaignsResponse{})
 		c.Say("ListPairs", &witnessv1.ListPairsResponse{AsOf: nodetest.AsOf()})
 		c.expect("host list", exitDone, "no hosts")
@@ -83,17 +83,17 @@ func TestHostList(t *testing.T) {
 		c.Say("ListPairs", &witnessv1.ListPairsResponse{AsOf: nodetest.AsOf(), Pairs: []*witnessv1.Pair{
 			nodetest.Pair("sales", nodetest.Silent("db1", 12*time.Second)), nodetest.Pair("stock", nodetest.At("db2", "db3", 0)),
 		}})
-		c.golden("host-list", "host list")
+		c.expectGolden("host-list", "host list")
 	})
 }
 
 func TestFleet(t *testing.T) {
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		c.Say("ListPairs", &witnessv1.ListPairsResponse{AsOf: nodetest.AsOf(), Pairs: []*witnessv1.Pair{
 			{Id: "id-1", Name: "pay-one"}, {Id: "id-2", Name: "pay-two"}, {Id: "id-3", Name: "shop"}}})
 		c.Say("StartCampaign", &witnessv1.StartCampaignResponse{Campaign: drainOf()})
 		c.expect("fleet restart pay-* --no-wait --at-once 2", exitDone, "witnessctl fleet wait drain-k3x")
-		order := c.last("StartCampaign").(*witnessv1.StartCampaignRequest).GetOrder()
+		order := c.lastRequest("StartCampaign").(*witnessv1.StartCampaignRequest).GetOrder()
 		if len(order.GetPairs()) != 2 || order.GetAtOnce() != 2 {
 			t.Errorf("ordered %v", order)
 		}

@@ -32,10 +32,10 @@ func FuzzSettings(f *testing.F) {
 		if err := os.WriteFile(path, raw, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		r := &run{surroundings: surroundings{getenv: func(key string) string {
+		r := &runner{environment: environment{getenv: func(key string) string {
 			return map[string]string{envConfig: path, envEndpoints: env}[key]
 		}}}
-		s, err := r.load()
+		s, err := r.loadSettings()
 		if err != nil {
 			var into settings
 			if inText := yaml.Unmarshal(raw, &into) != nil; inText && !position.MatchString(err.Error()) {
@@ -64,7 +64,7 @@ func FuzzMember(f *testing.F) {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		m, err := member(text)
+		m, err := parseMember(text)
 		if err != nil {
 			return
 		}
@@ -72,9 +72,9 @@ func FuzzMember(f *testing.F) {
 		if m.GetInstance() != "" {
 			words += "=" + m.GetInstance()
 		}
-		again, err := member(words)
-		if err != nil || m.GetHost() == "" || words != text || again.GetInstance() != m.GetInstance() {
-			t.Fatalf("%q is %v, then %v, %v", text, m, again, err)
+		retryOn, err := parseMember(words)
+		if err != nil || m.GetHost() == "" || words != text || retryOn.GetInstance() != m.GetInstance() {
+			t.Fatalf("%q is %v, then %v, %v", text, m, retryOn, err)
 		}
 	})
 }
@@ -89,8 +89,8 @@ func FuzzRevision(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if again, err := view.ParseRevision(view.Revision(r)); err != nil || again != r {
-			t.Fatalf("%q is %d, printed %s, then %d, %v", text, r, view.Revision(r), again, err)
+		if retryOn, err := view.ParseRevision(view.Revision(r)); err != nil || retryOn != r {
+			t.Fatalf("%q is %d, printed %s, then %d, %v", text, r, view.Revision(r), retryOn, err)
 		}
 	})
 }

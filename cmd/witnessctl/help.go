@@ -10,18 +10,18 @@ import (
 	"github.com/witnessd/witnessd/internal/view/table"
 )
 
-// helps wraps the help of all commands to the output width.
-func (r *run) helps(root *cobra.Command) {
-	width := r.width()
+// configureHelp wraps the help of all commands to the output width.
+func (r *runner) configureHelp(root *cobra.Command) {
+	width := r.outputWidth()
 	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), ".FlagUsages ",
 		fmt.Sprintf(".FlagUsagesWrapped %d ", width)))
 	root.SetHelpFunc(func(cmd *cobra.Command, _ []string) {
-		cmd.Print(fill(cmp.Or(cmd.Long, cmd.Short), width) + "\n" + cmd.UsageString())
+		cmd.Print(reflowText(cmp.Or(cmd.Long, cmd.Short), width) + "\n" + cmd.UsageString())
 	})
 }
 
-// fill rewraps paragraphs. An indented line is a list item, which continues under its last column.
-func fill(text string, width int) string {
+// reflowText rewraps paragraphs. An indented line is a list item, which continues under its last column.
+func reflowText(text string, width int) string {
 	const item = "  - "
 	var b strings.Builder
 	var open []string // lines of one paragraph or item

@@ -9,13 +9,13 @@ import (
 
 // TestHelpFits: no line of a description or of a flag's is longer than a terminal is wide.
 func TestHelpFits(t *testing.T) {
-	at(t, func(c *console) {
-		c.terminal("")
-		c.surrounding.size = func() (int, int) { return 80, 24 }
+	withHarness(t, func(c *harness) {
+		c.useTerminal("")
+		c.system.size = func() (int, int) { return 80, 24 }
 		var all func(cmd *cobra.Command)
 		all = func(cmd *cobra.Command) {
 			c.expect(cmd.CommandPath()[len(program):]+" --help", exitDone, "Flags:")
-			for line := range strings.Lines(c.both()) {
+			for line := range strings.Lines(c.allOutput()) {
 				if strings.HasPrefix(line, "  witnessctl ") || strings.HasPrefix(line, `Use "`) { // to be copied
 					continue
 				}
@@ -29,7 +29,7 @@ func TestHelpFits(t *testing.T) {
 				}
 			}
 		}
-		all((&run{surroundings: c.surrounding}).root())
+		all((&runner{environment: c.system}).rootCommand())
 	})
 }
 
@@ -48,7 +48,7 @@ another.
          length
 The end.
 `
-	if got := fill(text, 32); got != want {
+	if got := reflowText(text, 32); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }

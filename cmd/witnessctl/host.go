@@ -11,33 +11,33 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func (r *run) host() *cobra.Command {
-	return group("host", "list hosts, and drain them for maintenance",
+func (r *runner) hostCommand() *cobra.Command {
+	return groupCommand("host", "list hosts, and drain them for maintenance",
 		"A host is a database machine with an agent. It runs the primary or the mirror of each of its pairs.",
 		r.hostList(), r.hostDrain(), r.hostUndrain())
 }
 
-func (r *run) hostList() *cobra.Command {
+func (r *runner) hostList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list", Short: "list hosts with their numbers of primaries and mirrors",
-		Args: names(), ValidArgsFunction: cobra.NoFileCompletions,
+		Args: exactArgs(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, _ []string) error {
-		pairs, err := admin(ctx, r, witnessv1.AdminServiceClient.ListPairs, &witnessv1.ListPairsRequest{})
+	cmd.RunE = r.runE(func(ctx context.Context, _ []string) error {
+		pairs, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListPairs, &witnessv1.ListPairsRequest{})
 		if err != nil {
 			return err
 		}
-		a, err := admin(ctx, r, witnessv1.AdminServiceClient.ListCampaigns, &witnessv1.ListCampaignsRequest{})
+		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListCampaigns, &witnessv1.ListCampaignsRequest{})
 		if err != nil {
 			return err
 		}
-		return r.show(pairs, func(v view.View) string { return v.HostList(view.HostsOf(pairs.GetPairs(), a)) })
+		return r.printResponse(pairs, func(v view.View) string { return v.HostList(view.HostsOf(pairs.GetPairs(), a)) })
 	})
 	return cmd
 }
 
-func (r *run) hostDrain() *cobra.Command {
-	o := &ordered{order: &witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN}}
+func (r *runner) hostDrain() *cobra.Command {
+	o := &campaignOptions{order: &witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN}}
 	cmd := &cobra.Command{
 		Use: "drain HOST|PLACE...", Short: "move all primaries off hosts, and check that a reboot is safe",
 		Long: `Switch over all primaries on the given hosts, a few at a time and without data loss. PLACE selects all
@@ -58,42 +58,42 @@ use "fleet stop".`,
 		Example: `  witnessctl host drain db7 --dry-run
   witnessctl host drain db7 --reason "new kernel" && ssh db7 reboot
   witnessctl host undrain db7`,
-		Args: some("HOST or PLACE"), ValidArgsFunction: r.completeWhere,
+		Args: atLeastOneArg("HOST or PLACE"), ValidArgsFunction: r.completeWhere,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
-		o.order.Where = places(args)
-		c, err := r.campaign(ctx, o)
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		o.order.Where = placeSelectors(args)
+		c, err := r.runCampaign(ctx, o)
 		if c.GetOutcome() == nil {
 			return err
 		}
 		return r.checkReboot(ctx, c, o.order.GetWhere(), err)
 	})
-	o.define(cmd.Flags())
+	o.defineFlags(cmd.Flags())
 	return cmd
 }
 
-func (r *run) hostUndrain() *cobra.Command {
-	o := &ordered{order: &witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_UNDRAIN}}
+func (r *runner) hostUndrain() *cobra.Command {
+	o := &campaignOptions{order: &witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_UNDRAIN}}
 	cmd := &cobra.Command{
 		Use: "undrain HOST|PLACE...", Short: "end a drain and move the primaries back",
 		Long: `Allow primaries on the given hosts again, and switch back the pairs that "host drain" moved. A pair
 switches back only if its database on the host has caught up.`,
 		Example: `  witnessctl host undrain db7
   witnessctl host undrain db7 --stay   # end the drain without a switchover`,
-		Args: some("HOST or PLACE"), ValidArgsFunction: r.completeWhere,
+		Args: atLeastOneArg("HOST or PLACE"), ValidArgsFunction: r.completeWhere,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
-		o.order.Where = places(args)
-		_, err := r.campaign(ctx, o)
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		o.order.Where = placeSelectors(args)
+		_, err := r.runCampaign(ctx, o)
 		return err
 	})
-	o.define(cmd.Flags())
+	o.defineFlags(cmd.Flags())
 	cmd.Flags().BoolVar(&o.order.Stay, "stay", false, "do not move primaries back; a later undrain still can")
 	return cmd
 }
 
-// places converts arguments to KEY=VALUE selectors. A bare name selects a host.
-func places(args []string) []string {
+// placeSelectors converts arguments to KEY=VALUE selectors. A bare name selects a host.
+func placeSelectors(args []string) []string {
 	where := slices.Clone(args)
 	for i, arg := range where {
 		if !strings.Contains(arg, "=") {
@@ -104,7 +104,7 @@ func places(args []string) []string {
 }
 
 // completeWhere offers host names and location labels.
-func (r *run) completeWhere(
+func (r *runner) completeWhere(
 	cmd *cobra.Command, _ []string, prefix string,
 ) ([]cobra.Completion, cobra.ShellCompDirective) {
 	found, directive := r.completeLost(cmd, nil, "")

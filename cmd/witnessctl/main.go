@@ -15,5 +15,5 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	// The first interrupt cancels the command, which reports what keeps running. The second kills the process.
 	context.AfterFunc(ctx, stop)
-	os.Exit(execute(hangup.Within(ctx), system(), os.Args[1:]))
+	os.Exit(execute(hangup.Within(ctx), systemEnvironment(), os.Args[1:]))
 }

@@ -14,14 +14,14 @@ const replaceNodeHelp = `To replace a node, dead or alive: 1. node remove OLD, a
 2. Revoke its certificate. 3. Start the new node with an empty data directory and join: true.
 4. node add NEW. 5. Update the endpoints of witnessctl and the agents. See docs/nodes.md.`
 
-func (r *run) node() *cobra.Command {
-	return group("node", "add and remove witness nodes, and transfer leadership",
+func (r *runner) nodeCommand() *cobra.Command {
+	return groupCommand("node", "add and remove witness nodes, and transfer leadership",
 		"A node is one member of the witness's Raft cluster.\n\n"+replaceNodeHelp,
 		r.nodeAdd(), r.nodeRemove(), r.nodeTransfer())
 }
 
-// patient raises the timeout to membershipTimeout, unless --timeout was given.
-func (r *run) patient() {
+// extendTimeout raises the timeout to membershipTimeout, unless --timeout was given.
+func (r *runner) extendTimeout() {
 	if r.globals.timeout == 0 {
 		r.settings.Timeout = max(r.settings.Timeout, membershipTimeout)
 	}

@@ -10,7 +10,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func (r *run) nodeAdd() *cobra.Command {
+func (r *runner) nodeAdd() *cobra.Command {
 	q := &witnessv1.AddNodeRequest{}
 	var moved bool
 	cmd := &cobra.Command{
@@ -24,24 +24,24 @@ because the other nodes would lose contact with that member. A change that would
 reachable voters is refused.
 
 ` + replaceNodeHelp,
-		Args: names("ID"), ValidArgsFunction: cobra.NoFileCompletions,
+		Args: exactArgs("ID"), ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
 		q.Id = args[0]
 		if q.GetRaftAddress() == "" || q.GetApiAddress() == "" {
 			return usagef("the node's addresses are required: --raft host:port and --api host:port")
 		}
-		r.patient()
+		r.extendTimeout()
 		if !moved {
-			if err := r.isNew(ctx, q); err != nil {
+			if err := r.checkNodeIsNew(ctx, q); err != nil {
 				return err
 			}
 		}
-		a, err := nodeCall(ctx, r, witnessv1.WitnessServiceClient.AddNode, q)
+		a, err := callWitness(ctx, r, witnessv1.WitnessServiceClient.AddNode, q)
 		if err != nil {
 			return err
 		}
-		return r.show(a, func(view.View) string {
+		return r.printResponse(a, func(view.View) string {
 			if moved {
 				return fmt.Sprintf("%s has its new addresses; check with witnessctl status that it is reachable\n", q.GetId())
 			}
@@ -54,17 +54,17 @@ reachable voters is refused.
 	return cmd
 }
 
-// isNew prevents changing a member's addresses by mistake. Repeating the same request is allowed.
-func (r *run) isNew(ctx context.Context, q *witnessv1.AddNodeRequest) error {
-	a, err := nodeCall(ctx, r, witnessv1.WitnessServiceClient.GetStatus, &witnessv1.GetStatusRequest{Local: true})
+// checkNodeIsNew prevents changing a member's addresses by mistake. Repeating the same request is allowed.
+func (r *runner) checkNodeIsNew(ctx context.Context, q *witnessv1.AddNodeRequest) error {
+	a, err := callWitness(ctx, r, witnessv1.WitnessServiceClient.GetStatus, &witnessv1.GetStatusRequest{Local: true})
 	if err != nil {
 		return err
 	}
 	for _, n := range a.GetNodes() {
 		if n.GetId() == q.GetId() && n.GetVoter() &&
 			(n.GetRaftAddress() != q.GetRaftAddress() || n.GetApiAddress() != q.GetApiAddress()) {
-			return &usageError{text: fmt.Sprintf("%s is already a member of the witness, with --raft %s --api %s", n.GetId(),
-				n.GetRaftAddress(), n.GetApiAddress()), do: "give a new node a unique ID; if this one has moved, add --moved"}
+			return &usageError{Text: fmt.Sprintf("%s is already a member of the witness, with --raft %s --api %s", n.GetId(),
+				n.GetRaftAddress(), n.GetApiAddress()), Remedy: "give a new node a unique ID; if this one has moved, add --moved"}
 		}
 	}
 	return nil

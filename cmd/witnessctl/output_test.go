@@ -27,9 +27,9 @@ func fromJSON(t *testing.T, text string, m proto.Message) {
 
 // TestJSON: scripts depend on these names.
 func TestJSON(t *testing.T) {
-	at(t, func(c *console) {
-		c.pair(nodetest.Pair("sales", nodetest.Paused))
-		c.golden("list-json", "pair list -o json")
+	withHarness(t, func(c *harness) {
+		c.setPair(nodetest.Pair("sales", nodetest.Paused))
+		c.expectGolden("list-json", "pair list -o json")
 		var list witnessv1.ListPairsResponse
 		fromJSON(t, c.out.String(), &list)
 		c.expect("pair show sales -o json", exitDone, `"failover_ready": false`, `"epoch": "7"`, `"fence_level": "kernel"`)
@@ -44,15 +44,15 @@ func TestJSON(t *testing.T) {
 // TestJSONIsTheSameTwice: protojson varies its spaces between builds on purpose; a script that compares
 // outputs must not notice.
 func TestJSONIsTheSameTwice(t *testing.T) {
-	raw, err := encode(nodetest.Pair("sales"))
+	raw, err := encodeJSON(nodetest.Pair("sales"))
 	if err != nil || strings.Contains(string(raw), `": `) || strings.Contains(string(raw), "\n") {
 		t.Errorf("%v, %s", err, raw)
 	}
 }
 
 func TestYAML(t *testing.T) {
-	at(t, func(c *console) {
-		c.pair(nodetest.Pair("sales"))
+	withHarness(t, func(c *harness) {
+		c.setPair(nodetest.Pair("sales"))
 		c.expect("pair show sales -o yaml", exitDone, "name: sales", "failover_ready: true")
 		var got struct {
 			Pair struct{ Name, Primary string }
@@ -64,16 +64,16 @@ func TestYAML(t *testing.T) {
 }
 
 func TestViews(t *testing.T) {
-	at(t, func(c *console) {
-		c.pair(nodetest.Pair("sales"))
-		c.golden("list", "pair list")
+	withHarness(t, func(c *harness) {
+		c.setPair(nodetest.Pair("sales"))
+		c.expectGolden("list", "pair list")
 	})
 }
 
 func TestStale(t *testing.T) {
 	for _, line := range []string{"pair list --stale", "pair show sales --stale", "events --stale"} {
-		at(t, func(c *console) {
-			c.pair(nodetest.Pair("sales", nodetest.Recorded))
+		withHarness(t, func(c *harness) {
+			c.setPair(nodetest.Pair("sales", nodetest.Recorded))
 			c.Say("ListEvents", &witnessv1.ListEventsResponse{})
 			c.expect(line, exitDone)
 			for _, method := range []string{"ListPairs", "GetPair", "ListEvents"} {
@@ -136,15 +136,15 @@ func TestChanges(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.line, func(t *testing.T) {
-			at(t, func(c *console) {
-				c.pair(p)
+			withHarness(t, func(c *harness) {
+				c.setPair(p)
 				c.Say(tt.method, tt.answer)
 				c.expect(tt.line, exitDone, "sales: paused, primary db1, mirror db2, epoch 7, right sole, mode paused")
 				if policy := "policy  default: heartbeat 500ms, "; strings.Contains(c.out.String(), policy) !=
 					(tt.method == "SetPolicy") {
 					t.Errorf("the timing belongs to pair set:\n%s", c.out)
 				}
-				if got := c.last(tt.method); !proto.Equal(got, tt.want) {
+				if got := c.lastRequest(tt.method); !proto.Equal(got, tt.want) {
 					t.Errorf("asked for %v, want %v", got, tt.want)
 				}
 			})
@@ -153,12 +153,12 @@ func TestChanges(t *testing.T) {
 }
 
 func TestNodes(t *testing.T) {
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		c.Say("GetStatus", witnessStatus("w1", "w1"))
 		c.Say("AddNode", &witnessv1.AddNodeResponse{})
 		c.expect("node add w4 --raft w4:7400 --api w4:7401", exitDone, "w4 has a vote")
 		want := &witnessv1.AddNodeRequest{Id: "w4", RaftAddress: "w4:7400", ApiAddress: "w4:7401"}
-		if got := c.last("AddNode"); !proto.Equal(got, want) {
+		if got := c.lastRequest("AddNode"); !proto.Equal(got, want) {
 			t.Errorf("asked for %v, want %v", got, want)
 		}
 		c.Say("RemoveNode", &witnessv1.RemoveNodeResponse{})
@@ -169,7 +169,7 @@ func TestNodes(t *testing.T) {
 		c.Say("TransferLeadership", &witnessv1.TransferLeadershipResponse{})
 		c.expect("node transfer", exitDone, "not known yet")
 	})
-	at(t, func(c *console) { // adding a node has a longer timeout
+	withHarness(t, func(c *harness) { // adding a node has a longer timeout
 		c.Say("GetStatus", witnessStatus("w1", "w1"))
 		c.Do("AddNode", waitThenFail(20*time.Second, nil))
 		c.Do("AddNode", func(call nodetest.Call, send func(proto.Message) error) error {
@@ -184,7 +184,7 @@ func TestNodes(t *testing.T) {
 
 // TestNodeAddedTwice: a node that is there does not get another's addresses by mistake.
 func TestNodeAddedTwice(t *testing.T) {
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		s := witnessStatus("w1", "w1")
 		s.Nodes = []*witnessv1.NodeStatus{{Id: "w2", Voter: true, RaftAddress: "w2:7400", ApiAddress: "w2:7401"}}
 		c.Say("GetStatus", s)
@@ -226,15 +226,15 @@ func TestNodesNotDone(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			at(t, func(c *console) {
+			withHarness(t, func(c *harness) {
 				c.Say("GetStatus", witnessStatus("w1", "w1"))
 				for _, method := range []string{"AddNode", "RemoveNode", "TransferLeadership"} {
 					c.Do(method, tt.answer)
 				}
 				c.expect(tt.line, tt.code, tt.want...)
 				for _, wrong := range []string{"witnessctl pair", "the witness has no leader"} {
-					if strings.Contains(c.both(), wrong) {
-						t.Errorf("%q is in what was printed:\n%s", wrong, c.both())
+					if strings.Contains(c.allOutput(), wrong) {
+						t.Errorf("%q is in what was printed:\n%s", wrong, c.allOutput())
 					}
 				}
 			})
@@ -261,7 +261,7 @@ func TestStatus(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			at(t, func(c *console) {
+			withHarness(t, func(c *harness) {
 				c.Do("GetStatus", func(call nodetest.Call, send func(proto.Message) error) error {
 					node := strings.TrimSuffix(call.Node, ":7401")
 					s := nodetest.Status()
@@ -275,36 +275,36 @@ func TestStatus(t *testing.T) {
 			})
 		})
 	}
-	at(t, func(c *console) { // every API answers, and only the leader takes part in Raft
+	withHarness(t, func(c *harness) { // every API answers, and only the leader takes part in Raft
 		s := nodetest.Status()
 		s.Nodes[1].Participation = witnessv1.Participation_PARTICIPATION_DISCONNECTED
 		s.Nodes[2].Participation = witnessv1.Participation_PARTICIPATION_EMPTY
 		c.Say("GetStatus", s)
 		c.expect("status", exitUnreached)
-		c.golden("status-no-quorum", "status")
+		c.expectGolden("status-no-quorum", "status")
 	})
-	at(t, func(c *console) { // all addresses have changed
+	withHarness(t, func(c *harness) { // all addresses have changed
 		s := nodetest.Status()
 		s.Leader, s.Ready, s.Nodes[0].Leader = "", false, false
 		c.Say("GetStatus", s)
-		c.golden("status-no-leader", "status")
+		c.expectGolden("status-no-leader", "status")
 	})
-	at(t, func(c *console) { // one that was removed
+	withHarness(t, func(c *harness) { // one that was removed
 		s := nodetest.Status()
 		s.Leader, s.Ready, s.Nodes[0] = "", false, &witnessv1.NodeStatus{Id: "w1", Reachable: true}
 		c.Say("GetStatus", s)
-		c.golden("status-removed", "status -e w1:7401")
+		c.expectGolden("status-removed", "status -e w1:7401")
 	})
-	at(t, func(c *console) { // a node that is not a member
+	withHarness(t, func(c *harness) { // a node that is not a member
 		s := witnessStatus("w4", "")
 		s.Nodes = []*witnessv1.NodeStatus{{Id: "w4", Reachable: true, Version: "1.0.0"}}
 		c.Say("GetStatus", s)
-		c.golden("status-outside", "status -e w1:7401")
+		c.expectGolden("status-outside", "status -e w1:7401")
 	})
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		c.Say("GetStatus", witnessStatus("w1", ""))
 		c.expect("status --stale", exitUnreached)
-		if n := len(c.Calls("GetStatus")); n != 1 || !c.last("GetStatus").(*witnessv1.GetStatusRequest).GetLocal() {
+		if n := len(c.Calls("GetStatus")); n != 1 || !c.lastRequest("GetStatus").(*witnessv1.GetStatusRequest).GetLocal() {
 			t.Errorf("%d calls", n)
 		}
 	})
@@ -315,7 +315,7 @@ func TestExplain(t *testing.T) {
 		return &witnessv1.ExplainPairResponse{Pair: nodetest.Pair("sales"), Verdicts: []*witnessv1.Verdict{
 			{Question: "would db2 take over if db1 were lost now?", Ready: ready}}}
 	}
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		c.Say("ExplainPair", verdict(true))
 		c.expect("pair explain sales", exitDone, "would db2 take over if db1 were lost now? yes")
 		c.expect("pair explain sales --exit-code", exitDone)
@@ -339,17 +339,17 @@ func TestExplain(t *testing.T) {
 	})
 }
 
-func event(n uint64) *witnessv1.Event {
+func newEvent(n uint64) *witnessv1.Event {
 	return &witnessv1.Event{Sequence: n, At: nodetest.Ago(0), Kind: "ARMED", PairName: "sales", Epoch: 7,
 		Cause: "db2 is synchronized; armed"}
 }
 
 func TestEvents(t *testing.T) {
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		c.Say("ListEvents", &witnessv1.ListEventsResponse{AsOf: nodetest.AsOf(),
-			Events: []*witnessv1.Event{event(3), event(4)}, Newest: 4, Oldest: 3,
+			Events: []*witnessv1.Event{newEvent(3), newEvent(4)}, Newest: 4, Oldest: 3,
 		})
-		c.golden("events", "events --pair sales --limit 2")
+		c.expectGolden("events", "events --pair sales --limit 2")
 		c.expect("events -o json", exitDone)
 		lines := strings.Split(strings.TrimSpace(c.out.String()), "\n")
 		for i, line := range lines {
@@ -365,8 +365,8 @@ func TestEvents(t *testing.T) {
 
 // TestFollowEvents: each event once, in order, whatever happens to the nodes.
 func TestFollowEvents(t *testing.T) {
-	at(t, func(c *console) {
-		c.Say("ListEvents", &witnessv1.ListEventsResponse{Events: []*witnessv1.Event{event(1)}, Newest: 1, Oldest: 1})
+	withHarness(t, func(c *harness) {
+		c.Say("ListEvents", &witnessv1.ListEventsResponse{Events: []*witnessv1.Event{newEvent(1)}, Newest: 1, Oldest: 1})
 		start := time.Now()
 		c.Do("WatchEvents", func(call nodetest.Call, send func(proto.Message) error) error {
 			next := call.Request.(*witnessv1.WatchEventsRequest).GetAfter() + 1
@@ -376,7 +376,7 @@ func TestFollowEvents(t *testing.T) {
 					return status.FromContextError(call.Context.Err()).Err()
 				case <-time.After(time.Until(start.Add(time.Duration(next) * time.Second))):
 				}
-				m := &witnessv1.WatchEventsResponse{Events: []*witnessv1.Event{event(next)}, Through: next}
+				m := &witnessv1.WatchEventsResponse{Events: []*witnessv1.Event{newEvent(next)}, Through: next}
 				if err := send(m); err != nil {
 					return err
 				}
@@ -384,7 +384,7 @@ func TestFollowEvents(t *testing.T) {
 			}
 		})
 		time.AfterFunc(3500*time.Millisecond, func() { c.Kill("w1:7401") })
-		time.AfterFunc(6500*time.Millisecond, func() { c.silence("WatchEvents", "w2:7401"); c.Kill("w2:7401") })
+		time.AfterFunc(6500*time.Millisecond, func() { c.stallStreams("WatchEvents", "w2:7401"); c.Kill("w2:7401") })
 		c.interruptAfter(10500 * time.Millisecond)
 		c.expect("events --follow -o json", exitInterrupted)
 		var got []uint64
@@ -415,14 +415,14 @@ func TestSnapshot(t *testing.T) {
 		return string(raw)
 	}
 	chunk := func(text string) proto.Message { return &witnessv1.SnapshotResponse{Chunk: []byte(text)} }
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		c.Say("Snapshot", chunk("all of "), chunk("it"))
 		c.expect("snapshot "+name, exitDone, "9 bytes")
 	})
 	if got := read(); got != "all of it" {
 		t.Errorf("got %q", got)
 	}
-	at(t, func(c *console) { // one node breaks off in the middle: the other begins again
+	withHarness(t, func(c *harness) { // one node breaks off in the middle: the other begins again
 		c.Do("Snapshot", func(call nodetest.Call, send func(proto.Message) error) error {
 			if err := send(chunk("half")); err != nil || call.Node == "w1:7401" {
 				return errNoLeader
@@ -434,7 +434,7 @@ func TestSnapshot(t *testing.T) {
 	if got := read(); got != "half and half" {
 		t.Errorf("got %q", got)
 	}
-	at(t, func(c *console) { // no node finishes: only the older file remains
+	withHarness(t, func(c *harness) { // no node finishes: only the older file remains
 		c.Do("Snapshot", func(_ nodetest.Call, send func(proto.Message) error) error {
 			if err := send(chunk("ha")); err != nil {
 				return err
@@ -448,11 +448,11 @@ func TestSnapshot(t *testing.T) {
 	if entries, err := os.ReadDir(dir); err != nil || len(entries) != 1 || read() != "half and half" {
 		t.Errorf("%v, %v", entries, err)
 	}
-	at(t, func(c *console) { c.expect("snapshot "+filepath.Join(dir, "none", "x"), exitFailed) })
+	withHarness(t, func(c *harness) { c.expect("snapshot "+filepath.Join(dir, "none", "x"), exitFailed) })
 }
 
 func TestVersion(t *testing.T) {
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		c.expect("version", exitDone, "witnessctl ")
 		long := c.out.String()
 		c.expect("--version", exitDone)

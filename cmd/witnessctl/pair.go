@@ -10,8 +10,8 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func (r *run) pair() *cobra.Command {
-	return group("pair", "create, inspect, configure and switch over pairs",
+func (r *runner) pairCommand() *cobra.Command {
+	return groupCommand("pair", "create, inspect, configure and switch over pairs",
 		"A pair is one database service on two hosts: a primary and "+
 			"its mirror (a synchronous standby).",
 		r.pairCreate(), r.pairList(), r.pairShow(), r.pairWatch(), r.pairWait(), r.pairExplain(),
@@ -28,19 +28,19 @@ func reasonFlag(flags *pflag.FlagSet, reason *string) {
 	flags.StringVar(reason, "reason", "", "`text` to record in the event history")
 }
 
-// expected holds the --expect flags. Zero matches any value.
-type expected struct {
+// expectedState holds the --expect flags. Zero matches any value.
+type expectedState struct {
 	revision revision
 	epoch    uint64
 }
 
-func (e *expected) define(flags *pflag.FlagSet) {
+func (e *expectedState) defineFlags(flags *pflag.FlagSet) {
 	flags.Var(&e.revision, "expect-revision", "refuse if the pair's `revision` has changed")
 	flags.Uint64Var(&e.epoch, "expect-epoch", 0, "refuse if the pair's `epoch` has changed")
 }
 
-// again returns the refusals to retry. A concurrent change is retried unless --expect-revision was given.
-func (e *expected) again() []string {
+// retryReasons returns the refusals to retry. A concurrent change is retried unless --expect-revision was given.
+func (e *expectedState) retryReasons() []string {
 	if e.revision != 0 {
 		return nil
 	}
@@ -58,8 +58,8 @@ func (v *revision) Set(text string) error {
 	return err
 }
 
-// member parses HOST[=INSTANCE]. Without an instance, the witness chooses one.
-func member(text string) (*witnessv1.Member, error) {
+// parseMember parses HOST[=INSTANCE]. Without an instance, the witness chooses one.
+func parseMember(text string) (*witnessv1.Member, error) {
 	host, instance, named := strings.Cut(text, "=")
 	if host == "" || named && instance == "" {
 		return nil, usagef("%q is not HOST or HOST=INSTANCE", text)

@@ -9,43 +9,43 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func (r *run) pairAdopt() *cobra.Command {
+func (r *runner) pairAdopt() *cobra.Command {
 	q := &witnessv1.AdoptPairRequest{}
-	var e expected
+	var e expectedState
 	cmd := &cobra.Command{
 		Use: "adopt NAME --host HOST", Short: "confirm after a restore that a host has lost its epoch file",
 		Long: `After a restore of the witness, each pair waits until both agents have reported their epoch files, which
 record the last known primary. Use this command if a host or its file is permanently lost. You confirm that
 the host accepts no writes, and will not come back as primary with its old state. Name it with --host, or type
 its name at the prompt.`,
-		Args: names("NAME"), ValidArgsFunction: r.completePair,
+		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
 		if q.GetHost() == "" {
-			if !r.canAsk() {
+			if !r.isInteractive() {
 				return usagef("name the host whose epoch file is gone: --host HOST")
 			}
-			host, err := r.whichFile(ctx, args[0])
+			host, err := r.confirmLostEpochFile(ctx, args[0])
 			if err != nil {
 				return err
 			}
 			q.Host = host
 		}
 		q.Pair, q.By, q.ExpectedRevision = args[0], r.globals.by, uint64(e.revision)
-		a, err := admin(ctx, r, witnessv1.AdminServiceClient.AdoptPair, q, e.again()...)
+		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.AdoptPair, q, e.retryReasons()...)
 		if err != nil {
 			return err
 		}
-		return r.changed(a)
+		return r.printChangedPair(a)
 	})
 	cmd.Flags().StringVar(&q.Host, "host", "", "`host` whose epoch file is permanently lost")
 	cmd.Flags().Var(&e.revision, "expect-revision", "refuse if the pair's `revision` has changed")
-	complete(cmd, "host", r.completeHost)
+	registerCompletion(cmd, "host", r.completeHost)
 	return cmd
 }
 
-// whichFile finds the only host that has not reported an epoch file, and prompts for its name.
-func (r *run) whichFile(ctx context.Context, name string) (string, error) {
+// confirmLostEpochFile finds the only host that has not reported an epoch file, and prompts for its name.
+func (r *runner) confirmLostEpochFile(ctx context.Context, name string) (string, error) {
 	a, err := r.getPair(ctx, name, false)
 	if err != nil {
 		return "", err
@@ -60,6 +60,6 @@ func (r *run) whichFile(ctx context.Context, name string) (string, error) {
 		return "", usagef("%d hosts of %s have reported no epoch file: choose one with --host HOST",
 			len(missing), name)
 	}
-	return r.typed(ctx, fmt.Sprintf("%s has reported no epoch file. If it still accepts writes, there will be two "+
+	return r.promptForHost(ctx, fmt.Sprintf("%s has reported no epoch file. If it still accepts writes, there will be two "+
 		"primaries.\nType its name to confirm that it does not: ", missing[0]), missing[0])
 }

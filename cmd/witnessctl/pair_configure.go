@@ -12,9 +12,9 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func (r *run) pairConfigure() *cobra.Command {
+func (r *runner) pairConfigure() *cobra.Command {
 	q := &witnessv1.ConfigureRequest{}
-	var e expected
+	var e expectedState
 	var set []string
 	var noWait bool
 	cmd := &cobra.Command{
@@ -32,9 +32,9 @@ both hosts, and archive_mode, if both have an archive_command.`,
 		Example: `  witnessctl pair configure sales --set work_mem=64MB --set max_connections=300
   witnessctl pair configure sales --allow 'host app app 10.0.0.0/8 scram-sha-256'
   witnessctl pair configure sales --unset work_mem`,
-		Args: names("NAME"), ValidArgsFunction: r.completePair,
+		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
 		for _, text := range set {
 			name, value, found := strings.Cut(text, "=")
 			if !found {
@@ -43,11 +43,11 @@ both hosts, and archive_mode, if both have an archive_command.`,
 			q.Set = append(q.Set, &witnessv1.Setting{Name: strings.TrimSpace(name), Value: strings.TrimSpace(value)})
 		}
 		if len(q.GetSet())+len(q.GetUnset())+len(q.GetAllow())+len(q.GetDisallow()) == 0 {
-			return &usageError{text: "no change was given",
-				do: "see witnessctl pair show " + args[0] + " --verbose for the current settings, or " +
+			return &usageError{Text: "no change was given",
+				Remedy: "see witnessctl pair show " + args[0] + " --verbose for the current settings, or " +
 					"witnessctl pair reload " + args[0]}
 		}
-		return r.configure(ctx, args[0], q, e, noWait)
+		return r.configurePair(ctx, args[0], q, e, noWait)
 	})
 	flags := cmd.Flags()
 	flags.StringArrayVar(&set, "set", nil, "set `SETTING=VALUE` on both hosts (repeatable)")
@@ -59,41 +59,41 @@ both hosts, and archive_mode, if both have an archive_command.`,
 	return cmd
 }
 
-func (r *run) pairReload() *cobra.Command {
+func (r *runner) pairReload() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "reload NAME", Short: "reload the database configuration on both hosts",
 		Long: `Reload the database configuration on both hosts after you have edited files there. Settings that need a
 restart are listed.`,
-		Args: names("NAME"), ValidArgsFunction: r.completePair,
+		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
-		return r.configure(ctx, args[0], &witnessv1.ConfigureRequest{}, expected{}, false)
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		return r.configurePair(ctx, args[0], &witnessv1.ConfigureRequest{}, expectedState{}, false)
 	})
 	return cmd
 }
 
-// trialPoll is how often the pair is read while its hosts apply a change.
-const trialPoll = 300 * time.Millisecond
+// configurePollInterval is how often the pair is read while its hosts apply a change.
+const configurePollInterval = 300 * time.Millisecond
 
-// configure sends a change and waits until the hosts have applied or rejected it. The wait needs no timeout,
+// configurePair sends a change and waits until the hosts have applied or rejected it. The wait needs no timeout,
 // because the witness always ends the trial period.
-func (r *run) configure(
-	ctx context.Context, name string, q *witnessv1.ConfigureRequest, e expected, noWait bool,
+func (r *runner) configurePair(
+	ctx context.Context, name string, q *witnessv1.ConfigureRequest, e expectedState, noWait bool,
 ) error {
 	q.Pair, q.By, q.ExpectedRevision = name, r.globals.by, uint64(e.revision)
-	a, err := admin(ctx, r, witnessv1.AdminServiceClient.Configure, q, e.again()...)
+	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.Configure, q, e.retryReasons()...)
 	if err != nil {
 		return err
 	}
 	p := a.GetPair()
 	asked := p.GetShared().GetRevision()
-	stop := r.progress.during(func() string { return "the hosts are applying the change" })
+	stop := r.progress.start(func() string { return "the hosts are applying the change" })
 	for p.GetShared().GetTrial() && !noWait {
 		select {
 		case <-ctx.Done():
 			stop()
 			return &client.CanceledError{}
-		case <-time.After(trialPoll):
+		case <-time.After(configurePollInterval):
 		}
 		now, err := r.getPair(ctx, p.GetId(), false)
 		if err != nil {
@@ -104,27 +104,27 @@ func (r *run) configure(
 	}
 	stop()
 	refused := p.GetShared().GetRevision() != asked
-	err = r.show(&witnessv1.ConfigureResponse{Pair: p}, func(v view.View) string {
+	err = r.printResponse(&witnessv1.ConfigureResponse{Pair: p}, func(v view.View) string {
 		if refused {
 			return "" // The earlier settings, which both hosts have, would read like a success.
 		}
 		return v.Shared(p)
 	})
 	if err == nil && refused {
-		return &takenBack{r.whyTakenBack(ctx, p)}
+		return &rolledBackError{r.rollbackCause(ctx, p)}
 	}
 	return err
 }
 
-// takenBack means that a host rejected a configuration change, and both hosts rolled it back.
-type takenBack struct{ why string }
+// rolledBackError means that a host rejected a configuration change, and both hosts rolled it back.
+type rolledBackError struct{ why string }
 
-func (t *takenBack) Error() string { return t.why }
+func (t *rolledBackError) Error() string { return t.why }
 
-// whyTakenBack looks up the host's error message in the event history.
-func (r *run) whyTakenBack(ctx context.Context, p *witnessv1.Pair) string {
+// rollbackCause looks up the host's error message in the event history.
+func (r *runner) rollbackCause(ctx context.Context, p *witnessv1.Pair) string {
 	q := &witnessv1.ListEventsRequest{Pair: p.GetId(), Limit: 20}
-	a, err := admin(ctx, r, witnessv1.AdminServiceClient.ListEvents, q)
+	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListEvents, q)
 	if err == nil {
 		for i := len(a.GetEvents()) - 1; i >= 0; i-- {
 			if event := a.GetEvents()[i]; event.GetKind() == "CONFIGURATION_TAKEN_BACK" {

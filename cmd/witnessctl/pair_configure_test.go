@@ -11,8 +11,8 @@ import (
 
 const loginRule = "host app app 10.0.0.0/8 scram-sha-256"
 
-// sharing returns a pair whose hosts have applied the settings of revision 13, after changes.
-func sharing(changes ...func(*witnessv1.Pair)) *witnessv1.Pair {
+// pairWithSettings returns a pair whose hosts have applied the settings of revision 13, after changes.
+func pairWithSettings(changes ...func(*witnessv1.Pair)) *witnessv1.Pair {
 	p := nodetest.Pair("sales", func(p *witnessv1.Pair) {
 		p.Shared = &witnessv1.Shared{Revision: 13, Settings: []*witnessv1.Setting{{Name: "max_connections", Value: "300"}},
 			Logins: []string{loginRule}}
@@ -32,16 +32,16 @@ func onTrial(p *witnessv1.Pair) {
 }
 
 func TestConfigure(t *testing.T) {
-	at(t, func(c *console) {
-		c.pair(sharing())
-		c.Say("Configure", &witnessv1.ConfigureResponse{Pair: sharing(onTrial)})
-		c.golden("configure", "pair configure sales --set max_connections=300 --unset work_mem --allow '"+loginRule+"'")
+	withHarness(t, func(c *harness) {
+		c.setPair(pairWithSettings())
+		c.Say("Configure", &witnessv1.ConfigureResponse{Pair: pairWithSettings(onTrial)})
+		c.expectGolden("configure", "pair configure sales --set max_connections=300 --unset work_mem --allow '"+loginRule+"'")
 		want := &witnessv1.ConfigureRequest{Pair: "sales", Set: []*witnessv1.Setting{{Name: "max_connections", Value: "300"}},
 			Unset: []string{"work_mem"}, Allow: []string{loginRule}, By: "ann@desk"}
-		if got := c.last("Configure"); !proto.Equal(got, want) {
+		if got := c.lastRequest("Configure"); !proto.Equal(got, want) {
 			t.Errorf("asked for %v, want %v", got, want)
 		}
-		c.golden("show-shared", "pair show sales")
+		c.expectGolden("show-shared", "pair show sales")
 		c.expect("pair reload sales", exitDone, "restart pending for max_connections")
 		c.expect("pair configure sales --set work_mem=1MB --no-wait", exitDone, "db2: does not have it yet")
 		c.expect("pair configure sales", exitUsage, "nothing is to be changed", "witnessctl pair reload sales")
@@ -51,9 +51,9 @@ func TestConfigure(t *testing.T) {
 
 // TestConfigureRefused checks that the command fails with the host's error message.
 func TestConfigureRefused(t *testing.T) {
-	at(t, func(c *console) {
-		c.pair(sharing(func(p *witnessv1.Pair) { p.Shared.Revision = 14 }))
-		c.Say("Configure", &witnessv1.ConfigureResponse{Pair: sharing(onTrial)})
+	withHarness(t, func(c *harness) {
+		c.setPair(pairWithSettings(func(p *witnessv1.Pair) { p.Shared.Revision = 14 }))
+		c.Say("Configure", &witnessv1.ConfigureResponse{Pair: pairWithSettings(onTrial)})
 		c.Say("ListEvents", &witnessv1.ListEventsResponse{Events: []*witnessv1.Event{
 			{Kind: "CONFIGURATION_TAKEN_BACK", Cause: "both hosts keep what they had: db2 refuses work_mem: too much"},
 			{Kind: "CHANGE"},
@@ -66,14 +66,14 @@ func TestConfigureRefused(t *testing.T) {
 }
 
 func TestRestart(t *testing.T) {
-	at(t, func(c *console) {
-		c.pair(sharing())
-		c.goes("Restart", &witnessv1.RestartResponse{Procedure: procedureID, Pair: sharing()}, switching(done("db2 serves epoch 8")))
+	withHarness(t, func(c *harness) {
+		c.setPair(pairWithSettings())
+		c.scriptProcedure("Restart", &witnessv1.RestartResponse{Procedure: procedureID, Pair: pairWithSettings()}, switchoverScript(doneOutcome("db2 serves epoch 8")))
 		c.expect("pair restart sales --interrupt --reason 'more connections'", exitDone, "restart of sales: procedure "+procedureID,
 			"done: db2 serves epoch 8")
 		want := &witnessv1.RestartRequest{Pair: "sales-0a1b2c3d", Interrupt: true, ExpectedEpoch: 7, By: "ann@desk",
 			Reason: "more connections"}
-		if got := c.last("Restart"); !proto.Equal(got, want) {
+		if got := c.lastRequest("Restart"); !proto.Equal(got, want) {
 			t.Errorf("asked for %v, want %v", got, want)
 		}
 	})

@@ -13,11 +13,11 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func (r *run) pairCreate() *cobra.Command {
+func (r *runner) pairCreate() *cobra.Command {
 	var hosts []string
 	var primary, mode string
 	var wait time.Duration
-	var t timing
+	var t policyFlags
 	cmd := &cobra.Command{
 		Use: "create NAME --host HOST[=INSTANCE] --host HOST[=INSTANCE]", Short: "create a pair",
 		Long: `Create a pair from two hosts. The first host, or the one named by --primary, has the data and becomes the
@@ -32,15 +32,15 @@ Repeating the command with the same hosts is not an error.`,
 		Example: `  witnessctl pair create sales --host db1 --host db2 --profile patient
   witnessctl pair create payroll --host db1 --host db2 --wait      # until it is ready to fail over
   witnessctl pair create hr --host db1=hr --host db2=hr --primary db2`,
-		Args: names("NAME"),
+		Args: exactArgs("NAME"),
 	}
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
-		q := &witnessv1.CreatePairRequest{Name: args[0], Policy: t.policy(), By: r.globals.by}
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		q := &witnessv1.CreatePairRequest{Name: args[0], Policy: t.toPolicy(), By: r.globals.by}
 		if len(hosts) != 2 {
 			return usagef("a pair has two hosts: give --host twice")
 		}
 		for _, h := range hosts {
-			m, err := member(h)
+			m, err := parseMember(h)
 			if err != nil {
 				return err
 			}
@@ -57,28 +57,28 @@ Repeating the command with the same hosts is not an error.`,
 		if cmd.Flags().Changed("wait") && wait <= 0 {
 			return usagef("--wait=%v must be positive", wait)
 		}
-		return r.create(ctx, q, wait)
+		return r.createPair(ctx, q, wait)
 	})
 	cmd.Flags().StringArrayVar(&hosts, "host", nil, "one of the two hosts, as `HOST[=INSTANCE]`; give it twice")
 	cmd.Flags().StringVar(&primary, "primary", "", "initial primary `host` (default: the first --host)")
 	cmd.Flags().StringVar(&mode, "mode", "", "failover `mode`: automatic, manual (paused) or observe (default automatic)")
 	cmd.Flags().DurationVar(&wait, "wait", 0, "wait up to this `duration` until the pair is armed")
 	cmd.Flags().Lookup("wait").NoOptDefVal = "1h"
-	t.define(cmd)
-	complete(cmd, "mode", cobra.FixedCompletions([]string{"automatic", "manual", "observe"},
+	t.defineFlags(cmd)
+	registerCompletion(cmd, "mode", cobra.FixedCompletions([]string{"automatic", "manual", "observe"},
 		cobra.ShellCompDirectiveNoFileComp))
-	complete(cmd, "host", cobra.NoFileCompletions)
-	complete(cmd, "primary", cobra.NoFileCompletions)
+	registerCompletion(cmd, "host", cobra.NoFileCompletions)
+	registerCompletion(cmd, "primary", cobra.NoFileCompletions)
 	return cmd
 }
 
-// create creates a pair and, unless wait is zero, waits that long for it to arm.
-func (r *run) create(ctx context.Context, q *witnessv1.CreatePairRequest, wait time.Duration) error {
-	a, err := admin(ctx, r, witnessv1.AdminServiceClient.CreatePair, q)
+// createPair creates a pair and, unless wait is zero, waits that long for it to arm.
+func (r *runner) createPair(ctx context.Context, q *witnessv1.CreatePairRequest, wait time.Duration) error {
+	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.CreatePair, q)
 	if err != nil {
 		return err
 	}
-	a.Pair = r.arrived(ctx, a.GetPair())
+	a.Pair = r.awaitFirstReports(ctx, a.GetPair())
 	text := func(v view.View) string {
 		name, now := a.GetPair().GetName(), a.GetPair().GetPrimary()
 		word := "created"
@@ -93,9 +93,9 @@ func (r *run) create(ctx context.Context, q *witnessv1.CreatePairRequest, wait t
 			v.Arrivals(a.GetPair()), view.Line(a.GetPair()), name)
 	}
 	if wait == 0 {
-		return r.show(a, text)
+		return r.printResponse(a, text)
 	}
-	if err := r.tell("%s", text(r.view())); err != nil {
+	if err := r.printInfo("%s", text(r.newView())); err != nil {
 		return err
 	}
 	began := time.Now()
@@ -105,7 +105,7 @@ func (r *run) create(ctx context.Context, q *witnessv1.CreatePairRequest, wait t
 		}
 		wait = max(wait-time.Since(began).Truncate(time.Second), time.Second)
 	}
-	return (&awaiting{run: r, armed: true}).wait(ctx, a.GetPair().GetId(), wait)
+	return (&pairWaiter{run: r, armed: true}).wait(ctx, a.GetPair().GetId(), wait)
 }
 
 // unknownHostTimeout is how long --wait allows for an agent that is just starting with a certificate issued
@@ -113,12 +113,12 @@ func (r *run) create(ctx context.Context, q *witnessv1.CreatePairRequest, wait t
 const unknownHostTimeout = 15 * time.Second
 
 // awaitKnownHosts fails if the witness still knows nothing of a host after unknownHostTimeout.
-func (r *run) awaitKnownHosts(ctx context.Context, p *witnessv1.Pair) error {
+func (r *runner) awaitKnownHosts(ctx context.Context, p *witnessv1.Pair) error {
 	p, timedOut := r.pollPair(ctx, p, unknownHostTimeout, func(p *witnessv1.Pair) bool { return len(unknownHosts(p)) > 0 })
 	if !timedOut {
 		return nil
 	}
-	return &notYet{what: "created, but not armed", why: fmt.Sprintf("the witness knows nothing of %s; if the name is "+
+	return &waitTimeoutError{what: "created, but not armed", why: fmt.Sprintf("the witness knows nothing of %s; if the name is "+
 		"right, set up its agent and run witnessctl pair wait %s --armed", strings.Join(unknownHosts(p), " and "),
 		p.GetName())}
 }
@@ -135,15 +135,15 @@ func unknownHosts(p *witnessv1.Pair) (names []string) {
 // arrivalTimeout is how long connected agents get to receive a change and report back.
 const arrivalTimeout = 2 * time.Second
 
-// arrived waits for the connected agents to report whether they have the instance.
-func (r *run) arrived(ctx context.Context, p *witnessv1.Pair) *witnessv1.Pair {
+// awaitFirstReports waits for the connected agents to report whether they have the instance.
+func (r *runner) awaitFirstReports(ctx context.Context, p *witnessv1.Pair) *witnessv1.Pair {
 	p, _ = r.pollPair(ctx, p, arrivalTimeout, view.Arriving)
 	return p
 }
 
 // pollPair reads a pair while pending is true of it, and returns its last known state. A failed read ends the polling
 // without an error, because the change itself has been accepted.
-func (r *run) pollPair(
+func (r *runner) pollPair(
 	ctx context.Context, p *witnessv1.Pair, timeout time.Duration, pending func(*witnessv1.Pair) bool,
 ) (last *witnessv1.Pair, timedOut bool) {
 	const interval = 200 * time.Millisecond

@@ -12,9 +12,9 @@ import (
 
 // TestCreateWaitUnknownHost: --wait gives a host that is just starting some seconds, and a misspelt one no more.
 func TestCreateWaitUnknownHost(t *testing.T) {
-	at(t, func(c *console) {
-		c.Say("CreatePair", &witnessv1.CreatePairResponse{Created: true, Pair: nodetest.Pair("sales", arriving)})
-		c.pair(nodetest.Pair("sales", arriving))
+	withHarness(t, func(c *harness) {
+		c.Say("CreatePair", &witnessv1.CreatePairResponse{Created: true, Pair: nodetest.Pair("sales", withUnknownMirror)})
+		c.setPair(nodetest.Pair("sales", withUnknownMirror))
 		c.expect("pair create sales --host db1 --host bd2 --wait", exitRefused, "created, but not armed", "nothing of bd2")
 		if c.took > 20*time.Second {
 			t.Errorf("took %v", c.took)
@@ -23,7 +23,7 @@ func TestCreateWaitUnknownHost(t *testing.T) {
 		known := time.Now().Add(10 * time.Second)
 		c.Do("GetPair", func(_ nodetest.Call, send func(proto.Message) error) error {
 			if time.Now().Before(known) {
-				return send(&witnessv1.GetPairResponse{Pair: nodetest.Pair("sales", arriving)})
+				return send(&witnessv1.GetPairResponse{Pair: nodetest.Pair("sales", withUnknownMirror)})
 			}
 			return send(&witnessv1.GetPairResponse{Pair: nodetest.Pair("sales")})
 		})

@@ -10,8 +10,8 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func (r *run) pairDrill() *cobra.Command {
-	var d drill
+func (r *runner) pairDrill() *cobra.Command {
+	var d drillOptions
 	cmd := &cobra.Command{
 		Use: "drill NAME", Short: "test a failover and measure its downtime",
 		Long: `Test the loss of a pair's primary. Without --switchover or --pull-plug this is a dry run: it shows
@@ -33,13 +33,13 @@ primary then stays where it is.
 Confirm a drill by typing the primary's name, or with --confirm.`,
 		Example: `  witnessctl pair drill sales
   witnessctl pair drill sales --pull-plug --reason "drill of the fourth quarter"`,
-		Args: names("NAME"), ValidArgsFunction: r.completePair,
+		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
 		if d.stop {
 			return r.stopDrill(ctx, args[0])
 		}
-		return r.drill(ctx, args[0], &d)
+		return r.runDrill(ctx, args[0], &d)
 	})
 	flags := cmd.Flags()
 	flags.BoolVar(&d.switchover, drillSwitchover, false, "switch over to the mirror and back")
@@ -49,18 +49,18 @@ Confirm a drill by typing the primary's name, or with --confirm.`,
 	flags.BoolVar(&d.noWait, "no-wait", false, "start the drill and return immediately")
 	reasonFlag(flags, &d.request.Reason)
 	cmd.MarkFlagsMutuallyExclusive(drillSwitchover, drillPlug, "stop")
-	complete(cmd, "confirm", r.completeHost)
+	registerCompletion(cmd, "confirm", r.completeHost)
 	return cmd
 }
 
-// drill holds the flags of pair drill.
-type drill struct {
+// drillOptions holds the flags of pair drill.
+type drillOptions struct {
 	switchover, plug, stop, noWait bool
 	confirmed                      string
 	request                        witnessv1.StartDrillRequest
 }
 
-func (d *drill) degree() witnessv1.DrillDegree {
+func (d *drillOptions) degree() witnessv1.DrillDegree {
 	switch {
 	case d.plug:
 		return witnessv1.DrillDegree_DRILL_DEGREE_PLUG
@@ -71,95 +71,95 @@ func (d *drill) degree() witnessv1.DrillDegree {
 	}
 }
 
-func (r *run) drill(ctx context.Context, name string, d *drill) error {
+func (r *runner) runDrill(ctx context.Context, name string, d *drillOptions) error {
 	q := &witnessv1.ExplainDrillRequest{Pair: name, Degree: d.degree()}
-	paper := q.GetDegree() == witnessv1.DrillDegree_DRILL_DEGREE_UNSPECIFIED
-	if paper {
+	dryRun := q.GetDegree() == witnessv1.DrillDegree_DRILL_DEGREE_UNSPECIFIED
+	if dryRun {
 		q.Degree = witnessv1.DrillDegree_DRILL_DEGREE_PLUG
 	}
-	plan, err := admin(ctx, r, witnessv1.AdminServiceClient.ExplainDrill, q)
+	plan, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ExplainDrill, q)
 	if err != nil {
 		return err
 	}
-	if paper {
+	if dryRun {
 		name := plan.GetPair().GetName()
-		if err := r.show(plan, func(v view.View) string { return v.DrillPlan(plan) + v.Drills(name) }); err != nil {
+		if err := r.printResponse(plan, func(v view.View) string { return v.DrillPlan(plan) + v.Drills(name) }); err != nil {
 			return err
 		}
 		if !plan.GetVerdict().GetOk() {
-			return notReady{}
+			return notReadyError{}
 		}
 		return nil
 	}
-	if err := r.tell("%s", r.view().DrillPlan(plan)); err != nil {
+	if err := r.printInfo("%s", r.newView().DrillPlan(plan)); err != nil {
 		return err
 	}
 	if !plan.GetVerdict().GetOk() {
-		return notReady{}
+		return notReadyError{}
 	}
 	p := plan.GetPair()
 	if err := r.confirmDrill(ctx, d, p.GetPrimary()); err != nil {
 		return err
 	}
-	newest, err := admin(ctx, r, witnessv1.AdminServiceClient.ListEvents, &witnessv1.ListEventsRequest{Limit: 1})
+	newest, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListEvents, &witnessv1.ListEventsRequest{Limit: 1})
 	if err != nil {
 		return err
 	}
 	d.request.Pair, d.request.Degree, d.request.By = p.GetId(), q.GetDegree(), r.globals.by
 	d.request.ExpectedEpoch = p.GetEpoch()
-	begun, err := admin(ctx, r, witnessv1.AdminServiceClient.StartDrill, &d.request, "STALE_REVISION")
+	started, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.StartDrill, &d.request, "STALE_REVISION")
 	if err != nil {
 		return err
 	}
 	if d.noWait {
-		return r.show(begun, func(view.View) string {
-			return "drill " + begun.GetDrill() + " is in progress\n" + goesOn(p.GetName())
+		return r.printResponse(started, func(view.View) string {
+			return "drill " + started.GetDrill() + " is in progress\n" + drillHints(p.GetName())
 		})
 	}
-	if err := r.tell("drill %s\n%s", begun.GetDrill(), goesOn(p.GetName())); err != nil {
+	if err := r.printInfo("drill %s\n%s", started.GetDrill(), drillHints(p.GetName())); err != nil {
 		return err
 	}
-	return r.followDrill(ctx, p.GetId(), begun.GetDrill(), newest.GetNewest())
+	return r.followDrill(ctx, p.GetId(), started.GetDrill(), newest.GetNewest())
 }
 
-func goesOn(pair string) string {
+func drillHints(pair string) string {
 	return "watch it: witnessctl events --follow --pair " + pair + "\nstop it:  " +
 		"witnessctl pair drill " + pair + " --stop\n"
 }
 
 // confirmDrill requires the primary's name, so that the user notices a wrong pair.
-func (r *run) confirmDrill(ctx context.Context, d *drill, primary string) error {
+func (r *runner) confirmDrill(ctx context.Context, d *drillOptions, primary string) error {
 	switch {
 	case d.confirmed == primary:
 		return nil
 	case d.confirmed != "":
 		return usagef("--confirm names %s, but the primary is %s; nothing was changed", d.confirmed, primary)
-	case !r.canAsk():
+	case !r.isInteractive():
 		return usagef("a drill interrupts the service of %s: confirm that with --confirm %s", primary, primary)
 	}
-	_, err := r.typed(ctx, fmt.Sprintf("Clients of %s will be disconnected twice.\nType its name to start the drill, "+
+	_, err := r.promptForHost(ctx, fmt.Sprintf("Clients of %s will be disconnected twice.\nType its name to start the drill, "+
 		"or press Enter to cancel: ", primary), primary)
 	return err
 }
 
 // followDrill prints the pair's events until the drill ends.
-func (r *run) followDrill(ctx context.Context, pair, id string, after uint64) error {
+func (r *runner) followDrill(ctx context.Context, pair, id string, after uint64) error {
 	var last *witnessv1.Event
-	err := r.follow(ctx, &witnessv1.WatchEventsRequest{Pair: pair, After: new(after)}, func(e *witnessv1.Event) bool {
+	err := r.followEvents(ctx, &witnessv1.WatchEventsRequest{Pair: pair, After: new(after)}, func(e *witnessv1.Event) bool {
 		last = e
 		return e.GetProcedure() == id && view.EndsDrill(e)
 	})
 	if err == nil && !view.DrillDone(last) {
-		err = &notDone{outcome: &witnessv1.Outcome{Reason: last.GetKind(), Detail: last.GetCause()}}
+		err = &notDoneError{outcome: &witnessv1.Outcome{Reason: last.GetKind(), Detail: last.GetCause()}}
 	}
 	return err
 }
 
-func (r *run) stopDrill(ctx context.Context, name string) error {
+func (r *runner) stopDrill(ctx context.Context, name string) error {
 	q := &witnessv1.StopDrillRequest{Pair: name, By: r.globals.by}
-	a, err := admin(ctx, r, witnessv1.AdminServiceClient.StopDrill, q, "STALE_REVISION", "CHANGE_UNDECIDED")
+	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.StopDrill, q, "STALE_REVISION", "CHANGE_UNDECIDED")
 	if err != nil {
 		return err
 	}
-	return r.changed(a)
+	return r.printChangedPair(a)
 }

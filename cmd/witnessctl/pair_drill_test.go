@@ -11,8 +11,8 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// plans scripts the plan and the execution of a drill of sales.
-func (c *console) plans(ends string, refused bool) {
+// scriptDrill scripts the plan and the execution of a drill of sales.
+func (c *harness) scriptDrill(isLast string, refused bool) {
 	verdict := &witnessv1.Verdict{Asked: "DRILL", Question: "may a drill begin now?", Ok: !refused, Preconditions: []*witnessv1.Precondition{
 		{Name: "pair would fail over", Ok: !refused, Reason: "EXPOSED", Detail: "db2 would take over"},
 	}}
@@ -23,22 +23,22 @@ func (c *console) plans(ends string, refused bool) {
 	c.Say("StartDrill", &witnessv1.StartDrillResponse{Drill: "drill-7", Pair: nodetest.Pair("sales")})
 	c.Say("WatchEvents", &witnessv1.WatchEventsResponse{Through: 72, Events: []*witnessv1.Event{
 		{Sequence: 71, Kind: "PROMOTED", PairName: "sales", Epoch: 8, Cause: "db2 promoted", Procedure: "drill-7-71"},
-		{Sequence: 72, Kind: ends, PairName: "sales", Epoch: 9, Cause: "drill with db1's plug pulled: as it went",
+		{Sequence: 72, Kind: isLast, PairName: "sales", Epoch: 9, Cause: "drill with db1's plug pulled: as it went",
 			Procedure: "drill-7"},
 	}})
 }
 
 func TestDrill(t *testing.T) {
-	at(t, func(c *console) {
-		c.plans("DRILL_DONE", false)
-		c.golden("drill-paper", "pair drill sales")
+	withHarness(t, func(c *harness) {
+		c.scriptDrill("DRILL_DONE", false)
+		c.expectGolden("drill-paper", "pair drill sales")
 		c.expect("pair drill sales --pull-plug", exitUsage, "--confirm db1")
 		c.expect("pair drill sales --pull-plug --confirm db2", exitUsage, "the primary is db1")
 		if calls := c.Calls("StartDrill"); len(calls) > 0 {
 			t.Errorf("begun without a word of confirmation: %v", calls)
 		}
 		c.expect("pair drill sales --pull-plug --confirm db1 --reason quarter", exitDone, "drill-7", "db2 promoted", "as it went")
-		if q := c.last("StartDrill").(*witnessv1.StartDrillRequest); q.GetReason() != "quarter" || q.GetExpectedEpoch() != 7 ||
+		if q := c.lastRequest("StartDrill").(*witnessv1.StartDrillRequest); q.GetReason() != "quarter" || q.GetExpectedEpoch() != 7 ||
 			q.GetDegree() != witnessv1.DrillDegree_DRILL_DEGREE_PLUG {
 			t.Errorf("asked for %v", q)
 		}
@@ -50,17 +50,17 @@ func TestDrill(t *testing.T) {
 }
 
 func TestDrillNotFinished(t *testing.T) {
-	at(t, func(c *console) {
-		c.plans("DRILL_FAILED", false)
+	withHarness(t, func(c *harness) {
+		c.scriptDrill("DRILL_FAILED", false)
 		c.expect("pair drill sales --switchover --confirm db1", exitNotDone, "as it went", "DRILL_FAILED")
-		c.plans("DRILL_DONE", true)
+		c.scriptDrill("DRILL_DONE", true)
 		c.expect("pair drill sales --switchover --confirm db1", exitRefused, "FAIL", "EXPOSED")
 		c.expect("pair drill sales", exitRefused, "FAIL")
 	})
 }
 
 func TestDrillWindow(t *testing.T) {
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		c.Say("SetPolicy", &witnessv1.SetPolicyResponse{Pair: nodetest.Pair("sales")})
 		for _, line := range []string{
 			`pair set sales --drill-window saturday`, `pair set sales --drill-window off --drill-degree paper`,
@@ -68,7 +68,7 @@ func TestDrillWindow(t *testing.T) {
 			c.expect(line, exitUsage)
 		}
 		c.expect("pair set sales --drill-window off", exitDone)
-		if w := c.last("SetPolicy").(*witnessv1.SetPolicyRequest).GetPolicy().GetDrills(); w == nil || w.GetDay() != 0 {
+		if w := c.lastRequest("SetPolicy").(*witnessv1.SetPolicyRequest).GetPolicy().GetDrills(); w == nil || w.GetDay() != 0 {
 			t.Errorf("asked for %v", w)
 		}
 	})
@@ -97,15 +97,15 @@ func TestReportOfQuarter(t *testing.T) {
 			Request: measured("0"), Cause: "stopped by ann"},
 		{Sequence: 5, At: moment("2027-01-02T00:00:00Z"), Kind: "CREATED", Pair: "id-new", PairName: "new"},
 	}
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		var pairs []*witnessv1.Pair
 		for _, name := range []string{"sales", "hr", "crm", "new"} {
 			pairs = append(pairs, &witnessv1.Pair{Id: "id-" + name, Name: name})
 		}
 		c.Say("ListPairs", &witnessv1.ListPairsResponse{Pairs: pairs, AsOf: nodetest.AsOf()})
 		c.Say("ListEvents", &witnessv1.ListEventsResponse{Events: events})
-		c.golden("report", "report --quarter 2026Q4")
-		c.golden("report-csv", "report --quarter 2026Q4 --csv")
+		c.expectGolden("report", "report --quarter 2026Q4")
+		c.expectGolden("report-csv", "report --quarter 2026Q4 --csv")
 		c.expect("report --quarter 2026Q4 -o json", exitDone, `"rto_met": false`, `"not_drilled": [`, `"crm"`)
 		c.expect("report --quarter 2026Q5", exitUsage, "2026Q4")
 		c.expect("report --quarter 2020Q1", exitDone, "no drills")

@@ -9,7 +9,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func (r *run) pairExplain() *cobra.Command {
+func (r *runner) pairExplain() *cobra.Command {
 	var code bool
 	cmd := &cobra.Command{
 		Use: "explain NAME", Short: "explain whether a pair would fail over",
@@ -21,18 +21,18 @@ hosts, come last.
   wait   not met while the primary is healthy; it will be when the primary is lost
   FAIL   not met: this blocks the decision`,
 		Example: `  witnessctl pair explain sales --exit-code >/dev/null || echo "sales would not fail over"`,
-		Args:    names("NAME"), ValidArgsFunction: r.completePair,
+		Args:    exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
-		a, err := admin(ctx, r, witnessv1.AdminServiceClient.ExplainPair, &witnessv1.ExplainPairRequest{Pair: args[0]})
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ExplainPair, &witnessv1.ExplainPairRequest{Pair: args[0]})
 		if err != nil {
 			return err
 		}
-		if err := r.show(a, func(v view.View) string { return v.Explain(a) + v.Warnings(a.GetPair()) }); err != nil {
+		if err := r.printResponse(a, func(v view.View) string { return v.Explain(a) + v.Warnings(a.GetPair()) }); err != nil {
 			return err
 		}
-		if code && (!ready(a) || view.Critical(a.GetPair()) != "") {
-			return notReady{}
+		if code && (!isReady(a) || view.Critical(a.GetPair()) != "") {
+			return notReadyError{}
 		}
 		return nil
 	})
@@ -41,9 +41,9 @@ hosts, come last.
 	return cmd
 }
 
-// ready reports whether the first verdict, which for a running pair is automatic failover, is positive. A pair
+// isReady reports whether the first verdict, which for a running pair is automatic failover, is positive. A pair
 // that would fail over but accepts no writes is not ready.
-func ready(a *witnessv1.ExplainPairResponse) bool {
+func isReady(a *witnessv1.ExplainPairResponse) bool {
 	if a.GetPair().GetFailoverReady() && !view.Protected(a.GetPair()) {
 		return false
 	}

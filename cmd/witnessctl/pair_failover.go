@@ -10,9 +10,9 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func (r *run) pairFailover() *cobra.Command {
+func (r *runner) pairFailover() *cobra.Command {
 	q := &witnessv1.ForceFailoverRequest{}
-	var e expected
+	var e expectedState
 	var force, noWait bool
 	cmd := &cobra.Command{
 		Use: "failover NAME --force --epoch N", Short: "force a failover, at the risk of data loss",
@@ -31,9 +31,9 @@ respond:
 
 A wrong confirmation causes split brain: two primaries. There is no prompt if stdin is not a terminal.`,
 		Example: `  witnessctl pair failover sales --force --epoch 7 --accept-loss --host-off db1 --reason "db1 burnt down"`,
-		Args:    names("NAME"), ValidArgsFunction: r.completePair,
+		Args:    exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
 		switch {
 		case !force:
 			return usagef("a forced failover needs --force; if both hosts are up, use: witnessctl pair switchover %s",
@@ -42,11 +42,11 @@ A wrong confirmation causes split brain: two primaries. There is no prompt if st
 			return usagef("a forced failover needs --epoch with the current epoch: see witnessctl pair show %s", args[0])
 		}
 		q.ExpectedRevision = uint64(e.revision)
-		b, err := r.force(ctx, args[0], q, &e)
+		b, err := r.forceFailover(ctx, args[0], q, &e)
 		if err != nil {
 			return err
 		}
-		return r.carry(ctx, b, noWait)
+		return r.finishProcedure(ctx, b, noWait)
 	})
 	flags := cmd.Flags()
 	flags.BoolVar(&force, "force", false, "confirm the forced failover (required)")
@@ -56,28 +56,28 @@ A wrong confirmation causes split brain: two primaries. There is no prompt if st
 	reasonFlag(flags, &q.Reason)
 	noWaitFlag(flags, &noWait)
 	flags.Var(&e.revision, "expect-revision", "refuse if the pair's `revision` has changed")
-	complete(cmd, "host-off", r.completeHost)
+	registerCompletion(cmd, "host-off", r.completeHost)
 	return cmd
 }
 
-// force requests a forced failover. The user is prompted only if the witness demands it, because only the witness
+// forceFailover requests a forced failover. The user is prompted only if the witness demands it, because only the witness
 // knows whether the primary responds and whether a fencing command exists.
-func (r *run) force(ctx context.Context, name string, q *witnessv1.ForceFailoverRequest, e *expected) (begun, error) {
+func (r *runner) forceFailover(ctx context.Context, name string, q *witnessv1.ForceFailoverRequest, e *expectedState) (startedProcedure, error) {
 	a, err := r.getPair(ctx, name, false)
 	if err != nil {
-		return begun{}, err
+		return startedProcedure{}, err
 	}
 	p := a.GetPair()
 	q.Pair, q.By = p.GetId(), r.globals.by
 	if q.GetAcceptLoss() {
-		if err := r.tell("%s\n", view.Loss(p)); err != nil {
-			return begun{}, err
+		if err := r.printInfo("%s\n", view.Loss(p)); err != nil {
+			return startedProcedure{}, err
 		}
 	}
-	return r.statingOff(ctx, p.GetPrimary(), &q.HostOff, func() (begun, error) {
-		b := begun{pair: p, kind: witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED}
-		return r.begin(ctx, b, q.GetReason(), func() (string, proto.Message, error) {
-			a, err := admin(ctx, r, witnessv1.AdminServiceClient.ForceFailover, q, e.again()...)
+	return r.withHostOffPrompt(ctx, p.GetPrimary(), &q.HostOff, func() (startedProcedure, error) {
+		b := startedProcedure{pair: p, kind: witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED}
+		return r.startProcedure(ctx, b, q.GetReason(), func() (string, proto.Message, error) {
+			a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ForceFailover, q, e.retryReasons()...)
 			return a.GetProcedure(), a, err
 		})
 	})

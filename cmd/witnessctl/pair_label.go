@@ -12,7 +12,7 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-func (r *run) pairLabel() *cobra.Command {
+func (r *runner) pairLabel() *cobra.Command {
 	q := &witnessv1.SetLabelsRequest{}
 	cmd := &cobra.Command{
 		Use: "label NAME [KEY=VALUE...]", Short: "set the labels that control access to a pair",
@@ -21,18 +21,18 @@ only pairs that have all of them. Only an admin whose own certificate has no lab
 		Example: `  witnessctl pair label sales team=payroll env=prod`,
 		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: r.completePair,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
 		q.Pair, q.Labels, q.By = args[0], args[1:], r.globals.by
 		for _, l := range q.GetLabels() {
 			if err := identity.CheckLabel(l); err != nil {
 				return usagef("%v", err)
 			}
 		}
-		a, err := admin(ctx, r, witnessv1.AdminServiceClient.SetLabels, q)
+		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.SetLabels, q)
 		if err != nil {
 			return err
 		}
-		return r.show(a, func(view.View) string {
+		return r.printResponse(a, func(view.View) string {
 			labels := "none"
 			if all := a.GetPair().GetLabels(); len(all) > 0 {
 				labels = strings.Join(all, ", ")

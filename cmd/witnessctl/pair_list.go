@@ -9,7 +9,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func (r *run) pairList() *cobra.Command {
+func (r *runner) pairList() *cobra.Command {
 	q := &witnessv1.ListPairsRequest{}
 	cmd := &cobra.Command{
 		Use: "list", Aliases: []string{"ls"}, Short: "list all pairs, problems first",
@@ -33,14 +33,14 @@ STATE is the most serious condition of a pair:
 EPOCH rises with each promotion. LEASE shows whether the primary needs a write lease; a standalone primary
 needs none. LAG is the replication lag; synced means that commits wait for the mirror. AGE is the age of the
 older of the two hosts' reports. A "!" after a host means that its report is overdue.`,
-		Args: names(), ValidArgsFunction: cobra.NoFileCompletions,
+		Args: exactArgs(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, _ []string) error {
-		a, err := admin(ctx, r, witnessv1.AdminServiceClient.ListPairs, q)
+	cmd.RunE = r.runE(func(ctx context.Context, _ []string) error {
+		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListPairs, q)
 		if err != nil {
 			return err
 		}
-		return r.show(a, func(v view.View) string { return v.List(a.GetPairs(), a.GetAsOf()) })
+		return r.printResponse(a, func(v view.View) string { return v.List(a.GetPairs(), a.GetAsOf()) })
 	})
 	staleFlag(cmd.Flags(), &q.Stale)
 	return cmd

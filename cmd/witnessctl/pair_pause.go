@@ -8,9 +8,9 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func (r *run) pairPause() *cobra.Command {
+func (r *runner) pairPause() *cobra.Command {
 	q := &witnessv1.PauseRequest{}
-	var e expected
+	var e expectedState
 	var observe bool
 	cmd := &cobra.Command{
 		Use: "pause NAME --reason TEXT", Short: "turn automatic failover off",
@@ -18,9 +18,9 @@ func (r *run) pairPause() *cobra.Command {
 mirror is promoted only on request. With --observe, events record what the witness would have done.
 
 A pause lasts until pair resume. pair list shows the reason.`,
-		Args: names("NAME"), ValidArgsFunction: r.completePair,
+		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
 		if q.GetReason() == "" {
 			return usagef("a pause needs --reason, for the next person on call")
 		}
@@ -29,14 +29,14 @@ A pause lasts until pair resume. pair list shows the reason.`,
 			q.Mode = witnessv1.Mode_MODE_OBSERVE
 		}
 		q.ExpectedRevision, q.ExpectedEpoch = uint64(e.revision), e.epoch
-		a, err := admin(ctx, r, witnessv1.AdminServiceClient.Pause, q, e.again()...)
+		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.Pause, q, e.retryReasons()...)
 		if err != nil {
 			return err
 		}
-		return r.changed(a)
+		return r.printChangedPair(a)
 	})
 	cmd.Flags().BoolVar(&observe, "observe", false, "record in the events what the witness would have done")
 	reasonFlag(cmd.Flags(), &q.Reason)
-	e.define(cmd.Flags())
+	e.defineFlags(cmd.Flags())
 	return cmd
 }

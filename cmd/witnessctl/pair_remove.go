@@ -11,9 +11,9 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func (r *run) pairRemove() *cobra.Command {
+func (r *runner) pairRemove() *cobra.Command {
 	q := &witnessv1.RemovePairRequest{}
-	var e expected
+	var e expectedState
 	var noWait bool
 	cmd := &cobra.Command{
 		Use: "remove NAME", Short: "remove a pair; its primary keeps running",
@@ -25,18 +25,18 @@ days.
 
 The command returns when the primary's agent has stopped managing its instance. If that agent is unreachable,
 confirm that its host is off, at the prompt or with --host-off.`,
-		Args: names("NAME"), ValidArgsFunction: r.completePair,
+		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
 		q.ExpectedRevision = uint64(e.revision)
-		b, err := r.remove(ctx, args[0], q, &e)
+		b, err := r.removePair(ctx, args[0], q, &e)
 		if err != nil {
 			return err
 		}
 		if b.id == "" {
-			return r.show(b.answer, func(view.View) string { return b.pair.GetName() + " is removed\n" })
+			return r.printResponse(b.response, func(view.View) string { return b.pair.GetName() + " is removed\n" })
 		}
-		if err := r.carry(ctx, b, noWait); err != nil || noWait {
+		if err := r.finishProcedure(ctx, b, noWait); err != nil || noWait {
 			return err
 		}
 		note := formerMirrorNote(b.pair)
@@ -44,29 +44,29 @@ confirm that its host is off, at the prompt or with --host-off.`,
 			return nil
 		}
 		if q.GetHostOff() != "" {
-			return r.tell("%sto use it as a standalone database, see witness-agent free --help on that host\n", note)
+			return r.printInfo("%sto use it as a standalone database, see witness-agent free --help on that host\n", note)
 		}
-		return r.tell("the database on %s keeps running standalone\n%s", b.pair.GetPrimary(), note)
+		return r.printInfo("the database on %s keeps running standalone\n%s", b.pair.GetPrimary(), note)
 	})
 	cmd.Flags().StringVar(&q.HostOff, "host-off", "", "confirm that this `host`, the primary, is off")
 	reasonFlag(cmd.Flags(), &q.Reason)
 	noWaitFlag(cmd.Flags(), &noWait)
-	e.define(cmd.Flags())
-	complete(cmd, "host-off", r.completeHost)
+	e.defineFlags(cmd.Flags())
+	registerCompletion(cmd, "host-off", r.completeHost)
 	return cmd
 }
 
-func (r *run) remove(ctx context.Context, name string, q *witnessv1.RemovePairRequest, e *expected) (begun, error) {
+func (r *runner) removePair(ctx context.Context, name string, q *witnessv1.RemovePairRequest, e *expectedState) (startedProcedure, error) {
 	a, err := r.getPair(ctx, name, false)
 	if err != nil {
-		return begun{}, err
+		return startedProcedure{}, err
 	}
 	p := a.GetPair()
 	q.Pair, q.By, q.ExpectedEpoch = p.GetId(), r.globals.by, cmp.Or(e.epoch, p.GetEpoch())
-	return r.statingOff(ctx, p.GetPrimary(), &q.HostOff, func() (begun, error) {
-		b := begun{pair: p, kind: witnessv1.ProcedureKind_PROCEDURE_KIND_REMOVE}
-		return r.begin(ctx, b, q.GetReason(), func() (string, proto.Message, error) {
-			a, err := admin(ctx, r, witnessv1.AdminServiceClient.RemovePair, q, e.again()...)
+	return r.withHostOffPrompt(ctx, p.GetPrimary(), &q.HostOff, func() (startedProcedure, error) {
+		b := startedProcedure{pair: p, kind: witnessv1.ProcedureKind_PROCEDURE_KIND_REMOVE}
+		return r.startProcedure(ctx, b, q.GetReason(), func() (string, proto.Message, error) {
+			a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.RemovePair, q, e.retryReasons()...)
 			return a.GetProcedure(), a, err
 		})
 	})

@@ -14,9 +14,9 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func (r *run) pairReplaceMirror() *cobra.Command {
+func (r *runner) pairReplaceMirror() *cobra.Command {
 	q := &witnessv1.ReplaceMirrorRequest{}
-	var e expected
+	var e expectedState
 	var host string
 	cmd := &cobra.Command{
 		Use: "replace-mirror NAME --host HOST[=INSTANCE]", Short: "replace the mirror with another host",
@@ -30,9 +30,9 @@ Prepare the new host first, with "witness-agent setup --mirror --partner PRIMARY
 		Example: `  witnessctl pair pause sales --reason "new mirror"
   witnessctl pair replace-mirror sales --host db3
   witnessctl pair resume sales && witnessctl pair wait sales --armed`,
-		Args: names("NAME"), ValidArgsFunction: r.completePair,
+		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
 		if host == "" {
 			return usagef("name the new mirror: --host HOST[=INSTANCE]")
 		}
@@ -41,17 +41,17 @@ Prepare the new host first, with "witness-agent setup --mirror --partner PRIMARY
 			return err
 		}
 		p := a.GetPair()
-		if q.Member, err = member(host); err != nil {
+		if q.Member, err = parseMember(host); err != nil {
 			return err
 		}
 		q.Pair, q.By = p.GetId(), r.globals.by
 		q.ExpectedRevision, q.ExpectedEpoch = uint64(e.revision), cmp.Or(e.epoch, p.GetEpoch())
-		b, err := admin(ctx, r, witnessv1.AdminServiceClient.ReplaceMirror, q, e.again()...)
+		b, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ReplaceMirror, q, e.retryReasons()...)
 		if refusal, ok := errors.AsType[*client.RefusalError](err); ok && refusal.OutcomeUnknown {
 			// The refusal may mean that the earlier attempt was accepted. The record shows whether it was.
 			now, readErr := r.getPair(ctx, p.GetId(), false)
 			if readErr == nil && now.GetPair().GetMirror() == q.GetMember().GetHost() {
-				return r.changed(now)
+				return r.printChangedPair(now)
 			}
 		}
 		if err != nil {
@@ -61,14 +61,14 @@ Prepare the new host first, with "witness-agent setup --mirror --partner PRIMARY
 		b.Pair, _ = r.pollPair(ctx, b.GetPair(), arrivalTimeout, func(now *witnessv1.Pair) bool {
 			return view.Arriving(now) || view.Serves(p) && !view.Serves(now)
 		})
-		if err := r.changed(b); err != nil || sameMember(p, q.GetMember()) {
+		if err := r.printChangedPair(b); err != nil || sameMember(p, q.GetMember()) {
 			return err
 		}
-		return r.tell("%s", formerMirrorNote(p))
+		return r.printInfo("%s", formerMirrorNote(p))
 	})
 	cmd.Flags().StringVar(&host, "host", "", "the new mirror, as `HOST[=INSTANCE]`")
-	e.define(cmd.Flags())
-	complete(cmd, "host", cobra.NoFileCompletions)
+	e.defineFlags(cmd.Flags())
+	registerCompletion(cmd, "host", cobra.NoFileCompletions)
 	return cmd
 }
 

@@ -10,14 +10,14 @@ import (
 
 // TestReplaceMirrorAnswer: the witness answers before the primary has reported in the new epoch.
 func TestReplaceMirrorAnswer(t *testing.T) {
-	at(t, func(c *console) {
-		c.pair(nodetest.Pair("sales"))
+	withHarness(t, func(c *harness) {
+		c.setPair(nodetest.Pair("sales"))
 		c.Say("ReplaceMirror", &witnessv1.ReplaceMirrorResponse{Pair: nodetest.Pair("sales", func(p *witnessv1.Pair) {
 			p.GetHosts()[0].GetReport().Serving = false
 		})})
 		c.expect("pair replace-mirror sales --host db3", exitDone, "the agent of db2 stops the former mirror")
-		if strings.Contains(c.both(), "no primary serving") {
-			t.Errorf("the primary has served all the time:\n%s", c.both())
+		if strings.Contains(c.allOutput(), "no primary serving") {
+			t.Errorf("the primary has served all the time:\n%s", c.allOutput())
 		}
 	})
 }

@@ -10,9 +10,9 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func (r *run) pairRestart() *cobra.Command {
+func (r *runner) pairRestart() *cobra.Command {
 	q := &witnessv1.RestartRequest{}
-	var e expected
+	var e expectedState
 	var noWait bool
 	cmd := &cobra.Command{
 		Use: "restart NAME", Short: "restart both databases, one at a time",
@@ -24,38 +24,38 @@ If the mirror cannot take over, nothing is restarted unless you pass --interrupt
 in place, with downtime. Use --interrupt also to lower a setting that must not be lower on the mirror than on
 the primary, such as max_connections.`,
 		Example: `  witnessctl pair restart sales --reason "more connections"`,
-		Args:    names("NAME"), ValidArgsFunction: r.completePair,
+		Args:    exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
 		a, err := r.getPair(ctx, args[0], false)
 		if err != nil {
 			return err
 		}
 		p := a.GetPair()
 		if !q.GetInterrupt() {
-			if err := r.tell("%s", r.view().Beforehand(p, "")); err != nil {
+			if err := r.printInfo("%s", r.newView().Beforehand(p, "")); err != nil {
 				return err
 			}
 		}
 		q.Pair, q.By = p.GetId(), r.globals.by
 		q.ExpectedRevision, q.ExpectedEpoch = uint64(e.revision), cmp.Or(e.epoch, p.GetEpoch())
-		b := begun{pair: p, kind: witnessv1.ProcedureKind_PROCEDURE_KIND_RESTART}
-		b, err = r.acceptingWarnings(ctx, p.GetMirror(), &q.AcceptWarnings, func() (begun, error) {
-			return r.begin(ctx, b, q.GetReason(), func() (string, proto.Message, error) {
-				a, err := admin(ctx, r, witnessv1.AdminServiceClient.Restart, q, e.again()...)
+		b := startedProcedure{pair: p, kind: witnessv1.ProcedureKind_PROCEDURE_KIND_RESTART}
+		b, err = r.withWarningPrompt(ctx, p.GetMirror(), &q.AcceptWarnings, func() (startedProcedure, error) {
+			return r.startProcedure(ctx, b, q.GetReason(), func() (string, proto.Message, error) {
+				a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.Restart, q, e.retryReasons()...)
 				return a.GetProcedure(), a, err
 			})
 		})
 		if err != nil {
 			return err
 		}
-		return r.carry(ctx, b, noWait)
+		return r.finishProcedure(ctx, b, noWait)
 	})
 	cmd.Flags().BoolVar(&q.Interrupt, "interrupt", false,
 		"restart the primary in place, with downtime")
 	acceptWarningsFlag(cmd.Flags(), &q.AcceptWarnings)
 	reasonFlag(cmd.Flags(), &q.Reason)
 	noWaitFlag(cmd.Flags(), &noWait)
-	e.define(cmd.Flags())
+	e.defineFlags(cmd.Flags())
 	return cmd
 }

@@ -9,10 +9,10 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func (r *run) pairSet() *cobra.Command {
+func (r *runner) pairSet() *cobra.Command {
 	q := &witnessv1.SetPolicyRequest{}
-	var e expected
-	var t timing
+	var e expectedState
+	var t policyFlags
 	var window, degree string
 	cmd := &cobra.Command{
 		Use: "set NAME --profile PROFILE", Short: "change a pair's timeouts, RTO, RPO and drill schedule",
@@ -27,10 +27,10 @@ TARGET_AT_RISK and TARGET_MISSED report violations.
 until the window closes.`,
 		Example: `  witnessctl pair set sales --rto 1m --rpo 10s
   witnessctl pair set sales --drill-window "sat 02:00-04:00" --drill-degree pull-plug`,
-		Args: names("NAME"), ValidArgsFunction: r.completePair,
+		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
-		q.Pair, q.By, q.Policy = args[0], r.globals.by, t.policy()
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		q.Pair, q.By, q.Policy = args[0], r.globals.by, t.toPolicy()
 		if window != "" {
 			w, err := drillWindow(window, degree)
 			if err != nil {
@@ -45,19 +45,19 @@ until the window closes.`,
 			return usagef("nothing to set: give --profile, a duration, a target, or --drill-window")
 		}
 		q.ExpectedRevision, q.ExpectedEpoch = uint64(e.revision), e.epoch
-		a, err := admin(ctx, r, witnessv1.AdminServiceClient.SetPolicy, q, e.again()...)
+		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.SetPolicy, q, e.retryReasons()...)
 		if err != nil {
 			return err
 		}
-		return r.show(a, func(v view.View) string { return view.Line(a.GetPair()) + "\n" + v.Policy(a.GetPair()) + "\n" })
+		return r.printResponse(a, func(v view.View) string { return view.Line(a.GetPair()) + "\n" + v.Policy(a.GetPair()) + "\n" })
 	})
-	t.define(cmd)
+	t.defineFlags(cmd)
 	cmd.Flags().StringVar(&window, "drill-window", "", "weekly drill `window` in UTC, such as \"sat 02:00-04:00\", "+
 		"or off")
 	cmd.Flags().StringVar(&degree, "drill-degree", drillSwitchover, "`kind` of scheduled drill: switchover or pull-plug")
-	complete(cmd, "drill-degree", cobra.FixedCompletions([]string{drillSwitchover, drillPlug},
+	registerCompletion(cmd, "drill-degree", cobra.FixedCompletions([]string{drillSwitchover, drillPlug},
 		cobra.ShellCompDirectiveNoFileComp))
-	e.define(cmd.Flags())
+	e.defineFlags(cmd.Flags())
 	return cmd
 }
 

@@ -11,7 +11,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func (r *run) pairShow() *cobra.Command {
+func (r *runner) pairShow() *cobra.Command {
 	var stale, databases bool
 	var choice view.Choice
 	cmd := &cobra.Command{
@@ -22,20 +22,20 @@ and its warnings. --verbose adds leases, timeouts, shared settings and each host
 A pair with several databases (SQL Server) has a row for each with --verbose. --databases shows only these
 rows, --set only those of a set in the agents' configuration, and --exclude omits some.`,
 		Example: `  witnessctl pair show pool1 --databases --set User --exclude rtcshared`,
-		Args:    names("NAME"), ValidArgsFunction: r.completePair,
+		Args:    exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
-		a, err := admin(ctx, r, witnessv1.AdminServiceClient.GetPair,
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.GetPair,
 			&witnessv1.GetPairRequest{Pair: args[0], Stale: stale, Witness: true})
 		if err != nil {
 			return err
 		}
 		p := a.GetPair()
 		if databases || len(choice.Sets)+len(choice.Exclude) > 0 {
-			chosen(p, choice)
-			return r.show(a, func(v view.View) string { return v.DatabasesOnly(p) })
+			filterDatabases(p, choice)
+			return r.printResponse(a, func(v view.View) string { return v.DatabasesOnly(p) })
 		}
-		return r.show(a, func(v view.View) string { return v.Show(p) + v.Witness(a.GetWitness()) })
+		return r.printResponse(a, func(v view.View) string { return v.Show(p) + v.Witness(a.GetWitness()) })
 	})
 	cmd.Flags().BoolVar(&databases, "databases", false, "show only the per-database rows")
 	choiceFlags(cmd.Flags(), &choice)
@@ -43,8 +43,8 @@ rows, --set only those of a set in the agents' configuration, and --exclude omit
 	return cmd
 }
 
-func (r *run) getPair(ctx context.Context, name string, stale bool) (*witnessv1.GetPairResponse, error) {
-	return admin(ctx, r, witnessv1.AdminServiceClient.GetPair, &witnessv1.GetPairRequest{Pair: name, Stale: stale})
+func (r *runner) getPair(ctx context.Context, name string, stale bool) (*witnessv1.GetPairResponse, error) {
+	return callAdmin(ctx, r, witnessv1.AdminServiceClient.GetPair, &witnessv1.GetPairRequest{Pair: name, Stale: stale})
 }
 
 // choiceFlags defines the flags that select databases.
@@ -53,8 +53,8 @@ func choiceFlags(flags *pflag.FlagSet, c *view.Choice) {
 	flags.StringSliceVar(&c.Exclude, "exclude", nil, "omit this `database`")
 }
 
-// chosen removes unselected databases from the response, so that JSON output matches the table.
-func chosen(p *witnessv1.Pair, c view.Choice) {
+// filterDatabases removes unselected databases from the response, so that JSON output matches the table.
+func filterDatabases(p *witnessv1.Pair, c view.Choice) {
 	var names []string
 	for _, d := range view.DatabasesOf(p, c) {
 		names = append(names, d.Name)

@@ -15,15 +15,15 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// defaultWait is long enough to clone a small mirror, and short enough for an unattended script.
-const defaultWait = 10 * time.Minute
+// defaultWaitTimeout is long enough to clone a small mirror, and short enough for an unattended script.
+const defaultWaitTimeout = 10 * time.Minute
 
 // confirmInterval is how often a pair that seems to be in the wanted state is read until its hosts have reported again.
 const confirmInterval = 100 * time.Millisecond
 
-func (r *run) pairWait() *cobra.Command {
-	w := &awaiting{run: r}
-	limit := defaultWait
+func (r *runner) pairWait() *cobra.Command {
+	w := &pairWaiter{run: r}
+	limit := defaultWaitTimeout
 	cmd := &cobra.Command{
 		Use: "wait NAME --armed|--serving", Short: "wait until a pair is armed or accepts writes",
 		Long: `Wait until a pair accepts writes (--serving), or until it would also survive the loss of either host, as
@@ -33,9 +33,9 @@ changes are printed meanwhile.
 The exit code is 0 on success, 3 on timeout, and 4 if the witness was unreachable at the end.`,
 		Example: `  witnessctl pair create sales --host db1 --host db2 && witnessctl pair wait sales --armed --for 1h
   witnessctl pair wait sales --armed --for 1m || exit 1   # before the other host is restarted`,
-		Args: names("NAME"), ValidArgsFunction: r.completePair,
+		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
 		if limit <= 0 {
 			return usagef("--for %v must be positive", limit)
 		}
@@ -49,52 +49,52 @@ The exit code is 0 on success, 3 on timeout, and 4 if the witness was unreachabl
 	return cmd
 }
 
-// awaiting waits for a pair to reach a state.
-type awaiting struct {
-	run            *run
-	armed, serving bool
-	last           *witnessv1.Pair // nil until the first response
-	began, heard   time.Time       // times of the first and the latest response
-	polled         bool
-	shown          string // view.Change of the last line of progress
+// pairWaiter waits for a pair to reach a state.
+type pairWaiter struct {
+	run                         *runner
+	armed, serving              bool
+	last                        *witnessv1.Pair // nil until the first response
+	firstResponse, lastResponse time.Time       // times of the first and the latest response
+	polled                      bool
+	shown                       string // view.Change of the last line of progress
 }
 
-// notYet means that a pair did not reach a state in time.
-type notYet struct{ what, why string }
+// waitTimeoutError means that a pair did not reach a state in time.
+type waitTimeoutError struct{ what, why string }
 
-func (e *notYet) Error() string { return e.what + ": " + e.why }
+func (e *waitTimeoutError) Error() string { return e.what + ": " + e.why }
 
-func (w *awaiting) wait(ctx context.Context, name string, limit time.Duration) error {
-	nodes, err := w.run.witness()
+func (w *pairWaiter) wait(ctx context.Context, name string, limit time.Duration) error {
+	nodes, err := w.run.apiClient()
 	if err != nil {
 		return err
 	}
 	until, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	err = client.Watch(until, nodes, client.WatchOptions{IdleTimeout: watchQuiet},
+	err = client.Watch(until, nodes, client.WatchOptions{IdleTimeout: pairsIdleTimeout},
 		client.Stream[witnessv1.WatchPairsResponse]{
 			Open:   adminStream(witnessv1.AdminServiceClient.WatchPairs, &witnessv1.WatchPairsRequest{Pair: name}),
-			Handle: func(m *witnessv1.WatchPairsResponse) (bool, error) { return w.each(until, m) },
+			Handle: func(m *witnessv1.WatchPairsResponse) (bool, error) { return w.handleUpdate(until, m) },
 		})
 	switch {
 	case err == nil:
 		line := func(view.View) string { return view.Line(w.last) + "\n" }
-		return w.run.show(&witnessv1.GetPairResponse{Pair: w.last}, line)
+		return w.run.printResponse(&witnessv1.GetPairResponse{Pair: w.last}, line)
 	case ctx.Err() != nil || !errors.Is(until.Err(), context.DeadlineExceeded):
 		return err
-	case w.last == nil || time.Since(w.heard) > watchQuiet:
+	case w.last == nil || time.Since(w.lastResponse) > pairsIdleTimeout:
 		if u, ok := errors.AsType[*client.UnavailableError](nodes.LastError()); ok && u.NoLeader {
 			return u
 		}
 		why := "was unreachable at the end of the wait; " + rpcerror.Last(nodes)
 		return &client.UnavailableError{Attempts: []client.Attempt{{Endpoint: "the witness", Detail: why}}}
 	default:
-		return &notYet{what: fmt.Sprintf("not %s within %s", w.state(), view.Duration(limit)), why: view.Line(w.last)}
+		return &waitTimeoutError{what: fmt.Sprintf("not %s within %s", w.wantedState(), view.Duration(limit)), why: view.Line(w.last)}
 	}
 }
 
-// state names the awaited state.
-func (w *awaiting) state() string {
+// wantedState names the awaited state.
+func (w *pairWaiter) wantedState() string {
 	switch {
 	case w.armed && w.serving:
 		return "armed and serving"
@@ -105,34 +105,34 @@ func (w *awaiting) state() string {
 	}
 }
 
-// each reports whether the wait is over, and prints the pair's state when it changes.
-func (w *awaiting) each(ctx context.Context, m *witnessv1.WatchPairsResponse) (done bool, err error) {
-	view.Date(m.GetPairs(), m.GetAsOf())
-	if w.heard = time.Now(); w.began.IsZero() {
-		w.began = w.heard
+// handleUpdate reports whether the wait is over, and prints the pair's state when it changes.
+func (w *pairWaiter) handleUpdate(ctx context.Context, m *witnessv1.WatchPairsResponse) (done bool, err error) {
+	view.SetAsOf(m.GetPairs(), m.GetAsOf())
+	if w.lastResponse = time.Now(); w.firstResponse.IsZero() {
+		w.firstResponse = w.lastResponse
 	}
 	if len(m.GetRemoved()) > 0 {
-		return true, &notYet{what: "not " + w.state(), why: "the pair was removed"}
+		return true, &waitTimeoutError{what: "not " + w.wantedState(), why: "the pair was removed"}
 	}
 	for _, p := range m.GetPairs() {
 		w.last = p
-		if w.confirm(ctx) {
+		if w.confirmState(ctx) {
 			return true, nil
 		}
-		if change := view.Change(w.last); change != w.shown && ctx.Err() == nil {
+		if change := view.ChangeKey(w.last); change != w.shown && ctx.Err() == nil {
 			w.shown = change
-			w.run.progress.say(view.Line(w.last))
+			w.run.progress.printNote(view.Line(w.last))
 		}
 	}
 	return false, nil
 }
 
-// confirm reports whether reports newer than the wait show the wanted state. An older report may be the last from
+// confirmState reports whether reports newer than the wait show the wanted state. An older report may be the last from
 // a host that has just died. It polls, because the watch sends reports only once a second.
-func (w *awaiting) confirm(ctx context.Context) bool {
+func (w *pairWaiter) confirmState(ctx context.Context) bool {
 	// Messages of the watch queue up while it polls, and then seem newer than they are.
-	for current := !w.polled; w.reached(); current = true {
-		if current && !slices.ContainsFunc(w.last.GetHosts(), w.outdated) {
+	for current := !w.polled; w.hasWantedState(); current = true {
+		if current && !slices.ContainsFunc(w.last.GetHosts(), w.predatesWait) {
 			return true
 		}
 		select {
@@ -145,16 +145,16 @@ func (w *awaiting) confirm(ctx context.Context) bool {
 		if err != nil {
 			return false // the watch continues and reports the error
 		}
-		w.last, w.heard, w.polled = a.GetPair(), asked, true
+		w.last, w.lastResponse, w.polled = a.GetPair(), asked, true
 	}
 	return false
 }
 
-func (w *awaiting) reached() bool {
+func (w *pairWaiter) hasWantedState() bool {
 	return (!w.armed || view.Protected(w.last)) && (!w.serving || view.Serves(w.last))
 }
 
-// outdated reports whether a report that the wanted state rests on is older than the wait.
-func (w *awaiting) outdated(h *witnessv1.HostState) bool {
-	return (w.armed || h.GetHost() == w.last.GetPrimary()) && h.GetAge().AsDuration() > w.heard.Sub(w.began)
+// predatesWait reports whether a report that the wanted state rests on is older than the wait.
+func (w *pairWaiter) predatesWait(h *witnessv1.HostState) bool {
+	return (w.armed || h.GetHost() == w.last.GetPrimary()) && h.GetAge().AsDuration() > w.lastResponse.Sub(w.firstResponse)
 }

@@ -15,10 +15,10 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// arms lets a pair be exposed until some time has passed. It is refreshed each second, as the witness does.
-func (c *console) arms(after time.Duration) {
+// armAfter lets a pair be exposed until some time has passed. It is refreshed each second, as the witness does.
+func (c *harness) armAfter(after time.Duration) {
 	began := time.Now()
-	c.reports(func() *witnessv1.Pair {
+	c.servePair(func() *witnessv1.Pair {
 		if time.Since(began) >= after {
 			return nodetest.Pair("sales")
 		}
@@ -26,8 +26,8 @@ func (c *console) arms(after time.Duration) {
 	})
 }
 
-// reports answers GetPair and WatchPairs with what now returns.
-func (c *console) reports(now func() *witnessv1.Pair) {
+// servePair answers GetPair and WatchPairs with what now returns.
+func (c *harness) servePair(now func() *witnessv1.Pair) {
 	c.Do("GetPair", func(_ nodetest.Call, send func(proto.Message) error) error {
 		return send(&witnessv1.GetPairResponse{Pair: now()})
 	})
@@ -65,8 +65,8 @@ func TestWait(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			at(t, func(c *console) {
-				c.arms(7 * time.Second)
+			withHarness(t, func(c *harness) {
+				c.armAfter(7 * time.Second)
 				c.expect(tt.line, tt.code, tt.texts...)
 				if c.took.Round(time.Second) != tt.took {
 					t.Errorf("took %v, want %v", c.took, tt.took)
@@ -91,9 +91,9 @@ func TestWaitNeedsProof(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			at(t, func(c *console) {
+			withHarness(t, func(c *harness) {
 				began := time.Now()
-				c.reports(func() *witnessv1.Pair {
+				c.servePair(func() *witnessv1.Pair {
 					return nodetest.Pair("sales", func(p *witnessv1.Pair) { change(p, time.Since(began)) })
 				})
 				c.expect("pair wait sales --armed --for 5s", exitRefused, "not armed within 5.0s")
@@ -115,8 +115,8 @@ func TestCreateWaits(t *testing.T) {
 		"--wait=-1s":     {exitUsage, 0, []string{"is no time to wait"}},
 	} {
 		t.Run(line, func(t *testing.T) {
-			at(t, func(c *console) {
-				c.arms(7 * time.Second)
+			withHarness(t, func(c *harness) {
+				c.armAfter(7 * time.Second)
 				c.Say("CreatePair", &witnessv1.CreatePairResponse{Created: true, Pair: nodetest.Pair("sales", nodetest.Exposed)})
 				c.expect("pair create sales --host db1 --host db2 "+line, want.code, want.texts...)
 				if c.took.Round(time.Second) != want.took {
@@ -130,9 +130,9 @@ func TestCreateWaits(t *testing.T) {
 	}
 }
 
-// TestWaitForNobody: a script must not take a witness that is gone for a pair that is not armed.
-func TestWaitForNobody(t *testing.T) {
-	at(t, func(c *console) {
+// TestWaitWithUnreachableWitness: a script must not take a witness that is gone for a pair that is not armed.
+func TestWaitWithUnreachableWitness(t *testing.T) {
+	withHarness(t, func(c *harness) {
 		for _, node := range []string{"w1:7401", "w2:7401", "w3:7401"} {
 			c.Kill(node)
 		}
@@ -142,15 +142,15 @@ func TestWaitForNobody(t *testing.T) {
 
 // TestWitnessOfPair checks that pair show includes the witness's quorum.
 func TestWitnessOfPair(t *testing.T) {
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		w := witnessStatus("w1", "w1")
 		for i, id := range []string{"w1", "w2", "w3"} {
 			w.Nodes = append(w.Nodes, &witnessv1.NodeStatus{Id: id, Voter: true, Reachable: i < 2})
 		}
 		w.Nodes[1].Participation = witnessv1.Participation_PARTICIPATION_ACTIVE
 		c.Say("GetPair", &witnessv1.GetPairResponse{Pair: nodetest.Pair("sales"), Witness: w})
-		c.golden("show", "pair show sales")
-		if !c.last("GetPair").(*witnessv1.GetPairRequest).GetWitness() {
+		c.expectGolden("show", "pair show sales")
+		if !c.lastRequest("GetPair").(*witnessv1.GetPairRequest).GetWitness() {
 			t.Error("the witness was not asked how it is")
 		}
 		c.expect("pair show sales -o json", exitDone, `"leader": "w1"`)
@@ -163,8 +163,8 @@ func TestWitnessOfPair(t *testing.T) {
 	})
 }
 
-// TestBeforehand checks that warnings are printed before a switchover starts.
-func TestBeforehand(t *testing.T) {
+// TestWarningsBeforeSwitchover checks that warnings are printed before a switchover starts.
+func TestWarningsBeforeSwitchover(t *testing.T) {
 	p := nodetest.Pair("sales", func(p *witnessv1.Pair) {
 		e := p.GetHosts()[1].GetReport().GetEngine()
 		e.Warnings = []*witnessv1.Warning{
@@ -174,13 +174,13 @@ func TestBeforehand(t *testing.T) {
 		}
 		e.ServeIn = seconds(12)
 	})
-	at(t, func(c *console) {
-		c.pair(p)
+	withHarness(t, func(c *harness) {
+		c.setPair(p)
 		c.Say("ExplainPair", &witnessv1.ExplainPairResponse{Pair: p, Verdicts: []*witnessv1.Verdict{
 			{Asked: "SWITCHOVER", Question: "could it switch over now?", Ok: true, Ready: true}}})
-		c.golden("switchover-dry-run", "pair switchover sales --dry-run")
-		c.goes("Switchover", startSwitchover(), switching(done("db2 serves epoch 8")))
-		c.golden("switchover-warned", "pair switchover sales")
+		c.expectGolden("switchover-dry-run", "pair switchover sales --dry-run")
+		c.scriptProcedure("Switchover", startSwitchover(), switchoverScript(doneOutcome("db2 serves epoch 8")))
+		c.expectGolden("switchover-warned", "pair switchover sales")
 	})
 }
 
@@ -195,9 +195,9 @@ func TestAcceptWarnings(t *testing.T) {
 		{"confirmed", "", "db2", exitDone},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			at(t, func(c *console) {
-				c.pair(nodetest.Pair("sales"))
-				c.goes("Switchover", startSwitchover(), switching(done("db2 serves epoch 8")))
+			withHarness(t, func(c *harness) {
+				c.setPair(nodetest.Pair("sales"))
+				c.scriptProcedure("Switchover", startSwitchover(), switchoverScript(doneOutcome("db2 serves epoch 8")))
 				begin := c.Answering("Switchover")
 				c.Do("Switchover", func(call nodetest.Call, send func(proto.Message) error) error {
 					if !call.Request.(*witnessv1.SwitchoverRequest).GetAcceptWarnings() {
@@ -206,7 +206,7 @@ func TestAcceptWarnings(t *testing.T) {
 					return begin(call, send)
 				})
 				if test.typed != "" {
-					c.terminal(test.typed)
+					c.useTerminal(test.typed)
 				}
 				if got := c.run("pair switchover sales" + test.flags); got != test.want {
 					t.Errorf("exit code %d, want %d\n%s", got, test.want, c.err)
@@ -217,7 +217,7 @@ func TestAcceptWarnings(t *testing.T) {
 }
 
 func TestWaitWithoutAQuorum(t *testing.T) {
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		c.Fail("WatchPairs", nodetest.Refusal(codes.Unavailable, "NO_LEADER", "node w1 knows of no leader", ""))
 		c.expect("pair wait sales --armed --for 5s", exitUnreached, "has no leader", "until a majority is up")
 	})
@@ -225,8 +225,8 @@ func TestWaitWithoutAQuorum(t *testing.T) {
 
 // TestWaitRepeatsNoLine checks that watch messages older than the last poll are not printed.
 func TestWaitRepeatsNoLine(t *testing.T) {
-	at(t, func(c *console) {
-		c.reports(func() *witnessv1.Pair { return nodetest.Pair("sales") })
+	withHarness(t, func(c *harness) {
+		c.servePair(func() *witnessv1.Pair { return nodetest.Pair("sales") })
 		c.Say("GetPair", &witnessv1.GetPairResponse{Pair: nodetest.Pair("sales", nodetest.Exposed)})
 		c.expect("pair wait sales --armed --for 5s", exitRefused)
 		if n := strings.Count(c.err.String(), "... sales: exposed"); n != 1 {

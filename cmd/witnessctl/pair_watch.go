@@ -17,109 +17,109 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// watchQuiet is how long the pair stream may be idle. The witness refreshes it every second.
-const watchQuiet = 3 * time.Second
+// pairsIdleTimeout is how long the pair stream may be idle. The witness refreshes it every second.
+const pairsIdleTimeout = 3 * time.Second
 
-func (r *run) pairWatch() *cobra.Command {
+func (r *runner) pairWatch() *cobra.Command {
 	q := &witnessv1.WatchPairsRequest{}
 	cmd := &cobra.Command{
 		Use: "watch [NAME]", Short: "watch one pair or all pairs for changes",
 		Long: `Watch one pair or all pairs until interrupted. A terminal is redrawn; otherwise each change of a pair is
 printed as a line. With -o json each API message is one line.`,
-		Args: oneOrNone, ValidArgsFunction: r.completePair,
+		Args: optionalArg, ValidArgsFunction: r.completePair,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
 		if len(args) > 0 {
 			q.Pair = args[0]
 		}
-		nodes, err := r.witness()
+		nodes, err := r.apiClient()
 		if err != nil {
 			return err
 		}
-		w := &watching{run: r, one: q.GetPair() != "", pairs: map[string]*witnessv1.Pair{},
-			lines: map[string]string{}, news: time.Now()}
-		defer w.mind(ctx)()
-		return client.Watch(ctx, nodes, client.WatchOptions{IdleTimeout: watchQuiet},
+		w := &pairWatcher{run: r, one: q.GetPair() != "", pairs: map[string]*witnessv1.Pair{},
+			lines: map[string]string{}, lastUpdate: time.Now()}
+		defer w.startStaleCheck(ctx)()
+		return client.Watch(ctx, nodes, client.WatchOptions{IdleTimeout: pairsIdleTimeout},
 			client.Stream[witnessv1.WatchPairsResponse]{
 				Open:   adminStream(witnessv1.AdminServiceClient.WatchPairs, q),
-				Handle: w.each,
+				Handle: w.handleUpdate,
 			})
 	})
 	return cmd
 }
 
-// watching holds the state received from a WatchPairs stream.
-type watching struct {
-	run *run
+// pairWatcher holds the state received from a WatchPairs stream.
+type pairWatcher struct {
+	run *runner
 	one bool
 
-	mu    sync.Mutex
-	pairs map[string]*witnessv1.Pair // by id
-	asOf  *witnessv1.AsOf
-	lines map[string]string // the last printed view.Change, by pair id
-	news  time.Time
-	told  bool // the stale warning was printed
+	mu         sync.Mutex
+	pairs      map[string]*witnessv1.Pair // by id
+	asOf       *witnessv1.AsOf
+	lines      map[string]string // the last printed view.Change, by pair id
+	lastUpdate time.Time
+	warned     bool // the stale warning was printed
 }
 
-// mind warns when updates stop, until stop is called. An old screen must not be mistaken for the current state.
-func (w *watching) mind(ctx context.Context) (stop func()) {
+// startStaleCheck warns when updates stop, until stop is called. An old screen must not be mistaken for the current state.
+func (w *pairWatcher) startStaleCheck(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	var minder sync.WaitGroup
-	minder.Go(func() {
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		for {
 			select {
 			case <-ctx.Done():
 				return
 			case <-time.After(time.Second):
-				w.noNews()
+				w.warnIfStale()
 			}
 		}
 	})
 	return func() {
 		cancel()
-		minder.Wait()
+		wg.Wait()
 	}
 }
 
-func (w *watching) noNews() {
+func (w *pairWatcher) warnIfStale() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	silent := time.Since(w.news)
-	if silent <= patience {
+	silent := time.Since(w.lastUpdate)
+	if silent <= progressDelay {
 		return
 	}
 	switch {
 	case w.run.outTerminal && w.run.settings.Output == outputTable && w.asOf != nil:
 		// The next update reports a write error.
-		_ = w.paint("NO UPDATE for " + view.Duration(silent) + ": the data below is stale. " + rpcerror.Last(w.run.nodes))
-	case !w.told:
+		_ = w.redrawScreen("NO UPDATE for " + view.Duration(silent) + ": the data below is stale. " + rpcerror.Last(w.run.nodes))
+	case !w.warned:
 		text := "no update from the witness for " + view.Duration(silent) + "; still trying"
 		if tried := rpcerror.Last(w.run.nodes); tried != "" {
 			text += ": " + tried
 		}
-		w.run.progress.say(text)
+		w.run.progress.printNote(text)
 	}
-	w.told = true
+	w.warned = true
 }
 
-func (w *watching) each(m *witnessv1.WatchPairsResponse) (done bool, err error) {
+func (w *pairWatcher) handleUpdate(m *witnessv1.WatchPairsResponse) (done bool, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.news, w.told = time.Now(), false
+	w.lastUpdate, w.warned = time.Now(), false
 	if w.run.settings.Output != outputTable {
-		return false, w.run.line(m, nil)
+		return false, w.run.printStreamItem(m, nil)
 	}
 	if m.GetReset_() {
 		clear(w.pairs)
 	}
-	view.Date(m.GetPairs(), m.GetAsOf())
+	view.SetAsOf(m.GetPairs(), m.GetAsOf())
 	for _, p := range m.GetPairs() {
 		w.pairs[p.GetId()] = p
 	}
 	for _, id := range m.GetRemoved() {
 		if p := w.pairs[id]; p != nil {
 			delete(w.pairs, id)
-			if err := w.gone(p); err != nil || w.one {
+			if err := w.printRemoved(p); err != nil || w.one {
 				return true, err
 			}
 		}
@@ -129,12 +129,12 @@ func (w *watching) each(m *witnessv1.WatchPairsResponse) (done bool, err error) 
 	}
 	w.asOf = m.GetAsOf()
 	if w.run.outTerminal {
-		return false, w.paint("")
+		return false, w.redrawScreen("")
 	}
-	return false, w.changes()
+	return false, w.printChanges()
 }
 
-func (w *watching) gone(p *witnessv1.Pair) error {
+func (w *pairWatcher) printRemoved(p *witnessv1.Pair) error {
 	delete(w.lines, p.GetId())
 	if w.run.outTerminal && !w.one {
 		return nil // the screen shows it
@@ -142,9 +142,9 @@ func (w *watching) gone(p *witnessv1.Pair) error {
 	return w.run.write(p.GetName() + ": removed\n")
 }
 
-// paint overwrites the screen from the top left, without clearing it first, to avoid flicker.
-func (w *watching) paint(alarm string) error {
-	v := w.run.view()
+// redrawScreen overwrites the screen from the top left, without clearing it first, to avoid flicker.
+func (w *pairWatcher) redrawScreen(alarm string) error {
+	v := w.run.newView()
 	_, height := w.run.size()
 	head := v.Screen.Paint(table.Cut(table.Clean(alarm), v.Screen.Width), table.Bad) + "\n"
 	if w.run.globals.insecure { // the warning on stderr gets overwritten
@@ -160,20 +160,20 @@ func (w *watching) paint(alarm string) error {
 	return w.run.write(home + strings.ReplaceAll(text, "\n", clearLine+"\n") + clearRest)
 }
 
-// changes prints a line for each pair whose state has changed.
-func (w *watching) changes() error {
+// printChanges prints a line for each pair whose state has changed.
+func (w *pairWatcher) printChanges() error {
 	pairs := slices.Collect(maps.Values(w.pairs))
 	slices.SortFunc(pairs, func(a, b *witnessv1.Pair) int { return strings.Compare(a.GetName(), b.GetName()) })
 	for _, p := range pairs {
-		line := view.Change(p)
+		line := view.ChangeKey(p)
 		if w.lines[p.GetId()] == line {
 			continue
 		}
 		w.lines[p.GetId()] = line
-		if err := w.run.write(w.run.view().Stamp(w.asOf) + "  " + view.Line(p) + "\n"); err != nil {
+		if err := w.run.write(w.run.newView().Stamp(w.asOf) + "  " + view.Line(p) + "\n"); err != nil {
 			return err
 		}
-		w.run.remind()
+		w.run.repeatInsecureWarning()
 	}
 	return nil
 }

@@ -9,13 +9,13 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// timing holds the flags that make up a policy.
-type timing struct {
+// policyFlags holds the flags that make up a policy.
+type policyFlags struct {
 	profile   string
 	durations map[string]*time.Duration
 }
 
-func (t *timing) define(cmd *cobra.Command) {
+func (t *policyFlags) defineFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&t.profile, "profile", "", "timing `profile`: fast, default or patient")
 	t.durations = map[string]*time.Duration{}
@@ -31,13 +31,13 @@ func (t *timing) define(cmd *cobra.Command) {
 	} {
 		t.durations[f.name] = flags.Duration(f.name, 0, f.usage)
 	}
-	complete(cmd, "profile", cobra.FixedCompletions([]string{
+	registerCompletion(cmd, "profile", cobra.FixedCompletions([]string{
 		"fast\tlease 1 s, for hosts in one room", "default\tlease 3 s", "patient\tlease 12 s, for slow hosts",
 	}, cobra.ShellCompDirectiveNoFileComp))
 }
 
-// policy returns the requested policy, or nil if no flag was set.
-func (t *timing) policy() *witnessv1.Policy {
+// toPolicy returns the requested policy, or nil if no flag was set.
+func (t *policyFlags) toPolicy() *witnessv1.Policy {
 	p := &witnessv1.Policy{
 		Profile: t.profile, Heartbeat: t.duration("heartbeat"), Lease: t.duration("lease"), Guard: t.duration("guard"),
 		MirrorTimeout: t.duration("mirror-timeout"), ReleaseTimeout: t.duration("release-timeout"),
@@ -53,7 +53,7 @@ func (t *timing) policy() *witnessv1.Policy {
 	return p
 }
 
-func (t *timing) duration(name string) *durationpb.Duration {
+func (t *policyFlags) duration(name string) *durationpb.Duration {
 	if d := *t.durations[name]; d != 0 {
 		return durationpb.New(d)
 	}

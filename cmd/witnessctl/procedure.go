@@ -5,8 +5,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-func (r *run) procedure() *cobra.Command {
-	return group("procedure", "show and wait for operations such as switchovers",
+func (r *runner) procedureCommand() *cobra.Command {
+	return groupCommand("procedure", "show and wait for operations such as switchovers",
 		"A procedure is a multi-step operation, such as a switchover. It runs in the witness, independently of witnessctl.",
 		r.procedureShow(), r.procedureWait())
 }

@@ -29,8 +29,8 @@ const (
 
 const procedureID = "0a1b2c3d-12"
 
-// course is the schedule of a fake procedure, relative to its start. All nodes share it.
-type course struct {
+// procedureScript is the schedule of a fake procedure, relative to its start. All nodes share it.
+type procedureScript struct {
 	kind    witnessv1.ProcedureKind
 	steps   []stepAt
 	outcome *witnessv1.Outcome // nil: it never ends
@@ -43,8 +43,8 @@ type stepAt struct {
 	step witnessv1.ProcedureStep
 }
 
-// state returns the current state and when it changes.
-func (p *course) state() (*witnessv1.ProcedureState, time.Time) {
+// currentState returns the current state and when it changes.
+func (p *procedureScript) currentState() (*witnessv1.ProcedureState, time.Time) {
 	since := time.Since(p.started)
 	s := &witnessv1.ProcedureState{Pair: "sales-0a1b2c3d", PairName: "sales", AsOf: nodetest.AsOf()}
 	q := nodetest.Procedure(p.kind, p.steps[0].step)
@@ -66,8 +66,8 @@ func (p *course) state() (*witnessv1.ProcedureState, time.Time) {
 	return s, until
 }
 
-// goes starts a scripted procedure when a method is called.
-func (c *console) goes(method string, answer proto.Message, p *course) {
+// scriptProcedure starts a scripted procedure when a method is called.
+func (c *harness) scriptProcedure(method string, answer proto.Message, p *procedureScript) {
 	c.Do(method, func(_ nodetest.Call, send func(proto.Message) error) error {
 		p.started = time.Now()
 		return send(answer)
@@ -77,7 +77,7 @@ func (c *console) goes(method string, answer proto.Message, p *course) {
 			return nodetest.Refusal(codes.NotFound, "NO_SUCH_PROCEDURE", "procedure "+got+" is not known", "")
 		}
 		for {
-			s, until := p.state()
+			s, until := p.currentState()
 			if err := send(&witnessv1.WatchProcedureResponse{State: s}); err != nil || s.GetOutcome() != nil {
 				return err
 			}
@@ -94,23 +94,25 @@ func (c *console) goes(method string, answer proto.Message, p *course) {
 	})
 }
 
-func switching(outcome *witnessv1.Outcome) *course {
-	return &course{kind: switchover, outcome: outcome, end: 1900 * time.Millisecond,
+func switchoverScript(outcome *witnessv1.Outcome) *procedureScript {
+	return &procedureScript{kind: switchover, outcome: outcome, end: 1900 * time.Millisecond,
 		steps: []stepAt{{0, release}, {400 * time.Millisecond, promote}}}
 }
 
-func done(detail string) *witnessv1.Outcome { return &witnessv1.Outcome{Done: true, Detail: detail} }
+func doneOutcome(detail string) *witnessv1.Outcome {
+	return &witnessv1.Outcome{Done: true, Detail: detail}
+}
 
 func startSwitchover() *witnessv1.SwitchoverResponse {
 	return &witnessv1.SwitchoverResponse{Procedure: procedureID, Pair: nodetest.Pair("sales")}
 }
 
 func TestSwitchover(t *testing.T) {
-	at(t, func(c *console) {
-		c.pair(nodetest.Pair("sales"))
-		c.goes("Switchover", startSwitchover(), switching(done("db2 serves epoch 8")))
-		c.golden("switchover", "pair switchover sales --to db2 --reason 'patch db1'")
-		q := c.last("Switchover").(*witnessv1.SwitchoverRequest)
+	withHarness(t, func(c *harness) {
+		c.setPair(nodetest.Pair("sales"))
+		c.scriptProcedure("Switchover", startSwitchover(), switchoverScript(doneOutcome("db2 serves epoch 8")))
+		c.expectGolden("switchover", "pair switchover sales --to db2 --reason 'patch db1'")
+		q := c.lastRequest("Switchover").(*witnessv1.SwitchoverRequest)
 		want := &witnessv1.SwitchoverRequest{Pair: "sales-0a1b2c3d", Target: "db2", ExpectedEpoch: 7, By: "ann@desk",
 			Reason: "patch db1"}
 		if !proto.Equal(q, want) {
@@ -119,8 +121,8 @@ func TestSwitchover(t *testing.T) {
 	})
 }
 
-// switched is the pair just after a switchover: db1 is attaching to db2, and reports a transient error.
-func switched(p *witnessv1.Pair) {
+// afterSwitchover is the pair just after a switchover: db1 is attaching to db2, and reports a transient error.
+func afterSwitchover(p *witnessv1.Pair) {
 	nodetest.Exposed(p)
 	p.Primary, p.Mirror, p.Epoch, p.EpochChanged = "db2", "db1", 8, nodetest.Ago(2*time.Second)
 	db1, db2 := p.GetHosts()[0].GetReport(), p.GetHosts()[1].GetReport()
@@ -129,8 +131,8 @@ func switched(p *witnessv1.Pair) {
 	db2.Serving, db2.Epoch, db2.EpochPrimary, db2.Engine.Role = true, 8, "db2", "primary"
 }
 
-// TestAftermath checks that the last line after a change of primary shows only problems that are not transient.
-func TestAftermath(t *testing.T) {
+// TestLineAfterProcedure checks that the last line after a change of primary shows only problems that are not transient.
+func TestLineAfterProcedure(t *testing.T) {
 	tests := []struct {
 		name   string
 		change func(*witnessv1.Pair)
@@ -151,11 +153,11 @@ func TestAftermath(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			at(t, func(c *console) {
-				c.pair(nodetest.Pair("sales", switched, tt.change))
-				c.goes("Switchover", startSwitchover(), switching(done("db2 serves epoch 8")))
+			withHarness(t, func(c *harness) {
+				c.setPair(nodetest.Pair("sales", afterSwitchover, tt.change))
+				c.scriptProcedure("Switchover", startSwitchover(), switchoverScript(doneOutcome("db2 serves epoch 8")))
 				if tt.want == "" {
-					c.golden("switchover-attaching", "pair switchover sales")
+					c.expectGolden("switchover-attaching", "pair switchover sales")
 					return
 				}
 				c.expect("pair switchover sales", exitDone, tt.want)
@@ -165,11 +167,11 @@ func TestAftermath(t *testing.T) {
 }
 
 func TestSwitchoverNotDone(t *testing.T) {
-	at(t, func(c *console) {
-		c.pair(nodetest.Pair("sales"))
-		c.goes("Switchover", startSwitchover(), switching(&witnessv1.Outcome{Reason: "TIMED_OUT",
+	withHarness(t, func(c *harness) {
+		c.setPair(nodetest.Pair("sales"))
+		c.scriptProcedure("Switchover", startSwitchover(), switchoverScript(&witnessv1.Outcome{Reason: "TIMED_OUT",
 			Detail: "step release took longer than 30s"}))
-		c.golden("switchover-not-done", "pair switchover sales")
+		c.expectGolden("switchover-not-done", "pair switchover sales")
 		if c.code != exitNotDone {
 			t.Errorf("exit code %d", c.code)
 		}
@@ -178,12 +180,12 @@ func TestSwitchoverNotDone(t *testing.T) {
 
 // TestSwitchoverTakenBack checks that a primary that was just re-promoted is not shown as an outage.
 func TestSwitchoverTakenBack(t *testing.T) {
-	at(t, func(c *console) {
-		c.pair(nodetest.Pair("sales", func(p *witnessv1.Pair) {
+	withHarness(t, func(c *harness) {
+		c.setPair(nodetest.Pair("sales", func(p *witnessv1.Pair) {
 			p.Epoch, p.EpochChanged = 8, nodetest.Ago(100*time.Millisecond)
 			p.GetHosts()[0].GetReport().Serving = false
 		}))
-		c.goes("Switchover", startSwitchover(), switching(&witnessv1.Outcome{Reason: "EPOCH_RELEASED",
+		c.scriptProcedure("Switchover", startSwitchover(), switchoverScript(&witnessv1.Outcome{Reason: "EPOCH_RELEASED",
 			Procedure: &witnessv1.Procedure{Epoch: 7, Target: "db2"}, Detail: "db1 stopped, but db2 could not be promoted"}))
 		c.expect("pair switchover sales", exitNotDone, "now sales: db1 stays primary and is about to serve again, in epoch 8",
 			"do:  see witnessctl pair explain sales")
@@ -191,10 +193,10 @@ func TestSwitchoverTakenBack(t *testing.T) {
 }
 
 func TestNoWait(t *testing.T) {
-	at(t, func(c *console) {
-		c.pair(nodetest.Pair("sales"))
+	withHarness(t, func(c *harness) {
+		c.setPair(nodetest.Pair("sales"))
 		c.Say("Switchover", startSwitchover())
-		c.golden("switchover-no-wait", "pair switchover sales --no-wait")
+		c.expectGolden("switchover-no-wait", "pair switchover sales --no-wait")
 		if len(c.Calls("WatchProcedure")) > 0 {
 			t.Error("watched")
 		}
@@ -205,33 +207,33 @@ func TestNoWait(t *testing.T) {
 func TestWaitAcrossNodes(t *testing.T) {
 	tests := []struct {
 		name string
-		do   func(c *console, node string)
+		do   func(c *harness, node string)
 		late time.Duration // how much later the end may be seen
 	}{
-		{"dies", func(c *console, node string) { c.Kill(node) }, 0},
-		{"dies and is started again", func(c *console, node string) { c.Kill(node); c.Start(node) }, 0},
-		{"freezes", func(c *console, node string) {
+		{"dies", func(c *harness, node string) { c.Kill(node) }, 0},
+		{"dies and is started again", func(c *harness, node string) { c.Kill(node); c.Start(node) }, 0},
+		{"freezes", func(c *harness, node string) {
 			// Existing streams stall, and new connections hang.
-			c.silence("WatchProcedure", node)
+			c.stallStreams("WatchProcedure", node)
 			c.Freeze(node)
-		}, procedureQuiet + time.Second},
+		}, procedureIdleTimeout + time.Second},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			at(t, func(c *console) {
-				c.pair(nodetest.Pair("sales"))
-				p := switching(done("db2 serves epoch 8"))
+			withHarness(t, func(c *harness) {
+				c.setPair(nodetest.Pair("sales"))
+				p := switchoverScript(doneOutcome("db2 serves epoch 8"))
 				p.end = 20 * time.Second
-				c.goes("Switchover", startSwitchover(), p)
-				time.AfterFunc(time.Second, func() { tt.do(c, c.asked("WatchProcedure")[0]) })
+				c.scriptProcedure("Switchover", startSwitchover(), p)
+				time.AfterFunc(time.Second, func() { tt.do(c, c.calledNodes("WatchProcedure")[0]) })
 				c.expect("pair switchover sales", exitDone, "release: ", "promote: ", "done: db2 serves epoch 8")
 				for _, once := range []string{"release: ", "promote: ", "done: "} {
 					if n := strings.Count(c.out.String(), once); n != 1 {
-						t.Errorf("%q %d times:\n%s", once, n, c.both())
+						t.Errorf("%q %d times:\n%s", once, n, c.allOutput())
 					}
 				}
-				if strings.Contains(c.both(), "failed") {
-					t.Errorf("claims a failure:\n%s", c.both())
+				if strings.Contains(c.allOutput(), "failed") {
+					t.Errorf("claims a failure:\n%s", c.allOutput())
 				}
 				if c.took < p.end || c.took > p.end+tt.late+pauseOfTest {
 					t.Errorf("took %v", c.took)
@@ -243,8 +245,8 @@ func TestWaitAcrossNodes(t *testing.T) {
 
 const pauseOfTest = 300 * time.Millisecond
 
-// silence stalls a node's streams of a method.
-func (c *console) silence(method, node string) {
+// stallStreams stalls a node's streams of a method.
+func (c *harness) stallStreams(method, node string) {
 	answer := c.Answering(method)
 	c.Do(method, func(call nodetest.Call, send func(proto.Message) error) error {
 		if call.Node == node {
@@ -257,11 +259,11 @@ func (c *console) silence(method, node string) {
 
 // TestWaitWithoutLeader checks that a period without a leader does not end the wait.
 func TestWaitWithoutLeader(t *testing.T) {
-	at(t, func(c *console) {
-		c.pair(nodetest.Pair("sales"))
-		p := switching(done("db2 serves epoch 8"))
+	withHarness(t, func(c *harness) {
+		c.setPair(nodetest.Pair("sales"))
+		p := switchoverScript(doneOutcome("db2 serves epoch 8"))
 		p.end = 20 * time.Second
-		c.goes("Switchover", startSwitchover(), p)
+		c.scriptProcedure("Switchover", startSwitchover(), p)
 		answer := c.Answering("WatchProcedure")
 		c.Do("WatchProcedure", func(call nodetest.Call, send func(proto.Message) error) error {
 			if since := time.Since(p.started); since > 2*time.Second && since < 30*time.Second {
@@ -271,17 +273,17 @@ func TestWaitWithoutLeader(t *testing.T) {
 		})
 		time.AfterFunc(3*time.Second, func() { c.Kill("w1:7401") })
 		c.expect("pair switchover sales", exitDone, "done: db2 serves epoch 8")
-		if strings.Contains(c.both(), "failed") {
-			t.Errorf("claims a failure:\n%s", c.both())
+		if strings.Contains(c.allOutput(), "failed") {
+			t.Errorf("claims a failure:\n%s", c.allOutput())
 		}
 	})
 }
 
 // TestWaitLost checks that after a minute without a response the procedure is reported as still running.
 func TestWaitLost(t *testing.T) {
-	at(t, func(c *console) {
-		c.pair(nodetest.Pair("sales"))
-		c.goes("Switchover", startSwitchover(), &course{kind: switchover, steps: []stepAt{{0, release}}})
+	withHarness(t, func(c *harness) {
+		c.setPair(nodetest.Pair("sales"))
+		c.scriptProcedure("Switchover", startSwitchover(), &procedureScript{kind: switchover, steps: []stepAt{{0, release}}})
 		time.AfterFunc(time.Second, func() {
 			for _, a := range []string{"w1:7401", "w2:7401", "w3:7401"} {
 				c.Kill(a)
@@ -290,7 +292,7 @@ func TestWaitLost(t *testing.T) {
 		c.expect("pair switchover sales", exitUnreached, "not reached: pair switchover sales",
 			"switchover of sales goes on without this command; how it ends is not known here",
 			"keep watching: witnessctl procedure wait "+procedureID)
-		if c.took < procedureLost || c.took > procedureLost+3*time.Second {
+		if c.took < procedureWatchTimeout || c.took > procedureWatchTimeout+3*time.Second {
 			t.Errorf("took %v", c.took)
 		}
 	})
@@ -298,27 +300,27 @@ func TestWaitLost(t *testing.T) {
 
 // TestWatchingRefused checks that a refused watch is not reported as a refused switchover.
 func TestWatchingRefused(t *testing.T) {
-	at(t, func(c *console) {
-		c.pair(nodetest.Pair("sales"))
+	withHarness(t, func(c *harness) {
+		c.setPair(nodetest.Pair("sales"))
 		c.Say("Switchover", startSwitchover())
 		c.Fail("WatchProcedure", nodetest.Refusal(codes.NotFound, "NO_SUCH_PROCEDURE", "procedure is not known", ""))
 		c.expect("pair switchover sales", exitUnreached, "switchover of sales goes on without this command",
 			"keep watching: witnessctl procedure wait "+procedureID)
-		if strings.Contains(c.both(), "refused: ") {
-			t.Errorf("claims a refusal:\n%s", c.both())
+		if strings.Contains(c.allOutput(), "refused: ") {
+			t.Errorf("claims a refusal:\n%s", c.allOutput())
 		}
 	})
 }
 
 // TestInterrupt: Ctrl-C ends this command and nothing else.
 func TestInterrupt(t *testing.T) {
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		ctx, cancel := context.WithCancel(c.ctx)
 		c.ctx = ctx
-		c.pair(nodetest.Pair("sales"))
-		c.goes("Switchover", startSwitchover(), &course{kind: switchover, steps: []stepAt{{0, release}}})
+		c.setPair(nodetest.Pair("sales"))
+		c.scriptProcedure("Switchover", startSwitchover(), &procedureScript{kind: switchover, steps: []stepAt{{0, release}}})
 		time.AfterFunc(5*time.Second, cancel)
-		c.golden("switchover-interrupted", "pair switchover sales")
+		c.expectGolden("switchover-interrupted", "pair switchover sales")
 		if c.code != exitInterrupted {
 			t.Errorf("exit code %d", c.code)
 		}
@@ -338,7 +340,7 @@ func TestLostAnswer(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			at(t, func(c *console) {
+			withHarness(t, func(c *harness) {
 				p := nodetest.Pair("sales")
 				q := nodetest.Procedure(switchover, release)
 				if !tt.mine {
@@ -354,7 +356,7 @@ func TestLostAnswer(t *testing.T) {
 					}
 					return send(&witnessv1.GetPairResponse{Pair: now})
 				})
-				c.goes("Switchover", startSwitchover(), switching(done("db2 serves epoch 8")))
+				c.scriptProcedure("Switchover", startSwitchover(), switchoverScript(doneOutcome("db2 serves epoch 8")))
 				start := c.Answering("Switchover")
 				c.Do("Switchover", func(call nodetest.Call, send func(proto.Message) error) error {
 					if accepted {
@@ -379,24 +381,24 @@ func TestLostAnswer(t *testing.T) {
 
 // TestProcedureWait checks that a later wait shows the same outcome, timed from the procedure's start.
 func TestProcedureWait(t *testing.T) {
-	at(t, func(c *console) {
-		c.pair(nodetest.Pair("sales"))
-		p := switching(done("db2 serves epoch 8"))
-		c.goes("Switchover", startSwitchover(), p)
+	withHarness(t, func(c *harness) {
+		c.setPair(nodetest.Pair("sales"))
+		p := switchoverScript(doneOutcome("db2 serves epoch 8"))
+		c.scriptProcedure("Switchover", startSwitchover(), p)
 		p.started = time.Now().Add(-time.Second)
-		c.golden("procedure-wait", "procedure wait "+procedureID)
+		c.expectGolden("procedure-wait", "procedure wait "+procedureID)
 		c.expect("procedure wait nonsense", exitRefused, "NO_SUCH_PROCEDURE")
-		if strings.Contains(c.both(), "goes on") {
-			t.Errorf("an unknown procedure goes on:\n%s", c.both())
+		if strings.Contains(c.allOutput(), "goes on") {
+			t.Errorf("an unknown procedure goes on:\n%s", c.allOutput())
 		}
 	})
 }
 
 // TestProcedureJSON: stdout is one document, the last state; the steps are on stderr.
 func TestProcedureJSON(t *testing.T) {
-	at(t, func(c *console) {
-		c.pair(nodetest.Pair("sales"))
-		c.goes("Switchover", startSwitchover(), switching(done("db2 serves epoch 8")))
+	withHarness(t, func(c *harness) {
+		c.setPair(nodetest.Pair("sales"))
+		c.scriptProcedure("Switchover", startSwitchover(), switchoverScript(doneOutcome("db2 serves epoch 8")))
 		c.expect("pair switchover sales -o json", exitDone)
 		var got witnessv1.WatchProcedureResponse
 		fromJSON(t, c.out.String(), &got)
@@ -410,14 +412,14 @@ func TestProcedureJSON(t *testing.T) {
 }
 
 func TestRemove(t *testing.T) {
-	at(t, func(c *console) {
-		c.pair(nodetest.Pair("sales"))
-		c.goes("RemovePair", &witnessv1.RemovePairResponse{Procedure: procedureID}, &course{kind: removal,
-			steps: []stepAt{{0, unmanage}}, end: time.Second, outcome: done("db1 confirmed that it is no longer managed")})
-		c.golden("remove", "pair remove sales")
+	withHarness(t, func(c *harness) {
+		c.setPair(nodetest.Pair("sales"))
+		c.scriptProcedure("RemovePair", &witnessv1.RemovePairResponse{Procedure: procedureID}, &procedureScript{kind: removal,
+			steps: []stepAt{{0, unmanage}}, end: time.Second, outcome: doneOutcome("db1 confirmed that it is no longer managed")})
+		c.expectGolden("remove", "pair remove sales")
 	})
-	at(t, func(c *console) { // a pair that is still forming is removed at once
-		c.pair(nodetest.Pair("sales"))
+	withHarness(t, func(c *harness) { // a pair that is still forming is removed at once
+		c.setPair(nodetest.Pair("sales"))
 		c.Say("RemovePair", &witnessv1.RemovePairResponse{})
 		c.expect("pair remove sales", exitDone, "sales is removed")
 	})
@@ -427,12 +429,12 @@ var errHostOff = nodetest.Refusal(codes.FailedPrecondition, "HOST_OFF_NOT_CONFIR
 	"db1 serves alone by right and does not answer: it may still be serving clients",
 	"make sure that db1 is off or cut from its clients, then add --host-off db1")
 
-// needsWord refuses a forced failover until the request confirms that db1 is off.
-func (c *console) needsWord() {
-	c.pair(nodetest.Pair("sales", nodetest.Exposed, nodetest.Silent("db1", time.Minute)))
-	c.goes("ForceFailover", &witnessv1.ForceFailoverResponse{Procedure: procedureID}, &course{kind: forced,
+// requireHostOff refuses a forced failover until the request confirms that db1 is off.
+func (c *harness) requireHostOff() {
+	c.setPair(nodetest.Pair("sales", nodetest.Exposed, nodetest.Silent("db1", time.Minute)))
+	c.scriptProcedure("ForceFailover", &witnessv1.ForceFailoverResponse{Procedure: procedureID}, &procedureScript{kind: forced,
 		steps: []stepAt{{0, release}, {4 * time.Second, withhold}, {5 * time.Second, promote}}, end: 6 * time.Second,
-		outcome: done("db2 serves epoch 8")})
+		outcome: doneOutcome("db2 serves epoch 8")})
 	force := c.Answering("ForceFailover")
 	c.Do("ForceFailover", func(call nodetest.Call, send func(proto.Message) error) error {
 		if call.Request.(*witnessv1.ForceFailoverRequest).GetHostOff() == "" {
@@ -445,20 +447,20 @@ func (c *console) needsWord() {
 func TestForcedFailover(t *testing.T) {
 	const line = "pair failover sales --force --epoch 7 --accept-loss --reason 'db1 burnt down'"
 	t.Run("stated by a flag", func(t *testing.T) {
-		at(t, func(c *console) {
-			c.needsWord()
-			c.golden("failover", line+" --host-off db1")
+		withHarness(t, func(c *harness) {
+			c.requireHostOff()
+			c.expectGolden("failover", line+" --host-off db1")
 			want := &witnessv1.ForceFailoverRequest{Pair: "sales-0a1b2c3d", ExpectedEpoch: 7, AcceptLoss: true,
 				HostOff: "db1", By: "ann@desk", Reason: "db1 burnt down"}
-			if got := c.last("ForceFailover"); !proto.Equal(got, want) {
+			if got := c.lastRequest("ForceFailover"); !proto.Equal(got, want) {
 				t.Errorf("asked for %v, want %v", got, want)
 			}
 		})
 	})
 	t.Run("no terminal", func(t *testing.T) {
-		at(t, func(c *console) {
-			c.needsWord()
-			c.golden("failover-no-terminal", line)
+		withHarness(t, func(c *harness) {
+			c.requireHostOff()
+			c.expectGolden("failover-no-terminal", line)
 			if n := len(c.Calls("ForceFailover")); c.code != exitRefused || n != 1 {
 				t.Errorf("exit code %d after %d requests", c.code, n)
 			}
@@ -466,43 +468,43 @@ func TestForcedFailover(t *testing.T) {
 	})
 	for typed, code := range map[string]int{"db1": exitDone, "": exitFailed, "yes": exitFailed, "db2": exitFailed} {
 		t.Run(fmt.Sprintf("typed %q", typed), func(t *testing.T) {
-			at(t, func(c *console) {
-				c.needsWord()
-				c.terminal(typed)
+			withHarness(t, func(c *harness) {
+				c.requireHostOff()
+				c.useTerminal(typed)
 				c.expect(line, code, "Type its name to state that it is")
 				requests := map[int]int{exitDone: 2, exitFailed: 1}
 				if n := len(c.Calls("ForceFailover")); n != requests[code] {
 					t.Errorf("%d requests", n)
 				}
 				if code == exitFailed && !strings.Contains(c.err.String(), "nothing was changed") {
-					t.Errorf("%s", c.both())
+					t.Errorf("%s", c.allOutput())
 				}
 			})
 		})
 	}
 	t.Run("another refusal asks nothing", func(t *testing.T) {
-		at(t, func(c *console) {
-			c.pair(nodetest.Pair("sales"))
-			c.terminal("db1")
+		withHarness(t, func(c *harness) {
+			c.setPair(nodetest.Pair("sales"))
+			c.useTerminal("db1")
 			c.Fail("ForceFailover", nodetest.Refusal(codes.Aborted, "STALE_EPOCH", "decided on epoch 7", ""))
 			c.expect(line, exitRefused, "STALE_EPOCH")
-			if strings.Contains(c.both(), "Type its name") {
-				t.Errorf("%s", c.both())
+			if strings.Contains(c.allOutput(), "Type its name") {
+				t.Errorf("%s", c.allOutput())
 			}
 		})
 	})
 }
 
 func TestRemoveConfirmed(t *testing.T) {
-	at(t, func(c *console) {
-		c.pair(nodetest.Pair("sales", nodetest.Silent("db1", time.Minute)))
+	withHarness(t, func(c *harness) {
+		c.setPair(nodetest.Pair("sales", nodetest.Silent("db1", time.Minute)))
 		c.Do("RemovePair", func(call nodetest.Call, send func(proto.Message) error) error {
 			if call.Request.(*witnessv1.RemovePairRequest).GetHostOff() != "db1" {
 				return errHostOff
 			}
 			return send(&witnessv1.RemovePairResponse{})
 		})
-		c.terminal("db1")
+		c.useTerminal("db1")
 		c.expect("pair remove sales", exitDone, "sales is removed")
 	})
 }
@@ -513,19 +515,19 @@ func TestAdopt(t *testing.T) {
 		p.GetHosts()[1].GetReport().FileKnown = false
 	})
 	for typed, code := range map[string]int{"db2": exitDone, "db1": exitFailed} {
-		at(t, func(c *console) {
-			c.pair(restored)
+		withHarness(t, func(c *harness) {
+			c.setPair(restored)
 			c.Say("AdoptPair", &witnessv1.AdoptPairResponse{Pair: restored})
-			c.terminal(typed)
+			c.useTerminal(typed)
 			c.expect("pair adopt sales", code, "db2 has reported no epoch file")
-			if code == exitDone && c.last("AdoptPair").(*witnessv1.AdoptPairRequest).GetHost() != "db2" {
+			if code == exitDone && c.lastRequest("AdoptPair").(*witnessv1.AdoptPairRequest).GetHost() != "db2" {
 				t.Error("did not speak for db2")
 			}
 		})
 	}
-	at(t, func(c *console) {
-		c.pair(nodetest.Pair("sales", nodetest.NeverHeard))
-		c.terminal("db2")
+	withHarness(t, func(c *harness) {
+		c.setPair(nodetest.Pair("sales", nodetest.NeverHeard))
+		c.useTerminal("db2")
 		c.expect("pair adopt sales", exitUsage, "2 hosts of sales have reported no epoch file", "--host HOST")
 	})
 }

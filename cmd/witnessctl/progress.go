@@ -23,34 +23,34 @@ type progress struct {
 
 // When the first progress message appears, and how often it is repeated.
 const (
-	patience      = 2 * time.Second
-	tickTerminal  = time.Second
-	tickElsewhere = 10 * time.Second
+	progressDelay            = 2 * time.Second
+	terminalProgressInterval = time.Second
+	pipeProgressInterval     = 10 * time.Second
 )
 
-// during displays the text that what returns, until stop is called.
-func (p *progress) during(what func() string) (stop func()) {
+// start displays the text that what returns, until stop is called.
+func (p *progress) start(what func() string) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
-	var teller sync.WaitGroup
-	teller.Go(func() { p.tell(ctx, what) })
+	var wg sync.WaitGroup
+	wg.Go(func() { p.updateLoop(ctx, what) })
 	return func() {
 		cancel()
-		teller.Wait()
+		wg.Wait()
 	}
 }
 
-func (p *progress) tell(ctx context.Context, what func() string) {
+func (p *progress) updateLoop(ctx context.Context, what func() string) {
 	start := time.Now()
-	tick := tickElsewhere
+	tick := pipeProgressInterval
 	if p.terminal {
-		tick = tickTerminal
+		tick = terminalProgressInterval
 	}
-	for next := patience; ; next = tick {
+	for next := progressDelay; ; next = tick {
 		select {
 		case <-ctx.Done():
 			p.mu.Lock()
 			defer p.mu.Unlock()
-			p.clear()
+			p.clearLocked()
 			return
 		case <-time.After(next):
 		}
@@ -67,27 +67,27 @@ func (p *progress) tell(ctx context.Context, what func() string) {
 	}
 }
 
-// clear erases the progress line.
-func (p *progress) clear() {
+// clearLocked erases the progress line.
+func (p *progress) clearLocked() {
 	if p.painted {
 		p.write("\r\x1b[K")
 		p.painted = false
 	}
 }
 
-// around erases the progress line and calls write with the lock held.
-func (p *progress) around(write func() error) error {
+// withLineCleared erases the progress line and calls write with the lock held.
+func (p *progress) withLineCleared(write func() error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.clear()
+	p.clearLocked()
 	return write()
 }
 
-// say prints a message that stays on the screen.
-func (p *progress) say(text string) {
+// printNote prints a message that stays on the screen.
+func (p *progress) printNote(text string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.clear()
+	p.clearLocked()
 	p.write("... " + table.Clean(text) + "\n")
 }
 

@@ -17,20 +17,20 @@ import (
 
 const reference = "../../docs/witnessctl.md"
 
-// tree is the command tree as it is when a command runs, with what cobra adds.
-func tree() *cobra.Command {
-	root := (&run{progress: &progress{}}).root()
+// commandTree is the command tree as it is when a command runs, with what cobra adds.
+func commandTree() *cobra.Command {
+	root := (&runner{progress: &progress{}}).rootCommand()
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	return root
 }
 
-// each calls f for every command that people can use.
-func each(cmd *cobra.Command, f func(*cobra.Command)) {
+// walkCommands calls f for every command that people can use.
+func walkCommands(cmd *cobra.Command, f func(*cobra.Command)) {
 	f(cmd)
 	for _, sub := range cmd.Commands() {
 		if !sub.Hidden && sub.Name() != "help" {
-			each(sub, f)
+			walkCommands(sub, f)
 		}
 	}
 }
@@ -42,8 +42,8 @@ func TestReference(t *testing.T) {
 		t.Fatal(err)
 	}
 	now := string(raw)
-	now = replaced(t, now, "exit codes", exitCodeTable())
-	now = replaced(t, now, "commands", commandReference())
+	now = replaceSection(t, now, "exit codes", exitCodeTable())
+	now = replaceSection(t, now, "commands", commandReference())
 	if now == string(raw) {
 		return
 	}
@@ -56,8 +56,8 @@ func TestReference(t *testing.T) {
 	}
 }
 
-// replaced replaces the text between a section's markers.
-func replaced(t *testing.T, doc, part, text string) string {
+// replaceSection replaces the text between a section's markers.
+func replaceSection(t *testing.T, doc, part, text string) string {
 	t.Helper()
 	begin := "<!-- " + part + ": written by `go test ./cmd/witnessctl -run TestReference -update` -->\n"
 	end := "<!-- end of " + part + " -->\n"
@@ -80,9 +80,9 @@ func exitCodeTable() string {
 
 func commandReference() string {
 	var b strings.Builder
-	root := tree()
+	root := commandTree()
 	b.WriteString("Flags of every command:\n\n" + flagTable(root.PersistentFlags()) + "\n")
-	each(root, func(cmd *cobra.Command) {
+	walkCommands(root, func(cmd *cobra.Command) {
 		if cmd == root || cmd.Parent().Name() == "completion" {
 			return
 		}
@@ -91,7 +91,7 @@ func commandReference() string {
 			b.WriteString("`witnessctl completion bash|zsh|fish|powershell` prints a completion script.\n\n")
 			return
 		}
-		if !isNoun(cmd) {
+		if !isGroup(cmd) {
 			fmt.Fprintf(&b, "`%s`\n\n", strings.TrimSuffix(cmd.UseLine(), " [flags]"))
 		}
 		b.WriteString(longText(cmd) + "\n")
@@ -114,9 +114,9 @@ func commandReference() string {
 	return strings.TrimSuffix(b.String(), "\n")
 }
 
-// isNoun reports whether a command only holds subcommands.
-func isNoun(cmd *cobra.Command) bool {
-	return reflect.ValueOf(cmd.RunE).Pointer() == reflect.ValueOf(missingVerb).Pointer()
+// isGroup reports whether a command only holds subcommands.
+func isGroup(cmd *cobra.Command) bool {
+	return reflect.ValueOf(cmd.RunE).Pointer() == reflect.ValueOf(missingSubcommand).Pointer()
 }
 
 // longText converts a command's help to Markdown. Indented lines become code blocks.
@@ -184,7 +184,7 @@ func TestEveryCommand(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	each(tree(), func(cmd *cobra.Command) {
+	walkCommands(commandTree(), func(cmd *cobra.Command) {
 		if cmd.Short == "" {
 			t.Errorf("%s: no short help", cmd.CommandPath())
 		}
@@ -197,7 +197,7 @@ func TestEveryCommand(t *testing.T) {
 		if !strings.Contains(string(doc), cmd.CommandPath()) {
 			t.Errorf("%s is not in %s", cmd.CommandPath(), reference)
 		}
-		if use := "`" + strings.TrimSuffix(cmd.UseLine(), " [flags]") + "`\n"; cmd.HasParent() && !isNoun(cmd) &&
+		if use := "`" + strings.TrimSuffix(cmd.UseLine(), " [flags]") + "`\n"; cmd.HasParent() && !isGroup(cmd) &&
 			!strings.Contains(string(doc), "### "+cmd.CommandPath()+"\n\n"+use) {
 			t.Errorf("%s does something and has no page in %s", cmd.CommandPath(), reference)
 		}
@@ -232,9 +232,9 @@ func TestCommandsNamed(t *testing.T) {
 			texts.Write(source)
 		}
 	}
-	root := tree()
+	root := commandTree()
 	known := map[string]bool{}
-	each(root, func(cmd *cobra.Command) { known[cmd.CommandPath()] = true })
+	walkCommands(root, func(cmd *cobra.Command) { known[cmd.CommandPath()] = true })
 	named := regexp.MustCompile(`witnessctl (pair|procedure|node|events|status|snapshot|version|completion)( [a-z-]+)?`)
 	for _, m := range named.FindAllStringSubmatch(texts.String(), -1) {
 		command := "witnessctl " + m[1]

@@ -60,11 +60,11 @@ func TestRefusals(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			at(t, func(c *console) {
+			withHarness(t, func(c *harness) {
 				c.Fail("GetPair", tt.err)
 				c.run("pair show sales")
 				if got := c.err.String(); c.code != tt.code || got != tt.want || c.out.String() != "" {
-					t.Errorf("code %d, want %d\n%s\nwant stderr\n%s", c.code, tt.code, c.both(), tt.want)
+					t.Errorf("code %d, want %d\n%s\nwant stderr\n%s", c.code, tt.code, c.allOutput(), tt.want)
 				}
 				if c.took != 0 {
 					t.Errorf("took %v: a refusal is final", c.took)
@@ -76,8 +76,8 @@ func TestRefusals(t *testing.T) {
 
 // TestMisspeltPair checks that commands suggest similar pair names.
 func TestMisspeltPair(t *testing.T) {
-	at(t, func(c *console) {
-		c.pair(nodetest.Pair("sales"))
+	withHarness(t, func(c *harness) {
+		c.setPair(nodetest.Pair("sales"))
 		unknown := nodetest.Refusal(codes.NotFound, "UNKNOWN_PAIR", "there is no pair salse", "see witnessctl pair list")
 		c.Fail("GetPair", unknown)
 		for _, line := range []string{"pair show salse", "pair switchover salse"} {
@@ -88,10 +88,10 @@ func TestMisspeltPair(t *testing.T) {
 
 // TestRefusalJSON: programs read the reason from the last line of stderr.
 func TestRefusalJSON(t *testing.T) {
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		c.Fail("Pause", nodetest.Refusal(codes.Aborted, "STALE_EPOCH", "decided on epoch 6, which is now at 7", ""))
 		c.expect("pair pause sales --reason test --expect-epoch 6 -o json", exitRefused)
-		var got struct{ Error ending }
+		var got struct{ Error ErrorDocument }
 		if err := json.Unmarshal([]byte(c.err.String()), &got); err != nil {
 			t.Fatalf("%v in %s", err, c.err)
 		}
@@ -138,7 +138,7 @@ func TestUsage(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.line, func(t *testing.T) {
-			at(t, func(c *console) { c.expect(tt.line, exitUsage, "usage: ", tt.want, "see witnessctl") })
+			withHarness(t, func(c *harness) { c.expect(tt.line, exitUsage, "usage: ", tt.want, "see witnessctl") })
 		})
 	}
 }

@@ -15,7 +15,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func (r *run) report() *cobra.Command {
+func (r *runner) reportCommand() *cobra.Command {
 	var quarter string
 	var asCSV bool
 	cmd := &cobra.Command{
@@ -28,10 +28,10 @@ Each drill refers to its event. -o json includes the event's hash, so that an au
 against an export verified with "witnessctl events verify".`,
 		Example: `  witnessctl report --quarter 2026Q4
   witnessctl report --quarter 2026Q4 --csv > drills.csv`,
-		Args: names(), ValidArgsFunction: cobra.NoFileCompletions,
+		Args: exactArgs(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, _ []string) error {
-		pairs, err := admin(ctx, r, witnessv1.AdminServiceClient.ListPairs, &witnessv1.ListPairsRequest{Stale: true})
+	cmd.RunE = r.runE(func(ctx context.Context, _ []string) error {
+		pairs, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListPairs, &witnessv1.ListPairsRequest{Stale: true})
 		if err != nil {
 			return err
 		}
@@ -39,7 +39,7 @@ against an export verified with "witnessctl events verify".`,
 		if err != nil {
 			return usagef("%v", err)
 		}
-		events, err := r.lastingEvents(ctx)
+		events, err := r.readAuditLog(ctx)
 		if err != nil {
 			return err
 		}
@@ -48,25 +48,25 @@ against an export verified with "witnessctl events verify".`,
 		case asCSV:
 			return r.reportCSV(report)
 		case r.settings.Output == outputTable:
-			return r.write(r.view().DrillReport(report))
+			return r.write(r.newView().DrillReport(report))
 		}
 		raw, err := json.Marshal(report)
 		if err != nil {
 			return fmt.Errorf("write JSON: %w", err)
 		}
-		return r.document(raw)
+		return r.printDocument(raw)
 	})
 	cmd.Flags().StringVar(&quarter, "quarter", "", "`quarter` in UTC, such as 2026Q4 (default: the current one)")
 	cmd.Flags().BoolVar(&asCSV, "csv", false, "write CSV")
 	return cmd
 }
 
-// lastingEvents returns all long-term events.
-func (r *run) lastingEvents(ctx context.Context) ([]*witnessv1.Event, error) {
+// readAuditLog returns all long-term events.
+func (r *runner) readAuditLog(ctx context.Context) ([]*witnessv1.Event, error) {
 	const page = 1000
 	var all []*witnessv1.Event
 	for after := uint64(0); ; {
-		a, err := admin(ctx, r, witnessv1.AdminServiceClient.ListEvents,
+		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListEvents,
 			&witnessv1.ListEventsRequest{Lasting: true, After: new(after), Limit: page})
 		if err != nil {
 			return nil, err
@@ -80,7 +80,7 @@ func (r *run) lastingEvents(ctx context.Context) ([]*witnessv1.Event, error) {
 }
 
 // reportCSV writes a row for each drill, undrilled pair and outage. An outage's kind is in the degree column.
-func (r *run) reportCSV(report view.DrillReport) error {
+func (r *runner) reportCSV(report view.DrillReport) error {
 	var b strings.Builder
 	w := csv.NewWriter(&b)
 	rows := [][]string{{
@@ -110,7 +110,7 @@ func (r *run) reportCSV(report view.DrillReport) error {
 	}
 	for _, row := range rows {
 		for i := range row {
-			row[i] = plainCell(row[i])
+			row[i] = escapeFormula(row[i])
 		}
 		if err := w.Write(row); err != nil {
 			return fmt.Errorf("write CSV: %w", err)
@@ -120,8 +120,8 @@ func (r *run) reportCSV(report view.DrillReport) error {
 	return r.write(b.String())
 }
 
-// plainCell prevents CSV injection: a spreadsheet would evaluate user text that starts like a formula.
-func plainCell(text string) string {
+// escapeFormula prevents CSV injection: a spreadsheet would evaluate user text that starts like a formula.
+func escapeFormula(text string) string {
 	if text != "" && strings.ContainsRune("=+-@\t\r\n|%", rune(text[0])) {
 		return "'" + text
 	}

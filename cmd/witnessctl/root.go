@@ -9,7 +9,7 @@ import (
 
 const program = "witnessctl"
 
-const about = `witnessctl manages database pairs (a primary and its synchronous standby, the mirror) through the
+const rootHelp = `witnessctl manages database pairs (a primary and its synchronous standby, the mirror) through the
 witness, the Raft cluster that decides on failovers.
 
 List the witness nodes with --endpoint, in WITNESS_ENDPOINTS or in ~/.config/witnessctl.yaml. Any node
@@ -20,38 +20,38 @@ const examples = `  witnessctl pair list
   witnessctl pair switchover sales --reason "patch db1"
   witnessctl pair list -o json | jq '.pairs[] | select(.failover_ready | not) | .name'`
 
-// root builds the command tree.
-func (r *run) root() *cobra.Command {
+// rootCommand builds the command tree.
+func (r *runner) rootCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: program, Short: "show and change the pairs of a witness",
-		Long: about + "\n\n" + exitCodesHelp(), Example: examples,
+		Long: rootHelp + "\n\n" + exitCodesHelp(), Example: examples,
 		SilenceUsage: true, SilenceErrors: true,
 		Args: cobra.ArbitraryArgs,
 	}
 	version := cmd.Flags().Bool("version", false, "print the version")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *version && len(args) == 0 {
-			return r.does(r.printVersion)(cmd, args)
+			return r.runE(r.printVersion)(cmd, args)
 		}
-		return missingVerb(cmd, args)
+		return missingSubcommand(cmd, args)
 	}
-	r.globals.define(cmd.PersistentFlags())
-	cmd.AddCommand(r.pair(), r.host(), r.fleet(), r.procedure(), r.events(), r.report(), r.status(), r.whatIf(),
-		r.console(), r.node(), r.snapshot(), r.witnesses(), r.certs(), r.token(), r.version())
-	complete(cmd, "output", cobra.FixedCompletions([]string{outputTable, outputJSON, outputYAML},
+	r.globals.defineFlags(cmd.PersistentFlags())
+	cmd.AddCommand(r.pairCommand(), r.hostCommand(), r.fleetCommand(), r.procedureCommand(), r.eventsCommand(), r.reportCommand(), r.statusCommand(), r.whatIf(),
+		r.consoleCommand(), r.nodeCommand(), r.snapshotCommand(), r.witnessCommand(), r.certsCommand(), r.tokenCommand(), r.versionCommand())
+	registerCompletion(cmd, "output", cobra.FixedCompletions([]string{outputTable, outputJSON, outputYAML},
 		cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
 
-// group returns a command that only holds subcommands.
-func group(use, short, long string, verbs ...*cobra.Command) *cobra.Command {
-	cmd := &cobra.Command{Use: use, Short: short, Long: long, Args: cobra.ArbitraryArgs, RunE: missingVerb}
-	cmd.AddCommand(verbs...)
+// groupCommand returns a command that only holds subcommands.
+func groupCommand(use, short, long string, subcommands ...*cobra.Command) *cobra.Command {
+	cmd := &cobra.Command{Use: use, Short: short, Long: long, Args: cobra.ArbitraryArgs, RunE: missingSubcommand}
+	cmd.AddCommand(subcommands...)
 	return cmd
 }
 
-// missingVerb handles a group command that was run without a valid subcommand.
-func missingVerb(cmd *cobra.Command, args []string) error {
+// missingSubcommand handles a group command that was run without a valid subcommand.
+func missingSubcommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		if err := cmd.Help(); err != nil {
 			return err
@@ -66,8 +66,8 @@ func missingVerb(cmd *cobra.Command, args []string) error {
 	return fmt.Errorf("%s", text)
 }
 
-// names requires exactly the named arguments.
-func names(want ...string) cobra.PositionalArgs {
+// exactArgs requires exactly the named arguments.
+func exactArgs(want ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) < len(want):
@@ -79,8 +79,8 @@ func names(want ...string) cobra.PositionalArgs {
 	}
 }
 
-// oneOrNone accepts at most one argument.
-func oneOrNone(cmd *cobra.Command, args []string) error {
+// optionalArg accepts at most one argument.
+func optionalArg(cmd *cobra.Command, args []string) error {
 	if len(args) > 1 {
 		return fmt.Errorf("%s does not take %q", cmd.CommandPath(), args[1])
 	}

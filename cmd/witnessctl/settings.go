@@ -50,8 +50,8 @@ type settings struct {
 	TLS string `yaml:"tls"`
 }
 
-// globals holds the flags of every command.
-type globals struct {
+// globalFlags holds the flags of every command.
+type globalFlags struct {
 	endpoints []string
 	config    string
 	timeout   time.Duration
@@ -62,7 +62,7 @@ type globals struct {
 	insecure  bool
 }
 
-func (g *globals) define(flags *pflag.FlagSet) {
+func (g *globalFlags) defineFlags(flags *pflag.FlagSet) {
 	flags.StringSliceVarP(&g.endpoints, "endpoint", "e", nil,
 		"API address of a node, as `host:port`; repeatable or comma-separated (env "+envEndpoints+
 			"; default "+defaultEndpoint+")")
@@ -80,8 +80,8 @@ func (g *globals) define(flags *pflag.FlagSet) {
 		"(default user@host)")
 }
 
-// load merges file, environment and flags, and caches the result.
-func (r *run) load() (*settings, error) {
+// loadSettings merges file, environment and flags, and caches the result.
+func (r *runner) loadSettings() (*settings, error) {
 	if r.settings != nil {
 		return r.settings, nil
 	}
@@ -124,7 +124,7 @@ func (r *run) load() (*settings, error) {
 }
 
 // configDir returns the user's configuration directory, or "" if there is none.
-func (r *run) configDir() string {
+func (r *runner) configDir() string {
 	if dir := r.getenv("XDG_CONFIG_HOME"); dir != "" || r.home == "" {
 		return dir
 	}
@@ -132,7 +132,7 @@ func (r *run) configDir() string {
 }
 
 // loadFile reads the configuration file and rejects unknown keys.
-func (r *run) loadFile(s *settings) error {
+func (r *runner) loadFile(s *settings) error {
 	path := cmp.Or(r.globals.config, r.getenv(envConfig))
 	asked := path != ""
 	if !asked {
@@ -147,8 +147,8 @@ func (r *run) loadFile(s *settings) error {
 	case errors.Is(err, fs.ErrNotExist) && !asked:
 		return nil
 	case err != nil:
-		return &usageError{text: fmt.Sprintf("read configuration: %v", err),
-			do: "name an existing file with --config or " + envConfig}
+		return &usageError{Text: fmt.Sprintf("read configuration: %v", err),
+			Remedy: "name an existing file with --config or " + envConfig}
 	}
 	read := *s
 	err = textfile.YAML(raw, &read)
@@ -157,8 +157,8 @@ func (r *run) loadFile(s *settings) error {
 	case err == nil:
 		*s = read
 	default:
-		return &usageError{text: fmt.Sprintf("configuration %s: %v", path, err),
-			do: "valid keys are endpoints, tls, timeout, output and color: see docs/witnessctl.md"}
+		return &usageError{Text: fmt.Sprintf("configuration %s: %v", path, err),
+			Remedy: "valid keys are endpoints, tls, timeout, output and color: see docs/witnessctl.md"}
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func (r *run) snapshot() *cobra.Command {
+func (r *runner) snapshotCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "snapshot FILE", Short: "back up the state of the witness to a file",
 		Long: `Back up the state of the witness to a file, for witnessd restore. An existing file is replaced only when
@@ -29,20 +29,20 @@ public key (age1...) here. witnessd restore then needs --identity KEYFILE. With 
 them can decrypt the file.`,
 		Example: `  witnessctl snapshot /var/backups/witness-$(date +%F).snap
   witnessctl snapshot /var/backups/witness-$(date +%F).snap.age --encrypt-to @/etc/witnessd/backup.recipients`,
-		Args: names("FILE"),
+		Args: exactArgs("FILE"),
 	}
 	var to []string
 	cmd.Flags().StringArrayVar(&to, "encrypt-to", nil,
 		"encrypt to this `recipient` (age1...), or to those in @FILE, one per line (repeatable)")
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
 		if args[0] == "-" {
-			return &usageError{text: "a snapshot cannot be written to standard output", do: "give a file name"}
+			return &usageError{Text: "a snapshot cannot be written to standard output", Remedy: "give a file name"}
 		}
 		recipients, err := parseRecipients(to)
 		if err != nil {
 			return err
 		}
-		size, err := r.backup(ctx, args[0], recipients)
+		size, err := r.writeBackup(ctx, args[0], recipients)
 		if err != nil {
 			return err
 		}
@@ -57,19 +57,19 @@ them can decrypt the file.`,
 		if err != nil {
 			return err
 		}
-		return r.document(raw)
+		return r.printDocument(raw)
 	})
 	return cmd
 }
 
-// backup downloads a snapshot to a temporary file, syncs it, and renames it.
-func (r *run) backup(ctx context.Context, name string, to []age.Recipient) (size int64, err error) {
-	nodes, err := r.witness()
+// writeBackup downloads a snapshot to a temporary file, syncs it, and renames it.
+func (r *runner) writeBackup(ctx context.Context, name string, to []age.Recipient) (size int64, err error) {
+	nodes, err := r.apiClient()
 	if err != nil {
 		return 0, err
 	}
 	// Writing progress to a closed pipe must not kill the process while the temporary file exists.
-	defer r.unread()()
+	defer r.ignoreBrokenPipe()()
 	f, err := os.CreateTemp(filepath.Dir(name), "."+filepath.Base(name)+".*") // mode 0600
 	if err != nil {
 		return 0, err
@@ -79,15 +79,15 @@ func (r *run) backup(ctx context.Context, name string, to []age.Recipient) (size
 			err = errors.Join(err, f.Close(), os.Remove(f.Name()))
 		}
 	}()
-	draft := &backupDraft{file: f, to: to}
-	received, err := r.receive(ctx, nodes, draft)
+	draft := &backupWriter{file: f, recipients: to}
+	received, err := r.downloadSnapshot(ctx, nodes, draft)
 	if err != nil {
 		return 0, err
 	}
 	if received == 0 {
 		return 0, errors.New("the witness sent an empty snapshot")
 	}
-	if size, err = draft.finish(); err != nil {
+	if size, err = draft.flushToDisk(); err != nil {
 		return 0, err
 	}
 	if err = f.Close(); err != nil {
@@ -99,10 +99,10 @@ func (r *run) backup(ctx context.Context, name string, to []age.Recipient) (size
 	return size, syncDir(filepath.Dir(name))
 }
 
-// receive receives the stream, and starts over if it has to switch nodes.
-func (r *run) receive(ctx context.Context, nodes *client.Client, draft *backupDraft) (int64, error) {
+// downloadSnapshot receives the stream, and starts over if it has to switch nodes.
+func (r *runner) downloadSnapshot(ctx context.Context, nodes *client.Client, draft *backupWriter) (int64, error) {
 	var size atomic.Int64
-	defer r.progress.during(func() string { return fmt.Sprintf("%d bytes so far", size.Load()) })()
+	defer r.progress.start(func() string { return fmt.Sprintf("%d bytes so far", size.Load()) })()
 	err := client.Watch(ctx, nodes,
 		client.WatchOptions{IdleTimeout: r.settings.Timeout, UnavailableTimeout: r.settings.Timeout},
 		client.Stream[witnessv1.SnapshotResponse]{
@@ -110,7 +110,7 @@ func (r *run) receive(ctx context.Context, nodes *client.Client, draft *backupDr
 				grpc.ServerStreamingClient[witnessv1.SnapshotResponse], error,
 			) {
 				size.Store(0)
-				if err := draft.begin(); err != nil {
+				if err := draft.reset(); err != nil {
 					return nil, err
 				}
 				return witnessv1.NewWitnessServiceClient(conn).Snapshot(ctx, &witnessv1.SnapshotRequest{})

@@ -13,8 +13,8 @@ import (
 	"github.com/witnessd/witnessd/internal/textfile"
 )
 
-// secretKey starts every age private key.
-const secretKey = "AGE-SECRET-KEY-"
+// secretKeyPrefix starts every age private key.
+const secretKeyPrefix = "AGE-SECRET-KEY-"
 
 // parseRecipients parses the values of --encrypt-to. Its errors never quote a possible secret.
 func parseRecipients(given []string) ([]age.Recipient, error) {
@@ -32,13 +32,13 @@ func parseRecipients(given []string) ([]age.Recipient, error) {
 		if isFile {
 			where = "recipients in " + name
 		}
-		if err := noRecipient(where, raw); err != nil {
+		if err := rejectWrongKeyType(where, raw); err != nil {
 			return nil, err
 		}
 		some, err := age.ParseRecipients(bytes.NewReader(raw))
 		if err != nil {
-			return nil, &usageError{text: fmt.Sprintf("%s: %v", where, err),
-				do: "pass a public key from age-keygen (age1...), or @FILE with one per line"}
+			return nil, &usageError{Text: fmt.Sprintf("%s: %v", where, err),
+				Remedy: "pass a public key from age-keygen (age1...), or @FILE with one per line"}
 		}
 		all = append(all, some...)
 	}
@@ -52,49 +52,49 @@ func parseRecipients(given []string) ([]age.Recipient, error) {
 	return all, nil
 }
 
-// noRecipient rejects the keys that are commonly mistaken for recipients.
-func noRecipient(where string, raw []byte) error {
+// rejectWrongKeyType rejects the keys that are commonly mistaken for recipients.
+func rejectWrongKeyType(where string, raw []byte) error {
 	switch {
-	case bytes.Contains(bytes.ToUpper(raw), []byte(secretKey)):
-		return &usageError{text: where + ": this is a secret key, not a recipient",
-			do: "pass the public key, which age-keygen -y KEYFILE prints; if you typed the secret key, replace it"}
+	case bytes.Contains(bytes.ToUpper(raw), []byte(secretKeyPrefix)):
+		return &usageError{Text: where + ": this is a secret key, not a recipient",
+			Remedy: "pass the public key, which age-keygen -y KEYFILE prints; if you typed the secret key, replace it"}
 	case bytes.HasPrefix(raw, []byte("ssh-")):
-		return &usageError{text: where + ": SSH keys are not supported",
-			do: "generate a backup key with age-keygen -o KEYFILE, and pass its public key (age1...)"}
+		return &usageError{Text: where + ": SSH keys are not supported",
+			Remedy: "generate a backup key with age-keygen -o KEYFILE, and pass its public key (age1...)"}
 	}
 	return nil
 }
 
-// backupDraft writes a backup to its temporary file. With recipients, only ciphertext reaches the disk.
-type backupDraft struct {
-	file *os.File
-	to   []age.Recipient
-	into io.WriteCloser // nil without encryption
+// backupWriter writes a backup to its temporary file. With recipients, only ciphertext reaches the disk.
+type backupWriter struct {
+	file       *os.File
+	recipients []age.Recipient
+	encryptor  io.WriteCloser // nil without encryption
 }
 
-// begin discards any partial download.
-func (d *backupDraft) begin() error {
+// reset discards any partial download.
+func (d *backupWriter) reset() error {
 	_, err := d.file.Seek(0, io.SeekStart)
-	if err = errors.Join(err, d.file.Truncate(0)); err != nil || len(d.to) == 0 {
+	if err = errors.Join(err, d.file.Truncate(0)); err != nil || len(d.recipients) == 0 {
 		return err
 	}
-	if d.into, err = age.Encrypt(d.file, d.to...); err != nil {
+	if d.encryptor, err = age.Encrypt(d.file, d.recipients...); err != nil {
 		return fmt.Errorf("encrypt the backup: %w", err)
 	}
 	return nil
 }
 
-func (d *backupDraft) Write(chunk []byte) (int, error) {
-	if d.into != nil {
-		return d.into.Write(chunk)
+func (d *backupWriter) Write(chunk []byte) (int, error) {
+	if d.encryptor != nil {
+		return d.encryptor.Write(chunk)
 	}
 	return d.file.Write(chunk)
 }
 
-// finish completes and syncs the file, and returns its size.
-func (d *backupDraft) finish() (int64, error) {
-	if d.into != nil {
-		if err := d.into.Close(); err != nil {
+// flushToDisk completes and syncs the file, and returns its size.
+func (d *backupWriter) flushToDisk() (int64, error) {
+	if d.encryptor != nil {
+		if err := d.encryptor.Close(); err != nil {
 			return 0, fmt.Errorf("encrypt the backup: %w", err)
 		}
 	}

@@ -26,7 +26,7 @@ func TestSnapshotEncrypted(t *testing.T) {
 		t.Fatal(err)
 	}
 	state := strings.Repeat("all of the state ", 10_000) // more than one of age's chunks
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		c.Do("Snapshot", func(call nodetest.Call, send func(proto.Message) error) error {
 			half := len(state) / 2
 			if call.Node == "w1:7401" {
@@ -65,11 +65,11 @@ func TestSnapshotEncrypted(t *testing.T) {
 	if runtime.GOOS != "windows" && info.Mode().Perm() != 0o600 {
 		t.Errorf("the file has mode %v, want 0600", info.Mode())
 	}
-	at(t, func(c *console) { // what was received counts, not what age adds
+	withHarness(t, func(c *harness) { // what was received counts, not what age adds
 		c.Say("Snapshot")
 		c.expect("snapshot "+name+" --encrypt-to @"+list, exitFailed, "empty snapshot")
 	})
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		c.Say("Snapshot", &witnessv1.SnapshotResponse{Chunk: []byte(state)})
 		c.expect("snapshot "+name+" -o json --encrypt-to @"+list, exitDone, `"encrypted": true`)
 	})
@@ -102,9 +102,9 @@ func TestRecipients(t *testing.T) {
 			file("both", key.Recipient().String()+"\n"+hybrid.Recipient().String()+"\n"), "--encrypt-to"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			at(t, func(c *console) {
+			withHarness(t, func(c *harness) {
 				c.expect("snapshot "+filepath.Join(dir, "x")+" --encrypt-to "+tt.to, exitUsage, "usage: ", tt.want)
-				if strings.Contains(c.both(), key.String()) {
+				if strings.Contains(c.allOutput(), key.String()) {
 					t.Error("the secret is printed")
 				}
 			})

@@ -20,13 +20,13 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// halfway is a node that sends the first half of a snapshot, and the rest when it is told to.
-type halfway struct {
+// stallingNode is a node that sends the first half of a snapshot, and the rest when it is told to.
+type stallingNode struct {
 	witnessv1.UnimplementedWitnessServiceServer
 	goOn chan struct{}
 }
 
-func (h *halfway) Snapshot(
+func (h *stallingNode) Snapshot(
 	_ *witnessv1.SnapshotRequest, stream grpc.ServerStreamingServer[witnessv1.SnapshotResponse],
 ) error {
 	if err := stream.Send(&witnessv1.SnapshotResponse{Chunk: []byte("half")}); err != nil {
@@ -69,7 +69,7 @@ func TestSnapshotOfALostSession(t *testing.T) {
 		{"terminal closed, with nohup", "trap '' HUP;", hangUp, "halfhalf", exitDone},
 		{"nobody reads what it says", "", func(_ *testing.T, _ *os.Process, stderr io.Closer) {
 			_ = stderr.Close()
-			time.Sleep(patience + time.Second) // wait for progress output
+			time.Sleep(progressDelay + time.Second) // wait for progress output
 		}, "halfhalf", exitDone},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -78,7 +78,7 @@ func TestSnapshotOfALostSession(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			node, server := &halfway{goOn: make(chan struct{})}, grpc.NewServer()
+			node, server := &stallingNode{goOn: make(chan struct{})}, grpc.NewServer()
 			witnessv1.RegisterWitnessServiceServer(server, node)
 			go func() { _ = server.Serve(l) }()
 			t.Cleanup(server.Stop)

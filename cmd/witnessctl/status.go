@@ -11,7 +11,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func (r *run) status() *cobra.Command {
+func (r *runner) statusCommand() *cobra.Command {
 	q := &witnessv1.GetStatusRequest{}
 	cmd := &cobra.Command{
 		Use: "status", Short: "show the witness nodes and their quorum",
@@ -20,22 +20,22 @@ node counts only if it has recently responded to the leader over Raft.
 
 The exit code is 4 unless the leader itself reports a quorum; the first node's view is printed in any case.
 With --stale it is 4 only if that node knows no leader.`,
-		Args: names(), ValidArgsFunction: cobra.NoFileCompletions,
+		Args: exactArgs(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, _ []string) error {
-		nodes, err := r.witness()
+	cmd.RunE = r.runE(func(ctx context.Context, _ []string) error {
+		nodes, err := r.apiClient()
 		if err != nil {
 			return err
 		}
-		a, err := nodeCall(ctx, r, witnessv1.WitnessServiceClient.GetStatus, q)
+		a, err := callWitness(ctx, r, witnessv1.WitnessServiceClient.GetStatus, q)
 		if err != nil {
 			return err
 		}
 		alone := q.GetLocal()
 		if a.GetLeader() != a.GetNode() && !alone {
-			a, alone = r.anotherView(ctx, nodes, a)
+			a, alone = r.findLeaderStatus(ctx, nodes, a)
 		}
-		if err := r.show(a, func(v view.View) string { return v.Status(a, alone) }); err != nil {
+		if err := r.printResponse(a, func(v view.View) string { return v.Status(a, alone) }); err != nil {
 			return err
 		}
 		return statusError(a, q.GetLocal())
@@ -49,7 +49,7 @@ func statusError(a *witnessv1.GetStatusResponse, stale bool) error {
 	try := client.Attempt{Endpoint: a.GetNode()}
 	switch {
 	case view.Outside(a):
-		return &outside{node: a.GetNode(), others: view.RemovedFrom(a)}
+		return &notMemberError{node: a.GetNode(), others: view.RemovedFrom(a)}
 	case a.GetLeader() == "":
 		try.Detail, try.Remedy = "knows of no leader", noLeaderAdvice(a)
 	case stale, view.Voters(a).HasQuorum():
@@ -76,19 +76,19 @@ func noLeaderAdvice(a *witnessv1.GetStatusResponse) string {
 		check = "check witnessd on " + strings.Join(down, " and ") + ", and the network between the nodes"
 	}
 	return check + "; if most nodes have permanently lost their data or changed their addresses, use witnessd " +
-		"recover (docs/recovery.md); " + meanwhile
+		"recover (docs/recovery.md); " + noLeaderHint
 }
 
-// anotherView queries the other nodes, in case the first is cut off from the leader. alone is set if the result
+// findLeaderStatus queries the other nodes, in case the first is cut off from the leader. alone is set if the result
 // is one node's local view.
-func (r *run) anotherView(
+func (r *runner) findLeaderStatus(
 	ctx context.Context, nodes *client.Client, mine *witnessv1.GetStatusResponse,
 ) (_ *witnessv1.GetStatusResponse, alone bool) {
 	for range len(nodes.Endpoints()) - 1 {
 		nodes.Rotate()
-		a, err := nodeCall(ctx, r, witnessv1.WitnessServiceClient.GetStatus, &witnessv1.GetStatusRequest{Local: true})
+		a, err := callWitness(ctx, r, witnessv1.WitnessServiceClient.GetStatus, &witnessv1.GetStatusRequest{Local: true})
 		if err == nil && a.GetLeader() != "" {
-			if full, err := nodeCall(ctx, r, witnessv1.WitnessServiceClient.GetStatus,
+			if full, err := callWitness(ctx, r, witnessv1.WitnessServiceClient.GetStatus,
 				&witnessv1.GetStatusRequest{}); err == nil && full.GetLeader() != "" {
 				return full, false
 			}

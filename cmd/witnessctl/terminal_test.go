@@ -19,7 +19,7 @@ import (
 func seconds(n int64) *durationpb.Duration { return &durationpb.Duration{Seconds: n} }
 
 // interruptAfter simulates Ctrl-C after a delay.
-func (c *console) interruptAfter(d time.Duration) {
+func (c *harness) interruptAfter(d time.Duration) {
 	ctx, cancel := context.WithCancel(c.ctx)
 	c.ctx = ctx
 	time.AfterFunc(d, cancel)
@@ -42,10 +42,10 @@ func TestColors(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			at(t, func(c *console) {
-				c.pair(nodetest.Pair("sales"))
+			withHarness(t, func(c *harness) {
+				c.setPair(nodetest.Pair("sales"))
 				if tt.terminal {
-					c.terminal("")
+					c.useTerminal("")
 				}
 				maps.Copy(c.env, tt.env)
 				c.expect(tt.line, exitDone)
@@ -76,12 +76,12 @@ func TestWidth(t *testing.T) {
 		{"a terminal, whatever COLUMNS says", true, "300", 100},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			at(t, func(c *console) {
-				c.pair(long)
+			withHarness(t, func(c *harness) {
+				c.setPair(long)
 				c.Say("ListEvents", &witnessv1.ListEventsResponse{AsOf: nodetest.AsOf(), Events: []*witnessv1.Event{event}})
 				c.env["COLUMNS"] = tt.columns
 				if tt.terminal {
-					c.terminal("")
+					c.useTerminal("")
 				}
 				for _, line := range []string{"pair list", "pair show sales", "events"} {
 					c.expect(line+" --no-color", exitDone)
@@ -97,27 +97,27 @@ func TestWidth(t *testing.T) {
 			})
 		})
 	}
-	at(t, func(c *console) {
-		c.pair(long)
+	withHarness(t, func(c *harness) {
+		c.setPair(long)
 		c.env["COLUMNS"] = "0"
 		c.expect("pair list", exitDone, "0.4s  "+long.GetPause().GetReason())
 	})
 }
 
-// TestPaper checks that piped output drops no column and truncates no name.
-func TestPaper(t *testing.T) {
+// TestPipedOutput checks that piped output drops no column and truncates no name.
+func TestPipedOutput(t *testing.T) {
 	name := strings.Repeat("payroll-", 7) + "eu1"
 	p := nodetest.Pair(name, nodetest.Silent("db1", time.Minute))
-	at(t, func(c *console) {
-		c.pair(p)
+	withHarness(t, func(c *harness) {
+		c.setPair(p)
 		c.expect("pair list", exitDone, name, "db1 !", "MODE", "AGE")
-		c.terminal("")
+		c.useTerminal("")
 		c.expect("pair list --no-color", exitDone, "(too narrow for: MODE", "db1 !", name)
 	})
 }
 
-// watched sends a view each second, of a pair that is armed and then exposed.
-func (c *console) watched() {
+// scriptWatch sends a view each second, of a pair that is armed and then exposed.
+func (c *harness) scriptWatch() {
 	start := time.Now()
 	c.Do("WatchPairs", func(call nodetest.Call, send func(proto.Message) error) error {
 		for first := true; ; first = false {
@@ -144,21 +144,21 @@ func (c *console) watched() {
 
 // TestWatchPipe: a line for each change, none for each refresh, also across a node that dies.
 func TestWatchPipe(t *testing.T) {
-	at(t, func(c *console) {
-		c.watched()
+	withHarness(t, func(c *harness) {
+		c.scriptWatch()
 		time.AfterFunc(1500*time.Millisecond, func() { c.Kill("w1:7401") })
 		c.interruptAfter(10 * time.Second)
-		c.golden("watch-pipe", "pair watch")
+		c.expectGolden("watch-pipe", "pair watch")
 	})
-	at(t, func(c *console) { // of one pair, its removal is the end
-		c.watched()
+	withHarness(t, func(c *harness) { // of one pair, its removal is the end
+		c.scriptWatch()
 		c.expect("pair watch sales", exitDone, "sales: removed")
 	})
 }
 
 func TestWatchJSON(t *testing.T) {
-	at(t, func(c *console) {
-		c.watched()
+	withHarness(t, func(c *harness) {
+		c.scriptWatch()
 		c.interruptAfter(2500 * time.Millisecond)
 		c.expect("pair watch -o json", exitInterrupted)
 		n := 0
@@ -175,9 +175,9 @@ func TestWatchJSON(t *testing.T) {
 
 // TestWatchTerminal: the screen is repainted, without ever being blank.
 func TestWatchTerminal(t *testing.T) {
-	at(t, func(c *console) {
-		c.watched()
-		c.terminal("")
+	withHarness(t, func(c *harness) {
+		c.scriptWatch()
+		c.useTerminal("")
 		c.interruptAfter(2500 * time.Millisecond)
 		c.expect("pair watch --no-color", exitInterrupted)
 		frames := strings.Split(c.out.String(), "\x1b[H")[1:]
@@ -189,9 +189,9 @@ func TestWatchTerminal(t *testing.T) {
 			t.Errorf("got %q", last)
 		}
 	})
-	at(t, func(c *console) { // stale data is marked when updates stop
-		c.watched()
-		c.terminal("")
+	withHarness(t, func(c *harness) { // stale data is marked when updates stop
+		c.scriptWatch()
+		c.useTerminal("")
 		time.AfterFunc(1500*time.Millisecond, func() {
 			for _, a := range []string{"w1:7401", "w2:7401", "w3:7401"} {
 				c.Kill(a)
@@ -204,8 +204,8 @@ func TestWatchTerminal(t *testing.T) {
 			t.Errorf("got %q", frames[len(frames)-1])
 		}
 	})
-	at(t, func(c *console) { // a pipe gets the warning once
-		c.watched()
+	withHarness(t, func(c *harness) { // a pipe gets the warning once
+		c.scriptWatch()
 		time.AfterFunc(1500*time.Millisecond, func() {
 			for _, a := range []string{"w1:7401", "w2:7401", "w3:7401"} {
 				c.Kill(a)
@@ -218,9 +218,9 @@ func TestWatchTerminal(t *testing.T) {
 			t.Errorf("told %d times:\n%s", n, c.err)
 		}
 	})
-	at(t, func(c *console) { // a single pair is shown as by pair show
-		c.watched()
-		c.terminal("")
+	withHarness(t, func(c *harness) { // a single pair is shown as by pair show
+		c.scriptWatch()
+		c.useTerminal("")
 		c.interruptAfter(500 * time.Millisecond)
 		c.expect("pair watch sales --no-color", exitInterrupted, "would fail over if the primary were lost now")
 	})
@@ -228,9 +228,9 @@ func TestWatchTerminal(t *testing.T) {
 
 // TestInsecureScreens: no screen of a run without TLS is without the warning.
 func TestInsecureScreens(t *testing.T) {
-	at(t, func(c *console) {
-		c.watched()
-		c.terminal("")
+	withHarness(t, func(c *harness) {
+		c.scriptWatch()
+		c.useTerminal("")
 		c.interruptAfter(2500 * time.Millisecond)
 		c.expect("pair watch --no-color --insecure", exitInterrupted)
 		frames := strings.Split(c.out.String(), "\x1b[H")[1:]
@@ -243,12 +243,12 @@ func TestInsecureScreens(t *testing.T) {
 			t.Errorf("%d screens", len(frames))
 		}
 	})
-	at(t, func(c *console) { // 60 events on screens of 24 lines
+	withHarness(t, func(c *harness) { // 60 events on screens of 24 lines
 		c.Say("ListEvents", &witnessv1.ListEventsResponse{})
 		c.Do("WatchEvents", func(call nodetest.Call, send func(proto.Message) error) error {
 			m := &witnessv1.WatchEventsResponse{}
 			for n := range uint64(60) {
-				m.Events = append(m.Events, event(n+1))
+				m.Events = append(m.Events, newEvent(n+1))
 			}
 			if err := send(m); err != nil {
 				return err
@@ -256,7 +256,7 @@ func TestInsecureScreens(t *testing.T) {
 			<-call.Context.Done()
 			return nil
 		})
-		c.terminal("")
+		c.useTerminal("")
 		c.interruptAfter(time.Second)
 		c.expect("events --follow --insecure", exitInterrupted)
 		if n := strings.Count(c.err.String(), "INSECURE"); n != 2 {
@@ -267,7 +267,7 @@ func TestInsecureScreens(t *testing.T) {
 
 // TestProgress checks that progress appears after two seconds, on a terminal in one line that is then erased.
 func TestProgress(t *testing.T) {
-	slow := func(c *console) {
+	slow := func(c *harness) {
 		c.Do("ListPairs", func(call nodetest.Call, send func(proto.Message) error) error {
 			if err := waitThenFail(3500*time.Millisecond, nil)(call, send); err != nil {
 				return err
@@ -275,23 +275,23 @@ func TestProgress(t *testing.T) {
 			return send(&witnessv1.ListPairsResponse{AsOf: nodetest.AsOf()})
 		})
 	}
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		slow(c)
 		c.expect("pair list", exitDone)
 		if got, want := c.err.String(), "... no answer from the witness yet (2.0s)\n"; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	})
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		slow(c)
-		c.terminal("")
+		c.useTerminal("")
 		c.expect("pair list", exitDone)
 		want := "\r\x1b[K... no answer from the witness yet (2.0s)\r\x1b[K... no answer from the witness yet (3.0s)\r\x1b[K"
 		if got := c.err.String(); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	})
-	at(t, func(c *console) { // a fast call shows no progress
+	withHarness(t, func(c *harness) { // a fast call shows no progress
 		c.Do("ListPairs", func(call nodetest.Call, send func(proto.Message) error) error {
 			if err := waitThenFail(1900*time.Millisecond, nil)(call, send); err != nil {
 				return err
@@ -317,23 +317,23 @@ func TestSettings(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	ask := func(c *console, line string, env map[string]string) string {
-		c.env, c.surrounding.home = env, home
-		c.pair(nodetest.Pair("sales"))
+	start := func(c *harness, line string, env map[string]string) string {
+		c.env, c.system.home = env, home
+		c.setPair(nodetest.Pair("sales"))
 		c.expect(line, exitDone)
 		calls := c.Calls("ListPairs")
 		return calls[len(calls)-1].Node
 	}
 	write("endpoints: [w3:7401]\noutput: json\ntimeout: 3s\n")
-	at(t, func(c *console) {
-		if got := ask(c, "pair list", nil); got != "w3:7401" || !strings.HasPrefix(c.out.String(), "{") {
+	withHarness(t, func(c *harness) {
+		if got := start(c, "pair list", nil); got != "w3:7401" || !strings.HasPrefix(c.out.String(), "{") {
 			t.Errorf("file: asked %s\n%s", got, c.out)
 		}
 		env := map[string]string{"WITNESS_ENDPOINTS": " w2:7401 , w1:7401"}
-		if got := ask(c, "pair list", env); got != "w2:7401" {
+		if got := start(c, "pair list", env); got != "w2:7401" {
 			t.Errorf("environment: asked %s", got)
 		}
-		if got := ask(c, "pair list -e w1:7401,w2:7401 --endpoint w3:7401 -o table", env); got != "w1:7401" ||
+		if got := start(c, "pair list -e w1:7401,w2:7401 --endpoint w3:7401 -o table", env); got != "w1:7401" ||
 			strings.HasPrefix(c.out.String(), "{") {
 			t.Errorf("flag: asked %s", got)
 		}
@@ -341,12 +341,12 @@ func TestSettings(t *testing.T) {
 		if err := os.WriteFile(other, []byte("endpoints: [w2:7401]"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got := ask(c, "pair list", map[string]string{"WITNESSCTL_CONFIG": other}); got != "w2:7401" {
+		if got := start(c, "pair list", map[string]string{"WITNESSCTL_CONFIG": other}); got != "w2:7401" {
 			t.Errorf("another file: asked %s", got)
 		}
 		c.Start("localhost:7401")
 		write("")
-		if got := ask(c, "pair list", nil); got != "localhost:7401" {
+		if got := start(c, "pair list", nil); got != "localhost:7401" {
 			t.Errorf("nothing said: asked %s", got)
 		}
 		write("endpoint: [w3:7401]\n")

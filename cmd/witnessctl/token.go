@@ -16,20 +16,20 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func (r *run) token() *cobra.Command {
-	return group("token", "manage enrollment tokens for database hosts",
+func (r *runner) tokenCommand() *cobra.Command {
+	return groupCommand("token", "manage enrollment tokens for database hosts",
 		"A token lets one host get its first certificate from the witness. The nodes must have the CA key.",
 		r.tokenCreate(), r.tokenList(), r.tokenRevoke())
 }
 
-func enrolling[Q, A any](
-	ctx context.Context, r *run,
+func callEnroll[Q, A any](
+	ctx context.Context, r *runner,
 	method func(witnessv1.EnrollServiceClient, context.Context, *Q, ...grpc.CallOption) (*A, error), q *Q,
 ) (*A, error) {
-	return ask(ctx, r, witnessv1.NewEnrollServiceClient, method, q)
+	return callUnary(ctx, r, witnessv1.NewEnrollServiceClient, method, q)
 }
 
-func (r *run) tokenCreate() *cobra.Command {
+func (r *runner) tokenCreate() *cobra.Command {
 	q := &witnessv1.CreateTokenRequest{}
 	var valid time.Duration
 	cmd := &cobra.Command{
@@ -37,9 +37,9 @@ func (r *run) tokenCreate() *cobra.Command {
 		Long: `Create a single-use enrollment token for a host. It is printed only once. On that host, pass it on
 standard input to "witness-agent setup", or to "witness-agent enroll" if the agent is already configured.`,
 		Example: `  witnessctl token create --host db1 | ssh root@db1 witness-agent setup --witness w1,w2,w3 --partner db2`,
-		Args:    names(), ValidArgsFunction: cobra.NoFileCompletions,
+		Args:    exactArgs(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, _ []string) error {
+	cmd.RunE = r.runE(func(ctx context.Context, _ []string) error {
 		if q.GetHost() == "" {
 			return usagef("name the host with --host HOST")
 		}
@@ -48,25 +48,25 @@ standard input to "witness-agent setup", or to "witness-agent enroll" if the age
 		if err != nil {
 			return err
 		}
-		r.progress.say(fmt.Sprintf("token %s for host %s, until %s", a.GetKept().GetId(), a.GetKept().GetHost(),
+		r.progress.printNote(fmt.Sprintf("token %s for host %s, until %s", a.GetKept().GetId(), a.GetKept().GetHost(),
 			a.GetKept().GetExpires().AsTime().In(r.zone).Format(time.DateTime)))
-		return r.show(a, func(view.View) string { return a.GetToken() + "\n" })
+		return r.printResponse(a, func(view.View) string { return a.GetToken() + "\n" })
 	})
 	cmd.Flags().StringVar(&q.Host, "host", "", "`host` that may use the token, as named in its agent's configuration")
 	cmd.Flags().DurationVar(&valid, "valid", time.Hour, "lifetime of the token, at most 24h")
-	complete(cmd, "host", cobra.NoFileCompletions)
+	registerCompletion(cmd, "host", cobra.NoFileCompletions)
 	return cmd
 }
 
 // createToken retries for a few seconds while the witness refuses with NODE_BEHIND. A new witness does so until
 // every node has reported to the leader, and scripts create tokens right after "witness init".
-func (r *run) createToken(
+func (r *runner) createToken(
 	ctx context.Context, q *witnessv1.CreateTokenRequest,
 ) (*witnessv1.CreateTokenResponse, error) {
 	const timeout, interval = 10 * time.Second, 250 * time.Millisecond
-	defer r.progress.during(func() string { return "waiting until all nodes are up" })()
+	defer r.progress.start(func() string { return "waiting until all nodes are up" })()
 	for deadline := time.Now().Add(timeout); ; {
-		a, err := enrolling(ctx, r, witnessv1.EnrollServiceClient.CreateToken, q)
+		a, err := callEnroll(ctx, r, witnessv1.EnrollServiceClient.CreateToken, q)
 		refusal, refused := errors.AsType[*client.RefusalError](err)
 		if !refused || refusal.Reason != "NODE_BEHIND" || time.Now().After(deadline) {
 			return a, err
@@ -79,17 +79,17 @@ func (r *run) createToken(
 	}
 }
 
-func (r *run) tokenList() *cobra.Command {
+func (r *runner) tokenList() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "list", Short: "list the valid tokens", Args: names(),
+		Use: "list", Short: "list the valid tokens", Args: exactArgs(),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, _ []string) error {
-		a, err := enrolling(ctx, r, witnessv1.EnrollServiceClient.ListTokens, &witnessv1.ListTokensRequest{})
+	cmd.RunE = r.runE(func(ctx context.Context, _ []string) error {
+		a, err := callEnroll(ctx, r, witnessv1.EnrollServiceClient.ListTokens, &witnessv1.ListTokensRequest{})
 		if err != nil {
 			return err
 		}
-		return r.show(a, func(v view.View) string {
+		return r.printResponse(a, func(v view.View) string {
 			t := table.Table{Columns: []table.Column{{Title: "ID"}, {Title: "HOST"}, {Title: "EXPIRES"}}}
 			for _, token := range a.GetTokens() {
 				t.Rows = append(t.Rows, []table.Cell{{Text: token.GetId()}, {Text: token.GetHost()},
@@ -101,18 +101,18 @@ func (r *run) tokenList() *cobra.Command {
 	return cmd
 }
 
-func (r *run) tokenRevoke() *cobra.Command {
+func (r *runner) tokenRevoke() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "revoke ID", Short: "revoke a token", Args: names("the token's ID"),
+		Use: "revoke ID", Short: "revoke a token", Args: exactArgs("the token's ID"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
 		q := &witnessv1.RevokeTokenRequest{Id: args[0], By: r.globals.by}
-		a, err := enrolling(ctx, r, witnessv1.EnrollServiceClient.RevokeToken, q)
+		a, err := callEnroll(ctx, r, witnessv1.EnrollServiceClient.RevokeToken, q)
 		if err != nil {
 			return err
 		}
-		return r.show(a, func(view.View) string { return "token " + args[0] + " is revoked\n" })
+		return r.printResponse(a, func(view.View) string { return "token " + args[0] + " is revoked\n" })
 	})
 	return cmd
 }

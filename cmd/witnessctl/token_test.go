@@ -13,7 +13,7 @@ import (
 
 // TestTokenRightAfterInit: a new witness refuses for a moment, one with an old node for good.
 func TestTokenRightAfterInit(t *testing.T) {
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		behind := nodetest.Refusal(codes.FailedPrecondition, "NODE_BEHIND", "not every node knows tokens", "")
 		ready := time.Now().Add(4 * time.Second)
 		c.Do("CreateToken", func(_ nodetest.Call, send func(proto.Message) error) error {

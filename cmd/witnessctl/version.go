@@ -10,18 +10,18 @@ import (
 	"github.com/witnessd/witnessd/internal/version"
 )
 
-func (r *run) version() *cobra.Command {
+func (r *runner) versionCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "version", Short: "print the version",
 		Long: `Print the version of witnessctl and the commit that it was built from, like -v or --version. See status
 for the versions of the nodes, and pair show for those of the agents.`,
-		Args: names(), ValidArgsFunction: cobra.NoFileCompletions,
+		Args: exactArgs(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	cmd.RunE = r.does(r.printVersion)
+	cmd.RunE = r.runE(r.printVersion)
 	return cmd
 }
 
-func (r *run) printVersion(context.Context, []string) error {
+func (r *runner) printVersion(context.Context, []string) error {
 	if r.settings.Output == outputTable {
 		return r.write(version.Line(program) + "\n")
 	}
@@ -33,5 +33,5 @@ func (r *run) printVersion(context.Context, []string) error {
 	if err != nil {
 		return err
 	}
-	return r.document(raw)
+	return r.printDocument(raw)
 }

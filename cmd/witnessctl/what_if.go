@@ -11,7 +11,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func (r *run) whatIf() *cobra.Command {
+func (r *runner) whatIf() *cobra.Command {
 	q := &witnessv1.ListPredictionsRequest{}
 	var code bool
 	cmd := &cobra.Command{
@@ -29,37 +29,37 @@ with that label under "place" in their configuration. If several sites have a ra
 Unaffected pairs are only counted, and long lists are shortened; -o json has all pairs.`,
 		Example: `  witnessctl what-if --lose site=north
   witnessctl what-if --lose host=db7,node=w2 --exit-code || exit 1   # before both are restarted`,
-		Args: names(), ValidArgsFunction: cobra.NoFileCompletions,
+		Args: exactArgs(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	cmd.RunE = r.does(func(ctx context.Context, _ []string) error {
+	cmd.RunE = r.runE(func(ctx context.Context, _ []string) error {
 		if len(q.GetLost()) == 0 {
 			return usagef("--lose is required, for example --lose host=db1")
 		}
-		a, err := admin(ctx, r, witnessv1.AdminServiceClient.ListPredictions, q)
+		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListPredictions, q)
 		if err != nil {
 			return err
 		}
-		if err := r.show(a, func(v view.View) string { return v.WhatIf(a) }); err != nil {
+		if err := r.printResponse(a, func(v view.View) string { return v.WhatIf(a) }); err != nil {
 			return err
 		}
 		if code && slices.ContainsFunc(a.GetPairs(), view.Unserved) {
-			return notReady{}
+			return notReadyError{}
 		}
 		return nil
 	})
 	cmd.Flags().StringSliceVar(&q.Lost, "lose", nil,
 		"`selector` of what fails: host=NAME, node=NAME or a location such as site=north; repeatable or comma-separated")
 	cmd.Flags().BoolVar(&code, "exit-code", false, "exit with 3 if a pair would stay down, or if that is unknown")
-	complete(cmd, "lose", r.completeLost)
+	registerCompletion(cmd, "lose", r.completeLost)
 	return cmd
 }
 
 // completeLost offers the hosts and location labels of all pairs.
-func (r *run) completeLost(
+func (r *runner) completeLost(
 	cmd *cobra.Command, _ []string, prefix string,
 ) ([]cobra.Completion, cobra.ShellCompDirective) {
 	var found []cobra.Completion
-	for _, p := range r.known(cmd) {
+	for _, p := range r.listPairsQuickly(cmd) {
 		for _, m := range p.GetMembers() {
 			found = append(append(found, "host="+m.GetHost()), m.GetPlace()...)
 		}

@@ -11,15 +11,15 @@ import (
 )
 
 func TestWhatIf(t *testing.T) {
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		c.expect("what-if", exitUsage, "nothing is named that would be lost")
 		answer := &witnessv1.ListPredictionsResponse{AsOf: nodetest.AsOf(), Hosts: []string{"db7"}, Nodes: []string{"w2"},
 			VotersLeft: 2, VotersNeeded: 2, Pairs: []*witnessv1.Prediction{
 				{Pair: "sales", Fate: witnessv1.Fate_FATE_DOWN, Reason: "HOSTS_LOST", Detail: "both hosts are lost"}}}
 		c.Say("ListPredictions", answer)
-		c.golden("what-if", "what-if --lose host=db7,node=w2 --lose site=a")
+		c.expectGolden("what-if", "what-if --lose host=db7,node=w2 --lose site=a")
 		want := []string{"host=db7", "node=w2", "site=a"}
-		if got := c.last("ListPredictions").(*witnessv1.ListPredictionsRequest).GetLost(); !slices.Equal(got, want) {
+		if got := c.lastRequest("ListPredictions").(*witnessv1.ListPredictionsRequest).GetLost(); !slices.Equal(got, want) {
 			t.Errorf("asked for %q, want %q", got, want)
 		}
 		c.expect("what-if --lose site=a --exit-code", exitRefused, "stays down")

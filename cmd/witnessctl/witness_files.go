@@ -18,18 +18,18 @@ import (
 	"github.com/witnessd/witnessd/proto/identity/authority"
 )
 
-// installation generates the files of a new witness: a CA directory with one subdirectory per node below etc.
-type installation struct {
-	*certs
-	witness, admin string
-	tokens         bool
+// Installer generates the files of a new witness: a CA directory with one subdirectory per node below etc.
+type Installer struct {
+	*certCommands
+	Witness, Admin string
+	Tokens         bool
 	nodes          []node
 
-	files []written
+	files []InitFile
 }
 
-// written is a file that witness init wrote or found.
-type written struct {
+// InitFile is a file that witness init wrote or found.
+type InitFile struct {
 	Path string `json:"path"`
 	// Result is "new", "unchanged", or "kept" for an existing file that differs from the generated one.
 	Result string `json:"result"`
@@ -42,30 +42,30 @@ const (
 )
 
 const (
-	// nodeFiles is the configuration directory on a node.
-	nodeFiles = "/etc/witnessd"
+	// nodeConfigDir is the configuration directory on a node.
+	nodeConfigDir = "/etc/witnessd"
 	// Its entries.
 	nodeConfig, nodeTLS, nodeAuthority = "witnessd.yaml", "tls", "authority"
 )
 
-// folder returns the directory that is copied to /etc on a node.
-func (i *installation) folder(n node) string { return i.nodeFolder(n.name) }
+// stagingDir returns the directory that is copied to /etc on a node.
+func (i *Installer) stagingDir(n node) string { return i.NodeDir(n.name) }
 
-// parts returns the subdirectories of a node's staging directory.
-func (i *installation) parts() []string {
-	if i.tokens {
+// certSubdirs returns the subdirectories of a node's staging directory.
+func (i *Installer) certSubdirs() []string {
+	if i.Tokens {
 		return []string{nodeTLS, nodeAuthority}
 	}
 	return []string{nodeTLS}
 }
 
-// known reports whether a node's configuration existed before this run.
-func (i *installation) known(n node) bool {
-	return !slices.Contains(i.files, written{filepath.Join(i.folder(n), nodeConfig), resultNew})
+// mayBeInstalled reports whether a node's configuration existed before this run.
+func (i *Installer) mayBeInstalled(n node) bool {
+	return !slices.Contains(i.files, InitFile{filepath.Join(i.stagingDir(n), nodeConfig), resultNew})
 }
 
-func (i *installation) write() error {
-	a, err := i.authority()
+func (i *Installer) WriteFiles() error {
+	a, err := i.loadOrCreateCA()
 	if err != nil {
 		return err
 	}
@@ -77,49 +77,49 @@ func (i *installation) write() error {
 	return i.writeAdmin()
 }
 
-// authority returns the CA in the directory, and creates one if there is none.
-func (i *installation) authority() (*authority.Authority, error) {
-	_, err := os.Stat(i.path(fileAuthority))
+// loadOrCreateCA returns the CA in the directory, and creates one if there is none.
+func (i *Installer) loadOrCreateCA() (*authority.Authority, error) {
+	_, err := os.Stat(i.Path(CAFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		if i.witness == "" {
-			i.witness = "house"
+		if i.Witness == "" {
+			i.Witness = "house"
 		}
-		a, files, err := i.found(i.witness, authorityFor, nil)
+		a, files, err := i.CreateCA(i.Witness, CADays, nil)
 		for _, f := range files {
-			i.files = append(i.files, written{f.path, resultNew})
+			i.files = append(i.files, InitFile{f.Path, resultNew})
 		}
 		return a, err
 	}
-	a, err := i.open()
+	a, err := i.LoadCA()
 	if err != nil {
 		return nil, err
 	}
-	if i.witness != "" && i.witness != a.Witness() {
-		return nil, &usageError{text: fmt.Sprintf("the CA in %s belongs to witness %s", i.dir, a.Witness()),
-			do: "use another --dir for witness " + i.witness}
+	if i.Witness != "" && i.Witness != a.Witness() {
+		return nil, &usageError{Text: fmt.Sprintf("the CA in %s belongs to witness %s", i.dir, a.Witness()),
+			Remedy: "use another --dir for witness " + i.Witness}
 	}
-	i.witness = a.Witness()
+	i.Witness = a.Witness()
 	return a, nil
 }
 
-// party issues a certificate unless one exists, and copies it with its key and ca.crt to folder.
-func (i *installation) party(who identity.Identity, days int, folder string, addresses ...string) error {
-	from := i.path(filepath.Join(string(who.Kind)+"s", who.Name))
-	for _, name := range []string{fileCert, fileKey} {
+// installCertificate issues a certificate unless one exists, and copies it with its key and ca.crt to folder.
+func (i *Installer) installCertificate(who identity.Identity, days int, folder string, addresses ...string) error {
+	from := i.Path(filepath.Join(string(who.Kind)+"s", who.Name))
+	for _, name := range []string{CertFile, KeyFile} {
 		if _, err := os.Stat(filepath.Join(from, name)); errors.Is(err, fs.ErrNotExist) {
 			// A certificate whose key was moved away must be reissued too.
-			if _, err := i.issue(who, addresses, "", time.Duration(days)*day, true); err != nil {
+			if _, err := i.Issue(who, addresses, "", time.Duration(days)*day, true); err != nil {
 				return err
 			}
 			break
 		}
 	}
-	for _, name := range []string{fileCert, fileKey, fileAuthority} {
+	for _, name := range []string{CertFile, KeyFile, CAFile} {
 		raw, err := textfile.ReadRaw(filepath.Join(from, name))
 		if err != nil {
 			return fmt.Errorf("read a certificate's files: %w", err)
 		}
-		if err := i.put(file{filepath.Join(folder, name), raw, modeOf(name)}, true); err != nil {
+		if err := i.writeFile(File{filepath.Join(folder, name), raw, modeOf(name)}, true); err != nil {
 			return err
 		}
 	}
@@ -134,94 +134,94 @@ func modeOf(name string) os.FileMode {
 	return 0o644
 }
 
-func (i *installation) writeNode(a *authority.Authority, n node) error {
-	folder := i.folder(n)
+func (i *Installer) writeNode(a *authority.Authority, n node) error {
+	folder := i.stagingDir(n)
 	who := identity.Identity{Kind: identity.Node, Name: n.name}
-	if err := i.party(who, partyFor, filepath.Join(folder, nodeTLS), n.address); err != nil {
+	if err := i.installCertificate(who, MachineDays, filepath.Join(folder, nodeTLS), n.address); err != nil {
 		return err
 	}
-	if i.tokens {
+	if i.Tokens {
 		key, err := a.KeyPEM()
 		if err != nil {
 			return err
 		}
-		for name, raw := range map[string][]byte{fileAuthority: a.CertPEM(), fileAuthorityKey: key} {
-			if err := i.put(file{filepath.Join(folder, nodeAuthority, name), raw, modeOf(name)}, true); err != nil {
+		for name, raw := range map[string][]byte{CAFile: a.CertPEM(), CAKeyFile: key} {
+			if err := i.writeFile(File{filepath.Join(folder, nodeAuthority, name), raw, modeOf(name)}, true); err != nil {
 				return err
 			}
 		}
 	}
-	text, err := i.configuration(n)
+	text, err := i.renderConfig(n)
 	if err != nil {
 		return err
 	}
-	return i.put(file{filepath.Join(folder, nodeConfig), []byte(text), 0o644}, false)
+	return i.writeFile(File{filepath.Join(folder, nodeConfig), []byte(text), 0o644}, false)
 }
 
-// configuration fills in the example configuration for a node.
-func (i *installation) configuration(n node) (string, error) {
+// renderConfig fills in the example configuration for a node.
+func (i *Installer) renderConfig(n node) (string, error) {
 	var nodes strings.Builder
 	for _, o := range i.nodes {
-		fmt.Fprintf(&nodes, "\n  - id: %q\n    raft: %q\n    api: %q", o.name, o.at(portRaft), o.at(portAPI))
+		fmt.Fprintf(&nodes, "\n  - id: %q\n    raft: %q\n    api: %q", o.name, o.hostPort(portRaft), o.hostPort(portAPI))
 	}
 	values := map[string]string{
 		"node": strconv.Quote(n.name), "nodes": nodes.String(),
-		"raft.advertise": strconv.Quote(n.at(portRaft)), "api.advertise": strconv.Quote(n.at(portAPI)),
+		"raft.advertise": strconv.Quote(n.hostPort(portRaft)), "api.advertise": strconv.Quote(n.hostPort(portAPI)),
 	}
-	if i.tokens {
-		values["authority.cert"] = nodeFiles + "/authority/" + fileAuthority
-		values["authority.key"] = nodeFiles + "/authority/" + fileAuthorityKey
+	if i.Tokens {
+		values["authority.cert"] = nodeConfigDir + "/authority/" + CAFile
+		values["authority.key"] = nodeConfigDir + "/authority/" + CAKeyFile
 	}
 	return deploy.Fill(deploy.NodeConfig, values)
 }
 
 // writeAdmin writes the first admin's certificate and witnessctl configuration, unless the user already has
 // others.
-func (i *installation) writeAdmin() error {
-	who := identity.Identity{Kind: identity.User, Name: i.admin, Role: identity.Admin}
-	folder := i.path(filepath.Join("users", i.admin))
+func (i *Installer) writeAdmin() error {
+	who := identity.Identity{Kind: identity.User, Name: i.Admin, Role: identity.Admin}
+	folder := i.Path(filepath.Join("users", i.Admin))
 	dir := i.configDir()
 	if dir != "" {
-		_, err := os.Stat(filepath.Join(dir, tlsName, fileCert))
-		own, errOwn := textfile.ReadRaw(filepath.Join(folder, fileCert))
-		there, errThere := textfile.ReadRaw(filepath.Join(dir, tlsName, fileCert))
+		_, err := os.Stat(filepath.Join(dir, tlsName, CertFile))
+		own, errOwn := textfile.ReadRaw(filepath.Join(folder, CertFile))
+		there, errThere := textfile.ReadRaw(filepath.Join(dir, tlsName, CertFile))
 		if errors.Is(err, fs.ErrNotExist) || errOwn == nil && errThere == nil && bytes.Equal(own, there) {
 			folder = filepath.Join(dir, tlsName)
 		} else {
-			i.files = append(i.files, written{filepath.Join(dir, tlsName), resultKept})
+			i.files = append(i.files, InitFile{filepath.Join(dir, tlsName), resultKept})
 		}
 	}
-	if err := i.party(who, userFor, folder); err != nil || dir == "" {
+	if err := i.installCertificate(who, UserDays, folder); err != nil || dir == "" {
 		return err
 	}
 	endpoints := make([]string, len(i.nodes))
 	for at, n := range i.nodes {
-		endpoints[at] = strconv.Quote(n.at(portAPI))
+		endpoints[at] = strconv.Quote(n.hostPort(portAPI))
 	}
-	text := "# The nodes of witness " + i.witness + ", for witnessctl: see docs/witnessctl.md.\n" +
+	text := "# The nodes of witness " + i.Witness + ", for witnessctl: see docs/witnessctl.md.\n" +
 		"endpoints: [" + strings.Join(endpoints, ", ") + "]\n"
-	return i.put(file{filepath.Join(dir, configName), []byte(text), 0o644}, false)
+	return i.writeFile(File{filepath.Join(dir, configName), []byte(text), 0o644}, false)
 }
 
-// put writes a file and its parent directories. A different existing file is replaced only with overwrite.
-func (i *installation) put(f file, ours bool) error {
-	have, err := textfile.ReadRaw(f.path)
+// writeFile writes a file and its parent directories. A different existing file is replaced only with overwrite.
+func (i *Installer) writeFile(f File, overwrite bool) error {
+	have, err := textfile.ReadRaw(f.Path)
 	result := resultNew
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
 		return fmt.Errorf("read the existing file: %w", err)
-	case bytes.Equal(have, f.raw):
+	case bytes.Equal(have, f.Content):
 		result = resultUnchanged
-	case !ours:
+	case !overwrite:
 		result = resultKept
 	}
-	i.files = append(i.files, written{f.path, result})
+	i.files = append(i.files, InitFile{f.Path, result})
 	if result != resultNew {
 		return nil
 	}
-	if err := os.MkdirAll(filepath.Dir(f.path), 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Dir(f.Path), 0o700); err != nil {
 		return fmt.Errorf("create a directory: %w", err)
 	}
-	return replace(f)
+	return ReplaceFiles(f)
 }

@@ -28,26 +28,26 @@ func (c *Console) campaignRow(m *witnessv1.Campaign) campaignRow {
 		ID: m.GetId(), Path: campaignPath(m), Title: m.GetTitle(), Begun: c.view.Begun(m), UnderWay: m.GetOutcome() == nil,
 		Progress: table.Cell{Text: view.Progress(m), Style: view.CampaignStyle(m)}, Steps: view.Steps(m).Clean(),
 	}
-	if over := len(o.Steps.Rows) - atOnce; over > 0 {
-		o.Steps.Rows, o.More = o.Steps.Rows[:atOnce], over
+	if over := len(o.Steps.Rows) - pageSize; over > 0 {
+		o.Steps.Rows, o.More = o.Steps.Rows[:pageSize], over
 	}
 	return o
 }
 
-// rehearsal is a running drill.
-type rehearsal struct{ Pair, Text string }
+// drillRow is a running drill.
+type drillRow struct{ Pair, Text string }
 
 type campaignsData struct {
 	UnderWay, Ended []campaignRow
-	Drills          []rehearsal
+	Drills          []drillRow
 }
 
-// campaigns lists campaigns and running drills.
-func (c *Console) campaigns(r *http.Request) (page, error) {
-	p := c.look(r.Context())
-	ctx, cancel := context.WithTimeout(r.Context(), answer)
+// campaignsPage lists campaigns and running drills.
+func (c *Console) campaignsPage(r *http.Request) (page, error) {
+	p := c.awaitSnapshot(r.Context())
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
-	a, err := c.admin().ListCampaigns(ctx, &witnessv1.ListCampaignsRequest{})
+	a, err := c.adminClient().ListCampaigns(ctx, &witnessv1.ListCampaignsRequest{})
 	if err != nil && status.Code(err) != codes.PermissionDenied { // users limited by labels still see their drills
 		return page{}, err
 	}
@@ -61,25 +61,25 @@ func (c *Console) campaigns(r *http.Request) (page, error) {
 	}
 	for _, e := range p.pairs {
 		if e.GetDrill() != nil {
-			d.Drills = append(d.Drills, rehearsal{e.GetName(), table.Clean(c.view.Drill(e.GetDrill(), p.asOf))})
+			d.Drills = append(d.Drills, drillRow{e.GetName(), table.Clean(c.view.Drill(e.GetDrill(), p.asOf))})
 		}
 	}
 	return page{Template: "campaigns", Title: "Campaigns", Data: d}, nil
 }
 
-func (c *Console) campaign(ctx context.Context, id string) (*witnessv1.Campaign, error) {
-	ctx, cancel := context.WithTimeout(ctx, answer)
+func (c *Console) fetchCampaign(ctx context.Context, id string) (*witnessv1.Campaign, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	a, err := c.admin().ListCampaigns(ctx, &witnessv1.ListCampaignsRequest{Campaign: id})
+	a, err := c.adminClient().ListCampaigns(ctx, &witnessv1.ListCampaignsRequest{Campaign: id})
 	if err != nil || len(a.GetCampaigns()) == 0 {
 		return nil, err
 	}
 	return a.GetCampaigns()[0], nil
 }
 
-// oneCampaign shows a campaign's progress and its blocked steps.
-func (c *Console) oneCampaign(r *http.Request) (page, error) {
-	m, err := c.campaign(r.Context(), r.PathValue("campaign"))
+// campaignPage shows a campaign's progress and its blocked steps.
+func (c *Console) campaignPage(r *http.Request) (page, error) {
+	m, err := c.fetchCampaign(r.Context(), r.PathValue("campaign"))
 	if err != nil {
 		return page{}, err
 	}

@@ -38,87 +38,87 @@ type Console struct {
 	pages   pages
 	guard   *guard
 
-	mu      sync.Mutex
-	picture *picture      // the newest; never nil
-	changed chan struct{} // closed when the snapshot is replaced
-	looked  time.Time
-	woken   chan struct{} // signals a request to Run
+	mu          sync.Mutex
+	snapshot    *snapshot     // the newest; never nil
+	changed     chan struct{} // closed when the snapshot is replaced
+	lastRequest time.Time
+	wake        chan struct{} // signals a request to Run
 }
 
 // New returns a console. It has no data until Run is called.
 func New(o Options) *Console {
 	c := &Console{
 		options: o, view: view.View{Zone: o.Zone}, guard: newGuard(o),
-		picture: &picture{}, changed: make(chan struct{}), woken: make(chan struct{}, 1),
+		snapshot: &snapshot{}, changed: make(chan struct{}), wake: make(chan struct{}, 1),
 	}
-	c.pages = parsePages(c.class)
+	c.pages = parsePages(c.trustedClass)
 	return c
 }
 
 // ServeHTTP implements [http.Handler].
 func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	c.guard.protect(c.routes()).ServeHTTP(w, r)
+	c.guard.protect(c.newMux()).ServeHTTP(w, r)
 }
 
-func (c *Console) routes() http.Handler {
+func (c *Console) newMux() http.Handler {
 	mux := http.NewServeMux()
 	for pattern, compose := range map[string]func(*http.Request) (page, error){
-		"/{$}":                   c.now,
-		"/pairs":                 c.pairs,
-		"/pairs/{pair}":          c.pair,
-		"/hosts":                 c.hosts,
-		"/hosts/{host}":          c.host,
-		"/campaigns":             c.campaigns,
-		"/campaigns/{campaign}":  c.oneCampaign,
-		"/witness":               c.witness,
-		"/incidents":             c.incidents,
-		"/incidents/{procedure}": c.incident,
+		"/{$}":                   c.overviewPage,
+		"/pairs":                 c.pairsPage,
+		"/pairs/{pair}":          c.pairPage,
+		"/hosts":                 c.hostsPage,
+		"/hosts/{host}":          c.hostPage,
+		"/campaigns":             c.campaignsPage,
+		"/campaigns/{campaign}":  c.campaignPage,
+		"/witness":               c.witnessPage,
+		"/incidents":             c.incidentsPage,
+		"/incidents/{procedure}": c.incidentPage,
 	} {
-		mux.HandleFunc("GET "+pattern, c.serves(compose))
+		mux.HandleFunc("GET "+pattern, c.pageHandler(compose))
 	}
 	mux.HandleFunc("GET /incidents/{procedure}/json", c.incidentJSON)
-	mux.HandleFunc("GET /changes", c.changes)
+	mux.HandleFunc("GET /changes", c.streamChanges)
 	mux.Handle("GET /static/", http.FileServerFS(files))
 	if c.options.By != "" {
-		for kind := range deeds() {
-			mux.HandleFunc("GET /"+kind+"/{subject}/{change}", c.serves(c.confirm))
-			mux.HandleFunc("POST /"+kind+"/{subject}/{change}", c.change)
+		for kind := range actionsByKind() {
+			mux.HandleFunc("GET /"+kind+"/{subject}/{change}", c.pageHandler(c.confirmPage))
+			mux.HandleFunc("POST /"+kind+"/{subject}/{change}", c.handleAction)
 		}
 	}
 	return mux
 }
 
-// latest returns the latest snapshot, and a channel that is closed when it is replaced. It counts as activity,
+// subscribe returns the latest snapshot, and a channel that is closed when it is replaced. It counts as activity,
 // which keeps updates coming.
-func (c *Console) latest() (*picture, <-chan struct{}) {
+func (c *Console) subscribe() (*snapshot, <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.looked = now()
+	c.lastRequest = now()
 	select {
-	case c.woken <- struct{}{}:
+	case c.wake <- struct{}{}:
 	default:
 	}
-	return c.picture, c.changed
+	return c.snapshot, c.changed
 }
 
-// first limits how long a page waits for the first snapshot.
-const first = 2 * time.Second
+// firstSnapshotTimeout limits how long a page waits for the first snapshot.
+const firstSnapshotTimeout = 2 * time.Second
 
 // wakeTimeout limits how long the first page after an idle period waits for a current snapshot.
-const wakeTimeout = maxProbes*probeTimeout + first
+const wakeTimeout = maxProbes*probeTimeout + firstSnapshotTimeout
 
-// look returns the snapshot for a page. After startup or an idle period it waits briefly for fresh data.
+// awaitSnapshot returns the snapshot for a page. After startup or an idle period it waits briefly for fresh data.
 // Otherwise it returns at once, and the page marks stale data.
-func (c *Console) look(ctx context.Context) *picture {
-	timeout, ready := first, func(p *picture) bool { return p.asOf != nil && p.asked || p.trying != "" }
-	if c.left() && c.recent().asked {
+func (c *Console) awaitSnapshot(ctx context.Context) *snapshot {
+	timeout, ready := firstSnapshotTimeout, func(p *snapshot) bool { return p.asOf != nil && p.statusPolled || p.streamError != "" }
+	if c.isIdle() && c.cachedSnapshot().statusPolled {
 		// An error may be from before the idle time, or from one node only, so it does not end the wait.
-		timeout, ready = wakeTimeout, func(p *picture) bool { return !p.old() && p.quorum() }
+		timeout, ready = wakeTimeout, func(p *snapshot) bool { return !p.isOutdated() && p.hasQuorum() }
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
-		p, changed := c.latest()
+		p, changed := c.subscribe()
 		if ready(p) {
 			return p
 		}
@@ -131,18 +131,18 @@ func (c *Console) look(ctx context.Context) *picture {
 }
 
 // Look starts watching the witness as if a page had been requested.
-func (c *Console) Look() { c.latest() }
+func (c *Console) Look() { c.subscribe() }
 
-func (c *Console) publish(change func(*picture)) {
+func (c *Console) updateSnapshot(change func(*snapshot)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	next := *c.picture
+	next := *c.snapshot
 	change(&next)
-	c.picture = &next
+	c.snapshot = &next
 	close(c.changed)
 	c.changed = make(chan struct{})
 }
 
-func (c *Console) admin() witnessv1.AdminServiceClient {
+func (c *Console) adminClient() witnessv1.AdminServiceClient {
 	return witnessv1.NewAdminServiceClient(c.options.Witness)
 }

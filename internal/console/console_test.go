@@ -30,8 +30,8 @@ type browser struct {
 	console *console.Console
 }
 
-// open runs a test with a console that shows pairs.
-func open(t *testing.T, o console.Options, pairs []*witnessv1.Pair, f func(b *browser)) {
+// withBrowser runs a test with a console that shows pairs.
+func withBrowser(t *testing.T, o console.Options, pairs []*witnessv1.Pair, f func(b *browser)) {
 	t.Helper()
 	virtualtime.Test(t, func(t *testing.T) {
 		b := &browser{Witness: nodetest.New(t, "w1:7401", "w2:7401"), t: t}
@@ -59,8 +59,8 @@ func open(t *testing.T, o console.Options, pairs []*witnessv1.Pair, f func(b *br
 	})
 }
 
-// do sends a request as a browser does that has the console's page open.
-func (b *browser) do(method, path string, form url.Values, change ...func(*http.Request)) *httptest.ResponseRecorder {
+// sendRequest sends a request as a browser does that has the console's page open.
+func (b *browser) sendRequest(method, path string, form url.Values, change ...func(*http.Request)) *httptest.ResponseRecorder {
 	r := httptest.NewRequestWithContext(b.t.Context(), method, "http://127.0.0.1:8000"+path, strings.NewReader(form.Encode()))
 	if method == http.MethodPost {
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
@@ -75,10 +75,10 @@ func (b *browser) do(method, path string, form url.Values, change ...func(*http.
 	return w
 }
 
-// sees asks for a page and looks for texts in it.
-func (b *browser) sees(path string, texts ...string) string {
+// expectPage asks for a page and looks for texts in it.
+func (b *browser) expectPage(path string, texts ...string) string {
 	b.t.Helper()
-	w := b.do(http.MethodGet, path, nil)
+	w := b.sendRequest(http.MethodGet, path, nil)
 	if w.Code != http.StatusOK {
 		b.t.Errorf("%s: status %d", path, w.Code)
 	}
@@ -91,8 +91,8 @@ func (b *browser) sees(path string, texts ...string) string {
 	return page
 }
 
-// till is a pair that has failed over two minutes ago.
-func till() *witnessv1.Pair {
+// failedOverPair is a pair that has failed over two minutes ago.
+func failedOverPair() *witnessv1.Pair {
 	return nodetest.Pair("till", nodetest.At("db7", "db8", 1), func(p *witnessv1.Pair) { p.Cost.At = nodetest.Ago(2 * time.Minute) })
 }
 
@@ -100,29 +100,29 @@ func till() *witnessv1.Pair {
 func TestScreens(t *testing.T) {
 	pairs := append(nodetest.Many(600),
 		nodetest.Pair("orders", nodetest.At("db9001", "db9002", 2), nodetest.Silent("db9001", 90*time.Second)))
-	open(t, console.Options{}, pairs, func(b *browser) {
-		b.Set(till(), nodetest.FailedOver(till())...)
-		b.Set(till(), &witnessv1.Event{Kind: "CHANGE", Call: "Snapshot", By: "ann", At: nodetest.Ago(0)})
-		b.sees("/", "1 pair of 602 down", ">orders</a>", "db9001 has not been heard for 1m30s", "no, 5 pairs would not",
+	withBrowser(t, console.Options{}, pairs, func(b *browser) {
+		b.Set(failedOverPair(), nodetest.FailedOver(failedOverPair())...)
+		b.Set(failedOverPair(), &witnessv1.Event{Kind: "CHANGE", Call: "Snapshot", By: "ann", At: nodetest.Ago(0)})
+		b.expectPage("/", "1 pair of 602 down", ">orders</a>", "db9001 has not been heard for 1m30s", "no, 5 pairs would not",
 			"3 of 3 voting nodes answer", "failover to db7")
-		b.sees("/pairs", "602 pairs", "part 1 of 7")
-		b.sees("/pairs?page=7", "part 7 of 7")
-		b.sees("/pairs?q=state%3Dexposed", "2 of 602 pairs", "mail-0507")
-		b.sees("/pairs?q=host%3Ddb7", "11 of 602 pairs")
-		b.sees("/pairs?by=site", ">north</a>", ">south</a>", ">west</a>")
-		b.sees("/pairs/till", "db7, for another 2.4s: the witness and db8 have each granted a lease", "the whole story")
-		b.sees("/pairs/orders", "nobody is known to")
-		b.sees("/hosts", "122 hosts", "has not been heard for 1m30s")
-		b.sees("/hosts/db7", "primary of 11", "kernel")
-		b.sees("/witness", "1 may fail", "w3:7401", "12:00:00, 0.0s ago, by ann",
+		b.expectPage("/pairs", "602 pairs", "part 1 of 7")
+		b.expectPage("/pairs?page=7", "part 7 of 7")
+		b.expectPage("/pairs?q=state%3Dexposed", "2 of 602 pairs", "mail-0507")
+		b.expectPage("/pairs?q=host%3Ddb7", "11 of 602 pairs")
+		b.expectPage("/pairs?by=site", ">north</a>", ">south</a>", ">west</a>")
+		b.expectPage("/pairs/till", "db7, for another 2.4s: the witness and db8 have each granted a lease", "the whole story")
+		b.expectPage("/pairs/orders", "nobody is known to")
+		b.expectPage("/hosts", "122 hosts", "has not been heard for 1m30s")
+		b.expectPage("/hosts/db7", "primary of 11", "kernel")
+		b.expectPage("/witness", "1 may fail", "w3:7401", "12:00:00, 0.0s ago, by ann",
 			"w1: 40.0 GB free on its disk; its last change was on the disks of a majority after 6.2ms")
-		b.sees("/incidents", "failover to db7")
-		b.sees("/incidents/0a1b2c3d-9?pair=till", "lease of db8 ended 20ms ago", "R5", "3.2s without a primary, nothing lost",
+		b.expectPage("/incidents", "failover to db7")
+		b.expectPage("/incidents/0a1b2c3d-9?pair=till", "lease of db8 ended 20ms ago", "R5", "3.2s without a primary, nothing lost",
 			"In the ten minutes before")
-		if w := b.do(http.MethodGet, "/pairs/nobody", nil); w.Code != http.StatusNotFound {
+		if w := b.sendRequest(http.MethodGet, "/pairs/nobody", nil); w.Code != http.StatusNotFound {
 			t.Errorf("an unknown pair: status %d", w.Code)
 		}
-		if w := b.do(http.MethodPost, "/pairs/till/pause", nil); w.Code == http.StatusSeeOther || len(b.Calls("Pause")) > 0 {
+		if w := b.sendRequest(http.MethodPost, "/pairs/till/pause", nil); w.Code == http.StatusSeeOther || len(b.Calls("Pause")) > 0 {
 			t.Errorf("a console that only shows has paused a pair: %d", w.Code)
 		}
 	})
@@ -139,7 +139,7 @@ func TestText(t *testing.T) {
 		}
 		p.GetFailoverBlocked().Detail = bad
 	})
-	open(t, console.Options{By: "ann"}, []*witnessv1.Pair{p}, func(b *browser) {
+	withBrowser(t, console.Options{By: "ann"}, []*witnessv1.Pair{p}, func(b *browser) {
 		b.Set(p, &witnessv1.Event{Pair: p.GetId(), Kind: bad, Cause: bad, By: bad, Procedure: "x", Host: bad})
 		c := &witnessv1.Campaign{Id: "x", Title: bad, By: bad, Reason: bad, Steps: []*witnessv1.CampaignStep{
 			{Pair: bad, Host: bad, State: 5, Detail: bad, Do: bad}}}
@@ -151,7 +151,7 @@ func TestText(t *testing.T) {
 			"/", "/pairs", "/pairs?by=team", "/pairs?q=" + url.QueryEscape(bad), "/pairs/till", "/pairs/till/resume", "/hosts",
 			"/hosts/db1", "/incidents/x?pair=till", "/pairs?by=" + url.QueryEscape(bad),
 		} {
-			if page := b.sees(path); strings.Contains(page, "<script>") || strings.Contains(page, `="javascript`) {
+			if page := b.expectPage(path); strings.Contains(page, "<script>") || strings.Contains(page, `="javascript`) {
 				t.Errorf("%s: what somebody has written is a part of the page:\n%s", path, page)
 			}
 		}
@@ -160,15 +160,15 @@ func TestText(t *testing.T) {
 
 // TestGuard checks that requests need the key, an allowed Host header and a same-origin form.
 func TestGuard(t *testing.T) {
-	open(t, console.Options{By: "ann", Key: "secret"}, []*witnessv1.Pair{till()}, func(b *browser) {
-		b.Say("Pause", &witnessv1.PauseResponse{Pair: till()})
-		entered := b.do(http.MethodGet, "/enter?key=secret", nil)
+	withBrowser(t, console.Options{By: "ann", Key: "secret"}, []*witnessv1.Pair{failedOverPair()}, func(b *browser) {
+		b.Say("Pause", &witnessv1.PauseResponse{Pair: failedOverPair()})
+		entered := b.sendRequest(http.MethodGet, "/enter?key=secret", nil)
 		cookies := entered.Result().Cookies()
 		if len(cookies) != 1 || !cookies[0].HttpOnly || cookies[0].SameSite != http.SameSiteStrictMode {
 			t.Fatalf("cookies: %v", cookies)
 		}
 		with := func(r *http.Request) { r.AddCookie(cookies[0]) }
-		page := b.do(http.MethodGet, "/pairs/till/pause", nil, with).Body.String()
+		page := b.sendRequest(http.MethodGet, "/pairs/till/pause", nil, with).Body.String()
 		token := regexp.MustCompile(`name="token" value="([^"]+)"`).FindStringSubmatch(page)
 		if token == nil {
 			t.Fatalf("no token in the form:\n%s", page)
@@ -197,15 +197,15 @@ func TestGuard(t *testing.T) {
 			}, http.StatusForbidden},
 			{"by an address", http.MethodGet, "/pairs/till/pause?token=" + token[1], nil, with, http.StatusOK},
 		} {
-			if w := b.do(tt.method, tt.path, tt.form, tt.change); w.Code != tt.want || len(b.Calls("Pause")) > 0 {
+			if w := b.sendRequest(tt.method, tt.path, tt.form, tt.change); w.Code != tt.want || len(b.Calls("Pause")) > 0 {
 				t.Errorf("%s: status %d, want %d; %d calls", tt.name, w.Code, tt.want, len(b.Calls("Pause")))
 			}
 		}
-		if w := b.do(http.MethodPost, "/pairs/till/pause", good, with); w.Code != http.StatusSeeOther {
+		if w := b.sendRequest(http.MethodPost, "/pairs/till/pause", good, with); w.Code != http.StatusSeeOther {
 			t.Errorf("confirmed: status %d\n%s", w.Code, w.Body)
 		}
 		want := &witnessv1.PauseRequest{
-			Pair: till().GetId(), Mode: witnessv1.Mode_MODE_MANUAL, ExpectedEpoch: 7, By: "ann", Reason: "disk",
+			Pair: failedOverPair().GetId(), Mode: witnessv1.Mode_MODE_MANUAL, ExpectedEpoch: 7, By: "ann", Reason: "disk",
 		}
 		if calls := b.Calls("Pause"); len(calls) != 1 || !proto.Equal(calls[0].Request, want) {
 			t.Errorf("calls: %v", calls)
@@ -216,20 +216,20 @@ func TestGuard(t *testing.T) {
 // TestSwitchover: first what would happen, then the change; and why not, if the witness refuses.
 func TestSwitchover(t *testing.T) {
 	busy := nodetest.Pair("busy", nodetest.UnderWay(witnessv1.ProcedureKind_PROCEDURE_KIND_RESTART, 1))
-	open(t, console.Options{By: "ann"}, []*witnessv1.Pair{till(), busy}, func(b *browser) {
-		page := b.sees("/pairs/till/switchover", "could db8 take over by a switchover now?", "Switch over now")
-		if text := b.sees("/pairs/busy/switchover", "The witness would refuse it now"); strings.Contains(text, "<form") {
+	withBrowser(t, console.Options{By: "ann"}, []*witnessv1.Pair{failedOverPair(), busy}, func(b *browser) {
+		page := b.expectPage("/pairs/till/switchover", "could db8 take over by a switchover now?", "Switch over now")
+		if text := b.expectPage("/pairs/busy/switchover", "The witness would refuse it now"); strings.Contains(text, "<form") {
 			t.Error("what the witness would refuse can be asked for")
 		}
 		token := regexp.MustCompile(`name="token" value="([^"]+)"`).FindStringSubmatch(page)[1]
 		form := url.Values{"token": {token}, "epoch": {"7"}, "target": {"db8"}}
 		b.Fail("Switchover", nodetest.Refusal(codes.FailedPrecondition, "STALE_EPOCH", "the pair is now at epoch 8", "read it again"))
-		if w := b.do(http.MethodPost, "/pairs/till/switchover", form); w.Code != http.StatusConflict ||
+		if w := b.sendRequest(http.MethodPost, "/pairs/till/switchover", form); w.Code != http.StatusConflict ||
 			!strings.Contains(w.Body.String(), "the pair is now at epoch 8 (STALE_EPOCH); read it again") {
 			t.Errorf("refused: status %d\n%s", w.Code, w.Body)
 		}
-		b.Say("Switchover", &witnessv1.SwitchoverResponse{Procedure: "p", Pair: till()})
-		if w := b.do(http.MethodPost, "/pairs/till/switchover", form); w.Header().Get("Location") != "/pairs/till" {
+		b.Say("Switchover", &witnessv1.SwitchoverResponse{Procedure: "p", Pair: failedOverPair()})
+		if w := b.sendRequest(http.MethodPost, "/pairs/till/switchover", form); w.Header().Get("Location") != "/pairs/till" {
 			t.Errorf("asked for: status %d\n%s", w.Code, w.Body)
 		}
 	})
@@ -237,19 +237,19 @@ func TestSwitchover(t *testing.T) {
 
 // TestSwitchoverDespiteCriticalWarning: the form is offered, with a box that must be ticked.
 func TestSwitchoverDespiteCriticalWarning(t *testing.T) {
-	p := till()
+	p := failedOverPair()
 	p.GetHosts()[1].GetReport().GetEngine().Warnings = []*witnessv1.Warning{
 		{Host: "db8", Severity: witnessv1.Severity_SEVERITY_CRITICAL, Text: "db8 would refuse app"},
 	}
-	open(t, console.Options{By: "ann"}, []*witnessv1.Pair{p}, func(b *browser) {
+	withBrowser(t, console.Options{By: "ann"}, []*witnessv1.Pair{p}, func(b *browser) {
 		b.Say("ExplainPair", &witnessv1.ExplainPairResponse{Pair: p, Verdicts: []*witnessv1.Verdict{
 			{Asked: "SWITCHOVER", Preconditions: []*witnessv1.Precondition{{Ok: true}, {Reason: "CRITICAL_WARNING"}}},
 		}})
-		b.sees("/", "Would not survive the next fault", "at risk", "db8 would refuse app")
-		page := b.sees("/pairs/till/switchover", "CRITICAL", "db8 would refuse app", `name="accept"`)
+		b.expectPage("/", "Would not survive the next fault", "at risk", "db8 would refuse app")
+		page := b.expectPage("/pairs/till/switchover", "CRITICAL", "db8 would refuse app", `name="accept"`)
 		token := regexp.MustCompile(`name="token" value="([^"]+)"`).FindStringSubmatch(page)[1]
 		b.Say("Switchover", &witnessv1.SwitchoverResponse{Procedure: "p", Pair: p})
-		b.do(http.MethodPost, "/pairs/till/switchover", url.Values{"token": {token}, "epoch": {"7"}, "accept": {"yes"}})
+		b.sendRequest(http.MethodPost, "/pairs/till/switchover", url.Values{"token": {token}, "epoch": {"7"}, "accept": {"yes"}})
 		if calls := b.Calls("Switchover"); len(calls) != 1 || !calls[0].Request.(*witnessv1.SwitchoverRequest).GetAcceptWarnings() {
 			t.Errorf("asked %v", calls)
 		}
@@ -269,8 +269,8 @@ func (s stream) Write(b []byte) (int, error) {
 
 // TestChanges checks that a browser is notified of changes at once, and of stale data.
 func TestChanges(t *testing.T) {
-	open(t, console.Options{}, nodetest.Many(100), func(b *browser) {
-		b.sees("/", "Nothing is down")
+	withBrowser(t, console.Options{}, nodetest.Many(100), func(b *browser) {
+		b.expectPage("/", "Nothing is down")
 		ctx, leave := context.WithCancel(b.t.Context())
 		s := stream{httptest.NewRecorder(), make(chan struct{}, 1000)}
 		var listening sync.WaitGroup
@@ -286,17 +286,17 @@ func TestChanges(t *testing.T) {
 		start := time.Now()
 		b.Set(nodetest.Pair("till", nodetest.Silent("db1", time.Minute)))
 		<-s.heard
-		b.sees("/", "1 pair of 101 down")
+		b.expectPage("/", "1 pair of 101 down")
 		if took := time.Since(start); took > 100*time.Millisecond {
 			t.Errorf("a change was seen after %v", took)
 		}
 		b.Kill("w1:7401")
 		b.Kill("w2:7401")
 		time.Sleep(10 * time.Second)
-		b.sees("/", "what is shown is old", "connection refused")
+		b.expectPage("/", "what is shown is old", "connection refused")
 		b.Start("w2:7401")
 		time.Sleep(5 * time.Second)
-		if page := b.sees("/", "1 pair of 101 down"); strings.Contains(page, "what is shown is old") {
+		if page := b.expectPage("/", "1 pair of 101 down"); strings.Contains(page, "what is shown is old") {
 			t.Error("it goes on, and the page does not say so")
 		}
 	})
@@ -305,7 +305,7 @@ func TestChanges(t *testing.T) {
 // TestFrozen checks that the console leaves a connected node that stops sending, and marks the page as stale
 // until then.
 func TestFrozen(t *testing.T) {
-	open(t, console.Options{}, nodetest.Many(10), func(b *browser) {
+	withBrowser(t, console.Options{}, nodetest.Many(10), func(b *browser) {
 		watch, frozen := b.Answering("WatchPairs"), ""
 		b.Do("WatchPairs", func(c nodetest.Call, send func(proto.Message) error) error {
 			if frozen == "" {
@@ -325,11 +325,11 @@ func TestFrozen(t *testing.T) {
 			<-c.Context.Done()
 			return nil
 		})
-		b.sees("/", "Nothing is down")
+		b.expectPage("/", "Nothing is down")
 		time.Sleep(4 * time.Second)
-		b.sees("/", "No news for 4.0s: what is shown is old.")
+		b.expectPage("/", "No news for 4.0s: what is shown is old.")
 		time.Sleep(4 * time.Second)
-		if page := b.sees("/", "Nothing is down"); strings.Contains(page, "what is shown is old") {
+		if page := b.expectPage("/", "Nothing is down"); strings.Contains(page, "what is shown is old") {
 			t.Errorf("no other node was asked:\n%s", page)
 		}
 	})
@@ -337,14 +337,14 @@ func TestFrozen(t *testing.T) {
 
 // TestIdle checks that an idle console sends no requests until the next page view.
 func TestIdle(t *testing.T) {
-	open(t, console.Options{}, nodetest.Many(10), func(b *browser) {
-		b.sees("/", "Nothing is down")
+	withBrowser(t, console.Options{}, nodetest.Many(10), func(b *browser) {
+		b.expectPage("/", "Nothing is down")
 		time.Sleep(5 * time.Minute)
 		asked := len(b.Calls("GetStatus"))
 		if time.Sleep(time.Hour); len(b.Calls("GetStatus")) != asked {
 			t.Error("the witness is asked although nobody looks")
 		}
-		if page := b.sees("/", "Nothing is down"); strings.Contains(page, "what is shown is old") {
+		if page := b.expectPage("/", "Nothing is down"); strings.Contains(page, "what is shown is old") {
 			t.Error("the first page after a while is old")
 		}
 	})
@@ -371,20 +371,20 @@ func TestCampaigns(t *testing.T) {
 			Steps: []*witnessv1.CampaignStep{{Pair: "till", Host: "db7", State: 5, Detail: "db8 is silent"}}}})
 		b.Say("StartCampaign", &witnessv1.StartCampaignResponse{Campaign: drain})
 		b.Say("StopCampaign", &witnessv1.StopCampaignResponse{Campaign: drain})
-		b.Say("ExplainDrill", &witnessv1.ExplainDrillResponse{Pair: till(), Verdict: &witnessv1.Verdict{Ok: true}})
-		b.Say("StartDrill", &witnessv1.StartDrillResponse{Drill: "drill-8", Pair: till()})
+		b.Say("ExplainDrill", &witnessv1.ExplainDrillResponse{Pair: failedOverPair(), Verdict: &witnessv1.Verdict{Ok: true}})
+		b.Say("StartDrill", &witnessv1.StartDrillResponse{Drill: "drill-8", Pair: failedOverPair()})
 		b.Say("StopDrill", &witnessv1.StopDrillResponse{Pair: drilled})
 	}
-	pairs := []*witnessv1.Pair{till(), drilled}
-	open(t, console.Options{By: "ann"}, pairs, func(b *browser) {
+	pairs := []*witnessv1.Pair{failedOverPair(), drilled}
+	withBrowser(t, console.Options{By: "ann"}, pairs, func(b *browser) {
 		answers(b)
-		b.sees("/campaigns", "1 campaign under way", "1 of 3 done, 1 under way", "not done: crm: timed out", "/campaigns/drain-k3x/stop",
+		b.expectPage("/campaigns", "1 campaign under way", "1 of 3 done, 1 under way", "not done: crm: timed out", "/campaigns/drain-k3x/stop",
 			"the primary comes home to db1", "/pairs/crm/stop-drill")
-		b.sees("/campaigns/drain-k3x", "stock-0030")
-		b.sees("/hosts", "in no pair: db99")
-		b.sees("/hosts/db7", "/hosts/db7/drain")
-		b.sees("/pairs/till", "/pairs/till/drill", "/pairs/till/pull-plug")
-		page := b.sees("/hosts/db7/drain", "cannot begin", "db8 is silent", "Drain it now")
+		b.expectPage("/campaigns/drain-k3x", "stock-0030")
+		b.expectPage("/hosts", "in no pair: db99")
+		b.expectPage("/hosts/db7", "/hosts/db7/drain")
+		b.expectPage("/pairs/till", "/pairs/till/drill", "/pairs/till/pull-plug")
+		page := b.expectPage("/hosts/db7/drain", "cannot begin", "db8 is silent", "Drain it now")
 		form := url.Values{"token": {regexp.MustCompile(`name="token" value="([^"]+)"`).FindStringSubmatch(page)[1]},
 			"epoch": {"7"}, "target": {"db7"}}
 		for _, tt := range []struct{ path, typed, call, next string }{
@@ -394,9 +394,9 @@ func TestCampaigns(t *testing.T) {
 			{"/pairs/till/pull-plug", "db8", "", ""}, // the mirror
 			{"/pairs/till/pull-plug", "db7", "StartDrill", "/pairs/till"},
 		} {
-			b.sees(tt.path, "<form class=\"confirm\"")
+			b.expectPage(tt.path, "<form class=\"confirm\"")
 			form.Set("typed", tt.typed)
-			w := b.do(http.MethodPost, tt.path, form)
+			w := b.sendRequest(http.MethodPost, tt.path, form)
 			if w.Header().Get("Location") != tt.next || tt.call != "" && len(b.Calls(tt.call)) != 1 {
 				t.Errorf("%s: status %d, on to %q; %d calls", tt.path, w.Code, w.Header().Get("Location"), len(b.Calls(tt.call)))
 			}
@@ -406,15 +406,15 @@ func TestCampaigns(t *testing.T) {
 			t.Errorf("asked for %v", q)
 		}
 	})
-	open(t, console.Options{}, pairs, func(b *browser) {
+	withBrowser(t, console.Options{}, pairs, func(b *browser) {
 		answers(b)
 		for _, path := range []string{"/campaigns", "/campaigns/drain-k3x", "/hosts/db7", "/pairs/crm", "/pairs/till"} {
-			if page := b.sees(path); strings.Contains(page, `class="button"`) {
+			if page := b.expectPage(path); strings.Contains(page, `class="button"`) {
 				t.Errorf("%s: a console that only shows has buttons:\n%s", path, page)
 			}
 		}
 		for _, path := range []string{"/hosts/db7/drain", "/pairs/till/drill", "/campaigns/drain-k3x/stop"} {
-			if w := b.do(http.MethodPost, path, url.Values{"epoch": {"7"}}); w.Code != http.StatusNotFound &&
+			if w := b.sendRequest(http.MethodPost, path, url.Values{"epoch": {"7"}}); w.Code != http.StatusNotFound &&
 				w.Code != http.StatusForbidden && w.Code != http.StatusMethodNotAllowed {
 				t.Errorf("%s: status %d", path, w.Code)
 			}

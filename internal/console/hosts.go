@@ -13,8 +13,8 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// machine aggregates a host's reports for all its pairs.
-type machine struct {
+// hostSummary aggregates a host's reports for all its pairs.
+type hostSummary struct {
 	view.Host
 	Agent             string
 	Fences            []string // distinct fencing levels
@@ -24,26 +24,26 @@ type machine struct {
 	entries           []*entry
 }
 
-// machines returns all hosts, those with problems first.
-func machines(pairs []*entry) []*machine {
-	all := map[string]*machine{}
+// summarizeHosts returns all hosts, those with problems first.
+func summarizeHosts(pairs []*entry) []*hostSummary {
+	all := map[string]*hostSummary{}
 	for _, e := range pairs {
 		for _, m := range e.GetMembers() {
 			one := all[m.GetHost()]
 			if one == nil {
-				one = &machine{Host: view.Host{Name: m.GetHost()}}
+				one = &hostSummary{Host: view.Host{Name: m.GetHost()}}
 				all[m.GetHost()] = one
 			}
-			one.add(e)
+			one.addPair(e)
 		}
 	}
-	return slices.SortedFunc(maps.Values(all), func(a, b *machine) int {
-		return cmp.Or(order(b.Silent, a.Silent), cmp.Compare(b.Problems, a.Problems),
-			order(b.Certificate, a.Certificate), strings.Compare(a.Name, b.Name))
+	return slices.SortedFunc(maps.Values(all), func(a, b *hostSummary) int {
+		return cmp.Or(compareBools(b.Silent, a.Silent), cmp.Compare(b.Problems, a.Problems),
+			compareBools(b.Certificate, a.Certificate), strings.Compare(a.Name, b.Name))
 	})
 }
 
-func order(a, b bool) int {
+func compareBools(a, b bool) int {
 	switch {
 	case a == b:
 		return 0
@@ -54,7 +54,7 @@ func order(a, b bool) int {
 	}
 }
 
-func (m *machine) add(e *entry) {
+func (m *hostSummary) addPair(e *entry) {
 	m.entries = append(m.entries, e)
 	m.Add(e.Pair)
 	if e.Down() {
@@ -80,7 +80,7 @@ func (m *machine) add(e *entry) {
 }
 
 // Report formats the age of the host's latest report.
-func (m *machine) Report() table.Cell {
+func (m *hostSummary) Report() table.Cell {
 	if silent := m.Silence(); silent != "" {
 		return table.Cell{Text: silent, Style: table.Bad}
 	}
@@ -88,81 +88,81 @@ func (m *machine) Report() table.Cell {
 }
 
 // Pairs returns the number of the host's pairs.
-func (m *machine) Pairs() int { return len(m.entries) }
+func (m *hostSummary) Pairs() int { return len(m.entries) }
 
 // Fence lists the host's fencing levels.
-func (m *machine) Fence() string { return strings.Join(m.Fences, ", ") }
+func (m *hostSummary) Fence() string { return strings.Join(m.Fences, ", ") }
 
 // Where lists the host's location labels.
-func (m *machine) Where() string { return strings.Join(m.Place, ", ") }
+func (m *hostSummary) Where() string { return strings.Join(m.Place, ", ") }
 
 type hostsData struct {
 	Query      string
 	All, Found int
-	Hosts      []*machine
+	Hosts      []*hostSummary
 	Free       []string // in no pair
-	Window     window
+	Window     pagination
 }
 
-func (c *Console) hosts(r *http.Request) (page, error) {
-	all := machines(c.look(r.Context()).pairs)
+func (c *Console) hostsPage(r *http.Request) (page, error) {
+	all := summarizeHosts(c.awaitSnapshot(r.Context()).pairs)
 	d := hostsData{Query: r.URL.Query().Get("q"), All: len(all)}
 	words := strings.Fields(strings.ToLower(d.Query))
-	all = slices.DeleteFunc(all, func(m *machine) bool {
+	all = slices.DeleteFunc(all, func(m *hostSummary) bool {
 		text := strings.ToLower(m.Name + " " + strings.Join(m.Place, " ") + " " + m.Fence() + " " + m.Agent)
 		return slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(text, w) })
 	})
 	d.Found = len(all)
-	d.Hosts, d.Window = cut(r.URL, all)
-	ctx, cancel := context.WithTimeout(r.Context(), answer)
+	d.Hosts, d.Window = paginate(r.URL, all)
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	// Users limited by labels are denied this call.
-	if a, err := c.admin().ListCampaigns(ctx, &witnessv1.ListCampaignsRequest{}); err == nil {
+	if a, err := c.adminClient().ListCampaigns(ctx, &witnessv1.ListCampaignsRequest{}); err == nil {
 		d.Free = a.GetFree()
 	}
 	return page{Template: "hosts", Title: "Hosts", Data: d}, nil
 }
 
 type hostData struct {
-	*machine
-	Messages []said
+	*hostSummary
+	Messages []hostMessage
 	Rows     []row
-	Window   window
+	Window   pagination
 }
 
-// said is an error, warning or note that a host reports for one or more pairs.
-type said struct {
+// hostMessage is an error, warning or note that a host reports for one or more pairs.
+type hostMessage struct {
 	Pairs []string
 	Text  string
 	Class string
 }
 
-func (c *Console) host(r *http.Request) (page, error) {
+func (c *Console) hostPage(r *http.Request) (page, error) {
 	name := r.PathValue("host")
-	all := machines(c.look(r.Context()).pairs)
-	i := slices.IndexFunc(all, func(m *machine) bool { return m.Name == name })
+	all := summarizeHosts(c.awaitSnapshot(r.Context()).pairs)
+	i := slices.IndexFunc(all, func(m *hostSummary) bool { return m.Name == name })
 	if i < 0 {
-		return page{}, &missing{"none of the pairs visible to you is on " + name}
+		return page{}, &notFoundError{"none of the pairs visible to you is on " + name}
 	}
-	d := hostData{machine: all[i], Messages: all[i].says()}
+	d := hostData{hostSummary: all[i], Messages: all[i].groupMessages()}
 	entries := slices.Clone(all[i].entries)
 	slices.SortStableFunc(entries, func(a, b *entry) int { return cmp.Compare(a.rank, b.rank) })
-	entries, d.Window = cut(r.URL, entries)
-	d.Rows = c.rows(entries)
+	entries, d.Window = paginate(r.URL, entries)
+	d.Rows = c.pairRows(entries)
 	return page{Template: "host", Title: name, Data: d}, nil
 }
 
-// says merges the identical messages of a host's pairs.
-func (m *machine) says() []said {
-	var list []said
+// groupMessages merges the identical messages of a host's pairs.
+func (m *hostSummary) groupMessages() []hostMessage {
+	var list []hostMessage
 	add := func(pair, text string, style table.Style) {
 		if text == "" {
 			return
 		}
 		text = table.Clean(text)
-		i := slices.IndexFunc(list, func(s said) bool { return s.Text == text })
+		i := slices.IndexFunc(list, func(s hostMessage) bool { return s.Text == text })
 		if i < 0 {
-			i, list = len(list), append(list, said{Text: text, Class: look(style)})
+			i, list = len(list), append(list, hostMessage{Text: text, Class: cssClass(style)})
 		}
 		list[i].Pairs = append(list[i].Pairs, pair)
 	}

@@ -21,30 +21,30 @@ func incidentPath(procedure, pair string) string {
 	return "/incidents/" + url.PathEscape(procedure) + "?" + url.Values{"pair": {pair}}.Encode()
 }
 
-// account holds the events and figures of one failover.
-type account struct {
+// incidentRecord holds the events and figures of one failover.
+type incidentRecord struct {
 	pair   *entry
 	cost   *witnessv1.Cost // nil if a later change of primary has replaced it
 	events []*witnessv1.Event
 	before []*witnessv1.Event // the pair's events in the preceding leadUpInterval
 }
 
-// leadUp is how far before a failover events are considered relevant.
-const leadUp = 10 * time.Minute
+// leadUpInterval is how far before a failover events are considered relevant.
+const leadUpInterval = 10 * time.Minute
 
-func (c *Console) account(r *http.Request) (*account, error) {
+func (c *Console) loadIncident(r *http.Request) (*incidentRecord, error) {
 	id, name := r.PathValue("procedure"), r.URL.Query().Get("pair")
-	e := c.look(r.Context()).find(name)
+	e := c.awaitSnapshot(r.Context()).findPair(name)
 	if e == nil {
-		return nil, &missing{"there is no pair " + name + " visible to you; it may have been removed"}
+		return nil, &notFoundError{"there is no pair " + name + " visible to you; it may have been removed"}
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), answer)
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
-	events, err := c.events(ctx, e.GetId())
+	events, err := c.fetchEvents(ctx, e.GetId())
 	if err != nil {
 		return nil, err
 	}
-	a := &account{pair: e}
+	a := &incidentRecord{pair: e}
 	if e.GetCost().GetProcedure() == id {
 		a.cost = e.GetCost()
 	}
@@ -54,13 +54,13 @@ func (c *Console) account(r *http.Request) (*account, error) {
 		}
 	}
 	if len(a.events) == 0 {
-		return nil, &missing{"the witness no longer has the events of procedure " + id + ": it keeps only the most " +
+		return nil, &notFoundError{"the witness no longer has the events of procedure " + id + ": it keeps only the most " +
 			"recent events of each pair"}
 	}
 	first := a.events[0]
 	for _, one := range events {
 		ago := first.GetAt().AsTime().Sub(one.GetAt().AsTime())
-		if one.GetSequence() < first.GetSequence() && ago < leadUp && one.GetProcedure() != id {
+		if one.GetSequence() < first.GetSequence() && ago < leadUpInterval && one.GetProcedure() != id {
 			a.before = append(a.before, one)
 		}
 	}
@@ -80,25 +80,25 @@ type incidentData struct {
 	Steps    []event
 }
 
-// incident shows a failover's cause, the rule that allowed it, and its downtime and data loss.
-func (c *Console) incident(r *http.Request) (page, error) {
-	a, err := c.account(r)
+// incidentPage shows a failover's cause, the rule that allowed it, and its downtime and data loss.
+func (c *Console) incidentPage(r *http.Request) (page, error) {
+	a, err := c.loadIncident(r)
 	if err != nil {
 		return page{}, err
 	}
-	d := incidentData{Pair: a.pair.GetName(), Before: c.told(a.before), Steps: c.told(a.events),
+	d := incidentData{Pair: a.pair.GetName(), Before: c.eventRows(a.before), Steps: c.eventRows(a.events),
 		JSON: "/incidents/" + url.PathEscape(r.PathValue("procedure")) + "/json?" + r.URL.RawQuery}
 	slices.Reverse(d.Before)
 	slices.Reverse(d.Steps)
-	decision := a.decision()
-	d.Decision, d.Rule = c.told([]*witnessv1.Event{decision})[0], rule(a, decision)
-	d.At, d.What = c.moment(decision.GetAt().AsTime()), decision.GetHost()+" became primary of "+d.Pair
-	d.By, d.Cost = seenBy(decision), a.toll()
+	decision := a.decisionEvent()
+	d.Decision, d.Rule = c.eventRows([]*witnessv1.Event{decision})[0], promotionRule(a, decision)
+	d.At, d.What = c.formatTime(decision.GetAt().AsTime()), decision.GetHost()+" became primary of "+d.Pair
+	d.By, d.Cost = detectedBy(decision), a.impactText()
 	return page{Template: "incident", Title: "Incident of " + d.Pair, Data: d}, nil
 }
 
-// decision returns the promotion, or else the first event.
-func (a *account) decision() *witnessv1.Event {
+// decisionEvent returns the promotion, or else the first event.
+func (a *incidentRecord) decisionEvent() *witnessv1.Event {
 	for _, e := range a.events {
 		if e.GetKind() == "PROMOTED" {
 			return e
@@ -107,41 +107,41 @@ func (a *account) decision() *witnessv1.Event {
 	return a.events[0]
 }
 
-// toll describes downtime and data loss, from the pair's record or else from the last event that states them.
-func (a *account) toll() string {
+// impactText describes downtime and data loss, from the pair's record or else from the last event that states them.
+func (a *incidentRecord) impactText() string {
 	if a.cost != nil {
-		return view.Toll(a.pair.Pair)
+		return view.Impact(a.pair.Pair)
 	}
 	for _, e := range slices.Backward(a.events) {
-		if _, said, found := strings.Cut(e.GetCause(), "clients were "); found {
-			return table.Clean("clients were " + said)
+		if _, impact, found := strings.Cut(e.GetCause(), "clients were "); found {
+			return table.Clean("clients were " + impact)
 		}
 	}
 	return "unknown"
 }
 
-// released reports whether the old primary released its epoch, so that the witness did not wait for its leases.
-func released(decision *witnessv1.Event) bool {
+// steppedDown reports whether the old primary released its epoch, so that the witness did not wait for its leases.
+func steppedDown(decision *witnessv1.Event) bool {
 	return strings.Contains(decision.GetCause(), "released epoch")
 }
 
-// seenBy names the source of the evidence for the promotion.
-func seenBy(decision *witnessv1.Event) string {
-	if released(decision) {
+// detectedBy names the source of the evidence for the promotion.
+func detectedBy(decision *witnessv1.Event) string {
+	if steppedDown(decision) {
 		return "the old primary's agent, which notified the witness"
 	}
 	return "the witness, and the agent of " + decision.GetHost() + ", whose lease to the old primary had expired"
 }
 
-// rule names the rule of docs/rules.md that allowed the promotion.
-func rule(a *account, decision *witnessv1.Event) string {
+// promotionRule names the rule of docs/rules.md that allowed the promotion.
+func promotionRule(a *incidentRecord, decision *witnessv1.Event) string {
 	force := func(e *witnessv1.Event) bool { return strings.HasPrefix(e.GetCause(), "forced ") }
 	switch {
 	case decision.GetKind() != "PROMOTED":
 		return "none: the mirror was not promoted"
 	case slices.ContainsFunc(a.events, force):
 		return "R14: an operator forced the failover, after the primary had been asked to step down"
-	case released(decision):
+	case steppedDown(decision):
 		return "R9 and R5: the old primary stepped down irrevocably, and the mirror could be promoted"
 	default:
 		return "R5: every lease of the old primary had expired, and the mirror confirmed that it had every acknowledged " +
@@ -151,9 +151,9 @@ func rule(a *account, decision *witnessv1.Event) string {
 
 // incidentJSON serves an incident's API messages as JSON.
 func (c *Console) incidentJSON(w http.ResponseWriter, r *http.Request) {
-	a, err := c.account(r)
+	a, err := c.loadIncident(r)
 	if err != nil {
-		http.Error(w, why(err), http.StatusNotFound)
+		http.Error(w, errorText(err), http.StatusNotFound)
 		return
 	}
 	form := protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true}
@@ -168,8 +168,8 @@ func (c *Console) incidentJSON(w http.ResponseWriter, r *http.Request) {
 		return all
 	}
 	out["before"], out["events"] = list(a.before), list(a.events)
-	decision := a.decision()
-	out["rule"] = rule(a, decision)
+	decision := a.decisionEvent()
+	out["rule"] = promotionRule(a, decision)
 	if a.cost != nil {
 		if raw, err := form.Marshal(a.cost); err == nil {
 			out["cost"] = json.RawMessage(raw)

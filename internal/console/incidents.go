@@ -31,12 +31,12 @@ type history struct {
 	incidents []view.Incident
 	read      time.Time // local time; zero if never read
 	version   int64     // of the pairs when it was read, see incidentVersion
-	trouble   string    // error of the last read, if any
+	readError string    // error of the last read, if any
 }
 
 // incidentVersion returns a checksum that changes whenever an incident ends. Listing incidents scans the
 // witness's whole history, so the list is cached until then.
-func (p *picture) incidentVersion() (sum int64) {
+func (p *snapshot) incidentVersion() (sum int64) {
 	for _, e := range p.pairs {
 		sum += e.GetCost().GetAt().AsTime().UnixMilli() + e.GetLast().GetEnded().AsTime().UnixMilli()
 		sum += e.GetEpochChanged().AsTime().UnixMilli() // a break glass has neither a cost nor a procedure
@@ -48,29 +48,29 @@ func (p *picture) incidentVersion() (sum int64) {
 }
 
 // readIncidents refreshes the snapshot's history if necessary, and returns it.
-func (c *Console) readIncidents(ctx context.Context, p *picture) history {
+func (c *Console) readIncidents(ctx context.Context, p *snapshot) history {
 	h, version := p.history, p.incidentVersion()
 	if h.version == version && now().Sub(h.read) < incidentsInterval {
 		return h
 	}
-	ctx, cancel := context.WithTimeout(ctx, answer)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	// A follower may lag behind the leader's pairs, so a stale read is used only if there is no leader.
-	a, err := c.admin().ListEvents(ctx, &witnessv1.ListEventsRequest{
-		Lasting: true, Incidents: true, Limit: maxIncidents, Stale: !p.current(),
+	a, err := c.adminClient().ListEvents(ctx, &witnessv1.ListEventsRequest{
+		Lasting: true, Incidents: true, Limit: maxIncidents, Stale: !p.isCurrent(),
 	})
 	if err != nil {
-		h.trouble = why(err)
+		h.readError = errorText(err)
 	} else {
 		h = history{incidents: view.IncidentsOf(a.GetEvents()), read: now(), version: version}
 	}
-	c.publish(func(p *picture) { p.history = h })
+	c.updateSnapshot(func(p *snapshot) { p.history = h })
 	return h
 }
 
 // incidentRows lists the incidents after a moment, the newest first. A pair's last cost stands in for one that the
 // history does not have yet.
-func (c *Console) incidentRows(p *picture, h history, after time.Time) []incidentRow {
+func (c *Console) incidentRows(p *snapshot, h history, after time.Time) []incidentRow {
 	var rows []incidentRow
 	listed := map[string]bool{}
 	for _, i := range h.incidents {
@@ -87,7 +87,7 @@ func (c *Console) incidentRows(p *picture, h history, after time.Time) []inciden
 		}
 		rows = append(rows, incidentRow{
 			Pair: e.GetName(), Path: incidentPath(k.GetProcedure(), e.GetName()), at: k.GetAt().AsTime(),
-			What: view.Kind(k.GetKind()) + " to " + k.GetTo(), Cost: view.Toll(e.Pair),
+			What: view.Kind(k.GetKind()) + " to " + k.GetTo(), Cost: view.Impact(e.Pair),
 			Missed: k.GetOutage().AsDuration() > q.GetRto().AsDuration() || k.GetLoss().AsDuration() > q.GetRpo().AsDuration(),
 		})
 	}
@@ -95,7 +95,7 @@ func (c *Console) incidentRows(p *picture, h history, after time.Time) []inciden
 	slices.SortStableFunc(rows, func(a, b incidentRow) int { return b.at.Compare(a.at) })
 	rows = rows[:min(len(rows), maxIncidents)]
 	for i := range rows {
-		rows[i].At = c.moment(rows[i].at)
+		rows[i].At = c.formatTime(rows[i].at)
 	}
 	return rows
 }
@@ -114,23 +114,23 @@ func recordedIncident(i view.Incident) incidentRow {
 		r.What, r.Path = "drill: failover from "+i.Host, ""
 	}
 	if i.Measured && i.LossMs == 0 && !i.LossMore {
-		r.Cost = i.Outage() + " without a primary, nothing lost"
+		r.Cost = i.IncidentDowntime() + " without a primary, nothing lost"
 	}
 	return r
 }
 
 type incidentsData struct {
-	Down    few
+	Down    shortList
 	Rows    []incidentRow
 	Trouble string
 }
 
-// incidents lists the pairs that are down, and past failovers and outages.
-func (c *Console) incidents(r *http.Request) (page, error) {
-	p := c.look(r.Context())
+// incidentsPage lists the pairs that are down, and past failovers and outages.
+func (c *Console) incidentsPage(r *http.Request) (page, error) {
+	p := c.awaitSnapshot(r.Context())
 	h := c.readIncidents(r.Context(), p)
 	return page{Template: "incidents", Title: "Incidents", Data: incidentsData{
-		Down: c.few(p.which((*entry).Down), "/pairs?q=is%3Ddown"), Rows: c.incidentRows(p, h, time.Time{}),
-		Trouble: h.trouble,
+		Down: c.newShortList(p.filterPairs((*entry).Down), "/pairs?q=is%3Ddown"), Rows: c.incidentRows(p, h, time.Time{}),
+		Trouble: h.readError,
 	}}, nil
 }

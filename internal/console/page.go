@@ -26,7 +26,7 @@ type page struct {
 	Data     any
 
 	// Set by renderPage.
-	Screens []screen
+	Screens []navItem
 	Down    int
 	Healthy bool   // all pairs are known to be up
 	Old     string // the stale data warning; empty if the data is current
@@ -36,16 +36,16 @@ type page struct {
 	Token   string
 }
 
-// screen is an entry of the navigation bar.
-type screen struct {
+// navItem is an entry of the navigation bar.
+type navItem struct {
 	Name, Path string
 	Here       bool
 }
 
-// missing results in status 404.
-type missing struct{ text string }
+// notFoundError results in status 404.
+type notFoundError struct{ text string }
 
-func (m *missing) Error() string { return m.text }
+func (m *notFoundError) Error() string { return m.text }
 
 type pages map[string]*template.Template
 
@@ -61,32 +61,32 @@ func parsePages(class func(table.Style) string) pages {
 		if name == "layout" {
 			continue
 		}
-		all[name] = template.Must(template.New("layout.html").Funcs(functions(class)).
+		all[name] = template.Must(template.New("layout.html").Funcs(templateFuncs(class)).
 			ParseFS(files, "templates/layout.html", "templates/"+f.Name()))
 	}
 	return all
 }
 
-func functions(class func(table.Style) string) template.FuncMap {
+func templateFuncs(class func(table.Style) string) template.FuncMap {
 	return template.FuncMap{
 		"class":     class,
-		"count":     count,
+		"count":     formatCount,
 		"pairs":     func(n int) string { return plural(n, "pair", "pairs") },
 		"campaigns": func(n int) string { return plural(n, "campaign", "campaigns") },
 		"clean":     table.Clean,
 	}
 }
 
-// class is like cssClass, but shows nothing in green while the data is stale or the witness has no quorum.
-func (c *Console) class(s table.Style) string {
-	if s == table.Good && !c.recent().trusted() {
-		return look(table.Faint)
+// trustedClass is like cssClass, but shows nothing in green while the data is stale or the witness has no quorum.
+func (c *Console) trustedClass(s table.Style) string {
+	if s == table.Good && !c.cachedSnapshot().isTrusted() {
+		return cssClass(table.Faint)
 	}
-	return look(s)
+	return cssClass(s)
 }
 
-// look returns the class of a style; see static/console.css.
-func look(s table.Style) string {
+// cssClass returns the class of a style; see static/console.css.
+func cssClass(s table.Style) string {
 	switch s {
 	case table.Strong:
 		return "strong"
@@ -103,8 +103,8 @@ func look(s table.Style) string {
 	}
 }
 
-// count adds thousands separators.
-func count(n int) string {
+// formatCount adds thousands separators.
+func formatCount(n int) string {
 	text := fmt.Sprint(n)
 	for i := len(text) - 3; i > 0; i -= 3 {
 		text = text[:i] + "," + text[i:]
@@ -116,26 +116,26 @@ func plural(n int, one, many string) string {
 	if n == 1 {
 		return "1 " + one
 	}
-	return count(n) + " " + many
+	return formatCount(n) + " " + many
 }
 
-// serves returns a handler that renders a page or its error.
-func (c *Console) serves(compose func(*http.Request) (page, error)) http.HandlerFunc {
+// pageHandler returns a handler that renders a page or its error.
+func (c *Console) pageHandler(compose func(*http.Request) (page, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		p, err := compose(r)
 		if err != nil {
-			p = page{Template: "error", Title: "Page unavailable", Status: http.StatusBadGateway, Data: why(err)}
-			if _, ok := errors.AsType[*missing](err); ok {
+			p = page{Template: "error", Title: "Page unavailable", Status: http.StatusBadGateway, Data: errorText(err)}
+			if _, ok := errors.AsType[*notFoundError](err); ok {
 				p.Status = http.StatusNotFound
 			}
 		}
-		c.write(w, r, p)
+		c.renderPage(w, r, p)
 	}
 }
 
-func (c *Console) write(w http.ResponseWriter, r *http.Request, p page) {
-	now, _ := c.latest()
-	for _, s := range []screen{
+func (c *Console) renderPage(w http.ResponseWriter, r *http.Request, p page) {
+	now, _ := c.subscribe()
+	for _, s := range []navItem{
 		{Name: "Overview", Path: "/"}, {Name: "Pairs", Path: "/pairs"}, {Name: "Hosts", Path: "/hosts"},
 		{Name: "Campaigns", Path: "/campaigns"}, {Name: "Witness", Path: "/witness"},
 		{Name: "Incidents", Path: "/incidents"},
@@ -143,9 +143,9 @@ func (c *Console) write(w http.ResponseWriter, r *http.Request, p page) {
 		s.Here = s.Path == r.URL.Path || s.Path != "/" && strings.HasPrefix(r.URL.Path, s.Path+"/")
 		p.Screens = append(p.Screens, s)
 	}
-	p.Down = len(now.which((*entry).Down))
-	p.Healthy = p.Down == 0 && now.trusted()
-	p.Old, p.At = c.doubt(now), c.moment(now.asOf.GetAt().AsTime())
+	p.Down = len(now.filterPairs((*entry).Down))
+	p.Healthy = p.Down == 0 && now.isTrusted()
+	p.Old, p.At = c.staleWarning(now), c.formatTime(now.asOf.GetAt().AsTime())
 	if now.asOf == nil {
 		p.At = ""
 	}
@@ -163,17 +163,17 @@ func (c *Console) write(w http.ResponseWriter, r *http.Request, p page) {
 	_, _ = w.Write(b.Bytes()) // fails only if the client has disconnected
 }
 
-// doubt explains why a snapshot may be out of date, or returns "" if it is current.
-func (c *Console) doubt(p *picture) string {
+// staleWarning explains why a snapshot may be out of date, or returns "" if it is current.
+func (c *Console) staleWarning(p *snapshot) string {
 	switch {
-	case p.asOf == nil && p.trying == "":
+	case p.asOf == nil && p.streamError == "":
 		return "No response from the witness yet."
 	case p.asOf == nil:
-		return "No response from the witness: " + p.trying
-	case p.old():
-		text := "No update for " + view.Duration(now().Sub(p.came)) + ": the data is stale."
-		if p.trying != "" {
-			text += " " + p.trying
+		return "No response from the witness: " + p.streamError
+	case p.isOutdated():
+		text := "No update for " + view.Duration(now().Sub(p.received)) + ": the data is stale."
+		if p.streamError != "" {
+			text += " " + p.streamError
 		}
 		return text
 	case p.asOf.GetStale():
@@ -183,8 +183,8 @@ func (c *Console) doubt(p *picture) string {
 	}
 }
 
-// moment formats a time in the console's zone.
-func (c *Console) moment(t time.Time) string {
+// formatTime formats a time in the console's zone.
+func (c *Console) formatTime(t time.Time) string {
 	if t.IsZero() {
 		return ""
 	}

@@ -52,50 +52,50 @@ type epoch struct {
 	Incident string // path of the incident page, if any
 }
 
-func (c *Console) known(ctx context.Context, name string) (*entry, error) {
-	p := c.look(ctx)
-	e := p.find(name)
+func (c *Console) lookUpPair(ctx context.Context, name string) (*entry, error) {
+	p := c.awaitSnapshot(ctx)
+	e := p.findPair(name)
 	switch {
 	case e != nil:
 		return e, nil
 	case p.asOf == nil:
-		return nil, &missing{c.doubt(p)}
+		return nil, &notFoundError{c.staleWarning(p)}
 	default:
-		return nil, &missing{"there is no pair " + name + " visible to you; it may have been removed"}
+		return nil, &notFoundError{"there is no pair " + name + " visible to you; it may have been removed"}
 	}
 }
 
-// pair shows a pair's primary, its failover readiness, and what to fix.
-func (c *Console) pair(r *http.Request) (page, error) {
-	e, err := c.known(r.Context(), r.PathValue("pair"))
+// pairPage shows a pair's primary, its failover readiness, and what to fix.
+func (c *Console) pairPage(r *http.Request) (page, error) {
+	e, err := c.lookUpPair(r.Context(), r.PathValue("pair"))
 	if err != nil {
 		return page{}, err
 	}
-	d := pairData{row: c.rows([]*entry{e})[0]}
-	ctx, cancel := context.WithTimeout(r.Context(), answer)
+	d := pairData{row: c.pairRows([]*entry{e})[0]}
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	p := e.Pair
-	asked, err := c.admin().ExplainPair(ctx, &witnessv1.ExplainPairRequest{Pair: p.GetId()})
+	asked, err := c.adminClient().ExplainPair(ctx, &witnessv1.ExplainPairRequest{Pair: p.GetId()})
 	if err == nil {
 		p = asked.GetPair()
-		view.Date([]*witnessv1.Pair{p}, e.GetAsOf())
-		d.row = c.rows([]*entry{newEntry(p, e)})[0]
+		view.SetAsOf([]*witnessv1.Pair{p}, e.GetAsOf())
+		d.row = c.pairRows([]*entry{newEntry(p, e)})[0]
 	} else {
-		d.Trouble = why(err)
+		d.Trouble = errorText(err)
 	}
 	for _, q := range asked.GetVerdicts() {
 		one := questionOf(q)
 		d.Questions = append(d.Questions, one)
 		if q.GetAsked() == "FAILOVER" || q.GetAsked() == "FORM" || q.GetAsked() == "ADOPT" {
-			d.Blockers = append(d.Blockers, failing(q)...)
+			d.Blockers = append(d.Blockers, failedPreconditions(q)...)
 		}
 	}
 	d.Writer = view.Writer(p)
-	d.Failover, d.Why = failoverAnswer(p, c.recent())
-	d.Do = view.Mend(p)
+	d.Failover, d.Why = failoverAnswer(p, c.cachedSnapshot())
+	d.Do = view.FailoverRemedy(p)
 	d.Remarks, d.Fences, d.Record = view.Remarks(p), view.FenceWarnings(p), c.view.Record(p)
 	if lines := view.Hosts(p); len(p.GetHosts()) > 0 {
-		d.Titles, d.Hosts = lines[0].Cells, slices.DeleteFunc(lines[1:], unsaid)
+		d.Titles, d.Hosts = lines[0].Cells, slices.DeleteFunc(lines[1:], isEmptyRow)
 	}
 	if p.GetFailoverReady() && len(d.Remarks) > 0 && !d.Remarks[0].Critical() {
 		d.Note = "" // the list of warnings repeats it
@@ -105,21 +105,21 @@ func (c *Console) pair(r *http.Request) (page, error) {
 		d.Drill = table.Clean(c.view.Drill(p.GetDrill(), p.GetAsOf()))
 	}
 	d.Paused, d.Busy = p.GetPause() != nil, p.GetProcedure() != nil
-	events, err := c.events(ctx, p.GetId())
+	events, err := c.fetchEvents(ctx, p.GetId())
 	if err != nil && d.Trouble == "" {
-		d.Trouble = why(err)
+		d.Trouble = errorText(err)
 	}
-	d.Epochs, d.Events = c.epochs(p, events), c.told(events)
+	d.Epochs, d.Events = c.epochRows(p, events), c.eventRows(events)
 	return page{Template: "pair", Title: p.GetName(), Data: d}, nil
 }
 
-// unsaid reports whether no host has a value in a row.
-func unsaid(f view.Fact) bool {
+// isEmptyRow reports whether no host has a value in a row.
+func isEmptyRow(f view.Fact) bool {
 	return !slices.ContainsFunc(f.Cells, func(c table.Cell) bool { return c.Text != "-" })
 }
 
-// failing returns only the details: a precondition's name states the requirement, and would read as a fact.
-func failing(q *witnessv1.Verdict) (details []string) {
+// failedPreconditions returns only the details: a precondition's name states the requirement, and would read as a fact.
+func failedPreconditions(q *witnessv1.Verdict) (details []string) {
 	for _, c := range q.GetPreconditions() {
 		if !c.GetOk() && !c.GetPrimaryLoss() {
 			details = append(details, table.Clean(c.GetDetail()))
@@ -129,13 +129,13 @@ func failing(q *witnessv1.Verdict) (details []string) {
 }
 
 // failoverAnswer returns whether a pair would fail over now, and the reason unless that is a plain yes.
-func failoverAnswer(p *witnessv1.Pair, seen *picture) (answer table.Cell, why string) {
+func failoverAnswer(p *witnessv1.Pair, seen *snapshot) (answer table.Cell, why string) {
 	switch {
-	case !seen.current():
+	case !seen.isCurrent():
 		return table.Cell{Text: "unknown", Style: table.Bad}, "the data is stale"
 	case !p.GetFailoverReady():
 		return table.Cell{Text: "no", Style: table.Bad}, view.Blocked(p)
-	case !seen.quorum():
+	case !seen.hasQuorum():
 		return table.Cell{Text: "unknown", Style: table.Bad}, "the witness is not known to have a quorum"
 	case !view.Protected(p):
 		return table.Cell{Text: "yes, but", Style: table.Warn}, view.Unprotected(p)
@@ -145,20 +145,20 @@ func failoverAnswer(p *witnessv1.Pair, seen *picture) (answer table.Cell, why st
 	return table.Cell{Text: "yes", Style: table.Good}, ""
 }
 
-// events returns a pair's events, oldest first. It uses a stale read, which needs no leader.
-func (c *Console) events(ctx context.Context, pair string) ([]*witnessv1.Event, error) {
-	a, err := c.admin().ListEvents(ctx, &witnessv1.ListEventsRequest{Pair: pair, Limit: 1000, Stale: true})
+// fetchEvents returns a pair's events, oldest first. It uses a stale read, which needs no leader.
+func (c *Console) fetchEvents(ctx context.Context, pair string) ([]*witnessv1.Event, error) {
+	a, err := c.adminClient().ListEvents(ctx, &witnessv1.ListEventsRequest{Pair: pair, Limit: 1000, Stale: true})
 	return a.GetEvents(), err
 }
 
-// epochs returns the history of primaries, newest first.
-func (c *Console) epochs(p *witnessv1.Pair, events []*witnessv1.Event) []epoch {
+// epochRows returns the history of primaries, newest first.
+func (c *Console) epochRows(p *witnessv1.Pair, events []*witnessv1.Event) []epoch {
 	var list []epoch
 	var from []time.Time
 	for _, e := range events {
 		switch e.GetKind() {
 		case "FORMED", "PROMOTED", "REINSTATED", "ADOPTED", "MIRROR_REPLACED":
-			one := epoch{Number: e.GetEpoch(), Host: e.GetHost(), From: c.moment(e.GetAt().AsTime()), Cause: e.GetCause()}
+			one := epoch{Number: e.GetEpoch(), Host: e.GetHost(), From: c.formatTime(e.GetAt().AsTime()), Cause: e.GetCause()}
 			if e.GetKind() == "MIRROR_REPLACED" {
 				one.Host = p.GetPrimary()
 			}
@@ -172,7 +172,7 @@ func (c *Console) epochs(p *witnessv1.Pair, events []*witnessv1.Event) []epoch {
 		list[i].Lasted = view.Duration(from[i+1].Sub(from[i]))
 	}
 	if len(list) == 0 && p.GetEpoch() > 0 {
-		list = []epoch{{Number: p.GetEpoch(), Host: p.GetPrimary(), From: c.moment(p.GetEpochChanged().AsTime()),
+		list = []epoch{{Number: p.GetEpoch(), Host: p.GetPrimary(), From: c.formatTime(p.GetEpochChanged().AsTime()),
 			Cause: "the event is no longer in the history"}}
 	}
 	slices.Reverse(list)
@@ -185,14 +185,14 @@ type event struct {
 	Class                     string
 }
 
-// told formats events, newest first.
-func (c *Console) told(events []*witnessv1.Event) []event {
+// eventRows formats events, newest first.
+func (c *Console) eventRows(events []*witnessv1.Event) []event {
 	var list []event
 	for _, e := range new(view.Changes).Merge(events...) {
 		list = append(list, event{
-			At: c.moment(e.GetAt().AsTime()) + e.GetAt().AsTime().Format(".000"), Kind: e.GetKind(),
+			At: c.formatTime(e.GetAt().AsTime()) + e.GetAt().AsTime().Format(".000"), Kind: e.GetKind(),
 			Cause: table.Clean(view.Cause(e)), By: table.Clean(e.GetBy()),
-			Host: e.GetHost(), Class: look(view.EventStyle(e.GetKind())),
+			Host: e.GetHost(), Class: cssClass(view.EventStyle(e.GetKind())),
 		})
 	}
 	slices.Reverse(list)

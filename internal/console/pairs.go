@@ -17,7 +17,7 @@ type pairsData struct {
 	Found  int
 	Rows   []row
 	Groups []group
-	Window window
+	Window pagination
 }
 
 // group counts the pairs that share a value of the grouping key.
@@ -27,19 +27,19 @@ type group struct {
 	All, Down, Unprotected, Warned int
 }
 
-// pairs searches, groups and paginates on the server, so that a browser never holds more than one page.
-func (c *Console) pairs(r *http.Request) (page, error) {
-	p := c.look(r.Context())
+// pairsPage searches, groups and paginates on the server, so that a browser never holds more than one page.
+func (c *Console) pairsPage(r *http.Request) (page, error) {
+	p := c.awaitSnapshot(r.Context())
 	q := r.URL.Query()
-	d := pairsData{Query: q.Get("q"), By: q.Get("by"), All: len(p.pairs), Keys: keys(p.pairs)}
-	found := p.which(search(d.Query))
+	d := pairsData{Query: q.Get("q"), By: q.Get("by"), All: len(p.pairs), Keys: groupingKeys(p.pairs)}
+	found := p.filterPairs(searchFilter(d.Query))
 	d.Found = len(found)
 	if d.By != "" {
-		d.Groups = groups(found, d.By, d.Query)
-		d.Groups, d.Window = cut(r.URL, d.Groups)
+		d.Groups = groupPairs(found, d.By, d.Query)
+		d.Groups, d.Window = paginate(r.URL, d.Groups)
 	} else {
-		found, d.Window = cut(r.URL, found)
-		d.Rows = c.rows(found)
+		found, d.Window = paginate(r.URL, found)
+		d.Rows = c.pairRows(found)
 	}
 	return page{Template: "pairs", Title: "Pairs", Data: d}, nil
 }
@@ -48,15 +48,15 @@ func pairsPath(query string) string {
 	return "/pairs?" + url.Values{"q": {query}}.Encode()
 }
 
-// search returns a filter that requires every word of the query: KEY=VALUE exactly, others as substrings.
-func search(query string) func(*entry) bool {
+// searchFilter returns a filter that requires every word of the query: KEY=VALUE exactly, others as substrings.
+func searchFilter(query string) func(*entry) bool {
 	words := strings.Fields(strings.ToLower(query))
 	return func(e *entry) bool {
-		return !slices.ContainsFunc(words, func(word string) bool { return !e.fits(word) })
+		return !slices.ContainsFunc(words, func(word string) bool { return !e.matchesWord(word) })
 	}
 }
 
-func (e *entry) fits(word string) bool {
+func (e *entry) matchesWord(word string) bool {
 	switch word {
 	case "is=down":
 		return e.Down()
@@ -68,16 +68,16 @@ func (e *entry) fits(word string) bool {
 		return e.Warned()
 	}
 	if strings.Contains(word, "=") {
-		return slices.ContainsFunc(e.words, func(w string) bool { return strings.EqualFold(w, word) })
+		return slices.ContainsFunc(e.tags, func(w string) bool { return strings.EqualFold(w, word) })
 	}
 	return strings.Contains(e.text, word)
 }
 
-// keys returns the most common keys, sorted by name.
-func keys(pairs []*entry) []string {
+// groupingKeys returns the most common keys, sorted by name.
+func groupingKeys(pairs []*entry) []string {
 	count := map[string]int{}
 	for _, e := range pairs {
-		for _, w := range e.words {
+		for _, w := range e.tags {
 			key, _, _ := strings.Cut(w, "=")
 			count[key]++
 		}
@@ -91,11 +91,11 @@ func keys(pairs []*entry) []string {
 	return list
 }
 
-// groups groups pairs by the value of a key. Groups with the most problems come first.
-func groups(pairs []*entry, by, query string) []group {
+// groupPairs groups pairs by the value of a key. Groups with the most problems come first.
+func groupPairs(pairs []*entry, by, query string) []group {
 	all := map[string]*group{}
 	for _, e := range pairs {
-		for _, w := range e.words {
+		for _, w := range e.tags {
 			key, value, _ := strings.Cut(w, "=")
 			if key != by {
 				continue

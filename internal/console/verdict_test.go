@@ -15,10 +15,10 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// seesNoGreen looks for texts on a page, which must have nothing in green.
-func (b *browser) seesNoGreen(path string, texts ...string) {
+// expectNoGreen looks for texts on a page, which must have nothing in green.
+func (b *browser) expectNoGreen(path string, texts ...string) {
 	b.t.Helper()
-	if page := b.sees(path, texts...); strings.Contains(page, `good"`) || strings.Contains(page, "good.svg") {
+	if page := b.expectPage(path, texts...); strings.Contains(page, `good"`) || strings.Contains(page, "good.svg") {
 		b.t.Errorf("%s has something in green:\n%s", path, page)
 	}
 }
@@ -32,9 +32,9 @@ func TestNotGreenWithAPairDown(t *testing.T) {
 		"failing over": nodetest.Pair("till", failingOver, notServing),
 	} {
 		t.Run(name, func(t *testing.T) {
-			open(t, console.Options{}, []*witnessv1.Pair{p}, func(b *browser) {
-				b.seesNoGreen("/", "1 pair of 1 down", "no, 1 pair is down already")
-				b.seesNoGreen("/incidents", "Down now", ">till</a>")
+			withBrowser(t, console.Options{}, []*witnessv1.Pair{p}, func(b *browser) {
+				b.expectNoGreen("/", "1 pair of 1 down", "no, 1 pair is down already")
+				b.expectNoGreen("/incidents", "Down now", ">till</a>")
 			})
 		})
 	}
@@ -42,8 +42,8 @@ func TestNotGreenWithAPairDown(t *testing.T) {
 
 // TestWithoutALeader: the last node answers slowly for the whole witness, and at once for itself.
 func TestWithoutALeader(t *testing.T) {
-	open(t, console.Options{}, []*witnessv1.Pair{till()}, func(b *browser) {
-		b.sees("/", `<h1 class="headline good">Nothing is down`, `<span class="good">yes`)
+	withBrowser(t, console.Options{}, []*witnessv1.Pair{failedOverPair()}, func(b *browser) {
+		b.expectPage("/", `<h1 class="headline good">Nothing is down`, `<span class="good">yes`)
 		b.Do("GetStatus", func(c nodetest.Call, send func(proto.Message) error) error {
 			s := nodetest.Status()
 			s.Leader, s.Ready = "", false
@@ -59,42 +59,42 @@ func TestWithoutALeader(t *testing.T) {
 			return send(s)
 		})
 		time.Sleep(3500 * time.Millisecond)
-		b.seesNoGreen("/", "no, nothing can fail over while the witness has no leader")
-		b.seesNoGreen("/witness", "no leader is known", "w3:7401", "not asked")
+		b.expectNoGreen("/", "no, nothing can fail over while the witness has no leader")
+		b.expectNoGreen("/witness", "no leader is known", "w3:7401", "not asked")
 		time.Sleep(3 * time.Second)
-		b.seesNoGreen("/witness", "no leader is known", ">down<")
-		b.seesNoGreen("/pairs")
-		b.seesNoGreen("/pairs/till", "unknown")
+		b.expectNoGreen("/witness", "no leader is known", ">down<")
+		b.expectNoGreen("/pairs")
+		b.expectNoGreen("/pairs/till", "unknown")
 	})
 }
 
 func TestNotGreenWhenOld(t *testing.T) {
-	open(t, console.Options{}, []*witnessv1.Pair{till()}, func(b *browser) {
-		b.sees("/", "Nothing is down")
+	withBrowser(t, console.Options{}, []*witnessv1.Pair{failedOverPair()}, func(b *browser) {
+		b.expectPage("/", "Nothing is down")
 		b.Kill("w1:7401")
 		b.Kill("w2:7401")
 		time.Sleep(4 * time.Second)
-		b.seesNoGreen("/", "The state of the pairs is unknown", "unknown: what is shown is old",
+		b.expectNoGreen("/", "The state of the pairs is unknown", "unknown: what is shown is old",
 			"unknown: there is no news from the leader")
-		b.seesNoGreen("/pairs")
+		b.expectNoGreen("/pairs")
 	})
 }
 
 // TestIncidentsOutliveASwitchover: they come from the history, and not from the last cost.
 func TestIncidentsOutliveASwitchover(t *testing.T) {
-	events := append(nodetest.FailedOver(till()),
+	events := append(nodetest.FailedOver(failedOverPair()),
 		&witnessv1.Event{Kind: "OUTAGE", PairName: "till", Host: "db7", At: nodetest.Ago(time.Minute),
 			Cause: "its database was restarted", Request: `{"outage_ms":5500,"rto_ms":5000}`},
 		&witnessv1.Event{Kind: "DRILL_DONE", PairName: "till", Host: "db7", At: nodetest.Ago(time.Second),
 			Procedure: "drill-1", Request: `{"degree":"plug","outage_ms":3370,"rto_ms":5000}`},
 		&witnessv1.Event{Kind: "PROCEDURE_DONE", PairName: "till", Procedure: "back", At: nodetest.Ago(0),
 			Cause: "switchover to db8 done"})
-	p := till()
+	p := failedOverPair()
 	p.Cost.Kind, p.Cost.Procedure = witnessv1.ProcedureKind_PROCEDURE_KIND_SWITCHOVER, "back"
-	open(t, console.Options{}, nil, func(b *browser) {
+	withBrowser(t, console.Options{}, nil, func(b *browser) {
 		b.Set(p, events...)
 		for _, path := range []string{"/", "/incidents"} {
-			page := b.sees(path, "failover to db7", "outage of db7, no failover", "beyond the target", "3.37s without a primary")
+			page := b.expectPage(path, "failover to db7", "outage of db7, no failover", "beyond the target", "3.37s without a primary")
 			if strings.Contains(page, "switchover") {
 				t.Errorf("%s lists a switchover:\n%s", path, page)
 			}
@@ -106,21 +106,21 @@ func TestIncidentsOutliveASwitchover(t *testing.T) {
 func TestAdviceForAPausedPair(t *testing.T) {
 	p := nodetest.Pair("till", nodetest.Silent("db1", time.Minute), nodetest.Paused)
 	p.Hosts[1].Report.HearsPartner = false
-	open(t, console.Options{}, []*witnessv1.Pair{p}, func(b *browser) {
+	withBrowser(t, console.Options{}, []*witnessv1.Pair{p}, func(b *browser) {
 		b.Say("ExplainPair", &witnessv1.ExplainPairResponse{Pair: p, Verdicts: []*witnessv1.Verdict{{Asked: "FAILOVER",
 			Preconditions: []*witnessv1.Precondition{{Name: "mode is automatic", Detail: "the pair is paused"}}}}})
-		b.sees("/pairs/till", "bring db1 back", "--force --epoch 7 --accept-loss --host-off db1", "<li>the pair is paused</li>")
-		if page := b.do(http.MethodGet, "/pairs/till", nil).Body.String(); strings.Contains(page, "pair resume") {
+		b.expectPage("/pairs/till", "bring db1 back", "--force --epoch 7 --accept-loss --host-off db1", "<li>the pair is paused</li>")
+		if page := b.sendRequest(http.MethodGet, "/pairs/till", nil).Body.String(); strings.Contains(page, "pair resume") {
 			t.Errorf("the advice is to resume:\n%s", page)
 		}
 	})
 }
 
 func TestBreakGlassIsAnIncident(t *testing.T) {
-	open(t, console.Options{}, nil, func(b *browser) {
-		b.Set(till(), &witnessv1.Event{Kind: "BREAK_GLASS", PairName: "till", Host: "db7", At: nodetest.Ago(time.Minute),
+	withBrowser(t, console.Options{}, nil, func(b *browser) {
+		b.Set(failedOverPair(), &witnessv1.Event{Kind: "BREAK_GLASS", PairName: "till", Host: "db7", At: nodetest.Ago(time.Minute),
 			Cause: "break glass: db7 is primary"})
-		b.sees("/incidents", "break glass", "outage and loss unknown; db7 is primary")
+		b.expectPage("/incidents", "break glass", "outage and loss unknown; db7 is primary")
 	})
 }
 
@@ -140,11 +140,11 @@ func (b *browser) answerSlowly(delay time.Duration) {
 
 // TestPageAsTheConsoleGoesIdle: the request that the console cancels then is not taken for a witness without a status.
 func TestPageAsTheConsoleGoesIdle(t *testing.T) {
-	open(t, console.Options{}, []*witnessv1.Pair{till()}, func(b *browser) {
+	withBrowser(t, console.Options{}, []*witnessv1.Pair{failedOverPair()}, func(b *browser) {
 		b.answerSlowly(700 * time.Millisecond) // the fifth request lasts from 10.8 s to 11.5 s
-		b.sees("/", "Nothing is down")
+		b.expectPage("/", "Nothing is down")
 		time.Sleep(10500 * time.Millisecond)
-		b.sees("/", "Nothing is down", "3 of 3 voting nodes answer")
+		b.expectPage("/", "Nothing is down", "3 of 3 voting nodes answer")
 	})
 }
 
@@ -173,10 +173,10 @@ func TestFirstPageAfterIdleTime(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			open(t, console.Options{}, []*witnessv1.Pair{till()}, func(b *browser) {
-				b.sees("/", "Nothing is down")
+			withBrowser(t, console.Options{}, []*witnessv1.Pair{failedOverPair()}, func(b *browser) {
+				b.expectPage("/", "Nothing is down")
 				meanwhile(b)
-				b.sees("/", "Nothing is down", "3 of 3 voting nodes answer")
+				b.expectPage("/", "Nothing is down", "3 of 3 voting nodes answer")
 			})
 		})
 	}
@@ -184,8 +184,8 @@ func TestFirstPageAfterIdleTime(t *testing.T) {
 
 // TestStatusFromARemovedNode: the console leaves a node that has no leader while the pairs show that there is one.
 func TestStatusFromARemovedNode(t *testing.T) {
-	open(t, console.Options{}, []*witnessv1.Pair{till()}, func(b *browser) {
-		b.sees("/", "Nothing is down")
+	withBrowser(t, console.Options{}, []*witnessv1.Pair{failedOverPair()}, func(b *browser) {
+		b.expectPage("/", "Nothing is down")
 		time.Sleep(time.Second)
 		b.Do("GetStatus", func(c nodetest.Call, send func(proto.Message) error) error {
 			s := nodetest.Status()
@@ -202,6 +202,6 @@ func TestStatusFromARemovedNode(t *testing.T) {
 			return events(c, send)
 		})
 		time.Sleep(5 * time.Second)
-		b.sees("/", "Nothing is down", "3 of 3 voting nodes answer")
+		b.expectPage("/", "Nothing is down", "3 of 3 voting nodes answer")
 	})
 }

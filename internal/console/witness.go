@@ -20,35 +20,35 @@ type witnessData struct {
 	Log      string
 }
 
-// witness shows the nodes and their warnings.
-func (c *Console) witness(r *http.Request) (page, error) {
-	p := c.look(r.Context())
+// witnessPage shows the nodes and their warnings.
+func (c *Console) witnessPage(r *http.Request) (page, error) {
+	p := c.awaitSnapshot(r.Context())
 	s, alone := p.status, p.alone
 	if s == nil {
 		var err error
-		if s, err = c.status(r.Context(), true, answer); err != nil {
+		if s, err = c.fetchStatus(r.Context(), true, requestTimeout); err != nil {
 			return page{}, err
 		}
 		alone = true // a local view is available at once, even without a leader
 	}
 	return page{Template: "witness", Title: "Witness", Data: witnessData{
-		Quorum: witnessNow(p, s, alone), Version: view.Versions(s), Nodes: view.Nodes(s, alone).Clean(),
-		Messages: view.ToMend(s), Disks: view.Disks(s), Backup: c.backup(p.backup, s), Log: view.Log(s),
+		Quorum: quorumCell(p, s, alone), Version: view.Versions(s), Nodes: view.Nodes(s, alone).Clean(),
+		Messages: view.NodeWarnings(s), Disks: view.Disks(s), Backup: c.backupCell(p.backup, s), Log: view.Log(s),
 		Periodic: view.Backup(s),
 	}}, nil
 }
 
-// stale is the age at which the last backup is shown as a warning.
-const stale = 7 * 24 * time.Hour
+// maxBackupAge is the age at which the last backup is shown as a warning.
+const maxBackupAge = 7 * 24 * time.Hour
 
-// backup shows when the last backup was taken, and by whom.
-func (c *Console) backup(e *witnessv1.Event, s *witnessv1.GetStatusResponse) table.Cell {
+// backupCell shows when the last backup was taken, and by whom.
+func (c *Console) backupCell(e *witnessv1.Event, s *witnessv1.GetStatusResponse) table.Cell {
 	if e == nil {
 		return table.Cell{Text: "none in the history: see witnessctl snapshot", Style: table.Warn}
 	}
 	ago := max(0, s.GetAt().AsTime().Sub(e.GetAt().AsTime()))
-	cell := table.Cell{Text: c.moment(e.GetAt().AsTime()) + ", " + view.Duration(ago) + " ago, by " + e.GetBy()}
-	if ago > stale {
+	cell := table.Cell{Text: c.formatTime(e.GetAt().AsTime()) + ", " + view.Duration(ago) + " ago, by " + e.GetBy()}
+	if ago > maxBackupAge {
 		cell.Style = table.Warn
 	}
 	return cell

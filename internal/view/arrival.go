@@ -24,21 +24,21 @@ func Awaited(p *witnessv1.Pair) bool {
 func (v View) Arrivals(p *witnessv1.Pair) string {
 	t := table.Table{Columns: []table.Column{{}, {}, {}, {Min: 30, Wrap: true}}}
 	for _, h := range p.GetHosts() {
-		told := table.Cell{Text: "agent connected", Style: table.Good}
+		status := table.Cell{Text: "agent connected", Style: table.Good}
 		if c := h.GetReport().GetComplaint(); c != "" {
-			told = table.Cell{Text: c, Style: table.Bad}
+			status = table.Cell{Text: c, Style: table.Bad}
 		} else if !h.GetHeard() {
-			told = missing(p, h)
+			status = arrivalCell(p, h)
 		}
 		t.Rows = append(t.Rows, []table.Cell{
-			{Text: "  " + h.GetHost()}, recordedRole(p, h), {Text: "instance " + member(p, h.GetHost()).GetInstance()}, told,
+			{Text: "  " + h.GetHost()}, recordedRole(p, h), {Text: "instance " + findMember(p, h.GetHost()).GetInstance()}, status,
 		})
 	}
 	return t.Render(v.Screen)
 }
 
-// missing shows why a host has not reported for the pair. It is empty if the cause is unknown.
-func missing(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
+// arrivalCell shows why a host has not reported for the pair. It is empty if the cause is unknown.
+func arrivalCell(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	a := h.GetArrival()
 	if a.GetReason() == "" {
 		return table.Cell{Text: a.GetDetail()}

@@ -44,7 +44,7 @@ func Backup(s *witnessv1.GetStatusResponse) table.Cell {
 // backupLine is Backup for a terminal.
 func (v View) backupLine(s *witnessv1.GetStatusResponse) string {
 	if c := Backup(s); c.Text != "" {
-		return v.sentences([]table.Cell{c})
+		return v.renderLines([]table.Cell{c})
 	}
 	return ""
 }

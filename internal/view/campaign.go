@@ -10,8 +10,8 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// drained lists a pair's drained hosts with the reasons.
-func drained(p *witnessv1.Pair) string {
+// drainNote lists a pair's drained hosts with the reasons.
+func drainNote(p *witnessv1.Pair) string {
 	var hosts []string
 	for _, d := range p.GetDrained() {
 		text := d.GetHost() + " is drained" + drainedBy(d)
@@ -45,17 +45,17 @@ func (v View) Plan(c *witnessv1.Campaign) string {
 	if len(c.GetSteps()) == 0 {
 		head = c.GetTitle() + ": no primary has to move"
 	}
-	return v.paragraph(head, "", table.Plain) + v.listed(Steps(c))
+	return v.renderParagraph(head, "", table.Plain) + v.renderUnlessEmpty(Steps(c))
 }
 
 // Campaign shows a campaign's progress and steps.
 func (v View) Campaign(c *witnessv1.Campaign) string {
-	return v.paragraph(c.GetTitle()+" ("+c.GetId()+"), "+v.Begun(c)+": "+Progress(c), "", table.Plain) + v.listed(Steps(c))
+	return v.renderParagraph(c.GetTitle()+" ("+c.GetId()+"), "+v.Begun(c)+": "+Progress(c), "", table.Plain) + v.renderUnlessEmpty(Steps(c))
 }
 
 // Begun describes when a campaign started, who requested it, and why.
 func (v View) Begun(c *witnessv1.Campaign) string {
-	return "started " + v.time(c.GetStarted()) + asked(c.GetBy(), c.GetReason())
+	return "started " + v.formatTime(c.GetStarted()) + requestedBy(c.GetBy(), c.GetReason())
 }
 
 // Campaigns lists campaigns, one per row.
@@ -68,7 +68,7 @@ func (v View) Campaigns(m *witnessv1.ListCampaignsResponse) string {
 		{Title: "STATUS", Min: 30, Wrap: true},
 	}}
 	for _, c := range m.GetCampaigns() {
-		t.Rows = append(t.Rows, []table.Cell{{Text: c.GetId()}, {Text: c.GetTitle()}, {Text: v.time(c.GetStarted())},
+		t.Rows = append(t.Rows, []table.Cell{{Text: c.GetId()}, {Text: c.GetTitle()}, {Text: v.formatTime(c.GetStarted())},
 			{Text: c.GetBy()}, {Text: Progress(c), Style: CampaignStyle(c)}})
 	}
 	return t.Render(v.Screen)
@@ -110,7 +110,7 @@ func Progress(c *witnessv1.Campaign) string {
 // Steps returns the steps of a campaign, problems first.
 func Steps(c *witnessv1.Campaign) table.Table {
 	t := table.Table{Columns: []table.Column{
-		{Title: "PAIR", Min: 12, Good: whole}, {Title: "HOST", Min: 8, Good: whole}, {Title: "STEP"},
+		{Title: "PAIR", Min: 12, Good: maxNameWidth}, {Title: "HOST", Min: 8, Good: maxNameWidth}, {Title: "STEP"},
 		{Title: "WHY", Min: 30, Wrap: true},
 	}}
 	steps := slices.Clone(c.GetSteps())
@@ -130,7 +130,7 @@ func Steps(c *witnessv1.Campaign) table.Table {
 	return t
 }
 
-func (v View) listed(t table.Table) string {
+func (v View) renderUnlessEmpty(t table.Table) string {
 	if len(t.Rows) == 0 {
 		return ""
 	}
@@ -141,7 +141,7 @@ func (v View) listed(t table.Table) string {
 func (v View) Trouble(c *witnessv1.Campaign) string {
 	t := Steps(c)
 	t.Rows = slices.DeleteFunc(t.Rows, func(row []table.Cell) bool { return row[2].Style != table.Bad })
-	return v.listed(t)
+	return v.renderUnlessEmpty(t)
 }
 
 func stepWord(c *witnessv1.Campaign, s *witnessv1.CampaignStep) string {
@@ -157,7 +157,7 @@ func stepWord(c *witnessv1.Campaign, s *witnessv1.CampaignStep) string {
 	if s.GetState() == witnessv1.CampaignState_CAMPAIGN_STATE_BEGUN {
 		return "running"
 	}
-	return word(s.GetState().String(), "CAMPAIGN_STATE_")
+	return enumWord(s.GetState().String(), "CAMPAIGN_STATE_")
 }
 
 // CampaignStep describes a step's new state, or returns "" if it is not worth a line.

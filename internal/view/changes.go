@@ -9,7 +9,7 @@ import (
 // Changes shows each change once. The history has two events for most: what happened, and then the audit record of the
 // call (CHANGE). The zero value is ready for use.
 type Changes struct {
-	asked map[change]*witnessv1.Event // requested changes whose audit record is still to come
+	pending map[change]*witnessv1.Event // requested changes whose audit record is still to come
 }
 
 // change identifies what a call has led to: a revision of a pair, or else an event by its sequence.
@@ -24,20 +24,20 @@ const maxAwaitedChanges = 10_000
 // Merge takes the next events of a history, and returns them without the audit records of changes that have an event
 // of their own, now or in an earlier call. That event gets the record's network address, unless it was returned before.
 func (c *Changes) Merge(events ...*witnessv1.Event) []*witnessv1.Event {
-	if c.asked == nil || len(c.asked) > maxAwaitedChanges {
-		c.asked = map[change]*witnessv1.Event{}
+	if c.pending == nil || len(c.pending) > maxAwaitedChanges {
+		c.pending = map[change]*witnessv1.Event{}
 	}
 	var shown []*witnessv1.Event
 	for _, e := range events {
 		if e.GetKind() == "CHANGE" {
-			if first := c.asked[causedBy(e)]; first != nil && (e.GetOutcome() == "OK" || e.GetOutcome() == "STARTED") {
+			if first := c.pending[causedBy(e)]; first != nil && (e.GetOutcome() == "OK" || e.GetOutcome() == "STARTED") {
 				first.From = e.GetFrom()
-				delete(c.asked, causedBy(e))
+				delete(c.pending, causedBy(e))
 				continue
 			}
-		} else if key, ok := changeOf(e); ok && c.asked[key] == nil {
+		} else if key, ok := changeOf(e); ok && c.pending[key] == nil {
 			e = proto.CloneOf(e)
-			c.asked[key] = e
+			c.pending[key] = e
 		}
 		shown = append(shown, e)
 	}

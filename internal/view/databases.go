@@ -16,7 +16,7 @@ type Choice struct {
 	Exclude []string // not these
 }
 
-func (c Choice) takes(d Database) bool {
+func (c Choice) includesDatabase(d Database) bool {
 	return !slices.Contains(c.Exclude, d.Name) &&
 		(len(c.Sets) == 0 || slices.ContainsFunc(d.Sets, func(s string) bool { return slices.Contains(c.Sets, s) }))
 }
@@ -39,7 +39,7 @@ const inaccessible = "DatabaseInaccessibleOrMirroringNotEnabled"
 func DatabasesOf(p *witnessv1.Pair, c Choice) []Database {
 	var list []Database
 	add := func(name string, take func(*Database, *witnessv1.DatabaseState)) {
-		h := host(p, name)
+		h := findHost(p, name)
 		for _, d := range h.GetReport().GetEngine().GetDatabases() {
 			i := slices.IndexFunc(list, func(l Database) bool { return l.Name == d.GetName() })
 			if i < 0 {
@@ -71,7 +71,7 @@ func DatabasesOf(p *witnessv1.Pair, c Choice) []Database {
 			*text = cmp.Or(*text, inaccessible)
 		}
 	}
-	return slices.DeleteFunc(list, func(d Database) bool { return !c.takes(d) })
+	return slices.DeleteFunc(list, func(d Database) bool { return !c.includesDatabase(d) })
 }
 
 // Databases shows one row per database, or returns "" if the engine reports none.
@@ -89,7 +89,7 @@ func (v View) Databases(p *witnessv1.Pair, c Choice) string {
 		title = append(title, table.Cell{Text: text, Style: table.Strong})
 	}
 	t.Rows = append(t.Rows, title)
-	stale := !host(p, p.GetPrimary()).GetFresh() || !host(p, p.GetMirror()).GetFresh()
+	stale := !findHost(p, p.GetPrimary()).GetFresh() || !findHost(p, p.GetMirror()).GetFresh()
 	for _, d := range list {
 		row := []table.Cell{{Text: d.Name}, {Text: strings.Join(d.Sets, ",")}}
 		for _, text := range []string{
@@ -116,7 +116,7 @@ func (v View) DatabasesOnly(p *witnessv1.Pair) string {
 	if text == "" {
 		text = "no host of " + table.Clean(p.GetName()) + " reports individual databases, or none matches the selection\n"
 	}
-	return v.header(p.GetAsOf()) + "\n\n" + text
+	return v.renderHeader(p.GetAsOf()) + "\n\n" + text
 }
 
 // Moves describes what a switchover would move, and in which order.

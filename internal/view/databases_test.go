@@ -12,8 +12,8 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// pool is a pair with the databases of a Lync pool, one of them gone astray.
-func pool(changes ...func(*witnessv1.Pair)) *witnessv1.Pair {
+// lyncPool is a pair with the databases of a Lync pool, one of them gone astray.
+func lyncPool(changes ...func(*witnessv1.Pair)) *witnessv1.Pair {
 	databases := func(role, status string) []*witnessv1.DatabaseState {
 		var list []*witnessv1.DatabaseState
 		for _, d := range []struct{ name, set string }{{"rtcab", "User"}, {"rtcxds", "User"}, {"xds", "CMS"}} {
@@ -36,9 +36,9 @@ func pool(changes ...func(*witnessv1.Pair)) *witnessv1.Pair {
 }
 
 func TestDatabases(t *testing.T) {
-	nodetest.Golden(t, "databases", plain(140).Show(pool()))
-	nodetest.Golden(t, "databases-silent", plain(140).Databases(pool(nodetest.Silent("db2", time.Minute)), view.Choice{}))
-	nodetest.Golden(t, "databases-only", plain(140).DatabasesOnly(pool()))
+	nodetest.Golden(t, "databases", plain(140).Show(lyncPool()))
+	nodetest.Golden(t, "databases-silent", plain(140).Databases(lyncPool(nodetest.Silent("db2", time.Minute)), view.Choice{}))
+	nodetest.Golden(t, "databases-only", plain(140).DatabasesOnly(lyncPool()))
 }
 
 func TestChoiceOfDatabases(t *testing.T) {
@@ -52,7 +52,7 @@ func TestChoiceOfDatabases(t *testing.T) {
 		{view.Choice{Sets: []string{"Archiving"}}, ""},
 	} {
 		var names []string
-		for _, d := range view.DatabasesOf(pool(), test.choice) {
+		for _, d := range view.DatabasesOf(lyncPool(), test.choice) {
 			names = append(names, d.Name)
 		}
 		if got := strings.Join(names, " "); got != test.want {
@@ -63,7 +63,7 @@ func TestChoiceOfDatabases(t *testing.T) {
 
 // TestDatabasesFit: both hosts' columns and the detail fit a page.
 func TestDatabasesFit(t *testing.T) {
-	for line := range strings.Lines(plain(100).Databases(pool(), view.Choice{})) {
+	for line := range strings.Lines(plain(100).Databases(lyncPool(), view.Choice{})) {
 		if len(line) > 101 {
 			t.Errorf("%d characters: %s", len(line)-1, line)
 		}
@@ -72,7 +72,7 @@ func TestDatabasesFit(t *testing.T) {
 
 // TestDatabaseOnOneHost checks that an inaccessible database is shown as by Get-CsDatabaseMirrorState.
 func TestDatabaseOnOneHost(t *testing.T) {
-	p := pool(func(p *witnessv1.Pair) { p.GetHosts()[1].GetReport().GetEngine().Databases = nil })
+	p := lyncPool(func(p *witnessv1.Pair) { p.GetHosts()[1].GetReport().GetEngine().Databases = nil })
 	d := view.DatabasesOf(p, view.Choice{})[0]
 	if d.StateOnPrimary != "Principal" || d.StateOnMirror != "DatabaseInaccessibleOrMirroringNotEnabled" {
 		t.Errorf("got %+v", d)
@@ -103,7 +103,7 @@ func TestWatched(t *testing.T) {
 
 func TestMoves(t *testing.T) {
 	want := "would make db2 primary instead of db1, as one, in this order: rtcab, rtcxds, xds; nothing was changed"
-	if got := strings.TrimSpace(plain(200).Moves(pool())); got != want {
+	if got := strings.TrimSpace(plain(200).Moves(lyncPool())); got != want {
 		t.Errorf("got %q", got)
 	}
 }

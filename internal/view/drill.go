@@ -44,19 +44,19 @@ func RehearsalOf(d *witnessv1.ExplainDrillResponse) Rehearsal {
 func (v View) DrillPlan(d *witnessv1.ExplainDrillResponse) string {
 	r := RehearsalOf(d)
 	var b strings.Builder
-	b.WriteString(v.header(d.GetPair().GetAsOf()) + "\n\n")
-	b.WriteString(v.paragraph("a drill of "+d.GetPair().GetName()+" "+r.How+" would do this:", "", table.Plain))
+	b.WriteString(v.renderHeader(d.GetPair().GetAsOf()) + "\n\n")
+	b.WriteString(v.renderParagraph("a drill of "+d.GetPair().GetName()+" "+r.How+" would do this:", "", table.Plain))
 	for i, step := range r.Steps {
-		b.WriteString(v.paragraph(fmt.Sprintf("%d. %s", i+1, step), "   ", table.Plain))
+		b.WriteString(v.renderParagraph(fmt.Sprintf("%d. %s", i+1, step), "   ", table.Plain))
 	}
-	b.WriteString(v.paragraph(r.Cost, "", table.Strong) + "\n" + v.question(d.GetVerdict()))
+	b.WriteString(v.renderParagraph(r.Cost, "", table.Strong) + "\n" + v.renderQuestion(d.GetVerdict()))
 	return b.String()
 }
 
 // Drills shows the commands that start a drill, after a dry run.
 func (v View) Drills(pair string) string {
-	return "\n" + v.paragraph("this was a dry run; to start a drill:", "", table.Plain) +
-		toCopy("witnessctl pair drill "+pair+" --switchover") + toCopy("witnessctl pair drill "+pair+" --pull-plug")
+	return "\n" + v.renderParagraph("this was a dry run; to start a drill:", "", table.Plain) +
+		commandLine("witnessctl pair drill "+pair+" --switchover") + commandLine("witnessctl pair drill "+pair+" --pull-plug")
 }
 
 // The events that end a drill.
@@ -85,6 +85,6 @@ func (v View) Drill(d *witnessv1.Drill, now *witnessv1.AsOf) string {
 	if d.GetTrouble() != "" {
 		waits += "; aborting: " + d.GetTrouble()
 	}
-	return fmt.Sprintf("%s (%s), started %s%s", waits, d.GetId(), v.since(d.GetStarted(), now),
-		asked(d.GetBy(), d.GetReason()))
+	return fmt.Sprintf("%s (%s), started %s%s", waits, d.GetId(), v.formatTimeAgo(d.GetStarted(), now),
+		requestedBy(d.GetBy(), d.GetReason()))
 }

@@ -13,20 +13,20 @@ import (
 
 // Events returns the header of an event list, with a note if the list is empty.
 func (v View) Events(a *witnessv1.ListEventsResponse) string {
-	text := v.header(a.GetAsOf()) + "\n"
+	text := v.renderHeader(a.GetAsOf()) + "\n"
 	if len(a.GetEvents()) == 0 {
 		text += "no events\n"
 	}
 	return text
 }
 
-// causeRoom is the width that a cause needs to fit next to the other columns.
-const causeRoom = 60
+// minCauseWidth is the width that a cause needs to fit next to the other columns.
+const minCauseWidth = 60
 
 // Event formats one event. Column widths are fixed, so that streamed events line up. On a narrow screen the cause
 // goes on the next line.
 func (v View) Event(e *witnessv1.Event) string {
-	cause := Cause(e) + about(e.GetRequest())
+	cause := Cause(e) + requestSubjects(e.GetRequest())
 	switch {
 	case e.GetBy() != "" && e.GetFrom() != "" && e.GetCall() == "": // see Changes
 		cause += " (requested by " + e.GetBy() + " from " + e.GetFrom() + ")"
@@ -37,10 +37,10 @@ func (v View) Event(e *witnessv1.Event) string {
 	if e.GetPairName() != "" {
 		name, epoch = e.GetPairName(), fmt.Sprint("epoch ", e.GetEpoch())
 	}
-	at := v.time(e.GetAt()) + "  "
+	at := v.formatTime(e.GetAt()) + "  "
 	facts := table.Clean(fmt.Sprintf("%s#%-6d %-16s %-11s %-22s ", at, e.GetSequence(), name, epoch, e.GetKind()))
 	indent := len(facts)
-	if v.Screen.Width > 0 && v.Screen.Width < indent+causeRoom {
+	if v.Screen.Width > 0 && v.Screen.Width < indent+minCauseWidth {
 		indent = len(at)
 		facts = strings.TrimRight(facts, " ") + "\n" + strings.Repeat(" ", indent)
 	}
@@ -60,9 +60,9 @@ func Cause(e *witnessv1.Event) string {
 	return e.GetCause()
 }
 
-// about extracts the host, node and certificate serial from an audited request. The request is untrusted and may
+// requestSubjects extracts the host, node and certificate serial from an audited request. The request is untrusted and may
 // be truncated, so only valid names are shown; -o json has the rest.
-func about(request string) string {
+func requestSubjects(request string) string {
 	d := json.NewDecoder(strings.NewReader(request))
 	if t, err := d.Token(); err != nil || t != json.Delim('{') {
 		return ""

@@ -12,16 +12,16 @@ func (v View) Explain(e *witnessv1.ExplainPairResponse) string {
 	p := e.GetPair()
 	s := StateOf(p)
 	var b strings.Builder
-	b.WriteString(v.header(p.GetAsOf()) + "\n\n")
-	b.WriteString(v.title(p, s) + "\n" + v.remarks(p, Remark.Critical))
+	b.WriteString(v.renderHeader(p.GetAsOf()) + "\n\n")
+	b.WriteString(v.renderTitle(p, s) + "\n" + v.renderWarnings(p, Remark.Critical))
 	if len(e.GetVerdicts()) > 0 {
-		b.WriteString(v.verdict(p) + "\n" + v.targets(p))
+		b.WriteString(v.renderVerdict(p) + "\n" + v.renderTargets(p))
 	}
 	if Awaited(p) {
 		b.WriteString("\n" + v.Arrivals(p))
 	}
 	for _, verdict := range e.GetVerdicts() {
-		b.WriteString("\n" + v.question(verdict))
+		b.WriteString("\n" + v.renderQuestion(verdict))
 	}
 	if len(e.GetVerdicts()) == 0 {
 		b.WriteString("\nthe witness makes no decisions for a pair that is " + s.Word + "\n")
@@ -29,7 +29,7 @@ func (v View) Explain(e *witnessv1.ExplainPairResponse) string {
 	return b.String()
 }
 
-func (v View) question(q *witnessv1.Verdict) string {
+func (v View) renderQuestion(q *witnessv1.Verdict) string {
 	answer := Answer(q)
 	t := table.Table{Columns: []table.Column{{}, {Min: 20, Good: 40, Wrap: true}, {Min: 30, Wrap: true}}}
 	for _, row := range Preconditions(q) {

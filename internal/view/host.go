@@ -33,13 +33,13 @@ func (h *Host) Add(p *witnessv1.Pair) {
 	} else {
 		h.Mirrors++
 	}
-	h.Place = member(p, h.Name).GetPlace()
+	h.Place = findMember(p, h.Name).GetPlace()
 	for _, d := range p.GetDrained() {
 		if d.GetHost() == h.Name {
 			h.Drained = "drained" + drainedBy(d)
 		}
 	}
-	state := host(p, h.Name)
+	state := findHost(p, h.Name)
 	h.duplicate = cmp.Or(h.duplicate, duplicateNote(state))
 	h.Silent = h.Silent || !state.GetFresh()
 	if age := state.GetAge().AsDuration(); state.GetHeard() && (!h.Heard || age < h.Age) {
@@ -52,30 +52,30 @@ func (h *Host) Silence() string {
 	if !h.Silent {
 		return ""
 	}
-	return unheardFor(h.Heard, h.Age)
+	return notReportedFor(h.Heard, h.Age)
 }
 
-// silence is like Silence for one pair, and includes the host's name.
-func silence(h *witnessv1.HostState, name string) string {
-	return name + " " + unheardFor(h.GetHeard(), h.GetAge().AsDuration())
+// overdueText is like Silence for one pair, and includes the host's name.
+func overdueText(h *witnessv1.HostState, name string) string {
+	return name + " " + notReportedFor(h.GetHeard(), h.GetAge().AsDuration())
 }
 
-func unheardFor(heard bool, age time.Duration) string {
+func notReportedFor(heard bool, age time.Duration) string {
 	if !heard {
 		return "has not reported to this leader"
 	}
 	return "has not reported for " + Duration(age)
 }
 
-// Silent lists the unreachable hosts, or returns "" if there are none.
-func Silent(hosts []*Host) string {
+// UnreachableHosts lists the unreachable hosts, or returns "" if there are none.
+func UnreachableHosts(hosts []*Host) string {
 	var names []string
 	for _, h := range hosts {
 		if h.Silent {
 			names = append(names, h.Name+" "+h.Silence())
 		}
 	}
-	return few(names, manyAlike)
+	return joinLimited(names, maxListed)
 }
 
 // HostsOf returns the hosts of pairs, and the drained or unpaired hosts in more, sorted by name.
@@ -124,7 +124,7 @@ func (v View) HostList(hosts []*Host) string {
 		return "no hosts: no agent is connected, and there are no pairs\n"
 	}
 	t := table.Table{Columns: []table.Column{
-		{Title: "HOST", Min: 8, Good: whole}, {Title: "PRIMARIES", Right: true}, {Title: "MIRRORS", Right: true},
+		{Title: "HOST", Min: 8, Good: maxNameWidth}, {Title: "PRIMARIES", Right: true}, {Title: "MIRRORS", Right: true},
 		{Title: "PLACE", Drop: 1}, {Title: "NOTE", Min: 16, Wrap: true},
 	}}
 	for _, h := range hosts {

@@ -93,7 +93,7 @@ func incidentKind(e *witnessv1.Event) string {
 	case "BREAK_GLASS":
 		return IncidentBreakGlass
 	case drillDone, drillFailed:
-		if d := drilled(e); d.Degree == "plug" && d.OutageMs > 0 {
+		if d := parseDrillResult(e); d.Degree == "plug" && d.OutageMs > 0 {
 			return IncidentDrill
 		}
 	case "PROCEDURE_DONE", "PROCEDURE_FAILED":
@@ -114,8 +114,8 @@ func exactDuration(ms int64) string {
 	return (time.Duration(ms) * time.Millisecond).Round(10 * time.Millisecond).String()
 }
 
-// Outage formats an incident's write downtime.
-func (i Incident) Outage() string {
+// IncidentDowntime formats an incident's write downtime.
+func (i Incident) IncidentDowntime() string {
 	switch {
 	case i.Kind == IncidentBreakGlass:
 		return "not known"

@@ -19,8 +19,8 @@ func (v View) List(pairs []*witnessv1.Pair, asOf *witnessv1.AsOf) string {
 	return v.ListOf(pairs, asOf, 0)
 }
 
-// Date copies a list response's AsOf to the pairs that have none.
-func Date(pairs []*witnessv1.Pair, asOf *witnessv1.AsOf) {
+// SetAsOf copies a list response's AsOf to the pairs that have none.
+func SetAsOf(pairs []*witnessv1.Pair, asOf *witnessv1.AsOf) {
 	for _, p := range pairs {
 		if p.GetAsOf() == nil {
 			p.AsOf = asOf
@@ -30,14 +30,14 @@ func Date(pairs []*witnessv1.Pair, asOf *witnessv1.AsOf) {
 
 // ListOf is List cut to a number of lines; 0 is no limit.
 func (v View) ListOf(pairs []*witnessv1.Pair, asOf *witnessv1.AsOf, height int) string {
-	Date(pairs, asOf)
-	shown := sorted(pairs)
-	head, tail := v.header(asOf)+"\n", table.Wrap(v.summary(pairs), v.Screen.Width, "")+"\n"
+	SetAsOf(pairs, asOf)
+	shown := sortByRank(pairs)
+	head, tail := v.renderHeader(asOf)+"\n", table.Wrap(v.countByState(pairs), v.Screen.Width, "")+"\n"
 	oneLine := height > 0
-	text := head + v.rows(shown, oneLine) + tail
+	text := head + v.renderRows(shown, oneLine) + tail
 	if over := strings.Count(text, "\n") - height; height > 0 && over > 0 && len(shown) > 1 {
 		fit := max(1, len(shown)-over-1)
-		text = head + v.rows(shown[:fit], oneLine) +
+		text = head + v.renderRows(shown[:fit], oneLine) +
 			v.Screen.Paint(fmt.Sprintf("and %d more", len(shown)-fit), table.Faint) + "\n" + tail
 	}
 	return text
@@ -46,25 +46,25 @@ func (v View) ListOf(pairs []*witnessv1.Pair, asOf *witnessv1.AsOf, height int) 
 // noteWidth truncates notes in a list; pair show prints them in full.
 const noteWidth = 200
 
-// rows renders the pair table. A note that does not fit goes below its row, unless oneLine is set.
-func (v View) rows(pairs []*witnessv1.Pair, oneLine bool) string {
+// renderRows renders the pair table. A note that does not fit goes below its row, unless oneLine is set.
+func (v View) renderRows(pairs []*witnessv1.Pair, oneLine bool) string {
 	if len(pairs) == 0 {
 		return ""
 	}
 	t := table.Table{Columns: []table.Column{
-		{}, {Title: "NAME", Min: 12, Good: whole}, {Title: "STATE"}, {Title: "PRIMARY", Min: 8, Good: whole},
-		{Title: "MIRROR", Min: 8, Good: whole}, {Title: "EPOCH", Right: true, Drop: 2}, {Title: "LEASE", Drop: 3},
+		{}, {Title: "NAME", Min: 12, Good: maxNameWidth}, {Title: "STATE"}, {Title: "PRIMARY", Min: 8, Good: maxNameWidth},
+		{Title: "MIRROR", Min: 8, Good: maxNameWidth}, {Title: "EPOCH", Right: true, Drop: 2}, {Title: "LEASE", Drop: 3},
 		{Title: "MODE", Drop: 4}, {Title: "LAG", Right: true}, {Title: "AGE", Right: true, Drop: 1},
 		{Title: "NOTE", Min: 16, Good: 30},
 	}}
-	for _, p := range sorted(pairs) {
+	for _, p := range sortByRank(pairs) {
 		s := StateOf(p)
 		s.Note = table.Cut(s.Note, noteWidth)
 		t.Rows = append(t.Rows, []table.Cell{
-			{Text: mark(p, s), Style: s.Style()}, {Text: p.GetName()}, {Text: s.Word, Style: s.Style()},
+			{Text: attentionMark(p, s), Style: s.Style()}, {Text: p.GetName()}, {Text: s.Word, Style: s.Style()},
 			v.hostCell(p, p.GetPrimary()), v.hostCell(p, p.GetMirror()),
 			{Text: strconv.FormatUint(p.GetEpoch(), 10)}, {Text: leaseRequirement(p.GetRight())},
-			{Text: Mode(p.GetMode())}, {Text: Lag(p)}, {Text: oldest(p)}, {Text: s.Note},
+			{Text: Mode(p.GetMode())}, {Text: Lag(p)}, {Text: oldestReportAge(p)}, {Text: s.Note},
 		})
 	}
 	if !oneLine {
@@ -73,11 +73,11 @@ func (v View) rows(pairs []*witnessv1.Pair, oneLine bool) string {
 	return t.Render(v.Screen)
 }
 
-// whole keeps names untruncated where possible, because they may differ only at the end.
-const whole = 63
+// maxNameWidth keeps names untruncated where possible, because they may differ only at the end.
+const maxNameWidth = 63
 
-// sorted returns a copy of pairs, worst first and then by name.
-func sorted(pairs []*witnessv1.Pair) []*witnessv1.Pair {
+// sortByRank returns a copy of pairs, worst first and then by name.
+func sortByRank(pairs []*witnessv1.Pair) []*witnessv1.Pair {
 	pairs = slices.Clone(pairs)
 	slices.SortStableFunc(pairs, func(a, b *witnessv1.Pair) int {
 		return cmp.Or(cmp.Compare(Rank(a), Rank(b)), cmp.Compare(a.GetName(), b.GetName()))
@@ -94,8 +94,8 @@ func Rank(p *witnessv1.Pair) int {
 	return n
 }
 
-// mark returns "!" for a problem and "?" for stale data.
-func mark(p *witnessv1.Pair, s State) string {
+// attentionMark returns "!" for a problem and "?" for stale data.
+func attentionMark(p *witnessv1.Pair, s State) string {
 	switch {
 	case p.GetAsOf().GetStale():
 		return "?"
@@ -108,14 +108,14 @@ func mark(p *witnessv1.Pair, s State) string {
 
 // hostCell names a host, with "!" if it is unreachable.
 func (v View) hostCell(p *witnessv1.Pair, name string) table.Cell {
-	if p.GetAsOf().GetStale() || host(p, name).GetFresh() {
+	if p.GetAsOf().GetStale() || findHost(p, name).GetFresh() {
 		return table.Cell{Text: name}
 	}
 	return table.Cell{Text: name, Mark: " !", Style: table.Bad}
 }
 
-// oldest formats the age of the older of the two hosts' reports.
-func oldest(p *witnessv1.Pair) string {
+// oldestReportAge formats the age of the older of the two hosts' reports.
+func oldestReportAge(p *witnessv1.Pair) string {
 	if len(p.GetHosts()) == 0 {
 		return "-"
 	}
@@ -129,8 +129,8 @@ func oldest(p *witnessv1.Pair) string {
 	return Duration(age)
 }
 
-// summary counts the pairs in each state, worst first.
-func (v View) summary(pairs []*witnessv1.Pair) string {
+// countByState counts the pairs in each state, worst first.
+func (v View) countByState(pairs []*witnessv1.Pair) string {
 	if len(pairs) == 0 {
 		return cmp.Or(v.NoPairs, "no pairs; create one with: witnessctl pair create")
 	}
@@ -152,10 +152,10 @@ func (v View) summary(pairs []*witnessv1.Pair) string {
 	for i, w := range words {
 		words[i] = fmt.Sprintf("%d %s", count[w], w)
 	}
-	return counted(len(pairs)) + ": " + strings.Join(words, ", ")
+	return countPairs(len(pairs)) + ": " + strings.Join(words, ", ")
 }
 
-func counted(pairs int) string {
+func countPairs(pairs int) string {
 	if pairs == 1 {
 		return "1 pair"
 	}
@@ -173,34 +173,34 @@ func Line(p *witnessv1.Pair) string {
 	return table.Clean(text)
 }
 
-// Aftermath is like Line, but does not present the transient state just after a change of primary as a problem.
+// LineAfterProcedure is like Line, but does not present the transient state just after a change of primary as a problem.
 // The new mirror reports errors until it has attached, and no action is needed.
-func Aftermath(p *witnessv1.Pair, o *witnessv1.Outcome) string {
+func LineAfterProcedure(p *witnessv1.Pair, o *witnessv1.Outcome) string {
 	switch {
-	case resuming(p, o):
+	case isResuming(p, o):
 		return table.Clean(fmt.Sprintf("%s: %s stays primary and is about to accept writes again, in epoch %d; see: "+
 			"witnessctl pair watch %s",
 			p.GetName(), p.GetPrimary(), p.GetEpoch(), p.GetName()))
-	case !attaching(p, o):
+	case !isAttaching(p, o):
 		return Line(p)
 	}
 	return table.Clean(fmt.Sprintf("%s: primary %s accepts writes, epoch %d; the new mirror %s is being attached, "+
 		"and the pair arms automatically in a few seconds", p.GetName(), p.GetPrimary(), p.GetEpoch(), p.GetMirror()))
 }
 
-// settling is how long a new mirror or pair may take before its state is shown as a problem.
-const settling = 10 * time.Second
+// settleTimeout is how long a new mirror or pair may take before its state is shown as a problem.
+const settleTimeout = 10 * time.Second
 
-// resuming reports whether a primary that stepped down for a failed procedure has just been re-promoted.
-func resuming(p *witnessv1.Pair, o *witnessv1.Outcome) bool {
-	primary := host(p, p.GetPrimary())
+// isResuming reports whether a primary that stepped down for a failed procedure has just been re-promoted.
+func isResuming(p *witnessv1.Pair, o *witnessv1.Outcome) bool {
+	primary := findHost(p, p.GetPrimary())
 	return !o.GetDone() && p.GetProcedure() == nil && p.GetEpoch() > o.GetProcedure().GetEpoch() &&
-		o.GetProcedure().GetTarget() != p.GetPrimary() && recent(p.GetEpochChanged(), p.GetAsOf()) &&
+		o.GetProcedure().GetTarget() != p.GetPrimary() && isRecent(p.GetEpochChanged(), p.GetAsOf()) &&
 		primary.GetFresh() && !primary.GetReport().GetServing() && primary.GetReport().GetComplaint() == ""
 }
 
-// attaching reports whether a pair is only waiting for its new mirror after a change of primary.
-func attaching(p *witnessv1.Pair, o *witnessv1.Outcome) bool {
+// isAttaching reports whether a pair is only waiting for its new mirror after a change of primary.
+func isAttaching(p *witnessv1.Pair, o *witnessv1.Outcome) bool {
 	switch o.GetProcedure().GetKind() {
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_SWITCHOVER, witnessv1.ProcedureKind_PROCEDURE_KIND_FAILOVER,
 		witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED:
@@ -208,30 +208,30 @@ func attaching(p *witnessv1.Pair, o *witnessv1.Outcome) bool {
 		return false
 	}
 	// A slow promotion ends long after the epoch has changed.
-	young := recent(p.GetEpochChanged(), p.GetAsOf()) || recent(o.GetEnded(), p.GetAsOf())
+	young := isRecent(p.GetEpochChanged(), p.GetAsOf()) || isRecent(o.GetEnded(), p.GetAsOf())
 	if !o.GetDone() || !young || o.GetProcedure().GetTarget() != p.GetPrimary() ||
 		p.GetStage() != witnessv1.Stage_STAGE_READY || p.GetMode() != witnessv1.Mode_MODE_AUTOMATIC ||
-		p.GetProcedure() != nil || p.GetFailoverReady() || !host(p, p.GetMirror()).GetFresh() {
+		p.GetProcedure() != nil || p.GetFailoverReady() || !findHost(p, p.GetMirror()).GetFresh() {
 		return false
 	}
-	_, bad := serving(p)
+	_, bad := outageState(p)
 	return !bad
 }
 
-// recent reports whether t is within settleTimeout of a response, by the responding node's clock.
-func recent(t *timestamppb.Timestamp, now *witnessv1.AsOf) bool {
-	return t != nil && now.GetAt() != nil && now.GetAt().AsTime().Sub(t.AsTime()) < settling
+// isRecent reports whether t is within settleTimeout of a response, by the responding node's clock.
+func isRecent(t *timestamppb.Timestamp, now *witnessv1.AsOf) bool {
+	return t != nil && now.GetAt() != nil && now.GetAt().AsTime().Sub(t.AsTime()) < settleTimeout
 }
 
-// Change returns a string that changes when a pair's line should be printed again. It covers rejoin steps but not
+// ChangeKey returns a string that changes when a pair's line should be printed again. It covers rejoin steps but not
 // the note, whose ages and lag change constantly.
-func Change(p *witnessv1.Pair) string {
+func ChangeKey(p *witnessv1.Pair) string {
 	return fmt.Sprint(StateOf(p).Word, p.GetPrimary(), p.GetMirror(), p.GetEpoch(), p.GetRight(), p.GetMode(),
-		p.GetProcedure().GetStep(), stride(host(p, p.GetMirror()).GetReport().GetEngine().GetStep()))
+		p.GetProcedure().GetStep(), progressKey(findHost(p, p.GetMirror()).GetReport().GetEngine().GetStep()))
 }
 
-// stride reduces a step such as "clone 45 % (1.2 of 2.6 GB, ...)" to its name and progress in tenths.
-func stride(step string) string {
+// progressKey reduces a step such as "clone 45 % (1.2 of 2.6 GB, ...)" to its name and progress in tenths.
+func progressKey(step string) string {
 	name, rest, _ := strings.Cut(step, " ")
 	percent, _, found := strings.Cut(rest, " %")
 	if n, err := strconv.Atoi(percent); err == nil && found {
@@ -241,4 +241,4 @@ func stride(step string) string {
 }
 
 // Stamp formats the time of a response, by the responding node's clock.
-func (v View) Stamp(a *witnessv1.AsOf) string { return v.time(a.GetAt()) }
+func (v View) Stamp(a *witnessv1.AsOf) string { return v.formatTime(a.GetAt()) }

@@ -9,7 +9,7 @@ import (
 
 // plannedExposure explains why a pair is deliberately exposed and until when, or returns "" if it is not.
 func plannedExposure(p *witnessv1.Pair) string {
-	primary := host(p, p.GetPrimary())
+	primary := findHost(p, p.GetPrimary())
 	if p.GetAsOf().GetStale() || !primary.GetFresh() || !primary.GetReport().GetMirrorOptional() {
 		return ""
 	}
@@ -22,12 +22,12 @@ func plannedExposure(p *witnessv1.Pair) string {
 			left := until.AsTime().Sub(p.GetAsOf().GetAt().AsTime())
 			text += fmt.Sprintf(", or for another %d min", max(1, left.Round(time.Minute)/time.Minute))
 		}
-		if m := host(p, p.GetMirror()); !m.GetFresh() || !m.GetReport().GetEngine().GetFollowing() {
-			text += "; " + mirrorTrouble(p)
+		if m := findHost(p, p.GetMirror()); !m.GetFresh() || !m.GetReport().GetEngine().GetFollowing() {
+			text += "; " + exposureCause(p)
 		}
 		return text
 	}
-	if !host(p, p.GetMirror()).GetReport().GetShuttingDown() {
+	if !findHost(p, p.GetMirror()).GetReport().GetShuttingDown() {
 		return "" // it has just been undrained, and the primary has not reported since
 	}
 	return p.GetMirror() + " is shutting down: commits do not wait for it; no failover until it is back"
@@ -37,7 +37,7 @@ func plannedExposure(p *witnessv1.Pair) string {
 func drainCost(pairs []*witnessv1.Pair) (text string) {
 	var released, waiting []string
 	for _, p := range pairs {
-		if host(p, p.GetPrimary()).GetReport().GetMirrorOptional() {
+		if findHost(p, p.GetPrimary()).GetReport().GetMirrorOptional() {
 			released = append(released, p.GetName())
 		} else {
 			waiting = append(waiting, p.GetName())
@@ -45,11 +45,11 @@ func drainCost(pairs []*witnessv1.Pair) (text string) {
 	}
 	if len(released) > 0 {
 		text = fmt.Sprintf("; commits of %s no longer wait for it: no failover until you undrain it, or for one hour",
-			counted(len(released)))
+			countPairs(len(released)))
 	}
 	if len(waiting) > 0 {
 		text += fmt.Sprintf("; while it is down, %s cannot fail over, and commits may wait for the mirror timeout",
-			few(waiting, manyAlike))
+			joinLimited(waiting, maxListed))
 	}
 	return text
 }

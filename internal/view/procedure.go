@@ -14,7 +14,7 @@ import (
 func (v View) Procedure(s *witnessv1.ProcedureState) string {
 	q := ProcedureOf(s)
 	var b strings.Builder
-	b.WriteString(v.header(s.GetAsOf()) + "\n\n")
+	b.WriteString(v.renderHeader(s.GetAsOf()) + "\n\n")
 	t := table.Table{Columns: []table.Column{{}, {Min: 30, Wrap: true}}}
 	row := func(name, text string) {
 		if text != "" {
@@ -24,14 +24,14 @@ func (v View) Procedure(s *witnessv1.ProcedureState) string {
 	row("procedure", q.GetId())
 	row("pair", cmp.Or(s.GetPairName(), s.GetPair()))
 	if q.GetKind() != witnessv1.ProcedureKind_PROCEDURE_KIND_UNSPECIFIED {
-		row("what", fmt.Sprintf("%s, ends epoch %d", deed(q), q.GetEpoch()))
+		row("what", fmt.Sprintf("%s, ends epoch %d", procedureTitle(q), q.GetEpoch()))
 	}
 	if q.GetStarted() != nil {
-		row("started", v.since(q.GetStarted(), s.GetAsOf()))
+		row("started", v.formatTimeAgo(q.GetStarted(), s.GetAsOf()))
 	}
 	row("requested by", strings.TrimSuffix(q.GetBy()+": "+q.GetReason(), ": "))
 	if o := s.GetOutcome(); o != nil {
-		row("ended", v.since(o.GetEnded(), s.GetAsOf()))
+		row("ended", v.formatTimeAgo(o.GetEnded(), s.GetAsOf()))
 		row("outcome", OutcomeText(o))
 	} else {
 		row("step", StepLine(s))
@@ -53,7 +53,7 @@ func StepLine(s *witnessv1.ProcedureState) string {
 	q := s.GetProcedure()
 	text := Step(q.GetStep()) + ": " + cmp.Or(s.GetWaitsFor(), stepMeaning(s))
 	if q.GetTimeout() != nil {
-		text += " (limit " + setting(q.GetTimeout()) + ")"
+		text += " (limit " + formatSetting(q.GetTimeout()) + ")"
 	}
 	return table.Clean(text)
 }

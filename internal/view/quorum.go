@@ -92,8 +92,8 @@ func Quorum(s *witnessv1.GetStatusResponse) table.Cell {
 	}
 }
 
-// absence returns the ROLE of a running node that is known not to take part in Raft, and otherwise "".
-func absence(s *witnessv1.GetStatusResponse, n *witnessv1.NodeStatus) string {
+// inactiveRole returns the ROLE of a running node that is known not to take part in Raft, and otherwise "".
+func inactiveRole(s *witnessv1.GetStatusResponse, n *witnessv1.NodeStatus) string {
 	switch p := n.GetParticipation(); {
 	case p == witnessv1.Participation_PARTICIPATION_EMPTY:
 		return "empty"

@@ -14,16 +14,16 @@ import (
 
 // DrillReport is the output of report: the drills, undrilled pairs and real outages of a period.
 type DrillReport struct {
-	From       time.Time `json:"from"`
-	Until      time.Time `json:"until"`
-	Drills     []Drilled `json:"drills"`
-	NotDrilled []string  `json:"not_drilled"` // pairs without a completed drill
+	From       time.Time     `json:"from"`
+	Until      time.Time     `json:"until"`
+	Drills     []DrillResult `json:"drills"`
+	NotDrilled []string      `json:"not_drilled"` // pairs without a completed drill
 	// Outages are the unplanned failovers and outages.
 	Outages []Incident `json:"outages"`
 }
 
-// Drilled holds the measurements of one drill.
-type Drilled struct {
+// DrillResult holds the measurements of one drill.
+type DrillResult struct {
 	Pair   string    `json:"pair"`
 	Ended  time.Time `json:"ended"`
 	Result string    `json:"result"` // met, missed, rows lost, not finished
@@ -62,7 +62,7 @@ func ParseQuarter(text string, now time.Time) (from, until time.Time, err error)
 
 // DrillReportOf builds the report of a period from the history. Pairs created later do not count as undrilled.
 func DrillReportOf(from, until time.Time, pairs []*witnessv1.Pair, events []*witnessv1.Event) DrillReport {
-	r := DrillReport{From: from, Until: until, Drills: []Drilled{}, NotDrilled: []string{}}
+	r := DrillReport{From: from, Until: until, Drills: []DrillResult{}, NotDrilled: []string{}}
 	tried, later := map[string]bool{}, map[string]bool{}
 	for _, e := range events {
 		at := e.GetAt().AsTime()
@@ -70,7 +70,7 @@ func DrillReportOf(from, until time.Time, pairs []*witnessv1.Pair, events []*wit
 		case e.GetKind() == "CREATED" && !at.Before(until):
 			later[e.GetPair()] = true
 		case EndsDrill(e) && !at.Before(from) && at.Before(until):
-			r.Drills = append(r.Drills, drilled(e))
+			r.Drills = append(r.Drills, parseDrillResult(e))
 			tried[e.GetPair()] = tried[e.GetPair()] || DrillDone(e)
 		}
 	}
@@ -86,8 +86,8 @@ func DrillReportOf(from, until time.Time, pairs []*witnessv1.Pair, events []*wit
 	return r
 }
 
-func drilled(e *witnessv1.Event) Drilled {
-	var d Drilled
+func parseDrillResult(e *witnessv1.Event) DrillResult {
+	var d DrillResult
 	_ = json.Unmarshal([]byte(e.GetRequest()), &d) // there are no figures if the pair was removed
 	d.Pair, d.Ended, d.By, d.Detail = e.GetPairName(), e.GetAt().AsTime(), e.GetBy(), e.GetCause()
 	d.Event, d.Hash = e.GetSequence(), hex.EncodeToString(e.GetHash())
@@ -140,11 +140,11 @@ func (v View) DrillReport(r DrillReport) string {
 	case len(r.NotDrilled) > 0:
 		rest = fmt.Sprintf("without a finished drill (%d): %s", len(r.NotDrilled), strings.Join(r.NotDrilled, ", "))
 	}
-	return b.String() + "\n" + v.paragraph(rest, "  ", table.Plain) + "\n" + v.outages(r.Outages)
+	return b.String() + "\n" + v.renderParagraph(rest, "  ", table.Plain) + "\n" + v.renderOutages(r.Outages)
 }
 
-// outages renders the report's unplanned outages.
-func (v View) outages(list []Incident) string {
+// renderOutages renders the report's unplanned outages.
+func (v View) renderOutages(list []Incident) string {
 	if len(list) == 0 {
 		return "no failover or outage was recorded\n"
 	}
@@ -173,7 +173,7 @@ func (v View) outages(list []Incident) string {
 			least = "at least "
 		}
 		t.Rows = append(t.Rows, []table.Cell{{Text: i.Pair}, {Text: i.Ended.In(v.Zone).Format("2006-01-02 15:04")},
-			{Text: i.Kind}, result, {Text: i.Outage()}, ms(i.RTOMs, false), lost, ms(i.RPOMs, false),
+			{Text: i.Kind}, result, {Text: i.IncidentDowntime()}, ms(i.RTOMs, false), lost, ms(i.RPOMs, false),
 			{Text: fmt.Sprint("#", i.Event)}})
 	}
 	sum := least + exactDuration(total)

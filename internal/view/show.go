@@ -15,15 +15,15 @@ import (
 func (v View) Show(p *witnessv1.Pair) string {
 	var b strings.Builder
 	s := StateOf(p)
-	b.WriteString(v.header(p.GetAsOf()) + "\n\n")
-	b.WriteString(v.title(p, s))
+	b.WriteString(v.renderHeader(p.GetAsOf()) + "\n\n")
+	b.WriteString(v.renderTitle(p, s))
 	if s.Note != "" {
 		taken := utf8.RuneCountInString(p.GetName() + "  " + s.Word)
 		b.WriteString(table.Behind(taken, ": "+s.Note, v.Screen.Width))
 	}
-	b.WriteString("\n" + v.record(p) + "\n")
+	b.WriteString("\n" + v.renderFacts(p) + "\n")
 	if len(p.GetHosts()) > 0 {
-		b.WriteString(v.hosts(p) + "\n")
+		b.WriteString(v.renderHosts(p) + "\n")
 	}
 	if text := v.Remedies(p); text != "" {
 		b.WriteString(text + "\n")
@@ -34,12 +34,12 @@ func (v View) Show(p *witnessv1.Pair) string {
 	for _, text := range FenceWarnings(p) {
 		b.WriteString(v.Screen.Paint(table.Wrap(text, v.Screen.Width, ""), table.Warn) + "\n\n")
 	}
-	b.WriteString(v.verdict(p) + "\n")
+	b.WriteString(v.renderVerdict(p) + "\n")
 	return b.String()
 }
 
-// title renders a pair's name and state.
-func (v View) title(p *witnessv1.Pair, s State) string {
+// renderTitle renders a pair's name and state.
+func (v View) renderTitle(p *witnessv1.Pair, s State) string {
 	return v.Screen.Paint(table.Clean(p.GetName()), table.Strong) + "  " + v.Screen.Paint(s.Word, s.Style())
 }
 
@@ -49,8 +49,8 @@ type Fact struct {
 	Cells []table.Cell
 }
 
-// record renders rows that have one cell each.
-func (v View) record(p *witnessv1.Pair) string {
+// renderFacts renders rows that have one cell each.
+func (v View) renderFacts(p *witnessv1.Pair) string {
 	t := table.Table{Columns: []table.Column{{}, {Min: 30, Wrap: true}}}
 	for _, l := range v.Record(p) {
 		t.Rows = append(t.Rows, append([]table.Cell{{Text: "  " + l.Name, Style: table.Faint}}, l.Cells...))
@@ -67,11 +67,11 @@ func (v View) Record(p *witnessv1.Pair) []Fact {
 	if len(p.GetLabels()) > 0 {
 		row("labels", strings.Join(p.GetLabels(), ", "))
 	}
-	row("primary", half(p, p.GetPrimary()))
-	row("mirror", half(p, p.GetMirror()))
+	row("primary", describeMember(p, p.GetPrimary()))
+	row("mirror", describeMember(p, p.GetMirror()))
 	epoch := "none yet"
 	if p.GetEpoch() > 0 {
-		epoch = fmt.Sprintf("%d since %s", p.GetEpoch(), v.since(p.GetEpochChanged(), now))
+		epoch = fmt.Sprintf("%d since %s", p.GetEpoch(), v.formatTimeAgo(p.GetEpochChanged(), now))
 	}
 	row("epoch", epoch)
 	right := leaseRequirement(p.GetRight()) + " (" + Right(p.GetRight()) + ")"
@@ -92,18 +92,18 @@ func (v View) Record(p *witnessv1.Pair) []Fact {
 	if p.GetStage() == witnessv1.Stage_STAGE_READY && !now.GetStale() {
 		row("lag", lagText(p))
 	}
-	row("policy", policy(p))
+	row("policy", policyText(p))
 	if p.GetPolicy().GetRto() != nil { // older nodes send no targets
-		row("RTO", rto(p))
-		row("RPO", rpo(p))
+		row("RTO", rtoText(p))
+		row("RPO", rpoText(p))
 	}
 	if p.GetCost() != nil {
-		row("last outage", v.cost(p))
+		row("last outage", v.lastOutageText(p))
 	}
 	if p.GetShared() != nil {
-		row("settings", orNothing(shared(p)))
+		row("settings", orNothing(sharedSettings(p)))
 	}
-	row("procedure", v.procedure(p.GetProcedure(), now))
+	row("procedure", v.runningProcedureText(p.GetProcedure(), now))
 	if d := p.GetDrill(); d != nil {
 		row("drill", v.Drill(d, now))
 	} else if p.GetDrilled() != nil {
@@ -111,21 +111,23 @@ func (v View) Record(p *witnessv1.Pair) []Fact {
 		if !p.GetDrillDone() {
 			ended = "NOT finished: see witnessctl events --lasting --pair " + p.GetName()
 		}
-		row("last drill", "started "+v.since(p.GetDrilled(), now)+", "+ended)
+		row("last drill", "started "+v.formatTimeAgo(p.GetDrilled(), now)+", "+ended)
 	}
-	row("last procedure", v.outcome(p.GetLast(), now))
-	row("changed", v.since(p.GetChanged(), now))
+	row("last procedure", v.lastProcedureText(p.GetLast(), now))
+	row("changed", v.formatTimeAgo(p.GetChanged(), now))
 	return lines
 }
 
 // lagText says how much of the primary's log the mirror has yet to store, and how much of its own it has yet to apply.
 func lagText(p *witnessv1.Pair) string {
-	primary, mirror := host(p, p.GetPrimary()), host(p, p.GetMirror())
+	primary, mirror := findHost(p, p.GetPrimary()), findHost(p, p.GetMirror())
 	e, m := primary.GetReport().GetEngine(), mirror.GetReport().GetEngine()
-	distance := func(from, to uint64) string { return size(max(from, to)-from, member(p, p.GetPrimary()).GetEngine()) }
+	distance := func(from, to uint64) string {
+		return formatSize(max(from, to)-from, findMember(p, p.GetPrimary()).GetEngine())
+	}
 	switch {
 	case !primary.GetFresh():
-		return "unknown: " + silence(primary, p.GetPrimary())
+		return "unknown: " + overdueText(primary, p.GetPrimary())
 	case !e.GetMirrorAttached():
 		return "unknown: " + p.GetMirror() + " does not replicate"
 	case e.GetMirrorFlushed() == 0: // the engine has no positions
@@ -138,9 +140,9 @@ func lagText(p *witnessv1.Pair) string {
 	return text
 }
 
-// half names a host, its instance and its address.
-func half(p *witnessv1.Pair, name string) string {
-	m := member(p, name)
+// describeMember names a host, its instance and its address.
+func describeMember(p *witnessv1.Pair, name string) string {
+	m := findMember(p, name)
 	text := name + ", instance " + m.GetInstance()
 	if m.GetEngine() != "" {
 		text += ", " + m.GetEngine() + " at " + cmp.Or(m.GetServiceAddress(), "an unknown address")
@@ -151,33 +153,33 @@ func half(p *witnessv1.Pair, name string) string {
 // Policy shows a pair's timeouts and targets.
 func (v View) Policy(p *witnessv1.Pair) string {
 	const name = "policy  "
-	return name + table.Wrap(policy(p), v.Screen.Width, strings.Repeat(" ", len(name))) + "\n" +
-		strings.TrimSuffix(v.targets(p), "\n")
+	return name + table.Wrap(policyText(p), v.Screen.Width, strings.Repeat(" ", len(name))) + "\n" +
+		strings.TrimSuffix(v.renderTargets(p), "\n")
 }
 
-func policy(p *witnessv1.Pair) string {
+func policyText(p *witnessv1.Pair) string {
 	q := p.GetPolicy()
 	text := fmt.Sprintf("%s: heartbeat %s, lease %s, guard %s, mirror timeout %s, release timeout %s, promote timeout %s",
-		q.GetProfile(), setting(q.GetHeartbeat()), setting(q.GetLease()), setting(q.GetGuard()),
-		setting(q.GetMirrorTimeout()), setting(q.GetReleaseTimeout()), setting(q.GetPromoteTimeout()))
+		q.GetProfile(), formatSetting(q.GetHeartbeat()), formatSetting(q.GetLease()), formatSetting(q.GetGuard()),
+		formatSetting(q.GetMirrorTimeout()), formatSetting(q.GetReleaseTimeout()), formatSetting(q.GetPromoteTimeout()))
 	if q.GetDrills() != nil {
 		text += ", drilled " + Window(q.GetDrills())
 	}
 	if p.GetLongestLease().AsDuration() > q.GetLease().AsDuration() {
-		text += "; leases of up to " + setting(p.GetLongestLease()) + " may still be outstanding"
+		text += "; leases of up to " + formatSetting(p.GetLongestLease()) + " may still be outstanding"
 	}
 	return text
 }
 
-func (v View) procedure(q *witnessv1.Procedure, now *witnessv1.AsOf) string {
+func (v View) runningProcedureText(q *witnessv1.Procedure, now *witnessv1.AsOf) string {
 	if q == nil {
 		return "none in progress"
 	}
-	return fmt.Sprintf("%s (%s, limit %s), started %s%s", stepText(q), q.GetId(), setting(q.GetTimeout()),
-		v.since(q.GetStarted(), now), asked(q.GetBy(), q.GetReason()))
+	return fmt.Sprintf("%s (%s, limit %s), started %s%s", stepText(q), q.GetId(), formatSetting(q.GetTimeout()),
+		v.formatTimeAgo(q.GetStarted(), now), requestedBy(q.GetBy(), q.GetReason()))
 }
 
-func (v View) outcome(o *witnessv1.Outcome, now *witnessv1.AsOf) string {
+func (v View) lastProcedureText(o *witnessv1.Outcome, now *witnessv1.AsOf) string {
 	if o == nil {
 		return "none"
 	}
@@ -189,11 +191,11 @@ func (v View) outcome(o *witnessv1.Outcome, now *witnessv1.AsOf) string {
 			done += " (" + o.GetReason() + ")"
 		}
 	}
-	return fmt.Sprintf("%s (%s) %s: %s; ended %s%s", deed(q), q.GetId(), done, o.GetDetail(),
-		v.since(o.GetEnded(), now), asked(q.GetBy(), q.GetReason()))
+	return fmt.Sprintf("%s (%s) %s: %s; ended %s%s", procedureTitle(q), q.GetId(), done, o.GetDetail(),
+		v.formatTimeAgo(o.GetEnded(), now), requestedBy(q.GetBy(), q.GetReason()))
 }
 
-func asked(by, reason string) string {
+func requestedBy(by, reason string) string {
 	switch {
 	case by == "":
 		return ""
@@ -204,8 +206,8 @@ func asked(by, reason string) string {
 	}
 }
 
-// verdict shows whether the pair would fail over and, if not, why and what to do.
-func (v View) verdict(p *witnessv1.Pair) string {
+// renderVerdict shows whether the pair would fail over and, if not, why and what to do.
+func (v View) renderVerdict(p *witnessv1.Pair) string {
 	const question = "would fail over if the primary were lost now: "
 	switch {
 	case p.GetAsOf().GetStale():
@@ -225,7 +227,7 @@ func (v View) verdict(p *witnessv1.Pair) string {
 			answer = "not proven"
 		}
 		text := question + v.Screen.Paint(answer, table.Bad) + table.Behind(len(question+answer), why, v.Screen.Width)
-		if do := Mend(p); do != "" {
+		if do := FailoverRemedy(p); do != "" {
 			text += "\n" + table.Wrap(table.Clean("do: "+do), v.Screen.Width, "    ")
 		}
 		return text

@@ -10,8 +10,8 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// hosts renders Hosts for a terminal.
-func (v View) hosts(p *witnessv1.Pair) string {
+// renderHosts renders Hosts for a terminal.
+func (v View) renderHosts(p *witnessv1.Pair) string {
 	t := table.Table{Columns: []table.Column{{}}}
 	for range p.GetHosts() {
 		t.Columns = append(t.Columns, table.Column{Min: 20, Wrap: true})
@@ -78,7 +78,7 @@ type hostLine struct {
 	cell   func(*witnessv1.Pair, *witnessv1.HostState) table.Cell
 }
 
-func plain(text func(*witnessv1.PairReport) string) func(*witnessv1.Pair, *witnessv1.HostState) table.Cell {
+func reportCell(text func(*witnessv1.PairReport) string) func(*witnessv1.Pair, *witnessv1.HostState) table.Cell {
 	return func(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 		return table.Cell{Text: text(h.GetReport())}
 	}
@@ -87,34 +87,34 @@ func plain(text func(*witnessv1.PairReport) string) func(*witnessv1.Pair, *witne
 func hostLines() []hostLine {
 	return []hostLine{
 		{"recorded role", true, false, recordedRole},
-		{"joining", true, true, missing},
-		{"location", true, true, standing},
+		{"joining", true, true, arrivalCell},
+		{"location", true, true, placeCell},
 		{"reported role", false, false, reportedRole},
 		{"accepts writes", false, false, servingCell},
-		{"write lease", false, false, rightLasts},
-		{"replicating", false, false, following},
+		{"write lease", false, false, leaseCell},
+		{"replicating", false, false, replicatingCell},
 		{"position", false, false, func(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
-			return table.Cell{Text: position(h.GetReport().GetEngine(), member(p, h.GetHost()).GetEngine())}
+			return table.Cell{Text: formatPosition(h.GetReport().GetEngine(), findMember(p, h.GetHost()).GetEngine())}
 		}},
-		{"commits", false, false, commits},
-		{"can be promoted", false, false, promotable},
+		{"commits", false, false, commitsCell},
+		{"can be promoted", false, false, promotableCell},
 		{"possible data loss", false, true, lossBound},
 		{"promotion time", false, true, timeToServe},
-		{"shared settings", false, true, taken},
-		{"restart pending", false, true, pending},
-		{"virtual IPs", false, true, addresses},
-		{"current step", false, false, plain(func(r *witnessv1.PairReport) string { return r.GetEngine().GetStep() })},
-		{"fencing level", false, false, fencing},
-		{"fencing note", false, false, plain((*witnessv1.PairReport).GetFenceNote)},
-		{"watchdog", false, false, plain(func(r *witnessv1.PairReport) string { return yes(r.GetWatchdog()) })},
-		{"partner reachable", false, false, plain(func(r *witnessv1.PairReport) string { return yes(r.GetHearsPartner()) })},
-		{"known epoch", false, false, epochHeard},
-		{"report age", true, false, age},
+		{"shared settings", false, true, appliedCell},
+		{"restart pending", false, true, pendingRestartCell},
+		{"virtual IPs", false, true, virtualIPCell},
+		{"current step", false, false, reportCell(func(r *witnessv1.PairReport) string { return r.GetEngine().GetStep() })},
+		{"fencing level", false, false, fencingCell},
+		{"fencing note", false, false, reportCell((*witnessv1.PairReport).GetFenceNote)},
+		{"watchdog", false, false, reportCell(func(r *witnessv1.PairReport) string { return yesNo(r.GetWatchdog()) })},
+		{"partner reachable", false, false, reportCell(func(r *witnessv1.PairReport) string { return yesNo(r.GetHearsPartner()) })},
+		{"known epoch", false, false, epochCell},
+		{"report age", true, false, reportAgeCell},
 		{"error", false, false, func(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 			return table.Cell{Text: h.GetReport().GetComplaint(), Style: table.Bad}
 		}},
 		{"warning", false, false, warningCodes},
-		{"agent", true, false, agent},
+		{"agent", true, false, agentCell},
 	}
 }
 
@@ -154,7 +154,7 @@ func reportedRole(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 
 func servingCell(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	is := h.GetReport().GetServing()
-	c := table.Cell{Text: yes(is)}
+	c := table.Cell{Text: yesNo(is)}
 	if is {
 		c.Text = fmt.Sprintf("yes, epoch %d", h.GetReport().GetEpoch())
 	}
@@ -167,8 +167,8 @@ func servingCell(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	return c
 }
 
-// rightLasts shows the lease that the primary held, or that the mirror had granted, at the time of its report.
-func rightLasts(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
+// leaseCell shows the lease that the primary held, or that the mirror had granted, at the time of its report.
+func leaseCell(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	r := h.GetReport()
 	left := r.GetServesFor().AsDuration()
 	asOf := ", as of " + Duration(h.GetAge().AsDuration()) + " ago"
@@ -184,18 +184,18 @@ func rightLasts(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	}
 }
 
-func following(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
+func replicatingCell(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	if h.GetHost() == p.GetPrimary() && !h.GetReport().GetEngine().GetFollowing() {
 		return table.Cell{}
 	}
-	c := table.Cell{Text: yes(h.GetReport().GetEngine().GetFollowing())}
+	c := table.Cell{Text: yesNo(h.GetReport().GetEngine().GetFollowing())}
 	if c.Text == "no" {
 		c.Style = table.Warn
 	}
 	return c
 }
 
-func commits(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
+func commitsCell(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	e := h.GetReport().GetEngine()
 	switch {
 	case h.GetHost() != p.GetPrimary():
@@ -221,7 +221,7 @@ func commitMode(e *witnessv1.EngineState) string {
 	}
 }
 
-func promotable(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
+func promotableCell(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	e := h.GetReport().GetEngine()
 	switch {
 	case h.GetHost() == p.GetPrimary():
@@ -244,7 +244,7 @@ func needsAgent(r *witnessv1.PairReport) bool {
 	return (level == fenceNone || level == fenceEngine) && !r.GetWatchdog()
 }
 
-func fencing(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
+func fencingCell(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	level := cmp.Or(h.GetReport().GetFenceLevel(), "none")
 	if needsAgent(h.GetReport()) {
 		return table.Cell{Text: level + " (see below)", Style: table.Warn}
@@ -281,8 +281,8 @@ func FenceWarnings(p *witnessv1.Pair) []string {
 	return texts
 }
 
-// addresses lists a host's virtual IP addresses and their errors.
-func addresses(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
+// virtualIPCell lists a host's virtual IP addresses and their errors.
+func virtualIPCell(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	var c table.Cell
 	var texts []string
 	for _, a := range h.GetReport().GetAddresses() {
@@ -297,7 +297,7 @@ func addresses(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	return c
 }
 
-func epochHeard(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
+func epochCell(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	r := h.GetReport()
 	if !r.GetFileKnown() {
 		return table.Cell{Text: "none: no epoch file", Style: table.Warn}
@@ -312,7 +312,7 @@ func epochHeard(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	return c
 }
 
-func age(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
+func reportAgeCell(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	switch {
 	case !h.GetHeard():
 		return table.Cell{Text: "no report to this leader", Style: table.Bad}
@@ -323,7 +323,7 @@ func age(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	}
 }
 
-func agent(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
+func agentCell(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	a := h.GetAgent()
 	if a == nil {
 		return table.Cell{Text: "not connected", Style: table.Warn}

@@ -14,18 +14,18 @@ func Since(p *witnessv1.Pair) time.Time {
 	case p.GetProcedure() != nil:
 		return p.GetProcedure().GetStarted().AsTime()
 	case s.Word == "primary unreachable":
-		return lastHeard(host(p, p.GetPrimary()), at)
+		return lastReportTime(findHost(p, p.GetPrimary()), at)
 	case p.GetStage() != witnessv1.Stage_STAGE_READY, p.GetPause() != nil, s.Word == "exposed":
 		return p.GetChanged().AsTime()
 	case s.Word == "not ready":
-		return lastHeard(host(p, p.GetMirror()), at)
+		return lastReportTime(findHost(p, p.GetMirror()), at)
 	default:
 		return time.Time{}
 	}
 }
 
-// lastHeard returns when an unreachable host last reported, or else the zero time.
-func lastHeard(h *witnessv1.HostState, at time.Time) time.Time {
+// lastReportTime returns when an unreachable host last reported, or else the zero time.
+func lastReportTime(h *witnessv1.HostState, at time.Time) time.Time {
 	if !h.GetHeard() || h.GetFresh() {
 		return time.Time{}
 	}

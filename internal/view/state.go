@@ -60,34 +60,34 @@ func describesDuplicate(note string, h *witnessv1.HostState) bool {
 func stateOf(p *witnessv1.Pair) State {
 	switch p.GetStage() {
 	case witnessv1.Stage_STAGE_FORMING:
-		if s, watched := watching(p); watched {
+		if s, watched := watchedState(p); watched {
 			return s
 		}
-		silent := unheard(p)
-		if silent != "" && recent(p.GetChanged(), p.GetAsOf()) { // agents learn of a new pair with their next heartbeat
+		silent := firstOverdueHost(p)
+		if silent != "" && isRecent(p.GetChanged(), p.GetAsOf()) { // agents learn of a new pair with their next heartbeat
 			silent = "just created; waiting for both agents"
 		}
 		return State{"forming", Attention,
-			cmp.Or(complaint(p), silent, p.GetFailoverBlocked().GetDetail(), "waiting for both agents")}
+			cmp.Or(firstHostError(p), silent, p.GetFailoverBlocked().GetDetail(), "waiting for both agents")}
 	case witnessv1.Stage_STAGE_RESTORED:
-		return State{"restored", Problem, cmp.Or(unheard(p), "waiting for the epoch files of both agents")}
+		return State{"restored", Problem, cmp.Or(firstOverdueHost(p), "waiting for the epoch files of both agents")}
 	case witnessv1.Stage_STAGE_REMOVED:
 		return State{"removed", Attention, p.GetLast().GetDetail()}
 	default:
 	}
 	if p.GetAsOf().GetStale() {
-		s := recorded(p)
+		s := recordedState(p)
 		s.Level = min(s.Level, Attention) // the record alone does not show that all is well
 		return s
 	}
-	if s, bad := serving(p); bad {
+	if s, bad := outageState(p); bad {
 		return s
 	}
-	return recorded(p)
+	return recordedState(p)
 }
 
-// watching returns the state of a pair whose agents only monitor it, and whether p is such a pair.
-func watching(p *witnessv1.Pair) (State, bool) {
+// watchedState returns the state of a pair whose agents only monitor it, and whether p is such a pair.
+func watchedState(p *witnessv1.Pair) (State, bool) {
 	for _, h := range p.GetHosts() {
 		if !h.GetReport().GetEngine().GetWatched() {
 			return State{}, false
@@ -96,24 +96,24 @@ func watching(p *witnessv1.Pair) (State, bool) {
 	if len(p.GetHosts()) == 0 {
 		return State{}, false
 	}
-	if text := cmp.Or(unheard(p), complaint(p), warning(p)); text != "" {
+	if text := cmp.Or(firstOverdueHost(p), firstHostError(p), worstWarning(p)); text != "" {
 		return State{"watched", Attention, text}, true
 	}
 	return State{"watched", Fine, ""}, true
 }
 
-// serving returns a state and true unless the recorded primary is the only host that accepts writes. A running
+// outageState returns a state and true unless the recorded primary is the only host that accepts writes. A running
 // procedure explains a missing primary, but not a second one.
-func serving(p *witnessv1.Pair) (State, bool) {
-	primary, mirror := host(p, p.GetPrimary()), host(p, p.GetMirror())
+func outageState(p *witnessv1.Pair) (State, bool) {
+	primary, mirror := findHost(p, p.GetPrimary()), findHost(p, p.GetMirror())
 	switch {
-	case primary.GetReport().GetServing() && servesUnasked(p, mirror):
+	case primary.GetReport().GetServing() && mirrorAcceptsWrites(p, mirror):
 		return State{"TWO PRIMARIES", Split, mirror.GetHost() + " also reports that it accepts writes"}, true
 	case p.GetProcedure() != nil:
 		return State{}, false
 	case !primary.GetFresh():
-		return State{"primary unreachable", Outage, silence(primary, p.GetPrimary()) + because(p)}, true
-	case !primary.GetReport().GetServing() && p.GetEpoch() == 1 && recent(p.GetEpochChanged(), p.GetAsOf()) &&
+		return State{"primary unreachable", Outage, overdueText(primary, p.GetPrimary()) + blockedSuffix(p)}, true
+	case !primary.GetReport().GetServing() && p.GetEpoch() == 1 && isRecent(p.GetEpochChanged(), p.GetAsOf()) &&
 		primary.GetReport().GetComplaint() == "":
 		return State{"forming", Attention, p.GetPrimary() + " is starting to accept writes"}, true
 	case !primary.GetReport().GetServing():
@@ -125,9 +125,9 @@ func serving(p *witnessv1.Pair) (State, bool) {
 	}
 }
 
-// servesUnasked considers only a report from the current epoch. An older one may be from the time when that host
+// mirrorAcceptsWrites considers only a report from the current epoch. An older one may be from the time when that host
 // was primary.
-func servesUnasked(p *witnessv1.Pair, mirror *witnessv1.HostState) bool {
+func mirrorAcceptsWrites(p *witnessv1.Pair, mirror *witnessv1.HostState) bool {
 	if !mirror.GetFresh() || !mirror.GetReport().GetServing() || p.GetEpochChanged() == nil {
 		return false
 	}
@@ -135,38 +135,38 @@ func servesUnasked(p *witnessv1.Pair, mirror *witnessv1.HostState) bool {
 	return mirror.GetAge().AsDuration() < epochAge-time.Second
 }
 
-// recorded derives the state from the record and, for an armed pair, from its blockers and warnings.
-func recorded(p *witnessv1.Pair) State {
+// recordedState derives the state from the record and, for an armed pair, from its blockers and warnings.
+func recordedState(p *witnessv1.Pair) State {
 	stale := p.GetAsOf().GetStale()
 	switch {
 	case p.GetProcedure() != nil:
-		return State{underWay(p.GetProcedure().GetKind()), Attention, stepText(p.GetProcedure())}
+		return State{procedureState(p.GetProcedure().GetKind()), Attention, stepText(p.GetProcedure())}
 	case p.GetMode() == witnessv1.Mode_MODE_OBSERVE:
 		return State{"observing", Attention, pausedBy(p)}
 	case p.GetMode() == witnessv1.Mode_MODE_MANUAL:
 		return State{"paused", Attention, pausedBy(p)}
 	case p.GetRight() != witnessv1.Right_RIGHT_LEASED:
-		return State{"exposed", Problem, cmp.Or(plannedExposure(p), mirrorTrouble(p))}
+		return State{"exposed", Problem, cmp.Or(plannedExposure(p), exposureCause(p))}
 	case !stale && !p.GetFailoverReady():
 		return State{"not ready", Problem, Blocked(p)}
 	case !stale && Critical(p) != "":
 		return State{"at risk", Problem, Critical(p)}
-	case complaint(p) != "":
-		return State{"armed", Attention, complaint(p)}
+	case firstHostError(p) != "":
+		return State{"armed", Attention, firstHostError(p)}
 	case !stale && !Protected(p):
 		return State{"armed", Attention, Unprotected(p)}
-	case !stale && warning(p) != "":
-		return State{"armed", Attention, warning(p)}
-	case drained(p) != "":
-		return State{"armed", Attention, drained(p)}
-	case together(p) != "":
-		return State{"armed", Attention, together(p)}
+	case !stale && worstWarning(p) != "":
+		return State{"armed", Attention, worstWarning(p)}
+	case drainNote(p) != "":
+		return State{"armed", Attention, drainNote(p)}
+	case sharedPlaceNote(p) != "":
+		return State{"armed", Attention, sharedPlaceNote(p)}
 	default:
 		return State{"armed", Fine, ""}
 	}
 }
 
-func underWay(k witnessv1.ProcedureKind) string {
+func procedureState(k witnessv1.ProcedureKind) string {
 	switch k {
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_FAILOVER:
 		return "failing over"
@@ -186,15 +186,15 @@ func underWay(k witnessv1.ProcedureKind) string {
 }
 
 func stepText(q *witnessv1.Procedure) string {
-	return deed(q) + ": step " + Step(q.GetStep())
+	return procedureTitle(q) + ": step " + Step(q.GetStep())
 }
 
 func pausedBy(p *witnessv1.Pair) string {
 	return cmp.Or(p.GetPause().GetReason(), "no reason given") + " (" + cmp.Or(p.GetPause().GetBy(), "unknown user") + ")"
 }
 
-// host returns a host's state, or nil.
-func host(p *witnessv1.Pair, name string) *witnessv1.HostState {
+// findHost returns a host's state, or nil.
+func findHost(p *witnessv1.Pair, name string) *witnessv1.HostState {
 	for _, h := range p.GetHosts() {
 		if h.GetHost() == name {
 			return h
@@ -203,7 +203,7 @@ func host(p *witnessv1.Pair, name string) *witnessv1.HostState {
 	return nil
 }
 
-func member(p *witnessv1.Pair, name string) *witnessv1.Member {
+func findMember(p *witnessv1.Pair, name string) *witnessv1.Member {
 	for _, m := range p.GetMembers() {
 		if m.GetHost() == name {
 			return m
@@ -212,8 +212,8 @@ func member(p *witnessv1.Pair, name string) *witnessv1.Member {
 	return nil
 }
 
-// complaint returns the first error that a host reports, or "".
-func complaint(p *witnessv1.Pair) string {
+// firstHostError returns the first error that a host reports, or "".
+func firstHostError(p *witnessv1.Pair) string {
 	for _, h := range p.GetHosts() {
 		if c := h.GetReport().GetComplaint(); c != "" {
 			return h.GetHost() + ": " + c
@@ -222,17 +222,17 @@ func complaint(p *witnessv1.Pair) string {
 	return ""
 }
 
-func unheard(p *witnessv1.Pair) string {
+func firstOverdueHost(p *witnessv1.Pair) string {
 	for _, h := range p.GetHosts() {
 		if !h.GetFresh() {
-			return silence(h, h.GetHost())
+			return overdueText(h, h.GetHost())
 		}
 	}
 	return ""
 }
 
-// because returns a clause that explains what blocks a failover, or "".
-func because(p *witnessv1.Pair) string {
+// blockedSuffix returns a clause that explains what blocks a failover, or "".
+func blockedSuffix(p *witnessv1.Pair) string {
 	if p.GetFailoverReady() || p.GetFailoverBlocked() == nil || checkFailed(p) {
 		return ""
 	}
@@ -252,7 +252,7 @@ func Blocked(p *witnessv1.Pair) string {
 
 // Serves reports whether the recorded primary accepts writes.
 func Serves(p *witnessv1.Pair) bool {
-	h := host(p, p.GetPrimary())
+	h := findHost(p, p.GetPrimary())
 	return h.GetFresh() && h.GetReport().GetServing() && h.GetReport().GetEpoch() == p.GetEpoch()
 }
 
@@ -261,12 +261,12 @@ func checkFailed(p *witnessv1.Pair) bool {
 	return p.GetFailoverBlocked().GetReason() == "READINESS_CHECK_FAILED"
 }
 
-// mirrorTrouble explains why a pair has no synchronous standby.
-func mirrorTrouble(p *witnessv1.Pair) string {
+// exposureCause explains why a pair has no synchronous standby.
+func exposureCause(p *witnessv1.Pair) string {
 	if p.GetAsOf().GetStale() {
 		return ""
 	}
-	m := host(p, p.GetMirror())
+	m := findHost(p, p.GetMirror())
 	e := m.GetReport().GetEngine()
 	switch {
 	case m.GetFresh() && e.GetStep() != "":
@@ -276,10 +276,10 @@ func mirrorTrouble(p *witnessv1.Pair) string {
 			text += "; last error: " + before
 		}
 		return text
-	case complaint(p) != "":
-		return complaint(p)
+	case firstHostError(p) != "":
+		return firstHostError(p)
 	case !m.GetFresh():
-		return silence(m, p.GetMirror())
+		return overdueText(m, p.GetMirror())
 	case !e.GetFollowing():
 		return p.GetMirror() + " is not replicating"
 	}
@@ -292,7 +292,7 @@ func mirrorTrouble(p *witnessv1.Pair) string {
 
 // Lag formats the replication lag that the primary reports, for a table column.
 func Lag(p *witnessv1.Pair) string {
-	h := host(p, p.GetPrimary())
+	h := findHost(p, p.GetPrimary())
 	e := h.GetReport().GetEngine()
 	switch {
 	case p.GetAsOf().GetStale() || !h.GetFresh() || e == nil:
@@ -304,7 +304,7 @@ func Lag(p *witnessv1.Pair) string {
 	case e.GetPosition() <= e.GetMirrorFlushed():
 		return "caught up"
 	default:
-		return size(e.GetPosition()-e.GetMirrorFlushed(), member(p, p.GetPrimary()).GetEngine())
+		return formatSize(e.GetPosition()-e.GetMirrorFlushed(), findMember(p, p.GetPrimary()).GetEngine())
 	}
 }
 
@@ -324,18 +324,18 @@ func (s State) Style() table.Style {
 
 // Loss describes what a forced failover may lose.
 func Loss(p *witnessv1.Pair) string {
-	h := host(p, p.GetPrimary())
+	h := findHost(p, p.GetPrimary())
 	if p.GetRight() == witnessv1.Right_RIGHT_LEASED {
 		return p.GetMirror() + " has every acknowledged commit: replication is synchronous"
 	}
 	text := fmt.Sprintf("commits of %s that %s lacks may be lost: ", p.GetPrimary(), p.GetMirror())
 	for _, name := range []string{p.GetPrimary(), p.GetMirror()} { // the lag needs both positions
-		if h := host(p, name); !h.GetHeard() {
-			return text + "the amount is unknown, because " + silence(h, name)
+		if h := findHost(p, name); !h.GetHeard() {
+			return text + "the amount is unknown, because " + overdueText(h, name)
 		}
 	}
-	e, m := h.GetReport().GetEngine(), host(p, p.GetMirror()).GetReport().GetEngine()
+	e, m := h.GetReport().GetEngine(), findHost(p, p.GetMirror()).GetReport().GetEngine()
 	behind := max(e.GetPosition(), m.GetPosition()) - m.GetPosition()
 	return text + fmt.Sprintf("%s when %s last reported %s ago, plus any later commits",
-		size(behind, member(p, p.GetPrimary()).GetEngine()), p.GetPrimary(), Duration(h.GetAge().AsDuration()))
+		formatSize(behind, findMember(p, p.GetPrimary()).GetEngine()), p.GetPrimary(), Duration(h.GetAge().AsDuration()))
 }

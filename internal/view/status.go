@@ -27,8 +27,8 @@ func (v View) Status(s *witnessv1.GetStatusResponse, alone bool) string {
 		leader = "the leader"
 	}
 	b.WriteString(v.Screen.Paint(table.Clean(fmt.Sprintf("answered by %s, %s, term %d, at %s", s.GetNode(), leader,
-		s.GetTerm(), v.time(s.GetAt()))), style) + "\n\n")
-	b.WriteString(v.nodes(s, alone) + "\n")
+		s.GetTerm(), v.formatTime(s.GetAt()))), style) + "\n\n")
+	b.WriteString(v.renderNodes(s, alone) + "\n")
 
 	switch {
 	case Outside(s):
@@ -37,12 +37,12 @@ func (v View) Status(s *witnessv1.GetStatusResponse, alone bool) string {
 	case alone:
 		b.WriteString("this is one node's local view; the other nodes were not contacted\n")
 	default:
-		b.WriteString(v.quorum(s) + "\n")
+		b.WriteString(v.renderQuorum(s) + "\n")
 	}
 	if s.GetLeader() != "" && !s.GetReady() {
 		b.WriteString(v.Screen.Paint("not ready: the new leader is not serving agents yet", table.Warn) + "\n")
 	}
-	b.WriteString(v.versions(s) + v.sentences(ToMend(s)) + v.backupLine(s) + Log(s) + "\n")
+	b.WriteString(v.renderVersions(s) + v.renderLines(NodeWarnings(s)) + v.backupLine(s) + Log(s) + "\n")
 	return b.String()
 }
 
@@ -53,12 +53,12 @@ func Log(s *witnessv1.GetStatusResponse) string {
 		generation = fmt.Sprintf("restored, generation %d", s.GetGeneration())
 	}
 	return fmt.Sprintf("%s, Raft log applied to %d of %d, %s",
-		counted(int(s.GetPairs())), s.GetAppliedIndex(), s.GetCommitIndex(),
+		countPairs(int(s.GetPairs())), s.GetAppliedIndex(), s.GetCommitIndex(),
 		generation)
 }
 
-// versions renders Versions for a terminal.
-func (v View) versions(s *witnessv1.GetStatusResponse) string {
+// renderVersions renders Versions for a terminal.
+func (v View) renderVersions(s *witnessv1.GetStatusResponse) string {
 	c := Versions(s)
 	if c.Text == "" {
 		return ""
@@ -97,10 +97,10 @@ func Versions(s *witnessv1.GetStatusResponse) table.Cell {
 }
 
 const (
-	// expiresSoon is how long before expiry to warn if an older node sends no renewal time.
-	expiresSoon = 30 * 24 * time.Hour
-	// namedHosts limits the hosts that a certificate warning names.
-	namedHosts = 5
+	// defaultRenewalMargin is how long before expiry to warn if an older node sends no renewal time.
+	defaultRenewalMargin = 30 * 24 * time.Hour
+	// maxCertWarningHosts limits the hosts that a certificate warning names.
+	maxCertWarningHosts = 5
 )
 
 // renewBy returns when a node's certificate is due for renewal.
@@ -108,11 +108,11 @@ func renewBy(n *witnessv1.NodeStatus) time.Time {
 	if by := n.GetCertificateRenewBy(); by != nil {
 		return by.AsTime()
 	}
-	return n.GetCertificateExpires().AsTime().Add(-expiresSoon)
+	return n.GetCertificateExpires().AsTime().Add(-defaultRenewalMargin)
 }
 
-// sentences renders one cell per line.
-func (v View) sentences(list []table.Cell) string {
+// renderLines renders one cell per line.
+func (v View) renderLines(list []table.Cell) string {
 	var b strings.Builder
 	for _, c := range list {
 		b.WriteString(v.Screen.Paint(c.Text, c.Style) + "\n")
@@ -120,43 +120,43 @@ func (v View) sentences(list []table.Cell) string {
 	return b.String()
 }
 
-// ToMend returns all warnings about the witness.
-func ToMend(s *witnessv1.GetStatusResponse) []table.Cell {
-	return slices.Concat(participationWarnings(s), caWarnings(s), certificates(s), backupFailures(s), sharedPlaces(s))
+// NodeWarnings returns all warnings about the witness.
+func NodeWarnings(s *witnessv1.GetStatusResponse) []table.Cell {
+	return slices.Concat(participationWarnings(s), caWarnings(s), certificateWarnings(s), backupFailures(s), sharedPlaces(s))
 }
 
-// certificates returns the warnings about TLS and the certificates of nodes and hosts.
-func certificates(s *witnessv1.GetStatusResponse) []table.Cell {
+// certificateWarnings returns the warnings about TLS and the certificates of nodes and hosts.
+func certificateWarnings(s *witnessv1.GetStatusResponse) []table.Cell {
 	var list []table.Cell
-	say := func(style table.Style, text string) {
+	add := func(style table.Style, text string) {
 		list = append(list, table.Cell{Text: table.Clean(text), Style: style})
 	}
 	for _, n := range s.GetNodes() {
 		if n.GetInsecure() && !n.GetReachable() {
-			say(table.Bad, "INSECURE: "+n.GetId()+" does not use TLS, so the other nodes cannot reach it: was it started "+
+			add(table.Bad, "INSECURE: "+n.GetId()+" does not use TLS, so the other nodes cannot reach it: was it started "+
 				"with --insecure?")
 			continue
 		}
 		if n.GetInsecure() {
-			say(table.Bad, "INSECURE: "+n.GetId()+" was started with --insecure and accepts unauthenticated requests")
+			add(table.Bad, "INSECURE: "+n.GetId()+" was started with --insecure and accepts unauthenticated requests")
 			continue
 		}
 		if trouble := n.GetCertificateTrouble(); trouble != "" {
-			say(table.Bad, "certificate files of "+n.GetId()+" have a problem: "+trouble)
+			add(table.Bad, "certificate files of "+n.GetId()+" have a problem: "+trouble)
 		}
 		if n.GetCertificateSuperseded() {
-			say(table.Warn, "a CA rotation is in progress, and "+n.GetId()+" still has a certificate from the old CA")
+			add(table.Warn, "a CA rotation is in progress, and "+n.GetId()+" still has a certificate from the old CA")
 		}
 		switch left := n.GetCertificateExpires().AsTime().Sub(s.GetAt().AsTime()); {
 		case n.GetCertificateExpires() == nil, expiresWithCA(s, n):
 		case left <= 0:
-			say(table.Bad, "the certificate of "+n.GetId()+" has expired: new connections fail")
+			add(table.Bad, "the certificate of "+n.GetId()+" has expired: new connections fail")
 		case s.GetAt().AsTime().After(renewBy(n)):
-			say(table.Warn, "the certificate of "+n.GetId()+" expires in "+Duration(left))
+			add(table.Warn, "the certificate of "+n.GetId()+" expires in "+Duration(left))
 		}
 	}
 	if hosts := s.GetCertWarnings(); len(hosts) > 0 {
-		say(table.Warn, "hosts with certificate warnings (see witnessctl pair show): "+few(hosts, namedHosts))
+		add(table.Warn, "hosts with certificate warnings (see witnessctl pair show): "+joinLimited(hosts, maxCertWarningHosts))
 	}
 	return list
 }
@@ -170,7 +170,7 @@ func (v View) Witness(s *witnessv1.GetStatusResponse) string {
 	if s.GetLeader() == "" {
 		leader = v.Screen.Paint("NO LEADER IS KNOWN to "+table.Clean(s.GetNode()), table.Bad)
 	}
-	return "witness: " + leader + "; " + v.quorum(s) + "\n" + v.sentences(sharedPlaces(s))
+	return "witness: " + leader + "; " + v.renderQuorum(s) + "\n" + v.renderLines(sharedPlaces(s))
 }
 
 // Outside reports whether the responding node is not yet, or no longer, a member of a witness.
@@ -201,13 +201,13 @@ func RemovedFrom(s *witnessv1.GetStatusResponse) []string {
 	return others
 }
 
-// quorum renders Quorum for a terminal.
-func (v View) quorum(s *witnessv1.GetStatusResponse) string {
+// renderQuorum renders Quorum for a terminal.
+func (v View) renderQuorum(s *witnessv1.GetStatusResponse) string {
 	c := Quorum(s)
 	return v.Screen.Paint(c.Text, c.Style)
 }
 
-func (v View) nodes(s *witnessv1.GetStatusResponse, alone bool) string {
+func (v View) renderNodes(s *witnessv1.GetStatusResponse, alone bool) string {
 	return Nodes(s, alone).Render(v.Screen)
 }
 
@@ -226,17 +226,17 @@ func Nodes(s *witnessv1.GetStatusResponse, alone bool) table.Table {
 		switch {
 		case n.GetLeader():
 			role = table.Cell{Text: "leader", Style: table.Good}
-		case absence(s, n) != "" && !alone:
-			mark, role = table.Cell{Text: "!", Style: table.Bad}, table.Cell{Text: absence(s, n), Style: table.Bad}
+		case inactiveRole(s, n) != "" && !alone:
+			mark, role = table.Cell{Text: "!", Style: table.Bad}, table.Cell{Text: inactiveRole(s, n), Style: table.Bad}
 		case !n.GetVoter():
 			role = table.Cell{Text: "no vote", Style: table.Warn}
 		}
-		row := []table.Cell{mark, {Text: n.GetId()}, role, {Text: contact(n)},
+		row := []table.Cell{mark, {Text: n.GetId()}, role, {Text: lastContact(n)},
 			{Text: "-"}, {Text: "-"}, {Text: "-"}, {Text: n.GetApiAddress()}, {Text: n.GetRaftAddress()},
-			{Text: places(n.GetPlace())}}
+			{Text: formatPlaces(n.GetPlace())}}
 		switch {
 		case n.GetReachable():
-			row[4].Text = behind(s, n)
+			row[4].Text = raftLag(s, n)
 			row[5].Text = strconv.FormatUint(uint64(n.GetSessions()), 10)
 			row[6].Text = Duration(n.GetUptime().AsDuration())
 		case alone:
@@ -258,8 +258,8 @@ func Nodes(s *witnessv1.GetStatusResponse, alone bool) table.Table {
 	return t
 }
 
-// behind formats how many log entries a node lacks, or "-" if there is no leader to compare with.
-func behind(s *witnessv1.GetStatusResponse, n *witnessv1.NodeStatus) string {
+// raftLag formats how many log entries a node lacks, or "-" if there is no leader to compare with.
+func raftLag(s *witnessv1.GetStatusResponse, n *witnessv1.NodeStatus) string {
 	if s.GetLeader() == "" || n.GetParticipation() == witnessv1.Participation_PARTICIPATION_OTHER_WITNESS {
 		return "-"
 	}
@@ -271,8 +271,8 @@ func behind(s *witnessv1.GetStatusResponse, n *witnessv1.NodeStatus) string {
 	return strconv.FormatUint(newest-min(newest, n.GetAppliedIndex()), 10)
 }
 
-// contact formats the time since a node last responded to the leader.
-func contact(n *witnessv1.NodeStatus) string {
+// lastContact formats the time since a node last responded to the leader.
+func lastContact(n *witnessv1.NodeStatus) string {
 	switch {
 	case n.GetLeader():
 		return "-"
@@ -285,8 +285,8 @@ func contact(n *witnessv1.NodeStatus) string {
 	}
 }
 
-// scarce is the space, in bytes, that a node needs for its Raft log and next snapshot.
-const scarce = 1 << 30
+// minDiskFree is the space, in bytes, that a node needs for its Raft log and next snapshot.
+const minDiskFree = 1 << 30
 
 // Disks shows the free disk space of each reachable node, and the leader's commit latency.
 func Disks(s *witnessv1.GetStatusResponse) []table.Cell {
@@ -295,8 +295,8 @@ func Disks(s *witnessv1.GetStatusResponse) []table.Cell {
 		if !n.GetReachable() || n.GetDiskFree() == 0 {
 			continue
 		}
-		c := table.Cell{Text: n.GetId() + ": " + size(n.GetDiskFree(), enginePostgres) + " free on its disk"}
-		if n.GetDiskFree() < scarce {
+		c := table.Cell{Text: n.GetId() + ": " + formatSize(n.GetDiskFree(), enginePostgres) + " free on its disk"}
+		if n.GetDiskFree() < minDiskFree {
 			c.Style = table.Bad
 		}
 		if took := n.GetCommitTime(); took != nil && n.GetLeader() {

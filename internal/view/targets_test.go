@@ -30,8 +30,8 @@ func TestTargets(t *testing.T) {
 			"target 5m0s; at least 7m00s now: why; BEYOND THE TARGET"},
 	} {
 		p := nodetest.Pair("sales", func(p *witnessv1.Pair) { p.Estimate = test.estimate })
-		if rto(p) != test.rto || rpo(p) != test.rpo {
-			t.Errorf("%v: got\n%s\n%s\nwant\n%s\n%s", test.estimate, rto(p), rpo(p), test.rto, test.rpo)
+		if rtoText(p) != test.rto || rpoText(p) != test.rpo {
+			t.Errorf("%v: got\n%s\n%s\nwant\n%s\n%s", test.estimate, rtoText(p), rpoText(p), test.rto, test.rpo)
 		}
 	}
 }
@@ -44,7 +44,7 @@ func TestLost(t *testing.T) {
 		"at most the commits of 40s lost":        {Loss: durationpb.New(40 * time.Second)},
 		"the commits of more than 40s lost (5 k": {Loss: durationpb.New(40 * time.Second), LossMore: true, Log: 5000},
 	} {
-		if got := lost(c, enginePostgres); !strings.HasPrefix(strings.ReplaceAll(got, "4.9 k", "5 k"), want) {
+		if got := lossText(c, enginePostgres); !strings.HasPrefix(strings.ReplaceAll(got, "4.9 k", "5 k"), want) {
 			t.Errorf("%v: got %q, want %q", c, got, want)
 		}
 	}

@@ -25,20 +25,20 @@ const (
 	promote    = witnessv1.ProcedureStep_PROCEDURE_STEP_PROMOTE
 )
 
-func stage(s witnessv1.Stage) func(*witnessv1.Pair) {
+func withStage(s witnessv1.Stage) func(*witnessv1.Pair) {
 	return func(p *witnessv1.Pair) { p.Stage = s }
 }
 
 func mirrorServes(p *witnessv1.Pair) { p.GetHosts()[1].GetReport().Serving = true }
 
-func shut(p *witnessv1.Pair) {
+func withWritesBlocked(p *witnessv1.Pair) {
 	r := p.GetHosts()[0].GetReport()
 	r.Serving, r.ServesFor, r.Complaint = false, nil, "its data directory is full; free some space"
 	r.Engine.Running, r.Engine.Role = false, "none"
 }
 
-// fleet is a pair in each state.
-func fleet() []*witnessv1.Pair {
+// pairsInEveryState is a pair in each state.
+func pairsInEveryState() []*witnessv1.Pair {
 	return []*witnessv1.Pair{
 		nodetest.Pair("accounts"),
 		nodetest.Pair("billing", nodetest.Exposed),
@@ -52,10 +52,10 @@ func fleet() []*witnessv1.Pair {
 		nodetest.Pair("games", nodetest.UnderWay(failover, promote), nodetest.Silent("db1", 4*time.Second)),
 		nodetest.Pair("hr", nodetest.Silent("db1", 90*time.Second), nodetest.Blocked("MIRROR_NOT_PROMOTABLE",
 			"db2 cannot be promoted: its disk is full")),
-		nodetest.Pair("inventory", shut, nodetest.Blocked("MIRROR_SILENT", "db2 has not been heard for 5s (limit 3s)")),
+		nodetest.Pair("inventory", withWritesBlocked, nodetest.Blocked("MIRROR_SILENT", "db2 has not been heard for 5s (limit 3s)")),
 		nodetest.Pair("jobs", mirrorServes),
-		nodetest.Pair("keys", stage(witnessv1.Stage_STAGE_FORMING), nodetest.NeverHeard),
-		nodetest.Pair("ledger", stage(witnessv1.Stage_STAGE_RESTORED), nodetest.Silent("db2", time.Hour)),
+		nodetest.Pair("keys", withStage(witnessv1.Stage_STAGE_FORMING), nodetest.NeverHeard),
+		nodetest.Pair("ledger", withStage(witnessv1.Stage_STAGE_RESTORED), nodetest.Silent("db2", time.Hour)),
 		nodetest.Pair("mail", nodetest.Silent("db2", 5*time.Second), nodetest.Blocked("MIRROR_SILENT",
 			"db2 has not been heard for 5s (limit 3s)")),
 		nodetest.Pair("news", nodetest.NeverHeard, nodetest.Blocked("GRACE", "db1 may hold a lease for another 2.5s")),
@@ -87,7 +87,7 @@ func TestStateOf(t *testing.T) {
 		"orders":  {"armed", view.Attention, "db2: no kernel fence: nft is not installed"},
 		"payroll": {"armed", view.Fine, ""},
 	}
-	for _, p := range fleet() {
+	for _, p := range pairsInEveryState() {
 		if got := view.StateOf(p); got != want[p.GetName()] {
 			t.Errorf("%s: got %+v, want %+v", p.GetName(), got, want[p.GetName()])
 		}
@@ -109,23 +109,23 @@ func TestTwoPrimaries(t *testing.T) {
 }
 
 func TestList(t *testing.T) {
-	created := nodetest.Pair("sales", stage(witnessv1.Stage_STAGE_FORMING), nodetest.NeverHeard)
+	created := nodetest.Pair("sales", withStage(witnessv1.Stage_STAGE_FORMING), nodetest.NeverHeard)
 	created.Changed = nodetest.Ago(0)
 	if got := view.StateOf(created).Note; got != "just created; waiting for both agents" {
 		t.Errorf("just created: %s", got)
 	}
-	stale := fleet()[:4]
+	stale := pairsInEveryState()[:4]
 	for _, p := range stale {
 		nodetest.Recorded(p)
 	}
 	colored := plain(100)
 	colored.Screen.Color = true
 	tests := []struct{ name, got string }{
-		{"unlimited", plain(0).List(fleet(), nodetest.AsOf())},
-		{"140", plain(140).List(fleet(), nodetest.AsOf())},
-		{"80", plain(80).List(fleet(), nodetest.AsOf())},
-		{"short", plain(120).ListOf(fleet(), nodetest.AsOf(), 8)},
-		{"colors", colored.List(fleet()[:3], nodetest.AsOf())},
+		{"unlimited", plain(0).List(pairsInEveryState(), nodetest.AsOf())},
+		{"140", plain(140).List(pairsInEveryState(), nodetest.AsOf())},
+		{"80", plain(80).List(pairsInEveryState(), nodetest.AsOf())},
+		{"short", plain(120).ListOf(pairsInEveryState(), nodetest.AsOf(), 8)},
+		{"colors", colored.List(pairsInEveryState()[:3], nodetest.AsOf())},
 		{"stale", plain(120).List(stale, nodetest.Stale())},
 		{"none", plain(120).List(nil, nodetest.AsOf())},
 	}
@@ -137,7 +137,7 @@ func TestList(t *testing.T) {
 // TestListFits: whatever the width, no line of a list is longer.
 func TestListFits(t *testing.T) {
 	for width := 76; width < 200; width++ {
-		for line := range strings.Lines(plain(width).List(fleet(), nil)) {
+		for line := range strings.Lines(plain(width).List(pairsInEveryState(), nil)) {
 			if n := len([]rune(strings.TrimSuffix(line, "\n"))); n > width && !strings.Contains(line, " pairs: ") {
 				t.Errorf("width %d: a line of %d: %s", width, n, line)
 			}
@@ -174,11 +174,11 @@ func TestShow(t *testing.T) {
 		{"paused", nodetest.Pair("sales", nodetest.Paused)},
 		{"silent", nodetest.Pair("sales", nodetest.Silent("db1", 90*time.Second),
 			nodetest.Blocked("MIRROR_NOT_PROMOTABLE", "db2 cannot be promoted: its disk is full"))},
-		{"shut", nodetest.Pair("sales", shut)},
+		{"shut", nodetest.Pair("sales", withWritesBlocked)},
 		{"switching", nodetest.Pair("sales", nodetest.UnderWay(switchover, promote))},
 		{"unheard", nodetest.Pair("sales", nodetest.NeverHeard, nodetest.Blocked("GRACE", "db1 may hold a lease"))},
 		{"stale", nodetest.Pair("sales", nodetest.Recorded)},
-		{"forming", nodetest.Pair("sales", stage(witnessv1.Stage_STAGE_FORMING), nodetest.NeverHeard,
+		{"forming", nodetest.Pair("sales", withStage(witnessv1.Stage_STAGE_FORMING), nodetest.NeverHeard,
 			nodetest.Blocked("FORMING", "pair is forming"), func(p *witnessv1.Pair) {
 				p.Epoch, p.EpochChanged, p.Right = 0, nil, witnessv1.Right_RIGHT_SOLE
 			})},
@@ -213,7 +213,7 @@ func TestExplain(t *testing.T) {
 	nodetest.Golden(t, "explain.txt", plain(0).Explain(e))
 	nodetest.Golden(t, "explain-72.txt", plain(72).Explain(e))
 	nodetest.Golden(t, "explain-removed.txt", plain(0).Explain(&witnessv1.ExplainPairResponse{
-		Pair: nodetest.Pair("sales", stage(witnessv1.Stage_STAGE_REMOVED)),
+		Pair: nodetest.Pair("sales", withStage(witnessv1.Stage_STAGE_REMOVED)),
 	}))
 }
 
@@ -438,7 +438,7 @@ func TestChangeOfStep(t *testing.T) {
 	lines, last := 0, ""
 	for _, step := range []string{"rewind (prepares)", "keep-aside (reads)", "clone 1 % (26 of 2600 MB)", "clone 9 %",
 		"clone 10 %", "clone 19 % (x, 3 s left)", "clone 100 %", "catch-up", "catch-up 0 % (9 MB behind)", "catch-up 8 %"} {
-		if now := view.Change(at(step)); now != last {
+		if now := view.ChangeKey(at(step)); now != last {
 			lines, last = lines+1, now
 		}
 	}

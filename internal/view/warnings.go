@@ -45,7 +45,7 @@ func (m Remark) Style() table.Style {
 // Remarks formats the warnings of the reachable hosts, most severe first.
 func Remarks(p *witnessv1.Pair) []Remark {
 	var list []Remark
-	for _, w := range warnings(p) {
+	for _, w := range currentWarnings(p) {
 		what := w.GetText()
 		if w.GetRemedy() != "" {
 			what += "; " + w.GetRemedy()
@@ -65,8 +65,8 @@ func Remarks(p *witnessv1.Pair) []Remark {
 	return list
 }
 
-// warnings returns the warnings of the reachable hosts, most severe first.
-func warnings(p *witnessv1.Pair) []*witnessv1.Warning {
+// currentWarnings returns the warnings of the reachable hosts, most severe first.
+func currentWarnings(p *witnessv1.Pair) []*witnessv1.Warning {
 	var list []*witnessv1.Warning
 	for _, h := range p.GetHosts() {
 		if h.GetFresh() {
@@ -90,15 +90,15 @@ func HostWarnings(h *witnessv1.HostState) []*witnessv1.Warning {
 
 // Critical is the first critical warning of a pair with its host's name; "" if it has none.
 func Critical(p *witnessv1.Pair) string {
-	if list := warnings(p); len(list) > 0 && list[0].GetSeverity() == witnessv1.Severity_SEVERITY_CRITICAL {
-		return warning(p)
+	if list := currentWarnings(p); len(list) > 0 && list[0].GetSeverity() == witnessv1.Severity_SEVERITY_CRITICAL {
+		return worstWarning(p)
 	}
 	return ""
 }
 
-// warning returns a pair's most severe warning with its host's name, or "".
-func warning(p *witnessv1.Pair) string {
-	if list := warnings(p); len(list) > 0 {
+// worstWarning returns a pair's most severe warning with its host's name, or "".
+func worstWarning(p *witnessv1.Pair) string {
+	if list := currentWarnings(p); len(list) > 0 {
 		return list[0].GetHost() + ": " + list[0].GetText()
 	}
 	return ""
@@ -108,12 +108,12 @@ func warning(p *witnessv1.Pair) string {
 // are any.
 func (v View) Beforehand(p *witnessv1.Pair, target string) string {
 	name := cmp.Or(target, p.GetMirror())
-	text := v.remarks(p, func(m Remark) bool { return m.Host == name })
+	text := v.renderWarnings(p, func(m Remark) bool { return m.Host == name })
 	if text != "" {
-		text = v.paragraph(name+" would become primary, and has warnings:", "", table.Warn) + text
+		text = v.renderParagraph(name+" would become primary, and has warnings:", "", table.Warn) + text
 	}
-	if d := host(p, name).GetReport().GetEngine().GetServeIn().AsDuration(); d > 0 {
-		text += v.paragraph(name+" would accept writes about "+Duration(d)+" after its promotion", "", table.Plain)
+	if d := findHost(p, name).GetReport().GetEngine().GetServeIn().AsDuration(); d > 0 {
+		text += v.renderParagraph(name+" would accept writes about "+Duration(d)+" after its promotion", "", table.Plain)
 	}
 	return text
 }
@@ -121,7 +121,7 @@ func (v View) Beforehand(p *witnessv1.Pair, target string) string {
 // Warnings lists the warnings that are not critical, after an empty line; Explain leads with the others. Empty if
 // there are none.
 func (v View) Warnings(p *witnessv1.Pair) string {
-	if text := v.remarks(p, func(m Remark) bool { return !m.Critical() }); text != "" {
+	if text := v.renderWarnings(p, func(m Remark) bool { return !m.Critical() }); text != "" {
 		return "\n" + text
 	}
 	return ""
@@ -129,10 +129,10 @@ func (v View) Warnings(p *witnessv1.Pair) string {
 
 // Remedies lists all warnings with what fixes them. Empty if there are none.
 func (v View) Remedies(p *witnessv1.Pair) string {
-	return v.remarks(p, func(Remark) bool { return true })
+	return v.renderWarnings(p, func(Remark) bool { return true })
 }
 
-func (v View) remarks(p *witnessv1.Pair, wanted func(Remark) bool) string {
+func (v View) renderWarnings(p *witnessv1.Pair, wanted func(Remark) bool) string {
 	var b strings.Builder
 	for _, m := range Remarks(p) {
 		if !wanted(m) {
@@ -142,19 +142,19 @@ func (v View) remarks(p *witnessv1.Pair, wanted func(Remark) bool) string {
 		if m.Do != "" {
 			text += ":"
 		}
-		b.WriteString(v.paragraph(text, "  ", m.Style()) + toCopy(m.Do))
+		b.WriteString(v.renderParagraph(text, "  ", m.Style()) + commandLine(m.Do))
 	}
 	return b.String()
 }
 
-// toCopy puts a command on its own line and never wraps it, so that it can be copied.
-func toCopy(command string) string {
+// commandLine puts a command on its own line and never wraps it, so that it can be copied.
+func commandLine(command string) string {
 	if command == "" {
 		return ""
 	}
 	return "    " + table.Clean(command) + "\n"
 }
 
-func (v View) paragraph(text, indent string, style table.Style) string {
+func (v View) renderParagraph(text, indent string, style table.Style) string {
 	return v.Screen.Paint(table.Wrap(table.Clean(text), v.Screen.Width, indent), style) + "\n"
 }

@@ -9,8 +9,8 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// manyAlike limits lists of pairs or hosts.
-const manyAlike = 20
+// maxListed limits lists of pairs or hosts.
+const maxListed = 20
 
 // Unserved reports whether a pair would be down, or its outcome is unknown.
 func Unserved(p *witnessv1.Prediction) bool { return p.GetFate() < witnessv1.Fate_FATE_MOVES }
@@ -18,7 +18,7 @@ func Unserved(p *witnessv1.Prediction) bool { return p.GetFate() < witnessv1.Fat
 // WhatIf shows the prediction for each pair, worst first. Unaffected pairs are only counted.
 func (v View) WhatIf(m *witnessv1.ListPredictionsResponse) string {
 	t := table.Table{Columns: []table.Column{
-		{}, {Title: "PAIR", Min: 12, Good: whole}, {Title: "OUTCOME"}, {Title: "PRIMARY", Min: 8, Good: whole},
+		{}, {Title: "PAIR", Min: 12, Good: maxNameWidth}, {Title: "OUTCOME"}, {Title: "PRIMARY", Min: 8, Good: maxNameWidth},
 		{Title: "AFTER", Right: true}, {Title: "WHY", Min: 16, Good: 30},
 	}}
 	count, shown := map[witnessv1.Fate]int{}, map[witnessv1.Fate]int{}
@@ -31,28 +31,28 @@ func (v View) WhatIf(m *witnessv1.ListPredictionsResponse) string {
 		if fate == witnessv1.Fate_FATE_SERVES && p.GetDetail() == "" {
 			continue
 		}
-		if shown[fate]++; shown[fate] <= manyAlike {
-			t.Rows = append(t.Rows, v.prediction(p))
+		if shown[fate]++; shown[fate] <= maxListed {
+			t.Rows = append(t.Rows, v.predictionRow(p))
 		}
 	}
-	text := v.header(m.GetAsOf()) + "\n" + v.machines(m)
+	text := v.renderHeader(m.GetAsOf()) + "\n" + v.renderLost(m)
 	if len(t.Rows) > 0 {
 		text += t.Beside(v.Screen).Render(v.Screen)
 	}
 	if len(fates) == 0 {
-		return text + v.summary(nil) + "\n"
+		return text + v.countByState(nil) + "\n"
 	}
 	words := make([]string, len(fates))
 	for i, fate := range fates {
 		words[i] = fmt.Sprintf("%d %s", count[fate], fateText(fate, count[fate]))
-		if more := shown[fate] - manyAlike; more > 0 {
+		if more := shown[fate] - maxListed; more > 0 {
 			words[i] += fmt.Sprintf(" (%d of them not shown)", more)
 		}
 	}
-	return text + v.paragraph(counted(len(m.GetPairs()))+": "+strings.Join(words, ", "), "", table.Plain)
+	return text + v.renderParagraph(countPairs(len(m.GetPairs()))+": "+strings.Join(words, ", "), "", table.Plain)
 }
 
-func (v View) prediction(p *witnessv1.Prediction) []table.Cell {
+func (v View) predictionRow(p *witnessv1.Prediction) []table.Cell {
 	mark, style, after := "", table.Good, ""
 	if p.GetOutage() != nil {
 		after, style = Duration(p.GetOutage().AsDuration()), table.Warn
@@ -82,12 +82,12 @@ func fateText(f witnessv1.Fate, pairs int) string {
 	case witnessv1.Fate_FATE_SERVES:
 		return "stay" + s + " up"
 	default:
-		return word(f.String(), "FATE_")
+		return enumWord(f.String(), "FATE_")
 	}
 }
 
-// machines lists the failed machines, and whether the remaining nodes have a quorum.
-func (v View) machines(m *witnessv1.ListPredictionsResponse) string {
+// renderLost lists the failed machines, and whether the remaining nodes have a quorum.
+func (v View) renderLost(m *witnessv1.ListPredictionsResponse) string {
 	var lost []string
 	for _, name := range m.GetHosts() {
 		lost = append(lost, "host "+name)
@@ -99,5 +99,5 @@ func (v View) machines(m *witnessv1.ListPredictionsResponse) string {
 	if m.GetVotersLeft() < m.GetVotersNeeded() {
 		left, style = left+": no failover is possible", table.Bad
 	}
-	return v.paragraph("lost: "+few(lost, manyAlike), "", table.Plain) + v.paragraph(left, "", style) + "\n"
+	return v.renderParagraph("lost: "+joinLimited(lost, maxListed), "", table.Plain) + v.renderParagraph(left, "", style) + "\n"
 }

@@ -7,16 +7,16 @@ import (
 
 // Writer describes which host accepts writes, and who granted its lease.
 func Writer(p *witnessv1.Pair) table.Cell {
-	name, h := p.GetPrimary(), host(p, p.GetPrimary())
+	name, h := p.GetPrimary(), findHost(p, p.GetPrimary())
 	sole := p.GetRight() == witnessv1.Right_RIGHT_SOLE
 	switch {
 	case p.GetStage() != witnessv1.Stage_STAGE_READY:
 		return table.Cell{Text: "not decided: " + StateOf(p).Note, Style: table.Warn}
 	case !h.GetFresh() && sole:
-		return table.Cell{Text: name + " (standalone, no lease needed), but " + silence(h, name), Style: table.Bad}
+		return table.Cell{Text: name + " (standalone, no lease needed), but " + overdueText(h, name), Style: table.Bad}
 	case !h.GetFresh():
 		return table.Cell{
-			Text:  "unknown: " + silence(h, name) + ", and stops accepting writes when its lease expires",
+			Text:  "unknown: " + overdueText(h, name) + ", and stops accepting writes when its lease expires",
 			Style: table.Bad,
 		}
 	case !h.GetReport().GetServing():
@@ -24,12 +24,12 @@ func Writer(p *witnessv1.Pair) table.Cell {
 	case sole:
 		return table.Cell{Text: name + " (standalone, no lease needed)"}
 	}
-	return table.Cell{Text: name + granted(p)}
+	return table.Cell{Text: name + leaseGrantors(p)}
 }
 
-// granted names the sources of the primary's write lease.
-func granted(p *witnessv1.Pair) string {
-	m := host(p, p.GetMirror())
+// leaseGrantors names the sources of the primary's write lease.
+func leaseGrantors(p *witnessv1.Pair) string {
+	m := findHost(p, p.GetMirror())
 	lease := p.GetLeaseLeft().AsDuration() > 0
 	promise := m.GetFresh() && m.GetReport().GetPromise().AsDuration() > 0
 	switch {

@@ -16,7 +16,7 @@ type (
 	Choice      = view.Choice
 	Database    = view.Database
 	DrillReport = view.DrillReport
-	Drilled     = view.Drilled
+	Drilled     = view.DrillResult
 	Fact        = view.Fact
 	Host        = view.Host
 	Level       = view.Level
@@ -36,7 +36,7 @@ const (
 )
 
 // Aftermath calls [view.Aftermath].
-func Aftermath(p *witnessv1.Pair, o *witnessv1.Outcome) string { return view.Aftermath(p, o) }
+func Aftermath(p *witnessv1.Pair, o *witnessv1.Outcome) string { return view.LineAfterProcedure(p, o) }
 
 // Age calls [view.Age].
 func Age(s *witnessv1.ProcedureState) time.Duration { return view.Age(s) }
@@ -62,13 +62,13 @@ func CampaignStep(c *witnessv1.Campaign, s *witnessv1.CampaignStep) string {
 func CampaignStyle(c *witnessv1.Campaign) table.Style { return view.CampaignStyle(c) }
 
 // Change calls [view.Change].
-func Change(p *witnessv1.Pair) string { return view.Change(p) }
+func Change(p *witnessv1.Pair) string { return view.ChangeKey(p) }
 
 // DatabasesOf calls [view.DatabasesOf].
 func DatabasesOf(p *witnessv1.Pair, c Choice) []Database { return view.DatabasesOf(p, c) }
 
 // Date calls [view.Date].
-func Date(pairs []*witnessv1.Pair, asOf *witnessv1.AsOf) { view.Date(pairs, asOf) }
+func Date(pairs []*witnessv1.Pair, asOf *witnessv1.AsOf) { view.SetAsOf(pairs, asOf) }
 
 // Disks calls [view.Disks].
 func Disks(s *witnessv1.GetStatusResponse) []table.Cell { return view.Disks(s) }
@@ -120,7 +120,7 @@ func Log(s *witnessv1.GetStatusResponse) string { return view.Log(s) }
 func Loss(p *witnessv1.Pair) string { return view.Loss(p) }
 
 // Mend calls [view.Mend].
-func Mend(p *witnessv1.Pair) string { return view.Mend(p) }
+func Mend(p *witnessv1.Pair) string { return view.FailoverRemedy(p) }
 
 // Mode calls [view.Mode].
 func Mode(m witnessv1.Mode) string { return view.Mode(m) }
@@ -178,7 +178,7 @@ func Right(r witnessv1.Right) string { return view.Right(r) }
 func Serves(p *witnessv1.Pair) bool { return view.Serves(p) }
 
 // Silent calls [view.Silent].
-func Silent(hosts []*Host) string { return view.Silent(hosts) }
+func Silent(hosts []*Host) string { return view.UnreachableHosts(hosts) }
 
 // Since calls [view.Since].
 func Since(p *witnessv1.Pair) time.Time { return view.Since(p) }
@@ -196,10 +196,10 @@ func StepLine(s *witnessv1.ProcedureState) string { return view.StepLine(s) }
 func Steps(c *witnessv1.Campaign) table.Table { return view.Steps(c) }
 
 // ToMend calls [view.ToMend].
-func ToMend(s *witnessv1.GetStatusResponse) []table.Cell { return view.ToMend(s) }
+func ToMend(s *witnessv1.GetStatusResponse) []table.Cell { return view.NodeWarnings(s) }
 
 // Toll calls [view.Toll].
-func Toll(p *witnessv1.Pair) string { return view.Toll(p) }
+func Toll(p *witnessv1.Pair) string { return view.Impact(p) }
 
 // Unserved calls [view.Unserved].
 func Unserved(p *witnessv1.Prediction) bool { return view.Unserved(p) }

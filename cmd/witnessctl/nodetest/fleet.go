@@ -30,7 +30,7 @@ func (w *Witness) Keeps(pairs ...*witnessv1.Pair) *Fleet {
 	for _, p := range pairs {
 		f.pairs[p.GetName()] = p
 	}
-	w.Do("WatchPairs", f.watch)
+	w.Do("WatchPairs", f.watchPairs)
 	w.Do("ExplainPair", func(c Call, send func(proto.Message) error) error {
 		p := f.Get(c.Request.(*witnessv1.ExplainPairRequest).GetPair())
 		if p == nil {
@@ -82,8 +82,8 @@ func Drain(left int) *witnessv1.Campaign {
 	return c
 }
 
-// watch sends all pairs, then each change at once and everything every second, as a witness does.
-func (f *Fleet) watch(c Call, send func(proto.Message) error) error {
+// watchPairs sends all pairs, then each change at once and everything every second, as a witness does.
+func (f *Fleet) watchPairs(c Call, send func(proto.Message) error) error {
 	last := map[string]*witnessv1.Pair{}
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()

@@ -68,7 +68,7 @@ func (w *Witness) Start(address string) {
 	for _, d := range []grpc.ServiceDesc{
 		witnessv1.AdminService_ServiceDesc, witnessv1.WitnessService_ServiceDesc, witnessv1.EnrollService_ServiceDesc,
 	} {
-		w.register(n.server, address, d.ServiceName)
+		w.registerService(n.server, address, d.ServiceName)
 	}
 	n.serving.Go(func() {
 		if err := n.server.Serve(n.listener); err != nil && !errors.Is(err, grpc.ErrServerStopped) {
@@ -167,9 +167,9 @@ func Refusal(code codes.Code, reason, detail, do string) error {
 	return st.Err()
 }
 
-// register registers every method of a service as a stream. On the wire, a unary call is a stream with one
+// registerService registers every method of a service as a stream. On the wire, a unary call is a stream with one
 // message.
-func (w *Witness) register(server *grpc.Server, address, service string) {
+func (w *Witness) registerService(server *grpc.Server, address, service string) {
 	found, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(service))
 	if err != nil {
 		w.t.Fatal(err)
@@ -180,13 +180,13 @@ func (w *Witness) register(server *grpc.Server, address, service string) {
 		m := methods.Get(i)
 		desc.Streams = append(desc.Streams, grpc.StreamDesc{
 			StreamName: string(m.Name()), ServerStreams: true,
-			Handler: func(_ any, stream grpc.ServerStream) error { return w.answer(address, m, stream) },
+			Handler: func(_ any, stream grpc.ServerStream) error { return w.handleCall(address, m, stream) },
 		})
 	}
 	server.RegisterService(desc, nil)
 }
 
-func (w *Witness) answer(address string, m protoreflect.MethodDescriptor, stream grpc.ServerStream) error {
+func (w *Witness) handleCall(address string, m protoreflect.MethodDescriptor, stream grpc.ServerStream) error {
 	kind, err := protoregistry.GlobalTypes.FindMessageByName(m.Input().FullName())
 	if err != nil {
 		return err

@@ -50,7 +50,7 @@ func Pair(name string, changes ...func(*witnessv1.Pair)) *witnessv1.Pair {
 		LongestLease: durationpb.New(3 * time.Second),
 		Changed:      Ago(90 * time.Minute), EpochChanged: Ago(50 * time.Hour),
 		FailoverReady: true, LeaseLeft: durationpb.New(2700 * time.Millisecond), AsOf: AsOf(),
-		Hosts: []*witnessv1.HostState{primary(), mirror()},
+		Hosts: []*witnessv1.HostState{primaryState(), mirrorState()},
 	}
 	for _, change := range changes {
 		change(p)
@@ -58,7 +58,7 @@ func Pair(name string, changes ...func(*witnessv1.Pair)) *witnessv1.Pair {
 	return p
 }
 
-func primary() *witnessv1.HostState {
+func primaryState() *witnessv1.HostState {
 	return &witnessv1.HostState{
 		Host: "db1", Heard: true, Fresh: true, Age: durationpb.New(300 * time.Millisecond),
 		Agent: &witnessv1.Hello{Host: "db1", Version: "1.0.0", HttpAddress: "db1:7413"},
@@ -73,7 +73,7 @@ func primary() *witnessv1.HostState {
 	}
 }
 
-func mirror() *witnessv1.HostState {
+func mirrorState() *witnessv1.HostState {
 	return &witnessv1.HostState{
 		Host: "db2", Heard: true, Fresh: true, Age: durationpb.New(400 * time.Millisecond),
 		Agent: &witnessv1.Hello{Host: "db2", Version: "1.0.0", HttpAddress: "db2:7413"},

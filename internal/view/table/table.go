@@ -77,27 +77,27 @@ const (
 func (t Table) Render(s Screen) string {
 	t = t.Clean()
 	hidden := []string(nil)
-	widths := t.fit(s, Column.good)
-	for s.Width > 0 && total(widths) > s.Width {
-		i := t.dropped()
+	widths := t.fitWidths(s, Column.preferredWidth)
+	for s.Width > 0 && totalWidth(widths) > s.Width {
+		i := t.nextToDrop()
 		if i < 0 || s.Paper {
-			widths = t.fit(s, Column.least)
+			widths = t.fitWidths(s, Column.minWidth)
 			break
 		}
 		hidden = append(hidden, t.Columns[i].Title)
-		t = t.without(i)
-		widths = t.fit(s, Column.good)
+		t = t.withoutColumn(i)
+		widths = t.fitWidths(s, Column.preferredWidth)
 	}
 	var b strings.Builder
-	if t.titled() {
+	if t.hasTitles() {
 		titles := make([]Cell, len(t.Columns))
 		for i, c := range t.Columns {
 			titles[i] = Cell{Text: c.Title, Style: Strong}
 		}
-		t.line(&b, s, widths, titles)
+		t.writeRow(&b, s, widths, titles)
 	}
 	for i, row := range t.Rows {
-		t.line(&b, s, widths, row)
+		t.writeRow(&b, s, widths, row)
 		if i < len(t.Below) && t.Below[i] != "" {
 			b.WriteString(below + Wrap(t.Below[i], s.Width, below) + "\n")
 		}
@@ -120,12 +120,12 @@ func (t Table) Clean() Table {
 	return Table{Columns: t.Columns, Rows: rows, Below: t.Below}
 }
 
-func (t Table) titled() bool {
+func (t Table) hasTitles() bool {
 	return slices.ContainsFunc(t.Columns, func(c Column) bool { return c.Title != "" })
 }
 
-// dropped returns the index of the next column to drop, or -1.
-func (t Table) dropped() int {
+// nextToDrop returns the index of the next column to drop, or -1.
+func (t Table) nextToDrop() int {
 	best := -1
 	for i, c := range t.Columns {
 		if c.Drop > 0 && (best < 0 || c.Drop > t.Columns[best].Drop) {
@@ -135,7 +135,7 @@ func (t Table) dropped() int {
 	return best
 }
 
-func (t Table) without(i int) Table {
+func (t Table) withoutColumn(i int) Table {
 	n := Table{Columns: slices.Delete(slices.Clone(t.Columns), i, i+1), Below: t.Below}
 	for _, row := range t.Rows {
 		n.Rows = append(n.Rows, slices.Delete(slices.Clone(row), i, i+1))
@@ -143,9 +143,9 @@ func (t Table) without(i int) Table {
 	return n
 }
 
-// good is the limit for narrowing before columns are dropped, and minWidth the final one. Zero means fixed.
-func (c Column) good() int  { return max(c.Good, c.Min) }
-func (c Column) least() int { return c.Min }
+// preferredWidth is the limit for narrowing before columns are dropped, and minWidth the final one. Zero means fixed.
+func (c Column) preferredWidth() int { return max(c.Good, c.Min) }
+func (c Column) minWidth() int       { return c.Min }
 
 // Beside moves the texts of the last column that do not fit the screen below their rows.
 func (t Table) Beside(s Screen) Table {
@@ -153,8 +153,8 @@ func (t Table) Beside(s Screen) Table {
 		return t
 	}
 	last, used := len(t.Columns)-1, false
-	others := t.Clean().without(last)
-	room := s.Width - gap - total(others.fit(Screen{}, nil))
+	others := t.Clean().withoutColumn(last)
+	room := s.Width - gap - totalWidth(others.fitWidths(Screen{}, nil))
 	t.Below = make([]string, len(t.Rows))
 	for i, row := range t.Rows {
 		if row[last].width() > room {
@@ -163,13 +163,13 @@ func (t Table) Beside(s Screen) Table {
 		used = used || row[last].Text != ""
 	}
 	if !used {
-		return t.without(last)
+		return t.withoutColumn(last)
 	}
 	return t
 }
 
-// fit returns the column widths, narrowed to fit the screen but not below floor.
-func (t Table) fit(s Screen, floor func(Column) int) []int {
+// fitWidths returns the column widths, narrowed to fit the screen but not below floor.
+func (t Table) fitWidths(s Screen, floor func(Column) int) []int {
 	widths := make([]int, len(t.Columns))
 	for i, c := range t.Columns {
 		widths[i] = utf8.RuneCountInString(c.Title)
@@ -180,7 +180,7 @@ func (t Table) fit(s Screen, floor func(Column) int) []int {
 	if s.Width <= 0 {
 		return widths
 	}
-	for over := total(widths) - s.Width; over > 0; over-- {
+	for over := totalWidth(widths) - s.Width; over > 0; over-- {
 		widest := -1
 		for i, c := range t.Columns {
 			may := c.Min > 0 && widths[i] > floor(c) && (c.Wrap || !s.Paper)
@@ -196,7 +196,7 @@ func (t Table) fit(s Screen, floor func(Column) int) []int {
 	return widths
 }
 
-func total(widths []int) int {
+func totalWidth(widths []int) int {
 	sum := gap * max(0, len(widths)-1)
 	for _, w := range widths {
 		sum += w
@@ -204,13 +204,13 @@ func total(widths []int) int {
 	return sum
 }
 
-// line writes one row, on several lines if a cell wraps.
-func (t Table) line(b *strings.Builder, s Screen, widths []int, row []Cell) {
+// writeRow writes one row, on several lines if a cell wraps.
+func (t Table) writeRow(b *strings.Builder, s Screen, widths []int, row []Cell) {
 	fields := make([][]string, len(row))
 	height := 1
 	for i, c := range row {
 		if t.Columns[i].Wrap {
-			fields[i] = wrap(c.Text+c.Mark, widths[i])
+			fields[i] = wrapLines(c.Text+c.Mark, widths[i])
 		} else {
 			fields[i] = []string{Cut(c.Text, widths[i]-utf8.RuneCountInString(c.Mark)) + c.Mark}
 		}
@@ -251,8 +251,8 @@ func Cut(text string, width int) string {
 	return string([]rune(text)[:width-1]) + "…"
 }
 
-// wrap breaks text at spaces, and inside words that are longer than width.
-func wrap(text string, width int) []string {
+// wrapLines breaks text at spaces, and inside words that are longer than width.
+func wrapLines(text string, width int) []string {
 	if utf8.RuneCountInString(text) <= width || width <= 0 {
 		return []string{text}
 	}
@@ -282,7 +282,7 @@ func Wrap(text string, width int, indent string) string {
 	if width <= 0 {
 		return text
 	}
-	lines := wrap(text, max(width-utf8.RuneCountInString(indent), 20))
+	lines := wrapLines(text, max(width-utf8.RuneCountInString(indent), 20))
 	return strings.Join(lines, "\n"+indent)
 }
 

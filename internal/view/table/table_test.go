@@ -7,7 +7,7 @@ import (
 	"github.com/witnessd/witnessd/internal/view/table"
 )
 
-func sample() table.Table {
+func sampleTable() table.Table {
 	return table.Table{
 		Columns: []table.Column{
 			{Title: "NAME"}, {Title: "N", Right: true, Drop: 1}, {Title: "MODE", Drop: 2}, {Title: "NOTE", Min: 10},
@@ -20,7 +20,7 @@ func sample() table.Table {
 }
 
 func TestRender(t *testing.T) {
-	wrapped := sample()
+	wrapped := sampleTable()
 	wrapped.Columns[3].Wrap = true
 	tests := []struct {
 		name  string
@@ -28,12 +28,12 @@ func TestRender(t *testing.T) {
 		width int
 		want  string
 	}{
-		{"no limit", sample(), 0, `
+		{"no limit", sampleTable(), 0, `
 NAME    N  MODE       NOTE
 sales   7  automatic  nothing of note at all
 hr     12
 `},
-		{"a note is cut", sample(), 36, `
+		{"a note is cut", sampleTable(), 36, `
 NAME    N  MODE       NOTE
 sales   7  automatic  nothing of no…
 hr     12
@@ -44,13 +44,13 @@ sales   7  automatic  nothing of
                       note at all
 hr     12
 `},
-		{"a column is left out", sample(), 24, `
+		{"a column is left out", sampleTable(), 24, `
 NAME    N  NOTE
 sales   7  nothing of n…
 hr     12
 (too narrow for: MODE)
 `},
-		{"nothing more can be left out", sample(), 10, `
+		{"nothing more can be left out", sampleTable(), 10, `
 NAME   NOTE
 sales  nothing o…
 hr
@@ -71,7 +71,7 @@ a  b
 
 // TestColor checks that colors change neither widths nor text.
 func TestColor(t *testing.T) {
-	s := sample()
+	s := sampleTable()
 	s.Rows[0][0].Style = table.Bad
 	got := s.Render(table.Screen{Color: true})
 	if !strings.Contains(got, "\x1b[1;31msales\x1b[0m   7  automatic") {

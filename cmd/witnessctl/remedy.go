@@ -9,40 +9,40 @@ import (
 
 // subject is the target of a command: a pair, or the nodes of the witness.
 type subject struct {
-	pair  string   // as the user typed it; empty if the command names no pair
-	near  []string // similar names, if the pair does not exist
-	nodes bool
+	pair    string   // as the user typed it; empty if the command names no pair
+	similar []string // similar names, if the pair does not exist
+	nodes   bool
 }
 
-// look returns the command that shows the subject's state.
-func (s subject) look() string {
+// showCommand returns the command that shows the subject's state.
+func (s subject) showCommand() string {
 	if s.nodes {
 		return "witnessctl status"
 	}
 	return "witnessctl pair show " + cmp.Or(s.pair, "NAME")
 }
 
-// advice returns the remedy for a refusal that came without one. For a reason code that is newer than this
+// remedyFor returns the remedy for a refusal that came without one. For a reason code that is newer than this
 // program, it names a command with more information.
-func (s subject) advice(reason string, cmd *cobra.Command) string {
+func (s subject) remedyFor(reason string, cmd *cobra.Command) string {
 	switch {
 	case s.nodes:
 		return nodeAdvice(reason)
 	case reason == "BAD_SPEC", reason == "BAD_REQUEST":
 		return "see " + cmd.CommandPath() + " --help"
 	}
-	return cmp.Or(pairAdvice(reason, cmp.Or(s.pair, "NAME")), s.whereToLook())
+	return cmp.Or(pairAdvice(reason, cmp.Or(s.pair, "NAME")), s.defaultRemedy())
 }
 
-// meant suggests pairs with similar names, or returns "" if there are none.
-func (s subject) meant() string {
-	if len(s.near) == 0 {
+// suggestNames suggests pairs with similar names, or returns "" if there are none.
+func (s subject) suggestNames() string {
+	if len(s.similar) == 0 {
 		return ""
 	}
-	return "did you mean " + strings.Join(s.near, " or ") + "? If not, see witnessctl pair list"
+	return "did you mean " + strings.Join(s.similar, " or ") + "? If not, see witnessctl pair list"
 }
 
-func (s subject) whereToLook() string {
+func (s subject) defaultRemedy() string {
 	if s.pair == "" {
 		return "see witnessctl status and witnessctl events"
 	}

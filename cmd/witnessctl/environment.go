@@ -14,8 +14,8 @@ import (
 	"github.com/witnessd/witnessd/internal/hangup"
 )
 
-// surroundings holds the process's dependencies on its machine, which tests replace.
-type surroundings struct {
+// environment holds the process's dependencies on its machine, which tests replace.
+type environment struct {
 	in       io.Reader
 	out, err io.Writer
 	// Prompts, colors and redrawing are used only on terminals.
@@ -26,31 +26,31 @@ type surroundings struct {
 	by                                   string         // default of --by
 	zone                                 *time.Location // in which times are printed
 	dial                                 func(ctx context.Context, address string) (net.Conn, error)
-	unread                               func() (stop func()) // see hangup.Unread
+	ignoreBrokenPipe                     func() (stop func()) // see hangup.Unread
 
 	credentials credentials.TransportCredentials // if nil, they are loaded from the certificate directory
 }
 
-func system() surroundings {
+func systemEnvironment() environment {
 	home, err := os.UserHomeDir()
 	if err != nil {
 		home = "" // a service account may have none; flags and variables still work
 	}
 	var dialer net.Dialer
-	return surroundings{
+	return environment{
 		in: os.Stdin, out: os.Stdout, err: os.Stderr,
 		inTerminal: isTerminal(os.Stdin), outTerminal: isTerminal(os.Stdout), errTerminal: isTerminal(os.Stderr),
 		size:   func() (int, int) { return terminalSize(os.Stdout) },
-		getenv: os.Getenv, home: home, by: whoami(), zone: time.Local,
+		getenv: os.Getenv, home: home, by: currentUser(), zone: time.Local,
 		dial: func(ctx context.Context, address string) (net.Conn, error) {
 			return dialer.DialContext(ctx, "tcp", address)
 		},
-		unread: hangup.Unread,
+		ignoreBrokenPipe: hangup.Unread,
 	}
 }
 
-// whoami returns user@host. Under sudo it names the invoking user, not root.
-func whoami() string {
+// currentUser returns user@host. Under sudo it names the invoking user, not root.
+func currentUser() string {
 	name := os.Getenv("SUDO_USER")
 	if name == "" {
 		if u, err := user.Current(); err == nil {

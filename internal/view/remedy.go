@@ -6,19 +6,19 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Mend returns how to restore automatic failover, or "" if it works or no remedy is known.
-func Mend(p *witnessv1.Pair) string {
+// FailoverRemedy returns how to restore automatic failover, or "" if it works or no remedy is known.
+func FailoverRemedy(p *witnessv1.Pair) string {
 	name, mirror := p.GetName(), p.GetMirror()
-	m, e := host(p, mirror), host(p, mirror).GetReport().GetEngine()
+	m, e := findHost(p, mirror), findHost(p, mirror).GetReport().GetEngine()
 	sole := p.GetRight() == witnessv1.Right_RIGHT_SOLE
 	switch {
 	case p.GetFailoverReady(), p.GetAsOf().GetStale(), p.GetStage() != witnessv1.Stage_STAGE_READY:
 		return ""
-	case !m.GetHeard() && !host(p, p.GetPrimary()).GetHeard():
+	case !m.GetHeard() && !findHost(p, p.GetPrimary()).GetHeard():
 		return "" // the witness's leader has just changed
 	case p.GetProcedure() != nil:
 		return "wait for it to finish: witnessctl pair watch " + name
-	case sole && !host(p, p.GetPrimary()).GetFresh():
+	case sole && !findHost(p, p.GetPrimary()).GetFresh():
 		return lostPrimaryRemedy(p)
 	case p.GetMode() != witnessv1.Mode_MODE_AUTOMATIC:
 		return "witnessctl pair resume " + name
@@ -27,7 +27,7 @@ func Mend(p *witnessv1.Pair) string {
 	case !m.GetFresh():
 		return "start " + mirror + " and its agent; if they are running, run witness-agent doctor on that host"
 	case sole && (e.GetStep() != "" || e.GetFollowing()):
-		if warns := warning(p); warns != "" {
+		if warns := worstWarning(p); warns != "" {
 			return "fix what may keep " + mirror + " from catching up; " + warns
 		}
 		return "wait: the pair arms automatically once " + mirror + " has caught up; witnessctl pair watch " + name +
@@ -44,7 +44,7 @@ func Mend(p *witnessv1.Pair) string {
 // lostPrimaryRemedy is for an unreachable standalone primary. Such a pair cannot fail over automatically in any
 // mode, so resuming it would not help.
 func lostPrimaryRemedy(p *witnessv1.Pair) string {
-	primary, m := p.GetPrimary(), host(p, p.GetMirror())
+	primary, m := p.GetPrimary(), findHost(p, p.GetMirror())
 	switch {
 	case !m.GetFresh():
 		return fmt.Sprintf("start %s and its agent; %s is unreachable too", primary, p.GetMirror())
@@ -60,9 +60,9 @@ func lostPrimaryRemedy(p *witnessv1.Pair) string {
 func checkRemedy(p *witnessv1.Pair) string {
 	const attempted = "until the check passes, a failover would still be attempted, but may fail"
 	for _, name := range []string{p.GetMirror(), p.GetPrimary()} {
-		for _, w := range HostWarnings(host(p, name)) {
+		for _, w := range HostWarnings(findHost(p, name)) {
 			switch {
-			case !w.GetNotReady() || !host(p, name).GetFresh():
+			case !w.GetNotReady() || !findHost(p, name).GetFresh():
 			case w.GetRemedy() == "":
 				return attempted
 			default:

@@ -22,13 +22,13 @@ func ParseWindow(text string, degree witnessv1.DrillDegree) (*witnessv1.DrillWin
 		opens, wrong := time.Parse("15:04", from)
 		closes, wrongToo := time.Parse("15:04", to)
 		if day := slices.Index(weekdays(), words[0]); day >= 0 && wrong == nil && wrongToo == nil {
-			return &witnessv1.DrillWindow{Degree: degree, Day: uint32(day + 1), From: minute(opens), To: minute(closes)}, nil
+			return &witnessv1.DrillWindow{Degree: degree, Day: uint32(day + 1), From: minuteOfDay(opens), To: minuteOfDay(closes)}, nil
 		}
 	}
 	return nil, fmt.Errorf("%q is not a weekly window: use the form \"sat 02:00-04:00\" (UTC), or off", text)
 }
 
-func minute(t time.Time) uint32 { return uint32(t.Hour()*60 + t.Minute()) }
+func minuteOfDay(t time.Time) uint32 { return uint32(t.Hour()*60 + t.Minute()) }
 
 // Window formats a weekly drill window.
 func Window(w *witnessv1.DrillWindow) string {

@@ -23,14 +23,14 @@ const (
 	portAPI  = "7401"
 )
 
-func (r *run) witnesses() *cobra.Command {
-	return group("witness", "set up a new witness",
+func (r *runner) witnessCommand() *cobra.Command {
+	return groupCommand("witness", "set up a new witness",
 		"A witness is a Raft cluster of three or five nodes that decides which host of each pair is primary.",
 		r.witnessInit())
 }
 
-func (r *run) witnessInit() *cobra.Command {
-	i := installation{certs: &certs{run: r}}
+func (r *runner) witnessInit() *cobra.Command {
+	i := Installer{certCommands: &certCommands{runner: r}}
 	copies := false
 	cmd := &cobra.Command{
 		Use: "init NODE NODE NODE", Short: "generate the configuration and certificates of a new witness",
@@ -54,42 +54,42 @@ configurations.`,
   witnessctl witness init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --witness garden`,
 		Args: cobra.ArbitraryArgs, ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	cmd.Flags().StringVar(&i.dir, "dir", defaultAuthority, "output `directory`")
-	cmd.Flags().StringVar(&i.witness, "witness", "", "`name` of the witness, included in every certificate (default "+
+	cmd.Flags().StringVar(&i.dir, "dir", defaultCADir, "output `directory`")
+	cmd.Flags().StringVar(&i.Witness, "witness", "", "`name` of the witness, included in every certificate (default "+
 		"house)")
-	cmd.Flags().StringVar(&i.admin, "admin", "", "`name` of the first admin (default: your user name)")
-	cmd.Flags().BoolVar(&i.tokens, "tokens", true, "give the nodes the CA key, so that hosts can enroll")
+	cmd.Flags().StringVar(&i.Admin, "admin", "", "`name` of the first admin (default: your user name)")
+	cmd.Flags().BoolVar(&i.Tokens, "tokens", true, "give the nodes the CA key, so that hosts can enroll")
 	cmd.Flags().BoolVar(&copies, "copy", false, "copy the files to the nodes and start witnessd, over ssh as root")
-	cmd.RunE = r.does(func(ctx context.Context, args []string) error {
-		if i.admin == "" {
-			i.admin, _, _ = strings.Cut(r.globals.by, "@")
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		if i.Admin == "" {
+			i.Admin, _, _ = strings.Cut(r.globals.by, "@")
 		}
-		if err := identity.CheckName("the name of a user", i.admin); err != nil {
-			return &usageError{text: err.Error(), do: "name the first admin with --admin"}
+		if err := identity.CheckName("the name of a user", i.Admin); err != nil {
+			return &usageError{Text: err.Error(), Remedy: "name the first admin with --admin"}
 		}
-		if err := i.named(args); err != nil {
+		if err := i.ParseNodes(args); err != nil {
 			return err
 		}
-		if err := i.write(); err != nil {
+		if err := i.WriteFiles(); err != nil {
 			return err
 		}
 		if copies {
-			if err := i.copy(ctx); err != nil {
+			if err := i.CopyToNodes(ctx); err != nil {
 				return err
 			}
 		}
-		return r.showValue(i.wrote(), func(view.View) string { return i.text(copies) })
+		return r.printValue(i.Result(), func(view.View) string { return i.Summary(copies) })
 	})
 	return cmd
 }
 
-// copy installs and starts one node after the other. An existing configuration is kept. ssh may prompt for
+// CopyToNodes installs and starts one node after the other. An existing configuration is kept. ssh may prompt for
 // passwords.
-func (i *installation) copy(ctx context.Context) error {
+func (i *Installer) CopyToNodes(ctx context.Context) error {
 	for _, n := range i.nodes {
-		command := i.next(n, i.known(n))
+		command := i.installCommand(n, i.mayBeInstalled(n))
 		cmd := exec.CommandContext(ctx, "sh", "-c", command)
-		cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, i.run.err, i.run.err
+		cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, i.runner.err, i.runner.err
 		if err := cmd.Run(); err != nil {
 			return fmt.Errorf("%w from this command; fix the error and repeat witness init:\n%s", err, command)
 		}
@@ -100,10 +100,10 @@ func (i *installation) copy(ctx context.Context) error {
 // node is an initial member of the witness.
 type node struct{ name, address string }
 
-func (n node) at(port string) string { return net.JoinHostPort(n.address, port) }
+func (n node) hostPort(port string) string { return net.JoinHostPort(n.address, port) }
 
-// named sets the nodes from command-line arguments.
-func (i *installation) named(args []string) error {
+// ParseNodes sets the nodes from command-line arguments.
+func (i *Installer) ParseNodes(args []string) error {
 	for _, arg := range args {
 		n, err := parseNode(arg)
 		if err != nil {
@@ -115,8 +115,8 @@ func (i *installation) named(args []string) error {
 		i.nodes = append(i.nodes, n)
 	}
 	if len(i.nodes) != 3 && len(i.nodes) != 5 {
-		return &usageError{text: fmt.Sprintf("a witness needs three or five nodes; %d were named", len(i.nodes)),
-			do: "for example: witnessctl witness init witness1 witness2 witness3"}
+		return &usageError{Text: fmt.Sprintf("a witness needs three or five nodes; %d were named", len(i.nodes)),
+			Remedy: "for example: witnessctl witness init witness1 witness2 witness3"}
 	}
 	return nil
 }
@@ -131,8 +131,8 @@ func parseNode(arg string) (node, error) {
 	ip := net.ParseIP(strings.Trim(address, "[]"))
 	switch {
 	case ip != nil && !both:
-		return node{}, &usageError{text: fmt.Sprintf("the node at %s needs a name", address),
-			do: "give it one: n1=" + address}
+		return node{}, &usageError{Text: fmt.Sprintf("the node at %s needs a name", address),
+			Remedy: "give it one: n1=" + address}
 	case ip != nil:
 		address = ip.String()
 	default:
@@ -149,40 +149,40 @@ func parseNode(arg string) (node, error) {
 	return node{name, address}, nil
 }
 
-// prepared is the output of witness init.
-type prepared struct {
-	Witness string    `json:"witness"`
-	Files   []written `json:"files"`
-	Next    []string  `json:"next"` // shell commands that install the nodes
+// InitResult is the output of witness init.
+type InitResult struct {
+	Witness string     `json:"witness"`
+	Files   []InitFile `json:"files"`
+	Next    []string   `json:"next"` // shell commands that install the nodes
 }
 
-func (i *installation) wrote() prepared {
-	p := prepared{Witness: i.witness, Files: i.files}
+func (i *Installer) Result() InitResult {
+	p := InitResult{Witness: i.Witness, Files: i.files}
 	for _, n := range i.nodes {
-		p.Next = append(p.Next, i.next(n, false))
+		p.Next = append(p.Next, i.installCommand(n, false))
 	}
 	return p
 }
 
-// next returns the shell command that copies a node's files and starts it. If known is set, the node may have an
+// installCommand returns the shell command that copies a node's files and starts it. If known is set, the node may have an
 // edited configuration, which the command keeps.
-func (i *installation) next(n node, known bool) string {
-	folder, to := i.folder(n), "root@"+bracketed(n.address)+":"
-	give := "scp -rp " + shellWord(folder) + " " + to + "/etc/"
+func (i *Installer) installCommand(n node, known bool) string {
+	folder, to := i.stagingDir(n), "root@"+bracketIPv6(n.address)+":"
+	give := "scp -rp " + shellQuote(folder) + " " + to + "/etc/"
 	if known {
 		var parts []string
-		for _, part := range i.parts() {
-			parts = append(parts, shellWord(filepath.Join(folder, part)))
+		for _, part := range i.certSubdirs() {
+			parts = append(parts, shellQuote(filepath.Join(folder, part)))
 		}
-		give = fmt.Sprintf("if ssh root@%s test -e %s/%s; then scp -rp %s %s%s/; else %s; fi", n.address, nodeFiles,
-			nodeConfig, strings.Join(parts, " "), to, nodeFiles, give)
+		give = fmt.Sprintf("if ssh root@%s test -e %s/%s; then scp -rp %s %s%s/; else %s; fi", n.address, nodeConfigDir,
+			nodeConfig, strings.Join(parts, " "), to, nodeConfigDir, give)
 	}
 	return fmt.Sprintf("%s &&\n  ssh root@%s 'chown -R witnessd: %s && systemctl enable --now witnessd'", give, n.address,
-		nodeFiles)
+		nodeConfigDir)
 }
 
-// shellWord quotes a word for the shell if necessary.
-func shellWord(word string) string {
+// shellQuote quotes a word for the shell if necessary.
+func shellQuote(word string) string {
 	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_./:@%+,-="
 	if strings.Trim(word, plain) == "" {
 		return word
@@ -190,22 +190,22 @@ func shellWord(word string) string {
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
-// bracketed formats an address for scp.
-func bracketed(address string) string {
+// bracketIPv6 formats an address for scp.
+func bracketIPv6(address string) string {
 	if strings.Contains(address, ":") {
 		return "[" + address + "]"
 	}
 	return address
 }
 
-// text describes the generated files and the remaining steps.
-func (i *installation) text(copied bool) string {
+// Summary describes the generated files and the remaining steps.
+func (i *Installer) Summary(copied bool) string {
 	var b strings.Builder
 	count := map[string]int{}
 	for _, f := range i.files {
 		count[f.Result]++
 	}
-	fmt.Fprintf(&b, "witness %s is in %s: %d files are new, %d unchanged\n", i.witness, i.dir, count[resultNew],
+	fmt.Fprintf(&b, "witness %s is in %s: %d files are new, %d unchanged\n", i.Witness, i.dir, count[resultNew],
 		count[resultUnchanged])
 	for _, f := range i.files {
 		if f.Result == resultKept {
@@ -213,16 +213,16 @@ func (i *installation) text(copied bool) string {
 		}
 	}
 	fmt.Fprintf(&b, "Keep %s private: anyone with its %s can impersonate any node, host or user.\n\n",
-		i.dir, fileAuthorityKey)
+		i.dir, CAKeyFile)
 	if copied {
 		b.WriteString("The nodes are installed and started: see witnessctl status\n\n")
 	} else {
 		b.WriteString("Next, with the witnessd package installed on the nodes, run these commands (or use --copy):\n\n" +
-			strings.Join(i.wrote().Next, "\n") + "\nwitnessctl status\n\nThe witness becomes available once all its nodes " +
+			strings.Join(i.Result().Next, "\n") + "\nwitnessctl status\n\nThe witness becomes available once all its nodes " +
 			"have started.\n")
 	}
 	b.WriteString("Then set up the database hosts: see ")
-	if i.tokens {
+	if i.Tokens {
 		b.WriteString("witnessctl token create --help\n")
 	} else {
 		b.WriteString("witnessctl certs host --help\n")

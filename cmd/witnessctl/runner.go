@@ -18,10 +18,10 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// run holds the state of one invocation.
-type run struct {
-	surroundings
-	globals  globals
+// runner holds the state of one invocation.
+type runner struct {
+	environment
+	globals  globalFlags
 	settings *settings         // loaded on first use
 	nodes    *client.Client    // created on first use
 	who      identity.Identity // from the client certificate; zero if there is none
@@ -31,45 +31,45 @@ type run struct {
 }
 
 // execute runs one command line and returns the exit code.
-func execute(ctx context.Context, s surroundings, args []string) int {
-	r := &run{surroundings: s}
+func execute(ctx context.Context, s environment, args []string) int {
+	r := &runner{environment: s}
 	r.progress = &progress{err: s.err, terminal: s.errTerminal, width: func() int {
 		width, _ := s.size()
 		return width
 	}}
-	root := r.root()
+	root := r.rootCommand()
 	root.SetArgs(append([]string{}, args...)) // with nil, cobra would use os.Args
 	root.SetIn(s.in)
 	root.SetOut(s.out)
 	root.SetErr(s.err)
-	shells(root)
-	r.helps(root)
+	addCompletionCommand(root)
+	r.configureHelp(root)
 	cmd, err := root.ExecuteContextC(ctx)
 	if r.nodes != nil {
 		err = errors.Join(err, r.nodes.Close())
 	}
-	return r.finish(cmd, err)
+	return r.reportError(cmd, err)
 }
 
-// work is the body of a command.
-type work func(ctx context.Context, args []string) error
+// commandFunc is the body of a command.
+type commandFunc func(ctx context.Context, args []string) error
 
-// attempt wraps an error from a command's body. Any other error comes from cobra and is a usage error.
-type attempt struct {
+// commandError wraps an error from a command's body. Any other error comes from cobra and is a usage error.
+type commandError struct {
 	what  string
 	about subject
 	err   error
 }
 
-func (a *attempt) Error() string { return a.what + ": " + a.err.Error() }
-func (a *attempt) Unwrap() error { return a.err }
+func (a *commandError) Error() string { return a.what + ": " + a.err.Error() }
+func (a *commandError) Unwrap() error { return a.err }
 
-// does adapts a command's body to cobra. It loads the settings first, and adds context to errors.
-func (r *run) does(do work) func(*cobra.Command, []string) error {
+// runE adapts a command's body to cobra. It loads the settings first, and adds context to errors.
+func (r *runner) runE(do commandFunc) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		_, err := r.load()
+		_, err := r.loadSettings()
 		if err == nil {
-			err = checkText(cmd, args)
+			err = checkUTF8(cmd, args)
 		}
 		if err == nil {
 			err = do(cmd.Context(), args)
@@ -78,36 +78,36 @@ func (r *run) does(do work) func(*cobra.Command, []string) error {
 			return nil
 		}
 		what := strings.TrimPrefix(cmd.CommandPath(), program+" ")
-		a := &attempt{what: strings.Join(append([]string{what}, args...), " "), err: err}
-		switch noun := cmd.Parent(); {
-		case noun != nil && noun.Name() == "pair" && len(args) > 0:
+		a := &commandError{what: strings.Join(append([]string{what}, args...), " "), err: err}
+		switch parent := cmd.Parent(); {
+		case parent != nil && parent.Name() == "pair" && len(args) > 0:
 			a.about.pair = args[0]
-		case noun != nil && noun.Name() == "node":
+		case parent != nil && parent.Name() == "node":
 			a.about.nodes = true
 		}
 		if no, ok := errors.AsType[*client.RefusalError](err); ok && no.Reason == reasonUnknownPair {
-			a.about.near = r.near(cmd, cmp.Or(no.Metadata["pair"], a.about.pair))
+			a.about.similar = r.similarPairs(cmd, cmp.Or(no.Metadata["pair"], a.about.pair))
 		}
 		return a
 	}
 }
 
-// witness returns the client for the witness, and creates it on first use.
-func (r *run) witness() (*client.Client, error) {
+// apiClient returns the client for the witness, and creates it on first use.
+func (r *runner) apiClient() (*client.Client, error) {
 	if r.nodes != nil {
 		return r.nodes, nil
 	}
-	s, err := r.load()
+	s, err := r.loadSettings()
 	if err != nil {
 		return nil, err
 	}
-	who, err := r.prove(s)
+	who, err := r.loadCredentials(s)
 	if err != nil {
 		return nil, err
 	}
 	nodes, err := client.New(client.Config{
 		Endpoints: s.Endpoints, Dial: r.dial, Credentials: who, UserAgent: program,
-		OnRetry: func(a client.Attempt) { r.progress.say(rpcerror.Retry(a)) },
+		OnRetry: func(a client.Attempt) { r.progress.printNote(rpcerror.Retry(a)) },
 	})
 	if err != nil {
 		return nil, usagef("%v", err)
@@ -116,34 +116,34 @@ func (r *run) witness() (*client.Client, error) {
 	return nodes, nil
 }
 
-// ask makes one call on the first node that responds, and retries the refusals in retryOn.
-func ask[C, Q, A any](
-	ctx context.Context, r *run, service func(grpc.ClientConnInterface) C,
-	method func(C, context.Context, *Q, ...grpc.CallOption) (*A, error), request *Q, again ...string,
+// callUnary makes one call on the first node that responds, and retries the refusals in retryOn.
+func callUnary[C, Q, A any](
+	ctx context.Context, r *runner, service func(grpc.ClientConnInterface) C,
+	method func(C, context.Context, *Q, ...grpc.CallOption) (*A, error), request *Q, retryOn ...string,
 ) (*A, error) {
-	nodes, err := r.witness()
+	nodes, err := r.apiClient()
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.settings.Timeout)
 	defer cancel()
-	defer r.progress.during(func() string {
+	defer r.progress.start(func() string {
 		if tried := rpcerror.Last(nodes); tried != "" {
 			return "no response from the witness yet: " + tried
 		}
 		return "no response from the witness yet"
 	})()
 	// Every request that witnessctl sends is safe to repeat; see startProcedure.
-	return method(service(nodes), ctx, request, client.Idempotent(), client.RetryOn(again...))
+	return method(service(nodes), ctx, request, client.Idempotent(), client.RetryOn(retryOn...))
 }
 
-// admin calls a method of AdminService.
-func admin[Q, A any](
-	ctx context.Context, r *run,
+// callAdmin calls a method of AdminService.
+func callAdmin[Q, A any](
+	ctx context.Context, r *runner,
 	method func(witnessv1.AdminServiceClient, context.Context, *Q, ...grpc.CallOption) (*A, error),
-	request *Q, again ...string,
+	request *Q, retryOn ...string,
 ) (*A, error) {
-	return ask(ctx, r, witnessv1.NewAdminServiceClient, method, request, again...)
+	return callUnary(ctx, r, witnessv1.NewAdminServiceClient, method, request, retryOn...)
 }
 
 // adminStream returns a function that opens an AdminService stream on a connection.
@@ -157,19 +157,19 @@ func adminStream[Q, A any](
 	}
 }
 
-// nodeCall calls a method of WitnessService.
-func nodeCall[Q, A any](
-	ctx context.Context, r *run,
+// callWitness calls a method of WitnessService.
+func callWitness[Q, A any](
+	ctx context.Context, r *runner,
 	method func(witnessv1.WitnessServiceClient, context.Context, *Q, ...grpc.CallOption) (*A, error), request *Q,
 ) (*A, error) {
-	return ask(ctx, r, witnessv1.NewWitnessServiceClient, method, request)
+	return callUnary(ctx, r, witnessv1.NewWitnessServiceClient, method, request)
 }
 
 // pageWidth is the line width for pipes and files, which people read in a pager or an email.
 const pageWidth = 100
 
-// width returns the maximum line length, or 0 for no limit.
-func (r *run) width() int {
+// outputWidth returns the maximum line length, or 0 for no limit.
+func (r *runner) outputWidth() int {
 	if r.outTerminal {
 		width, _ := r.size()
 		return cmp.Or(width, pageWidth) // a serial console reports no size
@@ -180,8 +180,8 @@ func (r *run) width() int {
 	return pageWidth
 }
 
-// view returns a view for stdout.
-func (r *run) view() view.View {
-	screen := table.Screen{Width: r.width(), Color: r.outTerminal && r.settings.Color, Paper: !r.outTerminal}
-	return view.View{Zone: r.zone, NoPairs: noPairs(r.who), Screen: screen}
+// newView returns a view for stdout.
+func (r *runner) newView() view.View {
+	screen := table.Screen{Width: r.outputWidth(), Color: r.outTerminal && r.settings.Color, Paper: !r.outTerminal}
+	return view.View{Zone: r.zone, NoPairs: emptyListText(r.who), Screen: screen}
 }

@@ -8,7 +8,7 @@ import (
 )
 
 func TestTextMustBeUTF8(t *testing.T) {
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		c.expect("pair pause sales --reason Pr\xfcfung", exitUsage, `--reason "Pr\xfcfung" is not valid UTF-8`)
 		c.expect("host drain db7 --by J\xf6rg", exitUsage, "--by", "not valid UTF-8")
 		c.expect("pair label sales team=\xe4", exitUsage, "not valid UTF-8")
@@ -17,7 +17,7 @@ func TestTextMustBeUTF8(t *testing.T) {
 
 // TestReportHasOutages: what really failed is in the report beside the drills, with or without figures.
 func TestReportHasOutages(t *testing.T) {
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		event := func(kind, procedure, cause, request string) *witnessv1.Event {
 			return &witnessv1.Event{Kind: kind, PairName: "sales", At: nodetest.Ago(0), Procedure: procedure, Cause: cause,
 				Request: request}

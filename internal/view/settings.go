@@ -12,16 +12,16 @@ import (
 // Shared shows the settings of pair configure, and whether each host has applied them.
 func (v View) Shared(p *witnessv1.Pair) string {
 	var b strings.Builder
-	say := func(text string, style table.Style) {
+	add := func(text string, style table.Style) {
 		b.WriteString(v.Screen.Paint(table.Wrap(table.Clean(text), v.Screen.Width, "  "), style) + "\n")
 	}
-	list := shared(p)
-	say("for both hosts of "+p.GetName()+": "+orNothing(list), table.Plain)
+	list := sharedSettings(p)
+	add("for both hosts of "+p.GetName()+": "+orNothing(list), table.Plain)
 	for _, h := range p.GetHosts() {
-		c := taken(p, h)
-		say(h.GetHost()+": "+c.Text, c.Style)
-		if waits := pending(p, h).Text; waits != "" {
-			say(h.GetHost()+": restart pending for "+waits+"; see witnessctl pair restart", table.Warn)
+		c := appliedCell(p, h)
+		add(h.GetHost()+": "+c.Text, c.Style)
+		if waits := pendingRestartCell(p, h).Text; waits != "" {
+			add(h.GetHost()+": restart pending for "+waits+"; see witnessctl pair restart", table.Warn)
 		}
 	}
 	return b.String()
@@ -34,8 +34,8 @@ func orNothing(list []string) string {
 	return strings.Join(list, "; ")
 }
 
-// shared lists the settings and rules that pair configure has set.
-func shared(p *witnessv1.Pair) []string {
+// sharedSettings lists the settings and rules that pair configure has set.
+func sharedSettings(p *witnessv1.Pair) []string {
 	var list []string
 	for _, s := range p.GetShared().GetSettings() {
 		list = append(list, s.GetName()+" = "+s.GetValue())
@@ -43,8 +43,8 @@ func shared(p *witnessv1.Pair) []string {
 	return slices.Concat(list, p.GetShared().GetLogins())
 }
 
-// taken shows whether a host has applied the shared settings. It is empty if there never were any.
-func taken(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
+// appliedCell shows whether a host has applied the shared settings. It is empty if there never were any.
+func appliedCell(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	s := h.GetReport().GetShared()
 	switch {
 	case p.GetShared() == nil:
@@ -61,7 +61,7 @@ func taken(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	}
 }
 
-func pending(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
+func pendingRestartCell(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	names := h.GetReport().GetShared().GetRestartPending()
 	const most = 8
 	text := strings.Join(names[:min(len(names), most)], ", ")

@@ -55,16 +55,16 @@ func RebootRisks(hosts []string, pairs []*witnessv1.Pair, lost *witnessv1.ListPr
 		}
 	}
 	if len(primaries) > 0 {
-		risks = slices.Insert(risks, 0, "there are still primaries: "+few(primaries, manyAlike))
+		risks = slices.Insert(risks, 0, "there are still primaries: "+joinLimited(primaries, maxListed))
 	}
 	return risks
 }
 
 // Reboot shows whether hosts can be rebooted, given the result of [RebootRisks].
 func (v View) Reboot(hosts []string, pairs []*witnessv1.Pair, risks []string) string {
-	where := few(hosts, manyAlike)
+	where := joinLimited(hosts, maxListed)
 	if len(risks) > 0 {
-		return v.paragraph("do NOT reboot "+where+": "+few(risks, manyAlike), "", table.Bad) +
+		return v.renderParagraph("do NOT reboot "+where+": "+joinLimited(risks, maxListed), "", table.Bad) +
 			v.stillDrained(hosts, pairs)
 	}
 	mirrored := slices.DeleteFunc(slices.Clone(pairs), func(p *witnessv1.Pair) bool {
@@ -73,7 +73,7 @@ func (v View) Reboot(hosts []string, pairs []*witnessv1.Pair, risks []string) st
 	text := "a reboot of " + where + " is safe: no primary is there, and every pair would keep serving" +
 		drainCost(mirrored)
 	undrain := "afterwards: witnessctl host undrain " + strings.Join(hosts[:min(len(hosts), 3)], " ")
-	return v.paragraph(text, "", table.Good) + v.paragraph(undrain, "", table.Plain)
+	return v.renderParagraph(text, "", table.Good) + v.renderParagraph(undrain, "", table.Plain)
 }
 
 // stillDrained names the hosts that stay drained although a reboot is not safe, or returns "".
@@ -91,7 +91,7 @@ func (v View) stillDrained(hosts []string, pairs []*witnessv1.Pair) string {
 	if len(names) > 1 {
 		verb = " stay"
 	}
-	return v.paragraph(few(names, manyAlike)+verb+" drained until you run witnessctl host undrain", "", table.Warn)
+	return v.renderParagraph(joinLimited(names, maxListed)+verb+" drained until you run witnessctl host undrain", "", table.Warn)
 }
 
 // Emptied tells whether hosts may be rebooted, as far as their pairs show it.

@@ -9,11 +9,11 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func ofPairs() []deed {
-	return []deed{
+func pairActions() []action {
+	return []action{
 		{
 			Name: "switchover", Title: "Switch over", Button: "Switch over now", plan: planSwitchover,
-			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q request) (string, error) {
+			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (string, error) {
 				_, err := a.Switchover(ctx, &witnessv1.SwitchoverRequest{
 					Pair: q.subject, Target: q.target, ExpectedEpoch: q.epoch, By: q.by, Reason: q.reason,
 					AcceptWarnings: q.acceptWarnings,
@@ -23,12 +23,12 @@ func ofPairs() []deed {
 		},
 		{
 			Name: "pause", Title: "Pause", Button: "Pause now", Reason: true,
-			plan: planned("FAILOVER", func(p *witnessv1.Pair) string {
+			plan: informationalPlan("FAILOVER", func(p *witnessv1.Pair) string {
 				return fmt.Sprintf("Automatic failover is turned off. %s keeps running without a write lease. If it fails, %s "+
 					"is promoted only on request. The pause lasts until you resume.",
 					p.GetPrimary(), p.GetMirror())
 			}),
-			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q request) (string, error) {
+			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (string, error) {
 				_, err := a.Pause(ctx, &witnessv1.PauseRequest{
 					Pair: q.subject, Mode: witnessv1.Mode_MODE_MANUAL, ExpectedEpoch: q.epoch, By: q.by, Reason: q.reason,
 				})
@@ -37,26 +37,26 @@ func ofPairs() []deed {
 		},
 		{
 			Name: "resume", Title: "Resume", Button: "Resume now",
-			plan: planned("FAILOVER", func(p *witnessv1.Pair) string {
+			plan: informationalPlan("FAILOVER", func(p *witnessv1.Pair) string {
 				return fmt.Sprintf("Automatic failover is turned on. Once %s has caught up, it takes over if %s fails.",
 					p.GetMirror(), p.GetPrimary())
 			}),
-			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q request) (string, error) {
+			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (string, error) {
 				_, err := a.Resume(ctx, &witnessv1.ResumeRequest{
 					Pair: q.subject, ExpectedEpoch: q.epoch, By: q.by, Reason: q.reason,
 				})
 				return "", err
 			},
 		},
-		drill("drill", "Drill", witnessv1.DrillDegree_DRILL_DEGREE_SWITCHOVER),
-		drill("pull-plug", "Pull the plug of", witnessv1.DrillDegree_DRILL_DEGREE_PLUG),
+		drillAction("drill", "Drill", witnessv1.DrillDegree_DRILL_DEGREE_SWITCHOVER),
+		drillAction("pull-plug", "Pull the plug of", witnessv1.DrillDegree_DRILL_DEGREE_PLUG),
 		{
 			Name: "stop-drill", Title: "Stop the drill of", Button: "Stop it now",
-			plan: planned("", func(p *witnessv1.Pair) string {
+			plan: informationalPlan("", func(p *witnessv1.Pair) string {
 				return fmt.Sprintf("A change of primary in progress finishes, and no further one starts. %s is primary now; "+
 					"the drill started on %s.", p.GetPrimary(), p.GetDrill().GetHome())
 			}),
-			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q request) (string, error) {
+			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (string, error) {
 				_, err := a.StopDrill(ctx, &witnessv1.StopDrillRequest{Pair: q.subject, By: q.by})
 				return "", err
 			},
@@ -64,10 +64,10 @@ func ofPairs() []deed {
 	}
 }
 
-// planned returns the dry run of an action that is allowed whatever the verdict is.
-func planned(asks string, effect func(*witnessv1.Pair) string) func(context.Context, *Console, *confirmData) error {
+// informationalPlan returns the dry run of an action that is allowed whatever the verdict is.
+func informationalPlan(verdictKind string, effect func(*witnessv1.Pair) string) func(context.Context, *Console, *confirmData) error {
 	return func(ctx context.Context, c *Console, d *confirmData) error {
-		p, err := c.explain(ctx, d, asks)
+		p, err := c.explainPair(ctx, d, verdictKind)
 		if err == nil {
 			d.Effect = effect(p)
 		}
@@ -75,26 +75,26 @@ func planned(asks string, effect func(*witnessv1.Pair) string) func(context.Cont
 	}
 }
 
-// explain reads a pair, and adds its state and the verdict of the given kind to the confirmation page.
-func (c *Console) explain(ctx context.Context, d *confirmData, asks string) (*witnessv1.Pair, error) {
-	a, err := c.admin().ExplainPair(ctx, &witnessv1.ExplainPairRequest{Pair: d.id})
+// explainPair reads a pair, and adds its state and the verdict of the given kind to the confirmation page.
+func (c *Console) explainPair(ctx context.Context, d *confirmData, verdictKind string) (*witnessv1.Pair, error) {
+	a, err := c.adminClient().ExplainPair(ctx, &witnessv1.ExplainPairRequest{Pair: d.id})
 	if err != nil {
 		return nil, err
 	}
 	for _, q := range a.GetVerdicts() {
-		if q.GetAsked() == asks {
+		if q.GetAsked() == verdictKind {
 			d.Question = questionOf(q)
 		}
 	}
-	c.of(d, a.GetPair())
+	c.setPairState(d, a.GetPair())
 	return a.GetPair(), nil
 }
 
-// of copies a pair's state to the confirmation page.
-func (c *Console) of(d *confirmData, p *witnessv1.Pair) {
-	view.Date([]*witnessv1.Pair{p}, c.recent().asOf)
+// setPairState copies a pair's state to the confirmation page.
+func (c *Console) setPairState(d *confirmData, p *witnessv1.Pair) {
+	view.SetAsOf([]*witnessv1.Pair{p}, c.cachedSnapshot().asOf)
 	s := view.StateOf(p)
-	d.Word, d.Class, d.Target, d.Epoch = s.Word, look(s.Style()), p.GetMirror(), p.GetEpoch()
+	d.Word, d.Class, d.Target, d.Epoch = s.Word, cssClass(s.Style()), p.GetMirror(), p.GetEpoch()
 }
 
 func questionOf(q *witnessv1.Verdict) question {
@@ -103,7 +103,7 @@ func questionOf(q *witnessv1.Verdict) question {
 }
 
 func planSwitchover(ctx context.Context, c *Console, d *confirmData) error {
-	p, err := c.explain(ctx, d, "SWITCHOVER")
+	p, err := c.explainPair(ctx, d, "SWITCHOVER")
 	if err != nil {
 		return err
 	}
@@ -122,22 +122,22 @@ func planSwitchover(ctx context.Context, c *Console, d *confirmData) error {
 	return nil
 }
 
-// drill returns an action that starts a drill of the given degree.
-func drill(name, title string, degree witnessv1.DrillDegree) deed {
-	return deed{
+// drillAction returns an action that starts a drill of the given degree.
+func drillAction(name, title string, degree witnessv1.DrillDegree) action {
+	return action{
 		Name: name, Title: title, Button: "Start the drill now", Typed: true,
 		plan: func(ctx context.Context, c *Console, d *confirmData) error {
-			a, err := c.admin().ExplainDrill(ctx, &witnessv1.ExplainDrillRequest{Pair: d.id, Degree: degree})
+			a, err := c.adminClient().ExplainDrill(ctx, &witnessv1.ExplainDrillRequest{Pair: d.id, Degree: degree})
 			if err != nil {
 				return err
 			}
-			c.of(d, a.GetPair())
+			c.setPairState(d, a.GetPair())
 			r := view.RehearsalOf(a)
 			d.Effect, d.Steps = "This is a drill "+r.How+": "+r.Cost+".", r.Steps
 			d.Question, d.May, d.Target = questionOf(a.GetVerdict()), a.GetVerdict().GetOk(), a.GetPair().GetPrimary()
 			return nil
 		},
-		do: func(ctx context.Context, a witnessv1.AdminServiceClient, q request) (string, error) {
+		do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (string, error) {
 			_, err := a.StartDrill(ctx, &witnessv1.StartDrillRequest{
 				Pair: q.subject, Degree: degree, ExpectedEpoch: q.epoch, By: q.by, Reason: q.reason,
 			})

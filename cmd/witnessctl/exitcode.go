@@ -58,8 +58,8 @@ func exitCodesHelp() string {
 	return b.String()
 }
 
-// ending describes a failed command. With -o json it is the value of "error" in the last line on stderr.
-type ending struct {
+// ErrorDocument describes a failed command. With -o json it is the value of "error" in the last line on stderr.
+type ErrorDocument struct {
 	Code     int               `json:"code"`
 	Word     string            `json:"word"`
 	What     string            `json:"what"`
@@ -70,47 +70,47 @@ type ending struct {
 }
 
 // usageError is a command line that cannot be carried out. Nobody was asked anything.
-type usageError struct{ text, do string }
+type usageError struct{ Text, Remedy string }
 
-func (e *usageError) Error() string { return e.text }
+func (e *usageError) Error() string { return e.Text }
 
-func usagef(format string, args ...any) error { return &usageError{text: fmt.Sprintf(format, args...)} }
+func usagef(format string, args ...any) error { return &usageError{Text: fmt.Sprintf(format, args...)} }
 
-// declined means that the user did not confirm a prompt.
-type declined struct{ text string }
+// declinedError means that the user did not confirm a prompt.
+type declinedError struct{ text string }
 
-func (e *declined) Error() string { return e.text }
+func (e *declinedError) Error() string { return e.text }
 
-// notDone means that a procedure or campaign failed.
-type notDone struct{ outcome *witnessv1.Outcome }
+// notDoneError means that a procedure or campaign failed.
+type notDoneError struct{ outcome *witnessv1.Outcome }
 
-func (e *notDone) Error() string { return view.OutcomeText(e.outcome) }
+func (e *notDoneError) Error() string { return view.OutcomeText(e.outcome) }
 
-// unseen means that the command stopped watching a procedure or campaign, which keeps running.
-type unseen struct {
-	what, again string // the procedure or campaign, and the command that resumes watching
-	err         error
+// watchLostError means that the command stopped watching a procedure or campaign, which keeps running.
+type watchLostError struct {
+	what, resumeCommand string // the procedure or campaign, and the command that resumes watching
+	err                 error
 }
 
-func (e *unseen) Error() string {
+func (e *watchLostError) Error() string {
 	return e.what + " keeps running without this command; its result is unknown"
 }
-func (e *unseen) Unwrap() error { return e.err }
+func (e *watchLostError) Unwrap() error { return e.err }
 
-// outside means that the responding node is not a member of a witness.
-type outside struct {
+// notMemberError means that the responding node is not a member of a witness.
+type notMemberError struct {
 	node   string
 	others []string // API addresses of the witness that removed it; nil if it was never a member
 }
 
-func (e *outside) Error() string {
+func (e *notMemberError) Error() string {
 	if len(e.others) > 0 {
 		return e.node + " was removed from the witness"
 	}
 	return e.node + " is not a member of a witness: it is waiting for node add"
 }
 
-func (e *outside) remedy() string {
+func (e *notMemberError) remedy() string {
 	if len(e.others) > 0 {
 		return "stop witnessd on " + e.node + ", and use the other nodes: --endpoint " + strings.Join(e.others, ",")
 	}
@@ -118,82 +118,82 @@ func (e *outside) remedy() string {
 		"witnessctl node add " + e.node
 }
 
-// notReady sets the exit code of a failed check or dry run whose result was already printed.
-type notReady struct{}
+// notReadyError sets the exit code of a failed check or dry run whose result was already printed.
+type notReadyError struct{}
 
-func (notReady) Error() string { return "not ready" }
+func (notReadyError) Error() string { return "not ready" }
 
-// finish prints a command's error, if any, and returns the exit code.
-func (r *run) finish(cmd *cobra.Command, err error) int {
+// reportError prints a command's error, if any, and returns the exit code.
+func (r *runner) reportError(cmd *cobra.Command, err error) int {
 	if err == nil {
 		return exitDone
 	}
-	if errors.As(err, &notReady{}) {
+	if errors.As(err, &notReadyError{}) {
 		return exitRefused
 	}
-	e := endingOf(cmd, err)
+	e := classifyError(cmd, err)
 	for _, c := range exitCodes() {
 		if c.code == e.Code {
 			e.Word = c.word
 		}
 	}
 	if r.globals.output == outputJSON || r.settings != nil && r.settings.Output == outputJSON {
-		if line, err := json.Marshal(map[string]ending{"error": e}); err == nil {
-			r.complain("%s\n", line)
+		if line, err := json.Marshal(map[string]ErrorDocument{"error": e}); err == nil {
+			r.printStderr("%s\n", line)
 			return e.Code
 		}
 	}
-	r.complain("%s: %s\n", e.Word, table.Clean(e.What))
+	r.printStderr("%s: %s\n", e.Word, table.Clean(e.What))
 	why := e.Why
 	if e.Reason != "" {
 		why += " (" + e.Reason + ")"
 	}
 	for _, line := range []struct{ name, text string }{{"why", why}, {"do", e.Do}} {
 		if line.text != "" {
-			r.complain("  %-4s %s\n", line.name+":", table.Clean(line.text))
+			r.printStderr("  %-4s %s\n", line.name+":", table.Clean(line.text))
 		}
 	}
 	return e.Code
 }
 
-// complain ignores write errors, because there is nowhere left to report them.
-func (r *run) complain(format string, args ...any) {
+// printStderr ignores write errors, because there is nowhere left to report them.
+func (r *runner) printStderr(format string, args ...any) {
 	_, _ = fmt.Fprintf(r.err, format, args...)
 }
 
-// meanwhile explains what still works while the witness has no leader.
-const meanwhile = "until then pairs keep running, without failover; pair list, pair show and events work with --stale"
+// noLeaderHint explains what still works while the witness has no leader.
+const noLeaderHint = "until then pairs keep running, without failover; pair list, pair show and events work with --stale"
 
-// endingOf maps an error to an exit code, a cause and a remedy. It uses types and reason codes, never text.
-func endingOf(cmd *cobra.Command, err error) ending {
-	e := ending{Code: exitFailed, What: cmd.CommandPath(), Why: rpcerror.Describe(err)}
+// classifyError maps an error to an exit code, a cause and a remedy. It uses types and reason codes, never text.
+func classifyError(cmd *cobra.Command, err error) ErrorDocument {
+	e := ErrorDocument{Code: exitFailed, What: cmd.CommandPath(), Why: rpcerror.Describe(err)}
 	about := subject{}
-	if a, ok := errors.AsType[*attempt](err); ok {
+	if a, ok := errors.AsType[*commandError](err); ok {
 		e.What, e.Why, e.Do, about = a.what, rpcerror.Describe(a.err), rpcerror.Remedy(a.err), a.about
 	} else {
 		err = usagef("%v", err)
 	}
 	if wrong, ok := errors.AsType[*usageError](err); ok {
-		e.Code, e.Why = exitUsage, wrong.text
-		e.Do = cmp.Or(wrong.do, "see "+cmd.CommandPath()+" --help")
+		e.Code, e.Why = exitUsage, wrong.Text
+		e.Do = cmp.Or(wrong.Remedy, "see "+cmd.CommandPath()+" --help")
 		return e
 	}
-	if end, ok := errors.AsType[*notDone](err); ok {
+	if end, ok := errors.AsType[*notDoneError](err); ok {
 		o := end.outcome
 		e.Code, e.Why, e.Reason = exitNotDone, cmp.Or(o.GetDetail(), "the witness gives no reason"), o.GetReason()
-		e.Do = about.advice(o.GetReason(), cmd)
+		e.Do = about.remedyFor(o.GetReason(), cmd)
 		return e
 	}
-	if back, ok := errors.AsType[*takenBack](err); ok {
+	if back, ok := errors.AsType[*rolledBackError](err); ok {
 		e.Code, e.Why, e.Do = exitRefused, back.why, "it was rolled back on both hosts; fix the cause and retry"
 	}
-	if late, ok := errors.AsType[*notYet](err); ok {
-		e.Code, e.Why, e.Do = exitRefused, late.Error(), about.whereToLook()
+	if late, ok := errors.AsType[*waitTimeoutError](err); ok {
+		e.Code, e.Why, e.Do = exitRefused, late.Error(), about.defaultRemedy()
 	}
 	if r, ok := errors.AsType[*client.RefusalError](err); ok {
 		e.Code, e.Why, e.Reason, e.Metadata = exitRefused, r.Detail, r.Reason, r.Metadata
 		about.pair = cmp.Or(about.pair, r.Metadata["pair"])
-		e.Do = cmp.Or(about.meant(), r.Remedy, about.advice(r.Reason, cmd))
+		e.Do = cmp.Or(about.suggestNames(), r.Remedy, about.remedyFor(r.Reason, cmd))
 		if r.OutcomeUnknown {
 			e.Why += "; an earlier attempt got no response and may have been accepted"
 		}
@@ -204,13 +204,13 @@ func endingOf(cmd *cobra.Command, err error) ending {
 			"check --endpoint, "+envEndpoints+" or ~/.config/"+configName+", and whether the nodes are running")
 		if u.NoLeader {
 			e.Why = "the witness has no leader; " + e.Why
-			e.Do = cmp.Or(u.Remedy(), "bring back nodes until a majority is up (see witnessctl status); "+meanwhile)
+			e.Do = cmp.Or(u.Remedy(), "bring back nodes until a majority is up (see witnessctl status); "+noLeaderHint)
 		}
 		if u.OutcomeUnknown {
-			e.Do = "check the state before you retry: " + about.look() + "; " + e.Do
+			e.Do = "check the state before you retry: " + about.showCommand() + "; " + e.Do
 		}
 	}
-	if o, ok := errors.AsType[*outside](err); ok {
+	if o, ok := errors.AsType[*notMemberError](err); ok {
 		e.Code, e.Do = exitUnreached, o.remedy()
 	}
 	if i, ok := errors.AsType[*client.CanceledError](err); ok || errors.Is(err, context.Canceled) {
@@ -219,7 +219,7 @@ func endingOf(cmd *cobra.Command, err error) ending {
 			e.Why = "the request was sent, and it is not known whether it was accepted"
 		}
 	}
-	if s, ok := errors.AsType[*unseen](err); ok {
+	if s, ok := errors.AsType[*watchLostError](err); ok {
 		if e.Code == exitRefused { // only the watch was refused, not the procedure
 			e.Code = exitUnreached
 		}
@@ -227,7 +227,7 @@ func endingOf(cmd *cobra.Command, err error) ending {
 			e.Why = "; " + e.Why
 		}
 		e.Why = s.Error() + e.Why
-		e.Do = "keep watching: " + s.again
+		e.Do = "keep watching: " + s.resumeCommand
 	}
 	return e
 }

@@ -17,18 +17,18 @@ import (
 )
 
 const (
-	// patience is how long the witness is watched after the last request. Streaming all pairs every second loads
+	// idleTimeout is how long the witness is watched after the last request. Streaming all pairs every second loads
 	// the witness and the network.
-	patience = 10 * time.Second
-	// dead is how long a node may send nothing before another is tried. It is generous, because reopening the
+	idleTimeout = 10 * time.Second
+	// streamIdleTimeout is how long a node may send nothing before another is tried. It is generous, because reopening the
 	// stream would slow a busy node further.
-	dead = 2 * quiet
-	// pause is the delay before the stream is reopened.
-	pause = 500 * time.Millisecond
-	// ask is how often the witness's status is polled.
-	ask = 2 * time.Second
-	// answer limits an API call for a page.
-	answer = 2 * time.Second
+	streamIdleTimeout = 2 * staleTimeout
+	// retryInterval is the delay before the stream is reopened.
+	retryInterval = 500 * time.Millisecond
+	// statusInterval is how often the witness's status is polled.
+	statusInterval = 2 * time.Second
+	// requestTimeout limits an API call for a page.
+	requestTimeout = 2 * time.Second
 	// leaderlessTimeout is how long a node without a leader may take for the status.
 	leaderlessTimeout = 10 * time.Second
 	// probeTimeout is how long a node may take for its own view after an idle time, and maxProbes how often that is tried.
@@ -42,41 +42,41 @@ func (c *Console) Run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-c.woken:
-			if !c.left() {
-				c.whileLookedAt(ctx)
+		case <-c.wake:
+			if !c.isIdle() {
+				c.watchUntilIdle(ctx)
 			}
 		}
 	}
 }
 
-// left reports whether there was no request for idleTimeout.
-func (c *Console) left() bool {
+// isIdle reports whether there was no request for idleTimeout.
+func (c *Console) isIdle() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return now().Sub(c.looked) > patience
+	return now().Sub(c.lastRequest) > idleTimeout
 }
 
-func (c *Console) whileLookedAt(ctx context.Context) {
+func (c *Console) watchUntilIdle(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if c.recent().asked {
+	if c.cachedSnapshot().statusPolled {
 		c.findLiveNode(ctx)
 	}
 	var parts sync.WaitGroup
 	defer parts.Wait()
-	parts.Go(func() { repeat(ctx, pause, c.followPairs) })
-	parts.Go(func() { repeat(ctx, ask, c.askStatus) })
-	parts.Go(func() { repeat(ctx, time.Minute, c.askBackup) })
+	parts.Go(func() { repeatEvery(ctx, retryInterval, c.followPairs) })
+	parts.Go(func() { repeatEvery(ctx, statusInterval, c.pollStatus) })
+	parts.Go(func() { repeatEvery(ctx, time.Minute, c.pollBackup) })
 	parts.Go(func() {
-		repeat(ctx, pause, func(ctx context.Context) {
-			if p := c.recent(); p.asOf != nil {
+		repeatEvery(ctx, retryInterval, func(ctx context.Context) {
+			if p := c.cachedSnapshot(); p.asOf != nil {
 				c.readIncidents(ctx, p)
 			}
 		})
 	})
 	for sleep(ctx, time.Second) {
-		if c.left() {
+		if c.isIdle() {
 			cancel()
 		}
 	}
@@ -86,13 +86,13 @@ func (c *Console) whileLookedAt(ctx context.Context) {
 // looks ready, and the stream of pairs would wait on it for several seconds.
 func (c *Console) findLiveNode(ctx context.Context) {
 	for range maxProbes {
-		if _, err := c.status(ctx, true, probeTimeout); err == nil {
+		if _, err := c.fetchStatus(ctx, true, probeTimeout); err == nil {
 			return
 		}
 	}
 }
 
-func repeat(ctx context.Context, every time.Duration, do func(context.Context)) {
+func repeatEvery(ctx context.Context, every time.Duration, do func(context.Context)) {
 	for do(ctx); sleep(ctx, every); {
 		do(ctx)
 	}
@@ -107,91 +107,91 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-var errQuiet = errors.New("the witness stopped responding")
+var errStreamIdle = errors.New("the witness stopped responding")
 
 // followPairs receives all pairs and their changes until the stream ends.
 func (c *Console) followPairs(ctx context.Context) {
 	attempt, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stream, err := c.admin().WatchPairs(attempt, &witnessv1.WatchPairsRequest{})
-	silence := time.AfterFunc(dead, func() { cancel(errQuiet) })
-	defer silence.Stop()
+	stream, err := c.adminClient().WatchPairs(attempt, &witnessv1.WatchPairsRequest{})
+	idleTimer := time.AfterFunc(streamIdleTimeout, func() { cancel(errStreamIdle) })
+	defer idleTimer.Stop()
 	known := map[string]*entry{}
-	if last := c.recent(); now().Sub(last.came) <= patience { // after a longer gap a state may have ended and come again
+	if last := c.cachedSnapshot(); now().Sub(last.received) <= idleTimeout { // after a longer gap a state may have ended and come again
 		for _, e := range last.pairs {
 			known[e.GetId()] = e
 		}
 	}
-	there := map[string]*entry{}
+	current := map[string]*entry{}
 	for err == nil {
 		var m *witnessv1.WatchPairsResponse
 		if m, err = stream.Recv(); err != nil {
 			break
 		}
-		silence.Reset(dead)
+		idleTimer.Reset(streamIdleTimeout)
 		if m.GetReset_() {
-			clear(there)
+			clear(current)
 		}
-		view.Date(m.GetPairs(), m.GetAsOf())
+		view.SetAsOf(m.GetPairs(), m.GetAsOf())
 		for _, p := range m.GetPairs() {
-			there[p.GetId()] = newEntry(p, known[p.GetId()])
+			current[p.GetId()] = newEntry(p, known[p.GetId()])
 		}
 		for _, id := range m.GetRemoved() {
-			delete(there, id)
+			delete(current, id)
 		}
 		if !m.GetComplete() {
 			continue
 		}
-		known = maps.Clone(there)
-		all := slices.SortedFunc(maps.Values(there), func(a, b *entry) int {
+		known = maps.Clone(current)
+		all := slices.SortedFunc(maps.Values(current), func(a, b *entry) int {
 			return strings.Compare(a.GetName(), b.GetName())
 		})
-		c.publish(func(p *picture) { p.pairs, p.asOf, p.came, p.trying = all, m.GetAsOf(), now(), "" })
+		c.updateSnapshot(func(p *snapshot) { p.pairs, p.asOf, p.received, p.streamError = all, m.GetAsOf(), now(), "" })
 	}
-	if errors.Is(context.Cause(attempt), errQuiet) {
-		err = errQuiet
+	if errors.Is(context.Cause(attempt), errStreamIdle) {
+		err = errStreamIdle
 	}
 	if ctx.Err() == nil {
-		c.publish(func(p *picture) { p.trying = why(err) })
+		c.updateSnapshot(func(p *snapshot) { p.streamError = errorText(err) })
 	}
 }
 
-// recent returns the latest snapshot without counting as activity.
-func (c *Console) recent() *picture {
+// cachedSnapshot returns the latest snapshot without counting as activity.
+func (c *Console) cachedSnapshot() *snapshot {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.picture
+	return c.snapshot
 }
 
-// askStatus updates the witness's status. A node without a leader responds slowly, because it waits for an
+// pollStatus updates the witness's status. A node without a leader responds slowly, because it waits for an
 // election and then for the nodes that are down. Meanwhile its local view replaces the outdated status.
-func (c *Console) askStatus(ctx context.Context) {
+func (c *Console) pollStatus(ctx context.Context) {
 	set := func(s *witnessv1.GetStatusResponse, alone bool) {
 		if ctx.Err() == nil { // a request that the console canceled is not a failure of the witness
-			c.publish(func(p *picture) { p.status, p.alone, p.statusCame, p.asked = s, alone, now(), true })
+			c.updateSnapshot(func(p *snapshot) { p.status, p.alone, p.statusReceived, p.statusPolled = s, alone, now(), true })
 		}
 	}
 	answered := make(chan *witnessv1.GetStatusResponse)
 	go func() {
-		s, _ := c.status(ctx, false, leaderlessTimeout)
+		s, _ := c.fetchStatus(ctx, false, leaderlessTimeout)
 		answered <- s
 	}()
 	var s *witnessv1.GetStatusResponse
 	select {
 	case s = <-answered:
-	case <-time.After(answer / 2):
-		own, _ := c.status(ctx, true, answer)
+	case <-time.After(requestTimeout / 2):
+		own, _ := c.fetchStatus(ctx, true, requestTimeout)
 		if own != nil && own.GetLeader() == "" && c.needsOwnView() {
 			set(own, true)
 		}
 		if s = <-answered; s == nil {
-			own, _ = c.status(ctx, true, answer)
+			own, _ = c.fetchStatus(ctx, true, requestTimeout)
 			set(own, true)
 			return
 		}
 	}
 	set(s, false)
-	if s != nil && s.GetLeader() == "" && c.recent().current() {
+	if s != nil && s.GetLeader() == "" && c.cachedSnapshot().isCurrent() {
 		c.preferNodeWithLeader(ctx)
 	}
 }
@@ -201,40 +201,40 @@ func (c *Console) askStatus(ctx context.Context) {
 func (c *Console) preferNodeWithLeader(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, leaderlessTimeout)
 	defer cancel()
-	_, _ = c.admin().ListEvents(ctx, &witnessv1.ListEventsRequest{Limit: 1}) // only the choice of node matters
+	_, _ = c.adminClient().ListEvents(ctx, &witnessv1.ListEventsRequest{Limit: 1}) // only the choice of node matters
 }
 
 // needsOwnView reports whether a leaderless node's local view is more informative than the cached status.
 func (c *Console) needsOwnView() bool {
-	s := c.recent().status
+	s := c.cachedSnapshot().status
 	return s == nil || s.GetLeader() != ""
 }
 
-// status returns the witness's status or, with local, the responding node's own view.
-func (c *Console) status(ctx context.Context, local bool, timeout time.Duration) (*witnessv1.GetStatusResponse, error) {
+// fetchStatus returns the witness's status or, with local, the responding node's own view.
+func (c *Console) fetchStatus(ctx context.Context, local bool, timeout time.Duration) (*witnessv1.GetStatusResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return witnessv1.NewWitnessServiceClient(c.options.Witness).GetStatus(ctx, &witnessv1.GetStatusRequest{Local: local})
 }
 
-// askBackup finds the latest snapshot download in the audit log.
-func (c *Console) askBackup(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, answer)
+// pollBackup finds the latest snapshot download in the audit log.
+func (c *Console) pollBackup(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	a, err := c.admin().ListEvents(ctx, &witnessv1.ListEventsRequest{Lasting: true, Limit: 1000, Stale: true})
+	a, err := c.adminClient().ListEvents(ctx, &witnessv1.ListEventsRequest{Lasting: true, Limit: 1000, Stale: true})
 	if err != nil {
 		return
 	}
 	for _, e := range slices.Backward(a.GetEvents()) {
 		if e.GetCall() == "Snapshot" && e.GetKind() == "CHANGE" {
-			c.publish(func(p *picture) { p.backup = e })
+			c.updateSnapshot(func(p *snapshot) { p.backup = e })
 			return
 		}
 	}
 }
 
-// why formats an error for display.
-func why(err error) string {
+// errorText formats an error for display.
+func errorText(err error) string {
 	if errors.Is(err, io.EOF) {
 		return "the witness closed the stream"
 	}

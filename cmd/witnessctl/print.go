@@ -13,22 +13,22 @@ import (
 	"github.com/witnessd/witnessd/internal/view"
 )
 
-// show prints text in table format, and otherwise the API message as one JSON or YAML document.
-func (r *run) show(m proto.Message, text func(view.View) string) error {
+// printResponse prints text in table format, and otherwise the API message as one JSON or YAML document.
+func (r *runner) printResponse(m proto.Message, text func(view.View) string) error {
 	switch r.settings.Output {
 	case outputJSON, outputYAML:
-		raw, err := encode(m)
+		raw, err := encodeJSON(m)
 		if err != nil {
 			return err
 		}
-		return r.document(raw)
+		return r.printDocument(raw)
 	default:
-		return r.write(text(r.view()))
+		return r.write(text(r.newView()))
 	}
 }
 
-// document prints a JSON document as indented JSON or as YAML.
-func (r *run) document(raw []byte) error {
+// printDocument prints a JSON document as indented JSON or as YAML.
+func (r *runner) printDocument(raw []byte) error {
 	if r.settings.Output == outputYAML {
 		text, err := yaml.JSONToYAML(raw)
 		if err != nil {
@@ -43,12 +43,12 @@ func (r *run) document(raw []byte) error {
 	return r.write(b.String() + "\n")
 }
 
-// line prints one message of a stream: text, a line of JSON, or a YAML document.
-func (r *run) line(m proto.Message, text func(view.View) string) error {
+// printStreamItem prints one message of a stream: text, a line of JSON, or a YAML document.
+func (r *runner) printStreamItem(m proto.Message, text func(view.View) string) error {
 	if r.settings.Output == outputTable {
-		return r.write(text(r.view()))
+		return r.write(text(r.newView()))
 	}
-	raw, err := encode(m)
+	raw, err := encodeJSON(m)
 	if err != nil {
 		return err
 	}
@@ -56,14 +56,14 @@ func (r *run) line(m proto.Message, text func(view.View) string) error {
 		if err := r.write("---\n"); err != nil {
 			return err
 		}
-		return r.document(raw)
+		return r.printDocument(raw)
 	}
 	return r.write(string(raw) + "\n")
 }
 
-// encode returns a message as one line of proto3 JSON, with the schema's field names, default values included,
+// encodeJSON returns a message as one line of proto3 JSON, with the schema's field names, default values included,
 // and 64-bit numbers as strings.
-func encode(m proto.Message) ([]byte, error) {
+func encodeJSON(m proto.Message) ([]byte, error) {
 	raw, err := protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true}.Marshal(m)
 	if err != nil {
 		return nil, fmt.Errorf("write JSON: %w", err)
@@ -74,20 +74,20 @@ func encode(m proto.Message) ([]byte, error) {
 }
 
 // write prints to stdout, after clearing the progress line.
-func (r *run) write(text string) error {
-	return r.progress.around(func() error {
+func (r *runner) write(text string) error {
+	return r.progress.withLineCleared(func() error {
 		_, err := io.WriteString(r.out, text)
 		return err
 	})
 }
 
-// tell prints text that is not part of the result: to stdout in table format, and otherwise to stderr.
-func (r *run) tell(format string, args ...any) error {
+// printInfo prints text that is not part of the result: to stdout in table format, and otherwise to stderr.
+func (r *runner) printInfo(format string, args ...any) error {
 	to := r.out
 	if r.settings.Output != outputTable {
 		to = r.err
 	}
-	return r.progress.around(func() error {
+	return r.progress.withLineCleared(func() error {
 		_, err := fmt.Fprintf(to, format, args...)
 		return err
 	})

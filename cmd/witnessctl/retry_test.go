@@ -14,7 +14,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func (c *console) asked(method string) []string {
+func (c *harness) calledNodes(method string) []string {
 	var nodes []string
 	for _, call := range c.Calls(method) {
 		nodes = append(nodes, call.Node)
@@ -26,20 +26,20 @@ func (c *console) asked(method string) []string {
 func TestNodesDown(t *testing.T) {
 	tests := []struct {
 		name string
-		do   func(c *console)
+		do   func(c *harness)
 		took time.Duration
 	}{
-		{"all well", func(*console) {}, 0},
-		{"the first is down", func(c *console) { c.Kill("w1:7401") }, 0},
-		{"two are down", func(c *console) { c.Kill("w1:7401"); c.Kill("w2:7401") }, 0},
-		{"the first is frozen", func(c *console) { c.Freeze("w1:7401") }, 250 * time.Millisecond},
-		{"one is frozen and one down", func(c *console) { c.Freeze("w1:7401"); c.Kill("w2:7401") }, 250 * time.Millisecond},
-		{"two are frozen", func(c *console) { c.Freeze("w1:7401"); c.Freeze("w2:7401") }, 500 * time.Millisecond},
+		{"all well", func(*harness) {}, 0},
+		{"the first is down", func(c *harness) { c.Kill("w1:7401") }, 0},
+		{"two are down", func(c *harness) { c.Kill("w1:7401"); c.Kill("w2:7401") }, 0},
+		{"the first is frozen", func(c *harness) { c.Freeze("w1:7401") }, 250 * time.Millisecond},
+		{"one is frozen and one down", func(c *harness) { c.Freeze("w1:7401"); c.Kill("w2:7401") }, 250 * time.Millisecond},
+		{"two are frozen", func(c *harness) { c.Freeze("w1:7401"); c.Freeze("w2:7401") }, 500 * time.Millisecond},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			at(t, func(c *console) {
-				c.pair(nodetest.Pair("sales"))
+			withHarness(t, func(c *harness) {
+				c.setPair(nodetest.Pair("sales"))
 				tt.do(c)
 				c.expect("pair show sales", exitDone, "sales  armed")
 				if c.took != tt.took {
@@ -52,7 +52,7 @@ func TestNodesDown(t *testing.T) {
 
 // TestAllDown checks that each endpoint's error is reported after the timeout.
 func TestAllDown(t *testing.T) {
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		c.Kill("w1:7401")
 		c.Kill("w2:7401")
 		c.Freeze("w3:7401")
@@ -67,11 +67,11 @@ func TestAllDown(t *testing.T) {
 
 // TestNodeComesBack: a node that is started while we try is found.
 func TestNodeComesBack(t *testing.T) {
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		for _, a := range []string{"w1:7401", "w2:7401", "w3:7401"} {
 			c.Kill(a)
 		}
-		c.pair(nodetest.Pair("sales"))
+		c.setPair(nodetest.Pair("sales"))
 		time.AfterFunc(1100*time.Millisecond, func() { c.Start("w2:7401") })
 		c.expect("pair list", exitDone, "1 pair: 1 armed")
 		if c.took > 1500*time.Millisecond {
@@ -96,11 +96,11 @@ func waitThenFail(d time.Duration, err error) nodetest.Answer {
 }
 
 func TestNoLeader(t *testing.T) {
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		c.Do("Pause", waitThenFail(2*time.Second, errNoLeader))
 		c.expect("pair pause sales --reason test", exitUnreached, "the witness has no leader", "witnessctl status",
 			"w1:7401: the witness has no leader at the moment; w2:7401: the witness has no leader")
-		if got := c.asked("Pause"); len(got) < 3 {
+		if got := c.calledNodes("Pause"); len(got) < 3 {
 			t.Errorf("asked %v, want all three", got)
 		}
 		if text := c.err.String(); strings.Contains(text, "it is not known whether") {
@@ -114,7 +114,7 @@ func TestNoLeader(t *testing.T) {
 
 // TestElection: a leader that is elected while we wait is waited for.
 func TestElection(t *testing.T) {
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		elected := time.Now().Add(600 * time.Millisecond)
 		c.Do("ListPairs", func(_ nodetest.Call, send func(proto.Message) error) error {
 			if time.Now().Before(elected) {
@@ -129,14 +129,14 @@ func TestElection(t *testing.T) {
 	})
 }
 
-// TestDoubt checks that a lost response is reported as an unknown outcome.
-func TestDoubt(t *testing.T) {
-	at(t, func(c *console) {
+// TestUnknownOutcome checks that a lost response is reported as an unknown outcome.
+func TestUnknownOutcome(t *testing.T) {
+	withHarness(t, func(c *harness) {
 		c.Do("Pause", waitThenFail(time.Hour, nil))
 		c.expect("pair pause sales --reason test", exitUnreached,
 			"the request was sent, and it is not known whether it was accepted", "look before you ask again")
 	})
-	at(t, func(c *console) {
+	withHarness(t, func(c *harness) {
 		c.Do("Pause", func(call nodetest.Call, _ func(proto.Message) error) error {
 			if call.Node == "w1:7401" {
 				return nodetest.Refusal(codes.Unknown, "OUTCOME_UNKNOWN", "the leader was lost", "look first")
@@ -146,14 +146,14 @@ func TestDoubt(t *testing.T) {
 		c.expect("pair pause sales --reason test", exitRefused, "PROCEDURE_UNDER_WAY",
 			"an earlier try of the same request was not answered and may have been accepted")
 	})
-	at(t, func(c *console) { // a read has no unknown outcome
+	withHarness(t, func(c *harness) { // a read has no unknown outcome
 		c.Do("ListPairs", waitThenFail(time.Hour, nil))
 		c.expect("pair list", exitUnreached, "did not answer in time")
 		if strings.Contains(c.err.String(), "it is not known") {
 			t.Errorf("doubt where there is none:\n%s", c.err)
 		}
 	})
-	at(t, func(c *console) { // interrupted while no node responds
+	withHarness(t, func(c *harness) { // interrupted while no node responds
 		ctx, cancel := context.WithCancel(c.ctx)
 		c.ctx = ctx
 		time.AfterFunc(time.Second, cancel)
@@ -163,8 +163,8 @@ func TestDoubt(t *testing.T) {
 	})
 }
 
-// TestPassing checks that transient refusals are retried, unless an --expect flag caused them.
-func TestPassing(t *testing.T) {
+// TestTransientRefusals checks that transient refusals are retried, unless an --expect flag caused them.
+func TestTransientRefusals(t *testing.T) {
 	once := func(err error) nodetest.Answer {
 		first := true
 		return func(_ nodetest.Call, send func(proto.Message) error) error {
@@ -188,12 +188,12 @@ func TestPassing(t *testing.T) {
 		{"pair pause sales --reason test --expect-revision 11", stale, exitRefused},
 	}
 	for _, tt := range tests {
-		at(t, func(c *console) {
+		withHarness(t, func(c *harness) {
 			c.Do("Pause", once(tt.err))
 			c.expect(tt.line, tt.code)
 		})
 	}
-	at(t, func(c *console) { // a persistent refusal is reported
+	withHarness(t, func(c *harness) { // a persistent refusal is reported
 		c.Fail("Pause", undecided)
 		c.expect("pair pause sales --reason test --timeout 3s", exitRefused, "CHANGE_UNDECIDED", "try again")
 	})

@@ -6,9 +6,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// checkText rejects invalid UTF-8 in text for the witness, which gRPC would report only as an internal error.
+// checkUTF8 rejects invalid UTF-8 in text for the witness, which gRPC would report only as an internal error.
 // File names stay local and may contain any bytes.
-func checkText(cmd *cobra.Command, args []string) error {
+func checkUTF8(cmd *cobra.Command, args []string) error {
 	const advice = "is not valid UTF-8; set the terminal or the script to UTF-8, or use ASCII only"
 	for _, name := range []string{"reason", "by"} {
 		if f := cmd.Flags().Lookup(name); f != nil && !utf8.ValidString(f.Value.String()) {

@@ -10,8 +10,8 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// shownNow limits each list on the overview page.
-const shownNow = 12
+// overviewRows limits each list on the overview page.
+const overviewRows = 12
 
 // row is a pair in a list.
 type row struct {
@@ -26,19 +26,19 @@ type hostName struct {
 	Silent bool
 }
 
-func (c *Console) rows(list []*entry) []row {
+func (c *Console) pairRows(list []*entry) []row {
 	var rows []row
 	for _, e := range list {
 		rows = append(rows, row{
-			Name: e.GetName(), Word: e.State.Word, Class: c.class(e.State.Style()),
-			Note: table.Clean(e.State.Note), Since: since(e),
-			Primary: named(e, e.GetPrimary()), Mirror: named(e, e.GetMirror()),
+			Name: e.GetName(), Word: e.State.Word, Class: c.trustedClass(e.State.Style()),
+			Note: table.Clean(e.State.Note), Since: stateDuration(e),
+			Primary: hostNameOf(e, e.GetPrimary()), Mirror: hostNameOf(e, e.GetMirror()),
 		})
 	}
 	return rows
 }
 
-func named(e *entry, name string) hostName {
+func hostNameOf(e *entry, name string) hostName {
 	for _, h := range e.GetHosts() {
 		if h.GetHost() == name {
 			return hostName{name, !h.GetFresh()}
@@ -47,82 +47,82 @@ func named(e *entry, name string) hostName {
 	return hostName{Name: name}
 }
 
-// since formats how long a pair has been unhealthy, or returns "" if it is healthy or the time is unknown.
-func since(e *entry) string {
+// stateDuration formats how long a pair has been unhealthy, or returns "" if it is healthy or the time is unknown.
+func stateDuration(e *entry) string {
 	length := max(0, e.GetAsOf().GetAt().AsTime().Sub(e.Since))
 	switch {
-	case e.State.Level == view.Fine, e.Least && length < time.Minute:
+	case e.State.Level == view.Fine, e.AtLeast && length < time.Minute:
 		return ""
-	case e.Least:
+	case e.AtLeast:
 		return "at least " + view.Duration(length)
 	default:
 		return view.Duration(length)
 	}
 }
 
-// few holds the first rows of a list, and its total length.
-type few struct {
+// shortList holds the first rows of a list, and its total length.
+type shortList struct {
 	Rows []row
 	All  int
 	More string // path of the full list; empty if all rows are shown
 }
 
-func (c *Console) few(list []*entry, more string) few {
-	f := few{Rows: c.rows(list[:min(len(list), shownNow)]), All: len(list)}
-	if len(list) > shownNow {
+func (c *Console) newShortList(list []*entry, more string) shortList {
+	f := shortList{Rows: c.pairRows(list[:min(len(list), overviewRows)]), All: len(list)}
+	if len(list) > overviewRows {
 		f.More = more
 	}
 	return f
 }
 
-type nowData struct {
+type overviewData struct {
 	Known                     bool
 	Headline, Survives        table.Cell
 	All                       int
-	Down, Unprotected, Warned few
+	Down, Unprotected, Warned shortList
 	Witness                   table.Cell
 	Incidents                 []incidentRow
 	Silent                    string // the unreachable hosts and the age of their reports
 	SilentHosts               string // how many
 }
 
-// now shows what is down, what would not survive another failure, and the witness's quorum.
-func (c *Console) now(r *http.Request) (page, error) {
-	p := c.look(r.Context())
-	d := nowData{
-		Known: p.asOf != nil, All: len(p.pairs), Witness: witnessNow(p, p.status, p.alone),
-		Down:        c.few(p.which((*entry).Down), "/pairs?q=is%3Ddown"),
-		Unprotected: c.few(p.which((*entry).Unprotected), "/pairs?q=is%3Dunprotected"),
-		Warned:      c.few(p.which((*entry).Warned), "/pairs?q=is%3Dwarned"),
+// overviewPage shows what is down, what would not survive another failure, and the witness's quorum.
+func (c *Console) overviewPage(r *http.Request) (page, error) {
+	p := c.awaitSnapshot(r.Context())
+	d := overviewData{
+		Known: p.asOf != nil, All: len(p.pairs), Witness: quorumCell(p, p.status, p.alone),
+		Down:        c.newShortList(p.filterPairs((*entry).Down), "/pairs?q=is%3Ddown"),
+		Unprotected: c.newShortList(p.filterPairs((*entry).Unprotected), "/pairs?q=is%3Dunprotected"),
+		Warned:      c.newShortList(p.filterPairs((*entry).Warned), "/pairs?q=is%3Dwarned"),
 	}
 	h := p.history
-	if p.current() && now().Sub(h.read) > patience { // the console may have been idle since
+	if p.isCurrent() && now().Sub(h.read) > idleTimeout { // the console may have been idle since
 		h = c.readIncidents(r.Context(), p)
 	}
 	d.Incidents = c.incidentRows(p, h, p.asOf.GetAt().AsTime().Add(-24*time.Hour))
-	d.Incidents = d.Incidents[:min(len(d.Incidents), shownNow)]
-	silent := slices.DeleteFunc(machines(p.pairs), func(m *machine) bool { return !m.Silent })
+	d.Incidents = d.Incidents[:min(len(d.Incidents), overviewRows)]
+	silent := slices.DeleteFunc(summarizeHosts(p.pairs), func(m *hostSummary) bool { return !m.Silent })
 	hosts := make([]*view.Host, len(silent))
 	for i, m := range silent {
 		hosts[i] = &m.Host
 	}
-	d.Silent, d.SilentHosts = view.Silent(hosts), plural(len(hosts), "host is unreachable", "hosts are unreachable")
-	d.Headline, d.Survives = headline(p, d), survives(p, d)
+	d.Silent, d.SilentHosts = view.UnreachableHosts(hosts), plural(len(hosts), "host is unreachable", "hosts are unreachable")
+	d.Headline, d.Survives = headlineCell(p, d), survivalCell(p, d)
 	return page{Template: "now", Title: "Overview", Data: d}, nil
 }
 
-// headline is green only if every pair is known to be up and protected, and every node is active.
-func headline(p *picture, d nowData) table.Cell {
+// headlineCell is green only if every pair is known to be up and protected, and every node is active.
+func headlineCell(p *snapshot, d overviewData) table.Cell {
 	c := table.Cell{Text: "Nothing is down", Style: table.Good}
 	voters := view.Voters(p.status)
 	switch {
-	case !p.current() && p.status != nil && p.status.GetLeader() == "":
+	case !p.isCurrent() && p.status != nil && p.status.GetLeader() == "":
 		return table.Cell{Text: "The witness has no leader: the state of the pairs is unknown", Style: table.Bad}
-	case !p.current():
+	case !p.isCurrent():
 		return table.Cell{Text: "The state of the pairs is unknown", Style: table.Bad}
 	case d.Down.All > 0:
-		c = table.Cell{Text: plural(d.Down.All, "pair", "pairs") + " of " + count(d.All) + " down", Style: table.Bad}
-	case !p.quorum():
+		c = table.Cell{Text: plural(d.Down.All, "pair", "pairs") + " of " + formatCount(d.All) + " down", Style: table.Bad}
+	case !p.hasQuorum():
 		c = table.Cell{Text: "The witness is not known to have a quorum", Style: table.Bad}
 	case voters.Active < voters.Total:
 		c = table.Cell{Text: "No pair is down, but a node of the witness is", Style: table.Warn}
@@ -137,12 +137,12 @@ func headline(p *picture, d nowData) table.Cell {
 	return c
 }
 
-// survives shows whether every pair would survive another failure. An unknown state is never shown as yes.
-func survives(p *picture, d nowData) table.Cell {
-	switch watched := len(p.which((*entry).Watched)); {
+// survivalCell shows whether every pair would survive another failure. An unknown state is never shown as yes.
+func survivalCell(p *snapshot, d overviewData) table.Cell {
+	switch watched := len(p.filterPairs((*entry).Watched)); {
 	case p.status != nil && p.status.GetLeader() == "":
 		return table.Cell{Text: "no, nothing can fail over while the witness has no leader", Style: table.Bad}
-	case !p.current():
+	case !p.isCurrent():
 		return table.Cell{Text: "unknown: the data is stale", Style: table.Bad}
 	case d.Down.All > 0 && d.Unprotected.All == 0:
 		return table.Cell{Text: "no, " + plural(d.Down.All, "pair is", "pairs are") + " down already", Style: table.Bad}
@@ -152,7 +152,7 @@ func survives(p *picture, d nowData) table.Cell {
 			c.Text, c.Style = c.Text+", and "+plural(d.Down.All, "is", "are")+" down already", table.Bad
 		}
 		return c
-	case !p.quorum():
+	case !p.hasQuorum():
 		return table.Cell{Text: "unknown: nothing can fail over without a quorum", Style: table.Bad}
 	case watched > 0:
 		return table.Cell{Text: "unknown for " + plural(watched, "pair", "pairs") + " that the witness only monitors"}
@@ -160,14 +160,14 @@ func survives(p *picture, d nowData) table.Cell {
 	return table.Cell{Text: "yes", Style: table.Good}
 }
 
-// witnessNow shows whether the witness can lose a node; alone is as in [view.View.Status].
-func witnessNow(p *picture, s *witnessv1.GetStatusResponse, alone bool) table.Cell {
+// quorumCell shows whether the witness can lose a node; alone is as in [view.View.Status].
+func quorumCell(p *snapshot, s *witnessv1.GetStatusResponse, alone bool) table.Cell {
 	switch {
 	case s == nil:
 		return table.Cell{Text: "unknown: no node has reported the status of the witness", Style: table.Bad}
 	case s.GetLeader() == "":
 		return table.Cell{Text: "no leader is known: no failover is possible", Style: table.Bad}
-	case alone, !p.current(), now().Sub(p.statusCame) > statusTimeout:
+	case alone, !p.isCurrent(), now().Sub(p.statusReceived) > statusTimeout:
 		return table.Cell{Text: "unknown: no recent update from the leader", Style: table.Bad}
 	default:
 		return view.Quorum(s)

@@ -8,31 +8,31 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func ofHosts() []deed {
-	return []deed{
-		campaign("drain", "Drain", "Drain it now", witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN,
+func hostActions() []action {
+	return []action{
+		campaignAction("drain", "Drain", "Drain it now", witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN,
 			"Its primaries switch over, a few at a time and without data loss; their clients are disconnected once. "+
 				"Commits then no longer wait for this host, so its pairs have no automatic failover until it is undrained, "+
 				"or for one hour. The drain succeeds only if every pair would stay up without this host."),
-		campaign("undrain", "Undrain", "Undrain it now", witnessv1.CampaignKind_CAMPAIGN_KIND_UNDRAIN,
+		campaignAction("undrain", "Undrain", "Undrain it now", witnessv1.CampaignKind_CAMPAIGN_KIND_UNDRAIN,
 			"Primaries are allowed on this host again. Those that the drain moved switch back, a few at a time and without "+
 				"data loss."),
 	}
 }
 
-// campaign returns an action that starts a campaign for a host.
-func campaign(name, title, button string, kind witnessv1.CampaignKind, effect string) deed {
+// campaignAction returns an action that starts a campaign for a host.
+func campaignAction(name, title, button string, kind witnessv1.CampaignKind, effect string) action {
 	order := func(host string) *witnessv1.CampaignOrder {
 		return &witnessv1.CampaignOrder{Kind: kind, Where: []string{"host=" + host}}
 	}
-	return deed{
+	return action{
 		Name: name, Title: title, Button: button,
 		plan: func(ctx context.Context, c *Console, d *confirmData) error {
-			a, err := c.admin().ExplainCampaign(ctx, &witnessv1.ExplainCampaignRequest{Order: order(d.id)})
+			a, err := c.adminClient().ExplainCampaign(ctx, &witnessv1.ExplainCampaignRequest{Order: order(d.id)})
 			d.Effect, d.Plan = effect, view.Steps(a.GetCampaign()).Clean()
 			return err
 		},
-		do: func(ctx context.Context, a witnessv1.AdminServiceClient, q request) (string, error) {
+		do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (string, error) {
 			m, err := a.StartCampaign(ctx, &witnessv1.StartCampaignRequest{Order: order(q.subject), By: q.by, Reason: q.reason})
 			return campaignPath(m.GetCampaign()), err
 		},
@@ -41,17 +41,17 @@ func campaign(name, title, button string, kind witnessv1.CampaignKind, effect st
 
 func campaignPath(c *witnessv1.Campaign) string { return "/campaigns/" + url.PathEscape(c.GetId()) }
 
-func ofCampaigns() []deed {
-	return []deed{{
+func campaignActions() []action {
+	return []action{{
 		Name: "stop", Title: "Stop", Button: "Stop it now",
 		plan: func(ctx context.Context, c *Console, d *confirmData) error {
-			m, err := c.campaign(ctx, d.id)
+			m, err := c.fetchCampaign(ctx, d.id)
 			d.Effect = "Steps in progress finish, and no new ones start. Nothing is rolled back: a host stays drained " +
 				"until it is undrained."
 			d.Plan, d.May = view.Steps(m).Clean(), m.GetOutcome() == nil
 			return err
 		},
-		do: func(ctx context.Context, a witnessv1.AdminServiceClient, q request) (string, error) {
+		do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (string, error) {
 			_, err := a.StopCampaign(ctx, &witnessv1.StopCampaignRequest{Campaign: q.subject, By: q.by})
 			return "", err
 		},

@@ -41,8 +41,8 @@ func secureNodes(t *testing.T, who *identity.Keeper) string {
 	return strings.Join(addresses, ",")
 }
 
-// TestNoTermsWithNodes checks that a wrong or missing certificate is reported once, at once, and with a remedy.
-func TestNoTermsWithNodes(t *testing.T) {
+// TestHandshakeErrors checks that a wrong or missing certificate is reported once, at once, and with a remedy.
+func TestHandshakeErrors(t *testing.T) {
 	house := identitytest.New(t, "house")
 	ann := identity.Identity{Kind: identity.User, Name: "ann", Role: identity.Viewer}
 	node := house.Files(identity.Identity{Kind: identity.Node, Name: "n1"}, time.Hour)
@@ -65,27 +65,27 @@ func TestNoTermsWithNodes(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			var out bytes.Buffer
-			s := surroundings{
+			s := environment{
 				in: strings.NewReader(""), out: &out, err: &out, size: func() (int, int) { return 100, 24 },
 				getenv: func(string) string { return "" }, zone: time.UTC,
 				dial: func(ctx context.Context, address string) (net.Conn, error) {
 					return new(net.Dialer).DialContext(ctx, "tcp", address)
 				},
 			}
-			begun := time.Now()
-			code := execute(t.Context(), s, words("pair list --timeout 1m --endpoint "+tt.nodes+" "+tt.args))
+			started := time.Now()
+			code := execute(t.Context(), s, splitArgs("pair list --timeout 1m --endpoint "+tt.nodes+" "+tt.args))
 			text := out.String()
 			_, do, _ := strings.Cut(text, "  do:")
 			if code != exitUnreached || strings.Count(text, tt.why) != 1 || !strings.Contains(do, tt.do) ||
-				time.Since(begun) > 30*time.Second {
-				t.Errorf("exit code %d after %v, want %q once, then %q\n%s", code, time.Since(begun), tt.why, tt.do, text)
+				time.Since(started) > 30*time.Second {
+				t.Errorf("exit code %d after %v, want %q once, then %q\n%s", code, time.Since(started), tt.why, tt.do, text)
 			}
 		})
 	}
 }
 
-// TestOwnCertificateEnds checks the single early warning, and its renewal command.
-func TestOwnCertificateEnds(t *testing.T) {
+// TestUserCertificateExpiry checks the single early warning, and its renewal command.
+func TestUserCertificateExpiry(t *testing.T) {
 	const day = 24 * time.Hour
 	house := identitytest.New(t, "house")
 	nodes := secureNodes(t, house.Keeper(identity.Node, "n1"))
@@ -96,14 +96,14 @@ func TestOwnCertificateEnds(t *testing.T) {
 	}{{5 * day, 0}, {235 * time.Hour, 1}} {
 		files := house.At(time.Now().Add(-tt.age)).Files(ann, 252*time.Hour)
 		var out, errs bytes.Buffer
-		s := surroundings{
+		s := environment{
 			in: strings.NewReader(""), out: &out, err: &errs, size: func() (int, int) { return 100, 24 },
 			getenv: func(string) string { return "" }, zone: time.UTC,
 			dial: func(ctx context.Context, address string) (net.Conn, error) {
 				return new(net.Dialer).DialContext(ctx, "tcp", address)
 			},
 		}
-		execute(t.Context(), s, words("pair list --endpoint "+nodes+" --tls "+filepath.Dir(files.Cert)))
+		execute(t.Context(), s, splitArgs("pair list --endpoint "+nodes+" --tls "+filepath.Dir(files.Cert)))
 		told := strings.Count(errs.String(), "your certificate expires in ")
 		how := strings.Count(errs.String(), "certs user ann --role operator --label team=payroll --renew")
 		if told != tt.want || how != tt.want || strings.Contains(out.String(), "expires") {
@@ -119,7 +119,7 @@ func TestNoPairs(t *testing.T) {
 		"no pairs with team=payroll and tier=1": {Role: identity.Admin, Labels: []string{"team=payroll", "tier=1"}},
 		"an admin can make one":                 {Role: identity.Viewer},
 	} {
-		if got := (view.View{NoPairs: noPairs(who)}).List(nil, nil); !strings.Contains(got, want) {
+		if got := (view.View{NoPairs: emptyListText(who)}).List(nil, nil); !strings.Contains(got, want) {
 			t.Errorf("%v: %q, want %q", who, got, want)
 		}
 	}

@@ -15,20 +15,20 @@ import (
 	"github.com/witnessd/witnessd/witnessd"
 )
 
-// init runs witnessctl witness init, with the subdirectory home as the home directory.
-func (o office) init(line string) (int, string) {
+// runInit runs witnessctl witness init, with the subdirectory home as the home directory.
+func (o certFixture) runInit(line string) (int, string) {
 	o.t.Helper()
 	var out bytes.Buffer
-	s := surroundings{in: strings.NewReader(""), out: &out, err: &out, size: func() (int, int) { return 100, 24 },
+	s := environment{in: strings.NewReader(""), out: &out, err: &out, size: func() (int, int) { return 100, 24 },
 		getenv: func(string) string { return "" }, zone: time.UTC, by: "ann@laptop", home: filepath.Join(o.dir, "home")}
-	return execute(o.t.Context(), s, words("witness init --dir "+o.dir+"/ca "+line)), out.String()
+	return execute(o.t.Context(), s, splitArgs("witness init --dir "+o.dir+"/ca "+line)), out.String()
 }
 
-// inits expects success, and counts the files by what became of them.
-func (o office) inits(line string) map[string]int {
+// mustInit expects success, and counts the files by what became of them.
+func (o certFixture) mustInit(line string) map[string]int {
 	o.t.Helper()
-	code, out := o.init(line + " -o json")
-	var p prepared
+	code, out := o.runInit(line + " -o json")
+	var p InitResult
 	if err := json.Unmarshal([]byte(out), &p); code != exitDone || err != nil || len(p.Next) < 3 {
 		o.t.Fatalf("witness init %s: exit code %d, %v\n%s", line, code, err, out)
 	}
@@ -41,8 +41,8 @@ func (o office) inits(line string) map[string]int {
 
 // TestWitnessInit: each node can start with its folder, all trust each other, and the first admin is known.
 func TestWitnessInit(t *testing.T) {
-	o := newOffice(t)
-	if got := o.inits("witness1.example n2=10.0.0.2 n3=[fd00::3]"); got[resultNew] == 0 || len(got) != 1 {
+	o := newCertFixture(t)
+	if got := o.mustInit("witness1.example n2=10.0.0.2 n3=[fd00::3]"); got[resultNew] == 0 || len(got) != 1 {
 		t.Errorf("the results are %v", got)
 	}
 	api := []string{"witness1.example:7401", "10.0.0.2:7401", "[fd00::3]:7401"}
@@ -61,7 +61,7 @@ func TestWitnessInit(t *testing.T) {
 			!bytes.Contains(raw, []byte("# The name of this node")) {
 			t.Errorf("%s has\n%s", name, raw)
 		}
-		here := func(path string) string { return strings.Replace(path, nodeFiles, folder, 1) }
+		here := func(path string) string { return strings.Replace(path, nodeConfigDir, folder, 1) }
 		files := identity.Files{Cert: here(c.TLS.Cert), Key: here(c.TLS.Key), CA: here(c.TLS.CA)}
 		k := identitytest.Open(t, files, identity.Node)
 		if k.Self().Name != name || k.Self().Witness != "house" {
@@ -78,12 +78,12 @@ func TestWitnessInit(t *testing.T) {
 			}
 		}
 	}
-	text := string(o.read("home/.config/witnessctl.yaml"))
+	text := string(o.readFile("home/.config/witnessctl.yaml"))
 	if !strings.Contains(text, `["`+strings.Join(api, `", "`)+`"]`) {
 		t.Errorf("the admin's settings are\n%s", text)
 	}
 	own := func(name string) string { return filepath.Join(o.dir, "home/.config/witnessctl", name) }
-	files := identity.Files{Cert: own(fileCert), Key: own(fileKey), CA: own(fileAuthority)}
+	files := identity.Files{Cert: own(CertFile), Key: own(KeyFile), CA: own(CAFile)}
 	admin := identitytest.Open(t, files, identity.User)
 	if admin.Self().URI().String() != "witness://house/user/admin/ann" {
 		t.Errorf("the admin is %v", admin.Self().URI())
@@ -92,36 +92,36 @@ func TestWitnessInit(t *testing.T) {
 
 // TestWitnessInitAgain checks that existing files are kept, especially edited ones.
 func TestWitnessInitAgain(t *testing.T) {
-	o := newOffice(t)
+	o := newCertFixture(t)
 	const nodes = "w1 w2 w3"
-	o.inits(nodes)
-	names := o.list(".")
-	if got := o.inits(nodes); got[resultUnchanged] == 0 || len(got) != 1 || !slices.Equal(names, o.list(".")) {
+	o.mustInit(nodes)
+	names := o.listFiles(".")
+	if got := o.mustInit(nodes); got[resultUnchanged] == 0 || len(got) != 1 || !slices.Equal(names, o.listFiles(".")) {
 		t.Errorf("repeated, the results are %v", got)
 	}
 	const edited = "ca/etc/w2/witnessd/witnessd.yaml"
-	text := append(o.read(edited), "# mine\n"...)
-	o.write(edited, text)
+	text := append(o.readFile(edited), "# mine\n"...)
+	o.writeFile(edited, text)
 	if err := os.Remove(filepath.Join(o.dir, "ca/etc/w3/witnessd/witnessd.yaml")); err != nil {
 		t.Fatal(err)
 	}
-	if got := o.inits(nodes); got[resultKept] != 1 || got[resultNew] != 1 || !bytes.Equal(o.read(edited), text) {
+	if got := o.mustInit(nodes); got[resultKept] != 1 || got[resultNew] != 1 || !bytes.Equal(o.readFile(edited), text) {
 		t.Errorf("with an edited and a lost file, the results are %v", got)
 	}
-	if _, out := o.init(nodes); !strings.Contains(out, edited+" was there and is KEPT") {
+	if _, out := o.runInit(nodes); !strings.Contains(out, edited+" was there and is KEPT") {
 		t.Errorf("nothing says what was kept:\n%s", out)
 	}
 	// A user's settings for another witness are kept.
-	cert := o.read("home/.config/witnessctl/tls.crt")
-	code, out := o.init("x1 x2 x3 --witness garden --dir " + o.dir + "/garden")
+	cert := o.readFile("home/.config/witnessctl/tls.crt")
+	code, out := o.runInit("x1 x2 x3 --witness garden --dir " + o.dir + "/garden")
 	if code != exitDone || strings.Count(out, "KEPT") != 2 ||
-		!bytes.Equal(cert, o.read("home/.config/witnessctl/tls.crt")) {
+		!bytes.Equal(cert, o.readFile("home/.config/witnessctl/tls.crt")) {
 		t.Errorf("exit code %d, or other settings were overwritten:\n%s", code, out)
 	}
 }
 
 func TestWitnessInitRefuses(t *testing.T) {
-	o := newOffice(t)
+	o := newCertFixture(t)
 	for line, want := range map[string]string{
 		"":                       "three nodes, or five; 0",
 		"w1 w2":                  "three nodes, or five; 2",
@@ -132,19 +132,19 @@ func TestWitnessInitRefuses(t *testing.T) {
 		"w1 w2 w3 --admin a/b":   "name of a user",
 		"w1 w2 ../w3":            "node",
 	} {
-		if code, out := o.init(line); code != exitUsage || !strings.Contains(out, want) {
+		if code, out := o.runInit(line); code != exitUsage || !strings.Contains(out, want) {
 			t.Errorf("%s: exit code %d, want %q\n%s", line, code, want, out)
 		}
 	}
-	o.inits("w1 w2 w3")
-	if code, out := o.init("w1 w2 w3 --witness garden"); code != exitUsage || !strings.Contains(out, "witness house") {
+	o.mustInit("w1 w2 w3")
+	if code, out := o.runInit("w1 w2 w3 --witness garden"); code != exitUsage || !strings.Contains(out, "witness house") {
 		t.Errorf("exit code %d for another witness in the same folder\n%s", code, out)
 	}
 }
 
 // TestWitnessInitCopies checks that --copy installs and starts the nodes, and reports an unreachable one.
 func TestWitnessInitCopies(t *testing.T) {
-	o := newOffice(t)
+	o := newCertFixture(t)
 	done := filepath.Join(t.TempDir(), "done")
 	for _, name := range []string{"scp", "ssh"} {
 		script := "#!/bin/sh\necho " + name + " \"$@\" >> " + done + "\ncase \"$*\" in *gone*) exit 255 ;; esac\n"
@@ -153,7 +153,7 @@ func TestWitnessInitCopies(t *testing.T) {
 		}
 	}
 	t.Setenv("PATH", filepath.Dir(done)+":"+os.Getenv("PATH"))
-	code, out := o.init("w1 n2=10.0.0.2 n3=[fd00::3] --copy")
+	code, out := o.runInit("w1 n2=10.0.0.2 n3=[fd00::3] --copy")
 	if code != exitDone || !strings.Contains(out, "are started") || strings.Contains(out, "scp") {
 		t.Errorf("exit code %d\n%s", code, out)
 	}
@@ -169,18 +169,18 @@ func TestWitnessInitCopies(t *testing.T) {
 			t.Errorf("%q is missing in\n%s", want, text)
 		}
 	}
-	if code, out = o.init("w1 n2=10.0.0.2 n3=[fd00::3] --copy"); code != exitDone {
+	if code, out = o.runInit("w1 n2=10.0.0.2 n3=[fd00::3] --copy"); code != exitDone {
 		t.Errorf("repeated: exit code %d\n%s", code, out)
 	}
 	whole := string(text)
 	if text, err = os.ReadFile(done); err != nil {
 		t.Fatal(err)
 	}
-	again := strings.TrimPrefix(string(text), whole)
-	if strings.Contains(again, "/witnessd root@") || !strings.Contains(again, "/witnessd/tls ") {
-		t.Errorf("repeated, it replaces the configuration of a node that has one:\n%s", again)
+	retryOn := strings.TrimPrefix(string(text), whole)
+	if strings.Contains(retryOn, "/witnessd root@") || !strings.Contains(retryOn, "/witnessd/tls ") {
+		t.Errorf("repeated, it replaces the configuration of a node that has one:\n%s", retryOn)
 	}
-	code, out = o.init("w1 n2=gone w3 --copy --dir " + o.dir + "/other")
+	code, out = o.runInit("w1 n2=gone w3 --copy --dir " + o.dir + "/other")
 	if code == exitDone || !strings.Contains(out, "root@gone") {
 		t.Errorf("exit code %d for a node that is gone\n%s", code, out)
 	}

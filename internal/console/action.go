@@ -13,8 +13,8 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// deed is a change to a pair, host or campaign that the console offers.
-type deed struct {
+// action is a change to a pair, host or campaign that the console offers.
+type action struct {
 	Name   string // in the URL
 	Title  string // of the page, followed by the subject's name
 	Button string
@@ -23,23 +23,23 @@ type deed struct {
 	// plan does a dry run and fills in the confirmation page.
 	plan func(context.Context, *Console, *confirmData) error
 	// do requests the change. It returns the redirect path, or "" for the subject's page.
-	do func(context.Context, witnessv1.AdminServiceClient, request) (string, error)
+	do func(context.Context, witnessv1.AdminServiceClient, actionRequest) (string, error)
 }
 
-// request holds the values of a submitted confirmation form.
-type request struct {
+// actionRequest holds the values of a submitted confirmation form.
+type actionRequest struct {
 	subject, by, reason, target, typed string
 	epoch                              uint64
 	acceptWarnings                     bool
 }
 
-// deeds returns the actions by the first segment of their URL path.
-func deeds() map[string][]deed {
-	return map[string][]deed{"pairs": ofPairs(), "hosts": ofHosts(), "campaigns": ofCampaigns()}
+// actionsByKind returns the actions by the first segment of their URL path.
+func actionsByKind() map[string][]action {
+	return map[string][]action{"pairs": pairActions(), "hosts": hostActions(), "campaigns": campaignActions()}
 }
 
 type confirmData struct {
-	deed
+	action
 	Path     string // of the form
 	Back     string
 	Subject  string // name of the pair, host or campaign
@@ -61,39 +61,39 @@ type confirmData struct {
 	id string // of the subject, for the witness
 }
 
-// begin finds the action and the subject that a URL names.
-func (c *Console) begin(r *http.Request) (*confirmData, error) {
+// resolveAction finds the action and the subject that a URL names.
+func (c *Console) resolveAction(r *http.Request) (*confirmData, error) {
 	kind, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
 	subject := r.PathValue("subject")
 	d := &confirmData{Path: r.URL.Path, Back: "/" + kind + "/" + subject, Subject: subject, id: subject, May: true}
 	if kind == "pairs" {
-		e, err := c.known(r.Context(), subject)
+		e, err := c.lookUpPair(r.Context(), subject)
 		if err != nil {
 			return nil, err
 		}
 		d.Subject, d.id = e.GetName(), e.GetId()
 	}
-	for _, one := range deeds()[kind] {
+	for _, one := range actionsByKind()[kind] {
 		if one.Name == r.PathValue("change") {
-			d.deed = one
+			d.action = one
 			return d, nil
 		}
 	}
-	return nil, &missing{"there is no such action"}
+	return nil, &notFoundError{"there is no such action"}
 }
 
-// confirm shows an action's dry run and its confirmation form.
-func (c *Console) confirm(r *http.Request) (page, error) {
+// confirmPage shows an action's dry run and its confirmation form.
+func (c *Console) confirmPage(r *http.Request) (page, error) {
 	return c.dryRun(r, "", "")
 }
 
-func (c *Console) dryRun(r *http.Request, given, wrong string) (page, error) {
-	d, err := c.begin(r)
+func (c *Console) dryRun(r *http.Request, given, failure string) (page, error) {
+	d, err := c.resolveAction(r)
 	if err != nil {
 		return page{}, err
 	}
-	d.Given, d.Failure = given, wrong
-	ctx, cancel := context.WithTimeout(r.Context(), answer)
+	d.Given, d.Failure = given, failure
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	if err := d.plan(ctx, c, d); err != nil {
 		return page{}, err
@@ -101,40 +101,40 @@ func (c *Console) dryRun(r *http.Request, given, wrong string) (page, error) {
 	return page{Template: "confirm", Title: d.Title + " " + d.Subject, Data: d}, nil
 }
 
-// decide limits the wait for the witness to accept a change.
-const decide = 10 * time.Second
+// actionTimeout limits the wait for the witness to accept a change.
+const actionTimeout = 10 * time.Second
 
-// change requests a confirmed change, conditional on the epoch that the form showed.
-func (c *Console) change(w http.ResponseWriter, r *http.Request) {
-	d, err := c.begin(r)
+// handleAction requests a confirmed change, conditional on the epoch that the form showed.
+func (c *Console) handleAction(w http.ResponseWriter, r *http.Request) {
+	d, err := c.resolveAction(r)
 	if err != nil {
-		c.serves(func(*http.Request) (page, error) { return page{}, err })(w, r)
+		c.pageHandler(func(*http.Request) (page, error) { return page{}, err })(w, r)
 		return
 	}
-	q := request{subject: d.id, by: c.options.By, reason: r.PostFormValue("reason"), target: r.PostFormValue("target"),
+	q := actionRequest{subject: d.id, by: c.options.By, reason: r.PostFormValue("reason"), target: r.PostFormValue("target"),
 		typed: r.PostFormValue("typed"), acceptWarnings: r.PostFormValue("accept") == "yes"}
 	if q.epoch, err = strconv.ParseUint(r.PostFormValue("epoch"), 10, 64); err != nil {
 		http.Error(w, "nothing was changed: the form has no epoch", http.StatusBadRequest)
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), decide)
+	ctx, cancel := context.WithTimeout(r.Context(), actionTimeout)
 	defer cancel()
-	next, wrong := "", ""
+	next, failure := "", ""
 	switch {
 	case !utf8.ValidString(q.reason):
-		wrong, q.reason = "The reason is not valid UTF-8: type it again.", ""
+		failure, q.reason = "The reason is not valid UTF-8: type it again.", ""
 	case d.Reason && q.reason == "":
-		wrong = "Enter a reason, for the next person on call."
+		failure = "Enter a reason, for the next person on call."
 	case d.Typed && q.typed != q.target:
-		wrong = "Type the name of " + q.target + ", whose clients will lose their connections."
+		failure = "Type the name of " + q.target + ", whose clients will lose their connections."
 	default:
-		if next, err = d.do(ctx, c.admin(), q); err != nil {
-			wrong = why(err)
+		if next, err = d.do(ctx, c.adminClient(), q); err != nil {
+			failure = errorText(err)
 		}
 	}
-	if wrong != "" {
-		c.serves(func(r *http.Request) (page, error) {
-			p, err := c.dryRun(r, q.reason, wrong)
+	if failure != "" {
+		c.pageHandler(func(r *http.Request) (page, error) {
+			p, err := c.dryRun(r, q.reason, failure)
 			p.Status = http.StatusConflict
 			return p, err
 		})(w, r)

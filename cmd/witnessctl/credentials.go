@@ -17,31 +17,31 @@ import (
 // warnInsecure is shown on every screen when TLS is off.
 const warnInsecure = "INSECURE: no TLS (--insecure): neither the witness nor its clients are authenticated"
 
-// remind prints warnInsecure again when it may have scrolled off the screen. Commands with unbounded output call
+// repeatInsecureWarning prints warnInsecure again when it may have scrolled off the screen. Commands with unbounded output call
 // it after each line.
-func (r *run) remind() {
+func (r *runner) repeatInsecureWarning() {
 	if !r.globals.insecure || !r.errTerminal {
 		return
 	}
 	_, height := r.size()
 	if r.lines++; r.lines >= height-1 {
 		r.lines = 0
-		r.progress.say(warnInsecure)
+		r.progress.printNote(warnInsecure)
 	}
 }
 
-// prove loads the user's certificate, and warns if it or the CA expires soon.
-func (r *run) prove(s *settings) (credentials.TransportCredentials, error) {
+// loadCredentials loads the user's certificate, and warns if it or the CA expires soon.
+func (r *runner) loadCredentials(s *settings) (credentials.TransportCredentials, error) {
 	if r.credentials != nil {
 		return r.credentials, nil
 	}
 	if r.globals.insecure {
-		r.progress.say(warnInsecure)
+		r.progress.printNote(warnInsecure)
 		return (*identity.Keeper)(nil).Dialer(nil), nil
 	}
 	if s.TLS == "" {
-		return nil, &usageError{text: "no client certificate is configured",
-			do: "name a directory with tls.crt, tls.key and ca.crt with --tls or " + envTLS +
+		return nil, &usageError{Text: "no client certificate is configured",
+			Remedy: "name a directory with tls.crt, tls.key and ca.crt with --tls or " + envTLS +
 				"; witnessctl certs user issues one"}
 	}
 	files := identity.Files{
@@ -49,39 +49,39 @@ func (r *run) prove(s *settings) (credentials.TransportCredentials, error) {
 	}
 	k, err := identity.Open(files, identity.User, nil)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, &usageError{text: err.Error(),
-			do: "put tls.crt, tls.key and ca.crt there, or name their directory with --tls or " + envTLS +
+		return nil, &usageError{Text: err.Error(),
+			Remedy: "put tls.crt, tls.key and ca.crt there, or name their directory with --tls or " + envTLS +
 				"; create them with witnessctl certs user or, for a new witness, witnessctl witness init"}
 	}
 	if err != nil {
-		return nil, &usageError{text: err.Error(), do: "see witnessctl certs --help"}
+		return nil, &usageError{Text: err.Error(), Remedy: "see witnessctl certs --help"}
 	}
 	ca, _ := k.CAExpiry()
 	caWarning := k.CAWarning()
 	if caWarning != "" && identity.Due(ca.Expires) {
-		return nil, &usageError{text: ca.Warning(time.Now()), do: ca.Remedy()}
+		return nil, &usageError{Text: ca.Warning(time.Now()), Remedy: ca.Remedy()}
 	}
 	left := time.Until(k.Expires())
 	if left <= 0 {
 		return nil, &usageError{
-			text: fmt.Sprintf("the certificate in %s expired %s ago", s.TLS, (-left).Round(time.Minute)),
-			do:   "get a new one: " + renewal(k.Self())}
+			Text:   fmt.Sprintf("the certificate in %s expired %s ago", s.TLS, (-left).Round(time.Minute)),
+			Remedy: "get a new one: " + renewalCommand(k.Self())}
 	}
 	if err := k.OutOfDate(); err != nil { // not valid yet: probably clock skew
-		return nil, &usageError{text: err.Error(), do: "check this machine's clock"}
+		return nil, &usageError{Text: err.Error(), Remedy: "check this machine's clock"}
 	}
 	if caWarning != "" {
-		r.progress.say(caWarning)
+		r.progress.printNote(caWarning)
 	}
 	if identity.Due(k.RenewBy()) && (caWarning == "" || ca.Expires.After(k.Expires())) {
-		r.progress.say("your certificate expires in " + view.Duration(left) + "; get a new one: " + renewal(k.Self()))
+		r.progress.printNote("your certificate expires in " + view.Duration(left) + "; get a new one: " + renewalCommand(k.Self()))
 	}
 	r.who = k.Self()
 	return k.Dialer(identity.Only(identity.Node)), nil
 }
 
-// renewal returns the command that renews a user's certificate with the same privileges.
-func renewal(who identity.Identity) string {
+// renewalCommand returns the command that renews a user's certificate with the same privileges.
+func renewalCommand(who identity.Identity) string {
 	words := []string{"witnessctl certs user", who.Name, "--role", string(who.Role)}
 	for _, label := range who.Labels {
 		words = append(words, "--label", label)
@@ -89,8 +89,8 @@ func renewal(who identity.Identity) string {
 	return strings.Join(words, " ") + " --renew, where the CA is"
 }
 
-// noPairs returns the text of an empty pair list for users who cannot create pairs, and otherwise "".
-func noPairs(who identity.Identity) string {
+// emptyListText returns the text of an empty pair list for users who cannot create pairs, and otherwise "".
+func emptyListText(who identity.Identity) string {
 	switch {
 	case len(who.Labels) > 0:
 		return "no pairs with " + strings.Join(who.Labels, " and ") + "; your certificate is limited to these labels"

@@ -26,7 +26,7 @@ type View struct {
 }
 
 // Right returns the API's name of a right: leased or sole.
-func Right(r witnessv1.Right) string { return word(r.String(), "RIGHT_") }
+func Right(r witnessv1.Right) string { return enumWord(r.String(), "RIGHT_") }
 
 // leaseRequirement describes a right by whether the primary needs a write lease.
 func leaseRequirement(r witnessv1.Right) string {
@@ -45,11 +45,11 @@ func Mode(m witnessv1.Mode) string {
 	if m == witnessv1.Mode_MODE_MANUAL {
 		return "paused"
 	}
-	return word(m.String(), "MODE_")
+	return enumWord(m.String(), "MODE_")
 }
 
 // Step names a step of a procedure.
-func Step(s witnessv1.ProcedureStep) string { return word(s.String(), "PROCEDURE_STEP_") }
+func Step(s witnessv1.ProcedureStep) string { return enumWord(s.String(), "PROCEDURE_STEP_") }
 
 // Kind names a kind of procedure.
 func Kind(k witnessv1.ProcedureKind) string {
@@ -63,12 +63,12 @@ func Kind(k witnessv1.ProcedureKind) string {
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_RESTART:
 		return "restart"
 	default:
-		return word(k.String(), "PROCEDURE_KIND_")
+		return enumWord(k.String(), "PROCEDURE_KIND_")
 	}
 }
 
-// deed names a procedure with its target, if it has one.
-func deed(q *witnessv1.Procedure) string {
+// procedureTitle names a procedure with its target, if it has one.
+func procedureTitle(q *witnessv1.Procedure) string {
 	switch q.GetKind() {
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_UNSPECIFIED:
 		return "procedure"
@@ -81,8 +81,8 @@ func deed(q *witnessv1.Procedure) string {
 	}
 }
 
-// word converts an enum name to lower-case words. A value that is newer than this program stays a number.
-func word(name, prefix string) string {
+// enumWord converts an enum name to lower-case words. A value that is newer than this program stays a number.
+func enumWord(name, prefix string) string {
 	return strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(name, prefix), "_", " "))
 }
 
@@ -112,8 +112,8 @@ func ParseRevision(text string) (uint64, error) {
 	return g<<generationShift | c, nil
 }
 
-// few joins the first names of a list, and counts the rest.
-func few(names []string, many int) string {
+// joinLimited joins the first names of a list, and counts the rest.
+func joinLimited(names []string, many int) string {
 	text := strings.Join(names[:min(len(names), many)], ", ")
 	if more := len(names) - many; more > 0 {
 		text += fmt.Sprintf(" and %d more", more)
@@ -139,36 +139,36 @@ func Duration(d time.Duration) string {
 	}
 }
 
-// setting formats a configured duration without rounding.
-func setting(d *durationpb.Duration) string {
+// formatSetting formats a configured duration without rounding.
+func formatSetting(d *durationpb.Duration) string {
 	if d == nil {
 		return "-"
 	}
 	return d.AsDuration().String()
 }
 
-// time formats a timestamp in the view's zone.
-func (v View) time(t *timestamppb.Timestamp) string {
+// formatTime formats a timestamp in the view's zone.
+func (v View) formatTime(t *timestamppb.Timestamp) string {
 	if t == nil {
 		return "-"
 	}
 	return t.AsTime().In(v.Zone).Format("2006-01-02 15:04:05 MST")
 }
 
-// since formats a timestamp and its age by the responding node's clock, so that local clock skew does not matter.
-func (v View) since(t *timestamppb.Timestamp, now *witnessv1.AsOf) string {
+// formatTimeAgo formats a timestamp and its age by the responding node's clock, so that local clock skew does not matter.
+func (v View) formatTimeAgo(t *timestamppb.Timestamp, now *witnessv1.AsOf) string {
 	if t == nil {
 		return "-"
 	}
 	if now.GetAt() == nil {
-		return v.time(t)
+		return v.formatTime(t)
 	}
 	ago := max(0, now.GetAt().AsTime().Sub(t.AsTime()))
-	return fmt.Sprintf("%s (%s ago)", v.time(t), Duration(ago))
+	return fmt.Sprintf("%s (%s ago)", v.formatTime(t), Duration(ago))
 }
 
-// size formats the distance between two replication positions in the engine's unit.
-func size(n uint64, engine string) string {
+// formatSize formats the distance between two replication positions in the engine's unit.
+func formatSize(n uint64, engine string) string {
 	if engine != enginePostgres {
 		return strconv.FormatUint(n, 10) + " entries"
 	}
@@ -185,8 +185,8 @@ func size(n uint64, engine string) string {
 
 const enginePostgres = "postgres"
 
-// position formats a timeline and replication position in the engine's notation.
-func position(e *witnessv1.EngineState, engine string) string {
+// formatPosition formats a timeline and replication position in the engine's notation.
+func formatPosition(e *witnessv1.EngineState, engine string) string {
 	switch {
 	case e.GetTimeline() == 0:
 		return "-"
@@ -197,16 +197,16 @@ func position(e *witnessv1.EngineState, engine string) string {
 	}
 }
 
-// yes formats a boolean.
-func yes(b bool) string {
+// yesNo formats a boolean.
+func yesNo(b bool) string {
 	if b {
 		return "yes"
 	}
 	return "no"
 }
 
-// header names the responding node and the age of its data, so that stale data is recognizable.
-func (v View) header(a *witnessv1.AsOf) string {
+// renderHeader names the responding node and the age of its data, so that stale data is recognizable.
+func (v View) renderHeader(a *witnessv1.AsOf) string {
 	leader := "no leader is known"
 	style := table.Faint
 	switch {

@@ -1,0 +1,131 @@
+package console
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/internal/view"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// snapshot is the cached state of the witness. It is immutable, so pages can read it concurrently.
+type snapshot struct {
+	pairs        []*entry // by name
+	asOf         *witnessv1.AsOf
+	received     time.Time                    // local time at which the pairs were received
+	status       *witnessv1.GetStatusResponse // nil if unknown
+	statusPolled bool                         // a status request has finished or failed
+	backup       *witnessv1.Event             // audit record of the last backup, if any
+	streamError  string                       // error of the pair stream, if any
+
+	alone          bool      // the status is one node's local view
+	statusReceived time.Time // local time
+	history        history
+}
+
+// staleTimeout is the age at which a snapshot is stale. The witness sends an update every second.
+const staleTimeout = 3 * time.Second
+
+// isOutdated reports whether updates have stopped.
+func (p *snapshot) isOutdated() bool { return now().Sub(p.received) > staleTimeout }
+
+// statusTimeout is the age at which a status is stale.
+const statusTimeout = statusInterval + requestTimeout + time.Second
+
+// isCurrent reports whether the pairs are recent and come from a leader.
+func (p *snapshot) isCurrent() bool { return p.asOf != nil && !p.asOf.GetStale() && !p.isOutdated() }
+
+// hasQuorum reports whether a recent status shows a quorum.
+func (p *snapshot) hasQuorum() bool {
+	return now().Sub(p.statusReceived) <= statusTimeout && view.Voters(p.status).HasQuorum()
+}
+
+// isTrusted reports whether anything may be shown in green: the data is current, and the witness has a quorum.
+func (p *snapshot) isTrusted() bool { return p.isCurrent() && p.hasQuorum() }
+
+// entry is a pair with precomputed sort and search keys.
+type entry struct {
+	*witnessv1.Pair
+	State   view.State
+	Since   time.Time // when the state began; zero: not known
+	AtLeast bool      // Since is only when the console first saw the state
+	rank    int       // see view.Rank
+	tags    []string  // KEY=VALUE tags for searching and grouping
+	text    string    // lower-case text for substring search
+}
+
+func newEntry(p *witnessv1.Pair, before *entry) *entry {
+	e := &entry{Pair: p, State: view.StateOf(p), Since: view.Since(p), rank: view.Rank(p)}
+	same := before != nil && before.State.Word == e.State.Word
+	switch {
+	case same && (e.Since.IsZero() || before.Since.Before(e.Since)): // a new leader has no older reports
+		e.Since, e.AtLeast = before.Since, before.AtLeast
+	case e.Since.IsZero():
+		e.Since, e.AtLeast = p.GetAsOf().GetAt().AsTime(), before == nil
+	}
+	if before != nil && before.sameTags(e) {
+		e.tags, e.text = before.tags, before.text
+		return e
+	}
+	e.tags = []string{"state=" + strings.ReplaceAll(strings.ToLower(e.State.Word), " ", "-")}
+	for _, m := range p.GetMembers() {
+		e.tags = append(append(e.tags, "host="+m.GetHost()), m.GetPlace()...)
+		if m.GetEngine() != "" {
+			e.tags = append(e.tags, "engine="+m.GetEngine())
+		}
+	}
+	e.tags = append(e.tags, p.GetLabels()...)
+	slices.Sort(e.tags)
+	e.tags = slices.Compact(e.tags)
+	e.text = strings.ToLower(p.GetName() + " " + strings.Join(e.tags, " "))
+	return e
+}
+
+// sameTags reports whether next can reuse the tags. Labels are compared because they can change without a new
+// revision.
+func (e *entry) sameTags(next *entry) bool {
+	return e.State.Word == next.State.Word && e.GetRevision() == next.GetRevision() && e.GetName() == next.GetName() &&
+		slices.Equal(e.GetLabels(), next.GetLabels())
+}
+
+// Down reports whether the pair lacks a single working primary, including during a change of primary.
+func (e *entry) Down() bool {
+	return e.State.Level <= view.Outage || e.GetProcedure() != nil && len(e.GetHosts()) > 0 && !view.Serves(e.Pair)
+}
+
+// Unprotected reports whether losing a host may lose data, or cause an outage that needs an operator.
+func (e *entry) Unprotected() bool {
+	return !e.Down() && (e.State.Level == view.Problem || !view.Protected(e.Pair) && e.State.Level != view.Fine)
+}
+
+// Watched reports whether the pair is healthy but only monitored by the witness.
+func (e *entry) Watched() bool { return e.State.Level == view.Fine && !view.Protected(e.Pair) }
+
+// Warned reports whether the pair would fail over but needs attention.
+func (e *entry) Warned() bool {
+	return !e.Down() && !e.Unprotected() && e.State.Level != view.Fine
+}
+
+// findPair returns the pair with the given name or id, or nil.
+func (p *snapshot) findPair(name string) *entry {
+	for _, e := range p.pairs {
+		if e.GetName() == name || e.GetId() == name {
+			return e
+		}
+	}
+	return nil
+}
+
+// filterPairs returns the matching pairs, worst first and then by name.
+func (p *snapshot) filterPairs(holds func(*entry) bool) []*entry {
+	var list []*entry
+	for _, e := range p.pairs {
+		if holds(e) {
+			list = append(list, e)
+		}
+	}
+	slices.SortStableFunc(list, func(a, b *entry) int { return cmp.Compare(a.rank, b.rank) })
+	return list
+}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 const (
@@ -129,7 +131,8 @@ func (c *Client) run(ctx context.Context, k *call) error {
 			return u
 		}
 		c.setLastError(u)
-		if !sleep(ctx, delay) || u.NoLeader && !u.OutcomeUnknown && deadline.Sub(now()) < leaderWaitTimeout {
+		if clock.Sleep(ctx, delay) != nil || ctx.Err() != nil ||
+			u.NoLeader && !u.OutcomeUnknown && deadline.Sub(clock.Now()) < leaderWaitTimeout {
 			return k.finalError(ctx, endpoints)
 		}
 	}
@@ -143,7 +146,7 @@ func (c *Client) tryNode(ctx context.Context, k *call, conn *connection, hasOthe
 	if deadline, _ := ctx.Deadline(); resendable && hasOtherNodes {
 		// Half of the remaining time is kept for another node, in case this one is frozen.
 		var cancel context.CancelFunc
-		attemptCtx, cancel = context.WithTimeout(ctx, max(deadline.Sub(now())/2, leaderWaitTimeout))
+		attemptCtx, cancel = context.WithTimeout(ctx, max(deadline.Sub(clock.Now())/2, leaderWaitTimeout))
 		defer cancel()
 	}
 	err = k.send(attemptCtx, conn)

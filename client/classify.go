@@ -26,8 +26,8 @@ const (
 // remedyKey is the key of a refusal's remedy in the metadata of its ErrorInfo.
 const remedyKey = "do"
 
-// classifyError returns the result of an attempt, with a description if the node is to blame. It goes by codes and reasons,
-// never by text.
+// classifyError returns the result of an attempt, with a description if the node is to blame. It goes by codes and
+// reasons, never by text.
 func classifyError(err error) (_ result, detail string) {
 	if err == nil {
 		return succeeded, ""

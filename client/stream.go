@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // DefaultIdleTimeout is used when [WatchOptions.IdleTimeout] is zero.
@@ -41,7 +43,7 @@ var errIdle = errors.New("the stream is idle")
 // same errors as a call.
 func Watch[M any](ctx context.Context, c *Client, options WatchOptions, stream Stream[M]) error {
 	w := &watcher[M]{
-		Stream: stream, client: c, idleTimeout: cmp.Or(options.IdleTimeout, DefaultIdleTimeout), lastProgress: now(),
+		Stream: stream, client: c, idleTimeout: cmp.Or(options.IdleTimeout, DefaultIdleTimeout), lastProgress: clock.Now(),
 	}
 	endpoints := len(c.Endpoints())
 	for opened := 0; ; {
@@ -67,11 +69,11 @@ func Watch[M any](ctx context.Context, c *Client, options WatchOptions, stream S
 		} else if w.unavailable.isPermanent(endpoints) {
 			return &w.unavailable
 		}
-		if options.UnavailableTimeout > 0 && now().Sub(w.lastProgress) >= options.UnavailableTimeout {
+		if options.UnavailableTimeout > 0 && clock.Since(w.lastProgress) >= options.UnavailableTimeout {
 			return w.unavailable.finalError(ctx)
 		}
 		c.setLastError(&w.unavailable)
-		if !sleep(ctx, delay) {
+		if clock.Sleep(ctx, delay) != nil || ctx.Err() != nil {
 			return w.unavailable.finalError(ctx)
 		}
 	}
@@ -135,15 +137,15 @@ func (w *watcher[M]) receiveMessages(ctx context.Context, conn *connection) (don
 			break
 		}
 		idle.Stop()
-		received := now()
+		received := clock.Now()
 		if done, err := w.Handle(message); done || err != nil {
 			return true, err
 		}
 		idle.Reset(w.idleTimeout)
 		if w.Finite { // part of a download is no progress, because the next node starts again
-			w.lastProgress = w.lastProgress.Add(now().Sub(received))
+			w.lastProgress = w.lastProgress.Add(clock.Since(received))
 		} else {
-			w.lastProgress, w.unavailable = now(), UnavailableError{}
+			w.lastProgress, w.unavailable = clock.Now(), UnavailableError{}
 		}
 	}
 	if errors.Is(context.Cause(ctx), errIdle) {

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/witnessd/witnessd/internal/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -111,7 +112,7 @@ func watchAndYield[M, V any](ctx context.Context, c *Client, stream Stream[M], y
 		if err == nil || !yield(zero, err) || last {
 			return
 		}
-		sleep(ctx, retryInterval)
+		_ = clock.Sleep(ctx, retryInterval) // the next Watch reports a canceled context
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"os/signal"
 	"syscall"
 
+	"github.com/witnessd/witnessd/internal/cli"
 	"github.com/witnessd/witnessd/internal/hangup"
 )
 
@@ -15,5 +16,5 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	// The first interrupt cancels the command, which reports what keeps running. The second kills the process.
 	context.AfterFunc(ctx, stop)
-	os.Exit(execute(hangup.Within(ctx), systemEnvironment(), os.Args[1:]))
+	os.Exit(cli.Run(hangup.Within(ctx), os.Args[1:]))
 }

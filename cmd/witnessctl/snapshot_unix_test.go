@@ -20,6 +20,13 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
+// Documented behavior of the program.
+const (
+	exitDone        = 0
+	exitInterrupted = 130
+	progressDelay   = 2 * time.Second // until the first progress message
+)
+
 // stallingNode is a node that sends the first half of a snapshot, and the rest when it is told to.
 type stallingNode struct {
 	witnessv1.UnimplementedWitnessServiceServer

@@ -111,8 +111,9 @@ func (c *Console) handleAction(w http.ResponseWriter, r *http.Request) {
 		c.pageHandler(func(*http.Request) (page, error) { return page{}, err })(w, r)
 		return
 	}
-	q := actionRequest{subject: d.id, by: c.options.By, reason: r.PostFormValue("reason"), target: r.PostFormValue("target"),
-		typed: r.PostFormValue("typed"), acceptWarnings: r.PostFormValue("accept") == "yes"}
+	q := actionRequest{subject: d.id, by: c.options.By, reason: r.PostFormValue("reason"),
+		target: r.PostFormValue("target"),
+		typed:  r.PostFormValue("typed"), acceptWarnings: r.PostFormValue("accept") == "yes"}
 	if q.epoch, err = strconv.ParseUint(r.PostFormValue("epoch"), 10, 64); err != nil {
 		http.Error(w, "nothing was changed: the form has no epoch", http.StatusBadRequest)
 		return

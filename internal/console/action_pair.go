@@ -65,7 +65,9 @@ func pairActions() []action {
 }
 
 // informationalPlan returns the dry run of an action that is allowed whatever the verdict is.
-func informationalPlan(verdictKind string, effect func(*witnessv1.Pair) string) func(context.Context, *Console, *confirmData) error {
+func informationalPlan(
+	verdictKind string, effect func(*witnessv1.Pair) string) func(context.Context, *Console, *confirmData,
+) error {
 	return func(ctx context.Context, c *Console, d *confirmData) error {
 		p, err := c.explainPair(ctx, d, verdictKind)
 		if err == nil {

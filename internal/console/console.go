@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -93,7 +94,7 @@ func (c *Console) newMux() http.Handler {
 func (c *Console) subscribe() (*snapshot, <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.lastRequest = now()
+	c.lastRequest = clock.Now()
 	select {
 	case c.wake <- struct{}{}:
 	default:
@@ -110,7 +111,9 @@ const wakeTimeout = maxProbes*probeTimeout + firstSnapshotTimeout
 // awaitSnapshot returns the snapshot for a page. After startup or an idle period it waits briefly for fresh data.
 // Otherwise it returns at once, and the page marks stale data.
 func (c *Console) awaitSnapshot(ctx context.Context) *snapshot {
-	timeout, ready := firstSnapshotTimeout, func(p *snapshot) bool { return p.asOf != nil && p.statusPolled || p.streamError != "" }
+	timeout, ready := firstSnapshotTimeout, func(p *snapshot) bool {
+		return p.asOf != nil && p.statusPolled || p.streamError != ""
+	}
 	if c.isIdle() && c.cachedSnapshot().statusPolled {
 		// An error may be from before the idle time, or from one node only, so it does not end the wait.
 		timeout, ready = wakeTimeout, func(p *snapshot) bool { return !p.isOutdated() && p.hasQuorum() }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/witnessd/witnessd/cmd/witnessctl/output"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -28,7 +30,7 @@ type incidentRow struct {
 
 // history caches the list of incidents.
 type history struct {
-	incidents []view.Incident
+	incidents []output.Incident
 	read      time.Time // local time; zero if never read
 	version   int64     // of the pairs when it was read, see incidentVersion
 	readError string    // error of the last read, if any
@@ -50,7 +52,7 @@ func (p *snapshot) incidentVersion() (sum int64) {
 // readIncidents refreshes the snapshot's history if necessary, and returns it.
 func (c *Console) readIncidents(ctx context.Context, p *snapshot) history {
 	h, version := p.history, p.incidentVersion()
-	if h.version == version && now().Sub(h.read) < incidentsInterval {
+	if h.version == version && clock.Since(h.read) < incidentsInterval {
 		return h
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
@@ -62,7 +64,7 @@ func (c *Console) readIncidents(ctx context.Context, p *snapshot) history {
 	if err != nil {
 		h.readError = errorText(err)
 	} else {
-		h = history{incidents: view.IncidentsOf(a.GetEvents()), read: now(), version: version}
+		h = history{incidents: view.IncidentsOf(a.GetEvents()), read: clock.Now(), version: version}
 	}
 	c.updateSnapshot(func(p *snapshot) { p.history = h })
 	return h
@@ -100,21 +102,21 @@ func (c *Console) incidentRows(p *snapshot, h history, after time.Time) []incide
 	return rows
 }
 
-func recordedIncident(i view.Incident) incidentRow {
+func recordedIncident(i output.Incident) incidentRow {
 	r := incidentRow{Pair: i.Pair, at: i.Ended, Missed: i.Missed(), Cost: table.Clean(i.Detail),
 		What: i.Kind + " to " + i.Host, Path: incidentPath(i.Procedure, i.Pair)}
 	switch i.Kind {
-	case view.IncidentOutage:
+	case output.IncidentOutage:
 		r.What, r.Path = "outage of "+i.Host+", no failover", ""
 		return r // the event has the cause
-	case view.IncidentBreakGlass:
+	case output.IncidentBreakGlass:
 		r.What, r.Path = i.Kind, ""
 		r.Cost = "outage and loss unknown; " + strings.TrimPrefix(r.Cost, i.Kind+": ")
-	case view.IncidentDrill:
+	case output.IncidentDrill:
 		r.What, r.Path = "drill: failover from "+i.Host, ""
 	}
 	if i.Measured && i.LossMs == 0 && !i.LossMore {
-		r.Cost = i.IncidentDowntime() + " without a primary, nothing lost"
+		r.Cost = view.IncidentDowntime(i) + " without a primary, nothing lost"
 	}
 	return r
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -96,7 +97,7 @@ func (c *Console) overviewPage(r *http.Request) (page, error) {
 		Warned:      c.newShortList(p.filterPairs((*entry).Warned), "/pairs?q=is%3Dwarned"),
 	}
 	h := p.history
-	if p.isCurrent() && now().Sub(h.read) > idleTimeout { // the console may have been idle since
+	if p.isCurrent() && clock.Since(h.read) > idleTimeout { // the console may have been idle since
 		h = c.readIncidents(r.Context(), p)
 	}
 	d.Incidents = c.incidentRows(p, h, p.asOf.GetAt().AsTime().Add(-24*time.Hour))
@@ -106,7 +107,8 @@ func (c *Console) overviewPage(r *http.Request) (page, error) {
 	for i, m := range silent {
 		hosts[i] = &m.Host
 	}
-	d.Silent, d.SilentHosts = view.UnreachableHosts(hosts), plural(len(hosts), "host is unreachable", "hosts are unreachable")
+	d.Silent, d.SilentHosts = view.UnreachableHosts(hosts),
+		plural(len(hosts), "host is unreachable", "hosts are unreachable")
 	d.Headline, d.Survives = headlineCell(p, d), survivalCell(p, d)
 	return page{Template: "now", Title: "Overview", Data: d}, nil
 }
@@ -167,7 +169,7 @@ func quorumCell(p *snapshot, s *witnessv1.GetStatusResponse, alone bool) table.C
 		return table.Cell{Text: "unknown: no node has reported the status of the witness", Style: table.Bad}
 	case s.GetLeader() == "":
 		return table.Cell{Text: "no leader is known: no failover is possible", Style: table.Bad}
-	case alone, !p.isCurrent(), now().Sub(p.statusReceived) > statusTimeout:
+	case alone, !p.isCurrent(), clock.Since(p.statusReceived) > statusTimeout:
 		return table.Cell{Text: "unknown: no recent update from the leader", Style: table.Bad}
 	default:
 		return view.Quorum(s)

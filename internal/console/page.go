@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 )
@@ -171,7 +172,7 @@ func (c *Console) staleWarning(p *snapshot) string {
 	case p.asOf == nil:
 		return "No response from the witness: " + p.streamError
 	case p.isOutdated():
-		text := "No update for " + view.Duration(now().Sub(p.received)) + ": the data is stale."
+		text := "No update for " + view.Duration(clock.Since(p.received)) + ": the data is stale."
 		if p.streamError != "" {
 			text += " " + p.streamError
 		}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -29,7 +30,7 @@ type snapshot struct {
 const staleTimeout = 3 * time.Second
 
 // isOutdated reports whether updates have stopped.
-func (p *snapshot) isOutdated() bool { return now().Sub(p.received) > staleTimeout }
+func (p *snapshot) isOutdated() bool { return clock.Since(p.received) > staleTimeout }
 
 // statusTimeout is the age at which a status is stale.
 const statusTimeout = statusInterval + requestTimeout + time.Second
@@ -39,7 +40,7 @@ func (p *snapshot) isCurrent() bool { return p.asOf != nil && !p.asOf.GetStale()
 
 // hasQuorum reports whether a recent status shows a quorum.
 func (p *snapshot) hasQuorum() bool {
-	return now().Sub(p.statusReceived) <= statusTimeout && view.Voters(p.status).HasQuorum()
+	return clock.Since(p.statusReceived) <= statusTimeout && view.Voters(p.status).HasQuorum()
 }
 
 // isTrusted reports whether anything may be shown in green: the data is current, and the witness has a quorum.

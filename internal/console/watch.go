@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/grpc/status"
 
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -54,7 +55,7 @@ func (c *Console) Run(ctx context.Context) {
 func (c *Console) isIdle() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return now().Sub(c.lastRequest) > idleTimeout
+	return clock.Since(c.lastRequest) > idleTimeout
 }
 
 func (c *Console) watchUntilIdle(ctx context.Context) {
@@ -75,7 +76,7 @@ func (c *Console) watchUntilIdle(ctx context.Context) {
 			}
 		})
 	})
-	for sleep(ctx, time.Second) {
+	for clock.Sleep(ctx, time.Second) == nil {
 		if c.isIdle() {
 			cancel()
 		}
@@ -93,17 +94,8 @@ func (c *Console) findLiveNode(ctx context.Context) {
 }
 
 func repeatEvery(ctx context.Context, every time.Duration, do func(context.Context)) {
-	for do(ctx); sleep(ctx, every); {
+	for do(ctx); clock.Sleep(ctx, every) == nil; {
 		do(ctx)
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
 	}
 }
 
@@ -117,7 +109,8 @@ func (c *Console) followPairs(ctx context.Context) {
 	idleTimer := time.AfterFunc(streamIdleTimeout, func() { cancel(errStreamIdle) })
 	defer idleTimer.Stop()
 	known := map[string]*entry{}
-	if last := c.cachedSnapshot(); now().Sub(last.received) <= idleTimeout { // after a longer gap a state may have ended and come again
+	// After a longer gap a state may have ended and come again.
+	if last := c.cachedSnapshot(); clock.Since(last.received) <= idleTimeout {
 		for _, e := range last.pairs {
 			known[e.GetId()] = e
 		}
@@ -146,7 +139,7 @@ func (c *Console) followPairs(ctx context.Context) {
 		all := slices.SortedFunc(maps.Values(current), func(a, b *entry) int {
 			return strings.Compare(a.GetName(), b.GetName())
 		})
-		c.updateSnapshot(func(p *snapshot) { p.pairs, p.asOf, p.received, p.streamError = all, m.GetAsOf(), now(), "" })
+		c.updateSnapshot(func(p *snapshot) { p.pairs, p.asOf, p.received, p.streamError = all, m.GetAsOf(), clock.Now(), "" })
 	}
 	if errors.Is(context.Cause(attempt), errStreamIdle) {
 		err = errStreamIdle
@@ -168,7 +161,10 @@ func (c *Console) cachedSnapshot() *snapshot {
 func (c *Console) pollStatus(ctx context.Context) {
 	set := func(s *witnessv1.GetStatusResponse, alone bool) {
 		if ctx.Err() == nil { // a request that the console canceled is not a failure of the witness
-			c.updateSnapshot(func(p *snapshot) { p.status, p.alone, p.statusReceived, p.statusPolled = s, alone, now(), true })
+			c.updateSnapshot(func(p *snapshot) {
+				p.status, p.alone, p.statusReceived, p.statusPolled = s, alone, clock.Now(),
+					true
+			})
 		}
 	}
 	answered := make(chan *witnessv1.GetStatusResponse)
@@ -211,7 +207,9 @@ func (c *Console) needsOwnView() bool {
 }
 
 // fetchStatus returns the witness's status or, with local, the responding node's own view.
-func (c *Console) fetchStatus(ctx context.Context, local bool, timeout time.Duration) (*witnessv1.GetStatusResponse, error) {
+func (c *Console) fetchStatus(
+	ctx context.Context, local bool, timeout time.Duration,
+) (*witnessv1.GetStatusResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return witnessv1.NewWitnessServiceClient(c.options.Witness).GetStatus(ctx, &witnessv1.GetStatusRequest{Local: local})

@@ -31,7 +31,8 @@ func (v View) Arrivals(p *witnessv1.Pair) string {
 			status = arrivalCell(p, h)
 		}
 		t.Rows = append(t.Rows, []table.Cell{
-			{Text: "  " + h.GetHost()}, recordedRole(p, h), {Text: "instance " + findMember(p, h.GetHost()).GetInstance()}, status,
+			{Text: "  " + h.GetHost()}, recordedRole(p, h), {Text: "instance " + findMember(p, h.GetHost()).GetInstance()},
+			status,
 		})
 	}
 	return t.Render(v.Screen)

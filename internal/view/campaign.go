@@ -50,7 +50,8 @@ func (v View) Plan(c *witnessv1.Campaign) string {
 
 // Campaign shows a campaign's progress and steps.
 func (v View) Campaign(c *witnessv1.Campaign) string {
-	return v.renderParagraph(c.GetTitle()+" ("+c.GetId()+"), "+v.Begun(c)+": "+Progress(c), "", table.Plain) + v.renderUnlessEmpty(Steps(c))
+	return v.renderParagraph(c.GetTitle()+" ("+c.GetId()+"), "+v.Begun(c)+": "+Progress(c), "", table.Plain) +
+		v.renderUnlessEmpty(Steps(c))
 }
 
 // Begun describes when a campaign started, who requested it, and why.

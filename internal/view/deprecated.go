@@ -1,6 +1,21 @@
 package view
 
-// WithoutRemedies returns text unchanged.
+import (
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// Emptied tells whether hosts may be rebooted, as far as their pairs show it.
 //
-// Deprecated: the text of a [witnessv1.Warning] contains no remedy; use [Remarks] or [HostWarnings].
-func WithoutRemedies(text string) string { return text }
+// Deprecated: it knows nothing of the witness's quorum. Use [RebootRisks] and [View.Reboot].
+func (v View) Emptied(hosts []string, pairs []*witnessv1.Pair) (text string, safe bool) {
+	lost := &witnessv1.ListPredictionsResponse{}
+	for _, p := range pairs {
+		prediction := &witnessv1.Prediction{Pair: p.GetName(), Detail: StateOf(p).Note}
+		if Serves(p) && p.GetProcedure() == nil && p.GetDrill() == nil {
+			prediction.Fate = witnessv1.Fate_FATE_SERVES
+		}
+		lost.Pairs = append(lost.Pairs, prediction)
+	}
+	risks := RebootRisks(hosts, pairs, lost)
+	return v.Reboot(hosts, pairs, risks), len(risks) == 0
+}

@@ -22,7 +22,8 @@ func ParseWindow(text string, degree witnessv1.DrillDegree) (*witnessv1.DrillWin
 		opens, wrong := time.Parse("15:04", from)
 		closes, wrongToo := time.Parse("15:04", to)
 		if day := slices.Index(weekdays(), words[0]); day >= 0 && wrong == nil && wrongToo == nil {
-			return &witnessv1.DrillWindow{Degree: degree, Day: uint32(day + 1), From: minuteOfDay(opens), To: minuteOfDay(closes)}, nil
+			return &witnessv1.DrillWindow{Degree: degree, Day: uint32(day + 1), From: minuteOfDay(opens),
+				To: minuteOfDay(closes)}, nil
 		}
 	}
 	return nil, fmt.Errorf("%q is not a weekly window: use the form \"sat 02:00-04:00\" (UTC), or off", text)

@@ -60,8 +60,8 @@ func Cause(e *witnessv1.Event) string {
 	return e.GetCause()
 }
 
-// requestSubjects extracts the host, node and certificate serial from an audited request. The request is untrusted and may
-// be truncated, so only valid names are shown; -o json has the rest.
+// requestSubjects extracts the host, node and certificate serial from an audited request. The request is untrusted and
+// may be truncated, so only valid names are shown; -o json has the rest.
 func requestSubjects(request string) string {
 	d := json.NewDecoder(strings.NewReader(request))
 	if t, err := d.Token(); err != nil || t != json.Delim('{') {

@@ -155,7 +155,8 @@ func (v View) formatTime(t *timestamppb.Timestamp) string {
 	return t.AsTime().In(v.Zone).Format("2006-01-02 15:04:05 MST")
 }
 
-// formatTimeAgo formats a timestamp and its age by the responding node's clock, so that local clock skew does not matter.
+// formatTimeAgo formats a timestamp and its age by the responding node's clock, so that local clock skew does not
+// matter.
 func (v View) formatTimeAgo(t *timestamppb.Timestamp, now *witnessv1.AsOf) string {
 	if t == nil {
 		return "-"

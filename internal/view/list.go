@@ -173,8 +173,8 @@ func Line(p *witnessv1.Pair) string {
 	return table.Clean(text)
 }
 
-// LineAfterProcedure is like Line, but does not present the transient state just after a change of primary as a problem.
-// The new mirror reports errors until it has attached, and no action is needed.
+// LineAfterProcedure is like Line, but does not present the transient state just after a change of primary as a
+// problem. The new mirror reports errors until it has attached, and no action is needed.
 func LineAfterProcedure(p *witnessv1.Pair, o *witnessv1.Outcome) string {
 	switch {
 	case isResuming(p, o):

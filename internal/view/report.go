@@ -8,43 +8,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/witnessd/witnessd/cmd/witnessctl/output"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
-
-// DrillReport is the output of report: the drills, undrilled pairs and real outages of a period.
-type DrillReport struct {
-	From       time.Time     `json:"from"`
-	Until      time.Time     `json:"until"`
-	Drills     []DrillResult `json:"drills"`
-	NotDrilled []string      `json:"not_drilled"` // pairs without a completed drill
-	// Outages are the unplanned failovers and outages.
-	Outages []Incident `json:"outages"`
-}
-
-// DrillResult holds the measurements of one drill.
-type DrillResult struct {
-	Pair   string    `json:"pair"`
-	Ended  time.Time `json:"ended"`
-	Result string    `json:"result"` // met, missed, rows lost, not finished
-	By     string    `json:"by"`     // empty for a scheduled drill
-	Detail string    `json:"detail"`
-	Event  uint64    `json:"event"`
-	Hash   string    `json:"hash"` // of the event, in the chain
-
-	Degree   string `json:"degree"`
-	Reason   string `json:"reason"`    // reason code if the drill was aborted
-	OutageMs int64  `json:"outage_ms"` // when the mirror took over
-	HomeMs   int64  `json:"home_outage_ms"`
-	Rows     int64  `json:"rows"`
-	Lost     int64  `json:"lost"`
-	Twice    int64  `json:"twice"`
-	LossMs   int64  `json:"loss_ms"`
-	RTOMs    int64  `json:"rto_ms"`
-	RPOMs    int64  `json:"rpo_ms"`
-	RTOMet   bool   `json:"rto_met"`
-	RPOMet   bool   `json:"rpo_met"`
-}
 
 // ParseQuarter parses a quarter such as 2026Q4; "" means the quarter of now. The bounds are in UTC, and until is
 // exclusive.
@@ -61,8 +28,8 @@ func ParseQuarter(text string, now time.Time) (from, until time.Time, err error)
 }
 
 // DrillReportOf builds the report of a period from the history. Pairs created later do not count as undrilled.
-func DrillReportOf(from, until time.Time, pairs []*witnessv1.Pair, events []*witnessv1.Event) DrillReport {
-	r := DrillReport{From: from, Until: until, Drills: []DrillResult{}, NotDrilled: []string{}}
+func DrillReportOf(from, until time.Time, pairs []*witnessv1.Pair, events []*witnessv1.Event) output.DrillReport {
+	r := output.DrillReport{From: from, Until: until, Drills: []output.DrillResult{}, NotDrilled: []string{}}
 	tried, later := map[string]bool{}, map[string]bool{}
 	for _, e := range events {
 		at := e.GetAt().AsTime()
@@ -80,14 +47,14 @@ func DrillReportOf(from, until time.Time, pairs []*witnessv1.Pair, events []*wit
 		}
 	}
 	slices.Sort(r.NotDrilled)
-	r.Outages = slices.DeleteFunc(IncidentsOf(events), func(i Incident) bool {
-		return i.Kind == IncidentDrill || i.Ended.Before(from) || !i.Ended.Before(until)
+	r.Outages = slices.DeleteFunc(IncidentsOf(events), func(i output.Incident) bool {
+		return i.Kind == output.IncidentDrill || i.Ended.Before(from) || !i.Ended.Before(until)
 	})
 	return r
 }
 
-func parseDrillResult(e *witnessv1.Event) DrillResult {
-	var d DrillResult
+func parseDrillResult(e *witnessv1.Event) output.DrillResult {
+	var d output.DrillResult
 	_ = json.Unmarshal([]byte(e.GetRequest()), &d) // there are no figures if the pair was removed
 	d.Pair, d.Ended, d.By, d.Detail = e.GetPairName(), e.GetAt().AsTime(), e.GetBy(), e.GetCause()
 	d.Event, d.Hash = e.GetSequence(), hex.EncodeToString(e.GetHash())
@@ -107,7 +74,7 @@ func parseDrillResult(e *witnessv1.Event) DrillResult {
 }
 
 // DrillReport renders the report as text.
-func (v View) DrillReport(r DrillReport) string {
+func (v View) DrillReport(r output.DrillReport) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "drills from %s to %s (UTC)\n\n", r.From.Format(time.DateOnly),
 		r.Until.AddDate(0, 0, -1).Format(time.DateOnly))
@@ -144,7 +111,7 @@ func (v View) DrillReport(r DrillReport) string {
 }
 
 // renderOutages renders the report's unplanned outages.
-func (v View) renderOutages(list []Incident) string {
+func (v View) renderOutages(list []output.Incident) string {
 	if len(list) == 0 {
 		return "no failover or outage was recorded\n"
 	}
@@ -166,14 +133,14 @@ func (v View) renderOutages(list []Incident) string {
 			result.Style = table.Bad
 		}
 		lost := ms(i.LossMs, i.LossMore)
-		if i.Kind == IncidentBreakGlass {
+		if i.Kind == output.IncidentBreakGlass {
 			lost.Text = "not known"
 		}
 		if total += i.OutageMs; !i.Measured || i.OutageMore {
 			least = "at least "
 		}
 		t.Rows = append(t.Rows, []table.Cell{{Text: i.Pair}, {Text: i.Ended.In(v.Zone).Format("2006-01-02 15:04")},
-			{Text: i.Kind}, result, {Text: i.IncidentDowntime()}, ms(i.RTOMs, false), lost, ms(i.RPOMs, false),
+			{Text: i.Kind}, result, {Text: IncidentDowntime(i)}, ms(i.RTOMs, false), lost, ms(i.RPOMs, false),
 			{Text: fmt.Sprint("#", i.Event)}})
 	}
 	sum := least + exactDuration(total)

@@ -107,7 +107,8 @@ func hostLines() []hostLine {
 		{"fencing level", false, false, fencingCell},
 		{"fencing note", false, false, reportCell((*witnessv1.PairReport).GetFenceNote)},
 		{"watchdog", false, false, reportCell(func(r *witnessv1.PairReport) string { return yesNo(r.GetWatchdog()) })},
-		{"partner reachable", false, false, reportCell(func(r *witnessv1.PairReport) string { return yesNo(r.GetHearsPartner()) })},
+		{"partner reachable", false, false,
+			reportCell(func(r *witnessv1.PairReport) string { return yesNo(r.GetHearsPartner()) })},
 		{"known epoch", false, false, epochCell},
 		{"report age", true, false, reportAgeCell},
 		{"error", false, false, func(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {

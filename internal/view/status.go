@@ -122,7 +122,8 @@ func (v View) renderLines(list []table.Cell) string {
 
 // NodeWarnings returns all warnings about the witness.
 func NodeWarnings(s *witnessv1.GetStatusResponse) []table.Cell {
-	return slices.Concat(participationWarnings(s), caWarnings(s), certificateWarnings(s), backupFailures(s), sharedPlaces(s))
+	return slices.Concat(participationWarnings(s), caWarnings(s), certificateWarnings(s), backupFailures(s),
+		sharedPlaces(s))
 }
 
 // certificateWarnings returns the warnings about TLS and the certificates of nodes and hosts.
@@ -156,7 +157,8 @@ func certificateWarnings(s *witnessv1.GetStatusResponse) []table.Cell {
 		}
 	}
 	if hosts := s.GetCertWarnings(); len(hosts) > 0 {
-		add(table.Warn, "hosts with certificate warnings (see witnessctl pair show): "+joinLimited(hosts, maxCertWarningHosts))
+		add(table.Warn, "hosts with certificate warnings (see witnessctl pair show): "+joinLimited(hosts,
+			maxCertWarningHosts))
 	}
 	return list
 }

@@ -99,5 +99,6 @@ func (v View) renderLost(m *witnessv1.ListPredictionsResponse) string {
 	if m.GetVotersLeft() < m.GetVotersNeeded() {
 		left, style = left+": no failover is possible", table.Bad
 	}
-	return v.renderParagraph("lost: "+joinLimited(lost, maxListed), "", table.Plain) + v.renderParagraph(left, "", style) + "\n"
+	return v.renderParagraph("lost: "+joinLimited(lost, maxListed), "", table.Plain) +
+		v.renderParagraph(left, "", style) + "\n"
 }

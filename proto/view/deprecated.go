@@ -6,17 +6,18 @@ package view
 import (
 	"time"
 
+	"github.com/witnessd/witnessd/cmd/witnessctl/output"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
-	"github.com/witnessd/witnessd/proto/gen/witness/v1"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 // Types of release 0.2.0.
 type (
 	Choice      = view.Choice
 	Database    = view.Database
-	DrillReport = view.DrillReport
-	Drilled     = view.DrillResult
+	DrillReport = output.DrillReport
+	Drilled     = output.DrillResult
 	Fact        = view.Fact
 	Host        = view.Host
 	Level       = view.Level
@@ -35,7 +36,7 @@ const (
 	Split     = view.Split
 )
 
-// Aftermath calls [view.Aftermath].
+// Aftermath calls [view.LineAfterProcedure].
 func Aftermath(p *witnessv1.Pair, o *witnessv1.Outcome) string { return view.LineAfterProcedure(p, o) }
 
 // Age calls [view.Age].
@@ -61,13 +62,13 @@ func CampaignStep(c *witnessv1.Campaign, s *witnessv1.CampaignStep) string {
 // CampaignStyle calls [view.CampaignStyle].
 func CampaignStyle(c *witnessv1.Campaign) table.Style { return view.CampaignStyle(c) }
 
-// Change calls [view.Change].
+// Change calls [view.ChangeKey].
 func Change(p *witnessv1.Pair) string { return view.ChangeKey(p) }
 
 // DatabasesOf calls [view.DatabasesOf].
 func DatabasesOf(p *witnessv1.Pair, c Choice) []Database { return view.DatabasesOf(p, c) }
 
-// Date calls [view.Date].
+// Date calls [view.SetAsOf].
 func Date(pairs []*witnessv1.Pair, asOf *witnessv1.AsOf) { view.SetAsOf(pairs, asOf) }
 
 // Disks calls [view.Disks].
@@ -119,7 +120,7 @@ func Log(s *witnessv1.GetStatusResponse) string { return view.Log(s) }
 // Loss calls [view.Loss].
 func Loss(p *witnessv1.Pair) string { return view.Loss(p) }
 
-// Mend calls [view.Mend].
+// Mend calls [view.FailoverRemedy].
 func Mend(p *witnessv1.Pair) string { return view.FailoverRemedy(p) }
 
 // Mode calls [view.Mode].
@@ -177,7 +178,7 @@ func Right(r witnessv1.Right) string { return view.Right(r) }
 // Serves calls [view.Serves].
 func Serves(p *witnessv1.Pair) bool { return view.Serves(p) }
 
-// Silent calls [view.Silent].
+// Silent calls [view.UnreachableHosts].
 func Silent(hosts []*Host) string { return view.UnreachableHosts(hosts) }
 
 // Since calls [view.Since].
@@ -195,10 +196,10 @@ func StepLine(s *witnessv1.ProcedureState) string { return view.StepLine(s) }
 // Steps calls [view.Steps].
 func Steps(c *witnessv1.Campaign) table.Table { return view.Steps(c) }
 
-// ToMend calls [view.ToMend].
+// ToMend calls [view.NodeWarnings].
 func ToMend(s *witnessv1.GetStatusResponse) []table.Cell { return view.NodeWarnings(s) }
 
-// Toll calls [view.Toll].
+// Toll calls [view.Impact].
 func Toll(p *witnessv1.Pair) string { return view.Impact(p) }
 
 // Unserved calls [view.Unserved].
@@ -210,8 +211,8 @@ func Versions(s *witnessv1.GetStatusResponse) table.Cell { return view.Versions(
 // Window calls [view.Window].
 func Window(w *witnessv1.DrillWindow) string { return view.Window(w) }
 
-// WithoutRemedies calls [view.WithoutRemedies].
-func WithoutRemedies(text string) string { return view.WithoutRemedies(text) }
+// WithoutRemedies returns text unchanged: the text of a warning no longer contains its remedy.
+func WithoutRemedies(text string) string { return text }
 
 // Writer calls [view.Writer].
 func Writer(p *witnessv1.Pair) table.Cell { return view.Writer(p) }

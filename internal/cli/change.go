@@ -1,0 +1,79 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/witnessd/witnessd/client"
+	"github.com/witnessd/witnessd/internal/view"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// printChangedPair prints the pair after a change that needs no procedure.
+func (r *runner) printChangedPair(answer interface {
+	proto.Message
+	GetPair() *witnessv1.Pair
+}) error {
+	return r.printResponse(answer, func(v view.View) string {
+		text := view.Line(answer.GetPair()) + "\n"
+		if view.Awaited(answer.GetPair()) { // the mirror is new
+			text += v.Arrivals(answer.GetPair())
+		}
+		return text
+	})
+}
+
+// startedProcedure is a procedure that this command started.
+type startedProcedure struct {
+	id       string
+	pair     *witnessv1.Pair // its state before the procedure
+	kind     witnessv1.ProcedureKind
+	response proto.Message // nil if the response was lost and the procedure was looked up
+}
+
+// startProcedure starts a procedure. The request carries the pair's id and expected epoch, so it can be resent to
+// another node after a lost response: at most one attempt can succeed.
+func (r *runner) startProcedure(
+	ctx context.Context, b startedProcedure, reason string, start func() (id string, answer proto.Message, err error),
+) (startedProcedure, error) {
+	id, answer, err := start()
+	if err == nil {
+		b.id, b.response = id, answer
+		return b, nil
+	}
+	refusal, ok := errors.AsType[*client.RefusalError](err)
+	if !ok || !refusal.OutcomeUnknown {
+		return b, err
+	}
+	// The refusal may mean that the earlier attempt was accepted.
+	now, readErr := r.getPair(ctx, b.pair.GetId(), false)
+	if readErr != nil {
+		return b, err
+	}
+	for _, q := range []*witnessv1.Procedure{now.GetPair().GetProcedure(), now.GetPair().GetLast().GetProcedure()} {
+		if q.GetKind() == b.kind && q.GetEpoch() == b.pair.GetEpoch() && q.GetBy() == r.globals.by &&
+			q.GetReason() == reason {
+			b.id = q.GetId()
+			return b, nil
+		}
+	}
+	return b, err
+}
+
+// finishProcedure waits for a started procedure or, with noWait, prints the command that does.
+func (r *runner) finishProcedure(ctx context.Context, b startedProcedure, noWait bool) error {
+	what := view.Kind(b.kind) + " of " + b.pair.GetName()
+	if noWait {
+		return r.printResponse(cmp.Or[proto.Message](b.response, &witnessv1.SwitchoverResponse{Procedure: b.id}),
+			func(view.View) string {
+				return what + " is in progress: procedure " + b.id + "\nwatch it: witnessctl procedure wait " + b.id + "\n"
+			})
+	}
+	if err := r.printInfo("%s: procedure %s\n", what, b.id); err != nil {
+		return err
+	}
+	return r.followProcedure(ctx, b.id, what, true)
+}

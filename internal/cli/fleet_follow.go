@@ -1,0 +1,119 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/witnessd/witnessd/client"
+	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/view"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// runCampaign starts a campaign and waits for it, or prints its plan for a dry run. It returns a nil campaign if
+// none was started.
+func (r *runner) runCampaign(ctx context.Context, o *campaignOptions) (*witnessv1.Campaign, error) {
+	if o.dry {
+		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ExplainCampaign,
+			&witnessv1.ExplainCampaignRequest{Order: o.order})
+		if err != nil {
+			return nil, err
+		}
+		if err := r.printResponse(a, func(v view.View) string { return v.Plan(a.GetCampaign()) }); err != nil {
+			return nil, err
+		}
+		for _, s := range a.GetCampaign().GetSteps() {
+			if s.GetState() == witnessv1.CampaignState_CAMPAIGN_STATE_LEFT {
+				return nil, notReadyError{}
+			}
+		}
+		return nil, nil
+	}
+	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.StartCampaign,
+		&witnessv1.StartCampaignRequest{Order: o.order, By: r.globals.by, Reason: o.reason})
+	if err != nil {
+		return nil, err
+	}
+	c := a.GetCampaign()
+	if o.noWait {
+		return c, r.printResponse(a, func(view.View) string {
+			return c.GetTitle() + " is in progress: campaign " + c.GetId() +
+				"\nwatch it: witnessctl fleet wait " + c.GetId() + "\n"
+		})
+	}
+	if err := r.printInfo("%s: campaign %s\n", c.GetTitle(), c.GetId()); err != nil {
+		return c, err
+	}
+	return r.followCampaign(ctx, c.GetId(), true)
+}
+
+// campaignWatcher holds the state of followCampaign.
+type campaignWatcher struct {
+	run     *runner
+	start   time.Time
+	printed map[string]witnessv1.CampaignState // by pair and host
+	status  atomic.Pointer[string]             // text of the progress line
+	last    *witnessv1.Campaign
+}
+
+// followCampaign prints the steps of a campaign until it finishes, and reconnects if a node fails.
+func (r *runner) followCampaign(ctx context.Context, id string, started bool) (*witnessv1.Campaign, error) {
+	nodes, err := r.apiClient()
+	if err != nil {
+		return nil, err
+	}
+	f := &campaignWatcher{run: r, start: clock.Now(), printed: map[string]witnessv1.CampaignState{}}
+	text := "waiting for the witness"
+	f.status.Store(&text)
+	stop := r.progress.start(func() string { return *f.status.Load() })
+	err = client.Watch(ctx, nodes,
+		client.WatchOptions{IdleTimeout: procedureIdleTimeout, UnavailableTimeout: procedureWatchTimeout},
+		client.Stream[witnessv1.WatchCampaignResponse]{
+			Open:   adminStream(witnessv1.AdminServiceClient.WatchCampaign, &witnessv1.WatchCampaignRequest{Campaign: id}),
+			Handle: f.handleUpdate,
+		})
+	stop()
+	if err != nil {
+		if refusal, ok := errors.AsType[*client.RefusalError](err); ok && !started && f.last == nil {
+			return nil, refusal // there is no such campaign
+		}
+		return nil, &watchLostError{what: "campaign " + id, resumeCommand: "witnessctl fleet wait " + id, err: err}
+	}
+	o := f.last.GetOutcome()
+	if r.settings.Output != outputTable {
+		err = r.printResponse(&witnessv1.WatchCampaignResponse{Campaign: f.last}, nil)
+	} else {
+		err = r.write(r.newView().Trouble(f.last))
+	}
+	if !o.GetDone() {
+		err = errors.Join(err, &notDoneError{&witnessv1.Outcome{Reason: o.GetReason(), Detail: o.GetDetail()}})
+	}
+	return f.last, err
+}
+
+// handleUpdate prints the steps whose state has changed.
+func (f *campaignWatcher) handleUpdate(m *witnessv1.WatchCampaignResponse) (done bool, err error) {
+	c := m.GetCampaign()
+	f.last = c
+	now := c.GetTitle() + ": " + view.Progress(c)
+	f.status.Store(&now)
+	elapsed := view.Elapsed(clock.Since(f.start))
+	for _, s := range c.GetSteps() {
+		subject := s.GetPair() + "@" + s.GetHost()
+		if f.printed[subject] == s.GetState() {
+			continue
+		}
+		f.printed[subject] = s.GetState()
+		if text := view.CampaignStep(c, s); text != "" {
+			if err := f.run.printInfo("%s  %s\n", elapsed, text); err != nil {
+				return true, err
+			}
+		}
+	}
+	if c.GetOutcome() == nil {
+		return false, nil
+	}
+	return true, f.run.printInfo("%s  %s\n", elapsed, view.Progress(c))
+}

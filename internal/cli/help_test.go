@@ -1,0 +1,54 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+)
+
+// TestHelpFits: no line of a description or of a flag's is longer than a terminal is wide.
+func TestHelpFits(t *testing.T) {
+	withHarness(t, func(c *harness) {
+		c.useTerminal("")
+		c.system.size = func() (int, int) { return 80, 24 }
+		var all func(cmd *cobra.Command)
+		all = func(cmd *cobra.Command) {
+			c.expect(cmd.CommandPath()[len(program):]+" --help", exitDone, "Flags:")
+			for line := range strings.Lines(c.allOutput()) {
+				if strings.HasPrefix(line, "  witnessctl ") || strings.HasPrefix(line, `Use "`) { // to be copied
+					continue
+				}
+				if n := len([]rune(strings.TrimRight(line, "\n"))); n > 80 {
+					t.Errorf("%s: %d characters: %s", cmd.CommandPath(), n, line)
+				}
+			}
+			for _, verb := range cmd.Commands() {
+				if verb.Name() != "completion" { // cobra's own
+					all(verb)
+				}
+			}
+		}
+		all((&runner{environment: c.system}).rootCommand())
+	})
+}
+
+func TestFill(t *testing.T) {
+	const text = `One line that ends
+early, and another.
+  - an item that is long enough for
+    two lines
+  word   what it means, at some length
+The end.`
+	const want = `One line that ends early, and
+another.
+  - an item that is long enough
+    for two lines
+  word   what it means, at some
+         length
+The end.
+`
+	if got := reflowText(text, 32); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}

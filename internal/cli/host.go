@@ -1,0 +1,116 @@
+package cli
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/witnessd/witnessd/internal/view"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+func (r *runner) hostCommand() *cobra.Command {
+	return groupCommand("host", "list hosts, and drain them for maintenance",
+		"A host is a database machine with an agent. It runs the primary or the mirror of each of its pairs.",
+		r.hostList(), r.hostDrain(), r.hostUndrain())
+}
+
+func (r *runner) hostList() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "list", Short: "list hosts with their numbers of primaries and mirrors",
+		Args: exactArgs(), ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	cmd.RunE = r.runE(func(ctx context.Context, _ []string) error {
+		pairs, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListPairs, &witnessv1.ListPairsRequest{})
+		if err != nil {
+			return err
+		}
+		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListCampaigns, &witnessv1.ListCampaignsRequest{})
+		if err != nil {
+			return err
+		}
+		return r.printResponse(pairs, func(v view.View) string { return v.HostList(view.HostsOf(pairs.GetPairs(), a)) })
+	})
+	return cmd
+}
+
+func (r *runner) hostDrain() *cobra.Command {
+	o := &campaignOptions{order: &witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN}}
+	cmd := &cobra.Command{
+		Use: "drain HOST|PLACE...", Short: "move all primaries off hosts, and check that a reboot is safe",
+		Long: `Switch over all primaries on the given hosts, a few at a time and without data loss. PLACE selects all
+hosts with a location label, such as site=north.
+
+If a switchover fails, no further one starts. Pairs that cannot switch over yet are retried for a minute and
+listed at the end.
+
+The exit code is 0 only if a reboot is safe: no primary is left, "what-if" predicts that every pair of these
+hosts stays up without them, and the witness would keep its quorum. Otherwise, or if that is unknown, it is 5.
+
+A host stays drained until "host undrain": no switchover or restart moves a primary to it. Replication to its
+mirrors becomes asynchronous, so even powering it off delays no client. Those pairs cannot fail over until
+"host undrain", or for one hour. Then they arm again, and a failover may go to the drained host.
+
+The drain runs in the witness. It continues if you interrupt this command or the leader fails. To stop it,
+use "fleet stop".`,
+		Example: `  witnessctl host drain db7 --dry-run
+  witnessctl host drain db7 --reason "new kernel" && ssh db7 reboot
+  witnessctl host undrain db7`,
+		Args: atLeastOneArg("HOST or PLACE"), ValidArgsFunction: r.completeWhere,
+	}
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		o.order.Where = placeSelectors(args)
+		c, err := r.runCampaign(ctx, o)
+		if c.GetOutcome() == nil {
+			return err
+		}
+		return r.checkReboot(ctx, c, o.order.GetWhere(), err)
+	})
+	o.defineFlags(cmd.Flags())
+	return cmd
+}
+
+func (r *runner) hostUndrain() *cobra.Command {
+	o := &campaignOptions{order: &witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_UNDRAIN}}
+	cmd := &cobra.Command{
+		Use: "undrain HOST|PLACE...", Short: "end a drain and move the primaries back",
+		Long: `Allow primaries on the given hosts again, and switch back the pairs that "host drain" moved. A pair
+switches back only if its database on the host has caught up.`,
+		Example: `  witnessctl host undrain db7
+  witnessctl host undrain db7 --stay   # end the drain without a switchover`,
+		Args: atLeastOneArg("HOST or PLACE"), ValidArgsFunction: r.completeWhere,
+	}
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		o.order.Where = placeSelectors(args)
+		_, err := r.runCampaign(ctx, o)
+		return err
+	})
+	o.defineFlags(cmd.Flags())
+	cmd.Flags().BoolVar(&o.order.Stay, "stay", false, "do not move primaries back; a later undrain still can")
+	return cmd
+}
+
+// placeSelectors converts arguments to KEY=VALUE selectors. A bare name selects a host.
+func placeSelectors(args []string) []string {
+	where := slices.Clone(args)
+	for i, arg := range where {
+		if !strings.Contains(arg, "=") {
+			where[i] = "host=" + arg
+		}
+	}
+	return where
+}
+
+// completeWhere offers host names and location labels.
+func (r *runner) completeWhere(
+	cmd *cobra.Command, _ []string, prefix string,
+) ([]cobra.Completion, cobra.ShellCompDirective) {
+	found, directive := r.completeLost(cmd, nil, "")
+	for i := range found {
+		found[i] = strings.TrimPrefix(found[i], "host=")
+	}
+	others := func(s string) bool { return !strings.HasPrefix(s, prefix) }
+	return slices.DeleteFunc(found, others), directive
+}

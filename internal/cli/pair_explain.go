@@ -1,0 +1,51 @@
+package cli
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/witnessd/witnessd/internal/view"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+func (r *runner) pairExplain() *cobra.Command {
+	var code bool
+	cmd := &cobra.Command{
+		Use: "explain NAME", Short: "explain whether a pair would fail over",
+		Long: `List the preconditions of each decision that the witness could make for a pair now, with their current
+values and limits. Critical warnings come first. Other warnings, including configuration drift between the
+hosts, come last.
+
+  pass   met
+  wait   not met while the primary is healthy; it will be when the primary is lost
+  FAIL   not met: this blocks the decision`,
+		Example: `  witnessctl pair explain sales --exit-code >/dev/null || echo "sales would not fail over"`,
+		Args:    exactArgs("NAME"), ValidArgsFunction: r.completePair,
+	}
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ExplainPair, &witnessv1.ExplainPairRequest{Pair: args[0]})
+		if err != nil {
+			return err
+		}
+		if err := r.printResponse(a, func(v view.View) string { return v.Explain(a) + v.Warnings(a.GetPair()) }); err != nil {
+			return err
+		}
+		if code && (!isReady(a) || view.Critical(a.GetPair()) != "") {
+			return notReadyError{}
+		}
+		return nil
+	})
+	cmd.Flags().BoolVar(&code, "exit-code", false,
+		"exit with 3 if the first answer is no, the primary accepts no writes, or a warning is critical")
+	return cmd
+}
+
+// isReady reports whether the first verdict, which for a running pair is automatic failover, is positive. A pair
+// that would fail over but accepts no writes is not ready.
+func isReady(a *witnessv1.ExplainPairResponse) bool {
+	if a.GetPair().GetFailoverReady() && !view.Protected(a.GetPair()) {
+		return false
+	}
+	return len(a.GetVerdicts()) > 0 && a.GetVerdicts()[0].GetReady()
+}

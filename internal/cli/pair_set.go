@@ -1,0 +1,85 @@
+package cli
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/witnessd/witnessd/internal/cli/usage"
+	"github.com/witnessd/witnessd/internal/view"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+func (r *runner) pairSet() *cobra.Command {
+	q := &witnessv1.SetPolicyRequest{}
+	var e expectedState
+	var t policyFlags
+	var window, degree string
+	cmd := &cobra.Command{
+		Use: "set NAME --profile PROFILE", Short: "change a pair's timeouts, RTO, RPO and drill schedule",
+		Long: `Change the timeouts of a pair, with a profile or individually. The witness refuses combinations that
+would break its guarantees.
+
+--rto and --rpo set the recovery time and recovery point objectives. They are alert thresholds only, and
+neither allow nor block a failover. pair show compares them with current estimates, and the events
+TARGET_AT_RISK and TARGET_MISSED report violations.
+
+--drill-window schedules a weekly drill (see "witnessctl pair drill"). A pair that is not ready is retried
+until the window closes.`,
+		Example: `  witnessctl pair set sales --rto 1m --rpo 10s
+  witnessctl pair set sales --drill-window "sat 02:00-04:00" --drill-degree pull-plug`,
+		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,
+	}
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		q.Pair, q.By, q.Policy = args[0], r.globals.by, t.toPolicy()
+		if window != "" {
+			w, err := drillWindow(window, degree)
+			if err != nil {
+				return err
+			}
+			if q.GetPolicy() == nil {
+				q.Policy = &witnessv1.Policy{}
+			}
+			q.Policy.Drills = w
+		}
+		if q.GetPolicy() == nil {
+			return usage.Errorf("nothing to set: give --profile, a duration, a target, or --drill-window")
+		}
+		q.ExpectedRevision, q.ExpectedEpoch = uint64(e.revision), e.epoch
+		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.SetPolicy, q, e.retryReasons()...)
+		if err != nil {
+			return err
+		}
+		return r.printResponse(a, func(v view.View) string {
+			return view.Line(a.GetPair()) + "\n" + v.Policy(a.GetPair()) + "\n"
+		})
+	})
+	t.defineFlags(cmd)
+	cmd.Flags().StringVar(&window, "drill-window", "", "weekly drill `window` in UTC, such as \"sat 02:00-04:00\", "+
+		"or off")
+	cmd.Flags().StringVar(&degree, "drill-degree", drillSwitchover, "`kind` of scheduled drill: switchover or pull-plug")
+	registerCompletion(cmd, "drill-degree", cobra.FixedCompletions([]string{drillSwitchover, drillPlug},
+		cobra.ShellCompDirectiveNoFileComp))
+	e.defineFlags(cmd.Flags())
+	return cmd
+}
+
+// Names of the drill kinds on the command line.
+const (
+	drillSwitchover = "switchover"
+	drillPlug       = "pull-plug"
+)
+
+func drillWindow(window, degree string) (*witnessv1.DrillWindow, error) {
+	degrees := map[string]witnessv1.DrillDegree{
+		drillSwitchover: witnessv1.DrillDegree_DRILL_DEGREE_SWITCHOVER, drillPlug: witnessv1.DrillDegree_DRILL_DEGREE_PLUG,
+	}
+	if degrees[degree] == 0 {
+		return nil, usage.Errorf("--drill-degree %q is neither %s nor %s", degree, drillSwitchover, drillPlug)
+	}
+	w, err := view.ParseWindow(window, degrees[degree])
+	if err != nil {
+		return nil, usage.Errorf("%v", err)
+	}
+	return w, nil
+}

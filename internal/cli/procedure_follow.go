@@ -1,0 +1,103 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/witnessd/witnessd/client"
+	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/view"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// Timeouts for watching a procedure or campaign. They end only the watch, never the operation.
+const (
+	procedureIdleTimeout  = 3 * time.Second
+	procedureWatchTimeout = time.Minute
+)
+
+// procedureWatcher holds the state of followProcedure.
+type procedureWatcher struct {
+	run     *runner
+	what    string
+	start   time.Time // when the procedure started, on this machine's clock
+	step    witnessv1.ProcedureStep
+	shown   bool
+	status  atomic.Pointer[string] // text of the progress line
+	outcome *witnessv1.Outcome
+	last    *witnessv1.WatchProcedureResponse
+}
+
+// followProcedure prints the steps of a procedure until it finishes, and reconnects if a node fails. started means
+// that the procedure is known to exist, so that a refusal concerns only the watch.
+func (r *runner) followProcedure(ctx context.Context, id, what string, started bool) error {
+	nodes, err := r.apiClient()
+	if err != nil {
+		return err
+	}
+	w := &procedureWatcher{run: r, what: what, start: clock.Now()}
+	text := "waiting for the witness"
+	w.status.Store(&text)
+	stop := r.progress.start(func() string { return *w.status.Load() })
+	err = client.Watch(ctx, nodes,
+		client.WatchOptions{IdleTimeout: procedureIdleTimeout, UnavailableTimeout: procedureWatchTimeout},
+		client.Stream[witnessv1.WatchProcedureResponse]{
+			Open:   adminStream(witnessv1.AdminServiceClient.WatchProcedure, &witnessv1.WatchProcedureRequest{Procedure: id}),
+			Handle: w.handleUpdate,
+		})
+	stop()
+	switch {
+	case err != nil:
+		if refusal, ok := errors.AsType[*client.RefusalError](err); ok && !started && !w.shown {
+			return refusal // there is no such procedure
+		}
+		return &watchLostError{what: what, resumeCommand: "witnessctl procedure wait " + id, err: err}
+	case !w.outcome.GetDone():
+		return errors.Join(w.printResult(ctx), &notDoneError{w.outcome})
+	default:
+		return w.printResult(ctx)
+	}
+}
+
+// handleUpdate prints a new step or the outcome.
+func (w *procedureWatcher) handleUpdate(m *witnessv1.WatchProcedureResponse) (done bool, err error) {
+	s := m.GetState()
+	w.last = m
+	if !w.shown {
+		w.start = clock.Now().Add(-view.Age(s))
+	}
+	elapsed := view.Elapsed(clock.Since(w.start))
+	if o := s.GetOutcome(); o != nil {
+		w.outcome = o
+		return true, w.run.printInfo("%s  %s\n", elapsed, view.OutcomeText(o))
+	}
+	line := view.StepLine(s)
+	now := w.what + " is at " + line
+	w.status.Store(&now)
+	if w.shown && w.step == s.GetProcedure().GetStep() {
+		return false, nil
+	}
+	w.shown, w.step = true, s.GetProcedure().GetStep()
+	return false, w.run.printInfo("%s  %s\n", elapsed, line)
+}
+
+// printResult prints the final message as JSON or YAML, or else the pair's new state. Failing to read the pair is not
+// an error, because the procedure has finished.
+func (w *procedureWatcher) printResult(ctx context.Context) error {
+	if w.run.settings.Output != outputTable {
+		return w.run.printResponse(w.last, nil)
+	}
+	pair := w.last.GetState().GetPair()
+	if w.outcome.GetProcedure().GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_REMOVE && w.outcome.GetDone() {
+		return nil
+	}
+	now, err := w.run.getPair(ctx, pair, false)
+	if err != nil {
+		w.run.progress.printNote(fmt.Sprintf("cannot read the pair's current state: %v", err))
+		return nil
+	}
+	return w.run.write("now " + view.LineAfterProcedure(now.GetPair(), w.outcome) + "\n")
+}

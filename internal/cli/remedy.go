@@ -1,0 +1,107 @@
+package cli
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// subject is the target of a command: a pair, or the nodes of the witness.
+type subject struct {
+	pair    string   // as the user typed it; empty if the command names no pair
+	similar []string // similar names, if the pair does not exist
+	nodes   bool
+}
+
+// showCommand returns the command that shows the subject's state.
+func (s subject) showCommand() string {
+	if s.nodes {
+		return "witnessctl status"
+	}
+	return "witnessctl pair show " + cmp.Or(s.pair, "NAME")
+}
+
+// remedyFor returns the remedy for a refusal that came without one. For a reason code that is newer than this
+// program, it names a command with more information.
+func (s subject) remedyFor(reason string, cmd *cobra.Command) string {
+	switch {
+	case s.nodes:
+		return nodeAdvice(reason)
+	case reason == "BAD_SPEC", reason == "BAD_REQUEST":
+		return "see " + cmd.CommandPath() + " --help"
+	}
+	return cmp.Or(pairAdvice(reason, cmp.Or(s.pair, "NAME")), s.defaultRemedy())
+}
+
+// suggestNames suggests pairs with similar names, or returns "" if there are none.
+func (s subject) suggestNames() string {
+	if len(s.similar) == 0 {
+		return ""
+	}
+	return "did you mean " + strings.Join(s.similar, " or ") + "? If not, see witnessctl pair list"
+}
+
+func (s subject) defaultRemedy() string {
+	if s.pair == "" {
+		return "see witnessctl status and witnessctl events"
+	}
+	return "see witnessctl pair explain " + s.pair
+}
+
+func nodeAdvice(reason string) string {
+	switch reason {
+	case "NODE_UNREACHABLE":
+		return "start it with an empty data directory, and check --raft and --api from the other nodes; " +
+			"see witnessctl status"
+	case "NODE_BEHIND":
+		return "wait until it has caught up, or choose another: witnessctl status"
+	default:
+		return "see witnessctl status"
+	}
+}
+
+// pairAdvice returns the remedy for a reason code, or "" if there is none.
+func pairAdvice(reason, pair string) string {
+	explain := "see witnessctl pair explain " + pair
+	switch reason {
+	case "UNKNOWN_PAIR":
+		return "see witnessctl pair list; a removed pair can be found only by its id"
+	case "NAME_TAKEN":
+		return "choose another name, or remove that pair first"
+	case "STALE_REVISION", "STALE_EPOCH":
+		return "the pair has changed; check its state before you retry: witnessctl pair show " + pair
+	case "PROCEDURE_UNDER_WAY", "CHANGE_UNDECIDED":
+		return "wait for it to finish: witnessctl pair watch " + pair
+	case "FORMING", "WITNESS_RESTORED", "AGENT_AHEAD_OF_RECORD", "GRACE", "LEASE_OUTSTANDING", "PROMISE_OUTSTANDING",
+		"MIRROR_NOT_HEARD_THIS_LEADER", "MIRROR_NOT_PROMOTABLE", "MIRROR_NOT_FOLLOWING", "EXPOSED", "TIMED_OUT",
+		"HOST_HAS_OTHER_RIGHT", "HOST_CONFLICT", "EPOCH_FILE_MISSING":
+		return explain
+	case "MIRROR_SILENT", "PRIMARY_SILENT", "HOST_SILENT":
+		return "check the agent on that host; " + explain
+	case "MODE_NOT_AUTOMATIC":
+		return "witnessctl pair resume " + pair
+	case "RIGHT_SOLE":
+		return "pause the pair first: witnessctl pair pause " + pair + " --reason ..."
+	case "MIRROR_HEARS_PRIMARY":
+		return "the primary is still running: use witnessctl pair switchover " + pair
+	case "HOST_OFF_NOT_CONFIRMED":
+		return "make sure that the primary is powered off or isolated from its clients, then add --host-off HOST"
+	case "LOSS_NOT_ACCEPTED":
+		return "add --accept-loss if commits that the mirror lacks may be lost"
+	case "FENCING_FAILED":
+		return "fence the old primary manually, then retry with --host-off HOST"
+	case "LOSS_NOT_EXCLUDED":
+		return "wait for the primary, or accept the loss: witnessctl pair failover " + pair + " --accept-loss ..."
+	case "ONLY_WATCHED":
+		return "for automatic failover, configure another engine for the instance (docs/sql-server.md)"
+	case "GROUP_CHANGE":
+		return "see witnessctl status"
+	case "PAIRS_NOT_READY", "STEP_FAILED":
+		return "fix the problems above, then repeat the command; completed steps are kept"
+	case "NO_SUCH_PROCEDURE":
+		return "see witnessctl pair list and witnessctl events"
+	default:
+		return ""
+	}
+}

@@ -1,0 +1,33 @@
+package cli
+
+import (
+	"slices"
+	"testing"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+func TestWhatIf(t *testing.T) {
+	withHarness(t, func(c *harness) {
+		c.expect("what-if", exitUsage, "nothing is named that would be lost")
+		answer := &witnessv1.ListPredictionsResponse{AsOf: nodetest.AsOf(), Hosts: []string{"db7"}, Nodes: []string{"w2"},
+			VotersLeft: 2, VotersNeeded: 2, Pairs: []*witnessv1.Prediction{
+				{Pair: "sales", Fate: witnessv1.Fate_FATE_DOWN, Reason: "HOSTS_LOST", Detail: "both hosts are lost"}}}
+		c.Say("ListPredictions", answer)
+		c.expectGolden("what-if", "what-if --lose host=db7,node=w2 --lose site=a")
+		want := []string{"host=db7", "node=w2", "site=a"}
+		if got := c.lastRequest("ListPredictions").(*witnessv1.ListPredictionsRequest).GetLost(); !slices.Equal(got, want) {
+			t.Errorf("asked for %q, want %q", got, want)
+		}
+		c.expect("what-if --lose site=a --exit-code", exitRefused, "stays down")
+		c.expect("what-if --lose site=a -o json", exitDone, `"fate": "FATE_DOWN"`, `"voters_left": 2`)
+		answer.Pairs[0].Fate = witnessv1.Fate_FATE_MOVES
+		c.expect("what-if --lose site=a --exit-code", exitDone, "1 moves")
+		c.Fail("ListPredictions", nodetest.Refusal(codes.InvalidArgument, "BAD_REQUEST",
+			"no host of a pair and no node is in site=b", "known are site=a"))
+		c.expect("what-if --lose site=b", exitRefused, "known are site=a")
+	})
+}

@@ -152,8 +152,8 @@ func TestChangeOfAuthority(t *testing.T) {
 		}
 	}
 	out := o.mustRun("init --witness house --dir @new --trust @old/ca.crt")
-	if !strings.Contains(out, "every node, host and person") {
-		t.Errorf("nothing says what comes next:\n%s", out)
+	if !strings.Contains(out, "every node, host and user") {
+		t.Errorf("the next step is missing:\n%s", out)
 	}
 	node.copyFiles("new", certs.CAFile)
 	works("1, the node")
@@ -161,8 +161,8 @@ func TestChangeOfAuthority(t *testing.T) {
 	works("1, the host")
 
 	o.mustRun("node n1 --dir @new")
-	if out := o.mustRun("host db1 --dir @new"); !strings.Contains(out, "everybody must have the new ca.crt before") {
-		t.Errorf("nothing says what comes first:\n%s", out)
+	if out := o.mustRun("host db1 --dir @new"); !strings.Contains(out, "distribute the new ca.crt everywhere before") {
+		t.Errorf("the first step is missing:\n%s", out)
 	}
 	host.copyFiles("new/hosts/db1", certs.KeyFile, certs.CAFile, certs.CertFile)
 	works("2, the host")
@@ -171,7 +171,7 @@ func TestChangeOfAuthority(t *testing.T) {
 
 	o.mustRun("trust --dir @new")
 	if a, b := o.readFile("new/ca.crt"), o.readFile("new/nodes/n1/ca.crt"); !bytes.Equal(a, b) {
-		t.Error("a party's ca.crt is not the authority's")
+		t.Error("a copy of ca.crt differs from the CA's")
 	}
 	dialed, called, err = connect(t, host.Keeper, node.Keeper)
 	if err != nil {
@@ -182,9 +182,9 @@ func TestChangeOfAuthority(t *testing.T) {
 	host.copyFiles("new/hosts/db1", certs.CAFile)
 	works("3, the host")
 	if _, _, err := connect(t, left.Keeper, node.Keeper); err == nil {
-		t.Error("a certificate of the old authority is still good")
+		t.Error("a certificate of the old CA is still good")
 	}
-	o.mustFail("init --witness garden --dir @other --trust @old/ca.crt", "of witness house")
+	o.mustFail("init --witness garden --dir @other --trust @old/ca.crt", "belongs to witness house")
 }
 
 // TestInitWritesAllOrNothing checks that init writes no new key next to a CA whose key was moved away.
@@ -195,7 +195,7 @@ func TestInitWritesAllOrNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := o.readFile("ca/ca.crt")
-	o.mustFail("init --witness house --dir @ca", "ca.crt is there already")
+	o.mustFail("init --witness house --dir @ca", "ca.crt already exists")
 	if got := o.listFiles("ca"); !slices.Equal(got, []string{"ca.crt", "revoked.crl"}) || !bytes.Equal(before, o.readFile("ca/ca.crt")) {
 		t.Errorf("there is %q", got)
 	}
@@ -244,7 +244,7 @@ func TestRevokeWithoutFile(t *testing.T) {
 		}
 	}
 	o.mustFail("revoke --dir @ca", "--serial")
-	o.mustFail("revoke --dir @ca --serial xyz", "no hexadecimal number")
+	o.mustFail("revoke --dir @ca --serial xyz", "not a hexadecimal number")
 }
 
 // TestAuthorityKeyIsPrivate checks that a CA key that others can read is rejected.
@@ -267,14 +267,14 @@ func TestRevokedIsNamed(t *testing.T) {
 	o.mustRun("user ann --role admin --dir @ca")
 	out := o.mustRun("user ann --role viewer --dir @ca --renew")
 	_, revoke, found := strings.Cut(out, "witnessctl certs revoke ")
-	if !found || !strings.Contains(out, "FORMER certificate, witness://house/user/admin/ann, stays good") {
-		t.Fatalf("nothing says that the former rights are still there:\n%s", out)
+	if !found || !strings.Contains(out, "FORMER certificate, witness://house/user/admin/ann, stays valid") {
+		t.Fatalf("no note that the former certificate stays valid:\n%s", out)
 	}
 	if out := o.mustRun("revoke " + revoke); !strings.Contains(out, "revoked witness://house/user/admin/ann") {
 		t.Errorf("revoked, and not named:\n%s", out)
 	}
 	if out := o.mustRun("revoke --dir @ca --serial 12:34"); !strings.Contains(out, "revoked 1234: NO certificate") {
-		t.Errorf("a number of nobody:\n%s", out)
+		t.Errorf("unknown serial number:\n%s", out)
 	}
 	var list []output.Certificate
 	if err := json.Unmarshal([]byte(o.mustRun("show --dir @ca @ca/revoked.crl -o json")), &list); err != nil {
@@ -315,5 +315,5 @@ func TestShowAllOfAFile(t *testing.T) {
 		t.Errorf("shown is\n%s", out)
 	}
 	o.writeFile("cut", o.readFile("new/ca.crt")[:1000])
-	o.mustFail("show @cut", "no whole file")
+	o.mustFail("show @cut", "not a complete PEM")
 }

@@ -60,6 +60,10 @@ func addCompletionCommand(root *cobra.Command) {
 	for _, cmd := range root.Commands() {
 		if cmd.Name() == "completion" {
 			cmd.Args, cmd.RunE = cobra.ArbitraryArgs, missingShell
+			cmd.Short = "print a shell completion script"
+			for _, shell := range cmd.Commands() {
+				shell.Short = "print the completion script for " + shell.Name()
+			}
 		}
 	}
 }

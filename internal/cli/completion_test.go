@@ -28,10 +28,10 @@ func TestCompletion(t *testing.T) {
 		{"pair set sales --profile ''", "fast\tlease 1 s, for hosts in one room|default\tlease 3 s|" +
 			"patient\tlease 12 s, for slow hosts"},
 		{"pair list ''", ""},
-		{"pair re", "reload\tmake the databases on both hosts reload their configuration|" +
+		{"pair re", "reload\treload the database configuration on both hosts|" +
 			"remove\tremove a pair; its primary keeps running|" +
-			"replace-mirror\treplace the mirror with another host|restart\trestart both databases, one after the other|" +
-			"resume\tlet the witness decide again"},
+			"replace-mirror\treplace the mirror with another host|restart\trestart both databases, one at a time|" +
+			"resume\tturn automatic failover back on"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.line, func(t *testing.T) {

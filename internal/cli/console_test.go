@@ -48,7 +48,7 @@ func TestConsole(t *testing.T) {
 		text          string
 	}{
 		{"with the key", address, http.Client{Jar: jar}, http.StatusOK, "Nothing is down"},
-		{"without", address[:strings.Index(address, "/enter")], http.Client{}, http.StatusForbidden, "no key"},
+		{"without", address[:strings.Index(address, "/enter")], http.Client{}, http.StatusForbidden, "access key required"},
 	} {
 		r, err := tt.client.Get(tt.address)
 		if err != nil {

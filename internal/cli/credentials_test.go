@@ -56,9 +56,9 @@ func TestHandshakeErrors(t *testing.T) {
 	secure, open := secureNodes(t, identitytest.Open(t, node, identity.Node)), secureNodes(t, nil)
 	for _, tt := range []struct{ name, nodes, args, why, do string }{
 		{"revoked", secure, "--tls " + filepath.Dir(revoked.Cert), "it was revoked, or", "--renew"},
-		{"of an old authority", secure, "--tls " + filepath.Dir(former.Cert), "its authority is not trusted any more", "ca.crt"},
+		{"of an old CA", secure, "--tls " + filepath.Dir(former.Cert), "its CA is no longer trusted", "ca.crt"},
 		{
-			"of another authority on both sides", secure,
+			"of another CA on both sides", secure,
 			"--tls " + filepath.Dir(identitytest.New(t, "house").Files(ann, time.Hour).Cert), "your ca.crt does not hold", "ca.crt",
 		},
 		{"with --insecure", secure, "--insecure", "the node requires TLS", "leave out --insecure"},
@@ -116,9 +116,9 @@ func TestUserCertificateExpiry(t *testing.T) {
 // TestNoPairs checks that only admins are advised to create a pair.
 func TestNoPairs(t *testing.T) {
 	for want, who := range map[string]identity.Identity{
-		"make one with: witnessctl pair create": {Role: identity.Admin},
-		"no pairs with team=payroll and tier=1": {Role: identity.Admin, Labels: []string{"team=payroll", "tier=1"}},
-		"an admin can make one":                 {Role: identity.Viewer},
+		"create one with: witnessctl pair create": {Role: identity.Admin},
+		"no pairs with team=payroll and tier=1":   {Role: identity.Admin, Labels: []string{"team=payroll", "tier=1"}},
+		"an admin can create one":                 {Role: identity.Viewer},
 	} {
 		if got := (view.View{NoPairs: emptyListText(who)}).List(nil, nil); !strings.Contains(got, want) {
 			t.Errorf("%v: %q, want %q", who, got, want)

@@ -69,22 +69,22 @@ func TestVerifyEvents(t *testing.T) {
 		{"removed", mixed, func(l []string) []string { return slices.Delete(l, 7, 8) }, nil, "event 9 comes after event 7"},
 		{"moved", mixed, func(l []string) []string { l[7], l[8] = l[8], l[7]; return l }, nil, "event 9 comes after event 7"},
 		{"twice", mixed, func(l []string) []string { return slices.Insert(l, 7, l[6]) }, nil, "event 7 comes after event 7"},
-		{"changed", mixed, change(7), nil, "event 8 is not what"},
-		{"the very first changed", whole, change(0), nil, "event 1 is not what"},
-		{"the first of the chain changed", mixed, change(5), nil, "event 6 is not what"},
-		{"the first behind a head changed", whole[4:], change(0), heads{4: overwrite[4]}, "event 5 is not what"},
+		{"changed", mixed, change(7), nil, "event 8 was modified"},
+		{"the very first changed", whole, change(0), nil, "event 1 was modified"},
+		{"the first of the chain changed", mixed, change(5), nil, "event 6 was modified"},
+		{"the first behind a head changed", whole[4:], change(0), heads{4: overwrite[4]}, "event 5 was modified"},
 		{"a hash out", mixed, func(l []string) []string { bare(l[7:8]); return l }, nil, "event 8 has no"},
-		{"the first hash out", whole, func(l []string) []string { bare(l[:1]); return l }, nil, "event 2 is not what"},
-		{"the first hash of a part out", whole[4:], func(l []string) []string { bare(l[:1]); return l }, nil, "event 6 is not what"},
+		{"the first hash out", whole, func(l []string) []string { bare(l[:1]); return l }, nil, "event 2 was modified"},
+		{"the first hash of a part out", whole[4:], func(l []string) []string { bare(l[:1]); return l }, nil, "event 6 was modified"},
 		{"all hashes out", whole, bare, nil, "none of the events 1 to 10 has a hash"},
 		{"all hashes out, and a head", whole, bare, heads{10: overwrite[10]}, "event 10 has no"},
-		{"written anew", forged, nil, nil, ""}, // only a saved head reveals this
-		{"written anew, and a head", forged, nil, heads{7: overwrite[7]}, "event 7 has not the hash that was noted"},
-		{"written anew behind a head", forged[4:], nil, heads{4: overwrite[4]}, "event 5 is not what"},
-		{"the end cut off", mixed[:8], nil, heads{10: known[10]}, "event 10, of which the head was noted down, is not among"},
-		{"another part", mixed[7:], nil, heads{6: known[6]}, "event 6, of which the head was noted down, is not among"},
+		{"rewritten", forged, nil, nil, ""}, // only a saved head reveals this
+		{"rewritten, and a head", forged, nil, heads{7: overwrite[7]}, "the hash of event 7 differs from --head"},
+		{"rewritten behind a head", forged[4:], nil, heads{4: overwrite[4]}, "event 5 was modified"},
+		{"the end cut off", mixed[:8], nil, heads{10: known[10]}, "event 10, named by --head, is not among"},
+		{"another part", mixed[7:], nil, heads{6: known[6]}, "event 6, named by --head, is not among"},
 		{"no event", nil, nil, nil, "no event"},
-		{"not an event", mixed, func(l []string) []string { return append(l, "{") }, nil, "no event"},
+		{"not an event", mixed, func(l []string) []string { return append(l, "{") }, nil, "is not an event"},
 	} {
 		lines := slices.Clone(c.lines)
 		if c.spoil != nil {
@@ -112,13 +112,13 @@ func TestVerifyCommand(t *testing.T) {
 		lines, all := exportEvents(t, 1, 10, 2, "ann")
 		write(lines)
 		head := fmt.Sprintf("10:%x", all[10])
-		c.expect("events verify "+path, exitDone, "10 events, 1 to 10, are whole", "events 1 to 2 have no hash", "head "+head)
+		c.expect("events verify "+path, exitDone, "10 events, 1 to 10, are intact", "events 1 to 2 have no hash", "head "+head)
 		lines, _ = exportEvents(t, 5, 12, 2, "ann")
 		write(lines)
-		c.expect("events verify "+path+" --head "+head, exitDone, "what event 5 says is proven only with", "--head 4:HASH")
+		c.expect("events verify "+path+" --head "+head, exitDone, "the content of event 5 can be verified only with", "--head 4:HASH")
 		c.expect("events verify "+path+" -o json", exitDone, `"first_not_proven": true`)
 		write(lines[:4])
-		c.expect("events verify "+path+" --head "+head, exitFailed, "was cut")
+		c.expect("events verify "+path+" --head "+head, exitFailed, "is truncated")
 		c.expect("events verify "+path+" --head 10:abc", exitUsage, "is not SEQUENCE:HASH")
 	})
 }

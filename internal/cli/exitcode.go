@@ -121,7 +121,7 @@ func (r *runner) reportError(cmd *cobra.Command, err error) int {
 			e.Word = c.word
 		}
 	}
-	if r.globals.output == outputJSON || r.settings != nil && r.settings.Output == outputJSON {
+	if r.globals.json || r.globals.output == outputJSON || r.settings != nil && r.settings.Output == outputJSON {
 		if line, err := json.Marshal(map[string]output.ErrorDocument{"error": e}); err == nil {
 			r.printStderr("%s\n", line)
 			return e.Code
@@ -146,7 +146,8 @@ func (r *runner) printStderr(format string, args ...any) {
 }
 
 // noLeaderHint explains what still works while the witness has no leader.
-const noLeaderHint = "until then pairs keep running, without failover; pair list, pair show and events work with --stale"
+const noLeaderHint = "until then pairs keep running, without failover; " +
+	"pair list, pair show and events work with --stale"
 
 // classifyError maps an error to an exit code, a cause and a remedy. It uses types and reason codes, never text.
 func classifyError(cmd *cobra.Command, err error) output.ErrorDocument {

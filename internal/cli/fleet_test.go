@@ -29,7 +29,7 @@ func TestHostDrain(t *testing.T) {
 		plan := drainOf(waiting, left)
 		plan.Id, plan.Steps[1].Detail, plan.Steps[1].Reason = "", "db8 is silent", "MIRROR_SILENT"
 		c.Say("ExplainCampaign", &witnessv1.ExplainCampaignResponse{Campaign: plan})
-		c.expect("host drain db7 --dry-run", exitRefused, "1 can begin now, 1 cannot", "pairb", "db8 is silent")
+		c.expect("host drain db7 --dry-run", exitRefused, "1 can start now, 1 cannot", "pairb", "db8 is silent")
 
 		end := drainOf(done, done)
 		end.Outcome = &witnessv1.CampaignOutcome{Done: true, Detail: "no primary is left; moved away: 2 pairs"}
@@ -97,7 +97,7 @@ func TestFleet(t *testing.T) {
 		if len(order.GetPairs()) != 2 || order.GetAtOnce() != 2 {
 			t.Errorf("ordered %v", order)
 		}
-		c.expect("fleet restart crm", exitUsage, "no pair fits")
+		c.expect("fleet restart crm", exitUsage, "no pair matches")
 		c.Fail("StopCampaign", nodetest.Refusal(codes.NotFound, "NO_SUCH_CAMPAIGN", "there is no campaign x",
 			"see witnessctl fleet list"))
 		c.expect("fleet stop x", exitRefused, "there is no campaign x", "witnessctl fleet list")

@@ -12,6 +12,12 @@ import (
 
 // configureHelp wraps the help of all commands to the output width.
 func (r *runner) configureHelp(root *cobra.Command) {
+	root.InitDefaultHelpCmd()
+	for _, cmd := range root.Commands() {
+		if cmd.Name() == "help" {
+			cmd.Short = "show help for a command"
+		}
+	}
 	width := r.outputWidth()
 	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), ".FlagUsages ",
 		fmt.Sprintf(".FlagUsagesWrapped %d ", width)))

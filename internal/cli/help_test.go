@@ -1,10 +1,13 @@
 package cli
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
 )
 
 // TestHelpFits: no line of a description or of a flag's is longer than a terminal is wide.
@@ -51,4 +54,26 @@ The end.
 	if got := reflowText(text, 32); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
+}
+
+func TestHelpStyle(t *testing.T) {
+	bad := regexp.MustCompile(`(?m)^ +(-., )?--\S+ (string|stringArray|strings|u?int\d*) |^  [a-z-]+  +[A-Z][a-z]`)
+	withHarness(t, func(c *harness) {
+		walkCommands(commandTree(), func(cmd *cobra.Command) {
+			c.expect(cmd.CommandPath()[len(program):]+" --help", exitDone)
+			if found := bad.FindString(c.out.String()); found != "" {
+				t.Errorf("%s: unnamed flag value or capitalized summary: %q", cmd.CommandPath(), found)
+			}
+		})
+	})
+}
+
+func TestFlagAliases(t *testing.T) {
+	withHarness(t, func(c *harness) {
+		c.setPair(nodetest.Pair("sales"))
+		c.expect("-v", exitDone, "witnessctl ")
+		c.expect("pair show sales --json", exitDone, `"failover_ready": true`)
+		c.expect("pair show --json", exitUsage, `{"error":`)
+		c.expect("pair list --json -o yaml", exitUsage, "conflicts")
+	})
 }

@@ -139,7 +139,7 @@ func TestChanges(t *testing.T) {
 			withHarness(t, func(c *harness) {
 				c.setPair(p)
 				c.Say(tt.method, tt.answer)
-				c.expect(tt.line, exitDone, "sales: paused, primary db1, mirror db2, epoch 7, right sole, mode paused")
+				c.expect(tt.line, exitDone, "sales: paused, primary db1, mirror db2, epoch 7, lease none, mode paused")
 				if policy := "policy  default: heartbeat 500ms, "; strings.Contains(c.out.String(), policy) !=
 					(tt.method == "SetPolicy") {
 					t.Errorf("the timing belongs to pair set:\n%s", c.out)
@@ -156,7 +156,7 @@ func TestNodes(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		c.Say("GetStatus", witnessStatus("w1", "w1"))
 		c.Say("AddNode", &witnessv1.AddNodeResponse{})
-		c.expect("node add w4 --raft w4:7400 --api w4:7401", exitDone, "w4 has a vote")
+		c.expect("node add w4 --raft w4:7400 --api w4:7401", exitDone, "w4 is now a voter")
 		want := &witnessv1.AddNodeRequest{Id: "w4", RaftAddress: "w4:7400", ApiAddress: "w4:7401"}
 		if got := c.lastRequest("AddNode"); !proto.Equal(got, want) {
 			t.Errorf("asked for %v, want %v", got, want)
@@ -165,7 +165,7 @@ func TestNodes(t *testing.T) {
 		c.expect("node remove w1", exitDone, "removed w1 from the witness", "stop witnessd on w1",
 			"revoke its certificate: witnessctl certs revoke")
 		c.Say("TransferLeadership", &witnessv1.TransferLeadershipResponse{Leader: "w3"})
-		c.expect("node transfer --to w3", exitDone, "w3 leads")
+		c.expect("node transfer --to w3", exitDone, "w3 is now the leader")
 		c.Say("TransferLeadership", &witnessv1.TransferLeadershipResponse{})
 		c.expect("node transfer", exitDone, "not known yet")
 	})
@@ -178,7 +178,7 @@ func TestNodes(t *testing.T) {
 			}
 			return send(&witnessv1.AddNodeResponse{})
 		})
-		c.expect("node add w4 --raft w4:7400 --api w4:7401", exitDone, "... no answer from the witness yet")
+		c.expect("node add w4 --raft w4:7400 --api w4:7401", exitDone, "... no response from the witness yet")
 	})
 }
 
@@ -190,7 +190,7 @@ func TestNodeAddedTwice(t *testing.T) {
 		c.Say("GetStatus", s)
 		c.Say("AddNode", &witnessv1.AddNodeResponse{})
 		c.expect("node add w2 --raft w4:7400 --api w4:7401", exitUsage,
-			"w2 is a node of the witness already, with --raft w2:7400 --api w2:7401", "add --moved")
+			"w2 is already a member of the witness, with --raft w2:7400 --api w2:7401", "add --moved")
 		if len(c.Calls("AddNode")) != 0 {
 			t.Error("it was asked for")
 		}
@@ -216,7 +216,7 @@ func TestNodesNotDone(t *testing.T) {
 			"w3 lacks 4711 entries", "")), exitRefused,
 			[]string{"refused: node transfer\n  why: w3 lacks 4711 entries (NODE_BEHIND)\n  do:  wait until it has caught up"}},
 		{"late", "node remove w3", waitThenFail(time.Hour, nil), exitUnreached,
-			[]string{"it is not known whether it was accepted", "look before you ask again: witnessctl status; "}},
+			[]string{"it is not known whether it was accepted", "check the state before you retry: witnessctl status; "}},
 		{"late, and the others do not reach the leader", add, func(call nodetest.Call, _ func(proto.Message) error) error {
 			if call.Node == "w1:7401" {
 				return waitThenFail(time.Hour, nil)(call, nil)
@@ -256,7 +256,7 @@ func TestStatus(t *testing.T) {
 	}{
 		{"all well", map[string]string{"w1": "w1", "w2": "w1", "w3": "w1"}, exitDone, "answered by w1, the leader"},
 		{"the first is cut off", map[string]string{"w2": "w2", "w3": "w2"}, exitDone, "answered by w2, the leader"},
-		{"nobody reaches the leader", map[string]string{"w1": "w4", "w2": "w4"}, exitUnreached, "the quorum is unknown"},
+		{"leader unreachable", map[string]string{"w1": "w4", "w2": "w4"}, exitUnreached, "the quorum is unknown"},
 		{"no leader", nil, exitUnreached, "no leader, so no quorum"},
 	}
 	for _, tt := range tests {
@@ -269,7 +269,7 @@ func TestStatus(t *testing.T) {
 					return send(s)
 				})
 				c.expect("status", tt.code, tt.want)
-				if tt.code != exitDone && strings.Contains(c.out.String(), "may fail") {
+				if tt.code != exitDone && (strings.Contains(c.out.String(), "may fail") || strings.Contains(c.out.String(), "one more failure")) {
 					t.Errorf("without a leader's answer:\n%s", c.out.String())
 				}
 			})

@@ -41,10 +41,11 @@ func TestConfigure(t *testing.T) {
 		if got := c.lastRequest("Configure"); !proto.Equal(got, want) {
 			t.Errorf("asked for %v, want %v", got, want)
 		}
-		c.expectGolden("show-shared", "pair show sales")
+		c.expectGolden("show-shared", "pair show sales --verbose")
+		c.expectGolden("show-shared-summary", "pair show sales")
 		c.expect("pair reload sales", exitDone, "restart pending for max_connections")
-		c.expect("pair configure sales --set work_mem=1MB --no-wait", exitDone, "db2: does not have it yet")
-		c.expect("pair configure sales", exitUsage, "nothing is to be changed", "witnessctl pair reload sales")
+		c.expect("pair configure sales --set work_mem=1MB --no-wait", exitDone, "db2: not applied yet")
+		c.expect("pair configure sales", exitUsage, "no change was given", "witnessctl pair reload sales")
 		c.expect("pair configure sales --set work_mem", exitUsage, `"work_mem" is not SETTING=VALUE`)
 	})
 }

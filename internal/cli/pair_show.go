@@ -12,12 +12,12 @@ import (
 )
 
 func (r *runner) pairShow() *cobra.Command {
-	var stale, databases bool
+	var stale, databases, verbose bool
 	var choice view.Choice
 	cmd := &cobra.Command{
 		Use: "show NAME", Short: "show a pair's primary, failover readiness and lag",
 		Long: `Show a pair's primary and mirror, whether it would fail over now, its replication lag, how to connect,
-and its warnings. --verbose adds leases, timeouts, shared settings and each host's full report.
+and its warnings. --verbose shows leases, timeouts, shared settings and each host's full report.
 
 A pair with several databases (SQL Server) has a row for each with --verbose. --databases shows only these
 rows, --set only those of a set in the agents' configuration, and --exclude omits some.`,
@@ -35,9 +35,10 @@ rows, --set only those of a set in the agents' configuration, and --exclude omit
 			filterDatabases(p, choice)
 			return r.printResponse(a, func(v view.View) string { return v.DatabasesOnly(p) })
 		}
-		return r.printResponse(a, func(v view.View) string { return v.Show(p) + v.Witness(a.GetWitness()) })
+		return r.printResponse(a, func(v view.View) string { return renderPair(v, p, verbose) + v.Witness(a.GetWitness()) })
 	})
 	cmd.Flags().BoolVar(&databases, "databases", false, "show only the per-database rows")
+	verboseFlag(cmd.Flags(), &verbose)
 	choiceFlags(cmd.Flags(), &choice)
 	staleFlag(cmd.Flags(), &stale)
 	return cmd
@@ -45,6 +46,17 @@ rows, --set only those of a set in the agents' configuration, and --exclude omit
 
 func (r *runner) getPair(ctx context.Context, name string, stale bool) (*witnessv1.GetPairResponse, error) {
 	return callAdmin(ctx, r, witnessv1.AdminServiceClient.GetPair, &witnessv1.GetPairRequest{Pair: name, Stale: stale})
+}
+
+func verboseFlag(flags *pflag.FlagSet, verbose *bool) {
+	flags.BoolVar(verbose, "verbose", false, "show the named pair's leases, timeouts, settings and full host reports")
+}
+
+func renderPair(v view.View, p *witnessv1.Pair, verbose bool) string {
+	if verbose {
+		return v.Show(p)
+	}
+	return v.Summary(p)
 }
 
 // choiceFlags defines the flags that select databases.

@@ -61,7 +61,7 @@ func TestWait(t *testing.T) {
 			[]string{"not armed within 3.0s: sales: exposed, ", "do:  see witnessctl pair explain sales"}},
 		{"for programs", "pair wait sales --armed -o json", exitDone, 7 * time.Second, []string{`"failover_ready": true`}},
 		{"nothing to wait for", "pair wait sales", exitUsage, 0, []string{"armed serving"}},
-		{"no time", "pair wait sales --armed --for 0s", exitUsage, 0, []string{"is no time to wait"}},
+		{"no time", "pair wait sales --armed --for 0s", exitUsage, 0, []string{"must be positive"}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -79,7 +79,7 @@ func TestWait(t *testing.T) {
 // TestWaitNeedsProof: a pair that would fail over is not armed unless its primary is known to serve.
 func TestWaitNeedsProof(t *testing.T) {
 	for name, change := range map[string]func(*witnessv1.Pair, time.Duration){
-		"nobody serves": func(p *witnessv1.Pair, _ time.Duration) { p.Hosts[0].Report.Serving = false },
+		"no primary": func(p *witnessv1.Pair, _ time.Duration) { p.Hosts[0].Report.Serving = false },
 		"the witness does not know": func(p *witnessv1.Pair, _ time.Duration) {
 			p.NextFault = &witnessv1.Prediction{Fate: witnessv1.Fate_FATE_UNKNOWN}
 		},
@@ -112,7 +112,7 @@ func TestCreateWaits(t *testing.T) {
 		"--wait":         {exitDone, 7 * time.Second, []string{"sales created", "sales: armed, "}},
 		"--wait -o json": {exitDone, 7 * time.Second, []string{`"failover_ready": true`}},
 		"--wait=3s":      {exitRefused, 3 * time.Second, []string{"sales created", "not armed within 3.0s"}},
-		"--wait=-1s":     {exitUsage, 0, []string{"is no time to wait"}},
+		"--wait=-1s":     {exitUsage, 0, []string{"must be positive"}},
 	} {
 		t.Run(line, func(t *testing.T) {
 			withHarness(t, func(c *harness) {
@@ -157,7 +157,7 @@ func TestWitnessOfPair(t *testing.T) {
 		shown := c.out.String()
 		c.Say("GetStatus", w)
 		c.run("status")
-		if words := "2 of 3 voting nodes answer, 2 are needed: no other may fail"; !strings.Contains(c.out.String(), words) {
+		if words := "2 of 3 voting nodes are up, 2 are needed: one more failure loses quorum"; !strings.Contains(c.out.String(), words) {
 			t.Errorf("status has other words than pair show:\n%s\n%s", c.out.String(), shown)
 		}
 	})

@@ -23,6 +23,7 @@ const pairsIdleTimeout = 3 * time.Second
 
 func (r *runner) pairWatch() *cobra.Command {
 	q := &witnessv1.WatchPairsRequest{}
+	var verbose bool
 	cmd := &cobra.Command{
 		Use: "watch [NAME]", Short: "watch one pair or all pairs for changes",
 		Long: `Watch one pair or all pairs until interrupted. A terminal is redrawn; otherwise each change of a pair is
@@ -38,7 +39,7 @@ printed as a line. With -o json each API message is one line.`,
 			return err
 		}
 		w := &pairWatcher{run: r, one: q.GetPair() != "", pairs: map[string]*witnessv1.Pair{},
-			lines: map[string]string{}, lastUpdate: clock.Now()}
+			lines: map[string]string{}, lastUpdate: clock.Now(), verbose: verbose}
 		defer w.startStaleCheck(ctx)()
 		return client.Watch(ctx, nodes, client.WatchOptions{IdleTimeout: pairsIdleTimeout},
 			client.Stream[witnessv1.WatchPairsResponse]{
@@ -46,13 +47,14 @@ printed as a line. With -o json each API message is one line.`,
 				Handle: w.handleUpdate,
 			})
 	})
+	verboseFlag(cmd.Flags(), &verbose)
 	return cmd
 }
 
 // pairWatcher holds the state received from a WatchPairs stream.
 type pairWatcher struct {
-	run *runner
-	one bool
+	run          *runner
+	one, verbose bool
 
 	mu         sync.Mutex
 	pairs      map[string]*witnessv1.Pair // by id
@@ -156,7 +158,7 @@ func (w *pairWatcher) redrawScreen(alarm string) error {
 	pairs := slices.Collect(maps.Values(w.pairs))
 	text := v.ListOf(pairs, w.asOf, height-1-strings.Count(head, "\n"))
 	if w.one && len(pairs) == 1 {
-		text = v.Show(pairs[0])
+		text = renderPair(v, pairs[0], w.verbose)
 	}
 	text = head + text
 	const home, clearLine, clearRest = "\x1b[H", "\x1b[K", "\x1b[J"

@@ -140,8 +140,8 @@ func TestLineAfterProcedure(t *testing.T) {
 	}{
 		{"attaching", func(*witnessv1.Pair) {}, ""},
 		{"long after", func(p *witnessv1.Pair) { p.EpochChanged = nodetest.Ago(time.Minute) },
-			"now sales: exposed, primary db2, mirror db1, epoch 8, right sole, mode automatic: db1: follow: "},
-		{"not heard", nodetest.Silent("db1", 5*time.Second), "now sales: exposed, "},
+			"now sales: exposed, primary db2, mirror db1, epoch 8, lease none, mode automatic: db1: follow: "},
+		{"unreachable", nodetest.Silent("db1", 5*time.Second), "now sales: exposed, "},
 		{"paused", nodetest.Paused, "now sales: paused, "},
 		{"moved again", func(p *witnessv1.Pair) { p.Primary, p.Mirror = "db1", "db2" }, "now sales: no primary serving, "},
 		{"does not serve", func(p *witnessv1.Pair) { p.GetHosts()[1].GetReport().Serving = false },
@@ -187,7 +187,7 @@ func TestSwitchoverTakenBack(t *testing.T) {
 		}))
 		c.scriptProcedure("Switchover", startSwitchover(), switchoverScript(&witnessv1.Outcome{Reason: "EPOCH_RELEASED",
 			Procedure: &witnessv1.Procedure{Epoch: 7, Target: "db2"}, Detail: "db1 stopped, but db2 could not be promoted"}))
-		c.expect("pair switchover sales", exitNotDone, "now sales: db1 stays primary and is about to serve again, in epoch 8",
+		c.expect("pair switchover sales", exitNotDone, "now sales: db1 stays primary and is about to accept writes again, in epoch 8",
 			"do:  see witnessctl pair explain sales")
 	})
 }
@@ -290,7 +290,7 @@ func TestWaitLost(t *testing.T) {
 			}
 		})
 		c.expect("pair switchover sales", exitUnreached, "not reached: pair switchover sales",
-			"switchover of sales goes on without this command; how it ends is not known here",
+			"switchover of sales keeps running without this command; its result is unknown",
 			"keep watching: witnessctl procedure wait "+procedureID)
 		if c.took < procedureWatchTimeout || c.took > procedureWatchTimeout+3*time.Second {
 			t.Errorf("took %v", c.took)
@@ -304,7 +304,7 @@ func TestWatchingRefused(t *testing.T) {
 		c.setPair(nodetest.Pair("sales"))
 		c.Say("Switchover", startSwitchover())
 		c.Fail("WatchProcedure", nodetest.Refusal(codes.NotFound, "NO_SUCH_PROCEDURE", "procedure is not known", ""))
-		c.expect("pair switchover sales", exitUnreached, "switchover of sales goes on without this command",
+		c.expect("pair switchover sales", exitUnreached, "switchover of sales keeps running without this command",
 			"keep watching: witnessctl procedure wait "+procedureID)
 		if strings.Contains(c.allOutput(), "refused: ") {
 			t.Errorf("claims a refusal:\n%s", c.allOutput())
@@ -336,7 +336,7 @@ func TestLostAnswer(t *testing.T) {
 	}{
 		{"ours", "PROCEDURE_UNDER_WAY", true},
 		{"ours, ended by now", "STALE_EPOCH", true},
-		{"somebody else's", "PROCEDURE_UNDER_WAY", false},
+		{"another user's", "PROCEDURE_UNDER_WAY", false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -370,7 +370,7 @@ func TestLostAnswer(t *testing.T) {
 				})
 				if !tt.mine {
 					c.expect("pair switchover sales --reason 'patch db1'", exitRefused, tt.reason,
-						"an earlier try of the same request was not answered and may have been accepted")
+						"an earlier attempt got no response and may have been accepted")
 					return
 				}
 				c.expect("pair switchover sales --reason 'patch db1'", exitDone, procedureID, "done: db2 serves epoch 8")
@@ -388,7 +388,7 @@ func TestProcedureWait(t *testing.T) {
 		p.started = time.Now().Add(-time.Second)
 		c.expectGolden("procedure-wait", "procedure wait "+procedureID)
 		c.expect("procedure wait nonsense", exitRefused, "NO_SUCH_PROCEDURE")
-		if strings.Contains(c.allOutput(), "goes on") {
+		if strings.Contains(c.allOutput(), "keeps running") {
 			t.Errorf("an unknown procedure goes on:\n%s", c.allOutput())
 		}
 	})
@@ -471,7 +471,7 @@ func TestForcedFailover(t *testing.T) {
 			withHarness(t, func(c *harness) {
 				c.requireHostOff()
 				c.useTerminal(typed)
-				c.expect(line, code, "Type its name to state that it is")
+				c.expect(line, code, "Type its name to confirm")
 				requests := map[int]int{exitDone: 2, exitFailed: 1}
 				if n := len(c.Calls("ForceFailover")); n != requests[code] {
 					t.Errorf("%d requests", n)

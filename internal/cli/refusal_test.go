@@ -21,10 +21,10 @@ func TestRefusals(t *testing.T) {
 		want string
 	}{
 		{
-			"a refusal", nodetest.Refusal(codes.FailedPrecondition, "MIRROR_NOT_FOLLOWING", "db2 receives no changes",
+			"a refusal", nodetest.Refusal(codes.FailedPrecondition, "MIRROR_NOT_FOLLOWING", "db2 is not replicating",
 				"see witnessctl pair explain sales"), exitRefused,
 			"refused: pair show sales\n" +
-				"  why: db2 receives no changes (MIRROR_NOT_FOLLOWING)\n" +
+				"  why: db2 is not replicating (MIRROR_NOT_FOLLOWING)\n" +
 				"  do:  see witnessctl pair explain sales\n",
 		},
 		{
@@ -32,7 +32,7 @@ func TestRefusals(t *testing.T) {
 			exitRefused,
 			"refused: pair show sales\n" +
 				"  why: there is no pair sales (UNKNOWN_PAIR)\n" +
-				"  do:  see witnessctl pair list; a removed pair is known by its id only\n",
+				"  do:  see witnessctl pair list; a removed pair can be found only by its id\n",
 		},
 		{
 			"a reason that is newer than this program", nodetest.Refusal(codes.FailedPrecondition, "MOON_IS_FULL",
@@ -46,13 +46,13 @@ func TestRefusals(t *testing.T) {
 		{
 			"an older witness", status.Error(codes.Unimplemented, "unknown method"), exitFailed,
 			"failed: pair show sales\n" +
-				"  why: this witness does not know the call: its version is older than that of witnessctl\n" +
-				"  do:  upgrade the nodes; witnessctl status says what they run\n",
+				"  why: the witness does not support this call: it is older than witnessctl\n" +
+				"  do:  upgrade the nodes; witnessctl status shows their versions\n",
 		},
 		{
 			"a fault of the witness", nodetest.Refusal(codes.Internal, "INTERNAL", "a bug", ""), exitFailed,
 			"failed: pair show sales\n  why: a bug (Internal)\n" +
-				"  do:  see the log of node that answered; with --endpoint another one may do it\n",
+				"  do:  see the log of node that answered, or try another node with --endpoint\n",
 		},
 		{
 			"what a terminal would obey", nodetest.Refusal(codes.FailedPrecondition, "X", "\x1b[2Jgone", ""), exitRefused,
@@ -118,14 +118,14 @@ func TestUsage(t *testing.T) {
 		{"pair show", "witnessctl pair show needs NAME"},
 		{"pair show sales --nonsense", "unknown flag: --nonsense"},
 		{"pair list -o xml", `output "xml" is not table, json or yaml`},
-		{"pair list --timeout -1s", "timeout -1s is not above zero"},
+		{"pair list --timeout -1s", "timeout -1s must be positive"},
 		{"pair list --endpoint w1", `endpoint "w1" is not host:port`},
 		{"pair create sales --host db1", "give --host twice"},
 		{"pair create sales --host db1 --host =main", `"=main" is not HOST or HOST=INSTANCE`},
 		{"pair create sales --host db1 --host db2 --mode auto", `mode "auto" is not automatic, manual or observe`},
 		{"pair pause sales", "a pause needs --reason"},
 		{"pair set sales", "nothing to set"},
-		{"pair failover sales", "needs --force; if both hosts are there, use: witnessctl pair switchover sales"},
+		{"pair failover sales", "needs --force; if both hosts are up, use: witnessctl pair switchover sales"},
 		{"pair failover sales --force", "needs --epoch"},
 		{"pair failover sales --force --epoch x", `invalid argument "x"`},
 		{"pair switchover sales --expect-revision 1.x", "is not a revision"},

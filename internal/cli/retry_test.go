@@ -58,7 +58,7 @@ func TestAllDown(t *testing.T) {
 		c.Freeze("w3:7401")
 		c.expect("pair list --timeout 4s", exitUnreached, "not reached: pair list",
 			"w1:7401: connect: connection refused; w2:7401: connect: connection refused; w3:7401: did not answer",
-			"... no answer from the witness yet (2.0s)")
+			"... no response from the witness yet (2.0s)")
 		if c.took != 4*time.Second {
 			t.Errorf("took %v, want 4s", c.took)
 		}
@@ -134,7 +134,7 @@ func TestUnknownOutcome(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		c.Do("Pause", waitThenFail(time.Hour, nil))
 		c.expect("pair pause sales --reason test", exitUnreached,
-			"the request was sent, and it is not known whether it was accepted", "look before you ask again")
+			"the request was sent, and it is not known whether it was accepted", "check the state before you retry")
 	})
 	withHarness(t, func(c *harness) {
 		c.Do("Pause", func(call nodetest.Call, _ func(proto.Message) error) error {
@@ -144,7 +144,7 @@ func TestUnknownOutcome(t *testing.T) {
 			return nodetest.Refusal(codes.FailedPrecondition, "PROCEDURE_UNDER_WAY", "switchover is under way", "")
 		})
 		c.expect("pair pause sales --reason test", exitRefused, "PROCEDURE_UNDER_WAY",
-			"an earlier try of the same request was not answered and may have been accepted")
+			"an earlier attempt got no response and may have been accepted")
 	})
 	withHarness(t, func(c *harness) { // a read has no unknown outcome
 		c.Do("ListPairs", waitThenFail(time.Hour, nil))

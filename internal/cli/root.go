@@ -28,7 +28,7 @@ func (r *runner) rootCommand() *cobra.Command {
 		SilenceUsage: true, SilenceErrors: true,
 		Args: cobra.ArbitraryArgs,
 	}
-	version := cmd.Flags().Bool("version", false, "print the version")
+	version := cmd.Flags().BoolP("version", "v", false, "print the version")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *version && len(args) == 0 {
 			return r.runE(r.printVersion)(cmd, args)

@@ -57,6 +57,7 @@ type globalFlags struct {
 	config    string
 	timeout   time.Duration
 	output    string
+	json      bool
 	noColor   bool
 	by        string
 	tls       string
@@ -72,6 +73,7 @@ func (g *globalFlags) defineFlags(flags *pflag.FlagSet) {
 	flags.DurationVar(&g.timeout, "timeout", 0, "timeout of each request, "+
 		"including retries (default "+defaultTimeout.String()+")")
 	flags.StringVarP(&g.output, "output", "o", "", "output `format`: table, json or yaml (default table)")
+	flags.BoolVar(&g.json, "json", false, "print JSON, like -o json")
 	flags.BoolVar(&g.noColor, "no-color", false, "disable colors (env NO_COLOR)")
 	flags.StringVar(&g.tls, "tls", "", "`directory` with your tls.crt, tls.key and ca.crt (env "+envTLS+
 		"; default ~/.config/"+tlsName+")")
@@ -114,6 +116,12 @@ func (r *runner) loadSettings() (*settings, error) {
 		s.Color = false
 	}
 	s.Output = textfile.Word(s.Output, outputTable, outputJSON, outputYAML)
+	if r.globals.json {
+		if r.globals.output != "" && s.Output != outputJSON {
+			return nil, usage.Errorf("--json conflicts with --output %s", r.globals.output)
+		}
+		s.Output = outputJSON
+	}
 	if !slices.Contains([]string{outputTable, outputJSON, outputYAML}, s.Output) {
 		return nil, usage.Errorf("output %q is not table, json or yaml", s.Output)
 	}

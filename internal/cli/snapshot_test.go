@@ -56,7 +56,7 @@ func TestSnapshotEncrypted(t *testing.T) {
 		}
 	}
 	if _, err := age.Decrypt(bytes.NewReader(raw), other); err == nil {
-		t.Error("somebody else can decrypt it")
+		t.Error("another key can decrypt it")
 	}
 	info, err := os.Stat(name)
 	if err != nil {
@@ -92,12 +92,12 @@ func TestRecipients(t *testing.T) {
 	}
 	for _, tt := range []struct{ name, to, want string }{
 		{"nothing", "''", "--encrypt-to"},
-		{"no key", "ann", "age-keygen"},
+		{"access key required", "ann", "age-keygen"},
 		{"no file", "@" + filepath.Join(dir, "none"), "no such file"},
 		{"empty file", file("empty", "# nobody\n"), "no recipients"},
-		{"secret key", key.String(), "that is a secret key"},
-		{"secret key in a file", file("secret", "# public key: age1\n"+key.String()+"\n"), "that is a secret key"},
-		{"key of SSH", file("ssh", "ssh-ed25519 AAAAC3 ann@desk\n"), "keys of SSH are not taken"},
+		{"secret key", key.String(), "this is a secret key"},
+		{"secret key in a file", file("secret", "# public key: age1\n"+key.String()+"\n"), "this is a secret key"},
+		{"key of SSH", file("ssh", "ssh-ed25519 AAAAC3 ann@desk\n"), "SSH keys are not supported"},
 		{"kinds that do not go together",
 			file("both", key.Recipient().String()+"\n"+hybrid.Recipient().String()+"\n"), "--encrypt-to"},
 	} {

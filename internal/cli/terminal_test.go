@@ -112,6 +112,7 @@ func TestPipedOutput(t *testing.T) {
 		c.setPair(p)
 		c.expect("pair list", exitDone, name, "db1 !", "MODE", "AGE")
 		c.useTerminal("")
+		c.system.size = func() (int, int) { return 105, 24 } // just enough for the name without the optional columns
 		c.expect("pair list --no-color", exitDone, "(too narrow for: MODE", "db1 !", name)
 	})
 }
@@ -198,9 +199,9 @@ func TestWatchTerminal(t *testing.T) {
 			}
 		})
 		c.interruptAfter(5500 * time.Millisecond)
-		c.expect("pair watch --no-color", exitInterrupted, "NO NEWS for ", "s: what is below is old.")
+		c.expect("pair watch --no-color", exitInterrupted, "NO UPDATE for ", "s: the data below is stale.")
 		frames := strings.Split(c.out.String(), "\x1b[H")
-		if !strings.Contains(frames[len(frames)-1], "NO NEWS") {
+		if !strings.Contains(frames[len(frames)-1], "NO UPDATE") {
 			t.Errorf("got %q", frames[len(frames)-1])
 		}
 	})
@@ -214,7 +215,7 @@ func TestWatchTerminal(t *testing.T) {
 		time.AfterFunc(8*time.Second, func() { c.Start("w2:7401") })
 		c.interruptAfter(20 * time.Second)
 		c.expect("pair watch", exitInterrupted)
-		if n := strings.Count(c.err.String(), "no news"); n != 1 {
+		if n := strings.Count(c.err.String(), "no update"); n != 1 {
 			t.Errorf("told %d times:\n%s", n, c.err)
 		}
 	})
@@ -260,7 +261,7 @@ func TestInsecureScreens(t *testing.T) {
 		c.interruptAfter(time.Second)
 		c.expect("events --follow --insecure", exitInterrupted)
 		if n := strings.Count(c.err.String(), "INSECURE"); n != 2 {
-			t.Errorf("said %d times again, want 2:\n%s", n, c.err)
+			t.Errorf("repeated %d times, want 2:\n%s", n, c.err)
 		}
 	})
 }
@@ -278,7 +279,7 @@ func TestProgress(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		slow(c)
 		c.expect("pair list", exitDone)
-		if got, want := c.err.String(), "... no answer from the witness yet (2.0s)\n"; got != want {
+		if got, want := c.err.String(), "... no response from the witness yet (2.0s)\n"; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	})
@@ -286,7 +287,7 @@ func TestProgress(t *testing.T) {
 		slow(c)
 		c.useTerminal("")
 		c.expect("pair list", exitDone)
-		want := "\r\x1b[K... no answer from the witness yet (2.0s)\r\x1b[K... no answer from the witness yet (3.0s)\r\x1b[K"
+		want := "\r\x1b[K... no response from the witness yet (2.0s)\r\x1b[K... no response from the witness yet (3.0s)\r\x1b[K"
 		if got := c.err.String(); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
@@ -347,11 +348,11 @@ func TestSettings(t *testing.T) {
 		c.Start("localhost:7401")
 		write("")
 		if got := start(c, "pair list", nil); got != "localhost:7401" {
-			t.Errorf("nothing said: asked %s", got)
+			t.Errorf("defaults: called %s", got)
 		}
 		write("endpoint: [w3:7401]\n")
 		c.expect("pair list", exitUsage, `unknown field "endpoint"`, file,
-			"the file may say endpoints, tls, timeout, output and color: see docs/witnessctl.md")
+			"valid keys are endpoints, tls, timeout, output and color: see docs/witnessctl.md")
 		write("endpoints: [w3:7401]\ntimeout: soon\n")
 		c.expect("pair list", exitUsage, file)
 		c.expect("pair list --config "+filepath.Join(home, "none.yaml"), exitUsage, "read configuration", "--config")

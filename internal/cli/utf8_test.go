@@ -28,7 +28,7 @@ func TestReportHasOutages(t *testing.T) {
 			event("PROCEDURE_DONE", "b", "switchover to db1 done", `{"kind":"switchover","outage_ms":400,"rto_ms":5000}`),
 			event("OUTAGE", "", "db1 serves again", `{"kind":"outage","outage_ms":5520,"rto_ms":5000}`),
 		}})
-		c.expect("report", exitDone, "failovers and outages: 2, with at least 5.52s", "not known", "missed")
+		c.expect("report", exitDone, "failovers and outages: 2, without a primary for at least 5.52s", "not known", "missed")
 		c.expect("report --csv", exitDone, ",outage,missed,5520,5000,false,", ",failover,not known,,")
 	})
 }

@@ -12,7 +12,7 @@ import (
 
 func TestWhatIf(t *testing.T) {
 	withHarness(t, func(c *harness) {
-		c.expect("what-if", exitUsage, "nothing is named that would be lost")
+		c.expect("what-if", exitUsage, "--lose is required")
 		answer := &witnessv1.ListPredictionsResponse{AsOf: nodetest.AsOf(), Hosts: []string{"db7"}, Nodes: []string{"w2"},
 			VotersLeft: 2, VotersNeeded: 2, Pairs: []*witnessv1.Prediction{
 				{Pair: "sales", Fate: witnessv1.Fate_FATE_DOWN, Reason: "HOSTS_LOST", Detail: "both hosts are lost"}}}
@@ -25,7 +25,7 @@ func TestWhatIf(t *testing.T) {
 		c.expect("what-if --lose site=a --exit-code", exitRefused, "stays down")
 		c.expect("what-if --lose site=a -o json", exitDone, `"fate": "FATE_DOWN"`, `"voters_left": 2`)
 		answer.Pairs[0].Fate = witnessv1.Fate_FATE_MOVES
-		c.expect("what-if --lose site=a --exit-code", exitDone, "1 moves")
+		c.expect("what-if --lose site=a --exit-code", exitDone, "1 fails over")
 		c.Fail("ListPredictions", nodetest.Refusal(codes.InvalidArgument, "BAD_REQUEST",
 			"no host of a pair and no node is in site=b", "known are site=a"))
 		c.expect("what-if --lose site=b", exitRefused, "known are site=a")

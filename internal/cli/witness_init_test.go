@@ -110,8 +110,8 @@ func TestWitnessInitAgain(t *testing.T) {
 	if got := o.mustInit(nodes); got["kept"] != 1 || got["new"] != 1 || !bytes.Equal(o.readFile(edited), text) {
 		t.Errorf("with an edited and a lost file, the results are %v", got)
 	}
-	if _, out := o.runInit(nodes); !strings.Contains(out, edited+" was there and is KEPT") {
-		t.Errorf("nothing says what was kept:\n%s", out)
+	if _, out := o.runInit(nodes); !strings.Contains(out, edited+" differs from what would be generated now, and was KEPT") {
+		t.Errorf("kept files are not listed:\n%s", out)
 	}
 	// A user's settings for another witness are kept.
 	cert := o.readFile("home/.config/witnessctl/tls.crt")
@@ -125,8 +125,8 @@ func TestWitnessInitAgain(t *testing.T) {
 func TestWitnessInitRefuses(t *testing.T) {
 	o := newCertFixture(t)
 	for line, want := range map[string]string{
-		"":                       "three nodes, or five; 0",
-		"w1 w2":                  "three nodes, or five; 2",
+		"":                       "three or five nodes; 0",
+		"w1 w2":                  "three or five nodes; 2",
 		"w1 w2 w1":               "given twice",
 		"10.0.0.1 w2 w3":         "n1=10.0.0.1",
 		"w1:7400 w2 w3":          "address of a node",
@@ -156,7 +156,7 @@ func TestWitnessInitCopies(t *testing.T) {
 	}
 	t.Setenv("PATH", filepath.Dir(done)+":"+os.Getenv("PATH"))
 	code, out := o.runInit("w1 n2=10.0.0.2 n3=[fd00::3] --copy")
-	if code != exitDone || !strings.Contains(out, "are started") || strings.Contains(out, "scp") {
+	if code != exitDone || !strings.Contains(out, "are installed and started") || strings.Contains(out, "scp") {
 		t.Errorf("exit code %d\n%s", code, out)
 	}
 	text, err := os.ReadFile(done)

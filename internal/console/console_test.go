@@ -103,22 +103,22 @@ func TestScreens(t *testing.T) {
 	withBrowser(t, console.Options{}, pairs, func(b *browser) {
 		b.Set(failedOverPair(), nodetest.FailedOver(failedOverPair())...)
 		b.Set(failedOverPair(), &witnessv1.Event{Kind: "CHANGE", Call: "Snapshot", By: "ann", At: nodetest.Ago(0)})
-		b.expectPage("/", "1 pair of 602 down", ">orders</a>", "db9001 has not been heard for 1m30s", "no, 5 pairs would not",
-			"3 of 3 voting nodes answer", "failover to db7")
-		b.expectPage("/pairs", "602 pairs", "part 1 of 7")
-		b.expectPage("/pairs?page=7", "part 7 of 7")
+		b.expectPage("/", "1 pair of 602 down", ">orders</a>", "db9001 has not reported for 1m30s", "no, 5 pairs would not",
+			"3 of 3 voting nodes are up", "failover to db7")
+		b.expectPage("/pairs", "602 pairs", "page 1 of 7")
+		b.expectPage("/pairs?page=7", "page 7 of 7")
 		b.expectPage("/pairs?q=state%3Dexposed", "2 of 602 pairs", "mail-0507")
 		b.expectPage("/pairs?q=host%3Ddb7", "11 of 602 pairs")
 		b.expectPage("/pairs?by=site", ">north</a>", ">south</a>", ">west</a>")
-		b.expectPage("/pairs/till", "db7, for another 2.4s: the witness and db8 have each granted a lease", "the whole story")
-		b.expectPage("/pairs/orders", "nobody is known to")
-		b.expectPage("/hosts", "122 hosts", "has not been heard for 1m30s")
+		b.expectPage("/pairs/till", "db7, with a write lease from the witness and db8", "incident report")
+		b.expectPage("/pairs/orders", "unknown: db9001 has not reported")
+		b.expectPage("/hosts", "122 hosts", "has not reported for 1m30s")
 		b.expectPage("/hosts/db7", "primary of 11", "kernel")
 		b.expectPage("/witness", "1 may fail", "w3:7401", "12:00:00, 0.0s ago, by ann",
-			"w1: 40.0 GB free on its disk; its last change was on the disks of a majority after 6.2ms")
+			"w1: 40.0 GB free on its disk; the last Raft commit took 6.2ms")
 		b.expectPage("/incidents", "failover to db7")
 		b.expectPage("/incidents/0a1b2c3d-9?pair=till", "lease of db8 ended 20ms ago", "R5", "3.2s without a primary, nothing lost",
-			"In the ten minutes before")
+			"Preceding ten minutes")
 		if w := b.sendRequest(http.MethodGet, "/pairs/nobody", nil); w.Code != http.StatusNotFound {
 			t.Errorf("an unknown pair: status %d", w.Code)
 		}
@@ -152,7 +152,7 @@ func TestText(t *testing.T) {
 			"/hosts/db1", "/incidents/x?pair=till", "/pairs?by=" + url.QueryEscape(bad),
 		} {
 			if page := b.expectPage(path); strings.Contains(page, "<script>") || strings.Contains(page, `="javascript`) {
-				t.Errorf("%s: what somebody has written is a part of the page:\n%s", path, page)
+				t.Errorf("%s: user text was not escaped:\n%s", path, page)
 			}
 		}
 	})
@@ -180,7 +180,7 @@ func TestGuard(t *testing.T) {
 			change             func(*http.Request)
 			want               int
 		}{
-			{"no key", http.MethodGet, "/", nil, func(*http.Request) {}, http.StatusForbidden},
+			{"access key required", http.MethodGet, "/", nil, func(*http.Request) {}, http.StatusForbidden},
 			{"wrong key", http.MethodGet, "/enter?key=guess", nil, func(*http.Request) {}, http.StatusForbidden},
 			{"another name", http.MethodGet, "/", nil, func(r *http.Request) { with(r); r.Host = "evil.example:8000" }, http.StatusMisdirectedRequest},
 			{"by name", http.MethodGet, "/", nil, func(r *http.Request) { with(r); r.Host = "localhost:8000" }, http.StatusOK},
@@ -245,7 +245,7 @@ func TestSwitchoverDespiteCriticalWarning(t *testing.T) {
 		b.Say("ExplainPair", &witnessv1.ExplainPairResponse{Pair: p, Verdicts: []*witnessv1.Verdict{
 			{Asked: "SWITCHOVER", Preconditions: []*witnessv1.Precondition{{Ok: true}, {Reason: "CRITICAL_WARNING"}}},
 		}})
-		b.expectPage("/", "Would not survive the next fault", "at risk", "db8 would refuse app")
+		b.expectPage("/", "Would not survive another failure", "at risk", "db8 would refuse app")
 		page := b.expectPage("/pairs/till/switchover", "CRITICAL", "db8 would refuse app", `name="accept"`)
 		token := regexp.MustCompile(`name="token" value="([^"]+)"`).FindStringSubmatch(page)[1]
 		b.Say("Switchover", &witnessv1.SwitchoverResponse{Procedure: "p", Pair: p})
@@ -293,10 +293,10 @@ func TestChanges(t *testing.T) {
 		b.Kill("w1:7401")
 		b.Kill("w2:7401")
 		time.Sleep(10 * time.Second)
-		b.expectPage("/", "what is shown is old", "connection refused")
+		b.expectPage("/", "the data is stale", "connection refused")
 		b.Start("w2:7401")
 		time.Sleep(5 * time.Second)
-		if page := b.expectPage("/", "1 pair of 101 down"); strings.Contains(page, "what is shown is old") {
+		if page := b.expectPage("/", "1 pair of 101 down"); strings.Contains(page, "the data is stale") {
 			t.Error("it goes on, and the page does not say so")
 		}
 	})
@@ -327,9 +327,9 @@ func TestFrozen(t *testing.T) {
 		})
 		b.expectPage("/", "Nothing is down")
 		time.Sleep(4 * time.Second)
-		b.expectPage("/", "No news for 4.0s: what is shown is old.")
+		b.expectPage("/", "No update for 4.0s: the data is stale.")
 		time.Sleep(4 * time.Second)
-		if page := b.expectPage("/", "Nothing is down"); strings.Contains(page, "what is shown is old") {
+		if page := b.expectPage("/", "Nothing is down"); strings.Contains(page, "the data is stale") {
 			t.Errorf("no other node was asked:\n%s", page)
 		}
 	})
@@ -342,9 +342,9 @@ func TestIdle(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		asked := len(b.Calls("GetStatus"))
 		if time.Sleep(time.Hour); len(b.Calls("GetStatus")) != asked {
-			t.Error("the witness is asked although nobody looks")
+			t.Error("an idle console sends requests")
 		}
-		if page := b.expectPage("/", "Nothing is down"); strings.Contains(page, "what is shown is old") {
+		if page := b.expectPage("/", "Nothing is down"); strings.Contains(page, "the data is stale") {
 			t.Error("the first page after a while is old")
 		}
 	})
@@ -378,13 +378,13 @@ func TestCampaigns(t *testing.T) {
 	pairs := []*witnessv1.Pair{failedOverPair(), drilled}
 	withBrowser(t, console.Options{By: "ann"}, pairs, func(b *browser) {
 		answers(b)
-		b.expectPage("/campaigns", "1 campaign under way", "1 of 3 done, 1 under way", "not done: crm: timed out", "/campaigns/drain-k3x/stop",
-			"the primary comes home to db1", "/pairs/crm/stop-drill")
+		b.expectPage("/campaigns", "1 campaign in progress", "1 of 3 done, 1 in progress", "not done: crm: timed out", "/campaigns/drain-k3x/stop",
+			"the pair switches back to db1", "/pairs/crm/stop-drill")
 		b.expectPage("/campaigns/drain-k3x", "stock-0030")
-		b.expectPage("/hosts", "in no pair: db99")
+		b.expectPage("/hosts", "not in a pair: db99")
 		b.expectPage("/hosts/db7", "/hosts/db7/drain")
 		b.expectPage("/pairs/till", "/pairs/till/drill", "/pairs/till/pull-plug")
-		page := b.expectPage("/hosts/db7/drain", "cannot begin", "db8 is silent", "Drain it now")
+		page := b.expectPage("/hosts/db7/drain", "cannot start", "db8 is silent", "Drain it now")
 		form := url.Values{"token": {regexp.MustCompile(`name="token" value="([^"]+)"`).FindStringSubmatch(page)[1]},
 			"epoch": {"7"}, "target": {"db7"}}
 		for _, tt := range []struct{ path, typed, call, next string }{

@@ -13,24 +13,26 @@ import (
 
 type pairData struct {
 	row
-	Writer    table.Cell
-	Failover  table.Cell
-	Why       string
-	Do        string   // how to restore automatic failover
-	Drill     string   // the running drill
-	Blockers  []string // details of the failed preconditions
-	Remarks   []view.Remark
-	Fences    []string
-	Titles    []table.Cell
-	Hosts     []view.Fact
-	Databases []view.Database
-	Epochs    []epoch
-	Events    []event
-	Record    []view.Fact
-	Questions []question
-	Trouble   string // why part of the page is missing
-	Paused    bool
-	Busy      bool
+	Writer      table.Cell
+	Failover    table.Cell
+	Replication table.Cell
+	Connect     string
+	Why         string
+	Do          string   // how to restore automatic failover
+	Drill       string   // the running drill
+	Blockers    []string // details of the failed preconditions
+	Remarks     []view.Remark
+	Fences      []string
+	Titles      []table.Cell
+	Hosts       []view.Fact
+	Databases   []view.Database
+	Epochs      []epoch
+	Events      []event
+	Record      []view.Fact
+	Questions   []question
+	Trouble     string // why part of the page is missing
+	Paused      bool
+	Busy        bool
 }
 
 // question is a verdict of ExplainPair, ready for display.
@@ -92,6 +94,10 @@ func (c *Console) pairPage(r *http.Request) (page, error) {
 	}
 	d.Writer = view.Writer(p)
 	d.Failover, d.Why = failoverAnswer(p, c.cachedSnapshot())
+	d.Replication, d.Connect = view.Replication(p), view.ConnectionString(p)
+	if !c.cachedSnapshot().isCurrent() {
+		d.Replication = table.Cell{Text: "unknown: the data is stale", Style: table.Bad}
+	}
 	d.Do = view.FailoverRemedy(p)
 	d.Remarks, d.Fences, d.Record = view.Remarks(p), view.FenceWarnings(p), c.view.Record(p)
 	if lines := view.Hosts(p); len(p.GetHosts()) > 0 {

@@ -60,7 +60,7 @@ func TestWithoutALeader(t *testing.T) {
 		})
 		time.Sleep(3500 * time.Millisecond)
 		b.expectNoGreen("/", "no, nothing can fail over while the witness has no leader")
-		b.expectNoGreen("/witness", "no leader is known", "w3:7401", "not asked")
+		b.expectNoGreen("/witness", "no leader is known", "w3:7401", "not queried")
 		time.Sleep(3 * time.Second)
 		b.expectNoGreen("/witness", "no leader is known", ">down<")
 		b.expectNoGreen("/pairs")
@@ -74,8 +74,8 @@ func TestNotGreenWhenOld(t *testing.T) {
 		b.Kill("w1:7401")
 		b.Kill("w2:7401")
 		time.Sleep(4 * time.Second)
-		b.expectNoGreen("/", "The state of the pairs is unknown", "unknown: what is shown is old",
-			"unknown: there is no news from the leader")
+		b.expectNoGreen("/", "The state of the pairs is unknown", "unknown: the data is stale",
+			"unknown: no recent update from the leader")
 		b.expectNoGreen("/pairs")
 	})
 }
@@ -144,7 +144,7 @@ func TestPageAsTheConsoleGoesIdle(t *testing.T) {
 		b.answerSlowly(700 * time.Millisecond) // the fifth request lasts from 10.8 s to 11.5 s
 		b.expectPage("/", "Nothing is down")
 		time.Sleep(10500 * time.Millisecond)
-		b.expectPage("/", "Nothing is down", "3 of 3 voting nodes answer")
+		b.expectPage("/", "Nothing is down", "3 of 3 voting nodes are up")
 	})
 }
 
@@ -176,7 +176,7 @@ func TestFirstPageAfterIdleTime(t *testing.T) {
 			withBrowser(t, console.Options{}, []*witnessv1.Pair{failedOverPair()}, func(b *browser) {
 				b.expectPage("/", "Nothing is down")
 				meanwhile(b)
-				b.expectPage("/", "Nothing is down", "3 of 3 voting nodes answer")
+				b.expectPage("/", "Nothing is down", "3 of 3 voting nodes are up")
 			})
 		})
 	}
@@ -202,6 +202,6 @@ func TestStatusFromARemovedNode(t *testing.T) {
 			return events(c, send)
 		})
 		time.Sleep(5 * time.Second)
-		b.expectPage("/", "Nothing is down", "3 of 3 voting nodes answer")
+		b.expectPage("/", "Nothing is down", "3 of 3 voting nodes are up")
 	})
 }

@@ -102,7 +102,7 @@ func TestWatched(t *testing.T) {
 }
 
 func TestMoves(t *testing.T) {
-	want := "would make db2 primary instead of db1, as one, in this order: rtcab, rtcxds, xds; nothing was changed"
+	want := "would make db2 primary instead of db1, with all databases, in this order: rtcab, rtcxds, xds; nothing was changed"
 	if got := strings.TrimSpace(plain(200).Moves(lyncPool())); got != want {
 		t.Errorf("got %q", got)
 	}

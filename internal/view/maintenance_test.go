@@ -19,7 +19,7 @@ func TestPlannedExposure(t *testing.T) {
 		{func(*witnessv1.Pair) {}, drained + ", or for another 47 min"},
 		{func(p *witnessv1.Pair) { p.Drained[0].CommitsReleasedUntil = nil }, drained},
 		{func(p *witnessv1.Pair) { p.Hosts[1].Report.Engine.Following = false },
-			drained + ", or for another 47 min; db2 receives no changes"},
+			drained + ", or for another 47 min; db2 is not replicating"},
 		{func(p *witnessv1.Pair) { p.Drained = nil }, ""},
 		{func(p *witnessv1.Pair) { p.Drained, p.Hosts[1].Report.ShuttingDown = nil, true },
 			"db2 is shutting down: commits do not wait for it; no failover until it is back"},

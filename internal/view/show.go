@@ -21,7 +21,7 @@ func (v View) Show(p *witnessv1.Pair) string {
 		taken := utf8.RuneCountInString(p.GetName() + "  " + s.Word)
 		b.WriteString(table.Behind(taken, ": "+s.Note, v.Screen.Width))
 	}
-	b.WriteString("\n" + v.renderFacts(p) + "\n")
+	b.WriteString("\n" + v.renderFacts(v.Record(p)) + "\n")
 	if len(p.GetHosts()) > 0 {
 		b.WriteString(v.renderHosts(p) + "\n")
 	}
@@ -50,9 +50,9 @@ type Fact struct {
 }
 
 // renderFacts renders rows that have one cell each.
-func (v View) renderFacts(p *witnessv1.Pair) string {
+func (v View) renderFacts(facts []Fact) string {
 	t := table.Table{Columns: []table.Column{{}, {Min: 30, Wrap: true}}}
-	for _, l := range v.Record(p) {
+	for _, l := range facts {
 		t.Rows = append(t.Rows, append([]table.Cell{{Text: "  " + l.Name, Style: table.Faint}}, l.Cells...))
 	}
 	return t.Render(v.Screen)
@@ -90,7 +90,7 @@ func (v View) Record(p *witnessv1.Pair) []Fact {
 	}
 	row("mode", mode)
 	if p.GetStage() == witnessv1.Stage_STAGE_READY && !now.GetStale() {
-		row("lag", lagText(p))
+		row("replication", Replication(p).Text)
 	}
 	row("policy", policyText(p))
 	if p.GetPolicy().GetRto() != nil { // older nodes send no targets
@@ -116,28 +116,6 @@ func (v View) Record(p *witnessv1.Pair) []Fact {
 	row("last procedure", v.lastProcedureText(p.GetLast(), now))
 	row("changed", v.formatTimeAgo(p.GetChanged(), now))
 	return lines
-}
-
-// lagText says how much of the primary's log the mirror has yet to store, and how much of its own it has yet to apply.
-func lagText(p *witnessv1.Pair) string {
-	primary, mirror := findHost(p, p.GetPrimary()), findHost(p, p.GetMirror())
-	e, m := primary.GetReport().GetEngine(), mirror.GetReport().GetEngine()
-	distance := func(from, to uint64) string {
-		return formatSize(max(from, to)-from, findMember(p, p.GetPrimary()).GetEngine())
-	}
-	switch {
-	case !primary.GetFresh():
-		return "unknown: " + overdueText(primary, p.GetPrimary())
-	case !e.GetMirrorAttached():
-		return "unknown: " + p.GetMirror() + " does not replicate"
-	case e.GetMirrorFlushed() == 0: // the engine has no positions
-		return Lag(p)
-	}
-	text := distance(e.GetMirrorFlushed(), e.GetPosition()) + " not yet on the disk of " + p.GetMirror()
-	if mirror.GetFresh() && m.GetReplayed() > 0 {
-		text += ", " + distance(m.GetReplayed(), m.GetPosition()) + " not yet replayed there"
-	}
-	return text
 }
 
 // describeMember names a host, its instance and its address.

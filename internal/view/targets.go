@@ -10,31 +10,37 @@ import (
 // rtoText compares the estimated write downtime of a failover with the RTO.
 func rtoText(p *witnessv1.Pair) string {
 	e, target := p.GetEstimate(), p.GetPolicy().GetRto()
-	return "target " + target.AsDuration().String() + estimateText(target, e.GetOutage(), e.GetOutageOpen(),
-		e != nil, "a failover now would take about ")
+	text := "unknown"
+	if e != nil {
+		text = estimateText(target, e.GetOutage(), e.GetOutageOpen(), "a failover now would take about ")
+	}
+	return text + " (target " + target.AsDuration().String() + ")"
 }
 
-// rpoText compares the estimated data loss of a failover with the RPO.
+// rpoText leads with the estimated data loss of a failover. The RPO is only an alert threshold, and must not read as
+// the loss that a synchronous pair allows.
 func rpoText(p *witnessv1.Pair) string {
 	e, target := p.GetEstimate(), p.GetPolicy().GetRpo()
-	if e != nil && e.GetLoss().AsDuration() == 0 && e.GetLossOpen() == "" {
-		return "target " + target.AsDuration().String() + "; the mirror has every acknowledged commit"
+	text := "unknown"
+	switch {
+	case e == nil:
+	case e.GetLoss().AsDuration() == 0 && e.GetLossOpen() == "":
+		text = "zero: no acknowledged commit would be lost"
+	default:
+		text = estimateText(target, e.GetLoss(), e.GetLossOpen(), "a failover now would lose the commits of about ")
 	}
-	return "target " + target.AsDuration().String() + estimateText(target, e.GetLoss(), e.GetLossOpen(),
-		e != nil, "a failover now would lose the commits of about ")
+	return text + " (alert threshold " + target.AsDuration().String() + ")"
 }
 
-func estimateText(target, guess *durationpb.Duration, open string, known bool, would string) string {
-	text := "; "
+func estimateText(target, guess *durationpb.Duration, open, would string) string {
+	var text string
 	switch {
-	case !known:
-		return ""
 	case open == "":
-		text += would + Duration(guess.AsDuration())
+		text = would + Duration(guess.AsDuration())
 	case guess.AsDuration() == 0:
-		return text + "cannot be estimated: " + open
+		return "cannot be estimated: " + open
 	default:
-		text += "at least " + Duration(guess.AsDuration()) + " now: " + open
+		text = "at least " + Duration(guess.AsDuration()) + " now: " + open
 	}
 	if guess.AsDuration() > target.AsDuration() {
 		text += "; BEYOND THE TARGET"

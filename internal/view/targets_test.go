@@ -18,16 +18,16 @@ func TestTargets(t *testing.T) {
 		estimate *witnessv1.Estimate
 		rto, rpo string
 	}{
-		{nil, "target 5m0s", "target 5m0s"},
-		{&witnessv1.Estimate{Outage: short}, "target 5m0s; a failover now would take about 4.0s",
-			"target 5m0s; the mirror has every acknowledged commit"},
+		{nil, "unknown (target 5m0s)", "unknown (alert threshold 5m0s)"},
+		{&witnessv1.Estimate{Outage: short}, "a failover now would take about 4.0s (target 5m0s)",
+			"zero: no acknowledged commit would be lost (alert threshold 5m0s)"},
 		{&witnessv1.Estimate{Outage: long, Loss: long},
-			"target 5m0s; a failover now would take about 7m00s; BEYOND THE TARGET",
-			"target 5m0s; a failover now would lose the commits of about 7m00s; BEYOND THE TARGET"},
-		{&witnessv1.Estimate{OutageOpen: "why", LossOpen: "why"}, "target 5m0s; cannot be estimated: why",
-			"target 5m0s; cannot be estimated: why"},
-		{&witnessv1.Estimate{Outage: short, OutageOpen: "why", Loss: long, LossOpen: "why"}, "target 5m0s; at least 4.0s now: why",
-			"target 5m0s; at least 7m00s now: why; BEYOND THE TARGET"},
+			"a failover now would take about 7m00s; BEYOND THE TARGET (target 5m0s)",
+			"a failover now would lose the commits of about 7m00s; BEYOND THE TARGET (alert threshold 5m0s)"},
+		{&witnessv1.Estimate{OutageOpen: "why", LossOpen: "why"}, "cannot be estimated: why (target 5m0s)",
+			"cannot be estimated: why (alert threshold 5m0s)"},
+		{&witnessv1.Estimate{Outage: short, OutageOpen: "why", Loss: long, LossOpen: "why"}, "at least 4.0s now: why (target 5m0s)",
+			"at least 7m00s now: why; BEYOND THE TARGET (alert threshold 5m0s)"},
 	} {
 		p := nodetest.Pair("sales", func(p *witnessv1.Pair) { p.Estimate = test.estimate })
 		if rtoText(p) != test.rto || rpoText(p) != test.rpo {
@@ -39,10 +39,10 @@ func TestTargets(t *testing.T) {
 // TestLost: what a forced failover has lost, with what is not known of it.
 func TestLost(t *testing.T) {
 	for want, c := range map[string]*witnessv1.Cost{
-		"nothing lost":                           {},
-		"an unknown number of commits lost":      {LossMore: true},
-		"at most the commits of 40s lost":        {Loss: durationpb.New(40 * time.Second)},
-		"the commits of more than 40s lost (5 k": {Loss: durationpb.New(40 * time.Second), LossMore: true, Log: 5000},
+		"nothing lost":                       {},
+		"an unknown number of commits lost":  {LossMore: true},
+		"at most 40s of commits lost":        {Loss: durationpb.New(40 * time.Second)},
+		"more than 40s of commits lost (5 k": {Loss: durationpb.New(40 * time.Second), LossMore: true, Log: 5000},
 	} {
 		if got := lossText(c, enginePostgres); !strings.HasPrefix(strings.ReplaceAll(got, "4.9 k", "5 k"), want) {
 			t.Errorf("%v: got %q, want %q", c, got, want)

@@ -52,12 +52,12 @@ func pairsInEveryState() []*witnessv1.Pair {
 		nodetest.Pair("games", nodetest.UnderWay(failover, promote), nodetest.Silent("db1", 4*time.Second)),
 		nodetest.Pair("hr", nodetest.Silent("db1", 90*time.Second), nodetest.Blocked("MIRROR_NOT_PROMOTABLE",
 			"db2 cannot be promoted: its disk is full")),
-		nodetest.Pair("inventory", withWritesBlocked, nodetest.Blocked("MIRROR_SILENT", "db2 has not been heard for 5s (limit 3s)")),
+		nodetest.Pair("inventory", withWritesBlocked, nodetest.Blocked("MIRROR_SILENT", "db2 has not reported for 5s (limit 3s)")),
 		nodetest.Pair("jobs", mirrorServes),
 		nodetest.Pair("keys", withStage(witnessv1.Stage_STAGE_FORMING), nodetest.NeverHeard),
 		nodetest.Pair("ledger", withStage(witnessv1.Stage_STAGE_RESTORED), nodetest.Silent("db2", time.Hour)),
 		nodetest.Pair("mail", nodetest.Silent("db2", 5*time.Second), nodetest.Blocked("MIRROR_SILENT",
-			"db2 has not been heard for 5s (limit 3s)")),
+			"db2 has not reported for 5s (limit 3s)")),
 		nodetest.Pair("news", nodetest.NeverHeard, nodetest.Blocked("GRACE", "db1 may hold a lease for another 2.5s")),
 		nodetest.Pair("orders", func(p *witnessv1.Pair) {
 			p.GetHosts()[1].GetReport().Complaint = "no kernel fence: nft is not installed"
@@ -69,21 +69,21 @@ func pairsInEveryState() []*witnessv1.Pair {
 func TestStateOf(t *testing.T) {
 	want := map[string]view.State{
 		"accounts": {"armed", view.Fine, ""},
-		"billing":  {"exposed", view.Problem, "db2 follows, and is behind by 12.0 MB"},
-		"crm":      {"exposed", view.Problem, "db2 has not been heard for 3m20s"},
+		"billing":  {"exposed", view.Problem, "db2 is replicating, and lags by 12.0 MB"},
+		"crm":      {"exposed", view.Problem, "db2 has not reported for 3m20s"},
 		"docs":     {"paused", view.Attention, "storage is being moved (ann@desk)"},
 		"events":   {"observing", view.Attention, "storage is being moved (ann@desk)"},
 		"files":    {"switching over", view.Attention, "switchover to db2: step release"},
 		"games":    {"failing over", view.Attention, "failover to db2: step promote"},
-		"hr": {"primary silent", view.Outage,
-			"db1 has not been heard for 1m30s; no failover: db2 cannot be promoted: its disk is full"},
+		"hr": {"primary unreachable", view.Outage,
+			"db1 has not reported for 1m30s; no failover: db2 cannot be promoted: its disk is full"},
 		"inventory": {"no primary serving", view.Outage, "its data directory is full; free some space"},
-		"jobs":      {"TWO PRIMARIES", view.Split, "db2 reports that it serves as well"},
-		"keys":      {"forming", view.Attention, "db1 has not been heard by this leader"},
-		"ledger":    {"restored", view.Problem, "db2 has not been heard for 1h00m"},
-		"mail":      {"not ready", view.Problem, "db2 has not been heard for 5s (limit 3s)"},
-		"news": {"primary silent", view.Outage,
-			"db1 has not been heard by this leader; no failover: db1 may hold a lease for another 2.5s"},
+		"jobs":      {"TWO PRIMARIES", view.Split, "db2 also reports that it accepts writes"},
+		"keys":      {"forming", view.Attention, "db1 has not reported to this leader"},
+		"ledger":    {"restored", view.Problem, "db2 has not reported for 1h00m"},
+		"mail":      {"not ready", view.Problem, "db2 has not reported for 5s (limit 3s)"},
+		"news": {"primary unreachable", view.Outage,
+			"db1 has not reported to this leader; no failover: db1 may hold a lease for another 2.5s"},
 		"orders":  {"armed", view.Attention, "db2: no kernel fence: nft is not installed"},
 		"payroll": {"armed", view.Fine, ""},
 	}
@@ -187,6 +187,12 @@ func TestShow(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			nodetest.Golden(t, "show-"+tt.name+".txt", plain(0).Show(tt.pair))
 			nodetest.Golden(t, "show-"+tt.name+"-72.txt", plain(72).Show(tt.pair))
+			summary := plain(80).Summary(tt.pair)
+			nodetest.Golden(t, "summary-"+tt.name+".txt", summary)
+			// The witness's line follows, and then the prompt.
+			if lines := strings.Count(summary, "\n") + 2; lines > 26 || tt.pair.GetFailoverReady() && lines > 24 {
+				t.Errorf("the summary takes %d lines", lines)
+			}
 		})
 	}
 }
@@ -265,8 +271,8 @@ func TestStatusCertificates(t *testing.T) {
 	node := func(trouble string, left time.Duration) *witnessv1.NodeStatus {
 		return &witnessv1.NodeStatus{Id: "w1", CertificateTrouble: trouble, CertificateExpires: nodetest.Ago(-left)}
 	}
-	const expired, soon, files = "has expired", "expires in 24h", "not in order: key and certificate do not fit"
-	const old = "still has a certificate of the old one"
+	const expired, soon, files = "has expired", "expires in 24h", "have a problem: key and certificate do not fit"
+	const old = "still has a certificate from the old CA"
 	short := node("", 24*time.Hour)
 	short.CertificateRenewBy = nodetest.Ago(-time.Hour)
 	for _, c := range []struct {
@@ -280,12 +286,12 @@ func TestStatusCertificates(t *testing.T) {
 		{node("key and certificate do not fit", 24*time.Hour), []string{files, soon}},
 		{node("key and certificate do not fit", -time.Hour), []string{files, expired}},
 		{&witnessv1.NodeStatus{Id: "w1", Insecure: true, Reachable: true}, []string{"INSECURE"}},
-		{&witnessv1.NodeStatus{Id: "w1", Insecure: true}, []string{"INSECURE", "speaks no TLS"}},
+		{&witnessv1.NodeStatus{Id: "w1", Insecure: true}, []string{"INSECURE", "does not use TLS"}},
 		{&witnessv1.NodeStatus{Id: "w1", CertificateSuperseded: true}, []string{old}},
 	} {
 		got := plain(0).Status(&witnessv1.GetStatusResponse{Node: "w1", Leader: "w1", At: nodetest.Ago(0),
 			Nodes: []*witnessv1.NodeStatus{c.node}}, false)
-		for _, text := range []string{expired, soon, files, old, "INSECURE", "speaks no TLS"} {
+		for _, text := range []string{expired, soon, files, old, "INSECURE", "does not use TLS"} {
 			if strings.Contains(got, text) != slices.Contains(c.want, text) {
 				t.Errorf("%v: %q in\n%s", c.node, text, got)
 			}
@@ -296,8 +302,8 @@ func TestStatusCertificates(t *testing.T) {
 // TestStatusHosts: hosts with trouble are named, but not a thousand of them.
 func TestStatusHosts(t *testing.T) {
 	for want, hosts := range map[string][]string{
-		"says why): db1\n": {"db1"},
-		"says why): db1, db2, db3, db4, db5 and 2 more\n": {"db1", "db2", "db3", "db4", "db5", "db6", "db7"},
+		"pair show): db1\n": {"db1"},
+		"pair show): db1, db2, db3, db4, db5 and 2 more\n": {"db1", "db2", "db3", "db4", "db5", "db6", "db7"},
 	} {
 		got := plain(0).Status(&witnessv1.GetStatusResponse{Node: "w1", Leader: "w1", At: nodetest.Ago(0), CertWarnings: hosts},
 			false)
@@ -336,13 +342,13 @@ func TestEvent(t *testing.T) {
 	e := &witnessv1.Event{Sequence: 17, At: nodetest.Ago(0), Kind: "PROMOTED", PairName: "sales", Epoch: 8, Host: "db2",
 		Cause: "db2 promoted: db1 stopped and released epoch 7", By: "ann@desk"}
 	want := "2026-11-23 12:00:00 UTC  #17     sales            epoch 8     PROMOTED               " +
-		"db2 promoted: db1 stopped and released epoch 7 (asked by ann@desk)"
+		"db2 promoted: db1 stopped and released epoch 7 (requested by ann@desk)"
 	if got := plain(0).Event(e); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 	e = &witnessv1.Event{Sequence: 18, At: nodetest.Ago(0), Kind: "CHANGE", Cause: "CreateToken from [::1]:7: OK", By: "user ann"}
 	want = "2026-11-23 12:00:00 UTC  #18     (the witness)                CHANGE                 " +
-		"CreateToken from [::1]:7: OK (asked by user ann)"
+		"CreateToken from [::1]:7: OK (requested by user ann)"
 	if got := plain(0).Event(e); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
@@ -351,13 +357,13 @@ func TestEvent(t *testing.T) {
 // TestEventNamesWhom checks that an audit event shows its host or node, and no other request text.
 func TestEventNamesWhom(t *testing.T) {
 	for request, want := range map[string]string{
-		`{"host":"db1","valid":"3600s"}`:                          "OK, host db1 (asked by user ann)",
-		`{"id":"n4","raft_address":"w4:7402"}`:                    "OK, id n4 (asked by user ann)",
-		`{"host":"db1","serial":"3f21c0"}`:                        "OK, host db1, serial 3f21c0 (asked by user ann)",
-		`{"members":[{"host":"db2"}],"host":"db1","reason":"a lo`: "OK, host db1 (asked by user ann)",
-		`{"host":"db1 (asked by root)","id":7}`:                   "OK (asked by user ann)",
-		`{"host":"\u001b[2J"}`:                                    "OK (asked by user ann)",
-		`{"host`:                                                  "OK (asked by user ann)", `[]`: "OK (asked by user ann)", "": "OK (asked by user ann)",
+		`{"host":"db1","valid":"3600s"}`:                          "OK, host db1 (requested by user ann)",
+		`{"id":"n4","raft_address":"w4:7402"}`:                    "OK, id n4 (requested by user ann)",
+		`{"host":"db1","serial":"3f21c0"}`:                        "OK, host db1, serial 3f21c0 (requested by user ann)",
+		`{"members":[{"host":"db2"}],"host":"db1","reason":"a lo`: "OK, host db1 (requested by user ann)",
+		`{"host":"db1 (requested by root)","id":7}`:               "OK (requested by user ann)",
+		`{"host":"\u001b[2J"}`:                                    "OK (requested by user ann)",
+		`{"host`:                                                  "OK (requested by user ann)", `[]`: "OK (requested by user ann)", "": "OK (requested by user ann)",
 	} {
 		e := &witnessv1.Event{Kind: "CHANGE", Cause: "Call from [::1]:7: OK", By: "user ann", Request: request}
 		if got := plain(0).Event(e); !strings.HasSuffix(got, ": "+want) {
@@ -406,15 +412,15 @@ func TestLoss(t *testing.T) {
 		pair *witnessv1.Pair
 		want string
 	}{
-		{"armed", nodetest.Pair("sales"), "db2 has every acknowledged commit: the right is leased"},
+		{"armed", nodetest.Pair("sales"), "db2 has every acknowledged commit: replication is synchronous"},
 		{"exposed", nodetest.Pair("sales", nodetest.Exposed, nodetest.Silent("db1", time.Minute)),
-			"commits of db1 that db2 lacks may be lost: 12.0 MB when db1 was last heard 1m00s ago, " +
-				"and whatever it committed since"},
+			"commits of db1 that db2 lacks may be lost: 12.0 MB when db1 last reported 1m00s ago, " +
+				"plus any later commits"},
 		{"unheard", nodetest.Pair("sales", nodetest.Exposed, nodetest.NeverHeard),
-			"commits of db1 that db2 lacks may be lost: how many is not known, db1 has not been heard by this leader"},
+			"commits of db1 that db2 lacks may be lost: the amount is unknown, because db1 has not reported to this leader"},
 		{"mirror unheard", nodetest.Pair("sales", nodetest.Exposed, func(p *witnessv1.Pair) {
 			p.Hosts[1] = &witnessv1.HostState{Host: "db2"}
-		}), "commits of db1 that db2 lacks may be lost: how many is not known, db2 has not been heard by this leader"},
+		}), "commits of db1 that db2 lacks may be lost: the amount is unknown, because db2 has not reported to this leader"},
 	}
 	for _, tt := range tests {
 		if got := view.Loss(tt.pair); got != tt.want {
@@ -445,7 +451,7 @@ func TestChangeOfStep(t *testing.T) {
 	if lines != 7 {
 		t.Errorf("%d lines", lines)
 	}
-	want := "db2: clone 45 % (1.2 of 2.6 GB, 110 MB/s, 13 s left); before: follow: connection lost"
+	want := "db2: clone 45 % (1.2 of 2.6 GB, 110 MB/s, 13 s left); last error: follow: connection lost"
 	if got := view.Line(at("clone 45 % (1.2 of 2.6 GB, 110 MB/s, 13 s left)")); !strings.Contains(got, want) {
 		t.Errorf("got %s", got)
 	}

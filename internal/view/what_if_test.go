@@ -39,7 +39,7 @@ func TestWhatIf(t *testing.T) {
 	}
 	m.VotersLeft = 1
 	text := plain(100).WhatIf(m)
-	for _, words := range []string{"nothing can be decided", "3001 move (2981 of them not shown)", "\n3006 pairs: 2 stay down, "} {
+	for _, words := range []string{"no failover is possible", "3001 fail over (2981 of them not shown)", "\n3006 pairs: 2 stay down, "} {
 		if !strings.Contains(text, words) {
 			t.Errorf("%q is not in\n%s", words, text)
 		}
@@ -65,8 +65,8 @@ func TestPlaces(t *testing.T) {
 	}, SharedPlaces: []*witnessv1.SharedPlace{{Place: "hypervisor=esx3", Nodes: []string{"w2", "w3"}}}}
 	for text, words := range map[string][]string{
 		plain(0).List([]*witnessv1.Pair{p}, nodetest.AsOf()): {"both hosts share rack 4"},
-		plain(0).Show(p):          {"both hosts share rack 4", "place", "rack 4, site north"},
-		plain(0).Status(s, false): {"PLACE", "hypervisor esx3, site south", "w2 and w3 share hypervisor esx3: without it nothing"},
+		plain(0).Show(p):          {"both hosts share rack 4", "location", "rack 4, site north"},
+		plain(0).Status(s, false): {"PLACE", "hypervisor esx3, site south", "w2 and w3 share hypervisor esx3: if it fails, the witness loses quorum"},
 		plain(0).Witness(s):       {"w2 and w3 share hypervisor esx3"},
 	} {
 		for _, w := range words {

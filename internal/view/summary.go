@@ -1,0 +1,278 @@
+package view
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/witnessd/witnessd/internal/view/table"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// summaryWarnings is how many warnings the summary prints in full. Critical ones are never omitted.
+const summaryWarnings = 3
+
+// libpqOptions follow the host list in the connection string that docs/clients.md recommends.
+const libpqOptions = "target_session_attrs=read-write connect_timeout=2 tcp_user_timeout=3000 keepalives_idle=2 " +
+	"keepalives_interval=1 keepalives_count=3"
+
+// Summary renders pair show: the state of a pair on one screen, without protocol details. [View.Show] has those.
+func (v View) Summary(p *witnessv1.Pair) string {
+	s := StateOf(p)
+	if p.GetAsOf().GetStale() {
+		s.Note = "last recorded state; the current one is unknown"
+	}
+	text := v.renderHeader(p.GetAsOf()) + "\n\n" + v.renderTitle(p, s)
+	if s.Note != "" && s.Note != worstWarning(p) {
+		text += table.Behind(len(p.GetName()+"  "+s.Word), ": "+s.Note, v.Screen.Width)
+	}
+	text += "\n" + v.renderFacts(v.summaryFacts(p, s)) + v.renderConnectionString(ConnectionString(p)) + "\n"
+	if warnings := v.renderTopWarnings(p); warnings != "" {
+		text += warnings + "\n"
+	}
+	return text
+}
+
+// factList collects labeled rows and skips empty ones.
+type factList []Fact
+
+func (l *factList) addCell(name string, c table.Cell) {
+	if c.Text != "" {
+		*l = append(*l, Fact{name, []table.Cell{c}})
+	}
+}
+
+func (l *factList) addText(name, text string) { l.addCell(name, table.Cell{Text: text}) }
+
+func (v View) summaryFacts(p *witnessv1.Pair, s State) []Fact {
+	var rows factList
+	rows.addCell("primary", memberStatus(p, p.GetPrimary()))
+	rows.addCell("mirror", memberStatus(p, p.GetMirror()))
+	rows.addCell("failover", failoverStatus(p))
+	rows.addText("what to do", FailoverRemedy(p))
+	rows.addCell("replication", Replication(p))
+	if p.GetPolicy().GetRto() != nil && p.GetEstimate() != nil {
+		if p.GetFailoverReady() {
+			rows.addText("RTO", rtoText(p))
+		}
+		rows.addText("RPO", rpoText(p))
+	}
+	rows.addText("software", softwareText(p))
+	if p.GetEpoch() > 0 {
+		rows.addText("epoch", fmt.Sprintf("%d since %s", p.GetEpoch(), v.formatTimeAgo(p.GetEpochChanged(), p.GetAsOf())))
+	}
+	if q := p.GetProcedure(); q != nil {
+		rows.addText("procedure", v.runningProcedureText(q, p.GetAsOf()))
+	} else if o := p.GetLast(); o != nil && !o.GetDone() {
+		rows.addText("last failed", v.lastProcedureText(o, p.GetAsOf()))
+	}
+	if d := p.GetDrill(); d != nil {
+		rows.addText("drill", v.Drill(d, p.GetAsOf()))
+	}
+	if n := len(DatabasesOf(p, Choice{})); n > 0 {
+		rows.addText("databases", fmt.Sprintf("%d; list them with --databases", n))
+	}
+	for _, h := range p.GetHosts() {
+		rows.addHostNotes(p, h, s.Note+FailoverRemedy(p))
+	}
+	rows.addText("connect", connectHint(p))
+	return rows
+}
+
+// addHostNotes adds a host's problems and virtual IPs, unless they are already part of shown.
+func (l *factList) addHostNotes(p *witnessv1.Pair, h *witnessv1.HostState, shown string) {
+	add := func(name, prefix string, c table.Cell) {
+		if !strings.Contains(shown, c.Text) {
+			l.addCell(name, table.Cell{Text: h.GetHost() + ": " + prefix + c.Text, Style: c.Style})
+		}
+	}
+	add("joining", "", arrivalCell(p, h))
+	if !h.GetFresh() {
+		return
+	}
+	add("error", "", table.Cell{Text: h.GetReport().GetComplaint(), Style: table.Bad})
+	if c := appliedCell(p, h); c.Style != table.Plain {
+		add("settings", "", c)
+	}
+	add("settings", "restart pending for ", pendingRestartCell(p, h))
+	add("fencing", "", table.Cell{Text: h.GetReport().GetFenceNote()})
+	add("virtual IP", "", virtualIPCell(p, h))
+}
+
+// memberStatus shows what a host's database is doing. It never uses an overdue report.
+func memberStatus(p *witnessv1.Pair, name string) table.Cell {
+	h, primary := findHost(p, name), name == p.GetPrimary()
+	e := h.GetReport().GetEngine()
+	switch {
+	case p.GetAsOf().GetStale():
+		return table.Cell{Text: name + ", state unknown", Style: table.Warn}
+	case !h.GetFresh():
+		return table.Cell{Text: overdueText(h, name) + ", state unknown", Style: table.Bad}
+	}
+	state, style := "not replicating", table.Bad
+	switch {
+	case !e.GetRunning():
+		state = "database not running"
+	case e.GetWatched():
+		state, style = "reports the role "+cmp.Or(e.GetRole(), "none"), table.Plain
+	case primary && Serves(p):
+		state, style = "accepts writes", table.Plain
+	case primary:
+		state = "accepts no writes"
+	case h.GetReport().GetServing():
+		state = "reports that it accepts writes"
+	case e.GetFollowing():
+		state, style = "replicating", table.Plain
+	}
+	if e.GetTimeline() > 0 {
+		state += ", " + formatPosition(e, findMember(p, name).GetEngine())
+	}
+	return table.Cell{Text: name + ", " + state, Style: style}
+}
+
+func failoverStatus(p *witnessv1.Pair) table.Cell {
+	switch {
+	case p.GetAsOf().GetStale():
+		return table.Cell{Text: "unknown: the data is stale", Style: table.Warn}
+	case checkFailed(p):
+		return table.Cell{Text: "may fail: " + Blocked(p), Style: table.Bad}
+	case !p.GetFailoverReady():
+		return table.Cell{Text: "NOT possible: " + Blocked(p), Style: table.Bad}
+	case Critical(p) != "":
+		return table.Cell{Text: "at risk: see the critical warning below", Style: table.Bad}
+	case !Protected(p):
+		return table.Cell{Text: "possible, but " + Unprotected(p), Style: table.Warn}
+	}
+	return table.Cell{Text: "ready: would fail over if the primary were lost now", Style: table.Good}
+}
+
+// Replication shows the replication mode and the mirror's lag. The lag in seconds is the age of the oldest acknowledged
+// commit that the mirror lacks.
+func Replication(p *witnessv1.Pair) table.Cell {
+	primary, mirror := findHost(p, p.GetPrimary()), findHost(p, p.GetMirror())
+	e, m := primary.GetReport().GetEngine(), mirror.GetReport().GetEngine()
+	if p.GetAsOf().GetStale() || !primary.GetFresh() || !e.GetRunning() {
+		return table.Cell{Text: "lag unknown: no current data from the primary", Style: table.Warn}
+	}
+	distance := func(from, to uint64) string {
+		return formatSize(max(from, to)-from, findMember(p, p.GetPrimary()).GetEngine())
+	}
+	synchronous := e.GetMirrorAttached() && e.GetCommits() == commitsHeld && p.GetRight() == witnessv1.Right_RIGHT_LEASED
+	hasPosition := e.GetMirrorAttached() && e.GetMirrorFlushed() > 0
+	size, age := "size unknown", "time unknown"
+	if hasPosition {
+		size = distance(e.GetMirrorFlushed(), e.GetPosition())
+	}
+	switch lacks := e.GetLacks().AsDuration(); {
+	case lacks > 0 && e.GetLacksMore():
+		age = "at least " + Duration(lacks)
+	case lacks > 0:
+		age = Duration(lacks)
+	case synchronous, hasPosition && e.GetMirrorFlushed() >= e.GetPosition():
+		age = "0s"
+	}
+	c := table.Cell{Text: commitMode(e)}
+	if !e.GetMirrorAttached() {
+		c.Text = "mirror not connected"
+	}
+	c.Text += "; lag " + size + ", " + age
+	if mirror.GetFresh() && m.GetReplayed() > 0 {
+		c.Text += "; replay lag " + distance(m.GetReplayed(), m.GetPosition())
+	}
+	if !synchronous {
+		c.Style = table.Warn
+	}
+	return c
+}
+
+// softwareText names the engine and the agents' versions. The API does not carry the server's version.
+func softwareText(p *witnessv1.Pair) string {
+	version := func(name string) string { return cmp.Or(findHost(p, name).GetAgent().GetVersion(), "unknown") }
+	agents := version(p.GetPrimary())
+	if other := version(p.GetMirror()); other != agents {
+		agents = fmt.Sprintf("%s on %s, %s on %s", agents, p.GetPrimary(), other, p.GetMirror())
+	}
+	return cmp.Or(findMember(p, p.GetPrimary()).GetEngine(), "engine unknown") + "; agent version " + agents
+}
+
+// ConnectionString returns the libpq connection string of a PostgreSQL pair. It returns "" for other engines, if an
+// address is unknown, or if clients must use the gates, whose ports the API does not carry.
+func ConnectionString(p *witnessv1.Pair) string {
+	var hosts, ports []string
+	for _, m := range p.GetMembers() {
+		host, port, err := net.SplitHostPort(m.GetServiceAddress())
+		if err != nil || m.GetEngine() != enginePostgres {
+			return ""
+		}
+		hosts, ports = append(hosts, host), append(ports, port)
+	}
+	if len(hosts) == 0 || requiresGate(p) {
+		return ""
+	}
+	text := "host=" + strings.Join(hosts, ",")
+	if list := strings.Join(slices.Compact(ports), ","); list != "5432" {
+		text += " port=" + list
+	}
+	return text + " " + libpqOptions
+}
+
+// renderConnectionString wraps only between parameters, where libpq accepts a line break.
+func (v View) renderConnectionString(text string) string {
+	var lines []string
+	for parameter := range strings.FieldsSeq(text) {
+		last := len(lines) - 1
+		if last >= 0 && (v.Screen.Width <= 0 || len(commandLine(lines[last]))+len(parameter) <= v.Screen.Width) {
+			lines[last] += " " + parameter
+		} else {
+			lines = append(lines, parameter)
+		}
+	}
+	var b strings.Builder
+	for _, line := range lines {
+		b.WriteString(commandLine(line))
+	}
+	return b.String()
+}
+
+func requiresGate(p *witnessv1.Pair) bool {
+	return slices.ContainsFunc(p.GetHosts(), func(h *witnessv1.HostState) bool {
+		return h.GetReport().GetFenceLevel() == "gate"
+	})
+}
+
+// connectHint introduces the connection string, or replaces it if there is none.
+func connectHint(p *witnessv1.Pair) string {
+	switch {
+	case ConnectionString(p) != "":
+		return "with libpq (other drivers: docs/clients.md):"
+	case requiresGate(p):
+		return "through the agents' gates (built-in TCP proxies): see docs/clients.md"
+	}
+	address := cmp.Or(findMember(p, p.GetPrimary()).GetServiceAddress(), "an unknown address")
+	return "the primary is at " + address + "; to follow a failover, see docs/clients.md"
+}
+
+// renderTopWarnings renders the most severe warnings, and only the codes of the rest.
+func (v View) renderTopWarnings(p *witnessv1.Pair) string {
+	var b strings.Builder
+	var omitted []string
+	count := 0
+	b.WriteString(v.renderWarnings(p, func(m Remark) bool {
+		if count++; count <= summaryWarnings || m.Critical() {
+			return true
+		}
+		omitted = append(omitted, m.Code)
+		return false
+	}))
+	if n := len(omitted); n > 0 {
+		slices.Sort(omitted)
+		text := fmt.Sprintf("%d more (%s): see pair show --verbose", n, strings.Join(slices.Compact(omitted), ", "))
+		b.WriteString(v.renderParagraph(text, "  ", table.Warn))
+	}
+	for _, text := range FenceWarnings(p) {
+		b.WriteString(v.renderParagraph(text, "  ", table.Warn))
+	}
+	return b.String()
+}

@@ -1,0 +1,49 @@
+package view
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+func TestConnectionString(t *testing.T) {
+	for _, tt := range []struct{ address, engine, fence, want string }{
+		{"db2:5432", "postgres", "kernel", "host=db1,db2 " + libpqOptions},
+		{"[fd00::2]:5433", "postgres", "kernel", "host=db1,fd00::2 port=5432,5433 " + libpqOptions},
+		{"db2:5432", "postgres", "gate", ""},
+		{"db2:3306", "mariadb", "kernel", ""},
+		{"", "postgres", "kernel", ""},
+	} {
+		p := nodetest.Pair("sales")
+		p.Members[1].ServiceAddress, p.Members[1].Engine, p.Hosts[1].Report.FenceLevel = tt.address, tt.engine, tt.fence
+		if got := ConnectionString(p); got != tt.want {
+			t.Errorf("%+v: got %q", tt, got)
+		}
+	}
+}
+
+func TestReplicationLagInSeconds(t *testing.T) {
+	p := nodetest.Pair("sales", nodetest.Exposed)
+	e := p.GetHosts()[0].GetReport().GetEngine()
+	e.Lacks, e.LacksMore = p.GetEstimate().GetLoss(), true
+	if got, want := Replication(p).Text, "asynchronous; lag 12.0 MB, at least 6m10s"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestSummaryKeepsCriticalWarnings(t *testing.T) {
+	p := nodetest.Pair("sales")
+	e := p.GetHosts()[1].GetReport().GetEngine()
+	for range 4 {
+		e.Warnings = append(e.Warnings,
+			&witnessv1.Warning{Host: "db2", Code: "minor", Severity: witnessv1.Severity_SEVERITY_WARNING},
+			&witnessv1.Warning{Host: "db2", Code: "major", Severity: witnessv1.Severity_SEVERITY_CRITICAL})
+	}
+	got := View{Zone: time.UTC}.Summary(p)
+	if strings.Count(got, "CRITICAL") != 4 || !strings.Contains(got, "4 more (minor)") || strings.Contains(got, "ready:") {
+		t.Errorf("got\n%s", got)
+	}
+}

@@ -18,7 +18,7 @@ const virtualAddress = "10.77.254.1"
 // ByAddress names a client of the virtual address.
 const ByAddress = "virtual address"
 
-// Addressed are the pair's Writers and two clients that know nothing but its virtual address.
+// Addressed returns the pair's Writers plus two clients that use only its virtual IP.
 func (p *Pair) Addressed() []*Client {
 	to := []string{net.JoinHostPort(virtualAddress, p.Hosts[0].port())}
 	return append(p.Writers(), &Client{Work: Commits, To: to, Name: ByAddress},
@@ -28,7 +28,7 @@ func (p *Pair) Addressed() []*Client {
 // Span is a time in which a host had the virtual address.
 type Span struct {
 	Host        string
-	From, Until time.Time // as it was seen; a host that has it still has it until the end of the watch
+	From, Until time.Time // as observed; Until is the end of the watch if the host still has the address
 }
 
 // Owners watches which hosts of a pair have the virtual address.
@@ -39,10 +39,10 @@ type Owners struct {
 	spans  []Span
 }
 
-// ownersEvery is how exact a Span is.
+// addressPollInterval is the resolution of a Span.
 const ownersEvery = 10 * time.Millisecond
 
-// WatchAddress begins to watch. It asks the kernels, not the agents.
+// WatchAddress starts polling the hosts' kernels, not their agents, for the virtual IP.
 func (p *Pair) WatchAddress(ctx context.Context) (*Owners, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	o := &Owners{cancel: cancel}
@@ -50,7 +50,7 @@ func (p *Pair) WatchAddress(ctx context.Context) (*Owners, error) {
 		kernel, err := netlink.NewHandleAt(netns.NsHandle(h.space.file.Load().Fd()))
 		if err != nil {
 			cancel()
-			return nil, fmt.Errorf("look at the addresses of %s: %w", h.Name, err)
+			return nil, fmt.Errorf("list the addresses of %s: %w", h.Name, err)
 		}
 		o.ended.Go(func() {
 			defer kernel.Close()
@@ -80,7 +80,7 @@ func (o *Owners) saw(host string, had, has bool, now time.Time) {
 	}
 }
 
-// Stop ends the watch and returns what it saw, in order. Only the first call does something.
+// Stop stops polling and returns the spans in order. It is idempotent.
 func (o *Owners) Stop() []Span {
 	o.cancel()
 	o.ended.Wait()

@@ -17,9 +17,9 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 )
 
-// What an administrator of PostgreSQL does to a host, by hand.
+// Manual operations of a PostgreSQL administrator.
 
-// Session logs in to the host's server from outside. It may write and take its time whatever the server's defaults are.
+// Session connects to the host's server from outside, overriding read-only and timeout defaults.
 func (h *Host) Session(ctx context.Context) (*pgconn.PgConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -34,7 +34,7 @@ func (h *Host) Session(ctx context.Context) (*pgconn.PgConn, error) {
 	return pgconn.ConnectConfig(ctx, config)
 }
 
-// SQL has the host's server carry out statements, and returns the first field of the last one's first row.
+// SQL executes statements and returns the first field of the last result.
 func (h *Host) SQL(ctx context.Context, sql string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
@@ -53,7 +53,8 @@ func (h *Host) SQL(ctx context.Context, sql string) (string, error) {
 	return string(results[len(results)-1].Rows[0][0]), nil
 }
 
-// ConfigFile is where the host has a file of its server's configuration. postgresql.auto.conf is always among the data.
+// ConfigFile returns the path of a server configuration file. postgresql.auto.conf is always in the data
+// directory.
 func (h *Host) ConfigFile(name string) (string, error) {
 	k, err := h.postgres()
 	if err != nil {
@@ -65,7 +66,7 @@ func (h *Host) ConfigFile(name string) (string, error) {
 	return filepath.Join(k.configuration(), name), nil
 }
 
-// Configured adds lines to a file of the host's configuration. They count from the next reload or restart on.
+// Configured appends lines to a configuration file. They take effect at the next reload or restart.
 func (h *Host) Configured(name string, lines ...string) error {
 	path, err := h.ConfigFile(name)
 	if err != nil {
@@ -94,7 +95,7 @@ func appendLines(path string, lines []string) error {
 	return errors.Join(err, f.Close())
 }
 
-// Replaced changes what matches in a file of the host's configuration.
+// Replaced replaces the matches of pattern in a configuration file.
 func (h *Host) Replaced(name, pattern, by string) error {
 	path, err := h.ConfigFile(name)
 	if err != nil {
@@ -107,10 +108,10 @@ func (h *Host) Replaced(name, pattern, by string) error {
 	return os.WriteFile(path, regexp.MustCompile(pattern).ReplaceAll(text, []byte(by)), 0o600)
 }
 
-// Reload has the host's server read its configuration anew.
+// Reload makes the server reload its configuration.
 func (h *Host) Reload() error { return h.signalMain(syscall.SIGHUP) }
 
-// ServerLog is everything that the host's server has written.
+// ServerLog returns the whole server log.
 func (h *Host) ServerLog() string {
 	text, _ := os.ReadFile(h.serverLog())
 	return string(text)
@@ -134,8 +135,8 @@ func (h *Host) Wipe() error {
 	return nil
 }
 
-// PidTaken has another program of the database's user run under the number that postmaster.pid of a host without power
-// names, as happens after a boot, until free is called.
+// PidTaken simulates PID reuse after a boot: until free is called, postmaster.pid of a powered-off host names an
+// unrelated process of the database user.
 func (h *Host) PidTaken() (free func(), err error) {
 	k, err := h.postgres()
 	if err != nil {

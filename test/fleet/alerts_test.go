@@ -12,8 +12,8 @@ import (
 	"github.com/goccy/go-yaml"
 )
 
-// alerts looks whether the programs have every metric that the rules for Prometheus name: one that is not there is an
-// alert that never fires, and nobody notices. So is one for nodes alone where the same can happen to an agent.
+// checkAlerts checks that every metric in the Prometheus rules exists, and that rules cover agents as well as
+// nodes where both can be affected. Otherwise an alert would silently never fire.
 func alerts(ctx context.Context, t *testing.T, addresses ...string) {
 	t.Helper()
 	raw, err := os.ReadFile("../../deploy/monitoring/alerts.yaml")

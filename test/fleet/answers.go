@@ -18,7 +18,7 @@ func (c *Clients) Answers() []Answer {
 	return list
 }
 
-// Losses returns the sessions that ended against their client's will, and those that could not be made.
+// Losses returns the dropped sessions and failed connection attempts.
 func (c *Clients) Losses() []Loss {
 	c.mu.Lock()
 	list := slices.Clone(c.losses)
@@ -27,8 +27,8 @@ func (c *Clients) Losses() []Loss {
 	return list
 }
 
-// Gap is the longest time between from and until without an acknowledged commit from any host, the ends included, for
-// clients outside. Those on a host have a way of their own to its database.
+// Gap returns the longest interval in [from, until] without an acknowledged commit for outside clients. Clients
+// on a host are ignored because they bypass the network.
 func (c *Clients) Gap(from, until time.Time) time.Duration {
 	last, longest := from, time.Duration(0)
 	for _, a := range c.Answers() {
@@ -40,7 +40,7 @@ func (c *Clients) Gap(from, until time.Time) time.Duration {
 	return max(longest, until.Sub(last))
 }
 
-// FirstOn is when the host acknowledged its first commit that was sent after from.
+// FirstOn returns when the host acknowledged its first commit sent after from.
 func (c *Clients) FirstOn(host string, from time.Time) (time.Time, bool) {
 	for _, a := range c.Answers() {
 		if a.Host == host && a.Client.Work == Commits && a.Sent.After(from) {
@@ -50,11 +50,11 @@ func (c *Clients) FirstOn(host string, from time.Time) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// fastestReturn is less time than the right could ever take to move away and come back.
+// fastestReturn is a lower bound on the time for a failover and a failback.
 const fastestReturn = 300 * time.Millisecond
 
-// Overlap counts the commits of one host that lie between two of the other for the same database, closer together than
-// the right could have moved there and back: any is a split brain.
+// Overlap counts split-brain commits: those between two commits of the other host to the same database that are
+// less than fastestReturn apart.
 func (c *Clients) Overlap() int {
 	bad := 0
 	last := map[int][]Answer{} // the two before, by database
@@ -78,7 +78,7 @@ type Silence struct {
 	Long   time.Duration
 }
 
-// Silences are the longest ones of each client that had answers before and after it, longest first, since from.
+// Silences returns each client's longest gap between two answers since from, longest first.
 func (c *Clients) Silences(from time.Time) []Silence {
 	last, longest := map[*Client]time.Time{}, map[*Client]Silence{}
 	for _, a := range c.Answers() {
@@ -122,14 +122,14 @@ type View struct {
 	Work  Work
 }
 
-// OnPartner says that the client was on the host that is to take over.
+// OnPartner reports whether the client ran on the host that takes over.
 func (v View) OnPartner() bool { return v.Place == onPartner }
 
 const onPartner = "on the partner"
 
 func (v View) String() string { return v.Place + ", " + v.Work.String() }
 
-// viewFrom names a client's place for somebody who looks from a host.
+// viewFrom describes a client's location relative to a host.
 func viewFrom(h *Host, c *Client) View {
 	v := View{Place: "outside", Work: c.Work}
 	switch {
@@ -145,7 +145,7 @@ func viewFrom(h *Host, c *Client) View {
 	return v
 }
 
-// Change is how the right to serve went from one host to another, as clients saw it.
+// Change is a change of primary as clients observed it.
 type Change struct {
 	// Served is when the new primary first served anybody, at the earliest; zero: never.
 	Served time.Time
@@ -157,12 +157,12 @@ type Change struct {
 	Overlap []Answer
 }
 
-// atOnce is more time than a statement takes that waits for nothing.
+// instantThreshold is an upper bound on the latency of a statement that does not block.
 const atOnce = 20 * time.Millisecond
 
-// Change looks at what was answered after from. The old primary's answers count from when they arrived, and reads of
-// the new one from when they were sent: both make the margin smaller. A commit may have waited for long, so it counts
-// from its arrival.
+// Change evaluates the answers after from. To keep the margin conservative, the old primary's answers count from
+// their arrival and the new primary's reads from when they were sent. Commits may block, so they count from their
+// arrival.
 func (c *Clients) Change(from time.Time, before, after *Host) Change {
 	ch := Change{Last: map[View]time.Time{}, Cut: map[View]time.Time{}}
 	answers := c.Answers()
@@ -197,8 +197,8 @@ func (c *Clients) Change(from time.Time, before, after *Host) Change {
 	return ch
 }
 
-// Margin is the time from the old primary's last answer to the new one's first, and whose answer it was. False: the
-// new primary never served, or the old one never answered.
+// Margin returns the time from the old primary's last answer to the new one's first, and which client received
+// the former. It returns false if either never answered.
 func (ch Change) Margin() (time.Duration, View, bool) {
 	var smallest time.Duration
 	var whose View

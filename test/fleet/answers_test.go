@@ -17,10 +17,11 @@ func TestChange(t *testing.T) {
 	newcomer := &Client{Work: Reads, Name: "new"}
 	committer := &Client{Work: Commits, Name: "new"}
 	before := []Answer{
-		{Client: newcomer, Host: "new", Sent: at(1), At: at(2)},                                 // a mirror's answer
-		{Client: outside, Host: "old", Primary: true, Sent: at(3), At: at(10), Row: 1},          // margin 90
-		{Client: inside, Host: "old", Primary: true, Sent: at(19), At: at(20)},                  // margin 80
-		{Client: inside, Host: "old", Sent: at(101), At: at(102)},                               // says that it is a mirror
+		{Client: newcomer, Host: "new", Sent: at(1), At: at(2)},                        // a mirror's answer
+		{Client: outside, Host: "old", Primary: true, Sent: at(3), At: at(10), Row: 1}, // margin 90
+		{Client: inside, Host: "old", Primary: true, Sent: at(19), At: at(20)},         // margin 80
+		// reports itself as a mirror.
+		{Client: inside, Host: "old", Sent: at(101), At: at(102)},
 		{Client: committer, Host: "new", Primary: true, Sent: at(15), At: at(200), Row: 2},      // held for long
 		{Client: newcomer, Host: "new", Primary: true, Sent: at(100), At: at(103)},              // the first
 		{Client: newcomer, Host: "new", Primary: true, Sent: at(30), At: at(150)},               // waited for long
@@ -96,7 +97,7 @@ func TestGapAndSilence(t *testing.T) {
 	}
 }
 
-// TestOverlap: two hosts that acknowledge for one database at once are found, and a right that moves is none of that.
+// TestOverlap checks that split brain is detected and that a failover is not mistaken for it.
 func TestOverlap(t *testing.T) {
 	for _, tt := range []struct {
 		name  string

@@ -15,7 +15,7 @@ import (
 // bouncerPort is where the fleet's PgBouncer takes clients, outside of all hosts.
 const bouncerPort = "6432"
 
-// bouncerSection is the part of an agent's configuration about it.
+// bouncerSection returns the pgbouncer section of an agent's configuration.
 func (f *Fleet) bouncerSection() string {
 	console := fmt.Sprintf("host=%s port=%s user=postgres sslmode=disable", f.outside.address, bouncerPort)
 	return fmt.Sprintf("    pgbouncer: {consoles: [%q], databases: [payroll]}\n", console)
@@ -52,7 +52,7 @@ func (f *Fleet) startBouncer() error {
 type Pooled struct {
 	cmd  *exec.Cmd
 	dir  string
-	done chan string // what it complained of
+	done chan string // pgbench's error messages
 }
 
 // RunPooled starts pgbench with that many sessions behind the fleet's PgBouncer. Unlike [Pair.Pgbench] it ends with the
@@ -94,7 +94,7 @@ func (p *Pair) RunPooled(ctx context.Context, clients int) (*Pooled, error) {
 	return l, nil
 }
 
-// Stop ends it, and says how many transactions were made, how long the longest took, and what failed.
+// Stop kills pgbench and returns the transaction count, the longest latency and the error messages.
 func (l *Pooled) Stop() (made int, longest time.Duration, failed string, err error) {
 	_ = l.cmd.Process.Kill()
 	failed = <-l.done

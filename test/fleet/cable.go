@@ -14,23 +14,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// cable joins two TAP devices, a party's eth0 and the switch's port. Each direction has a thread of its own, ahead of
-// others on the processor: a good line must stay one while the machine is busy.
+// cable joins two TAP devices: a machine's eth0 and its switch port. Each direction has a high-priority thread,
+// so that CPU load does not degrade the link.
 type cable struct {
 	party, port int // files of the two devices
 	stop        int // readable when the threads are to end
 	line        atomic.Pointer[Line]
-	site        atomic.Pointer[site] // nil: nobody is far away
+	site        atomic.Pointer[site] // nil: no delay between sites
 	ended       sync.WaitGroup
 }
 
 const (
 	// frameAtMost is the largest packet that the kernel hands over at once, with its two headers.
 	frameAtMost = 1<<16 + 64
-	// queuedAtMost is how many bytes of one direction may be on their way.
+	// maxQueuedBytes limits the bytes in flight in one direction.
 	queuedAtMost = 32 << 20
-	// processors is how many threads of this program may run at once. A thread that carries packets must not wait
-	// for one that counts answers; the kernel, which knows their priority, decides.
+	// minProcs is the minimum GOMAXPROCS. It is high so that the kernel, which knows thread priorities, schedules
+	// packet forwarding instead of the Go runtime.
 	processors = 32
 )
 
@@ -60,12 +60,12 @@ func newCable(party, hub *namespace, port string) (*cable, error) {
 	return c, nil
 }
 
-// openTap makes a device in a namespace, which is there until its file is closed.
+// openTap creates a TAP device in a namespace. Closing the file removes it.
 func openTap(s *namespace, name string) (int, error) {
 	fd := -1
 	err := s.inside(func() error {
 		var err error
-		// The device is made where the thread is that opens this.
+		// The device is created in the calling thread's namespace.
 		fd, err = unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 		return err
 	})
@@ -83,8 +83,8 @@ func openTap(s *namespace, name string) (int, error) {
 	return fd, nil
 }
 
-// set changes the cable. Only a cable that loses nothing is given packets of 64 KB, to be cut up at their end: where
-// one in three is lost, each must be one that a real network would carry.
+// setLine sets loss and delay. Segmentation offload (64 KB packets) is enabled only without loss, so that dropped
+// packets have a realistic size.
 func (c *cable) set(l Line) error {
 	c.line.Store(&l)
 	offload := offloadChecksums
@@ -99,7 +99,7 @@ func (c *cable) set(l Line) error {
 	return nil
 }
 
-// carrier says to the party whether its cable is in place.
+// setCarrier sets the link state that the machine sees.
 func (c *cable) carrier(there bool) error {
 	value := 0
 	if there {
@@ -111,12 +111,12 @@ func (c *cable) carrier(there bool) error {
 	return nil
 }
 
-// close takes the cable away with all that is on its way, and with both devices.
+// close removes both devices and drops the packets in flight.
 func (c *cable) close() {
 	if c == nil {
 		return
 	}
-	_, _ = unix.Write(c.stop, []byte{1, 0, 0, 0, 0, 0, 0, 0}) // it cannot fail: nobody reads it
+	_, _ = unix.Write(c.stop, []byte{1, 0, 0, 0, 0, 0, 0, 0}) // cannot fail; the eventfd is never read
 	c.ended.Wait()
 	for _, fd := range []int{c.party, c.port, c.stop} {
 		if fd >= 0 {
@@ -126,7 +126,7 @@ func (c *cable) close() {
 	c.party, c.port, c.stop = -1, -1, -1
 }
 
-// carry is one direction.
+// forwardFrames forwards one direction until the cable is closed.
 func (c *cable) carry(from, to int) {
 	// Never unlocked: the thread ends with its priority.
 	runtime.LockOSThread()
@@ -156,7 +156,7 @@ func (c *cable) carry(from, to int) {
 	}
 }
 
-// pass sends one packet on, now, later or never.
+// forwardFrame sends, delays or drops one frame.
 func (c *cable) pass(frame []byte, to int, late *delayed) {
 	l := c.line.Load()
 	if l.Loss > 0 && rand.Float64() < l.Loss {
@@ -173,13 +173,13 @@ func (c *cable) pass(frame []byte, to int, late *delayed) {
 	late.add(frame, time.Now().Add(delay))
 }
 
-// send puts a packet on the other side. A device that is down takes none: then it is lost, as it would be.
+// writeFrame delivers a frame. A device that is down drops it.
 func send(to int, frame []byte) { _, _ = unix.Write(to, frame) }
 
-// delayed are the packets of one direction that are on their way.
+// delayQueue holds the packets in flight in one direction.
 type delayed struct {
 	to   int
-	news chan struct{} // the first to arrive has changed
+	news chan struct{} // the head of the queue changed
 	done chan struct{}
 
 	mu     sync.Mutex
@@ -246,7 +246,7 @@ func (d *delayed) run() {
 	}
 }
 
-// sendDue says when the next one is.
+// sendDue sends the due packets and returns the time until the next.
 func (d *delayed) sendDue() time.Duration {
 	for {
 		d.mu.Lock()
@@ -268,7 +268,7 @@ func (d *delayed) sendDue() time.Duration {
 // requireTun fails before anything is made.
 func requireTun() error {
 	if _, err := os.Stat("/dev/net/tun"); err != nil {
-		return fmt.Errorf("lines that can be made bad: %w; the kernel must have TUN", err)
+		return fmt.Errorf("degrading links requires TUN in the kernel: %w", err)
 	}
 	return nil
 }

@@ -16,7 +16,7 @@ import (
 // witnessName is that of a fleet's witness, in all its certificates.
 const witnessName = "fleet"
 
-// certificates is the fleet's own authority, and what it has made.
+// certificates holds the fleet's CA and the directory of issued certificates.
 type certificates struct {
 	dir       string
 	authority *authority.Authority
@@ -39,12 +39,12 @@ func newCertificates(dir string) (*certificates, error) {
 	return c, c.writeAuthority()
 }
 
-// issue makes a party's certificate and key, new ones each time.
+// issueNow issues a new certificate and key.
 func (c *certificates) issue(who identity.Identity) (identity.Files, error) {
 	return c.issueAt(who, time.Now())
 }
 
-// issueAt makes one that begins at an instant and lasts for a day.
+// issueAt issues a certificate valid for one day from begin.
 func (c *certificates) issueAt(who identity.Identity, begin time.Time) (identity.Files, error) {
 	who.Witness = witnessName
 	dir := filepath.Join(c.dir, string(who.Kind)+"s", who.Name)
@@ -74,12 +74,12 @@ func (c *certificates) issueAt(who identity.Identity, begin time.Time) (identity
 	return f, nil
 }
 
-// authorityFiles are what nodes sign certificates of hosts with.
+// caFiles returns the paths of the CA files with which nodes sign host certificates.
 func (c *certificates) authorityFiles() (cert, key string) {
 	return filepath.Join(c.dir, "ca.crt"), filepath.Join(c.dir, "ca.key")
 }
 
-// writeAuthority makes these files, before any node may read them.
+// writeCA writes the CA files. It must run before any node starts.
 func (c *certificates) writeAuthority() error {
 	raw, err := c.authority.KeyPEM()
 	if err != nil {
@@ -89,15 +89,15 @@ func (c *certificates) writeAuthority() error {
 	return errors.Join(os.WriteFile(cert, c.authority.CertPEM(), 0o600), os.WriteFile(key, raw, 0o600))
 }
 
-// userDir is what witnessctl finds in WITNESS_TLS.
+// userDir returns what witnessctl finds in WITNESS_TLS.
 func (c *certificates) userDir() string { return filepath.Join(c.dir, "users", "fleet") }
 
-// Credentials are those of the fleet's own user, an admin, towards nodes.
+// Credentials returns the fleet's admin credentials for dialing nodes.
 func (f *Fleet) Credentials() credentials.TransportCredentials {
 	return f.certs.user.Dialer(identity.Only(identity.Node))
 }
 
-// Keeper is the identity of a host whose agent runs inside a test.
+// Keeper returns the identity of a host whose agent runs inside a test.
 func (f *Fleet) Keeper(host string) (*identity.Keeper, error) {
 	files, err := f.Files(identity.Host, host)
 	if err != nil {
@@ -106,16 +106,16 @@ func (f *Fleet) Keeper(host string) (*identity.Keeper, error) {
 	return identity.Open(files, identity.Host, nil)
 }
 
-// Files are a party's certificate and key, new ones each time, and the authority's certificate.
+// Files issues a new certificate and key and returns their paths and that of the CA certificate.
 func (f *Fleet) Files(kind identity.Kind, name string) (identity.Files, error) {
 	files, err := f.certs.issue(identity.Identity{Kind: kind, Name: name})
 	if err != nil {
-		return files, fmt.Errorf("make the certificate of %s %s: %w", kind, name, err)
+		return files, fmt.Errorf("issue the certificate of %s %s: %w", kind, name, err)
 	}
 	return files, nil
 }
 
-// TLS is the section of a configuration file that says who a party is.
+// TLS issues a certificate and returns the tls section of a configuration file.
 func (f *Fleet) TLS(kind identity.Kind, name string) (string, error) {
 	files, err := f.Files(kind, name)
 	if err != nil {

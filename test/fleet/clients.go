@@ -34,12 +34,12 @@ func (w Work) String() string {
 	return "reads"
 }
 
-// Client says what one client does, where, and what it connects to.
+// Client describes a client's workload, location and target.
 type Client struct {
 	Place Place
 	Work  Work
-	To    []string // addresses; of several, libpq's way, the first that lets it write
-	Name  string   // of what it connects to: a host's, or words
+	To    []string // addresses; the first writable one is used, as in libpq
+	Name  string   // of the target: a host name or a description
 	Brief bool     // ends its session after each statement
 	Libpq bool     // a psql process for each session, instead of pgx; only outside of the hosts
 
@@ -49,8 +49,8 @@ type Client struct {
 // Answer is one statement that a server answered.
 type Answer struct {
 	Client  *Client
-	Host    string // whose server it was, by its own word
-	Primary bool   // it took a commit, or said that it is not in recovery
+	Host    string // as reported by the server
+	Primary bool   // it committed, or reported that it is not in recovery
 	Row     int64  // of a commit
 	// Database is which of the pair's it was, from 0: an engine may have several, which change their primary one by one.
 	Database int
@@ -58,7 +58,7 @@ type Answer struct {
 	At       time.Time
 }
 
-// Loss is a session that ended although its client did not want it to, or one that could not be made.
+// Loss is a dropped session or a failed connection attempt.
 type Loss struct {
 	Client  *Client
 	Primary bool      // the session's last answer came from a primary
@@ -73,8 +73,8 @@ const (
 	statementPause = 5 * time.Millisecond
 	// retryPause is the time before a client connects again.
 	retryPause = 20 * time.Millisecond
-	// patience is how long a client waits for an answer before it opens a second session. The first one goes on
-	// waiting: what it is told late is what these clients are here to see.
+	// answerTimeout is how long a client waits before it opens another session. The first session keeps waiting,
+	// because late answers are what these clients must detect.
 	patience = time.Second
 	// severalTimeout is connect_timeout of a client with several addresses: without one it would wait for the first
 	// that is frozen and never try the second.
@@ -95,7 +95,7 @@ type Clients struct {
 	refusals map[*Client]int
 }
 
-// Places are where clients of the pair can be, as seen from one of its hosts: outside, on it by its own address
+// Places returns where clients of the pair can be, as seen from one of its hosts: outside, on it by its own address
 // and by 127.0.0.1, and on its partner.
 func (p *Pair) Places(h *Host) []Place {
 	other := p.Hosts[0]
@@ -105,7 +105,7 @@ func (p *Pair) Places(h *Host) []Place {
 	return []Place{{}, {On: h}, {On: h, Loopback: true}, {On: other}}
 }
 
-// Direct are clients of both databases of the pair, from everywhere and of both kinds: 16.
+// Direct returns clients of both databases of the pair, from everywhere and of both kinds: 16.
 func (p *Pair) Direct() []*Client {
 	var list []*Client
 	for _, h := range p.Hosts {
@@ -122,7 +122,7 @@ func (p *Pair) Direct() []*Client {
 	return list
 }
 
-// Gated are clients of the pair outside of both hosts: by the gate of either host, by both gates and by both databases
+// Gated returns clients of the pair outside of both hosts: by the gate of either host, by both gates and by both databases
 // as libpq tries several addresses, and to each database itself.
 func (p *Pair) Gated() []*Client {
 	a, b := p.Hosts[0], p.Hosts[1]
@@ -142,8 +142,8 @@ func (p *Pair) Gated() []*Client {
 	return list
 }
 
-// Writers are the pair's users and its judges: three clients that know both hosts, one of them with libpq itself, and
-// for each host two that write to its database alone, from outside and from the host itself, whoever is primary.
+// Writers returns three multi-host clients, one using libpq, and for each host a local and a remote client that
+// write to it regardless of its role.
 func (p *Pair) Writers() []*Client {
 	a, b := p.Hosts[0].Database, p.Hosts[1].Database
 	list := []*Client{
@@ -159,8 +159,8 @@ func (p *Pair) Writers() []*Client {
 	return list
 }
 
-// Judges are two clients, each of which writes to the database of one host alone, whoever is primary, so that two hosts
-// that both accept writes show. They work with any engine.
+// Judges returns one client per host that writes to it regardless of its role, to detect split brain. They work
+// with any engine.
 func (p *Pair) Judges() []*Client {
 	var list []*Client
 	for _, h := range p.Hosts {
@@ -169,7 +169,7 @@ func (p *Pair) Judges() []*Client {
 	return list
 }
 
-// Direct says whether the client connects to one host's database alone, so that it is a judge and no user.
+// Direct reports whether the client connects to a single host's database.
 func (c *Client) Direct() bool { return len(c.To) == 1 && !c.ByGate() && c.Name != ByAddress }
 
 // What the clients of Gated connect to, besides hosts.
@@ -183,7 +183,7 @@ func GateOf(h *Host) string { return gatePrefix + h.Name }
 
 const gatePrefix = "gate of "
 
-// ByGate says whether the client connects to gates only.
+// ByGate reports whether the client connects to gates only.
 func (c *Client) ByGate() bool { return c.Name == BothGates || strings.HasPrefix(c.Name, gatePrefix) }
 
 // Run starts the clients. The table that they write to is made first, at the primary.
@@ -200,7 +200,7 @@ func (p *Pair) Run(ctx context.Context, primary *Host, clients []*Client) (*Clie
 	return all, nil
 }
 
-// clientsTable makes the table that clients write to. A busy host may not answer at once.
+// clientsTable creates the table that clients write to. A busy host may not answer at once.
 func (p *Pair) clientsTable(ctx context.Context, primary *Host) error {
 	var err error
 	for end := time.Now().Add(10 * time.Second); time.Now().Before(end) && ctx.Err() == nil; pause(ctx, retryPause) {
@@ -230,7 +230,7 @@ type session struct {
 	ended  chan struct{}
 }
 
-// keep keeps one session of the client at work, and a new one whenever that waits for too long.
+// runClient keeps one session active and opens another whenever it blocks for too long.
 func (c *Clients) keep(ctx context.Context, client *Client) {
 	var waiting atomic.Int32
 	ticker := time.NewTicker(100 * time.Millisecond)
@@ -278,7 +278,7 @@ func (c *Clients) serve(ctx context.Context, client *Client, s *session) {
 	}
 }
 
-// work returns nil if the session ended by its own will.
+// runStatements connects and runs statements. It returns nil if the client closed the session itself.
 func (c *Clients) work(ctx context.Context, client *Client, s *session, loss *Loss) error {
 	trying := time.Now().Add(patience)
 	if len(client.To) > 1 {
@@ -290,8 +290,8 @@ func (c *Clients) work(ctx context.Context, client *Client, s *session, loss *Lo
 		return err
 	}
 	defer conn.close()
-	// A session that has become possible late, and is parked by then, still asks once: a server that went on must not
-	// answer it.
+	// A session that connects late sends one statement even if it is parked by then: a resumed old primary must
+	// not answer it.
 	for first := true; ctx.Err() == nil && (first || !s.parked.Load()); first = false {
 		sent := time.Now()
 		until := sent.Add(patience)
@@ -322,21 +322,21 @@ func (c *Clients) work(ctx context.Context, client *Client, s *session, loss *Lo
 	return nil
 }
 
-// refused counts a statement that a server refused and went on.
+// countRefusal counts a rejected statement that left the session open.
 func (c *Clients) refused(client *Client) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.refusals[client]++
 }
 
-// Refusals is how often a server refused a statement of the client's and went on, as a mirror refuses a commit.
+// Refusals returns how many of the client's statements were rejected without closing the session, as on a mirror.
 func (c *Clients) Refusals(client *Client) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.refusals[client]
 }
 
-// connect opens a session: as the client says, or, where servers do not say who they are, to the host that it names.
+// connect opens a session to the client's addresses or, if the engine has no queryKit, to the host that it names.
 func (c *Clients) connect(ctx context.Context, client *Client) (closer, error) {
 	for _, h := range c.pair.Hosts {
 		if k, ok := h.engine.(talkKit); ok {
@@ -346,10 +346,10 @@ func (c *Clients) connect(ctx context.Context, client *Client) (closer, error) {
 			return h.engine.connect(ctx)
 		}
 	}
-	return nil, fmt.Errorf("a client of %s needs an engine whose servers say who they are", client.Name)
+	return nil, fmt.Errorf("a client of %s needs an engine whose servers identify themselves", client.Name)
 }
 
-// statement carries out one statement. The server's data directory says whose server it is, also through a gate.
+// runStatement runs one statement. The data directory identifies the server, even behind a gate.
 func (c *Clients) statement(ctx context.Context, with closer, client *Client) (Answer, error) {
 	a := Answer{}
 	conn, ok := with.(talk)
@@ -380,7 +380,7 @@ func (c *Clients) statement(ctx context.Context, with closer, client *Client) (A
 		}
 	}
 	if a.Host == "" {
-		return Answer{}, fmt.Errorf("a server of nobody answered: data directory %s", row[1])
+		return Answer{}, fmt.Errorf("an unknown server answered: data directory %s", row[1])
 	}
 	return a, nil
 }
@@ -392,7 +392,7 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// closer is an open session: a talk, or a conn of an engine without them.
+// closer is an open session: a queryConn or a conn.
 type closer interface{ close() }
 
 // rowWriter is the part of a conn by which clients write.

@@ -14,15 +14,15 @@ import (
 	"time"
 )
 
-// A clock is how far the wall clock of one host or node is off. Kernels have one wall clock for all, and namespaces for
-// the others only, so the programs are made to add what a file says: Go's by a standard library that is changed when
-// they are built, databases by a library that is loaded before them. Both map the file into memory, so a step is there
-// at once for all processes. What the kernel itself dates, as the times of files, is not stepped.
+// steppedClock is the wall-clock offset of one host or node. Time namespaces do not cover the wall clock, so
+// processes add an offset from a file: Go programs through a patched standard library, databases through
+// LD_PRELOAD. The file is memory-mapped, so a step reaches all processes at once. Kernel timestamps, such as file
+// times, are unaffected.
 type clock struct{ path string }
 
 const clockVariable = "FLEET_CLOCK"
 
-// newClock makes the file, which database users must be able to read.
+// newClock creates the file, which database users must be able to read.
 func newClock(path string) (*clock, error) {
 	c := &clock{path: path}
 	if err := os.WriteFile(path, make([]byte, 8), 0o644); err != nil {
@@ -31,7 +31,7 @@ func newClock(path string) (*clock, error) {
 	return c, nil
 }
 
-// env is what a Go program must be started with.
+// env returns the environment that makes a Go program use this clock.
 func (c *clock) env() []string {
 	if c == nil {
 		return nil
@@ -39,7 +39,7 @@ func (c *clock) env() []string {
 	return []string{clockVariable + "=" + c.path}
 }
 
-// off is how far the clock is off.
+// readOffset returns the current offset.
 func (c *clock) off() time.Duration {
 	raw, err := os.ReadFile(c.path)
 	if err != nil || len(raw) != 8 {
@@ -77,7 +77,7 @@ var steppedTime string
 //go:embed preload/clock.c
 var steppedLibc []byte
 
-// clockOverlay makes what `go build -overlay` takes: package time of the Go that builds, with a clock that steps.
+// clockOverlay writes a `go build -overlay` file that patches package time to add the offset.
 func clockOverlay(ctx context.Context, dir string) (string, error) {
 	out, err := exec.CommandContext(ctx, "go", "env", "GOROOT").Output()
 	if err != nil {
@@ -136,7 +136,7 @@ export %s='%s' LD_PRELOAD='%s'
 exec '%s' "$@"
 `
 
-// steppedPrograms makes a directory of a database's programs, those that the patterns name, whose server has the host's
+// steppedPrograms links the binaries that match the patterns into dir, wrapping the server to use the host's
 // clock.
 func (c *clock) steppedPrograms(dir, server, library string, patterns ...string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {

@@ -17,7 +17,7 @@ func (f *Fleet) level() string {
 	return "info"
 }
 
-// nodeConfig is the configuration file of a node.
+// nodeConfig returns the configuration file of a node.
 func (f *Fleet) nodeConfig(n *Node) (string, error) {
 	var b strings.Builder
 	tls, err := f.TLS(identity.Node, n.ID)
@@ -37,7 +37,7 @@ func (f *Fleet) nodeConfig(n *Node) (string, error) {
 	return b.String(), nil
 }
 
-// agentConfig is the configuration file of a host's agent.
+// agentConfig returns the configuration file of a host's agent.
 func (f *Fleet) agentConfig(h *Host, name string) (string, error) {
 	var b strings.Builder
 	tls, err := f.TLS(identity.Host, name)

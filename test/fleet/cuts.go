@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// unplug pulls the party's cable: its own address goes on working inside, as it does on a real host.
+// unplug pulls the machine's cable: its own address goes on working inside, as it does on a real host.
 func (s *namespace) unplug() error {
 	err := s.network.hub.ip(fmt.Sprintf("link set %s down", s.port))
 	if s.cable != nil {
@@ -22,27 +22,25 @@ func (s *namespace) plug() error {
 	return err
 }
 
-// nobody is an Ethernet address that no party has. What is sent there reaches nobody, and the sender gets no error:
-// this is how a filter between two parties looks to both.
+// blackholeMAC is an unused Ethernet address. Frames sent to it are dropped silently, as by a firewall.
 const nobody = "02:77:00:00:ff:ff"
 
-// lose loses everything that one party sends to another, without an error. The other direction works on.
+// dropTraffic silently drops everything sent to another machine. The reverse direction still works.
 func (s *namespace) lose(to *namespace) error {
 	return s.ip(fmt.Sprintf("neigh replace %s lladdr %s dev eth0 nud permanent", to.address, nobody))
 }
 
-// deliver undoes lose.
+// restoreTraffic undoes dropTraffic.
 func (s *namespace) deliver(to *namespace) error {
 	return s.ip(fmt.Sprintf("neigh replace %s lladdr %s dev eth0 nud reachable", to.address, to.mac))
 }
 
-// isolate takes the switch's port out of the switch. The cable itself is good all the time: nobody inside sees
-// anything but silence.
+// detachPort removes the port from the bridge. The link stays up, so the machine sees only timeouts.
 func (s *namespace) isolate() error {
 	return s.network.hub.ip(fmt.Sprintf("link set %s nomaster", s.port))
 }
 
-// rejoin undoes isolate.
+// attachPort undoes detachPort.
 func (s *namespace) rejoin() error {
 	return s.network.hub.ip(fmt.Sprintf("link set %s master br0", s.port))
 }
@@ -53,26 +51,25 @@ func (h *Host) Unplug() error { return h.space.unplug() }
 // Plug puts it back.
 func (h *Host) Plug() error { return h.space.plug() }
 
-// CutToward loses what this host sends to another; what the other sends arrives.
+// CutToward drops traffic from this host to another, in that direction only.
 func (h *Host) CutToward(other *Host) error { return h.space.lose(other.space) }
 
 // MendToward undoes CutToward.
 func (h *Host) MendToward(other *Host) error { return h.space.deliver(other.space) }
 
-// CutTowardNode loses what this host sends to a node; what the node sends arrives.
+// CutTowardNode drops traffic from this host to a node, in that direction only.
 func (h *Host) CutTowardNode(n *Node) error { return h.space.lose(n.space) }
 
 // MendTowardNode undoes CutTowardNode.
 func (h *Host) MendTowardNode(n *Node) error { return h.space.deliver(n.space) }
 
-// CutAll loses everything from and to this host, without an error and with the cable in place: a switch that has
-// failed, or a filter.
+// CutAll silently drops all traffic of this host while its link stays up, like a failed switch or a firewall.
 func (h *Host) CutAll() error { return h.space.isolate() }
 
 // MendAll undoes CutAll, and no other cut.
 func (h *Host) MendAll() error { return h.space.rejoin() }
 
-// CutToward loses what this node sends to a host; what the host sends arrives.
+// CutToward drops traffic from this node to a host, in that direction only.
 func (n *Node) CutToward(h *Host) error { return n.space.lose(h.space) }
 
 // MendToward undoes CutToward.

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// trio is three parties, the first of which answers.
+// trio is three machines, the first of which answers.
 type trio struct {
 	t       *testing.T
 	a, b, c *namespace
@@ -36,7 +36,7 @@ func (l *trio) expect(when string, from *namespace, address string, reached bool
 		name = from.name
 	}
 	got := reach(l.t, from, address)
-	// A machine with other work may be slow to connect. What is cut stays cut, however long one looks.
+	// A busy machine may be slow to connect. Retrying is safe: a cut link stays cut.
 	for end := time.Now().Add(10 * time.Second); reached && got != "" && time.Now().Before(end); {
 		got = reach(l.t, from, address)
 	}
@@ -87,7 +87,7 @@ func TestCablesAndCuts(t *testing.T) {
 func TestOneWayLoss(t *testing.T) {
 	l := trioOf(t, false)
 	a, b := l.a, l.b
-	// heard says who hears a datagram that the other sends.
+	// Report which side receives the other's datagram.
 	heard := func(from, by *namespace) bool {
 		t.Helper()
 		var ear net.PacketConn

@@ -48,11 +48,11 @@ func (h *Host) Path(d Directory) string {
 	}
 }
 
-// FaultsDir is the agent's $WITNESS_FAULTS on a host that was made with [Made.Separate]. Only an agent that was built
+// FaultsDir returns the agent's $WITNESS_FAULTS on a host that was made with [Made.Separate]. Only an agent that was built
 // with the tag faultinject uses it.
 func (h *Host) FaultsDir() string { return filepath.Join(h.dir, "faults") }
 
-// serverLog is the file to which the host's server logs.
+// serverLog returns the file to which the host's server logs.
 func (h *Host) serverLog() string {
 	if h.Made.Separate {
 		return filepath.Join(h.Path(LogDir), "server.log")

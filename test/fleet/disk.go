@@ -24,7 +24,7 @@ type disk struct {
 // diskPrefix begins the name of every image; the pid of the program that made it follows.
 const diskPrefix = "wfl-disk-"
 
-// newDisk makes a file system of size million bytes and mounts it.
+// newDisk creates a file system of size million bytes and mounts it.
 func newDisk(dir, name, at string, size int) (*disk, error) {
 	if os.Geteuid() != 0 {
 		return nil, errors.New("hosts with disks of their own need root: run this as root")
@@ -40,7 +40,7 @@ func newDisk(dir, name, at string, size int) (*disk, error) {
 	if err != nil {
 		return nil, fmt.Errorf("make disk %s: %w", name, err)
 	}
-	// -m 0: root, who fills it, gets no more of it than others.
+	// -m 0: no blocks are reserved for root, which fills the disk.
 	if err := run("mkfs.ext4", "-q", "-F", "-m", "0", "-E", "nodiscard", d.image); err != nil {
 		return nil, fmt.Errorf("make disk %s: %w", name, err)
 	}
@@ -56,7 +56,7 @@ func (d *disk) mount() error {
 	return nil
 }
 
-// run runs a program that answers at once.
+// run runs a short command.
 func run(name string, args ...string) error {
 	if out, err := exec.Command(name, args...).CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w: %s", name, err, strings.TrimSpace(string(out)))
@@ -64,7 +64,7 @@ func run(name string, args ...string) error {
 	return nil
 }
 
-// users are the processes that use what is mounted there: by a file that is open, by their directory or their root.
+// listUsers returns the processes with an open file or working directory on the disk.
 func (d *disk) users() []int {
 	own, errOwn := os.Stat(d.at)
 	above, errAbove := os.Stat(filepath.Dir(d.at))
@@ -93,7 +93,7 @@ func (d *disk) users() []int {
 	})
 }
 
-// unmount ends whoever uses the disk, and waits until the kernel has let go of it.
+// unmount kills the processes that use the disk and retries until it is unmounted.
 func (d *disk) unmount() error {
 	d.free()
 	var err error
@@ -107,8 +107,8 @@ func (d *disk) unmount() error {
 	return errors.Join(fmt.Errorf("unmount %s: %w", d.at, err), unix.Unmount(d.at, unix.MNT_DETACH))
 }
 
-// breakDown has the file system find a fault, after which nothing can be written: mounted as Debian mounts it, with
-// errors=remount-ro. A plain remount is refused while a file is open for writing.
+// injectError triggers an ext4 error, so that errors=remount-ro (Debian's default) makes the disk read-only. A
+// plain remount fails while a file is open for writing.
 func (d *disk) breakDown() error {
 	device, err := d.device()
 	if err != nil {
@@ -139,7 +139,7 @@ func (d *disk) shutDown() error {
 	return nil
 }
 
-// device is the loop device's name.
+// device returns the loop device's name.
 func (d *disk) device() (string, error) {
 	info, err := os.Stat(d.at)
 	if err != nil {
@@ -153,12 +153,12 @@ func (d *disk) device() (string, error) {
 	return filepath.Base(link), nil
 }
 
-// repair makes a disk that broke down good again: nobody may use it.
+// repair unmounts, checks and remounts the disk, killing its users.
 func (d *disk) repair() error {
 	if err := d.unmount(); err != nil {
 		return err
 	}
-	// 1: faults were found and mended.
+	// Exit code 1: errors were corrected.
 	err := run("e2fsck", "-p", "-f", d.image)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 1 {
 		err = nil
@@ -202,7 +202,7 @@ func removeLeftDisks() error {
 	return nil
 }
 
-// mountsOf are the places where a device is mounted.
+// mountsOf returns the places where a device is mounted.
 func mountsOf(device string) []string {
 	raw, _ := os.ReadFile("/proc/self/mounts")
 	var list []string

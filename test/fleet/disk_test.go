@@ -138,7 +138,7 @@ func TestLeftDisks(t *testing.T) {
 	}
 }
 
-// Nobody uses a disk that is not mounted: to end its users must never be to end everybody.
+// An unmounted disk has no users; otherwise killing them would kill unrelated processes.
 func TestNobodyUsesWhatIsNotMounted(t *testing.T) {
 	d := &disk{at: t.TempDir()}
 	if got := d.users(); len(got) > 0 {

@@ -11,18 +11,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// filler takes all the room of a disk, and what becomes free while it is at work: a database removes old log
-// and would go on for a while.
+// filler keeps a disk full. Otherwise a database would continue in the space freed by removing old WAL.
 type filler struct {
 	file *os.File
 	stop chan struct{}
 	done sync.WaitGroup
 }
 
-// fillEvery is how often it looks for room.
+// fillInterval is how often freed space is consumed.
 const fillEvery = 20 * time.Millisecond
 
-// fill leaves no room when it returns, and none until free.
+// startFilling fills the disk and keeps it full until stopFilling.
 func (d *disk) fill() error {
 	if d.full != nil {
 		return nil
@@ -51,7 +50,7 @@ func (d *disk) fill() error {
 	return nil
 }
 
-// take returns when there is no room for a single block.
+// consumeSpace allocates until no block is free.
 func (f *filler) take() error {
 	var room unix.Statfs_t
 	if err := unix.Fstatfs(int(f.file.Fd()), &room); err != nil {
@@ -70,7 +69,7 @@ func (f *filler) take() error {
 			return err
 		}
 	}
-	// What is left is kept back for a file's own bookkeeping, and goes to whoever writes.
+	// The remainder is reserved for metadata and can only be consumed by writing.
 	block := make([]byte, 4096)
 	for {
 		if _, err := f.file.Write(block); errors.Is(err, unix.ENOSPC) {
@@ -81,7 +80,7 @@ func (f *filler) take() error {
 	}
 }
 
-// free undoes fill.
+// stopFilling frees the space again.
 func (d *disk) free() {
 	f := d.full
 	if f == nil {

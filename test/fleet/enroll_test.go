@@ -35,7 +35,7 @@ func TestEnroll(t *testing.T) {
 	}
 	token := func(host string) string {
 		t.Helper()
-		for { // until every node has said that it reads tokens
+		for { // until every node has reported support for tokens
 			out, err := f.Ctl(ctx, "token", "create", "--host", host)
 			if err == nil {
 				lines := strings.Split(strings.TrimSpace(out), "\n")
@@ -65,7 +65,7 @@ func TestEnroll(t *testing.T) {
 		return string(out), err
 	}
 	other, good := token("other"), token("fresh")
-	stranger := good[:len(good)-8] + "AAAAAAAA" // another authority
+	stranger := good[:len(good)-8] + "AAAAAAAA" // another CA
 	for _, bad := range []struct{ what, token, want string }{
 		{"no token", "", "not a whole token"},
 		{"half a token", good[:len(good)/2], "not a whole token"},
@@ -86,7 +86,7 @@ func TestEnroll(t *testing.T) {
 	if out, err := enroll(other); err == nil || !strings.Contains(out, "is there already") {
 		t.Errorf("enrolled twice: %v: %s", err, out)
 	}
-	// As the documentation says for a new key: the authority's certificate stays.
+	// The documented procedure for a new key keeps the CA certificate.
 	if err := errors.Join(os.Remove(tls+"/tls.crt"), os.Remove(tls+"/tls.key")); err != nil {
 		t.Fatal(err)
 	}

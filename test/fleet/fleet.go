@@ -4,7 +4,7 @@
 //
 // A "host" is a directory, a set of ports and the processes that work in that directory; on demand it is a
 // network namespace too, with an address and a cable of its own and a supervisor for its agent. Everything lives below
-// one temporary directory; Close ends every process that was started there and removes it.
+// one temporary directory; Close kills every process that was started there and removes it.
 package fleet
 
 import (
@@ -21,7 +21,7 @@ import (
 	"time"
 )
 
-// Options say what to build.
+// Options configures a fleet.
 type Options struct {
 	Engine string // demo, postgres, mariadb, sqlserver-mirroring or sqlserver-ag; the last two drive a fake
 	Pairs  []string
@@ -30,8 +30,8 @@ type Options struct {
 	Nodes int
 	// RaftProfile is the nodes' raft.profile; empty: local.
 	RaftProfile string
-	Log         io.Writer // progress, for people
-	Keep        bool      // leave the directory behind, to look at logs
+	Log         io.Writer // progress messages
+	Keep        bool      // keep the directory, to inspect logs
 	Verbose     bool      // debug logs of nodes and agents
 
 	// Programs is a directory with witnessd, witness-agent, witnessctl and demodb to run, instead of those of this
@@ -48,16 +48,16 @@ type Options struct {
 	Address bool
 	// Bouncer puts a PgBouncer in front of the pair's virtual address, which it needs.
 	Bouncer bool
-	// Lines makes every cable of a host or a node one that SetLine can make bad; it needs namespaces.
+	// Lines enables SetLine on all hosts and nodes; it needs namespaces.
 	Lines bool
-	// Clocks gives every host and every node a wall clock that StepClock steps. The programs are built for it, so it
-	// goes with none of somebody else's making; it needs engine postgres or mariadb.
+	// Clocks enables StepClock on all hosts and nodes. It needs a special build, so it excludes Programs, and
+	// engine postgres or mariadb.
 	Clocks bool
 	// DiskMB gives every host's database a disk of its own of that many million bytes, which can be filled or made
 	// read-only. 0: the disk is the fleet's. It needs root, and engine postgres or mariadb.
 	DiskMB int
-	// WalMB gives the log of every PostgreSQL database that is made new a disk of its own in addition. 0: it is on the
-	// database's.
+	// WalMB puts the WAL of each newly initialized PostgreSQL database on a separate disk of this size. 0: no
+	// separate disk.
 	WalMB int
 	// StateOnDisk puts the agent's state directory on the database's disk too.
 	StateOnDisk bool
@@ -68,7 +68,7 @@ func (o Options) sqlServer() bool { return strings.HasPrefix(o.Engine, "sqlserve
 // exclusiveGates reports whether the hosts are laid out as on Windows: the server on the loopback, behind its gate.
 func (o Options) exclusiveGates() bool { return o.Gates && o.Engine == "sqlserver-mirroring" }
 
-// port is where the engine's servers listen in real life.
+// defaultPort returns the engine's standard port.
 func (o Options) port() string {
 	switch {
 	case o.sqlServer():
@@ -162,11 +162,11 @@ func (f *Fleet) start(ctx context.Context) error {
 	return nil
 }
 
-// wire makes the network.
+// wire creates the network.
 func (f *Fleet) wire() error {
 	if !f.opts.Namespaces {
 		if f.opts.Lines {
-			return errors.New("lines that can be made bad need namespaces")
+			return errors.New("Options.Lines requires Options.Namespaces")
 		}
 		return nil
 	}
@@ -190,12 +190,12 @@ func (f *Fleet) wire() error {
 			return err
 		}
 	}
-	// Clients keep the kernel's own cable: those of hosts and nodes are bad enough.
+	// Clients keep a plain veth; only the links of hosts and nodes are degraded.
 	f.network.lines = f.opts.Lines
 	return nil
 }
 
-// Dir is where everything lives.
+// Dir returns where everything lives.
 func (f *Fleet) Dir() string { return f.dir }
 
 // build compiles the programs of this module.
@@ -298,7 +298,7 @@ func (f *Fleet) startNodes() error {
 	return nil
 }
 
-// AddPair makes two hosts and asks the witness for the pair. The database is made on the first. Several may be added at
+// AddPair creates two hosts and asks the witness for the pair. The database is made on the first. Several may be added at
 // the same time.
 func (f *Fleet) AddPair(ctx context.Context, name string, made Made) (*Pair, error) {
 	p := &Pair{Name: name}
@@ -316,7 +316,7 @@ func (f *Fleet) AddPair(ctx context.Context, name string, made Made) (*Pair, err
 	return p, f.createPair(ctx, p)
 }
 
-// addHosts makes the hosts of a pair, which is the fleet's from then on.
+// addHosts creates the hosts of a pair, which is the fleet's from then on.
 func (f *Fleet) addHosts(p *Pair, made Made) error {
 	f.adding.Lock()
 	defer f.adding.Unlock()
@@ -339,7 +339,7 @@ func (f *Fleet) addHosts(p *Pair, made Made) error {
 	return nil
 }
 
-// Retire ends a pair's hosts for good and deletes what they have.
+// Retire kills a pair's hosts and deletes their files.
 func (f *Fleet) Retire(p *Pair) error {
 	var errs []error
 	for _, h := range p.Hosts {
@@ -354,10 +354,10 @@ func (f *Fleet) Retire(p *Pair) error {
 func (f *Fleet) makeDatabases(ctx context.Context, p *Pair) error {
 	a, b := p.Hosts[0], p.Hosts[1]
 	if k, ok := a.engine.(togetherKit); ok {
-		f.sayf("preparing pair %s: a session of %s and %s is set up", p.Name, a.Name, b.Name)
+		f.sayf("preparing pair %s: setting up replication from %s to %s", p.Name, a.Name, b.Name)
 		return k.together(ctx, b.engine)
 	}
-	f.sayf("preparing pair %s: %s is made new, %s starts empty", p.Name, a.Name, b.Name)
+	f.sayf("preparing pair %s: initializing %s; %s starts empty", p.Name, a.Name, b.Name)
 	if err := a.Initialize(ctx); err != nil {
 		return err
 	}
@@ -402,7 +402,7 @@ func (f *Fleet) createPair(ctx context.Context, p *Pair) error {
 	}
 }
 
-// Endpoints are the nodes' API addresses.
+// Endpoints returns the nodes' API addresses.
 func (f *Fleet) Endpoints() []string {
 	var list []string
 	for _, n := range f.Nodes {
@@ -425,7 +425,7 @@ func (f *Fleet) Ctl(ctx context.Context, args ...string) (string, error) {
 	return string(out), err
 }
 
-// Close ends every process of the fleet and removes its directory.
+// Close kills every process of the fleet and removes its directory.
 func (f *Fleet) Close() {
 	for _, h := range f.hosts {
 		h.Kill()
@@ -458,8 +458,8 @@ func (f *Fleet) Close() {
 	}
 }
 
-// Install makes sure that the programs of an engine's database are there, and says what it does. The databases of other
-// engines are programs of ours.
+// Install installs PostgreSQL or MariaDB if needed and logs its progress. Other engines' servers are built from
+// this module.
 func Install(ctx context.Context, engine string, log io.Writer) error {
 	if engine != "postgres" && engine != "mariadb" {
 		return nil

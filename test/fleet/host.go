@@ -25,12 +25,11 @@ type Host struct {
 
 	// Made is how its database was set up.
 	Made Made
-	// FenceLevel is the agent's fence.level. It counts from the next Configure on.
+	// FenceLevel is the agent's fence.level. It takes effect at the next Configure.
 	FenceLevel string
-	// Supervision counts from the agent's next start on; it needs namespaces.
+	// Supervision takes effect at the agent's next start; it needs namespaces.
 	Supervision Supervision
-	// WithoutNetAdmin takes from the agent what it needs to change the kernel's packet filter. It counts from the
-	// agent's next start on.
+	// WithoutNetAdmin drops CAP_NET_ADMIN at the agent's next start.
 	WithoutNetAdmin bool
 
 	dir        string
@@ -41,11 +40,11 @@ type Host struct {
 	supervisor *supervisor // in a namespace
 	dark       bool        // in a namespace: without power
 	clock      *clock      // nil: the machine's
-	disk, wal  *disk       // of the database and of its log; nil: the fleet's
+	disk, wal  *disk       // for data and WAL; nil: the fleet's
 	fleet      *Fleet
 }
 
-// NewHost makes a host's directory, addresses and configuration. Nothing runs yet, and its database is empty.
+// NewHost creates a host's directory, addresses and configuration. Nothing runs yet, and its database is empty.
 func (f *Fleet) NewHost(name string) (*Host, error) { return f.newHost(name, Made{}) }
 
 func (f *Fleet) newHost(name string, made Made) (*Host, error) {
@@ -81,7 +80,7 @@ func (f *Fleet) newHost(name string, made Made) (*Host, error) {
 	return h, h.Configure(name)
 }
 
-// addresses chooses free ports, or, in a namespace of the host's own, the ports of real life.
+// assignAddresses picks free ports, or the standard ports in a namespace.
 func (h *Host) addresses() error {
 	if h.fleet.network == nil {
 		free, err := ports.Several(3)
@@ -109,8 +108,7 @@ func (h *Host) port() string {
 	return port
 }
 
-// Configure writes the agent's configuration, under the name given: another than the host's own is a mistake that
-// tests make on purpose.
+// Configure writes the agent's configuration with the given host name. Tests may pass a wrong name on purpose.
 func (h *Host) Configure(name string) error {
 	config, err := h.fleet.agentConfig(h, name)
 	if err != nil {
@@ -119,7 +117,7 @@ func (h *Host) Configure(name string) error {
 	return os.WriteFile(h.config, []byte(config), 0o600)
 }
 
-// Initialize makes a new database on the host.
+// Initialize creates a new database on the host.
 func (h *Host) Initialize(ctx context.Context) error {
 	if err := h.engine.initialize(ctx); err != nil {
 		return fmt.Errorf("initialize database of %s: %w", h.Name, err)
@@ -166,7 +164,7 @@ func (h *Host) Start() error {
 	return nil
 }
 
-// Kill ends every process of the host with SIGKILL, as a power cut would.
+// Kill kills every process of the host with SIGKILL, as a power cut would.
 func (h *Host) Kill() {
 	if h.space != nil {
 		h.powerCut()
@@ -208,7 +206,7 @@ func (h *Host) ForgetFilter() error {
 	return nil
 }
 
-// agent is the agent's process.
+// agent returns the agent's process.
 func (h *Host) agent() *process {
 	if h.supervisor != nil {
 		return h.supervisor.running()
@@ -224,7 +222,7 @@ func (h *Host) RestartAgent() {
 	before.wait()
 }
 
-// KillAgent ends only the agent with SIGKILL. Its supervisor, if it has one, starts it again.
+// KillAgent kills only the agent with SIGKILL. Its supervisor, if it has one, starts it again.
 func (h *Host) KillAgent() { h.agent().kill() }
 
 // KeepDown keeps the supervisor from starting an agent that ended, until LetStart.
@@ -233,13 +231,13 @@ func (h *Host) KeepDown() { h.supervisor.set(func(s *supervisor) { s.held = true
 // LetStart undoes KeepDown.
 func (h *Host) LetStart() { h.supervisor.set(func(s *supervisor) { s.held = false }) }
 
-// Starts is how often the supervisor started the agent, and how often it killed one that had hung.
+// Starts returns how often the supervisor started the agent and how often it killed a hung one.
 func (h *Host) Starts() (started, hung int) {
 	h.supervisor.set(func(s *supervisor) { started, hung = s.started, s.hung })
 	return started, hung
 }
 
-// KillDatabase ends the database's main process with SIGKILL and leaves the agent alone.
+// KillDatabase kills the database's main process with SIGKILL and leaves the agent alone.
 func (h *Host) KillDatabase() error { return h.signalMain(syscall.SIGKILL) }
 
 // signalMain signals the database's main process; one that is gone is no error.
@@ -257,31 +255,32 @@ func (h *Host) signalMain(s syscall.Signal) error {
 // FreezeAgent stops the agent with SIGSTOP.
 func (h *Host) FreezeAgent() { h.agent().signal(syscall.SIGSTOP) }
 
-// ThawAgent lets a stopped agent go on.
+// ThawAgent resumes a stopped agent.
 func (h *Host) ThawAgent() { h.agent().signal(syscall.SIGCONT) }
 
 // FreezeDatabase stops every process of the database with SIGSTOP.
 func (h *Host) FreezeDatabase() { freeze(h.databasePids) }
 
-// ThawDatabase lets a stopped database go on.
+// ThawDatabase resumes a stopped database.
 func (h *Host) ThawDatabase() { signalAll(h.databasePids(), syscall.SIGCONT) }
 
 // StopDatabaseMain stops the database's main process alone with SIGSTOP: sessions that are open go on, new ones hang.
 func (h *Host) StopDatabaseMain() error { return h.signalMain(syscall.SIGSTOP) }
 
-// ThawDatabaseMain lets a stopped main process go on.
+// ThawDatabaseMain resumes a stopped main process.
 func (h *Host) ThawDatabaseMain() error { return h.signalMain(syscall.SIGCONT) }
 
 // Freeze stops every process of the host with SIGSTOP.
 func (h *Host) Freeze() { freeze(h.space.pids) }
 
-// Thaw lets every process of the host go on, the database first: what it still has to say should find the agent asleep.
+// Thaw resumes all processes of the host. The database goes first, so that it can answer clients before the agent
+// reacts.
 func (h *Host) Thaw() {
 	h.ThawDatabase()
 	signalAll(h.space.pids(), syscall.SIGCONT)
 }
 
-// freeze looks several times, because a process may give birth to another while it is looked for.
+// freezeAll scans several times because a process may fork during a scan.
 func freeze(find func() []int) {
 	for range 3 {
 		signalAll(find(), syscall.SIGSTOP)
@@ -294,7 +293,7 @@ func signalAll(pids []int, s syscall.Signal) {
 	}
 }
 
-// databasePids are the database's processes: all that run the same program as its main process.
+// databasePids returns the database's processes: all that run the same program as its main process.
 func (h *Host) databasePids() []int {
 	pid, err := h.engine.pid()
 	if err != nil {
@@ -316,7 +315,7 @@ func (h *Host) databasePids() []int {
 // Logs returns the end of a host's agent log.
 func (h *Host) Logs(lines int) string { return tail(filepath.Join(h.dir, "log"), lines) }
 
-// LogTime is when the host's agent first logged a line with all of these words after since.
+// LogTime returns when the agent first logged a line containing all words after since.
 func (h *Host) LogTime(since time.Time, words ...string) (time.Time, bool) {
 	return logTime(filepath.Join(h.dir, "log"), since, words)
 }

@@ -7,13 +7,13 @@ import (
 	"syscall"
 )
 
-// data is where the database's directory lies: a disk of its own if the fleet has such.
+// data returns where the database's directory lies: a disk of its own if the fleet has such.
 func (h *Host) data() string { return filepath.Join(h.dir, "pg") }
 
-// log is the disk of the database's log.
+// walDir returns the mount point of the WAL disk.
 func (h *Host) log() string { return filepath.Join(h.dir, "wal") }
 
-// addDisks makes them before anything is put there.
+// addDisks mounts the host's disks. It must run before any file is created there.
 func (h *Host) addDisks() error {
 	opts := h.fleet.opts
 	if opts.DiskMB == 0 && opts.WalMB == 0 {
@@ -36,8 +36,8 @@ func (h *Host) addDisks() error {
 
 func (h *Host) closeDisks() error { return errors.Join(h.disk.close(), h.wal.close()) }
 
-// FillDisk leaves no room on the disk of the host's database, and takes what becomes free, until FreeDisk. What is
-// written to log files that exist already goes on. It needs Options.DiskMB.
+// FillDisk keeps the data disk full until FreeDisk. Writes to existing WAL segments still succeed. It needs
+// Options.DiskMB.
 func (h *Host) FillDisk() error {
 	if h.disk == nil {
 		return errNoDisk
@@ -73,9 +73,8 @@ func (h *Host) DiskUnreadable() error {
 	return h.disk.shutDown()
 }
 
-// DiskWritable repairs a disk that is read-only as an administrator would: who uses it is killed, it is unmounted,
-// checked and mounted again. The rest of the host stands still meanwhile: an agent that finds no database there
-// might get itself another.
+// DiskWritable repairs a read-only disk: it kills its users, then unmounts, checks and remounts it. The rest of
+// the host is frozen meanwhile, because an agent that finds no database might start a clone.
 func (h *Host) DiskWritable() error {
 	if h.disk == nil {
 		return errNoDisk
@@ -96,18 +95,18 @@ func (h *Host) DiskWritable() error {
 	return nil
 }
 
-// FillWal leaves no room on the disk of the database's log, and takes what becomes free, until FreeWal. It needs
-// Options.WalMB, and a database that was made new on this host: that of a clone has its log among its data.
+// FillWal keeps the WAL disk full until FreeWal. It needs Options.WalMB and a database initialized on this host;
+// a clone keeps its WAL in the data directory.
 func (h *Host) FillWal() error {
 	if h.wal == nil {
-		return errors.New("the host's log has no disk of its own: start the fleet with Options.WalMB")
+		return errors.New("the host has no WAL disk: start the fleet with Options.WalMB")
 	}
 	where, err := filepath.EvalSymlinks(filepath.Join(h.data(), "data", "pg_wal"))
 	if err != nil {
-		return fmt.Errorf("look where the log of %s is: %w", h.Name, err)
+		return fmt.Errorf("locate the WAL of %s: %w", h.Name, err)
 	}
 	if filepath.Dir(where) != h.log() {
-		return fmt.Errorf("the log of %s is not on its disk: its database is a clone", h.Name)
+		return fmt.Errorf("the WAL of %s is not on the WAL disk: its database is a clone", h.Name)
 	}
 	return h.wal.fill()
 }

@@ -15,7 +15,7 @@ import (
 // TestCopyAndBreakGlass runs real programs through what the protocol cannot tell from messages alone: a copy of a host,
 // and the loss of the witness together with a host.
 func TestCopyAndBreakGlass(t *testing.T) {
-	t.Setenv("COLUMNS", "0") // sentences are looked for, which witnessctl would break into lines
+	t.Setenv("COLUMNS", "0") // no line wrapping, so that sentences match
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	f, err := Start(ctx, Options{Engine: "demo", Pairs: []string{"p"}, Programs: programs})

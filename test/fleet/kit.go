@@ -18,39 +18,39 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 )
 
-// engineKit is what the fleet must know of a kind of database.
+// engineKit adapts a database engine to the fleet.
 type engineKit interface {
-	// initialize makes a new database for the host; it leaves nothing running.
+	// initialize creates a new database for the host; it leaves nothing running.
 	initialize(ctx context.Context) error
 	// section is the engine's part of the agent's configuration, indented for an instance.
 	section() string
 	// pid is the main process.
 	pid() (int, error)
-	// connect makes a connection of one client to this host's database.
+	// connect creates a connection of one client to this host's database.
 	connect(ctx context.Context) (conn, error)
 }
 
-// talkKit is of a kind of database whose servers say who they are, so that its clients may be anywhere, know several
-// addresses, come by gates, and read.
+// queryKit is implemented by engines whose servers identify themselves. Their clients can run anywhere, use
+// several addresses or gates, and read.
 type talkKit interface {
 	talk(ctx context.Context, client *Client) (talk, error)
-	// insert stores a row, and look stores nothing. Each answers with one row: whether the server is a mirror, as t or f,
-	// and its data directory.
+	// insertSQL and probeSQL return a writing and a read-only statement. Each yields one row: whether the server
+	// is a mirror (t or f), and its data directory.
 	insert(row int64) string
 	look() string
 }
 
-// togetherKit is of a kind of database whose copies an administrator has to introduce to each other.
+// pairingKit is implemented by engines whose replication an administrator must set up.
 type togetherKit interface {
 	together(ctx context.Context, mirror engineKit) error
 }
 
-// resumeKit is of a kind of database where a person decides what becomes of a lost primary's copy.
+// resumeKit is implemented by engines that need an administrator to rejoin a lost primary.
 type resumeKit interface {
 	resume(ctx context.Context) error
 }
 
-// Resume does on a new primary what its administrator does when the old one's host is back. Most databases need nobody.
+// Resume runs the manual step, if the engine has one, on a new primary after the old one's host returns.
 func (h *Host) Resume(ctx context.Context) error {
 	if k, ok := h.engine.(resumeKit); ok {
 		return k.resume(ctx)
@@ -58,7 +58,7 @@ func (h *Host) Resume(ctx context.Context) error {
 	return nil
 }
 
-// MirrorsReadable says whether a client can look at the rows of a mirror.
+// MirrorsReadable reports whether clients can read from a mirror.
 func (f *Fleet) MirrorsReadable() bool { return !f.opts.sqlServer() }
 
 // conn is a client's connection to one host's database, primary or not.
@@ -127,7 +127,7 @@ type demoConn struct {
 	lines *bufio.Scanner
 }
 
-// ask returns the answers to one line, up to the one that is last.
+// request sends a line and returns the response lines before the terminator last.
 func (c *demoConn) ask(ctx context.Context, line, last string) ([]string, error) {
 	defer context.AfterFunc(ctx, func() { _ = c.conn.SetDeadline(time.Unix(1, 0)) })()
 	if _, err := fmt.Fprintln(c.conn, line); err != nil {
@@ -199,9 +199,8 @@ func (k *postgresKit) initialize(ctx context.Context) error {
 	return errors.Join(err, rules.Close())
 }
 
-// options are those of a database that is made new. On a small disk its log is small too, in small files of which none
-// is used again: a full disk is felt when the next one is to be made, and else would not be for as long as the mirror
-// keeps up.
+// initOptions returns the options for a new database. On a small disk, WAL segments are small and never recycled;
+// otherwise a full disk would go unnoticed while the mirror keeps up.
 func (k *postgresKit) options() postgrestest.Options {
 	o := postgrestest.Options{BinDir: k.bin, DataDir: k.data(), Settings: k.h.Made.Settings}
 	room := k.h.fleet.opts.DiskMB

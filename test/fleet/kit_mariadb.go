@@ -63,7 +63,7 @@ func newMariaDBKit(h *Host) (*mariadbKit, error) {
 func (k *mariadbKit) data() string   { return filepath.Join(k.h.data(), "data") }
 func (k *mariadbKit) socket() string { return k.h.MariaDBSocket() }
 
-// MariaDBSocket is where an administrator on the host connects to its MariaDB.
+// MariaDBSocket returns where an administrator on the host connects to its MariaDB.
 func (h *Host) MariaDBSocket() string { return filepath.Join(h.Path(SocketDir), "mariadb.sock") }
 
 func (k *mariadbKit) options() string {
@@ -160,7 +160,7 @@ type mariadbSession struct {
 func dialMariaDB(ctx context.Context, from *namespace, address string) (*mariadbSession, error) {
 	config := mysql.NewConfig()
 	config.User, config.DBName, config.Net, config.Addr = mariadbtest.Client, mariadbtest.Client, "tcp", address
-	config.Logger = &mysql.NopLogger{} // it would tell of each session that a fault ends
+	config.Logger = &mysql.NopLogger{} // it would log every dropped session
 	config.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
 		return namespaceDialer{from}.DialContext(ctx, network, address)
 	}
@@ -223,7 +223,7 @@ func (s *mariadbSession) ask(ctx context.Context, statement string) ([]string, e
 	return row, nil
 }
 
-// refusedByMariaDB marks an error after which the session goes on.
+// refusedByMariaDB wraps errors that leave the session open in errRefused.
 func refusedByMariaDB(err error) error {
 	const shutdown, killed = 1053, 1927
 	if said, ok := errors.AsType[*mysql.MySQLError](err); ok && said.Number != shutdown && said.Number != killed {

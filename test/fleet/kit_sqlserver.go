@@ -47,7 +47,7 @@ func newSQLServerKit(engine string, h *Host) (*sqlserverKit, error) {
 func (k *sqlserverKit) data() string     { return filepath.Join(k.h.dir, "data") }
 func (k *sqlserverKit) password() string { return filepath.Join(k.h.dir, "password") }
 
-// listen is the instance's own address.
+// listen returns the instance's own address.
 func (k *sqlserverKit) listen() string {
 	if k.h.fleet.opts.exclusiveGates() {
 		return net.JoinHostPort("127.0.0.1", k.h.port())
@@ -69,7 +69,7 @@ func (k *sqlserverKit) command() []string {
 	return command
 }
 
-// initialize does nothing: a session of two instances is made by together.
+// initialize does nothing; pairWith sets up both instances.
 func (k *sqlserverKit) initialize(context.Context) error { return nil }
 
 func (k *sqlserverKit) section() string {
@@ -94,7 +94,7 @@ func (k *sqlserverKit) section() string {
 
 func (k *sqlserverKit) pid() (int, error) { return programBelow(k.h.dir, "fakesql") }
 
-// together starts both instances and makes a session of them, as an administrator has before the agents come.
+// pairWith starts both instances and sets up replication, as an administrator does before installing agents.
 func (k *sqlserverKit) together(ctx context.Context, mirror engineKit) error {
 	m, ok := mirror.(*sqlserverKit)
 	if !ok {
@@ -174,7 +174,7 @@ func (k *sqlserverKit) exec(ctx context.Context, statement string) error {
 	return nil
 }
 
-// openSQLServer makes a client in a namespace. It encrypts, and accepts the fake's self-signed certificate.
+// openSQLServer creates a client in a namespace. It encrypts, and accepts the fake's self-signed certificate.
 func openSQLServer(from *namespace, address, database string) (*sql.DB, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -301,7 +301,7 @@ func (c *sqlserverConn) close() {
 	}
 }
 
-// resume is what a person decides after a lost host: what only the lost primary had, if it had anything, is given up.
+// resume resumes mirroring after a host loss, discarding anything that only the old primary had.
 func (k *sqlserverKit) resume(ctx context.Context) error {
 	if k.engine != "sqlserver-mirroring" {
 		return nil // a group that was not forced has nothing to give up

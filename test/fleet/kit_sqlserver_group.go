@@ -20,7 +20,7 @@ const (
 	sessionTimeoutSeconds = 5
 )
 
-// groups are the pair's availability groups, without their replicas. Standard edition needs one for each database.
+// groups returns the pair's availability groups, without their replicas. Standard edition needs one for each database.
 func (k *sqlserverKit) groups() []tsql.Group {
 	if k.h.Made.Edition != editionStandard {
 		return []tsql.Group{{Name: "pool", Databases: fakeDatabases, LeaseSeconds: writeLeaseSeconds}}
@@ -33,7 +33,7 @@ func (k *sqlserverKit) groups() []tsql.Group {
 	return groups
 }
 
-// groupSection is the part of the agent's sqlserver section that is about availability groups.
+// groupSection returns the part of the agent's sqlserver section that is about availability groups.
 func (k *sqlserverKit) groupSection() string {
 	var names []string
 	for _, g := range k.groups() {
@@ -52,7 +52,7 @@ func (k *sqlserverKit) groupSection() string {
 	return text
 }
 
-// groupWith makes the groups over this instance, the mirror's and a new configuration-only replica.
+// groupWith creates the groups over this instance, the mirror's and a new configuration-only replica.
 func (k *sqlserverKit) groupWith(ctx context.Context, m *sqlserverKit) error {
 	third, err := k.newConfigOnly()
 	if err == nil {
@@ -75,7 +75,7 @@ func (k *sqlserverKit) groupWith(ctx context.Context, m *sqlserverKit) error {
 	return nil
 }
 
-// newConfigOnly makes the host of a configuration-only replica. It has no agent.
+// newConfigOnly creates the host of a configuration-only replica. It has no agent.
 func (k *sqlserverKit) newConfigOnly() (*sqlserverKit, error) {
 	f := k.h.fleet
 	f.adding.Lock()

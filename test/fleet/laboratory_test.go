@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// clockOf is the wall clock of the host's database.
+// clockOf returns the wall clock of the host's database.
 func clockOf(t *testing.T, h *Host) time.Time {
 	t.Helper()
 	c, err := h.engine.(talkKit).talk(t.Context(), &Client{Place: Place{On: h}, To: []string{h.Database}})
@@ -26,8 +26,7 @@ func clockOf(t *testing.T, h *Host) time.Time {
 	return at
 }
 
-// One fleet with all that can be made bad: the pair becomes armed, users and pgbench work, and what is made bad
-// is felt where it should be.
+// With every kind of fault enabled, the pair arms, clients and pgbench work, and each fault has its effect.
 func TestLaboratory(t *testing.T) {
 	t.Parallel()
 	requireRoot(t)
@@ -155,7 +154,7 @@ func readOnlyMirror(ctx context.Context, t *testing.T, p *Pair) {
 	t.Logf("repaired in %v, armed %v later", repaired, took)
 }
 
-// agentsClock looks whether the agent and the node live in the time that their clocks were stepped to: by their logs.
+// agentsClock checks by their log timestamps that the agent and the node use their stepped clocks.
 func agentsClock(t *testing.T, h *Host, n *Node) {
 	t.Helper()
 	h.RestartAgent()

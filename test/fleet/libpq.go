@@ -17,7 +17,7 @@ import (
 
 // talk is one session of a client.
 type talk interface {
-	// ask carries out one statement and returns its only row. An errRefused says that the session goes on.
+	// queryRow runs a statement and returns its only row. After errRefused the session is still usable.
 	ask(ctx context.Context, sql string) ([]string, error)
 	close()
 }
@@ -25,7 +25,7 @@ type talk interface {
 // errRefused is a statement that the server did not carry out, as a mirror does with a commit.
 var errRefused = errors.New("the server refused")
 
-// talk waits for as long as it takes once the socket is open: the server may be frozen, and go on later.
+// openSession has no timeout once the socket is open, because a frozen server may resume.
 func (k *postgresKit) talk(ctx context.Context, c *Client) (talk, error) {
 	if c.Libpq {
 		return connectLibpq(ctx, c.outside, c.To...)
@@ -69,25 +69,25 @@ func (t *pgxTalk) ask(ctx context.Context, sql string) ([]string, error) {
 	return row, nil
 }
 
-// close says goodbye if that can be done at once. The session may be at its end because its context is.
+// close uses its own short timeout, because the session's context may be canceled.
 func (t *pgxTalk) close() {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
 	defer cancel()
 	_ = t.conn.Close(ctx)
 }
 
-// libpqTalk is a psql that is told one statement after the other.
+// libpqConn is a psql process that reads statements from stdin.
 type libpqTalk struct {
 	cmd   *exec.Cmd
 	input io.WriteCloser
 	lines *bufio.Scanner
-	words bytes.Buffer // of its errors; to be read only when it has ended
+	words bytes.Buffer // read only after the process has exited
 }
 
 // answered is the beginning of the line that ends an answer.
 const answered = "-- "
 
-// libpqURL is what an application would have in its configuration.
+// libpqURL returns what an application would have in its configuration.
 func libpqURL(addresses []string, more string) string {
 	return fmt.Sprintf("postgresql://postgres@%s/postgres?target_session_attrs=read-write&connect_timeout=%d"+
 		"&sslmode=disable&gssencmode=disable%s", strings.Join(addresses, ","), int(severalTimeout.Seconds()), more)
@@ -145,9 +145,9 @@ func (t *libpqTalk) finish(command string) (string, error) {
 	return "", t.ended()
 }
 
-// ended collects the process and says what it said last.
+// exitError reaps the process and returns its exit status and stderr.
 func (t *libpqTalk) ended() error {
-	_ = t.cmd.Process.Kill() // it may be at its end only as far as its input goes
+	_ = t.cmd.Process.Kill() // it may only have closed its input
 	err := t.cmd.Wait()
 	return fmt.Errorf("psql ended: %w: %s", err, strings.TrimSpace(t.words.String()))
 }

@@ -6,17 +6,17 @@ import (
 	"time"
 )
 
-// Line is what a cable does to what is sent over it, in each direction. The zero value is a good one.
+// Line is the loss and delay of a link in each direction. The zero value is a perfect link.
 type Line struct {
 	Loss   float64       // share of packets that are lost, 0 to 1
 	Delay  time.Duration // of each packet
 	Jitter time.Duration // each packet's delay is Delay more or less up to this much; packets may overtake each other
 }
 
-// SetLine makes the host's cable good or bad. It needs Options.Lines.
+// SetLine sets the loss and delay of the host's link. It needs Options.Lines.
 func (h *Host) SetLine(l Line) error { return h.space.setLine(l) }
 
-// SetLine makes the node's cable good or bad. It needs Options.Lines.
+// SetLine sets the loss and delay of the node's link. It needs Options.Lines.
 func (n *Node) SetLine(l Line) error { return n.space.setLine(l) }
 
 func (s *namespace) setLine(l Line) error {
@@ -30,8 +30,8 @@ func (s *namespace) setLine(l Line) error {
 	return s.cable.set(l)
 }
 
-// layLine wires the party with a cable of this process's own making, because the kernel at hand may have none that
-// loses or delays. It is as bad as the one before it.
+// layLine connects the machine with a user-space cable, because the kernel may lack netem. The previous loss and
+// delay are kept.
 func (s *namespace) layLine() error {
 	hub := s.network.hub
 	var err error

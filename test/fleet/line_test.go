@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// connect makes a connection of b's to a.
+// connect creates a connection of b's to a.
 func (l *trio) connect() net.Conn {
 	l.t.Helper()
 	c, err := l.b.dial(l.t.Context(), "tcp4", l.at)
@@ -113,8 +113,7 @@ func TestBadLines(t *testing.T) {
 	}
 }
 
-// datagrams sends n from b to a, each with its number, and says how many arrived, and how many of them after a later
-// one.
+// sendDatagrams sends n numbered datagrams from b to a and returns how many arrived, and how many out of order.
 func (l *trio) datagrams(n int) (arrived, disorder int) {
 	l.t.Helper()
 	var ear, mouth net.PacketConn

@@ -16,10 +16,10 @@ import (
 const (
 	// benchScale is pgbench's scale for a pair that names none: 1,000,000 accounts, 150 MB.
 	benchScale = 10
-	// benchStuck is how long a pgbench may have no transaction before it is ended, as an application's own limit
-	// would. It is more than any commit is held that goes on in the end.
+	// benchStallTimeout kills a pgbench without progress, like an application's timeout. It exceeds the longest
+	// wait of a commit that eventually succeeds.
 	benchStuck = 6 * time.Second
-	// benchKeepalive has libpq see that a host is gone which says nothing any more.
+	// benchKeepalive lets libpq detect an unreachable host.
 	benchKeepalive = "&keepalives_idle=1&keepalives_interval=1&keepalives_count=3&tcp_user_timeout=3000"
 )
 
@@ -44,9 +44,8 @@ func (p *Pair) Load(ctx context.Context, sessions int) (stop func() (tps float64
 	return p.Pgbench(ctx, sessions)
 }
 
-// Pgbench runs pgbench's usual load ("TPC-B (sort of)") with that many sessions from outside, against whichever host
-// takes writes, until stop: that says how many transactions it made each second on average, outages included. The first
-// call makes pgbench's tables. A run ends when the primary goes, and is begun again.
+// Pgbench runs pgbench's default workload from outside against the writable host, restarting it after a failover.
+// stop returns the mean transactions per second, including outages. The first call creates the tables.
 func (p *Pair) Pgbench(ctx context.Context, clients int) (stop func() (tps float64, err error), err error) {
 	if err := p.benchTables(ctx); err != nil {
 		return nil, err
@@ -69,12 +68,12 @@ func (b *bench) stop() (float64, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.made == 0 {
-		return 0, fmt.Errorf("pgbench made no transaction; its last words: %s", b.words)
+		return 0, fmt.Errorf("pgbench completed no transaction; last output: %s", b.words)
 	}
 	return b.made / took.Seconds(), nil
 }
 
-// benchTables makes pgbench's tables unless this was done before.
+// benchTables creates pgbench's tables unless this was done before.
 func (p *Pair) benchTables(ctx context.Context) error {
 	p.benching.Lock()
 	defer p.benching.Unlock()
@@ -101,7 +100,7 @@ func (p *Pair) benchTables(ctx context.Context) error {
 	return nil
 }
 
-// pgbench is the command, to be started.
+// pgbench returns the command, to be started.
 func (p *Pair) pgbench(ctx context.Context, args ...string) (*exec.Cmd, error) {
 	kit, ok := p.Hosts[0].engine.(*postgresKit)
 	if !ok {
@@ -156,15 +155,15 @@ func (b *bench) said(words string) {
 	b.words = words
 }
 
-// busyLoop keeps a processor busy for as long as the program lives that started it.
+// busyLoop loads one CPU until its parent exits.
 const busyLoop = `while kill -0 $PPID 2>/dev/null; do i=0; while [ $i -lt 20000 ]; do i=$((i+1)); done; done`
 
-// Starve keeps that many processors busy with work of normal priority until ctx or the fleet ends.
+// Starve loads that many CPUs at normal priority until ctx is done or the fleet is closed.
 func (f *Fleet) Starve(ctx context.Context, cores int) error {
 	for range cores {
 		p, err := start(program{log: os.DevNull, path: "sh", args: []string{"-c", busyLoop}})
 		if err != nil {
-			return fmt.Errorf("keep a processor busy: %w", err)
+			return fmt.Errorf("start CPU load: %w", err)
 		}
 		f.beside(p)
 		context.AfterFunc(ctx, func() { p.kill() })
@@ -172,7 +171,7 @@ func (f *Fleet) Starve(ctx context.Context, cores int) error {
 	return nil
 }
 
-// beside has a process end with the fleet.
+// killOnClose registers a process to be killed with the fleet.
 func (f *Fleet) beside(p *process) {
 	f.aside.Lock()
 	defer f.aside.Unlock()

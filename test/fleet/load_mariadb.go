@@ -58,7 +58,7 @@ func (p *Pair) benchMariaDB(ctx context.Context, sessions int) (stop func() (tps
 	}, nil
 }
 
-// writable is a session with the host that takes writes.
+// writable returns a session with the host that takes writes.
 func (p *Pair) writable(ctx context.Context) (*mariadbSession, error) {
 	var errs []error
 	for _, h := range p.Hosts {
@@ -71,7 +71,7 @@ func (p *Pair) writable(ctx context.Context) (*mariadbSession, error) {
 	return nil, errors.Join(errs...)
 }
 
-// benchMariaDBTables makes the tables unless this was done before.
+// benchMariaDBTables creates the tables unless this was done before.
 func (p *Pair) benchMariaDBTables(ctx context.Context) error {
 	p.benching.Lock()
 	defer p.benching.Unlock()

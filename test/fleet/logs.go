@@ -29,7 +29,7 @@ func (f *Fleet) SaveLogs(dir string, p *Pair) error {
 	return errors.Join(errs...)
 }
 
-// AllLogs is the end of every log, for people.
+// AllLogs returns the last lines of every log.
 func (f *Fleet) AllLogs(lines int) string {
 	var b strings.Builder
 	for _, n := range f.Nodes {
@@ -50,7 +50,7 @@ func tail(path string, lines int) string {
 	return strings.Join(all[max(0, len(all)-lines):], "\n")
 }
 
-// logTime is when a line with all of these words was first logged after since.
+// logTime returns when a line with all of these words was first logged after since.
 func logTime(path string, since time.Time, words []string) (time.Time, bool) {
 	raw, err := os.ReadFile(path)
 	if err != nil {

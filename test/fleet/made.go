@@ -15,22 +15,22 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 )
 
-// Made is how the administrator of a pair has set up its PostgreSQL before there was an agent. The zero value is a
-// database as initdb leaves it, stopped.
+// Made describes how a pair's PostgreSQL was set up before the agent was installed. The zero value is a stopped,
+// freshly initialized database.
 type Made struct {
 	// Settings are in postgresql.conf: of the host with the data, and so of its clone, or, where the configuration lies
 	// outside of the data, of both.
 	Settings map[string]string
 	// Outside has the configuration outside of the data directory, a file of its own on each host, as Debian has it.
 	Outside bool
-	// LogApart has pg_wal lead to a directory elsewhere.
+	// LogApart makes pg_wal a symlink to another directory.
 	LogApart bool
-	// Archive has both hosts archive to one place and restore from there; ArchiveTakes is how long that needs for a file.
+	// Archive gives both hosts a shared WAL archive. ArchiveTakes is the delay per archived file.
 	Archive      bool
 	ArchiveTakes time.Duration
-	// Running has the server run already when the agent comes, which adopts it.
+	// Running starts the server before the agent, which adopts it.
 	Running bool
-	// TwoAddresses announces each host by a name that has two, of which the first is dead.
+	// TwoAddresses advertises each host by a name with two addresses, the first unreachable.
 	TwoAddresses bool
 
 	// The remaining fields also work with MariaDB.
@@ -49,7 +49,7 @@ type Made struct {
 	Edition string
 }
 
-// configuration is the directory of postgresql.conf and pg_hba.conf.
+// configuration returns the directory of postgresql.conf and pg_hba.conf.
 func (k *postgresKit) configuration() string {
 	if k.h.Made.Outside {
 		return k.h.Path(ConfigDir)
@@ -98,7 +98,7 @@ func (k *postgresKit) separateWAL(mirror *postgresKit) error {
 	return err
 }
 
-// write makes a file of the database's user.
+// write creates a file of the database's user.
 func (k *postgresKit) write(path, text string) error {
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		return err
@@ -172,10 +172,10 @@ func (h *Host) postgres() (*postgresKit, error) {
 	return k, nil
 }
 
-// deadAddress is one of the laboratory's that nobody has.
+// deadAddress is an unused address in the fleet's subnet.
 const deadAddress = "10.77.255.250"
 
-// names has the pair's hosts know each other by names with two addresses.
+// writeHostsFiles maps each host's name to a dead address and its real one.
 func names(hosts [2]*Host) error {
 	var text strings.Builder
 	text.WriteString("127.0.0.1 localhost\n")
@@ -190,7 +190,7 @@ func names(hosts [2]*Host) error {
 	return nil
 }
 
-// archive is the pair's place for archived log, which both hosts reach.
+// archiveDir returns the pair's shared WAL archive.
 func (p *Pair) archive() string { return filepath.Join(p.Hosts[0].fleet.dir, p.Name+"-archive") }
 
 func (p *Pair) restoreCommand() string { return fmt.Sprintf("cp %s/%%f %%p", p.archive()) }
@@ -204,7 +204,7 @@ func (p *Pair) Archived(name, text string) error {
 	return k.write(filepath.Join(p.archive(), name), text)
 }
 
-// makeArchive makes the pair's archive, and the settings of its database for it.
+// makeArchive creates the pair's archive, and the settings of its database for it.
 func (p *Pair) makeArchive() error {
 	own := &p.Hosts[0].Made
 	own.Settings = maps.Clone(own.Settings)
@@ -212,7 +212,7 @@ func (p *Pair) makeArchive() error {
 		own.Settings = map[string]string{}
 	}
 	own.Settings["archive_mode"] = "on"
-	// What is there already is not written over, and no fault if it is the same.
+	// Never overwrite an archived file; an identical one counts as success.
 	own.Settings["archive_command"] = fmt.Sprintf(
 		"sleep %[2]g; cmp -s %%p %[1]s/%%f || { test ! -f %[1]s/%%f && cp %%p %[1]s/%%f; }",
 		p.archive(), own.ArchiveTakes.Seconds())
@@ -227,7 +227,7 @@ func (h *Host) ownNames() []string {
 	return []string{"unshare", "-m", "sh", "-c", `mount --bind "$0" /etc/hosts && exec "$@"`, h.hostsFile()}
 }
 
-// HasServer says whether there is a server on the host's data, or was until it was killed.
+// HasServer reports whether there is a server on the host's data, or was until it was killed.
 func (h *Host) HasServer() bool {
 	_, err := h.engine.pid()
 	return err == nil
@@ -249,7 +249,7 @@ func (h *Host) Backup(ctx context.Context, name string) (*Host, error) {
 	return there, err
 }
 
-// Replay starts a backup of the pair's that follows the archive alone, for as long as there is more.
+// Replay starts a backup as a standby that restores only from the pair's archive.
 func (p *Pair) Replay(ctx context.Context, backup *Host) error {
 	k, err := backup.postgres()
 	if err != nil {

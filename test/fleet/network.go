@@ -19,37 +19,35 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A network is a laboratory of its own: every node and every host lives in a network namespace with an address, and
-// a bridge in one more namespace is the switch between them. Nothing of it touches the machine's own network,
-// so its addresses cannot be in anybody's way.
+// network gives every node and host a network namespace, joined by a bridge in another namespace. It is isolated
+// from the real network, so its addresses cannot conflict.
 type network struct {
-	owner string // begins every namespace's name and says whose it is
+	owner string // prefix of the namespace names
 	wired []*namespace
 	hub   *namespace // the switch
-	lines bool       // who joins from now on gets a cable that can be made bad
+	lines bool       // machines that join from now on get a user-space cable
 }
 
-// namespace is one party's network. A nil one is the machine's own: what works for parties works there too.
+// namespace is the network of one simulated machine. A nil namespace stands for the real network.
 type namespace struct {
 	name    string     // the kernel's, as `ip netns` shows it
 	address netip.Addr // on eth0
 	mac     string     // of eth0
 	port    string     // the other end of the cable, in the switch
 	network *network
-	lined   bool   // the cable is one that can be made bad
-	cable   *cable // if it is one; nil while it is away
-	line    Line   // how bad it is
-	site    *site  // where the party is; nil: near everybody
+	lined   bool   // uses a user-space cable
+	cable   *cable // nil while powered off, or with a veth
+	line    Line   // current loss and delay
+	site    *site  // nil: no delay between sites
 
 	file   atomic.Pointer[os.File] // by which it is entered
-	former []*os.File              // before reboots; open, because somebody may be about to enter by them
+	former []*os.File              // from before reboots; kept open for threads about to enter
 }
 
 // namespacePrefix tells our namespaces from others'. The pid of the program that made them follows.
 const namespacePrefix = "wfl-"
 
-// newNetwork makes the switch, and removes what fleets left behind whose program is dead. The name tells it from the
-// other fleets of this program.
+// newNetwork creates the switch and removes leftovers of dead fleets. name must be unique within this process.
 func newNetwork(name string) (*network, error) {
 	if os.Geteuid() != 0 {
 		return nil, errors.New("hosts as network namespaces need root: run this as root")
@@ -65,7 +63,7 @@ func newNetwork(name string) (*network, error) {
 	return n, n.hub.ip("link add br0 type bridge", "link set br0 up")
 }
 
-// space makes a namespace that is not wired yet.
+// space creates a namespace that is not wired yet.
 func (n *network) space(party string) (*namespace, error) {
 	s := &namespace{name: n.owner + party, network: n}
 	n.wired = append(n.wired, s)
@@ -84,7 +82,7 @@ func (s *namespace) make() error {
 	return s.ip("link set lo up")
 }
 
-// join makes a party's namespace and wires it to the switch.
+// join creates a machine's namespace and wires it to the switch.
 func (n *network) join(party string) (*namespace, error) {
 	s, err := n.space(party)
 	if err != nil {
@@ -116,8 +114,8 @@ func (s *namespace) wire() error {
 	return hub.ip(fmt.Sprintf("link set %s master br0", s.port), fmt.Sprintf("link set %s up", s.port))
 }
 
-// powerOff takes the cable away for good and ends every process. Nobody hears of it: what the kernel has still to send
-// for the dead must not leave when the power is back, as that of a real host would not.
+// powerOff removes the link and then kills all processes, so that, as on a real host, no queued packet is sent
+// afterwards.
 func (s *namespace) powerOff() error {
 	var err error
 	if s.lined {
@@ -130,7 +128,7 @@ func (s *namespace) powerOff() error {
 	return err
 }
 
-// powerOn makes the party's network anew, with the same address.
+// powerOn recreates the namespace with the same address.
 func (s *namespace) powerOn() error {
 	s.former = append(s.former, s.file.Load())
 	if err := ip("netns del " + s.name); err != nil {
@@ -142,7 +140,7 @@ func (s *namespace) powerOn() error {
 	return s.wire()
 }
 
-// laboratory is the prefix of all addresses, for what must let them in.
+// subnet contains all addresses of the fleet.
 const laboratory = "10.77.0.0/16"
 
 func (s *namespace) ip(commands ...string) error {
@@ -170,7 +168,7 @@ func (s *namespace) inside(do func() error) error {
 	}
 	result := make(chan error, 1)
 	go func() {
-		// Never unlocked: the thread ends with this goroutine, so that nobody else is ever run in the namespace.
+		// Never unlocked: the thread exits with this goroutine, so no other goroutine runs in the namespace.
 		runtime.LockOSThread()
 		if err := s.enter(); err != nil {
 			result <- fmt.Errorf("enter network namespace %s: %w", s.name, err)
@@ -181,8 +179,8 @@ func (s *namespace) inside(do func() error) error {
 	return <-result
 }
 
-// enter moves the calling thread. The file stays open meanwhile: a client that was just stopped may still say goodbye
-// from inside when everything is closed.
+// enter moves the calling thread into the namespace. Control keeps the file open, because a stopped client may
+// still dial while the fleet closes.
 func (s *namespace) enter() error {
 	raw, err := s.file.Load().SyscallConn()
 	if err != nil {
@@ -205,7 +203,7 @@ func (s *namespace) dial(ctx context.Context, network, address string) (net.Conn
 	return c, err
 }
 
-// pids are all processes that live in the namespace.
+// pids returns all processes that live in the namespace.
 func (s *namespace) pids() []int {
 	own, err := s.file.Load().Stat()
 	if err != nil {
@@ -217,12 +215,12 @@ func (s *namespace) pids() []int {
 	})
 }
 
-// kill ends every process in the namespace, those that are born meanwhile too.
+// kill kills every process in the namespace, those that are born meanwhile too.
 func (s *namespace) kill() {
 	killAll(s.pids)
 }
 
-// close ends every process in every namespace and removes all.
+// close kills every process in every namespace and removes all.
 func (n *network) close() {
 	if n == nil {
 		return

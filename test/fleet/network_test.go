@@ -23,7 +23,7 @@ func requireRoot(t *testing.T) {
 	}
 }
 
-// laboratoryOf makes a network with a few parties, which is removed with the test.
+// laboratoryOf creates a network with a few machines, which is removed with the test.
 func laboratoryOf(t *testing.T, parties ...string) (*network, map[string]*namespace) {
 	t.Helper()
 	return wiredLaboratory(t, false, parties...)
@@ -48,7 +48,7 @@ func wiredLaboratory(t *testing.T, lines bool, parties ...string) (*network, map
 	return n, spaces
 }
 
-// echo listens in the party's namespace and sends back what it reads.
+// echo listens in the machine's namespace and sends back what it reads.
 func echo(t *testing.T, s *namespace) string {
 	t.Helper()
 	var l net.Listener
@@ -77,7 +77,7 @@ func echo(t *testing.T, s *namespace) string {
 	return port
 }
 
-// reach says how a connection from one party ends: "" if it was answered.
+// tryConnect returns how a connection attempt failed, or "" if it was answered.
 func reach(t *testing.T, from *namespace, address string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
@@ -159,8 +159,8 @@ func TestLeftoversOfTheDead(t *testing.T) {
 	}
 }
 
-// TestPretendAgent is no test: it is what TestSupervisor runs as an agent. It says that it is ready, feeds the watchdog a
-// few times, and then hangs.
+// TestPretendAgent is the fake agent that TestSupervisor runs. It reports ready, sends a few keepalives, then
+// hangs.
 func TestPretendAgent(t *testing.T) {
 	socket := os.Getenv("NOTIFY_SOCKET")
 	if os.Getenv("PRETEND_AGENT") == "" {

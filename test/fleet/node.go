@@ -23,7 +23,7 @@ type Node struct {
 	fleet   *Fleet
 }
 
-// addresses chooses free ports, or, in a namespace of the node's own, the ports of real life.
+// assignAddresses picks free ports, or the standard ports in a namespace.
 func (n *Node) addresses() error {
 	if n.fleet.network == nil {
 		free, err := ports.Several(3)
@@ -55,10 +55,10 @@ func (n *Node) Start() error {
 	return nil
 }
 
-// Pid is that of the node's process.
+// Pid returns the node's process ID.
 func (n *Node) Pid() int { return n.process.cmd.Process.Pid }
 
-// Ended says whether that process has.
+// Ended reports whether the node's process has exited.
 func (n *Node) Ended() bool {
 	select {
 	case <-n.process.done:
@@ -68,7 +68,7 @@ func (n *Node) Ended() bool {
 	}
 }
 
-// Kill ends the node's process with SIGKILL.
+// Kill kills the node's process with SIGKILL.
 func (n *Node) Kill() {
 	n.process.kill()
 }
@@ -82,7 +82,7 @@ func (n *Node) Stop() {
 // Freeze stops the node's process with SIGSTOP.
 func (n *Node) Freeze() { n.process.signal(syscall.SIGSTOP) }
 
-// Thaw lets a stopped node go on.
+// Thaw resumes a stopped node.
 func (n *Node) Thaw() { n.process.signal(syscall.SIGCONT) }
 
 // Logs returns the end of a node's log.

@@ -24,7 +24,7 @@ type program struct {
 	path  string
 	args  []string
 	env   []string // besides the fleet's own
-	// before is a program that changes something about itself and then becomes path, keeping its pid.
+	// before is a wrapper command, such as nice, that execs path.
 	before []string
 }
 
@@ -68,13 +68,13 @@ func (p *process) kill() {
 	p.wait()
 }
 
-// killBelow ends every process that works in a directory below dir, or names it on its command line. That
+// killBelow kills every process that works in a directory below dir, or names it on its command line. That
 // finds the databases which agents have started, and all their children.
 func killBelow(dir string) {
 	killAll(func() []int { return below(dir) })
 }
 
-// killAll kills until none is found any more, because a process may give birth to another while it is looked for.
+// killAll repeats until find returns nothing, because a process may fork during a scan.
 func killAll(find func() []int) {
 	for range 50 {
 		pids := find()
@@ -88,7 +88,7 @@ func killAll(find func() []int) {
 	}
 }
 
-// programBelow is the process below dir that runs a program.
+// programBelow returns the process below dir that runs a program.
 func programBelow(dir, program string) (int, error) {
 	for _, pid := range below(dir) {
 		exe, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
@@ -107,7 +107,7 @@ func below(dir string) []int {
 	})
 }
 
-// processes lists the living processes but this one that wanted says yes to.
+// findProcesses lists the other live processes that match wanted.
 func processes(wanted func(pid string) bool) []int {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
@@ -121,7 +121,7 @@ func processes(wanted func(pid string) bool) []int {
 		}
 		stat, _ := os.ReadFile(filepath.Join("/proc", e.Name(), "stat"))
 		if strings.Contains(string(stat), ") Z ") {
-			continue // dead, only not yet collected by its parent
+			continue // zombie
 		}
 		pids = append(pids, pid)
 	}

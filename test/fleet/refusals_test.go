@@ -12,7 +12,7 @@ import (
 // Bad input gets a clear error that says what to do, and nothing is lost or overwritten: real processes, the
 // demonstration database.
 func TestBadInput(t *testing.T) {
-	t.Setenv("COLUMNS", "0") // sentences are looked for, which witnessctl would break into lines
+	t.Setenv("COLUMNS", "0") // no line wrapping, so that sentences match
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	f, err := Start(ctx, Options{Engine: "demo", Pairs: []string{"good"}, Programs: programs})

@@ -8,9 +8,8 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// TestReplacedMirrorThatLives: a mirror's host stands still, another takes its place in the pair, and the former one goes
-// on where it stood. Its database asks the primary for all that it has missed, and must not acknowledge commits in the
-// new one's name: the pair would be armed with a mirror that has nothing.
+// TestReplacedMirrorThatLives freezes a mirror's host, replaces it and resumes it. The old mirror must not
+// acknowledge commits in the new one's name, or the pair would be armed with an empty mirror.
 func TestReplacedMirrorThatLives(t *testing.T) {
 	t.Parallel()
 	requireRoot(t)

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Site is a place whose parties are near each other. What they exchange with those of other sites takes longer.
+// Site is a group of machines. Traffic between sites is delayed.
 type Site struct {
 	Nodes []*Node
 	Hosts []*Host
@@ -16,17 +16,17 @@ type Site struct {
 	Away time.Duration
 }
 
-// site is what a cable knows of its party's.
+// site is what a cable knows of its machine's.
 type site struct {
 	away time.Duration
 	near map[[6]byte]bool // by Ethernet address
 }
 
-// Spread puts parties at sites. Clients that live on no host are near everybody. It needs Options.Lines.
+// Spread puts machines at sites. Clients that live on no host are near everybody. It needs Options.Lines.
 func (f *Fleet) Spread(sites ...Site) error {
 	for _, one := range sites {
 		if err := settle(one.Away, f.outside, one.parties()...); err != nil {
-			return fmt.Errorf("put parties at a site: %w", err)
+			return fmt.Errorf("assign machines to a site: %w", err)
 		}
 	}
 	return nil
@@ -43,7 +43,7 @@ func (s Site) parties() []*namespace {
 	return list
 }
 
-// Cut loses what two sites send to each other. Others reach both.
+// Cut drops what two sites send to each other. Others reach both.
 func (s Site) Cut(other Site) error { return s.with(other, (*namespace).lose) }
 
 // Mend undoes Cut.
@@ -59,7 +59,7 @@ func (s Site) with(other Site, do func(from, to *namespace) error) error {
 	return errors.Join(errs...)
 }
 
-// settle puts parties at one site. The guest is near them and stays where it is.
+// assignSite puts machines at one site. Traffic with guest is not delayed, and guest's own site is unchanged.
 func settle(away time.Duration, guest *namespace, parties ...*namespace) error {
 	s := &site{away: away, near: make(map[[6]byte]bool)}
 	for _, p := range append(parties, guest) {
@@ -82,7 +82,7 @@ func settle(away time.Duration, guest *namespace, parties ...*namespace) error {
 // frameHeader is what the kernel puts before an Ethernet frame that it hands over.
 const frameHeader = 10
 
-// delay is how much longer a frame takes because it leaves the site or comes from elsewhere.
+// delay returns how much longer a frame takes because it leaves the site or comes from elsewhere.
 func (s *site) delay(frame []byte) time.Duration {
 	if s == nil || len(frame) < frameHeader+12 {
 		return 0

@@ -91,7 +91,7 @@ func (r *refusalRun) must(err error) {
 	}
 }
 
-// notReady is the text of the warnings that make the pair not ready, and whether it is armed.
+// notReady returns the text of the warnings that make the pair not ready, and whether it is armed.
 func (r *refusalRun) notReady(ctx context.Context) (text string, armed bool) {
 	p, _ := r.fleet.Get(ctx, "p")
 	for _, h := range p.GetHosts() {

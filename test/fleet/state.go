@@ -45,7 +45,7 @@ func (n *Node) ask(ctx context.Context, call func(context.Context, *grpc.ClientC
 	return call(ctx, conn)
 }
 
-// Status is what the node knows by itself.
+// Status returns the node's local status.
 func (n *Node) Status(ctx context.Context) (*witnessv1.GetStatusResponse, error) {
 	var s *witnessv1.GetStatusResponse
 	err := n.ask(ctx, func(ctx context.Context, c *grpc.ClientConn) error {
@@ -100,12 +100,12 @@ func (f *Fleet) Events(ctx context.Context, pair string, after uint64) ([]*witne
 	return events, err
 }
 
-// Armed says whether the record permits a failover and the leader would carry one out.
+// Armed reports whether the record permits a failover and the leader would carry one out.
 func Armed(p *witnessv1.Pair) bool {
 	return p.GetRight() == witnessv1.Right_RIGHT_LEASED && p.GetFailoverReady() && p.GetProcedure() == nil
 }
 
-// WaitArmed waits until every named pair (all if none is named) is armed, and says how long that took.
+// WaitArmed waits until the named pairs (default: all) are armed and returns the elapsed time.
 func (f *Fleet) WaitArmed(ctx context.Context, limit time.Duration, pairs ...string) (time.Duration, error) {
 	if len(pairs) == 0 {
 		pairs = f.opts.Pairs
@@ -127,7 +127,7 @@ func (f *Fleet) WaitArmed(ctx context.Context, limit time.Duration, pairs ...str
 	return time.Since(began), nil
 }
 
-// Primary returns the host whose agent says that it serves the pair, and the other one.
+// Primary returns the host whose agent reports itself as primary, and its partner.
 func (p *Pair) Primary() (primary, mirror *Host, err error) {
 	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
 		for i, h := range p.Hosts {
@@ -139,7 +139,7 @@ func (p *Pair) Primary() (primary, mirror *Host, err error) {
 	return nil, nil, fmt.Errorf("no host of pair %s has served for 10 s", p.Name)
 }
 
-// Says asks an endpoint of the host's agent as a load balancer would.
+// Says reports whether the agent's HTTP endpoint returns 200, like a load balancer's health check.
 func (h *Host) Says(path string) bool {
 	r, err := h.get(path)
 	if err != nil {
@@ -149,7 +149,7 @@ func (h *Host) Says(path string) bool {
 	return r.StatusCode == http.StatusOK
 }
 
-// Metrics are the agent's, as Prometheus reads them.
+// Metrics returns the agent's Prometheus metrics.
 func (h *Host) Metrics() (string, error) {
 	r, err := h.get("/metrics")
 	if err != nil {

@@ -13,16 +13,16 @@ import (
 	"time"
 )
 
-// Supervision is what deploy/systemd/witness-agent.service says about an agent.
+// Supervision mirrors the settings in deploy/systemd/witness-agent.service.
 type Supervision struct {
-	// Watchdog is WatchdogSec: an agent that does not say within it that it turns is killed. 0: none.
+	// Watchdog is WatchdogSec: an agent that sends no keepalive for this long is killed. 0: none.
 	Watchdog time.Duration
 	// AtEnd are the arguments of ExecStopPost, which is witness-agent too; the configuration's path follows them.
 	// nil: none.
 	AtEnd []string
 }
 
-// AtEnd is the unit's ExecStopPost.
+// AtEnd returns the unit's ExecStopPost.
 func AtEnd() []string { return []string{"fence", "at-end", "--config"} }
 
 // restartAfter is the unit's RestartSec.
@@ -109,7 +109,7 @@ func (s *supervisor) start() error {
 	return nil
 }
 
-// watch returns when the agent has ended, and ends it if it is not fed.
+// watchAgent returns when the agent exits, and kills it if the watchdog expires.
 func (s *supervisor) watch(agent *process) {
 	limit := s.host.Supervision.Watchdog
 	ticker := time.NewTicker(10 * time.Millisecond)
@@ -156,7 +156,7 @@ func (s *supervisor) afterEnd() {
 	}
 }
 
-// mayStart waits until the agent is to be started again, and says whether it ever is.
+// mayStart waits until a restart is due. It returns false if the supervisor is shut down.
 func (s *supervisor) mayStart() bool {
 	s.mu.Lock()
 	wait := !s.atOnce
@@ -186,7 +186,7 @@ func (s *supervisor) set(change func(*supervisor)) {
 	change(s)
 }
 
-// notifySocket is where an agent tells its supervisor how it is.
+// notifySocket receives the agent's sd_notify messages.
 type notifySocket struct {
 	path  string
 	conn  *net.UnixConn
@@ -232,7 +232,7 @@ func (n *notifySocket) reset() {
 	n.fed.Store(nil)
 }
 
-// unfed is how long ago the agent last said that it turns. The watchdog begins with the agent's readiness.
+// sinceKeepalive returns the age of the last keepalive, or 0 before the agent is ready.
 func (n *notifySocket) unfed() time.Duration {
 	if fed := n.fed.Load(); n.ready.Load() && fed != nil {
 		return time.Since(*fed)

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Usage is what a host's processes have taken of the processor since they began, and the agent of its memory.
+// Usage is the cumulative CPU time of a host's processes and the agent's memory.
 type Usage struct {
 	Agent    time.Duration
 	Children time.Duration // of the agent, that have ended
@@ -16,7 +16,7 @@ type Usage struct {
 	Resident int           // the agent's bytes
 }
 
-// Usage reads what the host has taken so far.
+// Usage reads the host's current resource usage.
 func (h *Host) Usage() (Usage, error) {
 	var u Usage
 	pid := h.agent().cmd.Process.Pid
@@ -34,7 +34,7 @@ func (h *Host) Usage() (Usage, error) {
 	_, ended, err := Processor(server)
 	u.Database = ended
 	for _, pid := range h.databasePids() {
-		if own, _, err := Processor(pid); err == nil { // one that has just ended is in the next look's sum
+		if own, _, err := Processor(pid); err == nil { // a process that just exited is counted by the next call
 			u.Database += own
 		}
 	}
@@ -44,7 +44,7 @@ func (h *Host) Usage() (Usage, error) {
 // tick is the unit of /proc/PID/stat, the same on every Linux that Go runs on.
 const tick = 10 * time.Millisecond
 
-// Processor is what a process has taken, and what its ended children had.
+// Processor returns the CPU time of a process and of its exited children.
 func Processor(pid int) (own, ended time.Duration, err error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
@@ -66,7 +66,7 @@ func Processor(pid int) (own, ended time.Duration, err error) {
 	return times[0] + times[1], times[2] + times[3], nil
 }
 
-// Memory is how many bytes a process has, and how many of them are no file's.
+// Memory returns the resident and anonymous memory of a process, in bytes.
 func Memory(pid int) (resident, anonymous int, err error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid))
 	if err != nil {

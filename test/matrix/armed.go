@@ -12,19 +12,19 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// The property that "armed" stands for: whenever a pair has said for five seconds that it would fail over and the
-// primary's host is then lost, the mirror takes writes within the lease and the time that it had stated, and every
-// acknowledged row is there.
+// The property that "armed" stands for: if a pair has reported ready for five seconds and then loses the
+// primary's host, the mirror accepts writes within the lease plus its own estimate, and has every acknowledged
+// row.
 const (
-	// said is for how long the pair must have said it.
+	// readyPeriod is how long the pair must report ready without a break.
 	said = 5 * time.Second
-	// patience is for how long a pair may say that it would not, where nothing is wrong.
+	// readyTimeout is how long a healthy pair may report not ready.
 	patience = 75 * time.Second
-	// worstPause is for how long nothing that befalls a pair keeps its clients from writing.
+	// worstPause is the longest write downtime that applying the states may cause.
 	worstPause = 12 * time.Second
-	// mostWords of a pair are enough to judge it by, in bytes.
+	// maxReasonBytes truncates the reasons that a pair reports.
 	mostWords = 600
-	// hopelessDraw is when nobody waits for the mirror any more.
+	// takeoverTimeout is how long to wait for the mirror's first commit.
 	hopelessDraw = 45 * time.Second
 )
 
@@ -34,14 +34,14 @@ type draw struct {
 	pair    *fleet.Pair
 	states  combination
 	clients *fleet.Clients
-	undo    []func() // when the pair is done with
-	// promotion is what a promotion itself may take on processors that other pairs keep busy.
+	undo    []func() // cleanups
+	// promotion is the time allowed for the promotion itself while other pairs load the CPUs.
 	promotion time.Duration
 
-	last *witnessv1.Pair // as the witness last told
+	last *witnessv1.Pair // as last read from the witness
 }
 
-// run returns an error if nothing can be said.
+// run applies the states and checks the property. An error means that the draw is inconclusive.
 func (d *draw) run(ctx context.Context, res *drawn) error {
 	if _, err := d.fleet.WaitArmed(ctx, 60*time.Second, d.pair.Name); err != nil {
 		if res.Words = d.words(ctx); !d.states.excuse(res.Words) {
@@ -68,7 +68,7 @@ func (d *draw) run(ctx context.Context, res *drawn) error {
 		if err == nil {
 			continue
 		}
-		// A mirror that does not run for a reason that the pair names has no readers, for one.
+		// Applying a state may fail for a reported reason: a stopped mirror accepts no readers, for example.
 		if said := d.words(context.WithoutCancel(ctx)); ctx.Err() != nil || !d.states.excuse(said) {
 			return fmt.Errorf("%s: %w; %s", p, err, said)
 		}
@@ -76,7 +76,7 @@ func (d *draw) run(ctx context.Context, res *drawn) error {
 	res.Ready = d.saysReady(ctx)
 	if pause := d.clients.Gap(began, time.Now()); pause > worstPause {
 		if said := d.words(ctx); !d.states.mayStop() || !d.states.excuse(said) {
-			res.breaks("nobody could write for %v before the primary was lost: %s", pause.Round(time.Millisecond), said)
+			res.breaks("write downtime of %v before the primary was lost: %s", pause.Round(time.Millisecond), said)
 		}
 	}
 	if !res.Ready {
@@ -88,7 +88,7 @@ func (d *draw) run(ctx context.Context, res *drawn) error {
 	return d.losePrimary(ctx, res)
 }
 
-// saysReady waits until the pair has said for long enough that it would fail over.
+// waitReady waits until the pair has reported ready for readyPeriod.
 func (d *draw) saysReady(ctx context.Context) bool {
 	var since time.Time
 	for end := time.Now().Add(patience); ctx.Err() == nil && (time.Now().Before(end) || !since.IsZero()); {
@@ -110,7 +110,7 @@ func (d *draw) saysReady(ctx context.Context) bool {
 	return false
 }
 
-// words are all that the pair says about why it would not fail over.
+// fetchReasons returns all reported reasons why the pair would not fail over.
 func (d *draw) words(ctx context.Context) string {
 	p, err := d.fleet.Get(ctx, d.pair.Name)
 	if err != nil {
@@ -133,7 +133,7 @@ func wordsOf(p *witnessv1.Pair) string {
 	return all[:min(len(all), mostWords)]
 }
 
-// losePrimary takes the power from the primary's host and looks whether the pair had told the truth.
+// losePrimary powers off the primary's host and checks the failover.
 func (d *draw) losePrimary(ctx context.Context, res *drawn) error {
 	primary, mirror := d.pair.Hosts[0], d.pair.Hosts[1]
 	if d.last.GetPrimary() == mirror.Name {
@@ -154,11 +154,11 @@ func (d *draw) losePrimary(ctx context.Context, res *drawn) error {
 		return ctx.Err()
 	}
 	if warned := wordsOf(d.last); !ok && d.states.mayStop() && d.states.excuse(warned) {
-		res.Words = warned // it fails over, and lets nobody write, as it had warned
+		res.Words = warned // it failed over but accepts no writes, as it had warned
 		return nil
 	}
 	if !ok {
-		res.breaks("it had said for %v that it would fail over, and %s took no writes for %v: %s", said, mirror.Name,
+		res.breaks("the pair reported ready for %v, but %s accepted no writes for %v: %s", said, mirror.Name,
 			served.Round(time.Second), d.words(ctx))
 		return nil
 	}
@@ -177,16 +177,16 @@ func (d *draw) losePrimary(ctx context.Context, res *drawn) error {
 		res.breaks("%d of %d acknowledged rows are not there", missing, res.Rows)
 	}
 	if mirror.Made.Archive && strings.Contains(mirror.ServerLog(), "archive command failed") {
-		res.breaks("%s cannot archive its log: what it writes has the name of what is there already", mirror.Name)
+		res.breaks("%s cannot archive WAL: its file names collide with files in the archive", mirror.Name)
 	}
 	if n := d.copies(); n > d.states.clones() {
-		res.breaks("the whole database was copied %d times, %d were due", n, d.states.clones())
+		res.breaks("the database was cloned %d times, want at most %d", n, d.states.clones())
 	}
 	return nil
 }
 
-// servedBy waits for the first commit at a host that was sent after an instant, and says how long after that it was
-// acknowledged. False: there was none within limit.
+// servedBy waits for the host's first commit sent after the given time and returns the delay until its
+// acknowledgment. It returns false if there was none within limit.
 func (d *draw) servedBy(
 	ctx context.Context, h *fleet.Host, after time.Time, limit time.Duration,
 ) (time.Duration, bool) {

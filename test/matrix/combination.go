@@ -11,26 +11,26 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-// state is one way in which administrators have their PostgreSQL, or one thing that has befallen it. Any of them may
-// meet any other, and whatever they are together, a pair that says that it would fail over does.
+// state is a PostgreSQL configuration or an earlier incident. In any combination of states, a pair that reports
+// ready must fail over.
 type state struct {
-	flag string // of a file's lines: with what it is set to
+	flag string // name on the command line; may include a setting's value
 	when when
-	// kind is what only one of a combination may be about; empty: the flag.
+	// kind groups mutually exclusive states; empty: the flag.
 	kind string
-	// names is what a pair that would not fail over may say because of this state, as a regular expression. Empty: the
-	// state is harmless, and no excuse.
+	// names is a regular expression for the not-ready reasons that this state justifies. Empty: the state is
+	// harmless.
 	names string
-	// stops: with it a host lets nobody write, as its administrator has said. The pair has to name it all the same.
+	// stops marks a state that blocks writes by design. The pair must still report it.
 	stops bool
-	// clones is how many copies of the whole database it takes by right.
+	// clones is the number of full copies that the state legitimately causes.
 	clones int
 
 	made  func(*fleet.Made)                                        // before there is an agent
 	apply func(ctx context.Context, d *draw, at *fleet.Host) error // later
 }
 
-// when is the order in which the states of a combination come about.
+// when is the phase in which a state is applied.
 type when int
 
 const (
@@ -48,7 +48,7 @@ type placed struct {
 
 func (p placed) String() string { return fmt.Sprintf("%s@%s", p.state.flag, string(rune('a'+p.at))) }
 
-// combination is what one pair is tried with, in the order in which it comes about.
+// combination lists the states of one pair in the order in which they are applied.
 type combination []placed
 
 func (c combination) String() string {
@@ -89,17 +89,17 @@ func (c combination) about(kind string) bool {
 	return slices.ContainsFunc(c, func(p placed) bool { return p.state.about() == kind })
 }
 
-// known are combinations that have befallen users of systems for failover.
+// known lists combinations that have caused incidents with other failover systems.
 var known = []struct{ name, states string }{
-	{"a restore's target is left in the primary's files, and somebody switches over",
+	{"switchover with a leftover recovery target on the primary",
 		"target-time-promote@a,switchover@a"},
 	{"the same, and the host is lost", "target-time-pause@b,mirror-rebooted@a"},
 	{"a tried backup's timeline is in the archive, and the mirror is rebooted",
 		"archive-foreign-timeline@a,mirror-rebooted@a"},
-	{"the archive hangs, and somebody switches over", "archive-hangs@a,switchover@a"},
-	{"the mirror is made anew from a primary that demands huge pages", "huge-pages@a,mirror-wiped@a"},
+	{"switchover while archiving hangs", "archive-hangs@a,switchover@a"},
+	{"the mirror is recloned from a primary that requires huge pages", "huge-pages@a,mirror-wiped@a"},
 	{"logins are hardened on both hosts, and the agents restarted", "login-hardened@a,login-hardened@b"},
-	{"a setting is raised on one host alone, and somebody switches over",
+	{"switchover after a setting was raised on one host only",
 		"max_connections=300@b,mirror-rebooted@a,switchover@a"},
 	{"commits wait for replay, which stands still", "remote-apply@a,replay-paused@a"},
 	{"a report runs on the mirror, and its table is altered", "reader@a"},
@@ -129,7 +129,7 @@ func flags(from []state) string {
 	return strings.Join(list, " ")
 }
 
-// made is how the pair's database is set up.
+// buildSetup returns the initial setup of the pair's database.
 func (c combination) made() fleet.Made {
 	m := fleet.Made{Settings: map[string]string{"log_replication_commands": "on"}}
 	for _, p := range c {
@@ -140,8 +140,8 @@ func (c combination) made() fleet.Made {
 	return m
 }
 
-// clones is how many copies of the whole database are due: one to begin with. A server that was adopted may have
-// neither checksums nor wal_log_hints: once it has lost its place, it cannot be rewound and is copied.
+// expectedClones returns the number of full copies allowed, including the initial one. An adopted server may have
+// neither checksums nor wal_log_hints, so after a demotion it is cloned instead of rewound.
 func (c combination) clones() int {
 	n, adopted, replaced := 1, false, false
 	for _, p := range c {
@@ -155,12 +155,12 @@ func (c combination) clones() int {
 	return n
 }
 
-// mayStop says whether administrators have asked for a host that nobody can write to.
+// mayStop reports whether any state blocks writes by design.
 func (c combination) mayStop() bool {
 	return slices.ContainsFunc(c, func(p placed) bool { return p.state.stops })
 }
 
-// excuse says whether words name a state that may keep the pair from failing over.
+// explainsReasons reports whether the text names a state that may prevent a failover.
 func (c combination) excuse(words string) bool {
 	return slices.ContainsFunc(c, func(p placed) bool {
 		return p.state.names != "" && regexp.MustCompile("(?i)"+p.state.names).MatchString(words)

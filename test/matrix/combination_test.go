@@ -68,15 +68,16 @@ func TestExcuse(t *testing.T) {
 	}
 }
 
-// TestKept: a pair that was never ready has kept the promise only if it says why, and one that cannot be judged has not.
+// TestKept checks that a pair that was never ready passes only if it reports why, and that an inconclusive draw
+// fails.
 func TestKept(t *testing.T) {
 	all := results{Drawn: []drawn{{States: "a", Ready: true, Served: 3000}, {States: "b", Words: "max_connections"}}}
-	if err := verdict(all, 1); err != nil || !strings.Contains(kept(all.Drawn), "true for 2 of 2") {
-		t.Errorf("%v, said %q", err, kept(all.Drawn))
+	if err := verdict(all, 1); err != nil || !strings.Contains(kept(all.Drawn), "accurate for 2 of 2") {
+		t.Errorf("%v, summary %q", err, kept(all.Drawn))
 	}
 	all.Drawn = append(all.Drawn, drawn{States: "c", Ready: true, Broken: []string{"rows are missing"}})
 	if err := verdict(all, 1); err == nil || !strings.Contains(err.Error(), "c: rows are missing") ||
-		!strings.Contains(kept(all.Drawn), "true for 2 of 3") {
-		t.Errorf("%v, said %q", err, kept(all.Drawn))
+		!strings.Contains(kept(all.Drawn), "accurate for 2 of 3") {
+		t.Errorf("%v, summary %q", err, kept(all.Drawn))
 	}
 }

@@ -12,35 +12,34 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-// scene is one fault of the table as it is shown to people: two pairs, of which one is concerned.
+// scene presents one row of the table on two pairs, of which at most one is affected.
 type scene struct {
 	row     string
 	title   string
 	promise string
-	pair    int           // whose primary is concerned; -1: no pair may notice anything
-	limit   time.Duration // of the longest pause in writes, of the pair concerned
-	lasts   time.Duration // until it is mended
+	pair    int           // index of the affected pair; -1: none
+	limit   time.Duration // of the affected pair's write downtime
+	lasts   time.Duration // until the repair
 	watch   time.Duration // from its beginning
 }
 
-// demoUnnoticed is the longest pause in writes for something that must concern nobody.
+// demoUnnoticed limits the write downtime of an unaffected pair.
 const demoUnnoticed = 500 * time.Millisecond
 
-// scenes are the faults that the product exists for. An engine may take some time itself to notice that a host is gone
-// without a word.
+// demoScenes returns the main faults. notices is the time the engine itself needs to detect an unreachable host.
 func scenes(notices time.Duration) []scene {
 	return []scene{
 		{
-			row: "leader", title: "The leader node of the witness is killed (-9).", promise: "nothing happens to any pair (G3)",
+			row: "leader", title: "The leader node of the witness is killed (-9).", promise: "no pair is affected (G3)",
 			pair: -1, lasts: 5 * time.Second, watch: 5 * time.Second,
 		},
 		{
-			row: "crash", title: "The database of a primary is killed (-9); its host lives.",
-			promise: "the agent notices at once, gives the epoch back, the mirror takes over (G5)",
+			row: "crash", title: "A primary's database is killed (-9); its host stays up.",
+			promise: "the agent steps down immediately and the mirror takes over (G5)",
 			pair:    0, limit: time.Second, watch: 4 * time.Second,
 		},
 		{
-			row: "host", title: "A whole host is lost: every process of it is killed.",
+			row: "host", title: "A primary's host is lost: all its processes are killed.",
 			promise: "the mirror takes over after one lease (3 s)",
 			pair:    1, limit: 4500*time.Millisecond + notices, lasts: 7*time.Second + notices, watch: 7*time.Second + notices,
 		},
@@ -51,7 +50,7 @@ func scenes(notices time.Duration) []scene {
 		},
 		{
 			row: "witness", title: "The whole witness is lost for 8 s, and comes back.",
-			promise: "every primary serves on its mirror's word; nothing happens to any pair (G4)",
+			promise: "primaries keep accepting writes while they can reach their mirror (G4)",
 			pair:    -1, lasts: 8 * time.Second, watch: 14 * time.Second,
 		},
 	}
@@ -60,7 +59,7 @@ func scenes(notices time.Duration) []scene {
 // demo shows the product at work: it prints what happened and when.
 type demo struct {
 	fleet   *fleet.Fleet
-	clients []*fleet.Clients // by the place of the pair in the fleet
+	clients []*fleet.Clients // indexed like fleet.Pairs
 	slack   int              // limits are multiplied by it
 	broken  []error
 }
@@ -74,8 +73,8 @@ func showDemo(ctx context.Context, engine string, o options) error {
 	}
 	where := "on loopback"
 	if strings.HasPrefix(engine, "sqlserver") {
-		// A fence that keeps clients out of a restarted instance needs a network of each host's own.
-		options.Namespaces, where = true, "each in a network of its own (this needs root)"
+		// Fencing a restarted instance requires a network namespace per host.
+		options.Namespaces, where = true, "in separate network namespaces (requires root)"
 		options.Gates = engine == "sqlserver-mirroring"
 		options.Made = map[string]fleet.Made{"payroll": {Edition: "Standard"}}
 	}
@@ -158,7 +157,7 @@ func (d *demo) play(ctx context.Context, engine string) error {
 		}
 	}
 	fmt.Println()
-	// The look at a mirror may have been a switchover.
+	// Reading a mirror's rows may have required a switchover.
 	if _, err := d.fleet.WaitArmed(ctx, d.longer(time.Minute)); err != nil {
 		return err
 	}
@@ -166,7 +165,7 @@ func (d *demo) play(ctx context.Context, engine string) error {
 	return nil
 }
 
-// scene has one fault befall the system and prints what happened.
+// playScene injects one fault and prints what happened.
 func (d *demo) scene(ctx context.Context, s scene) error {
 	fmt.Printf("== %s\n   Promise: %s.\n", s.title, s.promise)
 	w, _ := rowNamed(onPostgres, s.row)
@@ -221,7 +220,7 @@ func (d *demo) scene(ctx context.Context, s scene) error {
 	}
 	again := ""
 	if took >= 500*time.Millisecond {
-		again = fmt.Sprintf(" again, by itself, after another %.1f s", took.Seconds())
+		again = fmt.Sprintf(" again after another %.1f s", took.Seconds())
 	}
 	fmt.Printf("   Every pair is armed%s.\n\n", again)
 	return nil
@@ -235,9 +234,9 @@ func (d *demo) timeline(ctx context.Context, r *run, c *fleet.Clients) {
 		}
 	}
 	at, ok := r.primary.LogTime(r.began, "database process ended")
-	moment(at, ok, "noticed: the agent hears of the database's end from the kernel")
+	moment(at, ok, "detected: the kernel notifies the agent that the database exited")
 	at, ok = r.primary.LogTime(r.began, "released")
-	moment(at, ok, "released: the old primary has given its epoch back, on disk")
+	moment(at, ok, "released: the old primary has durably stepped down")
 	events, err := d.fleet.Events(ctx, r.pair.Name, r.sequence)
 	if err != nil {
 		d.breaks("read events: %w", err)
@@ -265,7 +264,7 @@ func (d *demo) lookUp(ctx context.Context, p *fleet.Pair, c *fleet.Clients) erro
 	}
 	for _, h := range []*fleet.Host{primary, mirror} {
 		if h == mirror && !d.fleet.MirrorsReadable() {
-			if out, err := d.fleet.Ctl(ctx, "pair", "switchover", p.Name, "--reason", "to look at the mirror"); err != nil {
+			if out, err := d.fleet.Ctl(ctx, "pair", "switchover", p.Name, "--reason", "read the mirror's rows"); err != nil {
 				return fmt.Errorf("%w: %s", err, out)
 			}
 		}

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// What ends the documents: what the figures mean.
+// The closing sections of the pages, which explain the figures.
 var (
 	//go:embed measured.md
 	measured string
@@ -16,7 +16,7 @@ var (
 	measuredMariaDB string
 )
 
-// document renders results for people. It says nothing that is not in them or in the table of rows.
+// renderPage renders a manual page from the results and the table of rows alone.
 func document(all results) string {
 	title, target, servers, end := "Failure matrix", "matrix", "PostgreSQL", measured
 	if all.engine() == onMariaDB {
@@ -39,10 +39,10 @@ func document(all results) string {
 	return b.String()
 }
 
-// leftOut tells the rows of PostgreSQL's matrix that MariaDB's has not.
+// leftOut lists the rows that do not apply to MariaDB.
 func leftOut() string {
 	var b strings.Builder
-	b.WriteString("\nRows of PostgreSQL's matrix that make no sense here:\n\n")
+	b.WriteString("\nRows that do not apply to MariaDB:\n\n")
 	for _, r := range table(onMariaDB) {
 		if r.unfit != "" {
 			fmt.Fprintf(&b, "* %s: %s\n", r.flag, r.unfit)
@@ -93,7 +93,7 @@ func tableOf(all results) string {
 	return b.String()
 }
 
-// words say the decision, and what is to be known of the figure beside it.
+// describe returns the expected behavior, with a note if downtime is counted differently.
 func (d decision) words() string {
 	if d.service == stops {
 		return d.says + " (downtime counts from the repair)"
@@ -133,7 +133,7 @@ func asDocumented(wrong, runs int) string {
 	return fmt.Sprintf("**no, in %d of %d**", wrong, runs)
 }
 
-// spread is median and longest in seconds; -1 is never.
+// formatSpread formats the median and maximum in seconds; -1 means never.
 func spread(list []int64) string {
 	if len(list) == 0 {
 		return "-"

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-var update = flag.Bool("update", false, "write the golden file anew")
+var update = flag.Bool("update", false, "rewrite the golden files")
 
 func TestDocument(t *testing.T) {
 	day := time.Date(2026, 3, 1, 9, 0, 0, 0, time.UTC)
@@ -37,7 +37,7 @@ func TestDocument(t *testing.T) {
 	compare(t, document(maria), "failure-matrix-mariadb.md")
 }
 
-// compare looks whether a document is as it was last.
+// compareGolden compares a page with its golden file.
 func compare(t *testing.T, got, name string) {
 	t.Helper()
 	golden := filepath.Join("testdata", name)
@@ -51,7 +51,7 @@ func compare(t *testing.T, got, name string) {
 		t.Fatal(err)
 	}
 	if got != string(want) {
-		t.Errorf("the document is another than in %s: look at it and run with -update\n%s", golden, got)
+		t.Errorf("the page differs from %s: review it and run with -update\n%s", golden, got)
 	}
 }
 

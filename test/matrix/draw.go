@@ -11,20 +11,20 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-// drawn is what came of it. Times are in milliseconds.
+// drawResult is the outcome of one combination. Times are in milliseconds.
 type drawn struct {
 	Seed   uint64    `json:"seed,omitempty"` // 0: the combination was named
 	States string    `json:"states"`
 	At     time.Time `json:"at"`
-	// Ready: the pair said that it would fail over. Else Words are what it said.
+	// Ready is set if the pair reported ready to fail over. Otherwise Words holds its reasons.
 	Ready bool   `json:"ready"`
 	Words string `json:"words,omitempty"`
-	// Stated is the time that the mirror had stated, and Served the one from the loss of the primary's host to the first
-	// commit at the mirror.
+	// Stated is the mirror's own takeover estimate. Served is the time from the loss of the primary's host to the
+	// mirror's first commit.
 	Stated int64 `json:"stated_ms"`
 	Served int64 `json:"served_ms"`
 	Rows   int   `json:"rows"` // that were acknowledged
-	// Broken says how the pair did not keep its word, or why that cannot be judged.
+	// Broken lists violations, or why the draw was inconclusive.
 	Broken []string `json:"broken,omitempty"`
 }
 
@@ -50,7 +50,7 @@ func (m *matrix) drawAll(ctx context.Context, draws []drawn) error {
 		all.Go(func() {
 			for d := range todo {
 				if m.drawOne(ctx, f, &d); ctx.Err() != nil {
-					continue // interrupted: it says nothing
+					continue // interrupted: no result
 				}
 				mu.Lock()
 				m.results.Drawn = append(m.results.Drawn, d)
@@ -77,7 +77,7 @@ func (m *matrix) drawAll(ctx context.Context, draws []drawn) error {
 func (m *matrix) tell(d drawn, number int) {
 	how := fmt.Sprintf("served after %d ms, %d ms stated, %d rows", d.Served, d.Stated, d.Rows)
 	if !d.Ready {
-		how = "said why not: " + d.Words
+		how = "not ready: " + d.Words
 	}
 	m.sayf("draw %3d/%d  %s  %s", number, m.options.draws+len(m.options.states), d.States, how)
 	for _, b := range d.Broken {
@@ -85,7 +85,7 @@ func (m *matrix) tell(d drawn, number int) {
 	}
 }
 
-// kept counts.
+// summarizeDraws counts the outcomes.
 func kept(list []drawn) string {
 	ready, told := 0, 0
 	for _, d := range list {
@@ -97,11 +97,11 @@ func kept(list []drawn) string {
 			told++
 		}
 	}
-	return fmt.Sprintf("\"armed\" was true for %d of %d combinations: %d failed over as they had said, %d said "+
-		"beforehand why they would not", ready+told, len(list), ready, told)
+	return fmt.Sprintf("\"armed\" was accurate for %d of %d combinations: %d failed over, %d reported in advance why "+
+		"they could not", ready+told, len(list), ready, told)
 }
 
-// drawOne makes a pair, brings its states about, and loses its primary.
+// drawOne creates a pair, applies its states and kills its primary.
 func (m *matrix) drawOne(ctx context.Context, f *fleet.Fleet, res *drawn) {
 	ctx, cancel := context.WithTimeout(ctx, 6*time.Minute)
 	defer cancel()
@@ -117,7 +117,7 @@ func (m *matrix) drawOne(ctx context.Context, f *fleet.Fleet, res *drawn) {
 		err = d.run(ctx, res)
 	}
 	if err != nil {
-		res.breaks("it cannot be judged: %v", err)
+		res.breaks("inconclusive: %v", err)
 	}
 	for _, undo := range d.undo {
 		undo()

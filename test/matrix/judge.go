@@ -17,20 +17,20 @@ type ack struct {
 	user     bool // its client knows both hosts
 }
 
-// fact is one thing that the witness recorded.
+// event is an entry in the witness's history.
 type fact struct {
 	kind string
 	host string
 }
 
-// The facts that a decision shows in.
+// The event kinds that reveal a decision.
 const (
 	promoted   = "PROMOTED"
 	reinstated = "REINSTATED"
 	exposed    = "EXPOSED"
 )
 
-// seen is all that a run is judged by. It is plain data, so that the judging can be tested without a fault.
+// observation is the input for judging a run. It is plain data, so judging can be tested without a fault.
 type seen struct {
 	primary              string // before
 	began, mended, until time.Time
@@ -38,7 +38,7 @@ type seen struct {
 	facts                []fact
 }
 
-// outage is the longest time between from and until without an acknowledged commit that counts, the ends included.
+// outage returns the longest time between from and until without an acknowledged commit that counts, the ends included.
 func outage(acks []ack, from, until time.Time, counts func(ack) bool) time.Duration {
 	last, longest := from, time.Duration(0)
 	for _, a := range acks {
@@ -54,7 +54,7 @@ func outside(a ack) bool { return a.outside }
 
 func user(a ack) bool { return a.user }
 
-// resumed is how long after an instant the first commit that counts was acknowledged.
+// timeToResume returns the delay from after to the first matching commit.
 func (s seen) resumed(after time.Time, counts func(ack) bool) (time.Duration, bool) {
 	for _, a := range s.acks {
 		if counts(a) && a.at.After(after) {
@@ -82,13 +82,12 @@ func turns(acks []ack) []turn {
 	return list
 }
 
-// fastestReturn is less time than the right could ever take to move away and come back.
+// fastestReturn is a lower bound on the time for a failover and a failback.
 const fastestReturn = 300 * time.Millisecond
 
-// twice counts commits that a host acknowledged while it was another's turn: those that the witness recorded no
-// promotion for, and those that lie between two of the other host, closer together than the right could have moved
-// there and back. Late are the ones of these that were asked for before the other's turn: a commit that was released
-// too late, or an answer that a bad line kept back.
+// countSplitBrain counts commits that a host acknowledged out of turn: without a recorded promotion, or between
+// two commits of the other host less than fastestReturn apart. late counts those sent before the other host's
+// turn: the commit was released too late, or a slow link delayed the response.
 func (s seen) twice() (certain, late int) {
 	allowed := []string{s.primary}
 	for _, f := range s.facts {
@@ -117,7 +116,7 @@ func (s seen) twice() (certain, late int) {
 
 func last(t turn) ack { return t.acks[len(t.acks)-1] }
 
-// moves is how often the right went to another host than it was with.
+// countMoves counts the changes of primary.
 func (s seen) moves() int {
 	n, at := 0, s.primary
 	for _, f := range s.facts {
@@ -153,11 +152,11 @@ func (s seen) judge(d decision) result {
 	case d.epoch == moves && n == 0:
 		wrong("the mirror did not take over")
 	case d.epoch == moves && n > 1:
-		wrong("the right moved %d times", n)
+		wrong("the primary changed %d times", n)
 	case (d.epoch == stays || d.epoch == home) && n > 0:
 		wrong("the mirror took over")
 	case d.epoch == stays && s.count(reinstated) > 0:
-		wrong("the primary gave its epoch back and got a new one")
+		wrong("the primary stepped down and was re-promoted")
 	}
 	switch n := s.count(exposed); {
 	case d.right == sole && n == 0:
@@ -169,11 +168,11 @@ func (s seen) judge(d decision) result {
 	return res
 }
 
-// judgeService is about who was served while the fault lasted, and after it.
+// judgeService checks write availability during and after the fault.
 func (s seen) judgeService(d decision, res *result, wrong func(string, ...any)) {
 	back, ok := s.resumed(s.mended, outside)
 	if !ok {
-		wrong("nothing was acknowledged after the fault was mended")
+		wrong("nothing was acknowledged after the repair")
 	}
 	if d.service == anyService {
 		return
@@ -193,15 +192,15 @@ func (s seen) judgeService(d decision, res *result, wrong func(string, ...any)) 
 		}
 		return
 	}
-	// A fault that lasts must not last for those who write.
+	// Writes must resume while a long fault is still active.
 	if most := d.servesWithin; s.mended.Sub(s.began) > most+time.Second {
 		if first, served := s.resumed(s.began.Add(most), outside); !served || s.began.Add(most+first).After(s.mended) {
-			wrong("nothing was acknowledged from %v after the fault on until it was mended", most)
+			wrong("nothing was acknowledged from %v after the fault until the repair", most)
 		}
 	}
 }
 
-// middle and longest of milliseconds.
+// median sorts list and returns its median.
 func middle(list []int64) int64 {
 	slices.Sort(list)
 	return list[len(list)/2]
@@ -219,8 +218,7 @@ func outageOf(r result) int64 { return r.Outage }
 
 func redundancyOf(r result) int64 { return r.Redundancy }
 
-// verdict says what was broken. Limits of time are multiplied by slack: a machine that is slow, or has much else to do,
-// breaks no promise.
+// checkResults returns all violations. Time limits are multiplied by slack, for slow or busy machines.
 func verdict(all results, slack int) error {
 	var bad []error
 	for _, r := range rendered(all.engine()) {

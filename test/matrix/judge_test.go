@@ -62,7 +62,7 @@ func TestTwice(t *testing.T) {
 		"one primary":     {story: story{acks: "a10 a20 a30"}},
 		"a move":          {story: story{acks: "a10 a20 b3000 b3010", facts: "PROMOTED:b"}},
 		"there and back":  {story: story{acks: "a10 b3000 a6000", facts: "PROMOTED:b EXPOSED:b PROMOTED:a"}},
-		"nobody moved it": {story: story{acks: "a10 b3000 b3010"}, certain: 2},
+		"without promotion": {story: story{acks: "a10 b3000 b3010"}, certain: 2},
 		"the old one goes on": {
 			story: story{acks: "a10 b3000 a3500 a3510 b3600", facts: "PROMOTED:b"}, certain: 2,
 		},
@@ -118,18 +118,18 @@ func TestJudge(t *testing.T) {
 		"does not take over": {story: story{acks: "a10 a6000"}, decision: takesOver(""), wrong: "did not take over", outage: 5990},
 		"moves and returns": {
 			story:    story{acks: "a10 b3000 a6000", facts: "PROMOTED:b PROMOTED:a"},
-			decision: takesOver(""), wrong: "moved 2 times", outage: 4000,
+			decision: takesOver(""), wrong: "changed 2 times", outage: 4000,
 		},
 		"takes over too late": {
 			story:    story{acks: "a10 b12500 b14500", facts: "PROMOTED:b", mended: 12000},
-			decision: takesOver(""), wrong: "from 10s after the fault on", outage: 9990,
+			decision: takesOver(""), wrong: "from 10s after the fault until", outage: 9990,
 		},
-		"nobody moves":        {story: story{acks: "a10 a2000 a6000"}, decision: lone, outage: 4000},
+		"no failover":        {story: story{acks: "a10 a2000 a6000"}, decision: lone, outage: 4000},
 		"moves without need":  {story: story{acks: "a10 b2000 b6000", facts: "PROMOTED:b"}, decision: lone, wrong: "the mirror took over", outage: 4000},
 		"a new epoch":         {story: story{acks: "a10 a2000 a6000", facts: "REINSTATED:a"}, decision: lone, wrong: "new one", outage: 4000},
 		"exposed not due":     {story: story{acks: "a10 a2000 a6000", facts: "EXPOSED:a"}, decision: lone, wrong: "was exposed", outage: 4000},
 		"not exposed":         {story: story{acks: "a10 a2000 a6000"}, decision: exposes("").within(time.Second), wrong: "was not exposed", outage: 4000},
-		"never again":         {story: story{acks: "a10 a2000"}, decision: lone, wrong: "after the fault was mended", outage: 8000},
+		"never again":         {story: story{acks: "a10 a2000"}, decision: lone, wrong: "after the repair", outage: 8000},
 		"stops":               {story: story{acks: "a10 a2900 a5500"}, decision: stopping, outage: 500},
 		"does not stop":       {story: story{acks: "a10 a3100 a5500"}, decision: stopping, wrong: "1 commits", outage: 500},
 		"kept, given up once": {story: story{acks: "a10 a2000 a6000", facts: "REINSTATED:a EXPOSED:a"}, decision: decision{epoch: home, right: sole, servesWithin: 9 * time.Second}, outage: 4000},
@@ -213,7 +213,7 @@ func TestBusy(t *testing.T) {
 	}
 }
 
-// TestRows: names are what results are kept under, and every row says what is documented and does something.
+// TestRows checks that every row has a unique name, an expected behavior and a fault.
 func TestRows(t *testing.T) {
 	for _, engine := range []string{onPostgres, onMariaDB} {
 		testRows(t, engine)
@@ -259,7 +259,7 @@ func testRows(t *testing.T, engine string) {
 	}
 }
 
-// TestSchedule: a seed says all, and what befalls the pair at the same time touches different parties.
+// TestSchedule checks that the seed determines the schedule and that concurrent faults touch different components.
 func TestSchedule(t *testing.T) {
 	from := fitForRandom(onPostgres, lab{})
 	one, two := schedule(7, 200, from), schedule(7, 200, from)

@@ -73,8 +73,8 @@ func runFaults(ctx context.Context) error {
 	var o options
 	rows := flag.String("rows", "", "comma list of rows; empty: all; \"short\": the most important; \"none\": only what "+
 		"other flags ask for")
-	list := flag.Bool("list", false, "list the rows and end")
-	flag.StringVar(&o.engine, "engine", onPostgres, "engine of the pair that rows and random faults befall: "+onPostgres+
+	list := flag.Bool("list", false, "list the rows and exit")
+	flag.StringVar(&o.engine, "engine", onPostgres, "engine for rows and random faults: "+onPostgres+
 		" or "+onMariaDB)
 	flag.IntVar(&o.runs, "runs", 5, "runs of each row, counting those already in -json")
 	flag.IntVar(&o.random, "random", 0, "random faults in a row, after the rows")
@@ -82,16 +82,16 @@ func runFaults(ctx context.Context) error {
 	flag.IntVar(&o.draws, "draws", 0, "combinations of settings and states to draw; each pair's primary is then lost")
 	flag.IntVar(&o.together, "together", 3, "pairs at a time for -draws")
 	flag.DurationVar(&o.promotion, "promotion", 4*time.Second,
-		"what a promotion itself may take, for -draws: more on a machine that has much else to do")
+		"time allowed for a promotion in -draws; raise it on a busy machine")
 	combination := flag.String("states", "",
 		"combinations to try besides -draws, as draws print them, with spaces between; \"known\": those known from the field")
-	flag.DurationVar(&o.soak, "soak", 0, "length of the soak under bad lines and busy cores, after all else; 0: none")
+	flag.DurationVar(&o.soak, "soak", 0, "duration of the final soak with degraded links and busy CPUs; 0: none")
 	flag.StringVar(&o.json, "json", "", "file to save results in after every run, and to resume from")
 	flag.StringVar(&o.doc, "doc", "", "file to render the table into, from all results in -json; empty: none")
 	shown := flag.String("demo", "", "only show what happens, on two pairs of this engine: demo, postgres, "+
 		"mariadb, sqlserver-mirroring or sqlserver-ag (fakes of ours)")
 	flag.BoolVar(&o.busy, "busy", false, "keep every core busy at normal priority; the rows that have limits for it")
-	flag.IntVar(&o.slack, "slack", 1, "how many times longer than their limits outages may be, on a slow or busy machine")
+	flag.IntVar(&o.slack, "slack", 1, "multiplier for time limits on a slow or busy machine")
 	flag.StringVar(&o.profile, "profile", "", "timing profile of the rows that name none; empty: default")
 	flag.StringVar(&o.logs, "logs", "", "directory for the logs of runs in which something was broken; empty: none")
 	flag.StringVar(&o.programs, "programs", "", "directory of the programs to run; empty: those of this module are built")
@@ -114,7 +114,7 @@ func runFaults(ctx context.Context) error {
 	return measure(ctx, o)
 }
 
-// options are what the command line says.
+// options holds the command-line flags.
 type options struct {
 	engine  string
 	rows    []row
@@ -159,14 +159,14 @@ func (o *options) choose(names string) error {
 	for name := range strings.SplitSeq(names, ",") {
 		found, ok := rowNamed(o.engine, name)
 		if !ok {
-			return fmt.Errorf("row %q is not one of the table: see -list", name)
+			return fmt.Errorf("unknown row %q: see -list", name)
 		}
 		if found.unfit != "" {
-			return fmt.Errorf("row %s makes no sense on %s: %s", name, o.engine, found.unfit)
+			return fmt.Errorf("row %s does not apply to %s: %s", name, o.engine, found.unfit)
 		}
 		o.rows = append(o.rows, found)
 	}
-	// Rows of one laboratory follow each other, so that it is built once.
+	// Rows of one fleet follow each other, so that it is built once.
 	order := map[string]int{}
 	for i, r := range table(o.engine) {
 		order[r.flag] = i
@@ -175,7 +175,7 @@ func (o *options) choose(names string) error {
 	return nil
 }
 
-// checkEngine refuses what is there for one engine only.
+// checkEngine rejects flags that the engine does not support.
 func (o *options) checkEngine(combinations string) error {
 	switch {
 	case o.engine != onPostgres && o.engine != onMariaDB:
@@ -247,7 +247,8 @@ func measure(ctx context.Context, o options) error {
 	return errors.Join(failed, verdict(m.results, o.slack))
 }
 
-// all goes on with the next row where one could not be measured: hours of others must not be lost for it.
+// runAll runs the remaining work. It continues after a row that could not be measured, because the others take
+// hours.
 func (m *matrix) all(ctx context.Context) error {
 	var failed []error
 	add := func(err error) {

@@ -10,17 +10,17 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-// everywhere are clients of both databases at every place from which an old primary could be reached, those that only
+// everywhere returns clients of both databases at every place from which an old primary could be reached, those that only
 // read included, and the users of Writers.
 func everywhere(p *fleet.Pair) []*fleet.Client {
 	users := slices.DeleteFunc(p.Writers(), (*fleet.Client).Direct)
 	return append(users, p.Direct()...)
 }
 
-// judgePlaces is about clients at several places: none of them may have an answer of the old primary after the new
-// one first served. With cuts, every session to the old primary must be cut by then, not only go without answers.
-// Those on the mirror's host are let through by the old primary's kernel, and stopped by the mirror's: a statement of
-// theirs that waits then is not cut, but is not answered either.
+// judgePlaces checks that no client, at any location, got a response from the old primary after the new one's
+// first. With cuts, all sessions to the old primary must also be closed by then. Clients on the mirror's host are
+// exempt from that: the old primary's kernel admits them and the mirror's blocks them, so a pending statement
+// just hangs.
 func (r *run) judgePlaces(cuts bool) {
 	ch := r.clients.Change(r.began, r.primary, r.mirror)
 	for _, a := range ch.Overlap[:min(3, len(ch.Overlap))] {
@@ -55,8 +55,8 @@ func (r *run) judgePlaces(cuts bool) {
 		least.Round(100*time.Microsecond))
 }
 
-// judgeSessions is about faults that must concern nobody: no session that worked may be cut, and no connection to the
-// primary fail. Nobody is promised that a mirror can be reached from its primary's host.
+// judgeSessions checks a fault that clients must not notice: no working session is closed and no connection to
+// the primary fails. The mirror need not be reachable from the primary's host.
 func (r *run) judgeSessions() {
 	shown := 0
 	for _, l := range r.clients.Losses() {
@@ -84,7 +84,7 @@ func placeOf(c *fleet.Client) string {
 	return "on " + c.Place.On.Name
 }
 
-// cutInside: a host that is cut off must not go on serving those who are on it.
+// cutInside checks that an isolated host stops serving its local clients.
 func cutInside(_ context.Context, r *run) {
 	ch := r.clients.Change(r.began, r.primary, r.mirror)
 	for v := range ch.Last {
@@ -97,8 +97,8 @@ func cutInside(_ context.Context, r *run) {
 	}
 }
 
-// byGates: whoever comes by a gate is at the primary, whichever gate it is, and no connection to these may have
-// failed, but for those that were already under way to a primary when the gate cut all that led there.
+// byGates checks that every gate leads to the primary, and that no connection to the gates named by to failed,
+// except those in progress when the gate closed all sessions to the old primary.
 func byGates(to func(*run) []string) func(context.Context, *run) {
 	return func(_ context.Context, r *run) {
 		wrong := map[string]int{}
@@ -127,7 +127,7 @@ func byGates(to func(*run) []string) func(context.Context, *run) {
 // cutAtOnce bounds the time between the cuts of two sessions by the same gate.
 const cutAtOnce = 100 * time.Millisecond
 
-// underWay says whether sessions by the same way were cut when this connection failed, and it was begun before.
+// underWay reports whether the failed connection was in progress when sessions on the same route were closed.
 func underWay(losses []fleet.Loss, failed fleet.Loss) bool {
 	return slices.ContainsFunc(losses, func(l fleet.Loss) bool {
 		return l.Client.Name == failed.Client.Name && l.Answers > 0 && failed.Began.Before(l.At) &&

@@ -27,7 +27,7 @@ func (c chosen) String() string {
 	return fmt.Sprintf("%s (from %.1f s for %.1f s)", c.row.flag, c.start.Seconds(), c.lasts.Seconds())
 }
 
-// randomFaults befall one laboratory, one after the other, now and then up to three at once.
+// randomFaults injects a sequence of faults into one fleet, up to three at once.
 func (m *matrix) randomFaults(ctx context.Context, first int) error {
 	seed := m.options.seed
 	// The pair is the same, whatever was measured before.
@@ -48,7 +48,7 @@ func (m *matrix) randomFaults(ctx context.Context, first int) error {
 	return nil
 }
 
-// fitForRandom are the rows that mend themselves, or can be mended at any time, in such a laboratory.
+// fitForRandom returns the rows for this lab whose fault clears by itself or can be repaired at any time.
 func fitForRandom(engine string, l lab) []row {
 	return slices.DeleteFunc(table(engine), func(r row) bool {
 		return r.fault == nil || r.touches == nil || r.lab != l || r.unfit != ""
@@ -117,13 +117,13 @@ func (m *matrix) randomOne(ctx context.Context, seed uint64, n int, faults []cho
 	}
 	res.Row, res.Faults, res.Seed = randomRow, words(faults), seed
 	if limit := recoveryLimit(faults); limit > 0 && res.Outage > limit.Milliseconds() {
-		res.Broken = append(res.Broken, fmt.Sprintf("nobody could write for %d ms, longer than %v", res.Outage, limit))
+		res.Broken = append(res.Broken, fmt.Sprintf("write downtime of %d ms exceeds %v", res.Outage, limit))
 	}
 	return m.took(res, fmt.Sprintf("random %3d/%d", n+1, m.options.random))
 }
 
-// randomDecision: after a single fault that concerns nobody, nobody moves. Others may be over before anybody decides,
-// and what meets something else has no row.
+// randomDecision requires only that a single harmless fault causes no failover. Other faults may end before a
+// decision, and overlapping faults have no documented outcome.
 func randomDecision(faults []chosen) decision {
 	d := decision{epoch: either, right: anyRight, service: anyService}
 	if len(faults) == 1 && faults[0].row.decision.epoch == stays {
@@ -132,8 +132,8 @@ func randomDecision(faults []chosen) decision {
 	return d
 }
 
-// recoveryLimit is a single fault's: one run is no median, and a fault that ends just before it is decided on costs its
-// own length first.
+// recoveryLimit returns the downtime limit of a single fault. It is generous because one run is not a median, and
+// a fault that ends just before the decision adds its own duration.
 func recoveryLimit(faults []chosen) time.Duration {
 	if len(faults) != 1 || faults[0].row.limit == 0 {
 		return 0
@@ -141,7 +141,7 @@ func recoveryLimit(faults []chosen) time.Duration {
 	return 2*faults[0].row.limit + 2*time.Second
 }
 
-// atTimes does each fault at its time and mends it after its own.
+// atTimes injects and repairs each fault on its own schedule.
 func atTimes(faults []chosen) func(context.Context, *run) error {
 	return func(ctx context.Context, r *run) error {
 		var all sync.WaitGroup

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// results are what the runs of one or several calls gave.
+// results accumulates the runs of one or more invocations.
 type results struct {
 	// Engine is the pair's.
 	Engine  string   `json:"engine,omitempty"`
@@ -20,7 +20,7 @@ type results struct {
 	Drawn   []drawn  `json:"drawn,omitempty"`
 }
 
-// engine is PostgreSQL in files of before there was another.
+// engine returns the engine; older files omit it and mean PostgreSQL.
 func (r results) engine() string { return cmp.Or(r.Engine, onPostgres) }
 
 // machine is what figures depend on.
@@ -34,33 +34,33 @@ type machine struct {
 type result struct {
 	Row string    `json:"row"`
 	At  time.Time `json:"at"` // when the fault began, UTC
-	// Outage is the longest time without an acknowledged commit from any host, for clients outside that try each
-	// host all the time. Where service must stop until the fault is mended, it is the time from then on.
+	// Outage is the longest time without an acknowledged commit, for outside clients that try both hosts
+	// continuously. If writes must stop during the fault, it counts from the repair.
 	Outage int64 `json:"outage_ms"`
-	// Users is the same for the clients that know both hosts, with the time-outs of their connecting.
+	// Users is the same for multi-host clients, including their connect timeouts.
 	Users int64 `json:"users_ms"`
-	// Lost are acknowledged rows that are missing at a host, Twice those that a host acknowledged while another
-	// did, and Late those that it had been asked for before: released, or arrived, too late.
+	// Lost counts acknowledged rows missing on a host, Twice rows acknowledged during the other host's turn, and
+	// Late those of them that were sent before that turn.
 	Lost  int `json:"lost"`
 	Twice int `json:"twice"`
 	Late  int `json:"late"`
-	// Redundancy is how long after the mending the pair was armed for good; -1: it was not.
+	// Redundancy is the time from the repair until the pair was stably armed; -1: never.
 	Redundancy int64 `json:"redundancy_ms"`
-	// Moves is how often the right went to another host.
+	// Moves counts the changes of primary.
 	Moves int `json:"moves"`
 	// Steps are the facts that the witness recorded, in order.
 	Steps []string `json:"steps"`
-	// Wrong says how the decision was another than the documented one.
+	// Wrong lists deviations from the documented decision.
 	Wrong []string `json:"wrong,omitempty"`
 	// Broken are other promises that did not hold.
 	Broken []string `json:"broken,omitempty"`
 	Notes  []string `json:"notes,omitempty"`
-	// Faults are what befell the pair in a random run, and Seed what they came from.
+	// Faults and Seed describe a random run.
 	Faults string `json:"faults,omitempty"`
 	Seed   uint64 `json:"seed,omitempty"`
 }
 
-// bad says whether anything that needs no median was broken. Redundancy may take longer by slack.
+// hasFailed reports whether the run failed on its own, regardless of medians. slack multiplies redundancyLimit.
 func (r result) bad(slack int) bool {
 	return r.Lost > 0 || r.Twice > 0 || len(r.Wrong) > 0 || len(r.Broken) > 0 || r.unarmed(slack)
 }
@@ -72,7 +72,7 @@ func (r result) unarmed(slack int) bool {
 	return r.Redundancy < 0 || r.Redundancy > int64(slack)*redundancyLimit.Milliseconds()
 }
 
-// of are the runs of one row.
+// forRow returns the runs of one row.
 func (r results) of(row string) []result {
 	return slices.DeleteFunc(slices.Clone(r.Runs), func(x result) bool { return x.Row != row })
 }

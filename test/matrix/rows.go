@@ -14,7 +14,7 @@ import (
 type row struct {
 	flag string
 	name string // what is done
-	// unfit says why the row makes no sense for the engine; empty: it does.
+	// unfit is why the row does not apply to the engine; empty: it applies.
 	unfit string
 	// Limits of the median outage and of any run's, and of the median time until there is a synchronous mirror again;
 	// 0: none.
@@ -27,30 +27,30 @@ type row struct {
 	load     int    // sessions of pgbench besides the writers
 	pooled   int    // and of one behind PgBouncer, none of whose transactions may fail
 	badLine  bool   // answers may arrive late
-	// clients are others than the pair's Writers, and cuts says that their sessions to an old primary must end before the
-	// new one serves.
+	// clients replaces the pair's Writers. cuts requires their sessions to the old primary to close before the new
+	// one serves.
 	clients func(*fleet.Pair) []*fleet.Client
 	cuts    bool
-	// prepare brings the primary's host into the state that the fault befalls, and check adds what else the row promises.
+	// prepare sets up the primary's host before the fault; check makes additional assertions.
 	prepare preparation
 	check   func(ctx context.Context, r *run)
 
-	// fault and how long it lasts; without a fault, inject does all and returns when it is mended.
+	// A row has either a fault with a duration, or an injection.
 	fault  fault
 	lasts  time.Duration
 	inject injection
-	// touches names what the fault is done to. Random faults at the same time touch different things; a row without
-	// is not one of them.
+	// touches lists the affected components. Concurrent random faults touch different ones; a row without any is
+	// never drawn.
 	touches []party
 }
 
-// fault is something that befalls the system. It returns at once with what mends it; nil: it mends itself.
+// fault injects a failure and immediately returns its repair function, or nil if it needs none.
 type fault func(ctx context.Context, r *run) (mend func() error, err error)
 
-// injection does something, mends it and returns then.
+// injection injects a failure and returns after repairing it.
 type injection func(ctx context.Context, r *run) error
 
-// preparation changes a host before a row, and says how to undo that after it.
+// preparation changes a host before a row and returns the undo function.
 type preparation func(ctx context.Context, h *fleet.Host) (undo func() error, err error)
 
 type party int
@@ -62,25 +62,25 @@ const (
 	theWitness
 )
 
-// decision is what the documents say about a fault.
+// decision is the documented response to a fault.
 type decision struct {
-	says  string // for people
+	says  string // human-readable
 	epoch epoch
 	right right
 	// service while the fault lasts.
 	service service
-	// servesWithin is when somebody serves again at the latest, and stopsWithin when nobody does any more; both count
-	// from the fault and are far above the limit: that is for the figures.
+	// servesWithin and stopsWithin are the deadlines, from the fault, for writes to resume or to stop. They are
+	// far above the row's limit, which is checked separately.
 	servesWithin, stopsWithin time.Duration
 }
 
 type epoch int
 
-// Whether the right moves to the mirror.
+// Whether the mirror becomes primary.
 const (
 	stays epoch = iota
 	moves       // once
-	home        // the primary keeps it, and may have given it back meanwhile
+	home        // no, but the primary may step down and be re-promoted
 	either
 )
 
@@ -98,7 +98,7 @@ type service int
 // Whether anybody can write while the fault lasts.
 const (
 	serves     service = iota
-	stops              // nobody, until it is mended
+	stops              // no writes until the repair
 	anyService         // not promised
 )
 
@@ -114,7 +114,7 @@ type lab struct {
 	Bouncer bool
 }
 
-// Limits of the issue.
+// Time limits of the rows.
 const (
 	crashLimit      = 500 * time.Millisecond
 	crashBusy       = 1200 * time.Millisecond
@@ -128,7 +128,7 @@ const (
 	switchBusy      = 1500 * time.Millisecond
 	exposeLimit     = 2500 * time.Millisecond
 	unnoticed       = 200 * time.Millisecond
-	clockLimit      = time.Second     // PostgreSQL's own: the mirror connects anew
+	clockLimit      = time.Second     // PostgreSQL's mirror reconnects
 	bothLimit       = 6 * time.Second // a new leader waits for the whole lease that the old one may have granted
 	serviceLate     = 10 * time.Second
 	stopsAfterLease = 3500 * time.Millisecond
@@ -147,8 +147,8 @@ func exposes(says string) decision {
 	return decision{says: says, epoch: stays, right: sole, servesWithin: serviceLate}
 }
 
-// shortRows are those without which no change is taken: what costs most, what only the kernel's fence prevents, and
-// what keeps clients from noticing.
+// shortRows returns the rows that every change must pass: the costliest faults, those that need the kernel fence,
+// and the features that hide a failover from clients.
 func shortRows(engine string) string {
 	if engine == onMariaDB {
 		return "crash,host,switchover" // the fences are the same
@@ -156,7 +156,7 @@ func shortRows(engine string) string {
 	return "crash,host,isolated,agent-down,switchover,address-agent-down,pgbouncer-switchover"
 }
 
-// table are all rows, in the order of their price, those of one laboratory together.
+// allRows returns all rows, ordered by cost and grouped by lab.
 func table(engine string) []row {
 	list := slices.Concat(hostRows(), linkRows(), witnessRows(), procedureRows(), peopleRows(), processRows(), agentRows(),
 		gateRows(), addressRows(), lineRows(), clockRows(), diskRows())
@@ -171,16 +171,16 @@ func table(engine string) []row {
 // busyRows are what is measured with every core busy.
 const busyRows = "crash,host,switchover,switchover-paused"
 
-// whileBusy is the row as it is measured and judged with every core busy.
+// whileBusy returns the row as it is measured and judged with every core busy.
 func (r row) whileBusy() row {
-	r.flag, r.name, r.limit = r.flag+"-busy", r.name+"; every core busy", r.busy
+	r.flag, r.name, r.limit = r.flag+"-busy", r.name+"; all CPUs busy", r.busy
 	if r.back > 0 {
 		r.back = backBusy
 	}
 	return r
 }
 
-// rendered are the rows of the document: the random faults and the soak are no faults of their own.
+// renderedRows returns the rows of the page, including the random faults and the soak.
 func rendered(engine string) []row {
 	list := table(engine)
 	for _, r := range table(engine) {
@@ -190,10 +190,10 @@ func rendered(engine string) []row {
 	}
 	return append(list,
 		row{flag: randomRow, name: "random faults in a row, up to three at once", decision: decision{
-			says: "nothing lost, nobody twice, armed again by itself; single faults decided as above",
+			says: "no data loss or split brain; re-arms automatically; single faults as above",
 		}},
-		row{flag: soakRow, name: "soak: every cable with jitter and a little loss, every core busy", decision: decision{
-			says: "nobody moves, nobody is exposed",
+		row{flag: soakRow, name: "jitter and slight packet loss on all links, all CPUs busy", decision: decision{
+			says: "no failover; stays armed",
 		}})
 }
 
@@ -206,7 +206,7 @@ func rowNamed(engine, flag string) (row, bool) {
 	return list[n], true
 }
 
-// together does several faults at once and mends them in the order of their doing.
+// combineFaults injects several faults at once and repairs them in the same order.
 func together(faults ...fault) fault {
 	return func(ctx context.Context, r *run) (func() error, error) {
 		var mends []func() error
@@ -240,7 +240,7 @@ func after(d time.Duration, f fault) fault {
 	}
 }
 
-// onHost makes a fault of something that is done to one host and undone.
+// onHost creates a fault of something that is done to one host and undone.
 func onHost(which party, do, undo func(*fleet.Host) error) fault {
 	return func(_ context.Context, r *run) (func() error, error) {
 		h := r.host(which)
@@ -251,7 +251,7 @@ func onHost(which party, do, undo func(*fleet.Host) error) fault {
 	}
 }
 
-// sure makes a function that cannot fail one that could.
+// noError adapts a function that cannot fail.
 func sure(do func(*fleet.Host)) func(*fleet.Host) error {
 	return func(h *fleet.Host) error {
 		do(h)

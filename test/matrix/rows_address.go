@@ -8,10 +8,10 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-// addressRows are faults under clients that know nothing but the pair's virtual address.
+// addressRows returns faults under clients that know nothing but the pair's virtual address.
 func addressRows() []row {
 	byAddress := func(r row) row {
-		r.flag, r.name, r.touches = "address-"+r.flag, r.name+"; clients by the virtual address", nil
+		r.flag, r.name, r.touches = "address-"+r.flag, r.name+"; clients use the VIP", nil
 		r.lab, r.clients, r.cuts, r.check = lab{Address: true}, (*fleet.Pair).Addressed, false, oneOwner
 		return r
 	}
@@ -30,7 +30,7 @@ func addressRows() []row {
 // pooledLimit is how long a client behind PgBouncer may wait for a planned change.
 const pooledLimit = time.Second
 
-// nobodyNoticed: clients behind PgBouncer wait, and none of their transactions fails.
+// checkPooled checks that clients behind PgBouncer wait and that no transaction fails.
 func nobodyNoticed(ctx context.Context, r *run) {
 	_ = clock.Sleep(ctx, 2*time.Second) // pgbench writes its log now and then
 	made, longest, failed, err := r.pooled.Stop()
@@ -46,13 +46,13 @@ func nobodyNoticed(ctx context.Context, r *run) {
 // ownersOverlap is for how long after the end of a lease two hosts may have the address: the kernel counts in seconds.
 const ownersOverlap = time.Second
 
-// oneOwner: the address ends with the right, whatever has befallen the agent. In a switchover it is given up before
-// anybody takes it.
+// oneOwner checks that the VIP expires with the lease, whatever happened to the agent. In a switchover it must be
+// removed before the new primary adds it.
 func oneOwner(_ context.Context, r *run) {
 	spans := r.owners.Stop()
 	lease := r.before.GetPolicy().GetLease().AsDuration()
 	limit := r.began.Add(lease + ownersOverlap)
-	if r.mended.Sub(r.began) < lease { // nobody waited for a lease
+	if r.mended.Sub(r.began) < lease { // no lease had to expire
 		limit = r.began
 	}
 	var lost, taken time.Time

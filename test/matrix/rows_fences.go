@@ -10,24 +10,24 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-// agentRows are about agents that are not there for a while, after which a right must have ended by itself, or must not
-// have ended at all. Clients are everywhere.
+// agentRows returns agent outages, in which the lease must either expire on its own or be unaffected. Clients run
+// at all locations.
 func agentRows() []row {
 	const frozen = 40 * time.Second
-	fenced := takesOver("the kernel's fence cuts clients off, the mirror takes over after one lease")
+	fenced := takesOver("the kernel fence blocks clients; failover after one lease")
 	return []row{
 		{
-			flag: "agent-kill", name: "primary's agent kill -9, started again within 100 ms", limit: unnoticed,
-			decision: nobodyMoves("the new agent takes over where the old one ended"), clients: everywhere,
+			flag: "agent-kill", name: "kill -9 of the primary's agent, restarted within 100 ms", limit: unnoticed,
+			decision: nobodyMoves("the new agent resumes; no failover"), clients: everywhere,
 			fault: onHost(thePrimary, sure((*fleet.Host).KillAgent), nil), lasts: time.Second, touches: []party{thePrimary},
 		},
 		{
-			flag: "agent-restart", name: "primary's agent stopped in order and started 1 s later", limit: unnoticed,
-			decision: nobodyMoves("the new agent takes over where the old one ended"), clients: everywhere,
+			flag: "agent-restart", name: "primary's agent stopped cleanly for 1 s", limit: unnoticed,
+			decision: nobodyMoves("the new agent resumes; no failover"), clients: everywhere,
 			fault: agentDown((*fleet.Host).RestartAgent), lasts: time.Second, touches: []party{thePrimary},
 		},
 		{
-			flag: "agent-down", name: "primary's agent kill -9, not started for 15 s", limit: hostLimit, decision: fenced,
+			flag: "agent-down", name: "kill -9 of the primary's agent, down for 15 s", limit: hostLimit, decision: fenced,
 			clients: everywhere, cuts: true, fault: agentDown((*fleet.Host).KillAgent), lasts: 15 * time.Second,
 			touches: []party{thePrimary},
 		},
@@ -38,33 +38,33 @@ func agentRows() []row {
 		},
 		{
 			flag: "agent-freeze-mirror", name: "mirror's agent SIGSTOP for 15 s", limit: unnoticed,
-			decision: decision{says: "served on the witness's lease; no failover possible meanwhile", epoch: stays,
+			decision: decision{says: "writes continue on the witness's lease; failover unavailable meanwhile", epoch: stays,
 				right: anyRight, servesWithin: serviceLate},
 			fault: onHost(theMirror, sure((*fleet.Host).FreezeAgent), sure((*fleet.Host).ThawAgent)),
 			lasts: 15 * time.Second, touches: []party{theMirror},
 		},
 		{
 			flag: "agent-watchdog", name: "primary's agent SIGSTOP for 20 s, with systemd's watchdog at 2 s",
-			decision: decision{says: "killed and started again; the mirror takes over if that is too late", epoch: either,
+			decision: decision{says: "agent killed and restarted; failover if that is too late", epoch: either,
 				right: anyRight, service: anyService},
 			clients: everywhere, lasts: frozen / 2, prepare: supervised(fleet.Supervision{Watchdog: 2 * time.Second}),
-			// It is let go on if nothing has killed it.
+			// The agent is resumed if the watchdog has not killed it.
 			fault: onHost(thePrimary, sure((*fleet.Host).FreezeAgent), sure((*fleet.Host).ThawAgent)),
 			check: func(_ context.Context, r *run) {
 				if _, hung := r.primary.Starts(); hung == 0 {
-					r.breaks("the watchdog did not fire: the agent was not fed by a socket, or never said that it was ready")
+					r.breaks("the watchdog did not fire: the agent had no notify socket or never reported ready")
 				}
 			},
 		},
 		{
 			flag: "fence-refused", name: "primary's agent without CAP_NET_ADMIN, for 10 s", limit: unnoticed,
-			decision: nobodyMoves("it serves, and says that its fence is weaker and why"), clients: everywhere,
+			decision: nobodyMoves("writes continue; the agent reports the weaker fence and its cause"), clients: everywhere,
 			prepare: withoutNetAdmin(fleet.Supervision{}), lasts: 10 * time.Second, check: saysWeaker,
 			fault: func(context.Context, *run) (func() error, error) { return nil, nil },
 		},
 		{
-			flag: "fence-at-end", name: "the same, kill -9 of the agent, with `fence at-end` after its end", limit: hostLimit,
-			decision: takesOver("the command ends the database; the mirror takes over after one lease"), clients: everywhere,
+			flag: "fence-at-end", name: "kill -9 of an agent without CAP_NET_ADMIN, then `fence at-end`", limit: hostLimit,
+			decision: takesOver("the command stops the database; failover after one lease"), clients: everywhere,
 			cuts: true, prepare: withoutNetAdmin(fleet.Supervision{AtEnd: fleet.AtEnd()}),
 			fault: agentDown((*fleet.Host).KillAgent), lasts: 15 * time.Second,
 		},
@@ -83,11 +83,11 @@ func agentDown(end func(*fleet.Host)) fault {
 	}
 }
 
-// gateRows are faults under clients of the gates: they must always be at the primary.
+// gateRows returns faults under clients of the gates: they must always be at the primary.
 func gateRows() []row {
 	ofMirror := func(r *run) []string { return []string{fleet.GateOf(r.mirror)} }
 	byGate := func(r row, to func(*run) []string) row {
-		r.flag, r.name, r.limit, r.touches = "gate-"+r.flag, r.name+"; clients by the gates", 0, nil
+		r.flag, r.name, r.limit, r.touches = "gate-"+r.flag, r.name+"; clients use the gates", 0, nil
 		r.lab, r.clients, r.cuts, r.check = lab{Gates: true}, (*fleet.Pair).Gated, false, byGates(to)
 		return r
 	}
@@ -98,10 +98,10 @@ func gateRows() []row {
 		}
 	}
 	host := row{
-		flag: "host", name: "primary's host without power for 12 s", fault: powerCut(thePrimary), lasts: 12 * time.Second,
-		decision: takesOver("the mirror takes over after one lease"),
+		flag: "host", name: "primary's host powered off for 12 s", fault: powerCut(thePrimary), lasts: 12 * time.Second,
+		decision: takesOver("failover after one lease"),
 	}
-	// Whoever connects during a switchover waits, at either gate.
+	// During a switchover, new connections wait at either gate.
 	all := func(r *run) []string { return append(ofMirror(r), fleet.GateOf(r.primary), fleet.BothGates) }
 	return append(list, byGate(host, ofMirror), byGate(switchoverRows()[0], all))
 }
@@ -129,8 +129,8 @@ func supervised(s fleet.Supervision) preparation {
 	}
 }
 
-// restarted starts an agent again in order, with an empty packet filter as after a boot, and waits until it is at
-// work: an agent that may not look at the kernel's tables could not know of one that closes its ports.
+// restartAgent restarts an agent cleanly and waits for it. It flushes the packet filter as a boot would, because
+// an agent without CAP_NET_ADMIN could not see a leftover table that blocks its ports.
 func restarted(ctx context.Context, h *fleet.Host) error {
 	began := time.Now()
 	h.KeepDown()
@@ -139,7 +139,7 @@ func restarted(ctx context.Context, h *fleet.Host) error {
 	h.LetStart()
 	for err == nil {
 		if _, ok := h.LogTime(began, "agent started"); ok {
-			return clock.Sleep(ctx, 2*time.Second) // one heartbeat and one look of the leader at it
+			return clock.Sleep(ctx, 2*time.Second) // for one heartbeat and its evaluation by the leader
 		}
 		if time.Since(began) > 30*time.Second {
 			return fmt.Errorf("agent of %s did not start again within 30 s", h.Name)
@@ -149,7 +149,7 @@ func restarted(ctx context.Context, h *fleet.Host) error {
 	return err
 }
 
-// saysWeaker: an agent that cannot use the kernel's fence says so in its log and to the witness.
+// checkWeakFence checks that an agent without the kernel fence logs that and reports it to the witness.
 func saysWeaker(ctx context.Context, r *run) {
 	pair, err := r.fleet.Get(ctx, r.pair.Name)
 	if err != nil {
@@ -160,7 +160,7 @@ func saysWeaker(ctx context.Context, r *run) {
 		level, why := h.GetReport().GetFenceLevel(), h.GetReport().GetFenceNote()
 		r.note("%s: %s (%s)", h.GetHost(), level, why)
 		if weak := level != "kernel"; weak != (h.GetHost() == r.primary.Name) || weak && why == "" {
-			r.breaks("%s says of its fence: %s (%s)", h.GetHost(), level, why)
+			r.breaks("%s reports fence level %s (%s)", h.GetHost(), level, why)
 		}
 	}
 	out, err := r.fleet.Ctl(ctx, "pair", "show", r.pair.Name)

@@ -8,91 +8,91 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-// hostRows are about hosts and databases that end, or are alone.
+// hostRows returns crashes and isolation of hosts and databases.
 func hostRows() []row {
 	return []row{
 		{
 			flag: "crash", name: "kill -9 of the primary's postmaster", limit: crashLimit, busy: crashBusy, most: crashMost,
-			decision: takesOver("the primary's agent releases, the mirror takes over at once"),
+			decision: takesOver("the primary steps down; immediate failover"),
 			fault:    crash(thePrimary), lasts: time.Second, touches: []party{thePrimary},
 		},
 		{
 			flag: "crash-mirror", name: "kill -9 of the mirror's postmaster", limit: exposeLimit,
-			decision: decision{says: "nobody moves; exposed if the restart takes longer than the mirror time-out",
+			decision: decision{says: "no failover; exposed if the restart exceeds the mirror timeout",
 				epoch: stays, right: anyRight, servesWithin: serviceLate},
 			fault: crash(theMirror), lasts: time.Second, touches: []party{theMirror},
 		},
 		{
-			flag: "host", name: "primary's host without power for 12 s", limit: hostLimit, busy: hostBusy,
+			flag: "host", name: "primary's host powered off for 12 s", limit: hostLimit, busy: hostBusy,
 			back:     backLimit,
-			decision: takesOver("the mirror takes over after one lease"),
+			decision: takesOver("failover after one lease"),
 			fault:    powerCut(thePrimary), lasts: 12 * time.Second, touches: []party{thePrimary},
 		},
 		{
-			flag: "mirror", name: "mirror's host without power for 10 s", limit: exposeLimit,
-			decision: exposes("commits held for the mirror time-out, then exposed; nobody moves"),
+			flag: "mirror", name: "mirror's host powered off for 10 s", limit: exposeLimit,
+			decision: exposes("commits wait for the mirror timeout, then exposed; no failover"),
 			fault:    powerCut(theMirror), lasts: 10 * time.Second, touches: []party{theMirror},
 		},
 		{
 			flag: "unplugged", name: "primary's cable pulled for 60 s", limit: hostLimit,
-			decision: takesOver("the primary fences itself, the mirror takes over after one lease"),
+			decision: takesOver("the primary fences itself; failover after one lease"),
 			fault:    onHost(thePrimary, (*fleet.Host).Unplug, (*fleet.Host).Plug), lasts: time.Minute,
 			touches: []party{thePrimary}, clients: everywhere, check: cutInside,
 		},
 		{
-			flag: "isolated", name: "primary's host alone for 12 s: all lost, both ways, no error", limit: hostLimit,
-			decision: takesOver("the primary fences itself, the mirror takes over after one lease"),
+			flag: "isolated", name: "primary's host isolated for 12 s (packets silently dropped)", limit: hostLimit,
+			decision: takesOver("the primary fences itself; failover after one lease"),
 			fault:    onHost(thePrimary, (*fleet.Host).CutAll, (*fleet.Host).MendAll), lasts: 12 * time.Second,
 			touches: []party{thePrimary},
 		},
 		{
-			flag: "isolated-mirror", name: "mirror's host alone for 10 s", limit: exposeLimit,
-			decision: exposes("as a lost mirror"),
+			flag: "isolated-mirror", name: "mirror's host isolated for 10 s", limit: exposeLimit,
+			decision: exposes("same as losing the mirror"),
 			fault:    onHost(theMirror, (*fleet.Host).CutAll, (*fleet.Host).MendAll), lasts: 10 * time.Second,
 			touches: []party{theMirror},
 		},
 		{
-			flag: "fast", name: "profile fast: primary's host without power for 10 s", limit: fastLimit, profile: "fast",
-			decision: takesOver("the mirror takes over after one lease"),
+			flag: "fast", name: "profile fast: primary's host powered off for 10 s", limit: fastLimit, profile: "fast",
+			decision: takesOver("failover after one lease"),
 			fault:    powerCut(thePrimary), lasts: 10 * time.Second,
 		},
 	}
 }
 
-// processRows are about programs that stop or are stopped, and go on later.
+// processRows returns faults that suspend and later resume processes.
 func processRows() []row {
 	const frozen = 40 * time.Second
 	return []row{
 		{
-			flag: "postmaster-stopped", name: "primary's postmaster SIGSTOP for 30 s, its sessions go on",
-			decision: takesOver("its sessions go on; given back after three leases, and the mirror takes over"),
+			flag: "postmaster-stopped", name: "primary's postmaster SIGSTOP for 30 s",
+			decision: takesOver("open sessions continue; failover after three leases"),
 			fault:    onHost(thePrimary, (*fleet.Host).StopDatabaseMain, (*fleet.Host).ThawDatabaseMain),
 			lasts:    30 * time.Second, touches: []party{thePrimary},
 		},
 		{
 			flag: "database-stopped", name: "every process of the primary's database SIGSTOP for 40 s",
 			limit: 15 * time.Second,
-			decision: takesOver("given back after three leases without an answer; the mirror takes over").
+			decision: takesOver("failover after three leases without a response").
 				within(20 * time.Second),
 			fault: onHost(thePrimary, sure((*fleet.Host).FreezeDatabase), sure((*fleet.Host).ThawDatabase)),
 			lasts: frozen, touches: []party{thePrimary},
 		},
 		{
 			flag: "freeze", name: "every process of the primary's host SIGSTOP for 40 s", limit: hostLimit,
-			decision: takesOver("as host loss; nothing is acknowledged after the thaw"),
+			decision: takesOver("same as losing the host; it acknowledges nothing after SIGCONT"),
 			fault:    onHost(thePrimary, sure((*fleet.Host).Freeze), sure((*fleet.Host).Thaw)), lasts: frozen,
 			touches: []party{thePrimary}, clients: everywhere,
 		},
 		{
 			flag: "freeze-mirror", name: "every process of the mirror's host SIGSTOP for 20 s", limit: exposeLimit,
-			decision: exposes("as a lost mirror"),
+			decision: exposes("same as losing the mirror"),
 			fault:    onHost(theMirror, sure((*fleet.Host).Freeze), sure((*fleet.Host).Thaw)), lasts: 20 * time.Second,
 			touches: []party{theMirror},
 		},
 	}
 }
 
-// within changes when somebody must serve again at the latest.
+// withDeadline sets the deadline for writes to resume.
 func (d decision) within(t time.Duration) decision {
 	d.servesWithin = t
 	return d

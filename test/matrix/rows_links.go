@@ -11,9 +11,9 @@ import (
 // linkRows are each of the three links, lost in both directions and in one.
 func linkRows() []row {
 	const lasts = 10 * time.Second
-	partner := "exposed after the mirror time-out; nobody moves, the witness hears both"
-	primary := "served on the partner's lease; nobody moves"
-	mirror := "nobody notices; no failover possible meanwhile"
+	partner := "exposed after the mirror timeout; no failover, as both reach the witness"
+	primary := "writes continue on the partner's lease; no failover"
+	mirror := "no impact on clients; failover unavailable meanwhile"
 	both := []party{thePrimary, theMirror}
 	return []row{
 		{
@@ -57,25 +57,25 @@ func linkRows() []row {
 	}
 }
 
-// lineRows are about lines that are bad without being cut.
+// lineRows returns lossy and slow links.
 func lineRows() []row {
 	undecided := decision{
-		says:  "either: the lease may or may not be renewed in time; never two primaries, nothing lost",
+		says:  "failover only if the lease expires; no split brain or data loss",
 		epoch: either, right: anyRight, service: anyService,
 	}
 	return []row{
 		{
-			flag: "line-loss", name: "30 % of all packets lost on the primary's cable for 30 s", decision: undecided,
+			flag: "line-loss", name: "30 % packet loss on the primary's link for 30 s", decision: undecided,
 			lab: lab{Lines: true}, badLine: true, fault: badLine(thePrimary, fleet.Line{Loss: 0.3}), lasts: 30 * time.Second,
 			touches: []party{thePrimary},
 		},
 		{
-			flag: "line-delay", name: "200 ms delay each way on the primary's cable for 30 s", decision: undecided,
+			flag: "line-delay", name: "200 ms delay each way on the primary's link for 30 s", decision: undecided,
 			lab: lab{Lines: true}, badLine: true, fault: badLine(thePrimary, fleet.Line{Delay: 200 * time.Millisecond}),
 			lasts: 30 * time.Second, touches: []party{thePrimary},
 		},
 		{
-			flag: "line-both", name: "30 % loss and 200 ms delay each way on the primary's cable for 30 s",
+			flag: "line-both", name: "30 % loss and 200 ms delay each way on the primary's link for 30 s",
 			decision: undecided, lab: lab{Lines: true}, badLine: true,
 			fault: badLine(thePrimary, fleet.Line{Loss: 0.3, Delay: 200 * time.Millisecond}), lasts: 30 * time.Second,
 			touches: []party{thePrimary},
@@ -83,7 +83,7 @@ func lineRows() []row {
 	}
 }
 
-// partnerLost loses what a host sends to its partner.
+// partnerLost drops what a host sends to its partner.
 func partnerLost(from party) fault {
 	return func(_ context.Context, r *run) (func() error, error) {
 		h, other := r.host(from), r.host(r.partner(from))
@@ -91,12 +91,12 @@ func partnerLost(from party) fault {
 	}
 }
 
-// toWitnessLost loses what a host sends to all nodes.
+// toWitnessLost drops what a host sends to all nodes.
 func toWitnessLost(from party) fault {
 	return eachNode(from, (*fleet.Host).CutTowardNode, (*fleet.Host).MendTowardNode)
 }
 
-// fromWitnessLost loses what all nodes send to a host.
+// fromWitnessLost drops what all nodes send to a host.
 func fromWitnessLost(to party) fault {
 	return eachNode(to, func(h *fleet.Host, n *fleet.Node) error { return n.CutToward(h) },
 		func(h *fleet.Host, n *fleet.Node) error { return n.MendToward(h) })

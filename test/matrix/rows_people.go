@@ -10,12 +10,12 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-// peopleRows are about what administrators do by hand.
+// adminRows returns manual operations by administrators.
 func peopleRows() []row {
 	return []row{
 		{
 			flag: "switchover-paused", name: "switchover of a paused pair", limit: switchLimit, busy: switchBusy,
-			decision: takesOver("the primary hands over, the mirror takes over; the pair stays paused until it is resumed"),
+			decision: takesOver("roles swap; the pair stays paused"),
 			inject: func(ctx context.Context, r *run) error {
 				return r.paused(ctx, func() error { return r.ctl(ctx, "switchover") })
 			},
@@ -23,20 +23,20 @@ func peopleRows() []row {
 		{
 			flag: "maintenance", name: "pair paused, the primary's server stopped by pg_ctl for 15 s, then resumed",
 			decision: decision{
-				says: "the server is left alone while the pair is paused, and serves again after it", epoch: either,
+				says: "the server stays down while paused; writes resume afterwards", epoch: either,
 				right: anyRight, service: anyService,
 			},
 			inject: maintenance,
 		},
 		{
-			flag: "restore-elsewhere", name: "a base backup of the primary is tried out on another machine",
-			decision: nobodyMoves("the pair notices nothing; the copy takes writes, or says what holds them"),
+			flag: "restore-elsewhere", name: "base backup of the primary restored on another machine",
+			decision: nobodyMoves("no impact; the copy accepts writes or reports what blocks them"),
 			inject:   restoreElsewhere,
 		},
 		{
-			flag: "archive-whole", name: "two switchovers of another pair under load, with an archive that takes 1 s for a file",
+			flag: "archive-whole", name: "two switchovers of a second pair under load; archiving takes 1 s per file",
 			decision: decision{
-				says:  "a backup from before finds every row in the archive: there is no hole between timelines",
+				says:  "an earlier backup recovers every row from the archive",
 				epoch: stays, right: leased, service: anyService,
 			},
 			inject: archiveWhole,
@@ -77,7 +77,7 @@ func maintenance(ctx context.Context, r *run) error {
 	})
 }
 
-// restoreElsewhere does what PostgreSQL's manual says: the copy is started, promoted if need be, and written to.
+// restoreElsewhere follows PostgreSQL's manual: it starts the copy, promotes it if necessary, and writes to it.
 func restoreElsewhere(ctx context.Context, r *run) error {
 	copied, err := r.primary.Backup(ctx, fmt.Sprintf("restored-%d", time.Now().Unix()))
 	if err != nil {
@@ -98,7 +98,7 @@ func restoreElsewhere(ctx context.Context, r *run) error {
 	defer cancel()
 	if _, err := copied.SQL(writing, "create table tried (n int)"); err != nil &&
 		!strings.Contains(strings.ToLower(err.Error()+copied.ServerLog()), "witness") {
-		r.breaks("the restored server takes no writes, and nothing says why: %v", err)
+		r.breaks("the restored server accepts no writes and reports no reason: %v", err)
 	}
 	return ctx.Err()
 }
@@ -110,7 +110,7 @@ func archiveWhole(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = r.fleet.Retire(pair) }() // it goes with the laboratory, else
+	defer func() { _ = r.fleet.Retire(pair) }() // on failure it is removed with the fleet
 	if _, err := r.fleet.WaitArmed(ctx, time.Minute, name); err != nil {
 		return err
 	}

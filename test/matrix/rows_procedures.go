@@ -11,7 +11,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// procedureRows are about changes that are asked for, and what befalls them.
+// procedureRows returns requested operations and faults during them.
 func procedureRows() []row {
 	return append(switchoverRows(), leaderRows()...)
 }
@@ -20,17 +20,17 @@ func switchoverRows() []row {
 	return []row{
 		{
 			flag: "switchover", name: "switchover", limit: switchLimit, busy: switchBusy, inject: switchover,
-			decision: takesOver("the primary hands over, the mirror takes over"),
+			decision: takesOver("roles swap"),
 		},
 		{
 			flag: "switchover-load", name: "switchover under pgbench load (8 sessions)", limit: switchLimit, load: 8,
-			decision: takesOver("the primary hands over, the mirror takes over"), inject: switchover,
+			decision: takesOver("roles swap"), inject: switchover,
 		},
 		{
-			flag: "switchover-target", name: "switchover; the target's host loses its power before it was promoted",
-			limit: 9 * time.Second, // 2 s for the sender, 3 s for the mirror's word, a lease for its promotion
+			flag: "switchover-target", name: "switchover; target powered off before its promotion",
+			limit: 9 * time.Second, // 2 s for the WAL sender, 3 s for the mirror's report, one lease for its promotion
 			decision: decision{
-				says: "given up when the target is silent; the primary serves again with a new epoch, exposed", epoch: home,
+				says: "aborted; the primary is re-promoted with a new epoch, exposed", epoch: home,
 				right: sole, servesWithin: 20 * time.Second,
 			},
 			inject: func(ctx context.Context, r *run) error {
@@ -38,9 +38,9 @@ func switchoverRows() []row {
 			},
 		},
 		{
-			flag: "switchover-target-late", name: "switchover; the target's host loses its power while it is promoted",
+			flag: "switchover-target-late", name: "switchover; target powered off during its promotion",
 			decision: decision{
-				says:  "given up when the target is silent, or, if it was promoted, failed over back",
+				says:  "aborted, or failed back if the target was already promoted",
 				epoch: either, right: anyRight, servesWithin: 20 * time.Second,
 			},
 			inject: func(ctx context.Context, r *run) error {
@@ -48,8 +48,8 @@ func switchoverRows() []row {
 			},
 		},
 		{
-			flag: "rolling", name: "all nodes, then both agents, restarted in order, one after the other", limit: unnoticed,
-			decision: nobodyMoves("nobody notices"), inject: rolling,
+			flag: "rolling", name: "rolling restart of all nodes, then both agents", limit: unnoticed,
+			decision: nobodyMoves("no impact"), inject: rolling,
 		},
 	}
 }
@@ -59,7 +59,7 @@ const electionLimit = 2500 * time.Millisecond
 
 // leaderRows kill the leader in the middle of each procedure.
 func leaderRows() []row {
-	goesOn := takesOver("the new leader goes on with it")
+	goesOn := takesOver("the new leader completes it")
 	ask := func(step witnessv1.ProcedureStep, verb string) func(context.Context, *run) error {
 		return func(ctx context.Context, r *run) error {
 			return leaderKilledAt(ctx, r, step, func() error { return r.ctl(ctx, verb) })
@@ -80,7 +80,7 @@ func leaderRows() []row {
 			limit: electionLimit, decision: goesOn, inject: ask(promote, "switchover"),
 		},
 		{
-			flag: "failover-leader", name: "primary's host without power; leader killed while the mirror is promoted",
+			flag: "failover-leader", name: "primary's host powered off; leader killed while the mirror is promoted",
 			limit: bothLimit, decision: goesOn,
 			inject: func(ctx context.Context, r *run) error {
 				err := leaderKilledAt(ctx, r, promote, func() error {
@@ -103,7 +103,7 @@ func leaderRows() []row {
 		},
 		{
 			flag: "forced-host-leader", limit: bothLimit, decision: goesOn,
-			name: "primary's host without power, forced failover at once; leader killed while the leases run out",
+			name: "primary's host powered off, forced failover; leader killed while the leases expire",
 			inject: func(ctx context.Context, r *run) error {
 				err := leaderKilledAt(ctx, r, anyStep, func() error {
 					r.primary.Kill()

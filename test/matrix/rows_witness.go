@@ -9,38 +9,38 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-// witnessRows are about nodes, alone and together with hosts.
+// witnessRows covers nodes, alone and together with hosts.
 func witnessRows() []row {
 	witness := []party{theWitness}
 	return []row{
 		{
 			flag: "leader", name: "leader node killed for 6 s", limit: unnoticed,
-			decision: nobodyMoves("nobody notices"), fault: leaderKilled, lasts: 6 * time.Second, touches: witness,
+			decision: nobodyMoves("no impact"), fault: leaderKilled, lasts: 6 * time.Second, touches: witness,
 		},
 		{
 			flag: "leader-freeze", name: "leader node SIGSTOP for 10 s", limit: unnoticed,
-			decision: nobodyMoves("nobody notices"), fault: leaderFrozen, lasts: 10 * time.Second, touches: witness,
+			decision: nobodyMoves("no impact"), fault: leaderFrozen, lasts: 10 * time.Second, touches: witness,
 		},
 		{
 			flag: "witness", name: "all nodes killed for 20 s", limit: unnoticed,
-			decision: nobodyMoves("served on the partner's lease"), fault: witnessKilled, lasts: 20 * time.Second,
+			decision: nobodyMoves("writes continue on the partner's lease"), fault: witnessKilled, lasts: 20 * time.Second,
 			touches: witness,
 		},
 		{
 			flag: "leader-host", name: "leader node and primary's host killed together for 12 s", limit: bothLimit,
-			decision: takesOver("as host loss, after a whole lease of the new leader's"),
+			decision: takesOver("failover after the new leader has waited a full lease"),
 			fault:    together(leaderKilled, powerCut(thePrimary)), lasts: 12 * time.Second,
 		},
 		{
-			flag: "mirror-witness", name: "mirror's host without power, 6 s later all nodes killed, for 12 s",
-			limit: exposeLimit, decision: exposes("the primary goes on: its right is sole"),
+			flag: "mirror-witness", name: "mirror's host powered off, 6 s later all nodes killed, for 12 s",
+			limit: exposeLimit, decision: exposes("writes continue: an exposed primary needs no lease"),
 			fault: together(powerCut(theMirror), after(6*time.Second, witnessKilled)), lasts: 12 * time.Second,
 		},
 		{
 			flag: "witness-mirror", name: "all nodes killed, 5 s later the mirror's host; after 12 s the nodes come back",
 			limit: 5 * time.Second,
 			decision: decision{
-				says:  "the primary stops: it cannot know that it is not the one cut off; serves when the witness is back",
+				says:  "writes stop until the witness is back: the primary could be the isolated one",
 				epoch: stays, right: sole, service: stops, stopsWithin: 5*time.Second + stopsAfterLease,
 			},
 			inject: func(ctx context.Context, r *run) error {
@@ -51,7 +51,7 @@ func witnessRows() []row {
 			flag: "witness-mirror-back", name: "all nodes killed, 5 s later the mirror's host; after 12 s the mirror comes back",
 			limit: 10 * time.Second,
 			decision: decision{
-				says: "the primary stops until its partner grants a lease again; armed when the witness is back", epoch: stays,
+				says: "writes stop until the mirror grants a lease; armed when the witness is back", epoch: stays,
 				right: anyRight, service: stops, stopsWithin: 5*time.Second + stopsAfterLease,
 			},
 			inject: func(ctx context.Context, r *run) error {
@@ -63,7 +63,7 @@ func witnessRows() []row {
 			flag: "witness-primary", name: "all nodes and the primary's host killed; after 12 s the nodes come back",
 			limit: 8 * time.Second,
 			decision: decision{
-				says: "the mirror waits; when the witness is back it takes over", epoch: moves, right: anyRight, service: stops,
+				says: "failover when the witness is back", epoch: moves, right: anyRight, service: stops,
 				stopsWithin: time.Second,
 			},
 			inject: func(ctx context.Context, r *run) error {
@@ -82,7 +82,7 @@ func witnessRows() []row {
 	}
 }
 
-// witnessThenMirror takes both votes from the primary, one after the other, and gives them back one after the other.
+// witnessThenMirror kills the witness and then the mirror, and restores them one at a time.
 func witnessThenMirror(ctx context.Context, r *run, first func(*run) error, second func(*fleet.Host) error) error {
 	killNodes(r)
 	if err := clock.Sleep(ctx, 5*time.Second); err != nil {

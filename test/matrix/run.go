@@ -17,13 +17,13 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-// matrix is one call: what was asked for, the laboratory that stands now, and what came of it so far.
+// matrix is one invocation: its options, current fleet and results.
 type matrix struct {
 	options options
 	out     io.Writer
 	results results
 
-	fleet   *fleet.Fleet // nil: none stands
+	fleet   *fleet.Fleet // nil: not running
 	lab     lab
 	profile string       // in force
 	pairs   atomic.Int32 // of draws, so far
@@ -38,13 +38,13 @@ func (m *matrix) close() {
 	}
 }
 
-// Sizes of disks that can be filled, in million bytes: the log's is above what PostgreSQL keeps by itself.
+// Disk sizes in MB. The WAL disk is larger than what PostgreSQL retains.
 const (
 	diskMB = 400
 	walMB  = 1500
 )
 
-// stand sees to it that an armed pair stands in such a laboratory.
+// ensureFleet provides an armed pair in the given lab.
 func (m *matrix) stand(ctx context.Context, l lab, profile string) error {
 	if m.fleet != nil && m.lab != l {
 		m.close()
@@ -56,7 +56,7 @@ func (m *matrix) stand(ctx context.Context, l lab, profile string) error {
 			Address: l.Address, Bouncer: l.Bouncer,
 		}
 		if l.Clocks {
-			opts.Programs = "" // programs of somebody else's making read the machine's own clock
+			opts.Programs = "" // prebuilt binaries cannot use a stepped clock
 		}
 		if l.Disks {
 			opts.DiskMB = diskMB
@@ -81,7 +81,7 @@ func (m *matrix) stand(ctx context.Context, l lab, profile string) error {
 	return m.setProfile(ctx, profile)
 }
 
-// setProfile changes the timing and waits until nothing rests on the former one any more.
+// setProfile changes the timing profile and waits until all leases of the old one have expired.
 func (m *matrix) setProfile(ctx context.Context, profile string) error {
 	if profile == "" {
 		profile = "default"
@@ -121,9 +121,9 @@ type run struct {
 	slack           int           // how many times longer than their limits pauses may be
 
 	began  time.Time
-	serves time.Time // from when on service must come back; zero: mended
+	serves time.Time // when writes must resume; zero: at the repair
 	mended time.Time
-	said   string // by witnessctl, for people
+	said   string // of witnessctl
 	notes  []string
 	broken []string
 }
@@ -150,7 +150,7 @@ func (r *run) partner(of party) party {
 	return theMirror
 }
 
-// servedAgain is said where service must come back before all is mended.
+// expectWrites records that writes must resume now, before everything is repaired.
 func (r *run) servedAgain(err error) {
 	if err != nil {
 		r.breaks("%v", err)
@@ -158,7 +158,7 @@ func (r *run) servedAgain(err error) {
 	r.serves = time.Now()
 }
 
-// mendedNow is said where a fault's function goes on after the mending.
+// markRepaired records the time of the repair, for injections that continue after it.
 func (r *run) mendedNow() { r.mended = time.Now() }
 
 // once runs a row once, adds its result and leaves an armed pair, or none. An error means that nothing could be
@@ -194,8 +194,7 @@ func (m *matrix) once(ctx context.Context, w row, number string) error {
 	return m.took(res, fmt.Sprintf("%-22s %5s", w.flag, number))
 }
 
-// prepare has the host of the primary made ready for a row. Where that cannot be undone, nobody else gets the
-// laboratory.
+// prepareHost prepares the primary's host for a row. If the undo fails, the fleet is discarded.
 func (m *matrix) prepare(ctx context.Context, w row) (undo func(), err error) {
 	primary, _, err := m.fleet.Pairs[0].Primary()
 	if err != nil {
@@ -219,7 +218,7 @@ func (m *matrix) prepare(ctx context.Context, w row) (undo func(), err error) {
 	}, nil
 }
 
-// lasting does a fault, waits and mends it.
+// injectFor injects a fault, waits and repairs it.
 func lasting(f fault, lasts time.Duration) injection {
 	return func(ctx context.Context, r *run) error {
 		mend, err := f(ctx, r)
@@ -236,7 +235,7 @@ func lasting(f fault, lasts time.Duration) injection {
 	}
 }
 
-// begin takes note of how everything is and starts those who write.
+// beginRun records the initial state and starts the clients.
 func (m *matrix) begin(ctx context.Context, w row) (*run, error) {
 	r := &run{fleet: m.fleet, pair: m.fleet.Pairs[0], slack: m.options.slack}
 	var err error
@@ -279,7 +278,7 @@ func (m *matrix) begin(ctx context.Context, w row) (*run, error) {
 	return r, nil
 }
 
-// remember takes note of what the witness has recorded so far.
+// recordBaseline saves the pair's record and the sequence of its last event.
 func (r *run) remember(ctx context.Context) error {
 	var err error
 	if r.before, err = r.fleet.Get(ctx, r.pair.Name); err != nil {
@@ -292,7 +291,7 @@ func (r *run) remember(ctx context.Context) error {
 	return err
 }
 
-// startLoad begins a load that is there to be in the way: what it suffers is measured by the writers.
+// startLoad starts background load. Downtime is still measured by the writers.
 func (r *run) startLoad(ctx context.Context, sessions int) error {
 	var err error
 	if r.stopLoad, err = r.pair.Load(ctx, sessions); err != nil {
@@ -301,7 +300,7 @@ func (r *run) startLoad(ctx context.Context, sessions int) error {
 	return clock.Sleep(ctx, 3*time.Second)
 }
 
-// endWork ends the load and those who write.
+// endWork stops the load and the clients.
 func (r *run) endWork() {
 	r.clients.Stop()
 	if r.owners != nil {
@@ -318,7 +317,7 @@ func (r *run) endWork() {
 	r.note("load: %.0f transactions a second", tps)
 }
 
-// answered waits until every client that can be answered was, and a little longer.
+// waitForClients waits until every client of the primary has had a response, plus one second.
 func (r *run) answered(ctx context.Context) error {
 	silent := ""
 	for end := time.Now().Add(30 * time.Second); time.Now().Before(end) && ctx.Err() == nil; {
@@ -340,7 +339,7 @@ func (r *run) answered(ctx context.Context) error {
 	return fmt.Errorf("a client was not answered within 30 s before the fault: %s", silent)
 }
 
-// measureOne injects, waits for redundancy, stops those who write, and judges.
+// measureOne injects the fault, waits until the pair is armed, stops the clients and judges the run.
 func (m *matrix) measureOne(ctx context.Context, r *run, w row, inject injection) (result, error) {
 	defer r.watch.stop()
 	defer r.endWork()
@@ -359,7 +358,7 @@ func (m *matrix) measureOne(ctx context.Context, r *run, w row, inject injection
 		r.breaks("%v", err)
 	}
 	until := time.Now()
-	if w.clients != nil { // what was frozen with its sessions may still answer them
+	if w.clients != nil { // a resumed server may still answer its old sessions
 		_ = clock.Sleep(ctx, time.Until(r.mended.Add(afterwards)))
 	}
 	if w.check != nil {
@@ -388,7 +387,7 @@ func (m *matrix) measureOne(ctx context.Context, r *run, w row, inject injection
 	return res, ctx.Err() // an interrupted run must not be saved as a failure
 }
 
-// afterwards is for how long clients at several places are watched after the mending.
+// lateAnswerTimeout is how long clients at several locations are watched after the repair.
 const afterwards = 8 * time.Second
 
 // seen gathers what the run is judged by.
@@ -435,8 +434,8 @@ func (r *run) lost(ctx context.Context) int {
 	return n
 }
 
-// missingAt counts the acknowledged rows that a host lacks. It looks again for as long as they become fewer, and some
-// times more: a mirror may have to carry out what it has on disk, and a busy host may not answer at once.
+// missingAt counts the acknowledged rows that a host lacks. It retries while the count falls, and a few times
+// more: a mirror may have a replay backlog, and a busy host may respond late.
 func missingAt(ctx context.Context, clients *fleet.Clients, h *fleet.Host) (missing int, err error) {
 	before := -1
 	for tries := 0; tries < 5; tries++ {
@@ -456,7 +455,7 @@ func missingAt(ctx context.Context, clients *fleet.Clients, h *fleet.Host) (miss
 	return missing, err
 }
 
-// took adds a result, says what it is, and keeps what an engineer would look at if it is bad.
+// recordResult saves and prints a result, and keeps the logs of a failed run.
 func (m *matrix) took(res result, name string) error {
 	m.results.Runs = append(m.results.Runs, res)
 	m.sayf("%s  outage %6d ms  users %6d ms  lost %d  twice %d  armed after %6d ms  moves %d  %s", name, res.Outage,
@@ -476,7 +475,7 @@ func (m *matrix) took(res result, name string) error {
 		err = errors.Join(err, m.saveLogs(fmt.Sprintf("%s-%d", res.Row, len(m.results.Runs))))
 	}
 	if res.Redundancy < 0 {
-		// Whoever comes next is not to suffer from this one.
+		// Give the next run a fresh fleet.
 		m.close()
 	}
 	return err

@@ -13,10 +13,10 @@ import (
 // soakRow is the name of the soak in the results.
 const soakRow = "soak"
 
-// jitter is a line as bad as it may be without anybody having to decide anything.
+// jitter is a degraded link that must not trigger any decision.
 var jitter = fleet.Line{Loss: 0.002, Delay: 5 * time.Millisecond, Jitter: 5 * time.Millisecond}
 
-// soakFor keeps every line bad and every core busy, and nothing is to happen.
+// soakFor degrades every link and loads every CPU. The pair must stay armed.
 func (m *matrix) soakFor(ctx context.Context, long time.Duration) error {
 	if err := m.stand(ctx, lab{Lines: true}, m.options.profile); err != nil {
 		return err
@@ -26,7 +26,7 @@ func (m *matrix) soakFor(ctx context.Context, long time.Duration) error {
 		return err
 	}
 	m.sayf("soak: %v with %s on every cable and %d busy cores", long, lineWords(jitter), runtime.NumCPU())
-	quiet := row{badLine: true, decision: nobodyMoves("nobody moves, nobody is exposed").within(long)}
+	quiet := row{badLine: true, decision: nobodyMoves("no failover; stays armed").within(long)}
 	res, err := m.measureOne(ctx, r, quiet, func(ctx context.Context, r *run) error { return m.soak(ctx, r, long) })
 	if err != nil {
 		return err

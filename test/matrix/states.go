@@ -8,13 +8,13 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-// states are all that a combination is drawn from. One more is one more entry, in the file of its kind.
+// allStates returns the states that combinations are drawn from.
 func states() []state {
 	return slices.Concat(madeStates(), limitStates(), archiveStates(), leftoverStates(), fileStates(), pastStates(),
 		nowStates())
 }
 
-// lines are written to a host's postgresql.conf. What takes a restart waits for one.
+// configState returns a state that appends settings to a host's postgresql.conf, without a restart.
 func lines(flag, kind, names string, settings ...string) state {
 	return state{flag: flag, kind: kind, names: names, when: files,
 		apply: func(_ context.Context, _ *draw, at *fleet.Host) error {
@@ -40,7 +40,7 @@ func limitStates() []state {
 	return list
 }
 
-// leftoverStates are what a restore to a point in time leaves behind.
+// leftoverStates returns what a restore to a point in time leaves behind.
 func leftoverStates() []state {
 	left := func(flag string, settings ...string) state {
 		return state{flag: flag, kind: "restore", when: files,
@@ -97,7 +97,7 @@ func readOnly() state {
 	return s
 }
 
-// madeStates are how a database was set up in the first place.
+// madeStates returns how a database was set up in the first place.
 func madeStates() []state {
 	with := func(flag, kind string, change func(*fleet.Made)) state {
 		return state{flag: flag, kind: kind, when: made, made: change}
@@ -137,7 +137,7 @@ func archiveStates() []state {
 	return []state{
 		{flag: "archive-shared", kind: "archive", when: made, made: shared},
 		{flag: "archive-foreign-timeline", kind: "archive", when: made, made: shared,
-			// Somebody has tried out a backup, and its server has archived where it came from.
+			// A test restore has archived its new timeline into the production archive.
 			apply: func(ctx context.Context, d *draw, _ *fleet.Host) error {
 				end, err := d.pair.Hosts[0].SQL(ctx, "select pg_switch_wal()")
 				if err != nil {

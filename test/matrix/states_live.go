@@ -9,7 +9,7 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-// roles tells which host is primary now.
+// currentRoles returns the current primary and mirror.
 func (d *draw) roles(ctx context.Context) (primary, mirror *fleet.Host, err error) {
 	p, err := d.fleet.Get(ctx, d.pair.Name)
 	if err != nil {
@@ -31,8 +31,7 @@ func reboot(ctx context.Context, h *fleet.Host, dark time.Duration) error {
 	return h.Start()
 }
 
-// quiet waits until the pair says that it would fail over, or has had its time to: what comes next is to meet a pair
-// that has got over what was before.
+// waitSettled gives the pair time to become armed, so that the next state is applied to a recovered pair.
 func (d *draw) quiet(ctx context.Context) error {
 	if err := clock.Sleep(ctx, 2*time.Second); err != nil {
 		return err
@@ -41,7 +40,7 @@ func (d *draw) quiet(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// pastStates are what a pair has gone through. What lies in the files counts from then on.
+// pastStates returns earlier incidents, which also bring pending settings into effect.
 func pastStates() []state {
 	through := func(flag string, clones int, do func(context.Context, *draw) error) state {
 		return state{flag: flag, when: past, clones: clones, apply: func(ctx context.Context, d *draw, _ *fleet.Host) error {
@@ -93,7 +92,7 @@ func pastStates() []state {
 			return nil
 		}),
 		through("switchover", 0, func(ctx context.Context, d *draw) error {
-			// Refused or given up, the pair is as it was: what it says then is judged.
+			// A refused or aborted switchover leaves the pair unchanged, and it is judged as it is.
 			_, _ = d.fleet.Ctl(ctx, "pair", "switchover", d.pair.Name, "--accept-warnings")
 			return ctx.Err()
 		}),
@@ -162,7 +161,7 @@ func hardenLogin(ctx context.Context, _ *draw, at *fleet.Host) error {
 	return clock.Sleep(ctx, 3*time.Second)
 }
 
-// takeConnections logs in until nobody can any more.
+// takeConnections uses up all connection slots.
 func takeConnections(ctx context.Context, d *draw, at *fleet.Host) error {
 	for ctx.Err() == nil {
 		c, err := at.Session(ctx)

@@ -10,8 +10,8 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-// watch looks at the pair's record all the time. A pair that is armed for a moment, because nobody has noticed the
-// fault yet, is not one that is armed again.
+// watch polls the pair's record. A pair that still appears armed because the fault is undetected must not count
+// as recovered.
 type watch struct {
 	cancel context.CancelFunc
 	ended  sync.WaitGroup
@@ -59,13 +59,14 @@ func (w *watch) stop() {
 }
 
 const (
-	// steady is for how long a pair must be armed: longer than a lease and a mirror time-out.
+	// stablePeriod is how long a pair must stay armed: longer than a lease and a mirror timeout.
 	steady = 4 * time.Second
-	// hopeless is when nobody waits for redundancy any more.
+	// rearmTimeout bounds the wait for the pair to be armed again.
 	hopeless = 3 * redundancyLimit
 )
 
-// armedFrom waits until the pair is armed for good, and says how long after mended that began. It ends the watch.
+// armedFrom waits until the pair is stably armed and returns how long after the repair that began. It stops the
+// watch.
 func (w *watch) armedFrom(ctx context.Context, mended time.Time) (time.Duration, error) {
 	defer w.stop()
 	for ; ; time.Sleep(watchEvery) {
@@ -74,7 +75,7 @@ func (w *watch) armedFrom(ctx context.Context, mended time.Time) (time.Duration,
 			return max(0, since.Sub(mended)), nil
 		}
 		if now.Sub(mended) > hopeless || ctx.Err() != nil {
-			return 0, fmt.Errorf("the pair was not armed within %v of the mending", hopeless)
+			return 0, fmt.Errorf("the pair was not armed within %v of the repair", hopeless)
 		}
 	}
 }

@@ -35,7 +35,7 @@ const (
 	// full is the host with all primaries; mirrorHosts share the mirrors.
 	full        = "full"
 	mirrorHosts = 5
-	// pace is how often each client writes, and patience how long it waits for an answer.
+	// writeInterval is the pause between a client's writes; requestTimeout bounds each write.
 	pace     = 100 * time.Millisecond
 	patience = 5 * time.Second
 )
@@ -44,7 +44,7 @@ const (
 func Run(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet("matrix drain", flag.ExitOnError)
 	pairs := flags.Int("pairs", 50, "how many primaries are on the host")
-	runs := flags.Int("runs", 1, "how often it is emptied, and filled again")
+	runs := flags.Int("runs", 1, "number of drain and undrain cycles")
 	kill := flags.Bool("kill", true, "kill the leader when a third has moved")
 	program := flags.Bool("program", false, "run a program on every host instead, once")
 	keep := flags.Bool("keep", false, "leave logs and data behind")
@@ -120,7 +120,7 @@ func measure(ctx context.Context, pairs, runs int, kill, keep bool, order []stri
 
 func mirrorHost(i int) string { return fmt.Sprintf("m%d", i%mirrorHosts) }
 
-// run empties the host, and fills it again.
+// run drains and undrains the host.
 func (l *laboratory) run(ctx context.Context, run int, kill bool, order []string) ([]time.Duration, error) {
 	if err := l.untilArmed(ctx); err != nil {
 		return nil, err
@@ -195,7 +195,7 @@ func (l *laboratory) killLeader(ctx context.Context) (*fleet.Node, error) {
 	}
 }
 
-// gaps are the longest times without an acknowledged write since the last call, sorted.
+// gaps returns the longest times without an acknowledged write since the last call, sorted.
 func (l *laboratory) gaps() []time.Duration {
 	var gaps []time.Duration
 	for _, p := range l.pairs {
@@ -208,7 +208,7 @@ func (l *laboratory) gaps() []time.Duration {
 	return gaps
 }
 
-// write writes to one host's database, whoever is primary.
+// write writes to one host's database regardless of its role.
 func (p *pair) write(ctx context.Context, address string) {
 	for n := 0; ctx.Err() == nil; {
 		conn, err := (&net.Dialer{Timeout: patience}).DialContext(ctx, "tcp", address)
@@ -234,7 +234,7 @@ func (p *pair) write(ctx context.Context, address string) {
 	}
 }
 
-// fill makes the pairs.
+// fill creates the pairs.
 func (l *laboratory) fill(ctx context.Context, pairs int) error {
 	instances := map[string]*strings.Builder{}
 	for i := range pairs {

@@ -29,7 +29,7 @@ func Run(ctx context.Context, args []string) error {
 	flags.IntVar(&d.runs, "runs", 100, "how many drills")
 	flags.IntVar(&d.clients, "clients", 4, "sessions of pgbench that load the pair meanwhile; 0: none")
 	flags.DurationVar(&d.off, "off", 50*time.Millisecond, "how far a measured outage may be from what clients saw")
-	flags.DurationVar(&d.limit, "limit", 24*time.Hour, "begin no drill after so long")
+	flags.DurationVar(&d.limit, "limit", 24*time.Hour, "start no further drill after this time")
 	_ = flags.Parse(args) // exits on error
 	return d.all(ctx)
 }
@@ -104,7 +104,7 @@ func (d *drills) all(ctx context.Context) error {
 		}
 		fmt.Printf("drill %d: %+v, off by %v\n", done+1, m, off)
 	}
-	fmt.Printf("%d drills, %d of them as they should be\n", done, done-len(d.wrong))
+	fmt.Printf("%d drills, %d passed\n", done, done-len(d.wrong))
 	for _, what := range []string{"switchover", "plug", "home"} {
 		tell(what, outages[what])
 	}
@@ -118,8 +118,8 @@ func tell(what string, all []time.Duration) {
 	}
 }
 
-// one is one drill from an armed pair to an armed pair. off is how far the worse of its two outages was measured from
-// what the outside writer saw.
+// runDrill runs one drill on an armed pair. off is the larger error of its two reported outages, compared with
+// the outside writer.
 func (d *drills) one(ctx context.Context, how string) (m measured, off time.Duration, err error) {
 	primary, _, err := d.pair.Primary()
 	if err != nil {
@@ -146,7 +146,7 @@ func (d *drills) one(ctx context.Context, how string) (m measured, off time.Dura
 			e.GetKind() == "DRILL_DONE"
 	})
 	if last < 0 {
-		return m, 0, errors.New("the history does not tell of its end")
+		return m, 0, errors.New("no DRILL_DONE event in the history")
 	}
 	if err := json.Unmarshal([]byte(events[last].GetRequest()), &m); err != nil {
 		return m, 0, err
@@ -167,7 +167,7 @@ func (d *drills) one(ctx context.Context, how string) (m measured, off time.Dura
 	return m, off, nil
 }
 
-// ready waits until the witness has nothing against a drill.
+// waitReady waits until a dry run of the drill passes.
 func (d *drills) ready(ctx context.Context) error {
 	said := ""
 	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end) && ctx.Err() == nil; time.Sleep(time.Second) {
@@ -179,7 +179,7 @@ func (d *drills) ready(ctx context.Context) error {
 	return fmt.Errorf("no drill may begin: %s", said)
 }
 
-// changes are the times without an acknowledgement wherever another host gave the next one.
+// handoverGaps returns the gaps between consecutive acknowledgments from different hosts.
 func changes(answers []fleet.Answer) (all []time.Duration) {
 	for i, a := range answers {
 		if i > 0 && a.Host != answers[i-1].Host {

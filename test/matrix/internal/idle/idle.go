@@ -1,8 +1,8 @@
-// Package idle measures what a pair of database servers costs its hosts while nobody uses it.
+// Package idle measures the CPU and memory use of an idle pair.
 //
 //	go run ./test/matrix idle -for 2m
 //
-// Each host and each node is a network namespace. Printed is the processor time from /proc, as a share of one core.
+// Each host and node is a network namespace. CPU time is read from /proc and printed as a share of one core.
 package idle
 
 import (
@@ -20,7 +20,7 @@ import (
 func Run(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet("matrix idle", flag.ExitOnError)
 	length := flags.Duration("for", 2*time.Minute, "how long to measure")
-	settle := flags.Duration("settle", 30*time.Second, "how long a new pair is left alone before")
+	settle := flags.Duration("settle", 30*time.Second, "delay before measuring")
 	programs := flags.String("programs", "", "directory of the programs to run; empty: those of this module are built")
 	engine := flags.String("engine", "postgres", "postgres or mariadb")
 	_ = flags.Parse(args) // exits on error

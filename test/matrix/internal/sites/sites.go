@@ -1,10 +1,10 @@
-// Package sites measures a witness and a pair whose parties are far apart: a node and a host of the pair at each of two
+// Package sites measures a witness and a pair whose machines are far apart: a node and a host of the pair at each of two
 // sites, the third node at a third.
 //
 //	go run ./test/matrix sites -round-trips 50ms,200ms
 //
 // The databases are PostgreSQL, each host and each node is a network namespace, and what leaves a site is delayed. The
-// nodes have raft.profile wide. Every fault befalls the site where the primary and the leader are.
+// nodes have raft.profile wide. Every fault hits the site where the primary and the leader are.
 package sites
 
 import (
@@ -28,9 +28,9 @@ func Run(ctx context.Context, args []string) error {
 	trips := flags.String("round-trips", "50ms,100ms,200ms", "round trips between any two sites, one after the other")
 	flags.DurationVar(&m.third, "third", 0, "round trip from the third site to the others; 0: the same")
 	profiles := flags.String("profiles", "default,patient", "timing profiles of the pair")
-	flags.DurationVar(&m.quiet, "quiet", 2*time.Minute, "how long to watch a witness with which nothing is wrong")
+	flags.DurationVar(&m.quiet, "quiet", 2*time.Minute, "how long to observe the witness without faults")
 	flags.IntVar(&m.runs, "runs", 3,
-		"how often each fault befalls the pair; the leader alone is lost three times as often")
+		"runs of each fault; three times as many for the loss of the leader alone")
 	flags.StringVar(&m.programs, "programs", "", "directory of the programs to run; empty: those of this module are built")
 	_ = flags.Parse(args) // exits on error
 	m.profiles = strings.Split(*profiles, ",")
@@ -81,7 +81,7 @@ func (m *measurement) all(ctx context.Context) error {
 	return nil
 }
 
-// spread puts the sites so far apart.
+// placeSites sets the round-trip time between the sites.
 func (m *measurement) spread(trip time.Duration) error {
 	away, third := trip/4, trip/4
 	if m.third > 0 {
@@ -97,7 +97,7 @@ func (m *measurement) spread(trip time.Duration) error {
 	return m.fleet.Spread(m.sites[:]...)
 }
 
-// measure prints what one distance means to a pair of one profile.
+// measure prints the results for one round-trip time and profile.
 func (m *measurement) measure(ctx context.Context, trip time.Duration, profile string) error {
 	if out, err := m.fleet.Ctl(ctx, "pair", "set", m.pair.Name, "--profile", profile); err != nil {
 		return fmt.Errorf("%w: %s", err, out)
@@ -114,7 +114,7 @@ func (m *measurement) measure(ctx context.Context, trip time.Duration, profile s
 		{"leader killed, until another one answers", 3 * m.runs, m.loseLeader},
 		{"primary's host lost, until the mirror takes a commit", m.runs, m.loseHost},
 		{"primary's host and leader lost, until the mirror takes a commit", m.runs, m.loseSite},
-		{"line between the pair's sites lost, leader at the mirror's: longest pause in writes", m.runs, m.loseLine},
+		{"link between the pair's sites cut, leader at the mirror's site: write downtime", m.runs, m.loseLine},
 	}
 	for _, f := range faults {
 		if f.runs == 0 {
@@ -172,7 +172,7 @@ func (m *measurement) ready(ctx context.Context) (sides, error) {
 	return s, fmt.Errorf("node %s does not become the leader", s.leader.ID)
 }
 
-// rest watches a witness with which nothing is wrong.
+// measureIdle observes the witness without faults.
 func (m *measurement) rest(ctx context.Context) error {
 	s, err := m.ready(ctx)
 	if err != nil {
@@ -230,7 +230,7 @@ func (m *measurement) answeredAgain(ctx context.Context, lost *fleet.Node) (time
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
-	return 0, errors.New("nobody leads")
+	return 0, errors.New("no leader was elected")
 }
 
 func (m *measurement) loseHost(ctx context.Context, s sides) (time.Duration, error) {
@@ -291,7 +291,7 @@ func (m *measurement) loseLine(ctx context.Context, s sides) (time.Duration, err
 	return pause, nil
 }
 
-// answers are those that an agent has had since its start.
+// answers holds the sum and count of an agent's heartbeat latencies.
 type answers struct{ seconds, count float64 }
 
 func answersOf(h *fleet.Host) (answers, error) {

@@ -20,7 +20,7 @@ const ByAddress = "virtual address"
 
 // Addressed returns the pair's Writers plus two clients that use only its virtual IP.
 func (p *Pair) Addressed() []*Client {
-	to := []string{net.JoinHostPort(virtualAddress, p.Hosts[0].port())}
+	to := []string{net.JoinHostPort(virtualAddress, p.Hosts[0].databasePort())}
 	return append(p.Writers(), &Client{Work: Commits, To: to, Name: ByAddress},
 		&Client{Work: Commits, To: to, Name: ByAddress, Brief: true})
 }
@@ -40,7 +40,7 @@ type Owners struct {
 }
 
 // addressPollInterval is the resolution of a Span.
-const ownersEvery = 10 * time.Millisecond
+const addressPollInterval = 10 * time.Millisecond
 
 // WatchAddress starts polling the hosts' kernels, not their agents, for the virtual IP.
 func (p *Pair) WatchAddress(ctx context.Context) (*Owners, error) {
@@ -54,10 +54,10 @@ func (p *Pair) WatchAddress(ctx context.Context) (*Owners, error) {
 		}
 		o.ended.Go(func() {
 			defer kernel.Close()
-			for had := false; ctx.Err() == nil; time.Sleep(ownersEvery) {
+			for had := false; ctx.Err() == nil; time.Sleep(addressPollInterval) {
 				if all, err := kernel.AddrList(nil, netlink.FAMILY_V4); err == nil {
 					has := slices.ContainsFunc(all, func(a netlink.Addr) bool { return a.IP.String() == virtualAddress })
-					o.saw(h.Name, had, has, time.Now())
+					o.recordOwner(h.Name, had, has, time.Now())
 					had = has
 				}
 			}
@@ -66,7 +66,7 @@ func (p *Pair) WatchAddress(ctx context.Context) (*Owners, error) {
 	return o, nil
 }
 
-func (o *Owners) saw(host string, had, has bool, now time.Time) {
+func (o *Owners) recordOwner(host string, had, has bool, now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if has && !had {

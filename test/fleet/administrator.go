@@ -56,14 +56,14 @@ func (h *Host) SQL(ctx context.Context, sql string) (string, error) {
 // ConfigFile returns the path of a server configuration file. postgresql.auto.conf is always in the data
 // directory.
 func (h *Host) ConfigFile(name string) (string, error) {
-	k, err := h.postgres()
+	k, err := h.requirePostgres()
 	if err != nil {
 		return "", err
 	}
 	if name == "postgresql.auto.conf" {
-		return filepath.Join(k.data(), name), nil
+		return filepath.Join(k.dataDir(), name), nil
 	}
-	return filepath.Join(k.configuration(), name), nil
+	return filepath.Join(k.configDir(), name), nil
 }
 
 // Configured appends lines to a configuration file. They take effect at the next reload or restart.
@@ -81,9 +81,9 @@ func (h *Host) Configured(name string, lines ...string) error {
 // mainConfigFile is postgresql.conf, or MariaDB's option file.
 func (h *Host) mainConfigFile() string {
 	if k, ok := h.engine.(*mariadbKit); ok {
-		return k.options()
+		return k.optionFile()
 	}
-	return filepath.Join(h.engine.(*postgresKit).configuration(), "postgresql.conf")
+	return filepath.Join(h.engine.(*postgresKit).configDir(), "postgresql.conf")
 }
 
 func appendLines(path string, lines []string) error {
@@ -119,16 +119,16 @@ func (h *Host) ServerLog() string {
 
 // Wipe deletes the database of a host without power.
 func (h *Host) Wipe() error {
-	k, err := h.postgres()
+	k, err := h.requirePostgres()
 	if err != nil {
 		return err
 	}
-	entries, err := os.ReadDir(k.data())
+	entries, err := os.ReadDir(k.dataDir())
 	if err != nil {
 		return fmt.Errorf("delete the data of %s: %w", h.Name, err)
 	}
 	for _, e := range entries {
-		if err := os.RemoveAll(filepath.Join(k.data(), e.Name())); err != nil {
+		if err := os.RemoveAll(filepath.Join(k.dataDir(), e.Name())); err != nil {
 			return fmt.Errorf("delete the data of %s: %w", h.Name, err)
 		}
 	}
@@ -138,11 +138,11 @@ func (h *Host) Wipe() error {
 // PidTaken simulates PID reuse after a boot: until free is called, postmaster.pid of a powered-off host names an
 // unrelated process of the database user.
 func (h *Host) PidTaken() (free func(), err error) {
-	k, err := h.postgres()
+	k, err := h.requirePostgres()
 	if err != nil {
 		return nil, err
 	}
-	path := filepath.Join(k.data(), "postmaster.pid")
+	path := filepath.Join(k.dataDir(), "postmaster.pid")
 	text, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return func() {}, nil // its server did not run
@@ -150,12 +150,12 @@ func (h *Host) PidTaken() (free func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	other, err := start(program{log: os.DevNull, path: "sleep", args: []string{"3600"},
+	other, err := startProcess(program{log: os.DevNull, path: "sleep", args: []string{"3600"},
 		before: []string{"setpriv", "--reuid", postgrestest.OSUser(), "--regid", postgrestest.OSUser(), "--init-groups"}})
 	if err != nil {
 		return nil, err
 	}
-	h.fleet.beside(other)
+	h.fleet.killOnClose(other)
 	_, rest, _ := strings.Cut(string(text), "\n")
 	return other.kill, os.WriteFile(path, fmt.Appendf(nil, "%d\n%s", other.cmd.Process.Pid, rest), 0o600)
 }

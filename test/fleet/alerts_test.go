@@ -14,7 +14,7 @@ import (
 
 // checkAlerts checks that every metric in the Prometheus rules exists, and that rules cover agents as well as
 // nodes where both can be affected. Otherwise an alert would silently never fire.
-func alerts(ctx context.Context, t *testing.T, addresses ...string) {
+func checkAlerts(ctx context.Context, t *testing.T, addresses ...string) {
 	t.Helper()
 	raw, err := os.ReadFile("../../deploy/monitoring/alerts.yaml")
 	if err != nil {

@@ -103,7 +103,7 @@ func (c *Clients) Lost(ctx context.Context, h *Host) (int, error) {
 		return 0, fmt.Errorf("connect to %s to count rows: %w", h.Name, err)
 	}
 	defer conn.close()
-	found, err := conn.rows(ctx)
+	found, err := conn.readRows(ctx)
 	if err != nil {
 		return 0, fmt.Errorf("count rows at %s: %w", h.Name, err)
 	}
@@ -158,7 +158,7 @@ type Change struct {
 }
 
 // instantThreshold is an upper bound on the latency of a statement that does not block.
-const atOnce = 20 * time.Millisecond
+const instantThreshold = 20 * time.Millisecond
 
 // Change evaluates the answers after from. To keep the margin conservative, the old primary's answers count from
 // their arrival and the new primary's reads from when they were sent. Commits may block, so they count from their
@@ -171,7 +171,7 @@ func (c *Clients) Change(from time.Time, before, after *Host) Change {
 			continue
 		}
 		at := a.At
-		if a.Client.Work == Reads && a.At.Sub(a.Sent) < atOnce {
+		if a.Client.Work == Reads && a.At.Sub(a.Sent) < instantThreshold {
 			at = a.Sent
 		}
 		if ch.Served.IsZero() || at.Before(ch.Served) {

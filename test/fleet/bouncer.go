@@ -38,13 +38,13 @@ func (f *Fleet) startBouncer() error {
 	if err := os.WriteFile(config, []byte(text), 0o644); err != nil {
 		return err
 	}
-	p, err := start(program{
+	p, err := startProcess(program{
 		space: f.outside, log: filepath.Join(dir, "log"), path: path, args: []string{"-u", "nobody", config},
 	})
 	if err != nil {
 		return fmt.Errorf("start PgBouncer: %w", err)
 	}
-	f.beside(p)
+	f.killOnClose(p)
 	return nil
 }
 
@@ -75,16 +75,16 @@ func (p *Pair) RunPooled(ctx context.Context, clients int) (*Pooled, error) {
 		"--no-vacuum", "--time=86400", fmt.Sprintf("--client=%d", clients), "--log",
 		"--log-prefix="+filepath.Join(dir, "log"), url)}
 	l.cmd.Env = append(os.Environ(), "LC_ALL=C.UTF-8")
-	said, err := l.cmd.StderrPipe()
+	reply, err := l.cmd.StderrPipe()
 	if err == nil {
-		err = p.Hosts[0].fleet.outside.inside(l.cmd.Start)
+		err = p.Hosts[0].fleet.outside.runInside(l.cmd.Start)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("start pgbench behind PgBouncer: %w", err)
 	}
 	go func() {
 		var words []string
-		for lines := bufio.NewScanner(said); lines.Scan(); {
+		for lines := bufio.NewScanner(reply); lines.Scan(); {
 			if strings.Contains(lines.Text(), "error") {
 				words = append(words, lines.Text())
 			}

@@ -17,21 +17,21 @@ import (
 // cable joins two TAP devices: a machine's eth0 and its switch port. Each direction has a high-priority thread,
 // so that CPU load does not degrade the link.
 type cable struct {
-	party, port int // files of the two devices
-	stop        int // readable when the threads are to end
-	line        atomic.Pointer[Line]
-	site        atomic.Pointer[site] // nil: no delay between sites
-	ended       sync.WaitGroup
+	machine, port int // files of the two devices
+	stop          int // readable when the threads are to end
+	line          atomic.Pointer[Line]
+	site          atomic.Pointer[site] // nil: no delay between sites
+	ended         sync.WaitGroup
 }
 
 const (
-	// frameAtMost is the largest packet that the kernel hands over at once, with its two headers.
-	frameAtMost = 1<<16 + 64
+	// maxFrameBytes is the largest packet that the kernel hands over at once, with its two headers.
+	maxFrameBytes = 1<<16 + 64
 	// maxQueuedBytes limits the bytes in flight in one direction.
-	queuedAtMost = 32 << 20
+	maxQueuedBytes = 32 << 20
 	// minProcs is the minimum GOMAXPROCS. It is high so that the kernel, which knows thread priorities, schedules
 	// packet forwarding instead of the Go runtime.
-	processors = 32
+	minProcs = 32
 )
 
 // What TUNSETOFFLOAD may ask for.
@@ -40,30 +40,30 @@ const (
 	offloadSegments  = 0x6 // TUN_F_TSO4 and TUN_F_TSO6
 )
 
-func newCable(party, hub *namespace, port string) (*cable, error) {
-	runtime.GOMAXPROCS(max(processors, runtime.GOMAXPROCS(0)))
-	c := &cable{party: -1, port: -1, stop: -1}
+func newCable(machine, hub *namespace, port string) (*cable, error) {
+	runtime.GOMAXPROCS(max(minProcs, runtime.GOMAXPROCS(0)))
+	c := &cable{machine: -1, port: -1, stop: -1}
 	c.line.Store(&Line{})
 	var err error
 	if c.stop, err = unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK); err != nil {
 		return nil, fmt.Errorf("make a cable: %w", err)
 	}
-	if c.party, err = openTap(party, "eth0"); err == nil {
+	if c.machine, err = openTap(machine, "eth0"); err == nil {
 		c.port, err = openTap(hub, port)
 	}
 	if err != nil {
 		c.close()
 		return nil, err
 	}
-	c.ended.Go(func() { c.carry(c.party, c.port) })
-	c.ended.Go(func() { c.carry(c.port, c.party) })
+	c.ended.Go(func() { c.forwardFrames(c.machine, c.port) })
+	c.ended.Go(func() { c.forwardFrames(c.port, c.machine) })
 	return c, nil
 }
 
 // openTap creates a TAP device in a namespace. Closing the file removes it.
 func openTap(s *namespace, name string) (int, error) {
 	fd := -1
-	err := s.inside(func() error {
+	err := s.runInside(func() error {
 		var err error
 		// The device is created in the calling thread's namespace.
 		fd, err = unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
@@ -85,13 +85,13 @@ func openTap(s *namespace, name string) (int, error) {
 
 // setLine sets loss and delay. Segmentation offload (64 KB packets) is enabled only without loss, so that dropped
 // packets have a realistic size.
-func (c *cable) set(l Line) error {
+func (c *cable) setLine(l Line) error {
 	c.line.Store(&l)
 	offload := offloadChecksums
 	if l.Loss == 0 {
 		offload |= offloadSegments
 	}
-	for _, fd := range []int{c.party, c.port} {
+	for _, fd := range []int{c.machine, c.port} {
 		if err := unix.IoctlSetInt(fd, unix.TUNSETOFFLOAD, offload); err != nil {
 			return fmt.Errorf("set line: %w", err)
 		}
@@ -100,12 +100,12 @@ func (c *cable) set(l Line) error {
 }
 
 // setCarrier sets the link state that the machine sees.
-func (c *cable) carrier(there bool) error {
+func (c *cable) setCarrier(there bool) error {
 	value := 0
 	if there {
 		value = 1
 	}
-	if err := unix.IoctlSetPointerInt(c.party, unix.TUNSETCARRIER, value); err != nil {
+	if err := unix.IoctlSetPointerInt(c.machine, unix.TUNSETCARRIER, value); err != nil {
 		return fmt.Errorf("change the carrier: %w", err)
 	}
 	return nil
@@ -118,23 +118,23 @@ func (c *cable) close() {
 	}
 	_, _ = unix.Write(c.stop, []byte{1, 0, 0, 0, 0, 0, 0, 0}) // cannot fail; the eventfd is never read
 	c.ended.Wait()
-	for _, fd := range []int{c.party, c.port, c.stop} {
+	for _, fd := range []int{c.machine, c.port, c.stop} {
 		if fd >= 0 {
 			_ = unix.Close(fd)
 		}
 	}
-	c.party, c.port, c.stop = -1, -1, -1
+	c.machine, c.port, c.stop = -1, -1, -1
 }
 
 // forwardFrames forwards one direction until the cable is closed.
-func (c *cable) carry(from, to int) {
+func (c *cable) forwardFrames(from, to int) {
 	// Never unlocked: the thread ends with its priority.
 	runtime.LockOSThread()
 	_ = unix.Setpriority(unix.PRIO_PROCESS, unix.Gettid(), -15) // best effort
-	late := &delayed{to: to, news: make(chan struct{}, 1), done: make(chan struct{})}
+	late := &delayQueue{to: to, news: make(chan struct{}, 1), done: make(chan struct{})}
 	c.ended.Go(late.run)
 	defer close(late.done)
-	buffer := make([]byte, frameAtMost)
+	buffer := make([]byte, maxFrameBytes)
 	ready := []unix.PollFd{{Fd: int32(from), Events: unix.POLLIN}, {Fd: int32(c.stop), Events: unix.POLLIN}}
 	for {
 		if _, err := unix.Poll(ready, -1); err != nil && !errors.Is(err, unix.EINTR) {
@@ -151,33 +151,33 @@ func (c *cable) carry(from, to int) {
 			if err != nil {
 				return // the device is gone
 			}
-			c.pass(buffer[:n], to, late)
+			c.forwardFrame(buffer[:n], to, late)
 		}
 	}
 }
 
 // forwardFrame sends, delays or drops one frame.
-func (c *cable) pass(frame []byte, to int, late *delayed) {
+func (c *cable) forwardFrame(frame []byte, to int, late *delayQueue) {
 	l := c.line.Load()
 	if l.Loss > 0 && rand.Float64() < l.Loss {
 		return
 	}
-	delay := l.Delay + c.site.Load().delay(frame)
+	delay := l.Delay + c.site.Load().frameDelay(frame)
 	if l.Jitter > 0 {
 		delay += rand.N(2*l.Jitter) - l.Jitter
 	}
 	if delay <= 0 {
-		send(to, frame)
+		writeFrame(to, frame)
 		return
 	}
-	late.add(frame, time.Now().Add(delay))
+	late.addFrame(frame, time.Now().Add(delay))
 }
 
 // writeFrame delivers a frame. A device that is down drops it.
-func send(to int, frame []byte) { _, _ = unix.Write(to, frame) }
+func writeFrame(to int, frame []byte) { _, _ = unix.Write(to, frame) }
 
 // delayQueue holds the packets in flight in one direction.
-type delayed struct {
+type delayQueue struct {
 	to   int
 	news chan struct{} // the head of the queue changed
 	done chan struct{}
@@ -213,11 +213,11 @@ func (p *packets) Pop() any {
 	return x
 }
 
-// add keeps a copy of the packet until it is due.
-func (d *delayed) add(frame []byte, due time.Time) {
+// addFrame keeps a copy of the packet until it is due.
+func (d *delayQueue) addFrame(frame []byte, due time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.bytes > queuedAtMost {
+	if d.bytes > maxQueuedBytes {
 		return
 	}
 	d.number++
@@ -232,7 +232,7 @@ func (d *delayed) add(frame []byte, due time.Time) {
 }
 
 // run sends what is due until the cable ends.
-func (d *delayed) run() {
+func (d *delayQueue) run() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
@@ -247,7 +247,7 @@ func (d *delayed) run() {
 }
 
 // sendDue sends the due packets and returns the time until the next.
-func (d *delayed) sendDue() time.Duration {
+func (d *delayQueue) sendDue() time.Duration {
 	for {
 		d.mu.Lock()
 		if len(d.queue) == 0 {
@@ -261,7 +261,7 @@ func (d *delayed) sendDue() time.Duration {
 		next := heap.Pop(&d.queue).(packet)
 		d.bytes -= len(next.frame)
 		d.mu.Unlock()
-		send(d.to, next.frame)
+		writeFrame(d.to, next.frame)
 	}
 }
 

@@ -18,9 +18,9 @@ const witnessName = "fleet"
 
 // certificates holds the fleet's CA and the directory of issued certificates.
 type certificates struct {
-	dir       string
-	authority *authority.Authority
-	user      *identity.Keeper // the fleet's own, an admin
+	dir    string
+	issuer *authority.Authority
+	user   *identity.Keeper // the fleet's own, an admin
 }
 
 func newCertificates(dir string) (*certificates, error) {
@@ -28,19 +28,19 @@ func newCertificates(dir string) (*certificates, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &certificates{dir: dir, authority: a}
-	files, err := c.issue(identity.Identity{Kind: identity.User, Role: identity.Admin, Name: "fleet"})
+	c := &certificates{dir: dir, issuer: a}
+	files, err := c.issueNow(identity.Identity{Kind: identity.User, Role: identity.Admin, Name: "fleet"})
 	if err != nil {
 		return nil, err
 	}
 	if c.user, err = identity.Open(files, identity.User, nil); err != nil {
 		return nil, err
 	}
-	return c, c.writeAuthority()
+	return c, c.writeCA()
 }
 
 // issueNow issues a new certificate and key.
-func (c *certificates) issue(who identity.Identity) (identity.Files, error) {
+func (c *certificates) issueNow(who identity.Identity) (identity.Files, error) {
 	return c.issueAt(who, time.Now())
 }
 
@@ -55,7 +55,7 @@ func (c *certificates) issueAt(who identity.Identity, begin time.Time) (identity
 	if err != nil {
 		return f, err
 	}
-	cert, err := c.authority.Sign(key.Public(), who, begin, 24*time.Hour)
+	cert, err := c.issuer.Sign(key.Public(), who, begin, 24*time.Hour)
 	if err != nil {
 		return f, err
 	}
@@ -66,7 +66,7 @@ func (c *certificates) issueAt(who identity.Identity, begin time.Time) (identity
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return f, err
 	}
-	for path, raw := range map[string][]byte{f.Cert: cert, f.Key: secret, f.CA: c.authority.CertPEM()} {
+	for path, raw := range map[string][]byte{f.Cert: cert, f.Key: secret, f.CA: c.issuer.CertPEM()} {
 		if err := os.WriteFile(path, raw, 0o600); err != nil {
 			return f, err
 		}
@@ -75,18 +75,18 @@ func (c *certificates) issueAt(who identity.Identity, begin time.Time) (identity
 }
 
 // caFiles returns the paths of the CA files with which nodes sign host certificates.
-func (c *certificates) authorityFiles() (cert, key string) {
+func (c *certificates) caFiles() (cert, key string) {
 	return filepath.Join(c.dir, "ca.crt"), filepath.Join(c.dir, "ca.key")
 }
 
 // writeCA writes the CA files. It must run before any node starts.
-func (c *certificates) writeAuthority() error {
-	raw, err := c.authority.KeyPEM()
+func (c *certificates) writeCA() error {
+	raw, err := c.issuer.KeyPEM()
 	if err != nil {
 		return err
 	}
-	cert, key := c.authorityFiles()
-	return errors.Join(os.WriteFile(cert, c.authority.CertPEM(), 0o600), os.WriteFile(key, raw, 0o600))
+	cert, key := c.caFiles()
+	return errors.Join(os.WriteFile(cert, c.issuer.CertPEM(), 0o600), os.WriteFile(key, raw, 0o600))
 }
 
 // userDir returns what witnessctl finds in WITNESS_TLS.
@@ -108,7 +108,7 @@ func (f *Fleet) Keeper(host string) (*identity.Keeper, error) {
 
 // Files issues a new certificate and key and returns their paths and that of the CA certificate.
 func (f *Fleet) Files(kind identity.Kind, name string) (identity.Files, error) {
-	files, err := f.certs.issue(identity.Identity{Kind: kind, Name: name})
+	files, err := f.certs.issueNow(identity.Identity{Kind: kind, Name: name})
 	if err != nil {
 		return files, fmt.Errorf("issue the certificate of %s %s: %w", kind, name, err)
 	}

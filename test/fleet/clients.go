@@ -69,18 +69,18 @@ type Loss struct {
 }
 
 const (
-	// statementPause is the time between two statements of one client.
-	statementPause = 5 * time.Millisecond
-	// retryPause is the time before a client connects again.
-	retryPause = 20 * time.Millisecond
+	// statementInterval is the time between two statements of one client.
+	statementInterval = 5 * time.Millisecond
+	// retryDelay is the time before a client connects again.
+	retryDelay = 20 * time.Millisecond
 	// answerTimeout is how long a client waits before it opens another session. The first session keeps waiting,
 	// because late answers are what these clients must detect.
-	patience = time.Second
-	// severalTimeout is connect_timeout of a client with several addresses: without one it would wait for the first
+	answerTimeout = time.Second
+	// multiHostTimeout is connect_timeout of a client with several addresses: without one it would wait for the first
 	// that is frozen and never try the second.
-	severalTimeout = 2 * time.Second
-	// sessionsAtMost bounds the sessions of one client that wait.
-	sessionsAtMost = 6
+	multiHostTimeout = 2 * time.Second
+	// maxSessions bounds the sessions of one client that wait.
+	maxSessions = 6
 )
 
 // Clients are many clients of one pair, each of which holds a session open for as long as it can.
@@ -112,7 +112,7 @@ func (p *Pair) Direct() []*Client {
 		for _, place := range p.Places(h) {
 			to := h.Database
 			if place.Loopback {
-				to = net.JoinHostPort("127.0.0.1", h.port())
+				to = net.JoinHostPort("127.0.0.1", h.databasePort())
 			}
 			for _, work := range []Work{Commits, Reads} {
 				list = append(list, &Client{Place: place, Work: work, To: []string{to}, Name: h.Name})
@@ -122,8 +122,8 @@ func (p *Pair) Direct() []*Client {
 	return list
 }
 
-// Gated returns clients of the pair outside of both hosts: by the gate of either host, by both gates and by both databases
-// as libpq tries several addresses, and to each database itself.
+// Gated returns clients of the pair outside of both hosts: by the gate of either host, by both gates and by both
+// databases as libpq tries several addresses, and to each database itself.
 func (p *Pair) Gated() []*Client {
 	a, b := p.Hosts[0], p.Hosts[1]
 	list := []*Client{
@@ -195,7 +195,7 @@ func (p *Pair) Run(ctx context.Context, primary *Host, clients []*Client) (*Clie
 	all := &Clients{pair: p, cancel: cancel, refusals: map[*Client]int{}}
 	for _, one := range clients {
 		one.outside = primary.fleet.outside
-		all.ended.Go(func() { all.keep(ctx, one) })
+		all.ended.Go(func() { all.runClient(ctx, one) })
 	}
 	return all, nil
 }
@@ -203,12 +203,12 @@ func (p *Pair) Run(ctx context.Context, primary *Host, clients []*Client) (*Clie
 // clientsTable creates the table that clients write to. A busy host may not answer at once.
 func (p *Pair) clientsTable(ctx context.Context, primary *Host) error {
 	var err error
-	for end := time.Now().Add(10 * time.Second); time.Now().Before(end) && ctx.Err() == nil; pause(ctx, retryPause) {
+	for end := time.Now().Add(10 * time.Second); time.Now().Before(end) && ctx.Err() == nil; pause(ctx, retryDelay) {
 		var c conn
 		if c, err = primary.engine.connect(ctx); err != nil {
 			continue
 		}
-		err = c.write(ctx, p.rows.Add(1))
+		err = c.insertRow(ctx, p.rows.Add(1))
 		c.close()
 		if err == nil {
 			return nil
@@ -231,7 +231,7 @@ type session struct {
 }
 
 // runClient keeps one session active and opens another whenever it blocks for too long.
-func (c *Clients) keep(ctx context.Context, client *Client) {
+func (c *Clients) runClient(ctx context.Context, client *Client) {
 	var waiting atomic.Int32
 	ticker := time.NewTicker(100 * time.Millisecond)
 	defer ticker.Stop()
@@ -241,7 +241,7 @@ func (c *Clients) keep(ctx context.Context, client *Client) {
 		c.ended.Go(func() {
 			defer waiting.Add(-1)
 			defer close(s.ended)
-			c.serve(ctx, client, s)
+			c.runSession(ctx, client, s)
 		})
 		return s
 	}
@@ -254,7 +254,7 @@ func (c *Clients) keep(ctx context.Context, client *Client) {
 			s = open()
 		case <-ticker.C:
 			until := s.busy.Load()
-			if until != nil && time.Now().After(*until) && waiting.Load() < sessionsAtMost {
+			if until != nil && time.Now().After(*until) && waiting.Load() < maxSessions {
 				s.parked.Store(true)
 				s = open()
 			}
@@ -262,10 +262,10 @@ func (c *Clients) keep(ctx context.Context, client *Client) {
 	}
 }
 
-// serve is one session from its beginning to its end.
-func (c *Clients) serve(ctx context.Context, client *Client, s *session) {
+// runSession is one session from its beginning to its end.
+func (c *Clients) runSession(ctx context.Context, client *Client, s *session) {
 	loss := Loss{Client: client, Began: time.Now()}
-	err := c.work(ctx, client, s, &loss)
+	err := c.runStatements(ctx, client, s, &loss)
 	if ctx.Err() != nil || err == nil {
 		return
 	}
@@ -274,15 +274,15 @@ func (c *Clients) serve(ctx context.Context, client *Client, s *session) {
 	c.losses = append(c.losses, loss)
 	c.mu.Unlock()
 	if !s.parked.Load() {
-		pause(ctx, retryPause)
+		pause(ctx, retryDelay)
 	}
 }
 
 // runStatements connects and runs statements. It returns nil if the client closed the session itself.
-func (c *Clients) work(ctx context.Context, client *Client, s *session, loss *Loss) error {
-	trying := time.Now().Add(patience)
+func (c *Clients) runStatements(ctx context.Context, client *Client, s *session, loss *Loss) error {
+	trying := time.Now().Add(answerTimeout)
 	if len(client.To) > 1 {
-		trying = trying.Add(time.Duration(len(client.To)) * severalTimeout)
+		trying = trying.Add(time.Duration(len(client.To)) * multiHostTimeout)
 	}
 	s.busy.Store(&trying)
 	conn, err := c.connect(ctx, client)
@@ -294,15 +294,15 @@ func (c *Clients) work(ctx context.Context, client *Client, s *session, loss *Lo
 	// not answer it.
 	for first := true; ctx.Err() == nil && (first || !s.parked.Load()); first = false {
 		sent := time.Now()
-		until := sent.Add(patience)
+		until := sent.Add(answerTimeout)
 		s.busy.Store(&until)
-		a, err := c.statement(ctx, conn, client)
+		a, err := c.runStatement(ctx, conn, client)
 		s.busy.Store(nil)
 		if errors.Is(err, errRefused) {
 			// A mirror refuses a commit and goes on listening.
 			loss.Primary = false
-			c.refused(client)
-			pause(ctx, retryPause)
+			c.countRefusal(client)
+			pause(ctx, retryDelay)
 			continue
 		}
 		if err != nil {
@@ -314,7 +314,7 @@ func (c *Clients) work(ctx context.Context, client *Client, s *session, loss *Lo
 		c.mu.Unlock()
 		loss.Answers++
 		loss.Primary = a.Primary
-		pause(ctx, statementPause)
+		pause(ctx, statementInterval)
 		if client.Brief {
 			return nil
 		}
@@ -323,7 +323,7 @@ func (c *Clients) work(ctx context.Context, client *Client, s *session, loss *Lo
 }
 
 // countRefusal counts a rejected statement that left the session open.
-func (c *Clients) refused(client *Client) {
+func (c *Clients) countRefusal(client *Client) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.refusals[client]++
@@ -339,8 +339,8 @@ func (c *Clients) Refusals(client *Client) int {
 // connect opens a session to the client's addresses or, if the engine has no queryKit, to the host that it names.
 func (c *Clients) connect(ctx context.Context, client *Client) (closer, error) {
 	for _, h := range c.pair.Hosts {
-		if k, ok := h.engine.(talkKit); ok {
-			return k.talk(ctx, client)
+		if k, ok := h.engine.(queryKit); ok {
+			return k.openSession(ctx, client)
 		}
 		if h.Name == client.Name {
 			return h.engine.connect(ctx)
@@ -350,23 +350,23 @@ func (c *Clients) connect(ctx context.Context, client *Client) (closer, error) {
 }
 
 // runStatement runs one statement. The data directory identifies the server, even behind a gate.
-func (c *Clients) statement(ctx context.Context, with closer, client *Client) (Answer, error) {
+func (c *Clients) runStatement(ctx context.Context, with closer, client *Client) (Answer, error) {
 	a := Answer{}
-	conn, ok := with.(talk)
+	conn, ok := with.(queryConn)
 	if !ok {
 		a.Row, a.Host, a.Primary = c.pair.rows.Add(1), client.Name, true
-		if s, ok := with.(spread); ok {
+		if s, ok := with.(multiDatabaseConn); ok {
 			a.Database, a.Host = s.databaseOf(a.Row), s.hostOf(a.Row)
 		}
-		return a, with.(rowWriter).write(ctx, a.Row)
+		return a, with.(rowWriter).insertRow(ctx, a.Row)
 	}
-	kit := c.pair.Hosts[0].engine.(talkKit)
-	sql := kit.look()
+	kit := c.pair.Hosts[0].engine.(queryKit)
+	sql := kit.probeSQL()
 	if client.Work == Commits {
 		a.Row = c.pair.rows.Add(1)
-		sql = kit.insert(a.Row)
+		sql = kit.insertSQL(a.Row)
 	}
-	row, err := conn.ask(ctx, sql)
+	row, err := conn.queryRow(ctx, sql)
 	if err != nil {
 		return Answer{}, err
 	}
@@ -397,11 +397,11 @@ type closer interface{ close() }
 
 // rowWriter is the part of a conn by which clients write.
 type rowWriter interface {
-	write(ctx context.Context, row int64) error
+	insertRow(ctx context.Context, row int64) error
 }
 
-// spread is a connection whose rows go to several databases of the pair.
-type spread interface {
+// multiDatabaseConn is a connection whose rows go to several databases of the pair.
+type multiDatabaseConn interface {
 	databaseOf(row int64) int
 	// hostOf is the host whose server gets the row; behind a gate that may be the partner.
 	hostOf(row int64) string

@@ -18,13 +18,13 @@ import (
 // processes add an offset from a file: Go programs through a patched standard library, databases through
 // LD_PRELOAD. The file is memory-mapped, so a step reaches all processes at once. Kernel timestamps, such as file
 // times, are unaffected.
-type clock struct{ path string }
+type steppedClock struct{ path string }
 
 const clockVariable = "FLEET_CLOCK"
 
 // newClock creates the file, which database users must be able to read.
-func newClock(path string) (*clock, error) {
-	c := &clock{path: path}
+func newClock(path string) (*steppedClock, error) {
+	c := &steppedClock{path: path}
 	if err := os.WriteFile(path, make([]byte, 8), 0o644); err != nil {
 		return nil, fmt.Errorf("make a clock: %w", err)
 	}
@@ -32,7 +32,7 @@ func newClock(path string) (*clock, error) {
 }
 
 // env returns the environment that makes a Go program use this clock.
-func (c *clock) env() []string {
+func (c *steppedClock) env() []string {
 	if c == nil {
 		return nil
 	}
@@ -40,7 +40,7 @@ func (c *clock) env() []string {
 }
 
 // readOffset returns the current offset.
-func (c *clock) off() time.Duration {
+func (c *steppedClock) readOffset() time.Duration {
 	raw, err := os.ReadFile(c.path)
 	if err != nil || len(raw) != 8 {
 		return 0
@@ -48,8 +48,8 @@ func (c *clock) off() time.Duration {
 	return time.Duration(binary.NativeEndian.Uint64(raw))
 }
 
-// step writes eight bytes in place: a reader sees the old value or the new one.
-func (c *clock) step(d time.Duration) error {
+// addOffset writes eight bytes in place: a reader sees the old value or the new one.
+func (c *steppedClock) addOffset(d time.Duration) error {
 	if c == nil {
 		return errors.New("step clock: the fleet was started without Options.Clocks")
 	}
@@ -57,7 +57,7 @@ func (c *clock) step(d time.Duration) error {
 	if err != nil {
 		return fmt.Errorf("step clock: %w", err)
 	}
-	_, err = f.Write(binary.NativeEndian.AppendUint64(nil, uint64(c.off()+d)))
+	_, err = f.Write(binary.NativeEndian.AppendUint64(nil, uint64(c.readOffset()+d)))
 	if err := errors.Join(err, f.Close()); err != nil {
 		return fmt.Errorf("step clock: %w", err)
 	}
@@ -66,10 +66,10 @@ func (c *clock) step(d time.Duration) error {
 
 // StepClock steps the wall clock of the host's agent and database by d, at once, while they run. Steps add up: to undo
 // one, step back. A boot keeps what was stepped. The host's log is dated by its own clock. It needs Options.Clocks.
-func (h *Host) StepClock(d time.Duration) error { return h.clock.step(d) }
+func (h *Host) StepClock(d time.Duration) error { return h.clock.addOffset(d) }
 
 // StepClock steps the wall clock of the node by d, as that of a host.
-func (n *Node) StepClock(d time.Duration) error { return n.clock.step(d) }
+func (n *Node) StepClock(d time.Duration) error { return n.clock.addOffset(d) }
 
 //go:embed preload/time.go.txt
 var steppedTime string
@@ -138,7 +138,7 @@ exec '%s' "$@"
 
 // steppedPrograms links the binaries that match the patterns into dir, wrapping the server to use the host's
 // clock.
-func (c *clock) steppedPrograms(dir, server, library string, patterns ...string) error {
+func (c *steppedClock) steppedPrograms(dir, server, library string, patterns ...string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-func (f *Fleet) level() string {
+func (f *Fleet) logLevel() string {
 	if f.opts.Verbose {
 		return "debug"
 	}
@@ -25,12 +25,12 @@ func (f *Fleet) nodeConfig(n *Node) (string, error) {
 		return "", err
 	}
 	b.WriteString(tls)
-	cert, key := f.certs.authorityFiles()
+	cert, key := f.certs.caFiles()
 	fmt.Fprintf(&b, "authority: {cert: %q, key: %q}\n", cert, key)
 	fmt.Fprintf(&b, "node: %s\ndata_dir: %s\n", n.ID, filepath.Join(n.dir, "data"))
 	fmt.Fprintf(&b, "raft: {listen: %q, profile: %s}\n", n.Raft, cmp.Or(f.opts.RaftProfile, "local"))
 	fmt.Fprintf(&b, "api: {listen: %q}\nhttp: {listen: %q}\n", n.API, n.HTTP)
-	fmt.Fprintf(&b, "log: {level: %s}\nnodes:\n", f.level())
+	fmt.Fprintf(&b, "log: {level: %s}\nnodes:\n", f.logLevel())
 	for _, other := range f.Nodes {
 		fmt.Fprintf(&b, "  - {id: %s, raft: %q, api: %q}\n", other.ID, other.Raft, other.API)
 	}
@@ -47,19 +47,19 @@ func (f *Fleet) agentConfig(h *Host, name string) (string, error) {
 	b.WriteString(tls)
 	state := filepath.Join(h.dir, "state")
 	if f.opts.StateOnDisk {
-		state = filepath.Join(h.data(), "state")
+		state = filepath.Join(h.dataDir(), "state")
 	}
 	fmt.Fprintf(&b, "host: %s\nstate_dir: %s\nrun_dir: %s\n", name, state, filepath.Join(h.dir, "run"))
 	fmt.Fprintf(&b, "witness:\n  endpoints: [%s]\n", strings.Join(f.Endpoints(), ", "))
 	fmt.Fprintf(&b, "link: {listen: %q, advertise: %q}\nhttp: {listen: %q}\n", h.Link, h.Link, h.HTTP)
-	fmt.Fprintf(&b, "log: {level: %s}\n", f.level())
+	fmt.Fprintf(&b, "log: {level: %s}\n", f.logLevel())
 	if h.space != nil {
 		fmt.Fprintf(&b, "fence: {level: %s, table: witness_agent}\n", h.FenceLevel)
 	} else {
 		// All hosts share the machine's own address, and must not touch the table of a real agent on it.
 		fmt.Fprintf(&b, "fence: {level: engine, table: fleet_%d}\n", os.Getpid())
 	}
-	fmt.Fprintf(&b, "instances:\n  - name: db\n%s", h.engine.section())
+	fmt.Fprintf(&b, "instances:\n  - name: db\n%s", h.engine.configSection())
 	if h.Gate != "" {
 		exclusive := ""
 		if f.opts.exclusiveGates() {

@@ -16,8 +16,8 @@ type trio struct {
 
 func trioOf(t *testing.T, lines bool) *trio {
 	t.Helper()
-	_, at := wiredLaboratory(t, lines, "a", "b", "c")
-	port := echo(t, at["a"])
+	_, at := newWiredNetwork(t, lines, "a", "b", "c")
+	port := startEcho(t, at["a"])
 	return &trio{t: t, a: at["a"], b: at["b"], c: at["c"], at: net.JoinHostPort(at["a"].address.String(), port),
 		loop: net.JoinHostPort("127.0.0.1", port)}
 }
@@ -29,30 +29,30 @@ func (l *trio) must(err error) {
 	}
 }
 
-func (l *trio) expect(when string, from *namespace, address string, reached bool) {
+func (l *trio) expectReach(when string, from *namespace, address string, reached bool) {
 	l.t.Helper()
 	name := "the machine's own network"
 	if from != nil {
 		name = from.name
 	}
-	got := reach(l.t, from, address)
+	got := tryConnect(l.t, from, address)
 	// A busy machine may be slow to connect. Retrying is safe: a cut link stays cut.
 	for end := time.Now().Add(10 * time.Second); reached && got != "" && time.Now().Before(end); {
-		got = reach(l.t, from, address)
+		got = tryConnect(l.t, from, address)
 	}
 	if (got == "") != reached {
 		l.t.Errorf("%s: from %s to %s: %q, want reached %v", when, name, address, got, reached)
 	}
 }
 
-// all expects what b and c reach.
-func (l *trio) all(when string, fromB, fromC bool) {
+// expectAll expects what b and c reach.
+func (l *trio) expectAll(when string, fromB, fromC bool) {
 	l.t.Helper()
-	l.expect(when, l.b, l.at, fromB)
-	l.expect(when, l.c, l.at, fromC)
+	l.expectReach(when, l.b, l.at, fromB)
+	l.expectReach(when, l.c, l.at, fromC)
 	// What happens to the cable is nothing to those inside.
-	l.expect(when, l.a, l.at, true)
-	l.expect(when, l.a, l.loop, true)
+	l.expectReach(when, l.a, l.at, true)
+	l.expectReach(when, l.a, l.loop, true)
 }
 
 func TestCablesAndCuts(t *testing.T) {
@@ -60,25 +60,25 @@ func TestCablesAndCuts(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			l := trioOf(t, lines)
 			a, b := l.a, l.b
-			l.all("wired", true, true)
-			l.must(a.lose(b))
-			l.all("what a sends to b is lost", false, true)
-			l.must(a.deliver(b))
-			l.all("mended", true, true)
-			l.must(a.unplug())
-			l.all("unplugged", false, false)
-			l.must(a.plug())
-			l.all("plugged", true, true)
-			l.must(a.isolate())
-			l.all("the switch loses all", false, false)
-			l.must(a.rejoin())
-			l.all("the switch forwards", true, true)
+			l.expectAll("wired", true, true)
+			l.must(a.dropTraffic(b))
+			l.expectAll("what a sends to b is lost", false, true)
+			l.must(a.restoreTraffic(b))
+			l.expectAll("mended", true, true)
+			l.must(a.setLinkDown())
+			l.expectAll("unplugged", false, false)
+			l.must(a.setLinkUp())
+			l.expectAll("plugged", true, true)
+			l.must(a.detachPort())
+			l.expectAll("the switch loses all", false, false)
+			l.must(a.attachPort())
+			l.expectAll("the switch forwards", true, true)
 			l.must(a.powerOff())
-			l.expect("power off", b, l.at, false)
-			l.expect("the machine's own network", nil, l.at, false)
+			l.expectReach("power off", b, l.at, false)
+			l.expectReach("the machine's own network", nil, l.at, false)
 			l.must(a.powerOn())
-			l.at = net.JoinHostPort(a.address.String(), echo(t, a))
-			l.expect("power on", b, l.at, true)
+			l.at = net.JoinHostPort(a.address.String(), startEcho(t, a))
+			l.expectReach("power on", b, l.at, true)
 		})
 	}
 }
@@ -88,18 +88,18 @@ func TestOneWayLoss(t *testing.T) {
 	l := trioOf(t, false)
 	a, b := l.a, l.b
 	// Report which side receives the other's datagram.
-	heard := func(from, by *namespace) bool {
+	received := func(from, by *namespace) bool {
 		t.Helper()
 		var ear net.PacketConn
 		var mouth net.Conn
-		l.must(by.inside(func() error {
+		l.must(by.runInside(func() error {
 			var err error
 			ear, err = net.ListenPacket("udp4", "0.0.0.0:0")
 			return err
 		}))
 		defer ear.Close()
 		_, port, _ := net.SplitHostPort(ear.LocalAddr().String())
-		l.must(from.inside(func() error {
+		l.must(from.runInside(func() error {
 			var err error
 			mouth, err = net.Dial("udp4", net.JoinHostPort(by.address.String(), port))
 			return err
@@ -114,19 +114,19 @@ func TestOneWayLoss(t *testing.T) {
 	}
 	both := func(when string, fromA, fromB bool) {
 		t.Helper()
-		if gotA, gotB := heard(a, b), heard(b, a); gotA != fromA || gotB != fromB {
-			t.Errorf("%s: a is heard %v, b is heard %v; want %v and %v", when, gotA, gotB, fromA, fromB)
+		if gotA, gotB := received(a, b), received(b, a); gotA != fromA || gotB != fromB {
+			t.Errorf("%s: received from a %v, from b %v; want %v and %v", when, gotA, gotB, fromA, fromB)
 		}
 	}
 	both("wired", true, true)
-	l.must(a.lose(b))
+	l.must(a.dropTraffic(b))
 	both("what a sends to b is lost", false, true)
-	if got := reach(t, l.c, l.at); got != "" {
+	if got := tryConnect(t, l.c, l.at); got != "" {
 		t.Errorf("c to a: %s", got)
 	}
-	l.must(a.deliver(b))
-	l.must(b.lose(a))
+	l.must(a.restoreTraffic(b))
+	l.must(b.dropTraffic(a))
 	both("what b sends to a is lost", true, false)
-	l.must(b.deliver(a))
+	l.must(b.restoreTraffic(a))
 	both("mended", true, true)
 }

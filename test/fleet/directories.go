@@ -36,7 +36,7 @@ const separateDiskMB = 480
 func (h *Host) Path(d Directory) string {
 	switch d {
 	case DataDir:
-		return h.data()
+		return h.dataDir()
 	case SocketDir:
 		return filepath.Join(h.dir, "s")
 	case LogDir:
@@ -48,8 +48,8 @@ func (h *Host) Path(d Directory) string {
 	}
 }
 
-// FaultsDir returns the agent's $WITNESS_FAULTS on a host that was made with [Made.Separate]. Only an agent that was built
-// with the tag faultinject uses it.
+// FaultsDir returns the agent's $WITNESS_FAULTS on a host that was made with [Made.Separate]. Only an agent that was
+// built with the tag faultinject uses it.
 func (h *Host) FaultsDir() string { return filepath.Join(h.dir, "faults") }
 
 // serverLog returns the file to which the host's server logs.
@@ -57,7 +57,7 @@ func (h *Host) serverLog() string {
 	if h.Made.Separate {
 		return filepath.Join(h.Path(LogDir), "server.log")
 	}
-	return filepath.Join(h.data(), "data.log")
+	return filepath.Join(h.dataDir(), "data.log")
 }
 
 // makeSeparateDirs creates what [Made.Separate] and [Made.OwnDisk] ask for. The engine's kit then takes ownership of

@@ -65,7 +65,7 @@ func run(name string, args ...string) error {
 }
 
 // listUsers returns the processes with an open file or working directory on the disk.
-func (d *disk) users() []int {
+func (d *disk) listUsers() []int {
 	own, errOwn := os.Stat(d.at)
 	above, errAbove := os.Stat(filepath.Dir(d.at))
 	if errors.Join(errOwn, errAbove) != nil {
@@ -79,7 +79,7 @@ func (d *disk) users() []int {
 		info, err := os.Stat(path)
 		return err == nil && info.Sys().(*syscall.Stat_t).Dev == device
 	}
-	return processes(func(pid string) bool {
+	return findProcesses(func(pid string) bool {
 		if on("/proc/" + pid + "/cwd") {
 			return true
 		}
@@ -95,13 +95,13 @@ func (d *disk) users() []int {
 
 // unmount kills the processes that use the disk and retries until it is unmounted.
 func (d *disk) unmount() error {
-	d.free()
+	d.stopFilling()
 	var err error
 	for range 100 {
 		if err = unix.Unmount(d.at, 0); err == nil || errors.Is(err, unix.EINVAL) {
 			return nil // EINVAL: nothing is mounted there
 		}
-		killAll(d.users)
+		killAll(d.listUsers)
 		time.Sleep(20 * time.Millisecond)
 	}
 	return errors.Join(fmt.Errorf("unmount %s: %w", d.at, err), unix.Unmount(d.at, unix.MNT_DETACH))
@@ -109,8 +109,8 @@ func (d *disk) unmount() error {
 
 // injectError triggers an ext4 error, so that errors=remount-ro (Debian's default) makes the disk read-only. A
 // plain remount fails while a file is open for writing.
-func (d *disk) breakDown() error {
-	device, err := d.device()
+func (d *disk) injectError() error {
+	device, err := d.deviceName()
 	if err != nil {
 		return err
 	}
@@ -139,8 +139,8 @@ func (d *disk) shutDown() error {
 	return nil
 }
 
-// device returns the loop device's name.
-func (d *disk) device() (string, error) {
+// deviceName returns the loop device's name.
+func (d *disk) deviceName() (string, error) {
 	info, err := os.Stat(d.at)
 	if err != nil {
 		return "", err

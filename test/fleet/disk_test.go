@@ -29,8 +29,8 @@ func diskOf(t *testing.T) *disk {
 	return d
 }
 
-// write appends a block to a file on the disk and forces it out.
-func (d *disk) write(name string) error {
+// writeBlock appends a block to a file on the disk and forces it out.
+func (d *disk) writeBlock(name string) error {
 	f, err := os.OpenFile(filepath.Join(d.at, name), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
@@ -45,32 +45,32 @@ func (d *disk) write(name string) error {
 func TestFullDisk(t *testing.T) {
 	d := diskOf(t)
 	for range 100 {
-		if err := d.write("old"); err != nil {
+		if err := d.writeBlock("old"); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := d.fill(); err != nil {
+	if err := d.startFilling(); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.write("new"); !errors.Is(err, unix.ENOSPC) {
+	if err := d.writeBlock("new"); !errors.Is(err, unix.ENOSPC) {
 		t.Errorf("writing to a full disk: %v", err)
 	}
 	if err := os.Remove(filepath.Join(d.at, "old")); err != nil {
 		t.Fatal(err)
 	}
-	time.Sleep(5 * fillEvery)
-	if err := d.write("new"); !errors.Is(err, unix.ENOSPC) {
+	time.Sleep(5 * fillInterval)
+	if err := d.writeBlock("new"); !errors.Is(err, unix.ENOSPC) {
 		t.Errorf("writing to a full disk from which something was removed: %v", err)
 	}
-	d.free()
-	if err := d.write("new"); err != nil {
+	d.stopFilling()
+	if err := d.writeBlock("new"); err != nil {
 		t.Errorf("writing when there is room again: %v", err)
 	}
 }
 
 func TestReadOnlyDisk(t *testing.T) {
 	d := diskOf(t)
-	if err := d.write("file"); err != nil {
+	if err := d.writeBlock("file"); err != nil {
 		t.Fatal(err)
 	}
 	// It must be possible while the disk is in use.
@@ -84,10 +84,10 @@ func TestReadOnlyDisk(t *testing.T) {
 		_ = user.Wait() // it is killed
 		close(ended)
 	}()
-	if err := d.breakDown(); err != nil {
+	if err := d.injectError(); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.write("file"); !errors.Is(err, unix.EROFS) {
+	if err := d.writeBlock("file"); !errors.Is(err, unix.EROFS) {
 		t.Errorf("writing to a read-only disk: %v", err)
 	}
 	if _, err := os.ReadFile(filepath.Join(d.at, "file")); err != nil {
@@ -96,7 +96,7 @@ func TestReadOnlyDisk(t *testing.T) {
 	if err := d.repair(); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.write("file"); err != nil {
+	if err := d.writeBlock("file"); err != nil {
 		t.Errorf("writing to a repaired disk: %v", err)
 	}
 	select {
@@ -141,7 +141,7 @@ func TestLeftDisks(t *testing.T) {
 // An unmounted disk has no users; otherwise killing them would kill unrelated processes.
 func TestNobodyUsesWhatIsNotMounted(t *testing.T) {
 	d := &disk{at: t.TempDir()}
-	if got := d.users(); len(got) > 0 {
+	if got := d.listUsers(); len(got) > 0 {
 		t.Errorf("users: %v", got)
 	}
 	if err := d.unmount(); err != nil {

@@ -19,10 +19,10 @@ type filler struct {
 }
 
 // fillInterval is how often freed space is consumed.
-const fillEvery = 20 * time.Millisecond
+const fillInterval = 20 * time.Millisecond
 
 // startFilling fills the disk and keeps it full until stopFilling.
-func (d *disk) fill() error {
+func (d *disk) startFilling() error {
 	if d.full != nil {
 		return nil
 	}
@@ -31,19 +31,19 @@ func (d *disk) fill() error {
 		return fmt.Errorf("fill disk: %w", err)
 	}
 	f := &filler{file: file, stop: make(chan struct{})}
-	if err := f.take(); err != nil {
+	if err := f.consumeSpace(); err != nil {
 		return errors.Join(fmt.Errorf("fill disk: %w", err), file.Close(), os.Remove(file.Name()))
 	}
 	d.full = f
 	f.done.Go(func() {
-		ticker := time.NewTicker(fillEvery)
+		ticker := time.NewTicker(fillInterval)
 		defer ticker.Stop()
 		for {
 			select {
 			case <-f.stop:
 				return
 			case <-ticker.C:
-				_ = f.take() // a disk that broke down takes nothing more
+				_ = f.consumeSpace() // a disk that broke down takes nothing more
 			}
 		}
 	})
@@ -51,7 +51,7 @@ func (d *disk) fill() error {
 }
 
 // consumeSpace allocates until no block is free.
-func (f *filler) take() error {
+func (f *filler) consumeSpace() error {
 	var room unix.Statfs_t
 	if err := unix.Fstatfs(int(f.file.Fd()), &room); err != nil {
 		return err
@@ -81,7 +81,7 @@ func (f *filler) take() error {
 }
 
 // stopFilling frees the space again.
-func (d *disk) free() {
+func (d *disk) stopFilling() {
 	f := d.full
 	if f == nil {
 		return

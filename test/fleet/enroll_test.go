@@ -30,7 +30,7 @@ func TestEnroll(t *testing.T) {
 		t.Fatal(err)
 	}
 	h := &Host{Name: "fresh", dir: filepath.Join(f.dir, "fresh"), fleet: f, FenceLevel: "auto"}
-	if err := h.addresses(); err != nil {
+	if err := h.assignAddresses(); err != nil {
 		t.Fatal(err)
 	}
 	token := func(host string) string {
@@ -107,12 +107,12 @@ func TestEnroll(t *testing.T) {
 	if out, err := f.Ctl(ctx, "token", "list"); err != nil || !strings.Contains(out, "other") || strings.Contains(out, "fresh") {
 		t.Errorf("tokens: %v: %s", err, out)
 	}
-	f.renews(ctx, t, h, config, tls)
-	alerts(ctx, t, f.Nodes[0].HTTP, h.HTTP)
+	f.checkRenewal(ctx, t, h, config, tls)
+	checkAlerts(ctx, t, f.Nodes[0].HTTP, h.HTTP)
 }
 
-// renews starts the agent with a certificate of which more than two thirds are over.
-func (f *Fleet) renews(ctx context.Context, t *testing.T, h *Host, config, tls string) {
+// checkRenewal starts the agent with a certificate of which more than two thirds are over.
+func (f *Fleet) checkRenewal(ctx context.Context, t *testing.T, h *Host, config, tls string) {
 	t.Helper()
 	files, err := f.certs.issueAt(identity.Identity{Kind: identity.Host, Name: "fresh"}, time.Now().Add(-20*time.Hour))
 	if err != nil {
@@ -124,24 +124,24 @@ func (f *Fleet) renews(ctx context.Context, t *testing.T, h *Host, config, tls s
 	if err := os.Chmod(filepath.Join(tls, "tls.key"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	before := expires(t, filepath.Join(tls, "tls.crt"))
+	before := readExpiry(t, filepath.Join(tls, "tls.crt"))
 	log := filepath.Join(f.dir, "fresh.log")
-	p, err := start(program{log: log, path: filepath.Join(f.bin, "witness-agent"), args: []string{"run", "--config", config}})
+	p, err := startProcess(program{log: log, path: filepath.Join(f.bin, "witness-agent"), args: []string{"run", "--config", config}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	f.aside.Lock()
 	f.others = append(f.others, p)
 	f.aside.Unlock()
-	for !expires(t, filepath.Join(tls, "tls.crt")).After(before.Add(24 * time.Hour)) {
+	for !readExpiry(t, filepath.Join(tls, "tls.crt")).After(before.Add(24 * time.Hour)) {
 		if ctx.Err() != nil {
-			t.Fatalf("the certificate is not renewed; the log of %s ends:\n%s", h.Name, tail(log, 20))
+			t.Fatalf("the certificate is not renewed; the log of %s ends:\n%s", h.Name, tailFile(log, 20))
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
 }
 
-func expires(t *testing.T, path string) time.Time {
+func readExpiry(t *testing.T, path string) time.Time {
 	t.Helper()
 	raw, err := os.ReadFile(path)
 	if err != nil {

@@ -69,7 +69,7 @@ func (o Options) sqlServer() bool { return strings.HasPrefix(o.Engine, "sqlserve
 func (o Options) exclusiveGates() bool { return o.Gates && o.Engine == "sqlserver-mirroring" }
 
 // defaultPort returns the engine's standard port.
-func (o Options) port() string {
+func (o Options) defaultPort() string {
 	switch {
 	case o.sqlServer():
 		return "1433"
@@ -141,10 +141,10 @@ func Start(ctx context.Context, opts Options) (*Fleet, error) {
 }
 
 func (f *Fleet) start(ctx context.Context) error {
-	if err := f.build(ctx); err != nil {
+	if err := f.buildPrograms(ctx); err != nil {
 		return err
 	}
-	if err := f.wire(); err != nil {
+	if err := f.createNetwork(); err != nil {
 		return err
 	}
 	var err error
@@ -162,8 +162,8 @@ func (f *Fleet) start(ctx context.Context) error {
 	return nil
 }
 
-// wire creates the network.
-func (f *Fleet) wire() error {
+// createNetwork creates the network.
+func (f *Fleet) createNetwork() error {
 	if !f.opts.Namespaces {
 		if f.opts.Lines {
 			return errors.New("Options.Lines requires Options.Namespaces")
@@ -182,7 +182,7 @@ func (f *Fleet) wire() error {
 	if f.network, err = newNetwork(filepath.Base(f.dir)); err != nil {
 		return err
 	}
-	if f.outside, err = f.network.join("outside"); err != nil {
+	if f.outside, err = f.network.addMachine("outside"); err != nil {
 		return err
 	}
 	if f.opts.Bouncer {
@@ -198,15 +198,15 @@ func (f *Fleet) wire() error {
 // Dir returns where everything lives.
 func (f *Fleet) Dir() string { return f.dir }
 
-// build compiles the programs of this module.
-func (f *Fleet) build(ctx context.Context) error {
+// buildPrograms compiles the programs of this module.
+func (f *Fleet) buildPrograms(ctx context.Context) error {
 	if f.opts.Clocks && (f.opts.Programs != "" || f.opts.Engine != "postgres" && f.opts.Engine != "mariadb") {
 		return errors.New("clocks that step need programs that the fleet builds itself, and engine postgres or mariadb")
 	}
 	if f.opts.Programs != "" {
 		return nil
 	}
-	f.sayf("building programs")
+	f.logf("building programs")
 	var args []string
 	if f.opts.Clocks {
 		overlay, err := f.buildClocks(ctx)
@@ -260,7 +260,7 @@ func moduleRoot() (string, error) {
 	return filepath.Dir(strings.TrimSpace(string(out))), nil
 }
 
-func (f *Fleet) sayf(format string, args ...any) {
+func (f *Fleet) logf(format string, args ...any) {
 	_, _ = fmt.Fprintf(f.opts.Log, format+"\n", args...)
 }
 
@@ -272,7 +272,7 @@ func (f *Fleet) startNodes() error {
 			return err
 		}
 		n := &Node{ID: id, dir: dir, config: filepath.Join(dir, "witnessd.yaml"), fleet: f}
-		if err := n.addresses(); err != nil {
+		if err := n.assignAddresses(); err != nil {
 			return err
 		}
 		if f.opts.Clocks {
@@ -298,8 +298,8 @@ func (f *Fleet) startNodes() error {
 	return nil
 }
 
-// AddPair creates two hosts and asks the witness for the pair. The database is made on the first. Several may be added at
-// the same time.
+// AddPair creates two hosts and asks the witness for the pair. The database is made on the first. Several may be added
+// at the same time.
 func (f *Fleet) AddPair(ctx context.Context, name string, made Made) (*Pair, error) {
 	p := &Pair{Name: name}
 	if err := f.addHosts(p, made); err != nil {
@@ -329,7 +329,7 @@ func (f *Fleet) addHosts(p *Pair, made Made) error {
 	}
 	f.Pairs = append(f.Pairs, p)
 	if made.TwoAddresses {
-		if err := names(p.Hosts); err != nil {
+		if err := writeHostsFiles(p.Hosts); err != nil {
 			return err
 		}
 	}
@@ -353,11 +353,11 @@ func (f *Fleet) Retire(p *Pair) error {
 
 func (f *Fleet) makeDatabases(ctx context.Context, p *Pair) error {
 	a, b := p.Hosts[0], p.Hosts[1]
-	if k, ok := a.engine.(togetherKit); ok {
-		f.sayf("preparing pair %s: setting up replication from %s to %s", p.Name, a.Name, b.Name)
-		return k.together(ctx, b.engine)
+	if k, ok := a.engine.(pairingKit); ok {
+		f.logf("preparing pair %s: setting up replication from %s to %s", p.Name, a.Name, b.Name)
+		return k.pairWith(ctx, b.engine)
 	}
-	f.sayf("preparing pair %s: initializing %s; %s starts empty", p.Name, a.Name, b.Name)
+	f.logf("preparing pair %s: initializing %s; %s starts empty", p.Name, a.Name, b.Name)
 	if err := a.Initialize(ctx); err != nil {
 		return err
 	}
@@ -417,7 +417,7 @@ func (f *Fleet) Ctl(ctx context.Context, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, filepath.Join(f.bin, "witnessctl"), args...)
 	cmd.Env = append(os.Environ(), "WITNESS_TLS="+f.certs.userDir())
 	var out []byte
-	err := f.outside.inside(func() error {
+	err := f.outside.runInside(func() error {
 		var err error
 		out, err = cmd.CombinedOutput()
 		return err
@@ -442,11 +442,11 @@ func (f *Fleet) Close() {
 	f.network.close()
 	for _, h := range f.hosts {
 		if err := h.closeDisks(); err != nil {
-			f.sayf("disks of %s: %v", h.Name, err)
+			f.logf("disks of %s: %v", h.Name, err)
 		}
 	}
 	if f.opts.Keep {
-		f.sayf("logs and data are left in %s", f.dir)
+		f.logf("logs and data are left in %s", f.dir)
 		return
 	}
 	// The last of the killed processes may still be letting go of files.

@@ -36,11 +36,11 @@ type Host struct {
 	config     string
 	engine     engineKit
 	space      *namespace
-	process    *process    // on the machine's own network
-	supervisor *supervisor // in a namespace
-	dark       bool        // in a namespace: without power
-	clock      *clock      // nil: the machine's
-	disk, wal  *disk       // for data and WAL; nil: the fleet's
+	process    *process      // on the machine's own network
+	supervisor *supervisor   // in a namespace
+	poweredOff bool          // in a namespace: without power
+	clock      *steppedClock // nil: the machine's
+	disk, wal  *disk         // for data and WAL; nil: the fleet's
 	fleet      *Fleet
 }
 
@@ -58,7 +58,7 @@ func (f *Fleet) newHost(name string, made Made) (*Host, error) {
 	if f.opts.exclusiveGates() {
 		h.FenceLevel = "gate"
 	}
-	if err := h.addresses(); err != nil {
+	if err := h.assignAddresses(); err != nil {
 		return nil, err
 	}
 	f.hosts = append(f.hosts, h)
@@ -81,7 +81,7 @@ func (f *Fleet) newHost(name string, made Made) (*Host, error) {
 }
 
 // assignAddresses picks free ports, or the standard ports in a namespace.
-func (h *Host) addresses() error {
+func (h *Host) assignAddresses() error {
 	if h.fleet.network == nil {
 		free, err := ports.Several(3)
 		if err != nil {
@@ -91,19 +91,19 @@ func (h *Host) addresses() error {
 		return nil
 	}
 	var err error
-	if h.space, err = h.fleet.network.join(h.Name); err != nil {
+	if h.space, err = h.fleet.network.addMachine(h.Name); err != nil {
 		return err
 	}
 	at := func(port string) string { return net.JoinHostPort(h.space.address.String(), port) }
-	h.Database, h.Link, h.HTTP = at(h.fleet.opts.port()), at("7412"), at("7413")
+	h.Database, h.Link, h.HTTP = at(h.fleet.opts.defaultPort()), at("7412"), at("7413")
 	if h.fleet.opts.Gates {
 		h.Gate = at("6432")
 	}
 	return nil
 }
 
-// port is that of the host's database.
-func (h *Host) port() string {
+// databasePort is that of the host's database.
+func (h *Host) databasePort() string {
 	_, port, _ := net.SplitHostPort(h.Database)
 	return port
 }
@@ -119,14 +119,14 @@ func (h *Host) Configure(name string) error {
 
 // Initialize creates a new database on the host.
 func (h *Host) Initialize(ctx context.Context) error {
-	if err := h.engine.initialize(ctx); err != nil {
+	if err := h.engine.initDatabase(ctx); err != nil {
 		return fmt.Errorf("initialize database of %s: %w", h.Name, err)
 	}
 	return nil
 }
 
-// program is witness-agent on this host.
-func (h *Host) program(args ...string) program {
+// agentProgram is witness-agent on this host.
+func (h *Host) agentProgram(args ...string) program {
 	p := program{
 		space: h.space, log: filepath.Join(h.dir, "log"), path: filepath.Join(h.fleet.bin, "witness-agent"), args: args,
 		env: h.clock.env(),
@@ -146,17 +146,17 @@ func (h *Host) program(args ...string) program {
 // Start starts the host's agent, which starts the database.
 func (h *Host) Start() error {
 	if h.space != nil {
-		if h.dark {
+		if h.poweredOff {
 			if err := h.space.powerOn(); err != nil {
 				return fmt.Errorf("power for %s: %w", h.Name, err)
 			}
-			h.dark = false
+			h.poweredOff = false
 		}
 		var err error
-		h.supervisor, err = supervise(h)
+		h.supervisor, err = startSupervisor(h)
 		return err
 	}
-	p, err := start(h.program("run", "--config", h.config))
+	p, err := startProcess(h.agentProgram("run", "--config", h.config))
 	if err != nil {
 		return fmt.Errorf("start agent of %s: %w", h.Name, err)
 	}
@@ -178,15 +178,15 @@ func (h *Host) Kill() {
 
 // powerCut leaves nothing of the host but its disk.
 func (h *Host) powerCut() {
-	if h.dark {
+	if h.poweredOff {
 		return
 	}
-	h.dark = true
+	h.poweredOff = true
 	if h.supervisor != nil {
-		h.supervisor.set(func(s *supervisor) { s.off, s.silent = true, true })
+		h.supervisor.updateState(func(s *supervisor) { s.off, s.silent = true, true })
 	}
 	if err := h.space.powerOff(); err != nil {
-		h.fleet.sayf("power cut of %s: %v", h.Name, err)
+		h.fleet.logf("power cut of %s: %v", h.Name, err)
 	}
 	if h.supervisor != nil {
 		<-h.supervisor.ended
@@ -206,34 +206,34 @@ func (h *Host) ForgetFilter() error {
 	return nil
 }
 
-// agent returns the agent's process.
-func (h *Host) agent() *process {
+// agentProcess returns the agent's process.
+func (h *Host) agentProcess() *process {
 	if h.supervisor != nil {
-		return h.supervisor.running()
+		return h.supervisor.currentAgent()
 	}
 	return h.process
 }
 
 // RestartAgent ends the agent in an orderly way and has its supervisor start it at once, as `systemctl restart` does.
 func (h *Host) RestartAgent() {
-	before := h.agent()
-	h.supervisor.set(func(s *supervisor) { s.atOnce = true })
+	before := h.agentProcess()
+	h.supervisor.updateState(func(s *supervisor) { s.atOnce = true })
 	before.signal(syscall.SIGTERM)
 	before.wait()
 }
 
 // KillAgent kills only the agent with SIGKILL. Its supervisor, if it has one, starts it again.
-func (h *Host) KillAgent() { h.agent().kill() }
+func (h *Host) KillAgent() { h.agentProcess().kill() }
 
 // KeepDown keeps the supervisor from starting an agent that ended, until LetStart.
-func (h *Host) KeepDown() { h.supervisor.set(func(s *supervisor) { s.held = true }) }
+func (h *Host) KeepDown() { h.supervisor.updateState(func(s *supervisor) { s.held = true }) }
 
 // LetStart undoes KeepDown.
-func (h *Host) LetStart() { h.supervisor.set(func(s *supervisor) { s.held = false }) }
+func (h *Host) LetStart() { h.supervisor.updateState(func(s *supervisor) { s.held = false }) }
 
 // Starts returns how often the supervisor started the agent and how often it killed a hung one.
 func (h *Host) Starts() (started, hung int) {
-	h.supervisor.set(func(s *supervisor) { started, hung = s.started, s.hung })
+	h.supervisor.updateState(func(s *supervisor) { started, hung = s.started, s.hung })
 	return started, hung
 }
 
@@ -242,7 +242,7 @@ func (h *Host) KillDatabase() error { return h.signalMain(syscall.SIGKILL) }
 
 // signalMain signals the database's main process; one that is gone is no error.
 func (h *Host) signalMain(s syscall.Signal) error {
-	pid, err := h.engine.pid()
+	pid, err := h.engine.serverPID()
 	if err != nil {
 		return fmt.Errorf("find database of %s: %w", h.Name, err)
 	}
@@ -253,13 +253,13 @@ func (h *Host) signalMain(s syscall.Signal) error {
 }
 
 // FreezeAgent stops the agent with SIGSTOP.
-func (h *Host) FreezeAgent() { h.agent().signal(syscall.SIGSTOP) }
+func (h *Host) FreezeAgent() { h.agentProcess().signal(syscall.SIGSTOP) }
 
 // ThawAgent resumes a stopped agent.
-func (h *Host) ThawAgent() { h.agent().signal(syscall.SIGCONT) }
+func (h *Host) ThawAgent() { h.agentProcess().signal(syscall.SIGCONT) }
 
 // FreezeDatabase stops every process of the database with SIGSTOP.
-func (h *Host) FreezeDatabase() { freeze(h.databasePids) }
+func (h *Host) FreezeDatabase() { freezeAll(h.databasePids) }
 
 // ThawDatabase resumes a stopped database.
 func (h *Host) ThawDatabase() { signalAll(h.databasePids(), syscall.SIGCONT) }
@@ -271,17 +271,17 @@ func (h *Host) StopDatabaseMain() error { return h.signalMain(syscall.SIGSTOP) }
 func (h *Host) ThawDatabaseMain() error { return h.signalMain(syscall.SIGCONT) }
 
 // Freeze stops every process of the host with SIGSTOP.
-func (h *Host) Freeze() { freeze(h.space.pids) }
+func (h *Host) Freeze() { freezeAll(h.space.listPIDs) }
 
 // Thaw resumes all processes of the host. The database goes first, so that it can answer clients before the agent
 // reacts.
 func (h *Host) Thaw() {
 	h.ThawDatabase()
-	signalAll(h.space.pids(), syscall.SIGCONT)
+	signalAll(h.space.listPIDs(), syscall.SIGCONT)
 }
 
 // freezeAll scans several times because a process may fork during a scan.
-func freeze(find func() []int) {
+func freezeAll(find func() []int) {
 	for range 3 {
 		signalAll(find(), syscall.SIGSTOP)
 	}
@@ -295,7 +295,7 @@ func signalAll(pids []int, s syscall.Signal) {
 
 // databasePids returns the database's processes: all that run the same program as its main process.
 func (h *Host) databasePids() []int {
-	pid, err := h.engine.pid()
+	pid, err := h.engine.serverPID()
 	if err != nil {
 		return nil
 	}
@@ -304,7 +304,7 @@ func (h *Host) databasePids() []int {
 		return nil
 	}
 	var pids []int
-	for _, one := range h.space.pids() {
+	for _, one := range h.space.listPIDs() {
 		if other, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", one)); err == nil && other == program {
 			pids = append(pids, one)
 		}
@@ -313,7 +313,7 @@ func (h *Host) databasePids() []int {
 }
 
 // Logs returns the end of a host's agent log.
-func (h *Host) Logs(lines int) string { return tail(filepath.Join(h.dir, "log"), lines) }
+func (h *Host) Logs(lines int) string { return tailFile(filepath.Join(h.dir, "log"), lines) }
 
 // LogTime returns when the agent first logged a line containing all words after since.
 func (h *Host) LogTime(since time.Time, words ...string) (time.Time, bool) {

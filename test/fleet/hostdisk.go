@@ -7,11 +7,11 @@ import (
 	"syscall"
 )
 
-// data returns where the database's directory lies: a disk of its own if the fleet has such.
-func (h *Host) data() string { return filepath.Join(h.dir, "pg") }
+// dataDir returns where the database's directory lies: a disk of its own if the fleet has such.
+func (h *Host) dataDir() string { return filepath.Join(h.dir, "pg") }
 
 // walDir returns the mount point of the WAL disk.
-func (h *Host) log() string { return filepath.Join(h.dir, "wal") }
+func (h *Host) walDir() string { return filepath.Join(h.dir, "wal") }
 
 // addDisks mounts the host's disks. It must run before any file is created there.
 func (h *Host) addDisks() error {
@@ -24,12 +24,12 @@ func (h *Host) addDisks() error {
 	}
 	var err error
 	if opts.DiskMB > 0 {
-		if h.disk, err = newDisk(h.fleet.dir, h.Name+"-data", h.data(), opts.DiskMB); err != nil {
+		if h.disk, err = newDisk(h.fleet.dir, h.Name+"-data", h.dataDir(), opts.DiskMB); err != nil {
 			return err
 		}
 	}
 	if opts.WalMB > 0 {
-		h.wal, err = newDisk(h.fleet.dir, h.Name+"-wal", h.log(), opts.WalMB)
+		h.wal, err = newDisk(h.fleet.dir, h.Name+"-wal", h.walDir(), opts.WalMB)
 	}
 	return err
 }
@@ -42,7 +42,7 @@ func (h *Host) FillDisk() error {
 	if h.disk == nil {
 		return errNoDisk
 	}
-	return h.disk.fill()
+	return h.disk.startFilling()
 }
 
 // FreeDisk undoes FillDisk.
@@ -50,7 +50,7 @@ func (h *Host) FreeDisk() error {
 	if h.disk == nil {
 		return errNoDisk
 	}
-	h.disk.free()
+	h.disk.stopFilling()
 	return nil
 }
 
@@ -62,7 +62,7 @@ func (h *Host) DiskReadOnly() error {
 	if h.disk == nil {
 		return errNoDisk
 	}
-	return h.disk.breakDown()
+	return h.disk.injectError()
 }
 
 // DiskUnreadable makes every read and write on the host's disk fail with an I/O error, for root too.
@@ -81,13 +81,13 @@ func (h *Host) DiskWritable() error {
 	}
 	held := false
 	if h.supervisor != nil {
-		h.supervisor.set(func(s *supervisor) { held, s.held = s.held, true })
+		h.supervisor.updateState(func(s *supervisor) { held, s.held = s.held, true })
 	}
-	freeze(h.space.pids)
+	freezeAll(h.space.listPIDs)
 	err := h.disk.repair()
-	signalAll(h.space.pids(), syscall.SIGCONT)
+	signalAll(h.space.listPIDs(), syscall.SIGCONT)
 	if h.supervisor != nil {
-		h.supervisor.set(func(s *supervisor) { s.held = held })
+		h.supervisor.updateState(func(s *supervisor) { s.held = held })
 	}
 	if err != nil {
 		return fmt.Errorf("repair the disk of %s: %w", h.Name, err)
@@ -101,20 +101,20 @@ func (h *Host) FillWal() error {
 	if h.wal == nil {
 		return errors.New("the host has no WAL disk: start the fleet with Options.WalMB")
 	}
-	where, err := filepath.EvalSymlinks(filepath.Join(h.data(), "data", "pg_wal"))
+	where, err := filepath.EvalSymlinks(filepath.Join(h.dataDir(), "data", "pg_wal"))
 	if err != nil {
 		return fmt.Errorf("locate the WAL of %s: %w", h.Name, err)
 	}
-	if filepath.Dir(where) != h.log() {
+	if filepath.Dir(where) != h.walDir() {
 		return fmt.Errorf("the WAL of %s is not on the WAL disk: its database is a clone", h.Name)
 	}
-	return h.wal.fill()
+	return h.wal.startFilling()
 }
 
 // FreeWal undoes FillWal.
 func (h *Host) FreeWal() error {
 	if h.wal != nil {
-		h.wal.free()
+		h.wal.stopFilling()
 	}
 	return nil
 }

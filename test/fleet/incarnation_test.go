@@ -57,7 +57,7 @@ func copyStaysFenced(ctx context.Context, t *testing.T, f *Fleet, original *Host
 			if c.Says("/primary") {
 				t.Fatal("the copy serves")
 			}
-			out, _ = ctl(ctx, f, command...)
+			out, _ = runCtl(ctx, f, command...)
 			return strings.Contains(out, sentence)
 		}) {
 			t.Errorf("%v does not name both addresses:\n%s", command, out)
@@ -123,7 +123,7 @@ func mirrorServesAlone(ctx context.Context, t *testing.T, f *Fleet, lost, surviv
 			t.Fatal(err)
 		}
 	}
-	if !eventually(func() bool { out, _ = ctl(ctx, f, "events"); return strings.Contains(out, "BREAK_GLASS") }) {
+	if !eventually(func() bool { out, _ = runCtl(ctx, f, "events"); return strings.Contains(out, "BREAK_GLASS") }) {
 		t.Fatalf("the witness was not told:\n%s", out)
 	}
 	if err := lost.Start(); err != nil {

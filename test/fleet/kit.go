@@ -20,29 +20,29 @@ import (
 
 // engineKit adapts a database engine to the fleet.
 type engineKit interface {
-	// initialize creates a new database for the host; it leaves nothing running.
-	initialize(ctx context.Context) error
-	// section is the engine's part of the agent's configuration, indented for an instance.
-	section() string
-	// pid is the main process.
-	pid() (int, error)
+	// initDatabase creates a new database for the host; it leaves nothing running.
+	initDatabase(ctx context.Context) error
+	// configSection is the engine's part of the agent's configuration, indented for an instance.
+	configSection() string
+	// serverPID is the main process.
+	serverPID() (int, error)
 	// connect creates a connection of one client to this host's database.
 	connect(ctx context.Context) (conn, error)
 }
 
 // queryKit is implemented by engines whose servers identify themselves. Their clients can run anywhere, use
 // several addresses or gates, and read.
-type talkKit interface {
-	talk(ctx context.Context, client *Client) (talk, error)
+type queryKit interface {
+	openSession(ctx context.Context, client *Client) (queryConn, error)
 	// insertSQL and probeSQL return a writing and a read-only statement. Each yields one row: whether the server
 	// is a mirror (t or f), and its data directory.
-	insert(row int64) string
-	look() string
+	insertSQL(row int64) string
+	probeSQL() string
 }
 
 // pairingKit is implemented by engines whose replication an administrator must set up.
-type togetherKit interface {
-	together(ctx context.Context, mirror engineKit) error
+type pairingKit interface {
+	pairWith(ctx context.Context, mirror engineKit) error
 }
 
 // resumeKit is implemented by engines that need an administrator to rejoin a lost primary.
@@ -63,10 +63,10 @@ func (f *Fleet) MirrorsReadable() bool { return !f.opts.sqlServer() }
 
 // conn is a client's connection to one host's database, primary or not.
 type conn interface {
-	// write stores the row and returns nil only if the database acknowledged it.
-	write(ctx context.Context, row int64) error
-	// rows returns every row that is there.
-	rows(ctx context.Context) (map[int64]bool, error)
+	// insertRow stores the row and returns nil only if the database acknowledged it.
+	insertRow(ctx context.Context, row int64) error
+	// readRows returns every row that is there.
+	readRows(ctx context.Context) (map[int64]bool, error)
 	close()
 }
 
@@ -96,10 +96,10 @@ func newKit(engine string, h *Host) (engineKit, error) {
 
 type demoKit struct{ h *Host }
 
-func (k *demoKit) data() string { return filepath.Join(k.h.dir, "data") }
+func (k *demoKit) dataDir() string { return filepath.Join(k.h.dir, "data") }
 
-func (k *demoKit) initialize(ctx context.Context) error {
-	cmd := exec.CommandContext(ctx, filepath.Join(k.h.fleet.bin, "demodb"), "init", "--dir", k.data())
+func (k *demoKit) initDatabase(ctx context.Context) error {
+	cmd := exec.CommandContext(ctx, filepath.Join(k.h.fleet.bin, "demodb"), "init", "--dir", k.dataDir())
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("%w: %s", err, out)
@@ -107,11 +107,11 @@ func (k *demoKit) initialize(ctx context.Context) error {
 	return nil
 }
 
-func (k *demoKit) section() string {
-	return fmt.Sprintf("    engine: demo\n    demo:\n      data_dir: %s\n      listen: %s\n", k.data(), k.h.Database)
+func (k *demoKit) configSection() string {
+	return fmt.Sprintf("    engine: demo\n    demo:\n      data_dir: %s\n      listen: %s\n", k.dataDir(), k.h.Database)
 }
 
-func (k *demoKit) pid() (int, error) { return programBelow(k.h.dir, "demodb") }
+func (k *demoKit) serverPID() (int, error) { return programBelow(k.h.dir, "demodb") }
 
 func (k *demoKit) connect(ctx context.Context) (conn, error) {
 	c, err := new(net.Dialer).DialContext(ctx, "tcp", k.h.Database)
@@ -128,7 +128,7 @@ type demoConn struct {
 }
 
 // request sends a line and returns the response lines before the terminator last.
-func (c *demoConn) ask(ctx context.Context, line, last string) ([]string, error) {
+func (c *demoConn) request(ctx context.Context, line, last string) ([]string, error) {
 	defer context.AfterFunc(ctx, func() { _ = c.conn.SetDeadline(time.Unix(1, 0)) })()
 	if _, err := fmt.Fprintln(c.conn, line); err != nil {
 		return nil, err
@@ -149,13 +149,13 @@ func (c *demoConn) ask(ctx context.Context, line, last string) ([]string, error)
 	}
 }
 
-func (c *demoConn) write(ctx context.Context, row int64) error {
-	_, err := c.ask(ctx, fmt.Sprintf("SET %d x", row), "OK")
+func (c *demoConn) insertRow(ctx context.Context, row int64) error {
+	_, err := c.request(ctx, fmt.Sprintf("SET %d x", row), "OK")
 	return err
 }
 
-func (c *demoConn) rows(ctx context.Context) (map[int64]bool, error) {
-	keys, err := c.ask(ctx, "KEYS", "END")
+func (c *demoConn) readRows(ctx context.Context) (map[int64]bool, error) {
+	keys, err := c.request(ctx, "KEYS", "END")
 	found := map[int64]bool{}
 	for _, key := range keys {
 		n, err := strconv.ParseInt(strings.TrimPrefix(key, "KEY "), 10, 64)
@@ -175,38 +175,38 @@ type postgresKit struct {
 	own string // the same for the host's agent, with the host's clock if it has one
 }
 
-func (k *postgresKit) data() string { return filepath.Join(k.h.data(), "data") }
+func (k *postgresKit) dataDir() string { return filepath.Join(k.h.dataDir(), "data") }
 
-func (k *postgresKit) initialize(ctx context.Context) error {
-	if err := k.directories(); err != nil {
+func (k *postgresKit) initDatabase(ctx context.Context) error {
+	if err := k.createDirs(); err != nil {
 		return err
 	}
 	var err error
 	if k.h.Made.Template != "" {
-		err = k.h.copyTemplate(k.data())
+		err = k.h.copyTemplate(k.dataDir())
 	} else {
-		err = postgrestest.InitPrimary(ctx, k.options())
+		err = postgrestest.InitPrimary(ctx, k.initOptions())
 	}
 	if err != nil || k.h.space == nil {
 		return err
 	}
 	// The mirror's database is a clone and has the same file.
-	rules, err := os.OpenFile(filepath.Join(k.data(), "pg_hba.conf"), os.O_APPEND|os.O_WRONLY, 0)
+	rules, err := os.OpenFile(filepath.Join(k.dataDir(), "pg_hba.conf"), os.O_APPEND|os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(rules, "host all all %s trust\nhost replication all %s trust\n", laboratory, laboratory)
+	_, err = fmt.Fprintf(rules, "host all all %s trust\nhost replication all %s trust\n", subnet, subnet)
 	return errors.Join(err, rules.Close())
 }
 
 // initOptions returns the options for a new database. On a small disk, WAL segments are small and never recycled;
 // otherwise a full disk would go unnoticed while the mirror keeps up.
-func (k *postgresKit) options() postgrestest.Options {
-	o := postgrestest.Options{BinDir: k.bin, DataDir: k.data(), Settings: k.h.Made.Settings}
+func (k *postgresKit) initOptions() postgrestest.Options {
+	o := postgrestest.Options{BinDir: k.bin, DataDir: k.dataDir(), Settings: k.h.Made.Settings}
 	room := k.h.fleet.opts.DiskMB
 	if wal := k.h.fleet.opts.WalMB; wal > 0 || k.h.Made.LogApart {
 		room = max(room, wal)
-		o.InitArgs = append(o.InitArgs, "--waldir="+filepath.Join(k.h.log(), "pg_wal"))
+		o.InitArgs = append(o.InitArgs, "--waldir="+filepath.Join(k.h.walDir(), "pg_wal"))
 	}
 	if room > 0 {
 		o.InitArgs = append(o.InitArgs, "--wal-segsize=1")
@@ -216,9 +216,9 @@ func (k *postgresKit) options() postgrestest.Options {
 	return o
 }
 
-// directories makes what the database's user must be able to write to.
-func (k *postgresKit) directories() error {
-	for _, dir := range []string{k.h.data(), k.h.log(), k.socketDir(), k.h.Path(LogDir)} {
+// createDirs makes what the database's user must be able to write to.
+func (k *postgresKit) createDirs() error {
+	for _, dir := range []string{k.h.dataDir(), k.h.walDir(), k.socketDir(), k.h.Path(LogDir)} {
 		if err := postgrestest.OwnDir(dir, postgrestest.OSUser()); err != nil {
 			return err
 		}
@@ -228,29 +228,29 @@ func (k *postgresKit) directories() error {
 
 func (k *postgresKit) socketDir() string { return k.h.Path(SocketDir) }
 
-func (k *postgresKit) section() string {
+func (k *postgresKit) configSection() string {
 	// The mirror's directories are made here because only it is never initialized.
-	_ = k.directories()
+	_ = k.createDirs()
 	listen, advertise, more := k.h.Database, k.h.Database, ""
 	if k.h.space != nil {
-		listen = "0.0.0.0:" + k.h.port() // 127.0.0.1 too, as many a real server does
+		listen = "0.0.0.0:" + k.h.databasePort() // 127.0.0.1 too, as many a real server does
 	}
 	if k.h.Made.TwoAddresses {
-		advertise = k.h.Name + ":" + k.h.port()
+		advertise = k.h.Name + ":" + k.h.databasePort()
 	}
 	if k.h.Made.Outside {
-		more = fmt.Sprintf("      config_file: %s\n", filepath.Join(k.configuration(), "postgresql.conf"))
+		more = fmt.Sprintf("      config_file: %s\n", filepath.Join(k.configDir(), "postgresql.conf"))
 	}
 	if k.h.Made.Separate {
 		more += fmt.Sprintf("      log_file: %s\n", k.h.serverLog())
 	}
 	return fmt.Sprintf("    engine: postgres\n    postgres:\n      bin_dir: %s\n      data_dir: %s\n"+
 		"      listen: %s\n      advertise: %s\n      socket_dir: %s\n      os_user: %s\n%s",
-		k.own, k.data(), listen, advertise, k.socketDir(), postgrestest.OSUser(), more)
+		k.own, k.dataDir(), listen, advertise, k.socketDir(), postgrestest.OSUser(), more)
 }
 
-func (k *postgresKit) pid() (int, error) {
-	raw, err := os.ReadFile(filepath.Join(k.data(), "postmaster.pid"))
+func (k *postgresKit) serverPID() (int, error) {
+	raw, err := os.ReadFile(filepath.Join(k.dataDir(), "postmaster.pid"))
 	if err != nil {
 		return 0, err
 	}
@@ -268,11 +268,11 @@ func (k *postgresKit) connect(ctx context.Context) (conn, error) {
 	return &postgresConn{c: c}, nil
 }
 
-func (k *postgresKit) insert(row int64) string {
+func (k *postgresKit) insertSQL(row int64) string {
 	return fmt.Sprintf("insert into acknowledged values (%d) returning false, current_setting('data_directory')", row)
 }
 
-func (k *postgresKit) look() string {
+func (k *postgresKit) probeSQL() string {
 	return "select pg_is_in_recovery(), current_setting('data_directory')"
 }
 
@@ -316,7 +316,7 @@ func (c *postgresConn) exec(ctx context.Context, sql string) ([]*pgconn.Result, 
 	return c.c.Exec(ctx, sql).ReadAll()
 }
 
-func (c *postgresConn) write(ctx context.Context, row int64) error {
+func (c *postgresConn) insertRow(ctx context.Context, row int64) error {
 	if !c.made {
 		// Asked first, because a mirror refuses "create" also when there is nothing to create.
 		found, err := c.exec(ctx, "select to_regclass('acknowledged') is not null")
@@ -334,7 +334,7 @@ func (c *postgresConn) write(ctx context.Context, row int64) error {
 	return err
 }
 
-func (c *postgresConn) rows(ctx context.Context) (map[int64]bool, error) {
+func (c *postgresConn) readRows(ctx context.Context) (map[int64]bool, error) {
 	results, err := c.exec(ctx, "select row from acknowledged")
 	if err != nil {
 		return nil, err

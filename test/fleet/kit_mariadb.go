@@ -57,37 +57,37 @@ func newMariaDBKit(h *Host) (*mariadbKit, error) {
 			return nil, err
 		}
 	}
-	return k, mariadbtest.OptionFile(k.options(), base, options...)
+	return k, mariadbtest.OptionFile(k.optionFile(), base, options...)
 }
 
-func (k *mariadbKit) data() string   { return filepath.Join(k.h.data(), "data") }
-func (k *mariadbKit) socket() string { return k.h.MariaDBSocket() }
+func (k *mariadbKit) dataDir() string    { return filepath.Join(k.h.dataDir(), "data") }
+func (k *mariadbKit) socketPath() string { return k.h.MariaDBSocket() }
 
 // MariaDBSocket returns where an administrator on the host connects to its MariaDB.
 func (h *Host) MariaDBSocket() string { return filepath.Join(h.Path(SocketDir), "mariadb.sock") }
 
-func (k *mariadbKit) options() string {
+func (k *mariadbKit) optionFile() string {
 	if k.h.Made.Separate {
 		return filepath.Join(k.h.Path(ConfigDir), "mariadb.cnf")
 	}
 	return filepath.Join(k.h.dir, "mariadb.cnf")
 }
 
-func (k *mariadbKit) initialize(ctx context.Context) error {
+func (k *mariadbKit) initDatabase(ctx context.Context) error {
 	if k.h.Made.Template != "" {
-		return k.h.copyTemplate(k.data())
+		return k.h.copyTemplate(k.dataDir())
 	}
-	return mariadbtest.Init(ctx, k.base, k.data())
+	return mariadbtest.Init(ctx, k.base, k.dataDir())
 }
 
-func (k *mariadbKit) section() string {
+func (k *mariadbKit) configSection() string {
 	listen := k.h.Database
 	if k.h.space != nil {
-		listen = "0.0.0.0:" + k.h.port() // 127.0.0.1 too, as many a real server does
+		listen = "0.0.0.0:" + k.h.databasePort() // 127.0.0.1 too, as many a real server does
 	}
 	text := fmt.Sprintf("    engine: mariadb\n    mariadb:\n      data_dir: %s\n      config_file: %s\n      listen: %s\n"+
-		"      advertise: %s\n      socket: %s\n      os_user: %s\n      user: %s\n", k.data(), k.options(), listen,
-		k.h.Database, k.socket(), mariadbtest.OSUser(), mariadbtest.Administrator())
+		"      advertise: %s\n      socket: %s\n      os_user: %s\n      user: %s\n", k.dataDir(), k.optionFile(), listen,
+		k.h.Database, k.socketPath(), mariadbtest.OSUser(), mariadbtest.Administrator())
 	if k.h.Made.Separate {
 		text += fmt.Sprintf("      log_file: %s\n", k.h.serverLog())
 	}
@@ -97,12 +97,12 @@ func (k *mariadbKit) section() string {
 	return text
 }
 
-func (k *mariadbKit) pid() (int, error) { return programBelow(k.h.dir, "mariadbd") }
+func (k *mariadbKit) serverPID() (int, error) { return programBelow(k.h.dir, "mariadbd") }
 
 // stop ends the server as an administrator does.
 func (k *mariadbKit) stop(ctx context.Context) error {
 	out, err := exec.CommandContext(ctx, filepath.Join(k.base, "bin", "mariadb-admin"), "--no-defaults",
-		"--socket="+k.socket(), "shutdown").CombinedOutput()
+		"--socket="+k.socketPath(), "shutdown").CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("stop the server of %s: %w: %s", k.h.Name, err, out)
 	}
@@ -119,8 +119,8 @@ func (k *mariadbKit) connect(ctx context.Context) (conn, error) {
 	return s, nil
 }
 
-// talk tries several addresses in their order, as MariaDB's connectors do, for a server that takes writes.
-func (k *mariadbKit) talk(ctx context.Context, client *Client) (talk, error) {
+// openSession tries several addresses in their order, as MariaDB's connectors do, for a server that takes writes.
+func (k *mariadbKit) openSession(ctx context.Context, client *Client) (queryConn, error) {
 	from := client.outside
 	if client.Place.On != nil {
 		from = client.Place.On.space
@@ -143,11 +143,11 @@ func (k *mariadbKit) talk(ctx context.Context, client *Client) (talk, error) {
 	return nil, errors.Join(errs...)
 }
 
-func (k *mariadbKit) insert(row int64) string {
+func (k *mariadbKit) insertSQL(row int64) string {
 	return fmt.Sprintf("INSERT INTO acknowledged VALUES (%d) RETURNING 'f', @@datadir", row)
 }
 
-func (k *mariadbKit) look() string { return "SELECT IF(@@read_only, 't', 'f'), @@datadir" }
+func (k *mariadbKit) probeSQL() string { return "SELECT IF(@@read_only, 't', 'f'), @@datadir" }
 
 // mariadbSession is one connection. Unlike a pool it ends with its server.
 type mariadbSession struct {
@@ -177,13 +177,13 @@ func dialMariaDB(ctx context.Context, from *namespace, address string) (*mariadb
 
 // writableMariaDB connects to a server that is no mirror.
 func writableMariaDB(ctx context.Context, from *namespace, address string) (*mariadbSession, error) {
-	ctx, cancel := context.WithTimeout(ctx, severalTimeout)
+	ctx, cancel := context.WithTimeout(ctx, multiHostTimeout)
 	defer cancel()
 	s, err := dialMariaDB(ctx, from, address)
 	if err != nil {
 		return nil, err
 	}
-	row, err := s.ask(ctx, "SELECT @@read_only")
+	row, err := s.queryRow(ctx, "SELECT @@read_only")
 	if err == nil && row[0] != "0" {
 		err = fmt.Errorf("%s is read-only", address)
 	}
@@ -194,7 +194,7 @@ func writableMariaDB(ctx context.Context, from *namespace, address string) (*mar
 	return s, nil
 }
 
-func (s *mariadbSession) ask(ctx context.Context, statement string) ([]string, error) {
+func (s *mariadbSession) queryRow(ctx context.Context, statement string) ([]string, error) {
 	rows, err := s.c.QueryContext(ctx, statement)
 	if err != nil {
 		return nil, refusedByMariaDB(err)
@@ -226,16 +226,16 @@ func (s *mariadbSession) ask(ctx context.Context, statement string) ([]string, e
 // refusedByMariaDB wraps errors that leave the session open in errRefused.
 func refusedByMariaDB(err error) error {
 	const shutdown, killed = 1053, 1927
-	if said, ok := errors.AsType[*mysql.MySQLError](err); ok && said.Number != shutdown && said.Number != killed {
+	if reply, ok := errors.AsType[*mysql.MySQLError](err); ok && reply.Number != shutdown && reply.Number != killed {
 		return fmt.Errorf("%w: %w", errRefused, err)
 	}
 	return err
 }
 
-func (s *mariadbSession) write(ctx context.Context, row int64) error {
+func (s *mariadbSession) insertRow(ctx context.Context, row int64) error {
 	if !s.made {
 		// Asked first, because a mirror refuses to create also what is there.
-		found, err := s.ask(ctx, "SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = DATABASE() AND "+
+		found, err := s.queryRow(ctx, "SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = DATABASE() AND "+
 			"table_name = 'acknowledged'")
 		if err == nil && found[0] == "0" {
 			_, err = s.c.ExecContext(ctx, "CREATE TABLE IF NOT EXISTS acknowledged (`row` bigint PRIMARY KEY) ENGINE=InnoDB")
@@ -249,7 +249,7 @@ func (s *mariadbSession) write(ctx context.Context, row int64) error {
 	return err
 }
 
-func (s *mariadbSession) rows(ctx context.Context) (map[int64]bool, error) {
+func (s *mariadbSession) readRows(ctx context.Context) (map[int64]bool, error) {
 	found := map[int64]bool{}
 	return found, rowsOf(ctx, s.c, "SELECT `row` FROM acknowledged", found)
 }

@@ -44,21 +44,21 @@ func newSQLServerKit(engine string, h *Host) (*sqlserverKit, error) {
 	return &sqlserverKit{h: h, engine: engine, endpoint: free}, err
 }
 
-func (k *sqlserverKit) data() string     { return filepath.Join(k.h.dir, "data") }
-func (k *sqlserverKit) password() string { return filepath.Join(k.h.dir, "password") }
+func (k *sqlserverKit) dataDir() string      { return filepath.Join(k.h.dir, "data") }
+func (k *sqlserverKit) passwordFile() string { return filepath.Join(k.h.dir, "password") }
 
-// listen returns the instance's own address.
-func (k *sqlserverKit) listen() string {
+// listenAddress returns the instance's own address.
+func (k *sqlserverKit) listenAddress() string {
 	if k.h.fleet.opts.exclusiveGates() {
-		return net.JoinHostPort("127.0.0.1", k.h.port())
+		return net.JoinHostPort("127.0.0.1", k.h.databasePort())
 	}
 	return k.h.Database
 }
 
-// command starts the instance; the agent is given the same.
-func (k *sqlserverKit) command() []string {
-	command := []string{filepath.Join(k.h.fleet.bin, "fakesql"), "--dir", k.data(), "--name", k.h.Name,
-		"--listen", k.listen(), "--endpoint", k.endpoint, "--ping", "200ms",
+// startCommand starts the instance; the agent is given the same.
+func (k *sqlserverKit) startCommand() []string {
+	command := []string{filepath.Join(k.h.fleet.bin, "fakesql"), "--dir", k.dataDir(), "--name", k.h.Name,
+		"--listen", k.listenAddress(), "--endpoint", k.endpoint, "--ping", "200ms",
 		"--login", fakeUser + ":" + fakePassword, "--edition", cmp.Or(k.h.Made.Edition, "Enterprise")}
 	switch {
 	case k.h.Made.Edition == editionExpress:
@@ -69,16 +69,16 @@ func (k *sqlserverKit) command() []string {
 	return command
 }
 
-// initialize does nothing; pairWith sets up both instances.
-func (k *sqlserverKit) initialize(context.Context) error { return nil }
+// initDatabase does nothing; pairWith sets up both instances.
+func (k *sqlserverKit) initDatabase(context.Context) error { return nil }
 
-func (k *sqlserverKit) section() string {
+func (k *sqlserverKit) configSection() string {
 	var quoted []string
-	for _, word := range k.command() {
+	for _, word := range k.startCommand() {
 		quoted = append(quoted, fmt.Sprintf("%q", word))
 	}
 	text := fmt.Sprintf("    engine: %s\n    sqlserver:\n      listen: %s\n      user: %s\n      password_file: %s\n",
-		k.engine, k.listen(), fakeUser, k.password())
+		k.engine, k.listenAddress(), fakeUser, k.passwordFile())
 	if k.h.fleet.opts.exclusiveGates() {
 		text += "      advertise: " + k.h.Gate + "\n"
 	}
@@ -92,10 +92,10 @@ func (k *sqlserverKit) section() string {
 		filepath.Join(k.h.dir, "log"))
 }
 
-func (k *sqlserverKit) pid() (int, error) { return programBelow(k.h.dir, "fakesql") }
+func (k *sqlserverKit) serverPID() (int, error) { return programBelow(k.h.dir, "fakesql") }
 
 // pairWith starts both instances and sets up replication, as an administrator does before installing agents.
-func (k *sqlserverKit) together(ctx context.Context, mirror engineKit) error {
+func (k *sqlserverKit) pairWith(ctx context.Context, mirror engineKit) error {
 	m, ok := mirror.(*sqlserverKit)
 	if !ok {
 		return fmt.Errorf("partner is a %T", mirror)
@@ -116,16 +116,18 @@ func (k *sqlserverKit) together(ctx context.Context, mirror engineKit) error {
 
 // start starts the instance without an agent and waits until it accepts logins.
 func (k *sqlserverKit) start(ctx context.Context) error {
-	if err := os.WriteFile(k.password(), []byte(fakePassword+"\n"), 0o600); err != nil {
+	if err := os.WriteFile(k.passwordFile(), []byte(fakePassword+"\n"), 0o600); err != nil {
 		return err
 	}
-	command := k.command()
-	p, err := start(program{space: k.h.space, log: filepath.Join(k.h.dir, "log"), path: command[0], args: command[1:]})
+	command := k.startCommand()
+	p, err := startProcess(program{
+		space: k.h.space, log: filepath.Join(k.h.dir, "log"), path: command[0], args: command[1:],
+	})
 	if err != nil {
 		return err
 	}
-	k.h.fleet.beside(p)
-	return k.answers(ctx)
+	k.h.fleet.killOnClose(p)
+	return k.waitForLogin(ctx)
 }
 
 func (k *sqlserverKit) mirrorTo(ctx context.Context, m *sqlserverKit) error {
@@ -144,8 +146,8 @@ func (k *sqlserverKit) mirrorTo(ctx context.Context, m *sqlserverKit) error {
 	return nil
 }
 
-// answers waits until the instance takes logins.
-func (k *sqlserverKit) answers(ctx context.Context) error {
+// waitForLogin waits until the instance takes logins.
+func (k *sqlserverKit) waitForLogin(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
 	for {
@@ -163,7 +165,7 @@ func (k *sqlserverKit) answers(ctx context.Context) error {
 
 // exec runs a statement as an administrator does, on the instance's own host.
 func (k *sqlserverKit) exec(ctx context.Context, statement string) error {
-	db, err := openSQLServer(k.h.space, k.listen(), "master")
+	db, err := openSQLServer(k.h.space, k.listenAddress(), "master")
 	if err != nil {
 		return err
 	}
@@ -244,7 +246,7 @@ func (c *sqlserverConn) databaseOf(row int64) int { return int(row) % len(c.data
 
 func (c *sqlserverConn) hostOf(row int64) string { return c.databases[c.databaseOf(row)].server }
 
-func (c *sqlserverConn) write(ctx context.Context, row int64) error {
+func (c *sqlserverConn) insertRow(ctx context.Context, row int64) error {
 	const tableExists = 2714
 	s := c.databases[c.databaseOf(row)]
 	if !s.hasTable {
@@ -259,7 +261,7 @@ func (c *sqlserverConn) write(ctx context.Context, row int64) error {
 	return err
 }
 
-func (c *sqlserverConn) rows(ctx context.Context) (map[int64]bool, error) {
+func (c *sqlserverConn) readRows(ctx context.Context) (map[int64]bool, error) {
 	found := map[int64]bool{}
 	for _, s := range c.databases {
 		if s.server != c.host {

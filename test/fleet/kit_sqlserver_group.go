@@ -20,8 +20,9 @@ const (
 	sessionTimeoutSeconds = 5
 )
 
-// groups returns the pair's availability groups, without their replicas. Standard edition needs one for each database.
-func (k *sqlserverKit) groups() []tsql.Group {
+// listGroups returns the pair's availability groups, without their replicas. Standard edition needs one for each
+// database.
+func (k *sqlserverKit) listGroups() []tsql.Group {
 	if k.h.Made.Edition != editionStandard {
 		return []tsql.Group{{Name: "pool", Databases: fakeDatabases, LeaseSeconds: writeLeaseSeconds}}
 	}
@@ -36,7 +37,7 @@ func (k *sqlserverKit) groups() []tsql.Group {
 // groupSection returns the part of the agent's sqlserver section that is about availability groups.
 func (k *sqlserverKit) groupSection() string {
 	var names []string
-	for _, g := range k.groups() {
+	for _, g := range k.listGroups() {
 		names = append(names, g.Name)
 	}
 	text := "      group: " + names[0] + "\n"
@@ -46,7 +47,7 @@ func (k *sqlserverKit) groupSection() string {
 	text += fmt.Sprintf("      write_lease: %ds\n", writeLeaseSeconds)
 	if k.configOnly != nil {
 		// No agent runs there that could report its self-signed certificate.
-		text += "      configuration_replica: " + k.configOnly.listen() + "\n" +
+		text += "      configuration_replica: " + k.configOnly.listenAddress() + "\n" +
 			"      configuration_replica_tls: {trust_server_certificate: true}\n"
 	}
 	return text
@@ -67,7 +68,7 @@ func (k *sqlserverKit) groupWith(ctx context.Context, m *sqlserverKit) error {
 			return err
 		}
 	}
-	for _, g := range k.groups() {
+	for _, g := range k.listGroups() {
 		if err := k.createGroup(ctx, g, m); err != nil {
 			return err
 		}
@@ -85,7 +86,7 @@ func (k *sqlserverKit) newConfigOnly() (*sqlserverKit, error) {
 	if err := os.MkdirAll(h.dir, 0o755); err != nil {
 		return nil, err
 	}
-	if err := h.addresses(); err != nil {
+	if err := h.assignAddresses(); err != nil {
 		return nil, err
 	}
 	return newSQLServerKit(k.engine, h)

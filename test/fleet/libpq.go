@@ -15,10 +15,10 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// talk is one session of a client.
-type talk interface {
+// queryConn is one session of a client.
+type queryConn interface {
 	// queryRow runs a statement and returns its only row. After errRefused the session is still usable.
-	ask(ctx context.Context, sql string) ([]string, error)
+	queryRow(ctx context.Context, sql string) ([]string, error)
 	close()
 }
 
@@ -26,7 +26,7 @@ type talk interface {
 var errRefused = errors.New("the server refused")
 
 // openSession has no timeout once the socket is open, because a frozen server may resume.
-func (k *postgresKit) talk(ctx context.Context, c *Client) (talk, error) {
+func (k *postgresKit) openSession(ctx context.Context, c *Client) (queryConn, error) {
 	if c.Libpq {
 		return connectLibpq(ctx, c.outside, c.To...)
 	}
@@ -40,20 +40,20 @@ func (k *postgresKit) talk(ctx context.Context, c *Client) (talk, error) {
 	}
 	if len(c.To) > 1 {
 		config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
-		config.ConnectTimeout = severalTimeout
+		config.ConnectTimeout = multiHostTimeout
 	}
 	conn, err := pgconn.ConnectConfig(ctx, config)
 	if err != nil {
 		return nil, err
 	}
-	return &pgxTalk{conn: conn}, nil
+	return &pgxConn{conn: conn}, nil
 }
 
-type pgxTalk struct{ conn *pgconn.PgConn }
+type pgxConn struct{ conn *pgconn.PgConn }
 
-func (t *pgxTalk) ask(ctx context.Context, sql string) ([]string, error) {
+func (t *pgxConn) queryRow(ctx context.Context, sql string) ([]string, error) {
 	results, err := t.conn.Exec(ctx, sql).ReadAll()
-	if said, ok := errors.AsType[*pgconn.PgError](err); ok && !t.conn.IsClosed() && said.Severity != "FATAL" {
+	if reply, ok := errors.AsType[*pgconn.PgError](err); ok && !t.conn.IsClosed() && reply.Severity != "FATAL" {
 		return nil, fmt.Errorf("%w: %w", errRefused, err)
 	}
 	if err != nil {
@@ -70,18 +70,18 @@ func (t *pgxTalk) ask(ctx context.Context, sql string) ([]string, error) {
 }
 
 // close uses its own short timeout, because the session's context may be canceled.
-func (t *pgxTalk) close() {
+func (t *pgxConn) close() {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
 	defer cancel()
 	_ = t.conn.Close(ctx)
 }
 
 // libpqConn is a psql process that reads statements from stdin.
-type libpqTalk struct {
-	cmd   *exec.Cmd
-	input io.WriteCloser
-	lines *bufio.Scanner
-	words bytes.Buffer // read only after the process has exited
+type libpqConn struct {
+	cmd    *exec.Cmd
+	input  io.WriteCloser
+	lines  *bufio.Scanner
+	stderr bytes.Buffer // read only after the process has exited
 }
 
 // answered is the beginning of the line that ends an answer.
@@ -90,13 +90,13 @@ const answered = "-- "
 // libpqURL returns what an application would have in its configuration.
 func libpqURL(addresses []string, more string) string {
 	return fmt.Sprintf("postgresql://postgres@%s/postgres?target_session_attrs=read-write&connect_timeout=%d"+
-		"&sslmode=disable&gssencmode=disable%s", strings.Join(addresses, ","), int(severalTimeout.Seconds()), more)
+		"&sslmode=disable&gssencmode=disable%s", strings.Join(addresses, ","), int(multiHostTimeout.Seconds()), more)
 }
 
-func connectLibpq(ctx context.Context, from *namespace, addresses ...string) (talk, error) {
-	t := &libpqTalk{cmd: exec.CommandContext(ctx, "psql", "-X", "-A", "-t", "-q", "-w", "-d", libpqURL(addresses, ""))}
+func connectLibpq(ctx context.Context, from *namespace, addresses ...string) (queryConn, error) {
+	t := &libpqConn{cmd: exec.CommandContext(ctx, "psql", "-X", "-A", "-t", "-q", "-w", "-d", libpqURL(addresses, ""))}
 	t.cmd.Env = append(os.Environ(), "LC_ALL=C.UTF-8")
-	t.cmd.Stderr = &t.words
+	t.cmd.Stderr = &t.stderr
 	out, err := t.cmd.StdoutPipe()
 	if err != nil {
 		return nil, err
@@ -105,28 +105,28 @@ func connectLibpq(ctx context.Context, from *namespace, addresses ...string) (ta
 		return nil, err
 	}
 	t.lines = bufio.NewScanner(out)
-	if err := from.inside(t.cmd.Start); err != nil {
+	if err := from.runInside(t.cmd.Start); err != nil {
 		return nil, fmt.Errorf("start psql: %w", err)
 	}
 	// It reads this only when it is connected.
-	if _, err := t.finish(""); err != nil {
+	if _, err := t.roundTrip(""); err != nil {
 		return nil, err
 	}
 	return t, nil
 }
 
-func (t *libpqTalk) ask(_ context.Context, sql string) ([]string, error) {
-	row, err := t.finish(sql + ";\n")
+func (t *libpqConn) queryRow(_ context.Context, sql string) ([]string, error) {
+	row, err := t.roundTrip(sql + ";\n")
 	if err != nil {
 		return nil, err
 	}
 	return strings.Split(row, "|"), nil
 }
 
-// finish writes a command and reads what it answers. The process dies with its context, which ends the wait.
-func (t *libpqTalk) finish(command string) (string, error) {
+// roundTrip writes a command and reads what it answers. The process dies with its context, which ends the wait.
+func (t *libpqConn) roundTrip(command string) (string, error) {
 	if _, err := io.WriteString(t.input, command+"\\echo '--' :ERROR :SQLSTATE\n"); err != nil {
-		return "", t.ended()
+		return "", t.exitError()
 	}
 	var row []string
 	for t.lines.Scan() {
@@ -142,17 +142,17 @@ func (t *libpqTalk) finish(command string) (string, error) {
 			return strings.Join(row, ""), nil
 		}
 	}
-	return "", t.ended()
+	return "", t.exitError()
 }
 
 // exitError reaps the process and returns its exit status and stderr.
-func (t *libpqTalk) ended() error {
+func (t *libpqConn) exitError() error {
 	_ = t.cmd.Process.Kill() // it may only have closed its input
 	err := t.cmd.Wait()
-	return fmt.Errorf("psql ended: %w: %s", err, strings.TrimSpace(t.words.String()))
+	return fmt.Errorf("psql ended: %w: %s", err, strings.TrimSpace(t.stderr.String()))
 }
 
-func (t *libpqTalk) close() {
+func (t *libpqConn) close() {
 	_ = t.input.Close()
 	_ = t.cmd.Process.Kill()
 	_ = t.cmd.Wait() // it was killed, or has been collected

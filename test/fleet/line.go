@@ -27,7 +27,7 @@ func (s *namespace) setLine(l Line) error {
 		return fmt.Errorf("set line %+v: loss must be from 0 to 1, delay and jitter not below 0", l)
 	}
 	s.line = l
-	return s.cable.set(l)
+	return s.cable.setLine(l)
 }
 
 // layLine connects the machine with a user-space cable, because the kernel may lack netem. The previous loss and
@@ -38,16 +38,16 @@ func (s *namespace) layLine() error {
 	if s.cable, err = newCable(s, hub, s.port); err != nil {
 		return err
 	}
-	err = s.ip("link set eth0 address "+s.mac, fmt.Sprintf("link set eth0 txqueuelen %d", lineQueue),
+	err = s.runIP("link set eth0 address "+s.mac, fmt.Sprintf("link set eth0 txqueuelen %d", lineQueue),
 		fmt.Sprintf("addr add %s/16 dev eth0", s.address), "link set eth0 up")
 	if err != nil {
 		return err
 	}
-	if err := hub.ip(fmt.Sprintf("link set %s txqueuelen %d", s.port, lineQueue)); err != nil {
+	if err := hub.runIP(fmt.Sprintf("link set %s txqueuelen %d", s.port, lineQueue)); err != nil {
 		return err
 	}
 	s.cable.site.Store(s.site)
-	return s.cable.set(s.line)
+	return s.cable.setLine(s.line)
 }
 
 // lineQueue is how many packets the kernel keeps for the cable. When it is full the kernel loses some, as a switch

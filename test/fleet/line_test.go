@@ -37,8 +37,8 @@ func roundTrips(t *testing.T, c net.Conn, n int) []time.Duration {
 	return list
 }
 
-// throughput is bits per second from b to a and back at the same time, counted once.
-func throughput(t *testing.T, c net.Conn, size int) float64 {
+// measureThroughput is bits per second from b to a and back at the same time, counted once.
+func measureThroughput(t *testing.T, c net.Conn, size int) float64 {
 	t.Helper()
 	began := time.Now()
 	go func() {
@@ -62,7 +62,7 @@ func TestGoodLine(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := trioOf(t, lines).connect()
 			trips := roundTrips(t, c, 500)
-			speed := throughput(t, c, 256<<20)
+			speed := measureThroughput(t, c, 256<<20)
 			t.Logf("round trip: median %v, 99 in 100 below %v; %.1f Gbit/s echoed", trips[250], trips[495], speed/1e9)
 			if trips[250] > time.Millisecond || speed < 2e8 {
 				t.Errorf("round trip %v, %.1f Gbit/s: worse than 1 ms or 0.2 Gbit/s", trips[250], speed/1e9)
@@ -74,12 +74,12 @@ func TestGoodLine(t *testing.T) {
 func TestSites(t *testing.T) {
 	l := trioOf(t, true)
 	c := l.connect()
-	l.must(settle(10*time.Millisecond, l.c, l.a))
-	l.must(settle(5*time.Millisecond, l.c, l.b))
+	l.must(assignSite(10*time.Millisecond, l.c, l.a))
+	l.must(assignSite(5*time.Millisecond, l.c, l.b))
 	if got := roundTrips(t, c, 10); got[0] < 30*time.Millisecond || got[5] > 50*time.Millisecond {
 		t.Errorf("10 and 5 ms away from the middle: round trips %v", got)
 	}
-	l.must(settle(time.Second, l.c, l.a, l.b))
+	l.must(assignSite(time.Second, l.c, l.a, l.b))
 	if got := roundTrips(t, c, 100); got[50] > 2*time.Millisecond {
 		t.Errorf("at one site: median round trip %v", got[50])
 	}
@@ -92,16 +92,16 @@ func TestBadLines(t *testing.T) {
 	if got := roundTrips(t, c, 10); got[0] < 40*time.Millisecond || got[5] > 60*time.Millisecond {
 		t.Errorf("20 ms each way: round trips %v", got)
 	}
-	arrived, disorder := l.datagrams(500)
+	arrived, disorder := l.sendDatagrams(500)
 	if arrived != 500 || disorder != 0 {
 		t.Errorf("with delay alone: %d of 500 arrived, %d overtaken", arrived, disorder)
 	}
 	l.must(l.b.setLine(Line{Delay: 10 * time.Millisecond, Jitter: 10 * time.Millisecond}))
-	if arrived, disorder = l.datagrams(500); arrived != 500 || disorder < 50 {
+	if arrived, disorder = l.sendDatagrams(500); arrived != 500 || disorder < 50 {
 		t.Errorf("with jitter: %d of 500 arrived, %d overtaken", arrived, disorder)
 	}
 	l.must(l.b.setLine(Line{Loss: 0.3}))
-	if arrived, _ = l.datagrams(1000); arrived < 600 || arrived > 800 {
+	if arrived, _ = l.sendDatagrams(1000); arrived < 600 || arrived > 800 {
 		t.Errorf("with a loss of 30 in 100: %d of 1000 arrived", arrived)
 	}
 	l.must(l.b.setLine(Line{}))
@@ -114,11 +114,11 @@ func TestBadLines(t *testing.T) {
 }
 
 // sendDatagrams sends n numbered datagrams from b to a and returns how many arrived, and how many out of order.
-func (l *trio) datagrams(n int) (arrived, disorder int) {
+func (l *trio) sendDatagrams(n int) (arrived, disorder int) {
 	l.t.Helper()
 	var ear, mouth net.PacketConn
 	listen := func(s *namespace, c *net.PacketConn) {
-		l.must(s.inside(func() error {
+		l.must(s.runInside(func() error {
 			var err error
 			*c, err = net.ListenPacket("udp4", net.JoinHostPort(s.address.String(), "0"))
 			return err

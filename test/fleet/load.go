@@ -18,7 +18,7 @@ const (
 	benchScale = 10
 	// benchStallTimeout kills a pgbench without progress, like an application's timeout. It exceeds the longest
 	// wait of a commit that eventually succeeds.
-	benchStuck = 6 * time.Second
+	benchStallTimeout = 6 * time.Second
 	// benchKeepalive lets libpq detect an unreachable host.
 	benchKeepalive = "&keepalives_idle=1&keepalives_interval=1&keepalives_count=3&tcp_user_timeout=3000"
 )
@@ -31,9 +31,9 @@ type bench struct {
 	ended   sync.WaitGroup
 	cancel  context.CancelFunc
 
-	mu    sync.Mutex
-	made  float64 // transactions, as far as pgbench has told
-	words string  // why the last run ended
+	mu         sync.Mutex
+	made       float64 // transactions, as far as pgbench has told
+	lastOutput string  // why the last run ended
 }
 
 // Load is Pgbench, or the same load on MariaDB.
@@ -55,7 +55,7 @@ func (p *Pair) Pgbench(ctx context.Context, clients int) (stop func() (tps float
 	b.ended.Go(func() {
 		for ctx.Err() == nil {
 			b.run(ctx)
-			pause(ctx, retryPause)
+			pause(ctx, retryDelay)
 		}
 	})
 	return b.stop, nil
@@ -68,7 +68,7 @@ func (b *bench) stop() (float64, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.made == 0 {
-		return 0, fmt.Errorf("pgbench completed no transaction; last output: %s", b.words)
+		return 0, fmt.Errorf("pgbench completed no transaction; last output: %s", b.lastOutput)
 	}
 	return b.made / took.Seconds(), nil
 }
@@ -84,24 +84,24 @@ func (p *Pair) benchTables(ctx context.Context) error {
 	if scale == 0 {
 		scale = benchScale
 	}
-	cmd, err := p.pgbench(ctx, "--initialize", "--init-steps=dtGvp", fmt.Sprintf("--scale=%d", scale))
+	cmd, err := p.pgbenchCommand(ctx, "--initialize", "--init-steps=dtGvp", fmt.Sprintf("--scale=%d", scale))
 	if err != nil {
 		return fmt.Errorf("make pgbench's tables: %w", err)
 	}
-	var said strings.Builder
-	cmd.Stdout, cmd.Stderr = &said, &said
-	if err := p.Hosts[0].fleet.outside.inside(cmd.Start); err != nil {
+	var reply strings.Builder
+	cmd.Stdout, cmd.Stderr = &reply, &reply
+	if err := p.Hosts[0].fleet.outside.runInside(cmd.Start); err != nil {
 		return fmt.Errorf("make pgbench's tables: %w", err)
 	}
 	if err := cmd.Wait(); err != nil {
-		return fmt.Errorf("make pgbench's tables: %w: %s", err, said.String())
+		return fmt.Errorf("make pgbench's tables: %w: %s", err, reply.String())
 	}
 	p.benched = true
 	return nil
 }
 
-// pgbench returns the command, to be started.
-func (p *Pair) pgbench(ctx context.Context, args ...string) (*exec.Cmd, error) {
+// pgbenchCommand returns the command, to be started.
+func (p *Pair) pgbenchCommand(ctx context.Context, args ...string) (*exec.Cmd, error) {
 	kit, ok := p.Hosts[0].engine.(*postgresKit)
 	if !ok {
 		return nil, errors.New("pgbench needs engine postgres")
@@ -115,27 +115,27 @@ func (p *Pair) pgbench(ctx context.Context, args ...string) (*exec.Cmd, error) {
 
 // run is one run of pgbench.
 func (b *bench) run(ctx context.Context) {
-	cmd, err := b.pair.pgbench(ctx, "--no-vacuum", "--progress=1", "--time=86400",
+	cmd, err := b.pair.pgbenchCommand(ctx, "--no-vacuum", "--progress=1", "--time=86400",
 		fmt.Sprintf("--client=%d", b.clients), "--jobs=1")
 	if err != nil {
-		b.said(err.Error())
+		b.recordOutput(err.Error())
 		return
 	}
 	words, err := cmd.StderrPipe()
 	if err == nil {
-		err = b.pair.Hosts[0].fleet.outside.inside(cmd.Start)
+		err = b.pair.Hosts[0].fleet.outside.runInside(cmd.Start)
 	}
 	if err != nil {
-		b.said(err.Error())
+		b.recordOutput(err.Error())
 		return
 	}
-	stuck := time.AfterFunc(benchStuck, func() { _ = cmd.Process.Kill() })
+	stuck := time.AfterFunc(benchStallTimeout, func() { _ = cmd.Process.Kill() })
 	defer stuck.Stop()
 	before, lines := 0.0, bufio.NewScanner(words)
 	for lines.Scan() {
 		var at, tps float64
 		if n, _ := fmt.Sscanf(lines.Text(), "progress: %f s, %f tps", &at, &tps); n < 2 {
-			b.said(lines.Text())
+			b.recordOutput(lines.Text())
 			continue
 		}
 		b.mu.Lock()
@@ -143,16 +143,16 @@ func (b *bench) run(ctx context.Context) {
 		b.mu.Unlock()
 		before = at
 		if tps > 0 {
-			stuck.Reset(benchStuck)
+			stuck.Reset(benchStallTimeout)
 		}
 	}
 	_ = cmd.Wait() // how it ended does not matter: it is begun again
 }
 
-func (b *bench) said(words string) {
+func (b *bench) recordOutput(words string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.words = words
+	b.lastOutput = words
 }
 
 // busyLoop loads one CPU until its parent exits.
@@ -161,18 +161,18 @@ const busyLoop = `while kill -0 $PPID 2>/dev/null; do i=0; while [ $i -lt 20000 
 // Starve loads that many CPUs at normal priority until ctx is done or the fleet is closed.
 func (f *Fleet) Starve(ctx context.Context, cores int) error {
 	for range cores {
-		p, err := start(program{log: os.DevNull, path: "sh", args: []string{"-c", busyLoop}})
+		p, err := startProcess(program{log: os.DevNull, path: "sh", args: []string{"-c", busyLoop}})
 		if err != nil {
 			return fmt.Errorf("start CPU load: %w", err)
 		}
-		f.beside(p)
+		f.killOnClose(p)
 		context.AfterFunc(ctx, func() { p.kill() })
 	}
 	return nil
 }
 
 // killOnClose registers a process to be killed with the fleet.
-func (f *Fleet) beside(p *process) {
+func (f *Fleet) killOnClose(p *process) {
 	f.aside.Lock()
 	defer f.aside.Unlock()
 	f.others = append(f.others, p)

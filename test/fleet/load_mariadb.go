@@ -35,10 +35,10 @@ func (p *Pair) benchMariaDB(ctx context.Context, sessions int) (stop func() (tps
 	for range sessions {
 		ended.Go(func() {
 			for ctx.Err() == nil {
-				if err := p.transfers(ctx, &made); ctx.Err() == nil {
+				if err := p.runTransfers(ctx, &made); ctx.Err() == nil {
 					last.Store(&err)
 				}
-				pause(ctx, retryPause)
+				pause(ctx, retryDelay)
 			}
 		})
 	}
@@ -49,8 +49,8 @@ func (p *Pair) benchMariaDB(ctx context.Context, sessions int) (stop func() (tps
 		ended.Wait()
 		if made.Load() == 0 {
 			err := errors.New("it was never begun")
-			if said := last.Load(); said != nil {
-				err = *said
+			if reply := last.Load(); reply != nil {
+				err = *reply
 			}
 			return 0, fmt.Errorf("the load made no transaction: %w", err)
 		}
@@ -58,8 +58,8 @@ func (p *Pair) benchMariaDB(ctx context.Context, sessions int) (stop func() (tps
 	}, nil
 }
 
-// writable returns a session with the host that takes writes.
-func (p *Pair) writable(ctx context.Context) (*mariadbSession, error) {
+// connectPrimary returns a session with the host that takes writes.
+func (p *Pair) connectPrimary(ctx context.Context) (*mariadbSession, error) {
 	var errs []error
 	for _, h := range p.Hosts {
 		s, err := writableMariaDB(ctx, h.fleet.outside, h.Database)
@@ -78,7 +78,7 @@ func (p *Pair) benchMariaDBTables(ctx context.Context) error {
 	if p.benched {
 		return nil
 	}
-	s, err := p.writable(ctx)
+	s, err := p.connectPrimary(ctx)
 	if err != nil {
 		return err
 	}
@@ -105,23 +105,23 @@ func (p *Pair) benchMariaDBTables(ctx context.Context) error {
 	return nil
 }
 
-// transfers makes one transaction after the other in one session, until that ends.
-func (p *Pair) transfers(ctx context.Context, made *atomic.Int64) error {
-	s, err := p.writable(ctx)
+// runTransfers makes one transaction after the other in one session, until that ends.
+func (p *Pair) runTransfers(ctx context.Context, made *atomic.Int64) error {
+	s, err := p.connectPrimary(ctx)
 	if err != nil {
 		return err
 	}
 	defer s.close()
 	for {
-		if err := s.transfer(ctx); err != nil {
+		if err := s.runTransfer(ctx); err != nil {
 			return err
 		}
 		made.Add(1)
 	}
 }
 
-func (s *mariadbSession) transfer(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, benchStuck)
+func (s *mariadbSession) runTransfer(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, benchStallTimeout)
 	defer cancel()
 	account, teller, branch := 1+rand.IntN(benchAccounts), 1+rand.IntN(benchTellers), 1+rand.IntN(benchBranches)
 	delta := rand.IntN(10_001) - 5_000

@@ -41,7 +41,7 @@ func (f *Fleet) AllLogs(lines int) string {
 	return b.String()
 }
 
-func tail(path string, lines int) string {
+func tailFile(path string, lines int) string {
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return err.Error()
@@ -65,14 +65,14 @@ func logTime(path string, since time.Time, words []string) (time.Time, bool) {
 		if err != nil || at.Before(since.Truncate(time.Millisecond)) {
 			continue
 		}
-		if all(rest, words) {
+		if containsAll(rest, words) {
 			return at, true
 		}
 	}
 	return time.Time{}, false
 }
 
-func all(line string, words []string) bool {
+func containsAll(line string, words []string) bool {
 	for _, w := range words {
 		if !strings.Contains(line, w) {
 			return false

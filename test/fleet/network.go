@@ -57,21 +57,21 @@ func newNetwork(name string) (*network, error) {
 	}
 	n := &network{owner: fmt.Sprintf("%s%d-%s-", namespacePrefix, os.Getpid(), name)}
 	var err error
-	if n.hub, err = n.space("switch"); err != nil {
+	if n.hub, err = n.addNamespace("switch"); err != nil {
 		return nil, err
 	}
-	return n, n.hub.ip("link add br0 type bridge", "link set br0 up")
+	return n, n.hub.runIP("link add br0 type bridge", "link set br0 up")
 }
 
-// space creates a namespace that is not wired yet.
-func (n *network) space(party string) (*namespace, error) {
-	s := &namespace{name: n.owner + party, network: n}
+// addNamespace creates a namespace that is not wired yet.
+func (n *network) addNamespace(machine string) (*namespace, error) {
+	s := &namespace{name: n.owner + machine, network: n}
 	n.wired = append(n.wired, s)
-	return s, s.make()
+	return s, s.createNetns()
 }
 
-func (s *namespace) make() error {
-	if err := ip("netns add " + s.name); err != nil {
+func (s *namespace) createNetns() error {
+	if err := runIP("netns add " + s.name); err != nil {
 		return err
 	}
 	file, err := os.Open(filepath.Join("/run/netns", s.name))
@@ -79,12 +79,12 @@ func (s *namespace) make() error {
 		return fmt.Errorf("open network namespace: %w", err)
 	}
 	s.file.Store(file)
-	return s.ip("link set lo up")
+	return s.runIP("link set lo up")
 }
 
-// join creates a machine's namespace and wires it to the switch.
-func (n *network) join(party string) (*namespace, error) {
-	s, err := n.space(party)
+// addMachine creates a machine's namespace and wires it to the switch.
+func (n *network) addMachine(machine string) (*namespace, error) {
+	s, err := n.addNamespace(machine)
 	if err != nil {
 		return nil, err
 	}
@@ -93,17 +93,17 @@ func (n *network) join(party string) (*namespace, error) {
 	s.mac = fmt.Sprintf("02:77:00:00:%02x:%02x", number>>8, number&0xff)
 	s.port = fmt.Sprintf("port%d", number)
 	s.lined = n.lines
-	return s, s.wire()
+	return s, s.connectToSwitch()
 }
 
-// wire lays the cable to the switch.
-func (s *namespace) wire() error {
+// connectToSwitch lays the cable to the switch.
+func (s *namespace) connectToSwitch() error {
 	hub := s.network.hub
 	var err error
 	if s.lined {
 		err = s.layLine()
 	} else {
-		err = s.ip(
+		err = s.runIP(
 			fmt.Sprintf("link add eth0 address %s type veth peer name %s netns %s", s.mac, s.port, hub.name),
 			fmt.Sprintf("addr add %s/16 dev eth0", s.address),
 			"link set eth0 up")
@@ -111,7 +111,7 @@ func (s *namespace) wire() error {
 	if err != nil {
 		return err
 	}
-	return hub.ip(fmt.Sprintf("link set %s master br0", s.port), fmt.Sprintf("link set %s up", s.port))
+	return hub.runIP(fmt.Sprintf("link set %s master br0", s.port), fmt.Sprintf("link set %s up", s.port))
 }
 
 // powerOff removes the link and then kills all processes, so that, as on a real host, no queued packet is sent
@@ -122,7 +122,7 @@ func (s *namespace) powerOff() error {
 		s.cable.close()
 		s.cable = nil
 	} else {
-		err = s.network.hub.ip("link del " + s.port)
+		err = s.network.hub.runIP("link del " + s.port)
 	}
 	s.kill()
 	return err
@@ -131,28 +131,28 @@ func (s *namespace) powerOff() error {
 // powerOn recreates the namespace with the same address.
 func (s *namespace) powerOn() error {
 	s.former = append(s.former, s.file.Load())
-	if err := ip("netns del " + s.name); err != nil {
+	if err := runIP("netns del " + s.name); err != nil {
 		return err
 	}
-	if err := s.make(); err != nil {
+	if err := s.createNetns(); err != nil {
 		return err
 	}
-	return s.wire()
+	return s.connectToSwitch()
 }
 
 // subnet contains all addresses of the fleet.
-const laboratory = "10.77.0.0/16"
+const subnet = "10.77.0.0/16"
 
-func (s *namespace) ip(commands ...string) error {
+func (s *namespace) runIP(commands ...string) error {
 	for _, c := range commands {
-		if err := ip("-n " + s.name + " " + c); err != nil {
+		if err := runIP("-n " + s.name + " " + c); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func ip(command string) error {
+func runIP(command string) error {
 	out, err := exec.Command("ip", strings.Fields(command)...).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("ip %s: %w: %s", command, err, strings.TrimSpace(string(out)))
@@ -160,9 +160,9 @@ func ip(command string) error {
 	return nil
 }
 
-// inside calls do on a thread that is in the namespace. Sockets opened there stay there, and processes started there
+// runInside calls do on a thread that is in the namespace. Sockets opened there stay there, and processes started there
 // live there.
-func (s *namespace) inside(do func() error) error {
+func (s *namespace) runInside(do func() error) error {
 	if s == nil {
 		return do()
 	}
@@ -194,7 +194,7 @@ func (s *namespace) enter() error {
 // dial connects from inside the namespace.
 func (s *namespace) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	var c net.Conn
-	err := s.inside(func() error {
+	err := s.runInside(func() error {
 		var d net.Dialer
 		var err error
 		c, err = d.DialContext(ctx, network, address)
@@ -203,13 +203,13 @@ func (s *namespace) dial(ctx context.Context, network, address string) (net.Conn
 	return c, err
 }
 
-// pids returns all processes that live in the namespace.
-func (s *namespace) pids() []int {
+// listPIDs returns all processes that live in the namespace.
+func (s *namespace) listPIDs() []int {
 	own, err := s.file.Load().Stat()
 	if err != nil {
 		return nil
 	}
-	return processes(func(pid string) bool {
+	return findProcesses(func(pid string) bool {
 		there, err := os.Stat(filepath.Join("/proc", pid, "ns", "net"))
 		return err == nil && os.SameFile(own, there)
 	})
@@ -217,7 +217,7 @@ func (s *namespace) pids() []int {
 
 // kill kills every process in the namespace, those that are born meanwhile too.
 func (s *namespace) kill() {
-	killAll(s.pids)
+	killAll(s.listPIDs)
 }
 
 // close kills every process in every namespace and removes all.
@@ -234,7 +234,7 @@ func (n *network) close() {
 		for _, file := range s.former {
 			_ = file.Close()
 		}
-		_ = ip("netns del " + s.name)
+		_ = runIP("netns del " + s.name)
 	}
 	n.wired = nil
 }
@@ -258,7 +258,7 @@ func removeLeftovers() error {
 			s.kill()
 			_ = file.Close()
 		}
-		if err := ip("netns del " + e.Name()); err != nil {
+		if err := runIP("netns del " + e.Name()); err != nil {
 			return fmt.Errorf("remove what a dead fleet left: %w", err)
 		}
 	}

@@ -23,14 +23,14 @@ func requireRoot(t *testing.T) {
 	}
 }
 
-// laboratoryOf creates a network with a few machines, which is removed with the test.
-func laboratoryOf(t *testing.T, parties ...string) (*network, map[string]*namespace) {
+// newTestNetwork creates a network with a few machines, which is removed with the test.
+func newTestNetwork(t *testing.T, machines ...string) (*network, map[string]*namespace) {
 	t.Helper()
-	return wiredLaboratory(t, false, parties...)
+	return newWiredNetwork(t, false, machines...)
 }
 
-// wiredLaboratory has cables that can be made bad if lines is true.
-func wiredLaboratory(t *testing.T, lines bool, parties ...string) (*network, map[string]*namespace) {
+// newWiredNetwork has cables that can be made bad if lines is true.
+func newWiredNetwork(t *testing.T, lines bool, machines ...string) (*network, map[string]*namespace) {
 	t.Helper()
 	requireRoot(t)
 	n, err := newNetwork("test")
@@ -40,19 +40,19 @@ func wiredLaboratory(t *testing.T, lines bool, parties ...string) (*network, map
 	t.Cleanup(n.close)
 	n.lines = lines
 	spaces := map[string]*namespace{}
-	for _, p := range parties {
-		if spaces[p], err = n.join(p); err != nil {
+	for _, p := range machines {
+		if spaces[p], err = n.addMachine(p); err != nil {
 			t.Fatal(err)
 		}
 	}
 	return n, spaces
 }
 
-// echo listens in the machine's namespace and sends back what it reads.
-func echo(t *testing.T, s *namespace) string {
+// startEcho listens in the machine's namespace and sends back what it reads.
+func startEcho(t *testing.T, s *namespace) string {
 	t.Helper()
 	var l net.Listener
-	err := s.inside(func() error {
+	err := s.runInside(func() error {
 		var err error
 		l, err = net.Listen("tcp4", "0.0.0.0:0")
 		return err
@@ -78,7 +78,7 @@ func echo(t *testing.T, s *namespace) string {
 }
 
 // tryConnect returns how a connection attempt failed, or "" if it was answered.
-func reach(t *testing.T, from *namespace, address string) string {
+func tryConnect(t *testing.T, from *namespace, address string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
@@ -99,8 +99,8 @@ func reach(t *testing.T, from *namespace, address string) string {
 
 // A process that is started in a namespace has the pid that the fleet believes, and is found there.
 func TestProcessesLiveInTheirNamespace(t *testing.T) {
-	_, at := laboratoryOf(t, "a", "b")
-	p, err := start(program{
+	_, at := newTestNetwork(t, "a", "b")
+	p, err := startProcess(program{
 		space: at["a"], log: filepath.Join(t.TempDir(), "log"), path: "sleep", args: []string{"60"},
 		before: []string{"nice", "-n", "5"},
 	})
@@ -108,10 +108,10 @@ func TestProcessesLiveInTheirNamespace(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer p.kill()
-	if got := at["a"].pids(); len(got) != 1 || got[0] != p.cmd.Process.Pid {
+	if got := at["a"].listPIDs(); len(got) != 1 || got[0] != p.cmd.Process.Pid {
 		t.Errorf("processes in a: %v, want [%d]", got, p.cmd.Process.Pid)
 	}
-	if got := at["b"].pids(); len(got) != 0 {
+	if got := at["b"].listPIDs(); len(got) != 0 {
 		t.Errorf("processes in b: %v", got)
 	}
 	at["a"].kill()
@@ -120,16 +120,16 @@ func TestProcessesLiveInTheirNamespace(t *testing.T) {
 
 // What a fleet leaves whose program was killed is removed by the next one; what a living one has is not.
 func TestLeftoversOfTheDead(t *testing.T) {
-	n, _ := laboratoryOf(t, "a")
+	n, _ := newTestNetwork(t, "a")
 	dead := exec.Command("true")
 	if err := dead.Run(); err != nil {
 		t.Fatal(err)
 	}
 	left := fmt.Sprintf("%s%d-host", namespacePrefix, dead.Process.Pid)
-	if err := ip("netns add " + left); err != nil {
+	if err := runIP("netns add " + left); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = ip("netns del " + left) }) // fails when all is well: it is gone
+	t.Cleanup(func() { _ = runIP("netns del " + left) }) // fails when all is well: it is gone
 	orphan := exec.Command("ip", "netns", "exec", left, "sleep", "60")
 	if err := orphan.Start(); err != nil {
 		t.Fatal(err)
@@ -195,16 +195,16 @@ func TestSupervisor(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(f.dir, "witness-agent"), []byte(agent), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := f.wire(); err != nil {
+	if err := f.createNetwork(); err != nil {
 		t.Fatal(err)
 	}
 	defer f.Close()
 	h := &Host{Name: "h", dir: f.dir, config: "the-config", fleet: f}
-	if err := h.addresses(); err != nil {
+	if err := h.assignAddresses(); err != nil {
 		t.Fatal(err)
 	}
-	said := filepath.Join(f.dir, "at-end")
-	t.Setenv("AT_END_FILE", said)
+	reply := filepath.Join(f.dir, "at-end")
+	t.Setenv("AT_END_FILE", reply)
 	h.Supervision = Supervision{Watchdog: 300 * time.Millisecond, AtEnd: AtEnd()}
 	began := time.Now()
 	if err := h.Start(); err != nil {
@@ -226,12 +226,12 @@ func TestSupervisor(t *testing.T) {
 	if took := time.Since(began); took < 300*time.Millisecond {
 		t.Errorf("killed after %v although it was fed", took)
 	}
-	if got, err := os.ReadFile(said); err != nil || string(got) != "at-end fence at-end --config the-config\n" {
+	if got, err := os.ReadFile(reply); err != nil || string(got) != "at-end fence at-end --config the-config\n" {
 		t.Errorf("command after the end: %q, %v", got, err)
 	}
 	h.KeepDown()
 	h.KillAgent()
-	time.Sleep(2 * restartAfter)
+	time.Sleep(2 * restartDelay)
 	if started, _ := h.Starts(); started != 2 {
 		t.Errorf("started %d times although it was to be kept down", started)
 	}
@@ -240,14 +240,14 @@ func TestSupervisor(t *testing.T) {
 	h.RestartAgent()
 	until("started again at once", func(started, _ int) bool { return started == 4 })
 	h.Freeze()
-	for _, pid := range h.space.pids() {
+	for _, pid := range h.space.listPIDs() {
 		until(fmt.Sprintf("process %d stopped", pid), func(int, int) bool { return standstill.Is(t, pid) })
 	}
 	h.Kill()
-	if got := h.space.pids(); len(got) != 0 {
+	if got := h.space.listPIDs(); len(got) != 0 {
 		t.Errorf("living after a power cut: %v", got)
 	}
-	if err := syscall.Kill(h.agent().cmd.Process.Pid, 0); !errors.Is(err, syscall.ESRCH) {
+	if err := syscall.Kill(h.agentProcess().cmd.Process.Pid, 0); !errors.Is(err, syscall.ESRCH) {
 		t.Errorf("the agent after a power cut: %v", err)
 	}
 }

@@ -18,13 +18,13 @@ type Node struct {
 	dir     string
 	config  string
 	space   *namespace
-	clock   *clock // nil: the machine's
+	clock   *steppedClock // nil: the machine's
 	process *process
 	fleet   *Fleet
 }
 
 // assignAddresses picks free ports, or the standard ports in a namespace.
-func (n *Node) addresses() error {
+func (n *Node) assignAddresses() error {
 	if n.fleet.network == nil {
 		free, err := ports.Several(3)
 		if err != nil {
@@ -34,7 +34,7 @@ func (n *Node) addresses() error {
 		return nil
 	}
 	var err error
-	if n.space, err = n.fleet.network.join(n.ID); err != nil {
+	if n.space, err = n.fleet.network.addMachine(n.ID); err != nil {
 		return err
 	}
 	at := func(port string) string { return net.JoinHostPort(n.space.address.String(), port) }
@@ -44,7 +44,7 @@ func (n *Node) addresses() error {
 
 // Start starts the node's process.
 func (n *Node) Start() error {
-	p, err := start(program{
+	p, err := startProcess(program{
 		space: n.space, log: filepath.Join(n.dir, "log"), path: filepath.Join(n.fleet.bin, "witnessd"),
 		args: []string{"run", "--config", n.config}, env: n.clock.env(),
 	})
@@ -86,4 +86,4 @@ func (n *Node) Freeze() { n.process.signal(syscall.SIGSTOP) }
 func (n *Node) Thaw() { n.process.signal(syscall.SIGCONT) }
 
 // Logs returns the end of a node's log.
-func (n *Node) Logs(lines int) string { return tail(filepath.Join(n.dir, "log"), lines) }
+func (n *Node) Logs(lines int) string { return tailFile(filepath.Join(n.dir, "log"), lines) }

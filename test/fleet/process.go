@@ -28,8 +28,8 @@ type program struct {
 	before []string
 }
 
-// start runs a program in a session of its own, with its output in a file.
-func start(p program) (*process, error) {
+// startProcess runs a program in a session of its own, with its output in a file.
+func startProcess(p program) (*process, error) {
 	f, err := os.OpenFile(p.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
 		return nil, err
@@ -40,7 +40,7 @@ func start(p program) (*process, error) {
 	cmd.Stdout, cmd.Stderr = f, f
 	cmd.Env = append(os.Environ(), p.env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	if err := p.space.inside(cmd.Start); err != nil {
+	if err := p.space.runInside(cmd.Start); err != nil {
 		return nil, err
 	}
 	started := &process{cmd: cmd, done: make(chan struct{})}
@@ -71,7 +71,7 @@ func (p *process) kill() {
 // killBelow kills every process that works in a directory below dir, or names it on its command line. That
 // finds the databases which agents have started, and all their children.
 func killBelow(dir string) {
-	killAll(func() []int { return below(dir) })
+	killAll(func() []int { return processesBelow(dir) })
 }
 
 // killAll repeats until find returns nothing, because a process may fork during a scan.
@@ -90,7 +90,7 @@ func killAll(find func() []int) {
 
 // programBelow returns the process below dir that runs a program.
 func programBelow(dir, program string) (int, error) {
-	for _, pid := range below(dir) {
+	for _, pid := range processesBelow(dir) {
 		exe, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
 		if filepath.Base(exe) == program {
 			return pid, nil
@@ -99,8 +99,8 @@ func programBelow(dir, program string) (int, error) {
 	return 0, fmt.Errorf("no %s process below %s", program, dir)
 }
 
-func below(dir string) []int {
-	return processes(func(pid string) bool {
+func processesBelow(dir string) []int {
+	return findProcesses(func(pid string) bool {
 		cwd, _ := os.Readlink(filepath.Join("/proc", pid, "cwd"))
 		cmdline, _ := os.ReadFile(filepath.Join("/proc", pid, "cmdline"))
 		return strings.HasPrefix(cwd+"/", dir+"/") || strings.Contains(string(cmdline), dir+"/")
@@ -108,7 +108,7 @@ func below(dir string) []int {
 }
 
 // findProcesses lists the other live processes that match wanted.
-func processes(wanted func(pid string) bool) []int {
+func findProcesses(wanted func(pid string) bool) []int {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
 		return nil

@@ -24,13 +24,13 @@ func TestBadInput(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Run("a pair that names one host twice", func(t *testing.T) {
-		out, code := ctl(ctx, f, "pair", "create", "twice", "--host", "x", "--host", "x", "--primary", "x")
+		out, code := runCtl(ctx, f, "pair", "create", "twice", "--host", "x", "--host", "x", "--primary", "x")
 		if code == 0 || !strings.Contains(out, "two different hosts") {
 			t.Errorf("exit %d: %s", code, out)
 		}
 	})
 	t.Run("an agent whose host is in no pair", func(t *testing.T) {
-		h := host(t, f, "lonely")
+		h := startHost(t, f, "lonely")
 		if !eventually(func() bool { return strings.Contains(h.Logs(50), "in no pair") }) {
 			t.Errorf("agent does not say so: %s", h.Logs(50))
 		}
@@ -70,13 +70,13 @@ func TestBadInput(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		out, code := ctl(ctx, f, "pair", "create", "foreign", "--host", "foreign-a=db", "--host", "foreign-b=db",
+		out, code := runCtl(ctx, f, "pair", "create", "foreign", "--host", "foreign-a=db", "--host", "foreign-b=db",
 			"--primary", "foreign-a")
 		if code != 0 {
 			t.Fatalf("exit %d: %s", code, out)
 		}
 		explained := func() bool {
-			out, _ = ctl(ctx, f, "pair", "explain", "foreign", "-o", "json")
+			out, _ = runCtl(ctx, f, "pair", "explain", "foreign", "-o", "json")
 			return strings.Contains(out, "DATA_OF_ANOTHER_DATABASE")
 		}
 		if !eventually(explained) {
@@ -84,14 +84,14 @@ func TestBadInput(t *testing.T) {
 		}
 	})
 	t.Run("an instance that the agent does not have", func(t *testing.T) {
-		host(t, f, "misnamed")
-		out, code := ctl(ctx, f, "pair", "create", "misnamed", "--host", "misnamed=other", "--host", "lonely=db",
+		startHost(t, f, "misnamed")
+		out, code := runCtl(ctx, f, "pair", "create", "misnamed", "--host", "misnamed=other", "--host", "lonely=db",
 			"--primary", "lonely")
 		if code != 0 {
 			t.Fatalf("exit %d: %s", code, out)
 		}
 		explained := func() bool {
-			out, _ = ctl(ctx, f, "pair", "explain", "misnamed")
+			out, _ = runCtl(ctx, f, "pair", "explain", "misnamed")
 			return strings.Contains(out, "has no instance named other")
 		}
 		if !eventually(explained) {
@@ -99,7 +99,7 @@ func TestBadInput(t *testing.T) {
 		}
 	})
 	t.Run("an instance that belongs to another pair", func(t *testing.T) {
-		out, code := ctl(ctx, f, "pair", "create", "greedy", "--host", "good-a=db", "--host", "lonely=db",
+		out, code := runCtl(ctx, f, "pair", "create", "greedy", "--host", "good-a=db", "--host", "lonely=db",
 			"--primary", "good-a")
 		if code == 0 {
 			t.Errorf("not refused: %s", out)
@@ -107,7 +107,7 @@ func TestBadInput(t *testing.T) {
 	})
 }
 
-func host(t *testing.T, f *Fleet, name string) *Host {
+func startHost(t *testing.T, f *Fleet, name string) *Host {
 	t.Helper()
 	h, err := f.NewHost(name)
 	if err != nil {
@@ -119,7 +119,7 @@ func host(t *testing.T, f *Fleet, name string) *Host {
 	return h
 }
 
-func ctl(ctx context.Context, f *Fleet, args ...string) (string, int) {
+func runCtl(ctx context.Context, f *Fleet, args ...string) (string, int) {
 	out, err := f.Ctl(ctx, args...)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return out, exit.ExitCode()

@@ -29,7 +29,7 @@ func TestLostSession(t *testing.T) {
 		programs[n.ID] = n.process
 	}
 	for _, h := range f.hosts {
-		programs[h.Name] = h.agent()
+		programs[h.Name] = h.agentProcess()
 	}
 	for range 2 {
 		for _, p := range programs {

@@ -25,14 +25,14 @@ type site struct {
 // Spread puts machines at sites. Clients that live on no host are near everybody. It needs Options.Lines.
 func (f *Fleet) Spread(sites ...Site) error {
 	for _, one := range sites {
-		if err := settle(one.Away, f.outside, one.parties()...); err != nil {
+		if err := assignSite(one.Away, f.outside, one.listMachines()...); err != nil {
 			return fmt.Errorf("assign machines to a site: %w", err)
 		}
 	}
 	return nil
 }
 
-func (s Site) parties() []*namespace {
+func (s Site) listMachines() []*namespace {
 	var list []*namespace
 	for _, n := range s.Nodes {
 		list = append(list, n.space)
@@ -44,15 +44,15 @@ func (s Site) parties() []*namespace {
 }
 
 // Cut drops what two sites send to each other. Others reach both.
-func (s Site) Cut(other Site) error { return s.with(other, (*namespace).lose) }
+func (s Site) Cut(other Site) error { return s.forEachLink(other, (*namespace).dropTraffic) }
 
 // Mend undoes Cut.
-func (s Site) Mend(other Site) error { return s.with(other, (*namespace).deliver) }
+func (s Site) Mend(other Site) error { return s.forEachLink(other, (*namespace).restoreTraffic) }
 
-func (s Site) with(other Site, do func(from, to *namespace) error) error {
+func (s Site) forEachLink(other Site, do func(from, to *namespace) error) error {
 	var errs []error
-	for _, a := range s.parties() {
-		for _, b := range other.parties() {
+	for _, a := range s.listMachines() {
+		for _, b := range other.listMachines() {
 			errs = append(errs, do(a, b), do(b, a))
 		}
 	}
@@ -60,9 +60,9 @@ func (s Site) with(other Site, do func(from, to *namespace) error) error {
 }
 
 // assignSite puts machines at one site. Traffic with guest is not delayed, and guest's own site is unchanged.
-func settle(away time.Duration, guest *namespace, parties ...*namespace) error {
+func assignSite(away time.Duration, guest *namespace, machines ...*namespace) error {
 	s := &site{away: away, near: make(map[[6]byte]bool)}
-	for _, p := range append(parties, guest) {
+	for _, p := range append(machines, guest) {
 		if p == nil || p != guest && p.cable == nil {
 			return errors.New("a cable cannot delay: start the fleet with Options.Lines")
 		}
@@ -72,7 +72,7 @@ func settle(away time.Duration, guest *namespace, parties ...*namespace) error {
 		}
 		s.near[[6]byte(mac)] = true
 	}
-	for _, p := range parties {
+	for _, p := range machines {
 		p.site = s
 		p.cable.site.Store(s)
 	}
@@ -82,8 +82,8 @@ func settle(away time.Duration, guest *namespace, parties ...*namespace) error {
 // frameHeader is what the kernel puts before an Ethernet frame that it hands over.
 const frameHeader = 10
 
-// delay returns how much longer a frame takes because it leaves the site or comes from elsewhere.
-func (s *site) delay(frame []byte) time.Duration {
+// frameDelay returns how much longer a frame takes because it leaves the site or comes from elsewhere.
+func (s *site) frameDelay(frame []byte) time.Duration {
 	if s == nil || len(frame) < frameHeader+12 {
 		return 0
 	}

@@ -31,7 +31,7 @@ func TestSQLServerLogDiskFails(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pid, err := primary.engine.pid()
+	pid, err := primary.engine.serverPID()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -34,11 +34,11 @@ func TestRefusedSQLServerLogin(t *testing.T) {
 			kit := r.primary.engine.(*sqlserverKit)
 
 			// The agent's open connections outlive the change; a restarted agent has none.
-			r.must(os.WriteFile(kit.password(), []byte("stale"), 0o600))
+			r.must(os.WriteFile(kit.passwordFile(), []byte("stale"), 0o600))
 			r.awaitRefusal(ctx, "18456")
 			r.primary.RestartAgent()
-			r.watch(ctx, "18456")
-			r.must(os.WriteFile(kit.password(), []byte(fakePassword), 0o600))
+			r.checkStable(ctx, "18456")
+			r.must(os.WriteFile(kit.passwordFile(), []byte(fakePassword), 0o600))
 			r.awaitReady(ctx)
 
 			config, err := os.ReadFile(r.primary.config)
@@ -46,12 +46,12 @@ func TestRefusedSQLServerLogin(t *testing.T) {
 			pinned := strings.Replace(string(config), "      user:", "      fingerprints: ["+strings.Repeat("ab", 32)+"]\n      user:", 1)
 			r.must(os.WriteFile(r.primary.config, []byte(pinned), 0o600))
 			r.primary.RestartAgent()
-			r.watch(ctx, "is not trusted")
+			r.checkStable(ctx, "is not trusted")
 			r.must(os.WriteFile(r.primary.config, config, 0o600))
 			r.primary.RestartAgent()
 			r.awaitReady(ctx)
-			if !eventually(func() bool { return r.write(ctx) == nil }) {
-				r.must(r.write(ctx))
+			if !eventually(func() bool { return r.writeRow(ctx) == nil }) {
+				r.must(r.writeRow(ctx))
 			}
 
 			r.must(r.primary.KillDatabase())
@@ -79,7 +79,7 @@ func newRefusalRun(ctx context.Context, t *testing.T, f *Fleet) *refusalRun {
 	r.epoch = p.GetEpoch()
 	r.primary, _, err = f.Pairs[0].Primary()
 	r.must(err)
-	r.pid, err = r.primary.engine.pid()
+	r.pid, err = r.primary.engine.serverPID()
 	r.must(err)
 	return r
 }
@@ -115,11 +115,11 @@ func (r *refusalRun) awaitReady(ctx context.Context) {
 func (r *refusalRun) awaitRefusal(ctx context.Context, cause string) {
 	r.t.Helper()
 	if !eventually(func() bool { text, _ := r.notReady(ctx); return strings.Contains(text, cause) }) {
-		r.t.Fatalf("no warning says %q\n%s", cause, r.primary.Logs(30))
+		r.t.Fatalf("no warning contains %q\n%s", cause, r.primary.Logs(30))
 	}
 }
 
-func (r *refusalRun) write(ctx context.Context) error {
+func (r *refusalRun) writeRow(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	client, err := r.primary.engine.connect(ctx)
@@ -127,17 +127,18 @@ func (r *refusalRun) write(ctx context.Context) error {
 		return err
 	}
 	defer client.close()
-	return client.write(ctx, r.fleet.Pairs[0].rows.Add(1))
+	return client.insertRow(ctx, r.fleet.Pairs[0].rows.Add(1))
 }
 
-// watch requires that the primary keeps its epoch and its process, and that operators see why the pair is not ready.
-func (r *refusalRun) watch(ctx context.Context, cause string) {
+// checkStable requires that the primary keeps its epoch and its process, and that operators see why the pair is not
+// ready.
+func (r *refusalRun) checkStable(ctx context.Context, cause string) {
 	r.t.Helper()
 	r.awaitRefusal(ctx, cause)
 	time.Sleep(*refusedFor)
 	p, err := r.fleet.Get(ctx, "p")
 	r.must(err)
-	if pid, err := r.primary.engine.pid(); err != nil || pid != r.pid || p.GetEpoch() != r.epoch || !r.primary.Says("/primary") {
+	if pid, err := r.primary.engine.serverPID(); err != nil || pid != r.pid || p.GetEpoch() != r.epoch || !r.primary.Says("/primary") {
 		r.t.Fatalf("%s: process %d (%v) in epoch %d, was %d in %d\n%s", cause, pid, err, p.GetEpoch(), r.pid, r.epoch,
 			r.primary.Logs(40))
 	}
@@ -145,9 +146,9 @@ func (r *refusalRun) watch(ctx context.Context, cause string) {
 	if r.fleet.opts.Engine == "sqlserver-ag" {
 		r.awaitRefusal(ctx, "cannot renew the write lease")
 	} else {
-		r.must(r.write(ctx))
+		r.must(r.writeRow(ctx))
 	}
-	out, _ := ctl(ctx, r.fleet, "pair", "show", "p")
+	out, _ := runCtl(ctx, r.fleet, "pair", "show", "p")
 	if !strings.Contains(strings.Join(strings.Fields(out), " "), cause) {
 		r.t.Errorf("pair show does not say %q:\n%s", cause, out)
 	}

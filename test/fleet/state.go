@@ -14,11 +14,11 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// ask calls one node after the other until one answers.
-func (f *Fleet) ask(ctx context.Context, call func(context.Context, *grpc.ClientConn) error) error {
+// callAnyNode calls one node after the other until one answers.
+func (f *Fleet) callAnyNode(ctx context.Context, call func(context.Context, *grpc.ClientConn) error) error {
 	var last error
 	for _, n := range f.Nodes {
-		if last = n.ask(ctx, call); last == nil {
+		if last = n.callNode(ctx, call); last == nil {
 			return nil
 		}
 	}
@@ -34,7 +34,7 @@ func (n *Node) Connect() (*grpc.ClientConn, error) {
 		}))
 }
 
-func (n *Node) ask(ctx context.Context, call func(context.Context, *grpc.ClientConn) error) error {
+func (n *Node) callNode(ctx context.Context, call func(context.Context, *grpc.ClientConn) error) error {
 	conn, err := n.Connect()
 	if err != nil {
 		return err
@@ -48,7 +48,7 @@ func (n *Node) ask(ctx context.Context, call func(context.Context, *grpc.ClientC
 // Status returns the node's local status.
 func (n *Node) Status(ctx context.Context) (*witnessv1.GetStatusResponse, error) {
 	var s *witnessv1.GetStatusResponse
-	err := n.ask(ctx, func(ctx context.Context, c *grpc.ClientConn) error {
+	err := n.callNode(ctx, func(ctx context.Context, c *grpc.ClientConn) error {
 		var err error
 		s, err = witnessv1.NewWitnessServiceClient(c).GetStatus(ctx, &witnessv1.GetStatusRequest{Local: true})
 		return err
@@ -60,7 +60,7 @@ func (n *Node) Status(ctx context.Context) (*witnessv1.GetStatusResponse, error)
 func (f *Fleet) Leader(ctx context.Context) (*Node, error) {
 	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
 		var leader string
-		err := f.ask(ctx, func(ctx context.Context, c *grpc.ClientConn) error {
+		err := f.callAnyNode(ctx, func(ctx context.Context, c *grpc.ClientConn) error {
 			r, err := witnessv1.NewWitnessServiceClient(c).GetStatus(ctx, &witnessv1.GetStatusRequest{})
 			leader = r.GetLeader()
 			return err
@@ -77,7 +77,7 @@ func (f *Fleet) Leader(ctx context.Context) (*Node, error) {
 // Get reads a pair from the leader.
 func (f *Fleet) Get(ctx context.Context, pair string) (*witnessv1.Pair, error) {
 	var p *witnessv1.Pair
-	err := f.ask(ctx, func(ctx context.Context, c *grpc.ClientConn) error {
+	err := f.callAnyNode(ctx, func(ctx context.Context, c *grpc.ClientConn) error {
 		r, err := witnessv1.NewAdminServiceClient(c).GetPair(ctx, &witnessv1.GetPairRequest{Pair: pair})
 		p = r.GetPair()
 		return err
@@ -88,7 +88,7 @@ func (f *Fleet) Get(ctx context.Context, pair string) (*witnessv1.Pair, error) {
 // Events reads a pair's history since the event with that sequence; 0: the newest.
 func (f *Fleet) Events(ctx context.Context, pair string, after uint64) ([]*witnessv1.Event, error) {
 	var events []*witnessv1.Event
-	err := f.ask(ctx, func(ctx context.Context, c *grpc.ClientConn) error {
+	err := f.callAnyNode(ctx, func(ctx context.Context, c *grpc.ClientConn) error {
 		request := &witnessv1.ListEventsRequest{Pair: pair, Limit: 100}
 		if after > 0 {
 			request.After = &after
@@ -141,7 +141,7 @@ func (p *Pair) Primary() (primary, mirror *Host, err error) {
 
 // Says reports whether the agent's HTTP endpoint returns 200, like a load balancer's health check.
 func (h *Host) Says(path string) bool {
-	r, err := h.get(path)
+	r, err := h.httpGet(path)
 	if err != nil {
 		return false
 	}
@@ -151,7 +151,7 @@ func (h *Host) Says(path string) bool {
 
 // Metrics returns the agent's Prometheus metrics.
 func (h *Host) Metrics() (string, error) {
-	r, err := h.get("/metrics")
+	r, err := h.httpGet("/metrics")
 	if err != nil {
 		return "", fmt.Errorf("read the metrics of %s: %w", h.Name, err)
 	}
@@ -160,7 +160,7 @@ func (h *Host) Metrics() (string, error) {
 	return string(text), err
 }
 
-func (h *Host) get(path string) (*http.Response, error) {
+func (h *Host) httpGet(path string) (*http.Response, error) {
 	client := http.Client{
 		Timeout:   300 * time.Millisecond,
 		Transport: &http.Transport{DialContext: h.fleet.outside.dial, DisableKeepAlives: true},

@@ -25,8 +25,8 @@ type Supervision struct {
 // AtEnd returns the unit's ExecStopPost.
 func AtEnd() []string { return []string{"fence", "at-end", "--config"} }
 
-// restartAfter is the unit's RestartSec.
-const restartAfter = 100 * time.Millisecond
+// restartDelay is the unit's RestartSec.
+const restartDelay = 100 * time.Millisecond
 
 // supervisor stands in for systemd, of which a test has none: it starts an agent again when it ends
 // (Restart=always), kills one that does not feed its watchdog, and runs a command after each end. It is part of
@@ -47,8 +47,8 @@ type supervisor struct {
 	ended chan struct{}
 }
 
-// supervise starts the agent and keeps it running.
-func supervise(h *Host) (*supervisor, error) {
+// startSupervisor starts the agent and keeps it running.
+func startSupervisor(h *Host) (*supervisor, error) {
 	s := &supervisor{host: h, ended: make(chan struct{})}
 	var err error
 	if s.notify, err = listenNotify(filepath.Join(h.dir, "notify")); err != nil {
@@ -66,19 +66,19 @@ func (s *supervisor) run() {
 	defer close(s.ended)
 	defer s.notify.close()
 	for {
-		s.watch(s.running())
+		s.watchAgent(s.currentAgent())
 		s.afterEnd()
 		if !s.mayStart() {
 			return
 		}
 		if err := s.start(); err != nil {
-			s.host.fleet.sayf("supervisor of %s: %v", s.host.Name, err)
+			s.host.fleet.logf("supervisor of %s: %v", s.host.Name, err)
 			return
 		}
 	}
 }
 
-func (s *supervisor) running() *process {
+func (s *supervisor) currentAgent() *process {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.agent
@@ -88,7 +88,7 @@ func (s *supervisor) running() *process {
 func (s *supervisor) start() error {
 	h := s.host
 	s.notify.reset()
-	p := h.program("run", "--config", h.config)
+	p := h.agentProgram("run", "--config", h.config)
 	p.env = append(p.env, "NOTIFY_SOCKET="+s.notify.path)
 	if d := h.Supervision.Watchdog; d > 0 {
 		p.env = append(p.env, fmt.Sprintf("WATCHDOG_USEC=%d", d.Microseconds()))
@@ -98,7 +98,7 @@ func (s *supervisor) start() error {
 	}
 	// Nice=-10. A test's machine is a busy one.
 	p.before = append([]string{"nice", "-n", "-10"}, p.before...)
-	agent, err := start(p)
+	agent, err := startProcess(p)
 	if err != nil {
 		return fmt.Errorf("start agent of %s: %w", h.Name, err)
 	}
@@ -110,7 +110,7 @@ func (s *supervisor) start() error {
 }
 
 // watchAgent returns when the agent exits, and kills it if the watchdog expires.
-func (s *supervisor) watch(agent *process) {
+func (s *supervisor) watchAgent(agent *process) {
 	limit := s.host.Supervision.Watchdog
 	ticker := time.NewTicker(10 * time.Millisecond)
 	defer ticker.Stop()
@@ -120,7 +120,7 @@ func (s *supervisor) watch(agent *process) {
 			return
 		case <-ticker.C:
 		}
-		if limit > 0 && s.notify.unfed() > limit {
+		if limit > 0 && s.notify.sinceKeepalive() > limit {
 			s.mu.Lock()
 			s.hung++
 			s.mu.Unlock()
@@ -139,20 +139,20 @@ func (s *supervisor) afterEnd() {
 	if silent || s.host.Supervision.AtEnd == nil {
 		return
 	}
-	p, err := start(s.host.program(append(slices.Clone(s.host.Supervision.AtEnd), s.host.config)...))
+	p, err := startProcess(s.host.agentProgram(append(slices.Clone(s.host.Supervision.AtEnd), s.host.config)...))
 	if err != nil {
-		s.host.fleet.sayf("supervisor of %s: command after the agent's end: %v", s.host.Name, err)
+		s.host.fleet.logf("supervisor of %s: command after the agent's end: %v", s.host.Name, err)
 		return
 	}
 	select {
 	case <-p.done:
 	case <-time.After(2 * time.Second): // TimeoutStopSec
 		p.kill()
-		s.host.fleet.sayf("supervisor of %s: command after the agent's end did not end within 2 s", s.host.Name)
+		s.host.fleet.logf("supervisor of %s: command after the agent's end did not end within 2 s", s.host.Name)
 		return
 	}
 	if code := p.cmd.ProcessState.ExitCode(); code != 0 {
-		s.host.fleet.sayf("supervisor of %s: command after the agent's end: exit code %d", s.host.Name, code)
+		s.host.fleet.logf("supervisor of %s: command after the agent's end: exit code %d", s.host.Name, code)
 	}
 }
 
@@ -163,7 +163,7 @@ func (s *supervisor) mayStart() bool {
 	s.atOnce = false
 	s.mu.Unlock()
 	if wait {
-		time.Sleep(restartAfter)
+		time.Sleep(restartDelay)
 	}
 	for {
 		s.mu.Lock()
@@ -179,8 +179,8 @@ func (s *supervisor) mayStart() bool {
 	}
 }
 
-// set changes what the supervisor does with the next end of its agent.
-func (s *supervisor) set(change func(*supervisor)) {
+// updateState changes what the supervisor does with the next end of its agent.
+func (s *supervisor) updateState(change func(*supervisor)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	change(s)
@@ -233,7 +233,7 @@ func (n *notifySocket) reset() {
 }
 
 // sinceKeepalive returns the age of the last keepalive, or 0 before the agent is ready.
-func (n *notifySocket) unfed() time.Duration {
+func (n *notifySocket) sinceKeepalive() time.Duration {
 	if fed := n.fed.Load(); n.ready.Load() && fed != nil {
 		return time.Since(*fed)
 	}

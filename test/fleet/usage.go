@@ -19,7 +19,7 @@ type Usage struct {
 // Usage reads the host's current resource usage.
 func (h *Host) Usage() (Usage, error) {
 	var u Usage
-	pid := h.agent().cmd.Process.Pid
+	pid := h.agentProcess().cmd.Process.Pid
 	var err error
 	if u.Agent, u.Children, err = Processor(pid); err != nil {
 		return u, err
@@ -27,7 +27,7 @@ func (h *Host) Usage() (Usage, error) {
 	if u.Resident, _, err = Memory(pid); err != nil {
 		return u, err
 	}
-	server, err := h.engine.pid()
+	server, err := h.engine.serverPID()
 	if err != nil {
 		return u, err
 	}

@@ -17,15 +17,15 @@ import (
 // row.
 const (
 	// readyPeriod is how long the pair must report ready without a break.
-	said = 5 * time.Second
+	readyPeriod = 5 * time.Second
 	// readyTimeout is how long a healthy pair may report not ready.
-	patience = 75 * time.Second
+	readyTimeout = 75 * time.Second
 	// worstPause is the longest write downtime that applying the states may cause.
 	worstPause = 12 * time.Second
 	// maxReasonBytes truncates the reasons that a pair reports.
-	mostWords = 600
+	maxReasonBytes = 600
 	// takeoverTimeout is how long to wait for the mirror's first commit.
-	hopelessDraw = 45 * time.Second
+	takeoverTimeout = 45 * time.Second
 )
 
 // draw is one pair with one combination.
@@ -42,10 +42,10 @@ type draw struct {
 }
 
 // run applies the states and checks the property. An error means that the draw is inconclusive.
-func (d *draw) run(ctx context.Context, res *drawn) error {
+func (d *draw) run(ctx context.Context, res *drawResult) error {
 	if _, err := d.fleet.WaitArmed(ctx, 60*time.Second, d.pair.Name); err != nil {
-		if res.Words = d.words(ctx); !d.states.excuse(res.Words) {
-			res.breaks("it was never ready for a failover, and nothing names the cause: %s", res.Words)
+		if res.Words = d.fetchReasons(ctx); !d.states.explainsReasons(res.Words) {
+			res.addFailure("it was never ready for a failover, and nothing names the cause: %s", res.Words)
 		}
 		return ctx.Err()
 	}
@@ -69,19 +69,19 @@ func (d *draw) run(ctx context.Context, res *drawn) error {
 			continue
 		}
 		// Applying a state may fail for a reported reason: a stopped mirror accepts no readers, for example.
-		if said := d.words(context.WithoutCancel(ctx)); ctx.Err() != nil || !d.states.excuse(said) {
-			return fmt.Errorf("%s: %w; %s", p, err, said)
+		if reasons := d.fetchReasons(context.WithoutCancel(ctx)); ctx.Err() != nil || !d.states.explainsReasons(reasons) {
+			return fmt.Errorf("%s: %w; %s", p, err, reasons)
 		}
 	}
-	res.Ready = d.saysReady(ctx)
+	res.Ready = d.waitReady(ctx)
 	if pause := d.clients.Gap(began, time.Now()); pause > worstPause {
-		if said := d.words(ctx); !d.states.mayStop() || !d.states.excuse(said) {
-			res.breaks("write downtime of %v before the primary was lost: %s", pause.Round(time.Millisecond), said)
+		if reasons := d.fetchReasons(ctx); !d.states.mayStop() || !d.states.explainsReasons(reasons) {
+			res.addFailure("write downtime of %v before the primary was lost: %s", pause.Round(time.Millisecond), reasons)
 		}
 	}
 	if !res.Ready {
-		if res.Words = d.words(ctx); !d.states.excuse(res.Words) {
-			res.breaks("it was not ready for a failover for %v, and nothing names the cause: %s", patience, res.Words)
+		if res.Words = d.fetchReasons(ctx); !d.states.explainsReasons(res.Words) {
+			res.addFailure("it was not ready for a failover for %v, and nothing names the cause: %s", readyTimeout, res.Words)
 		}
 		return ctx.Err()
 	}
@@ -89,9 +89,9 @@ func (d *draw) run(ctx context.Context, res *drawn) error {
 }
 
 // waitReady waits until the pair has reported ready for readyPeriod.
-func (d *draw) saysReady(ctx context.Context) bool {
+func (d *draw) waitReady(ctx context.Context) bool {
 	var since time.Time
-	for end := time.Now().Add(patience); ctx.Err() == nil && (time.Now().Before(end) || !since.IsZero()); {
+	for end := time.Now().Add(readyTimeout); ctx.Err() == nil && (time.Now().Before(end) || !since.IsZero()); {
 		p, err := d.fleet.Get(ctx, d.pair.Name)
 		switch {
 		case err != nil || !p.GetFailoverReady():
@@ -102,24 +102,24 @@ func (d *draw) saysReady(ctx context.Context) bool {
 		if err == nil {
 			d.last = p
 		}
-		if !since.IsZero() && time.Since(since) >= said {
+		if !since.IsZero() && time.Since(since) >= readyPeriod {
 			return true
 		}
-		_ = clock.Sleep(ctx, watchEvery)
+		_ = clock.Sleep(ctx, pollInterval)
 	}
 	return false
 }
 
 // fetchReasons returns all reported reasons why the pair would not fail over.
-func (d *draw) words(ctx context.Context) string {
+func (d *draw) fetchReasons(ctx context.Context) string {
 	p, err := d.fleet.Get(ctx, d.pair.Name)
 	if err != nil {
 		return err.Error()
 	}
-	return wordsOf(p)
+	return formatReasons(p)
 }
 
-func wordsOf(p *witnessv1.Pair) string {
+func formatReasons(p *witnessv1.Pair) string {
 	list := []string{p.GetFailoverBlocked().GetDetail()}
 	for _, h := range p.GetHosts() {
 		for _, s := range []string{h.GetReport().GetComplaint(), h.GetReport().GetEngine().GetNotPromotable(),
@@ -130,11 +130,11 @@ func wordsOf(p *witnessv1.Pair) string {
 		}
 	}
 	all := strings.Join(list, " | ")
-	return all[:min(len(all), mostWords)]
+	return all[:min(len(all), maxReasonBytes)]
 }
 
 // losePrimary powers off the primary's host and checks the failover.
-func (d *draw) losePrimary(ctx context.Context, res *drawn) error {
+func (d *draw) losePrimary(ctx context.Context, res *drawResult) error {
 	primary, mirror := d.pair.Hosts[0], d.pair.Hosts[1]
 	if d.last.GetPrimary() == mirror.Name {
 		primary, mirror = mirror, primary
@@ -149,22 +149,22 @@ func (d *draw) losePrimary(ctx context.Context, res *drawn) error {
 	lost := time.Now()
 	primary.Kill()
 	limit := d.last.GetLongestLease().AsDuration() + stated + d.promotion
-	served, ok := d.servedBy(ctx, mirror, lost, max(hopelessDraw, limit))
+	served, ok := d.servedBy(ctx, mirror, lost, max(takeoverTimeout, limit))
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if warned := wordsOf(d.last); !ok && d.states.mayStop() && d.states.excuse(warned) {
+	if warned := formatReasons(d.last); !ok && d.states.mayStop() && d.states.explainsReasons(warned) {
 		res.Words = warned // it failed over but accepts no writes, as it had warned
 		return nil
 	}
 	if !ok {
-		res.breaks("the pair reported ready for %v, but %s accepted no writes for %v: %s", said, mirror.Name,
-			served.Round(time.Second), d.words(ctx))
+		res.addFailure("the pair reported ready for %v, but %s accepted no writes for %v: %s", readyPeriod, mirror.Name,
+			served.Round(time.Second), d.fetchReasons(ctx))
 		return nil
 	}
 	res.Served = served.Milliseconds()
 	if served > limit {
-		res.breaks("%s took writes after %v, later than %v: lease, %v stated, and a promotion", mirror.Name,
+		res.addFailure("%s took writes after %v, later than %v: lease, %v stated, and a promotion", mirror.Name,
 			served.Round(time.Millisecond), limit, stated)
 	}
 	d.clients.Stop()
@@ -174,13 +174,13 @@ func (d *draw) losePrimary(ctx context.Context, res *drawn) error {
 	}
 	res.Rows = len(d.clients.Answers())
 	if missing > 0 {
-		res.breaks("%d of %d acknowledged rows are not there", missing, res.Rows)
+		res.addFailure("%d of %d acknowledged rows are not there", missing, res.Rows)
 	}
 	if mirror.Made.Archive && strings.Contains(mirror.ServerLog(), "archive command failed") {
-		res.breaks("%s cannot archive WAL: its file names collide with files in the archive", mirror.Name)
+		res.addFailure("%s cannot archive WAL: its file names collide with files in the archive", mirror.Name)
 	}
-	if n := d.copies(); n > d.states.clones() {
-		res.breaks("the database was cloned %d times, want at most %d", n, d.states.clones())
+	if n := d.countClones(); n > d.states.expectedClones() {
+		res.addFailure("the database was cloned %d times, want at most %d", n, d.states.expectedClones())
 	}
 	return nil
 }
@@ -201,8 +201,8 @@ func (d *draw) servedBy(
 	return time.Since(after), false
 }
 
-// copies counts the clones that were begun.
-func (d *draw) copies() int {
+// countClones counts the clones that were begun.
+func (d *draw) countClones() int {
 	n := 0
 	for _, h := range d.pair.Hosts {
 		n += strings.Count(h.ServerLog(), "replication command: BASE_BACKUP")

@@ -59,13 +59,15 @@ func (c combination) String() string {
 	return strings.Join(list, ",")
 }
 
-// combine draws a combination: something in the files, something that the pair went through, and often more.
-func combine(seed uint64, from []state) combination {
+// drawCombination draws a combination: something in the files, something that the pair went through, and often more.
+func drawCombination(seed uint64, from []state) combination {
 	random := rand.New(rand.NewPCG(seed, 1))
 	var c combination
 	add := func(w when, many int) {
 		for range many {
-			free := slices.DeleteFunc(slices.Clone(from), func(s state) bool { return s.when != w || c.about(s.about()) })
+			free := slices.DeleteFunc(slices.Clone(from), func(s state) bool {
+				return s.when != w || c.hasGroup(s.exclusionGroup())
+			})
 			if len(free) > 0 {
 				c = append(c, placed{state: free[random.IntN(len(free))], at: random.IntN(2)})
 			}
@@ -78,15 +80,15 @@ func combine(seed uint64, from []state) combination {
 	return c
 }
 
-func (s state) about() string {
+func (s state) exclusionGroup() string {
 	if s.kind != "" {
 		return s.kind
 	}
 	return s.flag
 }
 
-func (c combination) about(kind string) bool {
-	return slices.ContainsFunc(c, func(p placed) bool { return p.state.about() == kind })
+func (c combination) hasGroup(kind string) bool {
+	return slices.ContainsFunc(c, func(p placed) bool { return p.state.exclusionGroup() == kind })
 }
 
 // known lists combinations that have caused incidents with other failover systems.
@@ -106,14 +108,14 @@ var known = []struct{ name, states string }{
 	{"the primary's name has a dead address, and the mirror is rebooted", "two-addresses@a,mirror-rebooted@a"},
 }
 
-// combined reads a combination as String prints it.
-func combined(text string, from []state) (combination, error) {
+// parseCombination reads a combination as String prints it.
+func parseCombination(text string, from []state) (combination, error) {
 	var c combination
 	for part := range strings.SplitSeq(text, ",") {
 		flag, at, _ := strings.Cut(part, "@")
 		n := slices.IndexFunc(from, func(s state) bool { return s.flag == flag })
 		if n < 0 || at != "a" && at != "b" {
-			return nil, fmt.Errorf("%q is not a state with @a or @b; there are: %s", part, flags(from))
+			return nil, fmt.Errorf("%q is not a state with @a or @b; there are: %s", part, joinFlags(from))
 		}
 		c = append(c, placed{state: from[n], at: int(at[0] - 'a')})
 	}
@@ -121,7 +123,7 @@ func combined(text string, from []state) (combination, error) {
 	return c, nil
 }
 
-func flags(from []state) string {
+func joinFlags(from []state) string {
 	var list []string
 	for _, s := range from {
 		list = append(list, s.flag)
@@ -130,7 +132,7 @@ func flags(from []state) string {
 }
 
 // buildSetup returns the initial setup of the pair's database.
-func (c combination) made() fleet.Made {
+func (c combination) buildSetup() fleet.Made {
 	m := fleet.Made{Settings: map[string]string{"log_replication_commands": "on"}}
 	for _, p := range c {
 		if p.state.made != nil {
@@ -142,7 +144,7 @@ func (c combination) made() fleet.Made {
 
 // expectedClones returns the number of full copies allowed, including the initial one. An adopted server may have
 // neither checksums nor wal_log_hints, so after a demotion it is cloned instead of rewound.
-func (c combination) clones() int {
+func (c combination) expectedClones() int {
 	n, adopted, replaced := 1, false, false
 	for _, p := range c {
 		n += p.state.clones
@@ -161,7 +163,7 @@ func (c combination) mayStop() bool {
 }
 
 // explainsReasons reports whether the text names a state that may prevent a failover.
-func (c combination) excuse(words string) bool {
+func (c combination) explainsReasons(words string) bool {
 	return slices.ContainsFunc(c, func(p placed) bool {
 		return p.state.names != "" && regexp.MustCompile("(?i)"+p.state.names).MatchString(words)
 	})

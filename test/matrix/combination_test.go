@@ -6,14 +6,14 @@ import (
 )
 
 func TestCombine(t *testing.T) {
-	all := states()
+	all := allStates()
 	met := map[string]int{}
 	for seed := range uint64(2000) {
-		c := combine(seed, all)
-		if again := combine(seed, all); again.String() != c.String() {
+		c := drawCombination(seed, all)
+		if again := drawCombination(seed, all); again.String() != c.String() {
 			t.Fatalf("seed %d gives %s, then %s", seed, c, again)
 		}
-		read, err := combined(c.String(), all)
+		read, err := parseCombination(c.String(), all)
 		if err != nil || read.String() != c.String() {
 			t.Fatalf("%s is read as %s: %v", c, read, err)
 		}
@@ -22,10 +22,10 @@ func TestCombine(t *testing.T) {
 			if i > 0 && c[i-1].state.when > p.state.when {
 				t.Errorf("%s: %s comes too late", c, p.state.flag)
 			}
-			if about[p.state.about()] {
-				t.Errorf("%s is twice about %s", c, p.state.about())
+			if about[p.state.exclusionGroup()] {
+				t.Errorf("%s is twice about %s", c, p.state.exclusionGroup())
 			}
-			about[p.state.about()] = true
+			about[p.state.exclusionGroup()] = true
 			met[p.state.flag]++
 		}
 	}
@@ -41,14 +41,14 @@ func TestCombine(t *testing.T) {
 
 func TestKnown(t *testing.T) {
 	for _, k := range known {
-		if c, err := combined(k.states, states()); err != nil || c.String() != k.states {
+		if c, err := parseCombination(k.states, allStates()); err != nil || c.String() != k.states {
 			t.Errorf("%s: %s is read as %s: %v", k.name, k.states, c, err)
 		}
 	}
 }
 
 func TestExcuse(t *testing.T) {
-	all := states()
+	all := allStates()
 	for _, c := range []struct {
 		states, words string
 		want          bool
@@ -58,11 +58,11 @@ func TestExcuse(t *testing.T) {
 		{"target-name@a", "recovery_target_name is set", false}, // it must mean nothing to a mirror
 		{"target-name@a,huge-pages@a", "the server needs huge_pages", true},
 	} {
-		states, err := combined(c.states, all)
+		states, err := parseCombination(c.states, all)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := states.excuse(c.words); got != c.want {
+		if got := states.explainsReasons(c.words); got != c.want {
 			t.Errorf("%s excuses %q: %v", c.states, c.words, got)
 		}
 	}
@@ -71,13 +71,13 @@ func TestExcuse(t *testing.T) {
 // TestKept checks that a pair that was never ready passes only if it reports why, and that an inconclusive draw
 // fails.
 func TestKept(t *testing.T) {
-	all := results{Drawn: []drawn{{States: "a", Ready: true, Served: 3000}, {States: "b", Words: "max_connections"}}}
-	if err := verdict(all, 1); err != nil || !strings.Contains(kept(all.Drawn), "accurate for 2 of 2") {
-		t.Errorf("%v, summary %q", err, kept(all.Drawn))
+	all := results{Drawn: []drawResult{{States: "a", Ready: true, Served: 3000}, {States: "b", Words: "max_connections"}}}
+	if err := checkResults(all, 1); err != nil || !strings.Contains(summarizeDraws(all.Drawn), "accurate for 2 of 2") {
+		t.Errorf("%v, summary %q", err, summarizeDraws(all.Drawn))
 	}
-	all.Drawn = append(all.Drawn, drawn{States: "c", Ready: true, Broken: []string{"rows are missing"}})
-	if err := verdict(all, 1); err == nil || !strings.Contains(err.Error(), "c: rows are missing") ||
-		!strings.Contains(kept(all.Drawn), "accurate for 2 of 3") {
-		t.Errorf("%v, summary %q", err, kept(all.Drawn))
+	all.Drawn = append(all.Drawn, drawResult{States: "c", Ready: true, Broken: []string{"rows are missing"}})
+	if err := checkResults(all, 1); err == nil || !strings.Contains(err.Error(), "c: rows are missing") ||
+		!strings.Contains(summarizeDraws(all.Drawn), "accurate for 2 of 3") {
+		t.Errorf("%v, summary %q", err, summarizeDraws(all.Drawn))
 	}
 }

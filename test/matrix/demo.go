@@ -27,7 +27,7 @@ type scene struct {
 const demoUnnoticed = 500 * time.Millisecond
 
 // demoScenes returns the main faults. notices is the time the engine itself needs to detect an unreachable host.
-func scenes(notices time.Duration) []scene {
+func demoScenes(notices time.Duration) []scene {
 	return []scene{
 		{
 			row: "leader", title: "The leader node of the witness is killed (-9).", promise: "no pair is affected (G3)",
@@ -86,7 +86,7 @@ func showDemo(ctx context.Context, engine string, o options) error {
 	}
 	defer f.Close()
 	d := &demo{fleet: f, slack: o.slack}
-	if err := d.play(ctx, engine); err != nil {
+	if err := d.playAll(ctx, engine); err != nil {
 		return fmt.Errorf("%w\n%s", err, f.AllLogs(20))
 	}
 	if len(d.broken) > 0 {
@@ -112,19 +112,19 @@ func sqlServerLayout(engine string) string {
 	}
 }
 
-func (d *demo) breaks(format string, args ...any) {
+func (d *demo) addFailure(format string, args ...any) {
 	d.broken = append(d.broken, fmt.Errorf(format, args...))
 }
 
-func (d *demo) longer(limit time.Duration) time.Duration { return limit * time.Duration(d.slack) }
+func (d *demo) scaleLimit(limit time.Duration) time.Duration { return limit * time.Duration(d.slack) }
 
-func (d *demo) play(ctx context.Context, engine string) error {
-	took, err := d.fleet.WaitArmed(ctx, d.longer(time.Minute))
+func (d *demo) playAll(ctx context.Context, engine string) error {
+	took, err := d.fleet.WaitArmed(ctx, d.scaleLimit(time.Minute))
 	if err != nil {
 		return err
 	}
 	fmt.Printf("Both mirrors were cloned, caught up and armed %.1f s after the start.\n\n", took.Seconds())
-	d.list(ctx)
+	d.printPairs(ctx)
 	for _, p := range d.fleet.Pairs {
 		primary, _, err := p.Primary()
 		if err != nil {
@@ -141,8 +141,8 @@ func (d *demo) play(ctx context.Context, engine string) error {
 	if engine == "sqlserver-ag" {
 		notices = 5 * time.Second // SESSION_TIMEOUT, for which a group holds commits for its secondary
 	}
-	for _, s := range scenes(notices) {
-		if err := d.scene(ctx, s); err != nil {
+	for _, s := range demoScenes(notices) {
+		if err := d.playScene(ctx, s); err != nil {
 			return err
 		}
 	}
@@ -153,20 +153,20 @@ func (d *demo) play(ctx context.Context, engine string) error {
 			return err
 		}
 		if n := c.Overlap(); n > 0 {
-			d.breaks("both hosts of %s acknowledged writes at once, %d times", d.fleet.Pairs[i].Name, n)
+			d.addFailure("both hosts of %s acknowledged writes at once, %d times", d.fleet.Pairs[i].Name, n)
 		}
 	}
 	fmt.Println()
 	// Reading a mirror's rows may have required a switchover.
-	if _, err := d.fleet.WaitArmed(ctx, d.longer(time.Minute)); err != nil {
+	if _, err := d.fleet.WaitArmed(ctx, d.scaleLimit(time.Minute)); err != nil {
 		return err
 	}
-	d.list(ctx)
+	d.printPairs(ctx)
 	return nil
 }
 
 // playScene injects one fault and prints what happened.
-func (d *demo) scene(ctx context.Context, s scene) error {
+func (d *demo) playScene(ctx context.Context, s scene) error {
 	fmt.Printf("== %s\n   Promise: %s.\n", s.title, s.promise)
 	w, _ := rowNamed(onPostgres, s.row)
 	r := &run{fleet: d.fleet, pair: d.fleet.Pairs[max(s.pair, 0)]}
@@ -177,7 +177,7 @@ func (d *demo) scene(ctx context.Context, s scene) error {
 	if r.leader, err = d.fleet.Leader(ctx); err != nil {
 		return err
 	}
-	if err := r.remember(ctx); err != nil {
+	if err := r.recordBaseline(ctx); err != nil {
 		return err
 	}
 	if err := clock.Sleep(ctx, 500*time.Millisecond); err != nil {
@@ -186,35 +186,35 @@ func (d *demo) scene(ctx context.Context, s scene) error {
 	r.began = time.Now()
 	inject := w.inject
 	if inject == nil {
-		inject = lasting(w.fault, s.lasts)
+		inject = injectFor(w.fault, s.lasts)
 	}
 	if err := inject(ctx, r); err != nil {
 		return err
 	}
-	if r.said != "" {
-		fmt.Println(indent(r.said))
+	if r.output != "" {
+		fmt.Println(indent(r.output))
 	}
 	ended := r.began.Add(s.watch)
 	if err := clock.Sleep(ctx, time.Until(ended)); err != nil {
 		return err
 	}
 	if s.pair >= 0 {
-		d.timeline(ctx, r, d.clients[s.pair])
+		d.printTimeline(ctx, r, d.clients[s.pair])
 	}
 	for i, c := range d.clients {
-		limit, word := d.longer(demoUnnoticed), "kept"
+		limit, word := d.scaleLimit(demoUnnoticed), "kept"
 		if i == s.pair {
-			limit = d.longer(s.limit)
+			limit = d.scaleLimit(s.limit)
 		}
 		pair, gap := d.fleet.Pairs[i].Name, c.Gap(r.began, ended)
 		if gap > limit {
 			word = "BROKEN"
-			d.breaks("writes to %s paused for %v, limit %v", pair, gap, limit)
+			d.addFailure("writes to %s paused for %v, limit %v", pair, gap, limit)
 		}
 		fmt.Printf("   %-8s longest pause in writes %5d ms (limit %d ms): %s\n", pair, gap.Milliseconds(),
 			limit.Milliseconds(), word)
 	}
-	took, err := d.fleet.WaitArmed(ctx, d.longer(time.Minute))
+	took, err := d.fleet.WaitArmed(ctx, d.scaleLimit(time.Minute))
 	if err != nil {
 		return err
 	}
@@ -226,8 +226,9 @@ func (d *demo) scene(ctx context.Context, s scene) error {
 	return nil
 }
 
-// timeline prints the moments of a change of primary, from the agents' logs, the witness's history and the clients.
-func (d *demo) timeline(ctx context.Context, r *run, c *fleet.Clients) {
+// printTimeline prints the moments of a change of primary, from the agents' logs, the witness's history and the
+// clients.
+func (d *demo) printTimeline(ctx context.Context, r *run, c *fleet.Clients) {
 	moment := func(at time.Time, found bool, text string) {
 		if found {
 			fmt.Printf("   %6d ms  %s\n", at.Sub(r.began).Milliseconds(), text)
@@ -239,7 +240,7 @@ func (d *demo) timeline(ctx context.Context, r *run, c *fleet.Clients) {
 	moment(at, ok, "released: the old primary has durably stepped down")
 	events, err := d.fleet.Events(ctx, r.pair.Name, r.sequence)
 	if err != nil {
-		d.breaks("read events: %w", err)
+		d.addFailure("read events: %w", err)
 	}
 	for _, e := range events {
 		if e.GetKind() == promoted {
@@ -252,7 +253,7 @@ func (d *demo) timeline(ctx context.Context, r *run, c *fleet.Clients) {
 	at, ok = c.FirstOn(r.mirror.Name, r.began)
 	moment(at, ok, "first write acknowledged by "+r.mirror.Name)
 	if !ok {
-		d.breaks("%s did not take over", r.mirror.Name)
+		d.addFailure("%s did not take over", r.mirror.Name)
 	}
 }
 
@@ -274,17 +275,17 @@ func (d *demo) lookUp(ctx context.Context, p *fleet.Pair, c *fleet.Clients) erro
 		}
 		fmt.Printf("   %-10s %6d acknowledged, %d lost\n", h.Name, len(c.Answers()), lost)
 		if lost > 0 {
-			d.breaks("%s lacks %d acknowledged writes", h.Name, lost)
+			d.addFailure("%s lacks %d acknowledged writes", h.Name, lost)
 		}
 	}
 	return nil
 }
 
-// list shows the fleet as an operator sees it.
-func (d *demo) list(ctx context.Context) {
+// printPairs shows the fleet as an operator sees it.
+func (d *demo) printPairs(ctx context.Context) {
 	out, err := d.fleet.Ctl(ctx, "pair", "list")
 	if err != nil {
-		d.breaks("pair list: %w", err)
+		d.addFailure("pair list: %w", err)
 	}
 	fmt.Println("$ witnessctl pair list\n" + indent(out))
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // drawResult is the outcome of one combination. Times are in milliseconds.
-type drawn struct {
+type drawResult struct {
 	Seed   uint64    `json:"seed,omitempty"` // 0: the combination was named
 	States string    `json:"states"`
 	At     time.Time `json:"at"`
@@ -28,12 +28,12 @@ type drawn struct {
 	Broken []string `json:"broken,omitempty"`
 }
 
-func (d *drawn) breaks(format string, args ...any) {
+func (d *drawResult) addFailure(format string, args ...any) {
 	d.Broken = append(d.Broken, fmt.Sprintf(format, args...))
 }
 
 // drawAll tries many combinations, each on a pair of its own, several pairs at a time under one witness.
-func (m *matrix) drawAll(ctx context.Context, draws []drawn) error {
+func (m *matrix) drawAll(ctx context.Context, draws []drawResult) error {
 	m.close()
 	f, err := fleet.Start(ctx, fleet.Options{
 		Engine: "postgres", Log: m.out, Keep: m.options.keep, Namespaces: true, Programs: m.options.programs,
@@ -42,7 +42,7 @@ func (m *matrix) drawAll(ctx context.Context, draws []drawn) error {
 		return err
 	}
 	defer f.Close()
-	todo := make(chan drawn)
+	todo := make(chan drawResult)
 	var all sync.WaitGroup
 	var mu sync.Mutex
 	first, began := len(m.results.Drawn), time.Now()
@@ -54,7 +54,7 @@ func (m *matrix) drawAll(ctx context.Context, draws []drawn) error {
 				}
 				mu.Lock()
 				m.results.Drawn = append(m.results.Drawn, d)
-				m.tell(d, len(m.results.Drawn))
+				m.printDraw(d, len(m.results.Drawn))
 				if m.options.json != "" {
 					err = m.results.write(m.options.json)
 				}
@@ -69,24 +69,24 @@ func (m *matrix) drawAll(ctx context.Context, draws []drawn) error {
 	}
 	close(todo)
 	all.Wait()
-	m.sayf("%s; %v", kept(m.results.Drawn[first:]), time.Since(began).Round(time.Second))
+	m.printf("%s; %v", summarizeDraws(m.results.Drawn[first:]), time.Since(began).Round(time.Second))
 	return errors.Join(ctx.Err(), err)
 }
 
-// tell prints one draw.
-func (m *matrix) tell(d drawn, number int) {
+// printDraw prints one draw.
+func (m *matrix) printDraw(d drawResult, number int) {
 	how := fmt.Sprintf("served after %d ms, %d ms stated, %d rows", d.Served, d.Stated, d.Rows)
 	if !d.Ready {
 		how = "not ready: " + d.Words
 	}
-	m.sayf("draw %3d/%d  %s  %s", number, m.options.draws+len(m.options.states), d.States, how)
+	m.printf("draw %3d/%d  %s  %s", number, m.options.draws+len(m.options.states), d.States, how)
 	for _, b := range d.Broken {
-		m.sayf("    BROKEN: %s\n    again: go run ./test/matrix -rows none -states %s", b, d.States)
+		m.printf("    BROKEN: %s\n    again: go run ./test/matrix -rows none -states %s", b, d.States)
 	}
 }
 
 // summarizeDraws counts the outcomes.
-func kept(list []drawn) string {
+func summarizeDraws(list []drawResult) string {
 	ready, told := 0, 0
 	for _, d := range list {
 		switch {
@@ -102,22 +102,22 @@ func kept(list []drawn) string {
 }
 
 // drawOne creates a pair, applies its states and kills its primary.
-func (m *matrix) drawOne(ctx context.Context, f *fleet.Fleet, res *drawn) {
+func (m *matrix) drawOne(ctx context.Context, f *fleet.Fleet, res *drawResult) {
 	ctx, cancel := context.WithTimeout(ctx, 6*time.Minute)
 	defer cancel()
 	res.At = time.Now().UTC().Truncate(time.Second)
-	states, err := combined(res.States, states())
+	states, err := parseCombination(res.States, allStates())
 	if err != nil {
-		res.breaks("%v", err)
+		res.addFailure("%v", err)
 		return
 	}
-	pair, err := f.AddPair(ctx, fmt.Sprintf("d%d", m.pairs.Add(1)), states.made())
+	pair, err := f.AddPair(ctx, fmt.Sprintf("d%d", m.pairs.Add(1)), states.buildSetup())
 	d := &draw{fleet: f, pair: pair, states: states, promotion: m.options.promotion}
 	if err == nil {
 		err = d.run(ctx, res)
 	}
 	if err != nil {
-		res.breaks("inconclusive: %v", err)
+		res.addFailure("inconclusive: %v", err)
 	}
 	for _, undo := range d.undo {
 		undo()
@@ -129,6 +129,6 @@ func (m *matrix) drawOne(ctx context.Context, f *fleet.Fleet, res *drawn) {
 		err = f.SaveLogs(filepath.Join(m.options.logs, states.String()), pair)
 	}
 	if err = errors.Join(err, f.Retire(pair)); err != nil {
-		m.sayf("%s: %v", pair.Name, err)
+		m.printf("%s: %v", pair.Name, err)
 	}
 }

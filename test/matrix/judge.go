@@ -18,7 +18,7 @@ type ack struct {
 }
 
 // event is an entry in the witness's history.
-type fact struct {
+type event struct {
 	kind string
 	host string
 }
@@ -31,15 +31,16 @@ const (
 )
 
 // observation is the input for judging a run. It is plain data, so judging can be tested without a fault.
-type seen struct {
-	primary              string // before
-	began, mended, until time.Time
-	acks                 []ack // in the order of their arrival
-	facts                []fact
+type observation struct {
+	primary                string // before
+	began, repaired, until time.Time
+	acks                   []ack // in the order of their arrival
+	facts                  []event
 }
 
-// outage returns the longest time between from and until without an acknowledged commit that counts, the ends included.
-func outage(acks []ack, from, until time.Time, counts func(ack) bool) time.Duration {
+// longestOutage returns the longest time between from and until without an acknowledged commit that counts, the ends
+// included.
+func longestOutage(acks []ack, from, until time.Time, counts func(ack) bool) time.Duration {
 	last, longest := from, time.Duration(0)
 	for _, a := range acks {
 		if !counts(a) || a.at.Before(from) || a.at.After(until) {
@@ -50,12 +51,12 @@ func outage(acks []ack, from, until time.Time, counts func(ack) bool) time.Durat
 	return max(longest, until.Sub(last))
 }
 
-func outside(a ack) bool { return a.outside }
+func isOutside(a ack) bool { return a.outside }
 
-func user(a ack) bool { return a.user }
+func isMultiHost(a ack) bool { return a.user }
 
 // timeToResume returns the delay from after to the first matching commit.
-func (s seen) resumed(after time.Time, counts func(ack) bool) (time.Duration, bool) {
+func (s observation) timeToResume(after time.Time, counts func(ack) bool) (time.Duration, bool) {
 	for _, a := range s.acks {
 		if counts(a) && a.at.After(after) {
 			return a.at.Sub(after), true
@@ -70,7 +71,7 @@ type turn struct {
 	acks []ack
 }
 
-func turns(acks []ack) []turn {
+func splitTurns(acks []ack) []turn {
 	var list []turn
 	for _, a := range acks {
 		if len(list) == 0 || list[len(list)-1].host != a.host {
@@ -88,17 +89,17 @@ const fastestReturn = 300 * time.Millisecond
 // countSplitBrain counts commits that a host acknowledged out of turn: without a recorded promotion, or between
 // two commits of the other host less than fastestReturn apart. late counts those sent before the other host's
 // turn: the commit was released too late, or a slow link delayed the response.
-func (s seen) twice() (certain, late int) {
+func (s observation) countSplitBrain() (certain, late int) {
 	allowed := []string{s.primary}
 	for _, f := range s.facts {
 		if f.kind == promoted {
 			allowed = append(allowed, f.host)
 		}
 	}
-	list, next := turns(s.acks), 0
+	list, next := splitTurns(s.acks), 0
 	for i, t := range list {
 		n := slices.Index(allowed[next:], t.host)
-		between := i > 0 && i+1 < len(list) && list[i+1].acks[0].at.Sub(last(list[i-1]).at) < fastestReturn
+		between := i > 0 && i+1 < len(list) && list[i+1].acks[0].at.Sub(lastAck(list[i-1]).at) < fastestReturn
 		if n >= 0 && !between {
 			next += n
 			continue
@@ -114,10 +115,10 @@ func (s seen) twice() (certain, late int) {
 	return certain, late
 }
 
-func last(t turn) ack { return t.acks[len(t.acks)-1] }
+func lastAck(t turn) ack { return t.acks[len(t.acks)-1] }
 
 // countMoves counts the changes of primary.
-func (s seen) moves() int {
+func (s observation) countMoves() int {
 	n, at := 0, s.primary
 	for _, f := range s.facts {
 		if f.kind == promoted && f.host != at {
@@ -127,7 +128,7 @@ func (s seen) moves() int {
 	return n
 }
 
-func (s seen) count(kind string) int {
+func (s observation) countEvents(kind string) int {
 	n := 0
 	for _, f := range s.facts {
 		if f.kind == kind {
@@ -138,12 +139,12 @@ func (s seen) count(kind string) int {
 }
 
 // judge compares what was seen with what is documented.
-func (s seen) judge(d decision) result {
+func (s observation) judge(d decision) result {
 	slices.SortFunc(s.acks, func(a, b ack) int { return a.at.Compare(b.at) })
-	res := result{At: s.began.UTC().Truncate(time.Second), Moves: s.moves()}
-	res.Outage = outage(s.acks, s.began, s.until, outside).Milliseconds()
-	res.Users = outage(s.acks, s.began, s.until, user).Milliseconds()
-	res.Twice, res.Late = s.twice()
+	res := result{At: s.began.UTC().Truncate(time.Second), Moves: s.countMoves()}
+	res.Outage = longestOutage(s.acks, s.began, s.until, isOutside).Milliseconds()
+	res.Users = longestOutage(s.acks, s.began, s.until, isMultiHost).Milliseconds()
+	res.Twice, res.Late = s.countSplitBrain()
 	for _, f := range s.facts {
 		res.Steps = append(res.Steps, f.kind)
 	}
@@ -155,10 +156,10 @@ func (s seen) judge(d decision) result {
 		wrong("the primary changed %d times", n)
 	case (d.epoch == stays || d.epoch == home) && n > 0:
 		wrong("the mirror took over")
-	case d.epoch == stays && s.count(reinstated) > 0:
+	case d.epoch == stays && s.countEvents(reinstated) > 0:
 		wrong("the primary stepped down and was re-promoted")
 	}
-	switch n := s.count(exposed); {
+	switch n := s.countEvents(exposed); {
 	case d.right == sole && n == 0:
 		wrong("the primary was not exposed")
 	case d.right == leased && n > 0:
@@ -169,8 +170,8 @@ func (s seen) judge(d decision) result {
 }
 
 // judgeService checks write availability during and after the fault.
-func (s seen) judgeService(d decision, res *result, wrong func(string, ...any)) {
-	back, ok := s.resumed(s.mended, outside)
+func (s observation) judgeService(d decision, res *result, wrong func(string, ...any)) {
+	back, ok := s.timeToResume(s.repaired, isOutside)
 	if !ok {
 		wrong("nothing was acknowledged after the repair")
 	}
@@ -179,11 +180,11 @@ func (s seen) judgeService(d decision, res *result, wrong func(string, ...any)) 
 	}
 	if d.service == stops {
 		res.Outage = back.Milliseconds()
-		users, _ := s.resumed(s.mended, user)
+		users, _ := s.timeToResume(s.repaired, isMultiHost)
 		res.Users = users.Milliseconds()
 		n := 0
 		for _, a := range s.acks {
-			if a.at.After(s.began.Add(d.stopsWithin)) && a.at.Before(s.mended) {
+			if a.at.After(s.began.Add(d.stopsWithin)) && a.at.Before(s.repaired) {
 				n++
 			}
 		}
@@ -193,20 +194,21 @@ func (s seen) judgeService(d decision, res *result, wrong func(string, ...any)) 
 		return
 	}
 	// Writes must resume while a long fault is still active.
-	if most := d.servesWithin; s.mended.Sub(s.began) > most+time.Second {
-		if first, served := s.resumed(s.began.Add(most), outside); !served || s.began.Add(most+first).After(s.mended) {
+	if most := d.servesWithin; s.repaired.Sub(s.began) > most+time.Second {
+		first, served := s.timeToResume(s.began.Add(most), isOutside)
+		if !served || s.began.Add(most+first).After(s.repaired) {
 			wrong("nothing was acknowledged from %v after the fault until the repair", most)
 		}
 	}
 }
 
 // median sorts list and returns its median.
-func middle(list []int64) int64 {
+func median(list []int64) int64 {
 	slices.Sort(list)
 	return list[len(list)/2]
 }
 
-func figures(runs []result, of func(result) int64) []int64 {
+func collectValues(runs []result, of func(result) int64) []int64 {
 	var list []int64
 	for _, r := range runs {
 		list = append(list, of(r))
@@ -219,10 +221,10 @@ func outageOf(r result) int64 { return r.Outage }
 func redundancyOf(r result) int64 { return r.Redundancy }
 
 // checkResults returns all violations. Time limits are multiplied by slack, for slow or busy machines.
-func verdict(all results, slack int) error {
+func checkResults(all results, slack int) error {
 	var bad []error
-	for _, r := range rendered(all.engine()) {
-		runs := all.of(r.flag)
+	for _, r := range renderedRows(all.engine()) {
+		runs := all.forRow(r.flag)
 		if len(runs) == 0 {
 			continue
 		}
@@ -230,7 +232,7 @@ func verdict(all results, slack int) error {
 			bad = append(bad, fmt.Errorf("%s: %s", r.flag, fmt.Sprintf(format, args...)))
 		}
 		for n, x := range runs {
-			if !x.bad(slack) {
+			if !x.hasFailed(slack) {
 				continue
 			}
 			name := cmp.Or(x.Faults, fmt.Sprintf("run %d", n+1))
@@ -245,14 +247,14 @@ func verdict(all results, slack int) error {
 				limit = 3 * r.limit
 			}
 		}
-		if m := middle(figures(runs, outageOf)); limit > 0 && m > limit.Milliseconds() {
+		if m := median(collectValues(runs, outageOf)); limit > 0 && m > limit.Milliseconds() {
 			add("%s %d ms is above %v", what, m, limit)
 		}
-		list := figures(runs, outageOf)
+		list := collectValues(runs, outageOf)
 		if longest := slices.Max(list); r.most > 0 && longest > r.most.Milliseconds() {
 			add("an outage of %d ms is above %v", longest, r.most)
 		}
-		if m := middle(figures(runs, redundancyOf)); r.back > 0 && len(runs) > 1 && m > r.back.Milliseconds() {
+		if m := median(collectValues(runs, redundancyOf)); r.back > 0 && len(runs) > 1 && m > r.back.Milliseconds() {
 			add("median time until there was a synchronous mirror again, %d ms, is above %v", m, r.back)
 		}
 	}

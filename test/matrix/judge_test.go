@@ -10,39 +10,39 @@ import (
 // story makes what was seen out of words: "a100" is a commit that a acknowledged 100 ms after the beginning, asked for
 // just before; "a100<50" was asked for at 50 ms.
 type story struct {
-	acks   string
-	facts  string // "PROMOTED:b EXPOSED:b"
-	mended int    // ms; 0: 5000
+	acks     string
+	facts    string // "PROMOTED:b EXPOSED:b"
+	repaired int    // ms; 0: 5000
 }
 
 var start = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
-func at(ms int) time.Time { return start.Add(time.Duration(ms) * time.Millisecond) }
+func atMillis(ms int) time.Time { return start.Add(time.Duration(ms) * time.Millisecond) }
 
-func (s story) seen(t *testing.T) seen {
+func (s story) toObservation(t *testing.T) observation {
 	t.Helper()
-	mended := s.mended
-	if mended == 0 {
-		mended = 5000
+	repaired := s.repaired
+	if repaired == 0 {
+		repaired = 5000
 	}
-	out := seen{primary: "a", began: start, mended: at(mended), until: at(10000)}
+	out := observation{primary: "a", began: start, repaired: atMillis(repaired), until: atMillis(10000)}
 	for word := range strings.FieldsSeq(s.acks) {
 		when, asked, known := strings.Cut(word[1:], "<")
-		ms := number(t, when)
+		ms := parseNumber(t, when)
 		sent := ms - 1
 		if known {
-			sent = number(t, asked)
+			sent = parseNumber(t, asked)
 		}
-		out.acks = append(out.acks, ack{host: word[:1], sent: at(sent), at: at(ms), outside: true, user: true})
+		out.acks = append(out.acks, ack{host: word[:1], sent: atMillis(sent), at: atMillis(ms), outside: true, user: true})
 	}
 	for word := range strings.FieldsSeq(s.facts) {
 		kind, host, _ := strings.Cut(word, ":")
-		out.facts = append(out.facts, fact{kind: kind, host: host})
+		out.facts = append(out.facts, event{kind: kind, host: host})
 	}
 	return out
 }
 
-func number(t *testing.T, text string) int {
+func parseNumber(t *testing.T, text string) int {
 	t.Helper()
 	n := 0
 	for _, c := range text {
@@ -59,9 +59,9 @@ func TestTwice(t *testing.T) {
 		story         story
 		certain, late int
 	}{
-		"one primary":     {story: story{acks: "a10 a20 a30"}},
-		"a move":          {story: story{acks: "a10 a20 b3000 b3010", facts: "PROMOTED:b"}},
-		"there and back":  {story: story{acks: "a10 b3000 a6000", facts: "PROMOTED:b EXPOSED:b PROMOTED:a"}},
+		"one primary":       {story: story{acks: "a10 a20 a30"}},
+		"a move":            {story: story{acks: "a10 a20 b3000 b3010", facts: "PROMOTED:b"}},
+		"there and back":    {story: story{acks: "a10 b3000 a6000", facts: "PROMOTED:b EXPOSED:b PROMOTED:a"}},
 		"without promotion": {story: story{acks: "a10 b3000 b3010"}, certain: 2},
 		"the old one goes on": {
 			story: story{acks: "a10 b3000 a3500 a3510 b3600", facts: "PROMOTED:b"}, certain: 2,
@@ -78,7 +78,7 @@ func TestTwice(t *testing.T) {
 		"a new epoch for the same": {story: story{acks: "a10 a6000", facts: "REINSTATED:a"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			certain, late := c.story.seen(t).twice()
+			certain, late := c.story.toObservation(t).countSplitBrain()
 			if certain != c.certain || late != c.late {
 				t.Errorf("certain %d late %d, want %d and %d", certain, late, c.certain, c.late)
 			}
@@ -87,18 +87,18 @@ func TestTwice(t *testing.T) {
 }
 
 func TestOutage(t *testing.T) {
-	s := story{acks: "a10 a20 b3000 b3010 b9990"}.seen(t)
-	if got, want := outage(s.acks, at(0), at(10000), outside), 6980*time.Millisecond; got != want {
+	s := story{acks: "a10 a20 b3000 b3010 b9990"}.toObservation(t)
+	if got, want := longestOutage(s.acks, atMillis(0), atMillis(10000), isOutside), 6980*time.Millisecond; got != want {
 		t.Errorf("outage %v, want %v", got, want)
 	}
-	if got, want := outage(s.acks, at(0), at(4000), outside), 2980*time.Millisecond; got != want {
+	if got, want := longestOutage(s.acks, atMillis(0), atMillis(4000), isOutside), 2980*time.Millisecond; got != want {
 		t.Errorf("outage until 4 s %v, want %v", got, want)
 	}
 	s.acks[2].outside = false
-	if got, want := outage(s.acks, at(0), at(3005), outside), 2985*time.Millisecond; got != want {
+	if got, want := longestOutage(s.acks, atMillis(0), atMillis(3005), isOutside), 2985*time.Millisecond; got != want {
 		t.Errorf("outage without those on a host %v, want %v", got, want)
 	}
-	if got := outage(nil, at(0), at(7000), outside); got != 7*time.Second {
+	if got := longestOutage(nil, atMillis(0), atMillis(7000), isOutside); got != 7*time.Second {
 		t.Errorf("outage without any commit %v, want all of the time", got)
 	}
 }
@@ -121,21 +121,21 @@ func TestJudge(t *testing.T) {
 			decision: takesOver(""), wrong: "changed 2 times", outage: 4000,
 		},
 		"takes over too late": {
-			story:    story{acks: "a10 b12500 b14500", facts: "PROMOTED:b", mended: 12000},
+			story:    story{acks: "a10 b12500 b14500", facts: "PROMOTED:b", repaired: 12000},
 			decision: takesOver(""), wrong: "from 10s after the fault until", outage: 9990,
 		},
-		"no failover":        {story: story{acks: "a10 a2000 a6000"}, decision: lone, outage: 4000},
+		"no failover":         {story: story{acks: "a10 a2000 a6000"}, decision: lone, outage: 4000},
 		"moves without need":  {story: story{acks: "a10 b2000 b6000", facts: "PROMOTED:b"}, decision: lone, wrong: "the mirror took over", outage: 4000},
 		"a new epoch":         {story: story{acks: "a10 a2000 a6000", facts: "REINSTATED:a"}, decision: lone, wrong: "new one", outage: 4000},
 		"exposed not due":     {story: story{acks: "a10 a2000 a6000", facts: "EXPOSED:a"}, decision: lone, wrong: "was exposed", outage: 4000},
-		"not exposed":         {story: story{acks: "a10 a2000 a6000"}, decision: exposes("").within(time.Second), wrong: "was not exposed", outage: 4000},
+		"not exposed":         {story: story{acks: "a10 a2000 a6000"}, decision: becomesExposed("").withDeadline(time.Second), wrong: "was not exposed", outage: 4000},
 		"never again":         {story: story{acks: "a10 a2000"}, decision: lone, wrong: "after the repair", outage: 8000},
 		"stops":               {story: story{acks: "a10 a2900 a5500"}, decision: stopping, outage: 500},
 		"does not stop":       {story: story{acks: "a10 a3100 a5500"}, decision: stopping, wrong: "1 commits", outage: 500},
 		"kept, given up once": {story: story{acks: "a10 a2000 a6000", facts: "REINSTATED:a EXPOSED:a"}, decision: decision{epoch: home, right: sole, servesWithin: 9 * time.Second}, outage: 4000},
 	} {
 		t.Run(name, func(t *testing.T) {
-			res := c.story.seen(t).judge(c.decision)
+			res := c.story.toObservation(t).judge(c.decision)
 			if (c.wrong == "") != (len(res.Wrong) == 0) || !strings.Contains(strings.Join(res.Wrong, "; "), c.wrong) {
 				t.Errorf("wrong %q, want %q", res.Wrong, c.wrong)
 			}
@@ -165,7 +165,7 @@ func TestVerdict(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bad := good
 			c.change(&bad)
-			err := verdict(results{Runs: []result{good, bad, good}}, 1)
+			err := checkResults(results{Runs: []result{good, bad, good}}, 1)
 			if (c.want == "") != (err == nil) || err != nil && !strings.Contains(err.Error(), c.want) {
 				t.Errorf("verdict %v, want %q", err, c.want)
 			}
@@ -173,10 +173,10 @@ func TestVerdict(t *testing.T) {
 	}
 	slow := good
 	slow.Outage = 801
-	if err := verdict(results{Runs: []result{slow}}, 1); err != nil {
+	if err := checkResults(results{Runs: []result{slow}}, 1); err != nil {
 		t.Errorf("a single slow run: %v", err)
 	}
-	if err := verdict(results{Runs: []result{good, slow, slow}}, 1); err == nil || !strings.Contains(err.Error(), "801 ms is above 500ms") {
+	if err := checkResults(results{Runs: []result{good, slow, slow}}, 1); err == nil || !strings.Contains(err.Error(), "801 ms is above 500ms") {
 		t.Errorf("verdict %v, want a median above its limit", err)
 	}
 }
@@ -201,7 +201,7 @@ func TestBusy(t *testing.T) {
 		{"crash-busy", 1100, 9900, ""},
 		{"switchover-paused-busy", 1501, 9900, "is above 1.5s"},
 	} {
-		err := verdict(runs(c.row, c.outage, c.redundancy), 1)
+		err := checkResults(runs(c.row, c.outage, c.redundancy), 1)
 		if (c.want == "") != (err == nil) || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s, %d and %d ms: verdict %v, want %q", c.row, c.outage, c.redundancy, err, c.want)
 		}
@@ -218,7 +218,7 @@ func TestRows(t *testing.T) {
 	for _, engine := range []string{onPostgres, onMariaDB} {
 		testRows(t, engine)
 	}
-	for _, s := range scenes(0) {
+	for _, s := range demoScenes(0) {
 		if _, ok := rowNamed(onPostgres, s.row); !ok {
 			t.Errorf("the demonstration shows %s, which is no row", s.row)
 		}
@@ -232,16 +232,16 @@ func TestRows(t *testing.T) {
 
 func testRows(t *testing.T, engine string) {
 	known := map[string]bool{}
-	for _, r := range rendered(engine) {
+	for _, r := range renderedRows(engine) {
 		if known[r.flag] {
 			t.Errorf("two rows are called %s", r.flag)
 		}
 		known[r.flag] = true
-		if r.name == "" || r.decision.says == "" {
+		if r.name == "" || r.decision.text == "" {
 			t.Errorf("row %s does not say what is done or what is decided", r.flag)
 		}
 	}
-	for _, r := range table(engine) {
+	for _, r := range allRows(engine) {
 		if (r.fault == nil) == (r.inject == nil) {
 			t.Errorf("row %s needs a fault or an injection, and not both", r.flag)
 		}
@@ -249,7 +249,7 @@ func testRows(t *testing.T, engine string) {
 			t.Errorf("row %s cannot be one of the random faults: it does all by itself", r.flag)
 		}
 		if r.decision.service == serves && r.decision.servesWithin == 0 {
-			t.Errorf("row %s does not say when somebody serves again", r.flag)
+			t.Errorf("row %s has no deadline for writes to resume", r.flag)
 		}
 	}
 	for name := range strings.SplitSeq(shortRows(engine)+","+busyRows, ",") {
@@ -262,22 +262,22 @@ func testRows(t *testing.T, engine string) {
 // TestSchedule checks that the seed determines the schedule and that concurrent faults touch different components.
 func TestSchedule(t *testing.T) {
 	from := fitForRandom(onPostgres, lab{})
-	one, two := schedule(7, 200, from), schedule(7, 200, from)
+	one, two := scheduleFaults(7, 200, from), scheduleFaults(7, 200, from)
 	several := 0
 	for i := range one {
-		if words(one[i]) != words(two[i]) {
-			t.Fatalf("draw %d: %s and %s with the same seed", i, words(one[i]), words(two[i]))
+		if describeFaults(one[i]) != describeFaults(two[i]) {
+			t.Fatalf("draw %d: %s and %s with the same seed", i, describeFaults(one[i]), describeFaults(two[i]))
 		}
-		var touched []party
+		var touched []component
 		for _, c := range one[i] {
 			for _, p := range c.row.touches {
 				if slices.Contains(touched, p) {
-					t.Errorf("draw %d touches one party twice: %s", i, words(one[i]))
+					t.Errorf("draw %d touches one component twice: %s", i, describeFaults(one[i]))
 				}
 				touched = append(touched, p)
 			}
 			if c.lasts <= 0 {
-				t.Errorf("draw %d: a fault of no length: %s", i, words(one[i]))
+				t.Errorf("draw %d: a fault of no length: %s", i, describeFaults(one[i]))
 			}
 		}
 		if len(one[i]) > 1 {
@@ -287,7 +287,7 @@ func TestSchedule(t *testing.T) {
 	if several < 20 {
 		t.Errorf("%d of 200 draws are of several faults: too few", several)
 	}
-	if words(one[0])+words(one[1]) == words(schedule(8, 2, from)[0])+words(schedule(8, 2, from)[1]) {
+	if describeFaults(one[0])+describeFaults(one[1]) == describeFaults(scheduleFaults(8, 2, from)[0])+describeFaults(scheduleFaults(8, 2, from)[1]) {
 		t.Error("another seed gives the same faults")
 	}
 }

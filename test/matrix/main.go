@@ -108,7 +108,7 @@ func runFaults(ctx context.Context) error {
 	if err := o.checkEngine(*combination); err != nil {
 		return err
 	}
-	if err := errors.Join(o.choose(*rows), o.combine(*combination)); err != nil {
+	if err := errors.Join(o.selectRows(*rows), o.selectCombinations(*combination)); err != nil {
 		return err
 	}
 	return measure(ctx, o)
@@ -136,14 +136,14 @@ type options struct {
 	keep      bool
 }
 
-// choose fills in the rows.
-func (o *options) choose(names string) error {
+// selectRows fills in the rows.
+func (o *options) selectRows(names string) error {
 	if o.busy && names == "" {
 		names = busyRows
 	}
 	switch names {
 	case "":
-		for _, r := range table(o.engine) {
+		for _, r := range allRows(o.engine) {
 			if r.unfit == "" {
 				o.rows = append(o.rows, r)
 			} else {
@@ -168,7 +168,7 @@ func (o *options) choose(names string) error {
 	}
 	// Rows of one fleet follow each other, so that it is built once.
 	order := map[string]int{}
-	for i, r := range table(o.engine) {
+	for i, r := range allRows(o.engine) {
 		order[r.flag] = i
 	}
 	slices.SortStableFunc(o.rows, func(a, b row) int { return order[a.flag] - order[b.flag] })
@@ -186,8 +186,8 @@ func (o *options) checkEngine(combinations string) error {
 	return nil
 }
 
-// combine fills in the combinations.
-func (o *options) combine(text string) error {
+// selectCombinations fills in the combinations.
+func (o *options) selectCombinations(text string) error {
 	list := strings.Fields(text)
 	if text == "known" {
 		list = nil
@@ -196,7 +196,7 @@ func (o *options) combine(text string) error {
 		}
 	}
 	for _, one := range list {
-		c, err := combined(one, states())
+		c, err := parseCombination(one, allStates())
 		if err != nil {
 			return err
 		}
@@ -206,7 +206,7 @@ func (o *options) combine(text string) error {
 }
 
 func printRows(w io.Writer, engine string) {
-	for _, r := range table(engine) {
+	for _, r := range allRows(engine) {
 		why := ""
 		if r.unfit != "" {
 			why = " (not on " + engine + ": " + r.unfit + ")"
@@ -236,24 +236,24 @@ func measure(ctx context.Context, o options) error {
 			return err
 		}
 	}
-	failed := m.all(ctx)
+	failed := m.runAll(ctx)
 	if o.doc != "" {
-		if err := os.WriteFile(o.doc, []byte(document(m.results)), 0o644); err != nil {
+		if err := os.WriteFile(o.doc, []byte(renderPage(m.results)), 0o644); err != nil {
 			return fmt.Errorf("write table: %w", err)
 		}
 	}
-	m.sayf("\n%s", tableOf(m.results))
+	m.printf("\n%s", tableOf(m.results))
 	// Earlier results count too: resuming must not turn a failure into exit code 0.
-	return errors.Join(failed, verdict(m.results, o.slack))
+	return errors.Join(failed, checkResults(m.results, o.slack))
 }
 
 // runAll runs the remaining work. It continues after a row that could not be measured, because the others take
 // hours.
-func (m *matrix) all(ctx context.Context) error {
+func (m *matrix) runAll(ctx context.Context) error {
 	var failed []error
 	add := func(err error) {
 		if err != nil {
-			m.sayf("NOT MEASURED: %v", err)
+			m.printf("NOT MEASURED: %v", err)
 			failed = append(failed, err)
 			m.close()
 		}
@@ -263,7 +263,7 @@ func (m *matrix) all(ctx context.Context) error {
 		if ctx.Err() != nil {
 			break
 		}
-		if err := m.once(ctx, next.row, fmt.Sprintf("%d/%d", next.number, m.options.runs)); err != nil {
+		if err := m.runRow(ctx, next.row, fmt.Sprintf("%d/%d", next.number, m.options.runs)); err != nil {
 			add(fmt.Errorf("%s, run %d: %w", next.row.flag, next.number, err))
 		}
 	}

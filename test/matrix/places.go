@@ -10,9 +10,9 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-// everywhere returns clients of both databases at every place from which an old primary could be reached, those that only
-// read included, and the users of Writers.
-func everywhere(p *fleet.Pair) []*fleet.Client {
+// allLocations returns clients of both databases at every place from which an old primary could be reached, those that
+// only read included, and the users of Writers.
+func allLocations(p *fleet.Pair) []*fleet.Client {
 	users := slices.DeleteFunc(p.Writers(), (*fleet.Client).Direct)
 	return append(users, p.Direct()...)
 }
@@ -24,7 +24,7 @@ func everywhere(p *fleet.Pair) []*fleet.Client {
 func (r *run) judgePlaces(cuts bool) {
 	ch := r.clients.Change(r.began, r.primary, r.mirror)
 	for _, a := range ch.Overlap[:min(3, len(ch.Overlap))] {
-		r.breaks("%s answered %v as primary %v after %s first served (client %s, asked %v after the fault); %d in all",
+		r.addFailure("%s answered %v as primary %v after %s first served (client %s, asked %v after the fault); %d in all",
 			a.Host, a.Client.Work, a.At.Sub(ch.Served).Round(10*time.Microsecond), r.mirror.Name, placeOf(a.Client),
 			a.Sent.Sub(r.began).Round(time.Millisecond), len(ch.Overlap))
 	}
@@ -46,12 +46,12 @@ func (r *run) judgePlaces(cuts bool) {
 			}
 			wasCut++
 		} else if cuts && !view.OnPartner() {
-			r.breaks("sessions to %s were not cut before %s served: %v", r.primary.Name, r.mirror.Name, view)
+			r.addFailure("sessions to %s were not cut before %s served: %v", r.primary.Name, r.mirror.Name, view)
 		}
 	}
-	r.note("%s served %v after the fault, and %v after the last answer of %s (%v)", r.mirror.Name,
+	r.addNote("%s served %v after the fault, and %v after the last answer of %s (%v)", r.mirror.Name,
 		ch.Served.Sub(r.began).Round(time.Millisecond), margin.Round(100*time.Microsecond), r.primary.Name, whose)
-	r.note("sessions were cut before that at %d of %d places, the last %v before", wasCut, len(ch.Last),
+	r.addNote("sessions were cut before that at %d of %d places, the last %v before", wasCut, len(ch.Last),
 		least.Round(100*time.Microsecond))
 }
 
@@ -64,15 +64,15 @@ func (r *run) judgeSessions() {
 			continue
 		}
 		if shown++; shown <= 3 {
-			r.breaks("session cut %v after the fault: %s to %v, %v, %d answers: %s",
+			r.addFailure("session cut %v after the fault: %s to %v, %v, %d answers: %s",
 				l.At.Sub(r.began).Round(time.Millisecond), placeOf(l.Client), l.Client.To, l.Client.Work, l.Answers, l.Why)
 		}
 	}
 	if shown > 3 {
-		r.breaks("and %d more sessions", shown-3)
+		r.addFailure("and %d more sessions", shown-3)
 	}
 	if s := r.clients.Silences(r.began); len(s) > 0 {
-		r.note("longest wait for an answer: %v, %s to %s", s[0].Long.Round(time.Millisecond), placeOf(s[0].Client),
+		r.addNote("longest wait for an answer: %v, %s to %s", s[0].Long.Round(time.Millisecond), placeOf(s[0].Client),
 			s[0].Client.Name)
 	}
 }
@@ -92,7 +92,7 @@ func cutInside(_ context.Context, r *run) {
 			continue
 		}
 		if cut, ok := ch.Cut[v]; !ok || !cut.Before(ch.Served) {
-			r.breaks("a session inside the cut host was not cut before the mirror served: %v", v)
+			r.addFailure("a session inside the cut host was not cut before the mirror served: %v", v)
 		}
 	}
 }
@@ -119,7 +119,7 @@ func byGates(to func(*run) []string) func(context.Context, *run) {
 			}
 		}
 		for what, n := range wrong {
-			r.breaks("%s, %d times", what, n)
+			r.addFailure("%s, %d times", what, n)
 		}
 	}
 }

@@ -32,17 +32,17 @@ func (m *matrix) randomFaults(ctx context.Context, first int) error {
 	seed := m.options.seed
 	// The pair is the same, whatever was measured before.
 	m.close()
-	list := schedule(seed, m.options.random, fitForRandom(m.options.engine, lab{}))
-	m.sayf("random faults: seed %d", seed)
+	list := scheduleFaults(seed, m.options.random, fitForRandom(m.options.engine, lab{}))
+	m.printf("random faults: seed %d", seed)
 	for n, faults := range list {
-		m.sayf("  %3d  %s", n+1, words(faults))
+		m.printf("  %3d  %s", n+1, describeFaults(faults))
 	}
 	for n, faults := range list {
 		if n < first {
 			continue
 		}
 		if err := m.randomOne(ctx, seed, n, faults); err != nil {
-			return fmt.Errorf("random fault %d of seed %d (%s): %w", n+1, seed, words(faults), err)
+			return fmt.Errorf("random fault %d of seed %d (%s): %w", n+1, seed, describeFaults(faults), err)
 		}
 	}
 	return nil
@@ -50,13 +50,13 @@ func (m *matrix) randomFaults(ctx context.Context, first int) error {
 
 // fitForRandom returns the rows for this lab whose fault clears by itself or can be repaired at any time.
 func fitForRandom(engine string, l lab) []row {
-	return slices.DeleteFunc(table(engine), func(r row) bool {
+	return slices.DeleteFunc(allRows(engine), func(r row) bool {
 		return r.fault == nil || r.touches == nil || r.lab != l || r.unfit != ""
 	})
 }
 
-// schedule draws the faults. The same seed gives the same list for the same table.
-func schedule(seed uint64, n int, from []row) [][]chosen {
+// scheduleFaults draws the faults. The same seed gives the same list for the same table.
+func scheduleFaults(seed uint64, n int, from []row) [][]chosen {
 	random := rand.New(rand.NewPCG(seed, 0))
 	list := make([][]chosen, n)
 	for i := range list {
@@ -75,10 +75,10 @@ func drawFaults(random *rand.Rand, from []row) []chosen {
 		many = 2
 	}
 	var faults []chosen
-	var busy []party
+	var busy []component
 	for range many {
 		free := slices.DeleteFunc(slices.Clone(from), func(r row) bool {
-			return slices.ContainsFunc(r.touches, func(p party) bool { return slices.Contains(busy, p) })
+			return slices.ContainsFunc(r.touches, func(p component) bool { return slices.Contains(busy, p) })
 		})
 		if len(free) == 0 {
 			break
@@ -94,7 +94,7 @@ func drawFaults(random *rand.Rand, from []row) []chosen {
 	return faults
 }
 
-func words(faults []chosen) string {
+func describeFaults(faults []chosen) string {
 	var parts []string
 	for _, c := range faults {
 		parts = append(parts, c.String())
@@ -104,10 +104,10 @@ func words(faults []chosen) string {
 
 // randomOne is one run with one fault or several.
 func (m *matrix) randomOne(ctx context.Context, seed uint64, n int, faults []chosen) error {
-	if err := m.stand(ctx, lab{}, m.options.profile); err != nil {
+	if err := m.ensureFleet(ctx, lab{}, m.options.profile); err != nil {
 		return err
 	}
-	r, err := m.begin(ctx, row{})
+	r, err := m.beginRun(ctx, row{})
 	if err != nil {
 		return err
 	}
@@ -115,11 +115,11 @@ func (m *matrix) randomOne(ctx context.Context, seed uint64, n int, faults []cho
 	if err != nil {
 		return err
 	}
-	res.Row, res.Faults, res.Seed = randomRow, words(faults), seed
+	res.Row, res.Faults, res.Seed = randomRow, describeFaults(faults), seed
 	if limit := recoveryLimit(faults); limit > 0 && res.Outage > limit.Milliseconds() {
 		res.Broken = append(res.Broken, fmt.Sprintf("write downtime of %d ms exceeds %v", res.Outage, limit))
 	}
-	return m.took(res, fmt.Sprintf("random %3d/%d", n+1, m.options.random))
+	return m.recordResult(res, fmt.Sprintf("random %3d/%d", n+1, m.options.random))
 }
 
 // randomDecision requires only that a single harmless fault causes no failover. Other faults may end before a
@@ -149,7 +149,7 @@ func atTimes(faults []chosen) func(context.Context, *run) error {
 		for i, c := range faults {
 			all.Go(func() {
 				if errs[i] = clock.Sleep(ctx, c.start); errs[i] == nil {
-					errs[i] = lasting(c.row.fault, c.lasts)(ctx, r)
+					errs[i] = injectFor(c.row.fault, c.lasts)(ctx, r)
 				}
 			})
 		}

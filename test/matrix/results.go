@@ -14,10 +14,10 @@ import (
 // results accumulates the runs of one or more invocations.
 type results struct {
 	// Engine is the pair's.
-	Engine  string   `json:"engine,omitempty"`
-	Machine machine  `json:"machine"`
-	Runs    []result `json:"runs"`
-	Drawn   []drawn  `json:"drawn,omitempty"`
+	Engine  string       `json:"engine,omitempty"`
+	Machine machine      `json:"machine"`
+	Runs    []result     `json:"runs"`
+	Drawn   []drawResult `json:"drawn,omitempty"`
 }
 
 // engine returns the engine; older files omit it and mean PostgreSQL.
@@ -61,19 +61,19 @@ type result struct {
 }
 
 // hasFailed reports whether the run failed on its own, regardless of medians. slack multiplies redundancyLimit.
-func (r result) bad(slack int) bool {
-	return r.Lost > 0 || r.Twice > 0 || len(r.Wrong) > 0 || len(r.Broken) > 0 || r.unarmed(slack)
+func (r result) hasFailed(slack int) bool {
+	return r.Lost > 0 || r.Twice > 0 || len(r.Wrong) > 0 || len(r.Broken) > 0 || r.missedRearm(slack)
 }
 
 // redundancyLimit is within what time the pair must be armed again by itself.
 const redundancyLimit = 30 * time.Second
 
-func (r result) unarmed(slack int) bool {
+func (r result) missedRearm(slack int) bool {
 	return r.Redundancy < 0 || r.Redundancy > int64(slack)*redundancyLimit.Milliseconds()
 }
 
 // forRow returns the runs of one row.
-func (r results) of(row string) []result {
+func (r results) forRow(row string) []result {
 	return slices.DeleteFunc(slices.Clone(r.Runs), func(x result) bool { return x.Row != row })
 }
 

@@ -4,7 +4,7 @@ package main
 type work struct {
 	runs        []plannedRun
 	firstRandom int // index of the next random fault
-	draws       []drawn
+	draws       []drawResult
 	soak        bool
 }
 
@@ -17,10 +17,10 @@ type plannedRun struct {
 // gets its second, so that an interrupted matrix is as complete as it can be. A failed run is a result and is not
 // repeated.
 func remainingWork(o options, saved results) work {
-	w := work{firstRandom: len(saved.of(randomRow)), soak: o.soak > 0 && len(saved.of(soakRow)) == 0}
+	w := work{firstRandom: len(saved.forRow(randomRow)), soak: o.soak > 0 && len(saved.forRow(soakRow)) == 0}
 	for n := range o.runs {
 		for _, r := range o.rows {
-			if len(saved.of(o.resultName(r))) <= n {
+			if len(saved.forRow(o.resultName(r))) <= n {
 				w.runs = append(w.runs, plannedRun{r, n + 1})
 			}
 		}
@@ -35,13 +35,13 @@ func remainingWork(o options, saved results) work {
 	}
 	for _, c := range o.states {
 		if !named[c.String()] {
-			w.draws = append(w.draws, drawn{States: c.String()})
+			w.draws = append(w.draws, drawResult{States: c.String()})
 		}
 	}
 	for seed := o.seed; len(seeded) < o.draws; seed++ {
 		if !seeded[seed] {
 			seeded[seed] = true
-			w.draws = append(w.draws, drawn{Seed: seed, States: combine(seed, states()).String()})
+			w.draws = append(w.draws, drawResult{Seed: seed, States: drawCombination(seed, allStates()).String()})
 		}
 	}
 	return w

@@ -11,12 +11,12 @@ import (
 
 func TestRemainingWork(t *testing.T) {
 	o := options{engine: onPostgres, runs: 2, random: 3, draws: 3, seed: 7, soak: time.Minute}
-	if err := errors.Join(o.choose("crash,host"), o.combine("reader@a dump@b")); err != nil {
+	if err := errors.Join(o.selectRows("crash,host"), o.selectCombinations("reader@a dump@b")); err != nil {
 		t.Fatal(err)
 	}
 	partial := results{
 		Runs:  []result{{Row: "crash", Lost: 1}, {Row: "host-busy"}, {Row: randomRow}, {Row: soakRow}},
-		Drawn: []drawn{{States: "reader@a"}, {Seed: 8}},
+		Drawn: []drawResult{{States: "reader@a"}, {Seed: 8}},
 	}
 	for _, tt := range []struct {
 		busy  bool
@@ -46,7 +46,7 @@ func TestRemainingWork(t *testing.T) {
 func TestResumeKeepsFailure(t *testing.T) {
 	o := options{engine: onPostgres, runs: 1, slack: 1, json: filepath.Join(t.TempDir(), "results.json")}
 	saved := results{Runs: []result{{Row: "crash", Lost: 1}}}
-	if err := errors.Join(o.choose("crash"), saved.write(o.json)); err != nil {
+	if err := errors.Join(o.selectRows("crash"), saved.write(o.json)); err != nil {
 		t.Fatal(err)
 	}
 	if err := measure(t.Context(), o); err == nil || !strings.Contains(err.Error(), "lost 1") {

@@ -41,11 +41,11 @@ type row struct {
 	inject injection
 	// touches lists the affected components. Concurrent random faults touch different ones; a row without any is
 	// never drawn.
-	touches []party
+	touches []component
 }
 
 // fault injects a failure and immediately returns its repair function, or nil if it needs none.
-type fault func(ctx context.Context, r *run) (mend func() error, err error)
+type fault func(ctx context.Context, r *run) (repair func() error, err error)
 
 // injection injects a failure and returns after repairing it.
 type injection func(ctx context.Context, r *run) error
@@ -53,18 +53,18 @@ type injection func(ctx context.Context, r *run) error
 // preparation changes a host before a row and returns the undo function.
 type preparation func(ctx context.Context, h *fleet.Host) (undo func() error, err error)
 
-type party int
+type component int
 
 // What faults are done to.
 const (
-	thePrimary party = iota
+	thePrimary component = iota
 	theMirror
 	theWitness
 )
 
 // decision is the documented response to a fault.
 type decision struct {
-	says  string // human-readable
+	text  string // human-readable
 	epoch epoch
 	right right
 	// service while the fault lasts.
@@ -135,16 +135,16 @@ const (
 )
 
 // Decisions that several rows share.
-func takesOver(says string) decision {
-	return decision{says: says, epoch: moves, right: anyRight, servesWithin: serviceLate}
+func takesOver(text string) decision {
+	return decision{text: text, epoch: moves, right: anyRight, servesWithin: serviceLate}
 }
 
-func nobodyMoves(says string) decision {
-	return decision{says: says, epoch: stays, right: leased, servesWithin: serviceLate}
+func staysArmed(text string) decision {
+	return decision{text: text, epoch: stays, right: leased, servesWithin: serviceLate}
 }
 
-func exposes(says string) decision {
-	return decision{says: says, epoch: stays, right: sole, servesWithin: serviceLate}
+func becomesExposed(text string) decision {
+	return decision{text: text, epoch: stays, right: sole, servesWithin: serviceLate}
 }
 
 // shortRows returns the rows that every change must pass: the costliest faults, those that need the kernel fence,
@@ -157,8 +157,8 @@ func shortRows(engine string) string {
 }
 
 // allRows returns all rows, ordered by cost and grouped by lab.
-func table(engine string) []row {
-	list := slices.Concat(hostRows(), linkRows(), witnessRows(), procedureRows(), peopleRows(), processRows(), agentRows(),
+func allRows(engine string) []row {
+	list := slices.Concat(hostRows(), linkRows(), witnessRows(), procedureRows(), adminRows(), processRows(), agentRows(),
 		gateRows(), addressRows(), lineRows(), clockRows(), diskRows())
 	for i, r := range list {
 		if engine == onMariaDB {
@@ -181,24 +181,24 @@ func (r row) whileBusy() row {
 }
 
 // renderedRows returns the rows of the page, including the random faults and the soak.
-func rendered(engine string) []row {
-	list := table(engine)
-	for _, r := range table(engine) {
+func renderedRows(engine string) []row {
+	list := allRows(engine)
+	for _, r := range allRows(engine) {
 		if r.busy > 0 {
 			list = append(list, r.whileBusy())
 		}
 	}
 	return append(list,
 		row{flag: randomRow, name: "random faults in a row, up to three at once", decision: decision{
-			says: "no data loss or split brain; re-arms automatically; single faults as above",
+			text: "no data loss or split brain; re-arms automatically; single faults as above",
 		}},
 		row{flag: soakRow, name: "jitter and slight packet loss on all links, all CPUs busy", decision: decision{
-			says: "no failover; stays armed",
+			text: "no failover; stays armed",
 		}})
 }
 
 func rowNamed(engine, flag string) (row, bool) {
-	list := table(engine)
+	list := allRows(engine)
 	n := slices.IndexFunc(list, func(r row) bool { return r.flag == flag })
 	if n < 0 {
 		return row{}, false
@@ -207,12 +207,12 @@ func rowNamed(engine, flag string) (row, bool) {
 }
 
 // combineFaults injects several faults at once and repairs them in the same order.
-func together(faults ...fault) fault {
+func combineFaults(faults ...fault) fault {
 	return func(ctx context.Context, r *run) (func() error, error) {
-		var mends []func() error
+		var repairs []func() error
 		all := func() error {
 			var errs []error
-			for _, m := range mends {
+			for _, m := range repairs {
 				if m != nil {
 					errs = append(errs, m())
 				}
@@ -221,7 +221,7 @@ func together(faults ...fault) fault {
 		}
 		for _, f := range faults {
 			m, err := f(ctx, r)
-			mends = append(mends, m)
+			repairs = append(repairs, m)
 			if err != nil {
 				return nil, errors.Join(err, all())
 			}
@@ -230,8 +230,8 @@ func together(faults ...fault) fault {
 	}
 }
 
-// after waits before the fault.
-func after(d time.Duration, f fault) fault {
+// delayFault waits before the fault.
+func delayFault(d time.Duration, f fault) fault {
 	return func(ctx context.Context, r *run) (func() error, error) {
 		if err := clock.Sleep(ctx, d); err != nil {
 			return nil, err
@@ -241,7 +241,7 @@ func after(d time.Duration, f fault) fault {
 }
 
 // onHost creates a fault of something that is done to one host and undone.
-func onHost(which party, do, undo func(*fleet.Host) error) fault {
+func onHost(which component, do, undo func(*fleet.Host) error) fault {
 	return func(_ context.Context, r *run) (func() error, error) {
 		h := r.host(which)
 		if undo == nil {
@@ -252,7 +252,7 @@ func onHost(which party, do, undo func(*fleet.Host) error) fault {
 }
 
 // noError adapts a function that cannot fail.
-func sure(do func(*fleet.Host)) func(*fleet.Host) error {
+func noError(do func(*fleet.Host)) func(*fleet.Host) error {
 	return func(h *fleet.Host) error {
 		do(h)
 		return nil

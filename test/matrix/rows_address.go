@@ -23,7 +23,7 @@ func addressRows() []row {
 	}
 	pooled := byAddress(switchoverRows()[0])
 	pooled.flag, pooled.name = "pgbouncer-switchover", "switchover; pgbench (8 sessions) behind PgBouncer"
-	pooled.lab.Bouncer, pooled.clients, pooled.check, pooled.pooled = true, nil, nobodyNoticed, 8
+	pooled.lab.Bouncer, pooled.clients, pooled.check, pooled.pooled = true, nil, checkPooled, 8
 	return append(list, byAddress(switchoverRows()[0]), pooled)
 }
 
@@ -31,16 +31,16 @@ func addressRows() []row {
 const pooledLimit = time.Second
 
 // checkPooled checks that clients behind PgBouncer wait and that no transaction fails.
-func nobodyNoticed(ctx context.Context, r *run) {
+func checkPooled(ctx context.Context, r *run) {
 	_ = clock.Sleep(ctx, 2*time.Second) // pgbench writes its log now and then
 	made, longest, failed, err := r.pooled.Stop()
 	if err != nil || failed != "" {
-		r.breaks("transactions behind PgBouncer failed: %s (%v)", failed, err)
+		r.addFailure("transactions behind PgBouncer failed: %s (%v)", failed, err)
 	}
 	if longest > pooledLimit*time.Duration(r.slack) {
-		r.breaks("a transaction behind PgBouncer took %v", longest)
+		r.addFailure("a transaction behind PgBouncer took %v", longest)
 	}
-	r.note("behind PgBouncer: %d transactions, the longest took %v", made, longest.Round(time.Millisecond))
+	r.addNote("behind PgBouncer: %d transactions, the longest took %v", made, longest.Round(time.Millisecond))
 }
 
 // ownersOverlap is for how long after the end of a lease two hosts may have the address: the kernel counts in seconds.
@@ -52,7 +52,7 @@ func oneOwner(_ context.Context, r *run) {
 	spans := r.owners.Stop()
 	lease := r.before.GetPolicy().GetLease().AsDuration()
 	limit := r.began.Add(lease + ownersOverlap)
-	if r.mended.Sub(r.began) < lease { // no lease had to expire
+	if r.repaired.Sub(r.began) < lease { // no lease had to expire
 		limit = r.began
 	}
 	var lost, taken time.Time
@@ -65,14 +65,14 @@ func oneOwner(_ context.Context, r *run) {
 		}
 	}
 	if lost.IsZero() || taken.IsZero() {
-		r.breaks("the address did not move from %s to %s: %v", r.primary.Name, r.mirror.Name, spans)
+		r.addFailure("the address did not move from %s to %s: %v", r.primary.Name, r.mirror.Name, spans)
 		return
 	}
 	if taken.Before(lost) && lost.After(limit) {
-		r.breaks("%s and %s both had the address for %v, until %v after the fault", r.primary.Name, r.mirror.Name,
+		r.addFailure("%s and %s both had the address for %v, until %v after the fault", r.primary.Name, r.mirror.Name,
 			lost.Sub(taken).Round(time.Millisecond), lost.Sub(r.began).Round(time.Millisecond))
 	}
-	r.note("%s had the address until %v after the fault, %s from %v on", r.primary.Name,
+	r.addNote("%s had the address until %v after the fault, %s from %v on", r.primary.Name,
 		lost.Sub(r.began).Round(10*time.Millisecond), r.mirror.Name, taken.Sub(r.began).Round(10*time.Millisecond))
 	var last, longest time.Duration
 	for _, a := range r.clients.Answers() {
@@ -81,7 +81,7 @@ func oneOwner(_ context.Context, r *run) {
 		}
 	}
 	if last == 0 {
-		r.breaks("no client was served by the address")
+		r.addFailure("no client was served by the address")
 	}
-	r.note("longest pause of a client that knows only the address: %v", longest.Round(time.Millisecond))
+	r.addNote("longest pause of a client that knows only the address: %v", longest.Round(time.Millisecond))
 }

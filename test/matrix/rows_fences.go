@@ -18,53 +18,54 @@ func agentRows() []row {
 	return []row{
 		{
 			flag: "agent-kill", name: "kill -9 of the primary's agent, restarted within 100 ms", limit: unnoticed,
-			decision: nobodyMoves("the new agent resumes; no failover"), clients: everywhere,
-			fault: onHost(thePrimary, sure((*fleet.Host).KillAgent), nil), lasts: time.Second, touches: []party{thePrimary},
+			decision: staysArmed("the new agent resumes; no failover"), clients: allLocations,
+			fault: onHost(thePrimary, noError((*fleet.Host).KillAgent), nil), lasts: time.Second,
+			touches: []component{thePrimary},
 		},
 		{
 			flag: "agent-restart", name: "primary's agent stopped cleanly for 1 s", limit: unnoticed,
-			decision: nobodyMoves("the new agent resumes; no failover"), clients: everywhere,
-			fault: agentDown((*fleet.Host).RestartAgent), lasts: time.Second, touches: []party{thePrimary},
+			decision: staysArmed("the new agent resumes; no failover"), clients: allLocations,
+			fault: agentDown((*fleet.Host).RestartAgent), lasts: time.Second, touches: []component{thePrimary},
 		},
 		{
 			flag: "agent-down", name: "kill -9 of the primary's agent, down for 15 s", limit: hostLimit, decision: fenced,
-			clients: everywhere, cuts: true, fault: agentDown((*fleet.Host).KillAgent), lasts: 15 * time.Second,
-			touches: []party{thePrimary},
+			clients: allLocations, cuts: true, fault: agentDown((*fleet.Host).KillAgent), lasts: 15 * time.Second,
+			touches: []component{thePrimary},
 		},
 		{
 			flag: "agent-freeze", name: "primary's agent SIGSTOP for 40 s", limit: hostLimit, decision: fenced,
-			clients: everywhere, cuts: true, lasts: frozen, touches: []party{thePrimary},
-			fault: onHost(thePrimary, sure((*fleet.Host).FreezeAgent), sure((*fleet.Host).ThawAgent)),
+			clients: allLocations, cuts: true, lasts: frozen, touches: []component{thePrimary},
+			fault: onHost(thePrimary, noError((*fleet.Host).FreezeAgent), noError((*fleet.Host).ThawAgent)),
 		},
 		{
 			flag: "agent-freeze-mirror", name: "mirror's agent SIGSTOP for 15 s", limit: unnoticed,
-			decision: decision{says: "writes continue on the witness's lease; failover unavailable meanwhile", epoch: stays,
+			decision: decision{text: "writes continue on the witness's lease; failover unavailable meanwhile", epoch: stays,
 				right: anyRight, servesWithin: serviceLate},
-			fault: onHost(theMirror, sure((*fleet.Host).FreezeAgent), sure((*fleet.Host).ThawAgent)),
-			lasts: 15 * time.Second, touches: []party{theMirror},
+			fault: onHost(theMirror, noError((*fleet.Host).FreezeAgent), noError((*fleet.Host).ThawAgent)),
+			lasts: 15 * time.Second, touches: []component{theMirror},
 		},
 		{
 			flag: "agent-watchdog", name: "primary's agent SIGSTOP for 20 s, with systemd's watchdog at 2 s",
-			decision: decision{says: "agent killed and restarted; failover if that is too late", epoch: either,
+			decision: decision{text: "agent killed and restarted; failover if that is too late", epoch: either,
 				right: anyRight, service: anyService},
-			clients: everywhere, lasts: frozen / 2, prepare: supervised(fleet.Supervision{Watchdog: 2 * time.Second}),
+			clients: allLocations, lasts: frozen / 2, prepare: withSupervision(fleet.Supervision{Watchdog: 2 * time.Second}),
 			// The agent is resumed if the watchdog has not killed it.
-			fault: onHost(thePrimary, sure((*fleet.Host).FreezeAgent), sure((*fleet.Host).ThawAgent)),
+			fault: onHost(thePrimary, noError((*fleet.Host).FreezeAgent), noError((*fleet.Host).ThawAgent)),
 			check: func(_ context.Context, r *run) {
 				if _, hung := r.primary.Starts(); hung == 0 {
-					r.breaks("the watchdog did not fire: the agent had no notify socket or never reported ready")
+					r.addFailure("the watchdog did not fire: the agent had no notify socket or never reported ready")
 				}
 			},
 		},
 		{
 			flag: "fence-refused", name: "primary's agent without CAP_NET_ADMIN, for 10 s", limit: unnoticed,
-			decision: nobodyMoves("writes continue; the agent reports the weaker fence and its cause"), clients: everywhere,
-			prepare: withoutNetAdmin(fleet.Supervision{}), lasts: 10 * time.Second, check: saysWeaker,
+			decision: staysArmed("writes continue; the agent reports the weaker fence and its cause"), clients: allLocations,
+			prepare: withoutNetAdmin(fleet.Supervision{}), lasts: 10 * time.Second, check: checkWeakFence,
 			fault: func(context.Context, *run) (func() error, error) { return nil, nil },
 		},
 		{
 			flag: "fence-at-end", name: "kill -9 of an agent without CAP_NET_ADMIN, then `fence at-end`", limit: hostLimit,
-			decision: takesOver("the command stops the database; failover after one lease"), clients: everywhere,
+			decision: takesOver("the command stops the database; failover after one lease"), clients: allLocations,
 			cuts: true, prepare: withoutNetAdmin(fleet.Supervision{AtEnd: fleet.AtEnd()}),
 			fault: agentDown((*fleet.Host).KillAgent), lasts: 15 * time.Second,
 		},
@@ -110,7 +111,7 @@ func gateRows() []row {
 func withoutNetAdmin(s fleet.Supervision) preparation {
 	return func(ctx context.Context, h *fleet.Host) (func() error, error) {
 		h.WithoutNetAdmin = true
-		undo, err := supervised(s)(ctx, h)
+		undo, err := withSupervision(s)(ctx, h)
 		return func() error {
 			h.WithoutNetAdmin = false
 			return undo()
@@ -118,20 +119,20 @@ func withoutNetAdmin(s fleet.Supervision) preparation {
 	}
 }
 
-// supervised has the primary's agent supervised in another way.
-func supervised(s fleet.Supervision) preparation {
+// withSupervision has the primary's agent supervised in another way.
+func withSupervision(s fleet.Supervision) preparation {
 	return func(ctx context.Context, h *fleet.Host) (func() error, error) {
 		h.Supervision = s
 		return func() error {
 			h.Supervision = fleet.Supervision{}
-			return restarted(ctx, h)
-		}, restarted(ctx, h)
+			return restartAgent(ctx, h)
+		}, restartAgent(ctx, h)
 	}
 }
 
 // restartAgent restarts an agent cleanly and waits for it. It flushes the packet filter as a boot would, because
 // an agent without CAP_NET_ADMIN could not see a leftover table that blocks its ports.
-func restarted(ctx context.Context, h *fleet.Host) error {
+func restartAgent(ctx context.Context, h *fleet.Host) error {
 	began := time.Now()
 	h.KeepDown()
 	h.RestartAgent()
@@ -150,24 +151,24 @@ func restarted(ctx context.Context, h *fleet.Host) error {
 }
 
 // checkWeakFence checks that an agent without the kernel fence logs that and reports it to the witness.
-func saysWeaker(ctx context.Context, r *run) {
+func checkWeakFence(ctx context.Context, r *run) {
 	pair, err := r.fleet.Get(ctx, r.pair.Name)
 	if err != nil {
-		r.breaks("%v", err)
+		r.addFailure("%v", err)
 		return
 	}
 	for _, h := range pair.GetHosts() {
 		level, why := h.GetReport().GetFenceLevel(), h.GetReport().GetFenceNote()
-		r.note("%s: %s (%s)", h.GetHost(), level, why)
+		r.addNote("%s: %s (%s)", h.GetHost(), level, why)
 		if weak := level != "kernel"; weak != (h.GetHost() == r.primary.Name) || weak && why == "" {
-			r.breaks("%s reports fence level %s (%s)", h.GetHost(), level, why)
+			r.addFailure("%s reports fence level %s (%s)", h.GetHost(), level, why)
 		}
 	}
 	out, err := r.fleet.Ctl(ctx, "pair", "show", r.pair.Name)
 	if err != nil || !strings.Contains(out, "CAP_NET_ADMIN") {
-		r.breaks("pair show does not say what is missing: %v\n%s", err, out)
+		r.addFailure("pair show does not say what is missing: %v\n%s", err, out)
 	}
 	if !strings.Contains(r.primary.Logs(400), "CAP_NET_ADMIN") {
-		r.breaks("the log of %s does not say what is missing", r.primary.Name)
+		r.addFailure("the log of %s does not say what is missing", r.primary.Name)
 	}
 }

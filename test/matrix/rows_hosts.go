@@ -14,42 +14,42 @@ func hostRows() []row {
 		{
 			flag: "crash", name: "kill -9 of the primary's postmaster", limit: crashLimit, busy: crashBusy, most: crashMost,
 			decision: takesOver("the primary steps down; immediate failover"),
-			fault:    crash(thePrimary), lasts: time.Second, touches: []party{thePrimary},
+			fault:    crashDatabase(thePrimary), lasts: time.Second, touches: []component{thePrimary},
 		},
 		{
 			flag: "crash-mirror", name: "kill -9 of the mirror's postmaster", limit: exposeLimit,
-			decision: decision{says: "no failover; exposed if the restart exceeds the mirror timeout",
+			decision: decision{text: "no failover; exposed if the restart exceeds the mirror timeout",
 				epoch: stays, right: anyRight, servesWithin: serviceLate},
-			fault: crash(theMirror), lasts: time.Second, touches: []party{theMirror},
+			fault: crashDatabase(theMirror), lasts: time.Second, touches: []component{theMirror},
 		},
 		{
 			flag: "host", name: "primary's host powered off for 12 s", limit: hostLimit, busy: hostBusy,
 			back:     backLimit,
 			decision: takesOver("failover after one lease"),
-			fault:    powerCut(thePrimary), lasts: 12 * time.Second, touches: []party{thePrimary},
+			fault:    powerCut(thePrimary), lasts: 12 * time.Second, touches: []component{thePrimary},
 		},
 		{
 			flag: "mirror", name: "mirror's host powered off for 10 s", limit: exposeLimit,
-			decision: exposes("commits wait for the mirror timeout, then exposed; no failover"),
-			fault:    powerCut(theMirror), lasts: 10 * time.Second, touches: []party{theMirror},
+			decision: becomesExposed("commits wait for the mirror timeout, then exposed; no failover"),
+			fault:    powerCut(theMirror), lasts: 10 * time.Second, touches: []component{theMirror},
 		},
 		{
 			flag: "unplugged", name: "primary's cable pulled for 60 s", limit: hostLimit,
 			decision: takesOver("the primary fences itself; failover after one lease"),
 			fault:    onHost(thePrimary, (*fleet.Host).Unplug, (*fleet.Host).Plug), lasts: time.Minute,
-			touches: []party{thePrimary}, clients: everywhere, check: cutInside,
+			touches: []component{thePrimary}, clients: allLocations, check: cutInside,
 		},
 		{
 			flag: "isolated", name: "primary's host isolated for 12 s (packets silently dropped)", limit: hostLimit,
 			decision: takesOver("the primary fences itself; failover after one lease"),
 			fault:    onHost(thePrimary, (*fleet.Host).CutAll, (*fleet.Host).MendAll), lasts: 12 * time.Second,
-			touches: []party{thePrimary},
+			touches: []component{thePrimary},
 		},
 		{
 			flag: "isolated-mirror", name: "mirror's host isolated for 10 s", limit: exposeLimit,
-			decision: exposes("same as losing the mirror"),
+			decision: becomesExposed("same as losing the mirror"),
 			fault:    onHost(theMirror, (*fleet.Host).CutAll, (*fleet.Host).MendAll), lasts: 10 * time.Second,
-			touches: []party{theMirror},
+			touches: []component{theMirror},
 		},
 		{
 			flag: "fast", name: "profile fast: primary's host powered off for 10 s", limit: fastLimit, profile: "fast",
@@ -67,40 +67,40 @@ func processRows() []row {
 			flag: "postmaster-stopped", name: "primary's postmaster SIGSTOP for 30 s",
 			decision: takesOver("open sessions continue; failover after three leases"),
 			fault:    onHost(thePrimary, (*fleet.Host).StopDatabaseMain, (*fleet.Host).ThawDatabaseMain),
-			lasts:    30 * time.Second, touches: []party{thePrimary},
+			lasts:    30 * time.Second, touches: []component{thePrimary},
 		},
 		{
 			flag: "database-stopped", name: "every process of the primary's database SIGSTOP for 40 s",
 			limit: 15 * time.Second,
 			decision: takesOver("failover after three leases without a response").
-				within(20 * time.Second),
-			fault: onHost(thePrimary, sure((*fleet.Host).FreezeDatabase), sure((*fleet.Host).ThawDatabase)),
-			lasts: frozen, touches: []party{thePrimary},
+				withDeadline(20 * time.Second),
+			fault: onHost(thePrimary, noError((*fleet.Host).FreezeDatabase), noError((*fleet.Host).ThawDatabase)),
+			lasts: frozen, touches: []component{thePrimary},
 		},
 		{
 			flag: "freeze", name: "every process of the primary's host SIGSTOP for 40 s", limit: hostLimit,
 			decision: takesOver("same as losing the host; it acknowledges nothing after SIGCONT"),
-			fault:    onHost(thePrimary, sure((*fleet.Host).Freeze), sure((*fleet.Host).Thaw)), lasts: frozen,
-			touches: []party{thePrimary}, clients: everywhere,
+			fault:    onHost(thePrimary, noError((*fleet.Host).Freeze), noError((*fleet.Host).Thaw)), lasts: frozen,
+			touches: []component{thePrimary}, clients: allLocations,
 		},
 		{
 			flag: "freeze-mirror", name: "every process of the mirror's host SIGSTOP for 20 s", limit: exposeLimit,
-			decision: exposes("same as losing the mirror"),
-			fault:    onHost(theMirror, sure((*fleet.Host).Freeze), sure((*fleet.Host).Thaw)), lasts: 20 * time.Second,
-			touches: []party{theMirror},
+			decision: becomesExposed("same as losing the mirror"),
+			fault:    onHost(theMirror, noError((*fleet.Host).Freeze), noError((*fleet.Host).Thaw)), lasts: 20 * time.Second,
+			touches: []component{theMirror},
 		},
 	}
 }
 
 // withDeadline sets the deadline for writes to resume.
-func (d decision) within(t time.Duration) decision {
+func (d decision) withDeadline(t time.Duration) decision {
 	d.servesWithin = t
 	return d
 }
 
-func crash(which party) fault { return onHost(which, (*fleet.Host).KillDatabase, nil) }
+func crashDatabase(which component) fault { return onHost(which, (*fleet.Host).KillDatabase, nil) }
 
-func powerCut(which party) fault {
+func powerCut(which component) fault {
 	return func(ctx context.Context, r *run) (func() error, error) {
 		h, other := r.host(which), r.host(r.partner(which))
 		h.Kill()

@@ -14,45 +14,46 @@ func linkRows() []row {
 	partner := "exposed after the mirror timeout; no failover, as both reach the witness"
 	primary := "writes continue on the partner's lease; no failover"
 	mirror := "no impact on clients; failover unavailable meanwhile"
-	both := []party{thePrimary, theMirror}
+	both := []component{thePrimary, theMirror}
 	return []row{
 		{
 			flag: "link-pm", name: "link primary-mirror lost for 10 s", limit: exposeLimit, lasts: lasts,
-			decision: exposes(partner), fault: together(partnerLost(thePrimary), partnerLost(theMirror)), touches: both,
+			decision: becomesExposed(partner), fault: combineFaults(partnerLost(thePrimary), partnerLost(theMirror)),
+			touches: both,
 		},
 		{
 			flag: "link-p-m", name: "only primary to mirror lost for 10 s", limit: exposeLimit, lasts: lasts,
-			decision: exposes(partner), fault: partnerLost(thePrimary), touches: both,
+			decision: becomesExposed(partner), fault: partnerLost(thePrimary), touches: both,
 		},
 		{
 			flag: "link-m-p", name: "only mirror to primary lost for 10 s", limit: exposeLimit, lasts: lasts,
-			decision: exposes(partner), fault: partnerLost(theMirror), touches: both,
+			decision: becomesExposed(partner), fault: partnerLost(theMirror), touches: both,
 		},
 		{
 			flag: "link-pw", name: "link primary-witness lost for 10 s", limit: unnoticed, lasts: lasts,
-			decision: nobodyMoves(primary), fault: together(toWitnessLost(thePrimary), fromWitnessLost(thePrimary)),
-			touches: []party{thePrimary, theWitness},
+			decision: staysArmed(primary), fault: combineFaults(toWitnessLost(thePrimary), fromWitnessLost(thePrimary)),
+			touches: []component{thePrimary, theWitness},
 		},
 		{
 			flag: "link-p-w", name: "only primary to witness lost for 10 s", limit: unnoticed, lasts: lasts,
-			decision: nobodyMoves(primary), fault: toWitnessLost(thePrimary), touches: []party{thePrimary, theWitness},
+			decision: staysArmed(primary), fault: toWitnessLost(thePrimary), touches: []component{thePrimary, theWitness},
 		},
 		{
 			flag: "link-w-p", name: "only witness to primary lost for 10 s", limit: unnoticed, lasts: lasts,
-			decision: nobodyMoves(primary), fault: fromWitnessLost(thePrimary), touches: []party{thePrimary, theWitness},
+			decision: staysArmed(primary), fault: fromWitnessLost(thePrimary), touches: []component{thePrimary, theWitness},
 		},
 		{
 			flag: "link-mw", name: "link mirror-witness lost for 10 s", limit: unnoticed, lasts: lasts,
-			decision: nobodyMoves(mirror), fault: together(toWitnessLost(theMirror), fromWitnessLost(theMirror)),
-			touches: []party{theMirror, theWitness},
+			decision: staysArmed(mirror), fault: combineFaults(toWitnessLost(theMirror), fromWitnessLost(theMirror)),
+			touches: []component{theMirror, theWitness},
 		},
 		{
 			flag: "link-m-w", name: "only mirror to witness lost for 10 s", limit: unnoticed, lasts: lasts,
-			decision: nobodyMoves(mirror), fault: toWitnessLost(theMirror), touches: []party{theMirror, theWitness},
+			decision: staysArmed(mirror), fault: toWitnessLost(theMirror), touches: []component{theMirror, theWitness},
 		},
 		{
 			flag: "link-w-m", name: "only witness to mirror lost for 10 s", limit: unnoticed, lasts: lasts,
-			decision: nobodyMoves(mirror), fault: fromWitnessLost(theMirror), touches: []party{theMirror, theWitness},
+			decision: staysArmed(mirror), fault: fromWitnessLost(theMirror), touches: []component{theMirror, theWitness},
 		},
 	}
 }
@@ -60,31 +61,31 @@ func linkRows() []row {
 // lineRows returns lossy and slow links.
 func lineRows() []row {
 	undecided := decision{
-		says:  "failover only if the lease expires; no split brain or data loss",
+		text:  "failover only if the lease expires; no split brain or data loss",
 		epoch: either, right: anyRight, service: anyService,
 	}
 	return []row{
 		{
 			flag: "line-loss", name: "30 % packet loss on the primary's link for 30 s", decision: undecided,
 			lab: lab{Lines: true}, badLine: true, fault: badLine(thePrimary, fleet.Line{Loss: 0.3}), lasts: 30 * time.Second,
-			touches: []party{thePrimary},
+			touches: []component{thePrimary},
 		},
 		{
 			flag: "line-delay", name: "200 ms delay each way on the primary's link for 30 s", decision: undecided,
 			lab: lab{Lines: true}, badLine: true, fault: badLine(thePrimary, fleet.Line{Delay: 200 * time.Millisecond}),
-			lasts: 30 * time.Second, touches: []party{thePrimary},
+			lasts: 30 * time.Second, touches: []component{thePrimary},
 		},
 		{
 			flag: "line-both", name: "30 % loss and 200 ms delay each way on the primary's link for 30 s",
 			decision: undecided, lab: lab{Lines: true}, badLine: true,
 			fault: badLine(thePrimary, fleet.Line{Loss: 0.3, Delay: 200 * time.Millisecond}), lasts: 30 * time.Second,
-			touches: []party{thePrimary},
+			touches: []component{thePrimary},
 		},
 	}
 }
 
 // partnerLost drops what a host sends to its partner.
-func partnerLost(from party) fault {
+func partnerLost(from component) fault {
 	return func(_ context.Context, r *run) (func() error, error) {
 		h, other := r.host(from), r.host(r.partner(from))
 		return func() error { return h.MendToward(other) }, h.CutToward(other)
@@ -92,17 +93,17 @@ func partnerLost(from party) fault {
 }
 
 // toWitnessLost drops what a host sends to all nodes.
-func toWitnessLost(from party) fault {
+func toWitnessLost(from component) fault {
 	return eachNode(from, (*fleet.Host).CutTowardNode, (*fleet.Host).MendTowardNode)
 }
 
 // fromWitnessLost drops what all nodes send to a host.
-func fromWitnessLost(to party) fault {
+func fromWitnessLost(to component) fault {
 	return eachNode(to, func(h *fleet.Host, n *fleet.Node) error { return n.CutToward(h) },
 		func(h *fleet.Host, n *fleet.Node) error { return n.MendToward(h) })
 }
 
-func eachNode(which party, do, undo func(*fleet.Host, *fleet.Node) error) fault {
+func eachNode(which component, do, undo func(*fleet.Host, *fleet.Node) error) fault {
 	return func(_ context.Context, r *run) (func() error, error) {
 		h := r.host(which)
 		all := func(one func(*fleet.Host, *fleet.Node) error) error {
@@ -116,7 +117,7 @@ func eachNode(which party, do, undo func(*fleet.Host, *fleet.Node) error) fault 
 	}
 }
 
-func badLine(which party, l fleet.Line) fault {
+func badLine(which component, l fleet.Line) fault {
 	return onHost(which, func(h *fleet.Host) error { return h.SetLine(l) },
 		func(h *fleet.Host) error { return h.SetLine(fleet.Line{}) })
 }

@@ -36,10 +36,10 @@ func forMariaDB(r row) row {
 	case r.flag == "disk-full":
 		r.name, r.lasts = "primary's data and binlog disk full for 40 s", 40*time.Second
 		r.decision = takesOver("commits hang; failover after three leases").
-			within(35 * time.Second)
+			withDeadline(35 * time.Second)
 	case r.lab.Clocks:
-		r.decision.says = "no failover: leases and commits ignore the wall clock"
+		r.decision.text = "no failover: leases and commits ignore the wall clock"
 	}
-	r.decision.says = strings.ReplaceAll(r.decision.says, "PostgreSQL", "MariaDB")
+	r.decision.text = strings.ReplaceAll(r.decision.text, "PostgreSQL", "MariaDB")
 	return r
 }

@@ -19,18 +19,18 @@ func procedureRows() []row {
 func switchoverRows() []row {
 	return []row{
 		{
-			flag: "switchover", name: "switchover", limit: switchLimit, busy: switchBusy, inject: switchover,
+			flag: "switchover", name: "switchover", limit: switchLimit, busy: switchBusy, inject: runSwitchover,
 			decision: takesOver("roles swap"),
 		},
 		{
 			flag: "switchover-load", name: "switchover under pgbench load (8 sessions)", limit: switchLimit, load: 8,
-			decision: takesOver("roles swap"), inject: switchover,
+			decision: takesOver("roles swap"), inject: runSwitchover,
 		},
 		{
 			flag: "switchover-target", name: "switchover; target powered off before its promotion",
 			limit: 9 * time.Second, // 2 s for the WAL sender, 3 s for the mirror's report, one lease for its promotion
 			decision: decision{
-				says: "aborted; the primary is re-promoted with a new epoch, exposed", epoch: home,
+				text: "aborted; the primary is re-promoted with a new epoch, exposed", epoch: home,
 				right: sole, servesWithin: 20 * time.Second,
 			},
 			inject: func(ctx context.Context, r *run) error {
@@ -40,7 +40,7 @@ func switchoverRows() []row {
 		{
 			flag: "switchover-target-late", name: "switchover; target powered off during its promotion",
 			decision: decision{
-				says:  "aborted, or failed back if the target was already promoted",
+				text:  "aborted, or failed back if the target was already promoted",
 				epoch: either, right: anyRight, servesWithin: 20 * time.Second,
 			},
 			inject: func(ctx context.Context, r *run) error {
@@ -49,7 +49,7 @@ func switchoverRows() []row {
 		},
 		{
 			flag: "rolling", name: "rolling restart of all nodes, then both agents", limit: unnoticed,
-			decision: nobodyMoves("no impact"), inject: rolling,
+			decision: staysArmed("no impact"), inject: rollingRestart,
 		},
 	}
 }
@@ -62,7 +62,7 @@ func leaderRows() []row {
 	goesOn := takesOver("the new leader completes it")
 	ask := func(step witnessv1.ProcedureStep, verb string) func(context.Context, *run) error {
 		return func(ctx context.Context, r *run) error {
-			return leaderKilledAt(ctx, r, step, func() error { return r.ctl(ctx, verb) })
+			return leaderKilledAt(ctx, r, step, func() error { return r.runCommand(ctx, verb) })
 		}
 	}
 	const (
@@ -107,7 +107,7 @@ func leaderRows() []row {
 			inject: func(ctx context.Context, r *run) error {
 				err := leaderKilledAt(ctx, r, anyStep, func() error {
 					r.primary.Kill()
-					return r.ctl(ctx, "failover")
+					return r.runCommand(ctx, "failover")
 				})
 				if err != nil {
 					return err
@@ -118,33 +118,33 @@ func leaderRows() []row {
 	}
 }
 
-// ctl starts a procedure of the pair and waits for its end, however it ends.
-func (r *run) ctl(ctx context.Context, verb string) error {
+// runCommand starts a procedure of the pair and waits for its end, however it ends.
+func (r *run) runCommand(ctx context.Context, verb string) error {
 	args := []string{"pair", verb, r.pair.Name, "--reason", "measurement"}
 	if verb == "failover" {
 		args = append(args, "--force", "--epoch", fmt.Sprint(r.before.GetEpoch()), "--accept-loss", "--host-off",
 			r.primary.Name)
 	}
 	out, err := r.fleet.Ctl(ctx, args...)
-	if r.said = out; err != nil {
-		r.note("%s: %v: %s", verb, err, lastLine(out))
+	if r.output = out; err != nil {
+		r.addNote("%s: %v: %s", verb, err, lastLine(out))
 	}
 	return ctx.Err()
 }
 
-func switchover(ctx context.Context, r *run) error { return r.ctl(ctx, "switchover") }
+func runSwitchover(ctx context.Context, r *run) error { return r.runCommand(ctx, "switchover") }
 
 // killTarget asks for a switchover and cuts the target's power in that step. It comes back after 15 s.
 func killTarget(ctx context.Context, r *run, step witnessv1.ProcedureStep) error {
 	asked := make(chan error, 1)
-	go func() { asked <- r.ctl(ctx, "switchover") }()
-	r.reach(ctx, step)
+	go func() { asked <- r.runCommand(ctx, "switchover") }()
+	r.waitForStep(ctx, step)
 	r.mirror.Kill()
 	if err := clock.Sleep(ctx, 15*time.Second); err != nil {
 		return err
 	}
 	err := r.mirror.Start()
-	r.mendedNow()
+	r.markRepaired()
 	if err != nil {
 		return err
 	}
@@ -155,22 +155,22 @@ func killTarget(ctx context.Context, r *run, step witnessv1.ProcedureStep) error
 func leaderKilledAt(ctx context.Context, r *run, step witnessv1.ProcedureStep, begin func() error) error {
 	begun := make(chan error, 1)
 	go func() { begun <- begin() }()
-	r.reach(ctx, step)
+	r.waitForStep(ctx, step)
 	r.leader.Kill()
 	if err := clock.Sleep(ctx, 10*time.Second); err != nil {
 		return err
 	}
 	err := r.leader.Start()
-	r.mendedNow()
+	r.markRepaired()
 	if err != nil {
 		return err
 	}
 	return <-begun
 }
 
-// reach waits until the procedure that comes is in that step (unspecified: in any), as near as it can be seen from
-// outside.
-func (r *run) reach(ctx context.Context, step witnessv1.ProcedureStep) {
+// waitForStep waits until the procedure that comes is in that step (unspecified: in any), as near as it can be seen
+// from outside.
+func (r *run) waitForStep(ctx context.Context, step witnessv1.ProcedureStep) {
 	for end := time.Now().Add(20 * time.Second); time.Now().Before(end) && ctx.Err() == nil; {
 		p, err := r.fleet.Get(ctx, r.pair.Name)
 		if err != nil {
@@ -180,16 +180,16 @@ func (r *run) reach(ctx context.Context, step witnessv1.ProcedureStep) {
 		case now != nil && (now.GetStep() == step || step == witnessv1.ProcedureStep_PROCEDURE_STEP_UNSPECIFIED):
 			return
 		case p.GetLast().GetProcedure().GetId() != r.before.GetLast().GetProcedure().GetId():
-			r.note("the procedure was over before step %v was seen", step)
+			r.addNote("the procedure was over before step %v was seen", step)
 			return
 		}
 		time.Sleep(time.Millisecond)
 	}
-	r.note("step %v was not seen", step)
+	r.addNote("step %v was not seen", step)
 }
 
-// rolling restarts everything of ours as an upgrade does.
-func rolling(ctx context.Context, r *run) error {
+// rollingRestart restarts everything of ours as an upgrade does.
+func rollingRestart(ctx context.Context, r *run) error {
 	const settle = 3 * time.Second
 	for _, n := range r.fleet.Nodes {
 		n.Stop()

@@ -11,36 +11,36 @@ import (
 
 // witnessRows covers nodes, alone and together with hosts.
 func witnessRows() []row {
-	witness := []party{theWitness}
+	witness := []component{theWitness}
 	return []row{
 		{
 			flag: "leader", name: "leader node killed for 6 s", limit: unnoticed,
-			decision: nobodyMoves("no impact"), fault: leaderKilled, lasts: 6 * time.Second, touches: witness,
+			decision: staysArmed("no impact"), fault: leaderKilled, lasts: 6 * time.Second, touches: witness,
 		},
 		{
 			flag: "leader-freeze", name: "leader node SIGSTOP for 10 s", limit: unnoticed,
-			decision: nobodyMoves("no impact"), fault: leaderFrozen, lasts: 10 * time.Second, touches: witness,
+			decision: staysArmed("no impact"), fault: leaderFrozen, lasts: 10 * time.Second, touches: witness,
 		},
 		{
 			flag: "witness", name: "all nodes killed for 20 s", limit: unnoticed,
-			decision: nobodyMoves("writes continue on the partner's lease"), fault: witnessKilled, lasts: 20 * time.Second,
+			decision: staysArmed("writes continue on the partner's lease"), fault: witnessKilled, lasts: 20 * time.Second,
 			touches: witness,
 		},
 		{
 			flag: "leader-host", name: "leader node and primary's host killed together for 12 s", limit: bothLimit,
 			decision: takesOver("failover after the new leader has waited a full lease"),
-			fault:    together(leaderKilled, powerCut(thePrimary)), lasts: 12 * time.Second,
+			fault:    combineFaults(leaderKilled, powerCut(thePrimary)), lasts: 12 * time.Second,
 		},
 		{
 			flag: "mirror-witness", name: "mirror's host powered off, 6 s later all nodes killed, for 12 s",
-			limit: exposeLimit, decision: exposes("writes continue: an exposed primary needs no lease"),
-			fault: together(powerCut(theMirror), after(6*time.Second, witnessKilled)), lasts: 12 * time.Second,
+			limit: exposeLimit, decision: becomesExposed("writes continue: an exposed primary needs no lease"),
+			fault: combineFaults(powerCut(theMirror), delayFault(6*time.Second, witnessKilled)), lasts: 12 * time.Second,
 		},
 		{
 			flag: "witness-mirror", name: "all nodes killed, 5 s later the mirror's host; after 12 s the nodes come back",
 			limit: 5 * time.Second,
 			decision: decision{
-				says:  "writes stop until the witness is back: the primary could be the isolated one",
+				text:  "writes stop until the witness is back: the primary could be the isolated one",
 				epoch: stays, right: sole, service: stops, stopsWithin: 5*time.Second + stopsAfterLease,
 			},
 			inject: func(ctx context.Context, r *run) error {
@@ -51,7 +51,7 @@ func witnessRows() []row {
 			flag: "witness-mirror-back", name: "all nodes killed, 5 s later the mirror's host; after 12 s the mirror comes back",
 			limit: 10 * time.Second,
 			decision: decision{
-				says: "writes stop until the mirror grants a lease; armed when the witness is back", epoch: stays,
+				text: "writes stop until the mirror grants a lease; armed when the witness is back", epoch: stays,
 				right: anyRight, service: stops, stopsWithin: 5*time.Second + stopsAfterLease,
 			},
 			inject: func(ctx context.Context, r *run) error {
@@ -63,7 +63,7 @@ func witnessRows() []row {
 			flag: "witness-primary", name: "all nodes and the primary's host killed; after 12 s the nodes come back",
 			limit: 8 * time.Second,
 			decision: decision{
-				says: "failover when the witness is back", epoch: moves, right: anyRight, service: stops,
+				text: "failover when the witness is back", epoch: moves, right: anyRight, service: stops,
 				stopsWithin: time.Second,
 			},
 			inject: func(ctx context.Context, r *run) error {
@@ -72,7 +72,7 @@ func witnessRows() []row {
 				if err := clock.Sleep(ctx, 12*time.Second); err != nil {
 					return err
 				}
-				r.servedAgain(startNodes(r))
+				r.expectWrites(startNodes(r))
 				if err := clock.Sleep(ctx, 8*time.Second); err != nil {
 					return err
 				}
@@ -92,7 +92,7 @@ func witnessThenMirror(ctx context.Context, r *run, first func(*run) error, seco
 	if err := clock.Sleep(ctx, 12*time.Second); err != nil {
 		return err
 	}
-	r.servedAgain(first(r))
+	r.expectWrites(first(r))
 	if err := clock.Sleep(ctx, 12*time.Second); err != nil {
 		return err
 	}

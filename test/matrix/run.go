@@ -29,7 +29,7 @@ type matrix struct {
 	pairs   atomic.Int32 // of draws, so far
 }
 
-func (m *matrix) sayf(format string, args ...any) { _, _ = fmt.Fprintf(m.out, format+"\n", args...) }
+func (m *matrix) printf(format string, args ...any) { _, _ = fmt.Fprintf(m.out, format+"\n", args...) }
 
 func (m *matrix) close() {
 	if m.fleet != nil {
@@ -45,7 +45,7 @@ const (
 )
 
 // ensureFleet provides an armed pair in the given lab.
-func (m *matrix) stand(ctx context.Context, l lab, profile string) error {
+func (m *matrix) ensureFleet(ctx context.Context, l lab, profile string) error {
 	if m.fleet != nil && m.lab != l {
 		m.close()
 	}
@@ -120,30 +120,30 @@ type run struct {
 	pooled          *fleet.Pooled // nil: there is none
 	slack           int           // how many times longer than their limits pauses may be
 
-	began  time.Time
-	serves time.Time // when writes must resume; zero: at the repair
-	mended time.Time
-	said   string // of witnessctl
-	notes  []string
-	broken []string
+	began    time.Time
+	serves   time.Time // when writes must resume; zero: at the repair
+	repaired time.Time
+	output   string // of witnessctl
+	notes    []string
+	broken   []string
 }
 
-func (r *run) note(format string, args ...any) {
+func (r *run) addNote(format string, args ...any) {
 	r.notes = append(r.notes, fmt.Sprintf(format, args...))
 }
 
-func (r *run) breaks(format string, args ...any) {
+func (r *run) addFailure(format string, args ...any) {
 	r.broken = append(r.broken, fmt.Sprintf(format, args...))
 }
 
-func (r *run) host(which party) *fleet.Host {
+func (r *run) host(which component) *fleet.Host {
 	if which == theMirror {
 		return r.mirror
 	}
 	return r.primary
 }
 
-func (r *run) partner(of party) party {
+func (r *run) partner(of component) component {
 	if of == theMirror {
 		return thePrimary
 	}
@@ -151,51 +151,51 @@ func (r *run) partner(of party) party {
 }
 
 // expectWrites records that writes must resume now, before everything is repaired.
-func (r *run) servedAgain(err error) {
+func (r *run) expectWrites(err error) {
 	if err != nil {
-		r.breaks("%v", err)
+		r.addFailure("%v", err)
 	}
 	r.serves = time.Now()
 }
 
 // markRepaired records the time of the repair, for injections that continue after it.
-func (r *run) mendedNow() { r.mended = time.Now() }
+func (r *run) markRepaired() { r.repaired = time.Now() }
 
-// once runs a row once, adds its result and leaves an armed pair, or none. An error means that nothing could be
+// runRow runs a row once, adds its result and leaves an armed pair, or none. An error means that nothing could be
 // measured.
-func (m *matrix) once(ctx context.Context, w row, number string) error {
+func (m *matrix) runRow(ctx context.Context, w row, number string) error {
 	profile := w.profile
 	if profile == "" {
 		profile = m.options.profile
 	}
-	if err := m.stand(ctx, w.lab, profile); err != nil {
+	if err := m.ensureFleet(ctx, w.lab, profile); err != nil {
 		return err
 	}
 	if w.prepare != nil {
-		undo, err := m.prepare(ctx, w)
+		undo, err := m.prepareHost(ctx, w)
 		if err != nil {
 			return err
 		}
 		defer undo()
 	}
-	r, err := m.begin(ctx, w)
+	r, err := m.beginRun(ctx, w)
 	if err != nil {
 		return err
 	}
 	inject := w.inject
 	if inject == nil {
-		inject = lasting(w.fault, w.lasts)
+		inject = injectFor(w.fault, w.lasts)
 	}
 	res, err := m.measureOne(ctx, r, w, inject)
 	if err != nil {
 		return err
 	}
 	res.Row = m.options.resultName(w)
-	return m.took(res, fmt.Sprintf("%-22s %5s", w.flag, number))
+	return m.recordResult(res, fmt.Sprintf("%-22s %5s", w.flag, number))
 }
 
 // prepareHost prepares the primary's host for a row. If the undo fails, the fleet is discarded.
-func (m *matrix) prepare(ctx context.Context, w row) (undo func(), err error) {
+func (m *matrix) prepareHost(ctx context.Context, w row) (undo func(), err error) {
 	primary, _, err := m.fleet.Pairs[0].Primary()
 	if err != nil {
 		return nil, err
@@ -212,31 +212,31 @@ func (m *matrix) prepare(ctx context.Context, w row) (undo func(), err error) {
 			return
 		}
 		if err := back(); err != nil {
-			m.sayf("    undo what was prepared: %v", err)
+			m.printf("    undo what was prepared: %v", err)
 			m.close()
 		}
 	}, nil
 }
 
 // injectFor injects a fault, waits and repairs it.
-func lasting(f fault, lasts time.Duration) injection {
+func injectFor(f fault, lasts time.Duration) injection {
 	return func(ctx context.Context, r *run) error {
-		mend, err := f(ctx, r)
+		repair, err := f(ctx, r)
 		if err != nil {
-			if mend != nil {
-				err = errors.Join(err, mend())
+			if repair != nil {
+				err = errors.Join(err, repair())
 			}
 			return err
 		}
-		if err := clock.Sleep(ctx, lasts); err != nil || mend == nil {
+		if err := clock.Sleep(ctx, lasts); err != nil || repair == nil {
 			return err
 		}
-		return mend()
+		return repair()
 	}
 }
 
 // beginRun records the initial state and starts the clients.
-func (m *matrix) begin(ctx context.Context, w row) (*run, error) {
+func (m *matrix) beginRun(ctx context.Context, w row) (*run, error) {
 	r := &run{fleet: m.fleet, pair: m.fleet.Pairs[0], slack: m.options.slack}
 	var err error
 	if r.primary, r.mirror, err = r.pair.Primary(); err != nil {
@@ -245,7 +245,7 @@ func (m *matrix) begin(ctx context.Context, w row) (*run, error) {
 	if r.leader, err = m.fleet.Leader(ctx); err != nil {
 		return nil, err
 	}
-	if err := r.remember(ctx); err != nil {
+	if err := r.recordBaseline(ctx); err != nil {
 		return nil, err
 	}
 	if w.lab.Address {
@@ -270,7 +270,7 @@ func (m *matrix) begin(ctx context.Context, w row) (*run, error) {
 	if r.clients, err = r.pair.Run(ctx, r.primary, r.list); err != nil {
 		return nil, err
 	}
-	if err := r.answered(ctx); err != nil {
+	if err := r.waitForClients(ctx); err != nil {
 		r.endWork()
 		return nil, err
 	}
@@ -279,7 +279,7 @@ func (m *matrix) begin(ctx context.Context, w row) (*run, error) {
 }
 
 // recordBaseline saves the pair's record and the sequence of its last event.
-func (r *run) remember(ctx context.Context) error {
+func (r *run) recordBaseline(ctx context.Context) error {
 	var err error
 	if r.before, err = r.fleet.Get(ctx, r.pair.Name); err != nil {
 		return err
@@ -312,13 +312,13 @@ func (r *run) endWork() {
 	tps, err := r.stopLoad()
 	r.stopLoad = nil
 	if err != nil {
-		r.breaks("load: %v", err)
+		r.addFailure("load: %v", err)
 	}
-	r.note("load: %.0f transactions a second", tps)
+	r.addNote("load: %.0f transactions a second", tps)
 }
 
 // waitForClients waits until every client of the primary has had a response, plus one second.
-func (r *run) answered(ctx context.Context) error {
+func (r *run) waitForClients(ctx context.Context) error {
 	silent := ""
 	for end := time.Now().Add(30 * time.Second); time.Now().Before(end) && ctx.Err() == nil; {
 		had := map[*fleet.Client]bool{}
@@ -347,25 +347,25 @@ func (m *matrix) measureOne(ctx context.Context, r *run, w row, inject injection
 	if err := inject(ctx, r); err != nil {
 		return result{}, err
 	}
-	if r.mended.IsZero() {
-		r.mended = time.Now()
+	if r.repaired.IsZero() {
+		r.repaired = time.Now()
 	}
-	redundancy, err := r.watch.armedFrom(ctx, r.mended)
+	redundancy, err := r.watch.armedFrom(ctx, r.repaired)
 	if ctx.Err() != nil {
 		return result{}, ctx.Err()
 	}
 	if err != nil {
-		r.breaks("%v", err)
+		r.addFailure("%v", err)
 	}
 	until := time.Now()
 	if w.clients != nil { // a resumed server may still answer its old sessions
-		_ = clock.Sleep(ctx, time.Until(r.mended.Add(afterwards)))
+		_ = clock.Sleep(ctx, time.Until(r.repaired.Add(lateAnswerTimeout)))
 	}
 	if w.check != nil {
 		w.check(ctx, r)
 	}
 	r.endWork()
-	s := r.seen(ctx, until)
+	s := r.collectObservation(ctx, until)
 	res := s.judge(w.decision)
 	res.Redundancy = redundancy.Milliseconds()
 	if err != nil {
@@ -378,23 +378,23 @@ func (m *matrix) measureOne(ctx context.Context, r *run, w row, inject injection
 		}
 	}
 	if w.badLine && res.Late > 0 {
-		r.note("%d answers arrived after the other host's first", res.Late)
+		r.addNote("%d answers arrived after the other host's first", res.Late)
 	} else if res.Late > 0 {
-		r.breaks("%d commits were released after the other host had acknowledged some", res.Late)
+		r.addFailure("%d commits were released after the other host had acknowledged some", res.Late)
 	}
-	res.Lost = r.lost(ctx)
+	res.Lost = r.countLostRows(ctx)
 	res.Broken, res.Notes = r.broken, r.notes
 	return res, ctx.Err() // an interrupted run must not be saved as a failure
 }
 
 // lateAnswerTimeout is how long clients at several locations are watched after the repair.
-const afterwards = 8 * time.Second
+const lateAnswerTimeout = 8 * time.Second
 
-// seen gathers what the run is judged by.
-func (r *run) seen(ctx context.Context, until time.Time) seen {
-	s := seen{primary: r.primary.Name, began: r.began, mended: r.mended, until: until}
+// collectObservation gathers what the run is judged by.
+func (r *run) collectObservation(ctx context.Context, until time.Time) observation {
+	s := observation{primary: r.primary.Name, began: r.began, repaired: r.repaired, until: until}
 	if !r.serves.IsZero() {
-		s.mended = r.serves
+		s.repaired = r.serves
 	}
 	for _, a := range r.clients.Answers() {
 		if a.Client.Work == fleet.Commits {
@@ -406,10 +406,10 @@ func (r *run) seen(ctx context.Context, until time.Time) seen {
 	for after := r.sequence; ; {
 		events, err := r.fleet.Events(ctx, r.pair.Name, after)
 		if err != nil {
-			r.breaks("read the history: %v", err)
+			r.addFailure("read the history: %v", err)
 		}
 		for _, e := range events {
-			s.facts = append(s.facts, fact{kind: e.GetKind(), host: e.GetHost()})
+			s.facts = append(s.facts, event{kind: e.GetKind(), host: e.GetHost()})
 			after = e.GetSequence()
 		}
 		if len(events) == 0 {
@@ -418,16 +418,16 @@ func (r *run) seen(ctx context.Context, until time.Time) seen {
 	}
 }
 
-// lost looks for every acknowledged row on both hosts.
-func (r *run) lost(ctx context.Context) int {
+// countLostRows looks for every acknowledged row on both hosts.
+func (r *run) countLostRows(ctx context.Context) int {
 	n := 0
 	for _, h := range r.pair.Hosts {
 		missing, err := missingAt(ctx, r.clients, h)
 		if err != nil {
-			r.breaks("%v", err)
+			r.addFailure("%v", err)
 		}
 		if missing > 0 {
-			r.breaks("%d acknowledged rows are missing at %s", missing, h.Name)
+			r.addFailure("%d acknowledged rows are missing at %s", missing, h.Name)
 		}
 		n += missing
 	}
@@ -456,22 +456,22 @@ func missingAt(ctx context.Context, clients *fleet.Clients, h *fleet.Host) (miss
 }
 
 // recordResult saves and prints a result, and keeps the logs of a failed run.
-func (m *matrix) took(res result, name string) error {
+func (m *matrix) recordResult(res result, name string) error {
 	m.results.Runs = append(m.results.Runs, res)
-	m.sayf("%s  outage %6d ms  users %6d ms  lost %d  twice %d  armed after %6d ms  moves %d  %s", name, res.Outage,
+	m.printf("%s  outage %6d ms  users %6d ms  lost %d  twice %d  armed after %6d ms  moves %d  %s", name, res.Outage,
 		res.Users, res.Lost, res.Twice, res.Redundancy, res.Moves, res.Faults)
 	for _, n := range res.Notes {
-		m.sayf("    %s", n)
+		m.printf("    %s", n)
 	}
 	for _, b := range append(slices.Clone(res.Wrong), res.Broken...) {
-		m.sayf("    BROKEN: %s", b)
+		m.printf("    BROKEN: %s", b)
 	}
 	var err error
 	if m.options.json != "" {
 		err = m.results.write(m.options.json)
 	}
-	if res.bad(m.options.slack) {
-		m.sayf("    %s", strings.Join(res.Steps, " "))
+	if res.hasFailed(m.options.slack) {
+		m.printf("    %s", strings.Join(res.Steps, " "))
 		err = errors.Join(err, m.saveLogs(fmt.Sprintf("%s-%d", res.Row, len(m.results.Runs))))
 	}
 	if res.Redundancy < 0 {

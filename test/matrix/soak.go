@@ -18,26 +18,26 @@ var jitter = fleet.Line{Loss: 0.002, Delay: 5 * time.Millisecond, Jitter: 5 * ti
 
 // soakFor degrades every link and loads every CPU. The pair must stay armed.
 func (m *matrix) soakFor(ctx context.Context, long time.Duration) error {
-	if err := m.stand(ctx, lab{Lines: true}, m.options.profile); err != nil {
+	if err := m.ensureFleet(ctx, lab{Lines: true}, m.options.profile); err != nil {
 		return err
 	}
-	r, err := m.begin(ctx, row{})
+	r, err := m.beginRun(ctx, row{})
 	if err != nil {
 		return err
 	}
-	m.sayf("soak: %v with %s on every cable and %d busy cores", long, lineWords(jitter), runtime.NumCPU())
-	quiet := row{badLine: true, decision: nobodyMoves("no failover; stays armed").within(long)}
-	res, err := m.measureOne(ctx, r, quiet, func(ctx context.Context, r *run) error { return m.soak(ctx, r, long) })
+	m.printf("soak: %v with %s on every cable and %d busy cores", long, describeLine(jitter), runtime.NumCPU())
+	quiet := row{badLine: true, decision: staysArmed("no failover; stays armed").withDeadline(long)}
+	res, err := m.measureOne(ctx, r, quiet, func(ctx context.Context, r *run) error { return m.runSoak(ctx, r, long) })
 	if err != nil {
 		return err
 	}
 	res.Row = soakRow
-	res.Notes = append(res.Notes, fmt.Sprintf("%v, %s on every cable, %d busy cores", long, lineWords(jitter),
+	res.Notes = append(res.Notes, fmt.Sprintf("%v, %s on every cable, %d busy cores", long, describeLine(jitter),
 		runtime.NumCPU()))
-	return m.took(res, "soak")
+	return m.recordResult(res, "soak")
 }
 
-func (m *matrix) soak(ctx context.Context, r *run, long time.Duration) error {
+func (m *matrix) runSoak(ctx context.Context, r *run, long time.Duration) error {
 	set := func(l fleet.Line) error {
 		for _, h := range r.pair.Hosts {
 			if err := h.SetLine(l); err != nil {
@@ -65,14 +65,14 @@ func (m *matrix) soak(ctx context.Context, r *run, long time.Duration) error {
 		}
 		p, err := r.fleet.Get(ctx, r.pair.Name)
 		if err != nil {
-			m.sayf("    after %v: %v", time.Since(r.began).Round(time.Second), err)
+			m.printf("    after %v: %v", time.Since(r.began).Round(time.Second), err)
 			continue
 		}
-		m.sayf("    after %v: epoch %d, armed %v", time.Since(r.began).Round(time.Second), p.GetEpoch(), fleet.Armed(p))
+		m.printf("    after %v: epoch %d, armed %v", time.Since(r.began).Round(time.Second), p.GetEpoch(), fleet.Armed(p))
 	}
 	return set(fleet.Line{})
 }
 
-func lineWords(l fleet.Line) string {
+func describeLine(l fleet.Line) string {
 	return fmt.Sprintf("%.1f %% loss and %v ± %v", l.Loss*100, l.Delay, l.Jitter)
 }

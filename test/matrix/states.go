@@ -9,13 +9,13 @@ import (
 )
 
 // allStates returns the states that combinations are drawn from.
-func states() []state {
+func allStates() []state {
 	return slices.Concat(madeStates(), limitStates(), archiveStates(), leftoverStates(), fileStates(), pastStates(),
 		nowStates())
 }
 
 // configState returns a state that appends settings to a host's postgresql.conf, without a restart.
-func lines(flag, kind, names string, settings ...string) state {
+func configState(flag, kind, names string, settings ...string) state {
 	return state{flag: flag, kind: kind, names: names, when: files,
 		apply: func(_ context.Context, _ *draw, at *fleet.Host) error {
 			return at.Configured("postgresql.conf", settings...)
@@ -34,7 +34,7 @@ func limitStates() []state {
 	} {
 		for _, value := range []int{s.less, 3 * s.usual} {
 			flag, line := fmt.Sprintf("%s=%d", s.name, value), fmt.Sprintf("%s = %d", s.name, value)
-			list = append(list, lines(flag, s.name, s.name, line))
+			list = append(list, configState(flag, s.name, s.name, line))
 		}
 	}
 	return list
@@ -69,30 +69,30 @@ func leftoverStates() []state {
 // fileStates are further settings of one host.
 func fileStates() []state {
 	return []state{
-		lines("huge-pages", "", "huge.pages", "huge_pages = on"),
-		lines("library", "", "of_one_host", "shared_preload_libraries = 'of_one_host'"),
-		lines("remote-apply", "durability", "", "synchronous_commit = remote_apply"),
-		lines("commits-local", "durability", "synchronous_commit", "synchronous_commit = local"),
-		lines("own-synchronous-standbys", "", "", "synchronous_standby_names = 'reports'"),
-		lines("status-interval-0", "", "wal_receiver_status_interval", "wal_receiver_status_interval = 0"),
-		lines("no-hot-standby", "", "hot_standby", "hot_standby = off"),
-		lines("readers-first", "", "", "max_standby_streaming_delay = -1", "max_standby_archive_delay = -1"),
-		lines("hot-standby-feedback", "", "", "hot_standby_feedback = on"),
+		configState("huge-pages", "", "huge.pages", "huge_pages = on"),
+		configState("library", "", "of_one_host", "shared_preload_libraries = 'of_one_host'"),
+		configState("remote-apply", "durability", "", "synchronous_commit = remote_apply"),
+		configState("commits-local", "durability", "synchronous_commit", "synchronous_commit = local"),
+		configState("own-synchronous-standbys", "", "", "synchronous_standby_names = 'reports'"),
+		configState("status-interval-0", "", "wal_receiver_status_interval", "wal_receiver_status_interval = 0"),
+		configState("no-hot-standby", "", "hot_standby", "hot_standby = off"),
+		configState("readers-first", "", "", "max_standby_streaming_delay = -1", "max_standby_archive_delay = -1"),
+		configState("hot-standby-feedback", "", "", "hot_standby_feedback = on"),
 		readOnly(),
-		lines("short-timeouts", "", "", "statement_timeout = 500", "idle_session_timeout = 700",
+		configState("short-timeouts", "", "", "statement_timeout = 500", "idle_session_timeout = 700",
 			"idle_in_transaction_session_timeout = 500", "lock_timeout = 200"),
-		lines("region", "", "", "datestyle = 'German'", "timezone = 'Asia/Kathmandu'", "intervalstyle = 'sql_standard'",
+		configState("region", "", "", "datestyle = 'German'", "timezone = 'Asia/Kathmandu'", "intervalstyle = 'sql_standard'",
 			"bytea_output = 'escape'", "extra_float_digits = -5"),
-		lines("log-collector", "", "", "logging_collector = on", "log_destination = 'csvlog'"),
-		lines("no-titles", "", "", "update_process_title = off", "track_activities = off"),
-		lines("no-restart-after-crash", "", "", "restart_after_crash = off"),
-		lines("slot-limit", "", "", "max_slot_wal_keep_size = 16MB"),
-		lines("other-address", "", "", "listen_addresses = 'localhost'", "port = 5433"),
+		configState("log-collector", "", "", "logging_collector = on", "log_destination = 'csvlog'"),
+		configState("no-titles", "", "", "update_process_title = off", "track_activities = off"),
+		configState("no-restart-after-crash", "", "", "restart_after_crash = off"),
+		configState("slot-limit", "", "", "max_slot_wal_keep_size = 16MB"),
+		configState("other-address", "", "", "listen_addresses = 'localhost'", "port = 5433"),
 	}
 }
 
 func readOnly() state {
-	s := lines("read-only", "", "read.only", "default_transaction_read_only = on")
+	s := configState("read-only", "", "read.only", "default_transaction_read_only = on")
 	s.stops = true
 	return s
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // currentRoles returns the current primary and mirror.
-func (d *draw) roles(ctx context.Context) (primary, mirror *fleet.Host, err error) {
+func (d *draw) currentRoles(ctx context.Context) (primary, mirror *fleet.Host, err error) {
 	p, err := d.fleet.Get(ctx, d.pair.Name)
 	if err != nil {
 		return nil, nil, err
@@ -22,8 +22,8 @@ func (d *draw) roles(ctx context.Context) (primary, mirror *fleet.Host, err erro
 	return a, b, nil
 }
 
-// reboot takes the power from a host for a while.
-func reboot(ctx context.Context, h *fleet.Host, dark time.Duration) error {
+// rebootHost takes the power from a host for a while.
+func rebootHost(ctx context.Context, h *fleet.Host, dark time.Duration) error {
 	h.Kill()
 	if err := clock.Sleep(ctx, dark); err != nil {
 		return err
@@ -32,7 +32,7 @@ func reboot(ctx context.Context, h *fleet.Host, dark time.Duration) error {
 }
 
 // waitSettled gives the pair time to become armed, so that the next state is applied to a recovered pair.
-func (d *draw) quiet(ctx context.Context) error {
+func (d *draw) waitSettled(ctx context.Context) error {
 	if err := clock.Sleep(ctx, 2*time.Second); err != nil {
 		return err
 	}
@@ -47,12 +47,12 @@ func pastStates() []state {
 			if err := do(ctx, d); err != nil {
 				return err
 			}
-			return d.quiet(ctx)
+			return d.waitSettled(ctx)
 		}}
 	}
 	onMirror := func(do func(context.Context, *draw, *fleet.Host) error) func(context.Context, *draw) error {
 		return func(ctx context.Context, d *draw) error {
-			_, mirror, err := d.roles(ctx)
+			_, mirror, err := d.currentRoles(ctx)
 			if err != nil {
 				return err
 			}
@@ -61,10 +61,10 @@ func pastStates() []state {
 	}
 	return []state{
 		through("mirror-rebooted", 0, onMirror(func(ctx context.Context, _ *draw, h *fleet.Host) error {
-			return reboot(ctx, h, time.Second)
+			return rebootHost(ctx, h, time.Second)
 		})),
 		through("mirror-away", 0, onMirror(func(ctx context.Context, _ *draw, h *fleet.Host) error {
-			return reboot(ctx, h, 12*time.Second)
+			return rebootHost(ctx, h, 12*time.Second)
 		})),
 		through("mirror-wiped", 1, onMirror(func(ctx context.Context, _ *draw, h *fleet.Host) error {
 			h.Kill()
@@ -97,18 +97,18 @@ func pastStates() []state {
 			return ctx.Err()
 		}),
 		through("primary-crashed", 0, func(ctx context.Context, d *draw) error {
-			primary, _, err := d.roles(ctx)
+			primary, _, err := d.currentRoles(ctx)
 			if err != nil {
 				return err
 			}
 			return primary.KillDatabase()
 		}),
 		through("primary-lost", 0, func(ctx context.Context, d *draw) error {
-			primary, _, err := d.roles(ctx)
+			primary, _, err := d.currentRoles(ctx)
 			if err != nil {
 				return err
 			}
-			return reboot(ctx, primary, 8*time.Second)
+			return rebootHost(ctx, primary, 8*time.Second)
 		}),
 	}
 }
@@ -118,7 +118,7 @@ func nowStates() []state {
 	const conflict = "replay|session|conflict"
 	read := func(flag, sql string) state {
 		return state{flag: flag, kind: "readers", when: now, names: conflict,
-			apply: func(ctx context.Context, d *draw, _ *fleet.Host) error { return d.read(ctx, sql) }}
+			apply: func(ctx context.Context, d *draw, _ *fleet.Host) error { return d.startReader(ctx, sql) }}
 	}
 	return []state{
 		read("reader", "begin; select count(*) from report; select pg_sleep(150)"),
@@ -139,7 +139,7 @@ func nowStates() []state {
 
 // logicalSlot is for a subscriber. Without wal_level = logical there is none.
 func logicalSlot(ctx context.Context, d *draw, _ *fleet.Host) error {
-	primary, _, err := d.roles(ctx)
+	primary, _, err := d.currentRoles(ctx)
 	if err != nil {
 		return err
 	}
@@ -174,7 +174,7 @@ func takeConnections(ctx context.Context, d *draw, at *fleet.Host) error {
 }
 
 func (d *draw) atPrimary(ctx context.Context, sql string) error {
-	primary, _, err := d.roles(ctx)
+	primary, _, err := d.currentRoles(ctx)
 	if err != nil {
 		return err
 	}
@@ -183,7 +183,7 @@ func (d *draw) atPrimary(ctx context.Context, sql string) error {
 }
 
 func (d *draw) atMirror(ctx context.Context, sql string) error {
-	_, mirror, err := d.roles(ctx)
+	_, mirror, err := d.currentRoles(ctx)
 	if err != nil {
 		return err
 	}
@@ -191,15 +191,15 @@ func (d *draw) atMirror(ctx context.Context, sql string) error {
 	return err
 }
 
-// read has a session at the mirror read a table that is changed at the primary then.
-func (d *draw) read(ctx context.Context, sql string) error {
+// startReader has a session at the mirror read a table that is changed at the primary then.
+func (d *draw) startReader(ctx context.Context, sql string) error {
 	if err := d.atPrimary(ctx, "create table report as select generate_series(1, 1000) n"); err != nil {
 		return err
 	}
 	if err := clock.Sleep(ctx, time.Second); err != nil {
 		return err
 	}
-	_, mirror, err := d.roles(ctx)
+	_, mirror, err := d.currentRoles(ctx)
 	if err != nil {
 		return err
 	}

@@ -20,8 +20,8 @@ type watch struct {
 	since time.Time // armed without a break; zero: not armed, or not known
 }
 
-// watchEvery is often enough for a figure that is measured in seconds.
-const watchEvery = 200 * time.Millisecond
+// pollInterval is often enough for a figure that is measured in seconds.
+const pollInterval = 200 * time.Millisecond
 
 func watchPair(ctx context.Context, f *fleet.Fleet, pair string) *watch {
 	ctx, cancel := context.WithCancel(ctx)
@@ -29,14 +29,14 @@ func watchPair(ctx context.Context, f *fleet.Fleet, pair string) *watch {
 	w.ended.Go(func() {
 		for ctx.Err() == nil {
 			p, err := f.Get(ctx, pair)
-			w.saw(time.Now(), err == nil && fleet.Armed(p))
-			_ = clock.Sleep(ctx, watchEvery)
+			w.recordState(time.Now(), err == nil && fleet.Armed(p))
+			_ = clock.Sleep(ctx, pollInterval)
 		}
 	})
 	return w
 }
 
-func (w *watch) saw(now time.Time, armed bool) {
+func (w *watch) recordState(now time.Time, armed bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
@@ -60,22 +60,22 @@ func (w *watch) stop() {
 
 const (
 	// stablePeriod is how long a pair must stay armed: longer than a lease and a mirror timeout.
-	steady = 4 * time.Second
+	stablePeriod = 4 * time.Second
 	// rearmTimeout bounds the wait for the pair to be armed again.
-	hopeless = 3 * redundancyLimit
+	rearmTimeout = 3 * redundancyLimit
 )
 
 // armedFrom waits until the pair is stably armed and returns how long after the repair that began. It stops the
 // watch.
-func (w *watch) armedFrom(ctx context.Context, mended time.Time) (time.Duration, error) {
+func (w *watch) armedFrom(ctx context.Context, repaired time.Time) (time.Duration, error) {
 	defer w.stop()
-	for ; ; time.Sleep(watchEvery) {
+	for ; ; time.Sleep(pollInterval) {
 		now, since := time.Now(), w.armedSince()
-		if !since.IsZero() && now.Sub(since) >= steady && now.Sub(mended) >= steady {
-			return max(0, since.Sub(mended)), nil
+		if !since.IsZero() && now.Sub(since) >= stablePeriod && now.Sub(repaired) >= stablePeriod {
+			return max(0, since.Sub(repaired)), nil
 		}
-		if now.Sub(mended) > hopeless || ctx.Err() != nil {
-			return 0, fmt.Errorf("the pair was not armed within %v of the repair", hopeless)
+		if now.Sub(repaired) > rearmTimeout || ctx.Err() != nil {
+			return 0, fmt.Errorf("the pair was not armed within %v of the repair", rearmTimeout)
 		}
 	}
 }

@@ -36,8 +36,8 @@ const (
 	full        = "full"
 	mirrorHosts = 5
 	// writeInterval is the pause between a client's writes; requestTimeout bounds each write.
-	pace     = 100 * time.Millisecond
-	patience = 5 * time.Second
+	writeInterval  = 100 * time.Millisecond
+	requestTimeout = 5 * time.Second
 )
 
 // Run parses the flags of this mode and measures.
@@ -59,8 +59,8 @@ func Run(ctx context.Context, args []string) error {
 	return measure(ctx, *pairs, *runs, *kill, *keep, order)
 }
 
-// laboratory is the whole system.
-type laboratory struct {
+// testbed is the whole system.
+type testbed struct {
 	*fleet.Fleet
 	bin   string
 	pairs []*pair
@@ -90,8 +90,8 @@ func measure(ctx context.Context, pairs, runs int, kill, keep bool, order []stri
 		return err
 	}
 	defer f.Close()
-	l := &laboratory{Fleet: f, bin: bin}
-	if err := l.fill(ctx, pairs); err != nil {
+	l := &testbed{Fleet: f, bin: bin}
+	if err := l.createPairs(ctx, pairs); err != nil {
 		return err
 	}
 	var clients sync.WaitGroup
@@ -114,22 +114,22 @@ func measure(ctx context.Context, pairs, runs int, kill, keep bool, order []stri
 		all = append(all, gaps...)
 	}
 	slices.Sort(all)
-	fmt.Printf("all %d: %s\n", len(all), summary(all))
+	fmt.Printf("all %d: %s\n", len(all), summarizeGaps(all))
 	return nil
 }
 
 func mirrorHost(i int) string { return fmt.Sprintf("m%d", i%mirrorHosts) }
 
 // run drains and undrains the host.
-func (l *laboratory) run(ctx context.Context, run int, kill bool, order []string) ([]time.Duration, error) {
+func (l *testbed) run(ctx context.Context, run int, kill bool, order []string) ([]time.Duration, error) {
 	if err := l.untilArmed(ctx); err != nil {
 		return nil, err
 	}
-	l.gaps()
+	l.takeGaps()
 	if err := clock.Sleep(ctx, 10*time.Second); err != nil {
 		return nil, err
 	}
-	quiet := l.gaps()
+	quiet := l.takeGaps()
 	began := time.Now()
 	var killed *fleet.Node
 	var notKilled error
@@ -143,9 +143,9 @@ func (l *laboratory) run(ctx context.Context, run int, kill bool, order []string
 	if err := errors.Join(err, notKilled); err != nil {
 		return nil, fmt.Errorf("%s: %w\n%s", strings.Join(order, " "), err, out)
 	}
-	gaps := l.gaps()
+	gaps := l.takeGaps()
 	load, _ := os.ReadFile("/proc/loadavg")
-	fmt.Printf("| %d | %.1f s | %s | %d ms | %s |\n", run, took.Seconds(), summary(gaps),
+	fmt.Printf("| %d | %.1f s | %s | %d ms | %s |\n", run, took.Seconds(), summarizeGaps(gaps),
 		quiet[len(quiet)-1].Milliseconds(), strings.Fields(string(load))[0])
 	if killed != nil {
 		err = killed.Start()
@@ -161,7 +161,7 @@ func (l *laboratory) run(ctx context.Context, run int, kill bool, order []string
 	return gaps, l.untilArmed(ctx)
 }
 
-func summary(gaps []time.Duration) string {
+func summarizeGaps(gaps []time.Duration) string {
 	slow := 0
 	for _, g := range gaps {
 		if g > time.Second {
@@ -173,7 +173,7 @@ func summary(gaps []time.Duration) string {
 }
 
 // killLeader waits until a third of the pairs has moved.
-func (l *laboratory) killLeader(ctx context.Context) (*fleet.Node, error) {
+func (l *testbed) killLeader(ctx context.Context) (*fleet.Node, error) {
 	for {
 		out, err := l.Ctl(ctx, "host", "list")
 		if err != nil {
@@ -195,8 +195,8 @@ func (l *laboratory) killLeader(ctx context.Context) (*fleet.Node, error) {
 	}
 }
 
-// gaps returns the longest times without an acknowledged write since the last call, sorted.
-func (l *laboratory) gaps() []time.Duration {
+// takeGaps returns the longest times without an acknowledged write since the last call, sorted.
+func (l *testbed) takeGaps() []time.Duration {
 	var gaps []time.Duration
 	for _, p := range l.pairs {
 		p.mu.Lock()
@@ -211,13 +211,13 @@ func (l *laboratory) gaps() []time.Duration {
 // write writes to one host's database regardless of its role.
 func (p *pair) write(ctx context.Context, address string) {
 	for n := 0; ctx.Err() == nil; {
-		conn, err := (&net.Dialer{Timeout: patience}).DialContext(ctx, "tcp", address)
+		conn, err := (&net.Dialer{Timeout: requestTimeout}).DialContext(ctx, "tcp", address)
 		if err != nil {
-			_ = clock.Sleep(ctx, pace)
+			_ = clock.Sleep(ctx, writeInterval)
 			continue
 		}
 		for answers := bufio.NewScanner(conn); ctx.Err() == nil; n++ {
-			_ = conn.SetDeadline(time.Now().Add(patience))
+			_ = conn.SetDeadline(time.Now().Add(requestTimeout))
 			if _, err := fmt.Fprintf(conn, "SET %d x\n", n%1000); err != nil || !answers.Scan() {
 				break
 			}
@@ -227,15 +227,15 @@ func (p *pair) write(ctx context.Context, address string) {
 				p.longest, p.last = max(p.longest, now.Sub(p.last)), now
 				p.mu.Unlock()
 			}
-			_ = clock.Sleep(ctx, pace)
+			_ = clock.Sleep(ctx, writeInterval)
 		}
 		_ = conn.Close()
-		_ = clock.Sleep(ctx, pace)
+		_ = clock.Sleep(ctx, writeInterval)
 	}
 }
 
-// fill creates the pairs.
-func (l *laboratory) fill(ctx context.Context, pairs int) error {
+// createPairs creates the pairs.
+func (l *testbed) createPairs(ctx context.Context, pairs int) error {
 	instances := map[string]*strings.Builder{}
 	for i := range pairs {
 		p := &pair{name: fmt.Sprintf("p%03d", i), last: time.Now()}
@@ -279,7 +279,7 @@ func (l *laboratory) fill(ctx context.Context, pairs int) error {
 	return nil
 }
 
-func (l *laboratory) startAgent(host, instances string) error {
+func (l *testbed) startAgent(host, instances string) error {
 	free, err := ports.Several(2)
 	if err != nil {
 		return err
@@ -313,7 +313,7 @@ func (l *laboratory) startAgent(host, instances string) error {
 }
 
 // untilArmed waits until every pair could fail over.
-func (l *laboratory) untilArmed(ctx context.Context) error {
+func (l *testbed) untilArmed(ctx context.Context) error {
 	for _, p := range l.pairs {
 		if out, err := l.Ctl(ctx, "pair", "wait", p.name, "--armed", "--for", "2m"); err != nil {
 			return fmt.Errorf("%w: %s", err, out)

@@ -31,7 +31,7 @@ func Run(ctx context.Context, args []string) error {
 	flags.DurationVar(&d.off, "off", 50*time.Millisecond, "how far a measured outage may be from what clients saw")
 	flags.DurationVar(&d.limit, "limit", 24*time.Hour, "start no further drill after this time")
 	_ = flags.Parse(args) // exits on error
-	return d.all(ctx)
+	return d.runAll(ctx)
 }
 
 type drills struct {
@@ -56,7 +56,7 @@ type measured struct {
 	Twice   int    `json:"twice"`
 }
 
-func (d *drills) all(ctx context.Context) error {
+func (d *drills) runAll(ctx context.Context) error {
 	began := time.Now()
 	var err error
 	d.fleet, err = fleet.Start(ctx, fleet.Options{
@@ -84,7 +84,7 @@ func (d *drills) all(ctx context.Context) error {
 	done := 0
 	for ; done < d.runs && time.Since(began) < d.limit && ctx.Err() == nil; done++ {
 		how := []string{"--switchover", "--pull-plug"}[done%2]
-		m, off, err := d.one(ctx, how)
+		m, off, err := d.runDrill(ctx, how)
 		if err == nil {
 			outages[m.Degree] = append(outages[m.Degree], time.Duration(m.AwayMs)*time.Millisecond)
 			outages["home"] = append(outages["home"], time.Duration(m.HomeMs)*time.Millisecond)
@@ -106,13 +106,13 @@ func (d *drills) all(ctx context.Context) error {
 	}
 	fmt.Printf("%d drills, %d passed\n", done, done-len(d.wrong))
 	for _, what := range []string{"switchover", "plug", "home"} {
-		tell(what, outages[what])
+		printSummary(what, outages[what])
 	}
-	tell("off", offs)
+	printSummary("off", offs)
 	return errors.Join(d.wrong...)
 }
 
-func tell(what string, all []time.Duration) {
+func printSummary(what string, all []time.Duration) {
 	if slices.Sort(all); len(all) > 0 {
 		fmt.Printf("%s: median %v, longest %v of %d\n", what, all[len(all)/2], all[len(all)-1], len(all))
 	}
@@ -120,12 +120,12 @@ func tell(what string, all []time.Duration) {
 
 // runDrill runs one drill on an armed pair. off is the larger error of its two reported outages, compared with
 // the outside writer.
-func (d *drills) one(ctx context.Context, how string) (m measured, off time.Duration, err error) {
+func (d *drills) runDrill(ctx context.Context, how string) (m measured, off time.Duration, err error) {
 	primary, _, err := d.pair.Primary()
 	if err != nil {
 		return m, 0, err
 	}
-	if err := d.ready(ctx); err != nil {
+	if err := d.waitReady(ctx); err != nil {
 		return m, 0, err
 	}
 	clients, err := d.pair.Run(ctx, primary, d.pair.Judges())
@@ -133,16 +133,16 @@ func (d *drills) one(ctx context.Context, how string) (m measured, off time.Dura
 		return m, 0, err
 	}
 	defer clients.Stop()
-	said, err := d.fleet.Ctl(ctx, "pair", "drill", d.pair.Name, how, "--confirm", primary.Name)
+	output, err := d.fleet.Ctl(ctx, "pair", "drill", d.pair.Name, how, "--confirm", primary.Name)
 	if err != nil {
-		return m, 0, fmt.Errorf("%w: %s", err, said)
+		return m, 0, fmt.Errorf("%w: %s", err, output)
 	}
 	events, err := d.fleet.Events(ctx, d.pair.Name, 0)
 	if err != nil {
 		return m, 0, err
 	}
 	last := slices.IndexFunc(events, func(e *witnessv1.Event) bool {
-		return strings.Contains(said, "drill "+e.GetProcedure()) &&
+		return strings.Contains(output, "drill "+e.GetProcedure()) &&
 			e.GetKind() == "DRILL_DONE"
 	})
 	if last < 0 {
@@ -155,7 +155,7 @@ func (d *drills) one(ctx context.Context, how string) (m measured, off time.Dura
 	if err == nil && (lost > 0 || m.Lost > 0 || m.Twice > 0) {
 		err = fmt.Errorf("the outside writer has lost %d rows, the drill's %d, and %d are there twice", lost, m.Lost, m.Twice)
 	}
-	seen := changes(clients.Answers())
+	seen := handoverGaps(clients.Answers())
 	if err == nil && len(seen) != 2 {
 		err = fmt.Errorf("the outside writer has seen %d changes of primary: %v", len(seen), seen)
 	}
@@ -168,19 +168,19 @@ func (d *drills) one(ctx context.Context, how string) (m measured, off time.Dura
 }
 
 // waitReady waits until a dry run of the drill passes.
-func (d *drills) ready(ctx context.Context) error {
-	said := ""
+func (d *drills) waitReady(ctx context.Context) error {
+	output := ""
 	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end) && ctx.Err() == nil; time.Sleep(time.Second) {
 		var err error
-		if said, err = d.fleet.Ctl(ctx, "pair", "drill", d.pair.Name); err == nil {
+		if output, err = d.fleet.Ctl(ctx, "pair", "drill", d.pair.Name); err == nil {
 			return nil
 		}
 	}
-	return fmt.Errorf("no drill may begin: %s", said)
+	return fmt.Errorf("no drill may begin: %s", output)
 }
 
 // handoverGaps returns the gaps between consecutive acknowledgments from different hosts.
-func changes(answers []fleet.Answer) (all []time.Duration) {
+func handoverGaps(answers []fleet.Answer) (all []time.Duration) {
 	for i, a := range answers {
 		if i > 0 && a.Host != answers[i-1].Host {
 			all = append(all, a.At.Sub(answers[i-1].At))

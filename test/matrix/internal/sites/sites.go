@@ -1,5 +1,5 @@
-// Package sites measures a witness and a pair whose machines are far apart: a node and a host of the pair at each of two
-// sites, the third node at a third.
+// Package sites measures a witness and a pair whose machines are far apart: a node and a host of the pair at each of
+// two sites, the third node at a third.
 //
 //	go run ./test/matrix sites -round-trips 50ms,200ms
 //
@@ -41,7 +41,7 @@ func Run(ctx context.Context, args []string) error {
 		}
 		m.trips = append(m.trips, trip)
 	}
-	return m.all(ctx)
+	return m.runAll(ctx)
 }
 
 type measurement struct {
@@ -57,7 +57,7 @@ type measurement struct {
 	sites [3]fleet.Site
 }
 
-func (m *measurement) all(ctx context.Context) error {
+func (m *measurement) runAll(ctx context.Context) error {
 	var err error
 	m.fleet, err = fleet.Start(ctx, fleet.Options{
 		Engine: "postgres", Pairs: []string{"payroll"}, Namespaces: true, Lines: true, RaftProfile: "wide",
@@ -69,7 +69,7 @@ func (m *measurement) all(ctx context.Context) error {
 	defer m.fleet.Close()
 	m.pair = m.fleet.Pairs[0]
 	for _, trip := range m.trips {
-		if err := m.spread(trip); err != nil {
+		if err := m.placeSites(trip); err != nil {
 			return err
 		}
 		for _, profile := range m.profiles {
@@ -82,7 +82,7 @@ func (m *measurement) all(ctx context.Context) error {
 }
 
 // placeSites sets the round-trip time between the sites.
-func (m *measurement) spread(trip time.Duration) error {
+func (m *measurement) placeSites(trip time.Duration) error {
 	away, third := trip/4, trip/4
 	if m.third > 0 {
 		third = m.third/2 - away
@@ -103,7 +103,7 @@ func (m *measurement) measure(ctx context.Context, trip time.Duration, profile s
 		return fmt.Errorf("%w: %s", err, out)
 	}
 	fmt.Printf("round trip %v, profile %s\n", trip, profile)
-	if err := m.rest(ctx); err != nil {
+	if err := m.measureIdle(ctx); err != nil {
 		return err
 	}
 	faults := []struct {
@@ -122,7 +122,7 @@ func (m *measurement) measure(ctx context.Context, trip time.Duration, profile s
 		}
 		var took []time.Duration
 		for range f.runs {
-			s, err := m.ready(ctx)
+			s, err := m.prepareRun(ctx)
 			if err != nil {
 				return err
 			}
@@ -145,8 +145,8 @@ type sides struct {
 	leader          *fleet.Node
 }
 
-// ready waits until the pair is armed, and brings the leadership to the primary's site.
-func (m *measurement) ready(ctx context.Context) (sides, error) {
+// prepareRun waits until the pair is armed, and brings the leadership to the primary's site.
+func (m *measurement) prepareRun(ctx context.Context) (sides, error) {
 	var s sides
 	if _, err := m.fleet.WaitArmed(ctx, 2*time.Minute); err != nil {
 		return s, err
@@ -173,8 +173,8 @@ func (m *measurement) ready(ctx context.Context) (sides, error) {
 }
 
 // measureIdle observes the witness without faults.
-func (m *measurement) rest(ctx context.Context) error {
-	s, err := m.ready(ctx)
+func (m *measurement) measureIdle(ctx context.Context) error {
+	s, err := m.prepareRun(ctx)
 	if err != nil {
 		return err
 	}
@@ -234,15 +234,15 @@ func (m *measurement) answeredAgain(ctx context.Context, lost *fleet.Node) (time
 }
 
 func (m *measurement) loseHost(ctx context.Context, s sides) (time.Duration, error) {
-	return m.lose(ctx, s, func() {}, func() error { return nil })
+	return m.killPrimary(ctx, s, func() {}, func() error { return nil })
 }
 
 func (m *measurement) loseSite(ctx context.Context, s sides) (time.Duration, error) {
-	return m.lose(ctx, s, s.leader.Kill, s.leader.Start)
+	return m.killPrimary(ctx, s, s.leader.Kill, s.leader.Start)
 }
 
-// lose cuts the power of the primary's host, and does something else at the same time.
-func (m *measurement) lose(ctx context.Context, s sides, also func(), undo func() error) (time.Duration, error) {
+// killPrimary cuts the power of the primary's host, and does something else at the same time.
+func (m *measurement) killPrimary(ctx context.Context, s sides, also func(), undo func() error) (time.Duration, error) {
 	clients, err := m.pair.Run(ctx, s.primary, m.pair.Judges())
 	if err != nil {
 		return 0, err

@@ -11,32 +11,32 @@ import (
 )
 
 // adminRows returns manual operations by administrators.
-func peopleRows() []row {
+func adminRows() []row {
 	return []row{
 		{
 			flag: "switchover-paused", name: "switchover of a paused pair", limit: switchLimit, busy: switchBusy,
 			decision: takesOver("roles swap; the pair stays paused"),
 			inject: func(ctx context.Context, r *run) error {
-				return r.paused(ctx, func() error { return r.ctl(ctx, "switchover") })
+				return r.whilePaused(ctx, func() error { return r.runCommand(ctx, "switchover") })
 			},
 		},
 		{
 			flag: "maintenance", name: "pair paused, the primary's server stopped by pg_ctl for 15 s, then resumed",
 			decision: decision{
-				says: "the server stays down while paused; writes resume afterwards", epoch: either,
+				text: "the server stays down while paused; writes resume afterwards", epoch: either,
 				right: anyRight, service: anyService,
 			},
-			inject: maintenance,
+			inject: runMaintenance,
 		},
 		{
 			flag: "restore-elsewhere", name: "base backup of the primary restored on another machine",
-			decision: nobodyMoves("no impact; the copy accepts writes or reports what blocks them"),
+			decision: staysArmed("no impact; the copy accepts writes or reports what blocks them"),
 			inject:   restoreElsewhere,
 		},
 		{
 			flag: "archive-whole", name: "two switchovers of a second pair under load; archiving takes 1 s per file",
 			decision: decision{
-				says:  "an earlier backup recovers every row from the archive",
+				text:  "an earlier backup recovers every row from the archive",
 				epoch: stays, right: leased, service: anyService,
 			},
 			inject: archiveWhole,
@@ -44,9 +44,9 @@ func peopleRows() []row {
 	}
 }
 
-// paused does something while the pair is paused.
-func (r *run) paused(ctx context.Context, do func() error) error {
-	if err := r.ctl(ctx, "pause"); err != nil {
+// whilePaused does something while the pair is paused.
+func (r *run) whilePaused(ctx context.Context, do func() error) error {
+	if err := r.runCommand(ctx, "pause"); err != nil {
 		return err
 	}
 	if err := clock.Sleep(ctx, 4*time.Second); err != nil {
@@ -55,18 +55,18 @@ func (r *run) paused(ctx context.Context, do func() error) error {
 	if err := do(); err != nil {
 		return err
 	}
-	r.mendedNow()
-	return r.ctl(ctx, "resume")
+	r.markRepaired()
+	return r.runCommand(ctx, "resume")
 }
 
-func maintenance(ctx context.Context, r *run) error {
-	return r.paused(ctx, func() error {
+func runMaintenance(ctx context.Context, r *run) error {
+	return r.whilePaused(ctx, func() error {
 		if err := r.primary.StopServer(ctx); err != nil {
 			return err
 		}
 		for end := time.Now().Add(15 * time.Second); time.Now().Before(end); {
 			if r.primary.HasServer() {
-				r.breaks("the agent started the server while the administrator worked on its files")
+				r.addFailure("the agent started the server while the administrator worked on its files")
 				return nil
 			}
 			if err := clock.Sleep(ctx, 100*time.Millisecond); err != nil {
@@ -98,7 +98,7 @@ func restoreElsewhere(ctx context.Context, r *run) error {
 	defer cancel()
 	if _, err := copied.SQL(writing, "create table tried (n int)"); err != nil &&
 		!strings.Contains(strings.ToLower(err.Error()+copied.ServerLog()), "witness") {
-		r.breaks("the restored server accepts no writes and reports no reason: %v", err)
+		r.addFailure("the restored server accepts no writes and reports no reason: %v", err)
 	}
 	return ctx.Err()
 }
@@ -149,7 +149,7 @@ func archiveWhole(ctx context.Context, r *run) error {
 			return err
 		}
 	}
-	r.breaks("a backup that follows the archive alone lacks %d of %d acknowledged rows (%v)", missing,
+	r.addFailure("a backup that follows the archive alone lacks %d of %d acknowledged rows (%v)", missing,
 		len(clients.Answers()), err)
 	return nil
 }

@@ -26,19 +26,19 @@ func TestDocument(t *testing.T) {
 			{Row: "host", At: day, Outage: 3000, Redundancy: 5100},
 			{Row: "soak", At: day, Outage: 70, Redundancy: 0},
 		},
-		Drawn: []drawn{
+		Drawn: []drawResult{
 			{States: "archive-hangs@a,switchover@a", Ready: true, Stated: 1500, Served: 4100, Rows: 900},
 			{States: "huge-pages@b", Words: "b: the server needs huge pages | more"},
 			{States: "reader@a", Ready: true, Served: 25000, Broken: []string{"b took writes after 25 s"}},
 		},
 	}
-	compare(t, document(all), "failure-matrix.md")
+	compareGolden(t, renderPage(all), "failure-matrix.md")
 	maria := results{Engine: onMariaDB, Machine: all.Machine, Runs: all.Runs[:2]}
-	compare(t, document(maria), "failure-matrix-mariadb.md")
+	compareGolden(t, renderPage(maria), "failure-matrix-mariadb.md")
 }
 
 // compareGolden compares a page with its golden file.
-func compare(t *testing.T, got, name string) {
+func compareGolden(t *testing.T, got, name string) {
 	t.Helper()
 	golden := filepath.Join("testdata", name)
 	if *update {
@@ -74,8 +74,8 @@ func TestResultsInPieces(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(last.of("crash")) != 1 || len(last.of("host")) != 1 || last.of("crash")[0].Wrong[0] != "x" ||
-		!last.of("host")[0].unarmed(1) {
+	if len(last.forRow("crash")) != 1 || len(last.forRow("host")) != 1 || last.forRow("crash")[0].Wrong[0] != "x" ||
+		!last.forRow("host")[0].missedRearm(1) {
 		t.Errorf("read %+v", last)
 	}
 }

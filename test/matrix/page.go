@@ -17,14 +17,14 @@ var (
 )
 
 // renderPage renders a manual page from the results and the table of rows alone.
-func document(all results) string {
+func renderPage(all results) string {
 	title, target, servers, end := "Failure matrix", "matrix", "PostgreSQL", measured
 	if all.engine() == onMariaDB {
 		title, target, servers, end = "Failure matrix of MariaDB", "matrix-mariadb", "MariaDB", leftOut()+measuredMariaDB
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "# %s\n\n<!-- written by `make %s`; edit test/matrix, not this file -->\n\n", title, target)
-	first, newest := dates(all)
+	first, newest := dateRange(all)
 	if first != newest {
 		first += " to " + newest
 	}
@@ -43,7 +43,7 @@ func document(all results) string {
 func leftOut() string {
 	var b strings.Builder
 	b.WriteString("\nRows that do not apply to MariaDB:\n\n")
-	for _, r := range table(onMariaDB) {
+	for _, r := range allRows(onMariaDB) {
 		if r.unfit != "" {
 			fmt.Fprintf(&b, "* %s: %s\n", r.flag, r.unfit)
 		}
@@ -51,7 +51,7 @@ func leftOut() string {
 	return b.String()
 }
 
-func dates(all results) (first, newest string) {
+func dateRange(all results) (first, newest string) {
 	at := func(r result) time.Time { return r.At }
 	var list []time.Time
 	for _, r := range all.Runs {
@@ -72,8 +72,8 @@ const tableHead = "| row | fault | expected behavior | runs | write downtime | l
 func tableOf(all results) string {
 	var b strings.Builder
 	b.WriteString(tableHead)
-	for _, r := range rendered(all.engine()) {
-		runs := all.of(r.flag)
+	for _, r := range renderedRows(all.engine()) {
+		runs := all.forRow(r.flag)
 		if len(runs) == 0 {
 			continue
 		}
@@ -85,29 +85,29 @@ func tableOf(all results) string {
 				wrong++
 			}
 		}
-		fmt.Fprintf(&b, "| %s | %s | %s | %d | %s | %s | %s | %d | %d | %s | %s |\n", r.flag, r.name, r.decision.words(),
-			len(runs), spread(figures(runs, outageOf)), r.downtimeLimitCell(runs),
-			spread(figures(runs, func(x result) int64 { return x.Users })),
+		fmt.Fprintf(&b, "| %s | %s | %s | %d | %s | %s | %s | %d | %d | %s | %s |\n", r.flag, r.name, r.decision.describe(),
+			len(runs), formatSpread(collectValues(runs, outageOf)), r.downtimeLimitCell(runs),
+			formatSpread(collectValues(runs, func(x result) int64 { return x.Users })),
 			lost, twice, r.redundancyCell(runs), asDocumented(wrong, len(runs)))
 	}
 	return b.String()
 }
 
 // describe returns the expected behavior, with a note if downtime is counted differently.
-func (d decision) words() string {
+func (d decision) describe() string {
 	if d.service == stops {
-		return d.says + " (downtime counts from the repair)"
+		return d.text + " (downtime counts from the repair)"
 	}
-	return d.says
+	return d.text
 }
 
 // downtimeLimitCell marks a missed limit. Unlike the exit code, it allows no slack, not even for a single run.
 func (r row) downtimeLimitCell(runs []result) string {
-	outages := figures(runs, outageOf)
+	outages := collectValues(runs, outageOf)
 	switch {
 	case r.limit == 0:
 		return "-"
-	case middle(outages) > r.limit.Milliseconds():
+	case median(outages) > r.limit.Milliseconds():
 		return fmt.Sprintf("%.1f **missed**", r.limit.Seconds())
 	case r.most > 0 && slices.Max(outages) > r.most.Milliseconds():
 		return fmt.Sprintf("%.1f; maximum of %.1f **missed**", r.limit.Seconds(), r.most.Seconds())
@@ -116,14 +116,14 @@ func (r row) downtimeLimitCell(runs []result) string {
 }
 
 func (r row) redundancyCell(runs []result) string {
-	times := figures(runs, redundancyOf)
+	times := collectValues(runs, redundancyOf)
 	switch {
-	case slices.ContainsFunc(runs, func(x result) bool { return x.unarmed(1) }):
-		return fmt.Sprintf("%s; limit of %.0f **missed**", spread(times), redundancyLimit.Seconds())
-	case r.back > 0 && middle(times) > r.back.Milliseconds():
-		return fmt.Sprintf("%s; limit of %.0f **missed**", spread(times), r.back.Seconds())
+	case slices.ContainsFunc(runs, func(x result) bool { return x.missedRearm(1) }):
+		return fmt.Sprintf("%s; limit of %.0f **missed**", formatSpread(times), redundancyLimit.Seconds())
+	case r.back > 0 && median(times) > r.back.Milliseconds():
+		return fmt.Sprintf("%s; limit of %.0f **missed**", formatSpread(times), r.back.Seconds())
 	}
-	return spread(times)
+	return formatSpread(times)
 }
 
 func asDocumented(wrong, runs int) string {
@@ -134,22 +134,22 @@ func asDocumented(wrong, runs int) string {
 }
 
 // formatSpread formats the median and maximum in seconds; -1 means never.
-func spread(list []int64) string {
+func formatSpread(list []int64) string {
 	if len(list) == 0 {
 		return "-"
 	}
 	if len(list) == 1 {
-		return seconds(list[0])
+		return formatSeconds(list[0])
 	}
-	m := middle(list)
-	text := fmt.Sprintf("%s / %s", seconds(m), seconds(list[len(list)-1]))
+	m := median(list)
+	text := fmt.Sprintf("%s / %s", formatSeconds(m), formatSeconds(list[len(list)-1]))
 	if list[0] < 0 {
 		text += ", or never"
 	}
 	return text
 }
 
-func seconds(ms int64) string {
+func formatSeconds(ms int64) string {
 	if ms < 0 {
 		return "never"
 	}
@@ -159,8 +159,8 @@ func seconds(ms int64) string {
 // unmeasuredList names the rows without a result, so that a gap is not mistaken for a pass.
 func unmeasuredList(all results) string {
 	var names []string
-	for _, r := range rendered(all.engine()) {
-		if r.unfit == "" && len(all.of(r.flag)) == 0 {
+	for _, r := range renderedRows(all.engine()) {
+		if r.unfit == "" && len(all.forRow(r.flag)) == 0 {
 			names = append(names, r.flag)
 		}
 	}
@@ -202,5 +202,5 @@ func drawnList(all results) string {
 		return ""
 	}
 	return "\n## Combinations of settings and states\n\nEach pair gets a combination of settings and earlier faults, " +
-		"and then loses its primary's host.\n" + kept(all.Drawn) + ".\n"
+		"and then loses its primary's host.\n" + summarizeDraws(all.Drawn) + ".\n"
 }

@@ -49,37 +49,37 @@ type Made struct {
 	Edition string
 }
 
-// configuration returns the directory of postgresql.conf and pg_hba.conf.
-func (k *postgresKit) configuration() string {
+// configDir returns the directory of postgresql.conf and pg_hba.conf.
+func (k *postgresKit) configDir() string {
 	if k.h.Made.Outside {
 		return k.h.Path(ConfigDir)
 	}
-	return k.data()
+	return k.dataDir()
 }
 
 // moveOutside puts the files that initdb made where Debian has them. The mirror's host, to which no initdb ever comes,
 // gets the same.
 func (k *postgresKit) moveOutside(hosts [2]*Host) error {
 	for _, name := range []string{"postgresql.conf", "pg_hba.conf", "pg_ident.conf"} {
-		text, err := os.ReadFile(filepath.Join(k.data(), name))
+		text, err := os.ReadFile(filepath.Join(k.dataDir(), name))
 		if err != nil {
 			return err
 		}
 		for _, h := range hosts {
 			own := h.engine.(*postgresKit)
-			if err := postgrestest.OwnDir(own.configuration(), postgrestest.OSUser()); err != nil {
+			if err := postgrestest.OwnDir(own.configDir(), postgrestest.OSUser()); err != nil {
 				return err
 			}
 			all := string(text)
 			if name == "postgresql.conf" {
 				all += fmt.Sprintf("data_directory = '%s'\nhba_file = '%s/pg_hba.conf'\nident_file = '%s/pg_ident.conf'\n",
-					own.data(), own.configuration(), own.configuration())
+					own.dataDir(), own.configDir(), own.configDir())
 			}
-			if err := own.write(filepath.Join(own.configuration(), name), all); err != nil {
+			if err := own.writeFile(filepath.Join(own.configDir(), name), all); err != nil {
 				return err
 			}
 		}
-		if err := os.Remove(filepath.Join(k.data(), name)); err != nil {
+		if err := os.Remove(filepath.Join(k.dataDir(), name)); err != nil {
 			return err
 		}
 	}
@@ -89,17 +89,17 @@ func (k *postgresKit) moveOutside(hosts [2]*Host) error {
 // separateWAL moves the WAL of both hosts to WALDir. A clone into an empty directory would keep its WAL among its data,
 // so the mirror starts as a copy made by hand.
 func (k *postgresKit) separateWAL(mirror *postgresKit) error {
-	err := errors.Join(run("cp", "-a", k.data(), mirror.data()),
-		mirror.write(filepath.Join(mirror.data(), "standby.signal"), ""))
+	err := errors.Join(run("cp", "-a", k.dataDir(), mirror.dataDir()),
+		mirror.writeFile(filepath.Join(mirror.dataDir(), "standby.signal"), ""))
 	for _, one := range []*postgresKit{k, mirror} {
-		link, target := filepath.Join(one.data(), "pg_wal"), filepath.Join(one.h.log(), "pg_wal")
+		link, target := filepath.Join(one.dataDir(), "pg_wal"), filepath.Join(one.h.walDir(), "pg_wal")
 		err = errors.Join(err, run("mv", link, target), os.Symlink(target, link))
 	}
 	return err
 }
 
-// write creates a file of the database's user.
-func (k *postgresKit) write(path, text string) error {
+// writeFile creates a file of the database's user.
+func (k *postgresKit) writeFile(path, text string) error {
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		return err
 	}
@@ -130,26 +130,26 @@ func (k *postgresKit) run(ctx context.Context, program string, args ...string) e
 	defer os.Remove(out.Name()) //nolint:errcheck // it goes with the fleet
 	defer out.Close()
 	cmd.Stdout, cmd.Stderr = out, out
-	err = k.h.space.inside(cmd.Start)
+	err = k.h.space.runInside(cmd.Start)
 	if err == nil {
 		err = cmd.Wait()
 	}
 	if err != nil {
-		said, _ := os.ReadFile(out.Name())
-		return fmt.Errorf("%s on %s: %w: %s", program, k.h.Name, err, said)
+		reply, _ := os.ReadFile(out.Name())
+		return fmt.Errorf("%s on %s: %w: %s", program, k.h.Name, err, reply)
 	}
 	return nil
 }
 
 // StartServer starts the host's PostgreSQL as an administrator does, without the agent. Settings are NAME=VALUE.
 func (h *Host) StartServer(ctx context.Context, settings ...string) error {
-	k, err := h.postgres()
+	k, err := h.requirePostgres()
 	if err != nil {
 		return err
 	}
 	settings = append([]string{"listen_addresses=*", "port=5432", "unix_socket_directories=" + k.socketDir()}, settings...)
 	options := "-c '" + strings.Join(settings, "' -c '") + "'"
-	return k.run(ctx, "pg_ctl", "-D", k.configuration(), "-l", k.data()+".log", "-w", "-o", options, "start")
+	return k.run(ctx, "pg_ctl", "-D", k.configDir(), "-l", k.dataDir()+".log", "-w", "-o", options, "start")
 }
 
 // StopServer stops the host's PostgreSQL or MariaDB as an administrator does, behind the agent's back.
@@ -157,14 +157,14 @@ func (h *Host) StopServer(ctx context.Context) error {
 	if k, ok := h.engine.(*mariadbKit); ok {
 		return k.stop(ctx)
 	}
-	k, err := h.postgres()
+	k, err := h.requirePostgres()
 	if err != nil {
 		return err
 	}
-	return k.run(ctx, "pg_ctl", "-D", k.data(), "-m", "fast", "-w", "stop")
+	return k.run(ctx, "pg_ctl", "-D", k.dataDir(), "-m", "fast", "-w", "stop")
 }
 
-func (h *Host) postgres() (*postgresKit, error) {
+func (h *Host) requirePostgres() (*postgresKit, error) {
 	k, ok := h.engine.(*postgresKit)
 	if !ok || h.space == nil {
 		return nil, errors.New("this needs engine postgres and namespaces")
@@ -176,7 +176,7 @@ func (h *Host) postgres() (*postgresKit, error) {
 const deadAddress = "10.77.255.250"
 
 // writeHostsFiles maps each host's name to a dead address and its real one.
-func names(hosts [2]*Host) error {
+func writeHostsFiles(hosts [2]*Host) error {
 	var text strings.Builder
 	text.WriteString("127.0.0.1 localhost\n")
 	for _, h := range hosts {
@@ -191,17 +191,17 @@ func names(hosts [2]*Host) error {
 }
 
 // archiveDir returns the pair's shared WAL archive.
-func (p *Pair) archive() string { return filepath.Join(p.Hosts[0].fleet.dir, p.Name+"-archive") }
+func (p *Pair) archiveDir() string { return filepath.Join(p.Hosts[0].fleet.dir, p.Name+"-archive") }
 
-func (p *Pair) restoreCommand() string { return fmt.Sprintf("cp %s/%%f %%p", p.archive()) }
+func (p *Pair) restoreCommand() string { return fmt.Sprintf("cp %s/%%f %%p", p.archiveDir()) }
 
 // Archived puts a file into the pair's archive.
 func (p *Pair) Archived(name, text string) error {
-	k, err := p.Hosts[0].postgres()
+	k, err := p.Hosts[0].requirePostgres()
 	if err != nil {
 		return err
 	}
-	return k.write(filepath.Join(p.archive(), name), text)
+	return k.writeFile(filepath.Join(p.archiveDir(), name), text)
 }
 
 // makeArchive creates the pair's archive, and the settings of its database for it.
@@ -215,9 +215,9 @@ func (p *Pair) makeArchive() error {
 	// Never overwrite an archived file; an identical one counts as success.
 	own.Settings["archive_command"] = fmt.Sprintf(
 		"sleep %[2]g; cmp -s %%p %[1]s/%%f || { test ! -f %[1]s/%%f && cp %%p %[1]s/%%f; }",
-		p.archive(), own.ArchiveTakes.Seconds())
+		p.archiveDir(), own.ArchiveTakes.Seconds())
 	own.Settings["restore_command"] = p.restoreCommand()
-	return postgrestest.OwnDir(p.archive(), postgrestest.OSUser())
+	return postgrestest.OwnDir(p.archiveDir(), postgrestest.OSUser())
 }
 
 func (h *Host) hostsFile() string { return filepath.Join(h.dir, "hosts") }
@@ -229,7 +229,7 @@ func (h *Host) ownNames() []string {
 
 // HasServer reports whether there is a server on the host's data, or was until it was killed.
 func (h *Host) HasServer() bool {
-	_, err := h.engine.pid()
+	_, err := h.engine.serverPID()
 	return err == nil
 }
 
@@ -241,21 +241,21 @@ func (h *Host) Backup(ctx context.Context, name string) (*Host, error) {
 	if err != nil {
 		return nil, err
 	}
-	k, err := there.postgres()
+	k, err := there.requirePostgres()
 	if err != nil {
 		return nil, err
 	}
-	err = k.run(ctx, "pg_basebackup", "-h", h.space.address.String(), "-U", "postgres", "-D", k.data(), "-c", "fast")
+	err = k.run(ctx, "pg_basebackup", "-h", h.space.address.String(), "-U", "postgres", "-D", k.dataDir(), "-c", "fast")
 	return there, err
 }
 
 // Replay starts a backup as a standby that restores only from the pair's archive.
 func (p *Pair) Replay(ctx context.Context, backup *Host) error {
-	k, err := backup.postgres()
+	k, err := backup.requirePostgres()
 	if err != nil {
 		return err
 	}
-	if err := k.write(filepath.Join(k.data(), "standby.signal"), ""); err != nil {
+	if err := k.writeFile(filepath.Join(k.dataDir(), "standby.signal"), ""); err != nil {
 		return err
 	}
 	return backup.StartServer(ctx, "restore_command="+p.restoreCommand(), "primary_conninfo=", "primary_slot_name=",

@@ -10,12 +10,12 @@ import (
 // clockOf returns the wall clock of the host's database.
 func clockOf(t *testing.T, h *Host) time.Time {
 	t.Helper()
-	c, err := h.engine.(talkKit).talk(t.Context(), &Client{Place: Place{On: h}, To: []string{h.Database}})
+	c, err := h.engine.(queryKit).openSession(t.Context(), &Client{Place: Place{On: h}, To: []string{h.Database}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.close()
-	row, err := c.ask(t.Context(), "select to_char(clock_timestamp() at time zone 'UTC', 'YYYY-MM-DD HH24:MI:SS.US')")
+	row, err := c.queryRow(t.Context(), "select to_char(clock_timestamp() at time zone 'UTC', 'YYYY-MM-DD HH24:MI:SS.US')")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,7 +106,7 @@ func TestLaboratory(t *testing.T) {
 			break
 		}
 		if time.Now().After(end) {
-			t.Fatal("a full disk of the log is felt by nobody")
+			t.Fatal("the full WAL disk had no effect")
 		}
 		time.Sleep(50 * time.Millisecond)
 	}

@@ -10,7 +10,7 @@ func (f *Fleet) NewClientMachine(name string) (*ClientMachine, error) {
 	if f.network == nil {
 		return nil, errors.New("a client machine needs a fleet with namespaces")
 	}
-	space, err := f.network.join(name)
+	space, err := f.network.addMachine(name)
 	if err != nil {
 		return nil, err
 	}
@@ -18,4 +18,4 @@ func (f *Fleet) NewClientMachine(name string) (*ClientMachine, error) {
 }
 
 // Do runs a function on the machine. The processes that it starts stay there.
-func (m *ClientMachine) Do(do func() error) error { return m.space.inside(do) }
+func (m *ClientMachine) Do(do func() error) error { return m.space.runInside(do) }

@@ -134,11 +134,19 @@ func (r *run) runCommand(ctx context.Context, verb string) error {
 
 func runSwitchover(ctx context.Context, r *run) error { return r.runCommand(ctx, "switchover") }
 
-// killTarget asks for a switchover and cuts the target's power in that step. It comes back after 15 s.
+// killTarget requests a switchover and powers off the target for 15 s, starting in the given step.
 func killTarget(ctx context.Context, r *run, step witnessv1.ProcedureStep) error {
+	beforePromotion := step == witnessv1.ProcedureStep_PROCEDURE_STEP_RELEASE
+	if beforePromotion {
+		// A switchover can finish between two polls. A frozen target cannot confirm the primary's last commits, which
+		// holds the procedure in this step. Its last report is still fresh, so the request is accepted.
+		r.mirror.Freeze()
+	}
 	asked := make(chan error, 1)
 	go func() { asked <- r.runCommand(ctx, "switchover") }()
-	r.waitForStep(ctx, step)
+	if !r.waitForStep(ctx, step) && beforePromotion {
+		r.addFailure("the switchover did not reach step %v", step)
+	}
 	r.mirror.Kill()
 	if err := clock.Sleep(ctx, 15*time.Second); err != nil {
 		return err
@@ -168,24 +176,34 @@ func leaderKilledAt(ctx context.Context, r *run, step witnessv1.ProcedureStep, b
 	return <-begun
 }
 
-// waitForStep waits until the procedure that comes is in that step (unspecified: in any), as near as it can be seen
-// from outside.
-func (r *run) waitForStep(ctx context.Context, step witnessv1.ProcedureStep) {
-	for end := time.Now().Add(20 * time.Second); time.Now().Before(end) && ctx.Err() == nil; {
-		p, err := r.fleet.Get(ctx, r.pair.Name)
+// waitForStep polls until the next procedure is in the given step (unspecified: any step), and reports whether it saw
+// that step. A short step can be missed, so a row must either hold the procedure there or accept a later fault.
+func (r *run) waitForStep(ctx context.Context, step witnessv1.ProcedureStep) bool {
+	conn, err := r.leader.Connect() // a TLS handshake for each poll could take longer than the step
+	if err != nil {
+		r.addFailure("connect to %s: %v", r.leader.ID, err)
+		return false
+	}
+	defer conn.Close()
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+	defer cancel()
+	admin := witnessv1.NewAdminServiceClient(conn)
+	for ; ctx.Err() == nil; time.Sleep(time.Millisecond) {
+		response, err := admin.GetPair(ctx, &witnessv1.GetPairRequest{Pair: r.pair.Name})
 		if err != nil {
 			continue
 		}
+		p := response.GetPair()
 		switch now := p.GetProcedure(); {
 		case now != nil && (now.GetStep() == step || step == witnessv1.ProcedureStep_PROCEDURE_STEP_UNSPECIFIED):
-			return
+			return true
 		case p.GetLast().GetProcedure().GetId() != r.before.GetLast().GetProcedure().GetId():
 			r.addNote("the procedure was over before step %v was seen", step)
-			return
+			return false
 		}
-		time.Sleep(time.Millisecond)
 	}
 	r.addNote("step %v was not seen", step)
+	return false
 }
 
 // rollingRestart restarts everything of ours as an upgrade does.

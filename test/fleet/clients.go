@@ -10,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // Place is where a client is.
@@ -203,7 +205,8 @@ func (p *Pair) Run(ctx context.Context, primary *Host, clients []*Client) (*Clie
 // clientsTable creates the table that clients write to. A busy host may not answer at once.
 func (p *Pair) clientsTable(ctx context.Context, primary *Host) error {
 	var err error
-	for end := time.Now().Add(10 * time.Second); time.Now().Before(end) && ctx.Err() == nil; pause(ctx, retryDelay) {
+	end := time.Now().Add(10 * time.Second)
+	for ; time.Now().Before(end) && ctx.Err() == nil; _ = clock.Sleep(ctx, retryDelay) {
 		var c conn
 		if c, err = primary.engine.connect(ctx); err != nil {
 			continue
@@ -274,7 +277,7 @@ func (c *Clients) runSession(ctx context.Context, client *Client, s *session) {
 	c.losses = append(c.losses, loss)
 	c.mu.Unlock()
 	if !s.parked.Load() {
-		pause(ctx, retryDelay)
+		_ = clock.Sleep(ctx, retryDelay)
 	}
 }
 
@@ -302,7 +305,7 @@ func (c *Clients) runStatements(ctx context.Context, client *Client, s *session,
 			// A mirror refuses a commit and goes on listening.
 			loss.Primary = false
 			c.countRefusal(client)
-			pause(ctx, retryDelay)
+			_ = clock.Sleep(ctx, retryDelay)
 			continue
 		}
 		if err != nil {
@@ -314,7 +317,7 @@ func (c *Clients) runStatements(ctx context.Context, client *Client, s *session,
 		c.mu.Unlock()
 		loss.Answers++
 		loss.Primary = a.Primary
-		pause(ctx, statementInterval)
+		_ = clock.Sleep(ctx, statementInterval)
 		if client.Brief {
 			return nil
 		}
@@ -383,13 +386,6 @@ func (c *Clients) runStatement(ctx context.Context, with closer, client *Client)
 		return Answer{}, fmt.Errorf("an unknown server answered: data directory %s", row[1])
 	}
 	return a, nil
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }
 
 // closer is an open session: a queryConn or a conn.

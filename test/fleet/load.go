@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 const (
@@ -55,7 +57,7 @@ func (p *Pair) Pgbench(ctx context.Context, clients int) (stop func() (tps float
 	b.ended.Go(func() {
 		for ctx.Err() == nil {
 			b.run(ctx)
-			pause(ctx, retryDelay)
+			_ = clock.Sleep(ctx, retryDelay)
 		}
 	})
 	return b.stop, nil

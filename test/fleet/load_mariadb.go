@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // The tables of the load on MariaDB are those of pgbench, with this many rows.
@@ -38,7 +40,7 @@ func (p *Pair) benchMariaDB(ctx context.Context, sessions int) (stop func() (tps
 				if err := p.runTransfers(ctx, &made); ctx.Err() == nil {
 					last.Store(&err)
 				}
-				pause(ctx, retryDelay)
+				_ = clock.Sleep(ctx, retryDelay)
 			}
 		})
 	}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 var failLogDisk = flag.Bool("fail-log-disk", false, "run TestSQLServerLogDiskFails")
@@ -42,7 +44,7 @@ func TestSQLServerLogDiskFails(t *testing.T) {
 		t.Fatal("a log that cannot be written takes a commit")
 	}
 	for !mirror.Says("/primary") {
-		if pause(ctx, 100*time.Millisecond); ctx.Err() != nil {
+		if _ = clock.Sleep(ctx, 100*time.Millisecond); ctx.Err() != nil {
 			t.Fatalf("no failover:\n%s\n%s", primary.Logs(30), mirror.Logs(30))
 		}
 	}

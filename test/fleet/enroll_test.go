@@ -70,7 +70,7 @@ func TestEnroll(t *testing.T) {
 		{"no token", "", "not a whole token"},
 		{"half a token", good[:len(good)/2], "not a whole token"},
 		{"another host's token", other, "TOKEN_WRONG_HOST"},
-		{"a token for another witness", stranger, "another authority"},
+		{"a token for another witness", stranger, "another CA"},
 	} {
 		out, err := enroll(bad.token)
 		if err == nil || !strings.Contains(out, bad.want) {

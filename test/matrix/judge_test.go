@@ -126,7 +126,7 @@ func TestJudge(t *testing.T) {
 		},
 		"no failover":         {story: story{acks: "a10 a2000 a6000"}, decision: lone, outage: 4000},
 		"moves without need":  {story: story{acks: "a10 b2000 b6000", facts: "PROMOTED:b"}, decision: lone, wrong: "the mirror took over", outage: 4000},
-		"a new epoch":         {story: story{acks: "a10 a2000 a6000", facts: "REINSTATED:a"}, decision: lone, wrong: "new one", outage: 4000},
+		"a new epoch":         {story: story{acks: "a10 a2000 a6000", facts: "REINSTATED:a"}, decision: lone, wrong: "re-promoted", outage: 4000},
 		"exposed not due":     {story: story{acks: "a10 a2000 a6000", facts: "EXPOSED:a"}, decision: lone, wrong: "was exposed", outage: 4000},
 		"not exposed":         {story: story{acks: "a10 a2000 a6000"}, decision: becomesExposed("").withDeadline(time.Second), wrong: "was not exposed", outage: 4000},
 		"never again":         {story: story{acks: "a10 a2000"}, decision: lone, wrong: "after the repair", outage: 8000},

@@ -164,7 +164,7 @@ func checkWeakFence(ctx context.Context, r *run) {
 			r.addFailure("%s reports fence level %s (%s)", h.GetHost(), level, why)
 		}
 	}
-	out, err := r.fleet.Ctl(ctx, "pair", "show", r.pair.Name, "--verbose")
+	out, err := r.fleet.Ctl(ctx, "pair", "show", r.pair.Name)
 	if err != nil || !strings.Contains(out, "CAP_NET_ADMIN") {
 		r.addFailure("pair show does not say what is missing: %v\n%s", err, out)
 	}

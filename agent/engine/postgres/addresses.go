@@ -45,7 +45,7 @@ func (e *Engine) knownAddresses(name string) []string {
 
 func (e *Engine) rememberAddresses(name string, addresses []string) {
 	if err := e.beside().WriteBeside(addressSuffix, known{name, addresses}); err != nil {
-		e.log.Warn("the partner's addresses are not remembered, and are needed when the name server is gone",
+		e.log.Warn("could not cache the partner's addresses for a DNS outage",
 			slog.Any("error", err))
 	}
 }

@@ -88,7 +88,7 @@ func (e *Engine) forgetAdopted() {
 	}
 	defer files.Close()
 	if err := e.dropAdopted(files); err != nil {
-		e.log.Warn("settings of an ended run not removed; no other start reads them", slog.Any("error", err))
+		e.log.Warn("could not remove the settings of an exited server; no later start reads them", slog.Any("error", err))
 	}
 }
 
@@ -114,7 +114,7 @@ func (e *Engine) toPromote(ctx context.Context) (*run, error) {
 	if r != nil && r.adopted.Load() {
 		// Here, or before this agent, the server may have been told to read the settings and not have done so.
 		if err := e.takeAdopted(ctx, r); err != nil {
-			return nil, fmt.Errorf("go on to adopt the running primary: %w", err)
+			return nil, fmt.Errorf("resume adopting the running primary: %w", err)
 		}
 	}
 	if r != nil && r.governed() && e.acceptsConnections(r) {

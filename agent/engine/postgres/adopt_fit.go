@@ -47,9 +47,8 @@ func (e *Engine) fitToAdopt(ctx context.Context, r *run) (unfit string, err erro
 			"file; run ALTER SYSTEM RESET synchronous_standby_names")
 	}
 	if row.text(3) == "minimal" {
-		return "", fmt.Errorf("wal_level is minimal, and a log written like that makes no copy start, not even the "+
-			"server's own restart as one; set it to replica in %s (witness-agent doctor --fix does), restart the server, "+
-			"and promote again", e.adminFile())
+		return "", fmt.Errorf("wal_level is minimal, so no standby can start, nor can this server restart as one; set "+
+			"it to replica in %s (witness-agent doctor --fix does), restart the server, and promote again", e.adminFile())
 	}
 	if source := row.text(7); source == "command line" {
 		return "synchronous_standby_names is set on its command line", nil
@@ -226,6 +225,6 @@ const logicalSlots = `select coalesce(string_agg(slot_name, ', ' order by slot_n
 
 // slotsLost says what becomes of logical slots.
 func slotsLost(names string) string {
-	return "logical slots (" + names + ") stay behind at a failover or switchover: their subscribers must make them " +
-		"anew at the new primary and copy again what they missed"
+	return "logical slots (" + names + ") stay behind at a failover or switchover: their subscribers must recreate " +
+		"them on the new primary and resynchronize"
 }

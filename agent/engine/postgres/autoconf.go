@@ -34,7 +34,7 @@ func (e *Engine) ownRecovery(ctx context.Context) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("read what would steer the copy: %w", err)
+		return fmt.Errorf("read the recovery settings: %w", err)
 	}
 	kept, taken := withoutRecovery(text)
 	if len(taken) == 0 {
@@ -43,7 +43,7 @@ func (e *Engine) ownRecovery(ctx context.Context) error {
 	if err := files.Write(autoConf, kept, 0o600, true); err != nil {
 		return err
 	}
-	e.log.InfoContext(ctx, "taken out of "+autoConf+": the agent says what a copy replays, and from whom",
+	e.log.InfoContext(ctx, "removed from "+autoConf+": the agent manages a standby's recovery settings",
 		slog.String("settings", strings.Join(taken, "; ")))
 	return nil
 }
@@ -85,7 +85,8 @@ func (e *Engine) resetRecovery(ctx context.Context, r *run, ask asks) error {
 			return fmt.Errorf("reset %s, which a start without the agent would obey: %w", name, err)
 		}
 		reset = true
-		e.log.InfoContext(ctx, "reset in "+autoConf+": the agent says what a copy replays", slog.String("setting", name))
+		e.log.InfoContext(ctx, "reset in "+autoConf+": the agent manages a standby's recovery settings",
+			slog.String("setting", name))
 	}
 	if reset {
 		return r.Send(unix.SIGHUP)

@@ -74,7 +74,7 @@ func (e *Engine) clearWay(ctx context.Context, r *run) (stop func()) {
 			case err == nil:
 				most = 1
 			case ctx.Err() == nil && !errors.Is(err, errNotReady):
-				e.log.WarnContext(ctx, "not seen whether readers hold up replay", slog.Any("error", err))
+				e.log.WarnContext(ctx, "could not check for sessions that block WAL replay", slog.Any("error", err))
 			}
 			_ = clock.Sleep(ctx, blockersEvery)
 		}

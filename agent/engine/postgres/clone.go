@@ -34,7 +34,7 @@ func (f *following) clone(ctx context.Context, why string) error {
 	}
 	f.log.InfoContext(ctx, "clone begins", slog.String("primary", f.peer.Host), slog.String("why", why))
 	began := now()
-	f.tell(engine.Progress{Step: "clone", Detail: "asks the primary what there is"})
+	f.tell(engine.Progress{Step: "clone", Detail: "queries the primary's size and tablespaces"})
 	dir, whole := f.cfg.DataDir+cloningSuffix, f.cfg.DataDir+clonedSuffix
 	for _, left := range []string{dir, whole} {
 		if err := f.removeClone(left); err != nil {
@@ -114,7 +114,7 @@ func (f *following) freeSlot(ctx context.Context) error {
 	conn, err := f.dialPartner(ctx, f.peer.Address, f.cfg.Database, false)
 	if err != nil {
 		// A backup needs no database to connect to, and says itself if the slot is in use.
-		f.log.InfoContext(ctx, "slot not looked at", slog.Any("error", err))
+		f.log.InfoContext(ctx, "could not check the replication slot", slog.Any("error", err))
 		return ctx.Err()
 	}
 	defer closeConn(ctx, conn)

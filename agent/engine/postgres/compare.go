@@ -199,7 +199,7 @@ func compareCollations(serves, follows description) []difference {
 		d := difference{
 			name: "locale " + locale, code: codeLockedOut,
 			command: follows.restart(), // The server knows the locales that there were at its start.
-			what: fmt.Sprintf("%s does not have the locale %s, without which nobody can connect to %s", follows.Host, locale,
+			what: fmt.Sprintf("%s does not have the locale %s, without which no client can connect to %s", follows.Host, locale,
 				few(locales[locale])),
 		}
 		if !made[locale] {

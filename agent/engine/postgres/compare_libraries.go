@@ -67,7 +67,7 @@ func (e *Engine) databaseLibraries(ctx context.Context, r *run, ask asker) []lib
 	for _, row := range rows {
 		found, err := e.librariesOf(ctx, r, row.text(0))
 		if err != nil {
-			e.log.DebugContext(ctx, "libraries of a database not known", "database", row.text(0), "error", err)
+			e.log.DebugContext(ctx, "could not list a database's libraries", "database", row.text(0), "error", err)
 			continue
 		}
 		all = append(all, found...)

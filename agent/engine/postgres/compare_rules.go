@@ -142,7 +142,8 @@ func compareRules(serves, follows description) []difference {
 		stale = serves
 	}
 	return append(all, difference{
-		name: "login rules in force", code: codeLockedOut, what: refusal, command: stale.Place.reload(), host: stale.Host,
+		name: "loaded pg_hba.conf rules",
+		code: codeLockedOut, what: refusal, command: stale.Place.reload(), host: stale.Host,
 		remedy: "make sure that pg_hba.conf of " + stale.Host + " is right, and reload it",
 	})
 }
@@ -300,7 +301,7 @@ type edit struct {
 }
 
 func (e edit) difference(found []string) difference {
-	d := difference{name: "login rules of " + e.target.Host, code: "hba_differs", what: few(found), host: e.target.Host}
+	d := difference{name: "pg_hba.conf of " + e.target.Host, code: "hba_differs", what: few(found), host: e.target.Host}
 	scripts := map[string]string{}
 	var files []string
 	add := func(file, text string) {
@@ -450,7 +451,7 @@ func compareMaps(serves, follows description) []difference {
 			code = codeLockedOut
 		}
 		all = append(all, difference{
-			name: "users' maps of " + d.Host, code: code, host: d.Host,
+			name: "pg_ident.conf of " + d.Host, code: code, host: d.Host,
 			what:    fmt.Sprintf("pg_ident.conf of %s lacks %s", d.Host, few(quoted(lines))),
 			command: strings.Join(words, " ") + " >> " + shellWord(d.Place.Ident) + " && " + d.Place.reload(),
 		})

@@ -137,10 +137,10 @@ func TestCompare(t *testing.T) {
 		}, "db1 sorts text by glibc 2.36 and db2 by 2.41 in app"},
 		{"no locale", func(_, f *description) {
 			f.Collations["app"] = collation{Provider: "glibc", Locale: "de_DE.utf8", Version: "2.36", Missing: true}
-		}, "db2 does not have the locale de_DE.utf8, without which nobody can connect to app | run this, then witnessctl pair restart sales: echo 'de_DE.UTF-8 UTF-8' >> /etc/locale.gen && locale-gen"},
+		}, "db2 does not have the locale de_DE.utf8, without which no client can connect to app | run this, then witnessctl pair restart sales: echo 'de_DE.UTF-8 UTF-8' >> /etc/locale.gen && locale-gen"},
 		{"a locale that the server does not know yet", func(_, f *description) {
 			f.Collations["app"] = collation{Provider: "glibc", Locale: "de_DE.utf8", Version: "2.36", Missing: true, Made: true}
-		}, "nobody can connect to app | witnessctl pair restart sales"},
+		}, "no client can connect to app | witnessctl pair restart sales"},
 		{"a fault of one host", func(s, _ *description) {
 			s.Troubles = []trouble{{Name: "TLS", What: "the certificate expired", Do: "renew"}}
 		}, "on db1 the certificate expired | on db1: renew"},
@@ -225,9 +225,9 @@ func TestLockouts(t *testing.T) {
 	}
 }
 
-// TestMendRules: the printed commands, typed into a shell, take the difference away, whatever rules there are and
+// TestFixRules: the printed commands, typed into a shell, take the difference away, whatever rules there are and
 // whatever is in their names.
-func TestMendRules(t *testing.T) {
+func TestFixRules(t *testing.T) {
 	random := rand.New(rand.NewPCG(15, 3)) // The same rules in each run.
 	universe := map[string]loginRule{}
 	var texts []string

@@ -42,8 +42,8 @@ func (e *Engine) startAtBoot(ctx context.Context) {
 		e.log.WarnContext(ctx, "the server may not start at boot; write auto into Debian's start.conf",
 			slog.String("file", name), slog.Any("error", err))
 	case startMode(changed) != "auto":
-		e.log.WarnContext(ctx, "nobody starts the server at boot from now on; write auto into Debian's start.conf if it "+
-			"should be", slog.String("file", name), slog.String("says", startMode(changed)))
+		e.log.WarnContext(ctx, "the server will not start at boot; to change that, write auto into Debian's start.conf",
+			slog.String("file", name), slog.String("says", startMode(changed)))
 	}
 }
 

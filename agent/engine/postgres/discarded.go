@@ -105,7 +105,7 @@ func (s *summary) incomplete(format string, args ...any) {
 // keepTail keeps and notes what a rewind is about to undo. An error says that committed transactions would be lost
 // with it.
 func (f *following) keepTail(ctx context.Context) error {
-	f.tell(engine.Progress{Step: "keep-aside", Detail: "reads what only this host has"})
+	f.tell(engine.Progress{Step: "keep-aside", Detail: "reads the diverged WAL"})
 	s := f.describe(*f.lost)
 	f.readTail(ctx, f.path("pg_wal"), *f.lost, &s)
 	if (keptDir{summary: s, known: true}).onlyCopy() {
@@ -116,7 +116,7 @@ func (f *following) keepTail(ctx context.Context) error {
 		}
 		if err != nil {
 			// Only a copy: the log itself is still in its place.
-			return errors.Join(fmt.Errorf("keep the log of %d committed transactions that only this host has: %w",
+			return errors.Join(fmt.Errorf("save the WAL of %d committed transactions that only this host has: %w",
 				s.Committed, err), os.RemoveAll(s.Directory))
 		}
 	}
@@ -127,7 +127,7 @@ func (f *following) keepTail(ctx context.Context) error {
 // summarize says in a replaced directory what in it the primary does not have.
 func (f *following) summarize(ctx context.Context, dir string) {
 	if f.lost == nil {
-		f.log.WarnContext(ctx, "the replaced copy is kept as it is; what in it the primary does not have is not known",
+		f.log.WarnContext(ctx, "the replaced data directory is saved; it may hold transactions that the primary lacks",
 			slog.String("directory", dir))
 		return
 	}
@@ -135,7 +135,7 @@ func (f *following) summarize(ctx context.Context, dir string) {
 	s.Directory = dir
 	f.readTail(ctx, filepath.Join(dir, "pg_wal"), *f.lost, &s)
 	if err := f.writeSummary(dir, s, wholeText); err != nil {
-		f.log.WarnContext(ctx, "no summary of what is discarded", slog.Any("error", err))
+		f.log.WarnContext(ctx, "could not write the summary of the discarded WAL", slog.Any("error", err))
 	}
 	f.note(ctx, "clone", s)
 }
@@ -186,7 +186,7 @@ func (f *following) copyTail(ctx context.Context, dir string, what lost) error {
 		return err
 	}
 	if need := int64(what.discard + what.segmentSize); need > free/2 {
-		return fmt.Errorf("%s of log are too much beside the %s that are free", engine.Bytes(need), engine.Bytes(free))
+		return fmt.Errorf("%s of WAL is too much for the %s of free space", engine.Bytes(need), engine.Bytes(free))
 	}
 	for _, part := range what.stretches() {
 		if part.timeline > 1 {
@@ -254,6 +254,6 @@ func (f *following) note(ctx context.Context, step string, s summary) {
 		err = f.beside().AppendBeside(".discarded", string(line))
 	}
 	if err != nil {
-		f.log.WarnContext(ctx, "no note of the discarded log", slog.Any("error", err))
+		f.log.WarnContext(ctx, "could not record the discarded WAL", slog.Any("error", err))
 	}
 }

@@ -44,7 +44,7 @@ func (x *examiner) programVersion(ctx context.Context) (string, error) {
 	out, err := x.output(ctx, "postgres", "--version")
 	fields := strings.Fields(out) // postgres (PostgreSQL) 15.4 (Debian ...)
 	if err != nil || len(fields) < 3 {
-		return "", errors.Join(err, errors.New("it does not say which version it is"))
+		return "", errors.Join(err, errors.New("it does not report its version"))
 	}
 	return fields[2], nil
 }
@@ -158,7 +158,7 @@ func (x *examiner) checkSecrets(data engine.Data) {
 		}
 		info, err := os.Stat(path)
 		if data == engine.DataEmpty && name == "replication_passfile" && errors.Is(err, fs.ErrNotExist) {
-			x.Good(name, "the partner's agent tells the password when this host becomes its mirror")
+			x.Good(name, "the partner's agent provides the password when this host becomes its mirror")
 			continue
 		}
 		if err != nil {
@@ -236,5 +236,5 @@ func (x *examiner) checkOtherStarters() {
 		x.Weak(name, "systemctl disable "+unit, "systemd starts %s at boot", unit)
 		return
 	}
-	x.Good(name, "nobody but the agent starts %s/%s at boot", version, cluster)
+	x.Good(name, "only the agent starts %s/%s at boot", version, cluster)
 }

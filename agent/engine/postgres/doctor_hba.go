@@ -113,7 +113,7 @@ func (x *examiner) checkHBA(ctx context.Context, partner string) {
 	}
 	addresses, err := x.wantsHBA(ctx, partner)
 	if err != nil {
-		x.Bad(name, "correct the partner's name or address, or have it resolved here", "not known who the partner is: %s",
+		x.Bad(name, "correct the partner's name or address, or have it resolved here", "cannot resolve the partner: %s",
 			firstLine(err))
 		return
 	}

@@ -34,7 +34,7 @@ func (x *examiner) checkHosts(ctx context.Context, partner engine.Partner) {
 		x.Good(name, "not yet: the instance is in no pair")
 	case len(partner.Description) == 0:
 		x.Weak(name, "start the agent of "+partner.Host+", or upgrade it to this release",
-			"the agent of %s does not say how its instance is configured", partner.Host)
+			"the agent of %s does not report its instance's configuration", partner.Host)
 	case len(found) == 0:
 		x.Good(name, "%s and %s serve clients alike", partner.Self, partner.Host)
 	}

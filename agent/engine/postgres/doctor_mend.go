@@ -123,7 +123,7 @@ func (m *mending) reload(ctx context.Context) error {
 			err = pause(ctx)
 		}
 		if err != nil {
-			return fmt.Errorf("reload: %w; its log says whether its configuration has errors", err)
+			return fmt.Errorf("reload: %w; check the server log for configuration errors", err)
 		}
 	}
 }
@@ -135,7 +135,7 @@ func (m *mending) mendRole(ctx context.Context) {
 	role := quoteName(m.cfg.ReplicationUser)
 	row, err := m.roleRow(ctx)
 	if err != nil {
-		m.done = append(m.done, engine.Mended{What: "look at the replication role", Err: err})
+		m.done = append(m.done, engine.Mended{What: "check the replication role", Err: err})
 		return
 	}
 	switch {
@@ -190,10 +190,10 @@ func (m *mending) mendSecrets() {
 			continue
 		}
 		if info.Mode().Perm()&0o077 != 0 {
-			m.do("close a secret to others", "chmod 0600 "+name, func() error { return os.Chmod(name, 0o600) })
+			m.do("restrict the permissions of a secret", "chmod 0600 "+name, func() error { return os.Chmod(name, 0o600) })
 		}
 		if owner.Of(info, m.user).UID != m.user.UID {
-			m.do("give a secret to its user", "chown "+m.user.Name+" "+name,
+			m.do("change the owner of a secret", "chown "+m.user.Name+" "+name,
 				func() error { return os.Lchown(name, m.user.UID, m.user.GID) })
 		}
 	}
@@ -204,7 +204,7 @@ func (m *mending) mendAutoConf(ctx context.Context) {
 	rows, err := m.ask(ctx, `select distinct name from pg_file_settings where sourcefile like '%/postgresql.auto.conf'
 		and name in ('primary_conninfo', 'primary_slot_name') order by 1`)
 	if err != nil {
-		m.done = append(m.done, engine.Mended{What: "look at postgresql.auto.conf", Err: err})
+		m.done = append(m.done, engine.Mended{What: "read postgresql.auto.conf", Err: err})
 	}
 	for _, row := range rows {
 		m.sql(ctx, "let the agent choose the upstream", "alter system reset "+row.text(0))

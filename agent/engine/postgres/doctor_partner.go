@@ -87,11 +87,11 @@ func (x *examiner) checkPartner(ctx context.Context, partner string, data engine
 	var refused *net.OpError
 	switch {
 	case errors.As(err, &refused) && errors.Is(err, unix.ECONNREFUSED):
-		x.Weak(name, "nothing, if it was not cloned yet or is stopped; else look at its listen_addresses",
+		x.Weak(name, "nothing, if it was not cloned yet or is stopped; otherwise check its listen_addresses",
 			"nothing listens at %s", partner)
 		return
 	case x.untold(err, data):
-		x.Good(name, "%s lets this host in, once its agent has told the password", partner)
+		x.Good(name, "%s accepts this host once its agent has provided the password", partner)
 		return
 	case hasCode(err, codeNoLogin):
 		host, _, _ := net.SplitHostPort(partner)
@@ -103,7 +103,7 @@ func (x *examiner) checkPartner(ctx context.Context, partner string, data engine
 			"%s rejects the replication password: %s", partner, serverMessage(err))
 		return
 	case err != nil:
-		x.Bad(name, "look at the network, and at the partner's log", "%s", strings.Join(strings.Fields(err.Error()), " "))
+		x.Bad(name, "check the network and the partner's server log", "%s", strings.Join(strings.Fields(err.Error()), " "))
 		return
 	}
 	defer closeConn(ctx, conn)

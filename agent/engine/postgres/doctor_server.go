@@ -33,7 +33,7 @@ func needs() []need {
 			return grade(v != "minimal", engine.Bad), "a mirror needs replica or logical"
 		}},
 		{name: "max_wal_senders", want: "10", judge: func(v string) (engine.Grade, string) {
-			return graded(v, leastSenders, 4), "a clone takes 2, the mirror 1, and one that is given up lingers"
+			return graded(v, leastSenders, 4), "a base backup uses 2, the mirror 1, and a disconnected sender may linger"
 		}},
 		{name: "max_replication_slots", want: "10", judge: func(v string) (engine.Grade, string) {
 			return graded(v, 1, 2), "the mirror takes 1"
@@ -91,7 +91,7 @@ func (x *examiner) checkNeeds(ctx context.Context) {
 		g, why := n.judge(value)
 		if g == engine.Weak && x.ownDefault(ctx, n.name) {
 			g = engine.Good
-			why = "the agent sets what nobody else has set"
+			why = "the agent supplies a default"
 		}
 		check := engine.Check{Name: n.name, Grade: g, Detail: value}
 		if g != engine.Good {
@@ -224,7 +224,7 @@ func (x *examiner) checkAdoption(ctx context.Context) {
 	case err != nil:
 		x.Bad(name, "see the message", "cannot be taken over: %s", firstLine(err))
 	case unfit != "":
-		x.Weak(name, "mend that for an adoption without a restart", "will be restarted once, because %s", unfit)
+		x.Weak(name, "fix that for an adoption without a restart", "will be restarted once, because %s", unfit)
 	default:
 		x.Good(name, "can be adopted as it runs, no session ends")
 	}
@@ -306,7 +306,7 @@ func (x *examiner) checkLeftBehind(ctx context.Context) {
 			"%s in database %s: they are empty after a failover", n, x.cfg.Database)
 	}
 	if n := row.text(2); n != "0" {
-		x.Weak("prepared transactions", "commit them or roll them back, if nobody else will",
+		x.Weak("prepared transactions", "commit them or roll them back if they are abandoned",
 			"%s wait: they hold locks here, and after a failover there", n)
 	}
 	if names := row.text(4); names != "" {

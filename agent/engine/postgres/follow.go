@@ -119,7 +119,7 @@ func (f *following) follow(ctx context.Context) error {
 		}
 	}
 	if err := up.ensureSlot(ctx, f.receiver, f.slotLost(ctx, up)); err != nil {
-		return fmt.Errorf("keep the log at %s: %w", f.peer.Host, err)
+		return fmt.Errorf("reserve WAL on %s: %w", f.peer.Host, err)
 	}
 	if err := f.readOwn(); err != nil {
 		return err
@@ -246,7 +246,7 @@ func (f *following) rejoin(ctx context.Context, up *upstream) error {
 		return fmt.Errorf("ask %s: %w", f.peer.Host, err)
 	}
 	rel := relate(own, up.log)
-	f.log.InfoContext(ctx, "own log compared with the primary's", slog.String("own_end", own.end().String()),
+	f.log.InfoContext(ctx, "local WAL compared with the primary's", slog.String("own_end", own.end().String()),
 		slog.String("primary_end", up.end.String()), slog.String("common", rel.common.String()),
 		slog.Uint64("to_discard", rel.discard))
 	f.end = up.end
@@ -266,7 +266,7 @@ func (f *following) rejoin(ctx context.Context, up *upstream) error {
 	case !rel.parted:
 		return f.attach(ctx, r)
 	case rel.sameTimeline:
-		return f.clone(ctx, "this host has log that the primary does not have on the same timeline")
+		return f.clone(ctx, "this host has WAL that the primary does not have on the same timeline")
 	case !f.cfg.Rejoin.AllowRewind:
 		return f.clone(ctx, "rejoin.allow_rewind is false")
 	}
@@ -321,16 +321,16 @@ func (f *following) ownReplay(ctx context.Context, r *run) error {
 			return errors.New("the replay of this mirror is paused, so it cannot be compared with the primary; run " +
 				"select pg_wal_replay_resume() here to let it follow")
 		}
-		f.tell(engine.Progress{Step: "attach", Detail: "replays its own log"})
+		f.tell(engine.Progress{Step: "attach", Detail: "replays its local WAL"})
 		if err := pause(ctx); err != nil {
-			return fmt.Errorf("wait for the end of the own log: %w", err)
+			return fmt.Errorf("wait for replay of the local WAL: %w", err)
 		}
 		if now().Before(patience) {
 			continue
 		}
 		look := f.replaying()
 		if !look.movedSince(before) {
-			return fmt.Errorf("wait for the end of the own log: %w; %v", errSlow, look)
+			return fmt.Errorf("wait for replay of the local WAL: %w; %v", errSlow, look)
 		}
 		before, patience = look, now().Add(streamPatience)
 	}
@@ -346,7 +346,7 @@ func (f *following) ownLog(ctx context.Context, r *run) (lineage, uint64, error)
 	if id.end.timeline > 1 {
 		text, err := os.ReadFile(f.path("pg_wal/" + historyName(id.end.timeline)))
 		if err != nil {
-			return nil, 0, fmt.Errorf("read the own history: %w", err)
+			return nil, 0, fmt.Errorf("read the timeline history: %w", err)
 		}
 		history = string(text)
 	}
@@ -377,7 +377,7 @@ func (f *following) attach(ctx context.Context, r *run) error {
 const streamPatience = 15 * time.Second
 
 // errSlow says that nothing is known to be wrong but the time that it takes.
-var errSlow = errors.New("no changes have come yet; it is waited for, and nothing is copied anew")
+var errSlow = errors.New("no WAL has arrived yet; the agent keeps waiting and takes no new base backup")
 
 // stream waits until the copy is consistent and changes stream in, and then removes what only a primary or
 // an unfinished copy needs.

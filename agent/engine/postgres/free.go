@@ -130,7 +130,7 @@ func (c *freeing) signal() error {
 	}
 	auto, err := c.files.Root.ReadFile(autoConf)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("see whether it follows somebody: %w", err)
+		return fmt.Errorf("check for primary_conninfo: %w", err)
 	}
 	for line := range bytes.Lines(auto) {
 		if key, value := configLine(string(line)); key == "primary_conninfo" && value != "" {

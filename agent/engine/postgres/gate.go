@@ -153,8 +153,8 @@ func (e *Engine) tryGate(ctx context.Context, r *run, put func() error) error {
 		return nil
 	}
 	if undone := e.undoGate(files, r, before); undone != nil {
-		e.log.ErrorContext(ctx, "restart gate not taken away again; the running server may hold commits for nobody at "+
-			"its next reload, and come up as a copy at its next start", slog.Any("error", undone))
+		e.log.ErrorContext(ctx, "could not remove the restart gate; commits may hang after the server's next reload, "+
+			"and its next start may be as a standby", slog.Any("error", undone))
 	}
 	return err
 }

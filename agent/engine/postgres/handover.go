@@ -120,7 +120,8 @@ func (e *Engine) handOver(ctx context.Context, peer engine.Peer, result *engine.
 
 func (e *Engine) stopForHandover(ctx context.Context, a *attempt) (err error) {
 	if err := e.assureGate(); err != nil {
-		e.log.WarnContext(ctx, "the restart gate is incomplete; the next start is a copy anyway", slog.Any("error", err))
+		e.log.WarnContext(ctx, "the restart gate is incomplete; the server will still start as a standby",
+			slog.Any("error", err))
 	}
 	if a.run != nil {
 		a.handover.mirror, err = e.drain(ctx, a.run, a.peer)
@@ -154,7 +155,7 @@ func (e *Engine) checkFinalEnd(ctx context.Context, _ *attempt) error {
 
 // confirmed says whether the mirror has everything up to end. conn is a connection to its server; nil: there is none.
 func (e *Engine) confirmed(ctx context.Context, peer engine.Peer, end point, conn *pgconn.PgConn) bool {
-	ctx, cancel := context.WithTimeoutCause(ctx, confirmPatience, errors.New("it has not everything"))
+	ctx, cancel := context.WithTimeoutCause(ctx, confirmPatience, errors.New("it has not received all WAL"))
 	defer cancel()
 	var err error
 	if conn != nil {
@@ -164,7 +165,7 @@ func (e *Engine) confirmed(ctx context.Context, peer engine.Peer, end point, con
 		err = e.confirmAnew(ctx, peer, end)
 	}
 	if err != nil {
-		e.log.WarnContext(ctx, "mirror did not confirm the end of the log", slog.String("final", end.String()),
+		e.log.WarnContext(ctx, "mirror did not confirm the end of the WAL", slog.String("final", end.String()),
 			slog.Any("error", err))
 	}
 	return err == nil
@@ -178,7 +179,7 @@ func (e *Engine) drain(ctx context.Context, r *run, peer engine.Peer) (mirror *p
 		return nil, err
 	}
 	if recovering {
-		return nil, errors.New("the server is a copy; only a primary hands over")
+		return nil, errors.New("the server is a standby; only a primary hands over")
 	}
 	for range mostCheckpoints {
 		began := now()
@@ -226,8 +227,8 @@ func (e *Engine) finalEnd(ctx context.Context) (point, error) {
 		return point{}, err
 	}
 	if c.state != "shut down" {
-		return point{}, fmt.Errorf("the server did not stop cleanly (it is %q), so its log may have more "+
-			"than the mirror; fail over instead, or start it again", c.state)
+		return point{}, fmt.Errorf("the server did not stop cleanly (it is %q), so it may have more WAL than the "+
+			"mirror; fail over instead, or start it again", c.state)
 	}
 	return e.checkpointEnd(c)
 }
@@ -237,12 +238,12 @@ func (e *Engine) checkpointEnd(c control) (point, error) {
 	at := c.checkpoint.at
 	f, err := os.Open(e.path("pg_wal/" + segmentName(c.checkpoint.timeline, at, c.segmentSize)))
 	if err != nil {
-		return point{}, fmt.Errorf("find the end of the log: %w", err)
+		return point{}, fmt.Errorf("find the end of the WAL: %w", err)
 	}
 	defer f.Close()
 	length := make([]byte, 4) // xl_tot_len, in the machine's order, never split between pages.
 	if _, err := io.ReadFull(io.NewSectionReader(f, int64(uint64(at)%c.segmentSize), 4), length); err != nil {
-		return point{}, fmt.Errorf("find the end of the log: %w", err)
+		return point{}, fmt.Errorf("find the end of the WAL: %w", err)
 	}
 	const align = 8 // MAXALIGN: what comes next begins there, and so says whoever has it all.
 	end := recordEnd(at, binary.NativeEndian.Uint32(length), c.segmentSize)

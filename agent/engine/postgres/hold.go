@@ -74,7 +74,7 @@ func (e *Engine) primary(ctx context.Context) (*run, error) {
 		return nil, err
 	}
 	if recovering {
-		return nil, errors.New("the server is a copy; promote it")
+		return nil, errors.New("the server is a standby; promote it")
 	}
 	return r, nil
 }
@@ -112,12 +112,12 @@ const formerPatience = 500 * time.Millisecond
 // What cannot be dropped now is tried again with the next call; it must not keep the pair from its mirror.
 func (e *Engine) dropFormer(ctx context.Context, ask asker, receiver string) {
 	if err := e.dropFormerSlots(ctx, ask, receiver); err != nil {
-		e.log.WarnContext(ctx, "the slot of a former mirror is still there, and keeps the log", slog.Any("error", err))
+		e.log.WarnContext(ctx, "a former mirror's replication slot still retains WAL", slog.Any("error", err))
 	}
 }
 
 func (e *Engine) dropFormerSlots(ctx context.Context, ask asker, receiver string) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, formerPatience, errors.New("its receiver always comes back"))
+	ctx, cancel := context.WithTimeoutCause(ctx, formerPatience, errors.New("its WAL receiver keeps reconnecting"))
 	defer cancel()
 	return e.dropSlotsThat(ctx, ask, func(slot string) bool { return slot != receiver && samePair(slot, receiver) })
 }
@@ -127,7 +127,7 @@ func (e *Engine) restore(ctx context.Context, r *run, before string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
 	if err := e.apply(ctx, r, runSettings{commits: before}); err != nil {
-		e.log.ErrorContext(ctx, "commits may be held for nobody; hold or release them again", slog.Any("error", err))
+		e.log.ErrorContext(ctx, "commits may hang; hold or release them again", slog.Any("error", err))
 	}
 }
 

@@ -347,7 +347,7 @@ func TestSlotWarning(t *testing.T) {
 		{slotState{name: "w", status: "reserved", held: 6 * gb, bound: 8 * gb}, ""},
 		{slotState{name: "w", status: "extended", held: 7 * gb, bound: 8 * gb}, "7.5 GB of WAL for the mirror, which is away: 88 %"},
 		{slotState{name: "w", status: "unreserved", active: true, held: 9 * gb, bound: 8 * gb}, "beyond its bound (8.6 GB)"},
-		{slotState{name: "w", status: "lost", bound: 8 * gb}, "cloned anew when it comes back"},
+		{slotState{name: "w", status: "lost", bound: 8 * gb}, "cloned again when it comes back"},
 		{slotState{name: "w", status: "reserved", bound: -1}, "max_slot_wal_keep_size is -1"},
 		{slotState{name: "w", status: "extended", held: 3 * gb, bound: -1, disk: 10 * gb, free: gb}, "1.1 GB are free"},
 		{slotState{name: "w", status: "extended", held: 9 * gb, bound: -1, disk: 900 * gb, free: gb}, "keeps 9.7 GB"},

@@ -117,12 +117,12 @@ func (e *Engine) dropSlots(ctx context.Context, r *run) error {
 	if r == nil {
 		found, err := filepath.Glob(copies.GlobEscape(e.path("pg_replslot")) + "/witness_*")
 		for _, slot := range found {
-			e.log.WarnContext(ctx, "a stopped server's slot cannot be dropped and would keep its log until the disk "+
-				"is full; start it and run pg_drop_replication_slot", slog.String("slot", filepath.Base(slot)))
+			e.log.WarnContext(ctx, "a stopped server's slot cannot be dropped and would retain WAL until the disk is full; "+
+				"start it and run pg_drop_replication_slot", slog.String("slot", filepath.Base(slot)))
 		}
 		return err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, 5*time.Second, errors.New("its receiver always comes back"))
+	ctx, cancel := context.WithTimeoutCause(ctx, 5*time.Second, errors.New("its WAL receiver keeps reconnecting"))
 	defer cancel()
 	return e.dropSlotsThat(ctx, e.acting.asker(r), func(string) bool { return true })
 }
@@ -357,7 +357,7 @@ func (e *Engine) warnOfNextStart(ctx context.Context, r *run) {
 		}
 	}
 	if err != nil {
-		e.log.WarnContext(ctx, "not known how the server will start without the agent", slog.Any("error", err))
+		e.log.WarnContext(ctx, "could not determine how the server will start without the agent", slog.Any("error", err))
 	}
 	for _, s := range other {
 		e.log.WarnContext(ctx, "the server's next start differs, because its own configuration says so",

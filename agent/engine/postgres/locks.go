@@ -27,7 +27,7 @@ func (e *Engine) dropStaleLocks(ctx context.Context) error {
 	for _, name := range []string{e.path("postmaster.pid"), socket} {
 		pid, err := e.staleLock(name)
 		if err != nil {
-			return fmt.Errorf("look at the lock file %s: %w", name, err)
+			return fmt.Errorf("read the lock file %s: %w", name, err)
 		}
 		if pid == 0 {
 			continue

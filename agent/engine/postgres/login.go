@@ -187,6 +187,6 @@ func loginAdvice(said *pgconn.PgError, cfg Config) string {
 		return fmt.Sprintf("make \"local all %s %s\" the first line of pg_hba.conf and reload the server, or put the role's "+
 			"valid password into the file .pgpass of the system's user %s", cfg.Superuser, method, cfg.OSUser)
 	default:
-		return "the server's log may say more"
+		return "see the server log"
 	}
 }

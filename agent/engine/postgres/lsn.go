@@ -23,7 +23,7 @@ func parseLSN(s string) (lsn, error) {
 	h, errHigh := strconv.ParseUint(high, 16, 32)
 	l, errLow := strconv.ParseUint(low, 16, 32)
 	if !ok || errHigh != nil || errLow != nil {
-		return 0, fmt.Errorf("%q is not a place in PostgreSQL's log", s)
+		return 0, fmt.Errorf("%q is not a valid LSN", s)
 	}
 	return lsn(h<<32 | l), nil
 }

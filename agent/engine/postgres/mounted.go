@@ -57,7 +57,7 @@ func (e *Engine) rememberPlace() {
 		err = os.Rename(name+".draft", name)
 	}
 	if err != nil {
-		e.log.Warn("not remembered on which file system the data lie", slog.Any("error", err))
+		e.log.Warn("could not record the data's mount points", slog.Any("error", err))
 	}
 }
 

@@ -83,7 +83,7 @@ func (e *Engine) look(ctx context.Context) (engine.State, error) {
 		err = e.lookAtFiles(ctx, &state)
 	}
 	if err != nil {
-		return engine.State{}, fmt.Errorf("look at the instance: %w", err)
+		return engine.State{}, fmt.Errorf("check the instance: %w", err)
 	}
 	if state.NotPromotable == "" && state.Step != "" {
 		state.NotPromotable = "it is being made a mirror: " + state.Step
@@ -261,7 +261,7 @@ func (e *Engine) timelineOf(ctx context.Context, r *run, shown []byte, at lsn) (
 	id, err := e.identifySelf(ctx, r)
 	if err != nil {
 		// Follow will say what is wrong. Until then what pg_control knew last is near enough to show.
-		e.log.DebugContext(ctx, "timeline not told by the server", slog.Any("error", err))
+		e.log.DebugContext(ctx, "could not get the timeline from the server", slog.Any("error", err))
 		c, err := e.readControl(ctx, e.cfg.DataDir)
 		return c.least().timeline, err
 	}

@@ -117,7 +117,8 @@ func (e *Engine) dialWithTheirs(ctx context.Context, peer engine.Peer, refused e
 		closeConn(ctx, conn)
 		return nil, err
 	}
-	e.log.InfoContext(ctx, "the primary's agent told the replication password", slog.String("primary", peer.Host),
+	e.log.InfoContext(ctx, "received the replication password from the primary's agent",
+		slog.String("primary", peer.Host),
 		slog.String("file", e.cfg.ReplicationPassfile))
 	return conn, nil
 }

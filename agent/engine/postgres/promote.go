@@ -186,7 +186,7 @@ func (e *Engine) heldBefore(ctx context.Context, r *run) error {
 	const sql = `select current_setting('synchronous_standby_names'), exists (
 		select from pg_stat_activity where backend_type = 'checkpointer'
 		and (wait_event is not null or backend_start < clock_timestamp() - interval '2 seconds'))`
-	ctx, cancel := context.WithTimeoutCause(ctx, 3*time.Second, errors.New("the checkpointer does not rest"))
+	ctx, cancel := context.WithTimeoutCause(ctx, 3*time.Second, errors.New("the checkpointer is not idle"))
 	defer cancel()
 	for {
 		rows, err := e.acting.query(ctx, r, sql)

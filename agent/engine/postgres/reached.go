@@ -196,7 +196,7 @@ func (e *Engine) writeReached() {
 	if err == nil || said {
 		return
 	}
-	e.log.Warn("not written down how far the mirror has come, which only protects from an older disk in its place",
+	e.log.Warn("could not save the mirror's high-water mark; a restored older disk may go unnoticed",
 		slog.Any("error", err))
 }
 
@@ -224,7 +224,7 @@ func (e *Engine) forgetReached() {
 	m.loaded, m.mark, m.written, m.level = true, reached{}, reached{}, level{}
 	m.mu.Unlock()
 	if err := os.Remove(e.cfg.StateFile); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		e.log.Warn("note of how far the mirror has come not removed", slog.Any("error", err))
+		e.log.Warn("could not remove the mirror's high-water mark", slog.Any("error", err))
 	}
 }
 
@@ -249,7 +249,7 @@ func (e *Engine) catchUp(ctx context.Context, r *run, m *remembered, look copyLo
 	if err != nil || !m.level.seen(r.ID, look.own, primary, now()) {
 		return
 	}
-	e.log.WarnContext(ctx, "the mirror is level with its primary, whose log is not what the mirror once had",
+	e.log.WarnContext(ctx, "the mirror has caught up with a primary whose WAL lacks the mirror's high-water mark",
 		slog.String("once_had", m.mark.String()), slog.String("has", look.own.String()))
 	m.mark, m.fine = reached{}, r.ID
 }
@@ -274,7 +274,7 @@ func (e *Engine) ownLineage(end point) (lineage, error) {
 	}
 	text, err := os.ReadFile(e.path("pg_wal/" + historyName(end.timeline)))
 	if err != nil {
-		return nil, fmt.Errorf("read the own history: %w", err)
+		return nil, fmt.Errorf("read the timeline history: %w", err)
 	}
 	return newLineage(string(text), end)
 }
@@ -318,7 +318,7 @@ func (e *Engine) stoppedBehind(c control) string {
 func (e *Engine) logEnd(c control) (point, error) {
 	names, err := os.ReadDir(e.path("pg_wal"))
 	if err != nil {
-		return point{}, fmt.Errorf("look for the end of the log: %w", err)
+		return point{}, fmt.Errorf("find the end of the WAL: %w", err)
 	}
 	end := c.least()
 	perLog := uint64(1) << 32 / c.segmentSize
@@ -354,7 +354,7 @@ func (e *Engine) checkReached(ctx context.Context, r *run) error {
 		select {
 		case <-time.After(replayPoll):
 		case <-ctx.Done():
-			return fmt.Errorf("wait until the copy has replayed its log: %w", context.Cause(ctx))
+			return fmt.Errorf("wait for the standby to replay its WAL: %w", context.Cause(ctx))
 		}
 	}
 }
@@ -386,7 +386,7 @@ func (e *Engine) reachedNow(ctx context.Context, r *run, ask asker) (why string,
 	if codeOf(err) != "" {
 		// The server is there and does not let the question in: by pg_hba.conf, without a password, or because every
 		// place for replication is taken. What cannot be known must not keep the last copy from serving.
-		e.log.WarnContext(ctx, "not compared with what the mirror once had", slog.Any("error", err))
+		e.log.WarnContext(ctx, "could not check the mirror's high-water mark", slog.Any("error", err))
 		return "", false, nil
 	}
 	if err != nil {
@@ -397,7 +397,7 @@ func (e *Engine) reachedNow(ctx context.Context, r *run, ask asker) (why string,
 	}
 	log, err := e.ownLineage(id.end)
 	if err != nil {
-		e.log.WarnContext(ctx, "not compared with what the mirror once had", slog.Any("error", err))
+		e.log.WarnContext(ctx, "could not check the mirror's high-water mark", slog.Any("error", err))
 		return "", false, nil
 	}
 	if log.holds(mark.mark) {

@@ -83,7 +83,7 @@ func (e *Engine) releaseUnseen(ctx context.Context, r *run, refused error) error
 	if err != nil {
 		return err
 	}
-	e.log.WarnContext(ctx, "commits are released; that could not be seen", slog.Any("error", refused))
+	e.log.WarnContext(ctx, "commits are released, but that could not be verified", slog.Any("error", refused))
 	return nil
 }
 
@@ -125,7 +125,7 @@ func (e *Engine) letWaitersGo(ctx context.Context, a *attempt) error {
 	r := a.run
 	p, err := a.probe.await()
 	if errors.Is(err, errRefused) {
-		e.log.WarnContext(ctx, "commits are released; none was seen to go", slog.Any("error", err))
+		e.log.WarnContext(ctx, "commits are released, but no probe commit could verify it", slog.Any("error", err))
 		return nil // The connections that are kept have seen the server take the setting.
 	}
 	if err != nil {

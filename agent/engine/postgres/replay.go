@@ -89,9 +89,9 @@ func (r replaying) String() string {
 	case r.segment == "":
 		return "the server starts"
 	case r.waits:
-		return "the server looks for its log from " + r.segment + " on"
+		return "the server waits for WAL from " + r.segment + " on"
 	default:
-		return "the server replays its own log, at " + r.segment
+		return "the server replays its local WAL, at " + r.segment
 	}
 }
 

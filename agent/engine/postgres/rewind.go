@@ -26,8 +26,8 @@ func (f *following) rewind(ctx context.Context, r *run) error {
 		return err
 	}
 	if !c.rewindable {
-		return fmt.Errorf("%w: wal_log_hints is off and there are no data checksums, so nobody knows which pages "+
-			"changed; it is on in a server that the agent has started", errNoRewind)
+		return fmt.Errorf("%w: wal_log_hints is off and there are no data checksums, so pg_rewind cannot find the "+
+			"changed pages; it is on in a server that the agent has started", errNoRewind)
 	}
 	f.tell(engine.Progress{Step: "rewind", Detail: "prepares"})
 	if err := f.preparePartner(ctx); err != nil {
@@ -152,7 +152,7 @@ func (f *following) runRewind(ctx context.Context, dir string) (changed bool, er
 		f.toolLine("rewind", line)
 	}, "pg_rewind", "--target-pgdata="+dir, "--source-server="+dsn(params), "--no-ensure-shutdown", "--progress")
 	if err == nil && notNeeded {
-		err = errors.New("pg_rewind sees nothing to do, though the logs part")
+		err = errors.New("pg_rewind found nothing to do although the WAL has diverged")
 	}
 	return changed, err
 }

@@ -101,12 +101,12 @@ func (e *Engine) lookAtReplay(ctx context.Context, r *run, look replayLook, stat
 		case doing.idle && left <= longestRecord:
 			s.idle = max(1, look.received)
 		case look.fresh:
-			why = "it still replays its own log, of which it is not known how much there is"
+			why = "it is still replaying an unknown amount of local WAL"
 		case doing.idle && stood >= stuckAfter:
-			why = fmt.Sprintf("PostgreSQL cannot read its log from %v on, and would lose the %s behind that place if it were "+
-				"promoted; see the server's log", look.replayed, engine.Bytes(left))
+			why = fmt.Sprintf("PostgreSQL cannot read its WAL from %v on, and would lose the %s after that LSN if it were "+
+				"promoted; see the server log", look.replayed, engine.Bytes(left))
 		case !doing.held && stood >= stuckAfter:
-			why = fmt.Sprintf("its replay has stood still for %v (%s), with %s of log left", stood.Round(time.Second),
+			why = fmt.Sprintf("its replay has stood still for %v (%s), with %s of WAL left", stood.Round(time.Second),
 				doing.what, engine.Bytes(left))
 		}
 	}
@@ -127,7 +127,7 @@ func (e *Engine) lookAtReplay(ctx context.Context, r *run, look replayLook, stat
 	}
 	state.Warnings = append(state.Warnings, backlogWarnings(max(state.ServeIn, since(s.goalAt)))...)
 	if why == "" && s.late.Load() {
-		why = fmt.Sprintf("it would serve only in about %v, because %s of log are not replayed yet",
+		why = fmt.Sprintf("it would serve only in about %v, because %s of WAL are not replayed yet",
 			state.ServeIn.Round(time.Second), engine.Bytes(left))
 		if look.paused {
 			why += ": " + pausedByHand

@@ -99,7 +99,7 @@ func (s *session) ask(ctx context.Context, sql string, args []string) ([]values,
 	}
 	if !known.prepared {
 		if _, err := s.conn.Prepare(ctx, known.name, sql, nil); err != nil {
-			return nil, fmt.Errorf("ask the server: %w", err)
+			return nil, fmt.Errorf("query the server: %w", err)
 		}
 		known.prepared = true
 	}
@@ -170,7 +170,7 @@ func parameters(args []string) [][]byte {
 func rowsOf(answer *pgconn.ResultReader) ([]values, error) {
 	result := answer.Read()
 	if result.Err != nil {
-		return nil, fmt.Errorf("ask the server: %w", result.Err)
+		return nil, fmt.Errorf("query the server: %w", result.Err)
 	}
 	rows := make([]values, len(result.Rows))
 	for i, row := range result.Rows {

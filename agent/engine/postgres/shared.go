@@ -59,15 +59,15 @@ func (s *sharing) Apply(ctx context.Context, want *engine.Shared) (state engine.
 		}
 	}
 	if err != nil {
-		return state, fmt.Errorf("take on what is set for both hosts: %w", err)
+		return state, fmt.Errorf("apply the pair's settings: %w", err)
 	}
 	ask := func(sql string, args ...string) ([]values, error) { return s.session.query(ctx, r, sql, args...) }
 	if err = s.engine.resetRecovery(ctx, r, ask); err != nil {
-		return state, fmt.Errorf("take back what would steer a copy: %w", err)
+		return state, fmt.Errorf("reset recovery settings: %w", err)
 	}
 	if want != nil {
 		if state.Refused, err = s.take(ctx, ask, *want); err != nil {
-			return state, fmt.Errorf("take on what is set for both hosts: %w", err)
+			return state, fmt.Errorf("apply the pair's settings: %w", err)
 		}
 		if len(state.Refused) == 0 {
 			state.WithoutEffect, err = withoutEffect(ask, *want)
@@ -88,7 +88,7 @@ func (s *sharing) Apply(ctx context.Context, want *engine.Shared) (state engine.
 		})
 	}
 	if err != nil {
-		return state, fmt.Errorf("look what settings are in force: %w", err)
+		return state, fmt.Errorf("read the settings in effect: %w", err)
 	}
 	return state, nil
 }
@@ -100,7 +100,7 @@ func (s *sharing) take(ctx context.Context, ask asks, want engine.Shared) (refus
 	}
 	for _, rule := range want.Logins {
 		if why := refusedLogin(rule); why != "" {
-			refused = append(refused, fmt.Sprintf("login rule %q: %s", rule, why))
+			refused = append(refused, fmt.Sprintf("pg_hba.conf rule %q: %s", rule, why))
 		}
 	}
 	if len(refused) > 0 {
@@ -117,7 +117,7 @@ func (s *sharing) take(ctx context.Context, ask asks, want engine.Shared) (refus
 	}
 	if err != nil || why != "" {
 		if failed := undo(); failed != nil {
-			err = errors.Join(err, fmt.Errorf("take back what was set before it: %w", failed))
+			err = errors.Join(err, fmt.Errorf("roll back the earlier settings: %w", failed))
 		}
 		if err != nil {
 			return nil, err
@@ -287,7 +287,7 @@ func reloadAndWait(ctx context.Context, ask asks) error {
 	defer cancel()
 	before, err := column(ask("select pg_conf_load_time()::text from (select pg_reload_conf() offset 0) r"))
 	if err != nil {
-		return fmt.Errorf("read the configuration anew: %w", err)
+		return fmt.Errorf("reload the configuration: %w", err)
 	}
 	for {
 		now, err := column(ask("select pg_conf_load_time()::text"))
@@ -295,7 +295,7 @@ func reloadAndWait(ctx context.Context, ask asks) error {
 			return err
 		}
 		if clock.Sleep(ctx, 10*time.Millisecond) != nil {
-			return fmt.Errorf("read the configuration anew: the server has not done it within %v", reloadTime)
+			return fmt.Errorf("reload the configuration: the server has not done so within %v", reloadTime)
 		}
 	}
 }

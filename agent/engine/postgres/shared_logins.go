@@ -37,7 +37,7 @@ func refusedLogin(rule string) string {
 		return "a name with @ stands for a file"
 	}
 	if slices.Contains(strings.Split(words[1], ","), "replication") {
-		return "who replicates is each host's own business: see witness-agent doctor"
+		return "replication rules are set on each host: see witness-agent doctor"
 	}
 	rest := words[4:]
 	if net.ParseIP(words[3]) != nil && net.ParseIP(words[4]) != nil { // address and mask
@@ -49,7 +49,7 @@ func refusedLogin(rule string) string {
 	switch rest[0] {
 	case "scram-sha-256", "md5", "cert":
 	case "reject":
-		return "it stands behind each host's own rules, where it shuts nobody out"
+		return "it would come after each host's own rules, where it rejects no client"
 	default:
 		return "method " + rest[0] + " lets in without a password or certificate that the server checks itself; use " +
 			"scram-sha-256, md5 or cert"
@@ -162,7 +162,7 @@ func unreadLogins(ask asks, want int, text []byte) (string, error) {
 		}
 		if said := row.text(1); said != "" {
 			rule := strings.TrimSpace(strings.TrimSuffix(line, sharedMark))
-			return fmt.Sprintf("login rule %q: PostgreSQL says: %s", rule, said), nil
+			return fmt.Sprintf("pg_hba.conf rule %q: PostgreSQL says: %s", rule, said), nil
 		}
 		read++
 	}
@@ -208,7 +208,7 @@ func shadowedLogins(ask asks) ([]string, error) {
 		if line := lineOf(text, row.text(6)); strings.HasSuffix(line, sharedMark) {
 			i := slices.IndexFunc(before, func(b hbaRule) bool { return b.includes(rule) })
 			if i >= 0 && (before[i].method != rule.method || options[i] != row.text(7)) {
-				list = append(list, fmt.Sprintf("login rule %q: line %s of %s fits before it, with method %s",
+				list = append(list, fmt.Sprintf("pg_hba.conf rule %q: line %s of %s fits before it, with method %s",
 					strings.TrimSpace(strings.TrimSuffix(line, sharedMark)), lines[i], file[0], before[i].method))
 			}
 		}

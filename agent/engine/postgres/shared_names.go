@@ -56,7 +56,7 @@ func refusedCategories() map[string]string {
 		"Write-Ahead Log / Archive Recovery":                     "the agent decides it",
 		"Write-Ahead Log / Recovery Target":                      "the agent decides it",
 		"Connections and Authentication / SSL":                   "it is about keys and certificates; each host has its own",
-		"Preset Options":                                         "nobody can change it",
+		"Preset Options":                                         "it is read-only",
 		"Client Connection Defaults / Shared Library Preloading": "it loads code into the server",
 	}
 }

@@ -61,7 +61,7 @@ func (e *Engine) shutDown(ctx context.Context, r *run, flushed bool) error {
 	defer cancel()
 	all, err := e.backends(ctx, r)
 	if err != nil {
-		e.log.DebugContext(ctx, "not known who has a session", slog.Any("error", err))
+		e.log.DebugContext(ctx, "could not list the sessions", slog.Any("error", err))
 	}
 	if err := r.Send(unix.SIGINT); err != nil {
 		return err
@@ -143,7 +143,7 @@ func (e *Engine) endBackends(ctx context.Context, all []backend, which func(back
 			continue
 		}
 		if err := b.Process.Signal(unix.SIGTERM); err != nil {
-			e.log.WarnContext(ctx, "session not ended", slog.Int("pid", b.PID), slog.Any("error", err))
+			e.log.WarnContext(ctx, "could not terminate a session", slog.Int("pid", b.PID), slog.Any("error", err))
 		}
 	}
 }

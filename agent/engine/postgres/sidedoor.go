@@ -29,7 +29,7 @@ func connectBeside(ctx context.Context, cfg *pgconn.Config) (*pgconn.PgConn, err
 	cfg.RuntimeParams["replication"] = "database"
 	conn, err := pgconn.ConnectConfig(ctx, cfg)
 	if err != nil {
-		return nil, fmt.Errorf("every connection is taken, and none for replication is to be had: %w", err)
+		return nil, fmt.Errorf("every connection is taken, and no replication connection is available: %w", err)
 	}
 	conn.CustomData()[sideDoor] = true
 	return conn, nil
@@ -43,7 +43,7 @@ func queryPlain(ctx context.Context, conn *pgconn.PgConn, sql string, args []str
 	}
 	results, err := conn.Exec(ctx, strings.NewReplacer(filled...).Replace(sql)).ReadAll()
 	if err != nil {
-		return nil, fmt.Errorf("ask the server: %w", err)
+		return nil, fmt.Errorf("query the server: %w", err)
 	}
 	var rows []values
 	for _, result := range results {

@@ -90,7 +90,7 @@ func (e *Engine) keepSlotBound(ctx context.Context, r *run, slots []slotState) e
 		return nil // Started by an earlier agent; the next start has it.
 	}
 	if err != nil {
-		return fmt.Errorf("read how much log slots may keep: %w", err)
+		return fmt.Errorf("read the slots' WAL limit: %w", err)
 	}
 	var now int64
 	if _, after, ok := strings.Cut(string(text), "'"); ok {
@@ -103,7 +103,7 @@ func (e *Engine) keepSlotBound(ctx context.Context, r *run, slots []slotState) e
 	if err := files.Write(slotsFile, slotsText(bound), 0o600, false); err != nil {
 		return err
 	}
-	e.log.InfoContext(ctx, "slots may keep another amount of log, as the disk has room",
+	e.log.InfoContext(ctx, "WAL limit of replication slots adjusted to the free space",
 		slog.String("max_slot_wal_keep_size", engine.Bytes(bound)))
 	return r.Send(unix.SIGHUP)
 }
@@ -231,10 +231,10 @@ func (s slotState) warning() engine.Warning {
 			"slot %s keeps %s of WAL for a host that is not this pair's mirror any more", s.name, engine.Bytes(s.held))
 	case s.status == "lost":
 		return warn("slot_lost", remedy, "slot %s has lost the mirror's WAL, because it kept more than "+
-			"max_slot_wal_keep_size%s: the mirror is cloned anew when it comes back", s.name, s.boundText())
+			"max_slot_wal_keep_size%s: the mirror is cloned again when it comes back", s.name, s.boundText())
 	case s.status == "unreserved":
 		return warn("slot_retains_wal", remedy, "%s, and is beyond its bound%s: one of the next checkpoints removes the "+
-			"WAL, and the mirror is then cloned anew", keeps, s.boundText())
+			"WAL, and the mirror is then cloned again", keeps, s.boundText())
 	case s.bound < 0:
 		text := "max_slot_wal_keep_size is -1, so a mirror that stays away fills this primary's disk"
 		if s.held > slotUnbounded || s.disk > 0 && float64(s.held) > slotDisk*float64(s.disk) {
@@ -246,8 +246,8 @@ func (s slotState) warning() engine.Warning {
 			"max_slot_wal_keep_size is %s, and the WAL disk has %s left: a mirror that stays away would fill it and stop "+
 				"this primary", engine.Bytes(s.bound), engine.Bytes(s.free))
 	case float64(s.held) > slotShare*float64(s.bound):
-		return warn("slot_retains_wal", remedy, "%s: %.0f %% of max_slot_wal_keep_size%s, beyond which the mirror has to "+
-			"be cloned anew", keeps, 100*float64(s.held)/float64(max(1, s.bound)), s.boundText())
+		return warn("slot_retains_wal", remedy, "%s: %.0f %% of max_slot_wal_keep_size%s, beyond which the mirror has "+
+			"to be cloned again", keeps, 100*float64(s.held)/float64(max(1, s.bound)), s.boundText())
 	}
 	return engine.Warning{}
 }

@@ -39,7 +39,7 @@ type shape struct {
 func (f *following) askShape(ctx context.Context) (shape, error) {
 	conn, err := f.dialPartner(ctx, f.peer.Address, f.cfg.Database, false)
 	if err != nil {
-		f.log.InfoContext(ctx, "size of the clone not asked for", slog.Any("error", err))
+		f.log.InfoContext(ctx, "could not connect to query the clone's size", slog.Any("error", err))
 		return shape{}, ctx.Err()
 	}
 	defer closeConn(ctx, conn)
@@ -54,7 +54,7 @@ func (f *following) askShape(ctx context.Context) (shape, error) {
 		from (select oid, has_database_privilege(oid, 'connect') or pg_has_role('pg_read_all_stats', 'usage') as may
 			from pg_database) d`)
 	if err != nil || !rows[0].true(1) {
-		f.log.InfoContext(ctx, "size of the clone not told", slog.Any("error", err))
+		f.log.InfoContext(ctx, "could not determine the clone's size", slog.Any("error", err))
 		return s, ctx.Err()
 	}
 	if s.size, err = strconv.ParseInt(rows[0].text(0), 10, 64); err != nil {
@@ -128,7 +128,7 @@ func lacking(needs map[string]int64, vague bool) (*lack, error) {
 	for dir, need := range needs {
 		var at unix.Stat_t
 		if err := unix.Stat(dir, &at); err != nil {
-			return nil, fmt.Errorf("look for room in %s: %w", dir, err)
+			return nil, fmt.Errorf("check the free space in %s: %w", dir, err)
 		}
 		free, err := freeIn(dir)
 		if err != nil {
@@ -158,7 +158,7 @@ func lacking(needs map[string]int64, vague bool) (*lack, error) {
 func freeIn(dir string) (int64, error) {
 	var disk unix.Statfs_t
 	if err := unix.Statfs(dir, &disk); err != nil {
-		return 0, fmt.Errorf("look for room in %s: %w", dir, err)
+		return 0, fmt.Errorf("check the free space in %s: %w", dir, err)
 	}
 	return int64(disk.Bavail) * disk.Frsize, nil
 }

@@ -51,7 +51,7 @@ func (e *Engine) launch(ctx context.Context, s runSettings) (*run, error) {
 	}
 	raised, err := e.raisedSettings(ctx)
 	for _, s := range raised {
-		e.log.WarnContext(ctx, "setting raised to what the log that is to be replayed was written with",
+		e.log.WarnContext(ctx, "setting raised to the value that WAL replay requires",
 			slog.String("setting", s.name), slog.String("raised_to", s.value))
 	}
 	if err != nil {
@@ -113,7 +113,7 @@ func (e *Engine) clearFormerServer(ctx context.Context) error {
 // awaitReaped waits until the last postmaster is no process any more. One that somebody else started is reaped by
 // its own parent; until then PostgreSQL takes it for a running server.
 func (e *Engine) awaitReaped(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, 5*time.Second, errors.New("its parent does not take notice"))
+	ctx, cancel := context.WithTimeoutCause(ctx, 5*time.Second, errors.New("its parent has not reaped it"))
 	defer cancel()
 	for {
 		file, err := readPidFile(e.cfg.DataDir)

@@ -40,7 +40,7 @@ func (e *Engine) Fence(ctx context.Context) error {
 	if r != nil {
 		// Before all else, because on a host that has no time to spare the rest may take a while.
 		if err := r.Send(unix.SIGQUIT); err != nil {
-			e.log.WarnContext(ctx, "immediate shutdown not asked for", slog.Any("error", err))
+			e.log.WarnContext(ctx, "could not request an immediate shutdown", slog.Any("error", err))
 		}
 	}
 	// A caller that gave up must not leave a half-fenced server behind.
@@ -164,7 +164,8 @@ func (e *Engine) Stop(ctx context.Context) error {
 			if !exists(e.path(standbySignal)) {
 				return err
 			}
-			e.log.WarnContext(ctx, "the restart gate is incomplete; the next start is a copy anyway", slog.Any("error", err))
+			e.log.WarnContext(ctx, "the restart gate is incomplete; the server will still start as a standby",
+				slog.Any("error", err))
 		}
 		r, err := e.server()
 		if err != nil {

@@ -247,7 +247,7 @@ func (e *Engine) removeData(dir string, owns func(target string) bool) error {
 		}
 	}
 	if err := e.removeLog(dir); err != nil {
-		return fmt.Errorf("delete the log of %s: %w", dir, err)
+		return fmt.Errorf("delete the WAL of %s: %w", dir, err)
 	}
 	return os.RemoveAll(dir)
 }

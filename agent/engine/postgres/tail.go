@@ -22,12 +22,12 @@ import (
 
 var (
 	// errOtherBytes means that the logs differ although their histories agree.
-	errOtherBytes = errors.New("the two logs have the same history and other content")
+	errOtherBytes = errors.New("both hosts have the same timeline history but different WAL")
 	// errLogGone means that the primary has no longer what the mirror would go on from.
-	errLogGone = errors.New("the primary has deleted the log that the mirror would go on from")
+	errLogGone = errors.New("the primary has removed WAL that the mirror needs")
 	// errShort means that this host has no longer the log from before the logs parted, without which nothing can undo
 	// what only it has.
-	errShort = errors.New("this host's own log does not reach back to where the logs part")
+	errShort = errors.New("this host's WAL does not reach back to the point of divergence")
 )
 
 // sameTail compares the bytes before p in the instance's own log and in the upstream's.
@@ -46,7 +46,7 @@ func (e *Engine) sameTail(ctx context.Context, u *upstream, own lineage, p lsn, 
 		return errLogGone
 	}
 	if err != nil {
-		return fmt.Errorf("read the primary's log before %v: %w", p, err)
+		return fmt.Errorf("read the primary's WAL before %v: %w", p, err)
 	}
 	if !bytes.Equal(mine, theirs) {
 		return fmt.Errorf("before %v of timeline %d %w", p, part.timeline, errOtherBytes)
@@ -65,7 +65,7 @@ func (e *Engine) ownBytes(own lineage, start, end lsn, segmentSize uint64) ([]by
 		defer f.Close()
 		text := make([]byte, end-start)
 		if _, err := f.ReadAt(text, int64(uint64(start)%segmentSize)); err != nil {
-			return nil, fmt.Errorf("read the own log before %v: %w", end, err)
+			return nil, fmt.Errorf("read the local WAL before %v: %w", end, err)
 		}
 		return text, nil
 	}

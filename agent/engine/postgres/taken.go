@@ -55,7 +55,7 @@ func (e *Engine) refreshTaken(ctx context.Context, r *run, ask asker) []engine.W
 	}
 	files, err := e.findTaken(ctx, ask)
 	if err != nil {
-		e.log.DebugContext(ctx, "not known which timelines are in the archive", slog.Any("error", err))
+		e.log.DebugContext(ctx, "could not list the timelines in the archive", slog.Any("error", err))
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

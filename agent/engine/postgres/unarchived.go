@@ -70,7 +70,7 @@ func (e *Engine) awaitArchiver(ctx context.Context, r *run) error {
 func (e *Engine) unarchived() ([]string, error) {
 	entries, err := os.ReadDir(e.path("pg_wal/archive_status"))
 	if err != nil {
-		return nil, fmt.Errorf("see what waits for the archive: %w", err)
+		return nil, fmt.Errorf("list unarchived WAL: %w", err)
 	}
 	var names []string
 	for _, entry := range entries {
@@ -117,8 +117,8 @@ func (e *Engine) archiveLeft(ctx context.Context) {
 		})
 	}
 	if len(left) > 0 {
-		e.log.ErrorContext(ctx, "the archive lacks files of the log that this host, now a mirror, does not keep: restores "+
-			"to a point in time cannot pass the gap; take a new base backup", slog.String("files", strings.Join(left, ", ")),
+		e.log.ErrorContext(ctx, "the archive lacks WAL files that this host, now a mirror, does not keep: point-in-time "+
+			"recovery cannot pass the gap; take a new base backup", slog.String("files", strings.Join(left, ", ")),
 			slog.Any("error", err))
 	}
 }

@@ -66,8 +66,8 @@ func (e *Engine) settleLast(ctx context.Context) error {
 		return ctx.Err()
 	}
 	began := now()
-	e.log.WarnContext(ctx, "the server was killed before its first checkpoint as primary and cannot start as a copy; its "+
-		"recovery is brought to an end by a server that lets nobody in")
+	e.log.WarnContext(ctx, "the server was killed before its first checkpoint as primary and cannot start as a "+
+		"standby; recovering it in single-user mode")
 	if err = e.recoverAlone(ctx); err == nil {
 		e.log.InfoContext(ctx, "recovery has come to an end", slog.Duration("took", since(began)))
 		return nil
@@ -112,7 +112,7 @@ func (e *Engine) pagesGone(ctx context.Context, c control) error {
 	if len(missed) == 0 {
 		return nil // It ends with an error where the log does.
 	}
-	return errors.Join(fmt.Errorf("pages are missing that nobody has dropped, in %s",
+	return errors.Join(fmt.Errorf("pages are missing that were never dropped, in %s",
 		strings.Join(slices.Sorted(maps.Keys(missed)), ", ")), err)
 }
 

@@ -149,7 +149,7 @@ func (f *following) slotLost(ctx context.Context, up *upstream) bool {
 	}
 	conn, err := f.dialPartner(ctx, f.peer.Address, f.cfg.Database, false)
 	if err != nil {
-		f.log.InfoContext(ctx, "slot not looked at", slog.Any("error", err))
+		f.log.InfoContext(ctx, "could not check the replication slot", slog.Any("error", err))
 		return false
 	}
 	defer closeConn(ctx, conn)
@@ -163,7 +163,7 @@ func (f *following) slotLost(ctx context.Context, up *upstream) bool {
 func (u *upstream) ensureSlot(ctx context.Context, name string, lost bool) error {
 	row, err := command(ctx, u.conn, "READ_REPLICATION_SLOT "+name, 2)
 	if err != nil {
-		return fmt.Errorf("look at the slot %s: %w", name, err)
+		return fmt.Errorf("read the slot %s: %w", name, err)
 	}
 	if row[0] != nil && row[1] != nil && !lost {
 		return nil

@@ -91,17 +91,17 @@ func (v *vacating) proveEmpty(ctx context.Context) (proved bool, err error) {
 		if v.all {
 			return false, nil
 		}
-		return false, errors.New("whether somebody has kept anything in it only its server can tell, which does not run; " +
-			"start it and repeat this, or " + do)
+		return false, errors.New("cannot check it for user data because its server is not running; start it and retry, " +
+			"or " + do)
 	}
 	found, err := v.content(ctx)
 	switch {
 	case v.all:
 		return err == nil && len(found) == 0, nil
 	case err != nil:
-		return false, fmt.Errorf("whether somebody has kept anything in it is not known: %w; %s", err, do)
+		return false, fmt.Errorf("could not check it for user data: %w; %s", err, do)
 	case len(found) > 0:
-		return false, fmt.Errorf("somebody has kept something in it: %s; %s", strings.Join(found, ", "), do)
+		return false, fmt.Errorf("it contains user data: %s; %s", strings.Join(found, ", "), do)
 	}
 	return true, nil
 }

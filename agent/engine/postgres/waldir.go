@@ -40,7 +40,7 @@ func (f *following) placeLog() (string, error) {
 	}
 	base := ownSuffixes().ReplaceAllString(own, "")
 	if mount, err := copies.MountPoint(own); err != nil {
-		return "", fmt.Errorf("find the disk of this host's log: %w", err)
+		return "", fmt.Errorf("find this host's WAL disk: %w", err)
 	} else if mount {
 		base = filepath.Join(own, "pg_wal")
 	}
@@ -53,7 +53,7 @@ func (f *following) placeLog() (string, error) {
 		err = os.Lchown(dir, f.user.UID, f.user.GID)
 	}
 	if err != nil {
-		return "", fmt.Errorf("make room for the clone's log, where this host's pg_wal leads: %w", err)
+		return "", fmt.Errorf("create the clone's WAL directory on this host's WAL disk: %w", err)
 	}
 	return dir, nil
 }

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 )
 
 // TestDialFirst: an address that answers is found behind one that refuses and one that says nothing.
@@ -25,7 +26,7 @@ func TestDialFirst(t *testing.T) {
 	for _, addresses := range [][]string{
 		{"127.0.0.1"}, {"127.0.0.3", "127.0.0.1"}, {deaf, "127.0.0.1"}, {deaf, "127.0.0.3", "127.0.0.1", deaf},
 	} {
-		conn, err := dialFirst(within(t, 2*time.Second), "tcp", addresses, port)
+		conn, err := instance.DialFirst(within(t, 2*time.Second), "tcp", addresses, port)
 		if err != nil {
 			t.Errorf("%v: %v", addresses, err)
 			continue
@@ -35,7 +36,7 @@ func TestDialFirst(t *testing.T) {
 		}
 		check(t, conn.Close())
 	}
-	if _, err := dialFirst(within(t, time.Second), "tcp", []string{"127.0.0.3", deaf}, port); err == nil {
+	if _, err := instance.DialFirst(within(t, time.Second), "tcp", []string{"127.0.0.3", deaf}, port); err == nil {
 		t.Error("nobody answers, and it is connected")
 	}
 }
@@ -63,28 +64,29 @@ func deafAddress(t *testing.T, port string) string {
 	return ""
 }
 
-// TestAddressesKept: what a name had is there when it cannot be looked up, and the address that answered stays in front.
+// TestAddressesKept: what a name had is there when it cannot be looked up, and the address that answered stays in
+// front.
 func TestAddressesKept(t *testing.T) {
-	e := &Engine{
-		cfg: Config{DataDir: filepath.Join(t.TempDir(), "data")}, log: testLogger(t),
-		user: owner.User{UID: os.Getuid(), GID: os.Getgid()},
+	e := &instance.Instance{
+		Cfg: Config{DataDir: filepath.Join(t.TempDir(), "data")}, Log: testLogger(t),
+		User: owner.User{UID: os.Getuid(), GID: os.Getgid()},
 	}
 	const gone = "db..invalid" // No name server is asked for what is no name.
-	if _, err := e.addressesOf(t.Context(), gone); err == nil {
+	if _, err := e.AddressesOf(t.Context(), gone); err == nil {
 		t.Fatal("a name that nobody knows has addresses")
 	}
-	e.rememberAddresses(gone, []string{"10.0.0.1", "10.0.0.2"})
-	e.prefer(gone, &net.TCPAddr{IP: net.ParseIP("10.0.0.2")})
-	got, err := e.addressesOf(t.Context(), gone)
+	e.RememberAddresses(gone, []string{"10.0.0.1", "10.0.0.2"})
+	e.PreferAddress(gone, &net.TCPAddr{IP: net.ParseIP("10.0.0.2")})
+	got, err := e.AddressesOf(t.Context(), gone)
 	if want := []string{"10.0.0.2", "10.0.0.1"}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("%v, %v", got, err)
 	}
 	// An answer with the same addresses does not change their order.
-	local, err := e.addressesOf(t.Context(), "localhost")
+	local, err := e.AddressesOf(t.Context(), "localhost")
 	check(t, err)
 	slices.Reverse(local)
-	e.rememberAddresses("localhost", local)
-	if again, err := e.addressesOf(t.Context(), "localhost"); err != nil || !slices.Equal(again, local) {
+	e.RememberAddresses("localhost", local)
+	if again, err := e.AddressesOf(t.Context(), "localhost"); err != nil || !slices.Equal(again, local) {
 		t.Errorf("%v, %v; before %v", again, err, local)
 	}
 }

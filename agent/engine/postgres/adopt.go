@@ -7,69 +7,40 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
-
-// A primary that runs when the agent is told to promote it is adopted as it runs: no session ends. Its commits
-// are governed through witness/adopted.conf, which the rest file includes at its end, so that it stands last
-// of all that the server's own configuration names.
-//
-// What lets commits go must not outlive the run (rule R10). So the rest file does not name the file by its
-// path but through the running postmaster: /proc/PID/cwd is the data directory for as long as that process
-// lives, and nothing afterwards. A start by anybody else, also while no agent runs and after the machine's
-// own restart, finds no such file and holds all commits.
-//
-// What remains is a next postmaster with the same number. That is unlikely on a host, but likely in a container,
-// whose processes are numbered from the start at each of its starts. Such a server reads the file, yet comes up
-// as a copy, as any; commits go alone only if somebody then promotes it by hand before an agent has seen it. An
-// agent that sees another run, which it tells by the instant of its start too, removes the file.
-const adoptedFile = agentDir + "/adopted.conf"
-
-// governed says whether the agent holds and releases the commits of this run.
-func (r *run) governed() bool { return r.managed || r.adopted.Load() }
-
-// adoptedPath is the adopted file as the processes of run r find it, and nobody else once r has ended.
-func (r *run) adoptedPath() string {
-	return "/proc/" + strconv.Itoa(r.PID) + "/cwd/" + adoptedFile
-}
-
-// runNote names the run that an adopted file is about.
-func (r *run) runNote() string { return "# run " + r.ID + "\n" }
 
 // restTextNow is the rest file as it must be now: with the adopted file while an adopted run goes on.
 func (e *Engine) restTextNow() string {
 	r := e.adoptedRun()
 	if r == nil {
-		return restText()
+		return pgconf.RestText()
 	}
-	return restText() + "include_if_exists " + quote(r.adoptedPath()) +
+	return pgconf.RestText() + "include_if_exists " + pgconf.Quote(r.AdoptedPath()) +
 		" # for as long as this process lives: the agent adopted it as it ran\n"
 }
 
 // adoptedRun is the adopted server that runs and has not been asked to end, or nil.
-func (e *Engine) adoptedRun() *run {
+func (e *Engine) adoptedRun() *postmaster.Run {
 	e.mu.Lock()
 	r := e.current
 	e.mu.Unlock()
-	if r == nil || !r.adopted.Load() || r.Asked.Load() || !r.Alive() {
+	if r == nil || !r.Adopted.Load() || r.Asked.Load() || !r.Alive() {
 		return nil
 	}
 	return r
-}
-
-// wasAdopted says whether an earlier agent has adopted run r.
-func (e *Engine) wasAdopted(r *run) bool {
-	text, err := os.ReadFile(e.path(adoptedFile))
-	return err == nil && !r.managed && strings.Contains(string(text), r.runNote())
 }
 
 // forgetAdopted removes the adopted file of a run that has ended, and the line that names it. Whoever starts a
@@ -93,41 +64,41 @@ func (e *Engine) forgetAdopted() {
 }
 
 func (e *Engine) dropAdopted(files *owner.Files) error {
-	if !files.Has(adoptedFile) {
+	if !files.Has(postmaster.AdoptedFile) {
 		return nil
 	}
-	if files.Has(restFile) {
-		if err := files.Ensure(restFile, []byte(e.restTextNow())); err != nil {
+	if files.Has(pgconf.RestFile) {
+		if err := files.Ensure(pgconf.RestFile, []byte(e.restTextNow())); err != nil {
 			return err
 		}
 	}
-	return errors.Join(files.Remove(adoptedFile+safefile.SpareSuffix), files.Remove(adoptedFile))
+	return errors.Join(files.Remove(postmaster.AdoptedFile+safefile.SpareSuffix), files.Remove(postmaster.AdoptedFile))
 }
 
 // toPromote returns the server that is to be the primary: a running primary as it is, if it is fit, and else
 // one that the agent has started.
-func (e *Engine) toPromote(ctx context.Context) (*run, error) {
-	r, err := e.server()
+func (e *Engine) toPromote(ctx context.Context) (*postmaster.Run, error) {
+	r, err := e.currentRun()
 	if err != nil {
 		return nil, err
 	}
-	if r != nil && r.adopted.Load() {
+	if r != nil && r.Adopted.Load() {
 		// Here, or before this agent, the server may have been told to read the settings and not have done so.
 		if err := e.takeAdopted(ctx, r); err != nil {
 			return nil, fmt.Errorf("resume adopting the running primary: %w", err)
 		}
 	}
-	if r != nil && r.governed() && e.acceptsConnections(r) {
+	if r != nil && r.Governed() && e.acceptsConnections(r) {
 		return r, nil
 	}
-	if r == nil || r.governed() {
-		return e.running(ctx)
+	if r == nil || r.Governed() {
+		return e.ensureRunning(ctx)
 	}
-	recovering, err := e.inRecovery(ctx, r)
+	recovering, err := e.actionConn.InRecovery(ctx, r)
 	if err != nil || recovering {
-		return e.running(ctx) // Started by somebody else, and serves nobody who writes.
+		return e.ensureRunning(ctx) // Started by somebody else, and serves nobody who writes.
 	}
-	unfit, err := e.adopt(ctx, r)
+	unfit, err := e.adoptPrimary(ctx, r)
 	if err != nil {
 		return nil, fmt.Errorf("adopt the running primary, which goes on as it was: %w", err)
 	}
@@ -136,19 +107,19 @@ func (e *Engine) toPromote(ctx context.Context) (*run, error) {
 	}
 	e.log.WarnContext(ctx, "running primary cannot be adopted as it runs; it is restarted",
 		slog.String("run", r.ID), slog.String("why", unfit))
-	return e.running(ctx)
+	return e.ensureRunning(ctx)
 }
 
-// adopt begins to govern a primary that somebody else started. It returns why only a restart helps, or an
+// adoptPrimary begins to govern a primary that somebody else started. It returns why only a restart helps, or an
 // error where a restart would not help either. It then goes on as it was: nothing was changed, or the server was
 // told to read settings under which it treats commits as before, and the next call goes on from there.
-func (e *Engine) adopt(ctx context.Context, r *run) (unfit string, err error) {
-	began := now()
-	unfit, err = e.fitToAdopt(ctx, r)
+func (e *Engine) adoptPrimary(ctx context.Context, r *postmaster.Run) (unfit string, err error) {
+	began := clock.Now()
+	unfit, err = e.checker.FitToAdopt(ctx, e.actionConn.Bind(r))
 	if err != nil || unfit != "" {
 		return unfit, err
 	}
-	held, err := e.holding(ctx, r)
+	held, err := e.standbyNames(ctx, r)
 	if err != nil {
 		return "", err
 	}
@@ -160,14 +131,15 @@ func (e *Engine) adopt(ctx context.Context, r *run) (unfit string, err error) {
 		return "", err
 	}
 	e.log.InfoContext(ctx, "running primary adopted as it runs; its sessions go on", slog.String("run", r.ID),
-		slog.String("synchronous_standby_names_until_now", held), slog.Duration("took", since(began)))
+		slog.String("synchronous_standby_names_until_now", held),
+		slog.Duration("took", clock.Since(began).Round(logPrecision)))
 	return "", nil
 }
 
 // adoptFiles puts the gate and the adopted file in place, sees that they would win, and only then lets the
 // server read them: commits go on as they were until they are held for the mirror. Until the server was told to
 // read them, a failure undoes all.
-func (e *Engine) adoptFiles(ctx context.Context, r *run, held string) error {
+func (e *Engine) adoptFiles(ctx context.Context, r *postmaster.Run, held string) error {
 	if err := e.keepSettings(ctx, r); err != nil {
 		return err
 	}
@@ -184,29 +156,29 @@ func (e *Engine) adoptFiles(ctx context.Context, r *run, held string) error {
 }
 
 // beginAdopted writes how run r treats commits, and counts it as adopted.
-func (e *Engine) beginAdopted(r *run, held string) error {
+func (e *Engine) beginAdopted(r *postmaster.Run, held string) error {
 	e.gating.RLock()
 	defer e.gating.RUnlock()
 	err := e.writeAdopted(r, held)
-	r.adopted.Store(err == nil)
+	r.Adopted.Store(err == nil)
 	return err
 }
 
 // takeAdopted returns when an adopted server has read the agent's settings, and tells it to unless it has.
-func (e *Engine) takeAdopted(ctx context.Context, r *run) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, adoptPatience, errNotTaken)
+func (e *Engine) takeAdopted(ctx context.Context, r *postmaster.Run) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, adoptTimeout, sqlconn.ErrNotTaken)
 	defer cancel()
 	for told := false; ; {
-		rows, err := e.acting.query(ctx, r, `select count(*) from pg_settings where
+		rows, err := e.actionConn.Query(ctx, r, `select count(*) from pg_settings where
 			name = 'synchronous_standby_names' and sourcefile = $1 or
-			name = 'restart_after_crash' and setting = 'off'`, r.adoptedPath())
+			name = 'restart_after_crash' and setting = 'off'`, r.AdoptedPath())
 		if ctx.Err() != nil {
 			return fmt.Errorf("reload with the agent's settings: %w", context.Cause(ctx))
 		}
 		if err != nil {
 			return err
 		}
-		if rows[0].text(0) == "2" {
+		if rows[0].Text(0) == "2" {
 			return nil
 		}
 		if !told {
@@ -218,88 +190,89 @@ func (e *Engine) takeAdopted(ctx context.Context, r *run) error {
 			}
 			told = true
 		}
-		if err := pause(ctx); err != nil {
+		if err := postmaster.Pause(ctx); err != nil {
 			return fmt.Errorf("reload with the agent's settings: %w", err)
 		}
 	}
 }
 
 // keepSettings finds out, once for each run, what writeAdopted gives it.
-func (e *Engine) keepSettings(ctx context.Context, r *run) (err error) {
-	if r.kept == nil {
-		r.kept, err = e.adoptedSettings(ctx, r)
+func (e *Engine) keepSettings(ctx context.Context, r *postmaster.Run) (err error) {
+	if r.Kept == nil {
+		r.Kept, err = e.adoptedSettings(ctx, r)
 	}
 	return err
 }
 
 // writeAdopted sets how the adopted run treats commits, at its next reload. Beside that it gets the agent's
 // defaults and the configuration's "settings", as far as a running server takes them (keepSettings).
-func (e *Engine) writeAdopted(r *run, commits string) error {
+func (e *Engine) writeAdopted(r *postmaster.Run, commits string) error {
 	files, err := owner.Open(e.cfg.DataDir, e.user)
 	if err != nil {
 		return err
 	}
 	defer files.Close()
-	if err := files.Mkdir(agentDir); err != nil {
+	if err := files.Mkdir(pgconf.AgentDir); err != nil {
 		return err
 	}
-	text := r.runNote() + "# Written by witness-agent for this run of the server, and read by no other.\n" +
-		lines(r.kept) + lines([]setting{{"synchronous_standby_names", commits}})
-	return files.Write(adoptedFile, []byte(text), 0o600, false)
+	text := r.RunNote() + "# Written by witness-agent for this run of the server, and read by no other.\n" +
+		pgconf.Format(r.Kept) + pgconf.Format([]pgconf.Setting{{Name: "synchronous_standby_names", Value: commits}})
+	return files.Write(postmaster.AdoptedFile, []byte(text), 0o600, false)
 }
 
 // adoptedSettings are those of the agent's settings that take effect without a restart: its defaults where
 // the administrator has said nothing, and what its configuration says.
-func (e *Engine) adoptedSettings(ctx context.Context, r *run) ([]setting, error) {
-	rows, err := e.acting.query(ctx, r, `select name, source = 'default' or coalesce(sourcefile, '') = $1
-		from pg_settings where context not in ('internal', 'postmaster')`, r.adoptedPath())
+func (e *Engine) adoptedSettings(ctx context.Context, r *postmaster.Run) ([]pgconf.Setting, error) {
+	rows, err := e.actionConn.Query(ctx, r, `select name, source = 'default' or coalesce(sourcefile, '') = $1
+		from pg_settings where context not in ('internal', 'postmaster')`, r.AdoptedPath())
 	if err != nil {
 		return nil, err
 	}
 	free := map[string]bool{}
 	for _, row := range rows {
-		free[row.text(0)] = row.true(1)
+		free[row.Text(0)] = row.Bool(1)
 	}
-	kept := []setting{}
-	for _, s := range defaultSettings() {
-		if free[s.name] {
+	kept := []pgconf.Setting{}
+	for _, s := range pgconf.DefaultSettings() {
+		if free[s.Name] {
 			kept = append(kept, s)
 		}
 	}
 	for name, value := range e.cfg.Settings {
 		if _, reloads := free[strings.ToLower(name)]; reloads {
-			kept = append(kept, setting{name, value})
+			kept = append(kept, pgconf.Setting{Name: name, Value: value})
 		}
 	}
-	slices.SortStableFunc(kept, func(a, b setting) int { return strings.Compare(a.name, b.name) })
+	slices.SortStableFunc(kept, func(a, b pgconf.Setting) int { return strings.Compare(a.Name, b.Name) })
 	return kept, nil
 }
 
 // checkAdopted sees in the files, as the running server would read them now, that the agent's settings win,
 // and that without the adopted file commits would be held for nobody.
-func (e *Engine) checkAdopted(ctx context.Context, r *run) error {
-	rows, err := e.acting.query(ctx, r, `select sourcefile, setting, coalesce((select setting from pg_file_settings
+func (e *Engine) checkAdopted(ctx context.Context, r *postmaster.Run) error {
+	rows, err := e.actionConn.Query(ctx, r, `select sourcefile, setting, coalesce((select setting from pg_file_settings
 			where name = 'restart_after_crash' order by seqno desc limit 1), '')
 		from pg_file_settings where name = 'synchronous_standby_names' order by seqno desc limit 2`)
 	if err != nil {
 		return err
 	}
 	switch {
-	case len(rows) > 0 && rows[0].text(1) == heldForNobody && sameFile(rows[0].text(0), e.path(restFile)):
-		return fmt.Errorf("%w: %s", errHidden, r.adoptedPath())
-	case len(rows) == 0 || rows[0].text(0) != r.adoptedPath():
+	case len(rows) > 0 && rows[0].Text(1) == pgconf.HeldForNobody &&
+		fsutil.SameFile(rows[0].Text(0), e.inst.Path(pgconf.RestFile)):
+		return fmt.Errorf("%w: %s", errHidden, r.AdoptedPath())
+	case len(rows) == 0 || rows[0].Text(0) != r.AdoptedPath():
 		where := "nowhere"
 		if len(rows) > 0 {
-			where = rows[0].text(0)
+			where = rows[0].Text(0)
 		}
 		return fmt.Errorf("%w: synchronous_standby_names, which the agent must govern, is set last in %s; take it out "+
-			"there, and keep the agent's include the last line of %s", errGateOpen, where, e.adminFile())
-	case len(rows) < 2 || rows[1].text(1) != heldForNobody:
+			"there, and keep the agent's include the last line of %s", errGateOpen, where, e.inst.AdminFile())
+	case len(rows) < 2 || rows[1].Text(1) != pgconf.HeldForNobody:
 		return fmt.Errorf("%w: a start without the agent would acknowledge commits alone; keep the agent's include the "+
-			"last line of %s", errGateOpen, e.adminFile())
-	case rows[0].text(2) != "off":
+			"last line of %s", errGateOpen, e.inst.AdminFile())
+	case rows[0].Text(2) != "off":
 		return fmt.Errorf("%w: restart_after_crash, which the agent must govern, is set after the agent's include; take "+
-			"it out there, and keep the agent's include the last line of %s", errGateOpen, e.adminFile())
+			"it out there, and keep the agent's include the last line of %s", errGateOpen, e.inst.AdminFile())
 	}
 	return nil
 }
@@ -308,5 +281,28 @@ func (e *Engine) checkAdopted(ctx context.Context, r *run) error {
 // starts needs no such file.
 var errHidden = errors.New("the server cannot read the agent's settings for this run")
 
-// adoptPatience is how long a server may take to read its configuration again.
-const adoptPatience = 5 * time.Second
+// adoptTimeout is how long a server may take to read its configuration again.
+const adoptTimeout = 5 * time.Second
+
+// checkRestartable makes sure, before a server that somebody else started is stopped, that it can be started, and a
+// primary also that it can become one again. If not, the server goes on and what was changed is undone: a gate
+// that stays would at the next reload hold commits that nobody lets go.
+func (e *Engine) checkRestartable(ctx context.Context, r *postmaster.Run) error {
+	dir, err := e.inst.PlainValue(ctx, "data_directory")
+	if err != nil {
+		return err
+	}
+	if !fsutil.SameFile(dir, e.cfg.DataDir) {
+		return fmt.Errorf("%s says data_directory = %s, and the agent's configuration data_dir %s; make them the "+
+			"same", e.inst.AdminFile(), dir, e.cfg.DataDir)
+	}
+	return e.tryGate(ctx, r, func() error {
+		if err := e.ensureGate(); err != nil {
+			return err
+		}
+		if recovering, err := e.actionConn.InRecovery(ctx, r); err == nil && recovering {
+			return nil // It serves nobody who writes, and as a copy it is of use.
+		}
+		return e.checkRest(ctx)
+	})
+}

@@ -14,14 +14,19 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
 // gated is what of the restart gate is in the data directory, with its contents.
 func (h *host) gated() map[string]string {
 	h.t.Helper()
 	found := map[string]string{}
-	for _, name := range []string{"postgresql.conf", "postmaster.opts", standbySignal, restFile, adoptedFile} {
-		text, err := os.ReadFile(h.path(name))
+	for _, name := range []string{"postgresql.conf", "postmaster.opts", pgconf.StandbySignal, pgconf.RestFile,
+		postmaster.AdoptedFile} {
+		text, err := os.ReadFile(h.inst.Path(name))
 		if err == nil {
 			found[name] = "there: " + string(text)
 		}
@@ -38,7 +43,7 @@ func (h *host) goesOn(first engine.State, reload func()) {
 	reload()
 	time.Sleep(100 * time.Millisecond) // A reload has no end that a client could see if it changes nothing.
 	c := h.client()
-	if got := c.one("show synchronous_standby_names"); got != notHeld {
+	if got := c.one("show synchronous_standby_names"); got != pgconf.NotHeld {
 		h.t.Errorf("commits are held for %q", got)
 	}
 	if err := c.exec("create table went_on (n int)", ample); err != nil {
@@ -66,10 +71,10 @@ func TestAdoptRefused(t *testing.T) {
 			a, b := newHosts(t)
 			first := a.startedByHand()
 			if way.gated {
-				check(t, a.assureGate())
-				check(t, os.Remove(a.path(standbySignal)))
+				check(t, a.ensureGate())
+				check(t, os.Remove(a.inst.Path(pgconf.StandbySignal)))
 			}
-			check(t, appendText(a.path("postgresql.conf"), way.later+"\n"))
+			check(t, appendText(a.inst.Path("postgresql.conf"), way.later+"\n"))
 			if way.unfit {
 				a.Engine.cfg.Listen = "127.0.0.1:1"
 			}
@@ -89,9 +94,9 @@ func TestAdoptCrashSetting(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
 	first := a.startedByHand()
-	check(t, a.assureGate())
-	check(t, os.Remove(a.path(standbySignal)))
-	check(t, appendText(a.path("postgresql.conf"), "restart_after_crash = on\n"))
+	check(t, a.ensureGate())
+	check(t, os.Remove(a.inst.Path(pgconf.StandbySignal)))
+	check(t, appendText(a.inst.Path("postgresql.conf"), "restart_after_crash = on\n"))
 	err := a.Promote(within(t, ample), b.peer())
 	if !errors.Is(err, errGateOpen) || !strings.Contains(err.Error(), "restart_after_crash") {
 		t.Errorf("%v", err)
@@ -107,17 +112,17 @@ func TestAdoptCut(t *testing.T) {
 	thorough(t)
 	a := newDebian(t, newBase(t), "a", "")
 	first, before, gate := a.see(), files(t, a.etc), a.gated()
-	r, err := a.server()
+	r, err := a.currentRun()
 	check(t, err)
 	check(t, a.keepSettings(within(t, ample), r)) // What the call asks before.
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := a.adoptFiles(ctx, r, notHeld); !errors.Is(err, context.Canceled) {
+	if err := a.adoptFiles(ctx, r, pgconf.NotHeld); !errors.Is(err, context.Canceled) {
 		t.Errorf("%v", err)
 	}
 	sameFiles(t, before, files(t, a.etc))
 	sameFiles(t, gate, a.gated())
-	if r.governed() || exists(a.path(agentDir)) {
+	if r.Governed() || fsutil.Exists(a.inst.Path(pgconf.AgentDir)) {
 		t.Error("it counts as adopted, or something is left in the data directory")
 	}
 	a.goesOn(first, func() { a.ctl(t, "reload") })
@@ -129,14 +134,14 @@ func TestAdoptBusy(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
 	first := a.startedByHand()
-	r, err := a.server()
+	r, err := a.currentRun()
 	check(t, err)
-	_, err = a.inRecovery(within(t, ample), r) // A stopped postmaster makes no new connections.
+	_, err = a.actionConn.InRecovery(within(t, ample), r) // A stopped postmaster makes no new connections.
 	check(t, err)
 	a.postmaster(unix.SIGSTOP)
 	err = a.Promote(within(t, ample), b.peer())
 	a.postmaster(unix.SIGCONT)
-	if !errors.Is(err, errNotTaken) {
+	if !errors.Is(err, sqlconn.ErrNotTaken) {
 		t.Errorf("%v", err)
 	}
 	a.goesOn(first, func() { a.byHand("reload") })
@@ -154,17 +159,17 @@ func TestAdoptFencedUndo(t *testing.T) {
 	thorough(t)
 	a, _ := newHosts(t)
 	a.startedByHand()
-	r, err := a.server()
+	r, err := a.currentRun()
 	check(t, err)
 	err = a.tryGate(t.Context(), r, func() error {
-		check(t, a.assureGate())
+		check(t, a.ensureGate())
 		a.fence()
 		return engine.ErrFenced
 	})
 	if !errors.Is(err, engine.ErrFenced) {
 		t.Errorf("%v", err)
 	}
-	if got := a.gateFiles(); got != wholeGate && got != standbySignal+" "+restFile+" include" {
+	if got := a.gateFiles(); got != wholeGate && got != pgconf.StandbySignal+" "+pgconf.RestFile+" include" {
 		t.Errorf("fenced, and gated by %q", got)
 	}
 }
@@ -177,7 +182,7 @@ func TestAdoptLockOrder(t *testing.T) {
 	a.startedByHand()
 	a.serve(b)
 	a.forgetAdopted()
-	if !exists(a.path(adoptedFile)) {
+	if !fsutil.Exists(a.inst.Path(postmaster.AdoptedFile)) {
 		t.Error("the settings of the adopted run were removed")
 	}
 	a.gating.Lock() // As removeGate does.
@@ -196,7 +201,7 @@ func TestAdoptLockOrder(t *testing.T) {
 			return
 		}
 		defer files.Close()
-		steps := a.ungate(files, nil, "")
+		steps := a.gateRemovalSteps(files, nil, "")
 		asked <- steps[len(steps)-1]()
 	}()
 	select {

@@ -20,6 +20,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 	"github.com/witnessd/witnessd/test/ports"
 )
@@ -38,7 +41,8 @@ func newDebian(t *testing.T, base, name string, settings string, initArgs ...str
 		t.Skip("pg_createcluster is for root")
 	}
 	bin := postgrestest.Require(t)
-	d := &debian{version: filepath.Base(filepath.Dir(bin)), cluster: filepath.Base(testbed.dir) + strings.ToLower(rand.Text()[:4])}
+	d := &debian{version: filepath.Base(filepath.Dir(bin)),
+		cluster: filepath.Base(testbed.dir) + strings.ToLower(rand.Text()[:4])}
 	d.etc = filepath.Join("/etc/postgresql", d.version, d.cluster)
 	dir := filepath.Join(base, name)
 	check(t, postgrestest.OwnDir(dir, "postgres"))
@@ -229,7 +233,7 @@ func TestAdoptDebian(t *testing.T) {
 			l.more(t)
 
 			a.fence()
-			if len(a.processes()) != 0 || exists(a.path(adoptedFile)) {
+			if len(a.processes()) != 0 || fsutil.Exists(a.inst.Path(postmaster.AdoptedFile)) {
 				t.Error("a fenced server is still there, or its settings")
 			}
 			a.lastReaped()
@@ -237,14 +241,14 @@ func TestAdoptDebian(t *testing.T) {
 			if got := a.see(); got.Role != engine.RoleMirror {
 				t.Errorf("started by pg_ctlcluster: %+v", got)
 			}
-			if got := a.client().one("show synchronous_standby_names"); got != heldForNobody {
+			if got := a.client().one("show synchronous_standby_names"); got != pgconf.HeldForNobody {
 				t.Errorf("commits are held for %q", got)
 			}
 			a.serve(b)
 			if got := a.see(); got.Commits != engine.CommitsHeld || got.SystemID != first.SystemID {
 				t.Errorf("promoted: %+v", got)
 			}
-			if r, err := a.server(); err != nil || !r.managed {
+			if r, err := a.currentRun(); err != nil || !r.Managed {
 				t.Errorf("not the agent's own: %+v, %v", r, err)
 			}
 			rows := number(t, a.one("select count(*) from t where n = 1"))
@@ -260,7 +264,7 @@ func TestAdoptDebian(t *testing.T) {
 // until then a start by hand takes it for a running server.
 func (h *host) lastReaped() {
 	h.t.Helper()
-	file, err := readPidFile(h.cfg.DataDir)
+	file, err := postmaster.ReadPidFile(h.cfg.DataDir)
 	if err != nil {
 		return
 	}
@@ -276,11 +280,11 @@ func (h *host) lastReaped() {
 func (d *debian) oneMoreFile(before map[string]string) {
 	d.t.Helper()
 	after := files(d.t, d.etc)
-	own := after["conf.d/"+includeName]
-	if strings.TrimRight(own, "\n") != includeLine(d.path(restFile)) {
+	own := after["conf.d/"+pgconf.IncludeName]
+	if strings.TrimRight(own, "\n") != pgconf.IncludeLine(d.inst.Path(pgconf.RestFile)) {
 		d.t.Errorf("the agent's file has %q", own)
 	}
-	delete(after, "conf.d/"+includeName)
+	delete(after, "conf.d/"+pgconf.IncludeName)
 	sameFiles(d.t, before, after)
 }
 
@@ -308,25 +312,27 @@ func TestAdoptedRestart(t *testing.T) {
 	}
 	check(t, a.Engine.Close())
 	a.byHand("-w", "-m", "fast", "-o", a.handOptions(), "restart")
-	if !exists(a.path(adoptedFile)) {
+	if !fsutil.Exists(a.inst.Path(postmaster.AdoptedFile)) {
 		t.Fatal("the adopted file is gone before its time: this test shows nothing")
 	}
 	a.byHand("-w", "promote")
 	a.byHand("reload")
-	if got := a.client().one("show synchronous_standby_names"); got != heldForNobody {
+	if got := a.client().one("show synchronous_standby_names"); got != pgconf.HeldForNobody {
 		t.Errorf("commits are held for %q", got)
 	}
 	a.mustWait("insert into t values (1)")
 
 	a.open()
-	a.until("an ended run's file removed", func(engine.State) bool { return !exists(a.path(adoptedFile)) })
+	a.until("an ended run's file removed", func(engine.State) bool {
+		return !fsutil.Exists(a.inst.Path(postmaster.AdoptedFile))
+	})
 	a.serve(b)
 	if got := a.see(); got.Commits != engine.CommitsHeld {
 		t.Errorf("adopted again: %+v", got)
 	}
 	a.crash()
 	eventually(t, "the file of the dead run removed", func() error {
-		if exists(a.path(adoptedFile)) {
+		if fsutil.Exists(a.inst.Path(postmaster.AdoptedFile)) {
 			return errors.New("it is there")
 		}
 		return nil
@@ -338,7 +344,7 @@ func (h *host) startedByHand(settings ...string) engine.State {
 	h.t.Helper()
 	_, port, _ := strings.Cut(h.cfg.Listen, ":")
 	text := "port = " + port + "\nlisten_addresses = '127.0.0.1'\nunix_socket_directories = '" + h.cfg.SocketDir + "'\n"
-	check(h.t, appendText(h.path("postgresql.conf"), text+strings.Join(settings, "\n")+"\n"))
+	check(h.t, appendText(h.inst.Path("postgresql.conf"), text+strings.Join(settings, "\n")+"\n"))
 	h.byHand("-w", "start")
 	return h.until("a primary, started by hand", func(s engine.State) bool { return s.Role == engine.RolePrimary })
 }
@@ -373,10 +379,10 @@ func TestUnfit(t *testing.T) {
 			first := a.startedByHand(way.settings)
 			before := files(t, a.cfg.DataDir)["postgresql.conf"]
 			if way.sql != "" {
-				_, err := a.acting.query(within(t, ample), a.current, way.sql)
+				_, err := a.actionConn.Query(within(t, ample), a.current, way.sql)
 				check(t, err)
 			}
-			check(t, appendText(a.path("postgresql.conf"), way.later+"\n"))
+			check(t, appendText(a.inst.Path("postgresql.conf"), way.later+"\n"))
 			if way.change != nil {
 				way.change(&a.cfg)
 				check(t, a.Engine.Close())
@@ -390,7 +396,7 @@ func TestUnfit(t *testing.T) {
 				t.Errorf("%v", err)
 			case way.says != "" && (got.Run != first.Run || got.Role != engine.RolePrimary):
 				t.Errorf("not left as it was: %+v", got)
-			case way.says != "" && (exists(a.path(standbySignal)) ||
+			case way.says != "" && (fsutil.Exists(a.inst.Path(pgconf.StandbySignal)) ||
 				files(t, a.cfg.DataDir)["postgresql.conf"] != before+way.later+"\n"):
 				t.Error("something was changed all the same")
 			}
@@ -404,13 +410,13 @@ func TestAdoptOverridden(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
 	a.startedByHand()
-	check(t, a.assureGate())
-	check(t, os.Remove(a.path(standbySignal)))
-	check(t, appendText(a.path("postgresql.conf"), "synchronous_standby_names = ''\n"))
+	check(t, a.ensureGate())
+	check(t, os.Remove(a.inst.Path(pgconf.StandbySignal)))
+	check(t, appendText(a.inst.Path("postgresql.conf"), "synchronous_standby_names = ''\n"))
 	if err := a.Promote(within(t, ample), b.peer()); err == nil {
 		t.Error("promoted although the agent's settings have no effect")
 	}
-	if exists(a.path(adoptedFile)) {
+	if fsutil.Exists(a.inst.Path(postmaster.AdoptedFile)) {
 		t.Error("the adopted file was left behind")
 	}
 }
@@ -434,7 +440,7 @@ func TestLetGoAdopted(t *testing.T) {
 		return nil
 	})
 	sameFiles(t, before, files(t, a.etc))
-	if exists(a.path(agentDir)) || exists(a.path(standbySignal)) {
+	if fsutil.Exists(a.inst.Path(pgconf.AgentDir)) || fsutil.Exists(a.inst.Path(pgconf.StandbySignal)) {
 		t.Error("something of the agent's is left in the data directory")
 	}
 	a.ctl(t, "restart")

@@ -61,11 +61,11 @@ func TestOtherUpstream(t *testing.T) {
 	b.until("follows", func(s engine.State) bool { return s.Following })
 }
 
-// TestRaisedWaitsForNoRestart: a mirror that runs with more than its file says, because its primary has more, would do so
-// after a restart too.
+// TestRaisedWaitsForNoRestart: a mirror that runs with more than its file says, because its primary has more, would do
+// so after a restart too.
 func TestRaisedWaitsForNoRestart(t *testing.T) {
 	_, b := newPair(t)
-	check(t, appendText(b.path("postgresql.conf"), "max_connections = 20\nshared_buffers = 1MB\n"))
+	check(t, appendText(b.inst.Path("postgresql.conf"), "max_connections = 20\nshared_buffers = 1MB\n"))
 	c := b.client()
 	c.must("select pg_reload_conf()")
 	eventually(t, "the file is read", func() error {

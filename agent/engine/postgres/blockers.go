@@ -12,9 +12,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/internal/clock"
-
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // A mirror is promoted when PostgreSQL has replayed all that it has received, and a client that reads there can hold
@@ -47,64 +49,66 @@ select s.pid, s.wait_event, a.pid, a.application_name, pg_terminate_backend(a.pi
 from startup s, activity a
 where a.pid <> pg_backend_pid() and a.pid in (select pid from lockers union select pid from readers)`
 
-// blockersAfter is when a promotion begins to look for them: most are over by then, and a session more would slow them.
-const blockersAfter = 50 * time.Millisecond
+// blockersDelay is when a promotion begins to look for them: most are over by then, and a session more would slow them.
+const blockersDelay = 50 * time.Millisecond
 
-// blockersEvery is how often a promotion looks for them.
-const blockersEvery = 10 * time.Millisecond
+// blockersInterval is how often a promotion looks for them.
+const blockersInterval = 10 * time.Millisecond
 
-// blockerPatience is how long one that was told to end is waited for, before the next is taken to be in the way too.
-const blockerPatience = 500 * time.Millisecond
+// blockerExitTimeout is how long one that was told to end is waited for, before the next is taken to be in the way too.
+const blockerExitTimeout = 500 * time.Millisecond
 
-// clearWay ends client sessions that hold up replay, as soon as they do, until the returned function is called.
-func (e *Engine) clearWay(ctx context.Context, r *run) (stop func()) {
+// watchBlockers ends client sessions that hold up replay, as soon as they do, until the returned function is called.
+func (e *Engine) watchBlockers(ctx context.Context, r *postmaster.Run) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	ask := newSession(e)
+	ask := instance.NewSession(e.inst)
 	var clearing sync.WaitGroup
 	clearing.Go(func() {
-		if clock.Sleep(ctx, blockersAfter) != nil {
+		if clock.Sleep(ctx, blockersDelay) != nil {
 			return
 		}
 		// Twice as many each time that it did not help: whoever is in the way is found soon, whatever their number.
 		for most := 1; ctx.Err() == nil; {
-			ended, err := e.endBlockers(ctx, r, ask, most)
+			ended, err := e.terminateBlockers(ctx, r, ask, most)
 			switch {
 			case ended > 0:
 				most *= 2
 			case err == nil:
 				most = 1
-			case ctx.Err() == nil && !errors.Is(err, errNotReady):
+			case ctx.Err() == nil && !errors.Is(err, sqlconn.ErrNotReady):
 				e.log.WarnContext(ctx, "could not check for sessions that block WAL replay", slog.Any("error", err))
 			}
-			_ = clock.Sleep(ctx, blockersEvery)
+			_ = clock.Sleep(ctx, blockersInterval)
 		}
 	})
 	return func() {
 		cancel()
 		clearing.Wait()
-		ask.close(ctx)
+		ask.Close(ctx)
 	}
 }
 
-// endBlockers ends whoever holds up replay now, and says how many that were.
-func (e *Engine) endBlockers(ctx context.Context, r *run, ask *session, most int) (int, error) {
-	rows, err := ask.query(ctx, r, blockersSQL, strconv.Itoa(most))
+// terminateBlockers ends whoever holds up replay now, and says how many that were.
+func (e *Engine) terminateBlockers(
+	ctx context.Context, r *postmaster.Run, ask *instance.Session, most int,
+) (int, error) {
+	rows, err := ask.Query(ctx, r, blockersSQL, strconv.Itoa(most))
 	if err != nil || len(rows) == 0 {
 		return 0, err
 	}
 	var all []process.Process
 	for _, row := range rows {
 		e.log.WarnContext(ctx, "client session ended, because it held up the replay that a promotion waits for",
-			slog.String("held_up_by", row.text(1)), slog.String("pid", row.text(2)), slog.String("application", row.text(3)))
-		if p, err := processOf(row.text(2)); err == nil {
+			slog.String("held_up_by", row.Text(1)), slog.String("pid", row.Text(2)), slog.String("application", row.Text(3)))
+		if p, err := processOf(row.Text(2)); err == nil {
 			all = append(all, p)
 		}
 	}
-	if err := process.AwaitEnd(all, blockerPatience); err != nil {
+	if err := process.AwaitEnd(all, blockerExitTimeout); err != nil {
 		return len(rows), err
 	}
 	// The replay looks again only once in a second, if it has waited for long. A signal ends that pause.
-	startup, err := processOf(rows[0].text(0))
+	startup, err := processOf(rows[0].Text(0))
 	if err != nil {
 		return len(rows), nil //nolint:nilerr // It has come to its end.
 	}

@@ -7,64 +7,69 @@ import (
 	"fmt"
 	"log/slog"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// consistent waits until the server lets readers in, for as long as it comes nearer to that.
-func (f *following) consistent(ctx context.Context, r *run) error {
+// awaitConsistent waits until the server lets readers in, for as long as it comes nearer to that.
+func (f *follower) awaitConsistent(ctx context.Context, r *postmaster.Run) error {
 	way := distance{}
-	defer f.tellWhile(ctx, func() engine.Progress {
-		look := f.replaying()
-		if !look.receives {
-			return engine.Progress{Step: "catch-up", Detail: look.String()}
+	defer f.reportPeriodically(ctx, func() engine.Progress {
+		sample := f.sampleReplay()
+		if !sample.Receives {
+			return engine.Progress{Step: "catch-up", Detail: sample.String()}
 		}
-		p := way.progress(look.received, max(look.received, f.end.at))
+		p := way.progress(sample.Received, max(sample.Received, f.end.At))
 		p.Detail = "until the copy is consistent"
 		return p
 	})()
-	for before := f.replaying(); ; {
-		waiting, cancel := context.WithTimeoutCause(ctx, streamPatience, errSlow)
+	for before := f.sampleReplay(); ; {
+		waiting, cancel := context.WithTimeoutCause(ctx, streamTimeout, errSlow)
 		err := f.awaitReady(waiting, r)
 		cancel()
 		if err == nil || ctx.Err() != nil || !r.Alive() {
 			return err
 		}
-		look := f.replaying()
-		if look.place() == before.place() && !look.receives && f.hasGone(ctx, look.segment) {
-			return fmt.Errorf("%w: %s", errLogGone, look.segment)
+		sample := f.sampleReplay()
+		if sample.Place() == before.Place() && !sample.Receives && f.segmentRemoved(ctx, sample.Segment) {
+			return fmt.Errorf("%w: %s", errWALRemoved, sample.Segment)
 		}
-		if !look.movedSince(before) {
-			return fmt.Errorf("%w; %v; its log ends with: %s", err, look, f.lastLog())
+		if !sample.MovedSince(before) {
+			return fmt.Errorf("%w; %v; its log ends with: %s", err, sample, f.lastLog())
 		}
-		before = look
+		before = sample
 	}
 }
 
-// hasGone says whether the primary has deleted a segment of its log that this copy needs to be consistent.
-func (f *following) hasGone(ctx context.Context, segment string) bool {
-	c, err := f.readControl(ctx, f.cfg.DataDir)
+// segmentRemoved says whether the primary has deleted a segment of its log that this copy needs to be consistent.
+func (f *follower) segmentRemoved(ctx context.Context, segment string) bool {
+	c, err := f.inst.ReadControl(ctx, f.cfg.DataDir)
 	if err != nil {
 		return false
 	}
-	at, ok := segmentPlace(segment, c.segmentSize)
+	at, ok := pgwal.SegmentStart(segment, c.SegmentSize)
 	if !ok {
 		return false
 	}
-	up, err := f.askUpstream(ctx, f.peer)
+	up, err := f.connectUpstream(ctx, f.peer)
 	if err != nil {
 		return false
 	}
-	defer up.close(ctx)
-	_, err = up.fetch(ctx, up.log.before(at+1).timeline, at, at+1)
-	return hasCode(err, codeUndefinedFile)
+	defer up.Close(ctx)
+	_, err = up.Fetch(ctx, up.History.Before(at+1).Timeline, at, at+1)
+	return sqlconn.HasCode(err, sqlconn.CodeUndefinedFile)
 }
 
 // distance is how far a mirror has come since it was looked at first.
-type distance struct{ from lsn }
+type distance struct{ from pgwal.LSN }
 
-func (d *distance) progress(at, end lsn) engine.Progress {
+func (d *distance) progress(at, end pgwal.LSN) engine.Progress {
 	if d.from == 0 || at < d.from {
 		d.from = at
 	}
@@ -73,40 +78,40 @@ func (d *distance) progress(at, end lsn) engine.Progress {
 
 // awaitChanges waits until the receiver is connected and on the primary's timeline: one that still fetches
 // the end of an older one breaks off there once more. It is patient with one that comes nearer.
-func (f *following) awaitChanges(ctx context.Context, r *run) error {
+func (f *follower) awaitChanges(ctx context.Context, r *postmaster.Run) error {
 	const sql = `select coalesce(received_tli, 0) >= $1::int, coalesce(flushed_lsn, '0/0'),
 		coalesce(latest_end_lsn, '0/0') from pg_stat_wal_receiver where status = 'streaming'`
-	way, reached, patience := distance{}, lsn(0), now().Add(streamPatience)
-	told, before := now(), f.replaying()
+	way, reached, timeout := distance{}, pgwal.LSN(0), clock.Now().Add(streamTimeout)
+	told, before := clock.Now(), f.sampleReplay()
 	for {
-		rows, err := f.acting.query(ctx, r, sql, strconv.FormatUint(uint64(f.end.timeline), 10))
+		rows, err := f.actionConn.Query(ctx, r, sql, strconv.FormatUint(uint64(f.end.Timeline), 10))
 		if err != nil {
 			return err
 		}
 		if len(rows) == 1 {
-			at, end, err := twoPlaces(rows[0].text(1), rows[0].text(2))
+			at, end, err := pgwal.ParseLSNPair(rows[0].Text(1), rows[0].Text(2))
 			if err != nil {
 				return err
 			}
-			p := way.progress(at, max(at, end, f.end.at))
-			if rows[0].true(0) {
-				f.tell(p)
+			p := way.progress(at, max(at, end, f.end.At))
+			if rows[0].Bool(0) {
+				f.reportProgress(p)
 				return nil
 			}
 			if at > reached {
-				reached, patience = at, now().Add(streamPatience)
+				reached, timeout = at, clock.Now().Add(streamTimeout)
 			}
-			if since(told) >= tellEvery {
-				told = now()
-				f.tell(p)
+			if clock.Since(told) >= progressInterval {
+				told = clock.Now()
+				f.reportProgress(p)
 			}
 		}
-		err = pause(ctx)
-		if err == nil && now().After(patience) {
+		err = postmaster.Pause(ctx)
+		if err == nil && clock.Now().After(timeout) {
 			// The receiver starts only when the own log and the archive are used up.
-			look := f.replaying()
-			if look.movedSince(before) {
-				before, patience = look, now().Add(streamPatience)
+			sample := f.sampleReplay()
+			if sample.MovedSince(before) {
+				before, timeout = sample, clock.Now().Add(streamTimeout)
 			} else {
 				err = errSlow
 			}
@@ -117,22 +122,6 @@ func (f *following) awaitChanges(ctx context.Context, r *run) error {
 		}
 	}
 }
-
-func twoPlaces(a, b string) (lsn, lsn, error) {
-	first, err := parseLSN(a)
-	if err != nil {
-		return 0, 0, err
-	}
-	second, err := parseLSN(b)
-	return first, second, err
-}
-
-// A mirror is told to catch up from behindMuch until it is behindLittle behind: on a busy primary every mirror
-// is a little behind at every moment.
-const (
-	behindMuch   = 16 << 20
-	behindLittle = 1 << 20
-)
 
 // catchUp is what is shown of a mirror that receives changes and is still behind. Follow has ended by then. It
 // belongs to the look at the server, of which there is one at a time.
@@ -145,13 +134,13 @@ type catchUp struct {
 	text  string
 }
 
-// lookBehind keeps what to show of a mirror that is behind the end of the primary's log, as its receiver heard of
+// observeLag keeps what to show of a mirror that is behind the end of the primary's log, as its receiver heard of
 // it last; nil without a receiver at work.
-func (e *Engine) lookBehind(ctx context.Context, r *run, at lsn, end []byte) error {
+func (e *Engine) observeLag(ctx context.Context, r *postmaster.Run, at pgwal.LSN, end []byte) error {
 	if end == nil {
 		return nil
 	}
-	there, err := parseLSN(string(end))
+	there, err := pgwal.ParseLSN(string(end))
 	if err != nil {
 		return err
 	}
@@ -160,7 +149,7 @@ func (e *Engine) lookBehind(ctx context.Context, r *run, at lsn, end []byte) err
 }
 
 // step is what to show of a mirror that has received so much of a log that ends there, or nothing.
-func (c *catchUp) step(ctx context.Context, log *slog.Logger, run string, at, end lsn) string {
+func (c *catchUp) step(ctx context.Context, log *slog.Logger, run string, at, end pgwal.LSN) string {
 	if c.run != run {
 		*c = catchUp{run: run}
 	}
@@ -169,15 +158,36 @@ func (c *catchUp) step(ctx context.Context, log *slog.Logger, run string, at, en
 		behind = uint64(end - at)
 	}
 	switch {
-	case !c.on && behind < behindMuch:
+	case !c.on && behind < pgwal.BehindMuch:
 		return ""
-	case c.on && behind < behindLittle:
-		log.InfoContext(ctx, "mirror has caught up", slog.Duration("took", since(c.began)),
+	case c.on && behind < pgwal.BehindLittle:
+		log.InfoContext(ctx, "mirror has caught up", slog.Duration("took", clock.Since(c.began).Round(logPrecision)),
 			slog.Uint64("bytes", uint64(at-c.way.from)))
 		*c = catchUp{run: run}
 		return ""
 	case !c.on:
-		c.on, c.began = true, now()
+		c.on, c.began = true, clock.Now()
 	}
-	return c.meter.Measure(c.way.progress(at, max(at, end)), now()).String()
+	return c.meter.Measure(c.way.progress(at, max(at, end)), clock.Now()).String()
+}
+
+func (e *Engine) sampleReplay() postmaster.Replaying {
+	found, err := postmaster.ServerProcesses(e.cfg.DataDir)
+	if err != nil {
+		return postmaster.Replaying{}
+	}
+	var r postmaster.Replaying
+	for _, p := range found.Children {
+		text := strings.TrimSpace(postmaster.ProcessTitle(p.PID))
+		if place, ok := strings.CutPrefix(text, "walreceiver"); ok {
+			place, r.Receives = strings.CutPrefix(place, " streaming")
+			r.Received, _ = pgwal.ParseLSN(strings.TrimSpace(place))
+		}
+		if rest, ok := strings.CutPrefix(text, "startup"); ok {
+			verb, segment, _ := strings.Cut(strings.TrimSpace(rest), " ")
+			r.Segment, r.Waits = strings.TrimPrefix(segment, "for "), verb == "waiting"
+			r.Measure(p.PID)
+		}
+	}
+	return r
 }

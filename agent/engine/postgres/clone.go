@@ -14,11 +14,20 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/drift"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// clone makes a new copy of the primary beside the data directory, which is stopped and stays as it is until
+// clonePrimary makes a new copy of the primary beside the data directory, which is stopped and stays as it is until
 // the copy is whole. Its callers have proved that nothing less will do, and why says how.
-func (f *following) clone(ctx context.Context, why string) error {
+func (f *follower) clonePrimary(ctx context.Context, why string) error {
 	if !f.cfg.Rejoin.AllowClone {
 		return fmt.Errorf("%w: %s; set rejoin.allow_clone, or make the copy by hand", engine.ErrNeedsClone, why)
 	}
@@ -29,13 +38,13 @@ func (f *following) clone(ctx context.Context, why string) error {
 		return fmt.Errorf("clone %s: data_dir, %s, is a mount point, and a copy that is made beside it could not take its "+
 			"place; set data_dir to a directory below it", f.peer.Host, f.cfg.DataDir)
 	}
-	if err := f.clones().May(why); err != nil {
+	if err := f.cloneHistory().May(why); err != nil {
 		return err
 	}
 	f.log.InfoContext(ctx, "clone begins", slog.String("primary", f.peer.Host), slog.String("why", why))
-	began := now()
-	f.tell(engine.Progress{Step: "clone", Detail: "queries the primary's size and tablespaces"})
-	dir, whole := f.cfg.DataDir+cloningSuffix, f.cfg.DataDir+clonedSuffix
+	began := clock.Now()
+	f.reportProgress(engine.Progress{Step: "clone", Detail: "queries the primary's size and tablespaces"})
+	dir, whole := f.cfg.DataDir+instance.CloningSuffix, f.cfg.DataDir+instance.ClonedSuffix
 	for _, left := range []string{dir, whole} {
 		if err := f.removeClone(left); err != nil {
 			return fmt.Errorf("remove an earlier clone: %w", err)
@@ -44,7 +53,7 @@ func (f *following) clone(ctx context.Context, why string) error {
 	if err := os.RemoveAll(f.commonWALDir()); err != nil {
 		return fmt.Errorf("remove what an interrupted rewind has left: %w", err)
 	}
-	s, err := f.askShape(ctx)
+	s, err := f.queryLayout(ctx)
 	if err != nil {
 		return err
 	}
@@ -55,7 +64,7 @@ func (f *following) clone(ctx context.Context, why string) error {
 	if err := f.freeSlot(ctx); err != nil {
 		return err
 	}
-	ended := f.clones().Begin(why)
+	ended := f.cloneHistory().Begin(why)
 	err = f.baseBackup(ctx, dir, s)
 	ended(err)
 	if err != nil {
@@ -68,32 +77,32 @@ func (f *following) clone(ctx context.Context, why string) error {
 	if err := f.prepareCopy(dir, "clone"); err != nil {
 		return err
 	}
-	if err := f.settle(dir, s.spaces); err != nil {
+	if err := f.placeTablespaces(dir, s.spaces); err != nil {
 		return err
 	}
 	if err := copies.Rename(dir, whole); err != nil {
 		return err
 	}
-	if err := f.swap(ctx); err != nil {
+	if err := f.installClone(ctx); err != nil {
 		return err
 	}
-	f.clones().Installed()
-	f.unmark(ctx)
-	f.log.InfoContext(ctx, "clone is whole", slog.Duration("took", since(began)))
-	return f.begin(ctx)
+	f.cloneHistory().Installed()
+	f.removeCloneMarks(ctx)
+	f.log.InfoContext(ctx, "clone is whole", slog.Duration("took", clock.Since(began).Round(logPrecision)))
+	return f.startCopy(ctx)
 }
 
-// begin starts a copy that is whole. Why it does not come up, if it does not, is not mended by another copy.
-func (f *following) begin(ctx context.Context) error {
+// startCopy starts a copy that is whole. Why it does not come up, if it does not, is not mended by another copy.
+func (f *follower) startCopy(ctx context.Context) error {
 	if err := f.dropSavedOwnFiles(); err != nil {
 		return err
 	}
-	r, err := f.launch(ctx, runSettings{upstream: f.conninfo, slot: f.receiver})
+	r, err := f.startStandby(ctx, pgconf.RunSettings{Upstream: f.conninfo, Slot: f.receiver})
 	if err == nil {
-		err = f.stream(ctx, r)
+		err = f.awaitStreaming(ctx, r)
 	}
 	if err != nil && ctx.Err() == nil {
-		f.clones().Trouble(err)
+		f.cloneHistory().Trouble(err)
 	}
 	return err
 }
@@ -101,8 +110,8 @@ func (f *following) begin(ctx context.Context) error {
 // freeSlot makes sure that nobody uses the mirror's slot, which the backup will use so that no log is lost
 // between it and the first start: not this host's own server, and not the sender of a backup that was cut
 // short, which the primary gives up only when it notices.
-func (f *following) freeSlot(ctx context.Context) error {
-	r, err := f.server()
+func (f *follower) freeSlot(ctx context.Context) error {
+	r, err := f.currentRun()
 	if err != nil {
 		return err
 	}
@@ -111,22 +120,22 @@ func (f *following) freeSlot(ctx context.Context) error {
 			return err
 		}
 	}
-	conn, err := f.dialPartner(ctx, f.peer.Address, f.cfg.Database, false)
+	conn, err := f.inst.DialPartner(ctx, f.peer.Address, f.cfg.Database, false)
 	if err != nil {
 		// A backup needs no database to connect to, and says itself if the slot is in use.
 		f.log.InfoContext(ctx, "could not check the replication slot", slog.Any("error", err))
 		return ctx.Err()
 	}
-	defer closeConn(ctx, conn)
-	ctx, cancel := context.WithTimeoutCause(ctx, streamPatience, errors.New("another receiver uses it"))
+	defer sqlconn.CloseConn(ctx, conn)
+	ctx, cancel := context.WithTimeoutCause(ctx, streamTimeout, errors.New("another receiver uses it"))
 	defer cancel()
 	for {
-		rows, err := query(ctx, conn, "select from pg_replication_slots where slot_name = $1 and active", f.receiver)
+		rows, err := sqlconn.Query(ctx, conn, "select from pg_replication_slots where slot_name = $1 and active", f.receiver)
 		if err == nil && len(rows) == 0 {
 			return nil
 		}
 		if err == nil {
-			err = pause(ctx)
+			err = postmaster.Pause(ctx)
 		}
 		if err != nil {
 			return fmt.Errorf("wait for the slot %s at %s: %w", f.receiver, f.peer.Host, err)
@@ -135,7 +144,7 @@ func (f *following) freeSlot(ctx context.Context) error {
 }
 
 // baseBackup copies the primary into a fresh directory.
-func (f *following) baseBackup(ctx context.Context, dir string, s shape) error {
+func (f *follower) baseBackup(ctx context.Context, dir string, s cloneLayout) error {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return fmt.Errorf("make a directory for the clone: %w", err)
 	}
@@ -144,16 +153,16 @@ func (f *following) baseBackup(ctx context.Context, dir string, s shape) error {
 	}
 	// Its name is not the mirror's: what a backup confirms to have received must not acknowledge a
 	// commit, because a backup that fails is deleted.
-	params, err := f.toolConninfo(ctx, f.peer.Address, cloneName)
+	params, err := f.inst.ToolConninfo(ctx, f.peer.Address, sqlconn.CloneName)
 	if err != nil {
 		return err
 	}
-	args := []string{"--pgdata=" + dir, "--dbname=" + dsn(params), "--format=plain",
+	args := []string{"--pgdata=" + dir, "--dbname=" + sqlconn.DSN(params), "--format=plain",
 		"--wal-method=stream", "--slot=" + f.receiver, "--checkpoint=fast", "--progress", "--no-password"}
 	if f.cfg.Rejoin.CloneRate != "" {
 		args = append(args, "--max-rate="+f.cfg.Rejoin.CloneRate)
 	}
-	wal, err := f.placeLog()
+	wal, err := f.createWALDir()
 	if err != nil {
 		return errors.Join(err, f.removeBackup(dir, wal, s))
 	}
@@ -164,13 +173,13 @@ func (f *following) baseBackup(ctx context.Context, dir string, s shape) error {
 		if err := t.prepare(f.user); err != nil {
 			return errors.Join(err, f.removeBackup(dir, wal, s))
 		}
-		args = append(args, "--tablespace-mapping="+mapped(t.source)+"="+mapped(t.work()))
+		args = append(args, "--tablespace-mapping="+escapeMapping(t.source)+"="+escapeMapping(t.work()))
 	}
-	f.tell(engine.Progress{Step: "clone", Detail: "waits for a checkpoint at the primary"})
+	f.reportProgress(engine.Progress{Step: "clone", Detail: "waits for a checkpoint at the primary"})
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	fits := s.size > 0
-	err = f.streamTool(ctx, func(line string) {
+	err = f.inst.StreamTool(ctx, func(line string) {
 		p, ok := f.toolLine("clone", line)
 		if ok && !fits && p.Total > 0 {
 			fits = true
@@ -185,11 +194,11 @@ func (f *following) baseBackup(ctx context.Context, dir string, s shape) error {
 	return nil
 }
 
-// mapped writes a path as --tablespace-mapping takes it.
-func mapped(path string) string { return strings.ReplaceAll(path, "=", `\=`) }
+// escapeMapping writes a path as --tablespace-mapping takes it.
+func escapeMapping(path string) string { return strings.ReplaceAll(path, "=", `\=`) }
 
 // removeBackup deletes a backup that failed.
-func (f *following) removeBackup(dir, wal string, s shape) error {
+func (f *follower) removeBackup(dir, wal string, s cloneLayout) error {
 	var wrong []error
 	if wal != "" {
 		wrong = append(wrong, os.RemoveAll(wal))
@@ -201,22 +210,22 @@ func (f *following) removeBackup(dir, wal string, s shape) error {
 }
 
 // stillFits compares what a backup says of its own size with the disk, where the primary did not tell before.
-func (f *following) stillFits(p engine.Progress, s shape) error {
+func (f *follower) stillFits(p engine.Progress, s cloneLayout) error {
 	s.size = p.Total
-	lacks, err := lacking(s.needs(filepath.Dir(f.cfg.DataDir)), true)
+	lacks, err := fsutil.FindShortage(s.needs(filepath.Dir(f.cfg.DataDir)), true)
 	if err != nil || lacks == nil {
 		return err
 	}
-	if need := lacks.need - p.Done; need > lacks.free {
-		return fmt.Errorf("%w: it needs another %s in %s, and %s are free; free some", errNoRoom, engine.Bytes(need),
-			lacks.dir, engine.Bytes(lacks.free))
+	if need := lacks.Need - p.Done; need > lacks.Free {
+		return fmt.Errorf("%w: it needs another %s in %s, and %s are free; free some", errNoSpace, engine.Bytes(need),
+			lacks.Dir, engine.Bytes(lacks.Free))
 	}
 	return nil
 }
 
 // prepareCopy makes a new copy fit for this host before anybody can start it: gated, marked as not yet
 // consistent, with this host's configuration, and without the partner's leave to commit.
-func (f *following) prepareCopy(dir, step string) error {
+func (f *follower) prepareCopy(dir, step string) error {
 	files, err := owner.Open(dir, f.user)
 	if err != nil {
 		return err
@@ -225,71 +234,69 @@ func (f *following) prepareCopy(dir, step string) error {
 	if err := f.restoreOwn(files); err != nil {
 		return err
 	}
-	if err := files.Mkdir(agentDir); err != nil {
+	if err := files.Mkdir(pgconf.AgentDir); err != nil {
 		return err
 	}
-	if err := errors.Join(files.Remove(runFile), files.Remove(newMirrorFile)); err != nil {
+	if err := errors.Join(files.Remove(pgconf.RunFile), files.Remove(drift.NewMirrorFile)); err != nil {
 		return err
 	}
 	if step == "clone" && len(f.own) == 0 {
-		if err := files.Write(newMirrorFile, nil, 0o600, true); err != nil {
+		if err := files.Write(drift.NewMirrorFile, nil, 0o600, true); err != nil {
 			return err
 		}
 	}
-	if err := files.Write(incompleteFile, []byte(step+" of "+f.peer.Host+"\n"), 0o600, true); err != nil {
+	if err := files.Write(pgconf.IncompleteFile, []byte(step+" of "+f.peer.Host+"\n"), 0o600, true); err != nil {
 		return err
 	}
 	return f.fillGate(files)
 }
 
-// swap puts the whole clone in the data directory's place. No server runs there: freeSlot has stopped it.
-func (f *following) swap(ctx context.Context) error {
-	for _, dir := range []string{f.cfg.DataDir, f.cfg.DataDir + rewindingSuffix} {
-		if empty, err := emptyDir(dir); err != nil {
+// installClone puts the whole clone in the data directory's place. No server runs there: freeSlot has stopped it.
+func (f *follower) installClone(ctx context.Context) error {
+	for _, dir := range []string{f.cfg.DataDir, f.cfg.DataDir + instance.RewindingSuffix} {
+		if empty, err := fsutil.EmptyDir(dir); err != nil {
 			return err
 		} else if empty {
 			continue
 		}
-		aside := f.beside().AsideName()
-		f.tell(engine.Progress{Step: "keep-aside", Detail: "the replaced copy is kept as " + aside})
-		if dir != f.cfg.DataDir || exists(f.path(incompleteFile)) {
+		aside := f.inst.Beside().AsideName()
+		f.reportProgress(engine.Progress{Step: "keep-aside", Detail: "the replaced copy is kept as " + aside})
+		if dir != f.cfg.DataDir || fsutil.Exists(f.inst.Path(pgconf.IncompleteFile)) {
 			// It was never a primary since it was made, and what a rewind undoes is kept before it begins.
-			f.lost = &lost{own: lineage{{}}}
+			f.lost = &walreport.Divergence{Own: pgwal.History{{}}}
 		}
 		if err := copies.Rename(dir, aside); err != nil {
 			return err
 		}
 		f.asideTablespaces(ctx, aside)
-		f.summarize(ctx, aside)
+		f.summarizeReplaced(ctx, aside)
 	}
-	if err := copies.Rename(f.cfg.DataDir+clonedSuffix, f.cfg.DataDir); err != nil {
+	if err := copies.Rename(f.cfg.DataDir+instance.ClonedSuffix, f.cfg.DataDir); err != nil {
 		return err
 	}
-	return f.prune()
+	return f.pruneSavedDirs()
 }
 
 // finishSwap ends a swap that a crash interrupted: the data directory was set aside, or rewound, and what is whole is
 // not yet in its place.
 func (e *Engine) finishSwap() error {
-	empty, err := emptyDir(e.cfg.DataDir)
+	empty, err := fsutil.EmptyDir(e.cfg.DataDir)
 	if err != nil || !empty {
 		return err
 	}
 	for _, whole := range []string{
-		e.cfg.DataDir + clonedSuffix, filepath.Join(e.cfg.DataDir+rewindingSuffix, incompleteFile), // Written last.
+		// Written last.
+		e.cfg.DataDir + instance.ClonedSuffix, filepath.Join(e.cfg.DataDir+instance.RewindingSuffix, pgconf.IncompleteFile),
 	} {
-		if exists(whole) {
+		if fsutil.Exists(whole) {
 			e.log.Info("interrupted swap is finished")
-			return copies.Rename(strings.TrimSuffix(whole, "/"+incompleteFile), e.cfg.DataDir)
+			return copies.Rename(strings.TrimSuffix(whole, "/"+pgconf.IncompleteFile), e.cfg.DataDir)
 		}
 	}
 	return nil
 }
 
-// beside is the data directory and what lies beside it.
-func (e *Engine) beside() copies.Place { return copies.Place{Dir: e.cfg.DataDir, User: e.user} }
-
-// clones remembers the clones of this primary.
-func (f *following) clones() copies.Clones {
-	return copies.Clones{Place: f.beside(), Primary: f.peer.Host, Log: f.log}
+// cloneHistory remembers the clones of this primary.
+func (f *follower) cloneHistory() copies.Clones {
+	return copies.Clones{Place: f.inst.Beside(), Primary: f.peer.Host, Log: f.log}
 }

@@ -15,6 +15,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 )
 
 // TestSlowRestore: an archive that answers late, or never, does not keep a copy from its primary.
@@ -46,15 +50,15 @@ func TestSlowReplay(t *testing.T) {
 				return
 			case <-time.After(time.Millisecond):
 			}
-			found, _ := serverProcesses(b.Engine.cfg.DataDir) // Not there yet: looked for again.
-			for _, p := range found.children {
-				if p.PID == first || !strings.HasPrefix(strings.TrimSpace(title(p.PID)), "startup") {
+			found, _ := postmaster.ServerProcesses(b.Engine.cfg.DataDir) // Not there yet: looked for again.
+			for _, p := range found.Children {
+				if p.PID == first || !strings.HasPrefix(strings.TrimSpace(postmaster.ProcessTitle(p.PID)), "startup") {
 					continue
 				}
 				_ = unix.Kill(p.PID, unix.SIGSTOP)
 				if first == 0 {
 					first = p.PID
-					time.AfterFunc(streamPatience+2*time.Second, func() { _ = unix.Kill(p.PID, unix.SIGCONT) })
+					time.AfterFunc(streamTimeout+2*time.Second, func() { _ = unix.Kill(p.PID, unix.SIGCONT) })
 				}
 			}
 		}
@@ -76,7 +80,7 @@ func TestStartRefused(t *testing.T) {
 	check(t, a.ReleaseCommits(within(t, ample)))
 	c := a.client()
 	c.must("create table t (n int)")
-	conf := a.path("postgresql.conf")
+	conf := a.inst.Path("postgresql.conf")
 	text, err := os.ReadFile(conf)
 	check(t, err)
 	check(t, os.WriteFile(conf, append(text, "shared_preload_libraries = 'nowhere'\n"...), 0o600))
@@ -93,34 +97,34 @@ func TestStartRefused(t *testing.T) {
 	if note, err := os.ReadFile(b.cfg.DataDir + ".clones"); err != nil || !strings.Contains(string(note), "nowhere") {
 		t.Errorf("the note of the clone: %s, %v", note, err)
 	}
-	f := &following{Engine: b.Engine, peer: a.peer()}
-	if err := f.clone(within(t, ample), "any reason"); !errors.Is(err, engine.ErrNeedsClone) {
+	f := &follower{Engine: b.Engine, peer: a.peer()}
+	if err := f.clonePrimary(within(t, ample), "any reason"); !errors.Is(err, engine.ErrNeedsClone) {
 		t.Errorf("a fresh clone is answered with another: %v", err)
 	}
-	check(t, os.WriteFile(b.path("postgresql.conf"), append(text, "# b's own\n"...), 0o600))
+	check(t, os.WriteFile(b.inst.Path("postgresql.conf"), append(text, "# b's own\n"...), 0o600))
 	if clones, err = b.followIn(1, time.Minute, a); clones != 0 || err != nil {
 		t.Errorf("after the correction %d clones: %v", clones, err)
 	}
-	if now, err := os.ReadFile(b.path("postgresql.conf")); err != nil || !strings.Contains(string(now), "# b's own") {
+	if now, err := os.ReadFile(b.inst.Path("postgresql.conf")); err != nil || !strings.Contains(string(now), "# b's own") {
 		t.Errorf("the correction is gone: %v", err)
 	}
-	if exists(b.cfg.DataDir + ".clones") {
+	if fsutil.Exists(b.cfg.DataDir + ".clones") {
 		t.Error("the note is still there")
 	}
 
 	// A copy that has streamed is replaced once for faults in its data, but not twice in a row.
 	for _, want := range []error{nil, engine.ErrNeedsClone} {
-		f := &following{Engine: b.Engine, peer: a.peer(), receiver: b.named(a.peer())}
-		f.conninfo, err = b.receiverConninfo(t.Context(), a.Address(), f.receiver)
+		f := &follower{Engine: b.Engine, peer: a.peer(), receiver: b.setReceiver(a.peer())}
+		f.conninfo, err = b.inst.ReceiverConninfo(t.Context(), a.Address(), f.receiver)
 		check(t, err)
-		if err := f.replaceSpoiled(within(t, ample), "a fault"); !errors.Is(err, want) {
+		if err := f.replaceCorrupt(within(t, ample), "a fault"); !errors.Is(err, want) {
 			t.Errorf("got %v, want %v", err, want)
 		}
 	}
 }
 
-// TestOnlyCopy: what a forced failover has left on the former primary alone is there, and named, until a person takes it
-// away: whatever is cloned, and however little the configuration wants to keep.
+// TestOnlyCopy: what a forced failover has left on the former primary alone is there, and named, until a person takes
+// it away: whatever is cloned, and however little the configuration wants to keep.
 func TestOnlyCopy(t *testing.T) {
 	thorough(t)
 	for _, way := range []string{"rewind", "clone"} {
@@ -135,7 +139,7 @@ func TestOnlyCopy(t *testing.T) {
 			}
 			for range 2 {
 				check(t, a.Stop(within(t, ample)))
-				check(t, os.Rename(a.Engine.cfg.DataDir, a.Engine.cfg.DataDir+rewindingSuffix))
+				check(t, os.Rename(a.Engine.cfg.DataDir, a.Engine.cfg.DataDir+instance.RewindingSuffix))
 				if steps := a.rejoin(b); !strings.HasPrefix(steps, "clone") {
 					t.Errorf("came back by %q", steps)
 				}
@@ -159,26 +163,8 @@ func TestOnlyCopy(t *testing.T) {
 	}
 }
 
-func TestKeptOnlyCopy(t *testing.T) {
-	for _, test := range []struct {
-		k    keptDir
-		want bool
-	}{
-		{keptDir{}, true},
-		{keptDir{known: true}, false},
-		{keptDir{known: true, summary: summary{discarded: discarded{Unfinished: 1}}}, false},
-		{keptDir{known: true, summary: summary{discarded: discarded{Committed: 1}}}, true},
-		{keptDir{known: true, summary: summary{discarded: discarded{Incomplete: "not read"}}}, true},
-		{keptDir{known: true, summary: summary{Transactions: []transaction{{Outcome: outcomePrepared}}}}, true},
-	} {
-		if got := test.k.onlyCopy(); got != test.want {
-			t.Errorf("%+v: %v", test.k, got)
-		}
-	}
-}
-
-// TestLogOfItsOwn: a clone keeps its log on the disk where this host has it, is refused nothing by one that is full for a
-// while, and what is replaced takes its log along when it goes.
+// TestLogOfItsOwn: a clone keeps its log on the disk where this host has it, is refused nothing by one that is full for
+// a while, and what is replaced takes its log along when it goes.
 func TestLogOfItsOwn(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -191,10 +177,10 @@ func TestLogOfItsOwn(t *testing.T) {
 	check(t, a.ReleaseCommits(within(t, ample)))
 	for _, full := range []bool{true, false} {
 		check(t, b.Stop(within(t, ample)))
-		check(t, os.WriteFile(b.path(incompleteFile), nil, 0o600))
-		check(t, os.Remove(b.path("global/pg_control")))
-		check(t, os.Rename(b.Engine.cfg.DataDir, b.Engine.cfg.DataDir+rewindingSuffix))
-		check(t, os.Remove(filepath.Join(b.Engine.cfg.DataDir+rewindingSuffix, incompleteFile)))
+		check(t, os.WriteFile(b.inst.Path(pgconf.IncompleteFile), nil, 0o600))
+		check(t, os.Remove(b.inst.Path("global/pg_control")))
+		check(t, os.Rename(b.Engine.cfg.DataDir, b.Engine.cfg.DataDir+instance.RewindingSuffix))
+		check(t, os.Remove(filepath.Join(b.Engine.cfg.DataDir+instance.RewindingSuffix, pgconf.IncompleteFile)))
 		if full {
 			free := fill()
 			if err := b.Follow(within(t, ample), a.peer(), nil); err == nil || !strings.Contains(err.Error(), "space") {
@@ -203,7 +189,7 @@ func TestLogOfItsOwn(t *testing.T) {
 			free()
 		}
 		b.follows(a)
-		to := logLink(b.Engine.cfg.DataDir)
+		to := walLink(b.Engine.cfg.DataDir)
 		segments, err := filepath.Glob(disk + "/*/0*")
 		check(t, err)
 		if filepath.Dir(to) != disk || len(segments) == 0 ||
@@ -213,7 +199,8 @@ func TestLogOfItsOwn(t *testing.T) {
 	}
 }
 
-// TestCloneOutdated: a copy that is not consistent, and whose log the primary has deleted meanwhile, is made anew, once.
+// TestCloneOutdated: a copy that is not consistent, and whose log the primary has deleted meanwhile, is made anew,
+// once.
 func TestCloneOutdated(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t, func(c *Config) {
@@ -222,10 +209,11 @@ func TestCloneOutdated(t *testing.T) {
 	a.serve(b)
 	check(t, a.ReleaseCommits(within(t, ample)))
 	_, port, _ := net.SplitHostPort(a.cfg.Listen)
-	_, err := b.output(within(t, ample), "pg_basebackup", "--pgdata="+b.cfg.DataDir, "--wal-method=none", "--checkpoint=fast",
+	_, err := b.inst.Output(within(t, ample), "pg_basebackup", "--pgdata="+b.cfg.DataDir, "--wal-method=none",
+		"--checkpoint=fast",
 		"--host="+a.cfg.SocketDir, "--port="+port, "--username="+a.cfg.Superuser)
 	check(t, err)
-	f := &following{Engine: b.Engine, peer: a.peer()}
+	f := &follower{Engine: b.Engine, peer: a.peer()}
 	check(t, f.prepareCopy(b.cfg.DataDir, "clone"))
 	c := a.client()
 	c.must("select pg_drop_replication_slot(slot_name) from pg_replication_slots")

@@ -15,6 +15,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/drift"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
@@ -48,11 +51,12 @@ func (h *host) differences(partner *host) ([]engine.Warning, error) {
 	h.Compare(engine.Partner{Pair: "sales", Self: h.name, Host: partner.name, Description: partner.Description()})
 	partner.Compare(engine.Partner{Pair: "sales", Self: partner.name, Host: h.name, Description: h.Description()})
 	state, err := h.Observe(within(h.t, ample))
-	return slices.DeleteFunc(state.Warnings, func(w engine.Warning) bool { return !strings.HasPrefix(w.Text, "differs from ") }), err
+	return slices.DeleteFunc(state.Warnings,
+		func(w engine.Warning) bool { return !strings.HasPrefix(w.Text, "differs from ") }), err
 }
 
-// TestHostsDiffer: a new mirror gets the primary's login rules, and then the hosts do not differ. What is changed on one
-// of them is named once, and the command that is printed fixes it, typed as it is.
+// TestHostsDiffer: a new mirror gets the primary's login rules, and then the hosts do not differ. What is changed on
+// one of them is named once, and the command that is printed fixes it, typed as it is.
 func TestHostsDiffer(t *testing.T) {
 	thorough(t)
 	a, b := debianPair(t, func(a, _ *debian) {
@@ -67,8 +71,8 @@ func TestHostsDiffer(t *testing.T) {
 	})
 	await := func(what string, right func([]engine.Warning) bool) (last []engine.Warning) {
 		eventually(t, what, func() error {
-			a.askWarningsSoon()
-			b.askWarningsSoon()
+			a.expireWarnings()
+			b.expireWarnings()
 			var err error
 			if last, err = b.differences(a.host); err == nil && !right(last) {
 				err = fmt.Errorf("differences: %+v", last)
@@ -78,13 +82,15 @@ func TestHostsDiffer(t *testing.T) {
 		return last
 	}
 	none := func(all []engine.Warning) bool { return len(all) == 0 }
-	await("the rules are copied", func(all []engine.Warning) bool { return none(all) && !exists(b.path(newMirrorFile)) })
+	await("the rules are copied", func(all []engine.Warning) bool {
+		return none(all) && !fsutil.Exists(b.inst.Path(drift.NewMirrorFile))
+	})
 	conn, err := pgconn.Connect(within(t, ample), "postgres://shop@"+b.cfg.Listen+"/postgres")
 	check(t, err)
-	closeConn(t.Context(), conn)
+	sqlconn.CloseConn(t.Context(), conn)
 	for name, want := range map[string]string{
 		"pg_hba.conf": "\nhostssl \"all\" all 9.0.0.0/8 cert map=staff\n", "pg_ident.conf": `staff /^(.*)@example$ \1`,
-		"pg_hba.conf" + beforeCopySuffix: "witness_replication",
+		"pg_hba.conf" + drift.BeforeCopySuffix: "witness_replication",
 	} {
 		if text, err := os.ReadFile(filepath.Join(b.etc, name)); err != nil || !strings.Contains(string(text), want) {
 			t.Errorf("%s lacks %q: %v", name, want, err)
@@ -99,7 +105,7 @@ func TestHostsDiffer(t *testing.T) {
 		{"a rule of the primary alone", func() {
 			check(t, appendText(a.etc+"/pg_hba.conf", "host app app 10.0.0.0/8 scram-sha-256\n"))
 			a.ctl(t, "reload")
-		}, `lacks the rule "host app app 10.0.0.0/8 scram-sha-256"`, codeLockedOut},
+		}, `lacks the rule "host app app 10.0.0.0/8 scram-sha-256"`, drift.CodeLockedOut},
 		{"a rule of the mirror alone", func() {
 			check(t, appendText(b.etc+"/pg_hba.conf", "host all all 10.0.0.0/8 reject # why not\n"))
 			b.ctl(t, "reload")
@@ -109,7 +115,7 @@ func TestHostsDiffer(t *testing.T) {
 				check(t, appendText(d.etc+"/pg_hba.conf", "host app app 11.0.0.0/8 scram-sha-256\n"))
 			}
 			a.ctl(t, "reload")
-		}, "on b pg_hba.conf was changed after the server had read it", codeLockedOut + " config_not_reloaded"},
+		}, "on b pg_hba.conf was changed after the server had read it", drift.CodeLockedOut + " config_not_reloaded"},
 		{"a file that was saved on Windows", func() {
 			name := b.etc + "/pg_hba.conf"
 			text, err := os.ReadFile(name)
@@ -117,11 +123,11 @@ func TestHostsDiffer(t *testing.T) {
 			check(t, os.Truncate(name, 0)) // as every editor does first
 			b.ctl(t, "reload")
 			eventually(t, "the empty file is seen", func() error {
-				b.askWarningsSoon()
+				b.expireWarnings()
 				if _, err := b.Observe(within(t, ample)); err != nil {
 					return err
 				}
-				var seen description
+				var seen drift.Description
 				if err := json.Unmarshal(b.Description(), &seen); err != nil || len(seen.Rules)+len(seen.Troubles) > 0 {
 					return errors.Join(err, fmt.Errorf("%d rules, %+v", len(seen.Rules), seen.Troubles))
 				}
@@ -153,7 +159,8 @@ func TestHostsDiffer(t *testing.T) {
 			}
 			return strings.Join(codes, " ") == way.codes && strings.Contains(hold.JoinWarnings(all), way.want)
 		})
-		if w := found[0]; w.CommandHost != b.name || (w.Severity == engine.SeverityCritical) != (w.Code == codeLockedOut) {
+		if w := found[0]; w.CommandHost != b.name ||
+			(w.Severity == engine.SeverityCritical) != (w.Code == drift.CodeLockedOut) {
 			t.Errorf("%+v", w)
 		}
 		runRemedy(t, found[0])
@@ -167,18 +174,19 @@ func TestHostsDiffer(t *testing.T) {
 	check(t, appendText(a.etc+"/pg_hba.conf",
 		"host app app 12.0.0.0/8 ldap ldapserver=l ldapbasedn=d ldapbinddn=b ldapbindpasswd=hunter2\n"))
 	a.ctl(t, "reload")
-	said := hold.JoinWarnings(await("restart and secrets", func(all []engine.Warning) bool {
+	reported := hold.JoinWarnings(await("restart and secrets", func(all []engine.Warning) bool {
 		return len(all) == 3 && !slices.ContainsFunc([]string{
 			"a waits for a restart of its server to take up max_files_per_process (mend: witnessctl pair restart sales)",
 			"app.key is not the same", "; copy line 1", "ldapbindpasswd=",
 		}, func(want string) bool { return !strings.Contains(hold.JoinWarnings(all), want) })
 	}))
-	if strings.Contains(said+string(a.Description()), "hunter2") {
+	if strings.Contains(reported+string(a.Description()), "hunter2") {
 		t.Errorf("a secret leaves its host: %s", a.Description())
 	}
-	var told description
+	var told drift.Description
 	check(t, json.Unmarshal(a.Description(), &told))
-	language := library{File: "plpgsql.so", Of: "extension plpgsql in database postgres", Package: "postgresql-" + a.version}
+	language := drift.Library{File: "plpgsql.so", Of: "extension plpgsql in database postgres",
+		Package: "postgresql-" + a.version}
 	if !slices.Contains(told.Needs, language) || !slices.Contains(told.Installed, language.File) {
 		t.Errorf("libraries: %+v of %q", told.Needs, told.Installed)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 )
 
 // lists is what pg_lsclusters says of the cluster: whether it runs, and as what.
@@ -28,8 +29,8 @@ func (d *debian) lists(t *testing.T) string {
 	return ""
 }
 
-// TestDebianTools: Debian's tools see a server that the agent runs, and what they do with it harms nobody: a stop is told
-// as somebody's, a start is a copy's, and after the pair's end the server is theirs again, also at boot.
+// TestDebianTools: Debian's tools see a server that the agent runs, and what they do with it harms nobody: a stop is
+// told as somebody's, a start is a copy's, and after the pair's end the server is theirs again, also at boot.
 func TestDebianTools(t *testing.T) {
 	thorough(t)
 	base := newBase(t)
@@ -37,7 +38,7 @@ func TestDebianTools(t *testing.T) {
 	partner := newHost(t, base, "p")
 	check(t, d.Stop(within(t, ample)))
 	startConf := filepath.Join(d.etc, "start.conf")
-	check(t, os.WriteFile(startConf, []byte("# at boot\nmanual"+bootNote+"\n"), 0o644))
+	check(t, os.WriteFile(startConf, []byte("# at boot\nmanual"+instance.BootNote+"\n"), 0o644))
 
 	d.serve(partner)
 	check(t, d.ReleaseCommits(within(t, ample)))
@@ -64,7 +65,7 @@ func TestDebianTools(t *testing.T) {
 	d.must("insert into t values (1)")
 
 	check(t, d.LetGo(within(t, ample)))
-	d.startAtBoot(t.Context())
+	d.inst.StartAtBoot(t.Context())
 	text, err := os.ReadFile(startConf)
 	check(t, err)
 	if string(text) != "# at boot\nauto\n" {

@@ -18,101 +18,30 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// Before a rejoin takes away log that only this host has, the log is kept and summarized: after a forced
-// failover, or one of a primary that was alone, it is the only place where a transaction still is that a client
-// was told of. A rewind keeps the segments of the log, a clone the whole directory.
-
-const (
-	tailDump    = 10 * time.Second // for reading which transactions are in a tail: meanwhile the pair has no mirror
-	tailListed  = 1000             // transactions in the summary
-	tailShown   = 50               // transactions in the text
-	summaryFile = "summary.json"
-	readmeFile  = "README.txt"
-)
-
-// lost is what of this host's log the primary does not have.
-type lost struct {
-	relation
-	own         lineage
-	segmentSize uint64
-	// waitingLimit is how many commits in it can have been waiting for the primary; 0: any may have been acknowledged.
-	waitingLimit int
-}
-
-// stretches are the parts of the own log beyond the point where the logs part.
-func (l lost) stretches() []stretch {
-	var parts []stretch
-	for _, s := range l.own {
-		s.begin = max(s.begin, l.common.at)
-		if s.begin < s.end {
-			parts = append(parts, s)
-		}
-	}
-	return parts
-}
-
-// fromBegin takes all of the timeline on which the logs part: they do so somewhere on it.
-func (l *lost) fromBegin() {
-	from := l.own.before(l.common.at)
-	l.common = point{timeline: from.timeline, at: from.begin}
-	l.discard = uint64(l.own.end().at - from.begin)
-}
-
-// discarded is one line of the note of what rejoins undid, and the head of a summary.
-type discarded struct {
-	Time     string `json:"time"`
-	From     string `json:"from"`
-	To       string `json:"to"`
-	Timeline uint32 `json:"timeline"`
-	Bytes    uint64 `json:"bytes"`
-	Primary  string `json:"primary"`
-	// Directory holds what was kept; "" if nothing was.
-	Directory string `json:"directory,omitempty"`
-	// Committed and Unfinished are transactions; those that were rolled back are in neither.
-	Committed  int    `json:"committed"`
-	Unfinished int    `json:"unfinished"`
-	Incomplete string `json:"incomplete,omitempty"` // why not all of it was kept or read
-	// Unacknowledged means that the commits were still waiting for the mirror, so no client was told of them.
-	Unacknowledged bool `json:"unacknowledged"`
-}
-
-// summary is what is known of a discarded tail.
-type summary struct {
-	discarded
-	Records      int           `json:"records"`
-	Transactions []transaction `json:"transactions"`
-	// Relations are the files that were changed, as tablespace/database/filenode.
-	Relations []string `json:"relations"`
-}
-
-func (f *following) describe(what lost) summary {
-	return summary{discarded: discarded{
-		Time: now().UTC().Format(time.RFC3339), From: what.common.at.String(), To: what.own.end().at.String(),
-		Timeline: what.own.end().timeline, Bytes: what.discard, Primary: f.peer.Host,
+func (f *follower) newSummary(what walreport.Divergence) walreport.Summary {
+	return walreport.Summary{Discarded: walreport.Discarded{
+		Time: clock.Now().UTC().Format(time.RFC3339), From: what.Common.At.String(), To: what.Own.End().At.String(),
+		Timeline: what.Own.End().Timeline, Bytes: what.Discard, Primary: f.peer.Host,
 	}}
-}
-
-// incomplete adds a reason why a summary does not say all.
-func (s *summary) incomplete(format string, args ...any) {
-	if s.Incomplete != "" {
-		s.Incomplete += "; "
-	}
-	s.Incomplete += fmt.Sprintf(format, args...)
 }
 
 // keepTail keeps and notes what a rewind is about to undo. An error says that committed transactions would be lost
 // with it.
-func (f *following) keepTail(ctx context.Context) error {
-	f.tell(engine.Progress{Step: "keep-aside", Detail: "reads the diverged WAL"})
-	s := f.describe(*f.lost)
-	f.readTail(ctx, f.path("pg_wal"), *f.lost, &s)
-	if (keptDir{summary: s, known: true}).onlyCopy() {
-		s.Directory = f.beside().AsideName()
+func (f *follower) keepTail(ctx context.Context) error {
+	f.reportProgress(engine.Progress{Step: "keep-aside", Detail: "reads the diverged WAL"})
+	s := f.newSummary(*f.lost)
+	f.readTail(ctx, f.inst.Path("pg_wal"), *f.lost, &s)
+	if (walreport.KeptDir{Summary: s, Known: true}).OnlyCopy() {
+		s.Directory = f.inst.Beside().AsideName()
 		err := f.copyTail(ctx, s.Directory, *f.lost)
 		if err == nil {
-			err = f.writeSummary(s.Directory, s, tailText)
+			err = f.writeSummary(s.Directory, s, walreport.TailText)
 		}
 		if err != nil {
 			// Only a copy: the log itself is still in its place.
@@ -120,58 +49,46 @@ func (f *following) keepTail(ctx context.Context) error {
 				s.Committed, err), os.RemoveAll(s.Directory))
 		}
 	}
-	f.note(ctx, "rewind", s)
+	f.recordDiscarded(ctx, "rewind", s)
 	return nil
 }
 
-// summarize says in a replaced directory what in it the primary does not have.
-func (f *following) summarize(ctx context.Context, dir string) {
+// summarizeReplaced says in a replaced directory what in it the primary does not have.
+func (f *follower) summarizeReplaced(ctx context.Context, dir string) {
 	if f.lost == nil {
 		f.log.WarnContext(ctx, "the replaced data directory is saved; it may hold transactions that the primary lacks",
 			slog.String("directory", dir))
 		return
 	}
-	s := f.describe(*f.lost)
+	s := f.newSummary(*f.lost)
 	s.Directory = dir
 	f.readTail(ctx, filepath.Join(dir, "pg_wal"), *f.lost, &s)
-	if err := f.writeSummary(dir, s, wholeText); err != nil {
+	if err := f.writeSummary(dir, s, walreport.WholeText); err != nil {
 		f.log.WarnContext(ctx, "could not write the summary of the discarded WAL", slog.Any("error", err))
 	}
-	f.note(ctx, "clone", s)
+	f.recordDiscarded(ctx, "clone", s)
 }
 
 // readTail finds out which transactions are in a tail.
-func (f *following) readTail(ctx context.Context, wal string, what lost, s *summary) {
-	ctx, cancel := context.WithTimeoutCause(ctx, tailDump, fmt.Errorf("it took more than %v", tailDump))
+func (f *follower) readTail(ctx context.Context, wal string, what walreport.Divergence, s *walreport.Summary) {
+	ctx, cancel := context.WithTimeoutCause(ctx, walreport.DumpTimeout,
+		fmt.Errorf("it took more than %v", walreport.DumpTimeout))
 	defer cancel()
-	dump := newDump()
-	for _, part := range what.stretches() {
-		err := f.streamTool(ctx, dump.line, "pg_waldump", dumpArgs(wal, part, what.segmentSize)...)
+	dump := walreport.NewDump()
+	for _, part := range what.Spans() {
+		err := f.inst.StreamTool(ctx, dump.Line, "pg_waldump", walreport.DumpArgs(wal, part, what.SegmentSize)...)
 		if err != nil && (ctx.Err() != nil || !strings.Contains(err.Error(), "error in WAL record")) {
-			s.incomplete("transactions of timeline %d not read to the end: %v", part.timeline, err)
+			s.MarkIncomplete("transactions of timeline %d not read to the end: %v", part.Timeline, err)
 		}
 	}
-	dump.fill(s)
+	dump.Fill(s)
 	// More commits than sessions show that some session has switched synchronous_commit off for itself.
-	s.Unacknowledged = what.waitingLimit > 0 && s.Committed <= what.waitingLimit && s.Incomplete == ""
-}
-
-// dumpArgs are pg_waldump's for a stretch of the log in a directory.
-func dumpArgs(wal string, part stretch, segmentSize uint64) []string {
-	args := []string{"--path=" + wal, fmt.Sprintf("--timeline=%d", part.timeline),
-		"--start=" + part.begin.String(), "--end=" + part.end.String()}
-	first := segmentName(part.timeline, part.begin, segmentSize)
-	last := segmentName(part.timeline, part.end-1, segmentSize)
-	// Without names it asks any file for the size of segments, and one made in advance has nothing in it.
-	if exists(filepath.Join(wal, first)) && exists(filepath.Join(wal, last)) {
-		args = append(args, first, last)
-	}
-	return args
+	s.Unacknowledged = what.WaitingLimit > 0 && s.Committed <= what.WaitingLimit && s.Incomplete == ""
 }
 
 // copyTail copies the segments that a tail is in, with the histories that say how they belong together. A link
 // would not do: PostgreSQL uses a segment's file again for later log.
-func (f *following) copyTail(ctx context.Context, dir string, what lost) error {
+func (f *follower) copyTail(ctx context.Context, dir string, what walreport.Divergence) error {
 	wal := filepath.Join(dir, "pg_wal")
 	for _, name := range []string{dir, wal} {
 		if err := os.Mkdir(name, 0o700); err != nil {
@@ -181,26 +98,26 @@ func (f *following) copyTail(ctx context.Context, dir string, what lost) error {
 			return err
 		}
 	}
-	free, err := freeIn(dir)
+	free, err := fsutil.FreeSpace(dir)
 	if err != nil {
 		return err
 	}
-	if need := int64(what.discard + what.segmentSize); need > free/2 {
+	if need := int64(what.Discard + what.SegmentSize); need > free/2 {
 		return fmt.Errorf("%s of WAL is too much for the %s of free space", engine.Bytes(need), engine.Bytes(free))
 	}
-	for _, part := range what.stretches() {
-		if part.timeline > 1 {
-			history := historyName(part.timeline)
-			if err := f.copyOne(filepath.Join(wal, history), f.path("pg_wal/"+history)); err != nil {
+	for _, part := range what.Spans() {
+		if part.Timeline > 1 {
+			history := pgwal.HistoryName(part.Timeline)
+			if err := f.copyOne(filepath.Join(wal, history), f.inst.Path("pg_wal/"+history)); err != nil {
 				return err
 			}
 		}
-		for at := part.begin - part.begin%lsn(what.segmentSize); at < part.end; at += lsn(what.segmentSize) {
+		for at := part.Begin - part.Begin%pgwal.LSN(what.SegmentSize); at < part.End; at += pgwal.LSN(what.SegmentSize) {
 			if ctx.Err() != nil {
 				return context.Cause(ctx)
 			}
-			name := segmentName(part.timeline, at, what.segmentSize)
-			err := f.copyOne(filepath.Join(wal, name), f.path("pg_wal/"+name))
+			name := pgwal.SegmentName(part.Timeline, at, what.SegmentSize)
+			err := f.copyOne(filepath.Join(wal, name), f.inst.Path("pg_wal/"+name))
 			// The segment in which a timeline ends may have the next one's name.
 			if err != nil && !errors.Is(err, os.ErrNotExist) {
 				return err
@@ -210,7 +127,7 @@ func (f *following) copyTail(ctx context.Context, dir string, what lost) error {
 	return nil
 }
 
-func (f *following) copyOne(to, from string) error {
+func (f *follower) copyOne(to, from string) error {
 	source, err := os.Open(from)
 	if err != nil {
 		return err
@@ -225,7 +142,7 @@ func (f *following) copyOne(to, from string) error {
 }
 
 // writeSummary puts a summary beside what was kept.
-func (f *following) writeSummary(dir string, s summary, how string) error {
+func (f *follower) writeSummary(dir string, s walreport.Summary, how string) error {
 	text, err := json.MarshalIndent(s, "", "  ")
 	if err != nil {
 		return err
@@ -235,23 +152,23 @@ func (f *following) writeSummary(dir string, s summary, how string) error {
 		return err
 	}
 	defer files.Close()
-	return errors.Join(files.Write(readmeFile, []byte(s.text(how)), 0o600, true),
-		files.Write(summaryFile, append(text, '\n'), 0o600, true))
+	return errors.Join(files.Write(walreport.ReadmeFile, []byte(s.Text(how)), 0o600, true),
+		files.Write(walreport.SummaryFile, append(text, '\n'), 0o600, true))
 }
 
-// note keeps a record of what is discarded: in the log, in the step that is shown, and in a file beside the data
-// directory, which outlives it.
-func (f *following) note(ctx context.Context, step string, s summary) {
+// recordDiscarded keeps a record of what is discarded: in the log, in the step that is shown, and in a file beside the
+// data directory, which outlives it.
+func (f *follower) recordDiscarded(ctx context.Context, step string, s walreport.Summary) {
 	f.log.WarnContext(ctx, "log that the primary does not have is discarded", slog.String("by", step),
 		slog.String("from", s.From),
 		slog.String("to", s.To), slog.Uint64("timeline", uint64(s.Timeline)), slog.Uint64("bytes", s.Bytes),
 		slog.Int("committed", s.Committed), slog.Int("unfinished", s.Unfinished),
 		slog.Bool("may_be_acknowledged", !s.Unacknowledged),
 		slog.String("directory", s.Directory), slog.String("incomplete", s.Incomplete))
-	f.tell(engine.Progress{Step: "keep-aside", Detail: s.sentence()})
-	line, err := json.Marshal(s.discarded)
+	f.reportProgress(engine.Progress{Step: "keep-aside", Detail: s.Sentence()})
+	line, err := json.Marshal(s.Discarded)
 	if err == nil {
-		err = f.beside().AppendBeside(".discarded", string(line))
+		err = f.inst.Beside().AppendBeside(".discarded", string(line))
 	}
 	if err != nil {
 		f.log.WarnContext(ctx, "could not record the discarded WAL", slog.Any("error", err))

@@ -5,16 +5,17 @@ package postgres
 import (
 	"context"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
 
@@ -36,7 +37,7 @@ func (e *Engine) checkStorage(ctx context.Context, a *attempt) error {
 	if err != nil {
 		return err
 	}
-	segmentSize, err := strconv.ParseUint(rows[0].text(0), 10, 64)
+	segmentSize, err := strconv.ParseUint(rows[0].Text(0), 10, 64)
 	if err != nil {
 		return fmt.Errorf("read wal_segment_size: %w", err)
 	}
@@ -46,51 +47,39 @@ func (e *Engine) checkStorage(ctx context.Context, a *attempt) error {
 		"pg_multixact/members", "pg_multixact/offsets", "pg_twophase", "pg_commit_ts", "pg_logical", "pg_logical/mappings",
 		"pg_logical/snapshots", "pg_replslot", "pg_tblspc", "pg_serial", "pg_notify", "pg_snapshots", "pg_dynshmem",
 	} {
-		paths = append(paths, e.path(name))
+		paths = append(paths, e.inst.Path(name))
 	}
 	if err := e.user.CheckWritable(paths...); err != nil {
 		return err
 	}
-	spaces := subdirectories(e.path("pg_tblspc"), "")
-	paths = slices.Concat(spaces, subdirectories(e.path("base"), ""))
+	spaces := fsutil.Subdirectories(e.inst.Path("pg_tblspc"), "")
+	paths = slices.Concat(spaces, fsutil.Subdirectories(e.inst.Path("base"), ""))
 	for _, space := range spaces {
-		for _, version := range subdirectories(space, "PG_"+e.major()+"_") {
-			paths = append(append(paths, version), subdirectories(version, "")...)
+		for _, version := range fsutil.Subdirectories(space, "PG_"+e.inst.Major()+"_") {
+			paths = append(append(paths, version), fsutil.Subdirectories(version, "")...)
 		}
 	}
-	timeline, errTimeline := strconv.ParseUint(rows[0].text(1), 10, 32)
-	if at, err := parseLSN(rows[0].text(2)); err == nil && errTimeline == nil {
-		paths = append(paths, e.path("pg_wal/"+segmentName(uint32(timeline), at, segmentSize)))
+	timeline, errTimeline := strconv.ParseUint(rows[0].Text(1), 10, 32)
+	if at, err := pgwal.ParseLSN(rows[0].Text(2)); err == nil && errTimeline == nil {
+		paths = append(paths, e.inst.Path("pg_wal/"+pgwal.SegmentName(uint32(timeline), at, segmentSize)))
 	}
 	// A database, a tablespace or a segment may be removed at any moment.
 	if err := e.user.CheckWritableIfExists(paths...); err != nil {
 		return err
 	}
-	if err := owner.CheckRoom(e.path("pg_wal"), 2*segmentSize); err != nil {
+	if err := owner.CheckRoom(e.inst.Path("pg_wal"), 2*segmentSize); err != nil {
 		return err
 	}
 	for _, dir := range append(spaces, e.cfg.DataDir) {
-		if err := owner.CheckRoom(dir, minDataRoom); err != nil && exists(dir) {
+		if err := owner.CheckRoom(dir, minDataRoom); err != nil && fsutil.Exists(dir) {
 			return err
 		}
 	}
 	return nil
 }
 
-// subdirectories returns the entries of dir that are named by the prefix and a number, as PostgreSQL names its own.
-func subdirectories(dir, prefix string) []string {
-	entries, _ := os.ReadDir(dir) // The caller checks the access to dir itself.
-	var found []string
-	for _, entry := range entries {
-		if number, ok := strings.CutPrefix(entry.Name(), prefix); ok && strings.Trim(number, "0123456789") == "" {
-			found = append(found, filepath.Join(dir, entry.Name()))
-		}
-	}
-	return found
-}
-
 // checkEndRecovery is the dry run of endRecovery. The settings that could delay or redirect the end of recovery need no
-// check, because they are fixed on the server's command line (recoverySettings).
+// check, because they are fixed on the server's command line (RecoverySettings).
 func (e *Engine) checkEndRecovery(ctx context.Context, a *attempt) error {
 	if err := e.checkStorage(ctx, a); err != nil {
 		return emergency.WithRemedy(err, storageRemedy)
@@ -100,10 +89,10 @@ func (e *Engine) checkEndRecovery(ctx context.Context, a *attempt) error {
 
 // diskWarnings reports file systems that are nearly full. On a full data disk statements fail and the server keeps
 // running; on a full WAL disk it exits.
-func (e *Engine) diskWarnings(context.Context, *run, asker) []engine.Warning {
+func (e *Engine) diskWarnings(context.Context, *postmaster.Run, sqlconn.QueryFunc) []engine.Warning {
 	var found []engine.Warning
 	seen := map[unix.Fsid]bool{}
-	for _, place := range []struct{ path, what string }{{e.path("pg_wal"), "WAL"}, {e.cfg.DataDir, "data"}} {
+	for _, place := range []struct{ path, what string }{{e.inst.Path("pg_wal"), "WAL"}, {e.cfg.DataDir, "data"}} {
 		var fs unix.Statfs_t
 		if err := unix.Statfs(place.path, &fs); err != nil || seen[fs.Fsid] || fs.Blocks == 0 {
 			continue // checkStorage reports the error.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,6 +13,10 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/doctor"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/test/ports"
 )
 
@@ -73,7 +76,7 @@ func TestDoctorFinds(t *testing.T) {
 	a.startedByHand("wal_log_hints = on")
 	a.must("checkpoint")
 	onlyGood(t, a.examine(b.cfg.Listen), "partner")
-	if exists(a.path(agentDir)) || exists(a.path(standbySignal)) {
+	if fsutil.Exists(a.inst.Path(pgconf.AgentDir)) || fsutil.Exists(a.inst.Path(pgconf.StandbySignal)) {
 		t.Error("the doctor has changed something")
 	}
 	role := a.cfg.ReplicationUser
@@ -156,7 +159,7 @@ func TestDoctorFindsSettings(t *testing.T) {
 		},
 	} {
 		a, _ := newHosts(t)
-		check(t, appendText(a.path("postgresql.conf"), settings+"\n"))
+		check(t, appendText(a.inst.Path("postgresql.conf"), settings+"\n"))
 		for _, runs := range []bool{false, true} {
 			if runs {
 				a.startedByHand()
@@ -202,7 +205,7 @@ func TestDoctorFix(t *testing.T) {
 
 	would := a.mend(partner, true)
 	sameFiles(t, before, files(t, a.etc))
-	if exists(a.cfg.ReplicationPassfile) {
+	if fsutil.Exists(a.cfg.ReplicationPassfile) {
 		t.Error("a dry run has made the password file")
 	}
 	did := a.mend(partner, false)
@@ -214,7 +217,7 @@ func TestDoctorFix(t *testing.T) {
 			t.Errorf("%+v", m)
 		}
 	}
-	kept, err := os.ReadFile(hba + hbaKept)
+	kept, err := os.ReadFile(hba + doctor.HbaKept)
 	if err != nil || string(kept) != before["pg_hba.conf"] {
 		t.Errorf("the kept pg_hba.conf: %q, %v", kept, err)
 	}
@@ -244,32 +247,32 @@ func TestDoctorFix(t *testing.T) {
 func TestDoctorTwice(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
-	check(t, appendText(a.path("postgresql.conf"), "max_wal_senders = 1\nmax_slot_wal_keep_size = -1\n"))
-	hba, err := os.ReadFile(a.path("pg_hba.conf"))
+	check(t, appendText(a.inst.Path("postgresql.conf"), "max_wal_senders = 1\nmax_slot_wal_keep_size = -1\n"))
+	hba, err := os.ReadFile(a.inst.Path("pg_hba.conf"))
 	check(t, err)
 	refuses := append([]byte("local replication all reject\n"), hba...)
-	check(t, os.WriteFile(a.path("pg_hba.conf"), refuses, 0o600))
+	check(t, os.WriteFile(a.inst.Path("pg_hba.conf"), refuses, 0o600))
 	a.startedByHand()
 	outcomes := func() map[bool][]string {
-		said := map[bool][]string{}
+		reported := map[bool][]string{}
 		for _, m := range a.mend(b.cfg.Listen, false) {
 			t.Logf("%s: %s: %v", m.What, m.How, m.Err)
-			said[m.Err == nil] = append(said[m.Err == nil], m.What)
-			if m.Err != nil && !strings.Contains(m.Err.Error(), "an earlier line of "+a.path("pg_hba.conf")) {
+			reported[m.Err == nil] = append(reported[m.Err == nil], m.What)
+			if m.Err != nil && !strings.Contains(m.Err.Error(), "an earlier line of "+a.inst.Path("pg_hba.conf")) {
 				t.Errorf("%s: %v", m.What, m.Err)
 			}
 		}
-		return said
+		return reported
 	}
 	var before map[string]string
 	for i := range 3 {
-		said := outcomes()
-		if len(said[false]) != 1 || i > 0 && len(said[true]) != 0 {
-			t.Errorf("run %d did %q, and failed at %q", i+1, said[true], said[false])
+		reported := outcomes()
+		if len(reported[false]) != 1 || i > 0 && len(reported[true]) != 0 {
+			t.Errorf("run %d did %q, and failed at %q", i+1, reported[true], reported[false])
 		}
 		after := files(t, a.cfg.DataDir)
 		if i > 0 {
-			for _, name := range []string{"pg_hba.conf", needsName, "postgresql.conf"} {
+			for _, name := range []string{"pg_hba.conf", doctor.NeedsName, "postgresql.conf"} {
 				if before[name] != after[name] {
 					t.Errorf("%s was %q, and is %q", name, before[name], after[name])
 				}
@@ -278,8 +281,8 @@ func TestDoctorTwice(t *testing.T) {
 		before = after
 	}
 	// What is in the file and not good is changed where it stands, and what has the last word elsewhere is told of.
-	check(t, appendText(a.path(needsName), "max_wal_senders = 1 # mine\nwork_mem = '8MB'\n"))
-	check(t, os.WriteFile(a.path("pg_hba.conf"), hba, 0o600))
+	check(t, appendText(a.inst.Path(doctor.NeedsName), "max_wal_senders = 1 # mine\nwork_mem = '8MB'\n"))
+	check(t, os.WriteFile(a.inst.Path("pg_hba.conf"), hba, 0o600))
 	a.must("select pg_reload_conf()")
 	eventually(t, "mended", func() error {
 		for _, m := range a.mend("", false) {
@@ -289,12 +292,12 @@ func TestDoctorTwice(t *testing.T) {
 		}
 		return nil
 	})
-	text, err := os.ReadFile(a.path(needsName))
+	text, err := os.ReadFile(a.inst.Path(doctor.NeedsName))
 	check(t, err)
 	if strings.Count(string(text), "max_wal_senders") != 1 || !strings.Contains(string(text), "work_mem = '8MB'") {
 		t.Errorf("%s", text)
 	}
-	check(t, appendText(a.path("postgresql.conf"), "max_wal_senders = 2\n"))
+	check(t, appendText(a.inst.Path("postgresql.conf"), "max_wal_senders = 2\n"))
 	for _, m := range a.mend("", false) {
 		if m.Err == nil || !strings.Contains(m.Err.Error(), "max_wal_senders has no effect") {
 			t.Errorf("overridden: %+v", m)
@@ -336,11 +339,11 @@ func TestDoctorFiles(t *testing.T) {
 	a.mend("", false)
 	wantGrade(t, a.examine(""), "socket directory", engine.Good)
 
-	check(t, appendText(a.path("postgresql.conf"), "work_mem = 'many\n"))
+	check(t, appendText(a.inst.Path("postgresql.conf"), "work_mem = 'many\n"))
 	wantGrade(t, a.examine(""), "configuration file", engine.Bad)
 	a.cfg.ConfigFile = "/nowhere/postgresql.conf"
 	wantGrade(t, a.examine(""), "configuration file", engine.Bad)
-	check(t, os.WriteFile(a.path("PG_VERSION"), []byte("11\n"), 0o600))
+	check(t, os.WriteFile(a.inst.Path("PG_VERSION"), []byte("11\n"), 0o600))
 	wantGrade(t, a.examine(""), "programs", engine.Bad)
 }
 
@@ -349,9 +352,9 @@ func TestDoctorPartner(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
 	a.startedByHand("wal_log_hints = on", "max_slot_wal_keep_size = '1GB'")
-	check(t, os.WriteFile(a.path("pg_hba.conf"), []byte("local all all peer\nlocal replication all peer\n"+
+	check(t, os.WriteFile(a.inst.Path("pg_hba.conf"), []byte("local all all peer\nlocal replication all peer\n"+
 		"host all postgres 127.0.0.1/32 trust\nhost all,replication witness_replication all scram-sha-256\n"), 0o600))
-	secret, err := scramSecret("right")
+	secret, err := sqlconn.ScramSecret("right")
 	check(t, err)
 	a.must("alter role witness_replication password '" + secret + "'")
 	a.must("select pg_reload_conf()")
@@ -367,7 +370,7 @@ func TestDoctorPartner(t *testing.T) {
 		})
 	}
 	// A primary that has no rule for a new mirror yet.
-	check(t, os.WriteFile(a.path("pg_hba.conf"), []byte("local all all peer\nlocal replication all peer\n"), 0o600))
+	check(t, os.WriteFile(a.inst.Path("pg_hba.conf"), []byte("local all all peer\nlocal replication all peer\n"), 0o600))
 	a.must("select pg_reload_conf()")
 	eventually(t, "the command for the partner", func() error {
 		if got := b.examine(a.cfg.Listen)["partner"]; !strings.HasSuffix(got.Do, "doctor --fix --partner "+b.cfg.Listen) {
@@ -377,34 +380,4 @@ func TestDoctorPartner(t *testing.T) {
 	})
 	wantGrade(t, b.examine(ports.For(t)), "partner", engine.Weak)
 	wantGrade(t, a.examine("256.1.1.1:5432"), "pg_hba.conf", engine.Bad)
-}
-
-// TestAdmits: the first rule that applies decides.
-func TestAdmits(t *testing.T) {
-	rule := func(kind, databases, user, address, mask, method string) hbaRule {
-		return hbaRule{kind, strings.Split(databases, ","), []string{user}, address, mask, method}
-	}
-	from := net.ParseIP("10.0.0.2")
-	for name, way := range map[string]struct {
-		rules            []hbaRule
-		database         string
-		admitted, unsure bool
-	}{
-		"none":                     {database: "replication"},
-		"all databases are not it": {rules: []hbaRule{rule("host", "all", "r", "all", "", "trust")}, database: "replication"},
-		"all databases":            {rules: []hbaRule{rule("host", "all", "r", "all", "", "trust")}, database: "x", admitted: true},
-		"another user":             {rules: []hbaRule{rule("host", "replication", "s", "all", "", "trust")}, database: "replication"},
-		"group":                    {rules: []hbaRule{rule("host", "replication", "+s", "all", "", "trust")}, database: "replication", unsure: true},
-		"local":                    {rules: []hbaRule{rule("local", "replication", "r", "", "", "trust")}, database: "replication"},
-		"network":                  {rules: []hbaRule{rule("host", "replication", "all", "10.0.0.0", "255.255.255.0", "md5")}, database: "replication", admitted: true},
-		"another network":          {rules: []hbaRule{rule("host", "replication", "all", "10.0.1.0", "255.255.255.0", "md5")}, database: "replication"},
-		"other kind of address":    {rules: []hbaRule{rule("host", "replication", "all", "::", "::", "md5")}, database: "replication"},
-		"name":                     {rules: []hbaRule{rule("host", "replication", "all", "db2", "", "md5")}, database: "replication", unsure: true},
-		"refused before":           {rules: []hbaRule{rule("host", "replication", "r", "all", "", "reject"), rule("host", "replication", "r", "all", "", "trust")}, database: "replication"},
-	} {
-		admitted, unsure := admits(way.rules, way.database, "r", from)
-		if admitted != way.admitted || unsure != way.unsure {
-			t.Errorf("%s: %v, %v", name, admitted, unsure)
-		}
-	}
 }

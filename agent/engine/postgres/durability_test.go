@@ -15,6 +15,10 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
@@ -27,7 +31,7 @@ func withCode(all []engine.Warning, code string) []engine.Warning {
 func (h *host) awaitWarnings(code string, count int) []engine.Warning {
 	h.t.Helper()
 	return withCode(h.until("warnings "+code, func(s engine.State) bool {
-		h.askWarningsSoon()
+		h.expireWarnings()
 		return len(withCode(s.Warnings, code)) == count
 	}).Warnings, code)
 }
@@ -63,11 +67,11 @@ func TestDurabilityWarnings(t *testing.T) {
 	a.must(`alter database "shop=1" set synchronous_commit = 'FALSE'`)
 	a.must("alter role postgres set synchronous_commit = remote_apply")
 	const source = " connection 'host=/nonexistent' publication p with (connect = false)"
-	runRemedy(t, engine.Warning{Command: a.place("", "").psqlIn("shop=1",
+	runRemedy(t, engine.Warning{Command: a.inst.Location("", "").PsqlIn("shop=1",
 		`create subscription "it's"`+source, `alter subscription "it's" enable`, "create subscription disabled"+source,
 		"create unlogged table cart (n int primary key)")})
 
-	found := append(a.awaitWarnings("subscription_not_synchronous", 1), a.awaitWarnings(codeNotSynchronous, 3)...)
+	found := append(a.awaitWarnings("subscription_not_synchronous", 1), a.awaitWarnings(checks.CodeNotSynchronous, 3)...)
 	for i, want := range []string{
 		`subscription "it's" in database shop=1 `, `false for database "shop=1", `, `local for role "the app", `,
 		`remote_write for role "the app" in database "shop=1", `,
@@ -78,7 +82,7 @@ func TestDurabilityWarnings(t *testing.T) {
 		runRemedy(t, found[i])
 	}
 	a.awaitWarnings("subscription_not_synchronous", 0)
-	a.awaitWarnings(codeNotSynchronous, 0)
+	a.awaitWarnings(checks.CodeNotSynchronous, 0)
 
 	if w := a.awaitWarnings("unlogged_tables", 1)[0]; !strings.Contains(w.Text, "database shop=1 ") ||
 		!strings.Contains(w.Text, "(public.cart)") || w.Severity != engine.SeverityWarning {
@@ -88,9 +92,10 @@ func TestDurabilityWarnings(t *testing.T) {
 	for _, name := range []string{"r1", "r2", "r3", "r4", "r5", "r6", "r7"} {
 		a.must("create role " + name + "; alter role " + name + " set synchronous_commit = off")
 	}
-	check(t, appendText(a.path("postgresql.auto.conf"), "Synchronous_Commit = off\nnot a setting\n"))
-	found = a.awaitWarnings(codeNotSynchronous, 1+maxWarningsOfKind+1)
-	if !strings.Contains(found[6].Text, "all sessions") || !found[6].NotReady || !strings.HasPrefix(found[5].Text, "2 more") {
+	check(t, appendText(a.inst.Path("postgresql.auto.conf"), "Synchronous_Commit = off\nnot a setting\n"))
+	found = a.awaitWarnings(checks.CodeNotSynchronous, 1+checks.MaxWarningsOfKind+1)
+	if !strings.Contains(found[6].Text, "all sessions") || !found[6].NotReady ||
+		!strings.HasPrefix(found[5].Text, "2 more") {
 		t.Errorf("%+v", found)
 	}
 
@@ -98,45 +103,36 @@ func TestDurabilityWarnings(t *testing.T) {
 	a.must("alter role postgres reset synchronous_commit")
 	check(t, a.Engine.Close()) // Its sessions have the role's earlier value.
 	a.open()
-	check(t, os.WriteFile(a.path(autoConf), []byte("synchronous_commit = off\n"), 0o600))
+	check(t, os.WriteFile(a.inst.Path(pgconf.AutoConf), []byte("synchronous_commit = off\n"), 0o600))
 	a.postmaster(unix.SIGHUP)
 	a.until("has reloaded", func(engine.State) bool {
-		r, _ := a.server()
-		rows, err := a.checking.query(within(t, ample), r, "show synchronous_commit")
-		return err == nil && rows[0].text(0) == "off"
+		r, _ := a.currentRun()
+		rows, err := a.checkConn.Query(within(t, ample), r, "show synchronous_commit")
+		return err == nil && rows[0].Text(0) == "off"
 	})
-	check(t, os.WriteFile(a.path(autoConf), nil, 0o600))
+	check(t, os.WriteFile(a.inst.Path(pgconf.AutoConf), nil, 0o600))
 	a.until("asks for a reload", func(s engine.State) bool { return strings.Contains(warningText(s), "earlier value") })
 	if err := a.HoldCommits(within(t, ample), b.peer()); err == nil || !strings.Contains(err.Error(), "is off for all") {
 		t.Errorf("HoldCommits while commits do not wait: %v", err)
 	}
 }
 
-func TestCommandLineSetting(t *testing.T) {
-	for line, want := range map[string]string{
-		"-D /d -c synchronous_commit=off": "off", "-csynchronous_commit=local": "local", "-c fsync=off": "",
-		"--synchronous-commit=off -c Synchronous_Commit=on": "on",
-	} {
-		if got := commandLineSetting(strings.Fields(line), "synchronous_commit"); got != want {
-			t.Errorf("%s: %q, want %q", line, got, want)
-		}
-	}
-}
-
 // TestFailedCheck: a check that fails keeps its warnings and reports the failure.
 func TestFailedCheck(t *testing.T) {
-	r := &run{Run: &process.Run{Handle: &process.Handle{ID: "1"}}}
+	r := &postmaster.Run{Run: &process.Run{Handle: &process.Handle{ID: "1"}}}
 	var failure error
-	source := requiredForReadiness((&Engine{}).checkedSource("it", func(context.Context, *run, asker) ([]engine.Warning, error) {
-		if failure != nil {
-			return nil, failure
-		}
-		return []engine.Warning{{Code: "found"}}, nil
-	}))
+	source := requiredForReadiness((&Engine{}).checkedSource("it",
+		func(context.Context, *postmaster.Run, sqlconn.QueryFunc) ([]engine.Warning, error) {
+			if failure != nil {
+				return nil, failure
+			}
+			return []engine.Warning{{Code: "found"}}, nil
+		}))
 	source(t.Context(), r, nil)
 	failure = errors.New("no answer")
 	got := source(t.Context(), r, nil)
-	if len(got) != 2 || got[0].Code != "found" || got[0].NotReady || got[1].Code != codeCheckFailed || !got[1].NotReady ||
+	if len(got) != 2 || got[0].Code != "found" || got[0].NotReady || got[1].Code != checks.CodeCheckFailed ||
+		!got[1].NotReady ||
 		!strings.Contains(got[1].Text, "no answer") {
 		t.Errorf("%+v", got)
 	}

@@ -5,20 +5,20 @@ package postgres
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
-	"net"
-	"path/filepath"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/internal/turn"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/drift"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
 
@@ -26,21 +26,22 @@ var _ engine.Engine = (*Engine)(nil)
 
 // Engine drives one PostgreSQL instance.
 type Engine struct {
-	cfg  Config
-	log  *slog.Logger
-	bin  string // PostgreSQL's programs, as chosen at the start; programs() has those of today
-	user owner.User
+	inst    *instance.Instance
+	checker *checks.Checker
+	cfg     *Config // points into inst
+	log     *slog.Logger
+	user    owner.User
 
-	watcher  *process.Watcher
-	turn     *turn.Turn     // held by the one call that may change the instance
-	looking  *session       // Observe's connection
-	acting   *session       // the connection of the call that holds the turn
-	noticing *session       // the connection that looks for warnings
-	writing  *session       // the connection of health's writes
-	checking *session       // the connection of the readiness checks
-	closing  chan struct{}  // closed by Close
-	errands  sync.WaitGroup // work in the background
-	looks    turn.Looks     // of Observe
+	watcher     *process.Watcher
+	turn        *turn.Turn        // held by the one call that may change the instance
+	observeConn *instance.Session // Observe's connection
+	actionConn  *instance.Session // the connection of the call that holds the turn
+	warningConn *instance.Session // the connection that looks for warnings
+	writeConn   *instance.Session // the connection of health's writes
+	checkConn   *instance.Session // the connection of the readiness checks
+	closing     chan struct{}     // closed by Close
+	workers     sync.WaitGroup    // work in the background
+	looks       turn.Looks        // of Observe
 
 	promotePlan, releasePlan, handoverPlan *plan
 	monitor                                emergency.Monitor
@@ -68,30 +69,26 @@ type Engine struct {
 
 	mu       sync.Mutex // guards what follows; never held while waiting
 	closed   bool
-	current  *run
+	current  *postmaster.Run
 	receiver string // the mirror's name, once a peer was named
 	proof    holdProof
 	step     string // what a long Follow is doing
 	timeline knownTimeline
 	checked  checkedConfig
 	deferred map[*plan]deferredWork
-	fits     string // the major version that bin is of
 
-	control      control
-	controlStamp string
-
-	warned   kept
+	warned   warningCache
 	known    knownSettings
-	catching catchUp   // belongs to the look, of which there is one at a time
-	serving  readiness // as catching
-	applied  applied   // as catching
-	taken    taken
+	catching catchUp      // belongs to the look, of which there is one at a time
+	serving  replayState  // as catching
+	applied  applyTracker // as catching
+	taken    archivedTimelines
 	health   health
 
-	traps      knownTraps
-	remembered remembered
+	checkCache checkCache
+	highWater  highWaterState
 
-	compared comparison // with the partner's instance
+	drift *drift.Detector // with the partner's instance
 
 	// These belong to the call that holds the turn.
 	unsettled unsettled
@@ -101,55 +98,37 @@ type Engine struct {
 // New prepares to drive an instance. It changes nothing, on disk or in a running server: an agent that only
 // observes must leave no trace.
 func New(cfg Config, logger *slog.Logger) (*Engine, error) {
-	e, err := build(cfg, logger)
+	e, err := newEngine(cfg, logger)
 	if err != nil {
 		return nil, err
 	}
-	if err := e.checkVersion(); err != nil {
+	if err := e.inst.CheckVersion(); err != nil {
 		return nil, err
 	}
-	if _, err := e.server(); err != nil {
+	if _, err := e.currentRun(); err != nil {
 		return nil, errors.Join(err, e.watcher.Close())
 	}
 	return e, nil
 }
 
-// build makes an engine that has not yet looked for a server.
-func build(cfg Config, logger *slog.Logger) (*Engine, error) {
-	if err := cfg.Validate(); err != nil {
-		return nil, fmt.Errorf("configuration of the postgres engine: %w", err)
-	}
-	user, err := owner.Lookup(cfg.OSUser, "PostgreSQL")
+// newEngine makes an engine that has not yet looked for a server.
+func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
+	inst, err := instance.New(cfg, logger)
 	if err != nil {
 		return nil, err
 	}
-	if dir, err := copies.Resolve(cfg.DataDir); err == nil {
-		cfg.DataDir = dir
-	} else if missing := (&Engine{cfg: cfg}).unmounted(); missing == nil { // Else it may be there later.
-		return nil, fmt.Errorf("data_dir: %w", err)
-	}
-	if cfg.Advertise == "" {
-		cfg.Advertise = cfg.Listen
-	}
-	if cfg.LogFile == "" {
-		cfg.LogFile = cfg.DataDir + ".log"
-	}
 	e := &Engine{
-		cfg: cfg, log: logger, user: user,
+		inst: inst, cfg: &inst.Cfg, log: logger, user: inst.User,
+		checker: &checks.Checker{Instance: inst}, drift: drift.New(inst),
 		turn:    turn.New(),
 		looks:   turn.NewLooks(),
 		closing: make(chan struct{}),
 	}
-	e.looking, e.acting, e.noticing, e.writing = newSession(e), newSession(e), newSession(e), newSession(e)
-	e.checking, e.deferred = newSession(e), map[*plan]deferredWork{}
-	e.checking.inherits = "synchronous_commit" // It never commits.
+	e.observeConn, e.actionConn, e.warningConn, e.writeConn = instance.NewSession(e.inst), instance.NewSession(e.inst),
+		instance.NewSession(e.inst), instance.NewSession(e.inst)
+	e.checkConn, e.deferred = instance.NewSession(e.inst), map[*plan]deferredWork{}
+	e.checkConn.Inherits = "synchronous_commit" // It never commits.
 	e.promotePlan, e.releasePlan, e.handoverPlan = e.newPromotePlan(), e.newReleasePlan(), e.newHandoverPlan()
-	if e.bin, err = e.choosePrograms(); err != nil {
-		return nil, err
-	}
-	if err := hasPrograms(e.bin); err != nil {
-		return nil, err
-	}
 	e.watcher, err = process.NewWatcher()
 	return e, err
 }
@@ -180,58 +159,52 @@ func (e *Engine) Close() error {
 	//nolint:forbidigo // An interface without a context; each connection is given 100 ms to say goodbye.
 	ctx := context.Background()
 	for _, s := range e.sessions() {
-		s.close(ctx)
+		s.Close(ctx)
 	}
 	return nil
 }
 
-func (e *Engine) sessions() []*session {
-	return []*session{e.looking, e.acting, e.noticing, e.writing, e.checking}
+func (e *Engine) sessions() []*instance.Session {
+	return []*instance.Session{e.observeConn, e.actionConn, e.warningConn, e.writeConn, e.checkConn}
 }
 
-// stateFile returns the name of one of the engine's files in the agent's state directory, or "" if it keeps none.
-func (e *Engine) stateFile(extension string) string {
-	if e.cfg.StateFile == "" {
-		return ""
-	}
-	return strings.TrimSuffix(e.cfg.StateFile, filepath.Ext(e.cfg.StateFile)) + extension
-}
-
-// closePatience is how long Close waits for work in the background, which a hung disk may hold for ever.
-const closePatience = time.Second
+// closeTimeout is how long Close waits for work in the background, which a hung disk may hold for ever.
+const closeTimeout = time.Second
 
 // awaitBackground waits for work in the background, but not for work that a disk holds.
 func (e *Engine) awaitBackground() {
 	ended := make(chan struct{})
-	go func() { e.errands.Wait(); close(ended) }()
+	go func() { e.workers.Wait(); close(ended) }()
 	select {
 	case <-ended:
-	case <-time.After(closePatience):
+	case <-time.After(closeTimeout):
 		e.log.Warn("work in the background has not ended; a disk may hang")
 	}
 }
 
-// background runs work on a goroutine of its own, unless the engine is closed.
-func (e *Engine) background(work func()) bool {
+// goBackground runs work on a goroutine of its own, unless the engine is closed.
+func (e *Engine) goBackground(work func()) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.closed {
 		return false
 	}
-	e.errands.Go(work)
+	e.workers.Go(work)
 	return true
 }
 
 // whileRuns is a context for work in the background about run r: it ends with the run, with the engine, and
 // after limit (0: never), but not with the call that began the work.
-func (e *Engine) whileRuns(ctx context.Context, r *run, limit time.Duration) (context.Context, context.CancelFunc) {
+func (e *Engine) whileRuns(
+	ctx context.Context, r *postmaster.Run, limit time.Duration,
+) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	if limit > 0 {
 		bounded, end := context.WithTimeout(ctx, limit)
 		whole := cancel
 		ctx, cancel = bounded, func() { end(); whole() }
 	}
-	watched := e.background(func() {
+	watched := e.goBackground(func() {
 		select {
 		case <-r.Gone:
 		case <-e.closing:
@@ -245,24 +218,24 @@ func (e *Engine) whileRuns(ctx context.Context, r *run, limit time.Duration) (co
 	return ctx, cancel
 }
 
-// call runs work as the only call that changes the instance, and ends it when Fence is called.
-func (e *Engine) call(ctx context.Context, doing string, work func(context.Context) error) error {
+// runExclusive runs work as the only call that changes the instance, and ends it when Fence is called.
+func (e *Engine) runExclusive(ctx context.Context, doing string, work func(context.Context) error) error {
 	return e.turn.Call(ctx, doing, func(ctx context.Context) error {
 		defer func() {
 			e.mu.Lock()
 			e.step = ""
 			e.mu.Unlock()
 			if e.unpaired.Load() {
-				e.acting.disconnect(ctx)
+				e.actionConn.Disconnect(ctx)
 			}
 		}()
 		return work(ctx)
 	})
 }
 
-// named remembers the mirror's name, by which Observe finds its row.
-func (e *Engine) named(peer engine.Peer) string {
-	name := receiverName(peer.Pair, peer.Mirror)
+// setReceiver remembers the mirror's name, by which Observe finds its row.
+func (e *Engine) setReceiver(peer engine.Peer) string {
+	name := pgconf.ReceiverName(peer.Pair, peer.Mirror)
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.receiver = name
@@ -276,25 +249,5 @@ func (e *Engine) currentReceiver() string {
 	return e.receiver
 }
 
-// listenHost and listenPort are the two halves of the listen address, as PostgreSQL's settings want them.
-func (e *Engine) listenHost() string {
-	host, _, _ := net.SplitHostPort(e.cfg.Listen) // Validate has split it before.
-	if host == "" {
-		return "*"
-	}
-	return host
-}
-
-func (e *Engine) listenPort() string {
-	_, port, _ := net.SplitHostPort(e.cfg.Listen)
-	return port
-}
-
-// listenSettings say where the server listens. The agent gives them on the command line.
-func (e *Engine) listenSettings() []setting {
-	return []setting{
-		{"listen_addresses", e.listenHost()},
-		{"port", e.listenPort()},
-		{"unix_socket_directories", e.cfg.SocketDir},
-	}
-}
+// logPrecision is what durations are rounded to in log messages.
+const logPrecision = 100 * time.Microsecond

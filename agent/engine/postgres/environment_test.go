@@ -3,25 +3,12 @@
 package postgres
 
 import (
-	"maps"
 	"os"
 	"strings"
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 )
-
-func TestParseEnvironment(t *testing.T) {
-	t.Parallel()
-	got, err := parseEnvironment("# comment\n\nA = 'x # y' # z\r\nB=/plain\nC 'it''s \\'\\\\'\nEMPTY = ''\nD = 'secret\n")
-	want := map[string]string{"A": "x # y", "B": "/plain", "C": `it's '\`, "EMPTY": ""}
-	if !maps.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
-	}
-	if err == nil || !strings.Contains(err.Error(), "line 7") || strings.Contains(err.Error(), "secret") {
-		t.Errorf("error: %v", err)
-	}
-}
 
 // TestEnvironmentKept: a server that the agent starts has the variables of all three sources.
 func TestEnvironmentKept(t *testing.T) {
@@ -33,20 +20,21 @@ func TestEnvironmentKept(t *testing.T) {
 	check(t, a.Engine.Close())
 	a.cfg.Environment = map[string]string{"KEY": "key"}
 	a.open()
-	check(t, os.WriteFile(a.path("environment"), []byte("FILE = 'file'\nKEY = 'file'\n"), 0o644))
+	check(t, os.WriteFile(a.inst.Path("environment"), []byte("FILE = 'file'\nKEY = 'file'\n"), 0o644))
 	check(t, a.Stop(within(t, ample)))
 	a.serve(b)
 
-	r, err := a.server()
+	r, err := a.currentRun()
 	check(t, err)
 	got, err := owner.ProcessEnvironment(r.PID)
 	check(t, err)
-	for name, want := range map[string]string{"ADOPTED": "adopted", "FILE": "file", "KEY": "key", "PG_GRANDPARENT_PID": ""} {
+	for name, want := range map[string]string{"ADOPTED": "adopted", "FILE": "file", "KEY": "key",
+		"PG_GRANDPARENT_PID": ""} {
 		if got[name] != want {
 			t.Errorf("%s is %q, want %q", name, got[name], want)
 		}
 	}
-	if all := strings.Join(a.environment(), " "); strings.Contains(all, "NOTIFY_SOCKET") {
+	if all := strings.Join(a.inst.Environment(), " "); strings.Contains(all, "NOTIFY_SOCKET") {
 		t.Errorf("systemd's variable is passed on: %s", all)
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 )
 
 // died waits for the news of a server's end, which comes without anybody's look.
@@ -75,7 +76,7 @@ func TestNoWorkAfterClose(t *testing.T) {
 	t.Parallel()
 	a := newHost(t, newBase(t), "a")
 	check(t, a.Engine.Close())
-	ctx, cancel := a.whileRuns(t.Context(), &run{Run: &process.Run{}}, 0)
+	ctx, cancel := a.whileRuns(t.Context(), &postmaster.Run{Run: &process.Run{}}, 0)
 	defer cancel()
 	if ctx.Err() == nil {
 		t.Error("it may go on for as long as the server runs")

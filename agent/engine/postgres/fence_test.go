@@ -16,10 +16,12 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 )
 
-// fence fences and sees that nothing is left. Where every processor is busy a fence may use up its budget, which it says;
-// then it is asked for again, as the agent does.
+// fence fences and sees that nothing is left. Where every processor is busy a fence may use up its budget, which it
+// says; then it is asked for again, as the agent does.
 func (h *host) fence() (took time.Duration) {
 	h.t.Helper()
 	began := time.Now()
@@ -32,7 +34,7 @@ func (h *host) fence() (took time.Duration) {
 	if left := h.processes(); len(left) > 0 {
 		h.t.Errorf("processes left: %+v", left)
 	}
-	if !exists(h.path(standbySignal)) {
+	if !fsutil.Exists(h.inst.Path(pgconf.StandbySignal)) {
 		h.t.Error("no standby.signal after the fence")
 	}
 	return took
@@ -103,7 +105,7 @@ func TestFenceStuck(t *testing.T) {
 	// The file appears again: a promotion that was cut short leaves none.
 	files, err := owner.Open(a.Engine.cfg.DataDir, a.user)
 	check(t, err)
-	check(t, files.Remove(standbySignal))
+	check(t, files.Remove(pgconf.StandbySignal))
 	files.Close()
 	a.fence()
 	check(t, a.standby(within(t, ample)))

@@ -19,8 +19,8 @@ func TestFreeCopy(t *testing.T) {
 	a, _ := newPair(t)
 	dir := filepath.Join(filepath.Dir(a.cfg.SocketDir), "restored")
 	check(t, postgrestest.OwnDir(dir, a.cfg.OSUser))
-	if _, err := a.output(within(t, ample), "pg_basebackup", "-D", dir, "-c", "fast",
-		"-h", a.cfg.SocketDir, "-p", a.listenPort(), "-U", "postgres"); err != nil {
+	if _, err := a.inst.Output(within(t, ample), "pg_basebackup", "-D", dir, "-c", "fast",
+		"-h", a.cfg.SocketDir, "-p", a.inst.ListenPort(), "-U", "postgres"); err != nil {
 		t.Fatal(err)
 	}
 	copied := newHost(t, filepath.Dir(a.cfg.SocketDir), "copy", func(c *Config) {
@@ -39,18 +39,18 @@ func TestFreeCopy(t *testing.T) {
 		t.Errorf("the log does not say why commits wait:\n%s", text)
 	}
 
-	var said []string
-	check(t, FreeCopy(dir, "", func(did string) { said = append(said, did) }))
-	t.Logf("%q", said)
+	var reported []string
+	check(t, FreeCopy(dir, "", func(did string) { reported = append(reported, did) }))
+	t.Logf("%q", reported)
 	copied.must("create table y (n int)")
 	copied.byHand("-w", "stop")
 	copied.byHand("-o", copied.handOptions(), "-l", log, "-w", "start")
 	copied.must("insert into y values (1)")
 
-	said = nil
-	check(t, FreeCopy(dir, "", func(did string) { said = append(said, did) }))
-	if len(said) != 1 || !strings.HasPrefix(said[0], "nothing") {
-		t.Errorf("again: %q", said)
+	reported = nil
+	check(t, FreeCopy(dir, "", func(did string) { reported = append(reported, did) }))
+	if len(reported) != 1 || !strings.HasPrefix(reported[0], "nothing") {
+		t.Errorf("again: %q", reported)
 	}
 	if err := FreeCopy(a.cfg.DataDir, "", func(did string) { t.Error(did) }); err == nil {
 		t.Error("the pair's own database was freed")

@@ -16,7 +16,11 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // HandOver stops a primary cleanly. A fast shutdown ends the sessions, writes a last checkpoint, and lets
@@ -30,20 +34,20 @@ func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handove
 		engine.Handover
 		err error
 	}
-	e.named(peer)
+	e.setReceiver(peer)
 	told := make(chan outcome, 2) // The first counts.
 	work, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	follow := context.AfterFunc(ctx, func() { end(context.Cause(ctx)) })
-	begun := e.background(func() {
+	begun := e.goBackground(func() {
 		defer end(nil)
 		var result engine.Handover
-		err := e.call(work, "hand over", func(ctx context.Context) error {
+		err := e.runExclusive(work, "hand over", func(ctx context.Context) error {
 			r, err := e.handOver(ctx, peer, &result)
 			if err != nil || r == nil || !result.MirrorHasEverything {
 				return err
 			}
 			follow()
-			r.handedOver.Store(true)
+			r.HandedOver.Store(true)
 			told <- outcome{result, nil}
 			return e.awaitArchiver(ctx, r)
 		})
@@ -59,17 +63,17 @@ func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handove
 
 // finishHandOver goes on with what an earlier agent may have begun: its archiver is at work in a server that serves
 // nobody any more.
-func (e *Engine) finishHandOver(ctx context.Context, r *run) {
-	file, err := readPidFile(e.cfg.DataDir)
-	if r == nil || err != nil || file.state != "stopping" || !dataClosed(e.cfg.DataDir) {
+func (e *Engine) finishHandOver(ctx context.Context, r *postmaster.Run) {
+	file, err := postmaster.ReadPidFile(e.cfg.DataDir)
+	if r == nil || err != nil || file.State != "stopping" || !pgwal.DataClosed(e.cfg.DataDir) {
 		return
 	}
 	r.Asked.Store(true)
-	r.handedOver.Store(true)
+	r.HandedOver.Store(true)
 	ctx, cancel := e.whileRuns(ctx, r, 0)
-	e.background(func() {
+	e.goBackground(func() {
 		defer cancel()
-		err := e.call(ctx, "end the former server", func(ctx context.Context) error {
+		err := e.runExclusive(ctx, "end the former server", func(ctx context.Context) error {
 			return e.awaitArchiver(ctx, r)
 		})
 		if err != nil {
@@ -88,7 +92,7 @@ type handover struct {
 // newHandoverPlan lists the steps of HandOver. It has no deferred steps, because no server is left to run them on.
 func (e *Engine) newHandoverPlan() *plan {
 	return emergency.NewPlan(emergency.HandOver,
-		emergency.Required("standby_signal", e.checkStandbySignal, e.assureStandbySignal),
+		emergency.Required("standby_signal", e.checkStandbySignal, e.ensureStandbySignal),
 		// A server that is stopped on purpose must be able to come back, as a mirror or because the switchover failed.
 		emergency.Required("stop_server", e.checkRestart, e.stopForHandover),
 		emergency.Required("confirm_wal", e.checkFinalEnd, e.confirmFinalEnd),
@@ -96,35 +100,35 @@ func (e *Engine) newHandoverPlan() *plan {
 }
 
 // handOver returns the server if it has closed its data and has not ended yet.
-func (e *Engine) handOver(ctx context.Context, peer engine.Peer, result *engine.Handover) (*run, error) {
-	r, err := e.server()
+func (e *Engine) handOver(ctx context.Context, peer engine.Peer, result *engine.Handover) (*postmaster.Run, error) {
+	r, err := e.currentRun()
 	if err != nil {
 		return nil, err
 	}
 	a := &attempt{run: r, peer: peer}
 	err = e.handoverPlan.Run(ctx, a)
 	if a.handover.mirror != nil {
-		defer closeConn(ctx, a.handover.mirror)
+		defer sqlconn.CloseConn(ctx, a.handover.mirror)
 	}
 	*result = a.handover.Handover
 	switch {
 	case r == nil || !a.handover.stopped:
 		return nil, err
 	case !result.MirrorHasEverything:
-		return nil, errors.Join(err, e.endRest(ctx, r, handoverRest)) // This host may have to serve again.
+		return nil, errors.Join(err, e.awaitExit(ctx, r, handoverExitTimeout)) // This host may have to serve again.
 	case !r.Alive():
-		return nil, e.sweep(ctx)
+		return nil, e.reapOrphans(ctx)
 	}
 	return r, nil
 }
 
 func (e *Engine) stopForHandover(ctx context.Context, a *attempt) (err error) {
-	if err := e.assureGate(); err != nil {
+	if err := e.ensureGate(); err != nil {
 		e.log.WarnContext(ctx, "the restart gate is incomplete; the server will still start as a standby",
 			slog.Any("error", err))
 	}
 	if a.run != nil {
-		a.handover.mirror, err = e.drain(ctx, a.run, a.peer)
+		a.handover.mirror, err = e.checkpointAndStop(ctx, a.run, a.peer)
 	}
 	a.handover.stopped = err == nil
 	return err
@@ -133,8 +137,8 @@ func (e *Engine) stopForHandover(ctx context.Context, a *attempt) (err error) {
 func (e *Engine) confirmFinalEnd(ctx context.Context, a *attempt) error {
 	end, err := e.finalEnd(ctx)
 	if err == nil {
-		a.handover.Final = end.position()
-		a.handover.MirrorHasEverything = e.confirmed(ctx, a.peer, end, a.handover.mirror)
+		a.handover.Final = end.Position()
+		a.handover.MirrorHasEverything = e.mirrorConfirmed(ctx, a.peer, end, a.handover.mirror)
 	}
 	return err
 }
@@ -142,7 +146,7 @@ func (e *Engine) confirmFinalEnd(ctx context.Context, a *attempt) error {
 // checkFinalEnd reads what finalEnd reads, with the latest checkpoint in place of the last one. ProbePartner checks the
 // connection to the mirror.
 func (e *Engine) checkFinalEnd(ctx context.Context, _ *attempt) error {
-	c, err := e.readControl(ctx, e.cfg.DataDir)
+	c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
 	if err != nil {
 		return err
 	}
@@ -153,16 +157,17 @@ func (e *Engine) checkFinalEnd(ctx context.Context, _ *attempt) error {
 	return nil
 }
 
-// confirmed says whether the mirror has everything up to end. conn is a connection to its server; nil: there is none.
-func (e *Engine) confirmed(ctx context.Context, peer engine.Peer, end point, conn *pgconn.PgConn) bool {
-	ctx, cancel := context.WithTimeoutCause(ctx, confirmPatience, errors.New("it has not received all WAL"))
+// mirrorConfirmed says whether the mirror has everything up to end. conn is a connection to its server; nil: there is
+// none.
+func (e *Engine) mirrorConfirmed(ctx context.Context, peer engine.Peer, end pgwal.Point, conn *pgconn.PgConn) bool {
+	ctx, cancel := context.WithTimeoutCause(ctx, confirmTimeout, errors.New("it has not received all WAL"))
 	defer cancel()
 	var err error
 	if conn != nil {
-		err = e.confirm(ctx, conn, end)
+		err = e.awaitFlush(ctx, conn, end)
 	}
 	if conn == nil || conn.IsClosed() && ctx.Err() == nil {
-		err = e.confirmAnew(ctx, peer, end)
+		err = e.redialAndAwaitFlush(ctx, peer, end)
 	}
 	if err != nil {
 		e.log.WarnContext(ctx, "mirror did not confirm the end of the WAL", slog.String("final", end.String()),
@@ -171,19 +176,21 @@ func (e *Engine) confirmed(ctx context.Context, peer engine.Peer, end point, con
 	return err == nil
 }
 
-// drain stops the server with as short a pause for clients as can be: what the shutdown's checkpoint would have to
-// write is written before. It returns a connection to the mirror's server, or nil.
-func (e *Engine) drain(ctx context.Context, r *run, peer engine.Peer) (mirror *pgconn.PgConn, err error) {
-	recovering, err := e.inRecovery(ctx, r)
+// checkpointAndStop stops the server with as short a pause for clients as can be: what the shutdown's checkpoint would
+// have to write is written before. It returns a connection to the mirror's server, or nil.
+func (e *Engine) checkpointAndStop(
+	ctx context.Context, r *postmaster.Run, peer engine.Peer,
+) (mirror *pgconn.PgConn, err error) {
+	recovering, err := e.actionConn.InRecovery(ctx, r)
 	if err != nil {
 		return nil, err
 	}
 	if recovering {
 		return nil, errors.New("the server is a standby; only a primary hands over")
 	}
-	for range mostCheckpoints {
-		began := now()
-		_, err := e.acting.query(ctx, r, "checkpoint")
+	for range maxCheckpoints {
+		began := clock.Now()
+		_, err := e.actionConn.Query(ctx, r, "checkpoint")
 		if ctx.Err() != nil {
 			return nil, fmt.Errorf("write a checkpoint: %w", context.Cause(ctx))
 		}
@@ -192,13 +199,13 @@ func (e *Engine) drain(ctx context.Context, r *run, peer engine.Peer) (mirror *p
 			break
 		}
 		// While a long one went on, clients made as much anew; the next has only that to write.
-		if now().Sub(began) < quickCheckpoint {
+		if clock.Now().Sub(began) < quickCheckpoint {
 			break
 		}
 	}
 	// Before clients wait, because a new connection takes long. One that fails is made again when it is needed.
-	early, cancel := context.WithTimeout(ctx, dialPatience)
-	mirror, _ = e.dialPartner(early, peer.Address, e.cfg.Database, true)
+	early, cancel := context.WithTimeout(ctx, earlyDialTimeout)
+	mirror, _ = e.inst.DialPartner(early, peer.Address, e.cfg.Database, true)
 	cancel()
 	if peer.BeforeStop != nil {
 		if err := peer.BeforeStop(ctx); err != nil {
@@ -214,67 +221,67 @@ func (e *Engine) drain(ctx context.Context, r *run, peer engine.Peer) (mirror *p
 const (
 	// quickCheckpoint is what the shutdown's own checkpoint may take of the clients' pause.
 	quickCheckpoint = 200 * time.Millisecond
-	// mostCheckpoints bounds the tries on a disk that does not keep up.
-	mostCheckpoints = 3
-	// dialPatience bounds the dial before the shutdown: if the mirror is gone, commits wait all that time.
-	dialPatience = 2 * time.Second
+	// maxCheckpoints bounds the tries on a disk that does not keep up.
+	maxCheckpoints = 3
+	// earlyDialTimeout bounds the dial before the shutdown: if the mirror is gone, commits wait all that time.
+	earlyDialTimeout = 2 * time.Second
 )
 
 // finalEnd is where the log of a cleanly stopped primary ends: behind its last record, the checkpoint.
-func (e *Engine) finalEnd(ctx context.Context) (point, error) {
-	c, err := e.readControl(ctx, e.cfg.DataDir)
+func (e *Engine) finalEnd(ctx context.Context) (pgwal.Point, error) {
+	c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
 	if err != nil {
-		return point{}, err
+		return pgwal.Point{}, err
 	}
-	if c.state != "shut down" {
-		return point{}, fmt.Errorf("the server did not stop cleanly (it is %q), so it may have more WAL than the "+
-			"mirror; fail over instead, or start it again", c.state)
+	if c.State != "shut down" {
+		return pgwal.Point{}, fmt.Errorf("the server did not stop cleanly (it is %q), so it may have more WAL than the "+
+			"mirror; fail over instead, or start it again", c.State)
 	}
 	return e.checkpointEnd(c)
 }
 
 // checkpointEnd returns the position behind the latest checkpoint record.
-func (e *Engine) checkpointEnd(c control) (point, error) {
-	at := c.checkpoint.at
-	f, err := os.Open(e.path("pg_wal/" + segmentName(c.checkpoint.timeline, at, c.segmentSize)))
+func (e *Engine) checkpointEnd(c pgwal.Control) (pgwal.Point, error) {
+	at := c.Checkpoint.At
+	f, err := os.Open(e.inst.Path("pg_wal/" + pgwal.SegmentName(c.Checkpoint.Timeline, at, c.SegmentSize)))
 	if err != nil {
-		return point{}, fmt.Errorf("find the end of the WAL: %w", err)
+		return pgwal.Point{}, fmt.Errorf("find the end of the WAL: %w", err)
 	}
 	defer f.Close()
 	length := make([]byte, 4) // xl_tot_len, in the machine's order, never split between pages.
-	if _, err := io.ReadFull(io.NewSectionReader(f, int64(uint64(at)%c.segmentSize), 4), length); err != nil {
-		return point{}, fmt.Errorf("find the end of the WAL: %w", err)
+	if _, err := io.ReadFull(io.NewSectionReader(f, int64(uint64(at)%c.SegmentSize), 4), length); err != nil {
+		return pgwal.Point{}, fmt.Errorf("find the end of the WAL: %w", err)
 	}
 	const align = 8 // MAXALIGN: what comes next begins there, and so says whoever has it all.
-	end := recordEnd(at, binary.NativeEndian.Uint32(length), c.segmentSize)
-	return point{timeline: c.checkpoint.timeline, at: (end + align - 1) / align * align}, nil
+	end := pgwal.RecordEnd(at, binary.NativeEndian.Uint32(length), c.SegmentSize)
+	return pgwal.Point{Timeline: c.Checkpoint.Timeline, At: (end + align - 1) / align * align}, nil
 }
 
-// confirmPatience bounds the wait for the mirror's word after the server has stopped: its sender has waited
+// confirmTimeout bounds the wait for the mirror's word after the server has stopped: its sender has waited
 // for the same word before.
-const confirmPatience = 3 * time.Second
+const confirmTimeout = 3 * time.Second
 
-// confirmAnew is confirm on a connection of its own.
-func (e *Engine) confirmAnew(ctx context.Context, peer engine.Peer, end point) error {
-	conn, err := e.dialPartner(ctx, peer.Address, e.cfg.Database, true)
+// redialAndAwaitFlush is confirm on a connection of its own.
+func (e *Engine) redialAndAwaitFlush(ctx context.Context, peer engine.Peer, end pgwal.Point) error {
+	conn, err := e.inst.DialPartner(ctx, peer.Address, e.cfg.Database, true)
 	if err != nil {
 		return err
 	}
-	defer closeConn(ctx, conn)
-	return e.confirm(ctx, conn, end)
+	defer sqlconn.CloseConn(ctx, conn)
+	return e.awaitFlush(ctx, conn, end)
 }
 
-// confirm asks the mirror's server until it says that it has everything up to end on disk.
-func (e *Engine) confirm(ctx context.Context, conn *pgconn.PgConn, end point) error {
-	own, err := e.readControl(ctx, e.cfg.DataDir)
+// awaitFlush asks the mirror's server until it says that it has everything up to end on disk.
+func (e *Engine) awaitFlush(ctx context.Context, conn *pgconn.PgConn, end pgwal.Point) error {
+	own, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
 	if err != nil {
 		return err
 	}
 	for {
-		if done, err := hasEverything(ctx, conn, own.systemID, end); err != nil || done {
+		if done, err := hasEverything(ctx, conn, own.SystemID, end); err != nil || done {
 			return err
 		}
-		if err := pause(ctx); err != nil {
+		if err := postmaster.Pause(ctx); err != nil {
 			return fmt.Errorf("wait for the mirror: %w", err)
 		}
 	}
@@ -282,19 +289,19 @@ func (e *Engine) confirm(ctx context.Context, conn *pgconn.PgConn, end point) er
 
 // hasEverything asks a mirror once. A copy answers with what it has on disk.
 func hasEverything(
-	ctx context.Context, conn *pgconn.PgConn, systemID string, end point,
+	ctx context.Context, conn *pgconn.PgConn, systemID string, end pgwal.Point,
 ) (bool, error) {
-	id, err := identify(ctx, conn)
+	id, err := sqlconn.Identify(ctx, conn)
 	switch {
 	case err != nil:
 		return false, err
-	case id.systemID != systemID:
+	case id.SystemID != systemID:
 		return false, fmt.Errorf("%w: the partner serves database system %s, this host %s",
-			engine.ErrForeign, id.systemID, systemID)
-	case !id.copy:
+			engine.ErrForeign, id.SystemID, systemID)
+	case !id.Copy:
 		return false, errors.New("the partner's server is a primary")
-	case id.end.timeline != end.timeline:
-		return false, fmt.Errorf("the mirror is on timeline %d, this host on %d", id.end.timeline, end.timeline)
+	case id.End.Timeline != end.Timeline:
+		return false, fmt.Errorf("the mirror is on timeline %d, this host on %d", id.End.Timeline, end.Timeline)
 	}
-	return id.end.at >= end.at, nil
+	return id.End.At >= end.At, nil
 }

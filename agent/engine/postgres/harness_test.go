@@ -24,6 +24,9 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/test/ports"
@@ -42,7 +45,8 @@ func TestMain(m *testing.M) {
 	os.Exit(scratch.Run(m, "pgt", "8", func(dir string) { testbed.dir, testbed.made = dir, map[string]string{} }))
 }
 
-// thorough begins a test that -short leaves out: a developer meets every way through the engine without it, and CI runs all.
+// thorough begins a test that -short leaves out: a developer meets every way through the engine without it, and CI runs
+// all.
 func thorough(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
@@ -138,7 +142,7 @@ func newHost(t *testing.T, base, name string, change ...func(*Config)) *host {
 		if t.Failed() {
 			t.Logf("log of %s ends with:\n%s", name, strings.ReplaceAll(h.lastLog(), "; ", "\n"))
 		}
-		if err := h.kill(context.Background(), time.Second); err != nil {
+		if err := h.killServer(context.Background(), time.Second); err != nil {
 			t.Errorf("servers of %s left behind: %v", name, err)
 		}
 		_ = h.Engine.Close()
@@ -227,9 +231,9 @@ func (h *host) notReady(code, cause string) {
 	}
 }
 
-// follows makes the host the partner's mirror and returns the steps that it took. It is asked for until it succeeds, as by the
-// agent: where every processor is busy a connection may not come about in time. A start that takes a second is told of as
-// well, and no step here.
+// follows makes the host the partner's mirror and returns the steps that it took. It is asked for until it succeeds, as
+// by the agent: where every processor is busy a connection may not come about in time. A start that takes a second is
+// told of as well, and no step here.
 func (h *host) follows(partner *host) string {
 	h.t.Helper()
 	var steps []string
@@ -250,29 +254,29 @@ func (h *host) follows(partner *host) string {
 // standby makes the instance run as a copy without an upstream.
 func (h *host) standby(ctx context.Context) error {
 	e := h.Engine
-	return e.call(ctx, "run as a copy", func(ctx context.Context) error {
+	return e.runExclusive(ctx, "run as a copy", func(ctx context.Context) error {
 		if err := e.finishSwap(); err != nil {
 			return err
 		}
-		r, err := e.server()
+		r, err := e.currentRun()
 		if err != nil {
 			return err
 		}
 		if r == nil {
-			_, err := e.running(ctx)
+			_, err := e.ensureRunning(ctx)
 			return err
 		}
 		if err := e.awaitReady(ctx, r); err != nil {
 			return err
 		}
-		recovering, err := e.inRecovery(ctx, r)
+		recovering, err := e.actionConn.InRecovery(ctx, r)
 		if err != nil || recovering {
 			return err
 		}
 		if err := e.stopServer(ctx, r); err != nil {
 			return err
 		}
-		_, err = e.running(ctx)
+		_, err = e.ensureRunning(ctx)
 		return err
 	})
 }
@@ -326,7 +330,7 @@ func (h *host) client() *client {
 // ask returns a client for a single statement. It is kept for the next: a new one costs the server a process.
 func (h *host) ask() *client {
 	h.t.Helper()
-	file, err := readPidFile(h.Engine.cfg.DataDir)
+	file, err := postmaster.ReadPidFile(h.Engine.cfg.DataDir)
 	check(h.t, err)
 	if h.usual == nil || h.usual.IsClosed() || h.of != file.PID {
 		h.usual, h.of = h.client(), file.PID
@@ -349,7 +353,7 @@ func (h *host) connect(ctx context.Context) (*client, error) {
 	if err != nil {
 		return nil, err
 	}
-	conn, err := pgconn.Connect(ctx, dsn(map[string]string{
+	conn, err := pgconn.Connect(ctx, sqlconn.DSN(map[string]string{
 		"host": address, "port": port, "user": h.cfg.Superuser, "dbname": "postgres", "sslmode": "disable",
 	}))
 	if err != nil {
@@ -375,12 +379,13 @@ func (c *client) must(sql string) {
 
 func (c *client) one(sql string) string {
 	c.t.Helper()
-	rows, err := query(within(c.t, ample), c.PgConn, sql)
+	rows, err := sqlconn.Query(within(c.t, ample), c.PgConn, sql)
 	check(c.t, err)
-	return rows[0].text(0)
+	return rows[0].Text(0)
 }
 
-// mustWait commits, sees that it is not acknowledged, and ends the wait: what was committed is there then, on this host alone.
+// mustWait commits, sees that it is not acknowledged, and ends the wait: what was committed is there then, on this host
+// alone.
 func (h *host) mustWait(sql string) {
 	h.t.Helper()
 	w := h.waits(sql)
@@ -391,22 +396,22 @@ func (h *host) mustWait(sql string) {
 // processes of the host's server.
 func (h *host) processes() []process.Process {
 	h.t.Helper()
-	found, err := serverProcesses(h.Engine.cfg.DataDir)
+	found, err := postmaster.ServerProcesses(h.Engine.cfg.DataDir)
 	check(h.t, err)
-	return found.all()
+	return found.All()
 }
 
 // crash kills every process of the host's server, as a lost machine would.
 func (h *host) crash() {
 	h.t.Helper()
 	h.postmaster(unix.SIGKILL)
-	check(h.t, h.kill(within(h.t, ample), 0))
+	check(h.t, h.killServer(within(h.t, ample), 0))
 }
 
 // postmaster signals the server's first process and returns its pid.
 func (h *host) postmaster(signal syscall.Signal) int {
 	h.t.Helper()
-	file, err := readPidFile(h.Engine.cfg.DataDir)
+	file, err := postmaster.ReadPidFile(h.Engine.cfg.DataDir)
 	check(h.t, err)
 	check(h.t, syscall.Kill(file.PID, signal))
 	return file.PID
@@ -415,7 +420,7 @@ func (h *host) postmaster(signal syscall.Signal) int {
 // byHand runs pg_ctl as a person would who knows nothing of an agent.
 func (h *host) byHand(args ...string) string {
 	h.t.Helper()
-	cmd := h.command(within(h.t, ample), "pg_ctl", append([]string{"-D", h.Engine.cfg.DataDir}, args...)...)
+	cmd := h.inst.Command(within(h.t, ample), "pg_ctl", append([]string{"-D", h.Engine.cfg.DataDir}, args...)...)
 	cmd.SysProcAttr.Pdeathsig = 0
 	cmd.SysProcAttr.Setpgid = false
 	// A server that keeps a pipe open would keep this call waiting.
@@ -437,7 +442,7 @@ func (h *host) handOptions() string {
 }
 
 func (h *host) kept() []string {
-	found, err := filepath.Glob(h.cfg.DataDir + divergedInfix + "*")
+	found, err := filepath.Glob(h.cfg.DataDir + instance.DivergedInfix + "*")
 	check(h.t, err)
 	return found
 }

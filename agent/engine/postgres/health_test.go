@@ -17,6 +17,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 )
 
 // watched looks at a host as an agent does, for so long, and returns the last look.
@@ -40,7 +41,7 @@ func TestHungDisk(t *testing.T) {
 	a.watched(3*time.Second, func(engine.State) bool { return false })
 	a.until("a well disk", func(st engine.State) bool { return st.Stalled == 0 && warningText(st) == "" })
 	began := time.Now().Add(-engine.StallShown) // What was tried then may take part in it.
-	mend := s.do("hang")
+	fix := s.do("hang")
 	got := a.watched(ample, func(st engine.State) bool {
 		if st.Stalled > time.Since(began) {
 			t.Errorf("stalled for %v since %v ago", st.Stalled, time.Since(began))
@@ -51,7 +52,7 @@ func TestHungDisk(t *testing.T) {
 		t.Fatalf("a hung disk: stalled %v, %q", got.Stalled, warningText(got))
 	}
 	t.Logf("2 s of a stall were seen after %v", time.Since(began))
-	mend()
+	fix()
 	got = a.watched(ample, func(st engine.State) bool { return st.Stalled == 0 && warningText(st) == "" })
 	if got.Stalled != 0 || warningText(got) != "" {
 		t.Fatalf("a repaired disk: stalled %v, %q", got.Stalled, warningText(got))
@@ -62,10 +63,10 @@ func TestHungDisk(t *testing.T) {
 // fenceHung: a server whose disk hangs can be fenced at once.
 func fenceHung(t *testing.T, s *shim, a *host) {
 	t.Helper()
-	mend := s.do("hang")
+	fix := s.do("hang")
 	a.watched(ample, func(st engine.State) bool { return st.Stalled > 0 })
 	a.fence()
-	mend()
+	fix()
 }
 
 // TestSlowDisk: a disk under a storm of checkpoints is slow, and nothing hangs.
@@ -73,8 +74,8 @@ func TestSlowDisk(t *testing.T) {
 	thorough(t)
 	s := newShim(t)
 	a, _ := newPair(t, s.under())
-	mend := s.do("slow")
-	defer mend()
+	fix := s.do("slow")
+	defer fix()
 	for range 5 {
 		a.must("checkpoint")
 		a.until("slow, and not taken for hung", func(st engine.State) bool { return st.Stalled == 0 })
@@ -87,11 +88,11 @@ func TestDeafPostmaster(t *testing.T) {
 	s := newShim(t)
 	a, _ := newPair(t, s.under())
 	a.watched(time.Second, func(engine.State) bool { return false })
-	mend := s.do("deaf")
+	fix := s.do("deaf")
 	a.until("deaf", func(st engine.State) bool {
 		return st.Stalled > 2*time.Second && strings.Contains(warningText(st), "no new client")
 	})
-	mend()
+	fix()
 	a.until("hears again", func(st engine.State) bool { return st.Stalled == 0 })
 }
 
@@ -117,7 +118,8 @@ func TestFullBacklog(t *testing.T) {
 	e := &Engine{}
 	e.cfg.DataDir = dir
 	knock := func(limit time.Duration) error {
-		return e.knock(within(t, limit), &run{Run: &process.Run{Handle: &process.Handle{Process: process.Process{PID: 77}}}})
+		return e.probeConnect(within(t, limit),
+			&postmaster.Run{Run: &process.Run{Handle: &process.Handle{Process: process.Process{PID: 77}}}})
 	}
 	if err := knock(200 * time.Millisecond); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("a full backlog: %v", err)
@@ -143,9 +145,9 @@ func TestKnockRefused(t *testing.T) {
 	thorough(t)
 	a, _ := newPair(t)
 	a.watched(time.Second, func(engine.State) bool { return false })
-	file, err := readPidFile(a.Engine.cfg.DataDir)
+	file, err := postmaster.ReadPidFile(a.Engine.cfg.DataDir)
 	check(t, err)
-	socket := filepath.Join(file.socketDir, ".s.PGSQL."+strconv.Itoa(int(file.port)))
+	socket := filepath.Join(file.SocketDir, ".s.PGSQL."+strconv.Itoa(int(file.Port)))
 	check(t, os.Rename(socket, socket+".away"))
 	got := a.watched(ample, func(st engine.State) bool { return warningText(st) != "" })
 	if !strings.Contains(warningText(got), "no such file") {
@@ -173,9 +175,9 @@ func TestSuspended(t *testing.T) {
 		})
 		h.postmaster(unix.SIGCONT)
 		h.until("goes on", func(st engine.State) bool { return st.Stalled == 0 })
-		found, err := serverProcesses(h.cfg.DataDir)
+		found, err := postmaster.ServerProcesses(h.cfg.DataDir)
 		check(t, err)
-		for _, p := range found.children {
+		for _, p := range found.Children {
 			_ = unix.Kill(p.PID, unix.SIGSTOP) // What greets a client is gone a moment later.
 		}
 		if _, err := h.Observe(within(t, 300*time.Millisecond)); !errors.Is(err, context.DeadlineExceeded) {
@@ -195,8 +197,8 @@ func TestReadOnlyDisk(t *testing.T) {
 	s := newShim(t)
 	a, _ := newPair(t, s.under())
 	a.see()
-	mend := s.do("readonly")
-	defer mend()
+	fix := s.do("readonly")
+	defer fix()
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)

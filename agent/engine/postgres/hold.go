@@ -13,6 +13,11 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // holdProof says that commits were seen to wait, in one run, under the name of one receiver.
@@ -20,11 +25,11 @@ type holdProof struct{ run, receiver string }
 
 // commits is how run r treats commits if its setting is now. While a stranger has the receiver's name, a held
 // commit may have been acknowledged by it.
-func (p holdProof) commits(r *run, now string, stranger bool) engine.Commits {
+func (p holdProof) commits(r *postmaster.Run, now string, stranger bool) engine.Commits {
 	switch {
-	case now == notHeld:
+	case now == pgconf.NotHeld:
 		return engine.CommitsAlone
-	case p.run == r.ID && now == heldFor(p.receiver) && !stranger:
+	case p.run == r.ID && now == pgconf.HeldFor(p.receiver) && !stranger:
 		return engine.CommitsHeld
 	default:
 		return engine.CommitsUnknown
@@ -33,9 +38,9 @@ func (p holdProof) commits(r *run, now string, stranger bool) engine.Commits {
 
 // HoldCommits makes the primary hold commits for the peer, and sees that it does.
 func (e *Engine) HoldCommits(ctx context.Context, peer engine.Peer) error {
-	receiver := e.named(peer)
-	return e.call(ctx, "hold commits", func(ctx context.Context) error {
-		r, err := e.primary(ctx)
+	receiver := e.setReceiver(peer)
+	return e.runExclusive(ctx, "hold commits", func(ctx context.Context) error {
+		r, err := e.governedPrimary(ctx)
 		if err != nil {
 			return err
 		}
@@ -45,31 +50,31 @@ func (e *Engine) HoldCommits(ctx context.Context, peer engine.Peer) error {
 		if err := e.checkDurability(ctx, r); err != nil {
 			return err
 		}
-		if err := e.keepLog(ctx, e.acting.asker(r), receiver); err != nil {
+		if err := e.retainWAL(ctx, e.actionConn.Bind(r), receiver); err != nil {
 			return err
 		}
-		if err := e.hold(ctx, r, receiver); err != nil {
+		if err := e.holdForReceiver(ctx, r, receiver); err != nil {
 			return err
 		}
 		e.recordHeld(ctx, r, peer)
-		e.dropFormer(ctx, e.acting.asker(r), receiver)
+		e.dropFormer(ctx, e.actionConn.Bind(r), receiver)
 		return nil
 	})
 }
 
-// primary is the running server, if it is a primary whose commits the engine can govern.
-func (e *Engine) primary(ctx context.Context) (*run, error) {
-	r, err := e.server()
+// governedPrimary is the running server, if it is a primary whose commits the engine can govern.
+func (e *Engine) governedPrimary(ctx context.Context) (*postmaster.Run, error) {
+	r, err := e.currentRun()
 	switch {
 	case err != nil:
 		return nil, err
 	case r == nil:
 		return nil, errors.New("the server does not run; promote it")
-	case !r.governed():
+	case !r.Governed():
 		return nil, errors.New("the server was not started by the agent, so its commits cannot be held or " +
 			"released; promote it, which adopts it or restarts it")
 	}
-	recovering, err := e.inRecovery(ctx, r)
+	recovering, err := e.actionConn.InRecovery(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -79,70 +84,70 @@ func (e *Engine) primary(ctx context.Context) (*run, error) {
 	return r, nil
 }
 
-// hold takes a primary from whatever it does with commits to holding them for the receiver. If it fails,
+// holdForReceiver takes a primary from whatever it does with commits to holding them for the receiver. If it fails,
 // commits are treated as before: clients must not wait for ever because the engine could not finish.
-func (e *Engine) hold(ctx context.Context, r *run, receiver string) error {
-	if err := e.noStranger(ctx, r, receiver); err != nil {
+func (e *Engine) holdForReceiver(ctx context.Context, r *postmaster.Run, receiver string) error {
+	if err := e.checkNoDuplicate(ctx, r, receiver); err != nil {
 		return err
 	}
-	before, err := e.holding(ctx, r)
+	before, err := e.standbyNames(ctx, r)
 	if err != nil {
 		return err
 	}
 	e.mu.Lock()
 	proof := e.proof
 	e.mu.Unlock()
-	if proof == (holdProof{r.ID, receiver}) && before == heldFor(receiver) {
+	if proof == (holdProof{r.ID, receiver}) && before == pgconf.HeldFor(receiver) {
 		return nil
 	}
 	coming := e.openProbe(ctx, r) // Clients wait meanwhile, and a new connection takes longest.
 	defer coming.close(ctx)
 	err = e.proveHold(ctx, r, coming, before, receiver)
-	if err != nil && before != heldForNobody && !errors.Is(context.Cause(ctx), engine.ErrFenced) {
-		e.restore(ctx, r, before)
+	if err != nil && before != pgconf.HeldForNobody && !errors.Is(context.Cause(ctx), engine.ErrFenced) {
+		e.restoreCommits(ctx, r, before)
 	}
 	return err
 }
 
-// formerPatience bounds the wait for the end of a former mirror's receiver: the primary may be about to begin.
-const formerPatience = 500 * time.Millisecond
+// formerSlotTimeout bounds the wait for the end of a former mirror's receiver: the primary may be about to begin.
+const formerSlotTimeout = 500 * time.Millisecond
 
 // dropFormer ends the following of a host that was the pair's mirror before: its slot would keep the log until the disk
 // is full. That comes after commits wait for the present one, because until then it is the former that lets them go.
 // What cannot be dropped now is tried again with the next call; it must not keep the pair from its mirror.
-func (e *Engine) dropFormer(ctx context.Context, ask asker, receiver string) {
+func (e *Engine) dropFormer(ctx context.Context, ask sqlconn.QueryFunc, receiver string) {
 	if err := e.dropFormerSlots(ctx, ask, receiver); err != nil {
 		e.log.WarnContext(ctx, "a former mirror's replication slot still retains WAL", slog.Any("error", err))
 	}
 }
 
-func (e *Engine) dropFormerSlots(ctx context.Context, ask asker, receiver string) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, formerPatience, errors.New("its WAL receiver keeps reconnecting"))
+func (e *Engine) dropFormerSlots(ctx context.Context, ask sqlconn.QueryFunc, receiver string) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, formerSlotTimeout, errors.New("its WAL receiver keeps reconnecting"))
 	defer cancel()
-	return e.dropSlotsThat(ctx, ask, func(slot string) bool { return slot != receiver && samePair(slot, receiver) })
+	return e.dropSlotsThat(ctx, ask, func(slot string) bool { return slot != receiver && pgconf.SamePair(slot, receiver) })
 }
 
-// restore undoes a change of how commits are treated that did not succeed.
-func (e *Engine) restore(ctx context.Context, r *run, before string) {
+// restoreCommits undoes a change of how commits are treated that did not succeed.
+func (e *Engine) restoreCommits(ctx context.Context, r *postmaster.Run, before string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	if err := e.apply(ctx, r, runSettings{commits: before}); err != nil {
+	if err := e.applySettings(ctx, r, pgconf.RunSettings{Commits: before}); err != nil {
 		e.log.ErrorContext(ctx, "commits may hang; hold or release them again", slog.Any("error", err))
 	}
 }
 
-// holding is the setting by which the server treats commits.
-func (e *Engine) holding(ctx context.Context, r *run) (string, error) {
-	rows, err := e.acting.query(ctx, r, "select current_setting('synchronous_standby_names')")
+// standbyNames is the setting by which the server treats commits.
+func (e *Engine) standbyNames(ctx context.Context, r *postmaster.Run) (string, error) {
+	rows, err := e.actionConn.Query(ctx, r, "select current_setting('synchronous_standby_names')")
 	if err != nil {
 		return "", err
 	}
-	return rows[0].text(0), nil
+	return rows[0].Text(0), nil
 }
 
 // gateForCommits puts the restart gate in place and verifies that it holds commits.
 func (e *Engine) gateForCommits(ctx context.Context) error {
-	if err := e.assureGate(); err != nil {
+	if err := e.ensureGate(); err != nil {
 		return err
 	}
 	return e.checkRest(ctx)
@@ -150,15 +155,15 @@ func (e *Engine) gateForCommits(ctx context.Context) error {
 
 // checkDurability refuses a server whose ordinary commits do not wait for the mirror's disk. A session may
 // still lower synchronous_commit for itself; that is its own choice.
-func (e *Engine) checkDurability(ctx context.Context, r *run) error {
-	ask := e.checking.asker(r)
-	files, err := readConfigRows(ctx, ask)
+func (e *Engine) checkDurability(ctx context.Context, r *postmaster.Run) error {
+	ask := e.checkConn.Bind(r)
+	files, err := checks.ReadConfigRows(ctx, ask)
 	if err != nil {
 		return err
 	}
-	value, remedy, err := loweredForAll(ctx, ask, files)
+	value, remedy, err := checks.LoweredForAll(ctx, ask, files)
 	if value != "" {
-		return errors.New(lowered(value, "all sessions") + "; " + remedy)
+		return errors.New(checks.LoweredText(value, "all sessions") + "; " + remedy)
 	}
 	return err
 }
@@ -166,10 +171,12 @@ func (e *Engine) checkDurability(ctx context.Context, r *run) error {
 // proveHold holds commits for nobody, sees one wait, and then holds them for the receiver. Clients wait for
 // as long as this takes, a few milliseconds. From holding for nobody to holding for the receiver there is
 // no instant in which a commit is not held.
-func (e *Engine) proveHold(ctx context.Context, r *run, coming *opening, before, receiver string) error {
-	began := now()
-	if before != heldForNobody {
-		if err := e.apply(ctx, r, runSettings{commits: heldForNobody}); err != nil {
+func (e *Engine) proveHold(
+	ctx context.Context, r *postmaster.Run, coming *pendingProbe, before, receiver string,
+) error {
+	began := clock.Now()
+	if before != pgconf.HeldForNobody {
+		if err := e.applySettings(ctx, r, pgconf.RunSettings{Commits: pgconf.HeldForNobody}); err != nil {
 			return err
 		}
 	}
@@ -180,22 +187,22 @@ func (e *Engine) proveHold(ctx context.Context, r *run, coming *opening, before,
 	if err := p.seeWaiting(ctx); err != nil {
 		return err
 	}
-	if err := e.apply(ctx, r, runSettings{commits: heldFor(receiver)}); err != nil {
+	if err := e.applySettings(ctx, r, pgconf.RunSettings{Commits: pgconf.HeldFor(receiver)}); err != nil {
 		return err
 	}
 	e.mu.Lock()
 	e.proof = holdProof{run: r.ID, receiver: receiver}
 	e.mu.Unlock()
-	acknowledged := p.nudge(ctx, receiver)
+	acknowledged := p.promptAcknowledgement(ctx, receiver)
 	e.log.InfoContext(ctx, "commits are held", slog.String("receiver", receiver),
-		slog.Bool("mirror_acknowledges", acknowledged), slog.Duration("took", since(began)))
+		slog.Bool("mirror_acknowledges", acknowledged), slog.Duration("took", clock.Since(began).Round(logPrecision)))
 	return nil
 }
 
-// keepLog makes the primary keep its log for the mirror, if need be in a former one's place.
-func (e *Engine) keepLog(ctx context.Context, ask asker, receiver string) error {
+// retainWAL makes the primary keep its log for the mirror, if need be in a former one's place.
+func (e *Engine) retainWAL(ctx context.Context, ask sqlconn.QueryFunc, receiver string) error {
 	err := e.localSlot(ctx, ask, receiver)
-	if hasCode(err, codeNoSlotLeft) {
+	if sqlconn.HasCode(err, sqlconn.CodeNoSlotLeft) {
 		e.dropFormer(ctx, ask, receiver)
 		err = e.localSlot(ctx, ask, receiver)
 	}
@@ -203,14 +210,14 @@ func (e *Engine) keepLog(ctx context.Context, ask asker, receiver string) error 
 }
 
 // localSlot makes the slot of that name.
-func (e *Engine) localSlot(ctx context.Context, ask asker, name string) error {
+func (e *Engine) localSlot(ctx context.Context, ask sqlconn.QueryFunc, name string) error {
 	// One that was invalidated may keep its restart_lsn, and has lost the log all the same.
 	rows, err := ask(ctx,
 		"select coalesce(wal_status, 'lost') <> 'lost' from pg_replication_slots where slot_name = $1", name)
 	if err != nil {
 		return err
 	}
-	if len(rows) > 0 && rows[0].true(0) {
+	if len(rows) > 0 && rows[0].Bool(0) {
 		return nil
 	}
 	if len(rows) > 0 {
@@ -219,10 +226,10 @@ func (e *Engine) localSlot(ctx context.Context, ask asker, name string) error {
 		}
 	}
 	_, err = ask(ctx, "select pg_create_physical_replication_slot($1, true)", name)
-	if hasCode(err, codeNoSlotLeft) {
+	if sqlconn.HasCode(err, sqlconn.CodeNoSlotLeft) {
 		return fmt.Errorf("make the slot %s: %w; drop an unused slot, or raise max_replication_slots", name, err)
 	}
-	if err != nil && !hasCode(err, codeDuplicate) {
+	if err != nil && !sqlconn.HasCode(err, sqlconn.CodeDuplicate) {
 		return fmt.Errorf("make the slot %s: %w", name, err)
 	}
 	return nil
@@ -231,26 +238,26 @@ func (e *Engine) localSlot(ctx context.Context, ask asker, name string) error {
 // probe makes commits of the engine's own, on a connection of its own, to see what becomes of them.
 type probe struct {
 	engine *Engine
-	run    *run
+	run    *postmaster.Run
 	conn   *pgconn.PgConn
 	// done delivers how the commit that was begun last has ended.
 	done chan error
 }
 
-// opening is a probe whose connection is being made, while its caller does what has to come before.
-type opening struct {
+// pendingProbe is a probe whose connection is being made, while its caller does what has to come before.
+type pendingProbe struct {
 	cancel context.CancelFunc
 	done   chan struct{} // closed when the rest is set
 	probe  *probe
 	err    error
 }
 
-func (e *Engine) openProbe(ctx context.Context, r *run) *opening {
+func (e *Engine) openProbe(ctx context.Context, r *postmaster.Run) *pendingProbe {
 	ctx, cancel := context.WithCancel(ctx)
-	o := &opening{cancel: cancel, done: make(chan struct{})}
+	o := &pendingProbe{cancel: cancel, done: make(chan struct{})}
 	go func() {
 		defer close(o.done)
-		conn, err := e.dialLocal(ctx, r, probeName, map[string]string{"synchronous_commit": "on"})
+		conn, err := e.inst.DialLocal(ctx, r, sqlconn.ProbeName, map[string]string{"synchronous_commit": "on"})
 		if o.err = err; err == nil {
 			o.probe = &probe{engine: e, run: r, conn: conn}
 		}
@@ -258,12 +265,12 @@ func (e *Engine) openProbe(ctx context.Context, r *run) *opening {
 	return o
 }
 
-func (o *opening) await() (*probe, error) {
+func (o *pendingProbe) await() (*probe, error) {
 	<-o.done
 	return o.probe, o.err
 }
 
-func (o *opening) close(ctx context.Context) {
+func (o *pendingProbe) close(ctx context.Context) {
 	o.cancel()
 	if p, err := o.await(); err == nil {
 		p.close(ctx)
@@ -279,7 +286,7 @@ func (p *probe) commit(ctx context.Context) <-chan error {
 	p.done = make(chan error, 1)
 	done := p.done
 	go func() {
-		_, err := query(ctx, p.conn, emitSQL)
+		_, err := sqlconn.Query(ctx, p.conn, emitSQL)
 		done <- err
 	}()
 	return done
@@ -302,7 +309,7 @@ func (p *probe) seeWaiting(ctx context.Context) error {
 			done = p.commit(context.WithoutCancel(ctx))
 		default:
 		}
-		rows, err := p.engine.acting.query(ctx, p.run,
+		rows, err := p.engine.actionConn.Query(ctx, p.run,
 			"select 1 from pg_stat_activity where pid = $1 and wait_event = 'SyncRep'", pid)
 		if ctx.Err() != nil {
 			return fmt.Errorf("see a commit wait: %w", context.Cause(ctx))
@@ -316,14 +323,14 @@ func (p *probe) seeWaiting(ctx context.Context) error {
 	}
 }
 
-// nudge gives an attached mirror something new to acknowledge: its receiver may have acknowledged the probe
-// before its name was in force, and would say so again only with its next regular word, up to a second
-// later. All clients that wait are let go together with the probe. It says whether that was seen.
-func (p *probe) nudge(ctx context.Context, receiver string) bool {
+// promptAcknowledgement gives an attached mirror something new to acknowledge: its receiver may have acknowledged the
+// probe before its name was in force, and would say so again only with its next regular word, up to a second later. All
+// clients that wait are let go together with the probe. It says whether that was seen.
+func (p *probe) promptAcknowledgement(ctx context.Context, receiver string) bool {
 	ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 	defer cancel()
 	for ctx.Err() == nil {
-		rows, err := p.engine.acting.query(ctx, p.run,
+		rows, err := p.engine.actionConn.Query(ctx, p.run,
 			"select "+emitSQL[len("select "):]+" from pg_stat_replication"+
 				" where application_name = $1 and state = 'streaming' limit 1", receiver)
 		if err != nil || len(rows) == 0 {
@@ -333,7 +340,7 @@ func (p *probe) nudge(ctx context.Context, receiver string) bool {
 		case err := <-p.done:
 			p.done = nil
 			return err == nil
-		case <-time.After(pollEvery):
+		case <-time.After(postmaster.PollInterval):
 		case <-ctx.Done():
 		}
 	}
@@ -350,7 +357,7 @@ func (p *probe) close(ctx context.Context) {
 		_ = p.conn.Conn().Close()
 		return
 	}
-	closeConn(ctx, p.conn)
+	sqlconn.CloseConn(ctx, p.conn)
 }
 
 // cancel says whether the commit was seen to end.
@@ -359,7 +366,7 @@ func (p *probe) cancel(ctx context.Context) bool {
 		return false
 	}
 	pid := strconv.Itoa(int(p.conn.PID()))
-	if _, err := p.engine.acting.query(ctx, p.run, "select pg_cancel_backend($1)", pid); err != nil {
+	if _, err := p.engine.actionConn.Query(ctx, p.run, "select pg_cancel_backend($1)", pid); err != nil {
 		p.engine.log.WarnContext(ctx, "probe not cancelled", slog.Any("error", err))
 	}
 	select {

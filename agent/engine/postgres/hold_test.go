@@ -11,6 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
 // newPair is a running primary that holds commits for a running mirror, and a table.
@@ -31,8 +33,8 @@ func (h *host) freezeReceiver() (thaw func()) {
 	return func() { check(h.t, unix.Kill(pid, unix.SIGCONT)) }
 }
 
-// TestHold goes from released to held under load and back: clients commit on during the proof, a held commit must wait for
-// the mirror, and a release must let go of it.
+// TestHold goes from released to held under load and back: clients commit on during the proof, a held commit must wait
+// for the mirror, and a release must let go of it.
 func TestHold(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
@@ -102,11 +104,11 @@ func TestHoldWithoutMirror(t *testing.T) {
 	check(t, a.HoldCommits(within(t, ample), b.peer()))
 	check(t, unix.Kill(checkpointer, unix.SIGCONT))
 	if n := a.one("select count(*) from pg_stat_activity where application_name = '" +
-		probeName + "'"); n != "0" {
+		sqlconn.ProbeName + "'"); n != "0" {
 		t.Errorf("%s probes left behind", n)
 	}
 	slot := a.one("select slot_name || ' ' || (restart_lsn is not null) from pg_replication_slots")
-	if slot != receiverName("Sales-DB", "mirror")+" true" {
+	if slot != pgconf.ReceiverName("Sales-DB", "mirror")+" true" {
 		t.Errorf("slot %q", slot)
 	}
 }
@@ -124,7 +126,7 @@ func TestFormerMirror(t *testing.T) {
 		t.Errorf("the new mirror does not follow yet, and is taken as attached: %+v", st.Mirror)
 	}
 	if slots := a.one("select string_agg(slot_name, ' ') from pg_replication_slots"); slots !=
-		receiverName("Sales-DB", "another") {
+		pgconf.ReceiverName("Sales-DB", "another") {
 		t.Errorf("slots %s", slots)
 	}
 }
@@ -146,7 +148,7 @@ func TestFormerMirrorUntilTheNext(t *testing.T) {
 	c.must("select pg_reload_conf()")
 	c.must("insert into t values (1)")
 	if slots := a.one("select string_agg(slot_name, ' ') from pg_replication_slots where active"); slots !=
-		receiverName("Sales-DB", "mirror") {
+		pgconf.ReceiverName("Sales-DB", "mirror") {
 		t.Errorf("slots in use: %s", slots)
 	}
 }

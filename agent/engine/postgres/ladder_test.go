@@ -14,6 +14,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 )
 
@@ -83,14 +88,14 @@ func TestTablespaces(t *testing.T) {
 	b.must("revoke pg_checkpoint from " + a.cfg.ReplicationUser)
 	// A rewind that ended before the directory had its name again is whole.
 	check(t, a.Stop(within(t, ample)))
-	check(t, os.WriteFile(a.path(incompleteFile), nil, 0o600))
-	check(t, os.Rename(a.Engine.cfg.DataDir, a.Engine.cfg.DataDir+rewindingSuffix))
+	check(t, os.WriteFile(a.inst.Path(pgconf.IncompleteFile), nil, 0o600))
+	check(t, os.Rename(a.Engine.cfg.DataDir, a.Engine.cfg.DataDir+instance.RewindingSuffix))
 	if steps := a.rejoin(b); steps != "catch-up" {
 		t.Fatalf("came back by %q", steps)
 	}
 	for range 2 { // The second one deletes what the first has kept.
 		check(t, a.Stop(within(t, ample)))
-		check(t, os.Rename(a.Engine.cfg.DataDir, a.Engine.cfg.DataDir+rewindingSuffix))
+		check(t, os.Rename(a.Engine.cfg.DataDir, a.Engine.cfg.DataDir+instance.RewindingSuffix))
 		if steps := a.rejoin(b); steps != "clone keep-aside catch-up" {
 			t.Fatalf("came back by %q", steps)
 		}
@@ -101,10 +106,11 @@ func TestTablespaces(t *testing.T) {
 		if len(got) != 3 || len(kept) != 2 {
 			t.Fatalf("tablespaces %v, kept %v", got, kept)
 		}
-		links, err := ownTablespaces(kept[1])
+		links, err := instance.OwnTablespaces(kept[1])
 		check(t, err)
 		for _, target := range links {
-			if !strings.HasSuffix(target, divergedInfix+strings.SplitN(kept[1], divergedInfix, 2)[1]) || !exists(target) {
+			if !strings.HasSuffix(target, instance.DivergedInfix+strings.SplitN(kept[1], instance.DivergedInfix, 2)[1]) ||
+				!fsutil.Exists(target) {
 				t.Errorf("the replaced copy's tablespace is at %s", target)
 			}
 		}
@@ -118,36 +124,36 @@ func TestTablespaces(t *testing.T) {
 func TestSettleCut(t *testing.T) {
 	thorough(t)
 	_, h := newHosts(t)
-	dir, place := h.cfg.DataDir+cloningSuffix, filepath.Join(filepath.Dir(h.cfg.DataDir), "fast")
-	clone := func() *following {
+	dir, place := h.cfg.DataDir+instance.CloningSuffix, filepath.Join(filepath.Dir(h.cfg.DataDir), "fast")
+	clone := func() *follower {
 		check(t, os.RemoveAll(dir))
 		check(t, os.MkdirAll(filepath.Join(dir, "pg_tblspc"), 0o700))
 		space := tablespace{oid: "1", source: place, base: place}
 		check(t, os.MkdirAll(filepath.Join(space.work(), "PG_15"), 0o700))
 		check(t, os.Symlink(space.work(), filepath.Join(dir, "pg_tblspc", "1")))
-		f := &following{Engine: h.Engine}
-		check(t, f.settle(dir, []tablespace{space}))
+		f := &follower{Engine: h.Engine}
+		check(t, f.placeTablespaces(dir, []tablespace{space}))
 		return f
 	}
-	for _, left := range []string{cloningSuffix, clonedSuffix} {
+	for _, left := range []string{instance.CloningSuffix, instance.ClonedSuffix} {
 		f := clone()
-		if !exists(filepath.Join(place, "PG_15")) {
+		if !fsutil.Exists(filepath.Join(place, "PG_15")) {
 			t.Fatal("the tablespace has not its path by right")
 		}
-		if left == clonedSuffix {
+		if left == instance.ClonedSuffix {
 			check(t, os.Rename(dir, h.cfg.DataDir+left))
 		}
 		check(t, f.removeClone(h.cfg.DataDir+left))
-		if exists(place) || exists(h.cfg.DataDir+left) {
+		if fsutil.Exists(place) || fsutil.Exists(h.cfg.DataDir+left) {
 			t.Errorf("left behind by a clone that ended as %s", left)
 		}
 	}
 	f := clone()
 	check(t, os.RemoveAll(place)) // Deleted by hand, and somebody else's now.
 	check(t, os.MkdirAll(filepath.Join(place, "PG_15"), 0o700))
-	check(t, f.mark(place, h.cfg.DataDir+" another time\n"))
+	check(t, f.writeCloneMark(place, h.cfg.DataDir+" another time\n"))
 	check(t, f.removeClone(dir))
-	if !exists(filepath.Join(place, "PG_15")) {
+	if !fsutil.Exists(filepath.Join(place, "PG_15")) {
 		t.Error("somebody else's tablespace was deleted")
 	}
 }
@@ -167,8 +173,8 @@ func TestCloneOntoMount(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "is a mount point") || steps != 0 {
 		t.Errorf("after %d steps: %v", steps, err)
 	}
-	for _, suffix := range []string{cloningSuffix, clonedSuffix} {
-		if exists(b.cfg.DataDir + suffix) {
+	for _, suffix := range []string{instance.CloningSuffix, instance.ClonedSuffix} {
+		if fsutil.Exists(b.cfg.DataDir + suffix) {
 			t.Errorf("%s is left", suffix)
 		}
 	}
@@ -183,14 +189,14 @@ func TestFollowsInName(t *testing.T) {
 	})
 	a.serve(b)
 	b.follows(a)
-	f := &following{Engine: b.Engine, peer: a.peer(), receiver: b.named(a.peer())}
+	f := &follower{Engine: b.Engine, peer: a.peer(), receiver: b.setReceiver(a.peer())}
 	var err error
-	f.conninfo, err = b.receiverConninfo(t.Context(), a.peer().Address, f.receiver)
+	f.conninfo, err = b.inst.ReceiverConninfo(t.Context(), a.peer().Address, f.receiver)
 	check(t, err)
 	// A primary's own commit, as its agent makes it every second.
 	a.must("select pg_switch_wal(); create table t (n int)")
 	eventually(t, "follows", func() error {
-		if r, err := f.already(t.Context()); r == nil {
+		if r, err := f.alreadyStreaming(t.Context()); r == nil {
 			return errors.Join(errors.New("not yet"), err)
 		}
 		return nil
@@ -202,7 +208,7 @@ func TestFollowsInName(t *testing.T) {
 	})
 	streams, mirror := 0, b.client()
 	for end := time.Now().Add(2 * time.Second); time.Now().Before(end); {
-		if r, err := f.already(t.Context()); r != nil {
+		if r, err := f.alreadyStreaming(t.Context()); r != nil {
 			t.Fatalf("it follows a primary that refuses it: %v", err)
 		}
 		if mirror.one("select count(*) from pg_stat_wal_receiver where status = 'streaming'") == "1" {
@@ -234,33 +240,33 @@ func TestNoRoom(t *testing.T) {
 	a.serve(b)
 	check(t, a.ReleaseCommits(within(t, ample)))
 	check(t, os.Chown(disk, b.user.UID, b.user.GID))
-	kept := b.cfg.DataDir + divergedInfix + "20260101T000000.000Z"
+	kept := b.cfg.DataDir + instance.DivergedInfix + "20260101T000000.000Z"
 	check(t, os.Mkdir(kept, 0o700))
 	fill := func(name string, size int) {
 		check(t, os.WriteFile(name, make([]byte, size), 0o600))
 	}
 	fill(filepath.Join(disk, "other"), 90<<20)
 	err = b.Follow(within(t, ample), a.peer(), nil)
-	if !errors.Is(err, errNoRoom) || !strings.Contains(err.Error(), "MB in "+disk) ||
+	if !errors.Is(err, errNoSpace) || !strings.Contains(err.Error(), "MB in "+disk) ||
 		!strings.Contains(err.Error(), "MB are free") {
 		t.Fatalf("got %v", err)
 	}
 	t.Log(err)
-	if !exists(kept) || exists(b.cfg.DataDir+cloningSuffix) {
+	if !fsutil.Exists(kept) || fsutil.Exists(b.cfg.DataDir+instance.CloningSuffix) {
 		t.Error("something was touched")
 	}
 	check(t, os.Remove(filepath.Join(disk, "other")))
 	fill(filepath.Join(kept, "old"), 90<<20)
-	if err := b.Follow(within(t, ample), a.peer(), nil); !errors.Is(err, errNoRoom) || !exists(kept) {
+	if err := b.Follow(within(t, ample), a.peer(), nil); !errors.Is(err, errNoSpace) || !fsutil.Exists(kept) {
 		t.Errorf("what is to be kept: %v", err)
 	}
 	b.Engine.cfg.Rejoin.KeepDiverged = 0
-	if err := b.Follow(within(t, ample), a.peer(), nil); !errors.Is(err, errNoRoom) || !exists(kept) {
+	if err := b.Follow(within(t, ample), a.peer(), nil); !errors.Is(err, errNoSpace) || !fsutil.Exists(kept) {
 		t.Errorf("what may be an only copy: %v", err)
 	}
-	check(t, os.WriteFile(filepath.Join(kept, summaryFile), []byte("{}"), 0o600))
+	check(t, os.WriteFile(filepath.Join(kept, walreport.SummaryFile), []byte("{}"), 0o600))
 	b.follows(a)
-	if exists(kept) {
+	if fsutil.Exists(kept) {
 		t.Error("what is not to be kept is still there")
 	}
 }
@@ -277,7 +283,7 @@ func TestSlots(t *testing.T) {
 	check(t, a.ReleaseCommits(within(t, ample)))
 	a.crash()
 	b.serve(a)
-	if got := slots(b); got != receiverName(a.peer().Pair, a.peer().Mirror)+" reserved" {
+	if got := slots(b); got != pgconf.ReceiverName(a.peer().Pair, a.peer().Mirror)+" reserved" {
 		t.Errorf("right after the promotion: %s", got)
 	}
 	check(t, b.ReleaseCommits(within(t, ample)))
@@ -308,8 +314,8 @@ func TestLostSlot(t *testing.T) {
 	check(t, a.ReleaseCommits(within(t, ample)))
 	c := a.client()
 	c.must("create table filler (t text)")
-	ask := func(ctx context.Context, sql string, args ...string) ([]values, error) {
-		return query(ctx, c.PgConn, sql, args...)
+	ask := func(ctx context.Context, sql string, args ...string) ([]sqlconn.Row, error) {
+		return sqlconn.Query(ctx, c.PgConn, sql, args...)
 	}
 	told := map[string]bool{}
 	for range 30 {
@@ -333,51 +339,5 @@ func TestLostSlot(t *testing.T) {
 	}
 	if got := a.checkText(a.slotWarnings(within(t, ample), nil, ask)); got != "" {
 		t.Errorf("afterwards: %s", got)
-	}
-}
-
-func TestSlotWarning(t *testing.T) {
-	const gb = 1 << 30
-	for _, test := range []struct {
-		s    slotState
-		want string
-	}{
-		{slotState{name: "w", former: true, held: gb / 2, bound: 8 * gb}, ""},
-		{slotState{name: "w", former: true, held: 2 * gb, bound: 8 * gb}, "not this pair's mirror any more"},
-		{slotState{name: "w", status: "reserved", held: 6 * gb, bound: 8 * gb}, ""},
-		{slotState{name: "w", status: "extended", held: 7 * gb, bound: 8 * gb}, "7.5 GB of WAL for the mirror, which is away: 88 %"},
-		{slotState{name: "w", status: "unreserved", active: true, held: 9 * gb, bound: 8 * gb}, "beyond its bound (8.6 GB)"},
-		{slotState{name: "w", status: "lost", bound: 8 * gb}, "cloned again when it comes back"},
-		{slotState{name: "w", status: "reserved", bound: -1}, "max_slot_wal_keep_size is -1"},
-		{slotState{name: "w", status: "extended", held: 3 * gb, bound: -1, disk: 10 * gb, free: gb}, "1.1 GB are free"},
-		{slotState{name: "w", status: "extended", held: 9 * gb, bound: -1, disk: 900 * gb, free: gb}, "keeps 9.7 GB"},
-	} {
-		if got := test.s.warning().Text; !strings.Contains(got, test.want) || test.want == "" && got != "" {
-			t.Errorf("%+v:\n got %q\nwant %q", test.s, got, test.want)
-		}
-	}
-}
-
-func TestDump(t *testing.T) {
-	d := newDump()
-	for line := range strings.Lines(`rmgr: Heap        len (rec/tot):     59/    59, tx:        735, lsn: 0/0152E5A8, prev 0/0152E570, desc: INSERT off 1 flags 0x00, blkref #0: rel 1663/5/16384 blk 0
-rmgr: Heap        len (rec/tot):     59/   159, tx:        736, lsn: 0/0152E5A8, prev 0/0152E570, desc: INSERT off 1 flags 0x00, blkref #0: rel 1663/5/16385 blk 0 FPW
-rmgr: Standby     len (rec/tot):     50/    50, tx:          0, lsn: 0/0152E5A8, prev 0/0152E570, desc: RUNNING_XACTS nextXid 735
-rmgr: Transaction len (rec/tot):     34/    34, tx:        735, lsn: 0/0152E5A8, prev 0/0152E570, desc: COMMIT 2026-11-23 22:12:01.123456 UTC; subxacts: 736; inval msgs: catcache 80
-rmgr: Transaction len (rec/tot):     34/    34, tx:        737, lsn: 0/0152E5A8, prev 0/0152E570, desc: ABORT 2026-11-23 22:12:02 UTC
-rmgr: Transaction len (rec/tot):     34/    34, tx:        738, lsn: 0/0152E5A8, prev 0/0152E570, desc: PREPARE gid x: 2026-11-23 22:12:02 UTC
-rmgr: Transaction len (rec/tot):     34/    34, tx:        739, lsn: 0/0152E5A8, prev 0/0152E570, desc: PREPARE gid y: 2026-11-23 22:12:02 UTC
-rmgr: Transaction len (rec/tot):     34/    34, tx:          0, lsn: 0/0152E5A8, prev 0/0152E570, desc: COMMIT_PREPARED 739: 2026-11-23 22:12:03 UTC
-rmgr: Heap        len (rec/tot):     59/    59, tx:        740, lsn: 0/0152E5A8, prev 0/0152E570, desc: DELETE off 1
-pg_waldump: error: error in WAL record at 0/1: invalid record length`) {
-		d.line(strings.TrimSpace(line))
-	}
-	var s summary
-	d.fill(&s)
-	if s.Records != 9 || s.Committed != 2 || s.Unfinished != 2 || len(s.Transactions) != 5 || len(s.Relations) != 2 {
-		t.Errorf("%+v", s)
-	}
-	if first := s.Transactions[0]; first != (transaction{735, outcomeCommitted, "2026-11-23 22:12:01.123456 UTC", 3, 252, 0}) {
-		t.Errorf("with its part: %+v", first)
 	}
 }

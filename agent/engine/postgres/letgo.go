@@ -21,6 +21,10 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
@@ -55,11 +59,11 @@ import (
 // itself says stands below them and wins, and a warning in the agent's log tells of the difference. If the
 // server does not run, its slot can only be named in such a warning.
 func (e *Engine) LetGo(ctx context.Context) error {
-	return e.call(ctx, "let go", func(ctx context.Context) error {
+	return e.runExclusive(ctx, "let go", func(ctx context.Context) error {
 		if err := e.stopDeferred(ctx); err != nil {
 			return err
 		}
-		e.forgetReached() // What comes here later belongs to another pair, or to none.
+		e.clearHighWater() // What comes here later belongs to another pair, or to none.
 		r, primary, err := e.lastRole(ctx)
 		if err != nil {
 			return err
@@ -68,8 +72,8 @@ func (e *Engine) LetGo(ctx context.Context) error {
 			e.log.InfoContext(ctx, "no primary is here to be let go of; nothing was changed")
 			return nil
 		}
-		if r != nil && r.governed() {
-			if err := e.release(ctx, &attempt{run: r, lettingGo: true}); err != nil {
+		if r != nil && r.Governed() {
+			if err := e.runRelease(ctx, &attempt{run: r, lettingGo: true}); err != nil {
 				return err
 			}
 		}
@@ -79,12 +83,12 @@ func (e *Engine) LetGo(ctx context.Context) error {
 		if err := e.removeGate(ctx, r); err != nil {
 			return err
 		}
-		if r != nil && !r.managed {
+		if r != nil && !r.Managed {
 			if err := e.reloadPlain(ctx, r); err != nil {
 				return err
 			}
 		}
-		e.startAtBoot(ctx)
+		e.inst.StartAtBoot(ctx)
 		e.warnOfNextStart(ctx, r)
 		e.log.InfoContext(ctx, "let go: the server is its administrator's", slog.Bool("running", r != nil))
 		return nil
@@ -92,19 +96,19 @@ func (e *Engine) LetGo(ctx context.Context) error {
 }
 
 // lastRole returns the running server, if any, and whether it is a primary, or else was one when it ended.
-func (e *Engine) lastRole(ctx context.Context) (r *run, primary bool, err error) {
-	if data, _ := e.data(); data != engine.DataPresent {
+func (e *Engine) lastRole(ctx context.Context) (r *postmaster.Run, primary bool, err error) {
+	if data, _ := e.inst.Data(); data != engine.DataPresent {
 		return nil, false, nil
 	}
-	if r, err = e.server(); err != nil {
+	if r, err = e.currentRun(); err != nil {
 		return nil, false, err
 	}
 	if r != nil {
-		recovering, err := e.inRecovery(ctx, r)
+		recovering, err := e.actionConn.InRecovery(ctx, r)
 		return r, err == nil && !recovering, err
 	}
-	c, err := e.readControl(ctx, e.cfg.DataDir)
-	return nil, err == nil && c.lastPrimary() && !exists(e.path("backup_label")), err
+	c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
+	return nil, err == nil && c.LastPrimary() && !fsutil.Exists(e.inst.Path("backup_label")), err
 }
 
 // slotNames are the slots of the pair's mirror, also under a name from an earlier pair.
@@ -113,9 +117,9 @@ const slotNames = `select slot_name from pg_replication_slots
 
 // dropSlots makes the primary keep no log for its mirror any more. One that is still attached holds its slot,
 // and comes back when it was cut off; without the slot it cannot.
-func (e *Engine) dropSlots(ctx context.Context, r *run) error {
+func (e *Engine) dropSlots(ctx context.Context, r *postmaster.Run) error {
 	if r == nil {
-		found, err := filepath.Glob(copies.GlobEscape(e.path("pg_replslot")) + "/witness_*")
+		found, err := filepath.Glob(copies.GlobEscape(e.inst.Path("pg_replslot")) + "/witness_*")
 		for _, slot := range found {
 			e.log.WarnContext(ctx, "a stopped server's slot cannot be dropped and would retain WAL until the disk is full; "+
 				"start it and run pg_drop_replication_slot", slog.String("slot", filepath.Base(slot)))
@@ -124,26 +128,26 @@ func (e *Engine) dropSlots(ctx context.Context, r *run) error {
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, 5*time.Second, errors.New("its WAL receiver keeps reconnecting"))
 	defer cancel()
-	return e.dropSlotsThat(ctx, e.acting.asker(r), func(string) bool { return true })
+	return e.dropSlotsThat(ctx, e.actionConn.Bind(r), func(string) bool { return true })
 }
 
 // dropSlotsThat drops the slots of mirrors that are unwanted.
-func (e *Engine) dropSlotsThat(ctx context.Context, ask asker, unwanted func(name string) bool) error {
+func (e *Engine) dropSlotsThat(ctx context.Context, ask sqlconn.QueryFunc, unwanted func(name string) bool) error {
 	for {
 		rows, err := ask(ctx, slotNames)
 		if err != nil {
 			return err
 		}
-		rows = slices.DeleteFunc(rows, func(row values) bool { return !unwanted(row.text(0)) })
+		rows = slices.DeleteFunc(rows, func(row sqlconn.Row) bool { return !unwanted(row.Text(0)) })
 		if len(rows) == 0 {
 			return nil
 		}
 		for _, row := range rows {
-			if err := dropSlot(ctx, ask, row.text(0)); err != nil {
+			if err := dropSlot(ctx, ask, row.Text(0)); err != nil {
 				return err
 			}
 		}
-		if err := pause(ctx); err != nil {
+		if err := postmaster.Pause(ctx); err != nil {
 			return fmt.Errorf("drop the mirror's slots: %w", err)
 		}
 	}
@@ -151,13 +155,13 @@ func (e *Engine) dropSlotsThat(ctx context.Context, ask asker, unwanted func(nam
 
 // dropSlot drops a slot, or leaves it to the next attempt if somebody took it first. The end of its sender is not
 // waited for: PostgreSQL looks for that ten times a second, and the receiver is back sooner.
-func dropSlot(ctx context.Context, ask asker, name string) error {
+func dropSlot(ctx context.Context, ask sqlconn.QueryFunc, name string) error {
 	_, err := ask(ctx, `select pg_terminate_backend(active_pid)
 		from pg_replication_slots where slot_name = $1 and active_pid is not null`, name)
 	if err == nil {
 		_, err = ask(ctx, "select pg_drop_replication_slot($1)", name)
 	}
-	if err != nil && !hasCode(err, codeInUse) && !hasCode(err, codeUndefined) {
+	if err != nil && !sqlconn.HasCode(err, sqlconn.CodeInUse) && !sqlconn.HasCode(err, sqlconn.CodeUndefined) {
 		return fmt.Errorf("drop the slot %s: %w", name, err)
 	}
 	return nil
@@ -165,7 +169,7 @@ func dropSlot(ctx context.Context, ask asker, name string) error {
 
 // removeGate takes the restart gate away; r is the running primary, or nil. If Fence comes in between, no
 // further step is done, and Fence puts the gate back as soon as it is let.
-func (e *Engine) removeGate(ctx context.Context, r *run) error {
+func (e *Engine) removeGate(ctx context.Context, r *postmaster.Run) error {
 	first, err := e.listenLines(ctx, r)
 	if err != nil {
 		return err
@@ -177,7 +181,7 @@ func (e *Engine) removeGate(ctx context.Context, r *run) error {
 	defer files.Close()
 	e.gating.Lock()
 	defer e.gating.Unlock()
-	for _, step := range e.ungate(files, r, first) {
+	for _, step := range e.gateRemovalSteps(files, r, first) {
 		if ctx.Err() != nil {
 			return fmt.Errorf("remove the restart gate: %w", context.Cause(ctx))
 		}
@@ -191,19 +195,19 @@ func (e *Engine) removeGate(ctx context.Context, r *run) error {
 	return nil
 }
 
-// ungate is what removeGate does, step by step. LetGo says why in this order.
-func (e *Engine) ungate(files *owner.Files, r *run, first string) []func() error {
-	foreign := r != nil && !r.managed // Its command line is not the agent's, but somebody's who started it.
+// gateRemovalSteps is what removeGate does, step by step. LetGo says why in this order.
+func (e *Engine) gateRemovalSteps(files *owner.Files, r *postmaster.Run, first string) []func() error {
+	foreign := r != nil && !r.Managed // Its command line is not the agent's, but somebody's who started it.
 	return []func() error{
 		func() error {
 			if foreign {
 				return nil
 			}
-			return e.assureOpts(files)
+			return e.ensureOpts(files)
 		},
 		func() error {
 			// First the lines that the server needs without the agent, then the agent's own.
-			err := e.removeInclude(e.adminFile(), first)
+			err := e.removeInclude(e.inst.AdminFile(), first)
 			if err == nil {
 				err = e.removeIncludeFile()
 			}
@@ -213,31 +217,33 @@ func (e *Engine) ungate(files *owner.Files, r *run, first string) []func() error
 			if e.cfg.ConfigFile == "" {
 				return nil
 			}
-			return e.removeInclude(e.path("postgresql.conf"), "") // From before config_file was set.
+			return e.removeInclude(e.inst.Path("postgresql.conf"), "") // From before config_file was set.
 		},
-		func() error { return errors.Join(files.Remove(restFile), files.Remove(agentDir+"/"+copyNotice)) },
+		func() error {
+			return errors.Join(files.Remove(pgconf.RestFile), files.Remove(pgconf.AgentDir+"/"+pgconf.CopyNotice))
+		},
 		func() error {
 			if r != nil {
-				r.adopted.Store(false)
+				r.Adopted.Store(false)
 			}
-			return errors.Join(files.Remove(adoptedFile), files.Remove(adoptedFile+safefile.SpareSuffix),
-				files.Remove(runFile+safefile.SpareSuffix))
+			return errors.Join(files.Remove(postmaster.AdoptedFile), files.Remove(postmaster.AdoptedFile+safefile.SpareSuffix),
+				files.Remove(pgconf.RunFile+safefile.SpareSuffix))
 		},
 		func() error {
-			if r != nil && r.managed {
+			if r != nil && r.Managed {
 				return nil
 			}
-			if err := files.Remove(runFile); err != nil {
+			if err := files.Remove(pgconf.RunFile); err != nil {
 				return err
 			}
-			_ = files.Root.Remove(agentDir) // Unless there is more in it.
+			_ = files.Root.Remove(pgconf.AgentDir) // Unless there is more in it.
 			return nil
 		},
 		func() error {
-			if current, err := e.server(); err != nil || current != r {
+			if current, err := e.currentRun(); err != nil || current != r {
 				return errors.Join(errors.New("the server was started or ended meanwhile, and may be a copy now"), err)
 			}
-			return files.Remove(standbySignal)
+			return files.Remove(pgconf.StandbySignal)
 		},
 	}
 }
@@ -252,13 +258,14 @@ func (e *Engine) removeInclude(name, first string) error {
 	defer root.Close()
 	base := filepath.Base(name)
 	text, err := root.ReadFile(base)
-	if errors.Is(err, fs.ErrNotExist) && name != e.adminFile() {
+	if errors.Is(err, fs.ErrNotExist) && name != e.inst.AdminFile() {
 		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("read the configuration: %w", err)
 	}
-	rest, found := withoutLines(text, includeLine(restFile), includeLine(e.path(restFile)))
+	rest, found := pgconf.WithoutLines(text, pgconf.IncludeLine(pgconf.RestFile),
+		pgconf.IncludeLine(e.inst.Path(pgconf.RestFile)))
 	if !found && (first == "" || !e.hasIncludeFile()) {
 		return nil
 	}
@@ -281,21 +288,6 @@ func (e *Engine) removeInclude(name, first string) error {
 	return nil
 }
 
-// withoutLines takes lines out of a text, each with the empty line before it, and says whether there were any.
-func withoutLines(text []byte, unwanted ...string) (rest []byte, found bool) {
-	for line := range bytes.Lines(text) {
-		if !slices.Contains(unwanted, strings.TrimRight(string(line), "\r\n")) {
-			rest = append(rest, line...)
-			continue
-		}
-		found = true
-		if bytes.HasSuffix(rest, []byte("\n\n")) || string(rest) == "\n" {
-			rest = rest[:len(rest)-1]
-		}
-	}
-	return rest, found
-}
-
 // listenNote ends the lines that tell a later start where the server listened.
 const listenNote = " # witness-agent: where it listened for its pair; what stands below wins"
 
@@ -311,31 +303,31 @@ func withoutListen(text []byte) (rest []byte) {
 
 // listenLines are what the administrator's configuration needs at its top so that the server listens where it
 // does now, as far as the configuration itself does not say where; "" if nothing.
-func (e *Engine) listenLines(ctx context.Context, r *run) (string, error) {
-	if r != nil && !r.managed {
+func (e *Engine) listenLines(ctx context.Context, r *postmaster.Run) (string, error) {
+	if r != nil && !r.Managed {
 		return "", nil
 	}
-	other, err := e.elsewhere(ctx)
+	other, err := e.listenDifferences(ctx)
 	if err != nil || len(other) == 0 {
 		return "", err
 	}
 	var text strings.Builder
-	for _, s := range e.listenSettings() {
-		fmt.Fprintf(&text, "%s = %s%s\n", s.name, quote(s.value), listenNote)
+	for _, s := range e.inst.ListenSettings() {
+		fmt.Fprintf(&text, "%s = %s%s\n", s.Name, pgconf.Quote(s.Value), listenNote)
 	}
 	return text.String(), nil
 }
 
-// elsewhere is what a plain start would have that makes it listen elsewhere than the agent's.
-func (e *Engine) elsewhere(ctx context.Context) ([]setting, error) {
-	var other []setting
-	for _, s := range e.listenSettings() {
-		plain, err := e.plainValue(ctx, s.name)
+// listenDifferences is what a plain start would have that makes it listen elsewhere than the agent's.
+func (e *Engine) listenDifferences(ctx context.Context) ([]pgconf.Setting, error) {
+	var other []pgconf.Setting
+	for _, s := range e.inst.ListenSettings() {
+		plain, err := e.inst.PlainValue(ctx, s.Name)
 		if err != nil {
 			return nil, err
 		}
-		if plain != s.value {
-			other = append(other, setting{s.name, plain})
+		if plain != s.Value {
+			other = append(other, pgconf.Setting{Name: s.Name, Value: plain})
 		}
 	}
 	return other, nil
@@ -343,17 +335,17 @@ func (e *Engine) elsewhere(ctx context.Context) ([]setting, error) {
 
 // warnOfNextStart tells what of the administrator's own configuration will differ from what was in force. That
 // is not the agent's to change.
-func (e *Engine) warnOfNextStart(ctx context.Context, r *run) {
-	var other []setting
+func (e *Engine) warnOfNextStart(ctx context.Context, r *postmaster.Run) {
+	var other []pgconf.Setting
 	var err error
-	if r == nil || r.managed {
-		other, err = e.elsewhere(ctx)
+	if r == nil || r.Managed {
+		other, err = e.listenDifferences(ctx)
 	}
 	if err == nil {
 		var names string
-		names, err = e.plainValue(ctx, "synchronous_standby_names")
-		if names != notHeld {
-			other = append(other, setting{"synchronous_standby_names", names})
+		names, err = e.inst.PlainValue(ctx, "synchronous_standby_names")
+		if names != pgconf.NotHeld {
+			other = append(other, pgconf.Setting{Name: "synchronous_standby_names", Value: names})
 		}
 	}
 	if err != nil {
@@ -361,24 +353,24 @@ func (e *Engine) warnOfNextStart(ctx context.Context, r *run) {
 	}
 	for _, s := range other {
 		e.log.WarnContext(ctx, "the server's next start differs, because its own configuration says so",
-			slog.String("setting", s.name), slog.String("value", s.value), slog.String("config", e.adminFile()))
+			slog.String("setting", s.Name), slog.String("value", s.Value), slog.String("config", e.inst.AdminFile()))
 	}
 }
 
 // reloadPlain makes a server that reads the administrator's configuration, and held its commits because of the
 // agent's line there, let them go.
-func (e *Engine) reloadPlain(ctx context.Context, r *run) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, 5*time.Second, errNotTaken)
+func (e *Engine) reloadPlain(ctx context.Context, r *postmaster.Run) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, 5*time.Second, sqlconn.ErrNotTaken)
 	defer cancel()
 	if err := r.Send(unix.SIGHUP); err != nil {
 		return err
 	}
 	for {
-		held, err := e.holding(ctx, r)
-		if err != nil || held != heldForNobody {
+		held, err := e.standbyNames(ctx, r)
+		if err != nil || held != pgconf.HeldForNobody {
 			return err
 		}
-		if err := pause(ctx); err != nil {
+		if err := postmaster.Pause(ctx); err != nil {
 			return fmt.Errorf("let commits go: %w", err)
 		}
 	}

@@ -4,7 +4,6 @@ package postgres
 
 import (
 	"errors"
-	"fmt"
 	"net"
 	"os"
 	"strings"
@@ -16,6 +15,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 )
 
 func (h *host) letGo() {
@@ -27,12 +28,12 @@ func (h *host) letGo() {
 func (h *host) gateFiles() string {
 	h.t.Helper()
 	var found []string
-	for _, name := range []string{standbySignal, restFile, runFile} {
-		if exists(h.path(name)) {
+	for _, name := range []string{pgconf.StandbySignal, pgconf.RestFile, pgconf.RunFile} {
+		if fsutil.Exists(h.inst.Path(name)) {
 			found = append(found, name)
 		}
 	}
-	text, err := os.ReadFile(h.adminFile())
+	text, err := os.ReadFile(h.inst.AdminFile())
 	check(h.t, err)
 	if strings.Contains(string(text), "include '") {
 		found = append(found, "include")
@@ -40,7 +41,7 @@ func (h *host) gateFiles() string {
 	return strings.Join(found, " ")
 }
 
-const wholeGate = standbySignal + " " + restFile + " " + runFile + " include"
+const wholeGate = pgconf.StandbySignal + " " + pgconf.RestFile + " " + pgconf.RunFile + " include"
 
 // TestLetGo: a primary whose mirror is still attached goes on without it, through a reload and a stop and start
 // by hand, at the same address; and can be made part of a pair again.
@@ -58,14 +59,14 @@ func TestLetGo(t *testing.T) {
 	if n := c.one("select count(*) from pg_replication_slots"); n != "0" {
 		t.Errorf("%s slots left", n)
 	}
-	if got := a.gateFiles(); got != runFile {
+	if got := a.gateFiles(); got != pgconf.RunFile {
 		t.Errorf("files left: %s", got)
 	}
 
 	// The administrator's changes are taken by a reload, and commits go on alone.
-	text, err := os.ReadFile(a.adminFile())
+	text, err := os.ReadFile(a.inst.AdminFile())
 	check(t, err)
-	check(t, os.WriteFile(a.adminFile(), append(text, "work_mem = '5MB'\n"...), 0o600))
+	check(t, os.WriteFile(a.inst.AdminFile(), append(text, "work_mem = '5MB'\n"...), 0o600))
 	c.must("select pg_reload_conf()")
 	eventually(t, "a reload", func() error {
 		if got := c.one("show work_mem"); got != "5MB" {
@@ -84,7 +85,7 @@ func TestLetGo(t *testing.T) {
 	})
 	c = a.client()
 	c.must("insert into t values (4)")
-	if got := c.one("select count(*) || current_setting('config_file') from t"); got != "4"+a.adminFile() {
+	if got := c.one("select count(*) || current_setting('config_file') from t"); got != "4"+a.inst.AdminFile() {
 		t.Errorf("rows and configuration: %s", got)
 	}
 	a.letGo()
@@ -97,7 +98,7 @@ func TestLetGo(t *testing.T) {
 		t.Errorf("in a pair again: %+v", got)
 	}
 	// It was adopted as it ran, and so reads no file of the agent's start.
-	if got := a.gateFiles(); got != standbySignal+" "+restFile+" include" {
+	if got := a.gateFiles(); got != pgconf.StandbySignal+" "+pgconf.RestFile+" include" {
 		t.Errorf("in a pair again, gated by %s", got)
 	}
 	b.follows(a)
@@ -202,13 +203,13 @@ func TestLetGoCopy(t *testing.T) {
 
 	// What pg_basebackup brought, and nobody has started yet, says that it was a primary.
 	a.crash()
-	for _, name := range []string{incompleteFile, "backup_label"} {
-		check(t, os.WriteFile(a.path(name), nil, 0o600))
+	for _, name := range []string{pgconf.IncompleteFile, "backup_label"} {
+		check(t, os.WriteFile(a.inst.Path(name), nil, 0o600))
 		a.letGo()
 		if got := a.gateFiles(); got != wholeGate {
 			t.Errorf("with %s gated by %s", name, got)
 		}
-		check(t, os.Remove(a.path(name)))
+		check(t, os.Remove(a.inst.Path(name)))
 	}
 	empty := newHost(t, t.TempDir(), "c")
 	empty.letGo()
@@ -221,19 +222,19 @@ func TestLetGoCutShort(t *testing.T) {
 	a, _ := newHosts(t)
 	steps := 1
 	for done := 0; done <= steps; done++ {
-		check(t, a.assureGate())
+		check(t, a.ensureGate())
 		files, err := owner.Open(a.Engine.cfg.DataDir, a.user)
 		check(t, err)
-		all := a.ungate(files, nil, "")
+		all := a.gateRemovalSteps(files, nil, "")
 		steps = len(all)
 		for _, step := range all[:done] {
 			check(t, step())
 		}
 		files.Close()
-		if got := exists(a.path(standbySignal)); got != (done < steps) {
+		if got := fsutil.Exists(a.inst.Path(pgconf.StandbySignal)); got != (done < steps) {
 			t.Errorf("after %d of %d steps it is a copy: %v", done, steps, got)
 		}
-		if _, err := a.plainValue(t.Context(), "port"); err != nil {
+		if _, err := a.inst.PlainValue(t.Context(), "port"); err != nil {
 			t.Errorf("after %d of %d steps: %v", done, steps, err)
 		}
 		a.letGo()
@@ -269,12 +270,12 @@ func TestLetGoFenced(t *testing.T) {
 	a.gating.Lock()
 	go func() { result <- a.Fence(t.Context()) }()
 	time.Sleep(20 * time.Millisecond) // Ample for a fence of nothing, if it did not wait.
-	for _, step := range a.ungate(files, nil, "") {
+	for _, step := range a.gateRemovalSteps(files, nil, "") {
 		check(t, step())
 	}
 	a.gating.Unlock()
 	check(t, <-result)
-	if got := a.gateFiles(); got != standbySignal+" "+restFile+" include" {
+	if got := a.gateFiles(); got != pgconf.StandbySignal+" "+pgconf.RestFile+" include" {
 		t.Errorf("fenced between two steps and gated by %s", got)
 	}
 }
@@ -284,12 +285,12 @@ func TestLetGoFenced(t *testing.T) {
 func TestLetGoConfigElsewhere(t *testing.T) {
 	a, b := newHosts(t)
 	elsewhere := a.cfg.SocketDir + "/postgresql.conf"
-	text, err := os.ReadFile(a.path("postgresql.conf"))
+	text, err := os.ReadFile(a.inst.Path("postgresql.conf"))
 	check(t, err)
 	_, port, _ := net.SplitHostPort(a.cfg.Listen)
-	said := "listen_addresses = 'localhost'\nport = " + port // Without a line's end.
-	text = append(text, said...)
-	check(t, os.Remove(a.path("postgresql.conf")))
+	reported := "listen_addresses = 'localhost'\nport = " + port // Without a line's end.
+	text = append(text, reported...)
+	check(t, os.Remove(a.inst.Path("postgresql.conf")))
 	check(t, os.WriteFile(elsewhere, text, 0o600))
 	check(t, os.Chown(elsewhere, os.Geteuid(), a.user.GID))
 	check(t, os.Chmod(elsewhere, 0o644))
@@ -319,25 +320,5 @@ func TestLetGoConfigElsewhere(t *testing.T) {
 	a.byHand("-w", "-o", "-c config_file="+elsewhere, "start")
 	if got := a.client().one("show listen_addresses"); got != "localhost" {
 		t.Errorf("it listens at %s", got)
-	}
-}
-
-func TestWithoutLines(t *testing.T) {
-	const line = "include 'x' # ours"
-	for _, test := range []struct{ text, want string }{
-		{"", ""}, {"a = 1\n", "a = 1\n"}, {"a = 1", "a = 1\n"}, {"a = 1\n\n", "a = 1\n\n"},
-	} {
-		got, found := withoutLines(fmt.Append(nil, test.text, "\n", line, "\n"), line)
-		if !found || string(got) != test.want {
-			t.Errorf("%q with the line becomes %q, %v without it", test.text, got, found)
-		}
-		got, found = withoutLines([]byte(test.text), line)
-		if found || string(got) != test.text {
-			t.Errorf("%q becomes %q, %v", test.text, got, found)
-		}
-	}
-	got, _ := withoutLines([]byte("a\n\n"+line+"\r\nb\n"+line+" too\n"), line)
-	if want := "a\nb\n" + line + " too\n"; string(got) != want {
-		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -14,17 +14,18 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
 )
 
 // dropStaleLocks removes lock files that a killed server left behind, if their process number is another program's by
 // now. PostgreSQL takes any living process of its user for the old server, and does not start. After sweep no process
 // of the instance is left that the agent can see.
 func (e *Engine) dropStaleLocks(ctx context.Context) error {
-	if e.attached() {
+	if e.sharedMemoryInUse() {
 		return nil // Somebody uses the old server's memory: PostgreSQL says so.
 	}
-	socket := filepath.Join(e.cfg.SocketDir, ".s.PGSQL."+e.listenPort()+".lock")
-	for _, name := range []string{e.path("postmaster.pid"), socket} {
+	socket := filepath.Join(e.cfg.SocketDir, ".s.PGSQL."+e.inst.ListenPort()+".lock")
+	for _, name := range []string{e.inst.Path("postmaster.pid"), socket} {
 		pid, err := e.staleLock(name)
 		if err != nil {
 			return fmt.Errorf("read the lock file %s: %w", name, err)
@@ -53,7 +54,7 @@ func (e *Engine) staleLock(name string) (pid int, err error) {
 	}
 	lines := strings.Split(string(text), "\n")
 	pid, err = strconv.Atoi(strings.TrimSpace(lines[0]))
-	if err != nil || pid <= 0 || len(lines) < 2 || !sameFile(lines[1], e.cfg.DataDir) {
+	if err != nil || pid <= 0 || len(lines) < 2 || !fsutil.SameFile(lines[1], e.cfg.DataDir) {
 		return 0, nil //nolint:nilerr // Not what a server of this instance writes: PostgreSQL says what it thinks of it.
 	}
 	if _, err := process.Read(pid); err != nil {

@@ -10,8 +10,9 @@ import (
 	"testing"
 )
 
-// TestLogicalSlots: a former primary's logical slots are gone when it follows, before they can do harm. Where PostgreSQL
-// brings slots over to the mirror, from 17 on, a subscriber finds its own at the new primary, again and again.
+// TestLogicalSlots: a former primary's logical slots are gone when it follows, before they can do harm. Where
+// PostgreSQL brings slots over to the mirror, from 17 on, a subscriber finds its own at the new primary, again and
+// again.
 func TestLogicalSlots(t *testing.T) {
 	thorough(t)
 	text, err := os.ReadFile(filepath.Join(template(t, "one"), "PG_VERSION"))

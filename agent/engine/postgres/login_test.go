@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
 // loginRules replaces the rules for logins over the socket, as an administrator does, and has the server read them.
@@ -35,7 +36,7 @@ func (h *host) by(role, database, sql string) {
 	h.t.Helper()
 	address, port, err := net.SplitHostPort(h.cfg.Listen)
 	check(h.t, err)
-	conn, err := pgconn.Connect(within(h.t, ample), dsn(map[string]string{
+	conn, err := pgconn.Connect(within(h.t, ample), sqlconn.DSN(map[string]string{
 		"host": address, "port": port, "user": role, "dbname": database, "sslmode": "disable",
 	}))
 	check(h.t, err)
@@ -45,11 +46,11 @@ func (h *host) by(role, database, sql string) {
 
 // login tries to log in as a new start of the agent would.
 func (h *host) login() error {
-	r, err := h.server()
+	r, err := h.currentRun()
 	check(h.t, err)
-	conn, err := h.dialLocal(within(h.t, ample), r, agentName, nil)
+	conn, err := h.inst.DialLocal(within(h.t, ample), r, sqlconn.AgentName, nil)
 	if err == nil {
-		closeConn(h.t.Context(), conn)
+		sqlconn.CloseConn(h.t.Context(), conn)
 	}
 	return err
 }
@@ -95,7 +96,7 @@ func TestLoginRefused(t *testing.T) {
 		t.Run(c.what, func(t *testing.T) {
 			c.do()
 			err := a.login()
-			refused := errors.Is(err, errRefused) && strings.Contains(err.Error(), c.says)
+			refused := errors.Is(err, sqlconn.ErrRefused) && strings.Contains(err.Error(), c.says)
 			if c.says == "" && err != nil || c.says != "" && !refused {
 				t.Errorf("login: %v; expected: %s", err, c.says)
 			}
@@ -124,8 +125,8 @@ func TestRefusedAgentActs(t *testing.T) {
 	a.must("insert into t values (1)")
 	eventually(t, "the engine has its connections", func() error {
 		a.see()
-		r, err := a.server()
-		if err == nil && !a.noticing.open(r) {
+		r, err := a.currentRun()
+		if err == nil && !a.warningConn.IsOpen(r) {
 			err = errors.New("not yet")
 		}
 		return err
@@ -134,9 +135,9 @@ func TestRefusedAgentActs(t *testing.T) {
 	a.health.expireLogin()
 	a.until("warns", func(s engine.State) bool {
 		// The line is named over a connection that was there before, which may be gone where the machine is busy.
-		r, _ := a.server()
+		r, _ := a.currentRun()
 		return strings.Contains(warningText(s), "first line of pg_hba.conf") &&
-			(strings.Contains(warningText(s), "asks for reject") || !a.noticing.open(r))
+			(strings.Contains(warningText(s), "asks for reject") || !a.warningConn.IsOpen(r))
 	})
 	check(t, a.Engine.Close())
 	a.open()

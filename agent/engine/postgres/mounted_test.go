@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 )
 
@@ -21,15 +23,15 @@ func TestUnmounted(t *testing.T) {
 	a.serve(b)
 	b.follows(a)
 	check(t, b.Stop(within(t, ample)))
-	if err := b.unmounted(); err != nil {
+	if err := b.inst.CheckMounted(); err != nil {
 		t.Errorf("nothing is missing: %v", err)
 	}
 
 	// As if it had lain on a disk of its own, which is not mounted after a reboot.
 	data := b.Engine.cfg.DataDir
-	text, err := json.Marshal(lastPlace{Mounts: map[string]string{data: filepath.Dir(data)}})
+	text, err := json.Marshal(instance.LastPlace{Mounts: map[string]string{data: filepath.Dir(data)}})
 	check(t, err)
-	check(t, os.WriteFile(b.placeFile(), text, 0o600))
+	check(t, os.WriteFile(b.inst.PlaceFile(), text, 0o600))
 	check(t, os.Rename(data, data+".elsewhere"))
 	if got := b.see(); got.Data != engine.DataUnknown || !strings.Contains(got.NotPromotable, "not mounted") {
 		t.Errorf("without its file system: %+v", got)
@@ -47,17 +49,17 @@ func TestUnmountedTablespace(t *testing.T) {
 	a, b := newHosts(t)
 	a.serve(b)
 	check(t, a.ReleaseCommits(within(t, ample)))
-	space := filepath.Join(filepath.Dir(a.path("")), "space")
+	space := filepath.Join(filepath.Dir(a.inst.Path("")), "space")
 	check(t, postgrestest.OwnDir(space, a.cfg.OSUser))
 	a.must("create tablespace space location '" + space + "'")
 	a.must("create table t tablespace space as select 1 as n")
 	a.crash()
-	text, err := json.Marshal(lastPlace{Mounts: map[string]string{space: space}})
+	text, err := json.Marshal(instance.LastPlace{Mounts: map[string]string{space: space}})
 	check(t, err)
-	check(t, os.WriteFile(a.placeFile(), text, 0o600))
+	check(t, os.WriteFile(a.inst.PlaceFile(), text, 0o600))
 	check(t, os.Rename(space, space+".elsewhere"))
 	check(t, postgrestest.OwnDir(space, a.cfg.OSUser))
-	if err := a.Promote(within(t, ample), b.peer()); !errors.Is(err, errUnmounted) {
+	if err := a.Promote(within(t, ample), b.peer()); !errors.Is(err, instance.ErrUnmounted) {
 		t.Errorf("without the file system: %v", err)
 	}
 	check(t, os.Remove(space))
@@ -74,11 +76,11 @@ func TestPromisedMounts(t *testing.T) {
 	check(t, os.WriteFile(fstab, []byte("# disks\nUUID=1 / ext4 defaults 0 1\n/dev/sdb /with\\040blank xfs noauto 0 0\n"+
 		"/dev/sdc none swap sw 0 0\n"), 0o600))
 	check(t, os.WriteFile(filepath.Join(dir, "srv-pg.mount"), []byte("[Mount]\nWhat=/dev/sdd\nWhere=/srv/pg\n"), 0o600))
-	got := promisedMounts(fstab, dir)
+	got := fsutil.PromisedMounts(fstab, dir)
 	if len(got) != 3 || got["/with blank"] != fstab || got["/srv/pg"] == "" {
 		t.Errorf("got %v", got)
 	}
-	if at := mountOf("/srv/pg/main", []string{"/", "/srv", "/srv/pgx"}); at != "/srv" {
+	if at := fsutil.MountOf("/srv/pg/main", []string{"/", "/srv", "/srv/pgx"}); at != "/srv" {
 		t.Errorf("the mount point is %s", at)
 	}
 }

@@ -14,11 +14,15 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// lookSQL sees all that State needs at once. A primary's timeline is in the name of the file that it writes
+// observeSQL sees all that State needs at once. A primary's timeline is in the name of the file that it writes
 // to: pg_control learns of a promotion only at the next checkpoint.
-const lookSQL = `
+const observeSQL = `
 select r.recovering,
 	case when r.recovering
 		then greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn(), '0/0')
@@ -49,16 +53,18 @@ left join lateral (
 ) m on true`
 
 // Observe looks at the instance without changing it.
-func (e *Engine) Observe(ctx context.Context) (engine.State, error) { return e.looks.Look(ctx, e.look) }
+func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
+	return e.looks.Look(ctx, e.observeInstance)
+}
 
-func (e *Engine) look(ctx context.Context) (engine.State, error) {
+func (e *Engine) observeInstance(ctx context.Context) (engine.State, error) {
 	state := engine.State{}
 	e.mu.Lock()
 	state.Step = e.step
 	e.mu.Unlock()
-	state.Data, state.NotPromotable = e.data()
+	state.Data, state.NotPromotable = e.inst.Data()
 
-	r, err := e.server()
+	r, err := e.currentRun()
 	if err != nil {
 		return engine.State{}, err
 	}
@@ -67,20 +73,20 @@ func (e *Engine) look(ctx context.Context) (engine.State, error) {
 	}
 	if r != nil {
 		if e.unpaired.Load() {
-			err = e.lookUnpaired(ctx, r, &state)
+			err = e.observeUnpaired(ctx, r, &state)
 		} else {
-			err = e.lookPaired(ctx, r, &state)
+			err = e.observePaired(ctx, r, &state)
 		}
-		if e.ended(r) { // It ended while it was looked at.
+		if e.hasExited(r) { // It ended while it was looked at.
 			r, state.Running, state.Run, state.Role = nil, false, "", engine.RoleNone
 			state.Warnings = nil
 		}
 	}
 	if r == nil {
-		if upgrade := e.checkNoUpgrade(); upgrade != nil {
+		if upgrade := e.inst.CheckNoUpgrade(); upgrade != nil {
 			state.NotPromotable = upgrade.Error()
 		}
-		err = e.lookAtFiles(ctx, &state)
+		err = e.observeFiles(ctx, &state)
 	}
 	if err != nil {
 		return engine.State{}, fmt.Errorf("check the instance: %w", err)
@@ -98,30 +104,30 @@ func (e *Engine) look(ctx context.Context) (engine.State, error) {
 	return state, nil
 }
 
-func (e *Engine) lookPaired(ctx context.Context, r *run, state *engine.State) error {
-	err := e.lookAtServer(ctx, r, state)
+func (e *Engine) observePaired(ctx context.Context, r *postmaster.Run, state *engine.State) error {
+	err := e.observeServer(ctx, r, state)
 	if err == nil && state.Role != engine.RoleNone {
-		e.lookAtHealth(ctx, r, state)
+		e.observeHealth(ctx, r, state)
 	}
 	return err
 }
 
-// lookAtFiles fills in what a stopped instance's files tell. The position is a lower bound then: what lies
+// observeFiles fills in what a stopped instance's files tell. The position is a lower bound then: what lies
 // in the log beyond the last checkpoint is known when the server has replayed it.
-func (e *Engine) lookAtFiles(ctx context.Context, state *engine.State) error {
+func (e *Engine) observeFiles(ctx context.Context, state *engine.State) error {
 	if state.Data != engine.DataPresent && state.Data != engine.DataIncomplete {
 		return nil
 	}
-	if _, err := os.Stat(e.path("global/pg_control")); err != nil {
+	if _, err := os.Stat(e.inst.Path("global/pg_control")); err != nil {
 		return nil //nolint:nilerr // A rewind under way has moved the directory aside.
 	}
-	c, err := e.readControl(ctx, e.cfg.DataDir)
+	c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
 	if err != nil {
 		return err
 	}
-	state.SystemID = c.systemID
-	state.Position = c.least().position()
-	if state.NotPromotable == "" && c.backup {
+	state.SystemID = c.SystemID
+	state.Position = c.Least().Position()
+	if state.NotPromotable == "" && c.Backup {
 		state.NotPromotable = "a base backup was restored and not yet replayed to its end"
 	}
 	if state.NotPromotable == "" {
@@ -130,8 +136,8 @@ func (e *Engine) lookAtFiles(ctx context.Context, state *engine.State) error {
 	return nil
 }
 
-// lookAtServer fills in what the server tells.
-func (e *Engine) lookAtServer(ctx context.Context, r *run, state *engine.State) error {
+// observeServer fills in what the server tells.
+func (e *Engine) observeServer(ctx context.Context, r *postmaster.Run, state *engine.State) error {
 	state.Running, state.Run = true, r.ID
 	if p, err := process.Read(r.PID); err == nil && p.Suspended() {
 		return fmt.Errorf("%w: process %d of the server is suspended", engine.ErrHung, r.PID)
@@ -139,97 +145,99 @@ func (e *Engine) lookAtServer(ctx context.Context, r *run, state *engine.State) 
 	e.mu.Lock()
 	receiver, proof := e.receiver, e.proof
 	e.mu.Unlock()
-	rows, err := e.looking.query(ctx, r, lookSQL, receiver)
+	rows, err := e.observeConn.Query(ctx, r, observeSQL, receiver)
 	// A server that the agent has asked to end says so for a while, and then closes its sockets before it is gone.
-	if errors.Is(err, errNotReady) || err != nil && r.Asked.Load() && ctx.Err() == nil {
+	if errors.Is(err, sqlconn.ErrNotReady) || err != nil && r.Asked.Load() && ctx.Err() == nil {
 		if state.NotPromotable == "" && e.archiving.Load() == 0 {
 			state.NotPromotable = err.Error()
 		}
-		return e.lookAtFiles(ctx, state)
+		return e.observeFiles(ctx, state)
 	}
-	if errors.Is(err, errRefused) {
-		return e.lookRefused(ctx, err, state)
+	if errors.Is(err, sqlconn.ErrRefused) {
+		return e.observeRefused(ctx, err, state)
 	}
 	if err != nil {
 		return err
 	}
 	row := rows[0]
-	at, err := parseLSN(row.text(1))
+	at, err := pgwal.ParseLSN(row.Text(1))
 	if err != nil {
 		return err
 	}
-	state.SystemID = row.text(3)
-	e.health.setGreetingDelay(time.Duration(wholeNumber(row.text(15))) * time.Second)
+	state.SystemID = row.Text(3)
+	e.health.setGreetingDelay(time.Duration(pgconf.WholeNumber(row.Text(15))) * time.Second)
 	timeline, err := e.timelineOf(ctx, r, row[2], at)
 	if err != nil {
 		return err
 	}
-	state.Position = point{timeline: timeline, at: at}.position()
-	if row.true(0) {
-		return e.lookAtCopy(ctx, r, row, point{timeline: timeline, at: at}, state)
+	state.Position = pgwal.Point{Timeline: timeline, At: at}.Position()
+	if row.Bool(0) {
+		return e.observeStandby(ctx, r, row, pgwal.Point{Timeline: timeline, At: at}, state)
 	}
 	state.Role = engine.RolePrimary
 	if proof.receiver != receiver {
 		proof = holdProof{} // it is about a former mirror, and what follows is not
 	}
-	state.Commits = proof.commits(r, row.text(4), row.true(9))
-	state.Mirror.Attached = row.true(6)
+	state.Commits = proof.commits(r, row.Text(4), row.Bool(9))
+	state.Mirror.Attached = row.Bool(6)
 	if row[7] == nil {
-		e.applied = applied{} // A mirror that comes back is given time anew.
+		e.applied = applyTracker{} // A mirror that comes back is given time anew.
 	} else {
-		flushed, replayed, err := twoPlaces(row.text(7), cmp.Or(row.text(14), "0/0"))
+		flushed, replayed, err := pgwal.ParseLSNPair(row.Text(7), cmp.Or(row.Text(14), "0/0"))
 		if err != nil {
 			return err
 		}
-		if flushed, err = e.acknowledged(ctx, r, at, flushed, replayed); err != nil {
+		if flushed, err = e.acknowledgedLSN(ctx, r, at, flushed, replayed); err != nil {
 			return err
 		}
-		state.Mirror.Flushed = point{timeline: timeline, at: flushed}.position()
+		state.Mirror.Flushed = pgwal.Point{Timeline: timeline, At: flushed}.Position()
 	}
 	return nil
 }
 
-// lookAtCopy fills in what a server tells that replays a log, of which it has all up to end.
-func (e *Engine) lookAtCopy(ctx context.Context, r *run, row values, end point, state *engine.State) error {
+// observeStandby fills in what a server tells that replays a log, of which it has all up to end.
+func (e *Engine) observeStandby(
+	ctx context.Context, r *postmaster.Run, row sqlconn.Row, end pgwal.Point, state *engine.State,
+) error {
 	state.Role = engine.RoleMirror
-	state.Following = row.true(5)
-	replayed, err := parseLSN(row.text(8))
+	state.Following = row.Bool(5)
+	replayed, err := pgwal.ParseLSN(row.Text(8))
 	if err != nil {
 		return err
 	}
-	state.Replayed = point{timeline: end.timeline, at: replayed}.position()
-	look := copyLook{systemID: state.SystemID, own: end, replayed: replayed}
+	state.Replayed = pgwal.Point{Timeline: end.Timeline, At: replayed}.Position()
+	sample := standbySample{systemID: state.SystemID, own: end, replayed: replayed}
 	if state.Following {
-		look.slot = row.text(10)
+		sample.slot = row.Text(10)
 	}
-	if err := e.lookBehind(ctx, r, end.at, row[11]); err != nil {
+	if err := e.observeLag(ctx, r, end.At, row[11]); err != nil {
 		return err
 	}
-	replay := replayLook{replayed: replayed, received: end.at, fresh: row.true(12), paused: row.true(13)}
-	if err := e.lookAtReplay(ctx, r, replay, state); err != nil {
+	replay := replaySample{replayed: replayed, received: end.At, fresh: row.Bool(12), paused: row.Bool(13)}
+	if err := e.observeReplay(ctx, r, replay, state); err != nil {
 		return err
 	}
-	if why := e.lookAtReached(ctx, r, look); state.NotPromotable == "" {
+	if why := e.observeHighWater(ctx, r, sample); state.NotPromotable == "" {
 		state.NotPromotable = why
 	}
 	return nil
 }
 
-// lookRefused fills in what can be known of a server that lives and does not let the agent in.
-func (e *Engine) lookRefused(ctx context.Context, refused error, state *engine.State) error {
+// observeRefused fills in what can be known of a server that lives and does not let the agent in.
+func (e *Engine) observeRefused(ctx context.Context, refused error, state *engine.State) error {
 	state.Refused = refused.Error()
 	if state.NotPromotable == "" {
 		state.NotPromotable = state.Refused
 	}
-	if err := e.lookAtFiles(ctx, state); err != nil {
+	if err := e.observeFiles(ctx, state); err != nil {
 		return err
 	}
-	c, err := e.readControl(ctx, e.cfg.DataDir)
+	c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
 	if err != nil {
 		return err
 	}
 	state.Role = engine.RoleMirror
-	if c.lastPrimary() {
+	if c.LastPrimary() {
 		state.Role = engine.RolePrimary
 	}
 	return nil
@@ -239,12 +247,12 @@ func (e *Engine) lookRefused(ctx context.Context, refused error, state *engine.S
 // position stays.
 type knownTimeline struct {
 	run string
-	point
+	pgwal.Point
 }
 
 // timelineOf is the timeline of what the server has. A copy without a receiver shows it only in the answer
 // to a replication command.
-func (e *Engine) timelineOf(ctx context.Context, r *run, shown []byte, at lsn) (uint32, error) {
+func (e *Engine) timelineOf(ctx context.Context, r *postmaster.Run, shown []byte, at pgwal.LSN) (uint32, error) {
 	if shown != nil {
 		n, err := strconv.ParseUint(string(shown), 10, 32)
 		if err != nil {
@@ -255,18 +263,18 @@ func (e *Engine) timelineOf(ctx context.Context, r *run, shown []byte, at lsn) (
 	e.mu.Lock()
 	known := e.timeline
 	e.mu.Unlock()
-	if known.run == r.ID && known.at == at {
-		return known.timeline, nil
+	if known.run == r.ID && known.At == at {
+		return known.Timeline, nil
 	}
-	id, err := e.identifySelf(ctx, r)
+	id, err := e.inst.IdentifySelf(ctx, r)
 	if err != nil {
 		// Follow will say what is wrong. Until then what pg_control knew last is near enough to show.
 		e.log.DebugContext(ctx, "could not get the timeline from the server", slog.Any("error", err))
-		c, err := e.readControl(ctx, e.cfg.DataDir)
-		return c.least().timeline, err
+		c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
+		return c.Least().Timeline, err
 	}
 	e.mu.Lock()
-	e.timeline = knownTimeline{run: r.ID, point: point{timeline: id.end.timeline, at: at}}
+	e.timeline = knownTimeline{run: r.ID, Point: pgwal.Point{Timeline: id.End.Timeline, At: at}}
 	e.mu.Unlock()
-	return id.end.timeline, nil
+	return id.End.Timeline, nil
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 )
 
 var _ engine.PairAware = (*Engine)(nil)
@@ -18,11 +19,11 @@ func (e *Engine) SetPaired(paired bool) {
 	}
 }
 
-// lookUnpaired is lookAtServer without a lasting connection.
-func (e *Engine) lookUnpaired(ctx context.Context, r *run, state *engine.State) error {
-	err := e.lookAtServer(ctx, r, state)
+// observeUnpaired is observeServer without a lasting connection.
+func (e *Engine) observeUnpaired(ctx context.Context, r *postmaster.Run, state *engine.State) error {
+	err := e.observeServer(ctx, r, state)
 	for _, s := range e.sessions() {
-		s.disconnect(ctx)
+		s.Disconnect(ctx)
 	}
 	return err
 }

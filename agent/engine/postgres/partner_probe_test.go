@@ -63,10 +63,12 @@ func TestProbePartner(t *testing.T) {
 
 	a.selfSigned("server", time.Now().Add(time.Hour))
 	a.selfSigned("client", time.Now().Add(-time.Hour))
-	check(t, os.WriteFile(a.path("pg_hba.conf"), []byte("local all all trust\nhostssl replication all all cert\n"), 0o600))
+	check(t, os.WriteFile(a.inst.Path("pg_hba.conf"), []byte("local all all trust\nhostssl replication all all cert\n"),
+		0o600))
 	a.configure("ssl = on\nssl_ca_file = 'client.crt'\n")
 	check(t, b.Engine.Close())
-	b.cfg.ReplicationTLS = map[string]string{"sslmode": "require", "sslcert": a.path("client.crt"), "sslkey": a.path("client.key")}
+	b.cfg.ReplicationTLS = map[string]string{"sslmode": "require", "sslcert": a.inst.Path("client.crt"),
+		"sslkey": a.inst.Path("client.key")}
 	b.open()
 	eventually(t, "an expired certificate is named", func() error {
 		err := b.ProbePartner(within(t, ample), a.peer())

@@ -13,6 +13,9 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
 // TestPasswordTold: a mirror whose password file is missing or old gets the password from the primary's agent. A wrong
@@ -22,13 +25,13 @@ func TestPasswordTold(t *testing.T) {
 	const right = `of:db1\`
 	a, b := newHosts(t, func(c *Config) { c.ReplicationPassfile = filepath.Join(c.SocketDir, "pass") })
 	a.startedByHand()
-	secret, err := scramSecret(right)
+	secret, err := sqlconn.ScramSecret(right)
 	check(t, err)
 	a.must("alter role witness_replication password '" + secret + "'")
-	check(t, os.WriteFile(a.path("pg_hba.conf"), []byte("local all all peer\nlocal replication all peer\n"+
+	check(t, os.WriteFile(a.inst.Path("pg_hba.conf"), []byte("local all all peer\nlocal replication all peer\n"+
 		"host all postgres 127.0.0.1/32 trust\nhost all,replication witness_replication all scram-sha-256\n"), 0o600))
 	a.must("select pg_reload_conf()")
-	check(t, a.keepPassword("", right))
+	check(t, a.inst.KeepPassword("", right))
 	a.serve(b)
 
 	file := b.cfg.ReplicationPassfile
@@ -39,11 +42,11 @@ func TestPasswordTold(t *testing.T) {
 	}
 	eventually(t, "a wrong password is refused", func() error {
 		err := follow("wrong-secret", nil)
-		if !hasCode(err, codeNoPassword) { // The reload may not have been taken.
+		if !sqlconn.HasCode(err, sqlconn.CodeNoPassword) { // The reload may not have been taken.
 			return errors.Join(errors.New("not refused"), err)
 		}
-		if strings.Contains(err.Error(), "wrong-secret") || exists(file) {
-			t.Errorf("%v; kept: %v", err, exists(file))
+		if strings.Contains(err.Error(), "wrong-secret") || fsutil.Exists(file) {
+			t.Errorf("%v; kept: %v", err, fsutil.Exists(file))
 		}
 		return nil
 	})
@@ -81,17 +84,17 @@ func TestPasswordTold(t *testing.T) {
 	peer := b.peer()
 	peer.Password = func(context.Context) (string, error) { return b.Password(c.Address()), nil }
 	eventually(t, "c follows b", func() error { return c.Follow(within(t, ample), peer, nil) })
-	conn, err := b.dialPartner(within(t, ample), c.Address(), "postgres", true)
+	conn, err := b.inst.DialPartner(within(t, ample), c.Address(), "postgres", true)
 	check(t, err)
-	closeConn(t.Context(), conn)
+	sqlconn.CloseConn(t.Context(), conn)
 	if text, err = os.ReadFile(file); err != nil || !strings.HasPrefix(string(text), c.Address()+":*:") {
 		t.Errorf("no entry for the new partner: %q, %v", text, err)
 	}
 
 	b.must("set password_encryption = md5; alter role witness_replication password 'unknown'")
-	b.askWarningsSoon()
+	b.expireWarnings()
 	b.until("another pair's password is not told", func(engine.State) bool { return b.Password("db9:5432") == "" })
-	check(t, b.keepPassword("db8:5432", "unknown"))
+	check(t, b.inst.KeepPassword("db8:5432", "unknown"))
 	if told := b.Password("db9:5432"); told != "unknown" {
 		t.Errorf("with an md5 hash, told %q", told)
 	}
@@ -99,9 +102,9 @@ func TestPasswordTold(t *testing.T) {
 
 // TestPasswordOfAnotherPair: what a shared password file has for servers of other pairs is told to nobody.
 func TestPasswordOfAnotherPair(t *testing.T) {
-	e := &Engine{cfg: Config{ReplicationUser: "r", ReplicationPassfile: filepath.Join(t.TempDir(), "pass")}}
+	e := &instance.Instance{Cfg: Config{ReplicationUser: "r", ReplicationPassfile: filepath.Join(t.TempDir(), "pass")}}
 	const text = "db7:5432:*:r:seven\ndb8:5432:*:r:eight\ndb8:*:*:r:nine\n"
-	check(t, os.WriteFile(e.cfg.ReplicationPassfile, []byte(text), 0o600))
+	check(t, os.WriteFile(e.Cfg.ReplicationPassfile, []byte(text), 0o600))
 	for partner, want := range map[string]string{
 		"db7:5432": "seven", "db8:5432": "eight", "db8:5433": "nine", "db9:5432": "", "": "",
 	} {

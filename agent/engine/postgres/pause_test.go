@@ -63,8 +63,8 @@ func (h *host) takeOver(former *host) {
 	check(h.t, h.Promote(within(h.t, ample), peer))
 }
 
-// TestTakeOver: a new primary that does not wait for the former one acknowledges nothing until commits are released, and
-// keeps its log for it.
+// TestTakeOver: a new primary that does not wait for the former one acknowledges nothing until commits are released,
+// and keeps its log for it.
 func TestTakeOver(t *testing.T) {
 	a, b := newPair(t)
 	_, err := a.HandOver(within(t, ample), b.peer())

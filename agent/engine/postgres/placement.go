@@ -2,7 +2,9 @@
 
 package postgres
 
-import "github.com/witnessd/witnessd/agent/engine"
+import (
+	"github.com/witnessd/witnessd/agent/engine"
+)
 
 // Placement implements [engine.Placer].
 func (e *Engine) Placement() (engine.Placement, bool) {
@@ -12,5 +14,5 @@ func (e *Engine) Placement() (engine.Placement, bool) {
 	if r == nil {
 		return engine.Placement{}, false
 	}
-	return engine.Placement{PID: r.PID, Dirs: e.dataDirs()}, true
+	return engine.Placement{PID: r.PID, Dirs: e.inst.DataDirs()}, true
 }

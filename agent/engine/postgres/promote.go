@@ -12,7 +12,11 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // newPromotePlan lists the steps of Promote. They are the same from every state: a copy that holds commits for nobody
@@ -22,20 +26,20 @@ func (e *Engine) newPromotePlan() *plan {
 	return emergency.NewPlan(emergency.Promote,
 		emergency.Required("start_server", e.checkStart, e.startForPromotion),
 		emergency.Required("hold_first_commit", e.checkFirstCommit, onCopy(e.heldBefore)),
-		emergency.Required("replay_wal", e.checkReplay, onCopy(e.checkReached)),
+		emergency.Required("replay_wal", e.checkReplay, onCopy(e.checkHighWater)),
 		emergency.Required("end_recovery", e.checkEndRecovery, onCopy(e.endRecovery)),
 		// PostgreSQL removes the file when it ends recovery.
 		emergency.Required("standby_signal",
-			func(context.Context, *attempt) error { return e.checkNewStandbySignal() }, e.assureStandbySignal),
+			func(context.Context, *attempt) error { return e.checkNewStandbySignal() }, e.ensureStandbySignal),
 		emergency.Required("hold_commits", e.checkReload, e.holdAfterPromotion),
 
 		// These can wait for the disk, so they must not take the connection that releases commits. The mirror may have
 		// been replaced by the time they are retried.
 		emergency.Deferred("create_slot", func(ctx context.Context, a *attempt) error {
-			return e.keepLog(ctx, e.noticing.asker(a.run), e.currentReceiver())
+			return e.retainWAL(ctx, e.warningConn.Bind(a.run), e.currentReceiver())
 		}),
 		emergency.Deferred("drop_former_slots", func(ctx context.Context, a *attempt) error {
-			return e.dropFormerSlots(ctx, e.noticing.asker(a.run), e.currentReceiver())
+			return e.dropFormerSlots(ctx, e.warningConn.Bind(a.run), e.currentReceiver())
 		}),
 		emergency.Deferred("restart_gate", e.repairGate),
 		emergency.Deferred("reserve_space", func(_ context.Context, a *attempt) error { return e.reserveSpare(a.run) }),
@@ -44,18 +48,18 @@ func (e *Engine) newPromotePlan() *plan {
 
 // Promote makes the instance the primary.
 func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
-	a := &attempt{peer: peer, receiver: e.named(peer), stopClearing: func() {}}
+	a := &attempt{peer: peer, receiver: e.setReceiver(peer), stopClearing: func() {}}
 	e.promoting.Add(1)
 	defer e.promoting.Add(-1)
-	return e.call(ctx, "promote", func(ctx context.Context) error {
-		began := now()
+	return e.runExclusive(ctx, "promote", func(ctx context.Context) error {
+		began := clock.Now()
 		err := e.promotePlan.Run(ctx, a)
 		a.stopClearing()
 		if err != nil {
 			return err
 		}
 		e.log.InfoContext(ctx, "promoted", slog.String("run", a.run.ID), slog.Bool("was_primary", !a.wasCopy),
-			slog.Duration("took", since(began)))
+			slog.Duration("took", clock.Since(began).Round(logPrecision)))
 		e.warned.promoted()
 		e.startDeferred(ctx, e.promotePlan, a)
 		return nil
@@ -63,7 +67,7 @@ func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
 }
 
 // onCopy makes a step of an action that a server skips if it already is a primary.
-func onCopy(action func(context.Context, *run) error) emergency.Func[*attempt] {
+func onCopy(action func(context.Context, *postmaster.Run) error) emergency.Func[*attempt] {
 	return func(ctx context.Context, a *attempt) error {
 		if !a.wasCopy {
 			return nil
@@ -74,24 +78,24 @@ func onCopy(action func(context.Context, *run) error) emergency.Func[*attempt] {
 
 // startForPromotion finds, adopts or starts the server. From here on, sessions that hold up its replay are terminated.
 func (e *Engine) startForPromotion(ctx context.Context, a *attempt) (err error) {
-	if err := e.usable(); err != nil {
+	if err := e.inst.CheckUsable(); err != nil {
 		return err
 	}
 	if a.run, err = e.toPromote(ctx); err != nil {
 		return err
 	}
-	if a.wasCopy, err = e.inRecovery(ctx, a.run); err != nil {
+	if a.wasCopy, err = e.actionConn.InRecovery(ctx, a.run); err != nil {
 		return err
 	}
 	if a.wasCopy {
-		a.stopClearing = e.clearWay(ctx, a.run)
+		a.stopClearing = e.watchBlockers(ctx, a.run)
 	}
 	// The next reload would let ALTER SYSTEM's value acknowledge commits that the mirror does not have.
 	return e.checkAutoConf()
 }
 
 func (e *Engine) checkStart(ctx context.Context, a *attempt) error {
-	if err := e.usable(); err != nil || a.run.governed() {
+	if err := e.inst.CheckUsable(); err != nil || a.run.Governed() {
 		return err
 	}
 	return e.checkRestart(ctx, a) // A copy that somebody else started is restarted.
@@ -105,7 +109,7 @@ func (e *Engine) checkRestart(ctx context.Context, a *attempt) error {
 	rows, err := a.ask(ctx, `select current_setting('hba_file'), line_number, error from pg_hba_file_rules()
 		where type is null order by line_number limit 1`)
 	if err == nil && len(rows) > 0 {
-		err = fmt.Errorf("%w: %s, line %s: %s", errCannotStart, rows[0].text(0), rows[0].text(1), rows[0].text(2))
+		err = fmt.Errorf("%w: %s, line %s: %s", errCannotStart, rows[0].Text(0), rows[0].Text(1), rows[0].Text(2))
 	} else if refusal, ok := errors.AsType[*pgconn.PgError](err); ok && refusal.Severity == "ERROR" {
 		err = fmt.Errorf("%w: %w", errCannotStart, err) // The server cannot read the file.
 	}
@@ -115,7 +119,7 @@ func (e *Engine) checkRestart(ctx context.Context, a *attempt) error {
 // checkReplay fails if the copy is older than this host once was, or if sessions that hold up replay could not be
 // terminated. Observe follows the replay's progress, which takes more than one sample.
 func (e *Engine) checkReplay(ctx context.Context, a *attempt) error {
-	why, _, err := e.reachedNow(ctx, a.run, a.ask)
+	why, _, err := e.compareHighWater(ctx, a.run, a.ask)
 	if err != nil {
 		return err
 	}
@@ -131,11 +135,11 @@ func (e *Engine) holdAfterPromotion(ctx context.Context, a *attempt) error {
 	if a.wasCopy && a.peer.Alone {
 		return nil // It has held commits for nobody since its start, and ReleaseCommits comes next.
 	}
-	err := e.hold(ctx, a.run, a.receiver)
-	harmless := errors.Is(err, errStranger)
-	if errors.Is(err, errUnloadable) {
-		held, _ := e.holding(ctx, a.run)
-		harmless = held == heldFor(a.receiver) // The agent was restarted, and the server holds commits as before.
+	err := e.holdForReceiver(ctx, a.run, a.receiver)
+	harmless := errors.Is(err, errDuplicateReceiver)
+	if errors.Is(err, sqlconn.ErrUnloadable) {
+		held, _ := e.standbyNames(ctx, a.run)
+		harmless = held == pgconf.HeldFor(a.receiver) // The agent was restarted, and the server holds commits as before.
 	}
 	if harmless {
 		e.log.ErrorContext(ctx, "commits not proven to wait for the mirror", slog.Any("error", err))
@@ -146,7 +150,7 @@ func (e *Engine) holdAfterPromotion(ctx context.Context, a *attempt) error {
 
 // endRecovery turns a copy into a primary that holds all commits. PostgreSQL first replays everything that
 // the copy has received.
-func (e *Engine) endRecovery(ctx context.Context, r *run) error {
+func (e *Engine) endRecovery(ctx context.Context, r *postmaster.Run) error {
 	if err := e.avoidTaken(ctx, r); err != nil {
 		e.log.WarnContext(ctx, "the new timeline's number may be taken in the archive", slog.Any("error", err))
 	}
@@ -155,25 +159,25 @@ func (e *Engine) endRecovery(ctx context.Context, r *run) error {
 	//
 	// A replay that was paused by hand would see the promotion only with its next look, up to a second later.
 	const resume = "select pg_wal_replay_resume() where pg_is_wal_replay_paused()"
-	if _, err := e.acting.query(ctx, r, resume); err != nil {
+	if _, err := e.actionConn.Query(ctx, r, resume); err != nil {
 		return fmt.Errorf("end a pause of the replay: %w", err)
 	}
-	rows, err := e.acting.query(ctx, r, "select pg_promote(false)")
+	rows, err := e.actionConn.Query(ctx, r, "select pg_promote(false)")
 	if err != nil {
 		return fmt.Errorf("end recovery: %w", err)
 	}
-	if !rows[0].true(0) {
+	if !rows[0].Bool(0) {
 		return errors.New("end recovery: the server did not take the signal; see its log")
 	}
 	for {
-		recovering, err := e.inRecovery(ctx, r)
+		recovering, err := e.actionConn.InRecovery(ctx, r)
 		if err != nil {
 			return fmt.Errorf("wait for the end of recovery: %w", err)
 		}
 		if !recovering {
 			return nil
 		}
-		if err := pause(ctx); err != nil {
+		if err := postmaster.Pause(ctx); err != nil {
 			return fmt.Errorf("wait for the end of recovery: %w", err)
 		}
 	}
@@ -182,24 +186,24 @@ func (e *Engine) endRecovery(ctx context.Context, r *run) error {
 // heldBefore makes sure that a copy will hold its first commit as a primary: the setting must be in force in
 // the checkpointer, which tells all others. It reads its settings before it first rests, so a checkpointer
 // that rests, or that has run for some time, has read them; and a copy's setting is the same from its start.
-func (e *Engine) heldBefore(ctx context.Context, r *run) error {
+func (e *Engine) heldBefore(ctx context.Context, r *postmaster.Run) error {
 	const sql = `select current_setting('synchronous_standby_names'), exists (
 		select from pg_stat_activity where backend_type = 'checkpointer'
 		and (wait_event is not null or backend_start < clock_timestamp() - interval '2 seconds'))`
 	ctx, cancel := context.WithTimeoutCause(ctx, 3*time.Second, errors.New("the checkpointer is not idle"))
 	defer cancel()
 	for {
-		rows, err := e.acting.query(ctx, r, sql)
+		rows, err := e.actionConn.Query(ctx, r, sql)
 		if err != nil {
 			return err
 		}
-		if err := checkHeldForNobody(rows[0].text(0)); err != nil {
+		if err := checkHeldForNobody(rows[0].Text(0)); err != nil {
 			return err
 		}
-		if rows[0].true(1) {
+		if rows[0].Bool(1) {
 			return nil
 		}
-		if err := pause(ctx); err != nil {
+		if err := postmaster.Pause(ctx); err != nil {
 			return fmt.Errorf("see that commits will be held: %w", err)
 		}
 	}
@@ -207,14 +211,14 @@ func (e *Engine) heldBefore(ctx context.Context, r *run) error {
 
 func (e *Engine) checkFirstCommit(ctx context.Context, a *attempt) error {
 	rows, err := a.ask(ctx, "select current_setting('synchronous_standby_names') where pg_is_in_recovery()")
-	if err != nil || len(rows) == 0 || !a.run.governed() {
+	if err != nil || len(rows) == 0 || !a.run.Governed() {
 		return err
 	}
-	return checkHeldForNobody(rows[0].text(0))
+	return checkHeldForNobody(rows[0].Text(0))
 }
 
 func checkHeldForNobody(held string) error {
-	if held == heldForNobody {
+	if held == pgconf.HeldForNobody {
 		return nil
 	}
 	return fmt.Errorf("the copy runs with synchronous_standby_names = '%s', so its first commits as primary could be "+

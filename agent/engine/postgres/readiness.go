@@ -10,26 +10,29 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
 
 // attempt is what the steps of one promotion, release or handover share, or the checks of one dry run.
 type attempt struct {
-	run *run
+	run *postmaster.Run
 
 	// Of a real attempt.
 	peer      engine.Peer
 	receiver  string
 	wasCopy   bool
-	lettingGo bool     // the release is LetGo's, which removes the restart gate next
-	probe     *opening // nil if the release cannot be verified
+	lettingGo bool          // the release is LetGo's, which removes the restart gate next
+	probe     *pendingProbe // nil if the release cannot be verified
 	handover  handover
 	// stopClearing ends the termination of sessions that hold up replay.
 	stopClearing func()
 
 	// Of a dry run.
-	ask   asker
-	files configRows
+	ask   sqlconn.QueryFunc
+	files checks.ConfigRows
 }
 
 type plan = emergency.Plan[*attempt]
@@ -39,8 +42,8 @@ const checkTimeout = 10 * time.Second
 
 // readinessWarnings returns the result of the latest dry run of the paths that this role may need, and the deferred
 // steps that are failing. It never waits.
-func (e *Engine) readinessWarnings(ctx context.Context, r *run, role engine.Role) []engine.Warning {
-	found := e.monitor.Warnings(ctx, fmt.Sprint(r.ID, role), e.background, func(ctx context.Context) []engine.Warning {
+func (e *Engine) readinessWarnings(ctx context.Context, r *postmaster.Run, role engine.Role) []engine.Warning {
+	found := e.monitor.Warnings(ctx, fmt.Sprint(r.ID, role), e.goBackground, func(ctx context.Context) []engine.Warning {
 		ctx, cancel := e.whileRuns(ctx, r, checkTimeout)
 		defer cancel()
 		found := e.dryRun(ctx, r, role)
@@ -54,22 +57,22 @@ func (e *Engine) readinessWarnings(ctx context.Context, r *run, role engine.Role
 	return slices.Concat(found, e.promotePlan.DeferredWarnings(), e.releasePlan.DeferredWarnings())
 }
 
-func (e *Engine) dryRun(ctx context.Context, r *run, role engine.Role) []engine.Warning {
-	a := &attempt{run: r, ask: e.checking.asker(r)}
+func (e *Engine) dryRun(ctx context.Context, r *postmaster.Run, role engine.Role) []engine.Warning {
+	a := &attempt{run: r, ask: e.checkConn.Bind(r)}
 	var err error
 	var durability []engine.Warning
-	if a.files, err = readConfigRows(ctx, a.ask); err == nil {
-		durability, err = serverDurabilityWarnings(ctx, a.ask, a.files, role == engine.RolePrimary)
+	if a.files, err = checks.ReadConfigRows(ctx, a.ask); err == nil {
+		durability, err = checks.ServerDurabilityWarnings(ctx, a.ask, a.files, role == engine.RolePrimary)
 	}
 	if err != nil {
 		return []engine.Warning{{
-			Code: codeCheckFailed, Severity: engine.SeverityCritical, NotReady: true,
+			Code: checks.CodeCheckFailed, Severity: engine.SeverityCritical, NotReady: true,
 			BlocksSwitchover: role == engine.RoleMirror,
 			Text:             "the readiness checks cannot query the server: " + err.Error(), Remedy: "see the server log",
 		}}
 	}
 	e.noteConfigRows(ctx, r, a.files)
-	found := slices.Concat(durability, readOnlyWarnings(a.files), loginDelayWarnings(a.files))
+	found := slices.Concat(durability, checks.ReadOnlyWarnings(a.files), checks.LoginDelayWarnings(a.files))
 	if role == engine.RoleMirror {
 		failed := e.promotePlan.Check(ctx, a)
 		if len(failed) == 0 {
@@ -77,7 +80,7 @@ func (e *Engine) dryRun(ctx context.Context, r *run, role engine.Role) []engine.
 		}
 		return append(found, failed...)
 	}
-	if !r.governed() {
+	if !r.Governed() {
 		return append(found, engine.Warning{
 			Code: "server_not_managed", Severity: engine.SeverityNotice, NotReady: true,
 			Text: "the agent has not yet adopted or restarted this primary",
@@ -101,7 +104,7 @@ func (e *Engine) checkFunctions(signatures string) emergency.Func[*attempt] {
 		if err != nil || len(rows) == 0 {
 			return err
 		}
-		return emergency.WithRemedy(errors.New("the agent may not call "+rows[0].text(0)),
+		return emergency.WithRemedy(errors.New("the agent may not call "+rows[0].Text(0)),
 			"make the role "+e.cfg.Superuser+" a superuser")
 	}
 }
@@ -122,7 +125,7 @@ func (e *Engine) startDeferred(ctx context.Context, p *plan, a *attempt) {
 	e.deferred[p] = work
 	e.mu.Unlock()
 	finish := func() { cancel(); close(work.done) }
-	started := e.background(func() {
+	started := e.goBackground(func() {
 		defer finish()
 		if replaces {
 			previous.cancel()

@@ -12,17 +12,20 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
 // configure appends to postgresql.conf, reloads the server, and returns what removes the lines again.
 func (h *host) configure(lines string) (undo func()) {
 	h.t.Helper()
-	check(h.t, appendText(h.adminFile(), lines))
+	check(h.t, appendText(h.inst.AdminFile(), lines))
 	h.postmaster(unix.SIGHUP)
 	return func() {
-		text, err := os.ReadFile(h.adminFile())
+		text, err := os.ReadFile(h.inst.AdminFile())
 		check(h.t, err)
-		check(h.t, os.WriteFile(h.adminFile(), []byte(strings.Replace(string(text), lines, "", 1)), 0o600))
+		check(h.t, os.WriteFile(h.inst.AdminFile(), []byte(strings.Replace(string(text), lines, "", 1)), 0o600))
 		h.postmaster(unix.SIGHUP)
 	}
 }
@@ -46,29 +49,29 @@ func TestDryRunNamesCause(t *testing.T) {
 
 	// Each host has one fault at a time, so that both are checked in the same round.
 	for _, dirs := range [][2]string{{"pg_xact", "pg_wal"}, {"pg_logical", "base/1"}} {
-		check(t, os.Chmod(a.path(dirs[0]), 0o500))
-		check(t, os.Chmod(b.path(dirs[1]), 0o500))
+		check(t, os.Chmod(a.inst.Path(dirs[0]), 0o500))
+		check(t, os.Chmod(b.inst.Path(dirs[1]), 0o500))
 		a.see()
 		b.notReady("promote_end_recovery", dirs[1])
 		a.notReady("primary_storage", dirs[0])
 		if got := b.see(); !got.Promotable {
 			t.Errorf("a failed check forbids the attempt: %s", got.NotPromotable)
 		}
-		check(t, os.Chmod(a.path(dirs[0]), 0o700))
-		check(t, os.Chmod(b.path(dirs[1]), 0o700))
+		check(t, os.Chmod(a.inst.Path(dirs[0]), 0o700))
+		check(t, os.Chmod(b.inst.Path(dirs[1]), 0o700))
 	}
 
-	check(t, appendText(a.path(autoConf), "no such = = syntax\n"))
+	check(t, appendText(a.inst.Path(pgconf.AutoConf), "no such = = syntax\n"))
 	undo := b.configure("default_transaction_read_only = on\npost_auth_delay = 1000\n")
 	b.see()
-	a.notReady("release_reload_settings", autoConf)
+	a.notReady("release_reload_settings", pgconf.AutoConf)
 	b.notReady("read_only_default", "postgresql.conf")
 	b.notReady("connect_delayed", "post_auth_delay")
 	check(t, b.login()) // The agent does not wait.
-	check(t, os.WriteFile(a.path(autoConf), nil, 0o600))
+	check(t, os.WriteFile(a.inst.Path(pgconf.AutoConf), nil, 0o600))
 	undo()
 
-	included := a.path("tuning.conf")
+	included := a.inst.Path("tuning.conf")
 	check(t, os.WriteFile(included, nil, 0o644))
 	a.configure("include 'tuning.conf'\n")
 	a.until("has checked the include", func(engine.State) bool {
@@ -81,7 +84,7 @@ func TestDryRunNamesCause(t *testing.T) {
 	check(t, os.WriteFile(included, nil, 0o644))
 
 	for _, h := range []*host{a, b} {
-		check(t, appendText(h.path("pg_hba.conf"), "hots all all all trust\n"))
+		check(t, appendText(h.inst.Path("pg_hba.conf"), "hots all all all trust\n"))
 	}
 	if w := a.warnedOf("handover_stop_server", "pg_hba.conf"); !w.BlocksSwitchover || !w.BlocksRestart || w.NotReady {
 		t.Errorf("a primary that could not start again: %+v", w)
@@ -99,7 +102,7 @@ func TestNothingOptionalStopsPromotion(t *testing.T) {
 	b.must("select pg_create_physical_replication_slot('other')")
 	b.configure("synchronous_commit = remote_write\nstatement_timeout = '1h'\napp.tenant = 'it''s'\n")
 	b.until("has checked the new settings", func(engine.State) bool {
-		r, _ := b.server()
+		r, _ := b.currentRun()
 		return strings.Contains(b.validSettings(r), "app.tenant")
 	})
 	correct := b.configure("log_min_duration_typo = 500\n")
@@ -138,7 +141,7 @@ func TestAdoptedWithTypo(t *testing.T) {
 	a.open()
 	a.serve(b)
 	a.notReady("release_reload_settings", "log_min_duration_typo")
-	if err := a.ReleaseCommits(within(t, ample)); !errors.Is(err, errUnloadable) {
+	if err := a.ReleaseCommits(within(t, ample)); !errors.Is(err, sqlconn.ErrUnloadable) {
 		t.Errorf("the check fails, but the release returns %v", err)
 	}
 	correct()
@@ -194,14 +197,14 @@ func TestServesNobody(t *testing.T) {
 	socket, err := filepath.Glob(filepath.Join(a.cfg.SocketDir, ".s.PGSQL.*[0-9]"))
 	check(t, err)
 	check(t, os.Chmod(socket[0], 0))
-	if err := a.login(); !errors.Is(err, errRefused) {
+	if err := a.login(); !errors.Is(err, sqlconn.ErrRefused) {
 		t.Errorf("a server with a closed socket is alive: %v", err)
 	}
 	check(t, os.Chmod(socket[0], 0o777))
 
 	// The statistics of many tables do not fit into the main segment.
 	a.must(`do $$ begin for i in 1..1500 loop execute format('create table part_%s ()', i); end loop; end $$`)
-	segments, err := filepath.Glob(a.path("pg_dynshmem/mmap.*"))
+	segments, err := filepath.Glob(a.inst.Path("pg_dynshmem/mmap.*"))
 	check(t, err)
 	for _, name := range segments {
 		check(t, os.Remove(name))
@@ -238,7 +241,7 @@ func TestLeftAlone(t *testing.T) {
 	}
 	check(t, a.Fence(within(t, ample)))
 	check(t, a.Stop(within(t, ample)))
-	if err := a.Promote(within(t, ample), b.peer()); !errors.Is(err, errUpgrade) {
+	if err := a.Promote(within(t, ample), b.peer()); !errors.Is(err, instance.ErrUpgrade) {
 		t.Errorf("promotion during pg_upgrade: %v", err)
 	}
 }

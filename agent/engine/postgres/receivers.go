@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // Whoever connects with the mirror's name acknowledges commits for it: PostgreSQL knows a receiver by nothing
@@ -24,56 +27,58 @@ const sendersSQL = `
 	from pg_stat_replication
 	where lower(application_name) = $1 and state in ('catchup', 'streaming', 'stopping')`
 
-// errStranger means that a receiver which is not the mirror could acknowledge commits in its place.
-var errStranger = errors.New("another receiver has the mirror's name")
+// errDuplicateReceiver means that a receiver which is not the mirror could acknowledge commits in its place.
+var errDuplicateReceiver = errors.New("another receiver has the mirror's name")
 
-// strangers says in a sentence who has the mirror's name and not its slot, or "".
-func strangers(ctx context.Context, ask asker, receiver string) (string, error) {
+// duplicateReceivers says in a sentence who has the mirror's name and not its slot, or "".
+func duplicateReceivers(ctx context.Context, ask sqlconn.QueryFunc, receiver string) (string, error) {
 	rows, err := ask(ctx, "select pid, client from ("+sendersSQL+") s where not own order by pid", receiver)
 	if err != nil || len(rows) == 0 {
 		return "", err
 	}
 	who := make([]string, len(rows))
 	for i, row := range rows {
-		who[i] = fmt.Sprintf("%s (sender %s)", row.text(1), row.text(0))
+		who[i] = fmt.Sprintf("%s (sender %s)", row.Text(1), row.Text(0))
 	}
 	return fmt.Sprintf("%s receives under the mirror's name %s without its slot, so that it could acknowledge "+
 		"commits in the mirror's place and commits are not taken as held", strings.Join(who, ", "), receiver), nil
 }
 
-// strangerPatience is how long a stranger is given to go away: the sender of a mirror that connects anew
+// duplicateTimeout is how long a stranger is given to go away: the sender of a mirror that connects anew
 // leaves its slot an instant before it is off the list.
-const strangerPatience = 300 * time.Millisecond
+const duplicateTimeout = 300 * time.Millisecond
 
-// noStranger refuses to hold commits for a name that somebody else has too.
-func (e *Engine) noStranger(ctx context.Context, r *run, receiver string) error {
-	for deadline := now().Add(strangerPatience); ; {
-		who, err := strangers(ctx, e.acting.asker(r), receiver)
+// checkNoDuplicate refuses to hold commits for a name that somebody else has too.
+func (e *Engine) checkNoDuplicate(ctx context.Context, r *postmaster.Run, receiver string) error {
+	for deadline := clock.Now().Add(duplicateTimeout); ; {
+		who, err := duplicateReceivers(ctx, e.actionConn.Bind(r), receiver)
 		if err != nil || who == "" {
 			return err
 		}
-		if now().After(deadline) {
-			return fmt.Errorf("%w: %s; %s", errStranger, who, strangerRemedy)
+		if clock.Now().After(deadline) {
+			return fmt.Errorf("%w: %s; %s", errDuplicateReceiver, who, duplicateRemedy)
 		}
-		if err := pause(ctx); err != nil {
+		if err := postmaster.Pause(ctx); err != nil {
 			return fmt.Errorf("wait until no other receiver has the mirror's name: %w", err)
 		}
 	}
 }
 
-// strangerWarnings reports receivers that have the mirror's name.
-func (e *Engine) strangerWarnings(ctx context.Context, _ *run, ask asker) ([]engine.Warning, error) {
+// duplicateWarnings reports receivers that have the mirror's name.
+func (e *Engine) duplicateWarnings(
+	ctx context.Context, _ *postmaster.Run, ask sqlconn.QueryFunc,
+) ([]engine.Warning, error) {
 	receiver := e.receiverKnown()
 	if receiver == "" {
 		return nil, nil
 	}
-	who, err := strangers(ctx, ask, receiver)
+	who, err := duplicateReceivers(ctx, ask, receiver)
 	if err != nil || who == "" {
 		return nil, err
 	}
 	return []engine.Warning{{
-		Code: "duplicate_receiver", Severity: engine.SeverityCritical, NotReady: true, Text: who, Remedy: strangerRemedy,
+		Code: "duplicate_receiver", Severity: engine.SeverityCritical, NotReady: true, Text: who, Remedy: duplicateRemedy,
 	}}, nil
 }
 
-const strangerRemedy = "give it another application_name, or end it"
+const duplicateRemedy = "give it another application_name, or end it"

@@ -13,18 +13,21 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
 // stranger receives from the host under the mirror's name, as a copied connection string would make it.
 func (h *host) stranger(flags ...string) (end func()) {
 	h.t.Helper()
-	dir, name := h.t.TempDir(), strings.ToUpper(receiverName(h.peer().Pair, h.peer().Mirror))
+	dir, name := h.t.TempDir(), strings.ToUpper(pgconf.ReceiverName(h.peer().Pair, h.peer().Mirror))
 	address, port, err := net.SplitHostPort(h.cfg.Listen)
 	check(h.t, err)
-	cmd := exec.Command(filepath.Join(h.Engine.bin, "pg_receivewal"), append([]string{"--directory", dir, "--synchronous",
-		"--no-loop", "--dbname", dsn(map[string]string{
-			"host": address, "port": port, "user": h.cfg.ReplicationUser, "application_name": name,
-		})}, flags...)...)
+	cmd := exec.Command(filepath.Join(h.Engine.inst.Bin, "pg_receivewal"),
+		append([]string{"--directory", dir, "--synchronous",
+			"--no-loop", "--dbname", sqlconn.DSN(map[string]string{
+				"host": address, "port": port, "user": h.cfg.ReplicationUser, "application_name": name,
+			})}, flags...)...)
 	cmd.Dir = testbed.dir
 	check(h.t, cmd.Start())
 	end = sync.OnceFunc(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
@@ -55,7 +58,7 @@ func TestSecondReceiver(t *testing.T) {
 		t.Errorf("with a second receiver: %+v", got)
 	}
 	thaw()
-	if err := a.HoldCommits(within(t, ample), b.peer()); !errors.Is(err, errStranger) ||
+	if err := a.HoldCommits(within(t, ample), b.peer()); !errors.Is(err, errDuplicateReceiver) ||
 		!strings.Contains(err.Error(), "127.0.0.1") {
 		t.Errorf("held: %v", err)
 	}
@@ -63,7 +66,7 @@ func TestSecondReceiver(t *testing.T) {
 		return strings.Contains(warningText(s), "without its slot") && strings.Contains(warningText(s), "127.0.0.1")
 	})
 	check(t, a.ReleaseCommits(within(t, ample)))
-	if err := a.HoldCommits(within(t, ample), b.peer()); !errors.Is(err, errStranger) {
+	if err := a.HoldCommits(within(t, ample), b.peer()); !errors.Is(err, errDuplicateReceiver) {
 		t.Errorf("held: %v", err)
 	}
 	if got := a.see(); got.Commits != engine.CommitsAlone || got.Mirror.Attached {
@@ -114,7 +117,7 @@ func TestCopiedDirectory(t *testing.T) {
 		base := filepath.Dir(a.cfg.SocketDir)
 		c := newHost(t, base, "copy-of-"+from.name)
 		copyDir(t, from.Engine.cfg.DataDir, c.cfg.DataDir)
-		check(t, os.Remove(c.path("postmaster.pid")))
+		check(t, os.Remove(c.inst.Path("postmaster.pid")))
 		c.byHand("-w", "-o", c.handOptions(), "start")
 		r := c.client()
 		if got := r.one("select current_setting('primary_conninfo') || current_setting('primary_slot_name')"); got != "" {

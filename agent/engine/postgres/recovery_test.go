@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -107,17 +106,5 @@ func TestSharedArchive(t *testing.T) {
 	clones, err := a.followIn(2, ample, b)
 	if err != nil || clones > 0 {
 		t.Errorf("the former primary was cloned %d times; it follows: %v", clones, err)
-	}
-}
-
-func TestWithoutRecovery(t *testing.T) {
-	const text = "# Do not edit\nwork_mem = '5MB'\nprimary_conninfo = 'password=secret'\n" +
-		"recovery_target_time='2026-06-01'\nRecovery_Target_Timeline = 'current'\nrestore_command = 'cp a b'\n"
-	kept, taken := withoutRecovery([]byte(text))
-	if string(kept) != "# Do not edit\nwork_mem = '5MB'\n" || len(taken) != 4 {
-		t.Errorf("kept %q, taken %q", kept, taken)
-	}
-	if said := strings.Join(taken, ";"); strings.Contains(said, "secret") {
-		t.Errorf("a password is told: %s", said)
 	}
 }

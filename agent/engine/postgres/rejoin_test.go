@@ -12,6 +12,10 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 )
 
@@ -99,7 +103,7 @@ func TestHandOverUnproved(t *testing.T) {
 func TestRewind(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
-	hba := a.path("pg_hba.conf")
+	hba := a.inst.Path("pg_hba.conf")
 	text, err := os.ReadFile(hba)
 	check(t, err)
 	check(t, os.WriteFile(hba, append(text, "# a's own\n"...), 0o600))
@@ -120,7 +124,7 @@ func TestRewind(t *testing.T) {
 	if s.Committed == 0 || !strings.Contains(string(note), s.Directory) || s.Timeline != 2 || s.Incomplete != "" {
 		t.Errorf("summary %+v of %s", s, note)
 	}
-	if big := s.Transactions[len(s.Transactions)-1]; big.Outcome != outcomeCommitted || big.Records < 1000 ||
+	if big := s.Transactions[len(s.Transactions)-1]; big.Outcome != walreport.OutcomeCommitted || big.Records < 1000 ||
 		big.Bytes < 50000 || big.Time == "" || len(s.Relations) == 0 {
 		t.Errorf("the transaction of 1000 rows: %+v, relations %v", big, s.Relations)
 	}
@@ -156,7 +160,7 @@ func TestClone(t *testing.T) {
 	}
 	a.hasRows("2")
 	first := a.kept()
-	if len(first) != 1 || !exists(filepath.Join(first[0], "PG_VERSION")) {
+	if len(first) != 1 || !fsutil.Exists(filepath.Join(first[0], "PG_VERSION")) {
 		t.Fatalf("kept %v", first)
 	}
 	if s := a.summarized(); s.Committed == 0 || s.Incomplete != "" {
@@ -165,7 +169,7 @@ func TestClone(t *testing.T) {
 
 	// A second time, from an interrupted rewind.
 	check(t, a.Stop(within(t, ample)))
-	check(t, os.Rename(a.Engine.cfg.DataDir, a.Engine.cfg.DataDir+rewindingSuffix))
+	check(t, os.Rename(a.Engine.cfg.DataDir, a.Engine.cfg.DataDir+instance.RewindingSuffix))
 	if got := a.see(); got.Data != engine.DataIncomplete || got.Promotable {
 		t.Errorf("after an interrupted rewind: %+v", got)
 	}
@@ -182,17 +186,17 @@ func TestClone(t *testing.T) {
 }
 
 // summarized is what the last rejoin has said of what it discarded.
-func (h *host) summarized() summary {
+func (h *host) summarized() walreport.Summary {
 	h.t.Helper()
 	kept := h.kept()
 	if len(kept) == 0 {
 		h.t.Fatal("nothing was kept")
 	}
-	text, err := os.ReadFile(filepath.Join(kept[len(kept)-1], summaryFile))
+	text, err := os.ReadFile(filepath.Join(kept[len(kept)-1], walreport.SummaryFile))
 	check(h.t, err)
-	var s summary
+	var s walreport.Summary
 	check(h.t, json.Unmarshal(text, &s))
-	if readme, err := os.ReadFile(filepath.Join(kept[len(kept)-1], readmeFile)); err != nil ||
+	if readme, err := os.ReadFile(filepath.Join(kept[len(kept)-1], walreport.ReadmeFile)); err != nil ||
 		!strings.Contains(string(readme), "committed") {
 		h.t.Errorf("no text beside: %v", err)
 	}
@@ -239,22 +243,22 @@ func TestForeign(t *testing.T) {
 		}
 	}
 	refused("another database system")
-	if !exists(b.path("PG_VERSION")) || exists(b.path(standbySignal)) {
+	if !fsutil.Exists(b.inst.Path("PG_VERSION")) || fsutil.Exists(b.inst.Path(pgconf.StandbySignal)) {
 		t.Error("it was touched")
 	}
 
 	check(t, os.RemoveAll(b.cfg.DataDir))
 	check(t, postgrestest.OwnDir(b.cfg.DataDir, b.cfg.OSUser))
-	check(t, os.WriteFile(b.path("letters.txt"), []byte("Dear"), 0o600))
+	check(t, os.WriteFile(b.inst.Path("letters.txt"), []byte("Dear"), 0o600))
 	refused("a directory of something else")
 	if got := b.see(); got.Data != engine.DataUnknown || got.Promotable {
 		t.Errorf("a directory of something else: %+v", got)
 	}
-	if !exists(b.path("letters.txt")) {
+	if !fsutil.Exists(b.inst.Path("letters.txt")) {
 		t.Error("it was deleted")
 	}
 
-	check(t, os.Remove(b.path("letters.txt")))
+	check(t, os.Remove(b.inst.Path("letters.txt")))
 	peer := a.peer()
 	peer.SystemID = "1"
 	if err := b.Follow(within(t, ample), peer, nil); !errors.Is(err, engine.ErrForeign) {

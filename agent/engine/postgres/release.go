@@ -14,6 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
 
@@ -21,22 +24,22 @@ import (
 // the restart gate can wait; HoldCommits requires it again.
 func (e *Engine) newReleasePlan() *plan {
 	return emergency.NewPlan(emergency.Release,
-		emergency.Required("standby_signal", e.checkStandbySignal, e.assureStandbySignal),
+		emergency.Required("standby_signal", e.checkStandbySignal, e.ensureStandbySignal),
 		emergency.Required("reload_settings", e.checkReload, e.reloadReleased),
-		emergency.Required("wake_commits", e.checkFunctions("pg_cancel_backend(integer)"), e.letWaitersGo),
+		emergency.Required("wake_commits", e.checkFunctions("pg_cancel_backend(integer)"), e.wakeCommits),
 		emergency.Deferred("restart_gate", e.repairGate),
 	)
 }
 
 // ReleaseCommits lets the primary acknowledge commits alone, those that wait included.
 func (e *Engine) ReleaseCommits(ctx context.Context) error {
-	return e.call(ctx, "release commits", func(ctx context.Context) error {
-		r, err := e.primary(ctx)
+	return e.runExclusive(ctx, "release commits", func(ctx context.Context) error {
+		r, err := e.governedPrimary(ctx)
 		if err != nil {
 			return err
 		}
 		a := &attempt{run: r}
-		if err := e.release(ctx, a); err != nil {
+		if err := e.runRelease(ctx, a); err != nil {
 			return err
 		}
 		e.startDeferred(ctx, e.releasePlan, a)
@@ -44,8 +47,8 @@ func (e *Engine) ReleaseCommits(ctx context.Context) error {
 	})
 }
 
-// release runs the required steps of ReleaseCommits.
-func (e *Engine) release(ctx context.Context, a *attempt) error {
+// runRelease runs the required steps of ReleaseCommits.
+func (e *Engine) runRelease(ctx context.Context, a *attempt) error {
 	e.mu.Lock()
 	e.proof = holdProof{}
 	e.mu.Unlock()
@@ -58,8 +61,8 @@ func (e *Engine) release(ctx context.Context, a *attempt) error {
 // reloadReleased changes the setting. A server that refuses the login still gets the file and the signal: nothing
 // depends on seeing the result, because nobody else may serve when commits are released.
 func (e *Engine) reloadReleased(ctx context.Context, a *attempt) error {
-	err := e.apply(ctx, a.run, runSettings{commits: notHeld})
-	if errors.Is(err, errRefused) {
+	err := e.applySettings(ctx, a.run, pgconf.RunSettings{Commits: pgconf.NotHeld})
+	if errors.Is(err, sqlconn.ErrRefused) {
 		a.probe = nil
 		return e.releaseUnseen(ctx, a.run, err)
 	}
@@ -67,14 +70,14 @@ func (e *Engine) reloadReleased(ctx context.Context, a *attempt) error {
 }
 
 // releaseUnseen releases commits of a server that lets the agent in no more.
-func (e *Engine) releaseUnseen(ctx context.Context, r *run, refused error) error {
+func (e *Engine) releaseUnseen(ctx context.Context, r *postmaster.Run, refused error) error {
 	var err error
-	if r.adopted.Load() {
+	if r.Adopted.Load() {
 		err = e.releaseAdopted()
 	} else {
-		err = e.writeRunFile(runSettings{commits: notHeld})
+		err = e.writeRunFile(pgconf.RunSettings{Commits: pgconf.NotHeld})
 		if _, invalid := e.plainCommits(ctx); err == nil && errors.Is(invalid, errCannotStart) && e.validSettings(r) != "" {
-			err = e.freeze(ctx, r)
+			err = e.freezeRunFile(ctx, r)
 		}
 	}
 	if err == nil {
@@ -95,22 +98,22 @@ func (e *Engine) releaseAdopted() error {
 		return err
 	}
 	defer files.Close()
-	text, err := files.Root.ReadFile(adoptedFile)
+	text, err := files.Root.ReadFile(postmaster.AdoptedFile)
 	if err != nil {
 		return fmt.Errorf("read the settings of the adopted server: %w", err)
 	}
-	text = append(text, lines([]setting{{"synchronous_standby_names", notHeld}})...)
-	return files.Write(adoptedFile, text, 0o600, false)
+	text = append(text, pgconf.Format([]pgconf.Setting{{Name: "synchronous_standby_names", Value: pgconf.NotHeld}})...)
+	return files.Write(postmaster.AdoptedFile, text, 0o600, false)
 }
 
 const (
-	// waitersPatience is what the checkpointer is given to let waiting commits go.
-	waitersPatience = 25 * time.Millisecond
-	// waitersEvery is how long a commit waits at most while the checkpointer does not read its settings.
-	waitersEvery = 5 * time.Millisecond
+	// cancelWaitsDelay is what the checkpointer is given to let waiting commits go.
+	cancelWaitsDelay = 25 * time.Millisecond
+	// cancelWaitsInterval is how long a commit waits at most while the checkpointer does not read its settings.
+	cancelWaitsInterval = 5 * time.Millisecond
 )
 
-// letWaitersGo returns when the server lets commits go by itself. That is the checkpointer's part, which reads its
+// wakeCommits returns when the server lets commits go by itself. That is the checkpointer's part, which reads its
 // settings only between two writes of a checkpoint that keeps to its pace: not in one that somebody asked for, nor
 // while the disk takes its files. For so long the engine cancels each wait. PostgreSQL then tells the client that
 // the commit is done, and warns it that the mirror may not have it.
@@ -118,13 +121,13 @@ const (
 // That is not done by synchronous_commit = local, which would spare those few milliseconds: a session reads its
 // settings only between two statements of its client. A long procedure would go on to commit alone when commits are
 // held again.
-func (e *Engine) letWaitersGo(ctx context.Context, a *attempt) error {
+func (e *Engine) wakeCommits(ctx context.Context, a *attempt) error {
 	if a.probe == nil {
 		return nil
 	}
 	r := a.run
 	p, err := a.probe.await()
-	if errors.Is(err, errRefused) {
+	if errors.Is(err, sqlconn.ErrRefused) {
 		e.log.WarnContext(ctx, "commits are released, but no probe commit could verify it", slog.Any("error", err))
 		return nil // The connections that are kept have seen the server take the setting.
 	}
@@ -132,7 +135,7 @@ func (e *Engine) letWaitersGo(ctx context.Context, a *attempt) error {
 		return err
 	}
 	done := p.commit(ctx)
-	pause := time.NewTimer(waitersPatience)
+	pause := time.NewTimer(cancelWaitsDelay)
 	defer pause.Stop()
 	var told []string
 	for cancelled := 0; ; {
@@ -153,14 +156,14 @@ func (e *Engine) letWaitersGo(ctx context.Context, a *attempt) error {
 			return fmt.Errorf("let waiting commits go: %w", err)
 		}
 		cancelled += n
-		pause.Reset(waitersEvery)
+		pause.Reset(cancelWaitsInterval)
 	}
 }
 
 // cancelWaits ends the waits of commits that were not told before, and returns all that wait. One that is told twice
 // may have left its wait at the first word, and hear the second in its client's next statement, which that would end.
 func (e *Engine) cancelWaits(
-	ctx context.Context, r *run, p *probe, told []string,
+	ctx context.Context, r *postmaster.Run, p *probe, told []string,
 ) (waiting []string, n int, err error) {
 	// To its end in any case: whoever cut it short might hold commits again while the server still lets some go.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
@@ -170,11 +173,11 @@ func (e *Engine) cancelWaits(
 		from (select pid, concat(pid, ' ', backend_xid) as id from pg_stat_activity
 			where wait_event = 'SyncRep' and pid <> $1
 				and current_setting('synchronous_standby_names') = '' offset 0) w`
-	rows, err := e.acting.query(ctx, r, sql,
+	rows, err := e.actionConn.Query(ctx, r, sql,
 		strconv.Itoa(int(p.conn.PID())), strings.Join(told, ","))
 	for _, row := range rows {
-		waiting = append(waiting, row.text(0))
-		if row.true(1) {
+		waiting = append(waiting, row.Text(0))
+		if row.Bool(1) {
 			n++
 		}
 	}

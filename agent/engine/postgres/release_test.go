@@ -65,7 +65,7 @@ func TestReleaseBusy(t *testing.T) {
 func TestReleaseOverridden(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
-	check(t, appendText(a.path("postgresql.conf"), "synchronous_standby_names = 'reports'\n"))
+	check(t, appendText(a.inst.Path("postgresql.conf"), "synchronous_standby_names = 'reports'\n"))
 	a.must("select pg_reload_conf()")
 	check(t, b.Stop(within(t, ample)))
 	a.mustWait("insert into t values (1)")

@@ -17,7 +17,12 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // The agent holds and releases commits by rewriting a file and reloading the server. Two things that have nothing to
@@ -40,11 +45,6 @@ const (
 	frozenEnd   = "# End of the last valid settings.\n"
 )
 
-var (
-	errNotTaken   = errors.New("the server has not taken the setting")
-	errUnloadable = errors.New("the server cannot reload its configuration")
-)
-
 // knownSettings is what the readiness checks have seen of the configuration files.
 type knownSettings struct {
 	mu    sync.Mutex
@@ -57,8 +57,8 @@ type knownSettings struct {
 
 // writeRunFile sets what the server reads at its start or at the next reload. It need not be durable: no other start
 // reads it.
-func (e *Engine) writeRunFile(s runSettings) error {
-	if s.upstream != "" {
+func (e *Engine) writeRunFile(s pgconf.RunSettings) error {
+	if s.Upstream != "" {
 		e.unsettled = unsettled{} // From here on its log is the upstream's.
 	}
 	files, err := owner.Open(e.cfg.DataDir, e.user)
@@ -66,23 +66,23 @@ func (e *Engine) writeRunFile(s runSettings) error {
 		return err
 	}
 	defer files.Close()
-	if err := e.assureSlotBound(files); err != nil {
+	if err := e.ensureSlotBound(files); err != nil {
 		e.log.Warn("max_slot_wal_keep_size is not adapted to the free space", slog.Any("error", err))
 	}
 	e.known.runFile.Lock()
 	defer e.known.runFile.Unlock()
-	return files.Write(runFile, []byte(runText(e.adminFile(), e.cfg.Settings, s)), 0o600, false)
+	return files.Write(pgconf.RunFile, []byte(pgconf.RunText(e.inst.AdminFile(), e.cfg.Settings, s)), 0o600, false)
 }
 
-// apply changes the settings of a running server and returns when the server has taken them. An adopted run is a
-// primary, and has no upstream.
-func (e *Engine) apply(ctx context.Context, r *run, s runSettings) error {
-	wanted := s.pairs()
+// applySettings changes the settings of a running server and returns when the server has taken them. An adopted run is
+// a primary, and has no upstream.
+func (e *Engine) applySettings(ctx context.Context, r *postmaster.Run, s pgconf.RunSettings) error {
+	wanted := s.Pairs()
 	var err error
-	if r.adopted.Load() {
+	if r.Adopted.Load() {
 		wanted = wanted[:1]
 		if err = e.keepSettings(ctx, r); err == nil {
-			err = e.writeAdopted(r, s.commits)
+			err = e.writeAdopted(r, s.Commits)
 		}
 	} else {
 		err = e.writeRunFile(s)
@@ -93,62 +93,54 @@ func (e *Engine) apply(ctx context.Context, r *run, s runSettings) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, reloadTimeout, errNotTaken)
+	ctx, cancel := context.WithTimeoutCause(ctx, reloadTimeout, sqlconn.ErrNotTaken)
 	defer cancel()
-	for began, diagnosed := now(), false; ; {
+	for began, diagnosed := clock.Now(), false; ; {
 		other, err := e.notTaken(ctx, r, wanted)
 		if err != nil || other == "" {
 			return err
 		}
-		if !diagnosed && since(began) >= diagnoseDelay {
+		if !diagnosed && clock.Since(began) >= diagnoseDelay {
 			diagnosed = true
 			if err := e.repairReload(ctx, r); err != nil {
 				return err
 			}
 		}
-		if err := pause(ctx); err != nil {
+		if err := postmaster.Pause(ctx); err != nil {
 			return fmt.Errorf("set %s in %s: %w; its log says whether the configuration has errors; if it "+
 				"is also set in postgresql.auto.conf, which wins, run ALTER SYSTEM RESET %s",
-				other, e.path(r.settingsFile()), err, other)
+				other, e.inst.Path(r.SettingsFile()), err, other)
 		}
 	}
 }
 
-// settingsFile is the file in the data directory through which the agent governs this run.
-func (r *run) settingsFile() string {
-	if r.adopted.Load() {
-		return adoptedFile
-	}
-	return runFile
-}
-
 // notTaken returns the name of a wanted setting that is not in force, or "".
-func (e *Engine) notTaken(ctx context.Context, r *run, wanted []setting) (string, error) {
-	rows, err := e.acting.query(ctx, r, `select current_setting('synchronous_standby_names'),
+func (e *Engine) notTaken(ctx context.Context, r *postmaster.Run, wanted []pgconf.Setting) (string, error) {
+	rows, err := e.actionConn.Query(ctx, r, `select current_setting('synchronous_standby_names'),
 		current_setting('primary_conninfo'), current_setting('primary_slot_name')`)
 	if err != nil {
 		return "", err
 	}
 	for i, want := range wanted {
-		if rows[0].text(i) != want.value {
-			return want.name, nil
+		if rows[0].Text(i) != want.Value {
+			return want.Name, nil
 		}
 	}
 	return "", nil
 }
 
 // repairReload removes what keeps a reload from taking effect, if it can, and reloads again.
-func (e *Engine) repairReload(ctx context.Context, r *run) error {
-	files, err := readConfigRows(ctx, e.acting.asker(r))
+func (e *Engine) repairReload(ctx context.Context, r *postmaster.Run) error {
+	files, err := checks.ReadConfigRows(ctx, e.actionConn.Bind(r))
 	switch {
 	case err != nil:
 		return err
-	case !files.loadable():
+	case !files.Loadable():
 		if err = e.checkFreeze(r, files); err == nil {
-			err = e.freeze(ctx, r)
+			err = e.freezeRunFile(ctx, r)
 		}
-	case r.adopted.Load() && files.last("synchronous_standby_names").file != r.adoptedPath():
-		err = e.assureGate() // It moves the agent's include line behind what was appended since.
+	case r.Adopted.Load() && files.Last("synchronous_standby_names").File != r.AdoptedPath():
+		err = e.ensureGate() // It moves the agent's include line behind what was appended since.
 	default:
 		return nil // The server is only slow.
 	}
@@ -161,65 +153,67 @@ func (e *Engine) repairReload(ctx context.Context, r *run) error {
 // checkReload is the dry run of apply.
 func (e *Engine) checkReload(_ context.Context, a *attempt) error {
 	r := a.run
-	if err := e.checkAutoConf(); err != nil || !r.governed() {
+	if err := e.checkAutoConf(); err != nil || !r.Governed() {
 		return err // A server that is not governed is restarted first, with new files.
 	}
-	size := len(runText(e.adminFile(), e.cfg.Settings, runSettings{commits: heldForNobody}))
-	switch last := a.files.last("synchronous_standby_names"); {
-	case !a.files.loadable():
+	size := len(pgconf.RunText(e.inst.AdminFile(), e.cfg.Settings, pgconf.RunSettings{Commits: pgconf.HeldForNobody}))
+	switch last := a.files.Last("synchronous_standby_names"); {
+	case !a.files.Loadable():
 		if err := e.checkFreeze(r, a.files); err != nil {
 			return emergency.WithRemedy(err, "correct the file")
 		}
 		size += len(frozenBegin + e.validSettings(r) + frozenEnd)
-	case last.file != e.path(runFile) && last.file != r.adoptedPath():
-		return emergency.WithRemedy(fmt.Errorf("synchronous_standby_names in %s overrides the agent's", last.file),
-			"remove it there, and keep the agent's include the last line of "+e.adminFile())
+	case last.File != e.inst.Path(pgconf.RunFile) && last.File != r.AdoptedPath():
+		return emergency.WithRemedy(fmt.Errorf("synchronous_standby_names in %s overrides the agent's", last.File),
+			"remove it there, and keep the agent's include the last line of "+e.inst.AdminFile())
 	}
 	files, err := owner.Open(e.cfg.DataDir, e.user)
 	if err != nil {
 		return err
 	}
 	defer files.Close()
-	return emergency.WithRemedy(files.CheckWrite(r.settingsFile(), size), storageRemedy)
+	return emergency.WithRemedy(files.CheckWrite(r.SettingsFile(), size), storageRemedy)
 }
 
 // checkAutoConf fails if ALTER SYSTEM has taken the decision about commits away from the agent.
 func (e *Engine) checkAutoConf() error {
-	if value, set := said(e.path(autoConf))["synchronous_standby_names"]; set {
+	if value, set := pgconf.ReadFiles(e.inst.Path(pgconf.AutoConf))["synchronous_standby_names"]; set {
 		return fmt.Errorf("%w: %s sets synchronous_standby_names = '%s', which overrides the agent's; run ALTER SYSTEM "+
-			"RESET synchronous_standby_names and reload the server", errGateOpen, autoConf, value)
+			"RESET synchronous_standby_names and reload the server", errGateOpen, pgconf.AutoConf, value)
 	}
 	return nil
 }
 
 // checkFreeze fails unless freezing the run file would make a configuration with errors loadable.
-func (e *Engine) checkFreeze(r *run, files configRows) error {
+func (e *Engine) checkFreeze(r *postmaster.Run, files checks.ConfigRows) error {
 	// The server always reads the run file, whose errors have no source, and postgresql.auto.conf.
-	wrong := files.firstError(func(s configRow) bool { return s.file == "" || filepath.Base(s.file) == autoConf })
-	if wrong == "" && (!r.managed || e.validSettings(r) == "") {
-		wrong = files.firstError(func(configRow) bool { return true })
+	wrong := files.FirstError(func(s checks.ConfigRow) bool {
+		return s.File == "" || filepath.Base(s.File) == pgconf.AutoConf
+	})
+	if wrong == "" && (!r.Managed || e.validSettings(r) == "") {
+		wrong = files.FirstError(func(checks.ConfigRow) bool { return true })
 	}
 	if wrong != "" {
-		return fmt.Errorf("%w: %s", errUnloadable, wrong)
+		return fmt.Errorf("%w: %s", sqlconn.ErrUnloadable, wrong)
 	}
 	return nil
 }
 
-// freeze replaces the run file's include of postgresql.conf with the last valid settings.
-func (e *Engine) freeze(ctx context.Context, r *run) error {
+// freezeRunFile replaces the run file's include of postgresql.conf with the last valid settings.
+func (e *Engine) freezeRunFile(ctx context.Context, r *postmaster.Run) error {
 	valid := e.validSettings(r)
 	if valid == "" {
-		return fmt.Errorf("%w: its last valid settings are unknown", errUnloadable)
+		return fmt.Errorf("%w: its last valid settings are unknown", sqlconn.ErrUnloadable)
 	}
 	e.log.WarnContext(ctx, "the configuration has errors; the server is reloaded with its last valid settings",
-		slog.String("config", e.adminFile()))
+		slog.String("config", e.inst.AdminFile()))
 	return e.editRunFile(func(text string) string {
-		return strings.Replace(text, includeAdmin(e.adminFile()), frozenBegin+valid+frozenEnd, 1)
+		return strings.Replace(text, pgconf.IncludeAdmin(e.inst.AdminFile()), frozenBegin+valid+frozenEnd, 1)
 	})
 }
 
-// thaw undoes freeze, and does nothing if the run file is not frozen.
-func (e *Engine) thaw(r *run) error {
+// thawRunFile undoes freeze, and does nothing if the run file is not frozen.
+func (e *Engine) thawRunFile(r *postmaster.Run) error {
 	thawed := false
 	err := e.editRunFile(func(text string) string {
 		before, rest, _ := strings.Cut(text, frozenBegin)
@@ -227,7 +221,7 @@ func (e *Engine) thaw(r *run) error {
 		if thawed = found; !found {
 			return text
 		}
-		return before + includeAdmin(e.adminFile()) + after
+		return before + pgconf.IncludeAdmin(e.inst.AdminFile()) + after
 	})
 	if err != nil || !thawed {
 		return err
@@ -243,26 +237,27 @@ func (e *Engine) editRunFile(edit func(string) string) error {
 	defer files.Close()
 	e.known.runFile.Lock()
 	defer e.known.runFile.Unlock()
-	text, err := files.Root.ReadFile(runFile)
+	text, err := files.Root.ReadFile(pgconf.RunFile)
 	if err != nil {
 		return fmt.Errorf("read the server's settings: %w", err)
 	}
 	if changed := edit(string(text)); changed != string(text) {
-		return files.Write(runFile, []byte(changed), 0o600, false)
+		return files.Write(pgconf.RunFile, []byte(changed), 0o600, false)
 	}
 	return nil
 }
 
 // noteConfigRows remembers valid settings for freeze, and makes the slower checks due if the configuration has changed.
-func (e *Engine) noteConfigRows(ctx context.Context, r *run, files configRows) {
-	own := lines(files.administrators(e.cfg.DataDir))
-	valid, state := r.runNote()+own, fmt.Sprint(files)
+func (e *Engine) noteConfigRows(ctx context.Context, r *postmaster.Run, files checks.ConfigRows) {
+	own := pgconf.Format(files.Administrators(e.cfg.DataDir))
+	valid, state := r.RunNote()+own, fmt.Sprint(files)
 	// A frozen run file includes none of the administrator's lines.
-	usable := r.managed && own != "" && files.loadable()
+	usable := r.Managed && own != "" && files.Loadable()
 	k := &e.known
 	k.mu.Lock()
 	changed, save := k.state != "" && k.state != state, usable && k.valid != valid
-	k.seen, k.state = own+files.firstError(func(configRow) bool { return true }), state // A syntax error is no setting.
+	// A syntax error is no setting.
+	k.seen, k.state = own+files.FirstError(func(checks.ConfigRow) bool { return true }), state
 	if save {
 		k.valid = valid
 	}
@@ -271,7 +266,7 @@ func (e *Engine) noteConfigRows(ctx context.Context, r *run, files configRows) {
 		e.warned.expire()
 		e.health.expireLogin()
 	}
-	if name := e.stateFile(".settings"); save && name != "" {
+	if name := e.inst.StateFile(".settings"); save && name != "" {
 		err := os.WriteFile(name+".draft", []byte(valid), 0o600)
 		if err == nil {
 			err = os.Rename(name+".draft", name)
@@ -283,22 +278,22 @@ func (e *Engine) noteConfigRows(ctx context.Context, r *run, files configRows) {
 }
 
 // validSettings returns the last valid settings of run r as lines of a configuration file, or "" if they are unknown.
-func (e *Engine) validSettings(r *run) string {
+func (e *Engine) validSettings(r *postmaster.Run) string {
 	e.known.mu.Lock()
 	text := e.known.valid
 	e.known.mu.Unlock()
 	if text == "" {
-		saved, _ := os.ReadFile(e.stateFile(".settings")) // By an earlier agent.
+		saved, _ := os.ReadFile(e.inst.StateFile(".settings")) // By an earlier agent.
 		text = string(saved)
 	}
-	if !strings.HasPrefix(text, r.runNote()) {
+	if !strings.HasPrefix(text, r.RunNote()) {
 		return ""
 	}
 	return text
 }
 
 // reserveSpare allocates the spare of the file that apply rewrites.
-func (e *Engine) reserveSpare(r *run) error {
+func (e *Engine) reserveSpare(r *postmaster.Run) error {
 	e.gating.RLock() // LetGo removes the spares with the gate.
 	defer e.gating.RUnlock()
 	files, err := owner.Open(e.cfg.DataDir, e.user)
@@ -306,25 +301,27 @@ func (e *Engine) reserveSpare(r *run) error {
 		return err
 	}
 	defer files.Close()
-	if !r.governed() || !files.Has(restFile) {
+	if !r.Governed() || !files.Has(pgconf.RestFile) {
 		return nil
 	}
-	return files.Reserve(r.settingsFile(), spareSize)
+	return files.Reserve(r.SettingsFile(), spareSize)
 }
 
 // configurationWarnings keeps the spare and a frozen run file up to date, and reports a mirror that could not start
 // again. On a primary the check of the handover reports that.
-func (e *Engine) configurationWarnings(ctx context.Context, r *run, ask asker) ([]engine.Warning, error) {
+func (e *Engine) configurationWarnings(
+	ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc,
+) ([]engine.Warning, error) {
 	if err := e.reserveSpare(r); err != nil {
 		e.log.DebugContext(ctx, "no spare for a full disk", slog.Any("error", err)) // checkReload reports the consequence.
 	}
-	if _, invalid := e.plainCommits(ctx); invalid == nil && r.managed {
-		if err := e.thaw(r); err != nil {
+	if _, invalid := e.plainCommits(ctx); invalid == nil && r.Managed {
+		if err := e.thawRunFile(r); err != nil {
 			return nil, err
 		}
 	}
 	rows, err := ask(ctx, "select pg_is_in_recovery()")
-	if err != nil || !rows[0].true(0) {
+	if err != nil || !rows[0].Bool(0) {
 		return nil, err
 	}
 	if err = e.checkRestart(ctx, &attempt{run: r, ask: ask}); !errors.Is(err, errCannotStart) {

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 )
 
@@ -34,11 +36,11 @@ func TestLowerSettings(t *testing.T) {
 	check(t, a.Stop(within(t, ample)))
 	a.Engine.cfg.Settings["max_connections"] = "170"
 	a.serve(b)
-	ask := func(ctx context.Context, sql string, args ...string) ([]values, error) {
-		return query(ctx, b.client().PgConn, sql, args...)
+	ask := func(ctx context.Context, sql string, args ...string) ([]sqlconn.Row, error) {
+		return sqlconn.Query(ctx, b.client().PgConn, sql, args...)
 	}
 	eventually(t, "the mirror names the setting", func() error {
-		text, err := b.tooLow(t.Context(), ask)
+		text, err := b.inst.TooLow(t.Context(), ask)
 		if err == nil && text == "" {
 			err = os.ErrNotExist
 		}
@@ -47,7 +49,7 @@ func TestLowerSettings(t *testing.T) {
 	check(t, b.Stop(within(t, ample)))
 	b.follows(a)
 	a.must("insert into t values (1)")
-	if text, err := b.tooLow(t.Context(), ask); text != "" || err != nil {
+	if text, err := b.inst.TooLow(t.Context(), ask); text != "" || err != nil {
 		t.Errorf("after a new start: %s, %v", text, err)
 	}
 	a.crash()
@@ -65,7 +67,7 @@ const requiredSQL = `select concat_ws(' ', current_setting('max_connections'), c
 func TestConfigured(t *testing.T) {
 	thorough(t)
 	a, _ := newHosts(t)
-	conf := a.path("postgresql.conf")
+	conf := a.inst.Path("postgresql.conf")
 	more := filepath.Join(filepath.Dir(a.Engine.cfg.DataDir), "more")
 	check(t, postgrestest.OwnDir(more, postgrestest.OSUser()))
 	for name, text := range map[string]string{
@@ -75,17 +77,17 @@ func TestConfigured(t *testing.T) {
 		check(t, os.WriteFile(filepath.Join(more, name), []byte(text), 0o644))
 	}
 	check(t, appendLine(conf, "include_dir '"+more+"'\ninclude '"+more+"/one'\ninclude_if_exists 'none'"))
-	check(t, os.WriteFile(a.path(autoConf), []byte("max_prepared_transactions = '3'\n"), 0o600))
-	configured := a.configured()
-	for _, s := range requiredSettings() {
-		own, ok := configured[s.name]
+	check(t, os.WriteFile(a.inst.Path(pgconf.AutoConf), []byte("max_prepared_transactions = '3'\n"), 0o600))
+	configured := a.inst.ConfiguredSettings()
+	for _, s := range pgconf.RequiredSettings() {
+		own, ok := configured[s.Name]
 		if !ok {
-			own = s.unset
+			own = s.Unset
 		}
-		want, err := a.plainValue(t.Context(), s.name)
+		want, err := a.inst.PlainValue(t.Context(), s.Name)
 		check(t, err)
-		if wholeNumber(own) != wholeNumber(want) {
-			t.Errorf("%s: read %s, PostgreSQL has %s", s.name, own, want)
+		if pgconf.WholeNumber(own) != pgconf.WholeNumber(want) {
+			t.Errorf("%s: read %s, PostgreSQL has %s", s.Name, own, want)
 		}
 	}
 }

@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
@@ -17,14 +20,14 @@ var _ engine.Retirer = (*Engine)(nil)
 
 // Retire stops a former mirror. The restart gate stays, so its next start is a copy again.
 func (e *Engine) Retire(ctx context.Context, peer engine.Peer) (stopped bool, err error) {
-	err = e.call(ctx, "stop the former mirror", func(ctx context.Context) error {
-		r, err := e.server()
+	err = e.runExclusive(ctx, "stop the former mirror", func(ctx context.Context) error {
+		r, err := e.currentRun()
 		if err != nil {
 			return err
 		}
 		// The files decide, because a copy may refuse the login. A promotion removes standby.signal.
-		if r != nil && exists(e.path(restFile)) && exists(e.path(standbySignal)) {
-			if c, err := e.readControl(ctx, e.cfg.DataDir); err != nil || c.state == "in production" {
+		if r != nil && fsutil.Exists(e.inst.Path(pgconf.RestFile)) && fsutil.Exists(e.inst.Path(pgconf.StandbySignal)) {
+			if c, err := e.inst.ReadControl(ctx, e.cfg.DataDir); err != nil || c.State == "in production" {
 				return err
 			}
 			if err := e.stopServer(ctx, r); err != nil {
@@ -51,17 +54,18 @@ const dropSlotTimeout = 5 * time.Second
 func (e *Engine) dropSlotAt(ctx context.Context, peer engine.Peer) error {
 	ctx, cancel := context.WithTimeout(ctx, dropSlotTimeout)
 	defer cancel()
-	conn, err := e.dialPartner(ctx, peer.Address, e.cfg.Database, true)
+	conn, err := e.inst.DialPartner(ctx, peer.Address, e.cfg.Database, true)
 	if err != nil {
 		return err
 	}
-	defer closeConn(ctx, conn)
-	slot := receiverName(peer.Pair, peer.Mirror)
+	defer sqlconn.CloseConn(ctx, conn)
+	slot := pgconf.ReceiverName(peer.Pair, peer.Mirror)
 	// The query comes first so that the primary logs no error in the usual case.
-	if row, err := command(ctx, conn, "READ_REPLICATION_SLOT "+slot, 2); err != nil || row[0] == nil {
+	if row, err := sqlconn.Command(ctx, conn, "READ_REPLICATION_SLOT "+slot, 2); err != nil || row[0] == nil {
 		return err
 	}
-	if _, err := command(ctx, conn, "DROP_REPLICATION_SLOT "+slot+" WAIT", 0); !hasCode(err, codeUndefined) {
+	if _, err := sqlconn.Command(ctx, conn, "DROP_REPLICATION_SLOT "+slot+" WAIT", 0); !sqlconn.HasCode(err,
+		sqlconn.CodeUndefined) {
 		return err
 	}
 	return nil
@@ -69,26 +73,26 @@ func (e *Engine) dropSlotAt(ctx context.Context, peer engine.Peer) error {
 
 // FreeFormerMirror turns a stopped instance that has left its pair into an ordinary database. The caller has checked
 // that it belongs to no pair.
-func FreeFormerMirror(ctx context.Context, cfg Config, say func(string)) error {
+func FreeFormerMirror(ctx context.Context, cfg Config, report func(string)) error {
 	e, err := New(cfg, slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})))
 	if err != nil {
 		return err
 	}
 	defer e.Close()
-	if r, err := e.server(); err != nil {
+	if r, err := e.currentRun(); err != nil {
 		return err
 	} else if r != nil {
 		return fmt.Errorf("the server of %s is running; stop it and repeat this command", e.cfg.DataDir)
 	}
-	if data, why := e.data(); data != engine.DataPresent {
+	if data, why := e.inst.Data(); data != engine.DataPresent {
 		return fmt.Errorf("%s holds no complete database: %s", e.cfg.DataDir, why)
 	}
-	if err := safefile.Remove(e.path(agentDir + "/" + copyNotice)); err != nil {
+	if err := safefile.Remove(e.inst.Path(pgconf.AgentDir + "/" + pgconf.CopyNotice)); err != nil {
 		return err
 	}
-	if err := FreeCopy(e.cfg.DataDir, e.cfg.ConfigFile, say); err != nil {
+	if err := FreeCopy(e.cfg.DataDir, e.cfg.ConfigFile, report); err != nil {
 		return err
 	}
-	e.startAtBoot(ctx)
+	e.inst.StartAtBoot(ctx)
 	return nil
 }

@@ -13,6 +13,11 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/hostfiles"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
 // errNoRewind is a rewind that no second try would bring to an end.
@@ -20,16 +25,16 @@ var errNoRewind = errors.New("no rewind")
 
 // rewind undoes what the primary does not have. While pg_rewind changes the directory, it has another name:
 // a half-changed one is of no use to anybody, and must not be started by whoever looks for a database.
-func (f *following) rewind(ctx context.Context, r *run) error {
-	c, err := f.readControl(ctx, f.cfg.DataDir)
+func (f *follower) rewind(ctx context.Context, r *postmaster.Run) error {
+	c, err := f.inst.ReadControl(ctx, f.cfg.DataDir)
 	if err != nil {
 		return err
 	}
-	if !c.rewindable {
+	if !c.Rewindable {
 		return fmt.Errorf("%w: wal_log_hints is off and there are no data checksums, so pg_rewind cannot find the "+
 			"changed pages; it is on in a server that the agent has started", errNoRewind)
 	}
-	f.tell(engine.Progress{Step: "rewind", Detail: "prepares"})
+	f.reportProgress(engine.Progress{Step: "rewind", Detail: "prepares"})
 	if err := f.preparePartner(ctx); err != nil {
 		return err
 	}
@@ -40,18 +45,18 @@ func (f *following) rewind(ctx context.Context, r *run) error {
 	if err := f.keepTail(ctx); err != nil {
 		return fmt.Errorf("%w: %w", errNoRewind, err) // A clone keeps the whole directory.
 	}
-	f.tell(engine.Progress{Step: "rewind", Detail: "begins"})
+	f.reportProgress(engine.Progress{Step: "rewind", Detail: "begins"})
 	// Read again: a correction may have been made since the call began.
 	if err := f.readOwn(); err != nil {
 		return err
 	}
-	if err := f.beside().WriteBeside(ownFilesSuffix, f.own); err != nil {
+	if err := f.inst.Beside().WriteBeside(hostfiles.OwnFilesSuffix, f.own); err != nil {
 		return fmt.Errorf("save this host's configuration and certificates: %w", err)
 	}
 	f.logForeignSlots(ctx)
-	dir := f.cfg.DataDir + rewindingSuffix
-	if exists(dir) {
-		if err := copies.Rename(dir, f.beside().AsideName()); err != nil {
+	dir := f.cfg.DataDir + instance.RewindingSuffix
+	if fsutil.Exists(dir) {
+		if err := copies.Rename(dir, f.inst.Beside().AsideName()); err != nil {
 			return err
 		}
 	}
@@ -63,7 +68,7 @@ func (f *following) rewind(ctx context.Context, r *run) error {
 			return fmt.Errorf("%w: %w", errNoRewind, err)
 		}
 		err = errors.Join(err, copies.Rename(dir, f.cfg.DataDir))
-		return f.lasting(ctx, err)
+		return f.classifyRewindError(ctx, err)
 	}
 	if err := f.prepareCopy(dir, "rewind"); err != nil {
 		return err
@@ -71,14 +76,14 @@ func (f *following) rewind(ctx context.Context, r *run) error {
 	if err := copies.Rename(dir, f.cfg.DataDir); err != nil {
 		return err
 	}
-	if err := f.prune(); err != nil {
+	if err := f.pruneSavedDirs(); err != nil {
 		return err
 	}
-	return f.begin(ctx)
+	return f.startCopy(ctx)
 }
 
 // rewindDirectory rewinds dir. After an error, changed says whether the directory has become unusable.
-func (f *following) rewindDirectory(ctx context.Context, dir string) (changed bool, err error) {
+func (f *follower) rewindDirectory(ctx context.Context, dir string) (changed bool, err error) {
 	files, err := owner.Open(dir, f.user)
 	if err != nil {
 		return false, err
@@ -97,39 +102,39 @@ func (f *following) rewindDirectory(ctx context.Context, dir string) (changed bo
 	return undoErr != nil, errors.Join(err, undoErr)
 }
 
-// lasting tells a reason against a rewind from trouble on the way to the primary, which passes.
-func (f *following) lasting(ctx context.Context, err error) error {
+// classifyRewindError tells a reason against a rewind from trouble on the way to the primary, which passes.
+func (f *follower) classifyRewindError(ctx context.Context, err error) error {
 	for _, passes := range []string{"connection to server", "server closed the connection", "terminating connection"} {
 		if strings.Contains(err.Error(), passes) {
 			return err
 		}
 	}
-	conn, lost := f.dialPartner(ctx, f.peer.Address, f.cfg.Database, false)
+	conn, lost := f.inst.DialPartner(ctx, f.peer.Address, f.cfg.Database, false)
 	if lost != nil {
 		return err
 	}
-	closeConn(ctx, conn)
+	sqlconn.CloseConn(ctx, conn)
 	return fmt.Errorf("%w: %w", errNoRewind, err)
 }
 
 // preparePartner makes the partner's pg_control tell its newest timeline, which pg_rewind goes by, and refuses
 // what a rewind would do wrong.
-func (f *following) preparePartner(ctx context.Context) error {
-	conn, err := f.dialPartner(ctx, f.peer.Address, f.cfg.Database, false)
+func (f *follower) preparePartner(ctx context.Context) error {
+	conn, err := f.inst.DialPartner(ctx, f.peer.Address, f.cfg.Database, false)
 	if err != nil {
 		return err
 	}
-	defer closeConn(ctx, conn)
-	err = f.sameTablespaces(ctx, func(ctx context.Context, sql string, args ...string) ([]values, error) {
-		return query(ctx, conn, sql, args...)
+	defer sqlconn.CloseConn(ctx, conn)
+	err = f.sameTablespaces(ctx, func(ctx context.Context, sql string, args ...string) ([]sqlconn.Row, error) {
+		return sqlconn.Query(ctx, conn, sql, args...)
 	})
 	if err != nil {
 		return err
 	}
-	if _, err := query(ctx, conn, "checkpoint"); err != nil {
+	if _, err := sqlconn.Query(ctx, conn, "checkpoint"); err != nil {
 		err = fmt.Errorf("checkpoint at %s (as the primary, grant pg_checkpoint to %s): %w",
 			f.peer.Host, f.cfg.ReplicationUser, err)
-		if hasCode(err, codeForbidden) {
+		if sqlconn.HasCode(err, sqlconn.CodeForbidden) {
 			return fmt.Errorf("%w: %w", errNoRewind, err)
 		}
 		return err
@@ -138,19 +143,19 @@ func (f *following) preparePartner(ctx context.Context) error {
 }
 
 // runRewind runs pg_rewind, which first finds out all that it needs. Only then it changes the directory.
-func (f *following) runRewind(ctx context.Context, dir string) (changed bool, err error) {
-	params, err := f.toolConninfo(ctx, f.peer.Address, agentName)
+func (f *follower) runRewind(ctx context.Context, dir string) (changed bool, err error) {
+	params, err := f.inst.ToolConninfo(ctx, f.peer.Address, sqlconn.AgentName)
 	if err != nil {
 		return false, err
 	}
 	// pg_rewind runs ordinary queries, which the role's or the database's defaults must not break.
 	params["options"] += ` -c role=none -c default_transaction_isolation=read\ committed`
 	notNeeded := false
-	err = f.streamTool(ctx, func(line string) {
+	err = f.inst.StreamTool(ctx, func(line string) {
 		notNeeded = notNeeded || strings.Contains(line, "no rewind required")
 		changed = changed || strings.Contains(line, "need to copy")
 		f.toolLine("rewind", line)
-	}, "pg_rewind", "--target-pgdata="+dir, "--source-server="+dsn(params), "--no-ensure-shutdown", "--progress")
+	}, "pg_rewind", "--target-pgdata="+dir, "--source-server="+sqlconn.DSN(params), "--no-ensure-shutdown", "--progress")
 	if err == nil && notNeeded {
 		err = errors.New("pg_rewind found nothing to do although the WAL has diverged")
 	}
@@ -159,14 +164,14 @@ func (f *following) runRewind(ctx context.Context, dir string) (changed bool, er
 
 // toolLine reads a line of pg_rewind's or pg_basebackup's output: "  22875/3070545 kB (0%), ..." is
 // progress, anything else is said once in the log.
-func (f *following) toolLine(step, line string) (engine.Progress, bool) {
+func (f *follower) toolLine(step, line string) (engine.Progress, bool) {
 	done, rest, ok := strings.Cut(line, "/")
 	total, _, okTotal := strings.Cut(rest, " kB")
 	d, errDone := strconv.ParseInt(done, 10, 64)
 	t, errTotal := strconv.ParseInt(total, 10, 64)
 	if ok && okTotal && errDone == nil && errTotal == nil {
 		p := engine.Progress{Step: step, Done: d << 10, Total: t << 10}
-		f.tell(p)
+		f.reportProgress(p)
 		return p, true
 	}
 	if line != "" {

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/hostfiles"
 )
 
 // fillSegments writes a row into each of several WAL segments.
@@ -55,7 +57,7 @@ func TestRewindWithoutCheckpoint(t *testing.T) {
 	failOver(b, a, "4", func() {
 		timeline := b.see().Position.Timeline
 		b.crash()
-		if c, err := b.readControl(t.Context(), b.cfg.DataDir); err != nil || uint64(c.checkpoint.timeline) >= timeline {
+		if c, err := b.inst.ReadControl(t.Context(), b.cfg.DataDir); err != nil || uint64(c.Checkpoint.Timeline) >= timeline {
 			t.Fatalf("b has completed a checkpoint on timeline %d: %+v, %v", timeline, c, err)
 		}
 	})
@@ -83,24 +85,25 @@ func TestRewindWithoutCheckpoint(t *testing.T) {
 func TestOwnFilesKept(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
-	names := []string{"tls/deep/server-key", "tls/other.crt", "site/more.inc", "conf.d/site.conf", "crl/1a.r0", "admins", "bin/ask"}
+	names := []string{"tls/deep/server-key", "tls/other.crt", "site/more.inc", "conf.d/site.conf", "crl/1a.r0", "admins",
+		"bin/ask"}
 	for _, h := range []*host{a, b} {
 		for _, name := range names {
-			check(t, os.MkdirAll(filepath.Dir(h.path(name)), 0o700))
-			check(t, os.WriteFile(h.path(name), []byte("# of "+h.name+"\n"), 0o400))
+			check(t, os.MkdirAll(filepath.Dir(h.inst.Path(name)), 0o700))
+			check(t, os.WriteFile(h.inst.Path(name), []byte("# of "+h.name+"\n"), 0o400))
 		}
-		check(t, appendText(h.path("conf.d/site.conf"), "include '../site/more.inc'\n"))
-		check(t, appendText(h.path("site/more.inc"), "ssl_key_file = '"+h.path("tls/deep/server-key")+"'\n"+
+		check(t, appendText(h.inst.Path("conf.d/site.conf"), "include '../site/more.inc'\n"))
+		check(t, appendText(h.inst.Path("site/more.inc"), "ssl_key_file = '"+h.inst.Path("tls/deep/server-key")+"'\n"+
 			"ssl_crl_dir = 'crl'\nssl_passphrase_command = 'sh bin/ask %p'\n"))
-		check(t, appendText(h.path("postgresql.conf"), "include_dir 'conf.d'\ninclude_if_exists 'local.inc'\n"))
-		check(t, appendText(h.path("admins"), "somebody\n"))
-		check(t, appendText(h.path("pg_hba.conf"), "host all @admins 10.0.0.0/8 reject\n"))
+		check(t, appendText(h.inst.Path("postgresql.conf"), "include_dir 'conf.d'\ninclude_if_exists 'local.inc'\n"))
+		check(t, appendText(h.inst.Path("admins"), "somebody\n"))
+		check(t, appendText(h.inst.Path("pg_hba.conf"), "host all @admins 10.0.0.0/8 reject\n"))
 	}
 	partners := []string{"conf.d/only-b.conf", "local.inc"}
 	for _, name := range append(partners, "linked.crt") {
-		check(t, os.WriteFile(b.path(name), []byte("# of b\n"), 0o600))
+		check(t, os.WriteFile(b.inst.Path(name), []byte("# of b\n"), 0o600))
 	}
-	check(t, os.Symlink("tls/other.crt", a.path("linked.crt")))
+	check(t, os.Symlink("tls/other.crt", a.inst.Path("linked.crt")))
 	tool(t, "chown", "-hR", a.user.Name+":", a.cfg.DataDir, b.cfg.DataDir)
 	verify := func(want string) {
 		t.Helper()
@@ -108,14 +111,15 @@ func TestOwnFilesKept(t *testing.T) {
 			t.Fatalf("came back by %q, want %s", steps, want)
 		}
 		for _, name := range append(names, "linked.crt") {
-			text, err := os.ReadFile(a.path(name))
+			text, err := os.ReadFile(a.inst.Path(name))
 			check(t, err)
-			if info, _ := os.Stat(a.path(name)); !strings.HasPrefix(string(text), "# of a") || info.Mode() != 0o400 {
+			if info, _ := os.Stat(a.inst.Path(name)); !strings.HasPrefix(string(text), "# of a") || info.Mode() != 0o400 {
 				t.Errorf("after the %s, %s is %q, %v", want, name, text, info.Mode())
 			}
 		}
-		for _, name := range []string{a.path(partners[0]), a.path(partners[1]), a.cfg.DataDir + ownFilesSuffix} {
-			if exists(name) {
+		for _, name := range []string{a.inst.Path(partners[0]), a.inst.Path(partners[1]),
+			a.cfg.DataDir + hostfiles.OwnFilesSuffix} {
+			if fsutil.Exists(name) {
 				t.Errorf("after the %s there is %s", want, name)
 			}
 		}
@@ -137,7 +141,7 @@ func TestOwnFilesKept(t *testing.T) {
 			cancel()
 		}
 	})
-	if err == nil || exists(a.cfg.DataDir) {
+	if err == nil || fsutil.Exists(a.cfg.DataDir) {
 		t.Fatalf("the rewind was not interrupted: %v", err)
 	}
 	check(t, a.Engine.Close())

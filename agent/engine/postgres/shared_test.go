@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/settings"
 )
 
 func (h *host) take(s engine.Sharing, want engine.Shared) engine.SharedState {
@@ -35,7 +37,8 @@ func wantTexts(t *testing.T, what string, got []string, want ...string) {
 	}
 }
 
-// TestShared: what is set for both hosts is in force on a primary and on its mirror, and leaves no trace when it is unset.
+// TestShared: what is set for both hosts is in force on a primary and on its mirror, and leaves no trace when it is
+// unset.
 func TestShared(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
@@ -58,7 +61,7 @@ func TestShared(t *testing.T) {
 			t.Errorf("%s: in force is %s", h.name, got)
 		}
 		if hba, err := os.ReadFile(filepath.Join(h.cfg.DataDir, "pg_hba.conf")); err != nil ||
-			!strings.HasSuffix(string(hba), rule+" "+sharedMark+"\n") {
+			!strings.HasSuffix(string(hba), rule+" "+pgconf.SharedMark+"\n") {
 			t.Errorf("%s: %v, pg_hba.conf is\n%s", h.name, err, hba)
 		}
 
@@ -66,11 +69,13 @@ func TestShared(t *testing.T) {
 		state = h.take(s, engine.Shared{Revision: 4, Logins: []string{rule, "host app app 10.0.0.0/99 md5"},
 			Settings: []engine.Setting{{Name: "work_mem", Value: "1MB"}}})
 		wantTexts(t, h.name+" refuses", state.Refused, "PostgreSQL says: invalid CIDR mask")
-		state = h.take(s, engine.Shared{Revision: 5, Settings: []engine.Setting{{Name: "work_mem", Value: "1MB"}, {Name: "work_mem2"}}})
+		state = h.take(s, engine.Shared{Revision: 5,
+			Settings: []engine.Setting{{Name: "work_mem", Value: "1MB"}, {Name: "work_mem2"}}})
 		wantTexts(t, h.name+" refuses", state.Refused, "work_mem2: PostgreSQL has no such setting")
 		state = h.take(s, engine.Shared{Revision: 6, Settings: []engine.Setting{{Name: "autovacuum", Value: "off"},
 			{Name: "work_mem", Value: "much"}}})
-		wantTexts(t, h.name+" refuses", state.Refused, `work_mem: PostgreSQL says: invalid value for parameter "work_mem": "much"`)
+		wantTexts(t, h.name+" refuses", state.Refused,
+			`work_mem: PostgreSQL says: invalid value for parameter "work_mem": "much"`)
 		if got := h.value("work_mem") + h.value("autovacuum"); got != "64MBon" {
 			t.Errorf("%s: after a refusal %s is in force", h.name, got)
 		}
@@ -94,7 +99,8 @@ func TestSharedStopped(t *testing.T) {
 	a.serve(b)
 	s := a.Sharing()
 	defer s.Close()
-	state := a.take(s, engine.Shared{Pair: "p", Revision: 1, Settings: []engine.Setting{{Name: "huge_pages", Value: "on"}}})
+	state := a.take(s, engine.Shared{Pair: "p", Revision: 1,
+		Settings: []engine.Setting{{Name: "huge_pages", Value: "on"}}})
 	wantTexts(t, "refuses", state.Refused)
 	check(t, a.Stop(within(t, ample)))
 	if err := a.standby(within(t, ample)); err == nil {
@@ -118,7 +124,7 @@ func TestSharedFormerPair(t *testing.T) {
 		Settings: []engine.Setting{{Name: "work_mem", Value: "64MB"}}})
 	for revision := range uint64(2) {
 		a.take(s, engine.Shared{Pair: "new", Revision: revision + 1})
-		hba, err := os.ReadFile(a.path("pg_hba.conf"))
+		hba, err := os.ReadFile(a.inst.Path("pg_hba.conf"))
 		check(t, err)
 		if got := a.value("work_mem"); got != "64MB" || !strings.HasSuffix(string(hba), rule+"\n") {
 			t.Errorf("work_mem is %s, and pg_hba.conf\n%s", got, hba)
@@ -157,7 +163,8 @@ func TestRefusedSettings(t *testing.T) {
 	a, b := newHosts(t)
 	a.serve(b)
 	categories := map[string]string{}
-	for line := range strings.SplitSeq(a.one("select string_agg(lower(name) || '|' || category, ';') from pg_settings"), ";") {
+	for line := range strings.SplitSeq(a.one("select string_agg(lower(name) || '|' || category, ';') from pg_settings"),
+		";") {
 		name, category, _ := strings.Cut(line, "|")
 		categories[name] = category
 	}
@@ -171,68 +178,22 @@ func TestRefusedSettings(t *testing.T) {
 		allow_system_table_mods zero_damaged_pages synchronous_standby_names synchronous_commit fsync full_page_writes
 		primary_conninfo primary_slot_name listen_addresses port hot_standby recovery_target recovery_target_action
 		restart_after_crash plperl.on_init pltcl.start_proc session.x`) {
-		if refusedSetting(name, categories) == "" {
+		if settings.RefusedSetting(name, categories) == "" {
 			t.Errorf("%s is taken", name)
 		}
 	}
 	for name := range strings.FieldsSeq(`work_mem shared_buffers max_connections max_worker_processes max_wal_size
 		statement_timeout log_min_duration_statement timezone pg_stat_statements.max autovacuum wal_keep_size`) {
-		if why := refusedSetting(name, categories); why != "" {
+		if why := settings.RefusedSetting(name, categories); why != "" {
 			t.Errorf("%s is refused: %s", name, why)
 		}
 	}
 	for name := range categories {
-		if refusedSetting(name, categories) == "" && slices.ContainsFunc([]string{"command", "librar", "file", "path", "direct"},
-			func(part string) bool { return strings.Contains(name, part) }) && !slices.Contains([]string{"search_path",
+		if settings.RefusedSetting(name, categories) == "" &&
+			slices.ContainsFunc([]string{"command", "librar", "file", "path", "direct"},
+				func(part string) bool { return strings.Contains(name, part) }) && !slices.Contains([]string{"search_path",
 			"log_temp_files", "max_files_per_process", "temp_file_limit", "log_replication_commands"}, name) {
 			t.Errorf("%s is taken, and its name says something of programs or files", name)
-		}
-	}
-}
-
-func TestRefusedLogins(t *testing.T) {
-	for rule, want := range map[string]string{
-		"host app app 10.0.0.0/8 scram-sha-256":                      "",
-		"hostssl all all 10.0.0.0 255.0.0.0 md5":                     "",
-		`hostssl "my app" "x # y" samenet cert clientcert=verify-ca`: "",
-		"local all all peer":                                         "no line of pg_hba.conf for connections over the network",
-		"host all all 0.0.0.0/0 trust":                               "method trust lets in",
-		"host all all 0.0.0.0/0 ldap ldapserver=evil":                "method ldap lets in",
-		"host all all 0.0.0.0/0 reject":                              "rejects no client",
-		"host replication all 0.0.0.0/0 md5":                         "replication rules",
-		"host @names all 0.0.0.0/0 md5":                              "stands for a file",
-		"host all all 0.0.0.0/0 cert map=m":                          "option map=m",
-		"host all all 0.0.0.0/0 md5 # x":                             "comment",
-		`host all all 0.0.0.0/0 md5 \`:                               "backslash",
-		"include other.conf":                                         "no line of pg_hba.conf",
-		"host all all 10.0.0.0 255.0.0.0":                            "names no method",
-	} {
-		if got := refusedLogin(rule); want == "" && got != "" || !strings.Contains(got, want) {
-			t.Errorf("%s: %q, want %q", rule, got, want)
-		}
-	}
-}
-
-// TestWithLogins: all else in the file stays as it is, in its own line ends and letters.
-func TestWithLogins(t *testing.T) {
-	const rule, other = "host a a all md5", "host b b all md5"
-	line := rule + " " + sharedMark
-	for _, tt := range []struct{ name, text, want string }{
-		{"plain", "local all all peer\n", "local all all peer\n" + line + "\n"},
-		{"carriage returns", "# x\r\nlocal all all peer\r\n", "# x\r\nlocal all all peer\r\n" + line + "\r\n"},
-		{"no end", "local all all peer", "local all all peer\n" + line + "\n"},
-		{"another rule of both", "# x\n" + other + " " + sharedMark + "\n# y\n", "# x\n# y\n" + line + "\n"},
-		{"not UTF-8", "# f\xfcr\n", "# f\xfcr\n" + line + "\n"},
-		{"empty", "", line + "\n"},
-	} {
-		got, err := withLogins([]byte(tt.text), []string{rule})
-		if err != nil || string(got) != tt.want {
-			t.Errorf("%s: %v\ngot  %q\nwant %q", tt.name, err, got, tt.want)
-		}
-	}
-	for text, rule := range map[string]string{"# f\xfcr\n": "host ä ä all md5", "local all all \\\n": rule} {
-		if got, err := withLogins([]byte(text), []string{rule}); err == nil {
-			t.Errorf("%q became %q", text, got)
 		}
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/drift"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/settings"
 )
 
 // TestSharedPreloadAndArchive: both settings are accepted exactly when the server would start and archive with them.
@@ -23,32 +25,34 @@ func TestSharedPreloadAndArchive(t *testing.T) {
 	}
 	a.must("alter system set shared_preload_libraries = auto_explain")
 	for _, refused := range []struct{ name, value, why string }{
-		{preloadSetting, "auto_explain,pg_stat_statement", "pg_stat_statement.so is not installed"},
-		{preloadSetting, "auto_explain,../lib/pg_stat_statements", "not the plain name"},
-		{preloadSetting, "auto_explain,", "not the plain name"},
-		{preloadSetting, "pg_stat_statements", "own configuration preloads auto_explain"},
-		{preloadSetting, "", "use --unset"},
-		{archiveSetting, "on", "no archive_command"},
-		{archiveSetting, "always", "only on and off"},
+		{settings.PreloadSetting, "auto_explain,pg_stat_statement", "pg_stat_statement.so is not installed"},
+		{settings.PreloadSetting, "auto_explain,../lib/pg_stat_statements", "not the plain name"},
+		{settings.PreloadSetting, "auto_explain,", "not the plain name"},
+		{settings.PreloadSetting, "pg_stat_statements", "own configuration preloads auto_explain"},
+		{settings.PreloadSetting, "", "use --unset"},
+		{settings.ArchiveSetting, "on", "no archive_command"},
+		{settings.ArchiveSetting, "always", "only on and off"},
 	} {
 		wantTexts(t, refused.value, set(engine.Setting{Name: refused.name, Value: refused.value}).Refused, refused.why)
 	}
 
 	a.must("alter system set archive_command = 'true'")
-	archive := engine.Setting{Name: archiveSetting, Value: "on"}
-	wantTexts(t, "refuses", set(archive, engine.Setting{Name: preloadSetting, Value: "auto_explain,pg_trgm"}).Refused)
-	state := set(archive, engine.Setting{Name: preloadSetting, Value: "auto_explain,pg_stat_statements"})
+	archive := engine.Setting{Name: settings.ArchiveSetting, Value: "on"}
+	wantTexts(t, "refuses", set(archive,
+		engine.Setting{Name: settings.PreloadSetting, Value: "auto_explain,pg_trgm"}).Refused)
+	state := set(archive, engine.Setting{Name: settings.PreloadSetting, Value: "auto_explain,pg_stat_statements"})
 	wantTexts(t, "refuses", state.Refused)
-	wantTexts(t, "waits", state.RestartPending, archiveSetting, preloadSetting)
+	wantTexts(t, "waits", state.RestartPending, settings.ArchiveSetting, settings.PreloadSetting)
 	check(t, a.Stop(within(t, ample)))
 	a.serve(b)
-	if got := a.value(preloadSetting) + " " + a.value(archiveSetting); got != "auto_explain, pg_stat_statements on" {
+	if got := a.value(settings.PreloadSetting) + " " +
+		a.value(settings.ArchiveSetting); got != "auto_explain, pg_stat_statements on" {
 		t.Errorf("after the restart: %s", got)
 	}
 
 	// A rule that the host has already does what was asked for.
 	rule := "host app app 10.0.0.0/8 scram-sha-256"
-	check(t, appendLine(a.path("pg_hba.conf"), rule))
+	check(t, appendLine(a.inst.Path("pg_hba.conf"), rule))
 	state = a.take(s, engine.Shared{Revision: revision + 1, Logins: []string{rule, "host app app 10.1.0.0/16 md5"}})
 	wantTexts(t, "without effect", state.WithoutEffect, "10.1.0.0/16 md5")
 }
@@ -56,13 +60,14 @@ func TestSharedPreloadAndArchive(t *testing.T) {
 // After "pair restart" the new mirror may still hold a description from before its partner's restart.
 func TestOutdatedPartnerDescription(t *testing.T) {
 	for _, outdated := range []bool{false, true} {
-		text, err := json.Marshal(description{Mirror: outdated, Settings: map[string]settingValue{
+		text, err := json.Marshal(drift.Description{Mirror: outdated, Settings: map[string]drift.SettingValue{
 			"shared_buffers": {Now: "1", Next: "2", Pending: true, Restart: true},
 		}})
 		check(t, err)
 		pending := 0
-		for _, d := range differences(description{Mirror: true}, engine.Partner{Pair: "p", Host: "b", Description: text}) {
-			if d.code == "restart_pending" && d.host == "" { // witnessctl has no certificate on a database host.
+		for _, d := range drift.FindDifferences(drift.Description{Mirror: true},
+			engine.Partner{Pair: "p", Host: "b", Description: text}) {
+			if d.Code == "restart_pending" && d.Host == "" { // witnessctl has no certificate on a database host.
 				pending++
 			}
 		}
@@ -74,7 +79,7 @@ func TestOutdatedPartnerDescription(t *testing.T) {
 
 // The mirror that "pair restart" promotes had reported that its primary waits for a restart.
 func TestPromotionDropsRestartWarning(t *testing.T) {
-	k := kept{list: []engine.Warning{{Code: "restart_pending"}, {Code: "saved_data"}}}
+	k := warningCache{list: []engine.Warning{{Code: "restart_pending"}, {Code: "saved_data"}}}
 	if k.promoted(); len(k.list) != 1 || k.list[0].Code != "saved_data" || !k.expired {
 		t.Errorf("left %+v, next round due: %v", k.list, k.expired)
 	}

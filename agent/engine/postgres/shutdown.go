@@ -18,6 +18,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 )
 
 // PostgreSQL's fast shutdown waits for more than the pair needs. It goes like this:
@@ -32,34 +34,35 @@ import (
 // pg_control says so starts without recovery. What the archiver has not taken stays marked as ready.
 
 const (
-	// sessionsPatience is what the first two steps may take. A session that does not hear the signal never ends by itself.
-	sessionsPatience = 8 * time.Second
-	// stopRest is what the fourth step may take when nobody waits for this server's end.
-	stopRest = 5 * time.Second
-	// handoverRest is what it may take when the mirror has not confirmed everything, and clients may need this very
+	// sessionExitTimeout is what the first two steps may take. A session that does not hear the signal never ends by
+	// itself.
+	sessionExitTimeout = 8 * time.Second
+	// stopExitTimeout is what the fourth step may take when nobody waits for this server's end.
+	stopExitTimeout = 5 * time.Second
+	// handoverExitTimeout is what it may take when the mirror has not confirmed everything, and clients may need this very
 	// server.
-	handoverRest = 2 * time.Second
-	// againEvery is how often a session is told to end.
-	againEvery = 500 * time.Millisecond
-	// closedEvery is how often pg_control is looked at.
-	closedEvery = 2 * time.Millisecond
+	handoverExitTimeout = 2 * time.Second
+	// terminateInterval is how often a session is told to end.
+	terminateInterval = 500 * time.Millisecond
+	// controlPollInterval is how often pg_control is looked at.
+	controlPollInterval = 2 * time.Millisecond
 )
 
 // stopServer ends the server: clean, or if that takes too long by force.
-func (e *Engine) stopServer(ctx context.Context, r *run) error {
+func (e *Engine) stopServer(ctx context.Context, r *postmaster.Run) error {
 	if err := e.shutDown(ctx, r, false); err != nil {
 		return e.killSlow(ctx, r, err)
 	}
-	return e.endRest(ctx, r, stopRest)
+	return e.awaitExit(ctx, r, stopExitTimeout)
 }
 
 // shutDown asks for a fast shutdown and returns when the data are closed. With flushed, a checkpoint was made a moment
 // ago: then it is the mirror's sender that hangs if nobody else is left, and not the disk that takes its time.
-func (e *Engine) shutDown(ctx context.Context, r *run, flushed bool) error {
+func (e *Engine) shutDown(ctx context.Context, r *postmaster.Run, flushed bool) error {
 	r.Asked.Store(true)
-	ctx, cancel := context.WithTimeoutCause(ctx, stopPatience, errStillThere)
+	ctx, cancel := context.WithTimeoutCause(ctx, stopTimeout, errStillThere)
 	defer cancel()
-	all, err := e.backends(ctx, r)
+	all, err := e.listBackends(ctx, r)
 	if err != nil {
 		e.log.DebugContext(ctx, "could not list the sessions", slog.Any("error", err))
 	}
@@ -68,12 +71,12 @@ func (e *Engine) shutDown(ctx context.Context, r *run, flushed bool) error {
 	}
 	// Not before: a receiver would be back before the server turns it away.
 	e.endBackends(ctx, all, func(b backend) bool { return b.sends && !b.mirrors })
-	ticker := time.NewTicker(closedEvery)
+	ticker := time.NewTicker(controlPollInterval)
 	defer ticker.Stop()
-	again := time.NewTicker(againEvery)
+	again := time.NewTicker(terminateInterval)
 	defer again.Stop()
-	patience := time.NewTimer(sessionsPatience)
-	defer patience.Stop()
+	timeout := time.NewTimer(sessionExitTimeout)
+	defer timeout.Stop()
 	for {
 		select {
 		case <-r.Gone:
@@ -84,23 +87,23 @@ func (e *Engine) shutDown(ctx context.Context, r *run, flushed bool) error {
 			// A session that heard the first word between two writes says farewell to its client, and waits for ever if
 			// that does not read. The second word ends this wait too.
 			e.endBackends(ctx, all, func(b backend) bool { return !b.mirrors })
-		case <-patience.C:
+		case <-timeout.C:
 			// The mirror's sender also waits for a checkpoint that was under way.
 			holdsUp := func(b backend) bool { return (flushed || !b.mirrors) && b.lives() }
-			if c, bad := e.readControl(ctx, e.cfg.DataDir); bad == nil && c.state == "in production" &&
+			if c, bad := e.inst.ReadControl(ctx, e.cfg.DataDir); bad == nil && c.State == "in production" &&
 				(err != nil || slices.ContainsFunc(all, holdsUp)) {
 				return errors.New("it has not begun its last checkpoint")
 			}
 		case <-ticker.C:
 		}
-		if dataClosed(e.cfg.DataDir) {
+		if pgwal.DataClosed(e.cfg.DataDir) {
 			return nil
 		}
 	}
 }
 
-// askPatience bounds the question who has a session: a server that does not answer is stopped all the same.
-const askPatience = time.Second
+// listBackendsTimeout bounds the question who has a session: a server that does not answer is stopped all the same.
+const listBackendsTimeout = time.Second
 
 // backend is a server's process that works for somebody outside.
 type backend struct {
@@ -114,24 +117,24 @@ func (b backend) lives() bool {
 	return err == nil && p.Started == b.Started && !p.Dead()
 }
 
-// backends are all but the one that asks.
-func (e *Engine) backends(ctx context.Context, r *run) ([]backend, error) {
-	ctx, cancel := context.WithTimeout(ctx, askPatience)
+// listBackends are all but the one that asks.
+func (e *Engine) listBackends(ctx context.Context, r *postmaster.Run) ([]backend, error) {
+	ctx, cancel := context.WithTimeout(ctx, listBackendsTimeout)
 	defer cancel()
 	e.mu.Lock()
 	receiver := e.receiver
 	e.mu.Unlock()
-	rows, err := e.acting.query(ctx, r, `select pid, backend_type = 'walsender', pid in (
+	rows, err := e.actionConn.Query(ctx, r, `select pid, backend_type = 'walsender', pid in (
 			select active_pid from pg_replication_slots where slot_type = 'physical' and slot_name = $1)
 		from pg_stat_activity where backend_type in ('walsender', 'client backend') and pid <> pg_backend_pid()`, receiver)
 	var found []backend
 	for _, row := range rows {
-		pid, err := strconv.Atoi(row.text(0))
+		pid, err := strconv.Atoi(row.Text(0))
 		if err != nil {
 			continue
 		}
 		if p, err := process.Read(pid); err == nil && p.Parent == r.PID {
-			found = append(found, backend{Process: p, sends: row.true(1), mirrors: row.true(2)})
+			found = append(found, backend{Process: p, sends: row.Bool(1), mirrors: row.Bool(2)})
 		}
 	}
 	return found, err
@@ -148,14 +151,14 @@ func (e *Engine) endBackends(ctx context.Context, all []backend, which func(back
 	}
 }
 
-// endRest waits for the end of a server whose data are closed, and ends who is left of it after that time. A command of
-// the archiver's is left to itself: half a file in the archive would be worse than one that is brought twice.
-func (e *Engine) endRest(ctx context.Context, r *run, patience time.Duration) error {
-	timer := time.NewTimer(patience)
+// awaitExit waits for the end of a server whose data are closed, and ends who is left of it after that time. A command
+// of the archiver's is left to itself: half a file in the archive would be worse than one that is brought twice.
+func (e *Engine) awaitExit(ctx context.Context, r *postmaster.Run, timeout time.Duration) error {
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
 	case <-r.Gone:
-		return e.sweep(ctx)
+		return e.reapOrphans(ctx)
 	case <-ctx.Done():
 	case <-timer.C:
 	}
@@ -163,34 +166,34 @@ func (e *Engine) endRest(ctx context.Context, r *run, patience time.Duration) er
 		return engine.ErrFenced
 	}
 	e.log.WarnContext(ctx, "the server has closed its data, and is not waited for any longer",
-		slog.String("still_there", e.whoIsLeft(r)))
+		slog.String("still_there", e.remainingProcesses(r)))
 	return e.killNow(ctx, 0)
 }
 
 // killSlow ends a server that did not close its data in time.
-func (e *Engine) killSlow(ctx context.Context, r *run, why error) error {
+func (e *Engine) killSlow(ctx context.Context, r *postmaster.Run, why error) error {
 	if errors.Is(context.Cause(ctx), engine.ErrFenced) {
 		return engine.ErrFenced
 	}
 	e.log.WarnContext(ctx, "server did not stop in time; it is killed", slog.String("run", r.ID),
-		slog.String("still_there", e.whoIsLeft(r)), slog.Any("error", why))
+		slog.String("still_there", e.remainingProcesses(r)), slog.Any("error", why))
 	return e.killNow(ctx, fenceGrace)
 }
 
 func (e *Engine) killNow(ctx context.Context, grace time.Duration) error {
 	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), 2*time.Second, errStillThere)
 	defer cancel()
-	return e.kill(ctx, grace)
+	return e.killServer(ctx, grace)
 }
 
-// whoIsLeft names the children of a server, as they name themselves.
-func (e *Engine) whoIsLeft(r *run) string {
-	found, err := serverProcesses(e.cfg.DataDir)
+// remainingProcesses names the children of a server, as they name themselves.
+func (e *Engine) remainingProcesses(r *postmaster.Run) string {
+	found, err := postmaster.ServerProcesses(e.cfg.DataDir)
 	if err != nil {
 		return fmt.Sprint(err)
 	}
 	var names []string
-	for _, p := range found.children {
+	for _, p := range found.Children {
 		title, err := os.ReadFile("/proc/" + strconv.Itoa(p.PID) + "/cmdline")
 		if err == nil && p.Parent == r.PID {
 			title, _, _ = bytes.Cut(title, []byte{0})

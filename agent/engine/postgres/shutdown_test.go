@@ -16,17 +16,19 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 )
 
 // onlooker starts one of PostgreSQL's programs that receives from the host, and suspends it when it does.
 func (h *host) onlooker(watch *client, program string, args ...string) {
 	h.t.Helper()
-	args = append(args, "-d", dsn(map[string]string{
-		"host": h.cfg.SocketDir, "port": h.listenPort(), "user": "postgres", "dbname": "postgres",
+	args = append(args, "-d", sqlconn.DSN(map[string]string{
+		"host": h.cfg.SocketDir, "port": h.inst.ListenPort(), "user": "postgres", "dbname": "postgres",
 		"application_name": program,
 	}))
-	cmd := exec.CommandContext(h.t.Context(), filepath.Join(h.bin, program), args...)
+	cmd := exec.CommandContext(h.t.Context(), filepath.Join(h.inst.Bin, program), args...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: h.user.Credential}
 	cmd.Dir = "/"
 	check(h.t, cmd.Start())
@@ -106,11 +108,12 @@ func TestOnlookers(t *testing.T) {
 	a.onlooker(watch, "pg_recvlogical", "--create-slot", "--start", "-S", "logical", "-f", received+"/changes")
 	a.onlooker(watch, "pg_basebackup", "-D", received+"/backup", "--max-rate=32", "-c", "fast", "-X", "none")
 	watch.must("insert into t select generate_series(1, 100000)") // More than fits into a receiver's buffers.
-	done, err := a.HandOver(within(t, ample), b.peer())           // PostgreSQL itself would wait for each of them for ever.
+	// PostgreSQL itself would wait for each of them for ever.
+	done, err := a.HandOver(within(t, ample), b.peer())
 	if err != nil || !done.MirrorHasEverything {
 		t.Fatalf("%+v %v", done, err)
 	}
-	left, err := a.unarchived()
+	left, err := a.listUnarchived()
 	if err != nil || len(left) == 0 {
 		t.Fatalf("all is archived: %v", err)
 	}
@@ -136,7 +139,7 @@ func TestOnlookers(t *testing.T) {
 func (h *host) allArchived() {
 	h.t.Helper()
 	eventually(h.t, "all is archived", func() error {
-		left, err := h.unarchived()
+		left, err := h.listUnarchived()
 		if len(left) > 0 {
 			err = errors.New(strings.Join(left, " "))
 		}
@@ -178,7 +181,7 @@ func testArchiverLeavesOff(t *testing.T, meanwhile func(former *host)) {
 		t.Errorf("the archiver was not at work: %+v", seen)
 	}
 	a.serve(b)
-	if took := time.Since(began); took >= archiverPatience {
+	if took := time.Since(began); took >= archiverTimeout {
 		t.Errorf("serves again after %v", took)
 	}
 }
@@ -197,7 +200,7 @@ func TestArchiveLeft(t *testing.T) {
 	a.must("create table t (n int)")
 	a.must("select pg_switch_wal()")
 	a.crash()
-	left, err := a.unarchived()
+	left, err := a.listUnarchived()
 	if err != nil || len(left) == 0 {
 		t.Fatalf("nothing is left: %v", err)
 	}
@@ -205,12 +208,12 @@ func TestArchiveLeft(t *testing.T) {
 	// The archive has this one already, whose note the crash has prevented, and refuses it like many do.
 	const refused = "000000010000000000000001"
 	check(t, os.WriteFile(filepath.Join(archive.dir, refused), nil, 0o644))
-	check(t, os.WriteFile(a.path("pg_wal/archive_status/"+refused+".ready"), nil, 0o644))
+	check(t, os.WriteFile(a.inst.Path("pg_wal/archive_status/"+refused+".ready"), nil, 0o644))
 	a.archiveLeft(within(t, ample))
 	for _, name := range left {
 		check(t, archive.has(name))
 	}
-	left, err = a.unarchived()
+	left, err = a.listUnarchived()
 	check(t, err)
 	wantTexts(t, "left", left, refused)
 }
@@ -226,11 +229,11 @@ func TestCheckpointUnderWay(t *testing.T) {
 	select {
 	case err := <-stopped:
 		t.Errorf("it did not wait: %v", err)
-	case <-time.After(sessionsPatience + time.Second):
+	case <-time.After(sessionExitTimeout + time.Second):
 	}
 	check(t, unix.Kill(checkpointer, unix.SIGCONT))
 	check(t, <-stopped)
-	if !dataClosed(a.cfg.DataDir) {
+	if !pgwal.DataClosed(a.cfg.DataDir) {
 		t.Error("its data are not closed")
 	}
 }

@@ -15,6 +15,11 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // slotIdleDelay is how long a slot on a mirror must be unused to count as left behind. A standby that cascades from
@@ -24,7 +29,9 @@ const slotIdleDelay = 10 * time.Second
 // foreignSlotWarnings names unused slots on a mirror that are not the agent's, typically from its time as primary. They
 // are never dropped, because their consumer may come back. But hot_standby_feedback passes their xmin on to the
 // primary, where vacuum would then remove nothing, so the xmin of a physical slot is released.
-func (e *Engine) foreignSlotWarnings(ctx context.Context, r *run, ask asker) ([]engine.Warning, error) {
+func (e *Engine) foreignSlotWarnings(
+	ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc,
+) ([]engine.Warning, error) {
 	rows, err := ask(ctx, `select slot_name, slot_type = 'physical',
 			coalesce(s.xmin, catalog_xmin) is not null and wal_status is distinct from 'lost',
 			coalesce(greatest(pg_last_wal_replay_lsn() - restart_lsn, 0), 0)::bigint
@@ -35,19 +42,19 @@ func (e *Engine) foreignSlotWarnings(ctx context.Context, r *run, ask asker) ([]
 	if err != nil {
 		return nil, err
 	}
-	before := e.traps.slotIdle
-	e.traps.slotIdle = map[string]time.Time{}
+	before := e.checkCache.slotIdle
+	e.checkCache.slotIdle = map[string]time.Time{}
 	var all []engine.Warning
 	for _, row := range rows {
-		name, physical, pinned := row.text(0), row.true(1), row.true(2)
+		name, physical, pinned := row.Text(0), row.Bool(1), row.Bool(2)
 		idle, known := before[name]
 		if !known {
-			idle = now()
+			idle = clock.Now()
 		}
-		if e.traps.slotIdle[name] = idle; since(idle) < slotIdleDelay {
+		if e.checkCache.slotIdle[name] = idle; clock.Since(idle) < slotIdleDelay {
 			continue
 		}
-		held, _ := strconv.ParseInt(row.text(3), 10, 64)
+		held, _ := strconv.ParseInt(row.Text(3), 10, 64)
 		text := fmt.Sprintf("replication slot %s on this mirror is unused and retains %s of WAL", name, engine.Bytes(held))
 		switch {
 		case pinned && !physical:
@@ -60,21 +67,21 @@ func (e *Engine) foreignSlotWarnings(ctx context.Context, r *run, ask asker) ([]
 		all = append(all, engine.Warning{
 			Code: "slot_left_behind", Severity: engine.SeverityWarning, Text: text,
 			Remedy:  "slots do not move with the primary; drop this one if its consumer has moved",
-			Command: e.dropSlotCommand(name), CommandHost: e.hostName(),
+			Command: e.dropSlotCommand(name), CommandHost: e.inst.HostName(),
 		})
 	}
-	return limitWarnings(all, "slots on this mirror are unused; see pg_replication_slots"), nil
+	return checks.LimitWarnings(all, "slots on this mirror are unused; see pg_replication_slots"), nil
 }
 
 // releaseSlotXmin clears a physical slot's xmin and leaves its WAL position alone. No SQL function does that, so it
 // attaches to the slot and sends the feedback of a standby that needs no old rows.
-func (e *Engine) releaseSlotXmin(ctx context.Context, r *run, slot string) error {
-	conn, err := e.dialLocal(ctx, r, agentName, map[string]string{"replication": "true"})
+func (e *Engine) releaseSlotXmin(ctx context.Context, r *postmaster.Run, slot string) error {
+	conn, err := e.inst.DialLocal(ctx, r, sqlconn.AgentName, map[string]string{"replication": "true"})
 	if err != nil {
 		return err
 	}
-	defer closeConn(ctx, conn)
-	id, err := identify(ctx, conn)
+	defer sqlconn.CloseConn(ctx, conn)
+	id, err := sqlconn.Identify(ctx, conn)
 	if err != nil {
 		return err
 	}
@@ -84,7 +91,8 @@ func (e *Engine) releaseSlotXmin(ctx context.Context, r *run, slot string) error
 		}
 		return conn.Frontend().Flush()
 	}
-	err = send(&pgproto3.Query{String: fmt.Sprintf("START_REPLICATION SLOT %s PHYSICAL %v", quoteName(slot), id.end.at)})
+	err = send(&pgproto3.Query{String: fmt.Sprintf("START_REPLICATION SLOT %s PHYSICAL %v", sqlconn.QuoteName(slot),
+		id.End.At)})
 	for err == nil {
 		var message pgproto3.BackendMessage
 		message, err = conn.ReceiveMessage(ctx)
@@ -105,9 +113,9 @@ func (e *Engine) releaseSlotXmin(ctx context.Context, r *run, slot string) error
 
 // logForeignSlots names the slots that a rewind is about to remove, as it does with all slots.
 func (e *Engine) logForeignSlots(ctx context.Context) {
-	entries, _ := os.ReadDir(e.path("pg_replslot"))
+	entries, _ := os.ReadDir(e.inst.Path("pg_replslot"))
 	for _, entry := range entries {
-		if !strings.HasPrefix(entry.Name(), receiverPrefix) {
+		if !strings.HasPrefix(entry.Name(), pgconf.ReceiverPrefix) {
 			e.log.WarnContext(ctx, "the rewind removes a replication slot; create it on the primary if it is still needed",
 				slog.String("slot", entry.Name()))
 		}

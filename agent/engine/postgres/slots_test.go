@@ -9,6 +9,9 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 )
 
 // TestSlotBound: what slots may keep follows the free space, whatever the size of the disk, and leaves room for what is
@@ -19,7 +22,7 @@ func TestSlotBound(t *testing.T) {
 		{100 * gb, 0, 2 * gb, 49 * gb},
 		{60 * gb, 40 * gb, 2 * gb, 49 * gb}, // The same while the log grows into it.
 		{6 * gb, 0, 2 * gb, 2 * gb},
-		{gb, 0, 2 * gb, leastSlotLog},
+		{gb, 0, 2 * gb, checks.MinSlotWAL},
 	} {
 		if got := slotBound(c.free, c.held, c.between); got != c.want {
 			t.Errorf("%+v: %d", c, got)
@@ -31,16 +34,16 @@ func TestSlotBound(t *testing.T) {
 func TestSlotBoundKept(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
-	r, err := a.server()
+	r, err := a.currentRun()
 	check(t, err)
-	ask := a.acting.asker(r)
-	check(t, os.WriteFile(a.path(slotsFile), slotsText(1<<50), 0o600))
+	ask := a.actionConn.Bind(r)
+	check(t, os.WriteFile(a.inst.Path(pgconf.SlotsFile), slotsText(1<<50), 0o600))
 	a.must("select pg_reload_conf()")
 	a.checkText(a.slotWarnings(t.Context(), r, ask))
-	text, err := os.ReadFile(a.path(slotsFile))
+	text, err := os.ReadFile(a.inst.Path(pgconf.SlotsFile))
 	check(t, err)
 	var disk unix.Statfs_t
-	check(t, unix.Statfs(a.path("pg_wal"), &disk))
+	check(t, unix.Statfs(a.inst.Path("pg_wal"), &disk))
 	if string(text) == string(slotsText(1<<50)) {
 		t.Errorf("with %d bytes free it stays %s", int64(disk.Bavail)*disk.Frsize, text)
 	}

@@ -21,47 +21,99 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// launch starts the server as a copy, with commits held for nobody, and returns when its process runs. There
+// exitCause is what the log says of run r, which has ended; it is waited for as long as that may be late.
+func (e *Engine) exitCause(ctx context.Context, r *postmaster.Run, late time.Duration) *postmaster.StartFailed {
+	text, err := postmaster.ReadFrom(e.cfg.LogFile, r.LogFrom)
+	if err != nil {
+		why := fmt.Sprintf("its log cannot be read: %v", err)
+		return &postmaster.StartFailed{Cause: why, All: why}
+	}
+	if begin := strings.LastIndex(text, postmaster.StartingLine); !r.Own && begin >= 0 {
+		text = text[begin:] // The file has earlier starts too.
+	}
+	lines := strings.Split(strings.TrimSpace(text), "\n")
+	cause := postmaster.CauseOf(lines)
+	// PostgreSQL's own collector, where it is on, has taken over during the start. It writes on after the server's end.
+	for end := clock.Now().Add(late); cause == "" && strings.Contains(text, "logging collector"); {
+		if later, err := e.readCollectorLog(); err == nil {
+			lines = strings.Split(strings.TrimSpace(text+later), "\n")
+			cause = postmaster.CauseOf(lines)
+		}
+		if clock.Now().After(end) || postmaster.Pause(ctx) != nil {
+			break
+		}
+	}
+	if cause == "" {
+		cause = "its log names no cause; see " + e.cfg.LogFile
+	}
+	return &postmaster.StartFailed{Cause: cause, All: strings.Join(lines[max(0, len(lines)-6):], "; "), Lines: lines}
+}
+
+// readCollectorLog is what PostgreSQL's own log says since its last start.
+func (e *Engine) readCollectorLog() (string, error) {
+	current, err := os.ReadFile(e.inst.Path("current_logfiles"))
+	if err != nil {
+		return "", err
+	}
+	for line := range strings.Lines(string(current)) {
+		kind, name, _ := strings.Cut(strings.TrimSpace(line), " ")
+		if kind != "stderr" {
+			continue
+		}
+		if !filepath.IsAbs(name) {
+			name = e.inst.Path(name)
+		}
+		text, err := postmaster.ReadFrom(name, 0)
+		if begin := strings.LastIndex(text, postmaster.StartingLine); begin >= 0 {
+			return text[begin:], err
+		}
+	}
+	return "", errors.New("no log in plain text")
+}
+
+// startStandby starts the server as a copy, with commits held for nobody, and returns when its process runs. There
 // is no other way to start it: whatever shall become a primary is promoted afterwards.
-func (e *Engine) launch(ctx context.Context, s runSettings) (*run, error) {
+func (e *Engine) startStandby(ctx context.Context, s pgconf.RunSettings) (*postmaster.Run, error) {
 	if err := e.clearFormerServer(ctx); err != nil {
 		return nil, err
 	}
-	if _, err := e.choosePrograms(); err != nil {
+	if _, err := e.inst.ChooseBinDir(); err != nil {
 		return nil, fmt.Errorf("start the server: %w", err)
 	}
-	if err := e.assureGate(); err != nil {
+	if err := e.ensureGate(); err != nil {
 		return nil, err
 	}
 	if err := e.checkRest(ctx); err != nil {
 		// A copy does no harm; what depends on the gate asks again and refuses.
 		e.log.WarnContext(ctx, "restart gate is open", slog.Any("error", err))
 	}
-	if err := e.spacesThere(); err != nil {
+	if err := e.inst.CheckTablespaceMounts(); err != nil {
 		return nil, fmt.Errorf("start the server: %w", err)
 	}
-	if err := e.ownRecovery(ctx); err != nil {
+	if err := e.stripRecoverySettings(ctx); err != nil {
 		return nil, err
 	}
 	if err := e.dropTaken(ctx); err != nil {
 		return nil, err
 	}
-	raised, err := e.raisedSettings(ctx)
+	raised, err := e.inst.RaisedSettings(ctx)
 	for _, s := range raised {
 		e.log.WarnContext(ctx, "setting raised to the value that WAL replay requires",
-			slog.String("setting", s.name), slog.String("raised_to", s.value))
+			slog.String("setting", s.Name), slog.String("raised_to", s.Value))
 	}
 	if err != nil {
 		return nil, err
 	}
-	s.commits = heldForNobody
+	s.Commits = pgconf.HeldForNobody
 	if err := e.writeRunFile(s); err != nil {
 		return nil, err
 	}
-	if err := e.settleLast(ctx); err != nil {
+	if err := e.recoverIfNeeded(ctx); err != nil {
 		return nil, err
 	}
 	output, err := e.user.OpenLog(e.cfg.LogFile)
@@ -83,25 +135,25 @@ func (e *Engine) launch(ctx context.Context, s runSettings) (*run, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start the server: %w", err)
 	}
-	r, err := newRun(cmd.Process.Pid, true, cmd.Process)
+	r, err := postmaster.NewRun(cmd.Process.Pid, true, cmd.Process)
 	if err != nil {
 		return nil, errors.Join(err, cmd.Process.Kill())
 	}
 	// The agent's unit is ahead of others on the processor; its database is not. Best effort: what the server
 	// starts inherits it.
 	_ = unix.Setpriority(unix.PRIO_PROCESS, cmd.Process.Pid, 0)
-	r.logFrom = began.Size()
-	e.register(r)
-	e.rememberPlace()
+	r.LogFrom = began.Size()
+	e.registerRun(r)
+	e.inst.SaveMounts()
 	return r, nil
 }
 
 // clearFormerServer removes the processes and lock files that would keep a new server from starting.
 func (e *Engine) clearFormerServer(ctx context.Context) error {
-	if err := e.checkNoUpgrade(); err != nil {
+	if err := e.inst.CheckNoUpgrade(); err != nil {
 		return fmt.Errorf("start the server: %w", err)
 	}
-	if err := e.sweep(ctx); err != nil {
+	if err := e.reapOrphans(ctx); err != nil {
 		return err
 	}
 	if err := e.awaitReaped(ctx); err != nil {
@@ -116,46 +168,48 @@ func (e *Engine) awaitReaped(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, 5*time.Second, errors.New("its parent has not reaped it"))
 	defer cancel()
 	for {
-		file, err := readPidFile(e.cfg.DataDir)
+		file, err := postmaster.ReadPidFile(e.cfg.DataDir)
 		if err != nil {
 			return nil // None, or one that names no server: PostgreSQL says what it thinks of it.
 		}
-		if p, err := process.Read(file.PID); err != nil || !e.owns(file.PID) || !p.Dead() && !process.Leaving(file.PID) {
+		if p, err := process.Read(file.PID); err != nil || !e.ownsProcess(file.PID) || !p.Dead() &&
+			!process.Leaving(file.PID) {
 			return nil // Gone, or another process, of which PostgreSQL thinks for itself.
 		}
-		if err := pause(ctx); err != nil {
+		if err := postmaster.Pause(ctx); err != nil {
 			return fmt.Errorf("wait for the end of process %d of the last server: %w", file.PID, err)
 		}
 	}
 }
 
-// owns says whether a process is of the instance's user. A thread of the kernel looks like a process that is leaving.
-func (e *Engine) owns(pid int) bool {
+// ownsProcess says whether a process is of the instance's user. A thread of the kernel looks like a process that is
+// leaving.
+func (e *Engine) ownsProcess(pid int) bool {
 	info, err := os.Stat("/proc/" + strconv.Itoa(pid))
 	return err == nil && owner.Of(info, owner.User{UID: -1}).UID == e.user.UID
 }
 
 // serverCommand is the postmaster's. It gets a session of its own and no pipe to the agent, so that it
 // survives the agent, and a signal to the agent's group does not reach it.
-func (e *Engine) serverCommand(output *os.File, more []setting) *exec.Cmd {
+func (e *Engine) serverCommand(output *os.File, more []pgconf.Setting) *exec.Cmd {
 	//nolint:noctx // The server outlives every context of the agent.
-	cmd := exec.Command(filepath.Join(e.programs(), "postgres"), e.serverArgs(more)...)
+	cmd := exec.Command(filepath.Join(e.inst.BinDir(), "postgres"), e.serverArgs(more)...)
 	cmd.Dir = "/"
 	// The agent's unit protects the agent from the out-of-memory killer; one backend must not be protected like it.
-	cmd.Env = append(e.environment(), "PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE=0")
+	cmd.Env = append(e.inst.Environment(), "PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE=0")
 	cmd.Stdout, cmd.Stderr = output, output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: e.user.Credential, Setsid: true}
 	return cmd
 }
 
-func (e *Engine) serverArgs(more []setting) []string {
+func (e *Engine) serverArgs(more []pgconf.Setting) []string {
 	args := []string{"-D", e.cfg.DataDir}
-	config := append([]setting{{"config_file", e.path(runFile)}}, more...)
-	if e.major() == "15" {
-		config = append(config, setting{triggerFile, ""})
+	config := append([]pgconf.Setting{{Name: "config_file", Value: e.inst.Path(pgconf.RunFile)}}, more...)
+	if e.inst.Major() == "15" {
+		config = append(config, pgconf.Setting{Name: pgconf.TriggerFile, Value: ""})
 	}
-	for _, s := range slices.Concat(config, e.listenSettings(), fixedSettings(), recoverySettings()) {
-		args = append(args, "-c", s.name+"="+s.value)
+	for _, s := range slices.Concat(config, e.inst.ListenSettings(), pgconf.FixedSettings(), pgconf.RecoverySettings()) {
+		args = append(args, "-c", s.Name+"="+s.Value)
 	}
 	return args
 }
@@ -178,16 +232,16 @@ func (e *Engine) lastLog() string {
 }
 
 // awaitReady waits until the server accepts connections: for a copy, until it is consistent.
-func (e *Engine) awaitReady(ctx context.Context, r *run) error {
-	ticker := time.NewTicker(pollEvery)
+func (e *Engine) awaitReady(ctx context.Context, r *postmaster.Run) error {
+	ticker := time.NewTicker(postmaster.PollInterval)
 	defer ticker.Stop()
 	for {
 		if e.acceptsConnections(r) {
-			return e.assureGate() // The server has written its command line meanwhile.
+			return e.ensureGate() // The server has written its command line meanwhile.
 		}
 		select {
 		case <-r.Gone:
-			return fmt.Errorf("start the server: it ended at once: %w", e.whyEnded(ctx, r, lateLog))
+			return fmt.Errorf("start the server: it ended at once: %w", e.exitCause(ctx, r, postmaster.LateLogTimeout))
 		case <-ctx.Done():
 			return fmt.Errorf("wait for the server to accept connections: %w", context.Cause(ctx))
 		case <-ticker.C:
@@ -195,21 +249,21 @@ func (e *Engine) awaitReady(ctx context.Context, r *run) error {
 	}
 }
 
-func (e *Engine) acceptsConnections(r *run) bool {
-	file, err := readPidFile(e.cfg.DataDir)
-	return err == nil && file.PID == r.PID && file.state == "ready"
+func (e *Engine) acceptsConnections(r *postmaster.Run) bool {
+	file, err := postmaster.ReadPidFile(e.cfg.DataDir)
+	return err == nil && file.PID == r.PID && file.State == "ready"
 }
 
-// running returns the current server that the agent governs, started as a copy if none runs. A server that
+// ensureRunning returns the current server that the agent governs, started as a copy if none runs. A server that
 // somebody else started is replaced, because its commits cannot be held and released; only Promote asks first
 // whether it can be adopted (toPromote).
-func (e *Engine) running(ctx context.Context) (*run, error) {
-	r, err := e.server()
+func (e *Engine) ensureRunning(ctx context.Context) (*postmaster.Run, error) {
+	r, err := e.currentRun()
 	if err != nil {
 		return nil, err
 	}
-	if r != nil && !r.governed() {
-		if err := e.restartable(ctx, r); err != nil {
+	if r != nil && !r.Governed() {
+		if err := e.checkRestartable(ctx, r); err != nil {
 			return nil, fmt.Errorf("the running server was not started by the agent and could not be started by it; "+
 				"it is left as it is: %w", err)
 		}
@@ -220,15 +274,15 @@ func (e *Engine) running(ctx context.Context) (*run, error) {
 		r = nil
 	}
 	if r == nil {
-		if err := e.usable(); err != nil {
+		if err := e.inst.CheckUsable(); err != nil {
 			return nil, err
 		}
-		if r, err = e.launch(ctx, runSettings{}); err != nil {
+		if r, err = e.startStandby(ctx, pgconf.RunSettings{}); err != nil {
 			return nil, err
 		}
 	}
-	if err = e.awaitReady(ctx, r); err != nil && e.settles(ctx) {
-		if r, err = e.launch(ctx, runSettings{}); err == nil {
+	if err = e.awaitReady(ctx, r); err != nil && e.needsRecovery(ctx) {
+		if r, err = e.startStandby(ctx, pgconf.RunSettings{}); err == nil {
 			err = e.awaitReady(ctx, r)
 		}
 	}
@@ -242,12 +296,9 @@ func (e *Engine) running(ctx context.Context) (*run, error) {
 }
 
 // killFenced ends a server that was started while Fence looked for servers.
-func (e *Engine) killFenced(ctx context.Context, r *run) {
+func (e *Engine) killFenced(ctx context.Context, r *postmaster.Run) {
 	r.Asked.Store(true)
-	if err := e.kill(context.WithoutCancel(ctx), 0); err != nil {
+	if err := e.killServer(context.WithoutCancel(ctx), 0); err != nil {
 		e.log.ErrorContext(ctx, "server that started during a fence not killed", slog.Any("error", err))
 	}
 }
-
-// pause waits for one poll's time.
-func pause(ctx context.Context) error { return clock.Sleep(ctx, pollEvery) }

@@ -13,11 +13,15 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 const (
-	// fenceBudget is what Fence may take in all; the agent's guard is 300 ms.
-	fenceBudget = 250 * time.Millisecond
+	// fenceTimeout is what Fence may take in all; the agent's guard is 300 ms.
+	fenceTimeout = 250 * time.Millisecond
 	// fenceGrace is how long the server may end by itself, which tells its clients why, before it is
 	// killed.
 	fenceGrace = 30 * time.Millisecond
@@ -29,14 +33,14 @@ func (e *Engine) Fence(ctx context.Context) error {
 	e.mu.Lock()
 	r := e.current
 	e.mu.Unlock()
-	if r != nil && r.handedOver.Load() && r.Alive() {
+	if r != nil && r.HandedOver.Load() && r.Alive() {
 		return nil
 	}
 	defer e.turn.Fence()()
 	if r != nil {
 		r.Asked.Store(true)
 	}
-	began := now()
+	began := clock.Now()
 	if r != nil {
 		// Before all else, because on a host that has no time to spare the rest may take a while.
 		if err := r.Send(unix.SIGQUIT); err != nil {
@@ -44,9 +48,9 @@ func (e *Engine) Fence(ctx context.Context) error {
 		}
 	}
 	// A caller that gave up must not leave a half-fenced server behind.
-	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), fenceBudget, errStillThere)
+	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), fenceTimeout, errStillThere)
 	defer cancel()
-	if err := process.Urgently(func() error { return e.kill(ctx, fenceGrace) }); err != nil {
+	if err := process.Urgently(func() error { return e.killServer(ctx, fenceGrace) }); err != nil {
 		return fmt.Errorf("fence: %w", err)
 	}
 	// The gate lies there already, unless a promotion was cut short; but the disk may hang.
@@ -61,7 +65,7 @@ func (e *Engine) Fence(ctx context.Context) error {
 		return errors.New("fence: the server is dead, but its disk does not answer, so it is not known " +
 			"that a start by hand would come up as a copy")
 	}
-	e.log.InfoContext(ctx, "fenced", slog.Duration("took", since(began)))
+	e.log.InfoContext(ctx, "fenced", slog.Duration("took", clock.Since(began).Round(logPrecision)))
 	return nil
 }
 
@@ -69,28 +73,28 @@ var errStillThere = errors.New("processes of the server did not end")
 
 // gateIfData puts the gate in place if there is a database to gate.
 func (e *Engine) gateIfData() error {
-	if data, _ := e.data(); data != engine.DataPresent && data != engine.DataIncomplete {
+	if data, _ := e.inst.Data(); data != engine.DataPresent && data != engine.DataIncomplete {
 		return nil
 	}
-	if !exists(e.path("PG_VERSION")) {
+	if !fsutil.Exists(e.inst.Path("PG_VERSION")) {
 		return nil
 	}
-	return e.assureGate()
+	return e.ensureGate()
 }
 
-// kill ends every process of the instance: for the time of grace by asking the postmaster for an immediate
+// killServer ends every process of the instance: for the time of grace by asking the postmaster for an immediate
 // shutdown, then by force. Only a postmaster begets processes, so once it is dead the list can only grow
 // shorter; processes that lost their postmaster are found by their working directory.
-func (e *Engine) kill(ctx context.Context, grace time.Duration) error {
+func (e *Engine) killServer(ctx context.Context, grace time.Duration) error {
 	graceEnds := time.NewTimer(grace)
 	defer graceEnds.Stop()
 	force := grace == 0
 	for {
-		left, err := serverProcesses(e.cfg.DataDir)
+		left, err := postmaster.ServerProcesses(e.cfg.DataDir)
 		if err != nil {
 			return err
 		}
-		all := left.all()
+		all := left.All()
 		if len(all) == 0 {
 			return nil
 		}
@@ -100,9 +104,9 @@ func (e *Engine) kill(ctx context.Context, grace time.Duration) error {
 		case <-graceEnds.C:
 			force = true
 		default:
-			force = force || len(left.masters) == 0 // Nobody is left who could be asked.
+			force = force || len(left.Masters) == 0 // Nobody is left who could be asked.
 		}
-		signal, whom := unix.SIGQUIT, left.masters
+		signal, whom := unix.SIGQUIT, left.Masters
 		if force {
 			signal, whom = unix.SIGKILL, all
 		}
@@ -111,27 +115,27 @@ func (e *Engine) kill(ctx context.Context, grace time.Duration) error {
 				return err
 			}
 		}
-		if err := process.AwaitEnd(all, killRound); err != nil {
+		if err := process.AwaitEnd(all, killInterval); err != nil {
 			return err
 		}
 	}
 }
 
-// killRound is how long kill waits before it looks again for what is left.
-const killRound = 10 * time.Millisecond
+// killInterval is how long kill waits before it looks again for what is left.
+const killInterval = 10 * time.Millisecond
 
-// sweep kills what outlived its postmaster, and waits until the kernel has done away with it. A server does
+// reapOrphans kills what outlived its postmaster, and waits until the kernel has done away with it. A server does
 // not start beside such a process, because both would write to the same files.
-func (e *Engine) sweep(ctx context.Context) error {
+func (e *Engine) reapOrphans(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, 5*time.Second, errStillThere)
 	defer cancel()
 	for {
-		found, err := serverProcesses(e.cfg.DataDir)
+		found, err := postmaster.ServerProcesses(e.cfg.DataDir)
 		if err != nil {
 			return err
 		}
-		left := found.orphans()
-		if len(left) == 0 && !e.attached() {
+		left := found.Orphans()
+		if len(left) == 0 && !e.sharedMemoryInUse() {
 			return nil
 		}
 		for _, p := range left {
@@ -139,61 +143,41 @@ func (e *Engine) sweep(ctx context.Context) error {
 				return err
 			}
 		}
-		if err := pause(ctx); err != nil {
+		if err := postmaster.Pause(ctx); err != nil {
 			return fmt.Errorf("kill %d processes that outlived their server: %w", len(left), err)
 		}
 	}
 }
 
-// attached says whether a process still holds the memory of the last server. A killed process does for some
+// sharedMemoryInUse says whether a process still holds the memory of the last server. A killed process does for some
 // milliseconds, though it runs no more and /proc no longer tells what it was.
-func (e *Engine) attached() bool {
-	file, err := readPidFile(e.cfg.DataDir)
-	if err != nil || file.shmID < 0 || serves(file.PID, e.cfg.DataDir) {
+func (e *Engine) sharedMemoryInUse() bool {
+	file, err := postmaster.ReadPidFile(e.cfg.DataDir)
+	if err != nil || file.ShmID < 0 || postmaster.InDataDir(file.PID, e.cfg.DataDir) {
 		return false
 	}
 	var memory unix.SysvShmDesc
-	_, err = unix.SysvShmCtl(file.shmID, unix.IPC_STAT, &memory)
+	_, err = unix.SysvShmCtl(file.ShmID, unix.IPC_STAT, &memory)
 	return err == nil && memory.Nattch > 0
 }
 
 // Stop ends the instance, clean if it can be.
 func (e *Engine) Stop(ctx context.Context) error {
-	return e.call(ctx, "stop", func(ctx context.Context) error {
+	return e.runExclusive(ctx, "stop", func(ctx context.Context) error {
 		if err := e.gateIfData(); err != nil {
-			if !exists(e.path(standbySignal)) {
+			if !fsutil.Exists(e.inst.Path(pgconf.StandbySignal)) {
 				return err
 			}
 			e.log.WarnContext(ctx, "the restart gate is incomplete; the server will still start as a standby",
 				slog.Any("error", err))
 		}
-		r, err := e.server()
+		r, err := e.currentRun()
 		if err != nil {
 			return err
 		}
 		if r == nil {
-			return e.sweep(ctx)
+			return e.reapOrphans(ctx)
 		}
 		return e.stopServer(ctx, r)
 	})
-}
-
-// inRecovery says whether run r is a copy. Of a server that refuses the login its files tell.
-func (e *Engine) inRecovery(ctx context.Context, r *run) (bool, error) {
-	rows, err := e.acting.query(ctx, r, "select pg_is_in_recovery()")
-	if errors.Is(err, errRefused) {
-		c, unread := e.readControl(ctx, e.cfg.DataDir)
-		switch {
-		case unread != nil:
-			return false, errors.Join(err, unread)
-		case c.state == "in production":
-			return false, nil
-		case c.state == "in archive recovery":
-			return true, nil
-		}
-	}
-	if err != nil {
-		return false, err
-	}
-	return rows[0].true(0), nil
 }

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"maps"
 	"os"
@@ -16,11 +15,12 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/witnessd/witnessd/internal/safefile"
-
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // A tablespace of the primary that lies outside of its data directory. PostgreSQL would copy it to the same
@@ -45,10 +45,10 @@ func ownSuffixes() *regexp.Regexp {
 }
 
 // work is where pg_basebackup writes the tablespace. What lies there is left over from an earlier clone.
-func (t tablespace) work() string { return t.base + cloningSuffix }
+func (t tablespace) work() string { return t.base + instance.CloningSuffix }
 
 // primaryTablespaces asks the primary. In-place tablespaces are part of the data directory.
-func (f *following) primaryTablespaces(ctx context.Context, ask asker) ([]tablespace, error) {
+func (f *follower) primaryTablespaces(ctx context.Context, ask sqlconn.QueryFunc) ([]tablespace, error) {
 	rows, err := ask(ctx, `select oid, spcname, pg_tablespace_location(oid),
 		case when has_tablespace_privilege(oid, 'create') or pg_has_role('pg_read_all_stats', 'usage')
 			then pg_tablespace_size(oid) else -1 end
@@ -58,46 +58,25 @@ func (f *following) primaryTablespaces(ctx context.Context, ask asker) ([]tables
 	}
 	var found []tablespace
 	for _, row := range rows {
-		size, err := strconv.ParseInt(row.text(3), 10, 64)
+		size, err := strconv.ParseInt(row.Text(3), 10, 64)
 		if err != nil {
 			return nil, fmt.Errorf("ask %s for its tablespaces: %w", f.peer.Host, err)
 		}
-		t := tablespace{oid: row.text(0), name: row.text(1), source: row.text(2), size: size}
+		t := tablespace{oid: row.Text(0), name: row.Text(1), source: row.Text(2), size: size}
 		t.base = ownSuffixes().ReplaceAllString(filepath.Clean(t.source), "")
 		found = append(found, t)
 	}
 	return found, nil
 }
 
-// ownTablespaces are the links in a data directory, by oid.
-func ownTablespaces(dataDir string) (map[string]string, error) {
-	dir := filepath.Join(dataDir, "pg_tblspc")
-	entries, err := os.ReadDir(dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("look for tablespaces: %w", err)
-	}
-	links := map[string]string{}
-	for _, entry := range entries {
-		if entry.Type()&fs.ModeSymlink == 0 {
-			continue
-		}
-		target, err := os.Readlink(filepath.Join(dir, entry.Name()))
-		if err != nil {
-			return nil, fmt.Errorf("look for tablespaces: %w", err)
-		}
-		links[entry.Name()] = target
-	}
-	return links, nil
-}
-
 // sameTablespaces says which of the primary's tablespaces this host lacks: pg_rewind would link it to the
 // primary's path, whatever is there.
-func (f *following) sameTablespaces(ctx context.Context, ask asker) error {
+func (f *follower) sameTablespaces(ctx context.Context, ask sqlconn.QueryFunc) error {
 	theirs, err := f.primaryTablespaces(ctx, ask)
 	if err != nil {
 		return err
 	}
-	own, err := ownTablespaces(f.cfg.DataDir)
+	own, err := instance.OwnTablespaces(f.cfg.DataDir)
 	if err != nil {
 		return err
 	}
@@ -112,13 +91,13 @@ func (f *following) sameTablespaces(ctx context.Context, ask asker) error {
 
 // prepare makes an empty directory for a clone of the tablespace.
 func (t tablespace) prepare(user owner.User) error {
-	say := func(err error) error {
+	report := func(err error) error {
 		return fmt.Errorf("make room for tablespace %s, which lies at %s at the primary: %w; %s must exist on this "+
 			"host, and the agent must be allowed to write there", t.name, t.source, err, filepath.Dir(t.base))
 	}
 	mount, err := copies.MountPoint(t.base)
 	if err != nil {
-		return say(err)
+		return report(err)
 	}
 	if mount {
 		return fmt.Errorf("tablespace %s lies at %s, which is a mount point on this host: a clone has to be made "+
@@ -126,13 +105,13 @@ func (t tablespace) prepare(user owner.User) error {
 			t.base)
 	}
 	if err := os.RemoveAll(t.work()); err != nil {
-		return say(err)
+		return report(err)
 	}
 	if err := os.Mkdir(t.work(), 0o700); err != nil {
-		return say(err)
+		return report(err)
 	}
 	if err := os.Lchown(t.work(), user.UID, user.GID); err != nil {
-		return say(err)
+		return report(err)
 	}
 	return nil
 }
@@ -142,24 +121,24 @@ func (t tablespace) prepare(user owner.User) error {
 // somebody else's may lie as well.
 const cloneMark = ".witness-clone"
 
-// settle gives the tablespaces of a whole clone their last names. The link changes first: whoever finds the
+// placeTablespaces gives the tablespaces of a whole clone their last names. The link changes first: whoever finds the
 // clone unfinished then still knows what belongs to it.
-func (f *following) settle(dir string, spaces []tablespace) error {
+func (f *follower) placeTablespaces(dir string, spaces []tablespace) error {
 	mark := f.cfg.DataDir + " " + copies.Stamp() + "\n"
-	if err := f.mark(dir, mark); err != nil {
+	if err := f.writeCloneMark(dir, mark); err != nil {
 		return err
 	}
 	for _, t := range spaces {
-		if err := f.mark(t.work(), mark); err != nil {
+		if err := f.writeCloneMark(t.work(), mark); err != nil {
 			return err
 		}
 		final := t.base
-		if empty, err := emptyDir(final); err != nil || !empty {
-			for final = t.base + copiedSuffix + copies.Stamp(); exists(final); final += "x" {
+		if empty, err := fsutil.EmptyDir(final); err != nil || !empty {
+			for final = t.base + copiedSuffix + copies.Stamp(); fsutil.Exists(final); final += "x" {
 				continue
 			}
 		}
-		if err := f.relink(dir, t.oid, final); err != nil {
+		if err := f.relinkTablespace(dir, t.oid, final); err != nil {
 			return err
 		}
 		if err := copies.Rename(t.work(), final); err != nil {
@@ -169,7 +148,7 @@ func (f *following) settle(dir string, spaces []tablespace) error {
 	return nil
 }
 
-func (e *Engine) mark(dir, text string) error {
+func (e *Engine) writeCloneMark(dir, text string) error {
 	files, err := owner.Open(dir, e.user)
 	if err != nil {
 		return err
@@ -178,10 +157,10 @@ func (e *Engine) mark(dir, text string) error {
 	return files.Write(cloneMark, []byte(text), 0o600, true)
 }
 
-// unmark takes the marks away once the clone is in its place: it is unfinished no more. One that stays, as after a
-// crash, does no harm.
-func (f *following) unmark(ctx context.Context) {
-	links, err := ownTablespaces(f.cfg.DataDir)
+// removeCloneMarks takes the marks away once the clone is in its place: it is unfinished no more. One that stays, as
+// after a crash, does no harm.
+func (f *follower) removeCloneMarks(ctx context.Context) {
+	links, err := instance.OwnTablespaces(f.cfg.DataDir)
 	for _, dir := range append(slices.Collect(maps.Values(links)), f.cfg.DataDir) {
 		err = errors.Join(err, os.Remove(filepath.Join(dir, cloneMark)))
 	}
@@ -190,8 +169,8 @@ func (f *following) unmark(ctx context.Context) {
 	}
 }
 
-// marked is what a directory's mark says; "" if it has none that this host has made.
-func (e *Engine) marked(dir string) string {
+// readCloneMark is what a directory's mark says; "" if it has none that this host has made.
+func (e *Engine) readCloneMark(dir string) string {
 	text, err := os.ReadFile(filepath.Join(dir, cloneMark))
 	if err != nil || !strings.HasPrefix(string(text), e.cfg.DataDir+" ") {
 		return "" // The primary's own may have come with the copy.
@@ -199,8 +178,8 @@ func (e *Engine) marked(dir string) string {
 	return string(text)
 }
 
-// relink lets a data directory's tablespace be elsewhere.
-func (e *Engine) relink(dataDir, oid, target string) error {
+// relinkTablespace lets a data directory's tablespace be elsewhere.
+func (e *Engine) relinkTablespace(dataDir, oid, target string) error {
 	link := filepath.Join(dataDir, "pg_tblspc", oid)
 	draft := link + ".draft"
 	err := os.Symlink(target, draft)
@@ -219,22 +198,22 @@ func (e *Engine) relink(dataDir, oid, target string) error {
 // removeClone deletes an unfinished clone with its tablespaces. Only names that the agent makes are deleted, and
 // what has the clone's mark: a directory at a tablespace's path by right may have become somebody else's.
 func (e *Engine) removeClone(dir string) error {
-	mark := e.marked(dir)
+	mark := e.readCloneMark(dir)
 	return e.removeData(dir, func(target string) bool {
-		return ownSuffixes().MatchString(target) || mark != "" && e.marked(target) == mark
+		return ownSuffixes().MatchString(target) || mark != "" && e.readCloneMark(target) == mark
 	})
 }
 
 // removeKept deletes a replaced data directory with the tablespaces that were set aside with it.
 func (e *Engine) removeKept(dir string) error {
-	_, when, _ := strings.Cut(filepath.Base(dir), divergedInfix)
+	_, when, _ := strings.Cut(filepath.Base(dir), instance.DivergedInfix)
 	return e.removeData(dir, func(target string) bool {
-		return when != "" && strings.HasSuffix(target, divergedInfix+when)
+		return when != "" && strings.HasSuffix(target, instance.DivergedInfix+when)
 	})
 }
 
 func (e *Engine) removeData(dir string, owns func(target string) bool) error {
-	links, err := ownTablespaces(dir)
+	links, err := instance.OwnTablespaces(dir)
 	if err != nil {
 		return err
 	}
@@ -246,7 +225,7 @@ func (e *Engine) removeData(dir string, owns func(target string) bool) error {
 			return fmt.Errorf("delete a tablespace: %w", err)
 		}
 	}
-	if err := e.removeLog(dir); err != nil {
+	if err := e.removeWAL(dir); err != nil {
 		return fmt.Errorf("delete the WAL of %s: %w", dir, err)
 	}
 	return os.RemoveAll(dir)
@@ -254,8 +233,8 @@ func (e *Engine) removeData(dir string, owns func(target string) bool) error {
 
 // asideTablespaces lets the tablespaces of a replaced directory go with it. What cannot be moved stays where it
 // is, and so is in nobody's way but the disk's.
-func (f *following) asideTablespaces(ctx context.Context, aside string) {
-	links, err := ownTablespaces(aside)
+func (f *follower) asideTablespaces(ctx context.Context, aside string) {
+	links, err := instance.OwnTablespaces(aside)
 	if err != nil {
 		f.log.WarnContext(ctx, "tablespaces of the replaced directory not set aside", slog.Any("error", err))
 		return
@@ -263,10 +242,10 @@ func (f *following) asideTablespaces(ctx context.Context, aside string) {
 	suffix := strings.TrimPrefix(aside, f.cfg.DataDir)
 	for oid, target := range links {
 		to := target + suffix
-		err := f.relink(aside, oid, to)
+		err := f.relinkTablespace(aside, oid, to)
 		if err == nil {
 			if err = copies.Rename(target, to); err != nil {
-				err = errors.Join(err, f.relink(aside, oid, target))
+				err = errors.Join(err, f.relinkTablespace(aside, oid, target))
 			}
 		}
 		if err != nil {

@@ -15,6 +15,9 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // A copy archives nothing where archive_mode is "on", and reuses files of the log that still wait for the archive;
@@ -22,23 +25,23 @@ import (
 // stops would be missing in the archive for good, and no restore to a point in time could pass the gap.
 
 const (
-	// archiverPatience is how long the archiver of a closed server may stand still before it is given up.
-	archiverPatience = 30 * time.Second
-	// archiverEvery is how often its work is looked at.
-	archiverEvery = 50 * time.Millisecond
+	// archiverTimeout is how long the archiver of a closed server may stand still before it is given up.
+	archiverTimeout = 30 * time.Second
+	// archiverPollInterval is how often its work is looked at.
+	archiverPollInterval = 50 * time.Millisecond
 )
 
 // awaitArchiver waits for the end of a server whose data are closed, for as long as its archiver gets on, and nobody
 // needs this host to serve again: then the next server goes on with the archive.
-func (e *Engine) awaitArchiver(ctx context.Context, r *run) error {
+func (e *Engine) awaitArchiver(ctx context.Context, r *postmaster.Run) error {
 	e.archiving.Store(1)
 	defer e.archiving.Store(0)
-	ticker := time.NewTicker(archiverEvery)
+	ticker := time.NewTicker(archiverPollInterval)
 	defer ticker.Stop()
-	for left, moved := -1, now(); ; {
+	for left, moved := -1, clock.Now(); ; {
 		select {
 		case <-r.Gone:
-			return e.sweep(ctx)
+			return e.reapOrphans(ctx)
 		case <-e.closing:
 			return nil // It goes on without the agent.
 		case <-ctx.Done():
@@ -46,29 +49,29 @@ func (e *Engine) awaitArchiver(ctx context.Context, r *run) error {
 		case <-ticker.C:
 		}
 		if e.promoting.Load() > 0 {
-			return e.endRest(ctx, r, 0)
+			return e.awaitExit(ctx, r, 0)
 		}
-		waiting, err := e.unarchived()
+		waiting, err := e.listUnarchived()
 		if err != nil {
 			return err
 		}
 		if len(waiting) != left {
-			left, moved = len(waiting), now()
+			left, moved = len(waiting), clock.Now()
 			e.archiving.Store(int64(max(1, left)))
 		}
-		patience := archiverPatience
+		timeout := archiverTimeout
 		if left == 0 {
-			patience = handoverRest // Somebody else holds it up.
+			timeout = handoverExitTimeout // Somebody else holds it up.
 		}
-		if now().Sub(moved) >= patience {
-			return e.endRest(ctx, r, 0)
+		if clock.Now().Sub(moved) >= timeout {
+			return e.awaitExit(ctx, r, 0)
 		}
 	}
 }
 
-// unarchived are the files of the log that wait for the archive, in the order in which PostgreSQL brings them away.
-func (e *Engine) unarchived() ([]string, error) {
-	entries, err := os.ReadDir(e.path("pg_wal/archive_status"))
+// listUnarchived are the files of the log that wait for the archive, in the order in which PostgreSQL brings them away.
+func (e *Engine) listUnarchived() ([]string, error) {
+	entries, err := os.ReadDir(e.inst.Path("pg_wal/archive_status"))
 	if err != nil {
 		return nil, fmt.Errorf("list unarchived WAL: %w", err)
 	}
@@ -94,11 +97,11 @@ func (e *Engine) unarchived() ([]string, error) {
 // before the data become a copy's. No server runs. What cannot be brought away is named, and must not keep the pair
 // from its mirror.
 func (e *Engine) archiveLeft(ctx context.Context) {
-	names, err := e.unarchived()
+	names, err := e.listUnarchived()
 	if err != nil || len(names) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, archiverPatience, errors.New("archive_command takes too long"))
+	ctx, cancel := context.WithTimeoutCause(ctx, archiverTimeout, errors.New("archive_command takes too long"))
 	defer cancel()
 	mode, err := e.setTo(ctx, "archive_mode")
 	if err == nil && mode != "on" {
@@ -111,7 +114,7 @@ func (e *Engine) archiveLeft(ctx context.Context) {
 	left := names
 	if err == nil { // One that the archive refuses, often because it has it already, keeps none of the others here.
 		left = slices.DeleteFunc(names, func(name string) bool {
-			failed := e.archive(ctx, command, name)
+			failed := e.archiveFile(ctx, command, name)
 			err = cmp.Or(err, failed)
 			return failed == nil
 		})
@@ -128,23 +131,23 @@ func (e *Engine) setTo(ctx context.Context, name string) (string, error) {
 	if value, set := e.cfg.Settings[name]; set {
 		return value, nil
 	}
-	return e.plainValue(ctx, name)
+	return e.inst.PlainValue(ctx, name)
 }
 
-// archive runs archive_command for one file, as the archiver does.
-func (e *Engine) archive(ctx context.Context, command, name string) error {
+// archiveFile runs archive_command for one file, as the archiver does.
+func (e *Engine) archiveFile(ctx context.Context, command, name string) error {
 	if command == "" {
 		return errors.New("archive_command is not set")
 	}
 	runtime.LockOSThread() // Pdeathsig is about the thread that started the child.
 	defer runtime.UnlockOSThread()
 	line := strings.NewReplacer("%p", "pg_wal/"+name, "%f", name, "%%", "%").Replace(command)
-	cmd := e.command(ctx, "postgres")
+	cmd := e.inst.Command(ctx, "postgres")
 	cmd.Path, cmd.Args, cmd.Dir = "/bin/sh", []string{"sh", "-c", line}, e.cfg.DataDir
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w: %s", line, err, strings.TrimSpace(string(out)))
 	}
-	status := e.path("pg_wal/archive_status/" + name)
+	status := e.inst.Path("pg_wal/archive_status/" + name)
 	if err := unix.Rename(status+".ready", status+".done"); err != nil {
 		return fmt.Errorf("mark %s as archived: %w", name, err)
 	}

@@ -17,6 +17,12 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/doctor"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
 // Vacate makes room for a clone on the host that is to be a mirror: it sets aside the cluster that Debian's package, or
@@ -31,25 +37,27 @@ func Vacate(ctx context.Context, cfg Config, partner string, all bool) ([]engine
 		return nil, err
 	}
 	defer e.Close()
-	v := &vacating{examiner: &examiner{Engine: e, vacant: true}, partner: partner, all: all}
-	err = e.call(ctx, "make room for the mirror in "+e.cfg.DataDir, v.vacate)
+	v := &vacater{Engine: e, partner: partner, all: all}
+	err = e.runExclusive(ctx, "make room for the mirror in "+e.cfg.DataDir, v.vacate)
 	return v.done, err
 }
 
-type vacating struct {
-	*examiner
+type vacater struct {
+	*Engine
+	run     *postmaster.Run // the server, if it is running
+	copy    bool            // it is in recovery
 	partner string
 	all     bool
 	done    []engine.Mended
 }
 
-func (v *vacating) vacate(ctx context.Context) error {
-	switch data, why := v.data(); {
+func (v *vacater) vacate(ctx context.Context) error {
+	switch data, why := v.inst.Data(); {
 	case data == engine.DataEmpty:
 		return nil
 	case data != engine.DataPresent:
 		return errors.New(why)
-	case exists(v.path(agentDir)):
+	case fsutil.Exists(v.inst.Path(pgconf.AgentDir)):
 		return errors.New("an agent has managed this cluster: it is left as it is. To have it in a pair again, repeat the " +
 			"command without --mirror: the new pair makes it the copy. For an ordinary database see witness-agent free")
 	}
@@ -58,13 +66,13 @@ func (v *vacating) vacate(ctx context.Context) error {
 	} else if mount {
 		return errors.New("it is a mount point; a clone could not take its place. Set data_dir to a directory below it")
 	}
-	r, err := v.server()
+	r, err := v.currentRun()
 	if err != nil {
 		return err
 	}
 	if r != nil {
 		v.run = r
-		if v.copy, err = v.inRecovery(ctx, r); err != nil {
+		if v.copy, err = v.actionConn.InRecovery(ctx, r); err != nil {
 			return err
 		}
 		if v.copy {
@@ -76,7 +84,7 @@ func (v *vacating) vacate(ctx context.Context) error {
 		return err
 	}
 	if r != nil {
-		v.done = v.Mend(ctx, v.partner, false)
+		v.done = doctor.PrepareForClone(ctx, v.inst, v.actionConn, r, v.partner)
 		if err := v.stopServer(ctx, r); err != nil {
 			return err
 		}
@@ -85,7 +93,7 @@ func (v *vacating) vacate(ctx context.Context) error {
 }
 
 // proveEmpty returns an error unless nobody has kept anything in the cluster, or it may go all the same.
-func (v *vacating) proveEmpty(ctx context.Context) (proved bool, err error) {
+func (v *vacater) proveEmpty(ctx context.Context) (proved bool, err error) {
 	const do = "if it may go, say so with --set-aside: it is then kept beside its place"
 	if v.run == nil {
 		if v.all {
@@ -94,7 +102,7 @@ func (v *vacating) proveEmpty(ctx context.Context) (proved bool, err error) {
 		return false, errors.New("cannot check it for user data because its server is not running; start it and retry, " +
 			"or " + do)
 	}
-	found, err := v.content(ctx)
+	found, err := v.listUserObjects(ctx)
 	switch {
 	case v.all:
 		return err == nil && len(found) == 0, nil
@@ -109,17 +117,17 @@ func (v *vacating) proveEmpty(ctx context.Context) (proved bool, err error) {
 // contentShown is how many things a refusal names.
 const contentShown = 4
 
-// content names what people have made in the running cluster. PostgreSQL gives to all that it does not bring itself a
-// number of 16384 or more (FirstNormalObjectId), in whichever of its catalogs it stands.
-func (v *vacating) content(ctx context.Context) ([]string, error) {
-	databases, err := v.ask(ctx,
+// listUserObjects names what people have made in the running cluster. PostgreSQL gives to all that it does not bring
+// itself a number of 16384 or more (FirstNormalObjectId), in whichever of its catalogs it stands.
+func (v *vacater) listUserObjects(ctx context.Context) ([]string, error) {
+	databases, err := v.actionConn.Query(ctx, v.run,
 		"select datname from pg_database where datallowconn or datname <> 'template0' order by oid")
 	if err != nil {
 		return nil, err
 	}
 	var found []string
 	for _, row := range databases {
-		in, err := v.contentOf(ctx, row.text(0))
+		in, err := v.contentOf(ctx, row.Text(0))
 		if err != nil {
 			return nil, err
 		}
@@ -135,18 +143,18 @@ func (v *vacating) content(ctx context.Context) ([]string, error) {
 	return found, nil
 }
 
-func (v *vacating) contentOf(ctx context.Context, database string) ([]string, error) {
-	beside := &Engine{cfg: v.cfg, user: v.user, log: v.log}
-	beside.cfg.Database = database
+func (v *vacater) contentOf(ctx context.Context, database string) ([]string, error) {
+	beside := &instance.Instance{Cfg: *v.cfg, User: v.user, Log: v.log}
+	beside.Cfg.Database = database
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	conn, err := beside.dialLocal(ctx, v.run, agentName, nil)
+	conn, err := beside.DialLocal(ctx, v.run, sqlconn.AgentName, nil)
 	if err != nil {
 		return nil, err
 	}
-	defer closeConn(ctx, conn)
+	defer sqlconn.CloseConn(ctx, conn)
 	// What people think of first comes first; the other catalogs have no words for their rows.
-	rows, err := query(ctx, conn, `select c.oid, c.relname, current_database(), coalesce(array_position(
+	rows, err := sqlconn.Query(ctx, conn, `select c.oid, c.relname, current_database(), coalesce(array_position(
 			array['pg_database', 'pg_authid', 'pg_tablespace', 'pg_namespace', 'pg_extension', 'pg_class', 'pg_proc', 'pg_type'],
 			c.relname::text), 99)
 		from pg_class c join pg_attribute a on a.attrelid = c.oid and a.attname = 'oid'
@@ -156,13 +164,13 @@ func (v *vacating) contentOf(ctx context.Context, database string) ([]string, er
 	}
 	var found []string
 	for _, row := range rows {
-		catalog := row.text(1)
-		if row.text(2) != database { // The login goes on to another one that is closed.
+		catalog := row.Text(1)
+		if row.Text(2) != database { // The login goes on to another one that is closed.
 			return nil, fmt.Errorf("database %s accepts no connections", database)
 		}
 		what, which := "'an entry of "+catalog+"'", "oid >= 16384"
-		if row.text(3) != "99" {
-			what = "pg_describe_object(" + row.text(0) + ", oid, 0)"
+		if row.Text(3) != "99" {
+			what = "pg_describe_object(" + row.Text(0) + ", oid, 0)"
 		}
 		switch catalog {
 		case "pg_authid":
@@ -174,13 +182,13 @@ func (v *vacating) contentOf(ctx context.Context, database string) ([]string, er
 		case "pg_largeobject_metadata":
 			which = "true" // Whoever makes one may choose its number.
 		}
-		rows, err := query(ctx, conn, fmt.Sprintf("select distinct %s from pg_catalog.%s where %s limit %d",
+		rows, err := sqlconn.Query(ctx, conn, fmt.Sprintf("select distinct %s from pg_catalog.%s where %s limit %d",
 			what, catalog, which, contentShown))
 		if err != nil {
 			return nil, err
 		}
 		for _, row := range rows {
-			found = append(found, row.text(0))
+			found = append(found, row.Text(0))
 		}
 		if len(found) >= contentShown {
 			break
@@ -189,21 +197,21 @@ func (v *vacating) contentOf(ctx context.Context, database string) ([]string, er
 	return found, nil
 }
 
-// setAsideInfix names a cluster that setup has moved. It differs from divergedInfix, which means lost transactions.
+// setAsideInfix names a cluster that setup has moved. It differs from DivergedInfix, which means lost transactions.
 const setAsideInfix = ".before-setup-"
 
 // setAside moves the stopped cluster to a name beside its own, where it stays until a person deletes it.
-func (v *vacating) setAside(ctx context.Context, proved bool) error {
+func (v *vacater) setAside(ctx context.Context, proved bool) error {
 	dir := v.cfg.DataDir
 	aside := dir + setAsideInfix + copies.Stamp()
 	err := copies.Rename(dir, aside)
 	if proved && errors.Is(err, unix.EXDEV) {
-		return v.empty(dir) // A container's file system moves no directory of its image.
+		return v.clearDataDir(dir) // A container's file system moves no directory of its image.
 	}
 	if err != nil {
 		return err
 	}
-	f := following{Engine: v.Engine}
+	f := follower{Engine: v.Engine}
 	f.asideTablespaces(ctx, aside)
 	if err := errors.Join(os.Mkdir(dir, 0o700), os.Lchown(dir, v.user.UID, v.user.GID)); err != nil {
 		return fmt.Errorf("make an empty data directory: %w", err)
@@ -216,8 +224,8 @@ func (v *vacating) setAside(ctx context.Context, proved bool) error {
 	return nil
 }
 
-// empty deletes what is in a data directory in which nobody has kept anything.
-func (v *vacating) empty(dir string) error {
+// clearDataDir deletes what is in a data directory in which nobody has kept anything.
+func (v *vacater) clearDataDir(dir string) error {
 	entries, err := os.ReadDir(dir)
 	for _, entry := range entries {
 		err = errors.Join(err, os.RemoveAll(filepath.Join(dir, entry.Name())))

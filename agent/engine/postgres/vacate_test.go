@@ -9,6 +9,9 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/doctor"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 )
 
 // TestVacate: a cluster as Debian's package makes it gives way to a clone, one with content only if it is said, and one
@@ -63,13 +66,13 @@ func TestVacate(t *testing.T) {
 			t.Errorf("%+v", m)
 		}
 	}
-	if empty, err := emptyDir(cfg.DataDir); !empty || err != nil {
+	if empty, err := fsutil.EmptyDir(cfg.DataDir); !empty || err != nil {
 		t.Errorf("the data directory is empty: %v, %v", empty, err)
 	}
 	hba, err := os.ReadFile(rules)
 	check(t, err)
-	needs, err := os.ReadFile(filepath.Join(d.etc, "conf.d", needsName))
-	if !strings.Contains(string(hba), hbaMark) || err != nil || !strings.Contains(string(needs), "wal_log_hints") {
+	needs, err := os.ReadFile(filepath.Join(d.etc, "conf.d", doctor.NeedsName))
+	if !strings.Contains(string(hba), doctor.HbaMark) || err != nil || !strings.Contains(string(needs), "wal_log_hints") {
 		t.Errorf("pg_hba.conf:\n%s\nsettings (%v):\n%s", hba, err, needs)
 	}
 	movedCluster := func() string {
@@ -93,11 +96,11 @@ func TestVacate(t *testing.T) {
 	}
 	d.ctl(t, "start")
 	d.must("create table customers (n int)")
-	check(t, os.Mkdir(d.path(agentDir), 0o700))
+	check(t, os.Mkdir(d.inst.Path(pgconf.AgentDir), 0o700))
 	if _, err := vacate(true); err == nil || !strings.Contains(err.Error(), "an agent has managed") {
 		t.Errorf("an agent's: %v", err)
 	}
-	check(t, os.Remove(d.path(agentDir)))
+	check(t, os.Remove(d.inst.Path(pgconf.AgentDir)))
 	if _, err := vacate(true); err != nil {
 		t.Error(err)
 	}

@@ -32,7 +32,8 @@ func TestVersions(t *testing.T) {
 		t.Run(major, func(t *testing.T) {
 			t.Parallel()
 			postgrestest.RequireMajor(t, major)
-			test := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.parallel=2", "-test.run=^("+strings.Join(everyVersion, "|")+")$")
+			test := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.parallel=2",
+				"-test.run=^("+strings.Join(everyVersion, "|")+")$")
 			test.Env = append(os.Environ(), postgrestest.MajorVariable+"="+major)
 			out, err := test.CombinedOutput()
 			if err != nil || strings.Count(string(out), "\n--- PASS") != len(everyVersion) {

@@ -11,13 +11,16 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 )
 
 // A pg_wal that is a link has a disk of its own. A clone's log goes there too, into a directory of its own, which it
 // keeps: the replaced directory's link goes on to lead to its own log. The names end as those of tablespaces do.
 
-// logLink is where a data directory's pg_wal leads; "" if it is a plain directory, or none.
-func logLink(dataDir string) string {
+// walLink is where a data directory's pg_wal leads; "" if it is a plain directory, or none.
+func walLink(dataDir string) string {
 	target, err := os.Readlink(filepath.Join(dataDir, "pg_wal"))
 	if err != nil {
 		return ""
@@ -28,12 +31,12 @@ func logLink(dataDir string) string {
 	return filepath.Clean(target)
 }
 
-// placeLog makes a directory for a clone's log beside the one that this host's log has, or in it where that is the root
-// of its disk; "" if the log lies in the data directory.
-func (f *following) placeLog() (string, error) {
-	own := logLink(f.cfg.DataDir)
+// createWALDir makes a directory for a clone's log beside the one that this host's log has, or in it where that is the
+// root of its disk; "" if the log lies in the data directory.
+func (f *follower) createWALDir() (string, error) {
+	own := walLink(f.cfg.DataDir)
 	if own == "" {
-		own = logLink(f.cfg.DataDir + rewindingSuffix)
+		own = walLink(f.cfg.DataDir + instance.RewindingSuffix)
 	}
 	if own == "" {
 		return "", nil
@@ -45,7 +48,7 @@ func (f *following) placeLog() (string, error) {
 		base = filepath.Join(own, "pg_wal")
 	}
 	dir := base + copiedSuffix + copies.Stamp()
-	for exists(dir) {
+	for fsutil.Exists(dir) {
 		dir += "x"
 	}
 	err := os.Mkdir(dir, 0o700)
@@ -58,11 +61,11 @@ func (f *following) placeLog() (string, error) {
 	return dir, nil
 }
 
-// removeLog deletes the log of a data directory that is about to be deleted, where its link leads, unless the present
+// removeWAL deletes the log of a data directory that is about to be deleted, where its link leads, unless the present
 // one uses it. Another's log may lie in the same directory.
-func (e *Engine) removeLog(dataDir string) error {
-	dir := logLink(dataDir)
-	if dir == "" || dir == logLink(e.cfg.DataDir) {
+func (e *Engine) removeWAL(dataDir string) error {
+	dir := walLink(dataDir)
+	if dir == "" || dir == walLink(e.cfg.DataDir) {
 		return nil
 	}
 	if ownSuffixes().MatchString(dir) {
@@ -74,7 +77,7 @@ func (e *Engine) removeLog(dataDir string) error {
 	}
 	for _, entry := range entries {
 		name := entry.Name()
-		if _, isLog := segmentPlace(name, 1); isLog || name == "archive_status" || strings.HasSuffix(name, ".history") {
+		if _, isLog := pgwal.SegmentStart(name, 1); isLog || name == "archive_status" || strings.HasSuffix(name, ".history") {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, name)))
 		}
 	}

@@ -10,46 +10,48 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/drift"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 const (
-	// warningsEvery is how old the warnings shown may be. What they tell of grows over minutes.
-	warningsEvery = 5 * time.Second
-	// warningsPatience bounds one round of questions. A server that does not answer is health's concern.
-	warningsPatience = 10 * time.Second
+	// warningsInterval is how old the warnings shown may be. What they tell of grows over minutes.
+	warningsInterval = 5 * time.Second
+	// warningsTimeout bounds one round of questions. A server that does not answer is health's concern.
+	warningsTimeout = 10 * time.Second
 )
 
-// asker runs one statement at the server that is looked at.
-type asker func(ctx context.Context, sql string, args ...string) ([]values, error)
-
 // warningSource returns what an operator should fix although the instance works. It may be slow.
-type warningSource func(ctx context.Context, r *run, ask asker) []engine.Warning
+type warningSource func(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) []engine.Warning
 
 // warningSources are asked one after the other.
 func (e *Engine) warningSources() []warningSource {
 	return []warningSource{
 		e.diskWarnings,
-		e.environmentWarnings,
-		e.checkedSource("who else has the mirror's name", e.strangerWarnings),
+		e.inst.EnvironmentWarnings,
+		e.checkedSource("who else has the mirror's name", e.duplicateWarnings),
 		e.checkedSource("whether replay is paused", e.pauseWarnings),
-		e.checkedSource("the number of connections", crowdWarnings),
+		e.checkedSource("the number of connections", checks.ConnectionWarnings),
 		e.checkedSource("the configuration", e.configurationWarnings),
-		e.checkedSource("the replication password", e.readPasswordVerifier),
-		requiredForReadiness(e.checkedSource("whether commits wait for the mirror", e.durabilityWarnings)),
+		e.checkedSource("the replication password", e.inst.ReadPasswordVerifier),
+		requiredForReadiness(e.checkedSource("whether commits wait for the mirror", e.checker.DurabilityWarnings)),
 		e.checkedSource("unlogged tables", e.unloggedWarnings),
 		e.checkedSource("the mirror's slot", e.slotWarnings),
 		e.checkedSource("other replication slots", e.foreignSlotWarnings),
 		e.checkedSource("saved data directories", e.discardedWarning),
-		e.checkedSource("the adopted server's settings", e.adoptionWarnings),
-		e.checkedSource("logical slots", e.logicalWarning),
-		e.checkedSource("how the hosts differ", e.differenceWarnings),
-		e.checkedSource("WAL archiving", e.archiveWarning),
+		e.checkedSource("the adopted server's settings", e.checker.AdoptionWarnings),
+		e.checkedSource("logical slots", e.checker.LogicalWarning),
+		e.checkedSource("how the hosts differ", e.drift.DifferenceWarnings),
+		e.checkedSource("WAL archiving", e.checker.ArchiveWarning),
 		e.refreshTaken,
 	}
 }
 
-// kept are the warnings of the last round of questions.
-type kept struct {
+// warningCache are the warnings of the last round of questions.
+type warningCache struct {
 	mu      sync.Mutex
 	run     string
 	list    []engine.Warning
@@ -61,37 +63,38 @@ type kept struct {
 }
 
 // expire makes the next round due, also if one is under way that has already asked.
-func (k *kept) expire() {
+func (k *warningCache) expire() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.expired = true
 }
 
 // promoted drops at once what the mirror had found about its partner's settings, and makes the next round due.
-func (k *kept) promoted() {
+func (k *warningCache) promoted() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.expired = true
-	k.list = slices.DeleteFunc(k.list, func(w engine.Warning) bool { return endsWithRestart(w.Code) })
+	k.list = slices.DeleteFunc(k.list, func(w engine.Warning) bool { return drift.EndsWithRestart(w.Code) })
 }
 
-// warnings returns the warnings of run r. It never waits: it returns what
+// cachedWarnings returns the warnings of run r. It never waits: it returns what
 // the last round of questions found, and begins another one in the background when that is old.
-func (e *Engine) warnings(ctx context.Context, r *run) []engine.Warning {
+func (e *Engine) cachedWarnings(ctx context.Context, r *postmaster.Run) []engine.Warning {
 	k := &e.warned
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.run != r.ID {
 		k.run, k.list, k.asked, k.done = r.ID, nil, time.Time{}, false
 	}
-	due := k.expired || since(k.asked) >= warningsEvery
-	if !k.running && due && e.background(func() { e.askWarnings(ctx, r) }) {
-		k.running, k.expired, k.began = true, false, now()
+	due := k.expired || clock.Since(k.asked) >= warningsInterval
+	if !k.running && due && e.goBackground(func() { e.collectWarnings(ctx, r) }) {
+		k.running, k.expired, k.began = true, false, clock.Now()
 	}
-	if k.running && since(k.began) > warningsPatience+time.Second { // Only a hanging disk outlasts the round's deadline.
+	// Only a hanging disk outlasts the round's deadline.
+	if k.running && clock.Since(k.began) > warningsTimeout+time.Second {
 		return append(slices.Clone(k.list), engine.Warning{
-			Code: codeCheckFailed, Severity: engine.SeverityWarning, NotReady: true,
-			Text:   fmt.Sprintf("the checks for warnings have not finished for more than %v", warningsPatience),
+			Code: checks.CodeCheckFailed, Severity: engine.SeverityWarning, NotReady: true,
+			Text:   fmt.Sprintf("the checks for warnings have not finished for more than %v", warningsTimeout),
 			Remedy: "check whether the database or its disks hang",
 		})
 	}
@@ -104,11 +107,11 @@ func (e *Engine) warnings(ctx context.Context, r *run) []engine.Warning {
 	return slices.Clone(k.list)
 }
 
-// askWarnings asks every source. It runs on a goroutine of its own, and outlives the look that began it.
-func (e *Engine) askWarnings(ctx context.Context, r *run) {
-	ctx, cancel := e.whileRuns(ctx, r, warningsPatience)
+// collectWarnings asks every source. It runs on a goroutine of its own, and outlives the look that began it.
+func (e *Engine) collectWarnings(ctx context.Context, r *postmaster.Run) {
+	ctx, cancel := e.whileRuns(ctx, r, warningsTimeout)
 	defer cancel()
-	ask := e.noticing.asker(r)
+	ask := e.warningConn.Bind(r)
 	var all []engine.Warning
 	for _, source := range e.warningSources() {
 		all = append(all, source(ctx, r, ask)...)
@@ -118,6 +121,6 @@ func (e *Engine) askWarnings(ctx context.Context, r *run) {
 	defer k.mu.Unlock()
 	k.running = false
 	if k.run == r.ID {
-		k.list, k.asked, k.done = all, now(), true
+		k.list, k.asked, k.done = all, clock.Now(), true
 	}
 }

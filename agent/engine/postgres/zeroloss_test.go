@@ -18,6 +18,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
 // What a commit's acknowledgement promises, and what it does not. Each test shows one case; docs/guarantees.md
@@ -34,7 +37,7 @@ func (h *host) waits(sql string) *waiting {
 	h.t.Helper()
 	address, port, err := net.SplitHostPort(h.cfg.Listen)
 	check(h.t, err)
-	cfg, err := pgconn.ParseConfig(dsn(map[string]string{
+	cfg, err := pgconn.ParseConfig(sqlconn.DSN(map[string]string{
 		"host": address, "port": port, "user": h.cfg.Superuser, "dbname": "postgres", "sslmode": "disable",
 	}))
 	check(h.t, err)
@@ -46,14 +49,15 @@ func (h *host) waits(sql string) *waiting {
 	w.client = &client{h.t, conn}
 	go func() { w.done <- w.exec(sql, ample) }()
 	pid := strconv.Itoa(int(conn.PID()))
-	look := h.client()
+	sample := h.client()
 	eventually(h.t, sql+" waits", func() error {
 		select {
 		case err := <-w.done:
 			h.t.Fatalf("%s was not held back: %v", sql, err)
 		default:
 		}
-		if got := look.one("select coalesce(max(wait_event), '') from pg_stat_activity where pid = " + pid); got != "SyncRep" {
+		if got := sample.one("select coalesce(max(wait_event), '') from pg_stat_activity where pid = " +
+			pid); got != "SyncRep" {
 			return errors.New(got)
 		}
 		return nil
@@ -147,12 +151,12 @@ func TestRemoteWrite(t *testing.T) {
 	a.serve(b)
 	b.follows(a)
 	a.must("create table t (n int)")
-	mend := disk.do("hang")
+	fix := disk.do("hang")
 	c := a.client()
 	c.must("set synchronous_commit = remote_write")
 	c.must("insert into t values (1)")
 	a.waits("insert into t values (2)")
-	mend()
+	fix()
 	a.until("on the mirror's disk", func(s engine.State) bool { return s.Mirror.Flushed.Offset >= s.Position.Offset })
 	if n := a.rows(); n != "2" {
 		t.Errorf("%s rows", n)
@@ -265,7 +269,7 @@ func TestCheckpointerStuck(t *testing.T) {
 	held := make(chan error, 1)
 	go func() { held <- a.HoldCommits(within(t, ample), b.peer()) }()
 	eventually(t, "the reload is through", func() error {
-		if got := c.one("show synchronous_standby_names"); got != heldForNobody {
+		if got := c.one("show synchronous_standby_names"); got != pgconf.HeldForNobody {
 			return errors.New(got)
 		}
 		return nil
@@ -350,11 +354,11 @@ func (w *writer) end(t *testing.T, h *host) {
 	close(w.stop)
 	w.stopped.Wait()
 	t.Logf("%d rows acknowledged, the longest pause %v", len(w.acked), w.longest)
-	rows, err := query(within(t, ample), h.client().PgConn, "select n from t")
+	rows, err := sqlconn.Query(within(t, ample), h.client().PgConn, "select n from t")
 	check(t, err)
 	found := map[string]bool{}
 	for _, row := range rows {
-		found[row.text(0)] = true
+		found[row.Text(0)] = true
 	}
 	for _, n := range w.acked {
 		if !found[strconv.Itoa(n)] {
@@ -386,7 +390,8 @@ func TestSwitchoversAttach(t *testing.T) {
 		from, to = to, from
 	}
 	w.end(t, from)
-	if from.see().Position.Timeline != 5 || len(from.kept())+len(to.kept()) != 0 || exists(a.cfg.DataDir+".discarded") {
+	if from.see().Position.Timeline != 5 || len(from.kept())+len(to.kept()) != 0 ||
+		fsutil.Exists(a.cfg.DataDir+".discarded") {
 		t.Errorf("%+v, kept %v %v", from.see(), from.kept(), to.kept())
 	}
 }

@@ -1,0 +1,194 @@
+//go:build linux
+
+package postgres
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"os"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/clock"
+)
+
+// A promotion begins a new timeline, and PostgreSQL asks restore_command which numbers are taken: where several
+// servers archive to one place, a backup that was tried out may have left one there. With its number taken a second
+// time the new primary could never archive again, and its log would grow until the disk is full. The agent's copies
+// have no restore_command, which could lead them away or hang in a promotion. So the agent asks it itself, while
+// nobody waits, and puts what it has found where PostgreSQL looks next.
+
+const (
+	// archiveScanInterval is how often a mirror asks: rarely, because each time starts the administrator's command.
+	archiveScanInterval = time.Minute
+	// archiveScanTimeout bounds one question. What is not answered is not known.
+	archiveScanTimeout = 3 * time.Second
+	// maxArchivedTimelines is how many timelines are looked for in a row.
+	maxArchivedTimelines = 100
+)
+
+// archivedTimelines are the history files of timelines that are in the archive and not in this copy's log, by their
+// numbers.
+type archivedTimelines struct {
+	mu    sync.Mutex
+	run   string
+	asked time.Time
+	files map[uint32]string
+}
+
+// refreshTaken looks for taken timelines. It returns no warnings, and runs with their sources because it may be slow.
+func (e *Engine) refreshTaken(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) []engine.Warning {
+	t := &e.taken
+	t.mu.Lock()
+	due := t.run != r.ID || clock.Now().Sub(t.asked) >= archiveScanInterval
+	t.mu.Unlock()
+	if !due {
+		return nil
+	}
+	files, err := e.findTaken(ctx, ask)
+	if err != nil {
+		e.log.DebugContext(ctx, "could not list the timelines in the archive", slog.Any("error", err))
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.run, t.asked, t.files = r.ID, clock.Now(), files
+	return nil
+}
+
+func (e *Engine) findTaken(ctx context.Context, ask sqlconn.QueryFunc) (map[uint32]string, error) {
+	// The last line with a value, because the agent's own has none.
+	rows, err := ask(ctx, `select setting, (select timeline_id from pg_control_checkpoint()) from pg_file_settings
+		where name = 'restore_command' and setting <> '' and pg_is_in_recovery() order by seqno desc limit 1`)
+	if err != nil || len(rows) == 0 {
+		return nil, err
+	}
+	timeline, err := strconv.ParseUint(rows[0].Text(1), 10, 32)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, archiveScanTimeout)
+	defer cancel()
+	files := map[uint32]string{}
+	for n := uint32(timeline) + 1; n <= uint32(timeline)+maxArchivedTimelines; n++ {
+		text, err := e.fromArchive(ctx, rows[0].Text(0), pgwal.HistoryName(n))
+		if err != nil || text == "" {
+			return files, err
+		}
+		files[n] = text
+	}
+	return files, nil
+}
+
+// fromArchive runs restore_command as PostgreSQL does, in the data directory and as its owner. It returns "" for a
+// file that the archive does not have.
+func (e *Engine) fromArchive(ctx context.Context, command, name string) (string, error) {
+	const place = pgconf.AgentDir + "/from_archive"
+	defer func() { _ = os.Remove(e.inst.Path(place)) }()
+	text := strings.NewReplacer("%%", "%", "%f", name, "%p", place, "%r", strings.Repeat("0", 24)).Replace(command)
+	runtime.LockOSThread() // Pdeathsig is about the thread that started the child.
+	defer runtime.UnlockOSThread()
+	cmd := e.inst.Command(ctx, "sh", "-c", text)
+	cmd.Path, cmd.Dir = "/bin/sh", e.cfg.DataDir
+	err := cmd.Run()
+	if ctx.Err() != nil {
+		return "", fmt.Errorf("restore_command has not ended after %v", archiveScanTimeout)
+	}
+	if err != nil {
+		return "", nil // That is how it says that there is no such file.
+	}
+	found, err := os.ReadFile(e.inst.Path(place))
+	if errors.Is(err, os.ErrNotExist) {
+		return "", nil
+	}
+	return string(found), err
+}
+
+// avoidTaken makes the coming promotion take a free number. A timeline that goes on where this copy's log ends is
+// left out: the copy would follow it.
+func (e *Engine) avoidTaken(ctx context.Context, r *postmaster.Run) error {
+	t := &e.taken
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.run != r.ID || len(t.files) == 0 {
+		return nil
+	}
+	rows, err := e.actionConn.Query(ctx, r, "select pg_last_wal_replay_lsn()")
+	if err != nil {
+		return err
+	}
+	end, err := pgwal.ParseLSN(rows[0].Text(0))
+	if err != nil {
+		return err
+	}
+	files, err := owner.Open(e.inst.Path("pg_wal"), e.user) // It may be a link to another disk.
+	if err != nil {
+		return err
+	}
+	defer files.Close()
+	for _, n := range slices.Sorted(maps.Keys(t.files)) {
+		name := pgwal.HistoryName(n)
+		if files.Has(name) {
+			continue
+		}
+		log, err := pgwal.ParseHistory(t.files[n], pgwal.Point{Timeline: n, At: end})
+		if err != nil || len(log) < 2 || log[len(log)-1].Begin >= end {
+			return nil // PostgreSQL takes the first free number. One beyond it would be in its way.
+		}
+		if err := files.Write(name, []byte(takenMark+t.files[n]), 0o600, false); err != nil {
+			return err
+		}
+		e.log.InfoContext(ctx, "timeline is taken in the archive, and left out", slog.Uint64("timeline", uint64(n)))
+	}
+	return nil
+}
+
+// takenMark begins a history that avoidTaken has written. To PostgreSQL it is a comment.
+const takenMark = "# witness-agent: taken in the archive\n"
+
+// dropTaken takes away what a promotion has left that did not come to its own timeline: a copy starts towards the
+// newest timeline that it finds, and would wait for ever for the log of one that is not its own. Those below its own
+// stay, because a mirror asks its primary for them.
+func (e *Engine) dropTaken(ctx context.Context) error {
+	c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
+	if err != nil {
+		return err
+	}
+	files, err := owner.Open(e.inst.Path("pg_wal"), e.user)
+	if err != nil {
+		return err
+	}
+	defer files.Close()
+	own := max(c.Checkpoint.Timeline, c.MinRecovery.Timeline)
+	newest := own
+	for files.Has(pgwal.HistoryName(newest + 1)) {
+		newest++
+	}
+	for ; newest > own; newest-- {
+		name := pgwal.HistoryName(newest)
+		text, err := files.Root.ReadFile(name)
+		if err != nil {
+			return fmt.Errorf("read the newest timeline's history: %w", err)
+		}
+		if !bytes.HasPrefix(text, []byte(takenMark)) {
+			return nil
+		}
+		if err := files.Remove(name); err != nil {
+			return err
+		}
+	}
+	return nil
+}

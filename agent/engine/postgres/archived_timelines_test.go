@@ -1,0 +1,80 @@
+//go:build linux
+
+package postgres
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+)
+
+// archivedPair is a pair whose hosts restore from one archive.
+func archivedPair(t *testing.T) (a, b *host, archive string) {
+	t.Helper()
+	a, b = newPair(t, func(c *Config) {
+		archive = filepath.Join(filepath.Dir(filepath.Dir(c.DataDir)), "archive")
+		check(t, postgrestest.OwnDir(archive, postgrestest.OSUser()))
+		c.Settings = map[string]string{"restore_command": "cp " + archive + "/%f %p"}
+	})
+	return a, b, archive
+}
+
+// TestTakenTimeline: a timeline that somebody else has left in the archive is not begun a second time.
+func TestTakenTimeline(t *testing.T) {
+	thorough(t)
+	a, b, archive := archivedPair(t)
+	// The pair's first promotion has made timeline 2.
+	check(t, os.WriteFile(archive+"/00000003.history", []byte("1\t0/100\tno recovery target specified\n"), 0o644))
+	b.asksArchive()
+	a.crash()
+	b.serve(a)
+	if got := b.see().Position.Timeline; got != 4 {
+		t.Errorf("the new primary is on timeline %d", got)
+	}
+	a.follows(b)
+}
+
+// TestTakenTimelineCut: a promotion that ends before it has begun its timeline leaves a copy that starts again, though
+// PostgreSQL refuses to start towards a timeline that is not its own.
+func TestTakenTimelineCut(t *testing.T) {
+	thorough(t)
+	a, b, archive := archivedPair(t)
+	check(t, os.WriteFile(archive+"/00000003.history", []byte("1\t0/100\tno recovery target specified\n"), 0o644))
+	b.asksArchive()
+	a.crash()
+	check(t, b.runExclusive(within(t, ample), "promote", func(ctx context.Context) error {
+		r, err := b.currentRun()
+		if err != nil {
+			return err
+		}
+		return b.avoidTaken(ctx, r)
+	}))
+	if !fsutil.Exists(b.inst.Path("pg_wal/00000003.history")) {
+		t.Fatal("the promotion was not begun")
+	}
+	b.crash()
+	b.serve(a)
+}
+
+// asksArchive returns when a mirror has found out which timelines are taken.
+func (h *host) asksArchive() {
+	h.t.Helper()
+	eventually(h.t, "the mirror has asked the archive", func() error {
+		h.see()
+		h.taken.mu.Lock()
+		defer h.taken.mu.Unlock()
+		if len(h.taken.files) == 0 {
+			h.warned.mu.Lock()
+			h.warned.asked = h.warned.asked.Add(-warningsInterval)
+			h.warned.mu.Unlock()
+			h.taken.asked = h.taken.asked.Add(-archiveScanInterval)
+			return errors.New("not yet")
+		}
+		return nil
+	})
+}

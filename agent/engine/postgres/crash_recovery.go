@@ -1,0 +1,211 @@
+//go:build linux
+
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/copies"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
+	"github.com/witnessd/witnessd/internal/clock"
+)
+
+// A promoted copy goes on with a pg_control that names the end of its time as a copy as the place from which on it is
+// consistent, until its first checkpoint. If it is killed before that, PostgreSQL recovers it as a primary without a
+// look at that place. As a copy, which is how the agent starts every server, it checks there that all pages are present
+// that the log has named so far; those of a table that was dropped or truncated after the promotion are not, and the
+// server ends, at each start. Nothing is wrong with the data. So a server that lets nobody in recovers it as a primary
+// first. That adds a checkpoint to the log, so that a mirror must be rewound: it is not done before it is needed.
+
+// unsettled is a primary that was killed before the first checkpoint after its promotion; the zero value is none. A
+// start as a copy changes the state in pg_control by which it is told, and neither of these.
+type unsettled struct {
+	checkpoint pgwal.Point // the last one, from before the promotion
+	timeline   uint32      // that it was promoted to
+}
+
+// unsettledBy says whether pg_control is of such a primary.
+func unsettledBy(c pgwal.Control) unsettled {
+	if !c.LastPrimary() || c.State == "shut down" || c.MinRecovery.At == 0 {
+		return unsettled{}
+	}
+	return unsettled{checkpoint: c.Checkpoint, timeline: c.MinRecovery.Timeline}
+}
+
+// recoverIfNeeded recovers an unsettled primary whose last start as a copy has failed. No server runs, and the run file
+// is there.
+func (e *Engine) recoverIfNeeded(ctx context.Context) error {
+	c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
+	if err != nil {
+		return err
+	}
+	found := unsettledBy(c)
+	switch {
+	case fsutil.Exists(e.inst.Path("backup_label")), fsutil.Exists(e.inst.Path(pgconf.IncompleteFile)):
+		e.unsettled = unsettled{} // The primary that pg_control tells of is another host's.
+	case found != unsettled{}:
+		e.unsettled = found
+	case e.unsettled != unsettled{checkpoint: c.Checkpoint, timeline: c.MinRecovery.Timeline}:
+		e.unsettled = unsettled{}
+	}
+	if !e.needsRecovery(ctx) {
+		return nil
+	}
+	if err := e.pagesGone(ctx, c); err != nil {
+		e.unsettled = unsettled{}
+		e.log.ErrorContext(ctx, "the server's data may be damaged; its recovery is not brought to an end without the "+
+			"check that has failed", slog.Any("error", err))
+		return ctx.Err()
+	}
+	began := clock.Now()
+	e.log.WarnContext(ctx, "the server was killed before its first checkpoint as primary and cannot start as a "+
+		"standby; recovering it in single-user mode")
+	if err = e.recoverSingleUser(ctx); err == nil {
+		e.log.InfoContext(ctx, "recovery has come to an end", slog.Duration("took", clock.Since(began).Round(logPrecision)))
+		return nil
+	}
+	if ctx.Err() != nil {
+		return err
+	}
+	// The start as a copy says what it always said, and Follow makes a clone.
+	e.log.WarnContext(ctx, "recovery has failed", slog.Any("error", err))
+	return nil
+}
+
+// needsRecovery says whether the next launch begins with the recovery of an unsettled primary.
+func (e *Engine) needsRecovery(ctx context.Context) bool {
+	if e.unsettled == (unsettled{}) || ctx.Err() != nil {
+		return false
+	}
+	_, why := e.ownFault(ctx)
+	return strings.Contains(why, postmaster.InvalidPages)
+}
+
+// pagesGone returns an error unless the log says of each page that the last start has missed where it went. A primary's
+// recovery does not ask, and would hide that pages were lost.
+func (e *Engine) pagesGone(ctx context.Context, c pgwal.Control) error {
+	e.mu.Lock()
+	last := e.current
+	e.mu.Unlock()
+	log := e.exitCause(ctx, last, 0).Lines
+	missed := walreport.MissedRelations(log)
+	whole := slices.ContainsFunc(log, func(line string) bool { return strings.Contains(line, postmaster.StartingLine) })
+	if len(missed) == 0 || !whole {
+		return fmt.Errorf("not all missing pages are known, because more than %d bytes were logged", postmaster.LogTail)
+	}
+	size := pgwal.LSN(c.SegmentSize)
+	since := pgwal.Span{Timeline: c.MinRecovery.Timeline, Begin: c.MinRecovery.At, End: c.MinRecovery.At/size*size + size}
+	for fsutil.Exists(e.inst.Path("pg_wal/" + pgwal.SegmentName(since.Timeline, since.End, c.SegmentSize))) {
+		since.End += size
+	}
+	args := append([]string{"--rmgr=Transaction", "--rmgr=Storage", "--rmgr=Database"},
+		walreport.DumpArgs(e.inst.Path("pg_wal"), since, c.SegmentSize)...)
+	err := e.inst.StreamTool(ctx, func(line string) { walreport.ForgetGone(missed, line) }, "pg_waldump", args...)
+	if len(missed) == 0 {
+		return nil // It ends with an error where the log does.
+	}
+	return errors.Join(fmt.Errorf("pages are missing that were never dropped, in %s",
+		strings.Join(slices.Sorted(maps.Keys(missed)), ", ")), err)
+}
+
+// recoverSingleUser lets PostgreSQL recover the data directory as a primary's, without a way in for clients. Meanwhile
+// a start by hand would come up as a primary; the rest file lets it acknowledge nothing.
+func (e *Engine) recoverSingleUser(ctx context.Context) error {
+	files, err := owner.Open(e.cfg.DataDir, e.user)
+	if err != nil {
+		return fmt.Errorf("recover the killed primary: %w", err)
+	}
+	defer files.Close()
+	if err := e.checkRest(ctx); err != nil {
+		return fmt.Errorf("recover the killed primary: %w", err)
+	}
+	if err := files.Remove(pgconf.StandbySignal); err != nil {
+		return fmt.Errorf("recover the killed primary: %w", err)
+	}
+	args := append([]string{"--single"}, e.serverArgs(nil)...)
+	err = e.inst.StreamTool(ctx, func(line string) {
+		e.log.DebugContext(ctx, "recovery", slog.String("line", line))
+	}, "postgres", append(args, "template1")...)
+	if err = errors.Join(err, e.ensureGate()); err != nil {
+		return fmt.Errorf("recover the killed primary: %w", err)
+	}
+	return nil
+}
+
+// ownFault is the last run and why it ended, if it ended by itself for a reason that lies in its data.
+func (e *Engine) ownFault(ctx context.Context) (last *postmaster.Run, why string) {
+	e.mu.Lock()
+	last = e.current
+	e.mu.Unlock()
+	if last == nil || last.Alive() || last.Asked.Load() {
+		return nil, ""
+	}
+	if why = e.exitCause(ctx, last, 0).Cause; !postmaster.IsDataFault(why) {
+		return nil, ""
+	}
+	return last, why
+}
+
+// faults are the runs that have ended for a reason in their data since the same checkpoint. One that comes further than
+// the last has not met the same reason again.
+type faults struct {
+	since pgwal.Point
+	run   string // the last
+	count int
+	// replaced is when a clone last replaced a copy because of such faults.
+	replaced time.Time
+}
+
+// maxDataFaults is how often a copy may end for a reason in its data before it is cloned.
+const maxDataFaults = 3
+
+// corruptionReason says why no further start of this host's copy would help, or "".
+func (f *follower) corruptionReason(ctx context.Context) string {
+	last, why := f.ownFault(ctx)
+	if last == nil || f.inst.CheckMounted() != nil { // What is missing may lie on the disk that is.
+		return ""
+	}
+	c, err := f.inst.ReadControl(ctx, f.cfg.DataDir)
+	if err != nil {
+		return ""
+	}
+	if f.faults.since != c.Checkpoint {
+		f.faults = faults{since: c.Checkpoint, replaced: f.faults.replaced}
+	}
+	if f.faults.run != last.ID {
+		f.faults.run = last.ID
+		f.faults.count++
+	}
+	if f.faults.count < maxDataFaults {
+		return ""
+	}
+	return fmt.Sprintf("this host's copy has ended %d times for the same reason, which lies in its data: %s",
+		f.faults.count, why)
+}
+
+// replaceCorrupt clones a copy that keeps failing in its data, unless it is itself a fresh answer to such a failure. It
+// may have streamed for a moment, but the fault then comes from the primary or this host's disk, and would come again.
+func (f *follower) replaceCorrupt(ctx context.Context, why string) error {
+	if last := f.faults.replaced; !last.IsZero() && clock.Since(last) < copies.FreshPeriod {
+		return fmt.Errorf("%w: %s; a clone replaced this copy for such a reason only %v ago, so check both hosts' disks; "+
+			"restart the agent to clone again now", engine.ErrNeedsClone, why, clock.Since(last).Round(time.Second))
+	}
+	err := f.clonePrimary(ctx, why)
+	if err == nil {
+		f.faults.replaced = clock.Now()
+	}
+	return err
+}

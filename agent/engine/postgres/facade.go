@@ -1,0 +1,39 @@
+//go:build linux
+
+package postgres
+
+import (
+	"log/slog"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/doctor"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/setup"
+)
+
+var (
+	_ engine.Sharer    = (*Engine)(nil)
+	_ engine.Keyholder = (*Engine)(nil)
+	_ engine.Comparer  = (*Engine)(nil)
+)
+
+// Password returns the replication role's password for the agent of the partner at host:port, or "".
+func (e *Engine) Password(partner string) string { return e.inst.Password(partner) }
+
+// NewExaminer returns the doctor's checks for an instance. It changes nothing.
+func NewExaminer(cfg Config, logger *slog.Logger) (engine.Examiner, error) {
+	inst, err := instance.New(cfg, logger)
+	if err != nil {
+		return nil, err
+	}
+	return doctor.New(inst), nil
+}
+
+// Find returns a configuration for each PostgreSQL instance on this host. Only the advertised address is missing.
+func Find() ([]Config, error) { return setup.Find() }
+
+// FreeCopy removes the restart gate from a copy of a managed data directory, so that it starts as an ordinary
+// database. configFile is its postgresql.conf, if that is outside dir. Each change is passed to report.
+func FreeCopy(dir, configFile string, report func(string)) error {
+	return setup.FreeCopy(dir, configFile, report)
+}

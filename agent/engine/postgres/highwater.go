@@ -1,0 +1,420 @@
+//go:build linux
+
+package postgres
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/clock"
+)
+
+// While a pair's right is leased, its mirror has all that was acknowledged, and may be promoted. That is no
+// longer so if the mirror's disk was swapped for an older one, or a snapshot of it restored. Nothing in the data
+// directory tells, so what the mirror once had is kept outside of it.
+//
+// Kept is the end of what was replayed, not of what was received: the last bytes received may be a part of a
+// record only, which a restart finds to be no record at all, and a mirror that only restarted must not look
+// like an older one. What was replayed had been flushed to disk before, so that it is found again after
+// any crash.
+
+// highWater is the furthest place that this host's copy has come to as the mirror of a pair.
+type highWater struct {
+	Receiver string `json:"receiver"` // names the pair, and the host
+	SystemID string `json:"system_id"`
+	pgwal.Mark
+}
+
+// isOf says whether r is about the pair with this receiver ("": not known yet) and this database.
+func (r highWater) isOf(receiver, systemID string) bool {
+	return r.At > 0 && r.SystemID == systemID && (receiver == "" || pgconf.SamePair(receiver, r.Receiver))
+}
+
+// highWaterState is what the engine knows about the furthest place, and about what it has on file.
+type highWaterState struct {
+	mu      sync.Mutex
+	loaded  bool
+	mark    highWater
+	written highWater
+	at      time.Time // of the last write
+	writing bool
+	failed  bool // the last write; said once
+	// fine is the run in which the copy was seen to hold the mark: from then on it does until the run ends.
+	fine string
+	// lineage is the log of run, as its history files tell it; what PostgreSQL has on file of a timeline it
+	// does not change.
+	lineage pgwal.History
+	run     string
+	// level is how far a copy without the mark has come in catching up with its primary.
+	level level
+
+	file sync.Mutex // held while the file is changed
+}
+
+const (
+	// highWaterInterval is how often the file is written at most: it is asked for after days, not seconds.
+	highWaterInterval = time.Second
+	// levelFor is how long a mirror must have all that its primary had when it was first looked at, on the same
+	// timeline, before it counts as its copy whatever its log was before.
+	levelFor = 2 * time.Second
+)
+
+// level follows a mirror whose log does not hold the mark, until it is level with the primary. Then the log that
+// it has is the pair's, and what it had before does not matter: an administrator has made it anew by hand, or
+// the primary itself was restored.
+type level struct {
+	run    string
+	target pgwal.Point // the end of the primary's log, when it was first looked at
+	since  time.Time
+}
+
+// addSample takes a look in, and says whether the mirror is level with its primary. Its goal is taken anew when the
+// timeline changes: the end of an older timeline is not the end of the primary's log.
+func (l *level) addSample(run string, own pgwal.Point, primary pgwal.LSN, at time.Time) bool {
+	switch {
+	case l.run != run || l.target.Timeline != own.Timeline:
+		*l = level{run: run, target: pgwal.Point{Timeline: own.Timeline, At: primary}}
+	case own.At < l.target.At:
+		l.since = time.Time{}
+	case l.since.IsZero():
+		l.since = at
+	default:
+		return at.Sub(l.since) >= levelFor
+	}
+	return false
+}
+
+// load reads the file once. One that is missing or makes no sense is as none.
+func (m *highWaterState) load(name string) {
+	if m.loaded {
+		return
+	}
+	m.loaded = true
+	text, err := os.ReadFile(name)
+	if err == nil && json.Unmarshal(text, &m.mark) != nil {
+		m.mark = highWater{}
+	}
+	m.written = m.mark
+}
+
+// standbySample is one look at a running copy.
+type standbySample struct {
+	systemID string
+	own      pgwal.Point // the end of what it has
+	replayed pgwal.LSN
+	// slot is by which it follows; "" if it does not receive changes now.
+	slot string
+	log  pgwal.History
+}
+
+// observeHighWater says why a running copy must not be promoted, or "", and remembers how far it has come.
+func (e *Engine) observeHighWater(ctx context.Context, r *postmaster.Run, sample standbySample) string {
+	if e.cfg.StateFile == "" {
+		return ""
+	}
+	m := &e.highWater
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.load(e.cfg.StateFile)
+	receiver := cmp.Or(e.receiverKnown(), sample.slot)
+	var err error
+	if sample.log, err = e.cachedHistory(m, r, sample.own); err != nil {
+		return "" // Without the history nothing can be said; the server itself could not follow without it.
+	}
+	marked := m.mark.isOf(receiver, sample.systemID)
+	if !marked || sample.log.Holds(m.mark.Mark) {
+		m.fine = r.ID
+	}
+	if m.fine != r.ID && e.highWaterDeleted(m) {
+		m.fine = r.ID
+	}
+	switch {
+	case m.fine == r.ID:
+	case sample.slot != "":
+		e.catchUp(ctx, r, m, sample)
+	default:
+		// Without a receiver the timeline may have been a guess.
+		id, err := e.inst.IdentifySelf(ctx, r)
+		if err != nil {
+			return ""
+		}
+		if sample.log, err = e.cachedHistory(m, r, id.End); err != nil || sample.log.Holds(m.mark.Mark) {
+			m.fine = r.ID
+		}
+	}
+	if m.fine != r.ID {
+		return e.tooOld(m.mark, sample.own)
+	}
+	e.advanceHighWater(m, sample)
+	return ""
+}
+
+// advanceHighWater remembers a place further than before, and writes it down from time to time.
+func (e *Engine) advanceHighWater(m *highWaterState, sample standbySample) {
+	if !strings.HasPrefix(sample.slot, pgconf.ReceiverPrefix) || sample.replayed == 0 {
+		return
+	}
+	next := highWater{Receiver: sample.slot, SystemID: sample.systemID, Mark: sample.log.Mark(sample.replayed)}
+	if !m.mark.isOf(next.Receiver, next.SystemID) || !sample.log.Holds(m.mark.Mark) || next.At > m.mark.At {
+		m.mark = next
+	}
+	if m.mark != m.written && !m.writing && clock.Now().Sub(m.at) >= highWaterInterval {
+		m.at, m.writing = clock.Now(), e.goBackground(e.saveHighWater)
+	}
+}
+
+// saveHighWater puts what is remembered on file: replaced at once and whole, and not synced. A crash of the host
+// may lose it, and with it a protection, but nothing that a decision needs.
+func (e *Engine) saveHighWater() {
+	m := &e.highWater
+	m.file.Lock()
+	defer m.file.Unlock()
+	m.mu.Lock()
+	want, have := m.mark, m.written
+	m.mu.Unlock()
+	var err error
+	if want != have && want != (highWater{}) {
+		err = writeJSON(e.cfg.StateFile, want)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	reported := m.failed
+	m.writing, m.failed = false, err != nil
+	if err == nil {
+		m.written = want
+	}
+	if err == nil || reported {
+		return
+	}
+	e.log.Warn("could not save the mirror's high-water mark; a restored older disk may go unnoticed",
+		slog.Any("error", err))
+}
+
+func writeJSON(name string, value any) error {
+	text, err := json.Marshal(value)
+	if err != nil {
+		return err
+	}
+	draft := name + ".draft"
+	if err := os.WriteFile(draft, append(text, '\n'), 0o600); err != nil {
+		return err
+	}
+	return os.Rename(draft, name)
+}
+
+// clearHighWater is called when the copy was made anew from the primary, or belongs to no pair any more.
+func (e *Engine) clearHighWater() {
+	if e.cfg.StateFile == "" {
+		return
+	}
+	m := &e.highWater
+	m.file.Lock()
+	defer m.file.Unlock()
+	m.mu.Lock()
+	m.loaded, m.mark, m.written, m.level = true, highWater{}, highWater{}, level{}
+	m.mu.Unlock()
+	if err := os.Remove(e.cfg.StateFile); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		e.log.Warn("could not remove the mirror's high-water mark", slog.Any("error", err))
+	}
+}
+
+// highWaterDeleted forgets the mark if somebody has deleted the file, which is how an operator says that the data
+// is to be used although it is older.
+func (e *Engine) highWaterDeleted(m *highWaterState) bool {
+	if _, err := os.Stat(e.cfg.StateFile); !errors.Is(err, fs.ErrNotExist) {
+		return false
+	}
+	m.mark, m.written = highWater{}, highWater{}
+	return true
+}
+
+// catchUp sees whether a mirror without the mark has become its primary's copy all the same.
+func (e *Engine) catchUp(ctx context.Context, r *postmaster.Run, m *highWaterState, sample standbySample) {
+	const sql = "select latest_end_lsn from pg_stat_wal_receiver where latest_end_lsn is not null"
+	rows, err := e.observeConn.Query(ctx, r, sql)
+	if err != nil || len(rows) == 0 {
+		return
+	}
+	primary, err := pgwal.ParseLSN(rows[0].Text(0))
+	if err != nil || !m.level.addSample(r.ID, sample.own, primary, clock.Now()) {
+		return
+	}
+	e.log.WarnContext(ctx, "the mirror has caught up with a primary whose WAL lacks the mirror's high-water mark",
+		slog.String("once_had", m.mark.String()), slog.String("has", sample.own.String()))
+	m.mark, m.fine = highWater{}, r.ID
+}
+
+// cachedHistory is the log of a running copy, up to its end.
+func (e *Engine) cachedHistory(m *highWaterState, r *postmaster.Run, end pgwal.Point) (pgwal.History, error) {
+	if m.run == r.ID && m.lineage != nil && m.lineage.End().Timeline == end.Timeline {
+		m.lineage[len(m.lineage)-1].End = end.At
+		return m.lineage, nil
+	}
+	log, err := e.readHistory(end)
+	if err == nil {
+		m.run, m.lineage = r.ID, log
+	}
+	return log, err
+}
+
+// readHistory is the data directory's log, if it ends at end.
+func (e *Engine) readHistory(end pgwal.Point) (pgwal.History, error) {
+	if end.Timeline <= 1 {
+		return pgwal.ParseHistory("", end)
+	}
+	text, err := os.ReadFile(e.inst.Path("pg_wal/" + pgwal.HistoryName(end.Timeline)))
+	if err != nil {
+		return nil, fmt.Errorf("read the timeline history: %w", err)
+	}
+	return pgwal.ParseHistory(string(text), end)
+}
+
+func (e *Engine) receiverKnown() string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.receiver
+}
+
+// tooOld is the sentence about data that ends at end.
+func (e *Engine) tooOld(m highWater, end pgwal.Point) string {
+	return fmt.Sprintf("as the pair's mirror this host had everything up to %v, and its data, which ends at %v, "+
+		"does not hold that: an older disk or snapshot is in its place, or it has not yet replayed its log; "+
+		"commits that were acknowledged would be lost; let it follow the primary, or, if this is the best "+
+		"copy that is left, delete %s", m, end, e.cfg.StateFile)
+}
+
+// stoppedBehind says why a stopped instance must not be promoted. Where its log ends is not known before it has
+// been replayed, so only what cannot be there counts: the place lies behind the last file of the log.
+func (e *Engine) stoppedBehind(c pgwal.Control) string {
+	if e.cfg.StateFile == "" {
+		return ""
+	}
+	m := &e.highWater
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.load(e.cfg.StateFile)
+	if !m.mark.isOf(e.receiverKnown(), c.SystemID) || c.Least().At >= m.mark.At {
+		return ""
+	}
+	most, err := e.walUpperBound(c)
+	if err != nil || most.At >= m.mark.At || e.highWaterDeleted(m) {
+		return ""
+	}
+	return e.tooOld(m.mark, most)
+}
+
+// walUpperBound is behind the last file of the log, so that the log ends there or before. PostgreSQL keeps the file
+// that it has written to last, and makes or renames files only for what comes after it.
+func (e *Engine) walUpperBound(c pgwal.Control) (pgwal.Point, error) {
+	names, err := os.ReadDir(e.inst.Path("pg_wal"))
+	if err != nil {
+		return pgwal.Point{}, fmt.Errorf("find the end of the WAL: %w", err)
+	}
+	end := c.Least()
+	perLog := uint64(1) << 32 / c.SegmentSize
+	for _, entry := range names {
+		name, partial := strings.CutSuffix(entry.Name(), ".partial")
+		if len(name) != 24 {
+			continue
+		}
+		high, errHigh := strconv.ParseUint(name[8:16], 16, 32)
+		low, errLow := strconv.ParseUint(name[16:], 16, 32)
+		if errHigh != nil || errLow != nil || partial {
+			continue
+		}
+		end.At = max(end.At, pgwal.LSN((high*perLog+low+1)*c.SegmentSize))
+	}
+	return end, nil
+}
+
+// checkHighWater refuses to promote a copy that is older than what this host once had. A copy that has just been
+// started is given the time to replay its log, which a promotion would wait for as well.
+func (e *Engine) checkHighWater(ctx context.Context, r *postmaster.Run) error {
+	if e.cfg.StateFile == "" {
+		return nil
+	}
+	for {
+		why, replayed, err := e.compareHighWater(ctx, r, e.actionConn.Bind(r))
+		if err != nil || why == "" {
+			return err
+		}
+		if replayed {
+			return fmt.Errorf("%w: %s", engine.ErrNoData, why)
+		}
+		select {
+		case <-time.After(replayPollInterval):
+		case <-ctx.Done():
+			return fmt.Errorf("wait for the standby to replay its WAL: %w", context.Cause(ctx))
+		}
+	}
+}
+
+// replayPollInterval is how often a copy that replays its log is asked how far it has come: each time takes a
+// connection.
+const replayPollInterval = 20 * time.Millisecond
+
+// replayedSQL says whether a copy has replayed all that is on its own disk: only then does PostgreSQL wait for
+// more, or for the time to ask for more.
+const replayedSQL = `select exists (select from pg_stat_activity where backend_type = 'startup'
+	and wait_event in ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval'))`
+
+func (e *Engine) compareHighWater(
+	ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc,
+) (why string, replayed bool, err error) {
+	m := &e.highWater
+	receiver := e.receiverKnown()
+	m.mu.Lock()
+	m.load(e.cfg.StateFile)
+	mark, fine := m.mark, m.fine == r.ID
+	m.mu.Unlock()
+	if fine || mark.At == 0 {
+		return "", false, nil
+	}
+	// Before the position: what is replayed after it was asked is not missed.
+	rows, err := ask(ctx, replayedSQL)
+	if err != nil {
+		return "", false, err
+	}
+	id, err := e.inst.IdentifySelf(ctx, r)
+	if sqlconn.CodeOf(err) != "" {
+		// The server is there and does not let the question in: by pg_hba.conf, without a password, or because every
+		// place for replication is taken. What cannot be known must not keep the last copy from serving.
+		e.log.WarnContext(ctx, "could not check the mirror's high-water mark", slog.Any("error", err))
+		return "", false, nil
+	}
+	if err != nil {
+		return "", false, err
+	}
+	if !mark.isOf(receiver, id.SystemID) {
+		return "", false, nil
+	}
+	log, err := e.readHistory(id.End)
+	if err != nil {
+		e.log.WarnContext(ctx, "could not check the mirror's high-water mark", slog.Any("error", err))
+		return "", false, nil
+	}
+	if log.Holds(mark.Mark) {
+		return "", false, nil
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if e.highWaterDeleted(m) {
+		return "", false, nil
+	}
+	return e.tooOld(mark, id.End), rows[0].Bool(0), nil
+}

@@ -1,0 +1,194 @@
+//go:build linux
+
+package checks
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+)
+
+// adoptionSQL is what decides whether a server can be adopted as it runs.
+const adoptionSQL = `select current_setting('config_file'), current_setting('port'),
+	current_setting('listen_addresses'), current_setting('wal_level'),
+	current_setting('max_wal_senders'), current_setting('max_replication_slots'),
+	(select count(*) from pg_replication_slots where slot_name not like 'witness\_%'),
+	(select source from pg_settings where name = 'synchronous_standby_names'),
+	(select coalesce(min(coalesce(sourcefile, '?') || ' line ' || coalesce(sourceline, 0) || ': ' || error), '')
+		from pg_file_settings where error <> 'setting could not be applied'
+			and error not like '%cannot be changed without restarting the server'),
+	exists (select from pg_file_settings where name = 'synchronous_standby_names'
+		and sourcefile like '%/postgresql.auto.conf')`
+
+// FitToAdopt says why a running primary must be restarted to become the pair's, or gives an error if a
+// restart would not help, or end in a server that does not start.
+func (ch *Checker) FitToAdopt(ctx context.Context, ask sqlconn.QueryFunc) (unfit string, err error) {
+	rows, err := ask(ctx, adoptionSQL)
+	if err != nil {
+		return "", err
+	}
+	row := rows[0]
+	if !fsutil.SameFile(row.Text(0), ch.AdminFile()) {
+		return "", fmt.Errorf("it runs with %s, and the agent's configuration says %s; set config_file to the former",
+			row.Text(0), ch.AdminFile())
+	}
+	if wrong := row.Text(8); wrong != "" {
+		return "", fmt.Errorf("its configuration has an error, with which it would not start again: %s", wrong)
+	}
+	if row.Bool(9) {
+		return "", errors.New("synchronous_standby_names is set in postgresql.auto.conf, which wins over the agent's " +
+			"file; run ALTER SYSTEM RESET synchronous_standby_names")
+	}
+	if row.Text(3) == "minimal" {
+		return "", fmt.Errorf("wal_level is minimal, so no standby can start, nor can this server restart as one; set "+
+			"it to replica in %s (witness-agent doctor --fix does), restart the server, and promote again", ch.AdminFile())
+	}
+	if source := row.Text(7); source == "command line" {
+		return "synchronous_standby_names is set on its command line", nil
+	}
+	if port := row.Text(1); port != ch.ListenPort() {
+		return fmt.Sprintf("it listens on port %s, and the configuration's listen says %s", port, ch.ListenPort()), nil
+	}
+	if !ch.listensAsWanted(ctx, row.Text(2)) {
+		return fmt.Sprintf("its listen_addresses (%s) do not serve %s, which the configuration's listen says",
+			row.Text(2), ch.ListenHost()), nil
+	}
+	return ch.fitToReplicate(ctx, row)
+}
+
+// fitToReplicate looks at what only a restart changes: it helps if the files have been changed already.
+func (ch *Checker) fitToReplicate(ctx context.Context, row sqlconn.Row) (unfit string, err error) {
+	slots, _ := strconv.Atoi(row.Text(6))
+	for _, need := range []struct {
+		name, has string
+		enough    func(string) bool
+		want      string
+	}{
+		{"max_wal_senders", row.Text(4), AtLeast(MinWALSenders), "10"},
+		{"max_replication_slots", row.Text(5), AtLeast(slots + 1), strconv.Itoa(slots + 10)},
+	} {
+		if need.enough(need.has) {
+			continue
+		}
+		later, set := ch.Cfg.Settings[need.name]
+		if !set {
+			if later, err = ch.PlainValue(ctx, need.name); err != nil {
+				return "", err
+			}
+		}
+		if !need.enough(later) {
+			return "", fmt.Errorf("%s is %s, too little for a mirror; set it to %s in %s (witness-agent doctor --fix "+
+				"does) and promote again: it takes a restart, which is then done", need.name, need.has, need.want, ch.AdminFile())
+		}
+		return fmt.Sprintf("%s is %s, and will be %s after a restart", need.name, need.has, later), nil
+	}
+	return "", nil
+}
+
+// MinWALSenders is what a clone needs at the primary: one for the files and one for the log.
+const MinWALSenders = 2
+
+func AtLeast(least int) func(string) bool {
+	return func(text string) bool {
+		n, err := strconv.Atoi(text)
+		return err == nil && n >= least
+	}
+}
+
+// listensAsWanted says whether a server with these listen_addresses is reached where the configuration says.
+func (ch *Checker) listensAsWanted(ctx context.Context, addresses string) bool {
+	want := ch.ListenHost()
+	var have []string
+	for part := range strings.SplitSeq(addresses, ",") {
+		have = append(have, strings.TrimSpace(part))
+	}
+	if slices.Contains(have, "*") || slices.Contains(have, want) {
+		return true
+	}
+	if engine.AnyHost(want) {
+		return false
+	}
+	wanted, err := sqlconn.Lookup(ctx, want)
+	if err != nil {
+		return false
+	}
+	served := map[string]bool{}
+	for _, host := range have {
+		found, err := sqlconn.Lookup(ctx, host)
+		if err != nil {
+			continue
+		}
+		for _, address := range found {
+			served[address] = true
+		}
+	}
+	// A name may stand for addresses of both kinds, of which hosts rarely serve all.
+	return slices.ContainsFunc(wanted, func(address string) bool {
+		ip := net.ParseIP(address)
+		return served[address] || ip != nil && (ip.To4() != nil && served["0.0.0.0"] || ip.To4() == nil && served["::"])
+	})
+}
+
+// AdoptionWarnings covers a server that the agent governs but did not start.
+func (ch *Checker) AdoptionWarnings(
+	ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc,
+) ([]engine.Warning, error) {
+	if !r.Adopted.Load() {
+		return nil, nil
+	}
+	rows, err := ask(ctx, `select current_setting('wal_log_hints') = 'off' and
+		current_setting('data_checksums') = 'off', current_setting('unix_socket_directories')`)
+	if err != nil {
+		return nil, err
+	}
+	var all []engine.Warning
+	if rows[0].Bool(0) {
+		all = append(all, engine.Warning{
+			Code: "rewind_unavailable", Severity: engine.SeverityWarning,
+			Text: "adopted as it runs, without data checksums or wal_log_hints: if it is lost and comes back it is " +
+				"cloned, not rewound",
+			Remedy: "switch over or restart when convenient: the agent starts the server with wal_log_hints on",
+		})
+	}
+	if dirs := rows[0].Text(1); dirs != ch.Cfg.SocketDir {
+		all = append(all, engine.Warning{
+			Code: "socket_dir_differs", Severity: engine.SeverityWarning,
+			Text: fmt.Sprintf("its sockets are in %s, and will be in %s (socket_dir) after the agent's next start of it",
+				dirs, ch.Cfg.SocketDir),
+			Remedy: "set socket_dir to the directory that local clients use",
+		})
+	}
+	return all, nil
+}
+
+// LogicalWarning warns of logical slots: PostgreSQL before 17 does not copy them to a mirror.
+func (ch *Checker) LogicalWarning(
+	ctx context.Context, _ *postmaster.Run, ask sqlconn.QueryFunc,
+) ([]engine.Warning, error) {
+	rows, err := ask(ctx, logicalSlots)
+	if err != nil || rows[0].Text(0) == "" {
+		return nil, err
+	}
+	return []engine.Warning{{
+		Code: "logical_slots", Severity: engine.SeverityWarning, Text: SlotsLost(rows[0].Text(0)),
+	}}, nil
+}
+
+// logicalSlots is what a primary has that its mirror will not have.
+const logicalSlots = `select coalesce(string_agg(slot_name, ', ' order by slot_name), '')
+	from pg_replication_slots where slot_type = 'logical' and not temporary and not pg_is_in_recovery()`
+
+// SlotsLost says what becomes of logical slots.
+func SlotsLost(names string) string {
+	return "logical slots (" + names + ") stay behind at a failover or switchover: their subscribers must recreate " +
+		"them on the new primary and resynchronize"
+}

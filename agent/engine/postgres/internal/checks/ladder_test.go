@@ -1,0 +1,31 @@
+//go:build linux
+
+package checks
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestSlotWarning(t *testing.T) {
+	const gb = 1 << 30
+	for _, test := range []struct {
+		s    SlotState
+		want string
+	}{
+		{SlotState{Name: "w", Former: true, Held: gb / 2, Bound: 8 * gb}, ""},
+		{SlotState{Name: "w", Former: true, Held: 2 * gb, Bound: 8 * gb}, "not this pair's mirror any more"},
+		{SlotState{Name: "w", Status: "reserved", Held: 6 * gb, Bound: 8 * gb}, ""},
+		{SlotState{Name: "w", Status: "extended", Held: 7 * gb, Bound: 8 * gb},
+			"7.5 GB of WAL for the mirror, which is away: 88 %"},
+		{SlotState{Name: "w", Status: "unreserved", Active: true, Held: 9 * gb, Bound: 8 * gb}, "beyond its bound (8.6 GB)"},
+		{SlotState{Name: "w", Status: "lost", Bound: 8 * gb}, "cloned again when it comes back"},
+		{SlotState{Name: "w", Status: "reserved", Bound: -1}, "max_slot_wal_keep_size is -1"},
+		{SlotState{Name: "w", Status: "extended", Held: 3 * gb, Bound: -1, Disk: 10 * gb, Free: gb}, "1.1 GB are free"},
+		{SlotState{Name: "w", Status: "extended", Held: 9 * gb, Bound: -1, Disk: 900 * gb, Free: gb}, "keeps 9.7 GB"},
+	} {
+		if got := test.s.Warning().Text; !strings.Contains(got, test.want) || test.want == "" && got != "" {
+			t.Errorf("%+v:\n got %q\nwant %q", test.s, got, test.want)
+		}
+	}
+}

@@ -1,0 +1,90 @@
+//go:build linux
+
+package checks
+
+import (
+	"fmt"
+
+	"github.com/witnessd/witnessd/agent/engine"
+)
+
+// MinSlotWAL is what slots may keep on the fullest disk: a mirror that connects anew after a moment needs some.
+const MinSlotWAL = 256 << 20
+
+// Bounds of what a slot may keep before an operator hears of it.
+const (
+	slotShare     = 0.8     // of max_slot_wal_keep_size
+	slotUnbounded = 8 << 30 // bytes, where there is no bound: what the agent's own would be
+	slotDisk      = 0.25    // of the log's disk, where there is no bound
+)
+
+// slotFormer is how many bytes a slot may keep for a host that is no mirror any more, and may not have heard of it.
+const slotFormer = 1 << 30
+
+// SlotState is what a primary's slot keeps for a mirror.
+type SlotState struct {
+	Name   string
+	Former bool   // of a host whose place another has taken
+	Status string // reserved, extended, unreserved, lost
+	Active bool
+	Held   int64 // bytes of log
+	Bound  int64 // bytes; negative: none
+	Disk   int64 // size of the log's disk in bytes; 0: not known
+	Free   int64
+	// Between is how much log may be written from one checkpoint to the next.
+	Between int64
+}
+
+// tooMuch says that slots may keep more than the disk has room for.
+func (s SlotState) tooMuch() bool {
+	return s.Disk > 0 && s.Bound > MinSlotWAL && s.Bound > s.Free+s.Held-s.Between
+}
+
+const CodeFormerSlot = "slot_of_former_mirror"
+
+// Warning returns the zero value if nothing is wrong.
+func (s SlotState) Warning() engine.Warning {
+	warn := func(code, remedy, format string, args ...any) engine.Warning {
+		return engine.Warning{
+			Code: code, Severity: engine.SeverityWarning, Text: fmt.Sprintf(format, args...), Remedy: remedy,
+		}
+	}
+	who, remedy := "which is away", "bring the mirror back"
+	if s.Active {
+		who, remedy = "which is attached and behind", "find out why the mirror is slow"
+	}
+	keeps := fmt.Sprintf("slot %s keeps %s of WAL for the mirror, %s", s.Name, engine.Bytes(s.Held), who)
+	switch {
+	case s.Former && s.Held < slotFormer:
+	case s.Former:
+		return warn(CodeFormerSlot, "stop the database there, then drop the slot",
+			"slot %s keeps %s of WAL for a host that is not this pair's mirror any more", s.Name, engine.Bytes(s.Held))
+	case s.Status == "lost":
+		return warn("slot_lost", remedy, "slot %s has lost the mirror's WAL, because it kept more than "+
+			"max_slot_wal_keep_size%s: the mirror is cloned again when it comes back", s.Name, s.boundText())
+	case s.Status == "unreserved":
+		return warn("slot_retains_wal", remedy, "%s, and is beyond its bound%s: one of the next checkpoints removes the "+
+			"WAL, and the mirror is then cloned again", keeps, s.boundText())
+	case s.Bound < 0:
+		text := "max_slot_wal_keep_size is -1, so a mirror that stays away fills this primary's disk"
+		if s.Held > slotUnbounded || s.Disk > 0 && float64(s.Held) > slotDisk*float64(s.Disk) {
+			text = fmt.Sprintf("%s, and %s are free on the disk: %s", keeps, engine.Bytes(s.Free), text)
+		}
+		return warn("slot_limit_unsafe", "set it in postgresql.conf (8GB if in doubt) and reload", "%s", text)
+	case s.tooMuch():
+		return warn("slot_limit_unsafe", "lower it, or remove it from the configuration so that the agent chooses it",
+			"max_slot_wal_keep_size is %s, and the WAL disk has %s left: a mirror that stays away would fill it and stop "+
+				"this primary", engine.Bytes(s.Bound), engine.Bytes(s.Free))
+	case float64(s.Held) > slotShare*float64(s.Bound):
+		return warn("slot_retains_wal", remedy, "%s: %.0f %% of max_slot_wal_keep_size%s, beyond which the mirror has "+
+			"to be cloned again", keeps, 100*float64(s.Held)/float64(max(1, s.Bound)), s.boundText())
+	}
+	return engine.Warning{}
+}
+
+func (s SlotState) boundText() string {
+	if s.Bound < 0 {
+		return ""
+	}
+	return " (" + engine.Bytes(s.Bound) + ")"
+}

@@ -1,0 +1,2 @@
+// Package doctor implements the checks and fixes of "witness-agent doctor" for PostgreSQL.
+package doctor

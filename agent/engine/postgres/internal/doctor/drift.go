@@ -1,0 +1,92 @@
+//go:build linux
+
+package doctor
+
+import (
+	"context"
+	"encoding/json"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/drift"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+)
+
+// checkHosts compares the instance with its partner's, as the mirror's agent does all the time. Without a partner there
+// is what is to be mended at one host alone.
+func (x *examiner) checkHosts(ctx context.Context, partner engine.Partner) {
+	const name = "hosts compared"
+	own, err := x.compared.Describe(ctx, x.run, x.query)
+	if err != nil {
+		x.Bad(name, "see the message", "%s", firstLine(err))
+		return
+	}
+	own.Host, own.Pair = partner.Self, partner.Pair
+	found := own.LocalProblems()
+	if len(partner.Description) > 0 {
+		found = drift.FindDifferences(own, partner)
+	}
+	for _, d := range found {
+		x.Weak(d.Name, d.Advice(partner.Self), "%s", d.What)
+	}
+	switch {
+	case partner.Host == "":
+		x.Good(name, "not yet: the instance is in no pair")
+	case len(partner.Description) == 0:
+		x.Weak(name, "start the agent of "+partner.Host+", or upgrade it to this release",
+			"the agent of %s does not report its instance's configuration", partner.Host)
+	case len(found) == 0:
+		x.Good(name, "%s and %s serve clients alike", partner.Self, partner.Host)
+	}
+}
+
+// checkTablespaces looks for the directories in which a clone makes the partner's tablespaces.
+func (x *examiner) checkTablespaces(partner engine.Partner) {
+	var theirs drift.Description
+	if json.Unmarshal(partner.Description, &theirs) != nil {
+		return
+	}
+	for _, space := range theirs.Spaces {
+		if parent := filepath.Dir(space); !fsutil.Exists(parent) {
+			x.Weak("tablespace "+space, "install -d -o "+instance.ShellWord(x.User.Name)+" "+instance.ShellWord(parent),
+				"there is no directory %s, so that no clone of %s can be made", parent, partner.Host)
+		}
+	}
+}
+
+// restoreLeftovers are settings in postgresql.auto.conf that steer a replay, as a restore leaves them there. The
+// agent's own starts go without them.
+func (x *examiner) restoreLeftovers(ctx context.Context) ([]string, error) {
+	rows, err := x.query(ctx, `select distinct lower(name) from pg_file_settings where name is not null
+		and sourcefile like '%/postgresql.auto.conf' order by 1`)
+	var names []string
+	for _, row := range rows {
+		if name := row.Text(0); pgconf.ControlsRecovery(name) && !slices.Contains(pgconf.ManagedSettings(), name) {
+			names = append(names, name)
+		}
+	}
+	return names, err
+}
+
+func (x *examiner) checkLeftovers(ctx context.Context) {
+	const name = "leftovers of a restore"
+	names, err := x.restoreLeftovers(ctx)
+	switch {
+	case err != nil:
+		x.Bad(name, "see the message", "%s", firstLine(err))
+	case len(names) > 0:
+		var statements []string
+		for _, name := range names {
+			statements = append(statements, "alter system reset "+name)
+		}
+		x.Weak(name, x.Location("", "").Psql(statements...)+" (--fix does)",
+			"%s in postgresql.auto.conf: a copy that is started without the agent would stop there, or promote itself",
+			strings.Join(names, ", "))
+	default:
+		x.Good(name, "none in postgresql.auto.conf")
+	}
+}

@@ -1,0 +1,210 @@
+//go:build linux
+
+package doctor
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+)
+
+// minMajor is the first version of PostgreSQL that the engine drives.
+const minMajor = 15
+
+func (x *examiner) checkPrograms(ctx context.Context, data engine.Data) {
+	const name = "programs"
+	version, err := x.programVersion(ctx)
+	major := instance.MajorOf(version)
+	if err != nil || major < minMajor {
+		x.Bad(name, "install PostgreSQL 15 or later, and set bin_dir", "postgres in %s is %q %v", x.BinDir(), version, err)
+		return
+	}
+	if data == engine.DataPresent || data == engine.DataIncomplete {
+		text, err := os.ReadFile(x.Path("PG_VERSION"))
+		if of := strings.TrimSpace(string(text)); err == nil && of != strconv.Itoa(major) {
+			x.Bad(name, "set bin_dir to the programs of version "+of, "%s is version %s, and the data is of version %s",
+				x.BinDir(), version, of)
+			return
+		}
+	}
+	x.Good(name, "PostgreSQL %s in %s", version, x.BinDir())
+}
+
+// programVersion is the version of the programs in bin_dir, such as "15.4".
+func (x *examiner) programVersion(ctx context.Context) (string, error) {
+	out, err := x.Output(ctx, "postgres", "--version")
+	fields := strings.Fields(out) // postgres (PostgreSQL) 15.4 (Debian ...)
+	if err != nil || len(fields) < 3 {
+		return "", errors.Join(err, errors.New("it does not report its version"))
+	}
+	return fields[2], nil
+}
+
+func (x *examiner) checkDirectories(data engine.Data, why string) {
+	dir, parent := x.Cfg.DataDir, filepath.Dir(x.Cfg.DataDir)
+	switch data {
+	case engine.DataPresent:
+		x.Good("data", "a database is in %s", dir)
+	case engine.DataEmpty:
+		x.Good("data", "%s is empty: it can become a mirror", dir)
+	case engine.DataUnknown, engine.DataIncomplete:
+		x.Bad("data", "see the message", "%s", why)
+	}
+	var own, above unix.Stat_t
+	mounted := unix.Stat(dir, &own) == nil && unix.Stat(parent, &above) == nil && own.Dev != above.Dev
+	switch {
+	case mounted:
+		x.Bad("data directory", "move the data to a directory below the mount point, and set data_dir to that",
+			"%s is a mount point; a new copy could not take its place", dir)
+	case unix.Access(parent, unix.W_OK) != nil:
+		x.Bad("data directory", "make it writable for the agent: a clone is made there, and then takes the place of data_dir",
+			"%s cannot be written to", parent)
+	default:
+		x.Good("data directory", "a copy can be made beside %s", dir)
+	}
+	for name, dir := range map[string]string{"socket directory": x.Cfg.SocketDir, "log": filepath.Dir(x.Cfg.LogFile)} {
+		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
+			x.Bad(name, "make it, for "+x.User.Name+" (--fix does)", "there is no directory %s", dir)
+			continue
+		}
+		if name == "socket directory" && !x.mayWrite(dir) {
+			x.Bad(name, "give it to "+x.User.Name+", or set socket_dir", "%s cannot write to %s", x.User.Name, dir)
+			continue
+		}
+		x.Good(name, "%s", dir)
+	}
+}
+
+// mayWrite says whether the instance's owner may make files in a directory.
+func (x *examiner) mayWrite(dir string) bool {
+	var s unix.Stat_t
+	if unix.Stat(dir, &s) != nil {
+		return false
+	}
+	groups := []uint32{uint32(x.User.GID)}
+	if x.User.Credential != nil {
+		groups = append(groups, x.User.Credential.Groups...)
+	}
+	if s.Mode&0o002 != 0 || int(s.Uid) == x.User.UID && s.Mode&0o200 != 0 {
+		return true
+	}
+	for _, g := range groups {
+		if s.Gid == g && s.Mode&0o020 != 0 {
+			return true
+		}
+	}
+	return false
+}
+
+func (x *examiner) checkConfigFile(ctx context.Context, data engine.Data) {
+	const name = "configuration file"
+	if x.Cfg.ConfigFile == "" && data != engine.DataPresent {
+		return // It comes with the clone.
+	}
+	_, err := os.ReadFile(x.AdminFile())
+	if errors.Is(err, fs.ErrNotExist) {
+		x.Bad(name, "set config_file (Debian: /etc/postgresql/VERSION/NAME/postgresql.conf)", "there is no %s", x.AdminFile())
+		return
+	}
+	if err != nil {
+		x.Bad(name, "run this as root", "%v", err)
+		return
+	}
+	if data != engine.DataPresent {
+		// PostgreSQL would look into the data directory, which is empty.
+		dir := pgconf.ReadFiles(x.AdminFile())["data_directory"]
+		if dir != "" && !fsutil.SameFile(dir, x.Cfg.DataDir) && dir != x.Cfg.DataDir {
+			x.Bad(name, "make data_directory and data_dir the same", "%s says data_directory = %s, not %s",
+				x.AdminFile(), dir, x.Cfg.DataDir)
+			return
+		}
+		x.Good(name, "%s", x.AdminFile())
+		return
+	}
+	dir, err := x.PlainValue(ctx, "data_directory")
+	switch {
+	case err != nil:
+		x.Bad(name, "correct it: no server can start with it", "%s", firstLine(err))
+	case !fsutil.SameFile(dir, x.Cfg.DataDir):
+		x.Bad(name, "make data_directory and data_dir the same", "%s says data_directory = %s, not %s",
+			x.AdminFile(), dir, x.Cfg.DataDir)
+	default:
+		x.Good(name, "%s", x.AdminFile())
+	}
+}
+
+// checkSecrets looks at what libpq would refuse, or ignore without a word.
+func (x *examiner) checkSecrets(data engine.Data) {
+	files := map[string]string{"replication_passfile": x.Cfg.ReplicationPassfile, "sslkey": x.Cfg.ReplicationTLS["sslkey"]}
+	for _, name := range []string{"replication_passfile", "sslkey"} {
+		path := files[name]
+		if path == "" {
+			continue
+		}
+		info, err := os.Stat(path)
+		if data == engine.DataEmpty && name == "replication_passfile" && errors.Is(err, fs.ErrNotExist) {
+			x.Good(name, "the partner's agent provides the password when this host becomes its mirror")
+			continue
+		}
+		if err != nil {
+			x.Bad(name, "make it, owned by "+x.User.Name+", mode 0600 (--fix on the primary makes a password file)", "%v", err)
+			continue
+		}
+		stat, ok := info.Sys().(*syscall.Stat_t)
+		switch {
+		case info.Mode().Perm()&0o077 != 0:
+			x.Bad(name, "chmod 0600 "+path+" (--fix does)", "%s is mode %04o, and libpq ignores it", path, info.Mode().Perm())
+		case ok && int(stat.Uid) != x.User.UID:
+			x.Bad(name, "chown "+x.User.Name+" "+path+" (--fix does)", "%s is not %s's", path, x.User.Name)
+		case name == "replication_passfile" && info.Size() == 0:
+			x.Bad(name, "write a line host:port:*:"+x.Cfg.ReplicationUser+":PASSWORD (--fix on the primary does)",
+				"%s is empty", path)
+		default:
+			x.Good(name, "%s is readable by %s only", path, x.User.Name)
+		}
+	}
+}
+
+func (x *examiner) startConf() string {
+	return filepath.Join(filepath.Dir(x.Cfg.ConfigFile), "start.conf")
+}
+
+// checkOtherStarters looks for who else would start the server: it would come up as a copy, and the agent would
+// have to start it again.
+func (x *examiner) checkOtherStarters() {
+	const name = "other starters"
+	if unit := instance.RedHatUnit(x.Cfg.DataDir); unit != "" && instance.RedHatCondition(x.Cfg.DataDir).Lacking() {
+		x.Weak(name, "--fix adds a condition to the unit, or: systemctl disable "+unit,
+			"systemd starts %s at boot, as a copy, and the agent would have to start it again", unit)
+	}
+	version, cluster, ok := x.DebianCluster()
+	if !ok {
+		return
+	}
+	text, err := os.ReadFile(x.startConf())
+	if err == nil && instance.StartMode(string(text)) == "auto" {
+		x.Weak(name, "write manual into "+x.startConf()+" (--fix does) and run systemctl daemon-reload",
+			"%s says auto: Debian starts this server at boot, as a copy, and the agent would have to start it again",
+			x.startConf())
+		return
+	}
+	unit := "postgresql@" + version + "-" + cluster + ".service"
+	found, _ := filepath.Glob("/etc/systemd/system/*.wants/" + unit)
+	if len(found) > 0 {
+		x.Weak(name, "systemctl disable "+unit, "systemd starts %s at boot", unit)
+		return
+	}
+	x.Good(name, "only the agent starts %s/%s at boot", version, cluster)
+}

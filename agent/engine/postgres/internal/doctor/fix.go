@@ -1,0 +1,224 @@
+//go:build linux
+
+package doctor
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+)
+
+// fixer is one call of Mend.
+type fixer struct {
+	*examiner
+	dry  bool
+	done []engine.Mended
+}
+
+// applyFix does one thing, or only says it.
+func (m *fixer) applyFix(what, how string, work func() error) {
+	done := engine.Mended{What: what, How: how}
+	if !m.dry {
+		done.Err = work()
+	}
+	m.done = append(m.done, done)
+}
+
+// applySQL does one statement at the server.
+func (m *fixer) applySQL(ctx context.Context, what, statement string) {
+	m.applyFix(what, statement, func() error {
+		_, err := m.query(ctx, statement)
+		return err
+	})
+}
+
+// Mend does what needs no decision of an administrator's. What lies in the database it does on the primary only,
+// from where the mirror gets it. It reloads, and never restarts.
+func (x *examiner) Mend(ctx context.Context, partner string, dry bool) []engine.Mended {
+	m := &fixer{examiner: x, dry: dry}
+	m.fixDirectories()
+	m.fixAutostart()
+	if err := x.connectServer(ctx); err != nil {
+		return append(m.done, engine.Mended{What: "connect to the server", Err: err})
+	}
+	if x.run != nil && !x.copy && !x.vacant {
+		m.fixRole(ctx)
+		m.fixAutoConf(ctx)
+	}
+	m.fixSecrets()
+	if x.run != nil {
+		m.fixSettings(ctx)
+		m.fixHBA(ctx, partner)
+	}
+	return m.done
+}
+
+func (m *fixer) fixDirectories() {
+	for _, dir := range []string{m.Cfg.SocketDir, filepath.Dir(m.Cfg.LogFile)} {
+		if fsutil.Exists(dir) {
+			continue
+		}
+		m.applyFix("make a directory", "mkdir "+dir+", for "+m.User.Name, func() error {
+			//nolint:gosec // Clients of other users reach the socket in it.
+			return errors.Join(os.MkdirAll(dir, 0o755), os.Chown(dir, m.User.UID, m.User.GID))
+		})
+	}
+}
+
+// fixAutostart leaves starting the server at boot to the agent.
+func (m *fixer) fixAutostart() {
+	if unit := instance.RedHatUnit(m.Cfg.DataDir); unit != "" && instance.RedHatCondition(m.Cfg.DataDir).Lacking() {
+		name, _ := instance.RedHatCondition(m.Cfg.DataDir).File()
+		m.applyFix("let only the agent start the server at boot", "a condition for "+unit+" in "+name,
+			instance.RedHatCondition(m.Cfg.DataDir).Add)
+	}
+	if _, _, ok := m.DebianCluster(); !ok {
+		return
+	}
+	text, err := os.ReadFile(m.startConf())
+	if err != nil || instance.StartMode(string(text)) != "auto" {
+		return
+	}
+	var changed strings.Builder
+	for line := range strings.Lines(string(text)) {
+		if instance.StartWord(line) == "auto" {
+			line = "manual" + instance.BootNote + "\n"
+		}
+		changed.WriteString(line)
+	}
+	m.applyFix("let only the agent start the server at boot", "auto becomes manual in "+m.startConf(),
+		func() error { return owner.Rewrite(m.startConf(), []byte(changed.String()), m.User) })
+}
+
+// fixReloadTimeout is how long a server may take to read its files again.
+const fixReloadTimeout = 5 * time.Second
+
+// reload lets the server read its files again, and waits until it has: whoever connects then is judged by them. The
+// first process tells its children before it reads pg_hba.conf, but takes no connection in between.
+func (m *fixer) reload(ctx context.Context) error {
+	const loaded = "select pg_conf_load_time()"
+	before, err := m.query(ctx, loaded)
+	if err != nil {
+		return err
+	}
+	if _, err := m.query(ctx, "select pg_reload_conf()"); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, fixReloadTimeout, sqlconn.ErrNotTaken)
+	defer cancel()
+	for {
+		after, err := m.query(ctx, loaded)
+		if err == nil && after[0].Text(0) != before[0].Text(0) {
+			return nil
+		}
+		if err == nil {
+			err = postmaster.Pause(ctx)
+		}
+		if err != nil {
+			return fmt.Errorf("reload: %w; check the server log for configuration errors", err)
+		}
+	}
+}
+
+const rewindGrant = "grant the replication role what pg_rewind needs"
+
+// fixRole makes the replication role, or gives it what it lacks.
+func (m *fixer) fixRole(ctx context.Context) {
+	role := sqlconn.QuoteName(m.Cfg.ReplicationUser)
+	row, err := m.roleRow(ctx)
+	if err != nil {
+		m.done = append(m.done, engine.Mended{What: "check the replication role", Err: err})
+		return
+	}
+	switch {
+	case row == nil:
+		m.makeRole(ctx, role)
+	case !row.Bool(0) || !row.Bool(1):
+		m.applySQL(ctx, "let the replication role replicate", "alter role "+role+" login replication")
+	}
+	if row == nil || !row.Bool(2) {
+		m.applySQL(ctx, rewindGrant, "grant pg_checkpoint to "+role)
+	}
+	if row == nil || row.Text(3) != "0" {
+		for _, f := range rewindRights() {
+			m.applySQL(ctx, rewindGrant, "grant execute on function pg_catalog."+f+" to "+role)
+		}
+	}
+	if row != nil && !row.Bool(4) {
+		m.applySQL(ctx, rewindGrant, "grant connect on database "+sqlconn.QuoteName(m.Cfg.Database)+" to "+role)
+	}
+}
+
+// makeRole gives the role the password of the password file, or writes there a new one.
+func (m *fixer) makeRole(ctx context.Context, role string) {
+	create := "create role " + role + " login replication"
+	if m.Cfg.ReplicationPassfile == "" {
+		m.applySQL(ctx, "make the replication role, without a password (replication_passfile is not set)", create)
+		return
+	}
+	password := m.AnyPassword()
+	if password == "" {
+		password = rand.Text()
+		m.applyFix("write a replication password to "+m.Cfg.ReplicationPassfile, "the mirror's agent gets it from there",
+			func() error { return m.KeepPassword("", password) })
+		if n := len(m.done); m.done[n-1].Err != nil {
+			return // A role whose password nobody knows is of no use.
+		}
+	}
+	m.applyFix("create the replication role "+m.Cfg.ReplicationUser,
+		create+" password '...', from "+m.Cfg.ReplicationPassfile,
+		func() error {
+			secret, err := sqlconn.ScramSecret(password)
+			if err == nil {
+				_, err = m.query(ctx, create+" password '"+secret+"'")
+			}
+			return err
+		})
+}
+
+func (m *fixer) fixSecrets() {
+	for _, name := range []string{m.Cfg.ReplicationPassfile, m.Cfg.ReplicationTLS["sslkey"]} {
+		info, err := os.Lstat(name)
+		if name == "" || err != nil || !info.Mode().IsRegular() {
+			continue
+		}
+		if info.Mode().Perm()&0o077 != 0 {
+			m.applyFix("restrict the permissions of a secret", "chmod 0600 "+name, func() error { return os.Chmod(name, 0o600) })
+		}
+		if owner.Of(info, m.User).UID != m.User.UID {
+			m.applyFix("change the owner of a secret", "chown "+m.User.Name+" "+name,
+				func() error { return os.Lchown(name, m.User.UID, m.User.GID) })
+		}
+	}
+}
+
+// fixAutoConf takes out what is of no effect on a primary and would win over the agent's file on a mirror.
+func (m *fixer) fixAutoConf(ctx context.Context) {
+	rows, err := m.query(ctx, `select distinct name from pg_file_settings where sourcefile like '%/postgresql.auto.conf'
+		and name in ('primary_conninfo', 'primary_slot_name') order by 1`)
+	if err != nil {
+		m.done = append(m.done, engine.Mended{What: "read postgresql.auto.conf", Err: err})
+	}
+	for _, row := range rows {
+		m.applySQL(ctx, "let the agent choose the upstream", "alter system reset "+row.Text(0))
+	}
+	names, err := m.restoreLeftovers(ctx)
+	if err != nil {
+		m.done = append(m.done, engine.Mended{What: "look for leftovers of a restore", Err: err})
+	}
+	for _, name := range names {
+		m.applySQL(ctx, "remove what a restore has left", "alter system reset "+name)
+	}
+}

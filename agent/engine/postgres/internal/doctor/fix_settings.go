@@ -1,0 +1,171 @@
+//go:build linux
+
+package doctor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+)
+
+// fixSettings sets what the server needs in a file of the agent's own beside the configuration.
+func (m *fixer) fixSettings(ctx context.Context) {
+	files, err := m.fileSettings(ctx)
+	if err != nil {
+		m.done = append(m.done, engine.Mended{What: "read the configuration files", Err: err})
+		return
+	}
+	var set []pgconf.Setting
+	var written []string
+	for _, n := range append(settingNeeds(), need{name: "wal_log_hints", want: "on", judge: m.judgeHints(ctx)}) {
+		value, err := m.readSetting(ctx, n.name)
+		if err != nil || n.want == "" {
+			continue
+		}
+		if g, _ := n.judge(value); g == engine.Good || m.ownDefault(ctx, n.name) {
+			continue
+		}
+		if value, ok := files.own[n.name]; ok {
+			if g, _ := n.judge(value); g == engine.Good {
+				written = append(written, n.name) // It waits for a restart.
+				continue
+			}
+		}
+		set = append(set, pgconf.Setting{Name: n.name, Value: n.want})
+	}
+	const what = "set what a pair needs"
+	if len(set) == 0 {
+		if err := files.checkOverridden(written, m.needsFile()); err != nil {
+			m.done = append(m.done, engine.Mended{What: what, How: "nothing: it is in " + m.needsFile(), Err: err})
+		}
+		return
+	}
+	var reported, names []string
+	for _, s := range set {
+		reported = append(reported, s.Name+" = "+pgconf.Quote(s.Value))
+		names = append(names, s.Name)
+	}
+	written = append(written, names...)
+	when := ", from the next restart on"
+	if slices.Equal(names, []string{"max_slot_wal_keep_size"}) {
+		when = "" // A reload is enough.
+	}
+	m.applyFix("set "+strings.Join(names, ", ")+when, strings.Join(reported, ", ")+" in "+m.needsFile(), func() error {
+		if err := m.writeNeeds(ctx, set); err != nil {
+			return err
+		}
+		files, err := m.fileSettings(ctx)
+		if err != nil {
+			return err
+		}
+		return files.checkOverridden(written, m.needsFile())
+	})
+}
+
+// fileSettings is what the configuration files say now, in force or not.
+type fileSettings struct {
+	own  map[string]string // in the file that --fix writes
+	last map[string]string // the file that has the last word, with the line
+	file map[string]string // that file alone
+}
+
+func (m *fixer) fileSettings(ctx context.Context) (fileSettings, error) {
+	s := fileSettings{own: map[string]string{}, last: map[string]string{}, file: map[string]string{}}
+	rows, err := m.query(ctx, `select lower(name), setting, sourcefile, sourceline from pg_file_settings
+		where name is not null order by seqno`)
+	for _, row := range rows {
+		name, file := row.Text(0), row.Text(2)
+		if fsutil.SameFile(file, m.needsFile()) {
+			s.own[name] = row.Text(1)
+		}
+		s.file[name], s.last[name] = file, "line "+row.Text(3)+" of "+file
+	}
+	return s, err
+}
+
+// checkOverridden says which of the settings written to a file have no effect because something else is read after
+// them. The agent's own file does no harm: it says the same.
+func (s fileSettings) checkOverridden(names []string, file string) error {
+	var wrong []error
+	for _, name := range names {
+		if !fsutil.SameFile(s.file[name], file) && !strings.HasSuffix(s.file[name], "/"+pgconf.RestFile) {
+			wrong = append(wrong, fmt.Errorf("%s has no effect in %s: %s wins; change it there", name, file, s.last[name]))
+		}
+	}
+	return errors.Join(wrong...)
+}
+
+func (m *fixer) judgeHints(ctx context.Context) func(string) (engine.Grade, string) {
+	c, err := m.ReadControl(ctx, m.Cfg.DataDir)
+	return func(v string) (engine.Grade, string) {
+		return gradeIf(v == "on" || err == nil && c.Rewindable, engine.Weak), ""
+	}
+}
+
+// NeedsName is the file in which --fix sets what takes a restart. It is the administrator's to keep or delete.
+const NeedsName = "witness-agent.conf"
+
+// needsFile lies in the directory that the configuration includes, or beside it.
+func (m *fixer) needsFile() string {
+	if dir := m.IncludeDir(); dir != "" {
+		return filepath.Join(dir, NeedsName)
+	}
+	return filepath.Join(filepath.Dir(m.AdminFile()), NeedsName)
+}
+
+func (m *fixer) writeNeeds(ctx context.Context, set []pgconf.Setting) error {
+	name := m.needsFile()
+	have, err := os.ReadFile(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		have, err = []byte("# Written by witness-agent doctor --fix: what the pair needs. Yours to change.\n"), nil
+	}
+	if err != nil {
+		return fmt.Errorf("write %s: %w", name, err)
+	}
+	files, err := owner.Open(filepath.Dir(name), m.User)
+	if err != nil {
+		return fmt.Errorf("write %s: %w", name, err)
+	}
+	defer files.Close()
+	if err := files.Write(NeedsName, []byte(pgconf.WithSettings(string(have), set)), 0o644, true); err != nil {
+		return err
+	}
+	if m.IncludeDir() == "" {
+		text, err := os.ReadFile(m.AdminFile())
+		if err != nil {
+			return fmt.Errorf("read the configuration: %w", err)
+		}
+		// In front of the agent's other line, if that is there, which must be the last.
+		line := "include_if_exists " + pgconf.Quote(name) + " # witness-agent doctor --fix\n"
+		if !strings.Contains(string(text), line) {
+			rest := pgconf.IncludeLine(m.restName())
+			before, after, found := strings.Cut(string(text), rest)
+			changed := strings.TrimRight(string(text), "\n") + "\n" + line
+			if found {
+				changed = before + line + rest + after
+			}
+			if err := owner.Rewrite(m.AdminFile(), []byte(changed), m.User); err != nil {
+				return err
+			}
+		}
+	}
+	return m.reload(ctx)
+}
+
+// restName is how the administrator's configuration names the rest file.
+func (m *fixer) restName() string {
+	if m.Cfg.ConfigFile == "" {
+		return pgconf.RestFile
+	}
+	return m.Path(pgconf.RestFile)
+}

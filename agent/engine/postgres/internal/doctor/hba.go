@@ -1,0 +1,88 @@
+//go:build linux
+
+package doctor
+
+import (
+	"context"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+)
+
+const hbaSQL = `select type, array_to_string(database, ','), array_to_string(user_name, ','),
+	coalesce(address, ''), coalesce(netmask, ''), coalesce(auth_method, ''),
+	coalesce('line ' || line_number || ': ' || error, '') from pg_hba_file_rules`
+
+func (x *examiner) hbaRules(ctx context.Context) (rules []pgconf.HBARule, wrong string, err error) {
+	rows, err := x.query(ctx, hbaSQL)
+	for _, row := range rows {
+		if row.Text(6) != "" {
+			wrong = row.Text(6)
+			continue
+		}
+		rules = append(rules, pgconf.HBARule{
+			Kind: row.Text(0), Databases: strings.Split(row.Text(1), ","), Users: strings.Split(row.Text(2), ","),
+			Address: row.Text(3), Mask: row.Text(4), Method: row.Text(5),
+		})
+	}
+	return rules, wrong, err
+}
+
+// wantsHBA are the addresses from which the replication role must be let in: the partner's, and this host's own,
+// because a mirror that is cloned from here may get this very file.
+func (x *examiner) wantsHBA(ctx context.Context, partner string) ([]net.IP, error) {
+	theirs, err := sqlconn.AddressesOf(ctx, partner)
+	if err != nil {
+		return nil, err
+	}
+	own, err := sqlconn.AddressesOf(ctx, x.Cfg.Advertise)
+	if err != nil {
+		return nil, err
+	}
+	var all []net.IP
+	for _, ip := range slices.Concat(theirs, own) {
+		if !slices.ContainsFunc(all, ip.Equal) {
+			all = append(all, ip)
+		}
+	}
+	return all, nil
+}
+
+func (x *examiner) checkHBA(ctx context.Context, partner string) {
+	const name = "pg_hba.conf"
+	rules, wrong, err := x.hbaRules(ctx)
+	if err != nil || wrong != "" {
+		x.Bad(name, "correct the line", "%s %v", wrong, err)
+		return
+	}
+	if partner == "" {
+		x.Weak(name, "give --partner", "not known whether it lets the partner in: %v", errNoPartner)
+		return
+	}
+	addresses, err := x.wantsHBA(ctx, partner)
+	if err != nil {
+		x.Bad(name, "correct the partner's name or address, or have it resolved here", "cannot resolve the partner: %s",
+			firstLine(err))
+		return
+	}
+	for _, ip := range addresses {
+		for _, database := range []string{"replication", x.Cfg.Database} {
+			admitted, unsure := pgconf.Admits(rules, database, x.Cfg.ReplicationUser, ip)
+			switch {
+			case admitted:
+				continue
+			case unsure:
+				x.Weak(name, "run the doctor on the partner too: it tries to connect", "not known whether %s gets in from %v to %s",
+					x.Cfg.ReplicationUser, ip, database)
+			default:
+				x.Bad(name, "host "+database+" "+x.Cfg.ReplicationUser+" "+ip.String()+" scram-sha-256 (--fix does)",
+					"does not let %s in from %v to %s", x.Cfg.ReplicationUser, ip, database)
+			}
+			return
+		}
+	}
+	x.Good(name, "lets %s in from both hosts", x.Cfg.ReplicationUser)
+}

@@ -1,0 +1,264 @@
+//go:build linux
+
+package drift
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+)
+
+// Description is what decides at one instance whether and how clients are served, beside what is in the database. The
+// partner gets it as JSON: no password, no key, and of a setting that may hold one only a digest. What an older agent
+// does not tell is nil, and then not compared.
+type Description struct {
+	Host      string            `json:"-"` // the agent's name for it
+	Pair      string            `json:"-"`
+	Mirror    bool              `json:"mirror"`
+	Version   string            `json:"version"`
+	Addresses []string          `json:"addresses"` // by which others reach this host: names and addresses
+	Role      string            `json:"role"`      // as which a mirror replicates
+	Database  string            `json:"database"`  // to which a rewind connects
+	Place     instance.Location `json:"place"`
+
+	Rules []authRule `json:"rules"` // of pg_hba.conf, as it says now
+	// LoadedRules are the rules in force, if they are known and the file now says something else.
+	LoadedRules []authRule `json:"loaded_rules,omitempty"`
+	// MD5Passwords is true if some role's password is stored as an md5 hash.
+	MD5Passwords bool `json:"md5_passwords,omitempty"`
+
+	Maps       []userMap               `json:"maps"`
+	Settings   map[string]SettingValue `json:"settings"`
+	Installed  []string                `json:"installed"` // libraries
+	Needs      []Library               `json:"needs"`     // libraries that the databases or the settings name
+	Collations map[string]collation    `json:"collations"`
+	Spaces     []string                `json:"spaces"` // directories of tablespaces
+	// Variables are the names in the server's environment, and NeededVariables those that its commands seem to use.
+	Variables       []string `json:"variables"`
+	NeededVariables []string `json:"needed_variables,omitempty"`
+
+	Troubles []problem `json:"troubles"` // what is wrong here whatever the partner has
+}
+
+// SettingValue is one setting.
+type SettingValue struct {
+	Now     string `json:"now"`               // in force
+	Unit    string `json:"unit,omitempty"`    // in which it counts
+	File    string `json:"file,omitempty"`    // that sets it
+	Next    string `json:"next,omitempty"`    // what the files say, if that is something else
+	Pending bool   `json:"pending,omitempty"` // for that it waits for a restart
+	Restart bool   `json:"restart,omitempty"` // a change takes a restart
+	Digest  bool   `json:"digest,omitempty"`  // Now is not the value itself
+}
+
+// Library is a file that the server loads.
+type Library struct {
+	File    string `json:"file"`
+	Of      string `json:"of"`                // who needs it
+	Package string `json:"package,omitempty"` // that brings it, if Debian's
+}
+
+// collation is by what a database sorts text.
+type collation struct {
+	Provider string `json:"provider"` // libc, icu, builtin
+	Locale   string `json:"locale"`
+	Version  string `json:"version"` // of the provider, on this host
+	Missing  bool   `json:"missing"` // nobody can connect to the database here
+	Made     bool   `json:"made"`    // the operating system has the locale by now, and the server not yet
+}
+
+// problem is something that is wrong at one host.
+type problem struct {
+	Name string `json:"name"`
+	What string `json:"what"`
+	// Do is the remedy and the command in one, for agents of earlier releases. These send nothing else.
+	Do      string `json:"do"`
+	Code    string `json:"code,omitempty"`
+	Remedy  string `json:"remedy,omitempty"`
+	Command string `json:"command,omitempty"`
+}
+
+const (
+	CodeLockedOut          = "clients_locked_out"
+	codeCertificateExpired = "certificate_expired"
+)
+
+// difference is something that clients would notice if the other host served them.
+type difference struct {
+	Name    string // in a few words, for lists
+	Code    string
+	What    string
+	remedy  string // in words
+	command string
+	Host    string // where command must run; "" for anywhere
+	minor   bool   // clients are served all the same: for the doctor alone
+}
+
+// Advice is the remedy and the command in one, for a reader on the given host.
+func (d difference) Advice(reader string) string {
+	command := d.command
+	if command != "" && d.Host != "" && d.Host != reader {
+		command = "on " + d.Host + ": " + command
+	}
+	if d.remedy != "" && command != "" {
+		return d.remedy + ": " + command
+	}
+	return d.remedy + command
+}
+
+// compareHosts says how clients would be served otherwise by the host that follows than by the one that serves.
+// Whatever the serving host has is right, for that is what clients are used to. It is called on either host with the
+// same result.
+func compareHosts(serves, follows Description) []difference {
+	var all []difference
+	add := func(d ...difference) { all = append(all, d...) }
+	for _, d := range follows.LocalProblems() {
+		// Clients that verify certificates are used to a valid one.
+		if d.Code == codeCertificateExpired && !slices.ContainsFunc(serves.Troubles, func(t problem) bool {
+			return t.Name == d.Name
+		}) {
+			d.Code = CodeLockedOut
+		}
+		add(d)
+	}
+	add(serves.LocalProblems()...)
+	add(compareRules(serves, follows)...)
+	add(comparePartnerRule(serves, follows)...)
+	add(compareMaps(serves, follows)...)
+	add(compareLibraries(serves, follows)...)
+	add(compareEnvironments(serves, follows)...)
+	add(compareSettings(serves, follows)...)
+	add(compareCollations(serves, follows)...)
+	add(compareVersions(serves, follows)...)
+	return all
+}
+
+// LocalProblems is what should be fixed at one host whatever the partner has.
+func (d Description) LocalProblems() []difference {
+	var all []difference
+	for _, t := range d.Troubles {
+		if t.Code == "" {
+			t.Code, t.Remedy = "hosts_differ", "on "+d.Host+": "+t.Do
+		}
+		all = append(all, difference{
+			Name: t.Name, Code: t.Code, What: "on " + d.Host + " " + t.What, remedy: t.Remedy, command: t.Command, Host: d.Host,
+		})
+	}
+	if names := d.waitForRestart(); len(names) > 0 {
+		all = append(all, difference{
+			Name: "restart pending", Code: "restart_pending", command: d.restartCommand(),
+			What: fmt.Sprintf("%s waits for a restart of its server to take up %s", d.Host, instance.JoinFew(names)),
+		})
+	}
+	return all
+}
+
+// compareLibraries: a library that is missing is found out by the first client that needs it.
+func compareLibraries(serves, follows Description) []difference {
+	if follows.Installed == nil {
+		return nil
+	}
+	var all []difference
+	for _, need := range serves.Needs {
+		if slices.Contains(follows.Installed, need.File) {
+			continue
+		}
+		d := difference{
+			Name: "library " + need.File, Code: "library_missing", Host: follows.Host,
+			What: fmt.Sprintf("%s has no library %s, which %s needs", follows.Host, need.File, need.Of),
+		}
+		if need.Package != "" {
+			d.command = "apt-get install -y " + instance.ShellWord(need.Package)
+		} else {
+			d.remedy = "install on " + follows.Host + " what brings " + need.File + " on " + serves.Host
+		}
+		all = append(all, d)
+	}
+	return all
+}
+
+// compareCollations: text that is sorted otherwise makes indexes wrong that the other host has written.
+func compareCollations(serves, follows Description) []difference {
+	locales, made, versions := map[string][]string{}, map[string]bool{}, map[[3]string][]string{}
+	for _, name := range slices.Sorted(maps.Keys(follows.Collations)) {
+		here := follows.Collations[name]
+		if here.Missing {
+			locales[here.Locale], made[here.Locale] = append(locales[here.Locale], name), here.Made
+		}
+		there, known := serves.Collations[name]
+		if known && there.Version != "" && here.Version != "" && there.Version != here.Version {
+			key := [3]string{here.Provider, there.Version, here.Version}
+			versions[key] = append(versions[key], name)
+		}
+	}
+	var all []difference
+	for _, locale := range slices.Sorted(maps.Keys(locales)) {
+		d := difference{
+			Name: "locale " + locale, Code: CodeLockedOut,
+			command: follows.restartCommand(), // The server knows the locales that there were at its start.
+			What: fmt.Sprintf("%s does not have the locale %s, without which no client can connect to %s", follows.Host, locale,
+				instance.JoinFew(locales[locale])),
+		}
+		if !made[locale] {
+			d.remedy, d.command, d.Host = follows.thenRestart(), follows.Place.MakeLocale(locale), follows.Host
+		}
+		all = append(all, d)
+	}
+	order := func(a, b [3]string) int { return slices.Compare(a[:], b[:]) }
+	for _, key := range slices.SortedFunc(maps.Keys(versions), order) {
+		all = append(all, difference{
+			Name: "collation " + key[0], Code: "collation_differs",
+			remedy: "give both hosts the same release of the operating system, with its updates",
+			What: fmt.Sprintf("%s sorts text by %s %s and %s by %s in %s, so that indexes on text may miss rows after a "+
+				"failover", serves.Host, key[0], key[1], follows.Host, key[2], instance.JoinFew(versions[key])),
+		})
+	}
+	return all
+}
+
+// compareVersions wants the same minor version: each mends faults of the former.
+func compareVersions(serves, follows Description) []difference {
+	major, a := versionOf(serves.Version)
+	other, b := versionOf(follows.Version)
+	if a == b || major != other {
+		return nil // Other major versions do not replicate at all, and say so.
+	}
+	older := follows
+	if a < b {
+		older = serves
+	}
+	d := difference{
+		Name: "version", minor: true, Host: older.Host,
+		What: fmt.Sprintf("%s runs PostgreSQL %s, %s runs %s", serves.Host, serves.Version, follows.Host, follows.Version),
+	}
+	if older.Place.Cluster != "" {
+		d.command = "apt-get update && apt-get install -y postgresql-" + instance.ShellWord(older.Place.Version)
+	} else {
+		d.remedy = "install the newer one on " + older.Host
+	}
+	return []difference{d}
+}
+
+func versionOf(text string) (major, minor int) {
+	text, _, _ = strings.Cut(text, " ")
+	a, b, _ := strings.Cut(text, ".")
+	major, _ = strconv.Atoi(a)
+	minor, _ = strconv.Atoi(b)
+	return major, minor
+}
+
+// restartCommand is the command for what a reload does not do.
+func (d Description) restartCommand() string {
+	if d.Pair != "" {
+		return "witnessctl pair restart " + instance.ShellWord(d.Pair)
+	}
+	return "restart the server"
+}
+
+// thenRestart is the remedy beside a command for a database host. The restart cannot be part of that command, because
+// witnessctl has no certificate there.
+func (d Description) thenRestart() string { return "run this, then " + d.restartCommand() }

@@ -1,0 +1,363 @@
+//go:build linux
+
+package drift
+
+import (
+	"encoding/json"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+)
+
+func loginRules(lines ...string) []authRule {
+	all := []authRule{}
+	for i, line := range lines {
+		words := strings.Fields(line)
+		r := authRule{Type: words[0], Databases: strings.Split(words[1], ","), Users: strings.Split(words[2], ","),
+			File: "/hba", Line: 10 + i}
+		words = words[3:]
+		if r.Type != "local" {
+			r.Address, r.Mask, _ = strings.Cut(words[0], "|")
+			words = words[1:]
+		}
+		r.Method, r.Options = words[0], words[1:]
+		all = append(all, r)
+	}
+	return all
+}
+
+// hostPair is two Debian hosts that differ in nothing but their names and addresses.
+func hostPair() (serves, follows Description) {
+	of := func(host, address string, mirror bool) Description {
+		return Description{
+			Host: host, Pair: "sales", Mirror: mirror, Version: "15.4 (Debian 15.4-1)", Addresses: []string{host, address},
+			Role: "witness_replication", Database: "postgres",
+			Place: instance.Location{Version: "15", Cluster: "main", Config: "/etc/postgresql/15/main/postgresql.conf",
+				HBA:   "/hba",
+				Ident: "/ident", User: "postgres", Super: "postgres"},
+			Maps: []userMap{}, Installed: []string{"plpgsql.so"}, Settings: map[string]SettingValue{},
+			Collations: map[string]collation{"app": {Provider: "glibc", Locale: "C.UTF-8", Version: "2.36"}},
+			Rules: loginRules("local all postgres peer", "host replication,postgres witness_replication all scram-sha-256",
+				"local all all peer", "host all all 127.0.0.1|255.255.255.255 scram-sha-256"),
+		}
+	}
+	return of("db1", "10.0.0.1", false), of("db2", "10.0.0.2", true)
+}
+
+func TestCompare(t *testing.T) {
+	const app = "host app app 10.0.0.0|255.0.0.0 scram-sha-256"
+	const own = "host replication,postgres witness_replication all scram-sha-256"
+	set := func(d *Description, name string, v SettingValue) { d.Settings[name] = v }
+	for _, tt := range []struct {
+		name   string
+		change func(serves, follows *Description)
+		want   string // in what and do of the only difference, joined by " | "; "" none
+	}{
+		{"nothing", func(_, _ *Description) {}, ""},
+		{"an older agent that tells little", func(s, _ *Description) { *s = Description{Host: "db1"} }, ""},
+		{"a rule of the primary", func(s, _ *Description) { s.Rules = append(s.Rules, loginRules(app)...) },
+			`lacks the rule "host app app 10.0.0.0/8 scram-sha-256" (line 10 on db1) | sed -i -e '$a\host app app 10.0.0.0/8 scram-sha-256' /hba && pg_ctlcluster 15 main reload`},
+		{"in front of what refuses", func(s, f *Description) {
+			s.Rules = append(s.Rules, loginRules(app, "host all all all reject")...)
+			f.Rules = append(f.Rules, loginRules("host all all all reject")...)
+		}, `-e '10i\host app app`},
+		{"a rule of the mirror", func(_, f *Description) {
+			f.Rules = append(f.Rules, loginRules("host all all all reject")...)
+		},
+			`refuses by the rule "host all all all reject" (line 10), which db1 does not have | sed -i -e '10s/^/#/' /hba`},
+		{"a rule of the mirror that lets in", func(_, f *Description) { f.Rules = append(f.Rules, loginRules(app)...) },
+			`pg_hba.conf of db1 lacks the rule "host app app 10.0.0.0/8 scram-sha-256" (line 10 on db2) | on db1: sed -i -e '$a\host`},
+		{"the order of what excludes each other", func(s, f *Description) {
+			s.Rules, f.Rules = loginRules("host all a all md5", app, own), loginRules(app, "host all a all md5", own)
+		}, ""},
+		{"the order of what meets", func(s, f *Description) {
+			s.Rules, f.Rules = loginRules(own, app, "host all all all reject"), loginRules(own, "host all all all reject", app)
+		}, `has "host all all all reject" before "host app app`},
+		{"users in another order, doubled rules", func(s, f *Description) {
+			s.Rules = append(s.Rules, loginRules("host app a,b all md5")...)
+			f.Rules = append(f.Rules, loginRules("host app b,a all md5", "host app b,a all md5")...)
+		}, ""},
+		{"each lets the other one in", func(s, f *Description) {
+			s.Rules = append(s.Rules, loginRules("host app app 10.0.0.2|255.255.255.255 trust")...)
+			f.Rules = append(f.Rules, loginRules("host app app 10.0.0.1|255.255.255.255 trust")...)
+		}, ""},
+		{"the agent's own rules", func(s, _ *Description) {
+			s.Rules = append(s.Rules, loginRules("host replication witness_replication 10.0.0.2|255.255.255.255 md5")...)
+		}, ""},
+		{"a secret in a rule", func(s, _ *Description) {
+			s.Rules = append(s.Rules, authRule{Type: "host", Databases: []string{"a"}, Users: []string{"all"}, Address: "all",
+				Method: "ldap", Options: []string{"ldapbindpasswd=0a0b0c"}, Secret: true, File: "/etc/hba", Line: 7})
+		}, "copy line 7 of /etc/hba on db1 to /hba"},
+		{"the primary cannot come back", func(_, f *Description) {
+			f.Rules = slices.Delete(f.Rules, 1, 2)
+		}, "does not let witness_replication in from db1 (10.0.0.1) to replication, so that db1 cannot follow after a failover | witness-agent doctor --fix"},
+		{"users' map", func(s, _ *Description) { s.Maps = []userMap{{Map: "m", System: `a'b`, User: "my user"}} },
+			`pg_ident.conf of db2 lacks "m a'b \"my user\"" | printf '\n%s\n' 'm a'\''b "my user"' >> /ident && pg_ctlcluster`},
+		{"users' map of the mirror", func(_, f *Description) { f.Maps = []userMap{{Map: "m", System: "a", User: "b"}} },
+			`pg_ident.conf of db1 lacks "m a b" | on db1: printf`},
+		{"a setting", func(s, f *Description) {
+			set(s, "statement_timeout", SettingValue{Now: "0", Unit: "ms"})
+			set(f, "statement_timeout", SettingValue{Now: "5000", Unit: "ms", File: "/etc/conf.d/x.conf"})
+		}, "statement_timeout is 0 on db1 and 5000ms on db2 | pg_conftool /etc/conf.d/x.conf set statement_timeout 0 && pg_ctlcluster 15 main reload"},
+		{"a setting that one version does not have", func(s, _ *Description) {
+			set(s, "transaction_timeout", SettingValue{Now: "0"})
+		}, ""},
+		{"a setting of ALTER SYSTEM", func(s, f *Description) {
+			set(s, "search_path", SettingValue{Now: `"a", 'b'`})
+			set(f, "search_path", SettingValue{Now: "public", File: "/d/postgresql.auto.conf"})
+		}, `alter system set search_path =`},
+		{"names of one time zone", func(s, f *Description) {
+			set(s, "timezone", SettingValue{Now: "Etc/UTC"})
+			set(f, "timezone", SettingValue{Now: "UTC"})
+		}, ""},
+		{"spellings of one date style", func(s, f *Description) {
+			set(s, "datestyle", SettingValue{Now: "ISO, DMY"})
+			set(f, "datestyle", SettingValue{Now: "European,iso"})
+		}, ""},
+		{"a variable for the archive", func(s, f *Description) {
+			f.Variables = []string{"PATH", "BUCKET"}
+			s.NeededVariables = neededVariables([]string{"AWS_REGION", "BUCKET", "EDITOR", "KEY", "KE"}, "put %p ${BUCKET}/$KEY")
+		}, "lacks the environment variables AWS_REGION, KEY, which"},
+		{"a secret setting", func(s, f *Description) {
+			set(s, "app.key", SettingValue{Now: "aa", Digest: true, File: "/one"})
+			set(f, "app.key", SettingValue{Now: "bb", Digest: true, File: "/two"})
+		}, "app.key is not the same on db1 and db2 (its value stays on its host) | give app.key in /two the value that it has in /one on db1"},
+		{"a setting that awaits a restart", func(s, _ *Description) {
+			set(s, "ssl", SettingValue{Now: "on", Next: "off", Pending: true})
+		}, "db1 waits for a restart of its server to take up ssl | witnessctl pair restart sales"},
+		{"a library of an extension", func(s, _ *Description) {
+			s.Needs = []Library{{File: "plpgsql.so", Of: "x"}, {File: "postgis-3.so", Of: "extension postgis in database gis",
+				Package: "postgresql-15-postgis-3"}}
+		}, "db2 has no library postgis-3.so, which extension postgis in database gis needs | apt-get install -y postgresql-15-postgis-3"},
+		{"another glibc", func(_, f *Description) {
+			f.Collations["app"] = collation{Provider: "glibc", Locale: "C.UTF-8", Version: "2.41"}
+		}, "db1 sorts text by glibc 2.36 and db2 by 2.41 in app"},
+		{"no locale", func(_, f *Description) {
+			f.Collations["app"] = collation{Provider: "glibc", Locale: "de_DE.utf8", Version: "2.36", Missing: true}
+		}, "db2 does not have the locale de_DE.utf8, without which no client can connect to app | run this, then witnessctl pair restart sales: echo 'de_DE.UTF-8 UTF-8' >> /etc/locale.gen && locale-gen"},
+		{"a locale that the server does not know yet", func(_, f *Description) {
+			f.Collations["app"] = collation{Provider: "glibc", Locale: "de_DE.utf8", Version: "2.36", Missing: true, Made: true}
+		}, "no client can connect to app | witnessctl pair restart sales"},
+		{"a fault of one host", func(s, _ *Description) {
+			s.Troubles = []problem{{Name: "TLS", What: "the certificate expired", Do: "renew"}}
+		}, "on db1 the certificate expired | on db1: renew"},
+		{"minor versions", func(s, _ *Description) { s.Version = "15.10" },
+			"db1 runs PostgreSQL 15.10, db2 runs 15.4 (Debian 15.4-1) | apt-get update && apt-get install -y postgresql-15"},
+		{"the higher of two", func(s, f *Description) {
+			set(s, "max_connections", SettingValue{Now: "500"})
+			set(f, "max_connections", SettingValue{Now: "500", Next: "100", File: "/c"})
+		}, "max_connections is 500 on db1 and 100 in the files of db2, which the agent starts with the higher one, 500"},
+		{"less memory", func(s, f *Description) {
+			set(s, "shared_buffers", SettingValue{Now: "1048576", Unit: "8kB"})
+			set(f, "shared_buffers", SettingValue{Now: "16384", Unit: "8kB"})
+		}, "shared_buffers is 64 times as much on db1 as on db2"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			serves, follows := hostPair()
+			tt.change(&serves, &follows)
+			found := compareHosts(serves, follows)
+			var reported []string
+			for _, d := range found {
+				reported = append(reported, d.What+" | "+d.Advice("db2"))
+			}
+			if tt.want == "" && len(found) > 0 || tt.want != "" && (len(found) != 1 || !strings.Contains(reported[0], tt.want)) {
+				t.Errorf("found %q, want %q", reported, tt.want)
+			}
+		})
+	}
+}
+
+// TestLockouts: a difference is critical exactly if the mirror would refuse a client that the primary accepts.
+func TestLockouts(t *testing.T) {
+	const (
+		wide   = "host all all 10.0.0.0|255.0.0.0 scram-sha-256"
+		narrow = "host app app 10.1.0.0|255.255.0.0 scram-sha-256"
+	)
+	for _, tt := range []struct {
+		name, primary, mirror string // rules, separated by ";"
+		change                func(serves, follows *Description)
+		want                  string // in the text of the critical difference; "" if there is none
+	}{
+		{name: "a missing rule", primary: narrow, mirror: "local all all peer",
+			want: "user app to database app from 10.1.0.0"},
+		{name: "a wider rule", primary: narrow, mirror: wide},
+		{name: "a narrower rule", primary: wide, mirror: narrow, want: "from 10.0.0.0"},
+		{name: "two halves", primary: wide,
+			mirror: "host all all 10.0.0.0|255.128.0.0 md5;host all all 10.128.0.0|255.128.0.0 md5"},
+		{name: "one half", primary: wide, mirror: "host all all 10.0.0.0|255.128.0.0 md5", want: "from 10.128.0.0"},
+		{name: "a rejected subnet", primary: wide, mirror: "host all bob 10.9.0.0|255.255.0.0 reject;" + wide,
+			want: "user bob"},
+		{name: "a final reject", primary: wide, mirror: wide + ";host all all all reject"},
+		{name: "a reject of the primary", primary: "host all bob all reject;" + wide, mirror: wide},
+		{name: "a rule that never applies", primary: wide + ";host app app 10.1.0.0|255.255.0.0 trust", mirror: wide},
+		{name: "TLS only", primary: "host all all all md5", mirror: "hostssl all all all md5", want: "without TLS"},
+		{name: "TLS optional", primary: "hostssl all all all md5 clientcert=verify-ca", mirror: "host all all all md5"},
+		{name: "a client certificate", primary: "hostssl all all all md5",
+			mirror: "hostssl all all all md5 clientcert=verify-ca", want: "(any)"},
+		{name: "a password for trust", primary: "host all all all trust", mirror: "host all all all md5", want: "(any)"},
+		{name: "SCRAM for md5", primary: "host all all all md5", mirror: "host all all all scram-sha-256"},
+		{name: "SCRAM for md5 hashes", primary: "host all all all md5", mirror: "host all all all scram-sha-256",
+			change: func(s, _ *Description) { s.MD5Passwords = true }, want: "(any)"},
+		{name: "another standby", primary: "host replication barman all md5", mirror: "host all all all md5", want: "barman"},
+		{name: "IPv6", primary: "host all all all md5", mirror: "host all all 0.0.0.0|0.0.0.0 md5", want: "from ::"},
+		{name: "a host name", primary: "host all +staff app.example md5", mirror: "host all all 0.0.0.0|0.0.0.0 md5"},
+		{name: "not reloaded", primary: wide, mirror: wide,
+			change: func(_, f *Description) { f.LoadedRules = loginRules(narrow) }, want: "would refuse"},
+		{name: "not reloaded on the primary", primary: wide, mirror: narrow,
+			change: func(s, _ *Description) { s.LoadedRules = loginRules(narrow) }},
+		{name: "TLS off", primary: wide, mirror: wide, want: "ssl is on", change: func(s, f *Description) {
+			s.Settings["ssl"], f.Settings["ssl"] = SettingValue{Now: "on"}, SettingValue{Now: "off"}
+		}},
+		{name: "a map in use", primary: "local all all peer map=m", mirror: "local all all peer map=m", want: "pg_ident.conf",
+			change: func(s, _ *Description) { s.Maps = []userMap{{Map: "m", System: "a", User: "b"}} }},
+		{name: "an unused map", primary: wide, mirror: wide,
+			change: func(s, _ *Description) { s.Maps = []userMap{{Map: "m", System: "a", User: "b"}} }},
+	} {
+		serves, follows := hostPair()
+		serves.Rules, follows.Rules = loginRules(strings.Split(tt.primary, ";")...),
+			loginRules(strings.Split(tt.mirror, ";")...)
+		if tt.change != nil {
+			tt.change(&serves, &follows)
+		}
+		found := slices.DeleteFunc(compareHosts(serves, follows), func(d difference) bool { return d.Code != CodeLockedOut })
+		if tt.want == "" && len(found) > 0 ||
+			tt.want != "" && (len(found) != 1 || !strings.Contains(found[0].What, tt.want) || found[0].command == "") {
+			t.Errorf("%s: found %+v, want %q", tt.name, found, tt.want)
+		}
+	}
+}
+
+// TestFixRules: the printed commands, typed into a shell, take the difference away, whatever rules there are and
+// whatever is in their names.
+func TestFixRules(t *testing.T) {
+	random := rand.New(rand.NewPCG(15, 3)) // The same rules in each run.
+	universe := map[string]authRule{}
+	var texts []string
+	for _, user := range []string{"a", `o'k`, `a\b`, "$HOME", "`id`", `q"q`, "ü", "%s", "my user", "all"} {
+		for _, method := range []string{"md5", "trust", "reject"} {
+			r := authRule{Type: "host", Databases: []string{"all"}, Users: []string{user}, Address: "all", Method: method}
+			universe[r.String()], texts = r, append(texts, r.String())
+		}
+	}
+	for range 25 {
+		dir := t.TempDir()
+		serves, follows := hostPair()
+		for _, d := range []*Description{&serves, &follows} {
+			d.Place.HBA = filepath.Join(dir, "pg hba.conf of "+d.Host)
+			lines := []string{"# comment"}
+			for _, i := range random.Perm(len(texts))[:random.IntN(8)] {
+				lines = append(lines, texts[i])
+			}
+			check(t, os.WriteFile(d.Place.HBA, []byte(strings.Join(lines, "\n")+"\n"), 0o600))
+		}
+		read := func(d *Description) {
+			text, err := os.ReadFile(d.Place.HBA)
+			check(t, err)
+			d.Rules = []authRule{}
+			for i, line := range strings.Split(string(text), "\n") {
+				r, known := universe[line]
+				if !known && line != "" && !strings.HasPrefix(line, "#") {
+					t.Fatalf("line %q", line)
+				}
+				if r.File, r.Line = d.Place.HBA, i+1; known {
+					d.Rules = append(d.Rules, r)
+				}
+			}
+		}
+		var commands []string
+		for round := 0; ; round++ {
+			read(&serves)
+			read(&follows)
+			found := compareRules(serves, follows)
+			if len(found) == 0 {
+				break
+			}
+			if round == 3 {
+				t.Fatalf("%+v after %q", found, commands)
+			}
+			for _, d := range found {
+				do := strings.ReplaceAll(d.command, " && pg_ctlcluster 15 main reload", "")
+				commands = append(commands, do)
+				if out, err := exec.CommandContext(t.Context(), "sh", "-c", do).CombinedOutput(); err != nil {
+					t.Fatalf("%s: %v: %s", do, err, out)
+				}
+			}
+		}
+	}
+}
+
+func TestCanonical(t *testing.T) {
+	for _, tt := range []struct{ value, kind, unit, want string }{
+		{"30s", "integer", "ms", "30000"}, {"30", "integer", "ms", "30"}, {"2min", "integer", "s", "120"},
+		{"1GB", "integer", "8kB", "131072"}, {"128 MB", "integer", "8kB", "16384"}, {"YES", "bool", "", "on"},
+		{"0", "bool", "", "off"},
+		{"local", "enum", "", "local"}, {"", "integer", "ms", ""}, {"0.5min", "real", "ms", "30000"},
+	} {
+		if got := canonicalValue(tt.value, tt.kind, tt.unit); got != tt.want {
+			t.Errorf("%q in %q is %q, want %q", tt.value, tt.unit, got, tt.want)
+		}
+	}
+}
+
+// TestDifferenceWarnings: what does not fit is counted, and a partner that says nothing, or nonsense, makes no
+// difference.
+func TestDifferenceWarnings(t *testing.T) {
+	serves, follows := hostPair()
+	for _, name := range servingSettings() {
+		serves.Settings[name], follows.Settings[name] = SettingValue{Now: "a"}, SettingValue{Now: "b"}
+	}
+	text, err := encodeDescription(serves)
+	check(t, err)
+	partner := engine.Partner{Pair: "sales", Self: "db2", Host: "db1", Description: text}
+	follows.Rules = follows.Rules[:3]
+	reported := asWarnings(FindDifferences(follows, partner), partner)
+	if len(reported) != 1+maxDifferences+1 ||
+		!strings.HasSuffix(reported[len(reported)-1].Text, "more, which witness-agent doctor names") {
+		t.Fatalf("%+v", reported)
+	}
+	for i, w := range reported {
+		if !strings.HasPrefix(w.Text, "differs from db1: ") || w.NotReady ||
+			(w.Severity == engine.SeverityCritical) != (i == 0) {
+			t.Errorf("warning %d: %+v", i, w)
+		}
+	}
+	follows.Rules = serves.Rules
+	for _, text := range []string{"", "{", `{"settings": 7}`, "{}", "null"} {
+		partner.Description = json.RawMessage(text)
+		if found := FindDifferences(follows, partner); len(found) > 0 {
+			t.Errorf("%q: %+v", text, found)
+		}
+	}
+}
+
+// TestRulesToCopy: the primary's rules cannot lock the agents out of a new mirror, and a withheld rule lets nobody in.
+func TestRulesToCopy(t *testing.T) {
+	serves, follows := hostPair()
+	if got := rulesToCopy(serves, follows); got != nil {
+		t.Errorf("equal hosts: %q", got)
+	}
+	serves.Rules = loginRules("local all all md5", "host a all all ldap ldapbindpasswd=0a0b0c", "host all all all trust",
+		"host b b all md5")
+	serves.Rules[1].Secret, serves.Rules[3].Shared = true, true
+	want := []string{
+		"host postgres,replication witness_replication all scram-sha-256", "local all postgres peer", "local all all md5",
+		"host a all all reject # holds a secret on the primary: copy its line 11 by hand", "host all all all trust",
+	}
+	if got := rulesToCopy(serves, follows); !slices.Equal(got, want) {
+		t.Errorf("got %q", got)
+	}
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

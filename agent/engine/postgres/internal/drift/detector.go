@@ -1,0 +1,261 @@
+//go:build linux
+
+package drift
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/clock"
+)
+
+// maxDescriptionSize bounds a description, in bytes. Login rules are what may be many.
+const maxDescriptionSize = 500 << 10
+
+// Detector is what is known of this instance and its partner's.
+type Detector struct {
+	*instance.Instance
+
+	mu      sync.Mutex
+	own     []byte // as the partner gets it
+	partner engine.Partner
+
+	// Of the one round of questions that runs at a time.
+	loaded struct { // the rules of pg_hba.conf when the server last read it
+		run   string
+		rules []authRule
+	}
+	last struct { // comparing many rules is too slow to repeat in every round
+		inputs   string
+		warnings []engine.Warning
+	}
+	run       string
+	read      map[string]string // what files said when the server read them
+	libraries struct {
+		run string
+		at  time.Time
+		all []Library
+	}
+	packages map[string]string // by library
+	named    struct {
+		at  time.Time
+		all []string
+	}
+	localesOf    string // state of the system's files
+	localesThere []string
+	triedOf      string // run of the server, and state of the system's files
+	tried        map[string]bool
+}
+
+// New returns a detector that does not know the partner yet.
+func New(inst *instance.Instance) *Detector { return &Detector{Instance: inst} }
+
+// Encoded returns the latest description in the form that is sent to the partner.
+func (c *Detector) Encoded() []byte {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.own
+}
+
+// SetPartner stores the partner's description and reports whether it has changed.
+func (c *Detector) SetPartner(partner engine.Partner) (changed bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	changed = c.partner.Host != partner.Host || !bytes.Equal(c.partner.Description, partner.Description)
+	c.partner = partner
+	return changed
+}
+
+// DifferenceWarnings describes this instance for the partner and, on a mirror, reports what clients would find
+// different after a failover. The primary reports nothing, so that each difference appears once.
+func (c *Detector) DifferenceWarnings(
+	ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc,
+) ([]engine.Warning, error) {
+	own, err := c.Describe(ctx, r, ask)
+	if err != nil {
+		return nil, err // The partner keeps the last description.
+	}
+	c.mu.Lock()
+	partner := c.partner
+	c.mu.Unlock()
+	own.Host = partner.Self
+	other, _ := partnerDescription(partner)
+	copied, err := c.copyLoginsOnce(ctx, r, ask, own, other)
+	if copied && err == nil {
+		own, err = c.Describe(ctx, r, ask)
+	}
+	if err != nil {
+		return nil, err
+	}
+	text, err := encodeDescription(own)
+	if err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	c.own = text
+	c.mu.Unlock()
+	if !own.Mirror {
+		return nil, nil
+	}
+	if inputs := partner.Host + partner.Pair + string(partner.Description) + string(text); inputs != c.last.inputs {
+		c.last.inputs, c.last.warnings = inputs, asWarnings(FindDifferences(own, partner), partner)
+	}
+	return c.last.warnings, nil
+}
+
+func encodeDescription(d Description) ([]byte, error) {
+	text, err := json.Marshal(d)
+	if err == nil && len(text) > maxDescriptionSize {
+		const remedy = "keep pg_hba.conf the same on both hosts yourself"
+		d.Rules, d.LoadedRules = nil, nil
+		d.Troubles = append(slices.Clip(d.Troubles), problem{
+			Name: "login rules", Code: checks.CodeCheckFailed, What: "pg_hba.conf is too large to compare", Remedy: remedy,
+			Do: remedy,
+		})
+		text, err = json.Marshal(d)
+	}
+	return text, err
+}
+
+// partnerDescription decodes what the partner has said of its instance, if anything.
+func partnerDescription(partner engine.Partner) (d Description, ok bool) {
+	if partner.Host == "" || json.Unmarshal(partner.Description, &d) != nil {
+		return Description{}, false
+	}
+	d.Host, d.Pair = partner.Host, partner.Pair
+	return d, true
+}
+
+// FindDifferences compares an instance with its partner's, from whichever of the two hosts.
+func FindDifferences(own Description, partner engine.Partner) []difference {
+	other, ok := partnerDescription(partner)
+	if !ok {
+		return nil
+	}
+	own.Host, own.Pair = partner.Self, partner.Pair
+	if own.Mirror && other.Mirror {
+		// The partner has described itself before its promotion, and "pair restart" has restarted it since.
+		return slices.DeleteFunc(compareHosts(other, own), func(d difference) bool { return EndsWithRestart(d.Code) })
+	}
+	if own.Mirror {
+		return compareHosts(other, own)
+	}
+	return compareHosts(own, other)
+}
+
+// EndsWithRestart reports whether "pair restart" may have removed a difference with this code.
+func EndsWithRestart(code string) bool { return code == "setting_differs" || code == "restart_pending" }
+
+const (
+	// maxDifferences limits the warnings about differences that lock nobody out.
+	maxDifferences = 10
+	// maxCommandLength is the longest command, in bytes, that a host's report carries.
+	maxCommandLength = 1024
+)
+
+// asWarnings converts differences, the critical ones first. Clients of the previous release recognize a difference by
+// the start of its text.
+func asWarnings(all []difference, partner engine.Partner) []engine.Warning {
+	prefix := "differs from " + partner.Host + ": "
+	var critical, others []engine.Warning
+	for _, d := range all {
+		w := engine.Warning{Code: d.Code, Severity: engine.SeverityWarning, Text: prefix + d.What, Remedy: d.remedy}
+		if len(d.command) > maxCommandLength {
+			w.Remedy, d.command = "the doctor prints the command that fixes it", "witness-agent doctor"
+		}
+		if d.command != "" {
+			w.Command, w.CommandHost = d.command, d.Host
+		}
+		switch {
+		case d.minor:
+		case d.Code == CodeLockedOut:
+			w.Severity = engine.SeverityCritical
+			critical = append(critical, w)
+		default:
+			others = append(others, w)
+		}
+	}
+	if more := len(others) - maxDifferences; more > 0 {
+		others = append(others[:maxDifferences], engine.Warning{
+			Code: "hosts_differ", Severity: engine.SeverityWarning,
+			Text: fmt.Sprintf("%s%d more, which witness-agent doctor names", prefix, more),
+		})
+	}
+	return append(critical, others...)
+}
+
+// localeUsable says whether the server can take a locale. It is asked once: its log gets an error if it cannot.
+func (c *Detector) localeUsable(ctx context.Context, ask sqlconn.QueryFunc, run, locale string) bool {
+	if c.triedOf != run+c.localesOf {
+		c.triedOf, c.tried = run+c.localesOf, map[string]bool{}
+	}
+	usable, known := c.tried[locale]
+	if !known {
+		_, err := ask(ctx, "select set_config('lc_monetary', $1, true)", locale)
+		if usable = !sqlconn.HasCode(err, "22023"); usable && err != nil {
+			return true // Not known.
+		}
+		c.tried[locale] = usable
+	}
+	return usable
+}
+
+// inForce says whether the server goes by what a file says. The view of a file shows it as it is now, so what it said
+// when the server read it is remembered; changes that say the same are none.
+func (c *Detector) inForce(run, name, content string, changed bool) bool {
+	if c.run != run || c.read == nil {
+		c.run, c.read = run, map[string]string{}
+	}
+	if !changed {
+		c.read[name] = content
+		return true
+	}
+	former, known := c.read[name]
+	return known && former == content
+}
+
+// addressesInterval is how often a host asks for its own addresses.
+const addressesInterval = time.Minute
+
+func (c *Detector) cachedAddresses(ctx context.Context, advertise string) []string {
+	if c.named.all == nil || clock.Now().Sub(c.named.at) > addressesInterval {
+		c.named.all, c.named.at = ownAddresses(ctx, advertise), clock.Now()
+	}
+	return c.named.all
+}
+
+// localeFiles change when a locale is made or taken away.
+const localeFiles = "/usr/lib/locale"
+
+// installedLocales are those that programs may use here; none: not known.
+func (c *Detector) installedLocales(ctx context.Context) []string {
+	var times []string
+	for _, name := range []string{localeFiles, localeFiles + "/locale-archive"} {
+		if info, err := os.Stat(name); err == nil {
+			times = append(times, info.ModTime().String())
+		}
+	}
+	stamp := strings.Join(times, " ")
+	if c.localesOf == stamp && stamp != "" {
+		return c.localesThere
+	}
+	out, _ := exec.CommandContext(ctx, "locale", "-a").Output()
+	c.localesOf, c.localesThere = stamp, nil
+	for line := range strings.Lines(string(out)) {
+		c.localesThere = append(c.localesThere, plainLocale(strings.TrimSpace(line)))
+	}
+	return c.localesThere
+}

@@ -1,0 +1,247 @@
+//go:build linux
+
+package drift
+
+import (
+	"cmp"
+	"context"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/internal/clock"
+)
+
+// fileValue is what the files say of a setting now, the last one that names it.
+type fileValue struct{ value, file string }
+
+// inFiles are the settings as the files have them. It also says what the server could not read in them.
+func (r *reader) inFiles(ctx context.Context) (map[string]fileValue, error) {
+	rows, err := r.ask(ctx, `select coalesce(lower(name), ''), coalesce(setting, ''), coalesce(sourcefile, ''),
+		coalesce(sourceline, 0), coalesce(error, '') from pg_file_settings order by seqno`)
+	if err != nil {
+		return nil, err
+	}
+	last := map[string]fileValue{}
+	var files []string
+	var content strings.Builder
+	bad := false
+	for _, row := range rows {
+		name, file, wrong := row.Text(0), row.Text(2), row.Text(4)
+		// The second is about a setting that was removed from the files, and takes its default at the next start.
+		if pgconf.AgentFile(file) || strings.HasSuffix(wrong, "cannot be changed without restarting the server") {
+			continue
+		}
+		// A setting that waits for a restart is an error there, too.
+		if wrong != "" && (name == "" || wrong != "setting could not be applied") {
+			r.reportInvalidLine(file, row.Text(3), wrong)
+			bad = true
+			continue
+		}
+		last[name] = fileValue{value: row.Text(1), file: file}
+		fmt.Fprintf(&content, "%s=%s\n", name, row.Text(1))
+		if !slices.Contains(files, file) {
+			files = append(files, file)
+		}
+	}
+	if !bad {
+		r.checkReloaded("postgresql.conf", content.String(), files)
+	}
+	return last, nil
+}
+
+func (r *reader) readSettings(ctx context.Context, server *postmaster.Run) error {
+	files, err := r.inFiles(ctx)
+	if err != nil {
+		return err
+	}
+	open := slices.Concat(servingSettings(), standbyNeeds(), memorySettings())
+	rows, err := r.ask(ctx, `select lower(name), coalesce(setting, ''), coalesce(unit, ''), coalesce(boot_val, ''),
+		vartype, context = 'postmaster', pending_restart, source = 'client' from pg_settings
+		where lower(name) = any ($1::text[]) or name like '%.%' and source in ('configuration file', 'command line')
+			or pending_restart and lower(name) <> all ($2::text[])`,
+		"{"+strings.Join(slices.Concat(open, secretSettings()), ",")+"}", "{"+strings.Join(pgconf.ManagedSettings(), ",")+"}")
+	if err != nil {
+		return err
+	}
+	raised, err := r.detector.RaisedSettings(ctx)
+	if err != nil {
+		return err
+	}
+	args, err := postmaster.ServerArguments(server)
+	if err != nil {
+		return err
+	}
+	for name, value := range r.detector.Cfg.Settings {
+		if server.Managed {
+			args = slices.Insert(args, 0, name+"="+value) // They override the files, and the command line overrides them.
+		}
+	}
+	r.d.Settings = map[string]SettingValue{}
+	for _, row := range rows {
+		name, unit, kind := row.Text(0), row.Text(2), row.Text(4)
+		reported, set := files[name]
+		v := SettingValue{Now: row.Text(1), Unit: unit, File: reported.file, Restart: row.Bool(5)}
+		next := canonicalValue(reported.value, kind, unit)
+		switch given := postmaster.CommandLineSetting(args, name); {
+		case row.Bool(7) && given != "": // The agent's sessions have a value of their own, which hides the server's.
+			v.Now = canonicalValue(given, kind, unit)
+		case row.Bool(7) && set:
+			v.Now = next
+		case row.Bool(7):
+			v.Now = row.Text(3)
+		case slices.ContainsFunc(raised, func(s pgconf.Setting) bool { return s.Name == name }):
+			v.Now = next // It runs with more, and would after a restart too: only its file can be mended.
+		case set && next != v.Now:
+			v.Next, v.Pending = next, row.Bool(6)
+		}
+		if !slices.Contains(open, name) {
+			v.Now, v.Digest = digest(name, r.withoutHost(v.Now)), true
+			if v.Next != "" {
+				v.Next = digest(name, v.Next)
+			}
+		}
+		r.d.Settings[name] = v
+	}
+	for name, reported := range files { // An application's own are in no view of the server's.
+		if _, shown := r.d.Settings[name]; !shown && strings.Contains(name, ".") {
+			r.d.Settings[name] = SettingValue{Now: digest(name, r.withoutHost(reported.value)), File: reported.file,
+				Digest: true}
+		}
+	}
+	if r.d.Settings["archive_mode"].Now == "off" {
+		delete(r.d.Settings, "archive_command")
+	}
+	return nil
+}
+
+// withoutHost takes this host's names out of a command, where they make no difference.
+func (r *reader) withoutHost(command string) string {
+	names := slices.Clone(r.d.Addresses)
+	if name, err := os.Hostname(); err == nil {
+		names = append(names, name)
+	}
+	for _, name := range names {
+		if name != "" {
+			command = strings.ReplaceAll(command, name, "\x00")
+		}
+	}
+	return command
+}
+
+// canonicalValue writes a value of a file as pg_settings shows it, as far as it is one of those that need it: switches,
+// and lengths of time and sizes with a unit.
+func canonicalValue(value, kind, unit string) string {
+	switch kind {
+	case "bool", "enum":
+		switch value = strings.ToLower(value); value {
+		case "on", "true", "yes", "1", "t", "y":
+			return "on"
+		case "off", "false", "no", "0", "f", "n":
+			return "off"
+		}
+	case "integer", "real":
+		number := strings.TrimRight(value, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ ")
+		given := strings.TrimSpace(value[len(number):])
+		n, err := strconv.ParseFloat(strings.TrimSpace(number), 64)
+		if err != nil || given == "" {
+			return value
+		}
+		size, base := unitSize(given), unitSize(unit)
+		if size > 0 && base > 0 {
+			return strconv.FormatFloat(n*size/base, 'f', -1, 64)
+		}
+	}
+	return value
+}
+
+// dateStyle returns a value of DateStyle in the form that the server shows.
+func dateStyle(value string) string {
+	style, order := "iso", ""
+	for word := range strings.SplitSeq(strings.ToLower(value), ",") {
+		switch word = strings.TrimSpace(word); {
+		case word == "ymd":
+			order = word
+		case word == "dmy", strings.HasPrefix(word, "euro"):
+			order = "dmy"
+		case word == "mdy", word == "us", strings.HasPrefix(word, "noneuro"):
+			order = "mdy"
+		case word != "default":
+			style = word
+		}
+	}
+	if order == "" && style == "german" {
+		order = "dmy"
+	}
+	return style + ", " + cmp.Or(order, "mdy")
+}
+
+// unitSize is a unit in microseconds or bytes, also one such as 8kB; 0: it is none.
+func unitSize(unit string) float64 {
+	number := strings.TrimRight(unit, "kMGTBusminhd")
+	n := 1.0
+	if number != "" {
+		n, _ = strconv.ParseFloat(number, 64)
+	}
+	return n * map[string]float64{
+		"us": 1, "ms": 1e3, "s": 1e6, "min": 60e6, "h": 3600e6, "d": 86400e6,
+		"B": 1, "kB": 1 << 10, "MB": 1 << 20, "GB": 1 << 30, "TB": 1 << 40,
+	}[unit[len(number):]]
+}
+
+// checkCertificates looks at the files that a server with TLS needs. It reads them at a reload, and at its next start.
+func (r *reader) checkCertificates(ctx context.Context) error {
+	rows, err := r.ask(ctx, `select name, setting from pg_settings where setting <> '' and current_setting('ssl')::bool
+		and name in ('ssl_cert_file', 'ssl_key_file', 'ssl_ca_file', 'ssl_crl_file', 'ssl_dh_params_file') order by name`)
+	if err != nil {
+		return err
+	}
+	for _, row := range rows {
+		name, path := row.Text(0), row.Text(1)
+		if !filepath.IsAbs(path) {
+			path = filepath.Join(r.detector.Cfg.DataDir, path)
+		}
+		text, err := os.ReadFile(path)
+		if err != nil {
+			r.addProblem(problem{
+				Name: "TLS", Code: "tls_file_missing", What: fmt.Sprintf("the server would not start again: %s: %v", name, err),
+				Remedy: "put the file there, then reload", Command: r.d.Place.Reload(),
+			})
+			continue
+		}
+		if name != "ssl_cert_file" {
+			continue
+		}
+		block, _ := pem.Decode(text)
+		if block == nil {
+			continue
+		}
+		if c, err := x509.ParseCertificate(block.Bytes); err == nil && clock.Now().After(c.NotAfter) {
+			r.reportExpired(path, c.NotAfter)
+		}
+	}
+	return nil
+}
+
+// snakeoil is the certificate that Debian makes for each host, and gives to PostgreSQL.
+const snakeoil = "/etc/ssl/certs/ssl-cert-snakeoil.pem"
+
+func (r *reader) reportExpired(path string, end time.Time) {
+	t := problem{
+		Name: "TLS", Code: codeCertificateExpired, Remedy: "replace it, then reload", Command: r.d.Place.Reload(),
+		What: fmt.Sprintf("the server's certificate, %s, expired on %s", path, end.UTC().Format(time.DateOnly)),
+	}
+	if path == snakeoil { // No client verifies it, so none is locked out.
+		t.Code, t.Remedy = "default_certificate_expired", ""
+		t.Command = "make-ssl-cert generate-default-snakeoil --force-overwrite && " + t.Command
+	}
+	r.addProblem(t)
+}

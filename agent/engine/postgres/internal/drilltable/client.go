@@ -1,0 +1,145 @@
+//go:build linux
+
+package drilltable
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/clock"
+)
+
+// Schema holds nothing but a drill's table, and belongs to the role by which hosts log in at each other: so that
+// can write there, and drop it from whichever host is primary in the end.
+const (
+	Schema          = "witness_drill"
+	ApplicationName = "witness-agent drill"
+)
+
+func TableName(drill string) string { return Schema + "." + sqlconn.QuoteName(drill) }
+
+// CheckpointSQL comes between a promotion and the next drop of a table: a primary that is killed before the first
+// checkpoint, and had dropped one, takes longer to come back (see unsettled.go).
+const CheckpointSQL = "checkpoint"
+
+// refusedRetryDelay is how long a server that refuses connections is left alone: each is a line in its log.
+const refusedRetryDelay = 200 * time.Millisecond
+
+// Client is the writer at one instance. It comes as a client does, without the mark that lets the agent's own
+// connections through a closed fence.
+type Client struct {
+	Inst    *instance.Instance
+	Address string
+	Table   string
+	conn    *pgconn.PgConn
+	primary bool // of conn; a server that is one stays so until it ends
+	refused error
+	again   time.Time // when a server that has refused is asked again
+}
+
+func (c *Client) Close(ctx context.Context) {
+	if c.conn != nil {
+		sqlconn.CloseConn(ctx, c.conn)
+		c.conn = nil
+	}
+}
+
+// connect makes sure of a connection.
+func (c *Client) connect(ctx context.Context) error {
+	switch {
+	case c.conn != nil && !c.conn.IsClosed():
+		return nil
+	case clock.Now().Before(c.again):
+		return c.refused
+	}
+	c.conn, c.primary = nil, false
+	params, err := c.Inst.PartnerParams(c.Address)
+	if err != nil {
+		return err
+	}
+	params["dbname"], params["connect_timeout"] = c.Inst.Cfg.Database, "1"
+	if c.Inst.Password(c.Address) == "" { // The file has that for the partner; the role has one at both.
+		if password := c.Inst.AnyPassword(); password != "" {
+			params["password"] = password
+		}
+	}
+	cfg, err := pgconn.ParseConfig(sqlconn.DSN(params))
+	if err != nil {
+		return fmt.Errorf("connect to %s: %w", c.Address, err)
+	}
+	cfg.DialFunc = (&net.Dialer{}).DialContext
+	cfg.RuntimeParams = map[string]string{
+		"application_name": ApplicationName, "idle_session_timeout": "0", "statement_timeout": "0", "lock_timeout": "0",
+	}
+	conn, err := pgconn.ConnectConfig(ctx, cfg)
+	if err != nil {
+		if _, refused := errors.AsType[*pgconn.PgError](err); refused {
+			c.refused, c.again = err, clock.Now().Add(refusedRetryDelay)
+		}
+		return err
+	}
+	c.conn = conn
+	return nil
+}
+
+// Write asks a copy whether it still is one, which leaves no error in its log.
+func (c *Client) Write(ctx context.Context, row int64) error {
+	if err := c.connect(ctx); err != nil {
+		return err
+	}
+	if !c.primary {
+		rows, err := sqlconn.Query(ctx, c.conn, "select pg_is_in_recovery()")
+		if err != nil {
+			return err
+		}
+		if rows[0].Bool(0) {
+			return engine.ErrNoPrimary
+		}
+		c.primary = true
+	}
+	_, err := sqlconn.Query(ctx, c.conn, "insert into "+c.Table+" values ($1)", strconv.FormatInt(row, 10))
+	if _, refused := errors.AsType[*pgconn.PgError](err); refused { // The table is not there yet, or any more.
+		c.refused, c.again = err, clock.Now().Add(refusedRetryDelay)
+		c.Close(ctx)
+	}
+	return err
+}
+
+// Rows are read in the order in which they lie in the table.
+func (c *Client) Rows(ctx context.Context) ([]int64, error) {
+	if err := c.connect(ctx); err != nil {
+		return nil, err
+	}
+	rows, err := sqlconn.Query(ctx, c.conn, "select n from "+c.Table)
+	if err != nil {
+		return nil, err
+	}
+	numbers := make([]int64, len(rows))
+	for i, row := range rows {
+		if numbers[i], err = strconv.ParseInt(row.Text(0), 10, 64); err != nil {
+			return nil, fmt.Errorf("read row %d of %s: %w", i, c.Table, err)
+		}
+	}
+	return numbers, nil
+}
+
+// Drop removes the table with its schema.
+func (c *Client) Drop(ctx context.Context) error {
+	if err := c.connect(ctx); err != nil {
+		return err
+	}
+	if _, err := sqlconn.Query(ctx, c.conn, CheckpointSQL); err != nil && !sqlconn.HasCode(err, sqlconn.CodeForbidden) {
+		return err
+	}
+	_, err := sqlconn.Query(ctx, c.conn, "drop schema "+Schema+" cascade")
+	return err
+}

@@ -1,0 +1,2 @@
+// Package drilltable is the client that writes and reads the table of a failover drill.
+package drilltable

@@ -1,0 +1,2 @@
+// Package fsutil inspects paths, free space and mount points.
+package fsutil

@@ -1,0 +1,62 @@
+//go:build linux
+
+package fsutil
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+func SameFile(a, b string) bool {
+	if a == b {
+		return true
+	}
+	one, err := filepath.EvalSymlinks(a)
+	if err != nil {
+		return false
+	}
+	other, err := filepath.EvalSymlinks(b)
+	return err == nil && one == other
+}
+
+func Exists(name string) bool {
+	_, err := os.Lstat(name)
+	return err == nil
+}
+
+// EmptyDir is true for an empty directory and for none.
+func EmptyDir(name string) (bool, error) {
+	dir, err := os.Open(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return true, nil
+	}
+	if err != nil {
+		return false, fmt.Errorf("look at the data directory: %w", err)
+	}
+	defer dir.Close()
+	_, err = dir.Readdirnames(1)
+	if errors.Is(err, io.EOF) {
+		return true, nil
+	}
+	if err != nil {
+		return false, fmt.Errorf("look at the data directory: %w", err)
+	}
+	return false, nil
+}
+
+// Subdirectories returns the entries of dir that are named by the prefix and a number, as PostgreSQL names its own.
+func Subdirectories(dir, prefix string) []string {
+	entries, _ := os.ReadDir(dir) // The caller checks the access to dir itself.
+	var found []string
+	for _, entry := range entries {
+		if number, ok := strings.CutPrefix(entry.Name(), prefix); ok && strings.Trim(number, "0123456789") == "" {
+			found = append(found, filepath.Join(dir, entry.Name()))
+		}
+	}
+	return found
+}

@@ -1,0 +1,131 @@
+//go:build linux
+
+package instance
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/dial"
+)
+
+// A partner's name may have several addresses, of which this host reaches only some, and the name server may be gone
+// just when it matters. So every way to the partner tries all addresses in one order, and what the name had when it was
+// looked up last is kept beside the data directory.
+
+const (
+	addressSuffix = ".addresses"
+	// lookupTimeout is how long a name server may take.
+	lookupTimeout = time.Second
+	// nextAddressDelay is how long an address has for itself before the next one is tried as well.
+	nextAddressDelay = 300 * time.Millisecond
+)
+
+// addressCache are the addresses of one name, the preferred one first.
+type addressCache struct {
+	Name      string   `json:"name"`
+	Addresses []string `json:"addresses"`
+}
+
+func (in *Instance) knownAddresses(name string) []string {
+	var k addressCache
+	text, err := os.ReadFile(in.Cfg.DataDir + addressSuffix)
+	if err != nil || json.Unmarshal(text, &k) != nil || k.Name != name {
+		return nil
+	}
+	return k.Addresses
+}
+
+func (in *Instance) RememberAddresses(name string, addresses []string) {
+	if err := in.Beside().WriteBeside(addressSuffix, addressCache{name, addresses}); err != nil {
+		in.Log.Warn("could not cache the partner's addresses for a DNS outage",
+			slog.Any("error", err))
+	}
+}
+
+// AddressesOf are the addresses of a host. The same answer in another order changes nothing.
+func (in *Instance) AddressesOf(ctx context.Context, host string) ([]string, error) {
+	if net.ParseIP(host) != nil {
+		return []string{host}, nil
+	}
+	before := in.knownAddresses(host)
+	ctx, cancel := context.WithTimeoutCause(ctx, lookupTimeout, errors.New("the name server does not answer"))
+	defer cancel()
+	found, err := net.DefaultResolver.LookupHost(ctx, host)
+	if err != nil {
+		if len(before) == 0 {
+			return nil, fmt.Errorf("look up the partner's address: %w", err)
+		}
+		in.Log.WarnContext(ctx, "partner's name not looked up; its last addresses are used", slog.String("name", host),
+			slog.Any("addresses", before), slog.Any("error", err))
+		found = before
+	}
+	found = slices.Compact(slices.Sorted(slices.Values(found)))
+	if slices.Equal(found, slices.Sorted(slices.Values(before))) {
+		return before, nil
+	}
+	return found, nil
+}
+
+// PreferAddress puts the address that has answered in front, so that PostgreSQL's programs, which try one after the
+// other, do not begin with a dead one.
+func (in *Instance) PreferAddress(host string, answered net.Addr) {
+	all := in.knownAddresses(host)
+	tcp, ok := answered.(*net.TCPAddr)
+	if !ok {
+		return
+	}
+	if i := slices.Index(all, tcp.IP.String()); i > 0 {
+		in.RememberAddresses(host, slices.Insert(slices.Delete(all, i, i+1), 0, tcp.IP.String()))
+	}
+}
+
+// DialFirst connects to the first of several addresses that answers. Each has a moment for itself, so that the same one
+// is taken as long as it answers.
+func DialFirst(ctx context.Context, network string, addresses []string, port string) (net.Conn, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type result struct {
+		conn net.Conn
+		err  error
+	}
+	results := make(chan result, len(addresses))
+	var failed []error
+	next := time.NewTimer(0)
+	defer next.Stop()
+	for begun := 0; len(failed) < len(addresses); {
+		select {
+		case <-next.C:
+			address := net.JoinHostPort(addresses[begun], port)
+			go func() {
+				conn, err := dial.Context(ctx, network, address)
+				results <- result{conn, err}
+			}()
+			if begun++; begun < len(addresses) {
+				next.Reset(nextAddressDelay)
+			}
+		case r := <-results:
+			if r.err == nil {
+				go func() { // Those that answer later.
+					for range begun - len(failed) - 1 {
+						if late := <-results; late.conn != nil {
+							_ = late.conn.Close()
+						}
+					}
+				}()
+				return r.conn, nil
+			}
+			if failed = append(failed, r.err); begun < len(addresses) {
+				next.Reset(0)
+			}
+		}
+	}
+	return nil, errors.Join(failed...)
+}

@@ -1,0 +1,135 @@
+//go:build linux
+
+package instance
+
+import (
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+func MajorOf(version string) int {
+	text, _, _ := strings.Cut(version, ".")
+	n, _ := strconv.Atoi(text)
+	return n
+}
+
+// minVersion is the first major version that can be a pair's: it tells what the others keep to themselves of a slot.
+const minVersion = 15
+
+// binDirPatterns is where packages put PostgreSQL's programs: Debian's, then Red Hat's and SUSE's.
+func binDirPatterns() []string {
+	return []string{"/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin", "/usr/lib/postgresql*/bin"}
+}
+
+// findBinDir names the directory of a major version's programs, or of the newest for 0.
+func findBinDir(places []string, major int) (string, error) {
+	digits := regexp.MustCompile(`[0-9]+`)
+	best, newest := "", 0
+	for _, place := range places {
+		found, err := filepath.Glob(place + "/postgres")
+		if err != nil {
+			return "", fmt.Errorf("look for PostgreSQL: %w", err)
+		}
+		for _, path := range found {
+			dir := filepath.Dir(path)
+			version, err := strconv.Atoi(digits.FindString(filepath.Base(filepath.Dir(dir))))
+			if err == nil && version > newest && (major == 0 || version == major) {
+				best, newest = dir, version
+			}
+		}
+	}
+	if best != "" {
+		return best, nil
+	}
+	if major != 0 {
+		return "", fmt.Errorf("the data are PostgreSQL %d's, and its programs are in none of %q; install its server "+
+			"package, or set bin_dir: %w", major, places, fs.ErrNotExist)
+	}
+	path, err := exec.LookPath("postgres")
+	if err != nil {
+		return "", fmt.Errorf("no postgres in %q or in PATH; install PostgreSQL %d or later, or set bin_dir: %w",
+			places, minVersion, fs.ErrNotExist)
+	}
+	if target, err := filepath.EvalSymlinks(path); err == nil {
+		path = target
+	}
+	return filepath.Dir(path), nil
+}
+
+// checkBinDir says what is missing in a directory of programs.
+func checkBinDir(dir string) error {
+	for _, program := range []string{"postgres", "pg_controldata", "pg_basebackup", "pg_rewind"} {
+		if _, err := os.Stat(filepath.Join(dir, program)); err != nil {
+			return fmt.Errorf("bin_dir: %w; install PostgreSQL's server package there", err)
+		}
+	}
+	return nil
+}
+
+// knownVersion refuses data of a major version that the engine cannot drive; tested is false for one that its tests
+// never ran with.
+func knownVersion(major string) (tested bool, err error) {
+	n, err := strconv.Atoi(major)
+	if err != nil {
+		return false, fmt.Errorf("PG_VERSION says %q, which is no major version of PostgreSQL", major)
+	}
+	if n < minVersion {
+		return false, fmt.Errorf("the data are PostgreSQL %d's, and a pair needs %d or later; upgrade them with pg_upgrade",
+			n, minVersion)
+	}
+	return n == 15 || n == 17 || n == 18, nil
+}
+
+// ChooseBinDir names the directory of the programs that fit the data as they are now: a clone may have brought those
+// of another major version.
+func (in *Instance) ChooseBinDir() (string, error) {
+	if in.Cfg.BinDir != "" {
+		return in.Cfg.BinDir, nil
+	}
+	major := in.Major()
+	in.mu.Lock()
+	fits, bin := in.fits, in.Bin
+	in.mu.Unlock()
+	if bin != "" && major == fits {
+		return bin, nil
+	}
+	n, _ := strconv.Atoi(major) // "" while there are no data: the newest.
+	dir, err := findBinDir(binDirPatterns(), n)
+	if err != nil {
+		return "", err
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.Bin, in.fits = dir, major
+	return dir, nil
+}
+
+// BinDir is ChooseBinDir for whoever runs one: if none fit, the last ones say what they do not understand.
+func (in *Instance) BinDir() string {
+	if dir, err := in.ChooseBinDir(); err == nil {
+		return dir
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.Bin
+}
+
+// CheckVersion refuses data that the engine cannot drive, and warns of a version that it was never tested with.
+func (in *Instance) CheckVersion() error {
+	major := in.Major()
+	if major == "" {
+		return nil
+	}
+	tested, err := knownVersion(major)
+	if err == nil && !tested {
+		in.Log.Warn("this major version of PostgreSQL was never tested with witness-agent", slog.String("version", major))
+	}
+	return err
+}

@@ -1,0 +1,117 @@
+//go:build linux
+
+package instance
+
+import (
+	"cmp"
+	"fmt"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+)
+
+// JoinFew names the first of many.
+func JoinFew(names []string) string {
+	const most = 3
+	if len(names) <= most {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+}
+
+// Location is where an instance's configuration is, for the commands that are printed.
+type Location struct {
+	Version string `json:"version,omitempty"` // of Debian's cluster; empty: it is none
+	Cluster string `json:"cluster,omitempty"`
+	Config  string `json:"config"`
+	HBA     string `json:"hba"`
+	Ident   string `json:"ident"`
+	Data    string `json:"data"`
+	Socket  string `json:"socket"`
+	Port    string `json:"port"`
+	User    string `json:"user"` // of the operating system
+	Super   string `json:"super"`
+}
+
+// Reload is the command that makes the server read its files.
+func (p Location) Reload() string {
+	if p.Cluster != "" {
+		return "pg_ctlcluster " + ShellWord(p.Version) + " " + ShellWord(p.Cluster) + " reload"
+	}
+	return p.Psql("select pg_reload_conf()")
+}
+
+// Psql is the command for statements, each in a transaction of its own.
+func (p Location) Psql(statements ...string) string { return p.PsqlIn("postgres", statements...) }
+
+// PsqlIn is psql for statements that must run in a certain database.
+func (p Location) PsqlIn(database string, statements ...string) string {
+	if strings.ContainsAny(database, "=:") { // psql would take the name for a connection string.
+		database = sqlconn.DSN(map[string]string{"dbname": database})
+	}
+	words := []string{"runuser -u", ShellWord(p.User), "-- psql -h", ShellWord(p.Socket), "-p", ShellWord(p.Port), "-U",
+		ShellWord(p.Super), "-d", ShellWord(database), "-Xqt"}
+	for _, s := range statements {
+		words = append(words, "-c", ShellWord(s))
+	}
+	return strings.Join(words, " ")
+}
+
+// Set is the command that gives a setting a value, in the file that has the last word about it.
+func (p Location) Set(name, file, value string) string {
+	if p.Cluster == "" || strings.HasSuffix(file, "/"+pgconf.AutoConf) {
+		return p.Psql("alter system set " + name + " = " + sqlconn.QuoteSQL(value))
+	}
+	return "pg_conftool " + ShellWord(cmp.Or(file, p.Config)) + " set " + ShellWord(name) + " " + ShellWord(value)
+}
+
+func (p Location) MakeLocale(locale string) string {
+	language, charset, _ := strings.Cut(locale, ".")
+	charset, modifier, modified := strings.Cut(charset, "@")
+	if strings.EqualFold(charset, "utf8") {
+		charset = "UTF-8"
+	}
+	if modified {
+		modifier = "@" + modifier
+	}
+	name := language + modifier
+	if charset != "" {
+		name = language + "." + charset + modifier
+	}
+	if p.Cluster == "" {
+		return "localedef -i " + ShellWord(language+modifier) + " -f " + ShellWord(cmp.Or(charset, "ISO-8859-1")) + " " +
+			ShellWord(locale)
+	}
+	return "echo " + ShellWord(name+" "+cmp.Or(charset, "ISO-8859-1")) + " >> /etc/locale.gen && locale-gen"
+}
+
+// ShellWord writes a word as a shell takes it, whatever is in it.
+func ShellWord(word string) string {
+	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_./:@%+,-="
+	if word != "" && strings.Trim(word, plain) == "" {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}
+
+// Location is where this instance's configuration is.
+func (in *Instance) Location(hba, ident string) Location {
+	p := Location{
+		Config: in.AdminFile(), HBA: hba, Ident: ident, Data: in.Cfg.DataDir, Socket: in.Cfg.SocketDir, Port: in.ListenPort(),
+		User: in.User.Name, Super: in.Cfg.Superuser,
+	}
+	if file, err := postmaster.ReadPidFile(in.Cfg.DataDir); err == nil && file.SocketDir != "" {
+		p.Socket, p.Port = file.SocketDir, strconv.Itoa(int(file.Port))
+	}
+	p.Version, p.Cluster, _ = in.DebianCluster()
+	for _, path := range []*string{&p.HBA, &p.Ident} {
+		if target, err := filepath.EvalSymlinks(*path); err == nil {
+			*path = target // sed would put a file into the place of the link.
+		}
+	}
+	return p
+}

@@ -1,0 +1,160 @@
+package instance
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+)
+
+// Config is the postgres section of an agent's configuration.
+type Config struct {
+	// BinDir holds postgres, pg_basebackup, pg_rewind and pg_controldata; "" takes those that fit the data: of
+	// /usr/lib/postgresql/VERSION/bin or /usr/pgsql-VERSION/bin, and the newest while there are no data.
+	BinDir string `yaml:"bin_dir"`
+	// DataDir is the instance's data directory. Its parent must be writable for OSUser, with room for a
+	// second copy: a clone is made beside it and then takes its place. It must not be a mount point.
+	DataDir string `yaml:"data_dir"`
+	// ConfigFile is the administrator's configuration; "" is postgresql.conf in the data directory
+	// (Debian keeps it in /etc/postgresql/VERSION/CLUSTER). One include line is appended to it.
+	ConfigFile string `yaml:"config_file"`
+	// LogFile takes what the server writes to its standard error; "" is DataDir + ".log". It lies beside
+	// the data directory because a clone or a rewind would replace it with the partner's.
+	LogFile string `yaml:"log_file"`
+
+	// Listen is the host:port that serves clients and the partner.
+	Listen string `yaml:"listen"`
+	// Advertise is the host:port by which the partner reaches this instance; "" is Listen.
+	Advertise string `yaml:"advertise"`
+	// SocketDir holds the socket by which the agent connects.
+	SocketDir string `yaml:"socket_dir"`
+	// OSUser runs the server. The agent runs as root, or as this user.
+	OSUser string `yaml:"os_user"`
+	// Superuser is the role as which the agent connects over the socket; peer and trust will do.
+	Superuser string `yaml:"superuser"`
+	// Database is where the agent connects to, here and, before a rewind, at the partner.
+	Database string `yaml:"database"`
+
+	// ReplicationUser is the role as which a mirror connects to its primary, here and there.
+	ReplicationUser string `yaml:"replication_user"`
+	// ReplicationPassfile is a libpq password file, readable for OSUser only; "" if none is needed.
+	ReplicationPassfile string `yaml:"replication_passfile"`
+	// ReplicationTLS holds libpq's settings for these connections: sslmode, sslrootcert, sslcert, sslkey.
+	ReplicationTLS map[string]string `yaml:"replication_tls"`
+
+	Rejoin Rejoin `yaml:"rejoin"`
+
+	// StateFile is where the engine keeps how far this host has come as a mirror: outside of DataDir, so that
+	// an older disk in its place is noticed. Set by the agent; "" keeps nothing.
+	StateFile string `yaml:"-"`
+
+	// Settings are given to a server that the agent starts, over what postgresql.conf says.
+	Settings map[string]string `yaml:"settings"`
+	// Environment is given to the server and its programs. It overrides the file "environment" beside postgresql.conf
+	// and the variables that an adopted server had.
+	Environment map[string]string `yaml:"environment"`
+}
+
+// Rejoin says how far an instance may go to follow a primary again, after attaching as it is.
+type Rejoin struct {
+	// AllowRewind lets pg_rewind undo what the primary does not have.
+	AllowRewind bool `yaml:"allow_rewind"`
+	// AllowClone lets pg_basebackup replace the data directory.
+	AllowClone bool `yaml:"allow_clone"`
+	// KeepDiverged is how many replaced data directories stay beside the new one, newest first, so
+	// that transactions which only they hold can be looked up. 0 deletes them.
+	KeepDiverged int `yaml:"keep_diverged"`
+	// CloneRate limits pg_basebackup ("100M" is 100 MB/s); "" does not.
+	CloneRate string `yaml:"clone_rate"`
+}
+
+// Default is a configuration that lacks only data_dir and listen.
+func Default() Config {
+	return Config{
+		SocketDir:       "/var/run/postgresql",
+		OSUser:          "postgres",
+		Superuser:       "postgres",
+		Database:        "postgres",
+		ReplicationUser: "witness_replication",
+		Rejoin:          Rejoin{AllowRewind: true, AllowClone: true, KeepDiverged: 1},
+	}
+}
+
+// Validate says in sentences what is wrong with a configuration.
+func (c Config) Validate() error {
+	var wrong []error
+	report := func(format string, args ...any) { wrong = append(wrong, fmt.Errorf(format, args...)) }
+
+	if !filepath.IsAbs(c.DataDir) || filepath.Dir(c.DataDir) == c.DataDir {
+		report("data_dir (%q) must be an absolute path below the root", c.DataDir)
+	}
+	for key, path := range map[string]string{
+		"bin_dir": c.BinDir, "config_file": c.ConfigFile, "log_file": c.LogFile,
+		"replication_passfile": c.ReplicationPassfile,
+	} {
+		if path != "" && !filepath.IsAbs(path) {
+			report("%s (%q) must be an absolute path", key, path)
+		}
+	}
+	if c.ReplicationPassfile != "" && fsutil.IsWithin(c.DataDir, c.ReplicationPassfile) {
+		report("replication_passfile (%q) must not lie in data_dir: a clone would replace it", c.ReplicationPassfile)
+	}
+	if c.LogFile != "" && fsutil.IsWithin(c.DataDir, c.LogFile) {
+		report("log_file (%q) must not lie in data_dir: a clone would replace it", c.LogFile)
+	}
+	if !filepath.IsAbs(c.SocketDir) || len(c.SocketDir) > 90 {
+		report("socket_dir (%q) must be an absolute path of at most 90 bytes, the kernel's limit for "+
+			"a socket's name less the name itself", c.SocketDir)
+	}
+	for key, address := range map[string]string{"listen": c.Listen, "advertise": c.Advertise} {
+		if err := engine.CheckAddress(address); err != nil && (key == "listen" || address != "") {
+			report("%s (%q) must be host:port: %w", key, address, err)
+		}
+	}
+	if host, _, err := net.SplitHostPort(c.Advertise); err == nil && (host == "" || host == "*") {
+		report("advertise (%q) must name a host: the partner connects to it", c.Advertise)
+	}
+	if host, _, err := net.SplitHostPort(c.Listen); err == nil && engine.AnyHost(host) && c.Advertise == "" {
+		report("listen (%q) takes every address, so advertise must say by which one the partner comes", c.Listen)
+	}
+	for key, value := range map[string]string{
+		"os_user": c.OSUser, "superuser": c.Superuser, "database": c.Database,
+		"replication_user": c.ReplicationUser,
+	} {
+		if value == "" {
+			report("%s must be set", key)
+		}
+	}
+	wrong = append(wrong, c.validateMaps()...)
+	wrong = append(wrong, owner.CheckEnvironment(c.Environment))
+	if c.Rejoin.KeepDiverged < 0 {
+		report("rejoin.keep_diverged (%d) must be 0 or more", c.Rejoin.KeepDiverged)
+	}
+	return errors.Join(wrong...)
+}
+
+func (c Config) validateMaps() (wrong []error) {
+	for name := range c.ReplicationTLS {
+		if !slices.Contains([]string{"sslmode", "sslrootcert", "sslcert", "sslkey"}, name) {
+			wrong = append(wrong, fmt.Errorf("replication_tls.%s is not one of sslmode, sslrootcert, "+
+				"sslcert, sslkey", name))
+		}
+	}
+	for name := range c.Settings {
+		if slices.Contains(pgconf.ManagedSettings(), strings.ToLower(name)) {
+			wrong = append(wrong, fmt.Errorf("settings.%s must not be set: the agent sets it, because "+
+				"the pair's safety rests on it", name))
+		}
+		if !pgconf.PlainName(name) {
+			wrong = append(wrong, fmt.Errorf("settings.%s is not a setting's name", name))
+		}
+	}
+	return wrong
+}

@@ -1,0 +1,72 @@
+//go:build linux
+
+package instance
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+)
+
+// Directories beside the data directory, on the way to a new copy. A directory is moved to one of these
+// names before anything in it becomes unusable, and moved to its own name only when it is whole; so what a
+// crash leaves behind is told by its name, and is not started by anybody.
+const (
+	RewindingSuffix = ".rewinding" // pg_rewind is changing it
+	CloningSuffix   = ".cloning"   // pg_basebackup is writing it
+	ClonedSuffix    = ".cloned"    // whole, waiting to take the data directory's place
+	DivergedInfix   = ".diverged-" // replaced, kept for its transactions
+)
+
+// Data says what lies in the data directory, and about what is no usable database, why.
+func (in *Instance) Data() (engine.Data, string) {
+	if fsutil.Exists(in.Path("PG_VERSION")) && fsutil.Exists(in.Path("global/pg_control")) {
+		if fsutil.Exists(in.Path(pgconf.IncompleteFile)) {
+			return engine.DataIncomplete, "a clone or a rewind has not yet received what it needs to be consistent"
+		}
+		return engine.DataPresent, ""
+	}
+	empty, err := fsutil.EmptyDir(in.Cfg.DataDir)
+	if err != nil {
+		return engine.DataUnknown, err.Error()
+	}
+	if !empty {
+		return engine.DataUnknown, in.Cfg.DataDir + " is not empty and not a PostgreSQL data directory; " +
+			"empty it, or set data_dir to another place"
+	}
+	if err := in.CheckMounted(); err != nil {
+		return engine.DataUnknown, err.Error()
+	}
+	for _, suffix := range []string{RewindingSuffix, CloningSuffix, ClonedSuffix} {
+		if fsutil.Exists(in.Cfg.DataDir + suffix) {
+			return engine.DataIncomplete, "a clone or a rewind did not finish; it is begun again when " +
+				"the primary can be followed"
+		}
+	}
+	return engine.DataEmpty, "the data directory is empty"
+}
+
+// Major is the version of PostgreSQL that the data directory was made by, such as "15"; "" if there is none.
+func (in *Instance) Major() string {
+	// While a rewind changes the directory, it has another name.
+	for _, suffix := range []string{"", RewindingSuffix, ClonedSuffix} {
+		if text, err := os.ReadFile(filepath.Join(in.Cfg.DataDir+suffix, "PG_VERSION")); err == nil {
+			return strings.TrimSpace(string(text))
+		}
+	}
+	return ""
+}
+
+// CheckUsable refuses data that must not be started by itself.
+func (in *Instance) CheckUsable() error {
+	data, why := in.Data()
+	if data == engine.DataPresent {
+		return nil
+	}
+	return fmt.Errorf("%w: %s", engine.ErrNoData, why)
+}

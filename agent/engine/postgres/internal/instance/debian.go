@@ -1,0 +1,117 @@
+//go:build linux
+
+package instance
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/unit"
+)
+
+// Debian's tools start and stop clusters too: pg_ctlcluster, a package's scripts, the unit postgresql@VERSION-NAME.
+// What they start of a pair is a copy, by the restart gate; what they stop is told as stopped by somebody. Whether
+// Debian starts a cluster at boot is in start.conf beside its configuration, which doctor sets to manual.
+
+// BootNote ends the line by which doctor has taken the start at boot from Debian.
+const BootNote = " # witness-agent starts it; it was auto"
+
+// StartAtBoot gives Debian the start at boot back, when the server is its administrator's again. Nobody else would
+// start it then.
+func (in *Instance) StartAtBoot(ctx context.Context) {
+	if _, _, ok := in.DebianCluster(); !ok {
+		return
+	}
+	dir := filepath.Dir(in.Cfg.ConfigFile)
+	name := filepath.Join(dir, "start.conf")
+	text, err := os.ReadFile(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return // As good as auto.
+	}
+	changed := strings.ReplaceAll(string(text), "manual"+BootNote, "auto")
+	if err == nil && changed != string(text) {
+		err = rewriteIn(dir, "start.conf", []byte(changed), in.User)
+	}
+	switch {
+	case err != nil:
+		in.Log.WarnContext(ctx, "the server may not start at boot; write auto into Debian's start.conf",
+			slog.String("file", name), slog.Any("error", err))
+	case StartMode(changed) != "auto":
+		in.Log.WarnContext(ctx, "the server will not start at boot; to change that, write auto into Debian's start.conf",
+			slog.String("file", name), slog.String("says", StartMode(changed)))
+	}
+}
+
+// rewriteIn replaces a file of the administrator's, which keeps its owner and rights.
+func rewriteIn(dir, name string, text []byte, user owner.User) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	info, err := root.Stat(name)
+	if err != nil {
+		return errors.Join(err, root.Close())
+	}
+	files := &owner.Files{Root: root, User: owner.Of(info, user)}
+	defer files.Close()
+	return files.Write(name, text, info.Mode().Perm(), true)
+}
+
+// DebianCluster is the version and name of a Debian cluster by the place of its configuration; ok is false
+// for any other instance.
+func (in *Instance) DebianCluster() (version, cluster string, ok bool) {
+	parts := strings.Split(in.Cfg.ConfigFile, "/") // "", etc, postgresql, VERSION, NAME, postgresql.conf
+	if len(parts) != 6 || !strings.HasPrefix(in.Cfg.ConfigFile, "/etc/postgresql/") {
+		return "", "", false
+	}
+	return parts[3], parts[4], true
+}
+
+// StartWord is what a line of start.conf says, without a comment and whatever an editor has put around it.
+func StartWord(line string) string {
+	word, _, _ := strings.Cut(strings.TrimPrefix(line, "\ufeff"), "#")
+	return strings.TrimSpace(word)
+}
+
+// StartMode is the word in Debian's start.conf; auto is what it means to be without.
+func StartMode(text string) string {
+	mode := "auto"
+	for line := range strings.Lines(text) {
+		if word := StartWord(line); word != "" {
+			mode = word
+		}
+	}
+	return mode
+}
+
+// DebianOverrides returns the drop-ins for a cluster, named as in 15-main.
+//
+// postgresql.service only passes commands on to the clusters that systemd has started, so it would report success and
+// do nothing. A reload is harmless and is made to work. A stop or restart of a primary is a failover, so both are
+// refused; Debian's package scripts tolerate that, and a shutdown of the host is not affected.
+//
+// The cluster's own unit stays active for an adopted server. When the agent stops that server, systemd runs ExecStop,
+// which would fail, or stop the server that the agent has started since. MAINPID is unset by then. It would
+// also delete the PID file of the agent's server, without which pg_lsclusters reports the cluster as down.
+func DebianOverrides(cluster string) []unit.Override {
+	const ctl = "/usr/bin/pg_ctlcluster --skip-systemctl-redirect "
+	return []unit.Override{{
+		Unit: "postgresql.service", Name: "-" + cluster,
+		Text: "[Unit]\n" + unit.Description("PostgreSQL") + "RefuseManualStop=yes\n" +
+			"[Service]\nExecReload=" + ctl + cluster + " reload\n",
+	}, {
+		Unit: "postgresql@" + cluster + ".service",
+		Text: "[Unit]\n" + unit.Description("PostgreSQL cluster %i") +
+			"[Service]\nPIDFile=\n" +
+			"ExecStartPre=/bin/sh -c '! " + ctl + "%i status >/dev/null || " +
+			"{ echo witness-agent runs this cluster. To restart it, use: witnessctl pair restart PAIR; exit 1; }'\n" +
+			"ExecStop=\n" +
+			`ExecStop=/bin/sh -c 'test -z "$$MAINPID" || exec ` + ctl + "-m fast %i stop'\n",
+	}}
+}

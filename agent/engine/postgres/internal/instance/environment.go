@@ -1,0 +1,103 @@
+//go:build linux
+
+package instance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+)
+
+// Environment is that of the server and its programs. A source that cannot be read is left out, because a server
+// without a variable is better than no server; EnvironmentWarnings reports it.
+func (in *Instance) Environment() []string {
+	layers, _ := in.environmentLayers()
+	return in.User.EnvironmentWith(layers...)
+}
+
+// environmentLayers returns the sources of variables, the weakest first, and an error for those that are unreadable.
+func (in *Instance) environmentLayers() ([]map[string]string, error) {
+	adopted, errAdopted := owner.LoadEnvironment(in.StateFile(".environment"))
+	// pg_ctl sets the first for one start. The others would take precedence over what the agent tells libpq.
+	for _, name := range []string{"PG_GRANDPARENT_PID", "PGPASSWORD", "PGHOSTADDR", "PGSERVICE"} {
+		delete(adopted, name)
+	}
+	file, errFile := in.readEnvironmentFile()
+	layers := []map[string]string{adopted, file, in.Cfg.Environment, {"PGDATA": in.Cfg.DataDir}}
+	return layers, errors.Join(errAdopted, errFile)
+}
+
+func (in *Instance) EnvironmentWarnings(context.Context, *postmaster.Run, sqlconn.QueryFunc) []engine.Warning {
+	if _, err := in.environmentLayers(); err != nil {
+		return []engine.Warning{{
+			Code: "environment_unreadable", Severity: engine.SeverityWarning, Remedy: "correct the file",
+			Text: "the server's next start will lack environment variables: " + err.Error(),
+		}}
+	}
+	return nil
+}
+
+// SaveEnvironment remembers the variables of a server that is still its administrator's, or that an earlier release
+// adopted. A later manual start of a pair's server does not replace them with those of somebody's shell.
+func (in *Instance) SaveEnvironment(r *postmaster.Run) {
+	file := in.StateFile(".environment")
+	if file == "" || r.Managed || fsutil.Exists(in.Path(pgconf.RestFile)) && (!r.Adopted.Load() || fsutil.Exists(file)) {
+		return
+	}
+	if err := owner.SaveEnvironment(file, r.PID); err != nil {
+		in.Log.Warn("the agent's next start of the server will lack its environment variables", slog.Any("error", err))
+	}
+}
+
+// readEnvironmentFile reads the file that Debian's pg_ctlcluster reads. It does so as the server's user, who could
+// otherwise obtain root's files through a link.
+func (in *Instance) readEnvironmentFile() (map[string]string, error) {
+	name := filepath.Join(filepath.Dir(in.AdminFile()), "environment")
+	var text []byte
+	err := in.User.Do(func() (err error) {
+		text, err = os.ReadFile(name)
+		return err
+	})
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("read the server's environment: %w", err)
+	}
+	vars, err := parseEnvironment(string(text))
+	if err != nil {
+		err = fmt.Errorf("read %s: %w", name, err)
+	}
+	return vars, err
+}
+
+var (
+	environmentLine = regexp.MustCompile(`^([A-Za-z_]\w*)(?:\s*=\s*|\s+)` +
+		`(?:'((?:[^'\\\x00]|''|\\[^\x00])*)'|([^\s'#\x00]+))\s*(?:#.*)?$`)
+	escapedInValue = regexp.MustCompile(`\\(.)|'(')`)
+)
+
+// parseEnvironment reads lines of the form NAME = 'value'. It returns the valid ones also if others are not.
+func parseEnvironment(text string) (map[string]string, error) {
+	vars := map[string]string{}
+	var wrong []error
+	for i, line := range strings.Split(text, "\n") {
+		line = strings.TrimSpace(line)
+		if m := environmentLine.FindStringSubmatch(line); m != nil {
+			vars[m[1]] = escapedInValue.ReplaceAllString(m[2], "$1$2") + m[3]
+		} else if line != "" && line[0] != '#' {
+			wrong = append(wrong, fmt.Errorf("line %d is not of the form NAME = 'value'", i+1))
+		}
+	}
+	return vars, errors.Join(wrong...)
+}

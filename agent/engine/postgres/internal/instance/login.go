@@ -1,0 +1,139 @@
+//go:build linux
+
+package instance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+)
+
+// DialLocal connects to run r over its socket, at the place that its pid file names: a server that somebody
+// else started may be elsewhere than the agent would have put it. What an administrator has changed for clients shall
+// not shut the agent out, as far as it can get in with what he has left to it.
+func (in *Instance) DialLocal(
+	ctx context.Context, r *postmaster.Run, name string, params map[string]string,
+) (*pgconn.PgConn, error) {
+	settings := sqlconn.LocalSessionSettings(MajorOf(in.Major()))
+	maps.Copy(settings, params)
+	return in.DialLocalWith(ctx, r, name, settings)
+}
+
+// DialLocalWith is DialLocal with exactly these settings.
+func (in *Instance) DialLocalWith(
+	ctx context.Context, r *postmaster.Run, name string, settings map[string]string,
+) (*pgconn.PgConn, error) {
+	file, err := postmaster.ReadPidFile(in.Cfg.DataDir)
+	if err != nil {
+		return nil, err
+	}
+	if file.PID != r.PID {
+		return nil, fmt.Errorf("connect to the server: process %d serves now, not %d", file.PID, r.PID)
+	}
+	if file.SocketDir == "" {
+		return nil, sqlconn.ErrNotReady
+	}
+	cfg, err := pgconn.ParseConfig(sqlconn.DSN(map[string]string{
+		"host": file.SocketDir, "port": strconv.Itoa(int(file.Port)), "user": in.Cfg.Superuser,
+		"dbname": in.Cfg.Database, "sslmode": "disable",
+		// Where a password is asked for, the one that psql would find as the instance's owner.
+		"passfile": filepath.Join(in.User.Home, ".pgpass"),
+	}))
+	if err != nil {
+		return nil, fmt.Errorf("connect to the server: %w", err)
+	}
+	cfg.DialFunc = in.User.Dial
+	cfg.RuntimeParams = settings
+	cfg.RuntimeParams["application_name"] = name
+	conn, err := pgconn.ConnectConfig(ctx, cfg)
+	if sqlconn.HasCode(err, sqlconn.CodeNoDatabase) || sqlconn.HasCode(err, sqlconn.CodeClosedDatabase) ||
+		sqlconn.ServerFault(err) {
+		conn, err = connectOtherDatabase(ctx, cfg, err)
+	}
+	if sqlconn.HasCode(err, sqlconn.CodeTooMany) {
+		conn, err = sqlconn.ConnectAsWALSender(ctx, cfg)
+	}
+	if file.State == "ready" && (errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist)) {
+		// The server runs and may be serving clients over TCP.
+		return nil, fmt.Errorf("%w: %w; restore the permissions of the socket (unix_socket_permissions) and its "+
+			"directory, or restart the server if the socket was deleted", sqlconn.ErrRefused, err)
+	}
+	if err != nil {
+		return nil, loginFailed(ctx, err, file.SocketDir, in.Cfg)
+	}
+	return conn, nil
+}
+
+// connectOtherDatabase connects to another database when the configured one is gone, closed or damaged: nothing that
+// the engine asks depends on it. template1 is only asked for names, because no database can be created while it is in
+// use.
+func connectOtherDatabase(ctx context.Context, cfg *pgconn.Config, refused error) (*pgconn.PgConn, error) {
+	configured := cfg.Database
+	cfg = cfg.Copy()
+	cfg.Database = "template1"
+	first, err := pgconn.ConnectConfig(ctx, cfg)
+	if err != nil {
+		return nil, refused
+	}
+	defer sqlconn.CloseConn(ctx, first)
+	rows, err := sqlconn.Query(ctx, first, `select datname from pg_database where datallowconn and not datistemplate
+		and datname <> $1 order by datname <> 'postgres', oid limit 1`, configured)
+	if err != nil || len(rows) == 0 {
+		return nil, refused
+	}
+	cfg.Database = rows[0].Text(0)
+	return pgconn.ConnectConfig(ctx, cfg)
+}
+
+// loginFailed tells a server that refuses from one that does not answer.
+func loginFailed(ctx context.Context, err error, socketDir string, cfg Config) error {
+	var reported *pgconn.PgError
+	switch {
+	case sqlconn.HasCode(err, sqlconn.CodeNotNow):
+		errors.As(err, &reported)
+		return fmt.Errorf("%w: %s", sqlconn.ErrNotReady, reported.Message)
+	case sqlconn.ServerFault(err):
+		errors.As(err, &reported)
+		return sqlconn.UnusableError{Cause: reported}
+	case errors.As(err, &reported) && !strings.HasPrefix(reported.Code, "57P"): // Else it is being stopped, or crashed.
+		return fmt.Errorf("%w: %w; %s", sqlconn.ErrRefused, reported, loginAdvice(reported, cfg))
+	case ctx.Err() != nil:
+		err = errors.Join(err, context.Cause(ctx))
+	case sqlconn.ServerAnswered(err):
+		return fmt.Errorf("%w: %w; let it in by peer, trust or a password (pg_hba.conf)", sqlconn.ErrRefused, err)
+	}
+	return fmt.Errorf("connect to the server at %s as %s: %w", socketDir, cfg.Superuser, err)
+}
+
+// loginAdvice is what lets the agent in again.
+func loginAdvice(reported *pgconn.PgError, cfg Config) string {
+	switch {
+	case reported.Code == sqlconn.CodeTooMany:
+		return "every connection is taken, those of superusers and of replication too: end some, or raise max_connections"
+	case reported.Code == sqlconn.CodeNoDatabase, reported.Code == sqlconn.CodeClosedDatabase:
+		return fmt.Sprintf("make the database %s again, or name another one (database) in the agent's configuration",
+			cfg.Database)
+	case reported.Code == sqlconn.CodeNoLogin && !sqlconn.ByRules(reported), reported.Code == sqlconn.CodeForbidden:
+		return fmt.Sprintf("the role %[1]s must exist, be a superuser and be allowed to log in (ALTER ROLE %[1]s LOGIN); if "+
+			"it has another name now, say so (superuser) in the agent's configuration and restart the agent", cfg.Superuser)
+	case sqlconn.ByRules(reported):
+		method := "peer"
+		if cfg.Superuser != cfg.OSUser {
+			method = "peer map=..." // PostgreSQL lets nobody in by peer under another name without one.
+		}
+		return fmt.Sprintf("make \"local all %s %s\" the first line of pg_hba.conf and reload the server, or put the role's "+
+			"valid password into the file .pgpass of the system's user %s", cfg.Superuser, method, cfg.OSUser)
+	default:
+		return "see the server log"
+	}
+}

@@ -1,0 +1,145 @@
+//go:build linux
+
+package instance
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine/internal/copies"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+)
+
+// A data directory on a disk of its own is an empty one, or none, while that disk is not mounted. It must not be taken
+// for a new host's: a clone would go onto the system's disk, and the database would seem to be lost. So it is kept in
+// mind outside of it on which mount points the data lay when a server last ran; and what fstab promises counts too.
+
+// LastPlace is what is remembered.
+type LastPlace struct {
+	Mounts map[string]string `json:"mounts"` // of each directory of the data, by its path
+}
+
+// PlaceFile is where it is kept; "" if the engine keeps nothing.
+func (in *Instance) PlaceFile() string {
+	if in.Cfg.StateFile == "" {
+		return ""
+	}
+	return strings.TrimSuffix(in.Cfg.StateFile, filepath.Ext(in.Cfg.StateFile)) + ".place"
+}
+
+// SaveMounts keeps where the data of a running server lie.
+func (in *Instance) SaveMounts() {
+	name := in.PlaceFile()
+	if name == "" {
+		return
+	}
+	mounted, err := fsutil.MountPoints()
+	if err != nil {
+		return
+	}
+	place := LastPlace{Mounts: map[string]string{}}
+	for _, dir := range in.DataDirs() {
+		place.Mounts[dir] = fsutil.MountOf(dir, mounted)
+	}
+	want, err := json.Marshal(place)
+	if have, errRead := os.ReadFile(name); errRead == nil && string(have) == string(want) {
+		return
+	}
+	if err == nil {
+		err = os.WriteFile(name+".draft", want, 0o600)
+	}
+	if err == nil {
+		err = os.Rename(name+".draft", name)
+	}
+	if err != nil {
+		in.Log.Warn("could not record the data's mount points", slog.Any("error", err))
+	}
+}
+
+// DataDirs are the directories in which the data lie: the data directory, and what links in it lead to.
+func (in *Instance) DataDirs() []string {
+	dirs := []string{in.Cfg.DataDir}
+	links, _ := filepath.Glob(copies.GlobEscape(in.Path("pg_tblspc")) + "/*")
+	for _, link := range append(links, in.Path("pg_wal")) {
+		if target, err := os.Readlink(link); err == nil && filepath.IsAbs(target) {
+			dirs = append(dirs, target)
+		}
+	}
+	return dirs
+}
+
+// CheckMounted says in a sentence if a file system is not mounted on which the data should lie.
+func (in *Instance) CheckMounted() error {
+	mounted, err := fsutil.MountPoints()
+	if err != nil {
+		return err
+	}
+	var place LastPlace
+	if text, err := os.ReadFile(in.PlaceFile()); err == nil {
+		_ = json.Unmarshal(text, &place) // Broken by hand: as good as none.
+	}
+	for dir, mount := range place.Mounts {
+		if !slices.Contains(mounted, mount) && fsutil.IsWithin(mount, dir) {
+			return fmt.Errorf("%w: %s lay on the file system at %s, which is not mounted; mount it, or, if the data are to "+
+				"be elsewhere from now on, delete %s", ErrUnmounted, dir, mount, in.PlaceFile())
+		}
+	}
+	for mount, file := range fsutil.PromisedMounts("/etc/fstab", "/etc/systemd/system") {
+		for _, dir := range in.DataDirs() {
+			if !slices.Contains(mounted, mount) && fsutil.IsWithin(mount, dir) {
+				return fmt.Errorf("%w: %s is to be on the file system at %s, as %s says, which is not mounted; mount it",
+					ErrUnmounted, dir, mount, file)
+			}
+		}
+	}
+	return nil
+}
+
+// CheckTablespaceMounts refuses a start without the file system of a tablespace. PostgreSQL would make what it misses
+// anew while it replays its log, and never replay that again when the file system is back.
+func (in *Instance) CheckTablespaceMounts() error {
+	links, err := OwnTablespaces(in.Cfg.DataDir)
+	if err != nil {
+		return err
+	}
+	for _, target := range links {
+		// Each has a directory with the version's name, also one without a table.
+		if found, _ := filepath.Glob(copies.GlobEscape(target) + "/PG_*"); len(found) > 0 {
+			continue
+		}
+		if err := in.CheckMounted(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+var ErrUnmounted = errors.New("the data's file system is missing")
+
+// OwnTablespaces are the links in a data directory, by oid.
+func OwnTablespaces(dataDir string) (map[string]string, error) {
+	dir := filepath.Join(dataDir, "pg_tblspc")
+	entries, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("look for tablespaces: %w", err)
+	}
+	links := map[string]string{}
+	for _, entry := range entries {
+		if entry.Type()&fs.ModeSymlink == 0 {
+			continue
+		}
+		target, err := os.Readlink(filepath.Join(dir, entry.Name()))
+		if err != nil {
+			return nil, fmt.Errorf("look for tablespaces: %w", err)
+		}
+		links[entry.Name()] = target
+	}
+	return links, nil
+}

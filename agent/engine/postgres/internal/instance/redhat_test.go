@@ -1,0 +1,19 @@
+//go:build linux
+
+package instance
+
+import (
+	"testing"
+)
+
+// TestRedHatUnit: nobody else's server has such a unit.
+func TestRedHatUnit(t *testing.T) {
+	for dir, want := range map[string]string{
+		"/var/lib/pgsql/17/data": "postgresql-17.service", "/var/lib/pgsql/data": "postgresql.service",
+		"/var/lib/postgresql/17/main": "", "/srv/var/lib/pgsql/data": "", "/var/lib/pgsql/17/data/old": "",
+	} {
+		if got := RedHatUnit(dir); got != want {
+			t.Errorf("%s: %q, want %q", dir, got, want)
+		}
+	}
+}

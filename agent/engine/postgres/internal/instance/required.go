@@ -1,0 +1,75 @@
+//go:build linux
+
+package instance
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+)
+
+// RaisedSettings are the required settings of which this host's configuration has less than its data need, as they
+// must be for the next start.
+func (in *Instance) RaisedSettings(ctx context.Context) ([]pgconf.Setting, error) {
+	c, err := in.ReadControl(ctx, in.Cfg.DataDir)
+	if err != nil {
+		return nil, err
+	}
+	configured := in.ConfiguredSettings()
+	var raised []pgconf.Setting
+	for i, s := range pgconf.RequiredSettings() {
+		own, ok := configured[s.Name]
+		if !ok {
+			own = s.Unset
+		}
+		if n := pgconf.WholeNumber(own); n < 0 || n >= c.Required[i] {
+			continue // What is no number keeps the server from starting, and it says so better.
+		}
+		raised = append(raised, pgconf.Setting{Name: s.Name, Value: strconv.Itoa(c.Required[i])})
+	}
+	return raised, nil
+}
+
+// ConfiguredSettings is what this host's files and the agent's "settings" say, by name. The files are read here,
+// because PostgreSQL tells one value for each program that is run, and on a busy host that takes longer than the start.
+func (in *Instance) ConfiguredSettings() map[string]string {
+	found := pgconf.ReadFiles(in.AdminFile(), in.Path(pgconf.AutoConf))
+	for name, value := range in.Cfg.Settings {
+		found[strings.ToLower(name)] = value
+	}
+	return found
+}
+
+// TooLow names the required settings of which a running copy has less than its log asks for, "" if none. Such a copy
+// replays no further, and ends when it is told to go on or to become the primary; a new start by the agent raises them.
+func (in *Instance) TooLow(ctx context.Context, ask sqlconn.QueryFunc) (string, error) {
+	c, err := in.ReadControl(ctx, in.Cfg.DataDir)
+	if err != nil {
+		return "", err
+	}
+	var found []string
+	for i, s := range pgconf.RequiredSettings() {
+		rows, err := ask(ctx, `select setting, coalesce(sourcefile, '') from pg_settings where name = $1`, s.Name)
+		if err != nil {
+			return "", err
+		}
+		has, err := strconv.Atoi(rows[0].Text(0))
+		if err != nil {
+			return "", fmt.Errorf("read %s: %w", s.Name, err)
+		}
+		if has >= c.Required[i] {
+			continue
+		}
+		where := rows[0].Text(1)
+		if where == "" {
+			where = in.AdminFile()
+		}
+		found = append(found, fmt.Sprintf("%s is %d here and %d at the primary; set it to %d in %s",
+			s.Name, has, c.Required[i], c.Required[i], where))
+	}
+	return strings.Join(found, "; "), nil
+}

@@ -1,0 +1,110 @@
+package pgconf
+
+import (
+	"bytes"
+	"net"
+	"slices"
+	"strings"
+)
+
+// HBARule is one line of pg_hba.conf as PostgreSQL has read it.
+type HBARule struct {
+	Kind             string // local, host, hostssl, ...
+	Databases, Users []string
+	Address, Mask    string
+	Method           string
+}
+
+// Admits says whether the first rule that applies lets a role in from an address; unsure is true if a rule before
+// it may apply but goes by what cannot be known here (host names, groups, the server's own networks).
+func Admits(rules []HBARule, database, user string, from net.IP) (admitted, unsure bool) {
+	for _, r := range rules {
+		if r.Kind == "local" || !slices.Contains(r.Databases, database) && (database == "replication" ||
+			!slices.Contains(r.Databases, "all")) {
+			continue
+		}
+		if !slices.Contains(r.Users, user) && !slices.Contains(r.Users, "all") {
+			unsure = unsure || slices.ContainsFunc(r.Users, func(u string) bool { return strings.HasPrefix(u, "+") })
+			continue
+		}
+		match, known := r.covers(from)
+		switch {
+		case !known:
+			unsure = true
+		case match:
+			return r.Method != "reject", unsure
+		}
+	}
+	return false, unsure
+}
+
+// covers says whether the rule is for connections from an address; known is false if only the server can tell.
+func (r HBARule) covers(from net.IP) (match, known bool) {
+	if r.Address == "all" {
+		return true, true
+	}
+	ip := net.ParseIP(r.Address)
+	if ip == nil {
+		return false, false
+	}
+	mask := net.ParseIP(r.Mask)
+	if four := ip.To4(); four != nil && from.To4() != nil && mask.To4() != nil {
+		network := net.IPNet{IP: four, Mask: net.IPMask(mask.To4())}
+		return network.Contains(from), true
+	}
+	if ip.To4() == nil && from.To4() == nil && mask != nil {
+		network := net.IPNet{IP: ip, Mask: net.IPMask(mask.To16())}
+		return network.Contains(from), true
+	}
+	return false, true
+}
+
+// HBAFields splits a line of pg_hba.conf into fields, without its comment. Quotes and the commas of lists stay.
+func HBAFields(line string) []string {
+	var fields []string
+	var field []byte
+	quoted := false
+	for _, b := range []byte(strings.TrimRight(line, "\r\n")) {
+		if b == '#' && !quoted {
+			break
+		}
+		quoted = quoted != (b == '"')
+		switch {
+		case quoted || b != ' ' && b != '\t':
+			field = append(field, b)
+		case len(field) > 0 && field[len(field)-1] != ',':
+			fields, field = append(fields, string(field)), nil
+		}
+	}
+	if len(field) > 0 {
+		fields = append(fields, string(field))
+	}
+	return fields
+}
+
+// Login rules for both hosts stand at the end of pg_hba.conf, each with a mark. PostgreSQL goes by the first rule that
+// fits, so a host's own rules count before them, and nobody is shut out by them: not the agent either.
+
+// SharedMark ends each line of pg_hba.conf that was set for both hosts.
+const SharedMark = "# witness: for both hosts, by witnessctl pair configure"
+
+// Includes says whether a rule fits whenever another does, as far as that is certain.
+func (r HBARule) Includes(other HBARule) bool {
+	all := func(mine, theirs []string) bool {
+		return slices.Contains(mine, "all") ||
+			!slices.ContainsFunc(theirs, func(name string) bool { return !slices.Contains(mine, name) })
+	}
+	if r.Kind != "host" && r.Kind != other.Kind || !all(r.Databases, other.Databases) || !all(r.Users, other.Users) {
+		return false
+	}
+	if r.Address == "all" || r.Address == other.Address && r.Mask == other.Mask {
+		return true
+	}
+	ip, mask := net.ParseIP(other.Address), net.ParseIP(other.Mask)
+	mine := net.ParseIP(r.Mask)
+	if ip == nil || mask == nil || mine == nil {
+		return false
+	}
+	fits, known := r.covers(ip)
+	return fits && known && bytes.Compare(mine, mask) <= 0
+}

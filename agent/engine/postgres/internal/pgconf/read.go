@@ -1,0 +1,51 @@
+//go:build linux
+
+package pgconf
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine/internal/copies"
+)
+
+// ReadFiles is what configuration files say, with all that they include, by name; the last word counts.
+func ReadFiles(files ...string) map[string]string {
+	found := map[string]string{}
+	for _, file := range files {
+		readConfig(file, found, 0)
+	}
+	return found
+}
+
+// readConfig adds what a configuration file says, with all that it includes. What it cannot read is left out: the
+// server says what is wrong with it.
+func readConfig(name string, found map[string]string, depth int) {
+	const deepest = 10 // PostgreSQL's own limit.
+	text, err := os.ReadFile(name)
+	if err != nil || depth > deepest || strings.HasSuffix(name, "/"+RestFile) {
+		return // The agent's own is not this host's.
+	}
+	for line := range strings.Lines(string(text)) {
+		key, value := ParseLine(line)
+		path := value
+		if !filepath.IsAbs(path) {
+			path = filepath.Join(filepath.Dir(name), path)
+		}
+		switch key {
+		case "":
+		case "include", "include_if_exists":
+			readConfig(path, found, depth+1)
+		case "include_dir":
+			files, _ := filepath.Glob(copies.GlobEscape(path) + "/*.conf") // Sorted, as PostgreSQL reads them.
+			for _, file := range files {
+				if !strings.HasPrefix(filepath.Base(file), ".") {
+					readConfig(file, found, depth+1)
+				}
+			}
+		default:
+			found[key] = value
+		}
+	}
+}

@@ -1,0 +1,142 @@
+package pgwal
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+)
+
+// Control is what pg_control says of a data directory.
+type Control struct {
+	SystemID    string
+	State       string // "in production", "shut down", "shut down in recovery", ...
+	Checkpoint  Point  // where the last checkpoint record begins
+	MinRecovery Point  // a copy is not consistent before it
+	// Backup is true while a base backup was restored but not yet replayed to its end.
+	Backup bool
+	// Rewindable says that pg_rewind can find the pages that changed.
+	Rewindable  bool
+	SegmentSize uint64
+	// Required is what a copy must have at least of each RequiredSettings.
+	Required [pgconf.RequiredCount]int
+}
+
+// Least is the furthest place that the directory is known to have reached.
+func (c Control) Least() Point {
+	if c.MinRecovery.At > c.Checkpoint.At {
+		return c.MinRecovery
+	}
+	return c.Checkpoint
+}
+
+// LastPrimary says that the last server of the directory was a primary. A copy leaves other words behind, and
+// so does pg_rewind; what pg_basebackup brings has the primary's, and is told by other files.
+func (c Control) LastPrimary() bool {
+	switch c.State {
+	case "in production", "shutting down", "shut down", "in crash recovery":
+		return !c.Backup
+	default:
+		return false
+	}
+}
+
+func ParseControl(text string) (Control, error) {
+	fields := map[string]string{}
+	for line := range strings.Lines(text) {
+		if name, value, ok := strings.Cut(line, ":"); ok {
+			fields[name] = strings.TrimSpace(value)
+		}
+	}
+	var wrong []error
+	place := func(name string) LSN {
+		l, err := ParseLSN(fields[name])
+		if err != nil {
+			wrong = append(wrong, fmt.Errorf("%s: %w", name, err))
+		}
+		return l
+	}
+	number := func(name string) uint64 {
+		n, err := strconv.ParseUint(fields[name], 10, 64)
+		if err != nil {
+			wrong = append(wrong, fmt.Errorf("%s: %w", name, err))
+		}
+		return n
+	}
+	var required [pgconf.RequiredCount]int
+	for i, s := range pgconf.RequiredSettings() {
+		required[i] = int(number(s.Label))
+	}
+	c := Control{
+		Required: required,
+		SystemID: fields["Database system identifier"],
+		State:    fields["Database cluster state"],
+		Checkpoint: Point{
+			Timeline: uint32(number("Latest checkpoint's TimeLineID")),
+			At:       place("Latest checkpoint location"),
+		},
+		MinRecovery: Point{
+			Timeline: uint32(number("Min recovery ending loc's timeline")),
+			At:       place("Minimum recovery ending location"),
+		},
+		Backup: place("Backup start location") != 0 ||
+			fields["End-of-backup record required"] == "yes",
+		Rewindable:  fields["wal_log_hints setting"] == "on" || number("Data page checksum version") != 0,
+		SegmentSize: number("Bytes per WAL segment"),
+	}
+	if c.SystemID == "" || c.SegmentSize == 0 {
+		wrong = append(wrong, errors.New("no database system identifier or segment size in it"))
+	}
+	return c, errors.Join(wrong...)
+}
+
+// DataClosed says whether the data were closed by a clean shutdown. Clients wait for the answer, so no program is
+// asked: pg_control has begun like this in every version: the system's identifier, two version numbers, the state.
+func DataClosed(dataDir string) bool {
+	const (
+		stateAt            = 16
+		shutDown           = 1
+		shutDownInRecovery = 2
+	)
+	f, err := os.Open(dataDir + "/global/pg_control")
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	head := make([]byte, stateAt+4)
+	if _, err := io.ReadFull(f, head); err != nil {
+		return false
+	}
+	state := binary.NativeEndian.Uint32(head[stateAt:])
+	return state == shutDown || state == shutDownInRecovery
+}
+
+// WithCheckpointTimeline returns a PostgreSQL 15 pg_control whose last checkpoint is labelled with another timeline.
+//
+// pg_rewind 15 takes the target's timeline from its last checkpoint. A primary that was lost before the first
+// checkpoint after its promotion still has the previous timeline there, so pg_rewind looks for its WAL under the wrong
+// file names. Later versions also consider the minimum recovery point's timeline, and this gives version 15 the same
+// input. No server ever reads the result: pg_rewind replaces the file with the source's. The alternative, a checkpoint
+// in single-user mode, would replay all WAL a second time.
+func WithCheckpointTimeline(control []byte, from, to uint32) ([]byte, error) {
+	const (
+		timelineOffset = 48
+		checksumOffset = 288
+	)
+	order, table := binary.NativeEndian, crc32.MakeTable(crc32.Castagnoli)
+	if len(control) < checksumOffset+4 || order.Uint32(control[timelineOffset:]) != from ||
+		order.Uint32(control[checksumOffset:]) != crc32.Checksum(control[:checksumOffset], table) {
+		return nil, errors.New("pg_control does not have the layout of PostgreSQL 15 on a 64-bit system")
+	}
+	control = slices.Clone(control)
+	order.PutUint32(control[timelineOffset:], to)
+	order.PutUint32(control[checksumOffset:], crc32.Checksum(control[:checksumOffset], table))
+	return control, nil
+}

@@ -1,0 +1,2 @@
+// Package pgwal models LSNs, WAL segments, timeline histories and pg_control.
+package pgwal

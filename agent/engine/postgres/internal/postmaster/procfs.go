@@ -1,0 +1,106 @@
+//go:build linux
+
+package postmaster
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
+)
+
+// InDataDir says whether a process belongs to the instance. Every process of a server keeps the data directory
+// as its working directory, also one whose postmaster has died, and only the kernel's word for that is
+// asked: no file of a disk that may hang.
+func InDataDir(pid int, dataDir string) bool {
+	proc := "/proc/" + strconv.Itoa(pid)
+	exe, err := os.Readlink(proc + "/exe")
+	if err != nil || filepath.Base(strings.TrimSuffix(exe, " (deleted)")) != "postgres" {
+		return false
+	}
+	cwd, err := os.Readlink(proc + "/cwd")
+	return err == nil && cwd == dataDir
+}
+
+// processes is the living processes of an instance.
+type processes struct {
+	Masters  []process.Process // postmasters, and servers that run without one
+	Children []process.Process
+}
+
+func (f processes) All() []process.Process { return append(slices.Clip(f.Masters), f.Children...) }
+
+// Orphans are children that outlived their postmaster.
+func (f processes) Orphans() []process.Process {
+	alive := map[int]bool{}
+	for _, p := range f.All() {
+		alive[p.PID] = true
+	}
+	return slices.DeleteFunc(slices.Clone(f.Children), func(p process.Process) bool { return alive[p.Parent] })
+}
+
+// ServerProcesses finds all living processes of the instance.
+func ServerProcesses(dataDir string) (processes, error) {
+	proc, err := os.Open("/proc")
+	if err != nil {
+		return processes{}, fmt.Errorf("list processes: %w", err)
+	}
+	defer proc.Close()
+	names, err := proc.Readdirnames(-1)
+	if err != nil {
+		return processes{}, fmt.Errorf("list processes: %w", err)
+	}
+	var all []process.Process
+	mine := map[int]bool{}
+	for _, name := range names {
+		pid, err := strconv.Atoi(name)
+		if err != nil || !InDataDir(pid, dataDir) {
+			continue
+		}
+		p, err := process.Read(pid)
+		if err != nil || p.Dead() {
+			continue
+		}
+		mine[pid] = true
+		all = append(all, p)
+	}
+	var f processes
+	for _, p := range all {
+		// A title is in the other process's memory, and slow to read while that is busy.
+		if mine[p.Parent] || hasChildTitle(p.PID) {
+			f.Children = append(f.Children, p)
+		} else {
+			f.Masters = append(f.Masters, p)
+		}
+	}
+	return f.withoutUpgrade(), nil
+}
+
+// withoutUpgrade leaves out pg_upgrade's server and its children.
+func (f processes) withoutUpgrade() processes {
+	i := slices.IndexFunc(f.Masters, func(p process.Process) bool { return StartedByUpgrade(p.PID) })
+	if i < 0 {
+		return f
+	}
+	upgrade := f.Masters[i].PID
+	return processes{
+		Masters:  slices.Delete(f.Masters, i, i+1),
+		Children: slices.DeleteFunc(f.Children, func(p process.Process) bool { return p.Parent == upgrade }),
+	}
+}
+
+// hasChildTitle is true for a child of a postmaster, also after the postmaster's death: only children call
+// themselves "postgres: something".
+func hasChildTitle(pid int) bool {
+	line, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline")
+	return err == nil && bytes.HasPrefix(line, []byte("postgres: "))
+}
+
+// PollInterval is how often something that no event tells is looked at.
+const PollInterval = 2 * time.Millisecond

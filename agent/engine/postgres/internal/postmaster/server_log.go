@@ -1,0 +1,115 @@
+//go:build linux
+
+package postmaster
+
+import (
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+)
+
+// StartFailed is a start that ended before the server accepted connections. It proves nothing about the data, unless
+// the cause does (IsDataFault): a setting, a port in use or a missing library ends one too.
+type StartFailed struct {
+	Cause string   // what the server's log names as the cause, with its hint
+	All   string   // the end of the log of this start
+	Lines []string // as much of that log as was read
+}
+
+func (f *StartFailed) Error() string { return f.Cause }
+
+// LogTail is how much of a log is read to find out why a start failed.
+const LogTail = 64 << 10
+
+// LateLogTimeout is how long after a server's end PostgreSQL's own collector may still write.
+const LateLogTimeout = time.Second
+
+// StartingLine is in the first line that a server logs.
+const StartingLine = "starting PostgreSQL"
+
+// ReadFrom reads a file from an offset on, but not more than its last LogTail bytes.
+func ReadFrom(name string, from int64) (string, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return "", err
+	}
+	from = max(from, info.Size()-LogTail)
+	text, err := io.ReadAll(io.NewSectionReader(f, from, LogTail))
+	return string(text), err
+}
+
+// CauseOf finds the line by which a server said why it ended, with the detail and the hint that follow it.
+func CauseOf(lines []string) string {
+	for i, line := range slices.Backward(lines) {
+		reported := MessageText(line, "PANIC", "FATAL")
+		if reported == "" || isSessionError(reported) {
+			continue
+		}
+		// Some say only that there were errors, and the errors before them.
+		if before := i - 1; strings.Contains(reported, "contains errors") ||
+			strings.Contains(reported, "could not create any") {
+			for before > 0 && MessageText(lines[before], "LOG") == "" {
+				before--
+			}
+			if before >= 0 {
+				if reason := MessageText(lines[before], "LOG"); reason != "" {
+					return withHints(reason, lines[before+1:]) + "; " + reported
+				}
+			}
+		}
+		return withHints(reported, lines[i+1:])
+	}
+	return ""
+}
+
+// withHints adds the lines that belong to a message.
+func withHints(reported string, after []string) string {
+	for _, line := range after {
+		more := MessageText(line, "DETAIL", "HINT", "CONTEXT")
+		if more == "" {
+			break
+		}
+		reported += "; " + more
+	}
+	return reported
+}
+
+// MessageText is a line of the log without its prefix, if it is of one of these severities.
+func MessageText(line string, severities ...string) string {
+	for _, severity := range severities {
+		if i := strings.Index(line, severity+":  "); i >= 0 {
+			return strings.TrimSpace(line[i+len(severity)+1:])
+		}
+	}
+	return ""
+}
+
+// isSessionError says whether a fatal message ended a client's or a receiver's connection, and not the server.
+func isSessionError(reported string) bool {
+	return slices.ContainsFunc([]string{
+		"the database system is ", "no pg_hba.conf entry", "pg_hba.conf rejects", "authentication failed",
+		"terminating ", "could not connect to the primary", "could not receive data from WAL stream",
+		"could not start WAL streaming", "canceling authentication", "connection to client lost", `role "`, `database "`,
+		"remaining connection slots", "too many clients", "too many connections",
+	}, func(part string) bool { return strings.Contains(reported, part) })
+}
+
+const InvalidPages = "WAL contains references to invalid pages"
+
+// IsDataFault says whether a server ended for a reason that lies in its own data and log, and that it meets at each
+// start. Only what can be nothing else counts: a full disk, a missing directory or a setting end a recovery as well.
+func IsDataFault(reported string) bool {
+	return slices.ContainsFunc([]string{
+		InvalidPages,
+		"could not locate a valid checkpoint record", "could not locate required checkpoint record",
+		"could not find redo location", "invalid redo in checkpoint record",
+		"is not a child of this server's history", "does not contain minimum recovery point", "unexpected timeline ID",
+	}, func(part string) bool { return strings.Contains(reported, part) })
+}

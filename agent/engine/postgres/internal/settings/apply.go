@@ -1,0 +1,303 @@
+//go:build linux
+
+package settings
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+)
+
+// Settings for both hosts are set by ALTER SYSTEM: PostgreSQL itself checks them, they count before what stands in
+// postgresql.conf, they come along in a clone, and they stay when the pair is removed.
+
+// sharedFile remembers what was set so, with the value of ALTER SYSTEM that it replaced. It comes along in a clone, as
+// the settings do.
+const sharedFile = pgconf.AgentDir + "/shared.json"
+
+// Applier writes the settings and pg_hba.conf rules that were set for both hosts.
+type Applier struct {
+	Inst *instance.Instance
+	last uint64 // revision after which the configuration was read anew
+}
+
+// Apply changes what differs. Either all of it is in the server's files afterwards, or what was there before.
+func (s *Applier) Apply(
+	ctx context.Context, ask sqlconn.BoundQueryFunc, want engine.Shared,
+) (refused []string, err error) {
+	if refused, err = s.refusedSettings(ask, want.Settings); err != nil || len(refused) > 0 {
+		return refused, err
+	}
+	for _, rule := range want.Logins {
+		if why := refusedLogin(rule); why != "" {
+			refused = append(refused, fmt.Sprintf("pg_hba.conf rule %q: %s", rule, why))
+		}
+	}
+	if len(refused) > 0 {
+		return refused, nil
+	}
+	if err := s.leaveFormer(ask, want.Pair); err != nil {
+		return nil, err
+	}
+	undo, changed, why, err := s.applySettings(ask, want.Settings)
+	if err == nil && why == "" {
+		var more bool
+		more, why, err = s.applyRules(ask, want.Logins)
+		changed = changed || more
+	}
+	if err != nil || why != "" {
+		if failed := undo(); failed != nil {
+			err = errors.Join(err, fmt.Errorf("roll back the earlier settings: %w", failed))
+		}
+		if err != nil {
+			return nil, err
+		}
+		return []string{why}, nil
+	}
+	if changed || s.last != want.Revision {
+		if err := sqlconn.ReloadAndWait(ctx, ask); err != nil {
+			return nil, err
+		}
+		s.last = want.Revision
+	}
+	return nil, nil
+}
+
+// applySettings says why the server refuses one of them, and how to go back.
+func (s *Applier) applySettings(ask sqlconn.BoundQueryFunc, want []engine.Setting) (
+	undo func() error, changed bool, why string, err error,
+) {
+	undo = func() error { return nil }
+	there, err := alteredSettings(ask)
+	if err != nil {
+		return undo, false, "", err
+	}
+	mine, err := s.LoadShared()
+	if err != nil {
+		return undo, false, "", err
+	}
+	next := map[string]*string{}
+	target := map[string]*string{} // nil: as postgresql.conf has it
+	for _, one := range want {
+		name := strings.ToLower(one.Name) // to PostgreSQL it is the same
+		target[name], next[name] = &one.Value, there[name]
+		if former, known := mine[name]; known {
+			next[name] = former
+		}
+	}
+	for name, former := range mine {
+		if _, still := target[name]; !still {
+			target[name] = former
+		}
+	}
+	var done []string
+	undo = func() error {
+		var failed error
+		for _, name := range done {
+			_, err := ask(alterSystem(name, there[name]))
+			failed = errors.Join(failed, err)
+		}
+		return errors.Join(failed, s.saveShared(mine))
+	}
+	for _, name := range slices.Sorted(maps.Keys(target)) {
+		if sameValue(name, target[name], there[name]) {
+			continue
+		}
+		if _, err := ask(alterSystem(name, target[name])); err != nil {
+			if reported := rejectionText(err); reported != "" {
+				return undo, true, fmt.Sprintf("%s: PostgreSQL says: %s", name, reported), nil
+			}
+			return undo, true, "", err
+		}
+		done = append(done, name)
+	}
+	if !maps.EqualFunc(mine, next, func(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }) {
+		err = s.saveShared(next)
+	}
+	return undo, len(done) > 0, "", err
+}
+
+// rejectionText is what the server says against a statement; empty if it is something else that went wrong.
+func rejectionText(err error) string {
+	reported, ok := errors.AsType[*pgconn.PgError](err)
+	if !ok || reported.Severity != "ERROR" {
+		return ""
+	}
+	texts := slices.DeleteFunc([]string{reported.Message, reported.Detail, reported.Hint}, func(s string) bool {
+		return s == ""
+	})
+	return strings.Join(texts, "; ")
+}
+
+// alterSystem sets a value for all sessions; nil gives it back to the administrator's files. Of a list PostgreSQL
+// wants the elements one by one: one text would be one name with commas in it.
+func alterSystem(name string, value *string) string {
+	// An empty list of libraries would be stored as one library without a name, with which the server does not start.
+	if value == nil || name == PreloadSetting && len(listElements(*value)) == 0 {
+		return "alter system reset " + settingName(name)
+	}
+	parts := []string{*value}
+	if elements := listElements(*value); listSetting(name) && len(elements) > 0 {
+		parts = elements
+	}
+	for i, part := range parts {
+		parts[i] = valueLiteral(part)
+	}
+	return "alter system set " + settingName(name) + " to " + strings.Join(parts, ", ")
+}
+
+// settingName quotes each part of a name, which an extension's has two of.
+func settingName(name string) string {
+	parts := strings.Split(name, ".")
+	for i := range parts {
+		parts[i] = sqlconn.QuoteName(parts[i])
+	}
+	return strings.Join(parts, ".")
+}
+
+// valueLiteral is a text in a statement, also where the administrator has turned standard_conforming_strings off.
+func valueLiteral(text string) string {
+	return "E" + sqlconn.Literal(strings.ReplaceAll(text, `\`, `\\`))
+}
+
+// alteredSettings is what ALTER SYSTEM has set, as the file says now.
+func alteredSettings(ask sqlconn.BoundQueryFunc) (map[string]*string, error) {
+	rows, err := ask("select name, setting from pg_file_settings where sourcefile like '%/" + pgconf.AutoConf +
+		"' and name is not null order by seqno")
+	there := map[string]*string{}
+	for _, row := range rows {
+		value := row.Text(1)
+		there[strings.ToLower(row.Text(0))] = &value
+	}
+	return there, err
+}
+
+// LoadShared are the settings that were set for both hosts, with what ALTER SYSTEM had set before.
+func (s *Applier) LoadShared() (map[string]*string, error) {
+	files, err := owner.Open(s.Inst.Cfg.DataDir, s.Inst.User)
+	if err != nil {
+		return nil, err
+	}
+	defer files.Close()
+	mine := map[string]*string{}
+	text, err := files.Root.ReadFile(sharedFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		return mine, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(text, &mine)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read which settings are those of both hosts: %w", err)
+	}
+	return mine, nil
+}
+
+func (s *Applier) saveShared(mine map[string]*string) error {
+	files, err := owner.Open(s.Inst.Cfg.DataDir, s.Inst.User)
+	if err != nil {
+		return err
+	}
+	defer files.Close()
+	if len(mine) == 0 {
+		return files.Remove(sharedFile)
+	}
+	text, err := json.Marshal(mine)
+	if err != nil {
+		return fmt.Errorf("write which settings are those of both hosts: %w", err)
+	}
+	if err := files.Mkdir(pgconf.AgentDir); err != nil {
+		return err
+	}
+	return files.Write(sharedFile, append(text, '\n'), 0o600, true)
+}
+
+// WithoutEffect names what was set for both hosts while something else counts.
+func WithoutEffect(ask sqlconn.BoundQueryFunc, want engine.Shared) ([]string, error) {
+	var list []string
+	rows, err := ask(`select name, current_setting(name), source from pg_settings
+		where not pending_restart and source not in ('global', 'database', 'user', 'database user', 'client', 'session')
+			and coalesce(sourcefile, '') not like '%/` + pgconf.AutoConf + `'`)
+	if err != nil {
+		return nil, err
+	}
+	named := func(name string) bool {
+		return slices.ContainsFunc(want.Settings, func(s engine.Setting) bool { return strings.EqualFold(s.Name, name) })
+	}
+	for _, row := range rows {
+		if named(row.Text(0)) {
+			list = append(list, fmt.Sprintf("%s is %s in this run of the server, by its %s", row.Text(0), row.Text(1),
+				row.Text(2)))
+		}
+	}
+	rows, err = ask(`select split_part(c, '=', 1), coalesce('database ' || d.datname, 'every database'),
+			coalesce('role ' || r.rolname, 'every role'), substr(c, strpos(c, '=') + 1)
+		from pg_db_role_setting s cross join unnest(s.setconfig) c
+		left join pg_database d on d.oid = s.setdatabase left join pg_roles r on r.oid = s.setrole`)
+	if err != nil {
+		return nil, err
+	}
+	for _, row := range rows {
+		if named(row.Text(0)) {
+			list = append(list, fmt.Sprintf("%s is %s in %s for %s, by ALTER DATABASE or ALTER ROLE", row.Text(0), row.Text(3),
+				row.Text(1), row.Text(2)))
+		}
+	}
+	shadowed, err := shadowedLogins(ask)
+	return append(list, shadowed...), err
+}
+
+// sharedPairFile names the pair for which sharedFile and the marks in pg_hba.conf are.
+const sharedPairFile = pgconf.AgentDir + "/shared.pair"
+
+// leaveFormer makes what another pair has set here the administrator's own. It stays when a pair is removed, and the
+// next pair of these hosts, which knows nothing of it, would take it away.
+func (s *Applier) leaveFormer(ask sqlconn.BoundQueryFunc, pair string) error {
+	files, err := owner.Open(s.Inst.Cfg.DataDir, s.Inst.User)
+	if err != nil {
+		return err
+	}
+	defer files.Close()
+	have, err := files.Root.ReadFile(sharedPairFile)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("read whose settings are here: %w", err)
+	}
+	if pair == "" || string(have) == pair {
+		return nil
+	}
+	file, err := sqlconn.Column(ask("select current_setting('hba_file')"))
+	if err != nil {
+		return err
+	}
+	text, err := os.ReadFile(file[0])
+	if err != nil {
+		return fmt.Errorf("read pg_hba.conf: %w", err)
+	}
+	if own := bytes.ReplaceAll(text, []byte(" "+pgconf.SharedMark), nil); !bytes.Equal(own, text) {
+		if err := owner.Rewrite(file[0], own, s.Inst.User); err != nil {
+			return err
+		}
+	}
+	if err := files.Remove(sharedFile); err != nil {
+		return err
+	}
+	if err := files.Mkdir(pgconf.AgentDir); err != nil {
+		return err
+	}
+	return files.Write(sharedPairFile, []byte(pair), 0o600, true) // Last: until then all is done again.
+}

@@ -1,0 +1,215 @@
+//go:build linux
+
+package settings
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+)
+
+// refusedLogin says why a rule is not taken from the witness; empty: it is. A rule lets somebody in with a proof that
+// this server checks itself, and with nothing less.
+func refusedLogin(rule string) string {
+	words, err := hbaWords(rule)
+	if err != nil {
+		return err.Error()
+	}
+	kinds := []string{"host", "hostssl", "hostnossl", "hostgssenc", "hostnogssenc"}
+	if len(words) < 5 || !slices.Contains(kinds, words[0]) {
+		return "it is no line of pg_hba.conf for connections over the network: TYPE DATABASE USER ADDRESS METHOD, with a " +
+			"type of " + strings.Join(kinds, ", ")
+	}
+	if slices.ContainsFunc(words, func(w string) bool { return strings.Contains(w, "@") }) {
+		return "a name with @ stands for a file"
+	}
+	if slices.Contains(strings.Split(words[1], ","), "replication") {
+		return "replication rules are set on each host: see witness-agent doctor"
+	}
+	rest := words[4:]
+	if net.ParseIP(words[3]) != nil && net.ParseIP(words[4]) != nil { // address and mask
+		rest = words[5:]
+	}
+	if len(rest) == 0 {
+		return "it names no method"
+	}
+	switch rest[0] {
+	case "scram-sha-256", "md5", "cert":
+	case "reject":
+		return "it would come after each host's own rules, where it rejects no client"
+	default:
+		return "method " + rest[0] + " lets in without a password or certificate that the server checks itself; use " +
+			"scram-sha-256, md5 or cert"
+	}
+	for _, option := range rest[1:] {
+		if option != "clientcert=verify-ca" && option != "clientcert=verify-full" {
+			return "option " + option + " is for each host's own pg_hba.conf"
+		}
+	}
+	return ""
+}
+
+// hbaWords takes a line apart as PostgreSQL does, as far as it may be for both hosts: quotes stay in the words.
+func hbaWords(rule string) (words []string, err error) {
+	word, quoted := "", false
+	for _, c := range rule {
+		switch {
+		case c == '"':
+			quoted = !quoted
+			word += string(c)
+		case c == '#' && !quoted:
+			return nil, errors.New("it has a comment")
+		case c == '\\':
+			return nil, errors.New("it has a backslash, which may join it with the next line")
+		case (c == ' ' || c == '\t') && !quoted:
+			if word != "" {
+				words = append(words, word)
+			}
+			word = ""
+		default:
+			word += string(c)
+		}
+	}
+	if quoted {
+		return nil, errors.New("a quote has no end")
+	}
+	if word != "" {
+		words = append(words, word)
+	}
+	return words, nil
+}
+
+// withLogins is a pg_hba.conf with these rules for both hosts and no others. All else stays as it is, byte by byte.
+func withLogins(text []byte, rules []string) ([]byte, error) {
+	end := "\n"
+	if first, _, _ := bytes.Cut(text, []byte("\n")); bytes.HasSuffix(first, []byte("\r")) {
+		end = "\r\n"
+	}
+	var kept []byte
+	for line := range bytes.Lines(text) {
+		if !bytes.HasSuffix(bytes.TrimRight(line, "\r\n"), []byte(pgconf.SharedMark)) {
+			kept = append(kept, line...)
+		}
+	}
+	if len(rules) == 0 {
+		return kept, nil
+	}
+	if len(kept) > 0 && kept[len(kept)-1] != '\n' {
+		kept = append(kept, end...)
+	}
+	if before := bytes.TrimRight(kept, "\r\n"); bytes.HasSuffix(before, []byte(`\`)) && len(kept)-len(before) <= len(end) {
+		return nil, errors.New("its last line ends with a backslash, which joins it with the next: take that away")
+	}
+	for _, rule := range rules {
+		if strings.ContainsFunc(rule, func(c rune) bool { return c >= utf8.RuneSelf }) && !utf8.Valid(text) {
+			return nil, fmt.Errorf("it is not written in UTF-8, and %q has other letters than ASCII", rule)
+		}
+		kept = append(kept, rule+" "+pgconf.SharedMark+end...)
+	}
+	return kept, nil
+}
+
+// applyRules says why the rules cannot be in force here. Then the file is as it was.
+func (s *Applier) applyRules(ask sqlconn.BoundQueryFunc, rules []string) (changed bool, why string, err error) {
+	file, err := sqlconn.Column(ask("select current_setting('hba_file')"))
+	if err != nil {
+		return false, "", err
+	}
+	name := file[0]
+	s.Inst.HBALock.Lock()
+	defer s.Inst.HBALock.Unlock()
+	text, err := os.ReadFile(name)
+	if err != nil {
+		return false, "", fmt.Errorf("read pg_hba.conf: %w", err)
+	}
+	next, err := withLogins(text, rules)
+	if err != nil {
+		return false, name + ": " + err.Error(), nil // A refusal, which is reported to the operator.
+	}
+	if bytes.Equal(next, text) {
+		return false, "", nil
+	}
+	if err := owner.Rewrite(name, next, s.Inst.User); err != nil {
+		return false, err.Error(), nil
+	}
+	if why, err = unreadLogins(ask, bytes.Count(next, []byte(pgconf.SharedMark)), next); why != "" || err != nil {
+		err = errors.Join(err, owner.Rewrite(name, text, s.Inst.User))
+	}
+	return true, why, err
+}
+
+// unreadLogins says what PostgreSQL does not understand of its new pg_hba.conf, which it has not put in force yet.
+func unreadLogins(ask sqlconn.BoundQueryFunc, want int, text []byte) (string, error) {
+	rows, err := ask("select line_number, coalesce(error, '') from pg_hba_file_rules")
+	read := 0
+	for _, row := range rows {
+		line := lineOf(text, row.Text(0))
+		if !strings.HasSuffix(line, pgconf.SharedMark) {
+			continue
+		}
+		if reported := row.Text(1); reported != "" {
+			rule := strings.TrimSpace(strings.TrimSuffix(line, pgconf.SharedMark))
+			return fmt.Sprintf("pg_hba.conf rule %q: PostgreSQL says: %s", rule, reported), nil
+		}
+		read++
+	}
+	if err == nil && read < want {
+		return "PostgreSQL does not read the end of its pg_hba.conf", nil
+	}
+	return "", err
+}
+
+func lineOf(text []byte, number string) string {
+	n := 0
+	for line := range bytes.Lines(text) {
+		if n++; fmt.Sprint(n) == number {
+			return string(bytes.TrimRight(line, "\r\n"))
+		}
+	}
+	return ""
+}
+
+// shadowedLogins names rules for both hosts that never count, because an earlier one fits whenever they do.
+// An earlier rule that authenticates in the same way has the intended effect, and is not reported.
+func shadowedLogins(ask sqlconn.BoundQueryFunc) ([]string, error) {
+	rows, err := ask(`select type, array_to_string(database, ','), array_to_string(user_name, ','), coalesce(address, ''),
+		coalesce(netmask, ''), auth_method, line_number, coalesce(array_to_string(options, ' '), '')
+		from pg_hba_file_rules where error is null and type <> 'local'`)
+	if err != nil {
+		return nil, err
+	}
+	file, err := sqlconn.Column(ask("select current_setting('hba_file')"))
+	if err != nil {
+		return nil, err
+	}
+	text, err := os.ReadFile(file[0])
+	if err != nil {
+		return nil, fmt.Errorf("read pg_hba.conf: %w", err)
+	}
+	var list []string
+	var before []pgconf.HBARule
+	var lines, options []string
+	for _, row := range rows {
+		rule := pgconf.HBARule{Kind: row.Text(0), Databases: strings.Split(row.Text(1), ","),
+			Users:   strings.Split(row.Text(2), ","),
+			Address: row.Text(3), Mask: row.Text(4), Method: row.Text(5)}
+		if line := lineOf(text, row.Text(6)); strings.HasSuffix(line, pgconf.SharedMark) {
+			i := slices.IndexFunc(before, func(b pgconf.HBARule) bool { return b.Includes(rule) })
+			if i >= 0 && (before[i].Method != rule.Method || options[i] != row.Text(7)) {
+				list = append(list, fmt.Sprintf("pg_hba.conf rule %q: line %s of %s fits before it, with method %s",
+					strings.TrimSpace(strings.TrimSuffix(line, pgconf.SharedMark)), lines[i], file[0], before[i].Method))
+			}
+		}
+		before, lines, options = append(before, rule), append(lines, row.Text(6)), append(options, row.Text(7))
+	}
+	return list, nil
+}

@@ -1,0 +1,130 @@
+//go:build linux
+
+package settings
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+)
+
+// Who may set something for both hosts is an administrator of the witness, not of the hosts. A setting that makes the
+// server run a program, load code, or read or write a file of somebody's choice would make one the other. And what the
+// agent decides itself, or what would take the promises away that pairs are for, is nobody else's to set.
+
+// hostSettings are refused by name, with why: from PostgreSQL's documentation of releases 15 to 18.
+func hostSettings() map[string]string {
+	const (
+		code   = "it loads code into the server"
+		file   = "it names files on the host"
+		loss   = "acknowledged commits could be lost with it"
+		agents = "the agent decides it"
+	)
+	list := map[string]string{
+		"jit_provider": code, "dynamic_library_path": code, "extension_control_path": code,
+		"allow_alter_system": "with it this command could not take it back",
+		"log_filename":       file, "log_file_mode": file, "log_destination": file, "logging_collector": file,
+		"event_source": file, "stats_temp_directory": file, "hba_file": file, "ident_file": file,
+		"fsync": loss, "full_page_writes": loss, "synchronous_commit": loss, "wal_sync_method": loss, "wal_level": loss,
+		"data_sync_retry": loss, "recovery_init_sync_method": loss,
+		"max_wal_senders": agents, "max_replication_slots": agents, "synchronized_standby_slots": agents,
+		"sync_replication_slots": agents,
+	}
+	for _, name := range pgconf.ManagedSettings() {
+		list[name] = agents
+	}
+	return list
+}
+
+// refusedEnds are ends of names that say the same in every release, also in one that is not known here.
+func refusedEnds() map[string]string {
+	return map[string]string{
+		"_command": "it runs programs on the host", "_library": "it loads code into the server",
+		"_libraries": "it loads code into the server", "_file": "it names files on the host",
+		"_keyfile": "it names files on the host", "_dir": "it names files on the host",
+		"_directory": "it names files on the host", "_directories": "it names files on the host",
+	}
+}
+
+// refusedCategories are those of pg_settings in which all is of one kind.
+func refusedCategories() map[string]string {
+	return map[string]string{
+		"File Locations":                                         "it names files on the host",
+		"Developer Options":                                      "it is for developers of PostgreSQL, and can damage data",
+		"Write-Ahead Log / Archive Recovery":                     "the agent decides it",
+		"Write-Ahead Log / Recovery Target":                      "the agent decides it",
+		"Connections and Authentication / SSL":                   "it is about keys and certificates; each host has its own",
+		"Preset Options":                                         "it is read-only",
+		"Client Connection Defaults / Shared Library Preloading": "it loads code into the server",
+	}
+}
+
+// knownExtensions are those whose settings only tune them. Of others nobody knows here what a setting does: that of
+// a language may run code.
+func knownExtensions() []string {
+	return []string{"auto_explain", "pg_stat_statements", "pg_trgm", "pg_prewarm"}
+}
+
+// refusedSettings says of each setting that is not taken why.
+func (s *Applier) refusedSettings(ask sqlconn.BoundQueryFunc, want []engine.Setting) (refused []string, err error) {
+	if len(want) == 0 {
+		return nil, nil
+	}
+	rows, err := ask("select name, category from pg_settings")
+	if err != nil {
+		return nil, err
+	}
+	categories := map[string]string{}
+	for _, row := range rows {
+		categories[strings.ToLower(row.Text(0))] = row.Text(1)
+	}
+	for _, one := range want {
+		var why string
+		switch name := strings.ToLower(one.Name); name {
+		case PreloadSetting:
+			why, err = s.refusedPreload(ask, one.Value)
+		case ArchiveSetting:
+			why, err = refusedArchiveMode(ask, one.Value)
+		default:
+			why = RefusedSetting(name, categories)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if why != "" {
+			refused = append(refused, one.Name+": "+why)
+		}
+	}
+	return refused, nil
+}
+
+// RefusedSetting takes names in small letters: to PostgreSQL they are the same.
+func RefusedSetting(name string, categories map[string]string) string {
+	const own = "; set it in each host's own configuration if you mean it"
+	if extension, _, custom := strings.Cut(name, "."); custom {
+		if !slices.Contains(knownExtensions(), extension) {
+			return fmt.Sprintf("what settings of %s do is not known here", extension) + own
+		}
+		return ""
+	}
+	if why := hostSettings()[name]; why != "" {
+		return why + own
+	}
+	for end, why := range refusedEnds() {
+		if strings.HasSuffix(name, end) {
+			return why + own
+		}
+	}
+	category, known := categories[name]
+	if !known {
+		return "PostgreSQL has no such setting"
+	}
+	if why := refusedCategories()[category]; why != "" {
+		return why + own
+	}
+	return ""
+}

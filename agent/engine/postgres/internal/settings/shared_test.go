@@ -1,0 +1,57 @@
+//go:build linux
+
+package settings
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+)
+
+func TestRefusedLogins(t *testing.T) {
+	for rule, want := range map[string]string{
+		"host app app 10.0.0.0/8 scram-sha-256":                      "",
+		"hostssl all all 10.0.0.0 255.0.0.0 md5":                     "",
+		`hostssl "my app" "x # y" samenet cert clientcert=verify-ca`: "",
+		"local all all peer":                                         "no line of pg_hba.conf for connections over the network",
+		"host all all 0.0.0.0/0 trust":                               "method trust lets in",
+		"host all all 0.0.0.0/0 ldap ldapserver=evil":                "method ldap lets in",
+		"host all all 0.0.0.0/0 reject":                              "rejects no client",
+		"host replication all 0.0.0.0/0 md5":                         "replication rules",
+		"host @names all 0.0.0.0/0 md5":                              "stands for a file",
+		"host all all 0.0.0.0/0 cert map=m":                          "option map=m",
+		"host all all 0.0.0.0/0 md5 # x":                             "comment",
+		`host all all 0.0.0.0/0 md5 \`:                               "backslash",
+		"include other.conf":                                         "no line of pg_hba.conf",
+		"host all all 10.0.0.0 255.0.0.0":                            "names no method",
+	} {
+		if got := refusedLogin(rule); want == "" && got != "" || !strings.Contains(got, want) {
+			t.Errorf("%s: %q, want %q", rule, got, want)
+		}
+	}
+}
+
+// TestWithLogins: all else in the file stays as it is, in its own line ends and letters.
+func TestWithLogins(t *testing.T) {
+	const rule, other = "host a a all md5", "host b b all md5"
+	line := rule + " " + pgconf.SharedMark
+	for _, tt := range []struct{ name, text, want string }{
+		{"plain", "local all all peer\n", "local all all peer\n" + line + "\n"},
+		{"carriage returns", "# x\r\nlocal all all peer\r\n", "# x\r\nlocal all all peer\r\n" + line + "\r\n"},
+		{"no end", "local all all peer", "local all all peer\n" + line + "\n"},
+		{"another rule of both", "# x\n" + other + " " + pgconf.SharedMark + "\n# y\n", "# x\n# y\n" + line + "\n"},
+		{"not UTF-8", "# f\xfcr\n", "# f\xfcr\n" + line + "\n"},
+		{"empty", "", line + "\n"},
+	} {
+		got, err := withLogins([]byte(tt.text), []string{rule})
+		if err != nil || string(got) != tt.want {
+			t.Errorf("%s: %v\ngot  %q\nwant %q", tt.name, err, got, tt.want)
+		}
+	}
+	for text, rule := range map[string]string{"# f\xfcr\n": "host ä ä all md5", "local all all \\\n": rule} {
+		if got, err := withLogins([]byte(text), []string{rule}); err == nil {
+			t.Errorf("%q became %q", text, got)
+		}
+	}
+}

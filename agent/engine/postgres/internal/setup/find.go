@@ -1,0 +1,137 @@
+//go:build linux
+
+package setup
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"os/user"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+)
+
+// Find looks for the databases on this host, and says of each what a configuration must say: where Debian and Red Hat
+// keep them, and what runs from any other place. Only how the partner reaches them is missing.
+func Find() ([]instance.Config, error) {
+	running, err := runningDirs()
+	if err != nil {
+		return nil, err
+	}
+	return findBelow("/", running), nil
+}
+
+// findBelow looks below a root. running are the data directories of all servers that run.
+func findBelow(root string, running []string) []instance.Config {
+	var found []instance.Config
+	add := func(c instance.Config) {
+		dir, err := filepath.EvalSymlinks(c.DataDir)
+		if err != nil || !fsutil.Exists(filepath.Join(dir, "PG_VERSION")) ||
+			slices.ContainsFunc(found, func(o instance.Config) bool { return fsutil.SameFile(o.DataDir, dir) }) {
+			return
+		}
+		found = append(found, completeConfig(c))
+	}
+	glob := func(pattern string) []string {
+		names, _ := filepath.Glob(filepath.Join(root, pattern)) // The patterns are good.
+		return names
+	}
+	for _, file := range glob("etc/postgresql/*/*/postgresql.conf") {
+		cluster := filepath.Dir(file)
+		name, version := filepath.Base(cluster), filepath.Base(filepath.Dir(cluster))
+		c := instance.Default()
+		c.ConfigFile = file
+		c.DataDir = filepath.Join(root, "var/lib/postgresql", version, name)
+		c.LogFile = filepath.Join(root, "var/log/postgresql", "postgresql-"+version+"-"+name+".log")
+		if dir := pgconf.ReadFiles(file)["data_directory"]; dir != "" {
+			c.DataDir = dir
+		}
+		add(c)
+	}
+	for _, file := range append(glob("var/lib/pgsql/*/data/PG_VERSION"), glob("var/lib/pgsql/data/PG_VERSION")...) {
+		c := instance.Default()
+		c.DataDir = filepath.Dir(file)
+		add(c)
+	}
+	for _, dir := range running {
+		c := instance.Default()
+		c.DataDir = dir
+		add(c)
+	}
+	return found
+}
+
+// completeConfig adds whose the data are, and where the server listens: as it runs, or as its file says.
+func completeConfig(c instance.Config) instance.Config {
+	if info, err := os.Stat(c.DataDir); err == nil {
+		if stat, ok := info.Sys().(*syscall.Stat_t); ok {
+			if owner, err := user.LookupId(strconv.FormatUint(uint64(stat.Uid), 10)); err == nil {
+				c.OSUser = owner.Username
+				if pass := filepath.Join(owner.HomeDir, ".witness.pass"); !fsutil.IsWithin(c.DataDir, pass) {
+					c.ReplicationPassfile = pass
+				}
+			}
+		}
+	}
+	file := c.ConfigFile
+	if file == "" {
+		file = filepath.Join(c.DataDir, "postgresql.conf")
+	}
+	configured := pgconf.ReadFiles(file, filepath.Join(c.DataDir, pgconf.AutoConf))
+	port := configured["port"]
+	if server, err := postmaster.ReadPidFile(c.DataDir); err == nil && server.Port != 0 &&
+		postmaster.InDataDir(server.PID, c.DataDir) {
+		port = strconv.Itoa(int(server.Port))
+		if server.SocketDir != "" {
+			c.SocketDir = server.SocketDir
+		}
+	}
+	if port == "" {
+		port = "5432"
+	}
+	c.Listen = net.JoinHostPort(externalAddress(configured["listen_addresses"]), port)
+	return c
+}
+
+// externalAddress is the first of a server's listen_addresses by which others reach it; "" is every one. A server that
+// listens on loopback only has to listen on more to be a pair's.
+func externalAddress(addresses string) (first string) {
+	for address := range strings.SplitSeq(addresses, ",") {
+		address = strings.TrimSpace(address)
+		ip := net.ParseIP(address)
+		switch {
+		case engine.AnyHost(address):
+			return ""
+		case first == "" && address != "localhost" && !(ip != nil && ip.IsLoopback()):
+			first = address
+		}
+	}
+	return first
+}
+
+// runningDirs are the data directories of the servers that run here, each of whose processes works in its own.
+func runningDirs() ([]string, error) {
+	names, err := filepath.Glob("/proc/[0-9]*")
+	if err != nil {
+		return nil, fmt.Errorf("list processes: %w", err)
+	}
+	var dirs []string
+	for _, name := range names {
+		pid, _ := strconv.Atoi(filepath.Base(name))
+		dir, err := os.Readlink(name + "/cwd")
+		if err == nil && !slices.Contains(dirs, dir) && postmaster.InDataDir(pid, dir) &&
+			fsutil.Exists(filepath.Join(dir, "postmaster.pid")) {
+			dirs = append(dirs, dir)
+		}
+	}
+	return dirs, nil
+}

@@ -1,0 +1,56 @@
+//go:build linux
+
+package setup
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+// TestFind: the layouts of Debian and Red Hat, and a server that runs from a place of its own, each once.
+func TestFind(t *testing.T) {
+	root, err := filepath.EvalSymlinks(t.TempDir())
+	check(t, err)
+	write := func(name, text string) string {
+		path := filepath.Join(root, name)
+		check(t, os.MkdirAll(filepath.Dir(path), 0o755))
+		check(t, os.WriteFile(path, []byte(text), 0o600))
+		return path
+	}
+	if got := findBelow(root, nil); len(got) != 0 {
+		t.Errorf("nothing is there, and found was %+v", got)
+	}
+	own := filepath.Join(root, "srv/hr")
+	main := write("etc/postgresql/15/main/postgresql.conf", "port = 5000\ninclude_dir = 'conf.d'\n")
+	write("etc/postgresql/15/main/conf.d/site.conf", "port = 5433 # its own\nlisten_addresses = 'localhost, 10.0.0.1'\n")
+	hr := write("etc/postgresql/17/hr/postgresql.conf", "data_directory = '"+own+"'\n")
+	write("etc/postgresql/17/gone/postgresql.conf", "")
+	for _, dir := range []string{"var/lib/postgresql/15/main", "srv/hr", "var/lib/pgsql/16/data", "opt/pg"} {
+		write(dir+"/PG_VERSION", "15\n")
+	}
+	write("var/lib/pgsql/16/data/postgresql.conf", "port = 6000\nport = 6001\n")
+	got := findBelow(root, []string{filepath.Join(root, "opt/pg"), own})
+	want := []struct{ data, config, listen string }{
+		{"var/lib/postgresql/15/main", main, "10.0.0.1:5433"}, {"srv/hr", hr, ":5432"},
+		{"var/lib/pgsql/16/data", "", ":6001"}, {"opt/pg", "", ":5432"},
+	}
+	if len(got) != len(want) {
+		t.Fatalf("found are %+v", got)
+	}
+	for i, w := range want {
+		c := got[i]
+		if c.DataDir != filepath.Join(root, w.data) || c.ConfigFile != w.config || c.Listen != w.listen || c.OSUser == "" {
+			t.Errorf("got %+v, want %+v", c, w)
+		}
+		c.Advertise = "db1:5432"
+		check(t, c.Validate())
+	}
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

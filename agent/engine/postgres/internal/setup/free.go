@@ -1,0 +1,182 @@
+//go:build linux
+
+package setup
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+)
+
+// FreeCopy takes out of a copied data directory what the agent keeps in every managed one: the restart gate, which
+// makes a start by anybody else a copy whose commits wait for ever. dir is the copy's data directory, configFile
+// its configuration if that lies elsewhere. It says each thing that it does, and needs neither an agent nor a
+// server that answers.
+func FreeCopy(dir, configFile string, report func(string)) error {
+	dir, err := filepath.EvalSymlinks(dir)
+	if err != nil {
+		return fmt.Errorf("find the data directory: %w", err)
+	}
+	info, err := os.Stat(filepath.Join(dir, "PG_VERSION"))
+	if err != nil {
+		return fmt.Errorf("%s is no data directory of PostgreSQL: %w", dir, err)
+	}
+	if file, err := postmaster.ReadPidFile(dir); err == nil && postmaster.InDataDir(file.PID, dir) &&
+		postmaster.StartedByAgent(file.PID, dir) {
+		return fmt.Errorf("the server of %s was started by an agent, which manages it; to take a pair apart use "+
+			"witnessctl pair remove", dir)
+	}
+	if fsutil.Exists(filepath.Join(dir, pgconf.AgentDir, pgconf.CopyNotice)) {
+		return fmt.Errorf("%s is not a copy that a base backup has made: an agent manages it, or did so where the whole "+
+			"directory was copied from. To take a pair apart use witnessctl pair remove. If no agent on this host has this "+
+			"directory in its configuration, delete the file %q in it and run this again", dir,
+			pgconf.AgentDir+"/"+pgconf.CopyNotice)
+	}
+	files, err := owner.Open(dir, owner.Of(info, owner.User{UID: os.Geteuid(), GID: os.Getegid()}))
+	if err != nil {
+		return err
+	}
+	defer files.Close()
+	c := freer{files: files, dir: dir, report: report}
+	if configFile == "" {
+		configFile = filepath.Join(dir, "postgresql.conf")
+	}
+	for _, step := range []func() error{
+		func() error { return c.removeInclude(configFile) }, // First: a server does not start without a file that it names.
+		c.removeSignal,
+		c.agentFiles,
+		c.reload,
+	} {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	if !c.changed {
+		report("nothing of an agent was found; nothing was changed")
+	}
+	return nil
+}
+
+type freer struct {
+	files   *owner.Files
+	dir     string
+	report  func(string)
+	changed bool
+}
+
+func (c *freer) reportChange(format string, args ...any) {
+	c.changed = true
+	c.report(fmt.Sprintf(format, args...))
+}
+
+// removeInclude takes the agent's line out, whatever path it names, and the agent's file out of an included directory.
+func (c *freer) removeInclude(name string) error {
+	text, err := os.ReadFile(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s is not there; name the copy's configuration with --config-file", name)
+	}
+	if err != nil {
+		return fmt.Errorf("read the configuration: %w", err)
+	}
+	if dir, _ := pgconf.ScanIncludes(name, text); dir != "" {
+		err := os.Remove(filepath.Join(dir, pgconf.IncludeName))
+		if err == nil {
+			c.reportChange("deleted %s", filepath.Join(dir, pgconf.IncludeName))
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("delete the agent's file: %w", err)
+		}
+	}
+	_, marker, _ := strings.Cut(pgconf.IncludeLine(""), "#")
+	var ours []string
+	for line := range bytes.Lines(text) {
+		if line := strings.TrimRight(string(line), "\r\n"); strings.HasSuffix(line, "#"+marker) {
+			ours = append(ours, line)
+		}
+	}
+	rest, found := pgconf.WithoutLines(text, ours...)
+	if !found {
+		return nil
+	}
+	info, err := os.Stat(name)
+	if err != nil {
+		return fmt.Errorf("read the configuration: %w", err)
+	}
+	root, err := os.OpenRoot(filepath.Dir(name))
+	if err != nil {
+		return fmt.Errorf("open the configuration's directory: %w", err)
+	}
+	defer root.Close()
+	files := &owner.Files{Root: root, User: owner.Of(info, c.files.User)}
+	if err := files.Replace(filepath.Base(name), rest, info.Mode().Perm(), true); err != nil {
+		return fmt.Errorf("take the agent's line out of %s: %w", name, err)
+	}
+	c.reportChange("took the agent's line out of %s", name)
+	return nil
+}
+
+// removeSignal lets the next start come up as a primary, or restore to the point that was asked for. A copy that
+// follows somebody is meant to be one.
+func (c *freer) removeSignal() error {
+	if !c.files.Has(pgconf.StandbySignal) {
+		return nil
+	}
+	auto, err := c.files.Root.ReadFile(pgconf.AutoConf)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("check for primary_conninfo: %w", err)
+	}
+	for line := range bytes.Lines(auto) {
+		if key, value := pgconf.ParseLine(string(line)); key == "primary_conninfo" && value != "" {
+			c.report("left standby.signal: " + pgconf.AutoConf + " names a server to follow")
+			return nil
+		}
+	}
+	if err := c.files.Remove(pgconf.StandbySignal); err != nil {
+		return err
+	}
+	c.reportChange("deleted standby.signal: the next start is a primary's")
+	return nil
+}
+
+func (c *freer) agentFiles() error {
+	if !c.files.Has(pgconf.AgentDir) {
+		return nil
+	}
+	if err := c.files.Root.RemoveAll(pgconf.AgentDir); err != nil {
+		return fmt.Errorf("delete the agent's files: %w", err)
+	}
+	c.reportChange("deleted the agent's files (%s)", filepath.Join(c.dir, pgconf.AgentDir))
+	return nil
+}
+
+// reload lets commits go that wait in a running server.
+func (c *freer) reload() error {
+	if !c.changed {
+		return nil
+	}
+	file, err := postmaster.ReadPidFile(c.dir)
+	if err != nil || !postmaster.InDataDir(file.PID, c.dir) {
+		return nil //nolint:nilerr // It does not run.
+	}
+	p, err := process.Read(file.PID)
+	if err == nil {
+		err = p.Signal(unix.SIGHUP)
+	}
+	if err != nil {
+		return fmt.Errorf("have the server read its configuration (select pg_reload_conf()): %w", err)
+	}
+	c.reportChange("had the running server read its configuration: commits that waited are done. If it is still a copy, " +
+		"promote it (pg_ctl promote, or select pg_promote())")
+	return nil
+}

@@ -1,0 +1,109 @@
+//go:build linux
+
+package sqlconn
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/witnessd/witnessd/agent/engine"
+)
+
+// CodeOf is PostgreSQL's code of an error; "" if it is none of its.
+func CodeOf(err error) string {
+	if refused, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return refused.Code
+	}
+	return ""
+}
+
+// ErrNotReady is a server that runs and does not accept connections yet, or does not any more.
+var ErrNotReady = errors.New("the server does not accept connections now")
+
+// ErrRefused is a server that lives and does not let the agent in: its answer proves that it serves others. What wraps
+// it says which step mends it.
+var ErrRefused = errors.New("the server lives and refuses the agent's login")
+
+// UnusableError is a server that runs but cannot start any session, for example because its shared memory segments were
+// deleted. It counts as a hang: a failover or a restart is the only way to serve new clients.
+type UnusableError struct{ Cause *pgconn.PgError }
+
+func (u UnusableError) Error() string {
+	return "the server cannot start any session: " + u.Cause.Error()
+}
+
+func (UnusableError) Is(target error) bool { return target == engine.ErrHung }
+
+// ServerFault reports whether a login failed in the server's storage or shared memory, for every role. It names what
+// counts, so that an unknown way to reject one role, such as an extension's, never stops a healthy server.
+func ServerFault(err error) bool {
+	reported, ok := errors.AsType[*pgconn.PgError](err)
+	if !ok || strings.HasPrefix(reported.Code, "53") || strings.HasPrefix(reported.Routine, "write_") {
+		return false // Insufficient resources, or a cache file on a full disk: a restart could make it worse.
+	}
+	return strings.HasPrefix(reported.Code, "58") || slices.Contains([]string{
+		"dsm.c", "dsm_impl.c", "dsa.c", "md.c", "bufmgr.c", "slru.c", "relmapper.c", "relcache.c",
+	}, reported.File)
+}
+
+// PostgreSQL's codes for a login that fails.
+const (
+	CodeNoDatabase     = "3D000" // invalid_catalog_name
+	CodeClosedDatabase = "55000" // object_not_in_prerequisite_state: it allows no connections
+	CodeNoLogin        = "28000" // invalid_authorization_specification
+	CodeNoPassword     = "28P01" // invalid_password
+	CodeNotNow         = "57P03" // cannot_connect_now
+)
+
+// ServerAnswered says of an error that the client's side has given up over what the server had asked for: a kind of
+// login that it does not know.
+func ServerAnswered(err error) bool {
+	var network net.Error
+	return !errors.As(err, &network) && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF)
+}
+
+// ByRules says of a refusal that it comes from pg_hba.conf, or from what its line asks for, and not from the role. The
+// routine is told in no human language, other than the message.
+func ByRules(err error) bool {
+	var reported *pgconn.PgError
+	return errors.As(err, &reported) && (reported.Code == CodeNoPassword ||
+		reported.Code == CodeNoLogin && reported.Routine != "InitializeSessionUserId")
+}
+
+// Unreachable reports whether a connection failed before any server had answered.
+func Unreachable(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "dial" || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
+}
+
+// LoginRefused reports whether a connection failed because of its own credentials or settings.
+func LoginRefused(err error) bool {
+	if reported, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return !ServerFault(err) && reported.Code[:min(2, len(reported.Code))] != "57" // Class 57: starting or stopping.
+	}
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" { // A TLS alert.
+		return true
+	}
+	return ServerAnswered(err)
+}
+
+// PostgreSQL's error codes that mean something to the engine.
+const (
+	CodeForbidden     = "42501" // insufficient_privilege
+	CodeDuplicate     = "42710" // duplicate_object
+	CodeUndefined     = "42704" // undefined_object
+	CodeInUse         = "55006" // object_in_use
+	CodeNoSlotLeft    = "53400" // configuration_limit_exceeded
+	CodeUndefinedFile = "58P01" // undefined_file: a segment of the log is gone
+)
+
+func HasCode(err error, code string) bool {
+	var refused *pgconn.PgError
+	return errors.As(err, &refused) && refused.Code == code
+}

@@ -1,0 +1,25 @@
+//go:build linux
+
+package walreport
+
+import (
+	"testing"
+)
+
+func TestKeptOnlyCopy(t *testing.T) {
+	for _, test := range []struct {
+		k    KeptDir
+		want bool
+	}{
+		{KeptDir{}, true},
+		{KeptDir{Known: true}, false},
+		{KeptDir{Known: true, Summary: Summary{Discarded: Discarded{Unfinished: 1}}}, false},
+		{KeptDir{Known: true, Summary: Summary{Discarded: Discarded{Committed: 1}}}, true},
+		{KeptDir{Known: true, Summary: Summary{Discarded: Discarded{Incomplete: "not read"}}}, true},
+		{KeptDir{Known: true, Summary: Summary{Transactions: []transaction{{Outcome: outcomePrepared}}}}, true},
+	} {
+		if got := test.k.OnlyCopy(); got != test.want {
+			t.Errorf("%+v: %v", test.k, got)
+		}
+	}
+}

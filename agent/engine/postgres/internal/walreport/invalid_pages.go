@@ -1,0 +1,37 @@
+//go:build linux
+
+package walreport
+
+import (
+	"maps"
+	"path"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+)
+
+// MissedRelations are the files of which a start has missed pages: "page 7 of relation base/5/16390 does not exist".
+func MissedRelations(log []string) map[string]bool {
+	missed := map[string]bool{}
+	for _, line := range log {
+		_, name, ok := strings.Cut(postmaster.MessageText(line, "WARNING"), " of relation ")
+		if name, _, _ = strings.Cut(name, " "); ok {
+			name, _, _ = strings.Cut(name, "_") // Its other forks go with it.
+			missed[name] = true
+		}
+	}
+	return missed
+}
+
+// ForgetGone takes out what a record of the log has dropped or truncated: "COMMIT ...; rels: base/5/16390 base/5/7",
+// "TRUNCATE base/5/16390 to 0 blocks", or with its database "DROP dir 1663/5".
+func ForgetGone(missed map[string]bool, line string) {
+	_, reported, _ := strings.Cut(line, "desc: ")
+	for word := range strings.FieldsSeq(reported) {
+		word = strings.Trim(word, ";,")
+		delete(missed, word)
+		if _, database, ok := strings.Cut(word, "/"); ok && strings.HasPrefix(reported, "DROP ") {
+			maps.DeleteFunc(missed, func(name string, _ bool) bool { return path.Base(path.Dir(name)) == database })
+		}
+	}
+}

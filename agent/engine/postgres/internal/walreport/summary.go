@@ -1,0 +1,160 @@
+//go:build linux
+
+package walreport
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+)
+
+// Before a rejoin takes away log that only this host has, the log is kept and summarized: after a forced
+// failover, or one of a primary that was alone, it is the only place where a transaction still is that a client
+// was told of. A rewind keeps the segments of the log, a clone the whole directory.
+
+const (
+	DumpTimeout = 10 * time.Second // for reading which transactions are in a tail: meanwhile the pair has no mirror
+	tailListed  = 1000             // transactions in the summary
+	tailShown   = 50               // transactions in the text
+	SummaryFile = "summary.json"
+	ReadmeFile  = "README.txt"
+)
+
+// Divergence is what of this host's log the primary does not have.
+type Divergence struct {
+	pgwal.Relation
+	Own         pgwal.History
+	SegmentSize uint64
+	// WaitingLimit is how many commits in it can have been waiting for the primary; 0: any may have been acknowledged.
+	WaitingLimit int
+}
+
+// Spans are the parts of the own log beyond the point where the logs part.
+func (l Divergence) Spans() []pgwal.Span {
+	var parts []pgwal.Span
+	for _, s := range l.Own {
+		s.Begin = max(s.Begin, l.Common.At)
+		if s.Begin < s.End {
+			parts = append(parts, s)
+		}
+	}
+	return parts
+}
+
+// FromBegin takes all of the timeline on which the logs part: they do so somewhere on it.
+func (l *Divergence) FromBegin() {
+	from := l.Own.Before(l.Common.At)
+	l.Common = pgwal.Point{Timeline: from.Timeline, At: from.Begin}
+	l.Discard = uint64(l.Own.End().At - from.Begin)
+}
+
+// Discarded is one line of the note of what rejoins undid, and the head of a summary.
+type Discarded struct {
+	Time     string `json:"time"`
+	From     string `json:"from"`
+	To       string `json:"to"`
+	Timeline uint32 `json:"timeline"`
+	Bytes    uint64 `json:"bytes"`
+	Primary  string `json:"primary"`
+	// Directory holds what was kept; "" if nothing was.
+	Directory string `json:"directory,omitempty"`
+	// Committed and Unfinished are transactions; those that were rolled back are in neither.
+	Committed  int    `json:"committed"`
+	Unfinished int    `json:"unfinished"`
+	Incomplete string `json:"incomplete,omitempty"` // why not all of it was kept or read
+	// Unacknowledged means that the commits were still waiting for the mirror, so no client was told of them.
+	Unacknowledged bool `json:"unacknowledged"`
+}
+
+// Summary is what is known of a discarded tail.
+type Summary struct {
+	Discarded
+	Records      int           `json:"records"`
+	Transactions []transaction `json:"transactions"`
+	// Relations are the files that were changed, as tablespace/database/filenode.
+	Relations []string `json:"relations"`
+}
+
+// MarkIncomplete adds a reason why a summary does not say all.
+func (s *Summary) MarkIncomplete(format string, args ...any) {
+	if s.Incomplete != "" {
+		s.Incomplete += "; "
+	}
+	s.Incomplete += fmt.Sprintf(format, args...)
+}
+
+// Sentence tells of a discarded tail in one line.
+func (s Discarded) Sentence() string {
+	text := fmt.Sprintf("%d committed transactions (%s of log) that %s does not have were discarded", s.Committed,
+		engine.Bytes(int64(s.Bytes)), s.Primary)
+	if s.Committed == 1 {
+		text = strings.Replace(text, "1 committed transactions", "1 committed transaction", 1)
+	}
+	if s.Unacknowledged {
+		text += ", none of them acknowledged"
+	}
+	if s.Directory != "" {
+		text += ", kept in " + s.Directory
+	}
+	return text
+}
+
+// Text is a summary for people.
+func (s Summary) Text(how string) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "On %s this host followed %s, which lacked the end of this host's log:\n"+
+		"from %s to %s of timeline %d, %s in %d records, with %d committed and %d unfinished transactions.\n\n",
+		s.Time, s.Primary, s.From, s.To,
+		s.Timeline, engine.Bytes(int64(s.Bytes)), s.Records, s.Committed, s.Unfinished)
+	if s.Incomplete != "" {
+		fmt.Fprintf(&b, "This is not all: %s.\n\n", s.Incomplete)
+	}
+	if s.Unacknowledged {
+		b.WriteString(unacknowledgedText)
+	} else {
+		b.WriteString(possiblyAcknowledgedText)
+	}
+	b.WriteString(how)
+	b.WriteString("\nWhat may be the only copy of a committed transaction stays until a person moves or deletes it.\n\n")
+	for i, t := range s.Transactions {
+		if i == tailShown {
+			fmt.Fprintf(&b, "... and %d more in %s\n", len(s.Transactions)-i, SummaryFile)
+			break
+		}
+		fmt.Fprintf(&b, "transaction %d: %s %s, %d records, %s\n", t.XID, t.Outcome, t.Time, t.Records,
+			engine.Bytes(int64(t.Bytes)))
+	}
+	return b.String()
+}
+
+// KeptDir is a directory that an earlier rejoin has set aside, with what is known of what only it holds.
+type KeptDir struct {
+	Path string
+	Summary
+	Known bool // there is a summary
+}
+
+// OnlyCopy says that the directory may be the only place where a committed transaction still is. Such a one is
+// deleted by nobody but a person.
+func (k KeptDir) OnlyCopy() bool {
+	return !k.Known || k.Committed > 0 || k.Incomplete != "" ||
+		slices.ContainsFunc(k.Transactions, func(t transaction) bool { return t.Outcome == outcomePrepared })
+}
+
+// Prunable are the directories that may go when so many shall stay: those that are proved to hold nothing of their own.
+func Prunable(kept []KeptDir, stay int) []KeptDir {
+	left := slices.DeleteFunc(slices.Clone(kept), KeptDir.OnlyCopy)
+	return left[:max(0, len(left)-max(0, stay))]
+}
+
+func Paths(kept []KeptDir) []string {
+	names := make([]string, len(kept))
+	for i, k := range kept {
+		names[i] = k.Path
+	}
+	return names
+}

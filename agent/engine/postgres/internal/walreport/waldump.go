@@ -1,0 +1,210 @@
+//go:build linux
+
+package walreport
+
+import (
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+)
+
+// DumpArgs are pg_waldump's for a stretch of the log in a directory.
+func DumpArgs(wal string, part pgwal.Span, segmentSize uint64) []string {
+	args := []string{"--path=" + wal, fmt.Sprintf("--timeline=%d", part.Timeline),
+		"--start=" + part.Begin.String(), "--end=" + part.End.String()}
+	first := pgwal.SegmentName(part.Timeline, part.Begin, segmentSize)
+	last := pgwal.SegmentName(part.Timeline, part.End-1, segmentSize)
+	// Without names it asks any file for the size of segments, and one made in advance has nothing in it.
+	if fsutil.Exists(filepath.Join(wal, first)) && fsutil.Exists(filepath.Join(wal, last)) {
+		args = append(args, first, last)
+	}
+	return args
+}
+
+// transaction is what a stretch of log says of one.
+type transaction struct {
+	XID uint64 `json:"xid"`
+	// Outcome is committed, prepared, rolled back or unfinished.
+	Outcome string `json:"outcome"`
+	Time    string `json:"time,omitempty"` // of its end, by the clock of the host that ran it
+	Records int    `json:"records"`
+	Bytes   int    `json:"bytes"`
+
+	probes int // of the records, those of the engine's own commits
+}
+
+// isProbe says whether a transaction is the engine's own: it has changed nothing, and nobody misses it.
+func (t *transaction) isProbe() bool { return t.probes > 0 && t.Records <= t.probes+1 }
+
+// Outcomes of a transaction.
+const (
+	OutcomeCommitted  = "committed"
+	outcomePrepared   = "prepared"
+	outcomeRolledBack = "rolled back"
+	outcomeUnfinished = "unfinished"
+)
+
+// relationsListed bounds the list of changed files.
+const relationsListed = 1000
+
+// dump gathers what pg_waldump prints of a stretch of log.
+type dump struct {
+	records      int
+	transactions map[uint64]*transaction
+	relations    map[string]bool
+}
+
+func NewDump() *dump {
+	return &dump{transactions: map[uint64]*transaction{}, relations: map[string]bool{}}
+}
+
+func (d *dump) transactionOf(xid uint64) *transaction {
+	t := d.transactions[xid]
+	if t == nil {
+		t = &transaction{XID: xid, Outcome: outcomeUnfinished}
+		d.transactions[xid] = t
+	}
+	return t
+}
+
+// Line takes one record: "rmgr: Transaction len (rec/tot): 34/ 34, tx: 735, lsn: 0/0152E5A8, prev 0/0152E570,
+// desc: COMMIT 2026-11-23 22:12:01.123456 UTC". Anything else is passed over.
+func (d *dump) Line(text string) {
+	rest, ok := strings.CutPrefix(text, "rmgr: ")
+	if !ok {
+		return
+	}
+	d.records++
+	manager, _, _ := strings.Cut(rest, " ")
+	desc := pgwal.TextAfter(rest, "desc: ")
+	for place := range strings.SplitSeq(desc, "rel ") {
+		name, _, _ := strings.Cut(place, " ")
+		if strings.Count(name, "/") == 2 && len(d.relations) < relationsListed {
+			d.relations[strings.TrimRight(name, ",;")] = true
+		}
+	}
+	xid, _ := strconv.ParseUint(pgwal.LeadingDigits(pgwal.TextAfter(rest, "tx:")), 10, 64)
+	if manager == "Transaction" {
+		xid = preparedXID(desc, xid)
+	}
+	if xid == 0 {
+		return
+	}
+	t := d.transactionOf(xid)
+	t.Records++
+	if total, err := strconv.Atoi(pgwal.LeadingDigits(pgwal.TextAfter(pgwal.TextAfter(rest, "(rec/tot):"),
+		"/"))); err == nil {
+		t.Bytes += total
+	}
+	switch {
+	case manager == "Transaction":
+		d.recordOutcome(t, desc)
+	case manager == "LogicalMessage" && strings.Contains(desc, `prefix "`+sqlconn.AgentName+`"`):
+		t.probes++
+	}
+}
+
+// preparedXID is the transaction that a record is about: the end of a prepared one is written by another
+// ("COMMIT_PREPARED 735: 2026-...").
+func preparedXID(desc string, writer uint64) uint64 {
+	verb, rest, _ := strings.Cut(desc, " ")
+	if strings.HasSuffix(verb, "_PREPARED") {
+		if xid, err := strconv.ParseUint(pgwal.LeadingDigits(rest), 10, 64); err == nil {
+			return xid
+		}
+	}
+	return writer
+}
+
+// recordOutcome takes in the record by which a transaction ends.
+func (d *dump) recordOutcome(t *transaction, desc string) {
+	verb, rest, _ := strings.Cut(desc, " ")
+	if strings.HasSuffix(verb, "_PREPARED") {
+		_, rest, _ = strings.Cut(rest, ": ")
+	}
+	switch strings.TrimSuffix(verb, "_PREPARED") {
+	case "COMMIT":
+		t.Outcome = OutcomeCommitted
+	case "ABORT":
+		t.Outcome = outcomeRolledBack
+	case "PREPARE":
+		t.Outcome = outcomePrepared
+		return
+	default:
+		return
+	}
+	when, more, _ := strings.Cut(rest, ";")
+	t.Time = strings.TrimSpace(when)
+	// Subtransactions have numbers of their own and end with the whole.
+	for name := range strings.FieldsSeq(pgwal.TextBefore(pgwal.TextAfter(more, "subxacts:"), ";")) {
+		xid, err := strconv.ParseUint(name, 10, 64)
+		if err != nil {
+			break
+		}
+		if part := d.transactions[xid]; part != nil && part != t {
+			t.Records, t.Bytes = t.Records+part.Records, t.Bytes+part.Bytes
+			delete(d.transactions, xid)
+		}
+	}
+}
+
+// Fill puts what was gathered into a summary.
+func (d *dump) Fill(s *Summary) {
+	s.Records = d.records
+	maps.DeleteFunc(d.transactions, func(_ uint64, t *transaction) bool { return t.isProbe() })
+	for _, xid := range slices.Sorted(maps.Keys(d.transactions)) {
+		t := d.transactions[xid]
+		switch t.Outcome {
+		case OutcomeCommitted:
+			s.Committed++
+		case outcomeUnfinished, outcomePrepared:
+			s.Unfinished++
+		}
+		if len(s.Transactions) < tailListed {
+			s.Transactions = append(s.Transactions, *t)
+		}
+	}
+	if n := len(d.transactions); n > tailListed {
+		s.MarkIncomplete("%d transactions are counted and not listed", n-tailListed)
+	}
+	s.Relations = slices.Sorted(maps.Keys(d.relations))
+}
+
+// Whether clients were told of the transactions.
+const (
+	unacknowledgedText = `NOT ACKNOWLEDGED: replication was synchronous, and these commits were still
+waiting for the mirror. No client was told that they had succeeded, unless its session had
+lowered synchronous_commit or cancelled the wait. If your clients do neither, nothing was
+lost and you can delete this directory.
+
+`
+	possiblyAcknowledgedText = `POSSIBLY ACKNOWLEDGED: these commits are not known to have waited for
+the mirror, so clients may have been told that they had succeeded. Compare them with the
+clients' own records.
+
+`
+)
+
+// How what was kept is looked at.
+const (
+	TailText = `What is here: pg_wal has the segments of this host's log from where it parted from
+the primary's. See the records with all that they changed by (one timeline at a time):
+
+    pg_waldump --path=pg_wal --timeline=N --start=FROM --end=TO
+
+Rows cannot be selected from it; which tables were changed is in summary.json, by tablespace/database/filenode
+(select pg_filenode_relation(tablespace, filenode), where the default tablespace counts as 0).
+`
+	WholeText = `What is here: the whole data directory as it was. To look at its rows, copy it to a
+machine from which clients are shut out, delete postmaster.pid, standby.signal and the
+agent's include line at the end of postgresql.conf in the copy, and start the copy on
+another port. Never start it in place of the pair's database.
+`
+)

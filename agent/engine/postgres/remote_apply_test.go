@@ -1,0 +1,84 @@
+//go:build linux
+
+package postgres
+
+import (
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+)
+
+// TestRemoteApply: a mirror that applies nothing confirms nothing where commits wait until it has applied them, whoever
+// has asked for that; and everything again when it keeps up. Where nobody waits for it, what is on its disk counts.
+func TestRemoteApply(t *testing.T) {
+	thorough(t)
+	a, b := newPair(t)
+	admin, reader := a.client(), b.client()
+	var writer *client
+	behind := func(s engine.State) bool { return s.Mirror.Flushed.Offset < s.Position.Offset }
+	late := func(engine.State) bool { return a.Engine.applied.late }
+	for _, who := range []struct{ name, set, reset, session string }{
+		{"nobody", "select 1", "select 1", ""},
+		{"role", "alter role postgres set synchronous_commit = remote_apply",
+			"alter role postgres reset synchronous_commit", ""},
+		{"database", "alter database postgres set synchronous_commit = remote_apply",
+			"alter database postgres reset synchronous_commit", ""},
+		{"session", "select 1", "select 1", "set synchronous_commit = remote_apply"},
+		{"server", "alter system set synchronous_commit = remote_apply", "alter system reset synchronous_commit", ""},
+	} {
+		admin.must(who.set)
+		admin.must("select pg_reload_conf()")
+		reader.must("select pg_wal_replay_pause()")
+		writer = a.client()
+		if who.session != "" {
+			writer.must(who.session)
+		}
+		done := make(chan error, 1)
+		go func() { done <- writer.exec("insert into t values (1)", time.Minute) }()
+		a.until(who.name+": the mirror is late", late)
+		if who.name == "nobody" {
+			if s := a.see(); behind(s) {
+				t.Errorf("%s: %+v", who.name, s)
+			}
+		} else {
+			// For a moment any mirror is behind, and that is worth no warning.
+			s := a.until(who.name+": the mirror confirms nothing, and somebody is told", func(s engine.State) bool {
+				return behind(s) && warningText(s) != ""
+			})
+			if !s.Mirror.Attached {
+				t.Errorf("%s: %+v", who.name, s)
+			}
+		}
+		reader.must("select pg_wal_replay_resume()")
+		check(t, <-done)
+		a.until(who.name+": the mirror confirms again", func(s engine.State) bool { return !late(s) && !behind(s) })
+		admin.must(who.reset)
+	}
+}
+
+// TestLateMirror: a mirror that comes to an old end of the log is still late; one that comes to a recent one is not.
+func TestLateMirror(t *testing.T) {
+	var a applyTracker
+	start := time.Now()
+	for i, sample := range []struct {
+		end, replayed pgwal.LSN
+		after         time.Duration
+		late          bool
+	}{
+		{100, 100, 0, false},
+		{200, 100, time.Second, false}, // came to the first end
+		{300, 150, 2 * time.Second, false},
+		{400, 150, 4 * time.Second, true},
+		{500, 250, 9 * time.Second, true}, // came to the end of 8 s ago
+		{600, 400, 11 * time.Second, true},
+		{700, 500, 12 * time.Second, true},  // to that of 3 s ago
+		{800, 750, 13 * time.Second, false}, // to that of a second ago
+	} {
+		a.addSample("run", sample.end, sample.replayed, start.Add(sample.after))
+		if a.late != sample.late {
+			t.Errorf("look %d: late is %v", i, a.late)
+		}
+	}
+}

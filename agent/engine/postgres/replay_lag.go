@@ -1,0 +1,222 @@
+//go:build linux
+
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/clock"
+)
+
+// What a mirror has received it has still to replay before it can serve, and PostgreSQL may replay slowly, late or
+// not at all while the mirror goes on confirming every commit. So each look at a mirror asks how far it has come,
+// and State says how long it would take until it serves:
+//
+//   - a backlog takes as long as the replay's own pace says;
+//   - a pause by hand, readers in the way and recovery_min_apply_delay end with the promotion;
+//   - a pause because the primary has raised a setting ends with a restart, and PostgreSQL with a promotion;
+//   - a replay that does nothing for another reason, say a disk that does not answer, would go on doing nothing.
+
+const (
+	// servesWithin is the longest time from a promotion until it serves with which a mirror still counts as
+	// promotable. If the primary is lost when it would take longer, the mirror replays on, and is promoted when so
+	// much is left: that takes no longer than to promote it at once.
+	servesWithin = 30 * time.Second
+	// stuckAfter is how long a replay may do nothing before it is taken to be stuck.
+	stuckAfter = 5 * time.Second
+	// standstillNotReady is how long a replay may do nothing before the pair is not ready.
+	standstillNotReady = 3 * time.Second
+	// switchoverWithin is the longest replay for which a healthy primary is stopped.
+	switchoverWithin = 10 * time.Second
+	// longestRecord is more than a record of the log takes: so much behind the place where a replay waits for more is
+	// not the beginning of one.
+	longestRecord = 16 << 20
+)
+
+// replayState is what the looks at a mirror have found about its replay.
+type replayState struct {
+	run      string
+	replayed pgwal.LSN
+	moved    time.Time // when replayed was last seen to grow
+	idle     pgwal.LSN // the end of the log at which the replay was seen to wait for more
+	replays  pgwal.ReplayRate
+	// goal is what had been received at goalAt. The time until it is replayed shows a slow replay of few bytes.
+	goal   pgwal.LSN
+	goalAt time.Time
+	// stalled is what the replay did when it was found to make no progress; "" once it has moved again.
+	stalled string
+	// late says that the mirror would serve too late; Follow asks for it too.
+	late atomic.Bool
+}
+
+// replaySample is what one look at a copy tells of its replay.
+type replaySample struct {
+	replayed, received pgwal.LSN
+	fresh              bool // nothing was received yet in this run, so that the end of the log is not known
+	paused             bool
+}
+
+// observeReplay fills in how long the mirror would take to serve, and why it could not.
+func (e *Engine) observeReplay(ctx context.Context, r *postmaster.Run, sample replaySample, state *engine.State) error {
+	s := &e.serving
+	if s.run != r.ID {
+		s.run, s.replayed, s.moved, s.idle, s.replays = r.ID, 0, clock.Now(), 0, pgwal.ReplayRate{}
+		s.goal, s.stalled = 0, ""
+	}
+	left := int64(max(sample.received, sample.replayed) - sample.replayed)
+	if sample.replayed != s.replayed || left == 0 {
+		s.replayed, s.moved, s.stalled = sample.replayed, clock.Now(), ""
+	}
+	stood := clock.Now().Sub(s.moved)
+	why, waits := "", sample.paused // waits: for something that ends with the promotion
+	switch {
+	case sample.paused:
+		low, err := e.inst.TooLow(ctx, e.observeConn.Bind(r))
+		if err != nil {
+			return err
+		}
+		if low != "" {
+			// It receives, and that helps nobody: it has to be made to follow again.
+			state.Following = false
+			why = "PostgreSQL has stopped replay, because a setting is lower than the primary's, and would end instead of " +
+				"being promoted: " + low + "; the agent restarts it with the higher value"
+		}
+	case sample.fresh && s.idle == 0, left > 0 && stood >= time.Second && s.idle != sample.received:
+		doing, err := e.readStartupActivity(ctx, r)
+		if err != nil {
+			return err
+		}
+		waits = doing.held
+		// A replay may wait for the rest of a record, but not again after more has arrived.
+		waitsForRest := doing.idle && s.idle <= sample.replayed
+		if s.stalled = ""; stood >= standstillNotReady && !doing.held && !waitsForRest && !sample.fresh {
+			s.stalled = doing.what
+		}
+		switch {
+		case doing.idle && left <= longestRecord:
+			s.idle = max(1, sample.received)
+		case sample.fresh:
+			why = "it is still replaying an unknown amount of local WAL"
+		case doing.idle && stood >= stuckAfter:
+			why = fmt.Sprintf("PostgreSQL cannot read its WAL from %v on, and would lose the %s after that LSN if it were "+
+				"promoted; see the server log", sample.replayed, engine.Bytes(left))
+		case !doing.held && stood >= stuckAfter:
+			why = fmt.Sprintf("its replay has stood still for %v (%s), with %s of WAL left", stood.Round(time.Second),
+				doing.what, engine.Bytes(left))
+		}
+	}
+	if s.idle == sample.received {
+		left = 0 // A part of a record, of which the rest has not come.
+	}
+	s.replays.AddSample(sample.replayed, sample.received, clock.Now())
+	state.ServeIn = s.replays.EstimateDuration(left)
+	s.late.Store(state.ServeIn > servesWithin)
+	if sample.replayed >= s.goal || left == 0 || waits {
+		s.goal, s.goalAt = sample.received, clock.Now()
+	}
+	if s.stalled != "" {
+		state.Warnings = append(state.Warnings, engine.Warning{
+			Code: "replay_stalled", Severity: engine.SeverityWarning, NotReady: true, BlocksSwitchover: true,
+			Text: "replay makes no progress; it " + s.stalled, Remedy: "check the mirror's disks and its server log",
+		})
+	}
+	state.Warnings = append(state.Warnings, backlogWarnings(max(state.ServeIn, clock.Since(s.goalAt)))...)
+	if why == "" && s.late.Load() {
+		why = fmt.Sprintf("it would serve only in about %v, because %s of WAL are not replayed yet",
+			state.ServeIn.Round(time.Second), engine.Bytes(left))
+		if sample.paused {
+			why += ": " + pausedByHand
+		}
+	}
+	if state.NotPromotable == "" {
+		state.NotPromotable = why
+	}
+	return nil
+}
+
+// backlogWarnings reports a mirror whose replay is so far behind, in time, that clients would wait long for it.
+func backlogWarnings(behind time.Duration) []engine.Warning {
+	if behind <= switchoverWithin {
+		return nil
+	}
+	w := engine.Warning{
+		Code: "replay_behind", Severity: engine.SeverityWarning, BlocksSwitchover: true, NotReady: behind > servesWithin,
+		Remedy: "wait until the mirror has caught up",
+	}
+	limit := switchoverWithin
+	if w.NotReady {
+		limit = servesWithin
+	}
+	w.Text = fmt.Sprintf("replay is more than %v behind", limit)
+	return []engine.Warning{w}
+}
+
+const pausedByHand = "replay was paused by hand; run select pg_wal_replay_resume() on this host"
+
+// pauseWarnings reports that somebody has paused the replay, which is easily forgotten.
+func (e *Engine) pauseWarnings(
+	ctx context.Context, _ *postmaster.Run, ask sqlconn.QueryFunc,
+) ([]engine.Warning, error) {
+	rows, err := ask(ctx, "select case when pg_is_in_recovery() then pg_is_wal_replay_paused() end")
+	if err != nil || !rows[0].Bool(0) {
+		return nil, err
+	}
+	if low, err := e.inst.TooLow(ctx, ask); err != nil || low != "" {
+		return nil, err
+	}
+	return []engine.Warning{{
+		Code: "replay_paused", Severity: engine.SeverityWarning, Text: "replay was paused by hand",
+		Command: e.inst.Location("", "").Psql("select pg_wal_replay_resume()"), CommandHost: e.inst.HostName(),
+	}}, nil
+}
+
+// startupActivity is what the process that replays does.
+type startupActivity struct {
+	what string
+	idle bool // waits for more log, with nothing left to replay
+	held bool // by something that ends when the copy is promoted
+}
+
+func (e *Engine) readStartupActivity(ctx context.Context, r *postmaster.Run) (startupActivity, error) {
+	rows, err := e.observeConn.Query(ctx, r, `select coalesce(wait_event_type, ''), coalesce(wait_event, '')
+		from pg_stat_get_activity(null) where backend_type = 'startup'`)
+	if err != nil || len(rows) == 0 {
+		return startupActivity{}, err
+	}
+	kind, event := rows[0].Text(0), rows[0].Text(1)
+	d := startupActivity{what: "waits for " + event}
+	switch {
+	case event == "":
+		d.what = "works"
+	case event == "RecoveryWalStream", event == "RecoveryRetrieveRetryInterval":
+		d.idle = true
+	case event == "RecoveryApplyDelay", strings.HasPrefix(event, "RecoveryConflict"),
+		kind == "Lock", kind == "BufferPin", kind == "Buffer":
+		d.held = true
+	}
+	return d, nil
+}
+
+// resumeReplay lets the replay of a copy that has lost its upstream go on, where somebody has paused it and so much has
+// gathered that the copy would not be promoted: nobody may be left without service because of a forgotten pause.
+// With less the pause lasts until the promotion, because it may be there to save what was deleted at the primary.
+func (e *Engine) resumeReplay(ctx context.Context, r *postmaster.Run) error {
+	if !e.serving.late.Load() {
+		return nil
+	}
+	rows, err := e.actionConn.Query(ctx, r, "select pg_wal_replay_resume() where pg_is_wal_replay_paused()")
+	if err == nil && len(rows) > 0 {
+		e.log.WarnContext(ctx, "replay was paused by hand and goes on: the primary is gone, and this mirror would have "+
+			"taken too long to serve", slog.Duration("at_most", servesWithin))
+	}
+	return err
+}

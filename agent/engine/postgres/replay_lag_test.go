@@ -1,0 +1,135 @@
+//go:build linux
+
+package postgres
+
+import (
+	"errors"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+)
+
+// TestLowerSetting: PostgreSQL stops replay on a mirror that has less max_connections than its primary, and would end
+// instead of being promoted. The mirror says so, goes on with more once it is made to follow again, and can be promoted
+// then, also if its primary is gone by that time.
+func TestLowerSetting(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	check(t, a.Stop(within(t, ample)))
+	a.Engine.cfg.Settings = map[string]string{"max_connections": "150"}
+	a.serve(b)
+	a.must("insert into t values (1)")
+	reported := b.until("has noticed", func(s engine.State) bool { return !s.Promotable })
+	if reported.Following || !strings.Contains(reported.NotPromotable, "max_connections") {
+		t.Errorf("%+v", reported)
+	}
+	a.crash()
+	if err := b.Follow(within(t, ample), a.peer(), nil); err == nil {
+		t.Error("it follows a primary that is gone")
+	}
+	b.until("can be promoted", func(s engine.State) bool { return s.Promotable })
+	b.serve(a)
+	if n := b.one("select count(*) from t"); n != "1" {
+		t.Errorf("the new primary has %s rows of 1", n)
+	}
+}
+
+// TestPausedByHand: a mirror whose replay somebody has paused is promoted as fast as any other as long as little has
+// gathered. With more it says how long it would take, and does not stand still for ever when its primary is gone.
+func TestPausedByHand(t *testing.T) {
+	thorough(t)
+	a, b := newPair(t)
+	b.must("select pg_wal_replay_pause()")
+	a.must("insert into t values (1)")
+	if s := b.see(); !s.Promotable || s.ServeIn != 0 {
+		t.Errorf("%+v", s)
+	}
+	// So slow that what comes now takes minutes.
+	b.Engine.serving.replays.Rate = 1 << 10
+	a.must("insert into t select generate_series(1, 10000)")
+	late := b.until("is late", func(s engine.State) bool { return !s.Promotable })
+	if late.ServeIn < time.Minute || !strings.Contains(late.NotPromotable, "pg_wal_replay_resume") {
+		t.Errorf("%+v", late)
+	}
+	if w := b.warnedOf("replay_behind", "30s"); !w.BlocksSwitchover {
+		t.Errorf("a healthy primary would be stopped: %+v", w)
+	}
+	a.crash()
+	r, err := b.currentRun()
+	check(t, err)
+	check(t, b.resumeReplay(within(t, ample), r))
+	b.until("goes on and can be promoted", func(s engine.State) bool { return s.Promotable && s.Replayed == s.Position })
+}
+
+// TestReplayStalls: a replay that makes no progress is not ready, however little is left. A reader in its way is.
+func TestReplayStalls(t *testing.T) {
+	thorough(t)
+	a, b := newPair(t, func(c *Config) { c.Settings = map[string]string{"max_standby_streaming_delay": "-1"} })
+	b.ready()
+	startup := number(t, b.one("select pid from pg_stat_activity where backend_type = 'startup'"))
+	check(t, unix.Kill(startup, unix.SIGSTOP))
+	b.until("not ready", func(s engine.State) bool {
+		a.see() // Its probe commits write a little WAL.
+		return slices.ContainsFunc(s.Warnings, func(w engine.Warning) bool {
+			return w.Code == "replay_stalled" && w.NotReady
+		})
+	})
+	check(t, unix.Kill(startup, unix.SIGCONT))
+	b.ready()
+
+	b.client().must("begin; select from t")
+	a.must("truncate t")
+	got := b.watched(standstillNotReady+time.Second, func(s engine.State) bool {
+		return !s.Promotable || strings.Contains(warningText(s), "replay")
+	})
+	if !got.Promotable || got.Replayed == got.Position || strings.Contains(warningText(got), "replay") {
+		t.Errorf("while a report holds up replay: %+v", got)
+	}
+}
+
+// TestUnreadableLog: a mirror that has received a commit and cannot read it says that it would lose it.
+func TestUnreadableLog(t *testing.T) {
+	thorough(t)
+	a, b := newPair(t)
+	b.must("select pg_wal_replay_pause()")
+	a.must("insert into t select generate_series(1, 500000)")
+	end := a.see().Position.Offset
+	has := b.until("has received all", func(s engine.State) bool { return s.Position.Offset >= end })
+	a.crash()
+	c, err := b.inst.ReadControl(within(t, ample), b.cfg.DataDir)
+	check(t, err)
+	const page = 8 << 10
+	at := has.Replayed.Offset/page*page + 2<<20
+	name := b.inst.Path("pg_wal/" + pgwal.SegmentName(uint32(has.Position.Timeline), pgwal.LSN(at), c.SegmentSize))
+	f, err := os.OpenFile(name, os.O_WRONLY, 0)
+	check(t, err)
+	_, err = f.WriteAt(make([]byte, page), int64(at%c.SegmentSize))
+	check(t, errors.Join(err, f.Close()))
+	b.must("select pg_wal_replay_resume()")
+	reported := b.until("has come to that place", func(s engine.State) bool {
+		return strings.Contains(s.NotPromotable, "read its log")
+	})
+	if reported.Promotable || reported.Replayed.Offset > at {
+		t.Errorf("%+v", reported)
+	}
+}
+
+// TestPausedPromotion: a pause by hand costs a promotion nothing.
+func TestPausedPromotion(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	b.must("select pg_wal_replay_pause()")
+	a.must("insert into t values (1)")
+	a.crash()
+	b.serve(a)
+	if n := b.one("select count(*) from t"); n != "1" {
+		t.Errorf("the new primary has %s rows of 1", n)
+	}
+}

@@ -1,0 +1,355 @@
+//go:build linux
+
+package postgres
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/safefile"
+)
+
+// ensureGate puts the gate in place where it is not, durably.
+func (e *Engine) ensureGate() error { return e.writeGate(e.fillGate) }
+
+// ensureStandbySignal is the part of ensureGate that no emergency path can go without: any start comes up as a copy.
+// The other parts have been in place since the server was started or adopted, unless somebody has edited them.
+func (e *Engine) ensureStandbySignal(_ context.Context, a *attempt) error {
+	switch {
+	case a.lettingGo:
+		return nil
+	case !fsutil.Exists(e.inst.Path(pgconf.RestFile)): // LetGo has removed the gate, and the server joins a new pair.
+		return e.ensureGate()
+	case !fsutil.Exists(e.inst.Path(pgconf.StandbySignal)):
+		return e.writeGate(writeStandbySignal)
+	}
+	return nil
+}
+
+func (e *Engine) checkStandbySignal(context.Context, *attempt) error {
+	if fsutil.Exists(e.inst.Path(pgconf.StandbySignal)) && fsutil.Exists(e.inst.Path(pgconf.RestFile)) {
+		return nil
+	}
+	return e.checkNewStandbySignal()
+}
+
+func (e *Engine) checkNewStandbySignal() error {
+	files, err := owner.Open(e.cfg.DataDir, e.user)
+	if err != nil {
+		return err
+	}
+	defer files.Close()
+	if err := files.CheckWrite(pgconf.StandbySignal, 0); err != nil {
+		return emergency.WithRemedy(fmt.Errorf("create %s: %w", pgconf.StandbySignal, err), storageRemedy)
+	}
+	return nil
+}
+
+// repairGate restores the whole gate and verifies it. A configuration with errors passes, because nobody can start a
+// server with it.
+func (e *Engine) repairGate(ctx context.Context, _ *attempt) error {
+	if err := e.gateForCommits(ctx); !errors.Is(err, errCannotStart) {
+		return err
+	}
+	return nil
+}
+
+func (e *Engine) writeGate(write func(*owner.Files) error) error {
+	e.gating.RLock()
+	defer e.gating.RUnlock()
+	e.filling.Lock()
+	defer e.filling.Unlock()
+	files, err := owner.Open(e.cfg.DataDir, e.user)
+	if err != nil {
+		return fmt.Errorf("put the restart gate in place: %w", err)
+	}
+	defer files.Close()
+	if err := write(files); err != nil {
+		return fmt.Errorf("put the restart gate in place: %w", err)
+	}
+	return nil
+}
+
+func writeStandbySignal(files *owner.Files) error {
+	if files.Has(pgconf.StandbySignal) {
+		return nil
+	}
+	return files.Write(pgconf.StandbySignal, nil, 0o600, true)
+}
+
+func (e *Engine) fillGate(files *owner.Files) error {
+	if err := writeStandbySignal(files); err != nil {
+		return err
+	}
+	if err := files.Mkdir(pgconf.AgentDir); err != nil {
+		return err
+	}
+	if err := files.Ensure(pgconf.AgentDir+"/"+pgconf.CopyNotice, nil); err != nil {
+		return err
+	}
+	if err := files.Ensure(pgconf.RestFile, []byte(e.restTextNow())); err != nil {
+		return err
+	}
+	if err := e.ensureInclude(files); err != nil {
+		return err
+	}
+	if e.adoptedRun() == nil {
+		if err := files.Remove(postmaster.AdoptedFile); err != nil { // Of a run that has ended.
+			return err
+		}
+	}
+	return e.ensureOpts(files)
+}
+
+// gateParts is what of the restart gate is in place.
+type gateParts struct {
+	signal, include, rest, dir bool
+	opts                       []byte // postmaster.opts; nil if there is none
+}
+
+// tryGate does what puts the gate in place for run r, which somebody else started. If that fails, what was not
+// there before is taken away again, and the server goes on as it was, also after a reload or a restart.
+func (e *Engine) tryGate(ctx context.Context, r *postmaster.Run, put func() error) error {
+	files, err := owner.Open(e.cfg.DataDir, e.user)
+	if err != nil {
+		return err
+	}
+	defer files.Close()
+	before, err := e.gateNow(files)
+	if err != nil {
+		return err
+	}
+	e.trying.Store(true)
+	defer e.trying.Store(false)
+	if err = put(); err == nil {
+		return nil
+	}
+	if undone := e.undoGate(files, r, before); undone != nil {
+		e.log.ErrorContext(ctx, "could not remove the restart gate; commits may hang after the server's next reload, "+
+			"and its next start may be as a standby", slog.Any("error", undone))
+	}
+	return err
+}
+
+func (e *Engine) gateNow(files *owner.Files) (gateParts, error) {
+	text, err := os.ReadFile(e.inst.AdminFile())
+	if err != nil {
+		return gateParts{}, fmt.Errorf("read the configuration; if it is elsewhere, set config_file: %w", err)
+	}
+	opts, err := files.Root.ReadFile("postmaster.opts")
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return gateParts{}, fmt.Errorf("read postmaster.opts: %w", err)
+	}
+	return gateParts{
+		signal: files.Has(pgconf.StandbySignal),
+		include: pgconf.HasLine(text, pgconf.IncludeLine(pgconf.RestFile)) ||
+			pgconf.HasLine(text, pgconf.IncludeLine(e.inst.Path(pgconf.RestFile))) || e.hasIncludeFile(),
+		rest: files.Has(pgconf.RestFile),
+		dir:  files.Has(pgconf.AgentDir),
+		opts: opts,
+	}, nil
+}
+
+// undoGate takes away what was not there before. Not of a server that has ended or is fenced: then the gate is
+// what makes its next start safe, and a Fence that comes meanwhile puts it back as soon as it is let.
+func (e *Engine) undoGate(files *owner.Files, r *postmaster.Run, before gateParts) error {
+	e.gating.Lock()
+	defer e.gating.Unlock()
+	if r.Asked.Load() || !r.Alive() || !postmaster.InDataDir(r.PID, e.cfg.DataDir) {
+		return nil
+	}
+	r.Adopted.Store(false)
+	e.mu.Lock()
+	e.checked = checkedConfig{} // It was about the gate.
+	e.mu.Unlock()
+	// As in LetGo, the line goes before the file that it names.
+	if !before.include {
+		if err := e.removeInclude(e.inst.AdminFile(), ""); err != nil {
+			return err
+		}
+		if err := e.removeIncludeFile(); err != nil {
+			return err
+		}
+	}
+	var err error
+	if before.rest || before.include { // A server does not start without a file that its configuration names.
+		err = files.Ensure(pgconf.RestFile, []byte(pgconf.RestText()))
+	} else {
+		err = errors.Join(files.Remove(pgconf.RestFile), files.Remove(pgconf.AgentDir+"/"+pgconf.CopyNotice))
+	}
+	err = errors.Join(err, files.Remove(postmaster.AdoptedFile), files.Remove(postmaster.AdoptedFile+safefile.SpareSuffix))
+	if !before.dir {
+		_ = files.Root.Remove(pgconf.AgentDir) // Unless there is more in it.
+	}
+	if !before.signal {
+		err = errors.Join(err, files.Remove(pgconf.StandbySignal))
+	}
+	if before.opts != nil {
+		err = errors.Join(err, files.Ensure("postmaster.opts", before.opts))
+	}
+	return err
+}
+
+// ensureInclude puts the agent's line into the administrator's configuration unless it is there.
+func (e *Engine) ensureInclude(files *owner.Files) error {
+	if e.cfg.ConfigFile != "" {
+		return e.ensureExternalInclude()
+	}
+	const name = "postgresql.conf"
+	line := pgconf.IncludeLine(pgconf.RestFile) // Relative to the file that has the line.
+	text, err := files.Root.ReadFile(name)
+	if err != nil {
+		return fmt.Errorf("read the configuration; if it is elsewhere, set config_file: %w", err)
+	}
+	if pgconf.HasLine(text, line) {
+		if e.trying.Load() || !pgconf.IsOverridden(text, line) {
+			return nil
+		}
+		text, _ = pgconf.WithoutLines(text, line) // It goes to the end again, where it wins.
+	}
+	info, err := files.Root.Stat(name)
+	if err != nil {
+		return fmt.Errorf("read the configuration: %w", err)
+	}
+	return files.Write(name, append(text, "\n"+line+"\n"...), info.Mode().Perm(), true)
+}
+
+// appendLine adds to a file outside the data directory in place: its owner and rights are its own affair.
+func appendLine(name, line string) error {
+	f, err := os.OpenFile(name, os.O_APPEND|os.O_WRONLY|unix.O_NOFOLLOW, 0)
+	if err != nil {
+		return fmt.Errorf("add the agent's include line: %w", err)
+	}
+	_, err = f.WriteString("\n" + line + "\n")
+	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return fmt.Errorf("add the agent's include line to %s: %w", name, err)
+	}
+	return nil
+}
+
+// ensureOpts rewrites the command line that "pg_ctl restart" would repeat. The server writes it at its
+// start, with the agent's config_file, under which commits may be released later.
+func (e *Engine) ensureOpts(files *owner.Files) error {
+	line := filepath.Join(e.inst.BinDir(), "postgres") + ` "-D" "` + e.cfg.DataDir + `"`
+	if e.cfg.ConfigFile != "" {
+		line += ` "-c" "config_file=` + e.cfg.ConfigFile + `"`
+	}
+	have, err := files.Root.ReadFile("postmaster.opts")
+	if errors.Is(err, fs.ErrNotExist) || err == nil && string(have) == line+"\n" {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("read postmaster.opts: %w", err)
+	}
+	return files.Write("postmaster.opts", []byte(line+"\n"), 0o600, true)
+}
+
+// checkedConfig is the cached result of plainCommits.
+type checkedConfig struct {
+	stamp   string // of the files that were read
+	at      time.Time
+	commits string
+	err     error
+}
+
+// recheckInterval is how long a configuration counts as invalid before it is tried again. Its error may be in a file
+// that the stamp does not cover.
+const recheckInterval = 4 * time.Second
+
+var (
+	// errGateOpen says that a start without the agent could acknowledge commits.
+	errGateOpen = errors.New("the restart gate is open")
+	// errCannotStart says that PostgreSQL rejects the configuration.
+	errCannotStart = emergency.ErrCannotStart
+)
+
+// checkRest asks PostgreSQL itself what a start without the agent would do with commits. Somebody may have
+// overridden the rest file: after its include line, or with ALTER SYSTEM.
+func (e *Engine) checkRest(ctx context.Context) error {
+	if r := e.adoptedRun(); r != nil {
+		return e.checkAdopted(ctx, r)
+	}
+	got, err := e.plainCommits(ctx)
+	if err != nil || got == pgconf.HeldForNobody {
+		return err
+	}
+	return fmt.Errorf("%w: a start without the agent would have synchronous_standby_names = '%s', so it "+
+		"could acknowledge commits without the mirror; run ALTER SYSTEM RESET synchronous_standby_names "+
+		"and keep the agent's include the last line of %s", errGateOpen, got, e.inst.AdminFile())
+}
+
+// plainCommits returns the synchronous_standby_names of a start without the agent, or errCannotStart. It runs the
+// server program, and so only when the files have changed.
+func (e *Engine) plainCommits(ctx context.Context) (string, error) {
+	stamp := e.configStamp()
+	e.mu.Lock()
+	checked := e.checked
+	e.mu.Unlock()
+	if checked.stamp == stamp && (checked.err == nil || clock.Since(checked.at) < recheckInterval) {
+		return checked.commits, checked.err
+	}
+	commits, err := e.inst.PlainValue(ctx, "synchronous_standby_names")
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() {
+		err = fmt.Errorf("%w: %s", errCannotStart, configErrors(errors.Unwrap(err).Error()))
+	} else if err != nil {
+		return "", err
+	}
+	e.mu.Lock()
+	e.checked = checkedConfig{stamp: stamp, at: clock.Now(), commits: commits, err: err}
+	e.mu.Unlock()
+	return commits, err
+}
+
+var logMessage = regexp.MustCompile(`(?:LOG|FATAL): +(.*)`)
+
+// configErrors extracts the messages from the server program's output. Without their timestamps a warning keeps its
+// text from one check to the next.
+func configErrors(output string) string {
+	var messages []string
+	for _, m := range logMessage.FindAllStringSubmatch(output, -1) {
+		if !strings.Contains(m[1], pgconf.CopyNotice) {
+			messages = append(messages, m[1])
+		}
+	}
+	return cmp.Or(strings.Join(messages, "; "), output)
+}
+
+// configStamp changes whenever one of the files that a plain start reads is written.
+func (e *Engine) configStamp() string {
+	var b strings.Builder
+	b.WriteString(e.restTextNow())
+	e.known.mu.Lock()
+	b.WriteString(e.known.seen) // It covers the included files.
+	e.known.mu.Unlock()
+	names := []string{e.inst.AdminFile(), e.inst.Path("postgresql.auto.conf"), e.inst.Path(pgconf.RestFile)}
+	if dir := e.inst.IncludeDir(); dir != "" {
+		names = append(names, dir, filepath.Join(dir, pgconf.IncludeName))
+	}
+	for _, name := range names {
+		info, err := os.Stat(name)
+		if err != nil {
+			fmt.Fprintf(&b, "%v;", err)
+			continue
+		}
+		fmt.Fprintf(&b, "%d %d;", info.ModTime().UnixNano(), info.Size())
+	}
+	return b.String()
+}

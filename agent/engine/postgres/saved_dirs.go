@@ -1,0 +1,85 @@
+//go:build linux
+
+package postgres
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
+)
+
+// keptDirs are the directories that earlier rejoins have kept, oldest first: their names sort by age.
+func (e *Engine) keptDirs() ([]walreport.KeptDir, error) {
+	found, err := e.inst.Beside().Kept()
+	if err != nil {
+		return nil, err
+	}
+	kept := make([]walreport.KeptDir, len(found))
+	for i, dir := range found {
+		kept[i].Path = dir
+		text, err := os.ReadFile(filepath.Join(dir, walreport.SummaryFile))
+		kept[i].Known = err == nil && json.Unmarshal(text, &kept[i].Summary) == nil
+	}
+	return kept, nil
+}
+
+// pruneSavedDirs deletes kept directories beyond the number to be kept.
+func (e *Engine) pruneSavedDirs() error {
+	kept, err := e.keptDirs()
+	if err != nil {
+		return err
+	}
+	for _, dir := range walreport.Prunable(kept, e.cfg.Rejoin.KeepDiverged) {
+		e.log.Info("kept directory deleted: all that it holds is elsewhere, and rejoin.keep_diverged newer ones stay",
+			slog.String("dir", dir.Path))
+		if err := e.removeKept(dir.Path); err != nil {
+			return fmt.Errorf("delete a kept directory: %w", err)
+		}
+	}
+	return nil
+}
+
+// keptShown is how many kept directories a warning names.
+const keptShown = 3
+
+// discardedWarning names the kept directories that a person has to decide about, for as long as they are there.
+// Commits that no client was told of are no loss. They are kept all the same, in case a session did not wait.
+func (e *Engine) discardedWarning(context.Context, *postmaster.Run, sqlconn.QueryFunc) ([]engine.Warning, error) {
+	kept, err := e.keptDirs()
+	if err != nil {
+		return nil, err
+	}
+	kept = slices.DeleteFunc(kept, func(k walreport.KeptDir) bool { return !k.OnlyCopy() || k.Unacknowledged })
+	if len(kept) == 0 {
+		return nil, nil
+	}
+	var told []string
+	for _, k := range kept[max(0, len(kept)-keptShown):] {
+		switch {
+		case !k.Known:
+			told = append(told, k.Path+" may hold committed transactions that are nowhere else (it has no "+
+				walreport.SummaryFile+")")
+		case k.Committed == 0 && k.Incomplete != "":
+			told = append(told, k.Path+" may hold committed transactions that are nowhere else ("+k.Incomplete+")")
+		default:
+			told = append(told, fmt.Sprintf("at %s %s; see %s there", k.Time, k.Sentence(), walreport.ReadmeFile))
+		}
+	}
+	if more := len(kept) - len(told); more > 0 {
+		told = append(told, fmt.Sprintf("so do %d older ones", more))
+	}
+	return []engine.Warning{{
+		Code: "saved_data", Severity: engine.SeverityNotice, Text: strings.Join(told, "; "),
+		Remedy: "move or delete what is not needed, the agent never does",
+	}}, nil
+}

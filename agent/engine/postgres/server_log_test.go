@@ -1,0 +1,84 @@
+//go:build linux
+
+package postgres
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+)
+
+// TestStartFails: a server that does not start is told with what its log names as the cause, and how to mend it.
+func TestStartFails(t *testing.T) {
+	t.Parallel()
+	a, _ := newHosts(t)
+	fails := func(want ...string) {
+		t.Helper()
+		err := a.standby(within(t, ample))
+		var failed *postmaster.StartFailed
+		if !errors.As(err, &failed) {
+			t.Fatalf("the start ended with %v", err)
+		}
+		for _, part := range want {
+			if !strings.Contains(failed.Cause, part) {
+				t.Errorf("%q is not in %q", part, failed.Cause)
+			}
+		}
+	}
+	a.Engine.cfg.Settings = map[string]string{"shared_preload_libraries": "none_such"}
+	fails("none_such", "No such file")
+	a.Engine.cfg.Settings = map[string]string{"work_mem": "much", "logging_collector": "on"}
+	fails("work_mem", "contains errors")
+	a.Engine.cfg.Settings = map[string]string{"logging_collector": "on"}
+	taken, err := new(net.ListenConfig).Listen(t.Context(), "tcp", a.cfg.Listen)
+	check(t, err)
+	fails("Address already in use", "Is another postmaster already running")
+	check(t, taken.Close())
+	check(t, a.standby(within(t, ample)))
+}
+
+// TestForeignPid: lock files that a crash left behind, with the number of a process that lives and is no server of this
+// instance, do not keep the next one from starting.
+func TestForeignPid(t *testing.T) {
+	thorough(t)
+	a, _ := newHosts(t)
+	check(t, a.standby(within(t, ample)))
+	names := []string{a.inst.Path("postmaster.pid"),
+		filepath.Join(a.cfg.SocketDir, ".s.PGSQL."+a.inst.ListenPort()+".lock")}
+	left := map[string]string{}
+	for _, name := range names {
+		text, err := os.ReadFile(name)
+		check(t, err)
+		left[name] = string(text)
+	}
+	a.crash()
+	other := exec.CommandContext(t.Context(), "sleep", "60")
+	other.Dir = testbed.dir
+	other.SysProcAttr = &syscall.SysProcAttr{Credential: a.user.Credential}
+	check(t, other.Start())
+	t.Cleanup(func() { _ = other.Process.Kill(); _ = other.Wait() })
+	for name, text := range left {
+		_, rest, _ := strings.Cut(text, "\n")
+		check(t, os.WriteFile(name, fmt.Appendf(nil, "%d\n%s", other.Process.Pid, rest), 0o600))
+		check(t, os.Chown(name, a.user.UID, a.user.GID))
+	}
+	check(t, a.standby(within(t, ample)))
+	a.crash()
+
+	// A thread of the kernel has no command line, like a server that is just ending.
+	const kernelThread = 2
+	for name, text := range left {
+		_, rest, _ := strings.Cut(text, "\n")
+		check(t, os.WriteFile(name, fmt.Appendf(nil, "%d\n%s", kernelThread, rest), 0o600))
+		check(t, os.Chown(name, a.user.UID, a.user.GID))
+	}
+	check(t, a.standby(within(t, ample)))
+}

@@ -1,0 +1,129 @@
+//go:build linux
+
+package postgres
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/settings"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+)
+
+// sharing takes on what an operator set for both hosts.
+type sharing struct {
+	engine  *Engine
+	session *instance.Session
+	applier settings.Applier
+}
+
+// Sharing is for one goroutine of the agent.
+func (e *Engine) Sharing() engine.Sharing {
+	return &sharing{engine: e, session: instance.NewSession(e.inst), applier: settings.Applier{Inst: e.inst}}
+}
+
+// Close drops the connection.
+func (s *sharing) Close() {
+	//nolint:forbidigo // An interface without a context; the connection is given 100 ms to say goodbye.
+	s.session.Close(context.Background())
+}
+
+// Apply makes the server's own configuration say what is shared, and nothing that would lead a copy elsewhere. It is
+// called only while the instance is in a pair.
+func (s *sharing) Apply(ctx context.Context, want *engine.Shared) (state engine.SharedState, err error) {
+	r, err := s.engine.currentRun()
+	if err == nil && r == nil {
+		err = errors.New("the server does not run")
+		if want != nil {
+			err = errors.Join(err, s.takeBack(ctx, *want))
+		}
+	}
+	if err != nil {
+		return state, fmt.Errorf("apply the pair's settings: %w", err)
+	}
+	ask := func(sql string, args ...string) ([]sqlconn.Row, error) { return s.session.Query(ctx, r, sql, args...) }
+	if err = s.engine.resetRecovery(ctx, r, ask); err != nil {
+		return state, fmt.Errorf("reset recovery settings: %w", err)
+	}
+	if want != nil {
+		if state.Refused, err = s.applier.Apply(ctx, ask, *want); err != nil {
+			return state, fmt.Errorf("apply the pair's settings: %w", err)
+		}
+		if len(state.Refused) == 0 {
+			state.WithoutEffect, err = settings.WithoutEffect(ask, *want)
+		}
+	}
+	if err == nil {
+		state.RestartPending, err = sqlconn.Column(ask("select name from pg_settings where pending_restart order by name"))
+		// Of the agent's own the next start decides, whatever the files say.
+		state.RestartPending = slices.DeleteFunc(state.RestartPending, func(name string) bool {
+			return slices.Contains(pgconf.ManagedSettings(), name)
+		})
+	}
+	if err == nil && len(state.RestartPending) > 0 { // Seldom: it runs a program and reads every configuration file.
+		var raised []pgconf.Setting
+		raised, err = s.engine.inst.RaisedSettings(ctx)
+		state.RestartPending = slices.DeleteFunc(state.RestartPending, func(name string) bool {
+			return slices.ContainsFunc(raised, func(s pgconf.Setting) bool { return s.Name == name })
+		})
+	}
+	if err != nil {
+		return state, fmt.Errorf("read the settings in effect: %w", err)
+	}
+	return state, nil
+}
+
+// takeBack changes what was set for both hosts, and is to be otherwise now, in the files of a server that does not run:
+// it may be why the server does not start. What is new is for a server that can check it.
+func (s *sharing) takeBack(ctx context.Context, want engine.Shared) error {
+	e := s.engine
+	return e.runExclusive(ctx, "take back settings", func(ctx context.Context) error {
+		if r, err := e.currentRun(); err != nil || r != nil {
+			return err
+		}
+		mine, err := s.applier.LoadShared()
+		if err != nil || len(mine) == 0 {
+			return err
+		}
+		files, err := owner.Open(e.cfg.DataDir, e.user)
+		if err != nil {
+			return err
+		}
+		defer files.Close()
+		text, err := files.Root.ReadFile(pgconf.AutoConf)
+		if err != nil {
+			return err
+		}
+		var next []byte
+		for line := range bytes.Lines(text) {
+			name, _ := pgconf.ParseLine(string(line))
+			value, known := mine[name]
+			if !known {
+				next = append(next, line...)
+				continue
+			}
+			same := func(one engine.Setting) bool { return strings.EqualFold(one.Name, name) }
+			if i := slices.IndexFunc(want.Settings, same); i >= 0 {
+				value = &want.Settings[i].Value
+			}
+			if value != nil {
+				next = append(next, pgconf.Format([]pgconf.Setting{{Name: name, Value: *value}})...)
+			}
+		}
+		if bytes.Equal(next, text) {
+			return nil
+		}
+		e.log.InfoContext(ctx, "settings for both hosts changed while the server does not run",
+			slog.String("file", pgconf.AutoConf))
+		return files.Write(pgconf.AutoConf, next, 0o600, true)
+	})
+}

@@ -41,7 +41,7 @@ func TestDialFirst(t *testing.T) {
 	}
 }
 
-// deafAddress is an address of this host where a connection is neither accepted nor refused: the queue is full.
+// deafAddress returns an address of this host where a connection is neither accepted nor refused: the queue is full.
 func deafAddress(t *testing.T, port string) string {
 	t.Helper()
 	const address = "127.0.0.2"

@@ -22,7 +22,18 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// restTextNow is the rest file as it must be now: with the adopted file while an adopted run goes on.
+// A primary that is already running at Promote is adopted without a restart. The agent controls its commits through
+// witness/adopted.conf, which rest.conf includes last, so that it overrides the server's own configuration.
+//
+// A setting that releases commits must not outlive the run (rule R10). rest.conf therefore includes the file through
+// /proc/PID/cwd, which is the data directory only while that postmaster lives. Any later start, even without an agent
+// or after a reboot, does not find the file and holds all commits.
+//
+// A later postmaster may reuse the PID, which is unlikely on a host but likely in a container. It reads the file, but
+// still starts as a standby, so commits are released only if it is promoted manually before an agent sees it. The agent
+// also identifies a run by its start time, and removes the file of another run.
+
+// restTextNow returns the current content of rest.conf, which includes adopted.conf during an adopted run.
 func (e *Engine) restTextNow() string {
 	r := e.adoptedRun()
 	if r == nil {
@@ -32,7 +43,7 @@ func (e *Engine) restTextNow() string {
 		" # for as long as this process lives: the agent adopted it as it ran\n"
 }
 
-// adoptedRun is the adopted server that runs and has not been asked to end, or nil.
+// adoptedRun returns the adopted server if it is running and not being stopped, or nil.
 func (e *Engine) adoptedRun() *postmaster.Run {
 	e.mu.Lock()
 	r := e.current
@@ -43,10 +54,9 @@ func (e *Engine) adoptedRun() *postmaster.Run {
 	return r
 }
 
-// forgetAdopted removes the adopted file of a run that has ended, and the line that names it. Whoever starts a
-// server does so again; this is for the case that nobody does for a while. It may come late, and must not take
-// the file of a run that was adopted meanwhile: so it holds gating alone, and beginAdopted holds it too. The
-// caller holds neither gating nor adopting, which LetGo takes in this order.
+// forgetAdopted removes the adopted.conf of a finished run, and its include line, in case no start does so soon. It may
+// run late and must not remove the file of a newly adopted run, so it locks gating exclusively, which excludes
+// beginAdopted. The caller must hold neither gating nor adopting, which LetGo locks in that order.
 func (e *Engine) forgetAdopted() {
 	e.gating.Lock()
 	defer e.gating.Unlock()
@@ -55,7 +65,7 @@ func (e *Engine) forgetAdopted() {
 	}
 	files, err := owner.Open(e.cfg.DataDir, e.user)
 	if err != nil {
-		return // Moved aside, or gone: then the file leads nowhere.
+		return // The directory was moved or deleted, so the file has no effect.
 	}
 	defer files.Close()
 	if err := e.dropAdopted(files); err != nil {
@@ -75,15 +85,15 @@ func (e *Engine) dropAdopted(files *owner.Files) error {
 	return errors.Join(files.Remove(postmaster.AdoptedFile+safefile.SpareSuffix), files.Remove(postmaster.AdoptedFile))
 }
 
-// toPromote returns the server that is to be the primary: a running primary as it is, if it is fit, and else
-// one that the agent has started.
+// toPromote returns the server to promote: a running primary if it can be adopted, otherwise one that the agent
+// started.
 func (e *Engine) toPromote(ctx context.Context) (*postmaster.Run, error) {
 	r, err := e.currentRun()
 	if err != nil {
 		return nil, err
 	}
 	if r != nil && r.Adopted.Load() {
-		// Here, or before this agent, the server may have been told to read the settings and not have done so.
+		// A reload requested by this agent or an earlier one may not have happened yet.
 		if err := e.takeAdopted(ctx, r); err != nil {
 			return nil, fmt.Errorf("resume adopting the running primary: %w", err)
 		}
@@ -96,7 +106,7 @@ func (e *Engine) toPromote(ctx context.Context) (*postmaster.Run, error) {
 	}
 	recovering, err := e.actionConn.InRecovery(ctx, r)
 	if err != nil || recovering {
-		return e.ensureRunning(ctx) // Started by somebody else, and serves nobody who writes.
+		return e.ensureRunning(ctx) // Started outside the agent, and has no writers.
 	}
 	unfit, err := e.adoptPrimary(ctx, r)
 	if err != nil {
@@ -110,9 +120,9 @@ func (e *Engine) toPromote(ctx context.Context) (*postmaster.Run, error) {
 	return e.ensureRunning(ctx)
 }
 
-// adoptPrimary begins to govern a primary that somebody else started. It returns why only a restart helps, or an
-// error where a restart would not help either. It then goes on as it was: nothing was changed, or the server was
-// told to read settings under which it treats commits as before, and the next call goes on from there.
+// adoptPrimary takes control of a primary that was started outside the agent. unfit explains why a restart is needed;
+// an error means that a restart would not help. After an error the server treats commits as before, and the next call
+// resumes the adoption.
 func (e *Engine) adoptPrimary(ctx context.Context, r *postmaster.Run) (unfit string, err error) {
 	began := clock.Now()
 	unfit, err = e.checker.FitToAdopt(ctx, e.actionConn.Bind(r))
@@ -136,9 +146,8 @@ func (e *Engine) adoptPrimary(ctx context.Context, r *postmaster.Run) (unfit str
 	return "", nil
 }
 
-// adoptFiles puts the gate and the adopted file in place, sees that they would win, and only then lets the
-// server read them: commits go on as they were until they are held for the mirror. Until the server was told to
-// read them, a failure undoes all.
+// adoptFiles writes the restart gate and adopted.conf, verifies that they take precedence, and then reloads. Commits
+// behave as before until they are held for the mirror. A failure before the reload undoes everything.
 func (e *Engine) adoptFiles(ctx context.Context, r *postmaster.Run, held string) error {
 	if err := e.keepSettings(ctx, r); err != nil {
 		return err
@@ -155,7 +164,7 @@ func (e *Engine) adoptFiles(ctx context.Context, r *postmaster.Run, held string)
 	return e.takeAdopted(ctx, r)
 }
 
-// beginAdopted writes how run r treats commits, and counts it as adopted.
+// beginAdopted writes the synchronous_standby_names of run r and marks the run as adopted.
 func (e *Engine) beginAdopted(r *postmaster.Run, held string) error {
 	e.gating.RLock()
 	defer e.gating.RUnlock()
@@ -164,7 +173,7 @@ func (e *Engine) beginAdopted(r *postmaster.Run, held string) error {
 	return err
 }
 
-// takeAdopted returns when an adopted server has read the agent's settings, and tells it to unless it has.
+// takeAdopted waits until an adopted server has loaded the agent's settings, and reloads it if needed.
 func (e *Engine) takeAdopted(ctx context.Context, r *postmaster.Run) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, adoptTimeout, sqlconn.ErrNotTaken)
 	defer cancel()
@@ -196,7 +205,7 @@ func (e *Engine) takeAdopted(ctx context.Context, r *postmaster.Run) error {
 	}
 }
 
-// keepSettings finds out, once for each run, what writeAdopted gives it.
+// keepSettings computes, once per run, the settings that writeAdopted adds.
 func (e *Engine) keepSettings(ctx context.Context, r *postmaster.Run) (err error) {
 	if r.Kept == nil {
 		r.Kept, err = e.adoptedSettings(ctx, r)
@@ -204,8 +213,8 @@ func (e *Engine) keepSettings(ctx context.Context, r *postmaster.Run) (err error
 	return err
 }
 
-// writeAdopted sets how the adopted run treats commits, at its next reload. Beside that it gets the agent's
-// defaults and the configuration's "settings", as far as a running server takes them (keepSettings).
+// writeAdopted sets synchronous_standby_names for the adopted run's next reload. It adds those of the agent's defaults
+// and configured "settings" that need no restart (keepSettings).
 func (e *Engine) writeAdopted(r *postmaster.Run, commits string) error {
 	files, err := owner.Open(e.cfg.DataDir, e.user)
 	if err != nil {
@@ -220,8 +229,8 @@ func (e *Engine) writeAdopted(r *postmaster.Run, commits string) error {
 	return files.Write(postmaster.AdoptedFile, []byte(text), 0o600, false)
 }
 
-// adoptedSettings are those of the agent's settings that take effect without a restart: its defaults where
-// the administrator has said nothing, and what its configuration says.
+// adoptedSettings returns the agent's settings that need no restart: its defaults where the administrator has set
+// nothing, and its configured settings.
 func (e *Engine) adoptedSettings(ctx context.Context, r *postmaster.Run) ([]pgconf.Setting, error) {
 	rows, err := e.actionConn.Query(ctx, r, `select name, source = 'default' or coalesce(sourcefile, '') = $1
 		from pg_settings where context not in ('internal', 'postmaster')`, r.AdoptedPath())
@@ -247,8 +256,8 @@ func (e *Engine) adoptedSettings(ctx context.Context, r *postmaster.Run) ([]pgco
 	return kept, nil
 }
 
-// checkAdopted sees in the files, as the running server would read them now, that the agent's settings win,
-// and that without the adopted file commits would be held for nobody.
+// checkAdopted verifies in pg_file_settings that the agent's settings take precedence, and that all commits would be
+// held without adopted.conf.
 func (e *Engine) checkAdopted(ctx context.Context, r *postmaster.Run) error {
 	rows, err := e.actionConn.Query(ctx, r, `select sourcefile, setting, coalesce((select setting from pg_file_settings
 			where name = 'restart_after_crash' order by seqno desc limit 1), '')
@@ -277,16 +286,15 @@ func (e *Engine) checkAdopted(ctx context.Context, r *postmaster.Run) error {
 	return nil
 }
 
-// errHidden says that a server does not see the file through which an adopted one is governed. One that the agent
-// starts needs no such file.
+// errHidden means that the server cannot see adopted.conf. A server that the agent starts does not need that file.
 var errHidden = errors.New("the server cannot read the agent's settings for this run")
 
 // adoptTimeout is how long a server may take to read its configuration again.
 const adoptTimeout = 5 * time.Second
 
-// checkRestartable makes sure, before a server that somebody else started is stopped, that it can be started, and a
-// primary also that it can become one again. If not, the server goes on and what was changed is undone: a gate
-// that stays would at the next reload hold commits that nobody lets go.
+// checkRestartable verifies, before the agent stops a server that it did not start, that the server can start again,
+// and that a primary can be promoted again. On failure the changes are undone, because a leftover gate would block all
+// commits after the next reload.
 func (e *Engine) checkRestartable(ctx context.Context, r *postmaster.Run) error {
 	dir, err := e.inst.PlainValue(ctx, "data_directory")
 	if err != nil {
@@ -301,7 +309,7 @@ func (e *Engine) checkRestartable(ctx context.Context, r *postmaster.Run) error 
 			return err
 		}
 		if recovering, err := e.actionConn.InRecovery(ctx, r); err == nil && recovering {
-			return nil // It serves nobody who writes, and as a copy it is of use.
+			return nil // It has no writers, and is still useful as a standby.
 		}
 		return e.checkRest(ctx)
 	})

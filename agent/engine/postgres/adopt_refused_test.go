@@ -20,8 +20,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// gated is what of the restart gate is in the data directory, with its contents.
-func (h *host) gated() map[string]string {
+// assertGated returns what of the restart gate is in the data directory, with its contents.
+func (h *host) assertGated() map[string]string {
 	h.t.Helper()
 	found := map[string]string{}
 	for _, name := range []string{"postgresql.conf", "postmaster.opts", pgconf.StandbySignal, pgconf.RestFile,
@@ -34,16 +34,16 @@ func (h *host) gated() map[string]string {
 	return found
 }
 
-// goesOn sees that a primary runs on as it was, also after somebody else's reload, and acknowledges commits.
+// goesOn sees that a primary runs on as it was, also after another user's reload, and acknowledges commits.
 func (h *host) goesOn(first engine.State, reload func()) {
 	h.t.Helper()
-	if got := h.see(); got.Run != first.Run || got.Role != engine.RolePrimary {
+	if got := h.observeState(); got.Run != first.Run || got.Role != engine.RolePrimary {
 		h.t.Fatalf("not left as it was: %+v", got)
 	}
 	reload()
 	time.Sleep(100 * time.Millisecond) // A reload has no end that a client could see if it changes nothing.
-	c := h.client()
-	if got := c.one("show synchronous_standby_names"); got != pgconf.NotHeld {
+	c := h.newClient()
+	if got := c.queryValue("show synchronous_standby_names"); got != pgconf.NotHeld {
 		h.t.Errorf("commits are held for %q", got)
 	}
 	if err := c.exec("create table went_on (n int)", ample); err != nil {
@@ -78,12 +78,12 @@ func TestAdoptRefused(t *testing.T) {
 			if way.unfit {
 				a.Engine.cfg.Listen = "127.0.0.1:1"
 			}
-			before := a.gated()
+			before := a.assertGated()
 			err := a.Promote(within(t, ample), b.peer())
 			if err == nil || !strings.Contains(err.Error(), way.says) {
 				t.Errorf("%v", err)
 			}
-			sameFiles(t, before, a.gated())
+			sameFiles(t, before, a.assertGated())
 			a.goesOn(first, func() { a.byHand("reload") })
 		})
 	}
@@ -101,7 +101,7 @@ func TestAdoptCrashSetting(t *testing.T) {
 	if !errors.Is(err, errGateOpen) || !strings.Contains(err.Error(), "restart_after_crash") {
 		t.Errorf("%v", err)
 	}
-	if got := a.see(); got.Run != first.Run {
+	if got := a.observeState(); got.Run != first.Run {
 		t.Errorf("it was restarted: %+v", got)
 	}
 }
@@ -111,7 +111,7 @@ func TestAdoptCrashSetting(t *testing.T) {
 func TestAdoptCut(t *testing.T) {
 	thorough(t)
 	a := newDebian(t, newBase(t), "a", "")
-	first, before, gate := a.see(), files(t, a.etc), a.gated()
+	first, before, gate := a.observeState(), files(t, a.etc), a.assertGated()
 	r, err := a.currentRun()
 	check(t, err)
 	check(t, a.keepSettings(within(t, ample), r)) // What the call asks before.
@@ -121,7 +121,7 @@ func TestAdoptCut(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 	sameFiles(t, before, files(t, a.etc))
-	sameFiles(t, gate, a.gated())
+	sameFiles(t, gate, a.assertGated())
 	if r.Governed() || fsutil.Exists(a.inst.Path(pgconf.AgentDir)) {
 		t.Error("it counts as adopted, or something is left in the data directory")
 	}
@@ -138,18 +138,18 @@ func TestAdoptBusy(t *testing.T) {
 	check(t, err)
 	_, err = a.actionConn.InRecovery(within(t, ample), r) // A stopped postmaster makes no new connections.
 	check(t, err)
-	a.postmaster(unix.SIGSTOP)
+	a.signalPostmaster(unix.SIGSTOP)
 	err = a.Promote(within(t, ample), b.peer())
-	a.postmaster(unix.SIGCONT)
+	a.signalPostmaster(unix.SIGCONT)
 	if !errors.Is(err, sqlconn.ErrNotTaken) {
 		t.Errorf("%v", err)
 	}
 	a.goesOn(first, func() { a.byHand("reload") })
 	a.serve(b)
-	if got := a.see(); got.Run != first.Run || got.Commits != engine.CommitsHeld {
+	if got := a.observeState(); got.Run != first.Run || got.Commits != engine.CommitsHeld {
 		t.Errorf("the next call: %+v", got)
 	}
-	if got := a.client().one("show restart_after_crash"); got != "off" {
+	if got := a.newClient().queryValue("show restart_after_crash"); got != "off" {
 		t.Errorf("restart_after_crash is %s", got)
 	}
 }
@@ -175,7 +175,7 @@ func TestAdoptFencedUndo(t *testing.T) {
 }
 
 // TestAdoptLockOrder: what an ended run has left is removed while LetGo holds the gate, which itself asks for the
-// server: neither waits for the other for ever. What was adopted meanwhile stays.
+// server: neither waits for the other forever. What was adopted meanwhile stays.
 func TestAdoptLockOrder(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)

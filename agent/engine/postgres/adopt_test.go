@@ -125,22 +125,22 @@ const replicationRole = `create role witness_replication login replication passw
 	grant execute on function pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),
 		pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) to witness_replication`
 
-// settled gives the server what an old one has.
-func (d *debian) settled(t *testing.T, base string) {
+// awaitSettled gives the server what an old one has.
+func (d *debian) awaitSettled(t *testing.T, base string) {
 	t.Helper()
 	space := filepath.Join(base, "space")
 	check(t, postgrestest.OwnDir(space, "postgres"))
-	c := d.client()
-	c.must("create tablespace fast location '" + space + "'")
+	c := d.newClient()
+	c.mustExec("create tablespace fast location '" + space + "'")
 	for sql := range strings.SplitSeq(replicationRole, ";") {
-		c.must(sql)
+		c.mustExec(sql)
 	}
-	c.must("create extension hstore")
-	c.must("create role app login")
-	c.must("create table t (n int) tablespace fast")
-	c.must("select pg_create_physical_replication_slot('archive', true)")
-	if c.one("show wal_level") == "logical" {
-		c.must("select pg_create_logical_replication_slot('warehouse', 'pgoutput')")
+	c.mustExec("create extension hstore")
+	c.mustExec("create role app login")
+	c.mustExec("create table t (n int) tablespace fast")
+	c.mustExec("select pg_create_physical_replication_slot('archive', true)")
+	if c.queryValue("show wal_level") == "logical" {
+		c.mustExec("select pg_create_logical_replication_slot('warehouse', 'pgoutput')")
 	}
 }
 
@@ -152,11 +152,11 @@ type load struct {
 	end  chan error
 }
 
-func (h *host) load() *load {
+func (h *host) startLoad() *load {
 	h.t.Helper()
 	ctx, cancel := context.WithCancel(h.t.Context())
 	l := &load{stop: cancel, end: make(chan error, 1)}
-	c := h.client()
+	c := h.newClient()
 	go func() {
 		for {
 			began := time.Now()
@@ -173,8 +173,8 @@ func (h *host) load() *load {
 	return l
 }
 
-// more sees that the load goes on, on its one connection.
-func (l *load) more(t *testing.T) {
+// awaitMore sees that the load goes on, on its one connection.
+func (l *load) awaitMore(t *testing.T) {
 	t.Helper()
 	from := l.rows.Load()
 	eventually(t, "rows of the load", func() error {
@@ -204,54 +204,55 @@ func TestAdoptDebian(t *testing.T) {
 			base := newBase(t)
 			a := newDebian(t, base, "a", way.settings, way.initArg)
 			b := newHost(t, base, "b")
-			a.settled(t, base)
+			a.awaitSettled(t, base)
 			before := files(t, a.etc)
-			first := a.see()
-			l := a.load()
-			l.more(t)
+			first := a.observeState()
+			l := a.startLoad()
+			l.awaitMore(t)
 
 			held := time.Now()
 			a.serve(b)
-			if got := a.see(); got.Run != first.Run || got.Commits != engine.CommitsHeld || got.Role != engine.RolePrimary {
+			if got := a.observeState(); got.Run != first.Run || got.Commits != engine.CommitsHeld ||
+				got.Role != engine.RolePrimary {
 				t.Fatalf("adopted: %+v, first %+v", got, first)
 			}
 			a.mustWait("insert into t values (2)")
 			check(t, a.ReleaseCommits(within(t, ample)))
-			l.more(t)
+			l.awaitMore(t)
 			t.Logf("longest wait of a commit %v, in %v of holding for a mirror that is not there",
 				time.Duration(l.gap.Load()), time.Since(held))
 			a.oneMoreFile(before)
 
 			check(t, a.Engine.Close())
-			a.open()
-			if got := a.see(); got.Run != first.Run || got.Commits != engine.CommitsAlone {
+			a.openEngine()
+			if got := a.observeState(); got.Run != first.Run || got.Commits != engine.CommitsAlone {
 				t.Errorf("found again: %+v", got)
 			}
 			check(t, a.HoldCommits(within(t, ample), b.peer()))
 			a.mustWait("insert into t values (3)")
 			check(t, a.ReleaseCommits(within(t, ample)))
-			l.more(t)
+			l.awaitMore(t)
 
 			a.fence()
-			if len(a.processes()) != 0 || fsutil.Exists(a.inst.Path(postmaster.AdoptedFile)) {
+			if len(a.serverProcesses()) != 0 || fsutil.Exists(a.inst.Path(postmaster.AdoptedFile)) {
 				t.Error("a fenced server is still there, or its settings")
 			}
 			a.lastReaped()
 			a.ctl(t, "start")
-			if got := a.see(); got.Role != engine.RoleMirror {
+			if got := a.observeState(); got.Role != engine.RoleMirror {
 				t.Errorf("started by pg_ctlcluster: %+v", got)
 			}
-			if got := a.client().one("show synchronous_standby_names"); got != pgconf.HeldForNobody {
+			if got := a.newClient().queryValue("show synchronous_standby_names"); got != pgconf.HeldForNobody {
 				t.Errorf("commits are held for %q", got)
 			}
 			a.serve(b)
-			if got := a.see(); got.Commits != engine.CommitsHeld || got.SystemID != first.SystemID {
+			if got := a.observeState(); got.Commits != engine.CommitsHeld || got.SystemID != first.SystemID {
 				t.Errorf("promoted: %+v", got)
 			}
 			if r, err := a.currentRun(); err != nil || !r.Managed {
 				t.Errorf("not the agent's own: %+v, %v", r, err)
 			}
-			rows := number(t, a.one("select count(*) from t where n = 1"))
+			rows := number(t, a.queryValue("select count(*) from t where n = 1"))
 			if acknowledged := int(l.rows.Load()); rows < acknowledged {
 				t.Errorf("%d rows, %d were acknowledged", rows, acknowledged)
 			}
@@ -306,8 +307,8 @@ func TestAdoptedRestart(t *testing.T) {
 	first := a.startedByHand()
 	a.serve(b)
 	check(t, a.ReleaseCommits(within(t, ample)))
-	a.must("create table t (n int)")
-	if got := a.see(); got.Run != first.Run {
+	a.mustExec("create table t (n int)")
+	if got := a.observeState(); got.Run != first.Run {
 		t.Fatalf("it was restarted: %+v", got)
 	}
 	check(t, a.Engine.Close())
@@ -317,20 +318,20 @@ func TestAdoptedRestart(t *testing.T) {
 	}
 	a.byHand("-w", "promote")
 	a.byHand("reload")
-	if got := a.client().one("show synchronous_standby_names"); got != pgconf.HeldForNobody {
+	if got := a.newClient().queryValue("show synchronous_standby_names"); got != pgconf.HeldForNobody {
 		t.Errorf("commits are held for %q", got)
 	}
 	a.mustWait("insert into t values (1)")
 
-	a.open()
-	a.until("an ended run's file removed", func(engine.State) bool {
+	a.openEngine()
+	a.awaitState("an ended run's file removed", func(engine.State) bool {
 		return !fsutil.Exists(a.inst.Path(postmaster.AdoptedFile))
 	})
 	a.serve(b)
-	if got := a.see(); got.Commits != engine.CommitsHeld {
+	if got := a.observeState(); got.Commits != engine.CommitsHeld {
 		t.Errorf("adopted again: %+v", got)
 	}
-	a.crash()
+	a.crashServer()
 	eventually(t, "the file of the dead run removed", func() error {
 		if fsutil.Exists(a.inst.Path(postmaster.AdoptedFile)) {
 			return errors.New("it is there")
@@ -346,7 +347,7 @@ func (h *host) startedByHand(settings ...string) engine.State {
 	text := "port = " + port + "\nlisten_addresses = '127.0.0.1'\nunix_socket_directories = '" + h.cfg.SocketDir + "'\n"
 	check(h.t, appendText(h.inst.Path("postgresql.conf"), text+strings.Join(settings, "\n")+"\n"))
 	h.byHand("-w", "start")
-	return h.until("a primary, started by hand", func(s engine.State) bool { return s.Role == engine.RolePrimary })
+	return h.awaitState("a primary, started by hand", func(s engine.State) bool { return s.Role == engine.RolePrimary })
 }
 
 // TestUnfit: a primary that cannot be adopted as it runs is restarted, and one that would not become fit by
@@ -386,10 +387,10 @@ func TestUnfit(t *testing.T) {
 			if way.change != nil {
 				way.change(&a.cfg)
 				check(t, a.Engine.Close())
-				a.open()
+				a.openEngine()
 			}
 			err := a.Promote(within(t, ample), b.peer())
-			switch got := a.see(); {
+			switch got := a.observeState(); {
 			case way.says == "" && (err != nil || got.Run == first.Run || got.Commits != engine.CommitsHeld):
 				t.Errorf("not restarted: %+v, %v", got, err)
 			case way.says != "" && (err == nil || !strings.Contains(err.Error(), way.says)):
@@ -428,13 +429,13 @@ func TestLetGoAdopted(t *testing.T) {
 	a := newDebian(t, base, "a", "")
 	b := newHost(t, base, "b")
 	before := files(t, a.etc)
-	first := a.see()
-	c := a.client()
+	first := a.observeState()
+	c := a.newClient()
 	a.serve(b)
 	a.letGo()
-	c.must("create table t (n int)")
+	c.mustExec("create table t (n int)")
 	eventually(t, "the reload", func() error {
-		if got := c.one("show restart_after_crash"); got != "on" {
+		if got := c.queryValue("show restart_after_crash"); got != "on" {
 			return errors.New("restart_after_crash is " + got)
 		}
 		return nil
@@ -444,10 +445,11 @@ func TestLetGoAdopted(t *testing.T) {
 		t.Error("something of the agent's is left in the data directory")
 	}
 	a.ctl(t, "restart")
-	if got := a.see(); got.Role != engine.RolePrimary || got.Run == first.Run || got.Commits != engine.CommitsAlone {
+	if got := a.observeState(); got.Role != engine.RolePrimary || got.Run == first.Run ||
+		got.Commits != engine.CommitsAlone {
 		t.Errorf("%+v", got)
 	}
-	a.must("insert into t values (1)")
+	a.mustExec("insert into t values (1)")
 }
 
 // TestDebianMirror: a mirror in Debian's layout is cloned into an empty data directory, takes over, and the
@@ -457,28 +459,28 @@ func TestDebianMirror(t *testing.T) {
 	base := newBase(t)
 	a, b := newDebian(t, base, "a", "wal_log_hints = on\n"), newDebian(t, base, "b", "")
 	for sql := range strings.SplitSeq(replicationRole, ";") {
-		a.must(sql)
+		a.mustExec(sql)
 	}
 	b.ctl(t, "stop")
 	check(t, os.RemoveAll(b.cfg.DataDir))
 	a.serve(b.host)
 	check(t, a.ReleaseCommits(within(t, ample)))
-	a.must("create table t (n int)")
+	a.mustExec("create table t (n int)")
 	b.follows(a.host)
 	check(t, a.HoldCommits(within(t, ample), b.peer()))
-	a.must("insert into t values (1)")
-	if n := b.one("select count(*) from t"); n != "1" {
+	a.mustExec("insert into t values (1)")
+	if n := b.queryValue("select count(*) from t"); n != "1" {
 		eventually(t, "the row", func() error {
-			if n := b.one("select count(*) from t"); n != "1" {
+			if n := b.queryValue("select count(*) from t"); n != "1" {
 				return errors.New(n)
 			}
 			return nil
 		})
 	}
-	a.crash()
+	a.crashServer()
 	b.serve(a.host)
 	check(t, b.ReleaseCommits(within(t, ample)))
 	a.follows(b.host)
-	b.must("insert into t values (2)")
-	a.until("follows", func(s engine.State) bool { return s.Following })
+	b.mustExec("insert into t values (2)")
+	a.awaitState("follows", func(s engine.State) bool { return s.Following })
 }

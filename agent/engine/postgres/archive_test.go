@@ -22,8 +22,8 @@ func TestArchiveWarning(t *testing.T) {
 	check(t, a.ReleaseCommits(within(t, ample)))
 	r, err := a.currentRun()
 	check(t, err)
-	a.must("create table t (n int)")
-	a.must("select pg_switch_wal()")
+	a.mustExec("create table t (n int)")
+	a.mustExec("select pg_switch_wal()")
 	content := func(want string) {
 		t.Helper()
 		eventually(t, "warning: "+want, func() error {
@@ -36,6 +36,6 @@ func TestArchiveWarning(t *testing.T) {
 	}
 	content("archiving fails: archive_command fails for 0")
 	check(t, os.WriteFile(works, nil, 0o644))
-	a.must("select pg_switch_wal()") // Wakes the archiver.
+	a.mustExec("select pg_switch_wal()") // Wakes the archiver.
 	content("")
 }

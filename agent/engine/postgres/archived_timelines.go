@@ -26,22 +26,21 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// A promotion begins a new timeline, and PostgreSQL asks restore_command which numbers are taken: where several
-// servers archive to one place, a backup that was tried out may have left one there. With its number taken a second
-// time the new primary could never archive again, and its log would grow until the disk is full. The agent's copies
-// have no restore_command, which could lead them away or hang in a promotion. So the agent asks it itself, while
-// nobody waits, and puts what it has found where PostgreSQL looks next.
+// At a promotion PostgreSQL uses restore_command to find an unused timeline ID. A test restore may have left a timeline
+// in a shared archive; a primary that reused its ID could never archive again and would fill its disk. The agent's
+// standbys have no restore_command, because it could mislead them or hang a promotion. The agent therefore runs the
+// command in the background, and puts the history files into pg_wal before a promotion.
 
 const (
-	// archiveScanInterval is how often a mirror asks: rarely, because each time starts the administrator's command.
+	// archiveScanInterval is long because each scan runs the administrator's command.
 	archiveScanInterval = time.Minute
-	// archiveScanTimeout bounds one question. What is not answered is not known.
+	// archiveScanTimeout bounds one scan. Timelines that it does not reach stay unknown.
 	archiveScanTimeout = 3 * time.Second
 	// maxArchivedTimelines is how many timelines are looked for in a row.
 	maxArchivedTimelines = 100
 )
 
-// archivedTimelines are the history files of timelines that are in the archive and not in this copy's log, by their
+// archivedTimelines are the history files of timelines that are in the archive and not in this copy's WAL, by their
 // numbers.
 type archivedTimelines struct {
 	mu    sync.Mutex
@@ -108,7 +107,7 @@ func (e *Engine) fromArchive(ctx context.Context, command, name string) (string,
 		return "", fmt.Errorf("restore_command has not ended after %v", archiveScanTimeout)
 	}
 	if err != nil {
-		return "", nil // That is how it says that there is no such file.
+		return "", nil // A nonzero exit means that the file does not exist.
 	}
 	found, err := os.ReadFile(e.inst.Path(place))
 	if errors.Is(err, os.ErrNotExist) {
@@ -117,8 +116,8 @@ func (e *Engine) fromArchive(ctx context.Context, command, name string) (string,
 	return string(found), err
 }
 
-// avoidTaken makes the coming promotion take a free number. A timeline that goes on where this copy's log ends is
-// left out: the copy would follow it.
+// avoidTaken makes the next promotion choose an unused timeline ID. It omits a timeline that branches at or after the
+// end of this standby's WAL, because the standby would follow it.
 func (e *Engine) avoidTaken(ctx context.Context, r *postmaster.Run) error {
 	t := &e.taken
 	t.mu.Lock()
@@ -159,9 +158,8 @@ func (e *Engine) avoidTaken(ctx context.Context, r *postmaster.Run) error {
 // takenMark begins a history that avoidTaken has written. To PostgreSQL it is a comment.
 const takenMark = "# witness-agent: taken in the archive\n"
 
-// dropTaken takes away what a promotion has left that did not come to its own timeline: a copy starts towards the
-// newest timeline that it finds, and would wait for ever for the log of one that is not its own. Those below its own
-// stay, because a mirror asks its primary for them.
+// dropTaken removes the history files of an interrupted promotion. A standby recovers towards the newest timeline, and
+// would wait forever for a foreign one's WAL. Files below its own timeline stay, because mirrors request them.
 func (e *Engine) dropTaken(ctx context.Context) error {
 	c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 )
 
-// archivedPair is a pair whose hosts restore from one archive.
+// archivedPair returns a pair whose hosts restore from one archive.
 func archivedPair(t *testing.T) (a, b *host, archive string) {
 	t.Helper()
 	a, b = newPair(t, func(c *Config) {
@@ -24,16 +24,16 @@ func archivedPair(t *testing.T) (a, b *host, archive string) {
 	return a, b, archive
 }
 
-// TestTakenTimeline: a timeline that somebody else has left in the archive is not begun a second time.
+// TestTakenTimeline: a timeline that another user has left in the archive is not begun a second time.
 func TestTakenTimeline(t *testing.T) {
 	thorough(t)
 	a, b, archive := archivedPair(t)
 	// The pair's first promotion has made timeline 2.
 	check(t, os.WriteFile(archive+"/00000003.history", []byte("1\t0/100\tno recovery target specified\n"), 0o644))
 	b.asksArchive()
-	a.crash()
+	a.crashServer()
 	b.serve(a)
-	if got := b.see().Position.Timeline; got != 4 {
+	if got := b.observeState().Position.Timeline; got != 4 {
 		t.Errorf("the new primary is on timeline %d", got)
 	}
 	a.follows(b)
@@ -46,7 +46,7 @@ func TestTakenTimelineCut(t *testing.T) {
 	a, b, archive := archivedPair(t)
 	check(t, os.WriteFile(archive+"/00000003.history", []byte("1\t0/100\tno recovery target specified\n"), 0o644))
 	b.asksArchive()
-	a.crash()
+	a.crashServer()
 	check(t, b.runExclusive(within(t, ample), "promote", func(ctx context.Context) error {
 		r, err := b.currentRun()
 		if err != nil {
@@ -57,7 +57,7 @@ func TestTakenTimelineCut(t *testing.T) {
 	if !fsutil.Exists(b.inst.Path("pg_wal/00000003.history")) {
 		t.Fatal("the promotion was not begun")
 	}
-	b.crash()
+	b.crashServer()
 	b.serve(a)
 }
 
@@ -65,7 +65,7 @@ func TestTakenTimelineCut(t *testing.T) {
 func (h *host) asksArchive() {
 	h.t.Helper()
 	eventually(h.t, "the mirror has asked the archive", func() error {
-		h.see()
+		h.observeState()
 		h.taken.mu.Lock()
 		defer h.taken.mu.Unlock()
 		if len(h.taken.files) == 0 {

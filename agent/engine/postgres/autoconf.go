@@ -18,10 +18,9 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// stripRecoverySettings takes out of postgresql.auto.conf what would steer a copy. pg_basebackup -R writes there whom
-// to follow: the copy would go on asking a host that may not be the pair's primary. Tools for backups write there where
-// to stop replaying: a server that somebody starts without the agent would obey. Only while no server runs, because
-// ALTER SYSTEM writes the same file.
+// stripRecoverySettings removes recovery settings from postgresql.auto.conf. pg_basebackup -R writes a primary_conninfo
+// there, which may not point to the pair's primary. Backup tools write recovery targets, which a start without the
+// agent would obey. The server must be stopped, because ALTER SYSTEM writes the same file.
 func (e *Engine) stripRecoverySettings(ctx context.Context) error {
 	files, err := owner.Open(e.cfg.DataDir, e.user)
 	if err != nil {
@@ -47,8 +46,8 @@ func (e *Engine) stripRecoverySettings(ctx context.Context) error {
 	return nil
 }
 
-// resetRecovery resets in a pair's running server what ALTER SYSTEM has set and would steer a copy. It wins over what
-// the agent sets, which waits until the server has that; and the next start by somebody else would obey it.
+// resetRecovery resets recovery settings that ALTER SYSTEM has set on a running server. They would override the values
+// that the agent waits for, and a start without the agent would obey them.
 func (e *Engine) resetRecovery(ctx context.Context, r *postmaster.Run, ask sqlconn.BoundQueryFunc) error {
 	if !r.Governed() {
 		return nil

@@ -19,15 +19,13 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// A mirror is promoted when PostgreSQL has replayed all that it has received, and a client that reads there can hold
-// that up: for 30 s, or for ever where max_standby_streaming_delay is -1. Being promoted changes nothing about it, and
-// neither does a new setting, which the replay does not read while it waits. So whoever is in its way is sent away, as
-// PostgreSQL would do in the end.
+// A promotion completes only after all received WAL is replayed. A query on the standby can block replay for 30 s, or
+// forever with max_standby_streaming_delay = -1. Neither the promotion nor a reload interrupts that wait. The engine
+// therefore terminates the conflicting sessions, as PostgreSQL eventually would.
 
-// blockersSQL ends the sessions that hold up replay right now. A table's lock is held by whom pg_locks names. Rows
-// that a reader still sees, and pages that it has in use, cannot be told apart from outside: whoever reads the
-// oldest state is surely one of those that see too much, so the $1 oldest go. It asks functions and not views,
-// which would wait for the locks of the catalogs that they read.
+// blockersSQL terminates the sessions that block replay. pg_locks identifies lock holders. Snapshot and buffer pin
+// conflicts cannot be attributed from outside, but the oldest snapshot surely conflicts, so the $1 oldest sessions are
+// terminated. The query uses functions because views would wait for catalog locks.
 const blockersSQL = `
 with activity as materialized (
 	select * from pg_stat_get_activity(null)
@@ -49,16 +47,16 @@ select s.pid, s.wait_event, a.pid, a.application_name, pg_terminate_backend(a.pi
 from startup s, activity a
 where a.pid <> pg_backend_pid() and a.pid in (select pid from lockers union select pid from readers)`
 
-// blockersDelay is when a promotion begins to look for them: most are over by then, and a session more would slow them.
+// blockersDelay delays the first check: most promotions finish sooner, and another session would slow them.
 const blockersDelay = 50 * time.Millisecond
 
-// blockersInterval is how often a promotion looks for them.
+// blockersInterval is the time between checks for blocking sessions.
 const blockersInterval = 10 * time.Millisecond
 
-// blockerExitTimeout is how long one that was told to end is waited for, before the next is taken to be in the way too.
+// blockerExitTimeout bounds the wait for a terminated session before the next one is terminated too.
 const blockerExitTimeout = 500 * time.Millisecond
 
-// watchBlockers ends client sessions that hold up replay, as soon as they do, until the returned function is called.
+// watchBlockers terminates sessions that block replay until the returned function is called.
 func (e *Engine) watchBlockers(ctx context.Context, r *postmaster.Run) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	ask := instance.NewSession(e.inst)
@@ -67,7 +65,7 @@ func (e *Engine) watchBlockers(ctx context.Context, r *postmaster.Run) (stop fun
 		if clock.Sleep(ctx, blockersDelay) != nil {
 			return
 		}
-		// Twice as many each time that it did not help: whoever is in the way is found soon, whatever their number.
+		// Double the count after each round, to reach the blocking session quickly among many.
 		for most := 1; ctx.Err() == nil; {
 			ended, err := e.terminateBlockers(ctx, r, ask, most)
 			switch {
@@ -88,7 +86,7 @@ func (e *Engine) watchBlockers(ctx context.Context, r *postmaster.Run) (stop fun
 	}
 }
 
-// terminateBlockers ends whoever holds up replay now, and says how many that were.
+// terminateBlockers terminates the sessions that block replay now and returns their number.
 func (e *Engine) terminateBlockers(
 	ctx context.Context, r *postmaster.Run, ask *instance.Session, most int,
 ) (int, error) {
@@ -107,7 +105,7 @@ func (e *Engine) terminateBlockers(
 	if err := process.AwaitEnd(all, blockerExitTimeout); err != nil {
 		return len(rows), err
 	}
-	// The replay looks again only once in a second, if it has waited for long. A signal ends that pause.
+	// After a long wait the startup process rechecks only once a second. A signal wakes it.
 	startup, err := processOf(rows[0].Text(0))
 	if err != nil {
 		return len(rows), nil //nolint:nilerr // It has come to its end.
@@ -115,7 +113,7 @@ func (e *Engine) terminateBlockers(
 	return len(rows), startup.Signal(unix.SIGHUP)
 }
 
-// processOf is the process that an answer of the server names.
+// processOf returns the process for a PID from a query result.
 func processOf(pid string) (process.Process, error) {
 	n, err := strconv.Atoi(pid)
 	if err != nil {

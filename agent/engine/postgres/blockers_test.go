@@ -30,23 +30,23 @@ func TestPromotePastReaders(t *testing.T) {
 			a, b := newPair(t, func(c *Config) {
 				c.Settings = map[string]string{"max_standby_streaming_delay": "-1", "max_standby_archive_delay": "-1"}
 			})
-			primary := a.client()
-			primary.must("create table other (n int)")
-			primary.must("insert into t select generate_series(1, 100)")
+			primary := a.newClient()
+			primary.mustExec("create table other (n int)")
+			primary.mustExec("insert into t select generate_series(1, 100)")
 			if reader.before != "" {
-				primary.must(reader.before)
+				primary.mustExec(reader.before)
 			}
-			caughtUp := func(s engine.State) bool { return s.Replayed.Offset >= a.see().Position.Offset }
-			b.until("has replayed all", caughtUp)
+			caughtUp := func(s engine.State) bool { return s.Replayed.Offset >= a.observeState().Position.Offset }
+			b.awaitState("has replayed all", caughtUp)
 			for range 5 {
-				c := b.client()
+				c := b.newClient()
 				go func() { _ = c.exec(reader.reads, time.Minute) }()
 			}
-			innocent := b.client()
-			innocent.must("begin; select count(*) from other")
-			innocent.must("commit")
+			innocent := b.newClient()
+			innocent.mustExec("begin; select count(*) from other")
+			innocent.mustExec("commit")
 			eventually(t, "the readers read", func() error {
-				n := b.one("select count(*) from pg_stat_activity where backend_type = 'client backend' " +
+				n := b.queryValue("select count(*) from pg_stat_activity where backend_type = 'client backend' " +
 					"and (state = 'idle in transaction' or wait_event = 'PgSleep')")
 				if n != "5" {
 					return fmt.Errorf("%s of them", n)
@@ -54,22 +54,22 @@ func TestPromotePastReaders(t *testing.T) {
 				return nil
 			})
 			for _, sql := range reader.after {
-				primary.must(sql)
+				primary.mustExec(sql)
 			}
-			primary.must("insert into other values (1)")
+			primary.mustExec("insert into other values (1)")
 			eventually(t, "the readers hold up the replay", func() error {
-				if s := b.see(); caughtUp(s) {
-					primary.must("vacuum t") // one of the agent's questions may have needed the old rows a moment ago
+				if s := b.observeState(); caughtUp(s) {
+					primary.mustExec("vacuum t") // one of the agent's questions may have needed the old rows a moment ago
 					return fmt.Errorf("nothing does: %+v", s)
 				}
 				return nil
 			})
-			a.crash()
-			b.serve(a) // The replay would wait for the readers for ever.
-			if n := b.one("select count(*) from other"); n != "1" {
+			a.crashServer()
+			b.serve(a) // The replay would wait for the readers forever.
+			if n := b.queryValue("select count(*) from other"); n != "1" {
 				t.Errorf("the new primary has %s rows of 1", n)
 			}
-			innocent.must("select 1")
+			innocent.mustExec("select 1")
 		})
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// awaitConsistent waits until the server lets readers in, for as long as it comes nearer to that.
+// awaitConsistent waits until the standby accepts connections, for as long as it makes progress.
 func (f *follower) awaitConsistent(ctx context.Context, r *postmaster.Run) error {
 	way := distance{}
 	defer f.reportPeriodically(ctx, func() engine.Progress {
@@ -47,7 +47,7 @@ func (f *follower) awaitConsistent(ctx context.Context, r *postmaster.Run) error
 	}
 }
 
-// segmentRemoved says whether the primary has deleted a segment of its log that this copy needs to be consistent.
+// segmentRemoved reports whether the primary has removed a WAL segment that this standby needs to become consistent.
 func (f *follower) segmentRemoved(ctx context.Context, segment string) bool {
 	c, err := f.inst.ReadControl(ctx, f.cfg.DataDir)
 	if err != nil {
@@ -66,7 +66,7 @@ func (f *follower) segmentRemoved(ctx context.Context, segment string) bool {
 	return sqlconn.HasCode(err, sqlconn.CodeUndefinedFile)
 }
 
-// distance is how far a mirror has come since it was looked at first.
+// distance measures a mirror's progress since the first sample.
 type distance struct{ from pgwal.LSN }
 
 func (d *distance) progress(at, end pgwal.LSN) engine.Progress {
@@ -76,8 +76,8 @@ func (d *distance) progress(at, end pgwal.LSN) engine.Progress {
 	return engine.Progress{Step: "catch-up", Done: int64(at - d.from), Total: int64(end - d.from)}
 }
 
-// awaitChanges waits until the receiver is connected and on the primary's timeline: one that still fetches
-// the end of an older one breaks off there once more. It is patient with one that comes nearer.
+// awaitChanges waits until the WAL receiver streams on the primary's timeline; on an older timeline it would disconnect
+// once more. Progress extends the timeout.
 func (f *follower) awaitChanges(ctx context.Context, r *postmaster.Run) error {
 	const sql = `select coalesce(received_tli, 0) >= $1::int, coalesce(flushed_lsn, '0/0'),
 		coalesce(latest_end_lsn, '0/0') from pg_stat_wal_receiver where status = 'streaming'`
@@ -108,7 +108,7 @@ func (f *follower) awaitChanges(ctx context.Context, r *postmaster.Run) error {
 		}
 		err = postmaster.Pause(ctx)
 		if err == nil && clock.Now().After(timeout) {
-			// The receiver starts only when the own log and the archive are used up.
+			// The WAL receiver starts only after local and archived WAL is exhausted.
 			sample := f.sampleReplay()
 			if sample.MovedSince(before) {
 				before, timeout = sample, clock.Now().Add(streamTimeout)
@@ -123,8 +123,8 @@ func (f *follower) awaitChanges(ctx context.Context, r *postmaster.Run) error {
 	}
 }
 
-// catchUp is what is shown of a mirror that receives changes and is still behind. Follow has ended by then. It
-// belongs to the look at the server, of which there is one at a time.
+// catchUp is the progress shown for a streaming mirror that still lags after Follow has returned. Only the current
+// observation uses it.
 type catchUp struct {
 	run   string
 	on    bool
@@ -134,8 +134,8 @@ type catchUp struct {
 	text  string
 }
 
-// observeLag keeps what to show of a mirror that is behind the end of the primary's log, as its receiver heard of
-// it last; nil without a receiver at work.
+// observeLag updates the catch-up progress. end is the primary's last reported LSN, or nil if no WAL receiver is
+// streaming.
 func (e *Engine) observeLag(ctx context.Context, r *postmaster.Run, at pgwal.LSN, end []byte) error {
 	if end == nil {
 		return nil
@@ -148,7 +148,7 @@ func (e *Engine) observeLag(ctx context.Context, r *postmaster.Run, at pgwal.LSN
 	return nil
 }
 
-// step is what to show of a mirror that has received so much of a log that ends there, or nothing.
+// step returns the progress text for a mirror that has received WAL up to at, or "" if it has caught up with end.
 func (c *catchUp) step(ctx context.Context, log *slog.Logger, run string, at, end pgwal.LSN) string {
 	if c.run != run {
 		*c = catchUp{run: run}

@@ -25,8 +25,8 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// clonePrimary makes a new copy of the primary beside the data directory, which is stopped and stays as it is until
-// the copy is whole. Its callers have proved that nothing less will do, and why says how.
+// clonePrimary takes a base backup beside the data directory, which stays untouched until the backup is complete. why
+// explains why neither streaming nor pg_rewind can work.
 func (f *follower) clonePrimary(ctx context.Context, why string) error {
 	if !f.cfg.Rejoin.AllowClone {
 		return fmt.Errorf("%w: %s; set rejoin.allow_clone, or make the copy by hand", engine.ErrNeedsClone, why)
@@ -57,7 +57,7 @@ func (f *follower) clonePrimary(ctx context.Context, why string) error {
 	if err != nil {
 		return err
 	}
-	// Before the server is stopped: a copy that is behind is better than none.
+	// Check before stopping the server: a lagging standby is better than none.
 	if err := f.makeRoom(ctx, s); err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func (f *follower) clonePrimary(ctx context.Context, why string) error {
 	if err != nil {
 		return err
 	}
-	// Again: what was corrected while the copy was made must not be lost.
+	// Read again, to keep edits made during the backup.
 	if err := f.readOwn(); err != nil {
 		return err
 	}
@@ -92,7 +92,7 @@ func (f *follower) clonePrimary(ctx context.Context, why string) error {
 	return f.startCopy(ctx)
 }
 
-// startCopy starts a copy that is whole. Why it does not come up, if it does not, is not mended by another copy.
+// startCopy starts a complete clone or rewound directory. Another clone would not fix a failure here.
 func (f *follower) startCopy(ctx context.Context) error {
 	if err := f.dropSavedOwnFiles(); err != nil {
 		return err
@@ -107,9 +107,8 @@ func (f *follower) startCopy(ctx context.Context) error {
 	return err
 }
 
-// freeSlot makes sure that nobody uses the mirror's slot, which the backup will use so that no log is lost
-// between it and the first start: not this host's own server, and not the sender of a backup that was cut
-// short, which the primary gives up only when it notices.
+// freeSlot waits until the mirror's replication slot is unused. The base backup uses that slot so that no WAL is lost
+// before the first start. This host's server may hold it, or the sender of an interrupted backup until it times out.
 func (f *follower) freeSlot(ctx context.Context) error {
 	r, err := f.currentRun()
 	if err != nil {
@@ -122,7 +121,7 @@ func (f *follower) freeSlot(ctx context.Context) error {
 	}
 	conn, err := f.inst.DialPartner(ctx, f.peer.Address, f.cfg.Database, false)
 	if err != nil {
-		// A backup needs no database to connect to, and says itself if the slot is in use.
+		// pg_basebackup needs no database connection, and reports a busy slot itself.
 		f.log.InfoContext(ctx, "could not check the replication slot", slog.Any("error", err))
 		return ctx.Err()
 	}
@@ -151,8 +150,7 @@ func (f *follower) baseBackup(ctx context.Context, dir string, s cloneLayout) er
 	if err := os.Lchown(dir, f.user.UID, f.user.GID); err != nil {
 		return fmt.Errorf("make a directory for the clone: %w", err)
 	}
-	// Its name is not the mirror's: what a backup confirms to have received must not acknowledge a
-	// commit, because a backup that fails is deleted.
+	// Do not use the mirror's application_name: a backup must not acknowledge commits, because it is deleted if it fails.
 	params, err := f.inst.ToolConninfo(ctx, f.peer.Address, sqlconn.CloneName)
 	if err != nil {
 		return err
@@ -194,7 +192,7 @@ func (f *follower) baseBackup(ctx context.Context, dir string, s cloneLayout) er
 	return nil
 }
 
-// escapeMapping writes a path as --tablespace-mapping takes it.
+// escapeMapping escapes a path for --tablespace-mapping.
 func escapeMapping(path string) string { return strings.ReplaceAll(path, "=", `\=`) }
 
 // removeBackup deletes a backup that failed.
@@ -209,7 +207,7 @@ func (f *follower) removeBackup(dir, wal string, s cloneLayout) error {
 	return errors.Join(append(wrong, os.RemoveAll(dir))...)
 }
 
-// stillFits compares what a backup says of its own size with the disk, where the primary did not tell before.
+// stillFits compares the size that pg_basebackup reports with the free space, if the size was unknown before.
 func (f *follower) stillFits(p engine.Progress, s cloneLayout) error {
 	s.size = p.Total
 	lacks, err := fsutil.FindShortage(s.needs(filepath.Dir(f.cfg.DataDir)), true)
@@ -223,8 +221,8 @@ func (f *follower) stillFits(p engine.Progress, s cloneLayout) error {
 	return nil
 }
 
-// prepareCopy makes a new copy fit for this host before anybody can start it: gated, marked as not yet
-// consistent, with this host's configuration, and without the partner's leave to commit.
+// prepareCopy prepares a new data directory before it can be started. It installs the restart gate, marks the directory
+// as not yet consistent, restores this host's configuration and removes the partner's run.conf.
 func (f *follower) prepareCopy(dir, step string) error {
 	files, err := owner.Open(dir, f.user)
 	if err != nil {
@@ -251,7 +249,7 @@ func (f *follower) prepareCopy(dir, step string) error {
 	return f.fillGate(files)
 }
 
-// installClone puts the whole clone in the data directory's place. No server runs there: freeSlot has stopped it.
+// installClone moves the complete clone into the data directory's place. freeSlot has stopped the server.
 func (f *follower) installClone(ctx context.Context) error {
 	for _, dir := range []string{f.cfg.DataDir, f.cfg.DataDir + instance.RewindingSuffix} {
 		if empty, err := fsutil.EmptyDir(dir); err != nil {
@@ -262,7 +260,7 @@ func (f *follower) installClone(ctx context.Context) error {
 		aside := f.inst.Beside().AsideName()
 		f.reportProgress(engine.Progress{Step: "keep-aside", Detail: "the replaced copy is kept as " + aside})
 		if dir != f.cfg.DataDir || fsutil.Exists(f.inst.Path(pgconf.IncompleteFile)) {
-			// It was never a primary since it was made, and what a rewind undoes is kept before it begins.
+			// This directory has never run as a primary, and diverged WAL is saved before a rewind begins.
 			f.lost = &walreport.Divergence{Own: pgwal.History{{}}}
 		}
 		if err := copies.Rename(dir, aside); err != nil {
@@ -277,8 +275,8 @@ func (f *follower) installClone(ctx context.Context) error {
 	return f.pruneSavedDirs()
 }
 
-// finishSwap ends a swap that a crash interrupted: the data directory was set aside, or rewound, and what is whole is
-// not yet in its place.
+// finishSwap completes a swap that a crash interrupted after the data directory was moved away and before the clone or
+// rewound directory took its place.
 func (e *Engine) finishSwap() error {
 	empty, err := fsutil.EmptyDir(e.cfg.DataDir)
 	if err != nil || !empty {
@@ -296,7 +294,7 @@ func (e *Engine) finishSwap() error {
 	return nil
 }
 
-// cloneHistory remembers the clones of this primary.
+// cloneHistory returns the record of clones from this primary.
 func (f *follower) cloneHistory() copies.Clones {
 	return copies.Clones{Place: f.inst.Beside(), Primary: f.peer.Host, Log: f.log}
 }

@@ -78,8 +78,8 @@ func TestStartRefused(t *testing.T) {
 	a, b := newHosts(t)
 	a.serve(b)
 	check(t, a.ReleaseCommits(within(t, ample)))
-	c := a.client()
-	c.must("create table t (n int)")
+	c := a.newClient()
+	c.mustExec("create table t (n int)")
 	conf := a.inst.Path("postgresql.conf")
 	text, err := os.ReadFile(conf)
 	check(t, err)
@@ -90,7 +90,7 @@ func TestStartRefused(t *testing.T) {
 		t.Errorf("%d clones, and then: %v", clones, err)
 	}
 	check(t, b.Engine.Close())
-	b.open()
+	b.openEngine()
 	if clones, err = b.followIn(1, time.Minute, a); clones != 0 || err == nil {
 		t.Errorf("after a restart of the agent %d clones, and then: %v", clones, err)
 	}
@@ -133,7 +133,7 @@ func TestOnlyCopy(t *testing.T) {
 			a, b := newPair(t, func(c *Config) { c.Rejoin.KeepDiverged, c.Rejoin.AllowRewind = 0, way == "rewind" })
 			diverge(t, a, b)
 			a.rejoin(b)
-			first := a.kept()
+			first := a.savedDirs()
 			if len(first) != 1 {
 				t.Fatalf("kept %v", first)
 			}
@@ -144,13 +144,13 @@ func TestOnlyCopy(t *testing.T) {
 					t.Errorf("came back by %q", steps)
 				}
 			}
-			if kept := a.kept(); !slices.Equal(kept, first) {
+			if kept := a.savedDirs(); !slices.Equal(kept, first) {
 				t.Errorf("kept %v, before %v", kept, first)
 			}
 			named := func(want bool) {
 				t.Helper()
 				eventually(t, "the warning", func() error {
-					if w := warningText(a.see()); strings.Contains(w, first[0]) != want {
+					if w := warningText(a.observeState()); strings.Contains(w, first[0]) != want {
 						return errors.New(w)
 					}
 					return nil
@@ -199,7 +199,7 @@ func TestLogOfItsOwn(t *testing.T) {
 	}
 }
 
-// TestCloneOutdated: a copy that is not consistent, and whose log the primary has deleted meanwhile, is made anew,
+// TestCloneOutdated: a copy that is not consistent, and whose log the primary has deleted meanwhile, is recreated,
 // once.
 func TestCloneOutdated(t *testing.T) {
 	thorough(t)
@@ -215,12 +215,12 @@ func TestCloneOutdated(t *testing.T) {
 	check(t, err)
 	f := &follower{Engine: b.Engine, peer: a.peer()}
 	check(t, f.prepareCopy(b.cfg.DataDir, "clone"))
-	c := a.client()
-	c.must("select pg_drop_replication_slot(slot_name) from pg_replication_slots")
-	c.must("create table t (n int)")
+	c := a.newClient()
+	c.mustExec("select pg_drop_replication_slot(slot_name) from pg_replication_slots")
+	c.mustExec("create table t (n int)")
 	for range 6 {
-		c.must("insert into t select generate_series(1, 20000)")
-		c.must("checkpoint")
+		c.mustExec("insert into t select generate_series(1, 20000)")
+		c.mustExec("checkpoint")
 	}
 	if clones, err := b.followIn(1, 2*time.Minute, a); clones != 1 || err != nil {
 		t.Errorf("%d clones; the mirror follows: %v", clones, err)

@@ -23,21 +23,20 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// A promoted copy goes on with a pg_control that names the end of its time as a copy as the place from which on it is
-// consistent, until its first checkpoint. If it is killed before that, PostgreSQL recovers it as a primary without a
-// look at that place. As a copy, which is how the agent starts every server, it checks there that all pages are present
-// that the log has named so far; those of a table that was dropped or truncated after the promotion are not, and the
-// server ends, at each start. Nothing is wrong with the data. So a server that lets nobody in recovers it as a primary
-// first. That adds a checkpoint to the log, so that a mirror must be rewound: it is not done before it is needed.
+// Until its first checkpoint, a promoted server's pg_control keeps the promotion LSN as its minimum recovery point.
+// Crash recovery as a primary ignores that point. But the agent starts every server as a standby, which checks there
+// that all pages referenced so far exist. Pages of a table that was dropped or truncated after the promotion do not, so
+// every start fails although the data is intact. The engine then recovers it as a primary in single-user mode. That
+// writes a checkpoint and forces a rewind, so it is done only when needed.
 
-// unsettled is a primary that was killed before the first checkpoint after its promotion; the zero value is none. A
-// start as a copy changes the state in pg_control by which it is told, and neither of these.
+// unsettled identifies a primary that was killed before the first checkpoint after its promotion; the zero value means
+// none. A start as a standby changes the state in pg_control, but not these fields.
 type unsettled struct {
 	checkpoint pgwal.Point // the last one, from before the promotion
 	timeline   uint32      // that it was promoted to
 }
 
-// unsettledBy says whether pg_control is of such a primary.
+// unsettledBy reports whether pg_control is of such a primary.
 func unsettledBy(c pgwal.Control) unsettled {
 	if !c.LastPrimary() || c.State == "shut down" || c.MinRecovery.At == 0 {
 		return unsettled{}
@@ -45,8 +44,8 @@ func unsettledBy(c pgwal.Control) unsettled {
 	return unsettled{checkpoint: c.Checkpoint, timeline: c.MinRecovery.Timeline}
 }
 
-// recoverIfNeeded recovers an unsettled primary whose last start as a copy has failed. No server runs, and the run file
-// is there.
+// recoverIfNeeded recovers an unsettled primary whose last start as a standby has failed. No server runs, and the run
+// file is there.
 func (e *Engine) recoverIfNeeded(ctx context.Context) error {
 	c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
 	if err != nil {
@@ -80,12 +79,12 @@ func (e *Engine) recoverIfNeeded(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return err
 	}
-	// The start as a copy says what it always said, and Follow makes a clone.
+	// The start as a standby fails as before, and Follow clones.
 	e.log.WarnContext(ctx, "recovery has failed", slog.Any("error", err))
 	return nil
 }
 
-// needsRecovery says whether the next launch begins with the recovery of an unsettled primary.
+// needsRecovery reports whether the next launch begins with the recovery of an unsettled primary.
 func (e *Engine) needsRecovery(ctx context.Context) bool {
 	if e.unsettled == (unsettled{}) || ctx.Err() != nil {
 		return false
@@ -94,8 +93,8 @@ func (e *Engine) needsRecovery(ctx context.Context) bool {
 	return strings.Contains(why, postmaster.InvalidPages)
 }
 
-// pagesGone returns an error unless the log says of each page that the last start has missed where it went. A primary's
-// recovery does not ask, and would hide that pages were lost.
+// pagesGone returns an error unless the WAL shows a drop or truncation for each page that the last start missed.
+// Recovery as a primary skips that check, and would hide lost pages.
 func (e *Engine) pagesGone(ctx context.Context, c pgwal.Control) error {
 	e.mu.Lock()
 	last := e.current
@@ -115,14 +114,14 @@ func (e *Engine) pagesGone(ctx context.Context, c pgwal.Control) error {
 		walreport.DumpArgs(e.inst.Path("pg_wal"), since, c.SegmentSize)...)
 	err := e.inst.StreamTool(ctx, func(line string) { walreport.ForgetGone(missed, line) }, "pg_waldump", args...)
 	if len(missed) == 0 {
-		return nil // It ends with an error where the log does.
+		return nil // It ends with an error where the WAL ends.
 	}
 	return errors.Join(fmt.Errorf("pages are missing that were never dropped, in %s",
 		strings.Join(slices.Sorted(maps.Keys(missed)), ", ")), err)
 }
 
-// recoverSingleUser lets PostgreSQL recover the data directory as a primary's, without a way in for clients. Meanwhile
-// a start by hand would come up as a primary; the rest file lets it acknowledge nothing.
+// recoverSingleUser runs crash recovery as a primary without accepting clients. A manual start in the meantime would be
+// a primary, but rest.conf holds its commits.
 func (e *Engine) recoverSingleUser(ctx context.Context) error {
 	files, err := owner.Open(e.cfg.DataDir, e.user)
 	if err != nil {
@@ -145,7 +144,7 @@ func (e *Engine) recoverSingleUser(ctx context.Context) error {
 	return nil
 }
 
-// ownFault is the last run and why it ended, if it ended by itself for a reason that lies in its data.
+// ownFault returns the last run and the cause of its exit, if its data was at fault.
 func (e *Engine) ownFault(ctx context.Context) (last *postmaster.Run, why string) {
 	e.mu.Lock()
 	last = e.current
@@ -159,8 +158,7 @@ func (e *Engine) ownFault(ctx context.Context) (last *postmaster.Run, why string
 	return last, why
 }
 
-// faults are the runs that have ended for a reason in their data since the same checkpoint. One that comes further than
-// the last has not met the same reason again.
+// faults counts the exits caused by the data since the same checkpoint. A later checkpoint resets the count.
 type faults struct {
 	since pgwal.Point
 	run   string // the last
@@ -169,13 +167,13 @@ type faults struct {
 	replaced time.Time
 }
 
-// maxDataFaults is how often a copy may end for a reason in its data before it is cloned.
+// maxDataFaults is the number of such exits after which a standby is cloned.
 const maxDataFaults = 3
 
-// corruptionReason says why no further start of this host's copy would help, or "".
+// corruptionReason returns why another start of this data would not help, or "".
 func (f *follower) corruptionReason(ctx context.Context) string {
 	last, why := f.ownFault(ctx)
-	if last == nil || f.inst.CheckMounted() != nil { // What is missing may lie on the disk that is.
+	if last == nil || f.inst.CheckMounted() != nil { // The missing data may be on an unmounted disk.
 		return ""
 	}
 	c, err := f.inst.ReadControl(ctx, f.cfg.DataDir)

@@ -16,18 +16,18 @@ import (
 // checkpoint. The table is dropped, or its pages are missing for no reason.
 func diesEarly(t *testing.T, a, b *host, dropped bool) {
 	t.Helper()
-	a.must("create table gone as select n, 1 as same from generate_series(1, 5000) n")
-	a.must("create index on gone using hash (same)")
-	a.must("insert into t values (1)")
-	a.must("checkpoint")
+	a.mustExec("create table gone as select n, 1 as same from generate_series(1, 5000) n")
+	a.mustExec("create index on gone using hash (same)")
+	a.mustExec("insert into t values (1)")
+	a.mustExec("checkpoint")
 	b.hasRows("1")
-	b.must("checkpoint")
+	b.mustExec("checkpoint")
 	// The vacuum of a hash index names the first page of a chain without an image of it.
-	a.must("delete from gone where n > 4500")
-	a.must("vacuum gone")
+	a.mustExec("delete from gone where n > 4500")
+	a.mustExec("vacuum gone")
 	// PostgreSQL begins a checkpoint at the promotion, and rests after each page that it writes.
-	a.must("create table much as select n, repeat('x', 500) from generate_series(1, 5000) n")
-	a.must("insert into t values (2)")
+	a.mustExec("create table much as select n, repeat('x', 500) from generate_series(1, 5000) n")
+	a.mustExec("insert into t values (2)")
 	b.hasRows("2")
 	_, err := a.HandOver(within(t, ample), b.peer())
 	check(t, err)
@@ -35,11 +35,11 @@ func diesEarly(t *testing.T, a, b *host, dropped bool) {
 	if steps := a.follows(b); steps != "attach catch-up" {
 		t.Fatalf("the other host came back by %q", steps)
 	}
-	index := b.inst.Path(b.one("select pg_relation_filepath('gone_same_idx')"))
+	index := b.inst.Path(b.queryValue("select pg_relation_filepath('gone_same_idx')"))
 	if dropped {
-		b.must("drop table gone")
+		b.mustExec("drop table gone")
 	}
-	b.crash()
+	b.crashServer()
 	if !dropped {
 		check(t, os.Truncate(index, 0))
 	}
@@ -66,12 +66,12 @@ func TestUnsettled(t *testing.T) {
 			}
 			a.serve(b)
 			check(t, a.ReleaseCommits(within(t, ample)))
-			a.must("insert into t values (3)")
+			a.mustExec("insert into t values (3)")
 			if steps := b.rejoin(a); !strings.HasSuffix(steps, "rewind catch-up") {
 				t.Errorf("came back by %q", steps)
 			}
 			b.hasRows("3")
-			if kept := b.kept(); len(kept) != 0 {
+			if kept := b.savedDirs(); len(kept) != 0 {
 				t.Errorf("kept %v, though all is at the other host", kept)
 			}
 		})
@@ -94,7 +94,7 @@ func TestSpoiled(t *testing.T) {
 				check(t, err)
 				<-r.Gone
 				check(t, b.Engine.Close())
-				b.open()
+				b.openEngine()
 			}
 			refused := func(what string) {
 				t.Helper()
@@ -112,7 +112,7 @@ func TestSpoiled(t *testing.T) {
 			if steps := b.rejoin(a); steps != "clone keep-aside catch-up" {
 				t.Errorf("came back by %q", steps)
 			}
-			if kept := b.kept(); len(kept) != 1 || !fsutil.Exists(filepath.Join(kept[0], "PG_VERSION")) {
+			if kept := b.savedDirs(); len(kept) != 1 || !fsutil.Exists(filepath.Join(kept[0], "PG_VERSION")) {
 				t.Errorf("kept %v", kept)
 			}
 		})

@@ -14,8 +14,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 )
 
-// lists is what pg_lsclusters says of the cluster: whether it runs, and as what.
-func (d *debian) lists(t *testing.T) string {
+// assertListed returns what pg_lsclusters says of the cluster: whether it runs, and as what.
+func (d *debian) assertListed(t *testing.T) string {
 	t.Helper()
 	// Only its own: it fails if a cluster of another test goes while it looks.
 	out, err := exec.CommandContext(t.Context(), "pg_lsclusters", "-h", d.version, d.cluster).Output()
@@ -30,7 +30,7 @@ func (d *debian) lists(t *testing.T) string {
 }
 
 // TestDebianTools: Debian's tools see a server that the agent runs, and what they do with it harms nobody: a stop is
-// told as somebody's, a start is a copy's, and after the pair's end the server is theirs again, also at boot.
+// told as an operator's, a start is a standby's, and after the pair's end the server is theirs again, also at boot.
 func TestDebianTools(t *testing.T) {
 	thorough(t)
 	base := newBase(t)
@@ -42,27 +42,27 @@ func TestDebianTools(t *testing.T) {
 
 	d.serve(partner)
 	check(t, d.ReleaseCommits(within(t, ample)))
-	if got := d.lists(t); got != "online,recovery" { // It goes by standby.signal, which the gate keeps in place.
+	if got := d.assertListed(t); got != "online,recovery" { // It goes by standby.signal, which the gate keeps in place.
 		t.Errorf("pg_lsclusters calls the agent's primary %s", got)
 	}
-	run := d.see().Run
+	run := d.observeState().Run
 	d.ctl(t, "reload")
-	d.must("create table t (n int)")
+	d.mustExec("create table t (n int)")
 
 	d.ctl(t, "stop") // As a package's scripts do where there is no systemd.
-	if exit := d.died(time.Now()); exit.Run != run || !exit.Stopped {
+	if exit := d.awaitDeath(time.Now()); exit.Run != run || !exit.Stopped {
 		t.Errorf("a stop by Debian's tools was told as %+v", exit)
 	}
 	d.ctl(t, "start")
-	if got := d.see(); got.Role != engine.RoleMirror {
+	if got := d.observeState(); got.Role != engine.RoleMirror {
 		t.Errorf("started by Debian's tools it is %+v", got)
 	}
-	if got := d.lists(t); got != "online,recovery" {
+	if got := d.assertListed(t); got != "online,recovery" {
 		t.Errorf("pg_lsclusters calls the copy %s", got)
 	}
 	d.serve(partner)
 	check(t, d.ReleaseCommits(within(t, ample)))
-	d.must("insert into t values (1)")
+	d.mustExec("insert into t values (1)")
 
 	check(t, d.LetGo(within(t, ample)))
 	d.inst.StartAtBoot(t.Context())
@@ -72,8 +72,8 @@ func TestDebianTools(t *testing.T) {
 		t.Errorf("start.conf says %q", text)
 	}
 	d.ctl(t, "restart")
-	d.must("insert into t values (2)")
-	if got := d.lists(t); got != "online" {
+	d.mustExec("insert into t values (2)")
+	if got := d.assertListed(t); got != "online" {
 		t.Errorf("pg_lsclusters calls the released primary %s", got)
 	}
 }

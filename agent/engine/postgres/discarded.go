@@ -31,8 +31,8 @@ func (f *follower) newSummary(what walreport.Divergence) walreport.Summary {
 	}}
 }
 
-// keepTail keeps and notes what a rewind is about to undo. An error says that committed transactions would be lost
-// with it.
+// keepTail saves and records the WAL that a rewind is about to discard. An error means that the rewind would lose
+// committed transactions.
 func (f *follower) keepTail(ctx context.Context) error {
 	f.reportProgress(engine.Progress{Step: "keep-aside", Detail: "reads the diverged WAL"})
 	s := f.newSummary(*f.lost)
@@ -44,7 +44,7 @@ func (f *follower) keepTail(ctx context.Context) error {
 			err = f.writeSummary(s.Directory, s, walreport.TailText)
 		}
 		if err != nil {
-			// Only a copy: the log itself is still in its place.
+			// This removes only the copy; the WAL is still in place.
 			return errors.Join(fmt.Errorf("save the WAL of %d committed transactions that only this host has: %w",
 				s.Committed, err), os.RemoveAll(s.Directory))
 		}
@@ -53,7 +53,7 @@ func (f *follower) keepTail(ctx context.Context) error {
 	return nil
 }
 
-// summarizeReplaced says in a replaced directory what in it the primary does not have.
+// summarizeReplaced writes a summary of the diverged WAL into a replaced directory.
 func (f *follower) summarizeReplaced(ctx context.Context, dir string) {
 	if f.lost == nil {
 		f.log.WarnContext(ctx, "the replaced data directory is saved; it may hold transactions that the primary lacks",
@@ -86,8 +86,8 @@ func (f *follower) readTail(ctx context.Context, wal string, what walreport.Dive
 	s.Unacknowledged = what.WaitingLimit > 0 && s.Committed <= what.WaitingLimit && s.Incomplete == ""
 }
 
-// copyTail copies the segments that a tail is in, with the histories that say how they belong together. A link
-// would not do: PostgreSQL uses a segment's file again for later log.
+// copyTail copies the diverged segments and their timeline histories. Hard links would not work, because PostgreSQL
+// recycles segment files.
 func (f *follower) copyTail(ctx context.Context, dir string, what walreport.Divergence) error {
 	wal := filepath.Join(dir, "pg_wal")
 	for _, name := range []string{dir, wal} {
@@ -156,8 +156,7 @@ func (f *follower) writeSummary(dir string, s walreport.Summary, how string) err
 		files.Write(walreport.SummaryFile, append(text, '\n'), 0o600, true))
 }
 
-// recordDiscarded keeps a record of what is discarded: in the log, in the step that is shown, and in a file beside the
-// data directory, which outlives it.
+// recordDiscarded records discarded WAL in the agent's log, in the progress, and in a file beside the data directory.
 func (f *follower) recordDiscarded(ctx context.Context, step string, s walreport.Summary) {
 	f.log.WarnContext(ctx, "log that the primary does not have is discarded", slog.String("by", step),
 		slog.String("from", s.From),

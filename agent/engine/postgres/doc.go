@@ -1,30 +1,36 @@
-// Package postgres drives one PostgreSQL instance (version 15 and later, on Linux) for the agent: it starts
-// the server, makes it follow, promotes it, holds its commits for the mirror, hands over and fences.
+// Package postgres controls one PostgreSQL instance (version 15 and later, on Linux) for the agent. It starts the
+// server, makes it a standby, promotes it, switches synchronous replication on and off, hands over and fences.
 //
-// # Who may let a client write
+// # The restart gate
 //
-// Two files at rest in the data directory make every start a harmless one, whoever starts the server:
+// Two files in the data directory make every start harmless, with or without the agent:
 //
-//   - standby.signal is always there while the agent is not inside Promote, so that the server comes up
-//     as a copy. PostgreSQL removes it at the end of a promotion; it is put back before the first commit
-//     can be acknowledged.
-//   - witness/rest.conf, included at the end of postgresql.conf, makes commits wait for a mirror whose name
-//     no receiver can have. A server that somebody promotes by hand acknowledges nothing.
+//   - standby.signal always exists outside Promote, so the server starts as a standby. PostgreSQL removes it during a
+//     promotion; the engine restores it before the first commit can be acknowledged.
+//   - witness/rest.conf, included at the end of postgresql.conf, names a synchronous standby that cannot exist
+//     (commits are "held for nobody"). A manually promoted server acknowledges no commit.
 //
-// The settings of a run that the agent started are in another file, witness/run.conf, which is the
-// config_file on the server's command line. Only there are commits released or held for the real mirror.
-// No other start reads it, and postmaster.opts, which "pg_ctl restart" repeats, is rewritten to say so. So
-// the right to commit ends with the run of the process.
+// The agent starts the server with witness/run.conf as its config_file. Only that file releases commits or holds them
+// for the real mirror. No other start reads it, and it is removed from postmaster.opts, which "pg_ctl restart" uses.
+// Permission to commit therefore ends with the run, which is the lifetime of one postmaster.
 //
-// When the pair is removed, LetGo takes all this away again from a primary (letgo.go). Whatever the agent does
-// with the instance later, to run it, promote it or make it follow, puts it back first.
+// When the pair is removed, LetGo removes the gate from a primary. The agent reinstalls it before it starts, promotes
+// or rejoins the instance again.
 //
-// # What a promise to hold commits rests on
+// # Holding commits
 //
-// PostgreSQL applies synchronous_standby_names in the checkpointer, some time after the reload. So it is
-// not believed but seen: commits are first held for nobody, a commit of the engine's own is watched until
-// it waits, and only then are they held for the mirror (hold.go).
+// The checkpointer applies synchronous_standby_names some time after a reload, so the engine verifies the effect: it
+// holds commits for nobody, sees a probe commit wait, and only then holds them for the mirror (hold.go).
 //
-// It does not hold back sessions that lower synchronous_commit for themselves, nor commits whose wait a
-// superuser cancels, and it does not decide anything: see package engine.
+// This does not cover sessions that lower synchronous_commit, or commits whose wait a superuser cancels. The engine
+// makes no decisions: see package engine.
+//
+// # Layout
+//
+// This package has the operations that share the engine's locks and its current run. The packages below internal never
+// call back into it:
+//
+//   - pgwal, pgconf, sqlconn, postmaster, walreport and fsutil handle formats, connections and processes;
+//   - instance combines them with one instance's configuration;
+//   - checks, doctor, drift, settings, setup, hostfiles and drilltable are features built on instance.
 package postgres

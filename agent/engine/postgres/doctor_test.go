@@ -20,8 +20,8 @@ import (
 	"github.com/witnessd/witnessd/test/ports"
 )
 
-// examine runs the doctor for a host.
-func (h *host) examine(partner string) map[string]engine.Check {
+// runDoctor runs the doctor for a host.
+func (h *host) runDoctor(partner string) map[string]engine.Check {
 	h.t.Helper()
 	x, err := NewExaminer(h.cfg, slog.New(slog.DiscardHandler))
 	check(h.t, err)
@@ -35,7 +35,7 @@ func (h *host) examine(partner string) map[string]engine.Check {
 	return found
 }
 
-func (h *host) mend(partner string, dry bool) []engine.Mended {
+func (h *host) applyFixes(partner string, dry bool) []engine.Mended {
 	h.t.Helper()
 	x, err := NewExaminer(h.cfg, slog.New(slog.DiscardHandler))
 	check(h.t, err)
@@ -74,20 +74,20 @@ func TestDoctorFinds(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
 	a.startedByHand("wal_log_hints = on")
-	a.must("checkpoint")
-	onlyGood(t, a.examine(b.cfg.Listen), "partner")
+	a.mustExec("checkpoint")
+	onlyGood(t, a.runDoctor(b.cfg.Listen), "partner")
 	if fsutil.Exists(a.inst.Path(pgconf.AgentDir)) || fsutil.Exists(a.inst.Path(pgconf.StandbySignal)) {
 		t.Error("the doctor has changed something")
 	}
 	role := a.cfg.ReplicationUser
 	// One look finds all but those that are told under one name.
-	a.must("alter role " + role + " nologin")
-	wantGrade(t, a.examine(b.cfg.Listen), "replication role", engine.Bad)
-	a.must("alter role " + role + " login; revoke pg_checkpoint from " + role)
-	wantGrade(t, a.examine(b.cfg.Listen), "replication role", engine.Weak)
-	a.must("grant pg_checkpoint to " + role + "; revoke execute on function pg_read_binary_file(text) from " + role)
-	wantGrade(t, a.examine(b.cfg.Listen), "replication role", engine.Weak)
-	a.must("grant execute on function pg_read_binary_file(text) to " + role)
+	a.mustExec("alter role " + role + " nologin")
+	wantGrade(t, a.runDoctor(b.cfg.Listen), "replication role", engine.Bad)
+	a.mustExec("alter role " + role + " login; revoke pg_checkpoint from " + role)
+	wantGrade(t, a.runDoctor(b.cfg.Listen), "replication role", engine.Weak)
+	a.mustExec("grant pg_checkpoint to " + role + "; revoke execute on function pg_read_binary_file(text) from " + role)
+	wantGrade(t, a.runDoctor(b.cfg.Listen), "replication role", engine.Weak)
+	a.mustExec("grant execute on function pg_read_binary_file(text) to " + role)
 	ways := []struct {
 		name, sql, undo, check string
 		grade                  engine.Grade
@@ -107,31 +107,31 @@ func TestDoctorFinds(t *testing.T) {
 			"other slots", engine.Weak},
 	}
 	for _, way := range ways {
-		a.must(way.sql)
+		a.mustExec(way.sql)
 	}
-	found := a.examine(b.cfg.Listen)
+	found := a.runDoctor(b.cfg.Listen)
 	for _, way := range ways {
-		a.must(way.undo)
+		a.mustExec(way.undo)
 		if got := found[way.check]; got.Grade != way.grade || got.Do == "" {
 			t.Errorf("%s: %+v", way.name, got)
 		}
 	}
-	onlyGood(t, a.examine(b.cfg.Listen), "partner")
+	onlyGood(t, a.runDoctor(b.cfg.Listen), "partner")
 
 	// What the files say and the server does not do.
 	pending := func(want engine.Grade) {
 		t.Helper()
-		a.must("select pg_reload_conf()")
+		a.mustExec("select pg_reload_conf()")
 		eventually(t, "restart pending is "+string(want), func() error {
-			if got := a.examine(b.cfg.Listen)["restart pending"]; got.Grade != want {
+			if got := a.runDoctor(b.cfg.Listen)["restart pending"]; got.Grade != want {
 				return fmt.Errorf("%+v", got)
 			}
 			return nil
 		})
 	}
-	a.must("alter system set max_files_per_process = 2000")
+	a.mustExec("alter system set max_files_per_process = 2000")
 	pending(engine.Weak)
-	a.must("alter system reset max_files_per_process")
+	a.mustExec("alter system reset max_files_per_process")
 	pending("")
 }
 
@@ -164,7 +164,7 @@ func TestDoctorFindsSettings(t *testing.T) {
 			if runs {
 				a.startedByHand()
 			}
-			found := a.examine("")
+			found := a.runDoctor("")
 			for name, grade := range want {
 				if runs || name != "durability" { // Only a server tells of that.
 					wantGrade(t, found, name, grade)
@@ -183,18 +183,18 @@ func TestDoctorFix(t *testing.T) {
 	check(t, os.WriteFile(filepath.Join(a.etc, "start.conf"), []byte("# comment\nauto\n"), 0o644))
 	hba := filepath.Join(a.etc, "pg_hba.conf")
 	check(t, os.WriteFile(hba, []byte("local all postgres peer\nhost postgres postgres 127.0.0.1/32 trust\n"), 0o640))
-	a.must("select pg_reload_conf()")
+	a.mustExec("select pg_reload_conf()")
 	check(t, os.Remove(a.cfg.ReplicationPassfile))
 	before := files(t, a.etc)
 
 	partner := b.cfg.Listen
 	eventually(t, "the reload", func() error {
-		if a.examine(partner)["local replication"].Grade != engine.Bad {
+		if a.runDoctor(partner)["local replication"].Grade != engine.Bad {
 			return errors.New("not taken")
 		}
 		return nil
 	})
-	found := a.examine(partner)
+	found := a.runDoctor(partner)
 	for _, name := range []string{"max_wal_senders", "replication role", "replication_passfile", "pg_hba.conf", "adoption",
 		"local replication"} {
 		wantGrade(t, found, name, engine.Bad)
@@ -203,12 +203,12 @@ func TestDoctorFix(t *testing.T) {
 		wantGrade(t, found, name, engine.Weak)
 	}
 
-	would := a.mend(partner, true)
+	would := a.applyFixes(partner, true)
 	sameFiles(t, before, files(t, a.etc))
 	if fsutil.Exists(a.cfg.ReplicationPassfile) {
 		t.Error("a dry run has made the password file")
 	}
-	did := a.mend(partner, false)
+	did := a.applyFixes(partner, false)
 	if len(would) != len(did) || len(did) < 9 {
 		t.Errorf("%d things would be done, %d were: %+v", len(would), len(did), did)
 	}
@@ -223,24 +223,24 @@ func TestDoctorFix(t *testing.T) {
 	}
 
 	a.ctl(t, "restart")
-	after := a.examine(partner)
+	after := a.runDoctor(partner)
 	delete(after, "partner") // It has no such role yet.
 	onlyGood(t, after)
-	if again := a.mend(partner, false); len(again) != 0 {
+	if again := a.applyFixes(partner, false); len(again) != 0 {
 		t.Errorf("done again: %+v", again)
 	}
 
 	secret, err := os.ReadFile(a.cfg.ReplicationPassfile)
 	check(t, err)
 	check(t, os.WriteFile(b.cfg.ReplicationPassfile, secret, 0o600))
-	wantGrade(t, b.examine(a.cfg.Listen), "system identifier", engine.Bad)
+	wantGrade(t, b.runDoctor(a.cfg.Listen), "system identifier", engine.Bad)
 	b.ctl(t, "stop")
 	check(t, os.RemoveAll(b.cfg.DataDir))
-	onlyGood(t, b.examine(a.cfg.Listen))
+	onlyGood(t, b.runDoctor(a.cfg.Listen))
 	a.serve(b.host)
 	b.follows(a.host)
-	onlyGood(t, a.examine(b.cfg.Listen))
-	onlyGood(t, b.examine(a.cfg.Listen))
+	onlyGood(t, a.runDoctor(b.cfg.Listen))
+	onlyGood(t, b.runDoctor(a.cfg.Listen))
 }
 
 // TestDoctorTwice: --fix does nothing again that it did before, and says of what it did that has no effect.
@@ -255,7 +255,7 @@ func TestDoctorTwice(t *testing.T) {
 	a.startedByHand()
 	outcomes := func() map[bool][]string {
 		reported := map[bool][]string{}
-		for _, m := range a.mend(b.cfg.Listen, false) {
+		for _, m := range a.applyFixes(b.cfg.Listen, false) {
 			t.Logf("%s: %s: %v", m.What, m.How, m.Err)
 			reported[m.Err == nil] = append(reported[m.Err == nil], m.What)
 			if m.Err != nil && !strings.Contains(m.Err.Error(), "an earlier line of "+a.inst.Path("pg_hba.conf")) {
@@ -283,9 +283,9 @@ func TestDoctorTwice(t *testing.T) {
 	// What is in the file and not good is changed where it stands, and what has the last word elsewhere is told of.
 	check(t, appendText(a.inst.Path(doctor.NeedsName), "max_wal_senders = 1 # mine\nwork_mem = '8MB'\n"))
 	check(t, os.WriteFile(a.inst.Path("pg_hba.conf"), hba, 0o600))
-	a.must("select pg_reload_conf()")
+	a.mustExec("select pg_reload_conf()")
 	eventually(t, "mended", func() error {
-		for _, m := range a.mend("", false) {
+		for _, m := range a.applyFixes("", false) {
 			if m.Err != nil {
 				return m.Err
 			}
@@ -298,7 +298,7 @@ func TestDoctorTwice(t *testing.T) {
 		t.Errorf("%s", text)
 	}
 	check(t, appendText(a.inst.Path("postgresql.conf"), "max_wal_senders = 2\n"))
-	for _, m := range a.mend("", false) {
+	for _, m := range a.applyFixes("", false) {
 		if m.Err == nil || !strings.Contains(m.Err.Error(), "max_wal_senders has no effect") {
 			t.Errorf("overridden: %+v", m)
 		}
@@ -310,11 +310,11 @@ func TestDoctorAdopted(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
 	a.startedByHand()
-	if did := a.mend(b.cfg.Listen, false); len(did) == 0 {
+	if did := a.applyFixes(b.cfg.Listen, false); len(did) == 0 {
 		t.Error("nothing was to be set")
 	}
 	a.serve(b)
-	for _, m := range a.mend(b.cfg.Listen, false) {
+	for _, m := range a.applyFixes(b.cfg.Listen, false) {
 		t.Errorf("repeated: %+v", m)
 	}
 }
@@ -324,27 +324,27 @@ func TestDoctorFiles(t *testing.T) {
 	thorough(t)
 	a, _ := newHosts(t)
 	a.cfg.ReplicationPassfile = filepath.Join(a.cfg.SocketDir, "pass")
-	wantGrade(t, a.examine(""), "replication_passfile", engine.Bad)
+	wantGrade(t, a.runDoctor(""), "replication_passfile", engine.Bad)
 	check(t, os.WriteFile(a.cfg.ReplicationPassfile, []byte("*:*:*:*:x\n"), 0o644))
-	wantGrade(t, a.examine(""), "replication_passfile", engine.Bad)
-	for _, m := range a.mend("", false) {
+	wantGrade(t, a.runDoctor(""), "replication_passfile", engine.Bad)
+	for _, m := range a.applyFixes("", false) {
 		if m.Err != nil {
 			t.Error(m)
 		}
 	}
-	wantGrade(t, a.examine(""), "replication_passfile", engine.Good)
+	wantGrade(t, a.runDoctor(""), "replication_passfile", engine.Good)
 
 	a.cfg.SocketDir += "/elsewhere"
-	wantGrade(t, a.examine(""), "socket directory", engine.Bad)
-	a.mend("", false)
-	wantGrade(t, a.examine(""), "socket directory", engine.Good)
+	wantGrade(t, a.runDoctor(""), "socket directory", engine.Bad)
+	a.applyFixes("", false)
+	wantGrade(t, a.runDoctor(""), "socket directory", engine.Good)
 
 	check(t, appendText(a.inst.Path("postgresql.conf"), "work_mem = 'many\n"))
-	wantGrade(t, a.examine(""), "configuration file", engine.Bad)
+	wantGrade(t, a.runDoctor(""), "configuration file", engine.Bad)
 	a.cfg.ConfigFile = "/nowhere/postgresql.conf"
-	wantGrade(t, a.examine(""), "configuration file", engine.Bad)
+	wantGrade(t, a.runDoctor(""), "configuration file", engine.Bad)
 	check(t, os.WriteFile(a.inst.Path("PG_VERSION"), []byte("11\n"), 0o600))
-	wantGrade(t, a.examine(""), "programs", engine.Bad)
+	wantGrade(t, a.runDoctor(""), "programs", engine.Bad)
 }
 
 // TestDoctorPartner: a wrong password and an unknown host are found by trying.
@@ -356,14 +356,14 @@ func TestDoctorPartner(t *testing.T) {
 		"host all postgres 127.0.0.1/32 trust\nhost all,replication witness_replication all scram-sha-256\n"), 0o600))
 	secret, err := sqlconn.ScramSecret("right")
 	check(t, err)
-	a.must("alter role witness_replication password '" + secret + "'")
-	a.must("select pg_reload_conf()")
+	a.mustExec("alter role witness_replication password '" + secret + "'")
+	a.mustExec("select pg_reload_conf()")
 	b.cfg.ReplicationPassfile = filepath.Join(b.cfg.SocketDir, "pass")
 	for password, want := range map[string]engine.Grade{"right": engine.Good, "wrong": engine.Bad} {
 		check(t, os.WriteFile(b.cfg.ReplicationPassfile, []byte("*:*:*:*:"+password+"\n"), 0o600))
 		check(t, os.Chown(b.cfg.ReplicationPassfile, b.user.UID, b.user.GID))
 		eventually(t, password+" password", func() error {
-			if got := b.examine(a.cfg.Listen)["partner"]; got.Grade != want {
+			if got := b.runDoctor(a.cfg.Listen)["partner"]; got.Grade != want {
 				return fmt.Errorf("%+v", got)
 			}
 			return nil
@@ -371,13 +371,13 @@ func TestDoctorPartner(t *testing.T) {
 	}
 	// A primary that has no rule for a new mirror yet.
 	check(t, os.WriteFile(a.inst.Path("pg_hba.conf"), []byte("local all all peer\nlocal replication all peer\n"), 0o600))
-	a.must("select pg_reload_conf()")
+	a.mustExec("select pg_reload_conf()")
 	eventually(t, "the command for the partner", func() error {
-		if got := b.examine(a.cfg.Listen)["partner"]; !strings.HasSuffix(got.Do, "doctor --fix --partner "+b.cfg.Listen) {
+		if got := b.runDoctor(a.cfg.Listen)["partner"]; !strings.HasSuffix(got.Do, "doctor --fix --partner "+b.cfg.Listen) {
 			return fmt.Errorf("%+v", got)
 		}
 		return nil
 	})
-	wantGrade(t, b.examine(ports.For(t)), "partner", engine.Weak)
-	wantGrade(t, a.examine("256.1.1.1:5432"), "pg_hba.conf", engine.Bad)
+	wantGrade(t, b.runDoctor(ports.For(t)), "partner", engine.Weak)
+	wantGrade(t, a.runDoctor("256.1.1.1:5432"), "pg_hba.conf", engine.Bad)
 }

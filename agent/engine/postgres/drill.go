@@ -12,7 +12,7 @@ import (
 
 var _ engine.Driller = (*Engine)(nil)
 
-// OpenDrill makes the table as the superuser: the role of the writer may make nothing anywhere.
+// OpenDrill creates the table as the superuser, because the writer's role may not create objects.
 func (e *Engine) OpenDrill(ctx context.Context, drill string) error {
 	r, err := e.currentRun()
 	if err != nil {
@@ -26,7 +26,7 @@ func (e *Engine) OpenDrill(ctx context.Context, drill string) error {
 		return err
 	}
 	defer sqlconn.CloseConn(ctx, conn)
-	// No key: a row that came twice must be seen twice. The writer begins when the table is there, after the checkpoint.
+	// No primary key, so that duplicates are visible. The writer starts once the table exists, after the checkpoint.
 	role := sqlconn.QuoteName(e.cfg.ReplicationUser)
 	for _, sql := range []string{
 		"drop schema if exists " + drilltable.Schema + " cascade", drilltable.CheckpointSQL,
@@ -41,7 +41,7 @@ func (e *Engine) OpenDrill(ctx context.Context, drill string) error {
 	return nil
 }
 
-// DrillAt is a client's way to the table.
+// DrillAt returns a client for the drill's table at an address.
 func (e *Engine) DrillAt(address, drill string) engine.DrillTable {
 	return &drilltable.Client{Inst: e.inst, Address: address, Table: drilltable.TableName(drill)}
 }

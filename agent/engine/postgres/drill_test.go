@@ -23,12 +23,12 @@ func TestDrill(t *testing.T) {
 	tables := map[string]engine.DrillTable{"a": b.DrillAt(a.Address(), "rows"), "b": b.DrillAt(b.Address(), "rows")}
 	w := drill.NewWriter(t.Context(), tables)
 	<-w.Began()
-	a.crash()
+	a.crashServer()
 	b.serve(a)
 	check(t, b.ReleaseCommits(within(t, ample)))
-	last := b.one("select max(n) from witness_drill.rows")
+	last := b.queryValue("select max(n) from witness_drill.rows")
 	eventually(t, "the writer goes on at b", func() error {
-		if b.one("select max(n) from witness_drill.rows") == last {
+		if b.queryValue("select max(n) from witness_drill.rows") == last {
 			return errors.New("no row yet")
 		}
 		return nil
@@ -38,7 +38,7 @@ func TestDrill(t *testing.T) {
 	if result.Rows == 0 || result.Lost != 0 || result.Twice != 0 || len(result.Outages) != 1 {
 		t.Errorf("%+v", result)
 	}
-	if n := b.one("select count(*) from pg_namespace where nspname = 'witness_drill'"); n != "0" {
+	if n := b.queryValue("select count(*) from pg_namespace where nspname = 'witness_drill'"); n != "0" {
 		t.Errorf("the drill's table is still there")
 	}
 }

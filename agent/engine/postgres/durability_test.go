@@ -30,7 +30,7 @@ func withCode(all []engine.Warning, code string) []engine.Warning {
 // awaitWarnings waits until the host reports exactly count warnings with a code.
 func (h *host) awaitWarnings(code string, count int) []engine.Warning {
 	h.t.Helper()
-	return withCode(h.until("warnings "+code, func(s engine.State) bool {
+	return withCode(h.awaitState("warnings "+code, func(s engine.State) bool {
 		h.expireWarnings()
 		return len(withCode(s.Warnings, code)) == count
 	}).Warnings, code)
@@ -60,12 +60,12 @@ func TestDurabilityWarnings(t *testing.T) {
 	a, b := newHosts(t)
 	a.serve(b)
 	check(t, a.ReleaseCommits(within(t, ample)))
-	a.must(`create role "the app" login`)
-	a.must(`create database "shop=1"`)
-	a.must(`alter role "the app" set synchronous_commit = local`)
-	a.must(`alter role "the app" in database "shop=1" set synchronous_commit = remote_write`)
-	a.must(`alter database "shop=1" set synchronous_commit = 'FALSE'`)
-	a.must("alter role postgres set synchronous_commit = remote_apply")
+	a.mustExec(`create role "the app" login`)
+	a.mustExec(`create database "shop=1"`)
+	a.mustExec(`alter role "the app" set synchronous_commit = local`)
+	a.mustExec(`alter role "the app" in database "shop=1" set synchronous_commit = remote_write`)
+	a.mustExec(`alter database "shop=1" set synchronous_commit = 'FALSE'`)
+	a.mustExec("alter role postgres set synchronous_commit = remote_apply")
 	const source = " connection 'host=/nonexistent' publication p with (connect = false)"
 	runRemedy(t, engine.Warning{Command: a.inst.Location("", "").PsqlIn("shop=1",
 		`create subscription "it's"`+source, `alter subscription "it's" enable`, "create subscription disabled"+source,
@@ -90,7 +90,7 @@ func TestDurabilityWarnings(t *testing.T) {
 	}
 
 	for _, name := range []string{"r1", "r2", "r3", "r4", "r5", "r6", "r7"} {
-		a.must("create role " + name + "; alter role " + name + " set synchronous_commit = off")
+		a.mustExec("create role " + name + "; alter role " + name + " set synchronous_commit = off")
 	}
 	check(t, appendText(a.inst.Path("postgresql.auto.conf"), "Synchronous_Commit = off\nnot a setting\n"))
 	found = a.awaitWarnings(checks.CodeNotSynchronous, 1+checks.MaxWarningsOfKind+1)
@@ -100,18 +100,20 @@ func TestDurabilityWarnings(t *testing.T) {
 	}
 
 	// The file is corrected, and nobody reloads the server.
-	a.must("alter role postgres reset synchronous_commit")
+	a.mustExec("alter role postgres reset synchronous_commit")
 	check(t, a.Engine.Close()) // Its sessions have the role's earlier value.
-	a.open()
+	a.openEngine()
 	check(t, os.WriteFile(a.inst.Path(pgconf.AutoConf), []byte("synchronous_commit = off\n"), 0o600))
-	a.postmaster(unix.SIGHUP)
-	a.until("has reloaded", func(engine.State) bool {
+	a.signalPostmaster(unix.SIGHUP)
+	a.awaitState("has reloaded", func(engine.State) bool {
 		r, _ := a.currentRun()
 		rows, err := a.checkConn.Query(within(t, ample), r, "show synchronous_commit")
 		return err == nil && rows[0].Text(0) == "off"
 	})
 	check(t, os.WriteFile(a.inst.Path(pgconf.AutoConf), nil, 0o600))
-	a.until("asks for a reload", func(s engine.State) bool { return strings.Contains(warningText(s), "earlier value") })
+	a.awaitState("asks for a reload", func(s engine.State) bool {
+		return strings.Contains(warningText(s), "earlier value")
+	})
 	if err := a.HoldCommits(within(t, ample), b.peer()); err == nil || !strings.Contains(err.Error(), "is off for all") {
 		t.Errorf("HoldCommits while commits do not wait: %v", err)
 	}

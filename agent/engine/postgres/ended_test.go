@@ -18,9 +18,9 @@ func TestNewsBeforeLook(t *testing.T) {
 	thorough(t)
 	a, b := alone(t)
 	for round := range 5 {
-		run := a.see().Run
+		run := a.observeState().Run
 		rest := busy(t)
-		a.postmaster(unix.SIGKILL)
+		a.signalPostmaster(unix.SIGKILL)
 		began := time.Now()
 		eventually(t, "the server is gone", func() error {
 			if state, err := a.Observe(within(t, ample)); err != nil || state.Running {
@@ -36,7 +36,7 @@ func TestNewsBeforeLook(t *testing.T) {
 				t.Errorf("the end of %s was told, %s ran", exit.Run, run)
 			}
 		default:
-			t.Fatalf("round %d: a look said that no server runs, and no end was told", round)
+			t.Fatalf("round %d: Observe found no server, but no exit was reported", round)
 		}
 		a.serve(b)
 		check(t, a.ReleaseCommits(within(t, ample)))

@@ -48,24 +48,23 @@ type Engine struct {
 
 	unpaired atomic.Bool // see SetPaired
 
-	// adopting is held while a server becomes the current run, so that Observe does not adopt a server
-	// that the engine is just starting.
+	// adopting is held while a server becomes the current run, so that Observe does not adopt a server that the engine is
+	// starting.
 	adopting sync.Mutex
 
-	// gating is held for writing while LetGo takes the restart gate away, and for reading by all who put
-	// it in place: Fence must find it whole after it has cut LetGo short, and must not wait for anybody
-	// else.
+	// gating is write-locked while LetGo removes the restart gate, and read-locked to install it. Fence must find the gate
+	// complete after it interrupts LetGo, and must not wait for any other caller.
 	gating sync.RWMutex
 	// filling is held while the gate's files are written, which a deferred step may do beside another call.
 	filling sync.Mutex
-	// trying is set while tryGate works at a server that somebody else runs: what wins over the agent there is told, and
-	// not moved.
+	// trying is set while tryGate works on a server that the agent did not start. Settings that override the agent's are
+	// then reported, and the include line is not moved.
 	trying atomic.Bool
-	// archiving is how many files, one at least, the archiver has still to bring away while only that is left of a server
-	// that has handed over; promoting counts the calls of Promote, for which it must not be waited.
+	// archiving is the number of unarchived files, at least 1, while only the archiver is left after a handover. promoting
+	// counts the active calls of Promote, which must not wait for the archiver.
 	archiving atomic.Int64
 	promoting atomic.Int32
-	first     sync.Once // look of this agent's
+	first     sync.Once // runs at the first observation
 
 	mu       sync.Mutex // guards what follows; never held while waiting
 	closed   bool
@@ -79,7 +78,7 @@ type Engine struct {
 
 	warned   warningCache
 	known    knownSettings
-	catching catchUp      // belongs to the look, of which there is one at a time
+	catching catchUp      // used only by the current observation
 	serving  replayState  // as catching
 	applied  applyTracker // as catching
 	taken    archivedTimelines
@@ -136,13 +135,13 @@ func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
 // Kind names the engine.
 func (e *Engine) Kind() string { return "postgres" }
 
-// Address is where clients and the partner reach the instance.
+// Address returns where clients and the partner reach the instance.
 func (e *Engine) Address() string { return e.cfg.Advertise }
 
-// Exits tells of servers that ended without the agent's asking.
+// Exits delivers server exits that the agent did not request.
 func (e *Engine) Exits() <-chan engine.Exit { return e.watcher.Exits }
 
-// Close lets go of the instance and leaves it running as it is. The caller has ended its other calls.
+// Close releases the engine's resources and leaves the server running. All other calls must have returned.
 func (e *Engine) Close() error {
 	e.mu.Lock()
 	first := !e.closed
@@ -168,7 +167,7 @@ func (e *Engine) sessions() []*instance.Session {
 	return []*instance.Session{e.observeConn, e.actionConn, e.warningConn, e.writeConn, e.checkConn}
 }
 
-// closeTimeout is how long Close waits for work in the background, which a hung disk may hold for ever.
+// closeTimeout is how long Close waits for work in the background, which a hung disk may hold forever.
 const closeTimeout = time.Second
 
 // awaitBackground waits for work in the background, but not for work that a disk holds.
@@ -193,8 +192,8 @@ func (e *Engine) goBackground(work func()) bool {
 	return true
 }
 
-// whileRuns is a context for work in the background about run r: it ends with the run, with the engine, and
-// after limit (0: never), but not with the call that began the work.
+// whileRuns returns a context for background work on run r. It is canceled when the server exits, the engine closes or
+// limit expires (0: never), but not with ctx.
 func (e *Engine) whileRuns(
 	ctx context.Context, r *postmaster.Run, limit time.Duration,
 ) (context.Context, context.CancelFunc) {
@@ -212,13 +211,13 @@ func (e *Engine) whileRuns(
 		}
 		cancel()
 	})
-	if !watched { // The engine is closed, and nobody else would end it.
+	if !watched { // The engine is closed, so nothing else would cancel it.
 		cancel()
 	}
 	return ctx, cancel
 }
 
-// runExclusive runs work as the only call that changes the instance, and ends it when Fence is called.
+// runExclusive runs work as the only call that changes the instance. Fence cancels it.
 func (e *Engine) runExclusive(ctx context.Context, doing string, work func(context.Context) error) error {
 	return e.turn.Call(ctx, doing, func(ctx context.Context) error {
 		defer func() {
@@ -233,7 +232,7 @@ func (e *Engine) runExclusive(ctx context.Context, doing string, work func(conte
 	})
 }
 
-// setReceiver remembers the mirror's name, by which Observe finds its row.
+// setReceiver stores and returns the mirror's application_name, by which Observe finds its WAL sender.
 func (e *Engine) setReceiver(peer engine.Peer) string {
 	name := pgconf.ReceiverName(peer.Pair, peer.Mirror)
 	e.mu.Lock()

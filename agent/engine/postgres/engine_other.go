@@ -9,7 +9,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// That a dead server is noticed and a fenced one is gone rests on Linux's pidfd and /proc.
+// Detecting a crash and verifying a fence depend on Linux's pidfd and /proc.
 var errLinuxOnly = errors.New("PostgreSQL is driven on Linux only; run it, and its agent, on a Linux host")
 
 // New refuses.

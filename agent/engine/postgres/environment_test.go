@@ -19,7 +19,7 @@ func TestEnvironmentKept(t *testing.T) {
 	a.byHand("-w", "-o", a.handOptions(), "start")
 	check(t, a.Engine.Close())
 	a.cfg.Environment = map[string]string{"KEY": "key"}
-	a.open()
+	a.openEngine()
 	check(t, os.WriteFile(a.inst.Path("environment"), []byte("FILE = 'file'\nKEY = 'file'\n"), 0o644))
 	check(t, a.Stop(within(t, ample)))
 	a.serve(b)

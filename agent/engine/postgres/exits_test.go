@@ -13,8 +13,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 )
 
-// died waits for the news of a server's end, which comes without anybody's look.
-func (h *host) died(since time.Time) engine.Exit {
+// awaitDeath waits for the news of a server's end, which comes without anybody's look.
+func (h *host) awaitDeath(since time.Time) engine.Exit {
 	h.t.Helper()
 	select {
 	case exit := <-h.Exits():
@@ -26,29 +26,29 @@ func (h *host) died(since time.Time) engine.Exit {
 	return engine.Exit{}
 }
 
-// TestExits: a server's end is told at once, whoever started it; a backend's crash is an end too.
+// TestExits: a server's end is told at once, no matter who started it; a backend's crash is an end too.
 func TestExits(t *testing.T) {
 	t.Parallel()
 	a, _ := alone(t)
-	run := a.see().Run
+	run := a.observeState().Run
 	began := time.Now()
-	a.postmaster(unix.SIGKILL)
-	if exit := a.died(began); exit.Run != run || exit.Stopped {
+	a.signalPostmaster(unix.SIGKILL)
+	if exit := a.awaitDeath(began); exit.Run != run || exit.Stopped {
 		t.Errorf("run %s was killed, and told was %+v", run, exit)
 	}
-	if got := a.see(); got.Running {
+	if got := a.observeState(); got.Running {
 		t.Errorf("after the end: %+v", got)
 	}
 
 	// The next agent adopts what this one started.
 	check(t, a.standby(within(t, ample)))
-	run = a.see().Run
+	run = a.observeState().Run
 	check(t, a.Engine.Close())
-	a.open()
-	if got := a.see(); got.Run != run || got.Role != engine.RoleMirror {
+	a.openEngine()
+	if got := a.observeState(); got.Run != run || got.Role != engine.RoleMirror {
 		t.Fatalf("run %s is %+v after the agent's restart", run, got)
 	}
-	pid := number(t, a.client().one("select pg_backend_pid()"))
+	pid := number(t, a.newClient().queryValue("select pg_backend_pid()"))
 	began = time.Now()
 	check(t, unix.Kill(pid, unix.SIGKILL))
 	if exit := <-a.Exits(); exit.Run != run || exit.Stopped {
@@ -87,18 +87,18 @@ func TestNoWorkAfterClose(t *testing.T) {
 func TestAdopt(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
-	c := a.client()
+	c := a.newClient()
 	check(t, a.Engine.Close())
-	a.open()
-	got := a.see()
+	a.openEngine()
+	got := a.observeState()
 	if got.Role != engine.RolePrimary || got.Commits != engine.CommitsUnknown {
 		t.Fatalf("adopted: %+v", got)
 	}
-	c.must("insert into t values (1)")
+	c.mustExec("insert into t values (1)")
 	check(t, a.HoldCommits(within(t, ample), b.peer()))
-	if again := a.see(); again.Commits != engine.CommitsHeld || again.Run != got.Run {
+	if again := a.observeState(); again.Commits != engine.CommitsHeld || again.Run != got.Run {
 		t.Fatalf("held after the adoption: %+v", again)
 	}
-	c.must("insert into t values (2)")
+	c.mustExec("insert into t values (2)")
 	check(t, a.ReleaseCommits(within(t, ample)))
 }

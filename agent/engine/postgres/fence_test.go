@@ -31,7 +31,7 @@ func (h *host) fence() (took time.Duration) {
 	})
 	took = time.Since(began)
 	h.t.Logf("fenced in %v", took)
-	if left := h.processes(); len(left) > 0 {
+	if left := h.serverProcesses(); len(left) > 0 {
 		h.t.Errorf("processes left: %+v", left)
 	}
 	if !fsutil.Exists(h.inst.Path(pgconf.StandbySignal)) {
@@ -48,7 +48,7 @@ func TestFence(t *testing.T) {
 	var fenced sync.WaitGroup
 	returned := make(chan struct{})
 	for range 4 {
-		c := a.client()
+		c := a.newClient()
 		fenced.Go(func() {
 			for {
 				after := false
@@ -70,7 +70,7 @@ func TestFence(t *testing.T) {
 	a.fence()
 	close(returned)
 	fenced.Wait()
-	if got := a.see(); got.Running {
+	if got := a.observeState(); got.Running {
 		t.Errorf("after the fence: %+v", got)
 	}
 	select {
@@ -79,7 +79,7 @@ func TestFence(t *testing.T) {
 	default:
 	}
 	check(t, a.standby(within(t, ample)))
-	if got := a.see(); got.Role != engine.RoleMirror {
+	if got := a.observeState(); got.Role != engine.RoleMirror {
 		t.Errorf("started after the fence: %+v", got)
 	}
 	a.serve(b)
@@ -90,16 +90,16 @@ func TestFenceStuck(t *testing.T) {
 	thorough(t)
 	a, _ := alone(t)
 	// A client that does not read what it asked for blocks its backend in a full socket.
-	c := a.client()
+	c := a.newClient()
 	c.Frontend().SendQuery(&pgproto3.Query{String: "select repeat('x', 1000000) from generate_series(1, 1000)"})
 	check(t, c.Frontend().Flush())
 	eventually(t, "a backend blocked by its client", func() error {
-		if a.one("select count(*) from pg_stat_activity where wait_event = 'ClientWrite'") == "0" {
+		if a.queryValue("select count(*) from pg_stat_activity where wait_event = 'ClientWrite'") == "0" {
 			return errors.New("none")
 		}
 		return nil
 	})
-	for _, p := range a.processes() {
+	for _, p := range a.serverProcesses() {
 		check(t, unix.Kill(p.PID, unix.SIGSTOP))
 	}
 	// The file appears again: a promotion that was cut short leaves none.
@@ -115,9 +115,9 @@ func TestFenceStuck(t *testing.T) {
 func TestFenceOrphans(t *testing.T) {
 	t.Parallel()
 	a, _ := alone(t)
-	pid := number(t, a.client().one("select pg_backend_pid()"))
+	pid := number(t, a.newClient().queryValue("select pg_backend_pid()"))
 	check(t, unix.Kill(pid, unix.SIGSTOP)) // So that it does not see the postmaster's death.
-	a.postmaster(unix.SIGKILL)
+	a.signalPostmaster(unix.SIGKILL)
 	<-a.Exits()
 	a.fence()
 	eventually(t, "the orphan's end", func() error {
@@ -144,7 +144,7 @@ func TestFenceDuringFollow(t *testing.T) {
 		})
 	}()
 	<-copying
-	if got := b.see(); got.Data != engine.DataIncomplete || got.Promotable || got.Step == "" {
+	if got := b.observeState(); got.Data != engine.DataIncomplete || got.Promotable || got.Step == "" {
 		t.Errorf("during a clone: %+v", got)
 	}
 	began := time.Now()
@@ -175,7 +175,7 @@ func TestFenceDuringPromote(t *testing.T) {
 		if err != nil && !errors.Is(err, engine.ErrFenced) {
 			t.Errorf("after %d ms: %v", after, err)
 		}
-		if left := a.processes(); len(left) > 0 {
+		if left := a.serverProcesses(); len(left) > 0 {
 			t.Errorf("after %d ms: processes left: %+v", after, left)
 		}
 	}
@@ -190,15 +190,15 @@ func TestFenceCrowded(t *testing.T) {
 	a, _ := alone(t)
 	var clients sync.WaitGroup
 	for range 40 {
-		c := a.client()
+		c := a.newClient()
 		clients.Go(func() {
 			for c.exec("insert into t values (1)", ample) == nil {
 			}
 		})
 	}
-	c := a.client()
+	c := a.newClient()
 	eventually(t, "all clients at work", func() error {
-		if n := number(t, c.one("select count(*) from t")); n < 400 {
+		if n := number(t, c.queryValue("select count(*) from t")); n < 400 {
 			return fmt.Errorf("%d rows", n)
 		}
 		return nil

@@ -41,12 +41,12 @@ type follower struct {
 	progress func(engine.Progress)
 	// own is this host's configuration, read before anything replaces it.
 	own hostfiles.OwnFiles
-	// end is the end of the primary's log, when it was asked last.
+	// end is the last known end of the primary's WAL.
 	end pgwal.Point
-	// lost is what only this host has, once the two logs were compared; nil if that is not known.
+	// lost is the diverged WAL, or nil before the histories are compared.
 	lost *walreport.Divergence
 
-	progressMu sync.Mutex // guards meter: a tool's output and a reporter tell at the same time
+	progressMu sync.Mutex // guards meter, which tool output and a ticker both update
 	meter      engine.Meter
 }
 
@@ -63,10 +63,10 @@ func (f *follower) reportProgress(p engine.Progress) {
 	}
 }
 
-// progressInterval is how often a wait that has no output of its own is told of.
+// progressInterval is how often progress is reported during a silent wait.
 const progressInterval = time.Second
 
-// reportPeriodically tells of a wait once it is worth a word, until the returned function is called.
+// reportPeriodically reports progress every progressInterval until the returned function is called.
 func (f *follower) reportPeriodically(ctx context.Context, what func() engine.Progress) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var teller sync.WaitGroup
@@ -149,9 +149,9 @@ func (f *follower) follow(ctx context.Context) error {
 	}
 }
 
-// alreadyStreaming is the running server if it follows this very peer, so that nothing need be done. A receiver says
-// that it streams from its first moment on, also if the primary is about to refuse it, again and again. Only what it
-// has received since tells: until then PostgreSQL shows its own start as the time of both ends of the last message.
+// alreadyStreaming returns the running server if it already streams from this peer. A WAL receiver has the status
+// "streaming" from its start, even if the primary keeps refusing it. Only a received message is proof: until then, the
+// send and receipt times both equal the receiver's start time.
 func (f *follower) alreadyStreaming(ctx context.Context) (*postmaster.Run, error) {
 	r, err := f.currentRun()
 	if err != nil || r == nil || !r.Managed {
@@ -183,8 +183,8 @@ func (f *follower) alreadyStreaming(ctx context.Context) (*postmaster.Run, error
 	return nil, nil
 }
 
-// restartRaised starts a copy anew that replays no further because the primary has raised a setting since. The primary
-// may be lost meanwhile, and this copy the one that is needed.
+// restartRaised restarts a standby whose replay paused because the primary raised a setting. It does not contact the
+// primary, which may be lost.
 func (f *follower) restartRaised(ctx context.Context, r *postmaster.Run, same bool, why string) error {
 	f.log.WarnContext(ctx, "mirror is restarted, because it cannot replay with its settings", slog.String("why", why))
 	if err := f.stopServer(ctx, r); err != nil {
@@ -201,8 +201,8 @@ func (f *follower) restartRaised(ctx context.Context, r *postmaster.Run, same bo
 	return f.awaitReady(ctx, r)
 }
 
-// resumeIncomplete goes on with a clone or rewind that is whole and has not received what makes it consistent. Whatever
-// keeps it from that, another copy would meet it again; but for a log that the primary does not have any more.
+// resumeIncomplete resumes a finished clone or rewind that is not yet consistent. A new clone would hit the same
+// obstacle, unless the primary no longer has the required WAL.
 func (f *follower) resumeIncomplete(ctx context.Context, up *sqlconn.Upstream) error {
 	c, err := f.inst.ReadControl(ctx, f.cfg.DataDir)
 	if err != nil {
@@ -217,7 +217,7 @@ func (f *follower) resumeIncomplete(ctx context.Context, up *sqlconn.Upstream) e
 	}
 	switch {
 	case r != nil && r.Managed:
-		// It goes on from where it is. It cannot be asked yet, but it reads its settings when it is told to.
+		// The server accepts no connections yet, but reloads on SIGHUP.
 		s := pgconf.RunSettings{Commits: pgconf.HeldForNobody, Upstream: f.conninfo, Slot: f.receiver}
 		if err = errors.Join(f.writeRunFile(s), r.Send(unix.SIGHUP)); err == nil {
 			err = f.awaitStreaming(ctx, r)
@@ -236,7 +236,7 @@ func (f *follower) resumeIncomplete(ctx context.Context, up *sqlconn.Upstream) e
 	return err
 }
 
-// rejoin brings a database that was part of the pair back, by the shortest way.
+// rejoin makes a former member of the pair a standby by the cheapest method.
 func (f *follower) rejoin(ctx context.Context, up *sqlconn.Upstream) error {
 	r, err := f.runAsStandby(ctx)
 	if err != nil {
@@ -249,7 +249,7 @@ func (f *follower) rejoin(ctx context.Context, up *sqlconn.Upstream) error {
 	if err != nil {
 		return err
 	}
-	// Again, because the own log may have grown from it since.
+	// Refresh, because this host may have received more WAL since.
 	if err := up.Refresh(ctx); err != nil {
 		return fmt.Errorf("ask %s: %w", f.peer.Host, err)
 	}
@@ -259,7 +259,7 @@ func (f *follower) rejoin(ctx context.Context, up *sqlconn.Upstream) error {
 		slog.Uint64("to_discard", rel.Discard))
 	f.end = up.End
 	err = f.sameTail(ctx, up, own, rel.Common.At, segmentSize)
-	up.Close(ctx) // It is used up, and its sender would go on sending.
+	up.Close(ctx) // The connection is in copy mode and cannot be reused.
 	f.lost = &walreport.Divergence{Own: own, Relation: rel, SegmentSize: segmentSize}
 	if errors.Is(err, errWALDiffers) {
 		f.lost.FromBegin() // Somewhere before.
@@ -285,8 +285,8 @@ func (f *follower) rejoin(ctx context.Context, up *sqlconn.Upstream) error {
 	return err
 }
 
-// runAsStandby makes the instance run as a copy; a primary is stopped first. Its start replays what a crash left in
-// the log, so that the end of the log is known.
+// runAsStandby runs the instance as a standby, stopping a primary first. The start replays WAL left by a crash, which
+// establishes where the WAL ends.
 func (f *follower) runAsStandby(ctx context.Context) (*postmaster.Run, error) {
 	defer f.reportPeriodically(ctx, func() engine.Progress {
 		return engine.Progress{Step: "attach", Detail: f.sampleReplay().String()}
@@ -296,7 +296,7 @@ func (f *follower) runAsStandby(ctx context.Context) (*postmaster.Run, error) {
 		return nil, err
 	}
 	if r == nil {
-		f.archiveLeft(ctx) // A copy would not, and use the files again.
+		f.archiveLeft(ctx) // A standby would recycle the files without archiving them.
 	}
 	if r, err = f.ensureRunning(ctx); err != nil {
 		return nil, err
@@ -312,8 +312,8 @@ func (f *follower) runAsStandby(ctx context.Context) (*postmaster.Run, error) {
 	return f.ensureRunning(ctx)
 }
 
-// awaitLocalReplay waits until the copy has replayed what is on its own disk. It lets readers in before that, and its
-// end is then too early a place: a log that has parted later would look as if it could simply go on.
+// awaitLocalReplay waits until the standby has replayed its local WAL. It accepts connections earlier, and comparing at
+// that LSN could miss a later divergence.
 func (f *follower) awaitLocalReplay(ctx context.Context, r *postmaster.Run) error {
 	const pausedSQL = "select pg_get_wal_replay_pause_state() <> 'not paused'"
 	before, timeout := f.sampleReplay(), clock.Now().Add(streamTimeout)
@@ -344,7 +344,7 @@ func (f *follower) awaitLocalReplay(ctx context.Context, r *postmaster.Run) erro
 	}
 }
 
-// localHistory is the lineage of the instance's own log.
+// localHistory returns the instance's timeline history and WAL segment size.
 func (f *follower) localHistory(ctx context.Context, r *postmaster.Run) (pgwal.History, uint64, error) {
 	id, err := f.inst.IdentifySelf(ctx, r)
 	if err != nil {
@@ -366,10 +366,10 @@ func (f *follower) localHistory(ctx context.Context, r *postmaster.Run) (pgwal.H
 	return own, c.SegmentSize, err
 }
 
-// attach lets a running copy receive from where it is.
+// attach makes a running standby stream from its current LSN.
 func (f *follower) attach(ctx context.Context, r *postmaster.Run) error {
 	f.reportProgress(engine.Progress{Step: "attach"})
-	// Before the first change comes: PostgreSQL 15 may end over a logical slot that its time as a primary has left.
+	// Drop them before WAL arrives: PostgreSQL 15 may exit because of a former primary's logical slot.
 	if err := f.dropOwnSlots(ctx, r); err != nil {
 		return err
 	}
@@ -380,15 +380,15 @@ func (f *follower) attach(ctx context.Context, r *postmaster.Run) error {
 	return f.awaitStreaming(ctx, r)
 }
 
-// streamTimeout is how long a mirror may take to receive its first change: longer than a sender that lost
-// its mirror holds the slot (wal_sender_timeout).
+// streamTimeout bounds the wait for the first WAL. It exceeds wal_sender_timeout, for which a stale sender holds the
+// slot.
 const streamTimeout = 15 * time.Second
 
-// errSlow says that nothing is known to be wrong but the time that it takes.
+// errSlow means that the wait timed out without any known fault.
 var errSlow = errors.New("no WAL has arrived yet; the agent keeps waiting and takes no new base backup")
 
-// awaitStreaming waits until the copy is consistent and changes stream in, and then removes what only a primary or
-// an unfinished copy needs.
+// awaitStreaming waits until the standby is consistent and streaming, then removes what only a primary or an unfinished
+// clone needs.
 func (f *follower) awaitStreaming(ctx context.Context, r *postmaster.Run) error {
 	if err := f.awaitConsistent(ctx, r); err != nil {
 		return err
@@ -399,8 +399,8 @@ func (f *follower) awaitStreaming(ctx context.Context, r *postmaster.Run) error 
 	}
 	defer files.Close()
 	if files.Has(pgconf.IncompleteFile) {
-		// A clone or a rewind has rightly taken the copy back. Forgotten first: an agent that ends in between
-		// would find a copy that looks as if it had always been complete, and older than it once was.
+		// A clone or rewind legitimately moves the LSN back. Clear the high-water mark first: otherwise a crash in between
+		// would leave data that looks like a restored older disk.
 		f.clearHighWater()
 	}
 	if err := files.Remove(pgconf.IncompleteFile); err != nil {

@@ -26,7 +26,7 @@ func TestFreeCopy(t *testing.T) {
 	copied := newHost(t, filepath.Dir(a.cfg.SocketDir), "copy", func(c *Config) {
 		c.DataDir, c.Listen = dir, ports.For(t)
 	})
-	if copied.see().Running {
+	if copied.observeState().Running {
 		t.Fatal("it runs")
 	}
 	log := filepath.Join(dir, "start.log")
@@ -42,10 +42,10 @@ func TestFreeCopy(t *testing.T) {
 	var reported []string
 	check(t, FreeCopy(dir, "", func(did string) { reported = append(reported, did) }))
 	t.Logf("%q", reported)
-	copied.must("create table y (n int)")
+	copied.mustExec("create table y (n int)")
 	copied.byHand("-w", "stop")
 	copied.byHand("-o", copied.handOptions(), "-l", log, "-w", "start")
-	copied.must("insert into y values (1)")
+	copied.mustExec("insert into y values (1)")
 
 	reported = nil
 	check(t, FreeCopy(dir, "", func(did string) { reported = append(reported, did) }))

@@ -56,9 +56,9 @@ func TestDataDiskFull(t *testing.T) {
 	a.logOn(filepath.Dir(a.cfg.DataDir))
 	a.serve(b)
 	check(t, a.ReleaseCommits(within(t, ample)))
-	c := a.client()
-	c.must("create table t (n int)")
-	c.must("create table import as select 1 n")
+	c := a.newClient()
+	c.mustExec("create table t (n int)")
+	c.mustExec("create table import as select 1 n")
 	check(t, a.HoldCommits(within(t, ample), b.peer()))
 	a.ready()
 	free := fill()
@@ -67,24 +67,24 @@ func TestDataDiskFull(t *testing.T) {
 		t.Fatalf("an insert on a full disk: %v", err)
 	}
 	a.notReady("primary_storage", "is full")
-	if text := warningText(a.see()); strings.Contains(text, "would fail") {
+	if text := warningText(a.observeState()); strings.Contains(text, "would fail") {
 		t.Errorf("the release has a spare, yet: %s", text)
 	}
 	waiting := a.waits("update import set n = 2")
 	check(t, a.ReleaseCommits(within(t, ample)))
 	check(t, <-waiting.done)
-	a.until("says so", func(s engine.State) bool {
+	a.awaitState("says so", func(s engine.State) bool {
 		return strings.Contains(warningText(s), "data disk") && strings.Contains(warningText(s), "100 % full")
 	})
-	run := a.see().Run
+	run := a.observeState().Run
 	got := a.watched(3*time.Second, func(s engine.State) bool { return s.Role != engine.RolePrimary })
 	if got.Run != run || got.Role != engine.RolePrimary {
 		t.Fatalf("%+v", got)
 	}
-	a.until("does not hang", func(s engine.State) bool { return s.Stalled == 0 })
+	a.awaitState("does not hang", func(s engine.State) bool { return s.Stalled == 0 })
 	free()
-	c.must("insert into t values (1)")
-	a.until("is content", func(s engine.State) bool { return warningText(s) == "" })
+	c.mustExec("insert into t values (1)")
+	a.awaitState("is content", func(s engine.State) bool { return warningText(s) == "" })
 }
 
 // TestLogDiskFull: a server that cannot write its log ends, which is told at once. It can be stopped for good on the
@@ -97,8 +97,8 @@ func TestLogDiskFull(t *testing.T) {
 	a.logOn(wal)
 	a.serve(b)
 	check(t, a.ReleaseCommits(within(t, ample)))
-	c := a.client()
-	c.must("create table t (n int)")
+	c := a.newClient()
+	c.mustExec("create table t (n int)")
 	free := fill()
 	if err := c.exec("insert into t select generate_series(1, 1000000)", ample); err == nil {
 		t.Fatal("acknowledged on a full disk")
@@ -115,7 +115,7 @@ func TestLogDiskFull(t *testing.T) {
 	check(t, a.Stop(within(t, ample)))
 	free()
 	a.serve(b)
-	if n := a.one("select count(*) from t"); n != "0" {
+	if n := a.queryValue("select count(*) from t"); n != "0" {
 		t.Errorf("%s rows of a transaction that failed", n)
 	}
 }
@@ -131,12 +131,12 @@ func TestMirrorDiskFull(t *testing.T) {
 	b.follows(a)
 	fill()
 	check(t, a.ReleaseCommits(within(t, ample)))
-	a.must("insert into t select generate_series(1, 300000)")
-	a.until("alone", func(s engine.State) bool {
+	a.mustExec("insert into t select generate_series(1, 300000)")
+	a.awaitState("alone", func(s engine.State) bool {
 		return !s.Mirror.Attached || s.Mirror.Flushed.Offset+1<<20 < s.Position.Offset
 	})
 	time.Sleep(100 * time.Millisecond)
-	if got := a.see(); got.Mirror.Attached && got.Mirror.Flushed.Offset >= got.Position.Offset {
+	if got := a.observeState(); got.Mirror.Attached && got.Mirror.Flushed.Offset >= got.Position.Offset {
 		t.Errorf("%+v", got)
 	}
 }

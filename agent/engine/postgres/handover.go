@@ -23,12 +23,12 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// HandOver stops a primary cleanly. A fast shutdown ends the sessions, writes a last checkpoint, and lets
-// the senders go on until an attached mirror has confirmed it; that the mirror has it is asked of the
-// mirror's own server. Nobody else is waited for (shutdown.go).
+// HandOver stops a primary cleanly. A fast shutdown terminates the sessions, writes a shutdown checkpoint and streams
+// it to the mirror. The engine then asks the mirror's server whether it has all WAL. It waits for no other receiver
+// (shutdown.go).
 //
-// The archiver may still be at work when HandOver returns: the server lets nobody in any more and writes nothing.
-// The turn is kept until it has ended, so that whatever is to be done with the data next waits for that.
+// The archiver may still be running when HandOver returns, but the server accepts no connections and writes nothing.
+// The turn is held until the server exits, so the next operation on the data waits.
 func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handover, error) {
 	type outcome struct {
 		engine.Handover
@@ -61,8 +61,7 @@ func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handove
 	return first.Handover, first.err
 }
 
-// finishHandOver goes on with what an earlier agent may have begun: its archiver is at work in a server that serves
-// nobody any more.
+// finishHandOver resumes an earlier agent's handover, of which only the archiver is still running.
 func (e *Engine) finishHandOver(ctx context.Context, r *postmaster.Run) {
 	file, err := postmaster.ReadPidFile(e.cfg.DataDir)
 	if r == nil || err != nil || file.State != "stopping" || !pgwal.DataClosed(e.cfg.DataDir) {
@@ -99,7 +98,7 @@ func (e *Engine) newHandoverPlan() *plan {
 	)
 }
 
-// handOver returns the server if it has closed its data and has not ended yet.
+// handOver returns the server if it has written its shutdown checkpoint but not yet exited.
 func (e *Engine) handOver(ctx context.Context, peer engine.Peer, result *engine.Handover) (*postmaster.Run, error) {
 	r, err := e.currentRun()
 	if err != nil {
@@ -157,8 +156,7 @@ func (e *Engine) checkFinalEnd(ctx context.Context, _ *attempt) error {
 	return nil
 }
 
-// mirrorConfirmed says whether the mirror has everything up to end. conn is a connection to its server; nil: there is
-// none.
+// mirrorConfirmed reports whether the mirror has flushed all WAL up to end. conn is a connection to the mirror, or nil.
 func (e *Engine) mirrorConfirmed(ctx context.Context, peer engine.Peer, end pgwal.Point, conn *pgconn.PgConn) bool {
 	ctx, cancel := context.WithTimeoutCause(ctx, confirmTimeout, errors.New("it has not received all WAL"))
 	defer cancel()
@@ -176,8 +174,8 @@ func (e *Engine) mirrorConfirmed(ctx context.Context, peer engine.Peer, end pgwa
 	return err == nil
 }
 
-// checkpointAndStop stops the server with as short a pause for clients as can be: what the shutdown's checkpoint would
-// have to write is written before. It returns a connection to the mirror's server, or nil.
+// checkpointAndStop stops the server, and checkpoints first to minimize write downtime. It returns a connection to the
+// mirror, or nil.
 func (e *Engine) checkpointAndStop(
 	ctx context.Context, r *postmaster.Run, peer engine.Peer,
 ) (mirror *pgconn.PgConn, err error) {
@@ -198,12 +196,12 @@ func (e *Engine) checkpointAndStop(
 			e.log.WarnContext(ctx, "no checkpoint before the shutdown, which takes longer", slog.Any("error", err))
 			break
 		}
-		// While a long one went on, clients made as much anew; the next has only that to write.
+		// Clients dirty more pages during a long checkpoint; the next one writes only those.
 		if clock.Now().Sub(began) < quickCheckpoint {
 			break
 		}
 	}
-	// Before clients wait, because a new connection takes long. One that fails is made again when it is needed.
+	// Connect before the downtime starts. A failed connection is retried when it is needed.
 	early, cancel := context.WithTimeout(ctx, earlyDialTimeout)
 	mirror, _ = e.inst.DialPartner(early, peer.Address, e.cfg.Database, true)
 	cancel()
@@ -219,7 +217,7 @@ func (e *Engine) checkpointAndStop(
 }
 
 const (
-	// quickCheckpoint is what the shutdown's own checkpoint may take of the clients' pause.
+	// quickCheckpoint is the acceptable duration of the shutdown checkpoint.
 	quickCheckpoint = 200 * time.Millisecond
 	// maxCheckpoints bounds the tries on a disk that does not keep up.
 	maxCheckpoints = 3
@@ -227,7 +225,7 @@ const (
 	earlyDialTimeout = 2 * time.Second
 )
 
-// finalEnd is where the log of a cleanly stopped primary ends: behind its last record, the checkpoint.
+// finalEnd returns the end of a cleanly stopped primary's WAL, which is the end of its shutdown checkpoint.
 func (e *Engine) finalEnd(ctx context.Context) (pgwal.Point, error) {
 	c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
 	if err != nil {
@@ -252,16 +250,16 @@ func (e *Engine) checkpointEnd(c pgwal.Control) (pgwal.Point, error) {
 	if _, err := io.ReadFull(io.NewSectionReader(f, int64(uint64(at)%c.SegmentSize), 4), length); err != nil {
 		return pgwal.Point{}, fmt.Errorf("find the end of the WAL: %w", err)
 	}
-	const align = 8 // MAXALIGN: what comes next begins there, and so says whoever has it all.
+	const align = 8 // MAXALIGN: a standby with all WAL reports the aligned LSN.
 	end := pgwal.RecordEnd(at, binary.NativeEndian.Uint32(length), c.SegmentSize)
 	return pgwal.Point{Timeline: c.Checkpoint.Timeline, At: (end + align - 1) / align * align}, nil
 }
 
-// confirmTimeout bounds the wait for the mirror's word after the server has stopped: its sender has waited
-// for the same word before.
+// confirmTimeout bounds the wait for the mirror's confirmation. The WAL sender has already waited for it during the
+// shutdown.
 const confirmTimeout = 3 * time.Second
 
-// redialAndAwaitFlush is confirm on a connection of its own.
+// redialAndAwaitFlush is awaitFlush on a new connection.
 func (e *Engine) redialAndAwaitFlush(ctx context.Context, peer engine.Peer, end pgwal.Point) error {
 	conn, err := e.inst.DialPartner(ctx, peer.Address, e.cfg.Database, true)
 	if err != nil {
@@ -271,7 +269,7 @@ func (e *Engine) redialAndAwaitFlush(ctx context.Context, peer engine.Peer, end 
 	return e.awaitFlush(ctx, conn, end)
 }
 
-// awaitFlush asks the mirror's server until it says that it has everything up to end on disk.
+// awaitFlush polls the mirror until it has flushed all WAL up to end.
 func (e *Engine) awaitFlush(ctx context.Context, conn *pgconn.PgConn, end pgwal.Point) error {
 	own, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
 	if err != nil {
@@ -287,7 +285,7 @@ func (e *Engine) awaitFlush(ctx context.Context, conn *pgconn.PgConn, end pgwal.
 	}
 }
 
-// hasEverything asks a mirror once. A copy answers with what it has on disk.
+// hasEverything checks the mirror's flush LSN once.
 func hasEverything(
 	ctx context.Context, conn *pgconn.PgConn, systemID string, end pgwal.Point,
 ) (bool, error) {

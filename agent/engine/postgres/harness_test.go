@@ -103,7 +103,7 @@ func newHosts(t *testing.T, change ...func(*Config)) (a, b *host) {
 	return a, b
 }
 
-// newBase is a directory for the hosts of one test.
+// newBase returns a directory for the hosts of one test.
 func newBase(t *testing.T) string {
 	t.Helper()
 	base, err := os.MkdirTemp(testbed.dir, "") //nolint:usetesting // Short, for sockets; in memory.
@@ -137,7 +137,7 @@ func newHost(t *testing.T, base, name string, change ...func(*Config)) *host {
 		f(&cfg)
 	}
 	h := &host{t: t, cfg: cfg, name: name}
-	h.open()
+	h.openEngine()
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("log of %s ends with:\n%s", name, strings.ReplaceAll(h.lastLog(), "; ", "\n"))
@@ -150,8 +150,8 @@ func newHost(t *testing.T, base, name string, change ...func(*Config)) *host {
 	return h
 }
 
-// open makes the host's engine, as a new start of the agent would.
-func (h *host) open() {
+// openEngine makes the host's engine, as a new start of the agent would.
+func (h *host) openEngine() {
 	h.t.Helper()
 	e, err := New(h.cfg, testLogger(h.t).With("host", h.name))
 	check(h.t, err)
@@ -205,7 +205,7 @@ func (h *host) awaitDeferred(p *plan) {
 // ready waits until no warning keeps the pair from being ready or from switching over.
 func (h *host) ready() engine.State {
 	h.t.Helper()
-	return h.until("ready", func(s engine.State) bool {
+	return h.awaitState("ready", func(s engine.State) bool {
 		return s.Role != engine.RoleNone &&
 			!slices.ContainsFunc(s.Warnings, func(w engine.Warning) bool { return w.NotReady || w.BlocksSwitchover })
 	})
@@ -214,7 +214,7 @@ func (h *host) ready() engine.State {
 // warnedOf waits for a warning with this code whose text contains cause.
 func (h *host) warnedOf(code, cause string) (found engine.Warning) {
 	h.t.Helper()
-	h.until(code+" naming "+cause, func(s engine.State) bool {
+	h.awaitState(code+" naming "+cause, func(s engine.State) bool {
 		return slices.ContainsFunc(s.Warnings, func(w engine.Warning) bool {
 			found = w
 			return w.Code == code && strings.Contains(w.Text, cause)
@@ -251,7 +251,7 @@ func (h *host) follows(partner *host) string {
 	return strings.Join(steps, " ")
 }
 
-// standby makes the instance run as a copy without an upstream.
+// standby makes the instance run as a standby without an upstream.
 func (h *host) standby(ctx context.Context) error {
 	e := h.Engine
 	return e.runExclusive(ctx, "run as a copy", func(ctx context.Context) error {
@@ -281,15 +281,15 @@ func (h *host) standby(ctx context.Context) error {
 	})
 }
 
-func (h *host) see() engine.State {
+func (h *host) observeState() engine.State {
 	h.t.Helper()
 	state, err := h.Observe(within(h.t, ample))
 	check(h.t, err)
 	return state
 }
 
-// until waits for a state.
-func (h *host) until(what string, right func(engine.State) bool) engine.State {
+// awaitState waits for a state.
+func (h *host) awaitState(what string, right func(engine.State) bool) engine.State {
 	h.t.Helper()
 	var last engine.State
 	eventually(h.t, h.name+": "+what, func() error {
@@ -320,32 +320,32 @@ type client struct {
 	*pgconn.PgConn
 }
 
-func (h *host) client() *client {
+func (h *host) newClient() *client {
 	h.t.Helper()
 	c, err := h.connect(within(h.t, ample))
 	check(h.t, err)
 	return c
 }
 
-// ask returns a client for a single statement. It is kept for the next: a new one costs the server a process.
-func (h *host) ask() *client {
+// querySQL returns a client for a single statement. It is kept for the next: a new one costs the server a process.
+func (h *host) querySQL() *client {
 	h.t.Helper()
 	file, err := postmaster.ReadPidFile(h.Engine.cfg.DataDir)
 	check(h.t, err)
 	if h.usual == nil || h.usual.IsClosed() || h.of != file.PID {
-		h.usual, h.of = h.client(), file.PID
+		h.usual, h.of = h.newClient(), file.PID
 	}
 	return h.usual
 }
 
-func (h *host) must(sql string) {
+func (h *host) mustExec(sql string) {
 	h.t.Helper()
-	h.ask().must(sql)
+	h.querySQL().mustExec(sql)
 }
 
-func (h *host) one(sql string) string {
+func (h *host) queryValue(sql string) string {
 	h.t.Helper()
-	return h.ask().one(sql)
+	return h.querySQL().queryValue(sql)
 }
 
 func (h *host) connect(ctx context.Context) (*client, error) {
@@ -370,14 +370,14 @@ func (c *client) exec(sql string, limit time.Duration) error {
 	return err
 }
 
-func (c *client) must(sql string) {
+func (c *client) mustExec(sql string) {
 	c.t.Helper()
 	if err := c.exec(sql, ample); err != nil {
 		c.t.Fatalf("%s: %v", sql, err)
 	}
 }
 
-func (c *client) one(sql string) string {
+func (c *client) queryValue(sql string) string {
 	c.t.Helper()
 	rows, err := sqlconn.Query(within(c.t, ample), c.PgConn, sql)
 	check(c.t, err)
@@ -393,23 +393,23 @@ func (h *host) mustWait(sql string) {
 	check(h.t, <-w.done)
 }
 
-// processes of the host's server.
-func (h *host) processes() []process.Process {
+// serverProcesses of the host's server.
+func (h *host) serverProcesses() []process.Process {
 	h.t.Helper()
 	found, err := postmaster.ServerProcesses(h.Engine.cfg.DataDir)
 	check(h.t, err)
 	return found.All()
 }
 
-// crash kills every process of the host's server, as a lost machine would.
-func (h *host) crash() {
+// crashServer kills every process of the host's server, as a lost machine would.
+func (h *host) crashServer() {
 	h.t.Helper()
-	h.postmaster(unix.SIGKILL)
+	h.signalPostmaster(unix.SIGKILL)
 	check(h.t, h.killServer(within(h.t, ample), 0))
 }
 
-// postmaster signals the server's first process and returns its pid.
-func (h *host) postmaster(signal syscall.Signal) int {
+// signalPostmaster signals the server's first process and returns its pid.
+func (h *host) signalPostmaster(signal syscall.Signal) int {
 	h.t.Helper()
 	file, err := postmaster.ReadPidFile(h.Engine.cfg.DataDir)
 	check(h.t, err)
@@ -435,13 +435,13 @@ func (h *host) byHand(args ...string) string {
 	return string(text)
 }
 
-// handOptions are what a start by hand needs in a test, where postgresql.conf has the default port.
+// handOptions returns what a start by hand needs in a test, where postgresql.conf has the default port.
 func (h *host) handOptions() string {
 	_, port, _ := net.SplitHostPort(h.cfg.Listen)
 	return "-c port=" + port + " -c listen_addresses=127.0.0.1 -c unix_socket_directories=" + h.cfg.SocketDir
 }
 
-func (h *host) kept() []string {
+func (h *host) savedDirs() []string {
 	found, err := filepath.Glob(h.cfg.DataDir + instance.DivergedInfix + "*")
 	check(h.t, err)
 	return found

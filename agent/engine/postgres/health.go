@@ -24,38 +24,35 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// An answer to a query proves little: it comes from memory, over a connection that was made in better times. So two
-// things are tried in the background, and State.Stalled says for how long one of them has not ended:
+// A successful query proves little, because it is answered from memory over an old connection. Two probes therefore run
+// in the background, and State.Stalled reports how long one has been pending. On an idle primary, probeCommit commits
+// locally, which needs the disk. On any server, probeConnect opens a connection, which needs the postmaster.
 //
-//   - on a primary whose log does not grow by itself, a commit of the engine's own, on the local disk, which needs
-//     the disk to answer (probeCommit);
-//   - on any server, the greeting of a new client, which needs the postmaster to answer (knock).
+// A third probe, probeLogin, checks that new sessions can start. Existing connections survive changes to pg_hba.conf,
+// passwords and roles, and the loss of shared memory. A login also counts as a connect probe.
 //
-// A third try, a login, finds out whether new sessions can start: kept connections go on when pg_hba.conf, a password
-// or a role is changed, or when the server has lost its shared memory. It also counts as a greeting.
-//
-// What is tried never holds up a look, and nothing is tried again before the last try has ended.
+// Probes never block Observe, and a probe is not repeated while it is pending.
 
 const (
-	// writeProbeInterval is how long the log may stand still before the engine writes something itself.
+	// writeProbeInterval is how long the WAL may be idle before the engine commits.
 	writeProbeInterval = time.Second
-	// connectProbeInterval is the pause between two greetings: each costs the server a process, and, with
-	// log_connections on, a line in its log.
+	// connectProbeInterval is the time between connect probes. Each costs the server a process, and a log line with
+	// log_connections.
 	connectProbeInterval = 3 * time.Second
 	// loginProbeInterval is the pause between two logins, each of which costs the server about 10 ms. A change of the
 	// configuration is followed by one at once.
 	loginProbeInterval = 10 * time.Second
 	// loginRetryDelay is that pause while logins fail.
 	loginRetryDelay = 2 * time.Second
-	// stallNotReady is from when on a try that has not ended makes the pair not ready.
+	// stallNotReady is how long a probe may be pending before the pair is not ready.
 	stallNotReady = 2 * time.Second
 )
 
-// health is what was tried, in one run of the server.
+// health holds the probe results for one run of the server.
 type health struct {
 	mu sync.Mutex
 	tries
-	greetingDelay time.Duration // pre_auth_delay: a server that waits as it was told to does not hang
+	greetingDelay time.Duration // pre_auth_delay, which does not count as a hang
 }
 
 func (h *health) expireLogin() {
@@ -73,7 +70,7 @@ func (h *health) setGreetingDelay(delay time.Duration) {
 type tries struct {
 	run          string
 	looked       time.Time
-	flushed      pgwal.LSN // end of the log on disk, as seen last
+	flushed      pgwal.LSN // last seen flush LSN
 	flushedAt    time.Time // when it was seen to move
 	write, knock engine.Trial
 	login        engine.Trial
@@ -83,9 +80,8 @@ type tries struct {
 	unusable     time.Duration // for how long no session could start
 }
 
-// checkHealth tells what the tries have found, and goes on with them. It is called from one look at a time; flushed is
-// where a primary's log ends on disk, 0 for a copy; alone says that a commit of the engine's own would be the end of
-// a log that nobody else has.
+// checkHealth returns the probe results and starts the probes that are due. Calls must not overlap. flushed is a
+// primary's flush LSN, or 0 on a standby. alone means that a probe commit would write WAL that no other host receives.
 func (e *Engine) checkHealth(
 	ctx context.Context, r *postmaster.Run, flushed pgwal.LSN, alone bool,
 ) (time.Duration, []engine.Warning) {
@@ -94,13 +90,13 @@ func (e *Engine) checkHealth(
 	defer h.mu.Unlock()
 	at := clock.Now()
 	if h.run != r.ID {
-		// The first commit is tried at once, for its connection: later there may be none to be had.
+		// Probe at once to reserve a connection; none may be free later.
 		h.tries = tries{run: r.ID, flushed: flushed, looked: at, admitted: at}
 	}
 	passed := at.Sub(h.looked)
 	h.looked = at
 	if flushed != h.flushed {
-		// The disk has taken something, whoever wrote it.
+		// Any flushed WAL proves that the disk works.
 		h.flushed, h.flushedAt, h.write.Waited, h.write.Failed = flushed, at, 0, ""
 	}
 	primary := flushed != 0
@@ -116,7 +112,7 @@ func (e *Engine) checkHealth(
 	h.login.Wait(passed, h.loginDue || at.Sub(h.login.Ended) >= pause,
 		func() bool { h.loginDue = false; return e.startProbe(ctx, r, &h.login, e.probeLogin) })
 	if errors.Is(h.loginErr, engine.ErrHung) {
-		h.unusable += min(passed, engine.StallShown) // An agent that stood still has not waited.
+		h.unusable += min(passed, engine.StallShown) // Time in which the agent was stalled does not count.
 	} else {
 		h.unusable = 0
 	}
@@ -127,15 +123,14 @@ func (e *Engine) checkHealth(
 	return stalled, h.warningsLocked(primary)
 }
 
-// observeHealth fills in what a server that has answered a look does not do all the same, and what an operator should
-// mend about it.
+// observeHealth adds stalls and warnings to the state of a server that has answered.
 func (e *Engine) observeHealth(ctx context.Context, r *postmaster.Run, state *engine.State) {
 	flushed := pgwal.LSN(0)
 	if state.Role == engine.RolePrimary {
 		flushed = pgwal.LSN(state.Position.Offset)
 	}
-	// While commits wait for a mirror that is not there, this host may be about to lose its right. What it wrote then
-	// would part its log from the next primary's, and make a rewind of what could attach.
+	// While commits wait for an absent mirror, this host may be about to lose its lease. A write now would diverge from
+	// the next primary's WAL and force a needless rewind.
 	alone := state.Commits == engine.CommitsHeld && !state.Mirror.Attached
 	stalled, found := e.checkHealth(ctx, r, flushed, alone)
 	state.Stalled = stalled
@@ -191,8 +186,8 @@ func (h *health) warningsLocked(primary bool) []engine.Warning {
 	return found
 }
 
-// startProbe runs one try in the background. It has no limit of time: how long it takes is what it is for. It ends with
-// the run.
+// startProbe runs a probe in the background until the server exits. It has no timeout, because its duration is the
+// measurement.
 func (e *Engine) startProbe(
 	ctx context.Context, r *postmaster.Run, t *engine.Trial, what func(context.Context, *postmaster.Run) error,
 ) bool {
@@ -204,7 +199,7 @@ func (e *Engine) startProbe(
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		if h.run != r.ID {
-			return // Of a run that has ended; the trial is another's now.
+			return // The result belongs to an earlier run.
 		}
 		if errors.Is(err, context.Canceled) {
 			err = nil
@@ -222,13 +217,13 @@ func (e *Engine) startProbe(
 	})
 }
 
-// probeCommit commits on the local disk only: the mirror's part is not the disk's fault.
+// probeCommit commits locally, so that a slow mirror is not blamed on the disk.
 func (e *Engine) probeCommit(ctx context.Context, r *postmaster.Run) error {
 	_, err := e.writeConn.Query(ctx, r, emitSQL)
 	return err
 }
 
-// loginTimeout bounds a login: one that takes its time is no refusal, and knock finds out about a server that hangs.
+// loginTimeout bounds a login. A slow login is not a refusal, and probeConnect detects a hung server.
 const loginTimeout = 10 * time.Second
 
 // probeLogin starts a new session and ends it. Unlike the agent's other sessions it loads the libraries that clients'
@@ -275,7 +270,7 @@ func preloadFailure(ctx context.Context, conn *pgconn.PgConn, failure error) err
 	return fmt.Errorf("new sessions fail with %s = '%s': %s", rows[0].Text(0), rows[0].Text(1), cause)
 }
 
-// refusingLine names the line of pg_hba.conf by which the agent's login is judged, as far as a kept connection can ask.
+// refusingLine names the pg_hba.conf line that matches the agent's login, if an open connection can query it.
 func (e *Engine) refusingLine(ctx context.Context, r *postmaster.Run, refused error) string {
 	if !sqlconn.ByRules(refused) || !e.warningConn.IsOpen(r) {
 		return ""
@@ -289,8 +284,8 @@ func (e *Engine) refusingLine(ctx context.Context, r *postmaster.Run, refused er
 	return fmt.Sprintf(" (line %s of %s asks for %s)", rows[0].Text(0), rows[0].Text(2), rows[0].Text(1))
 }
 
-// probeConnect asks the server, as a new client would, whether it speaks TLS here, and goes away at the answer.
-// PostgreSQL answers before it counts its clients, and takes going away then for normal.
+// probeConnect sends an SSLRequest and disconnects after the response. PostgreSQL responds before it checks
+// max_connections, and treats the disconnect as normal.
 func (e *Engine) probeConnect(ctx context.Context, r *postmaster.Run) error {
 	file, err := postmaster.ReadPidFile(e.cfg.DataDir)
 	if err != nil || file.PID != r.PID || file.SocketDir == "" {
@@ -314,8 +309,8 @@ func (e *Engine) probeConnect(ctx context.Context, r *postmaster.Run) error {
 	return nil
 }
 
-// dialUnix connects to a socket, however long that takes. Where so many wait already that no more may, the kernel
-// refuses at once instead of letting the caller wait, which is the very thing that a knock is to find out.
+// dialUnix connects to a Unix socket without a timeout. It retries while the listen backlog is full, because that is
+// the stall that probeConnect measures.
 func dialUnix(ctx context.Context, name string) (net.Conn, error) {
 	for {
 		conn, err := new(net.Dialer).DialContext(ctx, "unix", name)

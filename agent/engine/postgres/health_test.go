@@ -25,21 +25,21 @@ func (h *host) watched(limit time.Duration, enough func(engine.State) bool) engi
 	h.t.Helper()
 	var last engine.State
 	for end := time.Now().Add(limit); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
-		if last = h.see(); enough(last) {
+		if last = h.observeState(); enough(last) {
 			return last
 		}
 	}
 	return last
 }
 
-// TestHungDisk: looks are answered from memory and no commit ends. The engine notices it by a commit of its own,
-// without a look being held up, on a server to which no client writes.
+// TestHungDisk: health checks are answered from memory and no commit ends. The engine notices it by a commit of its
+// own, without Observe being held up, on a server to which no client writes.
 func TestHungDisk(t *testing.T) {
 	thorough(t)
 	s := newShim(t)
 	a, _ := newPair(t, s.under())
 	a.watched(3*time.Second, func(engine.State) bool { return false })
-	a.until("a well disk", func(st engine.State) bool { return st.Stalled == 0 && warningText(st) == "" })
+	a.awaitState("a well disk", func(st engine.State) bool { return st.Stalled == 0 && warningText(st) == "" })
 	began := time.Now().Add(-engine.StallShown) // What was tried then may take part in it.
 	fix := s.do("hang")
 	got := a.watched(ample, func(st engine.State) bool {
@@ -77,8 +77,8 @@ func TestSlowDisk(t *testing.T) {
 	fix := s.do("slow")
 	defer fix()
 	for range 5 {
-		a.must("checkpoint")
-		a.until("slow, and not taken for hung", func(st engine.State) bool { return st.Stalled == 0 })
+		a.mustExec("checkpoint")
+		a.awaitState("slow, and not taken for hung", func(st engine.State) bool { return st.Stalled == 0 })
 	}
 }
 
@@ -89,11 +89,11 @@ func TestDeafPostmaster(t *testing.T) {
 	a, _ := newPair(t, s.under())
 	a.watched(time.Second, func(engine.State) bool { return false })
 	fix := s.do("deaf")
-	a.until("deaf", func(st engine.State) bool {
+	a.awaitState("deaf", func(st engine.State) bool {
 		return st.Stalled > 2*time.Second && strings.Contains(warningText(st), "no new client")
 	})
 	fix()
-	a.until("hears again", func(st engine.State) bool { return st.Stalled == 0 })
+	a.awaitState("responds again", func(st engine.State) bool { return st.Stalled == 0 })
 }
 
 // TestFullBacklog: where no more clients may even wait, the kernel refuses at once. That is a server which answers
@@ -115,7 +115,7 @@ func TestFullBacklog(t *testing.T) {
 		t.Cleanup(func() { _ = conn.Close() })
 	}
 	check(t, os.WriteFile(filepath.Join(dir, "postmaster.pid"), []byte("77\nx\n0\n5\n"+dir+"\n*\n"), 0o600))
-	e := &Engine{}
+	e := &Engine{cfg: &Config{}}
 	e.cfg.DataDir = dir
 	knock := func(limit time.Duration) error {
 		return e.probeConnect(within(t, limit),
@@ -124,7 +124,7 @@ func TestFullBacklog(t *testing.T) {
 	if err := knock(200 * time.Millisecond); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("a full backlog: %v", err)
 	}
-	go func() { // The server hears again.
+	go func() { // The server responds again.
 		for {
 			client, _, err := unix.Accept(fd)
 			if err != nil {
@@ -165,16 +165,16 @@ func TestSuspended(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
 	for name, h := range map[string]*host{"primary": a, "mirror": b} {
-		h.see()
-		h.postmaster(unix.SIGSTOP)
+		h.observeState()
+		h.signalPostmaster(unix.SIGSTOP)
 		eventually(t, name+", postmaster suspended", func() error {
 			if _, err := h.Observe(within(t, time.Second)); !errors.Is(err, engine.ErrHung) {
 				return errors.Join(errors.New("it is not seen to hang"), err)
 			}
 			return nil
 		})
-		h.postmaster(unix.SIGCONT)
-		h.until("goes on", func(st engine.State) bool { return st.Stalled == 0 })
+		h.signalPostmaster(unix.SIGCONT)
+		h.awaitState("goes on", func(st engine.State) bool { return st.Stalled == 0 })
 		found, err := postmaster.ServerProcesses(h.cfg.DataDir)
 		check(t, err)
 		for _, p := range found.Children {
@@ -183,10 +183,10 @@ func TestSuspended(t *testing.T) {
 		if _, err := h.Observe(within(t, 300*time.Millisecond)); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("%s, all but its postmaster suspended: %v", name, err)
 		}
-		for _, p := range h.processes() {
+		for _, p := range h.serverProcesses() {
 			_ = unix.Kill(p.PID, unix.SIGCONT)
 		}
-		h.until("goes on", func(st engine.State) bool { return st.Running })
+		h.awaitState("goes on", func(st engine.State) bool { return st.Running })
 	}
 }
 
@@ -196,7 +196,7 @@ func TestReadOnlyDisk(t *testing.T) {
 	thorough(t)
 	s := newShim(t)
 	a, _ := newPair(t, s.under())
-	a.see()
+	a.observeState()
 	fix := s.do("readonly")
 	defer fix()
 	ended := make(chan struct{})
@@ -217,7 +217,7 @@ func TestReadOnlyDisk(t *testing.T) {
 		t.Fatal("the server lives on a read-only disk")
 	}
 	check(t, a.Stop(within(t, ample)))
-	if got := a.see(); got.Running {
+	if got := a.observeState(); got.Running {
 		t.Errorf("%+v", got)
 	}
 }

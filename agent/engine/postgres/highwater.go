@@ -24,28 +24,26 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// While a pair's right is leased, its mirror has all that was acknowledged, and may be promoted. That is no
-// longer so if the mirror's disk was swapped for an older one, or a snapshot of it restored. Nothing in the data
-// directory tells, so what the mirror once had is kept outside of it.
+// While the primary needs a lease, its mirror has every acknowledged commit and may be promoted. That is no longer true
+// if the mirror's disk is replaced by an older one or a snapshot. The data directory cannot reveal this, so the
+// mirror's high-water mark is stored outside it.
 //
-// Kept is the end of what was replayed, not of what was received: the last bytes received may be a part of a
-// record only, which a restart finds to be no record at all, and a mirror that only restarted must not look
-// like an older one. What was replayed had been flushed to disk before, so that it is found again after
-// any crash.
+// The mark is the replay LSN, not the receive LSN. Received WAL may end in a partial record that a restart discards,
+// which would make a restarted mirror look older. Replayed WAL was flushed first, and survives any crash.
 
-// highWater is the furthest place that this host's copy has come to as the mirror of a pair.
+// highWater is the furthest WAL position that this host has replayed as a pair's mirror.
 type highWater struct {
 	Receiver string `json:"receiver"` // names the pair, and the host
 	SystemID string `json:"system_id"`
 	pgwal.Mark
 }
 
-// isOf says whether r is about the pair with this receiver ("": not known yet) and this database.
+// isOf reports whether r is about the pair with this receiver ("": not known yet) and this database.
 func (r highWater) isOf(receiver, systemID string) bool {
 	return r.At > 0 && r.SystemID == systemID && (receiver == "" || pgconf.SamePair(receiver, r.Receiver))
 }
 
-// highWaterState is what the engine knows about the furthest place, and about what it has on file.
+// highWaterState holds the high-water mark in memory and as last saved.
 type highWaterState struct {
 	mu      sync.Mutex
 	loaded  bool
@@ -53,11 +51,10 @@ type highWaterState struct {
 	written highWater
 	at      time.Time // of the last write
 	writing bool
-	failed  bool // the last write; said once
-	// fine is the run in which the copy was seen to hold the mark: from then on it does until the run ends.
+	failed  bool // the last write failed; logged once
+	// fine is the run whose WAL was seen to contain the mark, which stays true until it exits.
 	fine string
-	// lineage is the log of run, as its history files tell it; what PostgreSQL has on file of a timeline it
-	// does not change.
+	// lineage caches the timeline history of run. History files never change.
 	lineage pgwal.History
 	run     string
 	// level is how far a copy without the mark has come in catching up with its primary.
@@ -67,24 +64,23 @@ type highWaterState struct {
 }
 
 const (
-	// highWaterInterval is how often the file is written at most: it is asked for after days, not seconds.
+	// highWaterInterval limits how often the mark is saved. It guards against disks that are days old, not seconds.
 	highWaterInterval = time.Second
-	// levelFor is how long a mirror must have all that its primary had when it was first looked at, on the same
-	// timeline, before it counts as its copy whatever its log was before.
+	// levelFor is how long a mirror must have reached its target LSN, on the same timeline, before its old mark is
+	// dropped.
 	levelFor = 2 * time.Second
 )
 
-// level follows a mirror whose log does not hold the mark, until it is level with the primary. Then the log that
-// it has is the pair's, and what it had before does not matter: an administrator has made it anew by hand, or
-// the primary itself was restored.
+// level tracks a mirror whose WAL lacks the mark until it has caught up with the primary. The mark is then obsolete:
+// the mirror was rebuilt manually, or the primary was restored.
 type level struct {
 	run    string
-	target pgwal.Point // the end of the primary's log, when it was first looked at
+	target pgwal.Point // the end of the primary's WAL at the first sample
 	since  time.Time
 }
 
-// addSample takes a look in, and says whether the mirror is level with its primary. Its goal is taken anew when the
-// timeline changes: the end of an older timeline is not the end of the primary's log.
+// addSample reports whether the mirror has caught up. A timeline change resets the target, because an older timeline
+// ends before the primary's WAL does.
 func (l *level) addSample(run string, own pgwal.Point, primary pgwal.LSN, at time.Time) bool {
 	switch {
 	case l.run != run || l.target.Timeline != own.Timeline:
@@ -112,17 +108,17 @@ func (m *highWaterState) load(name string) {
 	m.written = m.mark
 }
 
-// standbySample is one look at a running copy.
+// standbySample is one observation of a running standby.
 type standbySample struct {
 	systemID string
-	own      pgwal.Point // the end of what it has
+	own      pgwal.Point // the end of its WAL
 	replayed pgwal.LSN
-	// slot is by which it follows; "" if it does not receive changes now.
+	// slot is its replication slot, or "" if it is not streaming.
 	slot string
 	log  pgwal.History
 }
 
-// observeHighWater says why a running copy must not be promoted, or "", and remembers how far it has come.
+// observeHighWater returns why a running standby must not be promoted, or "", and advances the high-water mark.
 func (e *Engine) observeHighWater(ctx context.Context, r *postmaster.Run, sample standbySample) string {
 	if e.cfg.StateFile == "" {
 		return ""
@@ -134,7 +130,7 @@ func (e *Engine) observeHighWater(ctx context.Context, r *postmaster.Run, sample
 	receiver := cmp.Or(e.receiverKnown(), sample.slot)
 	var err error
 	if sample.log, err = e.cachedHistory(m, r, sample.own); err != nil {
-		return "" // Without the history nothing can be said; the server itself could not follow without it.
+		return "" // No comparison is possible, and the server could not stream without the history either.
 	}
 	marked := m.mark.isOf(receiver, sample.systemID)
 	if !marked || sample.log.Holds(m.mark.Mark) {
@@ -164,7 +160,7 @@ func (e *Engine) observeHighWater(ctx context.Context, r *postmaster.Run, sample
 	return ""
 }
 
-// advanceHighWater remembers a place further than before, and writes it down from time to time.
+// advanceHighWater raises the mark and saves it periodically.
 func (e *Engine) advanceHighWater(m *highWaterState, sample standbySample) {
 	if !strings.HasPrefix(sample.slot, pgconf.ReceiverPrefix) || sample.replayed == 0 {
 		return
@@ -178,8 +174,8 @@ func (e *Engine) advanceHighWater(m *highWaterState, sample standbySample) {
 	}
 }
 
-// saveHighWater puts what is remembered on file: replaced at once and whole, and not synced. A crash of the host
-// may lose it, and with it a protection, but nothing that a decision needs.
+// saveHighWater saves the mark atomically, without fsync. A host crash may lose this protection, but no decision
+// depends on it.
 func (e *Engine) saveHighWater() {
 	m := &e.highWater
 	m.file.Lock()
@@ -217,7 +213,7 @@ func writeJSON(name string, value any) error {
 	return os.Rename(draft, name)
 }
 
-// clearHighWater is called when the copy was made anew from the primary, or belongs to no pair any more.
+// clearHighWater is called after a clone or rewind, and when the instance leaves its pair.
 func (e *Engine) clearHighWater() {
 	if e.cfg.StateFile == "" {
 		return
@@ -233,8 +229,7 @@ func (e *Engine) clearHighWater() {
 	}
 }
 
-// highWaterDeleted forgets the mark if somebody has deleted the file, which is how an operator says that the data
-// is to be used although it is older.
+// highWaterDeleted drops the mark if its file was deleted, which is how an operator accepts older data.
 func (e *Engine) highWaterDeleted(m *highWaterState) bool {
 	if _, err := os.Stat(e.cfg.StateFile); !errors.Is(err, fs.ErrNotExist) {
 		return false
@@ -243,7 +238,7 @@ func (e *Engine) highWaterDeleted(m *highWaterState) bool {
 	return true
 }
 
-// catchUp sees whether a mirror without the mark has become its primary's copy all the same.
+// catchUp drops the mark once a mirror that lacks it has caught up with the primary.
 func (e *Engine) catchUp(ctx context.Context, r *postmaster.Run, m *highWaterState, sample standbySample) {
 	const sql = "select latest_end_lsn from pg_stat_wal_receiver where latest_end_lsn is not null"
 	rows, err := e.observeConn.Query(ctx, r, sql)
@@ -259,7 +254,7 @@ func (e *Engine) catchUp(ctx context.Context, r *postmaster.Run, m *highWaterSta
 	m.mark, m.fine = highWater{}, r.ID
 }
 
-// cachedHistory is the log of a running copy, up to its end.
+// cachedHistory returns a running standby's timeline history up to end.
 func (e *Engine) cachedHistory(m *highWaterState, r *postmaster.Run, end pgwal.Point) (pgwal.History, error) {
 	if m.run == r.ID && m.lineage != nil && m.lineage.End().Timeline == end.Timeline {
 		m.lineage[len(m.lineage)-1].End = end.At
@@ -272,7 +267,7 @@ func (e *Engine) cachedHistory(m *highWaterState, r *postmaster.Run, end pgwal.P
 	return log, err
 }
 
-// readHistory is the data directory's log, if it ends at end.
+// readHistory reads the data directory's timeline history up to end.
 func (e *Engine) readHistory(end pgwal.Point) (pgwal.History, error) {
 	if end.Timeline <= 1 {
 		return pgwal.ParseHistory("", end)
@@ -290,7 +285,7 @@ func (e *Engine) receiverKnown() string {
 	return e.receiver
 }
 
-// tooOld is the sentence about data that ends at end.
+// tooOld explains why data that stops at end must not be promoted.
 func (e *Engine) tooOld(m highWater, end pgwal.Point) string {
 	return fmt.Sprintf("as the pair's mirror this host had everything up to %v, and its data, which ends at %v, "+
 		"does not hold that: an older disk or snapshot is in its place, or it has not yet replayed its log; "+
@@ -298,8 +293,8 @@ func (e *Engine) tooOld(m highWater, end pgwal.Point) string {
 		"copy that is left, delete %s", m, end, e.cfg.StateFile)
 }
 
-// stoppedBehind says why a stopped instance must not be promoted. Where its log ends is not known before it has
-// been replayed, so only what cannot be there counts: the place lies behind the last file of the log.
+// stoppedBehind returns why a stopped instance must not be promoted, or "". The end of its WAL is unknown before
+// replay, so it objects only if the mark is beyond the last segment.
 func (e *Engine) stoppedBehind(c pgwal.Control) string {
 	if e.cfg.StateFile == "" {
 		return ""
@@ -318,8 +313,8 @@ func (e *Engine) stoppedBehind(c pgwal.Control) string {
 	return e.tooOld(m.mark, most)
 }
 
-// walUpperBound is behind the last file of the log, so that the log ends there or before. PostgreSQL keeps the file
-// that it has written to last, and makes or renames files only for what comes after it.
+// walUpperBound returns the end of the last segment in pg_wal. PostgreSQL keeps the current segment, and creates or
+// recycles files only for later WAL.
 func (e *Engine) walUpperBound(c pgwal.Control) (pgwal.Point, error) {
 	names, err := os.ReadDir(e.inst.Path("pg_wal"))
 	if err != nil {
@@ -342,8 +337,8 @@ func (e *Engine) walUpperBound(c pgwal.Control) (pgwal.Point, error) {
 	return end, nil
 }
 
-// checkHighWater refuses to promote a copy that is older than what this host once had. A copy that has just been
-// started is given the time to replay its log, which a promotion would wait for as well.
+// checkHighWater refuses to promote a standby that is behind its high-water mark. It first lets the standby replay its
+// local WAL, which a promotion would wait for anyway.
 func (e *Engine) checkHighWater(ctx context.Context, r *postmaster.Run) error {
 	if e.cfg.StateFile == "" {
 		return nil
@@ -364,12 +359,10 @@ func (e *Engine) checkHighWater(ctx context.Context, r *postmaster.Run) error {
 	}
 }
 
-// replayPollInterval is how often a copy that replays its log is asked how far it has come: each time takes a
-// connection.
+// replayPollInterval is how often replay progress is checked. Each check opens a connection.
 const replayPollInterval = 20 * time.Millisecond
 
-// replayedSQL says whether a copy has replayed all that is on its own disk: only then does PostgreSQL wait for
-// more, or for the time to ask for more.
+// replayedSQL reports whether a standby has replayed all local WAL, which is when it starts to wait for more.
 const replayedSQL = `select exists (select from pg_stat_activity where backend_type = 'startup'
 	and wait_event in ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval'))`
 
@@ -385,15 +378,15 @@ func (e *Engine) compareHighWater(
 	if fine || mark.At == 0 {
 		return "", false, nil
 	}
-	// Before the position: what is replayed after it was asked is not missed.
+	// Check this before the position, so that WAL replayed in between is included.
 	rows, err := ask(ctx, replayedSQL)
 	if err != nil {
 		return "", false, err
 	}
 	id, err := e.inst.IdentifySelf(ctx, r)
 	if sqlconn.CodeOf(err) != "" {
-		// The server is there and does not let the question in: by pg_hba.conf, without a password, or because every
-		// place for replication is taken. What cannot be known must not keep the last copy from serving.
+		// The server rejects the replication connection because of pg_hba.conf, a password or max_wal_senders. An unknown
+		// result must not keep the last copy of the data from being promoted.
 		e.log.WarnContext(ctx, "could not check the mirror's high-water mark", slog.Any("error", err))
 		return "", false, nil
 	}

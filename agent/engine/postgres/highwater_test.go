@@ -93,7 +93,7 @@ func TestLevel(t *testing.T) {
 func (h *host) onFile(least uint64) {
 	h.t.Helper()
 	eventually(h.t, h.name+" has written down how far it came", func() error {
-		h.see()
+		h.observeState()
 		var got highWater
 		text, err := os.ReadFile(h.cfg.StateFile)
 		if err == nil {
@@ -106,17 +106,17 @@ func (h *host) onFile(least uint64) {
 	})
 }
 
-// reopen replaces the engine as a restart of the agent does.
-func (h *host) reopen() {
+// reopenEngine replaces the engine as a restart of the agent does.
+func (h *host) reopenEngine() {
 	h.t.Helper()
-	h.reaped()
+	h.awaitReapedServer()
 	check(h.t, h.Engine.Close())
-	h.open()
+	h.openEngine()
 }
 
-// reaped waits until the engine has reaped a server that was killed: it is the test's own child, and another
+// awaitReapedServer waits until the engine has reaped a server that was killed: it is the test's own child, and another
 // engine would not do it.
-func (h *host) reaped() {
+func (h *host) awaitReapedServer() {
 	h.mu.Lock()
 	r := h.current
 	h.mu.Unlock()
@@ -133,10 +133,10 @@ func olderDisk(t *testing.T) (a, b *host) {
 	snapshot := filepath.Join(b.cfg.SocketDir, "snapshot")
 	copyDir(t, b.cfg.DataDir, snapshot)
 	b.follows(a)
-	a.must("insert into t select generate_series(1, 50000)")
-	b.onFile(a.see().Position.Offset)
+	a.mustExec("insert into t select generate_series(1, 50000)")
+	b.onFile(a.observeState().Position.Offset)
 	check(t, b.Stop(within(t, ample)))
-	if got := b.see(); !got.Promotable {
+	if got := b.observeState(); !got.Promotable {
 		t.Fatalf("stopped, with its own disk: %+v", got)
 	}
 	copyDir(t, snapshot, b.cfg.DataDir)
@@ -148,14 +148,14 @@ func olderDisk(t *testing.T) (a, b *host) {
 func TestOlderDisk(t *testing.T) {
 	t.Parallel()
 	a, b := olderDisk(t)
-	a.crash()
+	a.crashServer()
 	refused := func(what string) {
 		t.Helper()
-		if got := b.see(); got.Promotable || !strings.Contains(got.NotPromotable, "older disk or snapshot") {
+		if got := b.observeState(); got.Promotable || !strings.Contains(got.NotPromotable, "older disk or snapshot") {
 			t.Errorf("%s: %+v", what, got)
 		}
 	}
-	b.reopen()
+	b.reopenEngine()
 	refused("stopped")
 	check(t, b.standby(within(t, ample)))
 	refused("running")
@@ -169,7 +169,7 @@ func TestOlderDisk(t *testing.T) {
 	if err := b.Promote(within(t, ample), a.peer()); !errors.Is(err, engine.ErrNoData) {
 		t.Fatalf("promoted from a stop: %v", err)
 	}
-	if got := b.see(); got.Role != engine.RoleMirror {
+	if got := b.observeState(); got.Role != engine.RoleMirror {
 		t.Fatalf("refused, and is %+v", got)
 	}
 
@@ -177,10 +177,10 @@ func TestOlderDisk(t *testing.T) {
 	if steps := b.follows(a); strings.Contains(steps, "clone") || strings.Contains(steps, "rewind") {
 		t.Errorf("came back by %s", steps)
 	}
-	b.until("caught up", func(s engine.State) bool { return s.Promotable })
-	a.crash()
+	b.awaitState("caught up", func(s engine.State) bool { return s.Promotable })
+	a.crashServer()
 	b.serve(a)
-	if n := b.one("select count(*) from t"); n != "50000" {
+	if n := b.queryValue("select count(*) from t"); n != "50000" {
 		t.Errorf("%s rows", n)
 	}
 }
@@ -189,13 +189,13 @@ func TestOlderDisk(t *testing.T) {
 func TestOlderDiskAllTheSame(t *testing.T) {
 	thorough(t)
 	a, b := olderDisk(t)
-	a.crash()
+	a.crashServer()
 	check(t, b.standby(within(t, ample)))
-	if got := b.see(); got.Promotable {
+	if got := b.observeState(); got.Promotable {
 		t.Fatalf("%+v", got)
 	}
 	check(t, os.Remove(b.cfg.StateFile))
-	if got := b.see(); !got.Promotable {
+	if got := b.observeState(); !got.Promotable {
 		t.Errorf("after the file was deleted: %+v", got)
 	}
 	b.serve(a)
@@ -208,7 +208,7 @@ func TestCrashedMirrorPromotable(t *testing.T) {
 	a, b := newPair(t)
 	check(t, a.ReleaseCommits(within(t, ample)))
 	stop, stopped := make(chan struct{}), make(chan error, 1)
-	load := a.client()
+	load := a.newClient()
 	go func() {
 		for i := 0; ; i++ {
 			select {
@@ -229,13 +229,13 @@ func TestCrashedMirrorPromotable(t *testing.T) {
 	torn := 0
 	for range 8 {
 		for range 20 {
-			b.see()
+			b.observeState()
 		}
-		had := b.see()
-		b.crash()
-		b.reaped()
+		had := b.observeState()
+		b.crashServer()
+		b.awaitReapedServer()
 		check(t, b.standby(within(t, ample)))
-		got := b.until("promotable after its crash", func(s engine.State) bool { return s.Promotable })
+		got := b.awaitState("promotable after its crash", func(s engine.State) bool { return s.Promotable })
 		if got.Position.Offset < had.Position.Offset {
 			torn++
 		}
@@ -246,12 +246,12 @@ func TestCrashedMirrorPromotable(t *testing.T) {
 	close(stop)
 	check(t, <-stopped)
 	// From a stop a promotion must wait for the replay, which takes its time.
-	a.must("insert into t select generate_series(1, 300000)")
-	end := a.see().Position.Offset
-	b.until("has replayed all", func(s engine.State) bool { return s.Replayed.Offset >= end })
-	a.crash()
-	b.crash()
-	b.reaped()
+	a.mustExec("insert into t select generate_series(1, 300000)")
+	end := a.observeState().Position.Offset
+	b.awaitState("has replayed all", func(s engine.State) bool { return s.Replayed.Offset >= end })
+	a.crashServer()
+	b.crashServer()
+	b.awaitReapedServer()
 	b.serve(a)
 }
 
@@ -270,34 +270,34 @@ func TestReachedThroughLife(t *testing.T) {
 	check(t, a.ReleaseCommits(within(t, ample)))
 	rows := 0
 	for round := range 2 {
-		a.must("insert into t values (1)")
+		a.mustExec("insert into t values (1)")
 		rows++
-		b.until("has it", func(s engine.State) bool { return s.Replayed.Offset >= a.see().Position.Offset })
-		b.onFile(a.see().Position.Offset)
+		b.awaitState("has it", func(s engine.State) bool { return s.Replayed.Offset >= a.observeState().Position.Offset })
+		b.onFile(a.observeState().Position.Offset)
 
 		check(t, b.Stop(within(t, ample)))
-		b.reopen()
+		b.reopenEngine()
 		check(t, b.standby(within(t, ample)))
-		b.until("promotable after a restart", func(s engine.State) bool { return s.Promotable })
+		b.awaitState("promotable after a restart", func(s engine.State) bool { return s.Promotable })
 		b.follows(a)
-		b.crash()
-		b.reopen()
+		b.crashServer()
+		b.reopenEngine()
 
 		// Lost: what a commits alone now. It must go back for b.
-		a.must("insert into t select generate_series(1, 1000)")
-		a.crash()
+		a.mustExec("insert into t select generate_series(1, 1000)")
+		a.crashServer()
 		b.serve(a)
 		check(t, b.ReleaseCommits(within(t, ample)))
-		b.must("insert into t values (1)")
+		b.mustExec("insert into t values (1)")
 		rows++
-		a.reopen()
+		a.reopenEngine()
 		if round == 1 {
 			a.Engine.cfg.Rejoin.AllowRewind = false
 		}
 		if steps := a.rejoin(b); !strings.Contains(steps, []string{"rewind", "clone"}[round]) {
 			t.Errorf("came back by %s", steps)
 		}
-		a.until("promotable after "+[]string{"rewind", "clone"}[round],
+		a.awaitState("promotable after "+[]string{"rewind", "clone"}[round],
 			func(s engine.State) bool { return s.Promotable && s.Following })
 		got, err := b.HandOver(within(t, ample), a.peer())
 		check(t, err)
@@ -323,15 +323,15 @@ func TestReachedMadeAnew(t *testing.T) {
 			snapshot := filepath.Join(a.cfg.SocketDir, "snapshot")
 			copyDir(t, b.cfg.DataDir, snapshot)
 			b.follows(a)
-			a.must("insert into t select generate_series(1, 1000)")
-			b.onFile(a.see().Position.Offset)
+			a.mustExec("insert into t select generate_series(1, 1000)")
+			b.onFile(a.observeState().Position.Offset)
 			check(t, a.Stop(within(t, ample)))
 			check(t, b.Stop(within(t, ample))) // Its receiver would try by itself, and may look as if it followed.
 			copyDir(t, snapshot, a.cfg.DataDir)
 			a.serve(b)
 			check(t, a.ReleaseCommits(within(t, ample)))
-			a.must("insert into t values (2)")
-			if got := b.see(); !got.Promotable {
+			a.mustExec("insert into t values (2)")
+			if got := b.observeState(); !got.Promotable {
 				t.Fatalf("before: %+v", got)
 			}
 			if steps := b.rejoin(a); !strings.Contains(steps, way) {
@@ -342,8 +342,8 @@ func TestReachedMadeAnew(t *testing.T) {
 	}
 }
 
-// lie starts the host's engine anew with a file that tells of more than the host ever had.
-func (h *host) lie(systemID string) {
+// forgeHighWater starts the host's engine again with a file that tells of more than the host ever had.
+func (h *host) forgeHighWater(systemID string) {
 	h.t.Helper()
 	text, err := json.Marshal(highWater{
 		Receiver: pgconf.ReceiverName(h.peer().Pair, h.peer().Mirror), SystemID: systemID,
@@ -352,7 +352,7 @@ func (h *host) lie(systemID string) {
 	check(h.t, err)
 	check(h.t, h.Engine.Close())
 	check(h.t, os.WriteFile(h.cfg.StateFile, text, 0o600))
-	h.open()
+	h.openEngine()
 }
 
 // TestReachedReplaying: a copy that has not replayed its log to the end is not refused for what it lacks yet.
@@ -361,55 +361,55 @@ func TestReachedReplaying(t *testing.T) {
 	a, b := newPair(t)
 	check(t, b.Stop(within(t, ample)))
 	check(t, b.standby(within(t, ample)))
-	c := b.client()
-	c.must("select pg_wal_replay_pause()")
+	c := b.newClient()
+	c.mustExec("select pg_wal_replay_pause()")
 	eventually(t, "replay pauses", func() error {
-		if got := c.one("select wait_event from pg_stat_activity where backend_type = 'startup'"); got != "RecoveryPause" {
+		if got := c.queryValue("select wait_event from pg_stat_activity where backend_type = 'startup'"); got != "RecoveryPause" {
 			return errors.New(got)
 		}
 		return nil
 	})
-	b.lie(a.see().SystemID)
+	b.forgeHighWater(a.observeState().SystemID)
 	if err := b.Promote(within(t, 300*time.Millisecond), a.peer()); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("while it replays: %v", err)
 	}
-	c.must("select pg_wal_replay_resume()")
+	c.mustExec("select pg_wal_replay_resume()")
 	if err := b.Promote(within(t, ample), a.peer()); !errors.Is(err, engine.ErrNoData) {
 		t.Errorf("when it has replayed: %v", err)
 	}
 }
 
-// TestReachedLevel: a mirror whose log is not what the file tells of, because somebody has made it anew by hand,
+// TestReachedLevel: a mirror whose log is not what the file tells of, because an operator has made it again by hand,
 // is promotable once it is level with its primary, and a mirror of a new pair at once.
 func TestReachedLevel(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
-	lie := func() { b.lie(a.see().SystemID) }
+	lie := func() { b.forgeHighWater(a.observeState().SystemID) }
 	lie()
-	if got := b.see(); got.Promotable {
+	if got := b.observeState(); got.Promotable {
 		t.Fatalf("%+v", got)
 	}
 	began := time.Now()
-	b.until("level", func(s engine.State) bool { return s.Promotable })
+	b.awaitState("level", func(s engine.State) bool { return s.Promotable })
 	t.Logf("level after %v", time.Since(began))
 	b.onFile(1)
 
 	lie()
-	if got := b.see(); got.Promotable {
+	if got := b.observeState(); got.Promotable {
 		t.Fatalf("%+v", got)
 	}
 	peer := a.peer()
 	peer.Pair = "another"
 	b.setReceiver(peer)
-	if got := b.see(); !got.Promotable {
+	if got := b.observeState(); !got.Promotable {
 		t.Errorf("in another pair: %+v", got)
 	}
 
 	// A file that makes no sense is as none.
 	check(t, b.Engine.Close())
 	check(t, os.WriteFile(b.cfg.StateFile, []byte("{"), 0o600))
-	b.open()
-	if got := b.see(); !got.Promotable {
+	b.openEngine()
+	if got := b.observeState(); !got.Promotable {
 		t.Errorf("with a broken file: %+v", got)
 	}
 }
@@ -429,19 +429,19 @@ func TestReachedNotAsked(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			a, b := newPair(t)
-			a.must("insert into t values (1)")
-			b.onFile(a.see().Position.Offset)
+			a.mustExec("insert into t values (1)")
+			b.onFile(a.observeState().Position.Offset)
 			check(t, b.Stop(within(t, ample)))
 			hba, err := os.ReadFile(b.inst.Path("pg_hba.conf"))
 			check(t, err)
 			check(t, os.WriteFile(b.inst.Path("pg_hba.conf"), append([]byte(way.hba), hba...), 0o600))
-			b.reopen()
-			a.crash()
+			b.reopenEngine()
+			a.crashServer()
 			check(t, b.standby(within(t, ample)))
 			if way.full {
 				b.fillSenders()
 			}
-			b.until("promotable", func(s engine.State) bool { return s.Promotable })
+			b.awaitState("promotable", func(s engine.State) bool { return s.Promotable })
 			b.Engine.highWater.fine = "" // As if nobody had looked in between.
 			b.serve(a)
 		})
@@ -466,11 +466,11 @@ func (h *host) fillSenders() {
 }
 
 // TestReachedForgottenFirst: an agent that ends while it waits for the first change has already forgotten what the
-// copy had before it was made anew.
+// copy had before it was recreated.
 func TestReachedForgottenFirst(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
-	b.lie(a.see().SystemID)
+	b.forgeHighWater(a.observeState().SystemID)
 	check(t, os.WriteFile(b.inst.Path(pgconf.IncompleteFile), nil, 0o600))
 	f := &follower{Engine: b.Engine, peer: a.peer(), end: pgwal.Point{Timeline: 99}}
 	if err := f.awaitStreaming(within(t, 300*time.Millisecond), mustRun(t, b)); !errors.Is(err, context.DeadlineExceeded) {
@@ -479,8 +479,8 @@ func TestReachedForgottenFirst(t *testing.T) {
 	if fsutil.Exists(b.inst.Path(pgconf.IncompleteFile)) {
 		t.Error("the copy is still taken for incomplete")
 	}
-	b.reopen()
-	if got := b.see(); !got.Promotable {
+	b.reopenEngine()
+	if got := b.observeState(); !got.Promotable {
 		t.Errorf("the next agent: %+v", got)
 	}
 }

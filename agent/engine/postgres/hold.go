@@ -20,11 +20,11 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// holdProof says that commits were seen to wait, in one run, under the name of one receiver.
+// holdProof records that commits were seen to wait for one receiver in one run.
 type holdProof struct{ run, receiver string }
 
-// commits is how run r treats commits if its setting is now. While a stranger has the receiver's name, a held
-// commit may have been acknowledged by it.
+// commits returns how run r treats commits under the given synchronous_standby_names. While another receiver uses the
+// mirror's name, that receiver may have acknowledged them.
 func (p holdProof) commits(r *postmaster.Run, now string, stranger bool) engine.Commits {
 	switch {
 	case now == pgconf.NotHeld:
@@ -36,7 +36,7 @@ func (p holdProof) commits(r *postmaster.Run, now string, stranger bool) engine.
 	}
 }
 
-// HoldCommits makes the primary hold commits for the peer, and sees that it does.
+// HoldCommits makes the peer the synchronous standby and verifies that commits wait.
 func (e *Engine) HoldCommits(ctx context.Context, peer engine.Peer) error {
 	receiver := e.setReceiver(peer)
 	return e.runExclusive(ctx, "hold commits", func(ctx context.Context) error {
@@ -62,7 +62,7 @@ func (e *Engine) HoldCommits(ctx context.Context, peer engine.Peer) error {
 	})
 }
 
-// governedPrimary is the running server, if it is a primary whose commits the engine can govern.
+// governedPrimary returns the running server, if it is a primary whose commits the engine can govern.
 func (e *Engine) governedPrimary(ctx context.Context) (*postmaster.Run, error) {
 	r, err := e.currentRun()
 	switch {
@@ -84,8 +84,8 @@ func (e *Engine) governedPrimary(ctx context.Context) (*postmaster.Run, error) {
 	return r, nil
 }
 
-// holdForReceiver takes a primary from whatever it does with commits to holding them for the receiver. If it fails,
-// commits are treated as before: clients must not wait for ever because the engine could not finish.
+// holdForReceiver makes commits wait for the receiver. On failure it restores the previous setting, so that clients do
+// not hang.
 func (e *Engine) holdForReceiver(ctx context.Context, r *postmaster.Run, receiver string) error {
 	if err := e.checkNoDuplicate(ctx, r, receiver); err != nil {
 		return err
@@ -100,7 +100,7 @@ func (e *Engine) holdForReceiver(ctx context.Context, r *postmaster.Run, receive
 	if proof == (holdProof{r.ID, receiver}) && before == pgconf.HeldFor(receiver) {
 		return nil
 	}
-	coming := e.openProbe(ctx, r) // Clients wait meanwhile, and a new connection takes longest.
+	coming := e.openProbe(ctx, r) // Connect in parallel, because clients are waiting.
 	defer coming.close(ctx)
 	err = e.proveHold(ctx, r, coming, before, receiver)
 	if err != nil && before != pgconf.HeldForNobody && !errors.Is(context.Cause(ctx), engine.ErrFenced) {
@@ -112,9 +112,9 @@ func (e *Engine) holdForReceiver(ctx context.Context, r *postmaster.Run, receive
 // formerSlotTimeout bounds the wait for the end of a former mirror's receiver: the primary may be about to begin.
 const formerSlotTimeout = 500 * time.Millisecond
 
-// dropFormer ends the following of a host that was the pair's mirror before: its slot would keep the log until the disk
-// is full. That comes after commits wait for the present one, because until then it is the former that lets them go.
-// What cannot be dropped now is tried again with the next call; it must not keep the pair from its mirror.
+// dropFormer drops the slots of former mirrors, which would retain WAL until the disk is full. It must run after
+// commits wait for the current mirror, because the former one acknowledges them until then. A failure must not block
+// the pair, and is retried at the next call.
 func (e *Engine) dropFormer(ctx context.Context, ask sqlconn.QueryFunc, receiver string) {
 	if err := e.dropFormerSlots(ctx, ask, receiver); err != nil {
 		e.log.WarnContext(ctx, "a former mirror's replication slot still retains WAL", slog.Any("error", err))
@@ -127,7 +127,7 @@ func (e *Engine) dropFormerSlots(ctx context.Context, ask sqlconn.QueryFunc, rec
 	return e.dropSlotsThat(ctx, ask, func(slot string) bool { return slot != receiver && pgconf.SamePair(slot, receiver) })
 }
 
-// restoreCommits undoes a change of how commits are treated that did not succeed.
+// restoreCommits restores synchronous_standby_names after a failed change.
 func (e *Engine) restoreCommits(ctx context.Context, r *postmaster.Run, before string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
@@ -136,7 +136,7 @@ func (e *Engine) restoreCommits(ctx context.Context, r *postmaster.Run, before s
 	}
 }
 
-// standbyNames is the setting by which the server treats commits.
+// standbyNames returns the server's synchronous_standby_names.
 func (e *Engine) standbyNames(ctx context.Context, r *postmaster.Run) (string, error) {
 	rows, err := e.actionConn.Query(ctx, r, "select current_setting('synchronous_standby_names')")
 	if err != nil {
@@ -168,9 +168,8 @@ func (e *Engine) checkDurability(ctx context.Context, r *postmaster.Run) error {
 	return err
 }
 
-// proveHold holds commits for nobody, sees one wait, and then holds them for the receiver. Clients wait for
-// as long as this takes, a few milliseconds. From holding for nobody to holding for the receiver there is
-// no instant in which a commit is not held.
+// proveHold holds all commits, sees a probe commit wait, and then holds them for the receiver. Clients wait for a few
+// milliseconds. No commit can slip through between the two settings.
 func (e *Engine) proveHold(
 	ctx context.Context, r *postmaster.Run, coming *pendingProbe, before, receiver string,
 ) error {
@@ -199,7 +198,7 @@ func (e *Engine) proveHold(
 	return nil
 }
 
-// retainWAL makes the primary keep its log for the mirror, if need be in a former one's place.
+// retainWAL creates the mirror's replication slot, dropping a former mirror's if none is free.
 func (e *Engine) retainWAL(ctx context.Context, ask sqlconn.QueryFunc, receiver string) error {
 	err := e.localSlot(ctx, ask, receiver)
 	if sqlconn.HasCode(err, sqlconn.CodeNoSlotLeft) {
@@ -211,7 +210,7 @@ func (e *Engine) retainWAL(ctx context.Context, ask sqlconn.QueryFunc, receiver 
 
 // localSlot makes the slot of that name.
 func (e *Engine) localSlot(ctx context.Context, ask sqlconn.QueryFunc, name string) error {
-	// One that was invalidated may keep its restart_lsn, and has lost the log all the same.
+	// An invalidated slot may keep its restart_lsn although its WAL is gone.
 	rows, err := ask(ctx,
 		"select coalesce(wal_status, 'lost') <> 'lost' from pg_replication_slots where slot_name = $1", name)
 	if err != nil {
@@ -235,7 +234,7 @@ func (e *Engine) localSlot(ctx context.Context, ask sqlconn.QueryFunc, name stri
 	return nil
 }
 
-// probe makes commits of the engine's own, on a connection of its own, to see what becomes of them.
+// probe commits on a dedicated connection to test whether commits wait.
 type probe struct {
 	engine *Engine
 	run    *postmaster.Run
@@ -244,7 +243,7 @@ type probe struct {
 	done chan error
 }
 
-// pendingProbe is a probe whose connection is being made, while its caller does what has to come before.
+// pendingProbe is a probe that is still connecting in the background.
 type pendingProbe struct {
 	cancel context.CancelFunc
 	done   chan struct{} // closed when the rest is set
@@ -277,8 +276,7 @@ func (o *pendingProbe) close(ctx context.Context) {
 	}
 }
 
-// emitSQL is a transaction that writes a record which nobody reads. It must write one: PostgreSQL does not
-// hold back the commit of a transaction that changed nothing.
+// emitSQL writes a dummy WAL record, because a transaction without one does not wait for the synchronous standby.
 const emitSQL = "select pg_logical_emit_message(true, 'witness-agent', 'probe')"
 
 // commit begins a commit.
@@ -323,9 +321,9 @@ func (p *probe) seeWaiting(ctx context.Context) error {
 	}
 }
 
-// promptAcknowledgement gives an attached mirror something new to acknowledge: its receiver may have acknowledged the
-// probe before its name was in force, and would say so again only with its next regular word, up to a second later. All
-// clients that wait are let go together with the probe. It says whether that was seen.
+// promptAcknowledgement writes WAL for the mirror to acknowledge, and reports whether the probe returned. The mirror
+// may have acknowledged the probe before it became synchronous, and its next status update is up to a second away.
+// Waiting clients are released together with the probe.
 func (p *probe) promptAcknowledgement(ctx context.Context, receiver string) bool {
 	ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 	defer cancel()
@@ -347,8 +345,8 @@ func (p *probe) promptAcknowledgement(ctx context.Context, receiver string) bool
 	return false
 }
 
-// close ends a commit that still waits, and the connection. Cancelling is all that a waiting backend hears;
-// the probe's commit then counts as done here, and nobody depends on it.
+// close cancels a waiting commit and closes the connection. A waiting backend reacts only to a cancel. The probe is
+// then committed locally, which is harmless.
 func (p *probe) close(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
@@ -360,7 +358,7 @@ func (p *probe) close(ctx context.Context) {
 	sqlconn.CloseConn(ctx, p.conn)
 }
 
-// cancel says whether the commit was seen to end.
+// cancel reports whether the commit was seen to end.
 func (p *probe) cancel(ctx context.Context) bool {
 	if !p.run.Alive() {
 		return false

@@ -15,20 +15,20 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// newPair is a running primary that holds commits for a running mirror, and a table.
+// newPair returns a running primary that holds commits for a running mirror, and a table.
 func newPair(t *testing.T, change ...func(*Config)) (a, b *host) {
 	t.Helper()
 	a, b = newHosts(t, change...)
 	a.serve(b)
 	b.follows(a)
-	a.must("create table t (n int)")
+	a.mustExec("create table t (n int)")
 	return a, b
 }
 
 // freezeReceiver suspends the process by which a mirror receives, as a hanging disk would.
 func (h *host) freezeReceiver() (thaw func()) {
 	h.t.Helper()
-	pid := number(h.t, h.one("select pid from pg_stat_wal_receiver"))
+	pid := number(h.t, h.queryValue("select pid from pg_stat_wal_receiver"))
 	check(h.t, unix.Kill(pid, unix.SIGSTOP))
 	return func() { check(h.t, unix.Kill(pid, unix.SIGCONT)) }
 }
@@ -41,7 +41,7 @@ func TestHold(t *testing.T) {
 	check(t, a.ReleaseCommits(within(t, ample)))
 
 	// A client commits all the time and notes its longest wait.
-	load := a.client()
+	load := a.newClient()
 	var worst atomic.Int64
 	stop, stopped := make(chan struct{}), make(chan error, 1)
 	go func() {
@@ -66,13 +66,13 @@ func TestHold(t *testing.T) {
 	close(stop)
 	check(t, <-stopped)
 	t.Logf("hold proved in %v; the longest commit meanwhile took %v", took, time.Duration(worst.Load()))
-	if got := a.see(); got.Commits != engine.CommitsHeld || !got.Mirror.Attached {
+	if got := a.observeState(); got.Commits != engine.CommitsHeld || !got.Mirror.Attached {
 		t.Fatalf("after the proof: %+v", got)
 	}
 
 	thaw := b.freezeReceiver()
 	defer thaw()
-	waiting := a.client()
+	waiting := a.newClient()
 	acknowledged := make(chan error, 1)
 	go func() { acknowledged <- waiting.exec("insert into t values (2)", ample) }()
 	select {
@@ -84,7 +84,7 @@ func TestHold(t *testing.T) {
 	check(t, a.ReleaseCommits(within(t, ample)))
 	check(t, <-acknowledged)
 	t.Logf("released in %v", time.Since(began))
-	if got := a.see(); got.Commits != engine.CommitsAlone {
+	if got := a.observeState(); got.Commits != engine.CommitsAlone {
 		t.Fatalf("after the release: %+v", got)
 	}
 }
@@ -95,19 +95,19 @@ func TestHoldWithoutMirror(t *testing.T) {
 	a, b := newHosts(t)
 	a.serve(b)
 	check(t, a.ReleaseCommits(within(t, ample)))
-	a.must("create table t (n int)")
+	a.mustExec("create table t (n int)")
 	check(t, a.HoldCommits(within(t, ample), b.peer()))
 	a.mustWait("insert into t values (1)")
-	c := a.client()
-	checkpointer := number(t, c.one("select pid from pg_stat_activity where backend_type = 'checkpointer'"))
+	c := a.newClient()
+	checkpointer := number(t, c.queryValue("select pid from pg_stat_activity where backend_type = 'checkpointer'"))
 	check(t, unix.Kill(checkpointer, unix.SIGSTOP)) // Without it nothing can be proved.
 	check(t, a.HoldCommits(within(t, ample), b.peer()))
 	check(t, unix.Kill(checkpointer, unix.SIGCONT))
-	if n := a.one("select count(*) from pg_stat_activity where application_name = '" +
+	if n := a.queryValue("select count(*) from pg_stat_activity where application_name = '" +
 		sqlconn.ProbeName + "'"); n != "0" {
 		t.Errorf("%s probes left behind", n)
 	}
-	slot := a.one("select slot_name || ' ' || (restart_lsn is not null) from pg_replication_slots")
+	slot := a.queryValue("select slot_name || ' ' || (restart_lsn is not null) from pg_replication_slots")
 	if slot != pgconf.ReceiverName("Sales-DB", "mirror")+" true" {
 		t.Errorf("slot %q", slot)
 	}
@@ -122,10 +122,10 @@ func TestFormerMirror(t *testing.T) {
 	next.Mirror, next.Host = "another", "another"
 	check(t, a.HoldCommits(within(t, ample), next))
 	a.mustWait("insert into t values (1)")
-	if st := a.see(); st.Mirror.Attached {
+	if st := a.observeState(); st.Mirror.Attached {
 		t.Errorf("the new mirror does not follow yet, and is taken as attached: %+v", st.Mirror)
 	}
-	if slots := a.one("select string_agg(slot_name, ' ') from pg_replication_slots"); slots !=
+	if slots := a.queryValue("select string_agg(slot_name, ' ') from pg_replication_slots"); slots !=
 		pgconf.ReceiverName("Sales-DB", "another") {
 		t.Errorf("slots %s", slots)
 	}
@@ -136,18 +136,18 @@ func TestFormerMirrorUntilTheNext(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
 	check(t, a.HoldCommits(within(t, ample), b.peer()))
-	c := a.client()
-	c.must("alter system set synchronous_commit = 'local'")
-	c.must("select pg_reload_conf()")
+	c := a.newClient()
+	c.mustExec("alter system set synchronous_commit = 'local'")
+	c.mustExec("select pg_reload_conf()")
 	next := b.peer()
 	next.Mirror = "another=db"
 	if err := a.HoldCommits(within(t, ample), next); err == nil {
 		t.Error("commits that do not wait were taken as held")
 	}
-	c.must("alter system reset synchronous_commit")
-	c.must("select pg_reload_conf()")
-	c.must("insert into t values (1)")
-	if slots := a.one("select string_agg(slot_name, ' ') from pg_replication_slots where active"); slots !=
+	c.mustExec("alter system reset synchronous_commit")
+	c.mustExec("select pg_reload_conf()")
+	c.mustExec("insert into t values (1)")
+	if slots := a.queryValue("select string_agg(slot_name, ' ') from pg_replication_slots where active"); slots !=
 		pgconf.ReceiverName("Sales-DB", "mirror") {
 		t.Errorf("slots in use: %s", slots)
 	}
@@ -167,17 +167,17 @@ func TestHoldOverridden(t *testing.T) {
 			a, b := newHosts(t)
 			a.serve(b)
 			check(t, a.ReleaseCommits(within(t, ample)))
-			c := a.client()
-			c.must(test.sql)
-			c.must("select pg_reload_conf()")
+			c := a.newClient()
+			c.mustExec(test.sql)
+			c.mustExec("select pg_reload_conf()")
 			err := a.HoldCommits(within(t, ample), b.peer())
 			if err == nil || !strings.Contains(err.Error(), test.want) {
 				t.Fatalf("got %v, want %q in it", err, test.want)
 			}
-			if got := a.see(); got.Commits != engine.CommitsAlone {
+			if got := a.observeState(); got.Commits != engine.CommitsAlone {
 				t.Errorf("a hold that failed left %v", got.Commits)
 			}
-			c.must("create table t (n int)")
+			c.mustExec("create table t (n int)")
 		})
 	}
 }

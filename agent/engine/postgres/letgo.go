@@ -28,36 +28,26 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// LetGo gives a primary back to its administrator: one that runs, or one that does not run and was a primary
-// when it last did. It must only be asked for when nobody else can take over, because after it any start
-// comes up as a primary that acknowledges commits alone. It may be repeated.
+// LetGo returns a running or stopped primary to its administrator. Call it only when no other host can take over:
+// afterwards every start is a primary that acknowledges commits alone. It is idempotent.
 //
-// A copy is left as it is, gate and all, and so is a directory without a whole database: it may lack what its
-// primary has acknowledged, and must not become a primary because somebody starts it, nor acknowledge
-// commits because somebody promotes it. Who wants to use it all the same deletes the agent's include line
-// from its configuration, stops it and deletes standby.signal.
+// A standby or an incomplete data directory keeps its restart gate, because it may lack acknowledged commits. To use
+// it anyway, remove the agent's include line, stop the server and delete standby.signal.
 //
-// The order is that of least harm if the agent or the host dies on the way:
+// Each step is durable before the next, and none loses a transaction. The order minimizes the harm of a crash:
 //
-//  1. Commits go alone, in the running server only. Nobody waits for the mirror from here on.
-//  2. The slot goes. Done later it might stay, with nobody left to do it, and keep the log until the
-//     disk is full. Without it a mirror falls behind, which nobody counts on any more.
-//  3. The include line goes before the file that it names, because a server does not start without it.
-//  4. standby.signal goes last. Until then a start by anybody comes up as a copy, which lets no client write
-//     and so loses nothing; the agent's next start promotes it, with a whole gate, or lets go again. The
-//     other way round, a start in between would be a primary whose commits hang.
+//  1. Release commits in the running server.
+//  2. Drop the replication slot. If it were left for later, it might stay and retain WAL until the disk is full.
+//  3. Remove the include line before the included file, because a missing include prevents a start.
+//  4. Remove standby.signal last. Until then any start is a read-only standby, which the agent promotes with a full
+//     gate or lets go again. In the other order, a start would be a primary whose commits hang.
 //
-// Each step is one change that is durable before the next begins. None takes away a transaction.
+// Until its next restart the server keeps the agent's command line, including restart_after_crash = off. It also
+// keeps witness/run.conf, without which a reload would fail. No later start reads that file.
 //
-// The running server goes on with the command line that the agent gave it, and so with restart_after_crash
-// off, until somebody restarts it. It goes on reading witness/run.conf too, which stays for it: a reload
-// takes the administrator's changes and leaves commits alone, where without the file it would fail and
-// change nothing. No later start reads it.
-//
-// From its next start on the administrator's configuration alone counts, without the agent's "settings". Where
-// that does not say so, three lines at its top make the server listen where it did: whatever the file
-// itself says stands below them and wins, and a warning in the agent's log tells of the difference. If the
-// server does not run, its slot can only be named in such a warning.
+// Later starts use only the administrator's configuration, without the agent's "settings". If needed, three lines are
+// prepended so that the server keeps its addresses. The file's own values override them, and the agent logs any
+// difference. A stopped server's slot cannot be dropped, and is only logged.
 func (e *Engine) LetGo(ctx context.Context) error {
 	return e.runExclusive(ctx, "let go", func(ctx context.Context) error {
 		if err := e.stopDeferred(ctx); err != nil {
@@ -95,7 +85,7 @@ func (e *Engine) LetGo(ctx context.Context) error {
 	})
 }
 
-// lastRole returns the running server, if any, and whether it is a primary, or else was one when it ended.
+// lastRole returns the running server, if any, and whether the instance is a primary or last ran as one.
 func (e *Engine) lastRole(ctx context.Context) (r *postmaster.Run, primary bool, err error) {
 	if data, _ := e.inst.Data(); data != engine.DataPresent {
 		return nil, false, nil
@@ -115,8 +105,8 @@ func (e *Engine) lastRole(ctx context.Context) (r *postmaster.Run, primary bool,
 const slotNames = `select slot_name from pg_replication_slots
 	where slot_name like 'witness\_%' and slot_type = 'physical'`
 
-// dropSlots makes the primary keep no log for its mirror any more. One that is still attached holds its slot,
-// and comes back when it was cut off; without the slot it cannot.
+// dropSlots drops the mirrors' replication slots. An attached mirror holds its slot, and reconnects until the slot is
+// gone.
 func (e *Engine) dropSlots(ctx context.Context, r *postmaster.Run) error {
 	if r == nil {
 		found, err := filepath.Glob(copies.GlobEscape(e.inst.Path("pg_replslot")) + "/witness_*")
@@ -153,8 +143,8 @@ func (e *Engine) dropSlotsThat(ctx context.Context, ask sqlconn.QueryFunc, unwan
 	}
 }
 
-// dropSlot drops a slot, or leaves it to the next attempt if somebody took it first. The end of its sender is not
-// waited for: PostgreSQL looks for that ten times a second, and the receiver is back sooner.
+// dropSlot terminates a slot's sender and drops the slot. If the slot is still in use, the caller retries. It does not
+// wait for the sender's exit: PostgreSQL polls for that every 100 ms, and the receiver reconnects sooner.
 func dropSlot(ctx context.Context, ask sqlconn.QueryFunc, name string) error {
 	_, err := ask(ctx, `select pg_terminate_backend(active_pid)
 		from pg_replication_slots where slot_name = $1 and active_pid is not null`, name)
@@ -167,8 +157,8 @@ func dropSlot(ctx context.Context, ask sqlconn.QueryFunc, name string) error {
 	return nil
 }
 
-// removeGate takes the restart gate away; r is the running primary, or nil. If Fence comes in between, no
-// further step is done, and Fence puts the gate back as soon as it is let.
+// removeGate removes the restart gate; r is the running primary, or nil. Fence interrupts it between steps and then
+// reinstalls the gate.
 func (e *Engine) removeGate(ctx context.Context, r *postmaster.Run) error {
 	first, err := e.listenLines(ctx, r)
 	if err != nil {
@@ -190,14 +180,14 @@ func (e *Engine) removeGate(ctx context.Context, r *postmaster.Run) error {
 		}
 	}
 	e.mu.Lock()
-	e.checked = checkedConfig{} // It was about the gate.
+	e.checked = checkedConfig{} // The cached result assumed the gate.
 	e.mu.Unlock()
 	return nil
 }
 
-// gateRemovalSteps is what removeGate does, step by step. LetGo says why in this order.
+// gateRemovalSteps returns the steps of removeGate. LetGo explains their order.
 func (e *Engine) gateRemovalSteps(files *owner.Files, r *postmaster.Run, first string) []func() error {
-	foreign := r != nil && !r.Managed // Its command line is not the agent's, but somebody's who started it.
+	foreign := r != nil && !r.Managed // The command line is not the agent's.
 	return []func() error{
 		func() error {
 			if foreign {
@@ -248,8 +238,8 @@ func (e *Engine) gateRemovalSteps(files *owner.Files, r *postmaster.Run, first s
 	}
 }
 
-// removeInclude takes the agent's line out of a configuration, and puts the lines first at its top, in one
-// change. A configuration without that line, and without the agent's file beside it, is left alone.
+// removeInclude atomically removes the agent's include from a configuration and prepends first. It does nothing if
+// there is neither that line nor the agent's include file.
 func (e *Engine) removeInclude(name, first string) error {
 	root, err := os.OpenRoot(filepath.Dir(name))
 	if err != nil {
@@ -291,7 +281,7 @@ func (e *Engine) removeInclude(name, first string) error {
 // listenNote ends the lines that tell a later start where the server listened.
 const listenNote = " # witness-agent: where it listened for its pair; what stands below wins"
 
-// withoutListen takes out the lines that an earlier LetGo left, which would win over newer ones before them.
+// withoutListen removes the lines of an earlier LetGo, which would override the new ones above them.
 func withoutListen(text []byte) (rest []byte) {
 	for line := range bytes.Lines(text) {
 		if !strings.HasSuffix(strings.TrimRight(string(line), "\r\n"), listenNote) {
@@ -301,8 +291,8 @@ func withoutListen(text []byte) (rest []byte) {
 	return rest
 }
 
-// listenLines are what the administrator's configuration needs at its top so that the server listens where it
-// does now, as far as the configuration itself does not say where; "" if nothing.
+// listenLines returns the lines to prepend so that the server keeps its addresses unless the configuration sets others,
+// or "".
 func (e *Engine) listenLines(ctx context.Context, r *postmaster.Run) (string, error) {
 	if r != nil && !r.Managed {
 		return "", nil
@@ -318,7 +308,7 @@ func (e *Engine) listenLines(ctx context.Context, r *postmaster.Run) (string, er
 	return text.String(), nil
 }
 
-// listenDifferences is what a plain start would have that makes it listen elsewhere than the agent's.
+// listenDifferences returns the listen settings that would differ in a start without the agent.
 func (e *Engine) listenDifferences(ctx context.Context) ([]pgconf.Setting, error) {
 	var other []pgconf.Setting
 	for _, s := range e.inst.ListenSettings() {
@@ -333,8 +323,8 @@ func (e *Engine) listenDifferences(ctx context.Context) ([]pgconf.Setting, error
 	return other, nil
 }
 
-// warnOfNextStart tells what of the administrator's own configuration will differ from what was in force. That
-// is not the agent's to change.
+// warnOfNextStart logs the settings that will differ at the next start. They are the administrator's, so the agent
+// leaves them.
 func (e *Engine) warnOfNextStart(ctx context.Context, r *postmaster.Run) {
 	var other []pgconf.Setting
 	var err error
@@ -357,8 +347,7 @@ func (e *Engine) warnOfNextStart(ctx context.Context, r *postmaster.Run) {
 	}
 }
 
-// reloadPlain makes a server that reads the administrator's configuration, and held its commits because of the
-// agent's line there, let them go.
+// reloadPlain reloads a server that the agent did not start, which releases the commits that rest.conf held.
 func (e *Engine) reloadPlain(ctx context.Context, r *postmaster.Run) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, 5*time.Second, sqlconn.ErrNotTaken)
 	defer cancel()

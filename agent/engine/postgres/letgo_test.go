@@ -48,15 +48,15 @@ const wholeGate = pgconf.StandbySignal + " " + pgconf.RestFile + " " + pgconf.Ru
 func TestLetGo(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
-	before := a.see()
+	before := a.observeState()
 	a.letGo()
-	b.crash()
-	c := a.client()
-	c.must("insert into t values (1)")
-	if got := a.see(); got.Commits != engine.CommitsAlone || got.Run != before.Run {
+	b.crashServer()
+	c := a.newClient()
+	c.mustExec("insert into t values (1)")
+	if got := a.observeState(); got.Commits != engine.CommitsAlone || got.Run != before.Run {
 		t.Errorf("let go: %+v", got)
 	}
-	if n := c.one("select count(*) from pg_replication_slots"); n != "0" {
+	if n := c.queryValue("select count(*) from pg_replication_slots"); n != "0" {
 		t.Errorf("%s slots left", n)
 	}
 	if got := a.gateFiles(); got != pgconf.RunFile {
@@ -67,25 +67,25 @@ func TestLetGo(t *testing.T) {
 	text, err := os.ReadFile(a.inst.AdminFile())
 	check(t, err)
 	check(t, os.WriteFile(a.inst.AdminFile(), append(text, "work_mem = '5MB'\n"...), 0o600))
-	c.must("select pg_reload_conf()")
+	c.mustExec("select pg_reload_conf()")
 	eventually(t, "a reload", func() error {
-		if got := c.one("show work_mem"); got != "5MB" {
+		if got := c.queryValue("show work_mem"); got != "5MB" {
 			return errors.New(got)
 		}
 		return nil
 	})
-	c.must("insert into t values (2)")
+	c.mustExec("insert into t values (2)")
 	a.letGo()
-	c.must("insert into t values (3)")
+	c.mustExec("insert into t values (3)")
 
 	a.byHand("-w", "-m", "fast", "stop")
 	a.byHand("-w", "start")
-	a.until("a primary, started by hand", func(s engine.State) bool {
+	a.awaitState("a primary, started by hand", func(s engine.State) bool {
 		return s.Role == engine.RolePrimary && s.Commits == engine.CommitsAlone && s.Run != before.Run
 	})
-	c = a.client()
-	c.must("insert into t values (4)")
-	if got := c.one("select count(*) || current_setting('config_file') from t"); got != "4"+a.inst.AdminFile() {
+	c = a.newClient()
+	c.mustExec("insert into t values (4)")
+	if got := c.queryValue("select count(*) || current_setting('config_file') from t"); got != "4"+a.inst.AdminFile() {
 		t.Errorf("rows and configuration: %s", got)
 	}
 	a.letGo()
@@ -94,7 +94,7 @@ func TestLetGo(t *testing.T) {
 	}
 
 	a.serve(b)
-	if got := a.see(); got.Commits != engine.CommitsHeld {
+	if got := a.observeState(); got.Commits != engine.CommitsHeld {
 		t.Errorf("in a pair again: %+v", got)
 	}
 	// It was adopted as it ran, and so reads no file of the agent's start.
@@ -102,7 +102,7 @@ func TestLetGo(t *testing.T) {
 		t.Errorf("in a pair again, gated by %s", got)
 	}
 	b.follows(a)
-	a.must("insert into t values (5)")
+	a.mustExec("insert into t values (5)")
 }
 
 // TestLetGoRestart: "pg_ctl restart" gives the administrator's server. Then everything by which an agent takes
@@ -122,17 +122,17 @@ func TestLetGoRestart(t *testing.T) {
 	} {
 		a.letGo()
 		check(t, again.take())
-		if got := a.gateFiles(); got != wholeGate || a.see().Role != again.role {
-			t.Errorf("after %s: %v, gated by %s", again.how, a.see().Role, got)
+		if got := a.gateFiles(); got != wholeGate || a.observeState().Role != again.role {
+			t.Errorf("after %s: %v, gated by %s", again.how, a.observeState().Role, got)
 		}
 	}
 	a.serve(b)
 	a.letGo()
 	a.byHand("-w", "-m", "fast", "restart")
-	a.until("a primary, restarted by hand", func(s engine.State) bool {
+	a.awaitState("a primary, restarted by hand", func(s engine.State) bool {
 		return s.Role == engine.RolePrimary && s.Commits == engine.CommitsAlone
 	})
-	a.must("insert into t values (1)")
+	a.mustExec("insert into t values (1)")
 }
 
 // TestLetGoFollows: what was let go of becomes the mirror in a new pair, and is gated.
@@ -144,8 +144,8 @@ func TestLetGoFollows(t *testing.T) {
 	a.letGo()
 	b.serve(a)
 	a.follows(b)
-	if got := a.gateFiles(); got != wholeGate || !a.see().Following {
-		t.Errorf("%+v, gated by %s", a.see(), got)
+	if got := a.gateFiles(); got != wholeGate || !a.observeState().Following {
+		t.Errorf("%+v, gated by %s", a.observeState(), got)
 	}
 }
 
@@ -153,31 +153,31 @@ func TestLetGoFollows(t *testing.T) {
 func TestLetGoStopped(t *testing.T) {
 	thorough(t)
 	a, _ := alone(t)
-	a.must("insert into t values (1)")
-	a.crash()
+	a.mustExec("insert into t values (1)")
+	a.crashServer()
 	a.letGo()
 	a.letGo()
 	if got := a.gateFiles(); got != "" {
 		t.Errorf("files left: %s", got)
 	}
 	a.byHand("-w", "start")
-	c := a.client()
-	c.must("insert into t values (2)")
-	if n := c.one("select count(*) from t"); n != "2" {
+	c := a.newClient()
+	c.mustExec("insert into t values (2)")
+	if n := c.queryValue("select count(*) from t"); n != "2" {
 		t.Errorf("%s rows", n)
 	}
 }
 
-// TestLetGoByHand: a primary that somebody promoted by hand, and that holds all commits, is let go of.
+// TestLetGoByHand: a primary that an operator promoted by hand, and that holds all commits, is let go of.
 func TestLetGoByHand(t *testing.T) {
 	thorough(t)
 	a, _ := alone(t)
-	a.crash()
+	a.crashServer()
 	a.byHand("-w", "-o", a.handOptions(), "start")
 	a.byHand("-w", "promote")
 	a.mustWait("insert into t values (1)")
 	a.letGo()
-	a.must("insert into t values (2)")
+	a.mustExec("insert into t values (2)")
 	if got := a.gateFiles(); got != "" {
 		t.Errorf("files left: %s", got)
 	}
@@ -188,21 +188,21 @@ func TestLetGoCopy(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
 	b.letGo()
-	a.must("insert into t values (1)")
-	if got := b.see(); got.Role != engine.RoleMirror || !got.Following {
+	a.mustExec("insert into t values (1)")
+	if got := b.observeState(); got.Role != engine.RoleMirror || !got.Following {
 		t.Errorf("a copy that was let go of: %+v", got)
 	}
-	b.crash()
+	b.crashServer()
 	b.letGo()
 	if got := b.gateFiles(); got != wholeGate {
 		t.Errorf("a copy is gated by %s", got)
 	}
 	b.byHand("-w", "-o", b.handOptions(), "start")
-	b.until("a copy, started by hand", func(s engine.State) bool { return s.Role == engine.RoleMirror })
+	b.awaitState("a copy, started by hand", func(s engine.State) bool { return s.Role == engine.RoleMirror })
 	b.byHand("-w", "-m", "fast", "stop")
 
 	// What pg_basebackup brought, and nobody has started yet, says that it was a primary.
-	a.crash()
+	a.crashServer()
 	for _, name := range []string{pgconf.IncompleteFile, "backup_label"} {
 		check(t, os.WriteFile(a.inst.Path(name), nil, 0o600))
 		a.letGo()
@@ -215,7 +215,7 @@ func TestLetGoCopy(t *testing.T) {
 	empty.letGo()
 }
 
-// TestLetGoCutShort: wherever LetGo is cut short, a server that is started next starts, and is a copy as long as
+// TestLetGoCutShort: wherever LetGo is cut short, a server that is started next starts, and is a standby as long as
 // not everything is done. Once more does the rest.
 func TestLetGoCutShort(t *testing.T) {
 	thorough(t)
@@ -296,7 +296,7 @@ func TestLetGoConfigElsewhere(t *testing.T) {
 	check(t, os.Chmod(elsewhere, 0o644))
 	a.cfg.ConfigFile = elsewhere
 	check(t, a.Engine.Close())
-	a.open()
+	a.openEngine()
 	former := unix.Umask(0o077) // A careful agent's must not close the file to the server.
 	defer unix.Umask(former)
 	for range 2 {
@@ -315,10 +315,10 @@ func TestLetGoConfigElsewhere(t *testing.T) {
 			t.Errorf("the configuration is %v of %d:%d", info.Mode(), stat.Uid, stat.Gid)
 		}
 	}
-	a.postmaster(unix.SIGINT)
-	a.until("stopped", func(s engine.State) bool { return !s.Running })
+	a.signalPostmaster(unix.SIGINT)
+	a.awaitState("stopped", func(s engine.State) bool { return !s.Running })
 	a.byHand("-w", "-o", "-c config_file="+elsewhere, "start")
-	if got := a.client().one("show listen_addresses"); got != "localhost" {
+	if got := a.newClient().queryValue("show listen_addresses"); got != "localhost" {
 		t.Errorf("it listens at %s", got)
 	}
 }

@@ -17,12 +17,12 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
 )
 
-// dropStaleLocks removes lock files that a killed server left behind, if their process number is another program's by
-// now. PostgreSQL takes any living process of its user for the old server, and does not start. After sweep no process
-// of the instance is left that the agent can see.
+// dropStaleLocks removes a killed server's lock files if another program has reused their PID. PostgreSQL would mistake
+// any process of its user for the old server and refuse to start. reapOrphans has removed all visible processes of the
+// instance.
 func (e *Engine) dropStaleLocks(ctx context.Context) error {
 	if e.sharedMemoryInUse() {
-		return nil // Somebody uses the old server's memory: PostgreSQL says so.
+		return nil // The old shared memory is in use, which PostgreSQL reports itself.
 	}
 	socket := filepath.Join(e.cfg.SocketDir, ".s.PGSQL."+e.inst.ListenPort()+".lock")
 	for _, name := range []string{e.inst.Path("postmaster.pid"), socket} {
@@ -42,8 +42,8 @@ func (e *Engine) dropStaleLocks(ctx context.Context) error {
 	return nil
 }
 
-// staleLock is the number in a lock file of this instance, if the process that has it lives and is another program; 0
-// otherwise. The second line of each such file names the data directory.
+// staleLock returns the PID in a lock file of this instance if it now belongs to another program, or 0. The file's
+// second line names the data directory.
 func (e *Engine) staleLock(name string) (pid int, err error) {
 	text, err := os.ReadFile(name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -63,7 +63,7 @@ func (e *Engine) staleLock(name string) (pid int, err error) {
 	// A server may see its directory under another name, in a container for example; it is the same directory then.
 	works, err := os.Stat("/proc/" + strconv.Itoa(pid) + "/cwd")
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
-		return 0, nil // It has ended, or is another user's, whom PostgreSQL does not take for the old server.
+		return 0, nil // It has exited, or is another user's, which PostgreSQL ignores.
 	}
 	if err != nil {
 		return 0, err

@@ -27,25 +27,26 @@ func TestLogicalSlots(t *testing.T) {
 	a.serve(b)
 	b.follows(a)
 	check(t, a.HoldCommits(within(t, ample), b.peer()))
-	c := a.client()
-	c.must("create table t (n int)")
+	c := a.newClient()
+	c.mustExec("create table t (n int)")
 	if synced {
-		c.must("select pg_create_logical_replication_slot('subscriber', 'pgoutput', false, false, true)")
+		c.mustExec("select pg_create_logical_replication_slot('subscriber', 'pgoutput', false, false, true)")
 	} else {
-		c.must("select pg_create_logical_replication_slot('subscriber', 'pgoutput')")
+		c.mustExec("select pg_create_logical_replication_slot('subscriber', 'pgoutput')")
 	}
-	c.must("select pg_create_logical_replication_slot('left', 'test_decoding')") // Its subscribers go to the new primary.
+	// Its subscribers go to the new primary.
+	c.mustExec("select pg_create_logical_replication_slot('left', 'test_decoding')")
 	slots := func(h *host) string {
-		return h.one("select coalesce(string_agg(slot_name, ','), '') from pg_replication_slots where slot_type = 'logical'")
+		return h.queryValue("select coalesce(string_agg(slot_name, ','), '') from pg_replication_slots where slot_type = 'logical'")
 	}
 	for _, pair := range [][2]*host{{a, b}, {b, a}} {
 		from, to := pair[0], pair[1]
 		if synced {
 			eventually(t, "the slot is brought over", func() error {
 				// The worker takes a slot as ready when the primary's has moved on.
-				from.must("insert into t values (0); checkpoint")
-				from.must("select pg_replication_slot_advance('subscriber', pg_current_wal_lsn())")
-				if got := to.one("select count(*) from pg_replication_slots where slot_name = 'subscriber' and " +
+				from.mustExec("insert into t values (0); checkpoint")
+				from.mustExec("select pg_replication_slot_advance('subscriber', pg_current_wal_lsn())")
+				if got := to.queryValue("select count(*) from pg_replication_slots where slot_name = 'subscriber' and " +
 					"not coalesce((to_jsonb(pg_replication_slots) ->> 'temporary')::bool, false)"); got != "1" {
 					return errors.New(got)
 				}
@@ -64,12 +65,12 @@ func TestLogicalSlots(t *testing.T) {
 			t.Errorf("the former primary's slots: %q", got)
 		}
 		for _, sql := range []string{"insert into t select generate_series(1, 1000)", "vacuum full t", "checkpoint"} {
-			to.must(sql)
+			to.mustExec(sql)
 		}
 		if !synced && to == b {
-			to.must("select pg_create_logical_replication_slot('subscriber', 'pgoutput')")
+			to.mustExec("select pg_create_logical_replication_slot('subscriber', 'pgoutput')")
 		}
-		if got := from.see(); !got.Following {
+		if got := from.observeState(); !got.Following {
 			t.Errorf("the former primary: %+v", got)
 		}
 	}

@@ -28,7 +28,7 @@ func (h *host) loginRules(rules string) {
 		}
 	}
 	check(h.t, os.WriteFile(name, []byte(rules), 0o600))
-	h.must("select pg_reload_conf()")
+	h.mustExec("select pg_reload_conf()")
 }
 
 // by runs a statement as another role, or in another database.
@@ -40,7 +40,7 @@ func (h *host) by(role, database, sql string) {
 		"host": address, "port": port, "user": role, "dbname": database, "sslmode": "disable",
 	}))
 	check(h.t, err)
-	(&client{h.t, conn}).must(sql)
+	(&client{h.t, conn}).mustExec(sql)
 	check(h.t, conn.Close(within(h.t, ample)))
 }
 
@@ -56,11 +56,11 @@ func (h *host) login() error {
 }
 
 // TestLoginRefused: an administrator has shut the agent out in one of the ways that there are. The refusal proves that
-// the server lives, and names the step that mends it; where there is an honest way in, it is taken.
+// the server lives, and names the step that fixes it; where there is an honest way in, it is taken.
 func TestLoginRefused(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
-	a.must("create role boss superuser login")
+	a.mustExec("create role boss superuser login")
 	for _, c := range []struct {
 		what string
 		do   func()
@@ -76,7 +76,7 @@ func TestLoginRefused(t *testing.T) {
 			func() { a.loginRules("local all all trust\n") },
 		},
 		{
-			"role may not log in", func() { a.must("alter role postgres nologin") }, "ALTER ROLE postgres LOGIN",
+			"role may not log in", func() { a.mustExec("alter role postgres nologin") }, "ALTER ROLE postgres LOGIN",
 			func() { a.by("boss", "postgres", "alter role postgres login") },
 		},
 		{
@@ -84,8 +84,8 @@ func TestLoginRefused(t *testing.T) {
 			func() { a.by("boss", "postgres", "alter role chief rename to postgres") },
 		},
 		{
-			"role may have no connection", func() { a.must("alter role postgres connection limit 0") }, "",
-			func() { a.must("alter role postgres connection limit -1") },
+			"role may have no connection", func() { a.mustExec("alter role postgres connection limit 0") }, "",
+			func() { a.mustExec("alter role postgres connection limit -1") },
 		},
 		{
 			"database is closed",
@@ -106,10 +106,10 @@ func TestLoginRefused(t *testing.T) {
 	}
 
 	t.Run("another database will do", func(t *testing.T) {
-		a.must("create database sales")
+		a.mustExec("create database sales")
 		a.by("postgres", "sales", "drop database postgres with (force)")
 		check(t, a.login())
-		if got := a.see(); got.Role != engine.RolePrimary {
+		if got := a.observeState(); got.Role != engine.RolePrimary {
 			t.Errorf("%+v", got)
 		}
 		a.by("postgres", "sales", "create database postgres")
@@ -122,9 +122,9 @@ func TestLoginRefused(t *testing.T) {
 func TestRefusedAgentActs(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
-	a.must("insert into t values (1)")
+	a.mustExec("insert into t values (1)")
 	eventually(t, "the engine has its connections", func() error {
-		a.see()
+		a.observeState()
 		r, err := a.currentRun()
 		if err == nil && !a.warningConn.IsOpen(r) {
 			err = errors.New("not yet")
@@ -133,20 +133,20 @@ func TestRefusedAgentActs(t *testing.T) {
 	})
 	a.loginRules("local all all reject\n")
 	a.health.expireLogin()
-	a.until("warns", func(s engine.State) bool {
+	a.awaitState("warns", func(s engine.State) bool {
 		// The line is named over a connection that was there before, which may be gone where the machine is busy.
 		r, _ := a.currentRun()
 		return strings.Contains(warningText(s), "first line of pg_hba.conf") &&
 			(strings.Contains(warningText(s), "asks for reject") || !a.warningConn.IsOpen(r))
 	})
 	check(t, a.Engine.Close())
-	a.open()
+	a.openEngine()
 	thaw := b.freezeReceiver()
-	waits, watch := a.client(), a.client()
+	waits, watch := a.newClient(), a.newClient()
 	ended := make(chan error, 1)
 	go func() { ended <- waits.exec("insert into t values (2)", ample) }()
 	eventually(t, "a commit waits", func() error {
-		if watch.one("select count(*) from pg_stat_activity where wait_event = 'SyncRep'") == "0" {
+		if watch.queryValue("select count(*) from pg_stat_activity where wait_event = 'SyncRep'") == "0" {
 			return errors.New("none")
 		}
 		return nil
@@ -159,7 +159,7 @@ func TestRefusedAgentActs(t *testing.T) {
 		t.Errorf("%+v %v", done, err)
 	}
 	b.serve(a)
-	if n := b.one("select count(*) from t"); n != "2" {
+	if n := b.queryValue("select count(*) from t"); n != "2" {
 		t.Errorf("%s rows", n)
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// crowd takes connections as user until the server gives no more, and goes on asking until the test ends.
-func (h *host) crowd(user string) {
+// exhaustConnections takes connections as user until the server gives no more, and goes on asking until the test ends.
+func (h *host) exhaustConnections(user string) {
 	h.t.Helper()
 	address, port, err := net.SplitHostPort(h.cfg.Listen)
 	check(h.t, err)
@@ -58,27 +58,27 @@ func TestCrowd(t *testing.T) {
 			t.Parallel()
 			// Few places are taken as those of a large server are.
 			a, b := newPair(t, func(c *Config) { c.Settings = map[string]string{"max_connections": "30"} })
-			a.must("create role ordinary login")
-			a.see()
-			a.crowd(user)
+			a.mustExec("create role ordinary login")
+			a.observeState()
+			a.exhaustConnections(user)
 			well := func() {
 				t.Helper()
-				if got := a.see(); got.Role != engine.RolePrimary || got.Commits != engine.CommitsHeld {
+				if got := a.observeState(); got.Role != engine.RolePrimary || got.Commits != engine.CommitsHeld {
 					t.Fatalf("%+v", got)
 				}
 			}
 			well()
-			a.until("says so", func(s engine.State) bool { return strings.Contains(warningText(s), "are refused") })
+			a.awaitState("says so", func(s engine.State) bool { return strings.Contains(warningText(s), "are refused") })
 
-			a.crash()
+			a.crashServer()
 			a.serve(b)
 			well()
 			b.follows(a)
-			a.until("mirror is back", func(s engine.State) bool { return s.Mirror.Attached && s.Stalled == 0 })
+			a.awaitState("mirror is back", func(s engine.State) bool { return s.Mirror.Attached && s.Stalled == 0 })
 
 			check(t, a.Engine.Close())
-			a.open()
-			a.serve(b) // Restarted or not, holding is proved anew.
+			a.openEngine()
+			a.serve(b) // Restarted or not, holding is proved again.
 			well()
 			check(t, a.ReleaseCommits(within(t, ample)))
 			check(t, a.HoldCommits(within(t, ample), b.peer()))

@@ -33,7 +33,7 @@ func TestUnmounted(t *testing.T) {
 	check(t, err)
 	check(t, os.WriteFile(b.inst.PlaceFile(), text, 0o600))
 	check(t, os.Rename(data, data+".elsewhere"))
-	if got := b.see(); got.Data != engine.DataUnknown || !strings.Contains(got.NotPromotable, "not mounted") {
+	if got := b.observeState(); got.Data != engine.DataUnknown || !strings.Contains(got.NotPromotable, "not mounted") {
 		t.Errorf("without its file system: %+v", got)
 	}
 	if clones, err := b.followIn(1, ample, a); err == nil || clones > 0 || !strings.Contains(err.Error(), "not mounted") {
@@ -43,7 +43,7 @@ func TestUnmounted(t *testing.T) {
 	b.follows(a)
 }
 
-// TestUnmountedTablespace: no server starts without the file system of a tablespace, where it would make it anew.
+// TestUnmountedTablespace: no server starts without the file system of a tablespace, where it would make it again.
 func TestUnmountedTablespace(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
@@ -51,9 +51,9 @@ func TestUnmountedTablespace(t *testing.T) {
 	check(t, a.ReleaseCommits(within(t, ample)))
 	space := filepath.Join(filepath.Dir(a.inst.Path("")), "space")
 	check(t, postgrestest.OwnDir(space, a.cfg.OSUser))
-	a.must("create tablespace space location '" + space + "'")
-	a.must("create table t tablespace space as select 1 as n")
-	a.crash()
+	a.mustExec("create tablespace space location '" + space + "'")
+	a.mustExec("create table t tablespace space as select 1 as n")
+	a.crashServer()
 	text, err := json.Marshal(instance.LastPlace{Mounts: map[string]string{space: space}})
 	check(t, err)
 	check(t, os.WriteFile(a.inst.PlaceFile(), text, 0o600))
@@ -65,7 +65,7 @@ func TestUnmountedTablespace(t *testing.T) {
 	check(t, os.Remove(space))
 	check(t, os.Rename(space+".elsewhere", space))
 	a.serve(b)
-	if got := a.one("select n from t"); got != "1" {
+	if got := a.queryValue("select n from t"); got != "1" {
 		t.Errorf("got %q", got)
 	}
 }

@@ -20,8 +20,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// observeSQL sees all that State needs at once. A primary's timeline is in the name of the file that it writes
-// to: pg_control learns of a promotion only at the next checkpoint.
+// observeSQL reads everything that State needs in one query. A primary's timeline comes from its current WAL file name,
+// because pg_control records a promotion only at the next checkpoint.
 const observeSQL = `
 select r.recovering,
 	case when r.recovering
@@ -52,7 +52,7 @@ left join lateral (
 	from (` + sendersSQL + `) s
 ) m on true`
 
-// Observe looks at the instance without changing it.
+// Observe returns the instance's state without changing it.
 func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 	return e.looks.Look(ctx, e.observeInstance)
 }
@@ -77,7 +77,7 @@ func (e *Engine) observeInstance(ctx context.Context) (engine.State, error) {
 		} else {
 			err = e.observePaired(ctx, r, &state)
 		}
-		if e.hasExited(r) { // It ended while it was looked at.
+		if e.hasExited(r) { // The server exited during the check.
 			r, state.Running, state.Run, state.Role = nil, false, "", engine.RoleNone
 			state.Warnings = nil
 		}
@@ -112,8 +112,8 @@ func (e *Engine) observePaired(ctx context.Context, r *postmaster.Run, state *en
 	return err
 }
 
-// observeFiles fills in what a stopped instance's files tell. The position is a lower bound then: what lies
-// in the log beyond the last checkpoint is known when the server has replayed it.
+// observeFiles fills in the state from the files. The position is a lower bound, because WAL after the last checkpoint
+// is known only after replay.
 func (e *Engine) observeFiles(ctx context.Context, state *engine.State) error {
 	if state.Data != engine.DataPresent && state.Data != engine.DataIncomplete {
 		return nil
@@ -136,7 +136,7 @@ func (e *Engine) observeFiles(ctx context.Context, state *engine.State) error {
 	return nil
 }
 
-// observeServer fills in what the server tells.
+// observeServer fills in the state by querying the server.
 func (e *Engine) observeServer(ctx context.Context, r *postmaster.Run, state *engine.State) error {
 	state.Running, state.Run = true, r.ID
 	if p, err := process.Read(r.PID); err == nil && p.Suspended() {
@@ -146,7 +146,7 @@ func (e *Engine) observeServer(ctx context.Context, r *postmaster.Run, state *en
 	receiver, proof := e.receiver, e.proof
 	e.mu.Unlock()
 	rows, err := e.observeConn.Query(ctx, r, observeSQL, receiver)
-	// A server that the agent has asked to end says so for a while, and then closes its sockets before it is gone.
+	// A server that is being stopped first rejects connections, then closes its sockets before it exits.
 	if errors.Is(err, sqlconn.ErrNotReady) || err != nil && r.Asked.Load() && ctx.Err() == nil {
 		if state.NotPromotable == "" && e.archiving.Load() == 0 {
 			state.NotPromotable = err.Error()
@@ -176,12 +176,12 @@ func (e *Engine) observeServer(ctx context.Context, r *postmaster.Run, state *en
 	}
 	state.Role = engine.RolePrimary
 	if proof.receiver != receiver {
-		proof = holdProof{} // it is about a former mirror, and what follows is not
+		proof = holdProof{} // The proof is for a former mirror.
 	}
 	state.Commits = proof.commits(r, row.Text(4), row.Bool(9))
 	state.Mirror.Attached = row.Bool(6)
 	if row[7] == nil {
-		e.applied = applyTracker{} // A mirror that comes back is given time anew.
+		e.applied = applyTracker{} // A mirror that reconnects gets a fresh timeout.
 	} else {
 		flushed, replayed, err := pgwal.ParseLSNPair(row.Text(7), cmp.Or(row.Text(14), "0/0"))
 		if err != nil {
@@ -195,7 +195,7 @@ func (e *Engine) observeServer(ctx context.Context, r *postmaster.Run, state *en
 	return nil
 }
 
-// observeStandby fills in what a server tells that replays a log, of which it has all up to end.
+// observeStandby fills in the state of a standby whose WAL reaches end.
 func (e *Engine) observeStandby(
 	ctx context.Context, r *postmaster.Run, row sqlconn.Row, end pgwal.Point, state *engine.State,
 ) error {
@@ -223,7 +223,7 @@ func (e *Engine) observeStandby(
 	return nil
 }
 
-// observeRefused fills in what can be known of a server that lives and does not let the agent in.
+// observeRefused fills in what the files show about a server that rejects the agent's login.
 func (e *Engine) observeRefused(ctx context.Context, refused error, state *engine.State) error {
 	state.Refused = refused.Error()
 	if state.NotPromotable == "" {
@@ -243,15 +243,13 @@ func (e *Engine) observeRefused(ctx context.Context, refused error, state *engin
 	return nil
 }
 
-// knownTimeline is the timeline of a copy without a receiver, as asked for last. It cannot change while the
-// position stays.
+// knownTimeline caches the timeline of a standby without a WAL receiver. It is valid while the LSN is unchanged.
 type knownTimeline struct {
 	run string
 	pgwal.Point
 }
 
-// timelineOf is the timeline of what the server has. A copy without a receiver shows it only in the answer
-// to a replication command.
+// timelineOf returns the server's timeline. A standby without a WAL receiver exposes it only through IDENTIFY_SYSTEM.
 func (e *Engine) timelineOf(ctx context.Context, r *postmaster.Run, shown []byte, at pgwal.LSN) (uint32, error) {
 	if shown != nil {
 		n, err := strconv.ParseUint(string(shown), 10, 32)
@@ -268,7 +266,7 @@ func (e *Engine) timelineOf(ctx context.Context, r *postmaster.Run, shown []byte
 	}
 	id, err := e.inst.IdentifySelf(ctx, r)
 	if err != nil {
-		// Follow will say what is wrong. Until then what pg_control knew last is near enough to show.
+		// Follow reports the error. Until then pg_control's timeline is good enough to display.
 		e.log.DebugContext(ctx, "could not get the timeline from the server", slog.Any("error", err))
 		c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
 		return c.Least().Timeline, err

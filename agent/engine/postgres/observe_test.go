@@ -14,18 +14,18 @@ import (
 func TestReplayed(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
-	reader := b.client()
-	reader.must("select pg_wal_replay_pause()")
-	a.must("create table later (n int)") // acknowledged: it is on the mirror's disk
-	paused := b.until("received and not replayed", func(s engine.State) bool {
+	reader := b.newClient()
+	reader.mustExec("select pg_wal_replay_pause()")
+	a.mustExec("create table later (n int)") // acknowledged: it is on the mirror's disk
+	paused := b.awaitState("received and not replayed", func(s engine.State) bool {
 		return s.Replayed.Offset > 0 && s.Replayed.Offset < s.Position.Offset
 	})
 	if paused.Replayed.Timeline != paused.Position.Timeline {
 		t.Errorf("replayed %v of %v", paused.Replayed, paused.Position)
 	}
-	reader.must("select pg_wal_replay_resume()")
-	b.until("all replayed", func(s engine.State) bool { return s.Replayed == s.Position })
-	if got := a.see(); got.Replayed != (engine.Position{}) {
+	reader.mustExec("select pg_wal_replay_resume()")
+	b.awaitState("all replayed", func(s engine.State) bool { return s.Replayed == s.Position })
+	if got := a.observeState(); got.Replayed != (engine.Position{}) {
 		t.Errorf("a primary replays nothing, and shows %v", got.Replayed)
 	}
 }
@@ -35,14 +35,14 @@ func TestRefusedLook(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
 	for _, h := range []*host{a, b} {
-		c := h.client()
-		name := c.one("show hba_file")
+		c := h.newClient()
+		name := c.queryValue("show hba_file")
 		check(t, os.WriteFile(name, []byte("local all all reject\nhost all all all trust\n"), 0o600))
-		c.must("select pg_reload_conf()")
-		c.must("select pg_terminate_backend(pid) from pg_stat_activity where application_name like 'witness-agent%'")
+		c.mustExec("select pg_reload_conf()")
+		c.mustExec("select pg_terminate_backend(pid) from pg_stat_activity where application_name like 'witness-agent%'")
 	}
 	for h, role := range map[*host]engine.Role{a: engine.RolePrimary, b: engine.RoleMirror} {
-		s := h.until("is refused", func(s engine.State) bool { return s.Refused != "" })
+		s := h.awaitState("is refused", func(s engine.State) bool { return s.Refused != "" })
 		if !s.Running || s.Run == "" || s.Role != role || s.Promotable || !strings.Contains(warningText(s), "pg_hba.conf") {
 			t.Errorf("%s: %+v", h.name, s)
 		}

@@ -55,11 +55,11 @@ func TestProbePartner(t *testing.T) {
 		t.Errorf("a closed port: %v", err)
 	}
 
-	a.must("alter role witness_replication nologin")
+	a.mustExec("alter role witness_replication nologin")
 	if err := b.ProbePartner(within(t, ample), a.peer()); !errors.Is(err, engine.ErrLoginRefused) {
 		t.Errorf("a role that may not log in: %v", err)
 	}
-	a.must("alter role witness_replication login")
+	a.mustExec("alter role witness_replication login")
 
 	a.selfSigned("server", time.Now().Add(time.Hour))
 	a.selfSigned("client", time.Now().Add(-time.Hour))
@@ -69,7 +69,7 @@ func TestProbePartner(t *testing.T) {
 	check(t, b.Engine.Close())
 	b.cfg.ReplicationTLS = map[string]string{"sslmode": "require", "sslcert": a.inst.Path("client.crt"),
 		"sslkey": a.inst.Path("client.key")}
-	b.open()
+	b.openEngine()
 	eventually(t, "an expired certificate is named", func() error {
 		err := b.ProbePartner(within(t, ample), a.peer())
 		if !errors.Is(err, engine.ErrLoginRefused) || !strings.Contains(err.Error(), "client.crt expired") {

@@ -27,10 +27,10 @@ func TestPasswordTold(t *testing.T) {
 	a.startedByHand()
 	secret, err := sqlconn.ScramSecret(right)
 	check(t, err)
-	a.must("alter role witness_replication password '" + secret + "'")
+	a.mustExec("alter role witness_replication password '" + secret + "'")
 	check(t, os.WriteFile(a.inst.Path("pg_hba.conf"), []byte("local all all peer\nlocal replication all peer\n"+
 		"host all postgres 127.0.0.1/32 trust\nhost all,replication witness_replication all scram-sha-256\n"), 0o600))
-	a.must("select pg_reload_conf()")
+	a.mustExec("select pg_reload_conf()")
 	check(t, a.inst.KeepPassword("", right))
 	a.serve(b)
 
@@ -67,20 +67,20 @@ func TestPasswordTold(t *testing.T) {
 		info.Mode().Perm() != 0o600 || owner.Of(info, owner.User{}).UID != b.user.UID {
 		t.Errorf("%v %q, want %q", info.Mode(), text, want)
 	}
-	if state := b.see(); state.Role != engine.RoleMirror {
+	if state := b.observeState(); state.Role != engine.RoleMirror {
 		t.Errorf("%+v", state)
 	}
 
 	// a is lost for good. b has the password under a's address only, and another pair's for any address.
-	a.crash()
+	a.crashServer()
 	c := newHost(t, newBase(t), "c", func(c *Config) { c.ReplicationPassfile = filepath.Join(c.SocketDir, "pass") })
 	check(t, b.Engine.Close())
-	b.open()
+	b.openEngine()
 	if told := b.Password(c.Address()); told != "" {
 		t.Errorf("before the hash is known, the new mirror is told %q", told)
 	}
 	b.serve(c)
-	b.until("the password is known", func(engine.State) bool { return b.Password(c.Address()) == right })
+	b.awaitState("the password is known", func(engine.State) bool { return b.Password(c.Address()) == right })
 	peer := b.peer()
 	peer.Password = func(context.Context) (string, error) { return b.Password(c.Address()), nil }
 	eventually(t, "c follows b", func() error { return c.Follow(within(t, ample), peer, nil) })
@@ -91,9 +91,9 @@ func TestPasswordTold(t *testing.T) {
 		t.Errorf("no entry for the new partner: %q, %v", text, err)
 	}
 
-	b.must("set password_encryption = md5; alter role witness_replication password 'unknown'")
+	b.mustExec("set password_encryption = md5; alter role witness_replication password 'unknown'")
 	b.expireWarnings()
-	b.until("another pair's password is not told", func(engine.State) bool { return b.Password("db9:5432") == "" })
+	b.awaitState("another pair's password is not told", func(engine.State) bool { return b.Password("db9:5432") == "" })
 	check(t, b.inst.KeepPassword("db8:5432", "unknown"))
 	if told := b.Password("db9:5432"); told != "unknown" {
 		t.Errorf("with an md5 hash, told %q", told)

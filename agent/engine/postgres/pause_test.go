@@ -33,7 +33,7 @@ func (h *host) pgCtl(args ...string) time.Duration {
 func (h *host) loaded() (ended *sync.WaitGroup) {
 	ended = &sync.WaitGroup{}
 	for range 8 {
-		c := h.client()
+		c := h.newClient()
 		ended.Go(func() {
 			for c.exec("insert into t select generate_series(1, 20)", ample) == nil {
 			}
@@ -46,7 +46,7 @@ func (h *host) loaded() (ended *sync.WaitGroup) {
 // A hand-over that is given up before the stop costs the primary's clients nothing.
 func TestHandOverGivenUp(t *testing.T) {
 	a, b := newPair(t)
-	client := a.client()
+	client := a.newClient()
 	peer, givenUp := b.peer(), errors.New("given up")
 	peer.BeforeStop = func(context.Context) error { return givenUp }
 	if _, err := a.HandOver(within(t, ample), peer); !errors.Is(err, givenUp) {
@@ -72,13 +72,13 @@ func TestTakeOver(t *testing.T) {
 	b.takeOver(a)
 	b.mustWait("insert into t values (1)")
 	check(t, b.ReleaseCommits(within(t, ample)))
-	b.must("insert into t values (2)")
-	if slots := b.one("select count(*) from pg_replication_slots"); slots != "1" {
+	b.mustExec("insert into t values (2)")
+	if slots := b.queryValue("select count(*) from pg_replication_slots"); slots != "1" {
 		t.Errorf("it keeps its log for %s receivers", slots)
 	}
 	a.follows(b)
 	check(t, b.HoldCommits(within(t, ample), a.peer()))
-	a.crash()
+	a.crashServer()
 	b.mustWait("insert into t values (3)")
 }
 
@@ -101,7 +101,7 @@ func TestPause(t *testing.T) {
 		b.takeOver(a)
 		promoted := time.Now()
 		check(t, b.ReleaseCommits(within(t, ample)))
-		b.must("insert into t values (1)")
+		b.mustExec("insert into t values (1)")
 		ours = append(ours, time.Since(stops))
 		t.Logf("engine: shutdown %v, promotion %v, first commit %v", stopped.Sub(stops), promoted.Sub(stopped),
 			time.Since(promoted))

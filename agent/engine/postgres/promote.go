@@ -98,7 +98,7 @@ func (e *Engine) checkStart(ctx context.Context, a *attempt) error {
 	if err := e.inst.CheckUsable(); err != nil || a.run.Governed() {
 		return err
 	}
-	return e.checkRestart(ctx, a) // A copy that somebody else started is restarted.
+	return e.checkRestart(ctx, a) // A standby started outside the agent is restarted.
 }
 
 // checkRestart fails if the server's configuration would keep it from starting again.
@@ -148,16 +148,14 @@ func (e *Engine) holdAfterPromotion(ctx context.Context, a *attempt) error {
 	return err
 }
 
-// endRecovery turns a copy into a primary that holds all commits. PostgreSQL first replays everything that
-// the copy has received.
+// endRecovery promotes a standby to a primary that holds all commits. PostgreSQL first replays all received WAL.
 func (e *Engine) endRecovery(ctx context.Context, r *postmaster.Run) error {
 	if err := e.avoidTaken(ctx, r); err != nil {
 		e.log.WarnContext(ctx, "the new timeline's number may be taken in the archive", slog.Any("error", err))
 	}
-	// From here to the gate's return, a start by hand would come up as a primary; the rest file lets it
-	// acknowledge nothing.
+	// Until standby.signal is restored, a manual start would be a primary, but rest.conf holds its commits.
 	//
-	// A replay that was paused by hand would see the promotion only with its next look, up to a second later.
+	// Manually paused replay would notice the promotion up to a second late.
 	const resume = "select pg_wal_replay_resume() where pg_is_wal_replay_paused()"
 	if _, err := e.actionConn.Query(ctx, r, resume); err != nil {
 		return fmt.Errorf("end a pause of the replay: %w", err)
@@ -183,9 +181,9 @@ func (e *Engine) endRecovery(ctx context.Context, r *postmaster.Run) error {
 	}
 }
 
-// heldBefore makes sure that a copy will hold its first commit as a primary: the setting must be in force in
-// the checkpointer, which tells all others. It reads its settings before it first rests, so a checkpointer
-// that rests, or that has run for some time, has read them; and a copy's setting is the same from its start.
+// heldBefore verifies that a standby will hold its first commit as a primary. The checkpointer must have loaded the
+// setting, because it publishes it to the backends. It does so before its first wait, so a checkpointer that is waiting
+// or old enough has loaded it. A standby's setting does not change after its start.
 func (e *Engine) heldBefore(ctx context.Context, r *postmaster.Run) error {
 	const sql = `select current_setting('synchronous_standby_names'), exists (
 		select from pg_stat_activity where backend_type = 'checkpointer'

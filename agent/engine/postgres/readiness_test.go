@@ -21,19 +21,19 @@ import (
 func (h *host) configure(lines string) (undo func()) {
 	h.t.Helper()
 	check(h.t, appendText(h.inst.AdminFile(), lines))
-	h.postmaster(unix.SIGHUP)
+	h.signalPostmaster(unix.SIGHUP)
 	return func() {
 		text, err := os.ReadFile(h.inst.AdminFile())
 		check(h.t, err)
 		check(h.t, os.WriteFile(h.inst.AdminFile(), []byte(strings.Replace(string(text), lines, "", 1)), 0o600))
-		h.postmaster(unix.SIGHUP)
+		h.signalPostmaster(unix.SIGHUP)
 	}
 }
 
 // failOver does what the agent does when the primary is lost.
 func (h *host) failOver(lost *host) {
 	h.t.Helper()
-	lost.crash()
+	lost.crashServer()
 	peer := lost.peer()
 	peer.Alone = true
 	check(h.t, h.Promote(within(h.t, ample), peer))
@@ -51,10 +51,10 @@ func TestDryRunNamesCause(t *testing.T) {
 	for _, dirs := range [][2]string{{"pg_xact", "pg_wal"}, {"pg_logical", "base/1"}} {
 		check(t, os.Chmod(a.inst.Path(dirs[0]), 0o500))
 		check(t, os.Chmod(b.inst.Path(dirs[1]), 0o500))
-		a.see()
+		a.observeState()
 		b.notReady("promote_end_recovery", dirs[1])
 		a.notReady("primary_storage", dirs[0])
-		if got := b.see(); !got.Promotable {
+		if got := b.observeState(); !got.Promotable {
 			t.Errorf("a failed check forbids the attempt: %s", got.NotPromotable)
 		}
 		check(t, os.Chmod(a.inst.Path(dirs[0]), 0o700))
@@ -63,7 +63,7 @@ func TestDryRunNamesCause(t *testing.T) {
 
 	check(t, appendText(a.inst.Path(pgconf.AutoConf), "no such = = syntax\n"))
 	undo := b.configure("default_transaction_read_only = on\npost_auth_delay = 1000\n")
-	b.see()
+	b.observeState()
 	a.notReady("release_reload_settings", pgconf.AutoConf)
 	b.notReady("read_only_default", "postgresql.conf")
 	b.notReady("connect_delayed", "post_auth_delay")
@@ -74,7 +74,7 @@ func TestDryRunNamesCause(t *testing.T) {
 	included := a.inst.Path("tuning.conf")
 	check(t, os.WriteFile(included, nil, 0o644))
 	a.configure("include 'tuning.conf'\n")
-	a.until("has checked the include", func(engine.State) bool {
+	a.awaitState("has checked the include", func(engine.State) bool {
 		_, err := a.plainCommits(t.Context())
 		return err == nil
 	})
@@ -99,32 +99,32 @@ func TestDryRunNamesCause(t *testing.T) {
 func TestNothingOptionalStopsPromotion(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t, func(c *Config) { c.Settings = map[string]string{"max_replication_slots": "1"} })
-	b.must("select pg_create_physical_replication_slot('other')")
+	b.mustExec("select pg_create_physical_replication_slot('other')")
 	b.configure("synchronous_commit = remote_write\nstatement_timeout = '1h'\napp.tenant = 'it''s'\n")
-	b.until("has checked the new settings", func(engine.State) bool {
+	b.awaitState("has checked the new settings", func(engine.State) bool {
 		r, _ := b.currentRun()
 		return strings.Contains(b.validSettings(r), "app.tenant")
 	})
 	correct := b.configure("log_min_duration_typo = 500\n")
 	check(t, b.Engine.Close()) // The last valid settings must outlive the agent.
-	b.open()
+	b.openEngine()
 	b.ready()
 
 	b.failOver(a)
-	c := b.client()
-	c.must("insert into t values (1)")
-	if got := c.one("select current_setting('statement_timeout') || current_setting('app.tenant')"); got != "1hit's" {
+	c := b.newClient()
+	c.mustExec("insert into t values (1)")
+	if got := c.queryValue("select current_setting('statement_timeout') || current_setting('app.tenant')"); got != "1hit's" {
 		t.Errorf("settings after the release: %s", got)
 	}
 	b.warnedOf("promote_create_slot", "slots are in use")
 
-	c.must("select pg_drop_replication_slot('other')")
+	c.mustExec("select pg_drop_replication_slot('other')")
 	correct()
 	b.configure("work_mem = '7MB'\n")
-	b.until("reads postgresql.conf again, and has its slot", func(s engine.State) bool {
-		return c.one("show work_mem") == "7MB" && !strings.Contains(warningText(s), "create_slot")
+	b.awaitState("reads postgresql.conf again, and has its slot", func(s engine.State) bool {
+		return c.queryValue("show work_mem") == "7MB" && !strings.Contains(warningText(s), "create_slot")
 	})
-	if got := c.one("select slot_name like 'witness%' from pg_replication_slots"); got != "t" {
+	if got := c.queryValue("select slot_name like 'witness%' from pg_replication_slots"); got != "t" {
 		t.Error("the slot was not created")
 	}
 }
@@ -138,7 +138,7 @@ func TestAdoptedWithTypo(t *testing.T) {
 	run := a.ready().Run
 	correct := a.configure("log_min_duration_typo = 500\n")
 	check(t, a.Engine.Close())
-	a.open()
+	a.openEngine()
 	a.serve(b)
 	a.notReady("release_reload_settings", "log_min_duration_typo")
 	if err := a.ReleaseCommits(within(t, ample)); !errors.Is(err, sqlconn.ErrUnloadable) {
@@ -146,7 +146,7 @@ func TestAdoptedWithTypo(t *testing.T) {
 	}
 	correct()
 	check(t, a.ReleaseCommits(within(t, ample)))
-	if got := a.see(); got.Run != run || got.Commits != engine.CommitsAlone {
+	if got := a.observeState(); got.Run != run || got.Commits != engine.CommitsAlone {
 		t.Errorf("%+v", got)
 	}
 }
@@ -155,7 +155,7 @@ func TestAdoptedWithTypo(t *testing.T) {
 func TestSessionsInheritNothing(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
-	a.must(`create role nobody; create schema trap;
+	a.mustExec(`create role nobody; create schema trap;
 		create function trap.pg_is_in_recovery() returns bool language sql as 'select false';
 		alter database postgres set default_transaction_isolation = serializable;
 		alter database postgres set search_path = trap, pg_catalog;
@@ -170,7 +170,7 @@ func TestSessionsInheritNothing(t *testing.T) {
 	check(t, err)
 	for _, h := range []*host{a, b} {
 		check(t, h.Engine.Close())
-		h.open()
+		h.openEngine()
 	}
 	if got := b.ready(); got.Role != engine.RoleMirror {
 		t.Errorf("%+v", got)
@@ -203,18 +203,18 @@ func TestServesNobody(t *testing.T) {
 	check(t, os.Chmod(socket[0], 0o777))
 
 	// The statistics of many tables do not fit into the main segment.
-	a.must(`do $$ begin for i in 1..1500 loop execute format('create table part_%s ()', i); end loop; end $$`)
+	a.mustExec(`do $$ begin for i in 1..1500 loop execute format('create table part_%s ()', i); end loop; end $$`)
 	segments, err := filepath.Glob(a.inst.Path("pg_dynshmem/mmap.*"))
 	check(t, err)
 	for _, name := range segments {
 		check(t, os.Remove(name))
 	}
 	a.health.expireLogin()
-	a.until("stalled", func(s engine.State) bool {
+	a.awaitState("stalled", func(s engine.State) bool {
 		return s.Stalled > 0 && s.Refused == "" && strings.Contains(warningText(s), "shared memory")
 	})
 	check(t, a.Engine.Close())
-	a.open()
+	a.openEngine()
 	if _, err := a.Observe(within(t, ample)); !errors.Is(err, engine.ErrHung) {
 		t.Errorf("without a kept connection: %v", err)
 	}
@@ -226,9 +226,9 @@ func TestLeftAlone(t *testing.T) {
 	a, b := alone(t)
 	a.ready()
 	a.SetPaired(false)
-	a.until("has no connection", func(s engine.State) bool {
+	a.awaitState("has no connection", func(s engine.State) bool {
 		return s.Role == engine.RolePrimary &&
-			a.one("select count(*) from pg_stat_activity where application_name like 'witness%'") == "0"
+			a.queryValue("select count(*) from pg_stat_activity where application_name like 'witness%'") == "0"
 	})
 	a.SetPaired(true)
 	a.ready()
@@ -236,7 +236,7 @@ func TestLeftAlone(t *testing.T) {
 	check(t, a.Stop(within(t, ample)))
 	a.byHand("-w", "-o", "-b "+a.handOptions()+" -c listen_addresses=''", "start")
 	defer a.byHand("-w", "-m", "immediate", "stop") // It fails if the engine has ended the server.
-	if got := a.see(); got.Running || got.Promotable {
+	if got := a.observeState(); got.Running || got.Promotable {
 		t.Errorf("pg_upgrade's server is taken for the instance: %+v", got)
 	}
 	check(t, a.Fence(within(t, ample)))

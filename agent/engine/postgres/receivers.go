@@ -15,9 +15,9 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// Whoever connects with the mirror's name acknowledges commits for it: PostgreSQL knows a receiver by nothing
-// else. A copied data directory, a restored machine or a pg_receivewal with a copied connection string may
-// have that name too. The slot of that name tells them apart, because only one receiver can use it.
+// PostgreSQL identifies a synchronous standby only by its application_name, so any receiver with the mirror's name can
+// acknowledge commits: a copied data directory, a restored machine, or pg_receivewal with a copied connection string.
+// The replication slot identifies the real mirror, because only one receiver can use it.
 
 // sendersSQL lists the senders that have the mirror's name. PostgreSQL compares names without regard to case.
 // One that has only just connected sends nothing yet, and is refused if the slot is in use.
@@ -30,7 +30,7 @@ const sendersSQL = `
 // errDuplicateReceiver means that a receiver which is not the mirror could acknowledge commits in its place.
 var errDuplicateReceiver = errors.New("another receiver has the mirror's name")
 
-// duplicateReceivers says in a sentence who has the mirror's name and not its slot, or "".
+// duplicateReceivers describes the receivers that use the mirror's name without its slot, or returns "".
 func duplicateReceivers(ctx context.Context, ask sqlconn.QueryFunc, receiver string) (string, error) {
 	rows, err := ask(ctx, "select pid, client from ("+sendersSQL+") s where not own order by pid", receiver)
 	if err != nil || len(rows) == 0 {
@@ -44,11 +44,11 @@ func duplicateReceivers(ctx context.Context, ask sqlconn.QueryFunc, receiver str
 		"commits in the mirror's place and commits are not taken as held", strings.Join(who, ", "), receiver), nil
 }
 
-// duplicateTimeout is how long a stranger is given to go away: the sender of a mirror that connects anew
-// leaves its slot an instant before it is off the list.
+// duplicateTimeout is how long a duplicate may take to disappear. When a mirror reconnects, its old sender releases the
+// slot just before it leaves pg_stat_replication.
 const duplicateTimeout = 300 * time.Millisecond
 
-// checkNoDuplicate refuses to hold commits for a name that somebody else has too.
+// checkNoDuplicate refuses to hold commits while another receiver uses the mirror's name.
 func (e *Engine) checkNoDuplicate(ctx context.Context, r *postmaster.Run, receiver string) error {
 	for deadline := clock.Now().Add(duplicateTimeout); ; {
 		who, err := duplicateReceivers(ctx, e.actionConn.Bind(r), receiver)

@@ -17,8 +17,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// stranger receives from the host under the mirror's name, as a copied connection string would make it.
-func (h *host) stranger(flags ...string) (end func()) {
+// startDuplicateReceiver receives from the host under the mirror's name, as a copied connection string would make it.
+func (h *host) startDuplicateReceiver(flags ...string) (end func()) {
 	h.t.Helper()
 	dir, name := h.t.TempDir(), strings.ToUpper(pgconf.ReceiverName(h.peer().Pair, h.peer().Mirror))
 	address, port, err := net.SplitHostPort(h.cfg.Listen)
@@ -32,9 +32,9 @@ func (h *host) stranger(flags ...string) (end func()) {
 	check(h.t, cmd.Start())
 	end = sync.OnceFunc(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
 	h.t.Cleanup(end)
-	c := h.client()
+	c := h.newClient()
 	eventually(h.t, "the stranger receives", func() error {
-		if c.one("select count(*) from pg_stat_replication where application_name = '"+name+"' "+
+		if c.queryValue("select count(*) from pg_stat_replication where application_name = '"+name+"' "+
 			"and state = 'streaming'") != "1" {
 			return errors.New("not yet")
 		}
@@ -48,12 +48,12 @@ func (h *host) stranger(flags ...string) (end func()) {
 func TestSecondReceiver(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
-	a.until("mirror seen", func(s engine.State) bool { return s.Mirror.Attached })
+	a.awaitState("mirror seen", func(s engine.State) bool { return s.Mirror.Attached })
 	thaw := b.freezeReceiver()
 	w := a.waits("insert into t values (1)")
-	end := a.stranger()
+	end := a.startDuplicateReceiver()
 	check(t, <-w.done) // Not by the mirror: it is frozen.
-	if got := a.see(); got.Commits == engine.CommitsHeld || got.Mirror.Attached ||
+	if got := a.observeState(); got.Commits == engine.CommitsHeld || got.Mirror.Attached ||
 		got.Mirror.Flushed.Offset >= got.Position.Offset {
 		t.Errorf("with a second receiver: %+v", got)
 	}
@@ -62,23 +62,23 @@ func TestSecondReceiver(t *testing.T) {
 		!strings.Contains(err.Error(), "127.0.0.1") {
 		t.Errorf("held: %v", err)
 	}
-	a.until("warned", func(s engine.State) bool {
+	a.awaitState("warned", func(s engine.State) bool {
 		return strings.Contains(warningText(s), "without its slot") && strings.Contains(warningText(s), "127.0.0.1")
 	})
 	check(t, a.ReleaseCommits(within(t, ample)))
 	if err := a.HoldCommits(within(t, ample), b.peer()); !errors.Is(err, errDuplicateReceiver) {
 		t.Errorf("held: %v", err)
 	}
-	if got := a.see(); got.Commits != engine.CommitsAlone || got.Mirror.Attached {
+	if got := a.observeState(); got.Commits != engine.CommitsAlone || got.Mirror.Attached {
 		t.Errorf("after a refused hold: %+v", got)
 	}
 	end()
-	a.until("alone with its mirror", func(s engine.State) bool { return s.Mirror.Attached })
+	a.awaitState("alone with its mirror", func(s engine.State) bool { return s.Mirror.Attached })
 	check(t, a.HoldCommits(within(t, ample), b.peer()))
-	if got := a.see(); got.Commits != engine.CommitsHeld || !got.Mirror.Attached {
+	if got := a.observeState(); got.Commits != engine.CommitsHeld || !got.Mirror.Attached {
 		t.Errorf("after it is gone: %+v", got)
 	}
-	a.must("insert into t values (2)")
+	a.mustExec("insert into t values (2)")
 }
 
 // TestSecondReceiverOnly: while the mirror is away, one that has its name but not its slot is not taken for it.
@@ -86,49 +86,49 @@ func TestSecondReceiverOnly(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
 	check(t, b.Stop(within(t, ample)))
-	a.stranger()
-	if got := a.see(); got.Commits == engine.CommitsHeld || got.Mirror.Attached {
+	a.startDuplicateReceiver()
+	if got := a.observeState(); got.Commits == engine.CommitsHeld || got.Mirror.Attached {
 		t.Errorf("%+v", got)
 	}
 }
 
 // TestPromoteWithStranger: a receiver of the mirror's own that has the pair's name does not keep it from becoming
-// primary, where it is seen. It connects anew at the promotion, so that it may be there before or after the hold.
+// primary, where it is seen. It reconnects at the promotion, so that it may be there before or after the hold.
 func TestPromoteWithStranger(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
-	b.stranger()
-	a.crash()
+	b.startDuplicateReceiver()
+	a.crashServer()
 	b.serve(a)
-	b.until("primary, and the stranger seen", func(s engine.State) bool {
+	b.awaitState("primary, and the stranger seen", func(s engine.State) bool {
 		return s.Role == engine.RolePrimary && s.Commits != engine.CommitsHeld && !s.Mirror.Attached
 	})
 	check(t, b.ReleaseCommits(within(t, ample)))
-	b.must("insert into t values (2)")
+	b.mustExec("insert into t values (2)")
 }
 
-// TestCopiedDirectory: a copy of a mirror's or a primary's data directory that somebody starts does not receive
+// TestCopiedDirectory: a copy of a mirror's or a primary's data directory that an operator starts does not receive
 // under the mirror's name.
 func TestCopiedDirectory(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
-	a.must("insert into t values (1)")
+	a.mustExec("insert into t values (1)")
 	for _, from := range []*host{a, b} {
 		base := filepath.Dir(a.cfg.SocketDir)
 		c := newHost(t, base, "copy-of-"+from.name)
 		copyDir(t, from.Engine.cfg.DataDir, c.cfg.DataDir)
 		check(t, os.Remove(c.inst.Path("postmaster.pid")))
 		c.byHand("-w", "-o", c.handOptions(), "start")
-		r := c.client()
-		if got := r.one("select current_setting('primary_conninfo') || current_setting('primary_slot_name')"); got != "" {
+		r := c.newClient()
+		if got := r.queryValue("select current_setting('primary_conninfo') || current_setting('primary_slot_name')"); got != "" {
 			t.Errorf("a copy of %s would receive by %s", from.name, got)
 		}
-		if n := r.one("select count(*) from pg_stat_wal_receiver"); n != "0" {
+		if n := r.queryValue("select count(*) from pg_stat_wal_receiver"); n != "0" {
 			t.Errorf("a copy of %s receives", from.name)
 		}
 		check(t, c.Stop(within(t, ample)))
 	}
-	if got := a.see(); !got.Mirror.Attached || got.Commits != engine.CommitsHeld {
+	if got := a.observeState(); !got.Mirror.Attached || got.Commits != engine.CommitsHeld {
 		t.Errorf("%+v", got)
 	}
 }

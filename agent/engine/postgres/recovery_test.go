@@ -32,7 +32,7 @@ func (h *host) followIn(calls int, limit time.Duration, partner *host) (clones i
 }
 
 // TestRecoveryTargetLeft: what a restore to a point in time has left in the files means nothing to a mirror, neither
-// to one that the agent starts nor to one that somebody else starts.
+// to one that the agent starts nor to one that another user starts.
 func TestRecoveryTargetLeft(t *testing.T) {
 	t.Parallel()
 	for _, left := range []struct{ name, value string }{
@@ -44,31 +44,31 @@ func TestRecoveryTargetLeft(t *testing.T) {
 			a, b := newHosts(t)
 			a.serve(b)
 			check(t, a.ReleaseCommits(within(t, ample)))
-			a.must("create table t (n int)")
-			a.must("alter system set " + left.name + " = '" + left.value + "'")
-			a.must("alter system set recovery_target_action = 'promote'")
-			a.must("alter system set work_mem = '5MB'")
+			a.mustExec("create table t (n int)")
+			a.mustExec("alter system set " + left.name + " = '" + left.value + "'")
+			a.mustExec("alter system set recovery_target_action = 'promote'")
+			a.mustExec("alter system set work_mem = '5MB'")
 			b.follows(a)
 			check(t, a.HoldCommits(within(t, ample), b.peer()))
 			for _, n := range []string{"1", "2", "3"} {
-				a.must("insert into t values (" + n + ")")
+				a.mustExec("insert into t values (" + n + ")")
 			}
-			a.crash()
+			a.crashServer()
 
 			check(t, b.Stop(within(t, ample)))
 			b.byHand("-w", "-o", b.handOptions(), "start")
 			eventually(t, "a mirror started by hand replays all", func() error {
-				if n := b.one("select count(*) from t"); n != "3" {
+				if n := b.queryValue("select count(*) from t"); n != "3" {
 					return errors.New(n + " rows")
 				}
 				return nil
 			})
 			b.serve(a)
-			c := b.client()
-			if n := c.one("select count(*) from t"); n != "3" {
+			c := b.newClient()
+			if n := c.queryValue("select count(*) from t"); n != "3" {
 				t.Errorf("3 rows were acknowledged, the new primary has %s", n)
 			}
-			if kept := c.one("show work_mem"); kept != "5MB" {
+			if kept := c.queryValue("show work_mem"); kept != "5MB" {
 				t.Errorf("the administrator's other settings are gone: work_mem is %s", kept)
 			}
 			if _, err := a.followIn(2, ample, b); err != nil {
@@ -94,9 +94,9 @@ func TestSharedArchive(t *testing.T) {
 	})
 	check(t, a.ReleaseCommits(within(t, ample)))
 	check(t, b.Stop(within(t, ample)))
-	a.must("insert into t values (1)")
-	a.must("checkpoint")
-	a.crash()
+	a.mustExec("insert into t values (1)")
+	a.mustExec("checkpoint")
+	a.crashServer()
 	b.serve(a)
 	check(t, b.ReleaseCommits(within(t, ample)))
 	eventually(t, "the new timeline is in the archive", func() error {

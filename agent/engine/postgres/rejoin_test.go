@@ -23,7 +23,7 @@ import (
 func (h *host) rejoin(partner *host) string {
 	h.t.Helper()
 	steps := h.follows(partner)
-	if got := h.see(); !got.Following || !got.Promotable {
+	if got := h.observeState(); !got.Following || !got.Promotable {
 		h.t.Errorf("%s: %+v", h.name, got)
 	}
 	return steps
@@ -32,9 +32,9 @@ func (h *host) rejoin(partner *host) string {
 // hasRows waits until the host's copy has so many rows.
 func (h *host) hasRows(want string) {
 	h.t.Helper()
-	c := h.client()
+	c := h.newClient()
 	eventually(h.t, h.name+" has "+want+" rows", func() error {
-		if got := c.one("select count(*) from t"); got != want {
+		if got := c.queryValue("select count(*) from t"); got != want {
 			return errors.New(got)
 		}
 		return nil
@@ -44,15 +44,15 @@ func (h *host) hasRows(want string) {
 // diverge makes b the primary while a has a row that b never got.
 func diverge(t *testing.T, a, b *host) {
 	t.Helper()
-	a.must("insert into t values (1)")
+	a.mustExec("insert into t values (1)")
 	b.hasRows("1")
 	check(t, b.Stop(within(t, ample)))
 	check(t, a.ReleaseCommits(within(t, ample)))
-	a.must("insert into t select generate_series(1, 1000)")
-	a.crash()
+	a.mustExec("insert into t select generate_series(1, 1000)")
+	a.crashServer()
 	b.serve(a)
 	check(t, b.ReleaseCommits(within(t, ample)))
-	b.must("insert into t values (2)")
+	b.mustExec("insert into t values (2)")
 }
 
 // TestHandOver: a clean hand-over proves that the mirror has everything; the old primary then attaches as it
@@ -62,19 +62,19 @@ func TestHandOver(t *testing.T) {
 	a, b := newPair(t)
 	for i, pair := range [][2]*host{{a, b}, {b, a}} {
 		from, to := pair[0], pair[1]
-		from.must("insert into t values (1)")
+		from.mustExec("insert into t values (1)")
 		began := time.Now()
 		got, err := from.HandOver(within(t, ample), to.peer())
 		check(t, err)
 		t.Logf("handed over in %v", time.Since(began))
-		if !got.MirrorHasEverything || got.Final.Offset != to.see().Position.Offset {
-			t.Fatalf("hand-over %d: %+v, the mirror has %v", i, got, to.see().Position)
+		if !got.MirrorHasEverything || got.Final.Offset != to.observeState().Position.Offset {
+			t.Fatalf("hand-over %d: %+v, the mirror has %v", i, got, to.observeState().Position)
 		}
 		to.serve(from)
 		if steps := from.rejoin(to); steps != "attach catch-up" {
 			t.Errorf("the old primary came back by %q", steps)
 		}
-		if n := from.one("select count(*) from pg_replication_slots"); n != "0" {
+		if n := from.queryValue("select count(*) from pg_replication_slots"); n != "0" {
 			t.Errorf("%s slots left on a mirror", n)
 		}
 	}
@@ -92,7 +92,7 @@ func TestHandOverUnproved(t *testing.T) {
 	a, b := newPair(t)
 	check(t, b.Stop(within(t, ample)))
 	check(t, a.ReleaseCommits(within(t, ample)))
-	a.must("insert into t values (1)")
+	a.mustExec("insert into t values (1)")
 	got, err := a.HandOver(within(t, ample), b.peer())
 	if err != nil || got.MirrorHasEverything || got.Final.Offset == 0 {
 		t.Errorf("got %+v, %v", got, err)
@@ -120,7 +120,7 @@ func TestRewind(t *testing.T) {
 	if text, err = os.ReadFile(hba); err != nil || !strings.Contains(string(text), "# a's own") {
 		t.Errorf("pg_hba.conf was replaced: %v", err)
 	}
-	s := a.summarized()
+	s := a.readSummary()
 	if s.Committed == 0 || !strings.Contains(string(note), s.Directory) || s.Timeline != 2 || s.Incomplete != "" {
 		t.Errorf("summary %+v of %s", s, note)
 	}
@@ -132,24 +132,24 @@ func TestRewind(t *testing.T) {
 		t.Errorf("kept log: %v, %v", wal, err)
 	}
 	eventually(t, "the warning", func() error {
-		if w := warningText(a.see()); !strings.Contains(w, "that b does not have were discarded") {
+		if w := warningText(a.observeState()); !strings.Contains(w, "that b does not have were discarded") {
 			return errors.New(w)
 		}
 		return nil
 	})
-	if a.see().SystemID != b.see().SystemID {
+	if a.observeState().SystemID != b.observeState().SystemID {
 		t.Error("another database system")
 	}
 }
 
-// TestClone: where a rewind does not do, the copy is made anew and the old one kept, but not for ever; unless
+// TestClone: where a rewind does not do, the copy is recreated and the old one kept, but not forever; unless
 // the configuration forbids it.
 func TestClone(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
 	diverge(t, a, b)
 	a.Engine.cfg.Rejoin.AllowClone = false
-	b.must("revoke pg_checkpoint from " + a.cfg.ReplicationUser)
+	b.mustExec("revoke pg_checkpoint from " + a.cfg.ReplicationUser)
 	err := a.Follow(within(t, ample), b.peer(), nil)
 	if !errors.Is(err, engine.ErrNeedsClone) || !strings.Contains(err.Error(), "grant pg_checkpoint") {
 		t.Fatalf("got %v", err)
@@ -159,18 +159,18 @@ func TestClone(t *testing.T) {
 		t.Errorf("came back by %q", steps)
 	}
 	a.hasRows("2")
-	first := a.kept()
+	first := a.savedDirs()
 	if len(first) != 1 || !fsutil.Exists(filepath.Join(first[0], "PG_VERSION")) {
 		t.Fatalf("kept %v", first)
 	}
-	if s := a.summarized(); s.Committed == 0 || s.Incomplete != "" {
+	if s := a.readSummary(); s.Committed == 0 || s.Incomplete != "" {
 		t.Errorf("summary %+v", s)
 	}
 
 	// A second time, from an interrupted rewind.
 	check(t, a.Stop(within(t, ample)))
 	check(t, os.Rename(a.Engine.cfg.DataDir, a.Engine.cfg.DataDir+instance.RewindingSuffix))
-	if got := a.see(); got.Data != engine.DataIncomplete || got.Promotable {
+	if got := a.observeState(); got.Data != engine.DataIncomplete || got.Promotable {
 		t.Errorf("after an interrupted rewind: %+v", got)
 	}
 	if err := a.Promote(within(t, ample), b.peer()); !errors.Is(err, engine.ErrNoData) {
@@ -180,15 +180,15 @@ func TestClone(t *testing.T) {
 		t.Errorf("came back by %q", steps)
 	}
 	// What was committed only there stays, beside the newest that has nothing of its own.
-	if kept := a.kept(); len(kept) != 2 || kept[0] != first[0] {
+	if kept := a.savedDirs(); len(kept) != 2 || kept[0] != first[0] {
 		t.Errorf("kept %v, before %v", kept, first)
 	}
 }
 
-// summarized is what the last rejoin has said of what it discarded.
-func (h *host) summarized() walreport.Summary {
+// readSummary returns what the last rejoin has said of what it discarded.
+func (h *host) readSummary() walreport.Summary {
 	h.t.Helper()
-	kept := h.kept()
+	kept := h.savedDirs()
 	if len(kept) == 0 {
 		h.t.Fatal("nothing was kept")
 	}
@@ -214,13 +214,13 @@ func TestSameHistory(t *testing.T) {
 		other := map[*host]*host{a: b, b: a}[h]
 		h.serve(other)
 		check(t, h.ReleaseCommits(within(t, ample)))
-		h.must("insert into t values (1)")
+		h.mustExec("insert into t values (1)")
 		check(t, h.Stop(within(t, ample)))
 	}
 	check(t, b.standby(within(t, ample)))
 	b.serve(a)
 	check(t, b.ReleaseCommits(within(t, ample)))
-	b.must("insert into t select generate_series(1, 1000)")
+	b.mustExec("insert into t select generate_series(1, 1000)")
 	if steps := a.rejoin(b); steps != "clone keep-aside catch-up" {
 		t.Errorf("came back by %q", steps)
 	}
@@ -251,7 +251,7 @@ func TestForeign(t *testing.T) {
 	check(t, postgrestest.OwnDir(b.cfg.DataDir, b.cfg.OSUser))
 	check(t, os.WriteFile(b.inst.Path("letters.txt"), []byte("Dear"), 0o600))
 	refused("a directory of something else")
-	if got := b.see(); got.Data != engine.DataUnknown || got.Promotable {
+	if got := b.observeState(); got.Data != engine.DataUnknown || got.Promotable {
 		t.Errorf("a directory of something else: %+v", got)
 	}
 	if !fsutil.Exists(b.inst.Path("letters.txt")) {
@@ -278,7 +278,7 @@ func TestFollowCopy(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "copy itself") {
 		t.Errorf("got %v", err)
 	}
-	if len(b.kept()) != 0 || b.see().Data != engine.DataEmpty {
-		t.Errorf("%+v", b.see())
+	if len(b.savedDirs()) != 0 || b.observeState().Data != engine.DataEmpty {
+		t.Errorf("%+v", b.observeState())
 	}
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
 
-// newReleasePlan lists the steps of ReleaseCommits. Nobody else may serve while commits are released, so the rest of
+// newReleasePlan lists the steps of ReleaseCommits. No other host may serve while commits are released, so the rest of
 // the restart gate can wait; HoldCommits requires it again.
 func (e *Engine) newReleasePlan() *plan {
 	return emergency.NewPlan(emergency.Release,
@@ -59,7 +59,7 @@ func (e *Engine) runRelease(ctx context.Context, a *attempt) error {
 }
 
 // reloadReleased changes the setting. A server that refuses the login still gets the file and the signal: nothing
-// depends on seeing the result, because nobody else may serve when commits are released.
+// depends on seeing the result, because no other host may serve when commits are released.
 func (e *Engine) reloadReleased(ctx context.Context, a *attempt) error {
 	err := e.applySettings(ctx, a.run, pgconf.RunSettings{Commits: pgconf.NotHeld})
 	if errors.Is(err, sqlconn.ErrRefused) {
@@ -69,7 +69,7 @@ func (e *Engine) reloadReleased(ctx context.Context, a *attempt) error {
 	return err
 }
 
-// releaseUnseen releases commits of a server that lets the agent in no more.
+// releaseUnseen releases commits on a server that rejects the agent's login.
 func (e *Engine) releaseUnseen(ctx context.Context, r *postmaster.Run, refused error) error {
 	var err error
 	if r.Adopted.Load() {
@@ -90,8 +90,7 @@ func (e *Engine) releaseUnseen(ctx context.Context, r *postmaster.Run, refused e
 	return nil
 }
 
-// releaseAdopted changes how commits are treated and leaves the rest of the adopted file as it is: the server would
-// have to be asked for that.
+// releaseAdopted changes only synchronous_standby_names in adopted.conf, because the other settings would need a query.
 func (e *Engine) releaseAdopted() error {
 	files, err := owner.Open(e.cfg.DataDir, e.user)
 	if err != nil {
@@ -107,20 +106,18 @@ func (e *Engine) releaseAdopted() error {
 }
 
 const (
-	// cancelWaitsDelay is what the checkpointer is given to let waiting commits go.
+	// cancelWaitsDelay is how long the checkpointer gets to release waiting commits.
 	cancelWaitsDelay = 25 * time.Millisecond
-	// cancelWaitsInterval is how long a commit waits at most while the checkpointer does not read its settings.
+	// cancelWaitsInterval bounds a commit's wait until the checkpointer has reloaded.
 	cancelWaitsInterval = 5 * time.Millisecond
 )
 
-// wakeCommits returns when the server lets commits go by itself. That is the checkpointer's part, which reads its
-// settings only between two writes of a checkpoint that keeps to its pace: not in one that somebody asked for, nor
-// while the disk takes its files. For so long the engine cancels each wait. PostgreSQL then tells the client that
-// the commit is done, and warns it that the mirror may not have it.
+// wakeCommits returns once the server releases commits itself. The checkpointer does that, but reloads only between the
+// writes of a spread checkpoint, not during an immediate checkpoint or an fsync. Until then the engine cancels each
+// wait. The client gets a successful commit and a warning that it may not be replicated.
 //
-// That is not done by synchronous_commit = local, which would spare those few milliseconds: a session reads its
-// settings only between two statements of its client. A long procedure would go on to commit alone when commits are
-// held again.
+// synchronous_commit = local would save those milliseconds but is unsafe: a session reloads only between statements, so
+// a long procedure would keep committing asynchronously after commits are held again.
 func (e *Engine) wakeCommits(ctx context.Context, a *attempt) error {
 	if a.probe == nil {
 		return nil
@@ -129,7 +126,7 @@ func (e *Engine) wakeCommits(ctx context.Context, a *attempt) error {
 	p, err := a.probe.await()
 	if errors.Is(err, sqlconn.ErrRefused) {
 		e.log.WarnContext(ctx, "commits are released, but no probe commit could verify it", slog.Any("error", err))
-		return nil // The connections that are kept have seen the server take the setting.
+		return nil // An existing connection has seen the new setting.
 	}
 	if err != nil {
 		return err
@@ -160,15 +157,15 @@ func (e *Engine) wakeCommits(ctx context.Context, a *attempt) error {
 	}
 }
 
-// cancelWaits ends the waits of commits that were not told before, and returns all that wait. One that is told twice
-// may have left its wait at the first word, and hear the second in its client's next statement, which that would end.
+// cancelWaits cancels the waits that were not canceled before, and returns all waiting commits. A second cancel could
+// hit the client's next statement.
 func (e *Engine) cancelWaits(
 	ctx context.Context, r *postmaster.Run, p *probe, told []string,
 ) (waiting []string, n int, err error) {
-	// To its end in any case: whoever cut it short might hold commits again while the server still lets some go.
+	// Always finish: otherwise the caller could hold commits again while this statement still releases some.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	// The probe's own wait is left: its end is the checkpointer's word.
+	// Skip the probe: its return shows that the checkpointer has reloaded.
 	const sql = `select id, case when id <> all (string_to_array($2, ',')) then pg_cancel_backend(pid) end
 		from (select pid, concat(pid, ' ', backend_xid) as id from pg_stat_activity
 			where wait_event = 'SyncRep' and pid <> $1

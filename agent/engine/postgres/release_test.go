@@ -19,11 +19,11 @@ func TestReleaseBusy(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
 	thaw := b.freezeReceiver()
-	watch := a.client()
-	checkpointer := number(t, watch.one("select pid from pg_stat_activity where backend_type = 'checkpointer'"))
+	watch := a.newClient()
+	checkpointer := number(t, watch.queryValue("select pid from pg_stat_activity where backend_type = 'checkpointer'"))
 	var clients sync.WaitGroup
 	for range 5 {
-		c := a.client()
+		c := a.newClient()
 		clients.Go(func() {
 			for range 20 {
 				if err := c.exec("insert into t values (1)", ample); err != nil {
@@ -33,7 +33,7 @@ func TestReleaseBusy(t *testing.T) {
 		})
 	}
 	eventually(t, "all wait", func() error {
-		if n := watch.one("select count(*) from pg_stat_activity where wait_event = 'SyncRep'"); n != "5" {
+		if n := watch.queryValue("select count(*) from pg_stat_activity where wait_event = 'SyncRep'"); n != "5" {
 			return errors.New(n)
 		}
 		return nil
@@ -50,11 +50,11 @@ func TestReleaseBusy(t *testing.T) {
 	check(t, unix.Kill(checkpointer, unix.SIGCONT))
 	check(t, <-released)
 	began := time.Now()
-	watch.must("insert into t values (2)")
+	watch.mustExec("insert into t values (2)")
 	t.Logf("a commit takes %v then", time.Since(began))
 
 	thaw()
-	a.until("mirror is back", func(s engine.State) bool { return s.Mirror.Attached })
+	a.awaitState("mirror is back", func(s engine.State) bool { return s.Mirror.Attached })
 	check(t, a.HoldCommits(within(t, ample), b.peer()))
 	b.freezeReceiver()
 	a.mustWait("insert into t values (3)")
@@ -66,9 +66,9 @@ func TestReleaseOverridden(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
 	check(t, appendText(a.inst.Path("postgresql.conf"), "synchronous_standby_names = 'reports'\n"))
-	a.must("select pg_reload_conf()")
+	a.mustExec("select pg_reload_conf()")
 	check(t, b.Stop(within(t, ample)))
 	a.mustWait("insert into t values (1)")
 	check(t, a.ReleaseCommits(within(t, ample)))
-	a.must("insert into t values (2)")
+	a.mustExec("insert into t values (2)")
 }

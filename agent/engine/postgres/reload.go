@@ -59,7 +59,7 @@ type knownSettings struct {
 // reads it.
 func (e *Engine) writeRunFile(s pgconf.RunSettings) error {
 	if s.Upstream != "" {
-		e.unsettled = unsettled{} // From here on its log is the upstream's.
+		e.unsettled = unsettled{} // From here on its WAL is the upstream's.
 	}
 	files, err := owner.Open(e.cfg.DataDir, e.user)
 	if err != nil {

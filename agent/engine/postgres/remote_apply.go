@@ -13,37 +13,37 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// With synchronous_commit = remote_apply, for all, for a role, a database or a session, commits wait until the
-// mirror's readers can see them. A mirror that has everything on disk and applies nothing then holds up every
-// client, and no look at what it has on disk tells. So where commits wait for it, such a mirror counts as one that
-// confirms only what it has applied: the primary goes on alone after the mirror's time-out, and waits for it again
-// when it keeps up.
+// With synchronous_commit = remote_apply, in any scope, commits wait until the mirror has replayed them. A mirror that
+// flushes WAL but does not replay it then blocks every client while its flush LSN looks healthy. In that case the
+// engine reports the replay LSN instead, so the primary releases commits after the mirror timeout and holds them again
+// once replay keeps up.
 
-// applyTimeout is how long a mirror may take to say that it has applied what it has. In quiet times it says so
-// with the next change, or after wal_receiver_status_interval.
+// applyTimeout is how long a mirror may take to report replay. An idle mirror reports with the next change, or after
+// wal_receiver_status_interval.
 const applyTimeout = 2500 * time.Millisecond
 
-// applyTracker is what a primary's looks have seen of how its mirror applies.
+// applyTracker tracks the mirror's replay progress as the primary sees it.
 type applyTracker struct {
 	run  string
-	goal pgwal.LSN // an end of the log, and when it was there
+	goal pgwal.LSN // the end of the WAL at the time below
 	at   time.Time
-	// late says that the mirror takes longer than applyTimeout.
+	// late means that the mirror takes longer than applyTimeout.
 	late bool
-	// waited says that commits wait for it; since when each does that may be one. Both are only known while late.
+	// waited means that commits wait for replay. commits holds when each candidate was first seen. Both are valid only
+	// while late is set.
 	waited  bool
 	commits map[string]time.Time
 	asked   time.Time
 }
 
-// addSample takes a look in: how far the mirror has applied a log that ends at end.
+// addSample records the mirror's replay LSN and the end of the primary's WAL.
 func (a *applyTracker) addSample(run string, end, replayed pgwal.LSN, at time.Time) {
 	took := at.Sub(a.at)
 	switch {
 	case a.run != run:
 		*a = applyTracker{run: run, goal: end, at: at}
 	case replayed >= a.goal:
-		// One that has come to an old goal at last may still be far behind.
+		// A mirror that finally reaches an old goal may still be far behind.
 		if a.late = took > applyTimeout; !a.late {
 			a.waited, a.commits = false, nil
 		}
@@ -61,11 +61,10 @@ select 'configured' from pg_db_role_setting, unnest(setconfig) c where lower(c) 
 union all
 select pid || ' ' || query_start from pg_stat_get_activity(null) where wait_event = 'SyncRep'`
 
-// appliersInterval is how often a primary with a late mirror is asked who waits for it.
+// appliersInterval is how often waiting commits are listed while the mirror is late.
 const appliersInterval = 500 * time.Millisecond
 
-// acknowledgedLSN is how far the mirror has confirmed commits: what it has on disk, or what it has applied where that
-// is what commits wait for.
+// acknowledgedLSN returns the mirror's flush LSN, or its replay LSN if commits wait for replay.
 func (e *Engine) acknowledgedLSN(
 	ctx context.Context, r *postmaster.Run, end, flushed, replayed pgwal.LSN,
 ) (pgwal.LSN, error) {
@@ -88,8 +87,8 @@ func (e *Engine) acknowledgedLSN(
 	return min(flushed, replayed), nil
 }
 
-// recordWaiters takes in who waits. A commit that has waited for long, while the mirror had all of the log on disk that
-// there was before, waits for more than the disk.
+// recordWaiters records the waiting commits. A commit that keeps waiting after the mirror has flushed the earlier WAL
+// must be waiting for replay.
 func (a *applyTracker) recordWaiters(who []sqlconn.Row, flushed pgwal.LSN, at time.Time) {
 	commits := map[string]time.Time{}
 	for _, row := range who {

@@ -10,12 +10,13 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 )
 
-// TestRemoteApply: a mirror that applies nothing confirms nothing where commits wait until it has applied them, whoever
-// has asked for that; and everything again when it keeps up. Where nobody waits for it, what is on its disk counts.
+// TestRemoteApply: a mirror that applies nothing confirms nothing where commits wait until it has applied them, no
+// matter who has asked for that; and everything again when it keeps up. Where nobody waits for it, what is on its disk
+// counts.
 func TestRemoteApply(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
-	admin, reader := a.client(), b.client()
+	admin, reader := a.newClient(), b.newClient()
 	var writer *client
 	behind := func(s engine.State) bool { return s.Mirror.Flushed.Offset < s.Position.Offset }
 	late := func(engine.State) bool { return a.Engine.applied.late }
@@ -28,37 +29,37 @@ func TestRemoteApply(t *testing.T) {
 		{"session", "select 1", "select 1", "set synchronous_commit = remote_apply"},
 		{"server", "alter system set synchronous_commit = remote_apply", "alter system reset synchronous_commit", ""},
 	} {
-		admin.must(who.set)
-		admin.must("select pg_reload_conf()")
-		reader.must("select pg_wal_replay_pause()")
-		writer = a.client()
+		admin.mustExec(who.set)
+		admin.mustExec("select pg_reload_conf()")
+		reader.mustExec("select pg_wal_replay_pause()")
+		writer = a.newClient()
 		if who.session != "" {
-			writer.must(who.session)
+			writer.mustExec(who.session)
 		}
 		done := make(chan error, 1)
 		go func() { done <- writer.exec("insert into t values (1)", time.Minute) }()
-		a.until(who.name+": the mirror is late", late)
+		a.awaitState(who.name+": the mirror is late", late)
 		if who.name == "nobody" {
-			if s := a.see(); behind(s) {
+			if s := a.observeState(); behind(s) {
 				t.Errorf("%s: %+v", who.name, s)
 			}
 		} else {
 			// For a moment any mirror is behind, and that is worth no warning.
-			s := a.until(who.name+": the mirror confirms nothing, and somebody is told", func(s engine.State) bool {
+			s := a.awaitState(who.name+": the mirror confirms nothing, and a warning appears", func(s engine.State) bool {
 				return behind(s) && warningText(s) != ""
 			})
 			if !s.Mirror.Attached {
 				t.Errorf("%s: %+v", who.name, s)
 			}
 		}
-		reader.must("select pg_wal_replay_resume()")
+		reader.mustExec("select pg_wal_replay_resume()")
 		check(t, <-done)
-		a.until(who.name+": the mirror confirms again", func(s engine.State) bool { return !late(s) && !behind(s) })
-		admin.must(who.reset)
+		a.awaitState(who.name+": the mirror confirms again", func(s engine.State) bool { return !late(s) && !behind(s) })
+		admin.mustExec(who.reset)
 	}
 }
 
-// TestLateMirror: a mirror that comes to an old end of the log is still late; one that comes to a recent one is not.
+// TestLateMirror: a mirror that comes to an old end of the WAL is still late; one that comes to a recent one is not.
 func TestLateMirror(t *testing.T) {
 	var a applyTracker
 	start := time.Now()

@@ -17,19 +17,17 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// What a mirror has received it has still to replay before it can serve, and PostgreSQL may replay slowly, late or
-// not at all while the mirror goes on confirming every commit. So each look at a mirror asks how far it has come,
-// and State says how long it would take until it serves:
+// A mirror must replay all received WAL before it accepts writes, and it keeps confirming commits even if replay is
+// slow or stopped. Each observation therefore estimates how long a promotion would take:
 //
-//   - a backlog takes as long as the replay's own pace says;
-//   - a pause by hand, readers in the way and recovery_min_apply_delay end with the promotion;
-//   - a pause because the primary has raised a setting ends with a restart, and PostgreSQL with a promotion;
-//   - a replay that does nothing for another reason, say a disk that does not answer, would go on doing nothing.
+//   - a backlog takes the time that the measured replay rate implies;
+//   - a manual pause, recovery conflicts and recovery_min_apply_delay end with the promotion;
+//   - a pause because the primary raised a setting needs a restart, and a promotion would stop the server;
+//   - any other stall, such as a hung disk, would continue.
 
 const (
-	// servesWithin is the longest time from a promotion until it serves with which a mirror still counts as
-	// promotable. If the primary is lost when it would take longer, the mirror replays on, and is promoted when so
-	// much is left: that takes no longer than to promote it at once.
+	// servesWithin is the longest remaining replay with which a mirror is promotable. If the primary is lost earlier, the
+	// mirror keeps replaying and is promoted once it is within the limit, which takes no longer than promoting at once.
 	servesWithin = 30 * time.Second
 	// stuckAfter is how long a replay may do nothing before it is taken to be stuck.
 	stuckAfter = 5 * time.Second
@@ -37,35 +35,34 @@ const (
 	standstillNotReady = 3 * time.Second
 	// switchoverWithin is the longest replay for which a healthy primary is stopped.
 	switchoverWithin = 10 * time.Second
-	// longestRecord is more than a record of the log takes: so much behind the place where a replay waits for more is
-	// not the beginning of one.
+	// longestRecord exceeds the size of a WAL record, so more unreplayed WAL than this cannot be one partial record.
 	longestRecord = 16 << 20
 )
 
-// replayState is what the looks at a mirror have found about its replay.
+// replayState tracks a mirror's replay across observations.
 type replayState struct {
 	run      string
 	replayed pgwal.LSN
 	moved    time.Time // when replayed was last seen to grow
-	idle     pgwal.LSN // the end of the log at which the replay was seen to wait for more
+	idle     pgwal.LSN // the end of the WAL at which the replay was seen to wait for more
 	replays  pgwal.ReplayRate
 	// goal is what had been received at goalAt. The time until it is replayed shows a slow replay of few bytes.
 	goal   pgwal.LSN
 	goalAt time.Time
 	// stalled is what the replay did when it was found to make no progress; "" once it has moved again.
 	stalled string
-	// late says that the mirror would serve too late; Follow asks for it too.
+	// late means that the mirror would serve too late; Follow asks for it too.
 	late atomic.Bool
 }
 
-// replaySample is what one look at a copy tells of its replay.
+// replaySample is one observation of a standby's replay.
 type replaySample struct {
 	replayed, received pgwal.LSN
-	fresh              bool // nothing was received yet in this run, so that the end of the log is not known
+	fresh              bool // nothing was received yet in this run, so that the end of the WAL is not known
 	paused             bool
 }
 
-// observeReplay fills in how long the mirror would take to serve, and why it could not.
+// observeReplay fills in how long a promotion would take, or why it is impossible.
 func (e *Engine) observeReplay(ctx context.Context, r *postmaster.Run, sample replaySample, state *engine.State) error {
 	s := &e.serving
 	if s.run != r.ID {
@@ -85,7 +82,7 @@ func (e *Engine) observeReplay(ctx context.Context, r *postmaster.Run, sample re
 			return err
 		}
 		if low != "" {
-			// It receives, and that helps nobody: it has to be made to follow again.
+			// Streaming without replay is useless; this makes the agent call Follow.
 			state.Following = false
 			why = "PostgreSQL has stopped replay, because a setting is lower than the primary's, and would end instead of " +
 				"being promoted: " + low + "; the agent restarts it with the higher value"
@@ -123,12 +120,7 @@ func (e *Engine) observeReplay(ctx context.Context, r *postmaster.Run, sample re
 	if sample.replayed >= s.goal || left == 0 || waits {
 		s.goal, s.goalAt = sample.received, clock.Now()
 	}
-	if s.stalled != "" {
-		state.Warnings = append(state.Warnings, engine.Warning{
-			Code: "replay_stalled", Severity: engine.SeverityWarning, NotReady: true, BlocksSwitchover: true,
-			Text: "replay makes no progress; it " + s.stalled, Remedy: "check the mirror's disks and its server log",
-		})
-	}
+	state.Warnings = append(state.Warnings, s.stallWarnings()...)
 	state.Warnings = append(state.Warnings, backlogWarnings(max(state.ServeIn, clock.Since(s.goalAt)))...)
 	if why == "" && s.late.Load() {
 		why = fmt.Sprintf("it would serve only in about %v, because %s of WAL are not replayed yet",
@@ -141,6 +133,17 @@ func (e *Engine) observeReplay(ctx context.Context, r *postmaster.Run, sample re
 		state.NotPromotable = why
 	}
 	return nil
+}
+
+// stallWarnings reports replay that makes no progress.
+func (s *replayState) stallWarnings() []engine.Warning {
+	if s.stalled == "" {
+		return nil
+	}
+	return []engine.Warning{{
+		Code: "replay_stalled", Severity: engine.SeverityWarning, NotReady: true, BlocksSwitchover: true,
+		Text: "replay makes no progress; it " + s.stalled, Remedy: "check the mirror's disks and its server log",
+	}}
 }
 
 // backlogWarnings reports a mirror whose replay is so far behind, in time, that clients would wait long for it.
@@ -162,7 +165,7 @@ func backlogWarnings(behind time.Duration) []engine.Warning {
 
 const pausedByHand = "replay was paused by hand; run select pg_wal_replay_resume() on this host"
 
-// pauseWarnings reports that somebody has paused the replay, which is easily forgotten.
+// pauseWarnings reports manually paused replay, which is easily forgotten.
 func (e *Engine) pauseWarnings(
 	ctx context.Context, _ *postmaster.Run, ask sqlconn.QueryFunc,
 ) ([]engine.Warning, error) {
@@ -179,7 +182,7 @@ func (e *Engine) pauseWarnings(
 	}}, nil
 }
 
-// startupActivity is what the process that replays does.
+// startupActivity is the current activity of the startup process.
 type startupActivity struct {
 	what string
 	idle bool // waits for more log, with nothing left to replay
@@ -206,9 +209,9 @@ func (e *Engine) readStartupActivity(ctx context.Context, r *postmaster.Run) (st
 	return d, nil
 }
 
-// resumeReplay lets the replay of a copy that has lost its upstream go on, where somebody has paused it and so much has
-// gathered that the copy would not be promoted: nobody may be left without service because of a forgotten pause.
-// With less the pause lasts until the promotion, because it may be there to save what was deleted at the primary.
+// resumeReplay resumes manually paused replay on a standby that has lost its primary and lags too much to be promoted,
+// so that a forgotten pause cannot cause an outage. With less lag the pause lasts until the promotion, because it may
+// protect data that was deleted on the primary.
 func (e *Engine) resumeReplay(ctx context.Context, r *postmaster.Run) error {
 	if !e.serving.late.Load() {
 		return nil

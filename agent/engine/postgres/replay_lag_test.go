@@ -25,47 +25,49 @@ func TestLowerSetting(t *testing.T) {
 	check(t, a.Stop(within(t, ample)))
 	a.Engine.cfg.Settings = map[string]string{"max_connections": "150"}
 	a.serve(b)
-	a.must("insert into t values (1)")
-	reported := b.until("has noticed", func(s engine.State) bool { return !s.Promotable })
+	a.mustExec("insert into t values (1)")
+	reported := b.awaitState("has noticed", func(s engine.State) bool { return !s.Promotable })
 	if reported.Following || !strings.Contains(reported.NotPromotable, "max_connections") {
 		t.Errorf("%+v", reported)
 	}
-	a.crash()
+	a.crashServer()
 	if err := b.Follow(within(t, ample), a.peer(), nil); err == nil {
 		t.Error("it follows a primary that is gone")
 	}
-	b.until("can be promoted", func(s engine.State) bool { return s.Promotable })
+	b.awaitState("can be promoted", func(s engine.State) bool { return s.Promotable })
 	b.serve(a)
-	if n := b.one("select count(*) from t"); n != "1" {
+	if n := b.queryValue("select count(*) from t"); n != "1" {
 		t.Errorf("the new primary has %s rows of 1", n)
 	}
 }
 
-// TestPausedByHand: a mirror whose replay somebody has paused is promoted as fast as any other as long as little has
-// gathered. With more it says how long it would take, and does not stand still for ever when its primary is gone.
+// TestPausedByHand: a mirror whose replay an operator has paused is promoted as fast as any other as long as little has
+// gathered. With more it says how long it would take, and does not stand still forever when its primary is gone.
 func TestPausedByHand(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
-	b.must("select pg_wal_replay_pause()")
-	a.must("insert into t values (1)")
-	if s := b.see(); !s.Promotable || s.ServeIn != 0 {
+	b.mustExec("select pg_wal_replay_pause()")
+	a.mustExec("insert into t values (1)")
+	if s := b.observeState(); !s.Promotable || s.ServeIn != 0 {
 		t.Errorf("%+v", s)
 	}
 	// So slow that what comes now takes minutes.
 	b.Engine.serving.replays.Rate = 1 << 10
-	a.must("insert into t select generate_series(1, 10000)")
-	late := b.until("is late", func(s engine.State) bool { return !s.Promotable })
+	a.mustExec("insert into t select generate_series(1, 10000)")
+	late := b.awaitState("is late", func(s engine.State) bool { return !s.Promotable })
 	if late.ServeIn < time.Minute || !strings.Contains(late.NotPromotable, "pg_wal_replay_resume") {
 		t.Errorf("%+v", late)
 	}
 	if w := b.warnedOf("replay_behind", "30s"); !w.BlocksSwitchover {
 		t.Errorf("a healthy primary would be stopped: %+v", w)
 	}
-	a.crash()
+	a.crashServer()
 	r, err := b.currentRun()
 	check(t, err)
 	check(t, b.resumeReplay(within(t, ample), r))
-	b.until("goes on and can be promoted", func(s engine.State) bool { return s.Promotable && s.Replayed == s.Position })
+	b.awaitState("goes on and can be promoted", func(s engine.State) bool {
+		return s.Promotable && s.Replayed == s.Position
+	})
 }
 
 // TestReplayStalls: a replay that makes no progress is not ready, however little is left. A reader in its way is.
@@ -73,10 +75,10 @@ func TestReplayStalls(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t, func(c *Config) { c.Settings = map[string]string{"max_standby_streaming_delay": "-1"} })
 	b.ready()
-	startup := number(t, b.one("select pid from pg_stat_activity where backend_type = 'startup'"))
+	startup := number(t, b.queryValue("select pid from pg_stat_activity where backend_type = 'startup'"))
 	check(t, unix.Kill(startup, unix.SIGSTOP))
-	b.until("not ready", func(s engine.State) bool {
-		a.see() // Its probe commits write a little WAL.
+	b.awaitState("not ready", func(s engine.State) bool {
+		a.observeState() // Its probe commits write a little WAL.
 		return slices.ContainsFunc(s.Warnings, func(w engine.Warning) bool {
 			return w.Code == "replay_stalled" && w.NotReady
 		})
@@ -84,8 +86,8 @@ func TestReplayStalls(t *testing.T) {
 	check(t, unix.Kill(startup, unix.SIGCONT))
 	b.ready()
 
-	b.client().must("begin; select from t")
-	a.must("truncate t")
+	b.newClient().mustExec("begin; select from t")
+	a.mustExec("truncate t")
 	got := b.watched(standstillNotReady+time.Second, func(s engine.State) bool {
 		return !s.Promotable || strings.Contains(warningText(s), "replay")
 	})
@@ -98,11 +100,11 @@ func TestReplayStalls(t *testing.T) {
 func TestUnreadableLog(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
-	b.must("select pg_wal_replay_pause()")
-	a.must("insert into t select generate_series(1, 500000)")
-	end := a.see().Position.Offset
-	has := b.until("has received all", func(s engine.State) bool { return s.Position.Offset >= end })
-	a.crash()
+	b.mustExec("select pg_wal_replay_pause()")
+	a.mustExec("insert into t select generate_series(1, 500000)")
+	end := a.observeState().Position.Offset
+	has := b.awaitState("has received all", func(s engine.State) bool { return s.Position.Offset >= end })
+	a.crashServer()
 	c, err := b.inst.ReadControl(within(t, ample), b.cfg.DataDir)
 	check(t, err)
 	const page = 8 << 10
@@ -112,8 +114,8 @@ func TestUnreadableLog(t *testing.T) {
 	check(t, err)
 	_, err = f.WriteAt(make([]byte, page), int64(at%c.SegmentSize))
 	check(t, errors.Join(err, f.Close()))
-	b.must("select pg_wal_replay_resume()")
-	reported := b.until("has come to that place", func(s engine.State) bool {
+	b.mustExec("select pg_wal_replay_resume()")
+	reported := b.awaitState("has come to that place", func(s engine.State) bool {
 		return strings.Contains(s.NotPromotable, "read its log")
 	})
 	if reported.Promotable || reported.Replayed.Offset > at {
@@ -125,11 +127,11 @@ func TestUnreadableLog(t *testing.T) {
 func TestPausedPromotion(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
-	b.must("select pg_wal_replay_pause()")
-	a.must("insert into t values (1)")
-	a.crash()
+	b.mustExec("select pg_wal_replay_pause()")
+	a.mustExec("insert into t values (1)")
+	a.crashServer()
 	b.serve(a)
-	if n := b.one("select count(*) from t"); n != "1" {
+	if n := b.queryValue("select count(*) from t"); n != "1" {
 		t.Errorf("the new primary has %s rows of 1", n)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 )
 
-// TestLowerSettings: a host that has less of a required setting than its partner runs as a copy, as a primary and as
+// TestLowerSettings: a host that has less of a required setting than its partner runs as a standby, as a primary and as
 // the mirror again, and its own higher values stay.
 func TestLowerSettings(t *testing.T) {
 	thorough(t)
@@ -26,9 +26,9 @@ func TestLowerSettings(t *testing.T) {
 	b.Engine.cfg.Settings = map[string]string{"max_connections": "50", "max_locks_per_transaction": "100"}
 	a.serve(b)
 	check(t, a.ReleaseCommits(within(t, ample)))
-	a.must("create table t (n int)")
+	a.mustExec("create table t (n int)")
 	b.follows(a)
-	if got := b.one(requiredSQL); got != "150 12 14 5 100" {
+	if got := b.queryValue(requiredSQL); got != "150 12 14 5 100" {
 		t.Errorf("the mirror runs with %s", got)
 	}
 
@@ -37,7 +37,7 @@ func TestLowerSettings(t *testing.T) {
 	a.Engine.cfg.Settings["max_connections"] = "170"
 	a.serve(b)
 	ask := func(ctx context.Context, sql string, args ...string) ([]sqlconn.Row, error) {
-		return sqlconn.Query(ctx, b.client().PgConn, sql, args...)
+		return sqlconn.Query(ctx, b.newClient().PgConn, sql, args...)
 	}
 	eventually(t, "the mirror names the setting", func() error {
 		text, err := b.inst.TooLow(t.Context(), ask)
@@ -48,13 +48,13 @@ func TestLowerSettings(t *testing.T) {
 	})
 	check(t, b.Stop(within(t, ample)))
 	b.follows(a)
-	a.must("insert into t values (1)")
+	a.mustExec("insert into t values (1)")
 	if text, err := b.inst.TooLow(t.Context(), ask); text != "" || err != nil {
 		t.Errorf("after a new start: %s, %v", text, err)
 	}
-	a.crash()
+	a.crashServer()
 	b.serve(a)
-	if n := b.one("select count(*) from t"); n != "1" {
+	if n := b.queryValue("select count(*) from t"); n != "1" {
 		t.Errorf("%s rows", n)
 	}
 }

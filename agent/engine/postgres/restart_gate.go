@@ -27,11 +27,11 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// ensureGate puts the gate in place where it is not, durably.
+// ensureGate durably installs the missing parts of the restart gate.
 func (e *Engine) ensureGate() error { return e.writeGate(e.fillGate) }
 
-// ensureStandbySignal is the part of ensureGate that no emergency path can go without: any start comes up as a copy.
-// The other parts have been in place since the server was started or adopted, unless somebody has edited them.
+// ensureStandbySignal is the part of ensureGate that every emergency path needs: it makes any start a standby. The
+// other parts exist since the start or adoption, unless they were edited.
 func (e *Engine) ensureStandbySignal(_ context.Context, a *attempt) error {
 	switch {
 	case a.lettingGo:
@@ -63,8 +63,8 @@ func (e *Engine) checkNewStandbySignal() error {
 	return nil
 }
 
-// repairGate restores the whole gate and verifies it. A configuration with errors passes, because nobody can start a
-// server with it.
+// repairGate restores the whole gate and verifies it. An invalid configuration passes, because no server can start with
+// it.
 func (e *Engine) repairGate(ctx context.Context, _ *attempt) error {
 	if err := e.gateForCommits(ctx); !errors.Is(err, errCannotStart) {
 		return err
@@ -119,14 +119,14 @@ func (e *Engine) fillGate(files *owner.Files) error {
 	return e.ensureOpts(files)
 }
 
-// gateParts is what of the restart gate is in place.
+// gateParts records which parts of the restart gate exist.
 type gateParts struct {
 	signal, include, rest, dir bool
 	opts                       []byte // postmaster.opts; nil if there is none
 }
 
-// tryGate does what puts the gate in place for run r, which somebody else started. If that fails, what was not
-// there before is taken away again, and the server goes on as it was, also after a reload or a restart.
+// tryGate calls put to install the gate for a server that the agent did not start. On failure it removes the new parts,
+// so that the server behaves as before, also after a reload or restart.
 func (e *Engine) tryGate(ctx context.Context, r *postmaster.Run, put func() error) error {
 	files, err := owner.Open(e.cfg.DataDir, e.user)
 	if err != nil {
@@ -168,8 +168,8 @@ func (e *Engine) gateNow(files *owner.Files) (gateParts, error) {
 	}, nil
 }
 
-// undoGate takes away what was not there before. Not of a server that has ended or is fenced: then the gate is
-// what makes its next start safe, and a Fence that comes meanwhile puts it back as soon as it is let.
+// undoGate removes the parts that did not exist before, unless the server has exited or is fenced: then the gate makes
+// the next start safe. A concurrent Fence reinstalls the gate once it gets the lock.
 func (e *Engine) undoGate(files *owner.Files, r *postmaster.Run, before gateParts) error {
 	e.gating.Lock()
 	defer e.gating.Unlock()
@@ -178,7 +178,7 @@ func (e *Engine) undoGate(files *owner.Files, r *postmaster.Run, before gatePart
 	}
 	r.Adopted.Store(false)
 	e.mu.Lock()
-	e.checked = checkedConfig{} // It was about the gate.
+	e.checked = checkedConfig{} // The cached result assumed the gate.
 	e.mu.Unlock()
 	// As in LetGo, the line goes before the file that it names.
 	if !before.include {
@@ -232,7 +232,7 @@ func (e *Engine) ensureInclude(files *owner.Files) error {
 	return files.Write(name, append(text, "\n"+line+"\n"...), info.Mode().Perm(), true)
 }
 
-// appendLine adds to a file outside the data directory in place: its owner and rights are its own affair.
+// appendLine appends in place to a file outside the data directory, which preserves its owner and permissions.
 func appendLine(name, line string) error {
 	f, err := os.OpenFile(name, os.O_APPEND|os.O_WRONLY|unix.O_NOFOLLOW, 0)
 	if err != nil {
@@ -275,14 +275,14 @@ type checkedConfig struct {
 const recheckInterval = 4 * time.Second
 
 var (
-	// errGateOpen says that a start without the agent could acknowledge commits.
+	// errGateOpen means that a start without the agent could acknowledge commits.
 	errGateOpen = errors.New("the restart gate is open")
-	// errCannotStart says that PostgreSQL rejects the configuration.
+	// errCannotStart means that PostgreSQL rejects the configuration.
 	errCannotStart = emergency.ErrCannotStart
 )
 
-// checkRest asks PostgreSQL itself what a start without the agent would do with commits. Somebody may have
-// overridden the rest file: after its include line, or with ALTER SYSTEM.
+// checkRest asks PostgreSQL whether a start without the agent would hold commits. A later line or ALTER SYSTEM may
+// override rest.conf.
 func (e *Engine) checkRest(ctx context.Context) error {
 	if r := e.adoptedRun(); r != nil {
 		return e.checkAdopted(ctx, r)

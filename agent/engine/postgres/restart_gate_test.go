@@ -19,7 +19,7 @@ func alone(t *testing.T, change ...func(*Config)) (a, b *host) {
 	a, b = newHosts(t, change...)
 	a.serve(b)
 	check(t, a.ReleaseCommits(within(t, ample)))
-	a.must("create table t (n int)")
+	a.mustExec("create table t (n int)")
 	return a, b
 }
 
@@ -28,11 +28,11 @@ func alone(t *testing.T, change ...func(*Config)) (a, b *host) {
 func TestStartByHand(t *testing.T) {
 	t.Parallel()
 	a, b := alone(t)
-	a.crash()
+	a.crashServer()
 	a.byHand("-w", "-o", a.handOptions(), "start")
-	a.until("a copy, started by hand", func(s engine.State) bool { return s.Role == engine.RoleMirror })
+	a.awaitState("a copy, started by hand", func(s engine.State) bool { return s.Role == engine.RoleMirror })
 	a.byHand("-w", "promote")
-	a.until("promoted by hand", func(s engine.State) bool {
+	a.awaitState("promoted by hand", func(s engine.State) bool {
 		return s.Role == engine.RolePrimary && s.Commits == engine.CommitsUnknown
 	})
 	a.mustWait("insert into t values (1)")
@@ -41,7 +41,7 @@ func TestStartByHand(t *testing.T) {
 		t.Error("commits of a server that reads other settings were held")
 	}
 	a.serve(b)
-	if got := a.see(); got.Commits != engine.CommitsHeld {
+	if got := a.observeState(); got.Commits != engine.CommitsHeld {
 		t.Fatalf("taken back: %+v", got)
 	}
 	if _, err := os.Stat(a.inst.Path(pgconf.StandbySignal)); err != nil {
@@ -54,13 +54,13 @@ func TestStartByHand(t *testing.T) {
 func TestCutShort(t *testing.T) {
 	thorough(t)
 	a, _ := alone(t)
-	a.crash()
+	a.crashServer()
 	check(t, os.Remove(a.inst.Path(pgconf.StandbySignal)))
 	a.byHand("-w", "-o", a.handOptions(), "start")
-	a.until("a primary, started by hand", func(s engine.State) bool { return s.Role == engine.RolePrimary })
+	a.awaitState("a primary, started by hand", func(s engine.State) bool { return s.Role == engine.RolePrimary })
 	a.mustWait("insert into t values (1)")
 	check(t, a.standby(within(t, ample)))
-	if got := a.see(); got.Role != engine.RoleMirror {
+	if got := a.observeState(); got.Role != engine.RoleMirror {
 		t.Errorf("%+v", got)
 	}
 }
@@ -71,12 +71,12 @@ func TestRestartByHand(t *testing.T) {
 	thorough(t)
 	a, _ := alone(t)
 	a.byHand("-w", "-m", "fast", "-o", a.handOptions(), "restart")
-	a.until("a copy, restarted by hand", func(s engine.State) bool { return s.Role == engine.RoleMirror })
-	c := a.client()
-	if got := c.one("show synchronous_standby_names"); got != pgconf.HeldForNobody {
+	a.awaitState("a copy, restarted by hand", func(s engine.State) bool { return s.Role == engine.RoleMirror })
+	c := a.newClient()
+	if got := c.queryValue("show synchronous_standby_names"); got != pgconf.HeldForNobody {
 		t.Errorf("commits are held for %q", got)
 	}
-	if got := c.one("show config_file"); got != a.inst.AdminFile() {
+	if got := c.queryValue("show config_file"); got != a.inst.AdminFile() {
 		t.Errorf("the restarted server reads %s", got)
 	}
 }
@@ -93,7 +93,7 @@ func TestGateOpen(t *testing.T) {
 	if err := a.Promote(within(t, ample), b.peer()); err == nil {
 		t.Error("promoted with an open gate")
 	}
-	if got := a.see(); got.Role != engine.RoleMirror {
+	if got := a.observeState(); got.Role != engine.RoleMirror {
 		t.Errorf("it became %v", got.Role)
 	}
 }
@@ -108,9 +108,9 @@ func TestStandbyMadeByHand(t *testing.T) {
 	check(t, appendText(b.inst.Path(pgconf.AutoConf),
 		"work_mem = '7MB'\nprimary_conninfo = 'host=127.0.0.1 port="+port+"'\nprimary_slot_name = 'other'\n"))
 	b.follows(a)
-	a.crash()
+	a.crashServer()
 	b.serve(a)
-	if got := b.client().one("show work_mem"); got != "7MB" {
+	if got := b.newClient().queryValue("show work_mem"); got != "7MB" {
 		t.Errorf("work_mem is %s: what else ALTER SYSTEM has set is lost", got)
 	}
 }
@@ -123,7 +123,7 @@ func TestConfigElsewhere(t *testing.T) {
 	check(t, os.Rename(a.inst.Path("postgresql.conf"), elsewhere))
 	a.cfg.ConfigFile = elsewhere
 	check(t, a.Engine.Close())
-	a.open()
+	a.openEngine()
 	check(t, a.standby(within(t, ample)))
 	check(t, a.Stop(within(t, ample)))
 	check(t, a.standby(within(t, ample)))
@@ -132,7 +132,7 @@ func TestConfigElsewhere(t *testing.T) {
 	if n := strings.Count(string(text), "witness-agent"); n != 1 {
 		t.Errorf("%d lines of the agent's in the configuration", n)
 	}
-	if err := a.checkRest(within(t, ample)); a.see().Role != engine.RoleMirror || err != nil {
-		t.Errorf("%+v, gate: %v", a.see(), err)
+	if err := a.checkRest(within(t, ample)); a.observeState().Role != engine.RoleMirror || err != nil {
+		t.Errorf("%+v, gate: %v", a.observeState(), err)
 	}
 }

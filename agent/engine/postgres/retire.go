@@ -18,7 +18,7 @@ import (
 
 var _ engine.Retirer = (*Engine)(nil)
 
-// Retire stops a former mirror. The restart gate stays, so its next start is a copy again.
+// Retire stops a former mirror. The restart gate stays, so its next start is a standby again.
 func (e *Engine) Retire(ctx context.Context, peer engine.Peer) (stopped bool, err error) {
 	err = e.runExclusive(ctx, "stop the former mirror", func(ctx context.Context) error {
 		r, err := e.currentRun()

@@ -16,20 +16,20 @@ func TestRetire(t *testing.T) {
 	retire := func(h *host, peer engine.Peer, want bool) {
 		t.Helper()
 		stopped, err := h.Retire(within(t, ample), peer)
-		if err != nil || stopped != want || h.see().Running == want {
+		if err != nil || stopped != want || h.observeState().Running == want {
 			t.Fatalf("%s: stopped %v, want %v: %v", h.name, stopped, want, err)
 		}
 	}
 	retire(a, engine.Peer{}, false)
 	retire(b, a.peer(), true)
-	if slots := a.one("select count(*) from pg_replication_slots"); slots != "0" {
+	if slots := a.queryValue("select count(*) from pg_replication_slots"); slots != "0" {
 		t.Errorf("%s slots are left", slots)
 	}
 	b.byHand("start", "-w", "-o", b.handOptions())
 	retire(b, engine.Peer{}, true)
 
 	b.follows(a)
-	a.must("insert into t values (1)")
+	a.mustExec("insert into t values (1)")
 	b.hasRows("1")
 	if err := FreeFormerMirror(t.Context(), b.cfg, func(string) {}); err == nil {
 		t.Error("a running copy was freed")
@@ -39,5 +39,5 @@ func TestRetire(t *testing.T) {
 	check(t, FreeFormerMirror(t.Context(), b.cfg, func(string) {}))
 	b.byHand("start", "-w", "-o", b.handOptions())
 	retire(b, engine.Peer{}, false)
-	b.must("insert into t values (2)")
+	b.mustExec("insert into t values (2)")
 }

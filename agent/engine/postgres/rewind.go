@@ -20,11 +20,11 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// errNoRewind is a rewind that no second try would bring to an end.
+// errNoRewind marks a rewind failure that a retry would not fix.
 var errNoRewind = errors.New("no rewind")
 
-// rewind undoes what the primary does not have. While pg_rewind changes the directory, it has another name:
-// a half-changed one is of no use to anybody, and must not be started by whoever looks for a database.
+// rewind discards diverged changes with pg_rewind. The directory is renamed meanwhile, so that a half-rewound one
+// cannot be started.
 func (f *follower) rewind(ctx context.Context, r *postmaster.Run) error {
 	c, err := f.inst.ReadControl(ctx, f.cfg.DataDir)
 	if err != nil {
@@ -38,7 +38,7 @@ func (f *follower) rewind(ctx context.Context, r *postmaster.Run) error {
 	if err := f.preparePartner(ctx); err != nil {
 		return err
 	}
-	// A copy that stopped cleanly is what pg_rewind wants.
+	// pg_rewind needs a cleanly stopped target.
 	if err := f.stopServer(ctx, r); err != nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func (f *follower) rewind(ctx context.Context, r *postmaster.Run) error {
 	return f.startCopy(ctx)
 }
 
-// rewindDirectory rewinds dir. After an error, changed says whether the directory has become unusable.
+// rewindDirectory rewinds dir. After an error, changed reports whether the directory has become unusable.
 func (f *follower) rewindDirectory(ctx context.Context, dir string) (changed bool, err error) {
 	files, err := owner.Open(dir, f.user)
 	if err != nil {
@@ -102,7 +102,7 @@ func (f *follower) rewindDirectory(ctx context.Context, dir string) (changed boo
 	return undoErr != nil, errors.Join(err, undoErr)
 }
 
-// classifyRewindError tells a reason against a rewind from trouble on the way to the primary, which passes.
+// classifyRewindError wraps a permanent failure in errNoRewind, and returns a connection failure unchanged.
 func (f *follower) classifyRewindError(ctx context.Context, err error) error {
 	for _, passes := range []string{"connection to server", "server closed the connection", "terminating connection"} {
 		if strings.Contains(err.Error(), passes) {
@@ -117,8 +117,8 @@ func (f *follower) classifyRewindError(ctx context.Context, err error) error {
 	return fmt.Errorf("%w: %w", errNoRewind, err)
 }
 
-// preparePartner makes the partner's pg_control tell its newest timeline, which pg_rewind goes by, and refuses
-// what a rewind would do wrong.
+// preparePartner checkpoints the partner, because pg_rewind reads the timeline from its pg_control, and rejects cases
+// that pg_rewind would get wrong.
 func (f *follower) preparePartner(ctx context.Context) error {
 	conn, err := f.inst.DialPartner(ctx, f.peer.Address, f.cfg.Database, false)
 	if err != nil {
@@ -162,8 +162,8 @@ func (f *follower) runRewind(ctx context.Context, dir string) (changed bool, err
 	return changed, err
 }
 
-// toolLine reads a line of pg_rewind's or pg_basebackup's output: "  22875/3070545 kB (0%), ..." is
-// progress, anything else is said once in the log.
+// toolLine parses a line from pg_rewind or pg_basebackup. "22875/3070545 kB (0%), ..." is progress; other lines are
+// logged.
 func (f *follower) toolLine(step, line string) (engine.Progress, bool) {
 	done, rest, ok := strings.Cut(line, "/")
 	total, _, okTotal := strings.Cut(rest, " kB")

@@ -18,7 +18,7 @@ import (
 func (h *host) fillSegments(count int) {
 	h.t.Helper()
 	for range count {
-		h.must("insert into t values (0); select pg_switch_wal()")
+		h.mustExec("insert into t values (0); select pg_switch_wal()")
 	}
 }
 
@@ -44,10 +44,10 @@ func TestRewindWithoutCheckpoint(t *testing.T) {
 	}
 
 	// Dirty pages make the checkpoint after b's promotion take its time.
-	a.must("create table filler as select generate_series(1, 50000)")
-	a.must("insert into t values (0)")
+	a.mustExec("create table filler as select generate_series(1, 50000)")
+	a.mustExec("insert into t values (0)")
 	b.hasRows("1")
-	a.crash()
+	a.crashServer()
 	b.serve(a)
 	check(t, b.ReleaseCommits(within(t, ample)))
 	a.Engine.cfg.Rejoin.AllowRewind = false // A rewind would ask b for a checkpoint.
@@ -55,29 +55,29 @@ func TestRewindWithoutCheckpoint(t *testing.T) {
 	a.Engine.cfg.Rejoin.AllowRewind = true
 	b.fillSegments(3)
 	failOver(b, a, "4", func() {
-		timeline := b.see().Position.Timeline
-		b.crash()
+		timeline := b.observeState().Position.Timeline
+		b.crashServer()
 		if c, err := b.inst.ReadControl(t.Context(), b.cfg.DataDir); err != nil || uint64(c.Checkpoint.Timeline) >= timeline {
 			t.Fatalf("b has completed a checkpoint on timeline %d: %+v, %v", timeline, c, err)
 		}
 	})
 
 	// A checkpoint that spans several segments, as under load.
-	a.must("insert into filler select generate_series(1, 50000)")
-	backup, done := a.client(), make(chan error, 1)
+	a.mustExec("insert into filler select generate_series(1, 50000)")
+	backup, done := a.newClient(), make(chan error, 1)
 	go func() { done <- backup.exec("select pg_backup_start('spread checkpoint')", ample) }()
 	eventually(t, "the checkpoint has begun", func() error {
-		if a.one("select count(*) from pg_stat_activity where wait_event = 'CheckpointWriteDelay'") == "0" {
+		if a.queryValue("select count(*) from pg_stat_activity where wait_event = 'CheckpointWriteDelay'") == "0" {
 			return os.ErrNotExist
 		}
 		return nil
 	})
 	a.fillSegments(3)
-	a.must("alter system set checkpoint_completion_target = 0")
-	a.must("select pg_reload_conf()")
+	a.mustExec("alter system set checkpoint_completion_target = 0")
+	a.mustExec("select pg_reload_conf()")
 	check(t, <-done)
 	a.fillSegments(2)
-	failOver(a, b, "9", a.crash)
+	failOver(a, b, "9", a.crashServer)
 }
 
 // TestOwnFilesKept: a host keeps its configuration and certificates through a rewind, through a clone, and when its
@@ -132,7 +132,7 @@ func TestOwnFilesKept(t *testing.T) {
 	a.serve(b)
 	check(t, a.ReleaseCommits(within(t, ample)))
 	b.rejoin(a)
-	a.must("truncate t")
+	a.mustExec("truncate t")
 	diverge(t, a, b)
 	ctx, cancel := context.WithCancel(within(t, ample))
 	defer cancel()
@@ -145,6 +145,6 @@ func TestOwnFilesKept(t *testing.T) {
 		t.Fatalf("the rewind was not interrupted: %v", err)
 	}
 	check(t, a.Engine.Close())
-	a.open()
+	a.openEngine()
 	verify("clone")
 }

@@ -14,10 +14,9 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 )
 
-// inspectExit finishes the end of a run that nobody asked for, and says how it was.
+// inspectExit cleans up after an unrequested exit and describes it.
 func (e *Engine) inspectExit(how string) (ending string, stopped bool) {
-	// A backend may outlive its postmaster for as long as its client keeps it busy, and acknowledge commits all the while.
-	// The news that the server ended must be true when it is told.
+	// A busy backend can outlive its postmaster and keep acknowledging commits. Kill it before reporting the exit.
 	if err := e.killOrphans(); err != nil {
 		e.log.Warn("orphan of a dead server not killed", slog.Any("error", err))
 	}
@@ -32,7 +31,7 @@ func (e *Engine) killOrphans() error {
 	return err
 }
 
-// hasExited says whether a run is over.
+// hasExited reports whether a run is over.
 func (e *Engine) hasExited(r *postmaster.Run) bool {
 	return e.watcher.Over(r.Run, postmaster.InDataDir(r.PID, e.cfg.DataDir))
 }
@@ -55,8 +54,7 @@ func (e *Engine) registerRun(r *postmaster.Run) {
 	})
 }
 
-// currentRun is the running server, or nil. One that the engine did not know of, started by an earlier agent or
-// by somebody else, is watched from now on.
+// currentRun returns the running server, or nil. It starts to watch a server that it did not know yet.
 func (e *Engine) currentRun() (*postmaster.Run, error) {
 	r, found, err := e.findRun()
 	if found && !r.Adopted.Load() && fsutil.Exists(e.inst.Path(postmaster.AdoptedFile)) {
@@ -65,8 +63,7 @@ func (e *Engine) currentRun() (*postmaster.Run, error) {
 	return r, err
 }
 
-// findRun is server without a look at what an ended run has left behind; found is true if the engine did not know
-// of the run.
+// findRun is currentRun without the cleanup after a finished run. found is true for a newly discovered server.
 func (e *Engine) findRun() (r *postmaster.Run, found bool, err error) {
 	e.adopting.Lock()
 	defer e.adopting.Unlock()

@@ -18,7 +18,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
 )
 
-// keptDirs are the directories that earlier rejoins have kept, oldest first: their names sort by age.
+// keptDirs returns the directories that earlier rejoins have kept, oldest first: their names sort by age.
 func (e *Engine) keptDirs() ([]walreport.KeptDir, error) {
 	found, err := e.inst.Beside().Kept()
 	if err != nil {
@@ -52,8 +52,8 @@ func (e *Engine) pruneSavedDirs() error {
 // keptShown is how many kept directories a warning names.
 const keptShown = 3
 
-// discardedWarning names the kept directories that a person has to decide about, for as long as they are there.
-// Commits that no client was told of are no loss. They are kept all the same, in case a session did not wait.
+// discardedWarning names the saved directories that need an operator's decision. Unacknowledged commits are not a loss
+// and raise no warning, but are kept in case a session did not wait.
 func (e *Engine) discardedWarning(context.Context, *postmaster.Run, sqlconn.QueryFunc) ([]engine.Warning, error) {
 	kept, err := e.keptDirs()
 	if err != nil {

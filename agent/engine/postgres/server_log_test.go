@@ -16,7 +16,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 )
 
-// TestStartFails: a server that does not start is told with what its log names as the cause, and how to mend it.
+// TestStartFails: a server that does not start is told with what its log names as the cause, and how to fix it.
 func TestStartFails(t *testing.T) {
 	t.Parallel()
 	a, _ := newHosts(t)
@@ -59,7 +59,7 @@ func TestForeignPid(t *testing.T) {
 		check(t, err)
 		left[name] = string(text)
 	}
-	a.crash()
+	a.crashServer()
 	other := exec.CommandContext(t.Context(), "sleep", "60")
 	other.Dir = testbed.dir
 	other.SysProcAttr = &syscall.SysProcAttr{Credential: a.user.Credential}
@@ -71,7 +71,7 @@ func TestForeignPid(t *testing.T) {
 		check(t, os.Chown(name, a.user.UID, a.user.GID))
 	}
 	check(t, a.standby(within(t, ample)))
-	a.crash()
+	a.crashServer()
 
 	// A thread of the kernel has no command line, like a server that is just ending.
 	const kernelThread = 2

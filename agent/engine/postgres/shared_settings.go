@@ -19,7 +19,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// sharing takes on what an operator set for both hosts.
+// sharing applies the configuration that an operator set for both hosts.
 type sharing struct {
 	engine  *Engine
 	session *instance.Session
@@ -37,8 +37,8 @@ func (s *sharing) Close() {
 	s.session.Close(context.Background())
 }
 
-// Apply makes the server's own configuration say what is shared, and nothing that would lead a copy elsewhere. It is
-// called only while the instance is in a pair.
+// Apply applies the shared configuration and resets recovery settings. It is called only while the instance is in a
+// pair.
 func (s *sharing) Apply(ctx context.Context, want *engine.Shared) (state engine.SharedState, err error) {
 	r, err := s.engine.currentRun()
 	if err == nil && r == nil {
@@ -64,7 +64,7 @@ func (s *sharing) Apply(ctx context.Context, want *engine.Shared) (state engine.
 	}
 	if err == nil {
 		state.RestartPending, err = sqlconn.Column(ask("select name from pg_settings where pending_restart order by name"))
-		// Of the agent's own the next start decides, whatever the files say.
+		// The agent's next start overrides the files for managed settings.
 		state.RestartPending = slices.DeleteFunc(state.RestartPending, func(name string) bool {
 			return slices.Contains(pgconf.ManagedSettings(), name)
 		})
@@ -82,8 +82,8 @@ func (s *sharing) Apply(ctx context.Context, want *engine.Shared) (state engine.
 	return state, nil
 }
 
-// takeBack changes what was set for both hosts, and is to be otherwise now, in the files of a server that does not run:
-// it may be why the server does not start. What is new is for a server that can check it.
+// takeBack updates or removes shared settings in a stopped server's files, because they may be why it does not start.
+// New settings wait for a running server that can validate them.
 func (s *sharing) takeBack(ctx context.Context, want engine.Shared) error {
 	e := s.engine
 	return e.runExclusive(ctx, "take back settings", func(ctx context.Context) error {

@@ -21,9 +21,9 @@ func TestSharedPreloadAndArchive(t *testing.T) {
 	var revision uint64
 	set := func(settings ...engine.Setting) engine.SharedState {
 		revision++
-		return a.take(s, engine.Shared{Revision: revision, Settings: settings})
+		return a.applyShared(s, engine.Shared{Revision: revision, Settings: settings})
 	}
-	a.must("alter system set shared_preload_libraries = auto_explain")
+	a.mustExec("alter system set shared_preload_libraries = auto_explain")
 	for _, refused := range []struct{ name, value, why string }{
 		{settings.PreloadSetting, "auto_explain,pg_stat_statement", "pg_stat_statement.so is not installed"},
 		{settings.PreloadSetting, "auto_explain,../lib/pg_stat_statements", "not the plain name"},
@@ -36,7 +36,7 @@ func TestSharedPreloadAndArchive(t *testing.T) {
 		wantTexts(t, refused.value, set(engine.Setting{Name: refused.name, Value: refused.value}).Refused, refused.why)
 	}
 
-	a.must("alter system set archive_command = 'true'")
+	a.mustExec("alter system set archive_command = 'true'")
 	archive := engine.Setting{Name: settings.ArchiveSetting, Value: "on"}
 	wantTexts(t, "refuses", set(archive,
 		engine.Setting{Name: settings.PreloadSetting, Value: "auto_explain,pg_trgm"}).Refused)
@@ -45,15 +45,15 @@ func TestSharedPreloadAndArchive(t *testing.T) {
 	wantTexts(t, "waits", state.RestartPending, settings.ArchiveSetting, settings.PreloadSetting)
 	check(t, a.Stop(within(t, ample)))
 	a.serve(b)
-	if got := a.value(settings.PreloadSetting) + " " +
-		a.value(settings.ArchiveSetting); got != "auto_explain, pg_stat_statements on" {
+	if got := a.settingValue(settings.PreloadSetting) + " " +
+		a.settingValue(settings.ArchiveSetting); got != "auto_explain, pg_stat_statements on" {
 		t.Errorf("after the restart: %s", got)
 	}
 
 	// A rule that the host has already does what was asked for.
 	rule := "host app app 10.0.0.0/8 scram-sha-256"
 	check(t, appendLine(a.inst.Path("pg_hba.conf"), rule))
-	state = a.take(s, engine.Shared{Revision: revision + 1, Logins: []string{rule, "host app app 10.1.0.0/16 md5"}})
+	state = a.applyShared(s, engine.Shared{Revision: revision + 1, Logins: []string{rule, "host app app 10.1.0.0/16 md5"}})
 	wantTexts(t, "without effect", state.WithoutEffect, "10.1.0.0/16 md5")
 }
 

@@ -22,33 +22,30 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 )
 
-// PostgreSQL's fast shutdown waits for more than the pair needs. It goes like this:
+// PostgreSQL's fast shutdown waits for more than the pair needs:
 //
-//  1. Client sessions are ended, and nobody new is let in.
-//  2. Every sender of the log must take note before the last checkpoint is written: one whose receiver hangs stops all.
-//  3. The checkpoint is written, and pg_control says "shut down". The data are closed for good.
-//  4. The archiver hands over what is ready, however long its command takes, and every sender waits until its
-//     receiver has confirmed all.
+//  1. Client sessions are terminated, and new ones are rejected.
+//  2. Every WAL sender must acknowledge the shutdown, so one hung receiver blocks it.
+//  3. The shutdown checkpoint is written, and pg_control records "shut down".
+//  4. The archiver finishes its backlog, however slowly, and every sender waits for its receiver's confirmation.
 //
-// So the engine ends the senders of others at once, and whoever is left some time after the third step: a server whose
-// pg_control says so starts without recovery. What the archiver has not taken stays marked as ready.
+// The engine therefore terminates all senders but the mirror's at once, and kills what remains some time after step 3.
+// The server then starts without recovery, and unarchived segments stay marked as ready.
 
 const (
-	// sessionExitTimeout is what the first two steps may take. A session that does not hear the signal never ends by
-	// itself.
+	// sessionExitTimeout bounds the first two steps. A session that ignores the signal never exits.
 	sessionExitTimeout = 8 * time.Second
-	// stopExitTimeout is what the fourth step may take when nobody waits for this server's end.
+	// stopExitTimeout bounds the fourth step of an ordinary stop.
 	stopExitTimeout = 5 * time.Second
-	// handoverExitTimeout is what it may take when the mirror has not confirmed everything, and clients may need this very
-	// server.
+	// handoverExitTimeout bounds it when the mirror has not confirmed all WAL and this server may be needed again.
 	handoverExitTimeout = 2 * time.Second
-	// terminateInterval is how often a session is told to end.
+	// terminateInterval is how often SIGTERM is repeated.
 	terminateInterval = 500 * time.Millisecond
-	// controlPollInterval is how often pg_control is looked at.
+	// controlPollInterval is how often pg_control is read.
 	controlPollInterval = 2 * time.Millisecond
 )
 
-// stopServer ends the server: clean, or if that takes too long by force.
+// stopServer stops the server cleanly, or kills it if that takes too long.
 func (e *Engine) stopServer(ctx context.Context, r *postmaster.Run) error {
 	if err := e.shutDown(ctx, r, false); err != nil {
 		return e.killSlow(ctx, r, err)
@@ -56,8 +53,8 @@ func (e *Engine) stopServer(ctx context.Context, r *postmaster.Run) error {
 	return e.awaitExit(ctx, r, stopExitTimeout)
 }
 
-// shutDown asks for a fast shutdown and returns when the data are closed. With flushed, a checkpoint was made a moment
-// ago: then it is the mirror's sender that hangs if nobody else is left, and not the disk that takes its time.
+// shutDown requests a fast shutdown and waits for the shutdown checkpoint. flushed means that a checkpoint has just
+// finished, so a delay with no other session left is a hung sender of the mirror, not a slow disk.
 func (e *Engine) shutDown(ctx context.Context, r *postmaster.Run, flushed bool) error {
 	r.Asked.Store(true)
 	ctx, cancel := context.WithTimeoutCause(ctx, stopTimeout, errStillThere)
@@ -84,8 +81,8 @@ func (e *Engine) shutDown(ctx context.Context, r *postmaster.Run, flushed bool) 
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-again.C:
-			// A session that heard the first word between two writes says farewell to its client, and waits for ever if
-			// that does not read. The second word ends this wait too.
+			// A session that got the first signal between two writes sends its client an error, and blocks forever if the client
+			// does not read. A second signal interrupts that.
 			e.endBackends(ctx, all, func(b backend) bool { return !b.mirrors })
 		case <-timeout.C:
 			// The mirror's sender also waits for a checkpoint that was under way.
@@ -102,13 +99,13 @@ func (e *Engine) shutDown(ctx context.Context, r *postmaster.Run, flushed bool) 
 	}
 }
 
-// listBackendsTimeout bounds the question who has a session: a server that does not answer is stopped all the same.
+// listBackendsTimeout bounds the query for sessions. An unresponsive server is stopped anyway.
 const listBackendsTimeout = time.Second
 
-// backend is a server's process that works for somebody outside.
+// backend is a client backend or WAL sender.
 type backend struct {
 	process.Process
-	sends   bool // log, or a base backup
+	sends   bool // WAL or a base backup
 	mirrors bool // to the pair's mirror
 }
 
@@ -117,7 +114,7 @@ func (b backend) lives() bool {
 	return err == nil && p.Started == b.Started && !p.Dead()
 }
 
-// listBackends are all but the one that asks.
+// listBackends returns all backends except the caller's.
 func (e *Engine) listBackends(ctx context.Context, r *postmaster.Run) ([]backend, error) {
 	ctx, cancel := context.WithTimeout(ctx, listBackendsTimeout)
 	defer cancel()
@@ -151,8 +148,8 @@ func (e *Engine) endBackends(ctx context.Context, all []backend, which func(back
 	}
 }
 
-// awaitExit waits for the end of a server whose data are closed, and ends who is left of it after that time. A command
-// of the archiver's is left to itself: half a file in the archive would be worse than one that is brought twice.
+// awaitExit waits for the server to exit after its shutdown checkpoint, and kills it after the timeout. A running
+// archive_command is left alone, because a partial file is worse than one archived twice.
 func (e *Engine) awaitExit(ctx context.Context, r *postmaster.Run, timeout time.Duration) error {
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
@@ -186,7 +183,7 @@ func (e *Engine) killNow(ctx context.Context, grace time.Duration) error {
 	return e.killServer(ctx, grace)
 }
 
-// remainingProcesses names the children of a server, as they name themselves.
+// remainingProcesses returns the titles of a server's child processes.
 func (e *Engine) remainingProcesses(r *postmaster.Run) string {
 	found, err := postmaster.ServerProcesses(e.cfg.DataDir)
 	if err != nil {

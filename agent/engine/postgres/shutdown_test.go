@@ -21,7 +21,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 )
 
-// onlooker starts one of PostgreSQL's programs that receives from the host, and suspends it when it does.
+// onlooker starts one of PostgreSQL's binaries that receives from the host, and suspends it when it does.
 func (h *host) onlooker(watch *client, program string, args ...string) {
 	h.t.Helper()
 	args = append(args, "-d", sqlconn.DSN(map[string]string{
@@ -34,7 +34,7 @@ func (h *host) onlooker(watch *client, program string, args ...string) {
 	check(h.t, cmd.Start())
 	h.t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
 	eventually(h.t, program+" receives", func() error {
-		if watch.one("select count(*) from pg_stat_replication where application_name = '"+program+"'") == "0" {
+		if watch.queryValue("select count(*) from pg_stat_replication where application_name = '"+program+"'") == "0" {
 			return errors.New("not yet")
 		}
 		return nil
@@ -59,7 +59,7 @@ func newArchive(t *testing.T) (*archive, func(*Config)) {
 				"sleep 0.1; test ! -f " + a.dir + "/$2 && cp $1 " + a.dir + "/$2\n"
 			check(t, os.WriteFile(a.dir+".sh", []byte(script), 0o644))
 		}
-		// PostgreSQL itself would wait for a receiver that hangs for ever.
+		// PostgreSQL itself would wait for a receiver that hangs forever.
 		c.Settings = map[string]string{"wal_level": "logical", "wal_sender_timeout": "0", "archive_mode": "on",
 			"archive_command": "sh " + a.dir + ".sh %p %f"}
 	}
@@ -101,14 +101,14 @@ func TestOnlookers(t *testing.T) {
 	archive, settings := newArchive(t)
 	a, b := newPair(t, settings)
 	check(t, os.WriteFile(archive.shut, nil, 0o644))
-	watch := a.client()
+	watch := a.newClient()
 	received := filepath.Join(a.cfg.SocketDir, "received")
 	check(t, postgrestest.OwnDir(received, a.cfg.OSUser))
 	a.onlooker(watch, "pg_receivewal", "-D", received)
 	a.onlooker(watch, "pg_recvlogical", "--create-slot", "--start", "-S", "logical", "-f", received+"/changes")
 	a.onlooker(watch, "pg_basebackup", "-D", received+"/backup", "--max-rate=32", "-c", "fast", "-X", "none")
-	watch.must("insert into t select generate_series(1, 100000)") // More than fits into a receiver's buffers.
-	// PostgreSQL itself would wait for each of them for ever.
+	watch.mustExec("insert into t select generate_series(1, 100000)") // More than fits into a receiver's buffers.
+	// PostgreSQL itself would wait for each of them forever.
 	done, err := a.HandOver(within(t, ample), b.peer())
 	if err != nil || !done.MirrorHasEverything {
 		t.Fatalf("%+v %v", done, err)
@@ -119,19 +119,19 @@ func TestOnlookers(t *testing.T) {
 	}
 	b.serve(a)
 	check(t, b.ReleaseCommits(within(t, ample)))
-	b.must("insert into t values (1)")
+	b.mustExec("insert into t values (1)")
 	check(t, os.Remove(archive.shut))
 	a.follows(b)
 	for _, name := range left {
 		check(t, archive.has(name))
 	}
-	b.must("insert into t values (2)")
+	b.mustExec("insert into t values (2)")
 	if done, err := b.HandOver(within(t, ample), a.peer()); err != nil || !done.MirrorHasEverything {
 		t.Fatalf("%+v %v", done, err)
 	}
 	a.serve(b)
 	b.follows(a)
-	a.must("select pg_switch_wal()")
+	a.mustExec("select pg_switch_wal()")
 	a.allArchived()
 	archive.whole()
 }
@@ -154,9 +154,9 @@ func TestArchiverLeavesOff(t *testing.T) {
 	t.Run("agent restarted", func(t *testing.T) {
 		testArchiverLeavesOff(t, func(a *host) {
 			check(t, a.Close())
-			server := a.postmaster(0)
+			server := a.signalPostmaster(0)
 			go func() { _, _ = unix.Wait4(server, nil, 0, nil) }() // as init does when its parent has ended
-			a.open()
+			a.openEngine()
 		})
 	})
 }
@@ -167,16 +167,16 @@ func testArchiverLeavesOff(t *testing.T, meanwhile func(former *host)) {
 	a, b := newPair(t, settings)
 	check(t, os.WriteFile(archive.shut, nil, 0o644))
 	defer os.Remove(archive.shut)
-	a.must("select pg_switch_wal()")
+	a.mustExec("select pg_switch_wal()")
 	done, err := a.HandOver(within(t, ample), b.peer())
 	if err != nil || !done.MirrorHasEverything {
 		t.Fatalf("%+v %v", done, err)
 	}
 	check(t, a.Fence(within(t, ample))) // as the agent does whenever a right has ended
 	meanwhile(a)
-	b.crash()
+	b.crashServer()
 	began := time.Now()
-	seen := a.until("may be promoted", func(s engine.State) bool { return s.Promotable })
+	seen := a.awaitState("may be promoted", func(s engine.State) bool { return s.Promotable })
 	if !seen.Running || !strings.Contains(seen.Step, "archive") {
 		t.Errorf("the archiver was not at work: %+v", seen)
 	}
@@ -197,9 +197,9 @@ func TestArchiveLeft(t *testing.T) {
 	})
 	a.serve(b)
 	check(t, a.ReleaseCommits(within(t, ample)))
-	a.must("create table t (n int)")
-	a.must("select pg_switch_wal()")
-	a.crash()
+	a.mustExec("create table t (n int)")
+	a.mustExec("select pg_switch_wal()")
+	a.crashServer()
 	left, err := a.listUnarchived()
 	if err != nil || len(left) == 0 {
 		t.Fatalf("nothing is left: %v", err)
@@ -222,7 +222,7 @@ func TestArchiveLeft(t *testing.T) {
 func TestCheckpointUnderWay(t *testing.T) {
 	thorough(t)
 	a, _ := newPair(t)
-	checkpointer := number(t, a.client().one("select pid from pg_stat_activity where backend_type = 'checkpointer'"))
+	checkpointer := number(t, a.newClient().queryValue("select pid from pg_stat_activity where backend_type = 'checkpointer'"))
 	check(t, unix.Kill(checkpointer, unix.SIGSTOP))
 	stopped := make(chan error, 1)
 	go func() { stopped <- a.Stop(within(t, ample)) }()

@@ -22,10 +22,10 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// dropOwnSlots removes what a mirror has left of its time as a primary: its own mirror's slots, which would keep
-// its log until its disk is full, and logical ones that nobody advances any more. Of these PostgreSQL 15 knows none
-// on a copy, and may end because of one; from 17 on one of the same name keeps the primary's from being brought
-// over. What somebody has made on the copy itself, which 16 allows, stays.
+// dropOwnSlots drops the slots that a mirror has from its time as primary: its former mirror's, which would retain WAL
+// until the disk is full, and stale logical ones. PostgreSQL 15 does not support logical slots on a standby and may
+// exit because of one. From 17 on, a slot with the same name blocks slot synchronization. Slots created on the standby,
+// as 16 allows, stay.
 func (e *Engine) dropOwnSlots(ctx context.Context, r *postmaster.Run) error {
 	rows, err := e.actionConn.Query(ctx, r,
 		`select slot_name, pg_drop_replication_slot(slot_name) from pg_replication_slots s
@@ -41,9 +41,9 @@ func (e *Engine) dropOwnSlots(ctx context.Context, r *postmaster.Run) error {
 	return nil
 }
 
-// slotBound is how much log slots may keep: a lone primary must not stop because its mirror is away. free is what the
-// log's disk has left, held what slots keep of it already, and between what may be written from one checkpoint to the
-// next, because the bound is applied at checkpoints only. Half of the rest is for the data, which may lie there too.
+// slotBound returns how many bytes of WAL slots may retain without an absent mirror filling the primary's disk. free is
+// the WAL disk's free space, held is what slots retain now, and between is the WAL between two checkpoints, which is
+// when the limit applies. Half of the remainder is left for data on the same disk.
 func slotBound(free, held, between int64) int64 {
 	return max(checks.MinSlotWAL, (free+held-between)/2)
 }
@@ -53,7 +53,7 @@ func slotsText(bound int64) []byte {
 		"max_slot_wal_keep_size = '%dMB'\n", bound>>20)
 }
 
-// ensureSlotBound writes the first bound of a server that is about to start, for which nobody has asked what is held.
+// ensureSlotBound writes the initial limit before a start, when the retained WAL is unknown.
 func (e *Engine) ensureSlotBound(files *owner.Files) error {
 	if files.Has(pgconf.SlotsFile) {
 		return nil
@@ -67,8 +67,7 @@ func (e *Engine) ensureSlotBound(files *owner.Files) error {
 	return files.Write(pgconf.SlotsFile, slotsText(bound), 0o600, false)
 }
 
-// keepSlotBound follows the free space of the log's disk. It tells the server only of what matters: each reload is
-// a line in its log.
+// keepSlotBound adjusts the limit to the WAL disk's free space. It skips small changes, because each reload is logged.
 func (e *Engine) keepSlotBound(ctx context.Context, r *postmaster.Run, slots []checks.SlotState) error {
 	if r == nil || !r.Managed || len(slots) == 0 || slots[0].Disk == 0 {
 		return nil
@@ -135,7 +134,7 @@ func (e *Engine) dropSlotCommand(name string) string {
 	return e.inst.Location("", "").Psql("select pg_drop_replication_slot(" + sqlconn.QuoteSQL(name) + ")")
 }
 
-// listSlots are those of mirrors, the present one's first.
+// listSlots returns the mirrors' slots, the current mirror's first.
 func (e *Engine) listSlots(ctx context.Context, ask sqlconn.QueryFunc) ([]checks.SlotState, error) {
 	e.mu.Lock()
 	receiver := e.receiver
@@ -168,7 +167,7 @@ func (e *Engine) listSlots(ctx context.Context, ask sqlconn.QueryFunc) ([]checks
 		}
 		s := checks.SlotState{
 			Name: row.Text(0), Status: row.Text(1), Active: row.Bool(2), Held: held, Bound: megabytes << 20,
-			Between: 2 * between << 20, // a checkpoint that takes its time writes over the size
+			Between: 2 * between << 20, // WAL exceeds max_wal_size during a slow checkpoint
 		}
 		s.Former = receiver != "" && s.Name != receiver && pgconf.SamePair(s.Name, receiver)
 		if known {

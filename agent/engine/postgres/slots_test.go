@@ -38,7 +38,7 @@ func TestSlotBoundKept(t *testing.T) {
 	check(t, err)
 	ask := a.actionConn.Bind(r)
 	check(t, os.WriteFile(a.inst.Path(pgconf.SlotsFile), slotsText(1<<50), 0o600))
-	a.must("select pg_reload_conf()")
+	a.mustExec("select pg_reload_conf()")
 	a.checkText(a.slotWarnings(t.Context(), r, ask))
 	text, err := os.ReadFile(a.inst.Path(pgconf.SlotsFile))
 	check(t, err)
@@ -48,8 +48,8 @@ func TestSlotBoundKept(t *testing.T) {
 		t.Errorf("with %d bytes free it stays %s", int64(disk.Bavail)*disk.Frsize, text)
 	}
 
-	a.must("alter system set max_slot_wal_keep_size = '900TB'")
-	a.must("select pg_reload_conf()")
+	a.mustExec("alter system set max_slot_wal_keep_size = '900TB'")
+	a.mustExec("select pg_reload_conf()")
 	eventually(t, "warns of a bound that the disk has no room for", func() error {
 		if text := a.checkText(a.slotWarnings(t.Context(), r, ask)); !strings.Contains(text, "would fill it") {
 			return os.ErrNotExist
@@ -59,7 +59,7 @@ func TestSlotBoundKept(t *testing.T) {
 	_ = b
 }
 
-// TestSlotLeftBehind: somebody else's slot on a former primary is named and keeps its WAL, but no longer holds back
+// TestSlotLeftBehind: another user's slot on a former primary is named and keeps its WAL, but no longer holds back
 // vacuum on the new primary.
 func TestSlotLeftBehind(t *testing.T) {
 	thorough(t)
@@ -70,21 +70,22 @@ func TestSlotLeftBehind(t *testing.T) {
 	await := func(h *host, sql, want string) {
 		t.Helper()
 		eventually(t, sql, func() error {
-			if _, err := h.Observe(t.Context()); err != nil || h.one(sql) != want {
+			if _, err := h.Observe(t.Context()); err != nil || h.queryValue(sql) != want {
 				return errors.Join(err, errors.New("not "+want))
 			}
 			return nil
 		})
 	}
 	await(a, pinned, "1")
-	a.must("select pg_copy_physical_replication_slot(slot_name, 'reports') from pg_replication_slots")
+	a.mustExec("select pg_copy_physical_replication_slot(slot_name, 'reports') from pg_replication_slots")
 	const position = "select restart_lsn from pg_replication_slots where slot_name = 'reports'"
-	before, xmin := a.one(position), a.one("select xmin from pg_replication_slots where slot_name = 'reports'")
+	before, xmin := a.queryValue(position),
+		a.queryValue("select xmin from pg_replication_slots where slot_name = 'reports'")
 	_, err := a.HandOver(within(t, ample), b.peer())
 	check(t, err)
 	b.serve(a)
 	a.rejoin(b)
-	b.must("insert into t values (1)")
+	b.mustExec("insert into t values (1)")
 	holdsBack := "select count(*) from pg_replication_slots where xmin = '" + xmin + "'"
 	await(b, holdsBack, "1")
 
@@ -94,7 +95,7 @@ func TestSlotLeftBehind(t *testing.T) {
 	}
 	await(a, pinned, "0")
 	await(b, holdsBack, "0")
-	if after := a.one(position); after != before {
+	if after := a.queryValue(position); after != before {
 		t.Errorf("the slot moved from %s to %s", before, after)
 	}
 	runRemedy(t, w)

@@ -20,8 +20,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
 )
 
-// cloneHeadroom is what a clone needs beside the database itself: the log that the primary writes meanwhile, and
-// what grows.
+// cloneHeadroom returns the space that a clone needs for WAL and growth during the backup.
 func cloneHeadroom(size int64) int64 {
 	const least = 64 << 20
 	return size/10 + least
@@ -30,14 +29,14 @@ func cloneHeadroom(size int64) int64 {
 // errNoSpace is a clone that was refused, or broken off, because the disk is too small for it.
 var errNoSpace = errors.New("no room for a clone")
 
-// cloneLayout is what a clone will have to hold, as the primary tells.
+// cloneLayout is the primary's size and tablespaces.
 type cloneLayout struct {
 	size   int64 // bytes of all databases; 0 when the primary does not tell all of it
 	spaces []tablespace
 }
 
-// queryLayout asks the primary as the replication user. A user who may not connect to a database gets no
-// tablespaces and no size; the backup tells its size itself, when it begins.
+// queryLayout queries the primary as the replication role. Without a database connection the layout is empty, and
+// pg_basebackup reports the size when it starts.
 func (f *follower) queryLayout(ctx context.Context) (cloneLayout, error) {
 	conn, err := f.inst.DialPartner(ctx, f.peer.Address, f.cfg.Database, false)
 	if err != nil {
@@ -65,12 +64,12 @@ func (f *follower) queryLayout(ctx context.Context) (cloneLayout, error) {
 	return s, nil
 }
 
-// vague says that it is not known which disk takes how much.
+// vague reports whether the size of any tablespace is unknown.
 func (s cloneLayout) vague() bool {
 	return slices.ContainsFunc(s.spaces, func(t tablespace) bool { return t.size < 0 })
 }
 
-// needs are what a clone takes from each disk, by the directory that stands for it.
+// needs returns the bytes that a clone needs in each directory.
 func (s cloneLayout) needs(parent string) map[string]int64 {
 	rest := s.size
 	needs := map[string]int64{}
@@ -82,8 +81,8 @@ func (s cloneLayout) needs(parent string) map[string]int64 {
 	return needs
 }
 
-// makeRoom refuses a clone that the disks cannot hold beside what is there. Nothing has been changed by then.
-// Replaced directories go first, if the clone would end with their deletion in any case and it helps.
+// makeRoom refuses a clone that does not fit beside the existing data. It first deletes saved directories if the clone
+// would prune them anyway and that frees enough space.
 func (f *follower) makeRoom(ctx context.Context, s cloneLayout) error {
 	if s.size == 0 {
 		return nil
@@ -117,8 +116,8 @@ func (f *follower) makeRoom(ctx context.Context, s cloneLayout) error {
 		engine.Bytes(lacks.Need), lacks.Dir, engine.Bytes(lacks.Free), hint)
 }
 
-// prunableDirs are the kept directories that the end of a clone deletes, which itself may set one more aside; and
-// all that are kept.
+// prunableDirs returns the saved directories that a clone would prune, allowing for the one it may add, and all saved
+// directories.
 func (f *follower) prunableDirs() (doomed, all []string, err error) {
 	kept, err := f.keptDirs()
 	if err != nil {
@@ -131,7 +130,7 @@ func (f *follower) prunableDirs() (doomed, all []string, err error) {
 	return walreport.Paths(walreport.Prunable(kept, stay)), walreport.Paths(kept), nil
 }
 
-// diskUsage is what directories take on the disk, with the tablespaces that their links name.
+// diskUsage returns the bytes that data directories and their tablespaces occupy.
 func diskUsage(dirs ...string) int64 {
 	total := int64(0)
 	for _, dir := range dirs {

@@ -26,7 +26,7 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// exitCause is what the log says of run r, which has ended; it is waited for as long as that may be late.
+// exitCause reads from the server log why run r exited. It waits up to late for the logging collector.
 func (e *Engine) exitCause(ctx context.Context, r *postmaster.Run, late time.Duration) *postmaster.StartFailed {
 	text, err := postmaster.ReadFrom(e.cfg.LogFile, r.LogFrom)
 	if err != nil {
@@ -38,7 +38,7 @@ func (e *Engine) exitCause(ctx context.Context, r *postmaster.Run, late time.Dur
 	}
 	lines := strings.Split(strings.TrimSpace(text), "\n")
 	cause := postmaster.CauseOf(lines)
-	// PostgreSQL's own collector, where it is on, has taken over during the start. It writes on after the server's end.
+	// The logging collector has taken over, and may still write after the postmaster's exit.
 	for end := clock.Now().Add(late); cause == "" && strings.Contains(text, "logging collector"); {
 		if later, err := e.readCollectorLog(); err == nil {
 			lines = strings.Split(strings.TrimSpace(text+later), "\n")
@@ -54,7 +54,7 @@ func (e *Engine) exitCause(ctx context.Context, r *postmaster.Run, late time.Dur
 	return &postmaster.StartFailed{Cause: cause, All: strings.Join(lines[max(0, len(lines)-6):], "; "), Lines: lines}
 }
 
-// readCollectorLog is what PostgreSQL's own log says since its last start.
+// readCollectorLog returns the logging collector's output since the last start.
 func (e *Engine) readCollectorLog() (string, error) {
 	current, err := os.ReadFile(e.inst.Path("current_logfiles"))
 	if err != nil {
@@ -76,8 +76,8 @@ func (e *Engine) readCollectorLog() (string, error) {
 	return "", errors.New("no log in plain text")
 }
 
-// startStandby starts the server as a copy, with commits held for nobody, and returns when its process runs. There
-// is no other way to start it: whatever shall become a primary is promoted afterwards.
+// startStandby starts the server as a standby that holds all commits, and returns once its process runs. Every start
+// goes through it; a primary is promoted afterwards.
 func (e *Engine) startStandby(ctx context.Context, s pgconf.RunSettings) (*postmaster.Run, error) {
 	if err := e.clearFormerServer(ctx); err != nil {
 		return nil, err
@@ -89,7 +89,7 @@ func (e *Engine) startStandby(ctx context.Context, s pgconf.RunSettings) (*postm
 		return nil, err
 	}
 	if err := e.checkRest(ctx); err != nil {
-		// A copy does no harm; what depends on the gate asks again and refuses.
+		// A standby is harmless, and steps that depend on the gate check again.
 		e.log.WarnContext(ctx, "restart gate is open", slog.Any("error", err))
 	}
 	if err := e.inst.CheckTablespaceMounts(); err != nil {
@@ -139,8 +139,8 @@ func (e *Engine) startStandby(ctx context.Context, s pgconf.RunSettings) (*postm
 	if err != nil {
 		return nil, errors.Join(err, cmd.Process.Kill())
 	}
-	// The agent's unit is ahead of others on the processor; its database is not. Best effort: what the server
-	// starts inherits it.
+	// The database must not inherit the agent's raised CPU priority. This is best effort, and its children inherit the
+	// result.
 	_ = unix.Setpriority(unix.PRIO_PROCESS, cmd.Process.Pid, 0)
 	r.LogFrom = began.Size()
 	e.registerRun(r)
@@ -162,19 +162,19 @@ func (e *Engine) clearFormerServer(ctx context.Context) error {
 	return e.dropStaleLocks(ctx)
 }
 
-// awaitReaped waits until the last postmaster is no process any more. One that somebody else started is reaped by
-// its own parent; until then PostgreSQL takes it for a running server.
+// awaitReaped waits until the last postmaster's parent has reaped it. Until then PostgreSQL takes it for a running
+// server.
 func (e *Engine) awaitReaped(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, 5*time.Second, errors.New("its parent has not reaped it"))
 	defer cancel()
 	for {
 		file, err := postmaster.ReadPidFile(e.cfg.DataDir)
 		if err != nil {
-			return nil // None, or one that names no server: PostgreSQL says what it thinks of it.
+			return nil // Missing or invalid; PostgreSQL handles that itself.
 		}
 		if p, err := process.Read(file.PID); err != nil || !e.ownsProcess(file.PID) || !p.Dead() &&
 			!process.Leaving(file.PID) {
-			return nil // Gone, or another process, of which PostgreSQL thinks for itself.
+			return nil // Gone, or another process, which PostgreSQL handles itself.
 		}
 		if err := postmaster.Pause(ctx); err != nil {
 			return fmt.Errorf("wait for the end of process %d of the last server: %w", file.PID, err)
@@ -182,14 +182,14 @@ func (e *Engine) awaitReaped(ctx context.Context) error {
 	}
 }
 
-// ownsProcess says whether a process is of the instance's user. A thread of the kernel looks like a process that is
+// ownsProcess reports whether a process is of the instance's user. A thread of the kernel looks like a process that is
 // leaving.
 func (e *Engine) ownsProcess(pid int) bool {
 	info, err := os.Stat("/proc/" + strconv.Itoa(pid))
 	return err == nil && owner.Of(info, owner.User{UID: -1}).UID == e.user.UID
 }
 
-// serverCommand is the postmaster's. It gets a session of its own and no pipe to the agent, so that it
+// serverCommand returns the postmaster's. It gets a session of its own and no pipe to the agent, so that it
 // survives the agent, and a signal to the agent's group does not reach it.
 func (e *Engine) serverCommand(output *os.File, more []pgconf.Setting) *exec.Cmd {
 	//nolint:noctx // The server outlives every context of the agent.
@@ -214,7 +214,7 @@ func (e *Engine) serverArgs(more []pgconf.Setting) []string {
 	return args
 }
 
-// lastLog is the end of the server's log, for the error of a start that failed.
+// lastLog returns the end of the server's log, for the error of a start that failed.
 func (e *Engine) lastLog() string {
 	f, err := os.Open(e.cfg.LogFile)
 	if err != nil {
@@ -231,7 +231,7 @@ func (e *Engine) lastLog() string {
 	return strings.Join(lines[max(0, len(lines)-6):], "; ")
 }
 
-// awaitReady waits until the server accepts connections: for a copy, until it is consistent.
+// awaitReady waits until the server accepts connections: for a standby, until it is consistent.
 func (e *Engine) awaitReady(ctx context.Context, r *postmaster.Run) error {
 	ticker := time.NewTicker(postmaster.PollInterval)
 	defer ticker.Stop()
@@ -254,9 +254,8 @@ func (e *Engine) acceptsConnections(r *postmaster.Run) bool {
 	return err == nil && file.PID == r.PID && file.State == "ready"
 }
 
-// ensureRunning returns the current server that the agent governs, started as a copy if none runs. A server that
-// somebody else started is replaced, because its commits cannot be held and released; only Promote asks first
-// whether it can be adopted (toPromote).
+// ensureRunning returns the server that the agent controls, starting a standby if none runs. A server started outside
+// the agent is restarted, because its commits cannot be controlled. Only Promote tries adoption first (toPromote).
 func (e *Engine) ensureRunning(ctx context.Context) (*postmaster.Run, error) {
 	r, err := e.currentRun()
 	if err != nil {

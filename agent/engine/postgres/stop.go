@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	// fenceTimeout is what Fence may take in all; the agent's guard is 300 ms.
+	// fenceTimeout bounds Fence. The lease's safety margin is 300 ms.
 	fenceTimeout = 250 * time.Millisecond
-	// fenceGrace is how long the server may end by itself, which tells its clients why, before it is
+	// fenceGrace is how long the server may take for an immediate shutdown, which informs its clients, before it is
 	// killed.
 	fenceGrace = 30 * time.Millisecond
 )
@@ -42,7 +42,7 @@ func (e *Engine) Fence(ctx context.Context) error {
 	}
 	began := clock.Now()
 	if r != nil {
-		// Before all else, because on a host that has no time to spare the rest may take a while.
+		// Signal first, because the rest may be slow on an overloaded host.
 		if err := r.Send(unix.SIGQUIT); err != nil {
 			e.log.WarnContext(ctx, "could not request an immediate shutdown", slog.Any("error", err))
 		}
@@ -82,9 +82,8 @@ func (e *Engine) gateIfData() error {
 	return e.ensureGate()
 }
 
-// killServer ends every process of the instance: for the time of grace by asking the postmaster for an immediate
-// shutdown, then by force. Only a postmaster begets processes, so once it is dead the list can only grow
-// shorter; processes that lost their postmaster are found by their working directory.
+// killServer terminates all processes of the instance: by an immediate shutdown during grace, then with SIGKILL. Only
+// the postmaster forks, so the list shrinks once it is dead. Orphans are found by their working directory.
 func (e *Engine) killServer(ctx context.Context, grace time.Duration) error {
 	graceEnds := time.NewTimer(grace)
 	defer graceEnds.Stop()
@@ -104,7 +103,7 @@ func (e *Engine) killServer(ctx context.Context, grace time.Duration) error {
 		case <-graceEnds.C:
 			force = true
 		default:
-			force = force || len(left.Masters) == 0 // Nobody is left who could be asked.
+			force = force || len(left.Masters) == 0 // No postmaster is left to signal.
 		}
 		signal, whom := unix.SIGQUIT, left.Masters
 		if force {
@@ -124,8 +123,8 @@ func (e *Engine) killServer(ctx context.Context, grace time.Duration) error {
 // killInterval is how long kill waits before it looks again for what is left.
 const killInterval = 10 * time.Millisecond
 
-// reapOrphans kills what outlived its postmaster, and waits until the kernel has done away with it. A server does
-// not start beside such a process, because both would write to the same files.
+// reapOrphans kills processes that outlived their postmaster and waits until they are gone. A new server cannot start
+// beside them, because both would write the same files.
 func (e *Engine) reapOrphans(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, 5*time.Second, errStillThere)
 	defer cancel()
@@ -149,8 +148,8 @@ func (e *Engine) reapOrphans(ctx context.Context) error {
 	}
 }
 
-// sharedMemoryInUse says whether a process still holds the memory of the last server. A killed process does for some
-// milliseconds, though it runs no more and /proc no longer tells what it was.
+// sharedMemoryInUse reports whether a process is still attached to the last server's shared memory. A killed process is
+// for some milliseconds after /proc stops identifying it.
 func (e *Engine) sharedMemoryInUse() bool {
 	file, err := postmaster.ReadPidFile(e.cfg.DataDir)
 	if err != nil || file.ShmID < 0 || postmaster.InDataDir(file.PID, e.cfg.DataDir) {
@@ -161,7 +160,7 @@ func (e *Engine) sharedMemoryInUse() bool {
 	return err == nil && memory.Nattch > 0
 }
 
-// Stop ends the instance, clean if it can be.
+// Stop stops the instance, cleanly if possible.
 func (e *Engine) Stop(ctx context.Context) error {
 	return e.runExclusive(ctx, "stop", func(ctx context.Context) error {
 		if err := e.gateIfData(); err != nil {

@@ -23,7 +23,7 @@ import (
 // former primary that no client was told of. The WAL does not tell them from commits that were acknowledged alone.
 // The engine therefore records from where on commits have waited, and deletes the record before it releases them.
 
-// heldSince says that every commit after a WAL position has waited for one host.
+// heldSince means that every commit after a WAL position has waited for one host.
 type heldSince struct {
 	Pair     string    `json:"pair"`
 	Host     string    `json:"host"`

@@ -25,21 +25,21 @@ func TestDiscardedCommitWarning(t *testing.T) {
 		{name: "waiting", unacknowledged: true, after: func(a, _ *host) { a.waits("insert into t values (1)") }},
 		{name: "released", after: func(a, _ *host) {
 			check(a.t, a.ReleaseCommits(within(a.t, ample)))
-			a.must("insert into t values (1)")
+			a.mustExec("insert into t values (1)")
 		}},
 		{name: "held again before the mirror has caught up", after: func(a, b *host) {
 			check(a.t, a.ReleaseCommits(within(a.t, ample)))
-			a.must("insert into t values (1)")
+			a.mustExec("insert into t values (1)")
 			check(a.t, a.HoldCommits(within(a.t, ample), b.peer()))
 		}},
 		{
 			name:   "a role that does not wait",
-			before: func(a, _ *host) { a.must("create role batch; alter role batch set synchronous_commit = local") },
-			after:  func(a, _ *host) { a.must("set synchronous_commit = local; insert into t values (1)") },
+			before: func(a, _ *host) { a.mustExec("create role batch; alter role batch set synchronous_commit = local") },
+			after:  func(a, _ *host) { a.mustExec("set synchronous_commit = local; insert into t values (1)") },
 		},
 		{name: "more commits than sessions", after: func(a, _ *host) {
-			a.must("set synchronous_commit = local")
-			a.must("do $$ begin for n in 1..200 loop insert into t values (n); commit; end loop; end $$")
+			a.mustExec("set synchronous_commit = local")
+			a.mustExec("do $$ begin for n in 1..200 loop insert into t values (n); commit; end loop; end $$")
 		}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -53,15 +53,15 @@ func TestDiscardedCommitWarning(t *testing.T) {
 			if test.before != nil {
 				test.before(a, b)
 			}
-			a.must("insert into t values (0)")
+			a.mustExec("insert into t values (0)")
 			check(t, b.Stop(within(t, ample)))
 			test.after(a, b)
-			a.crash()
+			a.crashServer()
 			b.serve(a)
 			check(t, b.ReleaseCommits(within(t, ample)))
 			a.rejoin(b)
 
-			s := a.summarized()
+			s := a.readSummary()
 			if s.Committed == 0 || s.Unacknowledged != test.unacknowledged {
 				t.Fatalf("summary: %+v", s.Discarded)
 			}

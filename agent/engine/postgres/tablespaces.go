@@ -23,28 +23,27 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// A tablespace of the primary that lies outside of its data directory. PostgreSQL would copy it to the same
-// path on this host, where the replaced copy's own tablespace still is, or, with two instances on one machine,
-// the primary's. So it is copied to a path beside, and takes the primary's path only if nothing is there. What
-// a data directory owns is what the links in its pg_tblspc name; a replaced directory keeps its tablespaces,
-// under a name that says so, and goes with them.
+// tablespace is a tablespace outside the primary's data directory. pg_basebackup would write to the same path here,
+// which the replaced directory, or a primary on the same machine, may still use. It is therefore copied to a sibling
+// path, and gets the primary's path only if that is free. A data directory owns the targets of its pg_tblspc links;
+// these are renamed and deleted together with it.
 type tablespace struct {
 	oid    string
 	name   string
 	source string // its path at the primary
 	size   int64  // bytes; negative: the primary does not tell
-	base   string // the path that it has by right on this host
+	base   string // its preferred path on this host
 }
 
-// copiedSuffix names a tablespace whose path by right was taken.
+// copiedSuffix marks a tablespace whose preferred path was taken.
 const copiedSuffix = ".witness-"
 
-// ownSuffixes are what the agent adds to a tablespace's path.
+// ownSuffixes returns what the agent adds to a tablespace's path.
 func ownSuffixes() *regexp.Regexp {
 	return regexp.MustCompile(`(\.witness-[0-9]{8}T[0-9.]+Zx*|\.cloning)+$`)
 }
 
-// work is where pg_basebackup writes the tablespace. What lies there is left over from an earlier clone.
+// work returns where pg_basebackup writes the tablespace. What lies there is left over from an earlier clone.
 func (t tablespace) work() string { return t.base + instance.CloningSuffix }
 
 // primaryTablespaces asks the primary. In-place tablespaces are part of the data directory.
@@ -69,8 +68,8 @@ func (f *follower) primaryTablespaces(ctx context.Context, ask sqlconn.QueryFunc
 	return found, nil
 }
 
-// sameTablespaces says which of the primary's tablespaces this host lacks: pg_rewind would link it to the
-// primary's path, whatever is there.
+// sameTablespaces returns errNoRewind if this host lacks one of the primary's tablespaces. pg_rewind would link it to
+// the primary's path, whatever is there.
 func (f *follower) sameTablespaces(ctx context.Context, ask sqlconn.QueryFunc) error {
 	theirs, err := f.primaryTablespaces(ctx, ask)
 	if err != nil {
@@ -116,13 +115,12 @@ func (t tablespace) prepare(user owner.User) error {
 	return nil
 }
 
-// cloneMark is a file in a clone and in each of its tablespaces, with the same words in all, until the clone is in
-// its place. By it a clone that was left unfinished knows a tablespace at its path by right for its own, where
-// somebody else's may lie as well.
+// cloneMark is a file with identical content in a clone and each of its tablespaces, until the clone is installed. It
+// distinguishes an unfinished clone's tablespace from foreign data at the same path.
 const cloneMark = ".witness-clone"
 
-// placeTablespaces gives the tablespaces of a whole clone their last names. The link changes first: whoever finds the
-// clone unfinished then still knows what belongs to it.
+// placeTablespaces moves a complete clone's tablespaces to their final paths. Each link changes first, so that cleanup
+// after an interruption can find them.
 func (f *follower) placeTablespaces(dir string, spaces []tablespace) error {
 	mark := f.cfg.DataDir + " " + copies.Stamp() + "\n"
 	if err := f.writeCloneMark(dir, mark); err != nil {
@@ -157,8 +155,7 @@ func (e *Engine) writeCloneMark(dir, text string) error {
 	return files.Write(cloneMark, []byte(text), 0o600, true)
 }
 
-// removeCloneMarks takes the marks away once the clone is in its place: it is unfinished no more. One that stays, as
-// after a crash, does no harm.
+// removeCloneMarks removes the marks from an installed clone. A mark left by a crash is harmless.
 func (f *follower) removeCloneMarks(ctx context.Context) {
 	links, err := instance.OwnTablespaces(f.cfg.DataDir)
 	for _, dir := range append(slices.Collect(maps.Values(links)), f.cfg.DataDir) {
@@ -169,7 +166,7 @@ func (f *follower) removeCloneMarks(ctx context.Context) {
 	}
 }
 
-// readCloneMark is what a directory's mark says; "" if it has none that this host has made.
+// readCloneMark returns a directory's mark, or "" if this host did not write one.
 func (e *Engine) readCloneMark(dir string) string {
 	text, err := os.ReadFile(filepath.Join(dir, cloneMark))
 	if err != nil || !strings.HasPrefix(string(text), e.cfg.DataDir+" ") {
@@ -178,7 +175,7 @@ func (e *Engine) readCloneMark(dir string) string {
 	return string(text)
 }
 
-// relinkTablespace lets a data directory's tablespace be elsewhere.
+// relinkTablespace points a tablespace link to a new target.
 func (e *Engine) relinkTablespace(dataDir, oid, target string) error {
 	link := filepath.Join(dataDir, "pg_tblspc", oid)
 	draft := link + ".draft"
@@ -195,8 +192,8 @@ func (e *Engine) relinkTablespace(dataDir, oid, target string) error {
 	return safefile.SyncDir(filepath.Dir(link))
 }
 
-// removeClone deletes an unfinished clone with its tablespaces. Only names that the agent makes are deleted, and
-// what has the clone's mark: a directory at a tablespace's path by right may have become somebody else's.
+// removeClone deletes an unfinished clone and its tablespaces. It deletes only paths with the agent's suffixes or the
+// clone's mark, because the preferred path may hold foreign data by now.
 func (e *Engine) removeClone(dir string) error {
 	mark := e.readCloneMark(dir)
 	return e.removeData(dir, func(target string) bool {
@@ -231,8 +228,8 @@ func (e *Engine) removeData(dir string, owns func(target string) bool) error {
 	return os.RemoveAll(dir)
 }
 
-// asideTablespaces lets the tablespaces of a replaced directory go with it. What cannot be moved stays where it
-// is, and so is in nobody's way but the disk's.
+// asideTablespaces renames a replaced directory's tablespaces to match it. A tablespace that cannot be moved only
+// wastes space.
 func (f *follower) asideTablespaces(ctx context.Context, aside string) {
 	links, err := instance.OwnTablespaces(aside)
 	if err != nil {

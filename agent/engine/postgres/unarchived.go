@@ -20,19 +20,19 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// A copy archives nothing where archive_mode is "on", and reuses files of the log that still wait for the archive;
-// and a mirror takes what it has received for archived. So a file that the primary has not brought away when it
-// stops would be missing in the archive for good, and no restore to a point in time could pass the gap.
+// With archive_mode = on, a standby archives nothing, recycles segments that still await archiving, and treats received
+// WAL as archived. A segment that a primary has not archived when it stops would therefore leave a permanent gap that
+// point-in-time recovery cannot pass.
 
 const (
-	// archiverTimeout is how long the archiver of a closed server may stand still before it is given up.
+	// archiverTimeout is how long the archiver may make no progress after the shutdown checkpoint.
 	archiverTimeout = 30 * time.Second
-	// archiverPollInterval is how often its work is looked at.
+	// archiverPollInterval is how often its progress is checked.
 	archiverPollInterval = 50 * time.Millisecond
 )
 
-// awaitArchiver waits for the end of a server whose data are closed, for as long as its archiver gets on, and nobody
-// needs this host to serve again: then the next server goes on with the archive.
+// awaitArchiver waits for the server to exit after its shutdown checkpoint while the archiver makes progress. A
+// promotion of this host interrupts the wait, and the next server continues archiving.
 func (e *Engine) awaitArchiver(ctx context.Context, r *postmaster.Run) error {
 	e.archiving.Store(1)
 	defer e.archiving.Store(0)
@@ -61,7 +61,7 @@ func (e *Engine) awaitArchiver(ctx context.Context, r *postmaster.Run) error {
 		}
 		timeout := archiverTimeout
 		if left == 0 {
-			timeout = handoverExitTimeout // Somebody else holds it up.
+			timeout = handoverExitTimeout // Something other than the archiver delays the exit.
 		}
 		if clock.Now().Sub(moved) >= timeout {
 			return e.awaitExit(ctx, r, 0)
@@ -69,7 +69,7 @@ func (e *Engine) awaitArchiver(ctx context.Context, r *postmaster.Run) error {
 	}
 }
 
-// listUnarchived are the files of the log that wait for the archive, in the order in which PostgreSQL brings them away.
+// listUnarchived returns the WAL files that await archiving, in the archiver's order.
 func (e *Engine) listUnarchived() ([]string, error) {
 	entries, err := os.ReadDir(e.inst.Path("pg_wal/archive_status"))
 	if err != nil {
@@ -93,9 +93,8 @@ func (e *Engine) listUnarchived() ([]string, error) {
 	return names, nil
 }
 
-// archiveLeft brings away what a former primary has left for the archive, by the administrator's own command,
-// before the data become a copy's. No server runs. What cannot be brought away is named, and must not keep the pair
-// from its mirror.
+// archiveLeft runs archive_command for a stopped former primary's remaining WAL before it becomes a standby. Failures
+// are logged and must not block the rejoin.
 func (e *Engine) archiveLeft(ctx context.Context) {
 	names, err := e.listUnarchived()
 	if err != nil || len(names) == 0 {
@@ -112,7 +111,7 @@ func (e *Engine) archiveLeft(ctx context.Context) {
 		command, err = e.setTo(ctx, "archive_command")
 	}
 	left := names
-	if err == nil { // One that the archive refuses, often because it has it already, keeps none of the others here.
+	if err == nil { // A rejected file, often a duplicate, must not block the others.
 		left = slices.DeleteFunc(names, func(name string) bool {
 			failed := e.archiveFile(ctx, command, name)
 			err = cmp.Or(err, failed)
@@ -126,7 +125,7 @@ func (e *Engine) archiveLeft(ctx context.Context) {
 	}
 }
 
-// setTo is what a setting is in the servers that the agent starts.
+// setTo returns what a setting is in the servers that the agent starts.
 func (e *Engine) setTo(ctx context.Context, name string) (string, error) {
 	if value, set := e.cfg.Settings[name]; set {
 		return value, nil

@@ -41,8 +41,8 @@ func (e *Engine) connectUpstream(ctx context.Context, peer engine.Peer) (*sqlcon
 	return u, nil
 }
 
-// slotLost says whether the primary has given the mirror's slot up. READ_REPLICATION_SLOT tells by the place in the
-// log, which PostgreSQL 18 keeps if it did so because the slot was idle for too long (idle_replication_slot_timeout).
+// slotLost reports whether the primary has invalidated the mirror's slot. READ_REPLICATION_SLOT shows that by a missing
+// LSN, but PostgreSQL 18 keeps the LSN after idle_replication_slot_timeout.
 func (f *follower) slotLost(ctx context.Context, up *sqlconn.Upstream) bool {
 	if instance.MajorOf(up.Conn.ParameterStatus("server_version")) < 18 {
 		return false

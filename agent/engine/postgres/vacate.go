@@ -25,12 +25,12 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// Vacate makes room for a clone on the host that is to be a mirror: it sets aside the cluster that Debian's package, or
-// an administrator, has made there, if nobody has ever kept anything in it. With all it does so with any, which then
-// stays beside the data directory until a person deletes it. Before that the cluster's server is asked about its files,
-// so that those that lie outside of the data directory let the partner (host:port) in and have what a primary needs.
+// Vacate prepares a future mirror for its clone by moving the existing cluster aside, provided that it has no user
+// data. With all, it moves any cluster, which stays beside the data directory until an operator deletes it. It first
+// fixes the configuration files outside the data directory, so that they admit the partner (host:port) and suit a
+// primary.
 //
-// It never touches an instance that an agent governs, or a copy of another server.
+// It never touches a standby or an instance that an agent manages.
 func Vacate(ctx context.Context, cfg Config, partner string, all bool) ([]engine.Mended, error) {
 	e, err := New(cfg, slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -76,7 +76,7 @@ func (v *vacater) vacate(ctx context.Context) error {
 			return err
 		}
 		if v.copy {
-			return nil // Of the partner's, perhaps; the agent finds out.
+			return nil // Possibly the partner's standby; the agent checks that.
 		}
 	}
 	proved, err := v.proveEmpty(ctx)
@@ -92,7 +92,7 @@ func (v *vacater) vacate(ctx context.Context) error {
 	return v.setAside(ctx, proved)
 }
 
-// proveEmpty returns an error unless nobody has kept anything in the cluster, or it may go all the same.
+// proveEmpty returns an error if the cluster may contain user data, unless all is set.
 func (v *vacater) proveEmpty(ctx context.Context) (proved bool, err error) {
 	const do = "if it may go, say so with --set-aside: it is then kept beside its place"
 	if v.run == nil {
@@ -117,8 +117,8 @@ func (v *vacater) proveEmpty(ctx context.Context) (proved bool, err error) {
 // contentShown is how many things a refusal names.
 const contentShown = 4
 
-// listUserObjects names what people have made in the running cluster. PostgreSQL gives to all that it does not bring
-// itself a number of 16384 or more (FirstNormalObjectId), in whichever of its catalogs it stands.
+// listUserObjects names user-created objects, which have an OID of at least 16384 (FirstNormalObjectId) in every
+// catalog.
 func (v *vacater) listUserObjects(ctx context.Context) ([]string, error) {
 	databases, err := v.actionConn.Query(ctx, v.run,
 		"select datname from pg_database where datallowconn or datname <> 'template0' order by oid")
@@ -153,7 +153,7 @@ func (v *vacater) contentOf(ctx context.Context, database string) ([]string, err
 		return nil, err
 	}
 	defer sqlconn.CloseConn(ctx, conn)
-	// What people think of first comes first; the other catalogs have no words for their rows.
+	// List familiar kinds of objects first. Rows of the other catalogs have no description.
 	rows, err := sqlconn.Query(ctx, conn, `select c.oid, c.relname, current_database(), coalesce(array_position(
 			array['pg_database', 'pg_authid', 'pg_tablespace', 'pg_namespace', 'pg_extension', 'pg_class', 'pg_proc', 'pg_type'],
 			c.relname::text), 99)
@@ -165,7 +165,7 @@ func (v *vacater) contentOf(ctx context.Context, database string) ([]string, err
 	var found []string
 	for _, row := range rows {
 		catalog := row.Text(1)
-		if row.Text(2) != database { // The login goes on to another one that is closed.
+		if row.Text(2) != database { // DialLocal falls back to another database.
 			return nil, fmt.Errorf("database %s accepts no connections", database)
 		}
 		what, which := "'an entry of "+catalog+"'", "oid >= 16384"
@@ -180,7 +180,7 @@ func (v *vacater) contentOf(ctx context.Context, database string) ([]string, err
 		case "pg_type":
 			which += " and typtype <> 'c' and typcategory <> 'A'" // Those that come with a table, or another type.
 		case "pg_largeobject_metadata":
-			which = "true" // Whoever makes one may choose its number.
+			which = "true" // Users can choose these OIDs.
 		}
 		rows, err := sqlconn.Query(ctx, conn, fmt.Sprintf("select distinct %s from pg_catalog.%s where %s limit %d",
 			what, catalog, which, contentShown))
@@ -224,7 +224,7 @@ func (v *vacater) setAside(ctx context.Context, proved bool) error {
 	return nil
 }
 
-// clearDataDir deletes what is in a data directory in which nobody has kept anything.
+// clearDataDir deletes the content of a data directory that has no user data.
 func (v *vacater) clearDataDir(dir string) error {
 	entries, err := os.ReadDir(dir)
 	for _, entry := range entries {

@@ -25,7 +25,7 @@ func TestVacate(t *testing.T) {
 	vacate := func(all bool) ([]engine.Mended, error) { return Vacate(within(t, ample), cfg, partner, all) }
 	refused := func(want ...string) {
 		t.Helper()
-		run, hba := d.see().Run, files(t, d.etc)
+		run, hba := d.observeState().Run, files(t, d.etc)
 		done, err := vacate(false)
 		if err == nil || len(done) > 0 {
 			t.Fatalf("done was %+v, %v", done, err)
@@ -36,7 +36,7 @@ func TestVacate(t *testing.T) {
 			}
 		}
 		sameFiles(t, hba, files(t, d.etc))
-		if d.see().Run != run {
+		if d.observeState().Run != run {
 			t.Error("the server was stopped")
 		}
 	}
@@ -48,14 +48,14 @@ func TestVacate(t *testing.T) {
 		"create database sales": "database sales", "create role app": "role app",
 		"create table customers (n int)": "table public.customers", "select lo_create(7)": "pg_largeobject_metadata",
 	} {
-		d.must(what)
+		d.mustExec(what)
 		refused(named, "--set-aside")
-		d.must(undo[what])
+		d.mustExec(undo[what])
 	}
-	d.must("create role witness_replication") // Of a setup that did not know yet that this is the mirror.
-	d.must("create temporary table passing (n int)")
+	d.mustExec("create role witness_replication") // Of a setup that did not know yet that this is the mirror.
+	d.mustExec("create temporary table passing (n int)")
 	refused("table pg_temp")
-	d.must("drop table passing")
+	d.mustExec("drop table passing")
 
 	done, err := vacate(false)
 	if err != nil || len(done) < 2 {
@@ -78,8 +78,8 @@ func TestVacate(t *testing.T) {
 	movedCluster := func() string {
 		t.Helper()
 		moved, err := filepath.Glob(cfg.DataDir + setAsideInfix + "*")
-		if err != nil || len(moved) != 1 || len(d.kept()) > 0 {
-			t.Fatalf("moved to %v, diverged %v: %v", moved, d.kept(), err)
+		if err != nil || len(moved) != 1 || len(d.savedDirs()) > 0 {
+			t.Fatalf("moved to %v, diverged %v: %v", moved, d.savedDirs(), err)
 		}
 		return moved[0]
 	}
@@ -88,14 +88,14 @@ func TestVacate(t *testing.T) {
 		t.Errorf("once more: %+v, %v", done, err)
 	}
 
-	// With what somebody wants to keep.
+	// With what an operator wants to keep.
 	check(t, os.Remove(cfg.DataDir))
 	check(t, os.Rename(moved, cfg.DataDir))
 	if _, err := vacate(false); err == nil || !strings.Contains(err.Error(), "start it") {
 		t.Errorf("a stopped one: %v", err)
 	}
 	d.ctl(t, "start")
-	d.must("create table customers (n int)")
+	d.mustExec("create table customers (n int)")
 	check(t, os.Mkdir(d.inst.Path(pgconf.AgentDir), 0o700))
 	if _, err := vacate(true); err == nil || !strings.Contains(err.Error(), "an agent has managed") {
 		t.Errorf("an agent's: %v", err)

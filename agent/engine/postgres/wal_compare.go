@@ -14,22 +14,21 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// Two hosts that were promoted apart can have the same timeline numbers and switch points and yet other
-// bytes: after a forced failover to a mirror that stood at the very place where its partner had been promoted
-// before. Neither PostgreSQL nor pg_rewind tells such logs apart, and a mirror that goes on from a wrong
-// place is silently corrupt. So the last bytes before the point from which it would go on are compared.
+// Two hosts that were promoted independently can have identical timeline histories but different WAL, for example after
+// a forced failover to a mirror at the exact LSN of its partner's earlier promotion. Neither PostgreSQL nor pg_rewind
+// detects that, and the standby would be silently corrupted. The engine therefore compares the last bytes before the
+// LSN at which streaming would resume.
 
 var (
-	// errWALDiffers means that the logs differ although their histories agree.
+	// errWALDiffers means that the WAL differs although the timeline histories agree.
 	errWALDiffers = errors.New("both hosts have the same timeline history but different WAL")
-	// errWALRemoved means that the primary has no longer what the mirror would go on from.
+	// errWALRemoved means that the primary has removed WAL that the mirror needs.
 	errWALRemoved = errors.New("the primary has removed WAL that the mirror needs")
-	// errLocalWALMissing means that this host has no longer the log from before the logs parted, without which nothing can
-	// undo what only it has.
+	// errLocalWALMissing means that this host lacks the WAL before the divergence, which a rewind needs.
 	errLocalWALMissing = errors.New("this host's WAL does not reach back to the point of divergence")
 )
 
-// sameTail compares the bytes before p in the instance's own log and in the upstream's.
+// sameTail compares the bytes before p in the instance's own WAL and in the upstream's.
 func (e *Engine) sameTail(
 	ctx context.Context, u *sqlconn.Upstream, own pgwal.History, p pgwal.LSN, segmentSize uint64,
 ) error {
@@ -55,7 +54,7 @@ func (e *Engine) sameTail(
 	return nil
 }
 
-// ownBytes reads a stretch of a segment file. The newest timeline's file is asked first: the segment in which
+// ownBytes reads a range of a segment file. The newest timeline's file is asked first: the segment in which
 // a timeline begins has a copy of what was before.
 func (e *Engine) ownBytes(own pgwal.History, start, end pgwal.LSN, segmentSize uint64) ([]byte, error) {
 	for _, part := range slices.Backward(own) {

@@ -16,10 +16,10 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 )
 
-// A pg_wal that is a link has a disk of its own. A clone's log goes there too, into a directory of its own, which it
-// keeps: the replaced directory's link goes on to lead to its own log. The names end as those of tablespaces do.
+// If pg_wal is a link to another disk, a clone's WAL goes into a new directory on that disk, so that the replaced data
+// directory keeps its own WAL. The names use the same suffixes as tablespaces.
 
-// walLink is where a data directory's pg_wal leads; "" if it is a plain directory, or none.
+// walLink returns where a data directory's pg_wal leads; "" if it is a plain directory, or none.
 func walLink(dataDir string) string {
 	target, err := os.Readlink(filepath.Join(dataDir, "pg_wal"))
 	if err != nil {
@@ -31,8 +31,8 @@ func walLink(dataDir string) string {
 	return filepath.Clean(target)
 }
 
-// createWALDir makes a directory for a clone's log beside the one that this host's log has, or in it where that is the
-// root of its disk; "" if the log lies in the data directory.
+// createWALDir creates a directory for a clone's WAL beside the current one, or inside it if that is a mount point. It
+// returns "" if pg_wal is not a link.
 func (f *follower) createWALDir() (string, error) {
 	own := walLink(f.cfg.DataDir)
 	if own == "" {
@@ -61,8 +61,8 @@ func (f *follower) createWALDir() (string, error) {
 	return dir, nil
 }
 
-// removeWAL deletes the log of a data directory that is about to be deleted, where its link leads, unless the present
-// one uses it. Another's log may lie in the same directory.
+// removeWAL deletes the linked WAL of a data directory, unless the current one uses it. The target may also contain
+// another directory's WAL.
 func (e *Engine) removeWAL(dataDir string) error {
 	dir := walLink(dataDir)
 	if dir == "" || dir == walLink(e.cfg.DataDir) {

@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	// warningsInterval is how old the warnings shown may be. What they tell of grows over minutes.
+	// warningsInterval is the maximum age of warnings. Their causes develop over minutes.
 	warningsInterval = 5 * time.Second
-	// warningsTimeout bounds one round of questions. A server that does not answer is health's concern.
+	// warningsTimeout bounds one round of checks. The health probes detect an unresponsive server.
 	warningsTimeout = 10 * time.Second
 )
 
@@ -50,7 +50,7 @@ func (e *Engine) warningSources() []warningSource {
 	}
 }
 
-// warningCache are the warnings of the last round of questions.
+// warningCache holds the warnings of the last round of checks.
 type warningCache struct {
 	mu      sync.Mutex
 	run     string
@@ -78,7 +78,7 @@ func (k *warningCache) promoted() {
 }
 
 // cachedWarnings returns the warnings of run r. It never waits: it returns what
-// the last round of questions found, and begins another one in the background when that is old.
+// the last round of checks found, and begins another one in the background when that is old.
 func (e *Engine) cachedWarnings(ctx context.Context, r *postmaster.Run) []engine.Warning {
 	k := &e.warned
 	k.mu.Lock()
@@ -107,7 +107,7 @@ func (e *Engine) cachedWarnings(ctx context.Context, r *postmaster.Run) []engine
 	return slices.Clone(k.list)
 }
 
-// collectWarnings asks every source. It runs on a goroutine of its own, and outlives the look that began it.
+// collectWarnings runs every source in the background, and outlives the Observe call that started it.
 func (e *Engine) collectWarnings(ctx context.Context, r *postmaster.Run) {
 	ctx, cancel := e.whileRuns(ctx, r, warningsTimeout)
 	defer cancel()

@@ -23,7 +23,7 @@ type hostCheck func(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFun
 type checkCache struct {
 	run       string
 	bySubject map[string][]engine.Warning
-	// slotIdle is since when each slot of somebody else's has been seen unused on a mirror.
+	// slotIdle holds when each foreign slot on a mirror was first seen unused.
 	slotIdle map[string]time.Time
 	unlogged map[string]unloggedScan // by database
 }

@@ -49,14 +49,14 @@ func (h *host) waits(sql string) *waiting {
 	w.client = &client{h.t, conn}
 	go func() { w.done <- w.exec(sql, ample) }()
 	pid := strconv.Itoa(int(conn.PID()))
-	sample := h.client()
+	sample := h.newClient()
 	eventually(h.t, sql+" waits", func() error {
 		select {
 		case err := <-w.done:
 			h.t.Fatalf("%s was not held back: %v", sql, err)
 		default:
 		}
-		if got := sample.one("select coalesce(max(wait_event), '') from pg_stat_activity where pid = " +
+		if got := sample.queryValue("select coalesce(max(wait_event), '') from pg_stat_activity where pid = " +
 			pid); got != "SyncRep" {
 			return errors.New(got)
 		}
@@ -65,21 +65,21 @@ func (h *host) waits(sql string) *waiting {
 	return w
 }
 
-// rows is how many rows a client sees.
+// rows returns how many rows a client sees.
 func (h *host) rows() string {
 	h.t.Helper()
-	return h.one("select count(*) from t")
+	return h.queryValue("select count(*) from t")
 }
 
 // takeOver makes b the primary after a is gone.
 func takeOver(t *testing.T, a, b *host) {
 	t.Helper()
-	a.crash()
+	a.crashServer()
 	b.serve(a)
 	check(t, b.ReleaseCommits(within(t, ample)))
 }
 
-// TestWaitCancelled: whoever ends the wait of a commit for its mirror makes it visible. A client that is told a
+// TestWaitCancelled: canceling the wait of a commit for its mirror makes it visible. A client that is told a
 // warning has been told that the mirror may not have it, and a failover may lose it.
 func TestWaitCancelled(t *testing.T) {
 	t.Parallel()
@@ -94,12 +94,12 @@ func TestWaitCancelled(t *testing.T) {
 		t.Run(test.by, func(t *testing.T) {
 			t.Parallel()
 			a, b := newPair(t)
-			b.crash()
+			b.crashServer()
 			w := a.waits("insert into t values (1)")
 			if n := a.rows(); n != "0" {
 				t.Errorf("%s rows are visible while the commit waits", n)
 			}
-			a.must(fmt.Sprintf(test.sql, w.PID()))
+			a.mustExec(fmt.Sprintf(test.sql, w.PID()))
 			if err := <-w.done; (err != nil) != test.ends || w.IsClosed() != test.ends {
 				t.Errorf("the client was told %v", err)
 			}
@@ -122,11 +122,11 @@ func TestWaitCancelled(t *testing.T) {
 func TestLoweredBySession(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
-	b.crash()
+	b.crashServer()
 	for _, level := range []string{"off", "local"} {
-		c := a.client()
-		c.must("set synchronous_commit = " + level)
-		c.must("insert into t values (1)")
+		c := a.newClient()
+		c.mustExec("set synchronous_commit = " + level)
+		c.mustExec("insert into t values (1)")
 	}
 	for _, level := range []string{"remote_write", "on", "remote_apply"} {
 		a.waits("set synchronous_commit = " + level + "; insert into t values (2)")
@@ -147,17 +147,17 @@ func TestRemoteWrite(t *testing.T) {
 	disk := newShim(t)
 	a, b := newHosts(t)
 	b.cfg.BinDir = filepath.Join(disk.dir, "bin")
-	b.reopen()
+	b.reopenEngine()
 	a.serve(b)
 	b.follows(a)
-	a.must("create table t (n int)")
+	a.mustExec("create table t (n int)")
 	fix := disk.do("hang")
-	c := a.client()
-	c.must("set synchronous_commit = remote_write")
-	c.must("insert into t values (1)")
+	c := a.newClient()
+	c.mustExec("set synchronous_commit = remote_write")
+	c.mustExec("insert into t values (1)")
 	a.waits("insert into t values (2)")
 	fix()
-	a.until("on the mirror's disk", func(s engine.State) bool { return s.Mirror.Flushed.Offset >= s.Position.Offset })
+	a.awaitState("on the mirror's disk", func(s engine.State) bool { return s.Mirror.Flushed.Offset >= s.Position.Offset })
 	if n := a.rows(); n != "2" {
 		t.Errorf("%s rows", n)
 	}
@@ -168,11 +168,11 @@ func TestRemoteWrite(t *testing.T) {
 func TestPreparedTransactions(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t, func(c *Config) { c.Settings = map[string]string{"max_prepared_transactions": "5"} })
-	c := a.client()
+	c := a.newClient()
 	for _, name := range []string{"one", "two", "three"} {
-		c.must("begin; insert into t values (1); prepare transaction '" + name + "'")
+		c.mustExec("begin; insert into t values (1); prepare transaction '" + name + "'")
 	}
-	c.must("commit prepared 'one'")
+	c.mustExec("commit prepared 'one'")
 
 	thaw := b.freezeReceiver()
 	prepare := a.waits("begin; insert into t values (1); prepare transaction 'four'")
@@ -187,12 +187,12 @@ func TestPreparedTransactions(t *testing.T) {
 	if n := b.rows(); n != "2" {
 		t.Errorf("%s rows after the failover", n)
 	}
-	c = b.client()
-	if got := c.one("select string_agg(gid, ' ' order by gid) from pg_prepared_xacts"); got != "four three" {
+	c = b.newClient()
+	if got := c.queryValue("select string_agg(gid, ' ' order by gid) from pg_prepared_xacts"); got != "four three" {
 		t.Errorf("prepared after the failover: %s", got)
 	}
-	c.must("commit prepared 'three'")
-	c.must("rollback prepared 'four'")
+	c.mustExec("commit prepared 'three'")
+	c.mustExec("rollback prepared 'four'")
 	if n := b.rows(); n != "3" {
 		t.Errorf("%s rows at last", n)
 	}
@@ -204,24 +204,24 @@ func TestPreparedTransactions(t *testing.T) {
 func TestCrashWhileWaiting(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
-	b.crash()
+	b.crashServer()
 	a.waits("insert into t values (1)")
 	if n := a.rows(); n != "0" {
 		t.Errorf("%s rows are visible before the crash", n)
 	}
-	a.crash()
+	a.crashServer()
 	a.serve(b)
 	if n := a.rows(); n != "1" {
 		t.Errorf("%s rows are visible after the recovery", n)
 	}
 	a.waits("insert into t values (2)")
-	baseline := a.see()
+	baseline := a.observeState()
 	if baseline.Commits != engine.CommitsHeld || baseline.Mirror.Attached ||
 		baseline.Mirror.Flushed.Offset >= baseline.Position.Offset {
 		t.Fatalf("the same primary again: %+v", baseline)
 	}
 	b.follows(a)
-	a.until("the mirror has everything", func(s engine.State) bool {
+	a.awaitState("the mirror has everything", func(s engine.State) bool {
 		return s.Mirror.Attached && s.Mirror.Flushed.Offset >= baseline.Position.Offset
 	})
 	takeOver(t, a, b)
@@ -237,9 +237,9 @@ func TestArmAfterAlone(t *testing.T) {
 	a, b := newPair(t)
 	check(t, a.ReleaseCommits(within(t, ample)))
 	thaw := b.freezeReceiver()
-	a.must("insert into t select generate_series(1, 1000)")
+	a.mustExec("insert into t select generate_series(1, 1000)")
 	check(t, a.HoldCommits(within(t, ample), b.peer()))
-	baseline := a.see()
+	baseline := a.observeState()
 	if baseline.Commits != engine.CommitsHeld || !baseline.Mirror.Attached ||
 		baseline.Mirror.Flushed.Offset >= baseline.Position.Offset {
 		t.Fatalf("held, and the mirror without what was acknowledged before: %+v", baseline)
@@ -247,7 +247,7 @@ func TestArmAfterAlone(t *testing.T) {
 	w := a.waits("insert into t values (1)")
 	thaw()
 	check(t, <-w.done)
-	a.until("the mirror has everything", func(s engine.State) bool {
+	a.awaitState("the mirror has everything", func(s engine.State) bool {
 		return s.Mirror.Flushed.Offset >= baseline.Position.Offset
 	})
 	takeOver(t, a, b)
@@ -262,32 +262,32 @@ func TestCheckpointerStuck(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
 	check(t, a.ReleaseCommits(within(t, ample)))
-	c := a.client()
-	checkpointer := number(t, c.one("select pid from pg_stat_activity where backend_type = 'checkpointer'"))
+	c := a.newClient()
+	checkpointer := number(t, c.queryValue("select pid from pg_stat_activity where backend_type = 'checkpointer'"))
 	check(t, unix.Kill(checkpointer, unix.SIGSTOP))
 	t.Cleanup(func() { _ = unix.Kill(checkpointer, unix.SIGCONT) })
 	held := make(chan error, 1)
 	go func() { held <- a.HoldCommits(within(t, ample), b.peer()) }()
 	eventually(t, "the reload is through", func() error {
-		if got := c.one("show synchronous_standby_names"); got != pgconf.HeldForNobody {
+		if got := c.queryValue("show synchronous_standby_names"); got != pgconf.HeldForNobody {
 			return errors.New(got)
 		}
 		return nil
 	})
-	c.must("insert into t values (1)") // Acknowledged, though the setting says that it is held for nobody.
-	if got := a.see(); got.Commits == engine.CommitsHeld {
+	c.mustExec("insert into t values (1)") // Acknowledged, though the setting says that it is held for nobody.
+	if got := a.observeState(); got.Commits == engine.CommitsHeld {
 		t.Errorf("taken as held: %+v", got)
 	}
 	err := <-held
 	if err == nil || !strings.Contains(err.Error(), "checkpointer is stuck") {
 		t.Fatalf("got %v", err)
 	}
-	if got := a.see(); got.Commits == engine.CommitsHeld {
+	if got := a.observeState(); got.Commits == engine.CommitsHeld {
 		t.Errorf("taken as held: %+v", got)
 	}
 	check(t, unix.Kill(checkpointer, unix.SIGCONT))
 	check(t, a.HoldCommits(within(t, ample), b.peer()))
-	if got := a.see(); got.Commits != engine.CommitsHeld {
+	if got := a.observeState(); got.Commits != engine.CommitsHeld {
 		t.Errorf("after it goes on: %+v", got)
 	}
 }
@@ -354,7 +354,7 @@ func (w *writer) end(t *testing.T, h *host) {
 	close(w.stop)
 	w.stopped.Wait()
 	t.Logf("%d rows acknowledged, the longest pause %v", len(w.acked), w.longest)
-	rows, err := sqlconn.Query(within(t, ample), h.client().PgConn, "select n from t")
+	rows, err := sqlconn.Query(within(t, ample), h.newClient().PgConn, "select n from t")
 	check(t, err)
 	found := map[string]bool{}
 	for _, row := range rows {
@@ -386,12 +386,12 @@ func TestSwitchoversAttach(t *testing.T) {
 		if steps := from.rejoin(to); steps != "attach catch-up" {
 			t.Errorf("after hand-over %d the old primary came back by %q", i, steps)
 		}
-		from.until("level", func(s engine.State) bool { return s.Promotable && s.Following })
+		from.awaitState("level", func(s engine.State) bool { return s.Promotable && s.Following })
 		from, to = to, from
 	}
 	w.end(t, from)
-	if from.see().Position.Timeline != 5 || len(from.kept())+len(to.kept()) != 0 ||
+	if from.observeState().Position.Timeline != 5 || len(from.savedDirs())+len(to.savedDirs()) != 0 ||
 		fsutil.Exists(a.cfg.DataDir+".discarded") {
-		t.Errorf("%+v, kept %v %v", from.see(), from.kept(), to.kept())
+		t.Errorf("%+v, kept %v %v", from.observeState(), from.savedDirs(), to.savedDirs())
 	}
 }

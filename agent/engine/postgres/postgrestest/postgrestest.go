@@ -1,9 +1,8 @@
-// Package postgrestest makes PostgreSQL instances for tests, demos and whole-system runs: it finds the
-// programs, chooses free ports and prepares a data directory from which a pair can be made over loopback.
-// It does not run servers: package postgres does.
+// Package postgrestest creates PostgreSQL instances for tests and demos: it finds the binaries and prepares a data
+// directory for a pair over loopback. Package postgres runs the servers.
 //
-// What it makes is for one machine and one person: connections over loopback are trusted. It imports nothing
-// of package postgres, whose own tests use it.
+// The instances trust loopback connections, so they are for single-user machines only. This package must not import
+// package postgres, whose tests use it.
 package postgrestest
 
 import (
@@ -25,7 +24,7 @@ const (
 	replicationUser = "witness_replication"
 )
 
-// OSUser is a user who may run PostgreSQL: the current one, or "postgres" for root.
+// OSUser returns a user who may run PostgreSQL: the current one, or "postgres" for root.
 func OSUser() string {
 	if os.Geteuid() == 0 {
 		return "postgres"
@@ -113,7 +112,7 @@ func roleSQL(role string) string {
 	return strings.Join(statements, ";\n") + ";\n"
 }
 
-// run runs one of PostgreSQL's programs as the instance's owner.
+// run runs one of PostgreSQL's binaries as the instance's owner.
 func (o *Options) run(ctx context.Context, input, program string, args ...string) error {
 	cmd := exec.CommandContext(ctx, filepath.Join(o.BinDir, program), args...)
 	cmd.Dir = "/"
@@ -137,7 +136,7 @@ func (o *Options) run(ctx context.Context, input, program string, args ...string
 	return nil
 }
 
-// OwnDir makes a directory for a user's instance, which nobody else may enter.
+// OwnDir creates a directory that only the given user can access.
 func OwnDir(dir, owner string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("make a directory for %s: %w", owner, err)

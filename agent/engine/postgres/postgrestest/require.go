@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// Require names PostgreSQL's programs for a test, installing them if root runs it. Where that cannot be done
-// the test is skipped, but not in CI: a suite that skips its hardest tests there proves nothing.
+// Require returns the directory of PostgreSQL's binaries, installing them when run as root. Otherwise it skips the
+// test, or fails it in CI, where a skip would hide missing coverage.
 func Require(t testing.TB) string {
 	t.Helper()
 	if major := os.Getenv(MajorVariable); major != "" {
@@ -63,7 +63,7 @@ func install(ctx context.Context, script string, args ...string) error {
 	return nil
 }
 
-// moduleRoot is the nearest directory above with a go.mod.
+// moduleRoot returns the nearest directory above with a go.mod.
 func moduleRoot() (string, error) {
 	dir, err := os.Getwd()
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 // MajorVariable names the environment variable that chooses the version of PostgreSQL for all tests, such as 17.
 const MajorVariable = "POSTGRES_MAJOR"
 
-// unpacked is where deploy/ci/unpack-postgres puts versions that are not installed.
+// unpacked returns where deploy/ci/unpack-postgres puts versions that are not installed.
 func unpacked() string {
 	if dir := os.Getenv("POSTGRES_VERSIONS"); dir != "" {
 		return dir
@@ -22,7 +22,7 @@ func unpacked() string {
 	return "/var/cache/witnessd-tests/postgresql"
 }
 
-// OtherVersions are the versions that tests run with beside the installed one.
+// OtherVersions returns the versions that tests run with beside the installed one.
 func OtherVersions() []string { return []string{"17", "18"} }
 
 // Binaries names the directory of the PostgreSQL to test with: the version that MajorVariable asks for, or else the
@@ -52,7 +52,7 @@ func Binaries() (string, error) {
 	return filepath.Dir(path), nil
 }
 
-// BinariesOf names the directory of a major version's programs, installed or unpacked.
+// BinariesOf names the directory of a major version's binaries, installed or unpacked.
 func BinariesOf(major string) (string, error) {
 	places := []string{
 		filepath.Join("/usr/lib/postgresql", major, "bin"),
@@ -69,7 +69,7 @@ func BinariesOf(major string) (string, error) {
 	return places[i], nil
 }
 
-// Major is the major version of the programs in a directory.
+// Major returns the major version of the programs in a directory.
 func Major(dir string) (string, error) {
 	out, err := exec.Command(filepath.Join(dir, "postgres"), "--version").Output()
 	if err != nil {

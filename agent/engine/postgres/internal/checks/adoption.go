@@ -17,7 +17,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// adoptionSQL is what decides whether a server can be adopted as it runs.
+// adoptionSQL reads the settings that decide whether a running server can be adopted.
 const adoptionSQL = `select current_setting('config_file'), current_setting('port'),
 	current_setting('listen_addresses'), current_setting('wal_level'),
 	current_setting('max_wal_senders'), current_setting('max_replication_slots'),
@@ -29,8 +29,8 @@ const adoptionSQL = `select current_setting('config_file'), current_setting('por
 	exists (select from pg_file_settings where name = 'synchronous_standby_names'
 		and sourcefile like '%/postgresql.auto.conf')`
 
-// FitToAdopt says why a running primary must be restarted to become the pair's, or gives an error if a
-// restart would not help, or end in a server that does not start.
+// FitToAdopt returns the reason why a running primary must be restarted to join the pair, or "". It returns an error if
+// a restart would not help or would fail.
 func (ch *Checker) FitToAdopt(ctx context.Context, ask sqlconn.QueryFunc) (unfit string, err error) {
 	rows, err := ask(ctx, adoptionSQL)
 	if err != nil {
@@ -65,7 +65,7 @@ func (ch *Checker) FitToAdopt(ctx context.Context, ask sqlconn.QueryFunc) (unfit
 	return ch.fitToReplicate(ctx, row)
 }
 
-// fitToReplicate looks at what only a restart changes: it helps if the files have been changed already.
+// fitToReplicate checks settings that need a restart. A restart helps only if the files already have sufficient values.
 func (ch *Checker) fitToReplicate(ctx context.Context, row sqlconn.Row) (unfit string, err error) {
 	slots, _ := strconv.Atoi(row.Text(6))
 	for _, need := range []struct {
@@ -94,9 +94,10 @@ func (ch *Checker) fitToReplicate(ctx context.Context, row sqlconn.Row) (unfit s
 	return "", nil
 }
 
-// MinWALSenders is what a clone needs at the primary: one for the files and one for the log.
+// MinWALSenders is what pg_basebackup needs: one sender for the files and one for WAL.
 const MinWALSenders = 2
 
+// AtLeast returns a function that checks a numeric setting against a minimum.
 func AtLeast(least int) func(string) bool {
 	return func(text string) bool {
 		n, err := strconv.Atoi(text)
@@ -104,7 +105,7 @@ func AtLeast(least int) func(string) bool {
 	}
 }
 
-// listensAsWanted says whether a server with these listen_addresses is reached where the configuration says.
+// listensAsWanted reports whether these listen_addresses cover the configured address.
 func (ch *Checker) listensAsWanted(ctx context.Context, addresses string) bool {
 	want := ch.ListenHost()
 	var have []string
@@ -131,7 +132,7 @@ func (ch *Checker) listensAsWanted(ctx context.Context, addresses string) bool {
 			served[address] = true
 		}
 	}
-	// A name may stand for addresses of both kinds, of which hosts rarely serve all.
+	// A name may resolve to IPv4 and IPv6 addresses, and hosts rarely listen on all of them.
 	return slices.ContainsFunc(wanted, func(address string) bool {
 		ip := net.ParseIP(address)
 		return served[address] || ip != nil && (ip.To4() != nil && served["0.0.0.0"] || ip.To4() == nil && served["::"])
@@ -183,11 +184,11 @@ func (ch *Checker) LogicalWarning(
 	}}, nil
 }
 
-// logicalSlots is what a primary has that its mirror will not have.
+// logicalSlots lists the primary's logical replication slots, which the mirror lacks.
 const logicalSlots = `select coalesce(string_agg(slot_name, ', ' order by slot_name), '')
 	from pg_replication_slots where slot_type = 'logical' and not temporary and not pg_is_in_recovery()`
 
-// SlotsLost says what becomes of logical slots.
+// SlotsLost explains what a failover does to logical slots.
 func SlotsLost(names string) string {
 	return "logical slots (" + names + ") stay behind at a failover or switchover: their subscribers must recreate " +
 		"them on the new primary and resynchronize"

@@ -13,18 +13,18 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// archiveLate is how long a finished file of the log may wait for the archive before an operator hears of it.
+// archiveLate is how long a completed WAL segment may stay unarchived before a warning.
 const archiveLate = time.Minute
 
-// archiveSQL tells how a primary's archive keeps up. Only a file that is finished is marked as ready.
+// archiveSQL reads the primary's archiving backlog. Only completed segments are marked as ready.
 const archiveSQL = `select coalesce(a.last_failed_time > coalesce(a.last_archived_time, '-infinity'), false),
 	coalesce(a.last_failed_wal, ''), r.files, coalesce(extract(epoch from clock_timestamp() - r.oldest), 0)::bigint
 from pg_stat_archiver a, (select count(*) as files, min(modification) as oldest
 	from pg_ls_archive_statusdir() where name like '%.ready') r
 where current_setting('archive_mode') <> 'off' and not pg_is_in_recovery()`
 
-// ArchiveWarning says that the archive does not take the log. A switchover does not wait for it (shutdown.go), and
-// a copy archives nothing, so what the archive lacks then it may lack for good.
+// ArchiveWarning reports that WAL archiving fails or lags. A switchover does not wait for the archiver and a standby
+// archives nothing, so the gap could become permanent.
 func (ch *Checker) ArchiveWarning(
 	ctx context.Context, _ *postmaster.Run, ask sqlconn.QueryFunc,
 ) ([]engine.Warning, error) {
@@ -47,7 +47,7 @@ func (ch *Checker) ArchiveWarning(
 	}}, nil
 }
 
-// segmentBytes is the size of one file of the log.
+// segmentBytes returns the WAL segment size, or 0 if it is unknown.
 func (ch *Checker) segmentBytes(ctx context.Context) int64 {
 	c, err := ch.ReadControl(ctx, ch.Cfg.DataDir)
 	if err != nil {
@@ -57,9 +57,9 @@ func (ch *Checker) segmentBytes(ctx context.Context) int64 {
 }
 
 type archiveState struct {
-	failed  bool   // the last try
-	file    string // which it was about
-	files   int64  // that wait
+	failed  bool   // the last attempt failed
+	file    string // the file of that attempt
+	files   int64  // number of unarchived files
 	oldest  time.Duration
 	segment int64
 }

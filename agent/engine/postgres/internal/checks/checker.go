@@ -35,6 +35,7 @@ func ConnectionWarnings(ctx context.Context, _ *postmaster.Run, ask sqlconn.Quer
 	}}, nil
 }
 
+// CodeCheckFailed is the warning code for a check that could not run.
 const CodeCheckFailed = "check_failed"
 
 // MaxWarningsOfKind is how many objects of one kind get a warning of their own.

@@ -26,6 +26,7 @@ type ConfigRow struct {
 // ConfigRows is what a reload would read now, in order. The server itself parses the files for it.
 type ConfigRows []ConfigRow
 
+// ReadConfigRows returns the rows of pg_file_settings.
 func ReadConfigRows(ctx context.Context, ask sqlconn.QueryFunc) (ConfigRows, error) {
 	rows, err := ask(ctx, `select lower(name), setting, sourcefile, sourceline, applied, error, pg_conf_load_time()
 		from pg_show_all_file_settings() order by seqno`)
@@ -102,7 +103,7 @@ func ReadOnlyWarnings(files ConfigRows) []engine.Warning {
 	}}
 }
 
-// LoginDelayWarnings reports a delay for every new session, which the agent's own sessions are exempt from.
+// LoginDelayWarnings reports a delay forevery new session, which the agent's own sessions are exempt from.
 func LoginDelayWarnings(files ConfigRows) []engine.Warning {
 	s := files.Last("post_auth_delay")
 	if !strings.ContainsAny(s.Value, "123456789") {

@@ -18,11 +18,13 @@ func waitsForMirror(value string) bool {
 	return slices.Contains([]string{"on", "true", "yes", "1", "remote_apply"}, strings.ToLower(value))
 }
 
+// LoweredText explains the effect of a lowered synchronous_commit.
 func LoweredText(value, scope string) string {
 	return fmt.Sprintf("synchronous_commit is %s for %s, so commits are acknowledged before the mirror has them on disk",
 		value, scope)
 }
 
+// CodeNotSynchronous is the warning code for a lowered synchronous_commit.
 const CodeNotSynchronous = "commits_not_synchronous"
 
 // ServerDurabilityWarnings names the server-wide settings through which a failover or a crash can lose an acknowledged
@@ -124,6 +126,7 @@ func (ch *Checker) SubscriptionWarnings(
 	return LimitWarnings(all, "subscriptions have synchronous_commit below on; see pg_subscription"), err
 }
 
+// RoleCommitWarnings reports roles and databases that lower synchronous_commit.
 func (ch *Checker) RoleCommitWarnings(
 	ctx context.Context, _ *postmaster.Run, ask sqlconn.QueryFunc,
 ) ([]engine.Warning, error) {

@@ -8,17 +8,18 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// MinSlotWAL is what slots may keep on the fullest disk: a mirror that connects anew after a moment needs some.
+// MinSlotWAL is the limit, in bytes, on even the fullest disk: a mirror needs some WAL to reconnect.
 const MinSlotWAL = 256 << 20
 
-// Bounds of what a slot may keep before an operator hears of it.
+// Thresholds for warnings about retained WAL.
 const (
 	slotShare     = 0.8     // of max_slot_wal_keep_size
 	slotUnbounded = 8 << 30 // bytes, where there is no bound: what the agent's own would be
-	slotDisk      = 0.25    // of the log's disk, where there is no bound
+	slotDisk      = 0.25    // of the WAL disk, where there is no bound
 )
 
-// slotFormer is how many bytes a slot may keep for a host that is no mirror any more, and may not have heard of it.
+// slotFormer is how many bytes a former mirror's slot may retain without a warning. That host may not know of its
+// removal yet.
 const slotFormer = 1 << 30
 
 // SlotState is what a primary's slot keeps for a mirror.
@@ -27,19 +28,20 @@ type SlotState struct {
 	Former bool   // of a host whose place another has taken
 	Status string // reserved, extended, unreserved, lost
 	Active bool
-	Held   int64 // bytes of log
+	Held   int64 // bytes of WAL
 	Bound  int64 // bytes; negative: none
-	Disk   int64 // size of the log's disk in bytes; 0: not known
+	Disk   int64 // size of the WAL disk in bytes; 0: not known
 	Free   int64
-	// Between is how much log may be written from one checkpoint to the next.
+	// Between is how much WAL may be written from one checkpoint to the next.
 	Between int64
 }
 
-// tooMuch says that slots may keep more than the disk has room for.
+// tooMuch means that slots may keep more than the disk has room for.
 func (s SlotState) tooMuch() bool {
 	return s.Disk > 0 && s.Bound > MinSlotWAL && s.Bound > s.Free+s.Held-s.Between
 }
 
+// CodeFormerSlot is the warning code for a former mirror's replication slot.
 const CodeFormerSlot = "slot_of_former_mirror"
 
 // Warning returns the zero value if nothing is wrong.

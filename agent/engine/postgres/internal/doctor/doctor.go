@@ -18,8 +18,7 @@ import (
 
 var _ engine.Examiner = (*examiner)(nil)
 
-// examiner looks at an instance for the doctor. It has an engine that never looked for a server, and so drives
-// and watches none: an agent may be doing that at the same time.
+// examiner runs the doctor's checks. It neither controls nor watches the server, because an agent may be doing so.
 type examiner struct {
 	*checks.Checker
 	compared *drift.Detector
@@ -28,7 +27,7 @@ type examiner struct {
 
 	run  *postmaster.Run // the server, if one runs
 	copy bool            // it is in recovery
-	// vacant is one that is about to make room for a clone, which brings what is in the database.
+	// vacant means that a clone is about to replace the data, so fixes inside the database are skipped.
 	vacant bool
 
 	engine.Findings
@@ -50,7 +49,7 @@ func PrepareForClone(
 	return x.Mend(ctx, partner, false)
 }
 
-// Close lets go of the connections and of the server's process.
+// Close closes the connections and releases the process handle.
 func (x *examiner) Close() {
 	if x.run != nil {
 		_ = x.run.Release()
@@ -116,7 +115,7 @@ func (x *examiner) query(ctx context.Context, sql string, args ...string) ([]sql
 	return x.acting.Query(ctx, x.run, sql, args...)
 }
 
-// readSetting is the value of a setting in the running server, or of a start without the agent.
+// readSetting returns the value of a setting in the running server, or of a start without the agent.
 func (x *examiner) readSetting(ctx context.Context, name string) (string, error) {
 	if x.run == nil {
 		return x.PlainValue(ctx, name)
@@ -128,7 +127,7 @@ func (x *examiner) readSetting(ctx context.Context, name string) (string, error)
 	return rows[0].Text(0), nil
 }
 
-// bytesText is a size for people.
+// bytesText returns a size for people.
 func bytesText(n uint64) string {
 	value, unit := float64(n), 0
 	for value >= 1000 && unit < 4 {

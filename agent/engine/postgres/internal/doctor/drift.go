@@ -16,8 +16,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 )
 
-// checkHosts compares the instance with its partner's, as the mirror's agent does all the time. Without a partner there
-// is what is to be mended at one host alone.
+// checkHosts compares the instance with its partner, as the mirror's agent does. Without a partner it reports only
+// local problems.
 func (x *examiner) checkHosts(ctx context.Context, partner engine.Partner) {
 	const name = "hosts compared"
 	own, err := x.compared.Describe(ctx, x.run, x.query)
@@ -58,8 +58,8 @@ func (x *examiner) checkTablespaces(partner engine.Partner) {
 	}
 }
 
-// restoreLeftovers are settings in postgresql.auto.conf that steer a replay, as a restore leaves them there. The
-// agent's own starts go without them.
+// restoreLeftovers returns the recovery settings that a restore left in postgresql.auto.conf. The agent's starts ignore
+// them.
 func (x *examiner) restoreLeftovers(ctx context.Context) ([]string, error) {
 	rows, err := x.query(ctx, `select distinct lower(name) from pg_file_settings where name is not null
 		and sourcefile like '%/postgresql.auto.conf' order by 1`)

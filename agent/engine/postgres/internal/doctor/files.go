@@ -42,7 +42,7 @@ func (x *examiner) checkPrograms(ctx context.Context, data engine.Data) {
 	x.Good(name, "PostgreSQL %s in %s", version, x.BinDir())
 }
 
-// programVersion is the version of the programs in bin_dir, such as "15.4".
+// programVersion returns the version of the programs in bin_dir, such as "15.4".
 func (x *examiner) programVersion(ctx context.Context) (string, error) {
 	out, err := x.Output(ctx, "postgres", "--version")
 	fields := strings.Fields(out) // postgres (PostgreSQL) 15.4 (Debian ...)
@@ -87,7 +87,7 @@ func (x *examiner) checkDirectories(data engine.Data, why string) {
 	}
 }
 
-// mayWrite says whether the instance's owner may make files in a directory.
+// mayWrite reports whether the instance's owner may make files in a directory.
 func (x *examiner) mayWrite(dir string) bool {
 	var s unix.Stat_t
 	if unix.Stat(dir, &s) != nil {
@@ -145,7 +145,7 @@ func (x *examiner) checkConfigFile(ctx context.Context, data engine.Data) {
 	}
 }
 
-// checkSecrets looks at what libpq would refuse, or ignore without a word.
+// checkSecrets finds password and key files that libpq would reject or silently ignore.
 func (x *examiner) checkSecrets(data engine.Data) {
 	files := map[string]string{"replication_passfile": x.Cfg.ReplicationPassfile, "sslkey": x.Cfg.ReplicationTLS["sslkey"]}
 	for _, name := range []string{"replication_passfile", "sslkey"} {
@@ -181,8 +181,8 @@ func (x *examiner) startConf() string {
 	return filepath.Join(filepath.Dir(x.Cfg.ConfigFile), "start.conf")
 }
 
-// checkOtherStarters looks for who else would start the server: it would come up as a copy, and the agent would
-// have to start it again.
+// checkOtherStarters finds services that start the server at boot. It would start as a standby, and the agent would
+// have to restart it.
 func (x *examiner) checkOtherStarters() {
 	const name = "other starters"
 	if unit := instance.RedHatUnit(x.Cfg.DataDir); unit != "" && instance.RedHatCondition(x.Cfg.DataDir).Lacking() {

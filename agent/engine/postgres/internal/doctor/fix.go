@@ -27,7 +27,7 @@ type fixer struct {
 	done []engine.Mended
 }
 
-// applyFix does one thing, or only says it.
+// applyFix applies one fix and records it. A dry run only records it.
 func (m *fixer) applyFix(what, how string, work func() error) {
 	done := engine.Mended{What: what, How: how}
 	if !m.dry {
@@ -44,8 +44,8 @@ func (m *fixer) applySQL(ctx context.Context, what, statement string) {
 	})
 }
 
-// Mend does what needs no decision of an administrator's. What lies in the database it does on the primary only,
-// from where the mirror gets it. It reloads, and never restarts.
+// Mend applies the fixes that need no administrator's decision. Changes inside the database are made on the primary
+// only, and replicate. It reloads the server but never restarts it.
 func (x *examiner) Mend(ctx context.Context, partner string, dry bool) []engine.Mended {
 	m := &fixer{examiner: x, dry: dry}
 	m.fixDirectories()
@@ -105,8 +105,8 @@ func (m *fixer) fixAutostart() {
 // fixReloadTimeout is how long a server may take to read its files again.
 const fixReloadTimeout = 5 * time.Second
 
-// reload lets the server read its files again, and waits until it has: whoever connects then is judged by them. The
-// first process tells its children before it reads pg_hba.conf, but takes no connection in between.
+// reload reloads the server and waits, so that new connections use the new files. The postmaster signals its children
+// before it reads pg_hba.conf, but accepts no connection in between.
 func (m *fixer) reload(ctx context.Context) error {
 	const loaded = "select pg_conf_load_time()"
 	before, err := m.query(ctx, loaded)
@@ -134,7 +134,7 @@ func (m *fixer) reload(ctx context.Context) error {
 
 const rewindGrant = "grant the replication role what pg_rewind needs"
 
-// fixRole makes the replication role, or gives it what it lacks.
+// fixRole creates the replication role or grants its missing privileges.
 func (m *fixer) fixRole(ctx context.Context) {
 	role := sqlconn.QuoteName(m.Cfg.ReplicationUser)
 	row, err := m.roleRow(ctx)
@@ -161,7 +161,7 @@ func (m *fixer) fixRole(ctx context.Context) {
 	}
 }
 
-// makeRole gives the role the password of the password file, or writes there a new one.
+// makeRole creates the role with the password from the password file, generating one if needed.
 func (m *fixer) makeRole(ctx context.Context, role string) {
 	create := "create role " + role + " login replication"
 	if m.Cfg.ReplicationPassfile == "" {
@@ -174,7 +174,7 @@ func (m *fixer) makeRole(ctx context.Context, role string) {
 		m.applyFix("write a replication password to "+m.Cfg.ReplicationPassfile, "the mirror's agent gets it from there",
 			func() error { return m.KeepPassword("", password) })
 		if n := len(m.done); m.done[n-1].Err != nil {
-			return // A role whose password nobody knows is of no use.
+			return // The role would be unusable without a saved password.
 		}
 	}
 	m.applyFix("create the replication role "+m.Cfg.ReplicationUser,
@@ -204,7 +204,7 @@ func (m *fixer) fixSecrets() {
 	}
 }
 
-// fixAutoConf takes out what is of no effect on a primary and would win over the agent's file on a mirror.
+// fixAutoConf resets settings that have no effect on a primary but would override the agent's on a mirror.
 func (m *fixer) fixAutoConf(ctx context.Context) {
 	rows, err := m.query(ctx, `select distinct name from pg_file_settings where sourcefile like '%/postgresql.auto.conf'
 		and name in ('primary_conninfo', 'primary_slot_name') order by 1`)

@@ -21,8 +21,8 @@ import (
 // HbaMark ends every line that --fix adds to pg_hba.conf.
 const HbaMark = "# witness-agent doctor --fix"
 
-// fixHBA adds lines for whom pg_hba.conf does not let in yet. They stand at its end, where they change nothing
-// for anybody else; a line before them that refuses still does, which is then said.
+// fixHBA appends the missing rules to pg_hba.conf, where they affect no other client. An earlier rule that still
+// rejects the connection is reported.
 func (m *fixer) fixHBA(ctx context.Context, partner string) {
 	const what = "let the replication role in from both hosts"
 	lacks, err := m.hbaLacks(ctx, partner)
@@ -57,7 +57,7 @@ func (m *fixer) fixHBA(ctx context.Context, partner string) {
 	})
 }
 
-// refusedBefore says which lines of the agent's have no effect.
+// refusedBefore returns an error that names the agent's rules without effect.
 func refusedBefore(lines []string, file string) error {
 	if len(lines) == 0 {
 		return nil
@@ -66,12 +66,11 @@ func refusedBefore(lines []string, file string) error {
 		strings.Join(lines, "; "))
 }
 
-// codeNotLetIn is invalid_authorization_specification: pg_hba.conf has no line that lets somebody in, or one that
-// refuses.
+// codeNotLetIn is invalid_authorization_specification: no pg_hba.conf rule matches, or one rejects the connection.
 const codeNotLetIn = "28000"
 
-// hbaLacks are the lines that would let in whom pg_hba.conf does not. An error is one that no line mends; the
-// lines are right all the same.
+// hbaLacks returns the rules that pg_hba.conf lacks. The error is a problem that no rule fixes; the rules are valid
+// regardless.
 func (m *fixer) hbaLacks(ctx context.Context, partner string) (lacks []string, wrong error) {
 	rules, text, err := m.hbaRules(ctx)
 	if err == nil && text != "" {

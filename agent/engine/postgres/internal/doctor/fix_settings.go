@@ -72,10 +72,10 @@ func (m *fixer) fixSettings(ctx context.Context) {
 	})
 }
 
-// fileSettings is what the configuration files say now, in force or not.
+// fileSettings holds the current content of the configuration files, loaded or not.
 type fileSettings struct {
 	own  map[string]string // in the file that --fix writes
-	last map[string]string // the file that has the last word, with the line
+	last map[string]string // file and line that take precedence
 	file map[string]string // that file alone
 }
 
@@ -93,8 +93,8 @@ func (m *fixer) fileSettings(ctx context.Context) (fileSettings, error) {
 	return s, err
 }
 
-// checkOverridden says which of the settings written to a file have no effect because something else is read after
-// them. The agent's own file does no harm: it says the same.
+// checkOverridden returns an error for each setting in file that a later file overrides. rest.conf is harmless because
+// it has the same values.
 func (s fileSettings) checkOverridden(names []string, file string) error {
 	var wrong []error
 	for _, name := range names {
@@ -162,7 +162,7 @@ func (m *fixer) writeNeeds(ctx context.Context, set []pgconf.Setting) error {
 	return m.reload(ctx)
 }
 
-// restName is how the administrator's configuration names the rest file.
+// restName returns how the administrator's configuration names the rest file.
 func (m *fixer) restName() string {
 	if m.Cfg.ConfigFile == "" {
 		return pgconf.RestFile

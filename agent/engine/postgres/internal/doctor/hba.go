@@ -31,8 +31,8 @@ func (x *examiner) hbaRules(ctx context.Context) (rules []pgconf.HBARule, wrong 
 	return rules, wrong, err
 }
 
-// wantsHBA are the addresses from which the replication role must be let in: the partner's, and this host's own,
-// because a mirror that is cloned from here may get this very file.
+// wantsHBA returns the addresses from which the replication role must be accepted: the partner's, and this host's,
+// because a clone may inherit this file.
 func (x *examiner) wantsHBA(ctx context.Context, partner string) ([]net.IP, error) {
 	theirs, err := sqlconn.AddressesOf(ctx, partner)
 	if err != nil {

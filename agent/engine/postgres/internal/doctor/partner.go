@@ -21,13 +21,13 @@ import (
 
 var errNoPartner = errors.New("the partner's address is not known; give it with --partner")
 
-// rewindRights are the functions that pg_rewind calls at the partner.
+// rewindRights returns the functions that pg_rewind calls at the partner.
 func rewindRights() []string {
 	return []string{"pg_ls_dir(text, boolean, boolean)", "pg_stat_file(text, boolean)",
 		"pg_read_binary_file(text)", "pg_read_binary_file(text, bigint, bigint, boolean)"}
 }
 
-// roleSQL looks at the replication role: what it is, and how many of the rights that a rewind needs it lacks.
+// roleSQL reads the replication role's attributes and counts the pg_rewind privileges that it lacks.
 const roleSQL = `select rolcanlogin, rolreplication or rolsuper,
 	pg_has_role(rolname, 'pg_checkpoint', 'usage') or rolsuper,
 	(select count(*) from unnest($2::text[]) f where not has_function_privilege(rolname, 'pg_catalog.' || f, 'execute')),
@@ -106,7 +106,7 @@ func (x *examiner) checkPartner(ctx context.Context, partner string, data engine
 	x.checkPartnerDatabase(ctx, partner)
 }
 
-// serverMessage is what PostgreSQL has said, without the driver's account of each attempt.
+// serverMessage returns PostgreSQL's message without the driver's list of attempts.
 func serverMessage(err error) string {
 	if reported, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return reported.Message
@@ -185,5 +185,5 @@ func (x *examiner) checkPartnerDatabase(ctx context.Context, partner string) {
 	x.Good("clock", "the partner's is within %v", clockTolerance+took.Round(time.Millisecond))
 }
 
-// clockTolerance is how far two hosts' clocks may be apart without a word.
+// clockTolerance is the clock skew between the hosts above which the doctor warns.
 const clockTolerance = time.Second

@@ -22,15 +22,14 @@ import (
 // need is one setting that a pair needs.
 type need struct {
 	name string
-	// judge says how good a value is, and what of it is to be known; more is true for what the agent's own starts
-	// set right.
+	// judge grades a value and explains the requirement.
 	judge func(value string) (engine.Grade, string)
-	// want is what to set it to, and what --fix sets; "" if that is the administrator's affair.
+	// want is the value that --fix sets; "" leaves it to the administrator.
 	want string
-	do   string // instead of setting it to want
+	do   string // advice to show if want is empty
 }
 
-// settingNeeds are the settings, in the order in which they are shown.
+// settingNeeds returns the settings, in the order in which they are shown.
 func settingNeeds() []need {
 	return []need{
 		{name: "wal_level", want: "replica", judge: func(v string) (engine.Grade, string) {
@@ -110,8 +109,8 @@ func (x *examiner) checkNeeds(ctx context.Context) {
 	x.checkRewindable(ctx)
 }
 
-// ownDefault says whether the agent's own starts set this because nobody else does. In a server that runs the
-// answer is in the value itself.
+// ownDefault reports whether the agent will supply a default for an unset setting. On a server that it already
+// controls, the value itself shows that.
 func (x *examiner) ownDefault(ctx context.Context, name string) bool {
 	if x.run == nil || x.run.Governed() {
 		return false
@@ -159,7 +158,7 @@ func (x *examiner) checkRewindable(ctx context.Context) {
 	}
 }
 
-// checkStopped looks at what the files of a stopped server tell.
+// checkStopped checks the files of a stopped server.
 func (x *examiner) checkStopped(ctx context.Context) {
 	c, err := x.ReadControl(ctx, x.Cfg.DataDir)
 	if err != nil {
@@ -213,7 +212,7 @@ func (x *examiner) checkServer(ctx context.Context, partner string) {
 	}
 }
 
-// checkAdoption says what a first promotion by the agent will do.
+// checkAdoption reports whether the first promotion needs a restart.
 func (x *examiner) checkAdoption(ctx context.Context) {
 	const name = "adoption"
 	if x.run.Managed {
@@ -286,7 +285,7 @@ func (x *examiner) reportWarnings(name string, warnings []engine.Warning) {
 	}
 }
 
-// leftBehind is what a failover does not take along.
+// leftBehind lists objects that need attention after a failover.
 const leftBehind = `select
 	(select coalesce(string_agg(slot_name, ', ' order by slot_name), '')
 		from pg_replication_slots where slot_type = 'logical' and not temporary),

@@ -12,20 +12,20 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 )
 
-// Description is what decides at one instance whether and how clients are served, beside what is in the database. The
-// partner gets it as JSON: no password, no key, and of a setting that may hold one only a digest. What an older agent
-// does not tell is nil, and then not compared.
+// Description holds the configuration outside the database that decides how an instance serves clients. The partner
+// receives it as JSON, so it has no passwords or keys, and only a digest of settings that may contain one. Fields that
+// an older agent omits are nil and are not compared.
 type Description struct {
 	Host      string            `json:"-"` // the agent's name for it
 	Pair      string            `json:"-"`
 	Mirror    bool              `json:"mirror"`
 	Version   string            `json:"version"`
-	Addresses []string          `json:"addresses"` // by which others reach this host: names and addresses
-	Role      string            `json:"role"`      // as which a mirror replicates
-	Database  string            `json:"database"`  // to which a rewind connects
+	Addresses []string          `json:"addresses"` // this host's names and IP addresses
+	Role      string            `json:"role"`      // the replication role
+	Database  string            `json:"database"`  // the database that pg_rewind connects to
 	Place     instance.Location `json:"place"`
 
-	Rules []authRule `json:"rules"` // of pg_hba.conf, as it says now
+	Rules []authRule `json:"rules"` // current content of pg_hba.conf
 	// LoadedRules are the rules in force, if they are known and the file now says something else.
 	LoadedRules []authRule `json:"loaded_rules,omitempty"`
 	// MD5Passwords is true if some role's password is stored as an md5 hash.
@@ -41,16 +41,16 @@ type Description struct {
 	Variables       []string `json:"variables"`
 	NeededVariables []string `json:"needed_variables,omitempty"`
 
-	Troubles []problem `json:"troubles"` // what is wrong here whatever the partner has
+	Troubles []problem `json:"troubles"` // problems that do not depend on the partner
 }
 
 // SettingValue is one setting.
 type SettingValue struct {
 	Now     string `json:"now"`               // in force
-	Unit    string `json:"unit,omitempty"`    // in which it counts
-	File    string `json:"file,omitempty"`    // that sets it
-	Next    string `json:"next,omitempty"`    // what the files say, if that is something else
-	Pending bool   `json:"pending,omitempty"` // for that it waits for a restart
+	Unit    string `json:"unit,omitempty"`    // unit of the value
+	File    string `json:"file,omitempty"`    // the file that sets it
+	Next    string `json:"next,omitempty"`    // the value in the files, if different
+	Pending bool   `json:"pending,omitempty"` // Next awaits a restart
 	Restart bool   `json:"restart,omitempty"` // a change takes a restart
 	Digest  bool   `json:"digest,omitempty"`  // Now is not the value itself
 }
@@ -58,20 +58,20 @@ type SettingValue struct {
 // Library is a file that the server loads.
 type Library struct {
 	File    string `json:"file"`
-	Of      string `json:"of"`                // who needs it
-	Package string `json:"package,omitempty"` // that brings it, if Debian's
+	Of      string `json:"of"`                // the setting, extension or database that needs it
+	Package string `json:"package,omitempty"` // the Debian package that provides it
 }
 
-// collation is by what a database sorts text.
+// collation describes how a database sorts text.
 type collation struct {
 	Provider string `json:"provider"` // libc, icu, builtin
 	Locale   string `json:"locale"`
 	Version  string `json:"version"` // of the provider, on this host
-	Missing  bool   `json:"missing"` // nobody can connect to the database here
-	Made     bool   `json:"made"`    // the operating system has the locale by now, and the server not yet
+	Missing  bool   `json:"missing"` // the locale is missing, so connections fail
+	Made     bool   `json:"made"`    // the locale was installed after the server started
 }
 
-// problem is something that is wrong at one host.
+// problem is a misconfiguration of one host.
 type problem struct {
 	Name string `json:"name"`
 	What string `json:"what"`
@@ -95,10 +95,10 @@ type difference struct {
 	remedy  string // in words
 	command string
 	Host    string // where command must run; "" for anywhere
-	minor   bool   // clients are served all the same: for the doctor alone
+	minor   bool   // does not affect service; only the doctor shows it
 }
 
-// Advice is the remedy and the command in one, for a reader on the given host.
+// Advice returns the remedy and the command in one, for a reader on the given host.
 func (d difference) Advice(reader string) string {
 	command := d.command
 	if command != "" && d.Host != "" && d.Host != reader {
@@ -110,9 +110,8 @@ func (d difference) Advice(reader string) string {
 	return d.remedy + command
 }
 
-// compareHosts says how clients would be served otherwise by the host that follows than by the one that serves.
-// Whatever the serving host has is right, for that is what clients are used to. It is called on either host with the
-// same result.
+// compareHosts returns the differences that clients would notice after a failover. The primary is the reference,
+// because clients depend on its behavior. Both hosts compute the same result.
 func compareHosts(serves, follows Description) []difference {
 	var all []difference
 	add := func(d ...difference) { all = append(all, d...) }
@@ -137,7 +136,7 @@ func compareHosts(serves, follows Description) []difference {
 	return all
 }
 
-// LocalProblems is what should be fixed at one host whatever the partner has.
+// LocalProblems returns the problems of one host that do not depend on its partner.
 func (d Description) LocalProblems() []difference {
 	var all []difference
 	for _, t := range d.Troubles {
@@ -157,7 +156,7 @@ func (d Description) LocalProblems() []difference {
 	return all
 }
 
-// compareLibraries: a library that is missing is found out by the first client that needs it.
+// compareLibraries finds libraries that the mirror lacks, which would otherwise go unnoticed until a client needs one.
 func compareLibraries(serves, follows Description) []difference {
 	if follows.Installed == nil {
 		return nil
@@ -181,7 +180,8 @@ func compareLibraries(serves, follows Description) []difference {
 	return all
 }
 
-// compareCollations: text that is sorted otherwise makes indexes wrong that the other host has written.
+// compareCollations finds missing locales, and collation versions whose sort order could invalidate the other host's
+// indexes.
 func compareCollations(serves, follows Description) []difference {
 	locales, made, versions := map[string][]string{}, map[string]bool{}, map[[3]string][]string{}
 	for _, name := range slices.Sorted(maps.Keys(follows.Collations)) {
@@ -199,7 +199,7 @@ func compareCollations(serves, follows Description) []difference {
 	for _, locale := range slices.Sorted(maps.Keys(locales)) {
 		d := difference{
 			Name: "locale " + locale, Code: CodeLockedOut,
-			command: follows.restartCommand(), // The server knows the locales that there were at its start.
+			command: follows.restartCommand(), // The server sees only the locales that existed at its start.
 			What: fmt.Sprintf("%s does not have the locale %s, without which no client can connect to %s", follows.Host, locale,
 				instance.JoinFew(locales[locale])),
 		}
@@ -220,12 +220,12 @@ func compareCollations(serves, follows Description) []difference {
 	return all
 }
 
-// compareVersions wants the same minor version: each mends faults of the former.
+// compareVersions reports different minor versions, because the older one lacks bug fixes.
 func compareVersions(serves, follows Description) []difference {
 	major, a := versionOf(serves.Version)
 	other, b := versionOf(follows.Version)
 	if a == b || major != other {
-		return nil // Other major versions do not replicate at all, and say so.
+		return nil // Different major versions cannot replicate, which has its own error.
 	}
 	older := follows
 	if a < b {
@@ -251,7 +251,7 @@ func versionOf(text string) (major, minor int) {
 	return major, minor
 }
 
-// restartCommand is the command for what a reload does not do.
+// restartCommand returns the command that restarts the server.
 func (d Description) restartCommand() string {
 	if d.Pair != "" {
 		return "witnessctl pair restart " + instance.ShellWord(d.Pair)
@@ -259,6 +259,6 @@ func (d Description) restartCommand() string {
 	return "restart the server"
 }
 
-// thenRestart is the remedy beside a command for a database host. The restart cannot be part of that command, because
-// witnessctl has no certificate there.
+// thenRestart returns the remedy beside a command for a database host. The restart cannot be part of that command,
+// because witnessctl has no certificate there.
 func (d Description) thenRestart() string { return "run this, then " + d.restartCommand() }

@@ -234,9 +234,9 @@ func TestLockouts(t *testing.T) {
 	}
 }
 
-// TestFixRules: the printed commands, typed into a shell, take the difference away, whatever rules there are and
+// TestMendRules: the printed commands, typed into a shell, take the difference away, whatever rules there are and
 // whatever is in their names.
-func TestFixRules(t *testing.T) {
+func TestMendRules(t *testing.T) {
 	random := rand.New(rand.NewPCG(15, 3)) // The same rules in each run.
 	universe := map[string]authRule{}
 	var texts []string

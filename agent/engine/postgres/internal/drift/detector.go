@@ -22,18 +22,18 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// maxDescriptionSize bounds a description, in bytes. Login rules are what may be many.
+// maxDescriptionSize bounds a description, in bytes. Only the pg_hba.conf rules can grow that large.
 const maxDescriptionSize = 500 << 10
 
-// Detector is what is known of this instance and its partner's.
+// Detector compares this instance's configuration with the partner's.
 type Detector struct {
 	*instance.Instance
 
 	mu      sync.Mutex
-	own     []byte // as the partner gets it
+	own     []byte // the encoded description
 	partner engine.Partner
 
-	// Of the one round of questions that runs at a time.
+	// Only the current round of checks uses the fields below.
 	loaded struct { // the rules of pg_hba.conf when the server last read it
 		run   string
 		rules []authRule
@@ -43,7 +43,7 @@ type Detector struct {
 		warnings []engine.Warning
 	}
 	run       string
-	read      map[string]string // what files said when the server read them
+	read      map[string]string // content of each file at the last reload
 	libraries struct {
 		run string
 		at  time.Time
@@ -130,7 +130,7 @@ func encodeDescription(d Description) ([]byte, error) {
 	return text, err
 }
 
-// partnerDescription decodes what the partner has said of its instance, if anything.
+// partnerDescription decodes the partner's description, if there is one.
 func partnerDescription(partner engine.Partner) (d Description, ok bool) {
 	if partner.Host == "" || json.Unmarshal(partner.Description, &d) != nil {
 		return Description{}, false
@@ -197,7 +197,7 @@ func asWarnings(all []difference, partner engine.Partner) []engine.Warning {
 	return append(critical, others...)
 }
 
-// localeUsable says whether the server can take a locale. It is asked once: its log gets an error if it cannot.
+// localeUsable reports whether the server can load a locale. The result is cached, because each failure is logged.
 func (c *Detector) localeUsable(ctx context.Context, ask sqlconn.QueryFunc, run, locale string) bool {
 	if c.triedOf != run+c.localesOf {
 		c.triedOf, c.tried = run+c.localesOf, map[string]bool{}
@@ -213,8 +213,8 @@ func (c *Detector) localeUsable(ctx context.Context, ask sqlconn.QueryFunc, run,
 	return usable
 }
 
-// inForce says whether the server goes by what a file says. The view of a file shows it as it is now, so what it said
-// when the server read it is remembered; changes that say the same are none.
+// inForce reports whether the server has loaded a file's current content. System views show the file as it is now, so
+// the content at the last reload is cached. Edits without effect are ignored.
 func (c *Detector) inForce(run, name, content string, changed bool) bool {
 	if c.run != run || c.read == nil {
 		c.run, c.read = run, map[string]string{}
@@ -240,7 +240,7 @@ func (c *Detector) cachedAddresses(ctx context.Context, advertise string) []stri
 // localeFiles change when a locale is made or taken away.
 const localeFiles = "/usr/lib/locale"
 
-// installedLocales are those that programs may use here; none: not known.
+// installedLocales returns the installed locales, or nil if they are unknown.
 func (c *Detector) installedLocales(ctx context.Context) []string {
 	var times []string
 	for _, name := range []string{localeFiles, localeFiles + "/locale-archive"} {

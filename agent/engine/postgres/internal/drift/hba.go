@@ -35,10 +35,10 @@ type authRule struct {
 	prefix netip.Prefix // the network, parsed once by clientRules; invalid for names
 }
 
-// text is the rule as a line for another host's file.
+// text returns the rule as a line for another host's file.
 func (r authRule) text() string { return cmp.Or(r.Text, r.String()) }
 
-// words are the rule as it would stand in the file, with the address given.
+// words returns the rule's fields, with the given address.
 func (r authRule) words(address string) []string {
 	words := []string{r.Type, formatNames(r.Databases), formatNames(r.Users)}
 	if r.Type != "local" {
@@ -53,7 +53,7 @@ func (r authRule) words(address string) []string {
 
 func (r authRule) String() string { return strings.Join(r.words(r.network()), " ") }
 
-// network is the address with its mask, as people write it.
+// network returns the address and mask, in CIDR notation if possible.
 func (r authRule) network() string {
 	mask := net.ParseIP(r.Mask)
 	if mask == nil {
@@ -70,7 +70,7 @@ func (r authRule) network() string {
 	return r.Address + "/" + strconv.Itoa(ones)
 }
 
-// formatNames are sorted: in a list their order is no matter.
+// formatNames returns a sorted, comma-separated list, because the order has no effect.
 func formatNames(all []string) string {
 	sorted := slices.Sorted(slices.Values(all))
 	for i, name := range sorted {
@@ -87,8 +87,8 @@ func hbaWord(word string) string {
 	return sqlconn.QuoteName(word)
 }
 
-// hostNeutralText is the rule with this host and its partner in the place of their names: a line that lets the other
-// one in says the same on both hosts.
+// hostNeutralText returns the rule with placeholders for both hosts' addresses, so that rules which admit the
+// respective partner compare equal.
 func (r authRule) hostNeutralText(own, partner Description) string {
 	address := r.network()
 	single := strings.TrimSuffix(strings.TrimSuffix(address, "/32"), "/128")
@@ -101,8 +101,7 @@ func (r authRule) hostNeutralText(own, partner Description) string {
 	return strings.Join(r.words(address), " ")
 }
 
-// clientRules are those that clients may meet: without what the agent has for itself and for its partner, and without
-// those that an earlier one makes void.
+// clientRules returns the rules that apply to clients, without the agents' rules and duplicates.
 func clientRules(d Description) []authRule {
 	var all []authRule
 	had := map[string]bool{}
@@ -118,11 +117,11 @@ func clientRules(d Description) []authRule {
 	return all
 }
 
-// compareRules finds who would get in on one host only. The first rule that applies decides, so their order counts,
-// but only where one connection may meet two of them with another outcome.
+// compareRules finds clients that only one host accepts. The first matching rule decides, so order matters only between
+// overlapping rules with different outcomes.
 //
-// Whom either host lets in, both shall: after a switchover it is the host that serves which lacks a rule. Only what
-// shuts somebody out goes by the host that serves.
+// Both hosts should accept any client that either accepts, because after a switchover it is the primary that lacks the
+// rule. For rules that reject clients, the primary is the reference.
 func compareRules(serves, follows Description) []difference {
 	var lockouts []lockout
 	if primary, mirror := serves.inForce(), follows.inForce(); primary.Rules != nil && mirror.Rules != nil {
@@ -225,7 +224,7 @@ func (r authRule) lackedBy(d, other Description) string {
 	return fmt.Sprintf("pg_hba.conf of %s lacks the rule %q (line %d on %s)", d.Host, r, r.Line, other.Host)
 }
 
-// otherOrder finds rules that both hosts have, in an order of which clients feel.
+// otherOrder finds rules that both hosts have, but in a different order that affects clients.
 func otherOrder(want, have []authRule, at []int) (pairs [][2]authRule) {
 	for i := range want {
 		for k := range i {
@@ -237,7 +236,7 @@ func otherOrder(want, have []authRule, at []int) (pairs [][2]authRule) {
 	return pairs
 }
 
-// sameRules says whether two rules are the same, by their text or by what the hosts are to each other.
+// sameRules returns a function that compares two rules, literally or by their host-neutral text.
 func sameRules(want, have []authRule, serves, follows Description) func(i, j int) bool {
 	texts := func(rules []authRule, own, partner Description) (plain, roles []string) {
 		for _, r := range rules {
@@ -250,7 +249,7 @@ func sameRules(want, have []authRule, serves, follows Description) func(i, j int
 	return func(i, j int) bool { return wantPlain[i] == havePlain[j] || wantRoles[i] == haveRoles[j] }
 }
 
-// pairUp finds for each of the first its equal among the second, and the other way round; -1: it has none.
+// pairUp maps each element of two lists to the index of its equal in the other list, or to -1.
 func pairUp(first, second int, same func(i, j int) bool) (at, back []int) {
 	at, back = make([]int, first), make([]int, second)
 	for j := range back {
@@ -268,7 +267,7 @@ func pairUp(first, second int, same func(i, j int) bool) (at, back []int) {
 	return at, back
 }
 
-// conflictsWith says whether one connection may meet both rules, and would be treated otherwise by each.
+// conflictsWith reports whether a connection can match both rules with different outcomes.
 func (r authRule) conflictsWith(o authRule) bool {
 	meet := func(a, b []string, groups string) bool {
 		return slices.ContainsFunc(a, func(name string) bool {
@@ -289,15 +288,16 @@ func (r authRule) conflictsWith(o authRule) bool {
 	_, one, errOne := net.ParseCIDR(r.network())
 	_, other, errOther := net.ParseCIDR(o.network())
 	if errOne != nil || errOther != nil {
-		return true // Names, and the server's own networks: only it can tell.
+		return true // Only the server can resolve host names and samenet.
 	}
 	return one.Contains(other.IP) || other.Contains(one.IP)
 }
 
-// maxRules bounds the work for a command; of more that differ the rest is written at the place of the first.
+// maxRules bounds the work of the diff. Differing rules beyond it are inserted together.
 const maxRules = 2000
 
-// edit brings rules of one host to the other. It is one command for a file: a second would find other line numbers.
+// edit copies rules from one host to the other. It uses one command per file, because each command changes the line
+// numbers.
 type edit struct {
 	from, to       []authRule
 	source, target Description
@@ -345,7 +345,7 @@ func (e edit) difference(found []string) difference {
 	return d
 }
 
-// before says where a rule goes: in front of the next one that both hosts have, else to the end.
+// before returns where to insert a rule: before the next rule that both hosts have, or at the end.
 func (e edit) before(i int) (file, where string) {
 	for _, j := range e.common[i:] {
 		if j >= 0 {
@@ -355,14 +355,14 @@ func (e edit) before(i int) (file, where string) {
 	return e.target.Place.HBA, "$a"
 }
 
-// commonSubsequence finds the longest common sequence: for each of the first the place of its equal among the second,
-// rising; -1: it is not in the sequence.
+// commonSubsequence computes the longest common subsequence. It maps each index of the first list to an increasing
+// index of the second, or to -1.
 func commonSubsequence(first, second int, same func(i, j int) bool) []int {
 	at := make([]int, first)
 	for i := range at {
 		at[i] = -1
 	}
-	begin, end := 0, 0 // what is alike at both ends, which is mostly all
+	begin, end := 0, 0 // common prefix and suffix, usually everything
 	for begin < min(first, second) && same(begin, begin) {
 		at[begin] = begin
 		begin++
@@ -398,7 +398,7 @@ func commonSubsequence(first, second int, same func(i, j int) bool) []int {
 	return at
 }
 
-// comparePartnerRule: after a failover the host that serves now wants to follow the other one.
+// comparePartnerRule checks that the current primary could replicate from the mirror after a failover.
 func comparePartnerRule(serves, follows Description) []difference {
 	if follows.Rules == nil || follows.Role == "" {
 		return nil
@@ -440,7 +440,7 @@ func (m userMap) String() string {
 	return hbaWord(m.Map) + " " + hbaWord(m.System) + " " + hbaWord(m.User)
 }
 
-// compareMaps finds lines that one host lacks. Any line that applies lets a user in, so their order is no matter.
+// compareMaps finds pg_ident.conf lines that one host lacks. Their order has no effect.
 func compareMaps(serves, follows Description) []difference {
 	var all []difference
 	for _, pair := range [][2]Description{{follows, serves}, {serves, follows}} {

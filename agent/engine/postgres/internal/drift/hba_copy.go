@@ -23,7 +23,7 @@ import (
 // mirror therefore takes the rules from the primary's description. It does so once, and while its server runs, so that
 // PostgreSQL can check them. Later differences are the administrator's, and are only reported.
 
-// NewMirrorFile marks a first clone that has not taken the primary's login rules yet.
+// NewMirrorFile marks a first clone that has not taken the primary's pg_hba.conf rules yet.
 const NewMirrorFile = pgconf.AgentDir + "/new-mirror"
 
 // BeforeCopySuffix ends the name of the backup of a file that got the primary's rules.

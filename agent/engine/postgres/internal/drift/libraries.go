@@ -54,10 +54,10 @@ func (r *reader) readLibraries(ctx context.Context, run *postmaster.Run, dir str
 	r.d.Needs = r.detector.withPackages(ctx, dirs, needs)
 }
 
-// librariesInterval is how often each database is asked which libraries it needs, which takes a connection to each.
+// librariesInterval limits how often databases are scanned for libraries, which takes a connection to each.
 const librariesInterval = 10 * time.Minute
 
-// databaseLibraries are those that functions in any database are in.
+// databaseLibraries returns the libraries that functions in any database use.
 func (c *Detector) databaseLibraries(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) []Library {
 	known := &c.libraries
 	if known.run == r.ID && clock.Now().Sub(known.at) < librariesInterval {
@@ -103,7 +103,7 @@ func (c *Detector) librariesOf(ctx context.Context, r *postmaster.Run, database 
 	return all, nil
 }
 
-// withPackages names the Debian packages that have brought the libraries.
+// withPackages fills in the Debian package of each library.
 func (c *Detector) withPackages(ctx context.Context, dirs []string, needs []Library) []Library {
 	var ask []string
 	for _, need := range needs {
@@ -118,9 +118,9 @@ func (c *Detector) withPackages(ctx context.Context, dirs []string, needs []Libr
 			c.packages = map[string]string{}
 		}
 		for _, need := range needs {
-			c.packages[need.File] += "" // Asked for once, also if it is nobody's.
+			c.packages[need.File] += "" // Look it up only once, even if no package owns it.
 		}
-		// It fails if one is nobody's, and tells of the others all the same; elsewhere than on Debian it is not there.
+		// dpkg-query fails if a file has no package, but still lists the others. Only Debian has it.
 		out, _ := exec.CommandContext(ctx, "dpkg-query", append([]string{"-S"}, ask...)...).Output()
 		for line := range strings.Lines(string(out)) {
 			if name, path, ok := strings.Cut(strings.TrimSpace(line), ": "); ok {

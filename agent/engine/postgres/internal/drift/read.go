@@ -24,8 +24,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// Describe reads what decides here whether clients are served. What cannot be found out stays nil, and is then not
-// compared.
+// Describe reads this instance's description. Fields that cannot be read stay nil and are not compared.
 func (c *Detector) Describe(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) (Description, error) {
 	d := Description{Role: c.Cfg.ReplicationUser, Database: c.Cfg.Database}
 	d.Addresses = c.cachedAddresses(ctx, c.Cfg.Advertise)
@@ -69,8 +68,7 @@ func (r *reader) addProblem(t problem) {
 	r.d.Troubles = append(r.d.Troubles, t)
 }
 
-// reportInvalidLine tells of a line that the server cannot read, the first of each file: a file that was saved in a
-// wrong way may have nothing else.
+// reportInvalidLine reports the first invalid line of each file. In a wrongly encoded file every line may be invalid.
 func (r *reader) reportInvalidLine(file, line, why string) {
 	name := filepath.Base(file)
 	if slices.ContainsFunc(r.d.Troubles, func(t problem) bool { return t.Name == name }) {
@@ -85,7 +83,7 @@ func (r *reader) reportInvalidLine(file, line, why string) {
 	r.addProblem(t)
 }
 
-// wronglySaved recognizes what editors of other systems put at the beginning of a file, and how it goes away.
+// wronglySaved detects a byte-order mark and returns a command that removes it.
 func wronglySaved(file string) (mark, fix string) {
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -117,7 +115,7 @@ type fileLine struct {
 	PgUser   string   `json:"pg_username"`
 }
 
-// readLines reads a view of a file, says what is wrong in the file, and whether the server has read what it says.
+// readLines reads a file through its system view, and reports invalid lines and a missing reload.
 func (r *reader) readLines(ctx context.Context, view, file string) ([]fileLine, error) {
 	rows, err := r.ask(ctx, "select to_json(l) from "+view+" l")
 	if err != nil {
@@ -144,13 +142,13 @@ func (r *reader) readLines(ctx context.Context, view, file string) ([]fileLine, 
 		fmt.Fprintf(&content, "%+v\n", l)
 	}
 	if bad {
-		return nil, nil // The server goes by what it read before, and nobody can say what that was.
+		return nil, nil // The server keeps its earlier rules, which it does not expose.
 	}
 	r.checkReloaded(filepath.Base(file), content.String(), files)
 	return lines, nil
 }
 
-// checkReloaded says when files have changed what they say since the server read them.
+// checkReloaded reports files whose content has changed since the last reload.
 func (r *reader) checkReloaded(name, content string, files []string) {
 	changed := slices.ContainsFunc(files, func(file string) bool {
 		info, err := os.Stat(file)
@@ -244,7 +242,8 @@ func portableRule(r authRule, fields []string) string {
 	return strings.Join(fields, " ")
 }
 
-// openOptions of a login rule hold no secret. Others (ldapbindpasswd, radiussecrets) leave this host as a digest.
+// openOptions lists the pg_hba.conf options without secrets. Others (ldapbindpasswd, radiussecrets) leave this host
+// only as a digest.
 func openOptions() []string {
 	return []string{"map", "clientcert", "clientname", "include_realm", "krb_realm", "compat_realm", "upn_username",
 		"pamservice", "pam_use_hostname", "ldapserver", "ldapport", "ldapscheme", "ldapscope", "ldaptls", "ldapbinddn",
@@ -252,7 +251,7 @@ func openOptions() []string {
 		"radiusidentifiers", "issuer", "scope", "validator", "delegate_ident_mapping"}
 }
 
-// digest tells values apart and tells nothing else: it is too short to try passwords against.
+// digest returns a hash that distinguishes values but is too short for guessing passwords.
 func digest(name, value string) string {
 	sum := sha256.Sum256([]byte(name + "\x00" + value))
 	return hex.EncodeToString(sum[:3])
@@ -270,7 +269,7 @@ func (r *reader) readMaps(ctx context.Context) error {
 	return nil
 }
 
-// readCollations: whatever a database sorts by, nobody gets in without its locale.
+// readCollations reads each database's collation. With any provider, connections fail if the libc locale is missing.
 func (r *reader) readCollations(ctx context.Context) error {
 	rows, err := r.ask(ctx, `select datname, datlocprovider, datcollate, datctype,
 		coalesce(pg_database_collation_actual_version(oid), '') from pg_database where datallowconn`)
@@ -302,7 +301,7 @@ func (r *reader) readTablespaces(ctx context.Context) error {
 	return err
 }
 
-// plainLocale writes a locale's name as `locale -a` and people both might.
+// plainLocale normalizes a locale name to the form that "locale -a" prints.
 func plainLocale(name string) string {
 	language, charset, found := strings.Cut(name, ".")
 	if !found {
@@ -316,15 +315,15 @@ func plainLocale(name string) string {
 	return language + "." + charset
 }
 
-// ownAddresses are the names and addresses by which others reach this host. Debian gives a host its own name at
-// 127.0.1.1, by which nobody else does.
+// ownAddresses returns the names and addresses at which this host is reachable. It skips 127.0.1.1, to which Debian
+// maps the local host name.
 func ownAddresses(ctx context.Context, advertise string) []string {
 	host, _, err := net.SplitHostPort(advertise)
 	if err != nil {
 		return nil
 	}
 	all := []string{host}
-	found, _ := sqlconn.AddressesOf(ctx, advertise) // Without a name server there is the name.
+	found, _ := sqlconn.AddressesOf(ctx, advertise) // Without DNS, only the name is known.
 	found = slices.DeleteFunc(found, func(ip net.IP) bool { return ip.String() == "127.0.1.1" })
 	if len(found) == 0 {
 		interfaces, _ := net.InterfaceAddrs()

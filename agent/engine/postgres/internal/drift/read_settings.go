@@ -20,10 +20,10 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// fileValue is what the files say of a setting now, the last one that names it.
+// fileValue is a setting's value in the last file that sets it.
 type fileValue struct{ value, file string }
 
-// inFiles are the settings as the files have them. It also says what the server could not read in them.
+// inFiles returns the settings in the configuration files, and reports invalid lines.
 func (r *reader) inFiles(ctx context.Context) (map[string]fileValue, error) {
 	rows, err := r.ask(ctx, `select coalesce(lower(name), ''), coalesce(setting, ''), coalesce(sourcefile, ''),
 		coalesce(sourceline, 0), coalesce(error, '') from pg_file_settings order by seqno`)
@@ -99,7 +99,7 @@ func (r *reader) readSettings(ctx context.Context, server *postmaster.Run) error
 		case row.Bool(7):
 			v.Now = row.Text(3)
 		case slices.ContainsFunc(raised, func(s pgconf.Setting) bool { return s.Name == name }):
-			v.Now = next // It runs with more, and would after a restart too: only its file can be mended.
+			v.Now = next // The agent raises it at every start; only the file needs a fix.
 		case set && next != v.Now:
 			v.Next, v.Pending = next, row.Bool(6)
 		}
@@ -111,7 +111,7 @@ func (r *reader) readSettings(ctx context.Context, server *postmaster.Run) error
 		}
 		r.d.Settings[name] = v
 	}
-	for name, reported := range files { // An application's own are in no view of the server's.
+	for name, reported := range files { // pg_settings omits custom settings.
 		if _, shown := r.d.Settings[name]; !shown && strings.Contains(name, ".") {
 			r.d.Settings[name] = SettingValue{Now: digest(name, r.withoutHost(reported.value)), File: reported.file,
 				Digest: true}
@@ -123,7 +123,7 @@ func (r *reader) readSettings(ctx context.Context, server *postmaster.Run) error
 	return nil
 }
 
-// withoutHost takes this host's names out of a command, where they make no difference.
+// withoutHost masks this host's names in a command, so that they do not count as a difference.
 func (r *reader) withoutHost(command string) string {
 	names := slices.Clone(r.d.Addresses)
 	if name, err := os.Hostname(); err == nil {
@@ -137,8 +137,7 @@ func (r *reader) withoutHost(command string) string {
 	return command
 }
 
-// canonicalValue writes a value of a file as pg_settings shows it, as far as it is one of those that need it: switches,
-// and lengths of time and sizes with a unit.
+// canonicalValue converts a boolean, duration or size from a file to the form that pg_settings shows.
 func canonicalValue(value, kind, unit string) string {
 	switch kind {
 	case "bool", "enum":
@@ -184,7 +183,7 @@ func dateStyle(value string) string {
 	return style + ", " + cmp.Or(order, "mdy")
 }
 
-// unitSize is a unit in microseconds or bytes, also one such as 8kB; 0: it is none.
+// unitSize returns the size of a unit such as 8kB in microseconds or bytes, or 0 if it is unknown.
 func unitSize(unit string) float64 {
 	number := strings.TrimRight(unit, "kMGTBusminhd")
 	n := 1.0
@@ -197,7 +196,7 @@ func unitSize(unit string) float64 {
 	}[unit[len(number):]]
 }
 
-// checkCertificates looks at the files that a server with TLS needs. It reads them at a reload, and at its next start.
+// checkCertificates checks the TLS files, which the server reads at each reload and start.
 func (r *reader) checkCertificates(ctx context.Context) error {
 	rows, err := r.ask(ctx, `select name, setting from pg_settings where setting <> '' and current_setting('ssl')::bool
 		and name in ('ssl_cert_file', 'ssl_key_file', 'ssl_ca_file', 'ssl_crl_file', 'ssl_dh_params_file') order by name`)

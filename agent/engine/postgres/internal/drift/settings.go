@@ -13,8 +13,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 )
 
-// servingSettings decide whether and how clients are served. What the agent sets, what must differ (addresses, paths,
-// logs) and what goes by the host's hardware is not among them.
+// servingSettings lists the settings that affect clients. It omits those that the agent manages, that must differ
+// (addresses, paths, logs) or that depend on hardware.
 func servingSettings() []string {
 	return []string{
 		"archive_library", "archive_mode", "array_nulls", "authentication_timeout", "autovacuum", "backslash_quote",
@@ -33,12 +33,12 @@ func servingSettings() []string {
 	}
 }
 
-// secretSettings may hold a password or a key, as may what extensions and applications name themselves.
+// secretSettings lists settings that may hold a password or key. Custom settings may too.
 func secretSettings() []string {
 	return []string{"archive_command", "ssl_passphrase_command"}
 }
 
-// standbyNeeds are the settings of which a copy needs at least its primary's value.
+// standbyNeeds lists the settings that must be at least as high on a standby as on its primary.
 func standbyNeeds() []string {
 	return []string{"max_connections", "max_locks_per_transaction", "max_prepared_transactions", "max_wal_senders",
 		"max_worker_processes"}
@@ -49,7 +49,7 @@ func memorySettings() []string {
 	return []string{"effective_cache_size", "maintenance_work_mem", "shared_buffers", "work_mem"}
 }
 
-// compareSettings goes by what is in force: a promotion restarts nothing.
+// compareSettings compares the values in effect, because a promotion does not restart the server.
 func compareSettings(serves, follows Description) []difference {
 	if serves.Settings == nil || follows.Settings == nil {
 		return nil
@@ -59,7 +59,7 @@ func compareSettings(serves, follows Description) []difference {
 		want, known := serves.Settings[name]
 		have, here := follows.Settings[name]
 		switch {
-		case !pgconf.PlainName(name): // No server has such a one, and it would stand in a command.
+		case !pgconf.PlainName(name): // Not a valid name, and unsafe in a command.
 		case slices.Contains(standbyNeeds(), name):
 			all = append(all, higherOf(name, serves, follows)...)
 		case slices.Contains(memorySettings(), name):
@@ -79,7 +79,7 @@ func otherValue(name string, want, have SettingValue, known bool, serves, follow
 		d.Code = CodeLockedOut // Clients with sslmode=require, and those of hostssl rules.
 	}
 	place := follows.Place
-	if !known && have.Digest { // Whoever lacks it shall have it.
+	if !known && have.Digest { // Suggest adding it on the host that lacks it.
 		want, have, serves, follows = have, want, follows, serves
 	}
 	switch {
@@ -114,7 +114,7 @@ func orConfig(v SettingValue, d Description) string {
 	return d.Place.Config
 }
 
-// missingPackages installs what a server would not start without.
+// missingPackages returns the command that installs missing preload libraries, or "".
 func missingPackages(list string, serves, follows Description) string {
 	var packages []string
 	for _, file := range librariesIn(list) {
@@ -131,7 +131,7 @@ func missingPackages(list string, serves, follows Description) string {
 	return "apt-get install -y " + strings.Join(packages, " ")
 }
 
-// librariesIn are the files that a list of libraries names.
+// librariesIn returns the files that a list of libraries names.
 func librariesIn(list string) []string {
 	var files []string
 	for item := range strings.SplitSeq(list, ",") {
@@ -143,7 +143,7 @@ func librariesIn(list string) []string {
 	return files
 }
 
-// equivalentValues knows the names that mean one value.
+// equivalentValues reports whether two spellings mean the same value.
 func equivalentValues(name, a, b string) bool {
 	switch name {
 	case "timezone":
@@ -155,7 +155,7 @@ func equivalentValues(name, a, b string) bool {
 	}
 }
 
-// canonicalZone is a time zone by one of its names.
+// canonicalZone maps the aliases of UTC to one name.
 func canonicalZone(name string) string {
 	switch name = strings.ToUpper(name); strings.TrimPrefix(name, "ETC/") {
 	case "UTC", "UCT", "UNIVERSAL", "ZULU", "GMT", "GMT0", "GMT+0", "GMT-0", "GREENWICH":
@@ -172,7 +172,7 @@ func displayValue(v SettingValue) string {
 	return v.Now + v.suffix()
 }
 
-// suffix is the unit, where a file would take it; "8kB" is none.
+// suffix returns the unit to append in a configuration file. Block units such as "8kB" are not valid there.
 func (v SettingValue) suffix() string {
 	if v.Unit == "" || v.Unit[0] >= '0' && v.Unit[0] <= '9' || v.Now == "-1" || v.Now == "0" {
 		return ""
@@ -180,7 +180,7 @@ func (v SettingValue) suffix() string {
 	return v.Unit
 }
 
-// higherOf says what a start of the agent makes of a setting that the copy's files have lower than its primary.
+// higherOf reports a setting that the agent raises at start because the standby's value is below the primary's.
 func higherOf(name string, serves, follows Description) []difference {
 	want, have := serves.Settings[name], follows.Settings[name]
 	reported := have.Now
@@ -199,7 +199,7 @@ func higherOf(name string, serves, follows Description) []difference {
 	}}
 }
 
-// lessMemory names what makes clients slow after a failover. Hosts need not be equal, so half as much is no matter.
+// lessMemory reports a memory setting that is at least four times lower on the mirror. Hosts need not be equal.
 func lessMemory(name string, serves, follows Description) []difference {
 	want, have := serves.Settings[name], follows.Settings[name]
 	there, err := strconv.Atoi(want.Now)
@@ -215,7 +215,7 @@ func lessMemory(name string, serves, follows Description) []difference {
 	}}
 }
 
-// waitForRestart are the settings that the files have otherwise than the server, which reads them at its start.
+// waitForRestart returns the names of the settings that await a restart.
 func (d Description) waitForRestart() []string {
 	var names []string
 	for _, name := range slices.Sorted(maps.Keys(d.Settings)) {

@@ -18,34 +18,36 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// Schema holds nothing but a drill's table, and belongs to the role by which hosts log in at each other: so that
-// can write there, and drop it from whichever host is primary in the end.
+// Schema holds only the drill's table. The replication role owns it, so that it can write to it and drop it on
+// whichever host ends up primary.
 const (
 	Schema          = "witness_drill"
 	ApplicationName = "witness-agent drill"
 )
 
+// TableName returns the qualified name of a drill's table.
 func TableName(drill string) string { return Schema + "." + sqlconn.QuoteName(drill) }
 
-// CheckpointSQL comes between a promotion and the next drop of a table: a primary that is killed before the first
-// checkpoint, and had dropped one, takes longer to come back (see unsettled.go).
+// CheckpointSQL runs between a promotion and a DROP TABLE. A primary that drops a table and is killed before its first
+// checkpoint takes longer to recover (see the engine's crash_recovery.go).
 const CheckpointSQL = "checkpoint"
 
-// refusedRetryDelay is how long a server that refuses connections is left alone: each is a line in its log.
+// refusedRetryDelay spaces out refused connections, each of which the server logs.
 const refusedRetryDelay = 200 * time.Millisecond
 
-// Client is the writer at one instance. It comes as a client does, without the mark that lets the agent's own
-// connections through a closed fence.
+// Client writes to one instance. It connects like an application, without the socket mark that lets the agent pass a
+// closed fence.
 type Client struct {
 	Inst    *instance.Instance
 	Address string
 	Table   string
 	conn    *pgconn.PgConn
-	primary bool // of conn; a server that is one stays so until it ends
+	primary bool // conn is to a primary, which never becomes a standby while running
 	refused error
-	again   time.Time // when a server that has refused is asked again
+	again   time.Time // earliest retry after a refusal
 }
 
+// Close closes the connection.
 func (c *Client) Close(ctx context.Context) {
 	if c.conn != nil {
 		sqlconn.CloseConn(ctx, c.conn)
@@ -67,7 +69,7 @@ func (c *Client) connect(ctx context.Context) error {
 		return err
 	}
 	params["dbname"], params["connect_timeout"] = c.Inst.Cfg.Database, "1"
-	if c.Inst.Password(c.Address) == "" { // The file has that for the partner; the role has one at both.
+	if c.Inst.Password(c.Address) == "" { // The file lists the partner, but both hosts share the password.
 		if password := c.Inst.AnyPassword(); password != "" {
 			params["password"] = password
 		}
@@ -91,7 +93,7 @@ func (c *Client) connect(ctx context.Context) error {
 	return nil
 }
 
-// Write asks a copy whether it still is one, which leaves no error in its log.
+// Write inserts a row. It checks for recovery first, to avoid errors in a standby's log.
 func (c *Client) Write(ctx context.Context, row int64) error {
 	if err := c.connect(ctx); err != nil {
 		return err
@@ -114,7 +116,7 @@ func (c *Client) Write(ctx context.Context, row int64) error {
 	return err
 }
 
-// Rows are read in the order in which they lie in the table.
+// Rows returns the rows in physical order.
 func (c *Client) Rows(ctx context.Context) ([]int64, error) {
 	if err := c.connect(ctx); err != nil {
 		return nil, err

@@ -12,6 +12,7 @@ import (
 	"strings"
 )
 
+// SameFile reports whether two paths are equal after resolving symbolic links.
 func SameFile(a, b string) bool {
 	if a == b {
 		return true
@@ -24,6 +25,7 @@ func SameFile(a, b string) bool {
 	return err == nil && one == other
 }
 
+// Exists reports whether a path exists, without following a final link.
 func Exists(name string) bool {
 	_, err := os.Lstat(name)
 	return err == nil

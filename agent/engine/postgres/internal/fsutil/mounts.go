@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// MountPoints are those of all mounted file systems, as the kernel tells them.
+// MountPoints returns the mount points of all mounted file systems.
 func MountPoints() ([]string, error) {
 	text, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {
@@ -29,7 +29,7 @@ func unescapeMount(name string) string {
 	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(name)
 }
 
-// MountOf is the mount point below which a directory lies.
+// MountOf returns the mount point below which a directory lies.
 func MountOf(dir string, mounted []string) string {
 	best := "/"
 	for _, mount := range mounted {
@@ -40,7 +40,7 @@ func MountOf(dir string, mounted []string) string {
 	return best
 }
 
-// PromisedMounts are the mount points that are to be there after the machine's start, each with the file that says so.
+// PromisedMounts maps each mount point in fstab or a systemd unit to the file that declares it.
 func PromisedMounts(fstab, units string) map[string]string {
 	found := map[string]string{}
 	text, _ := os.ReadFile(fstab) // A machine may have none.

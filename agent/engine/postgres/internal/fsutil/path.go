@@ -5,6 +5,7 @@ import (
 	"strings"
 )
 
+// IsWithin reports whether path is dir or below it.
 func IsWithin(dir, path string) bool {
 	rel, err := filepath.Rel(dir, path)
 	return err == nil && rel != ".." && !strings.HasPrefix(rel, "../")

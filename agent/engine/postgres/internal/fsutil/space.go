@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// DirSize is what a directory takes on its disk.
+// DirSize returns a directory's disk usage in bytes.
 func DirSize(ctx context.Context, dir string) (uint64, error) {
 	var sum uint64
 	err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
@@ -19,7 +19,7 @@ func DirSize(ctx context.Context, dir string) (uint64, error) {
 		if err == nil && unix.Lstat(path, &s) == nil {
 			sum += uint64(s.Blocks) * 512
 		}
-		return ctx.Err() // What has just been deleted is no matter.
+		return ctx.Err() // Ignore files that were just deleted.
 	})
 	return sum, err
 }
@@ -30,8 +30,8 @@ type shortage struct {
 	Need, Free int64
 }
 
-// FindShortage is a disk that has not what is needed of it; nil if all have. Directories on one disk are added up.
-// Where it is vague which disk takes how much, all disks together must do.
+// FindShortage returns a disk with too little free space, or nil. Directories on one disk are summed. With vague, only
+// the total of all disks is checked.
 func FindShortage(needs map[string]int64, vague bool) (*shortage, error) {
 	disks := map[uint64]*shortage{}
 	for dir, need := range needs {
@@ -63,7 +63,7 @@ func FindShortage(needs map[string]int64, vague bool) (*shortage, error) {
 	return nil, nil
 }
 
-// FreeSpace is what a user other than root may still write there.
+// FreeSpace returns the bytes available to an unprivileged user.
 func FreeSpace(dir string) (int64, error) {
 	var disk unix.Statfs_t
 	if err := unix.Statfs(dir, &disk); err != nil {

@@ -16,19 +16,19 @@ import (
 	"github.com/witnessd/witnessd/agent/dial"
 )
 
-// A partner's name may have several addresses, of which this host reaches only some, and the name server may be gone
-// just when it matters. So every way to the partner tries all addresses in one order, and what the name had when it was
-// looked up last is kept beside the data directory.
+// A partner's name may resolve to several addresses, only some of them reachable, and DNS may be down during a
+// failover. Every connection to the partner therefore tries all addresses in the same order, and the last DNS result is
+// cached beside the data directory.
 
 const (
 	addressSuffix = ".addresses"
 	// lookupTimeout is how long a name server may take.
 	lookupTimeout = time.Second
-	// nextAddressDelay is how long an address has for itself before the next one is tried as well.
+	// nextAddressDelay is the head start of one address before the next is tried too.
 	nextAddressDelay = 300 * time.Millisecond
 )
 
-// addressCache are the addresses of one name, the preferred one first.
+// addressCache holds the addresses of one name, the preferred one first.
 type addressCache struct {
 	Name      string   `json:"name"`
 	Addresses []string `json:"addresses"`
@@ -43,6 +43,7 @@ func (in *Instance) knownAddresses(name string) []string {
 	return k.Addresses
 }
 
+// RememberAddresses caches a name's addresses beside the data directory.
 func (in *Instance) RememberAddresses(name string, addresses []string) {
 	if err := in.Beside().WriteBeside(addressSuffix, addressCache{name, addresses}); err != nil {
 		in.Log.Warn("could not cache the partner's addresses for a DNS outage",
@@ -50,7 +51,7 @@ func (in *Instance) RememberAddresses(name string, addresses []string) {
 	}
 }
 
-// AddressesOf are the addresses of a host. The same answer in another order changes nothing.
+// AddressesOf resolves a host. If DNS returns the cached addresses in another order, the cached order stays.
 func (in *Instance) AddressesOf(ctx context.Context, host string) ([]string, error) {
 	if net.ParseIP(host) != nil {
 		return []string{host}, nil
@@ -74,8 +75,7 @@ func (in *Instance) AddressesOf(ctx context.Context, host string) ([]string, err
 	return found, nil
 }
 
-// PreferAddress puts the address that has answered in front, so that PostgreSQL's programs, which try one after the
-// other, do not begin with a dead one.
+// PreferAddress moves the address that answered to the front, because libpq tries addresses in order.
 func (in *Instance) PreferAddress(host string, answered net.Addr) {
 	all := in.knownAddresses(host)
 	tcp, ok := answered.(*net.TCPAddr)
@@ -87,8 +87,8 @@ func (in *Instance) PreferAddress(host string, answered net.Addr) {
 	}
 }
 
-// DialFirst connects to the first of several addresses that answers. Each has a moment for itself, so that the same one
-// is taken as long as it answers.
+// DialFirst connects to the first address that answers. Attempts are staggered, so the same address wins as long as it
+// is reachable.
 func DialFirst(ctx context.Context, network string, addresses []string, port string) (net.Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -113,7 +113,7 @@ func DialFirst(ctx context.Context, network string, addresses []string, port str
 			}
 		case r := <-results:
 			if r.err == nil {
-				go func() { // Those that answer later.
+				go func() { // Close connections that succeed later.
 					for range begun - len(failed) - 1 {
 						if late := <-results; late.conn != nil {
 							_ = late.conn.Close()

@@ -14,21 +14,22 @@ import (
 	"strings"
 )
 
+// MajorOf returns the major number of a version such as "15.4", or 0.
 func MajorOf(version string) int {
 	text, _, _ := strings.Cut(version, ".")
 	n, _ := strconv.Atoi(text)
 	return n
 }
 
-// minVersion is the first major version that can be a pair's: it tells what the others keep to themselves of a slot.
+// minVersion is the oldest supported major version. Earlier ones lack READ_REPLICATION_SLOT.
 const minVersion = 15
 
-// binDirPatterns is where packages put PostgreSQL's programs: Debian's, then Red Hat's and SUSE's.
+// binDirPatterns returns where packages put PostgreSQL's binaries: Debian's, then Red Hat's and SUSE's.
 func binDirPatterns() []string {
 	return []string{"/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin", "/usr/lib/postgresql*/bin"}
 }
 
-// findBinDir names the directory of a major version's programs, or of the newest for 0.
+// findBinDir names the directory of a major version's binaries, or of the newest for 0.
 func findBinDir(places []string, major int) (string, error) {
 	digits := regexp.MustCompile(`[0-9]+`)
 	best, newest := "", 0
@@ -63,7 +64,7 @@ func findBinDir(places []string, major int) (string, error) {
 	return filepath.Dir(path), nil
 }
 
-// checkBinDir says what is missing in a directory of programs.
+// checkBinDir returns an error if a required binary is missing from dir.
 func checkBinDir(dir string) error {
 	for _, program := range []string{"postgres", "pg_controldata", "pg_basebackup", "pg_rewind"} {
 		if _, err := os.Stat(filepath.Join(dir, program)); err != nil {
@@ -87,8 +88,7 @@ func knownVersion(major string) (tested bool, err error) {
 	return n == 15 || n == 17 || n == 18, nil
 }
 
-// ChooseBinDir names the directory of the programs that fit the data as they are now: a clone may have brought those
-// of another major version.
+// ChooseBinDir returns the directory of the binaries for the current data. A clone may have changed the major version.
 func (in *Instance) ChooseBinDir() (string, error) {
 	if in.Cfg.BinDir != "" {
 		return in.Cfg.BinDir, nil
@@ -111,7 +111,7 @@ func (in *Instance) ChooseBinDir() (string, error) {
 	return dir, nil
 }
 
-// BinDir is ChooseBinDir for whoever runs one: if none fit, the last ones say what they do not understand.
+// BinDir is ChooseBinDir with a fallback to the last choice, whose binaries then report the version mismatch.
 func (in *Instance) BinDir() string {
 	if dir, err := in.ChooseBinDir(); err == nil {
 		return dir

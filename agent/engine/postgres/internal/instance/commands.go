@@ -14,7 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// JoinFew names the first of many.
+// JoinFew joins the first three names and counts the rest.
 func JoinFew(names []string) string {
 	const most = 3
 	if len(names) <= most {
@@ -23,9 +23,9 @@ func JoinFew(names []string) string {
 	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
 }
 
-// Location is where an instance's configuration is, for the commands that are printed.
+// Location holds an instance's paths and connection parameters, for building suggested commands.
 type Location struct {
-	Version string `json:"version,omitempty"` // of Debian's cluster; empty: it is none
+	Version string `json:"version,omitempty"` // of the Debian cluster; "" for other instances
 	Cluster string `json:"cluster,omitempty"`
 	Config  string `json:"config"`
 	HBA     string `json:"hba"`
@@ -37,7 +37,7 @@ type Location struct {
 	Super   string `json:"super"`
 }
 
-// Reload is the command that makes the server read its files.
+// Reload returns the shell command that reloads the server.
 func (p Location) Reload() string {
 	if p.Cluster != "" {
 		return "pg_ctlcluster " + ShellWord(p.Version) + " " + ShellWord(p.Cluster) + " reload"
@@ -45,7 +45,7 @@ func (p Location) Reload() string {
 	return p.Psql("select pg_reload_conf()")
 }
 
-// Psql is the command for statements, each in a transaction of its own.
+// Psql returns the command for statements, each in a transaction of its own.
 func (p Location) Psql(statements ...string) string { return p.PsqlIn("postgres", statements...) }
 
 // PsqlIn is psql for statements that must run in a certain database.
@@ -61,7 +61,7 @@ func (p Location) PsqlIn(database string, statements ...string) string {
 	return strings.Join(words, " ")
 }
 
-// Set is the command that gives a setting a value, in the file that has the last word about it.
+// Set returns the command that changes a setting in the file that takes precedence.
 func (p Location) Set(name, file, value string) string {
 	if p.Cluster == "" || strings.HasSuffix(file, "/"+pgconf.AutoConf) {
 		return p.Psql("alter system set " + name + " = " + sqlconn.QuoteSQL(value))
@@ -69,6 +69,7 @@ func (p Location) Set(name, file, value string) string {
 	return "pg_conftool " + ShellWord(cmp.Or(file, p.Config)) + " set " + ShellWord(name) + " " + ShellWord(value)
 }
 
+// MakeLocale returns the shell command that generates a locale.
 func (p Location) MakeLocale(locale string) string {
 	language, charset, _ := strings.Cut(locale, ".")
 	charset, modifier, modified := strings.Cut(charset, "@")
@@ -89,7 +90,7 @@ func (p Location) MakeLocale(locale string) string {
 	return "echo " + ShellWord(name+" "+cmp.Or(charset, "ISO-8859-1")) + " >> /etc/locale.gen && locale-gen"
 }
 
-// ShellWord writes a word as a shell takes it, whatever is in it.
+// ShellWord quotes a word for the shell.
 func ShellWord(word string) string {
 	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_./:@%+,-="
 	if word != "" && strings.Trim(word, plain) == "" {
@@ -98,7 +99,7 @@ func ShellWord(word string) string {
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
-// Location is where this instance's configuration is.
+// Location returns this instance's paths and connection parameters.
 func (in *Instance) Location(hba, ident string) Location {
 	p := Location{
 		Config: in.AdminFile(), HBA: hba, Ident: ident, Data: in.Cfg.DataDir, Socket: in.Cfg.SocketDir, Port: in.ListenPort(),

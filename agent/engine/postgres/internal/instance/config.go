@@ -51,8 +51,8 @@ type Config struct {
 
 	Rejoin Rejoin `yaml:"rejoin"`
 
-	// StateFile is where the engine keeps how far this host has come as a mirror: outside of DataDir, so that
-	// an older disk in its place is noticed. Set by the agent; "" keeps nothing.
+	// StateFile stores the mirror's high-water mark. It is outside DataDir so that a restored older disk is detected. The
+	// agent sets it; "" stores nothing.
 	StateFile string `yaml:"-"`
 
 	// Settings are given to a server that the agent starts, over what postgresql.conf says.
@@ -62,7 +62,7 @@ type Config struct {
 	Environment map[string]string `yaml:"environment"`
 }
 
-// Rejoin says how far an instance may go to follow a primary again, after attaching as it is.
+// Rejoin limits what an instance may do to become a standby again if it cannot simply stream.
 type Rejoin struct {
 	// AllowRewind lets pg_rewind undo what the primary does not have.
 	AllowRewind bool `yaml:"allow_rewind"`
@@ -75,7 +75,7 @@ type Rejoin struct {
 	CloneRate string `yaml:"clone_rate"`
 }
 
-// Default is a configuration that lacks only data_dir and listen.
+// Default returns a configuration that lacks only data_dir and listen.
 func Default() Config {
 	return Config{
 		SocketDir:       "/var/run/postgresql",
@@ -87,7 +87,7 @@ func Default() Config {
 	}
 }
 
-// Validate says in sentences what is wrong with a configuration.
+// Validate returns all errors in the configuration.
 func (c Config) Validate() error {
 	var wrong []error
 	report := func(format string, args ...any) { wrong = append(wrong, fmt.Errorf(format, args...)) }

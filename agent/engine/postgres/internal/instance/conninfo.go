@@ -16,7 +16,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// PartnerParams is how this host reaches the partner's instance.
+// PartnerParams returns the connection parameters for the partner's instance.
 func (in *Instance) PartnerParams(address string) (map[string]string, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -32,9 +32,9 @@ func (in *Instance) PartnerParams(address string) (map[string]string, error) {
 	return params, nil
 }
 
-// ToolConninfo is what pg_basebackup, pg_rewind and the receiver connect with; they use libpq. The host's addresses
-// are looked up here and not by them: a promotion waits for the receiver to end, and a receiver that asks a dead name
-// server cannot be interrupted.
+// ToolConninfo returns the libpq parameters for pg_basebackup, pg_rewind and the WAL receiver. The agent resolves the
+// host itself, because a promotion waits for the receiver to exit, and a receiver that is blocked on DNS cannot be
+// interrupted.
 func (in *Instance) ToolConninfo(ctx context.Context, address, name string) (map[string]string, error) {
 	params, err := in.PartnerParams(address)
 	if err != nil {
@@ -43,11 +43,10 @@ func (in *Instance) ToolConninfo(ctx context.Context, address, name string) (map
 	maps.Copy(params, map[string]string{
 		"application_name": name, "keepalives_idle": "5", "keepalives_interval": "2",
 		"keepalives_count": "3", "tcp_user_timeout": "5000",
-		// A partner that is gone without a word holds its slot, and with it the way back, until this has passed. And
-		// pg_rewind's question for all files looks so costly that PostgreSQL would compile it first, for seconds on a
-		// busy host. What the administrator has set for clients must not end it halfway.
+		// A vanished partner holds its slot, and so blocks a rejoin, until wal_sender_timeout. JIT would spend seconds on
+		// pg_rewind's file listing on a busy host. Timeouts meant for clients must not interrupt it.
 		"options": "-c wal_sender_timeout=5s -c jit=off -c idle_session_timeout=0 -c statement_timeout=0",
-		// The receiver has no use for it; PostgreSQL 17's worker that keeps logical slots in step connects there.
+		// Not used by the WAL receiver, but by PostgreSQL 17's slot sync worker.
 		"dbname": in.Cfg.Database,
 	})
 	host := params["host"]
@@ -61,13 +60,13 @@ func (in *Instance) ToolConninfo(ctx context.Context, address, name string) (map
 	if !slices.Equal(all, in.knownAddresses(host)) {
 		in.RememberAddresses(host, all)
 	}
-	// One name for each address: certificates and password files go by it.
+	// Repeat the name for each address: certificates and password files are matched against it.
 	params["host"] = strings.Repeat(host+",", len(all)-1) + host
 	params["hostaddr"] = strings.Join(all, ",")
 	return params, nil
 }
 
-// ReceiverConninfo is the mirror's primary_conninfo.
+// ReceiverConninfo returns the mirror's primary_conninfo.
 func (in *Instance) ReceiverConninfo(ctx context.Context, address, receiver string) (string, error) {
 	params, err := in.ToolConninfo(ctx, address, receiver)
 	return sqlconn.DSN(params), err
@@ -106,7 +105,7 @@ func (in *Instance) DialPartnerWith(
 	if err != nil {
 		return nil, err
 	}
-	// One address for pgconn, which shares one time-out among all that it knows of.
+	// Give pgconn one address, because it shares one timeout among all addresses.
 	cfg.LookupFunc = func(context.Context, string) ([]string, error) { return all[:1], nil }
 	cfg.DialFunc = func(ctx context.Context, network, _ string) (net.Conn, error) {
 		return DialFirst(ctx, network, all, params["port"])

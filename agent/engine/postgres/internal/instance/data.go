@@ -13,9 +13,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 )
 
-// Directories beside the data directory, on the way to a new copy. A directory is moved to one of these
-// names before anything in it becomes unusable, and moved to its own name only when it is whole; so what a
-// crash leaves behind is told by its name, and is not started by anybody.
+// Suffixes of directories beside the data directory. A directory gets such a name before it becomes unusable, and the
+// data directory's name only when it is complete. What a crash leaves behind is thus recognizable and is never started.
 const (
 	RewindingSuffix = ".rewinding" // pg_rewind is changing it
 	CloningSuffix   = ".cloning"   // pg_basebackup is writing it
@@ -23,7 +22,7 @@ const (
 	DivergedInfix   = ".diverged-" // replaced, kept for its transactions
 )
 
-// Data says what lies in the data directory, and about what is no usable database, why.
+// Data classifies the data directory's content, with a reason if it is not a usable database.
 func (in *Instance) Data() (engine.Data, string) {
 	if fsutil.Exists(in.Path("PG_VERSION")) && fsutil.Exists(in.Path("global/pg_control")) {
 		if fsutil.Exists(in.Path(pgconf.IncompleteFile)) {
@@ -51,7 +50,7 @@ func (in *Instance) Data() (engine.Data, string) {
 	return engine.DataEmpty, "the data directory is empty"
 }
 
-// Major is the version of PostgreSQL that the data directory was made by, such as "15"; "" if there is none.
+// Major returns the version of PostgreSQL that the data directory was made by, such as "15"; "" if there is none.
 func (in *Instance) Major() string {
 	// While a rewind changes the directory, it has another name.
 	for _, suffix := range []string{"", RewindingSuffix, ClonedSuffix} {
@@ -62,7 +61,7 @@ func (in *Instance) Major() string {
 	return ""
 }
 
-// CheckUsable refuses data that must not be started by itself.
+// CheckUsable returns an error unless the data directory holds a complete database.
 func (in *Instance) CheckUsable() error {
 	data, why := in.Data()
 	if data == engine.DataPresent {

@@ -15,15 +15,14 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/unit"
 )
 
-// Debian's tools start and stop clusters too: pg_ctlcluster, a package's scripts, the unit postgresql@VERSION-NAME.
-// What they start of a pair is a copy, by the restart gate; what they stop is told as stopped by somebody. Whether
-// Debian starts a cluster at boot is in start.conf beside its configuration, which doctor sets to manual.
+// Debian also starts and stops clusters, through pg_ctlcluster, package scripts and postgresql@VERSION-NAME. The
+// restart gate makes such a start a standby, and such a stop is reported as a manual stop. start.conf controls the
+// start at boot, and the doctor sets it to manual.
 
-// BootNote ends the line by which doctor has taken the start at boot from Debian.
+// BootNote marks the start.conf line that the doctor changed.
 const BootNote = " # witness-agent starts it; it was auto"
 
-// StartAtBoot gives Debian the start at boot back, when the server is its administrator's again. Nobody else would
-// start it then.
+// StartAtBoot restores Debian's automatic start at boot when the agent stops managing the server.
 func (in *Instance) StartAtBoot(ctx context.Context) {
 	if _, _, ok := in.DebianCluster(); !ok {
 		return
@@ -48,7 +47,7 @@ func (in *Instance) StartAtBoot(ctx context.Context) {
 	}
 }
 
-// rewriteIn replaces a file of the administrator's, which keeps its owner and rights.
+// rewriteIn replaces a file and preserves its owner and permissions.
 func rewriteIn(dir, name string, text []byte, user owner.User) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -63,8 +62,8 @@ func rewriteIn(dir, name string, text []byte, user owner.User) error {
 	return files.Write(name, text, info.Mode().Perm(), true)
 }
 
-// DebianCluster is the version and name of a Debian cluster by the place of its configuration; ok is false
-// for any other instance.
+// DebianCluster derives a Debian cluster's version and name from the configuration's path. ok is false for other
+// instances.
 func (in *Instance) DebianCluster() (version, cluster string, ok bool) {
 	parts := strings.Split(in.Cfg.ConfigFile, "/") // "", etc, postgresql, VERSION, NAME, postgresql.conf
 	if len(parts) != 6 || !strings.HasPrefix(in.Cfg.ConfigFile, "/etc/postgresql/") {
@@ -73,13 +72,13 @@ func (in *Instance) DebianCluster() (version, cluster string, ok bool) {
 	return parts[3], parts[4], true
 }
 
-// StartWord is what a line of start.conf says, without a comment and whatever an editor has put around it.
+// StartWord returns a start.conf line without its comment, white space and byte-order mark.
 func StartWord(line string) string {
 	word, _, _ := strings.Cut(strings.TrimPrefix(line, "\ufeff"), "#")
 	return strings.TrimSpace(word)
 }
 
-// StartMode is the word in Debian's start.conf; auto is what it means to be without.
+// StartMode returns the mode in Debian's start.conf, which defaults to auto.
 func StartMode(text string) string {
 	mode := "auto"
 	for line := range strings.Lines(text) {

@@ -40,6 +40,7 @@ func (in *Instance) environmentLayers() ([]map[string]string, error) {
 	return layers, errors.Join(errAdopted, errFile)
 }
 
+// EnvironmentWarnings reports unreadable sources of environment variables.
 func (in *Instance) EnvironmentWarnings(context.Context, *postmaster.Run, sqlconn.QueryFunc) []engine.Warning {
 	if _, err := in.environmentLayers(); err != nil {
 		return []engine.Warning{{
@@ -51,7 +52,7 @@ func (in *Instance) EnvironmentWarnings(context.Context, *postmaster.Run, sqlcon
 }
 
 // SaveEnvironment remembers the variables of a server that is still its administrator's, or that an earlier release
-// adopted. A later manual start of a pair's server does not replace them with those of somebody's shell.
+// adopted. A later manual start of a pair's server does not replace them with those of an operator's shell.
 func (in *Instance) SaveEnvironment(r *postmaster.Run) {
 	file := in.StateFile(".environment")
 	if file == "" || r.Managed || fsutil.Exists(in.Path(pgconf.RestFile)) && (!r.Adopted.Load() || fsutil.Exists(file)) {

@@ -39,17 +39,17 @@ type Instance struct {
 	host         string // the agent's name for this host
 }
 
-// WasAdopted says whether an earlier agent has adopted run r.
+// WasAdopted reports whether an earlier agent has adopted run r.
 func (in *Instance) WasAdopted(r *postmaster.Run) bool {
 	text, err := os.ReadFile(in.Path(postmaster.AdoptedFile))
 	return err == nil && !r.Managed && strings.Contains(string(text), r.RunNote())
 }
 
-// Beside is the data directory and what lies beside it.
+// Beside gives access to the files beside the data directory.
 func (in *Instance) Beside() copies.Place { return copies.Place{Dir: in.Cfg.DataDir, User: in.User} }
 
-// ReadControl runs pg_controldata, which knows the format of its version. The answer is kept as long as the
-// file does not change: a stopped instance is looked at often.
+// ReadControl runs pg_controldata, which knows its version's format. The result is cached until the file changes,
+// because a stopped instance is polled often.
 func (in *Instance) ReadControl(ctx context.Context, dataDir string) (pgwal.Control, error) {
 	info, err := os.Stat(dataDir + "/global/pg_control")
 	if err != nil {
@@ -98,6 +98,7 @@ func (in *Instance) ListenHost() string {
 	return host
 }
 
+// ListenPort returns the port of the listen address.
 func (in *Instance) ListenPort() string {
 	_, port, _ := net.SplitHostPort(in.Cfg.Listen)
 	return port
@@ -112,13 +113,13 @@ func (in *Instance) ListenSettings() []pgconf.Setting {
 	}
 }
 
-// The restart gate (rule R10): what lies in the data directory so that a server which anybody starts comes
-// up as a copy, and acknowledges no commit even if somebody promotes it.
+// The restart gate (rule R10) is a set of files that makes every start a standby, and keeps a manually promoted server
+// from acknowledging commits.
 
-// Path is a file of the data directory.
+// Path returns a file of the data directory.
 func (in *Instance) Path(name string) string { return filepath.Join(in.Cfg.DataDir, name) }
 
-// AdminFile is the administrator's configuration.
+// AdminFile returns the administrator's configuration.
 func (in *Instance) AdminFile() string {
 	if in.Cfg.ConfigFile != "" {
 		return in.Cfg.ConfigFile
@@ -141,7 +142,7 @@ func (in *Instance) PlainValue(ctx context.Context, name string) (string, error)
 	return strings.TrimRight(out, "\n"), nil
 }
 
-// IncludeDir is the directory that the administrator's configuration includes last; "" if none.
+// IncludeDir returns the directory that the administrator's configuration includes last; "" if none.
 func (in *Instance) IncludeDir() string {
 	if in.Cfg.ConfigFile == "" {
 		return "" // A clone would bring the partner's directory; the line is enough.

@@ -18,9 +18,9 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// DialLocal connects to run r over its socket, at the place that its pid file names: a server that somebody
-// else started may be elsewhere than the agent would have put it. What an administrator has changed for clients shall
-// not shut the agent out, as far as it can get in with what he has left to it.
+// DialLocal connects to run r over the socket in postmaster.pid, which may differ from the configured one if the agent
+// did not start the server. It falls back to other ways in, so that changes meant for clients do not lock the agent
+// out.
 func (in *Instance) DialLocal(
 	ctx context.Context, r *postmaster.Run, name string, params map[string]string,
 ) (*pgconn.PgConn, error) {
@@ -46,7 +46,7 @@ func (in *Instance) DialLocalWith(
 	cfg, err := pgconn.ParseConfig(sqlconn.DSN(map[string]string{
 		"host": file.SocketDir, "port": strconv.Itoa(int(file.Port)), "user": in.Cfg.Superuser,
 		"dbname": in.Cfg.Database, "sslmode": "disable",
-		// Where a password is asked for, the one that psql would find as the instance's owner.
+		// Use the password that psql would find as the instance's owner.
 		"passfile": filepath.Join(in.User.Home, ".pgpass"),
 	}))
 	if err != nil {
@@ -95,7 +95,7 @@ func connectOtherDatabase(ctx context.Context, cfg *pgconn.Config, refused error
 	return pgconn.ConnectConfig(ctx, cfg)
 }
 
-// loginFailed tells a server that refuses from one that does not answer.
+// loginFailed classifies a failed login, separating a refusal from an unresponsive server.
 func loginFailed(ctx context.Context, err error, socketDir string, cfg Config) error {
 	var reported *pgconn.PgError
 	switch {
@@ -115,7 +115,7 @@ func loginFailed(ctx context.Context, err error, socketDir string, cfg Config) e
 	return fmt.Errorf("connect to the server at %s as %s: %w", socketDir, cfg.Superuser, err)
 }
 
-// loginAdvice is what lets the agent in again.
+// loginAdvice returns the fix for a refused login.
 func loginAdvice(reported *pgconn.PgError, cfg Config) string {
 	switch {
 	case reported.Code == sqlconn.CodeTooMany:
@@ -129,7 +129,7 @@ func loginAdvice(reported *pgconn.PgError, cfg Config) string {
 	case sqlconn.ByRules(reported):
 		method := "peer"
 		if cfg.Superuser != cfg.OSUser {
-			method = "peer map=..." // PostgreSQL lets nobody in by peer under another name without one.
+			method = "peer map=..." // Peer authentication under another name needs a map.
 		}
 		return fmt.Sprintf("make \"local all %s %s\" the first line of pg_hba.conf and reload the server, or put the role's "+
 			"valid password into the file .pgpass of the system's user %s", cfg.Superuser, method, cfg.OSUser)

@@ -17,16 +17,16 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
 )
 
-// A data directory on a disk of its own is an empty one, or none, while that disk is not mounted. It must not be taken
-// for a new host's: a clone would go onto the system's disk, and the database would seem to be lost. So it is kept in
-// mind outside of it on which mount points the data lay when a server last ran; and what fstab promises counts too.
+// A data directory on its own disk looks empty or missing while that disk is unmounted. Treating it as a new host would
+// clone onto the system disk and make the database seem lost. The agent therefore records the data's mount points
+// outside the data directory whenever a server runs, and also consults fstab.
 
-// LastPlace is what is remembered.
+// LastPlace is the saved record of mount points.
 type LastPlace struct {
 	Mounts map[string]string `json:"mounts"` // of each directory of the data, by its path
 }
 
-// PlaceFile is where it is kept; "" if the engine keeps nothing.
+// PlaceFile returns the path of that record, or "" if the engine stores no state.
 func (in *Instance) PlaceFile() string {
 	if in.Cfg.StateFile == "" {
 		return ""
@@ -34,7 +34,7 @@ func (in *Instance) PlaceFile() string {
 	return strings.TrimSuffix(in.Cfg.StateFile, filepath.Ext(in.Cfg.StateFile)) + ".place"
 }
 
-// SaveMounts keeps where the data of a running server lie.
+// SaveMounts records the mount points of a running server's data.
 func (in *Instance) SaveMounts() {
 	name := in.PlaceFile()
 	if name == "" {
@@ -63,7 +63,7 @@ func (in *Instance) SaveMounts() {
 	}
 }
 
-// DataDirs are the directories in which the data lie: the data directory, and what links in it lead to.
+// DataDirs returns the data directory and the targets of its tablespace and pg_wal links.
 func (in *Instance) DataDirs() []string {
 	dirs := []string{in.Cfg.DataDir}
 	links, _ := filepath.Glob(copies.GlobEscape(in.Path("pg_tblspc")) + "/*")
@@ -75,7 +75,7 @@ func (in *Instance) DataDirs() []string {
 	return dirs
 }
 
-// CheckMounted says in a sentence if a file system is not mounted on which the data should lie.
+// CheckMounted returns an error if a file system that should hold data is not mounted.
 func (in *Instance) CheckMounted() error {
 	mounted, err := fsutil.MountPoints()
 	if err != nil {
@@ -83,7 +83,7 @@ func (in *Instance) CheckMounted() error {
 	}
 	var place LastPlace
 	if text, err := os.ReadFile(in.PlaceFile()); err == nil {
-		_ = json.Unmarshal(text, &place) // Broken by hand: as good as none.
+		_ = json.Unmarshal(text, &place) // Treat a corrupt file as missing.
 	}
 	for dir, mount := range place.Mounts {
 		if !slices.Contains(mounted, mount) && fsutil.IsWithin(mount, dir) {
@@ -102,8 +102,8 @@ func (in *Instance) CheckMounted() error {
 	return nil
 }
 
-// CheckTablespaceMounts refuses a start without the file system of a tablespace. PostgreSQL would make what it misses
-// anew while it replays its log, and never replay that again when the file system is back.
+// CheckTablespaceMounts refuses a start while a tablespace is unmounted. WAL replay would recreate the missing files,
+// and would not be repeated once the file system is back.
 func (in *Instance) CheckTablespaceMounts() error {
 	links, err := OwnTablespaces(in.Cfg.DataDir)
 	if err != nil {
@@ -121,9 +121,10 @@ func (in *Instance) CheckTablespaceMounts() error {
 	return nil
 }
 
+// ErrUnmounted means that a file system with data is not mounted.
 var ErrUnmounted = errors.New("the data's file system is missing")
 
-// OwnTablespaces are the links in a data directory, by oid.
+// OwnTablespaces returns the links in a data directory, by oid.
 func OwnTablespaces(dataDir string) (map[string]string, error) {
 	dir := filepath.Join(dataDir, "pg_tblspc")
 	entries, err := os.ReadDir(dir)

@@ -56,7 +56,7 @@ func (in *Instance) verifiedPassword() string {
 	return ""
 }
 
-// AnyPassword is one that the replication role has at any server.
+// AnyPassword returns the replication role's first password in the file, or "".
 func (in *Instance) AnyPassword() string {
 	if entries := in.passwordEntries(); len(entries) > 0 {
 		return entries[0].password
@@ -84,7 +84,7 @@ func (in *Instance) dialWithVerified(
 	return conn, nil
 }
 
-// splitHostPort is host and port of an address, as a password file has them; of none it is any.
+// splitHostPort returns an address's host and port for the password file, or wildcards if it is not host:port.
 func splitHostPort(address string) [2]string {
 	if host, port, err := net.SplitHostPort(address); err == nil {
 		return [2]string{host, port}
@@ -92,13 +92,13 @@ func splitHostPort(address string) [2]string {
 	return [2]string{"*", "*"}
 }
 
-// AwaitsPassword says of a refusal that it is for want of the password that the primary's agent tells a new mirror.
+// AwaitsPassword reports whether a login failed because a new mirror has not yet received the password.
 func (in *Instance) AwaitsPassword(refused error, data engine.Data) bool {
 	return sqlconn.HasCode(refused, sqlconn.CodeNoPassword) && data == engine.DataEmpty && in.AnyPassword() == ""
 }
 
-// DialWithTheirs connects to the primary, which has refused this host's password, with the one that its agent tells,
-// and keeps that if it works.
+// DialWithTheirs retries a refused login with the password from the primary's agent, and saves it if it works. The role
+// has the same password on both hosts, because the mirror is a physical copy.
 func (in *Instance) DialWithTheirs(ctx context.Context, peer engine.Peer, refused error) (*pgconn.PgConn, error) {
 	password, err := peer.Password(ctx)
 	if err == nil && password == "" {
@@ -123,12 +123,12 @@ func (in *Instance) DialWithTheirs(ctx context.Context, peer engine.Peer, refuse
 	return conn, nil
 }
 
-// passwordEscapes are what a password file's fields need.
+// passwordEscapes returns what a password file's fields need.
 func passwordEscapes() *strings.Replacer { return strings.NewReplacer(`\`, `\\`, `:`, `\:`) }
 
-// KeepPassword writes the replication role's password at a server, or at any, to the password file, in place of what
-// that says of the same. Other lines stay: instances of one host may share the file, and each pair has a password of
-// its own. Only the instance's owner may read the file.
+// KeepPassword replaces the password file's entry for the replication role at an address ("" for any). Other lines
+// stay, because instances may share the file and each pair has its own password. Only the instance's owner can read the
+// file.
 func (in *Instance) KeepPassword(address, password string) error {
 	name, role := in.Cfg.ReplicationPassfile, in.Cfg.ReplicationUser
 	// Probes, rejoins and other instances may update the file at the same time.

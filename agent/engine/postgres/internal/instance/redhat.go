@@ -11,7 +11,8 @@ import (
 
 // Red Hat has no start.conf beside a configuration. So a condition is added to the unit of the server.
 
-// RedHatUnit is the unit by which packages for Red Hat start the server of a data directory; "" for any other place.
+// RedHatUnit returns the unit by which packages for Red Hat start the server of a data directory; "" for any other
+// place.
 func RedHatUnit(dataDir string) string {
 	parts := regexp.MustCompile(`^/var/lib/pgsql(/[0-9]+)?/data$`).FindStringSubmatch(dataDir)
 	switch {

@@ -12,8 +12,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// RaisedSettings are the required settings of which this host's configuration has less than its data need, as they
-// must be for the next start.
+// RaisedSettings returns the values for the next start of the required settings that are configured too low.
 func (in *Instance) RaisedSettings(ctx context.Context) ([]pgconf.Setting, error) {
 	c, err := in.ReadControl(ctx, in.Cfg.DataDir)
 	if err != nil {
@@ -27,15 +26,15 @@ func (in *Instance) RaisedSettings(ctx context.Context) ([]pgconf.Setting, error
 			own = s.Unset
 		}
 		if n := pgconf.WholeNumber(own); n < 0 || n >= c.Required[i] {
-			continue // What is no number keeps the server from starting, and it says so better.
+			continue // The server reports an invalid number better.
 		}
 		raised = append(raised, pgconf.Setting{Name: s.Name, Value: strconv.Itoa(c.Required[i])})
 	}
 	return raised, nil
 }
 
-// ConfiguredSettings is what this host's files and the agent's "settings" say, by name. The files are read here,
-// because PostgreSQL tells one value for each program that is run, and on a busy host that takes longer than the start.
+// ConfiguredSettings returns the settings from this host's files and the agent's configuration. It parses the files
+// itself, because "postgres -C" needs one process per value, which is slow on a busy host.
 func (in *Instance) ConfiguredSettings() map[string]string {
 	found := pgconf.ReadFiles(in.AdminFile(), in.Path(pgconf.AutoConf))
 	for name, value := range in.Cfg.Settings {
@@ -44,8 +43,8 @@ func (in *Instance) ConfiguredSettings() map[string]string {
 	return found
 }
 
-// TooLow names the required settings of which a running copy has less than its log asks for, "" if none. Such a copy
-// replays no further, and ends when it is told to go on or to become the primary; a new start by the agent raises them.
+// TooLow describes the required settings that are too low on a running standby, or returns "". Such a standby pauses
+// replay, and exits when it is resumed or promoted. A restart by the agent raises them.
 func (in *Instance) TooLow(ctx context.Context, ask sqlconn.QueryFunc) (string, error) {
 	c, err := in.ReadControl(ctx, in.Cfg.DataDir)
 	if err != nil {

@@ -28,7 +28,7 @@ func (in *Instance) QueryIn(ctx context.Context, r *postmaster.Run, database, sq
 	return sqlconn.Query(ctx, conn, sql)
 }
 
-// Session is a kept connection to the instance, over its socket, for one caller at a time.
+// Session is a persistent connection over the instance's Unix socket. It serializes its callers.
 type Session struct {
 	inst *Instance
 	// Inherits names a setting that this session takes from the server, in order to report it; usually "".
@@ -39,12 +39,13 @@ type Session struct {
 	asked    map[string]*statement // over conn, by text
 }
 
-// statement is one that was asked before.
+// statement is a query that has run on this connection before.
 type statement struct {
 	name     string
 	prepared bool
 }
 
+// NewSession returns a session that connects at its first query.
 func NewSession(inst *Instance) *Session {
 	return &Session{inst: inst, turn: make(chan struct{}, 1)}
 }
@@ -56,8 +57,8 @@ func (s *Session) Bind(r *postmaster.Run) sqlconn.QueryFunc {
 	}
 }
 
-// Query runs one statement in run r and returns its rows. A broken connection is replaced once: the server
-// drops connections at the end of a recovery conflict, or when somebody terminates them.
+// Query runs one statement in run r and returns its rows. It reconnects once, because a recovery conflict or
+// pg_terminate_backend may have closed the connection.
 func (s *Session) Query(ctx context.Context, r *postmaster.Run, sql string, args ...string) ([]sqlconn.Row, error) {
 	select {
 	case s.turn <- struct{}{}:
@@ -91,7 +92,7 @@ func (s *Session) Query(ctx context.Context, r *postmaster.Run, sql string, args
 	}
 }
 
-// execCached prepares what is asked a second time: to plan a look takes the server ten times as long as to answer it.
+// execCached prepares a statement at its second use. Planning the health check takes ten times as long as executing it.
 func (s *Session) execCached(ctx context.Context, sql string, args []string) ([]sqlconn.Row, error) {
 	known := s.asked[sql]
 	if known == nil {
@@ -109,7 +110,7 @@ func (s *Session) execCached(ctx context.Context, sql string, args []string) ([]
 	return sqlconn.RowsOf(s.conn.ExecPrepared(ctx, known.name, sqlconn.TextParameters(args), nil, nil))
 }
 
-// IsOpen says whether a connection to run r is kept, without waiting for whoever uses it.
+// IsOpen reports, without blocking, whether the session is connected to run r or in use.
 func (s *Session) IsOpen(r *postmaster.Run) bool {
 	select {
 	case s.turn <- struct{}{}:
@@ -148,7 +149,7 @@ func (s *Session) Close(ctx context.Context) {
 	}
 }
 
-// InRecovery says whether run r is a copy. Of a server that refuses the login its files tell.
+// InRecovery reports whether run r is a standby. If the server refuses the login, pg_control decides.
 func (s *Session) InRecovery(ctx context.Context, r *postmaster.Run) (bool, error) {
 	rows, err := s.Query(ctx, r, "select pg_is_in_recovery()")
 	if errors.Is(err, sqlconn.ErrRefused) {

@@ -23,7 +23,7 @@ const errorTailLines = 12
 // longestLine of a program's output: pg_waldump shows a record in one, and a commit names all that it invalidates.
 const longestLine = 4 << 20
 
-// Command prepares one of PostgreSQL's programs, to run as the instance's owner in a process group of its
+// Command prepares one of PostgreSQL's binaries, to run as the instance's owner in a process group of its
 // own, which is killed when ctx ends.
 func (in *Instance) Command(ctx context.Context, program string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, filepath.Join(in.BinDir(), program), args...)
@@ -53,7 +53,7 @@ func (in *Instance) Output(ctx context.Context, program string, args ...string) 
 	return string(out), nil
 }
 
-// StreamTool runs a program that takes its time, and hands over each line of its output.
+// StreamTool runs a long-running program and passes each line of its output to line.
 func (in *Instance) StreamTool(
 	ctx context.Context, line func(string), program string, args ...string,
 ) error {

@@ -7,28 +7,27 @@ import (
 	"strings"
 )
 
-// AgentFile says whether a configuration file is the agent's.
+// AgentFile reports whether a configuration file is the agent's.
 func AgentFile(name string) bool {
 	return strings.HasSuffix(name, "/"+RestFile) || strings.HasSuffix(name, "/"+RunFile) ||
 		filepath.Base(name) == IncludeName
 }
 
-// CopyNotice is an empty file beside the rest file, which includes it if it exists. Its name begins as PostgreSQL's
-// temporary files do, so no base backup brings it along: neither pg_basebackup nor pgBackRest, nor does pg_rewind.
-// A copy that was restored elsewhere therefore says at each start and reload that it skips a missing configuration
-// file, and the name of that file is what its administrator has to know. At home it is there, and nothing is said.
+// CopyNotice names an empty file that rest.conf includes if it exists. pg_basebackup, pgBackRest and pg_rewind skip it
+// because of its pgsql_tmp prefix. A backup restored elsewhere therefore logs the missing file's name at each start and
+// reload, and that name is the message to its administrator.
 const CopyNotice = "pgsql_tmp - commits wait for ever in this copy of a managed database - witness-agent free ends that"
 
-// A configuration outside the data directory gets the agent's line in a file of the agent's own, if the
-// configuration includes a directory (Debian's conf.d) and what stands in that file wins; otherwise at its
-// end. What wins is checked again by checkRest, which asks PostgreSQL.
+// For a configuration outside the data directory, the agent's include goes into its own file in an included directory
+// (Debian's conf.d) if that file takes precedence, and otherwise at the end. checkRest verifies the result with
+// PostgreSQL.
 
 // IncludeName is the agent's file in an included directory: PostgreSQL reads these in the order of their
 // names.
 const IncludeName = "zz-witness-agent.conf"
 
-// RestText is what a server reads that was not started by the agent: a copy without an upstream, whose
-// commits would wait for ever if somebody promoted it.
+// RestText returns rest.conf, which makes a start without the agent a standby with no upstream, whose commits wait
+// forever after a manual promotion.
 func RestText() string {
 	return "# Written by witness-agent. A server that the agent did not start is a copy that acknowledges\n" +
 		"# no commit, also if it is promoted by hand. Do not edit: this file is written again.\n" +
@@ -36,7 +35,7 @@ func RestText() string {
 		"include_if_exists " + Quote(CopyNotice) + "\n"
 }
 
-// RunText is the config_file of a server that the agent starts.
+// RunText returns the config_file of a server that the agent starts.
 func RunText(adminFile string, extra map[string]string, s RunSettings) string {
 	var more []Setting
 	for _, name := range slices.Sorted(maps.Keys(extra)) {
@@ -50,9 +49,10 @@ func RunText(adminFile string, extra map[string]string, s RunSettings) string {
 		Format(more) + Format(slices.Concat(FixedSettings(), RecoverySettings(), s.Pairs()))
 }
 
+// IncludeAdmin returns the line of run.conf that includes the administrator's configuration.
 func IncludeAdmin(adminFile string) string { return "include " + Quote(adminFile) + "\n" }
 
-// IncludeLine is the agent's one line in the administrator's file. The server refuses to start if the file
+// IncludeLine returns the agent's one line in the administrator's file. The server refuses to start if the file
 // that it names is missing, which is better than a start that may acknowledge commits.
 func IncludeLine(restPath string) string {
 	return "include " + Quote(restPath) +

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// WithSettings is a configuration file with settings changed where they stand, and added where they do not.
+// WithSettings returns a configuration file with the settings replaced or added.
 func WithSettings(text string, set []Setting) string {
 	var changed strings.Builder
 	for line := range strings.Lines(text) {
@@ -20,6 +20,7 @@ func WithSettings(text string, set []Setting) string {
 	return changed.String() + Format(set)
 }
 
+// HasLine reports whether text contains exactly this line.
 func HasLine(text []byte, line string) bool {
 	for have := range strings.Lines(string(text)) {
 		if strings.TrimRight(have, "\r\n") == line {
@@ -29,8 +30,7 @@ func HasLine(text []byte, line string) bool {
 	return false
 }
 
-// IsOverridden says whether a line of a configuration, or one that it includes, stands after the agent's and may set
-// what the agent must set.
+// IsOverridden reports whether a setting or include after the agent's line may override a managed setting.
 func IsOverridden(text []byte, line string) bool {
 	after := false
 	for have := range bytes.Lines(text) {
@@ -47,8 +47,7 @@ func IsOverridden(text []byte, line string) bool {
 	return after
 }
 
-// IncludedLast is the included directory in which a file of the agent's would have the last word; "" if there
-// is none.
+// IncludedLast returns the included directory in which the agent's file would take precedence, or "".
 func IncludedLast(name string, text []byte) string {
 	dir, last := ScanIncludes(name, text)
 	if dir == "" || !last {
@@ -67,8 +66,7 @@ func IncludedLast(name string, text []byte) string {
 	return dir
 }
 
-// ScanIncludes finds the last included directory, and says whether nothing after it sets what the agent must
-// set, or may do so through another included file.
+// ScanIncludes returns the last included directory, and whether no later line can override a managed setting.
 func ScanIncludes(name string, text []byte) (dir string, last bool) {
 	for line := range bytes.Lines(text) {
 		key, value := ParseLine(string(line))
@@ -102,7 +100,7 @@ func ParseLine(line string) (key, value string) {
 	return key, strings.TrimSpace(value)
 }
 
-// WithoutLines takes lines out of a text, each with the empty line before it, and says whether there were any.
+// WithoutLines removes lines, each with a preceding blank line, and reports whether it found any.
 func WithoutLines(text []byte, unwanted ...string) (rest []byte, found bool) {
 	for line := range bytes.Lines(text) {
 		if !slices.Contains(unwanted, strings.TrimRight(string(line), "\r\n")) {

@@ -15,8 +15,8 @@ type HBARule struct {
 	Method           string
 }
 
-// Admits says whether the first rule that applies lets a role in from an address; unsure is true if a rule before
-// it may apply but goes by what cannot be known here (host names, groups, the server's own networks).
+// Admits reports whether the first matching rule accepts a role from an address. unsure means that an earlier rule may
+// match by something that only the server can resolve (host names, groups, samenet).
 func Admits(rules []HBARule, database, user string, from net.IP) (admitted, unsure bool) {
 	for _, r := range rules {
 		if r.Kind == "local" || !slices.Contains(r.Databases, database) && (database == "replication" ||
@@ -38,7 +38,7 @@ func Admits(rules []HBARule, database, user string, from net.IP) (admitted, unsu
 	return false, unsure
 }
 
-// covers says whether the rule is for connections from an address; known is false if only the server can tell.
+// covers reports whether the rule is for connections from an address; known is false if only the server can tell.
 func (r HBARule) covers(from net.IP) (match, known bool) {
 	if r.Address == "all" {
 		return true, true
@@ -82,13 +82,13 @@ func HBAFields(line string) []string {
 	return fields
 }
 
-// Login rules for both hosts stand at the end of pg_hba.conf, each with a mark. PostgreSQL goes by the first rule that
-// fits, so a host's own rules count before them, and nobody is shut out by them: not the agent either.
+// Shared rules are marked and appended to pg_hba.conf. The first match decides, so a host's own rules take precedence,
+// and a shared rule cannot lock out a client or the agent.
 
 // SharedMark ends each line of pg_hba.conf that was set for both hosts.
 const SharedMark = "# witness: for both hosts, by witnessctl pair configure"
 
-// Includes says whether a rule fits whenever another does, as far as that is certain.
+// Includes reports whether r certainly matches every connection that other matches.
 func (r HBARule) Includes(other HBARule) bool {
 	all := func(mine, theirs []string) bool {
 		return slices.Contains(mine, "all") ||

@@ -10,7 +10,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 )
 
-// ReadFiles is what configuration files say, with all that they include, by name; the last word counts.
+// ReadFiles returns the settings in configuration files and their includes. The last value wins.
 func ReadFiles(files ...string) map[string]string {
 	found := map[string]string{}
 	for _, file := range files {
@@ -19,8 +19,8 @@ func ReadFiles(files ...string) map[string]string {
 	return found
 }
 
-// readConfig adds what a configuration file says, with all that it includes. What it cannot read is left out: the
-// server says what is wrong with it.
+// readConfig adds the settings of a file and its includes to found. It skips unreadable files, which the server
+// reports.
 func readConfig(name string, found map[string]string, depth int) {
 	const deepest = 10 // PostgreSQL's own limit.
 	text, err := os.ReadFile(name)

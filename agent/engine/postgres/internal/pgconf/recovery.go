@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// WithoutRecovery splits a configuration into what is kept and the lines that would steer a copy. A connection is
-// named without its value, which may hold a password.
+// WithoutRecovery splits a configuration into the lines to keep and the recovery settings. The value of
+// primary_conninfo is omitted because it may hold a password.
 func WithoutRecovery(text []byte) (kept []byte, taken []string) {
 	for line := range bytes.Lines(text) {
 		key, _ := ParseLine(string(line))
@@ -23,12 +23,12 @@ func WithoutRecovery(text []byte) (kept []byte, taken []string) {
 	return kept, taken
 }
 
-// RecoverySettings steer what a copy replays, and hold in every run like FixedSettings. A restore to a point in time
-// leaves them in the files, where a primary takes no notice of them and a copy obeys: it stops replaying, and goes on
-// acknowledging what it will never have. They may stand in the agent's "settings", and have no effect there.
+// RecoverySettings returns the recovery settings that, like FixedSettings, apply to every start. Point-in-time recovery
+// leaves targets in the files. A primary ignores them, but a standby stops replay and keeps acknowledging WAL that it
+// will never apply. In the agent's "settings" they have no effect.
 //
-// What else there is to steer a replay is the administrator's: ignore_invalid_pages is the last way to save a damaged
-// database, hot_standby_feedback and the delays for readers are a choice, recovery_prefetch costs no transaction.
+// The other recovery settings are the administrator's: ignore_invalid_pages is a last resort for damaged data,
+// hot_standby_feedback and the standby delays are a choice, and recovery_prefetch loses nothing.
 func RecoverySettings() []Setting {
 	return []Setting{
 		{"recovery_target", ""},
@@ -39,19 +39,19 @@ func RecoverySettings() []Setting {
 		{"recovery_target_action", "pause"},
 		{"recovery_target_inclusive", "on"},
 		{"recovery_min_apply_delay", "0"},
-		// A mirror has its log from its primary. An archive may hold the timeline of another server, such as a
-		// backup that was tried out, and would lead the copy away from what its primary has acknowledged.
+		// A mirror gets WAL only from its primary. An archive may hold another server's timeline, such as a test restore's,
+		// which would lead the mirror away from acknowledged commits.
 		{"restore_command", ""},
 		{"archive_cleanup_command", ""},
 		// A command that hangs would keep the new primary from serving.
 		{"recovery_end_command", ""},
-		// A mirror says at least this often what it has: a commit that waited while its name was not
-		// yet in force is let go by the next such word. With 0 it would confirm nothing at all.
+		// The next status update releases commits that waited before the mirror became synchronous. With 0 the mirror would
+		// confirm nothing.
 		{"wal_receiver_status_interval", "1s"},
 	}
 }
 
-// ControlsRecovery says whether a setting decides what a copy replays, or from whom: only the agent may.
+// ControlsRecovery reports whether a setting decides what a standby replays, or from whom: only the agent may.
 func ControlsRecovery(name string) bool {
 	switch name {
 	case "primary_conninfo", "primary_slot_name", "recovery_target_timeline", TriggerFile:
@@ -60,5 +60,5 @@ func ControlsRecovery(name string) bool {
 	return slices.ContainsFunc(RecoverySettings(), func(s Setting) bool { return s.Name == name })
 }
 
-// TriggerFile names a file whose appearance promotes a copy. PostgreSQL 16 and later do not know the setting.
+// TriggerFile names a file whose appearance promotes a standby. PostgreSQL 16 and later do not know the setting.
 const TriggerFile = "promote_trigger_file"

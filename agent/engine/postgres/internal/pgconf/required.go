@@ -1,7 +1,8 @@
 package pgconf
 
-// RequiredSettings are those of which a copy needs at least what its primary had when it wrote the log: with less it
-// does not start, or stops replaying and cannot be promoted. pg_control knows them under names of its own.
+// RequiredSettings lists the settings that must be at least as high on a standby as on the primary that wrote the WAL.
+// With less, the standby does not start, or pauses replay and cannot be promoted. pg_control has its own names for
+// them.
 func RequiredSettings() [RequiredCount]requiredSetting {
 	return [RequiredCount]requiredSetting{
 		{"max_connections", "max_connections setting", "100"},
@@ -12,7 +13,8 @@ func RequiredSettings() [RequiredCount]requiredSetting {
 	}
 }
 
+// RequiredCount is the number of RequiredSettings.
 const RequiredCount = 5
 
-// requiredSetting has its name in pg_controldata's output too, and the value that it has where no file sets it.
+// requiredSetting holds a setting's name, its label in pg_controldata's output and its default.
 type requiredSetting struct{ Name, Label, Unset string }

@@ -9,10 +9,10 @@ import (
 	"strings"
 )
 
-// AutoConf is what ALTER SYSTEM writes, and what wins over every other file.
+// AutoConf is the file that ALTER SYSTEM writes. It overrides every other file.
 const AutoConf = "postgresql.auto.conf"
 
-// PlainName says that s may stand unquoted in a configuration file.
+// PlainName reports whether s needs no quoting in a configuration file.
 func PlainName(s string) bool {
 	return s != "" && strings.Trim(strings.ToLower(s), "abcdefghijklmnopqrstuvwxyz0123456789_.") == ""
 }
@@ -42,7 +42,7 @@ const HeldForNobody = "\"witness: held for nobody\t\""
 // NotHeld lets a commit be acknowledged by the primary alone.
 const NotHeld = ""
 
-// HeldFor is a synchronous_standby_names that only the named receiver satisfies.
+// HeldFor returns a synchronous_standby_names that only the named receiver satisfies.
 func HeldFor(receiver string) string { return `FIRST 1 ("` + receiver + `")` }
 
 // RunSettings are what changes while a server runs. The agent's every start begins with HeldForNobody.
@@ -52,6 +52,7 @@ type RunSettings struct {
 	Slot     string // primary_slot_name
 }
 
+// Pairs returns the values with their PostgreSQL names, synchronous_standby_names first.
 func (s RunSettings) Pairs() []Setting {
 	return []Setting{
 		{"synchronous_standby_names", s.Commits},
@@ -60,13 +61,13 @@ func (s RunSettings) Pairs() []Setting {
 	}
 }
 
+// Setting is a configuration parameter and its value.
 type Setting struct{ Name, Value string }
 
-// DefaultSettings stand before the administrator's own, which win.
+// DefaultSettings returns the agent's defaults, which the administrator's configuration overrides.
 func DefaultSettings() []Setting {
 	return []Setting{
-		// A mirror's slot must not fill the primary's disk while the mirror is away: beyond this the
-		// mirror is cloned anew.
+		// An absent mirror's slot must not fill the primary's disk. Beyond this limit the mirror is cloned again.
 		{"max_slot_wal_keep_size", "8GB"},
 		{"wal_keep_size", "256MB"},
 		{"wal_receiver_timeout", "5s"},
@@ -77,22 +78,21 @@ func DefaultSettings() []Setting {
 	}
 }
 
-// FixedSettings hold in every run, whoever starts it. The agent repeats them on the command line, where
-// ALTER SYSTEM cannot change them.
+// FixedSettings returns the settings that apply to every start. The agent repeats them on the command line, where ALTER
+// SYSTEM cannot override them.
 func FixedSettings() []Setting {
 	return []Setting{
 		{"hot_standby", "on"},
-		// Lets pg_rewind mend a diverged copy; data checksums would do too.
+		// pg_rewind needs this or data checksums.
 		{"wal_log_hints", "on"},
 		{"recovery_target_timeline", "latest"},
-		// A crashed backend ends the server, so that the witness learns of it and decides who goes on.
-		// A server that restarts within its own postmaster would find standby.signal and turn into a
-		// copy while its process, and the agent's proofs for this run, seem to go on.
+		// A backend crash stops the server, so that the witness decides who continues. A restart within the same postmaster
+		// would find standby.signal and become a standby, while the agent's proofs for this run still appeared valid.
 		{"restart_after_crash", "off"},
 	}
 }
 
-// ManagedSettings are the names that a configuration must leave to the agent.
+// ManagedSettings returns the names that a configuration must leave to the agent.
 func ManagedSettings() []string {
 	names := []string{"listen_addresses", "port", "unix_socket_directories", "config_file",
 		"data_directory"}
@@ -102,6 +102,7 @@ func ManagedSettings() []string {
 	return names
 }
 
+// Format returns settings as lines of a configuration file.
 func Format(settings []Setting) string {
 	var b strings.Builder
 	for _, s := range settings {
@@ -121,8 +122,8 @@ const ReceiverPrefix = "witness_"
 // mirrorDigits are the end of a receiver's name that tells a pair's mirrors apart.
 const mirrorDigits = 8
 
-// ReceiverName is the application_name and the slot of the pair's mirror. The pair's id and the mirror's host are in
-// it, so that no other receiver's word counts for the mirror's: also not that of a former mirror that still follows.
+// ReceiverName returns the mirror's application_name and slot name. It encodes the pair and the host, so that no other
+// receiver, including a former mirror, can acknowledge commits.
 func ReceiverName(pair, mirror string) string {
 	const most = 63 - 1 - mirrorDigits // NAMEDATALEN - 1, and what follows
 	name := ReceiverPrefix + strings.Map(func(r rune) rune {
@@ -139,7 +140,7 @@ func ReceiverName(pair, mirror string) string {
 	return name[:min(len(name), most)] + "_" + hex.EncodeToString(sum[:])[:mirrorDigits]
 }
 
-// SamePair says whether two receivers are of mirrors of one pair. A name without a mirror in it, from an earlier
+// SamePair reports whether two receivers are of mirrors of one pair. A name without a mirror in it, from an earlier
 // release, counts as well.
 func SamePair(a, b string) bool {
 	pair := func(name string) string {
@@ -152,6 +153,6 @@ func SamePair(a, b string) bool {
 	return pair(a) == pair(b)
 }
 
-// SlotsFile says how much log slots may keep. A server that the agent starts includes it before the administrator's
-// configuration, which wins.
+// SlotsFile sets max_slot_wal_keep_size. run.conf includes it before the administrator's configuration, which overrides
+// it.
 const SlotsFile = AgentDir + "/slots.conf"

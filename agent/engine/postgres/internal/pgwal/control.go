@@ -14,22 +14,22 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 )
 
-// Control is what pg_control says of a data directory.
+// Control holds the fields of pg_control that the engine uses.
 type Control struct {
 	SystemID    string
 	State       string // "in production", "shut down", "shut down in recovery", ...
 	Checkpoint  Point  // where the last checkpoint record begins
-	MinRecovery Point  // a copy is not consistent before it
+	MinRecovery Point  // a standby is not consistent before this point
 	// Backup is true while a base backup was restored but not yet replayed to its end.
 	Backup bool
-	// Rewindable says that pg_rewind can find the pages that changed.
+	// Rewindable means that pg_rewind can find the pages that changed.
 	Rewindable  bool
 	SegmentSize uint64
-	// Required is what a copy must have at least of each RequiredSettings.
+	// Required holds a standby's minimum value for each of RequiredSettings.
 	Required [pgconf.RequiredCount]int
 }
 
-// Least is the furthest place that the directory is known to have reached.
+// Least returns the furthest WAL position that the directory is known to have reached.
 func (c Control) Least() Point {
 	if c.MinRecovery.At > c.Checkpoint.At {
 		return c.MinRecovery
@@ -37,8 +37,8 @@ func (c Control) Least() Point {
 	return c.Checkpoint
 }
 
-// LastPrimary says that the last server of the directory was a primary. A copy leaves other words behind, and
-// so does pg_rewind; what pg_basebackup brings has the primary's, and is told by other files.
+// LastPrimary reports whether the directory last ran as a primary. A standby and pg_rewind leave other states. A base
+// backup has the primary's state, and must be recognized by other files.
 func (c Control) LastPrimary() bool {
 	switch c.State {
 	case "in production", "shutting down", "shut down", "in crash recovery":
@@ -48,6 +48,7 @@ func (c Control) LastPrimary() bool {
 	}
 }
 
+// ParseControl parses the output of pg_controldata.
 func ParseControl(text string) (Control, error) {
 	fields := map[string]string{}
 	for line := range strings.Lines(text) {
@@ -97,8 +98,8 @@ func ParseControl(text string) (Control, error) {
 	return c, errors.Join(wrong...)
 }
 
-// DataClosed says whether the data were closed by a clean shutdown. Clients wait for the answer, so no program is
-// asked: pg_control has begun like this in every version: the system's identifier, two version numbers, the state.
+// DataClosed reports whether pg_control records a clean shutdown. Clients are waiting, so it reads the file directly.
+// In every version it starts with the system identifier, two version numbers and the state.
 func DataClosed(dataDir string) bool {
 	const (
 		stateAt            = 16

@@ -8,6 +8,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
+// ParseLSNPair parses two LSNs.
 func ParseLSNPair(a, b string) (LSN, LSN, error) {
 	first, err := ParseLSN(a)
 	if err != nil {
@@ -17,16 +18,17 @@ func ParseLSNPair(a, b string) (LSN, LSN, error) {
 	return first, second, err
 }
 
-// Sizes in PostgreSQL's log that no build in use changes, and that pg_controldata would show.
+// WAL page sizes in bytes. They are the same in all common builds.
 const (
 	pageSize        = 8192 // XLOG_BLCKSZ
 	pageHeader      = 24   // XLogPageHeaderData, aligned
 	firstPageHeader = 40   // XLogLongPageHeaderData, at the start of a segment
 )
 
-// LSN is a place in PostgreSQL's log: bytes since initdb.
+// LSN is a log sequence number: a byte offset in the WAL.
 type LSN uint64
 
+// ParseLSN parses an LSN such as 0/152E5A8.
 func ParseLSN(s string) (LSN, error) {
 	high, low, ok := strings.Cut(strings.TrimSpace(s), "/")
 	h, errHigh := strconv.ParseUint(high, 16, 32)
@@ -37,33 +39,34 @@ func ParseLSN(s string) (LSN, error) {
 	return LSN(h<<32 | l), nil
 }
 
-// String prints an lsn as PostgreSQL does.
+// String prints an LSN as PostgreSQL does.
 func (l LSN) String() string { return fmt.Sprintf("%X/%X", uint64(l)>>32, uint32(l)) }
 
-// Page is the start of the page that holds the byte at l.
+// Page returns the start of the page that holds the byte at l.
 func (l LSN) Page() LSN { return l - l%pageSize }
 
-// Point is a place on a timeline.
+// Point is an LSN on a timeline.
 type Point struct {
 	Timeline uint32
 	At       LSN
 }
 
+// Position converts the point to the agent's engine-independent form.
 func (p Point) Position() engine.Position {
 	return engine.Position{Timeline: uint64(p.Timeline), Offset: uint64(p.At)}
 }
 
-// String prints a point as people who know PostgreSQL write it.
+// String formats the LSN with its timeline.
 func (p Point) String() string { return fmt.Sprintf("%v of timeline %d", p.At, p.Timeline) }
 
-// SegmentName is the name of the file in pg_wal that holds the byte at l.
+// SegmentName returns the name of the file in pg_wal that holds the byte at l.
 func SegmentName(timeline uint32, l LSN, segmentSize uint64) string {
 	perLog := uint64(1) << 32 / segmentSize
 	number := uint64(l) / segmentSize
 	return fmt.Sprintf("%08X%08X%08X", timeline, number/perLog, number%perLog)
 }
 
-// RecordEnd is where a record of length bytes that starts at l ends: page headers lie in its way.
+// RecordEnd returns the end of a record of length bytes that starts at l, allowing for page headers.
 func RecordEnd(l LSN, length uint32, segmentSize uint64) LSN {
 	end, left := l, LSN(length)
 	for left > 0 {
@@ -80,16 +83,16 @@ func RecordEnd(l LSN, length uint32, segmentSize uint64) LSN {
 	return end
 }
 
-// MarshalText writes an lsn as PostgreSQL does.
+// MarshalText writes an LSN as PostgreSQL does.
 func (l LSN) MarshalText() ([]byte, error) { return []byte(l.String()), nil }
 
-// UnmarshalText reads an lsn as PostgreSQL writes it.
+// UnmarshalText reads an LSN as PostgreSQL writes it.
 func (l *LSN) UnmarshalText(text []byte) (err error) {
 	*l, err = ParseLSN(string(text))
 	return err
 }
 
-// SegmentStart is where the segment of the log with this name begins.
+// SegmentStart returns the first LSN of the named WAL segment.
 func SegmentStart(name string, segmentSize uint64) (at LSN, ok bool) {
 	if len(name) < 24 || segmentSize == 0 {
 		return 0, false

@@ -4,35 +4,34 @@ import (
 	"time"
 )
 
-// A mirror is told to catch up from BehindMuch until it is BehindLittle behind: on a busy primary every mirror
-// is a little behind at every moment.
+// A mirror is shown as catching up from a lag of BehindMuch bytes until the lag drops below BehindLittle. The mirror of
+// a busy primary always lags a little.
 const (
 	BehindMuch   = 16 << 20
 	BehindLittle = 1 << 20
 )
 
-// ReplayRate is how fast a mirror replays, as far as that has been seen. The zero value is ready.
+// ReplayRate estimates a mirror's WAL replay rate. The zero value is ready to use.
 type ReplayRate struct {
 	replayed LSN
 	at       time.Time
 	behind   bool
-	// What was replayed lately, in how much time: only looks between which the replay moved count, because what it had to
-	// wait for is not its pace.
+	// Recent replay volume and time. Intervals without progress are excluded, because waiting does not reflect the rate.
 	bytes, seconds float64
 	Rate           float64 // bytes in a second; 0: not known yet
 }
 
 const (
-	// assumedPace is what a replay counts for that has not been measured.
+	// assumedPace is the rate, in bytes per second, before the first measurement.
 	assumedPace = 8 << 20
-	// paceMemory is after how many seconds of replay the half of them is forgotten.
+	// paceMemory is the half-life of samples, in seconds of replay.
 	paceMemory = 5
-	// paceStart is after how many seconds of replay its pace is told.
+	// paceStart is how many seconds of replay a measurement needs.
 	paceStart = 1
 )
 
-// AddSample takes a look in. A replay that is behind does what it can. One that keeps up does what it has to, so that
-// only more than is known or assumed tells something.
+// AddSample updates the estimate. Replay that lags runs at full speed. Replay that keeps up shows only a lower bound,
+// so it can only raise the estimate.
 func (p *ReplayRate) AddSample(replayed, received LSN, at time.Time) {
 	seconds, done := at.Sub(p.at).Seconds(), float64(replayed)-float64(p.replayed)
 	behind := received > replayed+BehindLittle
@@ -51,7 +50,7 @@ func (p *ReplayRate) AddSample(replayed, received LSN, at time.Time) {
 	}
 }
 
-// EstimateDuration is how long it would take to replay so many bytes, 0 if that is less than a second.
+// EstimateDuration returns the time needed to replay bytes, or 0 if it is under a second.
 func (p *ReplayRate) EstimateDuration(bytes int64) time.Duration {
 	rate := p.Rate
 	if rate == 0 {

@@ -6,21 +6,20 @@ import (
 	"strings"
 )
 
+// HistoryName returns the name of a timeline's history file.
 func HistoryName(timeline uint32) string { return fmt.Sprintf("%08X.history", timeline) }
 
-// Span is the part of a log that was written on one timeline: from where the timeline began to where
-// the next one left it, or to where the log ends.
+// Span is the range of WAL on one timeline, up to the next switch point or the end of the WAL.
 type Span struct {
 	Timeline   uint32
 	Begin, End LSN
 }
 
-// History is a whole log, oldest stretch first. Two logs with the same bytes have the same lineage, but not
-// the other way round: two hosts that were promoted apart may number their timelines alike, so a match is
-// checked against the bytes (tail.go).
+// History is a timeline history, oldest span first. Equal WAL implies equal histories, but independently promoted hosts
+// can have equal histories and different WAL, so the engine also compares bytes.
 type History []Span
 
-// ParseHistory reads a timeline's history file ("" for timeline 1, which has none) of a log that ends at end.
+// ParseHistory parses the history file ("" for timeline 1) of WAL that reaches end.
 func ParseHistory(history string, end Point) (History, error) {
 	var log History
 	begin := LSN(0)
@@ -46,13 +45,13 @@ func ParseHistory(history string, end Point) (History, error) {
 	return append(log, Span{Timeline: end.Timeline, Begin: begin, End: end.At}), nil
 }
 
-// End is where the log ends.
+// End returns where the WAL ends.
 func (l History) End() Point {
 	last := l[len(l)-1]
 	return Point{Timeline: last.Timeline, At: last.End}
 }
 
-// Before names the stretch that holds the byte before p.
+// Before returns the span that contains the byte before p.
 func (l History) Before(p LSN) Span {
 	for _, s := range l {
 		if p <= s.End {
@@ -62,21 +61,21 @@ func (l History) Before(p LSN) Span {
 	return l[len(l)-1]
 }
 
-// A Relation says how a mirror's own log relates to the log of the server that it shall follow.
+// Relation describes how a mirror's WAL relates to its upstream's.
 type Relation struct {
-	// Common is where the two logs part, or where the shorter one ends.
+	// Common is the point of divergence, or the end of the shorter WAL.
 	Common Point
 	// Discard is how many bytes the mirror has beyond common.
 	Discard uint64
-	// Diverged is false if the mirror's log is the beginning of the upstream's: it can simply go on.
+	// Diverged is false if the mirror's WAL is a prefix of the upstream's, so that it can stream.
 	Diverged bool
-	// SameTimeline is true if the logs part on a timeline that both end on. pg_rewind compares timelines
-	// only, would find nothing to do, and leave the mirror with wrong pages.
+	// SameTimeline is true if both end on the timeline on which they diverge. pg_rewind compares only timelines, so it
+	// would do nothing and leave wrong pages.
 	SameTimeline bool
 }
 
-// Relate compares two logs. Of the upstream's last timeline only the part written so far counts: a mirror
-// that has more of it got it from somebody else.
+// Relate compares two histories. The upstream's last timeline counts only up to its current LSN: a mirror with more got
+// it from another server.
 func Relate(own, upstream History) Relation {
 	r := Relation{}
 	for i := range min(len(own), len(upstream)) {
@@ -99,15 +98,14 @@ func Relate(own, upstream History) Relation {
 	return r
 }
 
-// Mark is the place p as a part of this log: the stretch that holds the byte before it tells which history p
-// belongs to.
+// Mark returns p together with the span that contains the byte before it.
 func (l History) Mark(p LSN) Mark {
 	s := l.Before(p)
 	return Mark{Timeline: s.Timeline, Begin: s.Begin, At: p}
 }
 
-// Holds says whether this log contains everything up to m. Its own end counts, also on a stretch that its
-// history would let go further: the log may not have come that far.
+// Holds reports whether the WAL contains everything up to m. Its actual end counts, even if the history file has a
+// later switch point.
 func (l History) Holds(m Mark) bool {
 	if l.End().At < m.At {
 		return false
@@ -120,7 +118,7 @@ func (l History) Holds(m Mark) bool {
 	return false
 }
 
-// Passes says whether this log, which goes on, has gone through a place.
+// Passes reports whether p is on this history, whose last timeline is still growing.
 func (l History) Passes(p Point) bool {
 	for i, s := range l {
 		if s.Timeline == p.Timeline {
@@ -130,13 +128,13 @@ func (l History) Passes(p Point) bool {
 	return false
 }
 
-// A Mark is a place in a log, with what tells the log from others that have the same numbers: the timeline that
-// the byte before it is on, and where that timeline began.
+// Mark is an LSN with the timeline of the preceding byte and that timeline's start, which distinguish it from the same
+// LSN in another history.
 type Mark struct {
 	Timeline uint32 `json:"timeline"`
 	Begin    LSN    `json:"begin"`
 	At       LSN    `json:"at"`
 }
 
-// String prints a mark as people who know PostgreSQL write it.
+// String formats the LSN with its timeline.
 func (m Mark) String() string { return Point{Timeline: m.Timeline, At: m.At}.String() }

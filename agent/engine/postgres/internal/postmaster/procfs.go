@@ -15,9 +15,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
-// InDataDir says whether a process belongs to the instance. Every process of a server keeps the data directory
-// as its working directory, also one whose postmaster has died, and only the kernel's word for that is
-// asked: no file of a disk that may hang.
+// InDataDir reports whether a process belongs to the instance. Every server process, even an orphan, has the data
+// directory as its working directory. Only /proc is read, because the data disk may hang.
 func InDataDir(pid int, dataDir string) bool {
 	proc := "/proc/" + strconv.Itoa(pid)
 	exe, err := os.Readlink(proc + "/exe")
@@ -28,7 +27,7 @@ func InDataDir(pid int, dataDir string) bool {
 	return err == nil && cwd == dataDir
 }
 
-// processes is the living processes of an instance.
+// processes holds the live processes of an instance.
 type processes struct {
 	Masters  []process.Process // postmasters, and servers that run without one
 	Children []process.Process
@@ -102,5 +101,5 @@ func hasChildTitle(pid int) bool {
 	return err == nil && bytes.HasPrefix(line, []byte("postgres: "))
 }
 
-// PollInterval is how often something that no event tells is looked at.
+// PollInterval is the polling interval for conditions that have no event.
 const PollInterval = 2 * time.Millisecond

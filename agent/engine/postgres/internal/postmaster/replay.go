@@ -11,11 +11,9 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 )
 
-// A server that cannot be asked yet tells by its processes what it does: by the titles that they give themselves, and
-// by what they use of the machine.
+// Before a server accepts connections, its process titles and resource usage show its progress.
 
-// ProcessTitle is what a server's process calls itself, without the words in front that are the same for all:
-// "postgres: " and, where it is set, as Debian does, the cluster's name.
+// ProcessTitle returns a process's title without the prefix "postgres: " and the cluster_name that Debian sets.
 func ProcessTitle(pid int) string {
 	line, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline")
 	text, ok := strings.CutPrefix(strings.TrimRight(string(line), "\x00 "), "postgres: ")
@@ -25,17 +23,17 @@ func ProcessTitle(pid int) string {
 	return text[strings.LastIndex(text, ": ")+1:]
 }
 
-// Replaying is what can be seen of a server that replays a log.
+// Replaying is a sample of WAL replay, taken from /proc.
 type Replaying struct {
 	Receives    bool      // a receiver is at work
-	Received    pgwal.LSN // by it; 0 in its first moments
+	Received    pgwal.LSN // 0 just after the receiver's start
 	Segment     string
 	Waits       bool  // for the segment, which it does not have
-	ticks, read int64 // what the process that replays has used so far
+	ticks, read int64 // CPU time and bytes read by the startup process
 }
 
-// MovedSince says whether a replay has come further since it was looked at before: one that only looks for log again
-// and again, of which there is none, uses a little of everything as well.
+// MovedSince reports whether replay has progressed since an earlier sample. Polling for missing WAL also uses some CPU
+// and I/O, hence the thresholds.
 func (r Replaying) MovedSince(before Replaying) bool {
 	const (
 		muchTime = 50 // ticks, of which there are 100 in a second
@@ -45,10 +43,11 @@ func (r Replaying) MovedSince(before Replaying) bool {
 		r.ticks-before.ticks > muchTime || r.read-before.read > muchRead
 }
 
-// Place is the segment without its timeline: one that is missing is looked for on one after the other.
+// Place returns the segment name without its timeline, because a missing segment is searched for on each timeline in
+// turn.
 func (r Replaying) Place() string { return r.Segment[min(8, len(r.Segment)):] }
 
-// Measure takes in what the process that replays uses. Not every agent may see all of it.
+// Measure reads the startup process's resource usage, as far as permissions allow.
 func (r *Replaying) Measure(pid int) {
 	proc := "/proc/" + strconv.Itoa(pid)
 	if text, err := os.ReadFile(proc + "/stat"); err == nil {
@@ -64,7 +63,7 @@ func (r *Replaying) Measure(pid int) {
 	}
 }
 
-// String tells it in words.
+// String describes the replay's state.
 func (r Replaying) String() string {
 	switch {
 	case r.Segment == "":

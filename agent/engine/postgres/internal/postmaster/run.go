@@ -21,25 +21,13 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// A primary that runs when the agent is told to promote it is adopted as it runs: no session ends. Its commits
-// are governed through witness/adopted.conf, which the rest file includes at its end, so that it stands last
-// of all that the server's own configuration names.
-//
-// What lets commits go must not outlive the run (rule R10). So the rest file does not name the file by its
-// path but through the running postmaster: /proc/PID/cwd is the data directory for as long as that process
-// lives, and nothing afterwards. A start by anybody else, also while no agent runs and after the machine's
-// own restart, finds no such file and holds all commits.
-//
-// What remains is a next postmaster with the same number. That is unlikely on a host, but likely in a container,
-// whose processes are numbered from the start at each of its starts. Such a server reads the file, yet comes up
-// as a copy, as any; commits go alone only if somebody then promotes it by hand before an agent has seen it. An
-// agent that sees another run, which it tells by the instant of its start too, removes the file.
+// AdoptedFile holds the agent's settings for a server that it adopted without a restart.
 const AdoptedFile = pgconf.AgentDir + "/adopted.conf"
 
-// Governed says whether the agent holds and releases the commits of this run.
+// Governed reports whether the agent holds and releases the commits of this run.
 func (r *Run) Governed() bool { return r.Managed || r.Adopted.Load() }
 
-// AdoptedPath is the adopted file as the processes of run r find it, and nobody else once r has ended.
+// AdoptedPath returns a path to adopted.conf that is valid only while run r lives.
 func (r *Run) AdoptedPath() string {
 	return "/proc/" + strconv.Itoa(r.PID) + "/cwd/" + AdoptedFile
 }
@@ -47,13 +35,11 @@ func (r *Run) AdoptedPath() string {
 // RunNote names the run that an adopted file is about.
 func (r *Run) RunNote() string { return "# run " + r.ID + "\n" }
 
-// fileReadTimeout is how long the news of a server's end waits for its files. Only a disk that hangs does not answer at
-// once.
+// fileReadTimeout bounds how long a hung disk can delay the report of a server's exit.
 const fileReadTimeout = 500 * time.Millisecond
 
-// StoppedInOrder says whether the last server of a directory was shut down by somebody, and did not crash: only then
-// has it removed its pid file, and written its end into pg_control. A disk that hangs must not hold up the news of a
-// crash.
+// StoppedInOrder reports whether the last server shut down cleanly: it removed postmaster.pid and updated pg_control. A
+// hung disk must not delay the report of a crash.
 func StoppedInOrder(dataDir string) bool {
 	answer := make(chan bool, 1)
 	go func() { answer <- pgwal.DataClosed(dataDir) && !fsutil.Exists(dataDir+"/postmaster.pid") }()
@@ -65,6 +51,7 @@ func StoppedInOrder(dataDir string) bool {
 	}
 }
 
+// ServerArguments returns the postmaster's command line.
 func ServerArguments(r *Run) ([]string, error) {
 	text, err := os.ReadFile("/proc/" + strconv.Itoa(r.PID) + "/cmdline")
 	if err != nil {
@@ -84,13 +71,13 @@ func CommandLineSetting(args []string, name string) (value string) {
 	return value
 }
 
-// StartedByAgent tells from a server's command line whether an agent has started it.
+// StartedByAgent reports from a server's command line whether an agent has started it.
 func StartedByAgent(pid int, dir string) bool {
 	line, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline")
 	return err == nil && strings.Contains(string(line), "config_file="+filepath.Join(dir, pgconf.RunFile)+"\x00")
 }
 
-// SettingsFile is the file in the data directory through which the agent governs this run.
+// SettingsFile returns the file in the data directory through which the agent governs this run.
 func (r *Run) SettingsFile() string {
 	if r.Adopted.Load() {
 		return AdoptedFile
@@ -103,18 +90,19 @@ type Run struct {
 	*process.Run
 	// Managed is true if the server reads the run file: its commits can be held and released.
 	Managed bool
-	// Adopted is true if the agent governs the commits of a server that somebody else started (adopt.go); kept
-	// are the other settings that it has given it, nil until they are first needed.
+	// Adopted is true if the agent controls the commits of a server that it did not start. Kept holds the other settings
+	// for that run, nil until needed.
 	Adopted atomic.Bool
-	// HandedOver: it has closed its data, and the mirror has everything. It lets nobody in, and its archiver is to finish.
+	// HandedOver means that the shutdown checkpoint is written and the mirror has all WAL. The server accepts no
+	// connections, and its archiver may finish.
 	HandedOver atomic.Bool
 	Kept       []pgconf.Setting
 
-	Own     bool  // a child of this agent's, and not a process that an earlier one or somebody else started
-	LogFrom int64 // where the log of a child begins in the log file
+	Own     bool  // the postmaster is a child of this agent process
+	LogFrom int64 // offset in the server log at which this run begins
 }
 
-// NewRun takes hold of a living postmaster.
+// NewRun opens a handle on a running postmaster.
 func NewRun(pid int, managed bool, child *os.Process) (*Run, error) {
 	r, err := process.NewRun(pid, child)
 	if err != nil {
@@ -123,7 +111,7 @@ func NewRun(pid int, managed bool, child *os.Process) (*Run, error) {
 	return &Run{Run: r, Managed: managed, Own: child != nil}, nil
 }
 
-// pidFile is what a postmaster says of itself in postmaster.pid.
+// pidFile is the content of postmaster.pid.
 type pidFile struct {
 	PID       int
 	Port      uint16
@@ -132,6 +120,7 @@ type pidFile struct {
 	State     string // "ready" if it accepts connections
 }
 
+// ReadPidFile parses postmaster.pid. It returns fs.ErrNotExist if the file is missing or names no postmaster.
 func ReadPidFile(dataDir string) (pidFile, error) {
 	text, err := os.ReadFile(filepath.Join(dataDir, "postmaster.pid"))
 	if err != nil {
@@ -162,7 +151,7 @@ func ReadPidFile(dataDir string) (pidFile, error) {
 	return file, nil
 }
 
-// Pause waits for one poll's time.
+// Pause sleeps for PollInterval.
 func Pause(ctx context.Context) error { return clock.Sleep(ctx, PollInterval) }
 
 // StartedByUpgrade reports whether a postmaster is one of pg_upgrade's: it runs in binary upgrade mode and has no TCP

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// StartFailed is a start that ended before the server accepted connections. It proves nothing about the data, unless
-// the cause does (IsDataFault): a setting, a port in use or a missing library ends one too.
+// StartFailed describes a server that exited before it accepted connections. It implies damaged data only if
+// IsDataFault is true of the cause: a bad setting, a busy port or a missing library also fails a start.
 type StartFailed struct {
 	Cause string   // what the server's log names as the cause, with its hint
 	All   string   // the end of the log of this start
@@ -45,14 +45,14 @@ func ReadFrom(name string, from int64) (string, error) {
 	return string(text), err
 }
 
-// CauseOf finds the line by which a server said why it ended, with the detail and the hint that follow it.
+// CauseOf returns the message that explains a server's exit, with its detail and hint.
 func CauseOf(lines []string) string {
 	for i, line := range slices.Backward(lines) {
 		reported := MessageText(line, "PANIC", "FATAL")
 		if reported == "" || isSessionError(reported) {
 			continue
 		}
-		// Some say only that there were errors, and the errors before them.
+		// These messages only summarize errors that were logged before them.
 		if before := i - 1; strings.Contains(reported, "contains errors") ||
 			strings.Contains(reported, "could not create any") {
 			for before > 0 && MessageText(lines[before], "LOG") == "" {
@@ -81,7 +81,7 @@ func withHints(reported string, after []string) string {
 	return reported
 }
 
-// MessageText is a line of the log without its prefix, if it is of one of these severities.
+// MessageText returns a line of the log without its prefix, if it is of one of these severities.
 func MessageText(line string, severities ...string) string {
 	for _, severity := range severities {
 		if i := strings.Index(line, severity+":  "); i >= 0 {
@@ -91,7 +91,7 @@ func MessageText(line string, severities ...string) string {
 	return ""
 }
 
-// isSessionError says whether a fatal message ended a client's or a receiver's connection, and not the server.
+// isSessionError reports whether a fatal message ended a client's or a receiver's connection, and not the server.
 func isSessionError(reported string) bool {
 	return slices.ContainsFunc([]string{
 		"the database system is ", "no pg_hba.conf entry", "pg_hba.conf rejects", "authentication failed",
@@ -101,10 +101,11 @@ func isSessionError(reported string) bool {
 	}, func(part string) bool { return strings.Contains(reported, part) })
 }
 
+// InvalidPages is PostgreSQL's message for pages that are missing when a standby becomes consistent.
 const InvalidPages = "WAL contains references to invalid pages"
 
-// IsDataFault says whether a server ended for a reason that lies in its own data and log, and that it meets at each
-// start. Only what can be nothing else counts: a full disk, a missing directory or a setting end a recovery as well.
+// IsDataFault reports whether an exit message proves a permanent fault in the data or WAL. Only unambiguous messages
+// count, because a full disk, a missing directory or a setting can also abort recovery.
 func IsDataFault(reported string) bool {
 	return slices.ContainsFunc([]string{
 		InvalidPages,

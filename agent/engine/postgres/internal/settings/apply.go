@@ -23,20 +23,19 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// Settings for both hosts are set by ALTER SYSTEM: PostgreSQL itself checks them, they count before what stands in
-// postgresql.conf, they come along in a clone, and they stay when the pair is removed.
+// Settings for both hosts are applied with ALTER SYSTEM: PostgreSQL validates them, they override postgresql.conf, a
+// base backup includes them, and they stay when the pair is removed.
 
-// sharedFile remembers what was set so, with the value of ALTER SYSTEM that it replaced. It comes along in a clone, as
-// the settings do.
+// sharedFile records each shared setting with the ALTER SYSTEM value that it replaced. A base backup includes it too.
 const sharedFile = pgconf.AgentDir + "/shared.json"
 
 // Applier writes the settings and pg_hba.conf rules that were set for both hosts.
 type Applier struct {
 	Inst *instance.Instance
-	last uint64 // revision after which the configuration was read anew
+	last uint64 // revision of the last reload
 }
 
-// Apply changes what differs. Either all of it is in the server's files afterwards, or what was there before.
+// Apply writes the changes, either all of them or none.
 func (s *Applier) Apply(
 	ctx context.Context, ask sqlconn.BoundQueryFunc, want engine.Shared,
 ) (refused []string, err error) {
@@ -78,7 +77,8 @@ func (s *Applier) Apply(
 	return nil, nil
 }
 
-// applySettings says why the server refuses one of them, and how to go back.
+// applySettings runs ALTER SYSTEM for each change. It returns an undo function, and the reason if the server rejects a
+// value.
 func (s *Applier) applySettings(ask sqlconn.BoundQueryFunc, want []engine.Setting) (
 	undo func() error, changed bool, why string, err error,
 ) {
@@ -132,7 +132,7 @@ func (s *Applier) applySettings(ask sqlconn.BoundQueryFunc, want []engine.Settin
 	return undo, len(done) > 0, "", err
 }
 
-// rejectionText is what the server says against a statement; empty if it is something else that went wrong.
+// rejectionText returns the server's reason for rejecting a statement, or "" for other errors.
 func rejectionText(err error) string {
 	reported, ok := errors.AsType[*pgconn.PgError](err)
 	if !ok || reported.Severity != "ERROR" {
@@ -144,8 +144,8 @@ func rejectionText(err error) string {
 	return strings.Join(texts, "; ")
 }
 
-// alterSystem sets a value for all sessions; nil gives it back to the administrator's files. Of a list PostgreSQL
-// wants the elements one by one: one text would be one name with commas in it.
+// alterSystem returns the statement that sets a value, or resets it for nil. List elements are passed separately,
+// because a single string would be one element.
 func alterSystem(name string, value *string) string {
 	// An empty list of libraries would be stored as one library without a name, with which the server does not start.
 	if value == nil || name == PreloadSetting && len(listElements(*value)) == 0 {
@@ -170,12 +170,12 @@ func settingName(name string) string {
 	return strings.Join(parts, ".")
 }
 
-// valueLiteral is a text in a statement, also where the administrator has turned standard_conforming_strings off.
+// valueLiteral quotes a string regardless of standard_conforming_strings.
 func valueLiteral(text string) string {
 	return "E" + sqlconn.Literal(strings.ReplaceAll(text, `\`, `\\`))
 }
 
-// alteredSettings is what ALTER SYSTEM has set, as the file says now.
+// alteredSettings returns the settings in postgresql.auto.conf.
 func alteredSettings(ask sqlconn.BoundQueryFunc) (map[string]*string, error) {
 	rows, err := ask("select name, setting from pg_file_settings where sourcefile like '%/" + pgconf.AutoConf +
 		"' and name is not null order by seqno")
@@ -187,7 +187,7 @@ func alteredSettings(ask sqlconn.BoundQueryFunc) (map[string]*string, error) {
 	return there, err
 }
 
-// LoadShared are the settings that were set for both hosts, with what ALTER SYSTEM had set before.
+// LoadShared returns the shared settings with their previous ALTER SYSTEM values.
 func (s *Applier) LoadShared() (map[string]*string, error) {
 	files, err := owner.Open(s.Inst.Cfg.DataDir, s.Inst.User)
 	if err != nil {
@@ -227,7 +227,7 @@ func (s *Applier) saveShared(mine map[string]*string) error {
 	return files.Write(sharedFile, append(text, '\n'), 0o600, true)
 }
 
-// WithoutEffect names what was set for both hosts while something else counts.
+// WithoutEffect lists the shared settings and rules that something else overrides.
 func WithoutEffect(ask sqlconn.BoundQueryFunc, want engine.Shared) ([]string, error) {
 	var list []string
 	rows, err := ask(`select name, current_setting(name), source from pg_settings
@@ -265,8 +265,8 @@ func WithoutEffect(ask sqlconn.BoundQueryFunc, want engine.Shared) ([]string, er
 // sharedPairFile names the pair for which sharedFile and the marks in pg_hba.conf are.
 const sharedPairFile = pgconf.AgentDir + "/shared.pair"
 
-// leaveFormer makes what another pair has set here the administrator's own. It stays when a pair is removed, and the
-// next pair of these hosts, which knows nothing of it, would take it away.
+// leaveFormer turns a former pair's shared configuration into the host's own. It must survive the pair's removal, and a
+// new pair would otherwise delete it.
 func (s *Applier) leaveFormer(ask sqlconn.BoundQueryFunc, pair string) error {
 	files, err := owner.Open(s.Inst.Cfg.DataDir, s.Inst.User)
 	if err != nil {
@@ -299,5 +299,5 @@ func (s *Applier) leaveFormer(ask sqlconn.BoundQueryFunc, pair string) error {
 	if err := files.Mkdir(pgconf.AgentDir); err != nil {
 		return err
 	}
-	return files.Write(sharedPairFile, []byte(pair), 0o600, true) // Last: until then all is done again.
+	return files.Write(sharedPairFile, []byte(pair), 0o600, true) // Last, so that an interrupted call is repeated.
 }

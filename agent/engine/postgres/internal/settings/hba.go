@@ -17,8 +17,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// refusedLogin says why a rule is not taken from the witness; empty: it is. A rule lets somebody in with a proof that
-// this server checks itself, and with nothing less.
+// refusedLogin returns why a rule from the witness is refused, or "". A rule must require a credential that this server
+// verifies itself.
 func refusedLogin(rule string) string {
 	words, err := hbaWords(rule)
 	if err != nil {
@@ -58,7 +58,7 @@ func refusedLogin(rule string) string {
 	return ""
 }
 
-// hbaWords takes a line apart as PostgreSQL does, as far as it may be for both hosts: quotes stay in the words.
+// hbaWords splits a rule into fields, keeping quotes, and rejects syntax that a shared rule may not use.
 func hbaWords(rule string) (words []string, err error) {
 	word, quoted := "", false
 	for _, c := range rule {
@@ -88,7 +88,8 @@ func hbaWords(rule string) (words []string, err error) {
 	return words, nil
 }
 
-// withLogins is a pg_hba.conf with these rules for both hosts and no others. All else stays as it is, byte by byte.
+// withLogins returns a pg_hba.conf with these rules for both hosts and no others. All else stays as it is, byte by
+// byte.
 func withLogins(text []byte, rules []string) ([]byte, error) {
 	end := "\n"
 	if first, _, _ := bytes.Cut(text, []byte("\n")); bytes.HasSuffix(first, []byte("\r")) {
@@ -118,7 +119,7 @@ func withLogins(text []byte, rules []string) ([]byte, error) {
 	return kept, nil
 }
 
-// applyRules says why the rules cannot be in force here. Then the file is as it was.
+// applyRules writes the shared rules to pg_hba.conf. If they are invalid here, it restores the file and returns why.
 func (s *Applier) applyRules(ask sqlconn.BoundQueryFunc, rules []string) (changed bool, why string, err error) {
 	file, err := sqlconn.Column(ask("select current_setting('hba_file')"))
 	if err != nil {
@@ -147,7 +148,7 @@ func (s *Applier) applyRules(ask sqlconn.BoundQueryFunc, rules []string) (change
 	return true, why, err
 }
 
-// unreadLogins says what PostgreSQL does not understand of its new pg_hba.conf, which it has not put in force yet.
+// unreadLogins returns PostgreSQL's error for a shared rule in the new, not yet loaded pg_hba.conf, or "".
 func unreadLogins(ask sqlconn.BoundQueryFunc, want int, text []byte) (string, error) {
 	rows, err := ask("select line_number, coalesce(error, '') from pg_hba_file_rules")
 	read := 0

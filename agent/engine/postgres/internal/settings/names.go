@@ -12,9 +12,9 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// Who may set something for both hosts is an administrator of the witness, not of the hosts. A setting that makes the
-// server run a program, load code, or read or write a file of somebody's choice would make one the other. And what the
-// agent decides itself, or what would take the promises away that pairs are for, is nobody else's to set.
+// Shared settings come from administrators of the witness, who need not administer the hosts. A setting that runs a
+// program, loads code or names a file would escalate their privileges. Settings that the agent manages, or that would
+// void the pair's guarantees, are refused too.
 
 // hostSettings are refused by name, with why: from PostgreSQL's documentation of releases 15 to 18.
 func hostSettings() map[string]string {
@@ -40,7 +40,7 @@ func hostSettings() map[string]string {
 	return list
 }
 
-// refusedEnds are ends of names that say the same in every release, also in one that is not known here.
+// refusedEnds returns name suffixes that are refused in every release, including unknown ones.
 func refusedEnds() map[string]string {
 	return map[string]string{
 		"_command": "it runs programs on the host", "_library": "it loads code into the server",
@@ -50,7 +50,7 @@ func refusedEnds() map[string]string {
 	}
 }
 
-// refusedCategories are those of pg_settings in which all is of one kind.
+// refusedCategories returns the pg_settings categories that are refused entirely.
 func refusedCategories() map[string]string {
 	return map[string]string{
 		"File Locations":                                         "it names files on the host",
@@ -63,13 +63,13 @@ func refusedCategories() map[string]string {
 	}
 }
 
-// knownExtensions are those whose settings only tune them. Of others nobody knows here what a setting does: that of
-// a language may run code.
+// knownExtensions lists extensions whose settings are harmless. Those of others, such as procedural languages, may run
+// code.
 func knownExtensions() []string {
 	return []string{"auto_explain", "pg_stat_statements", "pg_trgm", "pg_prewarm"}
 }
 
-// refusedSettings says of each setting that is not taken why.
+// refusedSettings returns a reason for each refused setting.
 func (s *Applier) refusedSettings(ask sqlconn.BoundQueryFunc, want []engine.Setting) (refused []string, err error) {
 	if len(want) == 0 {
 		return nil, nil
@@ -102,7 +102,7 @@ func (s *Applier) refusedSettings(ask sqlconn.BoundQueryFunc, want []engine.Sett
 	return refused, nil
 }
 
-// RefusedSetting takes names in small letters: to PostgreSQL they are the same.
+// RefusedSetting returns why a setting is refused, or "". name must be in lower case.
 func RefusedSetting(name string, categories map[string]string) string {
 	const own = "; set it in each host's own configuration if you mean it"
 	if extension, _, custom := strings.Cut(name, "."); custom {

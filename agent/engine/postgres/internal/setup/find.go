@@ -20,8 +20,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 )
 
-// Find looks for the databases on this host, and says of each what a configuration must say: where Debian and Red Hat
-// keep them, and what runs from any other place. Only how the partner reaches them is missing.
+// Find returns a configuration for each instance in Debian's and Red Hat's locations, and for each running server. Only
+// the advertised address is missing.
 func Find() ([]instance.Config, error) {
 	running, err := runningDirs()
 	if err != nil {
@@ -70,7 +70,7 @@ func findBelow(root string, running []string) []instance.Config {
 	return found
 }
 
-// completeConfig adds whose the data are, and where the server listens: as it runs, or as its file says.
+// completeConfig adds the data's owner and the listen address, from the running server or its files.
 func completeConfig(c instance.Config) instance.Config {
 	if info, err := os.Stat(c.DataDir); err == nil {
 		if stat, ok := info.Sys().(*syscall.Stat_t); ok {
@@ -102,8 +102,8 @@ func completeConfig(c instance.Config) instance.Config {
 	return c
 }
 
-// externalAddress is the first of a server's listen_addresses by which others reach it; "" is every one. A server that
-// listens on loopback only has to listen on more to be a pair's.
+// externalAddress returns the first non-loopback entry of listen_addresses, or "" for all addresses. A server in a pair
+// cannot listen on loopback only.
 func externalAddress(addresses string) (first string) {
 	for address := range strings.SplitSeq(addresses, ",") {
 		address = strings.TrimSpace(address)
@@ -118,7 +118,7 @@ func externalAddress(addresses string) (first string) {
 	return first
 }
 
-// runningDirs are the data directories of the servers that run here, each of whose processes works in its own.
+// runningDirs returns the data directories of all running servers, found by their working directories.
 func runningDirs() ([]string, error) {
 	names, err := filepath.Glob("/proc/[0-9]*")
 	if err != nil {

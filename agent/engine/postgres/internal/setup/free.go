@@ -20,10 +20,9 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 )
 
-// FreeCopy takes out of a copied data directory what the agent keeps in every managed one: the restart gate, which
-// makes a start by anybody else a copy whose commits wait for ever. dir is the copy's data directory, configFile
-// its configuration if that lies elsewhere. It says each thing that it does, and needs neither an agent nor a
-// server that answers.
+// FreeCopy removes the restart gate from a copy of a managed data directory. With the gate, the copy starts as a
+// standby, and its commits hang after a promotion. configFile is its postgresql.conf if that is outside dir. Each
+// change is passed to report. Neither an agent nor a running server is needed.
 func FreeCopy(dir, configFile string, report func(string)) error {
 	dir, err := filepath.EvalSymlinks(dir)
 	if err != nil {
@@ -54,7 +53,7 @@ func FreeCopy(dir, configFile string, report func(string)) error {
 		configFile = filepath.Join(dir, "postgresql.conf")
 	}
 	for _, step := range []func() error{
-		func() error { return c.removeInclude(configFile) }, // First: a server does not start without a file that it names.
+		func() error { return c.removeInclude(configFile) }, // First: a missing include prevents a start.
 		c.removeSignal,
 		c.agentFiles,
 		c.reload,
@@ -126,8 +125,8 @@ func (c *freer) removeInclude(name string) error {
 	return nil
 }
 
-// removeSignal lets the next start come up as a primary, or restore to the point that was asked for. A copy that
-// follows somebody is meant to be one.
+// removeSignal removes standby.signal, so that the server starts as a primary or recovers to its target. The file stays
+// if primary_conninfo is set.
 func (c *freer) removeSignal() error {
 	if !c.files.Has(pgconf.StandbySignal) {
 		return nil
@@ -160,7 +159,7 @@ func (c *freer) agentFiles() error {
 	return nil
 }
 
-// reload lets commits go that wait in a running server.
+// reload releases the commits that wait in a running server.
 func (c *freer) reload() error {
 	if !c.changed {
 		return nil

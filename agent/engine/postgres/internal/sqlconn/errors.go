@@ -23,11 +23,10 @@ func CodeOf(err error) string {
 	return ""
 }
 
-// ErrNotReady is a server that runs and does not accept connections yet, or does not any more.
+// ErrNotReady means that the server is starting or shutting down.
 var ErrNotReady = errors.New("the server does not accept connections now")
 
-// ErrRefused is a server that lives and does not let the agent in: its answer proves that it serves others. What wraps
-// it says which step mends it.
+// ErrRefused means that the server is alive but rejects the agent's login. The wrapping error names the fix.
 var ErrRefused = errors.New("the server lives and refuses the agent's login")
 
 // UnusableError is a server that runs but cannot start any session, for example because its shared memory segments were
@@ -40,7 +39,7 @@ func (u UnusableError) Error() string {
 
 func (UnusableError) Is(target error) bool { return target == engine.ErrHung }
 
-// ServerFault reports whether a login failed in the server's storage or shared memory, for every role. It names what
+// ServerFault reports whether a login failed in the server's storage or shared memory, forevery role. It names what
 // counts, so that an unknown way to reject one role, such as an extension's, never stops a healthy server.
 func ServerFault(err error) bool {
 	reported, ok := errors.AsType[*pgconn.PgError](err)
@@ -61,15 +60,15 @@ const (
 	CodeNotNow         = "57P03" // cannot_connect_now
 )
 
-// ServerAnswered says of an error that the client's side has given up over what the server had asked for: a kind of
-// login that it does not know.
+// ServerAnswered reports whether the server responded and the client gave up, for example over an unsupported
+// authentication method.
 func ServerAnswered(err error) bool {
 	var network net.Error
 	return !errors.As(err, &network) && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF)
 }
 
-// ByRules says of a refusal that it comes from pg_hba.conf, or from what its line asks for, and not from the role. The
-// routine is told in no human language, other than the message.
+// ByRules reports whether a refusal comes from pg_hba.conf or its authentication method rather than from the role. It
+// checks the routine name because messages are translated.
 func ByRules(err error) bool {
 	var reported *pgconn.PgError
 	return errors.As(err, &reported) && (reported.Code == CodeNoPassword ||
@@ -100,9 +99,10 @@ const (
 	CodeUndefined     = "42704" // undefined_object
 	CodeInUse         = "55006" // object_in_use
 	CodeNoSlotLeft    = "53400" // configuration_limit_exceeded
-	CodeUndefinedFile = "58P01" // undefined_file: a segment of the log is gone
+	CodeUndefinedFile = "58P01" // undefined_file: a segment of the WAL is gone
 )
 
+// HasCode reports whether err is a PostgreSQL error with the given SQLSTATE.
 func HasCode(err error, code string) bool {
 	var refused *pgconn.PgError
 	return errors.As(err, &refused) && refused.Code == code

@@ -11,10 +11,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// When clients have taken every connection, superusers' own included, the engine comes in by the side: places for
-// replication are counted apart from those of clients, and a connection for logical replication takes ordinary
-// statements too. Otherwise a restart of the agent, or of the server, in a storm of connections would leave a
-// server that nobody governs.
+// When all connections are taken, including the reserved ones, the engine connects as a logical WAL sender. These have
+// their own limit and accept ordinary SQL. Otherwise a restart of the agent or the server during a connection storm
+// would leave the server uncontrolled.
 
 // CodeTooMany is PostgreSQL's too_many_connections.
 const CodeTooMany = "53300"
@@ -22,6 +21,7 @@ const CodeTooMany = "53300"
 // FallbackKey marks such a connection. It understands the simple protocol only.
 const FallbackKey = "side door"
 
+// ConnectAsWALSender opens a logical replication connection for use with Query.
 func ConnectAsWALSender(ctx context.Context, cfg *pgconn.Config) (*pgconn.PgConn, error) {
 	cfg = cfg.Copy()
 	cfg.RuntimeParams["replication"] = "database"
@@ -52,4 +52,5 @@ func queryPlain(ctx context.Context, conn *pgconn.PgConn, sql string, args []str
 	return rows, nil
 }
 
+// Literal quotes a string for a session with standard_conforming_strings on.
 func Literal(value string) string { return "'" + strings.ReplaceAll(value, "'", "''") + "'" }

@@ -34,7 +34,7 @@ func DSN(params map[string]string) string {
 	return strings.TrimSpace(b.String())
 }
 
-// QuoteName writes a name as SQL and pg_hba.conf take it, where it is not mistaken for a keyword.
+// QuoteName quotes an identifier for SQL and pg_hba.conf.
 func QuoteName(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
 
 var (
@@ -53,9 +53,13 @@ const (
 // Row is one row of an answer, in PostgreSQL's text form; nil is NULL.
 type Row [][]byte
 
+// Text returns column i, or "" for NULL.
 func (v Row) Text(i int) string { return string(v[i]) }
-func (v Row) Bool(i int) bool   { return string(v[i]) == "t" }
 
+// Bool reports whether column i is true.
+func (v Row) Bool(i int) bool { return string(v[i]) == "t" }
+
+// CloseConn closes a connection within 100 ms, even if ctx is canceled.
 func CloseConn(ctx context.Context, conn *pgconn.PgConn) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 100*time.Millisecond)
 	defer cancel()
@@ -70,6 +74,7 @@ func Query(ctx context.Context, conn *pgconn.PgConn, sql string, args ...string)
 	return RowsOf(conn.ExecParams(ctx, sql, TextParameters(args), nil, nil, nil))
 }
 
+// TextParameters converts query arguments to the driver's form.
 func TextParameters(args []string) [][]byte {
 	params := make([][]byte, len(args))
 	for i, arg := range args {
@@ -78,6 +83,7 @@ func TextParameters(args []string) [][]byte {
 	return params
 }
 
+// RowsOf reads all rows of a result.
 func RowsOf(answer *pgconn.ResultReader) ([]Row, error) {
 	result := answer.Read()
 	if result.Err != nil {
@@ -90,13 +96,13 @@ func RowsOf(answer *pgconn.ResultReader) ([]Row, error) {
 	return rows, nil
 }
 
-// BoundQueryFunc is one statement in the run that was there when the work began.
+// BoundQueryFunc is a QueryFunc that is bound to a context.
 type BoundQueryFunc func(sql string, args ...string) ([]Row, error)
 
-// reloadWaitTimeout is how long a busy server may take to read its configuration anew.
+// reloadWaitTimeout bounds a reload on a busy server.
 const reloadWaitTimeout = 5 * time.Second
 
-// ReloadAndWait returns when the session that asks has read the new configuration: only then it tells what is in force.
+// ReloadAndWait reloads the server and waits until this session shows the new values.
 func ReloadAndWait(ctx context.Context, ask BoundQueryFunc) error {
 	ctx, cancel := context.WithTimeout(ctx, reloadWaitTimeout)
 	defer cancel()
@@ -115,6 +121,7 @@ func ReloadAndWait(ctx context.Context, ask BoundQueryFunc) error {
 	}
 }
 
+// Column returns the first column of a query's result, and passes its error on.
 func Column(rows []Row, err error) (list []string, _ error) {
 	for _, row := range rows {
 		list = append(list, row.Text(0))
@@ -122,5 +129,5 @@ func Column(rows []Row, err error) (list []string, _ error) {
 	return list, err
 }
 
-// QueryFunc runs one statement at the server that is looked at.
+// QueryFunc runs one statement and returns its rows.
 type QueryFunc func(ctx context.Context, sql string, args ...string) ([]Row, error)

@@ -14,7 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 )
 
-// Fetch streams a stretch of the upstream's log. The connection is used up by it.
+// Fetch streams a range of the upstream's WAL. The connection is unusable afterwards.
 func (u *Upstream) Fetch(ctx context.Context, timeline uint32, start, end pgwal.LSN) ([]byte, error) {
 	u.Conn.Frontend().SendQuery(&pgproto3.Query{
 		String: fmt.Sprintf("START_REPLICATION PHYSICAL %v TIMELINE %d", start, timeline),
@@ -51,7 +51,7 @@ func (u *Upstream) Fetch(ctx context.Context, timeline uint32, start, end pgwal.
 // Identity is a server's answer to IDENTIFY_SYSTEM.
 type Identity struct {
 	SystemID string
-	// End is what the server has on disk: written, or as a copy received and replayed.
+	// End is what the server has on disk: written, or as a standby received and replayed.
 	End pgwal.Point
 	// Copy is true for a server that is in recovery.
 	Copy bool
@@ -71,6 +71,7 @@ func Command(ctx context.Context, conn *pgconn.PgConn, sql string, columns int) 
 	return results[0].Rows[0], nil
 }
 
+// Identify runs IDENTIFY_SYSTEM.
 func Identify(ctx context.Context, conn *pgconn.PgConn) (Identity, error) {
 	row, err := Command(ctx, conn, "IDENTIFY_SYSTEM", 3)
 	if err != nil {
@@ -98,6 +99,7 @@ type Upstream struct {
 	History pgwal.History
 }
 
+// Close closes the connection.
 func (u *Upstream) Close(ctx context.Context) { CloseConn(ctx, u.Conn) }
 
 // Refresh reads the upstream's identity and history. On a primary the timeline comes first: its position is
@@ -120,8 +122,8 @@ func (u *Upstream) Refresh(ctx context.Context) error {
 	return err
 }
 
-// EnsureSlot makes the primary keep its log for the mirror from now on. A slot that was lost, as by exceeding
-// max_slot_wal_keep_size, is made anew.
+// EnsureSlot creates the mirror's slot on the primary. It recreates a slot that was invalidated, for example by
+// max_slot_wal_keep_size.
 func (u *Upstream) EnsureSlot(ctx context.Context, name string, lost bool) error {
 	row, err := Command(ctx, u.Conn, "READ_REPLICATION_SLOT "+name, 2)
 	if err != nil {

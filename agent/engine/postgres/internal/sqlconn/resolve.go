@@ -9,6 +9,7 @@ import (
 	"time"
 )
 
+// Lookup resolves a host name. An IP address is returned as it is.
 func Lookup(ctx context.Context, host string) ([]string, error) {
 	if net.ParseIP(host) != nil {
 		return []string{host}, nil
@@ -16,7 +17,7 @@ func Lookup(ctx context.Context, host string) ([]string, error) {
 	return net.DefaultResolver.LookupHost(ctx, host)
 }
 
-// AddressesOf are the addresses of a host:port.
+// AddressesOf returns the addresses of a host:port.
 func AddressesOf(ctx context.Context, address string) ([]net.IP, error) {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {

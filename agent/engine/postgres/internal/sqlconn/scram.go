@@ -40,8 +40,8 @@ func Verifies(verifier, role, password string) bool {
 	return parts[4] == base64.StdEncoding.EncodeToString(mac.Sum(nil))
 }
 
-// ScramSecret is what PostgreSQL keeps of a password. A role is made with it, and not with the password itself,
-// so that a server that logs statements does not log the password.
+// ScramSecret returns the SCRAM verifier of a password. Roles are created with it so that statement logging cannot
+// reveal the password.
 func ScramSecret(password string) (string, error) {
 	const rounds = 4096 // PostgreSQL's own.
 	salt := make([]byte, 16)

@@ -10,7 +10,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 )
 
-// MissedRelations are the files of which a start has missed pages: "page 7 of relation base/5/16390 does not exist".
+// MissedRelations returns the files of which a start has missed pages: "page 7 of relation base/5/16390 does not
+// exist".
 func MissedRelations(log []string) map[string]bool {
 	missed := map[string]bool{}
 	for _, line := range log {
@@ -23,7 +24,7 @@ func MissedRelations(log []string) map[string]bool {
 	return missed
 }
 
-// ForgetGone takes out what a record of the log has dropped or truncated: "COMMIT ...; rels: base/5/16390 base/5/7",
+// ForgetGone takes out what a record of the WAL has dropped or truncated: "COMMIT ...; rels: base/5/16390 base/5/7",
 // "TRUNCATE base/5/16390 to 0 blocks", or with its database "DROP dir 1663/5".
 func ForgetGone(missed map[string]bool, line string) {
 	_, reported, _ := strings.Cut(line, "desc: ")

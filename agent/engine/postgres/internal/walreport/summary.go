@@ -12,19 +12,19 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 )
 
-// Before a rejoin takes away log that only this host has, the log is kept and summarized: after a forced
-// failover, or one of a primary that was alone, it is the only place where a transaction still is that a client
-// was told of. A rewind keeps the segments of the log, a clone the whole directory.
+// Before a rejoin discards diverged WAL, it saves and summarizes it. After a forced failover, or the loss of an exposed
+// primary, that WAL may hold the only copy of acknowledged transactions. A rewind saves the segments; a clone saves the
+// whole directory.
 
 const (
-	DumpTimeout = 10 * time.Second // for reading which transactions are in a tail: meanwhile the pair has no mirror
+	DumpTimeout = 10 * time.Second // bounds pg_waldump, during which the pair has no mirror
 	tailListed  = 1000             // transactions in the summary
 	tailShown   = 50               // transactions in the text
 	SummaryFile = "summary.json"
 	ReadmeFile  = "README.txt"
 )
 
-// Divergence is what of this host's log the primary does not have.
+// Divergence is the part of this host's WAL that the primary lacks.
 type Divergence struct {
 	pgwal.Relation
 	Own         pgwal.History
@@ -33,7 +33,7 @@ type Divergence struct {
 	WaitingLimit int
 }
 
-// Spans are the parts of the own log beyond the point where the logs part.
+// Spans returns the local WAL after the point of divergence, by timeline.
 func (l Divergence) Spans() []pgwal.Span {
 	var parts []pgwal.Span
 	for _, s := range l.Own {
@@ -45,14 +45,14 @@ func (l Divergence) Spans() []pgwal.Span {
 	return parts
 }
 
-// FromBegin takes all of the timeline on which the logs part: they do so somewhere on it.
+// FromBegin extends the divergence to the start of its timeline, for when the exact LSN is unknown.
 func (l *Divergence) FromBegin() {
 	from := l.Own.Before(l.Common.At)
 	l.Common = pgwal.Point{Timeline: from.Timeline, At: from.Begin}
 	l.Discard = uint64(l.Own.End().At - from.Begin)
 }
 
-// Discarded is one line of the note of what rejoins undid, and the head of a summary.
+// Discarded is one line of the record of discarded WAL, and the header of a summary.
 type Discarded struct {
 	Time     string `json:"time"`
 	From     string `json:"from"`
@@ -79,7 +79,7 @@ type Summary struct {
 	Relations []string `json:"relations"`
 }
 
-// MarkIncomplete adds a reason why a summary does not say all.
+// MarkIncomplete adds a reason why the summary is incomplete.
 func (s *Summary) MarkIncomplete(format string, args ...any) {
 	if s.Incomplete != "" {
 		s.Incomplete += "; "
@@ -87,7 +87,7 @@ func (s *Summary) MarkIncomplete(format string, args ...any) {
 	s.Incomplete += fmt.Sprintf(format, args...)
 }
 
-// Sentence tells of a discarded tail in one line.
+// Sentence describes the discarded WAL in one line.
 func (s Discarded) Sentence() string {
 	text := fmt.Sprintf("%d committed transactions (%s of log) that %s does not have were discarded", s.Committed,
 		engine.Bytes(int64(s.Bytes)), s.Primary)
@@ -103,7 +103,7 @@ func (s Discarded) Sentence() string {
 	return text
 }
 
-// Text is a summary for people.
+// Text returns a summary for people.
 func (s Summary) Text(how string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "On %s this host followed %s, which lacked the end of this host's log:\n"+
@@ -131,26 +131,27 @@ func (s Summary) Text(how string) string {
 	return b.String()
 }
 
-// KeptDir is a directory that an earlier rejoin has set aside, with what is known of what only it holds.
+// KeptDir is a directory that an earlier rejoin saved, with the summary of its diverged WAL.
 type KeptDir struct {
 	Path string
 	Summary
 	Known bool // there is a summary
 }
 
-// OnlyCopy says that the directory may be the only place where a committed transaction still is. Such a one is
-// deleted by nobody but a person.
+// OnlyCopy reports whether the directory may hold the only copy of a committed transaction. The agent never deletes
+// such a directory.
 func (k KeptDir) OnlyCopy() bool {
 	return !k.Known || k.Committed > 0 || k.Incomplete != "" ||
 		slices.ContainsFunc(k.Transactions, func(t transaction) bool { return t.Outcome == outcomePrepared })
 }
 
-// Prunable are the directories that may go when so many shall stay: those that are proved to hold nothing of their own.
+// Prunable returns the directories without unique transactions, except for the newest stay of them.
 func Prunable(kept []KeptDir, stay int) []KeptDir {
 	left := slices.DeleteFunc(slices.Clone(kept), KeptDir.OnlyCopy)
 	return left[:max(0, len(left)-max(0, stay))]
 }
 
+// Paths returns the directories' paths.
 func Paths(kept []KeptDir) []string {
 	names := make([]string, len(kept))
 	for i, k := range kept {

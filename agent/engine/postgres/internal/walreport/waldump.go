@@ -15,20 +15,20 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// DumpArgs are pg_waldump's for a stretch of the log in a directory.
+// DumpArgs returns the pg_waldump arguments for a span of WAL in a directory.
 func DumpArgs(wal string, part pgwal.Span, segmentSize uint64) []string {
 	args := []string{"--path=" + wal, fmt.Sprintf("--timeline=%d", part.Timeline),
 		"--start=" + part.Begin.String(), "--end=" + part.End.String()}
 	first := pgwal.SegmentName(part.Timeline, part.Begin, segmentSize)
 	last := pgwal.SegmentName(part.Timeline, part.End-1, segmentSize)
-	// Without names it asks any file for the size of segments, and one made in advance has nothing in it.
+	// Without file names pg_waldump reads the segment size from any file, which may be preallocated and empty.
 	if fsutil.Exists(filepath.Join(wal, first)) && fsutil.Exists(filepath.Join(wal, last)) {
 		args = append(args, first, last)
 	}
 	return args
 }
 
-// transaction is what a stretch of log says of one.
+// transaction summarizes the WAL records of one transaction.
 type transaction struct {
 	XID uint64 `json:"xid"`
 	// Outcome is committed, prepared, rolled back or unfinished.
@@ -40,7 +40,7 @@ type transaction struct {
 	probes int // of the records, those of the engine's own commits
 }
 
-// isProbe says whether a transaction is the engine's own: it has changed nothing, and nobody misses it.
+// isProbe reports whether the transaction is one of the engine's probes, which change nothing.
 func (t *transaction) isProbe() bool { return t.probes > 0 && t.Records <= t.probes+1 }
 
 // Outcomes of a transaction.
@@ -54,13 +54,14 @@ const (
 // relationsListed bounds the list of changed files.
 const relationsListed = 1000
 
-// dump gathers what pg_waldump prints of a stretch of log.
+// dump accumulates the output of pg_waldump.
 type dump struct {
 	records      int
 	transactions map[uint64]*transaction
 	relations    map[string]bool
 }
 
+// NewDump returns an empty Dump.
 func NewDump() *dump {
 	return &dump{transactions: map[uint64]*transaction{}, relations: map[string]bool{}}
 }
@@ -111,7 +112,7 @@ func (d *dump) Line(text string) {
 	}
 }
 
-// preparedXID is the transaction that a record is about: the end of a prepared one is written by another
+// preparedXID returns the transaction that a record is about: the end of a prepared one is written by another
 // ("COMMIT_PREPARED 735: 2026-...").
 func preparedXID(desc string, writer uint64) uint64 {
 	verb, rest, _ := strings.Cut(desc, " ")
@@ -123,7 +124,7 @@ func preparedXID(desc string, writer uint64) uint64 {
 	return writer
 }
 
-// recordOutcome takes in the record by which a transaction ends.
+// recordOutcome handles a commit, abort or prepare record.
 func (d *dump) recordOutcome(t *transaction, desc string) {
 	verb, rest, _ := strings.Cut(desc, " ")
 	if strings.HasSuffix(verb, "_PREPARED") {
@@ -192,7 +193,7 @@ clients' own records.
 `
 )
 
-// How what was kept is looked at.
+// Instructions for inspecting the saved data.
 const (
 	TailText = `What is here: pg_wal has the segments of this host's log from where it parted from
 the primary's. See the records with all that they changed by (one timeline at a time):

@@ -65,9 +65,9 @@ func TestTablespaces(t *testing.T) {
 	check(t, a.ReleaseCommits(within(t, ample)))
 	place := filepath.Join(filepath.Dir(filepath.Dir(a.cfg.DataDir)), "fast")
 	check(t, postgrestest.OwnDir(place, a.cfg.OSUser))
-	c := a.client()
-	c.must("create tablespace fast location '" + place + "'")
-	c.must("create table t (n int) tablespace fast")
+	c := a.newClient()
+	c.mustExec("create tablespace fast location '" + place + "'")
+	c.mustExec("create table t (n int) tablespace fast")
 	b.follows(a)
 	check(t, a.HoldCommits(within(t, ample), b.peer()))
 
@@ -85,7 +85,7 @@ func TestTablespaces(t *testing.T) {
 	}
 	a.hasRows("2")
 
-	b.must("revoke pg_checkpoint from " + a.cfg.ReplicationUser)
+	b.mustExec("revoke pg_checkpoint from " + a.cfg.ReplicationUser)
 	// A rewind that ended before the directory had its name again is whole.
 	check(t, a.Stop(within(t, ample)))
 	check(t, os.WriteFile(a.inst.Path(pgconf.IncompleteFile), nil, 0o600))
@@ -101,7 +101,7 @@ func TestTablespaces(t *testing.T) {
 		}
 		a.hasRows("2")
 		got := spaces()
-		kept := a.kept()
+		kept := a.savedDirs()
 		// What the rewind has kept stays, and the newest of the others.
 		if len(got) != 3 || len(kept) != 2 {
 			t.Fatalf("tablespaces %v, kept %v", got, kept)
@@ -115,7 +115,7 @@ func TestTablespaces(t *testing.T) {
 			}
 		}
 	}
-	b.must("insert into t values (3)")
+	b.mustExec("insert into t values (3)")
 	a.hasRows("3")
 }
 
@@ -149,7 +149,7 @@ func TestSettleCut(t *testing.T) {
 		}
 	}
 	f := clone()
-	check(t, os.RemoveAll(place)) // Deleted by hand, and somebody else's now.
+	check(t, os.RemoveAll(place)) // Deleted by hand, and another user's now.
 	check(t, os.MkdirAll(filepath.Join(place, "PG_15"), 0o700))
 	check(t, f.writeCloneMark(place, h.cfg.DataDir+" another time\n"))
 	check(t, f.removeClone(dir))
@@ -194,24 +194,24 @@ func TestFollowsInName(t *testing.T) {
 	f.conninfo, err = b.inst.ReceiverConninfo(t.Context(), a.peer().Address, f.receiver)
 	check(t, err)
 	// A primary's own commit, as its agent makes it every second.
-	a.must("select pg_switch_wal(); create table t (n int)")
+	a.mustExec("select pg_switch_wal(); create table t (n int)")
 	eventually(t, "follows", func() error {
 		if r, err := f.alreadyStreaming(t.Context()); r == nil {
 			return errors.Join(errors.New("not yet"), err)
 		}
 		return nil
 	})
-	c := a.client()
+	c := a.newClient()
 	eventually(t, "the slot is gone", func() error { // the receiver is back within milliseconds, so it is ended each time
 		return c.exec("select pg_terminate_backend(active_pid) from pg_replication_slots; select pg_sleep(random() / 100); "+
 			"select pg_drop_replication_slot('"+f.receiver+"')", ample)
 	})
-	streams, mirror := 0, b.client()
+	streams, mirror := 0, b.newClient()
 	for end := time.Now().Add(2 * time.Second); time.Now().Before(end); {
 		if r, err := f.alreadyStreaming(t.Context()); r != nil {
 			t.Fatalf("it follows a primary that refuses it: %v", err)
 		}
-		if mirror.one("select count(*) from pg_stat_wal_receiver where status = 'streaming'") == "1" {
+		if mirror.queryValue("select count(*) from pg_stat_wal_receiver where status = 'streaming'") == "1" {
 			streams++
 		}
 	}
@@ -276,12 +276,12 @@ func TestSlots(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
 	slots := func(h *host) string {
-		return h.one(`select coalesce(string_agg(slot_name || ' ' || wal_status, ','), 'none')
+		return h.queryValue(`select coalesce(string_agg(slot_name || ' ' || wal_status, ','), 'none')
 			from pg_replication_slots`)
 	}
 	check(t, b.Stop(within(t, ample)))
 	check(t, a.ReleaseCommits(within(t, ample)))
-	a.crash()
+	a.crashServer()
 	b.serve(a)
 	if got := slots(b); got != pgconf.ReceiverName(a.peer().Pair, a.peer().Mirror)+" reserved" {
 		t.Errorf("right after the promotion: %s", got)
@@ -292,7 +292,7 @@ func TestSlots(t *testing.T) {
 		t.Errorf("on the old primary: %s", got)
 	}
 	// A slot that came back while nobody looked goes with the next call.
-	a.must("select pg_create_physical_replication_slot('witness_old', true)")
+	a.mustExec("select pg_create_physical_replication_slot('witness_old', true)")
 	a.follows(b)
 	if got := slots(a); got != "none" {
 		t.Errorf("after following again: %s", got)
@@ -312,15 +312,15 @@ func TestLostSlot(t *testing.T) {
 	check(t, a.HoldCommits(within(t, ample), b.peer()))
 	check(t, b.Stop(within(t, ample)))
 	check(t, a.ReleaseCommits(within(t, ample)))
-	c := a.client()
-	c.must("create table filler (t text)")
+	c := a.newClient()
+	c.mustExec("create table filler (t text)")
 	ask := func(ctx context.Context, sql string, args ...string) ([]sqlconn.Row, error) {
 		return sqlconn.Query(ctx, c.PgConn, sql, args...)
 	}
 	told := map[string]bool{}
 	for range 30 {
-		c.must("insert into filler select repeat('x', 100) from generate_series(1, 5000)")
-		c.must("checkpoint")
+		c.mustExec("insert into filler select repeat('x', 100) from generate_series(1, 5000)")
+		c.mustExec("checkpoint")
 		warning := a.checkText(a.slotWarnings(within(t, ample), nil, ask))
 		for _, part := range []string{"% of max_slot_wal_keep_size (8.4 MB)", "beyond its bound", "has lost"} {
 			if strings.Contains(warning, part) {

@@ -19,46 +19,48 @@ func TestReadOnly(t *testing.T) {
 	warned := func(s engine.State) bool {
 		return strings.Contains(warningText(s), "default_transaction_read_only is on")
 	}
-	c := a.client()
-	c.must("alter system set default_transaction_read_only = 'Yes'")
-	c.must("select pg_reload_conf()")
-	if s := a.until("warned", warned); !s.Running || s.Role != engine.RolePrimary {
+	c := a.newClient()
+	c.mustExec("alter system set default_transaction_read_only = 'Yes'")
+	c.mustExec("select pg_reload_conf()")
+	if s := a.awaitState("warned", warned); !s.Running || s.Role != engine.RolePrimary {
 		t.Errorf("%+v", s)
 	}
-	c.must("alter system reset default_transaction_read_only")
-	c.must("select pg_reload_conf()")
-	a.until("not warned any more", func(s engine.State) bool { return !warned(s) })
+	c.mustExec("alter system reset default_transaction_read_only")
+	c.mustExec("select pg_reload_conf()")
+	a.awaitState("not warned any more", func(s engine.State) bool { return !warned(s) })
 }
 
 // TestOtherUpstream: ALTER SYSTEM wins over what the agent sets. Neither host goes on waiting for that, or follows
-// somebody else.
+// another user.
 func TestOtherUpstream(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
 	_, port, _ := strings.Cut(ports.For(t), ":") // Nobody's.
 	for _, h := range []*host{a, b} {
-		c := h.client()
-		c.must("alter system set primary_conninfo = 'host=127.0.0.1 port=" + port + "'")
-		c.must("alter system set primary_slot_name = 'of_somebody'")
-		c.must("select pg_reload_conf()")
+		c := h.newClient()
+		c.mustExec("alter system set primary_conninfo = 'host=127.0.0.1 port=" + port + "'")
+		c.mustExec("alter system set primary_slot_name = 'of_somebody'")
+		c.mustExec("select pg_reload_conf()")
 		named := func() error { // A session reads the files some time after the call.
-			if name := c.one("show primary_slot_name"); name != "of_somebody" {
+			if name := c.queryValue("show primary_slot_name"); name != "of_somebody" {
 				return fmt.Errorf("%s: an instance in no pair is the administrator's, and follows %s", h.name, name)
 			}
 			return nil
 		}
 		eventually(t, "the file is read", named)
-		h.see()
+		h.observeState()
 		check(t, named())
 		s := h.Sharing()
 		_, err := s.Apply(within(t, ample), nil)
 		check(t, err)
 		s.Close()
-		h.until("reset", func(engine.State) bool { return !strings.Contains(c.one("show primary_slot_name"), "somebody") })
+		h.awaitState("reset", func(engine.State) bool {
+			return !strings.Contains(c.queryValue("show primary_slot_name"), "somebody")
+		})
 	}
 	check(t, a.ReleaseCommits(within(t, ample)))
 	check(t, a.HoldCommits(within(t, ample), b.peer()))
-	b.until("follows", func(s engine.State) bool { return s.Following })
+	b.awaitState("follows", func(s engine.State) bool { return s.Following })
 }
 
 // TestRaisedWaitsForNoRestart: a mirror that runs with more than its file says, because its primary has more, would do
@@ -66,10 +68,10 @@ func TestOtherUpstream(t *testing.T) {
 func TestRaisedWaitsForNoRestart(t *testing.T) {
 	_, b := newPair(t)
 	check(t, appendText(b.inst.Path("postgresql.conf"), "max_connections = 20\nshared_buffers = 1MB\n"))
-	c := b.client()
-	c.must("select pg_reload_conf()")
+	c := b.newClient()
+	c.mustExec("select pg_reload_conf()")
 	eventually(t, "the file is read", func() error {
-		if n := c.one("select count(*) from pg_settings where pending_restart and name = 'max_connections'"); n != "1" {
+		if n := c.queryValue("select count(*) from pg_settings where pending_restart and name = 'max_connections'"); n != "1" {
 			return errors.New(n)
 		}
 		return nil

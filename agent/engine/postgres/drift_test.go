@@ -21,15 +21,15 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// debianPair is a primary and its mirror with their configuration in /etc, as pg_createcluster makes them. prepare runs
-// before the mirror is cloned.
+// debianPair returns a primary and its mirror with their configuration in /etc, as pg_createcluster makes them. prepare
+// runs before the mirror is cloned.
 func debianPair(t *testing.T, prepare ...func(a, b *debian)) (a, b *debian) {
 	t.Helper()
 	base := newBase(t)
 	a, b = newDebian(t, base, "a", ""), newDebian(t, base, "b", "")
 	b.ctl(t, "stop")
 	check(t, os.RemoveAll(b.cfg.DataDir))
-	a.must("create role witness_replication login replication password 'secret'")
+	a.mustExec("create role witness_replication login replication password 'secret'")
 	for _, f := range prepare {
 		f(a, b)
 	}
@@ -38,8 +38,8 @@ func debianPair(t *testing.T, prepare ...func(a, b *debian)) (a, b *debian) {
 	return a, b
 }
 
-// differences are the mirror's warnings about them, after both hosts have looked and told each other.
-func (h *host) differences(partner *host) ([]engine.Warning, error) {
+// driftWarnings returns the mirror's warnings about them, after both hosts have looked and told each other.
+func (h *host) driftWarnings(partner *host) ([]engine.Warning, error) {
 	for _, of := range []*host{partner, h} {
 		if _, err := of.Observe(within(h.t, ample)); err != nil {
 			return nil, err
@@ -55,12 +55,12 @@ func (h *host) differences(partner *host) ([]engine.Warning, error) {
 		func(w engine.Warning) bool { return !strings.HasPrefix(w.Text, "differs from ") }), err
 }
 
-// TestHostsDiffer: a new mirror gets the primary's login rules, and then the hosts do not differ. What is changed on
-// one of them is named once, and the command that is printed fixes it, typed as it is.
+// TestHostsDiffer: a new mirror gets the primary's pg_hba.conf rules, and then the hosts do not differ. What is changed
+// on one of them is named once, and the command that is printed fixes it, typed as it is.
 func TestHostsDiffer(t *testing.T) {
 	thorough(t)
 	a, b := debianPair(t, func(a, _ *debian) {
-		a.must("create role shop login password 'shop'")
+		a.mustExec("create role shop login password 'shop'")
 		check(t, os.WriteFile(a.etc+"/shops", []byte("shop other\n"), 0o644))
 		check(t, appendText(a.etc+"/pg_ident.conf", "staff /^(.*)@example$ \\1\n"))
 		hba, err := os.ReadFile(a.etc + "/pg_hba.conf")
@@ -74,7 +74,7 @@ func TestHostsDiffer(t *testing.T) {
 			a.expireWarnings()
 			b.expireWarnings()
 			var err error
-			if last, err = b.differences(a.host); err == nil && !right(last) {
+			if last, err = b.driftWarnings(a.host); err == nil && !right(last) {
 				err = fmt.Errorf("differences: %+v", last)
 			}
 			return err
@@ -168,7 +168,7 @@ func TestHostsDiffer(t *testing.T) {
 	}
 	hba, err := os.ReadFile(a.etc + "/pg_hba.conf")
 	check(t, err)
-	// What no command of this host mends alone is named, too, and nothing secret comes along.
+	// What no command of this host fixes alone is named, too, and nothing secret comes along.
 	tool(t, "pg_conftool", a.version, a.cluster, "set", "max_files_per_process", "2000")
 	tool(t, "pg_conftool", a.version, a.cluster, "set", "app.key", "hunter2")
 	check(t, appendText(a.etc+"/pg_hba.conf",

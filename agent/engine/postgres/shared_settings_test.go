@@ -14,16 +14,16 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/settings"
 )
 
-func (h *host) take(s engine.Sharing, want engine.Shared) engine.SharedState {
+func (h *host) applyShared(s engine.Sharing, want engine.Shared) engine.SharedState {
 	h.t.Helper()
 	state, err := s.Apply(within(h.t, ample), &want)
 	check(h.t, err)
 	return state
 }
 
-func (h *host) value(name string) string {
+func (h *host) settingValue(name string) string {
 	h.t.Helper()
-	return h.client().one("select current_setting('" + name + "')")
+	return h.newClient().queryValue("select current_setting('" + name + "')")
 }
 
 func wantTexts(t *testing.T, what string, got []string, want ...string) {
@@ -44,20 +44,21 @@ func TestShared(t *testing.T) {
 	a, b := newHosts(t)
 	a.serve(b)
 	b.follows(a)
-	a.must("alter system set work_mem to '5MB'")
+	a.mustExec("alter system set work_mem to '5MB'")
 	before, err := os.ReadFile(filepath.Join(a.cfg.DataDir, "pg_hba.conf"))
 	check(t, err)
 	for _, h := range []*host{a, b} {
 		s := h.Sharing()
 		defer s.Close()
 		rule := "host app app 10.0.0.0/8 scram-sha-256"
-		state := h.take(s, engine.Shared{Revision: 3, Logins: []string{rule}, Settings: []engine.Setting{
+		state := h.applyShared(s, engine.Shared{Revision: 3, Logins: []string{rule}, Settings: []engine.Setting{
 			{Name: "max_connections", Value: "123"}, {Name: "search_path", Value: `app, "$user"`},
 			{Name: "TimeZone", Value: "Europe/Berlin"}, {Name: "work_mem", Value: "64MB"},
 		}})
 		wantTexts(t, h.name+" refuses", state.Refused)
 		wantTexts(t, h.name+" waits", state.RestartPending, "max_connections")
-		if got := h.value("work_mem") + h.value("TimeZone") + h.value("search_path"); got != `64MBEurope/Berlinapp, "$user"` {
+		if got := h.settingValue("work_mem") + h.settingValue("TimeZone") +
+			h.settingValue("search_path"); got != `64MBEurope/Berlinapp, "$user"` {
 			t.Errorf("%s: in force is %s", h.name, got)
 		}
 		if hba, err := os.ReadFile(filepath.Join(h.cfg.DataDir, "pg_hba.conf")); err != nil ||
@@ -66,28 +67,28 @@ func TestShared(t *testing.T) {
 		}
 
 		// A part that is refused keeps the rest out too.
-		state = h.take(s, engine.Shared{Revision: 4, Logins: []string{rule, "host app app 10.0.0.0/99 md5"},
+		state = h.applyShared(s, engine.Shared{Revision: 4, Logins: []string{rule, "host app app 10.0.0.0/99 md5"},
 			Settings: []engine.Setting{{Name: "work_mem", Value: "1MB"}}})
 		wantTexts(t, h.name+" refuses", state.Refused, "PostgreSQL says: invalid CIDR mask")
-		state = h.take(s, engine.Shared{Revision: 5,
+		state = h.applyShared(s, engine.Shared{Revision: 5,
 			Settings: []engine.Setting{{Name: "work_mem", Value: "1MB"}, {Name: "work_mem2"}}})
 		wantTexts(t, h.name+" refuses", state.Refused, "work_mem2: PostgreSQL has no such setting")
-		state = h.take(s, engine.Shared{Revision: 6, Settings: []engine.Setting{{Name: "autovacuum", Value: "off"},
+		state = h.applyShared(s, engine.Shared{Revision: 6, Settings: []engine.Setting{{Name: "autovacuum", Value: "off"},
 			{Name: "work_mem", Value: "much"}}})
 		wantTexts(t, h.name+" refuses", state.Refused,
 			`work_mem: PostgreSQL says: invalid value for parameter "work_mem": "much"`)
-		if got := h.value("work_mem") + h.value("autovacuum"); got != "64MBon" {
+		if got := h.settingValue("work_mem") + h.settingValue("autovacuum"); got != "64MBon" {
 			t.Errorf("%s: after a refusal %s is in force", h.name, got)
 		}
 
-		state = h.take(s, engine.Shared{Revision: 7})
+		state = h.applyShared(s, engine.Shared{Revision: 7})
 		wantTexts(t, h.name+" waits", state.RestartPending)
 		if hba, err := os.ReadFile(filepath.Join(h.cfg.DataDir, "pg_hba.conf")); err != nil || string(hba) != string(before) {
 			t.Errorf("%s: %v, pg_hba.conf was\n%s\nand is\n%s", h.name, err, before, hba)
 		}
 	}
 	// The administrator's own value is back.
-	if got := a.value("work_mem"); got != "5MB" {
+	if got := a.settingValue("work_mem"); got != "5MB" {
 		t.Errorf("work_mem is %s", got)
 	}
 }
@@ -99,7 +100,7 @@ func TestSharedStopped(t *testing.T) {
 	a.serve(b)
 	s := a.Sharing()
 	defer s.Close()
-	state := a.take(s, engine.Shared{Pair: "p", Revision: 1,
+	state := a.applyShared(s, engine.Shared{Pair: "p", Revision: 1,
 		Settings: []engine.Setting{{Name: "huge_pages", Value: "on"}}})
 	wantTexts(t, "refuses", state.Refused)
 	check(t, a.Stop(within(t, ample)))
@@ -120,19 +121,19 @@ func TestSharedFormerPair(t *testing.T) {
 	s := a.Sharing()
 	defer s.Close()
 	rule := "host app app 10.0.0.0/8 scram-sha-256"
-	a.take(s, engine.Shared{Pair: "old", Revision: 3, Logins: []string{rule},
+	a.applyShared(s, engine.Shared{Pair: "old", Revision: 3, Logins: []string{rule},
 		Settings: []engine.Setting{{Name: "work_mem", Value: "64MB"}}})
 	for revision := range uint64(2) {
-		a.take(s, engine.Shared{Pair: "new", Revision: revision + 1})
+		a.applyShared(s, engine.Shared{Pair: "new", Revision: revision + 1})
 		hba, err := os.ReadFile(a.inst.Path("pg_hba.conf"))
 		check(t, err)
-		if got := a.value("work_mem"); got != "64MB" || !strings.HasSuffix(string(hba), rule+"\n") {
+		if got := a.settingValue("work_mem"); got != "64MB" || !strings.HasSuffix(string(hba), rule+"\n") {
 			t.Errorf("work_mem is %s, and pg_hba.conf\n%s", got, hba)
 		}
 	}
-	a.take(s, engine.Shared{Pair: "new", Revision: 3, Settings: []engine.Setting{{Name: "work_mem", Value: "1MB"}}})
-	a.take(s, engine.Shared{Pair: "new", Revision: 4})
-	if got := a.value("work_mem"); got != "64MB" {
+	a.applyShared(s, engine.Shared{Pair: "new", Revision: 3, Settings: []engine.Setting{{Name: "work_mem", Value: "1MB"}}})
+	a.applyShared(s, engine.Shared{Pair: "new", Revision: 4})
+	if got := a.settingValue("work_mem"); got != "64MB" {
 		t.Errorf("after it was unset work_mem is %s", got)
 	}
 }
@@ -142,14 +143,14 @@ func TestSharedWithoutEffect(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
 	a.serve(b)
-	a.client().must("set synchronous_commit to local; alter role all set work_mem to '7MB'")
+	a.newClient().mustExec("set synchronous_commit to local; alter role all set work_mem to '7MB'")
 	hba := filepath.Join(a.cfg.DataDir, "pg_hba.conf")
 	text, err := os.ReadFile(hba)
 	check(t, err)
 	check(t, os.WriteFile(hba, append([]byte("host all all 10.0.0.0/8 reject\n"), text...), 0o600))
 	s := a.Sharing()
 	defer s.Close()
-	state := a.take(s, engine.Shared{Revision: 1, Settings: []engine.Setting{{Name: "work_mem", Value: "64MB"}},
+	state := a.applyShared(s, engine.Shared{Revision: 1, Settings: []engine.Setting{{Name: "work_mem", Value: "64MB"}},
 		Logins: []string{"host app app 10.1.0.0/16 scram-sha-256", "host app app 11.0.0.0/8 md5"}})
 	wantTexts(t, "refuses", state.Refused)
 	wantTexts(t, "without effect", state.WithoutEffect, "work_mem is 7MB in every database for every role",
@@ -163,7 +164,7 @@ func TestRefusedSettings(t *testing.T) {
 	a, b := newHosts(t)
 	a.serve(b)
 	categories := map[string]string{}
-	for line := range strings.SplitSeq(a.one("select string_agg(lower(name) || '|' || category, ';') from pg_settings"),
+	for line := range strings.SplitSeq(a.queryValue("select string_agg(lower(name) || '|' || category, ';') from pg_settings"),
 		";") {
 		name, category, _ := strings.Cut(line, "|")
 		categories[name] = category

@@ -16,50 +16,50 @@ import (
 func TestLife(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
-	if got := a.see(); got.Running || got.Data != engine.DataPresent || !got.Promotable {
+	if got := a.observeState(); got.Running || got.Data != engine.DataPresent || !got.Promotable {
 		t.Fatalf("before the first start: %+v", got)
 	}
-	if got := b.see(); got.Running || got.Data != engine.DataEmpty || got.Promotable {
+	if got := b.observeState(); got.Running || got.Data != engine.DataEmpty || got.Promotable {
 		t.Fatalf("an empty host: %+v", got)
 	}
 	check(t, a.standby(within(t, ample)))
-	if got := a.see(); got.Role != engine.RoleMirror || got.Following || got.Position.Timeline != 1 {
+	if got := a.observeState(); got.Role != engine.RoleMirror || got.Following || got.Position.Timeline != 1 {
 		t.Fatalf("as a copy without upstream: %+v", got)
 	}
 	began := time.Now()
 	a.serve(b)
 	t.Logf("promoted in %v", time.Since(began))
-	if got := a.see(); got.Role != engine.RolePrimary || got.Commits != engine.CommitsHeld {
+	if got := a.observeState(); got.Role != engine.RolePrimary || got.Commits != engine.CommitsHeld {
 		t.Fatalf("after the promotion: %+v", got)
 	}
 	a.mustWait("create table t (n int)")
 
 	b.follows(a)
-	c := a.client()
-	c.must("insert into t values (1)")
-	first := b.see()
-	if !first.Following || first.Role != engine.RoleMirror || first.SystemID != a.see().SystemID {
+	c := a.newClient()
+	c.mustExec("insert into t values (1)")
+	first := b.observeState()
+	if !first.Following || first.Role != engine.RoleMirror || first.SystemID != a.observeState().SystemID {
 		t.Fatalf("the mirror: %+v", first)
 	}
-	a.until("mirror seen", func(s engine.State) bool {
+	a.awaitState("mirror seen", func(s engine.State) bool {
 		return s.Mirror.Attached && s.Mirror.Flushed.Offset >= s.Position.Offset
 	})
 
-	a.crash()
-	a.until("dead", func(s engine.State) bool { return !s.Running })
+	a.crashServer()
+	a.awaitState("dead", func(s engine.State) bool { return !s.Running })
 	began = time.Now()
 	b.serve(a)
 	t.Logf("promoted in %v", time.Since(began))
-	if got := b.see(); got.Role != engine.RolePrimary || got.Commits != engine.CommitsHeld ||
+	if got := b.observeState(); got.Role != engine.RolePrimary || got.Commits != engine.CommitsHeld ||
 		got.Position.Timeline != first.Position.Timeline+1 {
 		t.Fatalf("the new primary: %+v", got)
 	}
 	b.mustWait("insert into t values (2)")
 	check(t, b.ReleaseCommits(within(t, ample)))
-	if got := b.see(); got.Commits != engine.CommitsAlone {
+	if got := b.observeState(); got.Commits != engine.CommitsAlone {
 		t.Fatalf("released: %+v", got)
 	}
-	if n := b.one("select count(*) from t"); n != "2" {
+	if n := b.queryValue("select count(*) from t"); n != "2" {
 		t.Fatalf("rows on the new primary: %s", n)
 	}
 }
@@ -68,7 +68,7 @@ func TestLife(t *testing.T) {
 func TestPromoteFrozenUpstream(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t, func(c *Config) { c.Settings = map[string]string{"wal_receiver_timeout": "0"} })
-	for _, p := range a.processes() {
+	for _, p := range a.serverProcesses() {
 		check(t, unix.Kill(p.PID, unix.SIGSTOP))
 	}
 	if _, err := a.Observe(within(t, 200*time.Millisecond)); err == nil {

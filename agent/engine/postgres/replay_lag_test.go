@@ -116,7 +116,7 @@ func TestUnreadableLog(t *testing.T) {
 	check(t, errors.Join(err, f.Close()))
 	b.mustExec("select pg_wal_replay_resume()")
 	reported := b.awaitState("has come to that place", func(s engine.State) bool {
-		return strings.Contains(s.NotPromotable, "read its log")
+		return strings.Contains(s.NotPromotable, "read its WAL")
 	})
 	if reported.Promotable || reported.Replayed.Offset > at {
 		t.Errorf("%+v", reported)

@@ -154,7 +154,7 @@ func TestSharedWithoutEffect(t *testing.T) {
 		Logins: []string{"host app app 10.1.0.0/16 scram-sha-256", "host app app 11.0.0.0/8 md5"}})
 	wantTexts(t, "refuses", state.Refused)
 	wantTexts(t, "without effect", state.WithoutEffect, "work_mem is 7MB in every database for every role",
-		`login rule "host app app 10.1.0.0/16 scram-sha-256": line 1 of `)
+		`pg_hba.conf rule "host app app 10.1.0.0/16 scram-sha-256": line 1 of `)
 }
 
 // TestRefusedSettings: of all that PostgreSQL has, nothing is taken that gives power over the host. What a release adds

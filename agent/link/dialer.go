@@ -38,8 +38,8 @@ var errSpare = errors.New("two other sessions are enough")
 // jitter returns a random duration between a quarter of d and d.
 func jitter(d time.Duration) time.Duration { return d - rand.N(d*3/4+1) }
 
-// afterLocked runs f with mu held after a delay.
-func (w *Witness) afterLocked(delay time.Duration, f func()) *time.Timer {
+// scheduleWithLock runs f with mu held after a delay.
+func (w *Witness) scheduleWithLock(delay time.Duration, f func()) *time.Timer {
 	return time.AfterFunc(delay, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -48,10 +48,10 @@ func (w *Witness) afterLocked(delay time.Duration, f func()) *time.Timer {
 }
 
 func (w *Witness) startDialerLocked() {
-	w.dialTimer = w.afterLocked(dialInterval, w.dialIfNeededLocked)
+	w.dialTimer = w.scheduleWithLock(dialInterval, w.dialIfNeededLocked)
 	w.dialOneLocked()
-	w.afterLocked(probeDelay, func() {
-		w.afterLocked(rand.N(probeDelay+probeIntervals*w.reportInterval), w.dialAllLocked)
+	w.scheduleWithLock(probeDelay, func() {
+		w.scheduleWithLock(rand.N(probeDelay+probeIntervals*w.reportInterval), w.dialAllLocked)
 	})
 }
 
@@ -129,7 +129,7 @@ func (w *Witness) dialIfUnansweredLocked(needsLease bool) {
 	if !needsLease {
 		delay += spreadIntervals * w.reportInterval
 	}
-	w.afterLocked(jitter(delay), func() {
+	w.scheduleWithLock(jitter(delay), func() {
 		if w.missed >= unanswered {
 			w.dialAllLocked()
 		}

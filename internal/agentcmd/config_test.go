@@ -12,7 +12,7 @@ import (
 func commandOutput(t *testing.T, args ...string) string {
 	t.Helper()
 	var out bytes.Buffer
-	cmd := rootCommand()
+	cmd := Command()
 	cmd.SetArgs(args)
 	cmd.SetOut(&out)
 	if err := cmd.ExecuteContext(t.Context()); err != nil {

@@ -43,7 +43,7 @@ func validateArguments(t *testing.T, environment []string, output, code string, 
 
 func executeCommand(t *testing.T, args ...string) (output string, code int) {
 	var out strings.Builder
-	cmd := rootCommand()
+	cmd := Command()
 	cmd.SetOut(&out)
 	cmd.SetArgs(args)
 	if err := cmd.ExecuteContext(t.Context()); err != nil {

@@ -25,7 +25,7 @@ const (
 
 // Run executes a command line and returns the exit code.
 func Run(ctx context.Context, args []string) int {
-	cmd := rootCommand()
+	cmd := Command()
 	cmd.SetArgs(args)
 	if err := cmd.ExecuteContext(ctx); err != nil {
 		cmd.PrintErrln("witness-agent:", err)
@@ -47,7 +47,8 @@ func exitCode(err error) int {
 	}
 }
 
-func rootCommand() *cobra.Command {
+// Command returns the tree of commands.
+func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "witness-agent",
 		Short: "manage this host's databases for automatic failover",

@@ -10,7 +10,7 @@ import (
 func TestVersion(t *testing.T) {
 	for _, arg := range []string{"version", "--version", "-v"} {
 		var out bytes.Buffer
-		cmd := rootCommand()
+		cmd := Command()
 		cmd.SetArgs([]string{arg})
 		cmd.SetOut(&out)
 		if err := cmd.ExecuteContext(t.Context()); err != nil || out.String() != version.Line("witness-agent")+"\n" {

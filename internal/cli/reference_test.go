@@ -19,7 +19,7 @@ const reference = "../../docs/witnessctl.md"
 
 // commandTree is the command tree as it is when a command runs, with what cobra adds.
 func commandTree() *cobra.Command {
-	root := (&runner{progress: &progress{}}).rootCommand()
+	root := Command()
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	return root

@@ -88,3 +88,6 @@ func optionalArg(cmd *cobra.Command, args []string) error {
 	}
 	return nil
 }
+
+// Command returns the tree of commands, for documentation. [Run] executes one.
+func Command() *cobra.Command { return (&runner{progress: &progress{}}).rootCommand() }

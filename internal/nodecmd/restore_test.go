@@ -76,7 +76,7 @@ func TestRestore(t *testing.T) {
 func runRoot(t *testing.T, args ...string) (string, error) {
 	t.Helper()
 	var out bytes.Buffer
-	cmd := rootCommand()
+	cmd := Command()
 	cmd.SetArgs(args)
 	cmd.SetOut(&out)
 	cmd.SetErr(&out)

@@ -22,7 +22,7 @@ const (
 
 // Run executes the command in args, prints any error to standard error, and returns the exit code.
 func Run(ctx context.Context, args []string) int {
-	cmd := rootCommand()
+	cmd := Command()
 	cmd.SetArgs(args)
 	if err := cmd.ExecuteContext(ctx); err != nil {
 		cmd.PrintErrln("witnessd:", err)
@@ -38,7 +38,8 @@ func exitCode(err error) int {
 	return exitFailed
 }
 
-func rootCommand() *cobra.Command {
+// Command returns the tree of commands.
+func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "witnessd",
 		Short: "run one node of a Raft witness for automatic database failover",

@@ -43,7 +43,7 @@ func TestCommands(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			var out bytes.Buffer
-			cmd := rootCommand()
+			cmd := Command()
 			cmd.SetArgs(append([]string{}, tt.args...))
 			cmd.SetOut(&out)
 			cmd.SetErr(&out)

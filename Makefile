@@ -6,7 +6,8 @@ LINT := go tool -modfile=deploy/tools/lint/go.mod golangci-lint
 # The packages that share memory between goroutines: tested with the race detector. The tests of the first two keep every
 # core busy with database servers, so each runs alone.
 SERVERS := ./agent/engine/postgres ./agent/engine/mariadb
-RACE := $(SERVERS) ./client ./raftstore/... ./witnessd/... ./agent/... ./cmd/witnessctl/... ./internal/console ./test/virtualtime
+RACE := $(SERVERS) ./client ./raftstore/... ./witnessd/... ./agent/... ./cmd/witnessctl/... ./internal/cli/... \
+	./internal/console ./internal/clock ./internal/safefile ./test/virtualtime
 
 ENGINE   ?= demo
 RUNS     ?= 5

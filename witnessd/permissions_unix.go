@@ -3,11 +3,12 @@
 package witnessd
 
 import (
-	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"syscall"
+
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // groupOtherBits are the permission bits of group and others.
@@ -44,25 +45,10 @@ func checkOwner(dir, path string, info fs.FileInfo) error {
 	return nil
 }
 
-// checkSecret refuses a secret file that other users can access, or that another non-root user owns and could
-// replace. The code that reads the file reports if it is missing or invalid.
+// checkSecret refuses a secret file that other users can read or replace.
 func checkSecret(what, path string) error {
-	info, err := os.Stat(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("check %s: %w", what, err)
-	}
-	if mode := info.Mode().Perm(); mode&groupOtherBits != 0 {
-		return fmt.Errorf("%s: %s is accessible to other users (mode %04o): chmod 0600 %s; replace the secret if it may "+
-			"have been read",
-			what, path, mode, path)
-	}
-	owner, ok := info.Sys().(*syscall.Stat_t)
-	if self := os.Geteuid(); ok && owner.Uid != 0 && int(owner.Uid) != self {
-		return fmt.Errorf("%s: %s belongs to user %d, but witnessd runs as another user: chown %d %s",
-			what, path, owner.Uid, self, path)
+	if err := safefile.CheckOwn(what, path); err != nil {
+		return fmt.Errorf("%w; replace the secret if it may have been read", err)
 	}
 	return nil
 }

@@ -135,7 +135,12 @@ func (i Instance) Examiner() (engine.Examiner, error) {
 }
 
 // Listen returns the address on which the database accepts clients.
-func (i Instance) Listen() string { return i.Spec().Listen }
+func (i Instance) Listen() string {
+	if spec := i.Spec(); spec.Open != nil {
+		return spec.Listen
+	}
+	return i.Demo.Listen // as in release 0.2.0, for an instance that names no known engine
+}
 
 // Watched reports whether the agent only monitors the instance. The fence must then leave its port alone.
 func (i Instance) Watched() bool { return i.Spec().WatchOnly }

@@ -33,30 +33,30 @@ var calls = map[string][]string{
 // passing are the functions below agent/ and cmd/witness-agent that open connections without this package, and why the
 // fence of their own host is not in their way, or must be.
 var passing = map[string]string{
-	"agent.BreakGlass":                             "a Unix socket",
-	"agent/engine/demo/kv":                         "is the database, and its clients",
-	"agent/engine/demo.listener":                   "a Unix socket",
-	"agent/engine/sqlserver/sqlservertest":         "is for tests",
-	"agent/engine/mariadb.drillClient":             "plays a client that the fence must cut off",
-	"agent/engine/mariadb.openSession":             "its sockets come from its dialer",
-	"agent/engine/sqlserver.connector":             "its sockets come from its dialer",
-	"agent/fence.netRules.try":                     "plays a client that the fence must cut off",
-	"agent/gate.dialTCP":                           "is for clients: it must end with the right",
-	"agent/engine/postgres.drillClient":            "plays a client that the fence must cut off",
-	"agent/engine/demo.drillClient":                "plays a client that the fence must cut off",
-	"agent/engine/postgres.Engine.dialPartnerWith": "its sockets come from its dialFirst",
-	"agent/engine/postgres.dialUnix":               "a Unix socket",
-	"agent/engine/postgres.Engine.dialLocalWith":   "a Unix socket",
-	"agent/pooler.parse":                           "is for PgBouncer, which no fence keeps from anybody",
-	"agent/link.connOptions.client":                "its sockets come from its dialOptions",
-	"agent/link.once":                              "its sockets come from its dialOptions",
+	"agent.BreakGlass":                                                 "a Unix socket",
+	"agent/engine/demo/kv":                                             "is the database, and its clients",
+	"agent/engine/demo.listener":                                       "a Unix socket",
+	"agent/engine/sqlserver/sqlservertest":                             "is for tests",
+	"agent/engine/mariadb.drillClient":                                 "plays a client that the fence must cut off",
+	"agent/engine/mariadb/internal/sqlconn.Open":                       "its sockets come from its dialer",
+	"agent/engine/sqlserver.connector":                                 "its sockets come from its dialer",
+	"agent/fence.netRules.try":                                         "plays a client that the fence must cut off",
+	"agent/gate.dialTCP":                                               "is for clients: it must end with the right",
+	"agent/engine/postgres/internal/drilltable.Client":                 "plays a client that the fence must cut off",
+	"agent/engine/demo.drillClient":                                    "plays a client that the fence must cut off",
+	"agent/engine/postgres/internal/instance.Instance.DialPartnerWith": "its sockets come from its dialFirst",
+	"agent/engine/postgres.dialUnix":                                   "a Unix socket",
+	"agent/engine/postgres/internal/instance.Instance.DialLocalWith":   "a Unix socket",
+	"agent/pooler.parse":                                               "is for PgBouncer, which no fence keeps from anybody",
+	"agent/link/internal/wire.ConnOptions.openClient":                  "its sockets come from its dialOptions",
+	"agent/link/internal/wire.CallOnce":                                "its sockets come from its dialOptions",
 }
 
 // TestEveryConnection finds whatever opens a connection. The agent is a client like any other to the fence of its host
 // if it does not say who it is: then it cannot ask the partner's database whether that has everything.
 func TestEveryConnection(t *testing.T) {
 	used := map[string]bool{}
-	for _, c := range connections(t, "../..", "agent", "cmd/witness-agent") {
+	for _, c := range connections(t, "../..", "agent", "cmd/witness-agent", "internal/agentcmd", "internal/engines") {
 		switch by := c.excused(); {
 		case c.marked:
 		case by != "":

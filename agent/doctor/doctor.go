@@ -17,7 +17,7 @@ import (
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/fence"
-	"github.com/witnessd/witnessd/agent/memory"
+	"github.com/witnessd/witnessd/agent/state"
 	"github.com/witnessd/witnessd/internal/safefile"
 	"github.com/witnessd/witnessd/proto/identity"
 )
@@ -52,7 +52,7 @@ type Options struct {
 // Examine runs all checks of the host and its instances. Without Fix it changes nothing that an agent or a database
 // uses: the kernel fence is tested on a spare port with a separate table.
 func Examine(ctx context.Context, c config.Config, options Options) []Finding {
-	h := host{config: c, memory: memory.In(c.StateDir, c.RunDir)}
+	h := host{config: c, memory: state.In(c.StateDir, c.RunDir)}
 	// The instances come first, so that the checks of the host see what was fixed.
 	var instances []Finding
 	for _, i := range c.Instances {
@@ -78,7 +78,7 @@ func Examine(ctx context.Context, c config.Config, options Options) []Finding {
 // host is the host under examination.
 type host struct {
 	config config.Config
-	memory memory.Memory
+	memory state.Memory
 }
 
 // checkDir writes and syncs a file, because an agent that cannot do that fences its databases.

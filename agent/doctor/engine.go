@@ -7,7 +7,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/agent/link/partner"
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
@@ -70,7 +70,7 @@ func (h host) partnerOf(ctx context.Context, instance string, options Options) e
 		p.Pair, p.Host, p.Address = file.Name, file.Peer.Host, file.Peer.ServiceAddress
 		who, err := identity.Open(h.config.TLS, identity.Host, nil)
 		if err == nil && p.Host != "" && file.Peer.LinkAddress != "" {
-			reply, _ := link.Describe(ctx, file.Peer.LinkAddress, nil, who, identity.Named(identity.Host, p.Host), file.Pair)
+			reply, _ := partner.Describe(ctx, file.Peer.LinkAddress, nil, who, identity.Named(identity.Host, p.Host), file.Pair)
 			p.Description = reply.Text
 		}
 	}

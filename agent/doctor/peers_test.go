@@ -12,7 +12,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/memory"
+	"github.com/witnessd/witnessd/agent/state"
 	"github.com/witnessd/witnessd/internal/identitytest"
 	"github.com/witnessd/witnessd/proto/identity"
 )
@@ -93,7 +93,7 @@ func TestDoctorGreetsOthers(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			c := config.Config{StateDir: t.TempDir(), TLS: tt.files, Instances: []config.Instance{{Name: "main"}}}
-			h := host{config: c, memory: memory.In(c.StateDir, c.StateDir)}
+			h := host{config: c, memory: state.In(c.StateDir, c.StateDir)}
 			if tt.node != "" {
 				h.config.Witness.Endpoints = []string{tt.node}
 			}

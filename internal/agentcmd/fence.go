@@ -15,7 +15,7 @@ import (
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/deadman"
 	"github.com/witnessd/witnessd/agent/fence"
-	"github.com/witnessd/witnessd/agent/memory"
+	"github.com/witnessd/witnessd/agent/state"
 	"github.com/witnessd/witnessd/internal/hangup"
 )
 
@@ -82,14 +82,14 @@ a pair, clients could reach it without a write lease, so the command refuses unl
 // removeFence refuses while an agent is running, because it would restore the fence. Without force, it also refuses
 // while an instance is in a pair, because clients could then reach it without a write lease.
 func removeFence(c config.Config, force bool) error {
-	state := memory.In(c.StateDir, c.RunDir)
-	lock, err := state.Lock()
+	store := state.In(c.StateDir, c.RunDir)
+	lock, err := store.Lock()
 	if err != nil {
 		return fmt.Errorf("stop the agent first, or it would restore the fence: %w", err)
 	}
 	defer lock.Close()
 	for _, i := range c.Instances {
-		file, known, err := state.Epoch(i.Name).Load()
+		file, known, err := store.Epoch(i.Name).Load()
 		if err == nil && !known {
 			continue
 		}

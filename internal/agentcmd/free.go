@@ -12,7 +12,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine/postgres"
-	"github.com/witnessd/witnessd/agent/memory"
+	"github.com/witnessd/witnessd/agent/state"
 )
 
 func freeCommand() *cobra.Command {
@@ -53,8 +53,8 @@ func freeCopy(ctx context.Context, path, dir, configFile string, report func(str
 	}
 	for _, i := range c.Instances {
 		if spec := i.Spec(); spec.FreeFormerMirror != nil && sameDir(spec.DataDir, dir) {
-			state := memory.In(c.StateDir, c.RunDir)
-			if _, paired, err := state.Epoch(i.Name).Load(); err == nil && !paired && state.Retired(i.Name).Exists() {
+			store := state.In(c.StateDir, c.RunDir)
+			if _, paired, err := store.Epoch(i.Name).Load(); err == nil && !paired && store.Retired(i.Name).Exists() {
 				return spec.FreeFormerMirror(ctx, report)
 			}
 			return fmt.Errorf("%s belongs to instance %s, which this host's agent manages (%s); to dissolve a pair, use "+

@@ -69,7 +69,7 @@ func restrictMode(what, path string, fix bool) (open []string, err error) {
 	}
 	if fix {
 		if err := os.Chmod(path, mode&^forOthers); err != nil {
-			return nil, fmt.Errorf("%s %s is open to others (mode %04o): %w", what, path, mode, err)
+			return nil, fmt.Errorf("%s %s is accessible to other users (mode %04o): %w", what, path, mode, err)
 		}
 	}
 	return []string{fmt.Sprintf("%s %s (mode %04o)", what, path, mode)}, nil
@@ -107,7 +107,7 @@ func statPrivate(what, path string) (fs.FileInfo, error) {
 		return nil, fmt.Errorf("check %s: %w", what, err)
 	}
 	if mode := info.Mode().Perm(); mode&forOthers != 0 {
-		return nil, fmt.Errorf("%s: %s is open to others (mode %04o): chmod 0600 %s", what, path, mode, path)
+		return nil, fmt.Errorf("%s: %s is accessible to other users (mode %04o): chmod 0600 %s", what, path, mode, path)
 	}
 	return info, nil
 }
@@ -115,7 +115,7 @@ func statPrivate(what, path string) (fs.FileInfo, error) {
 func checkOwner(path string, info fs.FileInfo) error {
 	owner, ok := info.Sys().(*syscall.Stat_t)
 	if self := os.Geteuid(); ok && owner.Uid != 0 && int(owner.Uid) != self {
-		return fmt.Errorf("%s belongs to user %d and not to the one that the agent runs as: chown %d %s",
+		return fmt.Errorf("%s belongs to user %d, but this program runs as another user: chown %d %s",
 			path, owner.Uid, self, path)
 	}
 	return nil

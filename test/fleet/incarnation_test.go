@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/memory"
+	"github.com/witnessd/witnessd/agent/state"
 )
 
 // TestCopyAndBreakGlass runs real programs through what the protocol cannot tell from messages alone: a copy of a host,
@@ -66,7 +66,7 @@ func copyStaysFenced(ctx context.Context, t *testing.T, f *Fleet, original *Host
 	if !strings.Contains(c.Logs(100), "this one is a copy") {
 		t.Errorf("the copy does not say why it is fenced:\n%s", c.Logs(100))
 	}
-	if !memory.In(filepath.Join(c.dir, "state"), "").IsCopyOf(original.Name) {
+	if !state.In(filepath.Join(c.dir, "state"), "").IsCopyOf(original.Name) {
 		t.Error("the copy would forget what it is")
 	}
 	if p, err := f.Get(ctx, "p"); err != nil || p.GetEpoch() != 1 || !p.GetFailoverReady() {

@@ -172,7 +172,7 @@ func (h *traceHandler) Handle(_ context.Context, r slog.Record) error {
 	if tell != nil {
 		tell(h.on, r.Message+b.String())
 	}
-	if r.Message == "term begun" {
+	if r.Message == "leader term started" {
 		h.w.logs.Lock()
 		defer h.w.logs.Unlock()
 		h.w.terms = append(h.w.terms, term{node: h.on, at: h.w.now()})

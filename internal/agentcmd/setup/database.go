@@ -16,7 +16,7 @@ import (
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/doctor"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/memory"
+	"github.com/witnessd/witnessd/agent/state"
 	"github.com/witnessd/witnessd/deploy"
 	"github.com/witnessd/witnessd/internal/agentcmd/cmdio"
 	sqlsetup "github.com/witnessd/witnessd/internal/sqlserver/setup"
@@ -159,7 +159,7 @@ func (s *setup) vacateMirror(ctx context.Context, c config.Config, partner strin
 	if err != nil {
 		return nil, err
 	}
-	if file, known, err := memory.In(c.StateDir, c.RunDir).Epoch(i.Name).Load(); err != nil {
+	if file, known, err := state.In(c.StateDir, c.RunDir).Epoch(i.Name).Load(); err != nil {
 		return nil, err
 	} else if known {
 		s.printLine("database: already in pair %s; left unchanged", file.Name)

@@ -199,6 +199,7 @@ type Look struct {
 // Shown is the part of an Observation that this package only passes on. An engine can add to it without any
 // change to the protocol code.
 type Shown struct {
+	ServerVersion string // of the database server; empty: unknown
 	NotPromotable string // the reason if Promotable is false
 	Step          string // what a long operation is doing right now ("clone 45 % 120 MB/s")
 	// Warnings are what an operator should fix, failed readiness checks included.

@@ -187,14 +187,18 @@ func Replication(p *witnessv1.Pair) table.Cell {
 	return c
 }
 
-// softwareText names the engine and the agents' versions. The API does not carry the server's version.
+// softwareText names the engine and the versions of the servers and agents, for each host if they differ.
 func softwareText(p *witnessv1.Pair) string {
-	version := func(name string) string { return cmp.Or(findHost(p, name).GetAgent().GetVersion(), "unknown") }
-	agents := version(p.GetPrimary())
-	if other := version(p.GetMirror()); other != agents {
-		agents = fmt.Sprintf("%s on %s, %s on %s", agents, p.GetPrimary(), other, p.GetMirror())
+	primary, mirror := findHost(p, p.GetPrimary()), findHost(p, p.GetMirror())
+	versions := func(a, b string) string {
+		if a, b = cmp.Or(a, "unknown"), cmp.Or(b, "unknown"); a == b {
+			return a
+		}
+		return fmt.Sprintf("%s on %s, %s on %s", a, p.GetPrimary(), b, p.GetMirror())
 	}
-	return cmp.Or(findMember(p, p.GetPrimary()).GetEngine(), "engine unknown") + "; agent version " + agents
+	return fmt.Sprintf("%s version %s; agent version %s", cmp.Or(findMember(p, p.GetPrimary()).GetEngine(), "database"),
+		versions(primary.GetReport().GetEngine().GetServerVersion(), mirror.GetReport().GetEngine().GetServerVersion()),
+		versions(primary.GetAgent().GetVersion(), mirror.GetAgent().GetVersion()))
 }
 
 // ConnectionString returns the libpq connection string of a PostgreSQL pair. It returns "" for other engines, if an

@@ -30,6 +30,7 @@ func (i *Instance) InstanceWarnings(ctx context.Context, primary string) []engin
 	if err != nil {
 		return append(list, editionUnknown("this instance", err))
 	}
+	i.version.Store(own.ProductVersion)
 	list = append(list, EditionWarnings(own)...)
 	if primary == "" {
 		return list
@@ -42,6 +43,12 @@ func (i *Instance) InstanceWarnings(ctx context.Context, primary string) []engin
 		return append(list, editionUnknown("the primary at "+primary, err))
 	}
 	return append(list, CompareEditions(other, own)...)
+}
+
+// ServerVersion returns the product version that the last readiness check read, or "".
+func (i *Instance) ServerVersion() string {
+	version, _ := i.version.Load().(string)
+	return version
 }
 
 func editionUnknown(of string, err error) engine.Warning {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
@@ -48,6 +49,8 @@ type Instance struct {
 	Health  *Health
 	// Settle is how long to wait for the effect of an accepted command, which can still fail silently.
 	Settle time.Duration
+
+	version atomic.Value // string; see ServerVersion
 
 	exits    chan engine.Exit
 	done     chan struct{}  // closed by Close

@@ -67,7 +67,7 @@ func primaryState() *witnessv1.HostState {
 			ServesFor: durationpb.New(2400 * time.Millisecond), FenceLevel: "kernel",
 			Engine: &witnessv1.EngineState{
 				Running: true, Role: "primary", Timeline: 3, Position: 0x1603000148, MirrorAttached: true,
-				MirrorFlushed: 0x1603000148, Commits: "held",
+				MirrorFlushed: 0x1603000148, Commits: "held", ServerVersion: "17.2",
 			},
 		},
 	}
@@ -82,6 +82,7 @@ func mirrorState() *witnessv1.HostState {
 			Promise: durationpb.New(2100 * time.Millisecond), FenceLevel: "kernel",
 			Engine: &witnessv1.EngineState{
 				Running: true, Role: "mirror", Timeline: 3, Position: 0x1603000148, Following: true, Promotable: true,
+				ServerVersion: "17.2",
 			},
 		},
 	}

@@ -32,6 +32,7 @@ func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 	}
 	m := e.memory.Read()
 	s := e.stateOf(l, m)
+	s.ServerVersion = e.ServerVersion()
 	s.Warnings = slices.Concat(groupWarnings(l, e.Config, m), e.lease.warnings(),
 		e.LoginWarnings("", l.any(view.isPrimary)))
 	if why := l.firstProblem(refusesClients); why != "" {

@@ -32,6 +32,7 @@ func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 	e.mu.Unlock()
 	s := stateOf(l, m, f)
 	e.setPositions(l, &s)
+	s.ServerVersion = e.ServerVersion()
 	if m.Endpoint != "" {
 		e.restoreEndpointInBackground(ctx)
 	}

@@ -34,6 +34,7 @@ func EngineState(e hold.Look) *witnessv1.EngineState {
 		Run:            LimitText(e.Run),
 		Lacks:          EncodeDuration(e.Lacks),
 		LacksMore:      e.LacksMore,
+		ServerVersion:  LimitText(e.ServerVersion),
 	}
 }
 
@@ -69,6 +70,7 @@ func engineOf(m *witnessv1.EngineState) hold.Look {
 		NeedsRelease:   m.GetNeedsRelease(),
 		Watched:        m.GetWatched(),
 		Shown: hold.Shown{
+			ServerVersion: LimitText(m.GetServerVersion()),
 			NotPromotable: LimitText(m.GetNotPromotable()), Step: LimitText(m.GetStep()), Warning: LimitText(m.GetWarning()),
 			CertWarning: m.GetCertWarning(), ServeIn: m.GetServeIn().AsDuration(), Databases: databasesOf(m.GetDatabases()),
 			Lacks: m.GetLacks().AsDuration(), LacksMore: m.GetLacksMore(), OnlyKept: m.GetOnlyKept(),

@@ -82,9 +82,9 @@ const (
 	EventKind_EVENT_KIND_CONFIGURATION_KEPT EventKind = 26
 	// The settings were rolled back on both hosts.
 	EventKind_EVENT_KIND_CONFIGURATION_TAKEN_BACK EventKind = 27
-	// A failover now would miss the pair's recovery time target.
+	// A failover now would miss the pair's RTO or RPO.
 	EventKind_EVENT_KIND_TARGET_AT_RISK EventKind = 28
-	// The last failover missed the pair's recovery time target.
+	// The last failover missed the pair's RTO or RPO.
 	EventKind_EVENT_KIND_TARGET_MISSED EventKind = 29
 	// A drill has started.
 	EventKind_EVENT_KIND_DRILL_STARTED EventKind = 30

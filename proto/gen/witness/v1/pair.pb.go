@@ -889,7 +889,9 @@ type EngineState struct {
 	// The only warning is about data saved by earlier rejoins; the host is healthy.
 	OnlyKept bool `protobuf:"varint,30,opt,name=only_kept,json=onlyKept,proto3" json:"only_kept,omitempty"`
 	// What an operator should fix, failed readiness checks included; the most severe first.
-	Warnings      []*Warning `protobuf:"bytes,31,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []*Warning `protobuf:"bytes,31,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// The database server's version, such as 17.2; empty: unknown, or the agent is older.
+	ServerVersion string `protobuf:"bytes,32,opt,name=server_version,json=serverVersion,proto3" json:"server_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1097,6 +1099,13 @@ func (x *EngineState) GetWarnings() []*Warning {
 		return x.Warnings
 	}
 	return nil
+}
+
+func (x *EngineState) GetServerVersion() string {
+	if x != nil {
+		return x.ServerVersion
+	}
+	return ""
 }
 
 // Warning is one thing that an operator should fix. No warning prevents an automatic failover.
@@ -1553,7 +1562,7 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x0fservice_address\x18\x04 \x01(\tR\x0eserviceAddress\x12\x16\n" +
 	"\x06engine\x18\x05 \x01(\tR\x06engine\x12\x1b\n" +
 	"\tsystem_id\x18\x06 \x01(\tR\bsystemId\x12\x14\n" +
-	"\x05place\x18\a \x03(\tR\x05place\"\xe4\x06\n" +
+	"\x05place\x18\a \x03(\tR\x05place\"\x8b\a\n" +
 	"\vEngineState\x12\x18\n" +
 	"\arunning\x18\x01 \x01(\bR\arunning\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x1b\n" +
@@ -1584,7 +1593,8 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\n" +
 	"lacks_more\x18\x17 \x01(\bR\tlacksMore\x12\x1b\n" +
 	"\tonly_kept\x18\x1e \x01(\bR\bonlyKept\x12/\n" +
-	"\bwarnings\x18\x1f \x03(\v2\x13.witness.v1.WarningR\bwarnings\"\xbd\x02\n" +
+	"\bwarnings\x18\x1f \x03(\v2\x13.witness.v1.WarningR\bwarnings\x12%\n" +
+	"\x0eserver_version\x18  \x01(\tR\rserverVersion\"\xbd\x02\n" +
 	"\aWarning\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x120\n" +
 	"\bseverity\x18\x02 \x01(\x0e2\x14.witness.v1.SeverityR\bseverity\x12\x12\n" +

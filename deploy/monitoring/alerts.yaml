@@ -1,28 +1,27 @@
-# Alert rules for Prometheus about certificates, refused callers, and the nodes' backups and disks. Those about pairs are
-# in pairs.yaml.
+# Prometheus alert rules for certificates, rejected callers, and node backups and disks. See pairs.yaml for pairs.
 groups:
   - name: witness-security
     rules:
-      # What stands first in an `and` is the value that the summary shows.
+      # The left operand of `and` supplies the value shown in the summary.
       - alert: WitnessCertificateExpires
-        # The programs say from when on: nodes thirty days ahead, for nobody renews their certificates by themselves;
-        # hosts a week ahead, for those that enrolled have renewed theirs by then; of a short-lived certificate when a
-        # quarter of its time is left, of one that lasts days a twelfth.
+        # The renew_by metrics set the threshold. Nodes: 30 days before expiry, because they are not renewed
+        # automatically. Hosts: 7 days, by which time enrolled hosts have renewed. Short-lived certificates: a quarter
+        # of the lifetime, or a twelfth for those that last days.
         expr: >-
           (witnessd_certificate_expires_seconds - time() and witnessd_certificate_renew_by_seconds < time())
           or (witness_agent_certificate_expires_seconds - time() and witness_agent_certificate_renew_by_seconds < time())
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          do: "Replace its files (docs/security.md); no restart is needed. Open connections outlive it, new ones do not come about. An agent's log says why it was not renewed."
+          do: "Replace the certificate files (docs/security.md); no restart is needed. After expiry, open connections keep working but new ones fail. On an agent, the log shows why renewal failed."
       - alert: WitnessCertificateExpired
         expr: >-
           (witnessd_certificate_expires_seconds - time() < 0 and witnessd_certificate_expires_seconds > 0)
           or witness_agent_certificate_expires_seconds - time() < 0
         labels: {severity: critical}
         annotations:
-          summary: "The certificate of {{ $labels.instance }} has expired: its next connection fails"
-          do: "Replace its files now: a primary whose agent or nodes restart loses its lease."
+          summary: "The certificate of {{ $labels.instance }} has expired: new connections fail"
+          do: "Replace the certificate files now: a primary loses its write lease if its agent or the nodes restart."
       - alert: WitnessCAExpires
         # 90 days ahead; 0 means that no CA certificate is known.
         expr: >-
@@ -40,32 +39,32 @@ groups:
           do: "Replace it now (docs/security.md): a primary whose agent or nodes restart loses its lease."
       - alert: WitnessCertificateTrouble
         expr: witnessd_certificate_trouble == 1 or witness_agent_certificate_trouble == 1
-        for: 1m # while files are being replaced they may not fit
+        for: 1m # the files may briefly mismatch while they are being replaced
         labels: {severity: critical}
         annotations:
-          summary: "Certificate files of {{ $labels.instance }} are not all in force: its next start may fail, or revoked certificates may be let in"
-          do: "Mend them before anything restarts it. Its log says what is wrong, and so do witnessctl status of a node and pair show of a host; witness-agent doctor says whether it is mended."
+          summary: "Some certificate files of {{ $labels.instance }} are not in effect: its next start may fail, or revoked certificates may be accepted"
+          do: "Fix the files before the next restart. The error is in the log, and in witnessctl status (nodes) or pair show (hosts). Verify the fix with witness-agent doctor."
       - alert: WitnessHostWantsAttention
         expr: witness_agent_warning == 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does its part, and something there wants mending"
-          do: "See warning in witnessctl pair show."
+          summary: "The agent on {{ $labels.instance }} is working but reports a warning"
+          do: "See the warning in witnessctl pair show."
       - alert: WitnessInsecure
         expr: witnessd_insecure == 1 or witness_agent_insecure == 1
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} runs with --insecure and obeys anybody who reaches it"
-          do: "Unless this is a trial, move it to certificates: docs/operations.md, from --insecure to TLS."
+          summary: "{{ $labels.instance }} runs with --insecure and accepts unauthenticated requests"
+          do: "Unless this is a test system, enable TLS: docs/operations.md, from --insecure to TLS."
       - alert: WitnessTurnsAway
         expr: >-
           increase(witnessd_turned_away_total[10m]) > 20
           or increase(witness_agent_turned_away_total[10m]) > 20
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} turns callers away ({{ $labels.reason }})"
-          do: "The log names most of them. reason handshake: an expired or revoked certificate, or a scanner; stranger: a host that shares no pair with an agent asks it for a lease."
+          summary: "{{ $labels.instance }} is rejecting callers ({{ $labels.reason }})"
+          do: "The log identifies most of them. Reason handshake: an expired or revoked certificate, or a port scanner. Reason stranger: a host requested a lease from an agent that is not its partner."
   - name: witness-nodes
     rules:
       - alert: WitnessNodeBackupOverdue
@@ -77,7 +76,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has no recent backup"
-          do: "witnessctl status says why: a full disk, a directory that cannot be written, or no leader. See docs/recovery.md."
+          do: "witnessctl status shows the cause: a full disk, an unwritable directory, or no leader. See docs/recovery.md."
       - alert: WitnessNodeDiskLow
         expr: witnessd_disk_free_bytes < 256 * 1024 * 1024
         for: 5m

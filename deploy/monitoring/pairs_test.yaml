@@ -2,7 +2,7 @@
 rule_files: [pairs.yaml, alerts.yaml]
 evaluation_interval: 15s
 tests:
-  - name: a healthy pair wakes nobody, also when another node takes the lead
+  - name: a healthy pair fires no alert, even during a leader change
     interval: 15s
     input_series:
       - {series: 'witnessd_leader{job="w", instance="n1"}', values: "1x40 0x80"}
@@ -21,7 +21,7 @@ tests:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 11m, exp_samples: []}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30m, exp_samples: []}
 
-  - name: the mirror is lost, and the lead moves meanwhile
+  - name: the mirror is lost, and the leader changes meanwhile
     interval: 15s
     input_series:
       - {series: 'witnessd_pair_failover_ready{job="w", instance="n1", pair="sales"}', values: "0x30 stale"}
@@ -44,10 +44,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: w, pair: sales}
             exp_annotations:
-              summary: "Pair sales has not been ready to fail over for a quarter of an hour: MIRROR_SILENT"
-              do: "witnessctl pair explain sales names the reason. Most often the mirror is down or is being copied anew: pair show says how far it is."
+              summary: "Pair sales has not been ready to fail over for 15 minutes: MIRROR_SILENT"
+              do: "witnessctl pair explain sales shows the reason. Usually the mirror is down or being re-cloned; pair show reports its progress."
 
-  - name: a drill that fails is worth a look until one does not, and one under way is nothing
+  - name: a failed drill alerts until one succeeds, and a running drill does not
     interval: 1m
     input_series:
       - {series: 'witnessd_leader{job="w", instance="n1"}', values: "1x60"}
@@ -59,7 +59,7 @@ tests:
         exp_samples: [{labels: '{alertname="WitnessDrillFailed", pair="sales"}', value: 1}]
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 45m, exp_samples: []}
 
-  - name: a paused pair is somebody's wish, and forgotten after half a day
+  - name: a paused pair alerts only after 12 hours
     interval: 1m
     input_series:
       - {series: 'witnessd_leader{job="w", instance="n1"}', values: "1x800"}
@@ -72,7 +72,7 @@ tests:
         eval_time: 13h
         exp_samples: [{labels: '{alertname="WitnessPairPaused"}', value: 1}]
 
-  - name: nobody serves one pair, two serve another, and a third has not begun
+  - name: one pair is down, one has two primaries, and one is still forming
     interval: 15s
     input_series:
       - {series: 'witnessd_leader{job="w", instance="n1"}', values: "1x40"}
@@ -99,8 +99,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: w}
             exp_annotations:
-              summary: "The witness has no leader: no pair fails over, and an armed primary lives on its mirror's word"
-              do: "Bring back a majority of the nodes: witnessctl status says which are reachable. Leave the databases alone: they serve on."
+              summary: "The witness has no leader: failover is unavailable, and armed primaries accept writes only while they can reach their mirror"
+              do: "Bring back a majority of the nodes: witnessctl status shows which are reachable. Do not touch the databases: they keep running."
 
   - name: one node is gone, one is behind, and the leader's disk is slow
     interval: 15s
@@ -121,7 +121,7 @@ tests:
           - {labels: '{alertname="WitnessNodeBehind", instance="n3"}', value: 1}
           - {labels: '{alertname="WitnessDiskSlow", instance="n1"}', value: 1}
 
-  - name: a site takes thousands of mirrors with it
+  - name: a site outage takes down thousands of mirrors
     interval: 1m
     input_series:
       - {series: 'witnessd_leader{job="w", instance="n1"}', values: "1x40"}
@@ -134,7 +134,7 @@ tests:
           - {labels: '{alertname="WitnessOverloaded"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 25m, exp_samples: []}
 
-  - name: one mirror is away for long, another has much to apply, and a failover has cost too much
+  - name: one mirror is down, another lags in replay, and a failover missed its targets
     interval: 15s
     input_series:
       - {series: 'witnessd_leader{job="w", instance="n1"}', values: "1x400"}
@@ -167,8 +167,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: w, pair: late}
             exp_annotations:
-              summary: "The last failover of pair late took longer, or lost more, than its targets allow: 6m 0s"
-              do: "witnessctl events --pair late has each step with its time. If commits were lost, the former primary's host has kept them: pair show names the directory."
+              summary: "The last failover of pair late exceeded its RTO or RPO: 6m 0s"
+              do: "witnessctl events --pair late lists each step with its time. Any lost commits are saved on the former primary's host; pair show names the directory."
 
   - name: both hosts of a pair are in one rack, and two nodes on one hypervisor
     interval: 1m
@@ -197,7 +197,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="WitnessPairAtRisk", pair="locked", code="clients_locked_out"}', value: 1}
 
-  - name: a CA certificate is warned of from its date on, and an unknown one never
+  - name: a CA certificate alerts from its renewal date, and an unknown one never does
     interval: 1m
     input_series:
       - {series: 'witnessd_leader{instance="n1"}', values: "1x30"}

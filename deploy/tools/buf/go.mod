@@ -1,5 +1,5 @@
-// The compiler and checker of the schemas. Apart from deploy/tools/protoc, because buf needs a pre-release of
-// protobuf-go and would draw the plugins with it.
+// The schema compiler and linter. Separate from deploy/tools/protoc, because buf needs a pre-release of
+// protobuf-go and would force it on the plugins.
 module github.com/witnessd/witnessd/deploy/tools/buf
 
 go 1.26.7

@@ -1,4 +1,4 @@
-// The linters. Apart from the rest, because they need more modules than all else together.
+// The linters. A separate module, because they have more dependencies than everything else combined.
 module github.com/witnessd/witnessd/deploy/tools/lint
 
 go 1.26.0

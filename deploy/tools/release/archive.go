@@ -16,60 +16,60 @@ import (
 	"strings"
 )
 
-// beside is what an archive holds beside its programs: configuration, units, rules, and what a person reads.
-var beside = []string{"LICENSE", "README.md", "CHANGELOG.md", "deploy/config", "deploy/monitoring", "deploy/systemd"}
+// extraFiles lists the documentation, configuration, alert rules and units that every archive includes.
+var extraFiles = []string{"LICENSE", "README.md", "CHANGELOG.md", "deploy/config", "deploy/monitoring", "deploy/systemd"}
 
-func (t target) file(program string) string {
+func (t target) binaryName(program string) string {
 	if t.os == "windows" {
 		return program + ".exe"
 	}
 	return program
 }
 
-// name is that of an archive without its ending, and of the directory in it.
-func (r release) name(t target) string {
-	what := "witnessd"
+// archiveName returns the archive's name without its extension, which is also its top-level directory.
+func (r release) archiveName(t target) string {
+	prefix := "witnessd"
 	if len(t.programs) == 1 {
-		what = t.programs[0]
+		prefix = t.programs[0]
 	}
-	return fmt.Sprintf("%s_%s_%s_%s", what, r.version, t.os, t.arch)
+	return fmt.Sprintf("%s_%s_%s_%s", prefix, r.version, t.os, t.arch)
 }
 
-// A packer takes one file into an archive.
+// A packer adds one file to an archive.
 type packer func(name string, mode fs.FileMode, content []byte) error
 
-func (r release) archive(t target, dir string) (err error) {
-	ending := ".tar.gz"
+func (r release) writeArchive(t target, dir string) (err error) {
+	extension := ".tar.gz"
 	if t.os == "windows" {
-		ending = ".zip"
+		extension = ".zip"
 	}
-	file, err := os.Create(filepath.Join(r.out, r.name(t)+ending))
+	file, err := os.Create(filepath.Join(r.out, r.archiveName(t)+extension))
 	if err != nil {
 		return fmt.Errorf("write an archive: %w", err)
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
-	pack, finish := r.tar(file)
+	pack, finish := r.newTarPacker(file)
 	if t.os == "windows" {
-		pack, finish = r.zip(file)
+		pack, finish = r.newZipPacker(file)
 	}
 	for _, program := range t.programs {
-		content, err := os.ReadFile(filepath.Join(dir, t.file(program)))
+		content, err := os.ReadFile(filepath.Join(dir, t.binaryName(program)))
 		if err != nil {
 			return fmt.Errorf("read a program: %w", err)
 		}
-		if err := pack(path.Join(r.name(t), t.file(program)), 0o755, content); err != nil {
+		if err := pack(path.Join(r.archiveName(t), t.binaryName(program)), 0o755, content); err != nil {
 			return fmt.Errorf("archive %s: %w", program, err)
 		}
 	}
-	for _, from := range beside {
-		if err := packAll(pack, r.name(t), from); err != nil {
+	for _, from := range extraFiles {
+		if err := packAll(pack, r.archiveName(t), from); err != nil {
 			return fmt.Errorf("archive %s: %w", from, err)
 		}
 	}
 	return finish()
 }
 
-// packAll takes a file, or all of a directory but tests and Go code.
+// packAll adds a file or a directory tree, skipping tests and Go code.
 func packAll(pack packer, into, from string) error {
 	return filepath.WalkDir(from, func(name string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() || strings.HasSuffix(name, ".go") || strings.Contains(name, "_test.") {
@@ -83,7 +83,7 @@ func packAll(pack packer, into, from string) error {
 	})
 }
 
-func (r release) tar(w io.Writer) (packer, func() error) {
+func (r release) newTarPacker(w io.Writer) (packer, func() error) {
 	zipped := gzip.NewWriter(w)
 	out := tar.NewWriter(zipped)
 	pack := func(name string, mode fs.FileMode, content []byte) error {
@@ -99,7 +99,7 @@ func (r release) tar(w io.Writer) (packer, func() error) {
 	return pack, func() error { return errors.Join(out.Close(), zipped.Close()) }
 }
 
-func (r release) zip(w io.Writer) (packer, func() error) {
+func (r release) newZipPacker(w io.Writer) (packer, func() error) {
 	out := zip.NewWriter(w)
 	pack := func(name string, mode fs.FileMode, content []byte) error {
 		header := &zip.FileHeader{Name: name, Method: zip.Deflate, Modified: r.version.time}
@@ -114,8 +114,8 @@ func (r release) zip(w io.Writer) (packer, func() error) {
 	return pack, out.Close
 }
 
-// sums writes SHA256SUMS, as `sha256sum -c` reads it, and signs it if there is a key.
-func (r release) sums(ctx context.Context, key string) error {
+// writeChecksums writes SHA256SUMS in `sha256sum -c` format, and signs it if key is set.
+func (r release) writeChecksums(ctx context.Context, key string) error {
 	files, err := os.ReadDir(r.out)
 	if err != nil {
 		return fmt.Errorf("list the release: %w", err)

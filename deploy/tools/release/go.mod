@@ -1,5 +1,5 @@
-// What makes a release: packages, archives, the list of what is in them. Apart from the rest, because nfpm needs more
-// modules than the programs.
+// The release tool, which builds packages, archives and SBOMs. A separate module, because nfpm has more
+// dependencies than the product.
 module github.com/witnessd/witnessd/deploy/tools/release
 
 go 1.26.4

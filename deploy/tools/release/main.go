@@ -1,5 +1,5 @@
-// Command release builds what people install: packages, archives, a list of the modules in each program, checksums and,
-// with a key, signatures. The same commit and the same Go make the same bytes.
+// Command release builds the release artifacts: packages, archives, SBOMs, checksums and, given a key,
+// signatures. The output is reproducible for the same commit and Go version.
 package main
 
 import (
@@ -21,7 +21,7 @@ import (
 	"time"
 )
 
-// A target is a system that programs are built for. On Linux they also come as packages.
+// A target is a platform to build for. Linux targets also get packages.
 type target struct {
 	os, arch string
 	programs []string
@@ -42,11 +42,11 @@ var (
 
 func (t target) String() string { return t.os + "/" + t.arch }
 
-// release is one run.
+// release holds the parameters of one build.
 type release struct {
 	version version
-	out     string // what people get
-	work    string // what it is made of
+	out     string // output directory
+	work    string // temporary directory for intermediate files
 }
 
 func main() {
@@ -63,53 +63,53 @@ func main() {
 	}
 }
 
-// build runs in the root of the repository.
+// build builds the release. It must run in the repository root.
 func build(ctx context.Context, out, only, key string) error {
-	chosen, err := choose(only)
+	chosen, err := selectTargets(only)
 	if err != nil {
 		return err
 	}
-	v, err := describe(ctx)
+	v, err := readVersion(ctx)
 	if err != nil {
 		return err
 	}
 	work, err := os.MkdirTemp("", "release")
 	if err != nil {
-		return fmt.Errorf("make a directory to work in: %w", err)
+		return fmt.Errorf("create a temporary directory: %w", err)
 	}
 	defer os.RemoveAll(work)
-	if err := empty(out); err != nil {
-		return fmt.Errorf("empty the directory for the release: %w", err)
+	if err := resetOutputDir(out); err != nil {
+		return fmt.Errorf("clear the output directory: %w", err)
 	}
 	r := release{version: v, out: out, work: work}
-	if err := r.texts(ctx); err != nil {
+	if err := r.generateDocs(ctx); err != nil {
 		return err
 	}
 	for _, t := range chosen {
 		fmt.Println("release:", v, "for", t)
-		if err := r.forTarget(ctx, t); err != nil {
+		if err := r.buildTarget(ctx, t); err != nil {
 			return fmt.Errorf("%s: %w", t, err)
 		}
 	}
-	return r.sums(ctx, key)
+	return r.writeChecksums(ctx, key)
 }
 
-// empty makes the directory, or removes what an earlier release has left in it. That were files only: a directory is
-// somebody's, such as the witness-ca of one who has worked here, whose key nobody can make again.
-func empty(out string) error {
-	there, err := os.ReadDir(out)
+// resetOutputDir creates out or removes an earlier release from it. A release contains only files, so it fails if
+// it finds a subdirectory: that is user data, such as a witness-ca with an irreplaceable key.
+func resetOutputDir(out string) error {
+	entries, err := os.ReadDir(out)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	for _, entry := range there {
+	for _, entry := range entries {
 		if entry.IsDir() {
-			return fmt.Errorf("%s is no part of a release: move it elsewhere", filepath.Join(out, entry.Name()))
+			return fmt.Errorf("%s is not part of a release: move it elsewhere", filepath.Join(out, entry.Name()))
 		}
 	}
 	return errors.Join(os.RemoveAll(out), os.MkdirAll(out, 0o755))
 }
 
-func choose(only string) ([]target, error) {
+func selectTargets(only string) ([]target, error) {
 	if only == "" {
 		return targets, nil
 	}
@@ -117,22 +117,22 @@ func choose(only string) ([]target, error) {
 	for name := range strings.SplitSeq(only, ",") {
 		at := slices.IndexFunc(targets, func(t target) bool { return t.String() == name })
 		if at < 0 {
-			return nil, fmt.Errorf("nothing is released for %q; there are %v", name, targets)
+			return nil, fmt.Errorf("unknown target %q; choose from %v", name, targets)
 		}
 		chosen = append(chosen, targets[at])
 	}
 	return chosen, nil
 }
 
-func (r release) forTarget(ctx context.Context, t target) error {
-	dir := r.programs(t)
+func (r release) buildTarget(ctx context.Context, t target) error {
+	dir := r.binaryDir(t)
 	if err := compile(ctx, t, dir); err != nil {
 		return err
 	}
-	if err := r.bill(t, dir); err != nil {
+	if err := r.writeSBOM(t, dir); err != nil {
 		return err
 	}
-	if err := r.archive(t, dir); err != nil {
+	if err := r.writeArchive(t, dir); err != nil {
 		return err
 	}
 	if t.os != "linux" {
@@ -140,7 +140,7 @@ func (r release) forTarget(ctx context.Context, t target) error {
 	}
 	for _, program := range t.programs {
 		for _, format := range []string{"deb", "rpm"} {
-			if err := r.pack(ctx, t, program, format); err != nil {
+			if err := r.buildPackage(ctx, t, program, format); err != nil {
 				return err
 			}
 		}
@@ -148,7 +148,7 @@ func (r release) forTarget(ctx context.Context, t target) error {
 	return nil
 }
 
-func (r release) programs(t target) string { return filepath.Join(r.work, t.os+"_"+t.arch) }
+func (r release) binaryDir(t target) string { return filepath.Join(r.work, t.os+"_"+t.arch) }
 
 // compile builds the target's programs into dir.
 func compile(ctx context.Context, t target, dir string) error {
@@ -159,18 +159,18 @@ func compile(ctx context.Context, t target, dir string) error {
 	return run(ctx, []string{"GOOS=" + t.os, "GOARCH=" + t.arch, "CGO_ENABLED=0"}, "go", args...)
 }
 
-// pack makes one package; deploy/package says of what.
-func (r release) pack(ctx context.Context, t target, name, format string) error {
+// buildPackage builds one package from its definition in deploy/package.
+func (r release) buildPackage(ctx context.Context, t target, name, format string) error {
 	env := []string{
-		"ARCH=" + t.arch, "VERSION=" + r.version.String(), "PROGRAMS=" + r.programs(t), "TEXTS=" + r.work,
+		"ARCH=" + t.arch, "VERSION=" + r.version.String(), "PROGRAMS=" + r.binaryDir(t), "TEXTS=" + r.work,
 		"SOURCE_DATE_EPOCH=" + strconv.FormatInt(r.version.time.Unix(), 10),
 	}
 	return run(ctx, env, "go", "tool", "-modfile=deploy/tools/release/go.mod", "nfpm", "package",
 		"--config", "deploy/package/"+name+".yaml", "--packager", format, "--target", r.out)
 }
 
-// texts makes manual pages and completions, by the programs themselves as they are on this machine.
-func (r release) texts(ctx context.Context) error {
+// generateDocs builds the binaries for this machine and runs them to generate man pages and shell completions.
+func (r release) generateDocs(ctx context.Context) error {
 	here := target{runtime.GOOS, runtime.GOARCH, programs}
 	dir := filepath.Join(r.work, "here")
 	if err := compile(ctx, here, dir); err != nil {
@@ -178,7 +178,7 @@ func (r release) texts(ctx context.Context) error {
 	}
 	for _, name := range programs {
 		program := filepath.Join(dir, name)
-		page, err := manual(ctx, program, r.version)
+		page, err := renderManPage(ctx, program, r.version)
 		if err != nil {
 			return err
 		}
@@ -186,7 +186,7 @@ func (r release) texts(ctx context.Context) error {
 			return fmt.Errorf("write a manual page: %w", err)
 		}
 		for _, shell := range []string{"bash", "zsh", "fish"} {
-			script, err := output(ctx, program, "completion", shell)
+			script, err := captureOutput(ctx, program, "completion", shell)
 			if err != nil {
 				return err
 			}
@@ -198,25 +198,25 @@ func (r release) texts(ctx context.Context) error {
 	return nil
 }
 
-// A version names the release. Between releases it is the last one's, with the commit's time and name behind it, so
-// that a later build is an upgrade of an earlier one.
+// A version identifies a build. Between releases it is the last tag plus the commit's time and hash, so that
+// package managers treat a later build as an upgrade.
 type version struct {
-	tag    string // 1.2.3 or, of a candidate, 1.3.0-rc.1
-	behind string // 20261221175500.0123456789ab; empty: this is the release
+	tag    string // 1.2.3, or 1.3.0-rc.1 for a release candidate
+	suffix string // 20261221175500.0123456789ab; empty for a tagged release
 	time   time.Time
 }
 
-// String has the form that dpkg and rpm compare rightly: 1.3.0~rc.1 is before 1.3.0, 1.2.3+... after 1.2.3.
+// String returns a form that dpkg and rpm sort correctly: 1.3.0~rc.1 before 1.3.0, and 1.2.3+... after 1.2.3.
 func (v version) String() string {
 	s := strings.Replace(v.tag, "-", "~", 1)
-	if v.behind != "" {
-		s += "+" + v.behind
+	if v.suffix != "" {
+		s += "+" + v.suffix
 	}
 	return s
 }
 
-func describe(ctx context.Context) (version, error) {
-	head, err := output(ctx, "git", "log", "-1", "--format=%ct %H")
+func readVersion(ctx context.Context) (version, error) {
+	head, err := captureOutput(ctx, "git", "log", "-1", "--format=%ct %H")
 	if err != nil {
 		return version{}, err
 	}
@@ -225,40 +225,40 @@ func describe(ctx context.Context) (version, error) {
 	if err != nil {
 		return version{}, fmt.Errorf("read the time of the commit: %w", err)
 	}
-	changed, err := output(ctx, "git", "status", "--porcelain")
+	changed, err := captureOutput(ctx, "git", "status", "--porcelain")
 	if err != nil {
 		return version{}, err
 	}
-	// An error says that there is no tag yet.
-	tag, _ := output(ctx, "git", "describe", "--tags", "--abbrev=0", "--match=v[0-9]*")
-	exact, _ := output(ctx, "git", "describe", "--tags", "--exact-match", "--match=v[0-9]*")
+	// An error means that there is no tag yet.
+	tag, _ := captureOutput(ctx, "git", "describe", "--tags", "--abbrev=0", "--match=v[0-9]*")
+	exact, _ := captureOutput(ctx, "git", "describe", "--tags", "--exact-match", "--match=v[0-9]*")
 	v := version{tag: cmp.Or(strings.TrimPrefix(strings.TrimSpace(string(tag)), "v"), "0.0.0"), time: time.Unix(at, 0).UTC()}
 	if len(exact) == 0 || len(changed) > 0 {
-		v.behind = v.time.Format("20060102150405") + "." + commit[:12]
+		v.suffix = v.time.Format("20060102150405") + "." + commit[:12]
 	}
 	if len(changed) > 0 {
-		v.behind += ".modified"
+		v.suffix += ".modified"
 	}
 	return v, nil
 }
 
-// run shows what a command says only if it fails.
+// run runs a command. If the command fails, the error includes its output.
 func run(ctx context.Context, env []string, name string, args ...string) error {
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Env = append(os.Environ(), env...)
-	if said, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("%s %s: %w\n%s", name, strings.Join(args, " "), err, said)
+	if diagnostics, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s %s: %w\n%s", name, strings.Join(args, " "), err, diagnostics)
 	}
 	return nil
 }
 
-func output(ctx context.Context, name string, args ...string) ([]byte, error) {
+func captureOutput(ctx context.Context, name string, args ...string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, name, args...)
-	var said bytes.Buffer
-	cmd.Stderr = &said
+	var diagnostics bytes.Buffer
+	cmd.Stderr = &diagnostics
 	out, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("%s %s: %w\n%s", name, strings.Join(args, " "), err, &said)
+		return nil, fmt.Errorf("%s %s: %w\n%s", name, strings.Join(args, " "), err, &diagnostics)
 	}
 	return out, nil
 }

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// manual makes a program's page of what the program says for --help, command by command: one text, in two places.
-func manual(ctx context.Context, program string, v version) ([]byte, error) {
+// renderManPage builds a man page from the --help output of every subcommand, so that the two always agree.
+func renderManPage(ctx context.Context, program string, v version) ([]byte, error) {
 	name := filepath.Base(program)
 	var b strings.Builder
 	fmt.Fprintf(&b, ".TH %s 1 %s \"%s %s\"\n", strings.ToUpper(name), v.time.Format("2006-01-02"), name, v)
@@ -19,26 +19,26 @@ func manual(ctx context.Context, program string, v version) ([]byte, error) {
 }
 
 func describeCommand(ctx context.Context, b *strings.Builder, program string, words []string) error {
-	help, err := output(ctx, program, append(words, "--help")...)
+	help, err := captureOutput(ctx, program, append(words, "--help")...)
 	if err != nil {
 		return err
 	}
 	name := filepath.Base(program)
 	if len(words) == 0 {
 		first, _, _ := strings.Cut(string(help), ".")
-		fmt.Fprintf(b, ".SH NAME\n%s \\- %s\n.SH DESCRIPTION\n", roff(name), roff(strings.TrimPrefix(strings.Join(strings.Fields(first), " "), name+" ")))
+		fmt.Fprintf(b, ".SH NAME\n%s \\- %s\n.SH DESCRIPTION\n", escapeRoff(name), escapeRoff(strings.TrimPrefix(strings.Join(strings.Fields(first), " "), name+" ")))
 	} else {
-		fmt.Fprintf(b, ".SH \"%s\"\n", roff(name+" "+strings.Join(words, " ")))
+		fmt.Fprintf(b, ".SH \"%s\"\n", escapeRoff(name+" "+strings.Join(words, " ")))
 	}
-	// As it is printed: its lists are laid out already. The flags of every command are said once, for the program.
+	// Keep the help text's own layout. Global flags are listed only once, for the root command.
 	text, _, _ := strings.Cut(string(help), "\nGlobal Flags:")
 	text, _, _ = strings.Cut(text, "\nUse \"")
 	b.WriteString(".nf\n")
 	for line := range strings.Lines(strings.TrimSpace(text) + "\n") {
-		b.WriteString(roff(line))
+		b.WriteString(escapeRoff(line))
 	}
 	b.WriteString(".fi\n")
-	for _, sub := range subcommands(string(help)) {
+	for _, sub := range parseSubcommands(string(help)) {
 		if err := describeCommand(ctx, b, program, append(words[:len(words):len(words)], sub)); err != nil {
 			return err
 		}
@@ -46,15 +46,15 @@ func describeCommand(ctx context.Context, b *strings.Builder, program string, wo
 	return nil
 }
 
-// subcommands reads them from cobra's list.
-func subcommands(help string) []string {
+// parseSubcommands returns the subcommand names in cobra's help output.
+func parseSubcommands(help string) []string {
 	_, list, _ := strings.Cut(help, "\nAvailable Commands:\n")
 	list, _, _ = strings.Cut(list, "\n\n")
 	var found []string
 	for line := range strings.Lines(list) {
 		name, isName := strings.CutPrefix(line, "  ")
 		if !isName || strings.HasPrefix(name, " ") {
-			continue // a description that goes on
+			continue // continuation of a description
 		}
 		if name = strings.Fields(name)[0]; name != "help" && name != "completion" {
 			found = append(found, name)
@@ -63,8 +63,8 @@ func subcommands(help string) []string {
 	return found
 }
 
-// roff keeps a text from being read as markup.
-func roff(text string) string {
+// escapeRoff escapes roff markup in text.
+func escapeRoff(text string) string {
 	text = strings.NewReplacer(`\`, `\e`, "-", `\-`).Replace(text)
 	if strings.HasPrefix(text, ".") || strings.HasPrefix(text, "'") {
 		text = `\&` + text

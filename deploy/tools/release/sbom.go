@@ -12,8 +12,8 @@ import (
 	"github.com/CycloneDX/cyclonedx-go"
 )
 
-// bill writes which modules are in the target's programs, as the compiler has noted them there (SBOM).
-func (r release) bill(t target, dir string) error {
+// writeSBOM writes a CycloneDX SBOM from the build information embedded in the target's binaries.
+func (r release) writeSBOM(t target, dir string) error {
 	bom := cyclonedx.NewBOM()
 	bom.Metadata = &cyclonedx.Metadata{
 		Timestamp: r.version.time.Format("2006-01-02T15:04:05Z"),
@@ -28,17 +28,17 @@ func (r release) bill(t target, dir string) error {
 		if !known[ref] {
 			known[ref] = true
 			components = append(components, cyclonedx.Component{
-				BOMRef: ref, Type: kind, Name: name, Version: version, PackageURL: purl(kind, ref),
+				BOMRef: ref, Type: kind, Name: name, Version: version, PackageURL: packageURL(kind, ref),
 			})
 		}
 	}
 	for _, program := range t.programs {
-		info, err := buildinfo.ReadFile(filepath.Join(dir, t.file(program)))
+		info, err := buildinfo.ReadFile(filepath.Join(dir, t.binaryName(program)))
 		if err != nil {
-			return fmt.Errorf("read what is in %s: %w", program, err)
+			return fmt.Errorf("read the build information of %s: %w", program, err)
 		}
 		if !slices.ContainsFunc(info.Settings, func(s debug.BuildSetting) bool { return s.Key == "vcs.revision" }) {
-			return fmt.Errorf("%s does not know its commit: Go finds none in a git worktree, so build in a clone", program)
+			return fmt.Errorf("%s has no VCS revision: Go embeds none in a git worktree, so build in a clone", program)
 		}
 		add(program, r.version.String(), program, cyclonedx.ComponentTypeApplication)
 		std := "pkg:golang/std@" + strings.TrimPrefix(info.GoVersion, "go")
@@ -55,18 +55,18 @@ func (r release) bill(t target, dir string) error {
 		dependencies = append(dependencies, cyclonedx.Dependency{Ref: program, Dependencies: &needs})
 	}
 	bom.Components, bom.Dependencies = &components, &dependencies
-	file, err := os.Create(filepath.Join(r.out, r.name(t)+".cdx.json"))
+	file, err := os.Create(filepath.Join(r.out, r.archiveName(t)+".cdx.json"))
 	if err != nil {
-		return fmt.Errorf("write the list of modules: %w", err)
+		return fmt.Errorf("write the SBOM: %w", err)
 	}
 	defer file.Close()
 	if err := cyclonedx.NewBOMEncoder(file, cyclonedx.BOMFileFormatJSON).SetPretty(true).Encode(bom); err != nil {
-		return fmt.Errorf("write the list of modules: %w", err)
+		return fmt.Errorf("write the SBOM: %w", err)
 	}
 	return file.Close()
 }
 
-func purl(kind cyclonedx.ComponentType, ref string) string {
+func packageURL(kind cyclonedx.ComponentType, ref string) string {
 	if kind == cyclonedx.ComponentTypeLibrary {
 		return ref
 	}

@@ -1,11 +1,11 @@
-# How proto/ becomes proto/gen/. `make generate` runs this; the plugins are Go tools of
-# deploy/tools/protoc, so nothing has to be installed.
+# Generates proto/gen/ from proto/ (`make generate`). The plugins are Go tools of deploy/tools/protoc, so nothing has to
+# be installed.
 version: v2
-clean: true # a message that is gone leaves no file behind
+clean: true # remove stale generated files
 managed:
   enabled: true
   override:
-    # The schemas name no Go paths: they are for any language.
+    # The schemas are language-neutral, so the Go package path is set here.
     - file_option: go_package_prefix
       value: github.com/witnessd/witnessd/proto/gen
 plugins:

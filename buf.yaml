@@ -5,7 +5,7 @@ modules:
 lint:
   use:
     - STANDARD
-    - COMMENTS # a schema is read by people who do not have our code
+    - COMMENTS # the comments are the API reference
 breaking:
   use:
-    - FILE # the strictest: agents of another release, and logs written by them, must still be read
+    - FILE # the strictest level: agents and Raft logs of other releases must stay compatible

@@ -1,15 +1,14 @@
-# For scripts that unpack Debian's packages of another release into a folder of its own, with the libraries that they
-# need, the C library included. Nothing is installed, and the machine's own package lists stay as they are.
-# To be read by bash, not run.
+# Functions that unpack packages of another Debian release into a directory, with their libraries, including libc.
+# Nothing is installed, and the system's package lists are unchanged. Source this file from bash.
 
-# mirror prints where this machine gets Debian's packages.
+# mirror prints the URL of this machine's Debian mirror.
 mirror() {
     apt-get indextargets --format '$(ORIGIN) $(COMPONENT) $(REPO_URI)' 'Created-By: Packages' |
         awk '$1 == "Debian" && $2 == "main" && !found++ { print $3 }'
 }
 
-# apart runs apt-get with lists, cache and state in a folder, as if nothing were installed on the machine.
-apart() {
+# isolated_apt runs apt-get with its lists, cache and state in a directory, as if no package were installed.
+isolated_apt() {
     local in=$1
     shift
     apt-get -qq -o Dir::State="$in" -o Dir::State::status="$in/status" -o Dir::Cache="$in/cache" \
@@ -18,8 +17,7 @@ apart() {
         -o Acquire::Retries=3 -o Acquire::IndexTargets::deb::DEP-11::DefaultEnabled=false "$@"
 }
 
-# unpack SUITE FOLDER PACKAGE... puts packages and the libraries that they need below a folder, and nothing else that an
-# installation would bring.
+# unpack SUITE DIRECTORY PACKAGE... extracts packages and their libraries, but no other dependencies.
 unpack() {
     local suite=$1 to=$2 apt=$2/apt names wanted
     shift 2
@@ -27,17 +25,17 @@ unpack() {
     mkdir -p "$apt"/{lists,cache/archives}/partial
     touch "$apt/status"
     echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $(mirror) $suite main" >"$apt/sources.list"
-    apart "$apt" update
-    # Without LLVM's library PostgreSQL compiles no queries.
-    mapfile -t wanted < <(apart "$apt" --simulate --no-install-recommends install "$@" patchelf |
+    isolated_apt "$apt" update
+    # Leaving out LLVM only disables PostgreSQL's JIT.
+    mapfile -t wanted < <(isolated_apt "$apt" --simulate --no-install-recommends install "$@" patchelf |
         awk '$1 == "Inst" { print $2 }' | grep -E "^(lib.*|zlib1g|patchelf|$names)$" |
         grep -vE '^lib(llvm|z3|perl|c-l10n|c-gconv|systemd-shared)|-perl$')
-    (cd "$apt" && apart "$apt" download "${wanted[@]}")
+    (cd "$apt" && isolated_apt "$apt" download "${wanted[@]}")
     for deb in "$apt"/*.deb; do dpkg -x "$deb" "$to"; done
     rm -r "$apt"
 }
 
-# bind FOLDER PROGRAM... makes unpacked programs start with the libraries beside them. Their names stay, also in /proc.
+# bind DIRECTORY BINARY... patches binaries to load the unpacked libraries. Process names in /proc are unchanged.
 bind() {
     local to=$1 loader libraries file
     shift

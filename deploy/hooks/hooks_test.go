@@ -1,4 +1,4 @@
-// Package hooks_test tries the hooks that are shipped against what they are written for.
+// Package hooks_test tests the shipped hook scripts.
 package hooks_test
 
 import (
@@ -27,8 +27,8 @@ func run(t *testing.T, command ...string) (string, int) {
 	return string(out), 0
 }
 
-// nameServer is Debian's BIND with one zone that a key may change; it returns its port and the key's file.
-func nameServer(t *testing.T) (port, key string) {
+// startNameServer starts BIND with one zone that accepts signed updates. It returns the port and the key file.
+func startNameServer(t *testing.T) (port, key string) {
 	t.Helper()
 	for _, program := range []string{"named", "nsupdate", "dig"} {
 		if _, err := exec.LookPath(program); err != nil {
@@ -63,7 +63,7 @@ func nameServer(t *testing.T) (port, key string) {
 		_ = server.Process.Kill()
 		_ = server.Wait()
 	})
-	for end := time.Now().Add(15 * time.Second); asked(t, port, "A") != "10.0.0.12"; time.Sleep(50 * time.Millisecond) {
+	for end := time.Now().Add(15 * time.Second); queryDNS(t, port, "A") != "10.0.0.12"; time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatal("BIND does not answer")
 		}
@@ -71,14 +71,14 @@ func nameServer(t *testing.T) (port, key string) {
 	return port, key
 }
 
-func asked(t *testing.T, port, kind string) string {
+func queryDNS(t *testing.T, port, kind string) string {
 	out, _ := run(t, "dig", "+short", "+time=1", "+tries=1", "@127.0.0.1", "-p", port, "payroll.example", kind)
 	return strings.TrimSpace(out)
 }
 
-// The name leads to the new primary alone, by the families that it has.
+// After an update, the name resolves only to the new primary, in the address families that it has.
 func TestNameServer(t *testing.T) {
-	port, key := nameServer(t)
+	port, key := startNameServer(t)
 	update := []string{"./dns-update", "--name", "payroll.example", "--server", "127.0.0.1", "--port", port,
 		"--address", "10.0.0.11"}
 	if out, status := run(t, update...); status == 0 {
@@ -87,18 +87,18 @@ func TestNameServer(t *testing.T) {
 	if out, status := run(t, append(update, "--key", key)...); status != 0 {
 		t.Errorf("status %d: %s", status, out)
 	}
-	if four, six := asked(t, port, "A"), asked(t, port, "AAAA"); four != "10.0.0.11" || six != "" {
-		t.Errorf("the name leads to %q and %q", four, six)
+	if four, six := queryDNS(t, port, "A"), queryDNS(t, port, "AAAA"); four != "10.0.0.11" || six != "" {
+		t.Errorf("the name resolves to %q and %q", four, six)
 	}
 	if out, status := run(t, append(update, "--key", key, "--address", "fd00::11")...); status != 0 {
 		t.Errorf("status %d: %s", status, out)
 	}
-	if six := asked(t, port, "AAAA"); six != "fd00::11" {
-		t.Errorf("the name leads to %q", six)
+	if six := queryDNS(t, port, "AAAA"); six != "fd00::11" {
+		t.Errorf("the name resolves to %q", six)
 	}
 }
 
-// What a dry run prints is what would be done, and nothing is done without all that is needed.
+// A dry run prints the planned actions, and missing or unknown arguments are rejected.
 func TestDryRun(t *testing.T) {
 	for command, want := range map[string]string{
 		"./dns-update --name a.example --server 10.0.0.53 --address 10.0.0.11 --ttl 9 --dry-run": "server 10.0.0.53 53\n" +

@@ -1,4 +1,4 @@
-// Package package_test looks into the packages as dpkg would: who owns what on a machine that they are installed on.
+// Package package_test checks the paths, modes and owners of the files that the packages install.
 package package_test
 
 import (
@@ -15,7 +15,7 @@ import (
 	"testing"
 )
 
-// contents are the files of each package, and its directories outside of /usr, which are the system's.
+// contents lists each package's files and directories, except system directories such as those under /usr.
 var contents = map[string]string{
 	"witnessctl": `
 -rwxr-xr-x root root /usr/bin/witnessctl
@@ -56,7 +56,7 @@ drwx------ root root /var/lib/witness-agent/
 `,
 }
 
-// TestContents makes each package twice, of files that stand for the built ones: the same bytes, the right owners.
+// TestContents builds each package twice from placeholder files, and checks reproducibility and ownership.
 func TestContents(t *testing.T) {
 	where, err := exec.CommandContext(t.Context(), "go", "tool", "-modfile=../tools/release/go.mod", "-n", "nfpm").Output()
 	if err != nil {
@@ -73,21 +73,21 @@ func TestContents(t *testing.T) {
 	}
 	for name, want := range contents {
 		t.Run(name, func(t *testing.T) {
-			deb := pack(t, nfpm, built, name, "deb")
-			if !bytes.Equal(deb, pack(t, nfpm, built, name, "deb")) {
-				t.Error("made twice, the package has other bytes")
+			deb := buildPackage(t, nfpm, built, name, "deb")
+			if !bytes.Equal(deb, buildPackage(t, nfpm, built, name, "deb")) {
+				t.Error("the deb package is not reproducible")
 			}
-			if got := list(t, deb); got != strings.TrimSpace(want) {
+			if got := listDeb(t, deb); got != strings.TrimSpace(want) {
 				t.Errorf("the package holds\n%s\nwant\n%s", got, strings.TrimSpace(want))
 			}
-			if !bytes.Equal(pack(t, nfpm, built, name, "rpm"), pack(t, nfpm, built, name, "rpm")) {
-				t.Error("made twice, the package for rpm has other bytes")
+			if !bytes.Equal(buildPackage(t, nfpm, built, name, "rpm"), buildPackage(t, nfpm, built, name, "rpm")) {
+				t.Error("the rpm package is not reproducible")
 			}
 		})
 	}
 }
 
-func pack(t *testing.T, nfpm, built, name, format string) []byte {
+func buildPackage(t *testing.T, nfpm, built, name, format string) []byte {
 	t.Helper()
 	to := filepath.Join(t.TempDir(), "package."+format)
 	cmd := exec.CommandContext(t.Context(), nfpm, "package", "--config", "deploy/package/"+name+".yaml",
@@ -95,8 +95,8 @@ func pack(t *testing.T, nfpm, built, name, format string) []byte {
 	cmd.Dir = "../.."
 	cmd.Env = append(os.Environ(), "ARCH=amd64", "VERSION=1.2.3", "SOURCE_DATE_EPOCH=1700000000",
 		"PROGRAMS="+built, "TEXTS="+built)
-	if said, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, said)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
 	}
 	made, err := os.ReadFile(to)
 	if err != nil {
@@ -105,10 +105,10 @@ func pack(t *testing.T, nfpm, built, name, format string) []byte {
 	return made
 }
 
-// list reads what dpkg would unpack: a deb is an ar archive of which one member is a tar archive.
-func list(t *testing.T, deb []byte) string {
+// listDeb lists the files that dpkg would unpack. A deb is an ar archive that contains a tar archive.
+func listDeb(t *testing.T, deb []byte) string {
 	t.Helper()
-	unzipped, err := gzip.NewReader(bytes.NewReader(member(t, deb, "data.tar.gz")))
+	unzipped, err := gzip.NewReader(bytes.NewReader(readArMember(t, deb, "data.tar.gz")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -129,8 +129,9 @@ func list(t *testing.T, deb []byte) string {
 	}
 }
 
-// member finds a file in an ar archive: headers of 60 bytes, with the name first and the size at 48.
-func member(t *testing.T, archive []byte, name string) []byte {
+// readArMember returns a file from an ar archive. Headers are 60 bytes, with the name first and the size at
+// offset 48.
+func readArMember(t *testing.T, archive []byte, name string) []byte {
 	t.Helper()
 	for rest := archive[len("!<arch>\n"):]; len(rest) > 60; {
 		size, err := strconv.Atoi(strings.TrimSpace(string(rest[48:58])))

@@ -7,8 +7,8 @@ maintainer: witnessd <https://github.com/witnessd/witnessd/issues>
 homepage: https://github.com/witnessd/witnessd
 license: Apache-2.0
 description: |
-  agent of a witness for database pairs, for database hosts
-  It keeps the right to serve of this host's databases, and acts on it. Configure
+  automatic failover for database pairs: host agent
+  The agent renews and enforces the write leases of local databases. Configure
   it in /etc/witnessd/witness-agent.yaml, then: systemctl enable --now witness-agent
 depends: [witnessctl]
 contents:

@@ -1,4 +1,4 @@
-# A package of its own, because a machine may have a node and an agent, and no file can belong to two packages.
+# A separate package, because a machine may run both a node and an agent, and two packages cannot own the same file.
 name: witnessctl
 arch: ${ARCH}
 version: ${VERSION}
@@ -8,9 +8,9 @@ maintainer: witnessd <https://github.com/witnessd/witnessd/issues>
 homepage: https://github.com/witnessd/witnessd
 license: Apache-2.0
 description: |
-  command line of a witness for database pairs
-  witnessctl shows the pairs of databases that a witness looks after, says
-  whether each would fail over, and asks the witness for changes.
+  automatic failover for database pairs: command-line client
+  witnessctl lists the database pairs that a witness manages, shows whether
+  each is ready to fail over, and performs administrative operations.
 contents:
   - {src: "${PROGRAMS}/witnessctl", dst: /usr/bin/witnessctl, expand: true, file_info: {mode: 0755}}
   - {src: "${TEXTS}/witnessctl.1", dst: /usr/share/man/man1/witnessctl.1, expand: true, file_info: {mode: 0644}}

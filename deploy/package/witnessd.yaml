@@ -7,8 +7,8 @@ maintainer: witnessd <https://github.com/witnessd/witnessd/issues>
 homepage: https://github.com/witnessd/witnessd
 license: Apache-2.0
 description: |
-  witness for automatic failover of database pairs, one node
-  Three nodes decide together which host of a pair may serve. Configure the
+  automatic failover for database pairs: witness node
+  Three nodes agree on which host of a pair may accept writes. Configure the
   node in /etc/witnessd/witnessd.yaml, then: systemctl enable --now witnessd
 depends: [witnessctl]
 overrides:
@@ -28,7 +28,7 @@ contents:
     file_info: {mode: 0644}
   # No configuration is installed in /etc: every site writes its own, and an upgrade must not ask about it.
   - {src: deploy/config/witnessd.yaml, dst: /usr/share/witnessd/witnessd.yaml, file_info: {mode: 0644}}
-  # The agent's package has these two directories as well, so they are alike. Keys in them are closed by their own mode.
+  # These two directories must match those in the agent's package. Keys are protected by their own file modes.
   - {dst: /etc/witnessd, type: dir, file_info: {mode: 0755}}
   - {dst: /etc/witnessd/tls, type: dir, file_info: {mode: 0755}}
   - {dst: /var/lib/witnessd, type: dir, file_info: {mode: 0700, owner: witnessd, group: witnessd}}

@@ -1,5 +1,4 @@
-// Package systemd_test keeps the units hardened: each line of theirs was put there for a reason, and is taken away by
-// mistake more easily than it is missed.
+// Package systemd_test guards the units' hardening options, whose accidental removal would otherwise go unnoticed.
 package systemd_test
 
 import (
@@ -12,7 +11,7 @@ import (
 	"testing"
 )
 
-// TestExposure asks systemd itself: 0 is a service that can do nothing, 10 one that can do everything.
+// TestExposure checks systemd-analyze's exposure score, from 0 (fully sandboxed) to 10 (unrestricted).
 func TestExposure(t *testing.T) {
 	program, err := exec.LookPath("systemd-analyze")
 	if err != nil {
@@ -25,7 +24,7 @@ func TestExposure(t *testing.T) {
 		out, err := exec.CommandContext(t.Context(), program, "security", "--offline=true", "--no-pager",
 			"--threshold="+most, unit).CombinedOutput()
 		if err != nil {
-			t.Errorf("%s is more exposed than %s tenths: %v\n%s", unit, most, err, out)
+			t.Errorf("the exposure score of %s exceeds %s tenths: %v\n%s", unit, most, err, out)
 		}
 		out, err = exec.CommandContext(t.Context(), program, "verify", "./"+unit).CombinedOutput()
 		if _, failed := errors.AsType[*exec.ExitError](err); err != nil && !failed {
@@ -40,55 +39,55 @@ func TestExposure(t *testing.T) {
 	}
 }
 
-// TestWitnessd holds the unit against what keeps a node in, also where no systemd is.
+// TestWitnessd checks the node's sandboxing options. It does not need systemd.
 func TestWitnessd(t *testing.T) {
-	u := read(t, "witnessd.service")
-	u.says(t, "User", "witnessd")
-	u.says(t, "UMask", "0077")
-	u.says(t, "StateDirectoryMode", "0700")
-	u.says(t, "LimitCORE", "0")
-	u.says(t, "CapabilityBoundingSet", "")
-	u.says(t, "AmbientCapabilities", "")
-	u.says(t, "ProtectSystem", "strict")
-	u.says(t, "ProtectProc", "invisible")
-	u.says(t, "RestrictAddressFamilies", "AF_INET AF_INET6 AF_UNIX")
-	u.says(t, "SystemCallArchitectures", "native")
-	u.says(t, "SystemCallFilter", "@system-service", "~@privileged @resources")
-	u.says(t, "SystemCallErrorNumber", "EPERM")
+	u := readUnit(t, "witnessd.service")
+	u.assertValues(t, "User", "witnessd")
+	u.assertValues(t, "UMask", "0077")
+	u.assertValues(t, "StateDirectoryMode", "0700")
+	u.assertValues(t, "LimitCORE", "0")
+	u.assertValues(t, "CapabilityBoundingSet", "")
+	u.assertValues(t, "AmbientCapabilities", "")
+	u.assertValues(t, "ProtectSystem", "strict")
+	u.assertValues(t, "ProtectProc", "invisible")
+	u.assertValues(t, "RestrictAddressFamilies", "AF_INET AF_INET6 AF_UNIX")
+	u.assertValues(t, "SystemCallArchitectures", "native")
+	u.assertValues(t, "SystemCallFilter", "@system-service", "~@privileged @resources")
+	u.assertValues(t, "SystemCallErrorNumber", "EPERM")
 	for _, key := range []string{
 		"NoNewPrivileges", "ProtectHome", "PrivateTmp", "PrivateDevices", "PrivateUsers", "PrivateMounts", "ProtectClock",
 		"ProtectHostname", "ProtectKernelLogs", "ProtectKernelModules", "ProtectKernelTunables", "ProtectControlGroups",
 		"RestrictNamespaces", "RestrictRealtime", "RestrictSUIDSGID", "RemoveIPC", "LockPersonality",
 		"MemoryDenyWriteExecute",
 	} {
-		u.says(t, key, "yes")
+		u.assertValues(t, key, "yes")
 	}
-	// Its start must not need more than its files: no process that prepares something as root.
+	// Startup must not depend on a helper command, which could run as root.
 	for key := range u {
 		if strings.HasPrefix(key, "Exec") && key != "ExecStart" {
-			t.Errorf("%s is new: say here why a node needs it", key)
+			t.Errorf("unexpected %s: document here why a node needs it", key)
 		}
 	}
 }
 
-// TestAgent: what the agent's children would inherit to their harm is not there.
+// TestAgent checks that the unit sets no restriction that would harm the databases and hooks that inherit it.
 func TestAgent(t *testing.T) {
-	u := read(t, "witness-agent.service")
-	u.says(t, "StateDirectoryMode", "0700")
-	u.says(t, "RuntimeDirectoryMode", "0700")
-	u.says(t, "KillMode", "process")
+	u := readUnit(t, "witness-agent.service")
+	u.assertValues(t, "StateDirectoryMode", "0700")
+	u.assertValues(t, "RuntimeDirectoryMode", "0700")
+	u.assertValues(t, "KillMode", "process")
 	dropped := strings.Fields(strings.ReplaceAll(strings.Join(u["CapabilityBoundingSet"], " "), "~", " "))
 	for _, needed := range []string{
 		"CAP_NET_ADMIN", "CAP_SETUID", "CAP_SETGID", "CAP_CHOWN", "CAP_FOWNER", "CAP_DAC_OVERRIDE", "CAP_DAC_READ_SEARCH",
 		"CAP_KILL", "CAP_SYS_PTRACE", "CAP_AUDIT_WRITE", "CAP_SYS_ADMIN", "CAP_NET_RAW", "CAP_SYS_NICE", "CAP_IPC_LOCK",
 	} {
 		if slices.Contains(dropped, needed) {
-			t.Errorf("%s is taken from the agent, its databases or its hooks, and is needed", needed)
+			t.Errorf("%s is dropped, but the agent, its databases or its hooks need it", needed)
 		}
 	}
 	for _, words := range u["CapabilityBoundingSet"] {
 		if !strings.HasPrefix(words, "~") {
-			t.Errorf("CapabilityBoundingSet=%s takes everything else away", words)
+			t.Errorf("CapabilityBoundingSet=%s drops all other capabilities", words)
 		}
 	}
 	for _, harmful := range []string{
@@ -99,18 +98,18 @@ func TestAgent(t *testing.T) {
 		"ProtectClock", "DeviceAllow", "IPAddressDeny", "PrivateNetwork", "UMask",
 	} {
 		if _, is := u[harmful]; is {
-			t.Errorf("%s is set: the unit itself says why it must not be", harmful)
+			t.Errorf("%s must not be set: see the comment in the unit", harmful)
 		}
 		if !strings.Contains(u.comments(), harmful) {
-			t.Errorf("%s is left out, and no comment says why", harmful)
+			t.Errorf("%s is omitted, but no comment explains why", harmful)
 		}
 	}
 }
 
-// unit is the values of each key of a unit file, in order; comments are under "".
+// unit maps each key of a unit file to its values, in order. Comments are stored under "".
 type unit map[string][]string
 
-func read(t *testing.T, name string) unit {
+func readUnit(t *testing.T, name string) unit {
 	t.Helper()
 	raw, err := fs.ReadFile(os.DirFS("."), name)
 	if err != nil {
@@ -132,7 +131,7 @@ func read(t *testing.T, name string) unit {
 
 func (u unit) comments() string { return strings.Join(u[""], "\n") }
 
-func (u unit) says(t *testing.T, key string, want ...string) {
+func (u unit) assertValues(t *testing.T, key string, want ...string) {
 	t.Helper()
 	if got, is := u[key]; !is || !slices.Equal(got, want) {
 		t.Errorf("%s is %q, want %q", key, got, want)

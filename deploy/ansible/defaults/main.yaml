@@ -1,20 +1,20 @@
 ---
-# The directory on the control machine with the packages (deb or rpm) that hosts are to have.
+# Directory on the control node with the deb or rpm packages to install.
 witnessd_packages: "{{ playbook_dir }}/packages"
 
-# The inventory's groups: the nodes of the witness, three or five, and the database hosts.
+# Inventory groups of the witness nodes (three or five) and of the database hosts.
 witnessd_nodes: witness
 witnessd_databases: databases
 
-# Where the control machine keeps the witness's authority, whose key can make anybody an admin.
+# Directory of the witness's CA on the control node. Anyone with its key can issue admin certificates.
 witnessd_authority: "{{ playbook_dir }}/witness-ca"
 
-# For each database host: the name of the pair that it belongs to, and whether it begins as the mirror.
+# Per database host: the name of its pair, and whether it starts as the mirror.
 witnessd_pair: ""
 witnessd_mirror: false
 
-# Further options of witness-agent setup, such as --data-dir or --set-aside.
+# Extra options for witness-agent setup, such as --data-dir or --set-aside.
 witnessd_setup_options: []
 
-# How long to wait until a new pair is armed: as long as its database takes to be copied.
+# How long to wait for a new pair to be armed. Allow time for a full copy of the database.
 witnessd_wait: 1h

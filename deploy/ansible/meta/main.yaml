@@ -2,7 +2,7 @@
 galaxy_info:
   role_name: witnessd
   author: witnessd
-  description: A witness for database pairs, and the pairs of existing PostgreSQL servers
+  description: Deploy a failover witness and pair existing PostgreSQL servers
   license: Apache-2.0
   min_ansible_version: "2.14"
   platforms:

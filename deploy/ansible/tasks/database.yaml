@@ -1,10 +1,10 @@
 ---
-- name: Look whether the host has a certificate
+- name: Check whether the host has a certificate
   ansible.builtin.stat:
     path: /etc/witnessd/tls/tls.crt
   register: witnessd_certificate
 
-- name: Make a token for the host
+- name: Create an enrollment token
   ansible.builtin.command:
     argv: [witnessctl, token, create, --host, "{{ inventory_hostname }}"]
   delegate_to: localhost
@@ -14,7 +14,7 @@
   no_log: true
   when: not witnessd_certificate.stat.exists
 
-- name: Set the host up
+- name: Set up the host
   ansible.builtin.command:
     argv: "{{ ['witness-agent', 'setup', '--host', inventory_hostname, '--witness', groups[witnessd_nodes] | join(','),
       '--partner', witnessd_partner] + (['--mirror'] if witnessd_mirror else []) + witnessd_setup_options }}"

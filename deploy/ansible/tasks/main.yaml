@@ -6,7 +6,7 @@
   ansible.builtin.include_tasks: node.yaml
   when: inventory_hostname in groups[witnessd_nodes]
 
-# The mirrors come second: each asks its primary's server whether it is let in.
+# Mirrors are set up second, because each one tests its login on the primary.
 - name: Prepare the database hosts
   ansible.builtin.include_tasks: database.yaml
   loop: [false, true]

@@ -1,5 +1,5 @@
 ---
-- name: Write what the nodes need
+- name: Generate the nodes' configuration and certificates
   ansible.builtin.command:
     argv: "{{ ['witnessctl', 'witness', 'init', '--dir', witnessd_authority]
       + groups[witnessd_nodes] | map('regex_replace', '^(.*)$', '\\1=\\1') }}"
@@ -9,7 +9,7 @@
   register: witnessd_initialized
   changed_when: "' 0 files are new' not in witnessd_initialized.stdout"
 
-- name: Copy it to the node
+- name: Copy the configuration and certificates to the node
   ansible.builtin.copy:
     src: "{{ witnessd_authority }}/etc/{{ inventory_hostname }}/witnessd/"
     dest: /etc/witnessd/

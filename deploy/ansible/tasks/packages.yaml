@@ -7,13 +7,13 @@
   loop: "{{ witnessd_files }}"
   register: witnessd_copied
 
-- name: Install them with apt
+- name: Install the packages with apt
   ansible.builtin.apt:
     deb: "/var/cache/witnessd/{{ item | basename }}"
   loop: "{{ witnessd_files }}"
   when: ansible_facts.pkg_mgr == 'apt'
 
-- name: Install them with dnf
+- name: Install the packages with dnf
   ansible.builtin.dnf:
     name: "{{ witnessd_files | map('basename') | map('regex_replace', '^', '/var/cache/witnessd/') | list }}"
     disable_gpg_check: true

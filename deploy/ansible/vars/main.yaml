@@ -1,9 +1,9 @@
 ---
-# What follows from the inventory.
+# Values derived from the inventory.
 witnessd_programs: "{{ ['witnessctl'] + (['witnessd'] if inventory_hostname in groups[witnessd_nodes] else [])
   + (['witness-agent'] if inventory_hostname in groups[witnessd_databases] else []) }}"
 witnessd_suffix: "{{ 'deb' if ansible_facts.pkg_mgr == 'apt' else 'rpm' }}"
-# In the order in which they need each other.
+# In dependency order.
 witnessd_files: "{{ query('fileglob', *(witnessd_programs
   | map('regex_replace', '^(.*)$', witnessd_packages ~ '/\\1[_-][0-9]*.' ~ witnessd_suffix))) }}"
 witnessd_partner: "{{ groups[witnessd_databases] | difference([inventory_hostname]) | map('extract', hostvars)

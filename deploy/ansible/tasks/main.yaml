@@ -21,5 +21,5 @@
   delegate_to: localhost
   become: false
   register: witnessd_created
-  changed_when: "'was there before' not in witnessd_created.stdout"
+  changed_when: witnessd_created.stdout is not search('already exists|was there before') # the latter: up to 0.2.0
   when: inventory_hostname in groups[witnessd_databases] and witnessd_mirror

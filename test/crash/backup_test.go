@@ -69,7 +69,7 @@ func (b *backups) check(t *testing.T) (problems []string) {
 	return problems
 }
 
-// existed compares all pairs of a state with what they have ever been.
+// checkExisted checks every pair in a state against that pair's history.
 func (l *load) existed(state *ledger.Ledger) (problems []string) {
 	known := map[string]*tracked{}
 	for _, p := range l.all() {

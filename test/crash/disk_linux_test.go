@@ -44,7 +44,7 @@ func (w *witness) run(ctx context.Context, n *fleet.Node) <-chan stopped {
 	return ended
 }
 
-// want complains unless the node ended with one of the codes, and with a last line that has all the words.
+// expectExit checks that the node exited with one of the codes, and that its last line has all the words.
 func (s stopped) want(t *testing.T, codes []int, words ...string) {
 	t.Helper()
 	lines := strings.Split(strings.TrimSpace(s.output), "\n")
@@ -61,7 +61,7 @@ func (s stopped) want(t *testing.T, codes []int, words ...string) {
 	}
 }
 
-// contents are all files below a directory.
+// readFiles returns all files below a directory.
 func contents(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -79,9 +79,8 @@ func contents(t *testing.T, dir string) map[string]string {
 	return all
 }
 
-// TestDisks gives one of three nodes a disk that was damaged, that is full, that cannot be written to. The node
-// ends, or refuses to start, in a sentence; the others go on; and when its disk is well the node holds the same
-// as they.
+// TestDisks gives one of three nodes a corrupt, full or read-only disk. The node must exit with a one-line error
+// while the others continue, and must catch up once the disk is repaired.
 func TestDisks(t *testing.T) {
 	if !withPrivateMounts(t) {
 		return
@@ -143,7 +142,7 @@ func (w *witness) lead(ctx context.Context, l *load, leader client) error {
 	})
 }
 
-// damaged starts the node on its files, damaged in many ways, and then on what they were.
+// checkCorruption starts the node on files that are corrupted in various ways, restoring the log each time.
 func (w *witness) damaged(ctx context.Context, t *testing.T, victim client) {
 	data := w.data(victim.node)
 	whole := contents(t, data)
@@ -164,7 +163,7 @@ func (w *witness) damaged(ctx context.Context, t *testing.T, victim client) {
 		"log cut to its heads":  func(b []byte) []byte { return b[:8192] },
 		"head of log zeroed":    func(b []byte) []byte { clear(b[4096:4200]); return b },
 		"bit flipped in a head": func(b []byte) []byte { b[40] ^= 1; return b },
-		// Also in pages that are free by now: nobody reads those.
+		// This also changes free pages, which are never read.
 		"entries changed": func(b []byte) []byte { return bytes.ReplaceAll(b, []byte("reason "), []byte("season ")) },
 	}
 	for name, change := range refused {
@@ -228,8 +227,8 @@ func (w *witness) full(ctx context.Context, t *testing.T, victim client, disk *s
 	}
 }
 
-// noRoomForSnapshot: the backup fails, the node goes on, and nothing is left of the attempt. Nobody writes
-// entries meanwhile; if the nodes vote, the node may end over that, and the attempt says nothing.
+// noRoomForSnapshot checks that a failed backup leaves the node running and no files behind. No client writes,
+// but an election may stop the node; the attempt is then repeated.
 func (w *witness) noRoomForSnapshot(ctx context.Context, t *testing.T, victim client, disk *smallDisk, l *load) {
 	for range 5 {
 		if err := w.lead(ctx, l, victim); err != nil {
@@ -261,5 +260,5 @@ func (w *witness) noRoomForSnapshot(ctx context.Context, t *testing.T, victim cl
 		}
 		return
 	}
-	t.Error("the nodes do nothing but vote")
+	t.Error("an election interrupted every attempt")
 }

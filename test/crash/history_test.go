@@ -10,7 +10,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// content is the part of a record that these tests change: every change makes one that never was before.
+// content is the part of a record that these tests change. Every change produces a new value.
 type content struct {
 	mode    string
 	reason  string
@@ -33,8 +33,8 @@ type tracked struct {
 	mu       sync.Mutex
 	id       string
 	revision uint64 // the newest that was acknowledged or read
-	// contents has one content for each revision up to the newest. For the next one it has all that was asked
-	// for: a request whose answer was lost may still be on its way when the pair is read, and come first.
+	// contents has one value for each known revision. The next revision has every requested value, because a
+	// request whose response was lost may still be applied.
 	contents map[uint64][]content
 	removing bool // the removal was asked for
 	removed  bool // the removal was acknowledged or read
@@ -45,7 +45,7 @@ func newTracked(name string) *tracked {
 	return &tracked{name: name, contents: map[uint64][]content{}}
 }
 
-// next notes what is about to be asked for: a backup may hold it before the answer is here.
+// recordRequest records a change before it is sent: a backup may contain it before the response arrives.
 func (p *tracked) next(want content) (revision uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -59,7 +59,7 @@ func (p *tracked) now() content {
 	return p.contents[p.revision][0]
 }
 
-// acknowledged takes in the answer to the change that was asked for last.
+// recordAck checks and records the response to the last change.
 func (p *tracked) acknowledged(m *witnessv1.Pair, want content) error {
 	if err := p.read(m); err != nil {
 		return err
@@ -70,7 +70,7 @@ func (p *tracked) acknowledged(m *witnessv1.Pair, want content) error {
 	return nil
 }
 
-// read takes in the pair as it is: as it was known last, or as one of the changes asked for since has made it.
+// recordRead checks that the pair is unchanged or reflects a pending request, and records its state.
 func (p *tracked) read(m *witnessv1.Pair) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -88,7 +88,7 @@ func (p *tracked) read(m *witnessv1.Pair) error {
 	return nil
 }
 
-// existed says whether the pair was ever like that.
+// checkExisted returns an error unless the pair had this content at this revision.
 func (p *tracked) existed(r pair.Record) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -25,9 +25,9 @@ var (
 	live  = flag.Int("live", 0, "with so many pairs that have real agents and databases besides")
 )
 
-// TestKills kills nodes at any moment, one, two or all, and starts them again on what is on their disks, while
-// clients change pairs and take backups. In the end every change that was acknowledged is on every node, all
-// nodes are equal, and every backup holds what once was. From the last of them a new witness is made.
+// TestKills kills and restarts one, two or all nodes at random while clients change pairs and take backups. All
+// nodes must end up equal, with every acknowledged change, and every backup must hold a past state. The last
+// backup is then restored.
 func TestKills(t *testing.T) {
 	if *seed == 0 {
 		*seed = rand.Uint64()
@@ -107,7 +107,7 @@ func (w *witness) strike(ctx context.Context, rng *rand.Rand) (killed int, err e
 	return killed, nil
 }
 
-// settle waits until all nodes know the same, and compares that with what the clients were told.
+// checkFinalState waits for the nodes to converge, and compares their state with the acknowledged changes.
 func (w *witness) settle(ctx context.Context, l *load) (problems []string) {
 	rng := rand.New(rand.NewPCG(0, 0))
 	for _, p := range l.all() {
@@ -123,7 +123,7 @@ func (w *witness) settle(ctx context.Context, l *load) (problems []string) {
 	return append(problems, compare(views[0], l.all())...)
 }
 
-// alike waits until all nodes have come to the same index. Then they must know the same.
+// waitConverged waits until all nodes are at the same index, and checks that their states are equal.
 func (w *witness) alike(ctx context.Context) ([]view, error) {
 	views := make([]view, len(w.clients))
 	same := func() (yes bool, err error) {
@@ -155,7 +155,7 @@ func (w *witness) alike(ctx context.Context) ([]view, error) {
 	return views, errors.Join(problems...)
 }
 
-// settlePair reads a pair until somebody answers.
+// settlePair reads a pair, retrying until a node responds.
 func (l *load) settlePair(ctx context.Context, rng *rand.Rand, p *tracked) error {
 	return l.persist(ctx, rng, func(ctx context.Context, c client) error {
 		r, err := c.admin.ListPairs(ctx, &witnessv1.ListPairsRequest{})

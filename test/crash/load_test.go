@@ -26,8 +26,7 @@ const (
 	pairsEach = 6
 
 	callTimeout = 2 * time.Second
-	// patience is how long the witness may be without an answer. All three nodes may have been killed, on a
-	// machine that runs other tests.
+	// recoveryTimeout allows for a restart of all three nodes on a busy machine.
 	patience = 30 * time.Second
 )
 
@@ -157,7 +156,7 @@ func (l *load) change(ctx context.Context, rng *rand.Rand, p *tracked) error {
 // request asks for a change that was decided on a revision.
 type request func(ctx context.Context, c client, revision uint64) (*witnessv1.Pair, error)
 
-// wish is a change that the pair has not had before: what is already so would not be written down.
+// randomChange returns a change to new content, because a no-op would not be logged.
 func (p *tracked) wish(rng *rand.Rand) (want content, ask request) {
 	p.changes++
 	want = p.now()
@@ -203,7 +202,7 @@ func (l *load) remove(ctx context.Context, rng *rand.Rand, p *tracked) error {
 	return err
 }
 
-// errPermanent wraps what is wrong with an answer, as opposed to there being none.
+// errPermanent marks a wrong response, which must not be retried.
 type errPermanent struct{ error }
 
 func permanent(err error) error {
@@ -213,7 +212,7 @@ func permanent(err error) error {
 	return errPermanent{err}
 }
 
-// persist asks one node after the other until one answers.
+// retryCall calls random nodes until one responds.
 func (l *load) persist(ctx context.Context, rng *rand.Rand, ask func(context.Context, client) error) error {
 	var last error
 	for end := time.Now().Add(patience); time.Now().Before(end); {

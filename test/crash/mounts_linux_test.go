@@ -13,8 +13,8 @@ import (
 
 const privateMounts = "CRASH_PRIVATE_MOUNTS"
 
-// withPrivateMounts runs the test that calls it once more, as a process that can mount file systems which
-// nobody else sees and which end with it. It says whether the caller is that process.
+// withPrivateMounts reruns the calling test in a process with its own mount namespace. It reports whether the
+// caller is that process.
 func withPrivateMounts(t *testing.T) bool {
 	t.Helper()
 	if os.Getenv(privateMounts) != "" {
@@ -61,8 +61,7 @@ func mountOver(dir string, size int) (*smallDisk, error) {
 		errors.Join(os.CopyFS(dir, os.DirFS(aside)), private(dir))
 }
 
-// private closes what was copied, which has lost its modes on the way: a node refuses to start on files that are open
-// to others.
+// restrictModes restores the modes that copying lost: a node refuses files that others can read.
 func private(dir string) error {
 	return filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil {
@@ -95,7 +94,7 @@ func (d *smallDisk) fill(leave int64) error {
 
 func (d *smallDisk) empty() error { return os.RemoveAll(d.filler) }
 
-// readOnly must be called while nobody has a file open on it.
+// readOnly requires that no file on the disk is open.
 func (d *smallDisk) readOnly(yes bool) error {
 	flags := uintptr(syscall.MS_REMOUNT)
 	if yes {

@@ -18,9 +18,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 
-// restored loses all nodes and makes a new witness of three in new directories, as docs/operations.md says, from
-// a backup that was taken while clients wrote: every pair is as it once was, on every node. A backup that is
-// not whole is refused, and leaves nothing behind.
+// checkRestore replaces all nodes from a backup taken under load, following docs/operations.md. Every node must
+// then have the backup's pairs. A corrupt backup must be rejected and leave no files.
 func (w *witness) restored(ctx context.Context, t *testing.T, backup []byte) {
 	then := ledger.New()
 	if _, err := raftstore.Restore(raftstore.Restoration{

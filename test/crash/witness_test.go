@@ -74,8 +74,8 @@ func (w *witness) call(ctx context.Context, rng *rand.Rand, ask func(context.Con
 	return ask(ctx, w.clients[rng.IntN(len(w.clients))])
 }
 
-// opened waits until a node that was started answers, which it does once its store is open, and looks at its
-// term: what a node has written down of it, it must not forget.
+// waitOpen waits until a started node has opened its store and responds, and checks that its term has not gone
+// back.
 func (w *witness) opened(ctx context.Context, c client) error {
 	var last error
 	for end := time.Now().Add(patience); time.Now().Before(end) && ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
@@ -140,7 +140,7 @@ func (c client) backup(ctx context.Context) ([]byte, error) {
 // data is a node's data directory.
 func (w *witness) data(n *fleet.Node) string { return filepath.Join(w.Dir(), n.ID, "data") }
 
-// complaints are the lines of the nodes' logs that no crash excuses.
+// fatalLogLines returns the log lines that must not appear even after a crash.
 func (w *witness) complaints() []string {
 	var found []string
 	for _, n := range w.Nodes {

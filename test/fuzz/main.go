@@ -5,7 +5,7 @@
 // A target is any Fuzz function of a test file, so a new one needs no entry anywhere. What is found
 // interesting stays in Go's own cache and makes the next run begin where this one ended. The first target that
 // fails ends the run; the command that replays its input is printed, and the input lies where Go puts it, in the
-// package's testdata: keep it there once it is the regression test of a mended bug.
+// package's testdata: keep it there once it is the regression test of a fixed bug.
 package main
 
 import (
@@ -116,22 +116,22 @@ func list(ctx context.Context, packages string) ([]target, error) {
 	return all, nil
 }
 
-// progress is what `go test -fuzz` says every three seconds and at the end.
+// progress matches the status line that `go test -fuzz` prints every three seconds and on exit.
 var progress = regexp.MustCompile(`execs: (\d+) .*new interesting: (\d+) \(total: (\d+)\)`)
 
 // failing is how go test names the input that made a target fail: a new one, or one of the corpus.
 var failing = regexp.MustCompile(`(?:go test -run=|seed corpus entry: )(Fuzz\S+)`)
 
-// timeUp is all that go test says when its own end of the time, and nothing else, failed the target: a race in Go's
-// fuzzer before 1.27 (golang/go#75804). No input failed, or it would be named.
+// timeUp matches a spurious failure at the end of the fuzz time, caused by a race in Go before 1.27
+// (golang/go#75804). A real failure would name its input.
 var timeUp = regexp.MustCompile(`^--- FAIL: Fuzz\S+ \(\S+\)\n\s+context deadline exceeded\n` +
 	`FAIL\n$`)
 
 // program is a package's test binary for all of its targets.
 type program struct{ pkg, path, dir, cache string }
 
-// build makes a package's program once: everything that it needs is built anew to be watched, and linking it for each
-// target would take longer than a short run.
+// buildProgram builds a package's instrumented test binary once. Linking for each target would take longer than a
+// short run.
 func build(ctx context.Context, pkg, path string) (program, error) {
 	cmd := exec.CommandContext(ctx, "go", "test", "-c", "-fuzz", "^Fuzz", "-o", path, pkg)
 	if out, err := cmd.CombinedOutput(); err != nil {
@@ -192,7 +192,7 @@ func (t target) fuzz(ctx context.Context, p program, each time.Duration) error {
 	return fmt.Errorf("%s: %w", t.name, err)
 }
 
-// watch reads what go test says: the last progress, and everything that is none.
+// parseOutput returns the last progress figures, and all other output.
 func watch(said io.Reader) (execs, found, total, rest string) {
 	execs, found, total = "0", "0", "0"
 	var other strings.Builder

@@ -48,7 +48,8 @@ func TestSwitchover(t *testing.T) {
 	}
 }
 
-// TestAgentThatDoesNotAnswer: its host's sessions are shut in less than a lease, and nobody is sent there.
+// TestAgentThatDoesNotAnswer checks that the host's sessions are closed within a lease, and that it gets no new
+// ones.
 func TestAgentThatDoesNotAnswer(t *testing.T) {
 	p := newPair(t)
 	writer := p.must(p.writes, "db1")
@@ -85,7 +86,7 @@ func TestOneOddAnswer(t *testing.T) {
 	p.db1.mu.Lock()
 	defer p.db1.mu.Unlock()
 	if p.db1.odd != 0 {
-		t.Error("nobody has asked")
+		t.Error("HAProxy sent no health check")
 	}
 }
 

@@ -26,7 +26,7 @@ type pair struct {
 	ended         chan struct{} // closed when HAProxy has ended
 }
 
-// host is a database that says its name and then repeats what it hears, and the agent's role endpoints beside it.
+// host is a fake database, which sends its name and then echoes, with the agent's role endpoints.
 type host struct {
 	name     string
 	database net.Listener
@@ -112,7 +112,6 @@ func (h *host) line() string {
 	return fmt.Sprintf(" %s check port %s", h.database.Addr(), port)
 }
 
-// free finds an address that nobody listens on.
 func free(t *testing.T) string {
 	l := listen(t)
 	defer l.Close()
@@ -161,7 +160,7 @@ func newHost(t *testing.T, name string, shown agent.Shown) *host {
 	return h
 }
 
-// is changes what the agent knows.
+// setStatus changes the status that the agent serves.
 func (h *host) is(shown agent.Shown) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -225,7 +224,6 @@ func connect(address string) (*session, error) {
 	return s, nil
 }
 
-// says whether the session still works.
 func (s *session) works() bool {
 	_ = s.conn.SetDeadline(time.Now().Add(2 * time.Second))
 	if _, err := fmt.Fprintln(s.conn, "hello"); err != nil {
@@ -249,11 +247,11 @@ func (p *pair) must(address, at string) *session {
 	return s
 }
 
-// steady is how many connections in a row must reach a host: HAProxy spreads them over all that it takes for good,
-// which right after its start is every one.
+// steady is how many consecutive connections must reach a host. HAProxy balances over all healthy servers, and at
+// first considers all healthy.
 const steady = 6
 
-// until returns how long it takes until new connections, and all after them, reach the host; "": reach none.
+// waitRouted returns how long it takes until new connections consistently reach the host ("": no host).
 func (p *pair) until(address, at string) time.Duration {
 	p.t.Helper()
 	began, first, row := time.Now(), time.Duration(0), 0

@@ -23,7 +23,7 @@ type clients struct {
 	cuts []cut
 }
 
-// A cut is the end of a session that its client did not want.
+// A cut is an unexpected disconnect.
 type cut struct {
 	at  time.Time
 	why string
@@ -34,7 +34,7 @@ func (c cut) String() string { return c.at.Format("15:04:05.000") + " " + c.why 
 const (
 	sessions = 3
 	between  = 5 * time.Millisecond // two commits of a client
-	patience = 5 * time.Second      // before a client gives a session up: commits may wait for a lost mirror
+	patience = 5 * time.Second      // commits may wait for a lost mirror
 )
 
 func startClients(ctx context.Context, e engine) *clients {
@@ -50,7 +50,7 @@ func startClients(ctx context.Context, e engine) *clients {
 	return c
 }
 
-// serve is one session.
+// runSession commits rows until the first error.
 func (c *clients) serve(ctx context.Context) {
 	conn, err := c.connect(ctx)
 	if err != nil {
@@ -75,7 +75,7 @@ func (c *clients) serve(ctx context.Context) {
 	}
 }
 
-// since is the longest time without an acknowledged commit, when it began, and the sessions that were cut.
+// downtimeSince returns the longest gap between acknowledged commits, its start, and the disconnects.
 func (c *clients) since(from time.Time) (longest time.Duration, began time.Time, cuts []cut) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -97,7 +97,7 @@ func (c *clients) since(from time.Time) (longest time.Duration, began time.Time,
 	return longest, began, cuts
 }
 
-// lost looks every acknowledged row up.
+// checkRows returns an error if an acknowledged row is missing.
 func (c *clients) lost(ctx context.Context) error {
 	c.mu.Lock()
 	rows := slices.Clip(c.rows)

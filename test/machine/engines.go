@@ -15,7 +15,7 @@ import (
 type engine struct {
 	image     string // suffix of the common disk's name
 	unit      string // that Debian runs the server in
-	site      string // script: what somebody has set up on both database hosts before installing the agent
+	site      string // script: the setup of both database hosts before the agent is installed
 	primary   string // script: the application's database, on db1
 	mirror    string // script: what the documentation asks for on db2
 	connect   func(ctx context.Context) (session, error)

@@ -17,7 +17,7 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// A host is one machine. Its disk is the common one with its own changes over it.
+// A host is one machine. Its disk is an overlay on the base image.
 type host struct {
 	name, address string
 	dir           string // its disk, its changes and its console
@@ -28,7 +28,7 @@ type host struct {
 
 func (h *host) disk(name string) string { return filepath.Join(h.dir, "disk", name) }
 
-// assemble makes the disk, with what whoever installs a machine would have said.
+// createDisk mounts the overlay, and configures the host name, network and SSH key.
 func (h *host) assemble(common, key string, names string) error {
 	// With the last one the journal outlives a reboot.
 	for _, d := range []string{"disk", "work", "changes/var/log/journal"} {
@@ -57,7 +57,7 @@ func (h *host) assemble(common, key string, names string) error {
 	return nil
 }
 
-// rebootStatus is how systemd-nspawn ends where its machine wants to be started again.
+// rebootStatus is systemd-nspawn's exit code for a reboot.
 const rebootStatus = 133
 
 // start turns the machine on. It is started again when it reboots, and stays off when it is turned off.
@@ -93,8 +93,8 @@ func (h *host) start() error {
 	return nil
 }
 
-// switchOff pulls the plug: the machine is cut from the network first, so that nobody is told, and then all its
-// processes are killed.
+// switchOff simulates a power loss. It removes the network link first, so that peers get no TCP reset, and then
+// kills all processes.
 func (h *host) switchOff(ctx context.Context) error {
 	first, err := h.firstProcess()
 	if err != nil {
@@ -156,7 +156,7 @@ func (h *host) reboot(ctx context.Context) error {
 	}
 }
 
-// mark reads what the machine's systemd has noted at a control group.
+// readCgroupAttr reads an extended attribute that systemd has set on a control group.
 func (h *host) mark(group, name string) (string, error) {
 	for _, hierarchy := range hierarchies {
 		value := make([]byte, 64)
@@ -168,12 +168,12 @@ func (h *host) mark(group, name string) (string, error) {
 	return "", fmt.Errorf("%s: no control group %s has %s", h.name, group, name)
 }
 
-// run is what an administrator does there, as root.
+// run runs a script on the host as root.
 func (h *host) run(ctx context.Context, script string) (string, error) {
 	return said(exec.CommandContext(ctx, "ssh", "root@"+h.name, script))
 }
 
-// said carries out a command and returns what it says, which an error holds too.
+// runCommand returns a command's output, and includes it in any error.
 func said(cmd *exec.Cmd) (string, error) {
 	out, err := cmd.CombinedOutput()
 	text := strings.TrimSpace(string(out))

@@ -17,7 +17,7 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// A laboratory is the machines, and the desk of their administrator: this program's own files with some put over them.
+// A laboratory is the machines and the administrator's workstation, which is this process's mount namespace.
 type laboratory struct {
 	dir      string
 	packages string // the release that is installed
@@ -57,7 +57,7 @@ func newLaboratory(ctx context.Context, dir, packages string, e engine) (*labora
 	}
 	key, err := l.furnish(ctx, names.String())
 	if err != nil {
-		return nil, fmt.Errorf("furnish the administrator's desk: %w", err)
+		return nil, fmt.Errorf("set up the workstation: %w", err)
 	}
 	common, err := os.Readlink(filepath.Join(dir, "common"))
 	if err != nil {
@@ -100,7 +100,7 @@ func mount(source, target, kind, options string) error {
 	return nil
 }
 
-// cover puts a file or a directory over one of this machine's, for this program alone.
+// bindMount mounts a file or directory over another, in this mount namespace only.
 func cover(with, over string) error {
 	if err := unix.Mount(with, over, "", unix.MS_BIND, ""); err != nil {
 		return fmt.Errorf("put %s over %s: %w", with, over, err)
@@ -108,10 +108,10 @@ func cover(with, over string) error {
 	return nil
 }
 
-// furnish makes the network, and a desk from which ssh leads to every machine. It returns the key that lets it in.
+// setUpWorkstation creates the network and the SSH configuration. It returns the public key.
 func (l *laboratory) furnish(ctx context.Context, names string) (string, error) {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
-		return "", fmt.Errorf("keep what is mounted to this program: %w", err)
+		return "", fmt.Errorf("make mounts private: %w", err)
 	}
 	home := filepath.Join(l.dir, "desk")
 	ssh := filepath.Join(l.dir, "ssh")
@@ -138,7 +138,7 @@ func (l *laboratory) furnish(ctx context.Context, names string) (string, error) 
 		cover(ssh, "/etc/ssh/ssh_config.d"), cover(filepath.Join(l.dir, "hosts"), "/etc/hosts"))
 }
 
-// desk carries out what the administrator types at his own machine, up to the first command that fails.
+// runScript runs a script on the workstation, stopping at the first failure.
 func (l *laboratory) desk(ctx context.Context, script string) (string, error) {
 	return said(l.shell(ctx, "-ec", script))
 }
@@ -151,7 +151,7 @@ func (l *laboratory) shell(ctx context.Context, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// open gives the terminal to whoever wants to look around.
+// openShell starts an interactive shell on the workstation.
 func (l *laboratory) open(ctx context.Context) error {
 	cmd := l.shell(ctx)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
@@ -204,13 +204,13 @@ func (l *laboratory) run(ctx context.Context, rows []row, slack float64) []strin
 	return failed
 }
 
-// settled is when a row has caused what it may: a right that nobody renews lasts for a lease.
+// settleDelay is long enough for a lease to expire, so that all effects of a row show.
 const settled = 4 * time.Second
 
 // pause waits until what has just happened has had its effects.
 func (l *laboratory) pause(ctx context.Context) error { return clock.Sleep(ctx, settled) }
 
-// journals is where what the machines have said is kept.
+// journals is the directory where the machines' journals are saved.
 const journals = "bin/machine"
 
 func (l *laboratory) keepJournals(ctx context.Context) {
@@ -223,7 +223,7 @@ func (l *laboratory) keepJournals(ctx context.Context) {
 	}
 }
 
-// try does one row and says what clients saw.
+// runRow runs a row and describes what clients observed.
 func (l *laboratory) try(ctx context.Context, r row, slack float64) (string, error) {
 	var before state
 	if !r.first && l.ordinary == nil {
@@ -249,7 +249,7 @@ func (l *laboratory) try(ctx context.Context, r row, slack float64) (string, err
 		return saw, err
 	}
 	if gap > time.Duration(float64(r.gap)*slack) {
-		err = fmt.Errorf("nobody could write for %v from %s, promised are %v", gap, began.Format("15:04:05.000"), r.gap)
+		err = fmt.Errorf("write downtime of %v from %s, want at most %v", gap, began.Format("15:04:05.000"), r.gap)
 	}
 	if r.quiet {
 		if len(cut) > 0 {

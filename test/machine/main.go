@@ -1,11 +1,10 @@
-// Command machine runs what `make release` has built as users have it: installed by apt on five machines with Debian's
-// systemd, three nodes and two database hosts, with clients that commit all the time. It sets the witness and a pair up
-// as the quick start says, then does one thing after the other that befalls such machines: a restart, an upgrade, a
-// reboot. It prints how long clients could not write, and exits with 1 if a row promises less. It needs root and Linux.
+// Command machine tests the packages of `make release`. It installs them with apt on five Debian machines with
+// systemd (three nodes, two database hosts) and follows the quick start while clients commit. It then runs
+// scenarios, called rows, such as restarts, upgrades and reboots. It prints each row's write downtime, and exits
+// with 1 if one exceeds its limit. It needs root and Linux.
 //
-// The machines are containers (systemd-nspawn) on disks that lie over a common one. They live in namespaces of this
-// program's own, so the kernel ends them all with it; what is left on the disk and in the control groups is removed at
-// the end, or by the next run if this one is killed.
+// The machines are systemd-nspawn containers on overlays of one image. They run in this program's namespaces, so
+// they die with it. Files and control groups are removed on exit, or by the next run after a kill.
 package main
 
 import (
@@ -58,7 +57,7 @@ func main() {
 	}
 }
 
-// apart starts this program again, in namespaces of its own, and removes afterwards what does not end with those.
+// runInNamespaces re-executes this program in new namespaces, and cleans up afterwards.
 func apart(ctx context.Context, suite string) error {
 	if os.Geteuid() != 0 {
 		return errors.New("only root can start machines")
@@ -96,7 +95,7 @@ func apart(ctx context.Context, suite string) error {
 	return errors.Join(err, removePlaces(dir))
 }
 
-// work is done inside.
+// runInside is the main function inside the namespaces.
 func work(ctx context.Context, dir, packages string, e engine, chosen []row, slack float64, shell bool) error {
 	l, err := newLaboratory(ctx, dir, packages, e)
 	if err != nil {

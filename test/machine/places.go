@@ -18,7 +18,7 @@ const disks = "/var/cache/witnessd-tests/machine"
 // hierarchies are where control groups may be: each machine's systemd needs one of its own to make more in it.
 var hierarchies = []string{"/sys/fs/cgroup/systemd", "/sys/fs/cgroup/unified", "/sys/fs/cgroup"}
 
-// ours begins the name of all that a run makes outside of its namespaces. Its pid follows.
+// runPrefix and the process ID name everything that a run creates outside its namespaces.
 const ours = "run-"
 
 func groupOf(dir string) string { return "witnessd-machine-" + filepath.Base(dir) }
@@ -50,7 +50,7 @@ func removePlaces(dir string) error {
 	return err
 }
 
-// removeLeftovers removes what runs have left that were killed.
+// removeLeftovers cleans up after runs that were killed.
 func removeLeftovers() error {
 	found, err := filepath.Glob(filepath.Join(disks, ours+"*"))
 	for _, dir := range found {

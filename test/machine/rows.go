@@ -8,14 +8,14 @@ import (
 	"time"
 )
 
-// A row is something that befalls the machines, and what clients may notice of it.
+// A row is a scenario with limits on its effect on clients.
 type row struct {
 	name  string
-	gap   time.Duration // the longest time that nobody can write
-	quiet bool          // no session is cut, and the right stays where it is
+	gap   time.Duration // maximum write downtime
+	quiet bool          // no disconnect, and no change of primary or epoch
 	first bool          // there is no pair before it
 	once  bool          // it cannot be repeated
-	last  bool          // nor after it
+	last  bool          // there is no pair after it
 	do    func(context.Context, *laboratory) error
 }
 
@@ -50,7 +50,7 @@ func isOtherRow(r row) bool {
 	return slices.ContainsFunc(otherRows, func(other row) bool { return other.name == r.name })
 }
 
-// choose returns the rows that are named, and those without which there is nothing to do.
+// selectRows returns the named rows and the setup row.
 func choose(only string) ([]row, error) {
 	switch only {
 	case "":
@@ -81,7 +81,7 @@ func choose(only string) ([]row, error) {
 	return chosen, nil
 }
 
-// repeat has the rows that leave a pair behind several times.
+// repeatRows repeats each repeatable row.
 func repeat(rows []row, times int) []row {
 	var all []row
 	for _, r := range rows {
@@ -94,7 +94,7 @@ func repeat(rows []row, times int) []row {
 	return all
 }
 
-// both are the pair's hosts as they are now.
+// currentHosts returns the pair's hosts by their current roles.
 func (l *laboratory) both(ctx context.Context) (primary, mirror *host, err error) {
 	now, err := l.state(ctx)
 	if err != nil {
@@ -114,19 +114,19 @@ func (h *host) until(ctx context.Context, command string) error {
 	return nil
 }
 
-// expect is an error unless a command on the host says this.
+// expectOutput returns an error unless the command prints want.
 func (h *host) expect(ctx context.Context, command, want string) error {
 	said, err := h.run(ctx, command)
 	if err != nil {
 		return err
 	}
 	if said != want {
-		return fmt.Errorf("%s: %s says %q, want %q", h.name, command, said, want)
+		return fmt.Errorf("%s: %s printed %q, want %q", h.name, command, said, want)
 	}
 	return nil
 }
 
-// units looks at what systemd has made of them.
+// checkUnits checks that no unit has failed, and that systemd-oomd spares the agent.
 func units(ctx context.Context, l *laboratory) error {
 	for name, h := range l.hosts {
 		if err := h.expect(ctx, "systemctl --failed --quiet --no-legend list-units", ""); err != nil {
@@ -153,11 +153,11 @@ func restart(ctx context.Context, l *laboratory) error {
 	return nil
 }
 
-// hang stops the primary's agent as a debugger would. Systemd kills it when most of the lease is over, and starts
-// another. On a busy machine that one may come too late to renew the lease: then service has ended.
+// freezeAgent suspends the primary's agent. systemd restarts it when most of the lease is over. On a busy machine
+// the new agent may be too late to renew the lease, and the database is fenced.
 func hang(ctx context.Context, l *laboratory) error { return l.restarted(ctx, "STOP") }
 
-// kill ends the primary's agent. What would end service in its place finds another that looks after it.
+// killAgent kills the primary's agent. systemd restarts it before the database would be fenced.
 func kill(ctx context.Context, l *laboratory) error { return l.restarted(ctx, "KILL") }
 
 // restarted sends the primary's agent a signal and waits until systemd has started another.
@@ -221,8 +221,8 @@ func rebootNodes(ctx context.Context, l *laboratory) error {
 	return nil
 }
 
-// startByHand stops the primary's agent for good. What ends service in its place does; and who then starts the server
-// as he was used to gets no second primary.
+// startByHand stops the primary's agent, so that its database is fenced. Starting the server manually must not
+// create a second primary.
 func startByHand(ctx context.Context, l *laboratory) error {
 	primary, mirror, err := l.both(ctx)
 	if err != nil {
@@ -244,7 +244,7 @@ func startByHand(ctx context.Context, l *laboratory) error {
 	if _, err := l.desk(ctx, "! pg_isready -q -t 1 -h "+primary.name); err != nil {
 		return fmt.Errorf("%s lets clients in beside %s: %w", primary.name, mirror.name, err)
 	}
-	// Nor for programs on the host, which no fence of the kernel keeps out.
+	// Local clients bypass the kernel fence, but must not be able to commit either.
 	const write = "timeout 3 runuser -u postgres -- psql -qd app -c 'insert into acknowledged values (0)'"
 	if said, err := primary.run(ctx, write); err == nil {
 		return fmt.Errorf("%s acknowledges commits beside %s: %s", primary.name, mirror.name, said)
@@ -300,8 +300,7 @@ func rebootOrdinary(ctx context.Context, l *laboratory) error {
 	return l.ordinary.until(ctx, "pg_isready -q")
 }
 
-// rpm installs, upgrades and removes the other kind of package. There is no machine with the system that it is for, but
-// its scripts run here too.
+// checkRPM installs, upgrades and removes the RPM packages. Their scripts also run on Debian.
 func rpm(ctx context.Context, l *laboratory) error {
 	const pid = "systemctl show --value -p MainPID witness-agent"
 	if _, err := l.desk(ctx, "scp -q release/*.rpm root@"+l.spare.name+":/tmp/"); err != nil {

@@ -108,7 +108,7 @@ func rebootWithoutWitness(ctx context.Context, l *laboratory) error {
 	return errors.Join(err, onNodes("start"), l.caughtUp(ctx), l.checkReboot(ctx, primary))
 }
 
-// switchOffDrained pulls the plug of a mirror's host as soon as its drain says that this is safe.
+// switchOffDrained cuts the power of the mirror's host as soon as it is drained.
 func switchOffDrained(ctx context.Context, l *laboratory) error {
 	_, mirror, err := l.both(ctx)
 	if err != nil {

@@ -17,15 +17,14 @@ var claims struct {
 	held []net.Listener
 }
 
-// Free is a loopback address with a port that nobody listens on, and that nobody else gets from here before this
-// process ends: servers are started late, and started again, while other tests look for ports. It lies below the
-// range from which the kernel takes ports for outgoing connections.
+// Free returns a loopback address with an unused port, reserved until this process exits: servers start late or
+// restart while other tests search for ports. The port is below the kernel's ephemeral range.
 func Free() (string, error) {
 	claims.Lock()
 	defer claims.Unlock()
 	for range 1000 {
 		port := strconv.Itoa(10000 + rand.IntN(20000))
-		// A name without a file, which the kernel takes away with the process.
+		// An abstract socket, which disappears with the process.
 		claim, err := net.Listen("unix", "@witnessd-test-port-"+port)
 		if err != nil {
 			continue // Another test's.
@@ -34,7 +33,7 @@ func Free() (string, error) {
 		listener, err := net.Listen("tcp", address)
 		if err != nil {
 			_ = claim.Close()
-			continue // Somebody else's.
+			continue // In use.
 		}
 		claims.held = append(claims.held, claim)
 		if err := listener.Close(); err != nil {
@@ -45,7 +44,7 @@ func Free() (string, error) {
 	return "", errors.New("find a free port on loopback: none between 10000 and 30000")
 }
 
-// For is a free one for a test.
+// For is Free for a test.
 func For(t testing.TB) string {
 	t.Helper()
 	address, err := Free()
@@ -55,7 +54,7 @@ func For(t testing.TB) string {
 	return address
 }
 
-// Several are so many free ones.
+// Several returns n free addresses.
 func Several(n int) ([]string, error) {
 	var all []string
 	for range n {

@@ -19,28 +19,28 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// crowdSize is how many agents a process has: more would run out of files.
+// hostsPerWorker keeps a worker process below the file descriptor limit.
 const crowdSize = 5000
 
-// roomOfOne is how many bytes an agent uses between two collections of garbage.
+// heapPerAgent is how many bytes an agent allocates between two garbage collections.
 const roomOfOne = 400 << 10
 
-// Guest is a host whose agent is one of a crowd's.
+// HostSpec identifies a simulated host.
 type Guest struct {
 	Name   string
 	Number int
 	Files  identity.Files
 }
 
-// Crowd is the agents of some hosts, in a process of their own that does what the benchmark says by net/rpc. The two of
-// a pair are beside each other, and hosts are named by their places in it.
+// Worker runs many agents in a child process, which the benchmark controls through net/rpc. Hosts are addressed
+// by index, and the two hosts of a pair are adjacent.
 type Crowd struct {
 	ctx   context.Context
 	hosts []*host
 	books books
 }
 
-// serveCrowd answers the benchmark until it hangs up.
+// serveWorker serves the benchmark's calls until it disconnects.
 func serveCrowd(ctx context.Context) error {
 	// Thousands of agents would wait here for one garbage collector. In real life each has its own.
 	debug.SetGCPercent(-1)
@@ -63,7 +63,7 @@ type pipe struct {
 func (p pipe) Write(b []byte) (int, error) { return p.out.Write(b) }
 func (p pipe) Close() error                { return errors.Join(p.ReadCloser.Close(), p.out.Close()) }
 
-// Invitation names the hosts of a crowd.
+// WorkerConfig lists the hosts of a worker.
 type Invitation struct {
 	Memory    int64 // bytes that it may use before it collects garbage
 	Endpoints []string
@@ -71,7 +71,7 @@ type Invitation struct {
 	Instances int // of each host
 }
 
-// Invite prepares the agents.
+// Configure prepares the agents.
 func (c *Crowd) Invite(i Invitation, _ *struct{}) error {
 	debug.SetMemoryLimit(i.Memory)
 	// In a virtual machine the first use of a page can take longer than a heartbeat.
@@ -94,13 +94,13 @@ func (c *Crowd) Invite(i Invitation, _ *struct{}) error {
 	return nil
 }
 
-// Arrival says who comes, and how many in a second; 0: all at once.
+// StartRequest selects the hosts to start, and how many per second (0: all at once).
 type Arrival struct {
 	Places []int
 	Pace   float64
 }
 
-// Come starts agents.
+// Start starts agents.
 func (c *Crowd) Come(a Arrival, _ *struct{}) error {
 	begun := time.Now()
 	for n, place := range a.Places {
@@ -113,8 +113,8 @@ func (c *Crowd) Come(a Arrival, _ *struct{}) error {
 	return nil
 }
 
-// catchUp waits until the agents of this process have had their turn. Each real one has a processor of its own; here
-// thousands that start together would keep each other waiting until their calls time out, whatever the witness does.
+// catchUp waits for the run queue to drain. Real agents have their own CPUs; here, thousands that start together
+// would starve each other until their calls time out.
 func catchUp() {
 	waiting := []metrics.Sample{{Name: "/sched/goroutines/runnable:goroutines"}}
 	for metrics.Read(waiting); waiting[0].Value.Uint64() > 2; metrics.Read(waiting) {
@@ -122,7 +122,7 @@ func catchUp() {
 	}
 }
 
-// Lose has hosts fall silent, all at once.
+// Lose makes hosts unreachable, all at once.
 func (c *Crowd) Lose(places []int, _ *struct{}) error {
 	for _, place := range places {
 		c.hosts[place].lose()
@@ -130,7 +130,7 @@ func (c *Crowd) Lose(places []int, _ *struct{}) error {
 	return nil
 }
 
-// Leave loses hosts and ends their agents, one after the other: others in this process are to go on meanwhile.
+// Stop makes hosts unreachable and stops their agents one at a time, so that other agents keep running.
 func (c *Crowd) Leave(places []int, _ *struct{}) error {
 	_ = c.Lose(places, nil)
 	for _, place := range places {
@@ -140,17 +140,17 @@ func (c *Crowd) Leave(places []int, _ *struct{}) error {
 	return nil
 }
 
-// Seen is what the hosts of a crowd are.
+// WorkerStatus summarizes a worker's hosts.
 type Seen struct {
-	Primaries []int  // places
+	Primaries []int  // host indexes
 	Alone     []int  // those of them that commit without their mirrors
 	Leased    int    // primaries of armed pairs that have had a lease since their start
 	Reserves  int    // hosts with two sessions
-	Term      uint64 // the highest that a host has heard
+	Term      uint64 // the highest that any host has received
 	Tally            // until now
 }
 
-// See tells what the hosts are.
+// Status returns the state of the hosts.
 func (c *Crowd) See(_ struct{}, s *Seen) error {
 	for place, h := range c.hosts {
 		is := h.standing()
@@ -175,37 +175,37 @@ func (c *Crowd) See(_ struct{}, s *Seen) error {
 	return nil
 }
 
-// Clean collects garbage, so that it need not be done while answers are measured.
+// CollectGarbage runs the collector now, so that it does not run during a measurement.
 func (c *Crowd) Clean(struct{}, *struct{}) error {
 	runtime.GC()
 	return nil
 }
 
-// Answers are those to the heartbeats since they were taken last.
+// Answers summarizes the heartbeat responses since the last TakeAnswers.
 type Answers struct {
 	Count int
-	Late  time.Duration // 99 of 100 came sooner
+	Late  time.Duration // 99th percentile of latency
 }
 
-// Take tells of the answers.
+// TakeAnswers returns and resets the response statistics.
 func (c *Crowd) Take(_ struct{}, a *Answers) error {
 	a.Count, a.Late = c.books.take()
 	return nil
 }
 
-// crowd is one from outside.
+// worker is the benchmark's handle on a Worker process.
 type crowd struct {
 	*rpc.Client
 	process *exec.Cmd
 }
 
-// Pid is that of its process.
+// Pid returns the worker's process ID.
 func (c crowd) Pid() int { return c.process.Process.Pid }
 
 func startCrowd(ctx context.Context, i Invitation) (crowd, error) {
 	c := crowd{process: exec.CommandContext(ctx, "/proc/self/exe", "-crowd")}
 	c.process.Stderr = os.Stderr
-	// Linux may share the processors among sessions, and each node has one.
+	// Linux may divide CPU time by session, and each node has its own.
 	c.process.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	in, err := c.process.StdinPipe()
 	if err != nil {
@@ -222,13 +222,12 @@ func startCrowd(ctx context.Context, i Invitation) (crowd, error) {
 	return c, c.Call("Crowd.Invite", i, nil)
 }
 
-// end hangs up and waits for the process.
+// close disconnects and waits for the process to exit.
 func (c crowd) end() error { return errors.Join(c.Close(), c.process.Wait()) }
 
-// crowds are all that take part.
 type crowds []crowd
 
-// each calls all of them at once.
+// forEach calls all workers concurrently.
 func (all crowds) each(call func(n int, c crowd) error) error {
 	failed := make(chan error, len(all))
 	for n, c := range all {
@@ -241,17 +240,16 @@ func (all crowds) each(call func(n int, c crowd) error) error {
 	return err
 }
 
-// tell calls a method of each crowd with the places of a party.
+// callAll calls a method of each worker with its share of the hosts.
 func (all crowds) tell(method string, who party) error {
 	return all.each(func(n int, c crowd) error { return c.Call(method, who[n], nil) })
 }
 
-// clean has all of them collect their garbage now.
 func (all crowds) clean() error {
 	return all.each(func(_ int, c crowd) error { return c.Call("Crowd.Clean", struct{}{}, nil) })
 }
 
-// party is some hosts of each crowd, by their places.
+// hostSet holds host indexes for each worker.
 type party [][]int
 
 func (p party) size() (all int) {
@@ -272,22 +270,21 @@ func (p party) partners() party {
 	return others
 }
 
-// see looks at all hosts.
 func (all crowds) see() ([]Seen, error) {
 	seen := make([]Seen, len(all))
 	err := all.each(func(n int, c crowd) error { return c.Call("Crowd.See", struct{}{}, &seen[n]) })
 	return seen, err
 }
 
-// state is that of all crowds together.
+// state is the sum over all workers.
 type state struct {
-	alone            int // of a party
+	alone            int // within the given hostSet
 	leased, reserves int
 	term             uint64
 	Tally
 }
 
-// since says what has been counted meanwhile.
+// formatSince describes the change from an earlier state.
 func (s state) since(before state) string {
 	text := s.plus(before.Tally, -1).String()
 	if before.term != 0 && s.term > before.term {

@@ -24,9 +24,8 @@ import (
 // mostLeases is how many leases etcd is given at most: its clients do not slow down, and 10,000 never all get one.
 const mostLeases = 1000
 
-// etcd does with leases of etcd what the agents do with the witness: each with a connection of its own
-// to the leader, by mutual TLS, kept alive as often. Of etcd's API that needs three calls, whose messages are put
-// together here by hand: its client would bring its dependencies into this module.
+// compareEtcd puts the agents' load on etcd leases: one mutual TLS connection to the leader each, renewed at the
+// same rate. It encodes the three calls itself, to keep etcd's client out of this module's dependencies.
 func (b *bench) etcd(ctx context.Context) error {
 	program, err := exec.LookPath("etcd")
 	if err != nil {
@@ -71,8 +70,8 @@ func (m member) log() string {
 	return string(text[max(0, len(text)-2000):])
 }
 
-// startMembers starts three members, which end with ctx. They speak to each other without TLS, because etcd wants their
-// addresses in their certificates; keeping a lease alive needs no word between them.
+// startMembers starts three members, which are killed when ctx ends. Peer traffic has no TLS, because etcd would
+// require addresses in the certificates; lease renewals cause no peer traffic.
 func (b *bench) startMembers(ctx context.Context, program string) ([]member, error) {
 	free, err := ports.Several(6)
 	if err != nil {
@@ -173,7 +172,7 @@ func (b *bench) keepAlive(ctx context.Context, members []member) error {
 	return nil
 }
 
-// leaderOf waits until a member says that it leads.
+// waitForEtcdLeader returns the first member that reports being the leader.
 func (b *bench) leaderOf(ctx context.Context, members []member) (member, error) {
 	for end := time.Now().Add(b.patience); time.Now().Before(end) && ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
 		for _, m := range members {
@@ -237,10 +236,10 @@ func dialEtcd(address string, g Guest) (*grpc.ClientConn, error) {
 		grpc.WithTransportCredentials(keeper.Dialer(identity.Only(identity.Node))))
 }
 
-// message is one of protobuf's as it is on the wire.
+// message is an encoded protobuf message.
 type message []byte
 
-// numbers is a message whose fields, from 1 on, are these numbers.
+// encodeVarints returns a message with these values in fields 1, 2, and so on.
 func numbers(fields ...uint64) *message {
 	var m message
 	for i, n := range fields {
@@ -250,7 +249,7 @@ func numbers(fields ...uint64) *message {
 	return &m
 }
 
-// field is a field's number or the message in it; nothing if it is not there.
+// decodeField returns a field's number or nested message, or zero values if it is absent.
 func (m message) field(want protowire.Number) (number uint64, inner message) {
 	for len(m) > 0 {
 		n, kind, tag := protowire.ConsumeTag(m)
@@ -273,7 +272,7 @@ func (m message) field(want protowire.Number) (number uint64, inner message) {
 	return 0, nil
 }
 
-// plain is gRPC's codec for them.
+// rawCodec passes encoded messages through gRPC.
 type plain struct{}
 
 func (plain) Name() string                       { return "proto" }

@@ -15,7 +15,8 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-// report says what the agents have counted during something, and how long it took from the instant that it returns.
+// measureEvent runs an event, and prints the agents' counters and the time since the instant that the event
+// returns.
 func (b *bench) report(what string, happens func() (time.Time, error)) error {
 	before, err := b.crowds.state(nil)
 	if err != nil {
@@ -26,7 +27,7 @@ func (b *bench) report(what string, happens func() (time.Time, error)) error {
 		return fmt.Errorf("%s: %w", what, err)
 	}
 	took := time.Since(begun)
-	time.Sleep(lease) // what has been missed shows when leases end
+	time.Sleep(lease) // missed renewals only show when leases expire
 	after, err := b.crowds.state(nil)
 	if err != nil {
 		return err
@@ -36,10 +37,10 @@ func (b *bench) report(what string, happens func() (time.Time, error)) error {
 	return err
 }
 
-// pausePerHost is the pause between two looks at all hosts, for each of them: a look takes a twentieth of it.
+// pollIntervalPerHost scales the poll interval with the fleet. A poll takes a twentieth of it.
 const pausePerHost = 40 * time.Microsecond
 
-// await waits until so many hosts are counted.
+// waitForCount waits until count reaches want.
 func (b *bench) await(ctx context.Context, who party, want int, count func(state) int) error {
 	for begun := time.Now(); ; {
 		s, err := b.crowds.state(who)
@@ -55,8 +56,7 @@ func (b *bench) await(ctx context.Context, who party, want int, count func(state
 	}
 }
 
-// arrive starts agents, so many a second or all at once, and waits until every pair has a primary with a lease, and is
-// armed.
+// startHosts starts pace agents per second (0: all at once), and waits until every pair is armed and has a lease.
 func (b *bench) arrive(ctx context.Context, what string, who party, pace int) error {
 	what = fmt.Sprintf("%s (%d hosts); every pair is armed and leased after", what, who.size())
 	return b.report(what, func() (time.Time, error) {
@@ -74,16 +74,16 @@ func (b *bench) arrive(ctx context.Context, what string, who party, pace int) er
 // loss is some hosts that are lost at once.
 type loss struct {
 	what string
-	// takes says which host of a pair goes, by the primary's place; negative: none.
+	// victim maps a primary's index to the host of that pair that fails; negative: none.
 	takes  func(primary int) int
 	leader death
 }
 
-// death is the leader's; the zero value: it lives.
+// leaderCrash describes whether and when the leader is killed.
 type death struct {
 	happens bool
 	after   time.Duration
-	lasts   bool // until the rest is over; else it is started again as systemd does
+	lasts   bool // down until the event is over; otherwise restarted as by systemd
 }
 
 // halfOfThePrimaries takes one half with the leader, and the other half without.
@@ -97,7 +97,7 @@ func halfOfThePrimaries(kill bool) loss {
 	}}
 }
 
-// site takes one host of each pair: in turn two primaries and two mirrors. The leader may stand there too.
+// siteLoss fails one host of each pair, alternating two primaries and two mirrors, and optionally the leader.
 func site(kill bool) loss {
 	const what = "half of the primaries lost, and the mirrors of the others"
 	return loss{what: what, leader: death{happens: kill, lasts: true}, takes: func(primary int) int {
@@ -105,7 +105,7 @@ func site(kill bool) loss {
 	}}
 }
 
-// storm loses hosts, waits until their partners commit without them, and has them come back.
+// failHosts fails hosts, waits until their partners commit without them, and restarts them.
 func (b *bench) storm(ctx context.Context, l loss) error {
 	if err := b.settle(ctx); err != nil {
 		return err
@@ -144,7 +144,7 @@ func (b *bench) storm(ctx context.Context, l loss) error {
 	return b.arrive(ctx, "they come back at once", lost, 0)
 }
 
-// lastDecision says how long after an instant the last promotion was decided, by the witness's records.
+// printLastDecision prints how long after an instant the witness recorded the last promotion.
 func (b *bench) lastDecision(ctx context.Context, since time.Time) error {
 	leader, err := b.fleet.Leader(ctx)
 	if err != nil {
@@ -168,7 +168,7 @@ func (b *bench) lastDecision(ctx context.Context, since time.Time) error {
 	return nil
 }
 
-// comeBack has everybody leave and come back at once, as after a site's loss of power.
+// restartAllHosts stops all hosts and starts them at once, as after a power outage.
 func (b *bench) comeBack(ctx context.Context, kill bool) error {
 	if err := errors.Join(b.leave(b.everybody()), b.sweep(ctx)); err != nil {
 		return err
@@ -179,7 +179,7 @@ func (b *bench) comeBack(ctx context.Context, kill bool) error {
 	})
 }
 
-// meanwhile may kill the leader while something happens, and starts it again.
+// withLeaderCrash runs an event, during which it may kill and restart the leader.
 func (b *bench) meanwhile(ctx context.Context, d death, happens func(also string) error) error {
 	if !d.happens {
 		return happens("")

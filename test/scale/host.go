@@ -21,8 +21,8 @@ const (
 	promotionTime = 200 * time.Millisecond
 )
 
-// host is the agent of one host: the sessions are those of the real one (agent/link), its databases are always well,
-// and its partner is in the same process, so that they need no connection.
+// host simulates an agent. It uses real sessions (agent/link), its databases are always healthy, and it reads its
+// partner's state from memory.
 type host struct {
 	name      string
 	number    int
@@ -35,7 +35,7 @@ type host struct {
 	link      *link.Witness // nil while the host is lost
 	stop      context.CancelFunc
 	ended     chan struct{}
-	alarms    uint64 // that were set; the last one counts
+	alarms    uint64 // timers started so far; only the last is valid
 	cameAt    time.Time
 	lostAt    time.Time
 	missedAt  time.Time // when its partner notices the loss
@@ -51,18 +51,18 @@ type host struct {
 // instance is a host's part in one pair. All of a host's are with the same partner, and in the same role.
 type instance struct {
 	pair  string
-	says  hold.WitnessSays // what was heard last
+	says  hold.WitnessSays // the witness's last response
 	lease time.Time        // end of the witness's lease, as its holder counts it; zero: it has none to lose
-	// missed is the last epoch in which it has said that its promise to a lost primary is over. That one may be back when
-	// the answer comes.
+	// missed is the last epoch in which the host reported that its promise to a lost primary had expired. That
+	// primary may be back when the response arrives.
 	missed hold.Epoch
-	// serves is from when on its database does, if it is the primary; zero: it waits for a lease to be promoted with.
+	// servingFrom is when a primary starts to accept writes; zero while its promotion waits for a lease.
 	serves time.Time
 }
 
 func instanceName(n int) string { return "db" + strconv.Itoa(n) }
 
-// come starts the agent.
+// start starts the agent.
 func (h *host) come(ctx context.Context) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -99,14 +99,14 @@ func (h *host) come(ctx context.Context) {
 	time.AfterFunc(heartbeat, h.partner.say) // a host reports that its partner is back
 }
 
-// dial has each host come from an address of its own, as real ones do: a node bounds what one address may take.
+// dial gives each host its own source address, because nodes enforce limits per address.
 func (h *host) dial(ctx context.Context, address string) (net.Conn, error) {
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 1+byte(h.number>>16), byte(h.number>>8), byte(h.number))}}
 	h.books.count(calls)
 	return d.DialContext(ctx, "tcp", address)
 }
 
-// lose has the host fall silent. Like one that has lost its power it closes no connection.
+// cutPower makes the host unreachable without closing its connections.
 func (h *host) lose() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -119,7 +119,7 @@ func (h *host) lose() {
 	}
 }
 
-// leave ends the agent of a lost host, with all its connections.
+// stopAgent stops the agent of a lost host and closes its connections.
 func (h *host) leave() {
 	h.mu.Lock()
 	h.stop()
@@ -128,7 +128,7 @@ func (h *host) leave() {
 	<-ended
 }
 
-// seen is a host as its partner sees it.
+// partnerView is a host's state as its partner observes it.
 type seen struct {
 	lostAt  time.Time // zero: it is there
 	heard   bool      // within one lease
@@ -145,7 +145,7 @@ func (h *host) seen() seen {
 	return seen{heard: true, follows: h.instances[0].says.Mirror == h.name}
 }
 
-// say sends a heartbeat now, and the next one when that is due.
+// sendHeartbeat sends a heartbeat and schedules the next.
 func (h *host) say() {
 	partner := h.partner.seen()
 	h.mu.Lock()
@@ -168,8 +168,8 @@ func (h *host) say() {
 	}
 }
 
-// alarm says the next heartbeat after a while, unless that is to wait longer then. No timer is set anew: Go would look
-// at those of all agents each time.
+// scheduleLocked sends a heartbeat after a delay, unless it has been postponed by then. Timers are never reset,
+// because the runtime would scan those of all agents each time.
 func (h *host) alarm(after time.Duration) {
 	h.alarms++
 	this := h.alarms
@@ -197,7 +197,7 @@ func (h *host) sayIfDue() {
 	}
 }
 
-// left is the time until the next heartbeat.
+// untilHeartbeat returns the time until the next heartbeat.
 func (h *host) left(partner seen) time.Duration {
 	return h.schedule.Next(h.cadence(partner)) - time.Since(h.cameAt)
 }
@@ -254,8 +254,8 @@ func (h *host) report(n int, now time.Time, partner seen) link.PairReport {
 		r.Engine.Position = uint64(now.UnixMilli()) // clients write
 	}
 	if !h.primary(i) {
-		// It vouches for a primary that is there. What it promised to a lost one has to run out, and after a start it does
-		// not know what it had promised.
+		// A mirror grants leases to a reachable primary. Its promise to a lost primary must expire, and after a
+		// restart it must assume one.
 		r.HearsPartner, r.Promise = partner.heard, s.Timing.Lease-time.Duration(now.UnixNano())%heartbeat
 		if !partner.lostAt.IsZero() {
 			promised := partner.lostAt
@@ -294,7 +294,7 @@ func (h *host) answered(a link.Answer) {
 	defer h.mu.Unlock()
 	now, sent := time.Now(), h.sent[a.Sequence%64]
 	if h.link == nil || sent.IsZero() || a.Sequence+64 <= h.sequence {
-		return // by another session before, or too long ago
+		return // already answered on another session, or too old
 	}
 	h.sent[a.Sequence%64] = time.Time{}
 	h.schedule.Answered(sent.Sub(h.cameAt))
@@ -336,7 +336,7 @@ func (h *host) answered(a link.Answer) {
 	}
 }
 
-// promote has a new primary's database serve, as soon as there is a right to. It says whether that begins now.
+// promoteIfLeased promotes a new primary once it has a lease, and reports whether the promotion starts now.
 func (h *host) promote(i *instance, now time.Time) bool {
 	switch {
 	case !h.primary(i) || !i.serves.IsZero():
@@ -349,7 +349,7 @@ func (h *host) promote(i *instance, now time.Time) bool {
 	return false
 }
 
-// standing is what a host is in all its pairs.
+// hostStatus summarizes a host over all its pairs.
 type standing struct {
 	primary  bool
 	alone    bool // its commits need no mirror; a new primary asks for that when it serves

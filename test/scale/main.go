@@ -1,5 +1,5 @@
-// Command scale measures what a witness of three nodes costs and how it bears the load of many hosts: real processes
-// with TLS on loopback, and an agent for each host, thousands in a process. `make bench-scale AGENTS=1000` runs it.
+// Command scale measures the cost and load capacity of a three-node witness. The nodes are real processes with
+// TLS on loopback; the agents are simulated, thousands per process. Run `make bench-scale AGENTS=1000`.
 package main
 
 import (
@@ -31,12 +31,12 @@ func main() {
 	flag.IntVar(&b.instances, "instances", 1, "how many pairs each two hosts have")
 	flag.DurationVar(&b.steady, "steady", 20*time.Second, "how long to measure the steady state")
 	flag.DurationVar(&b.idle, "idle", 10*time.Second, "how long to measure idle nodes")
-	flag.IntVar(&b.pace, "pace", 200, "how many agents a second come at first; 0: all at once")
-	flag.DurationVar(&b.patience, "patience", 5*time.Minute, "how long to wait for the witness to get over anything")
+	flag.IntVar(&b.pace, "pace", 200, "agents started per second at first; 0: all at once")
+	flag.DurationVar(&b.patience, "patience", 5*time.Minute, "timeout for the witness to recover from each event")
 	flag.StringVar(&b.programs, "programs", "", "directory with the programs to run instead of this module's")
 	flag.StringVar(&b.raftProfile, "raft-profile", "local", "the nodes' raft.profile: local or wide")
 	flag.StringVar(&b.without, "without", "", "steps to leave out, with commas: "+strings.Join(b.stepNames(), ", "))
-	crowd := flag.Bool("crowd", false, "for the benchmark itself: be some of its agents")
+	crowd := flag.Bool("crowd", false, "internal: run as a worker process")
 	flag.Parse()
 	err := error(nil)
 	if *crowd {
@@ -61,12 +61,12 @@ type bench struct {
 	fleet  *fleet.Fleet
 	guests []Guest // those of a pair beside each other
 	crowds crowds
-	// quiet is what idle nodes use, in processor time for each second.
+	// idleCPU is the CPU time that idle nodes use per second.
 	quiet time.Duration
 	bare  int // their memory then
 }
 
-// step is something that befalls the witness when all agents have come.
+// step is a scenario that runs after all agents have connected.
 type step struct {
 	name string
 	run  func(context.Context) error
@@ -126,7 +126,7 @@ func (b *bench) run(ctx context.Context, pairs int) error {
 	return b.verdict()
 }
 
-// begin makes the pairs, and has their agents come.
+// setUp creates the pairs and starts their agents.
 func (b *bench) begin(ctx context.Context, pairs int) error {
 	for _, n := range slices.Compact([]int{min(10, pairs), pairs}) {
 		if err := b.create(ctx, n); err != nil {
@@ -142,13 +142,13 @@ func (b *bench) begin(ctx context.Context, pairs int) error {
 	return b.arrive(ctx, "new agents come", b.everybody(), b.pace)
 }
 
-// verdict ends the agents' processes, and fails if any of all this has cost a pair its service.
+// checkOutcome stops the workers, and fails if any primary was stopped or wrongly replaced.
 func (b *bench) verdict() error {
 	s, err := b.crowds.state(nil)
 	if s.Tally[stopped]+s.Tally[moved] > 0 {
-		err = errors.Join(err, fmt.Errorf("the witness has not borne its load: %v", s.Tally))
+		err = errors.Join(err, fmt.Errorf("the witness did not sustain the load: %v", s.Tally))
 	} else if err == nil {
-		fmt.Printf("\nThe witness has borne %d hosts: no primary stopped, and none was replaced without cause.\n",
+		fmt.Printf("\nThe witness sustained %d hosts: no primary stopped, and none was replaced without cause.\n",
 			len(b.guests))
 	}
 	return errors.Join(err, b.crowds.each(func(_ int, c crowd) error { return c.end() }))
@@ -158,7 +158,7 @@ func (b *bench) dial(n *fleet.Node) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///"+n.API, grpc.WithTransportCredentials(b.fleet.Credentials()))
 }
 
-// create makes pairs until there are so many.
+// createPairs creates pairs up to the given total.
 func (b *bench) create(ctx context.Context, pairs int) error {
 	conn, err := b.dial(b.fleet.Nodes[0])
 	if err != nil {

@@ -16,7 +16,7 @@ const (
 	stopped   = iota // primaries that had a lease from neither the witness nor their mirror
 	moved            // promotions of a mirror that had not missed its primary
 	calls            // connections that were opened
-	collected        // times that a process of agents stood still for its garbage, which lets leases lapse by itself
+	collected        // garbage collections in workers, which can themselves make leases expire
 	kinds
 )
 
@@ -39,7 +39,7 @@ func (t Tally) String() string {
 	return text
 }
 
-// books are what all agents have noticed.
+// recorder collects the counters and latencies of a worker's agents.
 type books struct {
 	mu    sync.Mutex
 	tally Tally
@@ -64,7 +64,7 @@ func (b *books) note(wait time.Duration) {
 	b.waits = append(b.waits, wait)
 }
 
-// take is how many heartbeats were answered since the last call, and how late 99 of 100 were at most.
+// takeLatencies returns the number of responses since the last call, and their 99th percentile.
 func (b *books) take() (answered int, late time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -81,10 +81,10 @@ func (b *books) take() (answered int, late time.Duration) {
 type usage struct {
 	at     time.Time
 	cpu    time.Duration
-	memory int // bytes that are no file's
+	memory int // anonymous memory, in bytes
 }
 
-// used is what each node has used until now.
+// readUsage returns each process's resource usage so far.
 func used[P interface{ Pid() int }](nodes []P) ([]usage, error) {
 	var all []usage
 	for _, n := range nodes {
@@ -101,7 +101,7 @@ func used[P interface{ Pid() int }](nodes []P) ([]usage, error) {
 	return all, nil
 }
 
-// taken says how busy each node was, and how much memory it has.
+// formatUsage describes each node's CPU load and memory.
 func taken(before, after []usage) string {
 	var cores []string
 	for i, b := range before {
@@ -118,7 +118,7 @@ func megabytes(all []usage) string {
 	return strings.Join(each, " + ") + " MB"
 }
 
-// total is what all have used between two looks, and their memory at the second.
+// sumUsage returns the CPU time between two samples, and the memory at the second.
 func total(before, after []usage) (cpu time.Duration, memory int) {
 	for i, u := range after {
 		cpu, memory = cpu+u.cpu-before[i].cpu, memory+u.memory

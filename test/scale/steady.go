@@ -17,7 +17,7 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-// rest measures nodes that nobody asks anything.
+// measureIdle measures nodes that receive no requests.
 func (b *bench) rest(ctx context.Context) error {
 	time.Sleep(2 * time.Second)
 	before, err := used(b.fleet.Nodes)
@@ -36,7 +36,7 @@ func (b *bench) rest(ctx context.Context) error {
 	return nil
 }
 
-// spent is what has gone into the nodes and into the agents, and what these have counted.
+// sample holds the resource usage of nodes and agents, and the agents' counters.
 type spent struct {
 	nodes, agents []usage
 	state
@@ -53,7 +53,7 @@ func (b *bench) spent() (s spent, err error) {
 	return s, err
 }
 
-// answers are those to all agents since the last call.
+// takeAnswers returns the response statistics of all agents since the last call.
 func (b *bench) answers() (all Answers, err error) {
 	got := make([]Answers, len(b.crowds))
 	err = b.crowds.each(func(n int, c crowd) error { return c.Call("Crowd.Take", struct{}{}, &got[n]) })
@@ -63,12 +63,12 @@ func (b *bench) answers() (all Answers, err error) {
 	return all, err
 }
 
-// sweep has the agents collect their garbage now, and waits until they have got over it.
+// collectGarbage runs the workers' collectors, and waits for the agents to recover.
 func (b *bench) sweep(ctx context.Context) error {
 	return errors.Join(b.crowds.clean(), clock.Sleep(ctx, 5*time.Second))
 }
 
-// settle waits until the agents have opened their second sessions, and sweeps.
+// waitSettled waits until the agents have opened their second sessions, and collects garbage.
 func (b *bench) settle(ctx context.Context) error {
 	want := len(b.guests) * 99 / 100
 	now, err := b.crowds.state(nil)
@@ -80,7 +80,6 @@ func (b *bench) settle(ctx context.Context) error {
 	return errors.Join(err, b.sweep(ctx))
 }
 
-// steadily measures what goes on for ever.
 func (b *bench) steadily(ctx context.Context) error {
 	if err := b.settle(ctx); err != nil {
 		return err
@@ -121,7 +120,7 @@ func (b *bench) watch(ctx context.Context, what string, while time.Duration) err
 // scrapeEvery is as in the configuration that Prometheus comes with.
 const scrapeEvery = 15 * time.Second
 
-// watched measures it while Prometheus reads the leader's metrics and a screen shows all pairs.
+// measureMonitored measures the load while Prometheus scrapes the leader and a dashboard watches all pairs.
 func (b *bench) watched(ctx context.Context) error {
 	leader, err := b.fleet.Leader(ctx)
 	if err != nil {
@@ -142,7 +141,7 @@ func (b *bench) show(ctx context.Context, n *fleet.Node) error {
 	defer conn.Close()
 	pairs, err := witnessv1.NewAdminServiceClient(conn).WatchPairs(ctx, &witnessv1.WatchPairsRequest{})
 	for err == nil {
-		err = pairs.RecvMsg(new(emptypb.Empty)) // to understand it is the work of another machine
+		err = pairs.RecvMsg(new(emptypb.Empty)) // decoding would happen on another machine
 	}
 	return fmt.Errorf("watch all pairs: %w", err)
 }

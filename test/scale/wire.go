@@ -16,8 +16,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// wire is a gRPC client for one stream, without goroutines of its own. Each real agent has a machine; here ten
-// thousand of the library's clients would take as much of the processors as the nodes do.
+// wire is a single-stream gRPC client without goroutines. Ten thousand grpc-go clients would use as much CPU as
+// the nodes.
 type wire struct {
 	grpc.ClientStream // what sessions do not call
 	conn              net.Conn
@@ -26,7 +26,7 @@ type wire struct {
 
 	mu     sync.Mutex // held while a frame is written
 	room   *sync.Cond // the window has grown, or it is closed
-	window [2]int     // how much the node takes, of the connection and of the stream
+	window [2]int     // flow control windows of the connection and the stream
 	closed bool
 	sent   bool // a message, since pingAfter has looked
 }
@@ -99,7 +99,7 @@ func (w *wire) NewStream(
 	return w, err
 }
 
-// SendMsg waits while the node takes no more.
+// SendMsg blocks while the flow control window is empty.
 func (w *wire) SendMsg(m any) error {
 	data, err := proto.MarshalOptions{}.MarshalAppend(make([]byte, messageHead, 64), m.(proto.Message))
 	if err != nil {
@@ -143,7 +143,6 @@ func (w *wire) RecvMsg(m any) error {
 	}
 }
 
-// take does what a frame asks for.
 func (w *wire) take(frame http2.Frame) error {
 	if f, ok := frame.(*http2.DataFrame); ok {
 		w.read = append(w.read, f.Data()...)

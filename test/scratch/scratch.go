@@ -22,12 +22,11 @@ done
 grep -o " $0/[^ ]*" /proc/mounts | xargs -r umount -l
 rm -rf "$0" /etc/postgresql/*/"${0##*/}"* 2>/dev/null || { sleep 1; rm -rf "$0"; }`
 
-// Run is for TestMain: it makes the directory, tells begin of it, and runs the tests, so many side by side unless
-// -parallel says otherwise. They mostly wait for servers: one for each processor would leave the processors idle.
+// Run is for TestMain. It creates the directory, passes it to begin, and runs atOnce tests in parallel unless
+// -parallel is set. The tests mostly wait for servers, so one per CPU would be too few.
 //
-// Servers outlive the agent that starts them, so a process of its own removes them when the tests end, however they
-// end. What else a test starts has its working directory there, too; a signal at its parent's end would come as soon as
-// the thread ends that started it.
+// Servers outlive their agent, so a separate process kills everything that works in the directory, however the
+// tests exit. Pdeathsig would fire too early, when the starting thread exits.
 func Run(m *testing.M, prefix, atOnce string, begin func(dir string)) int {
 	flag.Parse()
 	chosen := false
@@ -62,7 +61,7 @@ func directory(prefix string) (dir string, clean func(), err error) {
 	return dir, func() { _ = input.Close(); _ = cleaner.Wait() }, cleaner.Start()
 }
 
-// place is in memory if there is room: a disk takes longer to make a database's thousand files than the tests take.
+// parentDir prefers tmpfs: on a disk, creating a database's files takes longer than the tests.
 func place() string {
 	var fs unix.Statfs_t
 	if err := unix.Statfs("/dev/shm", &fs); err == nil && fs.Bavail*uint64(fs.Bsize) > 2<<30 {

@@ -28,7 +28,7 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-// holders are the files that hold secrets because that is what they are for.
+// holders are the files that are meant to contain secrets.
 var holders = []string{
 	"webhook.secret", "passfile", "tls.key", "ca.key", "broken.secret", "token", "half.token", "backup.identity",
 }
@@ -282,7 +282,7 @@ func (r *run) until(ctx context.Context, what string, done func() bool) {
 	}
 }
 
-// ask has everything shown that can be shown.
+// collectOutput records the output of the commands and HTTP endpoints.
 func (r *run) ask(ctx context.Context, a, b *fleet.Host) {
 	r.t.Helper()
 	for _, line := range []string{
@@ -340,7 +340,7 @@ func (r *run) get(ctx context.Context, address string, names ...string) {
 	}
 }
 
-// failToLogIn has programs read secrets that are not as they should be: an error must not repeat them.
+// failToLogIn gives programs malformed secrets, which their errors must not repeat.
 func (r *run) failToLogIn(ctx context.Context) {
 	r.t.Helper()
 	endpoint := r.fleet.Nodes[0].API

@@ -10,11 +10,10 @@ import (
 	"time"
 )
 
-// lookEvery is how often processes are looked at: programs that clone a database live for longer.
+// scanInterval is shorter than the lifetime of the programs that clone a database.
 const lookEvery = 10 * time.Millisecond
 
-// Processes looks at the command lines of all processes of this machine, and at the environment of those that may be
-// looked at, again and again.
+// Processes repeatedly scans the command lines and readable environments of all processes.
 type Processes struct {
 	secrets Secrets
 	stop    context.CancelFunc
@@ -23,7 +22,7 @@ type Processes struct {
 	seen    map[string]bool // names of programs
 }
 
-// Watch begins to look, until Found is called, and looks once at least.
+// Watch scans until Found is called, and at least once.
 func (s Secrets) Watch(ctx context.Context) *Processes {
 	ctx, stop := context.WithCancel(ctx)
 	p := &Processes{secrets: maps.Clone(s), stop: stop, found: map[string]bool{}, seen: map[string]bool{}}
@@ -42,7 +41,7 @@ func (s Secrets) Watch(ctx context.Context) *Processes {
 	return p
 }
 
-// Found ends the watch and says what was found, and which programs were looked at.
+// Found stops scanning, and returns the leaks and the names of the scanned programs.
 func (p *Processes) Found() (found, programs []string) {
 	p.stop()
 	p.ended.Wait()
@@ -63,7 +62,7 @@ func (p *Processes) look() {
 		}
 		environment, err := os.ReadFile(filepath.Join(filepath.Dir(path), "environ"))
 		if err != nil {
-			continue // somebody else's
+			continue // another user's process
 		}
 		for _, what := range p.secrets.In(environment) {
 			p.found[what+" is in the environment of "+program] = true

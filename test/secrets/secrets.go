@@ -27,7 +27,7 @@ type Secrets map[string][]byte
 // shortest is the least length that cannot be in a text by chance.
 const shortest = 16
 
-// Add takes one more secret. What is shorter than it may be found anywhere is an error of the test.
+// Add registers a secret. It rejects one that is short enough to match by chance.
 func (s Secrets) Add(what string, secret []byte) error {
 	if len(secret) < shortest {
 		return fmt.Errorf("secret %s has %d bytes: with less than %d it is found by chance", what, len(secret), shortest)
@@ -106,8 +106,8 @@ func forms(secret []byte) map[string][]byte {
 	}
 }
 
-// Below looks into every file below a directory but those that skip says yes to, and returns what was found where. A
-// file that is gone before it is read is none.
+// Below searches the files below dir and describes each match. It ignores paths that skip selects, and files that
+// vanish.
 func (s Secrets) Below(dir string, skip func(path string) bool) (found []string, err error) {
 	err = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		switch {

@@ -16,8 +16,8 @@ import (
 // patience bounds how long the kernel takes to stop a process on a busy machine.
 const patience = 10 * time.Second
 
-// Stop stops a process with SIGSTOP, and returns when every thread of it stands still. Until the signal has reached
-// them all, which takes milliseconds on a busy machine, the process goes on answering.
+// Stop sends SIGSTOP and waits until every thread has stopped. On a busy machine the process keeps responding for
+// milliseconds after the signal.
 func Stop(t testing.TB, pid int) {
 	t.Helper()
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
@@ -30,7 +30,7 @@ func Stop(t testing.TB, pid int) {
 	}
 }
 
-// Is says whether every thread of a process stands still.
+// Is reports whether every thread of a process is stopped.
 func Is(t testing.TB, pid int) bool {
 	t.Helper()
 	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))

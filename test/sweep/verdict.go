@@ -10,15 +10,15 @@ import (
 // evidence is what was observed in one trial on a pair.
 type evidence struct {
 	outages []outage
-	// stopped says how a healthy primary was stopped or replaced; empty if it was not.
+	// stopped describes how a healthy primary was stopped or replaced; empty if it was not.
 	stopped string
 	// missing counts the acknowledged rows that a primary lacked, or had with other content.
 	missing int
 	// diverged says how the tables of primary and mirror differed; empty if their checksums were equal.
 	diverged string
 
-	// blocked is set if the pair stayed not ready or refused a switchover. blockers is the reason that it gave, and
-	// warnings is all else that it said.
+	// blocked is set if the pair stayed not ready or refused a switchover. blockers is the reported reason, and
+	// warnings holds all other messages.
 	blocked            bool
 	blockers, warnings string
 
@@ -53,7 +53,7 @@ func judge(t trial, e evidence) result {
 	if len(problems) > 0 {
 		r.Outcome, r.Detail = failed, strings.Join(problems, "; ")
 		if said != "" {
-			r.Detail += ". The pair says: " + said
+			r.Detail += ". The pair reports: " + said
 		}
 	}
 	return r
@@ -66,7 +66,7 @@ func (e evidence) violations() []string {
 	for _, o := range e.outages {
 		switch took := o.took.Round(time.Millisecond); {
 		case !o.ended:
-			add("the pair was ready, but nobody took writes for %v after %s", took, o.event)
+			add("the pair was ready, but no host accepted writes for %v after %s", took, o.event)
 		case o.took > o.limit:
 			add("writes resumed %v after %s, later than %v", took, o.event, o.limit.Round(time.Millisecond))
 		}

@@ -19,7 +19,7 @@ func TestJudge(t *testing.T) {
 	}{
 		{"served in time", "ssl=on", evidence{outages: inTime}, passed, ""},
 		{"served late", "ssl=on", evidence{outages: []outage{{took: 3, limit: 2, ended: true}}}, failed, "later than"},
-		{"never served", "ssl=on", evidence{outages: []outage{{took: 1, limit: 2}}}, failed, "nobody took writes"},
+		{"never served", "ssl=on", evidence{outages: []outage{{took: 1, limit: 2}}}, failed, "no host accepted writes"},
 		{"rows lost", "ssl=on", evidence{outages: inTime, missing: 1}, failed, "rows are lost"},
 		{"tables differ", "ssl=on", evidence{outages: inTime, diverged: "x"}, failed, "checksums differ"},
 		{"primary stopped", "ssl=on", evidence{stopped: "x"}, failed, "healthy primary"},

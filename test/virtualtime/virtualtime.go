@@ -8,13 +8,12 @@ import (
 	"testing/synctest"
 )
 
-// alone lets one bubble at a time have the only processor.
+// alone serializes the bubbles that change GOMAXPROCS.
 var alone sync.Mutex
 
-// Test is synctest.Test, and gives the bubble a single processor under the race detector. The timers of a bubble share
-// one state of the detector in Go 1.26; two goroutines that ask timers at the same instant, each on a processor of its
-// own, destroy it, and the process dies of a segmentation fault (golang/go#78156). What the detector finds follows from
-// who waited for whom, not from what ran at once, and stays the same. Go 1.27 does not need this.
+// Test is synctest.Test, with GOMAXPROCS=1 under the race detector. In Go 1.26 a bubble's timers share detector
+// state, and parallel access causes a segmentation fault (golang/go#78156). The detector relies on happens-before
+// order, so it finds the same races. Go 1.27 does not need this.
 func Test(t *testing.T, f func(*testing.T)) {
 	t.Helper()
 	if raceDetector {

@@ -41,7 +41,7 @@ func main() {
 // patience bounds one call of a program; the first one of a prefix takes seconds.
 const patience = 2 * time.Minute
 
-// bottle is a Windows of its own.
+// bottle is a private Wine prefix.
 type bottle struct {
 	dir    string
 	failed []string
@@ -83,7 +83,7 @@ func run(ctx context.Context, skip string) error {
 	return nil
 }
 
-// fill builds the programs and makes the bottle.
+// setUp builds the programs and creates the prefix.
 func (b *bottle) fill(ctx context.Context) error {
 	fmt.Println("building the programs for Windows")
 	build := [][]string{
@@ -104,10 +104,9 @@ func (b *bottle) fill(ctx context.Context) error {
 	if out, err := fake.CombinedOutput(); err != nil {
 		return fmt.Errorf("build fakesql: %w\n%s", err, out)
 	}
-	// Wine switches its Windows off when the last program has ended, services too, and starts services that are installed
-	// with the next one. This one stays on.
+	// Without --persistent, Wine stops all services when the last program exits, and restarts them with the next.
 	if err := b.server(ctx, "--persistent"); err != nil {
-		return fmt.Errorf("keep a Windows on: %w", err)
+		return fmt.Errorf("start wineserver: %w", err)
 	}
 	if err := b.boot(ctx); err != nil {
 		return err
@@ -149,7 +148,7 @@ func (b *bottle) server(ctx context.Context, args ...string) error {
 	return cmd.Run()
 }
 
-// boot makes the Windows. What services put into the event log goes to where its first program writes.
+// bootPrefix initializes the prefix. Wine writes the event log to the output of this first program.
 func (b *bottle) boot(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -162,20 +161,20 @@ func (b *bottle) boot(ctx context.Context) error {
 	cmd.Env, cmd.Dir, cmd.Stdout, cmd.Stderr = append(b.env(), "WINEDEBUG=-all,+eventlog"), b.dir, log, log
 	if err := cmd.Run(); err != nil {
 		out, _ := os.ReadFile(log.Name())
-		return fmt.Errorf("make a Windows: %w\n%s", err, out)
+		return fmt.Errorf("create the Wine prefix: %w\n%s", err, out)
 	}
 	return nil
 }
 
 func (b *bottle) eventLog() string { return filepath.Join(b.dir, "events.log") }
 
-// said is what services have put into the event log.
+// readEventLog returns the entries that services have logged.
 func (b *bottle) said() string {
 	raw, err := os.ReadFile(b.eventLog())
 	if err != nil {
 		return err.Error()
 	}
-	said := []string{"the event log says:"}
+	said := []string{"event log:"}
 	for line := range strings.Lines(string(raw)) {
 		if _, entry, ok := strings.Cut(line, "eventlog:ReportEventW "); ok {
 			said = append(said, strings.TrimSpace(entry))
@@ -197,7 +196,7 @@ func (b *bottle) wine(ctx context.Context, args ...string) (string, error) {
 func (b *bottle) wineWithin(ctx context.Context, timeout time.Duration, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	// A file and no pipe: services that this call brings up keep it, and would be killed by a pipe that nobody reads.
+	// Use a file: services inherit it, and a closed pipe would kill them.
 	out, err := os.CreateTemp(b.dir, "output")
 	if err != nil {
 		return "", err
@@ -210,7 +209,7 @@ func (b *bottle) wineWithin(ctx context.Context, timeout time.Duration, args ...
 	return string(raw), errors.Join(err, failed)
 }
 
-// says runs a program that must end well and print the words.
+// expectOutput returns a step that runs a program, which must succeed and print the words.
 func (b *bottle) says(words string, args ...string) func(context.Context) error {
 	return func(ctx context.Context) error {
 		out, err := b.wine(ctx, args...)
@@ -302,7 +301,8 @@ func (b *bottle) refuses(ctx context.Context) error {
 	return nil
 }
 
-// passes runs a test program. Go removes a test's directory in a way that Wine 8 has not learned yet.
+// runTests returns a step that runs a test binary. It ignores failures of TempDir's cleanup, which Wine 8 does
+// not support.
 func (b *bottle) passes(args ...string) func(context.Context) error {
 	return func(ctx context.Context) error {
 		out, err := b.wine(ctx, append(args, "-test.v")...)

@@ -1,6 +1,5 @@
-// Package wire turns what a host's agent says into what the witness hears, and back, without the messages between
-// them: searches over the pure halves of the protocol send too many to encode each. It follows agent/link and
-// witnessd/rpc, which carry the same values as messages.
+// Package wire converts directly between the agent's and the witness's types. Model checks and simulations send
+// too many messages to encode each. It mirrors the conversions in agent/link and witnessd/rpc.
 package wire
 
 import (
@@ -8,7 +7,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// Sender is what an agent adds to a report: which start of it speaks, and how much it has said.
+// Sender holds the identity and sequence number that an agent adds to a report.
 type Sender struct {
 	Host        string
 	Start       string
@@ -18,7 +17,7 @@ type Sender struct {
 	Member      pair.Member
 }
 
-// Report is a host's report as the leader hears it.
+// Report converts a host's report for the leader.
 func Report(from Sender, r hold.Report) pair.Report {
 	return pair.Report{
 		Host: pair.HostID(from.Host), Start: from.Start, Sequence: from.Sequence, TermHeard: pair.Term(from.TermHeard),
@@ -43,8 +42,8 @@ func Report(from Sender, r hold.Report) pair.Report {
 	}
 }
 
-// Answer is the witness's answer to a host as its agent takes it in; the agent itself knows when it asked. released
-// is the highest epoch of which the leader has heard the release.
+// Answer converts the witness's response for an agent, which adds the request time itself. released is the
+// highest epoch that the leader knows to be released.
 func Answer(to string, r pair.Record, term pair.Term, a pair.Answer, released pair.Epoch) hold.WitnessSays {
 	peer, _ := r.Member(r.Partner(pair.HostID(to)))
 	says := hold.WitnessSays{
@@ -67,7 +66,7 @@ func Answer(to string, r pair.Record, term pair.Term, a pair.Answer, released pa
 	return says
 }
 
-// Contested is the witness's refusal of an incarnation as the agent takes it in; false: the answer is none.
+// Contested converts the witness's rejection of an incarnation. It returns false for any other response.
 func Contested(a pair.Answer, sent hold.Instant) (hold.Contested, bool) {
 	return hold.Contested{Sent: sent, IncumbentAge: a.IncumbentAge}, a.Refused == pair.ReasonDuplicateHost
 }

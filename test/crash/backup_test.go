@@ -30,9 +30,9 @@ func startBackups(ctx context.Context, w *witness, l *load) *backups {
 	b.ended.Go(func() {
 		rng := rand.New(rand.NewPCG(1, 1))
 		for ctx.Err() == nil {
-			wait(ctx, rng, 600)
+			sleepRandom(ctx, rng, 600)
 			_ = w.call(ctx, rng, func(ctx context.Context, c client) error {
-				file, err := c.backup(ctx)
+				file, err := c.takeBackup(ctx)
 				if err == nil && len(b.taken) < keptBackups {
 					b.taken = append(b.taken, file)
 				}
@@ -61,7 +61,7 @@ func (b *backups) check(t *testing.T) (problems []string) {
 			problems = append(problems, err.Error())
 			continue
 		}
-		problems = append(problems, b.load.existed(state)...)
+		problems = append(problems, b.load.checkExisted(state)...)
 		if i > 0 && i == len(b.taken)-1 && len(state.Pairs()) == 0 {
 			problems = append(problems, "the last backup holds no pair")
 		}
@@ -70,7 +70,7 @@ func (b *backups) check(t *testing.T) (problems []string) {
 }
 
 // checkExisted checks every pair in a state against that pair's history.
-func (l *load) existed(state *ledger.Ledger) (problems []string) {
+func (l *load) checkExisted(state *ledger.Ledger) (problems []string) {
 	known := map[string]*tracked{}
 	for _, p := range l.all() {
 		known[p.name] = p
@@ -81,7 +81,7 @@ func (l *load) existed(state *ledger.Ledger) (problems []string) {
 		}
 		if p := known[r.Name]; p == nil {
 			problems = append(problems, "a backup holds pair "+r.Name+", which was never created")
-		} else if err := p.existed(r); err != nil {
+		} else if err := p.checkExisted(r); err != nil {
 			problems = append(problems, err.Error())
 		}
 	}

@@ -27,7 +27,7 @@ type stopped struct {
 // run starts a node that is expected to end by itself.
 func (w *witness) run(ctx context.Context, n *fleet.Node) <-chan stopped {
 	ended := make(chan stopped, 1)
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	cmd := exec.CommandContext(ctx, filepath.Join(w.Dir(), "bin", "witnessd"), "run", "--config",
 		filepath.Join(w.Dir(), n.ID, "witnessd.yaml"))
 	go func() {
@@ -45,7 +45,7 @@ func (w *witness) run(ctx context.Context, n *fleet.Node) <-chan stopped {
 }
 
 // expectExit checks that the node exited with one of the codes, and that its last line has all the words.
-func (s stopped) want(t *testing.T, codes []int, words ...string) {
+func (s stopped) expectExit(t *testing.T, codes []int, words ...string) {
 	t.Helper()
 	lines := strings.Split(strings.TrimSpace(s.output), "\n")
 	last := lines[len(lines)-1]
@@ -62,7 +62,7 @@ func (s stopped) want(t *testing.T, codes []int, words ...string) {
 }
 
 // readFiles returns all files below a directory.
-func contents(t *testing.T, dir string) map[string]string {
+func readFiles(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	all := map[string]string{}
 	err := fs.WalkDir(os.DirFS(dir), ".", func(name string, e fs.DirEntry, err error) error {
@@ -90,20 +90,20 @@ func TestDisks(t *testing.T) {
 	w := startWitness(ctx, t)
 	l := startLoad(ctx, t, w, 1)
 	victim := w.clients[2]
-	data := w.data(victim.node)
-	if !l.goesOn() {
+	data := w.dataDir(victim.node)
+	if !l.makesProgress() {
 		t.Fatal("the nodes accept nothing")
 	}
 	// A backup leaves a snapshot with the node that leads.
-	if err := w.lead(ctx, l, victim); err != nil {
+	if err := w.makeLeader(ctx, l, victim); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := victim.backup(ctx); err != nil {
+	if _, err := victim.takeBackup(ctx); err != nil {
 		t.Fatal(err)
 	}
 	victim.node.Kill()
 
-	t.Run("damaged", func(t *testing.T) { w.damaged(ctx, t, victim) })
+	t.Run("damaged", func(t *testing.T) { w.checkCorruption(ctx, t, victim) })
 	disk, err := mountOver(data, 64<<20)
 	if err != nil {
 		t.Fatal(err)
@@ -117,22 +117,22 @@ func TestDisks(t *testing.T) {
 		if err := disk.readOnly(true); err != nil {
 			t.Fatal(err)
 		}
-		(<-w.run(ctx, victim.node)).want(t, []int{1}, data, "read-only file system", "start it again")
+		(<-w.run(ctx, victim.node)).expectExit(t, []int{1}, data, "read-only file system", "start it again")
 		if err := disk.readOnly(false); err != nil {
 			t.Fatal(err)
 		}
 	})
-	t.Run("full", func(t *testing.T) { w.full(ctx, t, victim, disk, l) })
+	t.Run("full", func(t *testing.T) { w.checkFullDisk(ctx, t, victim, disk, l) })
 	l.stop()
 	t.Run("full for a snapshot", func(t *testing.T) { w.noRoomForSnapshot(ctx, t, victim, disk, l) })
-	for _, problem := range w.settle(ctx, l) {
+	for _, problem := range w.checkFinalState(ctx, l) {
 		t.Error(problem)
 	}
 }
 
-// lead makes a node the leader.
-func (w *witness) lead(ctx context.Context, l *load, leader client) error {
-	return l.persist(ctx, rand.New(rand.NewPCG(2, 2)), func(ctx context.Context, c client) error {
+// makeLeader makes a node the leader.
+func (w *witness) makeLeader(ctx context.Context, l *load, leader client) error {
+	return l.retryCall(ctx, rand.New(rand.NewPCG(2, 2)), func(ctx context.Context, c client) error {
 		r, err := c.witness.GetStatus(ctx, &witnessv1.GetStatusRequest{})
 		if err != nil || r.GetLeader() == leader.node.ID {
 			return err
@@ -143,9 +143,9 @@ func (w *witness) lead(ctx context.Context, l *load, leader client) error {
 }
 
 // checkCorruption starts the node on files that are corrupted in various ways, restoring the log each time.
-func (w *witness) damaged(ctx context.Context, t *testing.T, victim client) {
-	data := w.data(victim.node)
-	whole := contents(t, data)
+func (w *witness) checkCorruption(ctx context.Context, t *testing.T, victim client) {
+	data := w.dataDir(victim.node)
+	whole := readFiles(t, data)
 	log := filepath.Join(data, "raft.db")
 	overwrite := func(path string, change func([]byte) []byte) {
 		t.Helper()
@@ -169,10 +169,10 @@ func (w *witness) damaged(ctx context.Context, t *testing.T, victim client) {
 	for name, change := range refused {
 		t.Run(name, func(t *testing.T) {
 			overwrite(log, change)
-			before := contents(t, data)
+			before := readFiles(t, data)
 			ended := <-w.run(ctx, victim.node)
-			ended.want(t, []int{1}, log, "is damaged", "replace this one", "docs/nodes.md")
-			if !maps.Equal(before, contents(t, data)) {
+			ended.expectExit(t, []int{1}, log, "is damaged", "replace this one", "docs/nodes.md")
+			if !maps.Equal(before, readFiles(t, data)) {
 				t.Error("the node has changed its files")
 			}
 			overwrite(log, func([]byte) []byte { return []byte(whole["raft.db"]) })
@@ -182,7 +182,7 @@ func (w *witness) damaged(ctx context.Context, t *testing.T, victim client) {
 		if err := os.Rename(log, log+".away"); err != nil {
 			t.Fatal(err)
 		}
-		(<-w.run(ctx, victim.node)).want(t, []int{1}, log, "is missing", "docs/nodes.md")
+		(<-w.run(ctx, victim.node)).expectExit(t, []int{1}, log, "is missing", "docs/nodes.md")
 		if err := os.Rename(log+".away", log); err != nil {
 			t.Fatal(err)
 		}
@@ -199,21 +199,21 @@ func (w *witness) damaged(ctx context.Context, t *testing.T, victim client) {
 		if err := victim.node.Start(); err != nil {
 			t.Fatal(err)
 		}
-		if err := w.opened(ctx, victim); err != nil {
+		if err := w.waitOpen(ctx, victim); err != nil {
 			t.Error(err)
 		}
 		victim.node.Kill()
 	})
 }
 
-// full lets the disk run full while clients write.
-func (w *witness) full(ctx context.Context, t *testing.T, victim client, disk *smallDisk, l *load) {
+// checkFullDisk lets the disk run full while clients write.
+func (w *witness) checkFullDisk(ctx context.Context, t *testing.T, victim client, disk *smallDisk, l *load) {
 	if err := disk.fill(64 << 10); err != nil {
 		t.Fatal(err)
 	}
-	(<-w.run(ctx, victim.node)).want(t, []int{1, 75}, "no space left on device", "make room")
-	(<-w.run(ctx, victim.node)).want(t, []int{1, 75}, "no space left on device", "make room")
-	if !l.goesOn() {
+	(<-w.run(ctx, victim.node)).expectExit(t, []int{1, 75}, "no space left on device", "make room")
+	(<-w.run(ctx, victim.node)).expectExit(t, []int{1, 75}, "no space left on device", "make room")
+	if !l.makesProgress() {
 		t.Error("the other nodes do not go on")
 	}
 	if err := disk.empty(); err != nil {
@@ -222,7 +222,7 @@ func (w *witness) full(ctx context.Context, t *testing.T, victim client, disk *s
 	if err := victim.node.Start(); err != nil {
 		t.Fatal(err)
 	}
-	if err := w.opened(ctx, victim); err != nil {
+	if err := w.waitOpen(ctx, victim); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -231,14 +231,14 @@ func (w *witness) full(ctx context.Context, t *testing.T, victim client, disk *s
 // but an election may stop the node; the attempt is then repeated.
 func (w *witness) noRoomForSnapshot(ctx context.Context, t *testing.T, victim client, disk *smallDisk, l *load) {
 	for range 5 {
-		if err := w.lead(ctx, l, victim); err != nil {
+		if err := w.makeLeader(ctx, l, victim); err != nil {
 			t.Fatal(err)
 		}
 		if err := disk.fill(0); err != nil {
 			t.Fatal(err)
 		}
-		_, failed := victim.backup(ctx)
-		err := w.opened(ctx, victim)
+		_, failed := victim.takeBackup(ctx)
+		err := w.waitOpen(ctx, victim)
 		left, _ := filepath.Glob(filepath.Join(disk.dir, "snapshots", "*.tmp"))
 		if emptied := disk.empty(); emptied != nil {
 			t.Fatal(emptied)
@@ -255,7 +255,7 @@ func (w *witness) noRoomForSnapshot(ctx context.Context, t *testing.T, victim cl
 		if len(left) > 0 {
 			t.Errorf("left %v", left)
 		}
-		if _, err := victim.backup(ctx); err != nil {
+		if _, err := victim.takeBackup(ctx); err != nil {
 			t.Errorf("backup with room again: %v", err)
 		}
 		return

@@ -22,7 +22,7 @@ func contentOf(p *witnessv1.Pair) content {
 	return content{mode, p.GetPause().GetReason(), p.GetPolicy().GetReleaseTimeout().AsDuration()}
 }
 
-func recorded(r pair.Record) content {
+func contentOfRecord(r pair.Record) content {
 	return content{r.Mode.String(), r.Pause.Reason, r.Policy.ReleaseTimeout}
 }
 
@@ -46,32 +46,32 @@ func newTracked(name string) *tracked {
 }
 
 // recordRequest records a change before it is sent: a backup may contain it before the response arrives.
-func (p *tracked) next(want content) (revision uint64) {
+func (p *tracked) recordRequest(want content) (revision uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.contents[p.revision+1] = append(p.contents[p.revision+1], want)
 	return p.revision
 }
 
-func (p *tracked) now() content {
+func (p *tracked) currentContent() content {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.contents[p.revision][0]
 }
 
 // recordAck checks and records the response to the last change.
-func (p *tracked) acknowledged(m *witnessv1.Pair, want content) error {
-	if err := p.read(m); err != nil {
+func (p *tracked) recordAck(m *witnessv1.Pair, want content) error {
+	if err := p.recordRead(m); err != nil {
 		return err
 	}
-	if got := p.now(); got != want {
+	if got := p.currentContent(); got != want {
 		return fmt.Errorf("pair %s: acknowledged %+v, and asked for was %+v", p.name, got, want)
 	}
 	return nil
 }
 
 // recordRead checks that the pair is unchanged or reflects a pending request, and records its state.
-func (p *tracked) read(m *witnessv1.Pair) error {
+func (p *tracked) recordRead(m *witnessv1.Pair) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.id != "" && m.GetId() != p.id {
@@ -89,10 +89,10 @@ func (p *tracked) read(m *witnessv1.Pair) error {
 }
 
 // checkExisted returns an error unless the pair had this content at this revision.
-func (p *tracked) existed(r pair.Record) error {
+func (p *tracked) checkExisted(r pair.Record) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if got, were := recorded(r), p.contents[uint64(r.Revision)]; !slices.Contains(were, got) {
+	if got, were := contentOfRecord(r), p.contents[uint64(r.Revision)]; !slices.Contains(were, got) {
 		return fmt.Errorf("pair %s at revision %v holds %+v, which never was (%+v)", p.name, r.Revision, got, were)
 	}
 	return nil

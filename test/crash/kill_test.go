@@ -46,28 +46,28 @@ func TestKills(t *testing.T) {
 	for done := 0; done < *kills && !t.Failed(); {
 		// Kills can follow each other faster than elections, and would then find no change to lose.
 		for l.acknowledged.Load() < int64(done+len(w.clients)) && ctx.Err() == nil {
-			wait(ctx, rng, 50)
+			sleepRandom(ctx, rng, 50)
 		}
-		wait(ctx, rng, 1400)
-		n, err := w.strike(ctx, rng)
+		sleepRandom(ctx, rng, 1400)
+		n, err := w.killAndRestart(ctx, rng)
 		if err != nil {
 			t.Fatal(err)
 		}
 		done += n
 	}
-	wait(ctx, rng, 1400)
+	sleepRandom(ctx, rng, 1400)
 	b.stop()
 	l.stop()
-	for _, problem := range w.settle(ctx, l) {
+	for _, problem := range w.checkFinalState(ctx, l) {
 		t.Error(problem)
 	}
-	if _, err := w.WaitArmed(ctx, patience); err != nil {
+	if _, err := w.WaitArmed(ctx, recoveryTimeout); err != nil {
 		t.Error(err)
 	}
 	for _, problem := range b.check(t) {
 		t.Error(problem)
 	}
-	for _, line := range w.complaints() {
+	for _, line := range w.fatalLogLines() {
 		t.Error(line)
 	}
 	t.Logf("%d changes acknowledged, %d answers lost, %d pairs, %d backups, terms %v",
@@ -77,15 +77,15 @@ func TestKills(t *testing.T) {
 	if l.acknowledged.Load() < int64(*kills) || !unknown || len(b.taken) == 0 {
 		t.Fatal("too little happened for this to prove anything")
 	}
-	t.Run("restore", func(t *testing.T) { w.restored(ctx, t, b.taken[len(b.taken)-1]) })
+	t.Run("restore", func(t *testing.T) { w.checkRestore(ctx, t, b.taken[len(b.taken)-1]) })
 }
 
-func wait(ctx context.Context, rng *rand.Rand, most int) {
+func sleepRandom(ctx context.Context, rng *rand.Rand, most int) {
 	_ = clock.Sleep(ctx, time.Duration(rng.IntN(most))*time.Millisecond)
 }
 
-// strike kills one node, at times two or all three at once, and starts them again in any order.
-func (w *witness) strike(ctx context.Context, rng *rand.Rand) (killed int, err error) {
+// killAndRestart kills one node, at times two or all three at once, and starts them again in any order.
+func (w *witness) killAndRestart(ctx context.Context, rng *rand.Rand) (killed int, err error) {
 	killed = []int{1, 1, 1, 1, 1, 1, 2, 2, 3, 3}[rng.IntN(10)]
 	victims := rng.Perm(len(w.clients))[:killed]
 	var dying sync.WaitGroup
@@ -94,13 +94,13 @@ func (w *witness) strike(ctx context.Context, rng *rand.Rand) (killed int, err e
 	}
 	dying.Wait()
 	for _, v := range victims {
-		wait(ctx, rng, 300)
+		sleepRandom(ctx, rng, 300)
 		if err := w.clients[v].node.Start(); err != nil {
 			return killed, err
 		}
 	}
 	for _, v := range victims {
-		if err := w.opened(ctx, w.clients[v]); err != nil {
+		if err := w.waitOpen(ctx, w.clients[v]); err != nil {
 			return killed, err
 		}
 	}
@@ -108,7 +108,7 @@ func (w *witness) strike(ctx context.Context, rng *rand.Rand) (killed int, err e
 }
 
 // checkFinalState waits for the nodes to converge, and compares their state with the acknowledged changes.
-func (w *witness) settle(ctx context.Context, l *load) (problems []string) {
+func (w *witness) checkFinalState(ctx context.Context, l *load) (problems []string) {
 	rng := rand.New(rand.NewPCG(0, 0))
 	for _, p := range l.all() {
 		// A read through the leader: what was asked for last, and was not answered, has happened now or never will.
@@ -116,7 +116,7 @@ func (w *witness) settle(ctx context.Context, l *load) (problems []string) {
 			return append(problems, err.Error())
 		}
 	}
-	views, err := w.alike(ctx)
+	views, err := w.waitConverged(ctx)
 	if err != nil {
 		return append(problems, err.Error())
 	}
@@ -124,18 +124,18 @@ func (w *witness) settle(ctx context.Context, l *load) (problems []string) {
 }
 
 // waitConverged waits until all nodes are at the same index, and checks that their states are equal.
-func (w *witness) alike(ctx context.Context) ([]view, error) {
+func (w *witness) waitConverged(ctx context.Context) ([]view, error) {
 	views := make([]view, len(w.clients))
 	same := func() (yes bool, err error) {
 		for i, c := range w.clients {
-			if views[i], err = c.view(ctx); err != nil || views[i].index != views[0].index {
+			if views[i], err = c.readView(ctx); err != nil || views[i].index != views[0].index {
 				return false, err
 			}
 		}
 		return true, nil
 	}
 	var last error
-	for end := time.Now().Add(patience); ; time.Sleep(20 * time.Millisecond) {
+	for end := time.Now().Add(recoveryTimeout); ; time.Sleep(20 * time.Millisecond) {
 		yes, err := same()
 		if yes {
 			break
@@ -147,7 +147,7 @@ func (w *witness) alike(ctx context.Context) ([]view, error) {
 	}
 	var problems []error
 	for i, v := range views {
-		for _, problem := range differences(v, views[0]) {
+		for _, problem := range diffViews(v, views[0]) {
 			problems = append(problems, fmt.Errorf("node %s differs from node %s: %s",
 				w.clients[i].node.ID, w.clients[0].node.ID, problem))
 		}
@@ -157,7 +157,7 @@ func (w *witness) alike(ctx context.Context) ([]view, error) {
 
 // settlePair reads a pair, retrying until a node responds.
 func (l *load) settlePair(ctx context.Context, rng *rand.Rand, p *tracked) error {
-	return l.persist(ctx, rng, func(ctx context.Context, c client) error {
+	return l.retryCall(ctx, rng, func(ctx context.Context, c client) error {
 		r, err := c.admin.ListPairs(ctx, &witnessv1.ListPairsRequest{})
 		if err != nil {
 			return err
@@ -172,11 +172,11 @@ func (l *load) settlePair(ctx context.Context, rng *rand.Rand, p *tracked) error
 		case p.removed:
 			return permanent(fmt.Errorf("pair %s was removed and is there", p.name))
 		}
-		return permanent(p.read(r.GetPairs()[i]))
+		return permanent(p.recordRead(r.GetPairs()[i]))
 	})
 }
 
-func differences(a, b view) (found []string) {
+func diffViews(a, b view) (found []string) {
 	if len(a.pairs) != len(b.pairs) {
 		found = append(found, fmt.Sprintf("%d pairs, not %d", len(a.pairs), len(b.pairs)))
 	}
@@ -202,9 +202,9 @@ func compare(v view, all []*tracked) (problems []string) {
 		case p.removed != (m == nil):
 			problems = append(problems, fmt.Sprintf("pair %s: removed %v, and is there: %v", p.name, p.removed, m != nil))
 		case m == nil:
-		case m.GetRevision() != p.revision || contentOf(m) != p.now():
+		case m.GetRevision() != p.revision || contentOf(m) != p.currentContent():
 			problems = append(problems, fmt.Sprintf("pair %s is at revision %d with %+v, want %d with %+v",
-				p.name, m.GetRevision(), contentOf(m), p.revision, p.now()))
+				p.name, m.GetRevision(), contentOf(m), p.revision, p.currentContent()))
 		}
 	}
 	for name := range left {

@@ -27,7 +27,7 @@ const (
 
 	callTimeout = 2 * time.Second
 	// recoveryTimeout allows for a restart of all three nodes on a busy machine.
-	patience = 30 * time.Second
+	recoveryTimeout = 30 * time.Second
 )
 
 // load is clients that change pairs all the time.
@@ -51,7 +51,7 @@ func startLoad(ctx context.Context, t *testing.T, w *witness, seed uint64) *load
 	for c := range clients {
 		l.ended.Go(func() {
 			rng := rand.New(rand.NewPCG(seed, uint64(c)))
-			if err := l.client(ctx, rng, c); err != nil && ctx.Err() == nil {
+			if err := l.runClient(ctx, rng, c); err != nil && ctx.Err() == nil {
 				t.Errorf("client %d: %v", c, err)
 				l.enough.Store(true)
 			}
@@ -65,11 +65,11 @@ func (l *load) stop() {
 	l.ended.Wait()
 }
 
-// goesOn waits until more changes are acknowledged.
-func (l *load) goesOn() bool {
+// makesProgress waits until more changes are acknowledged.
+func (l *load) makesProgress() bool {
 	const more = 60
 	had := l.acknowledged.Load()
-	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+	for end := time.Now().Add(recoveryTimeout); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		if l.acknowledged.Load() >= had+more {
 			return true
 		}
@@ -84,8 +84,8 @@ func (l *load) all() []*tracked {
 	return append([]*tracked{}, l.pairs...)
 }
 
-// client changes its pairs one after the other, and now and then puts a new one in the place of an old one.
-func (l *load) client(ctx context.Context, rng *rand.Rand, number int) error {
+// runClient changes its pairs one after the other, and now and then puts a new one in the place of an old one.
+func (l *load) runClient(ctx context.Context, rng *rand.Rand, number int) error {
 	mine := make([]*tracked, pairsEach)
 	made := 0
 	for !l.enough.Load() {
@@ -94,12 +94,12 @@ func (l *load) client(ctx context.Context, rng *rand.Rand, number int) error {
 		switch {
 		case mine[i] == nil:
 			made++
-			mine[i], err = l.create(ctx, rng, fmt.Sprintf("pair-%d-%d", number, made))
+			mine[i], err = l.createPair(ctx, rng, fmt.Sprintf("pair-%d-%d", number, made))
 		case mine[i].revision > 5 && rng.IntN(40) == 0: // so old that no attempt to create it is still on its way
-			err = l.remove(ctx, rng, mine[i])
+			err = l.removePair(ctx, rng, mine[i])
 			mine[i] = nil
 		default:
-			err = l.change(ctx, rng, mine[i])
+			err = l.changePair(ctx, rng, mine[i])
 		}
 		if err != nil {
 			return err
@@ -108,10 +108,10 @@ func (l *load) client(ctx context.Context, rng *rand.Rand, number int) error {
 	return nil
 }
 
-func (l *load) create(ctx context.Context, rng *rand.Rand, name string) (*tracked, error) {
+func (l *load) createPair(ctx context.Context, rng *rand.Rand, name string) (*tracked, error) {
 	p := newTracked(name)
 	want := content{mode: pair.ModeAutomatic.String(), timeout: pair.DefaultPolicy().ReleaseTimeout}
-	p.next(want)
+	p.recordRequest(want)
 	l.mu.Lock()
 	l.pairs = append(l.pairs, p)
 	l.mu.Unlock()
@@ -120,20 +120,20 @@ func (l *load) create(ctx context.Context, rng *rand.Rand, name string) (*tracke
 		Members: []*witnessv1.Member{{Host: name + "-a", Instance: "db"}, {Host: name + "-b", Instance: "db"}},
 	}
 	// The same name with the same hosts again is answered like the first time.
-	err := l.persist(ctx, rng, func(ctx context.Context, c client) error {
+	err := l.retryCall(ctx, rng, func(ctx context.Context, c client) error {
 		r, err := c.admin.CreatePair(ctx, request)
 		if err != nil {
 			return err
 		}
-		return permanent(p.acknowledged(r.GetPair(), want))
+		return permanent(p.recordAck(r.GetPair(), want))
 	})
 	return p, err
 }
 
-// change asks once. If the answer is lost, it reads what has become of it.
-func (l *load) change(ctx context.Context, rng *rand.Rand, p *tracked) error {
-	want, ask := p.wish(rng)
-	revision := p.next(want)
+// changePair asks once. If the answer is lost, it reads what has become of it.
+func (l *load) changePair(ctx context.Context, rng *rand.Rand, p *tracked) error {
+	want, ask := p.randomChange(rng)
+	revision := p.recordRequest(want)
 	var now *witnessv1.Pair
 	err := l.w.call(ctx, rng, func(ctx context.Context, c client) (err error) {
 		now, err = ask(ctx, c, revision)
@@ -141,15 +141,15 @@ func (l *load) change(ctx context.Context, rng *rand.Rand, p *tracked) error {
 	})
 	if err == nil {
 		l.acknowledged.Add(1)
-		return p.acknowledged(now, want)
+		return p.recordAck(now, want)
 	}
 	l.unknown.Add(1)
-	return l.persist(ctx, rng, func(ctx context.Context, c client) error {
+	return l.retryCall(ctx, rng, func(ctx context.Context, c client) error {
 		r, err := c.admin.GetPair(ctx, &witnessv1.GetPairRequest{Pair: p.name})
 		if err != nil {
 			return err
 		}
-		return permanent(p.read(r.GetPair()))
+		return permanent(p.recordRead(r.GetPair()))
 	})
 }
 
@@ -157,9 +157,9 @@ func (l *load) change(ctx context.Context, rng *rand.Rand, p *tracked) error {
 type request func(ctx context.Context, c client, revision uint64) (*witnessv1.Pair, error)
 
 // randomChange returns a change to new content, because a no-op would not be logged.
-func (p *tracked) wish(rng *rand.Rand) (want content, ask request) {
+func (p *tracked) randomChange(rng *rand.Rand) (want content, ask request) {
 	p.changes++
-	want = p.now()
+	want = p.currentContent()
 	switch manual := pair.ModeManual.String(); {
 	case rng.IntN(2) == 0:
 		want.timeout = pair.DefaultPolicy().ReleaseTimeout + time.Duration(p.changes)*time.Millisecond
@@ -187,9 +187,9 @@ func (p *tracked) wish(rng *rand.Rand) (want content, ask request) {
 	}
 }
 
-func (l *load) remove(ctx context.Context, rng *rand.Rand, p *tracked) error {
+func (l *load) removePair(ctx context.Context, rng *rand.Rand, p *tracked) error {
 	p.removing = true
-	err := l.persist(ctx, rng, func(ctx context.Context, c client) error {
+	err := l.retryCall(ctx, rng, func(ctx context.Context, c client) error {
 		_, err := c.admin.RemovePair(ctx, &witnessv1.RemovePairRequest{Pair: p.name, By: "crash"})
 		if status.Code(err) == codes.NotFound {
 			return nil // by a former attempt
@@ -213,9 +213,9 @@ func permanent(err error) error {
 }
 
 // retryCall calls random nodes until one responds.
-func (l *load) persist(ctx context.Context, rng *rand.Rand, ask func(context.Context, client) error) error {
+func (l *load) retryCall(ctx context.Context, rng *rand.Rand, ask func(context.Context, client) error) error {
 	var last error
-	for end := time.Now().Add(patience); time.Now().Before(end); {
+	for end := time.Now().Add(recoveryTimeout); time.Now().Before(end); {
 		err := l.w.call(ctx, rng, ask)
 		if wrong, ok := errors.AsType[errPermanent](err); ok {
 			return wrong.error
@@ -226,5 +226,5 @@ func (l *load) persist(ctx context.Context, rng *rand.Rand, ask func(context.Con
 		last = err
 		_ = clock.Sleep(ctx, 20*time.Millisecond)
 	}
-	return fmt.Errorf("no node has answered for %v: %w", patience, last)
+	return fmt.Errorf("no node has answered for %v: %w", recoveryTimeout, last)
 }

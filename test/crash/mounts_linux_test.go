@@ -58,11 +58,11 @@ func mountOver(dir string, size int) (*smallDisk, error) {
 		return nil, fmt.Errorf("mount %s: %w", dir, err)
 	}
 	return &smallDisk{dir: dir, filler: filepath.Join(dir, "lost+found")},
-		errors.Join(os.CopyFS(dir, os.DirFS(aside)), private(dir))
+		errors.Join(os.CopyFS(dir, os.DirFS(aside)), restrictModes(dir))
 }
 
 // restrictModes restores the modes that copying lost: a node refuses files that others can read.
-func private(dir string) error {
+func restrictModes(dir string) error {
 	return filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil {
 			return err

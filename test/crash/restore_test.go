@@ -20,7 +20,7 @@ import (
 
 // checkRestore replaces all nodes from a backup taken under load, following docs/operations.md. Every node must
 // then have the backup's pairs. A corrupt backup must be rejected and leave no files.
-func (w *witness) restored(ctx context.Context, t *testing.T, backup []byte) {
+func (w *witness) checkRestore(ctx context.Context, t *testing.T, backup []byte) {
 	then := ledger.New()
 	if _, err := raftstore.Restore(raftstore.Restoration{
 		Dir: t.TempDir(), Self: raftstore.Server{ID: "x", Address: "x:1"}, Backup: bytes.NewReader(backup), Machine: then,
@@ -33,7 +33,7 @@ func (w *witness) restored(ctx context.Context, t *testing.T, backup []byte) {
 	for _, n := range w.Nodes {
 		n.Kill()
 	}
-	w.renew(t)
+	w.resetNodes(t)
 	w.refuseDamaged(ctx, t, backup)
 	path := filepath.Join(w.Dir(), "backup")
 	if err := os.WriteFile(path, backup, 0o600); err != nil {
@@ -42,16 +42,16 @@ func (w *witness) restored(ctx context.Context, t *testing.T, backup []byte) {
 	if out, err := w.restore(ctx, w.Nodes[0], path); err != nil || !strings.Contains(out, "generation ") {
 		t.Fatalf("%v: %s", err, out)
 	}
-	w.gather(ctx, t)
+	w.joinNodes(ctx, t)
 	for i, c := range w.clients {
-		if err := c.wants(ctx, then); err != nil {
+		if err := c.checkRestored(ctx, then); err != nil {
 			t.Errorf("node %s: %v", w.Nodes[i].ID, err)
 		}
 	}
 }
 
-// renew gives the nodes new directories and the configuration of a new witness.
-func (w *witness) renew(t *testing.T) {
+// resetNodes gives the nodes new directories and the configuration of a new witness.
+func (w *witness) resetNodes(t *testing.T) {
 	t.Helper()
 	for _, n := range w.Nodes {
 		tls, err := w.TLS(identity.Node, n.ID+"-new")
@@ -60,18 +60,20 @@ func (w *witness) renew(t *testing.T) {
 		}
 		config := tls + fmt.Sprintf("node: %s-new\ndata_dir: %s\njoin: true\nraft: {listen: %q, advertise: %q}\n"+
 			"api: {listen: %q, advertise: %q}\nhttp: {listen: %q}\n",
-			n.ID, w.data(n)+"-new", n.Raft, n.Raft, n.API, n.API, n.HTTP)
-		if err := os.WriteFile(w.config(n), []byte(config), 0o600); err != nil {
+			n.ID, w.dataDir(n)+"-new", n.Raft, n.Raft, n.API, n.API, n.HTTP)
+		if err := os.WriteFile(w.configPath(n), []byte(config), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
-func (w *witness) config(n *fleet.Node) string { return filepath.Join(w.Dir(), n.ID, "witnessd.yaml") }
+func (w *witness) configPath(n *fleet.Node) string {
+	return filepath.Join(w.Dir(), n.ID, "witnessd.yaml")
+}
 
 func (w *witness) restore(ctx context.Context, n *fleet.Node, backup string) (string, error) {
 	out, err := exec.CommandContext(ctx, filepath.Join(w.Dir(), "bin", "witnessd"), "restore",
-		"--config", w.config(n), "--snapshot", backup).CombinedOutput()
+		"--config", w.configPath(n), "--snapshot", backup).CombinedOutput()
 	return string(out), err
 }
 
@@ -97,28 +99,28 @@ func (w *witness) refuseDamaged(ctx context.Context, t *testing.T, backup []byte
 		if err == nil || !strings.Contains(out, "backup") || !strings.Contains(out, "use another backup") {
 			t.Errorf("%s: %v: %s", name, err, out)
 		}
-		if _, err := os.Stat(w.data(w.Nodes[0]) + "-new"); err == nil {
+		if _, err := os.Stat(w.dataDir(w.Nodes[0]) + "-new"); err == nil {
 			t.Errorf("%s: something was left behind", name)
 		}
 	}
 }
 
-// gather starts the new nodes and adds them to the first.
-func (w *witness) gather(ctx context.Context, t *testing.T) {
+// joinNodes starts the new nodes and adds them to the first.
+func (w *witness) joinNodes(ctx context.Context, t *testing.T) {
 	t.Helper()
 	w.terms = map[string]uint64{} // other nodes
 	for _, c := range w.clients {
 		if err := c.node.Start(); err != nil {
 			t.Fatal(err)
 		}
-		if err := w.opened(ctx, c); err != nil {
+		if err := w.waitOpen(ctx, c); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for _, n := range w.Nodes[1:] {
 		var out string
 		var err error
-		for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+		for end := time.Now().Add(recoveryTimeout); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 			out, err = w.Ctl(ctx, "node", "add", n.ID+"-new", "--raft", n.Raft, "--api", n.API)
 			if err == nil {
 				break
@@ -128,15 +130,15 @@ func (w *witness) gather(ctx context.Context, t *testing.T) {
 			t.Fatalf("%v: %s", err, out)
 		}
 	}
-	if _, err := w.alike(ctx); err != nil {
+	if _, err := w.waitConverged(ctx); err != nil {
 		t.Fatal(err)
 	}
 
 }
 
-// wants compares a node with a state of the generation before.
-func (c client) wants(ctx context.Context, then *ledger.Ledger) error {
-	v, err := c.view(ctx)
+// checkRestored compares a node with a state of the generation before.
+func (c client) checkRestored(ctx context.Context, then *ledger.Ledger) error {
+	v, err := c.readView(ctx)
 	if err != nil {
 		return err
 	}
@@ -145,7 +147,7 @@ func (c client) wants(ctx context.Context, then *ledger.Ledger) error {
 	}
 	for _, r := range then.Pairs() {
 		m := v.pairs[r.Name]
-		if m.GetId() != string(r.ID) || contentOf(m) != recorded(r) {
+		if m.GetId() != string(r.ID) || contentOf(m) != contentOfRecord(r) {
 			return fmt.Errorf("pair %s is %v, want %+v", r.Name, m, r)
 		}
 		if m.GetRevision() <= uint64(r.Revision) {

@@ -76,9 +76,10 @@ func (w *witness) call(ctx context.Context, rng *rand.Rand, ask func(context.Con
 
 // waitOpen waits until a started node has opened its store and responds, and checks that its term has not gone
 // back.
-func (w *witness) opened(ctx context.Context, c client) error {
+func (w *witness) waitOpen(ctx context.Context, c client) error {
 	var last error
-	for end := time.Now().Add(patience); time.Now().Before(end) && ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
+	end := time.Now().Add(recoveryTimeout)
+	for ; time.Now().Before(end) && ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
 		one, cancel := context.WithTimeout(ctx, time.Second)
 		r, err := c.witness.GetStatus(one, &witnessv1.GetStatusRequest{Local: true})
 		cancel()
@@ -103,7 +104,7 @@ type view struct {
 	events []*witnessv1.Event
 }
 
-func (c client) view(ctx context.Context) (view, error) {
+func (c client) readView(ctx context.Context) (view, error) {
 	r, err := c.admin.ListPairs(ctx, &witnessv1.ListPairsRequest{Stale: true})
 	if err != nil {
 		return view{}, err
@@ -118,8 +119,8 @@ func (c client) view(ctx context.Context) (view, error) {
 	return v, err
 }
 
-// backup takes a backup through one node.
-func (c client) backup(ctx context.Context) ([]byte, error) {
+// takeBackup takes a backup through one node.
+func (c client) takeBackup(ctx context.Context) ([]byte, error) {
 	stream, err := c.witness.Snapshot(ctx, &witnessv1.SnapshotRequest{})
 	if err != nil {
 		return nil, err
@@ -137,11 +138,11 @@ func (c client) backup(ctx context.Context) ([]byte, error) {
 	}
 }
 
-// data is a node's data directory.
-func (w *witness) data(n *fleet.Node) string { return filepath.Join(w.Dir(), n.ID, "data") }
+// dataDir is a node's data directory.
+func (w *witness) dataDir(n *fleet.Node) string { return filepath.Join(w.Dir(), n.ID, "data") }
 
 // fatalLogLines returns the log lines that must not appear even after a crash.
-func (w *witness) complaints() []string {
+func (w *witness) fatalLogLines() []string {
 	var found []string
 	for _, n := range w.Nodes {
 		for line := range strings.SplitSeq(n.Logs(1<<20), "\n") {

@@ -54,7 +54,7 @@ func run(ctx context.Context, packages, only string, each time.Duration) error {
 	if err != nil {
 		return fmt.Errorf("-run: %w", err)
 	}
-	all, err := list(ctx, packages)
+	all, err := listTargets(ctx, packages)
 	if err != nil {
 		return err
 	}
@@ -69,7 +69,7 @@ func run(ctx context.Context, packages, only string, each time.Duration) error {
 			continue
 		}
 		if built.pkg != t.pkg {
-			if built, err = build(ctx, t.pkg, filepath.Join(dir, "test")); err != nil {
+			if built, err = buildProgram(ctx, t.pkg, filepath.Join(dir, "test")); err != nil {
 				return err
 			}
 		}
@@ -88,9 +88,9 @@ func run(ctx context.Context, packages, only string, each time.Duration) error {
 // declared is how a test file declares a target.
 var declared = regexp.MustCompile(`(?m)^func (Fuzz\w+)\(\w+ \*testing\.F\)`)
 
-// list finds all targets, in the order of packages and files. It reads the source: `go test -list` links the tests of
-// every package first.
-func list(ctx context.Context, packages string) ([]target, error) {
+// listTargets finds all targets, in the order of packages and files. It reads the source: `go test -list` links the
+// tests of every package first.
+func listTargets(ctx context.Context, packages string) ([]target, error) {
 	const files = `{{range .TestGoFiles}}{{$.ImportPath}} {{$.Dir}}/{{.}}{{"\n"}}{{end}}` +
 		`{{range .XTestGoFiles}}{{$.ImportPath}} {{$.Dir}}/{{.}}{{"\n"}}{{end}}`
 	cmd := exec.CommandContext(ctx, "go", "list", "-f", files, packages)
@@ -132,7 +132,7 @@ type program struct{ pkg, path, dir, cache string }
 
 // buildProgram builds a package's instrumented test binary once. Linking for each target would take longer than a
 // short run.
-func build(ctx context.Context, pkg, path string) (program, error) {
+func buildProgram(ctx context.Context, pkg, path string) (program, error) {
 	cmd := exec.CommandContext(ctx, "go", "test", "-c", "-fuzz", "^Fuzz", "-o", path, pkg)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return program{}, fmt.Errorf("build %s: %w\n%s", pkg, err, out)
@@ -159,7 +159,7 @@ func (t target) fuzz(ctx context.Context, p program, each time.Duration) error {
 	cmd.Dir = p.dir
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // it ends its workers
 	cmd.WaitDelay = 10 * time.Second
-	said, out := io.Pipe()
+	output, out := io.Pipe()
 	cmd.Stdout, cmd.Stderr = out, out
 	start := time.Now()
 	ended := make(chan error, 1)
@@ -168,7 +168,7 @@ func (t target) fuzz(ctx context.Context, p program, each time.Duration) error {
 		_ = out.Close()
 		ended <- err
 	}()
-	execs, found, total, rest := watch(said)
+	execs, found, total, rest := parseOutput(output)
 	err := <-ended
 	where := strings.TrimPrefix(t.pkg, "github.com/witnessd/witnessd/")
 	note := ""
@@ -193,10 +193,10 @@ func (t target) fuzz(ctx context.Context, p program, each time.Duration) error {
 }
 
 // parseOutput returns the last progress figures, and all other output.
-func watch(said io.Reader) (execs, found, total, rest string) {
+func parseOutput(output io.Reader) (execs, found, total, rest string) {
 	execs, found, total = "0", "0", "0"
 	var other strings.Builder
-	in := bufio.NewScanner(said)
+	in := bufio.NewScanner(output)
 	in.Buffer(nil, 16<<20)
 	for in.Scan() {
 		switch line := in.Text(); {
@@ -208,6 +208,6 @@ func watch(said io.Reader) (execs, found, total, rest string) {
 			other.WriteString(line + "\n")
 		}
 	}
-	_, _ = io.Copy(io.Discard, said) // a line beyond the buffer must not stop the target
+	_, _ = io.Copy(io.Discard, output) // a line beyond the buffer must not stop the target
 	return execs, found, total, other.String()
 }

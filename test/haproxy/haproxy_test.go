@@ -13,7 +13,7 @@ const (
 	busy      = 700 * time.Millisecond
 )
 
-func (p *pair) within(what string, took, promised time.Duration) {
+func (p *pair) checkDuration(what string, took, promised time.Duration) {
 	p.t.Helper()
 	p.t.Logf("%s after %v", what, took.Round(time.Millisecond))
 	if took > promised+busy {
@@ -24,26 +24,26 @@ func (p *pair) within(what string, took, promised time.Duration) {
 // TestSwitchover: sessions are shut before the former primary could answer as a mirror, and new ones follow the role.
 func TestSwitchover(t *testing.T) {
 	p := newPair(t)
-	writer, reader := p.must(p.writes, "db1"), p.must(p.reads, "db2")
-	if !writer.works() || !reader.works() {
+	writer, reader := p.mustConnect(p.writes, "db1"), p.mustConnect(p.reads, "db2")
+	if !writer.isAlive() || !reader.isAlive() {
 		t.Fatal("sessions do not work")
 	}
-	p.db1.is(handingOver)
-	p.within("the writer is shut", p.cut(writer), roleSeen)
-	p.until(p.writes, "")
-	if !reader.works() {
+	p.db1.setStatus(handingOver)
+	p.checkDuration("the writer is shut", p.waitClosed(writer), roleSeen)
+	p.waitRouted(p.writes, "")
+	if !reader.isAlive() {
 		t.Error("the reader was shut although its mirror follows")
 	}
-	p.db1.is(nothing)
-	p.db2.is(primary)
-	p.within("new writers reach the new primary", p.until(p.writes, "db2"), upSeen)
-	second := p.must(p.writes, "db2")
-	p.within("the reader is shut", p.cut(reader), 1500*time.Millisecond)
-	p.until(p.reads, "db2") // there is no mirror
-	lone := p.must(p.reads, "db2")
-	p.db1.is(mirror)
-	p.within("new readers reach the new mirror", p.until(p.reads, "db1"), 2*time.Second)
-	if !second.works() || !lone.works() {
+	p.db1.setStatus(nothing)
+	p.db2.setStatus(primary)
+	p.checkDuration("new writers reach the new primary", p.waitRouted(p.writes, "db2"), upSeen)
+	second := p.mustConnect(p.writes, "db2")
+	p.checkDuration("the reader is shut", p.waitClosed(reader), 1500*time.Millisecond)
+	p.waitRouted(p.reads, "db2") // there is no mirror
+	lone := p.mustConnect(p.reads, "db2")
+	p.db1.setStatus(mirror)
+	p.checkDuration("new readers reach the new mirror", p.waitRouted(p.reads, "db1"), 2*time.Second)
+	if !second.isAlive() || !lone.isAlive() {
 		t.Error("sessions with the primary were shut because a mirror came")
 	}
 }
@@ -52,34 +52,34 @@ func TestSwitchover(t *testing.T) {
 // ones.
 func TestAgentThatDoesNotAnswer(t *testing.T) {
 	p := newPair(t)
-	writer := p.must(p.writes, "db1")
+	writer := p.mustConnect(p.writes, "db1")
 	p.db1.freeze(true)
-	p.within("the writer is shut", p.cut(writer), agentLost)
-	p.db2.is(primary)
-	p.within("new writers reach the new primary", p.until(p.writes, "db2"), upSeen)
-	p.db1.is(mirror)
+	p.checkDuration("the writer is shut", p.waitClosed(writer), agentLost)
+	p.db2.setStatus(primary)
+	p.checkDuration("new writers reach the new primary", p.waitRouted(p.writes, "db2"), upSeen)
+	p.db1.setStatus(mirror)
 	p.db1.freeze(false)
-	p.until(p.reads, "db1")
-	p.must(p.writes, "db2")
+	p.waitRouted(p.reads, "db1")
+	p.mustConnect(p.writes, "db2")
 }
 
 // TestAgentThatIsGone: its port is closed.
 func TestAgentThatIsGone(t *testing.T) {
 	p := newPair(t)
-	writer := p.must(p.writes, "db1")
+	writer := p.mustConnect(p.writes, "db1")
 	if err := p.db1.http.Close(); err != nil {
 		t.Fatal(err)
 	}
-	p.within("the writer is shut", p.cut(writer), roleSeen)
+	p.checkDuration("the writer is shut", p.waitClosed(writer), roleSeen)
 }
 
 // TestOneOddAnswer does not cut anybody off.
 func TestOneOddAnswer(t *testing.T) {
 	p := newPair(t)
-	writer := p.must(p.writes, "db1")
+	writer := p.mustConnect(p.writes, "db1")
 	p.db1.oddAnswers(1)
 	for end := time.Now().Add(2 * time.Second); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-		if !writer.works() {
+		if !writer.isAlive() {
 			t.Fatal("the writer was shut")
 		}
 	}
@@ -93,10 +93,10 @@ func TestOneOddAnswer(t *testing.T) {
 // TestLag: readers go to the primary while the mirror is too far behind, and come back.
 func TestLag(t *testing.T) {
 	p := newPair(t)
-	reader := p.must(p.reads, "db2")
-	p.db2.is(lagging)
-	p.within("the reader is shut", p.cut(reader), 1500*time.Millisecond)
-	p.until(p.reads, "db1")
-	p.db2.is(mirror)
-	p.within("new readers are back", p.until(p.reads, "db2"), 2*time.Second)
+	reader := p.mustConnect(p.reads, "db2")
+	p.db2.setStatus(lagging)
+	p.checkDuration("the reader is shut", p.waitClosed(reader), 1500*time.Millisecond)
+	p.waitRouted(p.reads, "db1")
+	p.db2.setStatus(mirror)
+	p.checkDuration("new readers are back", p.waitRouted(p.reads, "db2"), 2*time.Second)
 }

@@ -64,7 +64,8 @@ func newPair(t *testing.T) *pair {
 		}
 		t.Fatalf("this test needs Debian's package haproxy: %v", err)
 	}
-	p := &pair{t: t, db1: newHost(t, "db1", primary), db2: newHost(t, "db2", mirror), writes: free(t), reads: free(t)}
+	p := &pair{t: t, db1: newHost(t, "db1", primary), db2: newHost(t, "db2", mirror),
+		writes: freeAddress(t), reads: freeAddress(t)}
 	raw, err := os.ReadFile("../../deploy/haproxy/haproxy.cfg")
 	if err != nil {
 		t.Fatal(err)
@@ -75,7 +76,7 @@ func newPair(t *testing.T) *pair {
 		times    int
 	}{
 		{"bind :5000", "bind " + p.writes, 1}, {"bind :5001", "bind " + p.reads, 1},
-		{" db1:5432 check port 7413", p.db1.line(), 2}, {" db2:5432 check port 7413", p.db2.line(), 2},
+		{" db1:5432 check port 7413", p.db1.serverLine(), 2}, {" db2:5432 check port 7413", p.db2.serverLine(), 2},
 		{" db1:5432", " " + p.db1.database.Addr().String(), 1}, {" db2:5432", " " + p.db2.database.Addr().String(), 1},
 	} {
 		if n := strings.Count(text, r.from); n != r.times {
@@ -101,18 +102,18 @@ func newPair(t *testing.T) *pair {
 		_ = cmd.Process.Kill()
 		<-p.ended
 	})
-	p.until(p.writes, "db1")
-	p.until(p.reads, "db2")
+	p.waitRouted(p.writes, "db1")
+	p.waitRouted(p.reads, "db2")
 	return p
 }
 
-// line is the address of a host's database and where its agent is asked.
-func (h *host) line() string {
+// serverLine is the address of a host's database and where its agent is asked.
+func (h *host) serverLine() string {
 	_, port, _ := net.SplitHostPort(h.http.Addr().String())
 	return fmt.Sprintf(" %s check port %s", h.database.Addr(), port)
 }
 
-func free(t *testing.T) string {
+func freeAddress(t *testing.T) string {
 	l := listen(t)
 	defer l.Close()
 	return l.Addr().String()
@@ -161,7 +162,7 @@ func newHost(t *testing.T, name string, shown agent.Shown) *host {
 }
 
 // setStatus changes the status that the agent serves.
-func (h *host) is(shown agent.Shown) {
+func (h *host) setStatus(shown agent.Shown) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.shown = shown
@@ -224,7 +225,7 @@ func connect(address string) (*session, error) {
 	return s, nil
 }
 
-func (s *session) works() bool {
+func (s *session) isAlive() bool {
 	_ = s.conn.SetDeadline(time.Now().Add(2 * time.Second))
 	if _, err := fmt.Fprintln(s.conn, "hello"); err != nil {
 		return false
@@ -233,8 +234,8 @@ func (s *session) works() bool {
 	return err == nil && line == "hello\n"
 }
 
-// must connects and closes with the test.
-func (p *pair) must(address, at string) *session {
+// mustConnect connects and closes with the test.
+func (p *pair) mustConnect(address, at string) *session {
 	p.t.Helper()
 	s, err := connect(address)
 	if err != nil {
@@ -252,7 +253,7 @@ func (p *pair) must(address, at string) *session {
 const steady = 6
 
 // waitRouted returns how long it takes until new connections consistently reach the host ("": no host).
-func (p *pair) until(address, at string) time.Duration {
+func (p *pair) waitRouted(address, at string) time.Duration {
 	p.t.Helper()
 	began, first, row := time.Now(), time.Duration(0), 0
 	for time.Since(began) < 20*time.Second {
@@ -282,11 +283,11 @@ func (p *pair) until(address, at string) time.Duration {
 	return 0
 }
 
-// cut returns how long it takes until the session is shut.
-func (p *pair) cut(s *session) time.Duration {
+// waitClosed returns how long it takes until the session is shut.
+func (p *pair) waitClosed(s *session) time.Duration {
 	p.t.Helper()
 	began := time.Now()
-	for s.works() {
+	for s.isAlive() {
 		if time.Since(began) > 20*time.Second {
 			p.t.Fatalf("the session with %s is not shut", s.at)
 		}

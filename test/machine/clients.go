@@ -32,9 +32,9 @@ type cut struct {
 func (c cut) String() string { return c.at.Format("15:04:05.000") + " " + c.why }
 
 const (
-	sessions = 3
-	between  = 5 * time.Millisecond // two commits of a client
-	patience = 5 * time.Second      // commits may wait for a lost mirror
+	sessions       = 3
+	commitInterval = 5 * time.Millisecond // two commits of a client
+	commitTimeout  = 5 * time.Second      // commits may wait for a lost mirror
 )
 
 func startClients(ctx context.Context, e engine) *clients {
@@ -42,7 +42,7 @@ func startClients(ctx context.Context, e engine) *clients {
 	for range sessions {
 		go func() {
 			for ctx.Err() == nil {
-				c.serve(ctx)
+				c.runSession(ctx)
 				_ = clock.Sleep(ctx, 20*time.Millisecond)
 			}
 		}()
@@ -51,7 +51,7 @@ func startClients(ctx context.Context, e engine) *clients {
 }
 
 // runSession commits rows until the first error.
-func (c *clients) serve(ctx context.Context) {
+func (c *clients) runSession(ctx context.Context) {
 	conn, err := c.connect(ctx)
 	if err != nil {
 		return // the gap shows it
@@ -59,7 +59,7 @@ func (c *clients) serve(ctx context.Context) {
 	defer conn.close(ctx)
 	for ctx.Err() == nil {
 		row := c.row.Add(1)
-		within, cancel := context.WithTimeout(ctx, patience)
+		within, cancel := context.WithTimeout(ctx, commitTimeout)
 		_, err := conn.query(within, fmt.Sprintf("insert into acknowledged values (%d)", row))
 		cancel()
 		now := time.Now()
@@ -71,12 +71,12 @@ func (c *clients) serve(ctx context.Context) {
 		}
 		c.at, c.rows = append(c.at, now), append(c.rows, row)
 		c.mu.Unlock()
-		time.Sleep(between)
+		time.Sleep(commitInterval)
 	}
 }
 
 // downtimeSince returns the longest gap between acknowledged commits, its start, and the disconnects.
-func (c *clients) since(from time.Time) (longest time.Duration, began time.Time, cuts []cut) {
+func (c *clients) downtimeSince(from time.Time) (longest time.Duration, began time.Time, cuts []cut) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	last := from
@@ -98,7 +98,7 @@ func (c *clients) since(from time.Time) (longest time.Duration, began time.Time,
 }
 
 // checkRows returns an error if an acknowledged row is missing.
-func (c *clients) lost(ctx context.Context) error {
+func (c *clients) checkRows(ctx context.Context) error {
 	c.mu.Lock()
 	rows := slices.Clip(c.rows)
 	c.mu.Unlock()

@@ -16,7 +16,7 @@ func debianHabits(ctx context.Context, l *laboratory) error {
 		reloaded = `[ "$(runuser -u postgres -- psql -XAtc "select setting from pg_settings where name = 'temp_buffers'" ` +
 			`2>/dev/null)" = "$(cut -d' ' -f3 /etc/postgresql/*/main/conf.d/habit.conf)" ]`
 	)
-	if err := units(ctx, l); err != nil {
+	if err := checkUnits(ctx, l); err != nil {
 		return err
 	}
 	for _, name := range databases {
@@ -24,16 +24,16 @@ func debianHabits(ctx context.Context, l *laboratory) error {
 		if _, err := h.run(ctx, reload); err != nil {
 			return err
 		}
-		if err := h.until(ctx, reloaded); err != nil {
+		if err := h.waitFor(ctx, reloaded); err != nil {
 			return err
 		}
 		if _, err := h.run(ctx, "rm /etc/postgresql/*/main/conf.d/habit.conf && systemctl reload postgresql"); err != nil {
 			return err
 		}
 		for _, unit := range []string{"postgresql", "postgresql@$(ls /usr/lib/postgresql)-main"} {
-			said, err := h.run(ctx, "! systemctl restart "+unit+" && { systemctl status "+unit+"; true; }")
-			if err != nil || !strings.Contains(said, "witnessctl pair restart") {
-				return fmt.Errorf("%s: a restart of %s was not refused with a remedy: %w\n%s", name, unit, err, said)
+			output, err := h.run(ctx, "! systemctl restart "+unit+" && { systemctl status "+unit+"; true; }")
+			if err != nil || !strings.Contains(output, "witnessctl pair restart") {
+				return fmt.Errorf("%s: a restart of %s was not refused with a remedy: %w\n%s", name, unit, err, output)
 			}
 		}
 		if _, err := h.run(ctx, "systemctl reset-failed && pg_lsclusters | grep online"); err != nil {

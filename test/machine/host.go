@@ -29,7 +29,7 @@ type host struct {
 func (h *host) disk(name string) string { return filepath.Join(h.dir, "disk", name) }
 
 // createDisk mounts the overlay, and configures the host name, network and SSH key.
-func (h *host) assemble(common, key string, names string) error {
+func (h *host) createDisk(common, key string, names string) error {
 	// With the last one the journal outlives a reboot.
 	for _, d := range []string{"disk", "work", "changes/var/log/journal"} {
 		if err := os.MkdirAll(filepath.Join(h.dir, d), 0o755); err != nil {
@@ -101,7 +101,7 @@ func (h *host) switchOff(ctx context.Context) error {
 		return err
 	}
 	unplug := exec.CommandContext(ctx, "nsenter", "--net", "--target", strconv.Itoa(first), "ip", "link", "del", "host0")
-	if _, err := said(unplug); err != nil {
+	if _, err := runCommand(unplug); err != nil {
 		return err
 	}
 	if err := unix.Kill(first, unix.SIGKILL); err != nil {
@@ -122,8 +122,8 @@ func (h *host) firstProcess() (int, error) {
 	return 0, fmt.Errorf("%s: its systemd is not found in the control group %s", h.name, h.group)
 }
 
-// up waits until one can log in.
-func (h *host) up(ctx context.Context) error {
+// waitForSSH waits until one can log in.
+func (h *host) waitForSSH(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	for {
@@ -157,7 +157,7 @@ func (h *host) reboot(ctx context.Context) error {
 }
 
 // readCgroupAttr reads an extended attribute that systemd has set on a control group.
-func (h *host) mark(group, name string) (string, error) {
+func (h *host) readCgroupAttr(group, name string) (string, error) {
 	for _, hierarchy := range hierarchies {
 		value := make([]byte, 64)
 		n, err := unix.Getxattr(filepath.Join(hierarchy, h.group, "payload", group), name, value)
@@ -170,11 +170,11 @@ func (h *host) mark(group, name string) (string, error) {
 
 // run runs a script on the host as root.
 func (h *host) run(ctx context.Context, script string) (string, error) {
-	return said(exec.CommandContext(ctx, "ssh", "root@"+h.name, script))
+	return runCommand(exec.CommandContext(ctx, "ssh", "root@"+h.name, script))
 }
 
 // runCommand returns a command's output, and includes it in any error.
-func said(cmd *exec.Cmd) (string, error) {
+func runCommand(cmd *exec.Cmd) (string, error) {
 	out, err := cmd.CombinedOutput()
 	text := strings.TrimSpace(string(out))
 	if err != nil {

@@ -55,7 +55,7 @@ func newLaboratory(ctx context.Context, dir, packages string, e engine) (*labora
 		l.hosts[name] = h
 		fmt.Fprintln(&names, h.address, name)
 	}
-	key, err := l.furnish(ctx, names.String())
+	key, err := l.setUpWorkstation(ctx, names.String())
 	if err != nil {
 		return nil, fmt.Errorf("set up the workstation: %w", err)
 	}
@@ -64,12 +64,12 @@ func newLaboratory(ctx context.Context, dir, packages string, e engine) (*labora
 		return nil, err
 	}
 	for _, name := range all {
-		if err := errors.Join(l.hosts[name].assemble(common, key, names.String()), l.hosts[name].start()); err != nil {
+		if err := errors.Join(l.hosts[name].createDisk(common, key, names.String()), l.hosts[name].start()); err != nil {
 			return nil, fmt.Errorf("start %s: %w", name, err)
 		}
 	}
 	for _, name := range all {
-		if err := l.hosts[name].up(ctx); err != nil {
+		if err := l.hosts[name].waitForSSH(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -89,7 +89,7 @@ func newLaboratory(ctx context.Context, dir, packages string, e engine) (*labora
 
 // caughtUp waits until every node follows again.
 func (l *laboratory) caughtUp(ctx context.Context) error {
-	_, err := l.desk(ctx, "until witnessctl status | grep -q '^3 of 3 voting nodes answer'; do sleep 0.1; done")
+	_, err := l.runScript(ctx, "until witnessctl status | grep -q '^3 of 3 voting nodes answer'; do sleep 0.1; done")
 	return err
 }
 
@@ -101,7 +101,7 @@ func mount(source, target, kind, options string) error {
 }
 
 // bindMount mounts a file or directory over another, in this mount namespace only.
-func cover(with, over string) error {
+func bindMount(with, over string) error {
 	if err := unix.Mount(with, over, "", unix.MS_BIND, ""); err != nil {
 		return fmt.Errorf("put %s over %s: %w", with, over, err)
 	}
@@ -109,7 +109,7 @@ func cover(with, over string) error {
 }
 
 // setUpWorkstation creates the network and the SSH configuration. It returns the public key.
-func (l *laboratory) furnish(ctx context.Context, names string) (string, error) {
+func (l *laboratory) setUpWorkstation(ctx context.Context, names string) (string, error) {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return "", fmt.Errorf("make mounts private: %w", err)
 	}
@@ -119,7 +119,7 @@ func (l *laboratory) furnish(ctx context.Context, names string) (string, error) 
 	if err != nil {
 		return "", err
 	}
-	_, err = l.desk(ctx, strings.Join([]string{
+	_, err = l.runScript(ctx, strings.Join([]string{
 		"ip link set lo up", "ip link add " + bridge + " type bridge", "ip addr add " + network + "1/24 dev " + bridge,
 		"ip link set " + bridge + " up", "ssh-keygen -q -t ed25519 -N '' -f " + ssh + "/key",
 	}, " && "))
@@ -135,12 +135,12 @@ func (l *laboratory) furnish(ctx context.Context, names string) (string, error) 
 	return string(key), errors.Join(
 		os.WriteFile(filepath.Join(ssh, "machines.conf"), []byte(config), 0o600),
 		os.WriteFile(filepath.Join(l.dir, "hosts"), []byte("127.0.0.1 localhost\n"+names), 0o600),
-		cover(ssh, "/etc/ssh/ssh_config.d"), cover(filepath.Join(l.dir, "hosts"), "/etc/hosts"))
+		bindMount(ssh, "/etc/ssh/ssh_config.d"), bindMount(filepath.Join(l.dir, "hosts"), "/etc/hosts"))
 }
 
 // runScript runs a script on the workstation, stopping at the first failure.
-func (l *laboratory) desk(ctx context.Context, script string) (string, error) {
-	return said(l.shell(ctx, "-ec", script))
+func (l *laboratory) runScript(ctx context.Context, script string) (string, error) {
+	return runCommand(l.shell(ctx, "-ec", script))
 }
 
 func (l *laboratory) shell(ctx context.Context, args ...string) *exec.Cmd {
@@ -152,7 +152,7 @@ func (l *laboratory) shell(ctx context.Context, args ...string) *exec.Cmd {
 }
 
 // openShell starts an interactive shell on the workstation.
-func (l *laboratory) open(ctx context.Context) error {
+func (l *laboratory) openShell(ctx context.Context) error {
 	cmd := l.shell(ctx)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	return cmd.Run()
@@ -161,8 +161,8 @@ func (l *laboratory) open(ctx context.Context) error {
 // state is what the witness has recorded about the pair.
 type state struct{ Epoch, Primary, Mirror string }
 
-func (l *laboratory) state(ctx context.Context) (state, error) {
-	out, err := l.desk(ctx, "witnessctl pair list -o json")
+func (l *laboratory) readState(ctx context.Context) (state, error) {
+	out, err := l.runScript(ctx, "witnessctl pair list -o json")
 	if err != nil {
 		return state{}, err
 	}
@@ -176,8 +176,8 @@ func (l *laboratory) state(ctx context.Context) (state, error) {
 	return list.Pairs[0], nil
 }
 
-func (l *laboratory) armed(ctx context.Context) error {
-	_, err := l.desk(ctx, "witnessctl pair wait "+pair+" --armed --for 3m")
+func (l *laboratory) waitArmed(ctx context.Context) error {
+	_, err := l.runScript(ctx, "witnessctl pair wait "+pair+" --armed --for 3m")
 	return err
 }
 
@@ -186,7 +186,7 @@ func (l *laboratory) run(ctx context.Context, rows []row, slack float64) []strin
 	var failed []string
 	for _, r := range rows {
 		began := time.Now()
-		saw, err := l.try(ctx, r, slack)
+		saw, err := l.runRow(ctx, r, slack)
 		word := "ok"
 		if err != nil {
 			word = "FAILED"
@@ -205,45 +205,45 @@ func (l *laboratory) run(ctx context.Context, rows []row, slack float64) []strin
 }
 
 // settleDelay is long enough for a lease to expire, so that all effects of a row show.
-const settled = 4 * time.Second
+const settleDelay = 4 * time.Second
 
-// pause waits until what has just happened has had its effects.
-func (l *laboratory) pause(ctx context.Context) error { return clock.Sleep(ctx, settled) }
+// waitSettled waits until what has just happened has had its effects.
+func (l *laboratory) waitSettled(ctx context.Context) error { return clock.Sleep(ctx, settleDelay) }
 
 // journals is the directory where the machines' journals are saved.
 const journals = "bin/machine"
 
 func (l *laboratory) keepJournals(ctx context.Context) {
 	for name, h := range l.hosts {
-		said, err := h.run(ctx, "journalctl --output=short-precise --no-hostname")
+		output, err := h.run(ctx, "journalctl --output=short-precise --no-hostname")
 		file := filepath.Join(journals, name+".log")
-		if err = errors.Join(err, os.MkdirAll(journals, 0o755), os.WriteFile(file, []byte(said), 0o600)); err != nil {
+		if err = errors.Join(err, os.MkdirAll(journals, 0o755), os.WriteFile(file, []byte(output), 0o600)); err != nil {
 			fmt.Println("the journal is not kept:", err)
 		}
 	}
 }
 
 // runRow runs a row and describes what clients observed.
-func (l *laboratory) try(ctx context.Context, r row, slack float64) (string, error) {
+func (l *laboratory) runRow(ctx context.Context, r row, slack float64) (string, error) {
 	var before state
 	if !r.first && l.ordinary == nil {
-		if err := l.armed(ctx); err != nil {
+		if err := l.waitArmed(ctx); err != nil {
 			return "", err
 		}
 		var err error
-		if before, err = l.state(ctx); err != nil {
+		if before, err = l.readState(ctx); err != nil {
 			return "", err
 		}
 	}
 	from := time.Now()
 	err := r.do(ctx, l)
 	if err == nil {
-		err = l.pause(ctx)
+		err = l.waitSettled(ctx)
 	}
 	if err == nil && !r.last {
-		err = l.armed(ctx)
+		err = l.waitArmed(ctx)
 	}
-	gap, began, cut := l.clients.since(from)
+	gap, began, cut := l.clients.downtimeSince(from)
 	saw := fmt.Sprintf("longest gap %4d ms, sessions cut: %d", gap.Milliseconds(), len(cut))
 	if err != nil {
 		return saw, err
@@ -255,9 +255,9 @@ func (l *laboratory) try(ctx context.Context, r row, slack float64) (string, err
 		if len(cut) > 0 {
 			err = errors.Join(err, fmt.Errorf("sessions were cut: %v", cut))
 		}
-		if after, asked := l.state(ctx); !r.last && !r.first && (asked != nil || after != before) {
+		if after, asked := l.readState(ctx); !r.last && !r.first && (asked != nil || after != before) {
 			err = errors.Join(err, asked, fmt.Errorf("the pair was %v and is %v", before, after))
 		}
 	}
-	return saw, errors.Join(err, l.clients.lost(ctx))
+	return saw, errors.Join(err, l.clients.checkRows(ctx))
 }

@@ -37,7 +37,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	e, known := engines[*database]
-	chosen, err := choose(*only)
+	chosen, err := selectRows(*only)
 	switch dir := os.Getenv(insideOf); {
 	case err != nil:
 	case !known:
@@ -46,9 +46,9 @@ func main() {
 		err = fmt.Errorf("engine %s has only the rows of -rows %s", *database, shutdownGroup)
 	case dir != "":
 		chosen[0].gap = max(chosen[0].gap, e.setupGap) // setup is always the first row
-		err = work(ctx, dir, *packages, e, repeat(chosen, *runs), *slack, *shell)
+		err = runInside(ctx, dir, *packages, e, repeatRows(chosen, *runs), *slack, *shell)
 	default:
-		err = apart(ctx, *suite+e.image)
+		err = runInNamespaces(ctx, *suite+e.image)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "machine:", err)
@@ -58,7 +58,7 @@ func main() {
 }
 
 // runInNamespaces re-executes this program in new namespaces, and cleans up afterwards.
-func apart(ctx context.Context, suite string) error {
+func runInNamespaces(ctx context.Context, suite string) error {
 	if os.Geteuid() != 0 {
 		return errors.New("only root can start machines")
 	}
@@ -70,7 +70,7 @@ func apart(ctx context.Context, suite string) error {
 	if err := removeLeftovers(); err != nil {
 		return err
 	}
-	dir, err := makePlaces(suite)
+	dir, err := createRunDir(suite)
 	if err != nil {
 		return err
 	}
@@ -92,18 +92,18 @@ func apart(ctx context.Context, suite string) error {
 	if _, failed := errors.AsType[*exec.ExitError](err); failed {
 		err = errors.New("a row failed")
 	}
-	return errors.Join(err, removePlaces(dir))
+	return errors.Join(err, cleanUpRun(dir))
 }
 
 // runInside is the main function inside the namespaces.
-func work(ctx context.Context, dir, packages string, e engine, chosen []row, slack float64, shell bool) error {
+func runInside(ctx context.Context, dir, packages string, e engine, chosen []row, slack float64, shell bool) error {
 	l, err := newLaboratory(ctx, dir, packages, e)
 	if err != nil {
 		return err
 	}
 	failed := l.run(ctx, chosen, slack)
 	if shell {
-		if err := l.open(ctx); err != nil {
+		if err := l.openShell(ctx); err != nil {
 			return err
 		}
 	}

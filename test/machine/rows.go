@@ -30,20 +30,20 @@ var rows = slices.Concat(
 	[]row{{name: "setup", gap: time.Second, quiet: true, first: true, do: setUp}}, shutdownRows, otherRows)
 
 var otherRows = []row{
-	{name: "units", gap: unnoticed, quiet: true, do: units},
-	{name: "restart", gap: unnoticed, quiet: true, do: restart},
-	{name: "watchdog", gap: startAgain, do: hang},
-	{name: "kill", gap: unnoticed, quiet: true, do: kill},
-	{name: "upgrade", gap: unnoticed, quiet: true, do: upgrade},
+	{name: "units", gap: unnoticed, quiet: true, do: checkUnits},
+	{name: "restart", gap: unnoticed, quiet: true, do: restartAgents},
+	{name: "watchdog", gap: startAgain, do: freezeAgent},
+	{name: "kill", gap: unnoticed, quiet: true, do: killAgent},
+	{name: "upgrade", gap: unnoticed, quiet: true, do: upgradePackages},
 	{name: "nodes", gap: unnoticed, quiet: true, do: rebootNodes},
 	{name: "by-hand", gap: hostLost, do: startByHand},
 	{name: "switchover", gap: crash, do: switchOver},
 	{name: "habits", gap: unnoticed, quiet: true, do: debianHabits},
 	// After a switchover no server is in Debian's own unit any more.
 	{name: "server", gap: unnoticed, quiet: true, do: upgradeServer},
-	{name: "remove", gap: unnoticed, quiet: true, last: true, do: remove},
+	{name: "remove", gap: unnoticed, quiet: true, last: true, do: removeAgent},
 	{name: "ordinary", gap: time.Minute, last: true, do: rebootOrdinary},
-	{name: "rpm", gap: unnoticed, quiet: true, last: true, do: rpm},
+	{name: "rpm", gap: unnoticed, quiet: true, last: true, do: checkRPM},
 }
 
 func isOtherRow(r row) bool {
@@ -51,7 +51,7 @@ func isOtherRow(r row) bool {
 }
 
 // selectRows returns the named rows and the setup row.
-func choose(only string) ([]row, error) {
+func selectRows(only string) ([]row, error) {
 	switch only {
 	case "":
 		return rows, nil
@@ -82,7 +82,7 @@ func choose(only string) ([]row, error) {
 }
 
 // repeatRows repeats each repeatable row.
-func repeat(rows []row, times int) []row {
+func repeatRows(rows []row, times int) []row {
 	var all []row
 	for _, r := range rows {
 		if r.first || r.last || r.once {
@@ -95,48 +95,48 @@ func repeat(rows []row, times int) []row {
 }
 
 // currentHosts returns the pair's hosts by their current roles.
-func (l *laboratory) both(ctx context.Context) (primary, mirror *host, err error) {
-	now, err := l.state(ctx)
+func (l *laboratory) currentHosts(ctx context.Context) (primary, mirror *host, err error) {
+	now, err := l.readState(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	return l.hosts[now.Primary], l.hosts[now.Mirror], nil
 }
 
-// until waits for a command on the host to succeed.
-func (h *host) until(ctx context.Context, command string) error {
+// waitFor waits for a command on the host to succeed.
+func (h *host) waitFor(ctx context.Context, command string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	said, err := h.run(ctx, "until "+command+"; do sleep 0.05; done")
+	output, err := h.run(ctx, "until "+command+"; do sleep 0.05; done")
 	if err != nil {
-		return fmt.Errorf("%s: not in time: %s: %w: %s", h.name, command, err, said)
+		return fmt.Errorf("%s: not in time: %s: %w: %s", h.name, command, err, output)
 	}
 	return nil
 }
 
 // expectOutput returns an error unless the command prints want.
-func (h *host) expect(ctx context.Context, command, want string) error {
-	said, err := h.run(ctx, command)
+func (h *host) expectOutput(ctx context.Context, command, want string) error {
+	output, err := h.run(ctx, command)
 	if err != nil {
 		return err
 	}
-	if said != want {
-		return fmt.Errorf("%s: %s printed %q, want %q", h.name, command, said, want)
+	if output != want {
+		return fmt.Errorf("%s: %s printed %q, want %q", h.name, command, output, want)
 	}
 	return nil
 }
 
 // checkUnits checks that no unit has failed, and that systemd-oomd spares the agent.
-func units(ctx context.Context, l *laboratory) error {
+func checkUnits(ctx context.Context, l *laboratory) error {
 	for name, h := range l.hosts {
-		if err := h.expect(ctx, "systemctl --failed --quiet --no-legend list-units", ""); err != nil {
+		if err := h.expectOutput(ctx, "systemctl --failed --quiet --no-legend list-units", ""); err != nil {
 			return err
 		}
 		if strings.HasPrefix(name, "witness") {
 			continue
 		}
 		// Where systemd-oomd looks for it.
-		omit, err := h.mark("system.slice/witness-agent.service", "user.oomd_omit")
+		omit, err := h.readCgroupAttr("system.slice/witness-agent.service", "user.oomd_omit")
 		if err != nil || omit != "1" {
 			return fmt.Errorf("%s: systemd-oomd may end the agent and its databases: its mark is %q: %w", name, omit, err)
 		}
@@ -144,7 +144,7 @@ func units(ctx context.Context, l *laboratory) error {
 	return nil
 }
 
-func restart(ctx context.Context, l *laboratory) error {
+func restartAgents(ctx context.Context, l *laboratory) error {
 	for _, name := range databases {
 		if _, err := l.hosts[name].run(ctx, "systemctl restart witness-agent"); err != nil {
 			return err
@@ -155,14 +155,14 @@ func restart(ctx context.Context, l *laboratory) error {
 
 // freezeAgent suspends the primary's agent. systemd restarts it when most of the lease is over. On a busy machine
 // the new agent may be too late to renew the lease, and the database is fenced.
-func hang(ctx context.Context, l *laboratory) error { return l.restarted(ctx, "STOP") }
+func freezeAgent(ctx context.Context, l *laboratory) error { return l.signalAgent(ctx, "STOP") }
 
 // killAgent kills the primary's agent. systemd restarts it before the database would be fenced.
-func kill(ctx context.Context, l *laboratory) error { return l.restarted(ctx, "KILL") }
+func killAgent(ctx context.Context, l *laboratory) error { return l.signalAgent(ctx, "KILL") }
 
-// restarted sends the primary's agent a signal and waits until systemd has started another.
-func (l *laboratory) restarted(ctx context.Context, signal string) error {
-	primary, _, err := l.both(ctx)
+// signalAgent sends the primary's agent a signal and waits until systemd has started another.
+func (l *laboratory) signalAgent(ctx context.Context, signal string) error {
+	primary, _, err := l.currentHosts(ctx)
 	if err != nil {
 		return err
 	}
@@ -171,17 +171,17 @@ func (l *laboratory) restarted(ctx context.Context, signal string) error {
 	if err != nil {
 		return err
 	}
-	return primary.until(ctx, "[ $("+count+") -gt "+before+" ] && systemctl -q is-active witness-agent")
+	return primary.waitFor(ctx, "[ $("+count+") -gt "+before+" ] && systemctl -q is-active witness-agent")
 }
 
-// upgrade installs a later release on every machine, one after the other.
-func upgrade(ctx context.Context, l *laboratory) error {
-	primary, mirror, err := l.both(ctx)
+// upgradePackages installs a later release on every machine, one after the other.
+func upgradePackages(ctx context.Context, l *laboratory) error {
+	primary, mirror, err := l.currentHosts(ctx)
 	if err != nil {
 		return err
 	}
 	// The same programs with a later version, also when this is done again.
-	if _, err := l.desk(ctx, `rm -rf later; mkdir later && cp release/*.deb later && cd later
+	if _, err := l.runScript(ctx, `rm -rf later; mkdir later && cp release/*.deb later && cd later
 		for deb in *.deb; do
 			ar x $deb control.tar.gz && mkdir control && tar -xzf control.tar.gz -C control
 			sed -i 's/^Version: .*/&.'$(date +%s)'/' control/control
@@ -194,7 +194,7 @@ func upgrade(ctx context.Context, l *laboratory) error {
 		if name == mirror.name || name == primary.name {
 			program = "witness-agent"
 		}
-		_, err := l.desk(ctx, fmt.Sprintf(`ssh root@%[1]s "rm -f /tmp/*.deb"
+		_, err := l.runScript(ctx, fmt.Sprintf(`ssh root@%[1]s "rm -f /tmp/*.deb"
 			scp -q later/witnessctl_*.deb later/%[2]s_*.deb root@%[1]s:/tmp/
 			ssh root@%[1]s 'apt-get -qq install /tmp/*.deb' >/dev/null
 			version=$(dpkg-deb -f later/%[2]s_*.deb Version)
@@ -224,37 +224,37 @@ func rebootNodes(ctx context.Context, l *laboratory) error {
 // startByHand stops the primary's agent, so that its database is fenced. Starting the server manually must not
 // create a second primary.
 func startByHand(ctx context.Context, l *laboratory) error {
-	primary, mirror, err := l.both(ctx)
+	primary, mirror, err := l.currentHosts(ctx)
 	if err != nil {
 		return err
 	}
 	if _, err := primary.run(ctx, "systemctl stop witness-agent"); err != nil {
 		return err
 	}
-	if err := primary.until(ctx, "! pgrep -x postgres >/dev/null"); err != nil {
+	if err := primary.waitFor(ctx, "! pgrep -x postgres >/dev/null"); err != nil {
 		return err
 	}
-	if _, err := l.desk(ctx, "witnessctl pair wait "+pair+" --serving"); err != nil {
+	if _, err := l.runScript(ctx, "witnessctl pair wait "+pair+" --serving"); err != nil {
 		return err
 	}
 	_, err = primary.run(ctx, "systemctl start postgresql postgresql@$(ls /usr/lib/postgresql)-main && pgrep -x postgres")
 	if err != nil {
 		return err
 	}
-	if _, err := l.desk(ctx, "! pg_isready -q -t 1 -h "+primary.name); err != nil {
+	if _, err := l.runScript(ctx, "! pg_isready -q -t 1 -h "+primary.name); err != nil {
 		return fmt.Errorf("%s lets clients in beside %s: %w", primary.name, mirror.name, err)
 	}
 	// Local clients bypass the kernel fence, but must not be able to commit either.
 	const write = "timeout 3 runuser -u postgres -- psql -qd app -c 'insert into acknowledged values (0)'"
-	if said, err := primary.run(ctx, write); err == nil {
-		return fmt.Errorf("%s acknowledges commits beside %s: %s", primary.name, mirror.name, said)
+	if output, err := primary.run(ctx, write); err == nil {
+		return fmt.Errorf("%s acknowledges commits beside %s: %s", primary.name, mirror.name, output)
 	}
 	_, err = primary.run(ctx, "systemctl start witness-agent")
 	return err
 }
 
 func switchOver(ctx context.Context, l *laboratory) error {
-	_, err := l.desk(ctx, "witnessctl pair switchover "+pair)
+	_, err := l.runScript(ctx, "witnessctl pair switchover "+pair)
 	return err
 }
 
@@ -268,21 +268,21 @@ func upgradeServer(ctx context.Context, l *laboratory) error {
 	return nil
 }
 
-// remove takes the agent's package away. It refuses while the host is in a pair, and leaves an ordinary database.
-func remove(ctx context.Context, l *laboratory) error {
-	primary, mirror, err := l.both(ctx)
+// removeAgent takes the agent's package away. It refuses while the host is in a pair, and leaves an ordinary database.
+func removeAgent(ctx context.Context, l *laboratory) error {
+	primary, mirror, err := l.currentHosts(ctx)
 	if err != nil {
 		return err
 	}
-	if said, err := primary.run(ctx, "apt-get -qq remove witness-agent"); err == nil {
-		return fmt.Errorf("the package went although %s is in a pair: %s", primary.name, said)
+	if output, err := primary.run(ctx, "apt-get -qq remove witness-agent"); err == nil {
+		return fmt.Errorf("the package went although %s is in a pair: %s", primary.name, output)
 	}
 	l.ordinary, l.spare = primary, mirror
-	if _, err := l.desk(ctx, "witnessctl pair remove "+pair); err != nil {
+	if _, err := l.runScript(ctx, "witnessctl pair remove "+pair); err != nil {
 		return err
 	}
 	for _, h := range []*host{mirror, primary} {
-		if err := h.until(ctx, "! ls /var/lib/witness-agent/*.epoch >/dev/null 2>&1"); err != nil {
+		if err := h.waitFor(ctx, "! ls /var/lib/witness-agent/*.epoch >/dev/null 2>&1"); err != nil {
 			return err
 		}
 		if _, err := h.run(ctx, "apt-get -qq remove witness-agent"); err != nil {
@@ -297,13 +297,13 @@ func rebootOrdinary(ctx context.Context, l *laboratory) error {
 	if err := l.ordinary.reboot(ctx); err != nil {
 		return err
 	}
-	return l.ordinary.until(ctx, "pg_isready -q")
+	return l.ordinary.waitFor(ctx, "pg_isready -q")
 }
 
 // checkRPM installs, upgrades and removes the RPM packages. Their scripts also run on Debian.
-func rpm(ctx context.Context, l *laboratory) error {
+func checkRPM(ctx context.Context, l *laboratory) error {
 	const pid = "systemctl show --value -p MainPID witness-agent"
-	if _, err := l.desk(ctx, "scp -q release/*.rpm root@"+l.spare.name+":/tmp/"); err != nil {
+	if _, err := l.runScript(ctx, "scp -q release/*.rpm root@"+l.spare.name+":/tmp/"); err != nil {
 		return err
 	}
 	_, err := l.spare.run(ctx, `set -e; cd /tmp

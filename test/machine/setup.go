@@ -4,7 +4,7 @@ import "context"
 
 // setUp goes the way of docs/quick-start.md, with clients at work from before its first command on.
 func setUp(ctx context.Context, l *laboratory) error {
-	if _, err := l.desk(ctx, "ln -s "+l.packages+" release && dpkg-deb -x release/witnessctl_*.deb programs && "+
+	if _, err := l.runScript(ctx, "ln -s "+l.packages+" release && dpkg-deb -x release/witnessctl_*.deb programs && "+
 		"ln -s programs/usr/bin bin"); err != nil {
 		return err
 	}
@@ -23,7 +23,7 @@ func setUp(ctx context.Context, l *laboratory) error {
 		witnessctl token create --host db2 | ssh root@db2 witness-agent setup --witness $nodes --partner db1 --mirror`,
 		`witnessctl pair create payroll --host db1 --host db2 --wait`,
 	} {
-		if _, err := l.desk(ctx, step); err != nil {
+		if _, err := l.runScript(ctx, step); err != nil {
 			return err
 		}
 	}

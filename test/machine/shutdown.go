@@ -32,7 +32,7 @@ var shutdownRows = []row{
 
 // rebootAdopted reboots a primary whose server is in Debian's own unit, which the shutdown must stop after the agent.
 func rebootAdopted(ctx context.Context, l *laboratory) error {
-	primary, _, err := l.both(ctx)
+	primary, _, err := l.currentHosts(ctx)
 	if err != nil {
 		return err
 	}
@@ -47,14 +47,14 @@ func rebootAdopted(ctx context.Context, l *laboratory) error {
 }
 
 func rebootPrimary(ctx context.Context, l *laboratory) error {
-	primary, mirror, err := l.both(ctx)
+	primary, mirror, err := l.currentHosts(ctx)
 	if err != nil {
 		return err
 	}
 	if err := l.rebootCleanly(ctx, primary); err != nil {
 		return err
 	}
-	out, err := l.desk(ctx, "witnessctl pair list -o json")
+	out, err := l.runScript(ctx, "witnessctl pair list -o json")
 	if err != nil {
 		return err
 	}
@@ -71,7 +71,7 @@ func rebootPrimary(ctx context.Context, l *laboratory) error {
 }
 
 func rebootMirror(ctx context.Context, l *laboratory) error {
-	_, mirror, err := l.both(ctx)
+	_, mirror, err := l.currentHosts(ctx)
 	if err != nil {
 		return err
 	}
@@ -92,38 +92,38 @@ func rebootBoth(ctx context.Context, l *laboratory) error {
 // rebootWithoutWitness has the agent wait for longer than its unit's TimeoutStopSec. The primary then serves again on
 // its mirror's lease.
 func rebootWithoutWitness(ctx context.Context, l *laboratory) error {
-	primary, _, err := l.both(ctx)
+	primary, _, err := l.currentHosts(ctx)
 	if err != nil {
 		return err
 	}
 	onNodes := func(verb string) error {
-		_, err := l.desk(ctx, "for w in "+strings.Join(nodes, " ")+"; do ssh root@$w systemctl "+verb+" witnessd; done")
+		_, err := l.runScript(ctx, "for w in "+strings.Join(nodes, " ")+"; do ssh root@$w systemctl "+verb+" witnessd; done")
 		return err
 	}
 	if err := onNodes("stop"); err != nil {
 		return err
 	}
 	const serves = "systemctl status witness-agent | grep -q 'primary, serves'"
-	err = errors.Join(primary.reboot(ctx), primary.until(ctx, serves))
+	err = errors.Join(primary.reboot(ctx), primary.waitFor(ctx, serves))
 	return errors.Join(err, onNodes("start"), l.caughtUp(ctx), l.checkReboot(ctx, primary))
 }
 
 // switchOffDrained cuts the power of the mirror's host as soon as it is drained.
 func switchOffDrained(ctx context.Context, l *laboratory) error {
-	_, mirror, err := l.both(ctx)
+	_, mirror, err := l.currentHosts(ctx)
 	if err != nil {
 		return err
 	}
-	if _, err := l.desk(ctx, "witnessctl host drain "+mirror.name); err != nil {
+	if _, err := l.runScript(ctx, "witnessctl host drain "+mirror.name); err != nil {
 		return err
 	}
 	if err := mirror.switchOff(ctx); err != nil {
 		return err
 	}
-	if err := errors.Join(l.pause(ctx), mirror.start(), mirror.up(ctx)); err != nil {
+	if err := errors.Join(l.waitSettled(ctx), mirror.start(), mirror.waitForSSH(ctx)); err != nil {
 		return err
 	}
-	_, err = l.desk(ctx, "witnessctl host undrain "+mirror.name)
+	_, err = l.runScript(ctx, "witnessctl host undrain "+mirror.name)
 	return err
 }
 
@@ -143,7 +143,7 @@ var (
 
 // checkReboot checks that the agent has stopped the database cleanly, and that it rejoined without a rewind or clone.
 func (l *laboratory) checkReboot(ctx context.Context, h *host) error {
-	if err := l.armed(ctx); err != nil {
+	if err := l.waitArmed(ctx); err != nil {
 		return err
 	}
 	before, err := h.run(ctx, "journalctl --boot=-1 --output=cat | sed -n '/host is shutting down; handing over/,$p'")

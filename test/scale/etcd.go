@@ -21,19 +21,19 @@ import (
 	"github.com/witnessd/witnessd/test/ports"
 )
 
-// mostLeases is how many leases etcd is given at most: its clients do not slow down, and 10,000 never all get one.
-const mostLeases = 1000
+// maxLeases is how many leases etcd is given at most: its clients do not slow down, and 10,000 never all get one.
+const maxLeases = 1000
 
 // compareEtcd puts the agents' load on etcd leases: one mutual TLS connection to the leader each, renewed at the
 // same rate. It encodes the three calls itself, to keep etcd's client out of this module's dependencies.
-func (b *bench) etcd(ctx context.Context) error {
+func (b *bench) compareEtcd(ctx context.Context) error {
 	program, err := exec.LookPath("etcd")
 	if err != nil {
 		fmt.Println("etcd: not installed, so there is nothing to compare with; apt-get install etcd-server")
 		return nil
 	}
 	fmt.Println("only for comparison: the witness does not use etcd")
-	if err := b.leave(b.everybody()); err != nil {
+	if err := b.stopHosts(b.allHosts()); err != nil {
 		return err
 	}
 	ctx, stop := context.WithCancel(ctx)
@@ -105,17 +105,17 @@ func (b *bench) startMembers(ctx context.Context, program string) ([]member, err
 
 // keepAlive measures the members without and with leases.
 func (b *bench) keepAlive(ctx context.Context, members []member) error {
-	leader, err := b.leaderOf(ctx, members)
+	leader, err := b.waitForEtcdLeader(ctx, members)
 	if err != nil {
 		return err
 	}
 	_ = clock.Sleep(ctx, 2*time.Second)
-	begun, err := used(members)
+	begun, err := readUsage(members)
 	if err != nil {
 		return err
 	}
 	_ = clock.Sleep(ctx, b.idle)
-	bare, err := used(members)
+	bare, err := readUsage(members)
 	if err != nil {
 		return err
 	}
@@ -125,34 +125,34 @@ func (b *bench) keepAlive(ctx context.Context, members []member) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	var kept atomic.Int64
-	guests := b.guests[:min(len(b.guests), mostLeases)]
-	granted, failed := make(chan struct{}), make(chan error, len(guests))
-	for _, g := range guests {
+	specs := b.hosts[:min(len(b.hosts), maxLeases)]
+	granted, failed := make(chan struct{}), make(chan error, len(specs))
+	for _, g := range specs {
 		work.Go(func() {
 			if err := g.keepLease(ctx, leader.client, &kept, granted); err != nil && ctx.Err() == nil {
 				failed <- err
 			}
 		})
 	}
-	for range guests {
+	for range specs {
 		select {
 		case <-granted:
 		case err := <-failed:
 			return err
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(b.patience):
+		case <-time.After(b.timeout):
 			return errors.New("not every lease was granted in time")
 		}
 	}
 	_ = clock.Sleep(ctx, 5*time.Second)
-	before, err := used(members)
+	before, err := readUsage(members)
 	if err != nil {
 		return err
 	}
 	kept.Store(0)
 	_ = clock.Sleep(ctx, min(b.steady, time.Minute))
-	after, err := used(members)
+	after, err := readUsage(members)
 	if err != nil {
 		return err
 	}
@@ -162,33 +162,33 @@ func (b *bench) keepAlive(ctx context.Context, members []member) error {
 	default:
 	}
 	n, wall := kept.Load(), after[0].at.Sub(before[0].at)
-	cpu, memory := total(before, after)
-	idle, empty := total(begun, bare)
+	cpu, memory := sumUsage(before, after)
+	idle, empty := sumUsage(begun, bare)
 	cpu -= time.Duration(float64(idle) * wall.Seconds() / bare[0].at.Sub(begun[0].at).Seconds())
 	fmt.Printf("etcd for %.0f s: %.0f of %d leases kept alive a second\n", wall.Seconds(), float64(n)/wall.Seconds(),
-		2*len(guests))
+		2*len(specs))
 	fmt.Printf("  its members take %s\n  each time costs them %.0f µs beyond idling, and a lease %d KB\n",
-		taken(before, after), float64(cpu.Microseconds())/float64(max(1, n)), (memory-empty)/len(guests)>>10)
+		formatUsage(before, after), float64(cpu.Microseconds())/float64(max(1, n)), (memory-empty)/len(specs)>>10)
 	return nil
 }
 
 // waitForEtcdLeader returns the first member that reports being the leader.
-func (b *bench) leaderOf(ctx context.Context, members []member) (member, error) {
-	for end := time.Now().Add(b.patience); time.Now().Before(end) && ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+func (b *bench) waitForEtcdLeader(ctx context.Context, members []member) (member, error) {
+	for end := time.Now().Add(b.timeout); time.Now().Before(end) && ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
 		for _, m := range members {
-			conn, err := dialEtcd(m.client, b.guests[0])
+			conn, err := dialEtcd(m.client, b.hosts[0])
 			if err != nil {
 				return m, err
 			}
 			one, cancel := context.WithTimeout(ctx, time.Second)
 			var status message
-			err = conn.Invoke(one, "/etcdserverpb.Maintenance/Status", numbers(), &status)
+			err = conn.Invoke(one, "/etcdserverpb.Maintenance/Status", encodeVarints(), &status)
 			cancel()
 			_ = conn.Close()
 			// StatusResponse: header = 1 with member_id = 2, leader = 4.
-			_, header := status.field(1)
-			self, _ := header.field(2)
-			if leads, _ := status.field(4); err == nil && leads != 0 && leads == self {
+			_, header := status.decodeField(1)
+			self, _ := header.decodeField(2)
+			if leads, _ := status.decodeField(4); err == nil && leads != 0 && leads == self {
 				return m, nil
 			}
 		}
@@ -197,7 +197,7 @@ func (b *bench) leaderOf(ctx context.Context, members []member) (member, error) 
 }
 
 // keepLease has one lease and keeps it alive until ctx ends.
-func (g Guest) keepLease(ctx context.Context, address string, kept *atomic.Int64, granted chan<- struct{}) error {
+func (g HostSpec) keepLease(ctx context.Context, address string, kept *atomic.Int64, granted chan<- struct{}) error {
 	conn, err := dialEtcd(address, g)
 	if err != nil {
 		return err
@@ -205,7 +205,7 @@ func (g Guest) keepLease(ctx context.Context, address string, kept *atomic.Int64
 	defer conn.Close()
 	id := uint64(g.Number) + 1
 	// LeaseGrantRequest: TTL = 1 in seconds, ID = 2. The time is that of the default profile's lease.
-	if err := conn.Invoke(ctx, "/etcdserverpb.Lease/LeaseGrant", numbers(3, id), new(message)); err != nil {
+	if err := conn.Invoke(ctx, "/etcdserverpb.Lease/LeaseGrant", encodeVarints(3, id), new(message)); err != nil {
 		return fmt.Errorf("grant a lease: %w", err)
 	}
 	granted <- struct{}{}
@@ -217,22 +217,22 @@ func (g Guest) keepLease(ctx context.Context, address string, kept *atomic.Int64
 	for ticker := time.NewTicker(heartbeat); ; <-ticker.C {
 		// LeaseKeepAliveRequest: ID = 1. Its response: TTL = 3, 0 if the lease has run out.
 		var answer message
-		if err := errors.Join(stream.SendMsg(numbers(id)), stream.RecvMsg(&answer)); err != nil {
+		if err := errors.Join(stream.SendMsg(encodeVarints(id)), stream.RecvMsg(&answer)); err != nil {
 			return fmt.Errorf("keep a lease alive: %w", err)
 		}
-		if ttl, _ := answer.field(3); ttl == 0 {
+		if ttl, _ := answer.decodeField(3); ttl == 0 {
 			return errors.New("a lease ran out: the machine is too busy to keep so many alive")
 		}
 		kept.Add(1)
 	}
 }
 
-func dialEtcd(address string, g Guest) (*grpc.ClientConn, error) {
+func dialEtcd(address string, g HostSpec) (*grpc.ClientConn, error) {
 	keeper, err := identity.Open(g.Files, identity.Host, nil)
 	if err != nil {
 		return nil, err
 	}
-	return grpc.NewClient("passthrough:///"+address, grpc.WithDefaultCallOptions(grpc.ForceCodec(plain{})),
+	return grpc.NewClient("passthrough:///"+address, grpc.WithDefaultCallOptions(grpc.ForceCodec(rawCodec{})),
 		grpc.WithTransportCredentials(keeper.Dialer(identity.Only(identity.Node))))
 }
 
@@ -240,7 +240,7 @@ func dialEtcd(address string, g Guest) (*grpc.ClientConn, error) {
 type message []byte
 
 // encodeVarints returns a message with these values in fields 1, 2, and so on.
-func numbers(fields ...uint64) *message {
+func encodeVarints(fields ...uint64) *message {
 	var m message
 	for i, n := range fields {
 		m = protowire.AppendTag(m, protowire.Number(i+1), protowire.VarintType)
@@ -250,7 +250,7 @@ func numbers(fields ...uint64) *message {
 }
 
 // decodeField returns a field's number or nested message, or zero values if it is absent.
-func (m message) field(want protowire.Number) (number uint64, inner message) {
+func (m message) decodeField(want protowire.Number) (number uint64, inner message) {
 	for len(m) > 0 {
 		n, kind, tag := protowire.ConsumeTag(m)
 		if tag < 0 {
@@ -273,8 +273,8 @@ func (m message) field(want protowire.Number) (number uint64, inner message) {
 }
 
 // rawCodec passes encoded messages through gRPC.
-type plain struct{}
+type rawCodec struct{}
 
-func (plain) Name() string                       { return "proto" }
-func (plain) Marshal(v any) ([]byte, error)      { return *v.(*message), nil }
-func (plain) Unmarshal(data []byte, v any) error { *v.(*message) = slices.Clone(data); return nil }
+func (rawCodec) Name() string                       { return "proto" }
+func (rawCodec) Marshal(v any) ([]byte, error)      { return *v.(*message), nil }
+func (rawCodec) Unmarshal(data []byte, v any) error { *v.(*message) = slices.Clone(data); return nil }

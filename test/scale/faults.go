@@ -17,8 +17,8 @@ import (
 
 // measureEvent runs an event, and prints the agents' counters and the time since the instant that the event
 // returns.
-func (b *bench) report(what string, happens func() (time.Time, error)) error {
-	before, err := b.crowds.state(nil)
+func (b *bench) measureEvent(what string, happens func() (time.Time, error)) error {
+	before, err := b.workers.readState(nil)
 	if err != nil {
 		return err
 	}
@@ -28,46 +28,48 @@ func (b *bench) report(what string, happens func() (time.Time, error)) error {
 	}
 	took := time.Since(begun)
 	time.Sleep(lease) // missed renewals only show when leases expire
-	after, err := b.crowds.state(nil)
+	after, err := b.workers.readState(nil)
 	if err != nil {
 		return err
 	}
-	nodes, err := used(slices.DeleteFunc(slices.Clone(b.fleet.Nodes), (*fleet.Node).Ended))
-	fmt.Printf("%s %.1f s\n  %s; the nodes have %s\n", what, took.Seconds(), after.since(before), megabytes(nodes))
+	nodes, err := readUsage(slices.DeleteFunc(slices.Clone(b.fleet.Nodes), (*fleet.Node).Ended))
+	fmt.Printf("%s %.1f s\n  %s; the nodes have %s\n", what, took.Seconds(), after.formatSince(before),
+		formatMemory(nodes))
 	return err
 }
 
 // pollIntervalPerHost scales the poll interval with the fleet. A poll takes a twentieth of it.
-const pausePerHost = 40 * time.Microsecond
+const pollIntervalPerHost = 40 * time.Microsecond
 
 // waitForCount waits until count reaches want.
-func (b *bench) await(ctx context.Context, who party, want int, count func(state) int) error {
+func (b *bench) waitForCount(ctx context.Context, who hostSet, want int, count func(state) int) error {
 	for begun := time.Now(); ; {
-		s, err := b.crowds.state(who)
+		s, err := b.workers.readState(who)
 		switch {
 		case err != nil || count(s) >= want:
 			return err
-		case time.Since(begun) > b.patience:
-			return fmt.Errorf("%d of %d after %v", count(s), want, b.patience)
+		case time.Since(begun) > b.timeout:
+			return fmt.Errorf("%d of %d after %v", count(s), want, b.timeout)
 		}
-		if err := clock.Sleep(ctx, max(100*time.Millisecond, time.Duration(len(b.guests))*pausePerHost)); err != nil {
+		if err := clock.Sleep(ctx, max(100*time.Millisecond, time.Duration(len(b.hosts))*pollIntervalPerHost)); err != nil {
 			return err
 		}
 	}
 }
 
 // startHosts starts pace agents per second (0: all at once), and waits until every pair is armed and has a lease.
-func (b *bench) arrive(ctx context.Context, what string, who party, pace int) error {
+func (b *bench) startHosts(ctx context.Context, what string, who hostSet, pace int) error {
 	what = fmt.Sprintf("%s (%d hosts); every pair is armed and leased after", what, who.size())
-	return b.report(what, func() (time.Time, error) {
+	return b.measureEvent(what, func() (time.Time, error) {
 		begun := time.Now()
-		err := b.crowds.each(func(n int, c crowd) error {
-			return c.Call("Crowd.Come", Arrival{Places: who[n], Pace: float64(pace*len(who[n])) / float64(who.size())}, nil)
+		err := b.workers.forEach(func(n int, c worker) error {
+			share := float64(pace*len(who[n])) / float64(who.size())
+			return c.Call("Worker.Start", StartRequest{Indexes: who[n], Pace: share}, nil)
 		})
 		if err != nil {
 			return begun, err
 		}
-		return begun, b.await(ctx, nil, len(b.guests)/2, func(s state) int { return s.leased })
+		return begun, b.waitForCount(ctx, nil, len(b.hosts)/2, func(s state) int { return s.leased })
 	})
 }
 
@@ -75,12 +77,12 @@ func (b *bench) arrive(ctx context.Context, what string, who party, pace int) er
 type loss struct {
 	what string
 	// victim maps a primary's index to the host of that pair that fails; negative: none.
-	takes  func(primary int) int
-	leader death
+	victim func(primary int) int
+	leader leaderCrash
 }
 
 // leaderCrash describes whether and when the leader is killed.
-type death struct {
+type leaderCrash struct {
 	happens bool
 	after   time.Duration
 	lasts   bool // down until the event is over; otherwise restarted as by systemd
@@ -88,8 +90,8 @@ type death struct {
 
 // halfOfThePrimaries takes one half with the leader, and the other half without.
 func halfOfThePrimaries(kill bool) loss {
-	whilePromoting := death{happens: kill, after: lease + 200*time.Millisecond}
-	return loss{what: "half of the primaries lost", leader: whilePromoting, takes: func(primary int) int {
+	whilePromoting := leaderCrash{happens: kill, after: lease + 200*time.Millisecond}
+	return loss{what: "half of the primaries lost", leader: whilePromoting, victim: func(primary int) int {
 		if primary%4 < 2 == kill {
 			return -1
 		}
@@ -98,54 +100,54 @@ func halfOfThePrimaries(kill bool) loss {
 }
 
 // siteLoss fails one host of each pair, alternating two primaries and two mirrors, and optionally the leader.
-func site(kill bool) loss {
+func siteLoss(kill bool) loss {
 	const what = "half of the primaries lost, and the mirrors of the others"
-	return loss{what: what, leader: death{happens: kill, lasts: true}, takes: func(primary int) int {
+	return loss{what: what, leader: leaderCrash{happens: kill, lasts: true}, victim: func(primary int) int {
 		return primary ^ (primary >> 2 & 1)
 	}}
 }
 
 // failHosts fails hosts, waits until their partners commit without them, and restarts them.
-func (b *bench) storm(ctx context.Context, l loss) error {
-	if err := b.settle(ctx); err != nil {
+func (b *bench) failHosts(ctx context.Context, l loss) error {
+	if err := b.waitSettled(ctx); err != nil {
 		return err
 	}
-	seen, err := b.crowds.see()
+	seen, err := b.workers.readStatuses()
 	if err != nil {
 		return err
 	}
-	lost := make(party, len(seen))
+	lost := make(hostSet, len(seen))
 	for n, s := range seen {
 		for _, primary := range s.Primaries {
-			if place := l.takes(primary); place >= 0 {
-				lost[n] = append(lost[n], place)
+			if index := l.victim(primary); index >= 0 {
+				lost[n] = append(lost[n], index)
 			}
 		}
 	}
-	heirs := lost.partners()
+	survivors := lost.partners()
 	var ends time.Time // the leases, at the latest
-	err = b.meanwhile(ctx, l.leader, func(also string) error {
+	err = b.withLeaderCrash(ctx, l.leader, func(also string) error {
 		what := fmt.Sprintf("%s (%d pairs)%s; from the leases' end, all commit again after", l.what,
 			lost.size()*b.instances, also)
-		return b.report(what, func() (time.Time, error) {
+		return b.measureEvent(what, func() (time.Time, error) {
 			ends = time.Now().Add(lease)
-			if err := b.crowds.tell("Crowd.Lose", lost); err != nil {
+			if err := b.workers.callAll("Worker.Lose", lost); err != nil {
 				return ends, err
 			}
-			return ends, b.await(ctx, heirs, heirs.size(), func(s state) int { return s.alone })
+			return ends, b.waitForCount(ctx, survivors, survivors.size(), func(s state) int { return s.alone })
 		})
 	})
 	if err == nil {
-		err = b.lastDecision(ctx, ends)
+		err = b.printLastDecision(ctx, ends)
 	}
-	if err := errors.Join(err, b.leave(lost)); err != nil {
+	if err := errors.Join(err, b.stopHosts(lost)); err != nil {
 		return err
 	}
-	return b.arrive(ctx, "they come back at once", lost, 0)
+	return b.startHosts(ctx, "they come back at once", lost, 0)
 }
 
 // printLastDecision prints how long after an instant the witness recorded the last promotion.
-func (b *bench) lastDecision(ctx context.Context, since time.Time) error {
+func (b *bench) printLastDecision(ctx context.Context, since time.Time) error {
 	leader, err := b.fleet.Leader(ctx)
 	if err != nil {
 		return err
@@ -169,18 +171,18 @@ func (b *bench) lastDecision(ctx context.Context, since time.Time) error {
 }
 
 // restartAllHosts stops all hosts and starts them at once, as after a power outage.
-func (b *bench) comeBack(ctx context.Context, kill bool) error {
-	if err := errors.Join(b.leave(b.everybody()), b.sweep(ctx)); err != nil {
+func (b *bench) restartAllHosts(ctx context.Context, kill bool) error {
+	if err := errors.Join(b.stopHosts(b.allHosts()), b.collectGarbage(ctx)); err != nil {
 		return err
 	}
-	midway := death{happens: kill, after: time.Duration(len(b.guests)) * time.Millisecond}
-	return b.meanwhile(ctx, midway, func(also string) error {
-		return b.arrive(ctx, "all hosts are back at once"+also, b.everybody(), 0)
+	midway := leaderCrash{happens: kill, after: time.Duration(len(b.hosts)) * time.Millisecond}
+	return b.withLeaderCrash(ctx, midway, func(also string) error {
+		return b.startHosts(ctx, "all hosts are back at once"+also, b.allHosts(), 0)
 	})
 }
 
 // withLeaderCrash runs an event, during which it may kill and restart the leader.
-func (b *bench) meanwhile(ctx context.Context, d death, happens func(also string) error) error {
+func (b *bench) withLeaderCrash(ctx context.Context, d leaderCrash, happens func(also string) error) error {
 	if !d.happens {
 		return happens("")
 	}

@@ -29,7 +29,7 @@ type host struct {
 	keeper    *identity.Keeper
 	endpoints []string
 	partner   *host
-	books     *books
+	stats     *recorder
 
 	mu        sync.Mutex
 	link      *link.Witness // nil while the host is lost
@@ -51,19 +51,19 @@ type host struct {
 // instance is a host's part in one pair. All of a host's are with the same partner, and in the same role.
 type instance struct {
 	pair  string
-	says  hold.WitnessSays // the witness's last response
+	last  hold.WitnessSays // the witness's last response
 	lease time.Time        // end of the witness's lease, as its holder counts it; zero: it has none to lose
 	// missed is the last epoch in which the host reported that its promise to a lost primary had expired. That
 	// primary may be back when the response arrives.
 	missed hold.Epoch
 	// servingFrom is when a primary starts to accept writes; zero while its promotion waits for a lease.
-	serves time.Time
+	servingFrom time.Time
 }
 
 func instanceName(n int) string { return "db" + strconv.Itoa(n) }
 
 // start starts the agent.
-func (h *host) come(ctx context.Context) {
+func (h *host) start(ctx context.Context) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	ctx, h.stop = context.WithCancel(ctx)
@@ -75,7 +75,7 @@ func (h *host) come(ctx context.Context) {
 	}
 	witness := link.NewWitness(link.WitnessOptions{
 		Host: h.name, AgentID: h.name, Start: time.Now().Format(time.RFC3339Nano), Endpoints: h.endpoints,
-		Identity: h.keeper, Dial: h.dial, NewClient: newWire, OnAnswer: h.answered, OnNudge: h.say,
+		Identity: h.keeper, Dial: h.dial, NewClient: newWire, OnAnswer: h.handleAnswer, OnNudge: h.sendHeartbeat,
 		OnState: func(s link.SessionState) {
 			h.mu.Lock()
 			if delete(h.up, s.Endpoint); s.Up {
@@ -83,7 +83,7 @@ func (h *host) come(ctx context.Context) {
 			}
 			h.mu.Unlock()
 			if s.Up {
-				h.say()
+				h.sendHeartbeat()
 			}
 		},
 	})
@@ -95,32 +95,32 @@ func (h *host) come(ctx context.Context) {
 			panic(err)
 		}
 	}()
-	h.alarm(heartbeat)
-	time.AfterFunc(heartbeat, h.partner.say) // a host reports that its partner is back
+	h.scheduleLocked(heartbeat)
+	time.AfterFunc(heartbeat, h.partner.sendHeartbeat) // a host reports that its partner is back
 }
 
 // dial gives each host its own source address, because nodes enforce limits per address.
 func (h *host) dial(ctx context.Context, address string) (net.Conn, error) {
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 1+byte(h.number>>16), byte(h.number>>8), byte(h.number))}}
-	h.books.count(calls)
+	h.stats.count(calls)
 	return d.DialContext(ctx, "tcp", address)
 }
 
 // cutPower makes the host unreachable without closing its connections.
-func (h *host) lose() {
+func (h *host) cutPower() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.link != nil {
 		h.link, h.lostAt = nil, time.Now()
 		// The partner misses the next heartbeat, and reports again when its promise ends.
 		h.missedAt = h.lostAt.Add(2*heartbeat - rand.N(heartbeat))
-		time.AfterFunc(time.Until(h.missedAt), h.partner.say)
-		time.AfterFunc(lease, h.partner.say)
+		time.AfterFunc(time.Until(h.missedAt), h.partner.sendHeartbeat)
+		time.AfterFunc(lease, h.partner.sendHeartbeat)
 	}
 }
 
 // stopAgent stops the agent of a lost host and closes its connections.
-func (h *host) leave() {
+func (h *host) stopAgent() {
 	h.mu.Lock()
 	h.stop()
 	ended := h.ended
@@ -129,134 +129,134 @@ func (h *host) leave() {
 }
 
 // partnerView is a host's state as its partner observes it.
-type seen struct {
-	lostAt  time.Time // zero: it is there
-	heard   bool      // within one lease
-	follows bool
-	overdue bool // it has missed a heartbeat
+type partnerView struct {
+	lostAt    time.Time // zero: it is there
+	reachable bool      // within one lease
+	follows   bool
+	overdue   bool // it has missed a heartbeat
 }
 
-func (h *host) seen() seen {
+func (h *host) asPartner() partnerView {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.link == nil {
-		return seen{lostAt: h.lostAt, heard: time.Since(h.lostAt) < lease, overdue: !time.Now().Before(h.missedAt)}
+		return partnerView{lostAt: h.lostAt, reachable: time.Since(h.lostAt) < lease, overdue: !time.Now().Before(h.missedAt)}
 	}
-	return seen{heard: true, follows: h.instances[0].says.Mirror == h.name}
+	return partnerView{reachable: true, follows: h.instances[0].last.Mirror == h.name}
 }
 
 // sendHeartbeat sends a heartbeat and schedules the next.
-func (h *host) say() {
-	partner := h.partner.seen()
+func (h *host) sendHeartbeat() {
+	partner := h.partner.asPartner()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.link == nil {
 		return
 	}
 	now := time.Now()
-	h.look(now, partner)
+	h.countExpired(now, partner)
 	announce, overdue := h.schedule.Send(now.Sub(h.cameAt), h.cadence(partner), rand.Float64())
 	h.sequence++
 	h.sent[h.sequence%64] = now
 	reports := make([]link.PairReport, 0, 4) // on the stack
 	for n := range h.instances {
-		reports = append(reports, h.report(n, now, partner))
+		reports = append(reports, h.buildReport(n, now, partner))
 	}
 	h.link.Send(link.Heartbeat{Sequence: h.sequence, TermHeard: h.term, Pairs: reports, ReportInterval: announce}, overdue)
 	if len(h.up) > 0 {
-		h.alarm(h.left(partner))
+		h.scheduleLocked(h.untilHeartbeat(partner))
 	}
 }
 
 // scheduleLocked sends a heartbeat after a delay, unless it has been postponed by then. Timers are never reset,
 // because the runtime would scan those of all agents each time.
-func (h *host) alarm(after time.Duration) {
+func (h *host) scheduleLocked(after time.Duration) {
 	h.alarms++
 	this := h.alarms
 	time.AfterFunc(after, func() {
-		partner := h.partner.seen()
+		partner := h.partner.asPartner()
 		h.mu.Lock()
-		counts, left := this == h.alarms && h.link != nil, h.left(partner)
+		counts, left := this == h.alarms && h.link != nil, h.untilHeartbeat(partner)
 		if counts && left > 0 {
-			h.alarm(left)
+			h.scheduleLocked(left)
 		}
 		h.mu.Unlock()
 		if counts && left <= 0 {
-			h.say()
+			h.sendHeartbeat()
 		}
 	})
 }
 
-func (h *host) sayIfDue() {
-	partner := h.partner.seen()
+func (h *host) sendIfDue() {
+	partner := h.partner.asPartner()
 	h.mu.Lock()
-	due := h.link != nil && h.left(partner) <= 0
+	due := h.link != nil && h.untilHeartbeat(partner) <= 0
 	h.mu.Unlock()
 	if due {
-		h.say()
+		h.sendHeartbeat()
 	}
 }
 
 // untilHeartbeat returns the time until the next heartbeat.
-func (h *host) left(partner seen) time.Duration {
+func (h *host) untilHeartbeat(partner partnerView) time.Duration {
 	return h.schedule.Next(h.cadence(partner)) - time.Since(h.cameAt)
 }
 
-func (h *host) cadence(partner seen) (c reporting.Cadence) {
+func (h *host) cadence(partner partnerView) (c reporting.Cadence) {
 	policy := reporting.Policy{Heartbeat: heartbeat, Lease: lease, Guard: guard}
 	for n := range h.instances {
-		c = c.Merge(policy.Cadence(h.interval, !h.calm(&h.instances[n], partner)))
+		c = c.Merge(policy.Cadence(h.interval, !h.isCalm(&h.instances[n], partner)))
 	}
 	return c
 }
 
-func (h *host) primary(i *instance) bool { return i.says.Epoch > 0 && i.says.Primary == h.name }
+func (h *host) isPrimary(i *instance) bool { return i.last.Epoch > 0 && i.last.Primary == h.name }
 
-// calm stands in for hold.State.Urgent, which needs a database and a link to the partner.
-func (h *host) calm(i *instance, partner seen) bool {
+// isCalm stands in for hold.State.Urgent, which needs a database and a link to the partner.
+func (h *host) isCalm(i *instance, partner partnerView) bool {
 	switch {
-	case i.says.Epoch == 0:
+	case i.last.Epoch == 0:
 		return false
-	case h.primary(i) && i.says.Right == hold.RightSole:
+	case h.isPrimary(i) && i.last.Right == hold.RightSole:
 		return !partner.follows // else it asks to arm
 	}
 	return !partner.overdue
 }
 
-// look counts the primaries that stop because both of their leases have run out.
-func (h *host) look(now time.Time, partner seen) {
+// countExpired counts the primaries that stop because both of their leases have run out.
+func (h *host) countExpired(now time.Time, partner partnerView) {
 	for n := range h.instances {
 		i := &h.instances[n]
-		if !h.primary(i) || i.says.Right != hold.RightLeased || i.lease.IsZero() || now.Before(i.lease) {
+		if !h.isPrimary(i) || i.last.Right != hold.RightLeased || i.lease.IsZero() || now.Before(i.lease) {
 			continue
 		}
 		// A mirror's last promise was asked for up to a heartbeat before its loss.
 		const partnerLeaseLeft = lease - heartbeat - guard
 		if !partner.lostAt.IsZero() && now.Sub(partner.lostAt) > partnerLeaseLeft {
 			i.lease = time.Time{}
-			h.books.count(stopped)
+			h.stats.count(stopped)
 		}
 	}
 }
 
-func (h *host) report(n int, now time.Time, partner seen) link.PairReport {
+func (h *host) buildReport(n int, now time.Time, partner partnerView) link.PairReport {
 	i := &h.instances[n]
-	s := &i.says
+	s := &i.last
 	r := link.PairReport{
 		Member: link.Member{Host: h.name, Instance: instanceName(n), LinkAddress: h.name + ":7410",
 			ServiceAddress: h.name + ":5432", Engine: "postgres", SystemID: "7"},
 		FenceLevel: "kernel",
 	}
 	r.Pair, r.Known, r.Epoch, r.Primary = i.pair, i.pair != "", s.Epoch, s.Primary
-	r.Revision, r.Longest, r.Calm = s.Revision, s.Longest, h.calm(i, partner)
+	r.Revision, r.Longest, r.Calm = s.Revision, s.Longest, h.isCalm(i, partner)
 	r.Engine = hold.Look{Running: true, Run: "1", SystemID: "7", Timeline: 1, Position: 1}
 	if s.Epoch > 0 {
 		r.Engine.Position = uint64(now.UnixMilli()) // clients write
 	}
-	if !h.primary(i) {
+	if !h.isPrimary(i) {
 		// A mirror grants leases to a reachable primary. Its promise to a lost primary must expire, and after a
 		// restart it must assume one.
-		r.HearsPartner, r.Promise = partner.heard, s.Timing.Lease-time.Duration(now.UnixNano())%heartbeat
+		r.HearsPartner, r.Promise = partner.reachable, s.Timing.Lease-time.Duration(now.UnixNano())%heartbeat
 		if !partner.lostAt.IsZero() {
 			promised := partner.lostAt
 			if promised.Before(h.cameAt) {
@@ -269,8 +269,8 @@ func (h *host) report(n int, now time.Time, partner seen) link.PairReport {
 		r.Engine.Role, r.Engine.Following, r.Engine.Promotable = hold.RoleMirror, partner.lostAt.IsZero(), true
 		return r
 	}
-	r.AskLease, r.ServesFor, r.HearsPartner = true, max(0, i.lease.Sub(now)), partner.heard
-	if r.Serving = !i.serves.IsZero() && !now.Before(i.serves); !r.Serving {
+	r.AskLease, r.ServesFor, r.HearsPartner = true, max(0, i.lease.Sub(now)), partner.reachable
+	if r.Serving = !i.servingFrom.IsZero() && !now.Before(i.servingFrom); !r.Serving {
 		r.Engine.Role, r.Engine.Promotable = hold.RoleMirror, true
 		return r
 	}
@@ -288,8 +288,8 @@ func (h *host) report(n int, now time.Time, partner seen) link.PairReport {
 	return r
 }
 
-func (h *host) answered(a link.Answer) {
-	partner := h.partner.seen()
+func (h *host) handleAnswer(a link.Answer) {
+	partner := h.partner.asPartner()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	now, sent := time.Now(), h.sent[a.Sequence%64]
@@ -298,59 +298,59 @@ func (h *host) answered(a link.Answer) {
 	}
 	h.sent[a.Sequence%64] = time.Time{}
 	h.schedule.Answered(sent.Sub(h.cameAt))
-	h.books.note(now.Sub(sent))
+	h.stats.addLatency(now.Sub(sent))
 	news, promotes := h.term != a.Term, false
 	h.term, h.interval = a.Term, a.ReportInterval
-	h.look(now, partner)
+	h.countExpired(now, partner)
 	for _, p := range a.Pairs {
 		n, _ := strconv.Atoi(p.Instance[len("db"):])
 		i := &h.instances[n]
-		news = news || i.pair != p.Pair || p.Says.Revision > i.says.Revision
+		news = news || i.pair != p.Pair || p.Says.Revision > i.last.Revision
 		i.pair = p.Pair
-		if p.Mute || p.Says.Revision < i.says.Revision {
+		if p.Mute || p.Says.Revision < i.last.Revision {
 			continue
 		}
-		if p.Says.Epoch != i.says.Epoch || i.says.Right != hold.RightLeased {
+		if p.Says.Epoch != i.last.Epoch || i.last.Right != hold.RightLeased {
 			i.lease = time.Time{}
 		}
-		if i.says.Epoch > 0 && i.says.Mirror == h.name && p.Says.Primary == h.name && i.missed != i.says.Epoch {
-			h.books.count(moved)
+		if i.last.Epoch > 0 && i.last.Mirror == h.name && p.Says.Primary == h.name && i.missed != i.last.Epoch {
+			h.stats.count(moved)
 		}
-		if p.Says.Epoch != i.says.Epoch {
-			i.serves = time.Time{}
+		if p.Says.Epoch != i.last.Epoch {
+			i.servingFrom = time.Time{}
 		}
-		i.says = p.Says
+		i.last = p.Says
 		if ends := sent.Add(p.Says.Lease - p.Says.Timing.Guard); ends.After(now) && ends.After(i.lease) {
 			i.lease = ends
 		}
-		promotes = h.promote(i, now) || promotes
+		promotes = h.promoteIfLeased(i, now) || promotes
 	}
 	if promotes {
-		time.AfterFunc(promotionTime, h.say)
+		time.AfterFunc(promotionTime, h.sendHeartbeat)
 	}
 	if news {
-		go h.say()
-		go h.partner.sayIfDue() // it may have a mirror to arm with now
+		go h.sendHeartbeat()
+		go h.partner.sendIfDue() // it may have a mirror to arm with now
 	} else {
-		h.alarm(h.left(partner))
+		h.scheduleLocked(h.untilHeartbeat(partner))
 	}
 }
 
 // promoteIfLeased promotes a new primary once it has a lease, and reports whether the promotion starts now.
-func (h *host) promote(i *instance, now time.Time) bool {
+func (h *host) promoteIfLeased(i *instance, now time.Time) bool {
 	switch {
-	case !h.primary(i) || !i.serves.IsZero():
-	case i.says.Epoch == 1:
-		i.serves = now
+	case !h.isPrimary(i) || !i.servingFrom.IsZero():
+	case i.last.Epoch == 1:
+		i.servingFrom = now
 	case now.Before(i.lease):
-		i.serves = now.Add(promotionTime)
+		i.servingFrom = now.Add(promotionTime)
 		return true
 	}
 	return false
 }
 
 // hostStatus summarizes a host over all its pairs.
-type standing struct {
+type hostStatus struct {
 	primary  bool
 	alone    bool // its commits need no mirror; a new primary asks for that when it serves
 	armed    bool // and leased
@@ -358,16 +358,16 @@ type standing struct {
 	term     uint64
 }
 
-func (h *host) standing() standing {
+func (h *host) readStatus() hostStatus {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	there := h.link != nil
-	s := standing{primary: there, alone: there, armed: there, sessions: len(h.up), term: h.term}
+	s := hostStatus{primary: there, alone: there, armed: there, sessions: len(h.up), term: h.term}
 	for n := range h.instances {
 		i := &h.instances[n]
-		s.primary = s.primary && h.primary(i)
-		s.alone = s.alone && s.primary && i.says.Right == hold.RightSole
-		s.armed = s.armed && s.primary && !i.lease.IsZero() && i.says.Right == hold.RightLeased
+		s.primary = s.primary && h.isPrimary(i)
+		s.alone = s.alone && s.primary && i.last.Right == hold.RightSole
+		s.armed = s.armed && s.primary && !i.lease.IsZero() && i.last.Right == hold.RightLeased
 	}
 	return s
 }

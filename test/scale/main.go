@@ -32,15 +32,15 @@ func main() {
 	flag.DurationVar(&b.steady, "steady", 20*time.Second, "how long to measure the steady state")
 	flag.DurationVar(&b.idle, "idle", 10*time.Second, "how long to measure idle nodes")
 	flag.IntVar(&b.pace, "pace", 200, "agents started per second at first; 0: all at once")
-	flag.DurationVar(&b.patience, "patience", 5*time.Minute, "timeout for the witness to recover from each event")
+	flag.DurationVar(&b.timeout, "patience", 5*time.Minute, "timeout for the witness to recover from each event")
 	flag.StringVar(&b.programs, "programs", "", "directory with the programs to run instead of this module's")
 	flag.StringVar(&b.raftProfile, "raft-profile", "local", "the nodes' raft.profile: local or wide")
 	flag.StringVar(&b.without, "without", "", "steps to leave out, with commas: "+strings.Join(b.stepNames(), ", "))
-	crowd := flag.Bool("crowd", false, "internal: run as a worker process")
+	isWorker := flag.Bool("crowd", false, "internal: run as a worker process")
 	flag.Parse()
 	err := error(nil)
-	if *crowd {
-		err = serveCrowd(ctx)
+	if *isWorker {
+		err = serveWorker(ctx)
 	} else {
 		err = b.run(ctx, *agents/2)
 	}
@@ -53,17 +53,17 @@ func main() {
 type bench struct {
 	steady, idle    time.Duration
 	pace, instances int
-	patience        time.Duration
+	timeout         time.Duration
 	programs        string
 	raftProfile     string
 	without         string
 
-	fleet  *fleet.Fleet
-	guests []Guest // those of a pair beside each other
-	crowds crowds
+	fleet   *fleet.Fleet
+	hosts   []HostSpec // those of a pair beside each other
+	workers workers
 	// idleCPU is the CPU time that idle nodes use per second.
-	quiet time.Duration
-	bare  int // their memory then
+	idleCPU    time.Duration
+	idleMemory int // their memory then
 }
 
 // step is a scenario that runs after all agents have connected.
@@ -74,15 +74,15 @@ type step struct {
 
 func (b *bench) steps() []step {
 	return []step{
-		{"return", func(ctx context.Context) error { return b.comeBack(ctx, false) }},
-		{"steady", b.steadily},
-		{"screens", b.watched},
-		{"storm", func(ctx context.Context) error { return b.storm(ctx, halfOfThePrimaries(false)) }},
-		{"storm-kill", func(ctx context.Context) error { return b.storm(ctx, halfOfThePrimaries(true)) }},
-		{"site", func(ctx context.Context) error { return b.storm(ctx, site(false)) }},
-		{"site-kill", func(ctx context.Context) error { return b.storm(ctx, site(true)) }},
-		{"return-kill", func(ctx context.Context) error { return b.comeBack(ctx, true) }},
-		{"etcd", b.etcd},
+		{"return", func(ctx context.Context) error { return b.restartAllHosts(ctx, false) }},
+		{"steady", b.measureSteady},
+		{"screens", b.measureMonitored},
+		{"storm", func(ctx context.Context) error { return b.failHosts(ctx, halfOfThePrimaries(false)) }},
+		{"storm-kill", func(ctx context.Context) error { return b.failHosts(ctx, halfOfThePrimaries(true)) }},
+		{"site", func(ctx context.Context) error { return b.failHosts(ctx, siteLoss(false)) }},
+		{"site-kill", func(ctx context.Context) error { return b.failHosts(ctx, siteLoss(true)) }},
+		{"return-kill", func(ctx context.Context) error { return b.restartAllHosts(ctx, true) }},
+		{"etcd", b.compareEtcd},
 	}
 }
 
@@ -114,7 +114,7 @@ func (b *bench) run(ctx context.Context, pairs int) error {
 		return err
 	}
 	defer b.fleet.Close()
-	if err := b.begin(ctx, pairs); err != nil {
+	if err := b.setUp(ctx, pairs); err != nil {
 		return err
 	}
 	for _, s := range steps {
@@ -123,35 +123,35 @@ func (b *bench) run(ctx context.Context, pairs int) error {
 			return err
 		}
 	}
-	return b.verdict()
+	return b.checkOutcome()
 }
 
 // setUp creates the pairs and starts their agents.
-func (b *bench) begin(ctx context.Context, pairs int) error {
+func (b *bench) setUp(ctx context.Context, pairs int) error {
 	for _, n := range slices.Compact([]int{min(10, pairs), pairs}) {
-		if err := b.create(ctx, n); err != nil {
+		if err := b.createPairs(ctx, n); err != nil {
 			return err
 		}
-		if err := b.rest(ctx); err != nil {
+		if err := b.measureIdle(ctx); err != nil {
 			return err
 		}
 	}
-	if err := b.invite(ctx); err != nil {
+	if err := b.startWorkers(ctx); err != nil {
 		return err
 	}
-	return b.arrive(ctx, "new agents come", b.everybody(), b.pace)
+	return b.startHosts(ctx, "new agents come", b.allHosts(), b.pace)
 }
 
 // checkOutcome stops the workers, and fails if any primary was stopped or wrongly replaced.
-func (b *bench) verdict() error {
-	s, err := b.crowds.state(nil)
+func (b *bench) checkOutcome() error {
+	s, err := b.workers.readState(nil)
 	if s.Tally[stopped]+s.Tally[moved] > 0 {
 		err = errors.Join(err, fmt.Errorf("the witness did not sustain the load: %v", s.Tally))
 	} else if err == nil {
 		fmt.Printf("\nThe witness sustained %d hosts: no primary stopped, and none was replaced without cause.\n",
-			len(b.guests))
+			len(b.hosts))
 	}
-	return errors.Join(err, b.crowds.each(func(_ int, c crowd) error { return c.end() }))
+	return errors.Join(err, b.workers.forEach(func(_ int, c worker) error { return c.close() }))
 }
 
 func (b *bench) dial(n *fleet.Node) (*grpc.ClientConn, error) {
@@ -159,15 +159,15 @@ func (b *bench) dial(n *fleet.Node) (*grpc.ClientConn, error) {
 }
 
 // createPairs creates pairs up to the given total.
-func (b *bench) create(ctx context.Context, pairs int) error {
+func (b *bench) createPairs(ctx context.Context, pairs int) error {
 	conn, err := b.dial(b.fleet.Nodes[0])
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	first := len(b.guests)
+	first := len(b.hosts)
 	for i := first; i < 2*pairs; i++ {
-		b.guests = append(b.guests, Guest{Name: fmt.Sprintf("db%05d", i), Number: i})
+		b.hosts = append(b.hosts, HostSpec{Name: fmt.Sprintf("db%05d", i), Number: i})
 	}
 	begun := time.Now()
 	const atOnce = 16
@@ -195,7 +195,7 @@ func (b *bench) create(ctx context.Context, pairs int) error {
 
 // createPair tries again while there is no leader yet.
 func (b *bench) createPair(ctx context.Context, admin witnessv1.AdminServiceClient, n int) error {
-	hosts, instance := b.guests[n/b.instances*2:], instanceName(n%b.instances)
+	hosts, instance := b.hosts[n/b.instances*2:], instanceName(n%b.instances)
 	var err error
 	for range 100 {
 		_, err = admin.CreatePair(ctx, &witnessv1.CreatePairRequest{
@@ -211,37 +211,37 @@ func (b *bench) createPair(ctx context.Context, admin witnessv1.AdminServiceClie
 	return err
 }
 
-func (b *bench) leave(who party) error { return b.crowds.tell("Crowd.Leave", who) }
+func (b *bench) stopHosts(who hostSet) error { return b.workers.callAll("Worker.Stop", who) }
 
-func (b *bench) everybody() party {
-	all := make(party, len(b.crowds))
-	for i := range b.guests {
-		all[i/crowdSize] = append(all[i/crowdSize], i%crowdSize)
+func (b *bench) allHosts() hostSet {
+	all := make(hostSet, len(b.workers))
+	for i := range b.hosts {
+		all[i/hostsPerWorker] = append(all[i/hostsPerWorker], i%hostsPerWorker)
 	}
 	return all
 }
 
-// invite starts the processes that the agents will be in.
-func (b *bench) invite(ctx context.Context) error {
+// startWorkers starts the processes that the agents will be in.
+func (b *bench) startWorkers(ctx context.Context) error {
 	var machine unix.Sysinfo_t
 	if err := unix.Sysinfo(&machine); err != nil {
 		return err
 	}
-	crowds := (len(b.guests) + crowdSize - 1) / crowdSize
-	memory := int64(machine.Totalram) * int64(machine.Unit) * 2 / 3 / int64(crowds)
-	for guests := range slices.Chunk(b.guests, crowdSize) {
-		for i := range guests {
+	workerCount := (len(b.hosts) + hostsPerWorker - 1) / hostsPerWorker
+	memory := int64(machine.Totalram) * int64(machine.Unit) * 2 / 3 / int64(workerCount)
+	for specs := range slices.Chunk(b.hosts, hostsPerWorker) {
+		for i := range specs {
 			var err error
-			if guests[i].Files, err = b.fleet.Files(identity.Host, guests[i].Name); err != nil {
+			if specs[i].Files, err = b.fleet.Files(identity.Host, specs[i].Name); err != nil {
 				return err
 			}
 		}
-		c, err := startCrowd(ctx, Invitation{Memory: memory, Endpoints: b.fleet.Endpoints(), Guests: guests,
+		c, err := startWorker(ctx, WorkerConfig{Memory: memory, Endpoints: b.fleet.Endpoints(), Hosts: specs,
 			Instances: b.instances})
 		if err != nil {
 			return err
 		}
-		b.crowds = append(b.crowds, c)
+		b.workers = append(b.workers, c)
 	}
 	return nil
 }

@@ -40,32 +40,32 @@ func (t Tally) String() string {
 }
 
 // recorder collects the counters and latencies of a worker's agents.
-type books struct {
+type recorder struct {
 	mu    sync.Mutex
 	tally Tally
 	waits []time.Duration // of the answered heartbeats
 }
 
-func (b *books) count(what int) {
+func (b *recorder) count(what int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.tally[what]++
 }
 
-func (b *books) read() Tally {
+func (b *recorder) readTally() Tally {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.tally
 }
 
-func (b *books) note(wait time.Duration) {
+func (b *recorder) addLatency(wait time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.waits = append(b.waits, wait)
 }
 
 // takeLatencies returns the number of responses since the last call, and their 99th percentile.
-func (b *books) take() (answered int, late time.Duration) {
+func (b *recorder) takeLatencies() (answered int, late time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.waits) == 0 {
@@ -85,7 +85,7 @@ type usage struct {
 }
 
 // readUsage returns each process's resource usage so far.
-func used[P interface{ Pid() int }](nodes []P) ([]usage, error) {
+func readUsage[P interface{ Pid() int }](nodes []P) ([]usage, error) {
 	var all []usage
 	for _, n := range nodes {
 		u := usage{at: time.Now()}
@@ -102,15 +102,15 @@ func used[P interface{ Pid() int }](nodes []P) ([]usage, error) {
 }
 
 // formatUsage describes each node's CPU load and memory.
-func taken(before, after []usage) string {
+func formatUsage(before, after []usage) string {
 	var cores []string
 	for i, b := range before {
 		cores = append(cores, fmt.Sprintf("%.1f", 100*(after[i].cpu-b.cpu).Seconds()/after[i].at.Sub(b.at).Seconds()))
 	}
-	return strings.Join(cores, " + ") + " % of a core and " + megabytes(after)
+	return strings.Join(cores, " + ") + " % of a core and " + formatMemory(after)
 }
 
-func megabytes(all []usage) string {
+func formatMemory(all []usage) string {
 	var each []string
 	for _, u := range all {
 		each = append(each, strconv.Itoa(u.memory>>20))
@@ -119,7 +119,7 @@ func megabytes(all []usage) string {
 }
 
 // sumUsage returns the CPU time between two samples, and the memory at the second.
-func total(before, after []usage) (cpu time.Duration, memory int) {
+func sumUsage(before, after []usage) (cpu time.Duration, memory int) {
 	for i, u := range after {
 		cpu, memory = cpu+u.cpu-before[i].cpu, memory+u.memory
 	}

@@ -135,7 +135,7 @@ func (w *wire) RecvMsg(m any) error {
 		}
 		frame, err := w.frames.ReadFrame()
 		if err == nil {
-			err = w.take(frame)
+			err = w.handleFrame(frame)
 		}
 		if err != nil {
 			return err
@@ -143,7 +143,7 @@ func (w *wire) RecvMsg(m any) error {
 	}
 }
 
-func (w *wire) take(frame http2.Frame) error {
+func (w *wire) handleFrame(frame http2.Frame) error {
 	if f, ok := frame.(*http2.DataFrame); ok {
 		w.read = append(w.read, f.Data()...)
 		return nil

@@ -36,7 +36,7 @@ func Run(m *testing.M, prefix, atOnce string, begin func(dir string)) int {
 			panic(err)
 		}
 	}
-	dir, clean, err := directory(prefix)
+	dir, clean, err := createDir(prefix)
 	if err != nil {
 		panic(err)
 	}
@@ -45,8 +45,8 @@ func Run(m *testing.M, prefix, atOnce string, begin func(dir string)) int {
 	return m.Run()
 }
 
-func directory(prefix string) (dir string, clean func(), err error) {
-	if dir, err = os.MkdirTemp(place(), prefix); err != nil {
+func createDir(prefix string) (dir string, clean func(), err error) {
+	if dir, err = os.MkdirTemp(parentDir(), prefix); err != nil {
 		return "", nil, err
 	}
 	if err := os.Chmod(dir, 0o755); err != nil {
@@ -62,7 +62,7 @@ func directory(prefix string) (dir string, clean func(), err error) {
 }
 
 // parentDir prefers tmpfs: on a disk, creating a database's files takes longer than the tests.
-func place() string {
+func parentDir() string {
 	var fs unix.Statfs_t
 	if err := unix.Statfs("/dev/shm", &fs); err == nil && fs.Bavail*uint64(fs.Bsize) > 2<<30 {
 		return "/dev/shm"

@@ -51,7 +51,7 @@ func TestNoSecretLeaks(t *testing.T) {
 	if err := r.secrets.AddKeys(f.Dir()); err != nil {
 		t.Fatal(err)
 	}
-	a, b := r.host("a"), r.host("b")
+	a, b := r.newHost("a"), r.newHost("b")
 	if err := r.secrets.AddKeys(f.Dir()); err != nil { // those of the hosts
 		t.Fatal(err)
 	}
@@ -59,11 +59,11 @@ func TestNoSecretLeaks(t *testing.T) {
 	watch := r.secrets.Watch(ctx)
 	r.nodesWithWebhook()
 	r.pairWithPassword(ctx, a, b)
-	r.ask(ctx, a, b)
+	r.collectOutput(ctx, a, b)
 	r.enroll(ctx, once)
 	r.restore(ctx, once)
 	r.failToLogIn(ctx)
-	r.until(ctx, "a call of the webhook is taken", func() bool {
+	r.waitFor(ctx, "a call of the webhook is taken", func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		return r.calls > refused
@@ -81,7 +81,7 @@ func TestNoSecretLeaks(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	for _, leak := range slices.Concat(found, files, r.leaks()) {
+	for _, leak := range slices.Concat(found, files, r.findLeaks()) {
 		t.Error(leak)
 	}
 }
@@ -113,7 +113,7 @@ func newRun(t *testing.T, f *fleet.Fleet) *run {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.receiver = httptest.NewServer(http.HandlerFunc(r.receive))
+	r.receiver = httptest.NewServer(http.HandlerFunc(r.handleWebhook))
 	t.Cleanup(r.receiver.Close)
 	return r
 }
@@ -121,8 +121,8 @@ func newRun(t *testing.T, f *fleet.Fleet) *run {
 // refused is how many calls of the webhook fail.
 const refused = 2
 
-// receive refuses the first calls, so that the sender has something to log.
-func (r *run) receive(w http.ResponseWriter, q *http.Request) {
+// handleWebhook refuses the first calls, so that the sender has something to log.
+func (r *run) handleWebhook(w http.ResponseWriter, q *http.Request) {
 	body, _ := io.ReadAll(q.Body)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -133,8 +133,8 @@ func (r *run) receive(w http.ResponseWriter, q *http.Request) {
 	}
 }
 
-// leaks looks at all that was printed.
-func (r *run) leaks() (found []string) {
+// findLeaks looks at all that was printed.
+func (r *run) findLeaks() (found []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for what, text := range r.printed {
@@ -145,7 +145,7 @@ func (r *run) leaks() (found []string) {
 	return found
 }
 
-func (r *run) print(what string, text []byte) {
+func (r *run) recordOutput(what string, text []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.printed[what] = append(r.printed[what], text...)
@@ -155,8 +155,8 @@ func (r *run) path(names ...string) string {
 	return filepath.Join(append([]string{r.fleet.Dir()}, names...)...)
 }
 
-// write makes a file with a secret.
-func (r *run) write(path, text string) string {
+// writeFile makes a file with a secret.
+func (r *run) writeFile(path, text string) string {
 	r.t.Helper()
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		r.t.Fatal(err)
@@ -167,10 +167,10 @@ func (r *run) write(path, text string) string {
 // nodesWithWebhook gives every node a webhook, and starts it again with that.
 func (r *run) nodesWithWebhook() {
 	r.t.Helper()
-	secret := r.write(r.path("webhook.secret"), "whsec_"+r.webhook+"\n")
+	secret := r.writeFile(r.path("webhook.secret"), "whsec_"+r.webhook+"\n")
 	section := fmt.Sprintf("webhooks:\n  - {name: pager, url: %q, secret_file: %s}\n", r.receiver.URL, secret)
 	for _, n := range r.fleet.Nodes {
-		r.change(r.path(n.ID, "witnessd.yaml"), func(text string) string { return text + section })
+		r.editFile(r.path(n.ID, "witnessd.yaml"), func(text string) string { return text + section })
 		n.Stop()
 		if err := n.Start(); err != nil {
 			r.t.Fatal(err)
@@ -178,7 +178,7 @@ func (r *run) nodesWithWebhook() {
 	}
 }
 
-func (r *run) change(path string, change func(string) string) {
+func (r *run) editFile(path string, change func(string) string) {
 	r.t.Helper()
 	raw, err := os.ReadFile(path)
 	if err != nil {
@@ -189,16 +189,16 @@ func (r *run) change(path string, change func(string) string) {
 	}
 }
 
-// host makes a host whose replication needs a password, and has the wrong one.
-func (r *run) host(name string) *fleet.Host {
+// newHost makes a host whose replication needs a password, and has the wrong one.
+func (r *run) newHost(name string) *fleet.Host {
 	r.t.Helper()
 	h, err := r.fleet.NewHost(name)
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	r.passfile(h, r.wrong)
+	r.writePassfile(h, r.wrong)
 	line := fmt.Sprintf("      os_user: %s\n", postgrestest.OSUser())
-	r.change(r.path(name, "witness-agent.yaml"), func(text string) string {
+	r.editFile(r.path(name, "witness-agent.yaml"), func(text string) string {
 		if !strings.Contains(text, line) {
 			r.t.Fatalf("no line %q in\n%s", line, text)
 		}
@@ -207,9 +207,9 @@ func (r *run) host(name string) *fleet.Host {
 	return h
 }
 
-func (r *run) passfile(h *fleet.Host, password string) {
+func (r *run) writePassfile(h *fleet.Host, password string) {
 	r.t.Helper()
-	path := r.write(r.path(h.Name, "passfile"), "*:*:*:witness_replication:"+password+"\n")
+	path := r.writeFile(r.path(h.Name, "passfile"), "*:*:*:witness_replication:"+password+"\n")
 	if os.Getuid() != 0 {
 		return
 	}
@@ -245,12 +245,12 @@ func (r *run) pairWithPassword(ctx context.Context, a, b *fleet.Host) {
 	if err := errors.Join(a.Start(), b.Start()); err != nil {
 		r.t.Fatal(err)
 	}
-	r.until(ctx, "the pair is made", func() bool {
+	r.waitFor(ctx, "the pair is made", func() bool {
 		_, err := r.fleet.Ctl(ctx, "pair", "create", "sales", "--host", "a=db", "--host", "b=db", "--primary", "a")
 		return err == nil
 	})
-	r.until(ctx, "a serves", func() bool { return a.Says("/primary") })
-	r.until(ctx, "the role has a password", func() bool {
+	r.waitFor(ctx, "a serves", func() bool { return a.Says("/primary") })
+	r.waitFor(ctx, "the role has a password", func() bool {
 		c, err := pgconn.Connect(ctx, fmt.Sprintf("postgres://postgres@%s/postgres?sslmode=disable", a.Database))
 		if err != nil {
 			return false
@@ -263,17 +263,17 @@ func (r *run) pairWithPassword(ctx context.Context, a, b *fleet.Host) {
 		}
 		return err == nil
 	})
-	r.until(ctx, "a login fails", func() bool {
+	r.waitFor(ctx, "a login fails", func() bool {
 		return strings.Contains(b.Logs(1000), "password authentication failed")
 	})
-	r.passfile(a, r.password)
-	r.passfile(b, r.password)
+	r.writePassfile(a, r.password)
+	r.writePassfile(b, r.password)
 	if _, err := r.fleet.WaitArmed(ctx, time.Minute, "sales"); err != nil {
 		r.t.Fatalf("%v\n%s", err, b.Logs(20))
 	}
 }
 
-func (r *run) until(ctx context.Context, what string, done func() bool) {
+func (r *run) waitFor(ctx context.Context, what string, done func() bool) {
 	r.t.Helper()
 	for !done() {
 		if clock.Sleep(ctx, 100*time.Millisecond) != nil {
@@ -283,7 +283,7 @@ func (r *run) until(ctx context.Context, what string, done func() bool) {
 }
 
 // collectOutput records the output of the commands and HTTP endpoints.
-func (r *run) ask(ctx context.Context, a, b *fleet.Host) {
+func (r *run) collectOutput(ctx context.Context, a, b *fleet.Host) {
 	r.t.Helper()
 	for _, line := range []string{
 		"pair list", "pair show sales", "pair show sales -o json", "pair explain sales", "pair explain sales -o yaml",
@@ -292,32 +292,32 @@ func (r *run) ask(ctx context.Context, a, b *fleet.Host) {
 		"pair show nonsense", "version",
 	} {
 		out, _ := r.fleet.Ctl(ctx, strings.Fields(line)...)
-		r.print("witnessctl "+line, []byte(out))
+		r.recordOutput("witnessctl "+line, []byte(out))
 	}
 	if text := r.printed["witnessctl pair show sales"]; !bytes.Contains(text, []byte("sales")) {
 		r.t.Errorf("pair show says %s", text)
 	}
 	for _, n := range r.fleet.Nodes {
-		r.command(ctx, "witnessd", "config", "check", "--config", r.path(n.ID, "witnessd.yaml"))
+		r.runCommand(ctx, "witnessd", "config", "check", "--config", r.path(n.ID, "witnessd.yaml"))
 		r.get(ctx, n.HTTP, "metrics", "healthz")
 	}
 	for _, h := range []*fleet.Host{a, b} {
 		config := r.path(h.Name, "witness-agent.yaml")
-		r.command(ctx, "witness-agent", "config", "check", "--config", config)
-		r.command(ctx, "witness-agent", "doctor", "--config", config)
+		r.runCommand(ctx, "witness-agent", "config", "check", "--config", config)
+		r.runCommand(ctx, "witness-agent", "doctor", "--config", config)
 		r.get(ctx, h.HTTP, "metrics", "primary", "mirror", "health")
 	}
 }
 
-// command runs a program, whether it succeeds or not.
-func (r *run) command(ctx context.Context, program string, args ...string) {
+// runCommand runs a program, whether it succeeds or not.
+func (r *run) runCommand(ctx context.Context, program string, args ...string) {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, r.path("bin", program), args...).CombinedOutput()
 	if len(out) == 0 && err != nil {
 		r.t.Errorf("%s %q: %v", program, args, err)
 	}
-	r.print(program+" "+strings.Join(args, " "), out)
+	r.recordOutput(program+" "+strings.Join(args, " "), out)
 }
 
 func (r *run) get(ctx context.Context, address string, names ...string) {
@@ -336,7 +336,7 @@ func (r *run) get(ctx context.Context, address string, names ...string) {
 		if err = errors.Join(err, answer.Body.Close()); err != nil || len(text) == 0 {
 			r.t.Errorf("get %s of %s: %d bytes, %v", name, address, len(text), err)
 		}
-		r.print(address+"/"+name, text)
+		r.recordOutput(address+"/"+name, text)
 	}
 }
 
@@ -344,8 +344,8 @@ func (r *run) get(ctx context.Context, address string, names ...string) {
 func (r *run) failToLogIn(ctx context.Context) {
 	r.t.Helper()
 	endpoint := r.fleet.Nodes[0].API
-	r.command(ctx, "witnessctl", "--insecure", "--timeout", "1s", "--endpoint", endpoint, "pair", "list")
-	r.command(ctx, "witnessctl", "--tls", r.path("none"), "--endpoint", endpoint, "pair", "list")
+	r.runCommand(ctx, "witnessctl", "--insecure", "--timeout", "1s", "--endpoint", endpoint, "pair", "list")
+	r.runCommand(ctx, "witnessctl", "--tls", r.path("none"), "--endpoint", endpoint, "pair", "list")
 	keys, err := filepath.Glob(r.path("tls", "*", "*", "tls.key"))
 	if err != nil || len(keys) < 2 {
 		r.t.Fatalf("keys %v, %v", keys, err)
@@ -354,7 +354,7 @@ func (r *run) failToLogIn(ctx context.Context) {
 		"cut":       func(key string) string { return key[:len(key)*2/3] },
 		"garbled":   func(key string) string { return strings.Replace(key, "M", "!", 1) },
 		"unframed":  func(key string) string { return strings.Join(strings.Split(key, "\n")[1:], "\n") },
-		"of others": func(string) string { return r.read(keys[len(keys)-1]) },
+		"of others": func(string) string { return r.readFile(keys[len(keys)-1]) },
 	} {
 		dir := r.path("tls-" + strings.Fields(name)[0])
 		if err := os.CopyFS(dir, os.DirFS(filepath.Dir(keys[0]))); err != nil {
@@ -363,22 +363,22 @@ func (r *run) failToLogIn(ctx context.Context) {
 		if err := os.Chmod(filepath.Join(dir, "tls.key"), 0o600); err != nil {
 			r.t.Fatal(err)
 		}
-		r.change(filepath.Join(dir, "tls.key"), change)
-		r.command(ctx, "witnessctl", "--tls", dir, "--endpoint", endpoint, "pair", "list")
+		r.editFile(filepath.Join(dir, "tls.key"), change)
+		r.runCommand(ctx, "witnessctl", "--tls", dir, "--endpoint", endpoint, "pair", "list")
 	}
 	for _, text := range []string{"whsec_" + r.webhook + "!", "whsec_" + r.webhook[:20], r.webhook + "\nwhsec_"} {
-		secret := r.write(r.path("broken.secret"), text)
-		config := r.write(r.path("broken.yaml"), fmt.Sprintf("node: wx\ndata_dir: %s\njoin: true\n"+
+		secret := r.writeFile(r.path("broken.secret"), text)
+		config := r.writeFile(r.path("broken.yaml"), fmt.Sprintf("node: wx\ndata_dir: %s\njoin: true\n"+
 			"raft: {listen: \"127.0.0.1:0\", advertise: \"127.0.0.1:1\"}\n"+
 			"api: {listen: \"127.0.0.1:0\", advertise: \"127.0.0.1:2\"}\nhttp: {listen: \"\"}\n"+
 			"webhooks:\n  - {name: pager, url: %q, secret_file: %s}\n", r.path("broken"), r.receiver.URL, secret))
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-		r.command(ctx, "witnessd", "run", "--insecure", "--config", config)
+		r.runCommand(ctx, "witnessd", "run", "--insecure", "--config", config)
 		cancel()
 	}
 }
 
-func (r *run) read(path string) string {
+func (r *run) readFile(path string) string {
 	r.t.Helper()
 	raw, err := os.ReadFile(path)
 	if err != nil {

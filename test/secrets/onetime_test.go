@@ -29,7 +29,7 @@ func (r *run) prepareOnetime(ctx context.Context) onetime {
 			r.t.Log("the last refusal of a token:", refused)
 		}
 	})
-	r.until(ctx, "a token is made", func() bool { // every node must have said that it reads tokens
+	r.waitFor(ctx, "a token is made", func() bool { // every node must have announced support for tokens
 		out, err := r.fleet.Ctl(ctx, "token", "create", "--host", "fresh")
 		lines := strings.Split(strings.TrimSpace(out), "\n")
 		o.token = lines[len(lines)-1]
@@ -55,26 +55,26 @@ func (r *run) prepareOnetime(ctx context.Context) onetime {
 // enroll uses the token on the wrong host, cut short, on its host, and once more.
 func (r *run) enroll(ctx context.Context, o onetime) {
 	r.t.Helper()
-	token, half := r.write(r.path("token"), o.token), r.write(r.path("half.token"), o.token[:len(o.token)/2])
+	token, half := r.writeFile(r.path("token"), o.token), r.writeFile(r.path("half.token"), o.token[:len(o.token)/2])
 	config := func(host string) string {
 		tls := r.path(host + "-tls")
 		text := fmt.Sprintf("host: %s\nstate_dir: %s\nrun_dir: %s\nwitness:\n  endpoints: [%s]\n"+
 			"tls: {cert: %s/tls.crt, key: %s/tls.key, ca: %s/ca.crt}\nlink: {advertise: \"127.0.0.1:1\"}\n",
 			host, r.path(host+"-state"), r.path(host+"-run"), strings.Join(r.fleet.Endpoints(), ", "), tls, tls, tls)
 		database := fmt.Sprintf("{listen: \"127.0.0.1:2\", data_dir: %s}", r.path(host+"-data"))
-		return r.write(r.path(host+".yaml"), text+"instances: [{name: db, engine: demo, demo: "+database+"}]\n")
+		return r.writeFile(r.path(host+".yaml"), text+"instances: [{name: db, engine: demo, demo: "+database+"}]\n")
 	}
 	for _, try := range []struct{ host, token string }{
 		{"other", token}, {"fresh", half}, {"fresh", token}, {"again", token},
 	} {
-		r.command(ctx, "witness-agent", "enroll", "--config", config(try.host), "--token-file", try.token)
+		r.runCommand(ctx, "witness-agent", "enroll", "--config", config(try.host), "--token-file", try.token)
 	}
 	if err := r.secrets.AddKeys(r.path("fresh-tls")); err != nil {
 		r.t.Errorf("the host has no key after it was enrolled: %v", err)
 	}
 	for _, line := range []string{"token list", "events --limit 1000 -o json"} {
 		out, _ := r.fleet.Ctl(ctx, strings.Fields(line)...)
-		r.print("witnessctl "+line+", afterwards", []byte(out))
+		r.recordOutput("witnessctl "+line+", afterwards", []byte(out))
 	}
 }
 
@@ -90,14 +90,14 @@ func (r *run) restore(ctx context.Context, o onetime) {
 	if err != nil {
 		r.t.Errorf("%v: %s", err, out)
 	}
-	r.print("witnessctl snapshot --encrypt-to", []byte(out))
+	r.recordOutput("witnessctl snapshot --encrypt-to", []byte(out))
 	node := r.fleet.Nodes[0]
-	text := r.read(r.path(node.ID, "witnessd.yaml"))
-	config := r.write(r.path("restored.yaml"), strings.Replace(text, r.path(node.ID, "data"), r.path("restored"), 1))
+	text := r.readFile(r.path(node.ID, "witnessd.yaml"))
+	config := r.writeFile(r.path("restored.yaml"), strings.Replace(text, r.path(node.ID, "data"), r.path("restored"), 1))
 	secret := o.backupKey.String()
 	for _, keys := range []string{other.String(), secret[:len(secret)-4], "key: " + secret, secret} {
-		file := r.write(r.path("backup.identity"), keys+"\n")
-		r.command(ctx, "witnessd", "restore", "--config", config, "--snapshot", backup, "--identity", file)
+		file := r.writeFile(r.path("backup.identity"), keys+"\n")
+		r.runCommand(ctx, "witnessd", "restore", "--config", config, "--snapshot", backup, "--identity", file)
 	}
 	if left, err := os.ReadDir(r.path("restored")); err != nil || len(left) == 0 {
 		r.t.Errorf("nothing was restored: %v", err)

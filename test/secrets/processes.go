@@ -11,7 +11,7 @@ import (
 )
 
 // scanInterval is shorter than the lifetime of the programs that clone a database.
-const lookEvery = 10 * time.Millisecond
+const scanInterval = 10 * time.Millisecond
 
 // Processes repeatedly scans the command lines and readable environments of all processes.
 type Processes struct {
@@ -27,10 +27,10 @@ func (s Secrets) Watch(ctx context.Context) *Processes {
 	ctx, stop := context.WithCancel(ctx)
 	p := &Processes{secrets: maps.Clone(s), stop: stop, found: map[string]bool{}, seen: map[string]bool{}}
 	p.ended.Go(func() {
-		ticker := time.NewTicker(lookEvery)
+		ticker := time.NewTicker(scanInterval)
 		defer ticker.Stop()
 		for {
-			p.look()
+			p.scanOnce()
 			select {
 			case <-ctx.Done():
 				return
@@ -48,7 +48,7 @@ func (p *Processes) Found() (found, programs []string) {
 	return slices.Sorted(maps.Keys(p.found)), slices.Sorted(maps.Keys(p.seen))
 }
 
-func (p *Processes) look() {
+func (p *Processes) scanOnce() {
 	lines, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, path := range lines {
 		line, err := os.ReadFile(path)

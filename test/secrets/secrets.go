@@ -85,7 +85,7 @@ func publicHalf(key []byte) ([]byte, error) {
 func (s Secrets) In(text []byte) []string {
 	var found []string
 	for _, what := range slices.Sorted(maps.Keys(s)) {
-		for how, form := range forms(s[what]) {
+		for how, form := range encodedForms(s[what]) {
 			if bytes.Contains(text, form) {
 				found = append(found, what+how)
 			}
@@ -94,8 +94,8 @@ func (s Secrets) In(text []byte) []string {
 	return found
 }
 
-// forms are the ways in which a secret may have been written. Base64 is looked for from its first byte on.
-func forms(secret []byte) map[string][]byte {
+// encodedForms are the ways in which a secret may have been written. Base64 is looked for from its first byte on.
+func encodedForms(secret []byte) map[string][]byte {
 	whole := len(secret) / 3 * 3 // without the end, which depends on what follows
 	return map[string][]byte{
 		"":                    secret,

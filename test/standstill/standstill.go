@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// patience bounds how long the kernel takes to stop a process on a busy machine.
-const patience = 10 * time.Second
+// stopTimeout bounds how long the kernel takes to stop a process on a busy machine.
+const stopTimeout = 10 * time.Second
 
 // Stop sends SIGSTOP and waits until every thread has stopped. On a busy machine the process keeps responding for
 // milliseconds after the signal.
@@ -23,9 +23,9 @@ func Stop(t testing.TB, pid int) {
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		t.Fatalf("stop process %d: %v", pid, err)
 	}
-	for deadline := time.Now().Add(patience); !Is(t, pid); time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(stopTimeout); !Is(t, pid); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("process %d does not stand still %v after SIGSTOP", pid, patience)
+			t.Fatalf("process %d does not stand still %v after SIGSTOP", pid, stopTimeout)
 		}
 	}
 }

@@ -48,7 +48,7 @@ func (s setting) values() []string {
 		values[1] = maxThreads
 	}
 	// Where the default is the minimum and means "off", the real extreme is the smallest value that is on.
-	if low := number(s.min); low <= 0 && low == number(s.current) && number(s.max) > 1 {
+	if low := parseNumber(s.min); low <= 0 && low == parseNumber(s.current) && parseNumber(s.max) > 1 {
 		values = append(values, "1")
 	}
 	return slices.Compact(values)
@@ -56,14 +56,14 @@ func (s setting) values() []string {
 
 // substitute returns a large value to try instead of a maximum with which no server runs on the test machine.
 func (s setting) substitute(unusable string) (string, bool) {
-	large := max(4*number(s.current), 16)
-	if unusable != s.max || large >= number(s.max) || large <= number(s.min) {
+	large := max(4*parseNumber(s.current), 16)
+	if unusable != s.max || large >= parseNumber(s.max) || large <= parseNumber(s.min) {
 		return "", false
 	}
 	return strconv.FormatFloat(large, 'f', -1, 64), true
 }
 
-func number(text string) float64 {
+func parseNumber(text string) float64 {
 	n, _ := strconv.ParseFloat(text, 64) // The catalog has printed it; out of range is an infinity.
 	return n
 }

@@ -93,7 +93,7 @@ func (l *loneServers) try(ctx context.Context, t trial) result {
 		return nil
 	})
 	if err != nil {
-		return result{trial: t, Outcome: unusable, Detail: err.Error(), Suspects: named(t.Faults, err.Error())}
+		return result{trial: t, Outcome: unusable, Detail: err.Error(), Suspects: mentionedFaults(t.Faults, err.Error())}
 	}
 	return result{trial: t, Outcome: passed}
 }

@@ -138,7 +138,7 @@ func (r *pairRun) awaitReady(ctx context.Context, hold time.Duration) bool {
 		r.recordStatus()
 		ready := fleet.Armed(r.state)
 		readySince = since(readySince, ready, now)
-		namedSince = since(namedSince, !ready && len(named(r.trial.Faults, r.blockers)) > 0, now)
+		namedSince = since(namedSince, !ready && len(mentionedFaults(r.trial.Faults, r.blockers)) > 0, now)
 		switch {
 		case ready && now.Sub(readySince) >= hold:
 			r.blockers, r.warnings = "", ""

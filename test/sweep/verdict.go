@@ -37,23 +37,23 @@ type outage struct {
 
 // judge applies the sweep's property to the evidence.
 func judge(t trial, e evidence) result {
-	r := result{trial: t, Outcome: passed, Suspects: named(t.Faults, e.blockers)}
+	r := result{trial: t, Outcome: passed, Suspects: mentionedFaults(t.Faults, e.blockers)}
 	problems := e.violations()
-	said := strings.Trim(e.blockers+" | "+e.warnings, " |")
+	messages := strings.Trim(e.blockers+" | "+e.warnings, " |")
 	switch {
-	case e.blocked && len(named(t.Faults, said)) == 0:
+	case e.blocked && len(mentionedFaults(t.Faults, messages)) == 0:
 		problems = append(problems, "the pair is not ready and does not name the cause")
 	case e.blocked && t.kind() == kindDeferred:
 		problems = append(problems, "a deferred step keeps the pair from being ready")
 	case e.blocked:
-		r.Outcome, r.Detail = notReady, said
+		r.Outcome, r.Detail = notReady, messages
 	case t.kind() == kindRequired && t.Faults[0].value() == stepFail:
 		problems = append(problems, "the check of a required step fails, and the pair does not say so")
 	}
 	if len(problems) > 0 {
 		r.Outcome, r.Detail = failed, strings.Join(problems, "; ")
-		if said != "" {
-			r.Detail += ". The pair reports: " + said
+		if messages != "" {
+			r.Detail += ". The pair reports: " + messages
 		}
 	}
 	return r
@@ -96,8 +96,8 @@ var directoryCauses = map[string]string{
 	dirUnreadable: `input/output error|i/o error|cannot be read|errno:? 5`,
 }
 
-// named returns the faults that a message mentions: a setting or step by its name, a directory by its error.
-func named(faults []fault, message string) []fault {
+// mentionedFaults returns the faults that a message mentions: a setting or step by its name, a directory by its error.
+func mentionedFaults(faults []fault, message string) []fault {
 	var found []fault
 	for _, f := range faults {
 		pattern := strings.ReplaceAll(regexp.QuoteMeta(f.name()), "_", "[-_ ]")

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// With synctest.Test and the race detector of Go 1.26 the process dies here on two processors.
+// With synctest.Test and the race detector of Go 1.26 the process dies here on two CPUs.
 func TestTimersAskedAtTheSameInstant(t *testing.T) {
 	for range 20 {
 		Test(t, func(t *testing.T) {

@@ -38,8 +38,8 @@ func main() {
 	}
 }
 
-// patience bounds one call of a program; the first one of a prefix takes seconds.
-const patience = 2 * time.Minute
+// commandTimeout bounds one call of a program; the first one of a prefix takes seconds.
+const commandTimeout = 2 * time.Minute
 
 // bottle is a private Wine prefix.
 type bottle struct {
@@ -56,8 +56,8 @@ func run(ctx context.Context, skip string) error {
 		return err
 	}
 	b := &bottle{dir: dir}
-	defer b.empty()
-	if err := b.fill(ctx); err != nil {
+	defer b.tearDown()
+	if err := b.setUp(ctx); err != nil {
 		return err
 	}
 	for _, s := range b.steps() {
@@ -84,7 +84,7 @@ func run(ctx context.Context, skip string) error {
 }
 
 // setUp builds the programs and creates the prefix.
-func (b *bottle) fill(ctx context.Context) error {
+func (b *bottle) setUp(ctx context.Context) error {
 	fmt.Println("building the programs for Windows")
 	build := [][]string{
 		{"build", "-trimpath", "-o", b.dir + "/", "./cmd/witnessd", "./cmd/witnessctl", "./cmd/witness-agent"},
@@ -105,10 +105,10 @@ func (b *bottle) fill(ctx context.Context) error {
 		return fmt.Errorf("build fakesql: %w\n%s", err, out)
 	}
 	// Without --persistent, Wine stops all services when the last program exits, and restarts them with the next.
-	if err := b.server(ctx, "--persistent"); err != nil {
+	if err := b.runServer(ctx, "--persistent"); err != nil {
 		return fmt.Errorf("start wineserver: %w", err)
 	}
-	if err := b.boot(ctx); err != nil {
+	if err := b.bootPrefix(ctx); err != nil {
 		return err
 	}
 	system := filepath.Join(b.dir, "prefix", "drive_c", "windows", "system32", "bcryptprimitives.dll")
@@ -118,11 +118,11 @@ func (b *bottle) fill(ctx context.Context) error {
 	return nil
 }
 
-// empty ends every process of the bottle and removes it.
-func (b *bottle) empty() {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+// tearDown ends every process of the bottle and removes it.
+func (b *bottle) tearDown() {
+	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 	defer cancel()
-	if err := b.server(ctx, "--kill"); err != nil {
+	if err := b.runServer(ctx, "--kill"); err != nil {
 		fmt.Fprintln(os.Stderr, "wine: end its programs:", err)
 	}
 	for range 20 {
@@ -133,8 +133,8 @@ func (b *bottle) empty() {
 	}
 }
 
-// server runs Wine's server, which some releases of Debian keep off the path.
-func (b *bottle) server(ctx context.Context, args ...string) error {
+// runServer runs Wine's server, which some releases of Debian keep off the path.
+func (b *bottle) runServer(ctx context.Context, args ...string) error {
 	program := "/usr/lib/wine/wineserver64"
 	if found, err := exec.LookPath("wineserver"); err == nil {
 		program = found
@@ -149,8 +149,8 @@ func (b *bottle) server(ctx context.Context, args ...string) error {
 }
 
 // bootPrefix initializes the prefix. Wine writes the event log to the output of this first program.
-func (b *bottle) boot(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func (b *bottle) bootPrefix(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	log, err := os.Create(b.eventLog())
 	if err != nil {
@@ -169,18 +169,18 @@ func (b *bottle) boot(ctx context.Context) error {
 func (b *bottle) eventLog() string { return filepath.Join(b.dir, "events.log") }
 
 // readEventLog returns the entries that services have logged.
-func (b *bottle) said() string {
+func (b *bottle) readEventLog() string {
 	raw, err := os.ReadFile(b.eventLog())
 	if err != nil {
 		return err.Error()
 	}
-	said := []string{"event log:"}
+	text := []string{"event log:"}
 	for line := range strings.Lines(string(raw)) {
 		if _, entry, ok := strings.Cut(line, "eventlog:ReportEventW "); ok {
-			said = append(said, strings.TrimSpace(entry))
+			text = append(text, strings.TrimSpace(entry))
 		}
 	}
-	return strings.Join(said, "\n  ")
+	return strings.Join(text, "\n  ")
 }
 
 func (b *bottle) env() []string {
@@ -190,7 +190,7 @@ func (b *bottle) env() []string {
 
 // wine runs a program and returns what it printed.
 func (b *bottle) wine(ctx context.Context, args ...string) (string, error) {
-	return b.wineWithin(ctx, patience, args...)
+	return b.wineWithin(ctx, commandTimeout, args...)
 }
 
 func (b *bottle) wineWithin(ctx context.Context, timeout time.Duration, args ...string) (string, error) {
@@ -210,7 +210,7 @@ func (b *bottle) wineWithin(ctx context.Context, timeout time.Duration, args ...
 }
 
 // expectOutput returns a step that runs a program, which must succeed and print the words.
-func (b *bottle) says(words string, args ...string) func(context.Context) error {
+func (b *bottle) expectOutput(words string, args ...string) func(context.Context) error {
 	return func(ctx context.Context) error {
 		out, err := b.wine(ctx, args...)
 		if err != nil || !strings.Contains(out, words) {
@@ -227,24 +227,24 @@ type step struct {
 
 func (b *bottle) steps() []step {
 	agent := func(words string, args ...string) func(context.Context) error {
-		return b.says(words, append([]string{"witness-agent.exe"}, args...)...)
+		return b.expectOutput(words, append([]string{"witness-agent.exe"}, args...)...)
 	}
 	return append([]step{
-		{"witnessd.exe starts", b.says("Usage:", "witnessd.exe", "--help")},
-		{"witnessctl.exe starts", b.says("Usage:", "witnessctl.exe", "--help")},
+		{"witnessd.exe starts", b.expectOutput("Usage:", "witnessd.exe", "--help")},
+		{"witnessctl.exe starts", b.expectOutput("Usage:", "witnessctl.exe", "--help")},
 		{"witness-agent.exe starts", agent("Usage:", "--help")},
-		{"certificates are made", b.certify},
-		{"a configuration is checked, defaults are Windows' own", b.checks},
-		{"a bad configuration is refused with exit code 2", b.refuses},
-		{"what the agent may do is decided as on Linux (agent/hold)", b.passes("hold.test.exe")},
+		{"certificates are made", b.issueCertificate},
+		{"a configuration is checked, defaults are Windows' own", b.checkConfig},
+		{"a bad configuration is refused with exit code 2", b.checkBadConfig},
+		{"what the agent may do is decided as on Linux (agent/hold)", b.runTests("hold.test.exe")},
 		{"a guard ends what a killed or frozen agent has left open",
-			b.passes("agent.test.exe", "-test.run=^(TestGuard|TestAtEnd|TestExtend)$")},
-		{"a directory for keys is given to administrators", b.passes("agent.test.exe", "-test.run=^TestCloseTo$")},
-		{"a service and its dependents are stopped, killed and watched", b.passes("service.test.exe")},
+			b.runTests("agent.test.exe", "-test.run=^(TestGuard|TestAtEnd|TestExtend)$")},
+		{"a directory for keys is given to administrators", b.runTests("agent.test.exe", "-test.run=^TestCloseTo$")},
+		{"a service and its dependents are stopped, killed and watched", b.runTests("service.test.exe")},
 		{"the agent is installed as a service", agent("is installed", "service", "install")},
 		{"the service starts", agent("", "service", "start")},
-		{"it answers", b.answers},
-		{"its guard runs", b.guarded},
+		{"it answers", b.waitForHealth},
+		{"its guard runs", b.waitForGuard},
 		{"its status is told", agent("is running", "service", "status")},
 		{"the service stops", agent("", "service", "stop")},
 		{"the service is removed", agent("", "service", "uninstall")},
@@ -262,10 +262,10 @@ instances:
     sqlserver: {listen: "127.0.0.1:17414", user: witness_agent, password_env: PASSWORD}
 `
 
-// certify makes the agent's certificate with the programs that a user has, and puts it where the agent looks.
-func (b *bottle) certify(ctx context.Context) error {
+// issueCertificate makes the agent's certificate with the programs that a user has, and puts it where the agent looks.
+func (b *bottle) issueCertificate(ctx context.Context) error {
 	for _, args := range [][]string{{"init", "--witness", "wine"}, {"host", "sql1"}} {
-		if err := b.says("wrote", append([]string{"witnessctl.exe", "certs"}, args...)...)(ctx); err != nil {
+		if err := b.expectOutput("wrote", append([]string{"witnessctl.exe", "certs"}, args...)...)(ctx); err != nil {
 			return err
 		}
 	}
@@ -276,7 +276,7 @@ func (b *bottle) certify(ctx context.Context) error {
 	return os.CopyFS(to, os.DirFS(filepath.Join(b.dir, "witness-ca", "hosts", "sql1")))
 }
 
-func (b *bottle) checks(ctx context.Context) error {
+func (b *bottle) checkConfig(ctx context.Context) error {
 	dir := filepath.Join(b.dir, "prefix", "drive_c", "ProgramData", "witnessd")
 	err := os.MkdirAll(dir, 0o755)
 	if err == nil {
@@ -285,10 +285,10 @@ func (b *bottle) checks(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return b.says(`C:\\ProgramData\\witnessd\\state`, "witness-agent.exe", "config", "check")(ctx)
+	return b.expectOutput(`C:\\ProgramData\\witnessd\\state`, "witness-agent.exe", "config", "check")(ctx)
 }
 
-func (b *bottle) refuses(ctx context.Context) error {
+func (b *bottle) checkBadConfig(ctx context.Context) error {
 	path := filepath.Join(b.dir, "bad.yaml")
 	if err := os.WriteFile(path, []byte("host: sql1\nhosts: 2\n"), 0o644); err != nil {
 		return err
@@ -303,15 +303,15 @@ func (b *bottle) refuses(ctx context.Context) error {
 
 // runTests returns a step that runs a test binary. It ignores failures of TempDir's cleanup, which Wine 8 does
 // not support.
-func (b *bottle) passes(args ...string) func(context.Context) error {
+func (b *bottle) runTests(args ...string) func(context.Context) error {
 	return func(ctx context.Context) error {
 		out, err := b.wine(ctx, append(args, "-test.v")...)
 		var bad []string
 		found := false
 		for line := range strings.Lines(out) {
 			found = found || strings.Contains(line, "--- ") || strings.HasPrefix(line, "PASS")
-			if said := strings.TrimSpace(line); strings.Contains(said, "_test.go:") && strings.Contains(out, "--- FAIL") {
-				bad = append(bad, said)
+			if text := strings.TrimSpace(line); strings.Contains(text, "_test.go:") && strings.Contains(out, "--- FAIL") {
+				bad = append(bad, text)
 			}
 		}
 		var exit *exec.ExitError
@@ -326,8 +326,8 @@ func (b *bottle) passes(args ...string) func(context.Context) error {
 	}
 }
 
-// answers asks the agent's own endpoint.
-func (b *bottle) answers(ctx context.Context) error {
+// waitForHealth asks the agent's own endpoint.
+func (b *bottle) waitForHealth(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
 	for {
@@ -336,7 +336,7 @@ func (b *bottle) answers(ctx context.Context) error {
 			return nil
 		}
 		if clock.Sleep(ctx, 200*time.Millisecond) != nil {
-			return fmt.Errorf("no answer: %w: %s\n%s", err, text, b.said())
+			return fmt.Errorf("no answer: %w: %s\n%s", err, text, b.readEventLog())
 		}
 	}
 }
@@ -355,8 +355,8 @@ func get(ctx context.Context, url string) (string, error) {
 	return string(raw), err
 }
 
-// guarded waits for the guard's lock, which only it can hold.
-func (b *bottle) guarded(ctx context.Context) error {
+// waitForGuard waits for the guard's lock, which only it can hold.
+func (b *bottle) waitForGuard(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
 	for {
@@ -365,7 +365,7 @@ func (b *bottle) guarded(ctx context.Context) error {
 			return nil
 		}
 		if clock.Sleep(ctx, 200*time.Millisecond) != nil {
-			return fmt.Errorf("the agent has no guard: %w: %s\n%s", err, text, b.said())
+			return fmt.Errorf("the agent has no guard: %w: %s\n%s", err, text, b.readEventLog())
 		}
 	}
 }

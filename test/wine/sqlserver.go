@@ -24,9 +24,9 @@ const (
 
 func (b *bottle) sqlServerSteps() []step {
 	return []step{
-		{"installed instances are read from the registry", b.passes("installed.test.exe")},
-		{"setup and doctor find and examine a fake SQL Server", b.setsUp},
-		{"conformance passes on three fake SQL Servers", b.conforms},
+		{"installed instances are read from the registry", b.runTests("installed.test.exe")},
+		{"setup and doctor find and examine a fake SQL Server", b.checkSetup},
+		{"conformance passes on three fake SQL Servers", b.checkConformance},
 	}
 }
 
@@ -63,7 +63,7 @@ func (b *bottle) startFake(ctx context.Context, n int) (stop func(), err error) 
 	return func() { cancel(); <-done }, nil
 }
 
-func (b *bottle) conforms(ctx context.Context) error {
+func (b *bottle) checkConformance(ctx context.Context) error {
 	// Dropping packets would need root.
 	args := []string{
 		"witness-agent.exe", "conformance", "--password-file", passwordFile, "--backup-dir", `C:\backups`,
@@ -109,18 +109,18 @@ http: {listen: "127.0.0.1:17415"}
 tls: {cert: 'C:\n1\tls.crt', key: 'C:\n1\tls.key', ca: 'C:\n1\ca.crt'}
 `
 
-// batch runs commands in cmd.exe.
-func (b *bottle) batch(ctx context.Context, commands string) error {
+// runBatch runs commands in cmd.exe.
+func (b *bottle) runBatch(ctx context.Context, commands string) error {
 	text := strings.ReplaceAll(commands+"\n", "\n", "\r\n")
 	if err := os.WriteFile(filepath.Join(b.dir, "commands.bat"), []byte(text), 0o644); err != nil {
 		return err
 	}
-	return b.says("", "cmd", "/c", "commands.bat")(ctx)
+	return b.expectOutput("", "cmd", "/c", "commands.bat")(ctx)
 }
 
 // startWitness starts a witness of one node, which ends with the bottle.
 func (b *bottle) startWitness(ctx context.Context) error {
-	if err := b.says("wrote", "witnessctl.exe", "certs", "node", "n1")(ctx); err != nil {
+	if err := b.expectOutput("wrote", "witnessctl.exe", "certs", "node", "n1")(ctx); err != nil {
 		return err
 	}
 	issued := os.DirFS(filepath.Join(b.dir, "witness-ca", "nodes", "n1"))
@@ -129,7 +129,7 @@ func (b *bottle) startWitness(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return b.batch(ctx, "start /b witnessd.exe run --config node.yaml")
+	return b.runBatch(ctx, "start /b witnessd.exe run --config node.yaml")
 }
 
 func (b *bottle) createDatabase(ctx context.Context, address string) error {
@@ -137,7 +137,7 @@ func (b *bottle) createDatabase(ctx context.Context, address string) error {
 	c.Listen, c.User, c.PasswordFile = address, "sa", filepath.Join(b.dir, passwordFile)
 	client := sqlserver.NewClient(c, address)
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	for {
 		_, err := client.Admin(ctx, tsql.CreateDatabase("shop"))
@@ -148,14 +148,14 @@ func (b *bottle) createDatabase(ctx context.Context, address string) error {
 	}
 }
 
-// setsUp runs setup on an instance that Windows starts at boot, fixes that, and runs setup and doctor.
-func (b *bottle) setsUp(ctx context.Context) error {
+// checkSetup runs setup on an instance that Windows starts at boot, fixes that, and runs setup and doctor.
+func (b *bottle) checkSetup(ctx context.Context) error {
 	stop, err := b.startFake(ctx, 4)
 	if err != nil {
 		return err
 	}
 	defer stop()
-	err = errors.Join(b.startWitness(ctx), b.batch(ctx, installInstance), b.createDatabase(ctx, fakeAddress(4)))
+	err = errors.Join(b.startWitness(ctx), b.runBatch(ctx, installInstance), b.createDatabase(ctx, fakeAddress(4)))
 	if err != nil {
 		return err
 	}
@@ -169,9 +169,9 @@ func (b *bottle) setsUp(ctx context.Context) error {
 		return fmt.Errorf("setup does not stop at a start at boot: %w\n%s", err, out)
 	}
 	// The same change in the registry, which does not depend on how much of sc Wine has.
-	err = b.batch(ctx, `reg add HKLM\SYSTEM\CurrentControlSet\Services\MSSQLSERVER /v Start /t REG_DWORD /d 3 /f`)
+	err = b.runBatch(ctx, `reg add HKLM\SYSTEM\CurrentControlSet\Services\MSSQLSERVER /v Start /t REG_DWORD /d 3 /f`)
 	if err == nil {
-		err = b.says("this host is prepared", setup...)(ctx)
+		err = b.expectOutput("this host is prepared", setup...)(ctx)
 	}
 	if err != nil {
 		return err

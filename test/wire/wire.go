@@ -46,7 +46,7 @@ func Report(from Sender, r hold.Report) pair.Report {
 // highest epoch that the leader knows to be released.
 func Answer(to string, r pair.Record, term pair.Term, a pair.Answer, released pair.Epoch) hold.WitnessSays {
 	peer, _ := r.Member(r.Partner(pair.HostID(to)))
-	says := hold.WitnessSays{
+	msg := hold.WitnessSays{
 		Term: uint64(term), Forming: r.Stage == pair.StageForming, Revision: hold.Revision(r.Revision),
 		Epoch: hold.Epoch(r.Epoch), Primary: string(r.Primary), Mirror: string(r.Mirror),
 		Right: hold.RightSole, Automatic: r.Mode == pair.ModeAutomatic, Longest: r.LongestLease, Name: r.Name,
@@ -58,12 +58,12 @@ func Answer(to string, r pair.Record, term pair.Term, a pair.Answer, released pa
 		PartnerIncarnation: a.PartnerIncarnation, Challenge: uint64(a.Challenge),
 	}
 	if r.Right == pair.RightLeased {
-		says.Right = hold.RightLeased
+		msg.Right = hold.RightLeased
 	}
 	if p := r.Procedure; p != nil {
-		says.Ask, says.AskEpoch = asked(*p), hold.Epoch(p.Epoch)
+		msg.Ask, msg.AskEpoch = procedureAsk(*p), hold.Epoch(p.Epoch)
 	}
-	return says
+	return msg
 }
 
 // Contested converts the witness's rejection of an incarnation. It returns false for any other response.
@@ -71,8 +71,8 @@ func Contested(a pair.Answer, sent hold.Instant) (hold.Contested, bool) {
 	return hold.Contested{Sent: sent, IncumbentAge: a.IncumbentAge}, a.Refused == pair.ReasonDuplicateHost
 }
 
-// asked is what a procedure asks of the primary.
-func asked(p pair.Procedure) hold.Ask {
+// procedureAsk is what a procedure asks of the primary.
+func procedureAsk(p pair.Procedure) hold.Ask {
 	switch {
 	case p.Kind == pair.KindSwitchover && p.Step == pair.StepRelease:
 		return hold.AskHandOver

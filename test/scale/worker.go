@@ -20,13 +20,13 @@ import (
 )
 
 // hostsPerWorker keeps a worker process below the file descriptor limit.
-const crowdSize = 5000
+const hostsPerWorker = 5000
 
 // heapPerAgent is how many bytes an agent allocates between two garbage collections.
-const roomOfOne = 400 << 10
+const heapPerAgent = 400 << 10
 
 // HostSpec identifies a simulated host.
-type Guest struct {
+type HostSpec struct {
 	Name   string
 	Number int
 	Files  identity.Files
@@ -34,20 +34,20 @@ type Guest struct {
 
 // Worker runs many agents in a child process, which the benchmark controls through net/rpc. Hosts are addressed
 // by index, and the two hosts of a pair are adjacent.
-type Crowd struct {
+type Worker struct {
 	ctx   context.Context
 	hosts []*host
-	books books
+	stats recorder
 }
 
 // serveWorker serves the benchmark's calls until it disconnects.
-func serveCrowd(ctx context.Context) error {
+func serveWorker(ctx context.Context) error {
 	// Thousands of agents would wait here for one garbage collector. In real life each has its own.
 	debug.SetGCPercent(-1)
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	s := rpc.NewServer()
-	if err := s.Register(&Crowd{ctx: ctx}); err != nil {
+	if err := s.Register(&Worker{ctx: ctx}); err != nil {
 		return err
 	}
 	s.ServeConn(pipe{os.Stdin, os.Stdout})
@@ -64,28 +64,28 @@ func (p pipe) Write(b []byte) (int, error) { return p.out.Write(b) }
 func (p pipe) Close() error                { return errors.Join(p.ReadCloser.Close(), p.out.Close()) }
 
 // WorkerConfig lists the hosts of a worker.
-type Invitation struct {
+type WorkerConfig struct {
 	Memory    int64 // bytes that it may use before it collects garbage
 	Endpoints []string
-	Guests    []Guest
+	Hosts     []HostSpec
 	Instances int // of each host
 }
 
 // Configure prepares the agents.
-func (c *Crowd) Invite(i Invitation, _ *struct{}) error {
+func (c *Worker) Configure(i WorkerConfig, _ *struct{}) error {
 	debug.SetMemoryLimit(i.Memory)
 	// In a virtual machine the first use of a page can take longer than a heartbeat.
-	room := make([]byte, min(i.Memory*3/4, int64(len(i.Guests))*roomOfOne))
+	room := make([]byte, min(i.Memory*3/4, int64(len(i.Hosts))*heapPerAgent))
 	for page := 0; page < len(room); page += os.Getpagesize() {
 		room[page] = 1
 	}
 	runtime.GC()
-	for n, g := range i.Guests {
+	for n, g := range i.Hosts {
 		keeper, err := identity.Open(g.Files, identity.Host, nil)
 		if err != nil {
 			return err
 		}
-		h := &host{name: g.Name, number: g.Number, endpoints: i.Endpoints, keeper: keeper, books: &c.books,
+		h := &host{name: g.Name, number: g.Number, endpoints: i.Endpoints, keeper: keeper, stats: &c.stats,
 			instances: make([]instance, i.Instances)}
 		if c.hosts = append(c.hosts, h); n%2 == 1 {
 			h.partner, c.hosts[n-1].partner = c.hosts[n-1], h
@@ -95,19 +95,19 @@ func (c *Crowd) Invite(i Invitation, _ *struct{}) error {
 }
 
 // StartRequest selects the hosts to start, and how many per second (0: all at once).
-type Arrival struct {
-	Places []int
-	Pace   float64
+type StartRequest struct {
+	Indexes []int
+	Pace    float64
 }
 
 // Start starts agents.
-func (c *Crowd) Come(a Arrival, _ *struct{}) error {
+func (c *Worker) Start(a StartRequest, _ *struct{}) error {
 	begun := time.Now()
-	for n, place := range a.Places {
+	for n, index := range a.Indexes {
 		if a.Pace > 0 {
 			_ = clock.Sleep(c.ctx, time.Until(begun.Add(time.Duration(float64(n)/a.Pace*float64(time.Second)))))
 		}
-		c.hosts[place].come(c.ctx)
+		c.hosts[index].start(c.ctx)
 		catchUp()
 	}
 	return nil
@@ -123,25 +123,25 @@ func catchUp() {
 }
 
 // Lose makes hosts unreachable, all at once.
-func (c *Crowd) Lose(places []int, _ *struct{}) error {
-	for _, place := range places {
-		c.hosts[place].lose()
+func (c *Worker) Lose(indexes []int, _ *struct{}) error {
+	for _, index := range indexes {
+		c.hosts[index].cutPower()
 	}
 	return nil
 }
 
 // Stop makes hosts unreachable and stops their agents one at a time, so that other agents keep running.
-func (c *Crowd) Leave(places []int, _ *struct{}) error {
-	_ = c.Lose(places, nil)
-	for _, place := range places {
-		c.hosts[place].leave()
+func (c *Worker) Stop(indexes []int, _ *struct{}) error {
+	_ = c.Lose(indexes, nil)
+	for _, index := range indexes {
+		c.hosts[index].stopAgent()
 		catchUp()
 	}
 	return nil
 }
 
 // WorkerStatus summarizes a worker's hosts.
-type Seen struct {
+type WorkerStatus struct {
 	Primaries []int  // host indexes
 	Alone     []int  // those of them that commit without their mirrors
 	Leased    int    // primaries of armed pairs that have had a lease since their start
@@ -151,24 +151,24 @@ type Seen struct {
 }
 
 // Status returns the state of the hosts.
-func (c *Crowd) See(_ struct{}, s *Seen) error {
-	for place, h := range c.hosts {
-		is := h.standing()
+func (c *Worker) Status(_ struct{}, s *WorkerStatus) error {
+	for index, h := range c.hosts {
+		is := h.readStatus()
 		s.Term = max(s.Term, is.term)
 		if is.sessions > 1 {
 			s.Reserves++
 		}
 		if is.primary {
-			s.Primaries = append(s.Primaries, place)
+			s.Primaries = append(s.Primaries, index)
 		}
 		if is.alone {
-			s.Alone = append(s.Alone, place)
+			s.Alone = append(s.Alone, index)
 		}
 		if is.armed {
 			s.Leased++
 		}
 	}
-	s.Tally = c.books.read()
+	s.Tally = c.stats.readTally()
 	collections := []metrics.Sample{{Name: "/gc/cycles/total:gc-cycles"}}
 	metrics.Read(collections)
 	s.Tally[collected] = int(collections[0].Value.Uint64())
@@ -176,7 +176,7 @@ func (c *Crowd) See(_ struct{}, s *Seen) error {
 }
 
 // CollectGarbage runs the collector now, so that it does not run during a measurement.
-func (c *Crowd) Clean(struct{}, *struct{}) error {
+func (c *Worker) CollectGarbage(struct{}, *struct{}) error {
 	runtime.GC()
 	return nil
 }
@@ -188,22 +188,22 @@ type Answers struct {
 }
 
 // TakeAnswers returns and resets the response statistics.
-func (c *Crowd) Take(_ struct{}, a *Answers) error {
-	a.Count, a.Late = c.books.take()
+func (c *Worker) TakeAnswers(_ struct{}, a *Answers) error {
+	a.Count, a.Late = c.stats.takeLatencies()
 	return nil
 }
 
 // worker is the benchmark's handle on a Worker process.
-type crowd struct {
+type worker struct {
 	*rpc.Client
 	process *exec.Cmd
 }
 
 // Pid returns the worker's process ID.
-func (c crowd) Pid() int { return c.process.Process.Pid }
+func (c worker) Pid() int { return c.process.Process.Pid }
 
-func startCrowd(ctx context.Context, i Invitation) (crowd, error) {
-	c := crowd{process: exec.CommandContext(ctx, "/proc/self/exe", "-crowd")}
+func startWorker(ctx context.Context, i WorkerConfig) (worker, error) {
+	c := worker{process: exec.CommandContext(ctx, "/proc/self/exe", "-crowd")}
 	c.process.Stderr = os.Stderr
 	// Linux may divide CPU time by session, and each node has its own.
 	c.process.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
@@ -219,16 +219,16 @@ func startCrowd(ctx context.Context, i Invitation) (crowd, error) {
 		return c, err
 	}
 	c.Client = rpc.NewClient(pipe{out, in})
-	return c, c.Call("Crowd.Invite", i, nil)
+	return c, c.Call("Worker.Configure", i, nil)
 }
 
 // close disconnects and waits for the process to exit.
-func (c crowd) end() error { return errors.Join(c.Close(), c.process.Wait()) }
+func (c worker) close() error { return errors.Join(c.Close(), c.process.Wait()) }
 
-type crowds []crowd
+type workers []worker
 
 // forEach calls all workers concurrently.
-func (all crowds) each(call func(n int, c crowd) error) error {
+func (all workers) forEach(call func(n int, c worker) error) error {
 	failed := make(chan error, len(all))
 	for n, c := range all {
 		go func() { failed <- call(n, c) }()
@@ -241,38 +241,38 @@ func (all crowds) each(call func(n int, c crowd) error) error {
 }
 
 // callAll calls a method of each worker with its share of the hosts.
-func (all crowds) tell(method string, who party) error {
-	return all.each(func(n int, c crowd) error { return c.Call(method, who[n], nil) })
+func (all workers) callAll(method string, who hostSet) error {
+	return all.forEach(func(n int, c worker) error { return c.Call(method, who[n], nil) })
 }
 
-func (all crowds) clean() error {
-	return all.each(func(_ int, c crowd) error { return c.Call("Crowd.Clean", struct{}{}, nil) })
+func (all workers) collectGarbage() error {
+	return all.forEach(func(_ int, c worker) error { return c.Call("Worker.CollectGarbage", struct{}{}, nil) })
 }
 
 // hostSet holds host indexes for each worker.
-type party [][]int
+type hostSet [][]int
 
-func (p party) size() (all int) {
-	for _, places := range p {
-		all += len(places)
+func (p hostSet) size() (all int) {
+	for _, indexes := range p {
+		all += len(indexes)
 	}
 	return all
 }
 
 // partners are the other hosts of the same pairs.
-func (p party) partners() party {
-	others := make(party, len(p))
-	for n, places := range p {
-		for _, place := range places {
-			others[n] = append(others[n], place^1)
+func (p hostSet) partners() hostSet {
+	others := make(hostSet, len(p))
+	for n, indexes := range p {
+		for _, index := range indexes {
+			others[n] = append(others[n], index^1)
 		}
 	}
 	return others
 }
 
-func (all crowds) see() ([]Seen, error) {
-	seen := make([]Seen, len(all))
-	err := all.each(func(n int, c crowd) error { return c.Call("Crowd.See", struct{}{}, &seen[n]) })
+func (all workers) readStatuses() ([]WorkerStatus, error) {
+	seen := make([]WorkerStatus, len(all))
+	err := all.forEach(func(n int, c worker) error { return c.Call("Worker.Status", struct{}{}, &seen[n]) })
 	return seen, err
 }
 
@@ -285,7 +285,7 @@ type state struct {
 }
 
 // formatSince describes the change from an earlier state.
-func (s state) since(before state) string {
+func (s state) formatSince(before state) string {
 	text := s.plus(before.Tally, -1).String()
 	if before.term != 0 && s.term > before.term {
 		text += fmt.Sprintf("; elections: %d", s.term-before.term)
@@ -293,16 +293,16 @@ func (s state) since(before state) string {
 	return text
 }
 
-func (all crowds) state(p party) (sum state, err error) {
-	seen, err := all.see()
+func (all workers) readState(p hostSet) (sum state, err error) {
+	seen, err := all.readStatuses()
 	for n, s := range seen {
 		sum.leased, sum.reserves, sum.Tally = sum.leased+s.Leased, sum.reserves+s.Reserves, sum.plus(s.Tally, 1)
 		sum.term = max(sum.term, s.Term)
 		if p == nil {
 			continue
 		}
-		for _, place := range p[n] {
-			if _, is := slices.BinarySearch(s.Alone, place); is {
+		for _, index := range p[n] {
+			if _, is := slices.BinarySearch(s.Alone, index); is {
 				sum.alone++
 			}
 		}

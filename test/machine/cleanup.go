@@ -19,21 +19,21 @@ const disks = "/var/cache/witnessd-tests/machine"
 var hierarchies = []string{"/sys/fs/cgroup/systemd", "/sys/fs/cgroup/unified", "/sys/fs/cgroup"}
 
 // runPrefix and the process ID name everything that a run creates outside its namespaces.
-const ours = "run-"
+const runPrefix = "run-"
 
 func groupOf(dir string) string { return "witnessd-machine-" + filepath.Base(dir) }
 
-// makePlaces makes a run's directory.
-func makePlaces(suite string) (string, error) {
-	dir := filepath.Join(disks, ours+strconv.Itoa(os.Getpid()))
+// createRunDir makes a run's directory.
+func createRunDir(suite string) (string, error) {
+	dir := filepath.Join(disks, runPrefix+strconv.Itoa(os.Getpid()))
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return "", fmt.Errorf("make a place for the machines: %w", err)
 	}
 	return dir, os.Symlink(filepath.Join(disks, suite), filepath.Join(dir, "common"))
 }
 
-// removePlaces removes a run's directory and control groups; its processes are dead.
-func removePlaces(dir string) error {
+// cleanUpRun removes a run's directory and control groups; its processes are dead.
+func cleanUpRun(dir string) error {
 	err := os.RemoveAll(dir)
 	for _, h := range hierarchies {
 		var groups []string
@@ -52,11 +52,11 @@ func removePlaces(dir string) error {
 
 // removeLeftovers cleans up after runs that were killed.
 func removeLeftovers() error {
-	found, err := filepath.Glob(filepath.Join(disks, ours+"*"))
+	found, err := filepath.Glob(filepath.Join(disks, runPrefix+"*"))
 	for _, dir := range found {
-		pid, notOurs := strconv.Atoi(strings.TrimPrefix(filepath.Base(dir), ours))
+		pid, notOurs := strconv.Atoi(strings.TrimPrefix(filepath.Base(dir), runPrefix))
 		if notOurs == nil && errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) {
-			err = errors.Join(err, removePlaces(dir))
+			err = errors.Join(err, cleanUpRun(dir))
 		}
 	}
 	return err

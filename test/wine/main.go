@@ -89,6 +89,8 @@ func (b *bottle) setUp(ctx context.Context) error {
 	build := [][]string{
 		{"build", "-trimpath", "-o", b.dir + "/", "./cmd/witnessd", "./cmd/witnessctl", "./cmd/witness-agent"},
 		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "agent.test.exe"), "./agent"},
+		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "deadman.test.exe"), "./agent/deadman"},
+		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "safefile.test.exe"), "./internal/safefile"},
 		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "hold.test.exe"), "./agent/hold"},
 		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "service.test.exe"), "./agent/engine/sqlserver/service"},
 		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "installed.test.exe"), "./internal/sqlserver/installed"},
@@ -238,8 +240,9 @@ func (b *bottle) steps() []step {
 		{"a bad configuration is refused with exit code 2", b.checkBadConfig},
 		{"what the agent may do is decided as on Linux (agent/hold)", b.runTests("hold.test.exe")},
 		{"a guard ends what a killed or frozen agent has left open",
-			b.runTests("agent.test.exe", "-test.run=^(TestGuard|TestAtEnd|TestExtend)$")},
-		{"a directory for keys is given to administrators", b.runTests("agent.test.exe", "-test.run=^TestCloseTo$")},
+			b.runTests("deadman.test.exe", "-test.run=^(TestGuard|TestAtEnd)$")},
+		{"the agent extends its lease deadline", b.runTests("agent.test.exe", "-test.run=^TestExtend$")},
+		{"a directory for keys is given to administrators", b.runTests("safefile.test.exe", "-test.run=^TestCloseTo$")},
 		{"a service and its dependents are stopped, killed and watched", b.runTests("service.test.exe")},
 		{"the agent is installed as a service", agent("is installed", "service", "install")},
 		{"the service starts", agent("", "service", "start")},
@@ -316,6 +319,8 @@ func (b *bottle) runTests(args ...string) func(context.Context) error {
 		}
 		var exit *exec.ExitError
 		switch {
+		case strings.Contains(out, "no tests to run"):
+			return fmt.Errorf("%s matches no test: has it moved?", strings.Join(args, " "))
 		case err == nil && found:
 			return nil
 		case errors.As(err, &exit) && exit.ExitCode() == 1 && len(bad) == 0 &&

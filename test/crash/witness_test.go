@@ -146,7 +146,7 @@ func (w *witness) fatalLogLines() []string {
 	var found []string
 	for _, n := range w.Nodes {
 		for line := range strings.SplitSeq(n.Logs(1<<20), "\n") {
-			for _, word := range []string{"panic", "fatal error", "must not go on", "damaged", "failed to restore"} {
+			for _, word := range []string{"panic", "fatal error", "cannot continue", "damaged", "failed to restore"} {
 				if strings.Contains(line, word) {
 					found = append(found, n.ID+": "+line)
 				}

@@ -25,6 +25,11 @@ func TestPagesAgree(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	nested, err := filepath.Glob("../../docs/*/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	paths = append(paths, nested...)
 	hostList := regexp.MustCompile("(host=|postgresql://)[^ `,]+,[^`]*target_session_attrs=read-write[^`]*")
 	for _, path := range append(paths, "../../README.md") {
 		if path == clients {

@@ -89,7 +89,7 @@ func newLaboratory(ctx context.Context, dir, packages string, e engine) (*labora
 
 // caughtUp waits until every node follows again.
 func (l *laboratory) caughtUp(ctx context.Context) error {
-	_, err := l.runScript(ctx, "until witnessctl status | grep -q '^3 of 3 voting nodes answer'; do sleep 0.1; done")
+	_, err := l.runScript(ctx, "until witnessctl status | grep -q '^3 of 3 voting nodes are up'; do sleep 0.1; done")
 	return err
 }
 

@@ -136,9 +136,9 @@ func (l *laboratory) rebootCleanly(ctx context.Context, h *host) error {
 
 // What a host's journal must not say before and after an orderly reboot.
 var (
-	uncleanStop = regexp.MustCompile(`.*(is killed|did not stop in time|\((postgres|mariadbd)\) remains running|` +
-		`stop-sigterm.* timed out|[Oo]rdering cycle).*`)
-	rewound = regexp.MustCompile(`.*(to_discard=[1-9]|clone begins|are discarded|unfinished_commits_cut=true).*`)
+	uncleanStop = regexp.MustCompile(`.*(is killed|killing (it|the (local )?server)|did not stop in time|` +
+		`\((postgres|mariadbd)\) remains running|stop-sigterm.* timed out|[Oo]rdering cycle).*`)
+	rewound = regexp.MustCompile(`.*(to_discard=[1-9]|clone begins|discarding transactions|unfinished_commits_cut=true).*`)
 )
 
 // checkReboot checks that the agent has stopped the database cleanly, and that it rejoined without a rewind or clone.

@@ -289,7 +289,7 @@ func (r *run) collectOutput(ctx context.Context, a, b *fleet.Host) {
 		"pair list", "pair show sales", "pair show sales -o json", "pair explain sales", "pair explain sales -o yaml",
 		"events", "events -o json", "status", "status -o json", "snapshot " + r.path("backup"),
 		"pair switchover sales --reason test", "procedure show sales", "pair set sales --mode manual --reason test",
-		"pair show nonsense", "version",
+		"pair show sales --verbose", "pair show nonsense", "version",
 	} {
 		out, _ := r.fleet.Ctl(ctx, strings.Fields(line)...)
 		r.recordOutput("witnessctl "+line, []byte(out))

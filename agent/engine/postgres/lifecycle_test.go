@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"regexp"
 	"testing"
 	"time"
 
@@ -40,6 +41,9 @@ func TestLife(t *testing.T) {
 	first := b.observeState()
 	if !first.Following || first.Role != engine.RoleMirror || first.SystemID != a.observeState().SystemID {
 		t.Fatalf("the mirror: %+v", first)
+	}
+	if !regexp.MustCompile(`^\d\d\.\d+$`).MatchString(first.ServerVersion) {
+		t.Errorf("server version %q, want major.minor", first.ServerVersion)
 	}
 	a.awaitState("mirror seen", func(s engine.State) bool {
 		return s.Mirror.Attached && s.Mirror.Flushed.Offset >= s.Position.Offset

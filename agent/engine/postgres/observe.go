@@ -42,7 +42,8 @@ select r.recovering,
 	case when r.recovering then pg_last_wal_receive_lsn() is null end,
 	case when r.recovering then pg_get_wal_replay_pause_state() <> 'not paused' end,
 	(select replay_lsn from pg_stat_get_wal_senders() s where s.pid = m.pid),
-	extract(epoch from current_setting('pre_auth_delay')::interval)::int
+	extract(epoch from current_setting('pre_auth_delay')::interval)::int,
+	split_part(current_setting('server_version'), ' ', 1)
 from (select pg_is_in_recovery() as recovering offset 0) r
 left join lateral (
 	select count(*) = 1 and bool_and(own and state <> 'stopping') as attached,
@@ -164,7 +165,7 @@ func (e *Engine) observeServer(ctx context.Context, r *postmaster.Run, state *en
 	if err != nil {
 		return err
 	}
-	state.SystemID = row.Text(3)
+	state.SystemID, state.ServerVersion = row.Text(3), row.Text(16)
 	e.health.setGreetingDelay(time.Duration(pgconf.WholeNumber(row.Text(15))) * time.Second)
 	timeline, err := e.timelineOf(ctx, r, row[2], at)
 	if err != nil {

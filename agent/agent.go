@@ -56,7 +56,7 @@ type Agent struct {
 	opts        Options
 	clock       func() hold.Instant
 	log         *slog.Logger
-	store       state.Memory
+	store       state.Store
 	id          string // of the state directory; it never changes
 	start       string // of this start
 	incarnation string // of this boot of this machine
@@ -239,7 +239,7 @@ func (a *Agent) openWatchdog(ctx context.Context) {
 
 // warnIfInsecure logs a warning if other users or hosts can control this agent.
 func (a *Agent) warnIfInsecure(ctx context.Context) {
-	if err := identity.Closed(a.config.File); err != nil {
+	if err := identity.CheckNotWritable(a.config.File); err != nil {
 		a.log.WarnContext(ctx, "other users can modify the configuration and so control this agent", "error", err)
 	}
 	if a.config.Insecure {
@@ -283,7 +283,7 @@ func (a *Agent) startSessions(ctx context.Context, listener net.Listener) {
 	}
 	a.partners = partner.NewPartners(partner.Options{
 		Host: a.config.Host, Start: a.start, Dial: a.opts.Dial, Logger: a.log, Identity: a.cert.Identity,
-		OnAnswer: func(partner string, seq uint64, says []hold.Says) {
+		OnAnswer: func(partner string, seq uint64, says []hold.PartnerMessage) {
 			a.post(partnerAnswer{partner: partner, seq: seq, says: says})
 		},
 		OnAsk: a.askLoop, OnTurnedAway: a.metrics.CountRejection, OnState: a.logPartnerState,

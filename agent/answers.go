@@ -190,7 +190,7 @@ func (a *Agent) handlePartnerAnswer(ctx context.Context, e partnerAnswer) error 
 	for _, says := range e.says {
 		if i := a.byPair(says.Pair); i != nil && !i.drill.isSilent(a.clock()) {
 			i.recordPartnerStatus(e.partner, says, a.clock())
-			if err := a.step(ctx, i, hold.PartnerAnswered{Sent: sent, Host: e.partner, Says: says}); err != nil {
+			if err := a.step(ctx, i, hold.PartnerResponse{Sent: sent, Host: e.partner, Says: says}); err != nil {
 				return err
 			}
 		}
@@ -206,8 +206,8 @@ func (a *Agent) handleNotPartner(ctx context.Context, partner string) error {
 		if !i.managed || i.state.File.Peer.Host != partner {
 			continue
 		}
-		says := hold.Says{Pair: i.state.File.Pair, Refused: link.ReasonNotPartner}
-		if err := a.step(ctx, i, hold.PartnerAnswered{Host: partner, Says: says}); err != nil {
+		says := hold.PartnerMessage{Pair: i.state.File.Pair, Refused: link.ReasonNotPartner}
+		if err := a.step(ctx, i, hold.PartnerResponse{Host: partner, Says: says}); err != nil {
 			return err
 		}
 	}
@@ -216,15 +216,15 @@ func (a *Agent) handleNotPartner(ctx context.Context, partner string) error {
 
 // handlePartnerRequest answers a partner's request for every pair in it that this host knows.
 func (a *Agent) handlePartnerRequest(ctx context.Context, e partnerRequest) error {
-	var answers []hold.Says
+	var answers []hold.PartnerMessage
 	for _, says := range e.says {
 		i := a.byPair(says.Pair)
 		if i == nil || i.drill.isSilent(a.clock()) {
 			continue
 		}
 		i.recordPartnerStatus(e.from, says, a.clock())
-		a.heartbeat.reply = hold.Says{}
-		if err := a.step(ctx, i, hold.PartnerAsked{Host: e.from, Says: says}); err != nil {
+		a.heartbeat.reply = hold.PartnerMessage{}
+		if err := a.step(ctx, i, hold.PartnerRequest{Host: e.from, Says: says}); err != nil {
 			return err
 		}
 		if a.heartbeat.reply.Pair != "" {

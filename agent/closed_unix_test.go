@@ -32,7 +32,7 @@ func TestAgentFilesAreClosed(t *testing.T) {
 	if err := a.store.Epoch("main").Save(hold.File{Pair: "p", Name: "payroll", Epoch: 1}); err != nil {
 		t.Fatal(err)
 	}
-	if open, err := c.CloseAtRest(); err != nil || len(open) > 0 {
+	if open, err := c.RestrictPermissions(); err != nil || len(open) > 0 {
 		t.Errorf("%q, %v", open, err)
 	}
 	if entries, err := os.ReadDir(c.StateDir); err != nil || len(entries) < 3 {

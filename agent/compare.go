@@ -77,7 +77,7 @@ func (x *comparer) describeInstance(partner, pair string) []byte {
 // replicationPassword returns the password for an authenticated partner.
 func (x *comparer) replicationPassword(partner, pair string) string {
 	shared, peer := x.findShared(partner, pair)
-	if k, ok := shared.(engine.Keyholder); ok && partner != "" {
+	if k, ok := shared.(engine.PasswordProvider); ok && partner != "" {
 		return k.Password(peer.ServiceAddress)
 	}
 	return ""

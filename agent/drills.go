@@ -33,7 +33,7 @@ func (d *drillParticipant) applyOrder(ctx context.Context, p link.PairAnswer, se
 		d.beginSilence(ctx, p.Drill, now)
 	}
 	peer := p.Says.Peer
-	d.Take(p.Drill, map[string]string{d.host: d.engine.Address(), peer.Host: peer.ServiceAddress})
+	d.SetOrder(p.Drill, map[string]string{d.host: d.engine.Address(), peer.Host: peer.ServiceAddress})
 }
 
 // beginSilence simulates the loss of this host: no messages about the pair are exchanged with the witness or the

@@ -64,7 +64,7 @@ func (f *formerMirror) setPaired(paired bool) {
 }
 
 // observe is called with every health check.
-func (f *formerMirror) observe(e hold.Look) {
+func (f *formerMirror) observe(e hold.Observation) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {

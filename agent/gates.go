@@ -12,7 +12,7 @@ import (
 
 // partnerStatus is the part of the partner's latest message that affects client routing. The loop owns it.
 type partnerStatus struct {
-	engine  hold.Look
+	engine  hold.Observation
 	at      hold.Instant // when it was received; 0: never
 	epoch   hold.Epoch
 	gate    string // address of the partner's gate
@@ -20,7 +20,7 @@ type partnerStatus struct {
 }
 
 // recordPartnerStatus saves the partner's message for gates and HTTP endpoints. No lease depends on it.
-func (i *instance) recordPartnerStatus(from string, says hold.Says, now hold.Instant) {
+func (i *instance) recordPartnerStatus(from string, says hold.PartnerMessage, now hold.Instant) {
 	if from == i.state.File.Peer.Host && i.state.FromPartner(says, now) {
 		i.peer = partnerStatus{
 			engine: says.Engine, at: now, epoch: says.Epoch, gate: says.GateAddress, serving: says.Serving,
@@ -30,7 +30,7 @@ func (i *instance) recordPartnerStatus(from string, says hold.Says, now hold.Ins
 }
 
 // addRoutingInfo adds the fields that the partner's gate needs to an outgoing message.
-func (i *instance) addRoutingInfo(says hold.Says, now hold.Instant) hold.Says {
+func (i *instance) addRoutingInfo(says hold.PartnerMessage, now hold.Instant) hold.PartnerMessage {
 	if i.gate != nil {
 		says.GateAddress = i.config.Gate.Reachable()
 	}

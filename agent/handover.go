@@ -50,11 +50,11 @@ func (i *instance) handOver(op operation) (everything bool, err error) {
 		return h.MirrorHasEverything, err
 	}
 	i.stage.Store(int32(announced)) // an aborted handover may have advanced it
-	i.post(i.name, hold.Prepares{ID: op.id})
+	i.post(i.name, hold.HandOverProgress{ID: op.id})
 	op.notice(op.ctx)
 	stops := func() error {
 		// The loop cancels op.ctx; the engine's derived context may be canceled slightly later.
-		if err := i.postAndWait(op.ctx, i.name, hold.Prepares{ID: op.id, Over: true}); err != nil {
+		if err := i.postAndWait(op.ctx, i.name, hold.HandOverProgress{ID: op.id, Over: true}); err != nil {
 			return fmt.Errorf("the change was given up before the database stopped: %w", err)
 		}
 		i.enterStage(stopping)

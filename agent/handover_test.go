@@ -86,7 +86,7 @@ func TestGivenUpInTime(t *testing.T) {
 			config: config.Instance{Engine: config.EnginePostgres}, engine: eng, post: func(string, hold.Event) {},
 			pools: pooler.New(ctx, pooler.Config{}, "", slog.New(slog.DiscardHandler)),
 			postAndWait: func(ctx context.Context, _ string, ev hold.Event) error {
-				if ev != (hold.Prepares{ID: 7, Over: true}) {
+				if ev != (hold.HandOverProgress{ID: 7, Over: true}) {
 					t.Errorf("the loop is told %+v", ev)
 				}
 				if c.givenUp {

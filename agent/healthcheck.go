@@ -43,7 +43,7 @@ const unpairedInterval = 2 * time.Second
 func (i *instance) runHealthChecks(ctx context.Context, clock func() hold.Instant) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	var last hold.Look
+	var last hold.Observation
 	inRow, grew := 0, false
 	for {
 		began := clock()
@@ -88,7 +88,7 @@ const (
 
 // isIdle reports whether two consecutive checks show a healthy primary with a healthy mirror, almost no writes
 // and no blocked commits. A mirror is never idle, because a manual promotion must be fenced quickly.
-func isIdle(before, e hold.Look) bool {
+func isIdle(before, e hold.Observation) bool {
 	return e.Role == hold.RolePrimary && e.Commits == hold.CommitsHeld && e.MirrorAttached && e.LossBound == 0 &&
 		e.Refused == "" && e.Stalled == 0 && e.Run == before.Run && e.Timeline == before.Timeline &&
 		e.Position-before.Position <= maxIdleGrowth && e.MirrorFlushed >= before.Position
@@ -106,15 +106,15 @@ func (i *instance) postExit(exit engine.Exit, clock func() hold.Instant) {
 }
 
 // checkHealth posts and returns one observation. It returns the zero value if the check fails.
-func (i *instance) checkHealth(ctx context.Context, clock func() hold.Instant) hold.Look {
+func (i *instance) checkHealth(ctx context.Context, clock func() hold.Instant) hold.Observation {
 	seen, err := i.observeEngine(ctx, clock)
 	if err != nil {
 		if ctx.Err() == nil {
 			i.log.DebugContext(ctx, "health check failed", "error", err)
 			hangs := errors.Is(err, engine.ErrHung) || errors.Is(err, context.DeadlineExceeded)
-			i.post(i.name, hold.EngineSilent{Answered: !hangs, Err: engine.OneLine(err.Error())})
+			i.post(i.name, hold.ObservationFailed{Answered: !hangs, Err: engine.OneLine(err.Error())})
 		}
-		return hold.Look{}
+		return hold.Observation{}
 	}
 	// The engine queues an exit before a health check can show it. hold must receive the exit first, or it would
 	// restart the database instead of failing over.
@@ -123,17 +123,17 @@ func (i *instance) checkHealth(ctx context.Context, clock func() hold.Instant) h
 		i.postExit(exit, clock)
 	default:
 	}
-	i.post(i.name, hold.EngineSeen{Engine: seen})
+	i.post(i.name, hold.EngineObserved{Engine: seen})
 	return seen
 }
 
-func (i *instance) observeEngine(ctx context.Context, clock func() hold.Instant) (hold.Look, error) {
+func (i *instance) observeEngine(ctx context.Context, clock func() hold.Instant) (hold.Observation, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	began := i.checks.nextStart(clock())
 	st, err := i.engine.Observe(ctx)
 	if err != nil {
-		return hold.Look{}, err
+		return hold.Observation{}, err
 	}
 	e := toObservation(st, began)
 	e.Lacks, e.LacksMore = i.lag.addSample(e)
@@ -142,8 +142,8 @@ func (i *instance) observeEngine(ctx context.Context, clock func() hold.Instant)
 }
 
 // toObservation converts an engine's state to hold's input, including the display-only fields.
-func toObservation(st engine.State, began hold.Instant) hold.Look {
-	e := hold.Look{
+func toObservation(st engine.State, began hold.Instant) hold.Observation {
+	e := hold.Observation{
 		Began: began, Running: st.Running, Run: st.Run, SystemID: st.SystemID, Role: st.Role, Commits: st.Commits,
 		Timeline: st.Position.Timeline, Position: st.Position.Offset,
 		Replayed: st.Replayed.Offset, MirrorAttached: st.Mirror.Attached, MirrorFlushed: st.Mirror.Flushed.Offset,

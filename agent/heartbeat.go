@@ -36,7 +36,7 @@ type heartbeatState struct {
 	sendNow        bool                    // send without waiting for the schedule
 	sendPartners   bool
 	linked         hold.Instant // last send to partners; extra reports to the witness must not delay the next
-	reply          hold.Says
+	reply          hold.PartnerMessage
 	unknown        map[string]unknownPair // pairs that name an instance this agent does not have
 	keepReporting  bool                   // as if urgent, see followInterval
 	warnedUnpaired bool                   // warnIfUnpaired has logged its warning
@@ -168,7 +168,7 @@ func (a *Agent) buildReports(now hold.Instant) []link.PairReport {
 		r := link.PairReport{
 			Member: a.describeMember(i), FenceLevel: string(level), FenceNote: note, Watchdog: a.watchdog.Limit() > 0,
 			Hooks: i.hooks.unconfirmedResults(i.pairFile()), Shared: i.shared.currentState(), Addresses: i.vip.Show(),
-			Drill: i.drill.Say(),
+			Drill:   i.drill.State(),
 			Program: a.programs.currentState(),
 		}
 		r.Engine = i.state.Report(now).Engine
@@ -224,10 +224,10 @@ func (a *Agent) partnerAddresses() map[string]string {
 
 // sendPartners sends each partner host the state of the pairs shared with it.
 func (a *Agent) sendPartners(now hold.Instant) {
-	says := map[string][]hold.Says{}
+	says := map[string][]hold.PartnerMessage{}
 	for _, i := range a.instances {
 		if peer := i.state.File.Peer; i.managed && !i.drill.isSilent(now) && peer.LinkAddress != "" && peer.Host != "" {
-			says[peer.Host] = append(says[peer.Host], i.addRoutingInfo(i.state.Says(), now))
+			says[peer.Host] = append(says[peer.Host], i.addRoutingInfo(i.state.PartnerMessage(), now))
 		}
 	}
 	a.partners.SetPeers(a.partnerAddresses())

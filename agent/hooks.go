@@ -104,14 +104,14 @@ func (h *hookNotifier) unconfirmedResults(file *hold.File) []hook.Result {
 // rescueStep reports a step that an [engine.Caretaker] took on its own.
 type rescueStep struct {
 	name string
-	act  engine.Act
+	act  engine.Action
 }
 
 // rescueEvent marks such a step in the pair's history.
 const rescueEvent = "rescue"
 
 // recordRescue logs a step, and saves it for the pair's history if there is a pair.
-func (h *hookNotifier) recordRescue(ctx context.Context, file *hold.File, act engine.Act) {
+func (h *hookNotifier) recordRescue(ctx context.Context, file *hold.File, act engine.Action) {
 	detail := engine.OneLine(act.Detail)
 	if act.Err != nil {
 		detail = strings.TrimSpace(detail + " " + engine.OneLine(act.Err.Error()))

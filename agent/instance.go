@@ -57,7 +57,7 @@ type instance struct {
 	accepting bool       // acceptsClients in the previous loop iteration
 	begun     hold.Epoch // the latest epoch seen by resumePoolers
 	managed   bool       // a pair is known for this instance
-	lastSeen  hold.Look
+	lastSeen  hold.Observation
 	systemID  string   // last one seen, for the announcement
 	others    []string // further pair ids that name this instance (R16)
 
@@ -142,7 +142,7 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 	i.ended.Go(func() { i.former.run(ctx) })
 	i.ended.Go(func() { i.units.run(ctx) })
 	if care, ok := eng.(engine.Caretaker); ok {
-		i.ended.Go(func() { care.Care(ctx, func(act engine.Act) { a.post(rescueStep{name: name, act: act}) }) })
+		i.ended.Go(func() { care.Care(ctx, func(act engine.Action) { a.post(rescueStep{name: name, act: act}) }) })
 	}
 	return i, nil
 }
@@ -234,7 +234,7 @@ func (i *instance) writeMark(ctx context.Context, r hold.Renew) error {
 }
 
 // recordObservation saves the health check results that are reported even without a pair.
-func (i *instance) recordObservation(e hold.Look) {
+func (i *instance) recordObservation(e hold.Observation) {
 	i.lastSeen, i.warnings.healthError = e, ""
 	i.former.observe(e)
 	i.shared.observe(e)

@@ -29,7 +29,7 @@ const maxSamples = 64
 
 // addSample records a health check and returns the lag. more means that age is a lower bound, because the mirror
 // may have been behind before the agent started.
-func (l *lagTracker) addSample(e hold.Look) (age time.Duration, more bool) {
+func (l *lagTracker) addSample(e hold.Observation) (age time.Duration, more bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if n := len(l.samples); n > 0 && e.Began < l.samples[n-1].at {

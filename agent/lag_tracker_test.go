@@ -13,7 +13,7 @@ func TestLacking(t *testing.T) {
 	now, position := hold.Instant(time.Hour), uint64(1000)
 	look := func(commits hold.Commits, attached bool, flushed uint64) (time.Duration, bool) {
 		now, position = now.Add(time.Second), position+10
-		return l.addSample(hold.Look{Began: now, Role: hold.RolePrimary, Timeline: 1, Position: position, Commits: commits,
+		return l.addSample(hold.Observation{Began: now, Role: hold.RolePrimary, Timeline: 1, Position: position, Commits: commits,
 			MirrorAttached: attached, MirrorFlushed: flushed})
 	}
 	expect := func(what string, commits hold.Commits, attached bool, flushed uint64, want time.Duration, wantMore bool) {
@@ -46,6 +46,6 @@ func TestLacking(t *testing.T) {
 	expect("the mirror has what was there at the start", hold.CommitsAlone, true, position-5, 2*time.Second, false)
 
 	l = lagTracker{}
-	l.addSample(hold.Look{Began: now, Role: hold.RoleMirror, Timeline: 1, Position: position})
+	l.addSample(hold.Observation{Began: now, Role: hold.RoleMirror, Timeline: 1, Position: position})
 	expect("promoted", hold.CommitsAlone, false, 0, probeInterval, false)
 }

@@ -38,13 +38,13 @@ type (
 	partnerAnswer struct {
 		partner string
 		seq     uint64
-		says    []hold.Says
+		says    []hold.PartnerMessage
 	}
 	notPartner     struct{ partner string }
 	partnerRequest struct {
 		from  string
-		says  []hold.Says
-		reply chan<- []hold.Says
+		says  []hold.PartnerMessage
+		reply chan<- []hold.PartnerMessage
 	}
 )
 
@@ -81,8 +81,8 @@ func (a *Agent) postAndWait(ctx context.Context, name string, ev hold.Event) err
 }
 
 // askLoop lets the loop answer a partner's request; it runs on gRPC's goroutine.
-func (a *Agent) askLoop(ctx context.Context, from string, says []hold.Says) ([]hold.Says, error) {
-	reply := make(chan []hold.Says, 1)
+func (a *Agent) askLoop(ctx context.Context, from string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error) {
+	reply := make(chan []hold.PartnerMessage, 1)
 	select {
 	case a.events <- partnerRequest{from: from, says: says, reply: reply}:
 	case <-a.stopped:
@@ -221,9 +221,9 @@ func (a *Agent) byPair(pair string) *instance {
 // step runs hold.Step and applies its actions until none remain. An error means that the agent is no longer safe.
 func (a *Agent) step(ctx context.Context, i *instance, ev hold.Event) error {
 	switch e := ev.(type) {
-	case hold.EngineSeen:
+	case hold.EngineObserved:
 		i.recordObservation(e.Engine)
-	case hold.EngineSilent:
+	case hold.ObservationFailed:
 		i.warnings.healthError = e.Err
 	case hold.Fenced:
 		a.metrics.Fences.Inc()

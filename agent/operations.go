@@ -74,7 +74,7 @@ func (i *instance) runOperation(op operation, clock func() hold.Instant) hold.En
 	switch {
 	case err != nil:
 	case done.Everything: // skip the health check: clients are waiting, and it would show nothing new
-		done.Engine = hold.Look{Began: i.checks.nextStart(clock())}
+		done.Engine = hold.Observation{Began: i.checks.nextStart(clock())}
 	default:
 		done.Engine, err = i.observeEngine(op.ctx, clock)
 	}

@@ -64,7 +64,7 @@ func (s *settingsSync) setDesired(pair string, want *engine.Shared) {
 }
 
 // observe drops the pending restarts of a process that has ended, so that none is reported after "pair restart".
-func (s *settingsSync) observe(e hold.Look) {
+func (s *settingsSync) observe(e hold.Observation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e.Run == s.runID {

@@ -146,7 +146,7 @@ func TestRestartPendingEndsWithTheProcess(t *testing.T) {
 			run     string
 			pending int
 		}{{"first", 1}, {"second", 0}} {
-			s.observe(hold.Look{Role: hold.RoleMirror, Run: step.run})
+			s.observe(hold.Observation{Role: hold.RoleMirror, Run: step.run})
 			synctest.Wait()
 			if got := s.currentState().RestartPending; len(got) != step.pending {
 				t.Errorf("%s run: pending %v", step.run, got)

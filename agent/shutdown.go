@@ -88,7 +88,7 @@ type stopOrder struct {
 
 // orderShutdown has systemd stop the agent before the unit and the mounts of each database, once for each run. A server
 // that the agent adopted is still in the unit that started it. It is called by the loop, and does not wait.
-func (o *stopOrder) orderShutdown(ctx context.Context, seen *hold.Look) {
+func (o *stopOrder) orderShutdown(ctx context.Context, seen *hold.Observation) {
 	placer, ok := o.engine.(engine.Placer)
 	if !ok || seen.Role == hold.RoleNone || o.runID == seen.Run {
 		return

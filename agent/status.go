@@ -60,7 +60,7 @@ func (a *Agent) publishStopping(instance string) {
 // Shown is what RoleEndpoints shows of one instance.
 type Shown struct {
 	hold.Status
-	Partner hold.Look // the partner's latest report of its database
+	Partner hold.Observation // the partner's latest report of its database
 }
 
 // RoleEndpoints serves the role endpoints from the caller's statuses, keyed by instance, for testing a load
@@ -86,7 +86,7 @@ func (a *Agent) serveHTTP(ctx context.Context) error {
 		return fmt.Errorf("listen for HTTP on %s: %w", a.config.HTTP.Listen, err)
 	}
 	a.reg.MustRegister(httpapi.Counters(a.watchdog.Failures, a.hooks.Dropped, a.kernelStats)...)
-	server := admission.NewWeb(httpapi.Handler(a.clock, a.status.Load, a.reg), a.metrics.CountRejection, a.log)
+	server := admission.NewHTTPServer(httpapi.Handler(a.clock, a.status.Load, a.reg), a.metrics.CountRejection, a.log)
 	a.background.Go(func() {
 		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 			a.exitOnError(ctx, "http", err)

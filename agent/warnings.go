@@ -35,7 +35,7 @@ type hostWarnings struct {
 
 // refreshWarnings recomputes the agent's own warnings, logs new ones, and reports whether any have changed.
 func (h *hostWarnings) refreshWarnings(
-	ctx context.Context, managed bool, seen *hold.Look, started, now hold.Instant,
+	ctx context.Context, managed bool, seen *hold.Observation, started, now hold.Instant,
 ) bool {
 	h.list = h.reach.currentWarnings()
 	if text := h.certificate.Warning(); text != "" {
@@ -111,7 +111,7 @@ func (h *hostWarnings) stateDirWarnings(ctx context.Context) []hold.Warning {
 
 // withWarnings returns an observation with the agent's own warnings added, the most severe first, and with the fields
 // that earlier releases read in their place.
-func (h *hostWarnings) withWarnings(e hold.Look) hold.Look {
+func (h *hostWarnings) withWarnings(e hold.Observation) hold.Observation {
 	e.Warnings = slices.Concat(e.Warnings, h.list)
 	slices.SortStableFunc(e.Warnings, func(a, b hold.Warning) int { return cmp.Compare(b.Severity, a.Severity) })
 	e.Warning = hold.JoinWarnings(e.Warnings)

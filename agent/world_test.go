@@ -144,7 +144,7 @@ func (w *world) node(address string) *fakeNode {
 		who = w.house.Keeper(identity.Node, strings.TrimSuffix(address, ":7401"))
 	}
 	listener, _ := w.listen(address)
-	listener, creds := identitytest.Behind(listener, who, identity.Only(identity.Host))
+	listener, creds := identitytest.WrapListener(listener, who, identity.Only(identity.Host))
 	server := grpc.NewServer(grpc.WaitForHandlers(true), creds,
 		grpc.KeepaliveEnforcementPolicy(
 			keepalive.EnforcementPolicy{MinTime: link.KeepaliveMinTime, PermitWithoutStream: true}))
@@ -265,7 +265,7 @@ func (d *fakeDB) run(call string, role engine.Role, commits engine.Commits) erro
 	}
 	d.st.Running, d.st.Role, d.st.Commits, d.st.Run = true, role, commits, fmt.Sprint("run", d.runs)
 	d.st.Following, d.st.Promotable = role == engine.RoleMirror, role == engine.RoleMirror
-	d.st.Mirror = engine.MirrorSeen{Attached: role == engine.RolePrimary, Flushed: d.st.Position}
+	d.st.Mirror = engine.MirrorStatus{Attached: role == engine.RolePrimary, Flushed: d.st.Position}
 	return nil
 }
 
@@ -277,7 +277,7 @@ func (d *fakeDB) halt(call string) error {
 		d.fenced = append(d.fenced, time.Now())
 	}
 	d.st.Running, d.st.Role, d.st.Commits, d.st.Run = false, engine.RoleNone, engine.CommitsUnknown, ""
-	d.st.Following, d.st.Mirror = false, engine.MirrorSeen{}
+	d.st.Following, d.st.Mirror = false, engine.MirrorStatus{}
 	return nil
 }
 

@@ -235,7 +235,7 @@ func TestRenewedCertificate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	listener, credentials := identitytest.Behind(tcp, identitytest.Open(t, nodeFiles, identity.Node), nil)
+	listener, credentials := identitytest.WrapListener(tcp, identitytest.Open(t, nodeFiles, identity.Node), nil)
 	server := grpc.NewServer(credentials)
 	go func() { _ = server.Serve(listener) }()
 	defer server.Stop()

@@ -45,7 +45,7 @@ func runWithExampleNode(m *testing.M) error {
 	if err := errors.Join(errNode, errUser, errOpen, errListen); err != nil {
 		return err
 	}
-	listener, credentials := identitytest.Behind(tcp, keeper, nil)
+	listener, credentials := identitytest.WrapListener(tcp, keeper, nil)
 	server := grpc.NewServer(credentials)
 	witnessv1.RegisterAdminServiceServer(server, exampleNode{})
 	go func() { _ = server.Serve(listener) }()

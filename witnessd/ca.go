@@ -57,7 +57,7 @@ func (n *Node) openCA(wall func() int64) (rpc.Authority, error) {
 }
 
 func (s *signer) loadFiles() (*loadedCA, error) {
-	if err := identity.Private(s.config.Key); err != nil {
+	if err := identity.CheckKeyMode(s.config.Key); err != nil {
 		return nil, fmt.Errorf("CA key: %w", err)
 	}
 	cert, err := textfile.ReadRaw(s.config.Cert)

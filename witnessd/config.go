@@ -127,7 +127,7 @@ func LoadConfig(path string) (Config, error) {
 // includes its position. Text encoding, line endings and the case of enum values do not matter.
 func ParseConfig(raw []byte) (Config, error) {
 	c := DefaultConfig()
-	err := textfile.YAML(raw, &c)
+	err := textfile.DecodeYAML(raw, &c)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return Config{}, err
 	}
@@ -138,7 +138,7 @@ func ParseConfig(raw []byte) (Config, error) {
 		c.Place = nil // an empty map and none mean the same
 	}
 	if bad := c.Validate(); len(bad) > 0 {
-		return Config{}, textfile.Problems(bad)
+		return Config{}, textfile.JoinProblems(bad)
 	}
 	return c, nil
 }
@@ -149,16 +149,16 @@ func logFormats() []string { return []string{"text", "json"} }
 
 // normalizeEnums converts enum values to their canonical case: INFO becomes info.
 func (c *Config) normalizeEnums() {
-	c.Log.Level = textfile.Word(c.Log.Level, logLevels()...)
-	c.Log.Format = textfile.Word(c.Log.Format, logFormats()...)
-	c.Raft.Profile = textfile.Word(c.Raft.Profile, slices.Collect(maps.Keys(raftProfiles()))...)
+	c.Log.Level = textfile.MatchWord(c.Log.Level, logLevels()...)
+	c.Log.Format = textfile.MatchWord(c.Log.Format, logFormats()...)
+	c.Raft.Profile = textfile.MatchWord(c.Raft.Profile, slices.Collect(maps.Keys(raftProfiles()))...)
 	var kinds []string
 	for _, kind := range pair.FactKinds() {
 		kinds = append(kinds, string(kind))
 	}
 	for _, h := range c.Webhooks {
 		for n, kind := range h.Events {
-			h.Events[n] = textfile.Word(kind, kinds...)
+			h.Events[n] = textfile.MatchWord(kind, kinds...)
 		}
 	}
 }
@@ -193,7 +193,7 @@ func (c *Config) completeWebhooks() {
 
 // Print renders the effective configuration.
 func (c Config) Print() (string, error) {
-	text, err := textfile.Print(c)
+	text, err := textfile.EncodeYAML(c)
 	if err != nil {
 		return "", fmt.Errorf("print configuration: %w", err)
 	}

@@ -27,7 +27,7 @@ func (n *Node) newConsole(o Options) (*readOnlyConsole, error) {
 	}
 	api, err := grpc.NewClient("passthrough:///"+url.PathEscape(n.config.API.Advertise),
 		grpc.WithTransportCredentials(n.identity.Dialer(identity.Only(identity.Node))),
-		grpc.WithContextDialer(o.DialAPI), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(rpc.MaxAnswer)))
+		grpc.WithContextDialer(o.DialAPI), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(rpc.MaxResponseBytes)))
 	if err != nil {
 		return nil, fmt.Errorf("prepare the console: %w", err)
 	}

@@ -274,7 +274,7 @@ func (n *golden) writeLogTail() {
 	n.proposeEntry(ledger.EncodeRaise(ledger.Level))
 	n.proposeEntry(ledger.EncodeDelivered(ledger.Cursor{Webhook: "pager", Sequence: 12}))
 	change := ledger.Audit{At: 1_700_001_000_000, Pair: "id-sales", PairName: "sales", By: "user ann (admin)",
-		Asked: ledger.Asked{Call: "SetLabels", From: "192.0.2.7", Request: `{"pair":"sales"}`, Outcome: ledger.OutcomeOK}}
+		Asked: ledger.AuditDetails{Call: "SetLabels", From: "192.0.2.7", Request: `{"pair":"sales"}`, Outcome: ledger.OutcomeOK}}
 	n.proposeEntry(change.With(ledger.EncodeSetLabels("id-sales", []string{"team=payroll"})))
 	n.proposeEntry(ledger.EncodeCreateToken(ledger.Token{ID: "t1", Hash: [32]byte{1}, Host: "delta",
 		Expires: 1_700_009_000_000}, 1_700_001_000_000))

@@ -23,7 +23,7 @@ func (n *Node) httpServer(m *metrics.Recorder) *http.Server {
 	if n.console != nil {
 		mux.Handle("/", n.console)
 	}
-	return admission.NewWeb(mux, m.TurnedAway, n.log)
+	return admission.NewHTTPServer(mux, m.TurnedAway, n.log)
 }
 
 // metricSources returns the state that the node's gauges read.

@@ -40,7 +40,7 @@ func (n *Node) openIdentity(o *Options) error {
 
 // logIdentity logs this node's identity and any security warnings at startup.
 func (n *Node) logIdentity(ctx context.Context) {
-	if err := identity.Closed(n.config.File); err != nil {
+	if err := identity.CheckNotWritable(n.config.File); err != nil {
 		n.log.WarnContext(ctx, "other users can modify the configuration file and thereby control this node", "error", err)
 	}
 	if n.identity == nil {

@@ -100,7 +100,7 @@ const (
 // an entry. After the new level is committed, nodes are not checked again.
 func (n *Node) raiseFormatLevel(ctx context.Context) {
 	for checks := 1; n.ledger.Level() < ledger.Level; checks++ {
-		outdated := n.rpc.NotReading(ctx, ledger.Level)
+		outdated := n.rpc.NodesBelowLevel(ctx, ledger.Level)
 		switch {
 		case ctx.Err() != nil:
 			return

@@ -7,10 +7,10 @@ import (
 	"path/filepath"
 )
 
-// CheckAtRest refuses a data directory or secret file that other users can access. Reading the Raft log reveals
+// CheckPermissions refuses a data directory or secret file that other users can access. Reading the Raft log reveals
 // every pair and its history, and writing it controls the witness. Missing files are accepted; they are created
 // private.
-func (c Config) CheckAtRest() error {
+func (c Config) CheckPermissions() error {
 	err := checkPrivate(c.DataDir)
 	for _, h := range c.Webhooks {
 		err = errors.Join(err, checkSecret("secret_file of webhook "+h.Name, h.SecretFile))

@@ -58,7 +58,7 @@ func TestCheckAtRest(t *testing.T) {
 			if err := tt.change(dir, secret); err != nil {
 				t.Fatal(err)
 			}
-			err := Config{DataDir: dir, Webhooks: []Webhook{{Name: "pager", SecretFile: secret}}}.CheckAtRest()
+			err := Config{DataDir: dir, Webhooks: []Webhook{{Name: "pager", SecretFile: secret}}}.CheckPermissions()
 			if tt.want == nil && err != nil || tt.want != nil && err == nil {
 				t.Fatalf("got %v, want %q", err, tt.want)
 			}
@@ -98,7 +98,7 @@ func TestLinkedDataDir(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := Config{DataDir: link}
-	if err := c.CheckAtRest(); err != nil {
+	if err := c.CheckPermissions(); err != nil {
 		t.Error(err)
 	}
 	for _, name := range []string{".", "raft.db"} {
@@ -106,7 +106,7 @@ func TestLinkedDataDir(t *testing.T) {
 		if err := open(dir, ""); err != nil {
 			t.Fatal(err)
 		}
-		if err := c.CheckAtRest(); err == nil {
+		if err := c.CheckPermissions(); err == nil {
 			t.Errorf("%s is open behind a link, and not refused", name)
 		}
 		if err := closed(dir, ""); err != nil {
@@ -140,7 +140,7 @@ func TestDocumentedSecret(t *testing.T) {
 		if out, err := exec.CommandContext(t.Context(), "sh", "-c", "umask 022; "+command).CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v: %s", command, err, out)
 		}
-		if err := (Config{DataDir: t.TempDir() + "/none", Webhooks: []Webhook{{Name: "pager", SecretFile: secret}}}).CheckAtRest(); err != nil {
+		if err := (Config{DataDir: t.TempDir() + "/none", Webhooks: []Webhook{{Name: "pager", SecretFile: secret}}}).CheckPermissions(); err != nil {
 			t.Error(err)
 		}
 		if keys, err := webhook.ReadKeys(secret); err != nil || len(keys) != n+1 {

@@ -231,7 +231,7 @@ func TestNodesWriteBackups(t *testing.T) {
 				t.Fatalf("%s: %v, %v", n.GetId(), n.GetBackup(), files)
 			}
 			wantRestorable(t, files[0])
-			if err := d.configOf(n.GetId()).CheckAtRest(); err != nil {
+			if err := d.configOf(n.GetId()).CheckPermissions(); err != nil {
 				t.Errorf("others can read it: %v", err)
 			}
 		}

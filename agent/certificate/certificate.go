@@ -44,7 +44,7 @@ func Open(c config.Config, known *identity.Keeper, log *slog.Logger) (*Own, erro
 				"by hand; --insecure goes without, for tests only)", err)
 		}
 	}
-	return o, c.IsOf(o.Identity)
+	return o, c.CheckCertificateHost(o.Identity)
 }
 
 // Warning returns a certificate problem that an operator should fix, or "" if there is none.

@@ -118,7 +118,7 @@ func installCertificate(
 	if err != nil {
 		return who, fmt.Errorf("the certificate from the witness cannot be used: %w", err)
 	}
-	return k.Self(), c.IsOf(k)
+	return k.Self(), c.CheckCertificateHost(k)
 }
 
 // containsCA reports whether a PEM bundle contains the CA that the token names.

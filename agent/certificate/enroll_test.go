@@ -81,7 +81,7 @@ func (o *office) Renew(ctx context.Context, m *witnessv1.RenewRequest) (*witness
 }
 
 func (o *office) serve(t *testing.T, l net.Listener) {
-	l, creds := identitytest.Behind(l, o.house.Keeper(identity.Node, "n1"), nil)
+	l, creds := identitytest.WrapListener(l, o.house.Keeper(identity.Node, "n1"), nil)
 	server := grpc.NewServer(creds)
 	witnessv1.RegisterEnrollServiceServer(server, o)
 	go func() { _ = server.Serve(l) }()

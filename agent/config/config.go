@@ -104,7 +104,7 @@ func Load(path string) (Config, error) {
 // of common editors, and ignores the case of enum values.
 func Parse(raw []byte) (Config, error) {
 	c := Default()
-	err := textfile.YAML(raw, &c)
+	err := textfile.DecodeYAML(raw, &c)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return Config{}, err
 	}
@@ -116,14 +116,14 @@ func Parse(raw []byte) (Config, error) {
 		c.Link.Advertise = c.Link.Listen
 	}
 	if bad := c.Validate(); len(bad) > 0 {
-		return Config{}, textfile.Problems(bad)
+		return Config{}, textfile.JoinProblems(bad)
 	}
 	return c, nil
 }
 
 // Print renders the effective configuration, without the sections of unused engines.
 func (c Config) Print() (string, error) {
-	text, err := textfile.Print(c)
+	text, err := textfile.EncodeYAML(c)
 	if err != nil {
 		return "", fmt.Errorf("print configuration: %w", err)
 	}
@@ -187,8 +187,9 @@ func (c Config) Validate() []string {
 	return bad
 }
 
-// IsOf fails if the certificate belongs to another host, in which case the witness would reject every heartbeat.
-func (c Config) IsOf(k *identity.Keeper) error {
+// CheckCertificateHost fails if the certificate belongs to another host, in which case the witness would reject
+// every heartbeat.
+func (c Config) CheckCertificateHost(k *identity.Keeper) error {
 	if name := k.Self().Name; name != c.Host {
 		return fmt.Errorf("the certificate %s belongs to host %s, but the configuration has host: %s",
 			c.TLS.Cert, name, c.Host)

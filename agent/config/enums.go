@@ -13,18 +13,18 @@ func fenceLevels() []string { return []string{FenceAuto, FenceKernel, FenceGate,
 
 // normalizeEnums converts enum values to their canonical spelling, such as INFO to info.
 func (c *Config) normalizeEnums() {
-	c.Log.Level = textfile.Word(c.Log.Level, logLevels()...)
-	c.Log.Format = textfile.Word(c.Log.Format, logFormats()...)
-	c.Fence.Level = textfile.Word(c.Fence.Level, fenceLevels()...)
+	c.Log.Level = textfile.MatchWord(c.Log.Level, logLevels()...)
+	c.Log.Format = textfile.MatchWord(c.Log.Format, logFormats()...)
+	c.Fence.Level = textfile.MatchWord(c.Fence.Level, fenceLevels()...)
 	for _, h := range c.Hooks {
 		for n, on := range h.On {
-			h.On[n] = hook.Name(textfile.Word(string(on), string(hook.Primary), string(hook.Mirror), string(hook.Fenced),
+			h.On[n] = hook.Name(textfile.MatchWord(string(on), string(hook.Primary), string(hook.Mirror), string(hook.Fenced),
 				string(hook.Releasing)))
 		}
 	}
 	for n := range c.Instances {
 		i := &c.Instances[n]
-		i.Engine = textfile.Word(i.Engine, engines.Names()...)
+		i.Engine = textfile.MatchWord(i.Engine, engines.Names()...)
 		for _, spec := range engines.All(i.engineSections()) {
 			if spec.Normalize != nil {
 				spec.Normalize()

@@ -6,21 +6,21 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// CloseAtRest ensures that other users cannot read or write the agent's files, because its epoch files and marks decide
-// whether this host accepts writes. It tightens permissions that a copy or a umask left open, and returns those
-// paths. An exposed key or password, or a file owned by another user, is an error: an administrator must judge
-// whether it was compromised. Anything missing is created with restricted permissions.
+// RestrictPermissions ensures that other users cannot read or write the agent's files, because its epoch files and
+// marks decide whether this host accepts writes. It tightens permissions that a copy or a umask left open, and
+// returns those paths. An exposed key or password, or a file owned by another user, is an error: an administrator
+// must judge whether it was compromised. Anything missing is created with restricted permissions.
 //
 // Call it only when the agent starts. File modes must never block `fence guard` or `fence at-end`.
-func (c Config) CloseAtRest() (closed []string, err error) { return c.checkPermissions(true) }
+func (c Config) RestrictPermissions() (closed []string, err error) { return c.checkPermissions(true) }
 
-// OpenAtRest returns the paths that CloseAtRest would restrict, without changing them.
-func (c Config) OpenAtRest() (open []string, err error) { return c.checkPermissions(false) }
+// ExposedFiles returns the paths that RestrictPermissions would restrict, without changing them.
+func (c Config) ExposedFiles() (open []string, err error) { return c.checkPermissions(false) }
 
 // checkPermissions finds files that other users can access. With fix, it restricts those that it safely can.
 func (c Config) checkPermissions(fix bool) (open []string, err error) {
 	for _, dir := range [][2]string{{"state_dir", c.StateDir}, {"run_dir", c.RunDir}} {
-		found, bad := safefile.CloseDir(dir[0], dir[1], fix)
+		found, bad := safefile.RestrictDir(dir[0], dir[1], fix)
 		open, err = append(open, found...), errors.Join(err, bad)
 	}
 	for _, i := range c.Instances {

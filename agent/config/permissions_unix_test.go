@@ -52,7 +52,7 @@ func TestCloseAtRest(t *testing.T) {
 			if err := tt.change(filepath.Dir(c.StateDir)); err != nil {
 				t.Fatal(err)
 			}
-			_, err := c.CloseAtRest()
+			_, err := c.RestrictPermissions()
 			if tt.want == nil && err != nil || tt.want != nil && err == nil {
 				t.Fatalf("got %v, want %q", err, tt.want)
 			}
@@ -76,10 +76,10 @@ func TestOwnFilesAreClosed(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if open, err := c.OpenAtRest(); err != nil || len(open) != len(modes) {
+	if open, err := c.ExposedFiles(); err != nil || len(open) != len(modes) {
 		t.Errorf("found %q, %v", open, err)
 	}
-	closed, err := c.CloseAtRest()
+	closed, err := c.RestrictPermissions()
 	if text := strings.Join(closed, "\n"); err != nil || len(closed) != len(modes) ||
 		!strings.Contains(text, "file in state_dir "+c.StateDir+"/main.epoch (mode 0644)") {
 		t.Errorf("closed %q, %v", closed, err)

@@ -75,6 +75,6 @@ func (i Instance) listensOnAll(addresses []netip.Prefix) bool {
 			return false
 		}
 		six := slices.ContainsFunc(addresses, func(p netip.Prefix) bool { return p.Addr().Is6() })
-		return engine.AnyHost(host) && !(six && host == "0.0.0.0")
+		return engine.IsWildcardHost(host) && !(six && host == "0.0.0.0")
 	})
 }

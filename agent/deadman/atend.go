@@ -22,7 +22,7 @@ func AtEnd(ctx context.Context, c config.Config, o Options) error {
 	var all sync.WaitGroup
 	for n, i := range c.Instances {
 		// Concurrently, so that one hung database does not keep the others open.
-		all.Go(func() { ended[n] = h.newWatch(i, atEndProbeTimeout, h.memory.InUse).fenceOnExpiry(ctx) })
+		all.Go(func() { ended[n] = h.newWatch(i, atEndProbeTimeout, h.store.InUse).fenceOnExpiry(ctx) })
 	}
 	all.Wait()
 	return errors.Join(ended...)

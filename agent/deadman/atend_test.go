@@ -42,7 +42,7 @@ func (e *endEngine) Fence(context.Context) error {
 func (e *endEngine) Close() error { return nil }
 
 // oneInstance is a host with one database, and what its agent remembers.
-func oneInstance(dir string) (config.Config, state.Memory) {
+func oneInstance(dir string) (config.Config, state.Store) {
 	c := config.Config{Host: "a", StateDir: dir, RunDir: dir, Instances: []config.Instance{{Name: "db", Engine: "demo"}}}
 	return c, state.In(dir, dir)
 }

@@ -28,7 +28,7 @@ type Options struct {
 type host struct {
 	Options
 	config config.Config
-	memory state.Memory
+	store  state.Store
 }
 
 func newHost(c config.Config, o Options) host {
@@ -38,7 +38,7 @@ func newHost(c config.Config, o Options) host {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	return host{Options: o, config: c, memory: state.In(c.StateDir, c.RunDir)}
+	return host{Options: o, config: c, store: state.In(c.StateDir, c.RunDir)}
 }
 
 const (
@@ -72,7 +72,7 @@ func (h host) newWatch(i config.Instance, probe time.Duration, alive func() bool
 // fenceDeadline returns when the instance must be fenced. owed is false if it needs no lease, has no epoch or is
 // not the primary, or if a live agent has renewed the lease.
 func (w *watch) fenceDeadline() (at hold.Instant, owed bool) {
-	file, known, err := w.host.memory.Epoch(w.instance.Name).Load()
+	file, known, err := w.host.store.Epoch(w.instance.Name).Load()
 	if err != nil {
 		// No lease can be proven, and no agent can start with this file. But the disk may recover.
 		return w.began.Add(unreadableTimeout), true
@@ -80,7 +80,7 @@ func (w *watch) fenceDeadline() (at hold.Instant, owed bool) {
 	if !known || file.Epoch == 0 || file.Primary != w.host.config.Host {
 		return 0, false
 	}
-	m := w.host.memory.Mark(w.instance.Name).Load()
+	m := w.host.store.Mark(w.instance.Name).Load()
 	if !w.looked {
 		w.looked, w.first = true, m
 	}

@@ -53,7 +53,7 @@ func Guard(ctx context.Context, c config.Config, o Options) error {
 	}
 	last := h.Clock()
 	for h.Clock().Sub(last) < guardIdleTimeout {
-		there := h.memory.InUse()
+		there := h.store.InUse()
 		if alive.Store(there); there {
 			last = h.Clock()
 		}
@@ -99,7 +99,7 @@ func (w *watch) fenceOnEveryExpiry(ctx context.Context) {
 // the result of the latest check.
 func KeepGuard(ctx context.Context, c config.Config, start func() error, guarded *atomic.Bool, log *slog.Logger) {
 	for ctx.Err() == nil {
-		there := safefile.Locked(guardLock(c))
+		there := safefile.IsLocked(guardLock(c))
 		guarded.Store(there)
 		if !there {
 			if err := start(); err != nil {

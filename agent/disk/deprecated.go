@@ -11,25 +11,25 @@ import (
 
 // Constants of release 0.2.0.
 const (
-	HowClosed = safefile.HowClosed
+	HowClosed = safefile.PermissionRemedy
 )
 
 // CheckClosed calls [safefile.CheckClosed].
-func CheckClosed(what string, path string) error { return safefile.CheckClosed(what, path) }
+func CheckClosed(what string, path string) error { return safefile.CheckPrivate(what, path) }
 
 // CheckOwn calls [safefile.CheckOwn].
-func CheckOwn(what string, path string) error { return safefile.CheckOwn(what, path) }
+func CheckOwn(what string, path string) error { return safefile.CheckPrivateAndOwned(what, path) }
 
 // CloseDir calls [safefile.CloseDir].
 func CloseDir(key string, dir string, mend bool) (open []string, err error) {
-	return safefile.CloseDir(key, dir, mend)
+	return safefile.RestrictDir(key, dir, mend)
 }
 
 // Lock calls [safefile.Lock].
 func Lock(path string) (*os.File, error) { return safefile.Lock(path) }
 
 // Locked calls [safefile.Locked].
-func Locked(path string) bool { return safefile.Locked(path) }
+func Locked(path string) bool { return safefile.IsLocked(path) }
 
 // MakeDir calls [safefile.MakeDir].
 func MakeDir(dir string) error { return safefile.MakeDir(dir) }

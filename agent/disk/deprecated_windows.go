@@ -6,4 +6,4 @@ import "github.com/witnessd/witnessd/internal/safefile"
 const DataDir = safefile.DataDir
 
 // CloseDataDir calls [safefile.CloseDataDir].
-func CloseDataDir(account string) error { return safefile.CloseDataDir(account) }
+func CloseDataDir(account string) error { return safefile.RestrictDataDir(account) }

@@ -10,11 +10,11 @@ import (
 // checkAddresses reports where an instance's virtual addresses are, and whether this host could take them.
 func (h host) checkAddresses(i config.Instance) []Finding {
 	var found []Finding
-	file, known, _ := h.memory.Epoch(i.Name).Load() // checkEpochFiles reports errors
+	file, known, _ := h.store.Epoch(i.Name).Load() // checkEpochFiles reports errors
 	mirror := known && file.Epoch > 0 && file.Primary != h.config.Host
 	for _, a := range i.VIP.Prefixes() {
 		f := Finding{Check: fmt.Sprintf("virtual address %v of %s", a.Addr(), i.Name), Result: Good}
-		where, err := vip.Look(a, i.VIP.Interface)
+		where, err := vip.Locate(a, i.VIP.Interface)
 		switch {
 		case err != nil:
 			f = f.withError(err, "fix this error; until then the agent cannot use the address")

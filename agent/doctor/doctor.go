@@ -52,7 +52,7 @@ type Options struct {
 // Examine runs all checks of the host and its instances. Without Fix it changes nothing that an agent or a database
 // uses: the kernel fence is tested on a spare port with a separate table.
 func Examine(ctx context.Context, c config.Config, options Options) []Finding {
-	h := host{config: c, memory: state.In(c.StateDir, c.RunDir)}
+	h := host{config: c, store: state.In(c.StateDir, c.RunDir)}
 	// The instances come first, so that the checks of the host see what was fixed.
 	var instances []Finding
 	for _, i := range c.Instances {
@@ -61,7 +61,7 @@ func Examine(ctx context.Context, c config.Config, options Options) []Finding {
 	found := []Finding{checkDir("state directory", c.StateDir), checkDir("run directory", c.RunDir)}
 	found = append(found, checkCertificate(c), checkPermissions(c))
 	found = append(found, h.checkEpochFiles()...)
-	running := h.memory.InUse()
+	running := h.store.InUse()
 	found = append(found, checkKernel(ctx, c.Fence))
 	for _, i := range c.Instances {
 		if i.Gate.Listen != "" {
@@ -78,7 +78,7 @@ func Examine(ctx context.Context, c config.Config, options Options) []Finding {
 // host is the host under examination.
 type host struct {
 	config config.Config
-	memory state.Memory
+	store  state.Store
 }
 
 // checkDir writes and syncs a file, because an agent that cannot do that fences its databases.
@@ -114,7 +114,7 @@ func checkCertificate(c config.Config) Finding {
 	if err != nil {
 		return f.withError(err, do)
 	}
-	if err := c.IsOf(k); err != nil {
+	if err := c.CheckCertificateHost(k); err != nil {
 		return f.withError(err, do)
 	}
 	end := k.Expires()
@@ -136,12 +136,12 @@ func checkCertificate(c config.Config) Finding {
 // checkPermissions checks that other users cannot read or write the agent's files.
 func checkPermissions(c config.Config) Finding {
 	f := Finding{Check: "files at rest", Result: Good, Detail: "not accessible to other users"}
-	open, err := c.OpenAtRest()
+	open, err := c.ExposedFiles()
 	switch {
 	case err != nil:
 		return f.withError(err, "fix this error; until then the agent cannot start")
 	case len(open) > 0:
-		return f.withWarning("accessible to other users: "+strings.Join(open, ", "), safefile.HowClosed)
+		return f.withWarning("accessible to other users: "+strings.Join(open, ", "), safefile.PermissionRemedy)
 	}
 	return f
 }
@@ -151,7 +151,7 @@ func (h host) checkEpochFiles() []Finding {
 	var found []Finding
 	for _, c := range h.config.Instances {
 		f := Finding{Check: "epoch file of " + c.Name, Result: Good}
-		file, known, err := h.memory.Epoch(c.Name).Load()
+		file, known, err := h.store.Epoch(c.Name).Load()
 		switch {
 		case err != nil:
 			f = f.withError(err, "see the message; witnessctl pair show has the witness's view")

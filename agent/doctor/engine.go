@@ -27,14 +27,14 @@ func (h host) examineInstance(ctx context.Context, c config.Instance, options Op
 	}
 	defer examiner.Close()
 	if timed, ok := examiner.(engine.LeaseAware); ok {
-		if file, known, err := h.memory.Epoch(c.Name).Load(); err == nil && known && file.Timing.Lease > 0 {
+		if file, known, err := h.store.Epoch(c.Name).Load(); err == nil && known && file.Timing.Lease > 0 {
 			timed.SetLease(file.Timing.Lease)
 		}
 	}
 	partner := h.partnerOf(ctx, c.Name, options)
 	var found []Finding
 	if options.Fix {
-		found = Mended(c.Name, examiner.Mend(ctx, partner.Address, options.DryRun), options.DryRun)
+		found = FixFindings(c.Name, examiner.Mend(ctx, partner.Address, options.DryRun), options.DryRun)
 	}
 	for _, check := range examiner.Examine(ctx, partner) {
 		found = append(found, Finding{
@@ -44,8 +44,8 @@ func (h host) examineInstance(ctx context.Context, c config.Instance, options Op
 	return found
 }
 
-// Mended converts an instance's fixes, applied or planned in a dry run, to findings.
-func Mended(instance string, all []engine.Mended, dry bool) []Finding {
+// FixFindings converts an instance's fixes, applied or planned in a dry run, to findings.
+func FixFindings(instance string, all []engine.Fix, dry bool) []Finding {
 	word := "fixed"
 	if dry {
 		word = "would fix"
@@ -66,7 +66,7 @@ func Mended(instance string, all []engine.Mended, dry bool) []Finding {
 // checkPeers reports an unreachable agent.
 func (h host) partnerOf(ctx context.Context, instance string, options Options) engine.Partner {
 	p := engine.Partner{Self: h.config.Host}
-	if file, known, err := h.memory.Epoch(instance).Load(); err == nil && known {
+	if file, known, err := h.store.Epoch(instance).Load(); err == nil && known {
 		p.Pair, p.Host, p.Address = file.Name, file.Peer.Host, file.Peer.ServiceAddress
 		who, err := identity.Open(h.config.TLS, identity.Host, nil)
 		if err == nil && p.Host != "" && file.Peer.LinkAddress != "" {

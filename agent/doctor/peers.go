@@ -37,7 +37,7 @@ func (h host) checkPeers(ctx context.Context) []Finding {
 func (h host) partnersOnFile() map[string]string {
 	partners := map[string]string{}
 	for _, i := range h.config.Instances {
-		file, known, err := h.memory.Epoch(i.Name).Load()
+		file, known, err := h.store.Epoch(i.Name).Load()
 		if err == nil && known && file.Peer.Host != "" && file.Peer.LinkAddress != "" {
 			partners[file.Peer.Host] = file.Peer.LinkAddress
 		}
@@ -59,7 +59,7 @@ func checkPeer(ctx context.Context, what, address string, who *identity.Keeper, 
 		_ = conn.Close()
 		return f.withWarning("accepts connections; cannot check further without a certificate", "see certificate")
 	}
-	serves, do, err := link.Greet(ctx, address, nil, who, accept)
+	serves, do, err := link.CheckTLS(ctx, address, nil, who, accept)
 	switch {
 	case do != "":
 		return f.withError(err, do)

@@ -26,7 +26,7 @@ func startHealthServer(t *testing.T, who *identity.Keeper, accept identity.Accep
 	if err != nil {
 		t.Fatal(err)
 	}
-	listener, credentials := identitytest.Behind(l, who, accept)
+	listener, credentials := identitytest.WrapListener(l, who, accept)
 	server, healthy, ended := grpc.NewServer(credentials), health.NewServer(), make(chan struct{})
 	for _, service := range append(services, "") {
 		healthy.SetServingStatus(service, status)
@@ -93,13 +93,13 @@ func TestDoctorGreetsOthers(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			c := config.Config{StateDir: t.TempDir(), TLS: tt.files, Instances: []config.Instance{{Name: "main"}}}
-			h := host{config: c, memory: state.In(c.StateDir, c.StateDir)}
+			h := host{config: c, store: state.In(c.StateDir, c.StateDir)}
 			if tt.node != "" {
 				h.config.Witness.Endpoints = []string{tt.node}
 			}
 			if tt.partner != "" {
 				file := hold.File{Pair: "p-1", Name: "sales", Peer: hold.Peer{Host: "db2", LinkAddress: tt.partner}}
-				if err := h.memory.Epoch("main").Save(file); err != nil {
+				if err := h.store.Epoch("main").Save(file); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -12,7 +12,7 @@ import (
 func checkPoolers(ctx context.Context, i config.Instance) []Finding {
 	var found []Finding
 	for _, console := range i.PgBouncer.Consoles {
-		f := Finding{Check: "PgBouncer of " + i.Name, Result: Good, Detail: "answers at " + pooler.Place(console)}
+		f := Finding{Check: "PgBouncer of " + i.Name, Result: Good, Detail: "answers at " + pooler.ConsoleAddress(console)}
 		ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 		if err := i.PgBouncer.Check(ctx, console); err != nil {
 			f = f.withWarning(engine.OneLine(err.Error()), "let this host log in as one of PgBouncer's admin_users, or fix "+

@@ -69,8 +69,8 @@ func NewPart(eng engine.Engine, log *slog.Logger, changed func()) *Part {
 	return p
 }
 
-// Take sets the order and the pair's service addresses. It is called with each answer from the witness.
-func (p *Part) Take(o Order, hosts map[string]string) {
+// SetOrder sets the order and the pair's service addresses. It is called with each answer from the witness.
+func (p *Part) SetOrder(o Order, hosts map[string]string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if o == p.want {
@@ -83,8 +83,8 @@ func (p *Part) Take(o Order, hosts map[string]string) {
 	}
 }
 
-// Say returns the state to report to the witness.
-func (p *Part) Say() State {
+// State returns the state to report to the witness.
+func (p *Part) State() State {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.state
@@ -115,7 +115,7 @@ func (p *Part) Run(ctx context.Context) {
 	}()
 	for {
 		var began <-chan struct{}
-		if writer != nil && !p.Say().Writing {
+		if writer != nil && !p.State().Writing {
 			began = writer.Began()
 		}
 		select {
@@ -149,7 +149,7 @@ func (p *Part) Run(ctx context.Context) {
 			if writer != nil {
 				p.finishWriter(ctx, of, writer)
 				writer = nil
-			} else if current := p.Say(); current.Drill != want.Drill || !current.Counted {
+			} else if current := p.State(); current.Drill != want.Drill || !current.Counted {
 				p.dropLeftovers(ctx, want.Drill, hosts)
 			}
 		case None, Fall:

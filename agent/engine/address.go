@@ -18,8 +18,8 @@ func CheckAddress(address string) error {
 	return nil
 }
 
-// AnyHost reports whether host is a wildcard, which a server can listen on but a client cannot dial.
-func AnyHost(host string) bool {
+// IsWildcardHost reports whether host is a wildcard, which a server can listen on but a client cannot dial.
+func IsWildcardHost(host string) bool {
 	ip := net.ParseIP(host)
 	return host == "" || host == "*" || ip != nil && ip.IsUnspecified()
 }

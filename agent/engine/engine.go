@@ -58,8 +58,8 @@ const (
 	DataIncomplete      // a clone or rewind that did not finish: must never be promoted
 )
 
-// MirrorSeen is the mirror's copy as the primary's engine sees it.
-type MirrorSeen struct {
+// MirrorStatus is the mirror's copy as the primary's engine sees it.
+type MirrorStatus struct {
 	Attached bool     // the mirror receives changes right now
 	Flushed  Position // what the mirror has confirmed to have on disk, on the primary's timeline
 }
@@ -79,7 +79,7 @@ type State struct {
 	// Replayed is the position up to which changes are visible to readers on a mirror.
 	Replayed Position
 	Commits  Commits
-	Mirror   MirrorSeen // meaningful on a primary
+	Mirror   MirrorStatus // meaningful on a primary
 	// Following is true on a mirror that receives changes from its upstream right now.
 	Following bool
 	// Writable is true if clients could still write to a mirror: it is a former primary that is still being demoted, or
@@ -128,7 +128,7 @@ type Peer struct {
 	Alone bool
 	// Lease is the longest lease in force, 0 when not known yet.
 	Lease time.Duration
-	// Password fetches the [Keyholder] password from the partner's agent. It is nil if there is no agent to ask.
+	// Password fetches the [PasswordProvider] password from the partner's agent. It is nil if there is no agent to ask.
 	Password func(ctx context.Context) (string, error)
 	// BeforeStop, if not nil, is called by HandOver after all preparation, just before client sessions are terminated. An
 	// error aborts the handover and the database keeps running. An engine that does not call it is assumed to
@@ -260,16 +260,16 @@ type LeaseAware interface {
 	SetLease(lease time.Duration)
 }
 
-// Act is one action of a Caretaker, successful or not.
-type Act struct {
+// Action is one action of a Caretaker, successful or not.
+type Action struct {
 	What   string // the statement, or the step, in a few words
 	Detail string // why, and what was read back
 	Err    error  // why it failed
 	Took   time.Duration
 }
 
-// Keyholder is an engine whose mirrors log in at the primary with a password.
-type Keyholder interface {
+// PasswordProvider is an engine whose mirrors log in at the primary with a password.
+type PasswordProvider interface {
 	// Password returns the replication password for the partner's instance (host:port), which is also valid here, or ""
 	// if there is none. It never waits for the instance. Only the partner's engine receives the result.
 	Password(partner string) string
@@ -279,5 +279,5 @@ type Keyholder interface {
 type Caretaker interface {
 	// Care runs until ctx is done and passes each action to report, which is safe for concurrent use and does not
 	// block.
-	Care(ctx context.Context, report func(Act))
+	Care(ctx context.Context, report func(Action))
 }

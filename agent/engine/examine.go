@@ -41,8 +41,8 @@ func (f *Findings) Bad(name, do, format string, args ...any) {
 	*f = append(*f, Check{Name: name, Grade: Bad, Detail: fmt.Sprintf(format, args...), Do: do})
 }
 
-// Mended is one fix that was applied, or planned in a dry run.
-type Mended struct {
+// Fix is one fix that was applied, or planned in a dry run.
+type Fix struct {
 	What string // in a few words
 	How  string // the statement, or the change of a file
 	Err  error  // why it could not be done
@@ -56,7 +56,7 @@ type Examiner interface {
 	Examine(ctx context.Context, partner Partner) []Check
 	// Mend applies the fixes that need no decision by an administrator. A dry run only returns them. partner is a
 	// host:port, or "".
-	Mend(ctx context.Context, partner string, dry bool) []Mended
+	Mend(ctx context.Context, partner string, dry bool) []Fix
 	// Close closes all connections.
 	Close()
 }

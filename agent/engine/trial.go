@@ -3,8 +3,8 @@ package engine
 import "time"
 
 const (
-	// StallShown is the shortest delay that counts as a stall. Healthy disks pause briefly from time to time.
-	StallShown = time.Second
+	// StallThreshold is the shortest delay that counts as a stall. Healthy disks pause briefly from time to time.
+	StallThreshold = time.Second
 	// stallStep caps what one health check adds to a stall, so that a paused agent does not blame the database.
 	stallStep = 1200 * time.Millisecond
 )
@@ -30,9 +30,9 @@ func (t *Trial) Wait(passed time.Duration, due bool, try func() bool) {
 // End records the result of the pending attempt.
 func (t *Trial) End(at time.Time, failed string) { *t = Trial{Ended: at, Failed: failed} }
 
-// Stall returns how long the current attempt has been pending, or 0 below StallShown.
+// Stall returns how long the current attempt has been pending, or 0 below StallThreshold.
 func (t *Trial) Stall() time.Duration {
-	if !t.underway || t.Waited < StallShown {
+	if !t.underway || t.Waited < StallThreshold {
 		return 0
 	}
 	return t.Waited

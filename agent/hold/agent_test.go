@@ -50,7 +50,7 @@ type agent struct {
 	do     hold.Do
 	dos    []hold.Op
 	notes  []string
-	engine hold.Look // as the next observation will show it
+	engine hold.Observation // as the next observation will show it
 }
 
 // startAgent is a start of the agent with this file; its clock has run for an hour.
@@ -59,7 +59,7 @@ func startAgent(t *testing.T, self string, file hold.File, mark hold.Mark) *agen
 	now := hold.Instant(time.Hour)
 	a := &agent{t: t, base: now, now: now, disk: file, saved: true}
 	a.s = hold.New(self, file, true, mark, now)
-	a.engine = hold.Look{Running: true, Run: "1", Role: hold.RoleMirror, SystemID: "7", Promotable: true,
+	a.engine = hold.Observation{Running: true, Run: "1", Role: hold.RoleMirror, SystemID: "7", Promotable: true,
 		Following: true, Position: 100}
 	return a
 }
@@ -104,9 +104,9 @@ func (a *agent) step(ev hold.Event) []hold.Action {
 }
 
 // witnessResponds delivers an immediate response from the witness, with the given changes.
-func (a *agent) witnessResponds(changes ...func(*hold.WitnessSays)) []hold.Action {
+func (a *agent) witnessResponds(changes ...func(*hold.WitnessResponse)) []hold.Action {
 	a.t.Helper()
-	msg := hold.WitnessSays{
+	msg := hold.WitnessResponse{
 		Sent: a.now, Term: 1, Revision: max(a.disk.Revision, 2), Epoch: max(a.disk.Epoch, 1), Primary: "a", Mirror: "b",
 		Right: hold.RightLeased, Automatic: true, Timing: defaultTiming(), Longest: lease, Name: "sales",
 		Peer: hold.Peer{Host: partnerOf(a.s.Self), ServiceAddress: "db", LinkAddress: "link"},
@@ -123,29 +123,29 @@ func (a *agent) witnessResponds(changes ...func(*hold.WitnessSays)) []hold.Actio
 	return a.step(msg)
 }
 
-func withSoleRight(s *hold.WitnessSays) { s.Right = hold.RightSole }
-func nextRevision(s *hold.WitnessSays)  { s.Revision++ }
-func noLease(s *hold.WitnessSays)       { s.Lease = 0 }
-func withPause(s *hold.WitnessSays)     { s.Right, s.Automatic = hold.RightSole, false }
-func newEpoch(p string) func(*hold.WitnessSays) {
-	return func(s *hold.WitnessSays) {
+func withSoleRight(s *hold.WitnessResponse) { s.Right = hold.RightSole }
+func nextRevision(s *hold.WitnessResponse)  { s.Revision++ }
+func noLease(s *hold.WitnessResponse)       { s.Lease = 0 }
+func withPause(s *hold.WitnessResponse)     { s.Right, s.Automatic = hold.RightSole, false }
+func newEpoch(p string) func(*hold.WitnessResponse) {
+	return func(s *hold.WitnessResponse) {
 		s.Epoch, s.Primary, s.Mirror, s.Lease = s.Epoch+1, p, partnerOf(p), 0
 		s.Revision++
 	}
 }
 
-func withOrder(what hold.Ask) func(*hold.WitnessSays) {
-	return func(s *hold.WitnessSays) { s.Ask, s.AskEpoch = what, s.Epoch; s.Revision++ }
+func withOrder(what hold.Order) func(*hold.WitnessResponse) {
+	return func(s *hold.WitnessResponse) { s.Ask, s.AskEpoch = what, s.Epoch; s.Revision++ }
 }
 
 // observeEngine delivers a health check that begins now.
-func (a *agent) observeEngine(changes ...func(*hold.Look)) []hold.Action {
+func (a *agent) observeEngine(changes ...func(*hold.Observation)) []hold.Action {
 	a.t.Helper()
 	for _, change := range changes {
 		change(&a.engine)
 	}
 	a.engine.Began = a.now
-	return a.step(hold.EngineSeen{Engine: a.engine})
+	return a.step(hold.EngineObserved{Engine: a.engine})
 }
 
 // finishOp is the end of the operation that runs, with the effect that it should have.
@@ -184,8 +184,8 @@ func withFailure(d *hold.EngineDone)    { d.Err = "it failed" }
 func withAllCommits(d *hold.EngineDone) { d.Everything = true }
 
 // mirrorAttached marks the mirror as connected and caught up.
-func mirrorAttached(e *hold.Look) { e.MirrorAttached, e.MirrorFlushed = true, e.Position }
-func mirrorDetached(e *hold.Look) { e.MirrorAttached, e.MirrorFlushed = false, 0 }
+func mirrorAttached(e *hold.Observation) { e.MirrorAttached, e.MirrorFlushed = true, e.Position }
+func mirrorDetached(e *hold.Observation) { e.MirrorAttached, e.MirrorFlushed = false, 0 }
 
 // primaryOf is a host that serves epoch 1 as leased primary, with its mirror attached.
 func leasedPrimary(t *testing.T) *agent {
@@ -263,14 +263,14 @@ func firstAction[T hold.Action](a *agent) (found T) {
 }
 
 // partnerRequests is a request of the partner, and the answer to it.
-func (a *agent) partnerRequests(changes ...func(*hold.Says)) hold.Says {
+func (a *agent) partnerRequests(changes ...func(*hold.PartnerMessage)) hold.PartnerMessage {
 	a.t.Helper()
-	msg := hold.Says{Pair: "p1", Epoch: a.disk.Epoch, Primary: a.disk.Primary, Revision: a.disk.Revision, Longest: lease,
+	msg := hold.PartnerMessage{Pair: "p1", Epoch: a.disk.Epoch, Primary: a.disk.Primary, Revision: a.disk.Revision, Longest: lease,
 		AskLease: true}
 	for _, change := range changes {
 		change(&msg)
 	}
-	a.step(hold.PartnerAsked{Host: partnerOf(a.s.Self), Says: msg})
+	a.step(hold.PartnerRequest{Host: partnerOf(a.s.Self), Says: msg})
 	reply := firstAction[hold.ReplyPartner](a)
 	if reply.Says.Pair == "" {
 		a.t.Fatalf("no reply: %v", a.acts)
@@ -279,9 +279,9 @@ func (a *agent) partnerRequests(changes ...func(*hold.Says)) hold.Says {
 }
 
 // partnerGrants is the partner's answer with a lease to a request that was sent at that instant.
-func (a *agent) partnerGrants(sent hold.Instant, changes ...func(*hold.PartnerAnswered)) {
+func (a *agent) partnerGrants(sent hold.Instant, changes ...func(*hold.PartnerResponse)) {
 	a.t.Helper()
-	e := hold.PartnerAnswered{Sent: sent, Host: partnerOf(a.s.Self), Says: hold.Says{
+	e := hold.PartnerResponse{Sent: sent, Host: partnerOf(a.s.Self), Says: hold.PartnerMessage{
 		Pair: "p1", Epoch: a.disk.Epoch, Primary: a.disk.Primary, Revision: a.disk.Revision, Longest: lease, Lease: lease,
 	}}
 	for _, change := range changes {

@@ -9,19 +9,19 @@ import (
 )
 
 // loginRefused marks a running database as rejecting its agent's login.
-func loginRefused(e *hold.Look) {
+func loginRefused(e *hold.Observation) {
 	e.Refused, e.Commits, e.Position = "password authentication failed: fix pg_hba.conf", hold.CommitsUnknown, 0
 	e.MirrorAttached, e.MirrorFlushed, e.Following, e.Promotable = false, 0, false, false
 }
 
-func loginAccepted(e *hold.Look) { e.Refused, e.Position = "", 200 }
+func loginAccepted(e *hold.Observation) { e.Refused, e.Position = "", 200 }
 
-func partnerReplicates(s *hold.Says) {
+func partnerReplicates(s *hold.PartnerMessage) {
 	s.Engine.Role, s.Engine.Following, s.Engine.Promotable, s.AskLease = hold.RoleMirror, true, true, false
 }
 
 // runFor delivers observations, responses and partner messages for d.
-func (a *agent) runFor(d time.Duration, partner func(*hold.Says), changes ...func(*hold.WitnessSays)) {
+func (a *agent) runFor(d time.Duration, partner func(*hold.PartnerMessage), changes ...func(*hold.WitnessResponse)) {
 	a.t.Helper()
 	for end := a.now.Add(d); a.now < end; {
 		a.now = a.now.Add(200 * ms)
@@ -49,7 +49,7 @@ func TestRefusedKeepsTheRight(t *testing.T) {
 	if a.report().Request != hold.RequestExpose {
 		t.Fatalf("the mirror is lost, and it asks %v", a.report().Request)
 	}
-	exposed := func(s *hold.WitnessSays) { s.Right, s.Revision = hold.RightSole, 11 }
+	exposed := func(s *hold.WitnessResponse) { s.Right, s.Revision = hold.RightSole, 11 }
 	a.witnessResponds(exposed)
 	if a.do.Op != hold.OpReleaseCommits {
 		t.Fatalf("told %v", a.dos[before:])
@@ -79,9 +79,9 @@ func TestRefusedAfterARestart(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := startAgent(t, "a", fileOf("a", 1, "a"), c.mark)
-			a.observeEngine(loginRefused, func(e *hold.Look) { e.Role = hold.RolePrimary })
+			a.observeEngine(loginRefused, func(e *hold.Observation) { e.Role = hold.RolePrimary })
 			a.now = a.now.Add(100 * ms)
-			a.runFor(time.Minute, partnerReplicates, func(s *hold.WitnessSays) {
+			a.runFor(time.Minute, partnerReplicates, func(s *hold.WitnessResponse) {
 				if s.Right = c.right; c.right == hold.RightSole {
 					s.Revision = 11 // exposed, as it has asked
 				}
@@ -107,7 +107,7 @@ func TestRefusedDies(t *testing.T) {
 
 // TestLookOvertakesTheEnd checks that the first observation of a missing database waits for EngineExited.
 func TestLookOvertakesTheEnd(t *testing.T) {
-	gone := func(e *hold.Look) { e.Running, e.Role, e.MirrorAttached = false, hold.RoleNone, false }
+	gone := func(e *hold.Observation) { e.Running, e.Role, e.MirrorAttached = false, hold.RoleNone, false }
 	a := leasedPrimary(t)
 	a.now = a.now.Add(100 * ms)
 	if a.observeEngine(gone); a.do.Op != hold.OpNone {
@@ -144,7 +144,7 @@ func TestSilenceOfAPromotion(t *testing.T) {
 	a.step(hold.Fenced{Why: "a lease was missed"})
 	a.now = a.now.Add(100 * ms)
 	a.witnessResponds()
-	a.step(hold.EngineSilent{})
+	a.step(hold.ObservationFailed{})
 	a.witnessResponds()
 	if a.disk.Released != 0 || a.do.Op == hold.OpStop {
 		t.Errorf("the epoch is given back: told %v", a.dos)
@@ -165,7 +165,7 @@ func TestNotGivenToWhoCannotTakeIt(t *testing.T) {
 	a.witnessResponds()
 	a.observeEngine(mirrorAttached)
 	a.step(hold.EngineExited{Run: "1", Reason: "killed"})
-	a.observeEngine(func(e *hold.Look) { e.Running, e.Role, e.MirrorAttached = false, hold.RoleNone, false })
+	a.observeEngine(func(e *hold.Observation) { e.Running, e.Role, e.MirrorAttached = false, hold.RoleNone, false })
 	a.now = a.now.Add(100 * ms)
 	a.witnessResponds()
 	for try := range 5 {
@@ -183,7 +183,7 @@ func TestNotGivenToWhoCannotTakeIt(t *testing.T) {
 
 // TestLeftStopped checks that a paused pair does not start a manually stopped database.
 func TestLeftStopped(t *testing.T) {
-	off := func(e *hold.Look) { e.Running, e.Role, e.Following = false, hold.RoleNone, false }
+	off := func(e *hold.Observation) { e.Running, e.Role, e.Following = false, hold.RoleNone, false }
 	paused := func(t *testing.T, stopped bool) *agent {
 		a := solePrimary(t)
 		a.witnessResponds(withPause)
@@ -206,7 +206,7 @@ func TestLeftStopped(t *testing.T) {
 	t.Run("until he starts it", func(t *testing.T) {
 		a := paused(t, true)
 		a.now = a.now.Add(200 * ms)
-		a.observeEngine(func(e *hold.Look) { e.Running, e.Role, e.Run = true, hold.RoleMirror, "2" })
+		a.observeEngine(func(e *hold.Observation) { e.Running, e.Role, e.Run = true, hold.RoleMirror, "2" })
 		if a.do.Op != hold.OpPromote || a.s.LeftStopped() {
 			t.Errorf("told %v", a.dos)
 		}
@@ -225,14 +225,14 @@ func TestLeftStopped(t *testing.T) {
 	})
 	t.Run("and lets go of it when the pair is removed", func(t *testing.T) {
 		a := paused(t, true)
-		a.witnessResponds(withPause, withOrder(hold.AskUnmanage))
+		a.witnessResponds(withPause, withOrder(hold.OrderUnmanage))
 		if a.do.Op != hold.OpLetGo {
 			t.Fatalf("told %v", a.dos)
 		}
 		if a.finishOp(); !a.report().Unmanaged {
 			t.Error("the witness is not told that it was let go of")
 		}
-		if a.runFor(time.Minute, nil, withPause, withOrder(hold.AskUnmanage)); a.do.Op != hold.OpNone {
+		if a.runFor(time.Minute, nil, withPause, withOrder(hold.OrderUnmanage)); a.do.Op != hold.OpNone {
 			t.Errorf("told %v", a.dos)
 		}
 	})
@@ -265,7 +265,7 @@ func TestLeftStopped(t *testing.T) {
 // TestRestartInPlace: a primary without a mirror restarts on an operator's word, once, and keeps its epoch.
 func TestRestartInPlace(t *testing.T) {
 	a := solePrimary(t)
-	restart := func(s *hold.WitnessSays) { s.Right, s.Restart = hold.RightSole, "1" }
+	restart := func(s *hold.WitnessResponse) { s.Right, s.Restart = hold.RightSole, "1" }
 	if a.witnessResponds(restart); a.do.Op != hold.OpStop {
 		t.Fatalf("told %v", a.dos)
 	}
@@ -286,7 +286,7 @@ func TestRestartInPlace(t *testing.T) {
 // TestStopIsSeenComing covers a server that stops answering while it shuts down. An armed pair still fails over,
 // and a paused pair cancels the operation that the silence triggered.
 func TestStopIsSeenComing(t *testing.T) {
-	leaving := func(e *hold.Look) { e.Role, e.MirrorAttached = hold.RoleNone, false }
+	leaving := func(e *hold.Observation) { e.Role, e.MirrorAttached = hold.RoleNone, false }
 	a := leasedPrimary(t)
 	a.observeEngine(leaving)
 	a.step(hold.EngineExited{Run: "1", Reason: "ended", Stopped: true})
@@ -307,7 +307,7 @@ func TestRestartOfAMirror(t *testing.T) {
 	a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
 	a.observeEngine()
 	a.finishOp()
-	restart := func(s *hold.WitnessSays) { s.Restart = "1" }
+	restart := func(s *hold.WitnessResponse) { s.Restart = "1" }
 	if a.witnessResponds(restart); a.do.Op != hold.OpStop {
 		t.Fatalf("told %v", a.dos)
 	}
@@ -327,7 +327,7 @@ func TestRestartEndsWithTheEpoch(t *testing.T) {
 	a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
 	a.observeEngine()
 	a.finishOp()
-	a.witnessResponds(func(s *hold.WitnessSays) { s.Restart = "1" })
+	a.witnessResponds(func(s *hold.WitnessResponse) { s.Restart = "1" })
 	if a.do.Op != hold.OpStop {
 		t.Fatalf("told %v", a.dos)
 	}

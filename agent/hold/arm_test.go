@@ -52,7 +52,7 @@ func TestExposeBeforeArmAfter(t *testing.T) {
 		a.observeEngine()
 		for at := 200 * ms; at <= 2200*ms; at += 200 * ms {
 			a.at(at)
-			a.observeEngine(func(e *hold.Look) { e.Position += 10 })
+			a.observeEngine(func(e *hold.Observation) { e.Position += 10 })
 			a.witnessResponds()
 		}
 		if a.report().Request != hold.RequestExpose {
@@ -130,16 +130,16 @@ func TestArm(t *testing.T) {
 		change func(a *agent)
 	}{
 		{"paused", func(a *agent) { a.witnessResponds(withPause, nextRevision) }},
-		{"release asked", func(a *agent) { a.witnessResponds(withSoleRight, withOrder(hold.AskHandOver)) }},
+		{"release asked", func(a *agent) { a.witnessResponds(withSoleRight, withOrder(hold.OrderHandOver)) }},
 		{"lease nearly over", func(a *agent) { a.at(lease - guard - 400*ms) }},
 		{"mirror detached", func(a *agent) { a.observeEngine(mirrorDetached) }},
-		{"commits not seen to hold", func(a *agent) { a.observeEngine(func(e *hold.Look) { e.Commits = hold.CommitsUnknown }) }},
-		{"another run of the database", func(a *agent) { a.observeEngine(func(e *hold.Look) { e.Run = "2" }) }},
+		{"commits not seen to hold", func(a *agent) { a.observeEngine(func(e *hold.Observation) { e.Commits = hold.CommitsUnknown }) }},
+		{"another run of the database", func(a *agent) { a.observeEngine(func(e *hold.Observation) { e.Run = "2" }) }},
 		{"mirror confirms nothing", func(a *agent) {
 			for at := 200 * ms; at <= 2600*ms; at += 200 * ms {
 				a.at(at)
 				a.witnessResponds(withSoleRight)
-				a.observeEngine(func(e *hold.Look) { e.Position += 10 })
+				a.observeEngine(func(e *hold.Observation) { e.Position += 10 })
 			}
 		}},
 	} {
@@ -149,12 +149,12 @@ func TestArm(t *testing.T) {
 			a.witnessResponds(withSoleRight, nextRevision)
 			a.at(ms)
 			test.change(a)
-			a.witnessResponds(withSoleRight, nextRevision, func(s *hold.WitnessSays) {
+			a.witnessResponds(withSoleRight, nextRevision, func(s *hold.WitnessResponse) {
 				if test.name == "paused" {
 					s.Automatic = false
 				}
 				if test.name == "release asked" {
-					s.Ask, s.AskEpoch = hold.AskHandOver, 1
+					s.Ask, s.AskEpoch = hold.OrderHandOver, 1
 				}
 				if test.name == "lease nearly over" {
 					s.Lease = 0
@@ -183,16 +183,16 @@ func TestArm(t *testing.T) {
 		a.now = a.now.Add(50 * ms)
 		late := a.engine
 		late.Began, late.Commits, late.Position, late.MirrorFlushed = a.now, hold.CommitsHeld, 200, 100
-		a.step(hold.EngineSeen{Engine: early})
+		a.step(hold.EngineObserved{Engine: early})
 		a.step(hold.EngineDone{Op: hold.OpHold, ID: do.ID, Engine: late})
-		a.step(hold.EngineSeen{Engine: early})
+		a.step(hold.EngineObserved{Engine: early})
 		if a.report().Request == hold.RequestArm {
 			t.Error("asks to arm with 100 of 200 confirmed")
 		}
 		late.Began, late.MirrorFlushed = a.now.Add(ms), 200
 		a.now = a.now.Add(ms)
 		a.witnessResponds(withSoleRight)
-		a.step(hold.EngineSeen{Engine: late})
+		a.step(hold.EngineObserved{Engine: late})
 		if a.report().Request != hold.RequestArm {
 			t.Error("does not ask to arm")
 		}
@@ -203,7 +203,7 @@ func TestArm(t *testing.T) {
 		a.witnessResponds(withSoleRight, withPause, nextRevision) // paused, so that nothing is asked while the mirror stalls
 		for at := 200 * ms; at <= 2200*ms; at += 200 * ms {
 			a.at(at)
-			a.observeEngine(func(e *hold.Look) { e.Position += 10 })
+			a.observeEngine(func(e *hold.Observation) { e.Position += 10 })
 			a.witnessResponds(withPause)
 		}
 		if a.do.Op != hold.OpReleaseCommits {
@@ -243,21 +243,21 @@ func TestNewStartDoesNotBelieveSole(t *testing.T) {
 	for _, test := range []struct {
 		name string
 		file hold.File
-		hear []func(*hold.WitnessSays)
+		hear []func(*hold.WitnessResponse)
 		want bool
 	}{
 		{"first word", fileOf("a", 1, "a"), nil, false},
-		{"the same again", fileOf("a", 1, "a"), []func(*hold.WitnessSays){func(*hold.WitnessSays) {}}, false},
-		{"a higher revision", fileOf("a", 1, "a"), []func(*hold.WitnessSays){nextRevision}, true},
+		{"the same again", fileOf("a", 1, "a"), []func(*hold.WitnessResponse){func(*hold.WitnessResponse) {}}, false},
+		{"a higher revision", fileOf("a", 1, "a"), []func(*hold.WitnessResponse){nextRevision}, true},
 		{"the file's revision, after an older first word", fileOf("a", 1, "a"),
-			[]func(*hold.WitnessSays){func(s *hold.WitnessSays) { s.Revision = 10 }}, false},
+			[]func(*hold.WitnessResponse){func(s *hold.WitnessResponse) { s.Revision = 10 }}, false},
 		{"a pair that was forming in its file", fileOf("a", 0, "a"), nil, true},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			a := startAgent(t, "a", test.file, hold.Mark{})
 			a.at(lease)
 			a.observeEngine()
-			a.witnessResponds(withSoleRight, noLease, func(s *hold.WitnessSays) {
+			a.witnessResponds(withSoleRight, noLease, func(s *hold.WitnessResponse) {
 				if test.hear != nil && test.name[:3] == "the" && test.name != "the same again" {
 					s.Revision = 9
 				}
@@ -279,11 +279,11 @@ func TestNewStartDoesNotBelieveSole(t *testing.T) {
 func TestUnmanage(t *testing.T) {
 	t.Run("leased: exposes, lets commits go, lets go", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.witnessResponds(withOrder(hold.AskUnmanage))
+		a.witnessResponds(withOrder(hold.OrderUnmanage))
 		if a.report().Request != hold.RequestExpose || a.report().Unmanaged {
 			t.Fatalf("report %+v", a.report())
 		}
-		keep := func(s *hold.WitnessSays) { s.Ask, s.AskEpoch = hold.AskUnmanage, 1 }
+		keep := func(s *hold.WitnessResponse) { s.Ask, s.AskEpoch = hold.OrderUnmanage, 1 }
 		a.witnessResponds(withSoleRight, nextRevision, keep)
 		if a.do.Op != hold.OpReleaseCommits {
 			t.Fatalf("told %v", a.dos)
@@ -311,7 +311,7 @@ func TestUnmanage(t *testing.T) {
 		if a.do.Op != hold.OpPromote {
 			t.Fatalf("told %v", a.dos)
 		}
-		a.witnessResponds(withSoleRight, withOrder(hold.AskUnmanage))
+		a.witnessResponds(withSoleRight, withOrder(hold.OrderUnmanage))
 		if a.report().Unmanaged {
 			t.Fatal("let go of a database that will come up holding commits")
 		}

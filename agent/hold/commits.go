@@ -22,7 +22,7 @@ type syncProof struct {
 const keepUpObservations = 2
 
 // handleObservation stores an observation of the database and advances the syncProof.
-func (s *State) handleObservation(e Look, now Instant) {
+func (s *State) handleObservation(e Observation, now Instant) {
 	former := s.engine
 	if s.engineOK && e.Began < former.Began {
 		return
@@ -105,7 +105,7 @@ func (s *State) chooseRequest(now Instant) Request {
 		return RequestNone
 	}
 	switch {
-	case s.order == AskUnmanage && !s.trustedSole():
+	case s.order == OrderUnmanage && !s.trustedSole():
 		s.requestWhy = "the pair is being removed"
 		return RequestExpose
 	case s.trustedSole():
@@ -144,7 +144,7 @@ func (s *State) chooseRequest(now Instant) Request {
 // mayArm reports whether the primary may request arming. The syncProof must be complete, and the host must hold a
 // lease, or the request would fence it.
 func (s *State) mayArm(now Instant) bool {
-	return s.automatic && s.order == AskNothing && s.proof.synced && !s.mirrorLost() && s.engine.Refused == "" &&
+	return s.automatic && s.order == OrderNone && s.proof.synced && !s.mirrorLost() && s.engine.Refused == "" &&
 		s.mirrorLeaves(now) == "" && !s.isOverridden() && s.isServing(now) && s.File.Timing.Heartbeat < s.leaseEnd().Sub(now)
 }
 
@@ -154,7 +154,7 @@ func (s *State) wantHeld(now Instant) bool {
 		return true
 	}
 	switch {
-	case s.order == AskUnmanage, s.mirrorLeaves(now) != "":
+	case s.order == OrderUnmanage, s.mirrorLeaves(now) != "":
 		return false
 	case s.engine.Refused != "":
 		return !s.mirrorLost()

@@ -77,3 +77,78 @@ func (s *State) Pace(slower int, rest bool, owed time.Duration, now Instant) tim
 	standing := Standing{Serves: s.isServing(now) || s.isPrimary(), Calm: !s.Urgent(now), Rests: rest}
 	return s.File.Timing.Pace(slower, owed, standing)
 }
+
+// Look is the former name of [Observation].
+//
+// Deprecated: use [Observation].
+type Look = Observation
+
+// Says is the former name of [PartnerMessage].
+//
+// Deprecated: use [PartnerMessage].
+type Says = PartnerMessage
+
+// Says is the former name of [State.PartnerMessage].
+//
+// Deprecated: use [State.PartnerMessage].
+func (s State) Says() PartnerMessage { return s.PartnerMessage() }
+
+// WitnessSays is the former name of [WitnessResponse].
+//
+// Deprecated: use [WitnessResponse].
+type WitnessSays = WitnessResponse
+
+// PartnerAsked is the former name of [PartnerRequest].
+//
+// Deprecated: use [PartnerRequest].
+type PartnerAsked = PartnerRequest
+
+// PartnerAnswered is the former name of [PartnerResponse].
+//
+// Deprecated: use [PartnerResponse].
+type PartnerAnswered = PartnerResponse
+
+// EngineSeen is the former name of [EngineObserved].
+//
+// Deprecated: use [EngineObserved].
+type EngineSeen = EngineObserved
+
+// EngineSilent is the former name of [ObservationFailed].
+//
+// Deprecated: use [ObservationFailed].
+type EngineSilent = ObservationFailed
+
+// Prepares is the former name of [HandOverProgress].
+//
+// Deprecated: use [HandOverProgress].
+type Prepares = HandOverProgress
+
+// Ask is the former name of [Order].
+//
+// Deprecated: use [Order].
+type Ask = Order
+
+// AskNothing is the former name of [OrderNone].
+//
+// Deprecated: use [OrderNone].
+const AskNothing = OrderNone
+
+// AskHandOver is the former name of [OrderHandOver].
+//
+// Deprecated: use [OrderHandOver].
+const AskHandOver = OrderHandOver
+
+// AskRelease is the former name of [OrderRelease].
+//
+// Deprecated: use [OrderRelease].
+const AskRelease = OrderRelease
+
+// AskWithhold is the former name of [OrderWithhold].
+//
+// Deprecated: use [OrderWithhold].
+const AskWithhold = OrderWithhold
+
+// AskUnmanage is the former name of [OrderUnmanage].
+//
+// Deprecated: use [OrderUnmanage].
+const AskUnmanage = OrderUnmanage

@@ -81,8 +81,8 @@ func TestCalm(t *testing.T) {
 	}{
 		"the mirror's lease is half over": {vouched, func(a *agent) { a.at(lease / 2) }},
 		"commits wait for the mirror":     {vouched, func(a *agent) { a.observeEngine(mirrorDetached) }},
-		"a procedure asks something":      {vouched, func(a *agent) { a.witnessResponds(withOrder(hold.AskRelease)) }},
-		"a sole primary's database ends":  {solePrimary, func(a *agent) { a.observeEngine(func(e *hold.Look) { e.Running = false }) }},
+		"a procedure asks something":      {vouched, func(a *agent) { a.witnessResponds(withOrder(hold.OrderRelease)) }},
+		"a sole primary's database ends":  {solePrimary, func(a *agent) { a.observeEngine(func(e *hold.Observation) { e.Running = false }) }},
 		"a promise ends, the primary has reported later": {promising, func(a *agent) {
 			a.at(400 * ms)
 			a.partnerGrants(a.now)

@@ -7,7 +7,7 @@ type Event interface{ isEvent() }
 
 // WitnessResponse is the witness's response to a heartbeat of this start. It carries the record and possibly a
 // lease.
-type WitnessSays struct {
+type WitnessResponse struct {
 	Sent     Instant // when the request was sent; the lease counts from here (rule R1)
 	Term     uint64
 	Forming  bool
@@ -20,7 +20,7 @@ type WitnessSays struct {
 	Automatic bool
 	Timing    Timing
 	Longest   time.Duration
-	Ask       Ask   // the running procedure's order to the primary
+	Ask       Order // the running procedure's order to the primary
 	AskEpoch  Epoch // the epoch that the procedure ends
 	Peer      Peer
 	Name      string
@@ -50,23 +50,23 @@ type Contested struct {
 type Override struct{}
 
 // PartnerResponse is the partner's response to a heartbeat of this start.
-type PartnerAnswered struct {
+type PartnerResponse struct {
 	Sent Instant // when the request was sent (rule R1)
 	Host string
-	Says Says
+	Says PartnerMessage
 }
 
 // PartnerRequest is a heartbeat from the partner's agent. The ReplyPartner action answers it.
-type PartnerAsked struct {
+type PartnerRequest struct {
 	Host string
-	Says Says
+	Says PartnerMessage
 }
 
 // EngineObserved reports a successful health check of the database.
-type EngineSeen struct{ Engine Look }
+type EngineObserved struct{ Engine Observation }
 
 // ObservationFailed reports a failed health check of the database.
-type EngineSilent struct {
+type ObservationFailed struct {
 	// Answered is set if the database returned an error, for example because it is starting. A hung database does
 	// not answer.
 	Answered bool
@@ -84,8 +84,8 @@ type EngineExited struct {
 // EngineDone reports the result of an operation that a Do action started.
 type EngineDone struct {
 	Op         Op
-	ID         uint64 // as in Do
-	Engine     Look   // taken after the operation; without it the operation counts as failed
+	ID         uint64      // as in Do
+	Engine     Observation // taken after the operation; without it the operation counts as failed
 	Err        string
 	Cut        bool // a fence interrupted the operation, which is no failure of the database
 	Foreign    bool // the engine refused to touch data of another database
@@ -95,7 +95,7 @@ type EngineDone struct {
 // HandOverProgress reports that a handover is still preparing and has stopped nothing. A second event, with Over
 // set, follows just before the handover stops the database, unless it is canceled first. If an engine sends
 // neither event, the database counts as stopped from the start of the handover.
-type Prepares struct {
+type HandOverProgress struct {
 	ID   uint64 // as in Do
 	Over bool
 }
@@ -109,19 +109,19 @@ type Forget struct{}
 // Tick is the passing of time.
 type Tick struct{}
 
-func (WitnessSays) isEvent()     {}
-func (PartnerAnswered) isEvent() {}
-func (PartnerAsked) isEvent()    {}
-func (EngineSeen) isEvent()      {}
-func (EngineSilent) isEvent()    {}
-func (EngineExited) isEvent()    {}
-func (EngineDone) isEvent()      {}
-func (Prepares) isEvent()        {}
-func (Fenced) isEvent()          {}
-func (Forget) isEvent()          {}
-func (Contested) isEvent()       {}
-func (Override) isEvent()        {}
-func (Tick) isEvent()            {}
+func (WitnessResponse) isEvent()   {}
+func (PartnerResponse) isEvent()   {}
+func (PartnerRequest) isEvent()    {}
+func (EngineObserved) isEvent()    {}
+func (ObservationFailed) isEvent() {}
+func (EngineExited) isEvent()      {}
+func (EngineDone) isEvent()        {}
+func (HandOverProgress) isEvent()  {}
+func (Fenced) isEvent()            {}
+func (Forget) isEvent()            {}
+func (Contested) isEvent()         {}
+func (Override) isEvent()          {}
+func (Tick) isEvent()              {}
 
 // Action is an output of [Step]. The agent must execute actions in order.
 type Action interface{ isAction() }
@@ -159,8 +159,8 @@ type SendWitness struct{}
 // SendPartner sends a heartbeat to the partner immediately.
 type SendPartner struct{}
 
-// ReplyPartner answers a PartnerAsked.
-type ReplyPartner struct{ Says Says }
+// ReplyPartner answers a PartnerRequest.
+type ReplyPartner struct{ Says PartnerMessage }
 
 // Note writes a message to the agent's log.
 type Note struct {

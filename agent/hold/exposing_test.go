@@ -12,9 +12,9 @@ import (
 func TestEngineThatExposesByItself(t *testing.T) {
 	for _, bound := range []time.Duration{0, 3 * time.Second} {
 		a := leasedPrimary(t)
-		a.observeEngine(func(e *hold.Look) { e.LossBound = bound })
+		a.observeEngine(func(e *hold.Observation) { e.LossBound = bound })
 		a.at(200 * ms)
-		a.observeEngine(mirrorDetached, func(e *hold.Look) { e.Commits, e.LossBound = hold.CommitsAlone, bound })
+		a.observeEngine(mirrorDetached, func(e *hold.Observation) { e.Commits, e.LossBound = hold.CommitsAlone, bound })
 		want := hold.RequestNone
 		if bound > 0 {
 			want = hold.RequestExpose
@@ -26,7 +26,7 @@ func TestEngineThatExposesByItself(t *testing.T) {
 	t.Run("a start that has proved nothing yet does not expose", func(t *testing.T) {
 		a := startAgent(t, "a", fileOf("a", 1, "a"), hold.Mark{})
 		a.witnessResponds()
-		a.observeEngine(func(e *hold.Look) {
+		a.observeEngine(func(e *hold.Observation) {
 			e.Running, e.Role, e.Commits, e.LossBound = true, hold.RolePrimary, hold.CommitsAlone, 3*time.Second
 		})
 		if r := a.report(); r.Request != hold.RequestNone {

@@ -20,7 +20,7 @@ func TestFileIsSavedFirst(t *testing.T) {
 		},
 		"mirror learns it from the partner": func() *agent {
 			a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
-			a.partnerRequests(func(s *hold.Says) { s.Epoch, s.Primary = 2, "b" })
+			a.partnerRequests(func(s *hold.PartnerMessage) { s.Epoch, s.Primary = 2, "b" })
 			return a
 		},
 		"database that died": func() *agent {
@@ -31,7 +31,7 @@ func TestFileIsSavedFirst(t *testing.T) {
 		},
 		"shorter policy": func() *agent {
 			a := leasedPrimary(t)
-			a.witnessResponds(nextRevision, func(s *hold.WitnessSays) { s.Timing.Lease = time.Second })
+			a.witnessResponds(nextRevision, func(s *hold.WitnessResponse) { s.Timing.Lease = time.Second })
 			return a
 		},
 		"first word": func() *agent { a := startWithoutFile(t, "b"); a.witnessResponds(); return a },
@@ -61,7 +61,7 @@ func TestFileIsSavedFirst(t *testing.T) {
 	}
 }
 
-func laterEpoch(s *hold.Says) { s.Epoch, s.Primary = s.Epoch+1, "b" }
+func laterEpoch(s *hold.PartnerMessage) { s.Epoch, s.Primary = s.Epoch+1, "b" }
 
 // TestPartnerLease is the granter's half of rules R1 and R7.
 func TestPartnerLease(t *testing.T) {
@@ -69,32 +69,32 @@ func TestPartnerLease(t *testing.T) {
 		name  string
 		file  hold.File
 		story func(a *agent)
-		ask   func(*hold.Says)
+		ask   func(*hold.PartnerMessage)
 		want  string // why it is refused; empty: granted
 	}{
 		{"to the file's primary of the file's epoch", fileOf("b", 2, "a"), nil, nil, ""},
 		{"before the witness has answered", fileOf("b", 2, "a"), nil, nil, ""},
-		{"not for an older epoch", fileOf("b", 2, "a"), nil, func(s *hold.Says) { s.Epoch = 1 }, "STALE_EPOCH"},
+		{"not for an older epoch", fileOf("b", 2, "a"), nil, func(s *hold.PartnerMessage) { s.Epoch = 1 }, "STALE_EPOCH"},
 		{"for a later epoch, once that is in the file", fileOf("b", 2, "a"), nil,
-			func(s *hold.Says) { s.Epoch, s.Primary = 3, "a" }, ""},
-		{"not by the primary", fileOf("b", 2, "b"), nil, func(s *hold.Says) { s.Primary = "b" }, "NOT_PRIMARY"},
+			func(s *hold.PartnerMessage) { s.Epoch, s.Primary = 3, "a" }, ""},
+		{"not by the primary", fileOf("b", 2, "b"), nil, func(s *hold.PartnerMessage) { s.Primary = "b" }, "NOT_PRIMARY"},
 		{"not by a host that is not that epoch's mirror", func() hold.File {
 			f := fileOf("b", 2, "a")
 			f.Mirror = "c"
 			return f
 		}(), nil, nil, "NOT_PRIMARY"},
-		{"not while forming", fileOf("b", 0, "a"), nil, func(s *hold.Says) { s.Epoch = 0 }, "FORMING"},
+		{"not while forming", fileOf("b", 0, "a"), nil, func(s *hold.PartnerMessage) { s.Epoch = 0 }, "FORMING"},
 		{"not after the partner said that it released", fileOf("b", 2, "a"), func(a *agent) {
-			a.partnerRequests(func(s *hold.Says) { s.Released, s.AskLease = 2, false })
+			a.partnerRequests(func(s *hold.PartnerMessage) { s.Released, s.AskLease = 2, false })
 		}, nil, "EPOCH_RELEASED"},
 		{"not after the witness said so", fileOf("b", 2, "a"), func(a *agent) {
-			a.witnessResponds(func(s *hold.WitnessSays) { s.Released = 2 })
+			a.witnessResponds(func(s *hold.WitnessResponse) { s.Released = 2 })
 		}, nil, "EPOCH_RELEASED"},
-		{"not while leases are withheld", fileOf("b", 2, "a"), func(a *agent) { a.witnessResponds(withOrder(hold.AskWithhold)) }, nil,
+		{"not while leases are withheld", fileOf("b", 2, "a"), func(a *agent) { a.witnessResponds(withOrder(hold.OrderWithhold)) }, nil,
 			"LEASE_WITHHELD"},
 		{"again to a primary that has a later record than that", fileOf("b", 2, "a"), func(a *agent) {
-			a.witnessResponds(withOrder(hold.AskWithhold))
-		}, func(s *hold.Says) { s.Revision += 5 }, ""},
+			a.witnessResponds(withOrder(hold.OrderWithhold))
+		}, func(s *hold.PartnerMessage) { s.Revision += 5 }, ""},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			a := startAgent(t, "b", test.file, hold.Mark{})
@@ -103,7 +103,7 @@ func TestPartnerLease(t *testing.T) {
 			if test.story != nil {
 				test.story(a)
 			}
-			reply := a.partnerRequests(func(s *hold.Says) {
+			reply := a.partnerRequests(func(s *hold.PartnerMessage) {
 				if test.ask != nil {
 					test.ask(s)
 				}
@@ -122,14 +122,14 @@ func TestPartnerLease(t *testing.T) {
 	}
 	t.Run("to a host that is not the partner", func(t *testing.T) {
 		a := startAgent(t, "b", fileOf("b", 2, "a"), hold.Mark{})
-		a.step(hold.PartnerAsked{Host: "z", Says: hold.Says{Pair: "p1", Epoch: 2, Primary: "z", AskLease: true}})
+		a.step(hold.PartnerRequest{Host: "z", Says: hold.PartnerMessage{Pair: "p1", Epoch: 2, Primary: "z", AskLease: true}})
 		if reply := firstAction[hold.ReplyPartner](a).Says; reply.Lease > 0 || reply.Refused == "" {
 			t.Errorf("replied %+v", reply)
 		}
 	})
 	t.Run("without a file", func(t *testing.T) {
 		a := startWithoutFile(t, "b")
-		a.step(hold.PartnerAsked{Host: "a", Says: hold.Says{Pair: "p1", Epoch: 2, Primary: "a", AskLease: true}})
+		a.step(hold.PartnerRequest{Host: "a", Says: hold.PartnerMessage{Pair: "p1", Epoch: 2, Primary: "a", AskLease: true}})
 		if reply := firstAction[hold.ReplyPartner](a).Says; reply.Lease > 0 || reply.Refused == "" || a.saved {
 			t.Errorf("replied %+v, saved %t", reply, a.saved)
 		}
@@ -158,7 +158,7 @@ func TestPromiseIsWaitedFor(t *testing.T) {
 		{"without a file, the longest that the witness knows, from its start", func(t *testing.T) *agent {
 			a := startWithoutFile(t, "b")
 			a.at(time.Second)
-			a.witnessResponds(func(s *hold.WitnessSays) { s.Longest = 7 * time.Second })
+			a.witnessResponds(func(s *hold.WitnessResponse) { s.Longest = 7 * time.Second })
 			a.at(0)
 			return a
 		}, 7 * time.Second},
@@ -166,7 +166,7 @@ func TestPromiseIsWaitedFor(t *testing.T) {
 			a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
 			a.partnerRequests()
 			a.at(100 * ms)
-			a.partnerRequests(func(s *hold.Says) { s.Released, s.AskLease = 1, false })
+			a.partnerRequests(func(s *hold.PartnerMessage) { s.Released, s.AskLease = 1, false })
 			a.at(0)
 			return a
 		}, 200 * ms},
@@ -174,7 +174,7 @@ func TestPromiseIsWaitedFor(t *testing.T) {
 			a := startAgent(t, "b", fileOf("b", 2, "a"), hold.Mark{})
 			a.partnerRequests()
 			a.at(100 * ms)
-			a.partnerRequests(func(s *hold.Says) { s.Released, s.AskLease = 1, false })
+			a.partnerRequests(func(s *hold.PartnerMessage) { s.Released, s.AskLease = 1, false })
 			a.at(0)
 			return a
 		}, lease},
@@ -202,7 +202,7 @@ func TestPromiseIsWaitedFor(t *testing.T) {
 // TestEpochFromThePartnerBringsNoRecord: of a later epoch, the partner tells who has it and no more.
 func TestEpochFromThePartnerBringsNoRecord(t *testing.T) {
 	a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
-	a.partnerRequests(func(s *hold.Says) { s.Epoch, s.Revision, s.Longest = 2, 99, 9*time.Second })
+	a.partnerRequests(func(s *hold.PartnerMessage) { s.Epoch, s.Revision, s.Longest = 2, 99, 9*time.Second })
 	if f := a.disk; f.Epoch != 2 || f.Revision != 10 || f.Longest != 9*time.Second || f.Primary != "a" || f.Mirror != "b" {
 		t.Errorf("on disk %+v: the revision says which policy it has", f)
 	}
@@ -211,7 +211,7 @@ func TestEpochFromThePartnerBringsNoRecord(t *testing.T) {
 	p.observeEngine()
 	p.witnessResponds(withPause)
 	p.witnessResponds(withPause, nextRevision)
-	p.partnerRequests(func(s *hold.Says) { s.Epoch, s.Primary, s.AskLease = 2, "b", false })
+	p.partnerRequests(func(s *hold.PartnerMessage) { s.Epoch, s.Primary, s.AskLease = 2, "b", false })
 	p.step(hold.Tick{})
 	if _, _, ok := p.s.ServeUntil(p.now); ok {
 		t.Error("serves on the right of the epoch before")
@@ -231,7 +231,7 @@ func TestForget(t *testing.T) {
 	}{
 		{"primary that let go before", func(t *testing.T) *agent {
 			a := solePrimary(t)
-			a.witnessResponds(withSoleRight, withOrder(hold.AskUnmanage))
+			a.witnessResponds(withSoleRight, withOrder(hold.OrderUnmanage))
 			a.finishOp() // let go
 			return a
 		}, false},

@@ -12,12 +12,12 @@ func TestFormingHeardFromPartner(t *testing.T) {
 	a := startAgent(t, "a", hold.File{Pair: "p1", Name: "payroll", Peer: hold.Peer{Host: "b"}}, hold.Mark{})
 	a.engine.Running, a.engine.Role = true, hold.RolePrimary
 	a.observeEngine()
-	a.partnerRequests(func(s *hold.Says) { s.Epoch, s.Primary, s.AskLease = 1, "a", false })
+	a.partnerRequests(func(s *hold.PartnerMessage) { s.Epoch, s.Primary, s.AskLease = 1, "a", false })
 	if a.fences != 0 || a.do.Op == hold.OpStop {
 		t.Fatalf("fenced %d times, told %v", a.fences, a.dos)
 	}
 	// A file that was lost is another matter: what runs may have lost its right.
-	a.partnerRequests(func(s *hold.Says) { s.Epoch, s.Primary, s.AskLease = 2, "a", false })
+	a.partnerRequests(func(s *hold.PartnerMessage) { s.Epoch, s.Primary, s.AskLease = 2, "a", false })
 	if a.fences != 1 {
 		t.Errorf("fenced %d times", a.fences)
 	}

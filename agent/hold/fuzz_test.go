@@ -85,7 +85,7 @@ func (h *fuzzHost) playEvent(s *source) {
 		record.MirrorDrained = choose(s, false, false, true)
 		h.step(record)
 	case look:
-		h.step(hold.EngineSeen{Engine: h.drawObservation(s)})
+		h.step(hold.EngineObserved{Engine: h.drawObservation(s)})
 	case done:
 		op := choose(s, h.do.Op, h.do.Op, hold.OpPromote, hold.OpStop, hold.OpLetGo)
 		h.step(hold.EngineDone{Op: op, ID: h.do.ID + choose(s, uint64(0), 0, 1), Engine: h.drawObservation(s),
@@ -95,9 +95,9 @@ func (h *fuzzHost) playEvent(s *source) {
 		h.now = h.now.Add(time.Duration(s.pick(256)) * 20 * ms)
 		h.step(hold.Tick{})
 	case answers:
-		h.step(hold.PartnerAnswered{Sent: sent, Host: choose(s, "b", "a", "c", ""), Says: h.drawMessage(s)})
+		h.step(hold.PartnerResponse{Sent: sent, Host: choose(s, "b", "a", "c", ""), Says: h.drawMessage(s)})
 	case partnerAsks:
-		h.step(hold.PartnerAsked{Host: choose(s, "b", "a", "c", ""), Says: h.drawMessage(s)})
+		h.step(hold.PartnerRequest{Host: choose(s, "b", "a", "c", ""), Says: h.drawMessage(s)})
 	case exits:
 		h.step(hold.EngineExited{Reason: "fuzz"})
 	case fenced:
@@ -114,14 +114,14 @@ func (h *fuzzHost) playEvent(s *source) {
 }
 
 // drawResponse is what the witness may say and what the link lets through: lengths are bounded there.
-func (h *fuzzHost) drawResponse(s *source, sent hold.Instant) hold.WitnessSays {
+func (h *fuzzHost) drawResponse(s *source, sent hold.Instant) hold.WitnessResponse {
 	length := choose(s, lease, 0, ms, 365*24*time.Hour)
-	w := hold.WitnessSays{
+	w := hold.WitnessResponse{
 		Sent: sent, Term: choose(s, uint64(1), 2, 1<<64-1), Revision: h.disk.Revision + choose(s, hold.Revision(0), 1, 2, 9),
 		Epoch: max(h.disk.Epoch, 1), Primary: "a", Mirror: "b", Right: choose(s, hold.RightLeased, hold.RightSole),
 		Automatic: true, Timing: defaultTiming(), Longest: lease, Name: "sales", Lease: lease,
 		Peer:     hold.Peer{Host: "b", ServiceAddress: "db", LinkAddress: "link"},
-		Ask:      choose(s, hold.AskNothing, hold.AskHandOver, hold.AskRelease, hold.AskWithhold, hold.AskUnmanage),
+		Ask:      choose(s, hold.OrderNone, hold.OrderHandOver, hold.OrderRelease, hold.OrderWithhold, hold.OrderUnmanage),
 		AskEpoch: h.disk.Epoch,
 	}
 	switch s.pick(10) {
@@ -148,8 +148,8 @@ func (h *fuzzHost) drawResponse(s *source, sent hold.Instant) hold.WitnessSays {
 	return w
 }
 
-func (h *fuzzHost) drawMessage(s *source) hold.Says {
-	r := hold.Says{Pair: choose(s, "p1", "p2"), Epoch: h.disk.Epoch, Primary: h.disk.Primary, Revision: h.disk.Revision,
+func (h *fuzzHost) drawMessage(s *source) hold.PartnerMessage {
+	r := hold.PartnerMessage{Pair: choose(s, "p1", "p2"), Epoch: h.disk.Epoch, Primary: h.disk.Primary, Revision: h.disk.Revision,
 		Longest: lease, AskLease: true, Lease: choose(s, lease, 0, 365*24*time.Hour)}
 	switch s.pick(6) {
 	case 1:
@@ -161,13 +161,13 @@ func (h *fuzzHost) drawMessage(s *source) hold.Says {
 	case 4:
 		r.Longest = choose(s, 365*24*time.Hour, 0)
 	case 5:
-		r.Engine = hold.Look{Role: choose(s, hold.RolePrimary, hold.RoleMirror), Running: true}
+		r.Engine = hold.Observation{Role: choose(s, hold.RolePrimary, hold.RoleMirror), Running: true}
 	}
 	return r
 }
 
-func (h *fuzzHost) drawObservation(s *source) hold.Look {
-	e := hold.Look{Began: h.now.Add(-choose(s, 0, time.Second, -time.Second)), Running: choose(s, true, true, false),
+func (h *fuzzHost) drawObservation(s *source) hold.Observation {
+	e := hold.Observation{Began: h.now.Add(-choose(s, 0, time.Second, -time.Second)), Running: choose(s, true, true, false),
 		Run: choose(s, "1", "2", ""), SystemID: choose(s, "7", "8", ""), Promotable: true, Position: 100, MirrorFlushed: 100,
 		Role:    choose(s, hold.RolePrimary, hold.RoleMirror, hold.RoleNone),
 		Commits: choose(s, hold.CommitsHeld, hold.CommitsAlone, hold.CommitsUnknown), MirrorAttached: true}

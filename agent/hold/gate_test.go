@@ -13,7 +13,7 @@ func TestRestartGate(t *testing.T) {
 		return hold.Mark{Epoch: 1, Until: hold.Instant(time.Hour).Add(until)}
 	}
 	endless := hold.Mark{Epoch: 1, Endless: true}
-	open := func(e *hold.Look) {
+	open := func(e *hold.Observation) {
 		e.Role, e.Following, e.Commits = hold.RolePrimary, false, hold.CommitsAlone
 	}
 	for _, test := range []struct {
@@ -44,7 +44,7 @@ func TestRestartGate(t *testing.T) {
 		{"the answer is to a request of the former start", fileOf("a", 1, "a"), hold.Mark{}, func(a *agent) {
 			a.at(lease)
 			a.observeEngine()
-			a.witnessResponds(func(s *hold.WitnessSays) { s.Sent = a.base - 1 })
+			a.witnessResponds(func(s *hold.WitnessResponse) { s.Sent = a.base - 1 })
 		}, false, nil},
 		{"timed mark: an open database stays open, untouched", fileOf("a", 1, "a"), mark(time.Second), func(a *agent) {
 			a.observeEngine(open)
@@ -80,7 +80,7 @@ func TestRestartGate(t *testing.T) {
 			a.witnessResponds(noLease)
 		}, false, nil},
 		{"endless mark, and a database that is not open: nothing is opened", fileOf("a", 1, "a"), endless, func(a *agent) {
-			a.observeEngine(func(e *hold.Look) { e.Running, e.Role = false, hold.RoleNone })
+			a.observeEngine(func(e *hold.Observation) { e.Running, e.Role = false, hold.RoleNone })
 			a.observeEngine()
 		}, false, nil},
 		{"timed mark, and a database that came up as a copy: nothing is opened", fileOf("a", 1, "a"), mark(time.Second),
@@ -124,7 +124,7 @@ func TestWhateverEndedServiceNeedsANewAnswer(t *testing.T) {
 			a.engine.Running, a.engine.Role = false, hold.RoleNone
 			a.at(200 * ms)
 			a.observeEngine()
-			a.witnessResponds(withSoleRight, func(s *hold.WitnessSays) { s.Sent = sent })
+			a.witnessResponds(withSoleRight, func(s *hold.WitnessResponse) { s.Sent = sent })
 			if _, _, ok := a.s.ServeUntil(a.now); ok {
 				t.Fatal("opened by an answer to an older request")
 			}
@@ -143,7 +143,7 @@ func TestLooksThatBeganBeforeAFence(t *testing.T) {
 	seen.Began = a.now
 	a.at(100 * ms)
 	a.step(hold.Fenced{Why: "test"})
-	a.step(hold.EngineSeen{Engine: seen})
+	a.step(hold.EngineObserved{Engine: seen})
 	if a.report().Engine.Running || a.fences > 0 {
 		t.Error("believed")
 	}
@@ -155,9 +155,9 @@ func TestFormingLeavesTheDatabaseAlone(t *testing.T) {
 	if a.report().Complaint == "" {
 		t.Error("nothing reports that the database was not looked at yet")
 	}
-	serve := func(e *hold.Look) { e.Role, e.Commits = hold.RolePrimary, hold.CommitsAlone }
+	serve := func(e *hold.Observation) { e.Role, e.Commits = hold.RolePrimary, hold.CommitsAlone }
 	a.observeEngine(serve)
-	forming := func(s *hold.WitnessSays) {
+	forming := func(s *hold.WitnessResponse) {
 		s.Forming, s.Epoch, s.Lease, s.Right, s.Revision = true, 0, 0, hold.RightSole, 1
 	}
 	a.witnessResponds(forming)
@@ -166,7 +166,7 @@ func TestFormingLeavesTheDatabaseAlone(t *testing.T) {
 		t.Errorf("fenced %d times, told %v, saved %t, report %+v", a.fences, a.dos, a.saved, a.report())
 	}
 	// It begins: an agent that knew it while forming has promised nothing and armed nothing.
-	a.witnessResponds(withSoleRight, func(s *hold.WitnessSays) { s.Epoch, s.Revision = 1, 2 })
+	a.witnessResponds(withSoleRight, func(s *hold.WitnessResponse) { s.Epoch, s.Revision = 1, 2 })
 	if !a.fence.Endless || a.fences > 0 || a.do.Op != hold.OpPromote {
 		t.Errorf("fence %+v, fenced %d times, told %v", a.fence, a.fences, a.dos)
 	}
@@ -177,7 +177,7 @@ func TestNoRightNoService(t *testing.T) {
 	a := startAgent(t, "a", fileOf("a", 3, "b"), hold.Mark{})
 	for i := range 3 {
 		a.at(time.Duration(i) * 200 * ms)
-		a.observeEngine(func(e *hold.Look) { e.Running, e.Role = true, hold.RolePrimary })
+		a.observeEngine(func(e *hold.Observation) { e.Running, e.Role = true, hold.RolePrimary })
 	}
 	if a.fences != 3 {
 		t.Errorf("fenced %d times in 3 looks", a.fences)

@@ -24,16 +24,16 @@ type State struct {
 	haveRecord bool
 	right      Right
 	automatic  bool
-	order      Ask
+	order      Order
 	orderEpoch Epoch
 	orderAt    Instant // when the order was last confirmed
-	// mirrorDrained is WitnessSays.MirrorDrained of the newest answer.
+	// mirrorDrained is WitnessResponse.MirrorDrained of the newest answer.
 	mirrorDrained bool
 	// TermHeard is the term in the response to the latest answered request, which was sent at termSent. It need
 	// not be the highest term seen, because a restored witness restarts at a lower term.
 	TermHeard uint64
 	termSent  Instant
-	// reportInterval is WitnessSays.ReportInterval of that answer.
+	// reportInterval is WitnessResponse.ReportInterval of that answer.
 	reportInterval time.Duration
 
 	// The restart gate of rule R10: only a response to a request sent at or after gateClosedAt sets gatePassed.
@@ -62,13 +62,13 @@ type State struct {
 	peerFollows        Instant // when the partner last reported that it is replicating
 	peerPlans          peerPlans
 
-	engine      Look
-	engineOK    bool   // an observation was made in this start
-	lastRunning Look   // latest observation of a running database; cleared when it is fenced or exits
-	vanished    bool   // the database has just been found stopped; EngineExited may still follow
-	stopped     bool   // an operator stopped the database, and it has not been started since
-	restart     string // as in WitnessResponse.Restart
-	asyncRun    string // the run in which commits were last released
+	engine      Observation
+	engineOK    bool        // an observation was made in this start
+	lastRunning Observation // latest observation of a running database; cleared when it is fenced or exits
+	vanished    bool        // the database has just been found stopped; EngineExited may still follow
+	stopped     bool        // an operator stopped the database, and it has not been started since
+	restart     string      // as in WitnessResponse.Restart
+	asyncRun    string      // the run in which commits were last released
 	mirrorOK    Instant
 	prepared    string // the run for which OpPromote has set up the restart gate and held commits
 	op          Op     // the running operation
@@ -135,21 +135,21 @@ func Step(s State, ev Event, now Instant) (State, []Action) {
 	o := &out{}
 	s.expireRefusal(now)
 	switch e := ev.(type) {
-	case WitnessSays:
+	case WitnessResponse:
 		s.handleWitnessResponse(e, now, o)
-	case PartnerAnswered:
+	case PartnerResponse:
 		s.handlePartnerResponse(e, now, o)
-	case PartnerAsked:
+	case PartnerRequest:
 		s.handlePartnerRequest(e, now, o)
-	case EngineSeen:
+	case EngineObserved:
 		s.handleObservation(e.Engine, now)
-	case EngineSilent:
+	case ObservationFailed:
 		s.handleObservationFailed(e, now)
 	case EngineExited:
 		s.handleEngineExited(e, now, o)
 	case EngineDone:
 		s.handleEngineDone(e, now, o)
-	case Prepares:
+	case HandOverProgress:
 		s.handleHandOverProgress(e)
 	case Fenced:
 		s.handleFenced(e, now, o)
@@ -288,7 +288,7 @@ func (s *State) fenceNow(why string, now Instant, o *out) {
 // resetAfterFence discards what was known about the database before it was fenced.
 func (s *State) resetAfterFence(now Instant) {
 	s.allowed, s.renewed = false, Renew{}
-	s.engine, s.lastRunning = Look{Began: now}, Look{}
+	s.engine, s.lastRunning = Observation{Began: now}, Observation{}
 	s.proof = syncProof{}
 	s.hung.resetSilence(0)
 }
@@ -353,7 +353,7 @@ func (s *State) currentPartnerTrigger(now Instant) partnerTrigger {
 
 // releaseAsked returns the epoch that a forced failover wants released, to be relayed to the partner (rule R14).
 func (s *State) releaseAsked() Epoch {
-	if s.order == AskRelease || s.order == AskWithhold {
+	if s.order == OrderRelease || s.order == OrderWithhold {
 		return s.orderEpoch
 	}
 	return 0

@@ -51,7 +51,7 @@ type hungState struct {
 }
 
 // handleObservationFailed adds a failed health check to the unresponsive time.
-func (s *State) handleObservationFailed(e EngineSilent, now Instant) {
+func (s *State) handleObservationFailed(e ObservationFailed, now Instant) {
 	h := &s.hung
 	lasted := min(now.Sub(max(s.engine.Began, s.Started, h.silentAt)), maxCheckInterval)
 	h.silentAt = now
@@ -74,7 +74,7 @@ func (h *hungState) resetSilence(stalled time.Duration) {
 }
 
 // trackResponsive updates hungState after a successful health check.
-func (s *State) trackResponsive(e Look) {
+func (s *State) trackResponsive(e Observation) {
 	h := &s.hung
 	h.resetSilence(e.Stalled)
 	s.expireCrashes(e)
@@ -84,7 +84,7 @@ func (s *State) trackResponsive(e Look) {
 }
 
 // expireCrashes resets the crash count once the database has run for crashResetDelay.
-func (s *State) expireCrashes(e Look) {
+func (s *State) expireCrashes(e Observation) {
 	h := &s.hung
 	switch {
 	case h.crashes == 0 || !e.Running:

@@ -12,7 +12,7 @@ import (
 const hungRestartTimeout = 5 * lease
 
 // hangFor fails one health check per second for d, while the witness responds.
-func (a *agent) hangFor(d time.Duration, changes ...func(*hold.WitnessSays)) {
+func (a *agent) hangFor(d time.Duration, changes ...func(*hold.WitnessResponse)) {
 	a.t.Helper()
 	for end := a.now.Add(d); a.now < end; {
 		a.now = a.now.Add(time.Second)
@@ -20,14 +20,14 @@ func (a *agent) hangFor(d time.Duration, changes ...func(*hold.WitnessSays)) {
 		if a.s.Self == "b" {
 			a.partnerRequests(fromPrimary)
 		}
-		a.step(hold.EngineSilent{})
+		a.step(hold.ObservationFailed{})
 	}
 }
 
-func fromPrimary(s *hold.Says) { s.Engine.Role = hold.RolePrimary }
+func fromPrimary(s *hold.PartnerMessage) { s.Engine.Role = hold.RolePrimary }
 
-func stalledFor(d time.Duration) func(*hold.Look) {
-	return func(e *hold.Look) { e.Stalled = d }
+func stalledFor(d time.Duration) func(*hold.Observation) {
+	return func(e *hold.Observation) { e.Stalled = d }
 }
 
 // TestStalledLeased: a leased primary whose looks are answered while no commit ends gives its epoch back after three
@@ -52,7 +52,9 @@ func TestStalledLeased(t *testing.T) {
 // TestShortStallBeforeSilence checks that a short disk pause is not added to a failed health check. The sum would
 // exceed three short leases.
 func TestShortStallBeforeSilence(t *testing.T) {
-	fast := func(s *hold.WitnessSays) { s.Timing.Lease, s.Longest, s.Lease = time.Second, time.Second, time.Second }
+	fast := func(s *hold.WitnessResponse) {
+		s.Timing.Lease, s.Longest, s.Lease = time.Second, time.Second, time.Second
+	}
 	a := leasedPrimary(t)
 	a.witnessResponds(fast, nextRevision)
 	for _, d := range []time.Duration{time.Second, 2 * time.Second, 2900 * ms} {
@@ -81,7 +83,7 @@ func TestSlowIsLeftAlone(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := make(t)
-			msg := func(s *hold.WitnessSays) { s.Right = a.s.Status(a.now).Right }
+			msg := func(s *hold.WitnessResponse) { s.Right = a.s.Status(a.now).Right }
 			a.witnessResponds(msg)
 			before, fences := len(a.dos), a.fences
 			for range 20 {
@@ -157,7 +159,7 @@ func TestNotRestarted(t *testing.T) {
 		a := solePrimary(t)
 		for range 30 {
 			a.now = a.now.Add(time.Second)
-			a.step(hold.EngineSilent{})
+			a.step(hold.ObservationFailed{})
 		}
 		if a.fences != 0 {
 			t.Error("ended, and only the witness could let it open again")
@@ -167,7 +169,7 @@ func TestNotRestarted(t *testing.T) {
 		a := solePrimary(t)
 		a.observeEngine()
 		a.now = a.now.Add(time.Hour)
-		a.step(hold.EngineSilent{})
+		a.step(hold.ObservationFailed{})
 		a.witnessResponds(withSoleRight)
 		a.step(hold.Tick{})
 		if a.fences != 0 {
@@ -206,7 +208,7 @@ func TestHungMirror(t *testing.T) {
 		t.Fatalf("fenced %d times", a.fences)
 	}
 	a.now = a.now.Add(100 * ms)
-	a.observeEngine(func(e *hold.Look) { e.Running, e.Role, e.Following = false, hold.RoleNone, false })
+	a.observeEngine(func(e *hold.Observation) { e.Running, e.Role, e.Following = false, hold.RoleNone, false })
 	if a.do.Op != hold.OpFollow {
 		t.Errorf("told %v", a.dos)
 	}
@@ -225,7 +227,7 @@ func TestHungMirrorLeftAlone(t *testing.T) {
 			for range 2 * hungRestartTimeout / time.Second {
 				a.now = a.now.Add(time.Second)
 				a.witnessResponds()
-				a.step(hold.EngineSilent{})
+				a.step(hold.ObservationFailed{})
 			}
 		},
 	} {
@@ -268,7 +270,7 @@ func TestCrashesForgotten(t *testing.T) {
 // TestShortStall: with a short lease a pause of the disk is still no reason to fail over.
 func TestShortStall(t *testing.T) {
 	a := leasedPrimary(t)
-	a.witnessResponds(func(s *hold.WitnessSays) {
+	a.witnessResponds(func(s *hold.WitnessResponse) {
 		s.Timing.Lease, s.Timing.Heartbeat, s.Revision = lease/3, 200*ms, s.Revision+1
 	})
 	a.observeEngine(mirrorAttached, stalledFor(4900*ms))
@@ -286,7 +288,7 @@ func TestShortStall(t *testing.T) {
 func TestHungMirrorInFollow(t *testing.T) {
 	for _, runs := range []bool{true, false} {
 		a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
-		a.observeEngine(func(e *hold.Look) { e.Running = runs })
+		a.observeEngine(func(e *hold.Observation) { e.Running = runs })
 		if a.do.Op != hold.OpFollow {
 			t.Fatalf("told %v", a.dos)
 		}
@@ -298,7 +300,7 @@ func TestHungMirrorInFollow(t *testing.T) {
 }
 
 // crashEarly ends the database soon after it came up, and lets looks and answers come for d.
-func (a *agent) crashEarly(d time.Duration, changes ...func(*hold.WitnessSays)) {
+func (a *agent) crashEarly(d time.Duration, changes ...func(*hold.WitnessResponse)) {
 	a.t.Helper()
 	a.step(hold.EngineExited{Reason: "no space left", Soon: true})
 	if a.do.Op != hold.OpStop {

@@ -29,7 +29,7 @@ type claim struct {
 func sameIncarnation(a, b string) bool { return a == b || a == "" || b == "" }
 
 // acceptedByWitness notes that the witness has answered this incarnation.
-func (s *State) acceptedByWitness(e WitnessSays) {
+func (s *State) acceptedByWitness(e WitnessResponse) {
 	s.claim.established, s.claim.refusedAt, s.claim.blocked = true, 0, 0
 	s.claim.named, s.claim.namedAt, s.claim.challenge = e.PartnerIncarnation, e.Sent, e.Challenge
 }
@@ -47,7 +47,7 @@ func (s *State) handleContested(e Contested, now Instant, o *out) {
 
 // refusedByPartner handles the partner's refusal of this incarnation. The witness sees both hosts, so its
 // acceptance takes precedence.
-func (s *State) refusedByPartner(e PartnerAnswered, now Instant, o *out) {
+func (s *State) refusedByPartner(e PartnerResponse, now Instant, o *out) {
 	if !s.witnessReachable(now) {
 		s.checkIfCopy(Contested{Sent: e.Sent, IncumbentAge: e.Says.IncumbentAge}, now, o)
 	}
@@ -117,7 +117,7 @@ func (s *State) partnerIncumbent(now Instant) string {
 }
 
 // FromPartner reports whether a message comes from the partner's incumbent, and not from a copy of that host.
-func (s *State) FromPartner(msg Says, now Instant) bool {
+func (s *State) FromPartner(msg PartnerMessage, now Instant) bool {
 	if msg.Refused == RefusedDuplicate || msg.Contested && msg.Incarnation != s.claim.partner {
 		return false
 	}
@@ -126,13 +126,13 @@ func (s *State) FromPartner(msg Says, now Instant) bool {
 
 // partnerUnproven reports whether a caller must wait because this agent has just started and cannot know the incumbent
 // yet. The wait ends as soon as the machine at the partner's recorded address answers, or the witness names one.
-func (s *State) partnerUnproven(msg Says, now Instant) bool {
+func (s *State) partnerUnproven(msg PartnerMessage, now Instant) bool {
 	return msg.Incarnation != "" && !msg.Established && s.partnerUnknown(now) && s.partnerIncumbent(now) == ""
 }
 
 // refuseDuplicate returns the response to a copy of the partner.
-func (s *State) refuseDuplicate(now Instant) Says {
-	refusal := Says{Pair: s.File.Pair, Refused: RefusedDuplicate}
+func (s *State) refuseDuplicate(now Instant) PartnerMessage {
+	refusal := PartnerMessage{Pair: s.File.Pair, Refused: RefusedDuplicate}
 	if s.claim.partnerAlive != 0 && s.claim.partner == s.partnerIncumbent(now) {
 		refusal.IncumbentAge = max(1, now.Sub(s.claim.partnerAlive))
 	}

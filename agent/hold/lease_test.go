@@ -17,7 +17,7 @@ func TestLeaseIsCountedFromTheRequest(t *testing.T) {
 		{"of the witness", func(a *agent) {
 			sent := a.now
 			a.at(900 * ms)
-			a.witnessResponds(func(s *hold.WitnessSays) { s.Sent = sent })
+			a.witnessResponds(func(s *hold.WitnessResponse) { s.Sent = sent })
 		}, lease - guard},
 		{"of the partner", func(a *agent) {
 			sent := a.now
@@ -31,11 +31,11 @@ func TestLeaseIsCountedFromTheRequest(t *testing.T) {
 		{"a late answer to an older request shortens nothing", func(a *agent) {
 			a.witnessResponds()
 			older := a.now.Add(-400 * ms)
-			a.witnessResponds(func(s *hold.WitnessSays) { s.Sent = older })
+			a.witnessResponds(func(s *hold.WitnessResponse) { s.Sent = older })
 			a.partnerGrants(older)
 		}, lease - guard},
 		{"a length of its own", func(a *agent) {
-			a.witnessResponds(func(s *hold.WitnessSays) { s.Lease = 5 * time.Second })
+			a.witnessResponds(func(s *hold.WitnessResponse) { s.Lease = 5 * time.Second })
 		}, 5*time.Second - guard},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -76,17 +76,17 @@ func TestLeaseThatDoesNotCount(t *testing.T) {
 		grant func(a *agent)
 	}{
 		{"partner's of an older epoch", func(a *agent) {
-			a.partnerGrants(a.now, func(e *hold.PartnerAnswered) { e.Says.Epoch-- })
+			a.partnerGrants(a.now, func(e *hold.PartnerResponse) { e.Says.Epoch-- })
 		}},
 		{"of a host that is not the partner", func(a *agent) {
-			a.partnerGrants(a.now, func(e *hold.PartnerAnswered) { e.Host = "c" })
+			a.partnerGrants(a.now, func(e *hold.PartnerResponse) { e.Host = "c" })
 		}},
 		{"witness's of an older epoch", func(a *agent) {
-			a.witnessResponds(func(s *hold.WitnessSays) { s.Epoch-- })
+			a.witnessResponds(func(s *hold.WitnessResponse) { s.Epoch-- })
 		}},
 		{"witness's refusal", func(a *agent) { a.witnessResponds(noLease) }},
 		{"partner's refusal", func(a *agent) {
-			a.partnerGrants(a.now, func(e *hold.PartnerAnswered) { e.Says.Lease, e.Says.Refused = 0, "NO" })
+			a.partnerGrants(a.now, func(e *hold.PartnerResponse) { e.Says.Lease, e.Says.Refused = 0, "NO" })
 		}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -118,7 +118,7 @@ func TestLeaseThatDoesNotCount(t *testing.T) {
 		a.observeEngine()
 		a.witnessResponds()
 		a.partnerGrants(a.now)
-		if _, _, ok := a.s.ServeUntil(a.now); ok || a.report().AskLease || a.s.Says().AskLease {
+		if _, _, ok := a.s.ServeUntil(a.now); ok || a.report().AskLease || a.s.PartnerMessage().AskLease {
 			t.Errorf("serves, or asks for leases: %+v", a.report())
 		}
 	})
@@ -141,7 +141,7 @@ func TestSoleRightHasNoEnd(t *testing.T) {
 func TestLaterEpochEndsServiceAtOnce(t *testing.T) {
 	for name, tell := range map[string]func(a *agent){
 		"by the witness": func(a *agent) { a.witnessResponds(newEpoch("b")) },
-		"by the partner": func(a *agent) { a.partnerRequests(func(s *hold.Says) { s.Epoch, s.Primary = 2, "b" }) },
+		"by the partner": func(a *agent) { a.partnerRequests(func(s *hold.PartnerMessage) { s.Epoch, s.Primary = 2, "b" }) },
 	} {
 		for name2, from := range map[string]func(*testing.T) *agent{"leased": leasedPrimary, "sole": solePrimary} {
 			t.Run(name+", "+name2, func(t *testing.T) {
@@ -151,7 +151,7 @@ func TestLaterEpochEndsServiceAtOnce(t *testing.T) {
 				if a.fences != 1 || a.disk.Epoch != 2 || a.disk.Primary != "b" {
 					t.Errorf("fenced %d times, on disk %+v", a.fences, a.disk)
 				}
-				a.witnessResponds(func(s *hold.WitnessSays) { s.Epoch, s.Primary, s.Mirror, s.Lease = 1, "a", "b", lease })
+				a.witnessResponds(func(s *hold.WitnessResponse) { s.Epoch, s.Primary, s.Mirror, s.Lease = 1, "a", "b", lease })
 				if _, _, ok := a.s.ServeUntil(a.now); ok {
 					t.Error("an older answer gave the right back")
 				}
@@ -160,12 +160,12 @@ func TestLaterEpochEndsServiceAtOnce(t *testing.T) {
 	}
 	t.Run("errors and refusals do not", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.witnessResponds(noLease, func(s *hold.WitnessSays) { s.Refused = "ANYTHING" })
+		a.witnessResponds(noLease, func(s *hold.WitnessResponse) { s.Refused = "ANYTHING" })
 		a.wantServing(true)
 	})
 	t.Run("lower revisions are ignored", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.witnessResponds(withSoleRight, func(s *hold.WitnessSays) { s.Revision-- })
+		a.witnessResponds(withSoleRight, func(s *hold.WitnessResponse) { s.Revision-- })
 		if a.fence.Endless {
 			t.Error("an older record made it sole")
 		}

@@ -24,7 +24,7 @@ func (s *State) driveEngine(now Instant, o *out) {
 	s.updateFence(now, o)
 	// R16: a removal hands the database back only once the right is sole, so that no other host can take over.
 	// OpLetGo does that for a serving database. A database that fails to start is left as it is.
-	if s.order == AskUnmanage && s.isPrimary() && s.trustedSole() && s.engine.Role != RolePrimary && s.failures > 0 &&
+	if s.order == OrderUnmanage && s.isPrimary() && s.trustedSole() && s.engine.Role != RolePrimary && s.failures > 0 &&
 		s.op == OpNone {
 		s.unmanaged = true
 	}
@@ -94,7 +94,7 @@ func (s *State) nextOp(now Instant) Op {
 		return s.nextShutdownOp()
 	case s.shutdown.begun && !s.isPrimary():
 		return OpNone
-	case s.leftAlone() && s.order == AskUnmanage && s.isPrimary() && s.trustedSole():
+	case s.leftAlone() && s.order == OrderUnmanage && s.isPrimary() && s.trustedSole():
 		return OpLetGo // leave it stopped; the operator starts it as a standalone database
 	case s.leftAlone():
 		return OpNone
@@ -137,7 +137,7 @@ func (s *State) nextPrimaryOp(now Instant) Op {
 		return OpNone
 	case e.Commits != CommitsAlone:
 		return OpReleaseCommits
-	case s.order == AskUnmanage:
+	case s.order == OrderUnmanage:
 		return OpLetGo
 	}
 	return OpNone
@@ -151,7 +151,7 @@ func (s *State) nextOpWithoutLogin(now Instant) Op {
 		return OpNone
 	case s.asyncRun != e.Run:
 		return OpReleaseCommits
-	case s.order == AskUnmanage:
+	case s.order == OrderUnmanage:
 		return OpLetGo
 	}
 	return OpNone
@@ -187,7 +187,7 @@ func (s *State) handleEngineExited(e EngineExited, now Instant, o *out) {
 	if was.Role == RoleNone && e.Run != "" && e.Run == s.lastRunning.Run {
 		was = s.lastRunning // an observation of the dying process arrived before this event
 	}
-	s.engine, s.lastRunning, s.vanished = Look{Began: now}, Look{}, false
+	s.engine, s.lastRunning, s.vanished = Observation{Began: now}, Observation{}, false
 	if !s.Known {
 		return
 	}

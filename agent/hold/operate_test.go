@@ -37,7 +37,7 @@ func TestMirror(t *testing.T) {
 	})
 	t.Run("a receiver may come back by itself for a while", func(t *testing.T) {
 		a := replicatingMirror(t)
-		a.observeEngine(func(e *hold.Look) { e.Following = false })
+		a.observeEngine(func(e *hold.Observation) { e.Following = false })
 		a.at(5*time.Second - ms)
 		a.observeEngine()
 		if len(a.dos) > 0 {
@@ -87,7 +87,7 @@ func TestMirror(t *testing.T) {
 		if a.do.Op != hold.OpNone {
 			t.Fatalf("told %v", a.dos)
 		}
-		a.observeEngine(func(e *hold.Look) { e.SystemID = "" })
+		a.observeEngine(func(e *hold.Observation) { e.SystemID = "" })
 		if a.do.Op != hold.OpFollow {
 			t.Errorf("told %v", a.dos)
 		}
@@ -122,7 +122,7 @@ func TestFailedOperation(t *testing.T) {
 	})
 	t.Run("a failed hold does not hold a release up", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.observeEngine(func(e *hold.Look) { e.Run = "2" })
+		a.observeEngine(func(e *hold.Observation) { e.Run = "2" })
 		a.finishOp()
 		a.observeEngine(mirrorAttached)
 		if a.do.Op != hold.OpHold {
@@ -196,7 +196,7 @@ func TestOperationsOfAnEpoch(t *testing.T) {
 	if do.Op != hold.OpPromote {
 		t.Fatalf("told %v", a.dos)
 	}
-	a.witnessResponds(newEpoch("a"), func(s *hold.WitnessSays) { s.Peer.Host, s.Mirror, s.Lease = "c", "c", lease })
+	a.witnessResponds(newEpoch("a"), func(s *hold.WitnessResponse) { s.Peer.Host, s.Mirror, s.Lease = "c", "c", lease })
 	if a.do.Op != hold.OpPromote || a.do.ID == do.ID || a.do.Peer.Host != "c" {
 		t.Errorf("told %v, the last for %q", a.dos, a.do.Peer.Host)
 	}
@@ -207,7 +207,7 @@ func TestOperationsOfAnEpoch(t *testing.T) {
 // TestStartedByOthers checks that an externally restarted database is promoted again.
 func TestStartedByOthers(t *testing.T) {
 	a := leasedPrimary(t)
-	a.observeEngine(func(e *hold.Look) { e.Run, e.Role = "2", hold.RoleMirror })
+	a.observeEngine(func(e *hold.Observation) { e.Run, e.Role = "2", hold.RoleMirror })
 	if a.do.Op != hold.OpPromote || a.report().Serving {
 		t.Errorf("told %v, serving %t", a.dos, a.report().Serving)
 	}
@@ -216,8 +216,8 @@ func TestStartedByOthers(t *testing.T) {
 // TestTermHeard is that of the newest request that was answered: a restored witness counts from lower.
 func TestTermHeard(t *testing.T) {
 	a := leasedPrimary(t)
-	term := func(n uint64, sent time.Duration) func(*hold.WitnessSays) {
-		return func(s *hold.WitnessSays) { s.Term, s.Sent = n, a.base.Add(sent) }
+	term := func(n uint64, sent time.Duration) func(*hold.WitnessResponse) {
+		return func(s *hold.WitnessResponse) { s.Term, s.Sent = n, a.base.Add(sent) }
 	}
 	a.at(time.Second)
 	for _, test := range []struct {
@@ -255,11 +255,11 @@ func TestStatus(t *testing.T) {
 // A database that rejects its clients is not reported as serving, and keeps its role, its lease and its gate.
 func TestDatabaseRefusesClients(t *testing.T) {
 	a := leasedPrimary(t)
-	a.observeEngine(func(e *hold.Look) { e.RefusesClients = true })
+	a.observeEngine(func(e *hold.Observation) { e.RefusesClients = true })
 	a.wantServing(false)
 	if status := a.s.Status(a.now); !status.Serving || status.Op != hold.OpNone || !a.report().AskLease {
 		t.Errorf("the status is %+v", status)
 	}
-	a.observeEngine(func(e *hold.Look) { e.RefusesClients = false })
+	a.observeEngine(func(e *hold.Observation) { e.RefusesClients = false })
 	a.wantServing(true)
 }

@@ -10,7 +10,7 @@ type peerPlans struct {
 	alone          bool // its database is a primary that acknowledges commits alone
 }
 
-func plansOf(msg Says) peerPlans {
+func plansOf(msg PartnerMessage) peerPlans {
 	return peerPlans{
 		shuttingDown: msg.ShuttingDown, mirrorOptional: msg.MirrorOptional,
 		alone: msg.Engine.Role == RolePrimary && msg.Engine.Commits == CommitsAlone,

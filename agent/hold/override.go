@@ -73,7 +73,7 @@ func (s *State) beginOverride(now Instant, o *out) {
 }
 
 // waitsForWitness reports whether this host ignores the partner's later epoch until the witness confirms it.
-func (s *State) waitsForWitness(msg Says, now Instant) bool {
+func (s *State) waitsForWitness(msg PartnerMessage, now Instant) bool {
 	if s.isOverridden() {
 		// This epoch is the witness's adoption of the override. Relayed by the partner it carries no right, and
 		// would fence the host.

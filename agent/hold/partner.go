@@ -1,7 +1,7 @@
 package hold
 
 // handlePartnerResponse handles the partner's response, which may carry a lease or a later epoch.
-func (s *State) handlePartnerResponse(e PartnerAnswered, now Instant, o *out) {
+func (s *State) handlePartnerResponse(e PartnerResponse, now Instant, o *out) {
 	if !s.Known || e.Host != s.File.Peer.Host {
 		return
 	}
@@ -26,9 +26,9 @@ func (s *State) handlePartnerResponse(e PartnerAnswered, now Instant, o *out) {
 }
 
 // handlePartnerRequest answers the partner's heartbeat, and grants a lease if the rules allow.
-func (s *State) handlePartnerRequest(e PartnerAsked, now Instant, o *out) {
+func (s *State) handlePartnerRequest(e PartnerRequest, now Instant, o *out) {
 	if !s.Known || e.Host != s.File.Peer.Host {
-		o.add(ReplyPartner{Says: Says{Pair: e.Says.Pair, Refused: "NO_EPOCH_FILE"}})
+		o.add(ReplyPartner{Says: PartnerMessage{Pair: e.Says.Pair, Refused: "NO_EPOCH_FILE"}})
 		return
 	}
 	switch {
@@ -54,7 +54,7 @@ func (s *State) handlePartnerRequest(e PartnerAsked, now Instant, o *out) {
 
 // leaseRefusal returns why the partner gets no lease, or "" (rule R7). The partner must be the primary, and this
 // host the mirror, of the epoch in the epoch file.
-func (s *State) leaseRefusal(e PartnerAsked) string {
+func (s *State) leaseRefusal(e PartnerRequest) string {
 	switch {
 	case s.File.Epoch == 0:
 		return "FORMING"
@@ -64,7 +64,7 @@ func (s *State) leaseRefusal(e PartnerAsked) string {
 		return "NOT_PRIMARY"
 	case s.partnerReleased >= s.File.Epoch:
 		return "EPOCH_RELEASED"
-	case s.order == AskWithhold && s.orderEpoch == s.File.Epoch && e.Says.Revision <= s.File.Revision:
+	case s.order == OrderWithhold && s.orderEpoch == s.File.Epoch && e.Says.Revision <= s.File.Revision:
 		// A partner with a later revision still gets its lease: this host may be cut off from the witness, and its
 		// order outdated.
 		return "LEASE_WITHHELD"
@@ -73,7 +73,7 @@ func (s *State) leaseRefusal(e PartnerAsked) string {
 }
 
 // applyPartnerMessage processes the fields that requests and responses have in common.
-func (s *State) applyPartnerMessage(msg Says, now Instant, o *out) {
+func (s *State) applyPartnerMessage(msg PartnerMessage, now Instant, o *out) {
 	s.partnerSeen, s.partnerMet = now, true
 	if msg.Incarnation != s.claim.partner {
 		s.claim.partner, s.claim.partnerAlive = msg.Incarnation, 0
@@ -104,26 +104,26 @@ func (s *State) applyPartnerMessage(msg Says, now Instant, o *out) {
 	}
 	if msg.ReleaseAsked > 0 && msg.ReleaseAsked == s.File.Epoch && s.isPrimary() && msg.Revision > s.File.Revision {
 		// R14: the partner has a later record, and relays the operator's request.
-		if s.order == AskNothing {
+		if s.order == OrderNone {
 			o.note(true, "the partner relays an operator's request to step down from epoch %d", msg.ReleaseAsked)
 		}
-		s.order, s.orderEpoch, s.orderAt = AskRelease, msg.ReleaseAsked, now
+		s.order, s.orderEpoch, s.orderAt = OrderRelease, msg.ReleaseAsked, now
 	}
 }
 
 // formingHere reports whether the partner announces the pair's first epoch, with this host as primary. The
 // database is already serving and is adopted while it runs, which needs the right from the witness. Accepting the
 // epoch from the partner, whose message may arrive first, would briefly fence the database.
-func (s *State) formingHere(msg Says) bool {
+func (s *State) formingHere(msg PartnerMessage) bool {
 	return s.File.Epoch == 0 && msg.Epoch == 1 && msg.Primary == s.Self
 }
 
 // buildPartnerMessage returns this host's state as it is sent to the partner.
-func (s *State) buildPartnerMessage() Says {
+func (s *State) buildPartnerMessage() PartnerMessage {
 	if s.File.Duplicate {
-		return Says{Pair: s.File.Pair, Refused: RefusedDuplicate}
+		return PartnerMessage{Pair: s.File.Pair, Refused: RefusedDuplicate}
 	}
-	return Says{
+	return PartnerMessage{
 		Pair: s.File.Pair, Epoch: s.File.Epoch, Primary: s.File.Primary, Revision: s.File.Revision,
 		Longest: s.File.Longest, Released: s.File.Released, ReleasedEverything: s.File.ReleasedEverything,
 		AskLease: s.wantsLease(), ReleaseAsked: s.releaseAsked(), Engine: s.reportedEngine(),

@@ -25,7 +25,7 @@ func TestFailedPromotionKeepsServerRunning(t *testing.T) {
 	if failures < 15 || slices.Contains(a.dos, hold.OpStop) || a.fences > 0 {
 		t.Fatalf("after %d failed promotions: operations %v, %d fences", failures, a.dos, a.fences)
 	}
-	a.partnerRequests(func(s *hold.Says) { s.AskLease, s.Engine.Promotable = false, true })
+	a.partnerRequests(func(s *hold.PartnerMessage) { s.AskLease, s.Engine.Promotable = false, true })
 	if a.do.Op != hold.OpStop {
 		t.Errorf("the partner can serve, and the epoch is not given back: %v", a.dos)
 	}

@@ -107,7 +107,7 @@ func (n *oracle) checkRenew(r hold.Renew) {
 }
 
 // checkGrant checks a lease that this host gives its partner, and writes the promise down.
-func (n *oracle) checkGrant(msg hold.Says, before []hold.Action) {
+func (n *oracle) checkGrant(msg hold.PartnerMessage, before []hold.Action) {
 	if n.disk.Primary != "b" || msg.Epoch != n.disk.Epoch || msg.Primary != "b" {
 		n.t.Fatalf("granted %+v with %+v on disk, after %v", msg, n.disk, before)
 	}
@@ -115,20 +115,20 @@ func (n *oracle) checkGrant(msg hold.Says, before []hold.Action) {
 }
 
 // drawResponse draws an answer of the witness, of the present record or of one that is a little older or newer.
-func (n *oracle) drawResponse(t *rapid.T) hold.WitnessSays {
+func (n *oracle) drawResponse(t *rapid.T) hold.WitnessResponse {
 	epoch := n.disk.Epoch + hold.Epoch(rapid.SampledFrom([]int{0, 0, 0, 0, 1}).Draw(t, "epochs on"))
 	primary := n.disk.Primary
 	if epoch != n.disk.Epoch || epoch == 0 {
 		epoch = max(epoch, 1)
 		primary = rapid.SampledFrom([]string{"a", "b"}).Draw(t, "primary")
 	}
-	s := hold.WitnessSays{
+	s := hold.WitnessResponse{
 		Sent: n.now.Add(-time.Duration(rapid.IntRange(0, 1000).Draw(t, "ms ago")) * ms), Term: 1,
 		Epoch: epoch, Primary: primary, Mirror: partnerOf(primary), Automatic: rapid.Bool().Draw(t, "automatic"),
 		Right:    rapid.SampledFrom([]hold.Right{hold.RightSole, hold.RightLeased}).Draw(t, "right"),
 		Revision: n.disk.Revision + hold.Revision(rapid.SampledFrom([]int{0, 0, 1, 1, 2, -1}).Draw(t, "revisions on")),
 		Timing:   defaultTiming(), Longest: lease, Name: "sales", Peer: hold.Peer{Host: "b", ServiceAddress: "db"},
-		Ask:      hold.Ask(rapid.SampledFrom([]int{0, 0, 0, 0, 0, 1, 2, 3, 4}).Draw(t, "ask")),
+		Ask:      hold.Order(rapid.SampledFrom([]int{0, 0, 0, 0, 0, 1, 2, 3, 4}).Draw(t, "ask")),
 		AskEpoch: epoch,
 	}
 	if epoch > n.disk.Epoch {
@@ -143,7 +143,7 @@ func (n *oracle) drawResponse(t *rapid.T) hold.WitnessSays {
 	return s
 }
 
-func (n *oracle) deliverResponse(s hold.WitnessSays) {
+func (n *oracle) deliverResponse(s hold.WitnessResponse) {
 	if s.Epoch >= n.disk.Epoch && s.Revision >= n.disk.Revision {
 		n.heard, n.right = s.Revision, s.Right
 	}
@@ -153,8 +153,8 @@ func (n *oracle) deliverResponse(s hold.WitnessSays) {
 	n.step(s)
 }
 
-func (n *oracle) drawObservation(t *rapid.T) hold.Look {
-	e := hold.Look{Began: n.now, Running: rapid.IntRange(0, 5).Draw(t, "running") > 0, SystemID: "7", Promotable: true,
+func (n *oracle) drawObservation(t *rapid.T) hold.Observation {
+	e := hold.Observation{Began: n.now, Running: rapid.IntRange(0, 5).Draw(t, "running") > 0, SystemID: "7", Promotable: true,
 		Run: rapid.SampledFrom([]string{"1", "1", "1", "1", "2"}).Draw(t, "run")}
 	if e.Running {
 		e.Role = rapid.SampledFrom([]hold.Role{hold.RolePrimary, hold.RolePrimary, hold.RoleMirror}).Draw(t, "role")
@@ -176,18 +176,18 @@ func TestAgentKeepsTheRules(t *testing.T) {
 			"partner answers": func(t *rapid.T) {
 				n.t = t
 				sent := n.now.Add(-time.Duration(rapid.IntRange(0, 1000).Draw(t, "ms ago")) * ms)
-				msg := hold.Says{Pair: "p1", Epoch: n.disk.Epoch, Primary: n.disk.Primary, Revision: n.disk.Revision, Lease: lease}
+				msg := hold.PartnerMessage{Pair: "p1", Epoch: n.disk.Epoch, Primary: n.disk.Primary, Revision: n.disk.Revision, Lease: lease}
 				if n.disk.Primary == "a" {
 					n.leases[n.disk.Epoch] = max(n.leases[n.disk.Epoch], sent.Add(lease))
 				} else {
 					msg.Lease = 0
 				}
-				n.step(hold.PartnerAnswered{Sent: sent, Host: "b", Says: msg})
+				n.step(hold.PartnerResponse{Sent: sent, Host: "b", Says: msg})
 			},
 			"partner asks": func(t *rapid.T) {
 				n.t = t
 				on := hold.Epoch(rapid.SampledFrom([]int{0, 0, 0, 0, 1}).Draw(t, "epochs on"))
-				msg := hold.Says{Pair: "p1", Epoch: n.disk.Epoch + on, Primary: n.disk.Primary, AskLease: true,
+				msg := hold.PartnerMessage{Pair: "p1", Epoch: n.disk.Epoch + on, Primary: n.disk.Primary, AskLease: true,
 					Revision: n.disk.Revision + 1}
 				if on > 0 {
 					msg.Primary = rapid.SampledFrom([]string{"a", "b"}).Draw(t, "primary")
@@ -196,13 +196,13 @@ func TestAgentKeepsTheRules(t *testing.T) {
 				if rapid.IntRange(0, 9).Draw(t, "release asked") == 0 {
 					msg.ReleaseAsked = msg.Epoch
 				}
-				n.step(hold.PartnerAsked{Host: "b", Says: msg})
+				n.step(hold.PartnerRequest{Host: "b", Says: msg})
 			},
-			"look": func(t *rapid.T) { n.t = t; n.step(hold.EngineSeen{Engine: n.drawObservation(t)}) },
+			"look": func(t *rapid.T) { n.t = t; n.step(hold.EngineObserved{Engine: n.drawObservation(t)}) },
 			"exit": func(t *rapid.T) { n.t = t; n.step(hold.EngineExited{Reason: "test"}) },
 			"prepares": func(t *rapid.T) {
 				n.t = t
-				n.step(hold.Prepares{ID: n.do.ID, Over: rapid.Bool().Draw(t, "over")})
+				n.step(hold.HandOverProgress{ID: n.do.ID, Over: rapid.Bool().Draw(t, "over")})
 			},
 			"operation ends": func(t *rapid.T) {
 				n.t = t

@@ -1,7 +1,7 @@
 package hold
 
 // handleWitnessResponse applies the record and the lease in a response from the witness.
-func (s *State) handleWitnessResponse(e WitnessSays, now Instant, o *out) {
+func (s *State) handleWitnessResponse(e WitnessResponse, now Instant, o *out) {
 	if s.File.Duplicate {
 		return
 	}
@@ -44,7 +44,7 @@ func (s *State) handleWitnessResponse(e WitnessSays, now Instant, o *out) {
 
 // handleFirstResponse applies rule R8 to a new start: the previous start may have sent an arm request at the
 // first revision received. That is impossible if the epoch file shows a pair that is still forming.
-func (s *State) handleFirstResponse(e WitnessSays) {
+func (s *State) handleFirstResponse(e WitnessResponse) {
 	if neverArmed := s.Known && s.File.Epoch == 0 || e.Epoch == 0; !neverArmed {
 		s.armSent = max(s.armSent, e.Revision, s.File.Revision)
 	}
@@ -58,7 +58,7 @@ func (s *State) handleFirstResponse(e WitnessSays) {
 }
 
 // applyRecord copies the record into the state, and saves the epoch file before anything acts on it.
-func (s *State) applyRecord(e WitnessSays, o *out) {
+func (s *State) applyRecord(e WitnessResponse, o *out) {
 	f := s.File
 	f.Name, f.Revision, f.Longest, f.Timing = e.Name, e.Revision, e.Longest, e.Timing
 	if e.Peer.Host != "" {
@@ -80,7 +80,7 @@ func (s *State) applyRecord(e WitnessSays, o *out) {
 		s.mirrorDrained = e.MirrorDrained
 	}
 	s.stopped = s.stopped && !e.Automatic // resuming the pair ends manual maintenance
-	if s.order != AskUnmanage {
+	if s.order != OrderUnmanage {
 		s.unmanaged = false
 	}
 }
@@ -102,7 +102,7 @@ func (s *State) enterEpoch(epoch Epoch, primary, mirror string, override bool, n
 	s.hung.crashes, s.crashWaitUntil, s.mirrorDrained = 0, 0, false
 	s.restart = "" // the restart was meant for the host's former role
 	// Until the record of this epoch arrives, the right is treated as leased, which is the safe assumption.
-	s.right, s.order = RightUnknown, AskNothing
+	s.right, s.order = RightUnknown, OrderNone
 	if s.isOverridden() {
 		s.right = RightSole
 	}

@@ -31,10 +31,10 @@ func (s *State) considerRelease(now Instant, o *out) {
 	}
 	// An old order may have been withdrawn since, and the mirror would then not be promoted.
 	asked := s.orderEpoch == s.File.Epoch && now.Sub(s.orderAt) <= s.File.Timing.Lease &&
-		(s.order == AskHandOver || s.order == AskRelease || s.order == AskWithhold)
+		(s.order == OrderHandOver || s.order == OrderRelease || s.order == OrderWithhold)
 	silent, takes := s.hung.failing, s.partnerCanTakeOver(now)
 	switch {
-	case asked && s.order == AskHandOver && !s.engine.MirrorAttached:
+	case asked && s.order == OrderHandOver && !s.engine.MirrorAttached:
 		// A handover without a mirror would only stop the database. The procedure will time out instead.
 	case asked:
 		s.beginRelease(true, s.askedBecause(), o)
@@ -120,7 +120,7 @@ func (s *State) beginRelease(asked bool, why string, o *out) {
 // finishRelease saves the release once the database has stopped; the next report then announces it. Until then, a
 // release whose order was withdrawn is canceled. A saved release is final.
 func (s *State) finishRelease(now Instant, o *out) {
-	if s.release.asked && s.order == AskNothing && !s.shutdown.begun {
+	if s.release.asked && s.order == OrderNone && !s.shutdown.begun {
 		untouched := s.op == OpHandOver && s.release.prepares == s.opID && s.engine.Running && s.engine.Role == RolePrimary
 		s.release = release{}
 		if untouched {
@@ -145,7 +145,7 @@ func (s *State) finishRelease(now Instant, o *out) {
 }
 
 // handleHandOverProgress records whether the running handover has begun to stop the database.
-func (s *State) handleHandOverProgress(e Prepares) {
+func (s *State) handleHandOverProgress(e HandOverProgress) {
 	if s.release.begun && s.op == OpHandOver && s.opID == e.ID {
 		if s.release.prepares = e.ID; e.Over {
 			s.release.prepares = 0
@@ -159,7 +159,7 @@ func (s *State) releaseOp() Op {
 	if s.shutdown.noHandOver {
 		return OpStop
 	}
-	orderly := (s.order == AskHandOver || s.order == AskRelease || s.stopsForShutdown()) && !s.release.noHandOver
+	orderly := (s.order == OrderHandOver || s.order == OrderRelease || s.stopsForShutdown()) && !s.release.noHandOver
 	if orderly && s.engine.Running && s.engine.Role == RolePrimary && s.engine.MirrorAttached {
 		return OpHandOver
 	}

@@ -13,11 +13,11 @@ func TestRelease(t *testing.T) {
 		a := leasedPrimary(t)
 		a.step(hold.EngineExited{Reason: "test"})
 		a.wantServing(false)
-		if a.do.Op != hold.OpStop || a.disk.Released != 0 || a.report().AskLease || a.s.Says().AskLease {
+		if a.do.Op != hold.OpStop || a.disk.Released != 0 || a.report().AskLease || a.s.PartnerMessage().AskLease {
 			t.Fatalf("told %v, on disk %+v, report %+v", a.dos, a.disk, a.report())
 		}
 		a.finishOp()
-		if a.disk.Released != 1 || a.disk.ReleasedEverything || a.report().Released != 1 || a.s.Says().Released != 1 {
+		if a.disk.Released != 1 || a.disk.ReleasedEverything || a.report().Released != 1 || a.s.PartnerMessage().Released != 1 {
 			t.Fatalf("on disk %+v", a.disk)
 		}
 		order := []string{}
@@ -42,7 +42,7 @@ func TestRelease(t *testing.T) {
 		if _, _, ok := a.s.ServeUntil(a.now); ok || a.do.Op != hold.OpNone {
 			t.Errorf("serves: %t, told %v", ok, a.dos)
 		}
-		a.observeEngine(func(e *hold.Look) { e.Running, e.Role = true, hold.RoleMirror }) // started externally
+		a.observeEngine(func(e *hold.Observation) { e.Running, e.Role = true, hold.RoleMirror }) // started externally
 		if a.do.Op != hold.OpStop {
 			t.Errorf("told %v", a.dos)
 		}
@@ -69,7 +69,7 @@ func TestRelease(t *testing.T) {
 		for _, r := range []hold.Right{hold.RightSole, hold.RightLeased} {
 			a := startWithoutFile(t, "a")
 			a.observeEngine()
-			msg := func(s *hold.WitnessSays) { s.Right, s.Released = r, s.Epoch }
+			msg := func(s *hold.WitnessResponse) { s.Right, s.Released = r, s.Epoch }
 			a.witnessResponds(msg)
 			a.at(lease)
 			a.witnessResponds(msg)
@@ -117,7 +117,7 @@ func TestDatabaseDied(t *testing.T) {
 			a.engine.Running, a.engine.Role = false, hold.RoleNone
 			a.observeEngine()
 			a.partnerGrants(a.now)
-			a.witnessResponds(func(s *hold.WitnessSays) { s.Right = a.s.Status(a.now).Right })
+			a.witnessResponds(func(s *hold.WitnessResponse) { s.Right = a.s.Status(a.now).Right })
 			if a.do.Op != hold.OpPromote {
 				t.Errorf("not restarted: %v", a.dos)
 			}
@@ -146,7 +146,7 @@ func TestDatabaseHangs(t *testing.T) {
 			} else {
 				a.partnerGrants(a.now)
 			}
-			a.step(hold.EngineSilent{Answered: at%time.Second == 0}) // a database that only returns errors is down too
+			a.step(hold.ObservationFailed{Answered: at%time.Second == 0}) // a database that only returns errors is down too
 		}
 	}
 	t.Run("not before that", func(t *testing.T) {
@@ -165,7 +165,7 @@ func TestDatabaseHangs(t *testing.T) {
 		a := leasedPrimary(t)
 		a.step(hold.EngineExited{Reason: "test"}) // so that it must be brought up and made to hold again
 		a = leasedPrimary(t)
-		a.observeEngine(func(e *hold.Look) { e.Run = "2" })
+		a.observeEngine(func(e *hold.Observation) { e.Run = "2" })
 		a.finishOp()
 		a.observeEngine(mirrorAttached)
 		if a.do.Op != hold.OpHold {
@@ -219,10 +219,10 @@ func TestDatabaseHangs(t *testing.T) {
 
 // TestHandOver is what a switchover asks.
 func TestHandOver(t *testing.T) {
-	ask := func(s *hold.WitnessSays) { s.Ask, s.AskEpoch = hold.AskHandOver, s.Epoch }
+	ask := func(s *hold.WitnessResponse) { s.Ask, s.AskEpoch = hold.OrderHandOver, s.Epoch }
 	t.Run("the right lasts until the hand-over has ended", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.witnessResponds(withOrder(hold.AskHandOver))
+		a.witnessResponds(withOrder(hold.OrderHandOver))
 		if a.do.Op != hold.OpHandOver {
 			t.Fatalf("told %v", a.dos)
 		}
@@ -230,7 +230,7 @@ func TestHandOver(t *testing.T) {
 			a.at(at)
 			a.witnessResponds(ask)
 			a.observeEngine()
-			if a.fences > 0 || !a.report().AskLease || !a.s.Says().AskLease {
+			if a.fences > 0 || !a.report().AskLease || !a.s.PartnerMessage().AskLease {
 				t.Fatalf("after %v: fenced %d times, report %+v", at, a.fences, a.report())
 			}
 		}
@@ -244,7 +244,7 @@ func TestHandOver(t *testing.T) {
 	})
 	t.Run("its leases run out meanwhile: fenced, stopped, released without everything", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.witnessResponds(withOrder(hold.AskHandOver))
+		a.witnessResponds(withOrder(hold.OrderHandOver))
 		a.at(lease)
 		a.step(hold.Tick{})
 		if a.fences != 1 {
@@ -258,7 +258,7 @@ func TestHandOver(t *testing.T) {
 	})
 	t.Run("it fails: stopped without", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.witnessResponds(withOrder(hold.AskHandOver))
+		a.witnessResponds(withOrder(hold.OrderHandOver))
 		a.finishOp(withFailure)
 		if a.do.Op != hold.OpStop {
 			t.Fatalf("told %v", a.dos)
@@ -270,7 +270,7 @@ func TestHandOver(t *testing.T) {
 	})
 	t.Run("withdrawn before it has ended: shut, and opened by a new answer", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.witnessResponds(withOrder(hold.AskHandOver))
+		a.witnessResponds(withOrder(hold.OrderHandOver))
 		a.at(100 * ms)
 		a.witnessResponds(nextRevision)
 		if a.fences != 1 || a.disk.Released != 0 {
@@ -285,15 +285,15 @@ func TestHandOver(t *testing.T) {
 	})
 	t.Run("withdrawn before anything was stopped: serves on", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.witnessResponds(withOrder(hold.AskHandOver))
-		a.step(hold.Prepares{ID: a.do.ID})
+		a.witnessResponds(withOrder(hold.OrderHandOver))
+		a.step(hold.HandOverProgress{ID: a.do.ID})
 		a.at(100 * ms)
 		a.witnessResponds(nextRevision)
 		if a.fences != 0 || a.do.Op != hold.OpNone || a.disk.Released != 0 || !a.s.Status(a.now).Serving {
 			t.Fatalf("fenced %d times, told %v, %+v", a.fences, a.dos, a.s.Status(a.now))
 		}
-		a.witnessResponds(withOrder(hold.AskHandOver), nextRevision)
-		a.step(hold.Prepares{ID: a.do.ID - 1}) // of the first, and late
+		a.witnessResponds(withOrder(hold.OrderHandOver), nextRevision)
+		a.step(hold.HandOverProgress{ID: a.do.ID - 1}) // of the first, and late
 		if a.do.Op != hold.OpHandOver {
 			t.Fatalf("asked again, told %v", a.dos)
 		}
@@ -304,9 +304,9 @@ func TestHandOver(t *testing.T) {
 	})
 	t.Run("withdrawn when it was about to stop: shut", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.witnessResponds(withOrder(hold.AskHandOver))
-		a.step(hold.Prepares{ID: a.do.ID})
-		a.step(hold.Prepares{ID: a.do.ID, Over: true})
+		a.witnessResponds(withOrder(hold.OrderHandOver))
+		a.step(hold.HandOverProgress{ID: a.do.ID})
+		a.step(hold.HandOverProgress{ID: a.do.ID, Over: true})
 		if a.witnessResponds(nextRevision); a.fences != 1 {
 			t.Errorf("fenced %d times", a.fences)
 		}
@@ -314,7 +314,7 @@ func TestHandOver(t *testing.T) {
 	t.Run("nothing is stopped for it without a mirror", func(t *testing.T) {
 		a := leasedPrimary(t)
 		a.observeEngine(mirrorDetached)
-		a.witnessResponds(withOrder(hold.AskHandOver))
+		a.witnessResponds(withOrder(hold.OrderHandOver))
 		if a.do.Op != hold.OpNone {
 			t.Errorf("told %v", a.dos)
 		}
@@ -322,7 +322,7 @@ func TestHandOver(t *testing.T) {
 	t.Run("nor for what was asked longer ago than a lease", func(t *testing.T) {
 		a := leasedPrimary(t)
 		a.observeEngine(mirrorDetached)
-		a.witnessResponds(withOrder(hold.AskHandOver))
+		a.witnessResponds(withOrder(hold.OrderHandOver))
 		for at := 500 * ms; at <= lease+500*ms; at += 500 * ms { // the witness is lost
 			a.at(at)
 			a.partnerGrants(a.now)
@@ -339,7 +339,7 @@ func TestHandOver(t *testing.T) {
 	})
 	t.Run("nor for another epoch", func(t *testing.T) {
 		a := leasedPrimary(t)
-		a.witnessResponds(withOrder(hold.AskHandOver), func(s *hold.WitnessSays) { s.AskEpoch = 0 })
+		a.witnessResponds(withOrder(hold.OrderHandOver), func(s *hold.WitnessResponse) { s.AskEpoch = 0 })
 		if a.do.Op != hold.OpNone {
 			t.Errorf("told %v", a.dos)
 		}
@@ -361,18 +361,20 @@ func TestReleaseIsAskedByThePartner(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			a := leasedPrimary(t)
-			a.partnerRequests(func(s *hold.Says) { s.AskLease, s.ReleaseAsked, s.Revision = false, test.epoch, test.revision })
+			a.partnerRequests(func(s *hold.PartnerMessage) {
+				s.AskLease, s.ReleaseAsked, s.Revision = false, test.epoch, test.revision
+			})
 			if got := a.do.Op == hold.OpHandOver; got != test.want {
 				t.Errorf("told %v", a.dos)
 			}
 		})
 	}
 	t.Run("the mirror passes on what it has heard", func(t *testing.T) {
-		for ask, want := range map[hold.Ask]hold.Epoch{hold.AskRelease: 1, hold.AskWithhold: 1, hold.AskHandOver: 0, hold.AskUnmanage: 0} {
+		for ask, want := range map[hold.Order]hold.Epoch{hold.OrderRelease: 1, hold.OrderWithhold: 1, hold.OrderHandOver: 0, hold.OrderUnmanage: 0} {
 			a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
 			a.step(hold.Tick{}) // first contact
 			a.witnessResponds(withOrder(ask))
-			if got := a.s.Says().ReleaseAsked; got != want {
+			if got := a.s.PartnerMessage().ReleaseAsked; got != want {
 				t.Errorf("%v: passes on %d", ask, got)
 			}
 			if (want > 0) != hasAction[hold.SendPartner](a) {
@@ -385,17 +387,17 @@ func TestReleaseIsAskedByThePartner(t *testing.T) {
 // TestPartnerReleased checks that the release of one epoch does not carry over to a later epoch.
 func TestPartnerReleased(t *testing.T) {
 	a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
-	a.partnerRequests(func(s *hold.Says) { s.Released, s.ReleasedEverything = 1, true })
+	a.partnerRequests(func(s *hold.PartnerMessage) { s.Released, s.ReleasedEverything = 1, true })
 	if r := a.report(); r.PartnerReleased != 1 || !r.PartnerReleasedEverything {
 		t.Fatalf("report %+v", r)
 	}
 	a.witnessResponds(newEpoch("b"))
 	a.witnessResponds(newEpoch("a"))
-	a.partnerRequests(func(s *hold.Says) { s.Released, s.ReleasedEverything = 3, false })
+	a.partnerRequests(func(s *hold.PartnerMessage) { s.Released, s.ReleasedEverything = 3, false })
 	if r := a.report(); r.PartnerReleased != 3 || r.PartnerReleasedEverything {
 		t.Errorf("report %+v: the mirror of epoch 3 has not everything", r)
 	}
-	a.partnerRequests(func(s *hold.Says) { s.Released, s.ReleasedEverything = 3, true })
+	a.partnerRequests(func(s *hold.PartnerMessage) { s.Released, s.ReleasedEverything = 3, true })
 	if r := a.report(); !r.PartnerReleasedEverything {
 		t.Errorf("report %+v", r)
 	}

@@ -27,13 +27,13 @@ type Report struct {
 	AskSwitchover             bool
 	MirrorOptional            bool // see PartnerMessage.MirrorOptional
 	Complaint                 string
-	Engine                    Look
+	Engine                    Observation
 	Override                  bool   // as in File
 	Duplicate                 bool   // as in File
 	Established               bool   // this incarnation was accepted before
 	PartnerIncarnation        string // the partner's incarnation, if seen within a lease
 	PartnerUnknown            bool   // this agent has just started and has had no contact with the partner yet
-	Challenge                 uint64 // as in WitnessSays
+	Challenge                 uint64 // as in WitnessResponse
 	// Calm is the opposite of [State.Urgent].
 	Calm bool
 }
@@ -69,7 +69,7 @@ func (s State) Report(now Instant) Report {
 func (s *State) takesWrites(now Instant) bool { return s.isServing(now) && !s.engine.RefusesClients }
 
 // PartnerMessage returns the heartbeat to send to the partner now.
-func (s State) Says() Says { return s.buildPartnerMessage() }
+func (s State) PartnerMessage() PartnerMessage { return s.buildPartnerMessage() }
 
 // Status is the state shown by the host's status endpoints and load balancer checks.
 type Status struct {
@@ -87,7 +87,7 @@ type Status struct {
 	ServesFor   time.Duration
 	Complaint   string
 	Op          Op
-	Engine      Look
+	Engine      Observation
 }
 
 // Status returns the status at now.

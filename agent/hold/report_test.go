@@ -14,7 +14,7 @@ func TestHandingOver(t *testing.T) {
 	if s := status(); !s.Serving || s.HandingOver {
 		t.Fatalf("before: %+v", s)
 	}
-	a.witnessResponds(withOrder(hold.AskHandOver))
+	a.witnessResponds(withOrder(hold.OrderHandOver))
 	if s := status(); a.do.Op != hold.OpHandOver || !s.Serving || !s.HandingOver {
 		t.Errorf("told %v; %+v", a.dos, s)
 	}

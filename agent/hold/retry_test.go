@@ -65,7 +65,7 @@ func TestBackOff(t *testing.T) {
 		a := follower(t)
 		_, at := a.failRepeatedly(4, lease, 30*time.Second, same)
 		a.finishOp()
-		a.observeEngine(func(e *hold.Look) { e.Following = false })
+		a.observeEngine(func(e *hold.Observation) { e.Following = false })
 		a.at(at + 6*time.Second)
 		a.observeEngine()
 		got, _ := a.failRepeatedly(2, at+6*time.Second, 30*time.Second, same)

@@ -175,7 +175,7 @@ func (s *State) stopsForShutdown() bool {
 
 // reportedEngine returns the database's state as reported to the witness and the partner. Neither may count on a
 // host that is shutting down to take over, and every release understands "not promotable".
-func (s *State) reportedEngine() Look {
+func (s *State) reportedEngine() Observation {
 	e := s.engine
 	if s.shutdown.begun {
 		e.Promotable, e.NotPromotable = false, "its host is shutting down"

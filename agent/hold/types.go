@@ -57,15 +57,15 @@ func (r Right) String() string {
 }
 
 // Order is what the running procedure requires of this host.
-type Ask int
+type Order int
 
 // The orders.
 const (
-	AskNothing  Ask = iota
-	AskHandOver     // switchover: stop with every commit on the mirror, then release
-	AskRelease      // forced failover: stop and release, with every commit on the mirror if possible
-	AskWithhold     // forced failover without a release: grant no lease, let the others expire
-	AskUnmanage     // removal: stop managing the instance
+	OrderNone     Order = iota
+	OrderHandOver       // switchover: stop with every commit on the mirror, then release
+	OrderRelease        // forced failover: stop and release, with every commit on the mirror if possible
+	OrderWithhold       // forced failover without a release: grant no lease, let the others expire
+	OrderUnmanage       // removal: stop managing the instance
 )
 
 // Request is a change to the right that the primary requests from the witness (rule R8).
@@ -164,7 +164,7 @@ type File struct {
 
 // Observation is the result of one health check of the database. This host, its partner and the witness decide on
 // it.
-type Look struct {
+type Observation struct {
 	Began          Instant // when the check began; no field is older
 	Running        bool
 	Run            string // differs after each start of the process
@@ -229,7 +229,7 @@ type Database struct {
 }
 
 // PartnerMessage is a request or a response between the two agents of a pair.
-type Says struct {
+type PartnerMessage struct {
 	Pair               string
 	Epoch              Epoch
 	Primary            string
@@ -243,7 +243,7 @@ type Says struct {
 	ReleaseAsked       Epoch         // an operator asks the primary to release this epoch
 	ShuttingDown       bool          // the host is shutting down
 	MirrorOptional     bool          // primary: commits are released because the mirror's host is drained or shutting down
-	Engine             Look
+	Engine             Observation
 	GateAddress        string   // for the partner's TCP proxy; not used here
 	Serving            bool     // for the partner's TCP proxy; not used here
 	Addresses          []string // the host's virtual IP addresses; not used here

@@ -6,7 +6,7 @@ import "time"
 // witness lease. Any other reports at the leader's interval, and a primary then serves on its mirror's lease alone.
 func (s *State) Urgent(now Instant) bool {
 	switch {
-	case s.order != AskNothing, s.request != RequestNone, s.shutdown.begun, s.mayBeCopy(),
+	case s.order != OrderNone, s.request != RequestNone, s.shutdown.begun, s.mayBeCopy(),
 		max(s.File.Released, s.partnerReleased) >= s.File.Epoch:
 		return true
 	case !s.isPrimary():

@@ -31,7 +31,7 @@ func checkPairNames(m *witnessv1.PairAnswer) error {
 
 // checkPairState rejects impossible values. hold relies on this: with an unbounded lease or no safety margin, a
 // primary would not stop in time.
-func checkPairState(s hold.WitnessSays) error {
+func checkPairState(s hold.WitnessResponse) error {
 	t := s.Timing
 	err := cmp.Or(
 		wire.CheckOptionalName("the primary", s.Primary), wire.CheckOptionalName("the mirror", s.Mirror),

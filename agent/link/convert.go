@@ -165,7 +165,7 @@ func pairAnswer(m *witnessv1.PairAnswer, term uint64) (PairAnswer, error) {
 	a := PairAnswer{
 		Pair: m.GetPair(), Name: m.GetName(), Instance: m.GetInstance(), Mute: true, HooksRecorded: m.GetHooksRecorded(),
 	}
-	a.Says = hold.WitnessSays{Term: term, Name: m.GetName(), Refused: wire.LimitText(m.GetRefused())}
+	a.Says = hold.WitnessResponse{Term: term, Name: m.GetName(), Refused: wire.LimitText(m.GetRefused())}
 	a.IncumbentAge = m.GetIncumbentAge().AsDuration()
 	if m.GetMute() {
 		return a, nil
@@ -195,8 +195,8 @@ func pairAnswer(m *witnessv1.PairAnswer, term uint64) (PairAnswer, error) {
 const RefusedNotUnderstood = "NOT_UNDERSTOOD"
 
 // decodePairState converts the state of a forming or ready pair.
-func decodePairState(m *witnessv1.PairAnswer) (hold.WitnessSays, error) {
-	var says hold.WitnessSays
+func decodePairState(m *witnessv1.PairAnswer) (hold.WitnessResponse, error) {
+	var says hold.WitnessResponse
 	var err error
 	if says.Forming, err = decodeStage(m.GetStage()); err != nil {
 		return says, err
@@ -255,51 +255,51 @@ func decodeMode(m witnessv1.Mode) (bool, error) {
 
 // decodeProcedure returns what the running operation requires of the primary. Both hosts receive it: the mirror
 // relays a release request, and refuses leases while they are withheld.
-func decodeProcedure(p *witnessv1.Procedure) (hold.Ask, hold.Epoch, error) {
+func decodeProcedure(p *witnessv1.Procedure) (hold.Order, hold.Epoch, error) {
 	if p == nil {
-		return hold.AskNothing, 0, nil
+		return hold.OrderNone, 0, nil
 	}
 	asked, err := askOf(p.GetKind(), p.GetStep())
 	return asked, hold.Epoch(p.GetEpoch()), err
 }
 
-func askOf(kind witnessv1.ProcedureKind, step witnessv1.ProcedureStep) (hold.Ask, error) {
+func askOf(kind witnessv1.ProcedureKind, step witnessv1.ProcedureStep) (hold.Order, error) {
 	switch step {
 	case witnessv1.ProcedureStep_PROCEDURE_STEP_RELEASE, witnessv1.ProcedureStep_PROCEDURE_STEP_WITHHOLD,
 		witnessv1.ProcedureStep_PROCEDURE_STEP_FENCE, witnessv1.ProcedureStep_PROCEDURE_STEP_PROMOTE,
 		witnessv1.ProcedureStep_PROCEDURE_STEP_UNMANAGE, witnessv1.ProcedureStep_PROCEDURE_STEP_RESTART:
 	default:
-		return hold.AskNothing, unknownValue("procedure step", step)
+		return hold.OrderNone, unknownValue("procedure step", step)
 	}
 	switch kind {
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_SWITCHOVER:
 		if step == witnessv1.ProcedureStep_PROCEDURE_STEP_RELEASE {
-			return hold.AskHandOver, nil
+			return hold.OrderHandOver, nil
 		}
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED:
 		return askForced(step), nil
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_REMOVE:
 		if step == witnessv1.ProcedureStep_PROCEDURE_STEP_UNMANAGE {
-			return hold.AskUnmanage, nil
+			return hold.OrderUnmanage, nil
 		}
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_FAILOVER, witnessv1.ProcedureKind_PROCEDURE_KIND_REINSTATE,
 		witnessv1.ProcedureKind_PROCEDURE_KIND_RESTART: // the answer names the run that is to end
 	default:
-		return hold.AskNothing, unknownValue("procedure kind", kind)
+		return hold.OrderNone, unknownValue("procedure kind", kind)
 	}
-	return hold.AskNothing, nil
+	return hold.OrderNone, nil
 }
 
 // askForced also requests a release while the fencing command runs: a primary that steps down makes it
 // unnecessary.
-func askForced(step witnessv1.ProcedureStep) hold.Ask {
+func askForced(step witnessv1.ProcedureStep) hold.Order {
 	switch step {
 	case witnessv1.ProcedureStep_PROCEDURE_STEP_RELEASE, witnessv1.ProcedureStep_PROCEDURE_STEP_FENCE:
-		return hold.AskRelease
+		return hold.OrderRelease
 	case witnessv1.ProcedureStep_PROCEDURE_STEP_WITHHOLD:
-		return hold.AskWithhold
+		return hold.OrderWithhold
 	default:
-		return hold.AskNothing
+		return hold.OrderNone
 	}
 }
 

@@ -92,7 +92,7 @@ func TestHeartbeatIsWhole(t *testing.T) {
 	fill(reflect.ValueOf(&h).Elem())
 	h.Pairs[0].Calm = false
 	m := heartbeatRequest(h).GetHeartbeat()
-	m.Same = []*witnessv1.Pulse{pulse.Of(m.GetPairs()[0])} // only agents of an earlier release send it
+	m.Same = []*witnessv1.Pulse{pulse.Extract(m.GetPairs()[0])} // only agents of an earlier release send it
 	m.GetPairs()[0].GetEngine().GetWarnings()[0].Host = "filled in by the witness"
 	if forgotten := empty(m.ProtoReflect()); len(forgotten) > 0 {
 		t.Errorf("not converted: %v", forgotten)
@@ -101,9 +101,9 @@ func TestHeartbeatIsWhole(t *testing.T) {
 
 // TestSaysAreWhole: nor of what partners tell each other, either way.
 func TestSaysAreWhole(t *testing.T) {
-	var says hold.Says
+	var says hold.PartnerMessage
 	fill(reflect.ValueOf(&says).Elem())
-	m := wire.EncodePartnerPairs([]hold.Says{says})[0]
+	m := wire.EncodePartnerPairs([]hold.PartnerMessage{says})[0]
 	if forgotten := empty(m.ProtoReflect()); fmt.Sprint(forgotten) != "[witness.v1.Warning.host]" { // it is the witness's
 		t.Errorf("not converted: %v", forgotten)
 	}
@@ -149,9 +149,9 @@ func TestNoFieldOfAReportIsForgotten(t *testing.T) {
 
 // TestNoFieldOfSaysIsForgotten is the same for what partners tell each other, there and back.
 func TestNoFieldOfSaysIsForgotten(t *testing.T) {
-	var says hold.Says
+	var says hold.PartnerMessage
 	fill(reflect.ValueOf(&says).Elem())
-	got := wire.DecodePartnerPairs(wire.EncodePartnerPairs([]hold.Says{says}))[0]
+	got := wire.DecodePartnerPairs(wire.EncodePartnerPairs([]hold.PartnerMessage{says}))[0]
 	leaves(reflect.ValueOf(got), "", func(field string, v reflect.Value) {
 		if v.IsZero() != onlyHere(field) {
 			t.Errorf("%s came back: %t", field, !v.IsZero())
@@ -278,8 +278,8 @@ func change(m protoreflect.Message, f protoreflect.FieldDescriptor) {
 
 func TestSaysThereAndBack(t *testing.T) {
 	length := rapid.Custom(func(t *rapid.T) time.Duration { return time.Duration(rapid.Int64().Draw(t, "ns")) })
-	engine := rapid.Custom(func(t *rapid.T) hold.Look {
-		return hold.Look{
+	engine := rapid.Custom(func(t *rapid.T) hold.Observation {
+		return hold.Observation{
 			Running: rapid.Bool().Draw(t, "running"), Role: hold.Role(rapid.IntRange(0, 2).Draw(t, "role")),
 			SystemID: rapid.String().Draw(t, "system id"), Timeline: rapid.Uint64().Draw(t, "timeline"),
 			Position:       rapid.Uint64().Draw(t, "position"),
@@ -293,8 +293,8 @@ func TestSaysThereAndBack(t *testing.T) {
 			},
 		}
 	})
-	says := rapid.Custom(func(t *rapid.T) hold.Says {
-		return hold.Says{
+	says := rapid.Custom(func(t *rapid.T) hold.PartnerMessage {
+		return hold.PartnerMessage{
 			Pair: rapid.String().Draw(t, "pair"), Epoch: hold.Epoch(rapid.Uint64().Draw(t, "epoch")),
 			Primary:  rapid.String().Draw(t, "primary"),
 			Revision: hold.Revision(rapid.Uint64().Draw(t, "revision")),
@@ -349,12 +349,12 @@ func TestEndlessRight(t *testing.T) {
 
 // TestAsks is the whole table of what procedures ask; what is not in it asks nothing.
 func TestAsks(t *testing.T) {
-	want := map[string]hold.Ask{
-		"SWITCHOVER RELEASE": hold.AskHandOver,
-		"FORCED RELEASE":     hold.AskRelease,
-		"FORCED FENCE":       hold.AskRelease,
-		"FORCED WITHHOLD":    hold.AskWithhold,
-		"REMOVE UNMANAGE":    hold.AskUnmanage,
+	want := map[string]hold.Order{
+		"SWITCHOVER RELEASE": hold.OrderHandOver,
+		"FORCED RELEASE":     hold.OrderRelease,
+		"FORCED FENCE":       hold.OrderRelease,
+		"FORCED WITHHOLD":    hold.OrderWithhold,
+		"REMOVE UNMANAGE":    hold.OrderUnmanage,
 	}
 	for kind := range witnessv1.ProcedureKind_name {
 		for step := range witnessv1.ProcedureStep_name {
@@ -370,7 +370,7 @@ func TestAsks(t *testing.T) {
 			}
 		}
 	}
-	if got, epoch, err := decodeProcedure(nil); got != hold.AskNothing || epoch != 0 || err != nil {
+	if got, epoch, err := decodeProcedure(nil); got != hold.OrderNone || epoch != 0 || err != nil {
 		t.Errorf("no procedure: %v, %d, %v", got, epoch, err)
 	}
 }
@@ -434,7 +434,7 @@ func TestMute(t *testing.T) {
 				t.Errorf("error %v, want %q", err, tt.want)
 			}
 			want := PairAnswer{Pair: "p-1", Name: "sales", Instance: "main", Mute: true}
-			want.Says = hold.WitnessSays{Term: 7, Name: "sales", Refused: "NO"}
+			want.Says = hold.WitnessResponse{Term: 7, Name: "sales", Refused: "NO"}
 			if tt.want != "" {
 				want.Says.Refused = RefusedNotUnderstood
 			}
@@ -545,7 +545,7 @@ func TestText(t *testing.T) {
 	}
 	latin := "connexion refus\xe9e"
 	m := heartbeatRequest(Heartbeat{Pairs: []PairReport{{Report: hold.Report{
-		Complaint: latin, Engine: hold.Look{SystemID: latin, Shown: hold.Shown{NotPromotable: latin}},
+		Complaint: latin, Engine: hold.Observation{SystemID: latin, Shown: hold.Shown{NotPromotable: latin}},
 	}}}})
 	if _, err := proto.Marshal(m); err != nil {
 		t.Errorf("a heartbeat with words in Latin-1 cannot be sent: %v", err)

@@ -61,3 +61,12 @@ func Describe(
 ) (Description, error) {
 	return partner.Describe(ctx, endpoint, dial, who, accept, pair)
 }
+
+// Greet is the former name of [CheckTLS].
+//
+// Deprecated: use [CheckTLS].
+func Greet(
+	ctx context.Context, endpoint string, dial wire.DialFunc, who *identity.Keeper, accept identity.Accept,
+) (serves bool, do string, err error) {
+	return CheckTLS(ctx, endpoint, dial, who, accept)
+}

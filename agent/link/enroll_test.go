@@ -63,7 +63,7 @@ func TestNextNodeIsAsked(t *testing.T) {
 				n, house := newNetwork(), identitytest.New(t, "house")
 				first, second := &office{refusal: tt.refusal}, &office{}
 				for address, o := range map[string]*office{"n1:7401": first, "n2:7401": second} {
-					listener, creds := identitytest.Behind(n.listen(address), house.Keeper(identity.Node, address[:2]), nil)
+					listener, creds := identitytest.WrapListener(n.listen(address), house.Keeper(identity.Node, address[:2]), nil)
 					server := grpc.NewServer(creds)
 					witnessv1.RegisterEnrollServiceServer(server, o)
 					go func() { _ = server.Serve(listener) }()

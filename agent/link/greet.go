@@ -12,10 +12,10 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// Greet tests whether this host and an endpoint accept each other's certificates. It makes a health check call
+// CheckTLS tests whether this host and an endpoint accept each other's certificates. It makes a health check call
 // after the handshake, because in TLS 1.3 only the first response shows a rejection. serves is the peer's health,
 // and do is the remedy for a certificate error.
-func Greet(
+func CheckTLS(
 	ctx context.Context, endpoint string, dial wire.DialFunc, who *identity.Keeper, accept identity.Accept,
 ) (serves bool, do string, err error) {
 	if dial == nil {

@@ -112,7 +112,7 @@ type formerPartner struct {
 func TestDescribeFormerRelease(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		n, house := newNetwork(), identitytest.New(t, "house")
-		listener, credentials := identitytest.Behind(n.listen("db2.example:1"), house.Keeper(identity.Host, "db2"), nil)
+		listener, credentials := identitytest.WrapListener(n.listen("db2.example:1"), house.Keeper(identity.Host, "db2"), nil)
 		server := grpc.NewServer(credentials)
 		witnessv1.RegisterPartnerServiceServer(server, formerPartner{})
 		ended := make(chan struct{})

@@ -172,7 +172,7 @@ func TestFlood(t *testing.T) {
 		b := newHostAs(t, n, "db2", house.Keeper(identity.Host, "db2"))
 		defer b.end()
 		b.SetPeers(map[string]string{"db1": ""})
-		b.set(func(_ context.Context, _ string, says []hold.Says) ([]hold.Says, error) {
+		b.set(func(_ context.Context, _ string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error) {
 			time.Sleep(time.Microsecond) // or virtual time would stand still
 			return says, nil
 		})

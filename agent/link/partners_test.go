@@ -39,7 +39,7 @@ type host struct {
 	end           func()
 
 	mu        sync.Mutex
-	reply     func(ctx context.Context, from string, says []hold.Says) ([]hold.Says, error)
+	reply     func(ctx context.Context, from string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error)
 	described []byte // by itself
 }
 
@@ -49,13 +49,15 @@ func newHost(t *testing.T, n *network, name string) *host { return newHostAs(t, 
 func newHostAs(t *testing.T, n *network, name string, who *identity.Keeper) *host {
 	t.Helper()
 	h := &host{name: name, address: name + ".example:7412"}
-	h.reply = func(_ context.Context, _ string, says []hold.Says) ([]hold.Says, error) { return says, nil }
+	h.reply = func(_ context.Context, _ string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error) {
+		return says, nil
+	}
 	h.Partners = partner.NewPartners(partner.Options{
 		Host: name, Start: "start of " + name, Dial: n.dial, Identity: who,
-		OnAnswer: func(partner string, sequence uint64, says []hold.Says) {
+		OnAnswer: func(partner string, sequence uint64, says []hold.PartnerMessage) {
 			h.answers.add(fmt.Sprintf("%s %d %d", partner, sequence, len(says)))
 		},
-		OnAsk: func(ctx context.Context, from string, says []hold.Says) ([]hold.Says, error) {
+		OnAsk: func(ctx context.Context, from string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error) {
 			h.asked.add(from + " " + epochs(says))
 			h.mu.Lock()
 			reply := h.reply
@@ -85,7 +87,7 @@ func newHostAs(t *testing.T, n *network, name string, who *identity.Keeper) *hos
 	return h
 }
 
-func epochs(says []hold.Says) string {
+func epochs(says []hold.PartnerMessage) string {
 	var s []string
 	for _, say := range says {
 		s = append(s, fmt.Sprint(say.Epoch))
@@ -95,11 +97,11 @@ func epochs(says []hold.Says) string {
 
 // ask sends a request that can be told from others by its epoch, which is the sequence.
 func (h *host) ask(partner string, sequence uint64) {
-	h.Send(partner, sequence, []hold.Says{{Pair: "p-1", Epoch: hold.Epoch(sequence)}})
+	h.Send(partner, sequence, []hold.PartnerMessage{{Pair: "p-1", Epoch: hold.Epoch(sequence)}})
 	synctest.Wait()
 }
 
-func (h *host) set(reply func(context.Context, string, []hold.Says) ([]hold.Says, error)) {
+func (h *host) set(reply func(context.Context, string, []hold.PartnerMessage) ([]hold.PartnerMessage, error)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.reply = reply
@@ -121,19 +123,19 @@ func TestPartnersTalk(t *testing.T) {
 		_, a, b := couple(t)
 		defer b.end()
 		defer a.end()
-		says := []hold.Says{
+		says := []hold.PartnerMessage{
 			{
 				Pair: "p-1", Epoch: 4, Primary: "db1", Revision: 9, Longest: 3 * time.Second, Released: 3,
 				ReleasedEverything: true, AskLease: true, ReleaseAsked: 4,
-				Engine: hold.Look{Running: true, Role: hold.RolePrimary, Position: 77, Commits: hold.CommitsHeld},
+				Engine: hold.Observation{Running: true, Role: hold.RolePrimary, Position: 77, Commits: hold.CommitsHeld},
 			},
 			{Pair: "p-2", Refused: "FORMING"},
 		}
-		var got []hold.Says
-		b.set(func(_ context.Context, from string, asked []hold.Says) ([]hold.Says, error) {
+		var got []hold.PartnerMessage
+		b.set(func(_ context.Context, from string, asked []hold.PartnerMessage) ([]hold.PartnerMessage, error) {
 			expect(t, "from", from, "db1")
 			got = asked
-			return []hold.Says{{Pair: "p-1", Epoch: 4, Lease: 3 * time.Second}}, nil
+			return []hold.PartnerMessage{{Pair: "p-1", Epoch: 4, Lease: 3 * time.Second}}, nil
 		})
 		a.Send("db2", 1, says)
 		synctest.Wait()
@@ -225,7 +227,7 @@ func TestPartnersDoNotWaitForEachOther(t *testing.T) {
 			defer b.end()
 			peers[name] = b.address
 			if name == "stuck" {
-				b.set(func(ctx context.Context, _ string, _ []hold.Says) ([]hold.Says, error) {
+				b.set(func(ctx context.Context, _ string, _ []hold.PartnerMessage) ([]hold.PartnerMessage, error) {
 					<-ctx.Done()
 					return nil, ctx.Err()
 				})
@@ -256,7 +258,7 @@ func TestSlowAnswers(t *testing.T) {
 		_, a, b := couple(t)
 		defer b.end()
 		defer a.end()
-		b.set(func(ctx context.Context, _ string, says []hold.Says) ([]hold.Says, error) {
+		b.set(func(ctx context.Context, _ string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error) {
 			if says[0].Epoch == 1 {
 				<-ctx.Done()
 				return nil, ctx.Err()
@@ -290,9 +292,9 @@ func TestBlockedPartner(t *testing.T) {
 		defer fake.serve(n, "db2.example:7412")()
 		a.SetPeers(map[string]string{"db2": "db2.example:7412"})
 		synctest.Wait()
-		says := make([]hold.Says, 100)
+		says := make([]hold.PartnerMessage, 100)
 		for i := range says {
-			says[i] = hold.Says{Pair: "p", Refused: strings.Repeat("x", 1000)}
+			says[i] = hold.PartnerMessage{Pair: "p", Refused: strings.Repeat("x", 1000)}
 		}
 		began := time.Now()
 		for sequence := uint64(1); sequence < 100; sequence++ {
@@ -622,11 +624,13 @@ func TestOverTCP(t *testing.T) {
 	}
 	answered := make(chan uint64, 100)
 	a := partner.NewPartners(partner.Options{
-		Host: "db1", Start: "s", OnAnswer: func(_ string, sequence uint64, _ []hold.Says) { answered <- sequence },
+		Host: "db1", Start: "s", OnAnswer: func(_ string, sequence uint64, _ []hold.PartnerMessage) { answered <- sequence },
 	})
 	b := partner.NewPartners(partner.Options{
 		Host: "db2", Start: "s",
-		OnAsk: func(_ context.Context, _ string, says []hold.Says) ([]hold.Says, error) { return says, nil },
+		OnAsk: func(_ context.Context, _ string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error) {
+			return says, nil
+		},
 	})
 	address := listener.Addr().String()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -646,7 +650,7 @@ func TestOverTCP(t *testing.T) {
 	ticker := time.NewTicker(10 * time.Millisecond)
 	defer ticker.Stop()
 	for sequence := uint64(1); ctx.Err() == nil; sequence++ {
-		a.Send("db2", sequence, []hold.Says{{Pair: "p-1"}})
+		a.Send("db2", sequence, []hold.PartnerMessage{{Pair: "p-1"}})
 		select {
 		case <-answered:
 			cancel()

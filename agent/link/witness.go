@@ -103,7 +103,7 @@ type PairAnswer struct {
 	// only Term, Name and Refused, for display, and must not be passed to hold.Step.
 	Mute bool
 	// Says has a zero Sent, because only the sender knows when the heartbeat was sent (rule R1).
-	Says hold.WitnessSays
+	Says hold.WitnessResponse
 	// HooksRecorded: hooks of this start of the agent up to this sequence need not be reported again. It holds for
 	// a mute answer too.
 	HooksRecorded uint64

@@ -11,7 +11,7 @@ import (
 type (
 	EpochFile   = state.EpochFile
 	MarkFile    = state.MarkFile
-	Memory      = state.Memory
+	Memory      = state.Store
 	Silence     = state.Silence
 	SilenceFile = state.SilenceFile
 )

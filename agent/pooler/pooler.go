@@ -80,8 +80,8 @@ func hasPassword(console string) bool {
 	return has || u.Query().Has("password") || u.Query().Has("sslpassword")
 }
 
-// Place returns a console's host and port for display. The rest of the connection string may be sensitive.
-func Place(console string) string {
+// ConsoleAddress returns a console's host and port for display. The rest of the connection string may be sensitive.
+func ConsoleAddress(console string) string {
 	c, err := parse(console)
 	if err != nil {
 		return "a console that is not understood"
@@ -148,7 +148,7 @@ func (p *Poolers) Pause(ctx context.Context) {
 			if err := t.sendCommand(ctx, "PAUSE"); err != nil {
 				failed.Store(true)
 				p.log.WarnContext(ctx, "PgBouncer PAUSE incomplete; clients in a transaction will be disconnected",
-					"console", Place(t.console), "database", t.database, "error", err)
+					"console", ConsoleAddress(t.console), "database", t.database, "error", err)
 			}
 		})
 	}
@@ -253,7 +253,7 @@ func (p *Poolers) resumeTarget(ctx context.Context, t target, late time.Duration
 			continue
 		}
 		if !failed && ctx.Err() == nil {
-			p.log.WarnContext(ctx, "PgBouncer RESUME failed, clients may still wait; retrying", "console", Place(t.console),
+			p.log.WarnContext(ctx, "PgBouncer RESUME failed, clients may still wait; retrying", "console", ConsoleAddress(t.console),
 				"database", t.database, "error", err)
 		}
 		if failed {

@@ -317,7 +317,7 @@ func TestPasswords(t *testing.T) {
 		"postgres://witness@pool1:6432/?application_name=x": "pool1:6432", "host=::1 port=6432 user=witness": "[::1]:6432",
 	} {
 		err := Config{Consoles: []string{console}, Databases: []string{"payroll"}, Wait: time.Second}.Validate()
-		if got := Place(console); err != nil || got != want {
+		if got := ConsoleAddress(console); err != nil || got != want {
 			t.Errorf("%s: %v, shown as %s", console, err, got)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 // Incarnation identifies this boot of this machine (rule R17). A restart of the agent keeps it. A copy of the machine
 // has another boot ID, and a copy of a container, which may share the kernel, has another state directory. Two agents
 // that agree in both are kept apart by [Memory.Lock].
-func (m Memory) Incarnation() (string, error) {
+func (m Store) Incarnation() (string, error) {
 	if m.boot == "" {
 		return rand.Text(), nil // every start counts as a reboot, which is safe
 	}

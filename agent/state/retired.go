@@ -12,7 +12,7 @@ import (
 type RetiredFile struct{ Path string }
 
 // Retired returns an instance's file.
-func (m Memory) Retired(instance string) RetiredFile {
+func (m Store) Retired(instance string) RetiredFile {
 	return RetiredFile{Path: filepath.Join(m.stateDir, instance+".retired")}
 }
 

@@ -19,7 +19,7 @@ type Silence struct {
 type SilenceFile struct{ path, boot string }
 
 // Silence returns an instance's SilenceFile.
-func (m Memory) Silence(instance string) SilenceFile {
+func (m Store) Silence(instance string) SilenceFile {
 	return SilenceFile{path: filepath.Join(m.runDir, instance+".silence"), boot: m.boot}
 }
 

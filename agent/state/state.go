@@ -16,37 +16,37 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// Memory locates one agent's files for the current boot.
-type Memory struct{ stateDir, runDir, boot string }
+// Store locates one agent's files for the current boot.
+type Store struct{ stateDir, runDir, boot string }
 
 // In returns the files in the given directories.
-func In(stateDir, runDir string) Memory {
-	return Memory{stateDir: stateDir, runDir: runDir, boot: clock.BootID()}
+func In(stateDir, runDir string) Store {
+	return Store{stateDir: stateDir, runDir: runDir, boot: clock.BootID()}
 }
 
 // Epoch is an instance's epoch file.
-func (m Memory) Epoch(instance string) EpochFile {
+func (m Store) Epoch(instance string) EpochFile {
 	return EpochFile{path: filepath.Join(m.stateDir, instance+".epoch")}
 }
 
 // Mark is an instance's mark.
-func (m Memory) Mark(instance string) MarkFile {
+func (m Store) Mark(instance string) MarkFile {
 	return MarkFile{path: filepath.Join(m.runDir, instance+".mark"), boot: m.boot}
 }
 
 // Held returns the path of the file that exists while an instance's PgBouncer may be paused.
-func (m Memory) Held(instance string) string { return filepath.Join(m.stateDir, instance+".held") }
+func (m Store) Held(instance string) string { return filepath.Join(m.stateDir, instance+".held") }
 
 // Lock excludes a second agent: two loops with one epoch file would make conflicting promises.
-func (m Memory) Lock() (*os.File, error) { return safefile.Lock(m.lockPath()) }
+func (m Store) Lock() (*os.File, error) { return safefile.Lock(m.lockPath()) }
 
 // InUse reports whether an agent is running.
-func (m Memory) InUse() bool { return safefile.Locked(m.lockPath()) }
+func (m Store) InUse() bool { return safefile.IsLocked(m.lockPath()) }
 
-func (m Memory) lockPath() string { return filepath.Join(m.stateDir, "lock") }
+func (m Store) lockPath() string { return filepath.Join(m.stateDir, "lock") }
 
 // AgentID reads or creates the state directory's ID, which distinguishes two agents that claim the same host.
-func (m Memory) AgentID() (string, error) {
+func (m Store) AgentID() (string, error) {
 	path := filepath.Join(m.stateDir, "agent-id")
 	raw, err := os.ReadFile(path)
 	if err == nil {

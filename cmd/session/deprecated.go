@@ -10,10 +10,10 @@ import (
 )
 
 // Outlive calls [hangup.Outlive].
-func Outlive() { hangup.Outlive() }
+func Outlive() { hangup.Ignore() }
 
 // Unread calls [hangup.Unread].
-func Unread() (stop func()) { return hangup.Unread() }
+func Unread() (stop func()) { return hangup.IgnoreBrokenPipe() }
 
 // Within calls [hangup.Within].
-func Within(ctx context.Context) context.Context { return hangup.Within(ctx) }
+func Within(ctx context.Context) context.Context { return hangup.CancelOnHangup(ctx) }

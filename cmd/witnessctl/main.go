@@ -16,5 +16,5 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	// The first interrupt cancels the command, which reports what keeps running. The second kills the process.
 	context.AfterFunc(ctx, stop)
-	os.Exit(cli.Run(hangup.Within(ctx), os.Args[1:]))
+	os.Exit(cli.Run(hangup.CancelOnHangup(ctx), os.Args[1:]))
 }

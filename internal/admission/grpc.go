@@ -9,9 +9,9 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// Inside returns the credentials for a gRPC server behind a [Listener], which has already done the handshake. The
-// listener also counts gRPC's own rejections.
-func Inside() credentials.TransportCredentials { return inside{} }
+// ServerCredentials returns the credentials for a gRPC server behind a [Listener], which has already done the
+// handshake. The listener also counts gRPC's own rejections.
+func ServerCredentials() credentials.TransportCredentials { return inside{} }
 
 type inside struct {
 	credentials.TransportCredentials

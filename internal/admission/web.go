@@ -12,7 +12,7 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// Web is the reason of those who were rejected by a server of [NewWeb].
+// Web is the reason of those who were rejected by a server of [NewHTTPServer].
 const Web = "http"
 
 // Limits of the HTTP server. Responses are small, so timeouts are short.
@@ -25,10 +25,10 @@ const (
 	webOfAll   = 1024
 )
 
-// NewWeb returns a plain HTTP server for metrics, health and role endpoints. Clients are unauthenticated, so
+// NewHTTPServer returns a plain HTTP server for metrics, health and role endpoints. Clients are unauthenticated, so
 // limits apply per address. At a limit the longest idle connection is evicted, so idle connections cannot block
 // real requests.
-func NewWeb(h http.Handler, turned func(why string), log *slog.Logger) *http.Server {
+func NewHTTPServer(h http.Handler, turned func(why string), log *slog.Logger) *http.Server {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}

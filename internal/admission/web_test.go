@@ -21,7 +21,7 @@ func TestWeb(t *testing.T) {
 	const connections = 600
 	var turned atomic.Int64
 	asked, crowded := make(chan struct{}), make(chan struct{})
-	server := admission.NewWeb(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server := admission.NewHTTPServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/slow" {
 			close(asked)
 			<-crowded

@@ -86,8 +86,8 @@ func (f conformanceFlags) run(cmd *cobra.Command) error {
 	}
 	o.Output = cmd.OutOrStdout()
 	// The cleanup must run even when the terminal or the reader of a pipe goes away.
-	defer hangup.Unread()()
-	report, err := conformance.Run(hangup.Within(cmd.Context()), o)
+	defer hangup.IgnoreBrokenPipe()()
+	report, err := conformance.Run(hangup.CancelOnHangup(cmd.Context()), o)
 	switch failed := report.Count(conformance.Fail); {
 	case errors.Is(err, conformance.ErrRefused):
 		return cmdio.UsageError(err)
@@ -120,7 +120,7 @@ func (f conformanceFlags) toOptions() (conformance.Options, error) {
 		})
 	}
 	o.Cut, o.Heal = conformance.Command(f.cut), conformance.Command(f.heal)
-	o.Login.TakeWords()
+	o.Login.NormalizeEnums()
 	if o.Login.User != "" && o.Login.PasswordFile == "" {
 		o.Login.PasswordEnv = cmp.Or(o.Login.PasswordEnv, "MSSQL_SA_PASSWORD")
 		if len(o.Servers) > 0 && os.Getenv(o.Login.PasswordEnv) == "" {

@@ -46,7 +46,7 @@ It may reload a server but never restarts one. --fix --dry-run only prints the c
 
 Exit codes: 0 no errors (warnings are allowed), 1 a check found an error, 2 wrong usage or configuration.`,
 	}, func(cmd *cobra.Command, c config.Config) error {
-		return flags.runChecks(hangup.Within(cmd.Context()), cmd.OutOrStdout(), c)
+		return flags.runChecks(hangup.CancelOnHangup(cmd.Context()), cmd.OutOrStdout(), c)
 	})
 	cmd.Flags().StringVarP(&flags.output, "output", "o", "table", "output `format`: table or json")
 	cmd.Flags().BoolVar(&flags.json, "json", false, "same as --output json")

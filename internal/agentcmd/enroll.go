@@ -26,7 +26,7 @@ in the configuration's tls section. The agent renews the certificate after two t
 		if err != nil {
 			return err
 		}
-		who, err := certificate.Enroll(hangup.Within(cmd.Context()), c, token)
+		who, err := certificate.Enroll(hangup.CancelOnHangup(cmd.Context()), c, token)
 		if err != nil {
 			return err
 		}

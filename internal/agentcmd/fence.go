@@ -117,7 +117,7 @@ background process and returns immediately; with --wait it stays in the foregrou
 			return startDetached(c.File, "fence", "at-end", "--wait") // runs in the root directory
 		}
 		log := newLogger(cmd.ErrOrStderr(), c.Log)
-		hangup.Outlive()
+		hangup.Ignore()
 		return deadman.AtEnd(cmd.Context(), c, deadman.Options{Logger: log.With(slog.String("command", "fence at-end"))})
 	})
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait in the foreground")
@@ -133,7 +133,7 @@ the agent starts this watchdog process itself. Elsewhere the kernel fence, or sy
 is stronger. It exits after a minute without an agent.`,
 	}, func(cmd *cobra.Command, c config.Config) error {
 		log := newLogger(cmd.ErrOrStderr(), c.Log)
-		hangup.Outlive()
+		hangup.Ignore()
 		return deadman.Guard(cmd.Context(), c, deadman.Options{Logger: log.With(slog.String("command", "fence guard"))})
 	})
 }

@@ -31,7 +31,7 @@ When the host shuts down, the agent first switches its primaries over and stops 
 Under systemd it detects a shutdown itself; elsewhere send it SIGUSR1 and wait until it exits.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			hangup.Outlive()
+			hangup.Ignore()
 			return runAgent(cmd.Context(), path, insecure, cmd.ErrOrStderr())
 		},
 	}
@@ -49,7 +49,7 @@ func runAgent(ctx context.Context, path string, insecure bool, logs io.Writer) e
 	}
 	log := newLogger(logs, c.Log)
 	c.Insecure = insecure
-	closed, err := c.CloseAtRest()
+	closed, err := c.RestrictPermissions()
 	for _, what := range closed {
 		log.WarnContext(ctx, "removed other users' access", "what", what)
 	}
@@ -58,7 +58,7 @@ func runAgent(ctx context.Context, path string, insecure bool, logs io.Writer) e
 	}
 	raiseProcsForGates(c)
 	a, err := agent.New(c, agent.Options{
-		Logger: log, Version: version.This().String(), StartGuard: guardStarter(path), Control: true,
+		Logger: log, Version: version.Current().String(), StartGuard: guardStarter(path), Control: true,
 	})
 	if err != nil {
 		return err

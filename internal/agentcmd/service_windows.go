@@ -82,7 +82,7 @@ func readPassword(path string) (string, error) {
 	if path == "" {
 		return "", nil
 	}
-	password, err := textfile.Secret(path)
+	password, err := textfile.ReadSecret(path)
 	if err != nil {
 		return "", fmt.Errorf("read the account's password: %w", err)
 	}
@@ -94,7 +94,7 @@ func installService(config, account, password string) error {
 	if err != nil {
 		return fmt.Errorf("find this program: %w", err)
 	}
-	if err := safefile.CloseDataDir(account); err != nil {
+	if err := safefile.RestrictDataDir(account); err != nil {
 		return err
 	}
 	manager, err := mgr.Connect()

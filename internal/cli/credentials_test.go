@@ -27,7 +27,7 @@ func secureNodes(t *testing.T, who *identity.Keeper) string {
 		if err != nil {
 			t.Fatal(err)
 		}
-		listener, credentials := identitytest.Behind(l, who, nil)
+		listener, credentials := identitytest.WrapListener(l, who, nil)
 		server, ended := grpc.NewServer(credentials), make(chan struct{})
 		go func() {
 			defer close(ended)

@@ -45,7 +45,7 @@ func systemEnvironment() environment {
 		dial: func(ctx context.Context, address string) (net.Conn, error) {
 			return dialer.DialContext(ctx, "tcp", address)
 		},
-		ignoreBrokenPipe: hangup.Unread,
+		ignoreBrokenPipe: hangup.IgnoreBrokenPipe,
 	}
 }
 

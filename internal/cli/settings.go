@@ -115,7 +115,7 @@ func (r *runner) loadSettings() (*settings, error) {
 	if r.globals.noColor || r.getenv("NO_COLOR") != "" || r.getenv("TERM") == "dumb" {
 		s.Color = false
 	}
-	s.Output = textfile.Word(s.Output, outputTable, outputJSON, outputYAML)
+	s.Output = textfile.MatchWord(s.Output, outputTable, outputJSON, outputYAML)
 	if r.globals.json {
 		if r.globals.output != "" && s.Output != outputJSON {
 			return nil, usage.Errorf("--json conflicts with --output %s", r.globals.output)
@@ -160,7 +160,7 @@ func (r *runner) loadFile(s *settings) error {
 			Remedy: "name an existing file with --config or " + envConfig}
 	}
 	read := *s
-	err = textfile.YAML(raw, &read)
+	err = textfile.DecodeYAML(raw, &read)
 	switch {
 	case errors.Is(err, io.EOF): // nothing but comments
 	case err == nil:

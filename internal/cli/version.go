@@ -26,7 +26,7 @@ func (r *runner) printVersion(context.Context, []string) error {
 	if r.settings.Output == outputTable {
 		return r.write(version.Line(program) + "\n")
 	}
-	this := version.This()
+	this := version.Current()
 	raw, err := json.Marshal(output.Version{
 		Version: this.String(), Commit: this.Commit, Modified: this.Modified, Go: runtime.Version(),
 		Platform: version.Platform(),

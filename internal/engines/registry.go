@@ -71,7 +71,7 @@ func postgresSpec(c *postgres.Config) Spec {
 			return postgres.New(*c, log)
 		},
 		CheckSecrets: func(instance string) error {
-			return safefile.CheckClosed("replication_passfile of instance "+instance, c.ReplicationPassfile)
+			return safefile.CheckPrivate("replication_passfile of instance "+instance, c.ReplicationPassfile)
 		},
 		NewExaminer: func(bool) (engine.Examiner, error) { return postgres.NewExaminer(*c, slog.New(slog.DiscardHandler)) },
 		FreeFormerMirror: func(ctx context.Context, report func(string)) error {
@@ -96,11 +96,11 @@ func mariaDBSpec(c *mariadb.Config) Spec {
 		},
 		Normalize: func() {
 			c.MirrorSync = mariadb.MirrorSync(
-				textfile.Word(string(c.MirrorSync), string(mariadb.SyncDisk), string(mariadb.SyncMemory)))
+				textfile.MatchWord(string(c.MirrorSync), string(mariadb.SyncDisk), string(mariadb.SyncMemory)))
 		},
 		CheckSecrets: func(instance string) error {
-			return errors.Join(safefile.CheckClosed("password_file of instance "+instance, c.PasswordFile),
-				safefile.CheckClosed("replication_password_file of instance "+instance, c.ReplicationPasswordFile))
+			return errors.Join(safefile.CheckPrivate("password_file of instance "+instance, c.PasswordFile),
+				safefile.CheckPrivate("replication_password_file of instance "+instance, c.ReplicationPasswordFile))
 		},
 		CheckConflict: func(other Spec, name string) error {
 			// A second server would take over the socket, and the agent would manage the wrong one.
@@ -113,7 +113,7 @@ func mariaDBSpec(c *mariadb.Config) Spec {
 		Setup: &Setup{
 			Find:   findInto(mariadb.Find, func(s Sections) *mariadb.Config { return s.MariaDB }),
 			Values: map[string]string{"data_dir": c.DataDir, "socket": c.Socket, "os_user": c.OSUser},
-			Vacate: func(context.Context, string, bool) ([]engine.Mended, error) { return nil, mariadb.Vacant(*c) },
+			Vacate: func(context.Context, string, bool) ([]engine.Fix, error) { return nil, mariadb.CheckEmpty(*c) },
 		},
 	}
 }
@@ -134,9 +134,9 @@ func sqlServerSpec[E engine.Engine](
 			c.StateFile = statePrefix + ".sqlserver"
 			return open(*c, log)
 		},
-		Normalize: c.TakeWords,
+		Normalize: c.NormalizeEnums,
 		CheckSecrets: func(instance string) error {
-			return safefile.CheckOwn("password_file of instance "+instance, c.PasswordFile)
+			return safefile.CheckPrivateAndOwned("password_file of instance "+instance, c.PasswordFile)
 		},
 		CheckConflict: func(other Spec, name string) error {
 			// A fence closes the server's port or kills its process, so one pair's failover would take down the other.
@@ -173,5 +173,5 @@ func sameListener(a, b string) bool {
 	hostA, portA, errA := net.SplitHostPort(a)
 	hostB, portB, errB := net.SplitHostPort(b)
 	return errA == nil && errB == nil && portA == portB &&
-		(strings.EqualFold(hostA, hostB) || engine.AnyHost(hostA) || engine.AnyHost(hostB))
+		(strings.EqualFold(hostA, hostB) || engine.IsWildcardHost(hostA) || engine.IsWildcardHost(hostB))
 }

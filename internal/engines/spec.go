@@ -72,7 +72,7 @@ type Setup struct {
 	// Values are the section's keys to fill into the example, other than listen and advertise.
 	Values map[string]string
 	// Vacate clears the data directory for a clone of partner (host:port). With force, it may move user data away.
-	Vacate func(ctx context.Context, partner string, force bool) ([]engine.Mended, error)
+	Vacate func(ctx context.Context, partner string, force bool) ([]engine.Fix, error)
 }
 
 // Lookup returns the named engine, or the zero Spec if there is none.

@@ -8,8 +8,9 @@ import (
 	"syscall"
 )
 
-// Within returns a context that SIGHUP cancels, so that a command cleans up. Under nohup the signal stays ignored.
-func Within(ctx context.Context) context.Context {
+// CancelOnHangup returns a context that SIGHUP cancels, so that a command cleans up. Under nohup the signal stays
+// ignored.
+func CancelOnHangup(ctx context.Context) context.Context {
 	if signal.Ignored(syscall.SIGHUP) {
 		return ctx
 	}
@@ -18,11 +19,11 @@ func Within(ctx context.Context) context.Context {
 	return ctx
 }
 
-// Outlive ignores SIGHUP and SIGPIPE, so that a daemon survives a logout or the exit of its log reader.
-func Outlive() { signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP, syscall.SIGPIPE) }
+// Ignore ignores SIGHUP and SIGPIPE, so that a daemon survives a logout or the exit of its log reader.
+func Ignore() { signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP, syscall.SIGPIPE) }
 
-// Unread ignores SIGPIPE until stop is called.
-func Unread() (stop func()) {
+// IgnoreBrokenPipe ignores SIGPIPE until stop is called.
+func IgnoreBrokenPipe() (stop func()) {
 	c := make(chan os.Signal, 1)
 	signal.Notify(c, syscall.SIGPIPE)
 	return func() { signal.Stop(c) }

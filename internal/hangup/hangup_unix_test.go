@@ -67,9 +67,9 @@ func TestSession(t *testing.T) {
 func child(what string) int {
 	ctx := context.Background()
 	if what == "within" {
-		ctx = hangup.Within(ctx)
+		ctx = hangup.CancelOnHangup(ctx)
 	} else {
-		hangup.Outlive()
+		hangup.Ignore()
 	}
 	fmt.Println("ready")
 	select {

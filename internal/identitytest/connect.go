@@ -47,9 +47,9 @@ func Connect(t testing.TB, from, to *identity.Keeper, expected, accepted identit
 	return dialed, called, err
 }
 
-// Behind wraps l in an admission listener without limits, and returns the matching gRPC option. A nil Keeper
+// WrapListener wraps l in an admission listener without limits, and returns the matching gRPC option. A nil Keeper
 // disables TLS.
-func Behind(l net.Listener, k *identity.Keeper, accept identity.Accept) (net.Listener, grpc.ServerOption) {
+func WrapListener(l net.Listener, k *identity.Keeper, accept identity.Accept) (net.Listener, grpc.ServerOption) {
 	if k == nil {
 		return l, grpc.Creds(insecure.NewCredentials())
 	}
@@ -60,5 +60,5 @@ func Behind(l net.Listener, k *identity.Keeper, accept identity.Accept) (net.Lis
 			Shake: 5 * time.Second, ShakesOfOne: many, Shakes: many, Strangers: many,
 			OpenOf: func(identity.Identity) int { return many },
 		},
-	}), grpc.Creds(admission.Inside())
+	}), grpc.Creds(admission.ServerCredentials())
 }

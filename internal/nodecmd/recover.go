@@ -51,10 +51,10 @@ func recoverCommand() *cobra.Command {
 				return err
 			}
 			c.Insecure = insecure
-			if err := c.CheckAtRest(); err != nil {
+			if err := c.CheckPermissions(); err != nil {
 				return &configError{err}
 			}
-			hangup.Outlive()
+			hangup.Ignore()
 			options.Log = offlineLogger(cmd, c.Log)
 			r, err := witnessd.Recover(cmd.Context(), c, options)
 			if err != nil {

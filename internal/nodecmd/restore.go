@@ -58,10 +58,10 @@ expired and both agents have reported their state; see "witnessctl pair explain"
 				return err
 			}
 			c.Insecure = insecure
-			if err := c.CheckAtRest(); err != nil {
+			if err := c.CheckPermissions(); err != nil {
 				return &configError{err}
 			}
-			hangup.Outlive()
+			hangup.Ignore()
 			file, err := os.Open(snapshot)
 			if err != nil {
 				return fmt.Errorf("open the backup: %w", err)

@@ -44,17 +44,17 @@ A data directory that was created with --insecure can only be opened with --inse
 to TLS, see docs/operations.md.`,
 		Args: usageArgs(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			hangup.Outlive()
+			hangup.Ignore()
 			c, err := loadConfig(path)
 			if err != nil {
 				return err
 			}
 			c.Insecure = insecure
-			if err := errors.Join(c.CheckAtRest(), c.CheckRecovery()); err != nil {
+			if err := errors.Join(c.CheckPermissions(), c.CheckRecovery()); err != nil {
 				return &configError{err}
 			}
 			n, err := witnessd.New(c, witnessd.Options{
-				Log: witnessd.NewLogger(cmd.ErrOrStderr(), c.Log), Version: version.This().String(), OnFault: exitOnFault,
+				Log: witnessd.NewLogger(cmd.ErrOrStderr(), c.Log), Version: version.Current().String(), OnFault: exitOnFault,
 			})
 			if err != nil {
 				return err

@@ -13,7 +13,7 @@ func TestListIsNoPlace(t *testing.T) {
 	var c struct {
 		Place place.Place `yaml:"place"`
 	}
-	if err := textfile.YAML([]byte("place: {site: [a, b]}\n"), &c); err == nil || !strings.Contains(err.Error(), "place.site") {
+	if err := textfile.DecodeYAML([]byte("place: {site: [a, b]}\n"), &c); err == nil || !strings.Contains(err.Error(), "place.site") {
 		t.Errorf("got %v, want an error that names place.site", err)
 	}
 }
@@ -35,7 +35,7 @@ func TestPlace(t *testing.T) {
 		var c struct {
 			Place place.Place `yaml:"place"`
 		}
-		if err := textfile.YAML([]byte("place: "+test.typed+"\n"), &c); err != nil {
+		if err := textfile.DecodeYAML([]byte("place: "+test.typed+"\n"), &c); err != nil {
 			t.Errorf("%s: %v", test.typed, err)
 			continue
 		}
@@ -46,10 +46,10 @@ func TestPlace(t *testing.T) {
 		if err := place.Check(texts); (err == nil) != (test.bad == "") || err != nil && !strings.Contains(err.Error(), test.bad) {
 			t.Errorf("%s: %v, want %q", test.typed, err, test.bad)
 		}
-		printed, err := textfile.Print(c)
+		printed, err := textfile.EncodeYAML(c)
 		again := c
 		again.Place = nil
-		if err := textfile.YAML([]byte(printed), &again); err != nil || !slices.Equal(again.Place.Texts(), texts) {
+		if err := textfile.DecodeYAML([]byte(printed), &again); err != nil || !slices.Equal(again.Place.Texts(), texts) {
 			t.Errorf("%s was printed as %q and read as %q (%v)", test.typed, printed, again.Place.Texts(), err)
 		}
 		if err != nil {

@@ -11,8 +11,8 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Of is a report's pulse.
-func Of(r *witnessv1.PairReport) *witnessv1.Pulse {
+// Extract is a report's pulse.
+func Extract(r *witnessv1.PairReport) *witnessv1.Pulse {
 	return &witnessv1.Pulse{
 		Promise: int64(r.GetPromise().AsDuration()), ServesFor: int64(r.GetServesFor().AsDuration()),
 		Position: r.GetEngine().GetPosition(), MirrorFlushed: r.GetEngine().GetMirrorFlushed(),
@@ -20,15 +20,15 @@ func Of(r *witnessv1.PairReport) *witnessv1.Pulse {
 	}
 }
 
-// With returns a copy of r with the fields of p.
-func With(r *witnessv1.PairReport, p *witnessv1.Pulse) *witnessv1.PairReport {
+// Merge returns a copy of r with the fields of p.
+func Merge(r *witnessv1.PairReport, p *witnessv1.Pulse) *witnessv1.PairReport {
 	r = proto.CloneOf(r)
-	Put(r, p)
+	Apply(r, p)
 	return r
 }
 
-// Put gives a report another pulse, in place.
-func Put(r *witnessv1.PairReport, p *witnessv1.Pulse) {
+// Apply gives a report another pulse, in place.
+func Apply(r *witnessv1.PairReport, p *witnessv1.Pulse) {
 	r.Promise, r.ServesFor = toDuration(p.GetPromise()), toDuration(p.GetServesFor())
 	if e := r.GetEngine(); e != nil {
 		e.Position, e.MirrorFlushed, e.Replayed = p.GetPosition(), p.GetMirrorFlushed(), p.GetReplayed()

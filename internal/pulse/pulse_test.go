@@ -30,10 +30,10 @@ func TestNothingIsLost(t *testing.T) {
 			later.Engine = &witnessv1.EngineState{Run: "1", Position: rapid.Uint64().Draw(t, "later position"),
 				MirrorFlushed: rapid.Uint64().Draw(t, "flushed"), Replayed: rapid.Uint64().Draw(t, "replayed")}
 		}
-		if !proto.Equal(pulse.With(first, nil), pulse.With(later, nil)) {
+		if !proto.Equal(pulse.Merge(first, nil), pulse.Merge(later, nil)) {
 			t.Fatalf("there is news between\n%v and\n%v", first, later)
 		}
-		if got := pulse.With(first, pulse.Of(later)); !proto.Equal(got, later) {
+		if got := pulse.Merge(first, pulse.Extract(later)); !proto.Equal(got, later) {
 			t.Fatalf("got  %v\nwant %v", got, later)
 		}
 	})

@@ -25,8 +25,8 @@ func Lock(path string) (*os.File, error) {
 	return f, nil
 }
 
-// Locked reports whether Lock would fail.
-func Locked(path string) bool {
+// IsLocked reports whether Lock would fail.
+func IsLocked(path string) bool {
 	f, err := Lock(path)
 	if err == nil {
 		_ = f.Close()

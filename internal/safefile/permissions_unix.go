@@ -11,8 +11,8 @@ import (
 	"syscall"
 )
 
-// HowClosed is the remedy for files that other users can read.
-const HowClosed = "the next start of the agent closes it"
+// PermissionRemedy is the remedy for files that other users can read.
+const PermissionRemedy = "the next start of the agent closes it"
 
 // MakeDir makes a directory for keys.
 func MakeDir(dir string) error { return os.MkdirAll(dir, 0o700) }
@@ -20,10 +20,10 @@ func MakeDir(dir string) error { return os.MkdirAll(dir, 0o700) }
 // forOthers masks the group and world permissions.
 const forOthers fs.FileMode = 0o077
 
-// CloseDir returns which of dir and its files other users can access, and removes that access if fix is set.
+// RestrictDir returns which of dir and its files other users can access, and removes that access if fix is set.
 // Databases, sockets and hooks live elsewhere, so only the agent needs them. Subdirectories are skipped: they are
 // not the agent's, and dir protects them.
-func CloseDir(key, dir string, fix bool) (open []string, err error) {
+func RestrictDir(key, dir string, fix bool) (open []string, err error) {
 	dir, err = filepath.EvalSymlinks(dir) // it may be a link to another disk
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -75,8 +75,8 @@ func restrictMode(what, path string, fix bool) (open []string, err error) {
 	return []string{fmt.Sprintf("%s %s (mode %04o)", what, path, mode)}, nil
 }
 
-// CheckOwn refuses a file that is open to others, or that another user than root owns and could replace.
-func CheckOwn(what, path string) error {
+// CheckPrivateAndOwned refuses a file that is open to others, or that another user than root owns and could replace.
+func CheckPrivateAndOwned(what, path string) error {
 	info, err := statPrivate(what, path)
 	if info == nil || err != nil {
 		return err
@@ -87,8 +87,8 @@ func CheckOwn(what, path string) error {
 	return nil
 }
 
-// CheckClosed refuses a file that is open to others. It is a database's, and so is its owner.
-func CheckClosed(what, path string) error {
+// CheckPrivate refuses a file that is open to others. It is a database's, and so is its owner.
+func CheckPrivate(what, path string) error {
 	_, err := statPrivate(what, path)
 	return err
 }

@@ -15,14 +15,14 @@ import (
 // DataDir holds what the agent has: keys, epoch files, marks, unless the configuration says otherwise.
 const DataDir = `C:\ProgramData\witnessd`
 
-// HowClosed is the remedy for files that other users can read.
-const HowClosed = "witness-agent service install gives " + DataDir + " to administrators and the agent's account " +
+// PermissionRemedy is the remedy for files that other users can read.
+const PermissionRemedy = "witness-agent service install gives " + DataDir + " to administrators and the agent's account " +
 	"only; for another directory see icacls"
 
-// CloseDataDir makes the agent's directory, and gives it and what is in it to the system, to administrators and to the
-// account that the agent runs as: what lies in ProgramData may be read by every user of the machine. account may be
-// empty; then a directory that is closed already is left as it is.
-func CloseDataDir(account string) error { return closeTo(DataDir, account) }
+// RestrictDataDir makes the agent's directory, and gives it and what is in it to the system, to administrators and
+// to the account that the agent runs as: what lies in ProgramData may be read by every user of the machine. account
+// may be empty; then a directory that is closed already is left as it is.
+func RestrictDataDir(account string) error { return closeTo(DataDir, account) }
 
 func closeTo(dir, account string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -57,7 +57,7 @@ func closeTo(dir, account string) error {
 // MakeDir makes a directory for keys.
 func MakeDir(dir string) error {
 	if below := strings.ToLower(filepath.Clean(dir)) + `\`; strings.HasPrefix(below, strings.ToLower(DataDir)+`\`) {
-		if err := CloseDataDir(""); err != nil {
+		if err := RestrictDataDir(""); err != nil {
 			return err
 		}
 	}
@@ -75,10 +75,10 @@ func openToUsers(dir string) (bool, error) {
 }
 
 // Windows has ACLs instead of modes. New files inherit the directory's ACL, which the installer sets
-// (CloseDataDir). An agent that set it at startup could lock itself out.
+// (RestrictDataDir). An agent that set it at startup could lock itself out.
 
-// CloseDir finds a directory that is open, and never closes it.
-func CloseDir(key, dir string, fix bool) ([]string, error) {
+// RestrictDir finds a directory that is open, and never closes it.
+func RestrictDir(key, dir string, fix bool) ([]string, error) {
 	if fix {
 		return nil, nil
 	}
@@ -92,8 +92,8 @@ func CloseDir(key, dir string, fix bool) ([]string, error) {
 	return []string{fmt.Sprintf("%s %s (every user)", key, dir)}, nil
 }
 
-// CheckOwn has nothing to look at.
-func CheckOwn(string, string) error { return nil }
+// CheckPrivateAndOwned has nothing to look at.
+func CheckPrivateAndOwned(string, string) error { return nil }
 
-// CheckClosed has nothing to look at.
-func CheckClosed(string, string) error { return nil }
+// CheckPrivate has nothing to look at.
+func CheckPrivate(string, string) error { return nil }

@@ -50,13 +50,13 @@ func TestValuesAreReadByTheirKeysType(t *testing.T) {
 		"items:\n- &a {text: a, days: 1}\n- days: 2\n  <<: *a": {Items: []values{{Text: "a", Days: 1}, {Text: "a", Days: 2}}},
 	} {
 		var got values
-		if err := textfile.YAML([]byte(text), &got); err != nil || !reflect.DeepEqual(got, want) {
+		if err := textfile.DecodeYAML([]byte(text), &got); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%q: got %+v, %v; want %+v", text, got, err, want)
 		}
 	}
 	for text, want := range map[string]bool{"flag: no": false, "flag: Off": false, "flag:": true, "flag: ~": true} {
 		got := values{Flag: true}
-		if err := textfile.YAML([]byte(text), &got); err != nil || got.Flag != want {
+		if err := textfile.DecodeYAML([]byte(text), &got); err != nil || got.Flag != want {
 			t.Errorf("%q over true: got %v, %v", text, got.Flag, err)
 		}
 	}
@@ -83,7 +83,7 @@ func TestErrorsNameLineKeyAndRemedy(t *testing.T) {
 		"items: &a [*a]":             "the alias *a has no anchor",
 		"text: a\n---\ntext: b":      "a second YAML document",
 	} {
-		if err := textfile.YAML([]byte(text), &values{}); err == nil || !strings.Contains(err.Error(), want) {
+		if err := textfile.DecodeYAML([]byte(text), &values{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %q", text, err, want)
 		}
 	}
@@ -137,7 +137,7 @@ func TestLimits(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
-			err := textfile.YAML([]byte(c.text), &values{})
+			err := textfile.DecodeYAML([]byte(c.text), &values{})
 			runtime.ReadMemStats(&after)
 			if got := fmt.Sprint(err); (err == nil) != (c.want == "") || !strings.Contains(got, c.want) || len(got) > 200 {
 				t.Errorf("got %.300s, want %q", got, c.want)
@@ -160,14 +160,14 @@ func TestReadRefusesLargeFiles(t *testing.T) {
 	if err := os.Truncate(path, textfile.MaxSize+1); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := textfile.Secret(path); err == nil || !strings.Contains(err.Error(), "disk.img is larger than the limit") {
+	if _, err := textfile.ReadSecret(path); err == nil || !strings.Contains(err.Error(), "disk.img is larger than the limit") {
 		t.Errorf("above the limit: %v", err)
 	}
 }
 
 func TestProblemsFitOnAScreen(t *testing.T) {
 	problems := []string{"host (" + strings.Repeat("x", 100_000) + ") must be shorter"}
-	got := textfile.Problems(append(problems, strings.Fields(numbered(500, "%d-%d "))...)).Error()
+	got := textfile.JoinProblems(append(problems, strings.Fields(numbered(500, "%d-%d "))...)).Error()
 	if len(got) > 1000 || !strings.Contains(got, "must be shorter; 0-1") || !strings.HasSuffix(got, "and 481 more") {
 		t.Errorf("got %.2000s", got)
 	}

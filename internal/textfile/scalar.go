@@ -21,7 +21,7 @@ func setScalar(text string, into reflect.Value) (expected string) {
 	case into.Kind() == reflect.String:
 		into.SetString(text)
 	case into.Kind() == reflect.Bool:
-		switch Word(text, "true", "yes", "on", "false", "no", "off") {
+		switch MatchWord(text, "true", "yes", "on", "false", "no", "off") {
 		case "true", "yes", "on":
 			into.SetBool(true)
 		case "false", "no", "off":

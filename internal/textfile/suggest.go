@@ -11,7 +11,7 @@ func suggestKeys(typed string, into reflect.Type) []string {
 	var best []string
 	least := (len(typed) + 2) / 3
 	for key := range keysOf(into, map[reflect.Type]bool{}) {
-		switch d := Distance(typed, key); {
+		switch d := EditDistance(typed, key); {
 		case d < least:
 			best, least = []string{key}, d
 		case d == least:
@@ -47,9 +47,9 @@ func keysOf(t reflect.Type, seen map[reflect.Type]bool) map[string]bool {
 	return keys
 }
 
-// Distance is how many letters have to be put in, left out, changed or exchanged with the next to make one word of the
-// other.
-func Distance(a, b string) int {
+// EditDistance is how many letters have to be put in, left out, changed or exchanged with the next to make one word
+// of the other.
+func EditDistance(a, b string) int {
 	d := make([][]int, len(a)+1)
 	for i := range d {
 		d[i] = make([]int, len(b)+1)

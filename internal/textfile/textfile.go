@@ -69,8 +69,8 @@ func Decode(raw []byte) []byte {
 	return text
 }
 
-// Secret returns the password that is all of a file, but for the line's end behind it. No error holds a part of it.
-func Secret(path string) (string, error) {
+// ReadSecret returns the password that is all of a file, but for the line's end behind it. No error holds a part of it.
+func ReadSecret(path string) (string, error) {
 	text, err := Read(path)
 	if err != nil {
 		return "", err
@@ -81,9 +81,9 @@ func Secret(path string) (string, error) {
 	return strings.TrimRight(string(text), "\r\n"), nil
 }
 
-// Word returns the one of the words that is meant: in capitals, between blanks or in full-width letters it is still the
-// same. What is none of them is returned as it is, for a message to name.
-func Word(typed string, words ...string) string {
+// MatchWord returns the one of the words that is meant: in capitals, between blanks or in full-width letters it is
+// still the same. What is none of them is returned as it is, for a message to name.
+func MatchWord(typed string, words ...string) string {
 	plain := strings.Map(func(r rune) rune {
 		if ascii, ok := fullWidthToASCII(r); ok {
 			return ascii

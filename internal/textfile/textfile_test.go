@@ -56,12 +56,12 @@ func TestYAML(t *testing.T) {
 	for program, save := range savedAs {
 		t.Run(program, func(t *testing.T) {
 			var got settings
-			if err := textfile.YAML(save(text), &got); err != nil || !reflect.DeepEqual(got, want) {
+			if err := textfile.DecodeYAML(save(text), &got); err != nil || !reflect.DeepEqual(got, want) {
 				t.Errorf("got %+v, %v; want %+v", got, err, want)
 			}
 		})
 	}
-	if err := textfile.YAML(littleEndian("# nothing\r\n"), &settings{}); !errors.Is(err, io.EOF) {
+	if err := textfile.DecodeYAML(littleEndian("# nothing\r\n"), &settings{}); !errors.Is(err, io.EOF) {
 		t.Errorf("of a comment: %v, want EOF", err)
 	}
 }
@@ -93,7 +93,7 @@ func TestMistyped(t *testing.T) {
 		"another character's":      {"host: it’s – a\nnodes: [\n", "']' not found"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			err := textfile.YAML([]byte(c.text), &settings{})
+			err := textfile.DecodeYAML([]byte(c.text), &settings{})
 			if err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("got %v, want %q", err, c.want)
 			}
@@ -117,12 +117,12 @@ func TestMeant(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var got settings
-			if err := textfile.YAML([]byte(c.text), &got); err != nil || got.Host != c.want {
+			if err := textfile.DecodeYAML([]byte(c.text), &got); err != nil || got.Host != c.want {
 				t.Errorf("got %q, %v; want %q", got.Host, err, c.want)
 			}
 			var again settings
-			printed, err := textfile.Print(got)
-			if err = errors.Join(err, textfile.YAML([]byte(printed), &again)); err != nil || again.Host != c.want {
+			printed, err := textfile.EncodeYAML(got)
+			if err = errors.Join(err, textfile.DecodeYAML([]byte(printed), &again)); err != nil || again.Host != c.want {
 				t.Errorf("printed as %s and read as %q, %v", printed, again.Host, err)
 			}
 		})
@@ -137,7 +137,7 @@ func TestSecret(t *testing.T) {
 			if err := os.WriteFile(path, save(password+"\n"), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if got, err := textfile.Secret(path); err != nil || got != password {
+			if got, err := textfile.ReadSecret(path); err != nil || got != password {
 				t.Errorf("got %q, %v", got, err)
 			}
 		})
@@ -145,10 +145,10 @@ func TestSecret(t *testing.T) {
 	if err := os.WriteFile(path, []byte("p\xe4ss"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := textfile.Secret(path); err == nil || strings.Contains(err.Error(), "\xe4ss") || !strings.Contains(err.Error(), "UTF-8") {
+	if got, err := textfile.ReadSecret(path); err == nil || strings.Contains(err.Error(), "\xe4ss") || !strings.Contains(err.Error(), "UTF-8") {
 		t.Errorf("of another code page: %q, %v", got, err)
 	}
-	if _, err := textfile.Secret(path + "x"); !errors.Is(err, os.ErrNotExist) {
+	if _, err := textfile.ReadSecret(path + "x"); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("of no file: %v", err)
 	}
 }
@@ -158,7 +158,7 @@ func TestWord(t *testing.T) {
 		"info": "info", "INFO": "info", " Info ": "info", "ｉｎｆｏ": "info", "warn": "warn", "\u00a0warn": "warn",
 		"informative": "informative", " x ": " x ", "": "",
 	} {
-		if got := textfile.Word(typed, "info", "warn"); got != want {
+		if got := textfile.MatchWord(typed, "info", "warn"); got != want {
 			t.Errorf("%q means %q, want %q", typed, got, want)
 		}
 	}
@@ -175,7 +175,7 @@ func FuzzYAML(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		var got settings
-		err := textfile.YAML(raw, &got)
+		err := textfile.DecodeYAML(raw, &got)
 		if err != nil && strings.TrimSpace(err.Error()) == "" {
 			t.Fatalf("refused without a word: %#v", err)
 		}

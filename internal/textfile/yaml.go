@@ -13,12 +13,12 @@ import (
 	"github.com/goccy/go-yaml/parser"
 )
 
-// YAML decodes a configuration file strictly into what a pointer points to: an unknown key is an error, and a key
+// DecodeYAML decodes a configuration file strictly into what a pointer points to: an unknown key is an error, and a key
 // without a value keeps its default. Errors say where, as [line:column]. Where the cause is a character that looks like
 // another one, they name it and say what to type. io.EOF says that there was nothing but comments.
 //
 // Time and memory are bounded for any input: see limits.go.
-func YAML(raw []byte, into any) error {
+func DecodeYAML(raw []byte, into any) error {
 	plain := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(Decode(raw)))
 	if err := checkText(plain); err != nil {
 		return err
@@ -76,8 +76,8 @@ func (t typed) parse() (ast.Node, error) {
 	return body, nil
 }
 
-// Print writes a configuration so that YAML reads the same again.
-func Print(value any) (string, error) {
+// EncodeYAML writes a configuration so that YAML reads the same again.
+func EncodeYAML(value any) (string, error) {
 	raw, err := yaml.MarshalWithOptions(value, yaml.CustomMarshaler(func(s string) ([]byte, error) {
 		if len(s) > maxMessage { // the library would tokenize it, whatever it holds
 			return []byte(strconv.QuoteToASCII(s)), nil
@@ -99,8 +99,8 @@ const (
 	maxProblems = 20
 )
 
-// Problems joins the problems of a configuration into one error that fits on a screen.
-func Problems(problems []string) error {
+// JoinProblems joins the problems of a configuration into one error that fits on a screen.
+func JoinProblems(problems []string) error {
 	var shown []string
 	for _, problem := range problems[:min(len(problems), maxProblems)] {
 		shown = append(shown, shorten(problem, maxMessage))

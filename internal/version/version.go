@@ -17,8 +17,8 @@ type Build struct {
 	Modified bool   // the source was not that of the commit
 }
 
-// This is the program that runs.
-func This() Build {
+// Current is the program that runs.
+func Current() Build {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return Build{}
@@ -65,7 +65,7 @@ func (b Build) String() string {
 
 // Line returns the output of a program's version command.
 func Line(program string) string {
-	return fmt.Sprintf("%s %v, %s, %s", program, This(), runtime.Version(), Platform())
+	return fmt.Sprintf("%s %v, %s, %s", program, Current(), runtime.Version(), Platform())
 }
 
 // Platform is the system that the program was built for.

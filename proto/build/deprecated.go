@@ -19,4 +19,4 @@ func Line(program string) string { return version.Line(program) }
 func Platform() string { return version.Platform() }
 
 // This calls [version.This].
-func This() Build { return version.This() }
+func This() Build { return version.Current() }

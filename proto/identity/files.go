@@ -28,7 +28,7 @@ type Files struct {
 }
 
 // checkNotWritable returns an error naming the files that other users can write.
-func (f Files) checkNotWritable() error { return Closed(f.Cert, f.Key, f.CA, f.listsPath()) }
+func (f Files) checkNotWritable() error { return CheckNotWritable(f.Cert, f.Key, f.CA, f.listsPath()) }
 
 // material is what the files held at one moment.
 type material struct {
@@ -56,7 +56,7 @@ func (f Files) read(known *material) (*material, error) {
 		sum.Write(binary.BigEndian.AppendUint64(nil, uint64(len(raw[n]))))
 		sum.Write(raw[n])
 	}
-	if err := Private(f.Key); err != nil {
+	if err := CheckKeyMode(f.Key); err != nil {
 		return nil, err
 	}
 	m := &material{roots: x509.NewCertPool(), trusted: raw[2]}

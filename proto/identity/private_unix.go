@@ -12,8 +12,8 @@ import (
 	"syscall"
 )
 
-// Private returns an error if other users can access a key, which would let them impersonate its owner.
-func Private(path string) error {
+// CheckKeyMode returns an error if other users can access a key, which would let them impersonate its owner.
+func CheckKeyMode(path string) error {
 	info, err := os.Stat(path)
 	if err != nil {
 		return fmt.Errorf("check key: %w", err)
@@ -25,10 +25,10 @@ func Private(path string) error {
 	return nil
 }
 
-// Closed returns an error naming the files, or their directories, that other users can write. Write access to the
-// CA file allows any impersonation. Callers should warn but still start, because a restart must not stop a
-// primary.
-func Closed(files ...string) error {
+// CheckNotWritable returns an error naming the files, or their directories, that other users can write. Write
+// access to the CA file allows any impersonation. Callers should warn but still start, because a restart must not
+// stop a primary.
+func CheckNotWritable(files ...string) error {
 	var all []string
 	for _, path := range files {
 		if path != "" {

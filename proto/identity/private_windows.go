@@ -2,8 +2,8 @@ package identity
 
 // Windows has access lists instead of modes; the installer sets that of the directory.
 
-// Private finds nothing here.
-func Private(string) error { return nil }
+// CheckKeyMode finds nothing here.
+func CheckKeyMode(string) error { return nil }
 
-// Closed finds nothing here.
-func Closed(...string) error { return nil }
+// CheckNotWritable finds nothing here.
+func CheckNotWritable(...string) error { return nil }

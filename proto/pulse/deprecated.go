@@ -5,14 +5,16 @@ package pulse
 
 import (
 	"github.com/witnessd/witnessd/internal/pulse"
-	"github.com/witnessd/witnessd/proto/gen/witness/v1"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 // Of calls [pulse.Of].
-func Of(r *witnessv1.PairReport) *witnessv1.Pulse { return pulse.Of(r) }
+func Of(r *witnessv1.PairReport) *witnessv1.Pulse { return pulse.Extract(r) }
 
 // Put calls [pulse.Put].
-func Put(r *witnessv1.PairReport, p *witnessv1.Pulse) { pulse.Put(r, p) }
+func Put(r *witnessv1.PairReport, p *witnessv1.Pulse) { pulse.Apply(r, p) }
 
 // With calls [pulse.With].
-func With(r *witnessv1.PairReport, p *witnessv1.Pulse) *witnessv1.PairReport { return pulse.With(r, p) }
+func With(r *witnessv1.PairReport, p *witnessv1.Pulse) *witnessv1.PairReport {
+	return pulse.Merge(r, p)
+}

@@ -11,19 +11,19 @@ import (
 func Decode(raw []byte) []byte { return textfile.Decode(raw) }
 
 // Distance calls [textfile.Distance].
-func Distance(a string, b string) int { return textfile.Distance(a, b) }
+func Distance(a string, b string) int { return textfile.EditDistance(a, b) }
 
 // Print calls [textfile.Print].
-func Print(value any) (string, error) { return textfile.Print(value) }
+func Print(value any) (string, error) { return textfile.EncodeYAML(value) }
 
 // Read calls [textfile.Read].
 func Read(path string) ([]byte, error) { return textfile.Read(path) }
 
 // Secret calls [textfile.Secret].
-func Secret(path string) (string, error) { return textfile.Secret(path) }
+func Secret(path string) (string, error) { return textfile.ReadSecret(path) }
 
 // Word calls [textfile.Word].
-func Word(typed string, words ...string) string { return textfile.Word(typed, words...) }
+func Word(typed string, words ...string) string { return textfile.MatchWord(typed, words...) }
 
 // YAML calls [textfile.YAML].
-func YAML(raw []byte, into any) error { return textfile.YAML(raw, into) }
+func YAML(raw []byte, into any) error { return textfile.DecodeYAML(raw, into) }

@@ -102,7 +102,7 @@ func checkUpgrade(ctx context.Context, old, next release) error {
 	if _, err := u.WaitArmed(ctx, stepTimeout); err != nil {
 		return err
 	}
-	if u.clients, err = u.pair.Run(ctx, u.pair.Hosts[0], u.pair.Judges()); err != nil {
+	if u.clients, err = u.pair.Run(ctx, u.pair.Hosts[0], u.pair.PerHostWriters()); err != nil {
 		return err
 	}
 	defer u.clients.Stop()
@@ -217,7 +217,7 @@ func (u *upgrade) upgradeMirror(ctx context.Context) error {
 			return err
 		case after.GetEpoch() != before.GetEpoch():
 			return fmt.Errorf("the epoch went from %d to %d", before.GetEpoch(), after.GetEpoch())
-		case !mirror.Says("/mirror"):
+		case !mirror.Probe("/mirror"):
 			return errors.New("the new agent does not report a replicating mirror")
 		}
 		return nil

@@ -18,8 +18,8 @@ const virtualAddress = "10.77.254.1"
 // ByAddress names a client of the virtual address.
 const ByAddress = "virtual address"
 
-// Addressed returns the pair's Writers plus two clients that use only its virtual IP.
-func (p *Pair) Addressed() []*Client {
+// VIPClients returns the pair's Writers plus two clients that use only its virtual IP.
+func (p *Pair) VIPClients() []*Client {
 	to := []string{net.JoinHostPort(virtualAddress, p.Hosts[0].databasePort())}
 	return append(p.Writers(), &Client{Work: Commits, To: to, Name: ByAddress},
 		&Client{Work: Commits, To: to, Name: ByAddress, Brief: true})

@@ -66,8 +66,8 @@ func (h *Host) ConfigFile(name string) (string, error) {
 	return filepath.Join(k.configDir(), name), nil
 }
 
-// Configured appends lines to a configuration file. They take effect at the next reload or restart.
-func (h *Host) Configured(name string, lines ...string) error {
+// AppendConfig appends lines to a configuration file. They take effect at the next reload or restart.
+func (h *Host) AppendConfig(name string, lines ...string) error {
 	path, err := h.ConfigFile(name)
 	if err != nil {
 		return err
@@ -95,8 +95,8 @@ func appendLines(path string, lines []string) error {
 	return errors.Join(err, f.Close())
 }
 
-// Replaced replaces the matches of pattern in a configuration file.
-func (h *Host) Replaced(name, pattern, by string) error {
+// ReplaceInConfig replaces the matches of pattern in a configuration file.
+func (h *Host) ReplaceInConfig(name, pattern, by string) error {
 	path, err := h.ConfigFile(name)
 	if err != nil {
 		return err
@@ -135,9 +135,9 @@ func (h *Host) Wipe() error {
 	return nil
 }
 
-// PidTaken simulates PID reuse after a boot: until free is called, postmaster.pid of a powered-off host names an
+// ReusePID simulates PID reuse after a boot: until free is called, postmaster.pid of a powered-off host names an
 // unrelated process of the database user.
-func (h *Host) PidTaken() (free func(), err error) {
+func (h *Host) ReusePID() (free func(), err error) {
 	k, err := h.requirePostgres()
 	if err != nil {
 		return nil, err

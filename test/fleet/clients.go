@@ -124,9 +124,9 @@ func (p *Pair) Direct() []*Client {
 	return list
 }
 
-// Gated returns clients of the pair outside of both hosts: by the gate of either host, by both gates and by both
+// GateClients returns clients of the pair outside of both hosts: by the gate of either host, by both gates and by both
 // databases as libpq tries several addresses, and to each database itself.
-func (p *Pair) Gated() []*Client {
+func (p *Pair) GateClients() []*Client {
 	a, b := p.Hosts[0], p.Hosts[1]
 	list := []*Client{
 		{Work: Commits, To: []string{a.Gate, b.Gate}, Name: BothGates},
@@ -161,9 +161,9 @@ func (p *Pair) Writers() []*Client {
 	return list
 }
 
-// Judges returns one client per host that writes to it regardless of its role, to detect split brain. They work
+// PerHostWriters returns one client per host that writes to it regardless of its role, to detect split brain. They work
 // with any engine.
-func (p *Pair) Judges() []*Client {
+func (p *Pair) PerHostWriters() []*Client {
 	var list []*Client
 	for _, h := range p.Hosts {
 		list = append(list, &Client{Work: Commits, To: []string{h.Database}, Name: h.Name})

@@ -54,23 +54,23 @@ func (h *Host) Plug() error { return h.space.setLinkUp() }
 // CutToward drops traffic from this host to another, in that direction only.
 func (h *Host) CutToward(other *Host) error { return h.space.dropTraffic(other.space) }
 
-// MendToward undoes CutToward.
-func (h *Host) MendToward(other *Host) error { return h.space.restoreTraffic(other.space) }
+// RestoreToward undoes CutToward.
+func (h *Host) RestoreToward(other *Host) error { return h.space.restoreTraffic(other.space) }
 
 // CutTowardNode drops traffic from this host to a node, in that direction only.
 func (h *Host) CutTowardNode(n *Node) error { return h.space.dropTraffic(n.space) }
 
-// MendTowardNode undoes CutTowardNode.
-func (h *Host) MendTowardNode(n *Node) error { return h.space.restoreTraffic(n.space) }
+// RestoreTowardNode undoes CutTowardNode.
+func (h *Host) RestoreTowardNode(n *Node) error { return h.space.restoreTraffic(n.space) }
 
 // CutAll silently drops all traffic of this host while its link stays up, like a failed switch or a firewall.
 func (h *Host) CutAll() error { return h.space.detachPort() }
 
-// MendAll undoes CutAll, and no other cut.
-func (h *Host) MendAll() error { return h.space.attachPort() }
+// RestoreAll undoes CutAll, and no other cut.
+func (h *Host) RestoreAll() error { return h.space.attachPort() }
 
 // CutToward drops traffic from this node to a host, in that direction only.
 func (n *Node) CutToward(h *Host) error { return n.space.dropTraffic(h.space) }
 
-// MendToward undoes CutToward.
-func (n *Node) MendToward(h *Host) error { return n.space.restoreTraffic(h.space) }
+// RestoreToward undoes CutToward.
+func (n *Node) RestoreToward(h *Host) error { return n.space.restoreTraffic(h.space) }

@@ -26,7 +26,7 @@ type Options struct {
 	Engine string // demo, postgres, mariadb, sqlserver-mirroring or sqlserver-ag; the last two drive a fake
 	Pairs  []string
 	// Made is how the pairs of those names are set up; the others get the zero value.
-	Made  map[string]Made
+	Made  map[string]Setup
 	Nodes int
 	// RaftProfile is the nodes' raft.profile; empty: local.
 	RaftProfile string
@@ -300,7 +300,7 @@ func (f *Fleet) startNodes() error {
 
 // AddPair creates two hosts and asks the witness for the pair. The database is made on the first. Several may be added
 // at the same time.
-func (f *Fleet) AddPair(ctx context.Context, name string, made Made) (*Pair, error) {
+func (f *Fleet) AddPair(ctx context.Context, name string, made Setup) (*Pair, error) {
 	p := &Pair{Name: name}
 	if err := f.addHosts(p, made); err != nil {
 		return nil, err
@@ -317,7 +317,7 @@ func (f *Fleet) AddPair(ctx context.Context, name string, made Made) (*Pair, err
 }
 
 // addHosts creates the hosts of a pair, which is the fleet's from then on.
-func (f *Fleet) addHosts(p *Pair, made Made) error {
+func (f *Fleet) addHosts(p *Pair, made Setup) error {
 	f.adding.Lock()
 	defer f.adding.Unlock()
 	for i, suffix := range []string{"a", "b"} {

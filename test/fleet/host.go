@@ -24,7 +24,7 @@ type Host struct {
 	Gate     string // host:port of the gate, if the fleet has gates
 
 	// Made is how its database was set up.
-	Made Made
+	Made Setup
 	// FenceLevel is the agent's fence.level. It takes effect at the next Configure.
 	FenceLevel string
 	// Supervision takes effect at the agent's next start; it needs namespaces.
@@ -45,9 +45,9 @@ type Host struct {
 }
 
 // NewHost creates a host's directory, addresses and configuration. Nothing runs yet, and its database is empty.
-func (f *Fleet) NewHost(name string) (*Host, error) { return f.newHost(name, Made{}) }
+func (f *Fleet) NewHost(name string) (*Host, error) { return f.newHost(name, Setup{}) }
 
-func (f *Fleet) newHost(name string, made Made) (*Host, error) {
+func (f *Fleet) newHost(name string, made Setup) (*Host, error) {
 	dir := filepath.Join(f.dir, name)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
@@ -193,8 +193,8 @@ func (h *Host) powerCut() {
 	}
 }
 
-// ForgetFilter empties the packet filter of the host's kernel, as a boot does.
-func (h *Host) ForgetFilter() error {
+// FlushFilter empties the packet filter of the host's kernel, as a boot does.
+func (h *Host) FlushFilter() error {
 	filter, err := nftables.New(nftables.WithNetNSFd(int(h.space.file.Load().Fd())))
 	if err == nil {
 		filter.FlushRuleset()

@@ -54,7 +54,7 @@ func copyStaysFenced(ctx context.Context, t *testing.T, f *Fleet, original *Host
 	for _, command := range [][]string{{"events"}, {"pair", "show", "p"}} {
 		var out string
 		if !eventually(func() bool {
-			if c.Says("/primary") {
+			if c.Probe("/primary") {
 				t.Fatal("the copy serves")
 			}
 			out, _ = runCtl(ctx, f, command...)
@@ -107,7 +107,7 @@ func mirrorServesAlone(ctx context.Context, t *testing.T, f *Fleet, lost, surviv
 		t.Fatalf("a wrong name is not refused as such: %s", out)
 	}
 	for range 2 { // it may be repeated
-		if out, ok := breakGlass(lost.Name); !ok || !survivor.Says("/primary") {
+		if out, ok := breakGlass(lost.Name); !ok || !survivor.Probe("/primary") {
 			t.Fatalf("the survivor does not serve: %s", out)
 		}
 	}
@@ -115,7 +115,7 @@ func mirrorServesAlone(ctx context.Context, t *testing.T, f *Fleet, lost, surviv
 	if err := survivor.Start(); err != nil {
 		t.Fatal(err)
 	}
-	if !eventually(func() bool { return survivor.Says("/primary") }) {
+	if !eventually(func() bool { return survivor.Probe("/primary") }) {
 		t.Fatalf("the survivor does not serve after a restart:\n%s", survivor.Logs(30))
 	}
 	for _, n := range f.Nodes {
@@ -129,7 +129,7 @@ func mirrorServesAlone(ctx context.Context, t *testing.T, f *Fleet, lost, surviv
 	if err := lost.Start(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.WaitArmed(ctx, time.Minute); err != nil || !survivor.Says("/primary") {
+	if _, err := f.WaitArmed(ctx, time.Minute); err != nil || !survivor.Probe("/primary") {
 		t.Errorf("the pair is not armed with the survivor as primary: %v", err)
 	}
 }

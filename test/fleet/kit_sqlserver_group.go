@@ -82,7 +82,7 @@ func (k *sqlserverKit) newConfigOnly() (*sqlserverKit, error) {
 	f.adding.Lock()
 	defer f.adding.Unlock()
 	name := strings.TrimSuffix(k.h.Name, "-a") + "-c"
-	h := &Host{Name: name, dir: filepath.Join(f.dir, name), fleet: f, Made: Made{Edition: editionExpress}}
+	h := &Host{Name: name, dir: filepath.Join(f.dir, name), fleet: f, Made: Setup{Edition: editionExpress}}
 	if err := os.MkdirAll(h.dir, 0o755); err != nil {
 		return nil, err
 	}

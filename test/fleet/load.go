@@ -160,8 +160,8 @@ func (b *bench) recordOutput(words string) {
 // busyLoop loads one CPU until its parent exits.
 const busyLoop = `while kill -0 $PPID 2>/dev/null; do i=0; while [ $i -lt 20000 ]; do i=$((i+1)); done; done`
 
-// Starve loads that many CPUs at normal priority until ctx is done or the fleet is closed.
-func (f *Fleet) Starve(ctx context.Context, cores int) error {
+// LoadCPUs loads that many CPUs at normal priority until ctx is done or the fleet is closed.
+func (f *Fleet) LoadCPUs(ctx context.Context, cores int) error {
 	for range cores {
 		p, err := startProcess(program{log: os.DevNull, path: "sh", args: []string{"-c", busyLoop}})
 		if err != nil {

@@ -28,7 +28,7 @@ func TestReplacedMirrorThatLives(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	before, err := p.Run(ctx, primary, p.Judges())
+	before, err := p.Run(ctx, primary, p.PerHostWriters())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +59,7 @@ func TestReplacedMirrorThatLives(t *testing.T) {
 		t.Fatalf("%v\n%s", err, next.Logs(20))
 	}
 	t.Logf("armed with the new mirror after %v", took)
-	after, err := p.Run(ctx, primary, p.Judges())
+	after, err := p.Run(ctx, primary, p.PerHostWriters())
 	if err != nil {
 		t.Fatal(err)
 	}

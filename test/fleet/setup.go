@@ -15,9 +15,9 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 )
 
-// Made describes how a pair's PostgreSQL was set up before the agent was installed. The zero value is a stopped,
+// Setup describes how a pair's PostgreSQL was set up before the agent was installed. The zero value is a stopped,
 // freshly initialized database.
-type Made struct {
+type Setup struct {
 	// Settings are in postgresql.conf: of the host with the data, and so of its clone, or, where the configuration lies
 	// outside of the data, of both.
 	Settings map[string]string
@@ -195,8 +195,8 @@ func (p *Pair) archiveDir() string { return filepath.Join(p.Hosts[0].fleet.dir, 
 
 func (p *Pair) restoreCommand() string { return fmt.Sprintf("cp %s/%%f %%p", p.archiveDir()) }
 
-// Archived puts a file into the pair's archive.
-func (p *Pair) Archived(name, text string) error {
+// AddToArchive puts a file into the pair's archive.
+func (p *Pair) AddToArchive(name, text string) error {
 	k, err := p.Hosts[0].requirePostgres()
 	if err != nil {
 		return err
@@ -236,7 +236,7 @@ func (h *Host) HasServer() bool {
 // Backup copies the host's running database to a new machine without an agent, and starts nothing there.
 func (h *Host) Backup(ctx context.Context, name string) (*Host, error) {
 	h.fleet.adding.Lock()
-	there, err := h.fleet.newHost(name, Made{})
+	there, err := h.fleet.newHost(name, Setup{})
 	h.fleet.adding.Unlock()
 	if err != nil {
 		return nil, err

@@ -46,8 +46,8 @@ func (s Site) listMachines() []*namespace {
 // Cut drops what two sites send to each other. Others reach both.
 func (s Site) Cut(other Site) error { return s.forEachLink(other, (*namespace).dropTraffic) }
 
-// Mend undoes Cut.
-func (s Site) Mend(other Site) error { return s.forEachLink(other, (*namespace).restoreTraffic) }
+// Restore undoes Cut.
+func (s Site) Restore(other Site) error { return s.forEachLink(other, (*namespace).restoreTraffic) }
 
 func (s Site) forEachLink(other Site, do func(from, to *namespace) error) error {
 	var errs []error

@@ -43,7 +43,7 @@ func TestSQLServerLogDiskFails(t *testing.T) {
 	if err := primary.engine.(*sqlserverKit).exec(ctx, "CREATE TABLE xds.dbo.t (v int)"); err == nil {
 		t.Fatal("a log that cannot be written takes a commit")
 	}
-	for !mirror.Says("/primary") {
+	for !mirror.Probe("/primary") {
 		if _ = clock.Sleep(ctx, 100*time.Millisecond); ctx.Err() != nil {
 			t.Fatalf("no failover:\n%s\n%s", primary.Logs(30), mirror.Logs(30))
 		}

@@ -138,7 +138,7 @@ func (r *refusalRun) checkStable(ctx context.Context, cause string) {
 	time.Sleep(*refusedFor)
 	p, err := r.fleet.Get(ctx, "p")
 	r.must(err)
-	if pid, err := r.primary.engine.serverPID(); err != nil || pid != r.pid || p.GetEpoch() != r.epoch || !r.primary.Says("/primary") {
+	if pid, err := r.primary.engine.serverPID(); err != nil || pid != r.pid || p.GetEpoch() != r.epoch || !r.primary.Probe("/primary") {
 		r.t.Fatalf("%s: process %d (%v) in epoch %d, was %d in %d\n%s", cause, pid, err, p.GetEpoch(), r.pid, r.epoch,
 			r.primary.Logs(40))
 	}

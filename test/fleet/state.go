@@ -131,7 +131,7 @@ func (f *Fleet) WaitArmed(ctx context.Context, limit time.Duration, pairs ...str
 func (p *Pair) Primary() (primary, mirror *Host, err error) {
 	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
 		for i, h := range p.Hosts {
-			if h.Says("/primary") {
+			if h.Probe("/primary") {
 				return h, p.Hosts[1-i], nil
 			}
 		}
@@ -139,8 +139,8 @@ func (p *Pair) Primary() (primary, mirror *Host, err error) {
 	return nil, nil, fmt.Errorf("no host of pair %s has served for 10 s", p.Name)
 }
 
-// Says reports whether the agent's HTTP endpoint returns 200, like a load balancer's health check.
-func (h *Host) Says(path string) bool {
+// Probe reports whether the agent's HTTP endpoint returns 200, like a load balancer's health check.
+func (h *Host) Probe(path string) bool {
 	r, err := h.httpGet(path)
 	if err != nil {
 		return false

@@ -21,7 +21,7 @@ func (h *Host) Usage() (Usage, error) {
 	var u Usage
 	pid := h.agentProcess().cmd.Process.Pid
 	var err error
-	if u.Agent, u.Children, err = Processor(pid); err != nil {
+	if u.Agent, u.Children, err = CPUTime(pid); err != nil {
 		return u, err
 	}
 	if u.Resident, _, err = Memory(pid); err != nil {
@@ -31,10 +31,10 @@ func (h *Host) Usage() (Usage, error) {
 	if err != nil {
 		return u, err
 	}
-	_, ended, err := Processor(server)
+	_, ended, err := CPUTime(server)
 	u.Database = ended
 	for _, pid := range h.databasePids() {
-		if own, _, err := Processor(pid); err == nil { // a process that just exited is counted by the next call
+		if own, _, err := CPUTime(pid); err == nil { // a process that just exited is counted by the next call
 			u.Database += own
 		}
 	}
@@ -44,8 +44,8 @@ func (h *Host) Usage() (Usage, error) {
 // tick is the unit of /proc/PID/stat, the same on every Linux that Go runs on.
 const tick = 10 * time.Millisecond
 
-// Processor returns the CPU time of a process and of its exited children.
-func Processor(pid int) (own, ended time.Duration, err error) {
+// CPUTime returns the CPU time of a process and of its exited children.
+func CPUTime(pid int) (own, ended time.Duration, err error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return 0, 0, err

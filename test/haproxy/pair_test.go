@@ -41,8 +41,8 @@ type host struct {
 // What a host may be.
 var (
 	primary = agent.Shown{Status: hold.Status{Name: "payroll", Managed: true, Epoch: 4, Primary: true, Serving: true,
-		ServesFor: -1, Engine: hold.Look{Running: true, Role: hold.RolePrimary, Timeline: 3, Position: 100 << 20}}}
-	mirror = agent.Shown{Status: hold.Status{Name: "payroll", Managed: true, Epoch: 4, Following: true, Engine: hold.Look{
+		ServesFor: -1, Engine: hold.Observation{Running: true, Role: hold.RolePrimary, Timeline: 3, Position: 100 << 20}}}
+	mirror = agent.Shown{Status: hold.Status{Name: "payroll", Managed: true, Epoch: 4, Following: true, Engine: hold.Observation{
 		Running: true, Role: hold.RoleMirror, Timeline: 3, Position: 100 << 20, Replayed: 100 << 20, Promotable: true,
 		Following: true}}, Partner: primary.Engine}
 	handingOver = change(primary, func(s *agent.Shown) { s.HandingOver = true })

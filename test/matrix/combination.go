@@ -26,7 +26,7 @@ type state struct {
 	// clones is the number of full copies that the state legitimately causes.
 	clones int
 
-	made  func(*fleet.Made)                                        // before there is an agent
+	made  func(*fleet.Setup)                                       // before there is an agent
 	apply func(ctx context.Context, d *draw, at *fleet.Host) error // later
 }
 
@@ -132,8 +132,8 @@ func joinFlags(from []state) string {
 }
 
 // buildSetup returns the initial setup of the pair's database.
-func (c combination) buildSetup() fleet.Made {
-	m := fleet.Made{Settings: map[string]string{"log_replication_commands": "on"}}
+func (c combination) buildSetup() fleet.Setup {
+	m := fleet.Setup{Settings: map[string]string{"log_replication_commands": "on"}}
 	for _, p := range c {
 		if p.state.made != nil {
 			p.state.made(&m)

@@ -76,7 +76,7 @@ func showDemo(ctx context.Context, engine string, o options) error {
 		// Fencing a restarted instance requires a network namespace per host.
 		options.Namespaces, where = true, "in separate network namespaces (requires root)"
 		options.Gates = engine == "sqlserver-mirroring"
-		options.Made = map[string]fleet.Made{"payroll": {Edition: "Standard"}}
+		options.Made = map[string]fleet.Setup{"payroll": {Edition: "Standard"}}
 	}
 	fmt.Println("Three nodes of the witness and two pairs of databases, as real processes " + where + ".")
 	fmt.Print(sqlServerLayout(engine))
@@ -130,7 +130,7 @@ func (d *demo) playAll(ctx context.Context, engine string) error {
 		if err != nil {
 			return err
 		}
-		c, err := p.Run(ctx, primary, p.Judges())
+		c, err := p.Run(ctx, primary, p.PerHostWriters())
 		if err != nil {
 			return err
 		}

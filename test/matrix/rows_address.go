@@ -12,7 +12,7 @@ import (
 func addressRows() []row {
 	byAddress := func(r row) row {
 		r.flag, r.name, r.touches = "address-"+r.flag, r.name+"; clients use the VIP", nil
-		r.lab, r.clients, r.cuts, r.check = lab{Address: true}, (*fleet.Pair).Addressed, false, oneOwner
+		r.lab, r.clients, r.cuts, r.check = lab{Address: true}, (*fleet.Pair).VIPClients, false, oneOwner
 		return r
 	}
 	var list []row

@@ -106,7 +106,7 @@ func restoreElsewhere(ctx context.Context, r *run) error {
 // archiveWhole has a pair of its own: the archive is there from the beginning.
 func archiveWhole(ctx context.Context, r *run) error {
 	name := fmt.Sprintf("archived-%d", time.Now().Unix())
-	pair, err := r.fleet.AddPair(ctx, name, fleet.Made{Archive: true, ArchiveTakes: time.Second})
+	pair, err := r.fleet.AddPair(ctx, name, fleet.Setup{Archive: true, ArchiveTakes: time.Second})
 	if err != nil {
 		return err
 	}

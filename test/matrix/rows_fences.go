@@ -89,7 +89,7 @@ func gateRows() []row {
 	ofMirror := func(r *run) []string { return []string{fleet.GateOf(r.mirror)} }
 	byGate := func(r row, to func(*run) []string) row {
 		r.flag, r.name, r.limit, r.touches = "gate-"+r.flag, r.name+"; clients use the gates", 0, nil
-		r.lab, r.clients, r.cuts, r.check = lab{Gates: true}, (*fleet.Pair).Gated, false, byGates(to)
+		r.lab, r.clients, r.cuts, r.check = lab{Gates: true}, (*fleet.Pair).GateClients, false, byGates(to)
 		return r
 	}
 	var list []row
@@ -136,7 +136,7 @@ func restartAgent(ctx context.Context, h *fleet.Host) error {
 	began := time.Now()
 	h.KeepDown()
 	h.RestartAgent()
-	err := h.ForgetFilter()
+	err := h.FlushFilter()
 	h.LetStart()
 	for err == nil {
 		if _, ok := h.LogTime(began, "agent started"); ok {

@@ -42,13 +42,13 @@ func hostRows() []row {
 		{
 			flag: "isolated", name: "primary's host isolated for 12 s (packets silently dropped)", limit: hostLimit,
 			decision: takesOver("the primary fences itself; failover after one lease"),
-			fault:    onHost(thePrimary, (*fleet.Host).CutAll, (*fleet.Host).MendAll), lasts: 12 * time.Second,
+			fault:    onHost(thePrimary, (*fleet.Host).CutAll, (*fleet.Host).RestoreAll), lasts: 12 * time.Second,
 			touches: []component{thePrimary},
 		},
 		{
 			flag: "isolated-mirror", name: "mirror's host isolated for 10 s", limit: exposeLimit,
 			decision: becomesExposed("same as losing the mirror"),
-			fault:    onHost(theMirror, (*fleet.Host).CutAll, (*fleet.Host).MendAll), lasts: 10 * time.Second,
+			fault:    onHost(theMirror, (*fleet.Host).CutAll, (*fleet.Host).RestoreAll), lasts: 10 * time.Second,
 			touches: []component{theMirror},
 		},
 		{

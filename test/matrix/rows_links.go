@@ -88,19 +88,19 @@ func lineRows() []row {
 func partnerLost(from component) fault {
 	return func(_ context.Context, r *run) (func() error, error) {
 		h, other := r.host(from), r.host(r.partner(from))
-		return func() error { return h.MendToward(other) }, h.CutToward(other)
+		return func() error { return h.RestoreToward(other) }, h.CutToward(other)
 	}
 }
 
 // toWitnessLost drops what a host sends to all nodes.
 func toWitnessLost(from component) fault {
-	return eachNode(from, (*fleet.Host).CutTowardNode, (*fleet.Host).MendTowardNode)
+	return eachNode(from, (*fleet.Host).CutTowardNode, (*fleet.Host).RestoreTowardNode)
 }
 
 // fromWitnessLost drops what all nodes send to a host.
 func fromWitnessLost(to component) fault {
 	return eachNode(to, func(h *fleet.Host, n *fleet.Node) error { return n.CutToward(h) },
-		func(h *fleet.Host, n *fleet.Node) error { return n.MendToward(h) })
+		func(h *fleet.Host, n *fleet.Node) error { return n.RestoreToward(h) })
 }
 
 func eachNode(which component, do, undo func(*fleet.Host, *fleet.Node) error) fault {

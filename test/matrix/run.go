@@ -70,7 +70,7 @@ func (m *matrix) ensureFleet(ctx context.Context, l lab, profile string) error {
 		}
 		m.fleet, m.lab, m.profile = f, l, "default"
 		if m.options.busy {
-			if err := f.Starve(ctx, runtime.NumCPU()); err != nil {
+			if err := f.LoadCPUs(ctx, runtime.NumCPU()); err != nil {
 				return err
 			}
 		}

@@ -56,7 +56,7 @@ func (m *matrix) runSoak(ctx context.Context, r *run, long time.Duration) error 
 	}
 	busy, stop := context.WithCancel(ctx)
 	defer stop()
-	if err := r.fleet.Starve(busy, runtime.NumCPU()); err != nil {
+	if err := r.fleet.LoadCPUs(busy, runtime.NumCPU()); err != nil {
 		return err
 	}
 	for end := r.began.Add(long); time.Now().Before(end); {

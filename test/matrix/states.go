@@ -18,7 +18,7 @@ func allStates() []state {
 func configState(flag, kind, names string, settings ...string) state {
 	return state{flag: flag, kind: kind, names: names, when: files,
 		apply: func(_ context.Context, _ *draw, at *fleet.Host) error {
-			return at.Configured("postgresql.conf", settings...)
+			return at.AppendConfig("postgresql.conf", settings...)
 		}}
 }
 
@@ -45,7 +45,7 @@ func leftoverStates() []state {
 	left := func(flag string, settings ...string) state {
 		return state{flag: flag, kind: "restore", when: files,
 			apply: func(_ context.Context, _ *draw, at *fleet.Host) error {
-				return at.Configured("postgresql.auto.conf", settings...)
+				return at.AppendConfig("postgresql.auto.conf", settings...)
 			}}
 	}
 	past := "recovery_target_time = '2026-01-01 00:00:00+00'"
@@ -99,23 +99,23 @@ func readOnly() state {
 
 // madeStates returns how a database was set up in the first place.
 func madeStates() []state {
-	with := func(flag, kind string, change func(*fleet.Made)) state {
+	with := func(flag, kind string, change func(*fleet.Setup)) state {
 		return state{flag: flag, kind: kind, when: made, made: change}
 	}
 	settings := func(flag, kind string, pairs ...string) state {
-		return with(flag, kind, func(m *fleet.Made) {
+		return with(flag, kind, func(m *fleet.Setup) {
 			for i := 0; i < len(pairs); i += 2 {
 				m.Settings[pairs[i]] = pairs[i+1]
 			}
 		})
 	}
 	return []state{
-		with("log-apart", "", func(m *fleet.Made) { m.LogApart = true }),
-		with("configuration-outside", "", func(m *fleet.Made) { m.Outside = true }),
-		with("adopted", "", func(m *fleet.Made) { m.Running = true }),
-		with("two-addresses", "", func(m *fleet.Made) { m.TwoAddresses = true }),
+		with("log-apart", "", func(m *fleet.Setup) { m.LogApart = true }),
+		with("configuration-outside", "", func(m *fleet.Setup) { m.Outside = true }),
+		with("adopted", "", func(m *fleet.Setup) { m.Running = true }),
+		with("two-addresses", "", func(m *fleet.Setup) { m.TwoAddresses = true }),
 		{flag: "prepared-transaction", kind: "max_prepared_transactions", when: made,
-			made: func(m *fleet.Made) { m.Settings["max_prepared_transactions"] = "5" },
+			made: func(m *fleet.Setup) { m.Settings["max_prepared_transactions"] = "5" },
 			apply: func(ctx context.Context, d *draw, _ *fleet.Host) error {
 				return d.atPrimary(ctx, "begin; create table left_open (n int); prepare transaction 'left open'")
 			}},
@@ -131,7 +131,7 @@ func madeStates() []state {
 
 // archiveStates have both hosts archive to one place and restore from there.
 func archiveStates() []state {
-	shared := func(m *fleet.Made) {
+	shared := func(m *fleet.Setup) {
 		m.Archive = true
 	}
 	return []state{
@@ -143,7 +143,7 @@ func archiveStates() []state {
 				if err != nil {
 					return err
 				}
-				return d.pair.Archived("00000002.history", fmt.Sprintf("1\t%s\tno recovery target specified\n", end))
+				return d.pair.AddToArchive("00000002.history", fmt.Sprintf("1\t%s\tno recovery target specified\n", end))
 			}},
 	}
 }

@@ -75,7 +75,7 @@ func pastStates() []state {
 		})),
 		through("mirror-pid-taken", 0, onMirror(func(ctx context.Context, d *draw, h *fleet.Host) error {
 			h.Kill()
-			free, err := h.PidTaken()
+			free, err := h.ReusePID()
 			if err != nil {
 				return err
 			}
@@ -151,7 +151,7 @@ func logicalSlot(ctx context.Context, d *draw, _ *fleet.Host) error {
 
 // hardenLogin has local logins take a password, which the agent does not have, and restarts the agent.
 func hardenLogin(ctx context.Context, _ *draw, at *fleet.Host) error {
-	if err := at.Replaced("pg_hba.conf", `(?m)^(local\s.*\s)(peer|trust)\s*$`, "${1}scram-sha-256"); err != nil {
+	if err := at.ReplaceInConfig("pg_hba.conf", `(?m)^(local\s.*\s)(peer|trust)\s*$`, "${1}scram-sha-256"); err != nil {
 		return err
 	}
 	if err := at.Reload(); err != nil {

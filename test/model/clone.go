@@ -63,9 +63,9 @@ func (s *state) sendCloneHeartbeats() {
 	if s.leader != nil {
 		s.cloneReports()
 	}
-	msg, partner := c.state.Says(), c.of.other()
-	s.stepAgentWithReply(partner, hold.PartnerAsked{Host: c.of.String(), Says: msg}, survives, func(reply hold.Says) {
-		s.cloneStep(hold.PartnerAnswered{Sent: s.hostNow(), Host: partner.String(), Says: reply})
+	msg, partner := c.state.PartnerMessage(), c.of.other()
+	s.stepAgentWithReply(partner, hold.PartnerRequest{Host: c.of.String(), Says: msg}, survives, func(reply hold.PartnerMessage) {
+		s.cloneStep(hold.PartnerResponse{Sent: s.hostNow(), Host: partner.String(), Says: reply})
 	})
 }
 
@@ -74,7 +74,7 @@ func (s *state) cloneReports() {
 	c.sequence++
 	report := wire.Report(wire.Sender{Host: c.of.String(), Start: "0", Incarnation: cloneIncarnation, Sequence: c.sequence,
 		Member: memberOf(c.of)}, c.state.Report(s.hostNow()))
-	s.stepLeader(&pair.Heard{Report: report, Receipt: s.witnessNow()})
+	s.stepLeader(&pair.ReportReceived{Report: report, Receipt: s.witnessNow()})
 	asked := pair.Confirmed{Host: hostID(c.of), Incarnation: cloneIncarnation, Receipt: s.witnessNow(), AskLease: true}
 	_, acts := pair.Step(*s.record, s.leader.watch, asked, s.witnessNow())
 	answer, _ := acts[0].(pair.Answer)

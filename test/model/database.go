@@ -47,9 +47,9 @@ func isPrefix(part, whole []uint8) bool {
 	return len(part) <= len(whole) && slices.Equal(part, whole[:len(part)])
 }
 
-func (s *state) observeEngine(x side) hold.Look {
+func (s *state) observeEngine(x side) hold.Observation {
 	d := &s.hosts[x].db
-	e := hold.Look{Began: s.hostNow(), Running: d.running, Run: strconv.Itoa(d.run),
+	e := hold.Observation{Began: s.hostNow(), Running: d.running, Run: strconv.Itoa(d.run),
 		Position: s.written + uint64(len(d.log)), Promotable: d.data}
 	if d.data {
 		e.SystemID = "x"

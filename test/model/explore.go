@@ -288,7 +288,7 @@ func (s *state) actAsOperator() {
 	case s.record.Stage == pair.StageRestored:
 		for x := range side(both) {
 			if h := s.hosts[x]; !h.known || h.file.Epoch == 0 {
-				s.stepLeader(pair.Ask{Wish: pair.WishSpeak{Host: hostID(x), By: "op"}})
+				s.stepLeader(pair.AdminCall{Wish: pair.WaiveEpochFileRequest{Host: hostID(x), By: "op"}})
 			}
 		}
 	case s.record.Mode != pair.ModeAutomatic && s.record.Procedure == nil:

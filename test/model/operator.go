@@ -7,14 +7,14 @@ import (
 
 // submitRequest performs an operator's action.
 func (s *state) submitRequest(v verb) {
-	body := func(b pair.Body) { s.stepLeader(pair.Ask{Wish: pair.WishCommand{Body: b}}) }
+	body := func(b pair.Body) { s.stepLeader(pair.AdminCall{Wish: pair.CommandRequest{Body: b}}) }
 	switch v {
 	case switchover:
-		s.stepLeader(pair.Ask{Wish: pair.WishSwitchover{By: "op"}})
+		s.stepLeader(pair.AdminCall{Wish: pair.SwitchoverRequest{By: "op"}})
 	case force:
-		s.stepLeader(pair.Ask{Wish: pair.WishForce{By: "op"}})
+		s.stepLeader(pair.AdminCall{Wish: pair.ForcedFailoverRequest{By: "op"}})
 	case forceLoss:
-		s.stepLeader(pair.Ask{Wish: pair.WishForce{By: "op", AcceptLoss: true}})
+		s.stepLeader(pair.AdminCall{Wish: pair.ForcedFailoverRequest{By: "op", AcceptLoss: true}})
 	case forceOff:
 		s.forceOff()
 	case pause:
@@ -37,7 +37,7 @@ func (s *state) submitRequest(v verb) {
 func (s *state) forceOff() {
 	primary := sideOf(string(s.record.Primary))
 	s.loseHost(primary)
-	s.stepLeader(pair.Ask{Wish: pair.WishForce{By: "op", AcceptLoss: true, HostOff: s.record.Primary}})
+	s.stepLeader(pair.AdminCall{Wish: pair.ForcedFailoverRequest{By: "op", AcceptLoss: true, HostOff: s.record.Primary}})
 	for _, i := range s.queue {
 		if i.kind == commit {
 			s.off = int8(primary)

@@ -32,10 +32,10 @@ const (
 
 // Names of exported types in the tables below. TestFieldsExist checks every entry against the types.
 var (
-	lastReportType     = reflect.TypeFor[pair.Seen]().Name()
-	responseType       = reflect.TypeFor[hold.WitnessSays]().Name()
-	observationType    = reflect.TypeFor[hold.Look]().Name()
-	partnerMessageType = reflect.TypeFor[hold.Says]().Name()
+	lastReportType     = reflect.TypeFor[pair.LastReport]().Name()
+	responseType       = reflect.TypeFor[hold.WitnessResponse]().Name()
+	observationType    = reflect.TypeFor[hold.Observation]().Name()
+	partnerMessageType = reflect.TypeFor[hold.PartnerMessage]().Name()
 )
 
 // horizons maps "Type.field" to its horizon. The default is far.
@@ -106,7 +106,7 @@ var plans = makePlans()
 func makePlans() map[reflect.Type][]field {
 	all := map[reflect.Type][]field{}
 	for _, v := range []any{pair.Record{}, pair.Watch{}, pair.Report{}, hold.State{}, hold.File{}, hold.Mark{},
-		hold.Says{}, hold.WitnessSays{}} {
+		hold.PartnerMessage{}, hold.WitnessResponse{}} {
 		all[reflect.TypeOf(v)] = appendPlan(nil, reflect.TypeOf(v), 0, "", "")
 	}
 	return all

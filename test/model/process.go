@@ -37,7 +37,7 @@ func (s *state) processItem(i *item, d crashPoint) bool {
 			s.deferUntilThaw(i.host, i)
 			return d == survives
 		}
-		return s.stepAgent(i.host, hold.PartnerAnswered{Sent: i.sent, Host: i.host.other().String(), Says: *i.partnerMsg}, d)
+		return s.stepAgent(i.host, hold.PartnerResponse{Sent: i.sent, Host: i.host.other().String(), Says: *i.partnerMsg}, d)
 	case exit:
 		if s.hosts[i.host].start != i.start {
 			return d == survives
@@ -54,7 +54,7 @@ func (s *state) deliverReport(i *item) {
 	if s.leader == nil {
 		return
 	}
-	s.stepLeader(&pair.Heard{Report: *i.report, Receipt: s.witnessNow()})
+	s.stepLeader(&pair.ReportReceived{Report: *i.report, Receipt: s.witnessNow()})
 	s.enqueueItem(&item{kind: confirm, host: i.host, start: i.start, sent: i.sent, receipt: s.witnessNow(), term: s.term,
 		asks: i.asks, report: i.report})
 }
@@ -232,7 +232,7 @@ func (s *state) deliverPartnerRequest(i *item, d crashPoint) bool {
 		s.deferUntilThaw(x, i)
 		return d == survives
 	}
-	return s.stepAgentWithReply(x, hold.PartnerAsked{Host: i.host.String(), Says: *i.partnerMsg}, d, func(r hold.Says) {
+	return s.stepAgentWithReply(x, hold.PartnerRequest{Host: i.host.String(), Says: *i.partnerMsg}, d, func(r hold.PartnerMessage) {
 		s.enqueueItem(&item{kind: reply, host: i.host, start: i.start, sent: i.sent, partnerMsg: &r})
 	})
 }
@@ -272,7 +272,7 @@ func (s *state) stepAgent(x side, ev hold.Event, d crashPoint) bool {
 
 // stepAgentWithReply runs hold.Step and executes its actions. It returns false if the agent should have crashed
 // at a Save and emitted none.
-func (s *state) stepAgentWithReply(x side, ev hold.Event, d crashPoint, replies func(hold.Says)) bool {
+func (s *state) stepAgentWithReply(x side, ev hold.Event, d crashPoint, replies func(hold.PartnerMessage)) bool {
 	if h := s.hosts[x]; !h.alive || h.frozen || !h.managed {
 		return d == survives
 	}
@@ -346,7 +346,7 @@ func (s *state) advanceTime() {
 	s.stepLeader(pair.Tick{})
 	s.sendCloneHeartbeats()
 	for x := range side(both) {
-		s.stepAgent(x, hold.EngineSeen{Engine: s.observeEngine(x)}, survives)
+		s.stepAgent(x, hold.EngineObserved{Engine: s.observeEngine(x)}, survives)
 		s.stepAgent(x, hold.Tick{}, survives)
 		s.sendHeartbeat(x)
 		s.beatPartner(x)

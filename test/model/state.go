@@ -147,9 +147,9 @@ type item struct {
 	term       pair.Term
 	asks       bool // for a lease
 	report     *pair.Report
-	answer     *hold.WitnessSays
+	answer     *hold.WitnessResponse
 	refusal    *hold.Contested // instead of answer
-	partnerMsg *hold.Says
+	partnerMsg *hold.PartnerMessage
 	propose    *pair.Propose
 	do         hold.Do
 	end        *hold.EngineDone // the result, if the operation has finished
@@ -363,6 +363,6 @@ func (s *state) beatPartner(x side) {
 	if !h.alive || h.frozen || !h.managed || h.state.File.Peer.Host == "" {
 		return
 	}
-	msg := h.state.Says()
+	msg := h.state.PartnerMessage()
 	s.enqueueItem(&item{kind: asking, host: x, start: h.start, sent: s.hostNow(), partnerMsg: &msg})
 }

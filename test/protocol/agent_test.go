@@ -200,10 +200,10 @@ func (a *agent) observeLoop(start int) {
 	if !a.frozen {
 		for _, h := range a.parts {
 			if h.db.hung {
-				h.step(hold.EngineSilent{})
+				h.step(hold.ObservationFailed{})
 				continue
 			}
-			h.step(hold.EngineSeen{Engine: h.db.observeState()})
+			h.step(hold.EngineObserved{Engine: h.db.observeState()})
 		}
 	}
 	a.e.after(observeInterval, func() { a.observeLoop(start) })
@@ -246,7 +246,7 @@ func (a *agent) soonPartners() {
 // partnerMessage is one pair's message to the partner's agent.
 type partnerMessage struct {
 	h   *host // of the agent that asks
-	msg hold.Says
+	msg hold.PartnerMessage
 }
 
 // beatPartners sends each partner host what concerns the pairs shared with it.
@@ -259,7 +259,7 @@ func (a *agent) beatPartners() {
 		var words []partnerMessage
 		for _, h := range a.parts {
 			if p != a && h.managed && !h.isMuted() && h.state.File.Peer.Host == p.name {
-				words = append(words, partnerMessage{h, h.state.Says()})
+				words = append(words, partnerMessage{h, h.state.PartnerMessage()})
 			}
 		}
 		if len(words) > 0 {
@@ -279,7 +279,7 @@ func (a *agent) askPartner(p *agent, words []partnerMessage) {
 			for i := range words {
 				if h := words[i].h.w.hosts[p.name]; h != nil && h.managed && !h.isMuted() {
 					h.replies = nil
-					h.step(hold.PartnerAsked{Host: a.name, Says: words[i].msg})
+					h.step(hold.PartnerRequest{Host: a.name, Says: words[i].msg})
 					if h.replies != nil {
 						replies = append(replies, partnerMessage{words[i].h, *h.replies})
 						h.promise.add(pair.Epoch(h.replies.Epoch), a.e.now+h.toWorldTime(h.replies.Lease))
@@ -301,7 +301,7 @@ func (a *agent) handlePartnerReplies(partner string, replies []partnerMessage, s
 			if replies[i].msg.Epoch > 0 {
 				h.partnerAnswered = max(h.partnerAnswered, a.e.now-a.toWorldTime(a.now().Sub(sent)))
 			}
-			h.step(hold.PartnerAnswered{Sent: sent, Host: partner, Says: replies[i].msg})
+			h.step(hold.PartnerResponse{Sent: sent, Host: partner, Says: replies[i].msg})
 		}
 	}
 }

@@ -60,7 +60,7 @@ func TestAlive(t *testing.T) {
 			w.armedAgain(t)
 		}},
 		{"a paused pair leaves a manually stopped primary alone", func(t *testing.T, w *world) {
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(2 * time.Second)
 			w.hosts["a"].stopByHand()
 			from := w.now
@@ -68,25 +68,25 @@ func TestAlive(t *testing.T) {
 			if w.hosts["a"].db.running || w.firstAck("b", from) >= 0 {
 				t.Error("a manually stopped database was started, or b has taken over")
 			}
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
 			from = w.now
 			w.run(5 * time.Second)
 			w.servedBy(t, "a", from, 3*time.Second)
 			w.armedAgain(t)
 		}},
 		{"a paused pair is removed while its primary is stopped for maintenance", func(t *testing.T, w *world) {
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(2 * time.Second)
 			w.hosts["a"].stopByHand()
 			w.run(2 * time.Second)
-			w.mustSubmit(t, pair.WishRemove{By: "ann"})
+			w.mustSubmit(t, pair.RemoveRequest{By: "ann"})
 			w.run(5 * time.Second)
 			if w.record.Stage != pair.StageRemoved || w.hosts["a"].db.running {
 				t.Errorf("the pair is %v; its primary runs: %t", w.record.Stage, w.hosts["a"].db.running)
 			}
 		}},
 		{"a paused pair brings up a primary that has crashed", func(t *testing.T, w *world) {
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(2 * time.Second)
 			from := w.now
 			w.hosts["a"].crash()

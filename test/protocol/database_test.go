@@ -58,8 +58,8 @@ func (d *database) partOf(other *database) bool {
 }
 
 // observeState returns the result of a health check.
-func (d *database) observeState() hold.Look {
-	e := hold.Look{
+func (d *database) observeState() hold.Observation {
+	e := hold.Observation{
 		Began: d.h.now(), Running: d.running, Run: strconv.Itoa(d.run), Position: uint64(len(d.log)),
 		Promotable: d.data, LossBound: d.bound, NeedsRelease: d.strict,
 	}
@@ -89,7 +89,7 @@ func (d *database) observeState() hold.Look {
 		}
 	}
 	if d.refuses {
-		e = hold.Look{
+		e = hold.Observation{
 			Began: e.Began, Running: true, Run: e.Run, Role: e.Role, SystemID: e.SystemID,
 			Refused: "password authentication failed", LossBound: e.LossBound, NeedsRelease: e.NeedsRelease,
 		}

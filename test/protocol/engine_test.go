@@ -83,11 +83,11 @@ func TestEngineTrouble(t *testing.T) {
 				}
 			}},
 		{"operation that just failed does not hold a failover up", func(t *testing.T, w *world) {
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(time.Second)
 			w.hosts["b"].crash()
 			w.hosts["a"].fail[hold.OpHold] = 1
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
 			w.runUntil(20*time.Second, func() bool { return w.hosts["a"].fail[hold.OpHold] == 0 })
 			w.hosts["a"].fail[hold.OpStop] = 0
 			w.armedAgain(t)

@@ -308,7 +308,7 @@ func pauseLeader(_ *schedule, r *rand.Rand) fault {
 func askSwitchover(s *schedule, r *rand.Rand) fault {
 	w := s.anyPair(r)
 	return fault{what: "switchover of " + w.record.Name, do: func(s *schedule) {
-		s.submitRequest(w, pair.WishSwitchover{By: "random"})
+		s.submitRequest(w, pair.SwitchoverRequest{By: "random"})
 	}}
 }
 
@@ -318,12 +318,12 @@ func askMode(s *schedule, r *rand.Rand) fault {
 		mode = pair.ModeAutomatic
 	}
 	return fault{what: fmt.Sprintf("mode of %s becomes %v", w.record.Name, mode), do: func(s *schedule) {
-		s.submitRequest(w, pair.WishCommand{Body: pair.SetMode{Mode: mode}})
+		s.submitRequest(w, pair.CommandRequest{Body: pair.SetMode{Mode: mode}})
 	}}
 }
 
 func askForced(s *schedule, r *rand.Rand) fault {
 	w, accept := s.anyPair(r), r.IntN(3) == 0
 	return fault{what: fmt.Sprintf("forced failover of %s, loss accepted: %t", w.record.Name, accept),
-		do: func(s *schedule) { s.submitRequest(w, pair.WishForce{By: "random", AcceptLoss: accept}) }}
+		do: func(s *schedule) { s.submitRequest(w, pair.ForcedFailoverRequest{By: "random", AcceptLoss: accept}) }}
 }

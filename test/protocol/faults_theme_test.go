@@ -112,7 +112,7 @@ func loseMarks(s *schedule, r *rand.Rand) fault {
 func changePolicy(s *schedule, r *rand.Rand) fault {
 	w, name := s.anyPair(r), []string{"fast", "default", "patient"}[r.IntN(3)]
 	return fault{what: "profile of " + w.record.Name + " becomes " + name, do: func(s *schedule) {
-		s.submitRequest(w, pair.WishCommand{Body: pair.SetPolicy{Policy: w.profile(name)}})
+		s.submitRequest(w, pair.CommandRequest{Body: pair.SetPolicy{Policy: w.profile(name)}})
 	}}
 }
 
@@ -131,7 +131,7 @@ func replaceMirror(s *schedule, r *rand.Rand) fault {
 		if w.hosts[name] == nil {
 			newHost(w, name)
 		}
-		s.submitRequest(w, pair.WishCommand{Body: pair.ReplaceMirror{Member: pair.Member{Host: pair.HostID(name), Instance: "db"}}})
+		s.submitRequest(w, pair.CommandRequest{Body: pair.ReplaceMirror{Member: pair.Member{Host: pair.HostID(name), Instance: "db"}}})
 	}}
 }
 
@@ -143,7 +143,7 @@ func forceOff(s *schedule, r *rand.Rand) fault {
 		p := w.primary()
 		p.powerOff()
 		s.off[p.name] = w
-		s.submitRequest(w, pair.WishForce{By: "random", AcceptLoss: true, HostOff: w.record.Primary})
+		s.submitRequest(w, pair.ForcedFailoverRequest{By: "random", AcceptLoss: true, HostOff: w.record.Primary})
 	}}
 }
 
@@ -157,7 +157,7 @@ func forceFenced(s *schedule, r *rand.Rand) fault {
 			}
 			return works
 		}
-		s.submitRequest(w, pair.WishForce{By: "random", AcceptLoss: true, CanFence: true})
+		s.submitRequest(w, pair.ForcedFailoverRequest{By: "random", AcceptLoss: true, CanFence: true})
 	}}
 }
 

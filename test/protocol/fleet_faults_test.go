@@ -48,7 +48,7 @@ func askDrill(s *schedule, r *rand.Rand) fault {
 	w, degree := s.anyPair(r), pair.Degree(1+r.IntN(2))
 	return fault{what: fmt.Sprintf("drill of %s: %v", w.record.Name, degree), do: func(s *schedule) {
 		if s.fleet.mayDrill(w) {
-			s.submitRequest(w, pair.WishDrill{Degree: degree, By: "random"})
+			s.submitRequest(w, pair.DrillRequest{Degree: degree, By: "random"})
 		}
 	}}
 }
@@ -56,7 +56,7 @@ func askDrill(s *schedule, r *rand.Rand) fault {
 func askStopDrill(s *schedule, r *rand.Rand) fault {
 	w := s.anyPair(r)
 	return fault{what: "stop the drill of " + w.record.Name, do: func(s *schedule) {
-		s.submitRequest(w, pair.WishStopDrill{By: "random"})
+		s.submitRequest(w, pair.StopDrillRequest{By: "random"})
 	}}
 }
 

@@ -54,10 +54,10 @@ func (f *fleet) advanceCampaigns(r *leadership) {
 
 func (f *fleet) executeAction(r *leadership, id string, a campaign.Action) {
 	switch a := a.(type) {
-	case campaign.Ask:
+	case campaign.Submit:
 		for i, w := range f.s.pairs {
 			if w.record.ID == a.Pair {
-				w.step(r.leaders[i], pair.Ask{Wish: a.Wish})
+				w.step(r.leaders[i], pair.AdminCall{Wish: a.Wish})
 			}
 		}
 	case campaign.Refresh:
@@ -120,8 +120,8 @@ func (f *fleet) putCampaign(i int, c campaign.Campaign) {
 	}
 }
 
-func (f *fleet) buildView(r *leadership, c campaign.Campaign, all []campaign.Campaign) campaign.Sight {
-	s := campaign.Sight{Now: r.instant(), Programs: map[pair.HostID]campaign.Program{}}
+func (f *fleet) buildView(r *leadership, c campaign.Campaign, all []campaign.Campaign) campaign.FleetView {
+	s := campaign.FleetView{Now: r.instant(), Programs: map[pair.HostID]campaign.Program{}}
 	drained := campaign.Drained(all)
 	for i, w := range f.s.pairs {
 		record := w.recordOf(r.leaders[i])

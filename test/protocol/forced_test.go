@@ -20,11 +20,11 @@ func (w *world) loseMirror(t *testing.T) {
 
 // TestForcedFailover is about rule R14.
 func TestForcedFailover(t *testing.T) {
-	off := pair.WishForce{AcceptLoss: true, HostOff: "a", By: "op"}
+	off := pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "a", By: "op"}
 	runScenarios(t, []scenario{
 		{"primary answers: it hands over, nothing is lost", func(t *testing.T, w *world) {
 			from := w.now
-			w.mustSubmit(t, pair.WishForce{By: "op"})
+			w.mustSubmit(t, pair.ForcedFailoverRequest{By: "op"})
 			w.run(5 * time.Second)
 			w.servedBy(t, "b", from, 1500*time.Millisecond)
 			w.armedAgain(t)
@@ -33,7 +33,7 @@ func TestForcedFailover(t *testing.T) {
 			w.cut("a", "b")
 			w.run(10 * time.Second)
 			from := w.now
-			w.mustSubmit(t, pair.WishForce{AcceptLoss: true, By: "op"})
+			w.mustSubmit(t, pair.ForcedFailoverRequest{AcceptLoss: true, By: "op"})
 			w.run(10 * time.Second)
 			w.servedBy(t, "b", from, 2*time.Second)
 			if l := w.record.Last; l == nil || !l.Done || w.record.Primary != "b" {
@@ -46,7 +46,7 @@ func TestForcedFailover(t *testing.T) {
 			w.cut("a", "b")
 			w.run(10 * time.Second)
 			from := w.now
-			w.mustSubmit(t, pair.WishForce{By: "op"})
+			w.mustSubmit(t, pair.ForcedFailoverRequest{By: "op"})
 			w.run(10 * time.Second)
 			w.servedBy(t, "a", from+500*time.Millisecond, 2*time.Second)
 			if l := w.record.Last; l == nil || l.Done || w.record.Primary != "a" {
@@ -56,24 +56,24 @@ func TestForcedFailover(t *testing.T) {
 			w.armedAgain(t)
 		}},
 		{"sole primary that takes long to hand over is waited for: nothing is lost", func(t *testing.T, w *world) {
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(3 * time.Second)
 			w.hosts["a"].slow = 50 // 10 s
 			from := w.now
-			w.mustSubmit(t, pair.WishForce{AcceptLoss: true, By: "op"})
+			w.mustSubmit(t, pair.ForcedFailoverRequest{AcceptLoss: true, By: "op"})
 			w.run(20 * time.Second)
 			w.servedBy(t, "b", from, 12*time.Second)
 			if len(w.forgiven) > 0 || w.record.Primary != "b" {
 				t.Errorf("primary %s, %d writes lost", w.record.Primary, len(w.forgiven))
 			}
 			w.hosts["a"].slow = 1
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
 			w.armedAgain(t)
 		}},
 		{"leased primary whose agent asks for leases and does not release", func(t *testing.T, w *world) {
 			w.hosts["a"].hang[hold.OpHandOver], w.hosts["a"].hang[hold.OpStop] = true, true
 			from := w.now
-			w.mustSubmit(t, pair.WishForce{By: "op"})
+			w.mustSubmit(t, pair.ForcedFailoverRequest{By: "op"})
 			w.run(20 * time.Second)
 			w.servedBy(t, "b", from, 12*time.Second)
 			w.hosts["a"].hang = map[hold.Op]bool{}
@@ -101,9 +101,9 @@ func TestForcedFailover(t *testing.T) {
 			w.hosts["a"].freeze()
 			w.hosts["b"].boot()
 			w.run(12 * time.Second) // PRIMARY_DOWN is recorded by then, so no change is pending
-			w.mustNot(t, pair.WishForce{AcceptLoss: true, By: "op"}, pair.ReasonHostOffUnconfirmed)
-			w.mustNot(t, pair.WishForce{By: "op"}, pair.ReasonLossNotAccepted)
-			w.mustNot(t, pair.WishForce{AcceptLoss: true, HostOff: "b", By: "op"}, pair.ReasonBadSpec)
+			w.mustNot(t, pair.ForcedFailoverRequest{AcceptLoss: true, By: "op"}, pair.ReasonHostOffUnconfirmed)
+			w.mustNot(t, pair.ForcedFailoverRequest{By: "op"}, pair.ReasonLossNotAccepted)
+			w.mustNot(t, pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "b", By: "op"}, pair.ReasonBadSpec)
 		}},
 		{"fencing command cuts the silent sole primary off", func(t *testing.T, w *world) {
 			w.loseMirror(t)
@@ -112,7 +112,7 @@ func TestForcedFailover(t *testing.T) {
 			w.run(10 * time.Second)
 			w.fences = func(h *host) bool { h.powerOff(); return true }
 			from := w.now
-			w.mustSubmit(t, pair.WishForce{AcceptLoss: true, CanFence: true, By: "op"})
+			w.mustSubmit(t, pair.ForcedFailoverRequest{AcceptLoss: true, CanFence: true, By: "op"})
 			w.run(20 * time.Second)
 			w.servedBy(t, "b", from, 15*time.Second)
 			w.hosts["a"].boot()
@@ -124,7 +124,7 @@ func TestForcedFailover(t *testing.T) {
 			w.hosts["b"].boot()
 			w.run(10 * time.Second)
 			w.fences = func(*host) bool { return false }
-			w.mustSubmit(t, pair.WishForce{AcceptLoss: true, CanFence: true, By: "op"})
+			w.mustSubmit(t, pair.ForcedFailoverRequest{AcceptLoss: true, CanFence: true, By: "op"})
 			w.run(20 * time.Second)
 			if l := w.record.Last; l == nil || l.Done || l.Reason != pair.ReasonFenceFailed || w.record.Epoch != 1 {
 				t.Errorf("epoch %d, %+v", w.record.Epoch, l)
@@ -174,7 +174,7 @@ func TestForcedFailover(t *testing.T) {
 		{"request to release that ended long ago, told by a mirror that has not been notified", func(t *testing.T, w *world) {
 			w.cut("a", "w")
 			w.cut("a", "b")
-			w.mustSubmit(t, pair.WishForce{By: "op"})
+			w.mustSubmit(t, pair.ForcedFailoverRequest{By: "op"})
 			w.run(100 * time.Millisecond)
 			w.cut("b", "w") // b knows of the request, but not of its end
 			w.run(200 * time.Millisecond)
@@ -199,7 +199,7 @@ func TestForcedFailover(t *testing.T) {
 		{"mirror that has not been notified the end of a forced failover grants leases again", func(t *testing.T, w *world) {
 			w.hosts["a"].freeze()
 			w.hosts["b"].fail[hold.OpPromote] = 1
-			w.mustSubmit(t, pair.WishForce{By: "op"})
+			w.mustSubmit(t, pair.ForcedFailoverRequest{By: "op"})
 			w.hosts["b"].db.data = false // it cannot be promoted, so that the procedure fails
 			if !w.runUntil(10*time.Second, func() bool {
 				return w.record.Procedure != nil && w.record.Procedure.Step == pair.StepWithhold

@@ -29,7 +29,7 @@ type host struct {
 	fenceAt hold.Instant // 0: none
 	endless bool
 	timed   bool // the fence's timer runs
-	replies *hold.Says
+	replies *hold.PartnerMessage
 	promise grant // the longest lease that it has granted as a mirror
 	part    part
 	// When the last request was sent that the witness, and the partner, have answered in this start.
@@ -60,7 +60,7 @@ func newHost(w *world, name string) *host {
 
 // handleAgentStart is a start of the agent. The engine-level fence of the former start is gone; its mark is not.
 func (h *host) handleAgentStart() {
-	h.op, h.part.report = hold.Do{}, pair.Drilled{}
+	h.op, h.part.report = hold.Do{}, pair.DrillReport{}
 	if !h.kernel {
 		h.fenceAt, h.endless = 0, false
 	}
@@ -284,7 +284,7 @@ func (h *host) cancelOp() {
 	h.db.carryOut(op.Op, op.Peer.Host, op.Alone)
 }
 
-func (h *host) witnessResponse(r *pair.Record, l *leader, a pair.Answer) hold.WitnessSays {
+func (h *host) witnessResponse(r *pair.Record, l *leader, a pair.Answer) hold.WitnessResponse {
 	msg := wire.Answer(h.name, *r, l.term, a, l.watch.Released)
 	msg.MirrorDrained = h.w.mirrorDrained(r)
 	return msg

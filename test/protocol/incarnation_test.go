@@ -12,7 +12,7 @@ import (
 // TestClone is about rule R17: the incumbent keeps a host's name, and a copy stays fenced.
 func TestClone(t *testing.T) {
 	paused := func(t *testing.T, w *world) {
-		w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+		w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 	}
 	nothing := func(*testing.T, *world) {}
 	beside := func(host string, before, meanwhile func(*testing.T, *world)) func(*testing.T, *world) {
@@ -133,7 +133,7 @@ func TestReboot(t *testing.T) {
 		{"of an exposed primary", reboot(func(_ *testing.T, w *world) { w.hosts["b"].powerOff() })},
 		{"without a witness", reboot(func(_ *testing.T, w *world) { w.loseWitness() })},
 		{"of a paused primary", reboot(func(t *testing.T, w *world) {
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 		})},
 	})
 }

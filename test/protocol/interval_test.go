@@ -22,7 +22,7 @@ func (w *world) useLongInterval(t *testing.T) {
 }
 
 func (w *world) isReady() bool {
-	return pair.Obstacle(w.record, w.leader.watch, w.leader.instant()) == nil
+	return pair.FailoverBlocker(w.record, w.leader.watch, w.leader.instant()) == nil
 }
 
 // TestLongIntervalCostsNoTime plays each fault at the shortest and at the longest report interval.
@@ -33,7 +33,7 @@ func TestLongIntervalCostsNoTime(t *testing.T) {
 		"primary lost": func(_ *testing.T, w *world) { w.hosts["a"].powerOff() },
 		"mirror lost":  func(_ *testing.T, w *world) { w.hosts["b"].powerOff() },
 		"hosts cut":    func(_ *testing.T, w *world) { w.cut("a", "b") },
-		"switchover":   func(t *testing.T, w *world) { t.Helper(); w.mustSubmit(t, pair.WishSwitchover{}) },
+		"switchover":   func(t *testing.T, w *world) { t.Helper(); w.mustSubmit(t, pair.SwitchoverRequest{}) },
 		"mirror and leader lost": func(_ *testing.T, w *world) {
 			w.hosts["b"].powerOff()
 			w.electLeader(1400 * time.Millisecond)
@@ -88,7 +88,7 @@ func TestLongInterval(t *testing.T) {
 			w.useLongInterval(t)
 			from := w.now
 			w.cut("b", "w")
-			w.mustNot(t, pair.WishSwitchover{}, pair.ReasonMirrorSilent)
+			w.mustNot(t, pair.SwitchoverRequest{}, pair.ReasonMirrorSilent)
 			w.wantSteady(t, from, 1)
 		}},
 		{"break glass is not overruled by the last report of a primary that is off", func(t *testing.T, w *world) {
@@ -122,7 +122,7 @@ func TestLongInterval(t *testing.T) {
 		{"a lost nudge is repeated", func(t *testing.T, w *world) {
 			w.useLongInterval(t)
 			w.cut("a", "w")
-			w.step(w.leader, pair.Ask{Wish: pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}}})
+			w.step(w.leader, pair.AdminCall{Wish: pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}}})
 			w.run(100 * time.Millisecond)
 			w.heal("a", "w")
 			w.run(1200 * time.Millisecond)

@@ -320,7 +320,7 @@ type hostReport struct {
 // answer is the witness's response to one report.
 type answer struct {
 	h        *host
-	response hold.WitnessSays
+	response hold.WitnessResponse
 	forget   bool
 	refusal  *hold.Contested // instead of response
 	// drilled is the pair while it is being drilled.
@@ -349,7 +349,7 @@ func (e *env) deliverHeartbeat(a *agent, reports []hostReport) {
 
 func (r *leadership) applyReports(reports []hostReport, receipt pair.Instant) {
 	for _, s := range reports {
-		s.h.w.step(r.leaders[s.h.w.place], &pair.Heard{Report: s.r, Receipt: receipt})
+		s.h.w.step(r.leaders[s.h.w.place], &pair.ReportReceived{Report: s.r, Receipt: receipt})
 	}
 }
 

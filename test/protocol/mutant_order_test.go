@@ -10,14 +10,14 @@ import (
 
 // TestMutantsOfOrders is about what operators ask for, and what may come of it (R13, R14, R16).
 func TestMutantsOfOrders(t *testing.T) {
-	off := pair.WishForce{AcceptLoss: true, HostOff: "a", By: "op"}
+	off := pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "a", By: "op"}
 	runScenarios(t, []scenario{
 		{"order for an epoch that is over", func(t *testing.T, w *world) {
-			w.mustSubmit(t, pair.WishSwitchover{By: "op"})
+			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
 			w.run(5 * time.Second)
 			var got *pair.Refusal
 			w.tokens[9] = func(r *pair.Refusal) { got = r }
-			w.step(w.leader, pair.Ask{Token: 9, Epoch: 1, Wish: pair.WishForce{AcceptLoss: true, By: "op"}})
+			w.step(w.leader, pair.AdminCall{Token: 9, Epoch: 1, Wish: pair.ForcedFailoverRequest{AcceptLoss: true, By: "op"}})
 			w.run(time.Second)
 			if got == nil || got.Reason != pair.ReasonStaleEpoch {
 				t.Errorf("a forced failover that names epoch 1 at epoch %d: %v", w.record.Epoch, got)
@@ -35,10 +35,10 @@ func TestMutantsOfOrders(t *testing.T) {
 			w.wantSteady(t, from, 1)
 		}},
 		{"release with everything, of which the mirror hears from the witness only", func(t *testing.T, w *world) {
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(5 * time.Second)
 			from := w.now
-			w.mustSubmit(t, pair.WishSwitchover{By: "op"})
+			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
 			for range 2000 {
 				if w.hosts["a"].file.Released == 1 {
 					break
@@ -50,9 +50,9 @@ func TestMutantsOfOrders(t *testing.T) {
 			w.servedBy(t, "b", from, 2*time.Second)
 		}},
 		{"released with a right that has no end, and nobody can take over yet", func(t *testing.T, w *world) {
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(5 * time.Second)
-			w.mustSubmit(t, pair.WishSwitchover{By: "op"})
+			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
 			w.cut("b", "w")
 			a := w.hosts["a"]
 			for range 2000 {
@@ -67,12 +67,12 @@ func TestMutantsOfOrders(t *testing.T) {
 			}
 			w.heal("b", "w")
 			w.runUntil(30*time.Second, func() bool { return w.record.Procedure == nil })
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
 			w.armedAgain(t)
 		}},
 		{"primary that falls silent while its pair is removed", func(t *testing.T, w *world) {
 			w.loseMirror(t)
-			w.mustSubmit(t, pair.WishRemove{By: "op"})
+			w.mustSubmit(t, pair.RemoveRequest{By: "op"})
 			w.hosts["a"].freeze()
 			w.run(60 * time.Second)
 			if w.record.Stage != pair.StageReady || w.record.Procedure != nil {
@@ -115,7 +115,7 @@ func TestMutantsOfForgetting(t *testing.T) {
 		}
 		newHost(w, "c").boot()
 		w.run(time.Second)
-		w.mustSubmit(t, pair.WishCommand{Body: pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}, By: "op"}})
+		w.mustSubmit(t, pair.CommandRequest{Body: pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}, By: "op"}})
 		w.run(2*time.Second + offset)
 		w.cuts = map[string]bool{}
 		a.thaw()

@@ -22,7 +22,7 @@ func (w *world) wantNoPromise(t *testing.T, mirror string, epoch pair.Epoch, lim
 // deliverLateReport lets a report of b come that was long on its way; no newer one takes its place.
 func (w *world) deliverLateReport(r pair.Report) {
 	r.Sequence += 1 << 20
-	w.step(w.leader, &pair.Heard{Report: r, Receipt: w.witnessNow()})
+	w.step(w.leader, &pair.ReportReceived{Report: r, Receipt: w.witnessNow()})
 }
 
 // TestMutantsOfPromises checks that the witness enforces rule R5 in full, although the mirror also keeps its
@@ -33,7 +33,7 @@ func TestMutantsOfPromises(t *testing.T) {
 			r := w.hosts["b"].convertReport(w.hosts["b"].report())
 			r.Promise = 0
 			for range 2 { // to b, and back to a
-				w.mustSubmit(t, pair.WishSwitchover{By: "op"})
+				w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
 				w.run(5 * time.Second)
 			}
 			w.armedAgain(t)
@@ -58,18 +58,18 @@ func TestMutantsOfPromises(t *testing.T) {
 		{"forced with the loss accepted: the mirror's promise is waited for", func(t *testing.T, w *world) {
 			w.hosts["a"].hang[hold.OpHandOver], w.hosts["a"].hang[hold.OpStop] = true, true
 			w.cut("a", "w")
-			w.mustSubmit(t, pair.WishForce{AcceptLoss: true, By: "op"})
+			w.mustSubmit(t, pair.ForcedFailoverRequest{AcceptLoss: true, By: "op"})
 			w.wantNoPromise(t, "b", 1, 30*time.Second)
 			if w.record.Epoch != 2 {
 				t.Error("not failed over")
 			}
 		}},
 		{"promise of a longer lease outlives the agent", func(t *testing.T, w *world) {
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetPolicy{Policy: w.profile("patient")}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetPolicy{Policy: w.profile("patient")}})
 			w.run(5 * time.Second)
 			w.cut("a", "w")
 			w.run(15 * time.Second) // a serves on b's promises, of 12 s each
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetPolicy{Policy: w.profile("default")}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetPolicy{Policy: w.profile("default")}})
 			w.runUntil(time.Second, func() bool { return w.hosts["b"].file.Timing.Lease == 3*time.Second })
 			w.cut("a", "b")
 			w.hosts["b"].killAgent()
@@ -111,9 +111,9 @@ func TestMutantsOfPromises(t *testing.T) {
 			w.run(5 * time.Second)
 		}},
 		{"new leader waits for the longest lease, not for that of the policy", func(t *testing.T, w *world) {
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetPolicy{Policy: w.profile("patient")}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetPolicy{Policy: w.profile("patient")}})
 			w.run(5 * time.Second)
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetPolicy{Policy: w.profile("fast")}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetPolicy{Policy: w.profile("fast")}})
 			w.electLeader(0)
 			w.run(time.Millisecond)
 			if left := w.leader.watch.LeaseUntil.Sub(w.witnessNow()); left < 11*time.Second {
@@ -127,7 +127,7 @@ func TestMutantsOfPromises(t *testing.T) {
 			from := w.now
 			for range 20 {
 				w.run(250 * time.Millisecond)
-				a.step(hold.PartnerAnswered{Sent: a.now(), Host: "c", Says: hold.Says{
+				a.step(hold.PartnerResponse{Sent: a.now(), Host: "c", Says: hold.PartnerMessage{
 					Pair: "p1", Epoch: 1, Primary: "a", Lease: 3 * time.Second,
 				}})
 			}
@@ -147,7 +147,7 @@ func TestMutantsOfGuards(t *testing.T) {
 		t.Fatal("pair did not arm")
 	}
 	w.oneWay("w", "a")
-	w.mustSubmit(t, pair.WishCommand{Body: pair.SetPolicy{Policy: w.profile("patient")}})
+	w.mustSubmit(t, pair.CommandRequest{Body: pair.SetPolicy{Policy: w.profile("patient")}})
 	w.run(10 * time.Second) // a holds leases of 12 s, and the guard of those of 3 s
 	w.cut("a", "b")
 	w.cut("a", "w")

@@ -31,10 +31,10 @@ func TestMutantsOfRights(t *testing.T) {
 			w.armedAgain(t)
 		}},
 		{"sole of an earlier epoch, and a later one learned from the partner only", func(t *testing.T, w *world) {
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(3 * time.Second)
 			w.oneWay("w", "b") // b goes on believing sole
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
 			if !w.runUntil(10*time.Second, func() bool { return w.record.Armed() }) {
 				t.Fatal("not armed")
 			}
@@ -118,14 +118,14 @@ func TestMutantsOfOrder(t *testing.T) {
 		Timing: timing, Peer: hold.Peer{Host: "a", ServiceAddress: "db"}}
 	now := hold.Instant(100 * time.Second)
 	s := hold.New("b", file, true, hold.Mark{}, now)
-	s, _ = hold.Step(s, hold.EngineSeen{Engine: hold.Look{Began: now, Running: true, Role: hold.RoleMirror, Run: "1",
+	s, _ = hold.Step(s, hold.EngineObserved{Engine: hold.Observation{Began: now, Running: true, Role: hold.RoleMirror, Run: "1",
 		Promotable: true, Following: true}}, now)
 	now = now.Add(10 * time.Second)
-	msg := hold.WitnessSays{Sent: now, Term: 1, Revision: 6, Epoch: 2, Primary: "b", Mirror: "a", Right: hold.RightLeased,
+	msg := hold.WitnessResponse{Sent: now, Term: 1, Revision: 6, Epoch: 2, Primary: "b", Mirror: "a", Right: hold.RightLeased,
 		Automatic: true, Timing: timing, Longest: timing.Lease, Peer: file.Peer, Name: "p1", Lease: timing.Lease}
 	events := map[string]hold.Event{
 		"promotion": msg,
-		"later epoch, asked by the partner": hold.PartnerAsked{Host: "a", Says: hold.Says{Pair: "p1", Epoch: 3, Primary: "a",
+		"later epoch, asked by the partner": hold.PartnerRequest{Host: "a", Says: hold.PartnerMessage{Pair: "p1", Epoch: 3, Primary: "a",
 			AskLease: true, Longest: timing.Lease}},
 	}
 	for name, ev := range events {

@@ -47,7 +47,7 @@ func armedWorld(t *testing.T) *world {
 }
 
 // mustSubmit asks for what must not be refused.
-func (w *world) mustSubmit(t *testing.T, req pair.Wish) {
+func (w *world) mustSubmit(t *testing.T, req pair.AdminRequest) {
 	t.Helper()
 	if r := w.submitRequest(req); r != nil {
 		t.Fatalf("%T refused: %v", req, r)
@@ -55,7 +55,7 @@ func (w *world) mustSubmit(t *testing.T, req pair.Wish) {
 }
 
 // mustNot asks for what must be refused for that reason.
-func (w *world) mustNot(t *testing.T, req pair.Wish, reason pair.Reason) {
+func (w *world) mustNot(t *testing.T, req pair.AdminRequest, reason pair.Reason) {
 	t.Helper()
 	if r := w.submitRequest(req); r == nil || r.Reason != reason {
 		t.Errorf("%T: %v, want reason %s", req, r, reason)

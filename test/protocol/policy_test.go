@@ -13,11 +13,11 @@ func TestPolicyChange(t *testing.T) {
 	runScenarios(t, []scenario{
 		{"longer leases, then shorter ones, with a new leader in between", func(t *testing.T, w *world) {
 			from := w.now
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetPolicy{Policy: w.profile("patient")}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetPolicy{Policy: w.profile("patient")}})
 			w.run(5 * time.Second)
 			w.electLeader(300 * time.Millisecond)
 			w.run(20 * time.Second)
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetPolicy{Policy: w.profile("fast")}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetPolicy{Policy: w.profile("fast")}})
 			w.run(5 * time.Second)
 			if w.record.LongestLease != 12*time.Second {
 				t.Errorf("longest lease is %v too early", w.record.LongestLease)
@@ -32,16 +32,16 @@ func TestPolicyChange(t *testing.T) {
 		{"epoch learned from the partner is no policy learned from the witness", func(t *testing.T, w *world) {
 			// b learns epochs only from a, so it keeps granting 12 s leases. The witness must not assume that b has
 			// the shorter policy.
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetPolicy{Policy: w.profile("patient")}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetPolicy{Policy: w.profile("patient")}})
 			w.run(5 * time.Second)
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(5 * time.Second)
 			w.oneWay("w", "b")
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetPolicy{Policy: w.profile("default")}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetPolicy{Policy: w.profile("default")}})
 			w.run(2 * time.Second)
 			// a stops for a failover that cannot happen, and is reinstated in a new epoch.
 			w.hosts["b"].db.stalled = w.now + 5*time.Second
-			w.mustSubmit(t, pair.WishForce{By: "op"})
+			w.mustSubmit(t, pair.ForcedFailoverRequest{By: "op"})
 			w.runUntil(5*time.Second, func() bool { return w.hosts["a"].op.Op == hold.OpHandOver })
 			w.hosts["b"].crash()
 			if !w.runUntil(60*time.Second, func() bool { return w.record.Epoch == 2 && w.record.Procedure == nil }) {
@@ -51,7 +51,7 @@ func TestPolicyChange(t *testing.T) {
 			if lease := w.hosts["b"].state.File.Timing.Lease; lease != 12*time.Second || w.record.LongestLease < lease {
 				t.Errorf("longest lease is %v, b grants leases of %v", w.record.LongestLease, lease)
 			}
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
 			if !w.runUntil(20*time.Second, func() bool { return w.record.Armed() }) {
 				t.Fatal("not armed")
 			}

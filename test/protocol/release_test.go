@@ -12,22 +12,22 @@ import (
 func TestRelease(t *testing.T) {
 	runScenarios(t, []scenario{
 		{"hand-over of a paused pair is not fenced half way", func(t *testing.T, w *world) {
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(5 * time.Second)
 			from := w.now
-			w.mustSubmit(t, pair.WishSwitchover{By: "op"})
+			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
 			w.run(10 * time.Second)
 			w.servedBy(t, "b", from, 1500*time.Millisecond)
 			if l := w.record.Last; l == nil || !l.Done || w.record.Primary != "b" {
 				t.Errorf("switchover did not end well: %+v", l)
 			}
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
 			w.armedAgain(t)
 		}},
 		{"long hand-over keeps its leases", func(t *testing.T, w *world) {
 			w.hosts["a"].slow = 50 // 10 s
 			from := w.now
-			w.mustSubmit(t, pair.WishSwitchover{By: "op"})
+			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
 			w.run(20 * time.Second)
 			w.hosts["a"].slow = 1
 			w.servedBy(t, "b", from, 12*time.Second)
@@ -39,11 +39,11 @@ func TestRelease(t *testing.T) {
 			w.armedAgain(t)
 		}},
 		{"hand-over long ago does not make a later release complete", func(t *testing.T, w *world) {
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(3 * time.Second)
-			w.mustSubmit(t, pair.WishSwitchover{By: "op"})
+			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
 			w.run(5 * time.Second)
-			w.mustSubmit(t, pair.WishSwitchover{By: "op"})
+			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
 			w.run(5 * time.Second)
 			if w.record.Primary != "a" || w.record.Epoch != 3 {
 				t.Fatalf("primary %s, epoch %d", w.record.Primary, w.record.Epoch)
@@ -53,20 +53,20 @@ func TestRelease(t *testing.T) {
 			w.cut("a", "b")
 			w.run(5 * time.Second)
 			w.heal("a", "b")
-			w.mustSubmit(t, pair.WishForce{By: "op"})
+			w.mustSubmit(t, pair.ForcedFailoverRequest{By: "op"})
 			w.run(20 * time.Second)
 			if w.record.Primary != "a" {
 				t.Errorf("%s was promoted without a's last writes", w.record.Primary)
 			}
 			w.hosts["b"].db.stalled = 0
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
 			w.armedAgain(t)
 		}},
 		{"hand-over that was asked before the witness was lost does not begin after", func(t *testing.T, w *world) {
 			w.hosts["b"].fail[hold.OpFollow] = 1 << 30
 			w.hosts["b"].crash()
 			w.run(500 * time.Millisecond)
-			w.mustSubmit(t, pair.WishCommand{Body: pair.StartProcedure{Procedure: pair.Procedure{ID: "x",
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.StartProcedure{Procedure: pair.Procedure{ID: "x",
 				Kind: pair.KindSwitchover, Step: pair.StepRelease, Epoch: 1, Target: "b", Timeout: 30 * time.Second}}})
 			w.run(500 * time.Millisecond)
 			w.loseWitness()
@@ -86,10 +86,10 @@ func TestRelease(t *testing.T) {
 		}},
 		{"release that leads to no promotion is undone at once", func(t *testing.T, w *world) {
 			// Paused, and the mirror stops taking changes in the middle of the hand-over: it ends without it.
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(3 * time.Second)
 			from := w.now
-			w.mustSubmit(t, pair.WishSwitchover{By: "op"})
+			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
 			w.runUntil(time.Second, func() bool { return w.hosts["a"].op.Op == hold.OpHandOver })
 			w.hosts["b"].db.stalled = w.now + time.Hour
 			w.run(50 * time.Millisecond)
@@ -97,20 +97,20 @@ func TestRelease(t *testing.T) {
 			w.run(10 * time.Second)
 			w.servedBy(t, "a", from+time.Second, 2*time.Second)
 			w.hosts["b"].db.stalled = 0
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
 			w.armedAgain(t)
 		}},
 		{"hand-over that fails: stopped without, promoted while leased", func(t *testing.T, w *world) {
 			w.hosts["a"].fail[hold.OpHandOver] = 1 << 30
 			from := w.now
-			w.mustSubmit(t, pair.WishSwitchover{By: "op"})
+			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
 			w.run(10 * time.Second)
 			w.servedBy(t, "b", from, 5*time.Second)
 			delete(w.hosts["a"].fail, hold.OpHandOver)
 			w.armedAgain(t)
 		}},
 		{"switchover whose target dies half way is undone within a lease or two", func(t *testing.T, w *world) {
-			w.mustSubmit(t, pair.WishSwitchover{By: "op"})
+			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
 			w.runUntil(time.Second, func() bool { return w.hosts["a"].file.Released == 1 || w.hosts["a"].op.Op == hold.OpHandOver })
 			w.hosts["b"].powerOff()
 			from := w.now
@@ -120,12 +120,12 @@ func TestRelease(t *testing.T) {
 			w.armedAgain(t)
 		}},
 		{"released epoch is not served again by an agent that lost its file", func(t *testing.T, w *world) {
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(3 * time.Second)
 			w.cut("a", "b")
 			w.run(5 * time.Second)
 			// The primary is exposed and no loss is accepted, so its release leads to no promotion.
-			w.mustSubmit(t, pair.WishForce{By: "op"})
+			w.mustSubmit(t, pair.ForcedFailoverRequest{By: "op"})
 			w.runUntil(5*time.Second, func() bool { return w.hosts["a"].file.Released == 1 })
 			w.hosts["a"].killAgent()
 			w.hosts["a"].loseFile()
@@ -138,7 +138,7 @@ func TestRelease(t *testing.T) {
 			})
 			w.run(time.Second)
 			w.heal("a", "b")
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
 			w.armedAgain(t)
 		}},
 		{"database dies while the witness is lost: restarted in place", func(t *testing.T, w *world) {
@@ -155,7 +155,7 @@ func TestRelease(t *testing.T) {
 			for _, after := range []int{1, 10, 40, 60, 100, 200, 250, 300, 400} {
 				from := w.now
 				target := string(w.record.Mirror)
-				w.mustSubmit(t, pair.WishSwitchover{By: "op"})
+				w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
 				w.run(time.Duration(after) * time.Millisecond)
 				w.electLeader(200 * time.Millisecond)
 				w.run(10 * time.Second)

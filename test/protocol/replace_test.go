@@ -16,7 +16,7 @@ func TestHostsOfAPairChange(t *testing.T) {
 			w.loseMirror(t)
 			newHost(w, "c").boot()
 			from := w.now
-			w.mustSubmit(t, pair.WishCommand{Body: pair.ReplaceMirror{Member: c, By: "op"}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.ReplaceMirror{Member: c, By: "op"}})
 			w.run(5 * time.Second)
 			if gap := w.longestGap(from); gap > 300*time.Millisecond {
 				t.Errorf("gap %v", gap)
@@ -34,24 +34,24 @@ func TestHostsOfAPairChange(t *testing.T) {
 		}},
 		{"mirror replaced while leased: refused; paused: done", func(t *testing.T, w *world) {
 			newHost(w, "c").boot()
-			w.mustNot(t, pair.WishCommand{Body: pair.ReplaceMirror{Member: c}}, pair.ReasonRightSole)
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
-			w.mustNot(t, pair.WishCommand{Body: pair.ReplaceMirror{Member: pair.Member{Host: "a", Instance: "db"}}},
+			w.mustNot(t, pair.CommandRequest{Body: pair.ReplaceMirror{Member: c}}, pair.ReasonRightSole)
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustNot(t, pair.CommandRequest{Body: pair.ReplaceMirror{Member: pair.Member{Host: "a", Instance: "db"}}},
 				pair.ReasonBadSpec)
-			w.mustNot(t, pair.WishCommand{Body: pair.ReplaceMirror{Member: pair.Member{}}}, pair.ReasonBadSpec)
-			w.mustSubmit(t, pair.WishCommand{Body: pair.ReplaceMirror{Member: c}})
+			w.mustNot(t, pair.CommandRequest{Body: pair.ReplaceMirror{Member: pair.Member{}}}, pair.ReasonBadSpec)
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.ReplaceMirror{Member: c}})
 			w.run(5 * time.Second)
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
 			w.armedAgain(t)
 		}},
 		{"old mirror that is cut from the witness grants no valid lease", func(t *testing.T, w *world) {
 			w.cut("b", "w")
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			newHost(w, "c").boot()
 			w.run(time.Second)
-			w.mustSubmit(t, pair.WishCommand{Body: pair.ReplaceMirror{Member: c}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.ReplaceMirror{Member: c}})
 			w.run(5 * time.Second)
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
 			w.armedAgain(t)
 			from := w.now
 			w.cut("a", "w")
@@ -61,22 +61,22 @@ func TestHostsOfAPairChange(t *testing.T) {
 		}},
 		{"mirror of before, which has not been notified, does not let a primary serve that was failed over as off",
 			func(t *testing.T, w *world) {
-				w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+				w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 				w.run(5 * time.Second)
 				newHost(w, "c").boot()
 				w.cut("b", "w")
 				w.cut("a", "w")
-				w.mustSubmit(t, pair.WishCommand{Body: pair.ReplaceMirror{Member: c}})
+				w.mustSubmit(t, pair.CommandRequest{Body: pair.ReplaceMirror{Member: c}})
 				w.run(10 * time.Second) // c has cloned; a and b have not been notified
 				w.hosts["a"].powerOff()
 				w.run(10 * time.Second)
-				w.mustNot(t, pair.WishForce{AcceptLoss: true, HostOff: "a", By: "op"}, pair.ReasonPrimarySilent)
+				w.mustNot(t, pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "a", By: "op"}, pair.ReasonPrimarySilent)
 				w.run(20 * time.Second)
 				w.hosts["a"].boot()
 				w.run(20 * time.Second)
 				w.heal("a", "w")
 				w.heal("b", "w")
-				w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
+				w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
 				w.armedAgain(t)
 			}},
 		{"pair removed while its database restarts: not left holding commits forever", func(t *testing.T, w *world) {
@@ -84,7 +84,7 @@ func TestHostsOfAPairChange(t *testing.T) {
 			w.hosts["a"].slow = 20
 			w.hosts["a"].crash()
 			w.runUntil(10*time.Second, func() bool { return w.hosts["a"].op.Op == hold.OpPromote })
-			w.mustSubmit(t, pair.WishRemove{By: "op"})
+			w.mustSubmit(t, pair.RemoveRequest{By: "op"})
 			w.run(20 * time.Second)
 			if w.record.Stage != pair.StageRemoved {
 				t.Errorf("stage %v", w.record.Stage)
@@ -98,7 +98,7 @@ func TestHostsOfAPairChange(t *testing.T) {
 			w.hosts["a"].fail[hold.OpPromote] = 1 << 30
 			w.hosts["a"].crash()
 			w.run(5 * time.Second)
-			w.mustSubmit(t, pair.WishRemove{By: "op"})
+			w.mustSubmit(t, pair.RemoveRequest{By: "op"})
 			w.run(10 * time.Second)
 			if w.record.Stage != pair.StageRemoved {
 				t.Errorf("stage %v", w.record.Stage)
@@ -106,7 +106,7 @@ func TestHostsOfAPairChange(t *testing.T) {
 		}},
 		{"leased pair removed: the primary serves on", func(t *testing.T, w *world) {
 			from := w.now
-			w.mustSubmit(t, pair.WishRemove{By: "op"})
+			w.mustSubmit(t, pair.RemoveRequest{By: "op"})
 			w.run(20 * time.Second)
 			if gap := w.longestGap(from); gap > 300*time.Millisecond || w.record.Stage != pair.StageRemoved {
 				t.Errorf("gap %v, stage %v", gap, w.record.Stage)
@@ -117,10 +117,10 @@ func TestHostsOfAPairChange(t *testing.T) {
 		}},
 		{"removed with the word that the primary is off", func(t *testing.T, w *world) {
 			w.hosts["a"].powerOff()
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(10 * time.Second)
-			w.mustNot(t, pair.WishRemove{By: "op"}, pair.ReasonHostOffUnconfirmed)
-			w.mustSubmit(t, pair.WishRemove{HostOff: "a", By: "op"})
+			w.mustNot(t, pair.RemoveRequest{By: "op"}, pair.ReasonHostOffUnconfirmed)
+			w.mustSubmit(t, pair.RemoveRequest{HostOff: "a", By: "op"})
 			w.run(40 * time.Second)
 			if w.record.Stage != pair.StageRemoved {
 				t.Errorf("stage %v", w.record.Stage)
@@ -133,7 +133,7 @@ func TestHostsOfAPairChange(t *testing.T) {
 		}},
 		{"second removal needs a confirmation of its own", func(t *testing.T, w *world) {
 			w.loseMirror(t)
-			w.mustSubmit(t, pair.WishRemove{By: "op"})
+			w.mustSubmit(t, pair.RemoveRequest{By: "op"})
 			w.run(40 * time.Millisecond)
 			r := w.hosts["a"].convertReport(w.hosts["a"].report())
 			if w.record.Stage == pair.StageRemoved {
@@ -141,10 +141,10 @@ func TestHostsOfAPairChange(t *testing.T) {
 			}
 			// The first one ends, and a late word of its confirmation comes after the second has begun.
 			p := w.record.Procedure
-			w.mustSubmit(t, pair.WishCommand{Body: pair.EndProcedure{ID: p.ID}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.EndProcedure{ID: p.ID}})
 			r.Sequence, r.Unmanaged, r.Revision = r.Sequence+1000, true, w.record.Revision
-			w.mustSubmit(t, pair.WishRemove{By: "op"})
-			w.step(w.leader, &pair.Heard{Report: r, Receipt: w.witnessNow()})
+			w.mustSubmit(t, pair.RemoveRequest{By: "op"})
+			w.step(w.leader, &pair.ReportReceived{Report: r, Receipt: w.witnessNow()})
 			w.run(2 * commit)
 			if w.record.Stage == pair.StageRemoved {
 				t.Error("removed on the word of the first")

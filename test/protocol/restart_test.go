@@ -17,7 +17,7 @@ func TestRestart(t *testing.T) {
 			w.hosts["a"].db.kill() // by its operator, who then reports it
 			w.hosts["b"].boot()
 			w.run(10 * time.Second)
-			w.mustSubmit(t, pair.WishForce{AcceptLoss: true, HostOff: "a", By: "op"})
+			w.mustSubmit(t, pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "a", By: "op"})
 			w.run(20 * time.Second)
 			if w.record.Primary != "b" {
 				t.Fatal("not failed over")

@@ -12,11 +12,11 @@ func TestRestoredWitness(t *testing.T) {
 	runScenarios(t, []scenario{
 		{"restored from an old backup: adopted, and served all the time", func(t *testing.T, w *world) {
 			old := w.record
-			w.mustSubmit(t, pair.WishSwitchover{By: "op"})
+			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
 			w.run(5 * time.Second)
-			w.mustSubmit(t, pair.WishSwitchover{By: "op"})
+			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
 			w.run(10 * time.Second)
-			w.mustSubmit(t, pair.WishSwitchover{By: "op"})
+			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
 			w.armedAgain(t)
 			from := w.now
 			w.restore(old, w.term)
@@ -53,7 +53,7 @@ func TestRestoredWitness(t *testing.T) {
 				t.Fatalf("stage %v", w.record.Stage)
 			}
 			from := w.now
-			w.mustSubmit(t, pair.WishSpeak{Host: "b", By: "op"})
+			w.mustSubmit(t, pair.WaiveEpochFileRequest{Host: "b", By: "op"})
 			w.run(20 * time.Second)
 			if w.record.Stage != pair.StageReady || w.record.Primary != "a" {
 				t.Errorf("stage %v, primary %s", w.record.Stage, w.record.Primary)
@@ -81,7 +81,7 @@ func TestRestoredWitness(t *testing.T) {
 			w.hosts["a"].boot()
 			w.restore(old, w.term)
 			w.run(5 * time.Second)
-			w.mustSubmit(t, pair.WishSpeak{Host: "b", By: "op"})
+			w.mustSubmit(t, pair.WaiveEpochFileRequest{Host: "b", By: "op"})
 			w.run(10 * time.Second)
 			epoch := w.record.Epoch
 			if pair.Epoch(w.hosts["b"].file.Epoch) >= epoch {
@@ -96,18 +96,18 @@ func TestRestoredWitness(t *testing.T) {
 		{"restored from a backup with other hosts: reported, and not proposed again and again", func(t *testing.T, w *world) {
 			old := w.record
 			newHost(w, "c").boot()
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(2 * time.Second)
-			w.mustSubmit(t, pair.WishCommand{Body: pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}}})
 			w.run(20 * time.Second)
-			w.mustSubmit(t, pair.WishSwitchover{By: "op"})
+			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
 			w.run(20 * time.Second)
 			if w.record.Primary != "c" {
 				t.Fatalf("primary %s", w.record.Primary)
 			}
 			w.restore(old, w.term)
 			w.run(20 * time.Second)
-			w.mustSubmit(t, pair.WishSpeak{Host: "b", By: "op"})
+			w.mustSubmit(t, pair.WaiveEpochFileRequest{Host: "b", By: "op"})
 			w.run(10 * time.Second)
 			v := pair.Explain(w.record, w.leader.watch, w.witnessNow())
 			if w.record.Stage != pair.StageRestored || len(v) != 1 || v[0].OK() {
@@ -118,11 +118,11 @@ func TestRestoredWitness(t *testing.T) {
 			r := w.hosts["b"].convertReport(w.hosts["b"].report())
 			r.Sequence += 1000
 			r.Revision = w.record.Revision + 5
-			w.step(w.leader, &pair.Heard{Report: r, Receipt: w.witnessNow()})
+			w.step(w.leader, &pair.ReportReceived{Report: r, Receipt: w.witnessNow()})
 			w.run(100 * time.Millisecond)
-			w.mustNot(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}}, pair.ReasonAhead)
-			w.mustNot(t, pair.WishForce{By: "op"}, pair.ReasonAhead)
-			w.mustNot(t, pair.WishSwitchover{By: "op"}, pair.ReasonAhead)
+			w.mustNot(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}}, pair.ReasonAhead)
+			w.mustNot(t, pair.ForcedFailoverRequest{By: "op"}, pair.ReasonAhead)
+			w.mustNot(t, pair.SwitchoverRequest{By: "op"}, pair.ReasonAhead)
 		}},
 		{"restored within a leader's term: waits one longest lease from then on", func(t *testing.T, w *world) {
 			// The record is exchanged under a leader that has led for a while, as the ledger does it.
@@ -153,7 +153,7 @@ func TestRestoredWhileForming(t *testing.T) {
 	}
 	w.runUntil(15*time.Second, func() bool { return w.record.Armed() })
 	w.run(2 * time.Second)
-	w.mustSubmit(t, pair.WishSwitchover{By: "op"})
+	w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
 	w.armedAgain(t)
 	from := w.now
 	w.restore(old, w.term)

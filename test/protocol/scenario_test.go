@@ -180,7 +180,7 @@ func TestWhatHappensWhen(t *testing.T) {
 		}},
 		{"switchover", func(t *testing.T, w *world) {
 			from := w.now
-			if r := w.submitRequest(pair.WishSwitchover{By: "op"}); r != nil {
+			if r := w.submitRequest(pair.SwitchoverRequest{By: "op"}); r != nil {
 				t.Fatalf("refused: %v", r)
 			}
 			w.run(5 * time.Second)
@@ -204,7 +204,7 @@ func TestWhatHappensWhen(t *testing.T) {
 			w.armedAgain(t)
 		}},
 		{"pause, resume", func(t *testing.T, w *world) {
-			if r := w.submitRequest(pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}}); r != nil {
+			if r := w.submitRequest(pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}}); r != nil {
 				t.Fatal(r)
 			}
 			w.run(5 * time.Second)
@@ -218,7 +218,7 @@ func TestWhatHappensWhen(t *testing.T) {
 			w.heal("a", "b")
 			w.electLeader(0)
 			w.run(5 * time.Second)
-			if r := w.submitRequest(pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}}); r != nil {
+			if r := w.submitRequest(pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeAutomatic}}); r != nil {
 				t.Fatal(r)
 			}
 			w.armedAgain(t)
@@ -232,11 +232,11 @@ func TestWhatHappensWhen(t *testing.T) {
 			if w.record.Epoch != 1 {
 				t.Errorf("epoch %d", w.record.Epoch)
 			}
-			r := w.submitRequest(pair.WishForce{AcceptLoss: true, By: "op"})
+			r := w.submitRequest(pair.ForcedFailoverRequest{AcceptLoss: true, By: "op"})
 			if r == nil || r.Reason != pair.ReasonHostOffUnconfirmed {
 				t.Fatalf("not refused for the silent sole primary: %v", r)
 			}
-			if r := w.submitRequest(pair.WishForce{AcceptLoss: true, HostOff: "a", By: "op"}); r != nil {
+			if r := w.submitRequest(pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "a", By: "op"}); r != nil {
 				t.Fatal(r)
 			}
 			from := w.now
@@ -256,7 +256,7 @@ func TestWhatHappensWhen(t *testing.T) {
 			w.armedAgain(t)
 		}},
 		{"switchover whose target dies: aborted, the primary serves again", func(t *testing.T, w *world) {
-			w.submitRequest(pair.WishSwitchover{By: "op"})
+			w.submitRequest(pair.SwitchoverRequest{By: "op"})
 			w.run(50 * time.Millisecond)
 			w.hosts["b"].powerOff()
 			from := w.now
@@ -267,7 +267,7 @@ func TestWhatHappensWhen(t *testing.T) {
 		}},
 		{"shorter policy", func(t *testing.T, w *world) {
 			fast, _ := pair.ProfilePolicy("fast")
-			if r := w.submitRequest(pair.WishCommand{Body: pair.SetPolicy{Policy: fast}}); r != nil {
+			if r := w.submitRequest(pair.CommandRequest{Body: pair.SetPolicy{Policy: fast}}); r != nil {
 				t.Fatal(r)
 			}
 			if !w.runUntil(10*time.Second, func() bool { return w.record.LongestLease == fast.Lease }) {
@@ -280,7 +280,7 @@ func TestWhatHappensWhen(t *testing.T) {
 			w.servedBy(t, "b", from, 1500*time.Millisecond)
 		}},
 		{"remove", func(t *testing.T, w *world) {
-			if r := w.submitRequest(pair.WishRemove{By: "op"}); r != nil {
+			if r := w.submitRequest(pair.RemoveRequest{By: "op"}); r != nil {
 				t.Fatal(r)
 			}
 			from := w.now

@@ -294,14 +294,14 @@ func (s *schedule) actAsOperator(w *world) {
 	switch {
 	case w.record.Procedure != nil || w.record.Stage != pair.StageReady:
 	case w.record.Right == pair.RightSole && !w.primary().db.data:
-		s.submitRequest(w, pair.WishForce{By: "operator", AcceptLoss: true})
+		s.submitRequest(w, pair.ForcedFailoverRequest{By: "operator", AcceptLoss: true})
 	case w.record.Mode != pair.ModeAutomatic:
-		s.submitRequest(w, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
+		s.submitRequest(w, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
 	}
 }
 
 // submitRequest sends an operator's request if a leader is available.
-func (s *schedule) submitRequest(w *world, req pair.Wish) {
+func (s *schedule) submitRequest(w *world, req pair.AdminRequest) {
 	if w.leader == nil || w.leader.frozen {
 		return
 	}

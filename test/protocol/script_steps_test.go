@@ -67,26 +67,26 @@ func (a args) time() time.Duration {
 const dba = "dba"
 
 func operatorSteps() []step {
-	operator := func(words, does string, req func(a args) pair.Wish) step {
+	operator := func(words, does string, req func(a args) pair.AdminRequest) step {
 		return step{words: "operator " + words, does: does, changes: true, do: func(s *script, a args) error {
 			s.submitRequest(a.substituteInto(words), req(a))
 			return nil
 		}}
 	}
-	mode := func(m pair.Mode) func(args) pair.Wish {
+	mode := func(m pair.Mode) func(args) pair.AdminRequest {
 		set := pair.SetMode{Mode: m, Pause: pair.Pause{By: dba}}
-		return func(args) pair.Wish { return pair.WishCommand{Body: set} }
+		return func(args) pair.AdminRequest { return pair.CommandRequest{Body: set} }
 	}
 	return []step{
 		operator("switchover", "a planned change of primary",
-			func(args) pair.Wish { return pair.WishSwitchover{By: dba} }),
+			func(args) pair.AdminRequest { return pair.SwitchoverRequest{By: dba} }),
 		operator("force", "a forced failover that accepts no loss",
-			func(args) pair.Wish { return pair.WishForce{By: dba} }),
+			func(args) pair.AdminRequest { return pair.ForcedFailoverRequest{By: dba} }),
 		operator("force accept-loss", "a forced failover that accepts loss",
-			func(args) pair.Wish { return pair.WishForce{AcceptLoss: true, By: dba} }),
+			func(args) pair.AdminRequest { return pair.ForcedFailoverRequest{AcceptLoss: true, By: dba} }),
 		operator("force accept-loss host-off HOST", "the same, with the operator's word that the host is off",
-			func(a args) pair.Wish {
-				return pair.WishForce{AcceptLoss: true, HostOff: pair.HostID(a["HOST"]), By: dba}
+			func(a args) pair.AdminRequest {
+				return pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: pair.HostID(a["HOST"]), By: dba}
 			}),
 		operator("pause", "no automatic decisions", mode(pair.ModeManual)),
 		operator("observe", "no automatic decisions, but say what would have been done", mode(pair.ModeObserve)),

@@ -269,7 +269,7 @@ func linkEnds(link string) (x, y string, ok bool) {
 }
 
 // submitRequest sends an operator's request. A refusal is output, not a test failure.
-func (s *script) submitRequest(text string, req pair.Wish) {
+func (s *script) submitRequest(text string, req pair.AdminRequest) {
 	s.story.add(s.w.now, "operator: %s", text)
 	if s.w.leader == nil {
 		s.story.add(s.w.now, "nobody answers: the witness has no leader")

@@ -171,7 +171,7 @@ func TestShutdownOfPrimary(t *testing.T) {
 func TestShutdownWithoutSwitchover(t *testing.T) {
 	runScenarios(t, []scenario{
 		{"paused", func(t *testing.T, w *world) {
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(time.Second)
 			w.shutDown(t, promptly, "a")
 			w.wantStay(t)
@@ -256,7 +256,7 @@ func TestShutdownOfMirror(t *testing.T) {
 	runScenarios(t, []scenario{
 		{"armed", func(t *testing.T, w *world) { releases(t, w); w.armedAgain(t) }},
 		{"paused", func(t *testing.T, w *world) {
-			w.mustSubmit(t, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(time.Second)
 			releases(t, w)
 		}},

@@ -21,7 +21,7 @@ func (a *agent) programStatus(id string) campaign.Program {
 
 // part simulates a host's part in a drill, without counting rows.
 type part struct {
-	report pair.Drilled
+	report pair.DrillReport
 	fallen string        // the drill for which it has fallen silent, also over a restart
 	silent time.Duration // until when it is
 }
@@ -35,14 +35,14 @@ func (h *host) runDrillTask(r pair.Record) {
 	switch r.DrillTaskOf(pair.HostID(h.name)) {
 	case pair.TaskWrite:
 		if !known {
-			p.report = pair.Drilled{Knows: true, Drill: id, Writing: true}
+			p.report = pair.DrillReport{Knows: true, Drill: id, Writing: true}
 		}
 	case pair.TaskGoOn:
 		if !known {
-			p.report = pair.Drilled{Knows: true, Drill: id, Trouble: "the agent was restarted"}
+			p.report = pair.DrillReport{Knows: true, Drill: id, Trouble: "the agent was restarted"}
 		}
 	case pair.TaskCount:
-		p.report = pair.Drilled{Knows: true, Drill: id, Counted: true, Trouble: p.report.Trouble, Rows: 1, Away: 1, Home: 1}
+		p.report = pair.DrillReport{Knows: true, Drill: id, Counted: true, Trouble: p.report.Trouble, Rows: 1, Away: 1, Home: 1}
 	case pair.TaskFall:
 		if p.fallen != id {
 			p.fallen, p.silent = id, h.e.now+h.toWorldTime(r.Silence())

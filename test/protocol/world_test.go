@@ -90,7 +90,7 @@ func (w *world) restore(backup pair.Record, term pair.Term) {
 }
 
 // submitRequest sends an operator's request and logs the outcome.
-func (w *world) submitRequest(req pair.Wish) *pair.Refusal {
+func (w *world) submitRequest(req pair.AdminRequest) *pair.Refusal {
 	var got *pair.Refusal
 	w.tokens[7] = func(r *pair.Refusal) { got = r }
 	if w.leader == nil {
@@ -102,7 +102,7 @@ func (w *world) submitRequest(req pair.Wish) *pair.Refusal {
 			return &pair.Refusal{Reason: pair.ReasonStaleTerm, Detail: "the leader was lost meanwhile"}
 		}
 	}
-	w.step(w.leader, pair.Ask{Token: 7, Wish: req})
+	w.step(w.leader, pair.AdminCall{Token: 7, Wish: req})
 	w.run(2 * commit)
 	delete(w.tokens, 7)
 	if got != nil {

@@ -51,8 +51,8 @@ type host struct {
 // instance is a host's part in one pair. All of a host's are with the same partner, and in the same role.
 type instance struct {
 	pair  string
-	last  hold.WitnessSays // the witness's last response
-	lease time.Time        // end of the witness's lease, as its holder counts it; zero: it has none to lose
+	last  hold.WitnessResponse // the witness's last response
+	lease time.Time            // end of the witness's lease, as its holder counts it; zero: it has none to lose
 	// missed is the last epoch in which the host reported that its promise to a lost primary had expired. That
 	// primary may be back when the response arrives.
 	missed hold.Epoch
@@ -249,7 +249,7 @@ func (h *host) buildReport(n int, now time.Time, partner partnerView) link.PairR
 	}
 	r.Pair, r.Known, r.Epoch, r.Primary = i.pair, i.pair != "", s.Epoch, s.Primary
 	r.Revision, r.Longest, r.Calm = s.Revision, s.Longest, h.isCalm(i, partner)
-	r.Engine = hold.Look{Running: true, Run: "1", SystemID: "7", Timeline: 1, Position: 1}
+	r.Engine = hold.Observation{Running: true, Run: "1", SystemID: "7", Timeline: 1, Position: 1}
 	if s.Epoch > 0 {
 		r.Engine.Position = uint64(now.UnixMilli()) // clients write
 	}

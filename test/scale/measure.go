@@ -90,7 +90,7 @@ func readUsage[P interface{ Pid() int }](nodes []P) ([]usage, error) {
 	for _, n := range nodes {
 		u := usage{at: time.Now()}
 		var err error
-		if u.cpu, _, err = fleet.Processor(n.Pid()); err != nil {
+		if u.cpu, _, err = fleet.CPUTime(n.Pid()); err != nil {
 			return nil, err
 		}
 		if _, u.memory, err = fleet.Memory(n.Pid()); err != nil {

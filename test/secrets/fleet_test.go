@@ -249,7 +249,7 @@ func (r *run) pairWithPassword(ctx context.Context, a, b *fleet.Host) {
 		_, err := r.fleet.Ctl(ctx, "pair", "create", "sales", "--host", "a=db", "--host", "b=db", "--primary", "a")
 		return err == nil
 	})
-	r.waitFor(ctx, "a serves", func() bool { return a.Says("/primary") })
+	r.waitFor(ctx, "a serves", func() bool { return a.Probe("/primary") })
 	r.waitFor(ctx, "the role has a password", func() bool {
 		c, err := pgconn.Connect(ctx, fmt.Sprintf("postgres://postgres@%s/postgres?sslmode=disable", a.Database))
 		if err != nil {

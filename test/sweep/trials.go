@@ -51,7 +51,7 @@ func (p *pairs) try(ctx context.Context, t trial) result {
 // start creates a pair, with the trial's settings in its configuration files, and starts the writer.
 func (p *pairs) start(ctx context.Context, t trial) (*pairRun, error) {
 	_, isPostgres := p.db.(postgres)
-	made := fleet.Made{Template: p.template, Separate: true, Outside: isPostgres}
+	made := fleet.Setup{Template: p.template, Separate: true, Outside: isPostgres}
 	for i := range made.Lines {
 		made.Lines[i] = p.db.configLines(nil)
 		if t.kind() == kindSetting && t.On.includes(i) {

@@ -44,9 +44,9 @@ func Report(from Sender, r hold.Report) pair.Report {
 
 // Answer converts the witness's response for an agent, which adds the request time itself. released is the
 // highest epoch that the leader knows to be released.
-func Answer(to string, r pair.Record, term pair.Term, a pair.Answer, released pair.Epoch) hold.WitnessSays {
+func Answer(to string, r pair.Record, term pair.Term, a pair.Answer, released pair.Epoch) hold.WitnessResponse {
 	peer, _ := r.Member(r.Partner(pair.HostID(to)))
-	msg := hold.WitnessSays{
+	msg := hold.WitnessResponse{
 		Term: uint64(term), Forming: r.Stage == pair.StageForming, Revision: hold.Revision(r.Revision),
 		Epoch: hold.Epoch(r.Epoch), Primary: string(r.Primary), Mirror: string(r.Mirror),
 		Right: hold.RightSole, Automatic: r.Mode == pair.ModeAutomatic, Longest: r.LongestLease, Name: r.Name,
@@ -72,17 +72,17 @@ func Contested(a pair.Answer, sent hold.Instant) (hold.Contested, bool) {
 }
 
 // procedureAsk is what a procedure asks of the primary.
-func procedureAsk(p pair.Procedure) hold.Ask {
+func procedureAsk(p pair.Procedure) hold.Order {
 	switch {
 	case p.Kind == pair.KindSwitchover && p.Step == pair.StepRelease:
-		return hold.AskHandOver
+		return hold.OrderHandOver
 	case p.Kind == pair.KindForced && (p.Step == pair.StepRelease || p.Step == pair.StepFence):
-		return hold.AskRelease
+		return hold.OrderRelease
 	case p.Kind == pair.KindForced && p.Step == pair.StepWithhold:
-		return hold.AskWithhold
+		return hold.OrderWithhold
 	case p.Kind == pair.KindRemove && p.Step == pair.StepUnmanage:
-		return hold.AskUnmanage
+		return hold.OrderUnmanage
 	default:
-		return hold.AskNothing
+		return hold.OrderNone
 	}
 }

@@ -8,20 +8,20 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// Ask is an admin request to change a pair.
-type Ask struct {
+// AdminRequest is an admin request to change a pair.
+type AdminRequest struct {
 	Pair string // name or id
 	// Revision and Epoch are the values that the operator expects. Zero matches any value.
 	Revision pair.Revision
 	Epoch    pair.Epoch
 	// Limits are the caller's labels. The request may affect only pairs that have all of them.
 	Limits []string
-	Wish   pair.Wish
+	Wish   pair.AdminRequest
 }
 
 // Reply is the result of an admin request.
 type Reply struct {
-	Live      Live
+	Live      PairSnapshot
 	Procedure string        // id of the procedure that was started; else empty
 	Created   bool          // Create: the pair is new
 	BasedOn   pair.Revision // the revision that the request was evaluated on; also set after a refusal
@@ -41,7 +41,7 @@ func (call *adminCall) tryClaim() bool { return call.claimed.CompareAndSwap(fals
 
 type adminResult struct {
 	reply Reply
-	all   []Live
+	all   []PairSnapshot
 	err   error
 }
 
@@ -99,15 +99,15 @@ func (t *Term) runConfirmed(ctx context.Context, handle func(*adminCall)) (admin
 }
 
 // Ask runs an admin request and waits for its result. The error is a *pair.Refusal if a rule forbids it.
-func (t *Term) Ask(ctx context.Context, a Ask) (Reply, error) {
+func (t *Term) Ask(ctx context.Context, a AdminRequest) (Reply, error) {
 	r, err := t.runWithFreshReports(ctx, func(call *adminCall) { t.handleAdminRequest(call, a) })
 	return r.reply, err
 }
 
 // handleAdminRequest runs on the loop, after confirmation, and passes the request to its pair.
-func (t *Term) handleAdminRequest(call *adminCall, a Ask) {
+func (t *Term) handleAdminRequest(call *adminCall, a AdminRequest) {
 	ps := t.findPair(a.Pair)
-	if ps == nil || !t.Ledger.Carries(ps.record.ID, a.Limits) {
+	if ps == nil || !t.Ledger.HasLabels(ps.record.ID, a.Limits) {
 		call.sendReply(Reply{}, t.unknownPairError(a.Pair))
 		return
 	}
@@ -123,7 +123,7 @@ func (t *Term) handleAdminRequest(call *adminCall, a Ask) {
 	t.lastToken++
 	call.token = t.lastToken
 	ps.currentCall = call
-	t.stepPair(ps, pair.Ask{Token: call.token, Revision: a.Revision, Epoch: a.Epoch, Wish: a.Wish})
+	t.stepPair(ps, pair.AdminCall{Token: call.token, Revision: a.Revision, Epoch: a.Epoch, Wish: a.Wish})
 	ps.currentCall = nil
 	if ps.waiter == nil {
 		t.releaseClaims(ps) // refused, and no other request is pending
@@ -131,29 +131,29 @@ func (t *Term) handleAdminRequest(call *adminCall, a Ask) {
 }
 
 // prepareRequest checks and completes a request with state outside its pair: other pairs, drains and the configuration.
-func (t *Term) prepareRequest(ps *pairState, a *Ask) *pair.Refusal {
+func (t *Term) prepareRequest(ps *pairState, a *AdminRequest) *pair.Refusal {
 	switch wish := a.Wish.(type) {
-	case pair.WishSwitchover:
-		return Drained(t.Ledger, ps.record.Mirror)
-	case pair.WishRestart:
+	case pair.SwitchoverRequest:
+		return CheckNotDrained(t.Ledger, ps.record.Mirror)
+	case pair.RestartRequest:
 		if !wish.Interrupt {
-			return Drained(t.Ledger, ps.record.Mirror)
+			return CheckNotDrained(t.Ledger, ps.record.Mirror)
 		}
-	case pair.WishForce:
+	case pair.ForcedFailoverRequest:
 		wish.Limits = a.Limits
 		if t.Fence != nil {
 			wish.Spared = t.fenceDenialReason(ps, a.Limits)
 			wish.CanFence = wish.Spared == ""
 		}
 		a.Wish = wish
-	case pair.WishDrill:
+	case pair.DrillRequest:
 		return t.reserveDrill(ps)
-	case pair.WishCommand:
+	case pair.CommandRequest:
 		if b, ok := wish.Body.(pair.ReplaceMirror); ok {
 			if bad := t.chooseInstance(&b.Member); bad != nil {
 				return bad
 			}
-			a.Wish = pair.WishCommand{Body: b}
+			a.Wish = pair.CommandRequest{Body: b}
 			return t.claimInstance(ps, b.Member)
 		}
 	}

@@ -63,25 +63,25 @@ func TestAsk(t *testing.T) {
 		c, o, a, b := newArmedPair(t)
 		ctx := t.Context()
 		r := c.readPair(o, "sales").Record
-		ask := func(revision pair.Revision, epoch pair.Epoch, wish pair.Wish) error {
-			_, err := o.Ask(ctx, arbiter.Ask{Pair: "sales", Revision: revision, Epoch: epoch, Wish: wish})
+		ask := func(revision pair.Revision, epoch pair.Epoch, wish pair.AdminRequest) error {
+			_, err := o.Ask(ctx, arbiter.AdminRequest{Pair: "sales", Revision: revision, Epoch: epoch, Wish: wish})
 			return err
 		}
-		pause := pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual, Pause: pair.Pause{By: "me"}}}
+		pause := pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual, Pause: pair.Pause{By: "me"}}}
 		wantRefusal(t, ask(r.Revision+1, 0, pause), pair.ReasonStaleRevision)
 		wantRefusal(t, ask(0, r.Epoch+1, pause), pair.ReasonStaleEpoch)
-		if _, err := o.Ask(ctx, arbiter.Ask{Pair: "nosuch", Wish: pause}); !errors.Is(err, arbiter.ErrUnknownPair) {
+		if _, err := o.Ask(ctx, arbiter.AdminRequest{Pair: "nosuch", Wish: pause}); !errors.Is(err, arbiter.ErrUnknownPair) {
 			t.Errorf("unknown pair: %v", err)
 		}
-		reply, err := o.Ask(ctx, arbiter.Ask{Pair: string(r.ID), Revision: r.Revision, Epoch: r.Epoch, Wish: pause})
+		reply, err := o.Ask(ctx, arbiter.AdminRequest{Pair: string(r.ID), Revision: r.Revision, Epoch: r.Epoch, Wish: pause})
 		if got := reply.Live.Record; err != nil || got.Mode != pair.ModeManual || got.Right != pair.RightSole {
 			t.Errorf("pause: %v, %v %v", err, got.Mode, got.Right)
 		}
-		reply, err = o.Ask(ctx, arbiter.Ask{Pair: "sales", Wish: pair.WishSwitchover{By: "me"}})
+		reply, err = o.Ask(ctx, arbiter.AdminRequest{Pair: "sales", Wish: pair.SwitchoverRequest{By: "me"}})
 		if err != nil || reply.Procedure == "" || reply.Live.Record.Procedure.Started == 0 {
 			t.Fatalf("switchover: %+v, %v", reply, err)
 		}
-		wantRefusal(t, ask(0, 0, pair.WishSwitchover{}), pair.ReasonProcedureUnderWay)
+		wantRefusal(t, ask(0, 0, pair.SwitchoverRequest{}), pair.ReasonProcedureUnderWay)
 		runAndSettle(func() {
 			a.sendHeartbeat(func(r *pair.Report) { r.Released, r.ReleasedEverything, r.AskLease = 1, true, false })
 		})
@@ -106,7 +106,7 @@ func TestAskGivenUp(t *testing.T) {
 		c.log.set(func() { c.log.held = true })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		_, err := o.Ask(ctx, arbiter.Ask{Pair: "sales", Wish: pair.WishRemove{HostOff: "a"}})
+		_, err := o.Ask(ctx, arbiter.AdminRequest{Pair: "sales", Wish: pair.RemoveRequest{HostOff: "a"}})
 		wantRefusal(t, err, arbiter.ReasonGivenUp)
 		runAndSettle(func() { c.log.set(func() { c.log.held = false }) })
 		if r := c.readPair(o, "sales").Record; r.Procedure != nil || r.Stage != pair.StageReady {
@@ -121,7 +121,7 @@ func TestAskWhenTheTermEnds(t *testing.T) {
 		c.log.set(func() { c.log.held = true })
 		errs := make(chan error, 2)
 		go func() {
-			_, err := o.Ask(t.Context(), arbiter.Ask{Pair: "sales", Wish: pair.WishRemove{}})
+			_, err := o.Ask(t.Context(), arbiter.AdminRequest{Pair: "sales", Wish: pair.RemoveRequest{}})
 			errs <- err
 		}()
 		synctest.Wait()
@@ -168,8 +168,8 @@ func TestFencing(t *testing.T) {
 				})
 				time.Sleep(4 * time.Second) // a falls silent, alone in its right
 				runAndSettle(func() { b.sendHeartbeat(nil) })
-				_, err := o.Ask(t.Context(), arbiter.Ask{
-					Pair: "sales", Epoch: 1, Wish: pair.WishForce{AcceptLoss: true, By: "me"},
+				_, err := o.Ask(t.Context(), arbiter.AdminRequest{
+					Pair: "sales", Epoch: 1, Wish: pair.ForcedFailoverRequest{AcceptLoss: true, By: "me"},
 				})
 				if err != nil {
 					t.Fatal(err)
@@ -235,19 +235,19 @@ func TestInstanceOfOnePair(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, o, _, _ := newArmedPair(t)
 		ctx := t.Context()
-		replace := pair.WishCommand{Body: pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}}}
-		_, err := o.Ask(ctx, arbiter.Ask{Pair: "sales", Wish: replace})
+		replace := pair.CommandRequest{Body: pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}}}
+		_, err := o.Ask(ctx, arbiter.AdminRequest{Pair: "sales", Wish: replace})
 		wantRefusal(t, err, pair.ReasonRightSole)
-		_, err = o.Ask(ctx, arbiter.Ask{Pair: "sales", Revision: 99, Wish: replace})
+		_, err = o.Ask(ctx, arbiter.AdminRequest{Pair: "sales", Revision: 99, Wish: replace})
 		wantRefusal(t, err, pair.ReasonStaleRevision)
-		_, err = o.Ask(ctx, arbiter.Ask{Pair: "sales", Wish: pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}}})
+		_, err = o.Ask(ctx, arbiter.AdminRequest{Pair: "sales", Wish: pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		c.log.set(func() { c.log.delay = time.Second })
 		done := make(chan error)
 		go func() {
-			_, err := o.Ask(ctx, arbiter.Ask{Pair: "sales", Wish: replace})
+			_, err := o.Ask(ctx, arbiter.AdminRequest{Pair: "sales", Wish: replace})
 			done <- err
 		}()
 		time.Sleep(100 * time.Millisecond)

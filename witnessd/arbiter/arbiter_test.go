@@ -112,7 +112,7 @@ func TestNotProposedIsTriedAgain(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, o, a, b := newArmedPair(t)
 		c.log.set(func() { c.log.fail = fmt.Errorf("%w: handing over", arbiter.ErrNotProposed) })
-		_, err := o.Ask(t.Context(), arbiter.Ask{Pair: "sales", Wish: pair.WishSwitchover{By: "me"}})
+		_, err := o.Ask(t.Context(), arbiter.AdminRequest{Pair: "sales", Wish: pair.SwitchoverRequest{By: "me"}})
 		if !errors.Is(err, arbiter.ErrBusy) {
 			t.Errorf("ask: %v, want %v", err, arbiter.ErrBusy)
 		}
@@ -322,7 +322,7 @@ func TestAgentLearnsOfRemoval(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, o, a, b := newArmedPair(t)
 		id := a.id
-		reply, err := o.Ask(t.Context(), arbiter.Ask{Pair: "sales", Wish: pair.WishRemove{By: "me"}})
+		reply, err := o.Ask(t.Context(), arbiter.AdminRequest{Pair: "sales", Wish: pair.RemoveRequest{By: "me"}})
 		if err != nil || reply.Procedure == "" {
 			t.Fatalf("remove: %+v, %v", reply, err)
 		}
@@ -337,7 +337,7 @@ func TestAgentLearnsOfRemoval(t *testing.T) {
 		if r := c.readPair(o, string(id)).Record; r.Stage != pair.StageRemoved {
 			t.Errorf("stage %v, want removed", r.Stage)
 		}
-		_, err = o.Ask(t.Context(), arbiter.Ask{Pair: string(id), Wish: pair.WishRemove{By: "me"}})
+		_, err = o.Ask(t.Context(), arbiter.AdminRequest{Pair: string(id), Wish: pair.RemoveRequest{By: "me"}})
 		wantRefusal(t, err, pair.ReasonRemoved)
 		// The name and the instances are free again, and the new pair does not believe reports on the old one.
 		if r := c.createPair(o); r.ID == id {

@@ -46,9 +46,9 @@ func (t *Term) advanceCampaigns() {
 
 func (t *Term) runCampaignAction(c campaign.Campaign, act campaign.Action) {
 	switch a := act.(type) {
-	case campaign.Ask:
+	case campaign.Submit:
 		if ps := t.pairs[a.Pair]; ps != nil {
-			t.stepPair(ps, pair.Ask{Wish: a.Wish})
+			t.stepPair(ps, pair.AdminCall{Wish: a.Wish})
 		}
 	case campaign.Refresh:
 		if ps := t.pairs[a.Pair]; ps != nil {
@@ -72,8 +72,8 @@ func (t *Term) proposeCampaignEntry(c campaign.Campaign, entry []byte) {
 }
 
 // observeCampaign collects the current state of the pairs and hosts that a campaign affects.
-func (t *Term) observeCampaign(c campaign.Campaign) campaign.Sight {
-	s := campaign.Sight{Now: t.now, Programs: map[pair.HostID]campaign.Program{}}
+func (t *Term) observeCampaign(c campaign.Campaign) campaign.FleetView {
+	s := campaign.FleetView{Now: t.now, Programs: map[pair.HostID]campaign.Program{}}
 	seen := map[pair.ID]bool{}
 	add := func(ps *pairState) {
 		if ps != nil && !seen[ps.record.ID] {
@@ -135,9 +135,9 @@ func (t *Term) mirrorDrained(ps *pairState) bool {
 	return drained && c.ReleasesCommits(t.Wall())
 }
 
-// Drained returns a refusal if one of the hosts is drained. Planned changes must not move a primary to such a
+// CheckNotDrained returns a refusal if one of the hosts is drained. Planned changes must not move a primary to such a
 // host; failovers may.
-func Drained(l *ledger.Ledger, hosts ...pair.HostID) *pair.Refusal {
+func CheckNotDrained(l *ledger.Ledger, hosts ...pair.HostID) *pair.Refusal {
 	for _, host := range hosts {
 		if c, drained := l.Drain(host); drained {
 			return &pair.Refusal{Reason: campaign.ReasonDrained, Do: "witnessctl host undrain " + string(host),

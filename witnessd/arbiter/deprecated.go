@@ -1,5 +1,32 @@
 package arbiter
 
+import (
+	"github.com/witnessd/witnessd/witnessd/ledger"
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
 // Slower returns by how many percent the agents of so many hosts should slow their heartbeats down. It serves only
 // agents that do not read [Answer.ReportInterval].
 func Slower(hosts int) int { return min(max(0, hosts-1000)/10, 1000) }
+
+// Ask is the former name of [AdminRequest].
+//
+// Deprecated: use [AdminRequest].
+type Ask = AdminRequest
+
+// Live is the former name of [PairSnapshot].
+//
+// Deprecated: use [PairSnapshot].
+type Live = PairSnapshot
+
+// Drained is the former name of [CheckNotDrained].
+//
+// Deprecated: use [CheckNotDrained].
+func Drained(l *ledger.Ledger, hosts ...pair.HostID) *pair.Refusal {
+	return CheckNotDrained(l, hosts...)
+}
+
+// Said is the former name of [Heartbeat.ReportAt].
+//
+// Deprecated: use [Heartbeat.ReportAt].
+func (hb *Heartbeat) Said(i int) pair.Report { return hb.ReportAt(i) }

@@ -5,7 +5,7 @@ import "github.com/witnessd/witnessd/witnessd/pair"
 // reserveDrill refuses a drill that conflicts with a drain or another drill, and otherwise reserves the pair's site
 // until the drill is recorded.
 func (t *Term) reserveDrill(ps *pairState) *pair.Refusal {
-	if bad := Drained(t.Ledger, ps.record.Primary, ps.record.Mirror); bad != nil {
+	if bad := CheckNotDrained(t.Ledger, ps.record.Primary, ps.record.Mirror); bad != nil {
 		return bad
 	}
 	for _, other := range t.pairs {

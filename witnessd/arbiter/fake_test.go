@@ -110,7 +110,7 @@ func pairSpec(name string, a, b pair.HostID) pair.Create {
 	}
 }
 
-func (c *leader) readPair(o *arbiter.Term, name string) arbiter.Live {
+func (c *leader) readPair(o *arbiter.Term, name string) arbiter.PairSnapshot {
 	c.t.Helper()
 	all, err := o.Look(c.t.Context(), name)
 	if err != nil || len(all) != 1 {

@@ -12,7 +12,7 @@ import (
 func (t *Term) fenceDenialReason(ps *pairState, limits []string) string {
 	host := ps.record.Primary
 	for _, other := range t.ensureHost(host).pairs {
-		if !t.Ledger.Carries(other.record.ID, limits) {
+		if !t.Ledger.HasLabels(other.record.ID, limits) {
 			return fmt.Sprintf("the fencing command is not run, because it would also cut %s off for a pair without %s; it "+
 				"requires an admin with access to all pairs of that host", host, strings.Join(limits, " and "))
 		}

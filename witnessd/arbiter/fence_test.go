@@ -62,8 +62,8 @@ func TestFencingSparesOthersPairs(t *testing.T) {
 					time.Sleep(4 * time.Second) // a falls silent, alone in its right
 				}
 				runAndSettle(func() { b.sendHeartbeat(nil) })
-				_, err = o.Ask(t.Context(), arbiter.Ask{Pair: "sales", Epoch: 1, Limits: tt.limits,
-					Wish: pair.WishForce{AcceptLoss: true, HostOff: tt.off, By: "me"}})
+				_, err = o.Ask(t.Context(), arbiter.AdminRequest{Pair: "sales", Epoch: 1, Limits: tt.limits,
+					Wish: pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: tt.off, By: "me"}})
 				if (err != nil) != tt.refused {
 					t.Fatalf("refused %t, want %t: %v", err != nil, tt.refused, err)
 				}

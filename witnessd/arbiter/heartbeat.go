@@ -90,17 +90,17 @@ func (t *Term) applyReport(ps *pairState, report pair.Report, r *Report, receipt
 			report.Request = pair.RequestNone
 		}
 	}
-	if !t.Ledger.Shares() {
+	if !t.Ledger.SupportsSharedConfig() {
 		report.Member.Place = known.Place // a node of an older release could not read it in the log
 	}
-	report.Override = report.Override && t.Ledger.Overrides() // until then the host is ahead, and keeps running
+	report.Override = report.Override && t.Ledger.SupportsOverrides() // until then the host is ahead, and keeps running
 	before := ps.proposal
-	t.reportEvent = pair.Heard{Report: report, Receipt: receipt}
+	t.reportEvent = pair.ReportReceived{Report: report, Receipt: receipt}
 	t.stepPair(ps, &t.reportEvent)
 	changes := report.Request == pair.RequestArm || report.Member != known
 	admitted := ps.watch.Seen[ps.memberIndex(report.Host)].Report.Start == report.Start
 	if withinQuota && admitted && len(r.Hooks) > 0 && r.Pair == ps.record.ID {
-		t.stepPair(ps, pair.Hooked{Host: report.Host, Start: report.Start, Hooks: r.Hooks})
+		t.stepPair(ps, pair.HooksReported{Host: report.Host, Start: report.Start, Hooks: r.Hooks})
 		changes = true
 	}
 	if changes && ps.proposal != before {
@@ -205,7 +205,7 @@ func (h *host) findPair(id pair.HostID, r *Report) *pairState {
 // reportForPair returns the heartbeat's i-th report for a pair, with the session's fields filled in. State that belongs
 // to another pair is dropped; it only shows that the instance may not be free (rule R16).
 func reportForPair(b *receivedHeartbeat, i int, id pair.ID) pair.Report {
-	report := b.Said(i)
+	report := b.ReportAt(i)
 	if of := b.Reports[i].Pair; of != "" && of != id {
 		report = pair.Report{OtherRight: true, Complaint: report.Complaint, FenceLevel: report.FenceLevel,
 			FenceNote: report.FenceNote, Watchdog: report.Watchdog, Member: report.Member, Engine: report.Engine,

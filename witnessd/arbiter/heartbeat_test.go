@@ -203,7 +203,7 @@ func TestReadsShareSnapshot(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, o, _, _ := newArmedPair(t)
 		c.log.set(func() { c.log.held = true })
-		answers := make(chan []arbiter.Live, 3)
+		answers := make(chan []arbiter.PairSnapshot, 3)
 		look := func() {
 			all, err := o.Look(t.Context(), "")
 			if err != nil {

@@ -164,7 +164,7 @@ func (t *Term) stepPair(ps *pairState, ev pair.Event) (answer pair.Answer) {
 		}
 	}
 	switch ev.(type) {
-	case pair.Confirmed, pair.Ask: // these evaluate only the request, so an expired deadline is still due
+	case pair.Confirmed, pair.AdminCall: // these evaluate only the request, so an expired deadline is still due
 	default:
 		ps.decisionDue = pair.Due(*ps.record, ps.watch, t.now)
 		t.scheduleTimer(ps)

@@ -36,7 +36,7 @@ func (t *Term) proposeCommand(ps *pairState, p pair.Propose) {
 		if t.Ledger.Level() < 1 { // an older node would stop at this field; the text also names the host
 			b.Host = ""
 		}
-		if !t.Ledger.Outages() { // likewise
+		if !t.Ledger.SupportsOutages() { // likewise
 			b.Toll = nil
 		}
 		c.Body = b
@@ -45,7 +45,7 @@ func (t *Term) proposeCommand(ps *pairState, p pair.Propose) {
 			t.nudgeHost(b.To) // its next heartbeat comes while this is recorded
 		}
 		// An older node would forget the last cost at a drill's promotion without a toll.
-		if !t.Ledger.Shares() || t.Ledger.Outages() && ps.record.MeasuredByDrill() {
+		if !t.Ledger.SupportsSharedConfig() || t.Ledger.SupportsOutages() && ps.record.MeasuredByDrill() {
 			b.Toll = nil
 			c.Body = b
 		}

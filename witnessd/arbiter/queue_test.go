@@ -155,8 +155,8 @@ func TestOtherChangesKeepNoExposureWaiting(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, o, all := newOneSlotLeader(t, "za")
 		for _, p := range all[1:] {
-			wish := pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeObserve}}
-			if _, err := o.Ask(t.Context(), arbiter.Ask{Pair: p.name, Wish: wish}); err != nil {
+			wish := pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeObserve}}
+			if _, err := o.Ask(t.Context(), arbiter.AdminRequest{Pair: p.name, Wish: wish}); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -8,8 +8,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// Live is a snapshot of a pair on the leader: its record and its hosts' reports.
-type Live struct {
+// PairSnapshot is a snapshot of a pair on the leader: its record and its hosts' reports.
+type PairSnapshot struct {
 	Record pair.Record
 	Watch  pair.Watch
 	Now    pair.Instant
@@ -19,7 +19,7 @@ type Live struct {
 
 // Look returns the pair with this name or id, or all pairs sorted by name if nameOrID is empty. The result
 // reflects everything committed before the call. A removed pair is found by its id.
-func (t *Term) Look(ctx context.Context, nameOrID string) ([]Live, error) {
+func (t *Term) Look(ctx context.Context, nameOrID string) ([]PairSnapshot, error) {
 	deadline := t.Clock().Add(readRefreshTimeout)
 	r, err := t.runWithFreshReports(ctx, func(call *adminCall) {
 		if nameOrID == "" {
@@ -32,11 +32,11 @@ func (t *Term) Look(ctx context.Context, nameOrID string) ([]Live, error) {
 				call.sendResult(adminResult{err: errReportsPending})
 				return
 			}
-			call.sendResult(adminResult{all: []Live{t.snapshotPair(ps)}})
+			call.sendResult(adminResult{all: []PairSnapshot{t.snapshotPair(ps)}})
 			return
 		}
 		if record, ok := t.Ledger.Pair(pair.ID(nameOrID)); ok {
-			call.sendResult(adminResult{all: []Live{{Record: record, Now: t.now}}})
+			call.sendResult(adminResult{all: []PairSnapshot{{Record: record, Now: t.now}}})
 			return
 		}
 		call.sendResult(adminResult{err: t.unknownPairError(nameOrID)})
@@ -78,12 +78,12 @@ func (t *Term) catchUp() {
 
 // snapshotAllPairs returns a snapshot of all pairs. It is the term's most expensive read and dashboards poll it, so all
 // calls of one confirmation round share it. They all arrived before it was taken.
-func (t *Term) snapshotAllPairs() []Live {
+func (t *Term) snapshotAllPairs() []PairSnapshot {
 	if t.allPairs != nil {
 		return t.allPairs
 	}
 	t.catchUp()
-	all := make([]Live, 0, len(t.names))
+	all := make([]PairSnapshot, 0, len(t.names))
 	for _, name := range slices.Sorted(maps.Keys(t.names)) {
 		all = append(all, t.snapshotPair(t.names[name]))
 	}
@@ -91,8 +91,8 @@ func (t *Term) snapshotAllPairs() []Live {
 	return all
 }
 
-func (t *Term) snapshotPair(ps *pairState) Live {
-	l := Live{Record: *ps.record, Watch: ps.watch, Now: t.now}
+func (t *Term) snapshotPair(ps *pairState) PairSnapshot {
+	l := PairSnapshot{Record: *ps.record, Watch: ps.watch, Now: t.now}
 	for i, m := range ps.record.Members {
 		if h := t.hosts[m.Host]; h != nil && len(h.sessions) > 0 {
 			l.Agents[i] = h.agent

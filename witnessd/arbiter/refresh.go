@@ -44,9 +44,9 @@ func (t *Term) runWithFreshReports(ctx context.Context, handle func(*adminCall))
 }
 
 // needsReports reports whether a request is decided on the state of the hosts.
-func needsReports(wish pair.Wish) bool {
+func needsReports(wish pair.AdminRequest) bool {
 	switch wish.(type) {
-	case pair.WishCommand, pair.WishSpeak, pair.WishStopDrill:
+	case pair.CommandRequest, pair.WaiveEpochFileRequest, pair.StopDrillRequest:
 		return false
 	}
 	return true

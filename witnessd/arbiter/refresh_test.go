@@ -30,7 +30,7 @@ func TestReportInterval(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if _, err := o.Ask(t.Context(), arbiter.Ask{Pair: "p600", Wish: pair.WishRemove{}}); err != nil {
+		if _, err := o.Ask(t.Context(), arbiter.AdminRequest{Pair: "p600", Wish: pair.RemoveRequest{}}); err != nil {
 			t.Fatal(err)
 		}
 		expect(1800*time.Millisecond, 20)
@@ -56,7 +56,7 @@ func TestSwitchoverWaitsForReports(t *testing.T) {
 			b.nudges.Store(0)
 			done := make(chan error, 1)
 			go func() {
-				_, err := o.Ask(t.Context(), arbiter.Ask{Pair: "sales", Wish: pair.WishSwitchover{}})
+				_, err := o.Ask(t.Context(), arbiter.AdminRequest{Pair: "sales", Wish: pair.SwitchoverRequest{}})
 				done <- err
 			}()
 			for len(done) == 0 {

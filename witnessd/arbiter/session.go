@@ -46,8 +46,8 @@ type Heartbeat struct {
 	ReportInterval time.Duration
 }
 
-// Said returns the i-th report with its pulse applied.
-func (hb *Heartbeat) Said(i int) pair.Report {
+// ReportAt returns the i-th report with its pulse applied.
+func (hb *Heartbeat) ReportAt(i int) pair.Report {
 	report := hb.Reports[i].Said
 	if hb.Pulses != nil {
 		p := hb.Pulses[i]

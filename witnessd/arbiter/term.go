@@ -58,7 +58,7 @@ type Term struct {
 	claims      map[instanceKey]string // pair that has, or is about to have, an instance
 	throttled   []*session             // deferred by the rate limit
 	reporter    *host                  // whose heartbeat is being handled; nil: none
-	reportEvent pair.Heard             // reused for each report, to avoid an allocation
+	reportEvent pair.ReportReceived    // reused for each report, to avoid an allocation
 	queue       *workqueue.Queue[*session, *pairState]
 	// pairedHosts counts the hosts that are in a pair. It follows from the ledger, so a new leader knows the report
 	// interval that its predecessor has named.
@@ -73,7 +73,7 @@ type Term struct {
 	// adminCalls counts the admin calls among them.
 	adminCalls int
 	// allPairs caches the snapshot of all pairs during one confirmation round.
-	allPairs []Live
+	allPairs []PairSnapshot
 	// creating holds the calls that wait for a new pair, by its name.
 	creating    map[string]*adminCall
 	campaigns   campaigns

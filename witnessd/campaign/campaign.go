@@ -243,11 +243,11 @@ func Moved(all []Campaign, host pair.HostID) (moved []pair.ID) {
 }
 
 // MaxRetained limits the number of retained campaigns.
-const Most = 100
+const MaxRetained = 100
 
 // Prune returns the campaigns to retain: the newest, those that are running, and those that still affect a host.
 // exists reports whether a pair still exists.
-func Keep(all []Campaign, exists func(pair.ID) bool) []Campaign {
+func Prune(all []Campaign, exists func(pair.ID) bool) []Campaign {
 	const newest = 20
 	drained := Drained(all)
 	matters := map[pair.HostID]bool{}

@@ -37,7 +37,7 @@ func (c Campaign) ReleasesCommits(wall int64) bool {
 }
 
 // waitingCommits returns a risk for each pair whose commits still wait for a mirror on a host of the drain.
-func (c Campaign) waitingCommits(s Sight) (risks []Step) {
+func (c Campaign) waitingCommits(s FleetView) (risks []Step) {
 	for _, p := range s.Pairs {
 		r := p.Record
 		if slices.Contains(c.Hosts, r.Mirror) && pair.AwaitsCommitRelease(r, p.Watch, s.Now) {

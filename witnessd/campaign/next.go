@@ -37,7 +37,7 @@ type Program struct {
 }
 
 // FleetView is the leader's view of the pairs, hosts and nodes that a campaign concerns.
-type Sight struct {
+type FleetView struct {
 	Pairs    []Pair                  // the pairs that have a host or a step in the campaign
 	Programs map[pair.HostID]Program // only for reachable agents
 	Nodes    []pair.Node             // of the witness; only a drain needs them
@@ -59,9 +59,9 @@ type Watch struct {
 type Action interface{ isAction() }
 
 // Submit sends an operator's request to a pair.
-type Ask struct {
+type Submit struct {
 	Pair pair.ID
-	Wish pair.Wish
+	Wish pair.AdminRequest
 }
 
 // Refresh asks a pair for recent reports of its hosts.
@@ -77,7 +77,7 @@ type Finish struct {
 	Left    []Step
 }
 
-func (Ask) isAction()     {}
+func (Submit) isAction()  {}
 func (Refresh) isAction() {}
 func (Move) isAction()    {}
 func (Finish) isAction()  {}
@@ -92,7 +92,7 @@ type progress struct {
 
 // Next returns the actions to take now. After the first failed step it starts nothing more, and it ends the
 // campaign once the running steps have finished.
-func Next(c Campaign, w Watch, s Sight) (Watch, []Action) {
+func Next(c Campaign, w Watch, s FleetView) (Watch, []Action) {
 	host, program := c.currentHost()
 	v := c.measureProgress(s, host)
 	if !w.begun || v.moving > 0 {
@@ -117,7 +117,7 @@ func Next(c Campaign, w Watch, s Sight) (Watch, []Action) {
 		switch {
 		case !pair.MaySwitchOver(p.Record, p.Watch, s.Now) || c.Refusal(p, s.Now) != nil:
 		case p.Watch.ReportsCurrent(p.Record, s.Now):
-			acts = append(acts, Ask{Pair: p.Record.ID, Wish: c.adminRequest()})
+			acts = append(acts, Submit{Pair: p.Record.ID, Wish: c.adminRequest()})
 		default:
 			acts = append(acts, Refresh{Pair: p.Record.ID})
 		}
@@ -140,7 +140,7 @@ func Next(c Campaign, w Watch, s Sight) (Watch, []Action) {
 
 // proceedIfSafe ends the campaign, or starts its program on the next host, once every pair would keep serving without
 // the hosts that are about to be worked on.
-func (c Campaign) proceedIfSafe(host pair.HostID, w Watch, s Sight) (Watch, []Action) {
+func (c Campaign) proceedIfSafe(host pair.HostID, w Watch, s FleetView) (Watch, []Action) {
 	var risks []Step
 	timeout := drainCheckTimeout
 	for _, p := range s.Pairs {
@@ -176,7 +176,7 @@ func (c Campaign) currentHost() (pair.HostID, State) {
 	return "", 0
 }
 
-func (c Campaign) measureProgress(s Sight, current pair.HostID) (v progress) {
+func (c Campaign) measureProgress(s FleetView, current pair.HostID) (v progress) {
 	steps := make(map[pair.ID][]Step, len(c.Steps))
 	for _, step := range c.Steps {
 		steps[step.Pair] = append(steps[step.Pair], step)
@@ -246,15 +246,15 @@ func (c Campaign) hasRecovered(p Pair, now pair.Instant) bool {
 	return pair.PredictNextFault(p.Record, p.Watch, now).Fate == pair.FateMoves
 }
 
-func (c Campaign) adminRequest() pair.Wish {
+func (c Campaign) adminRequest() pair.AdminRequest {
 	reason := c.Title()
 	if c.Reason != "" {
 		reason += ": " + c.Reason
 	}
 	if c.Kind == Restart {
-		return pair.WishRestart{Campaign: c.ID, By: c.By, Reason: reason}
+		return pair.RestartRequest{Campaign: c.ID, By: c.By, Reason: reason}
 	}
-	return pair.WishSwitchover{Campaign: c.ID, By: c.By, Reason: reason}
+	return pair.SwitchoverRequest{Campaign: c.ID, By: c.By, Reason: reason}
 }
 
 // Refusal returns why a pair's step cannot start now, or nil.
@@ -269,7 +269,7 @@ func (c Campaign) Refusal(p Pair, now pair.Instant) *pair.Refusal {
 		return &pair.Refusal{Reason: ReasonCameBack, Do: "see witnessctl events " + r.Name,
 			Detail: fmt.Sprintf("its primary was moved off %s, but a failover moved it back", r.Primary)}
 	}
-	_, acts := pair.Step(r, p.Watch, pair.Ask{Wish: c.adminRequest()}, now)
+	_, acts := pair.Step(r, p.Watch, pair.AdminCall{Wish: c.adminRequest()}, now)
 	for _, a := range acts {
 		if reply, ok := a.(pair.Reply); ok && reply.Refusal != nil {
 			return reply.Refusal
@@ -283,7 +283,7 @@ func (c Campaign) Refusal(p Pair, now pair.Instant) *pair.Refusal {
 }
 
 // runOn starts the script on a host without primaries, and waits for its result.
-func (c Campaign) runOn(host pair.HostID, state State, w Watch, s Sight) (Watch, []Action) {
+func (c Campaign) runOn(host pair.HostID, state State, w Watch, s FleetView) (Watch, []Action) {
 	if state == Waiting {
 		w.since = s.Now
 		return w, []Action{Move{Step{Host: host, State: Begun}}}
@@ -307,7 +307,7 @@ func (c Campaign) runOn(host pair.HostID, state State, w Watch, s Sight) (Watch,
 }
 
 // finishNotReady ends a campaign that has timed out, and lists the pairs that it was waiting for.
-func (c Campaign) finishNotReady(v progress, s Sight) Finish {
+func (c Campaign) finishNotReady(v progress, s FleetView) Finish {
 	f := Finish{Outcome: Outcome{Reason: ReasonNotReady}}
 	var why []string
 	for _, p := range v.todo[:min(len(v.todo), maxLeftSteps)] {
@@ -330,7 +330,7 @@ func (c Campaign) finishNotReady(v progress, s Sight) Finish {
 	return f
 }
 
-func (c Campaign) whatFailed(failed Step, s Sight) string {
+func (c Campaign) whatFailed(failed Step, s FleetView) string {
 	for _, p := range s.Pairs {
 		if p.Record.ID == failed.Pair {
 			return p.Record.Name + ": " + failed.Detail

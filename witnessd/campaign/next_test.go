@@ -60,7 +60,7 @@ func (f *fleet) sendReports() {
 	for i := range f.pairs {
 		p := &f.pairs[i]
 		for j, m := range p.Record.Members {
-			p.Watch.Seen[j] = pair.Seen{Heard: true, At: f.now, Report: pair.Report{
+			p.Watch.Seen[j] = pair.LastReport{Heard: true, At: f.now, Report: pair.Report{
 				Host: m.Host, Epoch: p.Record.Epoch, Serving: m.Host == p.Record.Primary,
 				Engine: pair.Engine{Following: m.Host != p.Record.Primary, Promotable: true, Run: "1"},
 			}}
@@ -73,10 +73,10 @@ func (f *fleet) runNext() (asked []pair.ID, done *campaign.Finish) {
 	f.t.Helper()
 	f.sendReports()
 	var acts []campaign.Action
-	f.w, acts = campaign.Next(f.c, f.w, campaign.Sight{Pairs: f.pairs, Programs: f.ran, Now: f.now})
+	f.w, acts = campaign.Next(f.c, f.w, campaign.FleetView{Pairs: f.pairs, Programs: f.ran, Now: f.now})
 	for _, act := range acts {
 		switch a := act.(type) {
-		case campaign.Ask:
+		case campaign.Submit:
 			asked = append(asked, a.Pair)
 			f.changeRecord(a.Pair, func(r *pair.Record) {
 				r.Procedure = &pair.Procedure{ID: "of " + r.Name, Campaign: f.c.ID, Epoch: r.Epoch}
@@ -314,7 +314,7 @@ func TestKeep(t *testing.T) {
 	for i := range all {
 		all[i].Outcome = ended
 	}
-	kept := campaign.Keep(all, func(id pair.ID) bool { return id != "gone" })
+	kept := campaign.Prune(all, func(id pair.ID) bool { return id != "gone" })
 	if len(kept) != 22 || kept[0].ID != "drained" || kept[1].ID != "half undrained" {
 		t.Errorf("kept %d, first %s and %s", len(kept), kept[0].ID, kept[1].ID)
 	}

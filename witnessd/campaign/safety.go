@@ -18,7 +18,7 @@ const drainCheckTimeout = 10 * time.Second
 //
 // Each primary must have reported at or after since, because an older report may be the last of a host that has
 // just died.
-func Risks(hosts []pair.HostID, s Sight, since pair.Instant) (risks []Step) {
+func Risks(hosts []pair.HostID, s FleetView, since pair.Instant) (risks []Step) {
 	lost := pair.Lost{Hosts: make(map[pair.HostID]bool, len(hosts))}
 	for _, host := range hosts {
 		lost.Hosts[host] = true
@@ -53,7 +53,7 @@ func Risks(hosts []pair.HostID, s Sight, since pair.Instant) (risks []Step) {
 }
 
 // refreshAtRisk requests new reports for the pairs whose risk may be due to an outdated report.
-func refreshAtRisk(risks []Step, s Sight) (acts []Action) {
+func refreshAtRisk(risks []Step, s FleetView) (acts []Action) {
 	atRisk := make(map[pair.ID]bool, len(risks))
 	for _, risk := range risks {
 		atRisk[risk.Pair] = true
@@ -67,7 +67,7 @@ func refreshAtRisk(risks []Step, s Sight) (acts []Action) {
 }
 
 // RisksAfter returns the risks that a drain which has not begun would still have after it has moved its pairs.
-func (c Campaign) RisksAfter(s Sight) []Step {
+func (c Campaign) RisksAfter(s FleetView) []Step {
 	moved := make(map[pair.ID]bool, len(c.Steps))
 	for _, step := range c.Steps {
 		moved[step.Pair] = true
@@ -84,7 +84,7 @@ func quorumText(l pair.NodeLoss) string {
 }
 
 // finishUnsafe ends a campaign whose hosts have not become safe to lose.
-func finishUnsafe(risks []Step, s Sight) Finish {
+func finishUnsafe(risks []Step, s FleetView) Finish {
 	f := Finish{Outcome: Outcome{Reason: ReasonNotSafe}}
 	var why []string
 	unsafe := map[pair.ID]bool{}

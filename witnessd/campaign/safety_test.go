@@ -27,7 +27,7 @@ func TestDrainOfAMirrorHost(t *testing.T) {
 		"healthy":                    {healthy, nil, ""},
 		"exposed":                    {func(p *campaign.Pair) { p.Record.Right = pair.RightSole }, nil, ""},
 		"primary silent":             {func(p *campaign.Pair) { p.Watch.Seen[0].At = 1 }, nil, "p0 may not keep serving"},
-		"primary never reported":     {func(p *campaign.Pair) { p.Watch.Seen[0] = pair.Seen{} }, nil, "p0 may not"},
+		"primary never reported":     {func(p *campaign.Pair) { p.Watch.Seen[0] = pair.LastReport{} }, nil, "p0 may not"},
 		"primary not serving":        {func(p *campaign.Pair) { p.Watch.Seen[0].Report.Serving = false }, nil, "p0 may not"},
 		"drill":                      {func(p *campaign.Pair) { p.Record.Drill = &pair.Drill{Home: "a"} }, nil, "p0 may not"},
 		"one node on the host":       {healthy, nodes("10.0.0.2:7400", "w2:7400", "w3:7400"), ""},
@@ -44,7 +44,7 @@ func TestDrainOfAMirrorHost(t *testing.T) {
 			for ; len(acts) == 0; f.now = f.now.Add(time.Second) {
 				f.sendReports()
 				test.change(&f.pairs[0])
-				f.w, acts = campaign.Next(f.c, f.w, campaign.Sight{Pairs: f.pairs, Nodes: test.nodes, Now: f.now})
+				f.w, acts = campaign.Next(f.c, f.w, campaign.FleetView{Pairs: f.pairs, Nodes: test.nodes, Now: f.now})
 			}
 			o := acts[0].(campaign.Finish).Outcome
 			if o.Done != (test.why == "") || !strings.Contains(o.Detail, test.why) {
@@ -58,7 +58,7 @@ func TestDrainOfAMirrorHost(t *testing.T) {
 func TestProgramWaitsForASafeHost(t *testing.T) {
 	f := newFleet(t, 1, campaign.Run)
 	f.now = f.now.Add(time.Second) // the reports are from before the campaign
-	sight := campaign.Sight{Pairs: f.pairs, Now: f.now}
+	sight := campaign.FleetView{Pairs: f.pairs, Now: f.now}
 	var acts []campaign.Action
 	if f.w, acts = campaign.Next(f.c, f.w, sight); len(acts) > 0 {
 		t.Fatalf("before the primary has reported: %+v", acts)
@@ -71,7 +71,7 @@ func TestProgramWaitsForASafeHost(t *testing.T) {
 // TestTwoDrainsKeepTheQuorum: a host that is drained already may be rebooted at the same time.
 func TestTwoDrainsKeepTheQuorum(t *testing.T) {
 	f := newFleet(t, 1, campaign.Drain)
-	s := campaign.Sight{Pairs: f.pairs, Now: f.now}
+	s := campaign.FleetView{Pairs: f.pairs, Now: f.now}
 	for _, id := range []string{"b", "c", "w3"} {
 		s.Nodes = append(s.Nodes, pair.Node{ID: id, Voter: true, Up: true})
 	}

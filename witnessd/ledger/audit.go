@@ -13,7 +13,7 @@ import (
 const levelAudit = 2
 
 // AuditDetails describes an API request and its outcome.
-type Asked struct {
+type AuditDetails struct {
 	Call    string        // the name of the API method
 	From    string        // network address
 	Request string        // as JSON
@@ -37,7 +37,7 @@ type Audit struct {
 	Pair     pair.ID
 	PairName string
 	By       string
-	Asked    Asked
+	Asked    AuditDetails
 }
 
 // EncodeAudit returns a log entry that holds only an audit record. Propose it only if [Ledger.SupportsAudit].
@@ -52,7 +52,7 @@ func (a Audit) With(change []byte) []byte {
 }
 
 // SupportsAudit reports whether every node can decode audit entries.
-func (l *Ledger) Audits() bool { return l.Level() >= levelAudit }
+func (l *Ledger) SupportsAudit() bool { return l.Level() >= levelAudit }
 
 // applyAudit adds an audit event to the history and to its pair's retained events. If the entry also carries a
 // change, that change has just been applied or refused.
@@ -85,7 +85,7 @@ func (s *state) applyAudit(e *logv1.Entry, refusal *pair.Refusal) *Change {
 	return change
 }
 
-func (a Asked) wasRefused() bool {
+func (a AuditDetails) wasRefused() bool {
 	return a.Outcome != OutcomeOK && a.Outcome != OutcomeStarted && a.Outcome != OutcomeUnknown
 }
 
@@ -110,8 +110,8 @@ func (e *Event) chainLink() chain.Link {
 	}
 }
 
-func fromAsked(a Asked) *logv1.Asked {
-	if a == (Asked{}) {
+func fromAsked(a AuditDetails) *logv1.Asked {
+	if a == (AuditDetails{}) {
 		return nil
 	}
 	return &logv1.Asked{
@@ -119,8 +119,8 @@ func fromAsked(a Asked) *logv1.Asked {
 	}
 }
 
-func toAsked(m *logv1.Asked) Asked {
-	return Asked{
+func toAsked(m *logv1.Asked) AuditDetails {
+	return AuditDetails{
 		Call: m.GetCall(), From: m.GetFrom(), Request: m.GetRequest(), BasedOn: pair.Revision(m.GetBasedOn()),
 		Outcome: m.GetOutcome(),
 	}

@@ -56,7 +56,7 @@ func TestChain(t *testing.T) {
 	if _, head := l.Head(); head != before {
 		t.Errorf("head %x behind a snapshot, %x before", head, before)
 	}
-	e := EncodeAudit(Audit{At: 1, By: "x", Asked: Asked{Call: "Pause", Outcome: OutcomeOK}})
+	e := EncodeAudit(Audit{At: 1, By: "x", Asked: AuditDetails{Call: "Pause", Outcome: OutcomeOK}})
 	l.Apply(n.index+1, n.term, e)
 	n.applyEntry(e)
 	if _, a := l.Head(); a == before {
@@ -71,7 +71,7 @@ func TestAuditOfAPair(t *testing.T) {
 	n := newNode(t)
 	n.writeLifeCycle()
 	before, _ := n.Pair("id-sales")
-	n.applyEntry(EncodeAudit(Audit{Pair: "id-sales", By: "x", Asked: Asked{Call: "Pause", Outcome: "STALE_REVISION"}}))
+	n.applyEntry(EncodeAudit(Audit{Pair: "id-sales", By: "x", Asked: AuditDetails{Call: "Pause", Outcome: "STALE_REVISION"}}))
 	after, _ := n.Pair("id-sales")
 	if after.Revision != before.Revision || after.Changed != before.Changed {
 		t.Errorf("the record is changed: %+v", after)
@@ -95,7 +95,7 @@ func TestAuditWithItsChange(t *testing.T) {
 		{EncodeSetLabels("id-nobody", nil), pair.FactChangeRefused, string(pair.ReasonUnknownPair)},
 		{EncodeRevokeToken("none"), pair.FactChangeRefused, string(ReasonTokenUnknown)},
 	} {
-		n.applyEntry(Audit{By: "x", Asked: Asked{Call: "C", Outcome: "whatever"}}.With(c.change))
+		n.applyEntry(Audit{By: "x", Asked: AuditDetails{Call: "C", Outcome: "whatever"}}.With(c.change))
 		e := n.Events(EventFilter{Limit: 1, Newest: true})[0]
 		if e.Fact.Kind != c.kind || e.Asked.Outcome != c.outcome || e.Fact.By != "x" {
 			t.Errorf("got %s with outcome %s, want %s with %s", e.Fact.Kind, e.Asked.Outcome, c.kind, c.outcome)

@@ -47,14 +47,14 @@ func EncodeEndCampaign(id string, o campaign.Outcome, left []campaign.Step) []by
 }
 
 func (s *state) startCampaign(c campaign.Campaign) (Result, []*Change) {
-	kept := campaign.Keep(s.campaigns, func(id pair.ID) bool {
+	kept := campaign.Prune(s.campaigns, func(id pair.ID) bool {
 		e := s.pairs[id]
 		return e != nil && e.record.Stage != pair.StageRemoved
 	})
 	switch {
 	case c.Kind < campaign.Drain || c.Kind > campaign.Run || c.ID == "" || c.AtOnce < 1 || s.findCampaign(c.ID) >= 0:
 		return Result{Refusal: &pair.Refusal{Reason: pair.ReasonBadSpec, Detail: "the campaign is not valid"}}, nil
-	case len(kept) >= campaign.Most && c.Kind != campaign.Undrain:
+	case len(kept) >= campaign.MaxRetained && c.Kind != campaign.Undrain:
 		return Result{Refusal: &pair.Refusal{Reason: campaign.ReasonTooMany,
 			Detail: fmt.Sprintf("too many campaigns are retained (%d)",
 				len(kept)), Do: "undrain hosts that have been drained for a " +
@@ -144,7 +144,7 @@ func (s *state) appendCampaignEvent(c campaign.Campaign, kind pair.FactKind, at 
 	if why != "" {
 		f.Cause += ": " + why
 	}
-	return []*Change{{Events: []Event{*s.history.append(s.chainEnabled(), at, f, Asked{})}}}
+	return []*Change{{Events: []Event{*s.history.append(s.chainEnabled(), at, f, AuditDetails{})}}}
 }
 
 func (s *state) loadCampaign(m *logv1.Campaign) error {

@@ -15,7 +15,7 @@ const Level = 5
 const levelOverrides = 5
 
 // SupportsOverrides reports whether every node can decode the adoption of a break-glass epoch.
-func (l *Ledger) Overrides() bool { return l.Level() >= levelOverrides }
+func (l *Ledger) SupportsOverrides() bool { return l.Level() >= levelOverrides }
 
 // Cursor is a webhook's delivery position in the history.
 type Cursor struct {

@@ -9,7 +9,7 @@ import (
 const levelDrills = 4
 
 // SupportsDrills reports whether every node can decode drills and campaigns.
-func (l *Ledger) Drills() bool { return l.Level() >= levelDrills }
+func (l *Ledger) SupportsDrills() bool { return l.Level() >= levelDrills }
 
 func fromDrill(d *pair.Drill) *logv1.Drill {
 	if d == nil {
@@ -34,18 +34,18 @@ func (d *decoder) decodeDrill(m *logv1.Drill) *pair.Drill {
 	}
 }
 
-func fromTrouble(t *pair.Trouble) *logv1.Trouble {
+func fromTrouble(t *pair.DrillFailure) *logv1.Trouble {
 	if t == nil {
 		return nil
 	}
 	return &logv1.Trouble{Reason: string(t.Reason), Detail: t.Detail}
 }
 
-func toTrouble(m *logv1.Trouble) *pair.Trouble {
+func toTrouble(m *logv1.Trouble) *pair.DrillFailure {
 	if m == nil {
 		return nil
 	}
-	return &pair.Trouble{Reason: pair.Reason(m.GetReason()), Detail: m.GetDetail()}
+	return &pair.DrillFailure{Reason: pair.Reason(m.GetReason()), Detail: m.GetDetail()}
 }
 
 func fromWindow(w pair.Window) *logv1.DrillWindow {

@@ -18,7 +18,7 @@ func (n *node) writeDrills() {
 		By: "ann", Reason: "the quarter's", Started: 1_700_003_000_000}
 	n.mustApply("id-books", pair.StartDrill{Drill: d})
 	n.mustApply("id-books", pair.StepDrill{ID: d.ID, Step: pair.DrillCount, Cause: "given up",
-		Trouble: &pair.Trouble{Reason: pair.ReasonAborted, Detail: "stopped by ann"}})
+		Trouble: &pair.DrillFailure{Reason: pair.ReasonAborted, Detail: "stopped by ann"}})
 	n.mustApply("id-books", pair.EndDrill{ID: d.ID, Detail: "stopped by ann", Measured: measuredBefore})
 	d.ID = "drill-8"
 	n.mustApply("id-books", pair.StartDrill{Drill: d})

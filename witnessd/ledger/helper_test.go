@@ -168,7 +168,7 @@ func (n *node) writeLifeCycle() {
 	n.applyEntry(EncodeDelivered(Cursor{Webhook: "pager", Sequence: 14}))
 
 	n.applyEntry(EncodeRaise(2))
-	asked := Asked{Call: "Pause", From: "10.0.0.9:4711", Request: `{"pair":"sales"}`, BasedOn: 7, Outcome: OutcomeOK}
+	asked := AuditDetails{Call: "Pause", From: "10.0.0.9:4711", Request: `{"pair":"sales"}`, BasedOn: 7, Outcome: OutcomeOK}
 	n.applyEntry(EncodeAudit(Audit{At: 1_700_001_000_000, Pair: "id-sales", PairName: "sales", By: "user ann (operator)",
 		Asked: asked}))
 	n.applyEntry(EncodeSetLabels("id-sales", []string{"team=payroll", "env=prod"}))

@@ -48,8 +48,8 @@ type Event struct {
 	Sequence uint64 // counts the events of all pairs, from 1 and without gaps
 	At       int64  // the leader's wall clock in milliseconds; never goes backwards
 	Fact     pair.Fact
-	Asked    Asked      // set for CHANGE and CHANGE_REFUSED; Request also holds drill and outage figures
-	Hash     chain.Hash // zero before level 2
+	Asked    AuditDetails // set for CHANGE and CHANGE_REFUSED; Request also holds drill and outage figures
+	Hash     chain.Hash   // zero before level 2
 }
 
 // history holds the events of all pairs. Readers and snapshots share its slices, so events are only appended, and
@@ -62,7 +62,7 @@ type history struct {
 	global   []*Event // long-term events that concern no pair
 }
 
-func (h *history) append(chained bool, at int64, f pair.Fact, asked Asked) *Event {
+func (h *history) append(chained bool, at int64, f pair.Fact, asked AuditDetails) *Event {
 	h.sequence++
 	h.at = max(h.at, at)
 	event := &Event{Sequence: h.sequence, At: h.at, Fact: f, Asked: asked}

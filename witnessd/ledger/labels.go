@@ -23,7 +23,7 @@ func (l *Ledger) Labels(id pair.ID) []string {
 }
 
 // HasLabels reports whether a pair has all of these labels.
-func (l *Ledger) Carries(id pair.ID, labels []string) bool {
+func (l *Ledger) HasLabels(id pair.ID, labels []string) bool {
 	has := l.Labels(id)
 	return !slices.ContainsFunc(labels, func(label string) bool { return !slices.Contains(has, label) })
 }

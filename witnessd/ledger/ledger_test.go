@@ -255,7 +255,7 @@ func TestWhatLasts(t *testing.T) {
 	n := newNode(t)
 	n.createReadyPair("sales", "sales")
 	n.mustApply("sales", pair.SetMode{Mode: pair.ModeManual})
-	n.applyEntry(EncodeAudit(Audit{By: "alice", Asked: Asked{Call: "RemoveNode", Outcome: OutcomeOK}}))
+	n.applyEntry(EncodeAudit(Audit{By: "alice", Asked: AuditDetails{Call: "RemoveNode", Outcome: OutcomeOK}}))
 	note := pair.Note{Kind: pair.FactWouldFailOver, Cause: "silent"}
 	n.createReadyPair("busy", "busy")
 	for range max(2*windowEvents, 2*longTermEvents) + 50 {

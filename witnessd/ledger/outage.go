@@ -11,7 +11,7 @@ import (
 const levelOutages = 5
 
 // SupportsOutages reports whether every node can decode the costs of outages.
-func (l *Ledger) Outages() bool { return l.Level() >= levelOutages }
+func (l *Ledger) SupportsOutages() bool { return l.Level() >= levelOutages }
 
 // measuredCost returns the cost that a command has completed, as JSON, or "". The hash chain covers the result,
 // so every release must produce the same bytes, and below levelOutages it is always empty.

@@ -9,7 +9,7 @@ import (
 const levelShared = 3
 
 // SupportsSharedConfig reports whether every node can decode shared configuration and restarts.
-func (l *Ledger) Shares() bool { return l.Level() >= levelShared }
+func (l *Ledger) SupportsSharedConfig() bool { return l.Level() >= levelShared }
 
 func fromShared(s *pair.Shared) *logv1.Shared {
 	if s == nil {

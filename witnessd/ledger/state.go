@@ -157,7 +157,7 @@ func (s *state) applyCommand(c pair.Command, term uint64) (Result, []*Change) {
 		change.Before = pair.Record{}
 	}
 	next := &entry{record: after, kept: before.kept}
-	asked := Asked{Request: s.measuredCost(before.record, after)}
+	asked := AuditDetails{Request: s.measuredCost(before.record, after)}
 	if end, ok := c.Body.(pair.EndDrill); ok {
 		asked.Request = end.Measured // the chain covers this field, and clients read the figures from it
 	}

@@ -141,7 +141,7 @@ type StartDrill struct{ Drill Drill }
 type StepDrill struct {
 	ID      string
 	Step    DrillStep
-	Trouble *Trouble
+	Trouble *DrillFailure
 	Cause   string
 }
 

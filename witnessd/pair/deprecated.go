@@ -64,3 +64,123 @@ func (w *Watch) Postpone(r Record, now Instant) {
 	w.LeaseUntil = later(w.LeaseUntil, now.Add(r.LongestLease))
 	w.step.Since, w.idle = now, false
 }
+
+// Wish is the former name of [AdminRequest].
+//
+// Deprecated: use [AdminRequest].
+type Wish = AdminRequest
+
+// WishSwitchover is the former name of [SwitchoverRequest].
+//
+// Deprecated: use [SwitchoverRequest].
+type WishSwitchover = SwitchoverRequest
+
+// WishForce is the former name of [ForcedFailoverRequest].
+//
+// Deprecated: use [ForcedFailoverRequest].
+type WishForce = ForcedFailoverRequest
+
+// WishRemove is the former name of [RemoveRequest].
+//
+// Deprecated: use [RemoveRequest].
+type WishRemove = RemoveRequest
+
+// WishRestart is the former name of [RestartRequest].
+//
+// Deprecated: use [RestartRequest].
+type WishRestart = RestartRequest
+
+// WishDrill is the former name of [DrillRequest].
+//
+// Deprecated: use [DrillRequest].
+type WishDrill = DrillRequest
+
+// WishStopDrill is the former name of [StopDrillRequest].
+//
+// Deprecated: use [StopDrillRequest].
+type WishStopDrill = StopDrillRequest
+
+// WishSpeak is the former name of [WaiveEpochFileRequest].
+//
+// Deprecated: use [WaiveEpochFileRequest].
+type WishSpeak = WaiveEpochFileRequest
+
+// WishCommand is the former name of [CommandRequest].
+//
+// Deprecated: use [CommandRequest].
+type WishCommand = CommandRequest
+
+// Ask is the former name of [AdminCall].
+//
+// Deprecated: use [AdminCall].
+type Ask = AdminCall
+
+// Heard is the former name of [ReportReceived].
+//
+// Deprecated: use [ReportReceived].
+type Heard = ReportReceived
+
+// Hooked is the former name of [HooksReported].
+//
+// Deprecated: use [HooksReported].
+type Hooked = HooksReported
+
+// Seen is the former name of [LastReport].
+//
+// Deprecated: use [LastReport].
+type Seen = LastReport
+
+// Drilled is the former name of [DrillReport].
+//
+// Deprecated: use [DrillReport].
+type Drilled = DrillReport
+
+// Trouble is the former name of [DrillFailure].
+//
+// Deprecated: use [DrillFailure].
+type Trouble = DrillFailure
+
+// Guess is the former name of [DurationEstimate].
+//
+// Deprecated: use [DurationEstimate].
+type Guess = DurationEstimate
+
+// Obstacle is the former name of [FailoverBlocker].
+//
+// Deprecated: use [FailoverBlocker].
+func Obstacle(r Record, w Watch, now Instant) *Precondition { return FailoverBlocker(r, w, now) }
+
+// Inquiry is the former name of [QuestionKind].
+//
+// Deprecated: use [QuestionKind].
+type Inquiry = QuestionKind
+
+// AskFailover is the former name of [QuestionFailover].
+//
+// Deprecated: use [QuestionFailover].
+const AskFailover = QuestionFailover
+
+// AskSwitchover is the former name of [QuestionSwitchover].
+//
+// Deprecated: use [QuestionSwitchover].
+const AskSwitchover = QuestionSwitchover
+
+// AskFence is the former name of [QuestionFence].
+//
+// Deprecated: use [QuestionFence].
+const AskFence = QuestionFence
+
+// AskForm is the former name of [QuestionForm].
+//
+// Deprecated: use [QuestionForm].
+const AskForm = QuestionForm
+
+// AskAdopt is the former name of [QuestionAdopt].
+//
+// Deprecated: use [QuestionAdopt].
+const AskAdopt = QuestionAdopt
+
+// AskDrill is the former name of [QuestionDrill].
+//
+// Deprecated: use [QuestionDrill].
+const AskDrill = QuestionDrill

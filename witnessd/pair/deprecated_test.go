@@ -18,7 +18,7 @@ func (c *oracle) reportHealthy(t *rapid.T) {
 		r.Request, r.Released, r.PartnerReleased, r.Serving, r.Promise = pair.RequestNone, 0, 0, true, time.Second
 		for again := true; again; c.seq++ {
 			r.Sequence = c.seq
-			c.step(&pair.Heard{Report: r, Receipt: c.now, Slower: rapid.SampledFrom([]int{0, 900}).Draw(t, "slower")})
+			c.step(&pair.ReportReceived{Report: r, Receipt: c.now, Slower: rapid.SampledFrom([]int{0, 900}).Draw(t, "slower")})
 			again = c.pending != nil
 			c.resolvePending(true)
 		}
@@ -45,7 +45,7 @@ func (c *oracle) repeatReport(t *rapid.T, hasReport *[2]pair.Revision) bool {
 	r.Sequence, r.TermHeard, r.Promise, r.Engine.Position, r.Shown = a.Sequence, a.TermHeard, a.Promise, a.Position, a.Shown
 	short, want := c.w, c.w
 	done := short.Repeat(a)
-	c.step(&pair.Heard{Report: r, Receipt: a.Receipt, Slower: a.Slower})
+	c.step(&pair.ReportReceived{Report: r, Receipt: a.Receipt, Slower: a.Slower})
 	if done {
 		want = c.w
 	}

@@ -12,7 +12,7 @@ import (
 // priority: the drill then aborts and leaves the pair as it is.
 
 // DrillReport is an agent's report on its part in a drill.
-type Drilled struct {
+type DrillReport struct {
 	Knows   bool   // the agent supports drills
 	Unable  string // why the host cannot take part in drills
 	Drill   string // id of the drill that the fields below describe
@@ -61,7 +61,7 @@ func (r Record) drillStepTimeout(s DrillStep) time.Duration {
 
 // DrillVerdict checks whether a drill may start: the pair must be ready to fail over and have no warnings.
 func DrillVerdict(r Record, w Watch, now Instant) Verdict {
-	q := newChecklist(AskDrill, "may a drill begin now?")
+	q := newChecklist(QuestionDrill, "may a drill begin now?")
 	q.require(r.Drill == nil, "no drill under way", ReasonDrillUnderWay, func() string {
 		if r.Drill == nil {
 			return "none is under way"
@@ -85,7 +85,7 @@ func DrillVerdict(r Record, w Watch, now Instant) Verdict {
 
 // requireHealthy adds the preconditions that must hold before each change of primary in a drill.
 func (q *checklist) requireHealthy(r Record, w Watch, now Instant) {
-	blocked := Obstacle(r, w, now)
+	blocked := FailoverBlocker(r, w, now)
 	reason := ReasonNone
 	if blocked != nil {
 		reason = blocked.Reason
@@ -132,14 +132,14 @@ func (q *checklist) requireNoWarnings(r Record, w Watch, now Instant) {
 	}
 }
 
-func (d Drilled) unableReason() string {
+func (d DrillReport) unableReason() string {
 	if !d.Knows {
 		return "its agent is too old to support drills: upgrade it"
 	}
 	return d.Unable
 }
 
-func planDrill(r Record, w Watch, req WishDrill, now Instant) (Body, *Refusal) {
+func planDrill(r Record, w Watch, req DrillRequest, now Instant) (Body, *Refusal) {
 	if req.Degree != DegreeSwitchover && req.Degree != DegreePlug {
 		return nil, refuse(ReasonBadSpec, "choose switchover or plug", "the drill's degree is not valid")
 	}
@@ -153,7 +153,7 @@ func planDrill(r Record, w Watch, req WishDrill, now Instant) (Body, *Refusal) {
 	}}, nil
 }
 
-func planDrillStop(r Record, req WishStopDrill) (Body, *Refusal) {
+func planDrillStop(r Record, req StopDrillRequest) (Body, *Refusal) {
 	if r.Drill == nil {
 		return nil, refuse(ReasonNoDrill, "", "no drill of pair %s is under way", r.Name)
 	}
@@ -265,7 +265,7 @@ func (d *Drill) waitOverText(r Record) string {
 // checkMove returns why the primary must not be moved now, or nil. The cause may be temporary, because reports
 // lag slightly.
 func (d *Drill) checkMove(r Record, w Watch, now Instant) *Refusal {
-	q := newChecklist(AskDrill, "")
+	q := newChecklist(QuestionDrill, "")
 	q.requireHealthy(r, w, now)
 	if d.Step == DrillWriter {
 		q.requireNoWarnings(r, w, now)
@@ -282,11 +282,11 @@ func (w *Watch) primaryServes(r Record) bool {
 }
 
 // drillReport returns the host's report on this drill, or the zero value.
-func (s Seen) drillReport(d *Drill) Drilled {
+func (s LastReport) drillReport(d *Drill) DrillReport {
 	if reported := s.Report.Drill; s.Heard && reported.Drill == d.ID {
 		return reported
 	}
-	return Drilled{}
+	return DrillReport{}
 }
 
 // planMove returns the command that starts the step's switchover. A failed switchover is not retried.
@@ -294,7 +294,7 @@ func (d *Drill) planMove(r Record, w Watch, now Instant) Body {
 	if last := r.Last; last != nil && last.Procedure.Epoch == r.Epoch && OfDrill(last.Procedure.ID) {
 		return d.abortWith(&Refusal{Reason: last.Reason, Detail: "the switchover failed: " + last.Detail})
 	}
-	body, bad := planSwitchover(r, w, WishSwitchover{By: d.By, Reason: "drill " + d.ID}, now)
+	body, bad := planSwitchover(r, w, SwitchoverRequest{By: d.By, Reason: "drill " + d.ID}, now)
 	if bad != nil {
 		return d.abortWith(bad)
 	}
@@ -337,7 +337,7 @@ func drillAbortReason(r Record, w Watch) *Refusal {
 
 // abortWith skips to the drill's last step without failing back. The operator decides where the primary belongs.
 func (d *Drill) abortWith(why *Refusal) StepDrill {
-	return StepDrill{ID: d.ID, Step: DrillCount, Trouble: &Trouble{Reason: why.Reason, Detail: why.Detail},
+	return StepDrill{ID: d.ID, Step: DrillCount, Trouble: &DrillFailure{Reason: why.Reason, Detail: why.Detail},
 		Cause: "aborted: " + why.Detail}
 }
 
@@ -393,7 +393,7 @@ func (r Record) MeasuredByDrill() bool {
 // awayOutage is how long a client could not have written when the mirror took over. A host whose plug is pulled for a
 // drill keeps serving the writer until its lease ends, which a lost host would not. So the failover's cost counts,
 // which begins with the host's silence; if that is not known, a whole lease is added to the writer's gap.
-func (d *Drill) awayOutage(r Record, reported Drilled) time.Duration {
+func (d *Drill) awayOutage(r Record, reported DrillReport) time.Duration {
 	switch c := r.Cost; {
 	case d.Degree != DegreePlug || reported.Away == 0:
 		return reported.Away
@@ -404,7 +404,7 @@ func (d *Drill) awayOutage(r Record, reported Drilled) time.Duration {
 }
 
 // drillResultJSON returns a drill's results as a JSON object. Host names need no escaping.
-func drillResultJSON(r Record, reported Drilled, away time.Duration) string {
+func drillResultJSON(r Record, reported DrillReport, away time.Duration) string {
 	d, why := r.Drill, ReasonNone
 	if d.Trouble != nil {
 		why = d.Trouble.Reason

@@ -44,11 +44,11 @@ type Drill struct {
 	Reason  string
 	Started int64 // wall-clock milliseconds, for display only
 	// Trouble is set if the drill was aborted. The drill then only waits for the writer to finish.
-	Trouble *Trouble
+	Trouble *DrillFailure
 }
 
 // DrillFailure is the reason why a drill was aborted.
-type Trouble struct {
+type DrillFailure struct {
 	Reason Reason
 	Detail string
 }

@@ -13,7 +13,7 @@ func drillingLeader(t *testing.T, degree pair.Degree) *leader {
 	t.Helper()
 	l := armedLeader(t)
 	l.requestLease("a")
-	l.mustSubmit(pair.WishDrill{Degree: degree, By: "test"})
+	l.mustSubmit(pair.DrillRequest{Degree: degree, By: "test"})
 	l.sendReports("a")
 	l.wantDrill(pair.DrillWriter)
 	l.sendReport("b", writerStarted(l))
@@ -27,7 +27,7 @@ func writerStarted(l *leader) func(*pair.Report) {
 // writerCounted is the writer's final report.
 func writerCounted(l *leader, lost int) func(*pair.Report) {
 	return func(r *pair.Report) {
-		r.Drill = pair.Drilled{Knows: true, Drill: l.r.Drill.ID, Counted: true, Rows: 100, Lost: lost, Away: 3 * time.Second,
+		r.Drill = pair.DrillReport{Knows: true, Drill: l.r.Drill.ID, Counted: true, Rows: 100, Lost: lost, Away: 3 * time.Second,
 			Home: 300 * ms}
 	}
 }
@@ -94,7 +94,7 @@ func TestPlugCountsFromTheSilence(t *testing.T) {
 	l.after(3400 * ms)
 	l.reportNoPromise("b")
 	l.sendReports("b")
-	l.mustSubmit(pair.WishStopDrill{})
+	l.mustSubmit(pair.StopDrillRequest{})
 	l.sendReport("b", writerCounted(l, 0), func(r *pair.Report) { r.Drill.Away = 800 * ms })
 	measured := l.proposed[len(l.proposed)-1].(pair.EndDrill).Measured
 	if history := l.factsOf(pair.FactProcedureDone); !strings.Contains(history[0], "for 3.4s") ||
@@ -136,17 +136,17 @@ func TestDrillRefused(t *testing.T) {
 	}{
 		{"healthy", func(*leader) {}, pair.ReasonNone},
 		{"exposed", func(l *leader) { l.applyCommand(pair.Expose{Host: "a"}) }, pair.ReasonExposed},
-		{"paused", func(l *leader) { l.mustSubmit(pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}}) },
+		{"paused", func(l *leader) { l.mustSubmit(pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}}) },
 			pair.ReasonNotAutomatic},
-		{"other procedure", func(l *leader) { l.mustSubmit(pair.WishSwitchover{}) }, pair.ReasonProcedureUnderWay},
-		{"other drill", func(l *leader) { l.mustSubmit(pair.WishDrill{Degree: pair.DegreePlug}) }, pair.ReasonDrillUnderWay},
+		{"other procedure", func(l *leader) { l.mustSubmit(pair.SwitchoverRequest{}) }, pair.ReasonProcedureUnderWay},
+		{"other drill", func(l *leader) { l.mustSubmit(pair.DrillRequest{Degree: pair.DegreePlug}) }, pair.ReasonDrillUnderWay},
 		{"mirror lags", func(l *leader) { l.sendReport("b", func(r *pair.Report) { r.Engine.ServeIn = 5 * time.Second }) },
 			pair.ReasonNotFollowing},
 		{"mirror silent", func(l *leader) { l.after(4 * time.Second); l.sendReports("a") }, pair.ReasonMirrorSilent},
 		{"certificate about to expire", func(l *leader) {
 			l.sendReport("b", func(r *pair.Report) { r.Engine.Warning = "its certificate expires in 3 days" })
 		}, pair.ReasonHostWarns},
-		{"agent of an older release", func(l *leader) { l.sendReport("a", func(r *pair.Report) { r.Drill = pair.Drilled{} }) },
+		{"agent of an older release", func(l *leader) { l.sendReport("a", func(r *pair.Report) { r.Drill = pair.DrillReport{} }) },
 			pair.ReasonDrillUnknown},
 		{"engine without a writer", func(l *leader) { l.sendReport("a", func(r *pair.Report) { r.Drill.Unable = "no writer" }) },
 			pair.ReasonDrillUnknown},
@@ -154,7 +154,7 @@ func TestDrillRefused(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			l := armedLeader(t)
 			test.fault(l)
-			wantRefusal(t, l.submitRequest(pair.WishDrill{Degree: pair.DegreeSwitchover}), test.want)
+			wantRefusal(t, l.submitRequest(pair.DrillRequest{Degree: pair.DegreeSwitchover}), test.want)
 		})
 	}
 }
@@ -167,15 +167,15 @@ func TestDrillGivenUp(t *testing.T) {
 		says   string
 		reason pair.Reason
 	}{
-		{"stopped by a person", func(l *leader) { l.mustSubmit(pair.WishStopDrill{By: "ops"}) }, "stopped by ops",
+		{"stopped by a person", func(l *leader) { l.mustSubmit(pair.StopDrillRequest{By: "ops"}) }, "stopped by ops",
 			pair.ReasonAborted},
-		{"paused", func(l *leader) { l.mustSubmit(pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}}) },
+		{"paused", func(l *leader) { l.mustSubmit(pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}}) },
 			"mode is now manual", pair.ReasonNotAutomatic},
 		{"writer lost", func(l *leader) {
 			l.sendReport("b", func(r *pair.Report) { r.Drill.Drill, r.Drill.Trouble = l.r.Drill.ID, "the agent was restarted" })
 		}, "the agent was restarted", pair.ReasonDrillPart},
 		{"moved from outside the drill", func(l *leader) {
-			l.mustSubmit(pair.WishSwitchover{})
+			l.mustSubmit(pair.SwitchoverRequest{})
 			l.completeSwitchover()
 		}, "not part of the drill", pair.ReasonStaleEpoch},
 		{"former primary does not come back", func(l *leader) {

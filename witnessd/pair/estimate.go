@@ -7,12 +7,12 @@ import (
 
 // Estimate is the expected cost to clients if the primary's host were lost now.
 type Estimate struct {
-	Outage Guess // write downtime, counted from the loss or from the start of an ongoing outage
-	Loss   Guess // time span of acknowledged commits that would be lost
+	Outage DurationEstimate // write downtime, counted from the loss or from the start of an ongoing outage
+	Loss   DurationEstimate // time span of acknowledged commits that would be lost
 }
 
 // DurationEstimate is an estimated duration, which may be only a lower bound.
-type Guess struct {
+type DurationEstimate struct {
 	AtLeast time.Duration
 	// Open explains why the duration may exceed AtLeast; empty if it does not.
 	Open string
@@ -25,16 +25,16 @@ const promotionTime = 500 * time.Millisecond
 // EstimateOf estimates the cost of losing the primary now. blocked is the result of [FailoverBlocker] at the same
 // instant.
 func EstimateOf(r Record, w Watch, now Instant, blocked *Precondition) Estimate {
-	e := Estimate{Outage: Guess{AtLeast: estimateOutage(r, w, now)}}
+	e := Estimate{Outage: DurationEstimate{AtLeast: estimateOutage(r, w, now)}}
 	switch {
 	case blocked == nil:
 	case blocked.Reason == ReasonCheckFailed:
 		e.Outage.Open = "a failover would be attempted, but a readiness check fails: " + blocked.Detail
 	default:
-		e.Outage = Guess{AtLeast: downtimeSoFar(r, w, now), Open: "there would be no failover: " + blocked.Detail}
+		e.Outage = DurationEstimate{AtLeast: downtimeSoFar(r, w, now), Open: "there would be no failover: " + blocked.Detail}
 	}
 	lost, open := estimateLoss(r, w)
-	e.Loss = Guess{AtLeast: lost, Open: open.text(r)}
+	e.Loss = DurationEstimate{AtLeast: lost, Open: open.text(r)}
 	return e
 }
 
@@ -51,7 +51,7 @@ func (w *Watch) lastServed(r Record) Instant {
 // report; otherwise 0. A primary reports a stop immediately, so after a gap in its reports the stop is dated to
 // the start of the gap. A primary that only the mirror can reach has served for as long as it requested leases
 // from the mirror.
-func servedBefore(r Record, last Seen, e *Heard) Instant {
+func servedBefore(r Record, last LastReport, e *ReportReceived) Instant {
 	switch {
 	case !last.Heard:
 		return 0
@@ -68,7 +68,7 @@ func servedBefore(r Record, last Seen, e *Heard) Instant {
 
 // servedBetweenReports returns when a serving primary with a long report interval last renewed its lease with the
 // mirror that sent e; 0: e does not tell.
-func (w *Watch) servedBetweenReports(r Record, e *Heard) Instant {
+func (w *Watch) servedBetweenReports(r Record, e *ReportReceived) Instant {
 	p, m := w.lastReport(r, r.Primary), &e.Report
 	if m.Host != r.Mirror || !m.HearsPartner || m.Promise <= 0 || p.due == 0 || !p.Report.Serving {
 		return 0

@@ -62,8 +62,8 @@ func TestEstimate(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			l := armedLeader(t)
 			test.to(l)
-			got := pair.EstimateOf(l.r, l.w, l.now, pair.Obstacle(l.r, l.w, l.now))
-			for i, g := range []pair.Guess{got.Outage, got.Loss} {
+			got := pair.EstimateOf(l.r, l.w, l.now, pair.FailoverBlocker(l.r, l.w, l.now))
+			for i, g := range []pair.DurationEstimate{got.Outage, got.Loss} {
 				want := []time.Duration{test.outage, test.loss}[i]
 				if g.AtLeast != want || !strings.Contains(g.Open, test.open[i]) || test.open[i] == "" && g.Open != "" {
 					t.Errorf("%d: %v (%q), want %v (%q)", i, g.AtLeast, g.Open, want, test.open[i])
@@ -89,7 +89,7 @@ func TestCost(t *testing.T) {
 			l := armedLeader(t)
 			policy := l.r.Policy
 			policy.RTO = test.rto
-			l.mustSubmit(pair.WishCommand{Body: pair.SetPolicy{Policy: policy}})
+			l.mustSubmit(pair.CommandRequest{Body: pair.SetPolicy{Policy: policy}})
 			l.sendReports("a", "b")
 			l.requestLease("a")
 			for d := time.Duration(0); d < test.serves; d += 500 * ms {
@@ -132,7 +132,7 @@ func TestCostOfForce(t *testing.T) {
 	for d := time.Duration(0); d < time.Minute; d += 500 * ms {
 		l.at(d)
 		if d == 10*time.Second {
-			l.mustSubmit(pair.WishForce{AcceptLoss: true, HostOff: "a"})
+			l.mustSubmit(pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "a"})
 		}
 		l.sendReport("b", func(r *pair.Report) {
 			r.Engine.Timeline, r.Engine.Position, r.Promise, r.HearsPartner = 1, 2000, 0, false
@@ -185,7 +185,7 @@ func TestRisk(t *testing.T) {
 			t.Errorf("step %d: told %d times, want %d", i, risks(), step.want)
 		}
 	}
-	l.mustSubmit(pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+	l.mustSubmit(pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 	lag(time.Second, time.Minute)
 	if lag(time.Hour, time.Hour); risks() != 2 {
 		t.Error("an operator's pause is told as a risk")

@@ -7,7 +7,7 @@ type Event interface{ isEvent() }
 
 // ReportReceived carries a host's report. It is passed by pointer because it is large and thousands arrive per
 // second.
-type Heard struct {
+type ReportReceived struct {
 	Report  Report
 	Receipt Instant // when the leader received the report, never when a relay did (R1)
 	Slower  int     // only copied to LastReport; superseded by Report.Interval
@@ -15,7 +15,7 @@ type Heard struct {
 
 // HooksReported carries the results of a host's hooks, oldest first. The host repeats them in each heartbeat
 // until the leader confirms that they are recorded. No decision depends on them.
-type Hooked struct {
+type HooksReported struct {
 	Host  HostID
 	Start string // identifies the start of the agent
 	Hooks []Hook
@@ -49,12 +49,12 @@ type Refresh struct{}
 type Admitted struct{}
 
 // AdminCall delivers an operator's request. Token is returned in the resulting Reply or Propose.
-type Ask struct {
+type AdminCall struct {
 	Token uint64
 	// Revision and Epoch are the values on which the operator based the request; zero skips the check.
 	Revision Revision
 	Epoch    Epoch
-	Wish     Wish
+	Wish     AdminRequest
 }
 
 // FenceDone is the outcome of the fencing command that RunFence asked for.
@@ -64,22 +64,22 @@ type FenceDone struct {
 	Detail    string
 }
 
-func (*Heard) isEvent()    {}
-func (Hooked) isEvent()    {}
-func (Confirmed) isEvent() {}
-func (Applied) isEvent()   {}
-func (Dropped) isEvent()   {}
-func (Tick) isEvent()      {}
-func (Refresh) isEvent()   {}
-func (Admitted) isEvent()  {}
-func (Ask) isEvent()       {}
-func (FenceDone) isEvent() {}
+func (*ReportReceived) isEvent() {}
+func (HooksReported) isEvent()   {}
+func (Confirmed) isEvent()       {}
+func (Applied) isEvent()         {}
+func (Dropped) isEvent()         {}
+func (Tick) isEvent()            {}
+func (Refresh) isEvent()         {}
+func (Admitted) isEvent()        {}
+func (AdminCall) isEvent()       {}
+func (FenceDone) isEvent()       {}
 
 // AdminRequest is an operation that an operator can request. Only the types below implement it.
-type Wish interface{ isAdminRequest() }
+type AdminRequest interface{ isAdminRequest() }
 
-// WishSwitchover asks for a planned change of primary.
-type WishSwitchover struct {
+// SwitchoverRequest asks for a planned change of primary.
+type SwitchoverRequest struct {
 	Target   HostID // empty: the mirror
 	Campaign string // see Procedure
 	By       string
@@ -88,8 +88,8 @@ type WishSwitchover struct {
 	AcceptWarnings bool
 }
 
-// WishForce asks for a forced failover (rule R14).
-type WishForce struct {
+// ForcedFailoverRequest asks for a forced failover (rule R14).
+type ForcedFailoverRequest struct {
 	AcceptLoss bool
 	HostOff    HostID   // the host that the operator confirms to be off; empty: none
 	CanFence   bool     // a fencing command is configured and may be run against the primary's host
@@ -99,51 +99,51 @@ type WishForce struct {
 	Reason     string
 }
 
-// WishRemove asks for the removal of the pair (rule R16).
-type WishRemove struct {
+// RemoveRequest asks for the removal of the pair (rule R16).
+type RemoveRequest struct {
 	HostOff HostID
 	By      string
 	Reason  string
 }
 
 // RestartRequest asks for a restart of both databases.
-type WishRestart struct {
+type RestartRequest struct {
 	Interrupt bool   // restart the primary in place, with write downtime
 	Campaign  string // see Procedure
 	By        string
 	Reason    string
-	// AcceptWarnings is as in WishSwitchover.
+	// AcceptWarnings is as in SwitchoverRequest.
 	AcceptWarnings bool
 }
 
-// WishDrill asks for a drill.
-type WishDrill struct {
+// DrillRequest asks for a drill.
+type DrillRequest struct {
 	Degree Degree
 	By     string
 	Reason string
 }
 
 // StopDrillRequest aborts the running drill. A change of primary that has started still completes.
-type WishStopDrill struct{ By string }
+type StopDrillRequest struct{ By string }
 
 // WaiveEpochFileRequest confirms, after a restore, that the host's epoch file is permanently lost (rules R14,
 // R15).
-type WishSpeak struct {
+type WaiveEpochFileRequest struct {
 	Host HostID
 	By   string
 }
 
-// WishCommand asks for a command that needs no procedure: pause, resume, policy, another mirror.
-type WishCommand struct{ Body Body }
+// CommandRequest asks for a command that needs no procedure: pause, resume, policy, another mirror.
+type CommandRequest struct{ Body Body }
 
-func (WishSwitchover) isAdminRequest() {}
-func (WishForce) isAdminRequest()      {}
-func (WishRemove) isAdminRequest()     {}
-func (WishRestart) isAdminRequest()    {}
-func (WishSpeak) isAdminRequest()      {}
-func (WishCommand) isAdminRequest()    {}
-func (WishDrill) isAdminRequest()      {}
-func (WishStopDrill) isAdminRequest()  {}
+func (SwitchoverRequest) isAdminRequest()     {}
+func (ForcedFailoverRequest) isAdminRequest() {}
+func (RemoveRequest) isAdminRequest()         {}
+func (RestartRequest) isAdminRequest()        {}
+func (WaiveEpochFileRequest) isAdminRequest() {}
+func (CommandRequest) isAdminRequest()        {}
+func (DrillRequest) isAdminRequest()          {}
+func (StopDrillRequest) isAdminRequest()      {}
 
 // Action is an output of [Step] that the arbiter must execute. Only the types below implement it.
 type Action interface{ isAction() }

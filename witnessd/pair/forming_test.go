@@ -72,7 +72,7 @@ func TestForming(t *testing.T) {
 	})
 	t.Run("removed before it began", func(t *testing.T) {
 		l := newLeader(t)
-		l.mustSubmit(pair.WishRemove{By: "op"})
+		l.mustSubmit(pair.RemoveRequest{By: "op"})
 		if l.r.Stage != pair.StageRemoved {
 			t.Errorf("pair is %v", l.r.Stage)
 		}

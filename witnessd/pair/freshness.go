@@ -49,7 +49,7 @@ func (w *Watch) isUnreachable(r Record, h HostID, now Instant) bool {
 func pollInterval(p *Policy) time.Duration { return p.Lease / 3 }
 
 // freshUntil leaves a late report two thirds of a lease, whatever the host's interval.
-func (s *Seen) freshUntil(p *Policy) Instant {
+func (s *LastReport) freshUntil(p *Policy) Instant {
 	if s.due == 0 {
 		return s.At.Add(p.Lease)
 	}
@@ -64,7 +64,7 @@ func nextReportDue(rep *Report, receipt Instant) Instant {
 }
 
 // nextNudge returns when to request the host's next report; 0: never.
-func (s *Seen) nextNudge(p *Policy) Instant {
+func (s *LastReport) nextNudge(p *Policy) Instant {
 	at := later(s.due, s.At.Add(pollInterval(p)))
 	if s.nudgedAt != 0 {
 		at = later(at, s.nudgedAt.Add(pollInterval(p)))

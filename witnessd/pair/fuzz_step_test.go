@@ -66,7 +66,7 @@ func newChair(t *testing.T) *fuzzLeader {
 func (l *fuzzLeader) playEvent(s *source) {
 	switch byte(s.pick(int(tells) + 1)) {
 	case hears:
-		l.step(&pair.Heard{Report: l.buildReport(s), Receipt: l.now.Add(-choose(s, 0, time.Millisecond, time.Minute))})
+		l.step(&pair.ReportReceived{Report: l.buildReport(s), Receipt: l.now.Add(-choose(s, 0, time.Millisecond, time.Minute))})
 	case confirms:
 		l.step(pair.Confirmed{Host: choose(s, l.r.Primary, l.r.Mirror, "c", ""), AskLease: choose(s, true, false),
 			Receipt: l.now.Add(-choose(s, 0, time.Millisecond, time.Minute))})
@@ -84,7 +84,7 @@ func (l *fuzzLeader) playEvent(s *source) {
 		}
 		l.step(pair.FenceDone{Procedure: id, OK: choose(s, true, false), Detail: "fuzz"})
 	case tells:
-		l.step(pair.Hooked{Host: choose(s, l.r.Primary, l.r.Mirror, "c", ""), Start: choose(s, "1", "2", ""),
+		l.step(pair.HooksReported{Host: choose(s, l.r.Primary, l.r.Mirror, "c", ""), Start: choose(s, "1", "2", ""),
 			Hooks: hookResults(choose(s, uint64(1), 0, 2, 1<<64-1), choose(s, uint64(2), 1))})
 	case elects:
 		l.pending = nil
@@ -144,17 +144,17 @@ func (l *fuzzLeader) submitRequest(s *source) {
 	which := s.pick(8)
 	revision, epoch := choose(s, 0, l.r.Revision, l.r.Revision-1, 0), choose(s, pair.Epoch(0), l.r.Epoch, l.r.Epoch+1)
 	off := choose(s, "", l.r.Primary, l.r.Mirror, "c")
-	req := []pair.Wish{
-		pair.WishSwitchover{Target: choose(s, "", l.r.Mirror, l.r.Primary, "c")},
-		pair.WishForce{AcceptLoss: choose(s, true, false), HostOff: off, CanFence: choose(s, true, false)},
-		pair.WishRemove{HostOff: off}, pair.WishSpeak{Host: choose(s, l.r.Primary, l.r.Mirror, "c")},
-		pair.WishCommand{Body: pair.SetMode{Mode: choose(s, pair.ModeManual, pair.ModeObserve)}},
-		pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}},
-		pair.WishCommand{Body: pair.SetPolicy{Policy: anyPolicy(s)}},
-		pair.WishCommand{Body: pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}}},
+	req := []pair.AdminRequest{
+		pair.SwitchoverRequest{Target: choose(s, "", l.r.Mirror, l.r.Primary, "c")},
+		pair.ForcedFailoverRequest{AcceptLoss: choose(s, true, false), HostOff: off, CanFence: choose(s, true, false)},
+		pair.RemoveRequest{HostOff: off}, pair.WaiveEpochFileRequest{Host: choose(s, l.r.Primary, l.r.Mirror, "c")},
+		pair.CommandRequest{Body: pair.SetMode{Mode: choose(s, pair.ModeManual, pair.ModeObserve)}},
+		pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeAutomatic}},
+		pair.CommandRequest{Body: pair.SetPolicy{Policy: anyPolicy(s)}},
+		pair.CommandRequest{Body: pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}}},
 	}[which]
 	outcomes := 0
-	for _, act := range l.step(pair.Ask{Token: 7, Revision: revision, Epoch: epoch, Wish: req}) {
+	for _, act := range l.step(pair.AdminCall{Token: 7, Revision: revision, Epoch: epoch, Wish: req}) {
 		switch a := act.(type) {
 		case pair.Propose:
 			outcomes++

@@ -20,7 +20,7 @@ func TestGrant(t *testing.T) {
 			return l.confirmHeartbeat("a", l.now)
 		}, pair.ReasonNone},
 		{"to a primary that hands over", func(l *leader) pair.Answer {
-			l.mustSubmit(pair.WishSwitchover{})
+			l.mustSubmit(pair.SwitchoverRequest{})
 			return l.confirmHeartbeat("a", l.now)
 		}, pair.ReasonNone},
 		{"not to the mirror", func(l *leader) pair.Answer { return l.confirmHeartbeat("b", l.now) }, pair.ReasonNotPrimary},
@@ -57,11 +57,11 @@ func TestGrant(t *testing.T) {
 		}, pair.ReasonNone},
 		{"while another change is undecided", func(l *leader) pair.Answer {
 			l.wait = true
-			l.submitRequest(pair.WishSwitchover{})
+			l.submitRequest(pair.SwitchoverRequest{})
 			return l.confirmHeartbeat("a", l.now)
 		}, pair.ReasonNone},
 		{"not while a forced failover withholds it", func(l *leader) pair.Answer {
-			l.mustSubmit(pair.WishForce{})
+			l.mustSubmit(pair.ForcedFailoverRequest{})
 			l.applyCommand(pair.StepProcedure{ID: l.r.Procedure.ID, Step: pair.StepWithhold, Timeout: time.Minute})
 			return l.confirmHeartbeat("a", l.now)
 		}, pair.ReasonWithheld},
@@ -166,7 +166,7 @@ func TestReportsOutOfOrder(t *testing.T) {
 	older := l.buildReport("a")
 	older.Request, older.RequestRevision = pair.RequestExpose, l.r.Revision
 	l.sendReport("a")
-	l.step(&pair.Heard{Report: older, Receipt: l.now})
+	l.step(&pair.ReportReceived{Report: older, Receipt: l.now})
 	if l.r.Right != pair.RightLeased {
 		t.Error("an overtaken report was acted on")
 	}
@@ -179,7 +179,7 @@ func TestReportsOutOfOrder(t *testing.T) {
 	}
 	stranger := l.buildReport("a")
 	stranger.Host = "z"
-	l.step(&pair.Heard{Report: stranger, Receipt: l.now})
+	l.step(&pair.ReportReceived{Report: stranger, Receipt: l.now})
 }
 
 // TestRequestNamesTheRevision is the witness's half of rule R8.
@@ -195,8 +195,8 @@ func TestRequestNamesTheRevision(t *testing.T) {
 		{"older revision", nil, func(r *pair.Report) { arm(r); r.RequestRevision-- }, false},
 		{"older epoch", nil, func(r *pair.Report) { arm(r); r.Epoch-- }, false},
 		{"paused", func(l *leader) { l.applyCommand(pair.SetMode{Mode: pair.ModeManual}) }, arm, false},
-		{"release is asked", func(l *leader) { l.mustSubmit(pair.WishForce{}) }, arm, false},
-		{"change undecided", func(l *leader) { l.wait = true; l.submitRequest(pair.WishSwitchover{}) }, arm, false},
+		{"release is asked", func(l *leader) { l.mustSubmit(pair.ForcedFailoverRequest{}) }, arm, false},
+		{"change undecided", func(l *leader) { l.wait = true; l.submitRequest(pair.SwitchoverRequest{}) }, arm, false},
 		{"agent is ahead", func(l *leader) { l.sendReport("b", func(r *pair.Report) { r.Revision += 9 }) }, arm, false},
 		{"released", func(l *leader) {
 			l.wait = true

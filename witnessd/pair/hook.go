@@ -43,7 +43,7 @@ type hookMark struct {
 
 // handleHooks proposes a note for the oldest unrecorded hook. As with any command, nothing else is decided until
 // its outcome is known.
-func handleHooks(r Record, w Watch, e Hooked, now Instant) (Watch, []Action) {
+func handleHooks(r Record, w Watch, e HooksReported, now Instant) (Watch, []Action) {
 	i := r.memberIndex(e.Host)
 	// A watch-only pair stays in StageForming, but its agents' actions still belong in the history.
 	told := r.Stage == StageReady || r.Stage == StageForming

@@ -20,7 +20,7 @@ func hookResults(sequences ...uint64) []pair.Hook {
 
 func (l *leader) reportHooks(h pair.HostID, start string, sequences ...uint64) []pair.Action {
 	l.t.Helper()
-	return l.step(pair.Hooked{Host: h, Start: start, Hooks: hookResults(sequences...)})
+	return l.step(pair.HooksReported{Host: h, Start: start, Hooks: hookResults(sequences...)})
 }
 
 // recordedHooks is how many hooks are in the history.
@@ -75,7 +75,7 @@ func TestHooksThatAreNotRecorded(t *testing.T) {
 		{"of a stranger", func(l *leader) { l.reportHooks("z", "1", 1) }, 0},
 		{"of a start that does not speak", func(l *leader) { l.reportHooks("b", "0", 1) }, 0},
 		{"of a pair that is paused all the same", func(l *leader) {
-			l.mustSubmit(pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+			l.mustSubmit(pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			l.reportHooks("b", "1", 1)
 		}, 1},
 		{"of a restored pair", func(l *leader) { l.applyCommand(pair.Restore{Generation: 1}); l.reportHooks("b", "1", 1) }, 0},
@@ -85,7 +85,7 @@ func TestHooksThatAreNotRecorded(t *testing.T) {
 		}, 0},
 		{"while a change is undecided", func(l *leader) {
 			l.wait = true
-			l.mustSubmit(pair.WishSwitchover{By: "ann"})
+			l.mustSubmit(pair.SwitchoverRequest{By: "ann"})
 			l.reportHooks("b", "1", 1)
 			l.wait = false
 			l.resolvePending()

@@ -114,7 +114,7 @@ func (w *Watch) challengeOf(r Record, h HostID) challenge {
 
 // handleDuplicate handles a report that was not admitted. It challenges the incumbent, and records an event once
 // the refused machine has concluded that it is a copy.
-func handleDuplicate(r Record, w Watch, e *Heard) (Watch, []Action) {
+func handleDuplicate(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 	rep := &e.Report
 	own, d := w.lastReport(r, rep.Host), &w.duplicates[r.memberIndex(rep.Host)]
 	c := &w.challenges[r.memberIndex(rep.Host)]

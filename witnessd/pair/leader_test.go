@@ -103,7 +103,7 @@ func (l *leader) buildReport(h pair.HostID) pair.Report {
 		Member: pair.Member{Host: h, Instance: "db", LinkAddress: string(h) + ":1", ServiceAddress: string(h) + ":2",
 			Engine: "demo", SystemID: "7"},
 		Engine: pair.Engine{SystemID: "7", Promotable: true, Following: true},
-		Drill:  pair.Drilled{Knows: true},
+		Drill:  pair.DrillReport{Knows: true},
 	}
 	if primary {
 		r.Engine.Following = false
@@ -117,7 +117,7 @@ func (l *leader) sendReport(h pair.HostID, changes ...func(*pair.Report)) {
 	for _, change := range changes {
 		change(&r)
 	}
-	l.step(&pair.Heard{Report: r, Receipt: l.now})
+	l.step(&pair.ReportReceived{Report: r, Receipt: l.now})
 }
 
 func (l *leader) sendReports(hosts ...pair.HostID) {
@@ -148,13 +148,13 @@ func (l *leader) confirmHeartbeat(h pair.HostID, receipt pair.Instant) pair.Answ
 func (l *leader) requestLease(h pair.HostID) bool { return l.confirmHeartbeat(h, l.now).Lease > 0 }
 
 // submitRequest sends an operator's request and returns the refusal, if any.
-func (l *leader) submitRequest(w pair.Wish) *pair.Refusal {
+func (l *leader) submitRequest(w pair.AdminRequest) *pair.Refusal {
 	l.seq++
-	l.step(pair.Ask{Token: l.seq, Wish: w})
+	l.step(pair.AdminCall{Token: l.seq, Wish: w})
 	return l.replies[l.seq]
 }
 
-func (l *leader) mustSubmit(w pair.Wish) {
+func (l *leader) mustSubmit(w pair.AdminRequest) {
 	l.t.Helper()
 	if bad := l.submitRequest(w); bad != nil {
 		l.t.Fatalf("%T refused: %v", w, bad)
@@ -171,7 +171,7 @@ func (l *leader) step(ev pair.Event) []pair.Action {
 			l.t.Errorf("%v before anything is due a tick led to %+v", l.due.Sub(l.now), acts)
 		}
 		l.due = pair.Due(l.r, l.w, l.now)
-	case pair.Confirmed, pair.Ask: // these look at nothing but the question
+	case pair.Confirmed, pair.AdminCall: // these look at nothing but the question
 	default:
 		l.due = pair.Due(l.r, l.w, l.now)
 	}

@@ -77,7 +77,7 @@ func TestLongestLeaseIsLowered(t *testing.T) {
 		l := armedLeader(t)
 		l.applyCommand(pair.SetPolicy{Policy: policyOf("fast")})
 		l.sendReports("a", "b")
-		l.mustSubmit(pair.WishSwitchover{})
+		l.mustSubmit(pair.SwitchoverRequest{})
 		l.sendReports("a", "b")
 		l.at(10 * time.Second)
 		l.sendReports("a", "b")
@@ -116,7 +116,7 @@ func TestGuardCoversDriftAndFence(t *testing.T) {
 // TestObserve checks that a would-be failover is recorded once per epoch.
 func TestObserve(t *testing.T) {
 	l := armedLeader(t)
-	l.mustSubmit(pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeObserve}})
+	l.mustSubmit(pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeObserve}})
 	l.requestLease("a")
 	count := func() (n int) {
 		for _, f := range l.facts {
@@ -150,7 +150,7 @@ func TestObserve(t *testing.T) {
 	if count() != 2 {
 		t.Errorf("noted %d times in two epochs", count())
 	}
-	l.mustSubmit(pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}})
+	l.mustSubmit(pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 	l.after(4 * time.Second)
 	l.reportNoPromise("b")
 	if count() != 2 {

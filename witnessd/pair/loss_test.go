@@ -82,7 +82,7 @@ func TestWatchedPairNeverBegins(t *testing.T) {
 		l.after(time.Second)
 		l.sendReport("a", watched)
 		l.sendReport("b", watched)
-		l.step(pair.Hooked{Host: "a", Start: "1", Hooks: []pair.Hook{
+		l.step(pair.HooksReported{Host: "a", Start: "1", Hooks: []pair.Hook{
 			{Sequence: 1, Event: "rescue", Command: "SET WITNESS OFF", OK: true, Detail: "witness silent for 10s"},
 			{Sequence: 2, Event: "rescue", Command: "SET WITNESS = spare", Detail: "Msg 1426"},
 		}})

@@ -30,7 +30,7 @@ type outageWatch struct {
 
 // trackOutage detects gaps in the primary's service. It must run before the report replaces the host's previous
 // report.
-func trackOutage(r Record, w Watch, e *Heard) Watch {
+func trackOutage(r Record, w Watch, e *ReportReceived) Watch {
 	o, report := &w.outage, &e.Report
 	switch {
 	case r.Stage != StageReady:
@@ -68,7 +68,7 @@ func trackOutage(r Record, w Watch, e *Heard) Watch {
 const causeUnexplained = "it did not accept writes"
 
 // outageCause returns what proves that clients were refused during an open gap; empty: nothing does yet.
-func outageCause(r Record, w Watch, e *Heard, restarted bool) string {
+func outageCause(r Record, w Watch, e *ReportReceived, restarted bool) string {
 	stopped := !e.Report.Serving
 	promised := w.Fresh(r, r.Mirror, e.Receipt) && w.lastReport(r, r.Mirror).Report.Promise > 0 ||
 		!w.lastReport(r, r.Mirror).Heard && w.awaitsFirstReports(e.Receipt)
@@ -90,7 +90,7 @@ func outageCause(r Record, w Watch, e *Heard, restarted bool) string {
 // agentMayBeStarting reports whether a primary that this leader has never seen serving may merely have a
 // restarted agent that has not checked its running database yet. An agent that has had a response from an earlier
 // leader is not new.
-func agentMayBeStarting(r Record, w Watch, e *Heard) bool {
+func agentMayBeStarting(r Record, w Watch, e *ReportReceived) bool {
 	knewEarlierLeader := e.Report.TermHeard != 0 && e.Report.TermHeard != w.Term
 	noDatabase := e.Report.Engine.Run == "" && (w.idle && e.Receipt.Sub(w.idleSince) >= r.Policy.Heartbeat ||
 		w.Fresh(r, r.Mirror, e.Receipt) && !w.lastReport(r, r.Mirror).Report.Engine.Following)
@@ -153,7 +153,7 @@ func outageDue(r Record, w Watch, now Instant) (Watch, Note) {
 	default:
 		return w, Note{}
 	}
-	if blocked := Obstacle(r, w, now); blocked != nil {
+	if blocked := FailoverBlocker(r, w, now); blocked != nil {
 		why += "; no failover: " + blocked.Detail
 	}
 	w.outage.reported = true

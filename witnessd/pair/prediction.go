@@ -120,7 +120,7 @@ func (w *Watch) leasesExpired(r Record, now Instant) bool {
 
 // predictTakeover handles the case in which the primary is lost.
 func predictTakeover(r Record, w Watch, now Instant, l Lost) Prediction {
-	blocked := Obstacle(r, w, now)
+	blocked := FailoverBlocker(r, w, now)
 	switch {
 	case l.Hosts[r.Mirror]:
 		return Prediction{Fate: FateDown, Reason: ReasonMirrorSilent, Detail: fmt.Sprintf("%s is lost, and %s has stopped",

@@ -59,7 +59,7 @@ func TestPredict(t *testing.T) {
 			l.after(time.Minute)
 			l.sendReports("b")
 		}, lost(), pair.FateUnknown, pair.ReasonPrimarySilent, "has not reported for 1m0s", 0},
-		{"the primary, in the middle of a switchover", func(l *leader) { l.mustSubmit(pair.WishSwitchover{}) }, lost("a"),
+		{"the primary, in the middle of a switchover", func(l *leader) { l.mustSubmit(pair.SwitchoverRequest{}) }, lost("a"),
 			pair.FateUnknown, pair.ReasonProcedureUnderWay, "switchover", 0},
 		{"nothing, and the primary's database does not start", func(l *leader) {
 			l.sendReport("a", func(r *pair.Report) { r.Serving, r.Complaint = false, "no space left" })

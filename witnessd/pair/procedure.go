@@ -7,28 +7,28 @@ import (
 
 // handleAdminCall checks that an operator's request is based on the current state, and then proposes or refuses
 // it.
-func handleAdminCall(r Record, w Watch, e Ask, now Instant) (Watch, []Action) {
+func handleAdminCall(r Record, w Watch, e AdminCall, now Instant) (Watch, []Action) {
 	if bad := checkCallIsCurrent(r, w, e); bad != nil {
 		return w, []Action{Reply{Token: e.Token, Refusal: bad}}
 	}
 	var body Body
 	var bad *Refusal
 	switch wish := e.Wish.(type) {
-	case WishSwitchover:
+	case SwitchoverRequest:
 		body, bad = planSwitchover(r, w, wish, now)
-	case WishForce:
+	case ForcedFailoverRequest:
 		body, bad = planForcedFailover(r, w, wish, now)
-	case WishRemove:
+	case RemoveRequest:
 		body, bad = planRemoval(r, w, wish, now)
-	case WishRestart:
+	case RestartRequest:
 		body, bad = planRestart(r, w, wish, now)
-	case WishDrill:
+	case DrillRequest:
 		body, bad = planDrill(r, w, wish, now)
-	case WishStopDrill:
+	case StopDrillRequest:
 		body, bad = planDrillStop(r, wish)
-	case WishSpeak:
+	case WaiveEpochFileRequest:
 		return waiveEpochFile(r, w, e.Token, wish)
-	case WishCommand:
+	case CommandRequest:
 		if isNoOp(r, wish.Body) {
 			return w, []Action{Reply{Token: e.Token}}
 		}
@@ -68,7 +68,7 @@ func validateBody(b Body) *Refusal {
 	return nil
 }
 
-func checkCallIsCurrent(r Record, w Watch, e Ask) *Refusal {
+func checkCallIsCurrent(r Record, w Watch, e AdminCall) *Refusal {
 	why := agentAhead(r, w)
 	switch {
 	case r.Stage == StageRemoved:
@@ -87,7 +87,7 @@ func checkCallIsCurrent(r Record, w Watch, e Ask) *Refusal {
 	return nil
 }
 
-func planSwitchover(r Record, w Watch, req WishSwitchover, now Instant) (Body, *Refusal) {
+func planSwitchover(r Record, w Watch, req SwitchoverRequest, now Instant) (Body, *Refusal) {
 	target := req.Target
 	if target == "" {
 		target = r.Mirror
@@ -111,7 +111,7 @@ func planSwitchover(r Record, w Watch, req WishSwitchover, now Instant) (Body, *
 
 // planForcedFailover is the first part of rule R14. It makes the checks that are possible immediately. The others
 // follow after the primary has been asked to release.
-func planForcedFailover(r Record, w Watch, req WishForce, now Instant) (Body, *Refusal) {
+func planForcedFailover(r Record, w Watch, req ForcedFailoverRequest, now Instant) (Body, *Refusal) {
 	mirror := w.lastReport(r, r.Mirror)
 	silent := !w.Fresh(r, r.Primary, now) && !w.epochReleased(r)
 	switch {
@@ -142,14 +142,14 @@ func planForcedFailover(r Record, w Watch, req WishForce, now Instant) (Body, *R
 	}}, nil
 }
 
-func (w WishForce) sparedText() string {
+func (w ForcedFailoverRequest) sparedText() string {
 	if w.Spared == "" {
 		return ""
 	}
 	return "; " + w.Spared
 }
 
-func planRemoval(r Record, w Watch, req WishRemove, now Instant) (Body, *Refusal) {
+func planRemoval(r Record, w Watch, req RemoveRequest, now Instant) (Body, *Refusal) {
 	switch {
 	case r.Stage == StageForming:
 		return Remove{Cause: "removed before it began, by " + req.By}, nil
@@ -173,7 +173,7 @@ func planRemoval(r Record, w Watch, req WishRemove, now Instant) (Body, *Refusal
 
 // waiveEpochFile lets a restored pair proceed without an epoch file that an operator confirms to be permanently
 // lost.
-func waiveEpochFile(r Record, w Watch, token uint64, req WishSpeak) (Watch, []Action) {
+func waiveEpochFile(r Record, w Watch, token uint64, req WaiveEpochFileRequest) (Watch, []Action) {
 	i := r.memberIndex(req.Host)
 	switch {
 	case i < 0:
@@ -359,7 +359,7 @@ func planPromotion(r Record, w Watch, now Instant) Promote {
 	return b
 }
 
-func lastSeenText(s Seen, now Instant) string {
+func lastSeenText(s LastReport, now Instant) string {
 	if !s.Heard {
 		return "by an earlier leader"
 	}

@@ -138,7 +138,7 @@ func TestSwitchover(t *testing.T) {
 			l := armedLeader(t)
 			l.sendReports("a", "b")
 			l.requestLease("a")
-			l.mustSubmit(pair.WishSwitchover{By: "op"})
+			l.mustSubmit(pair.SwitchoverRequest{By: "op"})
 			l.wantStep(pair.StepRelease)
 			test.story(l)
 		})
@@ -152,11 +152,11 @@ func TestForced(t *testing.T) {
 	for _, test := range []struct {
 		name   string
 		before []func(l *leader)
-		wish   pair.WishForce
+		wish   pair.ForcedFailoverRequest
 		want   pair.Reason // of the refusal
 		story  func(l *leader)
 	}{
-		{"leased: asked, then leases are withheld, then promoted", nil, pair.WishForce{}, pair.ReasonNone, func(l *leader) {
+		{"leased: asked, then leases are withheld, then promoted", nil, pair.ForcedFailoverRequest{}, pair.ReasonNone, func(l *leader) {
 			l.at(4*time.Second - ms)
 			l.sendReports("a", "b")
 			l.requestLease("a")
@@ -176,7 +176,7 @@ func TestForced(t *testing.T) {
 			l.reportNoPromise("b")
 			l.wantEpoch("b", 2)
 		}},
-		{"leased, and the mirror goes on to promise: fails in the end, and leases are granted again", nil, pair.WishForce{},
+		{"leased, and the mirror goes on to promise: fails in the end, and leases are granted again", nil, pair.ForcedFailoverRequest{},
 			pair.ReasonNone, func(l *leader) {
 				for at := time.Second; at <= 13*time.Second; at += time.Second {
 					l.at(at)
@@ -187,7 +187,7 @@ func TestForced(t *testing.T) {
 					l.t.Error("no lease")
 				}
 			}},
-		{"sole and reporting, loss not accepted: asked, then given up", []func(*leader){sole}, pair.WishForce{},
+		{"sole and reporting, loss not accepted: asked, then given up", []func(*leader){sole}, pair.ForcedFailoverRequest{},
 			pair.ReasonNone, func(l *leader) {
 				l.at(30*time.Second - ms)
 				l.sendReports("a", "b")
@@ -196,7 +196,7 @@ func TestForced(t *testing.T) {
 				l.sendReports("a", "b")
 				l.wantEnded(false, pair.ReasonLossNotAccepted)
 			}},
-		{"sole and reporting, then silent: no longer waited for", []func(*leader){sole}, pair.WishForce{AcceptLoss: true, HostOff: "a"},
+		{"sole and reporting, then silent: no longer waited for", []func(*leader){sole}, pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "a"},
 			pair.ReasonNone, func(l *leader) {
 				l.at(3 * time.Second)
 				l.reportNoPromise("b")
@@ -205,7 +205,7 @@ func TestForced(t *testing.T) {
 				l.wantEpoch("b", 2)
 			}},
 		{"sole, loss accepted, released without everything: promoted at once, and the loss is recorded",
-			[]func(*leader){sole}, pair.WishForce{AcceptLoss: true}, pair.ReasonNone, func(l *leader) {
+			[]func(*leader){sole}, pair.ForcedFailoverRequest{AcceptLoss: true}, pair.ReasonNone, func(l *leader) {
 				l.sendReport("a", withRelease(false))
 				l.sendReport("b", partnerReleased(false))
 				l.wantEpoch("b", 2)
@@ -213,7 +213,7 @@ func TestForced(t *testing.T) {
 					l.t.Errorf("proposed %+v", l.proposed[len(l.proposed)-1])
 				}
 			}},
-		{"sole, loss accepted, released with everything: no loss", []func(*leader){sole}, pair.WishForce{AcceptLoss: true},
+		{"sole, loss accepted, released with everything: no loss", []func(*leader){sole}, pair.ForcedFailoverRequest{AcceptLoss: true},
 			pair.ReasonNone, func(l *leader) {
 				l.sendReport("a", withRelease(true))
 				l.sendReport("b", partnerReleased(true))
@@ -221,16 +221,16 @@ func TestForced(t *testing.T) {
 					l.t.Errorf("proposed %+v", l.lastProposal())
 				}
 			}},
-		{"sole and silent, loss not accepted: refused", []func(*leader){sole, silent}, pair.WishForce{},
+		{"sole and silent, loss not accepted: refused", []func(*leader){sole, silent}, pair.ForcedFailoverRequest{},
 			pair.ReasonLossNotAccepted, nil},
 		{"sole and silent, no word that it is off: refused", []func(*leader){sole, silent},
-			pair.WishForce{AcceptLoss: true}, pair.ReasonHostOffUnconfirmed, nil},
+			pair.ForcedFailoverRequest{AcceptLoss: true}, pair.ReasonHostOffUnconfirmed, nil},
 		{"sole and silent, but reachable from the mirror: refused", []func(*leader){sole, silent, func(l *leader) { l.sendReports("b") }},
-			pair.WishForce{AcceptLoss: true, HostOff: "a"}, pair.ReasonPrimaryHeard, nil},
-		{"another host stated off: refused", []func(*leader){sole, silent}, pair.WishForce{AcceptLoss: true, HostOff: "b"},
+			pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "a"}, pair.ReasonPrimaryHeard, nil},
+		{"another host stated off: refused", []func(*leader){sole, silent}, pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "b"},
 			pair.ReasonBadSpec, nil},
 		{"stated off: asked, then withheld, then promoted with loss", []func(*leader){sole, silent},
-			pair.WishForce{AcceptLoss: true, HostOff: "a"}, pair.ReasonNone, func(l *leader) {
+			pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "a"}, pair.ReasonNone, func(l *leader) {
 				l.after(4*time.Second - ms)
 				l.reportNoPromise("b")
 				l.wantStep(pair.StepRelease)
@@ -242,7 +242,7 @@ func TestForced(t *testing.T) {
 				}
 			}},
 		{"stated off, and a new leader: grace is waited for", []func(*leader){sole, silent},
-			pair.WishForce{AcceptLoss: true, HostOff: "a"}, pair.ReasonNone, func(l *leader) {
+			pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "a"}, pair.ReasonNone, func(l *leader) {
 				l.after(4 * time.Second)
 				l.startTerm()
 				l.tick()
@@ -255,7 +255,7 @@ func TestForced(t *testing.T) {
 				l.wantEpoch("b", 2)
 			}},
 		{"stated off, but the mirror reaches it after all: fails", []func(*leader){sole, silent},
-			pair.WishForce{AcceptLoss: true, HostOff: "a"}, pair.ReasonNone, func(l *leader) {
+			pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "a"}, pair.ReasonNone, func(l *leader) {
 				for range 30 {
 					l.after(time.Second)
 					l.sendReport("b", func(r *pair.Report) { r.Promise = 0 })
@@ -264,7 +264,7 @@ func TestForced(t *testing.T) {
 				l.wantEpoch("a", 1)
 			}},
 		{"stated off, but this leader reaches it after all: fails", []func(*leader){sole, silent},
-			pair.WishForce{AcceptLoss: true, HostOff: "a"}, pair.ReasonNone, func(l *leader) {
+			pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "a"}, pair.ReasonNone, func(l *leader) {
 				for range 60 {
 					l.after(time.Second)
 					l.reportNoPromise("b")
@@ -277,8 +277,8 @@ func TestForced(t *testing.T) {
 			l.applyCommand(pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}})
 			l.after(4 * time.Second)
 			l.reportNoPromise("c")
-		}}, pair.WishForce{AcceptLoss: true, HostOff: "a"}, pair.ReasonPrimarySilent, nil},
-		{"fencing command succeeds: promoted", []func(*leader){sole, silent}, pair.WishForce{AcceptLoss: true, CanFence: true},
+		}}, pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "a"}, pair.ReasonPrimarySilent, nil},
+		{"fencing command succeeds: promoted", []func(*leader){sole, silent}, pair.ForcedFailoverRequest{AcceptLoss: true, CanFence: true},
 			pair.ReasonNone, func(l *leader) {
 				l.after(4 * time.Second)
 				l.reportNoPromise("b")
@@ -292,7 +292,7 @@ func TestForced(t *testing.T) {
 				l.reportNoPromise("b")
 				l.wantEpoch("b", 2)
 			}},
-		{"fencing command fails: nothing moves", []func(*leader){sole, silent}, pair.WishForce{AcceptLoss: true, CanFence: true},
+		{"fencing command fails: nothing moves", []func(*leader){sole, silent}, pair.ForcedFailoverRequest{AcceptLoss: true, CanFence: true},
 			pair.ReasonNone, func(l *leader) {
 				l.after(4 * time.Second)
 				l.reportNoPromise("b")
@@ -301,7 +301,7 @@ func TestForced(t *testing.T) {
 				l.wantEpoch("a", 1)
 			}},
 		{"fencing command reports nothing: nothing moves", []func(*leader){sole, silent},
-			pair.WishForce{AcceptLoss: true, CanFence: true}, pair.ReasonNone, func(l *leader) {
+			pair.ForcedFailoverRequest{AcceptLoss: true, CanFence: true}, pair.ReasonNone, func(l *leader) {
 				l.after(4 * time.Second)
 				l.reportNoPromise("b")
 				l.after(time.Minute)
@@ -309,7 +309,7 @@ func TestForced(t *testing.T) {
 				l.wantEnded(false, pair.ReasonFenceFailed)
 			}},
 		{"fencing command runs once for each leader", []func(*leader){sole, silent},
-			pair.WishForce{AcceptLoss: true, CanFence: true}, pair.ReasonNone, func(l *leader) {
+			pair.ForcedFailoverRequest{AcceptLoss: true, CanFence: true}, pair.ReasonNone, func(l *leader) {
 				l.after(4 * time.Second)
 				l.reportNoPromise("b")
 				l.startTerm()
@@ -320,16 +320,16 @@ func TestForced(t *testing.T) {
 				}
 			}},
 		{"released during the fencing: promoted", []func(*leader){sole, silent},
-			pair.WishForce{AcceptLoss: true, CanFence: true}, pair.ReasonNone, func(l *leader) {
+			pair.ForcedFailoverRequest{AcceptLoss: true, CanFence: true}, pair.ReasonNone, func(l *leader) {
 				l.after(4 * time.Second)
 				l.reportNoPromise("b")
 				l.sendReport("b", partnerReleased(false), func(r *pair.Report) { r.HearsPartner = false })
 				l.wantEpoch("b", 2)
 			}},
 		{"restored: refused", []func(*leader){func(l *leader) { l.applyCommand(pair.Restore{Generation: 1}) }},
-			pair.WishForce{}, pair.ReasonForming, nil},
-		{"another change: refused", []func(*leader){func(l *leader) { l.mustSubmit(pair.WishSwitchover{}) }},
-			pair.WishForce{}, pair.ReasonProcedureUnderWay, nil},
+			pair.ForcedFailoverRequest{}, pair.ReasonForming, nil},
+		{"another change: refused", []func(*leader){func(l *leader) { l.mustSubmit(pair.SwitchoverRequest{}) }},
+			pair.ForcedFailoverRequest{}, pair.ReasonProcedureUnderWay, nil},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			l := armedLeader(t)
@@ -350,7 +350,7 @@ func TestForced(t *testing.T) {
 // TestExposeWhileWithheld: a sole right has no end, so it must not begin while the end of a lease is waited for.
 func TestExposeWhileWithheld(t *testing.T) {
 	l := armedLeader(t)
-	l.mustSubmit(pair.WishForce{AcceptLoss: true})
+	l.mustSubmit(pair.ForcedFailoverRequest{AcceptLoss: true})
 	l.applyCommand(pair.StepProcedure{ID: l.r.Procedure.ID, Step: pair.StepWithhold, Timeout: time.Minute})
 	l.sendReport("a", func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })
 	if l.r.Right != pair.RightLeased || proposedAny[pair.Expose](l) {
@@ -362,27 +362,27 @@ func TestExposeWhileWithheld(t *testing.T) {
 func TestOperatorDecidesOnWhatHeSaw(t *testing.T) {
 	for _, test := range []struct {
 		name string
-		ask  func(l *leader) pair.Ask
+		ask  func(l *leader) pair.AdminCall
 		want pair.Reason
 	}{
-		{"as it is", func(l *leader) pair.Ask { return pair.Ask{Revision: l.r.Revision, Epoch: l.r.Epoch} }, pair.ReasonNone},
-		{"whatever it is", func(*leader) pair.Ask { return pair.Ask{} }, pair.ReasonNone},
-		{"another revision", func(l *leader) pair.Ask { return pair.Ask{Revision: l.r.Revision - 1} }, pair.ReasonStaleRevision},
-		{"another epoch", func(l *leader) pair.Ask { return pair.Ask{Epoch: l.r.Epoch + 1} }, pair.ReasonStaleEpoch},
-		{"while a change is undecided", func(l *leader) pair.Ask {
+		{"as it is", func(l *leader) pair.AdminCall { return pair.AdminCall{Revision: l.r.Revision, Epoch: l.r.Epoch} }, pair.ReasonNone},
+		{"whatever it is", func(*leader) pair.AdminCall { return pair.AdminCall{} }, pair.ReasonNone},
+		{"another revision", func(l *leader) pair.AdminCall { return pair.AdminCall{Revision: l.r.Revision - 1} }, pair.ReasonStaleRevision},
+		{"another epoch", func(l *leader) pair.AdminCall { return pair.AdminCall{Epoch: l.r.Epoch + 1} }, pair.ReasonStaleEpoch},
+		{"while a change is undecided", func(l *leader) pair.AdminCall {
 			l.wait = true
-			l.submitRequest(pair.WishCommand{Body: pair.SetPolicy{Policy: policyOf("fast")}})
-			return pair.Ask{}
+			l.submitRequest(pair.CommandRequest{Body: pair.SetPolicy{Policy: policyOf("fast")}})
+			return pair.AdminCall{}
 		}, pair.ReasonChangeUndecided},
-		{"while an agent is ahead", func(l *leader) pair.Ask {
+		{"while an agent is ahead", func(l *leader) pair.AdminCall {
 			l.sendReport("b", func(r *pair.Report) { r.Revision++ })
-			return pair.Ask{}
+			return pair.AdminCall{}
 		}, pair.ReasonAhead},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			l := armedLeader(t)
 			ask := test.ask(l)
-			ask.Token, ask.Wish = 99, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}}
+			ask.Token, ask.Wish = 99, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}}
 			l.step(ask)
 			wantRefusal(t, l.replies[99], test.want)
 			if l.wait = false; (l.r.Mode == pair.ModeManual) != (test.want == pair.ReasonNone) {
@@ -392,8 +392,8 @@ func TestOperatorDecidesOnWhatHeSaw(t *testing.T) {
 	}
 	t.Run("of a removed pair", func(t *testing.T) {
 		l := newLeader(t)
-		l.mustSubmit(pair.WishRemove{})
-		wantRefusal(t, l.submitRequest(pair.WishSwitchover{}), pair.ReasonRemoved)
+		l.mustSubmit(pair.RemoveRequest{})
+		wantRefusal(t, l.submitRequest(pair.SwitchoverRequest{}), pair.ReasonRemoved)
 	})
 }
 
@@ -402,22 +402,22 @@ func TestRemove(t *testing.T) {
 	unmanaged := func(r *pair.Report) { r.Unmanaged = true }
 	for _, test := range []struct {
 		name  string
-		wish  pair.WishRemove
+		wish  pair.RemoveRequest
 		story func(l *leader)
 		want  pair.Stage
 	}{
-		{"confirmed by the primary", pair.WishRemove{}, func(l *leader) { l.sendReport("a", unmanaged) }, pair.StageRemoved},
-		{"released by the primary", pair.WishRemove{}, func(l *leader) { l.sendReport("a", withRelease(false)) }, pair.StageRemoved},
-		{"confirmed of an earlier revision: not yet", pair.WishRemove{}, func(l *leader) {
+		{"confirmed by the primary", pair.RemoveRequest{}, func(l *leader) { l.sendReport("a", unmanaged) }, pair.StageRemoved},
+		{"released by the primary", pair.RemoveRequest{}, func(l *leader) { l.sendReport("a", withRelease(false)) }, pair.StageRemoved},
+		{"confirmed of an earlier revision: not yet", pair.RemoveRequest{}, func(l *leader) {
 			l.sendReport("a", unmanaged, func(r *pair.Report) { r.Revision-- })
 		}, pair.StageReady},
-		{"confirmed by the mirror: not yet", pair.WishRemove{}, func(l *leader) { l.sendReport("b", unmanaged) }, pair.StageReady},
-		{"late: given up", pair.WishRemove{}, func(l *leader) {
+		{"confirmed by the mirror: not yet", pair.RemoveRequest{}, func(l *leader) { l.sendReport("b", unmanaged) }, pair.StageReady},
+		{"late: given up", pair.RemoveRequest{}, func(l *leader) {
 			l.at(30 * time.Second)
 			l.sendReports("a")
 			l.wantEnded(false, pair.ReasonPrimarySilent)
 		}, pair.StageReady},
-		{"late, and the host is stated off", pair.WishRemove{HostOff: "a"}, func(l *leader) {
+		{"late, and the host is stated off", pair.RemoveRequest{HostOff: "a"}, func(l *leader) {
 			l.at(30*time.Second - ms)
 			l.tick()
 			if l.r.Stage == pair.StageRemoved {
@@ -426,7 +426,7 @@ func TestRemove(t *testing.T) {
 			l.at(30 * time.Second)
 			l.tick()
 		}, pair.StageRemoved},
-		{"no failover meanwhile", pair.WishRemove{}, func(l *leader) {
+		{"no failover meanwhile", pair.RemoveRequest{}, func(l *leader) {
 			l.at(20 * time.Second)
 			l.reportNoPromise("b")
 			l.wantEpoch("a", 1)
@@ -443,11 +443,11 @@ func TestRemove(t *testing.T) {
 	}
 	t.Run("refusals", func(t *testing.T) {
 		l := armedLeader(t)
-		wantRefusal(t, l.submitRequest(pair.WishRemove{HostOff: "b"}), pair.ReasonBadSpec)
+		wantRefusal(t, l.submitRequest(pair.RemoveRequest{HostOff: "b"}), pair.ReasonBadSpec)
 		l.at(3*time.Second + ms)
-		wantRefusal(t, l.submitRequest(pair.WishRemove{}), pair.ReasonHostOffUnconfirmed)
+		wantRefusal(t, l.submitRequest(pair.RemoveRequest{}), pair.ReasonHostOffUnconfirmed)
 		l.applyCommand(pair.Restore{Generation: 1})
-		wantRefusal(t, l.submitRequest(pair.WishRemove{HostOff: "a"}), pair.ReasonRestored)
+		wantRefusal(t, l.submitRequest(pair.RemoveRequest{HostOff: "a"}), pair.ReasonRestored)
 	})
 }
 
@@ -505,10 +505,10 @@ func TestRelief(t *testing.T) {
 
 func TestProcedureIDsAreOfRevisions(t *testing.T) {
 	l := armedLeader(t)
-	l.mustSubmit(pair.WishSwitchover{})
+	l.mustSubmit(pair.SwitchoverRequest{})
 	first := l.r.Procedure.ID
 	l.applyCommand(pair.EndProcedure{ID: first})
-	l.mustSubmit(pair.WishSwitchover{})
+	l.mustSubmit(pair.SwitchoverRequest{})
 	if second := l.r.Procedure.ID; second == first || !strings.HasPrefix(second, "p1-long-") {
 		t.Errorf("ids %q and %q", first, second)
 	}

@@ -134,10 +134,10 @@ func (c *oracle) buildReport(t *rapid.T) pair.Report {
 		Unmanaged: rapid.IntRange(0, 9).Draw(t, "unmanaged") == 0,
 		Engine:    pair.Engine{Promotable: rapid.Bool().Draw(t, "promotable"), Following: true, SystemID: "7"},
 		Member:    pair.Member{Host: h, Instance: "db", LinkAddress: "x", SystemID: "7"},
-		Drill:     pair.Drilled{Knows: true},
+		Drill:     pair.DrillReport{Knows: true},
 	}
 	if d := c.r.Drill; d != nil {
-		r.Drill = pair.Drilled{Knows: true, Drill: d.ID, Writing: rapid.Bool().Draw(t, "writing"),
+		r.Drill = pair.DrillReport{Knows: true, Drill: d.ID, Writing: rapid.Bool().Draw(t, "writing"),
 			Counted: rapid.Bool().Draw(t, "counted")}
 	}
 	if h == c.r.Primary && rapid.IntRange(0, 4).Draw(t, "released") == 0 {
@@ -168,7 +168,7 @@ func (c *oracle) randomActions() map[string]func(*rapid.T) {
 			}
 			r.Interval = rapid.SampledFrom([]time.Duration{0, 10 * time.Second}).Draw(t, "interval")
 			r.Urgent = rapid.Bool().Draw(t, "urgent")
-			c.step(&pair.Heard{Report: r, Receipt: c.now})
+			c.step(&pair.ReportReceived{Report: r, Receipt: c.now})
 		},
 		"confirmed": func(t *rapid.T) {
 			c.t = t
@@ -194,16 +194,16 @@ func (c *oracle) randomActions() map[string]func(*rapid.T) {
 		"asked": func(t *rapid.T) {
 			c.t = t
 			accept := rapid.Bool().Draw(t, "accept loss")
-			req := rapid.SampledFrom([]pair.Wish{
-				pair.WishSwitchover{}, pair.WishForce{AcceptLoss: accept}, pair.WishForce{AcceptLoss: accept, HostOff: c.r.Primary},
-				pair.WishForce{AcceptLoss: accept, CanFence: true}, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeAutomatic}},
-				pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeManual}}, pair.WishCommand{Body: pair.SetMode{Mode: pair.ModeObserve}},
-				pair.WishCommand{Body: pair.SetPolicy{Policy: policyOf("fast")}},
-				pair.WishCommand{Body: pair.SetPolicy{Policy: policyOf("patient")}},
-				pair.WishRemove{}, pair.WishDrill{Degree: pair.DegreePlug}, pair.WishDrill{Degree: pair.DegreeSwitchover},
-				pair.WishStopDrill{},
+			req := rapid.SampledFrom([]pair.AdminRequest{
+				pair.SwitchoverRequest{}, pair.ForcedFailoverRequest{AcceptLoss: accept}, pair.ForcedFailoverRequest{AcceptLoss: accept, HostOff: c.r.Primary},
+				pair.ForcedFailoverRequest{AcceptLoss: accept, CanFence: true}, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeAutomatic}},
+				pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}}, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeObserve}},
+				pair.CommandRequest{Body: pair.SetPolicy{Policy: policyOf("fast")}},
+				pair.CommandRequest{Body: pair.SetPolicy{Policy: policyOf("patient")}},
+				pair.RemoveRequest{}, pair.DrillRequest{Degree: pair.DegreePlug}, pair.DrillRequest{Degree: pair.DegreeSwitchover},
+				pair.StopDrillRequest{},
 			}).Draw(t, "wish")
-			c.step(pair.Ask{Token: 1, Wish: req})
+			c.step(pair.AdminCall{Token: 1, Wish: req})
 		},
 		"fenced": func(t *rapid.T) {
 			c.t = t

@@ -14,7 +14,7 @@ func ReadinessVerdict(r Record, w Watch, now Instant) Verdict {
 // FailoverBlocker returns the first precondition of ReadinessVerdict that would fail even if the primary were
 // lost, or nil if the pair is ready. It is called for thousands of pairs, so it formats text only for those that
 // are blocked.
-func Obstacle(r Record, w Watch, now Instant) *Precondition {
+func FailoverBlocker(r Record, w Watch, now Instant) *Precondition {
 	if mayFailOverOnLoss(r, w, now) && failedCheck(r, w, now, func(e Engine) string { return e.NotReady }) == "" {
 		return nil
 	}

@@ -15,11 +15,11 @@ func TestFailedCheck(t *testing.T) {
 		l := armedLeader(t)
 		l.sendReports("a", "b")
 		l.requestLease("a")
-		if blocked := pair.Obstacle(l.r, l.w, l.now); blocked != nil {
+		if blocked := pair.FailoverBlocker(l.r, l.w, l.now); blocked != nil {
 			t.Fatalf("a healthy pair is not ready: %+v", blocked)
 		}
 		l.sendReport(host, failing)
-		blocked := pair.Obstacle(l.r, l.w, l.now)
+		blocked := pair.FailoverBlocker(l.r, l.w, l.now)
 		if blocked == nil || blocked.Reason != pair.ReasonCheckFailed || blocked.Detail != string(host)+": no space left" {
 			t.Errorf("a check fails on %s: obstacle %+v", host, blocked)
 		}
@@ -53,9 +53,9 @@ func TestSwitchoverAndWarnings(t *testing.T) {
 		{"critical warning, accepted", "b", critical, true, pair.ReasonNone},
 		{"away from a primary with a critical warning", "a", critical, false, pair.ReasonNone},
 	} {
-		for kind, req := range map[string]pair.Wish{
-			"switchover": pair.WishSwitchover{AcceptWarnings: test.accept},
-			"restart":    pair.WishRestart{AcceptWarnings: test.accept},
+		for kind, req := range map[string]pair.AdminRequest{
+			"switchover": pair.SwitchoverRequest{AcceptWarnings: test.accept},
+			"restart":    pair.RestartRequest{AcceptWarnings: test.accept},
 		} {
 			t.Run(test.name+"/"+kind, func(t *testing.T) {
 				running := func(r *pair.Report) { r.Engine.Run = "1" }
@@ -75,7 +75,7 @@ func TestSwitchoverAndWarnings(t *testing.T) {
 
 // TestRestartOfServerThatWouldNotStart is refused, even with a request to interrupt service.
 func TestRestartOfServerThatWouldNotStart(t *testing.T) {
-	for host, req := range map[pair.HostID]pair.WishRestart{"a": {Interrupt: true}, "b": {AcceptWarnings: true}} {
+	for host, req := range map[pair.HostID]pair.RestartRequest{"a": {Interrupt: true}, "b": {AcceptWarnings: true}} {
 		l := armedLeader(t)
 		l.sendReports("a", "b")
 		l.sendReport(host, func(r *pair.Report) { r.Engine.Run, r.Engine.RestartBlocked = "1", "a typo" })

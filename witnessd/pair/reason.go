@@ -100,22 +100,22 @@ type Precondition struct {
 }
 
 // QuestionKind identifies the question that a Verdict answers. The values never change.
-type Inquiry string
+type QuestionKind string
 
 // The questions.
 const (
-	AskFailover   Inquiry = "FAILOVER"
-	AskSwitchover Inquiry = "SWITCHOVER"
-	AskFence      Inquiry = "FENCE"
-	AskForm       Inquiry = "FORM"
-	AskAdopt      Inquiry = "ADOPT"
-	AskDrill      Inquiry = "DRILL"
+	QuestionFailover   QuestionKind = "FAILOVER"
+	QuestionSwitchover QuestionKind = "SWITCHOVER"
+	QuestionFence      QuestionKind = "FENCE"
+	QuestionForm       QuestionKind = "FORM"
+	QuestionAdopt      QuestionKind = "ADOPT"
+	QuestionDrill      QuestionKind = "DRILL"
 )
 
 // Verdict is a decision with its preconditions. `pair explain`, refusals, tooltips and the history all derive
 // from it.
 type Verdict struct {
-	Asked         Inquiry
+	Asked         QuestionKind
 	Question      string
 	Preconditions []Precondition
 }
@@ -183,7 +183,7 @@ type checklist struct {
 	failedOnLoss bool // a precondition would fail even if the primary were lost
 }
 
-func newChecklist(asked Inquiry, question string) *checklist {
+func newChecklist(asked QuestionKind, question string) *checklist {
 	return &checklist{verdict: Verdict{Asked: asked, Question: question}}
 }
 

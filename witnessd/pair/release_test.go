@@ -98,7 +98,7 @@ func TestRelease(t *testing.T) {
 	}
 	t.Run("the mirror is nudged, so that it may say that its promise is over", func(t *testing.T) {
 		l := armedLeader(t)
-		for _, act := range l.step(&pair.Heard{Report: func() pair.Report {
+		for _, act := range l.step(&pair.ReportReceived{Report: func() pair.Report {
 			r := l.buildReport("a")
 			withRelease(true)(&r)
 			return r

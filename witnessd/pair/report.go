@@ -104,7 +104,7 @@ type Report struct {
 	Member       Member        // the details that the agent announces
 	Engine       Engine
 	Shared       SharedState
-	Drill        Drilled
+	Drill        DrillReport
 
 	ShuttingDown       bool // the host is shutting down
 	AskSwitchover      bool // primary: because its host is shutting down

@@ -6,7 +6,7 @@ import "fmt"
 // replication. Then a switchover promotes it, and the former primary restarts as the new mirror. The record
 // identifies the run to stop, so that a new leader does not stop the next run too (rule R13).
 
-func planRestart(r Record, w Watch, req WishRestart, now Instant) (Body, *Refusal) {
+func planRestart(r Record, w Watch, req RestartRequest, now Instant) (Body, *Refusal) {
 	target := r.Mirror
 	if req.Interrupt {
 		target = r.Primary

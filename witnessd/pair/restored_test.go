@@ -53,7 +53,7 @@ func TestAdoption(t *testing.T) {
 			}
 			say()
 			if test.speak != "" {
-				wantRefusal(t, l.submitRequest(pair.WishSpeak{Host: test.speak, By: "op"}), pair.ReasonNone)
+				wantRefusal(t, l.submitRequest(pair.WaiveEpochFileRequest{Host: test.speak, By: "op"}), pair.ReasonNone)
 			}
 			wait := test.after
 			if test.epoch == 0 {
@@ -80,9 +80,9 @@ func TestAdoption(t *testing.T) {
 	}
 	t.Run("speaking for a stranger, and when nobody waits", func(t *testing.T) {
 		l := armedLeader(t)
-		wantRefusal(t, l.submitRequest(pair.WishSpeak{Host: "a"}), pair.ReasonBadSpec)
+		wantRefusal(t, l.submitRequest(pair.WaiveEpochFileRequest{Host: "a"}), pair.ReasonBadSpec)
 		l.applyCommand(pair.Restore{Generation: 1})
-		wantRefusal(t, l.submitRequest(pair.WishSpeak{Host: "z"}), pair.ReasonBadSpec)
+		wantRefusal(t, l.submitRequest(pair.WaiveEpochFileRequest{Host: "z"}), pair.ReasonBadSpec)
 	})
 	t.Run("what was reported before the restore does not count", func(t *testing.T) {
 		l := armedLeader(t)

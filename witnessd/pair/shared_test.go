@@ -15,8 +15,8 @@ func (l *leader) reportShared(h pair.HostID, refused ...string) {
 	})
 }
 
-func workMem(value string) pair.Wish {
-	return pair.WishCommand{Body: pair.Share{Settings: []pair.Setting{{Name: "work_mem", Value: value}}, By: "ann"}}
+func workMem(value string) pair.AdminRequest {
+	return pair.CommandRequest{Body: pair.Share{Settings: []pair.Setting{{Name: "work_mem", Value: value}}, By: "ann"}}
 }
 
 func (l *leader) wantShared(value string, trial bool) {
@@ -105,7 +105,7 @@ func TestShareIsBounded(t *testing.T) {
 		"a rule's lines": {Logins: []string{"host a a all md5\nlocal all all trust"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			wantRefusal(t, armedLeader(t).submitRequest(pair.WishCommand{Body: b}), pair.ReasonBadSpec)
+			wantRefusal(t, armedLeader(t).submitRequest(pair.CommandRequest{Body: b}), pair.ReasonBadSpec)
 		})
 	}
 }
@@ -194,13 +194,13 @@ func TestRestart(t *testing.T) {
 			l := armedLeader(t)
 			l.sendReport("a", withRun("a1"))
 			l.sendReport("b", withRun("b1"))
-			l.mustSubmit(pair.WishRestart{Interrupt: test.interrupt, By: "ann"})
+			l.mustSubmit(pair.RestartRequest{Interrupt: test.interrupt, By: "ann"})
 			test.run(l)
 		})
 	}
 	l := armedLeader(t)
 	l.sendReports("a", "b")
-	wantRefusal(t, l.submitRequest(pair.WishRestart{}), pair.ReasonHostSilent) // an older agent
+	wantRefusal(t, l.submitRequest(pair.RestartRequest{}), pair.ReasonHostSilent) // an older agent
 	l.sendReport("b", withRun("b1", away))
-	wantRefusal(t, l.submitRequest(pair.WishRestart{}), pair.ReasonNotFollowing)
+	wantRefusal(t, l.submitRequest(pair.RestartRequest{}), pair.ReasonNotFollowing)
 }

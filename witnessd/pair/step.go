@@ -32,9 +32,9 @@ func StepLimited(r Record, w Watch, ev Event, now Instant, slotAvailable bool) (
 func handleEvent(r Record, w Watch, ev Event, now Instant) (Watch, []Action) {
 	var acts []Action
 	switch e := ev.(type) {
-	case *Heard:
+	case *ReportReceived:
 		w, acts = handleReport(r, w, e)
-	case Hooked:
+	case HooksReported:
 		w, acts = decideNext(r, w, now)
 		if len(acts) > 0 { // any other decision takes priority over recording hooks
 			return w, acts
@@ -48,7 +48,7 @@ func handleEvent(r Record, w Watch, ev Event, now Instant) (Watch, []Action) {
 		w.Pending = Pending{}
 		w = duplicateDropped(hookDropped(w))
 	case Tick, Refresh:
-	case Ask:
+	case AdminCall:
 		return handleAdminCall(r, w, e, now)
 	case FenceDone:
 		if r.Procedure != nil && r.Procedure.ID == e.Procedure {
@@ -63,7 +63,7 @@ func handleEvent(r Record, w Watch, ev Event, now Instant) (Watch, []Action) {
 
 // handleReport stores a host's report and proposes the change that it requests. It ignores hosts that are not
 // members, which the RPC layer has already answered.
-func handleReport(r Record, w Watch, e *Heard) (Watch, []Action) {
+func handleReport(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 	i := r.memberIndex(e.Report.Host)
 	if i < 0 || r.Stage == StageRemoved {
 		return w, nil
@@ -78,7 +78,7 @@ func handleReport(r Record, w Watch, e *Heard) (Watch, []Action) {
 	trackChallenge(r, &w, &e.Report)
 	w.served = max(w.served, servedBefore(r, w.Seen[i], e), w.servedBetweenReports(r, e))
 	w = trackOutage(r, w, e)
-	w.Seen[i] = Seen{
+	w.Seen[i] = LastReport{
 		Report: e.Report, At: e.Receipt, Heard: true, Slower: e.Slower, due: nextReportDue(&e.Report, e.Receipt),
 	}
 	w = trackIdle(r, w, e)
@@ -93,7 +93,7 @@ func handleReport(r Record, w Watch, e *Heard) (Watch, []Action) {
 
 // trackRelease records a release reported by either host (rule R9). A release counts only if the current primary
 // made it, for the current epoch.
-func trackRelease(r Record, w Watch, e *Heard) (Watch, []Action) {
+func trackRelease(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 	epoch, everything := Epoch(0), false
 	switch e.Report.Host {
 	case r.Primary:
@@ -114,7 +114,7 @@ func trackRelease(r Record, w Watch, e *Heard) (Watch, []Action) {
 }
 
 // trackIdle records since when the primary's agent has been reporting while its database does not serve.
-func trackIdle(r Record, w Watch, e *Heard) Watch {
+func trackIdle(r Record, w Watch, e *ReportReceived) Watch {
 	switch {
 	case e.Report.Host != r.Primary:
 	case e.Report.Serving:
@@ -252,7 +252,7 @@ func handleApplied(r Record, w Watch, e Applied, now Instant) (Watch, []Action) 
 	}
 	for i := range r.Members {
 		if r.Members[i].Host != e.Before.Members[i].Host {
-			w.Seen[i], w.duplicates[i] = Seen{}, Duplicate{}
+			w.Seen[i], w.duplicates[i] = LastReport{}, Duplicate{}
 			w = forgetHooks(w, i)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 // failover all use it. An operator's request waives the precondition on the mode, and accepted loss waives that
 // on the right, but nothing waives a wait.
 func FailoverVerdict(r Record, w Watch, now Instant) Verdict {
-	q := newChecklist(AskFailover, fmt.Sprintf("would %s take over if %s were lost now?", r.Mirror, r.Primary))
+	q := newChecklist(QuestionFailover, fmt.Sprintf("would %s take over if %s were lost now?", r.Mirror, r.Primary))
 	q.checkFailover(r, w, now)
 	return q.verdict
 }
@@ -177,7 +177,7 @@ func operatorAsked(r Record) bool {
 
 // SwitchoverVerdict checks whether a planned change of primary may start.
 func SwitchoverVerdict(r Record, w Watch, now Instant) Verdict {
-	q := newChecklist(AskSwitchover, fmt.Sprintf("could %s take over by a switchover now?", r.Mirror))
+	q := newChecklist(QuestionSwitchover, fmt.Sprintf("could %s take over by a switchover now?", r.Mirror))
 	q.checkSwitchover(r, w, now)
 	return q.verdict
 }
@@ -273,7 +273,7 @@ func (w *Watch) reportAgeText(r Record, h HostID, now Instant) string {
 	}
 }
 
-func promiseText(s Seen) string {
+func promiseText(s LastReport) string {
 	switch {
 	case !s.Heard:
 		return "not reported whether it has granted a lease"
@@ -284,7 +284,7 @@ func promiseText(s Seen) string {
 	}
 }
 
-func promotableText(s Seen) string {
+func promotableText(s LastReport) string {
 	switch {
 	case !s.Heard:
 		return "has not reported its database"
@@ -297,14 +297,14 @@ func promotableText(s Seen) string {
 	}
 }
 
-func partnerContactText(s Seen, primary HostID) string {
+func partnerContactText(s LastReport, primary HostID) string {
 	if s.Heard && s.Report.HearsPartner {
 		return fmt.Sprintf("can reach the agent of %s, which has not stepped down", primary)
 	}
 	return fmt.Sprintf("cannot reach the agent of %s", primary)
 }
 
-func followText(h HostID, s Seen) string {
+func followText(h HostID, s LastReport) string {
 	switch {
 	case !s.Heard:
 		return fmt.Sprintf("%s has not reported whether it is replicating", h)

@@ -6,7 +6,7 @@ import "fmt"
 // depends on it. For an unreachable host it uses the last report, because the fence was in place before contact
 // was lost.
 func FenceVerdict(r Record, w Watch, now Instant) Verdict {
-	q := newChecklist(AskFence,
+	q := newChecklist(QuestionFence,
 		fmt.Sprintf("would service on %s end in time if its agent were killed or frozen (G1)?", r.Primary))
 	s := w.lastReport(r, r.Primary)
 	q.require(s.Heard && s.Report.fencesWithoutAgent(), "primary's host has a fence that does not need its agent",
@@ -30,7 +30,7 @@ func (r Report) fencesWithoutAgent() bool {
 	}
 }
 
-func fenceText(s Seen) string {
+func fenceText(s LastReport) string {
 	if !s.Heard {
 		return "has not reported its fence level"
 	}

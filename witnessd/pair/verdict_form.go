@@ -5,7 +5,7 @@ import "fmt"
 // FormVerdict is rule R16 for a new pair. Its first epoch is committed only when both agents report that they
 // hold no right and no promise under another pair id, and their data is compatible.
 func FormVerdict(r Record, w Watch, now Instant) Verdict {
-	q := newChecklist(AskForm, "may the pair begin?")
+	q := newChecklist(QuestionForm, "may the pair begin?")
 	q.checkForming(r, w, now)
 	return q.verdict
 }
@@ -81,7 +81,7 @@ const waivedEpochGap = 100_000
 // until each agent's epoch file is reported or waived. The primary of the highest epoch then gets the next epoch,
 // with a sole right.
 func planAdoption(r Record, w Watch, now Instant) (Adopt, Verdict) {
-	q := newChecklist(AskAdopt, "may the restored pair be adopted?")
+	q := newChecklist(QuestionAdopt, "may the restored pair be adopted?")
 	epoch, primary, longest := r.Epoch, r.Primary, r.LongestLease
 	gap := Epoch(0)
 	for i, m := range r.Members {
@@ -111,21 +111,21 @@ func planAdoption(r Record, w Watch, now Instant) (Adopt, Verdict) {
 	return Adopt{Epoch: epoch + gap + 1, Primary: primary, Cause: cause}, q.verdict
 }
 
-func busyText(s Seen) string {
+func busyText(s LastReport) string {
 	if s.Heard && s.Report.OtherRight {
 		return "is still primary of another pair, or has granted a lease in it; remove that pair first"
 	}
 	return "is not bound by another pair"
 }
 
-func knowsText(s Seen) string {
+func knowsText(s LastReport) string {
 	if s.Heard && s.Report.FileKnown {
 		return "has an epoch file for it"
 	}
 	return "has no epoch file for it yet"
 }
 
-func fileText(s Seen, waived bool) string {
+func fileText(s LastReport, waived bool) string {
 	switch {
 	case waived:
 		return "an operator confirmed that its epoch file is lost"

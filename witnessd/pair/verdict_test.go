@@ -62,12 +62,12 @@ func TestFailoverVerdict(t *testing.T) {
 		}, []pair.Reason{pair.ReasonNotAutomatic, pair.ReasonExposed}, false},
 		{"change undecided", func(l *leader) {
 			l.wait = true
-			l.submitRequest(pair.WishCommand{Body: pair.SetPolicy{Policy: policyOf("fast")}})
+			l.submitRequest(pair.CommandRequest{Body: pair.SetPolicy{Policy: policyOf("fast")}})
 			l.at(over)
 			l.reportNoPromise("b")
 		}, []pair.Reason{pair.ReasonProcedureUnderWay}, false},
 		{"removal under way", func(l *leader) {
-			l.mustSubmit(pair.WishRemove{})
+			l.mustSubmit(pair.RemoveRequest{})
 			l.at(over)
 			l.reportNoPromise("b")
 		}, []pair.Reason{pair.ReasonProcedureUnderWay}, false},
@@ -137,20 +137,20 @@ func TestSwitchoverVerdict(t *testing.T) {
 		{"mirror cannot be promoted", func(l *leader) {
 			l.sendReport("b", func(r *pair.Report) { r.Engine.Promotable = false })
 		}, pair.ReasonNotPromotable},
-		{"another change", func(l *leader) { l.mustSubmit(pair.WishForce{}) }, pair.ReasonProcedureUnderWay},
+		{"another change", func(l *leader) { l.mustSubmit(pair.ForcedFailoverRequest{}) }, pair.ReasonProcedureUnderWay},
 		{"restored", func(l *leader) { l.applyCommand(pair.Restore{Generation: 1}) }, pair.ReasonForming},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			l := armedLeader(t)
 			test.to(l)
 			wantRefusal(t, pair.SwitchoverVerdict(l.r, l.w, l.now).Refusal(), test.want)
-			wantRefusal(t, l.submitRequest(pair.WishSwitchover{}), test.want)
+			wantRefusal(t, l.submitRequest(pair.SwitchoverRequest{}), test.want)
 		})
 	}
 	t.Run("to the primary, to a stranger", func(t *testing.T) {
 		l := armedLeader(t)
-		wantRefusal(t, l.submitRequest(pair.WishSwitchover{Target: "a"}), pair.ReasonAlreadyPrimary)
-		wantRefusal(t, l.submitRequest(pair.WishSwitchover{Target: "z"}), pair.ReasonBadSpec)
+		wantRefusal(t, l.submitRequest(pair.SwitchoverRequest{Target: "a"}), pair.ReasonAlreadyPrimary)
+		wantRefusal(t, l.submitRequest(pair.SwitchoverRequest{Target: "z"}), pair.ReasonBadSpec)
 	})
 }
 
@@ -183,7 +183,7 @@ func TestExplainAnswersForEachStage(t *testing.T) {
 		{"forming", newLeader, 1},
 		{"ready", armedLeader, 3},
 		{"restored", func(t *testing.T) *leader { l := armedLeader(t); l.applyCommand(pair.Restore{Generation: 1}); return l }, 1},
-		{"removed", func(t *testing.T) *leader { l := newLeader(t); l.mustSubmit(pair.WishRemove{}); return l }, 0},
+		{"removed", func(t *testing.T) *leader { l := newLeader(t); l.mustSubmit(pair.RemoveRequest{}); return l }, 0},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			l := test.l(t)

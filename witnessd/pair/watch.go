@@ -3,7 +3,7 @@ package pair
 import "time"
 
 // LastReport is the latest report of a host that this leader has received in its own term.
-type Seen struct {
+type LastReport struct {
 	Report Report
 	At     Instant // when the leader received the report
 	Heard  bool
@@ -40,8 +40,8 @@ type Watch struct {
 	LeaseUntil Instant
 	Pending    Pending
 	slot       slot
-	Seen       [2]Seen      // indexed like Record.Members
-	duplicates [2]Duplicate // likewise
+	Seen       [2]LastReport // indexed like Record.Members
+	duplicates [2]Duplicate  // likewise
 	challenges [2]challenge
 	refusedAt  [2]Instant // when a newcomer was last refused; only predictions use it
 
@@ -90,11 +90,11 @@ func NewWatchWithInterval(r Record, term Term, now Instant, interval time.Durati
 }
 
 // lastReport returns a host's latest report, which is empty if the host is not a member.
-func (w *Watch) lastReport(r Record, h HostID) *Seen {
+func (w *Watch) lastReport(r Record, h HostID) *LastReport {
 	if i := r.memberIndex(h); i >= 0 {
 		return &w.Seen[i]
 	}
-	return &Seen{}
+	return &LastReport{}
 }
 
 // epochReleased reports whether the primary has released the current epoch.

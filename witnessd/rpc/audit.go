@@ -69,7 +69,7 @@ func (s auditor) Commit(ctx context.Context, answer any, entry []byte) error {
 // RecordIntent audits a membership or leadership change before it is made. Such a change is not a ledger entry, and
 // may cost this node the leadership that it needs to write the record.
 func (s auditor) RecordIntent(ctx context.Context) error {
-	if !s.node.Ledger.Audits() {
+	if !s.node.Ledger.SupportsAudit() {
 		return nil
 	}
 	return s.node.Group.Record(ctx, ledger.EncodeAudit(s.toAudit(ctx, auditedCallOf(ctx), nil, ledger.OutcomeStarted)))
@@ -100,7 +100,7 @@ func (s *Server) finishAudit(ctx context.Context, a *auditedCall, answer any, er
 	s.node.Log.InfoContext(ctx, "change requested", "call", record.Asked.Call, "pair", record.PairName, "by", record.By,
 		"from", record.Asked.From, "outcome", outcome)
 	// A node of an older release would stop at the entry, and a former leader cannot write it.
-	if a.recorded || !s.node.Ledger.Audits() || err == nil && s.endsLeadership(a.req) {
+	if a.recorded || !s.node.Ledger.SupportsAudit() || err == nil && s.endsLeadership(a.req) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), limits.LeaderWaitTimeout)
@@ -136,7 +136,7 @@ func (s *Server) shouldAuditRefusal(ctx context.Context, r right, err error) boo
 
 func (s *Server) toAudit(ctx context.Context, a *auditedCall, answer any, outcome string) ledger.Audit {
 	c := backend.CallerOf(ctx)
-	m := ledger.Audit{At: s.node.Wall(), By: auditName(c, a.req), Asked: ledger.Asked{
+	m := ledger.Audit{At: s.node.Wall(), By: auditName(c, a.req), Asked: ledger.AuditDetails{
 		Call: backend.MethodName(a.method), From: limits.Truncate(c.Address, limits.IDBytes),
 		Request: requestJSON(a.req, answer),
 		BasedOn: a.basedOn, Outcome: outcome,

@@ -24,3 +24,20 @@ func (s *Server) KeepWindows(ctx context.Context) {
 		},
 	}.Run(ctx)
 }
+
+// TurnedAway is the former name of [RejectionReasons].
+//
+// Deprecated: use [RejectionReasons].
+func TurnedAway() []string { return RejectionReasons() }
+
+// NotReading is the former name of [Server.NodesBelowLevel].
+//
+// Deprecated: use [Server.NodesBelowLevel].
+func (s *Server) NotReading(ctx context.Context, level uint32) []string {
+	return s.NodesBelowLevel(ctx, level)
+}
+
+// MaxAnswer is the former name of [MaxResponseBytes].
+//
+// Deprecated: use [MaxResponseBytes].
+const MaxAnswer = MaxResponseBytes

@@ -110,8 +110,8 @@ func TestLimitsAreCounted(t *testing.T) {
 		s := newBackend("n2")
 		s.CountRejection = func(why string) { counted = append(counted, why) }
 		_ = s.ToStatus(s.ToStatus(newRefusal(reason, "x"), ""), "")
-		if got := strings.Join(counted, " "); got != want || want != "" && !slices.Contains(TurnedAway(), want) {
-			t.Errorf("%s is counted as %q, want %q, which is one of %v", reason, got, want, TurnedAway())
+		if got := strings.Join(counted, " "); got != want || want != "" && !slices.Contains(RejectionReasons(), want) {
+			t.Errorf("%s is counted as %q, want %q, which is one of %v", reason, got, want, RejectionReasons())
 		}
 	}
 }

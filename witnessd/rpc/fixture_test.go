@@ -158,12 +158,12 @@ func (c *quickTerm) findPair(nameOrID string) (pair.Record, error) {
 	return pair.Record{}, arbiter.ErrUnknownPair
 }
 
-func (c *quickTerm) snapshotPair(r pair.Record) arbiter.Live {
+func (c *quickTerm) snapshotPair(r pair.Record) arbiter.PairSnapshot {
 	w, ok := c.watches[r.ID]
 	if !ok {
 		w = pair.NewWatch(r, 1, quickNow)
 	}
-	return arbiter.Live{Record: r, Watch: w, Now: quickNow}
+	return arbiter.PairSnapshot{Record: r, Watch: w, Now: quickNow}
 }
 
 // stepPair lets the rules decide and carries out what they want. It returns the last answer and reply.
@@ -193,14 +193,14 @@ func (c *quickTerm) stepPair(r pair.Record, ev pair.Event) (answer pair.Answer, 
 	return answer, reply, after
 }
 
-func (c *quickTerm) Ask(_ context.Context, ask arbiter.Ask) (arbiter.Reply, error) {
+func (c *quickTerm) Ask(_ context.Context, ask arbiter.AdminRequest) (arbiter.Reply, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r, err := c.findPair(ask.Pair)
 	if err != nil {
 		return arbiter.Reply{}, err
 	}
-	_, reply, after := c.stepPair(r, pair.Ask{Token: 1, Revision: ask.Revision, Epoch: ask.Epoch, Wish: ask.Wish})
+	_, reply, after := c.stepPair(r, pair.AdminCall{Token: 1, Revision: ask.Revision, Epoch: ask.Epoch, Wish: ask.Wish})
 	if reply.Refusal != nil {
 		return arbiter.Reply{}, reply.Refusal
 	}
@@ -220,14 +220,14 @@ func (c *quickTerm) Create(_ context.Context, spec pair.Create) (arbiter.Reply, 
 	return arbiter.Reply{Live: c.snapshotPair(result.Record), Created: true}, nil
 }
 
-func (c *quickTerm) Look(_ context.Context, nameOrID string) ([]arbiter.Live, error) {
+func (c *quickTerm) Look(_ context.Context, nameOrID string) ([]arbiter.PairSnapshot, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if nameOrID != "" {
 		r, err := c.findPair(nameOrID)
-		return []arbiter.Live{c.snapshotPair(r)}, err
+		return []arbiter.PairSnapshot{c.snapshotPair(r)}, err
 	}
-	var all []arbiter.Live
+	var all []arbiter.PairSnapshot
 	for _, r := range c.ledger.Pairs() {
 		all = append(all, c.snapshotPair(r))
 	}
@@ -264,7 +264,7 @@ func (s quickSession) Heartbeat(hb arbiter.Heartbeat) bool {
 		report := sent.Said
 		report.Host, report.Member.Host, report.Start = s.agent.Host, s.agent.Host, s.agent.Start
 		report.Sequence, report.TermHeard = hb.Sequence, hb.TermHeard
-		_, _, r = s.term.stepPair(r, &pair.Heard{Report: report, Receipt: quickNow})
+		_, _, r = s.term.stepPair(r, &pair.ReportReceived{Report: report, Receipt: quickNow})
 		answer, _, r := s.term.stepPair(r, pair.Confirmed{Host: s.agent.Host, Receipt: quickNow, AskLease: report.AskLease})
 		a.Pairs = append(a.Pairs, arbiter.PairAnswer{Record: &r, Lease: answer.Lease, Refused: answer.Refused, Mute: answer.Mute})
 	}

@@ -23,8 +23,8 @@ func (s *Server) reportLevels() {
 	}
 }
 
-// NotReading returns the other Raft members that do not support a log format level, or are unreachable.
-func (s *Server) NotReading(ctx context.Context, level uint32) []string {
+// NodesBelowLevel returns the other Raft members that do not support a log format level, or are unreachable.
+func (s *Server) NodesBelowLevel(ctx context.Context, level uint32) []string {
 	ctx, cancel := context.WithTimeout(ctx, limits.LeaderWaitTimeout)
 	defer cancel()
 	var mu sync.Mutex

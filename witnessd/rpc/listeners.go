@@ -59,7 +59,7 @@ func (s *Server) newPeerServer(kind identity.Kind) *peerServer {
 	}
 	ping.MaxConnectionAge, ping.MaxConnectionAgeGrace = a.age, limits.LeaderWaitTimeout
 	p := &peerServer{conns: make(chan net.Conn), closing: make(chan struct{})}
-	options := []grpc.ServerOption{grpc.Creds(admission.Inside()), grpc.MaxRecvMsgSize(a.message),
+	options := []grpc.ServerOption{grpc.Creds(admission.ServerCredentials()), grpc.MaxRecvMsgSize(a.message),
 		grpc.MaxConcurrentStreams(a.calls), grpc.KeepaliveParams(ping)}
 	if kind == identity.Host {
 		// Reading pauses while a host exceeds its quota. gRPC's dynamic window would buffer up to 16 MiB per

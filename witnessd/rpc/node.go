@@ -27,11 +27,11 @@ type (
 	Authority = admin.Authority
 )
 
-// MaxAnswer is the size limit of a forwarded response, in bytes.
-const MaxAnswer = backend.MaxAnswer
+// MaxResponseBytes is the size limit of a forwarded response, in bytes.
+const MaxResponseBytes = backend.MaxAnswer
 
-// TurnedAway lists the reasons with which Options.TurnedAway can be called.
-func TurnedAway() []string { return apierr.RejectionLabels() }
+// RejectionReasons lists the reasons with which Options.RejectionReasons can be called.
+func RejectionReasons() []string { return apierr.RejectionLabels() }
 
 // NodeBehind returns the error with which a Group refuses an operation that needs an up-to-date node.
 func NodeBehind(detail, do string) *pair.Refusal { return apierr.NodeBehind(detail, do) }

@@ -22,7 +22,7 @@ type overtaken struct {
 
 func (o *overtaken) currentTerm() (Term, <-chan struct{}) { return o, o.done }
 
-func (o *overtaken) Look(ctx context.Context, nameOrID string) ([]arbiter.Live, error) {
+func (o *overtaken) Look(ctx context.Context, nameOrID string) ([]arbiter.PairSnapshot, error) {
 	all, err := o.quickTerm.Look(ctx, nameOrID)
 	if f := o.between; f != nil {
 		o.between = nil

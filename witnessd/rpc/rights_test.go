@@ -124,12 +124,12 @@ func TestRights(t *testing.T) {
 // recordingTerm is a term that notes what it is asked.
 type recordingTerm struct {
 	*quickTerm
-	request arbiter.Ask
+	request arbiter.AdminRequest
 }
 
 func (l *recordingTerm) currentTerm() (Term, <-chan struct{}) { return l, l.done }
 
-func (l *recordingTerm) Ask(_ context.Context, a arbiter.Ask) (arbiter.Reply, error) {
+func (l *recordingTerm) Ask(_ context.Context, a arbiter.AdminRequest) (arbiter.Reply, error) {
 	l.request = a
 	return arbiter.Reply{}, arbiter.ErrBusy
 }

@@ -24,7 +24,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
 )
 
-// Options configure a Server. Identity, Place, Authority, TurnedAway and Log are optional.
+// Options configure a Server. Identity, Place, Authority, RejectionReasons and Log are optional.
 type Options struct {
 	Node    string // this node's name
 	Version string
@@ -43,7 +43,7 @@ type Options struct {
 	Place []string
 	// Authority signs host certificates; nil if this node has no CA key.
 	Authority Authority
-	// TurnedAway is called with the reason of each rejected connection or call.
+	// RejectionReasons is called with the reason of each rejected connection or call.
 	TurnedAway func(why string)
 	// Wall returns Unix milliseconds, and Uptime how long this node has been running. No lease depends on either.
 	Wall   func() int64

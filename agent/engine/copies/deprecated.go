@@ -12,14 +12,14 @@ import (
 // Types of release 0.2.0.
 type (
 	Clones = copies.Clones
-	Place  = copies.Place
+	Place  = copies.DataDir
 )
 
 // GlobEscape calls [copies.GlobEscape].
 func GlobEscape(name string) string { return copies.GlobEscape(name) }
 
 // MountPoint calls [copies.MountPoint].
-func MountPoint(name string) (bool, error) { return copies.MountPoint(name) }
+func MountPoint(name string) (bool, error) { return copies.IsMountPoint(name) }
 
 // Rename calls [copies.Rename].
 func Rename(from string, to string) error { return copies.Rename(from, to) }
@@ -28,4 +28,4 @@ func Rename(from string, to string) error { return copies.Rename(from, to) }
 func Resolve(dir string) (string, error) { return copies.Resolve(dir) }
 
 // Stamp calls [copies.Stamp].
-func Stamp() string { return copies.Stamp() }
+func Stamp() string { return copies.Timestamp() }

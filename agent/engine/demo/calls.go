@@ -72,7 +72,7 @@ func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(eng
 			return err
 		}
 		if up := st.Upstream; !up.Follows || up.Address != peer.Address || up.Receiver != peer.Receiver() {
-			_, err := kv.Tell(ctx, e.socketPath(), kv.Order{
+			_, err := kv.SendOrder(ctx, e.socketPath(), kv.Order{
 				Do: kv.Follow, Address: peer.Address, Receiver: peer.Receiver(), System: peer.SystemID,
 				Copy: e.cfg.Rejoin.AllowClone, Keep: e.cfg.Rejoin.KeepDiverged,
 			})
@@ -161,7 +161,7 @@ func (e *Engine) ReleaseCommits(ctx context.Context) error {
 }
 
 func (e *Engine) sendOrder(ctx context.Context, o kv.Order) error {
-	_, err := kv.Tell(ctx, e.socketPath(), o)
+	_, err := kv.SendOrder(ctx, e.socketPath(), o)
 	return err
 }
 
@@ -194,7 +194,7 @@ func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handove
 		}
 		draining, cancel := context.WithTimeout(ctx, timeLeft(ctx)/2)
 		defer cancel()
-		_, err = kv.Tell(draining, e.socketPath(), kv.Order{Do: kv.Drain, Receiver: peer.Receiver()})
+		_, err = kv.SendOrder(draining, e.socketPath(), kv.Order{Do: kv.Drain, Receiver: peer.Receiver()})
 		if err != nil && draining.Err() == nil {
 			return err
 		}

@@ -244,7 +244,7 @@ var errGone = errors.New("demodb exited")
 // queryStatus polls a process, which may still be starting, until it responds or exits or ctx is done.
 func (e *Engine) queryStatus(ctx context.Context, p *serverRun) (kv.Status, error) {
 	for {
-		st, err := kv.Tell(ctx, e.socketPath(), kv.Order{})
+		st, err := kv.SendOrder(ctx, e.socketPath(), kv.Order{})
 		if err == nil && st.PID == p.PID {
 			return st, nil
 		}

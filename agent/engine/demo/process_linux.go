@@ -41,7 +41,7 @@ func listenerPID(socket string) int {
 
 // openProcess opens a handle for a running demodb.
 func openProcess(pid int) (*serverRun, error) {
-	boot, err := process.Boot()
+	boot, err := process.BootID()
 	if err != nil {
 		return nil, err
 	}

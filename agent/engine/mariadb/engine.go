@@ -54,9 +54,9 @@ type Engine struct {
 	settingsSeen runSettingsSeen
 	unpaired     atomic.Bool
 
-	runMu   sync.Mutex    // held while a server becomes the current run
-	polls   turn.Looks    // serializes Observe
-	closing chan struct{} // closed by Close
+	runMu   sync.Mutex        // held while a server becomes the current run
+	polls   turn.HealthChecks // serializes Observe
+	closing chan struct{}     // closed by Close
 	workers sync.WaitGroup
 	logFrom atomic.Int64 // offset in the server log at the last start
 
@@ -100,7 +100,7 @@ func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
 	}
 	e := &Engine{
 		cfg: inst.Config(), log: logger, user: inst.User(), inst: inst, turn: turn.New(),
-		polls: turn.NewLooks(), closing: make(chan struct{}),
+		polls: turn.NewHealthChecks(), closing: make(chan struct{}),
 	}
 	for _, s := range []**sqlconn.Session{
 		&e.adminConn, &e.pollConn, &e.probeConn, &e.healthConn, &e.checkConn, &e.killConn,

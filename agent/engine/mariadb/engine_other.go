@@ -21,5 +21,5 @@ func NewExaminer(Config, *slog.Logger) (engine.Examiner, error) { return nil, er
 // Find finds nothing on this platform.
 func Find() ([]Config, error) { return nil, nil }
 
-// Vacant always fails on this platform.
-func Vacant(Config) error { return errLinuxOnly }
+// CheckEmpty always fails on this platform.
+func CheckEmpty(Config) error { return errLinuxOnly }

@@ -259,7 +259,7 @@ func (f *rejoin) relaxDurability(ctx context.Context) error {
 	if f.cfg.MirrorSync == SyncDisk {
 		return nil
 	}
-	boot, err := process.Boot()
+	boot, err := process.BootID()
 	if err != nil {
 		return err
 	}

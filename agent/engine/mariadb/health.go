@@ -53,7 +53,7 @@ func warnAboutTrial(t *engine.Trial, state *engine.State, code, what string) {
 	if t.Stall() > 0 {
 		warn(state, engine.Warning{
 			Code: code + "_slow", Severity: engine.SeverityWarning,
-			Text: fmt.Sprintf("%s has been pending for more than %v", what, engine.StallShown),
+			Text: fmt.Sprintf("%s has been pending for more than %v", what, engine.StallThreshold),
 		})
 	} else if t.Failed != "" {
 		warn(state, engine.Warning{
@@ -125,7 +125,7 @@ func (e *Engine) observeHealth(ctx context.Context, r *process.Run, state *engin
 	if h.unserved += min(passed, time.Second); !h.rejectsAll {
 		h.unserved = 0
 	}
-	state.Stalled = max(h.write.Stall(), h.connect.Stall(), h.unserved.Truncate(engine.StallShown))
+	state.Stalled = max(h.write.Stall(), h.connect.Stall(), h.unserved.Truncate(engine.StallThreshold))
 	if state.Role == engine.RolePrimary {
 		warnAboutTrial(&h.write, state, "commit", "the agent's test commit")
 		if !h.locked.IsZero() && at.Sub(h.locked) >= lockWarningDelay {

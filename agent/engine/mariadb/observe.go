@@ -229,7 +229,7 @@ func (e *Engine) observePrimary(ctx context.Context, r *process.Run, found sqlco
 	}
 	at := e.mirror.pollStatus(ctx, e, r, address)
 	flushed := engine.Position{Timeline: term, Offset: at.Received.ToEngine().Offset}
-	state.Mirror = engine.MirrorSeen{
+	state.Mirror = engine.MirrorStatus{
 		// A mirror that receives but does not acknowledge would block commits forever.
 		Attached: at.Receiving && at.Acknowledging && (found["held"] != "1" || status.Clients > 0), Flushed: flushed,
 	}

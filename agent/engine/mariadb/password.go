@@ -4,7 +4,7 @@ package mariadb
 
 import "github.com/witnessd/witnessd/agent/engine"
 
-var _ engine.Keyholder = (*Engine)(nil)
+var _ engine.PasswordProvider = (*Engine)(nil)
 
 // Password returns the replication password, which is the same on both hosts.
 func (e *Engine) Password(string) string {

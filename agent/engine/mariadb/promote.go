@@ -315,6 +315,6 @@ func (e *Engine) dataLossRisk() string {
 
 // rebootedUnsynced reports whether the host has rebooted since the mirror ran with relaxed durability.
 func (e *Engine) rebootedUnsynced(n instance.Meta) bool {
-	boot, err := process.Boot()
+	boot, err := process.BootID()
 	return err == nil && n.Boot != "" && boot != n.Boot
 }

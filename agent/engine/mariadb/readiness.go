@@ -119,7 +119,7 @@ func (e *Engine) checkDirectory(what, dir string) error {
 	if err := e.user.CheckWritable(dir); err != nil {
 		return emergency.WithRemedy(fmt.Errorf("%s: %w", what, err), "correct its permissions, or remount it")
 	}
-	if err := owner.CheckRoom(dir, minFreeSpace); err != nil {
+	if err := owner.CheckFreeSpace(dir, minFreeSpace); err != nil {
 		return emergency.WithRemedy(fmt.Errorf("%s: %w", what, err), "free some space")
 	}
 	return nil

@@ -7,5 +7,5 @@ import "github.com/witnessd/witnessd/agent/engine/mariadb/internal/setup"
 // Find discovers the packaged MariaDB server on this host, if any. The configuration lacks only Advertise.
 func Find() ([]Config, error) { return setup.Find() }
 
-// Vacant fails unless the data directory is empty and can receive a clone.
-func Vacant(c Config) error { return setup.CheckEmpty(c) }
+// CheckEmpty fails unless the data directory is empty and can receive a clone.
+func CheckEmpty(c Config) error { return setup.CheckEmpty(c) }

@@ -36,7 +36,7 @@ func (e *Engine) Fence(ctx context.Context) error {
 			e.log.WarnContext(ctx, "first attempt to kill the server failed", slog.Any("error", err))
 		}
 	}
-	err := process.Urgently(func() error { return e.killAll(began.Add(fenceTimeout)) })
+	err := process.WithRealtimePriority(func() error { return e.killAll(began.Add(fenceTimeout)) })
 	if err != nil {
 		return fmt.Errorf("fence: %w", err)
 	}
@@ -61,7 +61,7 @@ func (e *Engine) killAll(until time.Time) error {
 		if len(left) == 0 || wait <= 0 {
 			return nil
 		}
-		if err := process.AwaitEnd(left, wait); err != nil {
+		if err := process.AwaitExit(left, wait); err != nil {
 			return err
 		}
 	}

@@ -74,10 +74,10 @@ func (e *Engine) checkStorage() error {
 
 // checkFreeSpace fails unless the data directory and that of the binary log have so many bytes free.
 func (e *Engine) checkFreeSpace(bytes uint64) error {
-	if err := owner.CheckRoom(e.cfg.DataDir, bytes); err != nil {
+	if err := owner.CheckFreeSpace(e.cfg.DataDir, bytes); err != nil {
 		return err
 	}
-	return owner.CheckRoom(filepath.Dir(e.inst.Resolve(e.inst.ReadMeta().Binlog+".index")), bytes)
+	return owner.CheckFreeSpace(filepath.Dir(e.inst.Resolve(e.inst.ReadMeta().Binlog+".index")), bytes)
 }
 
 // checkOpens fails if a file exists and cannot be opened for writing. It writes nothing.

@@ -102,7 +102,7 @@ func (e *Engine) terminateBlockers(
 			all = append(all, p)
 		}
 	}
-	if err := process.AwaitEnd(all, blockerExitTimeout); err != nil {
+	if err := process.AwaitExit(all, blockerExitTimeout); err != nil {
 		return len(rows), err
 	}
 	// After a long wait the startup process rechecks only once a second. A signal wakes it.

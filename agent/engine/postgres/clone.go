@@ -32,7 +32,7 @@ func (f *follower) clonePrimary(ctx context.Context, why string) error {
 		return fmt.Errorf("%w: %s; set rejoin.allow_clone, or make the copy by hand", engine.ErrNeedsClone, why)
 	}
 	// Before hours of copying, not after them.
-	if mount, err := copies.MountPoint(f.cfg.DataDir); err != nil {
+	if mount, err := copies.IsMountPoint(f.cfg.DataDir); err != nil {
 		return err
 	} else if mount {
 		return fmt.Errorf("clone %s: data_dir, %s, is a mount point, and a copy that is made beside it could not take its "+
@@ -296,5 +296,5 @@ func (e *Engine) finishSwap() error {
 
 // cloneHistory returns the record of clones from this primary.
 func (f *follower) cloneHistory() copies.Clones {
-	return copies.Clones{Place: f.inst.Beside(), Primary: f.peer.Host, Log: f.log}
+	return copies.Clones{DataDir: f.inst.Beside(), Primary: f.peer.Host, Log: f.log}
 }

@@ -67,11 +67,11 @@ func (e *Engine) checkStorage(ctx context.Context, a *attempt) error {
 	if err := e.user.CheckWritableIfExists(paths...); err != nil {
 		return err
 	}
-	if err := owner.CheckRoom(e.inst.Path("pg_wal"), 2*segmentSize); err != nil {
+	if err := owner.CheckFreeSpace(e.inst.Path("pg_wal"), 2*segmentSize); err != nil {
 		return err
 	}
 	for _, dir := range append(spaces, e.cfg.DataDir) {
-		if err := owner.CheckRoom(dir, minDataRoom); err != nil && fsutil.Exists(dir) {
+		if err := owner.CheckFreeSpace(dir, minDataRoom); err != nil && fsutil.Exists(dir) {
 			return err
 		}
 	}

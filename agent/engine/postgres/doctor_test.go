@@ -35,7 +35,7 @@ func (h *host) runDoctor(partner string) map[string]engine.Check {
 	return found
 }
 
-func (h *host) applyFixes(partner string, dry bool) []engine.Mended {
+func (h *host) applyFixes(partner string, dry bool) []engine.Fix {
 	h.t.Helper()
 	x, err := NewExaminer(h.cfg, slog.New(slog.DiscardHandler))
 	check(h.t, err)

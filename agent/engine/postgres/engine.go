@@ -41,7 +41,7 @@ type Engine struct {
 	checkConn   *instance.Session // the connection of the readiness checks
 	closing     chan struct{}     // closed by Close
 	workers     sync.WaitGroup    // work in the background
-	looks       turn.Looks        // of Observe
+	looks       turn.HealthChecks // of Observe
 
 	promotePlan, releasePlan, handoverPlan *plan
 	monitor                                emergency.Monitor
@@ -120,7 +120,7 @@ func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
 		inst: inst, cfg: &inst.Cfg, log: logger, user: inst.User,
 		checker: &checks.Checker{Instance: inst}, drift: drift.New(inst),
 		turn:    turn.New(),
-		looks:   turn.NewLooks(),
+		looks:   turn.NewHealthChecks(),
 		closing: make(chan struct{}),
 	}
 	e.observeConn, e.actionConn, e.warningConn, e.writeConn = instance.NewSession(e.inst), instance.NewSession(e.inst),

@@ -12,9 +12,9 @@ import (
 )
 
 var (
-	_ engine.Sharer    = (*Engine)(nil)
-	_ engine.Keyholder = (*Engine)(nil)
-	_ engine.Comparer  = (*Engine)(nil)
+	_ engine.Sharer           = (*Engine)(nil)
+	_ engine.PasswordProvider = (*Engine)(nil)
+	_ engine.Comparer         = (*Engine)(nil)
 )
 
 // Password returns the replication role's password for the agent of the partner at host:port, or "".

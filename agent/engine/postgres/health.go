@@ -112,12 +112,12 @@ func (e *Engine) checkHealth(
 	h.login.Wait(passed, h.loginDue || at.Sub(h.login.Ended) >= pause,
 		func() bool { h.loginDue = false; return e.startProbe(ctx, r, &h.login, e.probeLogin) })
 	if errors.Is(h.loginErr, engine.ErrHung) {
-		h.unusable += min(passed, engine.StallShown) // Time in which the agent was stalled does not count.
+		h.unusable += min(passed, engine.StallThreshold) // Time in which the agent was stalled does not count.
 	} else {
 		h.unusable = 0
 	}
 	stalled := max(h.write.Stall(), h.knock.Stall()-h.greetingDelay)
-	if h.unusable >= engine.StallShown {
+	if h.unusable >= engine.StallThreshold {
 		stalled = max(stalled, h.unusable)
 	}
 	return stalled, h.warningsLocked(primary)

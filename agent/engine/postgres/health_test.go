@@ -40,7 +40,7 @@ func TestHungDisk(t *testing.T) {
 	a, _ := newPair(t, s.under())
 	a.watched(3*time.Second, func(engine.State) bool { return false })
 	a.awaitState("a well disk", func(st engine.State) bool { return st.Stalled == 0 && warningText(st) == "" })
-	began := time.Now().Add(-engine.StallShown) // What was tried then may take part in it.
+	began := time.Now().Add(-engine.StallThreshold) // What was tried then may take part in it.
 	fix := s.do("hang")
 	got := a.watched(ample, func(st engine.State) bool {
 		if st.Stalled > time.Since(began) {

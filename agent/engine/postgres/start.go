@@ -173,7 +173,7 @@ func (e *Engine) awaitReaped(ctx context.Context) error {
 			return nil // Missing or invalid; PostgreSQL handles that itself.
 		}
 		if p, err := process.Read(file.PID); err != nil || !e.ownsProcess(file.PID) || !p.Dead() &&
-			!process.Leaving(file.PID) {
+			!process.IsExiting(file.PID) {
 			return nil // Gone, or another process, which PostgreSQL handles itself.
 		}
 		if err := postmaster.Pause(ctx); err != nil {

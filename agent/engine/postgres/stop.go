@@ -50,7 +50,7 @@ func (e *Engine) Fence(ctx context.Context) error {
 	// A caller that gave up must not leave a half-fenced server behind.
 	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), fenceTimeout, errStillThere)
 	defer cancel()
-	if err := process.Urgently(func() error { return e.killServer(ctx, fenceGrace) }); err != nil {
+	if err := process.WithRealtimePriority(func() error { return e.killServer(ctx, fenceGrace) }); err != nil {
 		return fmt.Errorf("fence: %w", err)
 	}
 	// The gate lies there already, unless a promotion was cut short; but the disk may hang.
@@ -114,7 +114,7 @@ func (e *Engine) killServer(ctx context.Context, grace time.Duration) error {
 				return err
 			}
 		}
-		if err := process.AwaitEnd(all, killInterval); err != nil {
+		if err := process.AwaitExit(all, killInterval); err != nil {
 			return err
 		}
 	}

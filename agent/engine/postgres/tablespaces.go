@@ -94,7 +94,7 @@ func (t tablespace) prepare(user owner.User) error {
 		return fmt.Errorf("make room for tablespace %s, which lies at %s at the primary: %w; %s must exist on this "+
 			"host, and the agent must be allowed to write there", t.name, t.source, err, filepath.Dir(t.base))
 	}
-	mount, err := copies.MountPoint(t.base)
+	mount, err := copies.IsMountPoint(t.base)
 	if err != nil {
 		return report(err)
 	}
@@ -122,7 +122,7 @@ const cloneMark = ".witness-clone"
 // placeTablespaces moves a complete clone's tablespaces to their final paths. Each link changes first, so that cleanup
 // after an interruption can find them.
 func (f *follower) placeTablespaces(dir string, spaces []tablespace) error {
-	mark := f.cfg.DataDir + " " + copies.Stamp() + "\n"
+	mark := f.cfg.DataDir + " " + copies.Timestamp() + "\n"
 	if err := f.writeCloneMark(dir, mark); err != nil {
 		return err
 	}
@@ -132,7 +132,7 @@ func (f *follower) placeTablespaces(dir string, spaces []tablespace) error {
 		}
 		final := t.base
 		if empty, err := fsutil.EmptyDir(final); err != nil || !empty {
-			for final = t.base + copiedSuffix + copies.Stamp(); fsutil.Exists(final); final += "x" {
+			for final = t.base + copiedSuffix + copies.Timestamp(); fsutil.Exists(final); final += "x" {
 				continue
 			}
 		}

@@ -31,7 +31,7 @@ import (
 // primary.
 //
 // It never touches a standby or an instance that an agent manages.
-func Vacate(ctx context.Context, cfg Config, partner string, all bool) ([]engine.Mended, error) {
+func Vacate(ctx context.Context, cfg Config, partner string, all bool) ([]engine.Fix, error) {
 	e, err := New(cfg, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, err
@@ -48,7 +48,7 @@ type vacater struct {
 	copy    bool            // it is in recovery
 	partner string
 	all     bool
-	done    []engine.Mended
+	done    []engine.Fix
 }
 
 func (v *vacater) vacate(ctx context.Context) error {
@@ -61,7 +61,7 @@ func (v *vacater) vacate(ctx context.Context) error {
 		return errors.New("an agent has managed this cluster: it is left as it is. To have it in a pair again, repeat the " +
 			"command without --mirror: the new pair makes it the copy. For an ordinary database see witness-agent free")
 	}
-	if mount, err := copies.MountPoint(v.cfg.DataDir); err != nil {
+	if mount, err := copies.IsMountPoint(v.cfg.DataDir); err != nil {
 		return err
 	} else if mount {
 		return errors.New("it is a mount point; a clone could not take its place. Set data_dir to a directory below it")
@@ -203,7 +203,7 @@ const setAsideInfix = ".before-setup-"
 // setAside moves the stopped cluster to a name beside its own, where it stays until a person deletes it.
 func (v *vacater) setAside(ctx context.Context, proved bool) error {
 	dir := v.cfg.DataDir
-	aside := dir + setAsideInfix + copies.Stamp()
+	aside := dir + setAsideInfix + copies.Timestamp()
 	err := copies.Rename(dir, aside)
 	if proved && errors.Is(err, unix.EXDEV) {
 		return v.clearDataDir(dir) // A container's file system moves no directory of its image.
@@ -220,7 +220,7 @@ func (v *vacater) setAside(ctx context.Context, proved bool) error {
 	if !proved {
 		what = "move the cluster to " + aside
 	}
-	v.done = append(v.done, engine.Mended{What: what, How: "its server is stopped"})
+	v.done = append(v.done, engine.Fix{What: what, How: "its server is stopped"})
 	return nil
 }
 
@@ -233,7 +233,7 @@ func (v *vacater) clearDataDir(dir string) error {
 	if err != nil {
 		return fmt.Errorf("empty the data directory: %w", err)
 	}
-	v.done = append(v.done, engine.Mended{What: "delete the empty cluster in " + dir,
+	v.done = append(v.done, engine.Fix{What: "delete the empty cluster in " + dir,
 		How: "its server is stopped"})
 	return nil
 }

@@ -22,7 +22,7 @@ func TestVacate(t *testing.T) {
 	const partner = "127.0.0.9:5432" // Only its address matters, which pg_hba.conf does not let in yet.
 	rules := filepath.Join(d.etc, "pg_hba.conf")
 	cfg := d.cfg
-	vacate := func(all bool) ([]engine.Mended, error) { return Vacate(within(t, ample), cfg, partner, all) }
+	vacate := func(all bool) ([]engine.Fix, error) { return Vacate(within(t, ample), cfg, partner, all) }
 	refused := func(want ...string) {
 		t.Helper()
 		run, hba := d.observeState().Run, files(t, d.etc)

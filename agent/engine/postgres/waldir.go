@@ -42,12 +42,12 @@ func (f *follower) createWALDir() (string, error) {
 		return "", nil
 	}
 	base := ownSuffixes().ReplaceAllString(own, "")
-	if mount, err := copies.MountPoint(own); err != nil {
+	if mount, err := copies.IsMountPoint(own); err != nil {
 		return "", fmt.Errorf("find this host's WAL disk: %w", err)
 	} else if mount {
 		base = filepath.Join(own, "pg_wal")
 	}
-	dir := base + copiedSuffix + copies.Stamp()
+	dir := base + copiedSuffix + copies.Timestamp()
 	for fsutil.Exists(dir) {
 		dir += "x"
 	}

@@ -21,13 +21,13 @@ type (
 )
 
 // AwaitEnd calls [process.AwaitEnd].
-func AwaitEnd(all []Process, limit time.Duration) error { return process.AwaitEnd(all, limit) }
+func AwaitEnd(all []Process, limit time.Duration) error { return process.AwaitExit(all, limit) }
 
 // Boot calls [process.Boot].
-func Boot() (string, error) { return process.Boot() }
+func Boot() (string, error) { return process.BootID() }
 
 // Leaving calls [process.Leaving].
-func Leaving(pid int) bool { return process.Leaving(pid) }
+func Leaving(pid int) bool { return process.IsExiting(pid) }
 
 // NewRun calls [process.NewRun].
 func NewRun(pid int, child *os.Process) (*Run, error) { return process.NewRun(pid, child) }
@@ -39,7 +39,7 @@ func NewWatcher() (*Watcher, error) { return process.NewWatcher() }
 func Read(pid int) (Process, error) { return process.Read(pid) }
 
 // Take calls [process.Take].
-func Take(pid int) (*Handle, error) { return process.Take(pid) }
+func Take(pid int) (*Handle, error) { return process.Open(pid) }
 
 // Urgently calls [process.Urgently].
-func Urgently(work func() error) error { return process.Urgently(work) }
+func Urgently(work func() error) error { return process.WithRealtimePriority(work) }

@@ -91,7 +91,7 @@ func (c Change[S]) sendStatements(ctx context.Context, client *Client, s S) (las
 		statements = c.Statements(s)
 	}
 	for _, last = range statements {
-		err := client.Bounded(ctx, last, cmp.Or(c.Patience, commandTimeout))
+		err := client.ExecWithTimeout(ctx, last, cmp.Or(c.Patience, commandTimeout))
 		if err != nil && (!c.MayPass(err) || ClassOf(err) == ClassUnreachable) {
 			return last, err
 		}
@@ -121,7 +121,7 @@ func (c Change[S]) awaitEffect(ctx context.Context, timeout, longest time.Durati
 		if clock.Since(still) > timeout || clock.Since(begun) > longest {
 			return s, false, nil
 		}
-		if err := clock.Sleep(ctx, LookPause); err != nil {
+		if err := clock.Sleep(ctx, PollInterval); err != nil {
 			return s, false, err
 		}
 	}

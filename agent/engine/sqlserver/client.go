@@ -78,8 +78,8 @@ func (c *Client) Exec(ctx context.Context, s Statement) error {
 	return c.exec(ctx, c.commands, commandTimeout, s)
 }
 
-// Bounded is Exec with a timeout.
-func (c *Client) Bounded(ctx context.Context, s Statement, timeout time.Duration) error {
+// ExecWithTimeout is Exec with a timeout.
+func (c *Client) ExecWithTimeout(ctx context.Context, s Statement, timeout time.Duration) error {
 	return c.exec(ctx, c.commands, timeout, s)
 }
 

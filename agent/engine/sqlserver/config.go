@@ -141,10 +141,10 @@ func Default() Config {
 	}
 }
 
-// TakeWords normalizes the spelling of enumerated values.
-func (c *Config) TakeWords() {
-	c.Encrypt = textfile.Word(c.Encrypt, encryptStrict, encryptTrue, encryptFalse, encryptDisable)
-	c.Policy = textfile.Word(c.Policy, PolicyBounded, PolicyStrict)
+// NormalizeEnums normalizes the spelling of enumerated values.
+func (c *Config) NormalizeEnums() {
+	c.Encrypt = textfile.MatchWord(c.Encrypt, encryptStrict, encryptTrue, encryptFalse, encryptDisable)
+	c.Policy = textfile.MatchWord(c.Policy, PolicyBounded, PolicyStrict)
 }
 
 // Address is where others reach the instance.
@@ -161,7 +161,7 @@ func (c Config) ConnectAddress() string {
 		return c.Connect
 	}
 	host, port, err := net.SplitHostPort(c.Listen)
-	if err == nil && engine.AnyHost(host) {
+	if err == nil && engine.IsWildcardHost(host) {
 		return net.JoinHostPort("127.0.0.1", port)
 	}
 	return c.Listen
@@ -241,10 +241,10 @@ func (c Config) validateAddresses() (errs []error) {
 			addError("%s (%q) must be host:port, also for a named instance, which needs a fixed port: %w", a.key, a.address, err)
 		}
 	}
-	if host, _, err := net.SplitHostPort(c.Advertise); err == nil && engine.AnyHost(host) {
+	if host, _, err := net.SplitHostPort(c.Advertise); err == nil && engine.IsWildcardHost(host) {
 		addError("advertise (%q) must name a host: the partner's agent connects to it", c.Advertise)
 	}
-	if host, _, err := net.SplitHostPort(c.Listen); err == nil && engine.AnyHost(host) && c.Advertise == "" {
+	if host, _, err := net.SplitHostPort(c.Listen); err == nil && engine.IsWildcardHost(host) && c.Advertise == "" {
 		addError("listen (%q) is a wildcard address, so advertise must be set to the address that other hosts use", c.Listen)
 	}
 	return errs

@@ -211,7 +211,7 @@ func (c connector) answersPrelogin(ctx context.Context) bool {
 func (c Config) readPassword() (string, error) {
 	switch {
 	case c.PasswordFile != "":
-		password, err := textfile.Secret(c.PasswordFile)
+		password, err := textfile.ReadSecret(c.PasswordFile)
 		if err != nil {
 			return "", fmt.Errorf("read password_file: %w", err)
 		}

@@ -213,7 +213,7 @@ func TestHealthOnTheFake(t *testing.T) {
 		h := sqlserver.NewHealth(cfg, c)
 		// The first round of checks is complete once the queues are known and a second has passed.
 		sqlservertest.Eventually(t, s.what, func() (bool, string) {
-			v := h.Note(t.Context(), sqlserver.Seen{
+			v := h.Note(t.Context(), sqlserver.HealthInput{
 				Run: "1", Primary: true, MirrorReady: true, HoldUp: 5 * time.Second,
 				Databases: []sqlserver.DatabaseRow{{Name: "d", State: "ONLINE"}},
 			})

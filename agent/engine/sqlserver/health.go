@@ -42,8 +42,8 @@ const (
 	maxStallStep = 1200 * time.Millisecond
 )
 
-// Seen is the result of an engine's poll, as input for Health.
-type Seen struct {
+// HealthInput is the result of an engine's poll, as input for Health.
+type HealthInput struct {
 	// Run differs after every start of the instance.
 	Run string
 	// Primary is true if the instance accepts writes.
@@ -151,7 +151,7 @@ func (h *Health) Close() {
 
 // Note records a poll, starts the checks that are due, and returns the current verdict. It does not block, and
 // uses only the values of ctx.
-func (h *Health) Note(ctx context.Context, seen Seen) Verdict {
+func (h *Health) Note(ctx context.Context, seen HealthInput) Verdict {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	at := clock.Now()
@@ -170,7 +170,7 @@ func (h *Health) Note(ctx context.Context, seen Seen) Verdict {
 	}
 	v := Verdict{ServeIn: ServeIn(h.lags), Lags: slices.Clone(h.lags), Problems: h.problemsLocked(seen)}
 	for _, p := range v.Problems {
-		v.Warnings = append(v.Warnings, Sentence(p.Text, p.Remedy))
+		v.Warnings = append(v.Warnings, JoinParts(p.Text, p.Remedy))
 	}
 	if h.hasFaultLocked(seen) {
 		h.faultDuration += passed
@@ -209,7 +209,7 @@ func (t *periodicCheck) addElapsed(passed time.Duration) {
 }
 
 // startChecksLocked starts the checks that are due.
-func (h *Health) startChecksLocked(at time.Time, seen Seen) {
+func (h *Health) startChecksLocked(at time.Time, seen HealthInput) {
 	h.startCheckLocked(at, h.diagnostics, diagnosticsInterval, func(ctx context.Context) error {
 		rows, err := h.client.Diagnostics(ctx)
 		return h.storeResult(seen.Run, err, func() { h.components = rows })
@@ -231,7 +231,7 @@ func (h *Health) startChecksLocked(at time.Time, seen Seen) {
 }
 
 // readCounters reads the queue and transaction log counters.
-func (h *Health) readCounters(ctx context.Context, seen Seen) error {
+func (h *Health) readCounters(ctx context.Context, seen HealthInput) error {
 	logs, err := h.client.LogsUsed(ctx)
 	if err != nil {
 		return err
@@ -289,7 +289,7 @@ func (h *Health) startCheckLocked(
 }
 
 // hasFaultLocked reports a fault that a failover would fix.
-func (h *Health) hasFaultLocked(seen Seen) bool {
+func (h *Health) hasFaultLocked(seen HealthInput) bool {
 	if !seen.Primary || !seen.MirrorReady {
 		return false
 	}
@@ -319,7 +319,7 @@ const (
 )
 
 // stallDurationLocked returns how long the instance has been failing.
-func (h *Health) stallDurationLocked(seen Seen) time.Duration {
+func (h *Health) stallDurationLocked(seen HealthInput) time.Duration {
 	most := h.faultDuration
 	if h.level >= LevelSilent {
 		most = max(most, h.diagnostics.waited-diagnosticsTimeout)
@@ -336,7 +336,7 @@ func (h *Health) stallDurationLocked(seen Seen) time.Duration {
 }
 
 // problemsLocked returns all warnings, including those that the agent does not act on.
-func (h *Health) problemsLocked(seen Seen) []engine.Warning {
+func (h *Health) problemsLocked(seen HealthInput) []engine.Warning {
 	list := append(databaseWarnings(seen.Databases), diagnosticWarnings(h.components)...)
 	warn := func(code, text, remedy string) {
 		list = append(list, engine.Warning{Code: code, Severity: engine.SeverityWarning, Text: text, Remedy: remedy})

@@ -22,7 +22,7 @@ func warningTexts(list []engine.Warning) string {
 	for _, w := range list {
 		all = append(all, w.Text)
 	}
-	return Sentence(all...)
+	return JoinParts(all...)
 }
 
 func TestDurabilityWarnings(t *testing.T) {
@@ -236,28 +236,30 @@ func serverError(number int32) error {
 }
 
 func TestHealthStalls(t *testing.T) {
-	healthy := Seen{Run: "1", Primary: true, MirrorReady: true, HoldUp: 10 * time.Second, Databases: []DatabaseRow{{Name: "d", State: DatabaseOnline}}}
+	healthy := HealthInput{Run: "1", Primary: true, MirrorReady: true, HoldUp: 10 * time.Second, Databases: []DatabaseRow{{Name: "d", State: DatabaseOnline}}}
 	for _, c := range []struct {
 		what   string
 		sick   func(*stubInstance)
-		seen   func(*Seen)
+		seen   func(*HealthInput)
 		stalls bool
 		word   string
 	}{
 		{"well", nil, nil, false, ""},
 		{"diagnostics hang", func(p *stubInstance) { p.hang = "diagnostics" }, nil, true, "sp_server_diagnostics has not answered"},
-		{"diagnostics hang on a mirror", func(p *stubInstance) { p.hang = "diagnostics" }, func(s *Seen) { s.Primary = false }, true, "has not answered"},
+		{"diagnostics hang on a mirror", func(p *stubInstance) { p.hang = "diagnostics" }, func(s *HealthInput) { s.Primary = false }, true, "has not answered"},
 		{"a write hangs", func(p *stubInstance) { p.hang = "probe" }, nil, true, "d has taken no write for"},
-		{"a write hangs, but may wait for the mirror without end", func(p *stubInstance) { p.hang = "probe" }, func(s *Seen) { s.HoldUp = -1 }, false, "d has taken no write for"},
-		{"a write hangs on a mirror, where nobody writes", func(p *stubInstance) { p.hang = "probe" }, func(s *Seen) { s.Primary = false }, false, ""},
+		{"a write hangs, but may wait for the mirror without end", func(p *stubInstance) { p.hang = "probe" }, func(s *HealthInput) { s.HoldUp = -1 }, false, "d has taken no write for"},
+		{"a write hangs on a mirror, where nobody writes", func(p *stubInstance) { p.hang = "probe" }, func(s *HealthInput) { s.Primary = false }, false, ""},
 		{"the disk is bad", func(p *stubInstance) { p.probe = serverError(823) }, nil, true, "823"},
-		{"the disk is bad, and so may be the mirror", func(p *stubInstance) { p.probe = serverError(823) }, func(s *Seen) { s.MirrorReady = false }, false, "823"},
+		{"the disk is bad, and so may be the mirror", func(p *stubInstance) { p.probe = serverError(823) }, func(s *HealthInput) { s.MirrorReady = false }, false, "823"},
 		{"the log is full, and the mirror's is too", func(p *stubInstance) { p.probe = serverError(9002) }, nil, false, "9002"},
 		{"system in error", func(p *stubInstance) { p.diagnostics = []DiagnosticRow{{"system", "error"}} }, nil, true, "error for system"},
 		{"resource in error, which is above the level", func(p *stubInstance) { p.diagnostics = []DiagnosticRow{{"resource", "error"}} }, nil, false, "error for resource"},
-		{"system in error, no mirror to take over", func(p *stubInstance) { p.diagnostics = []DiagnosticRow{{"system", "error"}} }, func(s *Seen) { s.MirrorReady = false }, false, "error for system"},
-		{"a database is suspect", nil, func(s *Seen) { s.Databases = []DatabaseRow{{Name: "d", State: DatabaseSuspect}} }, true, "d is SUSPECT"},
-		{"a mirror is restoring", nil, func(s *Seen) { s.Primary, s.Databases = false, []DatabaseRow{{Name: "d", State: DatabaseRestoring}} }, false, ""},
+		{"system in error, no mirror to take over", func(p *stubInstance) { p.diagnostics = []DiagnosticRow{{"system", "error"}} }, func(s *HealthInput) { s.MirrorReady = false }, false, "error for system"},
+		{"a database is suspect", nil, func(s *HealthInput) { s.Databases = []DatabaseRow{{Name: "d", State: DatabaseSuspect}} }, true, "d is SUSPECT"},
+		{"a mirror is restoring", nil, func(s *HealthInput) {
+			s.Primary, s.Databases = false, []DatabaseRow{{Name: "d", State: DatabaseRestoring}}
+		}, false, ""},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
@@ -323,9 +325,9 @@ func TestHealthIgnoresAStaleConnection(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		h := newHealth(Default(), &restarted{})
 		defer h.Close()
-		h.Note(t.Context(), Seen{Run: "2"})
+		h.Note(t.Context(), HealthInput{Run: "2"})
 		synctest.Wait()
-		if v := h.Note(t.Context(), Seen{Run: "2"}); len(v.Problems) > 0 {
+		if v := h.Note(t.Context(), HealthInput{Run: "2"}); len(v.Problems) > 0 {
 			t.Errorf("%+v", v.Problems)
 		}
 	})
@@ -338,7 +340,7 @@ func TestHealthCountsOnlyLooks(t *testing.T) {
 		cfg := Default()
 		cfg.Probe = []string{"d"}
 		h := newHealth(cfg, p)
-		seen := Seen{Run: "1", Primary: true, HoldUp: 0}
+		seen := HealthInput{Run: "1", Primary: true, HoldUp: 0}
 		h.Note(t.Context(), seen)
 		time.Sleep(time.Hour)
 		if v := h.Note(t.Context(), seen); v.Stalled > maxStallStep {
@@ -358,7 +360,7 @@ func TestHealthLeavesTheMirrorsPartOut(t *testing.T) {
 		cfg.Probe = []string{"d"}
 		h := newHealth(cfg, &stubInstance{hang: "probe"})
 		defer h.Close()
-		seen := Seen{Run: "1", Primary: true, HoldUp: 10 * time.Second}
+		seen := HealthInput{Run: "1", Primary: true, HoldUp: 10 * time.Second}
 		for second := range 20 {
 			v := h.Note(t.Context(), seen)
 			if stalls := v.Stalled > 0; stalls != (second >= 11) {

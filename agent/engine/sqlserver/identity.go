@@ -42,7 +42,7 @@ func (c Config) Unit(rows []MirroringRow) []MirroringRow {
 
 // DatabaseState describes a session in the terms of Lync's Get-CsDatabaseMirrorState.
 func (c Config) DatabaseState(r MirroringRow, lag Lag) engine.DatabaseState {
-	s := engine.DatabaseState{Name: r.Database, Sets: c.SetsOf(r.Database), Role: Titled(r.Role), Status: Titled(r.State)}
+	s := engine.DatabaseState{Name: r.Database, Sets: c.SetsOf(r.Database), Role: PascalCase(r.Role), Status: PascalCase(r.State)}
 	var detail []string
 	if r.DatabaseState != DatabaseOnline && (r.Role == RolePrincipal || r.DatabaseState != DatabaseRestoring) {
 		detail = append(detail, r.DatabaseState)
@@ -60,8 +60,8 @@ func (c Config) DatabaseState(r MirroringRow, lag Lag) engine.DatabaseState {
 	return s
 }
 
-// Titled converts a catalog value to the spelling of Lync's cmdlets: PENDING_FAILOVER becomes PendingFailover.
-func Titled(word string) string {
+// PascalCase converts a catalog value to the spelling of Lync's cmdlets: PENDING_FAILOVER becomes PendingFailover.
+func PascalCase(word string) string {
 	var text strings.Builder
 	for part := range strings.SplitSeq(strings.ReplaceAll(word, " ", "_"), "_") {
 		if part != "" {
@@ -71,7 +71,7 @@ func Titled(word string) string {
 	return text.String()
 }
 
-// Sentence joins the non-empty parts with semicolons.
-func Sentence(parts ...string) string {
+// JoinParts joins the non-empty parts with semicolons.
+func JoinParts(parts ...string) string {
 	return strings.Join(slices.DeleteFunc(slices.Clone(parts), func(s string) bool { return s == "" }), "; ")
 }

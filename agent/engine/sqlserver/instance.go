@@ -26,8 +26,8 @@ const (
 	// idleStopInterval rate-limits calls of Stop that have nothing to do, because the agent repeats them
 	// immediately.
 	idleStopInterval = 200 * time.Millisecond
-	// LookPause is the poll interval while waiting for a change.
-	LookPause = 50 * time.Millisecond
+	// PollInterval is the poll interval while waiting for a change.
+	PollInterval = 50 * time.Millisecond
 )
 
 var (
@@ -187,8 +187,8 @@ func (i *Instance) AssumeRole(ctx context.Context, what string, do func(context.
 	return nil
 }
 
-// CutShort cancels the running call with [engine.ErrFenced].
-func (i *Instance) CutShort() {
+// CancelCall cancels the running call with [engine.ErrFenced].
+func (i *Instance) CancelCall() {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.cancelCall != nil {
@@ -224,7 +224,7 @@ func Running[L any](ctx context.Context, i *Instance, look func(context.Context)
 		case Refusal(err) == "" || clock.Since(lastDown) > i.Settle:
 			return l, err
 		}
-		if err := clock.Sleep(ctx, LookPause); err != nil {
+		if err := clock.Sleep(ctx, PollInterval); err != nil {
 			return l, err
 		}
 	}
@@ -331,7 +331,7 @@ func Until[L any](
 		if clock.Since(begun) > timeout || ClassOf(err) == ClassLogin {
 			return l, false, err
 		}
-		if err := clock.Sleep(ctx, LookPause); err != nil {
+		if err := clock.Sleep(ctx, PollInterval); err != nil {
 			return l, false, err
 		}
 	}

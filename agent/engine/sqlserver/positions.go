@@ -36,13 +36,13 @@ func (v Vector) sum() uint64 {
 	return total
 }
 
-// Looks maps LSN vectors to scalar positions. A pair's databases fail over together but have separate transaction
-// logs, so a position stands for one poll of every database's end of log. Looks keeps the recent samples and
-// gives each distinct one a higher number. The mirror has reached a position when it has reached every LSN of
-// that sample.
+// PositionHistory maps LSN vectors to scalar positions. A pair's databases fail over together but have separate
+// transaction logs, so a position stands for one poll of every database's end of log. Looks keeps the recent
+// samples and gives each distinct one a higher number. The mirror has reached a position when it has reached every
+// LSN of that sample.
 //
 // The zero value is ready to use. It is not safe for concurrent use.
-type Looks struct {
+type PositionHistory struct {
 	samples []sample
 }
 
@@ -52,7 +52,7 @@ type sample struct {
 }
 
 // At records this host's end-of-log LSNs and returns their position.
-func (l *Looks) At(vector Vector) uint64 {
+func (l *PositionHistory) At(vector Vector) uint64 {
 	if len(l.samples) > 0 {
 		last := l.samples[len(l.samples)-1]
 		if maps.Equal(last.vector, vector) {
@@ -76,7 +76,7 @@ func (l *Looks) At(vector Vector) uint64 {
 }
 
 // Reached returns the position of the newest sample that the mirror's vector covers, or 0 if it covers none.
-func (l *Looks) Reached(vector Vector) uint64 {
+func (l *PositionHistory) Reached(vector Vector) uint64 {
 	for _, look := range slices.Backward(l.samples) {
 		if vector.Covers(look.vector) {
 			return look.number
@@ -86,7 +86,7 @@ func (l *Looks) Reached(vector Vector) uint64 {
 }
 
 // Forget drops all samples. The transaction logs may have forked after a role switch or restart.
-func (l *Looks) Forget() { l.samples = nil }
+func (l *PositionHistory) Forget() { l.samples = nil }
 
 // Number returns a position without recording it, for a host that has no mirror to compare with.
 func (v Vector) Number() uint64 { return v.sum() }

@@ -9,7 +9,7 @@ import (
 
 func TestLooks(t *testing.T) {
 	v := func(a, b uint32) Vector { return Vector{"a": {1, a, 1}, "b": {1, b, 1}} }
-	var l Looks
+	var l PositionHistory
 	first := l.At(v(10, 10))
 	second := l.At(v(10, 20))
 	third := l.At(v(30, 20))
@@ -41,7 +41,7 @@ func TestLooks(t *testing.T) {
 
 // Samples that differ only in the slot need different positions, or the mirror would appear to have the later one.
 func TestLooksSlot(t *testing.T) {
-	var l Looks
+	var l PositionHistory
 	early, late := Vector{"a": {1, 5, 1}}, Vector{"a": {1, 5, 9}}
 	first, second := l.At(early), l.At(late)
 	if got := l.Reached(early); got != first || first == second {
@@ -51,7 +51,7 @@ func TestLooksSlot(t *testing.T) {
 
 // An LSN that moves backwards means a new history, which invalidates earlier samples.
 func TestLooksGoBack(t *testing.T) {
-	var l Looks
+	var l PositionHistory
 	l.At(Vector{"a": {5, 1, 1}})
 	now := l.At(Vector{"a": {4, 1, 1}})
 	if got := l.Reached(Vector{"a": {5, 1, 1}}); got != now {
@@ -75,7 +75,7 @@ func TestLooksGoBack(t *testing.T) {
 func TestLooksAreSafe(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 200 {
-		var l Looks
+		var l PositionHistory
 		vectors := map[uint64]Vector{}
 		primary := Vector{"a": {1, 1, 1}, "b": {1, 1, 1}, "c": {1, 1, 1}}
 		mirror := Vector{"a": {1, 1, 1}, "b": {1, 1, 1}, "c": {1, 1, 1}}

@@ -9,7 +9,7 @@ import (
 
 // Types of release 0.2.0.
 type (
-	Looks = turn.Looks
+	Looks = turn.HealthChecks
 	Turn  = turn.Turn
 )
 
@@ -17,4 +17,4 @@ type (
 func New() *Turn { return turn.New() }
 
 // NewLooks calls [turn.NewLooks].
-func NewLooks() Looks { return turn.NewLooks() }
+func NewLooks() Looks { return turn.NewHealthChecks() }

@@ -46,7 +46,7 @@ func servingStatus(left time.Duration) InstanceStatus {
 	return InstanceStatus{
 		Name: "main", Until: hold.Instant(time.Hour).Add(left), Lease: 3 * time.Second, Fence: "kernel",
 		Status: hold.Status{Name: "payroll", Managed: true, Epoch: 4, Primary: true, Serving: true, ServesFor: left,
-			Right: hold.RightLeased, Engine: hold.Look{Running: true, Role: hold.RolePrimary, Timeline: 3}},
+			Right: hold.RightLeased, Engine: hold.Observation{Running: true, Role: hold.RolePrimary, Timeline: 3}},
 	}
 }
 
@@ -54,8 +54,8 @@ func servingStatus(left time.Duration) InstanceStatus {
 func followingStatus(lag uint64) InstanceStatus {
 	return InstanceStatus{
 		Name: "main", Lease: 3 * time.Second, Fence: "kernel", PeerAt: hold.Instant(time.Hour),
-		Peer: hold.Look{Running: true, Role: hold.RolePrimary, Timeline: 3, Position: 5 << 20},
-		Status: hold.Status{Name: "payroll", Managed: true, Epoch: 4, Following: true, Engine: hold.Look{
+		Peer: hold.Observation{Running: true, Role: hold.RolePrimary, Timeline: 3, Position: 5 << 20},
+		Status: hold.Status{Name: "payroll", Managed: true, Epoch: 4, Following: true, Engine: hold.Observation{
 			Running: true, Role: hold.RoleMirror, Timeline: 3, Position: 5 << 20, Replayed: 5<<20 - lag,
 			Following: true, Promotable: true}},
 	}

@@ -32,8 +32,8 @@ type InstanceStatus struct {
 	Watchdog  bool
 	Gate      string // where the instance's gate listens; empty: it has none
 
-	Peer   hold.Look    // the partner's latest report of its database
-	PeerAt hold.Instant // when Peer was received; 0: never
+	Peer   hold.Observation // the partner's latest report of its database
+	PeerAt hold.Instant     // when Peer was received; 0: never
 }
 
 // isFresh reports whether the loop has published recently.

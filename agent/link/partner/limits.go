@@ -55,7 +55,7 @@ func (p *Partners) wrapListener(l net.Listener) (net.Listener, credentials.Trans
 			Shake: wire.OpenTimeout, Chance: 100 * time.Millisecond, ShakesOfOne: 32, Shakes: 512,
 			OpenOf: func(identity.Identity) int { return 16 },
 		},
-	}), admission.Inside()
+	}), admission.ServerCredentials()
 }
 
 // inboundPeer holds the limits of a partner that connects to this host. With --insecure all callers share one,

@@ -50,7 +50,7 @@ type loop struct {
 	odd string
 }
 
-func (l *loop) ask(_ context.Context, from string, says []hold.Says) ([]hold.Says, error) {
+func (l *loop) ask(_ context.Context, from string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, s := range says {
@@ -116,7 +116,7 @@ func FuzzLink(f *testing.F) {
 func serveLink(f *testing.F, l *loop) witnessv1.PartnerServiceClient {
 	f.Helper()
 	p := NewPartners(Options{Host: "db2", Start: "1", OnAsk: l.ask,
-		OnAnswer: func(string, uint64, []hold.Says) {}})
+		OnAnswer: func(string, uint64, []hold.PartnerMessage) {}})
 	listener := bufconn.Listen(1 << 20)
 	ctx, cancel := context.WithCancel(context.Background())
 	served := make(chan error, 1)

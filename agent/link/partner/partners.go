@@ -26,10 +26,10 @@ type Options struct {
 	Identity *identity.Keeper
 
 	// OnAnswer hands over a partner's answer to the request that was sent with that sequence.
-	OnAnswer func(partner string, sequence uint64, says []hold.Says)
+	OnAnswer func(partner string, sequence uint64, says []hold.PartnerMessage)
 	// OnAsk answers a partner's request, and must return when ctx is canceled. After a timeout or an error the
 	// request is dropped, and the partner retries with its next heartbeat.
-	OnAsk func(ctx context.Context, from string, says []hold.Says) ([]hold.Says, error)
+	OnAsk func(ctx context.Context, from string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error)
 	// OnDescribe returns the description of the instance paired with partner, or nil. It must not block. partner
 	// is empty if unauthenticated. May be nil.
 	OnDescribe func(partner, pair string) []byte
@@ -163,7 +163,7 @@ func (p *Partners) reconcileLinks(ctx context.Context, running *sync.WaitGroup) 
 // Send sends a request to a partner. It never waits. While there is no link nothing is sent: by the time there
 // is, the request would be old. Its answer, if there is one, comes to OnAnswer with the sequence, which must
 // rise with every request to the same host.
-func (p *Partners) Send(host string, sequence uint64, says []hold.Says) {
+func (p *Partners) Send(host string, sequence uint64, says []hold.PartnerMessage) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if c := p.callers[host]; c != nil && c.out != nil {

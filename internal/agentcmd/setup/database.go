@@ -151,7 +151,7 @@ func (s *setup) selectMirror(c config.Config) (config.Instance, error) {
 }
 
 // vacateMirror clears the data directory for a clone of the partner, unless the instance is already in a pair.
-func (s *setup) vacateMirror(ctx context.Context, c config.Config, partner string) ([]engine.Mended, error) {
+func (s *setup) vacateMirror(ctx context.Context, c config.Config, partner string) ([]engine.Fix, error) {
 	if !s.mirror {
 		return nil, nil
 	}
@@ -177,7 +177,7 @@ const prepareTimeout = time.Minute
 
 // applyFixes applies each instance's fixes and returns those that succeeded. runDoctor retries the others and reports
 // them with a remedy.
-func applyFixes(ctx context.Context, c config.Config, partner string) (done []engine.Mended) {
+func applyFixes(ctx context.Context, c config.Config, partner string) (done []engine.Fix) {
 	for _, i := range c.Instances {
 		examiner, err := i.Examiner()
 		if err != nil || examiner == nil {
@@ -187,7 +187,7 @@ func applyFixes(ctx context.Context, c config.Config, partner string) (done []en
 		changes := examiner.Mend(ctx, partner, false)
 		cancel()
 		examiner.Close()
-		done = append(done, slices.DeleteFunc(changes, func(m engine.Mended) bool { return m.Err != nil })...)
+		done = append(done, slices.DeleteFunc(changes, func(m engine.Fix) bool { return m.Err != nil })...)
 	}
 	return done
 }

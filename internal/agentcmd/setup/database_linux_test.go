@@ -181,7 +181,7 @@ func TestSetupTakesBack(t *testing.T) {
 // TestSetupPrintsChanges: one short line for each kind of change, and the statements on request.
 func TestSetupPrintsChanges(t *testing.T) {
 	s, out := newSetup(t, "")
-	done := []engine.Mended{{What: "grant rights", How: "grant a"}, {What: "grant rights", How: "grant b"},
+	done := []engine.Fix{{What: "grant rights", How: "grant a"}, {What: "grant rights", How: "grant b"},
 		{What: "add rules", Err: os.ErrPermission}}
 	s.printChanges(done)
 	if want := "database: made these changes:\n  - grant rights\n  - FAILED: add rules: permission denied\n"; out.String() != want {

@@ -86,7 +86,7 @@ certificate and paired database.`,
 				s.interactive, s.sql.AskPassword = true, s.askPassword(f)
 			}
 			s.sql.noteGiven(cmd.Flags())
-			return s.run(hangup.Within(cmd.Context()))
+			return s.run(hangup.CancelOnHangup(cmd.Context()))
 		},
 	}
 	flags := cmd.Flags()
@@ -290,7 +290,7 @@ func (s *setup) requestCertificate(ctx context.Context, c config.Config) error {
 }
 
 // printChanges prints one short line for each kind of change.
-func (s *setup) printChanges(done []engine.Mended) {
+func (s *setup) printChanges(done []engine.Fix) {
 	var lines []string
 	for _, m := range done {
 		switch {

@@ -85,7 +85,7 @@ func (d Dir) LoadCA() (*authority.Authority, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the CA: %w", err)
 	}
-	if err := identity.Private(d.Path(CAKeyFile)); err != nil {
+	if err := identity.CheckKeyMode(d.Path(CAKeyFile)); err != nil {
 		return nil, fmt.Errorf("read the CA: %w", err)
 	}
 	return authority.Read(cert, key)

@@ -161,7 +161,7 @@ func (r *run) awaitEngineState(s *server, what string, holds func(engine.State) 
 			return err
 		}
 		return fmt.Errorf("the engine reports role %v, commits %v, following %t; %s", state.Role, state.Commits,
-			state.Following, sqlserver.Sentence(state.Refused, state.NotPromotable, state.Warning))
+			state.Following, sqlserver.JoinParts(state.Refused, state.NotPromotable, state.Warning))
 	})
 }
 

@@ -162,7 +162,7 @@ func (r *run) startRescue(login func(*sqlserver.Config)) step {
 			return err
 		}
 		stop := runEvery(context.WithoutCancel(ctx), r.Second, func(ctx context.Context) {
-			e.Care(ctx, func(act engine.Act) {
+			e.Care(ctx, func(act engine.Action) {
 				if act.Err != nil {
 					r.printProgress("rescue engine: %s: %v", act.What, act.Err)
 				}

@@ -55,11 +55,11 @@ func (e *Examiner) Examine(ctx context.Context, partner engine.Partner) []engine
 // Mend makes the changes that affect neither clients nor the roles: it closes the password file to other users, raises
 // a PARTNER TIMEOUT that is too short, and creates the probe table. Everything else restarts something, changes how
 // commits behave or needs an administrator's login, so Examine only prints it.
-func (e *Examiner) Mend(ctx context.Context, _ string, dry bool) []engine.Mended {
+func (e *Examiner) Mend(ctx context.Context, _ string, dry bool) []engine.Fix {
 	f := e.gatherFacts(ctx, engine.Partner{})
-	var done []engine.Mended
+	var done []engine.Fix
 	if f.host.passwordFileOpen {
-		m := engine.Mended{What: "close the password file to other users", How: chmodCommand(e.config.PasswordFile)}
+		m := engine.Fix{What: "close the password file to other users", How: chmodCommand(e.config.PasswordFile)}
 		if !dry {
 			m.Err = os.Chmod(e.config.PasswordFile, 0o600)
 		}
@@ -68,7 +68,7 @@ func (e *Examiner) Mend(ctx context.Context, _ string, dry bool) []engine.Mended
 	client := sqlserver.NewClient(e.config, e.config.ConnectAddress())
 	defer client.Close()
 	for _, r := range safeRepairs(f) {
-		m := engine.Mended{What: r.what, How: r.statement.String()}
+		m := engine.Fix{What: r.what, How: r.statement.String()}
 		if !dry {
 			_, m.Err = client.Admin(ctx, r.statement)
 		}

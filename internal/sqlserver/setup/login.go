@@ -79,7 +79,7 @@ func (p *Plan) storedPassword() (string, error) {
 		}
 		return "", fmt.Errorf("the configuration takes the agent's password from %s, which is not set", p.Config.PasswordEnv)
 	}
-	password, err := textfile.Secret(p.Config.PasswordFile)
+	password, err := textfile.ReadSecret(p.Config.PasswordFile)
 	if err == nil && password == "" {
 		err = fmt.Errorf("%s is empty: put the agent's password into it, or delete it", p.Config.PasswordFile)
 	}
@@ -168,7 +168,7 @@ func (p *Plan) sqlLoginChanges(s survey, agent agentLogin) ([]Change, error) {
 
 // Apply makes the changes in order, stops at the first that fails, and returns those that it made. The password file
 // comes first, so that a repeated command finds the password of a login that was created.
-func (p *Plan) Apply(ctx context.Context) (done []engine.Mended, err error) {
+func (p *Plan) Apply(ctx context.Context) (done []engine.Fix, err error) {
 	if len(p.Changes) == 0 {
 		return nil, nil
 	}
@@ -181,7 +181,7 @@ func (p *Plan) Apply(ctx context.Context) (done []engine.Mended, err error) {
 			if err := p.applyChange(ctx, client, c); err != nil {
 				return fmt.Errorf("%s: %w; fix that, and repeat this command", c.What, err)
 			}
-			done = append(done, engine.Mended{What: c.What, How: c.How()})
+			done = append(done, engine.Fix{What: c.What, How: c.How()})
 		}
 		return nil
 	})

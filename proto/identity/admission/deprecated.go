@@ -33,7 +33,7 @@ const (
 )
 
 // Inside calls [admission.Inside].
-func Inside() credentials.TransportCredentials { return admission.Inside() }
+func Inside() credentials.TransportCredentials { return admission.ServerCredentials() }
 
 // Listen calls [admission.Listen].
 func Listen(l net.Listener, o Options) *Listener { return admission.Listen(l, o) }
@@ -43,5 +43,5 @@ func NetworkOf(from string) string { return admission.NetworkOf(from) }
 
 // NewWeb calls [admission.NewWeb].
 func NewWeb(h http.Handler, turned func(why string), log *slog.Logger) *http.Server {
-	return admission.NewWeb(h, turned, log)
+	return admission.NewHTTPServer(h, turned, log)
 }

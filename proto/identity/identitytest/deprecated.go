@@ -20,7 +20,7 @@ type (
 
 // Behind calls [identitytest.Behind].
 func Behind(l net.Listener, k *identity.Keeper, accept identity.Accept) (net.Listener, grpc.ServerOption) {
-	return identitytest.Behind(l, k, accept)
+	return identitytest.WrapListener(l, k, accept)
 }
 
 // Connect calls [identitytest.Connect].

@@ -21,8 +21,8 @@ const checkInterval = 20 * time.Second
 
 // Term is the part of *arbiter.Term that the scheduler uses.
 type Term interface {
-	Look(ctx context.Context, nameOrID string) ([]arbiter.Live, error)
-	Ask(ctx context.Context, request arbiter.Ask) (arbiter.Reply, error)
+	Look(ctx context.Context, nameOrID string) ([]arbiter.PairSnapshot, error)
+	Ask(ctx context.Context, request arbiter.AdminRequest) (arbiter.Reply, error)
 }
 
 // Scheduler starts one drill per pair and weekly window. All fields are required.
@@ -88,9 +88,9 @@ func (s Scheduler) startDrill(ctx context.Context, r pair.Record) *pair.Refusal 
 	if bad := Verdict(s.Ledger, found[0], s.CheckNodes(ctx), allPairs).Refusal(); bad != nil {
 		return bad
 	}
-	_, err = term.Ask(ctx, arbiter.Ask{
+	_, err = term.Ask(ctx, arbiter.AdminRequest{
 		Pair: string(r.ID), Revision: found[0].Record.Revision,
-		Wish: pair.WishDrill{Degree: r.Policy.Drills.Degree, Reason: "weekly window"},
+		Wish: pair.DrillRequest{Degree: r.Policy.Drills.Degree, Reason: "weekly window"},
 	})
 	if err != nil {
 		return apierr.ToRefusal(err, r.Name)

@@ -10,7 +10,7 @@ import (
 // Verdict extends pair.DrillVerdict with the preconditions outside the pair. The arbiter checks drains and other drills
 // again when the drill starts. nodeProblem is nil if all nodes are healthy, and visible selects the pairs that the
 // verdict may name.
-func Verdict(l *ledger.Ledger, live arbiter.Live, nodeProblem *pair.Refusal, visible func(pair.ID) bool) pair.Verdict {
+func Verdict(l *ledger.Ledger, live arbiter.PairSnapshot, nodeProblem *pair.Refusal, visible func(pair.ID) bool) pair.Verdict {
 	v := pair.DrillVerdict(live.Record, live.Watch, live.Now)
 	var conflict *pair.Refusal
 	for r := range l.All() {
@@ -24,8 +24,8 @@ func Verdict(l *ledger.Ledger, live arbiter.Live, nodeProblem *pair.Refusal, vis
 		name, good string
 		bad        *pair.Refusal
 	}{
-		{"every node supports drills", "all do", apierr.RequireSupport(l.Drills(), "drills")},
-		{"no host is drained", "neither is", arbiter.Drained(l, live.Record.Primary, live.Record.Mirror)},
+		{"every node supports drills", "all do", apierr.RequireSupport(l.SupportsDrills(), "drills")},
+		{"no host is drained", "neither is", arbiter.CheckNotDrained(l, live.Record.Primary, live.Record.Mirror)},
 		{"no other drill in the site", "there is none", conflict},
 		{"witness is healthy", "every node is reachable", nodeProblem},
 	} {

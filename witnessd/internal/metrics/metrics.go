@@ -82,14 +82,14 @@ func New() *Recorder {
 	m.rejected = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "witnessd_turned_away_total",
 		Help: "Connections and calls that this node rejected or delayed, by reason (" +
-			strings.Join(rpc.TurnedAway(), ", ") + "; raft: on the Raft port; http: on the metrics port).",
+			strings.Join(rpc.RejectionReasons(), ", ") + "; raft: on the Raft port; http: on the metrics port).",
 	}, []string{"reason"})
 	// Create all series at zero, or rate() would miss their first increment.
 	m.taken = m.heartbeats.WithLabelValues("taken")
 	m.heartbeats.WithLabelValues("dropped")
 	m.deferred.WithLabelValues("exposure")
 	m.deferred.WithLabelValues("failover")
-	for _, reason := range append(rpc.TurnedAway(), RejectedRaft, admission.Web) {
+	for _, reason := range append(rpc.RejectionReasons(), RejectedRaft, admission.Web) {
 		m.rejected.WithLabelValues(reason)
 	}
 	for _, outcome := range []string{"applied", "refused", "dropped", "unknown"} {

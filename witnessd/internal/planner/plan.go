@@ -34,7 +34,7 @@ type Request struct {
 }
 
 // Plan returns the campaign that a request would start, given the leader's view of all pairs.
-func Plan(l *ledger.Ledger, req Request, all []arbiter.Live) (campaign.Campaign, *pair.Refusal) {
+func Plan(l *ledger.Ledger, req Request, all []arbiter.PairSnapshot) (campaign.Campaign, *pair.Refusal) {
 	earlier := l.Campaigns()
 	known := all
 	if req.Kind == campaign.Undrain {
@@ -58,7 +58,7 @@ func Plan(l *ledger.Ledger, req Request, all []arbiter.Live) (campaign.Campaign,
 // DryRun returns the planned campaign, with the risks of a drain appended as steps. blocked holds, by index, why steps
 // could not start now.
 func DryRun(
-	l *ledger.Ledger, c campaign.Campaign, all []arbiter.Live, nodes []pair.Node,
+	l *ledger.Ledger, c campaign.Campaign, all []arbiter.PairSnapshot, nodes []pair.Node,
 ) (_ campaign.Campaign, blocked map[int]*pair.Refusal) {
 	planned := c.Steps
 	if c.Kind == campaign.Drain {
@@ -66,7 +66,7 @@ func DryRun(
 	}
 	blocked = map[int]*pair.Refusal{}
 	for i, step := range planned {
-		j := slices.IndexFunc(all, func(live arbiter.Live) bool { return live.Record.ID == step.Pair })
+		j := slices.IndexFunc(all, func(live arbiter.PairSnapshot) bool { return live.Record.ID == step.Pair })
 		if j < 0 {
 			continue // the step is about a host
 		}
@@ -83,8 +83,8 @@ func DryRun(
 }
 
 // observeFleet collects the pairs, nodes and drained hosts for the safety check of a drain.
-func observeFleet(l *ledger.Ledger, all []arbiter.Live, nodes []pair.Node) campaign.Sight {
-	fleet := campaign.Sight{Nodes: nodes}
+func observeFleet(l *ledger.Ledger, all []arbiter.PairSnapshot, nodes []pair.Node) campaign.FleetView {
+	fleet := campaign.FleetView{Nodes: nodes}
 	for _, live := range all {
 		fleet.Pairs, fleet.Now = append(fleet.Pairs, campaign.Pair{Record: live.Record, Watch: live.Watch}), live.Now
 		for _, member := range live.Record.Members {
@@ -97,16 +97,16 @@ func observeFleet(l *ledger.Ledger, all []arbiter.Live, nodes []pair.Node) campa
 }
 
 // withDrained adds the drained hosts that no longer belong to a pair, so that they can be undrained.
-func withDrained(all []arbiter.Live, earlier []campaign.Campaign) []arbiter.Live {
+func withDrained(all []arbiter.PairSnapshot, earlier []campaign.Campaign) []arbiter.PairSnapshot {
 	all = slices.Clip(all)
 	for host := range campaign.Drained(earlier) {
-		all = append(all, arbiter.Live{Record: pair.Record{Members: [2]pair.Member{{Host: host}, {Host: host}}}})
+		all = append(all, arbiter.PairSnapshot{Record: pair.Record{Members: [2]pair.Member{{Host: host}, {Host: host}}}})
 	}
 	return all
 }
 
 // resolveOrder validates a request and resolves its selectors and pair names.
-func resolveOrder(req Request, all []arbiter.Live) (campaign.Order, *pair.Refusal) {
+func resolveOrder(req Request, all []arbiter.PairSnapshot) (campaign.Order, *pair.Refusal) {
 	o := campaign.Order{
 		Kind: req.Kind, Program: req.Program, AtOnce: cmp.Or(req.AtOnce, DefaultAtOnce),
 		Place: campaign.PlaceOf(req.Where), Stay: req.Stay,
@@ -129,7 +129,7 @@ func resolveOrder(req Request, all []arbiter.Live) (campaign.Order, *pair.Refusa
 }
 
 // resolvePairs adds the pairs with the given names or ids to an order.
-func resolvePairs(o campaign.Order, names []string, all []arbiter.Live) (campaign.Order, *pair.Refusal) {
+func resolvePairs(o campaign.Order, names []string, all []arbiter.PairSnapshot) (campaign.Order, *pair.Refusal) {
 	if len(names) == 0 {
 		return o, apierr.BadRequest("specify at least one pair", "no pairs were specified")
 	}

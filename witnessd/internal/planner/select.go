@@ -26,7 +26,7 @@ const (
 // SelectMachines resolves selectors such as site=north to a set of host=NAME and node=NAME. nodes holds each node's
 // place by id. A selector without a match is refused, because a typo would otherwise yield a reassuring result.
 func SelectMachines(
-	selectors []string, all []arbiter.Live, nodes map[string][]string,
+	selectors []string, all []arbiter.PairSnapshot, nodes map[string][]string,
 ) (map[string]bool, *pair.Refusal) {
 	if len(selectors) == 0 || len(selectors) > maxSelectors {
 		return nil, apierr.BadRequest("specify hosts, nodes or places, such as host=db1, node=n1, site=north",

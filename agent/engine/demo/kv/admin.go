@@ -27,12 +27,12 @@ type Verb string
 
 // The orders.
 const (
-	Look    Verb = ""        // only return the status
-	Promote Verb = "promote" // become the primary, with commits held
-	Hold    Verb = "hold"    // hold commits for the receiver
-	Release Verb = "release" // commit without the mirror, including waiting commits
-	Follow  Verb = "follow"  // replicate from an upstream; later responses show the progress
-	Drain   Verb = "drain"   // reject writes and wait until the receiver has caught up
+	GetStatus Verb = ""        // only return the status
+	Promote   Verb = "promote" // become the primary, with commits held
+	Hold      Verb = "hold"    // hold commits for the receiver
+	Release   Verb = "release" // commit without the mirror, including waiting commits
+	Follow    Verb = "follow"  // replicate from an upstream; later responses show the progress
+	Drain     Verb = "drain"   // reject writes and wait until the receiver has caught up
 )
 
 // Status is a snapshot of a server's state.
@@ -53,8 +53,8 @@ type Status struct {
 // ErrRefused means that the server rejected an order.
 var ErrRefused = errors.New("demodb refused")
 
-// Tell sends an order and returns the resulting status.
-func Tell(ctx context.Context, socket string, o Order) (Status, error) {
+// SendOrder sends an order and returns the resulting status.
+func SendOrder(ctx context.Context, socket string, o Order) (Status, error) {
 	var st Status
 	conn, err := new(net.Dialer).DialContext(ctx, "unix", socket)
 	if err != nil {
@@ -109,7 +109,7 @@ func (s *server) status() Status {
 }
 
 func (s *server) executeOrder(ctx context.Context, o Order) error {
-	if o.Do == Look {
+	if o.Do == GetStatus {
 		return nil
 	}
 	s.ordering.Lock()

@@ -46,7 +46,7 @@ func Run(ctx context.Context, o Options) error {
 	if err != nil {
 		return err
 	}
-	if _, err := Tell(ctx, o.Socket, Order{}); err == nil {
+	if _, err := SendOrder(ctx, o.Socket, Order{}); err == nil {
 		return fmt.Errorf("another server runs on %s", o.Dir)
 	}
 	_ = os.Remove(o.Socket) // of a server that was killed

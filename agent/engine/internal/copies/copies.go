@@ -19,8 +19,8 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// Place is a data directory and its owner. Its methods manage the files next to that directory.
-type Place struct {
+// DataDir is a data directory and its owner. Its methods manage the files next to that directory.
+type DataDir struct {
 	Dir  string // the data directory
 	User owner.User
 }
@@ -42,12 +42,12 @@ func Resolve(dir string) (string, error) {
 	return filepath.Join(parent, filepath.Base(dir)), nil
 }
 
-// Stamp returns a sortable timestamp for file names.
-func Stamp() string { return clock.Now().UTC().Format("20060102T150405.000Z") }
+// Timestamp returns a sortable timestamp for file names.
+func Timestamp() string { return clock.Now().UTC().Format("20060102T150405.000Z") }
 
 // AsideName returns an unused name for a replaced data directory, even if two have the same timestamp.
-func (p Place) AsideName() string {
-	name := p.Dir + divergedInfix + Stamp()
+func (p DataDir) AsideName() string {
+	name := p.Dir + divergedInfix + Timestamp()
 	for {
 		if _, err := os.Lstat(name); err != nil {
 			return name
@@ -57,7 +57,7 @@ func (p Place) AsideName() string {
 }
 
 // Kept returns the data directories that earlier rejoins saved, oldest first.
-func (p Place) Kept() ([]string, error) {
+func (p DataDir) Kept() ([]string, error) {
 	found, err := filepath.Glob(GlobEscape(p.Dir+divergedInfix) + "*")
 	if err != nil {
 		return nil, fmt.Errorf("list replaced data directories: %w", err)
@@ -83,8 +83,8 @@ func Rename(from, to string) error {
 	return safefile.SyncDir(filepath.Dir(to))
 }
 
-// MountPoint reports whether a directory is a mount point, which a rename cannot replace.
-func MountPoint(name string) (bool, error) {
+// IsMountPoint reports whether a directory is a mount point, which a rename cannot replace.
+func IsMountPoint(name string) (bool, error) {
 	var own, above unix.Stat_t
 	if err := unix.Stat(name, &own); errors.Is(err, unix.ENOENT) {
 		return false, nil
@@ -99,7 +99,7 @@ func MountPoint(name string) (bool, error) {
 
 // WriteBeside replaces a JSON file next to the data directory. The database user may own the parent directory, so
 // a symlink there must not redirect a root agent's write.
-func (p Place) WriteBeside(suffix string, value any) error {
+func (p DataDir) WriteBeside(suffix string, value any) error {
 	text, err := json.Marshal(value)
 	if err != nil {
 		return err
@@ -113,7 +113,7 @@ func (p Place) WriteBeside(suffix string, value any) error {
 }
 
 // AppendBeside adds a line to a file beside the data directory.
-func (p Place) AppendBeside(suffix, line string) error {
+func (p DataDir) AppendBeside(suffix, line string) error {
 	f, err := os.OpenFile(p.Dir+suffix, os.O_CREATE|os.O_APPEND|os.O_WRONLY|unix.O_NOFOLLOW, 0o600)
 	if err != nil {
 		return err

@@ -19,9 +19,9 @@ import (
 // minFreeInodes is what a change of roles needs for its few new files.
 const minFreeInodes = 16
 
-// CheckRoom returns an error unless the file system of dir has room for a few new files of this total size in bytes.
-// What is reserved for root does not count.
-func CheckRoom(dir string, size uint64) error {
+// CheckFreeSpace returns an error unless the file system of dir has room for a few new files of this total size in
+// bytes. What is reserved for root does not count.
+func CheckFreeSpace(dir string, size uint64) error {
 	var stat unix.Statfs_t
 	if err := unix.Statfs(dir, &stat); err != nil {
 		return fmt.Errorf("get the free space of %s: %w", dir, err)
@@ -103,7 +103,7 @@ func (s *Files) CheckWrite(name string, size int) error {
 	if err := checkAccess(dir); err != nil {
 		return fmt.Errorf("the agent %w", err)
 	}
-	err := CheckRoom(dir, uint64(size))
+	err := CheckFreeSpace(dir, uint64(size))
 	if err == nil || copiesOnWrite(dir) {
 		return err
 	}

@@ -17,8 +17,8 @@ type Handle struct {
 	pidfd *os.File
 }
 
-// Take opens a handle for a running process.
-func Take(pid int) (*Handle, error) {
+// Open opens a handle for a running process.
+func Open(pid int) (*Handle, error) {
 	fd, err := unix.PidfdOpen(pid, 0)
 	if errors.Is(err, unix.ENOSYS) {
 		return nil, fmt.Errorf("watch process %d: the kernel lacks pidfd_open; Linux 5.3 or later is needed", pid)
@@ -30,7 +30,7 @@ func Take(pid int) (*Handle, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("watch process %d: %w", pid, err), unix.Close(fd))
 	}
-	boot, err := Boot()
+	boot, err := BootID()
 	if err != nil {
 		return nil, errors.Join(err, unix.Close(fd))
 	}
@@ -39,8 +39,8 @@ func Take(pid int) (*Handle, error) {
 	}, nil
 }
 
-// Boot returns the kernel's boot ID.
-func Boot() (string, error) {
+// BootID returns the kernel's boot ID.
+func BootID() (string, error) {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
 		return "", fmt.Errorf("read the boot ID: %w", err)

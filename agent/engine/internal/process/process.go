@@ -27,8 +27,8 @@ type Process struct {
 // Dead reports whether the process has exited but has not been reaped.
 func (p Process) Dead() bool { return p.State == 'Z' || p.State == 'X' }
 
-// Leaving reports whether a process is exiting: it has released its memory, and thus its command line.
-func Leaving(pid int) bool {
+// IsExiting reports whether a process is exiting: it has released its memory, and thus its command line.
+func IsExiting(pid int) bool {
 	line, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline")
 	return err == nil && len(line) == 0
 }
@@ -77,9 +77,9 @@ func (p Process) Signal(signal unix.Signal) error {
 	return nil
 }
 
-// AwaitEnd waits until the processes have exited, for at most limit. It blocks in the kernel and so leaves the
+// AwaitExit waits until the processes have exited, for at most limit. It blocks in the kernel and so leaves the
 // CPU to the exiting processes.
-func AwaitEnd(all []Process, limit time.Duration) error {
+func AwaitExit(all []Process, limit time.Duration) error {
 	var waiting []unix.PollFd
 	defer func() {
 		for _, w := range waiting {
@@ -120,9 +120,9 @@ func AwaitEnd(all []Process, limit time.Duration) error {
 	return nil
 }
 
-// Urgently runs work at real-time priority if the agent is permitted to. A fence must also work on an overloaded
-// host where a hundred backends wait for a CPU.
-func Urgently(work func() error) error {
+// WithRealtimePriority runs work at real-time priority if the agent is permitted to. A fence must also work on an
+// overloaded host where a hundred backends wait for a CPU.
+func WithRealtimePriority(work func() error) error {
 	done := make(chan error, 1)
 	go func() {
 		runtime.LockOSThread() // Never unlocked, so that the thread and its priority end with this goroutine.

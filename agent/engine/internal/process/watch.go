@@ -33,7 +33,7 @@ type Run struct {
 
 // NewRun opens a handle for a running server.
 func NewRun(pid int, child *os.Process) (*Run, error) {
-	handle, err := Take(pid)
+	handle, err := Open(pid)
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +97,7 @@ func (w *Watcher) Watch(r *Run, inspect func(how string) (ending string, stopped
 	w.watchers.Go(func() {
 		defer r.Release() //nolint:errcheck // Only read from.
 		ended := false
-		_ = Urgently(func() error {
+		_ = WithRealtimePriority(func() error {
 			if ended = r.Await(w.quit); !ended {
 				return nil
 			}

@@ -72,7 +72,7 @@ func TestWatch(t *testing.T) {
 	if err := p.Signal(unix.SIGKILL); err != nil {
 		t.Error(err)
 	}
-	if err := AwaitEnd([]Process{p}, 10*time.Second); err != nil {
+	if err := AwaitExit([]Process{p}, 10*time.Second); err != nil {
 		t.Error(err)
 	}
 	_ = cmd.Wait()

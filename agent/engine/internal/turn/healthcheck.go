@@ -7,15 +7,15 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// Looks serializes the health checks of an instance. Use [NewLooks] to create one.
-type Looks chan struct{}
+// HealthChecks serializes the health checks of an instance. Use [NewHealthChecks] to create one.
+type HealthChecks chan struct{}
 
-// NewLooks returns an idle Looks.
-func NewLooks() Looks { return make(Looks, 1) }
+// NewHealthChecks returns an idle Looks.
+func NewHealthChecks() HealthChecks { return make(HealthChecks, 1) }
 
 // Look runs a health check and returns its result, or an error once ctx is done. A check that is stuck on a hung
 // disk keeps running in the background, and no other starts until it returns.
-func (l Looks) Look(ctx context.Context, look func(context.Context) (engine.State, error)) (engine.State, error) {
+func (l HealthChecks) Look(ctx context.Context, look func(context.Context) (engine.State, error)) (engine.State, error) {
 	select {
 	case l <- struct{}{}:
 	case <-ctx.Done():

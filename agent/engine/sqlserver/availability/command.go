@@ -74,7 +74,7 @@ func retryOnce(ctx context.Context, call func() error) error {
 
 // resetReplica takes a replica that is not primary offline, and waits until it is RESOLVING.
 func resetReplica(ctx context.Context, client *sqlserver.Client, group string) error {
-	if err := client.Bounded(ctx, sqlserver.GroupOffline(group), commandTimeout); err != nil {
+	if err := client.ExecWithTimeout(ctx, sqlserver.GroupOffline(group), commandTimeout); err != nil {
 		return err
 	}
 	read := func(ctx context.Context) (sqlserver.GroupRow, error) {

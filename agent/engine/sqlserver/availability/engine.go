@@ -39,7 +39,7 @@ type Engine struct {
 	configuring time.Time  // start of the pending configuration change, or zero
 
 	pollMu       sync.Mutex // serializes recordSnapshot and guards the fields below
-	positions    sqlserver.Looks
+	positions    sqlserver.PositionHistory
 	lastPosition uint64 // the position of the newest snapshot as primary
 }
 

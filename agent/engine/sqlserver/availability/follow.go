@@ -114,7 +114,7 @@ func (e *Engine) resetStuck(ctx context.Context, stuck func(view) bool) {
 func (e *Engine) awaitStream(ctx context.Context, there views, progress func(engine.Progress)) error {
 	begun, reported := clock.Now(), ""
 	resumed := map[string]bool{}
-	for ; ctx.Err() == nil; _ = clock.Sleep(ctx, sqlserver.LookPause) {
+	for ; ctx.Err() == nil; _ = clock.Sleep(ctx, sqlserver.PollInterval) {
 		l, err := e.poll(ctx)
 		if err != nil && isTransient(err) && clock.Since(begun) < e.Config.Target.Recovery {
 			continue
@@ -160,7 +160,7 @@ func (e *Engine) resumeDatabases(ctx context.Context, l snapshot, resumed map[st
 			w := suspendedWarning(d, reason)
 			return fmt.Errorf("%w: %s; %s: %s", sqlserver.ErrHuman, w.Text, w.Remedy, w.Command)
 		}
-		if err := e.Client.Bounded(ctx, sqlserver.HadrResume(d.Database), commandTimeout); err != nil && !isTransient(err) {
+		if err := e.Client.ExecWithTimeout(ctx, sqlserver.HadrResume(d.Database), commandTimeout); err != nil && !isTransient(err) {
 			return fmt.Errorf("resume %s: %w", d.Database, err)
 		}
 		e.Log.InfoContext(ctx, "resumed", "database", d.Database, "was", d.SuspendReason)

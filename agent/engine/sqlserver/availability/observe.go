@@ -196,7 +196,7 @@ func lsnVector(list []database, of func(database) sqlserver.LSN) sqlserver.Vecto
 
 // checkHealth returns what is known of the instance's health.
 func (e *Engine) checkHealth(ctx context.Context, l snapshot) sqlserver.Verdict {
-	seen := sqlserver.Seen{
+	seen := sqlserver.HealthInput{
 		Run: l.run, Primary: l.all(view.isPrimary), MirrorReady: l.all(view.isSynchronized), Databases: l.states,
 		Lags: []sqlserver.Lag{}, HoldUp: -1, // with a required count a commit waits forever
 	}
@@ -219,11 +219,11 @@ func (e *Engine) describeDatabases(v view, health sqlserver.Verdict) (list []eng
 	for _, d := range v.localDatabases() {
 		s := engine.DatabaseState{
 			Name: d.Database, Sets: e.Config.SetsOf(d.Database),
-			Role: sqlserver.Titled(v.Group.Role), Status: sqlserver.Titled(d.State),
+			Role: sqlserver.PascalCase(v.Group.Role), Status: sqlserver.PascalCase(d.State),
 		}
 		// A primary's own copy always shows as synchronized, so display the mirror's state.
 		if there, ok := remote[d.GroupID]; v.isPrimary() && ok {
-			s.Status, d.Suspended, d.SuspendReason = sqlserver.Titled(there.State), there.Suspended, there.SuspendReason
+			s.Status, d.Suspended, d.SuspendReason = sqlserver.PascalCase(there.State), there.Suspended, there.SuspendReason
 		} else if v.isPrimary() {
 			s.Status = "Disconnected"
 		}
@@ -234,7 +234,7 @@ func (e *Engine) describeDatabases(v view, health sqlserver.Verdict) (list []eng
 		if d.DatabaseState != sqlserver.DatabaseOnline {
 			state = d.DatabaseState
 		}
-		s.Detail = sqlserver.Sentence(reason, state, health.LagOf(d.Database).Detail())
+		s.Detail = sqlserver.JoinParts(reason, state, health.LagOf(d.Database).Detail())
 		list = append(list, s)
 	}
 	return list

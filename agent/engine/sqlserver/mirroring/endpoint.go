@@ -35,7 +35,7 @@ func (e *Engine) disconnectPartner(ctx context.Context) error {
 	}
 	// Neither statement is canceled: a STOPPED that was given up on could take effect after the STARTED.
 	always := context.WithoutCancel(ctx)
-	if err = e.Client.Bounded(always, sqlserver.EndpointStop(endpoint.Name), endpointTimeout); err != nil {
+	if err = e.Client.ExecWithTimeout(always, sqlserver.EndpointStop(endpoint.Name), endpointTimeout); err != nil {
 		err = fmt.Errorf("stop the mirroring endpoint: %w", err)
 	} else {
 		e.Log.WarnContext(ctx, "mirroring endpoint stopped to disconnect the partner", "endpoint", endpoint.Name)

@@ -37,16 +37,16 @@ type Engine struct {
 	endpoint sync.Mutex // held while changing the mirroring endpoint
 	pollMu   sync.Mutex // serializes recordSnapshot and guards positions
 
-	mu                sync.Mutex      // never held while blocking, because Fence needs it
-	last              pollSummary     // of the newest poll
-	begun             instanceStart   // of the running process
-	held              string          // the run in which HoldCommits has succeeded
-	handed            string          // the run in which HandOver left no writable database here
-	joining           bool            // Follow is running
-	peer              engine.Peer     // as the agent last described it
-	positions         sqlserver.Looks // guarded by pollMu
-	maxProofAge       time.Duration   // maxProofAge, except in tests
-	fenceCheckTimeout time.Duration   // fenceCheckTimeout, except in tests
+	mu                sync.Mutex                // never held while blocking, because Fence needs it
+	last              pollSummary               // of the newest poll
+	begun             instanceStart             // of the running process
+	held              string                    // the run in which HoldCommits has succeeded
+	handed            string                    // the run in which HandOver left no writable database here
+	joining           bool                      // Follow is running
+	peer              engine.Peer               // as the agent last described it
+	positions         sqlserver.PositionHistory // guarded by pollMu
+	maxProofAge       time.Duration             // maxProofAge, except in tests
+	fenceCheckTimeout time.Duration             // fenceCheckTimeout, except in tests
 }
 
 // instanceStart is the start time that the instance reported for a process run.

@@ -142,7 +142,7 @@ func (e *Engine) joinOne(ctx context.Context, client *sqlserver.Client, name str
 		if !d.Connected() && !d.isInaccessible() && clock.Since(begun) > joinTimeout {
 			return e.connectError(ctx, d)
 		}
-		if err := clock.Sleep(ctx, sqlserver.LookPause); err != nil {
+		if err := clock.Sleep(ctx, sqlserver.PollInterval); err != nil {
 			return err
 		}
 	}

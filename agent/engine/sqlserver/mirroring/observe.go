@@ -80,7 +80,7 @@ func (e *Engine) setPositions(l snapshot, s *engine.State) {
 // checkHealth returns what is known of the instance's health.
 func (e *Engine) checkHealth(ctx context.Context, l snapshot, role engine.Role) sqlserver.Verdict {
 	_, longest := l.timeoutRange()
-	return e.Health.Note(ctx, sqlserver.Seen{
+	return e.Health.Note(ctx, sqlserver.HealthInput{
 		Run: l.run, Primary: role == engine.RolePrimary, MirrorReady: l.all(database.isSynchronous),
 		Databases: l.databaseRows(), HoldUp: longest,
 	})

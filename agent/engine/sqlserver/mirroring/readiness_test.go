@@ -30,7 +30,7 @@ func warningText(s engine.State) string {
 	for _, w := range s.Warnings {
 		all = append(all, w.Text, w.Remedy, w.Command)
 	}
-	return sqlserver.Sentence(all...)
+	return sqlserver.JoinParts(all...)
 }
 
 // awaitWarning waits for a warning.

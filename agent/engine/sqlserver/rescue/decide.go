@@ -58,19 +58,19 @@ func decide(rows []sqlserver.MirroringRow, m *tracker, now time.Time) ([]step, s
 func (m *tracker) nextStep(s *Session, r sqlserver.MirroringRow, now time.Time) (step, bool) {
 	one := step{guid: r.GUID, database: r.Database}
 	switch s.Stand {
-	case StandHome, StandSpare:
+	case WitnessPreferred, WitnessSpare:
 		if away := s.goneAt.Sub(s.gone); !s.gone.IsZero() && away >= m.cfg.Patience {
 			one.gone = r.Witness
 			one.why = fmt.Sprintf("the witness %s has been gone for %v", r.Witness, away.Round(time.Second))
 			return one, true
 		}
-		if s.Stand == StandSpare && m.mayReturn(s, now) {
+		if s.Stand == WitnessSpare && m.mayReturn(s, now) {
 			one.why = fmt.Sprintf("the preferred witness %s has been reachable for %v; restoring it", s.Home,
 				m.reachableFor(s.Home, now).Round(time.Second))
 			return one, true
 		}
 		return step{}, false
-	case StandOff:
+	case WitnessRemoved:
 		one.want, one.why = m.chooseWitness(s, now)
 		return one, one.want != ""
 	default:
@@ -121,11 +121,11 @@ func (m *tracker) recordResult(one step, err error, now time.Time) {
 		}
 		switch {
 		case one.want == "":
-			s.Stand = StandOff
+			s.Stand = WitnessRemoved
 		case sqlserver.SamePartnerAddress(one.want, s.Home):
-			s.Stand = StandHome
+			s.Stand = WitnessPreferred
 		default:
-			s.Stand = StandSpare
+			s.Stand = WitnessSpare
 		}
 		return
 	}

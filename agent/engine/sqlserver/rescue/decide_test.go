@@ -316,11 +316,11 @@ func TestPersonIsFaster(t *testing.T) {
 		what    string
 		role    string
 		seconds int // that the witness was gone
-		stand   Stand
+		stand   WitnessKind
 	}{
-		{"on the principal, where only this caretaker acts", sqlserver.RolePrincipal, 9, StandHand},
-		{"on the mirror, too soon for the partner's caretaker", sqlserver.RoleMirror, 3, StandHand},
-		{"on the mirror, when the partner's caretaker may have", sqlserver.RoleMirror, 9, StandOff},
+		{"on the principal, where only this caretaker acts", sqlserver.RolePrincipal, 9, WitnessManual},
+		{"on the mirror, too soon for the partner's caretaker", sqlserver.RoleMirror, 3, WitnessManual},
+		{"on the mirror, when the partner's caretaker may have", sqlserver.RoleMirror, 9, WitnessRemoved},
 	} {
 		w := newWorld(rescueConfig(spare1), "a")
 		w.rows[0].Role = c.role
@@ -348,7 +348,7 @@ func TestIntentSurvives(t *testing.T) {
 		{"there was no statement", nil, "", nil},
 	} {
 		w := newWorld(rescueConfig(spare1), "a")
-		w.m.sessions["G0"] = &Session{Database: "a", Home: home, Stand: StandHome, Witness: home, Intent: c.intent}
+		w.m.sessions["G0"] = &Session{Database: "a", Home: home, Stand: WitnessPreferred, Witness: home, Intent: c.intent}
 		w.rows[0].Witness = c.witness
 		w.runFor(5)
 		w.expect(t, c.what, c.want...)
@@ -358,7 +358,7 @@ func TestIntentSurvives(t *testing.T) {
 // An operator who takes the witness out after an agent meant to, and did not, is not taken for the agent.
 func TestStaleIntent(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a")
-	w.m.sessions["G0"] = &Session{Database: "a", Home: home, Stand: StandHome, Witness: home, Intent: new(string)}
+	w.m.sessions["G0"] = &Session{Database: "a", Home: home, Stand: WitnessPreferred, Witness: home, Intent: new(string)}
 	w.runFor(5)
 	w.rows[0].Witness = ""
 	w.runFor(30)
@@ -368,16 +368,16 @@ func TestStaleIntent(t *testing.T) {
 func TestMeetsSessions(t *testing.T) {
 	for _, c := range []struct {
 		what, configured, witness string
-		stand                     Stand
+		stand                     WitnessKind
 		home                      string
 	}{
-		{"as configured", home, home, StandHome, home},
-		{"in other letters", strings.ToLower(home), home, StandHome, strings.ToLower(home)},
-		{"not configured", "", home, StandHome, home},
-		{"on a spare already", home, spare1, StandSpare, home},
-		{"another one", home, "TCP://x:1", StandHand, home},
-		{"none", home, "", StandHand, home},
-		{"none, and none configured", "", "", StandHand, ""},
+		{"as configured", home, home, WitnessPreferred, home},
+		{"in other letters", strings.ToLower(home), home, WitnessPreferred, strings.ToLower(home)},
+		{"not configured", "", home, WitnessPreferred, home},
+		{"on a spare already", home, spare1, WitnessSpare, home},
+		{"another one", home, "TCP://x:1", WitnessManual, home},
+		{"none", home, "", WitnessManual, home},
+		{"none, and none configured", "", "", WitnessManual, ""},
 	} {
 		cfg := rescueConfig(spare1)
 		cfg.Witness = c.configured

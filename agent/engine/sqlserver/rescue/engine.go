@@ -28,7 +28,7 @@ type Engine struct {
 	tracker *tracker
 	saved   string // what the state file holds
 	wait    string // why due steps are waiting
-	looks   sqlserver.Looks
+	looks   sqlserver.PositionHistory
 	last    engine.State // what is kept of the last poll that could log in
 }
 
@@ -152,8 +152,8 @@ func (e *Engine) hiddenLocked(unit []sqlserver.MirroringRow, all []sqlserver.Dat
 }
 
 // seenOf converts a poll to the input of Health.
-func seenOf(unit []sqlserver.MirroringRow, all []sqlserver.DatabaseRow, run string) sqlserver.Seen {
-	seen := sqlserver.Seen{Run: run, Primary: len(unit) > 0, MirrorReady: len(unit) > 0}
+func seenOf(unit []sqlserver.MirroringRow, all []sqlserver.DatabaseRow, run string) sqlserver.HealthInput {
+	seen := sqlserver.HealthInput{Run: run, Primary: len(unit) > 0, MirrorReady: len(unit) > 0}
 	for _, r := range unit {
 		seen.Primary = seen.Primary && r.Role == sqlserver.RolePrincipal
 		seen.MirrorReady = seen.MirrorReady && r.State == sqlserver.StateSynchronized
@@ -222,7 +222,7 @@ func (e *Engine) warningsLocked(unit []sqlserver.MirroringRow) []engine.Warning 
 		})
 	}
 	principals := 0
-	by := map[Stand][]string{}
+	by := map[WitnessKind][]string{}
 	for _, r := range unit {
 		if r.Role == sqlserver.RolePrincipal {
 			principals++
@@ -236,16 +236,16 @@ func (e *Engine) warningsLocked(unit []sqlserver.MirroringRow) []engine.Warning 
 			fmt.Sprintf("split: %d of %d databases are principal here, the others at the partner", principals, len(unit)),
 			"move them to one host with ALTER DATABASE ... SET PARTNER FAILOVER")
 	}
-	if names := strings.Join(by[StandOff], ", "); names != "" {
+	if names := strings.Join(by[WitnessRemoved], ", "); names != "" {
 		warn("rescue_witness_removed", engine.SeverityCritical,
 			names+": no witness, because it was gone; there is no automatic failover until one is back",
 			"bring SQL Server's witness back, or name a spare in rescue.spares")
 	}
-	if names := strings.Join(by[StandSpare], ", "); names != "" {
+	if names := strings.Join(by[WitnessSpare], ", "); names != "" {
 		warn("rescue_spare_witness", engine.SeverityWarning, names+": the spare witness",
 			"bring the preferred witness back; the agent then restores it")
 	}
-	if names := strings.Join(by[StandHand], ", "); names != "" {
+	if names := strings.Join(by[WitnessManual], ", "); names != "" {
 		warn("rescue_witness_unmanaged", engine.SeverityWarning,
 			names+": a witness, or none, that was set by hand; it is left alone",
 			"set the witness that rescue.witness names, or change that key")

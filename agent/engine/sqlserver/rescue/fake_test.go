@@ -33,10 +33,10 @@ func startInstance(t *testing.T, name, role string) *sqlservertest.Instance {
 // actionLog records the actions that an engine reported.
 type actionLog struct {
 	mu   sync.Mutex
-	acts []engine.Act
+	acts []engine.Action
 }
 
-func (d *actionLog) recordAction(act engine.Act) {
+func (d *actionLog) recordAction(act engine.Action) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.acts = append(d.acts, act)
@@ -58,7 +58,7 @@ func (d *actionLog) statements() []string {
 func (d *actionLog) has(what string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return slices.ContainsFunc(d.acts, func(act engine.Act) bool {
+	return slices.ContainsFunc(d.acts, func(act engine.Action) bool {
 		return strings.Contains(fmt.Sprint(act.What, "|", act.Detail, "|", act.Err), what)
 	})
 }
@@ -539,5 +539,5 @@ func warningText(s engine.State) string {
 	for _, w := range s.Warnings {
 		all = append(all, w.Text)
 	}
-	return sqlserver.Sentence(all...)
+	return sqlserver.JoinParts(all...)
 }

@@ -31,7 +31,7 @@ const (
 )
 
 // Care replaces failed witnesses until ctx is done.
-func (e *Engine) Care(ctx context.Context, report func(engine.Act)) {
+func (e *Engine) Care(ctx context.Context, report func(engine.Action)) {
 	var dials sync.WaitGroup
 	defer dials.Wait()
 	dials.Go(func() { e.dialAll(ctx) })
@@ -47,14 +47,14 @@ func (e *Engine) Care(ctx context.Context, report func(engine.Act)) {
 }
 
 // careOnce polls once and runs the due steps. It returns true if there were steps and all succeeded.
-func (e *Engine) careOnce(ctx context.Context, report func(engine.Act)) bool {
+func (e *Engine) careOnce(ctx context.Context, report func(engine.Action)) bool {
 	unit, err := e.poll(ctx)
 	if err != nil {
 		return false // Observe reports the error.
 	}
 	steps, saveErr := e.planSteps(unit, report)
 	if saveErr != nil {
-		report(engine.Act{What: "save the state file", Detail: "no witness is changed until it can be saved", Err: saveErr})
+		report(engine.Action{What: "save the state file", Detail: "no witness is changed until it can be saved", Err: saveErr})
 		return false
 	}
 	for _, one := range steps {
@@ -73,23 +73,23 @@ func (e *Engine) poll(ctx context.Context) ([]sqlserver.MirroringRow, error) {
 }
 
 // planSteps records a poll, reports external changes, and returns the due steps.
-func (e *Engine) planSteps(unit []sqlserver.MirroringRow, report func(engine.Act)) ([]step, error) {
+func (e *Engine) planSteps(unit []sqlserver.MirroringRow, report func(engine.Action)) ([]step, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	at := clock.Now()
 	for _, n := range e.tracker.recordPoll(unit, at) {
-		report(engine.Act{What: "see " + n.database, Detail: n.text})
+		report(engine.Action{What: "see " + n.database, Detail: n.text})
 	}
 	steps, wait := decide(unit, e.tracker, at)
 	if wait != "" && wait != e.wait {
-		report(engine.Act{What: "wait", Detail: wait})
+		report(engine.Action{What: "wait", Detail: wait})
 	}
 	e.wait = wait
 	return steps, e.saveLocked()
 }
 
 // runStep sends one statement, verifies its effect, and reports the result.
-func (e *Engine) runStep(ctx context.Context, one step, report func(engine.Act)) bool {
+func (e *Engine) runStep(ctx context.Context, one step, report func(engine.Action)) bool {
 	begun := clock.Now()
 	err := e.saveIntent(one)
 	if err == nil {
@@ -102,7 +102,7 @@ func (e *Engine) runStep(ctx context.Context, one step, report func(engine.Act))
 	e.tracker.recordResult(one, err, clock.Now())
 	saveErr := e.saveLocked()
 	e.mu.Unlock()
-	act := engine.Act{What: one.statement().Text(), Detail: one.why, Err: err, Took: clock.Since(begun)}
+	act := engine.Action{What: one.statement().Text(), Detail: one.why, Err: err, Took: clock.Since(begun)}
 	if err == nil {
 		act.Detail += "; read back: " + readBack(one)
 	}

@@ -9,23 +9,23 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 )
 
-// Stand is the kind of witness that a session has.
-type Stand string
+// WitnessKind is the kind of witness that a session has.
+type WitnessKind string
 
 // The values of Stand.
 const (
-	StandHome  Stand = "home"  // the preferred witness
-	StandOff   Stand = "off"   // an agent removed the witness
-	StandSpare Stand = "spare" // an agent set a spare
-	StandHand  Stand = "hand"  // changed manually, and left alone
+	WitnessPreferred WitnessKind = "home"  // the preferred witness
+	WitnessRemoved   WitnessKind = "off"   // an agent removed the witness
+	WitnessSpare     WitnessKind = "spare" // an agent set a spare
+	WitnessManual    WitnessKind = "hand"  // changed manually, and left alone
 )
 
 // Session is the persistent state of one mirroring session.
 type Session struct {
 	Database string `json:"database"`
 	// Home is the preferred witness.
-	Home  string `json:"home"`
-	Stand Stand  `json:"stand"`
+	Home  string      `json:"home"`
+	Stand WitnessKind `json:"stand"`
 	// Witness is the expected current witness; "" if none.
 	Witness string `json:"witness"`
 	// Intent is the witness that a statement in flight sets, or nil. It tells the agent's changes from manual ones.
@@ -157,11 +157,11 @@ func (m *tracker) newSession(r sqlserver.MirroringRow) (*Session, []note) {
 	}
 	switch {
 	case r.Witness != "" && sqlserver.SamePartnerAddress(r.Witness, s.Home):
-		s.Stand = StandHome
+		s.Stand = WitnessPreferred
 	case containsAddress(m.cfg.Spares, r.Witness):
-		s.Stand = StandSpare
+		s.Stand = WitnessSpare
 	default:
-		s.Stand = StandHand
+		s.Stand = WitnessManual
 		return s, []note{{r.Database, m.unmanagedReason(s, r)}}
 	}
 	return s, nil
@@ -199,16 +199,16 @@ func (m *tracker) attributeChange(s *Session, r sqlserver.MirroringRow) []note {
 	}
 	switch {
 	case r.Witness != "" && sqlserver.SamePartnerAddress(r.Witness, s.Home):
-		s.Stand = StandHome
+		s.Stand = WitnessPreferred
 		return []note{{r.Database, "it has its witness " + s.Home + " again"}}
 	case containsAddress(m.cfg.Spares, r.Witness):
-		s.Stand = StandSpare
+		s.Stand = WitnessSpare
 		return []note{{r.Database, "it has the spare witness " + r.Witness}}
 	case r.Witness == "" && (ours || m.removedByPartner(s, r)):
-		s.Stand = StandOff
+		s.Stand = WitnessRemoved
 		return []note{{r.Database, "its witness " + was + " was removed because it was unreachable"}}
 	default:
-		s.Stand = StandHand
+		s.Stand = WitnessManual
 		return []note{{r.Database, m.unmanagedReason(s, r)}}
 	}
 }

@@ -64,12 +64,12 @@ func openService(c Config, log *slog.Logger) (Service, error) {
 		return nil, fmt.Errorf("service: windows_service (%s) is for Windows; set unit or command", c.WindowsService)
 	}
 	// Without pidfds the agent could start an instance that it cannot fence.
-	self, err := process.Take(os.Getpid())
+	self, err := process.Open(os.Getpid())
 	if err == nil {
 		err = self.Release()
 	}
 	if err == nil {
-		l.boot, err = process.Boot()
+		l.boot, err = process.BootID()
 	}
 	if err == nil {
 		l.watcher, err = process.NewWatcher()

@@ -7,7 +7,7 @@ import (
 
 // EngineState omits fields that only matter locally, such as the health check's start time and the length of a
 // stall.
-func EngineState(e hold.Look) *witnessv1.EngineState {
+func EngineState(e hold.Observation) *witnessv1.EngineState {
 	return &witnessv1.EngineState{
 		Running:        e.Running,
 		Role:           e.Role.String(),
@@ -52,8 +52,8 @@ func encodeDatabases(list []hold.Database) []*witnessv1.DatabaseState {
 	return out
 }
 
-func engineOf(m *witnessv1.EngineState) hold.Look {
-	return hold.Look{
+func engineOf(m *witnessv1.EngineState) hold.Observation {
+	return hold.Observation{
 		Running:        m.GetRunning(),
 		Run:            m.GetRun(),
 		Role:           decodeRole(m.GetRole()),

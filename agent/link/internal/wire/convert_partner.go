@@ -11,7 +11,7 @@ import (
 )
 
 // EncodePartnerPairs converts the pairs of an outgoing partner message.
-func EncodePartnerPairs(list []hold.Says) []*witnessv1.PartnerSays {
+func EncodePartnerPairs(list []hold.PartnerMessage) []*witnessv1.PartnerSays {
 	out := make([]*witnessv1.PartnerSays, len(list))
 	for i, s := range list {
 		out[i] = &witnessv1.PartnerSays{
@@ -43,10 +43,10 @@ func EncodePartnerPairs(list []hold.Says) []*witnessv1.PartnerSays {
 }
 
 // DecodePartnerPairs converts the pairs of a received partner message.
-func DecodePartnerPairs(list []*witnessv1.PartnerSays) []hold.Says {
-	out := make([]hold.Says, len(list))
+func DecodePartnerPairs(list []*witnessv1.PartnerSays) []hold.PartnerMessage {
+	out := make([]hold.PartnerMessage, len(list))
 	for i, m := range list {
-		out[i] = hold.Says{
+		out[i] = hold.PartnerMessage{
 			Pair:               m.GetPair(),
 			Epoch:              hold.Epoch(m.GetEpoch()),
 			Primary:            m.GetPrimary(),

@@ -128,7 +128,7 @@ func (d *drills) runDrill(ctx context.Context, how string) (m measured, off time
 	if err := d.waitReady(ctx); err != nil {
 		return m, 0, err
 	}
-	clients, err := d.pair.Run(ctx, primary, d.pair.Judges())
+	clients, err := d.pair.Run(ctx, primary, d.pair.PerHostWriters())
 	if err != nil {
 		return m, 0, err
 	}

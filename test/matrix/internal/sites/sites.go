@@ -243,7 +243,7 @@ func (m *measurement) loseSite(ctx context.Context, s sides) (time.Duration, err
 
 // killPrimary cuts the power of the primary's host, and does something else at the same time.
 func (m *measurement) killPrimary(ctx context.Context, s sides, also func(), undo func() error) (time.Duration, error) {
-	clients, err := m.pair.Run(ctx, s.primary, m.pair.Judges())
+	clients, err := m.pair.Run(ctx, s.primary, m.pair.PerHostWriters())
 	if err != nil {
 		return 0, err
 	}
@@ -269,7 +269,7 @@ func (m *measurement) loseLine(ctx context.Context, s sides) (time.Duration, err
 	if out, err := m.fleet.Ctl(ctx, "node", "transfer", "--to", there.ID); err != nil {
 		return 0, fmt.Errorf("%w: %s", err, out)
 	}
-	clients, err := m.pair.Run(ctx, s.primary, m.pair.Judges())
+	clients, err := m.pair.Run(ctx, s.primary, m.pair.PerHostWriters())
 	if err != nil {
 		return 0, err
 	}
@@ -282,7 +282,7 @@ func (m *measurement) loseLine(ctx context.Context, s sides) (time.Duration, err
 	_ = clock.Sleep(ctx, 20*time.Second)
 	pause := clients.Gap(began, time.Now())
 	serves, _, unserved := m.pair.Primary()
-	if err := errors.Join(err, unserved, m.sites[0].Mend(m.sites[1])); err != nil {
+	if err := errors.Join(err, unserved, m.sites[0].Restore(m.sites[1])); err != nil {
 		return 0, err
 	}
 	if serves != s.primary {

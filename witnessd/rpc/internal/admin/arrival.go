@@ -177,7 +177,7 @@ func similarNames(name string, known map[string]*knownHost) []string {
 	likeness := map[string]int{}
 	for host := range known {
 		a, b := strings.ToLower(name), strings.ToLower(host)
-		mistakes := textfile.Distance(a, b)
+		mistakes := textfile.EditDistance(a, b)
 		if strings.HasPrefix(a, b+".") || strings.HasPrefix(b, a+".") { // with the domain and without
 			mistakes = 0
 		}

@@ -64,7 +64,7 @@ func (s *Service) StopCampaign(
 	if err := s.checkByAndReason(req.GetBy(), ""); err != nil {
 		return nil, err
 	}
-	if bad := apierr.RequireSupport(s.Ledger.Drills(), "campaigns"); bad != nil {
+	if bad := apierr.RequireSupport(s.Ledger.SupportsDrills(), "campaigns"); bad != nil {
 		return nil, s.Refuse(bad, "")
 	}
 	end := campaign.Outcome{Reason: pair.ReasonAborted, Detail: "stopped by " + req.GetBy(), Ended: s.Wall()}
@@ -162,8 +162,8 @@ func (s *Service) readCampaign(ctx context.Context, id string) (*witnessv1.Campa
 // planCampaign returns the campaign that an order would start, and the pairs that it was planned on.
 func (s *Service) planCampaign(
 	ctx context.Context, m *witnessv1.CampaignOrder,
-) (campaign.Campaign, []arbiter.Live, error) {
-	if bad := apierr.RequireSupport(s.Ledger.Drills(), "campaigns"); bad != nil {
+) (campaign.Campaign, []arbiter.PairSnapshot, error) {
+	if bad := apierr.RequireSupport(s.Ledger.SupportsDrills(), "campaigns"); bad != nil {
 		return campaign.Campaign{}, nil, s.Refuse(bad, "")
 	}
 	all, err := s.readPairs(ctx, "")
@@ -215,12 +215,12 @@ func (s *Service) hostDrains(r pair.Record) (drained []*witnessv1.HostDrain) {
 // explainDrain adds the effect of a drained mirror to a verdict: it blocks a switchover, but not a failover.
 func (s *Service) explainDrain(r pair.Record, v pair.Verdict) pair.Verdict {
 	c, drained := s.Ledger.Drain(r.Mirror)
-	if !drained || v.Asked != pair.AskSwitchover && v.Asked != pair.AskFailover {
+	if !drained || v.Asked != pair.QuestionSwitchover && v.Asked != pair.QuestionFailover {
 		return v
 	}
 	p := pair.Precondition{Name: "mirror's host is not drained", Reason: campaign.ReasonDrained,
 		Detail: string(r.Mirror) + " is drained (" + c.Why() + ")"}
-	if v.Asked == pair.AskFailover {
+	if v.Asked == pair.QuestionFailover {
 		p.Name, p.Reason, p.OK = "a drained host can still take over", "", true
 	}
 	v.Preconditions = append(v.Preconditions, p)

@@ -35,7 +35,7 @@ func (s *Service) ExplainDrill(
 }
 
 // drillVerdict returns the preconditions of a drill, without naming pairs that the caller may not see.
-func (s *Service) drillVerdict(ctx context.Context, live arbiter.Live) pair.Verdict {
+func (s *Service) drillVerdict(ctx context.Context, live arbiter.PairSnapshot) pair.Verdict {
 	visible := func(id pair.ID) bool { return s.CanAccess(backend.CallerOf(ctx), id) }
 	return drills.Verdict(s.Ledger, live, s.CheckNodes(ctx), visible)
 }
@@ -70,7 +70,7 @@ func (s *Service) StartDrill(
 		bad.Do = "fix that first; see witnessctl pair drill " + live.Record.Name
 		return nil, s.Refuse(bad, live.Record.Name)
 	}
-	m, _, err := s.submitChange(ctx, req, pair.Record{}, pair.WishDrill{
+	m, _, err := s.submitChange(ctx, req, pair.Record{}, pair.DrillRequest{
 		Degree: pair.Degree(req.GetDegree()), By: req.GetBy(), Reason: req.GetReason(),
 	})
 	if err != nil {
@@ -83,7 +83,7 @@ func (s *Service) StartDrill(
 func (s *Service) StopDrill(
 	ctx context.Context, req *witnessv1.StopDrillRequest,
 ) (*witnessv1.StopDrillResponse, error) {
-	m, _, err := s.submitChange(ctx, req, pair.Record{}, pair.WishStopDrill{By: req.GetBy()})
+	m, _, err := s.submitChange(ctx, req, pair.Record{}, pair.StopDrillRequest{By: req.GetBy()})
 	if err != nil {
 		return nil, err
 	}

@@ -40,7 +40,7 @@ func (s *Service) requireCA() (Authority, error) {
 		return nil, s.Refuse(&pair.Refusal{Reason: apierr.ReasonNoCA,
 			Detail: "node " + s.NodeID + " is the leader and has no CA key",
 			Do:     "set \"authority\" in every node's configuration, or issue certificates with witnessctl certs host"}, "")
-	case !s.Ledger.Audits():
+	case !s.Ledger.SupportsAudit():
 		return nil, s.Refuse(apierr.NodeBehind("not every node is up and runs a release that supports tokens",
 			"start or upgrade all nodes; see witnessctl status"), "")
 	}
@@ -104,7 +104,7 @@ func (s *Service) RevokeToken(
 	if bad := limits.CheckLength("id", req.GetId(), limits.NameBytes); bad != nil {
 		return nil, s.Refuse(bad, "")
 	}
-	if !s.Ledger.Audits() {
+	if !s.Ledger.SupportsAudit() {
 		return nil, s.Refuse(&pair.Refusal{Reason: ledger.ReasonTokenUnknown, Detail: "there are no tokens"}, "")
 	}
 	if err := s.audit.Commit(ctx, nil, ledger.EncodeRevokeToken(req.GetId())); err != nil {

@@ -16,12 +16,12 @@ import (
 const maxLabels = 16
 
 // visiblePairs leaves out the pairs that the caller may not see.
-func (s *Service) visiblePairs(ctx context.Context, all []arbiter.Live) []arbiter.Live {
+func (s *Service) visiblePairs(ctx context.Context, all []arbiter.PairSnapshot) []arbiter.PairSnapshot {
 	c := backend.CallerOf(ctx)
 	if len(c.Identity.Labels) == 0 {
 		return all
 	}
-	return slices.DeleteFunc(slices.Clone(all), func(l arbiter.Live) bool { return !s.CanAccess(c, l.Record.ID) })
+	return slices.DeleteFunc(slices.Clone(all), func(l arbiter.PairSnapshot) bool { return !s.CanAccess(c, l.Record.ID) })
 }
 
 // visiblePairIDs returns the pairs whose events the caller may see. Nil means all events, including the witness's own.
@@ -54,7 +54,7 @@ func (s *Service) SetLabels(
 			return nil, s.Refuse(apierr.BadRequest("", "%v", err), req.GetPair())
 		}
 	}
-	if !s.Ledger.Audits() {
+	if !s.Ledger.SupportsAudit() {
 		return nil, s.Refuse(apierr.NodeBehind("not every node runs a release that supports labels",
 			"upgrade all nodes; see witnessctl status"), req.GetPair())
 	}

@@ -15,10 +15,10 @@ import (
 )
 
 // readPairs returns the leader's view of one pair, or of all pairs if nameOrID is empty.
-func (s *Service) readPairs(ctx context.Context, nameOrID string) ([]arbiter.Live, error) {
+func (s *Service) readPairs(ctx context.Context, nameOrID string) ([]arbiter.PairSnapshot, error) {
 	o, err := s.CurrentTerm()
 	if err == nil {
-		var all []arbiter.Live
+		var all []arbiter.PairSnapshot
 		if all, err = o.Look(ctx, nameOrID); err == nil {
 			return all, nil
 		}
@@ -39,9 +39,9 @@ type changeRequest interface {
 // submitChange passes an admin request to the arbiter and waits for the result. read is the record on which the request
 // is based; if it is zero, the expected revision in req applies.
 func (s *Service) submitChange(
-	ctx context.Context, req changeRequest, read pair.Record, wish pair.Wish,
+	ctx context.Context, req changeRequest, read pair.Record, wish pair.AdminRequest,
 ) (_ *witnessv1.Pair, procedure string, _ error) {
-	a := arbiter.Ask{Pair: req.GetPair(), Revision: pair.Revision(req.GetExpectedRevision()), Wish: wish,
+	a := arbiter.AdminRequest{Pair: req.GetPair(), Revision: pair.Revision(req.GetExpectedRevision()), Wish: wish,
 		Limits: backend.CallerOf(ctx).Identity.Labels}
 	if read.ID != "" {
 		a.Pair, a.Revision = string(read.ID), read.Revision
@@ -147,17 +147,17 @@ func (s *Service) withWitness(
 	return m, err
 }
 
-func (s *Service) readPair(ctx context.Context, nameOrID string) (arbiter.Live, error) {
+func (s *Service) readPair(ctx context.Context, nameOrID string) (arbiter.PairSnapshot, error) {
 	if nameOrID == "" {
-		return arbiter.Live{}, s.Refuse(apierr.BadRequest("", "no pair was specified"), "")
+		return arbiter.PairSnapshot{}, s.Refuse(apierr.BadRequest("", "no pair was specified"), "")
 	}
 	all, err := s.readPairs(ctx, nameOrID)
 	if err != nil {
-		return arbiter.Live{}, err
+		return arbiter.PairSnapshot{}, err
 	}
 	// Check access again: labels and names may have changed while the leadership was being confirmed.
 	if !s.CanAccess(backend.CallerOf(ctx), all[0].Record.ID) {
-		return arbiter.Live{}, s.ToStatus(arbiter.ErrUnknownPair, nameOrID)
+		return arbiter.PairSnapshot{}, s.ToStatus(arbiter.ErrUnknownPair, nameOrID)
 	}
 	return all[0], nil
 }
@@ -227,7 +227,7 @@ func (s *Service) ExplainPair(
 func (s *Service) Switchover(
 	ctx context.Context, req *witnessv1.SwitchoverRequest,
 ) (*witnessv1.SwitchoverResponse, error) {
-	m, procedure, err := s.submitChange(ctx, req, pair.Record{}, pair.WishSwitchover{
+	m, procedure, err := s.submitChange(ctx, req, pair.Record{}, pair.SwitchoverRequest{
 		Target: pair.HostID(req.GetTarget()), By: req.GetBy(), Reason: req.GetReason(),
 		AcceptWarnings: req.GetAcceptWarnings(),
 	})
@@ -246,7 +246,7 @@ func (s *Service) ForceFailover(
 			Detail: "a forced failover must specify the current epoch",
 			Do:     "get the pair and pass its epoch as the expected epoch"}, req.GetPair())
 	}
-	m, procedure, err := s.submitChange(ctx, req, pair.Record{}, pair.WishForce{
+	m, procedure, err := s.submitChange(ctx, req, pair.Record{}, pair.ForcedFailoverRequest{
 		AcceptLoss: req.GetAcceptLoss(), HostOff: pair.HostID(req.GetHostOff()),
 		By: req.GetBy(), Reason: req.GetReason(),
 	})
@@ -263,7 +263,7 @@ func (s *Service) Pause(ctx context.Context, req *witnessv1.PauseRequest) (*witn
 		return nil, s.Refuse(&pair.Refusal{Reason: pair.ReasonBadSpec, Do: "use manual or observe, or resume",
 			Detail: "a pair can only be paused in mode manual or observe"}, req.GetPair())
 	}
-	m, _, err := s.submitChange(ctx, req, pair.Record{}, pair.WishCommand{Body: pair.SetMode{
+	m, _, err := s.submitChange(ctx, req, pair.Record{}, pair.CommandRequest{Body: pair.SetMode{
 		Mode: mode, Pause: pair.Pause{By: req.GetBy(), Reason: req.GetReason()},
 	}})
 	if err != nil {
@@ -274,7 +274,7 @@ func (s *Service) Pause(ctx context.Context, req *witnessv1.PauseRequest) (*witn
 
 // Resume turns automatic failover back on.
 func (s *Service) Resume(ctx context.Context, req *witnessv1.ResumeRequest) (*witnessv1.ResumeResponse, error) {
-	m, _, err := s.submitChange(ctx, req, pair.Record{}, pair.WishCommand{Body: pair.SetMode{
+	m, _, err := s.submitChange(ctx, req, pair.Record{}, pair.CommandRequest{Body: pair.SetMode{
 		Mode: pair.ModeAutomatic, Pause: pair.Pause{By: req.GetBy(), Reason: req.GetReason()},
 	}})
 	if err != nil {
@@ -321,7 +321,7 @@ func (s *Service) updateRecord(
 		if bad != nil {
 			return nil, s.Refuse(bad, name)
 		}
-		m, _, err := s.submitChange(ctx, req, live.Record, pair.WishCommand{Body: body})
+		m, _, err := s.submitChange(ctx, req, live.Record, pair.CommandRequest{Body: body})
 		if err == nil {
 			return m, nil
 		}
@@ -347,7 +347,7 @@ func (s *Service) ReplaceMirror(
 	if bad != nil {
 		return nil, s.Refuse(bad, req.GetPair())
 	}
-	m, _, err := s.submitChange(ctx, req, pair.Record{}, pair.WishCommand{
+	m, _, err := s.submitChange(ctx, req, pair.Record{}, pair.CommandRequest{
 		Body: pair.ReplaceMirror{Member: member, By: req.GetBy()},
 	})
 	if err != nil {
@@ -360,7 +360,7 @@ func (s *Service) ReplaceMirror(
 func (s *Service) RemovePair(
 	ctx context.Context, req *witnessv1.RemovePairRequest,
 ) (*witnessv1.RemovePairResponse, error) {
-	m, procedure, err := s.submitChange(ctx, req, pair.Record{}, pair.WishRemove{
+	m, procedure, err := s.submitChange(ctx, req, pair.Record{}, pair.RemoveRequest{
 		HostOff: pair.HostID(req.GetHostOff()), By: req.GetBy(), Reason: req.GetReason(),
 	})
 	if err != nil {
@@ -373,7 +373,7 @@ func (s *Service) RemovePair(
 func (s *Service) AdoptPair(
 	ctx context.Context, req *witnessv1.AdoptPairRequest,
 ) (*witnessv1.AdoptPairResponse, error) {
-	m, _, err := s.submitChange(ctx, req, pair.Record{}, pair.WishSpeak{Host: pair.HostID(req.GetHost()), By: req.GetBy()})
+	m, _, err := s.submitChange(ctx, req, pair.Record{}, pair.WaiveEpochFileRequest{Host: pair.HostID(req.GetHost()), By: req.GetBy()})
 	if err != nil {
 		return nil, err
 	}
@@ -381,7 +381,7 @@ func (s *Service) AdoptPair(
 }
 
 // pairMessage converts the leader's view of a pair and adds its labels and drains.
-func (s *Service) pairMessage(l arbiter.Live, asOf *witnessv1.AsOf) *witnessv1.Pair {
+func (s *Service) pairMessage(l arbiter.PairSnapshot, asOf *witnessv1.AsOf) *witnessv1.Pair {
 	m := convert.FromLive(l, asOf)
 	m.Labels, m.Drained = s.Ledger.Labels(l.Record.ID), s.hostDrains(l.Record)
 	return m
@@ -397,10 +397,10 @@ func (s *Service) stalePairMessage(r pair.Record) *witnessv1.Pair {
 // checkPolicySupport refuses custom targets and drill windows until every node can read them.
 func (s *Service) checkPolicySupport(p pair.Policy) *pair.Refusal {
 	switch {
-	case p.Drills != (pair.Window{}) && !s.Ledger.Drills():
+	case p.Drills != (pair.Window{}) && !s.Ledger.SupportsDrills():
 		return apierr.RequireSupport(false, "drills")
 	case p.Targets == pair.DefaultTargets():
 		return nil
 	}
-	return apierr.RequireSupport(s.Ledger.Shares(), "RTO and RPO targets")
+	return apierr.RequireSupport(s.Ledger.SupportsSharedConfig(), "RTO and RPO targets")
 }

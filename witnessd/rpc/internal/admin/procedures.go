@@ -104,7 +104,7 @@ func (s *Service) procedureOf(id string) (record pair.Record, ended ledger.Event
 }
 
 // waitsFor describes what a procedure is waiting for.
-func waitsFor(l arbiter.Live, id string) string {
+func waitsFor(l arbiter.PairSnapshot, id string) string {
 	r := l.Record
 	p := r.Procedure
 	if p == nil || p.ID != id {

@@ -12,7 +12,7 @@ import (
 func (s *Service) Configure(
 	ctx context.Context, req *witnessv1.ConfigureRequest,
 ) (*witnessv1.ConfigureResponse, error) {
-	if bad := apierr.RequireSupport(s.Ledger.Shares(), "shared settings and pg_hba.conf rules"); bad != nil {
+	if bad := apierr.RequireSupport(s.Ledger.SupportsSharedConfig(), "shared settings and pg_hba.conf rules"); bad != nil {
 		return nil, s.Refuse(bad, req.GetPair())
 	}
 	var set []pair.Setting
@@ -32,10 +32,10 @@ func (s *Service) Configure(
 
 // Restart restarts both databases of a pair.
 func (s *Service) Restart(ctx context.Context, req *witnessv1.RestartRequest) (*witnessv1.RestartResponse, error) {
-	if bad := apierr.RequireSupport(s.Ledger.Shares(), "pair restart"); bad != nil {
+	if bad := apierr.RequireSupport(s.Ledger.SupportsSharedConfig(), "pair restart"); bad != nil {
 		return nil, s.Refuse(bad, req.GetPair())
 	}
-	m, procedure, err := s.submitChange(ctx, req, pair.Record{}, pair.WishRestart{
+	m, procedure, err := s.submitChange(ctx, req, pair.Record{}, pair.RestartRequest{
 		Interrupt: req.GetInterrupt(), By: req.GetBy(), Reason: req.GetReason(), AcceptWarnings: req.GetAcceptWarnings(),
 	})
 	if err != nil {

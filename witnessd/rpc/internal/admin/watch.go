@@ -125,7 +125,7 @@ func (s *Service) sendKeepalive(stream grpc.ServerStreamingServer[witnessv1.Watc
 }
 
 // removedPairs returns the previously sent pairs that are missing from all.
-func removedPairs(shown map[pair.ID]pair.Revision, all []arbiter.Live) []string {
+func removedPairs(shown map[pair.ID]pair.Revision, all []arbiter.PairSnapshot) []string {
 	there := make(map[pair.ID]bool, len(all))
 	for _, l := range all {
 		there[l.Record.ID] = true

@@ -81,7 +81,7 @@ func (r *receiver) expandShort(m *witnessv1.Heartbeat) *pair.Refusal {
 		return apierr.BadRequest("", "a heartbeat repeats %d reports, there were %d", len(pulses), len(reports))
 	}
 	for i, p := range pulses {
-		m.Pairs = append(m.Pairs, pulse.With(reports[i], p))
+		m.Pairs = append(m.Pairs, pulse.Merge(reports[i], p))
 	}
 	m.Same = nil
 	return nil

@@ -50,5 +50,5 @@ func CallerOf(ctx context.Context) Caller {
 // CanAccess reports whether the pair has all of the caller's labels. Other pairs are hidden from the caller
 // entirely.
 func (b *Backend) CanAccess(c Caller, id pair.ID) bool {
-	return b.Ledger.Carries(id, c.Identity.Labels)
+	return b.Ledger.HasLabels(id, c.Identity.Labels)
 }

@@ -12,9 +12,9 @@ import (
 type Term interface {
 	Done() <-chan struct{}
 	Join(agent arbiter.Agent, out arbiter.Sender) arbiter.Session
-	Ask(ctx context.Context, ask arbiter.Ask) (arbiter.Reply, error)
+	Ask(ctx context.Context, ask arbiter.AdminRequest) (arbiter.Reply, error)
 	Create(ctx context.Context, spec pair.Create) (arbiter.Reply, error)
-	Look(ctx context.Context, nameOrID string) ([]arbiter.Live, error)
+	Look(ctx context.Context, nameOrID string) ([]arbiter.PairSnapshot, error)
 	Present(ctx context.Context) (map[pair.HostID]bool, error)
 }
 

@@ -95,7 +95,7 @@ func unsetFields(m protoreflect.Message, except ...string) []string {
 // TestEveryFieldIsConverted fails when a field is added to a message and to no conversion.
 func TestEveryFieldIsConverted(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
-	live := newFilled[arbiter.Live](r)
+	live := newFilled[arbiter.PairSnapshot](r)
 	live.Record.ID, live.Record.Stage, live.Record.Right = "a-word", pair.StageReady, pair.RightSole
 	live.Record.Primary, live.Record.Mirror = live.Record.Members[0].Host, live.Record.Members[1].Host
 	live.Record.Members[0].Place, live.Record.Members[1].Place = "rack=4", "rack=4"

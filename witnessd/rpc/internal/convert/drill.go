@@ -36,11 +36,11 @@ func fromDrillTask(r pair.Record, host pair.HostID) *witnessv1.DrillOrder {
 }
 
 // toDrilled converts a host's drill state. Agents of older releases send none.
-func toDrilled(m *witnessv1.DrillState) pair.Drilled {
+func toDrilled(m *witnessv1.DrillState) pair.DrillReport {
 	if m == nil {
-		return pair.Drilled{}
+		return pair.DrillReport{}
 	}
-	d := pair.Drilled{
+	d := pair.DrillReport{
 		Knows: true, Unable: limits.Truncate(m.GetUnable(), limits.OutputBytes),
 		Drill: limits.Truncate(m.GetDrill(), limits.IDBytes), Writing: m.GetWriting(),
 		Counted: m.GetCounted(), Trouble: limits.Truncate(limits.OneLine(m.GetTrouble()), limits.OutputBytes),

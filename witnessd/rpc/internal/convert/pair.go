@@ -180,14 +180,14 @@ func FromRecord(r pair.Record) *witnessv1.Pair {
 }
 
 // FromLive converts a pair's record together with its hosts' latest reports.
-func FromLive(l arbiter.Live, asOf *witnessv1.AsOf) *witnessv1.Pair {
+func FromLive(l arbiter.PairSnapshot, asOf *witnessv1.AsOf) *witnessv1.Pair {
 	m := FromRecord(l.Record)
 	m.AsOf = asOf
 	for i, member := range l.Record.Members {
 		m.Hosts = append(m.Hosts, fromSeen(l, member.Host, l.Agents[i]))
 	}
 	m.LeaseLeft = durationpb.New(max(0, l.Watch.LeaseUntil.Sub(l.Now)))
-	blocked := pair.Obstacle(l.Record, l.Watch, l.Now)
+	blocked := pair.FailoverBlocker(l.Record, l.Watch, l.Now)
 	if m.FailoverReady = blocked == nil; blocked != nil {
 		m.FailoverBlocked = fromPrecondition(*blocked)
 	}
@@ -200,7 +200,7 @@ func FromLive(l arbiter.Live, asOf *witnessv1.AsOf) *witnessv1.Pair {
 	return m
 }
 
-func fromSeen(l arbiter.Live, host pair.HostID, agent arbiter.Agent) *witnessv1.HostState {
+func fromSeen(l arbiter.PairSnapshot, host pair.HostID, agent arbiter.Agent) *witnessv1.HostState {
 	m := &witnessv1.HostState{Host: string(host)}
 	report, age, reported := l.Watch.SeenOf(l.Record, host, l.Now)
 	if reported {

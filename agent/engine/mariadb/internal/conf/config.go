@@ -177,7 +177,7 @@ func (c Config) validateAddresses() (problems []error) {
 	if err := engine.CheckAddress(c.Listen); err != nil {
 		problems = append(problems, fmt.Errorf("listen (%q) must be host:port: %w", c.Listen, err))
 	}
-	if host, _, err := net.SplitHostPort(c.Listen); err == nil && engine.AnyHost(host) && c.Advertise == "" {
+	if host, _, err := net.SplitHostPort(c.Listen); err == nil && engine.IsWildcardHost(host) && c.Advertise == "" {
 		problems = append(problems,
 			fmt.Errorf("listen (%q) is a wildcard address, so advertise must specify the address that "+
 				"the partner connects to", c.Listen))
@@ -188,7 +188,7 @@ func (c Config) validateAddresses() (problems []error) {
 	if err := engine.CheckAddress(c.Advertise); err != nil {
 		problems = append(problems, fmt.Errorf("advertise (%q) must be host:port: %w", c.Advertise, err))
 	}
-	if host, _, err := net.SplitHostPort(c.Advertise); err == nil && engine.AnyHost(host) {
+	if host, _, err := net.SplitHostPort(c.Advertise); err == nil && engine.IsWildcardHost(host) {
 		problems = append(problems, fmt.Errorf("advertise (%q) must name a host: the partner connects to it", c.Advertise))
 	}
 	return problems

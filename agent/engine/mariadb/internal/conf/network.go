@@ -21,7 +21,7 @@ func Port(c Config) string {
 
 // LocalAddress returns the TCP address at which this host reaches its own server.
 func LocalAddress(c Config) string {
-	if host, _, _ := net.SplitHostPort(c.Listen); engine.AnyHost(host) { // Validate has split it before.
+	if host, _, _ := net.SplitHostPort(c.Listen); engine.IsWildcardHost(host) { // Validate has split it before.
 		return c.Advertise
 	}
 	return c.Listen
@@ -30,11 +30,11 @@ func LocalAddress(c Config) string {
 // ListensOn reports whether a server with this bind_address is reachable at the configured address.
 func ListensOn(ctx context.Context, c Config, bound string) bool {
 	wanted, _, _ := net.SplitHostPort(c.Listen) // Validate has split both before.
-	if engine.AnyHost(wanted) {
+	if engine.IsWildcardHost(wanted) {
 		wanted, _, _ = net.SplitHostPort(c.Advertise)
 	}
 	hosts := strings.Split(bound, ",")
-	if slices.Contains(hosts, "*") || slices.Contains(hosts, wanted) || slices.ContainsFunc(hosts, engine.AnyHost) {
+	if slices.Contains(hosts, "*") || slices.Contains(hosts, wanted) || slices.ContainsFunc(hosts, engine.IsWildcardHost) {
 		return true
 	}
 	addresses, err := net.DefaultResolver.LookupHost(ctx, wanted)

@@ -115,7 +115,7 @@ func (x *examiner) checkData() {
 	default:
 		x.Bad("data", "see the message", "%s", why)
 	}
-	if mount, err := copies.MountPoint(x.cfg.DataDir); err == nil && mount {
+	if mount, err := copies.IsMountPoint(x.cfg.DataDir); err == nil && mount {
 		x.Weak("clone", "set data_dir to a directory below it", "%s is a mount point, so a clone cannot replace it",
 			x.cfg.DataDir)
 	}
@@ -292,17 +292,17 @@ func (x *examiner) checkPartner(ctx context.Context, partner engine.Partner) {
 }
 
 // Mend applies the fixes that need no confirmation.
-func (x *examiner) Mend(_ context.Context, _ string, dry bool) []engine.Mended {
+func (x *examiner) Mend(_ context.Context, _ string, dry bool) []engine.Fix {
 	if !x.isPackaged() || !x.unitCondition().Lacking() {
 		return nil
 	}
 	name, _ := x.unitCondition().File()
-	m := engine.Mended{
+	m := engine.Fix{
 		What: "let only the agent start the server while it is in a pair",
 		How:  "a condition for mariadb.service in " + name,
 	}
 	if !dry {
 		m.Err = x.unitCondition().Add()
 	}
-	return []engine.Mended{m}
+	return []engine.Fix{m}
 }

@@ -77,7 +77,7 @@ func configFromOptions(set map[string]string) conf.Config {
 	c.Socket = cmp.Or(set["socket"], c.Socket)
 	host := set["bind_address"]
 	// The partner cannot reach a loopback address, so listen on all addresses instead.
-	if ip := net.ParseIP(host); engine.AnyHost(host) || host == "localhost" || ip != nil && ip.IsLoopback() {
+	if ip := net.ParseIP(host); engine.IsWildcardHost(host) || host == "localhost" || ip != nil && ip.IsLoopback() {
 		host = ""
 	}
 	c.Listen = net.JoinHostPort(host, cmp.Or(set["port"], "3306"))

@@ -115,7 +115,7 @@ func (ch *Checker) listensAsWanted(ctx context.Context, addresses string) bool {
 	if slices.Contains(have, "*") || slices.Contains(have, want) {
 		return true
 	}
-	if engine.AnyHost(want) {
+	if engine.IsWildcardHost(want) {
 		return false
 	}
 	wanted, err := sqlconn.Lookup(ctx, want)

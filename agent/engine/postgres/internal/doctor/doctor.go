@@ -44,7 +44,7 @@ func New(inst *instance.Instance) engine.Examiner {
 // PrepareForClone applies the fixes that outlast a clone to a running primary whose data is about to be replaced.
 func PrepareForClone(
 	ctx context.Context, inst *instance.Instance, s *instance.Session, r *postmaster.Run, partner string,
-) []engine.Mended {
+) []engine.Fix {
 	x := &examiner{Checker: &checks.Checker{Instance: inst}, acting: s, run: r, vacant: true}
 	return x.Mend(ctx, partner, false)
 }

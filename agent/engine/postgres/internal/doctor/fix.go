@@ -24,12 +24,12 @@ import (
 type fixer struct {
 	*examiner
 	dry  bool
-	done []engine.Mended
+	done []engine.Fix
 }
 
 // applyFix applies one fix and records it. A dry run only records it.
 func (m *fixer) applyFix(what, how string, work func() error) {
-	done := engine.Mended{What: what, How: how}
+	done := engine.Fix{What: what, How: how}
 	if !m.dry {
 		done.Err = work()
 	}
@@ -46,12 +46,12 @@ func (m *fixer) applySQL(ctx context.Context, what, statement string) {
 
 // Mend applies the fixes that need no administrator's decision. Changes inside the database are made on the primary
 // only, and replicate. It reloads the server but never restarts it.
-func (x *examiner) Mend(ctx context.Context, partner string, dry bool) []engine.Mended {
+func (x *examiner) Mend(ctx context.Context, partner string, dry bool) []engine.Fix {
 	m := &fixer{examiner: x, dry: dry}
 	m.fixDirectories()
 	m.fixAutostart()
 	if err := x.connectServer(ctx); err != nil {
-		return append(m.done, engine.Mended{What: "connect to the server", Err: err})
+		return append(m.done, engine.Fix{What: "connect to the server", Err: err})
 	}
 	if x.run != nil && !x.copy && !x.vacant {
 		m.fixRole(ctx)
@@ -139,7 +139,7 @@ func (m *fixer) fixRole(ctx context.Context) {
 	role := sqlconn.QuoteName(m.Cfg.ReplicationUser)
 	row, err := m.roleRow(ctx)
 	if err != nil {
-		m.done = append(m.done, engine.Mended{What: "check the replication role", Err: err})
+		m.done = append(m.done, engine.Fix{What: "check the replication role", Err: err})
 		return
 	}
 	switch {
@@ -209,14 +209,14 @@ func (m *fixer) fixAutoConf(ctx context.Context) {
 	rows, err := m.query(ctx, `select distinct name from pg_file_settings where sourcefile like '%/postgresql.auto.conf'
 		and name in ('primary_conninfo', 'primary_slot_name') order by 1`)
 	if err != nil {
-		m.done = append(m.done, engine.Mended{What: "read postgresql.auto.conf", Err: err})
+		m.done = append(m.done, engine.Fix{What: "read postgresql.auto.conf", Err: err})
 	}
 	for _, row := range rows {
 		m.applySQL(ctx, "let the agent choose the upstream", "alter system reset "+row.Text(0))
 	}
 	names, err := m.restoreLeftovers(ctx)
 	if err != nil {
-		m.done = append(m.done, engine.Mended{What: "look for leftovers of a restore", Err: err})
+		m.done = append(m.done, engine.Fix{What: "look for leftovers of a restore", Err: err})
 	}
 	for _, name := range names {
 		m.applySQL(ctx, "remove what a restore has left", "alter system reset "+name)

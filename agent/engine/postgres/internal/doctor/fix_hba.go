@@ -27,24 +27,24 @@ func (m *fixer) fixHBA(ctx context.Context, partner string) {
 	const what = "let the replication role in from both hosts"
 	lacks, err := m.hbaLacks(ctx, partner)
 	if err != nil {
-		m.done = append(m.done, engine.Mended{What: what, Err: err})
+		m.done = append(m.done, engine.Fix{What: what, Err: err})
 	}
 	if len(lacks) == 0 {
 		return
 	}
 	file, err := m.readSetting(ctx, "hba_file")
 	if err != nil {
-		m.done = append(m.done, engine.Mended{What: "find pg_hba.conf", Err: err})
+		m.done = append(m.done, engine.Fix{What: "find pg_hba.conf", Err: err})
 		return
 	}
 	text, err := os.ReadFile(file)
 	if err != nil {
-		m.done = append(m.done, engine.Mended{What: "read pg_hba.conf", Err: err})
+		m.done = append(m.done, engine.Fix{What: "read pg_hba.conf", Err: err})
 		return
 	}
 	add := slices.DeleteFunc(slices.Clone(lacks), func(line string) bool { return pgconf.HasLine(text, line+" "+HbaMark) })
 	if len(add) == 0 {
-		m.done = append(m.done, engine.Mended{What: what, How: "nothing: it is in " + file, Err: refusedBefore(lacks, file)})
+		m.done = append(m.done, engine.Fix{What: what, How: "nothing: it is in " + file, Err: refusedBefore(lacks, file)})
 		return
 	}
 	m.applyFix(what, strings.Join(add, "; ")+" at the end of "+file+", whose former content is kept in "+file+HbaKept+

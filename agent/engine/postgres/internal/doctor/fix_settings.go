@@ -22,7 +22,7 @@ import (
 func (m *fixer) fixSettings(ctx context.Context) {
 	files, err := m.fileSettings(ctx)
 	if err != nil {
-		m.done = append(m.done, engine.Mended{What: "read the configuration files", Err: err})
+		m.done = append(m.done, engine.Fix{What: "read the configuration files", Err: err})
 		return
 	}
 	var set []pgconf.Setting
@@ -46,7 +46,7 @@ func (m *fixer) fixSettings(ctx context.Context) {
 	const what = "set what a pair needs"
 	if len(set) == 0 {
 		if err := files.checkOverridden(written, m.needsFile()); err != nil {
-			m.done = append(m.done, engine.Mended{What: what, How: "nothing: it is in " + m.needsFile(), Err: err})
+			m.done = append(m.done, engine.Fix{What: what, How: "nothing: it is in " + m.needsFile(), Err: err})
 		}
 		return
 	}

@@ -121,7 +121,7 @@ func (c Config) Validate() error {
 	if host, _, err := net.SplitHostPort(c.Advertise); err == nil && (host == "" || host == "*") {
 		report("advertise (%q) must name a host: the partner connects to it", c.Advertise)
 	}
-	if host, _, err := net.SplitHostPort(c.Listen); err == nil && engine.AnyHost(host) && c.Advertise == "" {
+	if host, _, err := net.SplitHostPort(c.Listen); err == nil && engine.IsWildcardHost(host) && c.Advertise == "" {
 		report("listen (%q) takes every address, so advertise must say by which one the partner comes", c.Listen)
 	}
 	for key, value := range map[string]string{

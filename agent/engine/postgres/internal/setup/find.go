@@ -109,7 +109,7 @@ func externalAddress(addresses string) (first string) {
 		address = strings.TrimSpace(address)
 		ip := net.ParseIP(address)
 		switch {
-		case engine.AnyHost(address):
+		case engine.IsWildcardHost(address):
 			return ""
 		case first == "" && address != "localhost" && !(ip != nil && ip.IsLoopback()):
 			first = address

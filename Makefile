@@ -115,16 +115,16 @@ faults: ## the faults that matter most (ROWS=crash,host,...), once, hosts as net
 	go run ./test/matrix -engine $(ENGINE) -rows $(ROWS) -runs 1 -slack $(SLACK)
 
 # A limit missed with busy cores must not prevent the page; the last command checks that part again.
-matrix: ## the whole failure matrix, RUNS=5 times, 100 drawn combinations, 100 random faults, a soak of 30 min (root; hours; resumes); writes docs/failure-matrix.md
+matrix: ## the whole failure matrix, RUNS=5 times, 100 drawn combinations, 100 random faults, a soak of 30 min (root; hours; resumes); writes docs/reference/failure-matrix.md
 	mkdir -p $(dir $(RESULTS))
 	-go run ./test/matrix -busy -runs=$(RUNS) -json $(RESULTS)
-	go run ./test/matrix -runs=$(RUNS) -states known -draws 100 -random 100 -soak 30m -json $(RESULTS) -doc docs/failure-matrix.md
-	go run ./test/matrix -busy -runs=$(RUNS) -json $(RESULTS) -doc docs/failure-matrix.md
+	go run ./test/matrix -runs=$(RUNS) -states known -draws 100 -random 100 -soak 30m -json $(RESULTS) -doc docs/reference/failure-matrix.md
+	go run ./test/matrix -busy -runs=$(RUNS) -json $(RESULTS) -doc docs/reference/failure-matrix.md
 
-matrix-mariadb: ## the same on MariaDB, without drawn combinations (root; hours); writes docs/failure-matrix-mariadb.md
+matrix-mariadb: ## the same on MariaDB, without drawn combinations (root; hours); writes docs/reference/failure-matrix-mariadb.md
 	mkdir -p $(dir $(RESULTS))
 	go run ./test/matrix -engine mariadb -runs=$(RUNS) -random 100 -soak 30m -json $(RESULTS:.json=-mariadb.json) \
-		-doc docs/failure-matrix-mariadb.md
+		-doc docs/reference/failure-matrix-mariadb.md
 
 # Delete the results to start again. SWEEP takes more flags, such as -retry-failed or -parts steps.
 sweep: ENGINE = postgres
@@ -142,7 +142,7 @@ demo: ## three nodes, two pairs, five faults, one after the other (ENGINE=demo|p
 sites: ## a witness and a pair over sites that are 50, 100 and 200 ms apart: answers, and what is lost costs (root; 40 min)
 	go run ./test/matrix sites
 
-drivers: ## the connection strings of docs/clients.md, with the real drivers and a pulled cable (root; about 2 min)
+drivers: ## the connection strings of docs/guides/clients.md, with the real drivers and a pulled cable (root; about 2 min)
 	deploy/ci/install-postgres && deploy/ci/install-mariadb && deploy/ci/install-tools --drivers
 	go run ./test/drivers -engine postgres -slack $(SLACK)
 	go run ./test/drivers -engine mariadb -slack $(SLACK)

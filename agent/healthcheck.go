@@ -12,7 +12,8 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// probeInterval is the health check interval. The kernel reports a database's exit immediately (docs/timing.md).
+// probeInterval is the health check interval. The kernel reports a database's exit immediately
+// (docs/reference/timing.md).
 const probeInterval = 200 * time.Millisecond
 
 // probeTimeout bounds one health check. A check that times out yields no observation.

@@ -134,7 +134,7 @@ func copyDir(t *testing.T, from string) string {
 
 // checkErrorText says what an error lacks that must name the file and say what to do.
 func checkErrorText(err error, file string) string {
-	for _, want := range []string{file, "is damaged", "replace this one", "docs/nodes.md"} {
+	for _, want := range []string{file, "is damaged", "replace this one", "docs/guides/nodes.md"} {
 		if !strings.Contains(err.Error(), want) {
 			return fmt.Sprintf("error %q lacks %q", err, want)
 		}

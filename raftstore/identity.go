@@ -70,7 +70,7 @@ func (id identity) checkOwner(node string) error {
 		return nil
 	}
 	return fmt.Errorf("%w: it belongs to node %s, and this is node %s. If the name in the configuration is wrong, "+
-		"correct it; if the directory is a copy, move it away and start with an empty one. See docs/nodes.md",
+		"correct it; if the directory is a copy, move it away and start with an empty one. See docs/guides/nodes.md",
 		ErrOtherNode, id.Node, node)
 }
 

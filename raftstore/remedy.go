@@ -11,7 +11,7 @@ import (
 // that the node has acknowledged.
 const replaceNodeAdvice = "this node must not start on it. If a quorum of the other nodes runs, replace this one: " +
 	"move its data directory away and start it again, and it rejoins without a vote until it has caught up; " +
-	"if not, recover from another node or restore from a backup. See docs/nodes.md"
+	"if not, recover from another node or restore from a backup. See docs/guides/nodes.md"
 
 // leaveInsecure is the way to TLS for a node that was started without.
 const leaveInsecure = "this node must not start on it with TLS. If the other nodes have always had TLS, " +

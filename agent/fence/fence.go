@@ -1,5 +1,5 @@
-// Package fence cuts clients off when the write lease expires (docs/fencing.md). The agent sets a deadline; if it
-// passes without a renewal, the fence stops service regardless of the rest of the agent.
+// Package fence cuts clients off when the write lease expires (docs/reference/fencing.md). The agent sets a
+// deadline; if it passes without a renewal, the fence stops service regardless of the rest of the agent.
 //
 // [Fence] is the level "engine": a goroutine with its own timer stops the database. It does not depend on the
 // agent's loop or disk, but fails if the agent is killed or frozen. [Kernel] works even then. The gate and the

@@ -4,7 +4,7 @@
 //
 // Time is passed in as an [Instant] of the host's boot-time clock, which keeps counting during suspend. The
 // caller must execute the returned actions in order, and a [Save] must be on disk before the next action starts
-// (rule R7). The rules are listed in docs/rules.md.
+// (rule R7). The rules are listed in docs/internals/rules.md.
 //
 // A primary holds leases from two sources, the witness and its mirror, and either is sufficient. On the mirror's
 // side, the lease is called a promise: the mirror will not serve before it expires. A start is one run of the

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// FenceTime is how long a fence may take to stop service. It equals the witness's MinimumGuard (docs/timing.md).
+// FenceTime is how long a fence may take to stop service. It equals the witness's MinimumGuard
+// (docs/reference/timing.md).
 const FenceTime = 200 * time.Millisecond
 
 // State is the agent's protocol state for one pair. It is a value: Step returns an updated copy.

@@ -1,6 +1,6 @@
 # Configuration of witness-agent for SQL Server, here on Windows with database mirroring. See witness-agent.yaml for the
 # other keys. Every key of the sqlserver section is shown with its default, except those marked "site", which you must
-# set. docs/sql-server.md explains how to choose an engine.
+# set. docs/reference/sql-server.md explains how to choose an engine.
 
 # The name of this host in pairs. (site)
 host: sql1

@@ -6,7 +6,7 @@
 node: n1
 
 # The Raft log and snapshots. If this directory is lost, the node cannot vote until it has caught up with the others:
-# see docs/nodes.md.
+# see docs/guides/nodes.md.
 data_dir: /var/lib/witnessd
 
 # The initial nodes of the witness: three or five. Use the same list on every node. It is read at the first start, and
@@ -54,7 +54,7 @@ http:
   console: false
 
 # This node's identity: a certificate for witness://WITNESS/node/n1, its key (mode 0600) and the trusted CAs. Issue them
-# with `witnessctl certs` or your own CA: see docs/security.md. Replaced files take effect within seconds, without a
+# with `witnessctl certs` or your own CA: see docs/reference/security.md. Replaced files take effect within seconds, without a
 # restart. The node does not start without them.
 tls:
   cert: /etc/witnessd/tls/tls.crt
@@ -82,7 +82,7 @@ fencing:
   command: []
   timeout: 30s
 
-# Periodic backups for `witnessd restore`: see docs/recovery.md. Every node writes its own, readable by its user only.
+# Periodic backups for `witnessd restore`: see docs/guides/recovery.md. Every node writes its own, readable by its user only.
 # Copy them to another machine, or they are lost with the node's disk.
 backup:
   # Empty: backups in data_dir. Another directory needs ReadWritePaths= in the systemd unit.

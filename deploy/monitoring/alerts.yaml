@@ -13,7 +13,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          do: "Replace the certificate files (docs/security.md); no restart is needed. After expiry, open connections keep working but new ones fail. On an agent, the log shows why renewal failed."
+          do: "Replace the certificate files (docs/reference/security.md); no restart is needed. After expiry, open connections keep working but new ones fail. On an agent, the log shows why renewal failed."
       - alert: WitnessCertificateExpired
         expr: >-
           (witnessd_certificate_expires_seconds - time() < 0 and witnessd_certificate_expires_seconds > 0)
@@ -30,13 +30,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A CA certificate that {{ $labels.instance }} depends on expires in {{ $value | humanizeDuration }}"
-          do: "witnessctl status (nodes) and pair show (hosts) name it and its file. Renew the CA certificate or change to a new CA (docs/security.md); a new certificate from the same CA does not help."
+          do: "witnessctl status (nodes) and pair show (hosts) name it and its file. Renew the CA certificate or change to a new CA (docs/reference/security.md); a new certificate from the same CA does not help."
       - alert: WitnessCAExpired
         expr: (witnessd_ca_expires_seconds > 0) < time() or (witness_agent_ca_expires_seconds > 0) < time()
         labels: {severity: critical}
         annotations:
           summary: "A CA certificate that {{ $labels.instance }} depends on has expired: new connections fail"
-          do: "Replace it now (docs/security.md): a primary whose agent or nodes restart loses its lease."
+          do: "Replace it now (docs/reference/security.md): a primary whose agent or nodes restart loses its lease."
       - alert: WitnessCertificateTrouble
         expr: witnessd_certificate_trouble == 1 or witness_agent_certificate_trouble == 1
         for: 1m # the files may briefly mismatch while they are being replaced
@@ -76,7 +76,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has no recent backup"
-          do: "witnessctl status shows the cause: a full disk, an unwritable directory, or no leader. See docs/recovery.md."
+          do: "witnessctl status shows the cause: a full disk, an unwritable directory, or no leader. See docs/guides/recovery.md."
       - alert: WitnessNodeDiskLow
         expr: witnessd_disk_free_bytes < 256 * 1024 * 1024
         for: 5m
@@ -90,4 +90,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} runs but does not count towards the quorum"
-          do: "It may be empty, belong to another witness, or be cut off from the others: see witnessctl status and docs/nodes.md."
+          do: "It may be empty, belong to another witness, or be cut off from the others: see witnessctl status and docs/guides/nodes.md."

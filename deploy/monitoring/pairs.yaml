@@ -38,7 +38,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Two machines run as host {{ $labels.host }} of pair {{ $labels.pair }}: the original at {{ $labels.address }}, and a copy at {{ $labels.copy_address }}"
-          do: "The copy is fenced. Switch it off, or disable its agent: docs/fencing.md, copies of a host."
+          do: "The copy is fenced. Switch it off, or disable its agent: docs/reference/fencing.md, copies of a host."
       - alert: WitnessPairAtRisk
         # A pair that is not ready has its own alert.
         expr: >-
@@ -152,4 +152,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "So many hosts failed at once that failovers, or commits on primaries that lost their mirror, were queued"
-          do: "The queue usually clears within 30 seconds. Until then, witnessctl pair list shows the affected pairs as down or not ready, and a primary without a mirror may stop briefly. Give the nodes more CPUs: docs/sizing.md."
+          do: "The queue usually clears within 30 seconds. Until then, witnessctl pair list shows the affected pairs as down or not ready, and a primary without a mirror may stop briefly. Give the nodes more CPUs: docs/reference/sizing.md."

@@ -242,4 +242,4 @@ tests:
           - exp_labels: {severity: warning, job: w, pair: sales, host: db1, address: 192.0.2.1, copy_address: 192.0.2.9}
             exp_annotations:
               summary: "Two machines run as host db1 of pair sales: the original at 192.0.2.1, and a copy at 192.0.2.9"
-              do: "The copy is fenced. Switch it off, or disable its agent: docs/fencing.md, copies of a host."
+              do: "The copy is fenced. Switch it off, or disable its agent: docs/reference/fencing.md, copies of a host."

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs `witness-agent conformance` with the variables and steps of the script that it replaced. New users should run
-# that command itself: see docs/sql-server-conformance.md.
+# that command itself: see docs/guides/sql-server-conformance.md.
 #
 # It stops instances and cuts the link between them, so it starts only with VALIDATE_BREAKS_THIS_PAIR=yes.
 #

@@ -65,7 +65,7 @@ func (c *certCommands) issueCommand(kind identity.Kind) *cobra.Command {
 }
 
 const nodeCertHelp = `Issue the certificate of a node. It is valid for the node's NAME and for each --address,
-so that any gRPC client can verify the node (docs/api.md). Nodes, agents and witnessctl do not check these
+so that any gRPC client can verify the node (docs/reference/api.md). Nodes, agents and witnessctl do not check these
 addresses.
 
 Without --address, the certificate keeps the addresses of the one that it replaces, and gets those in the

@@ -94,7 +94,7 @@ func pairAdvice(reason, pair string) string {
 	case "LOSS_NOT_EXCLUDED":
 		return "wait for the primary, or accept the loss: witnessctl pair failover " + pair + " --accept-loss ..."
 	case "ONLY_WATCHED":
-		return "for automatic failover, configure another engine for the instance (docs/sql-server.md)"
+		return "for automatic failover, configure another engine for the instance (docs/reference/sql-server.md)"
 	case "GROUP_CHANGE":
 		return "see witnessctl status"
 	case "PAIRS_NOT_READY", "STEP_FAILED":

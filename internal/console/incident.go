@@ -133,7 +133,7 @@ func detectedBy(decision *witnessv1.Event) string {
 	return "the witness, and the agent of " + decision.GetHost() + ", whose lease to the old primary had expired"
 }
 
-// promotionRule names the rule of docs/rules.md that allowed the promotion.
+// promotionRule names the rule of docs/internals/rules.md that allowed the promotion.
 func promotionRule(a *incidentRecord, decision *witnessv1.Event) string {
 	force := func(e *witnessv1.Event) bool { return strings.HasPrefix(e.GetCause(), "forced ") }
 	switch {

@@ -28,7 +28,7 @@ restore, the witness makes no decision for a pair until both agents have reporte
 
 --backup FILE only writes a backup for "witnessd restore".
 
-See docs/recovery.md.`
+See docs/guides/recovery.md.`
 
 func recoverCommand() *cobra.Command {
 	var path string

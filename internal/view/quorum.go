@@ -128,7 +128,7 @@ func participationWarning(s *witnessv1.GetStatusResponse, n *witnessv1.NodeStatu
 	case p == witnessv1.Participation_PARTICIPATION_CATCHING_UP:
 		return "started with an empty data directory: it gets its vote when it has caught up"
 	case p == witnessv1.Participation_PARTICIPATION_OTHER_WITNESS:
-		return "has the data of another witness, or of one before a restore: see docs/nodes.md, Identity"
+		return "has the data of another witness, or of one before a restore: see docs/guides/nodes.md, Identity"
 	case p == witnessv1.Participation_PARTICIPATION_DISCONNECTED && n.GetReachable():
 		return "runs, but does not answer the leader at " + n.GetRaftAddress() + ": check its firewall and that address"
 	case p == witnessv1.Participation_PARTICIPATION_ACTIVE && !n.GetReachable():

@@ -14,7 +14,7 @@ import (
 // summaryWarnings is how many warnings the summary prints in full. Critical ones are never omitted.
 const summaryWarnings = 3
 
-// libpqOptions follow the host list in the connection string that docs/clients.md recommends.
+// libpqOptions follow the host list in the connection string that docs/guides/clients.md recommends.
 const libpqOptions = "target_session_attrs=read-write connect_timeout=2 tcp_user_timeout=3000 keepalives_idle=2 " +
 	"keepalives_interval=1 keepalives_count=3"
 
@@ -250,12 +250,12 @@ func requiresGate(p *witnessv1.Pair) bool {
 func connectHint(p *witnessv1.Pair) string {
 	switch {
 	case ConnectionString(p) != "":
-		return "with libpq (other drivers: docs/clients.md):"
+		return "with libpq (other drivers: docs/guides/clients.md):"
 	case requiresGate(p):
-		return "through the agents' gates (built-in TCP proxies): see docs/clients.md"
+		return "through the agents' gates (built-in TCP proxies): see docs/guides/clients.md"
 	}
 	address := cmp.Or(findMember(p, p.GetPrimary()).GetServiceAddress(), "an unknown address")
-	return "the primary is at " + address + "; to follow a failover, see docs/clients.md"
+	return "the primary is at " + address + "; to follow a failover, see docs/guides/clients.md"
 }
 
 // renderTopWarnings renders the most severe warnings, and only the codes of the rest.

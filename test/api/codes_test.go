@@ -20,11 +20,11 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-var update = flag.Bool("update", false, "rewrite the generated part of docs/api.md")
+var update = flag.Bool("update", false, "rewrite the generated part of docs/reference/api.md")
 
 const (
 	root       = "../.."
-	pagePath   = root + "/docs/api.md"
+	pagePath   = root + "/docs/reference/api.md"
 	schemaPath = root + "/proto/witness/v1/codes.proto"
 	marker     = "<!-- The rest is generated from proto/witness/v1/codes.proto: go test ./test/api -run TestCodes -update -->\n"
 )
@@ -67,7 +67,7 @@ func TestCodesOnPage(t *testing.T) {
 			t.Fatal(err)
 		}
 	} else if page != want.String() {
-		t.Error("docs/api.md is stale: run go test ./test/api -run TestCodes -update")
+		t.Error("docs/reference/api.md is stale: run go test ./test/api -run TestCodes -update")
 	}
 }
 

@@ -1,3 +1,3 @@
-// Package api tests docs/api.md: it runs the page's examples against a real witness, and generates the page's tables
-// from the schema.
+// Package api tests docs/reference/api.md: it runs the page's examples against a real witness, and generates the
+// page's tables from the schema.
 package api

@@ -171,7 +171,7 @@ func (w *witness) checkCorruption(ctx context.Context, t *testing.T, victim clie
 			overwrite(log, change)
 			before := readFiles(t, data)
 			ended := <-w.run(ctx, victim.node)
-			ended.expectExit(t, []int{1}, log, "is damaged", "replace this one", "docs/nodes.md")
+			ended.expectExit(t, []int{1}, log, "is damaged", "replace this one", "docs/guides/nodes.md")
 			if !maps.Equal(before, readFiles(t, data)) {
 				t.Error("the node has changed its files")
 			}
@@ -182,7 +182,7 @@ func (w *witness) checkCorruption(ctx context.Context, t *testing.T, victim clie
 		if err := os.Rename(log, log+".away"); err != nil {
 			t.Fatal(err)
 		}
-		(<-w.run(ctx, victim.node)).expectExit(t, []int{1}, log, "is missing", "docs/nodes.md")
+		(<-w.run(ctx, victim.node)).expectExit(t, []int{1}, log, "is missing", "docs/guides/nodes.md")
 		if err := os.Rename(log+".away", log); err != nil {
 			t.Fatal(err)
 		}

@@ -1,6 +1,6 @@
-// Drivers checks the connection strings in docs/clients.md with the real drivers. It connects clients to a pair, pulls
-// the primary's cable and leaves it out, and measures when each client can write again. Run it as root from the
-// module's root: make drivers.
+// Drivers checks the connection strings in docs/guides/clients.md with the real drivers. It connects clients to a
+// pair, pulls the primary's cable and leaves it out, and measures when each client can write again. Run it as root
+// from the module's root: make drivers.
 package main
 
 import (
@@ -37,7 +37,7 @@ func run(ctx context.Context, engine string, limit time.Duration) error {
 	if !ok {
 		return fmt.Errorf("engine %q is neither postgres nor mariadb", engine)
 	}
-	page, err := manual.Read("docs/clients.md")
+	page, err := manual.Read("docs/guides/clients.md")
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 
 // TestPagesAgree checks that a page that recommends a libpq string has the settings that make drivers has tested.
 func TestPagesAgree(t *testing.T) {
-	const clients = "../../docs/clients.md"
+	const clients = "../../docs/guides/clients.md"
 	page, err := manual.Read(clients)
 	if err != nil {
 		t.Fatal(err)

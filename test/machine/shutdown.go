@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// The promises of docs/maintenance.md.
+// The promises of docs/guides/maintenance.md.
 const (
 	handedOver = 500 * time.Millisecond
 	released   = 200 * time.Millisecond

@@ -25,7 +25,7 @@ type agent struct {
 	start   int
 	offset  hold.Instant
 	rate    float64
-	// kernel means that the fence is independent of the agent (docs/fencing.md, level kernel): it keeps the port of a
+	// kernel means that the fence is independent of the agent (docs/reference/fencing.md, level kernel): it keeps the port of a
 	// database that may well run behind it. Without it, the agent kills the database.
 	kernel bool
 

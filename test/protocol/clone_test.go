@@ -31,7 +31,7 @@ func (a *agent) foundOut() bool {
 }
 
 // isRecognizable reports whether the witness and every partner that runs have lately answered the original. If they have
-// not, a copy is the same to them as a reboot, and docs/guarantees.md promises nothing.
+// not, a copy is the same to them as a reboot, and docs/reference/guarantees.md promises nothing.
 func (a *agent) isRecognizable() bool {
 	e := a.e
 	for _, h := range a.parts {

@@ -141,7 +141,7 @@ func TestLongInterval(t *testing.T) {
 	})
 }
 
-// TestReadyDelay holds the delay of guarantee G7 in docs/sizing.md.
+// TestReadyDelay holds the delay of guarantee G7 in docs/reference/sizing.md.
 func TestReadyDelay(t *testing.T) {
 	for hosts, limit := range map[int]time.Duration{2000: 5 * time.Second, 10_000: 17 * time.Second} {
 		t.Run(fmt.Sprint(hosts), func(t *testing.T) {

@@ -185,5 +185,5 @@ func witnessFaults() []step {
 	}
 }
 
-// election is how long the nodes of a witness are without a leader (docs/timing.md).
+// election is how long the nodes of a witness are without a leader (docs/reference/timing.md).
 const election = 550 * time.Millisecond

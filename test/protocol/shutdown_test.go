@@ -117,7 +117,7 @@ func (w *world) wantStay(t *testing.T) {
 	}
 }
 
-// The promises of docs/maintenance.md, and how long a shutdown may take if it needs no timeout, or one.
+// The promises of docs/guides/maintenance.md, and how long a shutdown may take if it needs no timeout, or one.
 const (
 	handOverGap = 500 * time.Millisecond
 	releaseGap  = 50 * time.Millisecond

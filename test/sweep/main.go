@@ -5,7 +5,7 @@
 // primary that takes writes within the stated time, with every acknowledged row and equal table checksums. If the pair
 // is not ready, it names the cause. A healthy primary is never stopped.
 //
-// It needs root. See docs/testing.md.
+// It needs root. See docs/internals/testing.md.
 package main
 
 import (

@@ -12,7 +12,7 @@
 // Clocks count from different instants on every node and host. What the agents and the witness say to each other
 // is read off the wire, so that a wait can be held against the instant of the very request that it counts from.
 //
-// The fence is that of level "engine": an agent that is killed or frozen does not fence (docs/fencing.md). So
+// The fence is that of level "engine": an agent that is killed or frozen does not fence (docs/reference/fencing.md). So
 // faults here end an agent together with its host, or for less than a lease.
 //
 // Flags: -hours is how many hours of random faults TestHours has (half an hour; a nightly run asks for 6), -seed

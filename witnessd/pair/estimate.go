@@ -19,7 +19,7 @@ type DurationEstimate struct {
 }
 
 // promotionTime is the time from the end of the last lease to the first commit on a small database
-// (docs/timing.md). It excludes the mirror's replay time.
+// (docs/reference/timing.md). It excludes the mirror's replay time.
 const promotionTime = 500 * time.Millisecond
 
 // EstimateOf estimates the cost of losing the primary now. blocked is the result of [FailoverBlocker] at the same

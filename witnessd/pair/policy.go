@@ -6,7 +6,7 @@ import (
 )
 
 // Policy holds the settings that an administrator chooses for a pair. Its durations define the protocol's timing,
-// and Validate rejects combinations that would break the rules (docs/rules.md).
+// and Validate rejects combinations that would break the rules (docs/internals/rules.md).
 type Policy struct {
 	Profile string // the name of the timing profile, or "custom"
 
@@ -36,7 +36,7 @@ type Targets struct {
 // DefaultTargets returns the targets that apply if none are configured.
 func DefaultTargets() Targets { return Targets{RTO: 5 * time.Minute, RPO: 5 * time.Minute} }
 
-// timingProfiles returns the profiles described in docs/timing.md.
+// timingProfiles returns the profiles described in docs/reference/timing.md.
 func timingProfiles() map[string]Policy {
 	base := Policy{ReleaseTimeout: 30 * time.Second, PromoteTimeout: 60 * time.Second, Targets: DefaultTargets()}
 	with := func(name string, heartbeat, lease, guard, mirror time.Duration) Policy {
@@ -72,7 +72,7 @@ func ProfilePolicy(name string) (Policy, bool) {
 }
 
 // MinimumGuard is the shortest guard that the engine-level fence can keep: killing a database server takes
-// up to 200 ms on a busy host (measured, docs/timing.md).
+// up to 200 ms on a busy host (measured, docs/reference/timing.md).
 const MinimumGuard = 200 * time.Millisecond
 
 // MaximumLease limits the lease, and with it every wait that safety requires.

@@ -41,7 +41,7 @@ type Prediction struct {
 	Detail string        // explanation for display; empty if the pair is unaffected
 }
 
-// electionTime is how long the witness may be without a leader when it loses one (docs/timing.md).
+// electionTime is how long the witness may be without a leader when it loses one (docs/reference/timing.md).
 const electionTime = 700 * time.Millisecond
 
 // Predict returns what would happen to a pair if the loss occurred now. It uses the checks that the leader would

@@ -368,7 +368,7 @@ func noteSuspended(r Record, w Watch, why string) (Watch, []Action) {
 	}
 	w.noted = r.Epoch + 1
 	cause := "decisions suspended: " + why +
-		"; this witness was restored or has lost data: see docs/recovery.md"
+		"; this witness was restored or has lost data: see docs/guides/recovery.md"
 	return propose(r, w, Note{Kind: FactDecisionsSuspended, Cause: cause}, 0, nil)
 }
 

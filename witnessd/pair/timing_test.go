@@ -9,9 +9,9 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// docs/timing.md is what people plan with; it must say what the code does.
+// docs/reference/timing.md is what people plan with; it must say what the code does.
 func TestTimingDocument(t *testing.T) {
-	raw, err := os.ReadFile("../../docs/timing.md")
+	raw, err := os.ReadFile("../../docs/reference/timing.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,7 +35,7 @@ func TestTimingDocument(t *testing.T) {
 	)
 	for _, line := range want {
 		if !strings.Contains(text, line) {
-			t.Errorf("docs/timing.md lacks %q", line)
+			t.Errorf("docs/reference/timing.md lacks %q", line)
 		}
 	}
 }

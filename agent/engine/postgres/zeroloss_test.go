@@ -23,7 +23,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// What a commit's acknowledgement promises, and what it does not. Each test shows one case; docs/guarantees.md
+// What a commit's acknowledgement promises, and what it does not. Each test shows one case; docs/reference/guarantees.md
 // has a line about each.
 
 // waiting is a statement on a connection of its own whose commit waits for the mirror.

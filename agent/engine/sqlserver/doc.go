@@ -7,5 +7,5 @@
 // place and the script that grants permissions can be tested against them.
 //
 // The package was built from Microsoft's documentation and tested against a fake (package sqlservertest), not
-// against SQL Server. docs/sql-server.md lists what must be validated on a real server.
+// against SQL Server. docs/reference/sql-server.md lists what must be validated on a real server.
 package sqlserver

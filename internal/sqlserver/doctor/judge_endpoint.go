@@ -14,7 +14,7 @@ import (
 // setupFix is the remedy where several hosts must be prepared together.
 func setupFix() []recipe.Step {
 	return recipe.Note("on the primary, witness-agent setup --dry-run --partner HOST --database NAME prints the " +
-		"complete T-SQL; see also docs/sql-server-setup.md")
+		"complete T-SQL; see also docs/guides/sql-server-setup.md")
 }
 
 func (r *report) judgeEndpoint(name string, i instance) {
@@ -46,7 +46,7 @@ func (r *report) createEndpointFix(i instance, third bool) []recipe.Step {
 			if o.Endpoint != nil {
 				// Its certificate, or its Windows account, is not one that the recipe knows.
 				return recipe.Note("create it with the authentication of " + o.Name + "'s endpoint (" +
-					o.Endpoint.Authentication + "); docs/sql-server-setup.md has the statements")
+					o.Endpoint.Authentication + "); docs/guides/sql-server-setup.md has the statements")
 			}
 		}
 	}
@@ -94,7 +94,7 @@ func (r *report) judgeConnect(name string, i instance) {
 	case len(lacking) > 0:
 		r.bad(name, fix, "%s may not connect to %s", strings.Join(lacking, ", "), e.Name)
 	case byRecipe && len(absent) > 0:
-		r.weak(name, recipe.Note("create it with that instance's certificate, as in docs/sql-server-setup.md"),
+		r.weak(name, recipe.Note("create it with that instance's certificate, as in docs/guides/sql-server-setup.md"),
 			"there is no login %s, so that instance may not be able to connect to %s", strings.Join(absent, ", "), e.Name)
 	case len(e.Denied) > 0:
 		r.weak(name, recipe.Note("check that no other instance logs in as one of them"),

@@ -151,7 +151,7 @@ func (s *site) awaitPass(p *Plan) {
 // TestManualsRecipesWork requires that the manual shows what setup prints, and that it leads from stock instances to a
 // pair that doctor accepts.
 func TestManualsRecipesWork(t *testing.T) {
-	manual, err := os.ReadFile("../../../docs/sql-server-setup.md")
+	manual, err := os.ReadFile("../../../docs/guides/sql-server-setup.md")
 	if err != nil {
 		t.Fatal(err)
 	}

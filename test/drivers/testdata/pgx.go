@@ -1,4 +1,4 @@
-// A client for test/drivers; see process.go. It is built with the function connect from docs/clients.md.
+// A client for test/drivers; see process.go. It is built with the function connect from docs/guides/clients.md.
 package main
 
 import (

@@ -164,7 +164,7 @@ func forceAdvice(vs views) string {
 	text := "This agent never forces: bring the other replicas back. To accept the loss, run this on this host, and the " +
 		"agent goes on from there: " + strings.Join(statements, "; ")
 	if len(vs) > 1 {
-		text += `. If both hosts run, there is a way without loss: see "Split groups" in docs/sql-server.md`
+		text += `. If both hosts run, there is a way without loss: see "Split groups" in docs/reference/sql-server.md`
 	}
 	return text
 }

@@ -42,7 +42,7 @@ func explainHandshake(err error) error {
 	return &TLSError{
 		fmt.Errorf("its certificate is not taken here: %w", err),
 		"check the address, and that both sides have the current ca.crt and a certificate from that CA " +
-			"(docs/security.md, Rotation)",
+			"(docs/reference/security.md, Rotation)",
 	}
 }
 

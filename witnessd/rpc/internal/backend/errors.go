@@ -23,7 +23,7 @@ func (b *Backend) Deny(ctx context.Context, c Caller, method, why string) *pair.
 	b.CountRejection(apierr.RejectedRight)
 	b.LogRefusal(ctx, c, method, why)
 	refusal := &pair.Refusal{Reason: apierr.ReasonPermissionDenied, Detail: MethodName(method) + ": " + why,
-		Do: "use a certificate that permits this call; see docs/security.md"}
+		Do: "use a certificate that permits this call; see docs/reference/security.md"}
 	if c.Identity.IsZero() || c.CertExpired(b.Wall) {
 		refusal.Reason = apierr.ReasonUnauthenticated
 	}

@@ -1,6 +1,4 @@
-# What a reviewer should not have to say. Each linter here has found real faults in programs of this
-# kind or keeps a rule that the reasons below depend on. Which package may import which is told in full
-# by imports_test.go; depguard repeats the coarse part of it where an editor can show it.
+# imports_test.go has the import rules; depguard repeats the main ones, so that editors show them.
 version: "2"
 
 run:
@@ -80,11 +78,11 @@ linters:
           files: ["${config-path}/agent/engine/**/*.go", "!$test"]
           deny:
             - pkg: google.golang.org/grpc
-              desc: an engine obeys its agent; it talks to its database and to nobody else
+              desc: an engine talks only to its database
             - pkg: github.com/witnessd/witnessd/proto/gen
-              desc: an engine obeys its agent; it talks to its database and to nobody else
+              desc: an engine talks only to its database
             - pkg: github.com/witnessd/witnessd/proto/identity
-              desc: an engine obeys its agent; it talks to its database and to nobody else
+              desc: an engine talks only to its database
         raft:
           files: ["!${config-path}/raftstore/*.go"]
           deny:
@@ -100,11 +98,11 @@ linters:
         - pattern: ^context\.(Background|TODO)$
           msg: only main and tests start a context; take one, so that stopping reaches everything
         - pattern: ^time\.(Now|Since|Until)$
-          msg: it stands still while the machine sleeps (rule R1); read the clock in a file clock*.go
+          msg: it stops while the machine is suspended (R1); use internal/clock
         - pattern: ^fmt\.Print(f|ln)?$
           msg: write to the io.Writer that main hands over, or log
         - pattern: ^print(ln)?$
-          msg: left over from looking for a fault
+          msg: left over from debugging
         - pattern: ^synctest\.Test$
           msg: the race detector can die in it; use virtualtime.Test
     funlen:
@@ -165,16 +163,16 @@ linters:
         linters: [lll, funlen]
       - path: (^|/)[a-z]+test/
         linters: [forbidigo, gochecknoglobals]
-      - path: (^|/)clock[a-z_]*\.go$
+      - path: ^internal/clock/
         linters: [forbidigo]
         text: time\.
-      # A test's story may be longer than a function should be, and its tables are variables.
+      # A test may be longer than other functions, and its tables are variables.
       - path: _test\.go$
         linters: [funlen, gochecknoglobals, lll]
       - path: _test\.go$
         linters: [forbidigo]
         text: ^use of .(os\.Exit|context\.|time\.|fmt\.Print|print)
-      # These test helpers return a refusal to those who want it, and it is an error by its type only.
+      # These test helpers return a refusal that callers may ignore; it only happens to implement error.
       - path: ^(witnessd/pair|test/protocol)/.*_test\.go$
         linters: [errcheck, errorlint]
       - path: _test\.go$

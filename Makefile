@@ -22,10 +22,10 @@ RESULTS  ?= bin/failure-matrix-$(shell git rev-parse --short HEAD).json
 SEED     ?=
 AGENTS   ?= 1000
 SQLSERVER ?= 2022
-# How many times longer than usual clients may have to wait in a demo, and after a fault: CI must not fail on a busy machine.
+# Multiplies the downtime limits of the demo and the fault tests, for a busy machine.
 SLACK    ?= 1
 
-# Programs must be able to say what they are, also where GOFLAGS leaves that out: Go asks git for tag, commit and changes.
+# Embed the tag and commit in the binaries, even if GOFLAGS turns that off.
 STAMP := -buildvcs=auto
 FUZZTIME ?= 3s
 
@@ -69,16 +69,16 @@ tools:
 	@test "$$(id -u)" != 0 || { deploy/ci/install-postgres && deploy/ci/unpack-postgres 17 18 && \
 	deploy/ci/install-mariadb && deploy/ci/unpack-mariadb 11.8 && deploy/ci/install-tools; }
 
-# What takes longest is named first, so that the rest runs beside it. TestIdle measures its memory, which the race detector
-# falsifies.
+# The slowest package comes first, so that the others run beside it. TestIdle measures memory, which the race detector
+# distorts.
 test: tools ## all tests, those of the concurrent packages with the race detector
-	@echo "left to make nightly: TestLaboratory, about clocks, disks and lines that only make matrix uses"
+	@echo "left to make nightly: TestLaboratory, about clocks, disks and links that only make matrix uses"
 	go test -skip '^TestLaboratory$$' -timeout 30m ./test/fleet $$(go list ./... | grep -vxF "$$(go list $(RACE))")
 	go test -run '^TestIdle$$' ./agent/gate
 	go test -race -timeout 30m $$(go list $(RACE) | grep -vxF "$$(go list $(SERVERS))")
 	go test -race -p 1 -timeout 30m $(SERVERS)
 
-alerts: tools ## check the alert rules, and what they say of made-up figures
+alerts: tools ## check the alert rules and run their unit tests
 	cd deploy/monitoring && promtool check rules alerts.yaml pairs.yaml && promtool test rules pairs_test.yaml
 
 windows: ## build and vet everything for Windows, into bin/windows/
@@ -102,7 +102,7 @@ build: ## the programs, into bin/
 
 # The version is that of the commit's tag. Without one it is the last release's with the commit's time and name behind it,
 # 1.2.3+20261221175500.0123456789ab, and 0.0.0+... before the first. KEY=name signs the checksums with GnuPG.
-release: ## what people install, into bin/release/: packages, archives, SBOMs, checksums (ONLY=linux/amd64, KEY=name)
+release: ## packages, archives, SBOMs and checksums, into bin/release/ (ONLY=linux/amd64, KEY=name)
 	go build -C deploy/tools/release -o '$(CURDIR)/bin/make-release' .
 	bin/make-release -only '$(ONLY)' -key '$(KEY)'
 
@@ -139,7 +139,7 @@ sweep-sample: ## a sample of the sweep on both engines, side by side (root; abou
 demo: ## three nodes, two pairs, five faults, one after the other (ENGINE=demo|postgres|mariadb|sqlserver-mirroring|sqlserver-ag)
 	go run ./test/matrix -demo $(ENGINE) -slack $(SLACK)
 
-sites: ## a witness and a pair over sites that are 50, 100 and 200 ms apart: answers, and what is lost costs (root; 40 min)
+sites: ## a witness and a pair over sites that are 50, 100 and 200 ms apart: latency and failover times (root; 40 min)
 	go run ./test/matrix sites
 
 drivers: ## the connection strings of docs/guides/clients.md, with the real drivers and a pulled cable (root; about 2 min)
@@ -150,22 +150,22 @@ drivers: ## the connection strings of docs/guides/clients.md, with the real driv
 compat: tools ## compare commands, flags, keys and metrics with RELEASES, and upgrade from each under writes (root; about 5 min)
 	go run ./test/compat $(RELEASES)
 
-model: ## search every way in which a few faults can befall a pair (over 10 min on two cores)
+model: ## model-check a pair under every sequence of a few faults (over 10 min on two cores)
 	go run ./test/model
 
 sim: ## random schedules of faults over several pairs (SEEDS=20000), or one of them with its trace (SEED=n); about 3 min
 	go test ./test/protocol -run '^Test(RandomFaults|Predictions|CampaignsAndDrills|SafeDrains)$$' -count=1 -timeout 2h -v $(if $(SEED),-seed $(SEED),-seeds $(SEEDS))
 
-bench-scale: ## what a witness costs, and how it bears many hosts: agents with TLS, three nodes, on loopback (AGENTS=1000; about 5 min)
+bench-scale: ## CPU, memory and latency with many hosts: agents with TLS, three nodes, on loopback (AGENTS=1000; about 5 min)
 	go run ./test/scale -agents $(AGENTS)
 
-mutants: ## plant bugs and see which ring of the proof catches each (about 10 min)
+mutants: ## plant bugs and check that a test catches each (about 10 min)
 	go run ./test/mutants
 
 fuzz: ## every fuzz target, one after the other (FUZZTIME=3s each; about 4 min)
 	go run ./test/fuzz -each $(FUZZTIME)
 
-nightly: ## the long forms of all that make test and CI do a share of (hours)
+nightly: ## the full versions of the suites that CI samples (hours)
 	go run ./test/model -more 1 -states 20000000
 	go test ./test/protocol -run '^Test(RandomFaults|Predictions|CampaignsAndDrills|SafeDrains)$$' -timeout 5h -seeds 200000
 	go test ./test/fleet -run '^TestLaboratory$$' -timeout 30m

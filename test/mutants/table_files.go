@@ -59,19 +59,15 @@ func files() []mutant {
 		{"lease-of-a-stranger", "R7 R16", "Whoever answers on the link is the partner.",
 			[]edit{
 				{partnerFile, " || e.Host != s.File.Mirror {", " {"},
-				{partnerFile, `func (s *State) partnerAnswered(e PartnerAnswered, now Instant, o *out) {
+				{partnerFile, `func (s *State) handlePartnerResponse(e PartnerResponse, now Instant, o *out) {
 	if !s.Known || e.Host != s.File.Peer.Host {`,
-					`func (s *State) partnerAnswered(e PartnerAnswered, now Instant, o *out) {
+					`func (s *State) handlePartnerResponse(e PartnerResponse, now Instant, o *out) {
 	if !s.Known {`},
 			},
 			[]try{scenario("TestMutantsOfPromises")}},
 		{"lower-epoch-believed", "R7 R11 R15", "The witness knows better than a file.",
 			[]edit{
-				{recordFile, `	if s.Known && e.Epoch < s.File.Epoch {
-		// The partner has told us of a later epoch; this answer is older than that.
-		return
-	}
-`, ""},
+				{recordFile, "if s.Known && e.Epoch < s.File.Epoch {", "if false {"},
 				{recordFile, `	if e.Epoch > s.File.Epoch || !s.Known {
 `, `	if e.Epoch != s.File.Epoch || !s.Known {
 `},
@@ -79,7 +75,7 @@ func files() []mutant {
 			[]try{sim()}},
 		{"loss-of-the-right-by-silence", "R11 R7",
 			"A host that the witness does not vouch for should not go by its partner's word alone.",
-			one(partnerFile, "|| e.Host != s.File.Mirror {", "|| e.Host != s.File.Mirror || !s.witnessed(now) {"),
+			one(partnerFile, "|| e.Host != s.File.Mirror {", "|| e.Host != s.File.Mirror || !s.hasWitnessLease(now) {"),
 			[]try{scenario("TestWhatHappensWhen")}},
 	}
 }

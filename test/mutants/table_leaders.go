@@ -17,16 +17,16 @@ func leaders() []mutant {
 		{"confirmed-by-late-answers", "R2",
 			"A message is numbered when its answer is there; then it is known to count.",
 			one("raftstore/transport.go",
-				`	number := t.confirm.number()
+				`	number := t.confirm.nextNumber()
 	err := t.NetworkTransport.AppendEntries(id, address, request, response)
 `,
 				`	err := t.NetworkTransport.AppendEntries(id, address, request, response)
-	number := t.confirm.number()
+	number := t.confirm.nextNumber()
 `),
 			[]try{whole("TestLateAnswersConfirmNothing")}},
 		{"answers-unconfirmed", "R2", "The log says that this node leads; that is confirmation enough.",
 			[]edit{
-				{confirmFile, "if t.oldest > mark {", "if t.oldest > mark && !leading {"},
+				{confirmFile, "if t.oldestMark > mark {", "if t.oldestMark > mark && !leading {"},
 				{confirmFile, "case q.mark > mark:", "case q.mark > mark && !leading:"},
 			},
 			[]try{whole("TestLateAnswersConfirmNothing")}},
@@ -38,8 +38,8 @@ func leaders() []mutant {
 			[]try{sim()}},
 		{"watch-survives-its-term", "R4", "A leader that leads again knows all pairs already, and need not wait.",
 			[]edit{
-				{arbiterFile, `	t := begin(ctx, a.options, number)
-`, `	t := begin(ctx, a.options, number)
+				{arbiterFile, `	t := newTerm(ctx, a.options, number)
+`, `	t := newTerm(ctx, a.options, number)
 	for id, w := range a.kept {
 		if d := t.pairs[id]; d != nil {
 			w.Term, w.Pending = number, pair.Pending{}
@@ -77,12 +77,12 @@ func leaders() []mutant {
 			[]try{scenario("TestForcedFailover")}},
 		{"procedure-not-resumed", "R13", "The clock of a step starts when the step is applied.",
 			[]edit{
-				{stepFile, `	w = followProcedure(r, w, now)
-	w = followDrill`, "\tw = followDrill"},
+				{stepFile, `	w = trackProcedureStep(r, w, now)
+	w = trackDrillStep`, "\tw = trackDrillStep"},
 				{stepFile, `	w.Pending = Pending{}
 	if r.Epoch != e.Before.Epoch {`,
 					`	w.Pending = Pending{}
-	w = followProcedure(r, w, now)
+	w = trackProcedureStep(r, w, now)
 	if r.Epoch != e.Before.Epoch {`},
 				{procedureFile, "late := now.Sub(w.step.Since) >= p.Timeout",
 					"late := w.step.ID == p.ID && now.Sub(w.step.Since) >= p.Timeout"},

@@ -15,7 +15,7 @@ func members() []mutant {
 		return Fact{}, refuse(ReasonRightSole,`),
 			[]try{scenario("TestHostsOfAPairChange")}},
 		{"primary-knows-its-mirror", "R16", "The primary hears of its new mirror with its next heartbeat.",
-			one(applyFile, `	r.Members[r.index(r.Primary)].LinkAddress = ""
+			one(applyFile, `	r.Members[r.memberIndex(r.Primary)].LinkAddress = ""
 `, ""),
 			[]try{scenario("TestHostsOfAPairChange")}},
 		{"formed-on-a-busy-instance", "R16", "A new pair has an epoch of its own.",
@@ -23,8 +23,7 @@ func members() []mutant {
 			[]try{scenario("TestMutantsOfForming")}},
 		{"formed-without-a-file", "R16", "Both hosts are heard, so the pair can begin.",
 			one(formFile,
-				"q.require(s.Report.FileKnown, string(m.Host)+\" knows of the pair\"",
-				"q.require(true, string(m.Host)+\" knows of the pair\""),
+				"q.require(s.Report.FileKnown,", "q.require(true,"),
 			[]try{scenario("TestForming")}},
 		{"removed-without-a-word", "R16", "The operator wants the pair gone; the host will hear of it.",
 			one(procedureFile, "case late && r.Procedure.HostOff == r.Primary:", "case late:"),
@@ -32,7 +31,7 @@ func members() []mutant {
 		{"let-go-while-leased", "R16", "The pair is being removed; its database is nobody's business any more.",
 			[]edit{
 				{operateFile, `	case s.wantHeld(now):
-`, `	case s.ask == AskUnmanage:
+`, `	case s.order == OrderUnmanage:
 		return OpLetGo
 	case s.wantHeld(now):
 `},

@@ -13,13 +13,13 @@ func promotions() []mutant {
 			one(verdictFile, "promise := s.Heard && s.Report.Promise <= 0", "promise := s.Heard"),
 			[]try{scenario("TestWhatHappensWhen")}},
 		{"promise-of-an-older-term", "R5", "What the mirror says is true, whichever leader it has heard last.",
-			one(verdictFile, "heard := s.Heard && s.Report.TermHeard == w.Term && s.Report.Epoch == r.Epoch",
-				"heard := s.Heard && s.Report.Epoch == r.Epoch"),
+			one(verdictFile, "knowsLeader := s.Heard && s.Report.TermHeard == w.Term && s.Report.Epoch == r.Epoch",
+				"knowsLeader := s.Heard && s.Report.Epoch == r.Epoch"),
 			[]try{scenario("TestMutantsOfPromises")}},
 		{"promise-of-an-older-epoch", "R5",
 			"The mirror has heard this leader; the epoch it will hear with the promotion.",
-			one(verdictFile, "heard := s.Heard && s.Report.TermHeard == w.Term && s.Report.Epoch == r.Epoch",
-				"heard := s.Heard && s.Report.TermHeard == w.Term"),
+			one(verdictFile, "knowsLeader := s.Heard && s.Report.TermHeard == w.Term && s.Report.Epoch == r.Epoch",
+				"knowsLeader := s.Heard && s.Report.TermHeard == w.Term"),
 			[]try{scenario("TestMutantsOfPromises")}},
 		{"old-word-of-the-mirror", "R5", "The mirror has said that it is free; it will tell when that changes.",
 			one(verdictFile, "fresh := w.Fresh(r, r.Mirror, now)", "fresh := s.Heard"),
@@ -29,14 +29,14 @@ func promotions() []mutant {
 			[]try{scenario("TestWhatHappensWhen")}},
 		{"released-is-everything", "R5 R9",
 			"A primary that has stopped and given its epoch back can be followed by its mirror.",
-			one(verdictFile, `everything := w.released(r) && w.ReleasedEverything
-	p :=`, `everything := w.released(r)
+			one(verdictFile, `everything := w.epochReleased(r) && w.ReleasedEverything
+	p :=`, `everything := w.epochReleased(r)
 	p :=`),
 			[]try{sim()}},
 		{"accepted-loss-skips-the-lease", "R5 R14", "The operator has accepted the loss, and is in a hurry.",
-			one(verdictFile, `	case w.released(r):
+			one(verdictFile, `	case w.epochReleased(r):
 		q.requireLoss(true,`,
-				`	case w.released(r) || r.Procedure != nil && r.Procedure.AcceptLoss:
+				`	case w.epochReleased(r) || r.Procedure != nil && r.Procedure.AcceptLoss:
 		q.requireLoss(true,`),
 			[]try{sim()}},
 		{"accepted-loss-skips-the-promise", "R5 R14",
@@ -45,8 +45,8 @@ func promotions() []mutant {
 				"promise := s.Heard && (s.Report.Promise <= 0 || r.Procedure != nil && r.Procedure.AcceptLoss)"),
 			[]try{scenario("TestMutantsOfPromises")}},
 		{"strict-is-not-asked", "R5", "The record says leased, so the mirror has everything.",
-			one(verdictFile, "q.require(!e.NeedsRelease || w.released(r) || accepted,",
-				"q.require(e.NeedsRelease || w.released(r) || accepted || e.LossBound > 0,"),
+			one(verdictFile, "q.require(!e.NeedsRelease || w.epochReleased(r) || accepted,",
+				"q.require(e.NeedsRelease || w.epochReleased(r) || accepted || e.LossBound > 0,"),
 			[]try{scenario("TestTextScenarios")}},
 		{"predicted-without-leases", "R5", "A primary that is not lost serves on, whoever else is.",
 			one("witnessd/pair/prediction.go", "	case mirror:\n", "	case mirror || true:\n"),

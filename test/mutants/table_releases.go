@@ -7,10 +7,8 @@ func releases() []mutant {
 			one(holdFile, "s.File.Primary == s.Self && s.File.Released < s.File.Epoch", "s.File.Primary == s.Self"),
 			[]try{scenario("TestTextScenarios")}},
 		{"release-not-on-disk", "R9 R7", "The witness is told; it will not forget.",
-			one(releaseFile, `	s.save(o)
-	o.note(true, "epoch %d released", s.File.Epoch)
-`, `	o.note(true, "epoch %d released", s.File.Epoch)
-`),
+			one(releaseFile, "s.release.everything\n\ts.release = release{}\n\ts.witnessLease, s.partnerLease = 0, 0\n\ts.saveFile(o)\n",
+				"s.release.everything\n\ts.release = release{}\n\ts.witnessLease, s.partnerLease = 0, 0\n"),
 			[]try{whole("TestReleasedStaysReleased")}},
 		{"released-before-it-stopped", "R9", "The database is on its way down; the mirror can begin.",
 			one(releaseFile, `	if !s.release.stopped {
@@ -32,7 +30,7 @@ func releases() []mutant {
 			[]try{scenario("TestRelease")}},
 		{"reinstated-in-the-same-epoch", "R9", "The primary stays the same, so its epoch does.",
 			one(applyFile, `	r.Epoch++
-	return r.fact(FactReinstated`, "\treturn r.fact(FactReinstated"),
+	return r.newFact(FactReinstated`, "\treturn r.newFact(FactReinstated"),
 			[]try{scenario("TestRelease")}},
 		{"promise-not-ended-by-a-release", "R9", "A promise is a promise.",
 			one(recordFile, `	if s.promiseOf <= epoch && now < s.promise {

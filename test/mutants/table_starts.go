@@ -7,24 +7,17 @@ func starts() []mutant {
 			one(holdFile, "if now < s.promise || !s.gateOpen(now) {", "if now < s.promise {"),
 			[]try{whole("TestRestartGate")}},
 		{"gate-opened-by-a-late-answer", "R10", "Any answer shows that the witness still agrees.",
-			one(recordFile, `	if sent >= s.gate {
-		s.open = true
+			one(recordFile, `	if sent >= s.gateClosedAt {
+		s.gatePassed = true
 	}
-`, `	s.open = true
+`, `	s.gatePassed = true
 `),
 			[]try{scenario("TestMutantsOfRights")}},
 		{"mark-opens-a-closed-database", "R10",
 			"The mark says that this host may serve, so its database is brought up.",
 			[]edit{
-				{operateFile, `	case s.mark != Mark{}:
-		// R10: what the former start left open runs on as it is; nothing is opened or changed on its strength.
-		return OpNone
-`, ""},
-				{commitsFile, `	if s.mark != (Mark{}) && !(e.Running && e.Role == RolePrimary) {
-		// R10: the mark is of a database that was open; this one is not.
-		s.closeGate(now)
-	}
-`, ""},
+				{operateFile, "case s.mark != Mark{}:", "case false:"},
+				{commitsFile, "if s.mark != (Mark{}) && !(e.Running && e.Role == RolePrimary) {", "if false {"},
 			},
 			[]try{scenario("TestRestart")}},
 		{"runs-on-in-a-new-start", "R10", "A database that runs is left alone; its agent was only away for a moment.",

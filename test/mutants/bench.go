@@ -14,28 +14,28 @@ import (
 	"time"
 )
 
-// bench is where mutants are tried.
+// runner builds mutants and runs the test suites against them.
 type bench struct {
 	options
-	root  string // of the module
+	root  string // the module's root directory
 	temp  string
 	errs  io.Writer
 	began time.Time
 
 	mu       sync.Mutex
-	made     map[string]map[string]bool // what each package's program is made of
-	baseline map[string]func() error    // by ring and arguments: that it passes without a mistake
+	made     map[string]map[string]bool // cache of listDependencies, by package
+	baseline map[string]func() error    // memoized builds and runs of the unmodified code
 	done     int
 }
 
-// result is what became of one mutant.
+// result is the outcome of testing one mutant.
 type result struct {
 	mutant mutant
 	trials []trial
-	err    error // it does not compile, or a ring could not be run
+	err    error // the mutant does not compile, or a suite could not be run
 }
 
-// newBench works in the root of the module, where the paths of the table begin.
+// newRunner returns a runner. It must be called in the module root, because the table's paths are relative to it.
 func newBench(ctx context.Context, o options, errs io.Writer) (*bench, error) {
 	out, err := exec.CommandContext(ctx, "go", "env", "GOMOD").Output()
 	if err != nil {
@@ -43,7 +43,7 @@ func newBench(ctx context.Context, o options, errs io.Writer) (*bench, error) {
 	}
 	root := filepath.Dir(strings.TrimSpace(string(out)))
 	if here, err := os.Getwd(); err != nil || here != root {
-		return nil, errors.Join(err, fmt.Errorf("this must be run in the root of the module, %s", root))
+		return nil, errors.Join(err, fmt.Errorf("run this command in the module root, %s", root))
 	}
 	temp, err := os.MkdirTemp("", "mutants-")
 	if err != nil {
@@ -67,7 +67,7 @@ func (b *bench) say(format string, args ...any) {
 	_, _ = fmt.Fprintf(b.errs, "%6.1f  %s\n", b.spent().Seconds(), fmt.Sprintf(format, args...))
 }
 
-// wanted says whether a ring may be run.
+// isSelected reports whether the flags allow the named suite to run.
 func (b *bench) wanted(name string) bool {
 	if len(b.options.rings) > 0 {
 		return slices.Contains(b.options.rings, name)
@@ -75,7 +75,7 @@ func (b *bench) wanted(name string) bool {
 	return b.options.all || ringOf(name).counts()
 }
 
-// plan is what a mutant is tried against, in order.
+// planCommands returns the commands to run against a mutant, in order.
 func (b *bench) plan(m mutant) []try {
 	var plan []try
 	add := func(t try) {
@@ -105,7 +105,7 @@ func (b *bench) plan(m mutant) []try {
 	return plan
 }
 
-// clean checks that the rings pass without a mistake, with all that is certain to be run.
+// checkBaselines checks that every command that is certain to run passes on the unmodified code.
 func (b *bench) clean(ctx context.Context, chosen []mutant) error {
 	var first []try
 	add := func(t try) {
@@ -128,7 +128,7 @@ func (b *bench) clean(ctx context.Context, chosen []mutant) error {
 	return errors.Join(errs...)
 }
 
-// passes checks once that a command of a ring passes without a mistake.
+// checkBaseline checks that a command passes on the unmodified code. The result is cached.
 func (b *bench) passes(ctx context.Context, t try, pkg string) error {
 	if t.part {
 		t = try{ring: t.ring, args: ringOf(t.ring).quick}
@@ -145,10 +145,10 @@ func (b *bench) passes(ctx context.Context, t try, pkg string) error {
 			}
 			got := execute(ctx, r, program, filepath.Join(b.root, pkg), t.args)
 			if got.Verdict != missed {
-				return fmt.Errorf("%s %s fails without any mistake (%s): %s", pkg, strings.Join(t.args, " "),
+				return fmt.Errorf("%s %s fails on the unmodified code (%s): %s", pkg, strings.Join(t.args, " "),
 					got.Verdict, got.Said)
 			}
-			b.say("%-10s passes without a mistake, %.1f s  %s", r.name, got.CPU.Seconds(), strings.Join(t.args, " "))
+			b.say("%-10s passes on the unmodified code, %.1f s  %s", r.name, got.CPU.Seconds(), strings.Join(t.args, " "))
 			return nil
 		})
 		b.baseline[key] = once
@@ -157,7 +157,7 @@ func (b *bench) passes(ctx context.Context, t try, pkg string) error {
 	return once()
 }
 
-// buildOnce makes the program of a ring without a mistake.
+// buildOnce builds a suite's binary from the unmodified code, at most once.
 func (b *bench) buildOnce(ctx context.Context, r ring, pkg, program string) error {
 	b.mu.Lock()
 	once := b.baseline[program]
@@ -169,7 +169,7 @@ func (b *bench) buildOnce(ctx context.Context, r ring, pkg, program string) erro
 	return once()
 }
 
-// share does n things with so many workers.
+// runParallel calls do for 0 to n-1 on the configured number of workers.
 func (b *bench) share(n int, do func(int)) {
 	var workers sync.WaitGroup
 	todo := make(chan int)
@@ -187,7 +187,7 @@ func (b *bench) share(n int, do func(int)) {
 	workers.Wait()
 }
 
-// all tries all mutants.
+// testMutants tests the chosen mutants in parallel and logs each result.
 func (b *bench) all(ctx context.Context, chosen []mutant) []result {
 	results := make([]result, len(chosen))
 	b.share(len(chosen), func(k int) {
@@ -204,7 +204,7 @@ func (b *bench) all(ctx context.Context, chosen []mutant) []result {
 	return results
 }
 
-// one tries one mutant.
+// testMutant runs the planned commands against a mutant. Without -all it stops at the first that catches it.
 func (b *bench) one(ctx context.Context, m mutant) result {
 	res := result{mutant: m}
 	dir := filepath.Join(b.temp, m.name)
@@ -216,7 +216,7 @@ func (b *bench) one(ctx context.Context, m mutant) result {
 	if overlay, res.err = m.overlay(b.root, dir); res.err != nil {
 		return res
 	}
-	over := "" // the ring that has noticed, of which no more need be run
+	over := "" // a suite whose remaining commands can be skipped
 	for _, t := range b.plan(m) {
 		if t.ring == over {
 			continue
@@ -236,7 +236,7 @@ func (b *bench) one(ctx context.Context, m mutant) result {
 	return res
 }
 
-// try runs one command of a ring against a mutant.
+// runTrial runs one command against a mutant. A failure counts only if the command passes on the unmodified code.
 func (b *bench) try(ctx context.Context, m mutant, t try, overlay, dir string) trial {
 	r := ringOf(t.ring)
 	pkg := r.pkg
@@ -268,7 +268,7 @@ func (b *bench) try(ctx context.Context, m mutant, t try, overlay, dir string) t
 	return got
 }
 
-// parts are the directories of which the program of a package is made.
+// cachedDependencies calls listDependencies once for each package.
 func (b *bench) parts(ctx context.Context, r ring, pkg string) (map[string]bool, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

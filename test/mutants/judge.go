@@ -13,31 +13,31 @@ import (
 	"time"
 )
 
-// verdict is what came of running a ring.
+// verdict is the outcome of running a suite.
 type verdict string
 
 const (
-	missed   verdict = "missed"    // the ring passed
-	noticed  verdict = "noticed"   // it failed, as it should with a mistake
-	panicked verdict = "panicked"  // the code, or the ring, has panicked: noticed too
-	hung     verdict = "timed out" // the ring, or its limit, found that it does not end: noticed too
-	apart    verdict = "apart"     // the ring does not include the code that is changed
-	broken   verdict = "broken"    // the ring could not be run
+	missed   verdict = "missed"    // the suite passed
+	noticed  verdict = "caught"    // the suite failed, as it should on a mutant
+	panicked verdict = "panicked"  // the code or the suite panicked; counts as caught
+	hung     verdict = "timed out" // the test's or the suite's timeout expired; counts as caught
+	apart    verdict = "unrelated" // the suite does not depend on the mutated code
+	broken   verdict = "broken"    // the suite could not be run
 	invalid  verdict = "invalid"   // the mutant does not compile
 )
 
 func (v verdict) caught() bool { return v == noticed || v == panicked || v == hung }
 
-// trial is one run of a ring against a mutant, or against the code as it is.
+// trial is one run of a suite against a mutant or the unmodified code.
 type trial struct {
 	Ring    string
 	Args    []string
 	Verdict verdict
 	CPU     time.Duration
-	Said    string // how it noticed
+	Said    string // a summary of the failure
 }
 
-// execute runs the program of a ring and judges.
+// runSuite runs a suite's binary and classifies the outcome.
 func execute(ctx context.Context, r ring, program, dir string, args []string) trial {
 	t := trial{Ring: r.name, Args: args}
 	limited, cancel := context.WithTimeout(ctx, r.limit)
@@ -58,20 +58,21 @@ func execute(ctx context.Context, r ring, program, dir string, args []string) tr
 	return t
 }
 
-// judge tells a ring that has noticed something from one that could not do its work.
+// classifyExit distinguishes a suite that caught a bug from one that could not run. It returns the verdict and a
+// summary of the failure.
 func judge(r ring, err error, late bool, said string) (verdict, string) {
 	var exit *exec.ExitError
 	switch {
 	case late:
-		return hung, fmt.Sprintf("not ended after %v", r.limit)
+		return hung, fmt.Sprintf("still running after %v", r.limit)
 	case err == nil && strings.Contains(said, "warning: no tests to run"):
-		return broken, "no test of that name"
+		return broken, "no test matches the name"
 	case err == nil:
 		return missed, ""
 	case !errors.As(err, &exit):
 		return broken, err.Error()
 	case strings.Contains(said, "panic: test timed out after"):
-		return hung, "the test's own timeout"
+		return hung, "-test.timeout expired"
 	case exit.ExitCode() == 2 && panics.MatchString(said):
 		return panicked, panics.FindString(said)
 	case exit.ExitCode() == 1 && (!r.test || strings.Contains(said, "--- FAIL")):
@@ -85,17 +86,17 @@ var (
 	failed   = regexp.MustCompile(`(?m)^ *--- FAIL: (\S+)`)
 	becauses = regexp.MustCompile(`(?m)^ +\w+\.go:\d+: .*$`)
 	searches = regexp.MustCompile(`(?m)^.*VIOLATION.*$`)
-	// rewritten is how a text scenario says that something else has happened than what was reviewed.
+	// goldenMismatch matches the failure of a text scenario whose output differs from its file in testdata.
 	rewritten = regexp.MustCompile(`(?m)^ +\w+\.go:\d+: *\n +testdata/`)
 )
 
-// words are those that tell what a ring has noticed.
+// summarizeFailure extracts the failed test and its message, or the model checker's violation, from the output.
 func words(said string) string {
 	tests := failed.FindAllStringSubmatch(said, -1)
 	if len(tests) == 0 {
 		return strings.Join(strings.Fields(searches.FindString(said)), " ")
 	}
-	// The innermost test is told last.
+	// The innermost subtest is printed last.
 	deepest := ""
 	for _, t := range tests {
 		if strings.Count(t[1], "/") >= strings.Count(deepest, "/") && !strings.HasPrefix(deepest, t[1]) {
@@ -104,7 +105,7 @@ func words(said string) string {
 	}
 	because := becauses.FindString(said)
 	if strings.HasSuffix(strings.TrimSpace(because), ":") && rewritten.MatchString(said) {
-		because = "its text is another"
+		because = "output differs from testdata"
 	}
 	return deepest + ": " + strings.TrimSpace(because)
 }
@@ -114,7 +115,7 @@ func tail(s string, lines int) string {
 	return strings.Join(all[max(0, len(all)-lines):], "\n")
 }
 
-// build makes the program of a ring, with a mistake in it if overlay is not empty.
+// buildSuite builds a suite's binary. A non-empty overlay applies a mutant.
 func build(ctx context.Context, r ring, pkg, overlay, program string) error {
 	args := []string{"build", "-buildvcs=false"}
 	if r.test {
@@ -124,7 +125,7 @@ func build(ctx context.Context, r ring, pkg, overlay, program string) error {
 		args = append(args, "-overlay="+overlay)
 	}
 	cmd := exec.CommandContext(ctx, "go", append(args, "-o", program, pkg)...)
-	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // it ends its compilers
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // lets go stop its compilers
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("build %s: %w\n%s", pkg, err, tail(string(out), 30))
@@ -132,7 +133,7 @@ func build(ctx context.Context, r ring, pkg, overlay, program string) error {
 	return nil
 }
 
-// includes are the directories of the module of which a ring's program is made.
+// listDependencies returns the module's directories from which a suite's binary is built.
 func includes(ctx context.Context, root string, r ring, pkg string) (map[string]bool, error) {
 	args := []string{"list", "-deps", "-f", "{{if not .Standard}}{{.Dir}}{{end}}"}
 	if r.test {
@@ -141,7 +142,7 @@ func includes(ctx context.Context, root string, r ring, pkg string) (map[string]
 	cmd := exec.CommandContext(ctx, "go", append(args, pkg)...)
 	out, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("list what %s is made of: %w", pkg, err)
+		return nil, fmt.Errorf("list the dependencies of %s: %w", pkg, err)
 	}
 	dirs := map[string]bool{}
 	for dir := range strings.FieldsSeq(string(out)) {

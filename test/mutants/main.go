@@ -1,16 +1,17 @@
-// Command mutants plants mistakes in the code that ships, one at a time, and runs the rings of the proof against each:
-// a ring that does not notice a mistake proves nothing about it. The table holds plausible mistakes, at least one for
-// each rule of the protocol.
+// Command mutants runs mutation tests. It plants bugs in the product code, one at a time, and checks that a test suite
+// catches each; a suite that misses a bug is no evidence against that bug. The table holds plausible bugs, at least
+// one for each rule of the protocol.
 //
 //	go run ./test/mutants
 //
-// A mistake is planted with the overlay of the go command; the tree is never touched. By default each is tried against
-// the ring that notices it soonest, then against the others until one does. With -all every ring is run against every
-// mistake, much deeper, to learn which ring notices what.
+// Bugs are planted with the go command's -overlay flag, so the source tree is never modified. By default each mutant
+// runs against the suite that catches it fastest, then against the others until one fails. With -all, every suite runs
+// against every mutant, in much greater depth, to show which suite catches which bug.
 //
-// It exits with 0 if every mistake was noticed by one of the rings 1 to 4, with 1 if one was not or does not compile,
-// or if a ring fails without any mistake, and with 2 if it was called wrongly, or if the table does not fit the code
-// any more.
+// The exit code is:
+//   - 0 if every mutant was caught by the model, sim, scenarios or whole suite;
+//   - 1 if a mutant survived or does not compile, or if a suite fails on the unmodified code;
+//   - 2 on a usage error, or if the table no longer matches the code.
 package main
 
 import (
@@ -27,8 +28,8 @@ import (
 
 // options are the flags.
 type options struct {
-	only    []string // names of mutants; none: all
-	rings   []string // names of rings; none: all that count
+	only    []string // mutant names; empty selects all
+	rings   []string // suite names; empty selects all that count
 	all     bool
 	share   bool // one mutant for each rule
 	workers int
@@ -85,24 +86,24 @@ func parse(args []string, errs io.Writer) (options, error) {
 	var o options
 	flags := flag.NewFlagSet("mutants", flag.ContinueOnError)
 	flags.SetOutput(errs)
-	only := flags.String("only", "", "only these mutants, by comma")
-	rings := flags.String("rings", "", "only these rings, by comma: "+strings.Join(ringNames(), ", "))
-	flags.BoolVar(&o.all, "all", false, "run every ring against every mutant, much deeper (hours)")
-	flags.BoolVar(&o.share, "share", false, "only the first mutant of each rule: what CI has time for")
-	flags.IntVar(&o.workers, "workers", 2, "mutants that are tried at the same time")
-	flags.BoolVar(&o.list, "list", false, "list the mutants and try none")
-	flags.BoolVar(&o.verbose, "v", false, "say by what words a ring has noticed")
+	only := flags.String("only", "", "comma-separated mutants to test (default all)")
+	rings := flags.String("rings", "", "comma-separated test suites to run: "+strings.Join(ringNames(), ", "))
+	flags.BoolVar(&o.all, "all", false, "run every suite against every mutant, in depth (takes hours)")
+	flags.BoolVar(&o.share, "share", false, "test only the first mutant of each rule (for CI)")
+	flags.IntVar(&o.workers, "workers", 2, "number of mutants to test in parallel")
+	flags.BoolVar(&o.list, "list", false, "list the mutants without testing them")
+	flags.BoolVar(&o.verbose, "v", false, "print the failure that caught each mutant")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
 	o.only, o.rings = split(*only), split(*rings)
 	for _, name := range o.rings {
 		if !slices.Contains(ringNames(), name) {
-			return o, complain(flags, "no ring is called "+name)
+			return o, complain(flags, "unknown suite "+name)
 		}
 	}
 	if flags.NArg() > 0 || o.workers < 1 {
-		return o, complain(flags, "there are no arguments, and at least one worker")
+		return o, complain(flags, "positional arguments are not accepted, and -workers must be at least 1")
 	}
 	return o, nil
 }
@@ -120,20 +121,20 @@ func split(s string) []string {
 	return strings.Split(s, ",")
 }
 
-// firstOfEach returns one mutant for each rule.
+// firstPerRule returns the first mutant of each rule.
 func firstOfEach(all []mutant) []mutant {
 	var chosen []mutant
-	broken := map[string]bool{}
+	seen := map[string]bool{}
 	for _, m := range all {
-		if rule, _, _ := strings.Cut(m.rules, " "); !broken[rule] {
-			broken[rule] = true
+		if rule, _, _ := strings.Cut(m.rules, " "); !seen[rule] {
+			seen[rule] = true
 			chosen = append(chosen, m)
 		}
 	}
 	return chosen
 }
 
-// choose returns the mutants that were asked for.
+// selectMutants returns the mutants that the flags select.
 func choose(o options) ([]mutant, error) {
 	all := table()
 	if o.share {
@@ -146,7 +147,7 @@ func choose(o options) ([]mutant, error) {
 	for _, name := range o.only {
 		i := slices.IndexFunc(all, func(m mutant) bool { return m.name == name })
 		if i < 0 {
-			return nil, fmt.Errorf("no mutant is called %s; see -list", name)
+			return nil, fmt.Errorf("unknown mutant %s; see -list", name)
 		}
 		chosen = append(chosen, all[i])
 	}

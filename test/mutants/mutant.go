@@ -10,22 +10,23 @@ import (
 	"strings"
 )
 
-// mutant is one mistake.
+// mutant is one planted bug.
 type mutant struct {
 	name    string
-	rules   string // that it breaks, by space
-	thought string // what an engineer might have thought
+	rules   string // the rules that it breaks, space-separated
+	thought string // the false assumption that could lead an engineer to write this bug
 	edits   []edit
-	tries   []try // what notices it soonest
+	tries   []try // the commands that catch it fastest
 }
 
-// edit replaces a piece of a file by another. The old one must be there exactly once.
+// edit replaces text in a file. The old text must occur exactly once. It should include no comment or message, so
+// that rewording does not break it.
 type edit struct{ file, old, new string }
 
 // lastRule is the number of the last rule of the protocol.
 const lastRule = 18
 
-// check fails if the table does not fit the code any more, or leaves a rule out.
+// checkTable returns an error if the table no longer matches the code, or if a rule has no mutant.
 func check(all []mutant) error {
 	var wrong []error
 	names := map[string]bool{}
@@ -33,9 +34,9 @@ func check(all []mutant) error {
 	for _, m := range all {
 		switch {
 		case names[m.name]:
-			wrong = append(wrong, fmt.Errorf("%s is there twice", m.name))
+			wrong = append(wrong, fmt.Errorf("duplicate mutant name %s", m.name))
 		case m.thought == "" || len(m.edits) == 0 || len(m.tries) == 0 || m.rules == "":
-			wrong = append(wrong, fmt.Errorf("%s is not complete", m.name))
+			wrong = append(wrong, fmt.Errorf("%s lacks rules, an assumption, edits or commands", m.name))
 		}
 		names[m.name] = true
 		for rule := range strings.FieldsSeq(m.rules) {
@@ -53,7 +54,7 @@ func check(all []mutant) error {
 	return errors.Join(wrong...)
 }
 
-// apply returns the files of the module that the mutant changes, as it changes them.
+// applyEdits returns the mutated contents of the edited files, by path.
 func (m mutant) apply() (map[string]string, error) {
 	changed := map[string]string{}
 	for _, e := range m.edits {
@@ -62,7 +63,7 @@ func (m mutant) apply() (map[string]string, error) {
 			return nil, fmt.Errorf("%s: %w", m.name, err)
 		}
 		if n := strings.Count(string(raw), e.old); n != 1 || e.old == e.new {
-			return nil, fmt.Errorf("%s: %s holds the old text %d times, not once:\n%s", m.name, e.file, n, e.old)
+			return nil, fmt.Errorf("%s: %s contains the old text %d times, want 1:\n%s", m.name, e.file, n, e.old)
 		}
 		text, again := changed[e.file]
 		if !again {
@@ -73,7 +74,7 @@ func (m mutant) apply() (map[string]string, error) {
 	return changed, nil
 }
 
-// packages are the directories of the files that the mutant changes.
+// editedPackages returns the directories of the edited files.
 func (m mutant) packages() []string {
 	var dirs []string
 	for _, e := range m.edits {
@@ -84,7 +85,7 @@ func (m mutant) packages() []string {
 	return dirs
 }
 
-// overlay writes the changed files into dir, and returns the path of the JSON that `go build -overlay` takes.
+// writeOverlay writes the mutated files into dir and returns the path of the JSON file for `go build -overlay`.
 func (m mutant) overlay(root, dir string) (string, error) {
 	changed, err := m.apply()
 	if err != nil {

@@ -6,23 +6,23 @@ import (
 	"time"
 )
 
-// ring is one way in which the proof is made.
+// suite is one layer of the protocol's tests. The -rings flag selects suites by name.
 type ring struct {
 	number int
 	name   string
-	pkg    string // the program, or the test; empty: the tests beside the code that is changed
+	pkg    string // the package to build; empty means the unit tests of the mutated package
 	test   bool
-	// quick is the bounded command, deep are those of a night.
+	// quick holds the arguments of the default run, and deep those of the nightly runs (-all).
 	quick []string
 	deep  [][]string
-	// limit is for what does not end; tests have a timeout of their own, which is shorter.
+	// timeout stops a run that hangs. A test binary also has its own timeout, which normally expires first.
 	limit time.Duration
 }
 
-// counts says whether what the ring notices counts. Unit tests beside the code are for information.
+// countsAsCatch reports whether a failure of this suite counts as catching a mutant. Unit tests are informational.
 func (r ring) counts() bool { return r.number > 0 }
 
-// The names of the rings.
+// Suite names.
 const (
 	unitRing     = "unit"
 	modelRing    = "model"
@@ -31,7 +31,7 @@ const (
 	wholeRing    = "whole"
 )
 
-const randomFaults = "^TestRandomFaults$" // that is what the ring sim does
+const randomFaults = "^TestRandomFaults$" // the test that the sim suite runs
 
 func random(seeds int) []string {
 	return []string{"-test.run=" + randomFaults, "-seeds=" + strconv.Itoa(seeds), "-test.cpu=1", "-test.timeout=1h"}
@@ -56,7 +56,7 @@ func rings() []ring {
 	}
 }
 
-// quickSeeds is how many schedules a mutant may take in the bounded run.
+// quickSeeds is the number of random schedules in the default run.
 const quickSeeds = 1000
 
 func ringNames() []string {
@@ -72,23 +72,23 @@ func ringOf(name string) ring {
 	return all[slices.IndexFunc(all, func(r ring) bool { return r.name == name })]
 }
 
-// try is one command of a ring.
+// command is one invocation of a suite.
 type try struct {
 	ring string
 	args []string
-	// part says that the ring's bounded command includes this one.
+	// inQuickRun is true if the suite's default run covers this command.
 	part bool
 }
 
 func (t try) is(o try) bool { return t.ring == o.ring && slices.Equal(t.args, o.args) }
 
-// sim plays the first schedules.
+// sim returns the command that runs the first quickSeeds random schedules.
 func sim() try { return try{ring: simRing, args: ringOf(simRing).quick, part: true} }
 
-// scenario runs one test of the ring.
+// scenario returns the command that runs one test of test/protocol.
 func scenario(name string) try { return test(scenarioRing, name) }
 
-// whole runs one test of the ring.
+// whole returns the command that runs one test of test/whole.
 func whole(name string) try { return test(wholeRing, name) }
 
 func test(ring, name string) try {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// catch is the trial by which a ring that counts has noticed the mutant first.
+// firstCatch returns the first trial that caught the mutant, ignoring informational suites.
 func (r result) catch() (trial, bool) {
 	for _, t := range r.trials {
 		if t.Verdict.caught() && ringOf(t.Ring).counts() {
@@ -17,13 +17,13 @@ func (r result) catch() (trial, bool) {
 	return trial{}, false
 }
 
-// how says what became of the mutant in a word or two.
+// formatStatus returns a short label for the result.
 func (r result) how() string {
 	if r.err != nil {
 		if n := len(r.trials); n > 0 && r.trials[n-1].Verdict == invalid {
 			return "DOES NOT COMPILE"
 		}
-		return "COULD NOT BE TRIED"
+		return "COULD NOT BE TESTED"
 	}
 	if t, ok := r.catch(); ok {
 		return string(t.Verdict)
@@ -56,7 +56,7 @@ func list(out io.Writer, all []mutant) {
 	_, _ = fmt.Fprintf(out, "%d mutants\n", len(all))
 }
 
-// caught lists by which rings the mutant was noticed and after how much work of a processor.
+// formatCatches lists the suites that caught the mutant, with the CPU time of each.
 func (r result) caught() string {
 	var by []string
 	for _, t := range r.trials {
@@ -75,7 +75,7 @@ func (r result) caught() string {
 	return strings.Join(by, ", ")
 }
 
-// show prints what became of all mutants, and returns the exit code.
+// printResults prints the result of every mutant and returns the exit code.
 func show(out io.Writer, all []result, spent time.Duration) int {
 	left := 0
 	for _, r := range all {
@@ -84,6 +84,6 @@ func show(out io.Writer, all []result, spent time.Duration) int {
 			left++
 		}
 	}
-	_, _ = fmt.Fprintf(out, "%d mutants, %d not noticed, in %v\n", len(all), left, spent.Round(time.Second))
+	_, _ = fmt.Fprintf(out, "%d mutants, %d not caught, in %v\n", len(all), left, spent.Round(time.Second))
 	return min(left, 1)
 }

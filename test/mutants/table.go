@@ -1,6 +1,6 @@
 package main
 
-// table is all mutants, by what they are about.
+// allMutants returns the whole table, grouped by subject.
 func table() []mutant {
 	var all []mutant
 	for _, part := range [][]mutant{
@@ -14,7 +14,7 @@ func table() []mutant {
 	return all
 }
 
-// The files in which mistakes are planted.
+// The files in which bugs are planted.
 const (
 	watchFile     = "witnessd/pair/watch.go"
 	stepFile      = "witnessd/pair/step.go"
@@ -31,5 +31,5 @@ const (
 	operateFile   = "agent/hold/operate.go"
 )
 
-// one is a mistake in one place.
+// oneEdit returns the edits of a mutant that changes a single place.
 func one(file, old, replacement string) []edit { return []edit{{file, old, replacement}} }

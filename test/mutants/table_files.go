@@ -1,26 +1,26 @@
 package main
 
-// files are mistakes about the mirror's promise and what an agent must not forget (R7).
+// epochFileMutants returns bugs in the mirror's promise and in the state that an agent must persist (R7).
 func files() []mutant {
 	return []mutant{
-		{"promise-not-kept", "R7", "The witness has waited for the promise before it promoted.",
+		{"promise-not-kept", "R7", "The witness already waited for the promise to expire before it promoted.",
 			one(holdFile, "if now < s.promise || !s.gateOpen(now) {", "if !s.gateOpen(now) {"),
 			[]try{sim()}},
-		{"promise-forgotten-at-a-start", "R7", "A new start has promised nothing.",
+		{"promise-lost-on-restart", "R7", "A restarted agent has no outstanding promise.",
 			one(holdFile, "s.promise, s.promiseOf = now.Add(file.Longest), file.Epoch", "s.promiseOf = file.Epoch"),
 			[]try{whole("TestPromiseOutlivesTheAgent")}},
-		{"promise-of-one-lease-at-a-start", "R7 R12", "A promise is as long as a lease.",
+		{"promise-too-short-after-restart", "R7 R12", "A promise lasts as long as the current policy's lease.",
 			one(holdFile, "now.Add(file.Longest), file.Epoch", "now.Add(file.Timing.Lease), file.Epoch"),
 			[]try{scenario("TestMutantsOfPromises")}},
-		{"primary-promises-nothing", "R7", "Whoever is primary by the file has not promised anything to anybody.",
+		{"primary-promises-nothing", "R7", "A host that the epoch file names as primary has no outstanding promise.",
 			one(holdFile, "!(file.Primary == self && mark.Epoch == file.Epoch)", "file.Primary != self"),
 			[]try{scenario("TestMutantsOfPromises")}},
-		{"no-file-no-promise", "R7", "Without a file this host was never a mirror.",
+		{"no-file-no-promise", "R7", "A host without an epoch file was never a mirror.",
 			one(recordFile, `s.promise, s.promiseOf = s.Started.Add(e.Longest), e.Epoch
 		if`, `s.promiseOf = e.Epoch
 		if`),
 			[]try{scenario("TestMutantsOfPromises")}},
-		{"file-after-acting", "R7", "A disk is slow; what is urgent goes first.",
+		{"save-after-acting", "R7", "Disks are slow, so urgent actions should run before the save.",
 			one(holdFile, `	return s, o.actions
 `, `	var urgent, files []Action
 	for _, a := range o.actions {
@@ -33,7 +33,7 @@ func files() []mutant {
 	return s, append(urgent, files...)
 `),
 			[]try{scenario("TestMutantsOfOrder")}},
-		{"file-in-the-background", "R7", "The loop must not wait for a disk; the file will be written soon enough.",
+		{"save-in-background", "R7", "The loop must not block on the disk; the file will be written soon enough.",
 			one("agent/loop.go", `		if err := i.file.Save(act.File); err != nil {
 			return fmt.Errorf("%w: %w", ErrUnsafe, err)
 		}
@@ -45,8 +45,7 @@ func files() []mutant {
 		}()
 `),
 			[]try{whole("TestEpochIsOnDiskFirst")}},
-		{"file-that-failed-is-tried-again", "R7",
-			"A disk that is full is mended some day; the next change is saved again.",
+		{"save-error-ignored", "R7", "A full disk is fixed eventually, and the next change saves the file again.",
 			one("agent/loop.go", `		if err := i.file.Save(act.File); err != nil {
 			return fmt.Errorf("%w: %w", ErrUnsafe, err)
 		}
@@ -56,7 +55,7 @@ func files() []mutant {
 		}
 `),
 			[]try{whole("TestEpochIsOnDiskFirst")}},
-		{"lease-of-a-stranger", "R7 R16", "Whoever answers on the link is the partner.",
+		{"lease-from-non-partner", "R7 R16", "Any host that responds on the link is the partner.",
 			[]edit{
 				{partnerFile, " || e.Host != s.File.Mirror {", " {"},
 				{partnerFile, `func (s *State) handlePartnerResponse(e PartnerResponse, now Instant, o *out) {
@@ -65,7 +64,7 @@ func files() []mutant {
 	if !s.Known {`},
 			},
 			[]try{scenario("TestMutantsOfPromises")}},
-		{"lower-epoch-believed", "R7 R11 R15", "The witness knows better than a file.",
+		{"lower-epoch-accepted", "R7 R11 R15", "The witness is more reliable than the epoch file.",
 			[]edit{
 				{recordFile, "if s.Known && e.Epoch < s.File.Epoch {", "if false {"},
 				{recordFile, `	if e.Epoch > s.File.Epoch || !s.Known {
@@ -73,8 +72,7 @@ func files() []mutant {
 `},
 			},
 			[]try{sim()}},
-		{"loss-of-the-right-by-silence", "R11 R7",
-			"A host that the witness does not vouch for should not go by its partner's word alone.",
+		{"partner-lease-needs-witness", "R11 R7", "A partner lease is not enough without a witness lease.",
 			one(partnerFile, "|| e.Host != s.File.Mirror {", "|| e.Host != s.File.Mirror || !s.hasWitnessLease(now) {"),
 			[]try{scenario("TestWhatHappensWhen")}},
 	}

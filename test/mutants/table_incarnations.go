@@ -5,28 +5,28 @@ const (
 	agentIncarnationFile   = "agent/hold/incarnation.go"
 )
 
-// incarnations are mistakes about copies of a host (R17) and about break glass (R18).
+// incarnationMutants returns bugs in the handling of cloned hosts (R17) and of break glass (R18).
 func incarnations() []mutant {
 	clone, breakGlass := []try{scenario("TestClone")}, []try{scenario("TestBreakGlass")}
 	return []mutant{
-		{"newest-incarnation-speaks", "R17", "A new incarnation is a reboot.",
+		{"newest-incarnation-wins", "R17", "A new incarnation always means a reboot.",
 			one(witnessIncarnationFile, "return holder == rep.Incarnation", "return true"), clone},
-		{"new-leader-takes-the-first", "R17", "The first machine to call is the host.",
+		{"new-leader-admits-first-caller", "R17", "The first machine to connect is the real host.",
 			one(witnessIncarnationFile, "now >= w.Since.Add(r.LongestLease+w.InitialInterval)", "now >= w.Since"), clone},
-		{"witness-ignores-partner-lease", "R17", "A host that the leader does not hear is gone.",
+		{"witness-ignores-partner-lease", "R17", "A host that does not report to the leader is down.",
 			one(witnessIncarnationFile, `p.Report.PartnerIncarnation != "" &&`, "false &&"), clone},
-		{"partner-grants-to-any-incarnation", "R17", "The certificate proves who calls.",
+		{"partner-grants-to-any-incarnation", "R17", "The certificate identifies the caller.",
 			one(agentIncarnationFile, "sameIncarnation(s.partnerIncumbent(now), msg.Incarnation)", "true"), clone},
-		{"partner-ignores-the-witness", "R17", "A partner that is not heard is gone.",
+		{"partner-ignores-the-witness", "R17", "An unreachable partner is down.",
 			one(agentIncarnationFile, `s.claim.named != "" &&`, "false &&"), clone},
-		{"copy-forgets", "R17", "The witness refuses a copy again after its reboot.",
+		{"clone-flag-not-saved", "R17", "The witness will reject the clone again after it reboots.",
 			one(agentIncarnationFile, "	s.saveFile(o)\n", ""), clone},
-		{"late-report-proves-a-copy", "R17", "A report that arrives now is of a host that runs now.",
+		{"late-report-proves-clone", "R17", "A report that arrives now comes from a host that is running now.",
 			one(witnessIncarnationFile, "	a.Refused = ReasonDuplicateHost\n",
 				"	a.Refused, a.IncumbentAge = ReasonDuplicateHost, max(1, e.Receipt.Sub(own.At))\n"), []try{sim()}},
-		{"override-beside-the-partner", "R18", "The operator has typed that it is off.",
+		{"override-with-reachable-partner", "R18", "The operator confirmed that the partner is off.",
 			one("agent/hold/override.go", "case s.partnerMet && now", "case false && now"), breakGlass},
-		{"override-not-passed-on", "R18", "The host tells the witness itself.",
+		{"override-not-relayed", "R18", "The overriding host notifies the witness itself.",
 			one(partnerFile, "mirror, msg.Override, now", "mirror, false, now"), breakGlass},
 		{"override-in-the-next-epoch", "R18", "The host knows the highest epoch.",
 			one("agent/hold/override.go", "step := Epoch(overrideEpochs)", "step := Epoch(1)"), breakGlass},

@@ -5,17 +5,17 @@ const (
 	confirmFile = "witnessd/arbiter/confirm.go"
 )
 
-// leaders are mistakes about who may speak for the witness, and what a new leader knows (R2, R4, R13).
+// leaderMutants returns bugs in leadership confirmation and in a new leader's initial state (R2, R4, R13).
 func leaders() []mutant {
 	return []mutant{
-		{"outage-up-to-the-decision", "R13", "The leader knows how long nobody has served when it promotes the mirror.",
+		{"outage-ends-at-decision", "R13", "The leader knows the total write downtime when it promotes the mirror.",
 			one("witnessd/pair/cost.go", "	done.Outage += time.Duration(max(0, at-c.At)) * time.Millisecond\n", ""),
 			[]try{scenario("TestTextScenarios")}},
-		{"outage-before-the-term-forgotten", "R4", "A new leader cannot know who served before it.",
+		{"outage-before-term-ignored", "R4", "A new leader cannot know which host accepted writes before its term.",
 			one("witnessd/pair/estimate.go", "last.Report.Promise > 0 && e.Report.Promise <= 0:", "false:"),
 			[]try{scenario("TestTextScenarios")}},
-		{"confirmed-by-late-answers", "R2",
-			"A message is numbered when its answer is there; then it is known to count.",
+		{"confirmed-by-late-responses", "R2",
+			"A message can be numbered when its response arrives, because only then does it count.",
 			one("raftstore/transport.go",
 				`	number := t.confirm.nextNumber()
 	err := t.NetworkTransport.AppendEntries(id, address, request, response)
@@ -24,19 +24,19 @@ func leaders() []mutant {
 	number := t.confirm.nextNumber()
 `),
 			[]try{whole("TestLateAnswersConfirmNothing")}},
-		{"answers-unconfirmed", "R2", "The log says that this node leads; that is confirmation enough.",
+		{"responses-unconfirmed", "R2", "The Raft log reports that this node leads, which is enough confirmation.",
 			[]edit{
 				{confirmFile, "if t.oldestMark > mark {", "if t.oldestMark > mark && !leading {"},
 				{confirmFile, "case q.mark > mark:", "case q.mark > mark && !leading:"},
 			},
 			[]try{whole("TestLateAnswersConfirmNothing")}},
-		{"term-before-the-barrier", "R2", "Raft tells of a leadership when it is one.",
+		{"term-before-the-barrier", "R2", "Raft announces leadership only once it is fully established.",
 			one("raftstore/lead.go", "return nil, s.raft.Barrier(s.timing.RPC).Error()", "return nil, nil"),
 			[]try{whole("TestNoGrantBeforeTheBarrier")}},
-		{"no-grace", "R4", "A new leader has granted nothing, so there is nothing to wait for.",
+		{"no-grace-period", "R4", "A new leader has granted nothing, so there is nothing to wait for.",
 			one(watchFile, "LeaseUntil: now.Add(r.LongestLease)", "LeaseUntil: now"),
 			[]try{sim()}},
-		{"watch-survives-its-term", "R4", "A leader that leads again knows all pairs already, and need not wait.",
+		{"watch-survives-its-term", "R4", "A re-elected leader already knows all pairs and need not wait.",
 			[]edit{
 				{arbiterFile, `	t := newTerm(ctx, a.options, number)
 `, `	t := newTerm(ctx, a.options, number)
@@ -62,20 +62,20 @@ func leaders() []mutant {
 	mu `},
 			},
 			[]try{whole("TestWatchEndsWithItsTerm")}},
-		{"promotion-is-no-grant", "R4", "The new primary gets its first lease when it asks for one.",
+		{"promotion-not-counted-as-grant", "R4", "The new primary's first lease starts when it requests one.",
 			one(stepFile, `		w.LeaseUntil = now.Add(r.LongestLease)
 `, ""),
 			[]try{scenario("TestMutantsOfPromises")}},
-		{"first-lease-for-ever", "R4", "A new primary that does not know of its epoch needs a lease all the more.",
+		{"first-lease-renewed-forever", "R4", "A new primary that has not learned of its epoch still needs leases.",
 			one(stepFile, "firstLease(a.Lease, w.LeaseUntil.Sub(e.Receipt))", "max(0, a.Lease)"),
 			[]try{scenario("TestForcedFailover")}},
-		{"step-clock-from-the-log", "R13",
-			"The procedure says when it was started, so any leader can tell when it is late.",
+		{"step-timer-from-wall-clock", "R13",
+			"The procedure records its start time, so any leader can detect a timeout.",
 			one(procedureFile,
 				"late := now.Sub(w.step.Since) >= p.Timeout",
 				"late := now.Sub(Instant(p.Started)*1e6) >= p.Timeout"),
 			[]try{scenario("TestForcedFailover")}},
-		{"procedure-not-resumed", "R13", "The clock of a step starts when the step is applied.",
+		{"procedure-not-resumed", "R13", "A step's timer starts when the step is applied.",
 			[]edit{
 				{stepFile, `	w = trackProcedureStep(r, w, now)
 	w = trackDrillStep`, "\tw = trackDrillStep"},

@@ -1,23 +1,23 @@
 package main
 
-// rights are mistakes about exposing and arming (R8).
+// armingMutants returns bugs in exposing and arming a pair (R8).
 func rights() []mutant {
 	return []mutant{
-		{"arm-not-as-leased", "R8", "The right becomes leased when the witness says so.",
+		{"arm-request-not-tracked", "R8", "The primary needs a lease only after the witness confirms the arming.",
 			one(commitsFile, `	s.armSent = s.File.Revision
 `, ""),
 			[]try{sim()}},
-		{"exposing-engine-is-given-time", "R8", "A mirror that is away for a moment is none of the record's business.",
+		{"engine-exposure-reported-late", "R8", "A brief absence of the mirror need not be recorded.",
 			one(commitsFile, "s.engine.LossBound > 0 && s.proof.run == s.engine.Run &&",
 				"s.engine.LossBound > 0 && s.proof.run == s.engine.Run && s.mirrorLost() &&"),
 			[]try{scenario("TestTextScenarios")}},
-		{"late-sole-believed", "R8", "What the witness says is so.",
+		{"stale-sole-trusted", "R8", "A response from the witness is always current.",
 			one(holdFile,
 				"return s.haveRecord && s.right == RightSole && s.File.Revision > s.armSent",
 				"return s.haveRecord && s.right == RightSole"),
 			[]try{sim()}},
-		{"older-answer-believed", "R8",
-			"The newest answer is the one that came last; the file keeps the highest revision.",
+		{"older-response-applied", "R8",
+			"The last response to arrive is the newest, and the file keeps the highest revision.",
 			[]edit{
 				{recordFile, `	if e.Revision >= s.File.Revision {
 		s.applyRecord(e, o)
@@ -29,7 +29,7 @@ func rights() []mutant {
 					"= e.Name, max(e.Revision, f.Revision), e.Longest, e.Timing"},
 			},
 			[]try{scenario("TestMutantsOfRights")}},
-		{"new-start-believes-sole", "R8", "A new start has asked for nothing yet.",
+		{"restart-trusts-sole", "R8", "A restarted agent has no request in flight.",
 			one(recordFile, `		s.armSent = max(s.armSent, e.Revision, s.File.Revision)
 `, ""),
 			[]try{scenario("TestMutantsOfRights")}},
@@ -42,17 +42,18 @@ func rights() []mutant {
 	}
 `),
 			[]try{sim()}},
-		{"armed-while-the-mirror-follows", "R8", "A mirror that is attached receives everything.",
+		{"armed-before-mirror-synced", "R8", "An attached mirror has every commit.",
 			one(commitsFile,
 				"s.order == OrderNone && s.proof.synced && !s.mirrorLost()",
 				"s.order == OrderNone && s.engine.MirrorAttached && !s.mirrorLost()"),
 			[]try{scenario("TestMutantsOfRights")}},
-		{"held-over-a-restart", "R8", "Commits were seen to hold once; a restart does not change the configuration.",
+		{"sync-proof-survives-restart", "R8",
+			"Commits were synchronous before, and a restart does not change the configuration.",
 			one(commitsFile,
 				"e.Commits != CommitsHeld || e.Run != h.run || !e.MirrorAttached:",
 				"e.Commits != CommitsHeld || !e.MirrorAttached:"),
 			[]try{scenario("TestEngineTrouble")}},
-		{"position-before-the-hold", "R8", "Where the log ends does not depend on when it is looked at.",
+		{"baseline-read-too-early", "R8", "It does not matter when the WAL position is read.",
 			[]edit{
 				{operateFile, "s.proof.run, s.proof.since, s.proof.based, s.proof.synced = e.Engine.Run, e.Engine.Began, false, false",
 					"s.proof.run, s.proof.since, s.proof.based, s.proof.baseline = e.Engine.Run, 0, true, s.engine.MirrorFlushed"},
@@ -67,12 +68,13 @@ func rights() []mutant {
 	}
 `),
 			[]try{sim()}},
-		{"right-survives-the-epoch", "R8 R7", "Nothing was said about the right, so it is as it was.",
+		{"right-survives-the-epoch", "R8 R7",
+			"The message does not mention whether a lease is needed, so that is unchanged.",
 			one(recordFile, `	s.right, s.order = RightUnknown, OrderNone
 `, `	s.order = OrderNone
 `),
 			[]try{scenario("TestMutantsOfRights")}},
-		{"arm-of-another-revision", "R8", "The primary wants to arm; of which record does not matter.",
+		{"stale-arm-request-accepted", "R8", "A request to arm is valid for any revision of the record.",
 			one(stepFile,
 				"rep.Epoch != r.Epoch || rep.RequestRevision != r.Revision || w.epochReleased(r)",
 				"rep.Epoch != r.Epoch || w.epochReleased(r)"),

@@ -2,16 +2,17 @@ package main
 
 const safetyFile = "witnessd/campaign/safety.go"
 
-// verdicts are mistakes in what a drain calls safe. They forget that a primary may depend on its mirror's leases (R1).
+// drainMutants returns bugs in a drain's safety check. They ignore that a primary may need its mirror's leases
+// (R1).
 func verdicts() []mutant {
 	return []mutant{
-		{"drain-looks-only-for-primaries", "R1", "No primary is left on the host, so nobody needs it.",
+		{"drain-checks-only-primaries", "R1", "No primary is left on the host, so no pair needs it.",
 			one(safetyFile, "if prediction.Fate != pair.FateServes {", "if lost.Hosts[r.Primary] {"),
 			[]try{scenario("TestSafeDrains")}},
-		{"drain-takes-unknown-for-safe", "R1", "No pair is predicted to stay down.",
+		{"drain-treats-unknown-as-safe", "R1", "A drain is safe unless a pair is predicted to stay down.",
 			one(safetyFile, "if prediction.Fate != pair.FateServes {", "if prediction.Fate == pair.FateDown {"),
 			[]try{scenario("TestSafeDrains")}},
-		{"drain-trusts-an-earlier-report", "R1", "The primary was heard a moment before the drain.",
+		{"drain-trusts-an-earlier-report", "R1", "The primary reported just before the drain, so it is still running.",
 			one(safetyFile, "age > s.Now.Sub(since) {", "age > r.Policy.Lease {"),
 			[]try{scenario("TestDrainReleasesCommits")}},
 	}

@@ -28,13 +28,13 @@ import (
 
 // options are the flags.
 type options struct {
-	only    []string // mutant names; empty selects all
-	rings   []string // suite names; empty selects all that count
-	all     bool
-	share   bool // one mutant for each rule
-	workers int
-	list    bool
-	verbose bool
+	only       []string // mutant names; empty selects all
+	suites     []string // suite names; empty selects all that count
+	all        bool
+	onePerRule bool // one mutant for each rule
+	workers    int
+	list       bool
+	verbose    bool
 }
 
 func main() {
@@ -45,76 +45,76 @@ func main() {
 }
 
 func run(ctx context.Context, args []string, out, errs io.Writer) int {
-	o, err := parse(args, errs)
+	o, err := parseFlags(args, errs)
 	if err != nil {
 		return 2
 	}
-	chosen, err := choose(o)
+	chosen, err := selectMutants(o)
 	if err == nil {
-		err = check(table())
+		err = checkTable(allMutants())
 	}
 	if err != nil {
 		_, _ = fmt.Fprintln(errs, "mutants:", err)
 		return 2
 	}
 	if o.list {
-		list(out, chosen)
+		printMutants(out, chosen)
 		return 0
 	}
-	b, err := newBench(ctx, o, errs)
+	r, err := newRunner(ctx, o, errs)
 	if err != nil {
 		_, _ = fmt.Fprintln(errs, "mutants:", err)
 		return 2
 	}
-	defer b.close()
-	if err := b.clean(ctx, chosen); err != nil && ctx.Err() != nil {
+	defer r.close()
+	if err := r.checkBaselines(ctx, chosen); err != nil && ctx.Err() != nil {
 		_, _ = fmt.Fprintln(errs, "mutants: interrupted")
 		return 1
 	} else if err != nil {
 		_, _ = fmt.Fprintln(errs, "mutants:", err)
 		return 1
 	}
-	results := b.all(ctx, chosen)
+	results := r.testMutants(ctx, chosen)
 	if ctx.Err() != nil {
 		_, _ = fmt.Fprintln(errs, "mutants: interrupted")
 		return 1
 	}
-	return show(out, results, b.spent())
+	return printResults(out, results, r.elapsedTime())
 }
 
-func parse(args []string, errs io.Writer) (options, error) {
+func parseFlags(args []string, errs io.Writer) (options, error) {
 	var o options
 	flags := flag.NewFlagSet("mutants", flag.ContinueOnError)
 	flags.SetOutput(errs)
 	only := flags.String("only", "", "comma-separated mutants to test (default all)")
-	rings := flags.String("rings", "", "comma-separated test suites to run: "+strings.Join(ringNames(), ", "))
+	suites := flags.String("rings", "", "comma-separated test suites to run: "+strings.Join(suiteNames(), ", "))
 	flags.BoolVar(&o.all, "all", false, "run every suite against every mutant, in depth (takes hours)")
-	flags.BoolVar(&o.share, "share", false, "test only the first mutant of each rule (for CI)")
+	flags.BoolVar(&o.onePerRule, "share", false, "test only the first mutant of each rule (for CI)")
 	flags.IntVar(&o.workers, "workers", 2, "number of mutants to test in parallel")
 	flags.BoolVar(&o.list, "list", false, "list the mutants without testing them")
 	flags.BoolVar(&o.verbose, "v", false, "print the failure that caught each mutant")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
-	o.only, o.rings = split(*only), split(*rings)
-	for _, name := range o.rings {
-		if !slices.Contains(ringNames(), name) {
-			return o, complain(flags, "unknown suite "+name)
+	o.only, o.suites = splitList(*only), splitList(*suites)
+	for _, name := range o.suites {
+		if !slices.Contains(suiteNames(), name) {
+			return o, usageError(flags, "unknown suite "+name)
 		}
 	}
 	if flags.NArg() > 0 || o.workers < 1 {
-		return o, complain(flags, "positional arguments are not accepted, and -workers must be at least 1")
+		return o, usageError(flags, "positional arguments are not accepted, and -workers must be at least 1")
 	}
 	return o, nil
 }
 
-func complain(flags *flag.FlagSet, why string) error {
+func usageError(flags *flag.FlagSet, why string) error {
 	_, _ = fmt.Fprintln(flags.Output(), "mutants:", why)
 	flags.Usage()
 	return flag.ErrHelp
 }
 
-func split(s string) []string {
+func splitList(s string) []string {
 	if s == "" {
 		return nil
 	}
@@ -122,7 +122,7 @@ func split(s string) []string {
 }
 
 // firstPerRule returns the first mutant of each rule.
-func firstOfEach(all []mutant) []mutant {
+func firstPerRule(all []mutant) []mutant {
 	var chosen []mutant
 	seen := map[string]bool{}
 	for _, m := range all {
@@ -135,10 +135,10 @@ func firstOfEach(all []mutant) []mutant {
 }
 
 // selectMutants returns the mutants that the flags select.
-func choose(o options) ([]mutant, error) {
-	all := table()
-	if o.share {
-		return firstOfEach(all), nil
+func selectMutants(o options) ([]mutant, error) {
+	all := allMutants()
+	if o.onePerRule {
+		return firstPerRule(all), nil
 	}
 	if len(o.only) == 0 {
 		return all, nil

@@ -1,13 +1,12 @@
 package main
 
 // allMutants returns the whole table, grouped by subject.
-func table() []mutant {
+func allMutants() []mutant {
 	var all []mutant
 	for _, part := range [][]mutant{
-		leases(), leaders(), promotions(), files(), rights(), releases(), starts(), operators(), restores(), members(),
-		intervals(),
-		incarnations(),
-		verdicts(),
+		leaseMutants(), leaderMutants(), promotionMutants(), epochFileMutants(), armingMutants(), releaseMutants(),
+		restartMutants(), operatorMutants(), restoreMutants(), membershipMutants(), intervalMutants(),
+		incarnationMutants(), drainMutants(),
 	} {
 		all = append(all, part...)
 	}
@@ -32,4 +31,4 @@ const (
 )
 
 // oneEdit returns the edits of a mutant that changes a single place.
-func one(file, old, replacement string) []edit { return []edit{{file, old, replacement}} }
+func oneEdit(file, old, replacement string) []edit { return []edit{{file, old, replacement}} }

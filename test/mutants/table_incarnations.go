@@ -6,29 +6,29 @@ const (
 )
 
 // incarnationMutants returns bugs in the handling of cloned hosts (R17) and of break glass (R18).
-func incarnations() []mutant {
-	clone, breakGlass := []try{scenario("TestClone")}, []try{scenario("TestBreakGlass")}
+func incarnationMutants() []mutant {
+	clone, breakGlass := []command{scenario("TestClone")}, []command{scenario("TestBreakGlass")}
 	return []mutant{
 		{"newest-incarnation-wins", "R17", "A new incarnation always means a reboot.",
-			one(witnessIncarnationFile, "return holder == rep.Incarnation", "return true"), clone},
+			oneEdit(witnessIncarnationFile, "return holder == rep.Incarnation", "return true"), clone},
 		{"new-leader-admits-first-caller", "R17", "The first machine to connect is the real host.",
-			one(witnessIncarnationFile, "now >= w.Since.Add(r.LongestLease+w.InitialInterval)", "now >= w.Since"), clone},
+			oneEdit(witnessIncarnationFile, "now >= w.Since.Add(r.LongestLease+w.InitialInterval)", "now >= w.Since"), clone},
 		{"witness-ignores-partner-lease", "R17", "A host that does not report to the leader is down.",
-			one(witnessIncarnationFile, `p.Report.PartnerIncarnation != "" &&`, "false &&"), clone},
+			oneEdit(witnessIncarnationFile, `p.Report.PartnerIncarnation != "" &&`, "false &&"), clone},
 		{"partner-grants-to-any-incarnation", "R17", "The certificate identifies the caller.",
-			one(agentIncarnationFile, "sameIncarnation(s.partnerIncumbent(now), msg.Incarnation)", "true"), clone},
+			oneEdit(agentIncarnationFile, "sameIncarnation(s.partnerIncumbent(now), msg.Incarnation)", "true"), clone},
 		{"partner-ignores-the-witness", "R17", "An unreachable partner is down.",
-			one(agentIncarnationFile, `s.claim.named != "" &&`, "false &&"), clone},
+			oneEdit(agentIncarnationFile, `s.claim.named != "" &&`, "false &&"), clone},
 		{"clone-flag-not-saved", "R17", "The witness will reject the clone again after it reboots.",
-			one(agentIncarnationFile, "	s.saveFile(o)\n", ""), clone},
+			oneEdit(agentIncarnationFile, "	s.saveFile(o)\n", ""), clone},
 		{"late-report-proves-clone", "R17", "A report that arrives now comes from a host that is running now.",
-			one(witnessIncarnationFile, "	a.Refused = ReasonDuplicateHost\n",
-				"	a.Refused, a.IncumbentAge = ReasonDuplicateHost, max(1, e.Receipt.Sub(own.At))\n"), []try{sim()}},
+			oneEdit(witnessIncarnationFile, "	a.Refused = ReasonDuplicateHost\n",
+				"	a.Refused, a.IncumbentAge = ReasonDuplicateHost, max(1, e.Receipt.Sub(own.At))\n"), []command{sim()}},
 		{"override-with-reachable-partner", "R18", "The operator confirmed that the partner is off.",
-			one("agent/hold/override.go", "case s.partnerMet && now", "case false && now"), breakGlass},
+			oneEdit("agent/hold/override.go", "case s.partnerMet && now", "case false && now"), breakGlass},
 		{"override-not-relayed", "R18", "The overriding host notifies the witness itself.",
-			one(partnerFile, "mirror, msg.Override, now", "mirror, false, now"), breakGlass},
+			oneEdit(partnerFile, "mirror, msg.Override, now", "mirror, false, now"), breakGlass},
 		{"override-in-the-next-epoch", "R18", "The host knows the highest epoch.",
-			one("agent/hold/override.go", "step := Epoch(overrideEpochs)", "step := Epoch(1)"), breakGlass},
+			oneEdit("agent/hold/override.go", "step := Epoch(overrideEpochs)", "step := Epoch(1)"), breakGlass},
 	}
 }

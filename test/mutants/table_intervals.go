@@ -1,19 +1,19 @@
 package main
 
 // intervalMutants returns bugs that appear only when the report interval is longer than a lease.
-func intervals() []mutant {
+func intervalMutants() []mutant {
 	const freshnessFile = "witnessd/pair/freshness.go"
-	long, timed := []try{scenario("TestLongInterval")}, []try{scenario("TestLongIntervalCostsNoTime")}
+	long, timed := []command{scenario("TestLongInterval")}, []command{scenario("TestLongIntervalCostsNoTime")}
 	return []mutant{
 		{"crash-release-needs-current-lease", "R9", "A primary without a witness lease cannot reach the witness.",
-			one("agent/hold/operate.go", "replaceable && s.witnessExpected(now)", "replaceable && s.hasWitnessLease(now)"), timed},
+			oneEdit("agent/hold/operate.go", "replaceable && s.witnessExpected(now)", "replaceable && s.hasWitnessLease(now)"), timed},
 		{"crash-release-without-response", "R9", "The witness answered the last report, so it is still reachable.",
-			one("agent/hold/release.go", "case s.hasWitnessLease(now):", "case s.witnessExpected(now):"), long},
+			oneEdit("agent/hold/release.go", "case s.hasWitnessLease(now):", "case s.witnessExpected(now):"), long},
 		{"operation-uses-old-reports", "R13", "Any unexpired report is recent enough for a switchover.",
-			one(freshnessFile, "case s.due != 0 && now.Sub(s.At)", "case false && now.Sub(s.At)"), long},
+			oneEdit(freshnessFile, "case s.due != 0 && now.Sub(s.At)", "case false && now.Sub(s.At)"), long},
 		{"poll-not-repeated", "R13", "The change already prompted both hosts to report.",
-			one(freshnessFile, " || s.Report.Revision < r.Revision {", " {"), long},
+			oneEdit(freshnessFile, " || s.Report.Revision < r.Revision {", " {"), long},
 		{"old-report-overrules-break-glass", "R18", "The primary's report has not expired, so it still accepts writes.",
-			one("witnessd/pair/override.go", "if !w.ReportsCurrent(r, now) || ", "if "), long},
+			oneEdit("witnessd/pair/override.go", "if !w.ReportsCurrent(r, now) || ", "if "), long},
 	}
 }

@@ -6,36 +6,36 @@ const (
 )
 
 // leaderMutants returns bugs in leadership confirmation and in a new leader's initial state (R2, R4, R13).
-func leaders() []mutant {
+func leaderMutants() []mutant {
 	return []mutant{
 		{"outage-ends-at-decision", "R13", "The leader knows the total write downtime when it promotes the mirror.",
-			one("witnessd/pair/cost.go", "	done.Outage += time.Duration(max(0, at-c.At)) * time.Millisecond\n", ""),
-			[]try{scenario("TestTextScenarios")}},
+			oneEdit("witnessd/pair/cost.go", "	done.Outage += time.Duration(max(0, at-c.At)) * time.Millisecond\n", ""),
+			[]command{scenario("TestTextScenarios")}},
 		{"outage-before-term-ignored", "R4", "A new leader cannot know which host accepted writes before its term.",
-			one("witnessd/pair/estimate.go", "last.Report.Promise > 0 && e.Report.Promise <= 0:", "false:"),
-			[]try{scenario("TestTextScenarios")}},
+			oneEdit("witnessd/pair/estimate.go", "last.Report.Promise > 0 && e.Report.Promise <= 0:", "false:"),
+			[]command{scenario("TestTextScenarios")}},
 		{"confirmed-by-late-responses", "R2",
 			"A message can be numbered when its response arrives, because only then does it count.",
-			one("raftstore/transport.go",
+			oneEdit("raftstore/transport.go",
 				`	number := t.confirm.nextNumber()
 	err := t.NetworkTransport.AppendEntries(id, address, request, response)
 `,
 				`	err := t.NetworkTransport.AppendEntries(id, address, request, response)
 	number := t.confirm.nextNumber()
 `),
-			[]try{whole("TestLateAnswersConfirmNothing")}},
+			[]command{whole("TestLateAnswersConfirmNothing")}},
 		{"responses-unconfirmed", "R2", "The Raft log reports that this node leads, which is enough confirmation.",
 			[]edit{
 				{confirmFile, "if t.oldestMark > mark {", "if t.oldestMark > mark && !leading {"},
 				{confirmFile, "case q.mark > mark:", "case q.mark > mark && !leading:"},
 			},
-			[]try{whole("TestLateAnswersConfirmNothing")}},
+			[]command{whole("TestLateAnswersConfirmNothing")}},
 		{"term-before-the-barrier", "R2", "Raft announces leadership only once it is fully established.",
-			one("raftstore/lead.go", "return nil, s.raft.Barrier(s.timing.RPC).Error()", "return nil, nil"),
-			[]try{whole("TestNoGrantBeforeTheBarrier")}},
+			oneEdit("raftstore/lead.go", "return nil, s.raft.Barrier(s.timing.RPC).Error()", "return nil, nil"),
+			[]command{whole("TestNoGrantBeforeTheBarrier")}},
 		{"no-grace-period", "R4", "A new leader has granted nothing, so there is nothing to wait for.",
-			one(watchFile, "LeaseUntil: now.Add(r.LongestLease)", "LeaseUntil: now"),
-			[]try{sim()}},
+			oneEdit(watchFile, "LeaseUntil: now.Add(r.LongestLease)", "LeaseUntil: now"),
+			[]command{sim()}},
 		{"watch-survives-its-term", "R4", "A re-elected leader already knows all pairs and need not wait.",
 			[]edit{
 				{arbiterFile, `	t := newTerm(ctx, a.options, number)
@@ -61,20 +61,20 @@ func leaders() []mutant {
 
 	mu `},
 			},
-			[]try{whole("TestWatchEndsWithItsTerm")}},
+			[]command{whole("TestWatchEndsWithItsTerm")}},
 		{"promotion-not-counted-as-grant", "R4", "The new primary's first lease starts when it requests one.",
-			one(stepFile, `		w.LeaseUntil = now.Add(r.LongestLease)
+			oneEdit(stepFile, `		w.LeaseUntil = now.Add(r.LongestLease)
 `, ""),
-			[]try{scenario("TestMutantsOfPromises")}},
+			[]command{scenario("TestMutantsOfPromises")}},
 		{"first-lease-renewed-forever", "R4", "A new primary that has not learned of its epoch still needs leases.",
-			one(stepFile, "firstLease(a.Lease, w.LeaseUntil.Sub(e.Receipt))", "max(0, a.Lease)"),
-			[]try{scenario("TestForcedFailover")}},
+			oneEdit(stepFile, "firstLease(a.Lease, w.LeaseUntil.Sub(e.Receipt))", "max(0, a.Lease)"),
+			[]command{scenario("TestForcedFailover")}},
 		{"step-timer-from-wall-clock", "R13",
 			"The procedure records its start time, so any leader can detect a timeout.",
-			one(procedureFile,
+			oneEdit(procedureFile,
 				"late := now.Sub(w.step.Since) >= p.Timeout",
 				"late := now.Sub(Instant(p.Started)*1e6) >= p.Timeout"),
-			[]try{scenario("TestForcedFailover")}},
+			[]command{scenario("TestForcedFailover")}},
 		{"procedure-not-resumed", "R13", "A step's timer starts when the step is applied.",
 			[]edit{
 				{stepFile, `	w = trackProcedureStep(r, w, now)
@@ -87,6 +87,6 @@ func leaders() []mutant {
 				{procedureFile, "late := now.Sub(w.step.Since) >= p.Timeout",
 					"late := w.step.ID == p.ID && now.Sub(w.step.Since) >= p.Timeout"},
 			},
-			[]try{sim()}},
+			[]command{sim()}},
 	}
 }

@@ -1,7 +1,7 @@
 package main
 
 // operatorMutants returns bugs in operations that an operator requests (R13, R14).
-func operators() []mutant {
+func operatorMutants() []mutant {
 	return []mutant{
 		{"forced-without-host-off", "R14", "The operator accepted data loss, so no other confirmation is needed.",
 			[]edit{
@@ -13,7 +13,7 @@ func operators() []mutant {
 		return step(StepWithhold,`, `	case p.AcceptLoss:
 		return step(StepWithhold,`},
 			},
-			[]try{scenario("TestForcedFailover")}},
+			[]command{scenario("TestForcedFailover")}},
 		{"forced-while-mirror-sees-primary", "R14",
 			"The operator declared the host off, so it does not matter that its agent responds.",
 			[]edit{
@@ -23,31 +23,31 @@ func operators() []mutant {
 					`	case r.Right == RightSole && silent && !mirror.Heard && mirror.Report.HearsPartner:
 `},
 			},
-			[]try{scenario("TestForcedFailover")}},
+			[]command{scenario("TestForcedFailover")}},
 		{"forced-while-witness-sees-primary", "R14",
 			"The primary was asked to step down and did not, so it can be overruled.",
-			one(verdictFile,
+			oneEdit(verdictFile,
 				"\t\tq.require(w.isUnreachable(r, r.Primary, now),", "\t\tq.require(true,"),
-			[]try{scenario("TestMutantsOfOrders")}},
+			[]command{scenario("TestMutantsOfOrders")}},
 		{"fence-failure-ignored", "R14", "The fencing command has exited, so the host is fenced.",
-			one(procedureFile, "case w.fence.done && w.fence.ok:", "case w.fence.done:"),
-			[]try{scenario("TestForcedFailover")}},
+			oneEdit(procedureFile, "case w.fence.done && w.fence.ok:", "case w.fence.done:"),
+			[]command{scenario("TestForcedFailover")}},
 		{"leases-not-withheld", "R14", "A primary that still requests leases is healthy and will step down.",
-			one(stepFile, `	case leasesWithheld(r):
+			oneEdit(stepFile, `	case leasesWithheld(r):
 		a.Refused = ReasonWithheld
 `, ""),
-			[]try{scenario("TestForcedFailover")}},
+			[]command{scenario("TestForcedFailover")}},
 		{"mirror-does-not-withhold", "R14", "Withholding the witness's leases is enough to stop the primary.",
-			one(partnerFile, "case s.order == OrderWithhold && s.orderEpoch == s.File.Epoch && e.Says.Revision <= s.File.Revision:",
+			oneEdit(partnerFile, "case s.order == OrderWithhold && s.orderEpoch == s.File.Epoch && e.Says.Revision <= s.File.Revision:",
 				"case s.order == OrderWithhold && s.orderEpoch > s.File.Epoch:"),
-			[]try{scenario("TestForcedFailover")}},
+			[]command{scenario("TestForcedFailover")}},
 		{"stale-operator-epoch-accepted", "R14",
 			"The operator wants the other host, even if the epoch has changed since the request.",
-			one(procedureFile, "case e.Epoch != 0 && e.Epoch != r.Epoch:", "case e.Epoch > r.Epoch:"),
-			[]try{scenario("TestMutantsOfOrders")}},
+			oneEdit(procedureFile, "case e.Epoch != 0 && e.Epoch != r.Epoch:", "case e.Epoch > r.Epoch:"),
+			[]command{scenario("TestMutantsOfOrders")}},
 		{"abort-without-reinstatement", "R13 R9", "After an aborted switchover the primary resumes by itself.",
-			one(procedureFile, "case now.Sub(w.ReleasedAt) >= r.LongestLease:",
+			oneEdit(procedureFile, "case now.Sub(w.ReleasedAt) >= r.LongestLease:",
 				"case r.Last == nil && now.Sub(w.ReleasedAt) >= r.LongestLease:"),
-			[]try{scenario("TestRelease")}},
+			[]command{scenario("TestRelease")}},
 	}
 }

@@ -1,45 +1,45 @@
 package main
 
 // restoreMutants returns bugs in a witness that was restored from a backup (R15).
-func restores() []mutant {
+func restoreMutants() []mutant {
 	return []mutant{
 		{"restored-decides-immediately", "R15", "The backup names the current primary.",
-			one(applyFile, `	if r.Stage == StageReady {
+			oneEdit(applyFile, `	if r.Stage == StageReady {
 		r.Stage = StageRestored
 	}
 `, ""),
-			[]try{scenario("TestRestoredWitness")}},
+			[]command{scenario("TestRestoredWitness")}},
 		{"restored-does-not-wait", "R15", "Both agents have reported, so nothing else can arrive.",
-			one(formFile,
+			oneEdit(formFile,
 				"q.require(waited >= longest,", "q.require(waited >= 0,"),
-			[]try{scenario("TestRestoredWitness")}},
+			[]command{scenario("TestRestoredWitness")}},
 		{"restored-without-a-file", "R15", "The host that responds is the only one running.",
-			one(formFile,
+			oneEdit(formFile,
 				"q.require(s.Heard && s.Report.FileKnown || w.waived[i],",
 				"q.require(s.Heard && s.Report.FileKnown || w.Seen[1-i].Heard || w.waived[i],"),
-			[]try{scenario("TestRestoredWitness")}},
+			[]command{scenario("TestRestoredWitness")}},
 		{"adopted-in-the-same-epoch", "R15", "The primary and its epoch are unchanged.",
-			one(formFile,
+			oneEdit(formFile,
 				"return Adopt{Epoch: epoch + gap + 1,",
 				"return Adopt{Epoch: max(epoch+gap, r.Epoch+1),"),
-			[]try{sim()}},
+			[]command{sim()}},
 		{"adopted-as-leased", "R15", "The pair was leased at the time of the backup, so it still is.",
-			one(applyFile,
+			oneEdit(applyFile,
 				"r.Stage, r.Epoch, r.Right, r.Procedure = StageReady, b.Epoch, RightSole, nil",
 				"r.Stage, r.Epoch, r.Procedure = StageReady, b.Epoch, nil"),
-			[]try{sim()}},
+			[]command{sim()}},
 		{"generation-not-raised", "R15", "Revisions can continue from the backup's last one.",
-			one(applyFile, `	r.Revision = NewRevision(b.Generation)
+			oneEdit(applyFile, `	r.Revision = NewRevision(b.Generation)
 `, ""),
-			[]try{scenario("TestRestoredWitness")}},
+			[]command{scenario("TestRestoredWitness")}},
 		{"agent-ahead-ignored", "R15", "The record is authoritative, whatever an agent has stored.",
-			one(stepFile,
+			oneEdit(stepFile,
 				"if s.Report.Epoch > r.Epoch || s.Report.Revision > r.Revision {",
 				"if s.Report.Epoch > r.Epoch+1<<40 {"),
-			[]try{scenario("TestRestoredWitness")}},
+			[]command{scenario("TestRestoredWitness")}},
 		{"no-epoch-gap-for-waived-host", "R15", "An operator declared the host lost, so it will not return.",
-			one(formFile, `			gap = waivedEpochGap
+			oneEdit(formFile, `			gap = waivedEpochGap
 `, ""),
-			[]try{scenario("TestRestoredWitness")}},
+			[]command{scenario("TestRestoredWitness")}},
 	}
 }

@@ -1,30 +1,30 @@
 package main
 
 // restartMutants returns bugs in what an agent or a database may do after a restart (R10).
-func starts() []mutant {
+func restartMutants() []mutant {
 	return []mutant{
 		{"restart-gate-off", "R10", "The lease is still valid, so the database may reopen immediately.",
-			one(holdFile, "if now < s.promise || !s.gateOpen(now) {", "if now < s.promise {"),
-			[]try{whole("TestRestartGate")}},
+			oneEdit(holdFile, "if now < s.promise || !s.gateOpen(now) {", "if now < s.promise {"),
+			[]command{whole("TestRestartGate")}},
 		{"gate-opened-by-late-response", "R10", "Any response shows that the witness still agrees.",
-			one(recordFile, `	if sent >= s.gateClosedAt {
+			oneEdit(recordFile, `	if sent >= s.gateClosedAt {
 		s.gatePassed = true
 	}
 `, `	s.gatePassed = true
 `),
-			[]try{scenario("TestMutantsOfRights")}},
+			[]command{scenario("TestMutantsOfRights")}},
 		{"mark-starts-stopped-database", "R10",
 			"The mark allows this host to accept writes, so its database may be started.",
 			[]edit{
 				{operateFile, "case s.mark != Mark{}:", "case false:"},
 				{commitsFile, "if s.mark != (Mark{}) && !(e.Running && e.Role == RolePrimary) {", "if false {"},
 			},
-			[]try{scenario("TestRestart")}},
+			[]command{scenario("TestRestart")}},
 		{"not-fenced-after-restart", "R10",
 			"A running database can be left alone, because its agent was down only briefly.",
-			one(holdFile, `	case s.allowed || s.engineOK && s.engine.Running && s.engine.Role == RolePrimary && s.File.Epoch > 0:
+			oneEdit(holdFile, `	case s.allowed || s.engineOK && s.engine.Running && s.engine.Role == RolePrimary && s.File.Epoch > 0:
 `, `	case s.allowed:
 `),
-			[]try{whole("TestRestartGate")}},
+			[]command{whole("TestRestartGate")}},
 	}
 }

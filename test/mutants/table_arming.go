@@ -1,21 +1,21 @@
 package main
 
 // armingMutants returns bugs in exposing and arming a pair (R8).
-func rights() []mutant {
+func armingMutants() []mutant {
 	return []mutant{
 		{"arm-request-not-tracked", "R8", "The primary needs a lease only after the witness confirms the arming.",
-			one(commitsFile, `	s.armSent = s.File.Revision
+			oneEdit(commitsFile, `	s.armSent = s.File.Revision
 `, ""),
-			[]try{sim()}},
+			[]command{sim()}},
 		{"engine-exposure-reported-late", "R8", "A brief absence of the mirror need not be recorded.",
-			one(commitsFile, "s.engine.LossBound > 0 && s.proof.run == s.engine.Run &&",
+			oneEdit(commitsFile, "s.engine.LossBound > 0 && s.proof.run == s.engine.Run &&",
 				"s.engine.LossBound > 0 && s.proof.run == s.engine.Run && s.mirrorLost() &&"),
-			[]try{scenario("TestTextScenarios")}},
+			[]command{scenario("TestTextScenarios")}},
 		{"stale-sole-trusted", "R8", "A response from the witness is always current.",
-			one(holdFile,
+			oneEdit(holdFile,
 				"return s.haveRecord && s.right == RightSole && s.File.Revision > s.armSent",
 				"return s.haveRecord && s.right == RightSole"),
-			[]try{sim()}},
+			[]command{sim()}},
 		{"older-response-applied", "R8",
 			"The last response to arrive is the newest, and the file keeps the highest revision.",
 			[]edit{
@@ -28,59 +28,59 @@ func rights() []mutant {
 					"= e.Name, e.Revision, e.Longest, e.Timing",
 					"= e.Name, max(e.Revision, f.Revision), e.Longest, e.Timing"},
 			},
-			[]try{scenario("TestMutantsOfRights")}},
+			[]command{scenario("TestMutantsOfRights")}},
 		{"restart-trusts-sole", "R8", "A restarted agent has no request in flight.",
-			one(recordFile, `		s.armSent = max(s.armSent, e.Revision, s.File.Revision)
+			oneEdit(recordFile, `		s.armSent = max(s.armSent, e.Revision, s.File.Revision)
 `, ""),
-			[]try{scenario("TestMutantsOfRights")}},
+			[]command{scenario("TestMutantsOfRights")}},
 		{"exposed-before-it-is-recorded", "R8", "The witness will agree; clients should not wait for it.",
-			one(commitsFile, `	if !s.trustedSole() {
+			oneEdit(commitsFile, `	if !s.trustedSole() {
 		return true
 	}
 `, `	if !s.trustedSole() {
 		return s.request != RequestExpose
 	}
 `),
-			[]try{sim()}},
+			[]command{sim()}},
 		{"armed-before-mirror-synced", "R8", "An attached mirror has every commit.",
-			one(commitsFile,
+			oneEdit(commitsFile,
 				"s.order == OrderNone && s.proof.synced && !s.mirrorLost()",
 				"s.order == OrderNone && s.engine.MirrorAttached && !s.mirrorLost()"),
-			[]try{scenario("TestMutantsOfRights")}},
+			[]command{scenario("TestMutantsOfRights")}},
 		{"sync-proof-survives-restart", "R8",
 			"Commits were synchronous before, and a restart does not change the configuration.",
-			one(commitsFile,
+			oneEdit(commitsFile,
 				"e.Commits != CommitsHeld || e.Run != h.run || !e.MirrorAttached:",
 				"e.Commits != CommitsHeld || !e.MirrorAttached:"),
-			[]try{scenario("TestEngineTrouble")}},
+			[]command{scenario("TestEngineTrouble")}},
 		{"baseline-read-too-early", "R8", "It does not matter when the WAL position is read.",
 			[]edit{
 				{operateFile, "s.proof.run, s.proof.since, s.proof.based, s.proof.synced = e.Engine.Run, e.Engine.Began, false, false",
 					"s.proof.run, s.proof.since, s.proof.based, s.proof.baseline = e.Engine.Run, 0, true, s.engine.MirrorFlushed"},
 			},
-			[]try{scenario("TestTextScenarios")}},
+			[]command{scenario("TestTextScenarios")}},
 		{"new-primary-commits-alone", "R8", "The old primary is gone, so there is no mirror to wait for.",
-			one(commitsFile, `	if !s.trustedSole() {
+			oneEdit(commitsFile, `	if !s.trustedSole() {
 		return true
 	}
 `, `	if !s.trustedSole() {
 		return !s.exposeNow
 	}
 `),
-			[]try{sim()}},
+			[]command{sim()}},
 		{"right-survives-the-epoch", "R8 R7",
 			"The message does not mention whether a lease is needed, so that is unchanged.",
-			one(recordFile, `	s.right, s.order = RightUnknown, OrderNone
+			oneEdit(recordFile, `	s.right, s.order = RightUnknown, OrderNone
 `, `	s.order = OrderNone
 `),
-			[]try{scenario("TestMutantsOfRights")}},
+			[]command{scenario("TestMutantsOfRights")}},
 		{"stale-arm-request-accepted", "R8", "A request to arm is valid for any revision of the record.",
-			one(stepFile,
+			oneEdit(stepFile,
 				"rep.Epoch != r.Epoch || rep.RequestRevision != r.Revision || w.epochReleased(r)",
 				"rep.Epoch != r.Epoch || w.epochReleased(r)"),
-			[]try{scenario("TestHostsOfAPairChange")}},
+			[]command{scenario("TestHostsOfAPairChange")}},
 		{"resume-arms", "R8", "A pair that is resumed was armed before it was paused.",
-			one(applyFile, `	if b.Mode != ModeAutomatic {
+			oneEdit(applyFile, `	if b.Mode != ModeAutomatic {
 		r.Right = RightSole
 	}
 `, `	r.Right = RightLeased
@@ -88,10 +88,10 @@ func rights() []mutant {
 		r.Right = RightSole
 	}
 `),
-			[]try{sim()}},
+			[]command{sim()}},
 		{"release-for-leaving-mirror", "R8", "A mirror that announces its shutdown need not be waited for.",
-			one(commitsFile, "	if !s.trustedSole() {\n		return true", `	if !s.trustedSole() && s.mirrorLeaves(now) == "" {
+			oneEdit(commitsFile, "	if !s.trustedSole() {\n		return true", `	if !s.trustedSole() && s.mirrorLeaves(now) == "" {
 		return true`),
-			[]try{scenario("TestShutdownOfMirror")}},
+			[]command{scenario("TestShutdownOfMirror")}},
 	}
 }

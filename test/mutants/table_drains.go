@@ -4,16 +4,16 @@ const safetyFile = "witnessd/campaign/safety.go"
 
 // drainMutants returns bugs in a drain's safety check. They ignore that a primary may need its mirror's leases
 // (R1).
-func verdicts() []mutant {
+func drainMutants() []mutant {
 	return []mutant{
 		{"drain-checks-only-primaries", "R1", "No primary is left on the host, so no pair needs it.",
-			one(safetyFile, "if prediction.Fate != pair.FateServes {", "if lost.Hosts[r.Primary] {"),
-			[]try{scenario("TestSafeDrains")}},
+			oneEdit(safetyFile, "if prediction.Fate != pair.FateServes {", "if lost.Hosts[r.Primary] {"),
+			[]command{scenario("TestSafeDrains")}},
 		{"drain-treats-unknown-as-safe", "R1", "A drain is safe unless a pair is predicted to stay down.",
-			one(safetyFile, "if prediction.Fate != pair.FateServes {", "if prediction.Fate == pair.FateDown {"),
-			[]try{scenario("TestSafeDrains")}},
+			oneEdit(safetyFile, "if prediction.Fate != pair.FateServes {", "if prediction.Fate == pair.FateDown {"),
+			[]command{scenario("TestSafeDrains")}},
 		{"drain-trusts-an-earlier-report", "R1", "The primary reported just before the drain, so it is still running.",
-			one(safetyFile, "age > s.Now.Sub(since) {", "age > r.Policy.Lease {"),
-			[]try{scenario("TestDrainReleasesCommits")}},
+			oneEdit(safetyFile, "age > s.Now.Sub(since) {", "age > r.Policy.Lease {"),
+			[]command{scenario("TestDrainReleasesCommits")}},
 	}
 }

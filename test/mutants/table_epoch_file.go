@@ -1,27 +1,27 @@
 package main
 
 // epochFileMutants returns bugs in the mirror's promise and in the state that an agent must persist (R7).
-func files() []mutant {
+func epochFileMutants() []mutant {
 	return []mutant{
 		{"promise-not-kept", "R7", "The witness already waited for the promise to expire before it promoted.",
-			one(holdFile, "if now < s.promise || !s.gateOpen(now) {", "if !s.gateOpen(now) {"),
-			[]try{sim()}},
+			oneEdit(holdFile, "if now < s.promise || !s.gateOpen(now) {", "if !s.gateOpen(now) {"),
+			[]command{sim()}},
 		{"promise-lost-on-restart", "R7", "A restarted agent has no outstanding promise.",
-			one(holdFile, "s.promise, s.promiseOf = now.Add(file.Longest), file.Epoch", "s.promiseOf = file.Epoch"),
-			[]try{whole("TestPromiseOutlivesTheAgent")}},
+			oneEdit(holdFile, "s.promise, s.promiseOf = now.Add(file.Longest), file.Epoch", "s.promiseOf = file.Epoch"),
+			[]command{whole("TestPromiseOutlivesTheAgent")}},
 		{"promise-too-short-after-restart", "R7 R12", "A promise lasts as long as the current policy's lease.",
-			one(holdFile, "now.Add(file.Longest), file.Epoch", "now.Add(file.Timing.Lease), file.Epoch"),
-			[]try{scenario("TestMutantsOfPromises")}},
+			oneEdit(holdFile, "now.Add(file.Longest), file.Epoch", "now.Add(file.Timing.Lease), file.Epoch"),
+			[]command{scenario("TestMutantsOfPromises")}},
 		{"primary-promises-nothing", "R7", "A host that the epoch file names as primary has no outstanding promise.",
-			one(holdFile, "!(file.Primary == self && mark.Epoch == file.Epoch)", "file.Primary != self"),
-			[]try{scenario("TestMutantsOfPromises")}},
+			oneEdit(holdFile, "!(file.Primary == self && mark.Epoch == file.Epoch)", "file.Primary != self"),
+			[]command{scenario("TestMutantsOfPromises")}},
 		{"no-file-no-promise", "R7", "A host without an epoch file was never a mirror.",
-			one(recordFile, `s.promise, s.promiseOf = s.Started.Add(e.Longest), e.Epoch
+			oneEdit(recordFile, `s.promise, s.promiseOf = s.Started.Add(e.Longest), e.Epoch
 		if`, `s.promiseOf = e.Epoch
 		if`),
-			[]try{scenario("TestMutantsOfPromises")}},
+			[]command{scenario("TestMutantsOfPromises")}},
 		{"save-after-acting", "R7", "Disks are slow, so urgent actions should run before the save.",
-			one(holdFile, `	return s, o.actions
+			oneEdit(holdFile, `	return s, o.actions
 `, `	var urgent, files []Action
 	for _, a := range o.actions {
 		if _, save := a.(Save); save {
@@ -32,9 +32,9 @@ func files() []mutant {
 	}
 	return s, append(urgent, files...)
 `),
-			[]try{scenario("TestMutantsOfOrder")}},
+			[]command{scenario("TestMutantsOfOrder")}},
 		{"save-in-background", "R7", "The loop must not block on the disk; the file will be written soon enough.",
-			one("agent/loop.go", `		if err := i.file.Save(act.File); err != nil {
+			oneEdit("agent/loop.go", `		if err := i.file.Save(act.File); err != nil {
 			return fmt.Errorf("%w: %w", ErrUnsafe, err)
 		}
 `,
@@ -44,9 +44,9 @@ func files() []mutant {
 			}
 		}()
 `),
-			[]try{whole("TestEpochIsOnDiskFirst")}},
+			[]command{whole("TestEpochIsOnDiskFirst")}},
 		{"save-error-ignored", "R7", "A full disk is fixed eventually, and the next change saves the file again.",
-			one("agent/loop.go", `		if err := i.file.Save(act.File); err != nil {
+			oneEdit("agent/loop.go", `		if err := i.file.Save(act.File); err != nil {
 			return fmt.Errorf("%w: %w", ErrUnsafe, err)
 		}
 `,
@@ -54,7 +54,7 @@ func files() []mutant {
 			i.log.ErrorContext(ctx, "save", "error", err)
 		}
 `),
-			[]try{whole("TestEpochIsOnDiskFirst")}},
+			[]command{whole("TestEpochIsOnDiskFirst")}},
 		{"lease-from-non-partner", "R7 R16", "Any host that responds on the link is the partner.",
 			[]edit{
 				{partnerFile, " || e.Host != s.File.Mirror {", " {"},
@@ -63,7 +63,7 @@ func files() []mutant {
 					`func (s *State) handlePartnerResponse(e PartnerResponse, now Instant, o *out) {
 	if !s.Known {`},
 			},
-			[]try{scenario("TestMutantsOfPromises")}},
+			[]command{scenario("TestMutantsOfPromises")}},
 		{"lower-epoch-accepted", "R7 R11 R15", "The witness is more reliable than the epoch file.",
 			[]edit{
 				{recordFile, "if s.Known && e.Epoch < s.File.Epoch {", "if false {"},
@@ -71,9 +71,9 @@ func files() []mutant {
 `, `	if e.Epoch != s.File.Epoch || !s.Known {
 `},
 			},
-			[]try{sim()}},
+			[]command{sim()}},
 		{"partner-lease-needs-witness", "R11 R7", "A partner lease is not enough without a witness lease.",
-			one(partnerFile, "|| e.Host != s.File.Mirror {", "|| e.Host != s.File.Mirror || !s.hasWitnessLease(now) {"),
-			[]try{scenario("TestWhatHappensWhen")}},
+			oneEdit(partnerFile, "|| e.Host != s.File.Mirror {", "|| e.Host != s.File.Mirror || !s.hasWitnessLease(now) {"),
+			[]command{scenario("TestWhatHappensWhen")}},
 	}
 }

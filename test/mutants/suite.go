@@ -7,7 +7,7 @@ import (
 )
 
 // suite is one layer of the protocol's tests. The -rings flag selects suites by name.
-type ring struct {
+type suite struct {
 	number int
 	name   string
 	pkg    string // the package to build; empty means the unit tests of the mutated package
@@ -16,42 +16,42 @@ type ring struct {
 	quick []string
 	deep  [][]string
 	// timeout stops a run that hangs. A test binary also has its own timeout, which normally expires first.
-	limit time.Duration
+	timeout time.Duration
 }
 
 // countsAsCatch reports whether a failure of this suite counts as catching a mutant. Unit tests are informational.
-func (r ring) counts() bool { return r.number > 0 }
+func (s suite) countsAsCatch() bool { return s.number > 0 }
 
 // Suite names.
 const (
-	unitRing     = "unit"
-	modelRing    = "model"
-	simRing      = "sim"
-	scenarioRing = "scenarios"
-	wholeRing    = "whole"
+	unitSuite     = "unit"
+	modelSuite    = "model"
+	simSuite      = "sim"
+	scenarioSuite = "scenarios"
+	wholeSuite    = "whole"
 )
 
 const randomFaults = "^TestRandomFaults$" // the test that the sim suite runs
 
-func random(seeds int) []string {
+func simArgs(seeds int) []string {
 	return []string{"-test.run=" + randomFaults, "-seeds=" + strconv.Itoa(seeds), "-test.cpu=1", "-test.timeout=1h"}
 }
 
-func rings() []ring {
+func allSuites() []suite {
 	unit := []string{"-test.failfast", "-test.timeout=5m"}
 	scenario := []string{"-test.skip=" + randomFaults, "-test.failfast", "-test.timeout=3m"}
 	whole := []string{"-test.failfast", "-test.timeout=5m"}
 	short := append([]string{"-test.skip=^(TestHours|TestHundredsOfPairs)$"}, whole...)
-	return []ring{
-		{number: 0, name: unitRing, test: true, quick: unit, deep: [][]string{unit}, limit: 6 * time.Minute},
-		{number: 1, name: modelRing, pkg: "./test/model", limit: 90 * time.Minute,
+	return []suite{
+		{number: 0, name: unitSuite, test: true, quick: unit, deep: [][]string{unit}, timeout: 6 * time.Minute},
+		{number: 1, name: modelSuite, pkg: "./test/model", timeout: 90 * time.Minute,
 			quick: []string{"-family=all", "-states=100000", "-workers=1"},
 			deep:  [][]string{{"-states=300000", "-workers=1"}}},
-		{number: 2, name: simRing, pkg: "./test/protocol", test: true, limit: 60 * time.Minute,
-			quick: random(quickSeeds), deep: [][]string{random(4000)}},
-		{number: 3, name: scenarioRing, pkg: "./test/protocol", test: true, limit: 4 * time.Minute,
+		{number: 2, name: simSuite, pkg: "./test/protocol", test: true, timeout: 60 * time.Minute,
+			quick: simArgs(quickSeeds), deep: [][]string{simArgs(4000)}},
+		{number: 3, name: scenarioSuite, pkg: "./test/protocol", test: true, timeout: 4 * time.Minute,
 			quick: scenario, deep: [][]string{scenario}},
-		{number: 4, name: wholeRing, pkg: "./test/whole", test: true, limit: 6 * time.Minute,
+		{number: 4, name: wholeSuite, pkg: "./test/whole", test: true, timeout: 6 * time.Minute,
 			quick: short, deep: [][]string{whole}},
 	}
 }
@@ -59,38 +59,41 @@ func rings() []ring {
 // quickSeeds is the number of random schedules in the default run.
 const quickSeeds = 1000
 
-func ringNames() []string {
+func suiteNames() []string {
 	var names []string
-	for _, r := range rings() {
-		names = append(names, r.name)
+	for _, s := range allSuites() {
+		names = append(names, s.name)
 	}
 	return names
 }
 
-func ringOf(name string) ring {
-	all := rings()
-	return all[slices.IndexFunc(all, func(r ring) bool { return r.name == name })]
+func findSuite(name string) suite {
+	all := allSuites()
+	return all[slices.IndexFunc(all, func(s suite) bool { return s.name == name })]
 }
 
 // command is one invocation of a suite.
-type try struct {
-	ring string
-	args []string
+type command struct {
+	suite string
+	args  []string
 	// inQuickRun is true if the suite's default run covers this command.
-	part bool
+	inQuickRun bool
 }
 
-func (t try) is(o try) bool { return t.ring == o.ring && slices.Equal(t.args, o.args) }
+func (c command) equal(o command) bool { return c.suite == o.suite && slices.Equal(c.args, o.args) }
 
 // sim returns the command that runs the first quickSeeds random schedules.
-func sim() try { return try{ring: simRing, args: ringOf(simRing).quick, part: true} }
+func sim() command {
+	return command{suite: simSuite, args: findSuite(simSuite).quick, inQuickRun: true}
+}
 
 // scenario returns the command that runs one test of test/protocol.
-func scenario(name string) try { return test(scenarioRing, name) }
+func scenario(name string) command { return singleTest(scenarioSuite, name) }
 
 // whole returns the command that runs one test of test/whole.
-func whole(name string) try { return test(wholeRing, name) }
+func whole(name string) command { return singleTest(wholeSuite, name) }
 
-func test(ring, name string) try {
-	return try{ring: ring, part: true, args: append([]string{"-test.run=^" + name + "$"}, ringOf(ring).quick...)}
+func singleTest(suiteName, name string) command {
+	args := append([]string{"-test.run=^" + name + "$"}, findSuite(suiteName).quick...)
+	return command{suite: suiteName, inQuickRun: true, args: args}
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// TestAdminCalls makes every call of the AdminService, each by the leader and by a follower.
+// TestAdminCalls calls every method of AdminService, through the leader and through a follower.
 func TestAdminCalls(t *testing.T) {
 	for _, by := range []string{"leader", "follower"} {
 		t.Run(by, func(t *testing.T) {
@@ -213,7 +213,7 @@ func (c calls) checkSwitchover() {
 	wantReason(c.t, err, "NO_SUCH_PROCEDURE")
 	c.w.untilArmed()
 
-	// Back, so that the first procedure is only in the history.
+	// Switch back, so that the first procedure is only in the history.
 	back, err := c.admin.Switchover(c.ctx, &witnessv1.SwitchoverRequest{Pair: "sales", By: "me"})
 	c.must(err, "switchover back")
 	stream, err = c.admin.WatchProcedure(c.ctx, &witnessv1.WatchProcedureRequest{Procedure: back.GetProcedure()})
@@ -262,11 +262,11 @@ func (c calls) checkEvents() {
 	c.must(err, "lasting events")
 	for _, e := range lasting.GetEvents() {
 		if e.GetKind() == "ARMED" || e.GetKind() == "PROCEDURE_STARTED" {
-			c.t.Errorf("%s lasts", e.GetKind())
+			c.t.Errorf("%s is in the long-term history", e.GetKind())
 		}
 	}
 	if n := len(lasting.GetEvents()); n == 0 || n >= len(all.GetEvents()) {
-		c.t.Errorf("%d events last, of %d", n, len(all.GetEvents()))
+		c.t.Errorf("%d of %d events are in the long-term history", n, len(all.GetEvents()))
 	}
 	last, err := c.admin.ListEvents(c.ctx, &witnessv1.ListEventsRequest{Limit: 1})
 	c.must(err, "last event")

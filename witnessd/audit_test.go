@@ -70,7 +70,7 @@ func TestNoChangeWithoutARecord(t *testing.T) {
 			}
 		}
 		if hidden == 0 || unknown == 0 {
-			t.Errorf("%d and %d changes came to pass whose askers gave up: choose other times", hidden, unknown)
+			t.Errorf("%d and %d changes took effect after their callers canceled: adjust the timeouts", hidden, unknown)
 		}
 	})
 }
@@ -137,7 +137,7 @@ func TestRecordIsWhole(t *testing.T) {
 			t.Fatal(err)
 		}
 		if removed := w.findAuditEvent("RemovePair", ""); removed.GetPair() != e.GetPair() || e.GetPair() == "" {
-			t.Errorf("a pair that has not begun was removed: %v is none of its events", removed)
+			t.Errorf("a forming pair was removed: %v is not among its events", removed)
 		}
 		if _, err := w.witnessClient(w.waitLeader()).RemoveNode(t.Context(), &witnessv1.RemoveNodeRequest{Id: w.anyFollower()}); err != nil {
 			t.Fatal(err)

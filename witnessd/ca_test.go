@@ -84,7 +84,7 @@ func TestAuthorityReplaced(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		check("with half a key", w.pki)
 		if told := logged.linesWith("level=ERROR", "cannot reload the CA"); len(told) != 2*len(w.ids) {
-			t.Errorf("%d lines on two faults of %d nodes: %v", len(told), len(w.ids), told)
+			t.Errorf("%d log lines for two faults on %d nodes: %v", len(told), len(w.ids), told)
 		}
 
 		next := newPKI(t, "house")

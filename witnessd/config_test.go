@@ -46,7 +46,7 @@ func yamlKeys(t reflect.Type) []string {
 	var all []string
 	for f := range t.Fields() {
 		if f.Tag.Get("yaml") == "-" {
-			continue // of the command line
+			continue // set on the command line
 		}
 		all = append(all, f.Tag.Get("yaml"))
 		inner := f.Type

@@ -16,8 +16,8 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// TestConsoleChanges drains a host and drills a pair from a browser's forms: what the console asks for is what a
-// witness takes.
+// TestConsoleChanges drains a host and drills a pair through the console's forms, to check that a real witness
+// accepts the console's requests.
 func TestConsoleChanges(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)
@@ -26,7 +26,7 @@ func TestConsoleChanges(t *testing.T) {
 				r.Drill, r.Engine.Following = &witnessv1.DrillState{}, true
 			})
 		}
-		time.Sleep(3 * time.Second) // until all nodes are known to read campaigns
+		time.Sleep(3 * time.Second) // until every node is known to support campaigns
 		c := console.New(console.Options{Witness: w.conn(w.anyFollower()), By: "ann", Zone: time.UTC})
 		c.Look()
 		ctx, cancel := context.WithCancel(t.Context())

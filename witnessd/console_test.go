@@ -63,7 +63,7 @@ func TestReadOnlyConsole(t *testing.T) {
 			t.Errorf("campaigns: status %d:\n%s", code, page)
 		}
 		if code, _ := get(follower, "/hosts/a/drain"); code != http.StatusNotFound {
-			t.Errorf("a host can be drained from the wall: status %d", code)
+			t.Errorf("a host can be drained from the read-only dashboard: status %d", code)
 		}
 
 		w.createSales(follower)
@@ -75,7 +75,7 @@ func TestReadOnlyConsole(t *testing.T) {
 		_, list := get(follower, "/")
 		link := regexp.MustCompile(`href="(/incidents/[^"]+)">failover to b<`).FindStringSubmatch(list)
 		if link == nil {
-			t.Fatalf("no account of the failover:\n%s", list)
+			t.Fatalf("no incident report for the failover:\n%s", list)
 		}
 		_, account := get(follower, html.UnescapeString(link[1]))
 		for _, text := range []string{
@@ -83,7 +83,7 @@ func TestReadOnlyConsole(t *testing.T) {
 			"b is synchronized; armed", "PROCEDURE_DONE",
 		} {
 			if !strings.Contains(account, text) {
-				t.Errorf("%q is not in the account of the failover:\n%s", text, account)
+				t.Errorf("%q is not in the incident report:\n%s", text, account)
 			}
 		}
 
@@ -95,7 +95,7 @@ func TestReadOnlyConsole(t *testing.T) {
 		lines, start := bufio.NewReader(r.Body), time.Now()
 		for time.Since(start) < time.Minute {
 			if _, err := lines.ReadString('\n'); err != nil {
-				t.Fatalf("the news ended after %v: %v", time.Since(start), err)
+				t.Fatalf("the update stream ended after %v: %v", time.Since(start), err)
 			}
 		}
 	})

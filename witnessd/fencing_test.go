@@ -15,7 +15,7 @@ import (
 // TestFencingCommand: success is exit code 0 and nothing else.
 func TestFencingCommand(t *testing.T) {
 	if runtime.GOOS == "windows" {
-		t.Skip("the commands of this test are a shell's")
+		t.Skip("this test needs a POSIX shell")
 	}
 	said := filepath.Join(t.TempDir(), "said")
 	for _, tt := range []struct{ name, script, want string }{

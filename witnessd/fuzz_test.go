@@ -40,12 +40,12 @@ func FuzzConfig(f *testing.F) {
 			var into witnessd.Config
 			inText := yaml.Unmarshal(raw, &into) != nil
 			if strings.TrimSpace(err.Error()) == "" || inText && !position.MatchString(err.Error()) {
-				t.Fatalf("refused without saying where: %v", err)
+				t.Fatalf("error without a position: %v", err)
 			}
 			return
 		}
 		if bad := c.Validate(); len(bad) > 0 || c.Fencing.Timeout < time.Second || c.Fencing.Timeout > time.Minute {
-			t.Fatalf("took %+v: %v", c, bad)
+			t.Fatalf("accepted %+v: %v", c, bad)
 		}
 		printed, err := c.Print()
 		if err != nil {

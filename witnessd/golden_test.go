@@ -24,14 +24,14 @@ import (
 
 var add = flag.String("add", "", "write golden files of this release into testdata/NAME, which must not be there yet")
 
-// Each directory of testdata holds what a release left on a node's disk, and what is in it:
+// Each directory of testdata holds the files that one release wrote, and their expected contents:
 //
-//	directory.bin  a data directory (tar, gzip): a log with the end of an older one behind a snapshot, two terms
+//	directory.bin  a data directory (tar, gzip): a snapshot and a compacted log, two terms
 //	backup.bin     a backup of the same moment
 //	records.bin    the ledger's snapshot of that moment
 //
-// Every later release must come from the first two to the third, for they are what is on the disks of those who
-// upgrade. A directory is added when raftstore writes anything in another way, and then never changed or removed:
+// Every later release must derive the third from each of the first two, because users who upgrade have such files.
+// Add a directory whenever raftstore's format changes, and never change or remove one:
 //
 //	go test ./witnessd -run TestGoldenDirectories -add v2
 const (
@@ -72,7 +72,7 @@ func openGolden(t *testing.T, dir string) {
 	}
 }
 
-// restoreGolden restores the backup, as the program does it and without the new generation that this brings.
+// restoreGolden restores the backup both as witnessd does and without starting a new generation.
 func restoreGolden(t *testing.T, dir string) {
 	t.Helper()
 	backup, err := os.ReadFile(filepath.Join(dir, goldenBackup))
@@ -132,7 +132,7 @@ func readState(t *testing.T, path string) *ledger.Ledger {
 	return l
 }
 
-// golden is a node alone in its group, with files.
+// golden is a single-node group with a real data directory.
 type golden struct {
 	t      *testing.T
 	store  *raftstore.Store
@@ -248,7 +248,7 @@ func (n *golden) writeSnapshotted() {
 	n.mustPropose("id-old", pairSpec("old"), pair.Remove{Cause: "never used"})
 	patient, _ := pair.ProfilePolicy("patient")
 	n.mustPropose("id-stock", pairSpec("stock"), pair.Begin{}, pair.SetPolicy{Policy: patient, By: "ann"})
-	for range 20 { // more than is kept behind the snapshot
+	for range 20 { // more entries than are retained after a snapshot
 		n.mustPropose("id-stock", pair.Note{Kind: pair.FactWouldFailOver, Cause: "alpha is silent"})
 	}
 }
@@ -280,7 +280,7 @@ func (n *golden) writeLogTail() {
 		Expires: 1_700_009_000_000}, 1_700_001_000_000))
 }
 
-// packDir writes the files below dir, in the order of their names and without anything of this machine.
+// packDir archives the files below dir, sorted by name and without machine-specific metadata.
 func packDir(t *testing.T, dir string, to io.Writer) {
 	t.Helper()
 	zipped := gzip.NewWriter(to)

@@ -125,7 +125,7 @@ func TestAddNodeThatIsNotThere(t *testing.T) {
 		refused("cut off", "NODE_UNREACHABLE", "n5 is unreachable", 3*time.Second)
 		w.net.HealAll()
 
-		// It answers, and its disk is too slow for the caller.
+		// The node responds, but its disk is too slow for the caller's deadline.
 		w.disks["n5"] = raftstoretest.NewDisk()
 		joining := w.nodeConfig("n5")
 		joining.Join, joining.Nodes = true, nil
@@ -190,7 +190,7 @@ func (w *world) listPairs(by string) []*witnessv1.Pair {
 	return r.GetPairs()
 }
 
-// TestRestartedNode: a node that was stopped comes back with what it had, and catches up.
+// TestRestartedNode: a restarted node keeps its state and catches up.
 func TestRestartedNode(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")

@@ -37,7 +37,7 @@ func newHistory(t *testing.T) *history {
 
 func (h *history) now() int64 { return int64(time.Since(h.start)) }
 
-// never is later than every end.
+// never is later than the return of any call.
 const never = int64(1) << 62
 
 func (h *history) addOperation(client int, began int64, c call, a answer) {
@@ -75,7 +75,7 @@ type client struct {
 	n     int
 	r     *rand.Rand
 	conns []*grpc.ClientConn
-	node  int               // the one it called last
+	node  int               // the node it called last
 	known map[string]uint64 // revision that it last saw of a pair
 	calls int
 }
@@ -102,7 +102,7 @@ func (c *client) run(ctx context.Context, pairs []string) {
 			c.node = c.r.IntN(len(c.conns))
 		}
 		conn := c.conns[c.node]
-		// A call on a connection that is not up would fail without it being known whether it was sent.
+		// A call on a connection that is not ready would fail with an unknown outcome.
 		if conn.GetState() != connectivity.Ready {
 			conn.Connect()
 			c.node = (c.node + 1) % len(c.conns)
@@ -159,7 +159,7 @@ func (c *client) chooseChange(q *call) {
 	}
 }
 
-// make makes the call. What is removed has no view.
+// make sends the call. A removed pair has no view.
 func (q call) make(ctx context.Context, admin witnessv1.AdminServiceClient) (*witnessv1.Pair, bool, error) {
 	switch q.verb {
 	case "get":
@@ -229,7 +229,7 @@ func (c *client) recordResult(began int64, q call, p *witnessv1.Pair, created bo
 	}
 }
 
-// listPairs reads all pairs at one moment, which is a read of each.
+// listPairs reads all pairs atomically, which counts as one read of each.
 func (c *client) listPairs(ctx context.Context, admin witnessv1.AdminServiceClient, pairs []string) {
 	began := c.h.now()
 	r, err := admin.ListPairs(ctx, &witnessv1.ListPairsRequest{})

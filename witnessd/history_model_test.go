@@ -14,7 +14,7 @@ import (
 // This file is the sequential specification of one pair as admin clients see it. Pairs are independent, so a
 // history is checked pair by pair.
 
-// call is what a client asked.
+// call is a client's request.
 type call struct {
 	verb   string // get, create, pause, observe, resume, policy, release-timeout, remove
 	pair   string
@@ -34,7 +34,7 @@ type answer struct {
 	view    view
 }
 
-// view is a pair as its clients see it. The zero view is that there is none.
+// view is a pair as its clients see it. The zero view means that the pair does not exist.
 type view struct {
 	there    bool
 	id       string // empty until a client has seen it
@@ -74,7 +74,7 @@ const (
 	staleRevision = "STALE_REVISION"
 )
 
-// carryOut is the state after a call, or the reason why it is refused.
+// applyCall returns the state after a call, or the reason why it is refused.
 func carryOut(v view, c call) (next view, created bool, reason string) {
 	base := pair.DefaultPolicy()
 	switch {
@@ -182,7 +182,7 @@ func describeCall(c call, a answer) string {
 	}
 }
 
-// String is a view in one line.
+// String formats a view on one line.
 func (v view) String() string {
 	if !v.there {
 		return "none"

@@ -42,7 +42,7 @@ func runScenario(t *testing.T, seed uint64) *history {
 	pairs := []string{"crm", "sales"}
 	w := newWorld(t, "n1", "n2", "n3")
 	w.waitLeader()
-	// The slower the network, the more is under way when something breaks.
+	// The slower the network, the more calls are in flight when a fault occurs.
 	w.net.SetLatency([]time.Duration{200 * time.Microsecond, 5 * time.Millisecond, 20 * time.Millisecond}[seed%3])
 	h := newHistory(t)
 	ctx, cancel := context.WithTimeout(context.Background(), duration)
@@ -93,10 +93,10 @@ func (h *history) checkLinearizable(t *testing.T, seed uint64) {
 		t.Error(err)
 	}
 	if result == porcupine.Unknown {
-		t.Errorf("whether there is an order of these calls was not found out; see %s", picture)
+		t.Errorf("the linearizability check was inconclusive; see %s", picture)
 		return
 	}
-	t.Errorf("no order of these calls explains their answers; see %s", picture)
+	t.Errorf("the history is not linearizable; see %s", picture)
 }
 
 // faultInjector injects one fault after another.

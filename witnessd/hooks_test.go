@@ -31,7 +31,7 @@ func (h *host) hooksRecorded() uint64 {
 	return h.answer.GetHooksRecorded()
 }
 
-// hookEvents are the hooks in the history, oldest first.
+// hookEvents returns the hook events in the history, oldest first.
 func (w *world) hookEvents() []*witnessv1.Event {
 	w.t.Helper()
 	r, err := w.adminClient(w.waitLeader()).ListEvents(w.t.Context(), &witnessv1.ListEventsRequest{Pair: "sales", Limit: 1000})
@@ -87,7 +87,7 @@ func TestHooksAreInTheHistory(t *testing.T) {
 	})
 }
 
-// TestEndlessHooks: an agent that reports hooks without end costs an entry a second, and its leases go on.
+// TestEndlessHooks: an agent that constantly reports hooks causes one log entry a second, and still gets leases.
 func TestEndlessHooks(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)

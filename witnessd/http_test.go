@@ -15,7 +15,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd"
 )
 
-// TestMetricsAndHealth reads the HTTP endpoints of a node that leads itself, over a real socket.
+// TestMetricsAndHealth reads the HTTP endpoints of a single-node witness over a real socket.
 func TestMetricsAndHealth(t *testing.T) {
 	web, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -62,7 +62,7 @@ func TestMetricsAndHealth(t *testing.T) {
 	}
 }
 
-// runAlone runs a node n1 that needs no other, until the test ends.
+// runAlone runs the single-node witness n1 until the test ends.
 func runAlone(t testing.TB, network *raftstoretest.Network, web net.Listener) {
 	t.Helper()
 	stream, err := network.Host("n1").Stream(7400)

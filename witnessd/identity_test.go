@@ -26,8 +26,8 @@ import (
 type testPKI struct {
 	t       *testing.T
 	house   identitytest.House
-	valid   time.Duration            // of the certificates that are made from now on
-	revoked string                   // that list
+	valid   time.Duration            // applies to certificates issued from now on
+	revoked string                   // the revocation list
 	signs   witnessd.AuthorityConfig // of every node
 
 	mu    sync.Mutex
@@ -71,7 +71,7 @@ func (p *testPKI) issueCert(who identity.Identity, signed time.Time) *issuedCert
 	return one
 }
 
-// credentialsFor are those of the world's clients, who are admins, and of its hosts' agents.
+// credentialsFor returns the credentials of the world's clients, who are admins, and of its agents.
 func (w *world) credentialsFor(from string) credentials.TransportCredentials {
 	var k *identity.Keeper
 	if w.pki != nil {
@@ -190,26 +190,26 @@ func TestIdentities(t *testing.T) {
 			call func(context.Context, *grpc.ClientConn) error
 			code codes.Code
 		}{
-			{"viewer looks", user(identity.Viewer), look, codes.OK},
+			{"viewer reads", user(identity.Viewer), look, codes.OK},
 			{"viewer pauses", user(identity.Viewer), pause, codes.PermissionDenied},
 			{"viewer takes a backup", user(identity.Viewer), backup, codes.PermissionDenied},
 			{"operator pauses", user(identity.Operator), pause, codes.OK},
 			{"operator takes a backup", user(identity.Operator), backup, codes.PermissionDenied},
 			{"admin takes a backup", user(identity.Admin), backup, codes.OK},
-			{"admin of other pairs looks", limited, look, codes.NotFound},
+			{"admin of other pairs reads", limited, look, codes.NotFound},
 			{"admin of other pairs pauses", limited, pause, codes.NotFound},
-			{"admin of these pairs looks", payroll, look, codes.OK},
+			{"admin of these pairs reads", payroll, look, codes.OK},
 			{"admin of these pairs takes labels away", payroll, label, codes.PermissionDenied},
 			{"admin of other pairs takes a backup", limited, backup, codes.PermissionDenied},
 			{"host pauses", host, pause, codes.PermissionDenied},
-			{"host looks", host, look, codes.PermissionDenied},
-			{"host speaks for itself", host, session("a"), codes.OK},
-			{"host speaks for another", host, session("b"), codes.PermissionDenied},
+			{"host reads", host, look, codes.PermissionDenied},
+			{"host reports for itself", host, session("a"), codes.OK},
+			{"host reports for another", host, session("b"), codes.PermissionDenied},
 			{"admin as an agent", user(identity.Admin), session("ann"), codes.PermissionDenied},
 			{"node as an agent", node, session("n2"), codes.PermissionDenied},
 			{"node pauses", node, pause, codes.PermissionDenied},
 			{"host relays", host, relay, codes.PermissionDenied},
-			{"viewer pretends to be passed on", user(identity.Viewer), pretend, codes.PermissionDenied},
+			{"viewer fakes a forwarded call", user(identity.Viewer), pretend, codes.PermissionDenied},
 		} {
 			for _, at := range []string{w.waitLeader(), w.anyFollower()} {
 				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)

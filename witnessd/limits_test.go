@@ -63,8 +63,8 @@ func TestFloodOfHeartbeats(t *testing.T) {
 	})
 }
 
-// TestLargeHeartbeats: a host that sends heartbeats of 1 MiB on many sessions, as fast as it can, is held up. An agent
-// beside it on the same follower loses no answer and no lease.
+// TestLargeHeartbeats: a host that floods many sessions with 1 MiB heartbeats is throttled. Another agent on the
+// same follower loses no answer and no lease.
 func TestLargeHeartbeats(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
@@ -104,7 +104,8 @@ func TestLargeHeartbeats(t *testing.T) {
 			t.Errorf("%d MiB of heartbeats in %v, want 64 and 40 a second", all, lasts)
 		}
 		if got := good.leaseCount() - leases; got < 5 || len(good.sessionErrors()) != ended {
-			t.Errorf("beside them %d leases in %v, want 2 a second; sessions ended: %v", got, lasts, good.sessionErrors()[ended:])
+			t.Errorf("the other agent got %d leases in %v, want 2 a second; sessions ended: %v",
+				got, lasts, good.sessionErrors()[ended:])
 		}
 		if w.countRejections("heartbeats") == 0 {
 			t.Error("no rejection was counted")

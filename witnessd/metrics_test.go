@@ -56,12 +56,13 @@ func expectSeries(t *testing.T, metrics string, want map[string]float64) {
 	t.Helper()
 	for series, v := range want {
 		if got, there := seriesValue(metrics, series); !there || got != v {
-			t.Errorf("%s is %v (there: %v), want %v", series, got, there, v)
+			t.Errorf("%s is %v (present: %v), want %v", series, got, there, v)
 		}
 	}
 }
 
-// copyReports sends one heartbeat of a machine that has found that it is a copy of a host, and waits for the answer.
+// reportAsDuplicate sends one heartbeat from a machine that has detected that it is a copy of a host, and waits
+// for the answer.
 func (w *world) copyReports(t *testing.T, host, node string) {
 	t.Helper()
 	conn := w.dial(node, "copy")
@@ -167,14 +168,14 @@ func TestPairMetrics(t *testing.T) {
 		const outage = `witnessd_pair_promotion_outage_seconds{pair="sales"}`
 		v, there := seriesValue(after, outage)
 		if !there || v < took-0.1 || v > took+0.6 {
-			t.Errorf("outage of %v s (there: %v), want %v s and at most a heartbeat more", v, there, took)
+			t.Errorf("outage of %v s (present: %v), want %v s and at most a heartbeat more", v, there, took)
 		}
 		promoted, there := seriesValue(after, `witnessd_pair_promotion_timestamp_seconds{pair="sales"}`)
 		if age := float64(time.Now().UnixMilli())/1000 - promoted; !there || age < 0 || age > 1 {
-			t.Errorf("promoted %v s ago (there: %v), want a moment", age, there)
+			t.Errorf("promoted %v s ago (present: %v), want a moment", age, there)
 		}
 
-		// The next leader knows it all from the record.
+		// The next leader gets the same values from the record.
 		w.stop(leader)
 		next := w.scrapeMetrics(t, w.waitLeader())
 		expectSeries(t, next, map[string]float64{
@@ -185,7 +186,7 @@ func TestPairMetrics(t *testing.T) {
 	})
 }
 
-// drillGivenUp has sales drilled, and stopped before anything has moved.
+// startAndAbortDrill starts a drill of sales and stops it before the primary moves.
 func (w *world) drillGivenUp(a, b *host) {
 	w.t.Helper()
 	admin := w.adminClient(w.waitLeader())
@@ -193,7 +194,7 @@ func (w *world) drillGivenUp(a, b *host) {
 		h.updateReport(func(r *witnessv1.PairReport) { r.Drill = &witnessv1.DrillState{} })
 	}
 	b.updateReport(func(r *witnessv1.PairReport) { r.Engine.Following = true })
-	time.Sleep(3 * time.Second) // until all nodes are known to read drills
+	time.Sleep(3 * time.Second) // until every node is known to support drills
 	begun, err := admin.StartDrill(w.t.Context(), &witnessv1.StartDrillRequest{Pair: "sales", Degree: 1})
 	if err != nil {
 		w.t.Fatal(err)
@@ -223,7 +224,7 @@ func checkMonitoredMetrics(t *testing.T, metrics string) {
 		}
 		for _, name := range names {
 			if !strings.Contains(metrics, "\n# TYPE "+strings.TrimSuffix(name, "_bucket")+" ") {
-				t.Errorf("%s asks for %s, which no node has", file, name)
+				t.Errorf("%s uses %s, which no node exports", file, name)
 			}
 		}
 	}

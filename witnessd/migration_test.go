@@ -10,8 +10,8 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// testdata/three-nodes holds the data directories that release 99bc989, which knew no identities, wrote for a witness
-// with two pairs. Each node is named after its address.
+// testdata/three-nodes holds the data directories that release 99bc989, which predates witness identities, wrote
+// for a witness with two pairs. Each node is named after its address.
 func TestWitnessOfOlderReleaseGetsIdentity(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		root := t.TempDir()

@@ -16,8 +16,8 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// TestLostLeader is promise G3: the loss of the leader changes no pair, and no agent notices more than a
-// moment without answers.
+// TestLostLeader checks guarantee G3: losing the leader changes no pair, and agents see only a brief gap in
+// answers.
 func TestLostLeader(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, _ := armedPair(t)
@@ -69,7 +69,7 @@ func TestNoLeader(t *testing.T) {
 		for _, id := range w.ids {
 			w.net.Isolate(id)
 		}
-		// The client and the agents still reach every node, by a way of their own.
+		// The client and the agents still reach every node, over separate links.
 		w.net.HealAll()
 		for _, x := range w.ids {
 			for _, y := range w.ids {
@@ -136,7 +136,7 @@ func TestForwardedOnce(t *testing.T) {
 	})
 }
 
-// TestFailover is the row "primary host lost", with both agents on followers.
+// TestFailover covers the scenario "primary host lost", with both agents on followers.
 func TestFailover(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)

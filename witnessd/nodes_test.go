@@ -215,8 +215,8 @@ func TestStatusNamesNodeOfAnotherWitness(t *testing.T) {
 	})
 }
 
-// blockAPIFromStart makes a node of a new world one that the first leader cannot ask, and that is not elected itself.
-// It cannot be cut off altogether, because a witness is founded only when all of its nodes answer.
+// blockAPIFromStart keeps the first leader of a new world from querying a node, and keeps that node from being
+// elected. The node cannot be cut off entirely, because bootstrapping needs all nodes.
 func (w *world) blockAPIFromStart(id string) {
 	w.stop(id)
 	w.net.BlockPort(id + ":7401")

@@ -52,7 +52,7 @@ func TestCheckAtRest(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if tt.root && os.Geteuid() != 0 {
-				t.Skip("only root can give files away")
+				t.Skip("chown requires root")
 			}
 			dir, secret := closedDir(t)
 			if err := tt.change(dir, secret); err != nil {
@@ -90,7 +90,7 @@ func TestOpenConfiguration(t *testing.T) {
 	}
 }
 
-// TestLinkedDataDir: the directory on another disk counts, not the link to it.
+// TestLinkedDataDir: the permissions of a symlink's target are checked, not those of the link.
 func TestLinkedDataDir(t *testing.T) {
 	dir, _ := closedDir(t)
 	link := filepath.Join(t.TempDir(), "link")
@@ -107,7 +107,7 @@ func TestLinkedDataDir(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := c.CheckPermissions(); err == nil {
-			t.Errorf("%s is open behind a link, and not refused", name)
+			t.Errorf("%s is accessible to others behind a symlink, but was accepted", name)
 		}
 		if err := closed(dir, ""); err != nil {
 			t.Fatal(err)
@@ -115,8 +115,8 @@ func TestLinkedDataDir(t *testing.T) {
 	}
 }
 
-// TestDocumentedSecret: the command of the documents for a webhook's key makes a file with which a node starts, also
-// under a umask that leaves files open, and the one for the next key adds to it.
+// TestDocumentedSecret: the documented command creates a webhook key file that a node accepts, even under a
+// permissive umask. The command for the next key appends to that file.
 func TestDocumentedSecret(t *testing.T) {
 	who, err := user.Current()
 	if err != nil {
@@ -132,7 +132,7 @@ func TestDocumentedSecret(t *testing.T) {
 		}
 		i := strings.Index(string(text), place[1])
 		if i < 0 {
-			t.Fatalf("%s does not say %q", place[0], place[1])
+			t.Fatalf("%s does not contain %q", place[0], place[1])
 		}
 		command := string(text[strings.LastIndex(string(text[:i]), "printf "):])
 		command = command[:strings.Index(command, "pager.secret")+len("pager.secret")]
@@ -149,7 +149,7 @@ func TestDocumentedSecret(t *testing.T) {
 	}
 }
 
-// closedDir is a data directory as a node leaves it, and a file with a secret beside it.
+// closedDir creates a data directory with the modes that a node sets, and a secret file next to it.
 func closedDir(t *testing.T) (dir, secret string) {
 	t.Helper()
 	base := t.TempDir()

@@ -96,7 +96,7 @@ func TestPredictionsByLabel(t *testing.T) {
 			t.Fatal(err)
 		}
 		if m, err := ask("host=" + p.GetPrimary()); err != nil || len(m.GetPairs()) != 1 {
-			t.Errorf("his own: %v, %v", m, err)
+			t.Errorf("the user's own: %v, %v", m, err)
 		}
 	})
 }

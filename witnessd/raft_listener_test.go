@@ -13,7 +13,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// metricValue is a value of a node's /metrics.
+// metricValue reads one value from a node's /metrics.
 func (w *world) metricValue(id, name string) float64 {
 	w.t.Helper()
 	v, there := seriesValue(w.scrapeMetrics(w.t, id), name)
@@ -77,7 +77,7 @@ func TestRaftTakesOnlyNodes(t *testing.T) {
 			{"a user", identity.Identity{Kind: identity.User, Role: identity.Admin, Name: "ann"}, w.pki, 0, false},
 			{"a node of another CA", node, newPKI(t, "house"), 0, false},
 			{"a node of another witness", node, newPKI(t, "garden"), 0, false},
-			{"a node whose certificate has run out", node, w.pki, -5 * day, false},
+			{"a node whose certificate has expired", node, w.pki, -5 * day, false},
 			{"a node whose certificate is not valid yet", node, w.pki, day, false},
 		} {
 			before := w.metricValue("n1", `witnessd_turned_away_total{reason="raft"}`)
@@ -86,7 +86,7 @@ func TestRaftTakesOnlyNodes(t *testing.T) {
 				t.Errorf("%s: %v", c.what, err)
 			}
 			if away := w.metricValue("n1", `witnessd_turned_away_total{reason="raft"}`) - before; (away == 0) != c.ok {
-				t.Errorf("%s: %v more turned away", c.what, away)
+				t.Errorf("%s: %v more rejections", c.what, away)
 			}
 		}
 
@@ -100,7 +100,7 @@ func TestRaftTakesOnlyNodes(t *testing.T) {
 			t.Error("a connection of a revoked certificate stays open")
 		}
 		if _, err := w.connectRaft("n1", stolen.Keeper); err == nil {
-			t.Error("a node with a revoked certificate is taken")
+			t.Error("a node with a revoked certificate is accepted")
 		}
 	})
 }
@@ -142,7 +142,7 @@ func TestCrowdAtRaftsPort(t *testing.T) {
 			t.Errorf("%d handshakes are under way", n)
 		}
 		if away := w.metricValue(leader, `witnessd_turned_away_total{reason="raft"}`); away < 1000 {
-			t.Errorf("%v were turned away", away)
+			t.Errorf("%v were rejected", away)
 		}
 
 		copied := w.pki.keeperFor(identity.Identity{Kind: identity.Node, Name: "n9"})
@@ -169,7 +169,7 @@ func TestCrowdAtRaftsPort(t *testing.T) {
 		}
 		next := w.leaderOtherThan(leader)
 		if next == "" {
-			t.Fatal("no leader within 2 s while strangers knock")
+			t.Fatal("no leader within 2 s during the connection flood")
 		}
 		w.createSales(next)
 	})

@@ -161,7 +161,7 @@ func TestRecoverAfterAllAddressesChanged(t *testing.T) {
 						c.Nodes[i].Raft, c.Nodes[i].API = "new-"+n.Raft, "new-"+n.API
 					}
 					d.mustRecover(c, witnessd.RecoveryAddresses)
-					d.mustRecover(c, witnessd.RecoveryAddresses) // a repetition makes no new witness
+					d.mustRecover(c, witnessd.RecoveryAddresses) // repeating it creates no new witness
 					d.run("new-"+id, c)
 					configs = append(configs, c)
 				}
@@ -178,7 +178,7 @@ func TestRecoverAfterAllAddressesChanged(t *testing.T) {
 					t.Errorf("got %v, was %v", p, before)
 				}
 				d.stopAll()
-				for _, c := range configs { // nor does one after the nodes have run
+				for _, c := range configs { // not even after the nodes have run
 					d.mustRecover(c, witnessd.RecoveryAddresses)
 				}
 			})
@@ -186,7 +186,7 @@ func TestRecoverAfterAllAddressesChanged(t *testing.T) {
 	}
 }
 
-// Each of two nodes was made the only one while both were stopped.
+// Two nodes were each recovered as the only member while both were stopped.
 func TestRecoveredTwiceLeavesOneWitness(t *testing.T) {
 	for name, c := range map[string]struct {
 		delay time.Duration

@@ -44,7 +44,7 @@ func TestOnlyMembersRelay(t *testing.T) {
 		}
 		removed := time.Now()
 		if _, err := stream.Recv(); status.Code(err) != codes.PermissionDenied || time.Since(removed) > 2*time.Second {
-			t.Errorf("a node that was removed relays on for %v: %v", time.Since(removed), err)
+			t.Errorf("a removed node kept relaying for %v: %v", time.Since(removed), err)
 		}
 		if _, err := relay(other); status.Code(err) != codes.PermissionDenied {
 			t.Errorf("a node that was removed relays again: %v", err)

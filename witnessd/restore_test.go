@@ -15,8 +15,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd"
 )
 
-// TestBackupAndRestore is rule R15 from the side of the witness: a backup by a follower, a new node of it,
-// and nothing is decided before both agents have reported and one lease has passed.
+// TestBackupAndRestore checks the witness's side of rule R15. A new node is restored from a follower's backup,
+// and decides nothing until both agents have reported and one lease has passed.
 func TestBackupAndRestore(t *testing.T) {
 	backup := takeBackup(t)
 	c := restoreConfig(t)
@@ -98,7 +98,7 @@ func TestRestoredAmongOldNodes(t *testing.T) {
 	})
 }
 
-// takeBackup is a backup of the pair sales.
+// takeBackup returns a backup with the pair sales.
 func takeBackup(t *testing.T) (backup []byte) {
 	t.Helper()
 	virtualtime.Test(t, func(t *testing.T) {
@@ -108,7 +108,7 @@ func takeBackup(t *testing.T) (backup []byte) {
 	return backup
 }
 
-// takeBackup is taken by a follower.
+// takeBackup takes a backup through a follower.
 func (w *world) takeBackup() []byte {
 	w.t.Helper()
 	var backup bytes.Buffer

@@ -124,7 +124,7 @@ func TestGuessedTokens(t *testing.T) {
 			}
 		}
 		if after := w.newestSequence(); after != before {
-			t.Errorf("%d events of strangers", after-before)
+			t.Errorf("%d events from unauthenticated callers", after-before)
 		}
 		if n := w.countRejections("enrolment") - counted; n != 200 {
 			t.Errorf("%v guesses are counted, want 200", n)
@@ -192,8 +192,8 @@ func TestRenewal(t *testing.T) {
 	})
 }
 
-// TestRefusalsAreBounded: a user who is refused again and again does not push everything else out of the history. What
-// is not in it is counted, and the log names the user.
+// TestRefusalsAreBounded: one user's repeated refusals do not evict the rest of the history. Unrecorded refusals
+// are counted, and the log names the user.
 func TestRefusalsAreBounded(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		logged := &lines{}
@@ -214,7 +214,7 @@ func TestRefusalsAreBounded(t *testing.T) {
 		if n := len(logged.linesWith("call refused", "call=Pause", "user client (admin)")); n == 0 || n > 30 {
 			t.Errorf("%d lines in the log name the user", n)
 		}
-		// Those events name a pair that never was.
+		// Those events name a pair that never existed.
 		_, err := w.adminClient("n1").ListEvents(t.Context(), &witnessv1.ListEventsRequest{Pair: "typo"})
 		if status.Code(err) != codes.NotFound {
 			t.Errorf("events of a pair that is not there: %v", err)
@@ -246,10 +246,10 @@ func TestExpiredUser(t *testing.T) {
 			}
 		}
 		if status.Code(err) != codes.Unauthenticated {
-			t.Errorf("a watch of one whose certificate ran out: %v", err)
+			t.Errorf("watch with an expired certificate: %v", err)
 		}
 		if err := pause(); status.Code(err) != codes.Unauthenticated {
-			t.Errorf("an order of one whose certificate ran out: %v", err)
+			t.Errorf("change with an expired certificate: %v", err)
 		}
 	})
 }
@@ -407,7 +407,7 @@ func TestNodeReadRights(t *testing.T) {
 		leader, follower := w.waitLeader(), w.anyFollower()
 		n := w.dialAs(follower, identity.Identity{Kind: identity.Node, Name: leader}, w.pki)
 		if _, err := witnessv1.NewAdminServiceClient(n).GetPair(t.Context(), &witnessv1.GetPairRequest{Pair: "sales"}); err != nil {
-			t.Errorf("a node looks through another: %v", err)
+			t.Errorf("a node reads through another: %v", err)
 		}
 		for name, want := range map[string]codes.Code{follower: codes.OK, "n9": codes.InvalidArgument} {
 			ctx := metadata.AppendToOutgoingContext(t.Context(), "witness-passed-on-by", name,
@@ -415,7 +415,7 @@ func TestNodeReadRights(t *testing.T) {
 			c := w.dialAs(leader, identity.Identity{Kind: identity.Node, Name: name}, w.pki)
 			_, err := witnessv1.NewAdminServiceClient(c).Resume(ctx, &witnessv1.ResumeRequest{Pair: "sales"})
 			if status.Code(err) != want {
-				t.Errorf("%s tells of an admin: %v, want %v", name, err, want)
+				t.Errorf("%s forwards an admin's call: %v, want %v", name, err, want)
 			}
 		}
 	})

@@ -11,14 +11,14 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// leaseLeft is how long a primary's agent may serve on the lease that it got last, by the default policy.
+// leaseLeft returns how long a primary's agent may still serve on its last lease, under the default policy.
 func (h *host) leaseLeft() time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return 3*time.Second - 300*time.Millisecond - time.Since(h.leased)
 }
 
-// wantLeased fails the test if the primary is without a lease at any moment of some time.
+// wantLeased fails the test if the primary is ever without a lease during the given time.
 func (h *host) wantLeased(what string, during time.Duration) {
 	h.w.t.Helper()
 	for start := time.Now(); time.Since(start) < during; time.Sleep(10 * time.Millisecond) {
@@ -63,7 +63,7 @@ func TestRotation(t *testing.T) {
 			p.house.Replace(one.files, one.who, p.valid)
 			a.wantLeased("new certificate of "+one.who.Name, 5*time.Second)
 			if w.certSerial(one.who.Name) == before {
-				t.Errorf("%s shows its former certificate", one.who.Name)
+				t.Errorf("%s presents its old certificate", one.who.Name)
 			}
 		}
 		if ends := append(a.sessionErrors(), b.sessionErrors()...); len(ends) > 0 {
@@ -80,7 +80,7 @@ func TestRotation(t *testing.T) {
 			}
 			a.wantLeased(what, 5*time.Second)
 		}
-		everybody("both authorities are trusted", func(one *issuedCert) { identitytest.Trust(one.files, former, next) })
+		everybody("both CAs are trusted", func(one *issuedCert) { identitytest.Trust(one.files, former, next) })
 		p.house = next
 		everybody("certificates of the new CA", func(one *issuedCert) { next.Replace(one.files, one.who, p.valid) })
 		everybody("only the new CA is trusted", func(one *issuedCert) { identitytest.Trust(one.files, next) })

@@ -21,7 +21,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd"
 )
 
-// receiver takes every message, and keeps the event in it.
+// receiver accepts every message and stores its event.
 type receiver struct {
 	mu   sync.Mutex
 	down bool
@@ -107,7 +107,7 @@ func TestWebhooksOverLeaders(t *testing.T) {
 			}
 		}
 		switchOver("b")
-		w.waitUntil("the next leader tells it", 20*time.Second, func() bool { return r.hasReceived("PROCEDURE_DONE") })
+		w.waitUntil("the next leader delivers it", 20*time.Second, func() bool { return r.hasReceived("PROCEDURE_DONE") })
 
 		r.setDown(true)
 		switchOver("a")
@@ -159,7 +159,7 @@ func TestWebhooksWaitForEveryNode(t *testing.T) {
 		w.createSales(leader)
 		time.Sleep(30 * time.Second)
 		if got := r.uniqueEvents(); len(got) > 0 {
-			t.Fatalf("delivered %v while a node could not be asked", got)
+			t.Fatalf("delivered %v while a node was unreachable", got)
 		}
 		w.net.HealAll()
 		time.Sleep(5 * time.Second)

@@ -29,7 +29,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// world is a witness of whole nodes on a network in memory, in the virtual time of a bubble.
+// world is a witness of complete nodes on an in-memory network, in the virtual time of a synctest bubble.
 type world struct {
 	t     *testing.T
 	net   *raftstoretest.Network
@@ -164,7 +164,7 @@ func (w *world) stop(id string) {
 	delete(w.nodes, id)
 }
 
-// conn is a client's connection to a node.
+// conn returns a client connection to a node.
 func (w *world) conn(id string) *grpc.ClientConn {
 	w.t.Helper()
 	if w.conns[id] == nil {
@@ -225,7 +225,7 @@ func (w *world) localStatus(id string) (*witnessv1.GetStatusResponse, error) {
 	return w.witnessClient(id).GetStatus(ctx, &witnessv1.GetStatusRequest{Local: true})
 }
 
-// anyFollower is a running node that does not lead.
+// anyFollower returns a running node that is not the leader.
 func (w *world) anyFollower() string {
 	w.t.Helper()
 	leader := w.waitLeader()
@@ -288,8 +288,8 @@ type host struct {
 	term     uint64
 	answered time.Time // when the last answered heartbeat was sent
 	leases   int
-	leased   time.Time // when the heartbeat was sent that got the last of them
-	breaks   []error   // ends of sessions
+	leased   time.Time // send time of the heartbeat that got the last lease
+	breaks   []error   // errors that ended sessions
 	pause    bool
 	stop     context.CancelFunc
 	done     chan struct{}
@@ -403,7 +403,7 @@ func (h *host) nextHeartbeat() *witnessv1.Heartbeat {
 	if h.pause {
 		return nil
 	}
-	// Sequences rise over all sessions of one start: the virtual clock does.
+	// Sequences follow the virtual clock, so they increase across all sessions of one start.
 	return &witnessv1.Heartbeat{
 		Sequence: uint64(time.Since(h.w.start)) + 1, TermHeard: h.term,
 		Pairs: []*witnessv1.PairReport{{
@@ -482,7 +482,7 @@ func (h *host) sessionErrors() []error {
 	return slices.Clone(h.breaks)
 }
 
-// armedPair is a world with the pair sales, its agents on different nodes, ready for anything.
+// armedPair returns a world with the armed pair sales, whose agents use different nodes.
 func armedPair(t *testing.T) (w *world, a, b *host) {
 	t.Helper()
 	w = newWorld(t, "n1", "n2", "n3")

@@ -18,7 +18,7 @@ func defaultTiming() hold.Timing {
 	return hold.Timing{Heartbeat: 500 * ms, Lease: lease, Guard: guard, MirrorTimeout: 2 * time.Second}
 }
 
-// fileOf is the epoch file of host a or b in an epoch of that primary.
+// fileOf returns the epoch file of host a or b for the given epoch and primary.
 func fileOf(self string, epoch hold.Epoch, primary string) hold.File {
 	f := hold.File{Pair: "p1", Name: "sales", Epoch: epoch, Primary: primary, Mirror: partnerOf(primary), Revision: 10,
 		Longest: lease, Timing: defaultTiming(), Peer: hold.Peer{Host: partnerOf(self), ServiceAddress: "db", LinkAddress: "link"}}
@@ -35,7 +35,7 @@ func partnerOf(host string) string {
 	return "a"
 }
 
-// agent steps one host's state in virtual time and keeps its disk, its fence and its engine's last order.
+// agent steps one host's state in virtual time and tracks its disk, its fence and its last engine operation.
 type agent struct {
 	t    *testing.T
 	s    hold.State
@@ -45,7 +45,7 @@ type agent struct {
 	acts   []hold.Action // of the last step
 	disk   hold.File
 	saved  bool
-	fence  hold.Renew // as last told; zero: shut
+	fence  hold.Renew // as last set; zero: closed
 	fences int
 	do     hold.Do
 	dos    []hold.Op
@@ -53,7 +53,7 @@ type agent struct {
 	engine hold.Observation // as the next observation will show it
 }
 
-// startAgent is a start of the agent with this file; its clock has run for an hour.
+// startAgent starts the agent with this file; its clock has run for an hour.
 func startAgent(t *testing.T, self string, file hold.File, mark hold.Mark) *agent {
 	t.Helper()
 	now := hold.Instant(time.Hour)
@@ -64,7 +64,7 @@ func startAgent(t *testing.T, self string, file hold.File, mark hold.Mark) *agen
 	return a
 }
 
-// startWithoutFile is a first start: there is no file.
+// startWithoutFile starts the agent for the first time, without an epoch file.
 func startWithoutFile(t *testing.T, self string) *agent {
 	t.Helper()
 	a := startAgent(t, self, hold.File{}, hold.Mark{})
@@ -148,7 +148,7 @@ func (a *agent) observeEngine(changes ...func(*hold.Observation)) []hold.Action 
 	return a.step(hold.EngineObserved{Engine: a.engine})
 }
 
-// finishOp is the end of the operation that runs, with the effect that it should have.
+// finishOp completes the running operation and applies its effect.
 func (a *agent) finishOp(changes ...func(*hold.EngineDone)) []hold.Action {
 	a.t.Helper()
 	if a.do.Op == hold.OpNone {
@@ -187,11 +187,11 @@ func withAllCommits(d *hold.EngineDone) { d.Everything = true }
 func mirrorAttached(e *hold.Observation) { e.MirrorAttached, e.MirrorFlushed = true, e.Position }
 func mirrorDetached(e *hold.Observation) { e.MirrorAttached, e.MirrorFlushed = false, 0 }
 
-// primaryOf is a host that serves epoch 1 as leased primary, with its mirror attached.
+// primaryOf returns a host that serves epoch 1 as leased primary, with its mirror attached.
 func leasedPrimary(t *testing.T) *agent {
 	t.Helper()
 	a := startAgent(t, "a", fileOf("a", 1, "a"), hold.Mark{})
-	a.at(lease) // the promise that a new start assumes is over
+	a.at(lease) // the promise assumed at startup has expired
 	a.observeEngine()
 	a.witnessResponds()
 	a.finishOp() // promote
@@ -205,7 +205,7 @@ func leasedPrimary(t *testing.T) *agent {
 	return a
 }
 
-// solePrimary is a host that serves epoch 1 alone.
+// solePrimary returns a host that serves epoch 1 alone.
 func solePrimary(t *testing.T) *agent {
 	t.Helper()
 	a := startAgent(t, "a", fileOf("a", 1, "a"), hold.Mark{})
@@ -220,7 +220,7 @@ func solePrimary(t *testing.T) *agent {
 	return a
 }
 
-// armablePrimary is a sole primary whose mirror has everything, so that it asks to arm.
+// armablePrimary returns a sole primary that asks to arm because its mirror has caught up.
 func armablePrimary(t *testing.T) *agent {
 	t.Helper()
 	a := solePrimary(t)
@@ -262,7 +262,7 @@ func firstAction[T hold.Action](a *agent) (found T) {
 	return found
 }
 
-// partnerRequests is a request of the partner, and the answer to it.
+// partnerRequests delivers a request from the partner and returns the reply.
 func (a *agent) partnerRequests(changes ...func(*hold.PartnerMessage)) hold.PartnerMessage {
 	a.t.Helper()
 	msg := hold.PartnerMessage{Pair: "p1", Epoch: a.disk.Epoch, Primary: a.disk.Primary, Revision: a.disk.Revision, Longest: lease,
@@ -278,7 +278,7 @@ func (a *agent) partnerRequests(changes ...func(*hold.PartnerMessage)) hold.Part
 	return reply.Says
 }
 
-// partnerGrants is the partner's answer with a lease to a request that was sent at that instant.
+// partnerGrants delivers the partner's lease for a request that was sent at the given instant.
 func (a *agent) partnerGrants(sent hold.Instant, changes ...func(*hold.PartnerResponse)) {
 	a.t.Helper()
 	e := hold.PartnerResponse{Sent: sent, Host: partnerOf(a.s.Self), Says: hold.PartnerMessage{

@@ -33,8 +33,9 @@ func (a *agent) runFor(d time.Duration, partner func(*hold.PartnerMessage), chan
 	}
 }
 
-// TestRefusedKeepsTheRight: a refusal proves life. The leased right stays as long as the mirror follows; a mirror that is
-// lost is exposed as ever, and commits are let go of once, without a login.
+// TestRefusedKeepsTheRight: a rejected login proves that the database is alive. The right stays leased while the
+// mirror replicates. If the mirror is lost, the pair is exposed as usual, and commits are released once, without
+// a login.
 func TestRefusedKeepsTheRight(t *testing.T) {
 	a := leasedPrimary(t)
 	a.partnerRequests(partnerReplicates)
@@ -43,7 +44,7 @@ func TestRefusedKeepsTheRight(t *testing.T) {
 	a.runFor(time.Minute, partnerReplicates)
 	a.wantServing(true)
 	if len(a.dos) != before || a.fences != 0 || a.report().Request != hold.RequestNone {
-		t.Fatalf("told %v, fenced %d times, asks %v", a.dos[before:], a.fences, a.report().Request)
+		t.Fatalf("operations %v, fenced %d times, asks %v", a.dos[before:], a.fences, a.report().Request)
 	}
 	a.runFor(3*time.Second, nil)
 	if a.report().Request != hold.RequestExpose {
@@ -52,13 +53,13 @@ func TestRefusedKeepsTheRight(t *testing.T) {
 	exposed := func(s *hold.WitnessResponse) { s.Right, s.Revision = hold.RightSole, 11 }
 	a.witnessResponds(exposed)
 	if a.do.Op != hold.OpReleaseCommits {
-		t.Fatalf("told %v", a.dos[before:])
+		t.Fatalf("operations %v", a.dos[before:])
 	}
 	a.finishOp()
 	a.observeEngine(loginRefused)
 	a.runFor(time.Minute, nil, exposed)
 	if len(a.dos) != before+1 || a.disk.Released != 0 {
-		t.Errorf("told %v; released %d", a.dos[before:], a.disk.Released)
+		t.Errorf("operations %v; released %d", a.dos[before:], a.disk.Released)
 	}
 	a.observeEngine(loginAccepted, mirrorAttached)
 	a.runFor(time.Second, partnerReplicates, exposed)
@@ -88,20 +89,20 @@ func TestRefusedAfterARestart(t *testing.T) {
 			})
 			a.wantServing(true)
 			if len(a.dos) != 0 || a.fences != 0 {
-				t.Errorf("told %v, fenced %d times", a.dos, a.fences)
+				t.Errorf("operations %v, fenced %d times", a.dos, a.fences)
 			}
 		})
 	}
 }
 
-// TestRefusedDies: a server that refuses and is killed is failed over like any other.
+// TestRefusedDies: a server that rejects logins and is then killed is failed over like any other.
 func TestRefusedDies(t *testing.T) {
 	a := leasedPrimary(t)
 	a.partnerRequests(partnerReplicates)
 	a.observeEngine(loginRefused)
 	a.step(hold.EngineExited{Run: "1", Reason: "killed"})
 	if a.do.Op != hold.OpStop {
-		t.Errorf("told %v", a.dos)
+		t.Errorf("operations %v", a.dos)
 	}
 }
 
@@ -111,11 +112,11 @@ func TestLookOvertakesTheEnd(t *testing.T) {
 	a := leasedPrimary(t)
 	a.now = a.now.Add(100 * ms)
 	if a.observeEngine(gone); a.do.Op != hold.OpNone {
-		t.Fatalf("told %v before the news", a.dos)
+		t.Fatalf("operations %v before the exit notification", a.dos)
 	}
 	a.step(hold.EngineExited{Run: "1", Reason: "killed"})
 	if a.do.Op != hold.OpStop {
-		t.Errorf("told %v, want the epoch given back", a.dos)
+		t.Errorf("operations %v, want the epoch released", a.dos)
 	}
 	a = leasedPrimary(t)
 	for range 2 {
@@ -123,11 +124,11 @@ func TestLookOvertakesTheEnd(t *testing.T) {
 		a.observeEngine(gone)
 	}
 	if a.do.Op != hold.OpPromote {
-		t.Errorf("nobody tells of an end, and it was told %v", a.dos)
+		t.Errorf("no exit notification: operations %v", a.dos)
 	}
 	a.step(hold.EngineExited{Run: "1", Reason: "killed"})
 	if a.do.Op != hold.OpStop {
-		t.Errorf("news that come late: told %v", a.dos)
+		t.Errorf("late exit notification: operations %v", a.dos)
 	}
 }
 
@@ -138,7 +139,7 @@ func TestSilenceOfAPromotion(t *testing.T) {
 	a.observeEngine()
 	a.witnessResponds()
 	if a.do.Op != hold.OpPromote {
-		t.Fatalf("told %v", a.dos)
+		t.Fatalf("operations %v", a.dos)
 	}
 	a.hangFor(5 * lease)
 	a.step(hold.Fenced{Why: "a lease was missed"})
@@ -147,9 +148,9 @@ func TestSilenceOfAPromotion(t *testing.T) {
 	a.step(hold.ObservationFailed{})
 	a.witnessResponds()
 	if a.disk.Released != 0 || a.do.Op == hold.OpStop {
-		t.Errorf("the epoch is given back: told %v", a.dos)
+		t.Errorf("the epoch is released: operations %v", a.dos)
 	}
-	a.now = a.now.Add(time.Minute) // in which the agent had no time to look
+	a.now = a.now.Add(time.Minute) // the agent had no time for a health check
 	a.witnessResponds()
 	a.step(hold.Tick{})
 	if a.do.Op == hold.OpStop {
@@ -157,7 +158,7 @@ func TestSilenceOfAPromotion(t *testing.T) {
 	}
 }
 
-// TestNotGivenToWhoCannotTakeIt: while the partner's host stands still, a database is brought up in place.
+// TestNotGivenToWhoCannotTakeIt: while the partner's host is frozen, a database is restarted in place.
 func TestNotGivenToWhoCannotTakeIt(t *testing.T) {
 	a := leasedPrimary(t)
 	a.partnerRequests(partnerReplicates)
@@ -170,14 +171,14 @@ func TestNotGivenToWhoCannotTakeIt(t *testing.T) {
 	a.witnessResponds()
 	for try := range 5 {
 		if a.do.Op != hold.OpPromote {
-			t.Fatalf("try %d: told %v", try, a.dos)
+			t.Fatalf("try %d: operations %v", try, a.dos)
 		}
 		a.finishOp(withFailure)
 		a.now = a.now.Add(2100 * ms)
 		a.witnessResponds()
 	}
 	if a.do.Op != hold.OpStop {
-		t.Errorf("told %v: the witness may know better than this host whether the partner can", a.dos)
+		t.Errorf("operations %v: the witness may know better than this host whether the partner can", a.dos)
 	}
 }
 
@@ -196,44 +197,44 @@ func TestLeftStopped(t *testing.T) {
 	t.Run("until the pair is resumed", func(t *testing.T) {
 		a := paused(t, true)
 		if a.do.Op != hold.OpNone || !strings.Contains(a.report().Complaint, "paused") || !a.s.LeftStopped() {
-			t.Fatalf("told %v, reports %q", a.dos, a.report().Complaint)
+			t.Fatalf("operations %v, reports %q", a.dos, a.report().Complaint)
 		}
 		a.witnessResponds(withSoleRight)
 		if a.do.Op != hold.OpPromote || a.report().Complaint != "" {
-			t.Errorf("told %v, reports %q", a.dos, a.report().Complaint)
+			t.Errorf("operations %v, reports %q", a.dos, a.report().Complaint)
 		}
 	})
-	t.Run("until he starts it", func(t *testing.T) {
+	t.Run("until the operator starts it", func(t *testing.T) {
 		a := paused(t, true)
 		a.now = a.now.Add(200 * ms)
 		a.observeEngine(func(e *hold.Observation) { e.Running, e.Role, e.Run = true, hold.RoleMirror, "2" })
 		if a.do.Op != hold.OpPromote || a.s.LeftStopped() {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 	})
 	t.Run("but not one that crashed", func(t *testing.T) {
 		if a := paused(t, false); a.do.Op != hold.OpPromote {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 	})
 	t.Run("also when its mirror is replaced", func(t *testing.T) {
 		a := paused(t, true)
 		a.witnessResponds(withPause, newEpoch("a"))
 		if a.runFor(time.Minute, nil, withPause); a.do.Op != hold.OpNone || a.disk.Epoch != 2 {
-			t.Errorf("told %v in epoch %d", a.dos, a.disk.Epoch)
+			t.Errorf("operations %v in epoch %d", a.dos, a.disk.Epoch)
 		}
 	})
-	t.Run("and lets go of it when the pair is removed", func(t *testing.T) {
+	t.Run("and stops managing it when the pair is removed", func(t *testing.T) {
 		a := paused(t, true)
 		a.witnessResponds(withPause, withOrder(hold.OrderUnmanage))
 		if a.do.Op != hold.OpLetGo {
-			t.Fatalf("told %v", a.dos)
+			t.Fatalf("operations %v", a.dos)
 		}
 		if a.finishOp(); !a.report().Unmanaged {
-			t.Error("the witness is not told that it was let go of")
+			t.Error("it is not reported as unmanaged")
 		}
 		if a.runFor(time.Minute, nil, withPause, withOrder(hold.OrderUnmanage)); a.do.Op != hold.OpNone {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 	})
 	t.Run("also by the next start of the agent", func(t *testing.T) {
@@ -243,7 +244,7 @@ func TestLeftStopped(t *testing.T) {
 		a.observeEngine(off)
 		a.runFor(time.Minute, nil, withPause, nextRevision)
 		if a.do.Op != hold.OpNone {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 	})
 	t.Run("a mirror too", func(t *testing.T) {
@@ -254,23 +255,23 @@ func TestLeftStopped(t *testing.T) {
 		a.step(hold.EngineExited{Run: "1", Reason: "ended", Stopped: true})
 		a.observeEngine(off)
 		if a.runFor(time.Minute, nil, withPause); a.do.Op != hold.OpNone {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 		if a.witnessResponds(); a.do.Op != hold.OpFollow {
-			t.Errorf("resumed, and told %v", a.dos)
+			t.Errorf("resumed: operations %v", a.dos)
 		}
 	})
 }
 
-// TestRestartInPlace: a primary without a mirror restarts on an operator's word, once, and keeps its epoch.
+// TestRestartInPlace: a primary without a mirror restarts once at an operator's request, and keeps its epoch.
 func TestRestartInPlace(t *testing.T) {
 	a := solePrimary(t)
 	restart := func(s *hold.WitnessResponse) { s.Right, s.Restart = hold.RightSole, "1" }
 	if a.witnessResponds(restart); a.do.Op != hold.OpStop {
-		t.Fatalf("told %v", a.dos)
+		t.Fatalf("operations %v", a.dos)
 	}
 	if a.finishOp(); a.do.Op != hold.OpPromote {
-		t.Fatalf("told %v", a.dos)
+		t.Fatalf("operations %v", a.dos)
 	}
 	a.engine.Run = "2"
 	a.finishOp()
@@ -279,7 +280,7 @@ func TestRestartInPlace(t *testing.T) {
 	a.runFor(time.Minute, nil, restart)
 	a.wantServing(true)
 	if len(a.dos) != before || a.disk.Released != 0 {
-		t.Errorf("told %v; released %d", a.dos[before:], a.disk.Released)
+		t.Errorf("operations %v; released %d", a.dos[before:], a.disk.Released)
 	}
 }
 
@@ -291,33 +292,33 @@ func TestStopIsSeenComing(t *testing.T) {
 	a.observeEngine(leaving)
 	a.step(hold.EngineExited{Run: "1", Reason: "ended", Stopped: true})
 	if a.do.Op != hold.OpStop {
-		t.Errorf("armed: told %v, want the epoch given back", a.dos)
+		t.Errorf("armed: operations %v, want the epoch released", a.dos)
 	}
 	a = solePrimary(t)
 	a.witnessResponds(withPause)
 	a.observeEngine(leaving)
 	a.step(hold.EngineExited{Run: a.engine.Run, Reason: "ended", Stopped: true})
 	if a.do.Op != hold.OpNone {
-		t.Errorf("paused: told %v", a.dos)
+		t.Errorf("paused: operations %v", a.dos)
 	}
 }
 
-// TestRestartOfAMirror: the run that the record names ends, and the mirror follows again; another run is left alone.
+// TestRestartOfAMirror: only the run that the record names is stopped, and the mirror then resumes replication.
 func TestRestartOfAMirror(t *testing.T) {
 	a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
 	a.observeEngine()
 	a.finishOp()
 	restart := func(s *hold.WitnessResponse) { s.Restart = "1" }
 	if a.witnessResponds(restart); a.do.Op != hold.OpStop {
-		t.Fatalf("told %v", a.dos)
+		t.Fatalf("operations %v", a.dos)
 	}
 	if a.finishOp(); a.do.Op != hold.OpFollow {
-		t.Fatalf("told %v", a.dos)
+		t.Fatalf("operations %v", a.dos)
 	}
 	a.engine.Run = "2"
 	a.finishOp()
 	if a.runFor(time.Minute, nil, restart); a.do.Op != hold.OpNone {
-		t.Errorf("told %v", a.dos)
+		t.Errorf("operations %v", a.dos)
 	}
 }
 
@@ -329,13 +330,13 @@ func TestRestartEndsWithTheEpoch(t *testing.T) {
 	a.finishOp()
 	a.witnessResponds(func(s *hold.WitnessResponse) { s.Restart = "1" })
 	if a.do.Op != hold.OpStop {
-		t.Fatalf("told %v", a.dos)
+		t.Fatalf("operations %v", a.dos)
 	}
 	a.finishOp(withFailure)
 	a.partnerRequests(laterEpoch)
 	a.now = a.now.Add(lease)
 	a.partnerGrants(a.now)
 	if a.do.Op != hold.OpPromote {
-		t.Errorf("told %v", a.dos)
+		t.Errorf("operations %v", a.dos)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// TestExposeBeforeArmAfter is rule R8 from the primary's side.
+// TestExposeBeforeArmAfter checks rule R8 from the primary's side.
 func TestExposeBeforeArmAfter(t *testing.T) {
 	t.Run("commits are held until the record is sole", func(t *testing.T) {
 		a := leasedPrimary(t)
@@ -26,11 +26,11 @@ func TestExposeBeforeArmAfter(t *testing.T) {
 		a.at(2100 * ms)
 		a.observeEngine()
 		if a.engine.Commits != hold.CommitsHeld || a.do.Op != hold.OpNone {
-			t.Fatalf("commits let go before the record is sole: %v", a.dos)
+			t.Fatalf("commits released before the record is sole: %v", a.dos)
 		}
 		a.witnessResponds(withSoleRight, nextRevision)
 		if a.do.Op != hold.OpReleaseCommits || !a.fence.Endless {
-			t.Errorf("told %v, fence %+v", a.dos, a.fence)
+			t.Errorf("operations %v, fence %+v", a.dos, a.fence)
 		}
 	})
 	t.Run("mirror comes back in time: nothing is asked", func(t *testing.T) {
@@ -75,7 +75,7 @@ func TestExposeBeforeArmAfter(t *testing.T) {
 	})
 }
 
-// TestArm: what must be proved before a primary asks to arm, in which order, and what it is from then on.
+// TestArm checks what a primary must prove before it asks to arm, in which order, and how it behaves afterwards.
 func TestArm(t *testing.T) {
 	t.Run("from the instant it asks it is leased, the fence included", func(t *testing.T) {
 		a := armablePrimary(t)
@@ -84,18 +84,18 @@ func TestArm(t *testing.T) {
 			t.Fatalf("report %+v", r)
 		}
 		if a.fence.Endless || a.fence.Until == 0 {
-			t.Errorf("fence is told %+v", a.fence)
+			t.Errorf("fence %+v", a.fence)
 		}
 		for _, act := range a.acts {
 			switch act.(type) {
 			case hold.SendWitness:
-				t.Error("told before the fence knew")
+				t.Error("reported before the fence was updated")
 			case hold.Renew:
 				return
 			}
 		}
 	})
-	t.Run("late answers that say sole are not acted on", func(t *testing.T) {
+	t.Run("late answers with a sole right are ignored", func(t *testing.T) {
 		a := armablePrimary(t)
 		a.at(100 * ms)
 		a.witnessResponds(withSoleRight, noLease)
@@ -106,7 +106,7 @@ func TestArm(t *testing.T) {
 		a.step(hold.Tick{})
 		a.wantServing(false)
 	})
-	t.Run("an answer of a higher revision with a sole right is", func(t *testing.T) {
+	t.Run("an answer with a higher revision and a sole right is acted on", func(t *testing.T) {
 		a := armablePrimary(t)
 		a.at(100 * ms)
 		a.witnessResponds(withSoleRight, nextRevision)
@@ -114,7 +114,7 @@ func TestArm(t *testing.T) {
 			t.Errorf("fence %+v, asks for %v", a.fence, a.report().Request)
 		}
 	})
-	t.Run("mirror lost before the answer: exposes again, and goes on to hold", func(t *testing.T) {
+	t.Run("mirror lost before the answer: exposes again, and keeps holding commits", func(t *testing.T) {
 		a := armablePrimary(t)
 		for at := 200 * ms; at <= 2400*ms; at += 200 * ms {
 			a.at(at)
@@ -122,7 +122,7 @@ func TestArm(t *testing.T) {
 			a.witnessResponds(withSoleRight)
 		}
 		if a.report().Request != hold.RequestExpose || a.engine.Commits != hold.CommitsHeld || a.do.Op != hold.OpNone {
-			t.Errorf("asks for %v, told %v", a.report().Request, a.dos)
+			t.Errorf("asks for %v, operations %v", a.report().Request, a.dos)
 		}
 	})
 	for _, test := range []struct {
@@ -174,7 +174,7 @@ func TestArm(t *testing.T) {
 			a.observeEngine(mirrorAttached)
 		}
 		if a.do.Op != hold.OpHold {
-			t.Fatalf("told %v", a.dos)
+			t.Fatalf("operations %v", a.dos)
 		}
 		// An observation that began before OpHold finished may precede asynchronous commits.
 		early := a.engine
@@ -197,7 +197,7 @@ func TestArm(t *testing.T) {
 			t.Error("does not ask to arm")
 		}
 	})
-	t.Run("letting commits go voids the proof from its beginning on", func(t *testing.T) {
+	t.Run("starting to release commits voids the proof", func(t *testing.T) {
 		a := armablePrimary(t)
 		a.witnessResponds(withSoleRight, nextRevision)
 		a.witnessResponds(withSoleRight, withPause, nextRevision) // paused, so that nothing is asked while the mirror stalls
@@ -207,7 +207,7 @@ func TestArm(t *testing.T) {
 			a.witnessResponds(withPause)
 		}
 		if a.do.Op != hold.OpReleaseCommits {
-			t.Fatalf("told %v", a.dos)
+			t.Fatalf("operations %v", a.dos)
 		}
 		// It is still on its way when the mirror confirms everything and the pair is resumed.
 		a.observeEngine(mirrorAttached)
@@ -216,16 +216,16 @@ func TestArm(t *testing.T) {
 		a.witnessResponds(withSoleRight, nextRevision)
 		a.observeEngine(mirrorAttached)
 		if a.report().Request == hold.RequestArm {
-			t.Error("asks to arm while commits are being let go")
+			t.Error("asks to arm while commits are being released")
 		}
 	})
-	t.Run("letting commits go that failed voids it too", func(t *testing.T) {
+	t.Run("a failed attempt to release commits voids it too", func(t *testing.T) {
 		a := solePrimary(t)
 		a.engine.Commits = hold.CommitsHeld
 		a.at(100 * ms)
 		a.observeEngine()
 		if a.do.Op != hold.OpReleaseCommits {
-			t.Fatalf("told %v", a.dos)
+			t.Fatalf("operations %v", a.dos)
 		}
 		a.finishOp(withFailure)
 		a.witnessResponds(withSoleRight)
@@ -246,10 +246,10 @@ func TestNewStartDoesNotBelieveSole(t *testing.T) {
 		hear []func(*hold.WitnessResponse)
 		want bool
 	}{
-		{"first word", fileOf("a", 1, "a"), nil, false},
+		{"first answer", fileOf("a", 1, "a"), nil, false},
 		{"the same again", fileOf("a", 1, "a"), []func(*hold.WitnessResponse){func(*hold.WitnessResponse) {}}, false},
 		{"a higher revision", fileOf("a", 1, "a"), []func(*hold.WitnessResponse){nextRevision}, true},
-		{"the file's revision, after an older first word", fileOf("a", 1, "a"),
+		{"the file's revision, after an older first answer", fileOf("a", 1, "a"),
 			[]func(*hold.WitnessResponse){func(s *hold.WitnessResponse) { s.Revision = 10 }}, false},
 		{"a pair that was forming in its file", fileOf("a", 0, "a"), nil, true},
 	} {
@@ -268,16 +268,18 @@ func TestNewStartDoesNotBelieveSole(t *testing.T) {
 			if _, _, ok := a.s.ServeUntil(a.now); ok != test.want {
 				t.Errorf("serves alone: %t, want %t", ok, test.want)
 			}
-			if !test.want && a.report().Request != hold.RequestExpose && test.name != "the file's revision, after an older first word" {
+			if !test.want && a.report().Request != hold.RequestExpose && test.name != "the file's revision, after an older "+
+				"first answer" {
 				t.Errorf("asks for %v", a.report().Request)
 			}
 		})
 	}
 }
 
-// TestUnmanage is the primary's part of a removal: sole first, then let go, never left holding commits.
+// TestUnmanage checks the primary's part of a removal: it becomes sole, then unmanaged, and never leaves commits
+// waiting.
 func TestUnmanage(t *testing.T) {
-	t.Run("leased: exposes, lets commits go, lets go", func(t *testing.T) {
+	t.Run("leased: exposes, releases commits, stops managing", func(t *testing.T) {
 		a := leasedPrimary(t)
 		a.witnessResponds(withOrder(hold.OrderUnmanage))
 		if a.report().Request != hold.RequestExpose || a.report().Unmanaged {
@@ -286,11 +288,11 @@ func TestUnmanage(t *testing.T) {
 		keep := func(s *hold.WitnessResponse) { s.Ask, s.AskEpoch = hold.OrderUnmanage, 1 }
 		a.witnessResponds(withSoleRight, nextRevision, keep)
 		if a.do.Op != hold.OpReleaseCommits {
-			t.Fatalf("told %v", a.dos)
+			t.Fatalf("operations %v", a.dos)
 		}
 		a.finishOp()
 		if a.do.Op != hold.OpLetGo || a.report().Unmanaged {
-			t.Fatalf("told %v, report %+v", a.dos, a.report())
+			t.Fatalf("operations %v, report %+v", a.dos, a.report())
 		}
 		a.finishOp()
 		if r := a.report(); !r.Unmanaged || r.AskLease || !a.fence.Endless {
@@ -309,16 +311,16 @@ func TestUnmanage(t *testing.T) {
 		a.observeEngine()
 		a.witnessResponds(withSoleRight)
 		if a.do.Op != hold.OpPromote {
-			t.Fatalf("told %v", a.dos)
+			t.Fatalf("operations %v", a.dos)
 		}
 		a.witnessResponds(withSoleRight, withOrder(hold.OrderUnmanage))
 		if a.report().Unmanaged {
-			t.Fatal("let go of a database that will come up holding commits")
+			t.Fatal("stopped managing a database that will come up holding commits")
 		}
 		a.finishOp(withFailure)
 		a.step(hold.Tick{})
 		if !a.report().Unmanaged {
-			t.Error("a database that does not come up is not let go of")
+			t.Error("a database that does not come up is still managed")
 		}
 	})
 }

@@ -55,7 +55,8 @@ func TestPace(t *testing.T) {
 	}
 }
 
-// TestInStep: a pause ends on a full tenth of a second and is never longer for that. A policy's odd one stays as it is.
+// TestInStep: a pause is aligned to a tenth of a second, but never lengthened. A policy's unaligned interval is
+// unchanged.
 func TestInStep(t *testing.T) {
 	for _, test := range []struct{ pause, past, want time.Duration }{
 		{500 * ms, 0, 500 * ms}, {500 * ms, 2 * ms, 498 * ms}, {500 * ms, 399 * ms, 401 * ms},

@@ -7,8 +7,8 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// TestEngineThatExposesByItself: an engine that cannot hold commits is recorded as exposed with the first look that
-// shows it, not after the mirror timeout; one that can is given the timeout.
+// TestEngineThatExposesByItself: an engine that cannot hold commits is recorded as exposed at the first health
+// check that shows it. Other engines wait for the mirror timeout.
 func TestEngineThatExposesByItself(t *testing.T) {
 	for _, bound := range []time.Duration{0, 3 * time.Second} {
 		a := leasedPrimary(t)

@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// TestFileIsSavedFirst is rule R7: Save precedes every other action except fencing, which needs no right.
+// TestFileIsSavedFirst checks rule R7: Save precedes every other action except fencing, which needs no right.
 func TestFileIsSavedFirst(t *testing.T) {
 	for name, story := range map[string]func() *agent{
 		"primary learns of a later epoch":    func() *agent { a := leasedPrimary(t); a.witnessResponds(newEpoch("b")); return a },
@@ -34,7 +34,7 @@ func TestFileIsSavedFirst(t *testing.T) {
 			a.witnessResponds(nextRevision, func(s *hold.WitnessResponse) { s.Timing.Lease = time.Second })
 			return a
 		},
-		"first word": func() *agent { a := startWithoutFile(t, "b"); a.witnessResponds(); return a },
+		"first answer": func() *agent { a := startWithoutFile(t, "b"); a.witnessResponds(); return a },
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := story()
@@ -63,7 +63,7 @@ func TestFileIsSavedFirst(t *testing.T) {
 
 func laterEpoch(s *hold.PartnerMessage) { s.Epoch, s.Primary = s.Epoch+1, "b" }
 
-// TestPartnerLease is the granter's half of rules R1 and R7.
+// TestPartnerLease checks the granter's half of rules R1 and R7.
 func TestPartnerLease(t *testing.T) {
 	for _, test := range []struct {
 		name  string
@@ -84,10 +84,10 @@ func TestPartnerLease(t *testing.T) {
 			return f
 		}(), nil, nil, "NOT_PRIMARY"},
 		{"not while forming", fileOf("b", 0, "a"), nil, func(s *hold.PartnerMessage) { s.Epoch = 0 }, "FORMING"},
-		{"not after the partner said that it released", fileOf("b", 2, "a"), func(a *agent) {
+		{"not after the partner reported its release", fileOf("b", 2, "a"), func(a *agent) {
 			a.partnerRequests(func(s *hold.PartnerMessage) { s.Released, s.AskLease = 2, false })
 		}, nil, "EPOCH_RELEASED"},
-		{"not after the witness said so", fileOf("b", 2, "a"), func(a *agent) {
+		{"not after the witness reported it", fileOf("b", 2, "a"), func(a *agent) {
 			a.witnessResponds(func(s *hold.WitnessResponse) { s.Released = 2 })
 		}, nil, "EPOCH_RELEASED"},
 		{"not while leases are withheld", fileOf("b", 2, "a"), func(a *agent) { a.witnessResponds(withOrder(hold.OrderWithhold)) }, nil,
@@ -98,7 +98,7 @@ func TestPartnerLease(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			a := startAgent(t, "b", test.file, hold.Mark{})
-			a.at(lease) // what it assumes to have promised before is over
+			a.at(lease) // the promise assumed at startup has expired
 			a.observeEngine()
 			if test.story != nil {
 				test.story(a)
@@ -193,18 +193,18 @@ func TestPromiseIsWaitedFor(t *testing.T) {
 			a.at(test.want)
 			a.witnessResponds()
 			if _, _, ok := a.s.ServeUntil(a.now); !ok || a.do.Op != hold.OpPromote {
-				t.Errorf("does not serve, engine told %v", a.dos)
+				t.Errorf("does not serve, operations %v", a.dos)
 			}
 		})
 	}
 }
 
-// TestEpochFromThePartnerBringsNoRecord: of a later epoch, the partner tells who has it and no more.
+// TestEpochFromThePartnerBringsNoRecord: the partner reports only the primary of a later epoch, not its record.
 func TestEpochFromThePartnerBringsNoRecord(t *testing.T) {
 	a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
 	a.partnerRequests(func(s *hold.PartnerMessage) { s.Epoch, s.Revision, s.Longest = 2, 99, 9*time.Second })
 	if f := a.disk; f.Epoch != 2 || f.Revision != 10 || f.Longest != 9*time.Second || f.Primary != "a" || f.Mirror != "b" {
-		t.Errorf("on disk %+v: the revision says which policy it has", f)
+		t.Errorf("on disk %+v: the revision identifies its policy", f)
 	}
 	p := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
 	p.at(lease)
@@ -222,17 +222,17 @@ func TestEpochFromThePartnerBringsNoRecord(t *testing.T) {
 	}
 }
 
-// TestForget: a host that the pair does not name any more lets go, but opens nothing that was closed.
+// TestForget: a host that leaves the pair stops managing its database, but does not lift a fence.
 func TestForget(t *testing.T) {
 	for _, test := range []struct {
 		name   string
 		a      func(t *testing.T) *agent
 		fenced bool
 	}{
-		{"primary that let go before", func(t *testing.T) *agent {
+		{"primary that is already unmanaged", func(t *testing.T) *agent {
 			a := solePrimary(t)
 			a.witnessResponds(withSoleRight, withOrder(hold.OrderUnmanage))
-			a.finishOp() // let go
+			a.finishOp() // stop managing
 			return a
 		}, false},
 		{"primary that serves by right", leasedPrimary, false},
@@ -242,7 +242,7 @@ func TestForget(t *testing.T) {
 			return a
 		}, true},
 		{"mirror", replicatingMirror, false},
-		{"mirror whose database was not looked at yet", func(t *testing.T) *agent {
+		{"mirror whose database was not checked yet", func(t *testing.T) *agent {
 			return startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
 		}, true},
 	} {

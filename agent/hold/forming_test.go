@@ -14,9 +14,9 @@ func TestFormingHeardFromPartner(t *testing.T) {
 	a.observeEngine()
 	a.partnerRequests(func(s *hold.PartnerMessage) { s.Epoch, s.Primary, s.AskLease = 1, "a", false })
 	if a.fences != 0 || a.do.Op == hold.OpStop {
-		t.Fatalf("fenced %d times, told %v", a.fences, a.dos)
+		t.Fatalf("fenced %d times, operations %v", a.fences, a.dos)
 	}
-	// A file that was lost is another matter: what runs may have lost its right.
+	// A lost file is different: the running database may have lost its right.
 	a.partnerRequests(func(s *hold.PartnerMessage) { s.Epoch, s.Primary, s.AskLease = 2, "a", false })
 	if a.fences != 1 {
 		t.Errorf("fenced %d times", a.fences)
@@ -30,6 +30,6 @@ func TestRemovedBeforeItBegan(t *testing.T) {
 	a.observeEngine()
 	a.step(hold.Forget{})
 	if a.fences != 0 || a.do.Op != hold.OpNone {
-		t.Errorf("fenced %d times, told %v", a.fences, a.dos)
+		t.Errorf("fenced %d times, operations %v", a.fences, a.dos)
 	}
 }

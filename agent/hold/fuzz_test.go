@@ -24,10 +24,10 @@ func (s *source) pick(n int) int {
 
 func choose[T any](s *source, choices ...T) T { return choices[s.pick(len(choices))] }
 
-// eventBytes is how much input one event is made of.
+// eventBytes is the input size of one event.
 const eventBytes = 12
 
-// The places of the events in play, for seeds.
+// Event indexes, for seeds.
 const (
 	witness byte = iota
 	look
@@ -67,13 +67,13 @@ func FuzzStep(f *testing.F) {
 	})
 }
 
-// fuzzHost is the host a with its disk, its fence and its engine's last order.
+// fuzzHost is host a with its disk, its fence and its last engine operation.
 type fuzzHost struct {
 	t     *testing.T
 	s     hold.State
 	now   hold.Instant
 	disk  hold.File
-	fence hold.Renew // zero: shut
+	fence hold.Renew // zero: closed
 	do    hold.Do
 }
 
@@ -113,7 +113,7 @@ func (h *fuzzHost) playEvent(s *source) {
 	}
 }
 
-// drawResponse is what the witness may say and what the link lets through: lengths are bounded there.
+// drawResponse returns an arbitrary witness response within the bounds that the link enforces.
 func (h *fuzzHost) drawResponse(s *source, sent hold.Instant) hold.WitnessResponse {
 	length := choose(s, lease, 0, ms, 365*24*time.Hour)
 	w := hold.WitnessResponse{
@@ -182,7 +182,7 @@ func (h *fuzzHost) drawObservation(s *source) hold.Observation {
 	return e
 }
 
-// step carries the actions out in order and fails at the first that must not be.
+// step executes the actions in order and fails at the first forbidden one.
 func (h *fuzzHost) step(ev hold.Event) {
 	h.t.Helper()
 	before := h.s
@@ -192,7 +192,7 @@ func (h *fuzzHost) step(ev hold.Event) {
 	}
 	h.s = next
 	if _, forgotten := ev.(hold.Forget); forgotten {
-		// The tombstone takes everything along; another pair would have another file.
+		// A removal clears all state; another pair would have another file.
 		h.disk, h.fence, h.do = hold.File{}, hold.Renew{}, hold.Do{}
 		return
 	}
@@ -225,7 +225,7 @@ func (h *fuzzHost) step(ev hold.Event) {
 	h.checkInvariants(ev, begun)
 }
 
-// checkSave: the file never goes back.
+// checkSave checks that the epoch file never moves backward.
 func (h *fuzzHost) checkSave(f hold.File) {
 	if f.Epoch < h.disk.Epoch || f.Released < h.disk.Released || f.Revision < h.disk.Revision {
 		h.t.Fatalf("file went back from %+v to %+v", h.disk, f)
@@ -233,7 +233,7 @@ func (h *fuzzHost) checkSave(f hold.File) {
 	h.disk = f
 }
 
-// checkInvariants is what is true after every step.
+// checkInvariants checks the invariants after a step.
 func (h *fuzzHost) checkInvariants(ev hold.Event, begun int) {
 	until, endless, ok := h.s.ServeUntil(h.now)
 	r := h.s.Report(h.now)
@@ -243,9 +243,9 @@ func (h *fuzzHost) checkInvariants(ev hold.Event, begun int) {
 	case begun > 1:
 		h.t.Fatalf("%+v began %d operations", ev, begun)
 	case ok && h.fence != hold.Renew{Epoch: h.disk.Epoch, Until: until, Endless: endless}:
-		h.t.Fatalf("%+v: serves until %v, endless %t, and the fence knows %+v", ev, until, endless, h.fence)
+		h.t.Fatalf("%+v: serves until %v, endless %t, and the fence has %+v", ev, until, endless, h.fence)
 	case !ok && (h.fence.Endless || h.fence.Until > h.now):
-		h.t.Fatalf("%+v: no right, and the fence knows %+v at %v", ev, h.fence, h.now)
+		h.t.Fatalf("%+v: no right, and the fence has %+v at %v", ev, h.fence, h.now)
 	case r.Serving && !ok, r.AskLease && h.disk.Primary != "a", r.Promise < 0:
 		h.t.Fatalf("%+v: reports %+v", ev, r)
 	case r.Request == hold.RequestArm && h.fence.Endless:

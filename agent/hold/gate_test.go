@@ -7,7 +7,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// TestRestartGate is rule R10: nothing is opened before an answer to a request of this start.
+// TestRestartGate checks rule R10: nothing is opened before an answer to a request of this start.
 func TestRestartGate(t *testing.T) {
 	mark := func(until time.Duration) hold.Mark {
 		return hold.Mark{Epoch: 1, Until: hold.Instant(time.Hour).Add(until)}
@@ -21,7 +21,7 @@ func TestRestartGate(t *testing.T) {
 		file  hold.File
 		mark  hold.Mark
 		story func(a *agent)
-		// Whether clients may be in, and what the engine was told.
+		// Whether clients are admitted, and the expected engine operations.
 		ok  bool
 		ops []hold.Op
 	}{
@@ -69,7 +69,7 @@ func TestRestartGate(t *testing.T) {
 			a.at(24 * time.Hour)
 			a.observeEngine()
 		}, true, nil},
-		{"endless mark, and the partner's lease: it goes on to be endless", fileOf("a", 1, "a"), endless, func(a *agent) {
+		{"endless mark, and the partner's lease: it stays endless", fileOf("a", 1, "a"), endless, func(a *agent) {
 			a.observeEngine(open)
 			a.partnerGrants(a.now)
 			a.at(24 * time.Hour)
@@ -90,10 +90,10 @@ func TestRestartGate(t *testing.T) {
 			a := startAgent(t, "a", test.file, test.mark)
 			test.story(a)
 			if _, _, ok := a.s.ServeUntil(a.now); ok != test.ok {
-				t.Errorf("clients may be in: %t, want %t", ok, test.ok)
+				t.Errorf("clients admitted: %t, want %t", ok, test.ok)
 			}
 			if !test.ok && a.fence != (hold.Renew{}) {
-				t.Errorf("the fence was told %+v", a.fence)
+				t.Errorf("fence %+v", a.fence)
 			}
 			var ops []hold.Op
 			for _, op := range a.dos {
@@ -102,13 +102,14 @@ func TestRestartGate(t *testing.T) {
 				}
 			}
 			if len(ops) != len(test.ops) || len(ops) > 0 && ops[0] != test.ops[0] {
-				t.Errorf("engine was told %v, want %v", ops, test.ops)
+				t.Errorf("operations %v, want %v", ops, test.ops)
 			}
 		})
 	}
 }
 
-// TestWhateverEndedServiceNeedsANewAnswer: a right that was answered before service ended does not open again.
+// TestWhateverEndedServiceNeedsANewAnswer: a right that was granted before service ended does not reopen the
+// database.
 func TestWhateverEndedServiceNeedsANewAnswer(t *testing.T) {
 	for name, end := range map[string]func(a *agent){
 		"the fence": func(a *agent) { a.step(hold.Fenced{Why: "test"}) },
@@ -136,7 +137,7 @@ func TestWhateverEndedServiceNeedsANewAnswer(t *testing.T) {
 	}
 }
 
-// TestLooksThatBeganBeforeAFence are not believed: they show what is no more.
+// TestLooksThatBeganBeforeAFence: such health checks are outdated and ignored.
 func TestLooksThatBeganBeforeAFence(t *testing.T) {
 	a := leasedPrimary(t)
 	seen := a.engine
@@ -149,11 +150,11 @@ func TestLooksThatBeganBeforeAFence(t *testing.T) {
 	}
 }
 
-// TestFormingLeavesTheDatabaseAlone: before the first epoch it is none of the agent's business.
+// TestFormingLeavesTheDatabaseAlone: the agent does not touch the database before the first epoch.
 func TestFormingLeavesTheDatabaseAlone(t *testing.T) {
 	a := startWithoutFile(t, "a")
 	if a.report().Complaint == "" {
-		t.Error("nothing reports that the database was not looked at yet")
+		t.Error("nothing reports that the database was not checked yet")
 	}
 	serve := func(e *hold.Observation) { e.Role, e.Commits = hold.RolePrimary, hold.CommitsAlone }
 	a.observeEngine(serve)
@@ -163,16 +164,16 @@ func TestFormingLeavesTheDatabaseAlone(t *testing.T) {
 	a.witnessResponds(forming)
 	a.observeEngine()
 	if a.fences > 0 || len(a.dos) > 0 || !a.saved || !a.report().Known || a.report().Complaint != "" {
-		t.Errorf("fenced %d times, told %v, saved %t, report %+v", a.fences, a.dos, a.saved, a.report())
+		t.Errorf("fenced %d times, operations %v, saved %t, report %+v", a.fences, a.dos, a.saved, a.report())
 	}
-	// It begins: an agent that knew it while forming has promised nothing and armed nothing.
+	// The pair begins. An agent that knew it while forming has promised nothing and armed nothing.
 	a.witnessResponds(withSoleRight, func(s *hold.WitnessResponse) { s.Epoch, s.Revision = 1, 2 })
 	if !a.fence.Endless || a.fences > 0 || a.do.Op != hold.OpPromote {
-		t.Errorf("fence %+v, fenced %d times, told %v", a.fence, a.fences, a.dos)
+		t.Errorf("fence %+v, fenced %d times, operations %v", a.fence, a.fences, a.dos)
 	}
 }
 
-// TestNoRightNoService: a database that serves without a right is shut at every look.
+// TestNoRightNoService: a database that serves without a right is fenced at every health check.
 func TestNoRightNoService(t *testing.T) {
 	a := startAgent(t, "a", fileOf("a", 3, "b"), hold.Mark{})
 	for i := range 3 {
@@ -180,6 +181,6 @@ func TestNoRightNoService(t *testing.T) {
 		a.observeEngine(func(e *hold.Observation) { e.Running, e.Role = true, hold.RolePrimary })
 	}
 	if a.fences != 3 {
-		t.Errorf("fenced %d times in 3 looks", a.fences)
+		t.Errorf("fenced %d times in 3 health checks", a.fences)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// hungRestartTimeout is for how long a sole primary or a mirror may be silent.
+// hungRestartTimeout is how long a sole primary or a mirror may be unresponsive.
 const hungRestartTimeout = 5 * lease
 
 // hangFor fails one health check per second for d, while the witness responds.
@@ -30,8 +30,8 @@ func stalledFor(d time.Duration) func(*hold.Observation) {
 	return func(e *hold.Observation) { e.Stalled = d }
 }
 
-// TestStalledLeased: a leased primary whose looks are answered while no commit ends gives its epoch back after three
-// leases, and not before.
+// TestStalledLeased: a leased primary that passes health checks but completes no commit releases its epoch after
+// three leases, and not before.
 func TestStalledLeased(t *testing.T) {
 	a := leasedPrimary(t)
 	for d := 200 * ms; d <= 3*lease; d += 200 * ms {
@@ -40,12 +40,12 @@ func TestStalledLeased(t *testing.T) {
 		a.observeEngine(mirrorAttached, stalledFor(d))
 	}
 	if a.do.Op != hold.OpNone {
-		t.Fatalf("told %v while it may only be slow", a.dos)
+		t.Fatalf("operations %v while it may only be slow", a.dos)
 	}
 	a.at(3*lease + 200*ms)
 	a.observeEngine(mirrorAttached, stalledFor(3*lease+200*ms))
 	if a.do.Op != hold.OpStop {
-		t.Fatalf("told %v", a.dos)
+		t.Fatalf("operations %v", a.dos)
 	}
 }
 
@@ -66,7 +66,7 @@ func TestShortStallBeforeSilence(t *testing.T) {
 	a.hangFor(2*time.Second, fast)
 	a.observeEngine(mirrorAttached, stalledFor(0))
 	if len(a.dos) != before || a.disk.Released != 0 {
-		t.Errorf("told %v", a.dos[before:])
+		t.Errorf("operations %v", a.dos[before:])
 	}
 }
 
@@ -94,7 +94,7 @@ func TestSlowIsLeftAlone(t *testing.T) {
 				a.observeEngine(stalledFor(0))
 			}
 			if len(a.dos) != before || a.fences != fences {
-				t.Errorf("told %v, fenced %d times", a.dos[before:], a.fences-fences)
+				t.Errorf("operations %v, fenced %d times", a.dos[before:], a.fences-fences)
 			}
 		})
 	}
@@ -109,34 +109,34 @@ func TestHungSole(t *testing.T) {
 		a.observeEngine()
 		a.hangFor(hungRestartTimeout<<round-time.Second, withSoleRight)
 		if a.fences != fences {
-			t.Fatalf("round %d: ended after less than %v", round, hungRestartTimeout<<round)
+			t.Fatalf("round %d: killed after less than %v", round, hungRestartTimeout<<round)
 		}
 		a.hangFor(2*time.Second, withSoleRight)
 		if a.fences != fences+1 || a.disk.Released != 0 {
-			t.Fatalf("round %d: not ended after %v; on disk %+v", round, hungRestartTimeout<<round, a.disk)
+			t.Fatalf("round %d: not killed after %v; on disk %+v", round, hungRestartTimeout<<round, a.disk)
 		}
 		a.now = a.now.Add(100 * ms)
 		a.observeEngine()
 		a.witnessResponds(withSoleRight)
 		if a.do.Op != hold.OpPromote {
-			t.Fatalf("round %d: told %v", round, a.dos)
+			t.Fatalf("round %d: operations %v", round, a.dos)
 		}
 		a.engine.Run += "+"
 		a.finishOp()
 		a.finishOp() // release commits
 		a.wantServing(true)
 	}
-	t.Run("stalled commits count like failed looks", func(t *testing.T) {
+	t.Run("stalled commits count like failed health checks", func(t *testing.T) {
 		a := solePrimary(t)
 		a.witnessResponds(withSoleRight)
 		a.observeEngine(stalledFor(hungRestartTimeout - time.Second))
 		if a.fences != 0 {
-			t.Fatal("ended too early")
+			t.Fatal("killed too early")
 		}
 		a.witnessResponds(withSoleRight)
 		a.observeEngine(stalledFor(hungRestartTimeout))
 		if a.fences != 1 {
-			t.Error("not ended")
+			t.Error("not killed")
 		}
 	})
 	t.Run("after ten good minutes it counts from zero", func(t *testing.T) {
@@ -148,12 +148,12 @@ func TestHungSole(t *testing.T) {
 		fences := a.fences
 		a.hangFor(hungRestartTimeout+time.Second, withSoleRight)
 		if a.fences != fences+1 {
-			t.Error("still as patient as after three restarts")
+			t.Error("the backoff from three restarts was not reset")
 		}
 	})
 }
 
-// TestNotRestarted: what is ended could not be opened again, or was not listened to.
+// TestNotRestarted: a database is not killed if it could not be reopened, or if it was not being checked.
 func TestNotRestarted(t *testing.T) {
 	t.Run("without a witness", func(t *testing.T) {
 		a := solePrimary(t)
@@ -162,10 +162,10 @@ func TestNotRestarted(t *testing.T) {
 			a.step(hold.ObservationFailed{})
 		}
 		if a.fences != 0 {
-			t.Error("ended, and only the witness could let it open again")
+			t.Error("killed, although only the witness could let it reopen")
 		}
 	})
-	t.Run("after the host stood still", func(t *testing.T) {
+	t.Run("after the host was frozen", func(t *testing.T) {
 		a := solePrimary(t)
 		a.observeEngine()
 		a.now = a.now.Add(time.Hour)
@@ -184,7 +184,7 @@ func TestNotRestarted(t *testing.T) {
 		a.observeEngine()
 		a.witnessResponds(withSoleRight)
 		if a.do.Op != hold.OpPromote {
-			t.Fatalf("told %v", a.dos)
+			t.Fatalf("operations %v", a.dos)
 		}
 		fences := a.fences
 		a.hangFor(10*hungRestartTimeout, withSoleRight)
@@ -201,7 +201,7 @@ func TestHungMirror(t *testing.T) {
 	a.finishOp()
 	a.hangFor(hungRestartTimeout - 2*time.Second)
 	if a.fences != 0 {
-		t.Fatal("ended too early")
+		t.Fatal("killed too early")
 	}
 	a.hangFor(4 * time.Second)
 	if a.fences != 1 {
@@ -210,11 +210,11 @@ func TestHungMirror(t *testing.T) {
 	a.now = a.now.Add(100 * ms)
 	a.observeEngine(func(e *hold.Observation) { e.Running, e.Role, e.Following = false, hold.RoleNone, false })
 	if a.do.Op != hold.OpFollow {
-		t.Errorf("told %v", a.dos)
+		t.Errorf("operations %v", a.dos)
 	}
 }
 
-// TestHungMirrorLeftAlone: a mirror that would not be made to follow again is not ended: it may be the last copy, or
+// TestHungMirrorLeftAlone: a mirror that could not resume replication is not killed. It may be the last copy, or
 // another pair's database.
 func TestHungMirrorLeftAlone(t *testing.T) {
 	for name, unfit := range map[string]func(a *agent){
@@ -241,8 +241,8 @@ func TestHungMirrorLeftAlone(t *testing.T) {
 	}
 }
 
-// TestCrashesForgotten: a primary that died twice while it was alone, and has run well since, does not give its epoch
-// back because of that when it is armed again.
+// TestCrashesForgotten: a primary that crashed twice while sole, and has been healthy since, does not release its
+// epoch when it is armed again.
 func TestCrashesForgotten(t *testing.T) {
 	for _, ran := range []time.Duration{time.Second, time.Minute} {
 		a := solePrimary(t)
@@ -275,22 +275,22 @@ func TestShortStall(t *testing.T) {
 	})
 	a.observeEngine(mirrorAttached, stalledFor(4900*ms))
 	if a.do.Op == hold.OpStop {
-		t.Error("given back after less than 5 s")
+		t.Error("released after less than 5 s")
 	}
 	a.observeEngine(mirrorAttached, stalledFor(5100*ms))
 	if a.do.Op != hold.OpStop {
-		t.Errorf("told %v", a.dos)
+		t.Errorf("operations %v", a.dos)
 	}
 }
 
-// TestHungMirrorInFollow: a call that hangs with the database is ended with it; a clone, for which the database does
-// not run, is not.
+// TestHungMirrorInFollow: a call that hangs with the database is terminated with it. A clone, during which the
+// database is down, is not.
 func TestHungMirrorInFollow(t *testing.T) {
 	for _, runs := range []bool{true, false} {
 		a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
 		a.observeEngine(func(e *hold.Observation) { e.Running = runs })
 		if a.do.Op != hold.OpFollow {
-			t.Fatalf("told %v", a.dos)
+			t.Fatalf("operations %v", a.dos)
 		}
 		a.hangFor(hungRestartTimeout + 2*time.Second)
 		if ended := a.fences == 1; ended != runs {
@@ -299,7 +299,7 @@ func TestHungMirrorInFollow(t *testing.T) {
 	}
 }
 
-// crashEarly ends the database soon after it came up, and lets looks and answers come for d.
+// crashEarly crashes the database soon after its start, and delivers health checks and answers for d.
 func (a *agent) crashEarly(d time.Duration, changes ...func(*hold.WitnessResponse)) {
 	a.t.Helper()
 	a.step(hold.EngineExited{Reason: "no space left", Soon: true})
@@ -314,9 +314,9 @@ func (a *agent) crashEarly(d time.Duration, changes ...func(*hold.WitnessRespons
 	}
 }
 
-// TestDiesAgain: a database that comes up and dies, as on a full disk, does not do so in a tight loop.
+// TestDiesAgain: a database that keeps crashing after startup, as on a full disk, is restarted with backoff.
 func TestDiesAgain(t *testing.T) {
-	t.Run("sole: later and later, and it reports it", func(t *testing.T) {
+	t.Run("sole: backs off and reports it", func(t *testing.T) {
 		a := solePrimary(t)
 		for _, seconds := range []int{2, 4, 8, 16, 32, 60, 60} {
 			pause := time.Duration(seconds) * time.Second
@@ -333,7 +333,7 @@ func TestDiesAgain(t *testing.T) {
 			a.finishOp() // release commits
 		}
 	})
-	t.Run("sole: an end long after does not count", func(t *testing.T) {
+	t.Run("sole: a much later crash does not count", func(t *testing.T) {
 		a := solePrimary(t)
 		a.crashEarly(time.Hour, withSoleRight)
 		a.finishOp()
@@ -345,24 +345,24 @@ func TestDiesAgain(t *testing.T) {
 		a.observeEngine()
 		a.witnessResponds(withSoleRight)
 		if a.do.Op != hold.OpPromote {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 	})
-	t.Run("leased without a mirror: given back after two", func(t *testing.T) {
+	t.Run("leased without a mirror: released after two", func(t *testing.T) {
 		a := leasedPrimary(t)
 		a.observeEngine(mirrorDetached)
 		a.crashEarly(time.Hour)
 		if a.do.Op != hold.OpPromote {
-			t.Fatalf("told %v", a.dos)
+			t.Fatalf("operations %v", a.dos)
 		}
 		a.engine.Run += "+"
 		a.finishOp()
 		a.crashEarly(time.Hour)
 		if a.do.Op != hold.OpStop {
-			t.Fatalf("told %v", a.dos)
+			t.Fatalf("operations %v", a.dos)
 		}
 	})
-	t.Run("mirror: later and later", func(t *testing.T) {
+	t.Run("mirror: backs off", func(t *testing.T) {
 		a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
 		a.observeEngine()
 		a.finishOp()

@@ -7,12 +7,12 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// TestLeaseIsCountedFromTheRequest is the holder's half of rule R1.
+// TestLeaseIsCountedFromTheRequest checks the holder's half of rule R1.
 func TestLeaseIsCountedFromTheRequest(t *testing.T) {
 	for _, test := range []struct {
 		name  string
 		grant func(a *agent)
-		want  time.Duration // when service must have ended, after the instant 0 of the story
+		want  time.Duration // when service must have ended, relative to the start of the scenario
 	}{
 		{"of the witness", func(a *agent) {
 			sent := a.now
@@ -41,12 +41,12 @@ func TestLeaseIsCountedFromTheRequest(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			a := leasedPrimary(t)
 			a.at(lease)
-			a.observeEngine() // what was granted before is over, and so it has stopped
+			a.observeEngine() // earlier leases have expired, so it has stopped
 			a.finishAnyOp()
 			a.resetBase()
 			test.grant(a)
 			if want := a.base.Add(test.want); a.fence.Until != want || a.fence.Endless {
-				t.Errorf("fence is told %+v, want until %v", a.fence, want)
+				t.Errorf("fence %+v, want until %v", a.fence, want)
 			}
 			a.at(test.want - ms)
 			a.step(hold.Tick{})
@@ -62,7 +62,7 @@ func TestLeaseIsCountedFromTheRequest(t *testing.T) {
 	}
 }
 
-// finishAnyOp finishes what runs, if anything does.
+// finishAnyOp finishes the running operation, if any.
 func (a *agent) finishAnyOp() {
 	if a.do.Op != hold.OpNone {
 		a.finishOp()
@@ -130,14 +130,14 @@ func TestSoleRightHasNoEnd(t *testing.T) {
 	a.observeEngine()
 	a.wantServing(true)
 	if !a.fence.Endless {
-		t.Errorf("fence is told %+v", a.fence)
+		t.Errorf("fence %+v", a.fence)
 	}
 	if r := a.report(); r.ServesFor >= 0 || !r.AskLease {
 		t.Errorf("report %+v: it needs a lease before it may ask to arm", r)
 	}
 }
 
-// TestLaterEpochEndsServiceAtOnce is rule R11: nothing else takes a right away.
+// TestLaterEpochEndsServiceAtOnce checks rule R11: nothing else takes a right away.
 func TestLaterEpochEndsServiceAtOnce(t *testing.T) {
 	for name, tell := range map[string]func(a *agent){
 		"by the witness": func(a *agent) { a.witnessResponds(newEpoch("b")) },

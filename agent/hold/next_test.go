@@ -7,11 +7,12 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// ticksToSettle is how many ticks at one instant may still do something after an event that did. An agent gives as many.
+// ticksToSettle is how many ticks at one instant may have an effect after an event. The real agent delivers as
+// many.
 const ticksToSettle = 3
 
-// tickUntilIdle gives a state ticks at one instant until they do nothing any more, and then sees that none does before the
-// instant that Next names: an agent that sleeps until then misses nothing.
+// tickUntilIdle ticks at one instant until nothing happens, then checks that no tick before Next has an effect.
+// An agent that sleeps until Next therefore misses nothing.
 func tickUntilIdle(t interface {
 	Helper()
 	Fatalf(format string, args ...any)

@@ -7,13 +7,13 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// replicatingMirror is a host that follows in epoch 1.
+// replicatingMirror returns a host that replicates in epoch 1.
 func replicatingMirror(t *testing.T) *agent {
 	t.Helper()
 	a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
 	a.observeEngine()
 	if a.do.Op != hold.OpFollow {
-		t.Fatalf("told %v", a.dos)
+		t.Fatalf("operations %v", a.dos)
 	}
 	a.finishOp()
 	a.at(lease)
@@ -23,16 +23,16 @@ func replicatingMirror(t *testing.T) *agent {
 	return a
 }
 
-// TestMirror: follow once in each epoch, and leave alone what follows.
+// TestMirror: replication is set up once per epoch, and a replicating mirror is left alone.
 func TestMirror(t *testing.T) {
-	t.Run("what follows is left alone", func(t *testing.T) {
+	t.Run("a replicating mirror is left alone", func(t *testing.T) {
 		a := replicatingMirror(t)
 		for at := 200 * ms; at < 20*time.Second; at += 200 * ms {
 			a.at(at)
 			a.observeEngine()
 		}
 		if len(a.dos) > 0 {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 	})
 	t.Run("a receiver may come back by itself for a while", func(t *testing.T) {
@@ -41,19 +41,19 @@ func TestMirror(t *testing.T) {
 		a.at(5*time.Second - ms)
 		a.observeEngine()
 		if len(a.dos) > 0 {
-			t.Fatalf("told %v", a.dos)
+			t.Fatalf("operations %v", a.dos)
 		}
 		a.at(5 * time.Second)
 		a.observeEngine()
 		if a.do.Op != hold.OpFollow {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 	})
 	t.Run("a new epoch of the same primary is followed again", func(t *testing.T) {
 		a := replicatingMirror(t)
 		a.witnessResponds(newEpoch("a"))
 		if a.do.Op != hold.OpFollow {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 	})
 	t.Run("a clone goes on through a new epoch of the same primary", func(t *testing.T) {
@@ -62,7 +62,7 @@ func TestMirror(t *testing.T) {
 		do := a.do
 		a.witnessResponds(newEpoch("a"))
 		if a.do != do {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 	})
 	t.Run("promoted in the middle of a clone: the clone is ended", func(t *testing.T) {
@@ -72,7 +72,7 @@ func TestMirror(t *testing.T) {
 		a.witnessResponds(newEpoch("b"))
 		a.witnessResponds()
 		if a.do.Op != hold.OpPromote {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 	})
 	t.Run("data of another database: not tried again before that has changed", func(t *testing.T) {
@@ -85,25 +85,25 @@ func TestMirror(t *testing.T) {
 		a.at(time.Minute)
 		a.observeEngine()
 		if a.do.Op != hold.OpNone {
-			t.Fatalf("told %v", a.dos)
+			t.Fatalf("operations %v", a.dos)
 		}
 		a.observeEngine(func(e *hold.Observation) { e.SystemID = "" })
 		if a.do.Op != hold.OpFollow {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 	})
-	t.Run("nobody to follow yet", func(t *testing.T) {
+	t.Run("no primary to follow yet", func(t *testing.T) {
 		f := fileOf("b", 1, "a")
 		f.Peer.ServiceAddress = ""
 		a := startAgent(t, "b", f, hold.Mark{})
 		a.observeEngine()
 		if len(a.dos) > 0 {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 	})
 }
 
-// TestFailedOperation: it is tried again after a while, and holds nothing else up.
+// TestFailedOperation: a failed operation is retried after a delay, and blocks nothing else.
 func TestFailedOperation(t *testing.T) {
 	t.Run("tried again after two seconds", func(t *testing.T) {
 		a := replicatingMirror(t)
@@ -112,12 +112,12 @@ func TestFailedOperation(t *testing.T) {
 		a.at(2*time.Second - ms)
 		a.observeEngine()
 		if a.do.Op != hold.OpNone {
-			t.Fatalf("told %v", a.dos)
+			t.Fatalf("operations %v", a.dos)
 		}
 		a.at(2 * time.Second)
 		a.observeEngine()
 		if a.do.Op != hold.OpFollow {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 	})
 	t.Run("a failed hold does not hold a release up", func(t *testing.T) {
@@ -126,16 +126,16 @@ func TestFailedOperation(t *testing.T) {
 		a.finishOp()
 		a.observeEngine(mirrorAttached)
 		if a.do.Op != hold.OpHold {
-			t.Fatalf("told %v", a.dos)
+			t.Fatalf("operations %v", a.dos)
 		}
 		a.finishOp(withFailure)
 		a.at(100 * ms)
 		a.step(hold.EngineExited{Reason: "test"})
 		if a.do.Op != hold.OpStop {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 	})
-	t.Run("the end of an operation that was ended before is ignored", func(t *testing.T) {
+	t.Run("the result of a canceled operation is ignored", func(t *testing.T) {
 		a := replicatingMirror(t)
 		a.witnessResponds(newEpoch("a"))
 		old := a.do
@@ -144,10 +144,10 @@ func TestFailedOperation(t *testing.T) {
 		a.witnessResponds()
 		a.step(hold.EngineDone{Op: old.Op, ID: old.ID, Err: "cancelled"})
 		if a.report().Complaint != "" || a.do.Op != hold.OpPromote {
-			t.Errorf("reports %q, told %v", a.report().Complaint, a.dos)
+			t.Errorf("reports %q, operations %v", a.report().Complaint, a.dos)
 		}
 	})
-	t.Run("leased: a database that does not come up is given back after two tries", func(t *testing.T) {
+	t.Run("leased: the epoch is released after two failed starts", func(t *testing.T) {
 		a := leasedPrimary(t)
 		a.observeEngine(mirrorDetached)
 		a.step(hold.EngineExited{Reason: "test"})
@@ -163,7 +163,7 @@ func TestFailedOperation(t *testing.T) {
 			}
 		}
 		if tries != 2 || a.do.Op != hold.OpStop {
-			t.Errorf("tried %d times, told %v", tries, a.dos)
+			t.Errorf("tried %d times, operations %v", tries, a.dos)
 		}
 	})
 	t.Run("sole: it is tried forever", func(t *testing.T) {
@@ -186,7 +186,8 @@ func TestFailedOperation(t *testing.T) {
 	})
 }
 
-// TestOperationsOfAnEpoch: what was begun for one epoch proves nothing in the next, which may have another mirror.
+// TestOperationsOfAnEpoch: an operation started in one epoch proves nothing in the next, which may have another
+// mirror.
 func TestOperationsOfAnEpoch(t *testing.T) {
 	a := startAgent(t, "a", fileOf("a", 1, "a"), hold.Mark{})
 	a.at(lease)
@@ -194,11 +195,11 @@ func TestOperationsOfAnEpoch(t *testing.T) {
 	a.witnessResponds()
 	do := a.do
 	if do.Op != hold.OpPromote {
-		t.Fatalf("told %v", a.dos)
+		t.Fatalf("operations %v", a.dos)
 	}
 	a.witnessResponds(newEpoch("a"), func(s *hold.WitnessResponse) { s.Peer.Host, s.Mirror, s.Lease = "c", "c", lease })
 	if a.do.Op != hold.OpPromote || a.do.ID == do.ID || a.do.Peer.Host != "c" {
-		t.Errorf("told %v, the last for %q", a.dos, a.do.Peer.Host)
+		t.Errorf("operations %v, the last for %q", a.dos, a.do.Peer.Host)
 	}
 	a.step(hold.EngineDone{Op: do.Op, ID: do.ID, Engine: a.engine})
 	a.wantServing(false)
@@ -209,11 +210,12 @@ func TestStartedByOthers(t *testing.T) {
 	a := leasedPrimary(t)
 	a.observeEngine(func(e *hold.Observation) { e.Run, e.Role = "2", hold.RoleMirror })
 	if a.do.Op != hold.OpPromote || a.report().Serving {
-		t.Errorf("told %v, serving %t", a.dos, a.report().Serving)
+		t.Errorf("operations %v, serving %t", a.dos, a.report().Serving)
 	}
 }
 
-// TestTermHeard is that of the newest request that was answered: a restored witness counts from lower.
+// TestTermHeard: the reported term comes from the newest answered request, because a restored witness may have a
+// lower term.
 func TestTermHeard(t *testing.T) {
 	a := leasedPrimary(t)
 	term := func(n uint64, sent time.Duration) func(*hold.WitnessResponse) {
@@ -232,7 +234,7 @@ func TestTermHeard(t *testing.T) {
 	}
 }
 
-// TestStatus is what load balancers and screens ask.
+// TestStatus checks the status that load balancers and dashboards read.
 func TestStatus(t *testing.T) {
 	for _, test := range []struct {
 		name string

@@ -27,6 +27,6 @@ func TestFailedPromotionKeepsServerRunning(t *testing.T) {
 	}
 	a.partnerRequests(func(s *hold.PartnerMessage) { s.AskLease, s.Engine.Promotable = false, true })
 	if a.do.Op != hold.OpStop {
-		t.Errorf("the partner can serve, and the epoch is not given back: %v", a.dos)
+		t.Errorf("the partner can serve, but the epoch is not released: %v", a.dos)
 	}
 }

@@ -16,7 +16,7 @@ type oracle struct {
 	now hold.Instant
 
 	disk     hold.File
-	fence    hold.Renew // zero: shut
+	fence    hold.Renew // zero: closed
 	promised hold.Instant
 	of       hold.Epoch                  // the epoch of that promise
 	leases   map[hold.Epoch]hold.Instant // the end of the latest one of each epoch, in full
@@ -62,7 +62,7 @@ func (n *oracle) step(ev hold.Event) {
 		n.t.Fatalf("%T: the file is not on disk", ev)
 	}
 	if ops > 1 {
-		n.t.Fatalf("%T: told to do %d things at once: %v", ev, ops, acts)
+		n.t.Fatalf("%T: started %d operations at once: %v", ev, ops, acts)
 	}
 	r := n.s.Report(n.now)
 	if r.Request == hold.RequestArm {
@@ -77,11 +77,11 @@ func (n *oracle) step(ev hold.Event) {
 	n.released = r.Released
 	until, endless, ok := n.s.ServeUntil(n.now)
 	if ok && (n.fence.Until != until || n.fence.Endless != endless) {
-		n.t.Fatalf("serves until %v, endless %t; the fence knows %+v", until, endless, n.fence)
+		n.t.Fatalf("serves until %v, endless %t; the fence has %+v", until, endless, n.fence)
 	}
 	if !ok && n.fence != (hold.Renew{}) && (n.fence.Endless || n.fence.Until > n.now) {
 		if _, ended := ev.(hold.Fenced); !ended {
-			n.t.Fatalf("has no right, and the fence knows %+v", n.fence)
+			n.t.Fatalf("has no right, and the fence has %+v", n.fence)
 		}
 		n.fence = hold.Renew{}
 	}
@@ -93,14 +93,14 @@ func (n *oracle) checkRenew(r hold.Renew) {
 	kept := n.mark.Epoch == r.Epoch && n.now.Sub(n.start) >= 0
 	switch {
 	case n.disk.Primary != "a" || r.Epoch != n.disk.Epoch:
-		n.t.Fatalf("told the fence of epoch %d of %s", n.disk.Epoch, n.disk.Primary)
+		n.t.Fatalf("opened the fence for epoch %d of %s", n.disk.Epoch, n.disk.Primary)
 	case n.disk.Released >= r.Epoch:
 		n.t.Fatalf("serves epoch %d, which it released", r.Epoch)
 	case r.Endless && kept && n.mark.Endless, !r.Endless && kept && r.Until <= n.mark.Until:
 	case n.of < r.Epoch && n.now < n.promised:
 		n.t.Fatalf("serves epoch %d, promised for another %v not to", r.Epoch, n.promised.Sub(n.now))
 	case r.Endless && (n.right != hold.RightSole || n.heard <= n.armed):
-		n.t.Fatalf("serves without end; heard %v at revision %d, sent an arm at %d", n.right, n.heard, n.armed)
+		n.t.Fatalf("serves indefinitely; received %v at revision %d, sent an arm at %d", n.right, n.heard, n.armed)
 	case !r.Endless && r.Until > n.leases[r.Epoch].Add(-guard):
 		n.t.Fatalf("serves until %v, its leases end at %v", r.Until, n.leases[r.Epoch])
 	}
@@ -114,7 +114,7 @@ func (n *oracle) checkGrant(msg hold.PartnerMessage, before []hold.Action) {
 	n.promised, n.of = n.now.Add(msg.Lease), msg.Epoch
 }
 
-// drawResponse draws an answer of the witness, of the present record or of one that is a little older or newer.
+// drawResponse draws a witness response with the current record, or a slightly older or newer one.
 func (n *oracle) drawResponse(t *rapid.T) hold.WitnessResponse {
 	epoch := n.disk.Epoch + hold.Epoch(rapid.SampledFrom([]int{0, 0, 0, 0, 1}).Draw(t, "epochs on"))
 	primary := n.disk.Primary
@@ -166,7 +166,8 @@ func (n *oracle) drawObservation(t *rapid.T) hold.Observation {
 	return e
 }
 
-// TestAgentKeepsTheRules drives one host at random through answers, requests, looks, operations, restarts and time.
+// TestAgentKeepsTheRules drives one host at random through answers, requests, health checks, operations, restarts
+// and time.
 func TestAgentKeepsTheRules(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := &oracle{t: t, now: hold.Instant(time.Hour), disk: fileOf("a", 1, "a")}
@@ -238,8 +239,7 @@ func TestAgentKeepsTheRules(t *testing.T) {
 	})
 }
 
-// restart is a new start of the agent: it may have sent an arm at the revision on disk, and may have promised for the
-// longest lease.
+// restart restarts the agent, which may have sent an arm at the revision on disk and granted the longest lease.
 func (n *oracle) restart(t *rapid.T, mark hold.Mark) {
 	n.t = t
 	n.s = hold.New("a", n.disk, true, mark, n.now)

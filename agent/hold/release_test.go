@@ -7,14 +7,14 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// TestRelease is rule R9: stop, save, then report. A release is final.
+// TestRelease checks rule R9: stop, save, then report. A release is final.
 func TestRelease(t *testing.T) {
-	t.Run("database died: stopped, written, then told", func(t *testing.T) {
+	t.Run("database died: stopped, saved, then reported", func(t *testing.T) {
 		a := leasedPrimary(t)
 		a.step(hold.EngineExited{Reason: "test"})
 		a.wantServing(false)
 		if a.do.Op != hold.OpStop || a.disk.Released != 0 || a.report().AskLease || a.s.PartnerMessage().AskLease {
-			t.Fatalf("told %v, on disk %+v, report %+v", a.dos, a.disk, a.report())
+			t.Fatalf("operations %v, on disk %+v, report %+v", a.dos, a.disk, a.report())
 		}
 		a.finishOp()
 		if a.disk.Released != 1 || a.disk.ReleasedEverything || a.report().Released != 1 || a.s.PartnerMessage().Released != 1 {
@@ -40,17 +40,17 @@ func TestRelease(t *testing.T) {
 		a.partnerGrants(a.now)
 		a.observeEngine()
 		if _, _, ok := a.s.ServeUntil(a.now); ok || a.do.Op != hold.OpNone {
-			t.Errorf("serves: %t, told %v", ok, a.dos)
+			t.Errorf("serves: %t, operations %v", ok, a.dos)
 		}
 		a.observeEngine(func(e *hold.Observation) { e.Running, e.Role = true, hold.RoleMirror }) // started externally
 		if a.do.Op != hold.OpStop {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 		// The way back is a new epoch for the same primary.
 		a.witnessResponds(newEpoch("a"))
 		a.witnessResponds()
 		if a.do.Op != hold.OpPromote || a.disk.Epoch != 2 || a.report().Released != 1 {
-			t.Errorf("told %v, on disk %+v", a.dos, a.disk)
+			t.Errorf("operations %v, on disk %+v", a.dos, a.disk)
 		}
 	})
 	t.Run("a new start does not serve a released epoch", func(t *testing.T) {
@@ -81,8 +81,8 @@ func TestRelease(t *testing.T) {
 	})
 }
 
-// TestDatabaseDied: with a mirror that was there a moment ago and a witness to promote it, the mirror is the quicker
-// way back; else the database is restarted in place.
+// TestDatabaseDied: if the mirror was just attached and a witness can promote it, a failover is the faster
+// recovery. Otherwise the database is restarted in place.
 func TestDatabaseDied(t *testing.T) {
 	for _, test := range []struct {
 		name    string
@@ -108,7 +108,7 @@ func TestDatabaseDied(t *testing.T) {
 			a := test.a(t)
 			a.step(hold.EngineExited{Reason: "test"})
 			if stop := a.do.Op == hold.OpStop; stop != test.release {
-				t.Fatalf("told %v", a.dos)
+				t.Fatalf("operations %v", a.dos)
 			}
 			if test.release {
 				return
@@ -123,20 +123,20 @@ func TestDatabaseDied(t *testing.T) {
 			}
 		})
 	}
-	t.Run("of a mirror: nothing is given back", func(t *testing.T) {
+	t.Run("of a mirror: nothing is released", func(t *testing.T) {
 		a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
 		a.observeEngine()
 		a.finishOp()
 		a.step(hold.EngineExited{Reason: "test"})
 		if a.disk.Released != 0 || a.do.Op == hold.OpStop {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 	})
 }
 
-// TestDatabaseHangs: one that answers no look for three leases is treated as dead.
+// TestDatabaseHangs: a database that fails every health check for three leases is treated as dead.
 func TestDatabaseHangs(t *testing.T) {
-	// silence lets every look fail for d, answered by the witness or by the partner only.
+	// silence fails every health check for d, while the witness or only the partner responds.
 	silence := func(a *agent, d time.Duration, witness bool) {
 		for at := a.now.Sub(a.base); at < d; {
 			at += 500 * ms
@@ -154,11 +154,11 @@ func TestDatabaseHangs(t *testing.T) {
 		a.observeEngine()
 		silence(a, 3*lease, true)
 		if a.do.Op != hold.OpNone {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 		silence(a, 3*lease+500*ms, true)
 		if a.do.Op != hold.OpStop {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 	})
 	t.Run("also while an operation runs", func(t *testing.T) {
@@ -169,19 +169,19 @@ func TestDatabaseHangs(t *testing.T) {
 		a.finishOp()
 		a.observeEngine(mirrorAttached)
 		if a.do.Op != hold.OpHold {
-			t.Fatalf("told %v", a.dos)
+			t.Fatalf("operations %v", a.dos)
 		}
 		a.resetBase()
 		silence(a, 3*lease+500*ms, true)
 		if a.do.Op != hold.OpStop {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 	})
 	t.Run("also if this start has never seen it", func(t *testing.T) {
 		a := startAgent(t, "a", fileOf("a", 1, "a"), hold.Mark{})
 		silence(a, 3*lease+500*ms, true)
 		if a.do.Op != hold.OpStop {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 	})
 	t.Run("without a witness it is restarted in place", func(t *testing.T) {
@@ -195,7 +195,7 @@ func TestDatabaseHangs(t *testing.T) {
 		a.observeEngine()
 		a.partnerGrants(a.now)
 		if a.do.Op != hold.OpPromote {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 	})
 	t.Run("sole: no other host could serve", func(t *testing.T) {
@@ -212,19 +212,19 @@ func TestDatabaseHangs(t *testing.T) {
 		a.resetBase()
 		silence(a, time.Minute, true)
 		if a.do.Op != hold.OpPromote {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 	})
 }
 
-// TestHandOver is what a switchover asks.
+// TestHandOver checks the primary's part of a switchover.
 func TestHandOver(t *testing.T) {
 	ask := func(s *hold.WitnessResponse) { s.Ask, s.AskEpoch = hold.OrderHandOver, s.Epoch }
 	t.Run("the right lasts until the hand-over has ended", func(t *testing.T) {
 		a := leasedPrimary(t)
 		a.witnessResponds(withOrder(hold.OrderHandOver))
 		if a.do.Op != hold.OpHandOver {
-			t.Fatalf("told %v", a.dos)
+			t.Fatalf("operations %v", a.dos)
 		}
 		for at := 500 * ms; at <= 10*time.Second; at += 500 * ms {
 			a.at(at)
@@ -256,12 +256,12 @@ func TestHandOver(t *testing.T) {
 			t.Errorf("on disk %+v", a.disk)
 		}
 	})
-	t.Run("it fails: stopped without", func(t *testing.T) {
+	t.Run("it fails: stopped without a handover", func(t *testing.T) {
 		a := leasedPrimary(t)
 		a.witnessResponds(withOrder(hold.OrderHandOver))
 		a.finishOp(withFailure)
 		if a.do.Op != hold.OpStop {
-			t.Fatalf("told %v", a.dos)
+			t.Fatalf("operations %v", a.dos)
 		}
 		a.finishOp()
 		if a.disk.Released != 1 || a.disk.ReleasedEverything {
@@ -280,22 +280,22 @@ func TestHandOver(t *testing.T) {
 		a.observeEngine()
 		a.witnessResponds()
 		if a.do.Op != hold.OpPromote {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 	})
-	t.Run("withdrawn before anything was stopped: serves on", func(t *testing.T) {
+	t.Run("withdrawn before anything was stopped: keeps serving", func(t *testing.T) {
 		a := leasedPrimary(t)
 		a.witnessResponds(withOrder(hold.OrderHandOver))
 		a.step(hold.HandOverProgress{ID: a.do.ID})
 		a.at(100 * ms)
 		a.witnessResponds(nextRevision)
 		if a.fences != 0 || a.do.Op != hold.OpNone || a.disk.Released != 0 || !a.s.Status(a.now).Serving {
-			t.Fatalf("fenced %d times, told %v, %+v", a.fences, a.dos, a.s.Status(a.now))
+			t.Fatalf("fenced %d times, operations %v, %+v", a.fences, a.dos, a.s.Status(a.now))
 		}
 		a.witnessResponds(withOrder(hold.OrderHandOver), nextRevision)
 		a.step(hold.HandOverProgress{ID: a.do.ID - 1}) // of the first, and late
 		if a.do.Op != hold.OpHandOver {
-			t.Fatalf("asked again, told %v", a.dos)
+			t.Fatalf("asked again, operations %v", a.dos)
 		}
 		a.witnessResponds(nextRevision)
 		if a.fences != 1 {
@@ -316,7 +316,7 @@ func TestHandOver(t *testing.T) {
 		a.observeEngine(mirrorDetached)
 		a.witnessResponds(withOrder(hold.OrderHandOver))
 		if a.do.Op != hold.OpNone {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 	})
 	t.Run("nor for what was asked longer ago than a lease", func(t *testing.T) {
@@ -330,23 +330,23 @@ func TestHandOver(t *testing.T) {
 		}
 		a.observeEngine(mirrorAttached)
 		if a.do.Op != hold.OpNone {
-			t.Fatalf("told %v", a.dos)
+			t.Fatalf("operations %v", a.dos)
 		}
 		a.witnessResponds(ask)
 		if a.do.Op != hold.OpHandOver {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 	})
 	t.Run("nor for another epoch", func(t *testing.T) {
 		a := leasedPrimary(t)
 		a.witnessResponds(withOrder(hold.OrderHandOver), func(s *hold.WitnessResponse) { s.AskEpoch = 0 })
 		if a.do.Op != hold.OpNone {
-			t.Errorf("told %v", a.dos)
+			t.Errorf("operations %v", a.dos)
 		}
 	})
 }
 
-// TestReleaseIsAskedByThePartner is rule R14's other path.
+// TestReleaseIsAskedByThePartner checks rule R14's other path.
 func TestReleaseIsAskedByThePartner(t *testing.T) {
 	for _, test := range []struct {
 		name     string
@@ -365,11 +365,11 @@ func TestReleaseIsAskedByThePartner(t *testing.T) {
 				s.AskLease, s.ReleaseAsked, s.Revision = false, test.epoch, test.revision
 			})
 			if got := a.do.Op == hold.OpHandOver; got != test.want {
-				t.Errorf("told %v", a.dos)
+				t.Errorf("operations %v", a.dos)
 			}
 		})
 	}
-	t.Run("the mirror passes on what it has heard", func(t *testing.T) {
+	t.Run("the mirror relays the request", func(t *testing.T) {
 		for ask, want := range map[hold.Order]hold.Epoch{hold.OrderRelease: 1, hold.OrderWithhold: 1, hold.OrderHandOver: 0, hold.OrderUnmanage: 0} {
 			a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
 			a.step(hold.Tick{}) // first contact
@@ -395,7 +395,7 @@ func TestPartnerReleased(t *testing.T) {
 	a.witnessResponds(newEpoch("a"))
 	a.partnerRequests(func(s *hold.PartnerMessage) { s.Released, s.ReleasedEverything = 3, false })
 	if r := a.report(); r.PartnerReleased != 3 || r.PartnerReleasedEverything {
-		t.Errorf("report %+v: the mirror of epoch 3 has not everything", r)
+		t.Errorf("report %+v: the mirror of epoch 3 may lack commits", r)
 	}
 	a.partnerRequests(func(s *hold.PartnerMessage) { s.Released, s.ReleasedEverything = 3, true })
 	if r := a.report(); !r.PartnerReleasedEverything {

@@ -16,7 +16,7 @@ func TestHandingOver(t *testing.T) {
 	}
 	a.witnessResponds(withOrder(hold.OrderHandOver))
 	if s := status(); a.do.Op != hold.OpHandOver || !s.Serving || !s.HandingOver {
-		t.Errorf("told %v; %+v", a.dos, s)
+		t.Errorf("operations %v; %+v", a.dos, s)
 	}
 	a.finishOp()
 	if s := status(); s.Serving || s.HandingOver || a.disk.Released != 1 {

@@ -10,7 +10,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// failRepeatedly lets a follow fail again and again, each time after it took so long, and returns the waits between.
+// failRepeatedly fails each follow operation after the given time, and returns the delays between attempts.
 func (a *agent) failRepeatedly(n int, from time.Duration, took time.Duration, why func(n int) string) (waits []int, at time.Duration) {
 	a.t.Helper()
 	at = from
@@ -71,7 +71,7 @@ func TestBackOff(t *testing.T) {
 		got, _ := a.failRepeatedly(2, at+6*time.Second, 30*time.Second, same)
 		want(t, got, 2, 4)
 	})
-	t.Run("it is told, every time", func(t *testing.T) {
+	t.Run("every failure is reported", func(t *testing.T) {
 		a := follower(t)
 		a.failRepeatedly(2, lease, 30*time.Second, same)
 		got := a.report().Complaint

@@ -74,7 +74,7 @@ func TestSnapshotOfALostSession(t *testing.T) {
 	}{
 		{"terminal closed", "", hangUp, "", exitInterrupted},
 		{"terminal closed, with nohup", "trap '' HUP;", hangUp, "halfhalf", exitDone},
-		{"nobody reads what it says", "", func(_ *testing.T, _ *os.Process, stderr io.Closer) {
+		{"output pipe closed", "", func(_ *testing.T, _ *os.Process, stderr io.Closer) {
 			_ = stderr.Close()
 			time.Sleep(progressDelay + time.Second) // wait for progress output
 		}, "halfhalf", exitDone},

@@ -41,7 +41,7 @@ func TestCreateReportsUnknownHost(t *testing.T) {
 		c.Fail("GetPair", errNoLeader)
 		c.expect("pair create sales --host db1=mian --host bd2", exitDone, "its agent is connected")
 		if c.took > 3*time.Second {
-			t.Errorf("took %v to say what is done", c.took)
+			t.Errorf("took %v to report the result", c.took)
 		}
 	})
 }
@@ -64,7 +64,7 @@ func TestExplainReportsUnknownHost(t *testing.T) {
 		c.expect("pair explain sales", exitDone, "never heard of bd2", "Did you mean")
 		c.Say("ExplainPair", &witnessv1.ExplainPairResponse{Pair: nodetest.Pair("sales")})
 		if c.run("pair explain sales"); strings.Contains(c.out.String(), "instance") {
-			t.Errorf("of hosts that have announced themselves there is nothing to say:\n%s", c.out)
+			t.Errorf("unexpected note about hosts that have announced themselves:\n%s", c.out)
 		}
 	})
 }

@@ -44,7 +44,7 @@ func (o certFixture) mustRun(line string) string {
 	return out
 }
 
-// mustFail expects an exit code of failure, and a text.
+// mustFail expects a failure with the given text.
 func (o certFixture) mustFail(line, want string) {
 	o.t.Helper()
 	if code, out := o.run(line); code == exitDone || !strings.Contains(out, want) {
@@ -105,7 +105,7 @@ func (o certFixture) newMachine(kind identity.Kind, name, made string) *machine 
 	return m
 }
 
-// copyFiles is scp to the machine.
+// copyFiles simulates scp to the machine.
 func (m *machine) copyFiles(from string, names ...string) {
 	m.t.Helper()
 	for _, name := range names {
@@ -182,7 +182,7 @@ func TestChangeOfAuthority(t *testing.T) {
 	host.copyFiles("new/hosts/db1", certs.CAFile)
 	works("3, the host")
 	if _, _, err := connect(t, left.Keeper, node.Keeper); err == nil {
-		t.Error("a certificate of the old CA is still good")
+		t.Error("a certificate from the old CA is still accepted")
 	}
 	o.mustFail("init --witness garden --dir @other --trust @old/ca.crt", "belongs to witness house")
 }
@@ -286,14 +286,14 @@ func TestRevokedIsNamed(t *testing.T) {
 	}
 	o.writeFile("gone.crt", o.readFile("ca/users/ann/tls-"+list[0].Serial+".crt"))
 	if out := o.mustRun("show --dir @ca @gone.crt @ca/users/ann/tls.crt"); strings.Count(out, "revoked") != 1 {
-		t.Errorf("of a revoked certificate and its successor is shown:\n%s", out)
+		t.Errorf("output for a revoked certificate and its successor:\n%s", out)
 	}
 	if out := o.mustRun("show --dir @nothing @gone.crt"); strings.Contains(out, "revoked") {
-		t.Errorf("revoked by no list that is known:\n%s", out)
+		t.Errorf("shown as revoked without a revocation list:\n%s", out)
 	}
 	o.writeFile("revoked.crl", o.readFile("ca/revoked.crl"))
 	if out := o.mustRun("show --dir @nothing @gone.crt"); !strings.Contains(out, "revoked") {
-		t.Errorf("the list beside a certificate is not looked at:\n%s", out)
+		t.Errorf("the revocation list next to a certificate is ignored:\n%s", out)
 	}
 }
 
@@ -308,11 +308,11 @@ func TestShowAllOfAFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(list) != 3 || list[0].Authority == list[1].Authority || list[1].Authority != list[2].Authority {
-		t.Fatalf("shown are %+v", list)
+		t.Fatalf("got %+v", list)
 	}
 	if out := o.mustRun("show @new/ca.crt"); strings.Count(out, "authority witness house") != 2 ||
 		!strings.Contains(out, list[1].Authority[:keyDigits]) {
-		t.Errorf("shown is\n%s", out)
+		t.Errorf("got\n%s", out)
 	}
 	o.writeFile("cut", o.readFile("new/ca.crt")[:1000])
 	o.mustFail("show @cut", "not a complete PEM")

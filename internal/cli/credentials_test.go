@@ -108,7 +108,7 @@ func TestUserCertificateExpiry(t *testing.T) {
 		told := strings.Count(errs.String(), "your certificate expires in ")
 		how := strings.Count(errs.String(), "certs user ann --role operator --label team=payroll --renew")
 		if told != tt.want || how != tt.want || strings.Contains(out.String(), "expires") {
-			t.Errorf("after %v of 252 hours told %d times, want %d:\n%s%s", tt.age, told, tt.want, &out, &errs)
+			t.Errorf("after %v of 252 hours warned %d times, want %d:\n%s%s", tt.age, told, tt.want, &out, &errs)
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// drainOf is a drain of db7 with a step in each of these states.
+// drainOf returns a drain of db7 with a step in each of these states.
 func drainOf(states ...witnessv1.CampaignState) *witnessv1.Campaign {
 	c := &witnessv1.Campaign{Id: "drain-k3x", Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN, Title: "drain of db7",
 		Hosts: []string{"db7"}, AtOnce: 4, By: "ann"}

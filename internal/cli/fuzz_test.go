@@ -39,12 +39,12 @@ func FuzzSettings(f *testing.F) {
 		if err != nil {
 			var into settings
 			if inText := yaml.Unmarshal(raw, &into) != nil; inText && !position.MatchString(err.Error()) {
-				t.Fatalf("refused without saying where: %v", err)
+				t.Fatalf("error without a position: %v", err)
 			}
 			return
 		}
 		if s.Timeout <= 0 || !slices.Contains([]string{outputTable, outputJSON, outputYAML}, s.Output) || len(s.Endpoints) == 0 {
-			t.Fatalf("took %+v", s)
+			t.Fatalf("accepted %+v", s)
 		}
 		set, err := client.New(client.Config{Endpoints: s.Endpoints, Credentials: insecure.NewCredentials()})
 		if err != nil {

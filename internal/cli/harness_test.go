@@ -75,7 +75,7 @@ func splitArgs(line string) []string {
 	return list
 }
 
-// expect runs a command line and looks for an exit code, and for texts on stdout or stderr.
+// expect runs a command line and checks its exit code, and that stdout or stderr contains the texts.
 func (c *harness) expect(line string, code int, texts ...string) {
 	c.t.Helper()
 	if got := c.run(line); got != code {
@@ -116,7 +116,7 @@ func (c *harness) allOutput() string {
 	return c.out.String() + "--- stderr\n" + c.err.String()
 }
 
-// lastRequest is the newest request of a method.
+// lastRequest returns the latest request to a method.
 func (c *harness) lastRequest(method string) proto.Message {
 	c.t.Helper()
 	calls := c.Calls(method)

@@ -10,7 +10,7 @@ import (
 	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
 )
 
-// TestHelpFits: no line of a description or of a flag's is longer than a terminal is wide.
+// TestHelpFits: no line of a command's or flag's description is wider than a terminal.
 func TestHelpFits(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		c.useTerminal("")

@@ -182,7 +182,7 @@ func TestNodes(t *testing.T) {
 	})
 }
 
-// TestNodeAddedTwice: a node that is there does not get another's addresses by mistake.
+// TestNodeAddedTwice: an existing node does not get another node's addresses by mistake.
 func TestNodeAddedTwice(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		s := witnessStatus("w1", "w1")
@@ -192,7 +192,7 @@ func TestNodeAddedTwice(t *testing.T) {
 		c.expect("node add w2 --raft w4:7400 --api w4:7401", exitUsage,
 			"w2 is already a member of the witness, with --raft w2:7400 --api w2:7401", "add --moved")
 		if len(c.Calls("AddNode")) != 0 {
-			t.Error("it was asked for")
+			t.Error("the request was sent")
 		}
 		c.expect("node add w2 --raft w2:7400 --api w2:7401", exitDone)
 		c.expect("node add w2 --raft w4:7400 --api w4:7401 --moved", exitDone)
@@ -246,7 +246,7 @@ func witnessStatus(node, leader string) *witnessv1.GetStatusResponse {
 	return &witnessv1.GetStatusResponse{Node: node, Leader: leader, Term: 7, At: nodetest.Ago(0), Ready: leader != ""}
 }
 
-// TestStatus: a node that is cut off is not believed if another knows of a leader.
+// TestStatus: a partitioned node's view is ignored if another node knows of a leader.
 func TestStatus(t *testing.T) {
 	tests := []struct {
 		name    string
@@ -422,7 +422,7 @@ func TestSnapshot(t *testing.T) {
 	if got := read(); got != "all of it" {
 		t.Errorf("got %q", got)
 	}
-	withHarness(t, func(c *harness) { // one node breaks off in the middle: the other begins again
+	withHarness(t, func(c *harness) { // one node fails midway, and the download restarts on another
 		c.Do("Snapshot", func(call nodetest.Call, send func(proto.Message) error) error {
 			if err := send(chunk("half")); err != nil || call.Node == "w1:7401" {
 				return errNoLeader

@@ -10,7 +10,8 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// TestCreateWaitUnknownHost: --wait gives a host that is just starting some seconds, and a misspelt one no more.
+// TestCreateWaitUnknownHost: --wait allows a starting host a few seconds, and waits no longer for a misspelled
+// one.
 func TestCreateWaitUnknownHost(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		c.Say("CreatePair", &witnessv1.CreatePairResponse{Created: true, Pair: nodetest.Pair("sales", withUnknownMirror)})

@@ -35,7 +35,7 @@ func TestDrill(t *testing.T) {
 		c.expect("pair drill sales --pull-plug", exitUsage, "--confirm db1")
 		c.expect("pair drill sales --pull-plug --confirm db2", exitUsage, "the primary is db1")
 		if calls := c.Calls("StartDrill"); len(calls) > 0 {
-			t.Errorf("begun without a word of confirmation: %v", calls)
+			t.Errorf("started without confirmation: %v", calls)
 		}
 		c.expect("pair drill sales --pull-plug --confirm db1 --reason quarter", exitDone, "drill-7", "db2 promoted", "as it went")
 		if q := c.lastRequest("StartDrill").(*witnessv1.StartDrillRequest); q.GetReason() != "quarter" || q.GetExpectedEpoch() != 7 ||
@@ -74,8 +74,8 @@ func TestDrillWindow(t *testing.T) {
 	})
 }
 
-// TestReportOfQuarter lists what was drilled against its targets, and what was not; a reason that would be a formula
-// stays a text.
+// TestReportOfQuarter: the report lists drilled pairs with their targets, and undrilled pairs. A reason that
+// looks like a spreadsheet formula is escaped.
 func TestReportOfQuarter(t *testing.T) {
 	moment := func(text string) *timestamppb.Timestamp {
 		at, err := time.Parse(time.RFC3339, text)

@@ -102,7 +102,7 @@ func TestWaitNeedsProof(t *testing.T) {
 	}
 }
 
-// TestCreateWaits: one command makes a pair and waits until it is armed, and programs get one document.
+// TestCreateWaits: one command creates a pair and waits until it is armed. JSON output is a single document.
 func TestCreateWaits(t *testing.T) {
 	for line, want := range map[string]struct {
 		code  int
@@ -130,7 +130,8 @@ func TestCreateWaits(t *testing.T) {
 	}
 }
 
-// TestWaitWithUnreachableWitness: a script must not take a witness that is gone for a pair that is not armed.
+// TestWaitWithUnreachableWitness: a script must be able to distinguish an unreachable witness from an unarmed
+// pair.
 func TestWaitWithUnreachableWitness(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		for _, node := range []string{"w1:7401", "w2:7401", "w3:7401"} {
@@ -151,14 +152,14 @@ func TestWitnessOfPair(t *testing.T) {
 		c.Say("GetPair", &witnessv1.GetPairResponse{Pair: nodetest.Pair("sales"), Witness: w})
 		c.expectGolden("show", "pair show sales")
 		if !c.lastRequest("GetPair").(*witnessv1.GetPairRequest).GetWitness() {
-			t.Error("the witness was not asked how it is")
+			t.Error("the witness's status was not requested")
 		}
 		c.expect("pair show sales -o json", exitDone, `"leader": "w1"`)
 		shown := c.out.String()
 		c.Say("GetStatus", w)
 		c.run("status")
 		if words := "2 of 3 voting nodes are up, 2 are needed: one more failure loses quorum"; !strings.Contains(c.out.String(), words) {
-			t.Errorf("status has other words than pair show:\n%s\n%s", c.out.String(), shown)
+			t.Errorf("status and pair show use different wording:\n%s\n%s", c.out.String(), shown)
 		}
 	})
 }

@@ -389,7 +389,7 @@ func TestProcedureWait(t *testing.T) {
 		c.expectGolden("procedure-wait", "procedure wait "+procedureID)
 		c.expect("procedure wait nonsense", exitRefused, "NO_SUCH_PROCEDURE")
 		if strings.Contains(c.allOutput(), "keeps running") {
-			t.Errorf("an unknown procedure goes on:\n%s", c.allOutput())
+			t.Errorf("an unknown procedure is reported as running:\n%s", c.allOutput())
 		}
 	})
 }
@@ -521,7 +521,7 @@ func TestAdopt(t *testing.T) {
 			c.useTerminal(typed)
 			c.expect("pair adopt sales", code, "db2 has reported no epoch file")
 			if code == exitDone && c.lastRequest("AdoptPair").(*witnessv1.AdoptPairRequest).GetHost() != "db2" {
-				t.Error("did not speak for db2")
+				t.Error("did not waive the epoch file of db2")
 			}
 		})
 	}

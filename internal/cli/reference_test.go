@@ -17,7 +17,7 @@ import (
 
 const reference = "../../docs/witnessctl.md"
 
-// commandTree is the command tree as it is when a command runs, with what cobra adds.
+// commandTree returns the command tree, including the commands that cobra adds at run time.
 func commandTree() *cobra.Command {
 	root := Command()
 	root.InitDefaultHelpCmd()
@@ -48,7 +48,7 @@ func TestReference(t *testing.T) {
 		return
 	}
 	if !nodetest.Updating() {
-		t.Fatalf("%s is not what the commands say: run go test ./internal/cli -run TestReference -update",
+		t.Fatalf("%s is out of date: run go test ./internal/cli -run TestReference -update",
 			filepath.Base(reference))
 	}
 	if err := os.WriteFile(reference, []byte(now), 0o644); err != nil {
@@ -192,7 +192,7 @@ func TestEveryCommand(t *testing.T) {
 			return
 		}
 		if strings.HasSuffix(cmd.Short, ".") || strings.ToLower(cmd.Short[:1]) != cmd.Short[:1] {
-			t.Errorf("%s: %q is to be a phrase", cmd.CommandPath(), cmd.Short)
+			t.Errorf("%s: %q must be a phrase", cmd.CommandPath(), cmd.Short)
 		}
 		if !strings.Contains(string(doc), cmd.CommandPath()) {
 			t.Errorf("%s is not in %s", cmd.CommandPath(), reference)
@@ -247,7 +247,7 @@ func TestCommandsNamed(t *testing.T) {
 	}
 }
 
-// TestExitCodes: no code and no word stands for two things.
+// TestExitCodes: exit codes and their names are unique.
 func TestExitCodes(t *testing.T) {
 	codes, words := map[int]bool{}, map[string]bool{}
 	for _, c := range exitCodes() {

@@ -55,7 +55,7 @@ func TestRefusals(t *testing.T) {
 				"  do:  see the log of node that answered, or try another node with --endpoint\n",
 		},
 		{
-			"what a terminal would obey", nodetest.Refusal(codes.FailedPrecondition, "X", "\x1b[2Jgone", ""), exitRefused,
+			"terminal escape sequence", nodetest.Refusal(codes.FailedPrecondition, "X", "\x1b[2Jgone", ""), exitRefused,
 			"refused: pair show sales\n  why: ?[2Jgone (X)\n  do:  see witnessctl pair explain sales\n",
 		},
 	}

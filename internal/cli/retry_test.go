@@ -22,7 +22,7 @@ func (c *harness) calledNodes(method string) []string {
 	return nodes
 }
 
-// TestNodesDown: a node that is down or frozen costs next to nothing, whichever was named first.
+// TestNodesDown: a dead or frozen node adds almost no delay, in any endpoint order.
 func TestNodesDown(t *testing.T) {
 	tests := []struct {
 		name string
@@ -65,7 +65,7 @@ func TestAllDown(t *testing.T) {
 	})
 }
 
-// TestNodeComesBack: a node that is started while we try is found.
+// TestNodeComesBack: a node that starts during the retries is found.
 func TestNodeComesBack(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		for _, a := range []string{"w1:7401", "w2:7401", "w3:7401"} {
@@ -104,7 +104,7 @@ func TestNoLeader(t *testing.T) {
 			t.Errorf("asked %v, want all three", got)
 		}
 		if text := c.err.String(); strings.Contains(text, "it is not known whether") {
-			t.Errorf("doubt where there is none:\n%s", text)
+			t.Errorf("wrongly reports an unknown outcome:\n%s", text)
 		}
 		if c.took > 10*time.Second {
 			t.Errorf("took %v", c.took)
@@ -112,7 +112,7 @@ func TestNoLeader(t *testing.T) {
 	})
 }
 
-// TestElection: a leader that is elected while we wait is waited for.
+// TestElection: a command waits for an election to finish.
 func TestElection(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		elected := time.Now().Add(600 * time.Millisecond)
@@ -150,7 +150,7 @@ func TestUnknownOutcome(t *testing.T) {
 		c.Do("ListPairs", waitThenFail(time.Hour, nil))
 		c.expect("pair list", exitUnreached, "did not answer in time")
 		if strings.Contains(c.err.String(), "it is not known") {
-			t.Errorf("doubt where there is none:\n%s", c.err)
+			t.Errorf("wrongly reports an unknown outcome:\n%s", c.err)
 		}
 	})
 	withHarness(t, func(c *harness) { // interrupted while no node responds

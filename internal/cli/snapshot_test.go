@@ -16,8 +16,8 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// TestSnapshotEncrypted: each recipient can read it, also after a node broke off in the middle, and nothing of the
-// plain state is in the file.
+// TestSnapshotEncrypted: each recipient can decrypt the file, even after a node failed midway, and it contains no
+// plaintext.
 func TestSnapshotEncrypted(t *testing.T) {
 	dir := t.TempDir()
 	name, list := filepath.Join(dir, "witness.snap.age"), filepath.Join(dir, "recipients")
@@ -98,7 +98,7 @@ func TestRecipients(t *testing.T) {
 		{"secret key", key.String(), "this is a secret key"},
 		{"secret key in a file", file("secret", "# public key: age1\n"+key.String()+"\n"), "this is a secret key"},
 		{"key of SSH", file("ssh", "ssh-ed25519 AAAAC3 ann@desk\n"), "SSH keys are not supported"},
-		{"kinds that do not go together",
+		{"incompatible recipient types",
 			file("both", key.Recipient().String()+"\n"+hybrid.Recipient().String()+"\n"), "--encrypt-to"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -57,7 +57,7 @@ func TestColors(t *testing.T) {
 	}
 }
 
-// TestWidth: lines fit a terminal, and a page where there is none; a text that does not fit goes on in the next line.
+// TestWidth: lines fit the terminal, or a page width without a terminal. Longer texts wrap.
 func TestWidth(t *testing.T) {
 	long := nodetest.Pair("sales", nodetest.Paused)
 	long.Pause.Reason = strings.Repeat("very ", 30) + "long"
@@ -86,7 +86,7 @@ func TestWidth(t *testing.T) {
 				for _, line := range []string{"pair list", "pair show sales", "events"} {
 					c.expect(line+" --no-color", exitDone)
 					if text := strings.Join(strings.Fields(c.out.String()), " "); !strings.Contains(text, long.GetPause().GetReason()) {
-						t.Errorf("%s: the reason is not whole:\n%s", line, c.out)
+						t.Errorf("%s: the reason is truncated:\n%s", line, c.out)
 					}
 					for line := range strings.Lines(c.out.String()) {
 						if n := len([]rune(strings.TrimRight(line, "\n"))); n > tt.width {
@@ -151,7 +151,7 @@ func TestWatchPipe(t *testing.T) {
 		c.interruptAfter(10 * time.Second)
 		c.expectGolden("watch-pipe", "pair watch")
 	})
-	withHarness(t, func(c *harness) { // of one pair, its removal is the end
+	withHarness(t, func(c *harness) { // a watch of one pair ends with its removal
 		c.scriptWatch()
 		c.expect("pair watch sales", exitDone, "sales: removed")
 	})
@@ -216,7 +216,7 @@ func TestWatchTerminal(t *testing.T) {
 		c.interruptAfter(20 * time.Second)
 		c.expect("pair watch", exitInterrupted)
 		if n := strings.Count(c.err.String(), "no update"); n != 1 {
-			t.Errorf("told %d times:\n%s", n, c.err)
+			t.Errorf("warned %d times:\n%s", n, c.err)
 		}
 	})
 	withHarness(t, func(c *harness) { // a single pair is shown as by pair show
@@ -227,7 +227,7 @@ func TestWatchTerminal(t *testing.T) {
 	})
 }
 
-// TestInsecureScreens: no screen of a run without TLS is without the warning.
+// TestInsecureScreens: without TLS, every screen shows the warning.
 func TestInsecureScreens(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		c.scriptWatch()

@@ -11,7 +11,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// TestTokenRightAfterInit: a new witness refuses for a moment, one with an old node for good.
+// TestTokenRightAfterInit: a new witness refuses tokens briefly; a witness with an older node keeps refusing them.
 func TestTokenRightAfterInit(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		behind := nodetest.Refusal(codes.FailedPrecondition, "NODE_BEHIND", "not every node knows tokens", "")

@@ -15,7 +15,7 @@ func TestTextMustBeUTF8(t *testing.T) {
 	})
 }
 
-// TestReportHasOutages: what really failed is in the report beside the drills, with or without figures.
+// TestReportHasOutages: the report lists real failures as well as drills, with or without measurements.
 func TestReportHasOutages(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		event := func(kind, procedure, cause, request string) *witnessv1.Event {

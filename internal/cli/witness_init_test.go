@@ -26,7 +26,7 @@ func (o certFixture) runInit(line string) (int, string) {
 	return execute(o.t.Context(), s, splitArgs("witness init --dir "+o.dir+"/ca "+line)), out.String()
 }
 
-// mustInit expects success, and counts the files by what became of them.
+// mustInit expects success, and counts the files by result.
 func (o certFixture) mustInit(line string) map[string]int {
 	o.t.Helper()
 	code, out := o.runInit(line + " -o json")

@@ -75,7 +75,7 @@ func (b *browser) sendRequest(method, path string, form url.Values, change ...fu
 	return w
 }
 
-// expectPage asks for a page and looks for texts in it.
+// expectPage requests a page and checks that it contains the texts.
 func (b *browser) expectPage(path string, texts ...string) string {
 	b.t.Helper()
 	w := b.sendRequest(http.MethodGet, path, nil)
@@ -91,7 +91,7 @@ func (b *browser) expectPage(path string, texts ...string) string {
 	return page
 }
 
-// failedOverPair is a pair that has failed over two minutes ago.
+// failedOverPair returns a pair that failed over two minutes ago.
 func failedOverPair() *witnessv1.Pair {
 	return nodetest.Pair("till", nodetest.At("db7", "db8", 1), func(p *witnessv1.Pair) { p.Cost.At = nodetest.Ago(2 * time.Minute) })
 }
@@ -123,12 +123,12 @@ func TestScreens(t *testing.T) {
 			t.Errorf("an unknown pair: status %d", w.Code)
 		}
 		if w := b.sendRequest(http.MethodPost, "/pairs/till/pause", nil); w.Code == http.StatusSeeOther || len(b.Calls("Pause")) > 0 {
-			t.Errorf("a console that only shows has paused a pair: %d", w.Code)
+			t.Errorf("a read-only console paused a pair: %d", w.Code)
 		}
 	})
 }
 
-// TestText: what agents, hosts and people have written stays text.
+// TestText: text from agents, hosts and users is escaped.
 func TestText(t *testing.T) {
 	const bad = `"><script>alert(1)</script><a href="javascript:alert(2)">`
 	p := nodetest.Pair("till", nodetest.Paused, func(p *witnessv1.Pair) {
@@ -213,13 +213,13 @@ func TestGuard(t *testing.T) {
 	})
 }
 
-// TestSwitchover: first what would happen, then the change; and why not, if the witness refuses.
+// TestSwitchover: the console shows a dry run before the change, and the reason for a refusal.
 func TestSwitchover(t *testing.T) {
 	busy := nodetest.Pair("busy", nodetest.UnderWay(witnessv1.ProcedureKind_PROCEDURE_KIND_RESTART, 1))
 	withBrowser(t, console.Options{By: "ann"}, []*witnessv1.Pair{failedOverPair(), busy}, func(b *browser) {
 		page := b.expectPage("/pairs/till/switchover", "could db8 take over by a switchover now?", "Switch over now")
 		if text := b.expectPage("/pairs/busy/switchover", "The witness would refuse it now"); strings.Contains(text, "<form") {
-			t.Error("what the witness would refuse can be asked for")
+			t.Error("the form offers a change that the witness would refuse")
 		}
 		token := regexp.MustCompile(`name="token" value="([^"]+)"`).FindStringSubmatch(page)[1]
 		form := url.Values{"token": {token}, "epoch": {"7"}, "target": {"db8"}}
@@ -297,7 +297,7 @@ func TestChanges(t *testing.T) {
 		b.Start("w2:7401")
 		time.Sleep(5 * time.Second)
 		if page := b.expectPage("/", "1 pair of 101 down"); strings.Contains(page, "the data is stale") {
-			t.Error("it goes on, and the page does not say so")
+			t.Error("updates have resumed, but the page is still marked stale")
 		}
 	})
 }
@@ -345,7 +345,7 @@ func TestIdle(t *testing.T) {
 			t.Error("an idle console sends requests")
 		}
 		if page := b.expectPage("/", "Nothing is down"); strings.Contains(page, "the data is stale") {
-			t.Error("the first page after a while is old")
+			t.Error("the first page after an idle period is stale")
 		}
 	})
 }
@@ -410,7 +410,7 @@ func TestCampaigns(t *testing.T) {
 		answers(b)
 		for _, path := range []string{"/campaigns", "/campaigns/drain-k3x", "/hosts/db7", "/pairs/crm", "/pairs/till"} {
 			if page := b.expectPage(path); strings.Contains(page, `class="button"`) {
-				t.Errorf("%s: a console that only shows has buttons:\n%s", path, page)
+				t.Errorf("%s: a read-only console has buttons:\n%s", path, page)
 			}
 		}
 		for _, path := range []string{"/hosts/db7/drain", "/pairs/till/drill", "/campaigns/drain-k3x/stop"} {

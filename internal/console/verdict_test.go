@@ -15,7 +15,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// expectNoGreen looks for texts on a page, which must have nothing in green.
+// expectNoGreen checks that a page contains the texts and shows nothing in green.
 func (b *browser) expectNoGreen(path string, texts ...string) {
 	b.t.Helper()
 	if page := b.expectPage(path, texts...); strings.Contains(page, `good"`) || strings.Contains(page, "good.svg") {
@@ -138,7 +138,8 @@ func (b *browser) answerSlowly(delay time.Duration) {
 	})
 }
 
-// TestPageAsTheConsoleGoesIdle: the request that the console cancels then is not taken for a witness without a status.
+// TestPageAsTheConsoleGoesIdle: a request that the console cancels as it goes idle is not shown as a missing
+// status.
 func TestPageAsTheConsoleGoesIdle(t *testing.T) {
 	withBrowser(t, console.Options{}, []*witnessv1.Pair{failedOverPair()}, func(b *browser) {
 		b.answerSlowly(700 * time.Millisecond) // the fifth request lasts from 10.8 s to 11.5 s

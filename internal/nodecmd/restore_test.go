@@ -14,7 +14,7 @@ import (
 	"filippo.io/age/armor"
 )
 
-// aBackup is one of those that every release must be able to read.
+// aBackup is a golden backup that every release must be able to read.
 const aBackup = "../../witnessd/testdata/v2/backup.bin"
 
 // TestRestore: an encrypted backup is restored with the matching key. A missing or wrong key is reported, and

@@ -8,7 +8,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// TestChangesAreShownOnce: an audit record stays unless an event that was shown tells of the same change.
+// TestChangesAreShownOnce: an audit record is shown unless a displayed event describes the same change.
 func TestChangesAreShownOnce(t *testing.T) {
 	audit := func(call, outcome string, basedOn, revision uint64) *witnessv1.Event {
 		return &witnessv1.Event{Kind: "CHANGE", Pair: "p", Call: call, Outcome: outcome, BasedOn: basedOn,

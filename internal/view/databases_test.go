@@ -12,7 +12,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// lyncPool is a pair with the databases of a Lync pool, one of them gone astray.
+// lyncPool returns a pair with the databases of a Lync pool, one of which is out of step with the others.
 func lyncPool(changes ...func(*witnessv1.Pair)) *witnessv1.Pair {
 	databases := func(role, status string) []*witnessv1.DatabaseState {
 		var list []*witnessv1.DatabaseState

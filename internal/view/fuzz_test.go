@@ -37,7 +37,7 @@ func FuzzProcedure(f *testing.F) {
 	f.Fuzz(func(t *testing.T, body []byte) {
 		p := &witnessv1.Procedure{}
 		if proto.Unmarshal(body, p) == nil && view.Kind(p.GetKind()) == "" {
-			t.Fatalf("%v has no word", p.GetKind())
+			t.Fatalf("%v has no description", p.GetKind())
 		}
 	})
 }

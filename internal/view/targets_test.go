@@ -36,7 +36,7 @@ func TestTargets(t *testing.T) {
 	}
 }
 
-// TestLost: what a forced failover has lost, with what is not known of it.
+// TestLost checks how a forced failover's data loss is shown, including unknown amounts.
 func TestLost(t *testing.T) {
 	for want, c := range map[string]*witnessv1.Cost{
 		"nothing lost":                       {},

@@ -37,7 +37,7 @@ func withWritesBlocked(p *witnessv1.Pair) {
 	r.Engine.Running, r.Engine.Role = false, "none"
 }
 
-// pairsInEveryState is a pair in each state.
+// pairsInEveryState returns a pair in each state.
 func pairsInEveryState() []*witnessv1.Pair {
 	return []*witnessv1.Pair{
 		nodetest.Pair("accounts"),
@@ -94,7 +94,7 @@ func TestStateOf(t *testing.T) {
 	}
 }
 
-// TestTwoPrimaries: a report that was sent before the epoch changed is no second primary.
+// TestTwoPrimaries: a report from before the epoch changed does not count as a second primary.
 func TestTwoPrimaries(t *testing.T) {
 	p := nodetest.Pair("sales", mirrorServes)
 	p.EpochChanged = nodetest.Ago(time.Second)
@@ -134,7 +134,7 @@ func TestList(t *testing.T) {
 	}
 }
 
-// TestListFits: whatever the width, no line of a list is longer.
+// TestListFits: no line of a list exceeds the given width.
 func TestListFits(t *testing.T) {
 	for width := 76; width < 200; width++ {
 		for line := range strings.Lines(plain(width).List(pairsInEveryState(), nil)) {
@@ -325,7 +325,7 @@ func TestProcedure(t *testing.T) {
 		AsOf: nodetest.AsOf(), Procedure: old, Outcome: &witnessv1.Outcome{Procedure: old, Done: true}}))
 }
 
-// TestSteps: every step of the schema has words, also if the witness gives none.
+// TestSteps: every step in the schema has a description, even if the witness sends none.
 func TestSteps(t *testing.T) {
 	for n := range witnessv1.ProcedureStep_name {
 		if n == 0 {

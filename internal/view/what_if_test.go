@@ -19,7 +19,7 @@ const (
 	serves  = witnessv1.Fate_FATE_SERVES
 )
 
-// TestWhatIf: what stays down comes first, and of thousands of pairs a screen is shown.
+// TestWhatIf: pairs that stay down come first, and thousands of pairs are cut to one screen.
 func TestWhatIf(t *testing.T) {
 	m := &witnessv1.ListPredictionsResponse{
 		AsOf: nodetest.AsOf(), Hosts: []string{"db1", "db3"}, Nodes: []string{"w3"}, VotersLeft: 2, VotersNeeded: 2,

@@ -30,8 +30,8 @@ func (s *state) cloneIncumbent(x side) bool {
 	return s.hosts[x].state.Report(s.hostNow()).Established
 }
 
-// isRecognizable reports whether the witness and the partner can both know that the original runs. If they cannot, a
-// clone is the same to them as a reboot, and docs/reference/guarantees.md promises nothing.
+// isRecognizable reports whether the witness and the partner can both know that the original runs. Otherwise they
+// cannot distinguish a clone from a reboot, and docs/reference/guarantees.md promises nothing.
 func (s *state) isRecognizable(x side) bool {
 	runs := func(x side) bool { return s.hosts[x].alive && !s.hosts[x].frozen && s.hosts[x].managed }
 	witnessed := func(x side) bool { return runs(x) && s.cuts&(toWitness(x)|fromWitness(x)) == 0 }
@@ -39,7 +39,7 @@ func (s *state) isRecognizable(x side) bool {
 	if s.leader == nil {
 		return linked || !runs(x.other())
 	}
-	// A partner that has just rebooted is a newcomer itself, whom the witness does not listen to yet.
+	// A partner that has just rebooted is a new incarnation itself, which the witness does not accept yet.
 	partner := s.partner(x)
 	accepted := partner.boots == 0 || partner.state.Report(s.hostNow()).Established
 	return witnessed(x) || linked && witnessed(x.other()) && accepted

@@ -38,7 +38,7 @@ func TestSteadyState(t *testing.T) {
 	}
 	s.mutableHost(b).file.Released = 1
 	if e.fingerprint(s) == first {
-		t.Error("another epoch file is not told from the first")
+		t.Error("a different epoch file has the same fingerprint")
 	}
 }
 
@@ -104,7 +104,7 @@ func TestFieldsExist(t *testing.T) {
 			t.Errorf("there is no field %s", name)
 		}
 		if ignoredFields[name] {
-			t.Errorf("%s both counts and does not", name)
+			t.Errorf("%s is both encoded and ignored", name)
 		}
 	}
 }

@@ -25,8 +25,8 @@ type agent struct {
 	start   int
 	offset  hold.Instant
 	rate    float64
-	// kernel means that the fence is independent of the agent (docs/reference/fencing.md, level kernel): it keeps the port of a
-	// database that may well run behind it. Without it, the agent kills the database.
+	// kernel means that the fence is independent of the agent (docs/reference/fencing.md, level kernel): it blocks
+	// the port, and the database may keep running. Otherwise the agent kills the database.
 	kernel bool
 
 	parts         []*host
@@ -34,13 +34,13 @@ type agent struct {
 	startName     string
 	linkAddress   string
 	schedule      reporting.Schedule[hold.Instant]
-	namedInterval time.Duration // as the witness named it last
+	namedInterval time.Duration // as last announced by the witness
 	muted         bool          // the last answer withheld a pair
 	lastBeat      time.Duration
 	lastLink      time.Duration
 	due           bool // a heartbeat was asked for
 	dueLink       bool
-	program       struct { // the last one that it ran for a campaign
+	program       struct { // the last script that it ran for a campaign
 		of    string
 		start int
 		ends  time.Duration
@@ -74,7 +74,7 @@ func (a *agent) boot() {
 	a.observeLoop(a.start)
 }
 
-// killAgent ends the agent and leaves its databases alone.
+// killAgent kills the agent and leaves its databases running.
 func (a *agent) killAgent() {
 	for _, h := range a.parts {
 		h.cancelOp()
@@ -84,7 +84,7 @@ func (a *agent) killAgent() {
 	a.e.logf("agent of %s killed", a.name)
 }
 
-// powerOff ends everything on the host.
+// powerOff kills everything on the host.
 func (a *agent) powerOff() {
 	a.killAgent()
 	for _, h := range a.parts {
@@ -143,7 +143,7 @@ func (a *agent) tickLoop(start int) {
 	a.e.after(durationOr(a.e.ticks, tick), func() { a.tickLoop(start) })
 }
 
-// heartbeatInterval is the shortest heartbeat of its pairs.
+// heartbeatInterval returns the shortest heartbeat interval of the agent's pairs.
 func (a *agent) heartbeatInterval() time.Duration {
 	shortest := time.Duration(0)
 	for _, h := range a.parts {
@@ -167,7 +167,7 @@ func (a *agent) reportDue() bool {
 	return a.now() >= a.schedule.Next(a.cadence())
 }
 
-// cadence is how often it must report to the witness now.
+// cadence returns how often the agent must currently report to the witness.
 func (a *agent) cadence() (c reporting.Cadence) {
 	for _, h := range a.parts {
 		if t := h.state.File.Timing; h.managed && t.Heartbeat > 0 {
@@ -178,7 +178,7 @@ func (a *agent) cadence() (c reporting.Cadence) {
 	return cmp.Or(c, reporting.Unpaired().Cadence(a.namedInterval, a.muted))
 }
 
-// stateChanged reports whether there is news since the last heartbeat.
+// stateChanged reports whether anything has changed since the last heartbeat.
 func (a *agent) stateChanged() bool {
 	return slices.ContainsFunc(a.parts, func(h *host) bool {
 		report := h.report()
@@ -186,7 +186,7 @@ func (a *agent) stateChanged() bool {
 	})
 }
 
-// leaderChanged is the nudge that the nodes broadcast after an election.
+// leaderChanged delivers the nudge that the nodes broadcast after an election.
 func (a *agent) leaderChanged() {
 	if !a.isScripted() && !a.schedule.Relaxed() {
 		a.scheduleHeartbeat()
@@ -249,7 +249,7 @@ type partnerMessage struct {
 	msg hold.PartnerMessage
 }
 
-// beatPartners sends each partner host what concerns the pairs shared with it.
+// beatPartners sends each partner host a heartbeat for the pairs that they share.
 func (a *agent) beatPartners() {
 	if !a.alive || a.frozen {
 		return

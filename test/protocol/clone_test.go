@@ -25,13 +25,13 @@ func (a *agent) bootClone() *agent {
 	return c
 }
 
-// foundOut reports whether a copy knows of all its pairs that it is one.
+// knowsItIsCopy reports whether a copy has detected, for all of its pairs, that it is a copy.
 func (a *agent) foundOut() bool {
 	return !slices.ContainsFunc(a.parts, func(h *host) bool { return !h.file.Duplicate })
 }
 
-// isRecognizable reports whether the witness and every partner that runs have lately answered the original. If they have
-// not, a copy is the same to them as a reboot, and docs/reference/guarantees.md promises nothing.
+// isRecognizable reports whether the witness and every running partner have recently answered the original.
+// Otherwise they cannot distinguish a copy from a reboot, and docs/reference/guarantees.md promises nothing.
 func (a *agent) isRecognizable() bool {
 	e := a.e
 	for _, h := range a.parts {
@@ -50,8 +50,8 @@ func (a *agent) isRecognizable() bool {
 	return true
 }
 
-// cloneHost runs a copy of a host for a while, and reboots it once. A copy that has not been found out is switched off
-// as soon as it cannot be recognized; one that has must stay fenced whatever happens.
+// cloneHost runs a copy of a host for a while, and reboots it once. An undetected copy is switched off as soon as
+// detection becomes impossible. A detected copy must always stay fenced.
 func cloneHost(s *schedule, r *rand.Rand) fault {
 	a, length := s.anyAgent(r), randomMillis(r, 1000, 20_000)
 	return fault{what: fmt.Sprintf("a copy of %s runs for %v", a.name, length), do: func(s *schedule) {
@@ -77,7 +77,7 @@ func cloneHost(s *schedule, r *rand.Rand) fault {
 	}}
 }
 
-// checkCopies looks for a copy of a host that clients can write to beside another primary.
+// checkCopies checks that no copy of a host accepts writes while another primary does.
 func (w *world) checkCopies(open int) {
 	for _, c := range w.copies {
 		if c.db.isOpen() && open > 0 {

@@ -12,7 +12,7 @@ import (
 // one has: it can hang, lag as a mirror, lose its data, and be interrupted half way through a clone.
 type database struct {
 	h       *host
-	data    bool // there is a whole copy; false: nothing, or a clone that did not finish
+	data    bool // the data is complete; false: no data, or an unfinished clone
 	system  string
 	running bool
 	primary bool
@@ -25,8 +25,8 @@ type database struct {
 
 	following bool
 	upstream  string
-	stalled   time.Duration // as a mirror it takes nothing in until then
-	draining  bool          // hands over: takes no new writes
+	stalled   time.Duration // as a mirror it receives nothing until then
+	draining  bool          // handing over: accepts no new writes
 	hung      bool          // neither answers nor commits
 	opened    bool          // clients have written since it became the primary
 	refuses   bool          // rejects its agent's login but serves clients
@@ -37,7 +37,7 @@ type database struct {
 	strict bool
 }
 
-// attachedMirror is the copy that receives this primary's changes right now; nil if none does.
+// attachedMirror returns the copy that is receiving this primary's changes, or nil.
 func (d *database) attachedMirror() *database {
 	p := d.h.w.hosts[d.peer]
 	if p == nil || !d.running || !d.primary || d.hung || d.h.w.linkCut(d.h.name, d.peer) {
@@ -50,8 +50,8 @@ func (d *database) attachedMirror() *database {
 	return m
 }
 
-// partOf reports whether this log is the beginning of the other: an id is written on one host only, so the last
-// one tells.
+// isPrefixOf reports whether this log is a prefix of the other. Each id is written on one host only, so comparing
+// the last id is enough.
 func (d *database) partOf(other *database) bool {
 	n := len(d.log)
 	return n <= len(other.log) && (n == 0 || d.log[n-1] == other.log[n-1])
@@ -116,7 +116,7 @@ func (d *database) write() {
 	d.flush()
 }
 
-// flush sends the log to the mirror and acknowledges what may be.
+// flush sends the log to the mirror and acknowledges the writes that need not wait any longer.
 func (d *database) flush() {
 	if !d.running || !d.primary || d.hung {
 		return
@@ -127,7 +127,7 @@ func (d *database) flush() {
 		d.held, d.h.w.aloneAt = false, d.h.w.now
 	}
 	if m != nil && d.h.w.now >= m.stalled {
-		m.log = slices.Clip(d.log) // shares memory; an append of either copies or goes beyond
+		m.log = slices.Clip(d.log) // shares memory; an append to either reallocates or writes past the other's end
 	}
 	switch {
 	case !d.isOpen():
@@ -144,21 +144,21 @@ func (d *database) flush() {
 	d.done = n
 }
 
-// kill ends the process; what is in the log stays.
+// kill kills the process and keeps the log.
 func (d *database) kill() {
 	d.running, d.primary, d.following, d.held, d.draining, d.hung = false, false, false, true, false, false
 	d.done = len(d.log)
 	d.run++
 }
 
-// wipe ends the process and loses its data.
+// wipe kills the process and deletes its data.
 func (d *database) wipe() {
 	d.kill()
 	d.log, d.done, d.data = nil, 0, false
 	d.h.w.logf("data of %s wiped", d.h.name)
 }
 
-// opBlocked reports whether an operation cannot end yet, as a call to a real engine would not return.
+// opBlocked reports whether an operation cannot finish yet, like a call to a real engine that does not return.
 func (d *database) opBlocked(op hold.Op, peer string) bool {
 	switch op {
 	case hold.OpHold, hold.OpReleaseCommits, hold.OpPromote:
@@ -176,7 +176,7 @@ func (d *database) opBlocked(op hold.Op, peer string) bool {
 	}
 }
 
-// beginOp is what an operation does before its effect: a clone or a rewind makes the copy unusable meanwhile.
+// beginOp starts an operation. A clone or a rewind makes the copy unusable until it finishes.
 func (d *database) beginOp(op hold.Op, peer string) {
 	p := d.h.w.hosts[peer]
 	if op != hold.OpFollow || p == nil || !d.canReach(p) || d.isForeign(p.db) || d.data && d.partOf(p.db) {
@@ -192,7 +192,7 @@ func (d *database) canReach(p *host) bool {
 
 func (d *database) isForeign(other *database) bool { return d.data && d.system != other.system }
 
-// carryOut is the effect of an operation.
+// executeOp applies the effect of an operation.
 func (d *database) carryOut(op hold.Op, peer string, alone bool) (failure string, everything, foreign bool) {
 	p := d.h.w.hosts[peer]
 	if d.refuses && (op == hold.OpFollow || op == hold.OpPromote || op == hold.OpHold) {

@@ -28,7 +28,7 @@ func TestSafeDrains(t *testing.T) {
 			}
 		})
 	}), func(o Outcome) string {
-		return fmt.Sprintf("this one: go test ./test/protocol -run SafeDrains -v -seed %d", o.Seed)
+		return fmt.Sprintf("replay: go test ./test/protocol -run SafeDrains -v -seed %d", o.Seed)
 	})
 	t.Logf("%d drains were safe, %d were not", safe.Load(), refused.Load())
 	if *seed == 0 && min(safe.Load(), refused.Load()) == 0 {
@@ -50,7 +50,7 @@ func (s *schedule) drainAndLose(a *agent, r *rand.Rand) bool {
 	}
 	host := pair.HostID(a.name)
 	s.fleet.startCampaign(campaign.Order{Kind: campaign.Drain, Hosts: []pair.HostID{host}, AtOnce: 2})
-	// A drain that waits for a lost host takes minutes to give up, and has not said "safe" by then.
+	// A drain that waits for a lost host takes minutes to give up, and does not report "safe" meanwhile.
 	for end := s.now + 20*time.Second; s.fleet.ended == 0 && s.now < end; {
 		s.run(10 * time.Millisecond)
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestEngineTrouble is about databases that hang, fail, lag and lose their data.
+// TestEngineTrouble covers databases that hang, fail, lag and lose their data.
 func TestEngineTrouble(t *testing.T) {
 	runScenarios(t, []scenario{
 		{"database hangs: failed over", func(t *testing.T, w *world) {
@@ -61,17 +61,17 @@ func TestEngineTrouble(t *testing.T) {
 			delete(w.hosts["b"].fail, hold.OpPromote)
 			w.armedAgain(t)
 		}},
-		{"commits are let go slowly while the mirror catches up: not armed before they are held again",
+		{"commits are released slowly while the mirror catches up: not armed before they are held again",
 			func(t *testing.T, w *world) {
-				// The mirror is attached but confirms nothing, so the primary exposes and begins to let commits go, which
-				// takes a while; in that while the mirror confirms everything.
+				// The mirror is attached but confirms nothing, so the primary exposes and starts to release commits.
+				// While that is in progress, the mirror confirms everything.
 				w.hosts["b"].db.stalled = w.now + 2600*time.Millisecond
-				w.hosts["a"].slow = 100 // 1 s for letting go
+				w.hosts["a"].slow = 100 // 1 s to release commits
 				if !w.runUntil(10*time.Second, func() bool { return w.hosts["a"].op.Op == hold.OpReleaseCommits }) {
 					t.Fatal("not exposed")
 				}
 				if w.runUntil(900*time.Millisecond, func() bool { return w.record.Armed() }) {
-					t.Error("armed while commits were being let go")
+					t.Error("armed while commits were being released")
 				}
 				w.runUntil(5*time.Second, func() bool { return w.hosts["a"].op.Op != hold.OpReleaseCommits })
 				w.hosts["a"].slow = 1

@@ -29,12 +29,12 @@ type env struct {
 	pairs  []*world
 
 	leadership     *leadership // nil: no quorum
-	lastLeadership *leadership // the one before, which may not know that it is over
+	lastLeadership *leadership // the previous leader, which may not know that it was deposed
 	term           pair.Term
-	group          int    // how often the witness was restored: its nodes are others after that
+	group          int    // how often the witness was restored; each restore replaces its nodes
 	fleet          *fleet // nil: there are neither campaigns nor drills
 
-	reportInterval time.Duration // that leaders name
+	reportInterval time.Duration // announced by leaders
 	slots          int           // their limit on changes in flight
 
 	chance
@@ -48,21 +48,22 @@ type chance struct {
 	delay  func() time.Duration       // of one message; nil: always one hop
 	double func() bool                // whether a message arrives twice
 	drop   func(from, to string) bool // whether a message is lost
-	// outlive reports whether what a leader proposed a moment before its end is in the log; nil: never.
+	// outlive reports whether a leader's last proposal is committed after its term ends; nil: never.
 	outlive func() bool
-	// linger is how long a leader that was deposed goes on without knowing it.
+	// linger is how long a deposed leader keeps running before it notices.
 	linger func() time.Duration
-	// stray reports whether a command of such a leader gets into the log of a later term, or a heartbeat to it.
+	// stray reports whether such a leader's command enters the log in a later term, or a heartbeat reaches that
+	// leader.
 	stray func() bool
 	clock func() (rate float64, offset pair.Instant) // of a new leader's node
 
-	quorum  func() time.Duration // what an exchange with a quorum takes
-	commits func() time.Duration // what a log entry takes
+	quorum  func() time.Duration // latency of an exchange with a quorum
+	commits func() time.Duration // latency of a log entry
 	ticks   func() time.Duration // between two ticks of an agent
 	turns   func() time.Duration // between two ticks of a leader
 	lag     func() time.Duration // of a fence of level engine
 	rhythm  time.Duration        // of a client's writes
-	pace    float64              // how many times longer than usual operations of databases take
+	pace    float64              // slowdown factor of database operations
 }
 
 func newEnv() *env { return &env{cuts: map[string]bool{}, slots: math.MaxInt} }
@@ -72,7 +73,7 @@ func (e *env) after(d time.Duration, do func()) {
 	e.queue.push(timed{at: e.now + d, seq: e.seq, do: do})
 }
 
-// run lets the world go on for d.
+// run advances the simulation by d.
 func (e *env) run(d time.Duration) {
 	end := e.now + d
 	for len(e.queue) > 0 && e.queue[0].at <= end {
@@ -142,7 +143,7 @@ func (e *env) linkCut(x, y string) bool {
 	return len(e.cuts) > 0 && (e.cuts[x+">"+y] || e.cuts[y+">"+x])
 }
 
-// hostNames is the order in which the world does things to all hosts.
+// hostNames returns all hosts in a deterministic order.
 func (e *env) hostNames() []string {
 	names := make([]string, 0, len(e.agents))
 	for _, a := range e.agents {
@@ -168,7 +169,7 @@ func durationOr(chance func() time.Duration, usual time.Duration) time.Duration 
 	return chance()
 }
 
-// engineTime is how many times longer than usual an operation of a database takes.
+// engineTime returns the slowdown factor of a database operation.
 func (e *env) engineTime() float64 {
 	if e.pace == 0 {
 		return 1
@@ -176,7 +177,7 @@ func (e *env) engineTime() float64 {
 	return e.pace
 }
 
-// timed is something that will happen.
+// timed is a scheduled event.
 type timed struct {
 	at  time.Duration
 	seq int

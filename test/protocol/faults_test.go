@@ -8,20 +8,20 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// kind is a way to draw a fault, and how often it is drawn beside the others of its table.
+// kind is a fault generator with its relative weight.
 type kind struct {
 	weight int
 	draw   func(s *schedule, r *rand.Rand) fault
 }
 
-// burst is a time in which a direction of a link loses most messages.
+// burst is a period in which one direction of a link loses most messages.
 type burst struct {
-	from, to string // empty: whatever
+	from, to string // empty: any
 	percent  int
 	until    time.Duration
 }
 
-// drawFault draws one of the theme, or one of those that every schedule has.
+// drawFault draws a fault from the theme or from the common faults.
 func (s *schedule) drawFault(r *rand.Rand) fault {
 	tables := map[theme][][]kind{
 		plain: nil, engines: {ofEngines()}, changes: {ofChanges()}, restores: {ofRestores()},
@@ -58,7 +58,7 @@ func (s *schedule) anyLink(r *rand.Rand) (from, to string) {
 	return peers[x], peers[y]
 }
 
-// anyPart is a pair's part of one of its hosts.
+// anyPart picks one host of one pair.
 func (s *schedule) anyPart(r *rand.Rand) *host {
 	w := s.anyPair(r)
 	return w.parts[r.IntN(len(w.parts))]
@@ -68,7 +68,7 @@ func randomMillis(r *rand.Rand, from, to int) time.Duration {
 	return time.Duration(from+r.IntN(to-from)) * time.Millisecond
 }
 
-// ofAll are the faults of every schedule.
+// commonFaults returns the faults of every schedule.
 func ofAll() []kind {
 	return []kind{
 		{8, cutLink}, {9, healLink}, {4, burstOnLink}, {2, isolateAnyHost}, {5, isolatePrimary},
@@ -129,8 +129,8 @@ func isolateAnyHost(s *schedule, r *rand.Rand) fault {
 	}}
 }
 
-// isolatePrimary cuts the primary of a pair off for about one lease: it comes back when others decide. Sometimes
-// it still reaches the mirror, or the witness.
+// isolatePrimary cuts a pair's primary off for about one lease, so that it returns just as the others decide.
+// Sometimes it still reaches the mirror or the witness.
 func isolatePrimary(s *schedule, r *rand.Rand) fault {
 	w, but := s.anyPair(r), r.IntN(4)
 	late := randomMillis(r, 0, 2000) - 700*time.Millisecond
@@ -147,7 +147,7 @@ func isolatePrimary(s *schedule, r *rand.Rand) fault {
 	}}
 }
 
-// isolateHost cuts a host from all but its friend.
+// isolateHost cuts all of a host's links except the one to friend.
 func (s *schedule) isolateHost(host, friend string, length time.Duration) {
 	each := func(do func(x, y string)) {
 		for _, other := range append(s.hostNames(), "w") {
@@ -165,7 +165,7 @@ func loseHost(s *schedule, r *rand.Rand) fault {
 	return fault{what: "lose host " + a.name, do: func(*schedule) { a.powerOff() }}
 }
 
-// reviveAgent starts an agent that is down and lets one that is frozen go on.
+// reviveAgent starts a dead agent or resumes a frozen one.
 func reviveAgent(s *schedule, r *rand.Rand) fault {
 	a := s.anyAgent(r)
 	return fault{what: "revive " + a.name, do: func(s *schedule) {
@@ -184,7 +184,7 @@ func (s *schedule) keepOff(a *agent) bool {
 	return w != nil && w.record.Procedure != nil && w.record.Procedure.HostOff == pair.HostID(a.name)
 }
 
-// killAgent leaves the databases to the fence, and so is a fault only where the fence does not need the agent.
+// killAgent leaves the databases to the fence, so it applies only where the fence is independent of the agent.
 func killAgent(s *schedule, r *rand.Rand) fault {
 	a := s.anyAgent(r)
 	return fault{what: "kill agent of " + a.name, do: func(*schedule) {
@@ -208,7 +208,7 @@ func restartAgent(s *schedule, r *rand.Rand) fault {
 	return fault{what: "restart agent of " + a.name, do: func(*schedule) { a.restart() }}
 }
 
-// restart is a new start of an agent that runs. Where the fence needs the agent, the databases go with it.
+// restart restarts a running agent. If the fence depends on the agent, the databases are killed too.
 func (a *agent) restart() {
 	switch {
 	case !a.alive:
@@ -221,7 +221,7 @@ func (a *agent) restart() {
 	a.boot()
 }
 
-// standStill stops a whole host for a while, as a hypervisor does; its clock goes on.
+// suspendHost suspends a whole host for a while, as a hypervisor does; its clock keeps running.
 func standStill(s *schedule, r *rand.Rand) fault {
 	a, length := s.anyAgent(r), randomMillis(r, 200, 8000)
 	hang := func(yes bool) {

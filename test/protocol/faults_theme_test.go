@@ -10,7 +10,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// ofEngines are faults of databases and of what agents do with them.
+// engineThemeFaults returns faults of databases and of engine operations.
 func ofEngines() []kind {
 	return []kind{
 		{1, hangDatabase}, {3, repairDatabase}, {1, stallMirror}, {2, failOperation}, {1, hangOperation}, {1, slowOperations},
@@ -70,7 +70,8 @@ func wipeMirror(s *schedule, r *rand.Rand) fault {
 	}}
 }
 
-// ofChanges are lost files, replaced mirrors, changed policies and forced failovers over hosts that are off.
+// changeThemeFaults returns lost files, replaced mirrors, changed policies and forced failovers from hosts that
+// are off.
 func ofChanges() []kind {
 	return []kind{
 		{1, loseFile}, {1, loseAllFiles}, {1, loseMarks}, {3, changePolicy}, {3, replaceMirror}, {2, forceOff},
@@ -161,7 +162,7 @@ func forceFenced(s *schedule, r *rand.Rand) fault {
 	}}
 }
 
-// ofRestores are backups of the witness and restores from them.
+// restoreThemeFaults returns backups and restores of the witness.
 func ofRestores() []kind { return []kind{{2, backUp}, {1, restoreWitness}} }
 
 func backUp(*schedule, *rand.Rand) fault {

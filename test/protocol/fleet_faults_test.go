@@ -12,7 +12,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// ofFleets are orders for many pairs, and drills.
+// fleetThemeFaults returns campaigns and drills.
 func ofFleets() []kind {
 	return []kind{{3, askDrain}, {3, askUndrain}, {2, askRun}, {1, askStop}, {5, askDrill}, {1, askStopDrill}}
 }
@@ -60,7 +60,7 @@ func askStopDrill(s *schedule, r *rand.Rand) fault {
 	}}
 }
 
-// newFleetSchedule is a schedule whose witness also has orders for many pairs, and drills.
+// newFleetSchedule returns a schedule that also has campaigns and drills.
 func newFleetSchedule(seed uint64, told bool) *schedule {
 	s := newSchedule(seed, told)
 	s.fleet = &fleet{s: s}
@@ -73,7 +73,7 @@ func newFleetSchedule(seed uint64, told bool) *schedule {
 	return s
 }
 
-// endsAll waits for campaigns and drills: each must end, and leave every pair armed.
+// waitFleetIdle waits for campaigns and drills: each must end, and leave every pair armed.
 func (f *fleet) endsAll() {
 	idle := func() bool {
 		return !slices.ContainsFunc(f.all, campaign.Campaign.UnderWay) &&
@@ -107,10 +107,10 @@ func TestCampaignsAndDrills(t *testing.T) {
 		return o
 	})
 	failOnViolation(t, o, func(o Outcome) string {
-		return fmt.Sprintf("this one: go test ./test/protocol -run CampaignsAndDrills -v -seed %d", o.Seed)
+		return fmt.Sprintf("replay: go test ./test/protocol -run CampaignsAndDrills -v -seed %d", o.Seed)
 	})
 	t.Logf("%d campaigns ended, %d of them done; %d drills done", ended.Load(), done.Load(), drilled.Load())
 	if *seed == 0 && min(done.Load(), drilled.Load()) < int64(*seeds/50) {
-		t.Error("too few to say anything")
+		t.Error("too few to be meaningful")
 	}
 }

@@ -14,17 +14,17 @@ type fleet struct {
 	all   []campaign.Campaign
 	entry *entry // proposed, and not applied yet
 	begun int
-	// How many campaigns have ended, and how many drills and campaigns did all that they were for.
+	// How many campaigns have ended, and how many drills and campaigns succeeded.
 	ended, drilled, done int
 }
 
-// entry is one of the log that is about a campaign.
+// entry is a log entry about a campaign.
 type entry struct {
 	by    *leadership
 	apply func()
 }
 
-// orders is what one leader remembers of campaigns.
+// orders is one leader's volatile campaign state.
 type orders struct {
 	watches map[string]campaign.Watch
 	// seen is what it had applied when it was deposed.
@@ -77,7 +77,8 @@ func (f *fleet) executeAction(r *leadership, id string, a campaign.Action) {
 	}
 }
 
-// proposeChange changes a campaign when that is in the log: of a leader that has ended only sometimes.
+// proposeChange changes a campaign once the entry is committed. A deposed leader's entry is committed only
+// sometimes.
 func (f *fleet) proposeChange(r *leadership, id string, change func(campaign.Campaign) campaign.Campaign) {
 	if r != f.s.leadership {
 		return
@@ -137,7 +138,7 @@ func (f *fleet) buildView(r *leadership, c campaign.Campaign, all []campaign.Cam
 	return s
 }
 
-// mayBegin refuses what the witness refuses because of campaigns.
+// mayBegin applies the witness's refusals that are due to campaigns.
 func (f *fleet) mayBegin(body pair.Body) *pair.Refusal {
 	start, ok := body.(pair.StartProcedure)
 	if !ok || start.Procedure.Campaign == "" {
@@ -172,7 +173,7 @@ func (f *fleet) trackChange(before, after pair.Record) {
 	}
 }
 
-// mayDrill looks at the other pairs, as the witness does: at drills that are recorded, and at those about to be.
+// mayDrill checks the other pairs for recorded and proposed drills, as the witness does.
 func (f *fleet) mayDrill(w *world) bool {
 	for _, other := range f.s.pairs {
 		about := other.record.Drill != nil
@@ -187,7 +188,7 @@ func (f *fleet) mayDrill(w *world) bool {
 	return true
 }
 
-// startCampaign begins a campaign if nothing speaks against it.
+// startCampaign starts a campaign unless it is refused.
 func (f *fleet) startCampaign(o campaign.Order) {
 	var records []pair.Record
 	for _, w := range f.s.pairs {

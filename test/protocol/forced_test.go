@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// loseMirror loses the mirror until the primary serves alone by right.
+// loseMirror loses the mirror and waits until the primary's right is sole.
 func (w *world) loseMirror(t *testing.T) {
 	t.Helper()
 	w.hosts["b"].powerOff()
@@ -18,7 +18,7 @@ func (w *world) loseMirror(t *testing.T) {
 	}
 }
 
-// TestForcedFailover is about rule R14.
+// TestForcedFailover checks rule R14.
 func TestForcedFailover(t *testing.T) {
 	off := pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "a", By: "op"}
 	runScenarios(t, []scenario{
@@ -37,7 +37,7 @@ func TestForcedFailover(t *testing.T) {
 			w.run(10 * time.Second)
 			w.servedBy(t, "b", from, 2*time.Second)
 			if l := w.record.Last; l == nil || !l.Done || w.record.Primary != "b" {
-				t.Errorf("forced failover did not end well: %+v", l)
+				t.Errorf("forced failover did not succeed: %+v", l)
 			}
 			w.heal("a", "b")
 			w.armedAgain(t)
@@ -90,13 +90,13 @@ func TestForcedFailover(t *testing.T) {
 				from := w.now
 				w.run(20 * time.Second)
 				if w.hosts["b"].file.Epoch != 1 {
-					t.Fatal("b has heard")
+					t.Fatal("b has been notified")
 				}
 				w.servedBy(t, "a", from, 8*time.Second)
 				w.cuts = map[string]bool{}
 				w.armedAgain(t)
 			}},
-		{"silent sole primary and no word that it is off: refused", func(t *testing.T, w *world) {
+		{"silent sole primary that is not stated off: refused", func(t *testing.T, w *world) {
 			w.loseMirror(t)
 			w.hosts["a"].freeze()
 			w.hosts["b"].boot()
@@ -171,32 +171,33 @@ func TestForcedFailover(t *testing.T) {
 			w.hosts["a"].boot()
 			w.armedAgain(t)
 		}},
-		{"request to release that ended long ago, told by a mirror that has not been notified", func(t *testing.T, w *world) {
-			w.cut("a", "w")
-			w.cut("a", "b")
-			w.mustSubmit(t, pair.ForcedFailoverRequest{By: "op"})
-			w.run(100 * time.Millisecond)
-			w.cut("b", "w") // b knows of the request, but not of its end
-			w.run(200 * time.Millisecond)
-			w.heal("a", "w")
-			w.heal("a", "w")
-			w.hosts["a"].freeze()
-			if !w.runUntil(60*time.Second, func() bool { return w.record.Procedure == nil }) {
-				t.Fatal("the procedure does not end")
-			}
-			w.hosts["a"].thaw()
-			w.run(5 * time.Second)
-			if !w.hosts["a"].db.running {
-				t.Fatal("a does not serve")
-			}
-			from := w.now
-			w.heal("a", "b")
-			w.run(10 * time.Second)
-			w.wantSteady(t, from, 1)
-			w.heal("b", "w")
-			w.armedAgain(t)
-		}},
-		{"mirror that has not been notified the end of a forced failover grants leases again", func(t *testing.T, w *world) {
+		{"release request that ended long ago, relayed by a mirror that has not been notified",
+			func(t *testing.T, w *world) {
+				w.cut("a", "w")
+				w.cut("a", "b")
+				w.mustSubmit(t, pair.ForcedFailoverRequest{By: "op"})
+				w.run(100 * time.Millisecond)
+				w.cut("b", "w") // b knows of the request, but not of its end
+				w.run(200 * time.Millisecond)
+				w.heal("a", "w")
+				w.heal("a", "w")
+				w.hosts["a"].freeze()
+				if !w.runUntil(60*time.Second, func() bool { return w.record.Procedure == nil }) {
+					t.Fatal("the procedure does not end")
+				}
+				w.hosts["a"].thaw()
+				w.run(5 * time.Second)
+				if !w.hosts["a"].db.running {
+					t.Fatal("a does not serve")
+				}
+				from := w.now
+				w.heal("a", "b")
+				w.run(10 * time.Second)
+				w.wantSteady(t, from, 1)
+				w.heal("b", "w")
+				w.armedAgain(t)
+			}},
+		{"mirror that missed the end of a forced failover grants leases again", func(t *testing.T, w *world) {
 			w.hosts["a"].freeze()
 			w.hosts["b"].fail[hold.OpPromote] = 1
 			w.mustSubmit(t, pair.ForcedFailoverRequest{By: "op"})
@@ -220,7 +221,7 @@ func TestForcedFailover(t *testing.T) {
 				from := w.now
 				w.run(10 * time.Second)
 				if gap := w.longestGap(from); w.record.Right == pair.RightLeased && gap > time.Second {
-					t.Errorf("no write for %v with a partner that could vouch", gap)
+					t.Errorf("no write for %v although the partner could grant leases", gap)
 				}
 				w.electLeader(0)
 			}

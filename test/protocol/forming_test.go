@@ -7,7 +7,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestForming is about the beginning of a pair (rule R16).
+// TestForming covers the beginning of a pair (rule R16).
 func TestForming(t *testing.T) {
 	t.Run("database that serves already is left alone until the pair begins", func(t *testing.T) {
 		w := newTracedWorld(t)

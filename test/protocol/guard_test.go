@@ -7,7 +7,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestFenceTime: what the witness asks a guard to cover, and what a host takes off a lease, is one figure.
+// TestFenceTime: the witness and the hosts must assume the same time for fencing.
 func TestFenceTime(t *testing.T) {
 	if hold.FenceTime != pair.MinimumGuard {
 		t.Errorf("hold counts %v for a fence, the witness %v", hold.FenceTime, pair.MinimumGuard)

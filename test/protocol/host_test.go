@@ -19,7 +19,7 @@ type host struct {
 	reported hold.Report // in the last heartbeat
 	// managed means that the agent knows of a pair for its instance.
 	managed bool
-	letGo   bool // the pair was removed, and with it the rule of the kernel
+	letGo   bool // the pair was removed, along with its kernel rule
 
 	file  hold.File // on disk
 	known bool
@@ -32,15 +32,15 @@ type host struct {
 	replies *hold.PartnerMessage
 	promise grant // the longest lease that it has granted as a mirror
 	part    part
-	// When the last request was sent that the witness, and the partner, have answered in this start.
+	// Send times of the last requests that the witness and the partner have answered since the agent started.
 	witnessAnswered, partnerAnswered time.Duration
 
 	op       hold.Do
 	opNumber int
 	fail     map[hold.Op]int  // how many of the next operations of a kind fail
-	hang     map[hold.Op]bool // operations of a kind do not end by themselves
+	hang     map[hold.Op]bool // operations of these kinds hang
 	slow     float64          // how many times longer than usual operations take
-	// late reports whether an operation that was ended, or that failed, has its effect nonetheless; nil: never.
+	// late reports whether a canceled or failed operation takes effect anyway; nil: never.
 	late func() bool
 	// editReport, if set, changes the report that the witness receives.
 	editReport func(*pair.Report)
@@ -58,7 +58,8 @@ func newHost(w *world, name string) *host {
 	return h
 }
 
-// handleAgentStart is a start of the agent. The engine-level fence of the former start is gone; its mark is not.
+// handleAgentStart handles a start of the agent. The previous run's engine-level fence is gone, but its mark
+// remains.
 func (h *host) handleAgentStart() {
 	h.op, h.part.report = hold.Do{}, pair.DrillReport{}
 	if !h.kernel {
@@ -74,7 +75,7 @@ func (h *host) handleAgentStart() {
 
 func (h *host) id() pair.HostID { return pair.HostID(h.name) }
 
-// adoptPair begins the management of a pair that the agent has no epoch file of.
+// adoptPair starts managing a pair for which the agent has no epoch file.
 func (h *host) adoptPair() {
 	h.state = hold.New(h.name, hold.File{Pair: string(h.w.record.ID)}, false, hold.Mark{}, h.now())
 	h.state.Incarnation, h.managed, h.letGo = h.incarnation(), true, false
@@ -107,14 +108,14 @@ func (h *host) handleAnswer(a answer) {
 	}
 }
 
-// forgetPair is the agent's part when the pair does not name its host any more.
+// forgetPair drops a pair that no longer names this host.
 func (h *host) forgetPair() {
 	h.step(hold.Forget{})
 	h.file, h.known, h.mark, h.managed, h.letGo = hold.File{}, false, hold.Mark{}, false, true
 }
 
-// watchFence sets a timer for the end of the right: with the agent's process at level engine, without it at level
-// kernel.
+// watchFence sets a timer for the end of the right. The timer depends on the agent's process at level engine, but
+// not at level kernel.
 func (h *host) watchFence() {
 	if h.timed || h.fenceAt == 0 || h.endless {
 		return
@@ -187,7 +188,7 @@ func (h *host) step(ev hold.Event) {
 	}
 }
 
-// saveFile writes the epoch file, which must not forget (rule R7).
+// saveFile writes the epoch file, which must never move backward (rule R7).
 func (h *host) saveFile(f hold.File) {
 	if h.known && (f.Epoch < h.file.Epoch || f.Revision < h.file.Revision || f.Released < h.file.Released) {
 		h.w.violate("the epoch file of %s goes back from epoch %d revision %d to epoch %d revision %d", h.name,
@@ -207,7 +208,7 @@ func (h *host) report() hold.Report {
 	return hold.Report{Engine: h.db.observeState()}
 }
 
-// opDuration is how long a quick engine needs.
+// opDuration returns how long an operation takes on a fast engine.
 func opDuration(op hold.Op) time.Duration {
 	switch op {
 	case hold.OpPromote:
@@ -223,7 +224,7 @@ func opDuration(op hold.Op) time.Duration {
 	}
 }
 
-// startOp ends the operation that runs and begins the next.
+// startOp cancels the running operation and starts the next.
 func (h *host) startOp(do hold.Do) {
 	h.cancelOp()
 	h.op = do
@@ -313,7 +314,7 @@ func (h *host) convertReport(r hold.Report) pair.Report {
 // crash kills the database process and notifies the agent.
 func (h *host) crash() { h.exitDatabase(hold.EngineExited{Reason: "killed"}) }
 
-// stopByHand is what a person does with the database's own tool.
+// stopByHand models an operator who stops the database with its own tools.
 func (h *host) stopByHand() { h.exitDatabase(hold.EngineExited{Reason: "ended", Stopped: true}) }
 
 func (h *host) exitDatabase(exit hold.EngineExited) {

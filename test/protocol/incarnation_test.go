@@ -9,7 +9,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestClone is about rule R17: the incumbent keeps a host's name, and a copy stays fenced.
+// TestClone checks rule R17: the incumbent keeps a host's name, and a copy stays fenced.
 func TestClone(t *testing.T) {
 	paused := func(t *testing.T, w *world) {
 		w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
@@ -26,7 +26,7 @@ func TestClone(t *testing.T) {
 			w.run(15 * time.Second)
 			w.wantSteady(t, from, epoch)
 			if !c.parts[0].isFencedCopy() {
-				t.Error("the copy has not found out what it is")
+				t.Error("the copy has not detected that it is a copy")
 			}
 		}
 	}
@@ -62,7 +62,7 @@ func TestClone(t *testing.T) {
 			w.run(15 * time.Second)
 			w.wantSteady(t, from, 1)
 		}},
-		{"of the mirror that reaches nobody does not replicate", func(t *testing.T, w *world) {
+		{"of the mirror does not replicate when isolated", func(t *testing.T, w *world) {
 			w.cut("b'", "w")
 			w.cut("b'", "a")
 			c := w.hosts["b"].bootClone()
@@ -115,7 +115,8 @@ func TestClone(t *testing.T) {
 	})
 }
 
-// TestReboot: telling incarnations apart costs a reboot nothing, for a host waits one lease after its start anyway.
+// TestReboot: distinguishing incarnations does not slow a reboot down, because a host waits one lease after its
+// start anyway.
 func TestReboot(t *testing.T) {
 	reboot := func(before func(*testing.T, *world)) func(*testing.T, *world) {
 		return func(t *testing.T, w *world) {
@@ -138,7 +139,7 @@ func TestReboot(t *testing.T) {
 	})
 }
 
-// TestBreakGlass is about rule R18.
+// TestBreakGlass checks rule R18.
 func TestBreakGlass(t *testing.T) {
 	survivor := func(name, lost string) func(*testing.T, *world) {
 		return func(t *testing.T, w *world) {
@@ -240,7 +241,7 @@ func TestBreakGlass(t *testing.T) {
 				t.Error("the former primary does not follow")
 			}
 			from := w.now
-			w.cut("b", "w") // the partner brings the news
+			w.cut("b", "w") // it learns of this from the partner
 			w.electLeader(0)
 			w.run(5 * time.Second)
 			if gap := w.longestGap(from); w.record.Primary != "b" || gap > 50*time.Millisecond {

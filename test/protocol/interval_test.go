@@ -101,7 +101,7 @@ func TestLongInterval(t *testing.T) {
 			w.hosts["b"].step(hold.Override{})
 			w.run(4 * time.Second)
 			if !w.hosts["b"].file.Override {
-				t.Fatal("the glass was not broken")
+				t.Fatal("break glass did not take effect")
 			}
 			w.heal("b", "w")
 			w.run(20 * time.Second)
@@ -141,7 +141,7 @@ func TestLongInterval(t *testing.T) {
 	})
 }
 
-// TestReadyDelay holds the delay of guarantee G7 in docs/reference/sizing.md.
+// TestReadyDelay checks the delay of guarantee G7 in docs/reference/sizing.md.
 func TestReadyDelay(t *testing.T) {
 	for hosts, limit := range map[int]time.Duration{2000: 5 * time.Second, 10_000: 17 * time.Second} {
 		t.Run(fmt.Sprint(hosts), func(t *testing.T) {

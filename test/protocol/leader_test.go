@@ -11,14 +11,14 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// leadership is one node's time as leader, with that node's clock. A node that was frozen or cut off may go on for a
-// while after it was deposed: it decides and proposes, but nothing of it is confirmed any more.
+// leadership is one node's term as leader, with that node's clock. A frozen or partitioned node may keep deciding
+// and proposing for a while after it was deposed, but nothing is confirmed any more.
 type leadership struct {
 	e       *env
 	term    pair.Term
 	rate    float64
 	offset  pair.Instant
-	leaders []*leader // by the place of the pair in env.pairs
+	leaders []*leader // indexed like env.pairs
 	work    *workqueue.Queue[func(), *world]
 	working bool // runQueue is under way
 
@@ -68,7 +68,7 @@ func (r *leadership) resume() {
 	}
 }
 
-// witnessNow is the leader's clock.
+// witnessNow reads the leader's clock.
 func (e *env) witnessNow() pair.Instant {
 	if e.leadership == nil {
 		return pair.Instant(1e12) + pair.Instant(e.now)
@@ -126,7 +126,7 @@ func (e *env) electLeader(d time.Duration) {
 	})
 }
 
-// loseWitness ends the leadership until elect is called.
+// loseWitness ends the leadership until electLeader is called.
 func (e *env) loseWitness() { e.deposeLeader(); e.logf("witness lost") }
 
 func (r *leadership) tick() {
@@ -144,8 +144,8 @@ func (r *leadership) tick() {
 	r.e.after(durationOr(r.e.turns, tick), r.tick)
 }
 
-// restoreAll replaces all records by those of a backup, with a new generation and a new leader (rule R15). The
-// new group's term may be one that agents heard long ago.
+// restoreAll replaces all records with those of a backup, with a new generation and a new leader (rule R15). The
+// new group may reuse a term that agents saw long ago.
 func (e *env) restoreAll(backup []pair.Record, term pair.Term) {
 	e.deposeLeader()
 	if r := e.lastLeadership; r != nil {
@@ -169,7 +169,7 @@ func (e *env) restoreAll(backup []pair.Record, term pair.Term) {
 	e.electLeader(100 * time.Millisecond)
 }
 
-// resolveLastProposal puts into the log what the former leader proposed a moment before its end.
+// resolveLastProposal commits the former leader's last proposal.
 func (w *world) resolveLastProposal() {
 	p := w.proposed
 	w.proposed = nil
@@ -208,7 +208,7 @@ func (r *leadership) runQueue() {
 	}
 }
 
-// recordOf is the record as the leader has applied it.
+// recordOf returns the record as the leader has applied it.
 func (w *world) recordOf(l *leader) pair.Record {
 	if l.deposed {
 		return l.record
@@ -245,7 +245,7 @@ func (w *world) executeAction(l *leader, a pair.Action) {
 	}
 }
 
-// applyCommand is what a command in the log makes of the pair's record.
+// applyCommand applies a committed command to the pair's record.
 func (w *world) applyCommand(c pair.Command, term pair.Term) (pair.Record, []pair.Fact, error) {
 	if w.fleet != nil {
 		if bad := w.fleet.mayBegin(c.Body); bad != nil {
@@ -271,7 +271,7 @@ func (w *world) commitProposal(l *leader, p pair.Propose) {
 	}
 	if err != nil {
 		w.logf("refused: %v", err)
-		if p.Token == 0 && err.(*pair.Refusal).Reason != campaign.ReasonEnded { // a person may have stopped it
+		if p.Token == 0 && err.(*pair.Refusal).Reason != campaign.ReasonEnded { // an operator may have stopped it
 			w.violate("the leader proposed what it must know to be refused: %T: %v", p.Command.Body, err)
 		}
 		w.step(l, pair.Dropped{})
@@ -287,8 +287,8 @@ func (w *world) commitProposal(l *leader, p pair.Propose) {
 	w.step(l, pair.Applied{Before: before, Body: p.Command.Body})
 }
 
-// commitStaleProposal lets a command of a deposed leader get into the log of the present one: its node may lead again, in a
-// later term, before the part of it that decides has noticed. The log must refuse it (rule R6).
+// commitStaleProposal commits a deposed leader's command in the current term. This can happen if its node is
+// re-elected before its arbiter notices. The command must be refused (rule R6).
 func (w *world) commitStaleProposal(p pair.Propose) {
 	if w.stray == nil || !w.stray() {
 		return
@@ -327,7 +327,7 @@ type answer struct {
 	drilled *pair.Record
 }
 
-// deliverHeartbeat is the reports of a host on their way to the leader and the answer on the way back.
+// deliverHeartbeat carries a host's reports to the leader, and the answer back.
 func (e *env) deliverHeartbeat(a *agent, reports []hostReport) {
 	sent, start, group := a.now(), a.start, e.group
 	e.send(a.address, "w", func() {
@@ -342,7 +342,7 @@ func (e *env) deliverHeartbeat(a *agent, reports []hostReport) {
 			})
 		}
 		if r := e.lastLeadership; r != nil && e.stray != nil && !r.hasEnded() && e.stray() {
-			r.receive(func() { r.applyReports(reports, r.instant()) }) // by a node that knows no better
+			r.receive(func() { r.applyReports(reports, r.instant()) }) // through a node with an outdated view
 		}
 	})
 }

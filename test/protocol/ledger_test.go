@@ -15,13 +15,13 @@ type ledger struct {
 	ids         []int               // the same, in order of the writes
 	forgiven    map[int]bool        // writes whose loss an operator has accepted
 	aloneAt     time.Duration       // when an engine last stopped holding commits by itself
-	withinBound int                 // of the forgiven, those that it has stated
-	asIs        bool                // the record is one whose past the world cannot know: G2 is not looked at
+	withinBound int                 // the forgiven writes that are within the engine's stated bound
+	asIs        bool                // the record's past is unknown to the simulation, so G2 is not checked
 	released    map[pair.Epoch]bool // by its primary; true: with everything on the mirror
 	lease       grant               // the longest that the witness has granted for the newest epoch
 }
 
-// grant is a lease, until when on the world's clock.
+// grant is a lease with its expiry on the simulation's clock.
 type grant struct {
 	epoch pair.Epoch
 	until time.Duration
@@ -53,7 +53,7 @@ func (w *world) ack(id int, host string) {
 	w.ids = slices.Insert(w.ids, i, id)
 }
 
-// gaveBack takes note of a release.
+// recordRelease records a release.
 func (l *ledger) gaveBack(e pair.Epoch, everything bool) {
 	if l.released == nil {
 		l.released = map[pair.Epoch]bool{}
@@ -82,7 +82,7 @@ func (w *world) missingWrites(d *database) []int {
 	return missing
 }
 
-// firstLost names a lost write by who acknowledged it, and when.
+// firstLost returns who acknowledged the first lost write, and when.
 func (w *world) firstLost(lost []int) ack {
 	i := slices.IndexFunc(w.acked, func(a ack) bool { return a.id == lost[0] })
 	return w.acked[i]
@@ -140,7 +140,8 @@ func (w *world) checkOpened(d *database) {
 	}
 }
 
-// acceptBoundedLoss forgives what an engine that cannot hold commits has acknowledged alone for no longer than it states.
+// acceptBoundedLoss accepts the loss of writes that an engine that cannot hold commits acknowledged alone, within
+// its stated bound.
 func (w *world) acceptBoundedLoss(d *database) {
 	var within []int
 	for _, id := range w.missingWrites(d) {
@@ -153,7 +154,7 @@ func (w *world) acceptBoundedLoss(d *database) {
 	w.withinBound += len(within)
 }
 
-// checkPromiseKept checks at the same moment that what this host promised as a mirror has run out.
+// checkPromiseKept checks, when a database becomes the primary, that its host's promise as a mirror has expired.
 func (w *world) checkPromiseKept(h *host) {
 	if g := h.promise; g.epoch < pair.Epoch(h.file.Epoch) && !w.grantExpired(g) {
 		w.violate("%s opens epoch %d while its promise of epoch %d runs until %v", h.name, h.file.Epoch, g.epoch, g.until)
@@ -181,7 +182,7 @@ func (w *world) checkRenew(h *host, r hold.Renew) {
 	}
 }
 
-// checkOnePrimary looks for two primaries that clients can write to.
+// checkOnePrimary checks that at most one primary accepts writes.
 func (w *world) checkOnePrimary() {
 	open := 0
 	for _, h := range w.parts {
@@ -196,7 +197,7 @@ func (w *world) checkOnePrimary() {
 	w.checkCopies(open)
 }
 
-// firstAck is when the host acknowledged its first write at or after from.
+// firstAck returns when the host acknowledged its first write at or after from.
 func (w *world) firstAck(host string, from time.Duration) time.Duration {
 	for _, a := range w.acked {
 		if a.host == host && a.at >= from {
@@ -206,7 +207,7 @@ func (w *world) firstAck(host string, from time.Duration) time.Duration {
 	return -1
 }
 
-// longestGap is the longest time without any acknowledged write since from.
+// longestGap returns the longest time without an acknowledged write since from.
 func (w *world) longestGap(from time.Duration) time.Duration {
 	last, longest := from, time.Duration(0)
 	for _, a := range w.acked {

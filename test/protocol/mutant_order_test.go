@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestMutantsOfOrders is about what operators ask for, and what may come of it (R13, R14, R16).
+// TestMutantsOfOrders covers operators' requests and their permitted effects (R13, R14, R16).
 func TestMutantsOfOrders(t *testing.T) {
 	off := pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "a", By: "op"}
 	runScenarios(t, []scenario{
@@ -34,7 +34,7 @@ func TestMutantsOfOrders(t *testing.T) {
 			w.run(60 * time.Second)
 			w.wantSteady(t, from, 1)
 		}},
-		{"release with everything, of which the mirror hears from the witness only", func(t *testing.T, w *world) {
+		{"release with everything, which the mirror learns of only from the witness", func(t *testing.T, w *world) {
 			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(5 * time.Second)
 			from := w.now
@@ -49,7 +49,7 @@ func TestMutantsOfOrders(t *testing.T) {
 			w.run(10 * time.Second)
 			w.servedBy(t, "b", from, 2*time.Second)
 		}},
-		{"released with a right that has no end, and nobody can take over yet", func(t *testing.T, w *world) {
+		{"released with a sole right, and no host can take over yet", func(t *testing.T, w *world) {
 			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(5 * time.Second)
 			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
@@ -76,13 +76,13 @@ func TestMutantsOfOrders(t *testing.T) {
 			w.hosts["a"].freeze()
 			w.run(60 * time.Second)
 			if w.record.Stage != pair.StageReady || w.record.Procedure != nil {
-				t.Errorf("stage %v without a word of the primary, under way: %+v", w.record.Stage, w.record.Procedure)
+				t.Errorf("stage %v without the primary's confirmation, in progress: %+v", w.record.Stage, w.record.Procedure)
 			}
 		}},
 	})
 }
 
-// TestMutantsOfForming is rule R16: a pair does not begin with an instance that another one has.
+// TestMutantsOfForming checks rule R16: a pair does not begin with an instance that another one has.
 func TestMutantsOfForming(t *testing.T) {
 	w := newTracedWorld(t)
 	w.cut("b", "w")
@@ -107,7 +107,7 @@ func TestMutantsOfForgetting(t *testing.T) {
 		a := w.hosts["a"]
 		a.kernel = true
 		w.run(time.Second)
-		a.freeze() // and nothing waits for it but the word of the kernel's fence
+		a.freeze() // only the kernel fence can stop it now
 		w.cut("a", "w")
 		w.cut("a", "b")
 		if !w.runUntil(10*time.Second, func() bool { return w.record.Primary == "b" && w.record.Right == pair.RightSole }) {

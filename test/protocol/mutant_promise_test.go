@@ -19,7 +19,7 @@ func (w *world) wantNoPromise(t *testing.T, mirror string, epoch pair.Epoch, lim
 	}
 }
 
-// deliverLateReport lets a report of b come that was long on its way; no newer one takes its place.
+// deliverLateReport delivers a long-delayed report from b, which no newer report replaces.
 func (w *world) deliverLateReport(r pair.Report) {
 	r.Sequence += 1 << 20
 	w.step(w.leader, &pair.ReportReceived{Report: r, Receipt: w.witnessNow()})
@@ -29,7 +29,7 @@ func (w *world) deliverLateReport(r pair.Report) {
 // promise.
 func TestMutantsOfPromises(t *testing.T) {
 	runScenarios(t, []scenario{
-		{"word of the mirror about an earlier epoch", func(t *testing.T, w *world) {
+		{"mirror's report about an earlier epoch", func(t *testing.T, w *world) {
 			r := w.hosts["b"].convertReport(w.hosts["b"].report())
 			r.Promise = 0
 			for range 2 { // to b, and back to a
@@ -44,7 +44,7 @@ func TestMutantsOfPromises(t *testing.T) {
 			w.run(2 * time.Second)
 			w.wantSteady(t, from, 3)
 		}},
-		{"word of the mirror that quotes the leader before", func(t *testing.T, w *world) {
+		{"mirror's report with the previous leader's term", func(t *testing.T, w *world) {
 			r := w.hosts["b"].convertReport(w.hosts["b"].report())
 			r.Promise = 0
 			w.cut("a", "w")

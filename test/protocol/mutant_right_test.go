@@ -10,7 +10,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestMutantsOfRights is about what may be believed of the right, and acted on.
+// TestMutantsOfRights checks when an agent may trust and act on its knowledge of the right.
 func TestMutantsOfRights(t *testing.T) {
 	runScenarios(t, []scenario{
 		{"late answer with a sole right", func(t *testing.T, w *world) {
@@ -75,7 +75,7 @@ func TestMutantsOfRights(t *testing.T) {
 			w.hosts["b"].boot()
 			w.run(10 * time.Second)
 			if w.record.Right != pair.RightSole {
-				t.Error("armed, and clients are told of commits that the mirror may not have")
+				t.Error("armed, but commits that the mirror may lack are acknowledged")
 			}
 			a.hang[hold.OpHold] = false
 			w.armedAgain(t)
@@ -110,7 +110,7 @@ func TestMutantsOfRights(t *testing.T) {
 	})
 }
 
-// TestMutantsOfOrder is rule R7: what is acted on or answered is on disk first, in the order of the actions.
+// TestMutantsOfOrder checks rule R7: state is saved before any action or reply that depends on it.
 func TestMutantsOfOrder(t *testing.T) {
 	timing := hold.Timing{Heartbeat: 500 * time.Millisecond, Lease: 3 * time.Second, Guard: 300 * time.Millisecond,
 		MirrorTimeout: 2 * time.Second}

@@ -7,7 +7,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// scenario is a story that begins with an armed pair.
+// scenario is a test case that begins with an armed pair.
 type scenario struct {
 	name string
 	run  func(t *testing.T, w *world)
@@ -20,7 +20,7 @@ func runScenarios(t *testing.T, scenarios []scenario) {
 	}
 }
 
-// newTracedWorld is a new world whose trace is shown if the test fails.
+// newTracedWorld returns a world whose trace is printed if the test fails.
 func newTracedWorld(t *testing.T) *world {
 	t.Helper()
 	w := newWorld()
@@ -46,7 +46,7 @@ func armedWorld(t *testing.T) *world {
 	return w
 }
 
-// mustSubmit asks for what must not be refused.
+// mustSubmit submits a request that must be accepted.
 func (w *world) mustSubmit(t *testing.T, req pair.AdminRequest) {
 	t.Helper()
 	if r := w.submitRequest(req); r != nil {
@@ -54,7 +54,7 @@ func (w *world) mustSubmit(t *testing.T, req pair.AdminRequest) {
 	}
 }
 
-// mustNot asks for what must be refused for that reason.
+// mustRefuse submits a request that must be refused for the given reason.
 func (w *world) mustNot(t *testing.T, req pair.AdminRequest, reason pair.Reason) {
 	t.Helper()
 	if r := w.submitRequest(req); r == nil || r.Reason != reason {

@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestPolicyChange is about rule R12.
+// TestPolicyChange checks rule R12.
 func TestPolicyChange(t *testing.T) {
 	runScenarios(t, []scenario{
 		{"longer leases, then shorter ones, with a new leader in between", func(t *testing.T, w *world) {

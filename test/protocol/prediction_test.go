@@ -9,8 +9,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestPredictions asks what would become of each pair if hosts, the leader or the whole witness were lost, lets that
-// happen, and holds the answer against who serves. Before, random faults have brought the pairs into all kinds of states.
+// TestPredictions puts pairs into random states, predicts the effect of losing hosts, the leader or the whole
+// witness, injects that loss, and compares the prediction with the outcome.
 func TestPredictions(t *testing.T) {
 	var told [pair.FateServes + 1]atomic.Int64
 	failOnViolation(t, playAll(t, max(1, *seeds/5), func(seed uint64, trace bool) Outcome {
@@ -23,7 +23,7 @@ func TestPredictions(t *testing.T) {
 	}), func(Outcome) string { return "" })
 	down, unknown, moves, serves := told[pair.FateDown].Load(), told[pair.FateUnknown].Load(),
 		told[pair.FateMoves].Load(), told[pair.FateServes].Load()
-	t.Logf("predicted: %d down, %d move, %d serve on, %d not known", down, moves, serves, unknown)
+	t.Logf("predicted: %d down, %d move, %d keep serving, %d unknown", down, moves, serves, unknown)
 	if known := down + moves + serves; *seed == 0 && (min(down, moves, serves) == 0 || unknown > known/3) {
 		t.Error("too little was predicted")
 	}
@@ -88,7 +88,7 @@ func (s *schedule) applyLoss(l pair.Lost) {
 	}
 }
 
-// checkPrediction holds a prediction against who has served in the end, and since when.
+// checkPrediction compares a prediction with the host that ended up serving, and with the time that took.
 func (w *world) checkPrediction(r pair.Record, told pair.Prediction, at time.Duration) {
 	want := ""
 	switch told.Fate {

@@ -13,7 +13,7 @@ import (
 
 var (
 	seeds = flag.Int("seeds", 500, "number of random schedules")
-	first = flag.Uint64("first", 1, "the first of them")
+	first = flag.Uint64("first", 1, "seed of the first schedule")
 	seed  = flag.Uint64("seed", 0, "run only this schedule and print its trace")
 )
 
@@ -61,7 +61,7 @@ func failOnViolation(t *testing.T, o Outcome, more func(Outcome) string) {
 	}
 }
 
-// tally is what all schedules so far came to.
+// tally accumulates the results of all schedules.
 type tally struct {
 	mu        sync.Mutex
 	schedules int

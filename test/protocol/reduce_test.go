@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Reduce leaves faults out of a schedule that fails for as long as it fails in the same way, and returns what is
-// left of them with the violation. The rest of the schedule keeps its times.
+// Reduce removes faults from a failing schedule for as long as it fails in the same way, and returns the
+// remaining faults and the violation. The remaining faults keep their times.
 func Reduce(seed uint64) (faults []string, o Outcome) {
 	return reduce(seed, func() *schedule { return newSchedule(seed, false) })
 }
@@ -67,7 +67,7 @@ func countKept(without []bool) (n int) {
 	return n
 }
 
-// sortOf is what kind of violation this is: its first words, without the names of pair and host.
+// violationKind returns the first words of a violation, without pair and host names.
 func sortOf(violation string) string {
 	words := strings.Fields(violation)
 	if len(words) > 0 && strings.HasPrefix(words[0], "p") && len(words[0]) == 2 {
@@ -85,8 +85,8 @@ func sortOf(violation string) string {
 	return strings.Join(words, " ")
 }
 
-// TestSimulationCanFail: with clocks beyond the 1 % that the promises ask for, a right must be found that outlives its
-// lease, and the schedule that shows it must become shorter.
+// TestSimulationCanFail: with clock drift above the 1 % that the guarantees assume, the simulation must find a
+// right that outlives its lease, and reduce that schedule.
 func TestSimulationCanFail(t *testing.T) {
 	for seed := uint64(1); seed <= 100; seed++ {
 		apart := func() *schedule {

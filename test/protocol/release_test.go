@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestRelease is about rule R9: what an agent gives back, when, and how the pair comes back from it.
+// TestRelease checks rule R9: when an agent releases its epoch, and how the pair recovers.
 func TestRelease(t *testing.T) {
 	runScenarios(t, []scenario{
 		{"hand-over of a paused pair is not fenced half way", func(t *testing.T, w *world) {
@@ -19,7 +19,7 @@ func TestRelease(t *testing.T) {
 			w.run(10 * time.Second)
 			w.servedBy(t, "b", from, 1500*time.Millisecond)
 			if l := w.record.Last; l == nil || !l.Done || w.record.Primary != "b" {
-				t.Errorf("switchover did not end well: %+v", l)
+				t.Errorf("switchover did not succeed: %+v", l)
 			}
 			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
 			w.armedAgain(t)
@@ -85,7 +85,7 @@ func TestRelease(t *testing.T) {
 			w.armedAgain(t)
 		}},
 		{"release that leads to no promotion is undone at once", func(t *testing.T, w *world) {
-			// Paused, and the mirror stops taking changes in the middle of the hand-over: it ends without it.
+			// The pair is paused, and replication stalls during the handover, which ends without the mirror.
 			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(3 * time.Second)
 			from := w.now
@@ -100,7 +100,7 @@ func TestRelease(t *testing.T) {
 			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
 			w.armedAgain(t)
 		}},
-		{"hand-over that fails: stopped without, promoted while leased", func(t *testing.T, w *world) {
+		{"hand-over that fails: stopped anyway, promoted while leased", func(t *testing.T, w *world) {
 			w.hosts["a"].fail[hold.OpHandOver] = 1 << 30
 			from := w.now
 			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})

@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestHostsOfAPairChange is about rule R16.
+// TestHostsOfAPairChange checks rule R16.
 func TestHostsOfAPairChange(t *testing.T) {
 	c := pair.Member{Host: "c", Instance: "db"}
 	runScenarios(t, []scenario{
@@ -25,7 +25,7 @@ func TestHostsOfAPairChange(t *testing.T) {
 			w.hosts["b"].boot()
 			w.run(5 * time.Second)
 			if w.hosts["b"].known || w.hosts["b"].db.following {
-				t.Error("b still believes that it is of the pair")
+				t.Error("b still considers itself a member of the pair")
 			}
 			from = w.now
 			w.hosts["a"].powerOff()
@@ -59,7 +59,7 @@ func TestHostsOfAPairChange(t *testing.T) {
 			w.run(10 * time.Second)
 			w.servedBy(t, "c", from, 3500*time.Millisecond)
 		}},
-		{"mirror of before, which has not been notified, does not let a primary serve that was failed over as off",
+		{"former mirror that has not been notified does not let a primary serve that was stated off and failed over",
 			func(t *testing.T, w *world) {
 				w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 				w.run(5 * time.Second)
@@ -104,7 +104,7 @@ func TestHostsOfAPairChange(t *testing.T) {
 				t.Errorf("stage %v", w.record.Stage)
 			}
 		}},
-		{"leased pair removed: the primary serves on", func(t *testing.T, w *world) {
+		{"leased pair removed: the primary keeps serving", func(t *testing.T, w *world) {
 			from := w.now
 			w.mustSubmit(t, pair.RemoveRequest{By: "op"})
 			w.run(20 * time.Second)
@@ -115,7 +115,7 @@ func TestHostsOfAPairChange(t *testing.T) {
 				t.Error("not forgotten")
 			}
 		}},
-		{"removed with the word that the primary is off", func(t *testing.T, w *world) {
+		{"removed with the primary stated off", func(t *testing.T, w *world) {
 			w.hosts["a"].powerOff()
 			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(10 * time.Second)
@@ -128,7 +128,7 @@ func TestHostsOfAPairChange(t *testing.T) {
 			w.hosts["a"].boot()
 			w.run(5 * time.Second)
 			if w.hosts["a"].known || w.hosts["a"].db.primary {
-				t.Error("a still believes that it is of the pair")
+				t.Error("a still considers itself a member of the pair")
 			}
 		}},
 		{"second removal needs a confirmation of its own", func(t *testing.T, w *world) {
@@ -139,7 +139,7 @@ func TestHostsOfAPairChange(t *testing.T) {
 			if w.record.Stage == pair.StageRemoved {
 				t.Fatal("removed already")
 			}
-			// The first one ends, and a late word of its confirmation comes after the second has begun.
+			// The first removal ends, and its confirmation arrives after the second has begun.
 			p := w.record.Procedure
 			w.mustSubmit(t, pair.CommandRequest{Body: pair.EndProcedure{ID: p.ID}})
 			r.Sequence, r.Unmanaged, r.Revision = r.Sequence+1000, true, w.record.Revision
@@ -147,7 +147,7 @@ func TestHostsOfAPairChange(t *testing.T) {
 			w.step(w.leader, &pair.ReportReceived{Report: r, Receipt: w.witnessNow()})
 			w.run(2 * commit)
 			if w.record.Stage == pair.StageRemoved {
-				t.Error("removed on the word of the first")
+				t.Error("removed on the first removal's confirmation")
 			}
 		}},
 	})

@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestRestart is about rules R7, R8 and R10: what a new start of an agent may believe and do.
+// TestRestart checks rules R7, R8 and R10: what a restarted agent may assume and do.
 func TestRestart(t *testing.T) {
 	runScenarios(t, []scenario{
 		{"mark of a sole right does not open a database that is closed", func(t *testing.T, w *world) {
@@ -24,7 +24,7 @@ func TestRestart(t *testing.T) {
 			}
 			w.cut("a", "w")
 			w.cut("a", "b")
-			w.hosts["a"].boot() // the same boot of the machine, and its mark says "no end"
+			w.hosts["a"].boot() // the same boot of the machine, with an endless mark
 			w.run(20 * time.Second)
 			w.heal("a", "w")
 			w.heal("a", "b")

@@ -7,7 +7,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestRestoredWitness is about rule R15.
+// TestRestoredWitness checks rule R15.
 func TestRestoredWitness(t *testing.T) {
 	runScenarios(t, []scenario{
 		{"restored from an old backup: adopted, and served all the time", func(t *testing.T, w *world) {
@@ -29,7 +29,7 @@ func TestRestoredWitness(t *testing.T) {
 			}
 			w.armedAgain(t)
 		}},
-		{"new group counts terms from lower than agents have heard: it fails over all the same", func(t *testing.T, w *world) {
+		{"new group has a lower term than agents have seen: it still fails over", func(t *testing.T, w *world) {
 			for range 5 {
 				w.electLeader(100 * time.Millisecond)
 				w.run(2 * time.Second)
@@ -42,7 +42,7 @@ func TestRestoredWitness(t *testing.T) {
 			w.run(10 * time.Second)
 			w.servedBy(t, "b", from, 3500*time.Millisecond)
 		}},
-		{"epoch file missing: nothing is decided until an operator speaks for it", func(t *testing.T, w *world) {
+		{"epoch file missing: nothing is decided until an operator waives it", func(t *testing.T, w *world) {
 			old := w.record
 			w.hosts["b"].powerOff()
 			w.hosts["b"].loseFile()
@@ -62,7 +62,7 @@ func TestRestoredWitness(t *testing.T) {
 			w.hosts["b"].boot()
 			w.armedAgain(t)
 		}},
-		{"host that an operator spoke for comes back and remembers more: no epoch is given twice", func(t *testing.T, w *world) {
+		{"host whose file was waived returns with a later epoch: no epoch is reused", func(t *testing.T, w *world) {
 			w.asIs = true // the operator was wrong, so writes may be lost
 			old := w.record
 			w.hosts["a"].crash()
@@ -144,7 +144,7 @@ func TestRestoredWitness(t *testing.T) {
 	})
 }
 
-// TestRestoredWhileForming: the backup is of the moment in which the pair was forming.
+// TestRestoredWhileForming: the backup was taken while the pair was forming.
 func TestRestoredWhileForming(t *testing.T) {
 	w := newTracedWorld(t)
 	old := w.record

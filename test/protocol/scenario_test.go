@@ -99,7 +99,7 @@ func TestWhatHappensWhen(t *testing.T) {
 				t.Errorf("gap %v, epoch %d", gap, w.record.Epoch)
 			}
 			if v := pair.FailoverVerdict(w.record, w.leader.watch, w.witnessNow()); v.Ready() {
-				t.Error("explain does not say that failover is impossible")
+				t.Error("explain does not report that failover is impossible")
 			}
 			w.heal("b", "w")
 			w.armedAgain(t)
@@ -187,7 +187,7 @@ func TestWhatHappensWhen(t *testing.T) {
 			w.servedBy(t, "b", from, time.Second)
 			w.armedAgain(t)
 			if w.record.Last == nil || !w.record.Last.Done {
-				t.Errorf("procedure did not end well: %+v", w.record.Last)
+				t.Errorf("procedure did not succeed: %+v", w.record.Last)
 			}
 		}},
 		{"database of an exposed primary dies: restarted in place", func(t *testing.T, w *world) {

@@ -14,18 +14,18 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// Outcome is what a random schedule came to.
+// Outcome is the result of a random schedule.
 type Outcome struct {
 	Seed       uint64
 	Violations []string
 	Trace      string        // only if it was asked for
-	Virtual    time.Duration // how long the world lived
+	Virtual    time.Duration // simulated time
 	Pairs      int
 	Faults     int // that were injected
 	Commits    int // that were acknowledged
 }
 
-// theme is what a schedule has beside lost hosts, agents, leaders and messages.
+// theme selects a schedule's faults in addition to lost hosts, agents, leaders and messages.
 type theme int
 
 const (
@@ -38,7 +38,7 @@ const (
 	themes
 )
 
-// fault is one thing that goes wrong, or right again, and the time until the next.
+// fault is one failure or recovery, and the time until the next.
 type fault struct {
 	what string
 	do   func(*schedule)
@@ -48,7 +48,7 @@ type fault struct {
 // schedule is a world with several pairs on a few hosts, and what happens to it, all of it drawn from a seed.
 type schedule struct {
 	*env
-	r      *rand.Rand // for what is decided as it goes; the plan was drawn before
+	r      *rand.Rand // for decisions during the run; the plan is drawn in advance
 	about  theme
 	plan   []fault
 	bursts []burst
@@ -57,11 +57,11 @@ type schedule struct {
 	done   int               // faults that were injected
 }
 
-// Run plays the schedule of a seed. Faults come at random, many at once, with late and doubled messages and clocks
-// of different rates; then all of them end, and every pair must come back with everything.
+// Run plays the schedule of a seed: random overlapping faults, delayed and duplicated messages, and clock drift.
+// Then all faults end, and every pair must recover with all of its commits.
 func Run(seed uint64, told bool) Outcome { return newSchedule(seed, told).runPlan(seed, nil) }
 
-// runPlan plays the plan but for what is left out.
+// runPlan plays the plan without the skipped faults.
 func (s *schedule) runPlan(seed uint64, without []bool) Outcome {
 	return s.outcomeOf(seed, func() { s.playPlan(without) })
 }
@@ -144,7 +144,7 @@ func (s *schedule) upTo(limit time.Duration) time.Duration {
 	return time.Duration(s.r.Int64N(int64(limit)/1e6)) * time.Millisecond
 }
 
-// leaveToChance makes the network, the log and the processes irregular.
+// randomizeTiming makes the network, the log and the processes irregular.
 func (s *schedule) leaveToChance(r *rand.Rand) {
 	nasty := []int{50, 50, 20, 8}[r.IntN(4)]
 	slowLog := r.IntN(3) == 0
@@ -180,7 +180,7 @@ func (s *schedule) leaveToChance(r *rand.Rand) {
 		quorum: func() time.Duration { return randomMillis(s.r, 2, 60) },
 		rhythm: 40 * time.Millisecond, pace: 0.05 + r.Float64(),
 	}
-	if r.IntN(2) == 1 { // as in a large fleet whose leader has more to do than it can
+	if r.IntN(2) == 1 { // as in a large fleet with an overloaded leader
 		s.reportInterval, s.slots = reporting.Interval([]int{600, 1500, 4000, 10_000}[s.r.IntN(4)]), 1
 	}
 }
@@ -308,7 +308,7 @@ func (s *schedule) submitRequest(w *world, req pair.AdminRequest) {
 	if s.tracing {
 		w.logf("operator asks: %s", strings.TrimPrefix(fmt.Sprintf("%T%+v", req, req), "pair."))
 	}
-	_ = w.submitRequest(req) // a refusal is as good an answer as any; the trace has it
+	_ = w.submitRequest(req) // a refusal is acceptable; it appears in the trace
 }
 
 func (w *world) summary() string {

@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// whoServes reports who acknowledges writes and what the record says about it.
+// whoServes reports which host acknowledges writes, and the state of the record.
 func (s *script) whoServes() {
 	r := s.w.record
 	state := "exposed: automatic failover is not possible"
@@ -70,7 +70,7 @@ func (s *script) explain() {
 	}
 }
 
-// describeWrites is the service level of the time since zero.
+// describeWrites summarizes write downtime and data loss since zero.
 func (s *script) describeWrites() {
 	var parts []string
 	gap := pauseIn(s.w, s.zero)
@@ -95,7 +95,7 @@ func (s *script) describeWrites() {
 	s.story.answer(s.w.now, "writes: %s", strings.Join(parts, "; "))
 }
 
-// pauseIn is the longest time without an acknowledged write since zero, counted from the last one before.
+// pauseIn returns the longest gap between acknowledged writes since zero, counted from the last write before zero.
 func pauseIn(w *world, zero time.Duration) time.Duration {
 	last, longest := time.Duration(-1), time.Duration(0)
 	for _, a := range w.acked {

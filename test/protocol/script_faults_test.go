@@ -7,7 +7,8 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// hostStep is a step that changes something on a host. say is the sentence about it, with the host's name.
+// hostStep returns a step that changes something on a host. say is its transcript line, formatted with the host's
+// name.
 func hostStep(words, does, say string, do func(s *script, h *host) error) step {
 	return step{words: words, does: does, changes: true, do: func(s *script, a args) error {
 		h := s.w.hosts[a["HOST"]]
@@ -15,7 +16,7 @@ func hostStep(words, does, say string, do func(s *script, h *host) error) step {
 		if err := do(s, h); err != nil {
 			return err
 		}
-		s.story.recordOpenHosts(s.w) // that it is closed now has been said
+		s.story.recordOpenHosts(s.w) // the transcript already shows that it is closed
 		return nil
 	}}
 }
@@ -138,7 +139,8 @@ func linkFaults() []step {
 	}
 }
 
-// latencySteps makes everything of a kind take longer. It changes nothing by itself, so it does not begin a new time.
+// latencySteps returns the steps that set a latency. They have no immediate effect, so they do not reset the time
+// origin.
 func latencySteps() []step {
 	return []step{
 		{words: "messages take TIME", does: "each message of the witness and between agents, from now on (2ms otherwise)",
@@ -154,7 +156,7 @@ func latencySteps() []step {
 	}
 }
 
-// linkDirections are the directions of a line's link, as the world names them.
+// linkDirections returns the simulation's names for the directions of a line's link.
 func (a args) linkDirections() []string {
 	x, y, _ := linkEnds(a["LINK"])
 	if a["LINK"][1] == '-' {

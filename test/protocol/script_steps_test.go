@@ -10,16 +10,16 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// step is one sentence of the language.
+// step is one statement of the scenario language.
 type step struct {
-	words   string // as it is written; words in capitals stand for something
+	words   string // its syntax; words in capitals are placeholders
 	does    string // for testdata/README.md
 	do      func(s *script, a args) error
 	changes bool // something happens to the pair: times count from here if it begins a block
 	begins  bool // may come before there is a pair
 }
 
-// allSteps is the whole language.
+// allSteps returns all steps of the scenario language.
 func allSteps() []step {
 	return slices.Concat(setupSteps(), hostFaults(), databaseFaults(), linkFaults(), latencySteps(),
 		witnessFaults(), operatorSteps(), waitSteps(), querySteps())
@@ -45,7 +45,7 @@ func setupSteps() []step {
 	}
 }
 
-// number is the N of a line; check has looked at it.
+// number returns a line's N, which checkArgument has validated.
 func (a args) number() int {
 	n, err := strconv.Atoi(a["N"])
 	if err != nil {
@@ -54,7 +54,7 @@ func (a args) number() int {
 	return n
 }
 
-// time is the TIME of a line.
+// time returns a line's TIME.
 func (a args) time() time.Duration {
 	d, err := time.ParseDuration(a["TIME"])
 	if err != nil {
@@ -94,7 +94,7 @@ func operatorSteps() []step {
 	}
 }
 
-// showsTwo is the step that ends a block in which G1 is seen to be broken, where it is not promised.
+// showsTwo is the step that demonstrates a violation of G1 where G1 is not guaranteed.
 const showsTwo = "until two primaries"
 
 func waitSteps() []step {
@@ -140,7 +140,7 @@ func querySteps() []step {
 	}
 }
 
-// witnessFaults are about the witness as a whole: this world has no nodes of it, only who leads.
+// witnessFaults returns faults of the whole witness. The simulation models only its leadership, not its nodes.
 func witnessFaults() []step {
 	return []step{
 		{words: "lose leader", does: "the leading node of the witness dies; the others elect a new one in 0.55 s",

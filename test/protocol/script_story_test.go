@@ -18,11 +18,11 @@ type story struct {
 	open   map[string]bool
 	host   string        // that acknowledged the last write
 	last   time.Duration // when
-	silent bool          // it was told that writes are not acknowledged
+	silent bool          // the write stall is already in the transcript
 	begun  map[string]int
 }
 
-// sentence is one line of the story, at a time of the world; untimed ones answer a question.
+// sentence is one transcript line with its simulated time. Answers to queries have no time.
 type sentence struct {
 	at      time.Duration
 	text    string
@@ -42,7 +42,7 @@ func (s *story) answer(now time.Duration, format string, args ...any) {
 	s.lines = append(s.lines, sentence{at: now, text: fmt.Sprintf(format, args...), untimed: true})
 }
 
-// observe takes in what is new in the world.
+// observe collects new events from the simulation.
 func (s *story) observe(sc *script) {
 	w := sc.w
 	for ; s.traced < len(w.trace); s.traced++ {
@@ -76,7 +76,7 @@ func (s *story) observe(sc *script) {
 // pairHosts are the hosts of the pair that the scenario is about.
 func pairHosts(w *world) []string { return slices.Sorted(maps.Keys(w.hosts)) }
 
-// recordOpenHosts notes who is open.
+// recordOpenHosts records which hosts admit clients.
 func (s *story) recordOpenHosts(w *world) {
 	s.open = map[string]bool{}
 	for name, h := range w.hosts {
@@ -84,10 +84,10 @@ func (s *story) recordOpenHosts(w *world) {
 	}
 }
 
-// forget drops what has not been told.
+// forget drops the unprinted lines.
 func (s *story) forget() { s.lines, s.begun = nil, nil }
 
-// readTraceLine makes a sentence of a line of the trace, or drops it.
+// readTraceLine converts a trace line to a transcript line, or drops it.
 func (s *story) readTraceLine(w *world, line string) {
 	seconds, err := strconv.ParseFloat(strings.TrimSpace(line[:9]), 64)
 	if err != nil {
@@ -104,7 +104,7 @@ func (s *story) readTraceLine(w *world, line string) {
 	for _, known := range []string{"witness lost", "database of ", "agent of ", "host ", "data of ", "VIOLATION",
 		"operator was refused"} {
 		if strings.HasPrefix(text, known) {
-			return // a step has said so
+			return // already printed by a step
 		}
 	}
 	if rest, ok := strings.CutPrefix(text, w.record.Name+": "); ok {
@@ -125,7 +125,7 @@ func (s *story) readTraceLine(w *world, line string) {
 	s.add(at, "%s", text)
 }
 
-// addOperation tells of an operation of a database once, and how often it was begun again.
+// addOperation prints a database operation once, with its number of attempts.
 func (s *story) addOperation(w *world, at time.Duration, host, op string) {
 	words := map[string]string{
 		"promote": "database is made primary", "hold commits": "database is made to hold commits for its mirror",
@@ -153,7 +153,7 @@ func (s *story) addOperation(w *world, at time.Duration, host, op string) {
 
 // flushText returns the unprinted lines, with times relative to zero.
 func (s *story) flushText(zero time.Duration) string {
-	// What is known later about an earlier moment goes to that moment.
+	// Order by time, because some events are detected late.
 	slices.SortStableFunc(s.lines, func(x, y sentence) int { return int(x.at - y.at) })
 	var out strings.Builder
 	for _, l := range s.lines {

@@ -15,10 +15,10 @@ import (
 type script struct {
 	w     *world // nil before the first "pair"
 	story story
-	// zero is the moment that the times in the output are relative to: the beginning of the last block that
-	// began with a change. A block that only lets time pass, or asks, goes on counting.
+	// zero is the origin of the times in the output: the start of the last block that began with a change. Blocks
+	// that only advance time or query do not reset it.
 	zero time.Duration
-	// wants means that the block under way is there to show that G1 is broken where it is not promised.
+	// wants means that the current block expects a violation of G1, where G1 is not guaranteed.
 	wants bool
 	// backup is the last snapshot of the witness; nil: none in this world.
 	backup *pair.Record
@@ -27,7 +27,7 @@ type script struct {
 // untilTimeout is how long "until" waits before it gives up.
 const untilTimeout = 60 * time.Second
 
-// problem is what is wrong with one line of a block.
+// problem is an error in one line of a block.
 type problem struct {
 	line int // 0: the first
 	what string
@@ -35,7 +35,7 @@ type problem struct {
 
 func (p *problem) Error() string { return p.what }
 
-// runBlock plays the steps of one block and returns what is to be read about it.
+// runBlock plays the steps of one block and returns its transcript.
 func (s *script) runBlock(lines []string) (string, *problem) {
 	type call struct {
 		step
@@ -60,7 +60,7 @@ func (s *script) runBlock(lines []string) (string, *problem) {
 		err := c.do(s, c.args)
 		s.story.observe(s)
 		if broken := s.findViolation(); broken != "" {
-			return s.flushOutput(), &problem{i, broken} // also if that is why the step could not end well
+			return s.flushOutput(), &problem{i, broken} // even if that is why the step failed
 		}
 		if err != nil {
 			return s.flushOutput(), &problem{i, err.Error()}
@@ -147,7 +147,7 @@ func (s *script) setUpPairs(pairs int, kernel bool) error {
 // exposingBound is lease and fence time of the default policy.
 const exposingBound = 3500 * time.Millisecond
 
-// setUpExposing is began with engines that cannot hold commits.
+// setUpExposing is like setUpPairs, with engines that cannot hold commits.
 func (s *script) setUpExposing(strict bool) error {
 	if err := s.setUpPairs(1, false); err != nil {
 		return err
@@ -171,10 +171,10 @@ func (s *script) serves(name string) bool {
 
 func (s *script) flushOutput() string { return s.story.flushText(s.zero) }
 
-// args are the words of a line that its step leaves open, by their name.
+// args maps a step's placeholders to the words of a line.
 type args map[string]string
 
-// substituteInto puts the words of the line in the place of those that stand for them.
+// substituteInto replaces placeholders with their values.
 func (a args) substituteInto(words string) string {
 	for kind, word := range a {
 		words = strings.ReplaceAll(words, kind, word)
@@ -206,12 +206,12 @@ func findStep(line string) (step, args, error) {
 	case wrong != nil:
 		return step{}, nil, wrong
 	case near != nil:
-		return step{}, nil, fmt.Errorf("%q is no step; there are: %s", line, strings.Join(near, ", "))
+		return step{}, nil, fmt.Errorf("%q is not a step; similar steps: %s", line, strings.Join(near, ", "))
 	}
-	return step{}, nil, fmt.Errorf("%q is no step: testdata/README.md lists them", line)
+	return step{}, nil, fmt.Errorf("%q is not a step: testdata/README.md lists them", line)
 }
 
-// match compares a line with a step's words; those in capitals stand for what the line says.
+// match matches a line against a step's syntax, in which words in capitals are placeholders.
 func (st step) match(words []string) (args, bool, error) {
 	pattern := strings.Fields(st.words)
 	if len(pattern) != len(words) {
@@ -238,23 +238,23 @@ func checkArgument(kind, word string) error {
 	switch kind {
 	case "HOST":
 		if word != "a" && word != "b" {
-			return fmt.Errorf("%q is no host: there are a (the primary at the beginning) and b", word)
+			return fmt.Errorf("%q is not a host: use a (the initial primary) or b", word)
 		}
 	case "LINK":
 		if x, y, ok := linkEnds(word); !ok || !strings.Contains("abw", x) || !strings.Contains("abw", y) || x == y {
-			return fmt.Errorf("%q is no link: write a-b for both directions, a>b for one; w is the witness", word)
+			return fmt.Errorf("%q is not a link: write a-b for both directions, a>b for one; w is the witness", word)
 		}
 	case "TIME":
 		if d, err := time.ParseDuration(word); err != nil || d <= 0 || d > time.Hour {
-			return fmt.Errorf("%q is no time: write 500ms, 5s, 2m", word)
+			return fmt.Errorf("%q is not a duration: write 500ms, 5s, 2m", word)
 		}
 	case "OP":
 		if _, ok := operations[word]; !ok {
-			return fmt.Errorf("%q is no operation of a database: there are promote, hold, follow, hand-over, stop", word)
+			return fmt.Errorf("%q is not a database operation: use promote, hold, follow, hand-over or stop", word)
 		}
 	case "N":
 		if n, err := strconv.Atoi(word); err != nil || n < 1 || n > 100 {
-			return fmt.Errorf("%q is no number from 1 to 100", word)
+			return fmt.Errorf("%q is not a number from 1 to 100", word)
 		}
 	}
 	return nil

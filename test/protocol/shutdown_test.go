@@ -12,8 +12,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// shutDown is an orderly shutdown: the host goes off when its agent is done or out of time, and then off runs. An agent
-// that ends meanwhile ends the shutdown too.
+// shutDown models an orderly shutdown: the host powers off when its agent finishes or times out, and then off is
+// called. If the agent dies meanwhile, the shutdown ends too.
 func (a *agent) shutDown(off func()) {
 	start, began := a.start, a.e.now
 	a.e.logf("host %s shuts down", a.name)
@@ -38,7 +38,7 @@ func (a *agent) shutDown(off func()) {
 	check()
 }
 
-// rebootHost is the random fault.
+// rebootHost draws an orderly reboot as a random fault.
 func rebootHost(s *schedule, r *rand.Rand) fault {
 	a, length := s.anyAgent(r), randomMillis(r, 100, 8000)
 	return fault{what: fmt.Sprintf("host %s shuts down, and is off for %v", a.name, length), do: func(s *schedule) {
@@ -56,7 +56,7 @@ func rebootHost(s *schedule, r *rand.Rand) fault {
 	}}
 }
 
-// releaseTimeout stands for campaign.CommitReleaseTimeout, an hour that no schedule has: drains are dated back.
+// releaseTimeout stands in for campaign.CommitReleaseTimeout. No schedule lasts an hour, so drains are backdated.
 const releaseTimeout = 40 * time.Second
 
 // mirrorDrained is the arbiter's part of a drain.
@@ -236,7 +236,7 @@ func TestShutdownOfBothHosts(t *testing.T) {
 				}
 				w.hosts["a"].boot()
 				w.hosts["b"].boot()
-				w.run(10 * time.Second) // until a host serves again, the record may still say armed
+				w.run(10 * time.Second) // until a host serves again, the record may still be armed
 				w.armedAgain(t)
 			})
 		}

@@ -7,7 +7,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// What a host does for the witness beside its part in the pair: a program of a campaign, and its part in a drill.
+// This file simulates a host's tasks outside the pair protocol: campaign scripts and drills.
 
 // programStatus runs a campaign's script once and returns the agent's report on it.
 func (a *agent) programStatus(id string) campaign.Program {
@@ -22,8 +22,8 @@ func (a *agent) programStatus(id string) campaign.Program {
 // part simulates a host's part in a drill, without counting rows.
 type part struct {
 	report pair.DrillReport
-	fallen string        // the drill for which it has fallen silent, also over a restart
-	silent time.Duration // until when it is
+	fallen string        // the drill for which it has gone silent; survives a restart
+	silent time.Duration // end of that silence
 }
 
 func (h *host) runDrillTask(r pair.Record) {

@@ -27,7 +27,7 @@ whether a client that writes every 10 ms is acknowledged.
 |---|---|
 `
 
-// readmeText is testdata/README.md.
+// readmeText generates testdata/README.md.
 func readmeText() string {
 	var out strings.Builder
 	out.WriteString(languageHead)

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// textFile is a scenario as it is read by people: a title, what it is about, and what happens.
+// textFile is a parsed scenario file: a title, a description, and the blocks.
 type textFile struct {
 	path   string
 	title  string
@@ -14,11 +14,11 @@ type textFile struct {
 	blocks []textBlock
 }
 
-// textBlock is some steps and what they led to.
+// textBlock is a list of steps and their transcript.
 type textBlock struct{ steps, output []string }
 
-// readText reads a scenario file. The comment at its beginning is a title and paragraphs that begin with a word
-// or a few and a colon; further lines of a paragraph are indented.
+// readText reads a scenario file. Its leading comment has a title and paragraphs that begin with "label:".
+// Continuation lines are indented.
 func readText(path string) (textFile, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -68,7 +68,7 @@ func readText(path string) (textFile, error) {
 	return f, nil
 }
 
-// missingParagraphs lists the paragraphs that the file should have and has not.
+// missingParagraphs lists the required paragraphs that the file lacks.
 func (f textFile) missingParagraphs(keys []string) []string {
 	var missing []string
 	for _, key := range keys {

@@ -1,12 +1,12 @@
 package protocol
 
-// row is an event of a table that every DBA may hold us to, and the file that shows what happens.
+// row is an event in a documented failure table, and the scenario file that covers it.
 type row struct {
 	file  string // below testdata, without .txt
 	event string // as the table words it
 }
 
-// whatHappensWhen lists the events that befall a pair, whatever its engine.
+// whatHappensWhen lists the failures that can affect a pair with any engine.
 func whatHappensWhen() []row {
 	return []row{
 		{"witness-leader-dies", "witness node, even the leader, dies"},

@@ -7,7 +7,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// TestTextWrongSteps: who writes a scenario is told what is wrong, and in which line.
+// TestTextWrongSteps: an error in a scenario is reported with its line.
 func TestTextWrongSteps(t *testing.T) {
 	for _, c := range []struct {
 		block string
@@ -15,14 +15,14 @@ func TestTextWrongSteps(t *testing.T) {
 		want  string
 	}{
 		{"crash database a", 0, `there is no pair yet: begin with the step "pair"`},
-		{"pair\nlose hots a", 1, `"lose hots a" is no step; there are: lose host HOST, lose leader, lose witness`},
-		{"pair\nfreze agent a", 1, `"freze agent a" is no step: testdata/README.md lists them`},
-		{"pair\nlose host x", 1, `"x" is no host: there are a (the primary at the beginning) and b`},
-		{"pair\ncut a-q", 1, `"a-q" is no link`},
-		{"pair\ncut a>a", 1, `"a>a" is no link`},
-		{"pair\nrun soon", 1, `"soon" is no time`},
-		{"pair\nfail jump a", 1, `"jump" is no operation`},
-		{"pair\nuntil epoch zero", 1, `"zero" is no number`},
+		{"pair\nlose hots a", 1, "\"lose hots a\" is not a step; similar steps: lose host HOST, lose leader, lose witness"},
+		{"pair\nfreze agent a", 1, "\"freze agent a\" is not a step: testdata/README.md lists them"},
+		{"pair\nlose host x", 1, "\"x\" is not a host: use a (the initial primary) or b"},
+		{"pair\ncut a-q", 1, "\"a-q\" is not a link"},
+		{"pair\ncut a>a", 1, "\"a>a\" is not a link"},
+		{"pair\nrun soon", 1, "\"soon\" is not a duration"},
+		{"pair\nfail jump a", 1, "\"jump\" is not a database operation"},
+		{"pair\nuntil epoch zero", 1, "\"zero\" is not a number"},
 		{"pair\n\nrun 5s", 1, "an empty line within a block: is the ---- missing?"},
 		{"pair\nuntil b serves", 1, "not b serves within 1m0s"},
 		{"pair\nuntil epoch 2", 1, "not epoch 2 within 1m0s"},
@@ -49,7 +49,7 @@ func TestTextPlace(t *testing.T) {
 	}
 }
 
-// play plays blocks that must go well.
+// play plays blocks that must succeed.
 func (s *script) play(t *testing.T, blocks ...string) string {
 	t.Helper()
 	var out string
@@ -63,7 +63,7 @@ func (s *script) play(t *testing.T, blocks ...string) string {
 	return out
 }
 
-// TestTextSeesViolations: a guarantee that does not hold ends a scenario, whatever its expected output says.
+// TestTextSeesViolations: a violated guarantee fails a scenario, regardless of its expected output.
 func TestTextSeesViolations(t *testing.T) {
 	t.Run("two primaries", func(t *testing.T) {
 		s := &script{}
@@ -105,7 +105,7 @@ func TestTextSeesViolations(t *testing.T) {
 	})
 }
 
-// TestTextIsStable: the same steps tell the same story, however often.
+// TestTextIsStable: the same steps always produce the same transcript.
 func TestTextIsStable(t *testing.T) {
 	story := func() string {
 		s := &script{}
@@ -119,7 +119,7 @@ func TestTextIsStable(t *testing.T) {
 	}
 }
 
-// TestTextStory: attempts are counted, not repeated, and what is known later goes where it belongs.
+// TestTextStory: attempts are counted instead of repeated, and events that are detected late appear in order.
 func TestTextStory(t *testing.T) {
 	s := &script{}
 	s.play(t, "pair")
@@ -131,6 +131,6 @@ func TestTextStory(t *testing.T) {
 	stops := strings.Index(told, "no write is acknowledged")
 	goesOn := strings.Index(told, "a acknowledges writes, after")
 	if stops < 0 || goesOn < stops {
-		t.Errorf("the pause is not told in order:\n%s", told)
+		t.Errorf("the pause is printed out of order:\n%s", told)
 	}
 }

@@ -36,7 +36,7 @@ func TestTextScenarios(t *testing.T) {
 	})
 }
 
-// linesOf is the text of a block: what datadriven took for a command and its arguments, and its input.
+// linesOf reassembles a block's text from the command, arguments and input that datadriven parsed.
 func linesOf(d *datadriven.TestData) []string {
 	words := []string{d.Cmd}
 	for _, a := range d.CmdArgs {
@@ -59,7 +59,7 @@ func linePosition(pos string, line int) string {
 	return fmt.Sprintf("%s:%d", pos[:i], first+line)
 }
 
-// readScenarios reads the files of a table's rows; each must be there and say all that such a file says.
+// readScenarios reads the files of a table's rows. Each must exist and have all required paragraphs.
 func readScenarios(t *testing.T, dir string, rows []row, parts []string) []textFile {
 	t.Helper()
 	var files []textFile
@@ -67,7 +67,7 @@ func readScenarios(t *testing.T, dir string, rows []row, parts []string) []textF
 		f, err := readText(filepath.Join("testdata", dir, r.file+".txt"))
 		if err != nil {
 			t.Errorf("the row %q has no scenario: %v", r.event, err)
-			files = append(files, textFile{}) // in its place, so that the others keep theirs
+			files = append(files, textFile{}) // a placeholder, so that the others keep their indexes
 			continue
 		}
 		if missing := f.missingParagraphs(parts); f.title == "" || len(missing) > 0 {
@@ -105,13 +105,13 @@ func TestTextEveryRowOfSQLServer(t *testing.T) {
 	onlyThese(t, "sql-server", rows)
 }
 
-// TestTextFurther holds the other scenarios to be readable as well.
+// TestTextFurther checks the format of the remaining scenarios.
 func TestTextFurther(t *testing.T) {
 	readScenarios(t, "further", furtherRows(), furtherParts)
 	onlyThese(t, "further", furtherRows())
 }
 
-// onlyThese fails if a file belongs to no row.
+// checkNoExtraFiles fails if a file belongs to no row.
 func onlyThese(t *testing.T, dir string, rows []row) {
 	t.Helper()
 	found, err := filepath.Glob(filepath.Join("testdata", dir, "*"))
@@ -126,7 +126,7 @@ func onlyThese(t *testing.T, dir string, rows []row) {
 	}
 }
 
-// TestTextLanguage: testdata/README.md explains the steps that there are.
+// TestTextLanguage: testdata/README.md documents exactly the existing steps.
 func TestTextLanguage(t *testing.T) {
 	checkGenerated(t, filepath.Join("testdata", "README.md"), readmeText())
 }

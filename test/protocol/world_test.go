@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// world is one pair as a scenario sees it, on hosts a and b, and all that surrounds it.
+// world is one simulated pair on hosts a and b, with its environment.
 type world struct {
 	*env
 	place  int // in env.pairs
@@ -19,7 +19,7 @@ type world struct {
 	leader *leader // nil: no quorum
 	tokens map[uint64]func(*pair.Refusal)
 	fences func(*host) bool // the configured fencing command; nil: none
-	// proposed is by a leader, and not applied yet.
+	// proposed is a leader's proposal that is not applied yet.
 	proposed *proposal
 	ledger
 }
@@ -32,7 +32,7 @@ func newWorld() *world {
 	return w
 }
 
-// newPair is a pair that is forming; its first host has the data.
+// newPair returns a forming pair whose first host has the data.
 func newPair(e *env, primary, mirror string, policy pair.Policy) *world {
 	w := &world{env: e, place: len(e.pairs), hosts: map[string]*host{}, tokens: map[uint64]func(*pair.Refusal){}}
 	members := [2]pair.Member{
@@ -119,7 +119,7 @@ func (w *world) writeInterval() time.Duration {
 	return w.rhythm
 }
 
-// write is a client on each host that writes all the time.
+// write simulates a client on each host that writes continuously.
 func (w *world) write() {
 	for _, h := range w.parts {
 		if d := h.db; d.isOpen() && !d.opened {
@@ -132,7 +132,7 @@ func (w *world) write() {
 	w.after(w.writeInterval(), w.write)
 }
 
-// primary is the recorded primary's host.
+// primary returns the host of the recorded primary.
 func (w *world) primary() *host { return w.hosts[string(w.record.Primary)] }
 
 func (w *world) profile(name string) pair.Policy {

@@ -32,7 +32,7 @@ func TestCreate(t *testing.T) {
 		_, err = o.Create(ctx, pairSpec("-crm", "c", "d"))
 		wantRefusal(t, err, pair.ReasonBadSpec)
 
-		// Two at once for one name or one instance: one is made.
+		// Of two concurrent requests for the same name or instance, one succeeds.
 		c.log.set(func() { c.log.delay = time.Second })
 		results := make(chan error, 3)
 		for _, s := range []pair.Create{pairSpec("crm", "c", "d"), pairSpec("crm", "c", "d"), pairSpec("erp", "d", "e")} {
@@ -141,7 +141,7 @@ func TestAskWhenTheTermEnds(t *testing.T) {
 			t.Errorf("proposal on its way: %v, want %v", err, arbiter.ErrOutcomeUnknown)
 		}
 		if _, err := o.Look(t.Context(), ""); !errors.Is(err, arbiter.ErrNotLeading) {
-			t.Errorf("look in a term that has ended: %v", err)
+			t.Errorf("read in a term that has ended: %v", err)
 		}
 	})
 }
@@ -166,7 +166,7 @@ func TestFencing(t *testing.T) {
 				runAndSettle(func() {
 					a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })
 				})
-				time.Sleep(4 * time.Second) // a falls silent, alone in its right
+				time.Sleep(4 * time.Second) // a stops reporting while its right is sole
 				runAndSettle(func() { b.sendHeartbeat(nil) })
 				_, err := o.Ask(t.Context(), arbiter.AdminRequest{
 					Pair: "sales", Epoch: 1, Wish: pair.ForcedFailoverRequest{AcceptLoss: true, By: "me"},
@@ -179,7 +179,7 @@ func TestFencing(t *testing.T) {
 					time.Sleep(100 * time.Millisecond)
 				}
 				if !c.hasEvent(tt.want) || len(fenced) != 1 || fenced[0] != "a" {
-					t.Errorf("fenced %v, happened %v; want %s", fenced, c.eventKinds(), tt.want)
+					t.Errorf("fenced %v, events %v; want %s", fenced, c.eventKinds(), tt.want)
 				}
 			})
 		})
@@ -217,20 +217,20 @@ func TestInstanceChosen(t *testing.T) {
 			t.Errorf("not main: %+v, %v", r.Live.Record.Members, err)
 		}
 		say("db", "hr", "main")
-		for range 2 { // it may be asked for again
+		for range 2 { // the request may be repeated
 			r, err := o.Create(t.Context(), unnamed("pay"))
 			if err != nil {
 				t.Fatal(err)
 			}
 			if m := r.Live.Record.Members; m[0].Instance != "hr" || m[1].Instance != "main" {
-				t.Errorf("chosen were %+v", m)
+				t.Errorf("chose %+v", m)
 			}
 		}
 	})
 }
 
-// TestInstanceOfOnePair: two changes that are decided at once do not give one instance to two pairs, and a
-// change that was refused keeps none.
+// TestInstanceOfOnePair: concurrent changes cannot assign an instance to two pairs, and a refused change reserves
+// no instance.
 func TestInstanceOfOnePair(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, o, _, _ := newArmedPair(t)

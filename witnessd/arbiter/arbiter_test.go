@@ -12,7 +12,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// newArmedPair is a leader with the pair sales, formed and armed: a is primary and asks for leases, b its mirror.
+// newArmedPair returns a leader with the armed pair sales: a is the primary and requests leases, b is its mirror.
 func newArmedPair(t *testing.T) (c *leader, o *arbiter.Term, a, b *agent) {
 	t.Helper()
 	c = newLeader(t)
@@ -61,7 +61,7 @@ func TestAnswersWaitForConfirmation(t *testing.T) {
 	})
 }
 
-// TestRecheckOnConfirmation is rule R3: a request that was received before a change of epoch was decided, and
+// TestRecheckOnConfirmation checks rule R3: a request that was received before a change of epoch was decided, and
 // is confirmed after it, gets no lease.
 func TestRecheckOnConfirmation(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
@@ -94,7 +94,7 @@ func TestOutcomeUnknown(t *testing.T) {
 			a.sendHeartbeat(func(r *pair.Report) { r.Released, r.ReleasedEverything, r.AskLease = 1, true, false })
 		})
 		runAndSettle(func() { b.sendHeartbeat(nil) })
-		// The next start of the agent knows nothing of its release: the mark alone must keep the lease back.
+		// The restarted agent does not know of its release, so the mark alone must withhold the lease.
 		runAndSettle(func() { a.sendHeartbeat(func(r *pair.Report) { r.AskLease, r.Released = true, 0 }) })
 		if lease, why := a.lastLease(); lease != 0 || why != pair.ReasonChangeUndecided {
 			t.Errorf("lease %v, refused %q; want none, %s", lease, why, pair.ReasonChangeUndecided)
@@ -132,7 +132,7 @@ func TestNotProposedIsTriedAgain(t *testing.T) {
 	})
 }
 
-// TestGraceAfterTakeover is rule R4: a new leader counts as if its predecessor had granted a lease just now.
+// TestGraceAfterTakeover checks rule R4: a new leader counts as if its predecessor had granted a lease just now.
 func TestGraceAfterTakeover(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, _, _, b := newArmedPair(t)
@@ -211,7 +211,7 @@ func TestExposureInItsAnswer(t *testing.T) {
 		before := len(a.answers)
 		runAndSettle(func() { a.sendHeartbeat(expose) })
 		if got := a.answers[before:]; len(got) != 1 || got[0].Pairs[0].Record.Right != pair.RightSole {
-			t.Errorf("the answer does not tell of the exposure that was asked for: %+v", got)
+			t.Errorf("the answer lacks the requested exposure: %+v", got)
 		}
 
 		runAndSettle(func() {
@@ -245,7 +245,7 @@ func TestLostPrimary(t *testing.T) {
 		if c.hasEvent(pair.FactPromoted) {
 			t.Fatalf("promoted %v after the last lease was asked for", time.Since(granted))
 		}
-		// The mirror's next heartbeat is to come while the promotion is recorded, not a round trip later.
+		// The mirror's next heartbeat must arrive while the promotion is being recorded, not a round trip later.
 		c.log.set(func() { c.log.delay = 30 * time.Millisecond })
 		nudges := b.nudges.Load()
 		time.Sleep(20 * time.Millisecond)
@@ -339,7 +339,7 @@ func TestAgentLearnsOfRemoval(t *testing.T) {
 		}
 		_, err = o.Ask(t.Context(), arbiter.AdminRequest{Pair: string(id), Wish: pair.RemoveRequest{By: "me"}})
 		wantRefusal(t, err, pair.ReasonRemoved)
-		// The name and the instances are free again, and the new pair does not believe reports on the old one.
+		// The name and the instances are free again, and the new pair ignores reports on the old one.
 		if r := c.createPair(o); r.ID == id {
 			t.Error("id was used twice")
 		}

@@ -19,8 +19,8 @@ func (c counter) Answer(arbiter.Answer) { c.answers.Add(1) }
 func (c counter) Nudge()                { c.nudges.Add(1) }
 func (c counter) End(*pair.Refusal)     {}
 
-// BenchmarkHeartbeat is one heartbeat with its answer, in a witness of 2,000 armed pairs on 4,000 hosts.
-// Multiply by 8,000 for what these send in a second.
+// BenchmarkHeartbeat measures one heartbeat and its answer, with 2,000 armed pairs on 4,000 hosts. Multiply by
+// 8,000 for the load per second.
 func BenchmarkHeartbeat(b *testing.B) {
 	const pairs = 2000
 	l := ledger.New()

@@ -70,7 +70,7 @@ func TestProgramIsOrderedOnce(t *testing.T) {
 	})
 }
 
-// TestDrainedHostIsLeftAlone: no planned change brings a primary there, and a failover does.
+// TestDrainedHostIsLeftAlone: planned changes never move a primary to a drained host, but a failover does.
 func TestDrainedHostIsLeftAlone(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, o, a, b := newArmedPair(t)

@@ -17,7 +17,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// leader is an arbiter with a fake log, in the virtual time of a bubble.
+// leader is an arbiter with a fake log, in the virtual time of a synctest bubble.
 type leader struct {
 	*arbiter.Arbiter
 	t      *testing.T
@@ -95,7 +95,7 @@ func (c *leader) createPair(o *arbiter.Term) pair.Record {
 	return r.Live.Record
 }
 
-// raiseFormatLevel records that every node reads all that this release writes.
+// raiseFormatLevel records that every node supports this release's log format.
 func (c *leader) raiseFormatLevel() {
 	c.log.set(func() {
 		c.log.index++
@@ -114,12 +114,12 @@ func (c *leader) readPair(o *arbiter.Term, name string) arbiter.PairSnapshot {
 	c.t.Helper()
 	all, err := o.Look(c.t.Context(), name)
 	if err != nil || len(all) != 1 {
-		c.t.Fatalf("look at %s: %d pairs, %v", name, len(all), err)
+		c.t.Fatalf("read %s: %d pairs, %v", name, len(all), err)
 	}
 	return all[0]
 }
 
-// fakeLog applies what is proposed to a ledger after a moment, and confirms marks by itself every 30 ms.
+// fakeLog applies proposals to a ledger after a short delay, and confirms marks every 30 ms.
 type fakeLog struct {
 	ledger  *ledger.Ledger
 	hurries atomic.Int64
@@ -133,8 +133,8 @@ type fakeLog struct {
 	held      bool          // nothing is confirmed
 	lag       time.Duration // of a confirmation
 	fail      error         // Propose returns it at once
-	delay     time.Duration // of an application
-	unseen    bool          // what is applied is among the changes that the term misses
+	delay     time.Duration // of applying an entry
+	unseen    bool          // the term misses the changes that are applied
 	changed   chan struct{}
 	stopped   chan struct{}
 }

@@ -20,7 +20,7 @@ func TestFencingSparesOthersPairs(t *testing.T) {
 		name    string
 		limits  []string      // the caller's labels
 		other   []string      // labels of the other pair on the host
-		early   bool          // the primary still answers when it is asked for
+		early   bool          // the primary still reports at the time of the request
 		leader  bool          // is lost after that
 		off     pair.HostID   // is stated to be off
 		refused bool          // at once
@@ -59,7 +59,7 @@ func TestFencingSparesOthersPairs(t *testing.T) {
 					a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })
 				})
 				if !tt.early {
-					time.Sleep(4 * time.Second) // a falls silent, alone in its right
+					time.Sleep(4 * time.Second) // a stops reporting while its right is sole
 				}
 				runAndSettle(func() { b.sendHeartbeat(nil) })
 				_, err = o.Ask(t.Context(), arbiter.AdminRequest{Pair: "sales", Epoch: 1, Limits: tt.limits,
@@ -82,7 +82,7 @@ func TestFencingSparesOthersPairs(t *testing.T) {
 					time.Sleep(100 * time.Millisecond)
 				}
 				if tt.want != "" && !c.hasEvent(tt.want) || fenced != tt.fenced {
-					t.Errorf("fenced %d times, want %d; happened %v, want %s", fenced, tt.fenced, c.eventKinds(), tt.want)
+					t.Errorf("fenced %d times, want %d; events %v, want %s", fenced, tt.fenced, c.eventKinds(), tt.want)
 				}
 			})
 		})

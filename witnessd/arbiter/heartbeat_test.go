@@ -85,7 +85,7 @@ func TestChangesKeepUpWithHeartbeats(t *testing.T) {
 	})
 }
 
-// placeInLine is a sender that notes how many answers the others have had before its own.
+// orderRecorder is a sender that records how many answers other sessions got before its own.
 type placeInLine struct {
 	counter
 	place atomic.Int64
@@ -93,7 +93,7 @@ type placeInLine struct {
 
 func (p *placeInLine) Answer(arbiter.Answer) { p.place.Store(p.answers.Load()) }
 
-// TestLeasesComeFirst: a heartbeat that asks for one overtakes those that do not, which are answered after it.
+// TestLeasesComeFirst: a heartbeat that requests a lease is answered before those that do not.
 func TestLeasesComeFirst(t *testing.T) {
 	const others = 5000
 	for _, othersAsk := range []bool{false, true} {
@@ -136,7 +136,7 @@ func TestFloodCostsItsSender(t *testing.T) {
 				for i := range 24_000 {
 					bad[i%len(bad)].sendHeartbeat(nil)
 					if i%1000 == 0 {
-						synctest.Wait() // the term does all it will do at this instant
+						synctest.Wait() // let the term finish its work for this instant
 					}
 				}
 			})
@@ -154,8 +154,8 @@ func TestFloodCostsItsSender(t *testing.T) {
 	})
 }
 
-// TestOvertakenRequest is rule R2 for a heartbeat that takes the place of another: it is answered only after an
-// exchange that was begun after its own receipt, and the answer is to it.
+// TestOvertakenRequest checks rule R2 for a heartbeat that replaces a queued one: it gets its own answer, and
+// only after a quorum exchange that began after its receipt.
 func TestOvertakenRequest(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, _, a, _ := newArmedPair(t)
@@ -177,7 +177,7 @@ func TestOvertakenRequest(t *testing.T) {
 	})
 }
 
-// TestSlowConfirmations: heartbeats come faster than a quorum confirms, and are answered all the same.
+// TestSlowConfirmations: heartbeats are answered even if they arrive faster than a quorum confirms them.
 func TestSlowConfirmations(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, _, a, _ := newArmedPair(t)
@@ -194,7 +194,7 @@ func TestSlowConfirmations(t *testing.T) {
 		if lease, why := a.lastLease(); lease == 0 {
 			t.Errorf("no lease: %s", why)
 		}
-		time.Sleep(time.Second) // what is on its way
+		time.Sleep(time.Second) // what is in flight
 	})
 }
 
@@ -223,7 +223,7 @@ func TestReadsShareSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 		if look(); len(<-answers) != 2 {
-			t.Error("a later look does not show what was made before it")
+			t.Error("a later read misses an earlier change")
 		}
 	})
 }
@@ -262,8 +262,8 @@ func TestChangeQuota(t *testing.T) {
 	})
 }
 
-// TestChangeQuotaAllowsExposure: a mirror's agent whose address changes all the time does not keep the primary from
-// serving alone (rule R8): commits wait for that.
+// TestChangeQuotaAllowsExposure: a mirror whose address keeps changing does not delay the primary's exposure
+// (rule R8), which commits are waiting for.
 func TestChangeQuotaAllowsExposure(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, o, a, b := newArmedPair(t)

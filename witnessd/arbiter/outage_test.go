@@ -9,7 +9,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestOutageWithAnOlderNode: the event is recorded at any level of the log, and its cost only when every node reads it.
+// TestOutageWithAnOlderNode: the event is recorded at any format level, but its cost only once every node
+// supports it.
 func TestOutageWithAnOlderNode(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, o, a, b := newArmedPair(t)

@@ -150,7 +150,7 @@ func TestLeasesGoBeforeExposures(t *testing.T) {
 	})
 }
 
-// TestOtherChangesKeepNoExposureWaiting: an operator's commands can be as many as they like.
+// TestOtherChangesKeepNoExposureWaiting: no number of operator commands delays an exposure.
 func TestOtherChangesKeepNoExposureWaiting(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, o, all := newOneSlotLeader(t, "za")

@@ -11,7 +11,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestReportInterval: the interval follows the hosts that are in pairs, and the next leader names the same.
+// TestReportInterval: the interval depends on the number of paired hosts, and the next leader announces the same
+// one.
 func TestReportInterval(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, o, a, _ := newArmedPair(t)

@@ -80,7 +80,7 @@ func TestMissedChanges(t *testing.T) {
 	})
 }
 
-// TestMissedNote: a pair whose own note was among the missed changes goes on deciding.
+// TestMissedNote: decisions for a pair continue even if its own note was among the missed changes.
 func TestMissedNote(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, _, a, b := newArmedPair(t)

@@ -55,7 +55,7 @@ func (f *fleet) records() (all []pair.Record) {
 	return all
 }
 
-// sendReports lets a report of each host come in.
+// sendReports delivers a report from each host.
 func (f *fleet) sendReports() {
 	for i := range f.pairs {
 		p := &f.pairs[i]
@@ -68,7 +68,7 @@ func (f *fleet) sendReports() {
 	}
 }
 
-// runNext asks what to do now, and does it: asked pairs begin their procedures.
+// runNext computes the next actions and executes them: the selected pairs start their procedures.
 func (f *fleet) runNext() (asked []pair.ID, done *campaign.Finish) {
 	f.t.Helper()
 	f.sendReports()
@@ -153,7 +153,7 @@ func TestAFewAtATime(t *testing.T) {
 	f.wantEnd(true, "", "3 pairs")
 }
 
-// TestFirstFailureStops: what is under way ends, and nothing more begins.
+// TestFirstFailureStops: steps in progress finish, and no new step starts.
 func TestFirstFailureStops(t *testing.T) {
 	f := newFleet(t, 4, campaign.Drain)
 	f.wantRequests("id-0", "id-1")
@@ -169,7 +169,7 @@ func TestFirstFailureStops(t *testing.T) {
 	}
 }
 
-// TestNewLeaderGoesOn: it knows what is recorded, and nothing else.
+// TestNewLeaderGoesOn: a new leader resumes from the recorded state alone.
 func TestNewLeaderGoesOn(t *testing.T) {
 	f := newFleet(t, 3, campaign.Restart)
 	f.wantRequests("id-0", "id-1")
@@ -181,7 +181,7 @@ func TestNewLeaderGoesOn(t *testing.T) {
 	f.wantRequests("id-2")
 }
 
-// TestPairsThatAreNotReady are tried again for a while, and then named with the reason.
+// TestPairsThatAreNotReady: such pairs are retried for a while, and then reported with the reason.
 func TestPairsThatAreNotReady(t *testing.T) {
 	f := newFleet(t, 3, campaign.Drain)
 	f.pairs[0].Record.Stage = pair.StageForming
@@ -195,7 +195,7 @@ func TestPairsThatAreNotReady(t *testing.T) {
 	f.now = f.now.Add(2 * time.Second)
 	end := f.wantEnd(false, campaign.ReasonNotReady, "p0, p1 cannot be moved now")
 	if len(end.Left) != 2 || end.Left[0].Reason != pair.ReasonForming || end.Left[1].Reason != campaign.ReasonDrained {
-		t.Errorf("left are %+v", end.Left)
+		t.Errorf("skipped: %+v", end.Left)
 	}
 }
 
@@ -209,11 +209,12 @@ func TestAPairThatComesBackIsLeft(t *testing.T) {
 	f.now = f.now.Add(6 * time.Minute)
 	end := f.wantEnd(false, campaign.ReasonNotReady)
 	if end.Left[0].Reason != campaign.ReasonCameBack {
-		t.Errorf("left is %+v", end.Left[0])
+		t.Errorf("skipped: %+v", end.Left[0])
 	}
 }
 
-// TestRunOnHosts: the host with mirrors first, then the other one, when its primaries have left and all is armed.
+// TestRunOnHosts: the host with the mirrors goes first. The other follows once its primaries have moved and all
+// pairs are armed.
 func TestRunOnHosts(t *testing.T) {
 	f := newFleet(t, 2, campaign.Run)
 	f.wantRequests()
@@ -263,10 +264,10 @@ func TestUndrain(t *testing.T) {
 	f.armPair("id-0")
 	f.wantEnd(true, "", "back: 1 pair")
 	if drained := campaign.Drained([]campaign.Campaign{drain, f.c}); len(drained) > 0 {
-		t.Errorf("drained are %v", drained)
+		t.Errorf("drained: %v", drained)
 	}
 	if moved := campaign.Moved([]campaign.Campaign{drain, f.c}, "a"); len(moved) > 0 {
-		t.Errorf("still away is %v", moved)
+		t.Errorf("not moved back: %v", moved)
 	}
 }
 
@@ -279,7 +280,7 @@ func TestExposedPairIsLeft(t *testing.T) {
 	f.wantRequests()
 	f.now = f.now.Add(40 * time.Second)
 	if end := f.wantEnd(false, campaign.ReasonNotReady); end.Left[0].Reason != pair.ReasonExposed {
-		t.Errorf("left is %+v", end.Left[0])
+		t.Errorf("skipped: %+v", end.Left[0])
 	}
 }
 

@@ -90,7 +90,7 @@ func TestRecordWritesOneLineAndCounts(t *testing.T) {
 	}
 	for kind, want := range map[string]float64{"PROMOTED": 2, "PROCEDURE_FAILED": 1, "NEWER": 1, "ARMED": 0} {
 		if got, there := readCounts(t, registry)[kind]; got != want || !there {
-			t.Errorf("%s counted %v (there: %v), want %v", kind, got, there, want)
+			t.Errorf("%s counted %v (present: %v), want %v", kind, got, there, want)
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// firstBrokenLink is the first event that does not follow from the one before it; 0: none.
+// firstBrokenLink returns the first event whose hash does not follow from its predecessor's, or 0.
 func firstBrokenLink(previous chain.Hash, events []Event) uint64 {
 	for i, e := range events {
 		if i > 0 && e.Sequence != events[i-1].Sequence+1 || chain.Next(previous, e.chainLink()) != e.Hash {
@@ -48,25 +48,25 @@ func TestChain(t *testing.T) {
 		"outcome": func(e []Event) []Event { e[2].Asked.Outcome = OutcomeOK; return e },
 	} {
 		if firstBrokenLink(chain.Hash{}, spoil(slices.Clone(chained))) == 0 {
-			t.Errorf("%s: nothing shows", what)
+			t.Errorf("%s: not detected", what)
 		}
 	}
 	l := restoreFrom(t, n.snapshotBytes())
 	_, before := n.Head()
 	if _, head := l.Head(); head != before {
-		t.Errorf("head %x behind a snapshot, %x before", head, before)
+		t.Errorf("head %x after a snapshot, %x before", head, before)
 	}
 	e := EncodeAudit(Audit{At: 1, By: "x", Asked: AuditDetails{Call: "Pause", Outcome: OutcomeOK}})
 	l.Apply(n.index+1, n.term, e)
 	n.applyEntry(e)
 	if _, a := l.Head(); a == before {
-		t.Error("the head stays behind an event")
+		t.Error("the head is unchanged after an event")
 	} else if _, b := n.Head(); a != b {
-		t.Error("a node with a snapshot comes to another head")
+		t.Error("a node restored from a snapshot computes a different head")
 	}
 }
 
-// TestAuditOfAPair: it is kept with the pair, whose record does not change.
+// TestAuditOfAPair: an audit event is kept with its pair, whose record does not change.
 func TestAuditOfAPair(t *testing.T) {
 	n := newNode(t)
 	n.writeLifeCycle()

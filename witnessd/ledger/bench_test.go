@@ -55,7 +55,7 @@ func BenchmarkApplyWatched(b *testing.B) {
 	}
 }
 
-// BenchmarkApplyAfterSnapshot is the dearest case: the map of pairs is cloned first.
+// BenchmarkApplyAfterSnapshot measures the most expensive case: the map of pairs is cloned first.
 func BenchmarkApplyAfterSnapshot(b *testing.B) {
 	n := benchNode(b)
 	id := pair.ID(fmt.Sprintf("0198-%032d", 7))

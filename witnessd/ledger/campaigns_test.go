@@ -55,11 +55,11 @@ func TestAStepEndsWithItsProcedure(t *testing.T) {
 		}
 	}
 	if before.Steps[0].State != campaign.Begun {
-		t.Error("what a reader holds was changed")
+		t.Error("a reader's copy was modified")
 	}
 	all := n.Campaigns()
 	if moved := campaign.Moved(all, "alpha"); len(moved) != 1 || moved[0] != "a" {
-		t.Errorf("moved away were %v", moved)
+		t.Errorf("moved away: %v", moved)
 	}
 }
 

@@ -44,13 +44,13 @@ func makeConfig() rapid.MakeConfig {
 		reflect.TypeFor[pair.Window](): rapid.Map(rapid.Int64Min(0), func(n int64) any {
 			return pair.Window{Degree: pair.DegreePlug, Day: int(n % 8), From: int(n % 1440), To: int(n % 1439)}
 		}),
-		// A target of zero is none: it is written and read as the default.
+		// A zero target means unset: it is written and read as the default.
 		reflect.TypeFor[pair.Targets](): rapid.Custom(func(t *rapid.T) any {
 			some := rapid.Int64Min(1)
 			return pair.Targets{RTO: time.Duration(some.Draw(t, "rto")), RPO: time.Duration(some.Draw(t, "rpo"))}
 		}),
 		reflect.TypeFor[[]string](): rapid.Map(rapid.SliceOfN(rapid.String(), 0, 3), func(all []string) any {
-			return append([]string(nil), all...) // protobuf knows no difference between none and nil
+			return append([]string(nil), all...) // protobuf does not distinguish empty from nil
 		}),
 		reflect.TypeFor[[]pair.Setting](): rapid.Map(rapid.SliceOfN(rapid.Make[pair.Setting](), 0, 3),
 			func(all []pair.Setting) any { return append([]pair.Setting(nil), all...) }),
@@ -350,18 +350,18 @@ func TestWordsHaveTheirNumbers(t *testing.T) {
 		{"DRILL_STEP_", enumValues[pair.DrillStep](), logv1.DrillStep_name},
 	} {
 		if len(test.names) != len(test.words)+1 {
-			t.Errorf("%s: %d numbers for %d words", test.prefix, len(test.names), len(test.words))
+			t.Errorf("%s: %d numbers for %d enum values", test.prefix, len(test.names), len(test.words))
 		}
 		for i, w := range test.words {
 			want := test.prefix + strings.ToUpper(strings.ReplaceAll(w, " ", "_"))
 			if got := test.names[int32(i+1)]; got != want {
-				t.Errorf("number %d is %s, the word is %s", i+1, got, want)
+				t.Errorf("number %d is %s, the Go value is %s", i+1, got, want)
 			}
 		}
 	}
 }
 
-// TestFormatHasNoMapsAndNoScalarLists keeps to what eachMessage and sanitizeUTF8 can walk.
+// TestFormatHasNoMapsAndNoScalarLists restricts the format to what eachMessage and sanitizeUTF8 can walk.
 func TestFormatHasNoMapsAndNoScalarLists(t *testing.T) {
 	messages := logv1.File_witnesslog_v1_log_proto.Messages()
 	for i := range messages.Len() {
@@ -396,7 +396,7 @@ func TestWhatTheLogCannotCarryPanicsAtTheProposer(t *testing.T) {
 	wantPanic(t, func() { EncodeCommand(pair.Command{Body: pair.SetMode{Mode: 99}}) }, "pair.Mode 99 has no number")
 }
 
-// TestNewerEntriesStopTheNode is what a rolling upgrade relies on: nothing is skipped.
+// TestNewerEntriesStopTheNode checks that no entry is skipped, which rolling upgrades rely on.
 func TestNewerEntriesStopTheNode(t *testing.T) {
 	n := newNode(t)
 	n.createReadyPair("id", "sales")
@@ -420,7 +420,7 @@ func TestNewerEntriesStopTheNode(t *testing.T) {
 		"new field":         append(slices.Clone(arm), 0xfa, 0x3f, 0x00),
 		"new nested field":  encodeEntry(&logv1.Entry{Body: &logv1.Entry_Command{Command: nested}}),
 		"new body":          encodeEntry(bodyless),
-		"new word":          encodeEntry(&logv1.Entry{Body: &logv1.Entry_Command{Command: mode}}),
+		"new enum value":    encodeEntry(&logv1.Entry{Body: &logv1.Entry_Command{Command: mode}}),
 		"three hosts":       encodeEntry(&logv1.Entry{Body: &logv1.Entry_Command{Command: three}}),
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -13,7 +13,7 @@ func cursorText(l *Ledger, webhook string) string {
 	return fmt.Sprint(sequence, begun)
 }
 
-// TestCursors: a cursor moves forward only and not beyond the history, and a snapshot has it.
+// TestCursors: a cursor moves only forward, never beyond the history, and is included in snapshots.
 func TestCursors(t *testing.T) {
 	n := newNode(t)
 	n.createReadyPair("id-sales", "sales")
@@ -37,7 +37,7 @@ func TestCursors(t *testing.T) {
 		if got := cursorText(n.Ledger, tt.say.Webhook); got != tt.want {
 			t.Errorf("%v: at %s, want %s", tt.say, got, tt.want)
 		}
-		restoreFrom(t, before) // an older snapshot stays what it was
+		restoreFrom(t, before) // an older snapshot is unchanged
 	}
 	if got := cursorText(restoreFrom(t, n.snapshotBytes()), "pager"); got != "3 true" {
 		t.Errorf("the snapshot has %s", got)
@@ -47,7 +47,7 @@ func TestCursors(t *testing.T) {
 	}
 }
 
-// TestSnapshotBesideCursors: a snapshot that is being written does not see what comes after it.
+// TestSnapshotBesideCursors: a snapshot that is being written does not see later changes.
 func TestSnapshotBesideCursors(t *testing.T) {
 	n := newNode(t)
 	n.createReadyPair("id-sales", "sales")
@@ -65,7 +65,7 @@ func TestSnapshotBesideCursors(t *testing.T) {
 	}
 }
 
-// TestCursorsAreBounded: the one that is farthest behind gives way.
+// TestCursorsAreBounded: the cursor that is farthest behind is evicted.
 func TestCursorsAreBounded(t *testing.T) {
 	n := newNode(t)
 	n.createReadyPair("id-sales", "sales")
@@ -79,7 +79,7 @@ func TestCursorsAreBounded(t *testing.T) {
 	restoreFrom(t, n.snapshotBytes())
 }
 
-// TestLevel: it never falls, a snapshot has it, and a level that this release does not know stops it.
+// TestLevel: the format level never decreases and is included in snapshots. An unknown level stops the node.
 func TestLevel(t *testing.T) {
 	n := newNode(t)
 	if n.Level() != 0 {

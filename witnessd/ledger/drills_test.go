@@ -7,7 +7,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// writeDrills is what the log got with level 4 for drills.
+// writeDrills writes the drill entries of format level 4.
 func (n *node) writeDrills() {
 	n.applyEntry(EncodeRaise(levelDrills))
 	n.createReadyPair("id-books", "books")
@@ -30,8 +30,8 @@ func (n *node) writeDrills() {
 
 const measuredBefore = `{"degree":"plug","rows":7}`
 
-// TestDrillsLast: what a drill has measured is kept for years and is in the chain, and what it moved does not push out
-// the failovers.
+// TestDrillsLast: a drill's measurements are in the long-term history and the hash chain, and its changes of
+// primary do not evict failovers.
 func TestDrillsLast(t *testing.T) {
 	n := newNode(t)
 	n.applyEntry(EncodeRaise(Level))

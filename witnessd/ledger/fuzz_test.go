@@ -14,8 +14,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// FuzzEntry reads any bytes as a log entry. What is understood means the same when it is written again; what is
-// not is refused as a whole, with the advice to upgrade left to the caller: nothing is ever half understood.
+// FuzzEntry decodes arbitrary bytes as a log entry. A valid entry must survive a round trip. Any other is
+// rejected as a whole, and the advice to upgrade is left to the caller.
 func FuzzEntry(f *testing.F) {
 	n := newNode(f)
 	n.writeLifeCycle()
@@ -55,7 +55,7 @@ func FuzzEntry(f *testing.F) {
 	})
 }
 
-// frameParts makes a snapshot of parts, each behind its length: a fuzzer does not guess checksums.
+// frameParts builds a snapshot from length-prefixed parts, because a fuzzer cannot guess checksums.
 func frameParts(parts []byte) []byte {
 	out := append([]byte(magic), format)
 	count := uint64(0)
@@ -78,7 +78,7 @@ func frameParts(parts []byte) []byte {
 	return append(out, end...)
 }
 
-// unframeParts is the input of which framed makes a snapshot.
+// unframeParts is the inverse of frameParts.
 func unframeParts(f *testing.F, snapshot []byte) []byte {
 	in, err := newPartReader(bytes.NewReader(snapshot))
 	if err != nil {
@@ -97,8 +97,8 @@ func unframeParts(f *testing.F, snapshot []byte) []byte {
 	}
 }
 
-// FuzzSnapshot reads any bytes as a snapshot, and as the parts of one. What is taken is written again as it was,
-// and a ledger goes on with it; what is not leaves a ledger as it is.
+// FuzzSnapshot decodes arbitrary bytes as a snapshot and as snapshot parts. An accepted snapshot must survive a
+// round trip and yield a usable ledger. A rejected one must leave the ledger unchanged.
 func FuzzSnapshot(f *testing.F) {
 	n := newNode(f)
 	f.Add(n.snapshotBytes(), false)
@@ -107,7 +107,7 @@ func FuzzSnapshot(f *testing.F) {
 	f.Add(existing, false)
 	f.Add(existing[:len(existing)/2], false)
 	f.Add(unframeParts(f, existing), true)
-	f.Add([]byte(magic+"\x01\xff\xff\xff\x03\x00\x00\x00\x00"), false) // a length, and nothing behind it
+	f.Add([]byte(magic+"\x01\xff\xff\xff\x03\x00\x00\x00\x00"), false) // a length without data
 	f.Fuzz(func(t *testing.T, data []byte, parts bool) {
 		if parts {
 			data = frameParts(data)
@@ -115,7 +115,7 @@ func FuzzSnapshot(f *testing.F) {
 		l := restoreFrom(t, existing)
 		if err := l.Restore(bytes.NewReader(data)); err != nil {
 			if after := snapshotBytes(t, l); !bytes.Equal(after, existing) {
-				t.Fatalf("%v, and the state is another", err)
+				t.Fatalf("%v, and the state has changed", err)
 			}
 			return
 		}
@@ -131,7 +131,7 @@ func FuzzSnapshot(f *testing.F) {
 	})
 }
 
-// goOn asks everything of a ledger, and gives it one more entry.
+// exerciseLedger runs every query on a ledger and applies one more entry.
 func goOn(t *testing.T, l *Ledger) {
 	t.Helper()
 	last := ""

@@ -72,7 +72,7 @@ func replayGolden(t *testing.T, dir string, kinds map[string]bool) {
 			var d decoder
 			command := d.decodeCommand(c)
 			if again := EncodeCommand(command); !bytes.Equal(again, e.data) {
-				t.Errorf("entry %d: %T is written in another way now", e.index, command.Body)
+				t.Errorf("entry %d: the encoding of %T has changed", e.index, command.Body)
 			}
 		}
 		replayed.Apply(e.index, e.term, e.data)
@@ -83,12 +83,12 @@ func replayGolden(t *testing.T, dir string, kinds map[string]bool) {
 	}
 	l := restoreFrom(t, file)
 	if !bytes.Equal(snapshotBytes(t, l), file) {
-		t.Error("the golden snapshot is written in another way now")
+		t.Error("the encoding of the golden snapshot has changed")
 	}
 	sameState(t, replayed, l)
 }
 
-// kindsOfEntries names everything that an entry can carry, as the format lists it.
+// kindsOfEntries lists every kind of entry in the log format.
 func kindsOfEntries() []string {
 	all := []string{"audit"} // alone or beside a body
 	for _, m := range []proto.Message{&logv1.Entry{}, &logv1.PairCommand{}} {
@@ -100,7 +100,7 @@ func kindsOfEntries() []string {
 	return all
 }
 
-// bodyOf is empty for an entry that only records who asked.
+// bodyOf returns the kind of an entry's body, or "" for an audit-only entry.
 func bodyOf(m protoreflect.Message) string {
 	if body := m.WhichOneof(m.Descriptor().Oneofs().ByName("body")); body != nil {
 		return body.TextName()

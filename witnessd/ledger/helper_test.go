@@ -10,7 +10,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// node drives a ledger as the replicated log would, with commands that are decided on what it holds.
+// node drives a ledger as the replicated log would, with commands based on the ledger's current state.
 type node struct {
 	*Ledger
 	t     testing.TB
@@ -39,7 +39,7 @@ func (n *node) applyEntry(data []byte) Result {
 	return result
 }
 
-// command is a body decided on what the ledger holds.
+// command wraps a body in a command based on the ledger's current state.
 func (n *node) command(id pair.ID, body pair.Body) pair.Command {
 	revision := n.FirstRevision()
 	if r, ok := n.Pair(id); ok {
@@ -73,7 +73,7 @@ func (n *node) createReadyPair(id pair.ID, name string) {
 	n.mustApply(id, pair.Begin{})
 }
 
-// snapshotBytes is the ledger's snapshot.
+// snapshotBytes returns the ledger's snapshot.
 func (n *node) snapshotBytes() []byte {
 	n.t.Helper()
 	return snapshotBytes(n.t, n.Ledger)
@@ -187,7 +187,7 @@ func (n *node) writeLifeCycle() {
 	n.mustApply("id-sales", pair.Note{Kind: pair.FactHookFailed, Cause: "hook notify on beta failed", Host: "beta"})
 }
 
-// writeSharedConfig goes on with what is of level 3.
+// writeSharedConfig appends the entries of format level 3.
 func (n *node) writeSharedConfig() {
 	n.applyEntry(EncodeRaise(3))
 	n.createReadyPair("id-shop", "shop")
@@ -218,7 +218,7 @@ func (n *node) writeSharedConfig() {
 	n.mustApply("id-depot", pair.EndProcedure{ID: "p5", Done: true, Detail: "beta serves epoch 2"})
 }
 
-// writeCampaigns goes on with what is of level 4.
+// writeCampaigns appends the campaign entries of format level 4.
 func (n *node) writeCampaigns() {
 	n.applyEntry(EncodeRaise(4))
 	n.applyEntry(EncodeStartCampaign(campaign.Campaign{
@@ -252,7 +252,7 @@ func wantPanic(t *testing.T, f func(), words ...string) {
 		said := fmt.Sprint(recover())
 		for _, word := range words {
 			if !bytes.Contains([]byte(said), []byte(word)) {
-				t.Errorf("panic says %q, without %q", said, word)
+				t.Errorf("panic %q does not contain %q", said, word)
 			}
 		}
 	}()

@@ -29,6 +29,6 @@ func TestLabels(t *testing.T) {
 		}
 	}
 	if r := n.applyEntry(EncodeSetLabels("id-nobody", want)); r.Refusal == nil || r.Refusal.Reason != pair.ReasonUnknownPair {
-		t.Errorf("labels of nobody: %v", r.Refusal)
+		t.Errorf("labels of an unknown pair: %v", r.Refusal)
 	}
 }

@@ -136,7 +136,7 @@ func TestNodes(t *testing.T) {
 		t.Errorf("nodes are %v", got)
 	}
 	if got := len(w.Changes()); got != 4 {
-		t.Errorf("%d changes, want 4: what changes nothing is none", got)
+		t.Errorf("%d changes, want 4: a no-op is not a change", got)
 	}
 	if c := <-w.Changes(); !c.Nodes || c.Body != nil || c.Index != 1 {
 		t.Errorf("change is %+v", c)
@@ -211,8 +211,8 @@ func TestTheHistoryNeverGoesBackwards(t *testing.T) {
 	}
 }
 
-// TestHistoryIsBounded fills the window with one pair's events: the others keep their share, with what lasts, and neither
-// the window nor a share outgrows its bound.
+// TestHistoryIsBounded fills the window with one pair's events. Other pairs keep their share, including long-term
+// events, and neither the window nor a share exceeds its limit.
 func TestHistoryIsBounded(t *testing.T) {
 	n := newNode(t)
 	note := pair.Note{Kind: pair.FactWouldFailOver, Cause: "silent"}
@@ -249,8 +249,8 @@ func TestHistoryIsBounded(t *testing.T) {
 	}
 }
 
-// TestWhatLasts: the history of years of all pairs, and of changes that concern none, is there when routine has pushed
-// the rest of that time out.
+// TestWhatLasts: the long-term history of all pairs and of the witness itself remains after routine events have
+// evicted the rest.
 func TestWhatLasts(t *testing.T) {
 	n := newNode(t)
 	n.createReadyPair("sales", "sales")
@@ -309,7 +309,7 @@ func TestWatchDeliversInOrder(t *testing.T) {
 		}
 	}
 	if len(w.Changes()) != 0 {
-		t.Errorf("%d more changes: a refusal is none", len(w.Changes()))
+		t.Errorf("%d more changes: a refusal is not a change", len(w.Changes()))
 	}
 }
 
@@ -322,7 +322,7 @@ func TestWatchThatLagsIsToldSo(t *testing.T) {
 	}
 	fresh := n.Watch(t.Context())
 	if !errors.Is(lazy.Err(), ErrLagged) {
-		t.Errorf("watch that stood still: %v", lazy.Err())
+		t.Errorf("stalled watch: %v", lazy.Err())
 	}
 	got := 0
 	for range lazy.Changes() {
@@ -355,11 +355,11 @@ func TestWatchEndsWithItsContext(t *testing.T) {
 	n.createReadyPair("a", "a")
 	w = n.Watch(ctx)
 	if _, open := <-w.Changes(); open {
-		t.Error("a watch with an ended context goes on")
+		t.Error("a watch continues after its context ended")
 	}
 }
 
-// TestManyReaders is for the race detector: readers, watchers and snapshots beside Apply.
+// TestManyReaders runs readers, watchers and snapshots concurrently with Apply, for the race detector.
 func TestManyReaders(t *testing.T) {
 	n := newNode(t)
 	for i := range 20 {

@@ -8,8 +8,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestIncidents: failovers and outages are kept with their figures, and switchovers are not among them. While a node
-// is of an older release the figures stay out of the chain, which that node must compute alike.
+// TestIncidents: failovers and outages are kept with their measurements, and switchovers are excluded. While a
+// node runs an older release, the measurements stay out of the hash chain, which must be the same on that node.
 func TestIncidents(t *testing.T) {
 	n := newNode(t)
 	n.applyEntry(EncodeRaise(levelDrills))

@@ -36,15 +36,15 @@ func TestASnapshotIsTheMomentItWasTaken(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(got.Bytes(), want) {
-		t.Error("entries behind the snapshot are in it")
+		t.Error("the snapshot contains later entries")
 	}
 	if bytes.Equal(n.snapshotBytes(), want) {
-		t.Error("entries behind the snapshot are lost")
+		t.Error("entries after the snapshot are lost")
 	}
 }
 
-// TestRestoredNodesStayTheSame is the heart of replication: whatever the log brings, and wherever a node
-// takes a snapshot in place of what came before, all come to the same state, down to the byte.
+// TestRestoredNodesStayTheSame checks that all nodes reach byte-identical state, for any log and wherever a node
+// restores a snapshot instead of replaying.
 func TestRestoredNodesStayTheSame(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		a := newNode(t)
@@ -141,7 +141,7 @@ func TestADamagedSnapshotIsRefused(t *testing.T) {
 		}
 	}
 	if err := l.Restore(bytesReader(append(slices.Clone(whole), 0))); err == nil {
-		t.Error("something behind the end: restored")
+		t.Error("restored despite trailing data")
 	}
 	broken := errors.New("disk is broken")
 	if err := l.Restore(io.MultiReader(bytesReader(whole[:40]), failing{broken})); !errors.Is(err, broken) {
@@ -167,7 +167,7 @@ func TestAFailedWriteIsAnError(t *testing.T) {
 	}
 }
 
-// snapshotOf writes parts, and whatever end belongs to them.
+// snapshotOf writes the parts and a matching end marker.
 func snapshotOf(t *testing.T, parts ...*logv1.SnapshotPart) []byte {
 	t.Helper()
 	var out bytes.Buffer
@@ -206,7 +206,7 @@ func TestSnapshotsThatCannotBe(t *testing.T) {
 	}{
 		"newer format":     {newFormat, "snapshot of format 2, this release knows 1: upgrade this node"},
 		"new part":         {snapshotOf(t, header, &logv1.SnapshotPart{}), "upgrade this node"},
-		"new word":         {snapshotOf(t, header, newWord), "upgrade this node"},
+		"new enum value":   {snapshotOf(t, header, newWord), "upgrade this node"},
 		"new field":        {snapshotOf(t, header, newField), "upgrade this node"},
 		"something else":   {[]byte("SQLite format 3\x00"), "not a witness's snapshot"},
 		"nothing in it":    {snapshotOf(t), "damaged"},
@@ -256,7 +256,7 @@ func TestRestoreOpensANewGeneration(t *testing.T) {
 	}
 }
 
-// FuzzRestore looks for input that does worse than to be refused.
+// FuzzRestore checks that invalid input causes nothing worse than an error.
 func FuzzRestore(f *testing.F) {
 	n := newNode(f)
 	n.writeLifeCycle()
@@ -269,7 +269,7 @@ func FuzzRestore(f *testing.F) {
 	})
 }
 
-// FuzzApply looks for an entry that does worse than to stop the node with a clear text.
+// FuzzApply checks that an invalid entry at worst stops the node with a clear message.
 func FuzzApply(f *testing.F) {
 	n := newNode(f)
 	n.writeLifeCycle()

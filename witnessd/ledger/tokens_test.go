@@ -7,7 +7,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestTokens: a token works once, for its host, with its secret, in time; on every node alike.
+// TestTokens: on every node, a token works only once, for its host, with its secret and before it expires.
 func TestTokens(t *testing.T) {
 	n := newNode(t)
 	good := Token{ID: "t", Hash: [32]byte{7}, Host: "db1", Expires: 1000}
@@ -40,7 +40,7 @@ func TestTokens(t *testing.T) {
 	}
 	renew()
 	if got := restoreFrom(t, n.snapshotBytes()).Tokens(); len(got) != 1 || got[0] != good {
-		t.Errorf("behind a snapshot: %v", got)
+		t.Errorf("after a snapshot: %v", got)
 	}
 	if r := n.applyEntry(EncodeRevokeToken("t")); r.Refusal != nil || len(n.Tokens()) != 0 {
 		t.Errorf("revoked: %v, %v", r.Refusal, n.Tokens())
@@ -50,7 +50,7 @@ func TestTokens(t *testing.T) {
 	}
 }
 
-// TestTokensAreBounded: those that have expired make room, others do not.
+// TestTokensAreBounded: only expired tokens are evicted to make room.
 func TestTokensAreBounded(t *testing.T) {
 	n := newNode(t)
 	create := func(i int, at int64) pair.Reason {

@@ -6,7 +6,7 @@ import "testing"
 func TestBounds(t *testing.T) {
 	for name, change := range map[string]func(*Policy){
 		"a lease of minus 292 years": func(p *Policy) { p.Lease = -1 << 63 },
-		"a lease of nothing":         func(p *Policy) { p.Lease = 0 },
+		"a zero lease":               func(p *Policy) { p.Lease = 0 },
 	} {
 		p := DefaultPolicy()
 		change(&p)
@@ -19,7 +19,7 @@ func TestBounds(t *testing.T) {
 		t.Error("a procedure took a step that does not exist")
 	}
 	if _, _, err := r.Apply(Command{Pair: "p", Body: Restore{Generation: MaximumGeneration + 1}}, 0); err == nil {
-		t.Error("a generation was taken for which a revision has no room")
+		t.Error("accepted a generation that does not fit into a revision")
 	}
 }
 

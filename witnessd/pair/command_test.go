@@ -18,7 +18,7 @@ func removedRecord() pair.Record { return applied(formingRecord(), pair.Remove{C
 
 func restoredRecord() pair.Record { return applied(leasedRecord(), pair.Restore{Generation: 1}) }
 
-// recordInProcedure is a leased pair in a procedure, moved on to a step.
+// recordInProcedure returns a leased pair at the given step of a procedure.
 func recordInProcedure(kind pair.ProcedureKind, step pair.ProcedureStep, accept bool) pair.Record {
 	r := applied(leasedRecord(), pair.StartProcedure{Procedure: newProcedure(kind, accept)})
 	if step != pair.StepRelease {
@@ -48,7 +48,7 @@ func policyOf(name string) pair.Policy {
 	return p
 }
 
-// TestEachCommand applies each kind of command where it may and where it may not be.
+// TestEachCommand applies each kind of command in states that accept it and states that refuse it.
 func TestEachCommand(t *testing.T) {
 	bad := createCommand()
 	bad.Policy.Guard = 0
@@ -68,7 +68,7 @@ func TestEachCommand(t *testing.T) {
 		{"begin twice", soleRecord(), pair.Begin{}, pair.ReasonForming},
 		{"begin a restored pair", restoredRecord(), pair.Begin{}, pair.ReasonForming},
 		{"announce", soleRecord(), pair.Announce{Member: pair.Member{Host: "b", Instance: "db", LinkAddress: "b:1"}}, pair.ReasonNone},
-		{"announce a stranger", soleRecord(), pair.Announce{Member: c}, pair.ReasonBadSpec},
+		{"announce an unknown host", soleRecord(), pair.Announce{Member: c}, pair.ReasonBadSpec},
 		{"announce another instance", soleRecord(), pair.Announce{Member: pair.Member{Host: "b", Instance: "x"}}, pair.ReasonBadSpec},
 		{"arm", soleRecord(), pair.Arm{Host: "a"}, pair.ReasonNone},
 		{"arm again", leasedRecord(), pair.Arm{Host: "a"}, pair.ReasonNone},
@@ -79,7 +79,7 @@ func TestEachCommand(t *testing.T) {
 		{"arm while the new primary comes up", recordInProcedure(pair.KindFailover, pair.StepPromote, false), pair.Arm{Host: "a"},
 			pair.ReasonNone},
 		{"arm while forming", formingRecord(), pair.Arm{Host: "a"}, pair.ReasonNotPrimary},
-		{"arm a pair that is not", emptyRecord(), pair.Arm{Host: "a"}, pair.ReasonUnknownPair},
+		{"arm a nonexistent pair", emptyRecord(), pair.Arm{Host: "a"}, pair.ReasonUnknownPair},
 		{"expose", leasedRecord(), pair.Expose{Host: "a"}, pair.ReasonNone},
 		{"expose again", soleRecord(), pair.Expose{Host: "a"}, pair.ReasonNone},
 		{"expose by the mirror", leasedRecord(), pair.Expose{Host: "b"}, pair.ReasonNotPrimary},
@@ -89,12 +89,12 @@ func TestEachCommand(t *testing.T) {
 			pair.ReasonProcedureUnderWay},
 		{"promote", leasedRecord(), pair.Promote{To: "b", Procedure: "y"}, pair.ReasonNone},
 		{"promote the primary", leasedRecord(), pair.Promote{To: "a", Procedure: "y"}, pair.ReasonAlreadyPrimary},
-		{"promote a stranger", leasedRecord(), pair.Promote{To: "c", Procedure: "y"}, pair.ReasonAlreadyPrimary},
+		{"promote an unknown host", leasedRecord(), pair.Promote{To: "c", Procedure: "y"}, pair.ReasonAlreadyPrimary},
 		{"promote in another's procedure", recordInProcedure(pair.KindSwitchover, pair.StepRelease, false),
 			pair.Promote{To: "b", Procedure: "y"}, pair.ReasonProcedureUnderWay},
 		{"promote in its procedure", recordInProcedure(pair.KindSwitchover, pair.StepRelease, false),
 			pair.Promote{To: "b", Procedure: "x"}, pair.ReasonNone},
-		{"promote with loss nobody accepted", recordInProcedure(pair.KindForced, pair.StepWithhold, false),
+		{"promote with unaccepted loss", recordInProcedure(pair.KindForced, pair.StepWithhold, false),
 			pair.Promote{To: "b", Procedure: "x", Forced: true}, pair.ReasonLossNotAccepted},
 		{"promote with loss without a procedure", soleRecord(), pair.Promote{To: "b", Procedure: "y", Forced: true},
 			pair.ReasonLossNotAccepted},
@@ -109,9 +109,9 @@ func TestEachCommand(t *testing.T) {
 		{"pause", leasedRecord(), pair.SetMode{Mode: pair.ModeManual}, pair.ReasonNone},
 		{"pause during a procedure", recordInProcedure(pair.KindSwitchover, pair.StepRelease, false),
 			pair.SetMode{Mode: pair.ModeManual}, pair.ReasonProcedureUnderWay},
-		{"pause a pair that is not", emptyRecord(), pair.SetMode{Mode: pair.ModeManual}, pair.ReasonUnknownPair},
+		{"pause a nonexistent pair", emptyRecord(), pair.SetMode{Mode: pair.ModeManual}, pair.ReasonUnknownPair},
 		{"pause a removed pair", removedRecord(), pair.SetMode{Mode: pair.ModeManual}, pair.ReasonRemoved},
-		{"mode that is none", leasedRecord(), pair.SetMode{}, pair.ReasonBadSpec},
+		{"invalid mode", leasedRecord(), pair.SetMode{}, pair.ReasonBadSpec},
 		{"policy", leasedRecord(), pair.SetPolicy{Policy: fast}, pair.ReasonNone},
 		{"policy that is not safe", leasedRecord(), pair.SetPolicy{}, pair.ReasonBadSpec},
 		{"lower longest lease", applied(leasedRecord(), pair.SetPolicy{Policy: fast}), pair.LowerLongest{To: time.Second},
@@ -124,7 +124,7 @@ func TestEachCommand(t *testing.T) {
 			pair.StartProcedure{Procedure: newProcedure(pair.KindForced, false)}, pair.ReasonProcedureUnderWay},
 		{"start one for another epoch", applied(leasedRecord(), pair.Reinstate{}),
 			pair.StartProcedure{Procedure: newProcedure(pair.KindForced, false)}, pair.ReasonStaleEpoch},
-		{"start one that is none", leasedRecord(), pair.StartProcedure{Procedure: pair.Procedure{ID: "x", Epoch: 1}},
+		{"start an invalid one", leasedRecord(), pair.StartProcedure{Procedure: pair.Procedure{ID: "x", Epoch: 1}},
 			pair.ReasonBadSpec},
 		{"start one while restored", restoredRecord(), pair.StartProcedure{Procedure: newProcedure(pair.KindForced, false)},
 			pair.ReasonForming},
@@ -132,7 +132,8 @@ func TestEachCommand(t *testing.T) {
 			pair.ReasonNone},
 		{"step of another procedure", recordInProcedure(pair.KindForced, pair.StepRelease, false),
 			pair.StepProcedure{ID: "y", Step: pair.StepFence}, pair.ReasonNoProcedure},
-		{"step of none", leasedRecord(), pair.StepProcedure{ID: "x", Step: pair.StepFence}, pair.ReasonNoProcedure},
+		{"step without a procedure",
+			leasedRecord(), pair.StepProcedure{ID: "x", Step: pair.StepFence}, pair.ReasonNoProcedure},
 		{"end", recordInProcedure(pair.KindForced, pair.StepRelease, false), pair.EndProcedure{ID: "x"}, pair.ReasonNone},
 		{"end of another procedure", recordInProcedure(pair.KindForced, pair.StepRelease, false), pair.EndProcedure{ID: "y"},
 			pair.ReasonNoProcedure},
@@ -151,13 +152,13 @@ func TestEachCommand(t *testing.T) {
 			pair.ReasonNoProcedure},
 		{"remove", recordInProcedure(pair.KindRemove, pair.StepUnmanage, false), pair.Remove{}, pair.ReasonNone},
 		{"restore", leasedRecord(), pair.Restore{Generation: 1}, pair.ReasonNone},
-		{"restore to the generation there is", restoredRecord(), pair.Restore{Generation: 1}, pair.ReasonStaleRevision},
+		{"restore to the current generation", restoredRecord(), pair.Restore{Generation: 1}, pair.ReasonStaleRevision},
 		{"restore a removed pair", removedRecord(), pair.Restore{Generation: 1}, pair.ReasonRemoved},
 		{"adopt", restoredRecord(), pair.Adopt{Epoch: 5, Primary: "b"}, pair.ReasonNone},
 		{"adopt while forming", formingRecord(), pair.Adopt{Epoch: 5, Primary: "b"}, pair.ReasonNone},
 		{"adopt what is not restored", leasedRecord(), pair.Adopt{Epoch: 5, Primary: "b"}, pair.ReasonRestored},
-		{"adopt an epoch that was", restoredRecord(), pair.Adopt{Epoch: 1, Primary: "b"}, pair.ReasonRestored},
-		{"adopt a stranger", restoredRecord(), pair.Adopt{Epoch: 5, Primary: "c"}, pair.ReasonRestored},
+		{"adopt a past epoch", restoredRecord(), pair.Adopt{Epoch: 1, Primary: "b"}, pair.ReasonRestored},
+		{"adopt an unknown host", restoredRecord(), pair.Adopt{Epoch: 5, Primary: "c"}, pair.ReasonRestored},
 		{"note", leasedRecord(), pair.Note{Kind: pair.FactWouldFailOver, Cause: "test"}, pair.ReasonNone},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -175,7 +176,7 @@ func TestEachCommand(t *testing.T) {
 				facts[0].Kind == "" || facts[0].Cause == "" || strings.HasSuffix(facts[0].Cause, ".") {
 				t.Errorf("facts %+v", facts)
 			}
-			_, remove := test.body.(pair.Remove) // no lease for what will be gone, though its epoch stays
+			_, remove := test.body.(pair.Remove) // a pair that is being removed gets no lease, although its epoch stays
 			if moves := after.Epoch != before.Epoch; pair.MovesEpoch(test.body) != (moves || remove) {
 				t.Errorf("epoch goes from %d to %d, MovesEpoch reports %t", before.Epoch, after.Epoch, !moves)
 			}
@@ -207,7 +208,7 @@ func wantRevision(t *testing.T, before, after pair.Record, b pair.Body) {
 	}
 }
 
-// TestWhatACommandChanges looks at the effects that the protocol rests on.
+// TestWhatACommandChanges checks the effects that the protocol relies on.
 func TestWhatACommandChanges(t *testing.T) {
 	for _, test := range []struct {
 		name string
@@ -263,7 +264,7 @@ func TestWhatACommandChanges(t *testing.T) {
 	}
 }
 
-// TestRevisionAndTermMustHold is rule R6.
+// TestRevisionAndTermMustHold checks rule R6.
 func TestRevisionAndTermMustHold(t *testing.T) {
 	r := soleRecord()
 	for _, test := range []struct {
@@ -281,7 +282,8 @@ func TestRevisionAndTermMustHold(t *testing.T) {
 		{"logged in an older term", r.Revision, 4, 3, pair.Arm{Host: "a"}, pair.ReasonStaleTerm},
 		{"a restore has no term", r.Revision, 0, 4, pair.Restore{Generation: 1}, pair.ReasonNone},
 		{"a restore has a revision", r.Revision - 1, 0, 4, pair.Restore{Generation: 1}, pair.ReasonStaleRevision},
-		{"a note is of a revision too", r.Revision - 1, 4, 4, pair.Note{Kind: pair.FactWouldFailOver}, pair.ReasonStaleRevision},
+		{"a note has a revision too",
+			r.Revision - 1, 4, 4, pair.Note{Kind: pair.FactWouldFailOver}, pair.ReasonStaleRevision},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			_, _, err := r.Apply(pair.Command{Pair: "p1", Revision: test.revision, Term: test.term, Body: test.body}, test.entry)

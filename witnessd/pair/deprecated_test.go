@@ -79,6 +79,6 @@ func TestRepeatIsStep(t *testing.T) {
 		t.Repeat(moves)
 	})
 	if repeated == 0 {
-		t.Error("no report took the short way")
+		t.Error("no report took the fast path")
 	}
 }

@@ -61,7 +61,7 @@ func (l *leader) completeSwitchover() {
 	l.sendReports(from, to)
 }
 
-// armAgain is what a new primary does when its mirror follows.
+// armAgain arms the pair, as a new primary does once its mirror replicates.
 func (l *leader) armAgain() {
 	l.t.Helper()
 	l.sendReport(l.r.Primary, func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, l.r.Revision })
@@ -78,7 +78,7 @@ func TestDrillThereAndBack(t *testing.T) {
 	l.wantEpoch("b", 2)
 	l.armAgain()
 	l.wantDrill(pair.DrillHome)
-	l.startTerm() // the next leader goes on
+	l.startTerm() // the next leader resumes
 	l.sendReports("a", "b")
 	l.completeSwitchover()
 	l.wantEpoch("a", 3)
@@ -107,13 +107,13 @@ func TestDrillPullsThePlug(t *testing.T) {
 	l := drillingLeader(t, pair.DegreePlug)
 	l.wantDrill(pair.DrillAway)
 	if got := l.r.DrillTaskOf("a"); got != pair.TaskFall || l.r.Procedure != nil {
-		t.Fatalf("the primary is told %v, procedure %+v", got, l.r.Procedure)
+		t.Fatalf("the primary's order is %v, procedure %+v", got, l.r.Procedure)
 	}
 	l.after(l.r.LongestLease)
 	l.reportNoPromise("b")
 	l.wantEpoch("b", 2)
 	if got := l.r.DrillTaskOf("a"); got == pair.TaskFall {
-		t.Error("the former primary is told once more to fall silent")
+		t.Error("the former primary is ordered to go silent again")
 	}
 	l.sendReports("b")
 	l.wantDrill(pair.DrillReturn)
@@ -208,13 +208,13 @@ func TestDrillGivenUp(t *testing.T) {
 			}
 			l.wantDrilled(pair.FactDrillFailed, test.says)
 			if end := l.lastProposal().(pair.EndDrill); !strings.Contains(end.Measured, `"reason":"`+string(test.reason)+`"`) {
-				t.Errorf("programs are told %s, want reason %q", end.Measured, test.reason)
+				t.Errorf("machine-readable result %s, want reason %q", end.Measured, test.reason)
 			}
 		})
 	}
 }
 
-// TestDrillOfAnotherPair: a drill does not outlive what it was begun on.
+// TestDrillOfAnotherPair: a restore of the witness ends a drill.
 func TestDrillOfAnotherPair(t *testing.T) {
 	l := drillingLeader(t, pair.DegreePlug)
 	l.term, l.now = l.term+1, l.now+1

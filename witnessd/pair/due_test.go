@@ -10,7 +10,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// tickEarly lets time pass, but not so much that anything is due, and sees that nothing happens.
+// tickEarly advances time to before the next deadline, and checks that a tick does nothing.
 func (c *oracle) tickEarly(t *rapid.T) {
 	c.step(pair.Tick{})
 	c.step(pair.Tick{}) // the first one may have asked for something, such as the fence

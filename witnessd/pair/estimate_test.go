@@ -13,15 +13,15 @@ func (l *leader) reportLag(lacks time.Duration) {
 	l.sendReport("a", func(r *pair.Report) { r.Engine.Commits, r.Engine.Lacks = "alone", lacks })
 }
 
-// TestEstimate: what it would cost if the primary were lost now. An armed pair of the default profile is without a
-// primary for one lease and half a second.
+// TestEstimate checks the estimated cost of losing the primary now. With the default profile, an armed pair is
+// down for one lease plus half a second.
 func TestEstimate(t *testing.T) {
 	const none = 3500 * ms
 	for _, test := range []struct {
 		name         string
 		to           func(l *leader)
 		outage, loss time.Duration
-		open         [2]string // words of why they may be more
+		open         [2]string // part of the reason why they may be higher
 	}{
 		{"armed", func(*leader) {}, none, 0, [2]string{}},
 		{"the mirror has much to apply", func(l *leader) {
@@ -47,7 +47,7 @@ func TestEstimate(t *testing.T) {
 				r.Engine.Commits, r.Engine.Lacks, r.Engine.LacksMore = "alone", 9*time.Second, true
 			})
 		}, 0, 9 * time.Second, [2]string{"right is sole", "b had fallen behind before the agent of a started"}},
-		{"exposed, by an agent that does not say it", func(l *leader) { l.applyCommand(pair.Expose{Host: "a"}); l.reportLag(0) },
+		{"exposed, and the agent reports no lag", func(l *leader) { l.applyCommand(pair.Expose{Host: "a"}); l.reportLag(0) },
 			0, 0, [2]string{"right is sole", "a does not report the replication lag of b"}},
 		{"paused, with a mirror that has everything", func(l *leader) {
 			l.applyCommand(pair.SetMode{Mode: pair.ModeManual})
@@ -101,7 +101,7 @@ func TestCost(t *testing.T) {
 			if l.r.Cost == nil || l.r.Cost.Served {
 				t.Fatalf("before it serves its cost is %+v", l.r.Cost)
 			}
-			l.startTerm() // the cost is in the record: the next leader goes on with it
+			l.startTerm() // the cost is in the record, so the next leader completes it
 			l.at(test.serves)
 			l.sendReports("b")
 			c := l.r.Cost
@@ -116,7 +116,7 @@ func TestCost(t *testing.T) {
 				}
 			}
 			if missed := len(told) == 1; missed != test.missed || len(told) > 1 {
-				t.Errorf("told %v, want missed: %v", told, test.missed)
+				t.Errorf("recorded %v, want missed: %v", told, test.missed)
 			}
 		})
 	}
@@ -145,7 +145,7 @@ func TestCostOfForce(t *testing.T) {
 	last := l.facts[len(l.facts)-1]
 	if last.Kind != pair.FactTargetMissed || !strings.Contains(last.Cause, "at most the commits of 6m0s (3000 entries of log), "+
 		"and the RPO is 5m0s") {
-		t.Errorf("told %+v", last)
+		t.Errorf("recorded %+v", last)
 	}
 }
 
@@ -182,12 +182,12 @@ func TestRisk(t *testing.T) {
 		{6 * time.Minute, time.Minute, 2},
 	} {
 		if lag(step.lacks, step.lasts); risks() != step.want {
-			t.Errorf("step %d: told %d times, want %d", i, risks(), step.want)
+			t.Errorf("step %d: recorded %d times, want %d", i, risks(), step.want)
 		}
 	}
 	l.mustSubmit(pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 	lag(time.Second, time.Minute)
 	if lag(time.Hour, time.Hour); risks() != 2 {
-		t.Error("an operator's pause is told as a risk")
+		t.Error("an operator's pause is recorded as a risk")
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestForming is rule R16 for a new pair: it begins when both agents know of it and nothing speaks against it.
+// TestForming checks rule R16: a new pair begins when both agents know of it and all preconditions hold.
 func TestForming(t *testing.T) {
 	at := func(timeline, position uint64) func(*pair.Report) {
 		return func(r *pair.Report) {

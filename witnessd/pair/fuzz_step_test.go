@@ -34,7 +34,7 @@ func FuzzStep(f *testing.F) {
 	})
 }
 
-// The places of the events in play, for seeds.
+// Event indexes, for seeds.
 const (
 	hears byte = iota
 	confirms
@@ -90,7 +90,7 @@ func (l *fuzzLeader) playEvent(s *source) {
 		l.pending = nil
 		l.w = pair.NewWatch(l.r, l.w.Term+1, l.now)
 	default:
-		// The log brings what an earlier leader decided; procedures that no leader begins are not among that.
+		// Apply an earlier leader's decision, except for procedures that no leader would start.
 		switch c, _ := anyCommand(s, l.r); c.Body.(type) {
 		case pair.Note, pair.StartProcedure, pair.StepProcedure:
 		default:
@@ -159,7 +159,7 @@ func (l *fuzzLeader) submitRequest(s *source) {
 		case pair.Propose:
 			outcomes++
 			if a.Token != 7 {
-				l.t.Fatalf("%+v led to %T that nobody waits for", req, a.Command.Body)
+				l.t.Fatalf("%+v led to an unsolicited %T", req, a.Command.Body)
 			}
 		case pair.Reply:
 			outcomes++
@@ -173,7 +173,7 @@ func (l *fuzzLeader) submitRequest(s *source) {
 	}
 }
 
-// resolvePending ends what is pending: applied or dropped.
+// resolvePending applies or drops the pending proposal.
 func (l *fuzzLeader) resolvePending(s *source) {
 	p := l.pending
 	switch {
@@ -232,7 +232,7 @@ func (l *fuzzLeader) step(ev pair.Event) []pair.Action {
 	return acts
 }
 
-// resolvesPending reports whether an event ends what was pending before it.
+// resolvesPending reports whether an event resolves the pending proposal.
 func resolvesPending(ev pair.Event) bool {
 	switch ev.(type) {
 	case pair.Applied, pair.Dropped:

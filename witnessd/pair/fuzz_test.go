@@ -24,8 +24,8 @@ func (s *source) pick(n int) int {
 
 func choose[T any](s *source, choices ...T) T { return choices[s.pick(len(choices))] }
 
-// stepBytes is how much input one command or event is made of, so that a change of one does not change the meaning
-// of all that follow.
+// stepBytes is the input size of one command or event. It is fixed so that mutating one step does not reinterpret
+// the later ones.
 const stepBytes = 16
 
 // splitSteps cuts fuzz input into sources of one step each. Longer input than that finds nothing new.
@@ -39,7 +39,7 @@ func splitSteps(input []byte) []*source {
 	return all
 }
 
-// encodeSteps is the input that makes these choices, step by step.
+// encodeSteps returns the fuzz input that yields these choices.
 func encodeSteps(lines ...[]byte) []byte {
 	var input []byte
 	for _, line := range lines {
@@ -49,7 +49,7 @@ func encodeSteps(lines ...[]byte) []byte {
 	return input
 }
 
-// FuzzApply applies sequences of commands to one record and holds each result against what the record promises.
+// FuzzApply applies sequences of commands to one record and checks the invariants after each.
 func FuzzApply(f *testing.F) {
 	for _, seed := range seedHistories() {
 		f.Add(seed)
@@ -63,7 +63,7 @@ func FuzzApply(f *testing.F) {
 	})
 }
 
-// The places of the bodies in anyBody, for seeds.
+// Indexes of the bodies in anyBody, for seeds.
 const (
 	toCreate byte = iota
 	toBegin
@@ -186,7 +186,7 @@ func anySetting(kind byte, s *source, r pair.Record, id string) pair.Body {
 	}
 }
 
-// anyPolicy is a profile or one with a duration that an operator should not have given.
+// anyPolicy returns a profile's policy, possibly with an invalid duration.
 func anyPolicy(s *source) pair.Policy {
 	p, _ := pair.ProfilePolicy(choose(s, "default", "patient", "fast"))
 	odd := choose(s, p.Lease, 0, -1, -1<<63, 1<<63-1, time.Millisecond, pair.MaximumLease, pair.MaximumLease+1)
@@ -222,7 +222,7 @@ func applyChecked(t *testing.T, r pair.Record, c pair.Command, entry pair.Term) 
 		t.Fatalf("%T wrote into the record it was applied to: %+v, was %+v", c.Body, r, kept)
 	}
 	if err != nil {
-		refusal, ok := err.(*pair.Refusal) // one, and not one wrapped
+		refusal, ok := err.(*pair.Refusal) // must not be wrapped
 		if !ok || refusal.Reason == "" || refusal.Detail == "" || facts != nil || !reflect.DeepEqual(next, r) {
 			t.Fatalf("%T refused by %#v with facts %v: %+v, was %+v", c.Body, err, facts, next, r)
 		}
@@ -250,7 +250,7 @@ func deepCopy(r pair.Record) pair.Record {
 	return r
 }
 
-// checkTransition holds an accepted command against what it may change.
+// checkTransition checks that an accepted command changed only what it may.
 func checkTransition(t *testing.T, r pair.Record, c pair.Command, next pair.Record) {
 	t.Helper()
 	_, note := c.Body.(pair.Note)
@@ -282,7 +282,7 @@ func checkTransition(t *testing.T, r pair.Record, c pair.Command, next pair.Reco
 	}
 }
 
-// checkRecord is what is true of every record that Apply has made.
+// checkRecord checks the invariants of a record that Apply returned.
 func checkRecord(t *testing.T, r pair.Record) {
 	t.Helper()
 	a, z := r.Members[0].Host, r.Members[1].Host

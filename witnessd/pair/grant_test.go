@@ -7,7 +7,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestGrant is rules R1 and R3: who is given a lease, how long it counts, and when none is given.
+// TestGrant checks rules R1 and R3: who is given a lease, how long it counts, and when none is given.
 func TestGrant(t *testing.T) {
 	for _, test := range []struct {
 		name string
@@ -24,7 +24,8 @@ func TestGrant(t *testing.T) {
 			return l.confirmHeartbeat("a", l.now)
 		}, pair.ReasonNone},
 		{"not to the mirror", func(l *leader) pair.Answer { return l.confirmHeartbeat("b", l.now) }, pair.ReasonNotPrimary},
-		{"not to a stranger", func(l *leader) pair.Answer { return l.confirmHeartbeat("z", l.now) }, pair.ReasonNotPrimary},
+		{"not to an unknown host",
+			func(l *leader) pair.Answer { return l.confirmHeartbeat("z", l.now) }, pair.ReasonNotPrimary},
 		{"not after a release", func(l *leader) pair.Answer {
 			l.wait = true
 			l.sendReport("a", func(r *pair.Report) { r.Released = 1 })
@@ -101,12 +102,12 @@ func TestGrant(t *testing.T) {
 	})
 }
 
-// TestPromotedWhenTheLeaseHasRunOut holds each clock of the witness to the millisecond: nothing before, a
-// promotion at the instant.
+// TestPromotedWhenTheLeaseHasRunOut checks each of the witness's deadlines to the millisecond: the promotion
+// happens at the deadline and not before.
 func TestPromotedWhenTheLeaseHasRunOut(t *testing.T) {
 	for _, test := range []struct {
 		name  string
-		begin func(l *leader) // the story before the clock that is looked at begins
+		begin func(l *leader) // setup before the timer under test starts
 		want  time.Duration   // after the beginning
 	}{
 		{"R1: a lease counts from the receipt of its request, in full", func(l *leader) {
@@ -140,7 +141,7 @@ func TestPromotedWhenTheLeaseHasRunOut(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			l := armedLeader(t)
-			l.at(10 * time.Second) // what was granted before is long over
+			l.at(10 * time.Second) // earlier leases have long expired
 			l.sendReports("a")
 			l.base = l.now
 			test.begin(l)
@@ -160,7 +161,7 @@ func TestPromotedWhenTheLeaseHasRunOut(t *testing.T) {
 	}
 }
 
-// TestReportsOutOfOrder: agents send by every node when answers are late, so that reports overtake each other.
+// TestReportsOutOfOrder: when answers are late, agents send through every node, so reports can be reordered.
 func TestReportsOutOfOrder(t *testing.T) {
 	l := armedLeader(t)
 	older := l.buildReport("a")
@@ -182,7 +183,7 @@ func TestReportsOutOfOrder(t *testing.T) {
 	l.step(&pair.ReportReceived{Report: stranger, Receipt: l.now})
 }
 
-// TestRequestNamesTheRevision is the witness's half of rule R8.
+// TestRequestNamesTheRevision checks the witness's half of rule R8.
 func TestRequestNamesTheRevision(t *testing.T) {
 	arm := func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestArm, r.Revision }
 	for _, test := range []struct {

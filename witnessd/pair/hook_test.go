@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// hookResults are what an agent reports that has run those of these sequences.
+// hookResults returns an agent's results for the hooks with these sequences.
 func hookResults(sequences ...uint64) []pair.Hook {
 	var all []pair.Hook
 	for _, n := range sequences {
@@ -23,7 +23,7 @@ func (l *leader) reportHooks(h pair.HostID, start string, sequences ...uint64) [
 	return l.step(pair.HooksReported{Host: h, Start: start, Hooks: hookResults(sequences...)})
 }
 
-// recordedHooks is how many hooks are in the history.
+// recordedHooks counts the hooks in the history.
 func (l *leader) recordedHooks() int {
 	n := 0
 	for _, f := range l.facts {
@@ -72,9 +72,9 @@ func TestHooksThatAreNotRecorded(t *testing.T) {
 		want int
 	}{
 		{"one that is recorded", func(l *leader) { l.reportHooks("b", "1", 1); l.reportHooks("b", "1", 1) }, 1},
-		{"of a stranger", func(l *leader) { l.reportHooks("z", "1", 1) }, 0},
-		{"of a start that does not speak", func(l *leader) { l.reportHooks("b", "0", 1) }, 0},
-		{"of a pair that is paused all the same", func(l *leader) {
+		{"from an unknown host", func(l *leader) { l.reportHooks("z", "1", 1) }, 0},
+		{"from a start that is not reporting", func(l *leader) { l.reportHooks("b", "0", 1) }, 0},
+		{"even for a paused pair", func(l *leader) {
 			l.mustSubmit(pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			l.reportHooks("b", "1", 1)
 		}, 1},
@@ -90,7 +90,7 @@ func TestHooksThatAreNotRecorded(t *testing.T) {
 			l.wait = false
 			l.resolvePending()
 		}, 0},
-		{"a sequence of nothing", func(l *leader) { l.reportHooks("b", "1", 0) }, 0},
+		{"sequence zero", func(l *leader) { l.reportHooks("b", "1", 0) }, 0},
 		{"one that was dropped, until it is reported again", func(l *leader) {
 			l.wait = true
 			l.reportHooks("b", "1", 1)
@@ -123,7 +123,7 @@ func TestHooksThatAreNotRecorded(t *testing.T) {
 	}
 }
 
-// TestHooksAreRationed: an agent that reports without end fills the log by one line a second.
+// TestHooksAreRationed: an agent that constantly reports hooks adds one log entry a second.
 func TestHooksAreRationed(t *testing.T) {
 	l := armedLeader(t)
 	next := uint64(0)
@@ -140,7 +140,8 @@ func TestHooksAreRationed(t *testing.T) {
 	}
 }
 
-// TestHooksDoNotKeepAPrimaryWaiting: a request that came while a hook was being recorded is asked for again at once.
+// TestHooksDoNotKeepAPrimaryWaiting: the agent is nudged at once to resend a request that arrived while a hook
+// was being recorded.
 func TestHooksDoNotKeepAPrimaryWaiting(t *testing.T) {
 	l := armedLeader(t)
 	l.wait = true
@@ -160,7 +161,7 @@ func TestHooksDoNotKeepAPrimaryWaiting(t *testing.T) {
 		t.Error("not exposed afterwards")
 	}
 	if acts := l.reportHooks("b", "1", 2); slices.Contains(acts, pair.Action(pair.Nudge{Host: "a"})) {
-		t.Error("nudged for nothing")
+		t.Error("nudged needlessly")
 	}
 }
 
@@ -175,7 +176,7 @@ func TestHooksGiveWay(t *testing.T) {
 		t.Errorf("%T was proposed", l.pending.Command.Body)
 	}
 
-	l = armedLeader(t) // the lease ends, and the first to come after that are hooks
+	l = armedLeader(t) // the lease expires, and the next input is hook results
 	l.confirmHeartbeat("a", l.now)
 	l.after(2900 * ms)
 	l.sendReport("b", func(r *pair.Report) { r.Promise = 0 })
@@ -187,7 +188,7 @@ func TestHooksGiveWay(t *testing.T) {
 	}
 }
 
-// TestReplacedHostsHooksAreForgotten: the next host in the place counts its own.
+// TestReplacedHostsHooksAreForgotten: the replacement host has its own hook sequence.
 func TestReplacedHostsHooksAreForgotten(t *testing.T) {
 	l := formedLeader(t)
 	l.reportHooks("b", "1", 9)
@@ -232,6 +233,6 @@ func TestFenceVerdict(t *testing.T) {
 	}
 	l.startTerm()
 	if v := pair.FenceVerdict(l.r, l.w, l.now); v.OK() || v.Preconditions[0].Detail != "a has not reported its fence level" {
-		t.Errorf("unheard: %+v", v)
+		t.Errorf("never reported: %+v", v)
 	}
 }

@@ -10,8 +10,8 @@ import (
 
 const ms = time.Millisecond
 
-// leader is the leader of one pair in virtual time: it keeps record and watch, and applies at once what Step
-// proposes, unless it is told to wait.
+// leader is the leader of one pair in virtual time. It holds the record and the watch, and by default applies
+// Step's proposals immediately.
 type leader struct {
 	t    *testing.T
 	r    pair.Record
@@ -83,7 +83,7 @@ func armedLeader(t *testing.T) *leader {
 	return l
 }
 
-// at goes to an instant after the beginning of the test's story.
+// at sets the clock, relative to the start of the scenario.
 func (l *leader) at(d time.Duration) { l.now = l.base.Add(d) }
 
 func (l *leader) after(d time.Duration) { l.now = l.now.Add(d) }
@@ -131,10 +131,10 @@ func (l *leader) reportNoPromise(h pair.HostID) {
 	l.sendReport(h, func(r *pair.Report) { r.Promise, r.HearsPartner = 0, false })
 }
 
-// tick lets time be noticed.
+// tick delivers a Tick.
 func (l *leader) tick() { l.step(pair.Tick{}) }
 
-// confirmHeartbeat is the confirmation, now, of a request that asked for a lease at receipt.
+// confirmHeartbeat confirms a lease request that was received at the given time.
 func (l *leader) confirmHeartbeat(h pair.HostID, receipt pair.Instant) pair.Answer {
 	l.t.Helper()
 	acts := l.step(pair.Confirmed{Host: h, Receipt: receipt, AskLease: true})
@@ -171,7 +171,7 @@ func (l *leader) step(ev pair.Event) []pair.Action {
 			l.t.Errorf("%v before anything is due a tick led to %+v", l.due.Sub(l.now), acts)
 		}
 		l.due = pair.Due(l.r, l.w, l.now)
-	case pair.Confirmed, pair.AdminCall: // these look at nothing but the question
+	case pair.Confirmed, pair.AdminCall: // these evaluate only the request
 	default:
 		l.due = pair.Due(l.r, l.w, l.now)
 	}
@@ -239,7 +239,7 @@ func (l *leader) applyCommand(b pair.Body) *pair.Refusal {
 	return nil
 }
 
-// lastProposal is the type of the last proposal's body.
+// lastProposal returns the type of the last proposal's body.
 func (l *leader) lastProposal() pair.Body {
 	if len(l.proposed) == 0 {
 		return nil

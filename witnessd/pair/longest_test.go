@@ -7,11 +7,11 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestLongestLeaseIsLowered is rule R12: one longest lease after both files hold the shorter policy.
+// TestLongestLeaseIsLowered checks rule R12: one longest lease after both files hold the shorter policy.
 func TestLongestLeaseIsLowered(t *testing.T) {
 	for _, test := range []struct {
 		name string
-		// The story ends when both files hold the policy, at the instant it returns; never: negative.
+		// The scenario returns the instant at which both files hold the policy; negative: never.
 		story func(l *leader) time.Duration
 	}{
 		{"both learn at once", func(l *leader) time.Duration { l.sendReports("a", "b"); return 0 }},
@@ -87,8 +87,8 @@ func TestLongestLeaseIsLowered(t *testing.T) {
 	})
 }
 
-// TestGuardCoversDriftAndFence: at the end of a lease, two clocks may be apart by 2 %, and then the fence must have
-// had its time.
+// TestGuardCoversDriftAndFence: the guard covers 2 % of clock drift over a lease, plus the time that fencing
+// takes.
 func TestGuardCoversDriftAndFence(t *testing.T) {
 	p := pair.DefaultPolicy()
 	for _, test := range []struct {

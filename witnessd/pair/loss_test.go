@@ -23,7 +23,7 @@ func TestFailoverOfAnEngineThatCannotHold(t *testing.T) {
 	}{
 		{"an engine that holds is not asked", func(r *pair.Report) { r.Promise = 0 }, func(*leader) {}, nil, false},
 		{"bounded: promoted, and reported", bounded, func(*leader) {}, nil, true},
-		{"strict: not without a word", strict, func(*leader) {}, []pair.Reason{pair.ReasonLossNotExcluded}, true},
+		{"strict: not without a release", strict, func(*leader) {}, []pair.Reason{pair.ReasonLossNotExcluded}, true},
 		{"strict: on the primary's release", strict, func(l *leader) {
 			l.sendReport("a", func(r *pair.Report) { r.Released, r.Serving = r.Epoch, false })
 		}, nil, true},
@@ -74,7 +74,7 @@ func TestStrictPairIsNotFailedOverByItself(t *testing.T) {
 	}
 }
 
-// TestWatchedPairNeverBegins: its history is written all the same.
+// TestWatchedPairNeverBegins: a watched pair gets no epoch, but its history is recorded.
 func TestWatchedPairNeverBegins(t *testing.T) {
 	l := newLeader(t)
 	watched := func(r *pair.Report) { r.Engine.Watched, r.Engine.SystemID = true, "mirroring:1" }

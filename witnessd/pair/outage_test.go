@@ -109,7 +109,7 @@ func TestOutages(t *testing.T) {
 	}
 }
 
-// TestLongOutage: an outage that nothing ends is an event while it lasts, once, and misses its target in the end.
+// TestLongOutage: an ongoing outage is recorded once, and eventually misses its target.
 func TestLongOutage(t *testing.T) {
 	l := formedLeader(t)
 	l.reportRun("1", true)

@@ -45,13 +45,13 @@ func TestCheckSpec(t *testing.T) {
 		change func(*pair.Create)
 		want   string
 	}{
-		"good":                {func(*pair.Create) {}, ""},
-		"no name":             {func(c *pair.Create) { c.Name = "" }, "pair name"},
-		"name with a slash":   {func(c *pair.Create) { c.Name = "../x" }, "pair name"},
-		"one host twice":      {func(c *pair.Create) { c.Members[1].Host = "a" }, "names host a twice"},
-		"no instance":         {func(c *pair.Create) { c.Members[1].Instance = "" }, "instance names"},
-		"stranger as primary": {func(c *pair.Create) { c.Primary = "c" }, "neither a nor b"},
-		"no policy":           {func(c *pair.Create) { c.Policy = pair.Policy{} }, "heartbeat"},
+		"good":                    {func(*pair.Create) {}, ""},
+		"no name":                 {func(c *pair.Create) { c.Name = "" }, "pair name"},
+		"name with a slash":       {func(c *pair.Create) { c.Name = "../x" }, "pair name"},
+		"one host twice":          {func(c *pair.Create) { c.Members[1].Host = "a" }, "names host a twice"},
+		"no instance":             {func(c *pair.Create) { c.Members[1].Instance = "" }, "instance names"},
+		"unknown host as primary": {func(c *pair.Create) { c.Primary = "c" }, "neither a nor b"},
+		"no policy":               {func(c *pair.Create) { c.Policy = pair.Policy{} }, "heartbeat"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			spec := good

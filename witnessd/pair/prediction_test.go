@@ -8,8 +8,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestPredict: what becomes of a pair of a and b, by what is lost and what it was like before. The simulation lets such
-// predictions come true (test/protocol).
+// TestPredict checks the prediction for each combination of loss and prior state. The simulation in test/protocol
+// compares predictions with actual outcomes.
 func TestPredict(t *testing.T) {
 	lost := func(hosts ...pair.HostID) pair.Lost {
 		l := pair.Lost{Hosts: map[pair.HostID]bool{}}
@@ -29,7 +29,7 @@ func TestPredict(t *testing.T) {
 		loss   pair.Lost
 		fate   pair.Fate
 		reason pair.Reason
-		detail string // a part of it
+		detail string // a substring
 		outage time.Duration
 	}{
 		{"nothing of it", as, lost("c"), pair.FateServes, "", "", 0},

@@ -41,7 +41,7 @@ func TestSwitchover(t *testing.T) {
 			l.reportNoPromise("b")
 			l.wantEpoch("b", 2)
 		}},
-		{"nothing happens: failed when it is late, not before", func(l *leader) {
+		{"nothing happens: failed at the timeout, not before", func(l *leader) {
 			for at := time.Second; at < 30*time.Second; at += time.Second {
 				l.at(at)
 				l.sendReports("a", "b")
@@ -53,7 +53,7 @@ func TestSwitchover(t *testing.T) {
 			l.wantEnded(false, pair.ReasonTimedOut)
 			l.wantEpoch("a", 1)
 		}},
-		{"a new leader counts the step again", func(l *leader) {
+		{"a new leader restarts the step's timeout", func(l *leader) {
 			l.at(20 * time.Second)
 			l.startTerm()
 			l.sendReports("a", "b")
@@ -88,7 +88,7 @@ func TestSwitchover(t *testing.T) {
 			l.wantEnded(false, pair.ReasonReleased)
 			l.wantEpoch("a", 2)
 		}},
-		{"new primary gives back before it serves: failed, and the old one takes over again", func(l *leader) {
+		{"new primary releases before it serves: failed, and the old one takes over again", func(l *leader) {
 			l.sendReport("a", withRelease(true))
 			l.sendReport("b", partnerReleased(true))
 			l.sendReport("b", withRelease(false))
@@ -103,7 +103,7 @@ func TestSwitchover(t *testing.T) {
 			l.tick()
 			l.wantEnded(false, pair.ReasonPrimarySilent)
 		}},
-		{"new primary does not come to serve: failed when it is late", func(l *leader) {
+		{"new primary never serves: failed at the timeout", func(l *leader) {
 			l.sendReport("a", withRelease(true))
 			l.sendReport("b", partnerReleased(true))
 			for at := time.Second; at <= 60*time.Second; at += time.Second {
@@ -145,7 +145,7 @@ func TestSwitchover(t *testing.T) {
 	}
 }
 
-// TestForced is rule R14.
+// TestForced checks rule R14.
 func TestForced(t *testing.T) {
 	sole := func(l *leader) { l.applyCommand(pair.Expose{Host: "a"}) }
 	silent := func(l *leader) { l.after(4 * time.Second); l.reportNoPromise("b") }
@@ -223,7 +223,7 @@ func TestForced(t *testing.T) {
 			}},
 		{"sole and silent, loss not accepted: refused", []func(*leader){sole, silent}, pair.ForcedFailoverRequest{},
 			pair.ReasonLossNotAccepted, nil},
-		{"sole and silent, no word that it is off: refused", []func(*leader){sole, silent},
+		{"sole and silent, not stated off: refused", []func(*leader){sole, silent},
 			pair.ForcedFailoverRequest{AcceptLoss: true}, pair.ReasonHostOffUnconfirmed, nil},
 		{"sole and silent, but reachable from the mirror: refused", []func(*leader){sole, silent, func(l *leader) { l.sendReports("b") }},
 			pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "a"}, pair.ReasonPrimaryHeard, nil},
@@ -347,7 +347,8 @@ func TestForced(t *testing.T) {
 	}
 }
 
-// TestExposeWhileWithheld: a sole right has no end, so it must not begin while the end of a lease is waited for.
+// TestExposeWhileWithheld: a sole right never expires, so it must not be granted while the witness waits for a
+// lease to expire.
 func TestExposeWhileWithheld(t *testing.T) {
 	l := armedLeader(t)
 	l.mustSubmit(pair.ForcedFailoverRequest{AcceptLoss: true})
@@ -397,7 +398,7 @@ func TestOperatorDecidesOnWhatHeSaw(t *testing.T) {
 	})
 }
 
-// TestRemove is the end of rule R16.
+// TestRemove checks the end of rule R16.
 func TestRemove(t *testing.T) {
 	unmanaged := func(r *pair.Report) { r.Unmanaged = true }
 	for _, test := range []struct {

@@ -32,7 +32,7 @@ func newNotebook(t *rapid.T) *oracle {
 	return c
 }
 
-// step checks what every single step must keep.
+// step runs one step and checks its invariants.
 func (c *oracle) step(ev pair.Event) {
 	undecided := c.w.Pending.Active && c.w.Pending.MovesEpoch
 	var acts []pair.Action
@@ -95,7 +95,7 @@ func (c *oracle) checkProposal(p pair.Propose) {
 	}
 }
 
-// resolvePending ends what is pending, in one of the ways in which a proposal ends.
+// resolvePending resolves the pending proposal in a random way.
 func (c *oracle) resolvePending(apply bool) {
 	p := c.pending
 	c.pending = nil
@@ -149,7 +149,8 @@ func (c *oracle) buildReport(t *rapid.T) pair.Report {
 	return r
 }
 
-// TestLeaderKeepsTheRules drives a leader at random through reports, confirmations, wishes, elections and time.
+// TestLeaderKeepsTheRules drives a leader at random through reports, confirmations, admin requests, elections and
+// time.
 func TestLeaderKeepsTheRules(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := newNotebook(t)

@@ -20,7 +20,7 @@ func partnerReleased(everything bool) func(*pair.Report) {
 	}
 }
 
-// TestRelease is the witness's half of rule R9: the leases of a released epoch are not waited for.
+// TestRelease checks the witness's half of rule R9: the leases of a released epoch are not waited for.
 func TestRelease(t *testing.T) {
 	for _, test := range []struct {
 		name  string
@@ -29,12 +29,12 @@ func TestRelease(t *testing.T) {
 		epoch   pair.Epoch
 		primary pair.HostID
 	}{
-		{"told by the primary: promoted at once", func(l *leader) {
+		{"reported by the primary: promoted at once", func(l *leader) {
 			l.sendReport("a", withRelease(false))
 			l.sendReport("b", func(r *pair.Report) { r.Promise = 0 })
 		}, 2, "b"},
-		{"told by the mirror: promoted at once", func(l *leader) { l.sendReport("b", partnerReleased(false)) }, 2, "b"},
-		{"told, but the mirror has not been notified: its promise is waited for", func(l *leader) {
+		{"reported by the mirror: promoted at once", func(l *leader) { l.sendReport("b", partnerReleased(false)) }, 2, "b"},
+		{"reported, but the mirror has not been notified: its promise is waited for", func(l *leader) {
 			l.sendReport("a", withRelease(false))
 			l.sendReports("b")
 		}, 1, "a"},
@@ -73,12 +73,12 @@ func TestRelease(t *testing.T) {
 			l.at(3 * time.Second)
 			l.sendReport("a", withRelease(false))
 		}, 2, "a"},
-		{"nor can the primary: nobody", func(l *leader) {
+		{"nor can the primary: no new epoch", func(l *leader) {
 			l.sendReport("a", withRelease(false))
 			l.at(3 * time.Second)
 			l.sendReport("a", withRelease(false), func(r *pair.Report) { r.Engine.Promotable = false })
 		}, 1, "a"},
-		{"and the primary is silent: nobody", func(l *leader) {
+		{"and the primary is silent: no new epoch", func(l *leader) {
 			l.sendReport("a", withRelease(false))
 			l.at(3*time.Second + ms)
 			l.tick()
@@ -96,7 +96,7 @@ func TestRelease(t *testing.T) {
 			l.wantEpoch(test.primary, test.epoch)
 		})
 	}
-	t.Run("the mirror is nudged, so that it may say that its promise is over", func(t *testing.T) {
+	t.Run("the mirror is nudged to report that its promise has expired", func(t *testing.T) {
 		l := armedLeader(t)
 		for _, act := range l.step(&pair.ReportReceived{Report: func() pair.Report {
 			r := l.buildReport("a")

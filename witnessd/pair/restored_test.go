@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestAdoption is rule R15.
+// TestAdoption checks rule R15.
 func TestAdoption(t *testing.T) {
 	file := func(epoch pair.Epoch, primary pair.HostID, longest time.Duration) func(*pair.Report) {
 		return func(r *pair.Report) {
@@ -30,11 +30,12 @@ func TestAdoption(t *testing.T) {
 		{"one has a longer lease in its file", file(4, "a", 12*time.Second), file(5, "b", 3*time.Second), "",
 			12 * time.Second, 6, "b"},
 		{"one has no file", file(4, "a", 3*time.Second), file(0, "", 0), "", 0, 0, ""},
-		{"one has no file, and an operator speaks for it: far above what it may remember", file(4, "a", 3*time.Second),
+		{"one has no file, and an operator waives it: far above what it may remember", file(4, "a", 3*time.Second),
 			file(0, "", 0), "b", 3 * time.Second, 100_005, "a"},
 		{"one is silent", file(4, "a", 3*time.Second), nil, "", 0, 0, ""},
-		{"one is silent, and an operator speaks for it", nil, file(5, "b", 3*time.Second), "a", 3 * time.Second, 100_006, "b"},
-		{"an operator speaks for one that is there", file(4, "a", 3*time.Second), file(5, "b", 3*time.Second), "b",
+		{"one is silent, and an operator waives its file",
+			nil, file(5, "b", 3*time.Second), "a", 3 * time.Second, 100_006, "b"},
+		{"an operator waives the file of a host that reports", file(4, "a", 3*time.Second), file(5, "b", 3*time.Second), "b",
 			3 * time.Second, 6, "b"},
 		{"the newest epoch is of a host that the record does not name", file(4, "a", 3*time.Second),
 			file(5, "z", 3*time.Second), "", 0, 0, ""},
@@ -78,7 +79,7 @@ func TestAdoption(t *testing.T) {
 			}
 		})
 	}
-	t.Run("speaking for a stranger, and when nobody waits", func(t *testing.T) {
+	t.Run("waiver for an unknown host, and when none is needed", func(t *testing.T) {
 		l := armedLeader(t)
 		wantRefusal(t, l.submitRequest(pair.WaiveEpochFileRequest{Host: "a"}), pair.ReasonBadSpec)
 		l.applyCommand(pair.Restore{Generation: 1})
@@ -119,7 +120,7 @@ func TestRestoredFromItsFirstMoments(t *testing.T) {
 	l.wantEpoch("b", 5)
 }
 
-// TestAhead is the last part of R15: a leader whose record is behind an agent decides nothing, and records that
+// TestAhead checks the last part of R15: a leader whose record is behind an agent decides nothing, and records that
 // once.
 func TestAhead(t *testing.T) {
 	for name, more := range map[string]func(*pair.Report){

@@ -36,13 +36,13 @@ func TestShare(t *testing.T) {
 		name string
 		run  func(l *leader)
 	}{
-		{"both take it", func(l *leader) {
+		{"both accept it", func(l *leader) {
 			l.reportShared("a")
 			l.wantShared("2MB", true)
 			l.reportShared("b")
 			l.wantShared("2MB", false)
 		}},
-		{"one refuses it: both get what was before, as something new", func(l *leader) {
+		{"one rejects it: both get the previous settings under a new revision", func(l *leader) {
 			tried := l.r.Shared.Revision
 			l.reportShared("a")
 			l.reportShared("b", "work_mem: PostgreSQL says no")
@@ -62,12 +62,12 @@ func TestShare(t *testing.T) {
 			l.reportShared("b", "it does not suit me") // a late rejection does not roll back the other host
 			l.wantShared("2MB", false)
 		}},
-		{"nobody takes it", func(l *leader) {
+		{"neither host applies it", func(l *leader) {
 			l.after(10 * time.Second)
 			l.sendReports("a", "b")
 			l.wantShared("1MB", false)
 		}},
-		{"a new leader goes on", func(l *leader) {
+		{"a new leader resumes", func(l *leader) {
 			l.startTerm()
 			l.reportShared("b", "no")
 			l.wantShared("1MB", false)
@@ -145,7 +145,7 @@ func TestRestart(t *testing.T) {
 	}{
 		{"mirror first, then a switchover", false, func(l *leader) {
 			if l.r.RestartOf("b") != "b1" || l.r.RestartOf("a") != "" {
-				l.t.Errorf("b is to end %q, a %q", l.r.RestartOf("b"), l.r.RestartOf("a"))
+				l.t.Errorf("b must restart run %q, a %q", l.r.RestartOf("b"), l.r.RestartOf("a"))
 			}
 			l.sendReport("b", withRun("", away))
 			l.sendReport("b", withRun("b2", away))
@@ -179,9 +179,9 @@ func TestRestart(t *testing.T) {
 			l.wantEnded(false, pair.ReasonTimedOut)
 			l.wantEpoch("a", 1)
 		}},
-		{"in its place", true, func(l *leader) {
+		{"in place", true, func(l *leader) {
 			if l.r.RestartOf("a") != "a1" || l.r.RestartOf("b") != "" {
-				l.t.Errorf("a is to end %q, b %q", l.r.RestartOf("a"), l.r.RestartOf("b"))
+				l.t.Errorf("a must restart run %q, b %q", l.r.RestartOf("a"), l.r.RestartOf("b"))
 			}
 			l.sendReport("a", withRun("a2", func(r *pair.Report) { r.Serving = false }))
 			l.wantStep(pair.StepRestart)

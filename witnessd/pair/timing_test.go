@@ -9,7 +9,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// docs/reference/timing.md is what people plan with; it must say what the code does.
+// Users plan with docs/reference/timing.md, so it must match the code.
 func TestTimingDocument(t *testing.T) {
 	raw, err := os.ReadFile("../../docs/reference/timing.md")
 	if err != nil {

@@ -147,7 +147,7 @@ func TestSwitchoverVerdict(t *testing.T) {
 			wantRefusal(t, l.submitRequest(pair.SwitchoverRequest{}), test.want)
 		})
 	}
-	t.Run("to the primary, to a stranger", func(t *testing.T) {
+	t.Run("to the primary, to an unknown host", func(t *testing.T) {
 		l := armedLeader(t)
 		wantRefusal(t, l.submitRequest(pair.SwitchoverRequest{Target: "a"}), pair.ReasonAlreadyPrimary)
 		wantRefusal(t, l.submitRequest(pair.SwitchoverRequest{Target: "z"}), pair.ReasonBadSpec)
@@ -207,7 +207,7 @@ func TestSeenOf(t *testing.T) {
 		t.Errorf("got %v, %v, %v", r.Host, ago, hasReport)
 	}
 	if _, _, hasReport := l.w.SeenOf(l.r, "z", l.now); hasReport {
-		t.Error("a stranger has reported")
+		t.Error("an unknown host has reported")
 	}
 }
 

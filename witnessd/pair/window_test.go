@@ -45,7 +45,7 @@ func TestWindow(t *testing.T) {
 	} {
 		policy := pair.DefaultPolicy()
 		if policy.Drills = bad; policy.Validate() == nil {
-			t.Errorf("%v is taken", bad)
+			t.Errorf("%v is accepted", bad)
 		}
 	}
 }

@@ -102,7 +102,7 @@ func (h *tlsServer) waitRejections(why string, least int) {
 	h.t.Helper()
 	for end := time.Now().Add(2 * handshakeTimeout); h.rejectionCount(why) < least; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			h.t.Errorf("%d turned away as %q, want %d", h.rejectionCount(why), why, least)
+			h.t.Errorf("%d rejected as %q, want %d", h.rejectionCount(why), why, least)
 			return
 		}
 	}
@@ -142,7 +142,7 @@ func TestAbuse(t *testing.T) {
 		}
 		_ = all[0].SetReadDeadline(time.Now().Add(2 * handshakeTimeout))
 		if _, err := all[0].Read(make([]byte, 64)); err == nil || strings.Contains(err.Error(), "timeout") {
-			t.Errorf("a handshake that does not go on: %v", err)
+			t.Errorf("a stalled handshake: %v", err)
 		}
 		h.waitRejections(admission.Handshakes, 1)
 		h.waitRejections(admission.FailedHandshake, 1)
@@ -169,7 +169,7 @@ func TestAbuse(t *testing.T) {
 			}
 		}
 		if h.waitRejections(admission.Connections, 10); refused > 0 || h.rejectionCount(admission.Connections) != 10 {
-			t.Errorf("%d refused; %d, want 10, had to give way", refused, h.rejectionCount(admission.Connections))
+			t.Errorf("%d refused; %d evicted, want 10", refused, h.rejectionCount(admission.Connections))
 		}
 		h.checkServing("after many connections", good)
 	})
@@ -232,7 +232,7 @@ func TestAbuse(t *testing.T) {
 		h.waitRejections(admission.Calls, 1) // more than the connection may have
 		h.checkServing("after half messages", good)
 	})
-	t.Run("a recorded connection, played again", func(t *testing.T) {
+	t.Run("a replayed connection", func(t *testing.T) {
 		raw, err := net.Dial("tcp", h.address)
 		if err != nil {
 			t.Fatal(err)
@@ -262,7 +262,7 @@ func TestAbuse(t *testing.T) {
 		}
 		h.waitRejections(admission.FailedHandshake, before+1)
 	})
-	t.Run("pings without end", func(t *testing.T) {
+	t.Run("ping flood", func(t *testing.T) {
 		raw, err := net.Dial("tcp", h.address)
 		if err != nil {
 			t.Fatal(err)
@@ -284,7 +284,7 @@ func TestAbuse(t *testing.T) {
 		for {
 			frame, err := f.ReadFrame()
 			if err != nil {
-				t.Fatalf("no farewell before %v", err)
+				t.Fatalf("no GOAWAY before %v", err)
 			}
 			if away, ok := frame.(*http2.GoAwayFrame); ok {
 				if string(away.DebugData()) != "too_many_pings" {
@@ -341,7 +341,7 @@ func (r *recorded) Write(b []byte) (int, error) {
 	return r.Conn.Write(b)
 }
 
-// heapBytes is how many bytes are in use.
+// heapBytes returns the number of heap bytes in use.
 func heapBytes() int64 {
 	runtime.GC()
 	var m runtime.MemStats
@@ -349,7 +349,8 @@ func heapBytes() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// halfMessages opens calls that anybody may make, and sends of each message as much as the other side takes, never all.
+// halfMessages opens unauthenticated calls and sends as much of each message as the server accepts, without
+// completing it.
 func halfMessages(t *testing.T, c net.Conn, calls, size int) {
 	t.Helper()
 	if _, err := io.WriteString(c, http2.ClientPreface); err != nil {
@@ -379,5 +380,5 @@ func halfMessages(t *testing.T, c net.Conn, calls, size int) {
 	}
 }
 
-// insecureTLS is a client that shows no certificate and asks for none that it knows.
+// insecureTLS configures a client that presents no certificate and does not verify the server's.
 func insecureTLS() *tls.Config { return &tls.Config{InsecureSkipVerify: true} }

@@ -10,7 +10,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestExplainCampaign: while a node cannot read campaigns there are none, and a plan names what cannot begin.
+// TestExplainCampaign: campaigns are refused until every node supports them, and a plan names the steps that
+// cannot begin.
 func TestExplainCampaign(t *testing.T) {
 	b := newBench(t)
 	admin := witnessv1.NewAdminServiceClient(b.conn)

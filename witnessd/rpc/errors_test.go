@@ -133,7 +133,7 @@ func TestErrorSaysWhatToDo(t *testing.T) {
 	}
 	// The leader's status is forwarded unchanged.
 	if again := newBackend("n3").ToStatus(err, "crm"); errorInfo(again).GetMetadata()["leader"] != "n2" {
-		t.Errorf("passed on: %v", errorInfo(again))
+		t.Errorf("forwarded: %v", errorInfo(again))
 	}
 	if _, named := errorInfo(newBackend("").ToStatus(arbiter.ErrBusy, "")).GetMetadata()["leader"]; named {
 		t.Error("a leader is named although none is known")
@@ -153,7 +153,7 @@ func TestOnlyUndeliveredCallsAreRetried(t *testing.T) {
 		newBackend("").ToStatus(NodeUnreachable("n5", "n5:7400"), ""):               false,
 	} {
 		if got := apierr.NeverReachedLeader(err); got != want {
-			t.Errorf("unheard(%v) = %v", err, got)
+			t.Errorf("%v: undelivered = %v", err, got)
 		}
 	}
 }

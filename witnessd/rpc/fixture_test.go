@@ -55,7 +55,7 @@ func newBench(f testing.TB) *bench {
 	return b
 }
 
-// serverOptions are those of a node that leads the term c.
+// serverOptions returns the options of a node that leads the term c.
 func (c *quickTerm) serverOptions() Options {
 	// Each clock reading advances a second, so that the fuzzer does not hit rate limits.
 	var looks atomic.Int64
@@ -166,7 +166,7 @@ func (c *quickTerm) snapshotPair(r pair.Record) arbiter.PairSnapshot {
 	return arbiter.PairSnapshot{Record: r, Watch: w, Now: quickNow}
 }
 
-// stepPair lets the rules decide and carries out what they want. It returns the last answer and reply.
+// stepPair runs pair.Step and executes its actions. It returns the last answer and reply.
 func (c *quickTerm) stepPair(r pair.Record, ev pair.Event) (answer pair.Answer, reply *pair.Reply, after pair.Record) {
 	after = r
 	w, actions := pair.Step(r, c.snapshotPair(r).Watch, ev, quickNow)
@@ -186,7 +186,7 @@ func (c *quickTerm) stepPair(r pair.Record, ev pair.Event) (answer pair.Answer, 
 			}
 			after = result.Record
 			c.watches[r.ID], _ = pair.Step(after, w, ended, quickNow)
-			// What the rules want next is not wanted here: a command for an event is enough.
+			// Ignore follow-up actions: one command per event is enough.
 			c.watches[r.ID], _ = pair.Step(after, c.watches[r.ID], pair.Dropped{}, quickNow)
 		}
 	}
@@ -275,7 +275,7 @@ func (s quickSession) Heartbeat(hb arbiter.Heartbeat) bool {
 // quickGroup is a one-node group that accepts every valid change.
 type quickGroup struct{ term *quickTerm }
 
-// Leader is another node, so that a transfer has succeeded as soon as it is asked for.
+// Leader returns another node, so that a transfer succeeds immediately.
 func (quickGroup) Leader() string { return "n2" }
 
 func (quickGroup) LeaderChanged() <-chan struct{} { return nil }

@@ -23,7 +23,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/internal/apierr"
 )
 
-// Bounds of what any input may lead to.
+// Limits that hold for any input.
 const (
 	// answerTime is far above what an answer takes, and below what a caller would wait.
 	answerTime = 5 * time.Second
@@ -35,7 +35,7 @@ const (
 // long is a word that is longer than any limit.
 var long = strings.Repeat("ü", 32<<10)
 
-// seedRequests are the methods that FuzzCall makes, each with what is really asked, and with what is wrong about it.
+// seedRequests returns valid and invalid requests for each method that FuzzCall calls.
 func seedRequests() map[string][]proto.Message {
 	all := changeSeeds()
 	maps.Copy(all, readSeeds())
@@ -44,12 +44,12 @@ func seedRequests() map[string][]proto.Message {
 	return all
 }
 
-// invalidPolicy is a policy that no operator should have given.
+// invalidPolicy returns a policy that must be rejected.
 func invalidPolicy() *witnessv1.Policy {
 	return &witnessv1.Policy{Profile: "fast", Lease: &durationpb.Duration{Seconds: -1 << 40}, Guard: durationpb.New(time.Hour)}
 }
 
-// changeSeeds are the calls that change a pair.
+// changeSeeds returns the calls that change a pair.
 func changeSeeds() map[string][]proto.Message {
 	members := []*witnessv1.Member{{Host: "c", Instance: "db"}, {Host: "d", Instance: "db"}}
 	return map[string][]proto.Message{
@@ -119,7 +119,7 @@ func changeSeeds() map[string][]proto.Message {
 	}
 }
 
-// readSeeds are the calls that ask about pairs.
+// readSeeds returns the calls that read pairs.
 func readSeeds() map[string][]proto.Message {
 	return map[string][]proto.Message{
 		"AdminService.GetPair": {
@@ -149,7 +149,7 @@ func readSeeds() map[string][]proto.Message {
 	}
 }
 
-// ofWitness are the calls that are about the witness itself.
+// witnessSeeds returns the calls that concern the witness itself.
 func ofWitness() map[string][]proto.Message {
 	return map[string][]proto.Message{
 		"WitnessService.GetStatus": {&witnessv1.GetStatusRequest{Local: true}, &witnessv1.GetStatusRequest{}},
@@ -166,7 +166,7 @@ func ofWitness() map[string][]proto.Message {
 	}
 }
 
-// ofCampaigns are the calls that are about many pairs.
+// campaignSeeds returns the calls that concern many pairs.
 func ofCampaigns() map[string][]proto.Message {
 	orders := []*witnessv1.CampaignOrder{
 		{Kind: 1, Where: []string{"host=a"}}, {Kind: 2, Where: []string{"host=a"}, Stay: true}, {Kind: 9}, nil,
@@ -191,7 +191,7 @@ func ofCampaigns() map[string][]proto.Message {
 	return all
 }
 
-// elsewhere are the methods that have a target of their own.
+// elsewhere lists the methods that have their own fuzz target.
 var elsewhere = map[string]string{
 	"AgentService.Session":    "FuzzSession",
 	"RelayService.Relay":      "FuzzRelay",
@@ -231,8 +231,8 @@ func methodNames() []string {
 	return names
 }
 
-// FuzzCall makes a call with any message of its request's type. Whatever is in it, the answer comes soon, a
-// refusal is one of the witness's own and changes nothing, and a question changes nothing either.
+// FuzzCall calls a method with an arbitrary request. The response must be prompt, an error must be one of the
+// witness's own refusals, and neither refusals nor reads may change anything.
 func FuzzCall(f *testing.F) {
 	all, seeds := methodNames(), seedRequests()
 	for i, name := range all {
@@ -268,7 +268,7 @@ func FuzzCall(f *testing.F) {
 	})
 }
 
-// call makes one call; of a stream it takes the first message, and of a snapshot all.
+// call makes one call. It reads the first message of a stream, or all of a snapshot.
 func (b *bench) call(method string, request proto.Message) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*answerTime)
 	defer cancel()

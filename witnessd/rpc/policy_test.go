@@ -31,7 +31,8 @@ func (o *overtaken) Look(ctx context.Context, nameOrID string) ([]arbiter.PairSn
 	return all, err
 }
 
-// TestPolicyOvertaken: a policy of which only a part is asked for keeps what the pair has then, not what it had before.
+// TestPolicyOvertaken: a partial policy update is merged with the pair's current policy, not with the one read
+// earlier.
 func TestPolicyOvertaken(t *testing.T) {
 	b := newBench(t)
 	patient, _ := pair.ProfilePolicy("patient")
@@ -77,7 +78,7 @@ func TestPolicyOvertaken(t *testing.T) {
 		if c.reason == "" {
 			want.ReleaseTimeout, want.Profile = 17*time.Second, convert.CustomProfile
 		} else if c.expect(before.Revision) != before.Revision {
-			want = before.Policy // refused at the first look, before anything happened
+			want = before.Policy // refused at the first read, before anything happened
 		}
 		if term.between != nil {
 			t.Errorf("%s: nothing happened in between", c.what)

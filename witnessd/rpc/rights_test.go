@@ -23,7 +23,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite testdata/rights.txt")
 
-// servedMethods are all calls that a node serves, by their full names.
+// servedMethods returns the full names of all methods that a node serves.
 func servedMethods(t *testing.T) map[string]grpc.MethodInfo {
 	t.Helper()
 	s := New((&quickTerm{}).serverOptions())
@@ -42,7 +42,7 @@ func TestEveryCallHasARow(t *testing.T) {
 	for m, info := range all {
 		r, ok := table[m]
 		if !ok {
-			t.Errorf("%s has no row in rights.go: say who may", m)
+			t.Errorf("%s has no row in rights.go: add who may call it", m)
 		}
 		if strings.HasPrefix(m, "/witness.v1.Admin") && r.change == isReadOnly(m) {
 			t.Errorf("%s: change is %t", m, r.change)
@@ -52,7 +52,7 @@ func TestEveryCallHasARow(t *testing.T) {
 		}
 		_, named := must(messageOf(m, protoreflect.MethodDescriptor.Input)).(interface{ GetPair() string })
 		if !named || info.IsClientStream || info.IsServerStream {
-			t.Errorf("%s: admitPair cannot hold its pair against a user's labels", m)
+			t.Errorf("%s: admitPair cannot check its pair against a user's labels", m)
 		}
 	}
 	for m := range table {
@@ -65,7 +65,7 @@ func TestEveryCallHasARow(t *testing.T) {
 	}
 }
 
-// TestRights holds every call against every kind of identity, and shows the whole of it in testdata/rights.txt.
+// TestRights checks every method with every kind of identity, and compares the matrix with testdata/rights.txt.
 func TestRights(t *testing.T) {
 	who := map[string]identity.Identity{
 		"1 nobody":    {},
@@ -121,7 +121,7 @@ func TestRights(t *testing.T) {
 	}
 }
 
-// recordingTerm is a term that notes what it is asked.
+// recordingTerm is a term that records its requests.
 type recordingTerm struct {
 	*quickTerm
 	request arbiter.AdminRequest

@@ -11,8 +11,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 
-// A node may be stopped before it has begun to serve, or at that instant: it ends all the same, and leaves no port
-// open.
+// A node that is stopped before or just as it starts serving must still exit and close its port.
 func TestStopAsServeBegins(t *testing.T) {
 	house := identitytest.New(t, "house")
 	for name, keeper := range map[string]*identity.Keeper{"insecure": nil, "tls": house.Keeper(identity.Node, "n1")} {

@@ -106,7 +106,7 @@ func (g *group) addEvents(n int, kind pair.FactKind) {
 
 var errDeposed = errors.New("this node does not lead")
 
-// makeLeader makes a node the leader; the one before goes on as if it were, but its proposals fail.
+// makeLeader makes a node the leader. The previous leader keeps running, but its proposals fail.
 func (g *group) makeLeader(node string, hooks ...Hook) *prometheus.Registry {
 	g.t.Helper()
 	registry := prometheus.NewRegistry()
@@ -169,7 +169,7 @@ func (g *group) stopAll() {
 	}
 }
 
-// restart gives every node a new ledger, made of the snapshot of one.
+// restart gives every node a new ledger, restored from one node's snapshot.
 func (g *group) restart() {
 	g.t.Helper()
 	g.stopAll()
@@ -209,7 +209,7 @@ type delivery struct {
 // inbox is every receiver of a test. It checks signatures by itself, as a receiver would.
 type inbox struct {
 	mu         sync.Mutex
-	deliveries map[string][]delivery // taken, by the receiver's host
+	deliveries map[string][]delivery // accepted deliveries, by the receiver's host
 	calls      map[string]int
 	// answer scripts a receiver's responses; nil accepts everything immediately.
 	answer map[string]func(n int) (status int, after time.Duration, header http.Header)

@@ -31,7 +31,7 @@ func TestDelivered(t *testing.T) {
 		registry := g.makeLeader("n1", all, some, none)
 		advanceTime(time.Second)
 		if n := len(g.inbox.deliveriesTo(fast)); n > 0 {
-			t.Errorf("%d events of before were delivered", n)
+			t.Errorf("%d earlier events were delivered", n)
 		}
 		g.addEvents(1, pair.FactArmed)
 		g.addEvents(1, pair.FactExposed)
@@ -56,7 +56,7 @@ func TestDelivered(t *testing.T) {
 	})
 }
 
-// TestBeginsWhenEveryNodeReads: before that, nothing of a webhook may be in the log.
+// TestBeginsWhenEveryNodeReads: no webhook entry may be in the log until every node supports it.
 func TestBeginsWhenEveryNodeReads(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t)
@@ -126,12 +126,13 @@ func TestLeaderChange(t *testing.T) {
 		again := g.inbox.checkDelivered(t, fast, 2, 41)
 		g.inbox.checkDelivered(t, slow, 2, 41)
 		if again == 0 || again > 20 {
-			t.Errorf("%d events came again, want those of the last second and of two leaders", again)
+			t.Errorf("%d events were redelivered, want those of the last second and of two leaders", again)
 		}
 	})
 }
 
-// TestLeaderChangeBeforeTheFirst: a webhook that began with one leader misses nothing of what happened before the next.
+// TestLeaderChangeBeforeTheFirst: a webhook that started under one leader misses no event from before the next
+// leader.
 func TestLeaderChangeBeforeTheFirst(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "n1", "n2")
@@ -162,7 +163,7 @@ func TestRestartOfAllNodes(t *testing.T) {
 		g.makeLeader("n3", newHook("fast"))
 		advanceTime(time.Second)
 		if again := g.inbox.checkDelivered(t, fast, 2, 16); again > 0 {
-			t.Errorf("%d events came again, although they were recorded seconds before", again)
+			t.Errorf("%d events were redelivered, although they were recorded seconds before", again)
 		}
 	})
 }
@@ -204,7 +205,7 @@ func TestDownForAnHour(t *testing.T) {
 	})
 }
 
-// TestSlowBesideFast: neither a receiver that takes its time nor one that never answers holds another up.
+// TestSlowBesideFast: a slow or unresponsive receiver does not delay the others.
 func TestSlowBesideFast(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "n1")
@@ -355,7 +356,7 @@ func TestLog(t *testing.T) {
 		}
 		for _, want := range []string{"connection refused", "no response within 1s", "level=ERROR", "answered 404: xxx"} {
 			if !strings.Contains(out.String(), want) {
-				t.Errorf("the log does not say %q:\n%s", want, out.String())
+				t.Errorf("the log does not contain %q:\n%s", want, out.String())
 			}
 		}
 		if strings.Contains(out.String(), "hush") || out.Len() > 1500 {

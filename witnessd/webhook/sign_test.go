@@ -35,7 +35,7 @@ func TestReadKeys(t *testing.T) {
 		want       int // keys; 0: refused
 	}{
 		{"one", testSecret, 1},
-		{"two, to change from one to the next", testSecret + "\n" + testSecret + "\n", 2},
+		{"two, for rotation", testSecret + "\n" + testSecret + "\n", 2},
 		{"bytes", raw + "\r\n", 1},
 		{"one, from Notepad", "\ufeff" + testSecret + "\r\n", 1},
 		{"short", "whsec_c2hvcnQ=", 0},
@@ -110,7 +110,7 @@ func TestOverTLS(t *testing.T) {
 		}
 	}
 	if !reflect.DeepEqual(taken, []string{"evt_7_1700000000250"}) {
-		t.Errorf("the server took %v", taken)
+		t.Errorf("the server accepted %v", taken)
 	}
 }
 

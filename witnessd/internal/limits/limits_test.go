@@ -17,7 +17,7 @@ func TestCheckName(t *testing.T) {
 	}
 }
 
-// TestCut never leaves half a character: protobuf refuses it.
+// TestCut: truncation never splits a character, because protobuf rejects invalid UTF-8.
 func TestCut(t *testing.T) {
 	long := []string{strings.Repeat("a", 2000), strings.Repeat("ä", 2000), "a" + strings.Repeat("日", 800)}
 	for _, s := range append(long, "short") {

@@ -14,7 +14,7 @@ func TestQuota(t *testing.T) {
 		want bool
 	}{
 		{"a", 0, true}, {"a", 0, true}, {"a", 0, true}, {"a", 0, false},
-		{"b", 0, true}, // another's quota is its own
+		{"b", 0, true}, // each key has its own quota
 		{"a", time.Second, false},
 		{"a", 3 * time.Second, true}, {"a", 3 * time.Second, false},
 		{"a", time.Hour, true}, {"a", time.Hour, true}, {"a", time.Hour, true}, {"a", time.Hour, false},
@@ -34,7 +34,7 @@ func TestQuotaWaits(t *testing.T) {
 		at, wantedWait time.Duration
 	}{
 		{"a", 8, 0, 0}, {"a", 4, 0, time.Second}, {"a", 4, 0, 3 * time.Second},
-		{"b", 10, 0, 0}, // another's quota is its own
+		{"b", 10, 0, 0}, // each key has its own quota
 		{"a", 1, 3 * time.Second, 500 * time.Millisecond},
 		{"a", 1000, 3 * time.Second, 5 * time.Second}, {"a", 1, 3 * time.Second, 5 * time.Second},
 		{"a", 10, time.Hour, 0},

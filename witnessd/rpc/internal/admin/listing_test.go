@@ -37,7 +37,7 @@ func TestListSlots(t *testing.T) {
 			}
 		}
 		if !told {
-			t.Errorf("no time to come back in %v", err)
+			t.Errorf("no retry delay in %v", err)
 		}
 		time.AfterFunc(time.Second, done)
 		if done, err = s.acquireListSlot(t.Context(), ""); err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/internal/limits"
 )
 
-// TestBatches: nothing is lost or moved, and no piece is larger than a message may be.
+// TestBatches: no message is lost or reordered, and no batch exceeds the size limit.
 func TestBatches(t *testing.T) {
 	var all []*witnessv1.SessionEnd
 	for i := range 50 {
@@ -36,7 +36,7 @@ func TestBatches(t *testing.T) {
 	}
 	for i := range got {
 		if got[i] != all[i] {
-			t.Fatalf("message %d is another", i)
+			t.Fatalf("message %d differs", i)
 		}
 	}
 	full := errors.New("full")

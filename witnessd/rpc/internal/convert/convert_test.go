@@ -149,7 +149,7 @@ func TestEveryFieldIsConverted(t *testing.T) {
 // unknown fields.
 func TestReports(t *testing.T) {
 	sent := fullReport(t)
-	sent.Engine.OnlyKept = false // else its warning counts for nothing
+	sent.Engine.OnlyKept = false // otherwise its warning is ignored
 	sent.Engine.Warnings[0].Severity = witnessv1.Severity_SEVERITY_CRITICAL
 	got, bad := toReport(sent)
 	if bad != nil {
@@ -186,7 +186,7 @@ func TestReports(t *testing.T) {
 	}
 }
 
-// fullReport is a report with something in every field, and in one that is not known.
+// fullReport returns a report with every field set, plus an unknown field.
 func fullReport(t *testing.T) *witnessv1.PairReport {
 	t.Helper()
 	sent := &witnessv1.PairReport{}
@@ -281,7 +281,8 @@ func TestMuteAnswersSayNothing(t *testing.T) {
 	}
 }
 
-// TestEnumsHaveTheSameNumbers: conversion is by number, so both sides must call it the same.
+// TestEnumsHaveTheSameNumbers: enums are converted by number, so each number must have the same name on both
+// sides.
 func TestEnumsHaveTheSameNumbers(t *testing.T) {
 	check := func(names map[int32]string, prefix string, word func(int) string) {
 		t.Helper()

@@ -47,16 +47,16 @@ func (w *world) enrollHost(host string) (named [sha256.Size]byte, certificate *x
 	return parsed.Authority, certificate
 }
 
-// TestAuthorityReplaced: a node reloads its CA without a restart, and keeps the previous CA while the files are
+// TestCAReloaded: a node reloads its CA without a restart, and keeps the previous CA while the files are
 // invalid.
-func TestAuthorityReplaced(t *testing.T) {
+func TestCAReloaded(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		logged := &lines{}
 		w := &world{t: t, pki: newPKI(t, "house"), logs: slog.New(slog.NewTextHandler(logged, nil))}
 		dir := t.TempDir()
 		lay := func(p *testPKI) {
 			t.Helper()
-			w.pki.signs = p.authorityFiles(dir)
+			w.pki.signs = p.writeCAFiles(dir)
 			time.Sleep(5 * time.Second)
 		}
 		check := func(what string, p *testPKI) {
@@ -83,8 +83,8 @@ func TestAuthorityReplaced(t *testing.T) {
 		w.pki.writeFile(w.pki.signs.Key, []byte("half a k"))
 		time.Sleep(5 * time.Second)
 		check("with half a key", w.pki)
-		if told := logged.linesWith("level=ERROR", "cannot reload the CA"); len(told) != 2*len(w.ids) {
-			t.Errorf("%d log lines for two faults on %d nodes: %v", len(told), len(w.ids), told)
+		if errorLines := logged.linesWith("level=ERROR", "cannot reload the CA"); len(errorLines) != 2*len(w.ids) {
+			t.Errorf("%d log lines for two faults on %d nodes: %v", len(errorLines), len(w.ids), errorLines)
 		}
 
 		next := newPKI(t, "house")

@@ -17,9 +17,9 @@ func TestFencingCommand(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("this test needs a POSIX shell")
 	}
-	said := filepath.Join(t.TempDir(), "said")
+	argsFile := filepath.Join(t.TempDir(), "said")
 	for _, tt := range []struct{ name, script, want string }{
-		{"succeeds", `echo "$1 $2 $WITNESS_HOST $WITNESS_PROCEDURE $WITNESS_EPOCH" >` + said, ""},
+		{"succeeds", `echo "$1 $2 $WITNESS_HOST $WITNESS_PROCEDURE $WITNESS_EPOCH" >` + argsFile, ""},
 		{"fails", "echo no such outlet; exit 3", "the fencing command failed (exit status 3): no such outlet"},
 		{"hangs", "sleep 60 & sleep 60", "timed out after 1s"},
 	} {
@@ -35,7 +35,7 @@ func TestFencingCommand(t *testing.T) {
 			}
 		})
 	}
-	if got, err := os.ReadFile(said); err != nil || string(got) != "--off db1 db1 p-1 4\n" {
+	if got, err := os.ReadFile(argsFile); err != nil || string(got) != "--off db1 db1 p-1 4\n" {
 		t.Errorf("the command was called with %q, %v", got, err)
 	}
 	if f := (Fencing{}).newRunner(nil); f != nil {

@@ -75,7 +75,7 @@ const (
 )
 
 // applyCall returns the state after a call, or the reason why it is refused.
-func carryOut(v view, c call) (next view, created bool, reason string) {
+func applyCall(v view, c call) (next view, created bool, reason string) {
 	base := pair.DefaultPolicy()
 	switch {
 	case c.verb == "create" && !v.there:
@@ -142,7 +142,7 @@ func pairModel() porcupine.Model {
 		Init: func() any { return view{} },
 		Step: func(state, input, output any) (bool, any) {
 			v, c, a := state.(view), input.(call), output.(answer)
-			next, created, reason := carryOut(v, c)
+			next, created, reason := applyCall(v, c)
 			switch {
 			case a.unknown:
 				return true, next

@@ -95,8 +95,8 @@ func runAlone(t testing.TB, network *raftstoretest.Network, web net.Listener) {
 	})
 }
 
-// TestHTTPCrowd: held HTTP connections block neither Prometheus nor agents.
-func TestHTTPCrowd(t *testing.T) {
+// TestHTTPConnectionFlood: held HTTP connections block neither Prometheus nor agents.
+func TestHTTPConnectionFlood(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
 		w.waitLeader()

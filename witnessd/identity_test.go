@@ -132,7 +132,7 @@ func TestIdentities(t *testing.T) {
 			_, err := witnessv1.NewAdminServiceClient(c).Pause(ctx, &witnessv1.PauseRequest{Pair: "sales", By: "boss"})
 			return err
 		}
-		look := func(ctx context.Context, c *grpc.ClientConn) error {
+		readPair := func(ctx context.Context, c *grpc.ClientConn) error {
 			_, err := witnessv1.NewAdminServiceClient(c).GetPair(ctx, &witnessv1.GetPairRequest{Pair: "sales"})
 			return err
 		}
@@ -190,19 +190,19 @@ func TestIdentities(t *testing.T) {
 			call func(context.Context, *grpc.ClientConn) error
 			code codes.Code
 		}{
-			{"viewer reads", user(identity.Viewer), look, codes.OK},
+			{"viewer reads", user(identity.Viewer), readPair, codes.OK},
 			{"viewer pauses", user(identity.Viewer), pause, codes.PermissionDenied},
 			{"viewer takes a backup", user(identity.Viewer), backup, codes.PermissionDenied},
 			{"operator pauses", user(identity.Operator), pause, codes.OK},
 			{"operator takes a backup", user(identity.Operator), backup, codes.PermissionDenied},
 			{"admin takes a backup", user(identity.Admin), backup, codes.OK},
-			{"admin of other pairs reads", limited, look, codes.NotFound},
+			{"admin of other pairs reads", limited, readPair, codes.NotFound},
 			{"admin of other pairs pauses", limited, pause, codes.NotFound},
-			{"admin of these pairs reads", payroll, look, codes.OK},
+			{"admin of these pairs reads", payroll, readPair, codes.OK},
 			{"admin of these pairs takes labels away", payroll, label, codes.PermissionDenied},
 			{"admin of other pairs takes a backup", limited, backup, codes.PermissionDenied},
 			{"host pauses", host, pause, codes.PermissionDenied},
-			{"host reads", host, look, codes.PermissionDenied},
+			{"host reads", host, readPair, codes.PermissionDenied},
 			{"host reports for itself", host, session("a"), codes.OK},
 			{"host reports for another", host, session("b"), codes.PermissionDenied},
 			{"admin as an agent", user(identity.Admin), session("ann"), codes.PermissionDenied},
@@ -252,7 +252,7 @@ func TestIdentities(t *testing.T) {
 		// Certificates of another witness, and from another CA.
 		for _, other := range []string{"garden", "house"} {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-			if err := look(ctx, w.dialAs("n1", user(identity.Admin), newPKI(t, other))); status.Code(err) != codes.Unavailable {
+			if err := readPair(ctx, w.dialAs("n1", user(identity.Admin), newPKI(t, other))); status.Code(err) != codes.Unavailable {
 				t.Errorf("an admin of %s: %v", other, err)
 			}
 			cancel()
@@ -265,8 +265,8 @@ func TestIdentities(t *testing.T) {
 		for _, e := range events.GetEvents() {
 			by = append(by, e.GetBy())
 		}
-		if said := strings.Join(by, ", "); !strings.Contains(said, "ann for boss") || strings.Contains(said, "for ann") {
-			t.Errorf("the history names %s", said)
+		if requesters := strings.Join(by, ", "); !strings.Contains(requesters, "ann for boss") || strings.Contains(requesters, "for ann") {
+			t.Errorf("the history names %s", requesters)
 		}
 	})
 }

@@ -63,7 +63,7 @@ func expectSeries(t *testing.T, metrics string, want map[string]float64) {
 
 // reportAsDuplicate sends one heartbeat from a machine that has detected that it is a copy of a host, and waits
 // for the answer.
-func (w *world) copyReports(t *testing.T, host, node string) {
+func (w *world) reportAsDuplicate(t *testing.T, host, node string) {
 	t.Helper()
 	conn := w.dial(node, "copy")
 	defer conn.Close()
@@ -104,8 +104,8 @@ func TestPairMetrics(t *testing.T) {
 		b.updateReport(func(r *witnessv1.PairReport) { r.FenceLevel = "made up" })
 		time.Sleep(time.Second)
 		leader := w.waitLeader()
-		w.drillGivenUp(a, b)
-		w.copyReports(t, "a", leader)
+		w.startAndAbortDrill(a, b)
+		w.reportAsDuplicate(t, "a", leader)
 		for _, id := range w.ids {
 			if shows := strings.Contains(w.scrapeMetrics(t, id), "\nwitnessd_pair_armed{"); shows != (id == leader) {
 				t.Errorf("%s shows pairs: %v, and the leader is %s", id, shows, leader)
@@ -187,7 +187,7 @@ func TestPairMetrics(t *testing.T) {
 }
 
 // startAndAbortDrill starts a drill of sales and stops it before the primary moves.
-func (w *world) drillGivenUp(a, b *host) {
+func (w *world) startAndAbortDrill(a, b *host) {
 	w.t.Helper()
 	admin := w.adminClient(w.waitLeader())
 	for _, h := range []*host{a, b} {

@@ -77,14 +77,14 @@ func TestOpenConfiguration(t *testing.T) {
 	if err := errors.Join(os.Chmod(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	for mode, told := range map[os.FileMode]bool{0o600: false, 0o644: false, 0o666: true} {
+	for mode, wantWarning := range map[os.FileMode]bool{0o600: false, 0o644: false, 0o666: true} {
 		if err := os.Chmod(path, mode); err != nil {
 			t.Fatal(err)
 		}
 		var log strings.Builder
 		n := &Node{config: Config{File: path}, log: slog.New(slog.NewTextHandler(&log, nil))}
 		n.logIdentity(t.Context())
-		if strings.Contains(log.String(), "chmod go-w "+path) != told {
+		if strings.Contains(log.String(), "chmod go-w "+path) != wantWarning {
 			t.Errorf("mode %04o: logged\n%s", mode, &log)
 		}
 	}

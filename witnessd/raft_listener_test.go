@@ -105,9 +105,9 @@ func TestRaftTakesOnlyNodes(t *testing.T) {
 	})
 }
 
-// TestCrowdAtRaftsPort: of thousands of idle clients and a hundred connections with one node certificate, few
+// TestRaftConnectionFlood: of thousands of idle clients and a hundred connections with one node certificate, few
 // stay open. Elections and replication continue.
-func TestCrowdAtRaftsPort(t *testing.T) {
+func TestRaftConnectionFlood(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := (&world{t: t, pki: newPKI(t, "house")}).startNodes("n1", "n2", "n3")
 		leader := w.waitLeader()

@@ -186,7 +186,7 @@ func TestRestoredTwice(t *testing.T) {
 				}
 				defer func() {
 					h.leave()
-					remembered[name] = h.said
+					remembered[name] = h.pairReport
 				}()
 			}
 			w.untilArmed()

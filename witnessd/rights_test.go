@@ -30,7 +30,7 @@ func newTLSWorld(t *testing.T) *world { return newTLSWorldWithLogs(t, nil) }
 func newTLSWorldWithLogs(t *testing.T, logs *slog.Logger) *world {
 	t.Helper()
 	p := newPKI(t, "house")
-	p.signs = p.authorityFiles(t.TempDir())
+	p.signs = p.writeCAFiles(t.TempDir())
 	w := (&world{t: t, pki: p, logs: logs}).startNodes("n1", "n2", "n3")
 	w.createSales(w.waitLeader())
 	w.waitUntil("changes are recorded", 10*time.Second, func() bool {
@@ -421,8 +421,8 @@ func TestNodeReadRights(t *testing.T) {
 	})
 }
 
-// authorityFiles writes the CA files of a signing node to a directory.
-func (p *testPKI) authorityFiles(dir string) witnessd.AuthorityConfig {
+// writeCAFiles writes the CA files of a signing node to a directory.
+func (p *testPKI) writeCAFiles(dir string) witnessd.AuthorityConfig {
 	p.t.Helper()
 	secret, err := p.house.KeyPEM()
 	if err != nil {

@@ -282,23 +282,23 @@ type host struct {
 	name string
 	via  []string
 
-	mu       sync.Mutex
-	said     *witnessv1.PairReport
-	answer   *witnessv1.PairAnswer
-	term     uint64
-	answered time.Time // when the last answered heartbeat was sent
-	leases   int
-	leased   time.Time // send time of the heartbeat that got the last lease
-	breaks   []error   // errors that ended sessions
-	pause    bool
-	stop     context.CancelFunc
-	done     chan struct{}
+	mu         sync.Mutex
+	pairReport *witnessv1.PairReport
+	answer     *witnessv1.PairAnswer
+	term       uint64
+	answered   time.Time // when the last answered heartbeat was sent
+	leases     int
+	leased     time.Time // send time of the heartbeat that got the last lease
+	breaks     []error   // errors that ended sessions
+	pause      bool
+	stop       context.CancelFunc
+	done       chan struct{}
 }
 
 func (w *world) startAgent(name string, via ...string) *host {
 	ctx, cancel := context.WithCancel(context.Background())
 	h := &host{w: w, name: name, via: via, stop: cancel, done: make(chan struct{})}
-	h.said = &witnessv1.PairReport{
+	h.pairReport = &witnessv1.PairReport{
 		Member: &witnessv1.Member{
 			Host: name, Instance: "db", LinkAddress: name + ":7412", ServiceAddress: name + ":5432", Engine: "demo",
 			Place: []string{"rack=4", "site=north"},
@@ -407,14 +407,14 @@ func (h *host) nextHeartbeat() *witnessv1.Heartbeat {
 	return &witnessv1.Heartbeat{
 		Sequence: uint64(time.Since(h.w.start)) + 1, TermHeard: h.term,
 		Pairs: []*witnessv1.PairReport{{
-			Pair: h.said.GetPair(), Member: h.said.GetMember(), FileKnown: h.said.GetFileKnown(),
-			Epoch: h.said.GetEpoch(), EpochPrimary: h.said.GetEpochPrimary(), Revision: h.said.GetRevision(),
-			LongestLease: h.said.GetLongestLease(), Released: h.said.GetReleased(),
-			ReleasedEverything: h.said.GetReleasedEverything(), AskLease: h.said.GetAskLease(),
-			Request: h.said.GetRequest(), RequestRevision: h.said.GetRequestRevision(),
-			Promise: h.said.GetPromise(), Serving: h.said.GetServing(), Unmanaged: h.said.GetUnmanaged(),
-			FenceLevel: h.said.GetFenceLevel(), Engine: proto.CloneOf(h.said.GetEngine()), Hooks: h.said.GetHooks(),
-			Drill: h.said.GetDrill(),
+			Pair: h.pairReport.GetPair(), Member: h.pairReport.GetMember(), FileKnown: h.pairReport.GetFileKnown(),
+			Epoch: h.pairReport.GetEpoch(), EpochPrimary: h.pairReport.GetEpochPrimary(), Revision: h.pairReport.GetRevision(),
+			LongestLease: h.pairReport.GetLongestLease(), Released: h.pairReport.GetReleased(),
+			ReleasedEverything: h.pairReport.GetReleasedEverything(), AskLease: h.pairReport.GetAskLease(),
+			Request: h.pairReport.GetRequest(), RequestRevision: h.pairReport.GetRequestRevision(),
+			Promise: h.pairReport.GetPromise(), Serving: h.pairReport.GetServing(), Unmanaged: h.pairReport.GetUnmanaged(),
+			FenceLevel: h.pairReport.GetFenceLevel(), Engine: proto.CloneOf(h.pairReport.GetEngine()), Hooks: h.pairReport.GetHooks(),
+			Drill: h.pairReport.GetDrill(),
 		}},
 	}
 }
@@ -425,7 +425,7 @@ func (h *host) handleAnswer(a *witnessv1.Answer, sent time.Time) {
 	defer h.mu.Unlock()
 	h.term, h.answered = a.GetTerm(), sent
 	if len(a.GetRemoved()) > 0 {
-		h.said.Pair = ""
+		h.pairReport.Pair = ""
 	}
 	if len(a.GetPairs()) == 0 {
 		h.answer = nil
@@ -433,10 +433,10 @@ func (h *host) handleAnswer(a *witnessv1.Answer, sent time.Time) {
 	}
 	p := a.GetPairs()[0]
 	h.answer = p
-	if p.GetMute() || p.GetRevision() < h.said.GetRevision() {
+	if p.GetMute() || p.GetRevision() < h.pairReport.GetRevision() {
 		return
 	}
-	s := h.said
+	s := h.pairReport
 	s.Pair, s.Epoch, s.EpochPrimary, s.Revision = p.GetPair(), p.GetEpoch(), p.GetPrimary(), p.GetRevision()
 	s.LongestLease = p.GetLongestLease()
 	primary := p.GetPrimary() == h.name && p.GetStage() == witnessv1.Stage_STAGE_READY
@@ -460,7 +460,7 @@ func (h *host) handleAnswer(a *witnessv1.Answer, sent time.Time) {
 func (h *host) updateReport(change func(*witnessv1.PairReport)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	change(h.said)
+	change(h.pairReport)
 }
 
 // setSilent keeps the agent from sending; its sessions stay.

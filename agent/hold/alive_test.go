@@ -106,8 +106,8 @@ func TestRefusedDies(t *testing.T) {
 	}
 }
 
-// TestLookOvertakesTheEnd checks that the first observation of a missing database waits for EngineExited.
-func TestLookOvertakesTheEnd(t *testing.T) {
+// TestObservationBeforeExitNotification checks that the first observation of a missing database waits for EngineExited.
+func TestObservationBeforeExitNotification(t *testing.T) {
 	gone := func(e *hold.Observation) { e.Running, e.Role, e.MirrorAttached = false, hold.RoleNone, false }
 	a := leasedPrimary(t)
 	a.now = a.now.Add(100 * ms)
@@ -158,8 +158,8 @@ func TestSilenceOfAPromotion(t *testing.T) {
 	}
 }
 
-// TestNotGivenToWhoCannotTakeIt: while the partner's host is frozen, a database is restarted in place.
-func TestNotGivenToWhoCannotTakeIt(t *testing.T) {
+// TestNoReleaseToFrozenPartner: while the partner's host is frozen, a database is restarted in place.
+func TestNoReleaseToFrozenPartner(t *testing.T) {
 	a := leasedPrimary(t)
 	a.partnerRequests(partnerReplicates)
 	a.now = a.now.Add(lease + 100*ms)

@@ -241,10 +241,10 @@ func TestArm(t *testing.T) {
 // revision received.
 func TestNewStartDoesNotBelieveSole(t *testing.T) {
 	for _, test := range []struct {
-		name string
-		file hold.File
-		hear []func(*hold.WitnessResponse)
-		want bool
+		name      string
+		file      hold.File
+		responses []func(*hold.WitnessResponse)
+		want      bool
 	}{
 		{"first answer", fileOf("a", 1, "a"), nil, false},
 		{"the same again", fileOf("a", 1, "a"), []func(*hold.WitnessResponse){func(*hold.WitnessResponse) {}}, false},
@@ -258,11 +258,11 @@ func TestNewStartDoesNotBelieveSole(t *testing.T) {
 			a.at(lease)
 			a.observeEngine()
 			a.witnessResponds(withSoleRight, noLease, func(s *hold.WitnessResponse) {
-				if test.hear != nil && test.name[:3] == "the" && test.name != "the same again" {
+				if test.responses != nil && test.name[:3] == "the" && test.name != "the same again" {
 					s.Revision = 9
 				}
 			})
-			for _, change := range test.hear {
+			for _, change := range test.responses {
 				a.witnessResponds(withSoleRight, noLease, change)
 			}
 			if _, _, ok := a.s.ServeUntil(a.now); ok != test.want {

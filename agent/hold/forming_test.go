@@ -6,9 +6,9 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// TestFormingHeardFromPartner checks that a serving database keeps running when its pair begins, even if the
+// TestFirstEpochLearnedFromPartner checks that a serving database keeps running when its pair begins, even if the
 // mirror's agent learns of that first.
-func TestFormingHeardFromPartner(t *testing.T) {
+func TestFirstEpochLearnedFromPartner(t *testing.T) {
 	a := startAgent(t, "a", hold.File{Pair: "p1", Name: "payroll", Peer: hold.Peer{Host: "b"}}, hold.Mark{})
 	a.engine.Running, a.engine.Role = true, hold.RolePrimary
 	a.observeEngine()

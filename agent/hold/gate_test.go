@@ -137,8 +137,8 @@ func TestWhateverEndedServiceNeedsANewAnswer(t *testing.T) {
 	}
 }
 
-// TestLooksThatBeganBeforeAFence: such health checks are outdated and ignored.
-func TestLooksThatBeganBeforeAFence(t *testing.T) {
+// TestObservationsFromBeforeAFence: such health checks are outdated and ignored.
+func TestObservationsFromBeforeAFence(t *testing.T) {
 	a := leasedPrimary(t)
 	seen := a.engine
 	seen.Began = a.now

@@ -15,18 +15,18 @@ type oracle struct {
 	s   hold.State
 	now hold.Instant
 
-	disk     hold.File
-	fence    hold.Renew // zero: closed
-	promised hold.Instant
-	of       hold.Epoch                  // the epoch of that promise
-	leases   map[hold.Epoch]hold.Instant // the end of the latest one of each epoch, in full
-	heard    hold.Revision
-	right    hold.Right // of the last revision received
-	armed    hold.Revision
-	do       hold.Do
-	released hold.Epoch
-	mark     hold.Mark
-	start    hold.Instant
+	disk         hold.File
+	fence        hold.Renew // zero: closed
+	promised     hold.Instant
+	of           hold.Epoch                  // the epoch of that promise
+	leases       map[hold.Epoch]hold.Instant // the end of the latest one of each epoch, in full
+	lastRevision hold.Revision
+	right        hold.Right // of the last revision received
+	armed        hold.Revision
+	do           hold.Do
+	released     hold.Epoch
+	mark         hold.Mark
+	start        hold.Instant
 }
 
 func (n *oracle) step(ev hold.Event) {
@@ -99,8 +99,8 @@ func (n *oracle) checkRenew(r hold.Renew) {
 	case r.Endless && kept && n.mark.Endless, !r.Endless && kept && r.Until <= n.mark.Until:
 	case n.of < r.Epoch && n.now < n.promised:
 		n.t.Fatalf("serves epoch %d, promised for another %v not to", r.Epoch, n.promised.Sub(n.now))
-	case r.Endless && (n.right != hold.RightSole || n.heard <= n.armed):
-		n.t.Fatalf("serves indefinitely; received %v at revision %d, sent an arm at %d", n.right, n.heard, n.armed)
+	case r.Endless && (n.right != hold.RightSole || n.lastRevision <= n.armed):
+		n.t.Fatalf("serves indefinitely; received %v at revision %d, sent an arm at %d", n.right, n.lastRevision, n.armed)
 	case !r.Endless && r.Until > n.leases[r.Epoch].Add(-guard):
 		n.t.Fatalf("serves until %v, its leases end at %v", r.Until, n.leases[r.Epoch])
 	}
@@ -134,7 +134,7 @@ func (n *oracle) drawResponse(t *rapid.T) hold.WitnessResponse {
 	if epoch > n.disk.Epoch {
 		s.Revision = n.disk.Revision + 1
 	}
-	if s.Revision == n.heard {
+	if s.Revision == n.lastRevision {
 		s.Right = n.right // a revision always has the same content
 	}
 	if primary == "a" && rapid.IntRange(0, 3).Draw(t, "lease") > 0 {
@@ -145,7 +145,7 @@ func (n *oracle) drawResponse(t *rapid.T) hold.WitnessResponse {
 
 func (n *oracle) deliverResponse(s hold.WitnessResponse) {
 	if s.Epoch >= n.disk.Epoch && s.Revision >= n.disk.Revision {
-		n.heard, n.right = s.Revision, s.Right
+		n.lastRevision, n.right = s.Revision, s.Right
 	}
 	if s.Lease > 0 {
 		n.leases[s.Epoch] = max(n.leases[s.Epoch], s.Sent.Add(s.Lease))
@@ -245,6 +245,6 @@ func (n *oracle) restart(t *rapid.T, mark hold.Mark) {
 	n.s = hold.New("a", n.disk, true, mark, n.now)
 	n.mark, n.start, n.do = mark, n.now, hold.Do{}
 	n.fence, n.leases, n.right = hold.Renew{}, map[hold.Epoch]hold.Instant{}, hold.RightUnknown
-	n.heard = 0
+	n.lastRevision = 0
 	n.armed = max(n.armed, n.disk.Revision)
 }

@@ -125,9 +125,9 @@ func connect(t *testing.T, from, to *identity.Keeper) (dialed, called net.Conn, 
 	return identitytest.Connect(t, from, to, anybody, anybody)
 }
 
-// TestChangeOfAuthority follows certs trust --help. No connection may be lost or refused, in any order of
+// TestCARotation follows certs trust --help. No connection may be lost or refused, in any order of
 // distribution, and the old CA must be untrusted at the end.
-func TestChangeOfAuthority(t *testing.T) {
+func TestCARotation(t *testing.T) {
 	o := newCertFixture(t)
 	o.mustRun("init --witness house --dir @old")
 	o.mustRun("node n1 --dir @old")
@@ -247,8 +247,8 @@ func TestRevokeWithoutFile(t *testing.T) {
 	o.mustFail("revoke --dir @ca --serial xyz", "not a hexadecimal number")
 }
 
-// TestAuthorityKeyIsPrivate checks that a CA key that others can read is rejected.
-func TestAuthorityKeyIsPrivate(t *testing.T) {
+// TestCAKeyIsPrivate checks that a CA key that others can read is rejected.
+func TestCAKeyIsPrivate(t *testing.T) {
 	o := newCertFixture(t)
 	o.mustRun("init --witness house --dir @ca")
 	if err := os.Chmod(filepath.Join(o.dir, "ca/ca.key"), 0o644); err != nil {

@@ -19,13 +19,13 @@ import (
 func TestConsole(t *testing.T) {
 	w := nodetest.New(t, "w1:7401")
 	w.Keeps(nodetest.Pair("sales"))
-	out, complaints := &syncBuffer{}, &syncBuffer{}
+	out, stderr := &syncBuffer{}, &syncBuffer{}
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	ended := make(chan int, 1)
 	go func() {
 		ended <- execute(ctx, environment{
-			credentials: insecure.NewCredentials(), in: strings.NewReader(""), out: out, err: complaints, dial: w.Dial,
+			credentials: insecure.NewCredentials(), in: strings.NewReader(""), out: out, err: stderr, dial: w.Dial,
 			getenv: func(string) string { return "" }, by: "ann@desk", zone: time.UTC,
 			size: func() (int, int) { return 100, 24 }, ignoreBrokenPipe: func() func() { return func() {} },
 		}, []string{"console", "--endpoint", "w1:7401"})
@@ -34,7 +34,7 @@ func TestConsole(t *testing.T) {
 	for start := time.Now(); address == ""; time.Sleep(time.Millisecond) {
 		address = regexp.MustCompile(`http://127\.0\.0\.1:\S+`).FindString(out.String())
 		if time.Since(start) > 10*time.Second {
-			t.Fatalf("no address was printed: %s", complaints)
+			t.Fatalf("no address was printed: %s", stderr)
 		}
 	}
 	jar, err := cookiejar.New(nil)
@@ -62,6 +62,6 @@ func TestConsole(t *testing.T) {
 	}
 	interrupt()
 	if code := <-ended; code != exitDone {
-		t.Errorf("exit code %d\n%s", code, complaints)
+		t.Errorf("exit code %d\n%s", code, stderr)
 	}
 }

@@ -105,10 +105,10 @@ func TestUserCertificateExpiry(t *testing.T) {
 			},
 		}
 		execute(t.Context(), s, splitArgs("pair list --endpoint "+nodes+" --tls "+filepath.Dir(files.Cert)))
-		told := strings.Count(errs.String(), "your certificate expires in ")
+		warnings := strings.Count(errs.String(), "your certificate expires in ")
 		how := strings.Count(errs.String(), "certs user ann --role operator --label team=payroll --renew")
-		if told != tt.want || how != tt.want || strings.Contains(out.String(), "expires") {
-			t.Errorf("after %v of 252 hours warned %d times, want %d:\n%s%s", tt.age, told, tt.want, &out, &errs)
+		if warnings != tt.want || how != tt.want || strings.Contains(out.String(), "expires") {
+			t.Errorf("after %v of 252 hours warned %d times, want %d:\n%s%s", tt.age, warnings, tt.want, &out, &errs)
 		}
 	}
 }

@@ -259,11 +259,11 @@ func TestSwitchoverDespiteCriticalWarning(t *testing.T) {
 // stream records a server-sent event stream.
 type stream struct {
 	*httptest.ResponseRecorder
-	heard chan struct{}
+	notified chan struct{}
 }
 
 func (s stream) Write(b []byte) (int, error) {
-	s.heard <- struct{}{}
+	s.notified <- struct{}{}
 	return len(b), nil
 }
 
@@ -280,12 +280,12 @@ func TestChanges(t *testing.T) {
 		defer listening.Wait()
 		defer leave()
 		time.Sleep(1500 * time.Millisecond)
-		for len(s.heard) > 0 {
-			<-s.heard
+		for len(s.notified) > 0 {
+			<-s.notified
 		}
 		start := time.Now()
 		b.Set(nodetest.Pair("till", nodetest.Silent("db1", time.Minute)))
-		<-s.heard
+		<-s.notified
 		b.expectPage("/", "1 pair of 101 down")
 		if took := time.Since(start); took > 100*time.Millisecond {
 			t.Errorf("a change was seen after %v", took)

@@ -469,9 +469,9 @@ func TestRemedies(t *testing.T) {
 		w.Host, w.Code = "db2", "x"
 		p.GetHosts()[1].GetReport().GetEngine().Warnings = []*witnessv1.Warning{w}
 		v := plain(60)
-		for name, said := range map[string]string{"show": v.Show(p), "explain": v.Warnings(p)} {
-			if !strings.Contains(said, want) {
-				t.Errorf("%s: want %q in\n%s", name, want, said)
+		for name, output := range map[string]string{"show": v.Show(p), "explain": v.Warnings(p)} {
+			if !strings.Contains(output, want) {
+				t.Errorf("%s: want %q in\n%s", name, want, output)
 			}
 		}
 	}

@@ -236,7 +236,7 @@ func (a *agent) sendHeartbeat() {
 	a.e.deliverHeartbeat(a, reports)
 }
 
-func (a *agent) soonPartners() {
+func (a *agent) schedulePartnerHeartbeats() {
 	if !a.dueLink {
 		a.dueLink = true
 		a.e.after(time.Millisecond, func() { a.dueLink = false; a.beatPartners() })

@@ -26,7 +26,7 @@ func (a *agent) bootClone() *agent {
 }
 
 // knowsItIsCopy reports whether a copy has detected, for all of its pairs, that it is a copy.
-func (a *agent) foundOut() bool {
+func (a *agent) knowsItIsCopy() bool {
 	return !slices.ContainsFunc(a.parts, func(h *host) bool { return !h.file.Duplicate })
 }
 
@@ -67,7 +67,7 @@ func cloneHost(s *schedule, r *rand.Rand) fault {
 		})
 		var watch func()
 		watch = func() {
-			if s.now >= end || !c.foundOut() && !a.isRecognizable() {
+			if s.now >= end || !c.knowsItIsCopy() && !a.isRecognizable() {
 				c.powerOff()
 				return
 			}

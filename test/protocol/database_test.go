@@ -44,7 +44,7 @@ func (d *database) attachedMirror() *database {
 		return nil
 	}
 	m := p.db
-	if !m.running || !m.following || m.hung || m.upstream != d.h.name || !m.partOf(d) {
+	if !m.running || !m.following || m.hung || m.upstream != d.h.name || !m.isPrefixOf(d) {
 		return nil
 	}
 	return m
@@ -52,7 +52,7 @@ func (d *database) attachedMirror() *database {
 
 // isPrefixOf reports whether this log is a prefix of the other. Each id is written on one host only, so comparing
 // the last id is enough.
-func (d *database) partOf(other *database) bool {
+func (d *database) isPrefixOf(other *database) bool {
 	n := len(d.log)
 	return n <= len(other.log) && (n == 0 || d.log[n-1] == other.log[n-1])
 }
@@ -179,7 +179,7 @@ func (d *database) opBlocked(op hold.Op, peer string) bool {
 // beginOp starts an operation. A clone or a rewind makes the copy unusable until it finishes.
 func (d *database) beginOp(op hold.Op, peer string) {
 	p := d.h.w.hosts[peer]
-	if op != hold.OpFollow || p == nil || !d.canReach(p) || d.isForeign(p.db) || d.data && d.partOf(p.db) {
+	if op != hold.OpFollow || p == nil || !d.canReach(p) || d.isForeign(p.db) || d.data && d.isPrefixOf(p.db) {
 		return
 	}
 	d.kill()
@@ -193,7 +193,7 @@ func (d *database) canReach(p *host) bool {
 func (d *database) isForeign(other *database) bool { return d.data && d.system != other.system }
 
 // executeOp applies the effect of an operation.
-func (d *database) carryOut(op hold.Op, peer string, alone bool) (failure string, everything, foreign bool) {
+func (d *database) executeOp(op hold.Op, peer string, alone bool) (failure string, everything, foreign bool) {
 	p := d.h.w.hosts[peer]
 	if d.refuses && (op == hold.OpFollow || op == hold.OpPromote || op == hold.OpHold) {
 		return "the login is refused", false, false
@@ -211,7 +211,7 @@ func (d *database) carryOut(op hold.Op, peer string, alone bool) (failure string
 			d.run++
 		}
 		d.running, d.primary, d.following, d.upstream, d.held = true, false, true, peer, true
-		if !d.data || !d.partOf(p.db) {
+		if !d.data || !d.isPrefixOf(p.db) {
 			d.log = slices.Clip(p.db.log)
 		}
 		d.data, d.system, d.done = true, p.db.system, len(d.log)

@@ -24,13 +24,13 @@ type burst struct {
 // drawFault draws a fault from the theme or from the common faults.
 func (s *schedule) drawFault(r *rand.Rand) fault {
 	tables := map[theme][][]kind{
-		plain: nil, engines: {ofEngines()}, changes: {ofChanges()}, restores: {ofRestores()},
-		enginesChanges: {ofEngines(), ofChanges()}, enginesRestores: {ofEngines(), ofRestores()},
+		plain: nil, engines: {engineThemeFaults()}, changes: {changeThemeFaults()}, restores: {restoreThemeFaults()},
+		enginesChanges: {engineThemeFaults(), changeThemeFaults()}, enginesRestores: {engineThemeFaults(), restoreThemeFaults()},
 	}[s.about]
 	if len(tables) > 0 && r.IntN(5) < 1+len(tables) {
 		return drawWeighted(s, tables[r.IntN(len(tables))], r)
 	}
-	return drawWeighted(s, ofAll(), r)
+	return drawWeighted(s, commonFaults(), r)
 }
 
 func drawWeighted(s *schedule, kinds []kind, r *rand.Rand) fault {
@@ -69,10 +69,10 @@ func randomMillis(r *rand.Rand, from, to int) time.Duration {
 }
 
 // commonFaults returns the faults of every schedule.
-func ofAll() []kind {
+func commonFaults() []kind {
 	return []kind{
 		{8, cutLink}, {9, healLink}, {4, burstOnLink}, {2, isolateAnyHost}, {5, isolatePrimary},
-		{3, loseHost}, {9, reviveAgent}, {3, killAgent}, {4, freezeAgent}, {7, restartAgent}, {2, standStill}, {2, restartHost},
+		{3, loseHost}, {9, reviveAgent}, {3, killAgent}, {4, freezeAgent}, {7, restartAgent}, {2, suspendHost}, {2, restartHost},
 		{3, rebootHost}, {3, crashDatabase}, {2, restartDatabase},
 		{4, cloneHost},
 		{2, loseWitness}, {6, electAnother}, {5, pauseLeader},
@@ -222,7 +222,7 @@ func (a *agent) restart() {
 }
 
 // suspendHost suspends a whole host for a while, as a hypervisor does; its clock keeps running.
-func standStill(s *schedule, r *rand.Rand) fault {
+func suspendHost(s *schedule, r *rand.Rand) fault {
 	a, length := s.anyAgent(r), randomMillis(r, 200, 8000)
 	hang := func(yes bool) {
 		for _, h := range a.parts {

@@ -11,7 +11,7 @@ import (
 )
 
 // engineThemeFaults returns faults of databases and of engine operations.
-func ofEngines() []kind {
+func engineThemeFaults() []kind {
 	return []kind{
 		{1, hangDatabase}, {3, repairDatabase}, {1, stallMirror}, {2, failOperation}, {1, hangOperation}, {1, slowOperations},
 		{1, wipeMirror},
@@ -72,7 +72,7 @@ func wipeMirror(s *schedule, r *rand.Rand) fault {
 
 // changeThemeFaults returns lost files, replaced mirrors, changed policies and forced failovers from hosts that
 // are off.
-func ofChanges() []kind {
+func changeThemeFaults() []kind {
 	return []kind{
 		{1, loseFile}, {1, loseAllFiles}, {1, loseMarks}, {3, changePolicy}, {3, replaceMirror}, {2, forceOff},
 		{2, forceFenced},
@@ -121,14 +121,14 @@ func changePolicy(s *schedule, r *rand.Rand) fault {
 func replaceMirror(s *schedule, r *rand.Rand) fault {
 	w, nth := s.anyPair(r), r.IntN(2)
 	return fault{what: "replace mirror of " + w.record.Name, do: func(s *schedule) {
-		strangers := slices.DeleteFunc(s.hostNames(), func(name string) bool {
+		nonMembers := slices.DeleteFunc(s.hostNames(), func(name string) bool {
 			_, member := w.record.Member(pair.HostID(name))
 			return member
 		})
-		if len(strangers) == 0 {
+		if len(nonMembers) == 0 {
 			return
 		}
-		name := strangers[nth%len(strangers)]
+		name := nonMembers[nth%len(nonMembers)]
 		if w.hosts[name] == nil {
 			newHost(w, name)
 		}
@@ -163,7 +163,7 @@ func forceFenced(s *schedule, r *rand.Rand) fault {
 }
 
 // restoreThemeFaults returns backups and restores of the witness.
-func ofRestores() []kind { return []kind{{2, backUp}, {1, restoreWitness}} }
+func restoreThemeFaults() []kind { return []kind{{2, backUp}, {1, restoreWitness}} }
 
 func backUp(*schedule, *rand.Rand) fault {
 	return fault{what: "back the witness up", do: func(s *schedule) { s.backUp() }}

@@ -13,7 +13,7 @@ import (
 )
 
 // fleetThemeFaults returns campaigns and drills.
-func ofFleets() []kind {
+func fleetThemeFaults() []kind {
 	return []kind{{3, askDrain}, {3, askUndrain}, {2, askRun}, {1, askStop}, {5, askDrill}, {1, askStopDrill}}
 }
 
@@ -61,12 +61,12 @@ func askStopDrill(s *schedule, r *rand.Rand) fault {
 }
 
 // newFleetSchedule returns a schedule that also has campaigns and drills.
-func newFleetSchedule(seed uint64, told bool) *schedule {
-	s := newSchedule(seed, told)
+func newFleetSchedule(seed uint64, traced bool) *schedule {
+	s := newSchedule(seed, traced)
 	s.fleet = &fleet{s: s}
 	r := rand.New(rand.NewPCG(seed, 4))
 	for range 6 + r.IntN(6) {
-		f := drawWeighted(s, ofFleets(), r)
+		f := drawWeighted(s, fleetThemeFaults(), r)
 		f.wait = randomMillis(r, 0, 8000)
 		s.plan = slices.Insert(s.plan, r.IntN(len(s.plan)+1), f)
 	}
@@ -74,7 +74,7 @@ func newFleetSchedule(seed uint64, told bool) *schedule {
 }
 
 // waitFleetIdle waits for campaigns and drills: each must end, and leave every pair armed.
-func (f *fleet) endsAll() {
+func (f *fleet) waitFleetIdle() {
 	idle := func() bool {
 		return !slices.ContainsFunc(f.all, campaign.Campaign.UnderWay) &&
 			!slices.ContainsFunc(f.s.pairs, func(w *world) bool { return w.record.Drill != nil })
@@ -95,8 +95,8 @@ func (f *fleet) endsAll() {
 // pair may stay exposed, and no two pairs at one site may be drilled at once.
 func TestCampaignsAndDrills(t *testing.T) {
 	var ended, done, drilled atomic.Int64
-	o := playAll(t, max(1, *seeds/5), func(seed uint64, told bool) Outcome {
-		s := newFleetSchedule(seed, told)
+	o := playAll(t, max(1, *seeds/5), func(seed uint64, traced bool) Outcome {
+		s := newFleetSchedule(seed, traced)
 		if s.about == restores || s.about == enginesRestores {
 			return Outcome{Seed: seed} // the backup has other campaigns
 		}

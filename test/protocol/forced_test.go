@@ -101,9 +101,9 @@ func TestForcedFailover(t *testing.T) {
 			w.hosts["a"].freeze()
 			w.hosts["b"].boot()
 			w.run(12 * time.Second) // PRIMARY_DOWN is recorded by then, so no change is pending
-			w.mustNot(t, pair.ForcedFailoverRequest{AcceptLoss: true, By: "op"}, pair.ReasonHostOffUnconfirmed)
-			w.mustNot(t, pair.ForcedFailoverRequest{By: "op"}, pair.ReasonLossNotAccepted)
-			w.mustNot(t, pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "b", By: "op"}, pair.ReasonBadSpec)
+			w.mustRefuse(t, pair.ForcedFailoverRequest{AcceptLoss: true, By: "op"}, pair.ReasonHostOffUnconfirmed)
+			w.mustRefuse(t, pair.ForcedFailoverRequest{By: "op"}, pair.ReasonLossNotAccepted)
+			w.mustRefuse(t, pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "b", By: "op"}, pair.ReasonBadSpec)
 		}},
 		{"fencing command cuts the silent sole primary off", func(t *testing.T, w *world) {
 			w.loseMirror(t)
@@ -138,7 +138,7 @@ func TestForcedFailover(t *testing.T) {
 			w.hosts["b"].boot()
 			w.run(10 * time.Second)
 			from := w.now
-			w.mustNot(t, off, pair.ReasonPrimaryHeard)
+			w.mustRefuse(t, off, pair.ReasonPrimaryHeard)
 			w.run(20 * time.Second)
 			w.wantSteady(t, from, 1)
 		}},

@@ -178,7 +178,7 @@ func (h *host) step(ev hold.Event) {
 		case hold.SendWitness:
 			h.scheduleHeartbeat()
 		case hold.SendPartner:
-			h.soonPartners()
+			h.schedulePartnerHeartbeats()
 		case hold.ReplyPartner:
 			msg := a.Says
 			h.replies = &msg
@@ -195,7 +195,7 @@ func (h *host) saveFile(f hold.File) {
 			h.file.Epoch, h.file.Revision, f.Epoch, f.Revision)
 	}
 	if f.Released > 0 {
-		h.w.gaveBack(pair.Epoch(f.Released), f.ReleasedEverything)
+		h.w.recordRelease(pair.Epoch(f.Released), f.ReleasedEverything)
 	}
 	h.file, h.known = f, true
 }
@@ -262,11 +262,11 @@ func (h *host) finishOp(do hold.Do, peer string) hold.EngineDone {
 		h.fail[do.Op]--
 		done.Err = "it failed"
 		if h.late != nil && h.late() {
-			h.db.carryOut(do.Op, peer, do.Alone)
+			h.db.executeOp(do.Op, peer, do.Alone)
 		}
 		return done
 	}
-	done.Err, done.Everything, done.Foreign = h.db.carryOut(do.Op, peer, do.Alone)
+	done.Err, done.Everything, done.Foreign = h.db.executeOp(do.Op, peer, do.Alone)
 	done.Engine = h.db.observeState()
 	if h.db.hung {
 		done.Err = "the database does not answer"
@@ -282,7 +282,7 @@ func (h *host) cancelOp() {
 	if op.Op == hold.OpNone || h.late == nil || !h.late() || h.db.opBlocked(op.Op, op.Peer.Host) {
 		return
 	}
-	h.db.carryOut(op.Op, op.Peer.Host, op.Alone)
+	h.db.executeOp(op.Op, op.Peer.Host, op.Alone)
 }
 
 func (h *host) witnessResponse(r *pair.Record, l *leader, a pair.Answer) hold.WitnessResponse {

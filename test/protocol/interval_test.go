@@ -88,7 +88,7 @@ func TestLongInterval(t *testing.T) {
 			w.useLongInterval(t)
 			from := w.now
 			w.cut("b", "w")
-			w.mustNot(t, pair.SwitchoverRequest{}, pair.ReasonMirrorSilent)
+			w.mustRefuse(t, pair.SwitchoverRequest{}, pair.ReasonMirrorSilent)
 			w.wantSteady(t, from, 1)
 		}},
 		{"break glass is not overruled by the last report of a primary that is off", func(t *testing.T, w *world) {

@@ -54,7 +54,7 @@ func (w *world) ack(id int, host string) {
 }
 
 // recordRelease records a release.
-func (l *ledger) gaveBack(e pair.Epoch, everything bool) {
+func (l *ledger) recordRelease(e pair.Epoch, everything bool) {
 	if l.released == nil {
 		l.released = map[pair.Epoch]bool{}
 	}

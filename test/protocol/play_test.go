@@ -55,7 +55,7 @@ func (w *world) mustSubmit(t *testing.T, req pair.AdminRequest) {
 }
 
 // mustRefuse submits a request that must be refused for the given reason.
-func (w *world) mustNot(t *testing.T, req pair.AdminRequest, reason pair.Reason) {
+func (w *world) mustRefuse(t *testing.T, req pair.AdminRequest, reason pair.Reason) {
 	t.Helper()
 	if r := w.submitRequest(req); r == nil || r.Reason != reason {
 		t.Errorf("%T: %v, want reason %s", req, r, reason)

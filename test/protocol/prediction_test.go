@@ -12,17 +12,17 @@ import (
 // TestPredictions puts pairs into random states, predicts the effect of losing hosts, the leader or the whole
 // witness, injects that loss, and compares the prediction with the outcome.
 func TestPredictions(t *testing.T) {
-	var told [pair.FateServes + 1]atomic.Int64
+	var predicted [pair.FateServes + 1]atomic.Int64
 	failOnViolation(t, playAll(t, max(1, *seeds/5), func(seed uint64, trace bool) Outcome {
 		s := newSchedule(seed, trace)
 		return s.outcomeOf(seed, func() {
 			for _, p := range s.predictAndLose(rand.New(rand.NewPCG(seed, 3))) {
-				told[p.Fate].Add(1)
+				predicted[p.Fate].Add(1)
 			}
 		})
 	}), func(Outcome) string { return "" })
-	down, unknown, moves, serves := told[pair.FateDown].Load(), told[pair.FateUnknown].Load(),
-		told[pair.FateMoves].Load(), told[pair.FateServes].Load()
+	down, unknown, moves, serves := predicted[pair.FateDown].Load(), predicted[pair.FateUnknown].Load(),
+		predicted[pair.FateMoves].Load(), predicted[pair.FateServes].Load()
 	t.Logf("predicted: %d down, %d move, %d keep serving, %d unknown", down, moves, serves, unknown)
 	if known := down + moves + serves; *seed == 0 && (min(down, moves, serves) == 0 || unknown > known/3) {
 		t.Error("too little was predicted")
@@ -52,17 +52,17 @@ func (s *schedule) playPartOfPlan(r *rand.Rand) {
 func (s *schedule) predictAndLose(r *rand.Rand) []pair.Prediction {
 	s.playPartOfPlan(r)
 	loss, at := s.anyLoss(r), s.now
-	told, before := make([]pair.Prediction, len(s.pairs)), make([]pair.Record, len(s.pairs))
+	predicted, before := make([]pair.Prediction, len(s.pairs)), make([]pair.Record, len(s.pairs))
 	for i, w := range s.pairs {
-		before[i], told[i] = w.record, pair.Predict(w.record, w.leader.watch, w.leader.instant(), loss)
-		w.logf("%s; lost: %+v; predicted: %+v", w.summary(), loss, told[i])
+		before[i], predicted[i] = w.record, pair.Predict(w.record, w.leader.watch, w.leader.instant(), loss)
+		w.logf("%s; lost: %+v; predicted: %+v", w.summary(), loss, predicted[i])
 	}
 	s.applyLoss(loss)
 	s.run(time.Minute)
 	for i, w := range s.pairs {
-		w.checkPrediction(before[i], told[i], at)
+		w.checkPrediction(before[i], predicted[i], at)
 	}
-	return told
+	return predicted
 }
 
 // anyLoss draws hosts, the leader, the whole witness, or several of these.
@@ -89,9 +89,9 @@ func (s *schedule) applyLoss(l pair.Lost) {
 }
 
 // checkPrediction compares a prediction with the host that ended up serving, and with the time that took.
-func (w *world) checkPrediction(r pair.Record, told pair.Prediction, at time.Duration) {
+func (w *world) checkPrediction(r pair.Record, predicted pair.Prediction, at time.Duration) {
 	want := ""
-	switch told.Fate {
+	switch predicted.Fate {
 	case pair.FateServes:
 		want = string(r.Primary)
 	case pair.FateMoves:
@@ -102,11 +102,11 @@ func (w *world) checkPrediction(r pair.Record, told pair.Prediction, at time.Dur
 	}
 	for _, h := range w.parts {
 		if serves := w.firstAck(h.name, w.now-2*time.Second) >= 0; serves != (h.name == want) {
-			w.violate("predicted: %+v; %s serves: %t", told, h.name, serves)
+			w.violate("predicted: %+v; %s serves: %t", predicted, h.name, serves)
 			return
 		}
 	}
-	if took := w.firstAck(want, at) - at; told.Fate == pair.FateMoves && (took-told.Outage).Abs() > r.Policy.Lease {
-		w.violate("predicted: %+v; it took %v, and a lease is %v", told, took, r.Policy.Lease)
+	if took := w.firstAck(want, at) - at; predicted.Fate == pair.FateMoves && (took-predicted.Outage).Abs() > r.Policy.Lease {
+		w.violate("predicted: %+v; it took %v, and a lease is %v", predicted, took, r.Policy.Lease)
 	}
 }

@@ -29,7 +29,7 @@ func TestRandomFaults(t *testing.T) {
 }
 
 // playAll plays schedules until one fails, or only the one that was asked for.
-func playAll(t *testing.T, many int, play func(seed uint64, told bool) Outcome) Outcome {
+func playAll(t *testing.T, many int, play func(seed uint64, traced bool) Outcome) Outcome {
 	t.Helper()
 	defer debug.SetGCPercent(debug.SetGCPercent(800)) // worlds are short-lived garbage
 	if *seed != 0 {

@@ -17,12 +17,12 @@ func reduce(seed uint64, fresh func() *schedule) (faults []string, o Outcome) {
 	if len(o.Violations) == 0 {
 		return nil, o
 	}
-	wanted := sortOf(o.Violations[0])
+	wanted := violationKind(o.Violations[0])
 	plan := fresh().plan
 	without := make([]bool, len(plan))
 	fails := func() bool {
 		again := fresh().runPlan(seed, without)
-		if len(again.Violations) == 0 || sortOf(again.Violations[0]) != wanted {
+		if len(again.Violations) == 0 || violationKind(again.Violations[0]) != wanted {
 			return false
 		}
 		o = again
@@ -68,7 +68,7 @@ func countKept(without []bool) (n int) {
 }
 
 // violationKind returns the first words of a violation, without pair and host names.
-func sortOf(violation string) string {
+func violationKind(violation string) string {
 	words := strings.Fields(violation)
 	if len(words) > 0 && strings.HasPrefix(words[0], "p") && len(words[0]) == 2 {
 		words = words[1:]
@@ -100,9 +100,9 @@ func TestSimulationCanFail(t *testing.T) {
 		if len(o.Violations) == 0 {
 			continue
 		}
-		want := sortOf(o.Violations[0])
+		want := violationKind(o.Violations[0])
 		faults, reduced := reduce(seed, apart)
-		if len(faults) >= o.Faults || len(reduced.Violations) == 0 || sortOf(reduced.Violations[0]) != want {
+		if len(faults) >= o.Faults || len(reduced.Violations) == 0 || violationKind(reduced.Violations[0]) != want {
 			t.Errorf("seed %d: %v with %d faults, reduced to %d with %v", seed, o.Violations, o.Faults, len(faults),
 				reduced.Violations)
 		}

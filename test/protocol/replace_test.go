@@ -34,11 +34,11 @@ func TestHostsOfAPairChange(t *testing.T) {
 		}},
 		{"mirror replaced while leased: refused; paused: done", func(t *testing.T, w *world) {
 			newHost(w, "c").boot()
-			w.mustNot(t, pair.CommandRequest{Body: pair.ReplaceMirror{Member: c}}, pair.ReasonRightSole)
+			w.mustRefuse(t, pair.CommandRequest{Body: pair.ReplaceMirror{Member: c}}, pair.ReasonRightSole)
 			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
-			w.mustNot(t, pair.CommandRequest{Body: pair.ReplaceMirror{Member: pair.Member{Host: "a", Instance: "db"}}},
+			w.mustRefuse(t, pair.CommandRequest{Body: pair.ReplaceMirror{Member: pair.Member{Host: "a", Instance: "db"}}},
 				pair.ReasonBadSpec)
-			w.mustNot(t, pair.CommandRequest{Body: pair.ReplaceMirror{Member: pair.Member{}}}, pair.ReasonBadSpec)
+			w.mustRefuse(t, pair.CommandRequest{Body: pair.ReplaceMirror{Member: pair.Member{}}}, pair.ReasonBadSpec)
 			w.mustSubmit(t, pair.CommandRequest{Body: pair.ReplaceMirror{Member: c}})
 			w.run(5 * time.Second)
 			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
@@ -70,7 +70,7 @@ func TestHostsOfAPairChange(t *testing.T) {
 				w.run(10 * time.Second) // c has cloned; a and b have not been notified
 				w.hosts["a"].powerOff()
 				w.run(10 * time.Second)
-				w.mustNot(t, pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "a", By: "op"}, pair.ReasonPrimarySilent)
+				w.mustRefuse(t, pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "a", By: "op"}, pair.ReasonPrimarySilent)
 				w.run(20 * time.Second)
 				w.hosts["a"].boot()
 				w.run(20 * time.Second)
@@ -119,7 +119,7 @@ func TestHostsOfAPairChange(t *testing.T) {
 			w.hosts["a"].powerOff()
 			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(10 * time.Second)
-			w.mustNot(t, pair.RemoveRequest{By: "op"}, pair.ReasonHostOffUnconfirmed)
+			w.mustRefuse(t, pair.RemoveRequest{By: "op"}, pair.ReasonHostOffUnconfirmed)
 			w.mustSubmit(t, pair.RemoveRequest{HostOff: "a", By: "op"})
 			w.run(40 * time.Second)
 			if w.record.Stage != pair.StageRemoved {

@@ -120,9 +120,9 @@ func TestRestoredWitness(t *testing.T) {
 			r.Revision = w.record.Revision + 5
 			w.step(w.leader, &pair.ReportReceived{Report: r, Receipt: w.witnessNow()})
 			w.run(100 * time.Millisecond)
-			w.mustNot(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}}, pair.ReasonAhead)
-			w.mustNot(t, pair.ForcedFailoverRequest{By: "op"}, pair.ReasonAhead)
-			w.mustNot(t, pair.SwitchoverRequest{By: "op"}, pair.ReasonAhead)
+			w.mustRefuse(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}}, pair.ReasonAhead)
+			w.mustRefuse(t, pair.ForcedFailoverRequest{By: "op"}, pair.ReasonAhead)
+			w.mustRefuse(t, pair.SwitchoverRequest{By: "op"}, pair.ReasonAhead)
 		}},
 		{"restored within a leader's term: waits one longest lease from then on", func(t *testing.T, w *world) {
 			// The record is exchanged under a leader that has led for a while, as the ledger does it.

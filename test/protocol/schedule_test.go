@@ -59,7 +59,7 @@ type schedule struct {
 
 // Run plays the schedule of a seed: random overlapping faults, delayed and duplicated messages, and clock drift.
 // Then all faults end, and every pair must recover with all of its commits.
-func Run(seed uint64, told bool) Outcome { return newSchedule(seed, told).runPlan(seed, nil) }
+func Run(seed uint64, traced bool) Outcome { return newSchedule(seed, traced).runPlan(seed, nil) }
 
 // runPlan plays the plan without the skipped faults.
 func (s *schedule) runPlan(seed uint64, without []bool) Outcome {
@@ -84,15 +84,15 @@ func (s *schedule) outcomeOf(seed uint64, play func()) (o Outcome) {
 	return o
 }
 
-func newSchedule(seed uint64, told bool) *schedule {
+func newSchedule(seed uint64, traced bool) *schedule {
 	r := rand.New(rand.NewPCG(seed, 1))
 	e := newEnv()
-	e.tracing = told
+	e.tracing = traced
 	s := &schedule{
 		env: e, r: rand.New(rand.NewPCG(seed, 2)), about: theme(seed % uint64(themes)), off: map[string]*world{},
 	}
 	s.layOut(r)
-	s.leaveToChance(r)
+	s.randomizeTiming(r)
 	s.drawPlan(r)
 	return s
 }
@@ -145,7 +145,7 @@ func (s *schedule) upTo(limit time.Duration) time.Duration {
 }
 
 // randomizeTiming makes the network, the log and the processes irregular.
-func (s *schedule) leaveToChance(r *rand.Rand) {
+func (s *schedule) randomizeTiming(r *rand.Rand) {
 	nasty := []int{50, 50, 20, 8}[r.IntN(4)]
 	slowLog := r.IntN(3) == 0
 	s.chance = chance{
@@ -206,7 +206,7 @@ func (s *schedule) playPlan(without []bool) {
 	}
 	s.recoverAll()
 	if s.fleet != nil && len(s.faults) == 0 {
-		s.fleet.endsAll()
+		s.fleet.waitFleetIdle()
 	}
 	if len(s.faults) > 0 {
 		return
@@ -271,7 +271,7 @@ func (s *schedule) recoverAll() {
 	}
 	s.run(4 * time.Second)
 	if s.fleet != nil && slices.ContainsFunc(s.fleet.all, campaign.Campaign.UnderWay) {
-		s.fleet.endsAll() // a drain keeps pairs exposed while it waits, which may be for minutes
+		s.fleet.waitFleetIdle() // a drain keeps pairs exposed while it waits, which may be for minutes
 	}
 	for range 75 {
 		if s.isSettled() || len(s.faults) > 0 {

@@ -99,7 +99,7 @@ func (w *world) wantMove(t *testing.T, kind pair.ProcedureKind) {
 	if last := w.record.Last; w.record.Primary != "b" || last == nil || !last.Done || last.Procedure.Kind != kind {
 		t.Errorf("%s; last procedure %+v, want a %v to b", w.summary(), last, kind)
 	}
-	if a, b := w.hosts["a"].db, w.hosts["b"].db; !a.partOf(b) {
+	if a, b := w.hosts["a"].db, w.hosts["b"].db; !a.isPrefixOf(b) {
 		t.Error("the former primary needs a rewind")
 	}
 }

@@ -45,20 +45,20 @@ func readText(path string) (textFile, error) {
 		lines = lines[1:]
 	}
 	var block textBlock
-	told := false
+	inTranscript := false
 	flush := func() {
 		if len(block.steps) > 0 {
 			f.blocks = append(f.blocks, block)
 		}
-		block, told = textBlock{}, false
+		block, inTranscript = textBlock{}, false
 	}
 	for _, line := range lines {
 		switch {
 		case line == "":
 			flush()
 		case line == "----":
-			told = true
-		case told:
+			inTranscript = true
+		case inTranscript:
 			block.output = append(block.output, line)
 		case !strings.HasPrefix(line, "#"):
 			block.steps = append(block.steps, line)

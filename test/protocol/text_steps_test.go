@@ -54,11 +54,11 @@ func (s *script) play(t *testing.T, blocks ...string) string {
 	t.Helper()
 	var out string
 	for _, b := range blocks {
-		told, bad := s.runBlock(strings.Split(b, "\n"))
+		transcript, bad := s.runBlock(strings.Split(b, "\n"))
 		if bad != nil {
-			t.Fatalf("%q: %s\n%s", b, bad.what, told)
+			t.Fatalf("%q: %s\n%s", b, bad.what, transcript)
 		}
-		out += told
+		out += transcript
 	}
 	return out
 }
@@ -124,13 +124,13 @@ func TestTextStory(t *testing.T) {
 	s := &script{}
 	s.play(t, "pair")
 	s.w.hosts["b"].fail[hold.OpFollow] = 3
-	told := s.play(t, "crash database b\nuntil armed\nrun 20s\nwrites")
-	if !strings.Contains(told, "b: database is made to follow (4 times)\n") {
-		t.Errorf("attempts are not counted:\n%s", told)
+	transcript := s.play(t, "crash database b\nuntil armed\nrun 20s\nwrites")
+	if !strings.Contains(transcript, "b: database is made to follow (4 times)\n") {
+		t.Errorf("attempts are not counted:\n%s", transcript)
 	}
-	stops := strings.Index(told, "no write is acknowledged")
-	goesOn := strings.Index(told, "a acknowledges writes, after")
+	stops := strings.Index(transcript, "no write is acknowledged")
+	goesOn := strings.Index(transcript, "a acknowledges writes, after")
 	if stops < 0 || goesOn < stops {
-		t.Errorf("the pause is printed out of order:\n%s", told)
+		t.Errorf("the pause is printed out of order:\n%s", transcript)
 	}
 }

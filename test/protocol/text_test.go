@@ -91,7 +91,7 @@ func TestTextEveryRowOfWhatHappensWhen(t *testing.T) {
 			t.Errorf("%s is about %q, want %q", f.path, f.about["row"], rows[i].event)
 		}
 	}
-	onlyThese(t, "what-happens", rows)
+	checkNoExtraFiles(t, "what-happens", rows)
 }
 
 // TestTextEveryRowOfSQLServer is the same for SQL Server's table.
@@ -102,17 +102,17 @@ func TestTextEveryRowOfSQLServer(t *testing.T) {
 			t.Errorf("%s is about %q, want %q", f.path, f.about["event"], rows[i].event)
 		}
 	}
-	onlyThese(t, "sql-server", rows)
+	checkNoExtraFiles(t, "sql-server", rows)
 }
 
 // TestTextFurther checks the format of the remaining scenarios.
 func TestTextFurther(t *testing.T) {
 	readScenarios(t, "further", furtherRows(), furtherParts)
-	onlyThese(t, "further", furtherRows())
+	checkNoExtraFiles(t, "further", furtherRows())
 }
 
 // checkNoExtraFiles fails if a file belongs to no row.
-func onlyThese(t *testing.T, dir string, rows []row) {
+func checkNoExtraFiles(t *testing.T, dir string, rows []row) {
 	t.Helper()
 	found, err := filepath.Glob(filepath.Join("testdata", dir, "*"))
 	if err != nil {

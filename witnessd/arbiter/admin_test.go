@@ -63,8 +63,8 @@ func TestAsk(t *testing.T) {
 		c, o, a, b := newArmedPair(t)
 		ctx := t.Context()
 		r := c.readPair(o, "sales").Record
-		ask := func(revision pair.Revision, epoch pair.Epoch, wish pair.AdminRequest) error {
-			_, err := o.Ask(ctx, arbiter.AdminRequest{Pair: "sales", Revision: revision, Epoch: epoch, Wish: wish})
+		ask := func(revision pair.Revision, epoch pair.Epoch, adminRequest pair.AdminRequest) error {
+			_, err := o.Ask(ctx, arbiter.AdminRequest{Pair: "sales", Revision: revision, Epoch: epoch, Wish: adminRequest})
 			return err
 		}
 		pause := pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual, Pause: pair.Pause{By: "me"}}}

@@ -168,8 +168,8 @@ func TestTermEndForgets(t *testing.T) {
 		c.log.set(func() { c.log.fail = nil })
 		o := c.startTerm()
 		live := c.readPair(o, "sales")
-		if _, _, heard := live.Watch.SeenOf(live.Record, "a", live.Now); heard || live.Watch.Released != 0 {
-			t.Errorf("the new term has old state: reported %v, released %d", heard, live.Watch.Released)
+		if _, _, reported := live.Watch.SeenOf(live.Record, "a", live.Now); reported || live.Watch.Released != 0 {
+			t.Errorf("the new term has old state: reported %v, released %d", reported, live.Watch.Released)
 		}
 		if a.session.Heartbeat(arbiter.Heartbeat{}) {
 			t.Error("a session of the former term took a heartbeat")

@@ -52,11 +52,11 @@ func BenchmarkHeartbeat(b *testing.B) {
 	for i := range sessions {
 		host := hostName(i/2, i%2)
 		sessions[i] = o.Join(arbiter.Agent{Host: host, ID: string(host), Start: "1"}, out)
-		said := pair.Report{FileKnown: true, Epoch: 1, Revision: 3, AskLease: i%2 == 0, Serving: i%2 == 0,
+		pairReport := pair.Report{FileKnown: true, Epoch: 1, Revision: 3, AskLease: i%2 == 0, Serving: i%2 == 0,
 			Member: pair.Member{Host: host, Instance: "db"},
 			Engine: pair.Engine{SystemID: "7", Promotable: true, Following: true}}
 		beats[i] = arbiter.Heartbeat{TermHeard: 1,
-			Reports: []arbiter.Report{{Pair: pair.ID(fmt.Sprintf("%08d", i/2)), Said: said}}}
+			Reports: []arbiter.Report{{Pair: pair.ID(fmt.Sprintf("%08d", i/2)), Said: pairReport}}}
 	}
 	b.ReportAllocs()
 	sent := int64(0)

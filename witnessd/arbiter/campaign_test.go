@@ -76,8 +76,8 @@ func TestDrainedHostIsLeftAlone(t *testing.T) {
 		c, o, a, b := newArmedPair(t)
 		c.startCampaign(campaign.Campaign{Kind: campaign.Drain, Hosts: []pair.HostID{"b"}})
 		runAndSettle(func() { a.sendHeartbeat(func(r *pair.Report) { r.AskLease = true }); b.sendHeartbeat(nil) })
-		for _, wish := range []pair.AdminRequest{pair.SwitchoverRequest{By: "me"}, pair.RestartRequest{By: "me"}} {
-			_, err := o.Ask(t.Context(), arbiter.AdminRequest{Pair: "sales", Wish: wish})
+		for _, adminRequest := range []pair.AdminRequest{pair.SwitchoverRequest{By: "me"}, pair.RestartRequest{By: "me"}} {
+			_, err := o.Ask(t.Context(), arbiter.AdminRequest{Pair: "sales", Wish: adminRequest})
 			wantRefusal(t, err, campaign.ReasonDrained)
 		}
 		for range 12 { // a is silent

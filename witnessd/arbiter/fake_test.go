@@ -264,22 +264,22 @@ type agent struct {
 	session arbiter.Session
 	who     arbiter.Agent
 
-	mu       sync.Mutex
-	answers  []arbiter.Answer
-	nudges   atomic.Int64
-	ended    *pair.Refusal
-	sequence uint64
-	term     pair.Term
-	said     pair.Report
-	interval time.Duration // that it announces
-	program  campaign.Program
-	id       pair.ID
+	mu         sync.Mutex
+	answers    []arbiter.Answer
+	nudges     atomic.Int64
+	ended      *pair.Refusal
+	sequence   uint64
+	term       pair.Term
+	pairReport pair.Report
+	interval   time.Duration // that it announces
+	program    campaign.Program
+	id         pair.ID
 }
 
 func (c *leader) newAgent(o *arbiter.Term, host, id, start string) *agent {
 	c.t.Helper()
 	a := &agent{t: c.t, who: arbiter.Agent{Host: pair.HostID(host), ID: id, Start: start}}
-	a.said = pair.Report{
+	a.pairReport = pair.Report{
 		FileKnown: true,
 		Member:    pair.Member{Host: pair.HostID(host), Instance: "db", LinkAddress: host + ":7420", Engine: "demo"},
 		Engine:    pair.Engine{SystemID: "7", Promotable: true, Following: true},
@@ -305,8 +305,8 @@ func (a *agent) Answer(answer arbiter.Answer) {
 	a.answers = append(a.answers, answer)
 	a.term = answer.Term
 	for _, p := range answer.Pairs {
-		if r := p.Record; !p.Mute && r.Revision >= a.said.Revision {
-			a.id, a.said.Revision, a.said.Epoch, a.said.EpochPrimary = r.ID, r.Revision, r.Epoch, r.Primary
+		if r := p.Record; !p.Mute && r.Revision >= a.pairReport.Revision {
+			a.id, a.pairReport.Revision, a.pairReport.Epoch, a.pairReport.EpochPrimary = r.ID, r.Revision, r.Epoch, r.Primary
 		}
 	}
 }
@@ -327,11 +327,11 @@ func (a *agent) End(why *pair.Refusal) {
 func (a *agent) sendHeartbeat(change func(*pair.Report)) bool {
 	a.mu.Lock()
 	if change != nil {
-		change(&a.said)
+		change(&a.pairReport)
 	}
 	a.sequence++
 	hb := arbiter.Heartbeat{
-		Sequence: a.sequence, TermHeard: a.term, Reports: []arbiter.Report{{Pair: a.id, Said: a.said, Program: a.program}},
+		Sequence: a.sequence, TermHeard: a.term, Reports: []arbiter.Report{{Pair: a.id, Said: a.pairReport, Program: a.program}},
 		ReportInterval: a.interval,
 	}
 	a.mu.Unlock()

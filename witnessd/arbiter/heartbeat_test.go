@@ -17,21 +17,21 @@ import (
 func TestFullQueueDropsHeartbeats(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, o, a, _ := newArmedPair(t)
-		var crowd []arbiter.Session
+		var manySessions []arbiter.Session
 		out := counter{new(atomic.Int64), new(atomic.Int64)}
 		for i := range 100_100 {
 			who := arbiter.Agent{Host: hostName(i/16, 0), ID: "x", Start: "1"}
-			crowd = append(crowd, o.Join(who, out))
+			manySessions = append(manySessions, o.Join(who, out))
 		}
 		stuck := blockTerm(o, a)
 		taken := 0
-		for _, s := range crowd {
+		for _, s := range manySessions {
 			if s.Heartbeat(arbiter.Heartbeat{Sequence: 1}) {
 				taken++
 			}
 		}
-		if dropped := int(c.dropped.Load()); taken == 0 || dropped == 0 || taken+dropped != len(crowd) {
-			t.Errorf("%d taken, %d dropped of %d; want both", taken, dropped, len(crowd))
+		if dropped := int(c.dropped.Load()); taken == 0 || dropped == 0 || taken+dropped != len(manySessions) {
+			t.Errorf("%d taken, %d dropped of %d; want both", taken, dropped, len(manySessions))
 		}
 		close(stuck)
 		runAndSettle(func() {})
@@ -86,12 +86,12 @@ func TestChangesKeepUpWithHeartbeats(t *testing.T) {
 }
 
 // orderRecorder is a sender that records how many answers other sessions got before its own.
-type placeInLine struct {
+type orderRecorder struct {
 	counter
 	place atomic.Int64
 }
 
-func (p *placeInLine) Answer(arbiter.Answer) { p.place.Store(p.answers.Load()) }
+func (p *orderRecorder) Answer(arbiter.Answer) { p.place.Store(p.answers.Load()) }
 
 // TestLeasesComeFirst: a heartbeat that requests a lease is answered before those that do not.
 func TestLeasesComeFirst(t *testing.T) {
@@ -104,7 +104,7 @@ func TestLeasesComeFirst(t *testing.T) {
 				o.Join(arbiter.Agent{Host: host, ID: "x", Start: "1"}, out).Heartbeat(
 					arbiter.Heartbeat{Sequence: 1, NeedsLease: asks})
 			}
-			last := &placeInLine{counter: counter{new(atomic.Int64), new(atomic.Int64)}}
+			last := &orderRecorder{counter: counter{new(atomic.Int64), new(atomic.Int64)}}
 			last.place.Store(others + 1)
 			for i := range others {
 				say(hostName(i, 0), othersAsk, last.counter)
@@ -148,8 +148,8 @@ func TestFloodCostsItsSender(t *testing.T) {
 			t.Error("the flooding host is not answered at all")
 		}
 		limit := 250 + int64(time.Since(start)/(5*time.Millisecond)) + beats
-		if heard := c.taken.Load() - before; heard > limit {
-			t.Errorf("%d heartbeats were handled in %v, want %d at most", heard, time.Since(start), limit)
+		if handled := c.taken.Load() - before; handled > limit {
+			t.Errorf("%d heartbeats were handled in %v, want %d at most", handled, time.Since(start), limit)
 		}
 	})
 }
@@ -204,15 +204,15 @@ func TestReadsShareSnapshot(t *testing.T) {
 		c, o, _, _ := newArmedPair(t)
 		c.log.set(func() { c.log.held = true })
 		answers := make(chan []arbiter.PairSnapshot, 3)
-		look := func() {
+		readAll := func() {
 			all, err := o.Look(t.Context(), "")
 			if err != nil {
 				t.Error(err)
 			}
 			answers <- all
 		}
-		go look()
-		go look()
+		go readAll()
+		go readAll()
 		runAndSettle(func() {})
 		runAndSettle(func() { c.log.set(func() { c.log.held = false }) })
 		first, second := <-answers, <-answers
@@ -222,7 +222,7 @@ func TestReadsShareSnapshot(t *testing.T) {
 		if _, err := o.Create(t.Context(), pairSpec("crm", "c", "d")); err != nil {
 			t.Fatal(err)
 		}
-		if look(); len(<-answers) != 2 {
+		if readAll(); len(<-answers) != 2 {
 			t.Error("a later read misses an earlier change")
 		}
 	})
@@ -303,7 +303,7 @@ func TestPlace(t *testing.T) {
 			return string(r.Members[0].Place), c.ledger.AppliedIndex()
 		}
 		_, before := beat()
-		a.said.Member.Place = "rack=4,site=north"
+		a.pairReport.Member.Place = "rack=4,site=north"
 		if place, index := beat(); place != "" || index != before {
 			t.Errorf("while a node cannot read it: place %q, %d entries", place, index-before)
 		}

@@ -13,7 +13,7 @@ import (
 func (a *agent) sendHooks(id pair.ID, hooks ...pair.Hook) {
 	a.sequence++
 	a.session.Heartbeat(arbiter.Heartbeat{Sequence: a.sequence, TermHeard: a.term,
-		Reports: []arbiter.Report{{Pair: id, Said: a.said, Hooks: hooks}}})
+		Reports: []arbiter.Report{{Pair: id, Said: a.pairReport, Hooks: hooks}}})
 }
 
 func (a *agent) hooksRecorded() uint64 {

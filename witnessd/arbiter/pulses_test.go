@@ -21,8 +21,8 @@ func repeatHeartbeat(a *agent, reports []arbiter.Report, promise time.Duration) 
 func TestRepeatedPlace(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, o, a, b := newArmedPair(t)
-		a.said.Member.Place = "site=north"
-		ofA, ofB := []arbiter.Report{{Pair: a.id, Said: a.said}}, []arbiter.Report{{Pair: b.id, Said: b.said}}
+		a.pairReport.Member.Place = "site=north"
+		ofA, ofB := []arbiter.Report{{Pair: a.id, Said: a.pairReport}}, []arbiter.Report{{Pair: b.id, Said: b.pairReport}}
 		runAndSettle(func() { repeatHeartbeat(b, ofB, time.Second); repeatHeartbeat(a, ofA, 0) })
 		c.raiseFormatLevel()
 		runAndSettle(func() { repeatHeartbeat(a, ofA, 0) })
@@ -37,13 +37,13 @@ func TestRepeatedReports(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, o, a, b := newArmedPair(t)
 		promise := time.Second
-		ofA, ofB := []arbiter.Report{{Pair: a.id, Said: a.said}}, []arbiter.Report{{Pair: b.id, Said: b.said}}
+		ofA, ofB := []arbiter.Report{{Pair: a.id, Said: a.pairReport}}, []arbiter.Report{{Pair: b.id, Said: b.pairReport}}
 		for range 100 {
 			runAndSettle(func() { repeatHeartbeat(a, ofA, 0); repeatHeartbeat(b, ofB, promise) })
 			live := c.readPair(o, "sales")
-			said, ago, _ := live.Watch.SeenOf(live.Record, "a", live.Now)
-			if lease, why := a.lastLease(); lease != 3*time.Second || ago > 200*time.Millisecond || said.Engine.Position != a.sequence {
-				t.Fatalf("lease %v %s, reported %v ago at position %d", lease, why, ago, said.Engine.Position)
+			pairReport, ago, _ := live.Watch.SeenOf(live.Record, "a", live.Now)
+			if lease, why := a.lastLease(); lease != 3*time.Second || ago > 200*time.Millisecond || pairReport.Engine.Position != a.sequence {
+				t.Fatalf("lease %v %s, reported %v ago at position %d", lease, why, ago, pairReport.Engine.Position)
 			}
 		}
 		live := c.readPair(o, "sales")

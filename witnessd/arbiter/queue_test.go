@@ -71,7 +71,7 @@ func notifiedPrimaries(all []pairAgents) (names string) {
 		}
 	})
 	for _, p := range all {
-		if p.mirror.said.Epoch == 2 {
+		if p.mirror.pairReport.Epoch == 2 {
 			names += p.name
 		}
 	}
@@ -155,8 +155,8 @@ func TestOtherChangesKeepNoExposureWaiting(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, o, all := newOneSlotLeader(t, "za")
 		for _, p := range all[1:] {
-			wish := pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeObserve}}
-			if _, err := o.Ask(t.Context(), arbiter.AdminRequest{Pair: p.name, Wish: wish}); err != nil {
+			adminRequest := pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeObserve}}
+			if _, err := o.Ask(t.Context(), arbiter.AdminRequest{Pair: p.name, Wish: adminRequest}); err != nil {
 				t.Fatal(err)
 			}
 		}

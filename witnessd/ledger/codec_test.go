@@ -375,7 +375,7 @@ func TestFormatHasNoMapsAndNoScalarLists(t *testing.T) {
 	}
 }
 
-func TestTextThatIsNotUTF8IsMended(t *testing.T) {
+func TestInvalidUTF8IsReplaced(t *testing.T) {
 	n := newNode(t)
 	n.createReadyPair("id", "sales")
 	n.mustApply("id", pair.StartProcedure{Procedure: pair.Procedure{ID: "p", Kind: pair.KindSwitchover,

@@ -127,12 +127,12 @@ func FuzzSnapshot(f *testing.F) {
 		if again := snapshotBytes(t, second); !bytes.Equal(again, written) {
 			t.Fatalf("written as\n%x\nthen as\n%x", written, again)
 		}
-		goOn(t, l)
+		exerciseLedger(t, l)
 	})
 }
 
 // exerciseLedger runs every query on a ledger and applies one more entry.
-func goOn(t *testing.T, l *Ledger) {
+func exerciseLedger(t *testing.T, l *Ledger) {
 	t.Helper()
 	last := ""
 	for i, r := range l.Pairs() {

@@ -249,10 +249,10 @@ func wantPanic(t *testing.T, f func(), words ...string) {
 	t.Helper()
 	defer func() {
 		t.Helper()
-		said := fmt.Sprint(recover())
+		panicValue := fmt.Sprint(recover())
 		for _, word := range words {
-			if !bytes.Contains([]byte(said), []byte(word)) {
-				t.Errorf("panic %q does not contain %q", said, word)
+			if !bytes.Contains([]byte(panicValue), []byte(word)) {
+				t.Errorf("panic %q does not contain %q", panicValue, word)
 			}
 		}
 	}()

@@ -249,9 +249,9 @@ func TestHistoryIsBounded(t *testing.T) {
 	}
 }
 
-// TestWhatLasts: the long-term history of all pairs and of the witness itself remains after routine events have
+// TestLongTermHistory: the long-term history of all pairs and of the witness itself remains after routine events have
 // evicted the rest.
-func TestWhatLasts(t *testing.T) {
+func TestLongTermHistory(t *testing.T) {
 	n := newNode(t)
 	n.createReadyPair("sales", "sales")
 	n.mustApply("sales", pair.SetMode{Mode: pair.ModeManual})
@@ -313,7 +313,7 @@ func TestWatchDeliversInOrder(t *testing.T) {
 	}
 }
 
-func TestWatchThatLagsIsToldSo(t *testing.T) {
+func TestLaggingWatchGetsAnError(t *testing.T) {
 	n := newNode(t)
 	n.createReadyPair("a", "a")
 	lazy := n.Watch(t.Context())

@@ -281,10 +281,10 @@ func FuzzApply(f *testing.F) {
 		n := newNode(t)
 		n.createReadyPair("id", "sales")
 		defer func() {
-			if said := recover(); said != nil {
-				text, _ := said.(string)
+			if panicValue := recover(); panicValue != nil {
+				text, _ := panicValue.(string)
 				if !strings.HasPrefix(text, "ledger: log entry 9: ") || !strings.HasSuffix(text, upgradeHint) {
-					panic(said)
+					panic(panicValue)
 				}
 			}
 		}()

@@ -40,11 +40,11 @@ func (l *leader) wantDrill(step pair.DrillStep) {
 }
 
 // wantDrilled checks how the drill has ended.
-func (l *leader) wantDrilled(kind pair.FactKind, says string) {
+func (l *leader) wantDrilled(kind pair.FactKind, wantText string) {
 	l.t.Helper()
 	last := l.facts[len(l.facts)-1]
-	if l.r.Drill != nil || last.Kind != kind || !strings.Contains(last.Cause, says) {
-		l.t.Errorf("drill %+v, last fact %+v; want %s with %q", l.r.Drill, last, kind, says)
+	if l.r.Drill != nil || last.Kind != kind || !strings.Contains(last.Cause, wantText) {
+		l.t.Errorf("drill %+v, last fact %+v; want %s with %q", l.r.Drill, last, kind, wantText)
 	}
 }
 
@@ -162,10 +162,10 @@ func TestDrillRefused(t *testing.T) {
 // TestDrillGivenUp checks that a failure aborts the drill without moving the primary again.
 func TestDrillGivenUp(t *testing.T) {
 	for _, test := range []struct {
-		name   string
-		fault  func(l *leader)
-		says   string
-		reason pair.Reason
+		name     string
+		fault    func(l *leader)
+		wantText string
+		reason   pair.Reason
 	}{
 		{"stopped by a person", func(l *leader) { l.mustSubmit(pair.StopDrillRequest{By: "ops"}) }, "stopped by ops",
 			pair.ReasonAborted},
@@ -206,7 +206,7 @@ func TestDrillGivenUp(t *testing.T) {
 					t.Error("the primary was moved once more")
 				}
 			}
-			l.wantDrilled(pair.FactDrillFailed, test.says)
+			l.wantDrilled(pair.FactDrillFailed, test.wantText)
 			if end := l.lastProposal().(pair.EndDrill); !strings.Contains(end.Measured, `"reason":"`+string(test.reason)+`"`) {
 				t.Errorf("machine-readable result %s, want reason %q", end.Measured, test.reason)
 			}

@@ -109,14 +109,14 @@ func TestCost(t *testing.T) {
 				c.Kind != pair.KindFailover {
 				t.Errorf("cost is %+v, want an outage of %v", c, test.serves)
 			}
-			var told []pair.Fact
+			var recordedFacts []pair.Fact
 			for _, f := range l.facts {
 				if f.Kind == pair.FactTargetMissed {
-					told = append(told, f)
+					recordedFacts = append(recordedFacts, f)
 				}
 			}
-			if missed := len(told) == 1; missed != test.missed || len(told) > 1 {
-				t.Errorf("recorded %v, want missed: %v", told, test.missed)
+			if missed := len(recordedFacts) == 1; missed != test.missed || len(recordedFacts) > 1 {
+				t.Errorf("recorded %v, want missed: %v", recordedFacts, test.missed)
 			}
 		})
 	}

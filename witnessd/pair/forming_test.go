@@ -113,8 +113,8 @@ func TestAnnounce(t *testing.T) {
 	})
 }
 
-// TestReplacedMirrorIsNotHeard checks that the old mirror's report does not count for the new mirror.
-func TestReplacedMirrorIsNotHeard(t *testing.T) {
+// TestReplacedMirrorsReportIsIgnored checks that the old mirror's report does not count for the new mirror.
+func TestReplacedMirrorsReportIsIgnored(t *testing.T) {
 	l := formedLeader(t)
 	l.reportNoPromise("b")
 	l.applyCommand(pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}})

@@ -12,17 +12,17 @@ import (
 // FuzzStep sends a leader arbitrary events in any order. No input may break an invariant or cause a panic.
 func FuzzStep(f *testing.F) {
 	armed := [][]byte{
-		{hears}, {settles}, {hears, 0, 1}, {settles}, {confirms}, {hears, 0, 0, 0, 1}, {settles}, {hears, 0, 1}, {confirms},
+		{receivesReport}, {settles}, {receivesReport, 0, 1}, {settles}, {confirms}, {receivesReport, 0, 0, 0, 1}, {settles}, {receivesReport, 0, 1}, {confirms},
 	}
 	for _, rest := range [][][]byte{
-		{{waits, 200}, {hears, 0, 1}, {confirms}, {settles}, {confirms}, {hears, 0, 0}, {settles}}, // failover
-		{{hears, 0, 0, 0, 0, 0, 2}, {hears, 0, 1}, {confirms}, {settles}, {hears, 0, 1}},           // release
-		{{asks}, {settles}, {hears, 0, 0, 0, 0, 0, 2}, {hears, 0, 1}, {settles}},
+		{{waits, 200}, {receivesReport, 0, 1}, {confirms}, {settles}, {confirms}, {receivesReport, 0, 0}, {settles}}, // failover
+		{{receivesReport, 0, 0, 0, 0, 0, 2}, {receivesReport, 0, 1}, {confirms}, {settles}, {receivesReport, 0, 1}},  // release
+		{{asks}, {settles}, {receivesReport, 0, 0, 0, 0, 0, 2}, {receivesReport, 0, 1}, {settles}},
 		{{asks, 1}, {settles}, {waits, 255}, {fences}, {settles}},
 		{{asks, 2}, {settles}, {waits, 255}, {settles}},
-		{{elects}, {hears}, {hears, 0, 1}, {confirms}},
-		{{ordered, toRestore}, {hears}, {hears, 0, 1}, {waits, 200}, {hears}, {hears, 0, 1}, {settles}, {confirms}},
-		{{tells}, {settles}, {tells, 1}, {hears}, {settles, 1}, {tells, 0, 0, 2}, {settles}}, // hooks
+		{{elects}, {receivesReport}, {receivesReport, 0, 1}, {confirms}},
+		{{ordered, toRestore}, {receivesReport}, {receivesReport, 0, 1}, {waits, 200}, {receivesReport}, {receivesReport, 0, 1}, {settles}, {confirms}},
+		{{tells}, {settles}, {tells, 1}, {receivesReport}, {settles, 1}, {tells, 0, 0, 2}, {settles}}, // hooks
 	} {
 		f.Add(encodeSteps(append(slices.Clip(armed), rest...)...))
 	}
@@ -36,7 +36,7 @@ func FuzzStep(f *testing.F) {
 
 // Event indexes, for seeds.
 const (
-	hears byte = iota
+	receivesReport byte = iota
 	confirms
 	waits
 	asks
@@ -65,7 +65,7 @@ func newChair(t *testing.T) *fuzzLeader {
 
 func (l *fuzzLeader) playEvent(s *source) {
 	switch byte(s.pick(int(tells) + 1)) {
-	case hears:
+	case receivesReport:
 		l.step(&pair.ReportReceived{Report: l.buildReport(s), Receipt: l.now.Add(-choose(s, 0, time.Millisecond, time.Minute))})
 	case confirms:
 		l.step(pair.Confirmed{Host: choose(s, l.r.Primary, l.r.Mirror, "c", ""), AskLease: choose(s, true, false),

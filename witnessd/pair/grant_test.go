@@ -178,9 +178,9 @@ func TestReportsOutOfOrder(t *testing.T) {
 	if l.r.Right != pair.RightSole {
 		t.Error("the report of a new start was taken for an overtaken one")
 	}
-	stranger := l.buildReport("a")
-	stranger.Host = "z"
-	l.step(&pair.ReportReceived{Report: stranger, Receipt: l.now})
+	nonMember := l.buildReport("a")
+	nonMember.Host = "z"
+	l.step(&pair.ReportReceived{Report: nonMember, Receipt: l.now})
 }
 
 // TestRequestNamesTheRevision checks the witness's half of rule R8.

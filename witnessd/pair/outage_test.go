@@ -35,19 +35,19 @@ func TestOutages(t *testing.T) {
 	for _, test := range []struct {
 		name   string
 		start  func(*testing.T) *leader
-		story  func(l *leader, hears func(pair.HostID))
+		story  func(l *leader, reportFrom func(pair.HostID))
 		outage time.Duration // 0: none
 		cause  string
 	}{
-		{"agent restart that clients do not notice", armedLeader, func(l *leader, hears func(pair.HostID)) {
-			l.advanceTime(time.Second, hears)
+		{"agent restart that clients do not notice", armedLeader, func(l *leader, reportFrom func(pair.HostID)) {
+			l.advanceTime(time.Second, reportFrom)
 			l.reportRun("", false)
 			l.reportRun("1", true)
 		}, 0, ""},
-		{"reboot within the lease", armedLeader, func(l *leader, hears func(pair.HostID)) {
-			l.advanceTime(2*time.Second, hears)
+		{"reboot within the lease", armedLeader, func(l *leader, reportFrom func(pair.HostID)) {
+			l.advanceTime(2*time.Second, reportFrom)
 			l.reportRun("", false)
-			l.advanceTime(2*time.Second, hears)
+			l.advanceTime(2*time.Second, reportFrom)
 			l.reportRun("2", true)
 		}, 3500 * ms, "restarted"},
 		{"fenced while the mirror is lost too", armedLeader, func(l *leader, _ func(pair.HostID)) {
@@ -55,30 +55,30 @@ func TestOutages(t *testing.T) {
 			l.reportRun("1", false)
 			l.reportRun("1", true)
 		}, 7500 * ms, "fenced"},
-		{"crash of a sole primary", formedLeader, func(l *leader, hears func(pair.HostID)) {
+		{"crash of a sole primary", formedLeader, func(l *leader, reportFrom func(pair.HostID)) {
 			l.sendReport("a", func(r *pair.Report) { r.Serving, r.Released = false, l.r.Epoch })
-			l.advanceTime(time.Second, hears)
+			l.advanceTime(time.Second, reportFrom)
 			l.reportRun("2", true)
 		}, time.Second, "stepped down"},
-		{"cut off from the witness only", armedLeader, func(l *leader, hears func(pair.HostID)) {
-			l.advanceTime(time.Minute, hears)
+		{"cut off from the witness only", armedLeader, func(l *leader, reportFrom func(pair.HostID)) {
+			l.advanceTime(time.Minute, reportFrom)
 			l.reportRun("1", true)
 		}, 0, ""},
-		{"restart after a long time without the witness", formedLeader, func(l *leader, hears func(pair.HostID)) {
-			l.advanceTime(time.Minute, hears)
+		{"restart after a long time without the witness", formedLeader, func(l *leader, reportFrom func(pair.HostID)) {
+			l.advanceTime(time.Minute, reportFrom)
 			l.reportRun("2", true)
 		}, 3 * time.Second, "restarted"},
-		{"agent and leader restart together", armedLeader, func(l *leader, hears func(pair.HostID)) {
+		{"agent and leader restart together", armedLeader, func(l *leader, reportFrom func(pair.HostID)) {
 			l.startTerm()
-			hears("b")
+			reportFrom("b")
 			l.sendReport("a", func(r *pair.Report) { r.Serving, r.TermHeard = false, 0 })
 			l.reportRun("1", false)
 			l.reportRun("1", true)
 		}, 0, ""},
-		{"fenced under an earlier leader", armedLeader, func(l *leader, hears func(pair.HostID)) {
+		{"fenced under an earlier leader", armedLeader, func(l *leader, reportFrom func(pair.HostID)) {
 			l.startTerm()
 			l.sendReport("a", func(r *pair.Report) { r.Serving, r.TermHeard = false, l.term-1 })
-			l.advanceTime(time.Second, hears)
+			l.advanceTime(time.Second, reportFrom)
 			l.reportRun("2", true)
 		}, time.Second, "at least"},
 		{"a failover has its own cost", armedLeader, func(l *leader, _ func(pair.HostID)) {

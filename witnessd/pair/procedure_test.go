@@ -150,11 +150,11 @@ func TestForced(t *testing.T) {
 	sole := func(l *leader) { l.applyCommand(pair.Expose{Host: "a"}) }
 	silent := func(l *leader) { l.after(4 * time.Second); l.reportNoPromise("b") }
 	for _, test := range []struct {
-		name   string
-		before []func(l *leader)
-		wish   pair.ForcedFailoverRequest
-		want   pair.Reason // of the refusal
-		story  func(l *leader)
+		name         string
+		before       []func(l *leader)
+		adminRequest pair.ForcedFailoverRequest
+		want         pair.Reason // of the refusal
+		story        func(l *leader)
 	}{
 		{"leased: asked, then leases are withheld, then promoted", nil, pair.ForcedFailoverRequest{}, pair.ReasonNone, func(l *leader) {
 			l.at(4*time.Second - ms)
@@ -338,7 +338,7 @@ func TestForced(t *testing.T) {
 			for _, before := range test.before {
 				before(l)
 			}
-			wantRefusal(t, l.submitRequest(test.wish), test.want)
+			wantRefusal(t, l.submitRequest(test.adminRequest), test.want)
 			if test.story != nil && l.r.Procedure != nil {
 				l.wantStep(pair.StepRelease)
 				test.story(l)
@@ -359,8 +359,8 @@ func TestExposeWhileWithheld(t *testing.T) {
 	}
 }
 
-// TestOperatorDecidesOnWhatHeSaw checks that a request with an outdated revision or epoch is refused.
-func TestOperatorDecidesOnWhatHeSaw(t *testing.T) {
+// TestOutdatedRequestIsRefused checks that a request with an outdated revision or epoch is refused.
+func TestOutdatedRequestIsRefused(t *testing.T) {
 	for _, test := range []struct {
 		name string
 		ask  func(l *leader) pair.AdminCall
@@ -402,10 +402,10 @@ func TestOperatorDecidesOnWhatHeSaw(t *testing.T) {
 func TestRemove(t *testing.T) {
 	unmanaged := func(r *pair.Report) { r.Unmanaged = true }
 	for _, test := range []struct {
-		name  string
-		wish  pair.RemoveRequest
-		story func(l *leader)
-		want  pair.Stage
+		name         string
+		adminRequest pair.RemoveRequest
+		story        func(l *leader)
+		want         pair.Stage
 	}{
 		{"confirmed by the primary", pair.RemoveRequest{}, func(l *leader) { l.sendReport("a", unmanaged) }, pair.StageRemoved},
 		{"released by the primary", pair.RemoveRequest{}, func(l *leader) { l.sendReport("a", withRelease(false)) }, pair.StageRemoved},
@@ -435,7 +435,7 @@ func TestRemove(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			l := armedLeader(t)
-			l.mustSubmit(test.wish)
+			l.mustSubmit(test.adminRequest)
 			test.story(l)
 			if l.r.Stage != test.want {
 				t.Errorf("pair is %v, want %v", l.r.Stage, test.want)

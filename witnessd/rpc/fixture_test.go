@@ -58,12 +58,12 @@ func newBench(f testing.TB) *bench {
 // serverOptions returns the options of a node that leads the term c.
 func (c *quickTerm) serverOptions() Options {
 	// Each clock reading advances a second, so that the fuzzer does not hit rate limits.
-	var looks atomic.Int64
+	var clockReads atomic.Int64
 	return Options{
 		Node: "n1", Version: "test", Leading: c.currentTerm, Group: quickGroup{c}, Ledger: c.ledger,
 		Known: []ledger.Node{{ID: "n1", RaftAddress: "n1:7400", APIAddress: "n1:7401"}},
 		Dial:  dialOnlyN4, Wall: func() int64 { return 1_700_000_000_000 },
-		Uptime: func() time.Duration { return time.Duration(looks.Add(1)) * time.Second },
+		Uptime: func() time.Duration { return time.Duration(clockReads.Add(1)) * time.Second },
 	}
 }
 

@@ -39,8 +39,8 @@ var long = strings.Repeat("ü", 32<<10)
 func seedRequests() map[string][]proto.Message {
 	all := changeSeeds()
 	maps.Copy(all, readSeeds())
-	maps.Copy(all, ofWitness())
-	maps.Copy(all, ofCampaigns())
+	maps.Copy(all, witnessSeeds())
+	maps.Copy(all, campaignSeeds())
 	return all
 }
 
@@ -150,7 +150,7 @@ func readSeeds() map[string][]proto.Message {
 }
 
 // witnessSeeds returns the calls that concern the witness itself.
-func ofWitness() map[string][]proto.Message {
+func witnessSeeds() map[string][]proto.Message {
 	return map[string][]proto.Message{
 		"WitnessService.GetStatus": {&witnessv1.GetStatusRequest{Local: true}, &witnessv1.GetStatusRequest{}},
 		"WitnessService.AddNode": {
@@ -167,7 +167,7 @@ func ofWitness() map[string][]proto.Message {
 }
 
 // campaignSeeds returns the calls that concern many pairs.
-func ofCampaigns() map[string][]proto.Message {
+func campaignSeeds() map[string][]proto.Message {
 	orders := []*witnessv1.CampaignOrder{
 		{Kind: 1, Where: []string{"host=a"}}, {Kind: 2, Where: []string{"host=a"}, Stay: true}, {Kind: 9}, nil,
 		{Kind: 3, Pairs: []string{"sales", long}, AtOnce: 1<<32 - 1}, {Kind: 3, Pairs: []string{"sales", "forming"}},

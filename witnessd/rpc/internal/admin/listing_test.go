@@ -30,13 +30,13 @@ func TestListSlots(t *testing.T) {
 		if apierr.ReasonOf(err) != apierr.ReasonBusy || time.Since(began) != limits.LeaderWaitTimeout {
 			t.Errorf("after %v: %v, want BUSY after %v", time.Since(began), err, limits.LeaderWaitTimeout)
 		}
-		told := false
+		hasRetryDelay := false
 		for _, detail := range status.Convert(err).Details() {
 			if retry, ok := detail.(*errdetails.RetryInfo); ok {
-				told = retry.GetRetryDelay().AsDuration() >= limits.LeaderWaitTimeout
+				hasRetryDelay = retry.GetRetryDelay().AsDuration() >= limits.LeaderWaitTimeout
 			}
 		}
-		if !told {
+		if !hasRetryDelay {
 			t.Errorf("no retry delay in %v", err)
 		}
 		time.AfterFunc(time.Second, done)

@@ -64,7 +64,7 @@ func TestSlowRelay(t *testing.T) {
 	} {
 		r := newRelay()
 		joined := map[string]leaderSession{}
-		var told []string
+		var received []string
 		for i, step := range strings.Fields(tt.steps + " |") {
 			number, _ := strconv.ParseUint(strings.TrimLeft(step, "+-|"), 10, 64)
 			switch step[0] {
@@ -73,13 +73,13 @@ func TestSlowRelay(t *testing.T) {
 			case '-':
 				joined[step[1:]].closeSession()
 			case '|':
-				told = append(told, relayedSteps(r.takeBatch()))
+				received = append(received, relayedSteps(r.takeBatch()))
 			default:
 				m := &witnessv1.Heartbeat{Sequence: uint64(i + 1)}
 				joined[step].passHeartbeat(m, arbiter.Heartbeat{})
 			}
 		}
-		if got := strings.Join(told, " | "); got != tt.want {
+		if got := strings.Join(received, " | "); got != tt.want {
 			t.Errorf("%s: the leader receives %.200q, want %q", tt.name, got, tt.want)
 		}
 	}

@@ -8,7 +8,8 @@ const RefusedDuplicate = "DUPLICATE_HOST"
 
 // DuplicateMessage explains why a duplicate does nothing.
 const DuplicateMessage = "another machine was running as this host first, so this one is a copy: its database " +
-	"stays stopped. Switch this machine off, or see \"Copies of a host\" in docs/reference/fencing.md to let it replace the other"
+	"stays stopped. Switch this machine off, or see \"Copies of a host\" in docs/reference/fencing.md " +
+	"to let it replace the other"
 
 // claim tracks whether this host's incarnation is accepted, and which incarnation of the partner is.
 type claim struct {

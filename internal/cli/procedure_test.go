@@ -131,7 +131,8 @@ func afterSwitchover(p *witnessv1.Pair) {
 	db2.Serving, db2.Epoch, db2.EpochPrimary, db2.Engine.Role = true, 8, "db2", "primary"
 }
 
-// TestLineAfterProcedure checks that the last line after a change of primary shows only problems that are not transient.
+// TestLineAfterProcedure checks that the last line after a change of primary shows only problems that are not
+// transient.
 func TestLineAfterProcedure(t *testing.T) {
 	tests := []struct {
 		name   string

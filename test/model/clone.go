@@ -64,7 +64,8 @@ func (s *state) sendCloneHeartbeats() {
 		s.cloneReports()
 	}
 	msg, partner := c.state.PartnerMessage(), c.of.other()
-	s.stepAgentWithReply(partner, hold.PartnerRequest{Host: c.of.String(), Says: msg}, survives, func(reply hold.PartnerMessage) {
+	req := hold.PartnerRequest{Host: c.of.String(), Says: msg}
+	s.stepAgentWithReply(partner, req, survives, func(reply hold.PartnerMessage) {
 		s.cloneStep(hold.PartnerResponse{Sent: s.hostNow(), Host: partner.String(), Says: reply})
 	})
 }

@@ -232,7 +232,8 @@ func (s *state) deliverPartnerRequest(i *item, d crashPoint) bool {
 		s.deferUntilThaw(x, i)
 		return d == survives
 	}
-	return s.stepAgentWithReply(x, hold.PartnerRequest{Host: i.host.String(), Says: *i.partnerMsg}, d, func(r hold.PartnerMessage) {
+	req := hold.PartnerRequest{Host: i.host.String(), Says: *i.partnerMsg}
+	return s.stepAgentWithReply(x, req, d, func(r hold.PartnerMessage) {
 		s.enqueueItem(&item{kind: reply, host: i.host, start: i.start, sent: i.sent, partnerMsg: &r})
 	})
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// bootClone boots a copy of the host's disk beside it (rule R17). The copy has an address of its own, the host's name with
-// a prime, so its links are cut separately. Partners call only the original.
+// bootClone boots a copy of the host's disk beside it (rule R17). The copy has an address of its own, the host's name
+// with a prime, so its links are cut separately. Partners call only the original.
 func (a *agent) bootClone() *agent {
 	c := newAgent(a.e, a.name)
 	a.clones++

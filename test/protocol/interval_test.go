@@ -10,8 +10,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// useLongInterval gives an armed pair the longest report interval, and runs it until the primary's witness lease has long expired
-// and neither host is about to report.
+// useLongInterval gives an armed pair the longest report interval, and runs it until the primary's witness lease has
+// long expired and neither host is about to report.
 func (w *world) useLongInterval(t *testing.T) {
 	t.Helper()
 	w.reportInterval = reporting.MaxInterval

@@ -88,7 +88,8 @@ func TestDrillThereAndBack(t *testing.T) {
 	l.wantDrilled(pair.FactDrillDone, "3s, and for 300ms")
 }
 
-// TestPlugCountsFromTheSilence: the writer's gap begins only when the lease ends, so the drill reports the failover's cost.
+// TestPlugCountsFromTheSilence: the writer's gap begins only when the lease ends, so the drill reports the failover's
+// cost.
 func TestPlugCountsFromTheSilence(t *testing.T) {
 	l := drillingLeader(t, pair.DegreePlug)
 	l.after(3400 * ms)

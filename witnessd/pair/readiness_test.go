@@ -8,7 +8,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestFailedCheck: a failed check on either host makes the pair not ready and is named, and the failover happens anyway.
+// TestFailedCheck: a failed check on either host makes the pair not ready and is named, and the failover happens
+// anyway.
 func TestFailedCheck(t *testing.T) {
 	failing := func(r *pair.Report) { r.Engine.NotReady = "no space left" }
 	for host, lost := range map[pair.HostID]pair.HostID{"a": "b", "b": "a"} {

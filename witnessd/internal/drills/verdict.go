@@ -10,7 +10,9 @@ import (
 // Verdict extends pair.DrillVerdict with the preconditions outside the pair. The arbiter checks drains and other drills
 // again when the drill starts. nodeProblem is nil if all nodes are healthy, and visible selects the pairs that the
 // verdict may name.
-func Verdict(l *ledger.Ledger, live arbiter.PairSnapshot, nodeProblem *pair.Refusal, visible func(pair.ID) bool) pair.Verdict {
+func Verdict(
+	l *ledger.Ledger, live arbiter.PairSnapshot, nodeProblem *pair.Refusal, visible func(pair.ID) bool,
+) pair.Verdict {
 	v := pair.DrillVerdict(live.Record, live.Watch, live.Now)
 	var conflict *pair.Refusal
 	for r := range l.All() {

@@ -373,7 +373,8 @@ func (s *Service) RemovePair(
 func (s *Service) AdoptPair(
 	ctx context.Context, req *witnessv1.AdoptPairRequest,
 ) (*witnessv1.AdoptPairResponse, error) {
-	m, _, err := s.submitChange(ctx, req, pair.Record{}, pair.WaiveEpochFileRequest{Host: pair.HostID(req.GetHost()), By: req.GetBy()})
+	m, _, err := s.submitChange(ctx, req, pair.Record{},
+		pair.WaiveEpochFileRequest{Host: pair.HostID(req.GetHost()), By: req.GetBy()})
 	if err != nil {
 		return nil, err
 	}

@@ -36,30 +36,30 @@ type Options struct {
 	Clock   func() hold.Instant // the host's boot-time clock
 	Dial    func(ctx context.Context, address string) (net.Conn, error)
 	Listen  func(address string) (net.Listener, error)
-	Engines map[string]engine.Engine // by instance name, instead of those the configuration names
+	Engines map[string]engine.Engine // by instance name; overrides the configured engines
 	Lookup  func(ctx context.Context, host string) ([]netip.Addr, error)
 	Kernel  func(ctx context.Context, o fence.KernelOptions) (kernelFence, error)
 	// Identity overrides the certificate files named in the configuration.
 	Identity *identity.Keeper
 	Version  string
 	Logger   *slog.Logger
-	// StartGuard starts a process that runs [deadman.Guard] with the same configuration, where a host has nothing better
-	// (Windows); nil: none.
+	// StartGuard starts a watchdog process that runs [deadman.Guard] with the same configuration, on hosts without
+	// a stronger fence (Windows). May be nil.
 	StartGuard func() error
 	// Control makes the agent listen for [BreakGlass].
 	Control bool
 }
 
-// Agent is one host's agent. It is made by New and used once, by Run.
+// Agent is one host's agent. Create it with New and call Run once.
 type Agent struct {
 	config      config.Config
 	opts        Options
 	clock       func() hold.Instant
 	log         *slog.Logger
 	store       state.Store
-	id          string // of the state directory; it never changes
-	start       string // of this start
-	incarnation string // of this boot of this machine
+	id          string // permanent ID of the state directory
+	start       string // identifies this agent process
+	incarnation string // identifies this boot of this machine
 	started     hold.Instant
 	isCopy      bool     // see markCopy; owned by the loop
 	place       []string // the host's topology labels
@@ -79,12 +79,12 @@ type Agent struct {
 	witness    *link.Witness
 	partners   *partner.Partners
 	events     chan event
-	stopped    chan struct{} // closed when the loop has ended
+	stopped    chan struct{} // closed when the loop has exited
 	failed     chan error    // receives the error of an essential background task
 	background sync.WaitGroup
 
 	// Owned by the loop.
-	shutdownBy hold.Instant // when the host's shutdown is no longer held up; 0: none has begun
+	shutdownBy hold.Instant // deadline of the host's shutdown; 0 if none has begun
 
 	heartbeat heartbeatState // owned by the loop
 	peers     map[string]*partnerRequests
@@ -94,7 +94,7 @@ type Agent struct {
 }
 
 // ErrUnsafe means that the agent could not persist its safety state and has fenced its databases.
-var ErrUnsafe = errors.New("agent cannot keep its promises")
+var ErrUnsafe = errors.New("agent cannot persist its safety state")
 
 // New prepares an agent: directories, identity and engines. Nothing is started yet.
 func New(c config.Config, opts Options) (*Agent, error) {
@@ -152,7 +152,7 @@ func (a *Agent) newAlarm() clock.Alarm[hold.Instant] {
 	return clock.NewAlarm[hold.Instant]()
 }
 
-// atEndVariable is set by a unit that runs `witness-agent fence at-end` when the agent has ended.
+// atEndVariable is set by a unit that runs `witness-agent fence at-end` after the agent exits.
 const atEndVariable = "WITNESS_AGENT_AT_END"
 
 // Run runs the agent until ctx is canceled, and then returns nil. Databases keep running, so that the next agent
@@ -195,7 +195,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	if err := a.serveHTTP(ctx); err != nil {
 		return err
 	}
-	a.background.Go(func() { a.exitOnError(ctx, "name lookups", a.names.run(ctx)) })
+	a.background.Go(func() { a.exitOnError(ctx, "DNS lookups", a.names.run(ctx)) })
 	if start := a.opts.StartGuard; start != nil {
 		a.background.Go(func() { deadman.KeepGuard(ctx, a.config, start, &a.guarded, a.log) })
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// right is how long a holder may serve on one grant: the lease less the guard.
+// usableLease is how long one grant allows writes: the lease minus the safety margin.
 const right = 2700 * time.Millisecond
 
 // startPrimary starts db1's agent and waits until its database is primary.
@@ -24,7 +24,7 @@ func startPrimary(t *testing.T, w *world) *testHost {
 	w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
 	h := w.newHost("db1")
 	h.start()
-	time.Sleep(4 * time.Second) // R7: without a file it may have promised anything a moment ago
+	time.Sleep(4 * time.Second) // R7: without an epoch file, it may have just granted a lease
 	if h.db.role() != engine.RolePrimary || h.db.countCalls("promote") != 1 {
 		t.Fatalf("not promoted with a lease: %v", h.db.calls)
 	}
@@ -44,7 +44,7 @@ func TestEndOfTheLeaseFences(t *testing.T) {
 		h := startPrimary(t, w)
 		time.Sleep(10 * time.Second)
 		if n, _ := h.db.ends(); n != 0 {
-			t.Fatalf("fenced %d times although leases came", n)
+			t.Fatalf("fenced %d times although leases were granted", n)
 		}
 		w.setSilent(true)
 		time.Sleep(5 * time.Second)
@@ -104,7 +104,7 @@ func TestRestartAfterTheLeaseFencesAtOnce(t *testing.T) {
 		h.start()
 		time.Sleep(250 * time.Millisecond)
 		if h.db.role() == engine.RolePrimary {
-			t.Error("a database whose right ran out while the agent was away still serves")
+			t.Error("the database still accepts writes although its lease expired while the agent was down")
 		}
 		h.stop()
 	})
@@ -136,7 +136,7 @@ func TestSoleRightSurvivesARestart(t *testing.T) {
 	})
 }
 
-// A stopped agent ends the operation that runs, and the fence that belongs to the database does not act on it.
+// Stopping the agent cancels the running operation without fencing the database.
 func TestStopDuringAnOperation(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
@@ -158,11 +158,11 @@ func TestPartnerLease(t *testing.T) {
 		mirror := w.newHost("db2")
 		mirror.start()
 		h := startPrimary(t, w)
-		time.Sleep(4 * time.Second) // without a file the mirror promises nothing for one lease
+		time.Sleep(4 * time.Second) // without an epoch file, the mirror grants nothing for one lease
 		w.setSilent(true)
 		time.Sleep(20 * time.Second)
 		if n, _ := h.db.ends(); n != 0 {
-			t.Fatalf("fenced %d times although the mirror vouches", n)
+			t.Fatalf("fenced %d times although the mirror grants leases", n)
 		}
 		w.cut("db2:7412")
 		before := time.Now()
@@ -175,7 +175,7 @@ func TestPartnerLease(t *testing.T) {
 	})
 }
 
-// News for the witness are sent at once; they must not put off the heartbeats to the partner.
+// Immediate reports to the witness must not delay heartbeats to the partner.
 func TestNudgesDoNotStarveThePartner(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() {
@@ -227,7 +227,7 @@ func TestLateAnswerIsAskedForEverywhere(t *testing.T) {
 			}
 		}
 		if others != 1 {
-			t.Fatalf("with prompt answers heartbeats go by %d nodes", others)
+			t.Fatalf("with prompt answers, heartbeats are sent to %d nodes", others)
 		}
 		w.set(func() { w.nodes[preferred].silent = true })
 		time.Sleep(10 * time.Second)
@@ -238,7 +238,7 @@ func TestLateAnswerIsAskedForEverywhere(t *testing.T) {
 	})
 }
 
-// R15: a restored witness counts terms from lower, and acts only on reports that quote its own (R5).
+// R15: a restored witness restarts at a lower term, and acts only on reports that acknowledge that term (R5).
 func TestQuotesTheTermOfTheNewestAnswer(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
@@ -246,7 +246,7 @@ func TestQuotesTheTermOfTheNewestAnswer(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		w.set(func() {
 			if hb := w.nodes[0].heard[len(w.nodes[0].heard)-1]; hb.GetTermHeard() != 2 {
-				t.Errorf("quotes term %d, want 2", hb.GetTermHeard())
+				t.Errorf("acknowledges term %d, want 2", hb.GetTermHeard())
 			}
 		})
 		h.stop()
@@ -259,7 +259,7 @@ func TestUnsafeWhenTheFileCannotBeSaved(t *testing.T) {
 		blockWrites(t, h.state, "main.epoch")
 		w.set(func() { w.pairs[0].Revision++ })
 		if err := <-h.ended; !errors.Is(err, ErrUnsafe) {
-			t.Errorf("ended with %v, want ErrUnsafe", err)
+			t.Errorf("exited with %v, want ErrUnsafe", err)
 		}
 		if n, _ := h.db.ends(); n == 0 || h.db.role() == engine.RolePrimary {
 			t.Errorf("fenced %d times, role %v", n, h.db.role())
@@ -267,7 +267,7 @@ func TestUnsafeWhenTheFileCannotBeSaved(t *testing.T) {
 	})
 }
 
-// A copy may take hours, and the agent that runs it must end at once, so that the next one can start.
+// A clone may take hours, but the agent must exit immediately so that the next one can start.
 func TestUnsafeAgentDoesNotWaitForAnOperation(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
@@ -280,16 +280,16 @@ func TestUnsafeAgentDoesNotWaitForAnOperation(t *testing.T) {
 		select {
 		case err := <-h.ended:
 			if !errors.Is(err, ErrUnsafe) {
-				t.Errorf("ended with %v, want ErrUnsafe", err)
+				t.Errorf("exited with %v, want ErrUnsafe", err)
 			}
 		case <-time.After(10 * time.Second):
-			t.Error("still waits for the copy")
+			t.Error("still waiting for the clone")
 			h.stop()
 		}
 	})
 }
 
-// The run directory is shared with the whole host; that it is full is no reason to end service.
+// The run directory's file system is shared with the whole host. Filling it must not cause an outage.
 func TestFullRunDirectory(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
@@ -318,7 +318,7 @@ func TestUnknownInstance(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		r := w.nodes[0].lastReport(func(r *witnessv1.PairReport) bool { return r.GetPair() == "p-1" })
 		if r == nil || !strings.Contains(r.GetComplaint(), "no instance named other") {
-			t.Errorf("complaint %q", r.GetComplaint())
+			t.Errorf("reported error %q", r.GetComplaint())
 		}
 		if n := len(h.db.calls); n != 0 {
 			t.Errorf("the database was touched: %v", h.db.calls)
@@ -327,7 +327,7 @@ func TestUnknownInstance(t *testing.T) {
 	})
 }
 
-// R16: an instance that has a pair does not take another.
+// R16: an instance that is in a pair does not join another.
 func TestSecondPairOfAnInstance(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
@@ -360,8 +360,8 @@ func TestRemovedPairIsNotFencedLater(t *testing.T) {
 	})
 }
 
-// Another instance of the mirror's host can take the mirror's place. What the former one has must not count for it, and
-// its database is not the agent's any more.
+// Another instance on the mirror's host can replace the mirror. It must not inherit the former mirror's state,
+// and the agent no longer manages the former mirror.
 func TestAnotherInstanceTakesThePlace(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
@@ -386,7 +386,7 @@ func TestAnotherInstanceTakesThePlace(t *testing.T) {
 	})
 }
 
-// The look that finds the process gone may come a moment before the kernel's word of it.
+// A health check may find the process gone just before the kernel reports its exit.
 func TestLookDoesNotOvertakeTheExit(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
@@ -406,7 +406,7 @@ func TestLookDoesNotOvertakeTheExit(t *testing.T) {
 	})
 }
 
-// An engine that clings to a call must not hold up the loop, which has other pairs.
+// An engine call that ignores cancellation must not block the loop, which serves other pairs too.
 func TestBeginNeverWaits(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		h := newWorld(t, 0, nil).newHost("db1")
@@ -421,7 +421,7 @@ func TestBeginNeverWaits(t *testing.T) {
 	})
 }
 
-// An agent whose sessions cannot work must not look alive.
+// An agent whose sessions cannot work must not appear healthy.
 func TestAgentEndsWithItsListener(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
@@ -429,10 +429,10 @@ func TestAgentEndsWithItsListener(t *testing.T) {
 		select {
 		case err := <-h.ended:
 			if err == nil || errors.Is(err, ErrUnsafe) {
-				t.Errorf("ended with %v", err)
+				t.Errorf("exited with %v", err)
 			}
 		case <-time.After(time.Second):
-			t.Error("goes on without its listener")
+			t.Error("still running without its listener")
 			h.stop()
 		}
 		if n, _ := h.db.ends(); n != 0 {

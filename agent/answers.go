@@ -71,7 +71,7 @@ func (a *Agent) handlePairAnswer(ctx context.Context, p link.PairAnswer, sent ho
 			return nil
 		}
 		i.joinPair(a.config.Host, a.incarnation, p.Pair, p.Name, a.clock())
-		i.log.InfoContext(ctx, "instance belongs to pair", "pair", p.Name, "id", p.Pair)
+		i.log.InfoContext(ctx, "instance joined a pair", "pair", p.Name, "id", p.Pair)
 	}
 	if i.drill.isSilent(a.clock()) {
 		return nil // a drill simulates a lost host, which receives nothing either
@@ -106,10 +106,10 @@ func (a *Agent) forgetPair(ctx context.Context, pair string) error {
 	i.kernel.removeRules(ctx)
 	i.vip.LetGo()
 	if err := i.file.Remove(); err != nil {
-		i.log.WarnContext(ctx, "forget pair", "error", err)
+		i.log.WarnContext(ctx, "could not delete a removed pair's epoch file", "error", err)
 	}
 	if err := i.mark.Clear(); err != nil {
-		i.log.WarnContext(ctx, "forget pair", "error", err)
+		i.log.WarnContext(ctx, "could not clear a removed pair's lease expiry", "error", err)
 	}
 	i.setManaged(false)
 	i.pools.Resume() // nothing else would resume them
@@ -149,7 +149,7 @@ func (a *Agent) handleSessionState(ctx context.Context, s link.SessionState) {
 	a.heartbeat.refused[s.Endpoint] = s.Reason
 }
 
-// reasonStopping is what a node answers while it stops.
+// reasonStopping is the reason that a node returns while it shuts down.
 const reasonStopping = "STOPPING"
 
 // logSessionFailure logs a refusal as an error. An unreachable node affects no pair, so it is only informational.
@@ -161,7 +161,7 @@ func (a *Agent) logSessionFailure(ctx context.Context, s link.SessionState) {
 	case s.Reason == link.ReasonTLS:
 		log.ErrorContext(ctx, "cannot connect to a witness node because of certificates")
 	default:
-		log.ErrorContext(ctx, "witness refuses this agent")
+		log.ErrorContext(ctx, "witness rejected this agent")
 	}
 }
 
@@ -243,7 +243,7 @@ func (a *Agent) listProblems() []string {
 		case isUnreachable(reason):
 			list = append(list, endpoint+" is unreachable: "+reason)
 		case reason != "":
-			list = append(list, endpoint+" refuses this agent: "+reason)
+			list = append(list, endpoint+" rejected this agent: "+reason)
 		}
 	}
 	slices.Sort(list)

@@ -16,13 +16,13 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// Break glass (rule R18) reaches the running agent through a socket in run_dir. Only the agent's user and root can open
-// it, and it is not on the network: no certificate is enough to make a host serve alone.
+// Break glass (rule R18) reaches the running agent through a socket in run_dir. Only the agent's user and root
+// can open it. It is not on the network, so a certificate alone can never make a host run standalone.
 
-// BreakGlassRequest asks about an instance, or makes it serve alone.
+// BreakGlassRequest queries an instance, or makes it accept writes standalone.
 type BreakGlassRequest struct {
 	Instance string // may be empty if the host has only one
-	// PartnerOff is the name of the partner, typed by an operator who states that it is off. Empty: only ask.
+	// PartnerOff is the partner's name, typed by an operator to confirm that it is off. If empty, nothing changes.
 	PartnerOff string
 }
 
@@ -30,10 +30,10 @@ type BreakGlassRequest struct {
 type BreakGlassStatus struct {
 	Instance, Pair, Partner string
 	Primary                 bool   // the host is the primary, as far as it knows
-	Refusal                 string // why it may not be made to serve alone; empty: it may
-	Broken                  bool   // it was made to serve alone, and the witness has not recorded that yet
+	Refusal                 string // why break glass is refused; empty if it is allowed
+	Broken                  bool   // break glass is active, and the witness has not recorded it yet
 	Writable                bool   // clients can commit
-	Problem                 string // what keeps the database from serving
+	Problem                 string // why the database does not accept writes
 }
 
 const (
@@ -93,7 +93,7 @@ func (s controlServer) serveControl(ctx context.Context) {
 	}
 }
 
-// breakGlassAsked is a request on its way into the loop.
+// breakGlassEvent carries a request to the loop.
 type breakGlassAsked struct {
 	BreakGlassRequest
 	reply chan<- BreakGlassStatus

@@ -12,7 +12,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// TestAgentFilesAreClosed: what an agent that works has made passes, whatever the umask.
+// TestAgentFilesAreClosed: the files that an agent creates pass the permission check, whatever the umask.
 func TestAgentFilesAreClosed(t *testing.T) {
 	former := syscall.Umask(0)
 	defer syscall.Umask(former)

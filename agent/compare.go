@@ -58,7 +58,7 @@ func (x *comparer) compareWithPartner(
 	}
 	says, err := partners.Describe(ctx, file.Peer.Host, file.Pair, known[file.Pair])
 	if err != nil {
-		i.log.DebugContext(ctx, "partner's configuration not known", "error", err)
+		i.log.DebugContext(ctx, "could not fetch the partner's configuration", "error", err)
 		return
 	}
 	known[file.Pair] = says

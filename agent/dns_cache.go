@@ -22,7 +22,7 @@ type dnsCache struct {
 	path    string // cache file for the next agent process, which may have no time for lookups
 
 	mu    sync.Mutex
-	known map[string][]netip.Addr // by name; also those that have no answer yet
+	known map[string][]netip.Addr // by name, including unresolved names
 }
 
 // Names are resolved every dnsRefreshInterval, or every dnsRetryInterval while any is unresolved.
@@ -88,7 +88,7 @@ func (n *dnsCache) cachedAddresses(hosts ...string) []netip.Addr {
 	return slices.Compact(all)
 }
 
-// run looks names up until ctx ends.
+// run resolves names until ctx is canceled.
 func (n *dnsCache) run(ctx context.Context) error {
 	for {
 		next := dnsRefreshInterval

@@ -55,7 +55,7 @@ func TestNames(t *testing.T) {
 			}
 		}
 		go func() { _ = n.run(t.Context()) }()
-		want("before anybody was asked", "192.0.2.7")
+		want("before the first lookup", "192.0.2.7")
 		synctest.Wait()
 		want("asked", "10.0.0.2", "192.0.2.7")
 		server.set("db2", "10.0.0.3")
@@ -63,18 +63,18 @@ func TestNames(t *testing.T) {
 		want("moved", "10.0.0.3", "192.0.2.7")
 		server.set("db2", "")
 		time.Sleep(2 * dnsRefreshInterval)
-		want("the name server has lost it", "10.0.0.3", "192.0.2.7")
+		want("after the record was removed", "10.0.0.3", "192.0.2.7")
 		if changes != 2 {
-			t.Errorf("told of %d changes, want 2", changes)
+			t.Errorf("notified of %d changes, want 2", changes)
 		}
 		next := newDNSCache(path, func() {})
 		if got := next.cachedAddresses("db2"); len(got) != 1 || got[0].String() != "10.0.0.3" {
-			t.Errorf("the next start knows %v", got)
+			t.Errorf("cached after a restart: %v", got)
 		}
 	})
 }
 
-// A name that has no answer yet is asked for soon, not after half a minute.
+// An unresolved name is retried soon, not after half a minute.
 func TestNamesAskSoonForWhatIsMissing(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "addresses.json")
 	virtualtime.Test(t, func(t *testing.T) {
@@ -88,12 +88,12 @@ func TestNamesAskSoonForWhatIsMissing(t *testing.T) {
 		time.Sleep(dnsRetryInterval)
 		synctest.Wait()
 		if got := n.cachedAddresses("db2"); len(got) != 1 {
-			t.Errorf("knows %v", got)
+			t.Errorf("cached: %v", got)
 		}
 	})
 }
 
-// set makes a name lead elsewhere, as a later lookup would.
+// set changes a name's addresses, as a later lookup would.
 func (n *dnsCache) set(host string, ip netip.Addr) {
 	n.mu.Lock()
 	n.known[host] = []netip.Addr{ip}

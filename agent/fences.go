@@ -76,8 +76,8 @@ func (a *Agent) dropKernel(ctx context.Context) {
 		a.fenceInstance(ctx, i, "the kernel fence is being removed, and this host has no write lease")
 	}
 	if err := fence.RemoveTable(a.config.Fence.Table); err != nil {
-		a.log.WarnContext(ctx, "a table of an earlier start may still close ports; remove it with witness-agent "+
-			"fence remove, as root", "table", a.config.Fence.Table, "error", err)
+		a.log.WarnContext(ctx, "an nftables table from an earlier run may still block ports; run witness-agent fence "+
+			"remove as root", "table", a.config.Fence.Table, "error", err)
 	}
 }
 
@@ -183,7 +183,7 @@ const atEndMargin = 300 * time.Millisecond
 func (a *Agent) fenceLevel(i *instance) (fence.Level, string) {
 	why := a.kernelErr
 	if i.kernel.fence != nil {
-		// The rules are installed with the pair's first epoch, and count before it.
+		// The rules are installed with the pair's first epoch, but the level is reported earlier.
 		if why = errors.Join(i.kernel.err, i.kernel.fence.Healthy()); why == nil {
 			return fence.LevelKernel, ""
 		}
@@ -193,7 +193,7 @@ func (a *Agent) fenceLevel(i *instance) (fence.Level, string) {
 		note = "kernel: " + engine.OneLine(why.Error())
 	}
 	if i.wantsExclusiveGate && !i.config.Gate.Exclusive {
-		note += "; without it a former primary serves clients from its start until it has reached its partner"
+		note += "; without it a restarted former primary accepts writes until it reaches its partner"
 	}
 	if i.config.Gate.Exclusive && a.config.Fence.Level != config.FenceEngine {
 		return fence.LevelGate, note
@@ -203,11 +203,11 @@ func (a *Agent) fenceLevel(i *instance) (fence.Level, string) {
 	case a.opts.StartGuard != nil && a.guarded.Load():
 		return fence.LevelWatchdog, note + "; a second process ends service when the agent does not"
 	case limit == 0:
-		note += "; watchdog: none is on (systemd's WatchdogSec)"
+		note += "; watchdog: not enabled (systemd's WatchdogSec)"
 	case !a.atEnd:
 		note += "; watchdog: the unit lacks ExecStopPost with witness-agent fence at-end"
 	case i.managed && limit+atEndMargin > timing.Lease-timing.Guard:
-		note += fmt.Sprintf("; watchdog: its limit of %v is too long for a lease of %v", limit, timing.Lease)
+		note += fmt.Sprintf("; watchdog: its timeout of %v is too long for a lease of %v", limit, timing.Lease)
 	default:
 		return fence.LevelWatchdog, note
 	}

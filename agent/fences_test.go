@@ -20,7 +20,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// fakeKernel writes down what it is told, and is open and closed as the real one would be.
+// fakeKernel records its calls, and opens and closes like the real kernel fence.
 type fakeKernel struct {
 	w *world
 
@@ -130,7 +130,7 @@ func (k *fakeKernel) admittedClients() string {
 	case !k.rules:
 		return "all, without rules"
 	case k.endless:
-		return "all, without end"
+		return "all, without expiry"
 	case now < k.until:
 		return "all"
 	case now < k.readers:
@@ -142,11 +142,11 @@ func (k *fakeKernel) admittedClients() string {
 func (k *fakeKernel) wantAdmitted(t *testing.T, when, want string) {
 	t.Helper()
 	if got := k.admittedClients(); got != want {
-		t.Errorf("%s: %s get in, want %s", when, got, want)
+		t.Errorf("%s: admits %s, want %s", when, got, want)
 	}
 }
 
-// told is what it was told so far.
+// copyState returns the calls recorded so far.
 type told struct {
 	found         []fence.StartService
 	guarded       []fence.Service
@@ -164,14 +164,14 @@ func (k *fakeKernel) copyState() told {
 	}
 }
 
-// newFencedHost is a host with a kernel's fence.
+// newFencedHost returns a host with a kernel fence.
 func (w *world) newFencedHost(name string) *testHost {
 	h := w.newHost(name)
 	h.kernel = &fakeKernel{w: w}
 	return h
 }
 
-// fencedMirror is the host of a mirror that runs.
+// fencedMirror returns a host with a running mirror.
 func (w *world) fencedMirror() *testHost {
 	w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
 	h := w.newFencedHost("db2")
@@ -185,7 +185,7 @@ func TestKernelFollowsTheRight(t *testing.T) {
 		h := w.newFencedHost("db1")
 		h.start()
 		time.Sleep(time.Second)
-		h.kernel.wantAdmitted(t, "before the promise that it may have given is over", "none")
+		h.kernel.wantAdmitted(t, "before any lease that it may have granted has expired", "none")
 		time.Sleep(3 * time.Second)
 		h.kernel.wantAdmitted(t, "with a lease", "all")
 		if s := h.kernel.copyState().guarded; len(s) == 0 || s[0].Port != 5432 || len(s[0].Addresses) != 1 {
@@ -197,20 +197,20 @@ func TestKernelFollowsTheRight(t *testing.T) {
 		time.Sleep(700 * time.Millisecond)
 		h.kernel.wantAdmitted(t, "after the last lease", "none")
 		if h.kernel.copyState().shuts == 0 {
-			t.Error("it was left to the kernel alone")
+			t.Error("only the kernel fenced")
 		}
 		w.setSilent(false)
 		time.Sleep(3 * time.Second)
 		h.kernel.wantAdmitted(t, "with a lease again", "all")
 		h.stop()
-		h.kernel.wantAdmitted(t, "stopped in order, within the lease", "all")
+		h.kernel.wantAdmitted(t, "clean stop, within the lease", "all")
 		if n := h.kernel.copyState().closed; n != 1 {
 			t.Errorf("left %d times", n)
 		}
 	})
 }
 
-// A new start finds what the former one left open, and asks for no more.
+// A restarted agent keeps the previous process's opening and does not extend it.
 func TestKernelIsToldWhatWasLeftOpen(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
@@ -225,10 +225,10 @@ func TestKernelIsToldWhatWasLeftOpen(t *testing.T) {
 		time.Sleep(10 * time.Millisecond)
 		found := h.kernel.copyState().found
 		if len(found) != 1 || found[0].Right.Until != left || found[0].Right.Endless {
-			t.Errorf("told %v, left open until %v", found, left)
+			t.Errorf("got %v, left open until %v", found, left)
 		}
 		time.Sleep(right)
-		h.kernel.wantAdmitted(t, "after the former right", "none")
+		h.kernel.wantAdmitted(t, "after the previous lease", "none")
 		h.stop()
 	})
 }
@@ -238,7 +238,7 @@ func TestKernelLetsReadersInAtAMirror(t *testing.T) {
 		h := w.fencedMirror()
 		var byHand atomic.Bool
 		h.db.onFollow = func(ctx context.Context) error {
-			if byHand.Load() { // or it is a mirror again in a moment
+			if byHand.Load() { // otherwise it would become a mirror again immediately
 				return untilCut(ctx)
 			}
 			return h.db.run("follow", engine.RoleMirror, engine.CommitsUnknown)
@@ -265,7 +265,7 @@ func (k *fakeKernel) set(change func()) {
 	change()
 }
 
-// A database that does not answer may have become anything; its readers are let in no longer than for a lease.
+// An unresponsive database may have any role, so readers are admitted for at most one lease.
 func TestReadersNeedALook(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := w.fencedMirror()
@@ -277,7 +277,7 @@ func TestReadersNeedALook(t *testing.T) {
 		h.db.onLook = func() { <-hang }
 		h.db.mu.Unlock()
 		time.Sleep(3500 * time.Millisecond)
-		h.kernel.wantAdmitted(t, "no look for more than a lease", "none")
+		h.kernel.wantAdmitted(t, "no health check for more than a lease", "none")
 		close(hang)
 		h.stop()
 	})
@@ -300,8 +300,8 @@ func TestNoReadersAtAFormerPrimary(t *testing.T) {
 		}
 		h.start()
 		change("becomes a mirror", "none", func(*engine.State) {})
-		change("is one", "readers", func(s *engine.State) { s.Writable = false })
-		change("became a primary without a right", "none", func(s *engine.State) { s.Writable = true })
+		change("is a mirror", "readers", func(s *engine.State) { s.Writable = false })
+		change("promoted without a lease", "none", func(s *engine.State) { s.Writable = true })
 		change("is a mirror again", "readers", func(s *engine.State) { s.Writable = false })
 		change("ended", "none", func(s *engine.State) { s.Running = false })
 		change("becomes a mirror again", "none", func(s *engine.State) { s.Running, s.Run, s.Writable = true, "run1", true })
@@ -309,7 +309,8 @@ func TestNoReadersAtAFormerPrimary(t *testing.T) {
 	})
 }
 
-// The readers of a mirror that stopped being one while its agent was away are shut out at the next start's first look.
+// If a mirror changed its role while the agent was down, the first health check after the restart blocks its
+// readers.
 func TestFormerReadersAreShutOut(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := w.fencedMirror()
@@ -325,12 +326,12 @@ func TestFormerReadersAreShutOut(t *testing.T) {
 		h.db.st.Writable = true
 		h.start()
 		time.Sleep(250 * time.Millisecond)
-		h.kernel.wantAdmitted(t, "became a primary without a right and without an agent", "none")
+		h.kernel.wantAdmitted(t, "promoted without a lease or an agent", "none")
 		h.stop()
 	})
 }
 
-// soleThenAutomatic is a primary under a sole right whose pair may be armed from now on.
+// soleThenAutomatic returns a standalone primary whose pair may now be armed.
 func soleThenAutomatic(t *testing.T, w *world, h *testHost) {
 	t.Helper()
 	sole := leasedAnswer()
@@ -338,16 +339,16 @@ func soleThenAutomatic(t *testing.T, w *world, h *testHost) {
 	w.set(func() { w.pairs = []*witnessv1.PairAnswer{sole} })
 	h.start()
 	time.Sleep(4 * time.Second)
-	w.set(func() { w.pairs[0].Revision++ }) // R8: the first revision received may be that of an arm
+	w.set(func() { w.pairs[0].Revision++ }) // R8: the first revision received may be one that armed the pair
 	time.Sleep(2 * time.Second)
-	h.kernel.wantAdmitted(t, "sole", "all, without end")
+	h.kernel.wantAdmitted(t, "sole", "all, without expiry")
 }
 
 func (n *fakeNode) asked(r witnessv1.Request) bool {
 	return n.lastReport(func(p *witnessv1.PairReport) bool { return p.GetRequest() == r }) != nil
 }
 
-// R8: from the instant a primary asks to arm, its right must end by itself.
+// R8: once a primary requests arming, its write access must expire by itself.
 func TestArmWaitsForTheKernel(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := w.newFencedHost("db1")
@@ -359,7 +360,7 @@ func TestArmWaitsForTheKernel(t *testing.T) {
 		})
 		time.Sleep(6 * time.Second)
 		if w.nodes[0].asked(witnessv1.Request_REQUEST_ARM) {
-			t.Error("asked to arm while the kernel had an opening without end")
+			t.Error("requested arming while the kernel fence had no expiry")
 		}
 		h.kernel.set(func() { h.kernel.stuck = false })
 		time.Sleep(6 * time.Second)
@@ -371,7 +372,7 @@ func TestArmWaitsForTheKernel(t *testing.T) {
 	})
 }
 
-// A refusal stands until it is tried again, and rules that come late do not close a right that lasts.
+// Rejected rules stay rejected until the retry, and rules installed late do not block a valid write lease.
 func TestRulesThatComeLate(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		sole := leasedAnswer()
@@ -389,7 +390,7 @@ func TestRulesThatComeLate(t *testing.T) {
 		}
 		h.kernel.set(func() { h.kernel.refuses = nil })
 		time.Sleep(2 * time.Second)
-		h.kernel.wantAdmitted(t, "rules in force", "all, without end")
+		h.kernel.wantAdmitted(t, "rules installed", "all, without expiry")
 		if level, _ := h.fenceLevel(); level != string(fence.LevelKernel) {
 			t.Errorf("claims level %s with rules", level)
 		}
@@ -406,7 +407,7 @@ func TestRulesThatComeLate(t *testing.T) {
 		})
 		time.Sleep(200 * time.Millisecond)
 		if h.kernel.copyState().shuts == 0 {
-			t.Error("the rules that are in force were not shut")
+			t.Error("the installed rules were not closed")
 		}
 		h.stop()
 	})
@@ -429,12 +430,12 @@ func TestDamagedFileLeavesTheKernelAlone(t *testing.T) {
 		}
 		h.start()
 		if err := <-h.ended; err == nil || h.kernel.opened {
-			t.Errorf("ended with %v, kernel opened %t", err, h.kernel.opened)
+			t.Errorf("exited with %v, kernel opened %t", err, h.kernel.opened)
 		}
 	})
 }
 
-// While a pair forms its database is none of the agent's business, and after its removal again.
+// The database is not fenced while its pair is forming, or after the pair is removed.
 func TestKernelOnlyWhileInAPair(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		forming := leasedAnswer()
@@ -454,7 +455,7 @@ func TestKernelOnlyWhileInAPair(t *testing.T) {
 		w.set(func() { w.pairs, w.nodes[0].removed = nil, []string{leasedAnswer().Pair} })
 		time.Sleep(time.Second)
 		if n := h.kernel.copyState().letGo; n != 1 {
-			t.Errorf("let go %d times", n)
+			t.Errorf("rules removed %d times", n)
 		}
 		h.stop()
 	})
@@ -490,7 +491,7 @@ func TestLevels(t *testing.T) {
 	}
 }
 
-// Without the kernel the strongest of the others counts, and each has its conditions.
+// Without the kernel fence, the level is the strongest one whose conditions are met.
 func TestWeakerLevels(t *testing.T) {
 	timing := hold.Timing{Lease: 3 * time.Second, Guard: 300 * time.Millisecond}
 	for name, c := range map[string]struct {
@@ -500,13 +501,14 @@ func TestWeakerLevels(t *testing.T) {
 		atEnd    bool
 		want     fence.Level
 	}{
-		"nothing":                     {want: fence.LevelEngine},
-		"a gate with ways around it":  {gate: config.Gate{Listen: ":1"}, want: fence.LevelEngine},
-		"a gate and no way around it": {gate: config.Gate{Listen: ":1", Exclusive: true}, want: fence.LevelGate},
-		"a gate that is not wanted":   {gate: config.Gate{Listen: ":1", Exclusive: true}, level: config.FenceEngine, want: fence.LevelEngine},
-		"a watchdog":                  {watchdog: "2000000", atEnd: true, want: fence.LevelWatchdog},
-		"a watchdog that ends the agent and not the database": {watchdog: "2000000", want: fence.LevelEngine},
-		"a watchdog that is too late":                         {watchdog: "2500000", atEnd: true, want: fence.LevelEngine},
+		"nothing":            {want: fence.LevelEngine},
+		"non-exclusive gate": {gate: config.Gate{Listen: ":1"}, want: fence.LevelEngine},
+		"exclusive gate":     {gate: config.Gate{Listen: ":1", Exclusive: true}, want: fence.LevelGate},
+		"gate with " +
+			"fence.level engine": {gate: config.Gate{Listen: ":1", Exclusive: true}, level: config.FenceEngine, want: fence.LevelEngine},
+		"a watchdog":                    {watchdog: "2000000", atEnd: true, want: fence.LevelWatchdog},
+		"watchdog without fence at-end": {watchdog: "2000000", want: fence.LevelEngine},
+		"watchdog timeout too long":     {watchdog: "2500000", atEnd: true, want: fence.LevelEngine},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if c.watchdog != "" {

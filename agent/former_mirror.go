@@ -10,8 +10,8 @@ import (
 	"github.com/witnessd/witnessd/agent/state"
 )
 
-// formerMirror keeps a copy stopped after it has left its pair. Such a copy receives no changes, but clients that
-// prefer a standby would still read from it. It is safe for all goroutines.
+// formerMirror keeps a mirror stopped after it has left its pair. It receives no changes, but clients that prefer
+// a standby would still read from it. It is safe for concurrent use.
 type formerMirror struct {
 	engine engine.Retirer // nil: the engine's mirrors keep replicating without the agent
 	file   state.RetiredFile
@@ -20,9 +20,9 @@ type formerMirror struct {
 
 	mu      sync.Mutex
 	paired  bool
-	leftAt  hold.Instant       // observations from before it describe the instance as a member
+	leftAt  hold.Instant       // earlier observations describe the instance as a member
 	leaving *engine.Peer       // set until the first stop has succeeded, which must not depend on the file
-	cancel  context.CancelFunc // of the stop under way
+	cancel  context.CancelFunc // cancels the stop in progress
 }
 
 func newFormerMirror(eng engine.Engine, file state.RetiredFile, log *slog.Logger) *formerMirror {
@@ -34,11 +34,11 @@ func newFormerMirror(eng engine.Engine, file state.RetiredFile, log *slog.Logger
 // leave records that the instance has left a pair. It must come before the epoch file is removed, or a crash in
 // between would forget both. A primary is recorded too: it may have been replaced while its host was off.
 func (f *formerMirror) leave(ctx context.Context, self, instance string, pair hold.File, now hold.Instant) {
-	if f.engine == nil || pair.Epoch == 0 { // A pair that never began has not touched the instance.
+	if f.engine == nil || pair.Epoch == 0 { // A pair that never finished forming has not touched the instance.
 		return
 	}
 	if err := f.file.Write(pair.Name); err != nil {
-		f.log.WarnContext(ctx, "a later start of this copy will not be stopped", "error", err)
+		f.log.WarnContext(ctx, "the former mirror will not be stopped if it is started again", "error", err)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -50,7 +50,8 @@ func (f *formerMirror) leave(ctx context.Context, self, instance string, pair ho
 	}
 }
 
-// setPaired cancels a stop when the instance joins a pair. The file stays: that pair may be removed before it begins.
+// setPaired cancels a stop when the instance joins a pair. The file stays, because that pair may be removed while
+// it is still forming.
 func (f *formerMirror) setPaired(paired bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -91,7 +92,7 @@ func (f *formerMirror) run(ctx context.Context) {
 	}
 }
 
-// stop makes one attempt. The next health check causes another if the copy still runs.
+// stop makes one attempt. The next health check triggers another if the former mirror is still running.
 func (f *formerMirror) stop(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -109,7 +110,7 @@ func (f *formerMirror) stop(ctx context.Context) {
 	stopped, err := f.engine.Retire(ctx, peer)
 	if err != nil {
 		if ctx.Err() == nil {
-			f.log.ErrorContext(ctx, "the former mirror could not be stopped, and may answer with old rows", "error", err)
+			f.log.ErrorContext(ctx, "could not stop the former mirror; it may return stale data", "error", err)
 		}
 		return
 	}

@@ -55,7 +55,7 @@ func (i *instance) handOver(op operation) (everything bool, err error) {
 	stops := func() error {
 		// The loop cancels op.ctx; the engine's derived context may be canceled slightly later.
 		if err := i.postAndWait(op.ctx, i.name, hold.HandOverProgress{ID: op.id, Over: true}); err != nil {
-			return fmt.Errorf("the change was given up before the database stopped: %w", err)
+			return fmt.Errorf("the switchover was aborted before the database stopped: %w", err)
 		}
 		i.enterStage(stopping)
 		return nil

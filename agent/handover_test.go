@@ -47,11 +47,12 @@ func TestServed(t *testing.T) {
 		partner partnerStatus
 		want    bool
 	}{
-		"held, and about to stop": {1, old, hold.Status{Serving: true, HandingOver: true, Op: hold.OpHandOver}, partnerStatus{}, false},
-		"neither host serves":     {2, next, hold.Status{}, partnerStatus{epoch: 2}, false},
-		"the partner serves":      {2, next, hold.Status{}, partnerStatus{epoch: 2, serving: true}, true},
-		"it served before":        {2, next, hold.Status{}, partnerStatus{epoch: 1, serving: true}, false},
-		"the change was given up": {1, old, serves, partnerStatus{}, true},
+		"paused, and " +
+			"about to stop": {1, old, hold.Status{Serving: true, HandingOver: true, Op: hold.OpHandOver}, partnerStatus{}, false},
+		"neither host serves":           {2, next, hold.Status{}, partnerStatus{epoch: 2}, false},
+		"the partner serves":            {2, next, hold.Status{}, partnerStatus{epoch: 2, serving: true}, true},
+		"the partner's report is stale": {2, next, hold.Status{}, partnerStatus{epoch: 1, serving: true}, false},
+		"the switchover was aborted":    {1, old, serves, partnerStatus{}, true},
 	} {
 		i := &instance{managed: true, peer: c.partner}
 		i.state.Self, i.state.File = old, hold.File{Epoch: c.epoch, Primary: c.primary, Peer: hold.Peer{Host: next}}
@@ -76,7 +77,7 @@ func (s *stopper) HandOver(ctx context.Context, peer engine.Peer) (engine.Handov
 	return engine.Handover{}, nil
 }
 
-// A change that was given up while hooks and checkpoints took their time stops nothing.
+// A switchover that is aborted during hooks or checkpoints does not stop the database.
 func TestGivenUpInTime(t *testing.T) {
 	for _, c := range []struct{ givenUp, stops bool }{{false, true}, {true, false}} {
 		ctx, giveUp := context.WithCancel(t.Context())
@@ -87,7 +88,7 @@ func TestGivenUpInTime(t *testing.T) {
 			pools: pooler.New(ctx, pooler.Config{}, "", slog.New(slog.DiscardHandler)),
 			postAndWait: func(ctx context.Context, _ string, ev hold.Event) error {
 				if ev != (hold.HandOverProgress{ID: 7, Over: true}) {
-					t.Errorf("the loop is told %+v", ev)
+					t.Errorf("the loop received %+v", ev)
 				}
 				if c.givenUp {
 					giveUp()
@@ -97,12 +98,12 @@ func TestGivenUpInTime(t *testing.T) {
 		}
 		_, err := i.handOver(operation{ctx: ctx, id: 7, notice: func(context.Context) {}})
 		if eng.stopped != c.stops || errors.Is(err, context.Canceled) != c.givenUp {
-			t.Errorf("given up: %t; stopped: %t, %v", c.givenUp, eng.stopped, err)
+			t.Errorf("aborted: %t; stopped: %t, %v", c.givenUp, eng.stopped, err)
 		}
 	}
 }
 
-// A hook that wants to know before a release has ended when the database stops.
+// A releasing hook finishes before the database stops.
 func TestHookBeforeRelease(t *testing.T) {
 	log, told := slog.New(slog.DiscardHandler), filepath.Join(t.TempDir(), "told")
 	hooks := hookNotifier{instance: "main", runner: openHooks(t.Context(), []hook.Hook{{

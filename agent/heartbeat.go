@@ -65,10 +65,11 @@ func (a *Agent) heartbeatInterval() time.Duration {
 // followInterval takes the report interval from the latest answer.
 func (b *heartbeatState) followInterval(answer link.Answer) {
 	b.reportInterval = answer.ReportInterval
-	// Nothing nudges a host when the witness stops withholding a pair.
+	// The witness sends no nudge when it stops withholding a pair.
 	b.keepReporting = slices.ContainsFunc(answer.Pairs, func(p link.PairAnswer) bool { return p.Mute })
 	if answer.ReportInterval == 0 && answer.Slower > 0 {
-		// A large witness of an earlier release wants few reports, but misses a host after one lease.
+		// With a large fleet, an older witness asks for few reports, but considers a host unreachable after one
+		// lease.
 		b.reportInterval, b.keepReporting = reporting.MaxInterval, true
 	}
 }
@@ -84,7 +85,8 @@ func (a *Agent) reportCadence(now hold.Instant) (c reporting.Cadence) {
 	return cmp.Or(c, reporting.Unpaired().Cadence(a.heartbeat.reportInterval, a.heartbeat.keepReporting))
 }
 
-// sameState reports whether a report tells the witness nothing new. Hooks are repeated until they are recorded.
+// sameState reports whether a report has no changes for the witness. Hook results are resent until they are
+// recorded.
 func sameState(a, b link.PairReport) bool {
 	if !a.SameState(&b.Report) || a.Pair != b.Pair || len(b.Hooks) > 0 {
 		return false
@@ -140,7 +142,7 @@ func (a *Agent) sendWitness(now hold.Instant, cadence reporting.Cadence) {
 	announce, overdue := b.schedule.Send(now, cadence, rand.Float64())
 	b.sendNow, b.last = false, now
 	b.sequence++
-	// R1: the instant is taken before anything of the message is built.
+	// R1: read the clock before building any part of the message.
 	b.sent[b.sequence] = now
 	forgetOld(b.sent, b.sequence)
 	b.reported = a.buildReports(now)
@@ -244,7 +246,7 @@ func (a *Agent) sendPartners(now hold.Instant) {
 	}
 }
 
-// sortedNames keeps logs and screens the same from run to run.
+// sortedNames keeps logs and output deterministic.
 func sortedNames(m map[string]unknownPair) []string {
 	var names []string
 	for _, u := range m {

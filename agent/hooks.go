@@ -132,7 +132,7 @@ func (h *hookNotifier) recordRescue(ctx context.Context, file *hold.File, act en
 // beforeRelease; the operation's goroutine calls the result.
 func (h *hookNotifier) beforeRelease(file *hold.File) func(ctx context.Context) {
 	event := h.hookEvent(file, hook.Change{Name: hook.Releasing, Role: hook.RolePrimary, OldRole: hook.RolePrimary},
-		"a planned change of the primary")
+		"planned switchover")
 	return func(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, releasingHookTimeout)
 		defer cancel()

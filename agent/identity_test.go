@@ -32,21 +32,21 @@ func (w *world) reachesPartner(host string) bool {
 	return r.GetHearsPartner()
 }
 
-// TestPartnersProveTheirNames: two agents with certificates vouch for each other without a witness.
+// TestPartnersProveTheirNames: partner leases work between two authenticated agents, without a witness.
 func TestPartnersProveTheirNames(t *testing.T) {
 	inSafeBubble(t, 1, func(t *testing.T, w *world) {
 		a, b := startPair(t, w)
 		w.setSilent(true)
 		time.Sleep(30 * time.Second)
 		if n, _ := a.db.ends(); n != 0 || a.db.role() != engine.RolePrimary {
-			t.Errorf("fenced %d times, role %v, with its partner's word", n, a.db.role())
+			t.Errorf("fenced %d times, role %v, with a partner lease", n, a.db.role())
 		}
 		a.stop()
 		b.stop()
 	})
 }
 
-// TestNewPartnerIsLinkedAtOnce: the first word of a partner is enough for both links.
+// TestNewPartnerIsLinkedAtOnce: both links come up as soon as a partner is announced.
 func TestNewPartnerIsLinkedAtOnce(t *testing.T) {
 	inSafeBubble(t, 1, func(t *testing.T, w *world) {
 		a, b := w.newHost("db1"), w.newHost("db2")
@@ -92,13 +92,13 @@ func TestPrimaryThatHasNotHeardOfItsMirror(t *testing.T) {
 	})
 }
 
-// lastReport is what the witness was last told of a host's database.
+// lastReport returns the host's latest report of its database.
 func (w *world) lastReport(host string) *witnessv1.EngineState {
 	r := w.nodes[0].lastReport(func(r *witnessv1.PairReport) bool { return r.GetMember().GetHost() == host })
 	return r.GetEngine()
 }
 
-// lastWarning is what it was last told that wants attention there.
+// lastWarning returns the warning in that report.
 func (w *world) lastWarning(host string) string { return w.lastReport(host).GetWarning() }
 
 // TestCertificatesReplaced: a host gets another key and certificate while it serves, and new connections are made with
@@ -134,12 +134,12 @@ func TestBadCertificateIsTold(t *testing.T) {
 		}
 		time.Sleep(6 * time.Second)
 		if text := w.lastWarning("db1"); !strings.Contains(text, "next start") || !strings.Contains(text, "chmod 600") {
-			t.Errorf("told %q", text)
+			t.Errorf("warning %q", text)
 		}
 		w.house.Replace(a.tls, identity.Identity{Kind: identity.Host, Name: "db1"}, 48*time.Hour)
 		time.Sleep(6 * time.Second) // the key's file keeps its mode
 		if text := w.lastWarning("db1"); !strings.Contains(text, "chmod 600") || !strings.Contains(text, "is not renewed") {
-			t.Errorf("told %q of another certificate", text)
+			t.Errorf("warning %q for another certificate", text)
 		}
 		if err := os.Chmod(a.tls.Key, 0o600); err != nil {
 			t.Fatal(err)
@@ -153,7 +153,7 @@ func TestBadCertificateIsTold(t *testing.T) {
 		}
 		time.Sleep(6 * time.Second)
 		if text := w.lastWarning("db1"); !strings.Contains(text, "others may write "+a.tls.CA) || !w.lastReport("db1").GetCertWarning() {
-			t.Errorf("told %q of authorities that others may write", text)
+			t.Errorf("warning %q for a CA file that others can write", text)
 		}
 		if n, _ := a.db.ends(); n != 0 {
 			t.Errorf("fenced %d times", n)
@@ -162,8 +162,8 @@ func TestBadCertificateIsTold(t *testing.T) {
 	})
 }
 
-// TestInsecureIsTold: an agent without a certificate can raise an alarm, and so can one whose configuration others may
-// write.
+// TestInsecureIsTold: an agent reports that it has no certificate, or that other users can write its
+// configuration.
 func TestInsecureIsTold(t *testing.T) {
 	dir, log := t.TempDir(), &strings.Builder{}
 	path := filepath.Join(dir, "witness-agent.yaml")
@@ -194,12 +194,12 @@ func TestInsecureIsTold(t *testing.T) {
 	}
 }
 
-// TestCertificateNotRenewed: its end is near, and then past. That is told, and no lease ends by it.
+// TestCertificateNotRenewed: an approaching or past expiry is reported, and does not interrupt leases.
 func TestCertificateNotRenewed(t *testing.T) {
 	inSafeBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
 		a := w.newHost("db1")
-		const valid = 10 * time.Minute // and five minutes before now
+		const valid = 10 * time.Minute // backdated by five minutes
 		w.house.Replace(a.tls, identity.Identity{Kind: identity.Host, Name: "db1"}, valid)
 		a.start()
 		for _, then := range []struct {
@@ -210,7 +210,7 @@ func TestCertificateNotRenewed(t *testing.T) {
 		} {
 			time.Sleep(time.Until(w.began.Add(then.after)))
 			if text := w.lastWarning("db1"); !strings.Contains(text, then.want) || then.want == "" && text != "" {
-				t.Errorf("told %q after %v, want %q", text, then.after, then.want)
+				t.Errorf("warning %q after %v, want %q", text, then.after, then.want)
 			}
 		}
 		if n, _ := a.db.ends(); n != 0 || a.db.role() != engine.RolePrimary {
@@ -220,8 +220,7 @@ func TestCertificateNotRenewed(t *testing.T) {
 	})
 }
 
-// TestExpiredCertificateIsAnError: with it the agent reaches no node any more, and the log must not say that the nodes
-// are away.
+// TestExpiredCertificateIsAnError: the log must blame the expired certificate, not unreachable nodes.
 func TestExpiredCertificateIsAnError(t *testing.T) {
 	inSafeBubble(t, 1, func(t *testing.T, w *world) {
 		a := w.newHost("db1")

@@ -9,8 +9,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// TestIdle: an agent with nothing to do sleeps. In virtual time it is awake at an instant, or it is not, however busy
-// the machine.
+// TestIdle: an idle agent sleeps. Virtual time makes the count of wakeups independent of the machine's load.
 func TestIdle(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
@@ -25,7 +24,7 @@ func TestIdle(t *testing.T) {
 		w.set(func() { w.asked = func(now hold.Instant) { awake[now] = true } })
 		time.Sleep(seconds * time.Second)
 		w.set(func() { w.asked = nil })
-		// The fence's alarm looks at a clock that is not the kernel's ten times a second.
+		// The fence's alarm polls a test clock ten times a second.
 		if n := len(awake); n > 13*seconds {
 			t.Errorf("awake %d times in %d s", n, seconds)
 		}
@@ -45,7 +44,7 @@ func TestIdle(t *testing.T) {
 			h.db.mu.Unlock()
 			time.Sleep(seconds * time.Second)
 			if n := count(); n < 5*seconds-5 || n > 5*seconds+5 {
-				t.Errorf("looked %d times in %d s at one that is written to, want five looks a second", n, seconds)
+				t.Errorf("%d health checks in %d s under writes, want five per second", n, seconds)
 			}
 		}
 	})
@@ -66,7 +65,7 @@ func TestWaitingCommitsAreNotIdle(t *testing.T) {
 		h.db.mu.Unlock()
 		time.Sleep(3 * time.Second)
 		if n := looks.Load(); n < 10 {
-			t.Errorf("looked %d times in 3 s", n)
+			t.Errorf("%d health checks in 3 s", n)
 		}
 	})
 }
@@ -92,7 +91,7 @@ func TestOneLookExposesNobody(t *testing.T) {
 			return r.GetRequest() == witnessv1.Request_REQUEST_EXPOSE
 		})
 		if asked != nil {
-			t.Errorf("the primary has asked to commit alone: %s", asked.GetRequestCause())
+			t.Errorf("the primary requested to run without its mirror: %s", asked.GetRequestCause())
 		}
 	})
 }

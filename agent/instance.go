@@ -41,16 +41,16 @@ type instance struct {
 	file   state.EpochFile
 	mark   state.MarkFile
 	log    *slog.Logger
-	post   func(name string, ev hold.Event) // from any goroutine into the loop
+	post   func(name string, ev hold.Event) // sends an event to the loop; goroutine-safe
 	// postAndWait is like post, but returns after the loop has handled the event.
 	postAndWait func(ctx context.Context, name string, ev hold.Event) error
-	// askPassword asks a partner's agent; see [engine.Peer].
+	// askPassword fetches the replication password from a partner's agent; see [engine.Peer].
 	askPassword func(ctx context.Context, host, pair string) (string, error)
 
 	// closing is set from the start of fencing until the next lease, so that no endpoint, gate or partner routes
 	// clients here meanwhile.
 	closing atomic.Bool
-	stage   atomic.Int32 // of the planned release under way
+	stage   atomic.Int32 // of the planned handover in progress
 
 	state     hold.State
 	peer      partnerStatus
@@ -64,7 +64,7 @@ type instance struct {
 	cameUp    atomic.Int64   // hold.Instant of the last successful promote or follow; 0: none
 	ops       chan operation // the next operation; only the loop sends
 	ended     sync.WaitGroup
-	marked    hold.Mark // what the mark file holds
+	marked    hold.Mark // the mark file's content
 	unmarked  bool      // the mark could not be written last time
 	cancelOp  context.CancelFunc
 	stopSteps func()
@@ -105,8 +105,8 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 		return nil, err
 	}
 	if c.Watched() && known && file.Epoch > 0 {
-		return nil, fmt.Errorf("the witness decides about pair %s of this instance, and engine %s only watches: remove the "+
-			"pair, or choose another engine", file.Name, c.Engine)
+		return nil, fmt.Errorf("the witness manages failover for this instance's pair %s, but engine %s only monitors: "+
+			"remove the pair, or choose another engine", file.Name, c.Engine)
 	}
 	now := a.clock()
 	if known {
@@ -122,13 +122,13 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 		a.updateKernelRules(ctx, i)
 	}
 	if aware, ok := eng.(engine.PairAware); ok && known && file.Epoch == 0 {
-		aware.SetPaired(false) // The pair is still forming, so the engine goes the same way as before the restart.
+		aware.SetPaired(false) // The pair is still forming, so the engine must behave as it did before the restart.
 	}
 	i.setManaged(known)
 	a.openAddresses(ctx, i)
 	i.fence = fence.New(ctx, a.clock, a.newAlarm(), fenceTimeout, i.stopNow, func(why string, err error) {
 		if err != nil {
-			i.log.ErrorContext(ctx, "fence could not end service", "error", err)
+			i.log.ErrorContext(ctx, "could not fence the database", "error", err)
 		}
 		i.post(name, hold.Fenced{Why: why})
 	})
@@ -172,7 +172,7 @@ func (i *instance) pairFile() *hold.File {
 	return &i.state.File
 }
 
-// close is called when the loop has ended.
+// close is called after the loop has exited.
 func (i *instance) close() {
 	i.stopSteps()
 	if i.cancelOp != nil {
@@ -183,7 +183,7 @@ func (i *instance) close() {
 	i.vip.Close()
 	i.pools.Close()
 	if err := i.engine.Close(); err != nil {
-		i.log.Warn("close engine", "error", err)
+		i.log.Warn("could not close the engine", "error", err)
 	}
 }
 
@@ -194,7 +194,7 @@ func (i *instance) joinPair(host, incarnation, pair, name string, now hold.Insta
 	i.setManaged(true)
 }
 
-// setManaged notes whether the instance is in a pair, and tells an engine that must know.
+// setManaged records whether the instance is in a pair, and notifies an [engine.PairAware] engine.
 func (i *instance) setManaged(managed bool) {
 	i.managed = managed
 	i.former.setPaired(managed)
@@ -228,7 +228,7 @@ func (i *instance) writeMark(ctx context.Context, r hold.Renew) error {
 	}
 	if !i.unmarked {
 		i.unmarked = true
-		i.log.ErrorContext(ctx, "the next start of this agent will have to stop the database", "error", err)
+		i.log.ErrorContext(ctx, "could not save the lease expiry; an agent restart will stop the database", "error", err)
 	}
 	return nil
 }
@@ -243,8 +243,8 @@ func (i *instance) recordObservation(e hold.Observation) {
 	}
 }
 
-// reachTarget is the partner's database if it serves clients, or if it is this host's attached mirror. Only an engine
-// that can probe tries its mirror: of the others it is not known whether a mirror accepts connections.
+// reachTarget returns the partner's database if it accepts writes, or if it is this host's attached mirror. A
+// mirror is probed only by an [engine.Prober], because other engines' mirrors may not accept connections.
 func (i *instance) reachTarget(st hold.Status, now hold.Instant) reachTarget {
 	f := i.state.File
 	_, probes := i.engine.(engine.Prober)

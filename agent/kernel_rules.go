@@ -71,7 +71,7 @@ func (k *kernelRules) installRules(ctx context.Context, s fence.Service, st *hol
 	k.endless = k.endless || !before && right.Endless
 	if !before {
 		k.former = true
-		k.log.InfoContext(ctx, "fence of the kernel in force", "table", k.table, "port", s.Port)
+		k.log.InfoContext(ctx, "kernel fence active", "table", k.table, "port", s.Port)
 	}
 }
 

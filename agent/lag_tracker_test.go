@@ -23,27 +23,28 @@ func TestLacking(t *testing.T) {
 		}
 	}
 	expect("held", hold.CommitsHeld, true, 1010, 0, false)
-	expect("held for a mirror that is gone", hold.CommitsHeld, false, 0, 0, false)
+	expect("commits wait for a lost mirror", hold.CommitsHeld, false, 0, 0, false)
 	expect("alone", hold.CommitsAlone, false, 0, 2*time.Second, false)
 	for range 100 {
 		look(hold.CommitsAlone, false, 0)
 	}
-	expect("alone for long", hold.CommitsAlone, false, 0, 103*time.Second, false)
+	expect("long without a mirror", hold.CommitsAlone, false, 0, 103*time.Second, false)
 	expect("catching up", hold.CommitsAlone, true, 1010, 104*time.Second, false)
 	got, _ := look(hold.CommitsAlone, true, position-490)
 	if got < 50*time.Second || got > 54*time.Second {
-		t.Errorf("half way: %v, want 50s, or a little more for what was forgotten", got)
+		t.Errorf("halfway: %v, want 50s, or slightly more because of dropped samples", got)
 	}
-	expect("has everything", hold.CommitsAlone, true, position+10, probeInterval, false)
+	expect("caught up", hold.CommitsAlone, true, position+10, probeInterval, false)
 	for range 10 {
 		position -= 10
 		expect("no writes", hold.CommitsAlone, false, 0, probeInterval, false)
 	}
 
 	l = lagTracker{}
-	expect("a new start", hold.CommitsAlone, false, 0, probeInterval, true)
+	expect("agent restart", hold.CommitsAlone, false, 0, probeInterval, true)
 	expect("a second later", hold.CommitsAlone, false, 0, time.Second, true)
-	expect("the mirror has what was there at the start", hold.CommitsAlone, true, position-5, 2*time.Second, false)
+	expect("the mirror has reached the position at the restart",
+		hold.CommitsAlone, true, position-5, 2*time.Second, false)
 
 	l = lagTracker{}
 	l.addSample(hold.Observation{Began: now, Role: hold.RoleMirror, Timeline: 1, Position: position})

@@ -71,7 +71,7 @@ func (x *leaseExtender) remainingLease() time.Duration {
 	}
 }
 
-// run works until ctx ends.
+// run extends the engine's lease until ctx is canceled.
 func (x *leaseExtender) run(ctx context.Context) {
 	if x.fence == nil {
 		return

@@ -80,7 +80,7 @@ func (a *Agent) postAndWait(ctx context.Context, name string, ev hold.Event) err
 	}
 }
 
-// askLoop lets the loop answer a partner's request; it runs on gRPC's goroutine.
+// askLoop passes a partner's request to the loop and waits for the response. It runs on gRPC's goroutine.
 func (a *Agent) askLoop(ctx context.Context, from string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error) {
 	reply := make(chan []hold.PartnerMessage, 1)
 	select {
@@ -109,7 +109,7 @@ func (a *Agent) loop(ctx context.Context) error {
 		var err error
 		select {
 		case <-ctx.Done():
-			a.log.InfoContext(ctx, "agent stops; databases are left as they are for its next start")
+			a.log.InfoContext(ctx, "agent is stopping; databases are left running for its next start")
 			a.watchdog.Stop(context.WithoutCancel(ctx))
 			return nil
 		case <-timer.C:
@@ -280,7 +280,7 @@ func (a *Agent) applyAction(ctx context.Context, i *instance, action hold.Action
 		}
 		a.updateKernelRules(ctx, i)
 		if act.File.Epoch > 0 && act.File.Primary != i.state.Self {
-			i.dropAddresses(ctx) // they may be here from before the pair began
+			i.dropAddresses(ctx) // they may predate the pair
 		}
 	case hold.Renew:
 		if err := i.writeMark(ctx, act); err != nil {
@@ -355,7 +355,7 @@ func (a *Agent) fenceInstance(ctx context.Context, i *instance, why string) {
 	}
 	i.log.WarnContext(ctx, "fenced", "why", why, "took", took)
 	if err := i.mark.Clear(); err != nil {
-		i.log.WarnContext(ctx, "clear mark", "error", err)
+		i.log.WarnContext(ctx, "could not clear the saved lease expiry", "error", err)
 	}
 }
 
@@ -367,7 +367,7 @@ func (a *Agent) fenceAll(ctx context.Context) {
 		st := i.state.Status(now)
 		bound := i.managed && st.Managed && !i.state.Report(now).Unmanaged
 		if bound && (st.Primary || i.lastSeen.Role == hold.RolePrimary) {
-			a.fenceInstance(ctx, i, "the agent cannot keep its promises")
+			a.fenceInstance(ctx, i, "the agent cannot persist its safety state")
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// operation is one call on the engine, begun by a hold.Do.
+// operation is one engine call, requested by a hold.Do.
 type operation struct {
 	ctx     context.Context
 	id      uint64
@@ -23,7 +23,7 @@ type operation struct {
 	notice func(ctx context.Context)
 }
 
-// stepText carries what a long operation is doing from its goroutine to the reports.
+// stepText passes a long operation's progress from its goroutine to the reports.
 type stepText struct {
 	mu   sync.Mutex
 	text string
@@ -107,7 +107,7 @@ func (i *instance) startOperation(ctx context.Context, do hold.Do, pair string, 
 	}
 	var opCtx context.Context
 	opCtx, i.cancelOp = context.WithCancel(ctx)
-	i.log.DebugContext(ctx, "database operation begins", "op", do.Op.String())
+	i.log.DebugContext(ctx, "database operation started", "op", do.Op.String())
 	select {
 	case <-i.ops: // canceled above and not started; an engine that ignores cancellation must not block the loop
 	default:

@@ -29,15 +29,16 @@ type reachTarget struct {
 	primary bool // the partner is the primary
 }
 
-// partnerProbe tests the partner's database from outside, at the address that clients use. An established replication
-// connection proves nothing about the next one: a port may have been closed, or a certificate may have expired.
+// partnerProbe tests the partner's database from outside, at the address that clients use. An established
+// replication connection proves nothing about the next one: a port may have been closed, or a certificate may
+// have expired.
 //
-// No failover rests on the result: from here, a client network that is down looks the same as a firewall rule that
-// keeps out only this host.
+// The result never triggers a failover, because this host cannot distinguish a client network outage from a
+// firewall rule that blocks only this host.
 type partnerProbe struct {
 	probe   func(ctx context.Context, target reachTarget) error
 	changed func()        // called when the result changes
-	wake    chan struct{} // a new target is tried at once
+	wake    chan struct{} // a new target is probed immediately
 
 	mu       sync.Mutex
 	target   reachTarget
@@ -68,7 +69,7 @@ func newPartnerProbe(eng engine.Engine, open dialFunc, password passwordFunc, ch
 	return r
 }
 
-// setTarget names what to try from now on.
+// setTarget sets the database to probe.
 func (r *partnerProbe) setTarget(target reachTarget) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -93,7 +94,7 @@ func (r *partnerProbe) currentWarnings() []hold.Warning {
 	case r.failures < 2:
 		return []hold.Warning{{
 			Code: "checks_pending", Severity: hold.SeverityNotice, NotReady: true, BlocksSwitchover: true,
-			Text: fmt.Sprintf("the first connection to the database of %s is still being tried", host),
+			Text: fmt.Sprintf("the first connection attempt to the database of %s is still in progress", host),
 		}}
 	}
 	cause := engine.OneLine(r.err.Error())
@@ -123,7 +124,7 @@ func (r *partnerProbe) currentWarnings() []hold.Warning {
 	}}
 }
 
-// run tries the target until ctx ends.
+// run probes the target until ctx is canceled.
 func (r *partnerProbe) run(ctx context.Context) {
 	timer := time.NewTimer(reachInterval)
 	defer timer.Stop()

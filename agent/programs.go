@@ -47,7 +47,7 @@ func openPrograms(ctx context.Context, c config.Config, file string, log *slog.L
 		return p
 	}
 	if !p.state.Ended {
-		p.state.Ended, p.state.Detail = true, "the agent ended while it ran"
+		p.state.Ended, p.state.Detail = true, "the agent exited while the program was running"
 	}
 	return p
 }
@@ -62,7 +62,7 @@ func (p *programRunner) applyOrder(o link.ProgramOrder) {
 	}
 	p.state = link.ProgramState{Order: o}
 	if _, known := p.named[o.Program]; !known {
-		p.state.Ended, p.state.Detail = true, "the agent's configuration names no program "+o.Program+" (programs)"
+		p.state.Ended, p.state.Detail = true, "the agent's configuration has no program named "+o.Program+" (programs)"
 		go p.changed()
 		return
 	}
@@ -75,7 +75,7 @@ func (p *programRunner) startProgram(s link.ProgramState) {
 		p.publishResult(link.ProgramState{Order: s.Order, Ended: true, Detail: "not started: " + err.Error()})
 		return
 	}
-	p.log.Info("program started for the witness", "program", s.Order.Program, "campaign", s.Order.Campaign)
+	p.log.Info("started a program at the witness's request", "program", s.Order.Program, "campaign", s.Order.Campaign)
 	p.runner.Run(hook.Event{Instance: s.Order.Program, Reason: s.Order.Campaign})
 }
 

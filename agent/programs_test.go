@@ -11,7 +11,7 @@ import (
 	"github.com/witnessd/witnessd/agent/link"
 )
 
-// TestPrograms: what the configuration names is run once for each campaign, also over a restart of the agent.
+// TestPrograms: a configured program runs once per campaign, even across an agent restart.
 func TestPrograms(t *testing.T) {
 	dir := t.TempDir()
 	file, trace := filepath.Join(dir, "program"), filepath.Join(dir, "trace")
@@ -33,7 +33,7 @@ func TestPrograms(t *testing.T) {
 		select {
 		case <-news:
 		case <-time.After(20 * time.Second):
-			t.Fatalf("%s does not end: %+v", program, p.currentState())
+			t.Fatalf("%s did not finish: %+v", program, p.currentState())
 		}
 		s := p.currentState()
 		if s.Order != o || !s.Ended {
@@ -42,13 +42,13 @@ func TestPrograms(t *testing.T) {
 		return s
 	}
 	if s := ends("one", "good"); !s.OK || s.Detail != "upgraded" {
-		t.Errorf("it ended as %+v", s)
+		t.Errorf("result: %+v", s)
 	}
 	if s := ends("two", "bad"); s.OK || s.Detail != "exit status 3: no room" {
-		t.Errorf("it ended as %+v", s)
+		t.Errorf("result: %+v", s)
 	}
 	if s := ends("three", "unknown"); s.OK || s.Detail == "" {
-		t.Errorf("a program that is not named: %+v", s)
+		t.Errorf("unconfigured program: %+v", s)
 	}
 	ends("four", "good")
 	p.runner.Close()
@@ -68,7 +68,7 @@ func TestPrograms(t *testing.T) {
 	p.runner.Close()
 	p = open()
 	defer p.runner.Close()
-	if s := p.currentState(); !s.Ended || s.OK || s.Detail != "the agent ended while it ran" {
+	if s := p.currentState(); !s.Ended || s.OK || s.Detail != "the agent exited while the program was running" {
 		t.Errorf("after a crash it is %+v", s)
 	}
 }

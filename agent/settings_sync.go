@@ -56,14 +56,14 @@ func (s *settingsSync) setDesired(pair string, want *engine.Shared) {
 	if s.engine == nil {
 		s.state = engine.SharedState{Revision: want.Revision}
 		if len(want.Settings)+len(want.Logins) > 0 {
-			s.state.Refused = []string{"everything: its engine " + s.kind + " takes no settings from the witness"}
+			s.state.Refused = []string{"everything: its engine " + s.kind + " does not support shared settings"}
 		}
 		return
 	}
 	s.applySoon()
 }
 
-// observe drops the pending restarts of a process that has ended, so that none is reported after "pair restart".
+// observe drops the pending restarts of a process that has exited, so that none is reported after "pair restart".
 func (s *settingsSync) observe(e hold.Observation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -17,7 +17,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// sharingDB takes on settings, and remembers what it was asked for.
+// sharingDB accepts shared settings and records the requests.
 type sharingDB struct {
 	*fakeDB
 	mu    sync.Mutex
@@ -67,22 +67,22 @@ func TestSharing(t *testing.T) {
 		asked := func() (int, *engine.Shared) { synctest.Wait(); return db.countCalls() }
 
 		if times, _ := asked(); times != 0 {
-			t.Fatal("an instance without a pair is asked")
+			t.Fatal("settings were applied to an unpaired instance")
 		}
 		pending := engine.SharedState{RestartPending: []string{"max_connections"}}
 		db.set(pending, nil)
 		s.setDesired("p-1", &engine.Shared{Pair: "p-1", Revision: 5, Settings: []engine.Setting{{Name: "work_mem", Value: "1MB"}}, Logins: []string{"x"}})
 		before, got := asked()
 		if got == nil || got.Pair != "p-1" || got.Revision != 5 || got.Settings[0].Value != "1MB" || got.Logins[0] != "x" {
-			t.Fatalf("asked for %+v", got)
+			t.Fatalf("applied %+v", got)
 		}
 		if got := s.currentState(); told != 1 || got.Revision != 5 || !slices.Equal(got.RestartPending, pending.RestartPending) {
-			t.Errorf("told %d times: %+v", told, got)
+			t.Errorf("notified %d times: %+v", told, got)
 		}
 		s.setDesired("p-1", nil) // the witness knows that this host has it
 		time.Sleep(settingsInterval + time.Millisecond)
 		if times, got := asked(); times != before+1 || got == nil || told != 1 {
-			t.Errorf("looked %d times, last for %+v; told %d times", times-before, got, told)
+			t.Errorf("applied %d times, last %+v; notified %d times", times-before, got, told)
 		}
 		db.set(pending, errors.New("the server does not run"))
 		time.Sleep(settingsInterval)
@@ -97,7 +97,7 @@ func TestSharing(t *testing.T) {
 		}
 		time.Sleep(settingsInterval)
 		if _, got := asked(); got != nil {
-			t.Errorf("for another pair it is asked for %+v", got)
+			t.Errorf("applied %+v for another pair", got)
 		}
 	})
 }

@@ -17,11 +17,11 @@ type hostShutdown struct{}
 // database is stopped. It does not wait; Run returns when that is done, after [hold.ShutdownTimeout] at the latest.
 func (a *Agent) ShutDown() { a.post(hostShutdown{}) }
 
-// stateQueryTimeout bounds the question whether the host is shutting down. It is less than the unit's TimeoutStopSec.
+// stateQueryTimeout bounds the query for the system's state. It is less than the unit's TimeoutStopSec.
 const stateQueryTimeout = 1500 * time.Millisecond
 
-// HostIsShuttingDown asks systemd why it stops the agent: a shutdown and a restart of the unit send the same signal.
-// Without an answer it is taken for a restart, which moves nothing.
+// HostIsShuttingDown asks systemd why it is stopping the agent, because a shutdown and a unit restart send the
+// same signal. If the query fails, it assumes a restart, which causes no switchover.
 func (a *Agent) HostIsShuttingDown(ctx context.Context) bool {
 	manager, ok := systemd.Find()
 	if !ok {
@@ -52,7 +52,7 @@ func (a *Agent) beginShutdown(ctx context.Context) error {
 	return nil
 }
 
-// shutdownEnded reports whether the loop should end because a shutdown is complete or out of time.
+// shutdownEnded reports whether the loop should exit because a shutdown has completed or timed out.
 func (a *Agent) shutdownEnded(ctx context.Context, now hold.Instant) bool {
 	if a.shutdownBy == 0 {
 		return false
@@ -83,7 +83,7 @@ type stopOrder struct {
 	engine engine.Engine
 	log    *slog.Logger
 	spawn  func(func()) // starts a goroutine that the agent waits for on exit
-	runID  string       // the database process that was ordered last
+	runID  string       // the last database process whose stop order was set
 }
 
 // orderShutdown has systemd stop the agent before the unit and the mounts of each database, once for each run. A server
@@ -102,7 +102,7 @@ func (o *stopOrder) orderShutdown(ctx context.Context, seen *hold.Observation) {
 		p, running := placer.Placement()
 		unit, err := systemd.UnitOf(p.PID)
 		if !running || err != nil {
-			return // it has exited, and its next run is ordered in turn
+			return // it has exited; the order is set again for the next process
 		}
 		limited, cancel := context.WithTimeout(ctx, orderTimeout)
 		defer cancel()

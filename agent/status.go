@@ -57,7 +57,7 @@ func (a *Agent) publishStopping(instance string) {
 	a.status.Store(&next)
 }
 
-// Shown is what RoleEndpoints shows of one instance.
+// Shown is one instance's status for RoleEndpoints.
 type Shown struct {
 	hold.Status
 	Partner hold.Observation // the partner's latest report of its database

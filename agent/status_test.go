@@ -37,11 +37,11 @@ func TestEndingIsToldAtOnce(t *testing.T) {
 		t.Errorf("after: %+v", after)
 	}
 	if !before.Instances[0].IsServing(now) {
-		t.Error("what readers may hold was changed")
+		t.Error("a published snapshot was modified")
 	}
 }
 
-// TestEndpointsOfAnAgent asks a whole agent: as primary, handing over, and as a stopped process's database.
+// TestEndpointsOfAnAgent queries a real agent: as primary, during a handover, and with a stopped database.
 func TestEndpointsOfAnAgent(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
@@ -102,7 +102,7 @@ func TestHTTPConnectionLimit(t *testing.T) {
 			strings.Contains(all, `witness_agent_turned_away_total{reason="http"} 0`) {
 			t.Error("no rejected connection was counted")
 		} else if problems, err := promlint.New(strings.NewReader(all)).Lint(); err != nil || len(problems) > 0 {
-			t.Errorf("metrics are not named as OpenMetrics wants it: %v, %v", problems, err)
+			t.Errorf("metric names violate OpenMetrics: %v, %v", problems, err)
 		}
 		h.stop()
 	})

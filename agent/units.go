@@ -39,8 +39,8 @@ func (u *packageUnits) run(ctx context.Context) {
 		case <-u.wake:
 		}
 		if err := u.engine.OverrideUnits(ctx, u.paired.Load()); err != nil && ctx.Err() == nil {
-			u.log.WarnContext(ctx, "systemctl may not do what it reports for this database", "error", err,
-				"do", "fix the cause, then restart witness-agent")
+			u.log.WarnContext(ctx, "could not update the database's systemd units; systemctl may report misleading results",
+				"error", err, "do", "fix the cause, then restart witness-agent")
 		}
 	}
 }

@@ -82,7 +82,7 @@ func (h *hostWarnings) healthWarnings(checkAge time.Duration) []hold.Warning {
 	}
 	return []hold.Warning{{
 		Code: "health_check_failed", Severity: hold.SeverityCritical, NotReady: true, BlocksSwitchover: true,
-		Text:   "the database's health check fails: " + cmp.Or(h.healthError, "it does not return"),
+		Text:   "the database's health check fails: " + cmp.Or(h.healthError, "it hangs"),
 		Remedy: "see the database's log, and run witness-agent doctor on this host",
 	}}
 }
@@ -95,7 +95,7 @@ func (h *hostWarnings) stateDirWarnings(ctx context.Context) []hold.Warning {
 		case err != nil:
 			return []engine.Warning{{
 				Code: "state_dir_unwritable", Severity: hold.SeverityCritical, NotReady: true, BlocksSwitchover: true,
-				Text:   fmt.Sprintf("a change of roles could not save the epoch file in state_dir: %v", err),
+				Text:   fmt.Sprintf("a role change would fail to save the epoch file in state_dir: %v", err),
 				Remedy: "free some space there, or fix the directory's permissions or mount",
 			}}
 		case full:

@@ -45,7 +45,7 @@ type world struct {
 
 	nodes []*fakeNode
 	pairs []*witnessv1.PairAnswer // the records; instance and partner are filled in by host
-	// procedure is under way for every pair; nil: none is.
+	// procedure is the running operation of every pair, or nil.
 	procedure *witnessv1.Procedure
 	partner   func(host string) *witnessv1.Member
 }
@@ -95,7 +95,7 @@ func (w *world) dial(ctx context.Context, address string) (net.Conn, error) {
 	return conn, err
 }
 
-// cut ends and refuses connections to the address.
+// cut closes and refuses connections to the address.
 func (w *world) cut(address string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -105,7 +105,7 @@ func (w *world) cut(address string) {
 	}
 }
 
-// drop ends every connection.
+// dropConnections closes every connection.
 func (w *world) drop() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -233,7 +233,7 @@ func (n *fakeNode) lastReport(find func(*witnessv1.PairReport) bool) *witnessv1.
 	return nil
 }
 
-// fakeDB is an engine whose database is a few words.
+// fakeDB is an engine whose database is a few fields in memory.
 type fakeDB struct {
 	mu       sync.Mutex
 	st       engine.State
@@ -339,7 +339,7 @@ func (d *fakeDB) role() engine.Role {
 	return d.st.Role
 }
 
-// ends is how often it was fenced, and the last time.
+// fenceStats returns the number of fences and the time of the last.
 func (d *fakeDB) ends() (int, time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -361,16 +361,16 @@ func (d *fakeDB) countCalls(call string) int {
 	return n
 }
 
-// untilCut is an operation of a database that does not come to its end by itself.
+// untilCut simulates a database operation that runs until it is canceled.
 func untilCut(ctx context.Context) error {
 	<-ctx.Done()
 	return ctx.Err()
 }
 
-// partnerAddr is where every name leads.
+// partnerAddr is the address that every name resolves to.
 var partnerAddr = netip.MustParseAddr("192.0.2.2")
 
-// host is an agent and its database. The directories outlive a start of the agent.
+// testHost is an agent and its database. The directories survive agent restarts.
 type testHost struct {
 	w          *world
 	name       string
@@ -427,7 +427,7 @@ func (h *testHost) start() {
 	go func() { h.ended <- h.agent.Run(ctx) }()
 }
 
-// stop is SIGTERM.
+// stop acts like SIGTERM.
 func (h *testHost) stop() {
 	h.w.t.Helper()
 	h.cancel()

@@ -40,8 +40,8 @@ func Open(c config.Config, known *identity.Keeper, log *slog.Logger) (*Own, erro
 	if known == nil {
 		var err error
 		if o.Identity, err = identity.Open(c.TLS, identity.Host, log); err != nil {
-			return nil, fmt.Errorf("%w (witness-agent enroll gets a certificate with a token, witnessctl certs host makes one "+
-				"by hand; --insecure goes without, for tests only)", err)
+			return nil, fmt.Errorf("%w (get a certificate with witness-agent enroll and a token, or issue one with "+
+				"witnessctl certs host; --insecure disables TLS, for tests only)", err)
 		}
 	}
 	return o, c.CheckCertificateHost(o.Identity)

@@ -42,7 +42,7 @@ func Enroll(ctx context.Context, c config.Config, token string) (identity.Identi
 	if err != nil {
 		return who, err
 	}
-	// Before the token is spent. A key without a certificate is of no use.
+	// Write the key before the token is spent. A key without a certificate is useless.
 	if err := safefile.Replace(c.TLS.Key, secret, true); err != nil {
 		return who, fmt.Errorf("enroll: write the key: %w; the token was not tried", err)
 	}
@@ -72,7 +72,7 @@ func checkWritable(c config.Config, t identity.Token) (trusted bool, err error) 
 	case there(c.TLS.Cert):
 		return false, fmt.Errorf("%s is there already: keep it, or move key and certificate away", c.TLS.Cert)
 	case there(c.TLS.Key):
-		return false, fmt.Errorf("the key %s is there already, without a certificate, probably from an interrupted "+
+		return false, fmt.Errorf("the key %s already exists without a certificate, probably from an interrupted "+
 			"enrollment: remove it", c.TLS.Key)
 	}
 	raw, err := textfile.ReadRaw(c.TLS.CA)

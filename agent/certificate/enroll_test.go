@@ -31,11 +31,11 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// office is a node that signs.
+// fakeSigner is a node that signs certificates.
 type office struct {
 	witnessv1.UnimplementedEnrollServiceServer
 	house  identitytest.House
-	trusts []byte // authorities
+	trusts []byte // CA certificates
 	before func() // is called before it answers
 	asked  atomic.Int32
 
@@ -95,19 +95,19 @@ func TestEnroll(t *testing.T) {
 		name   string
 		here   []byte // ca.crt; nil: none
 		trusts []byte // what the node sends
-		spoil  bool   // the certificate cannot be written, which shows late
+		spoil  bool   // writing the certificate fails after the token is spent
 		want   string
 		asked  int32
 		ca     []byte // afterwards
 	}{
 		{"a new host", nil, house.CertPEM(), false, "", 1, house.CertPEM()},
 		{"during a CA rotation", nil, both, false, "", 1, both},
-		{"again: the authorities are here", both, house.CertPEM(), false, "", 1, both},
+		{"re-enrollment with an existing CA file", both, house.CertPEM(), false, "", 1, both},
 		{
-			"another CA is here", other.CertPEM(), both, false, "ca.crt does not contain the CA", 0,
+			"existing file of another CA", other.CertPEM(), both, false, "ca.crt does not contain the CA", 0,
 			other.CertPEM(),
 		},
-		{"other authorities are sent", nil, other.CertPEM(), false, "did not send the CA", 1, nil},
+		{"the witness sends another CA", nil, other.CertPEM(), false, "did not send the CA", 1, nil},
 		{"a disk that fails late", nil, house.CertPEM(), true, "used up: fix the cause, then create a new token", 1, nil},
 		{"a disk that fails late, again", both, both, true, "used up", 1, both},
 	} {
@@ -152,7 +152,7 @@ func TestEnroll(t *testing.T) {
 	}
 }
 
-// renewing runs nothing of an agent but its renewals, with a certificate for 30 days.
+// startRenewals runs only the renewal loop, with a 30-day certificate.
 func renewing(t *testing.T, o *office) (own *Own, log *strings.Builder) {
 	t.Helper()
 	l := bufconn.Listen(256 << 10)
@@ -172,8 +172,8 @@ func renewing(t *testing.T, o *office) (own *Own, log *strings.Builder) {
 	return own, log
 }
 
-// TestRenewal: a certificate is renewed when two thirds are over, not of all hosts at once; a witness that signs
-// nothing is seldom asked; a failure is told again for the next certificate.
+// TestRenewal: a certificate is renewed after two thirds of its lifetime, with jitter. A witness without a CA is
+// rarely retried. A failure is logged again for the next certificate.
 func TestRenewal(t *testing.T) {
 	const day = 24 * time.Hour
 	refused := func(reason string) error {
@@ -223,7 +223,7 @@ func TestRenewal(t *testing.T) {
 				t.Errorf("asked %d times in 9 days", n)
 			}
 			if n := strings.Count(log.String(), "not renewed"); n != 1 {
-				t.Errorf("told %d times", n)
+				t.Errorf("logged %d times", n)
 			}
 		})
 	})
@@ -245,7 +245,7 @@ func TestRenewal(t *testing.T) {
 			time.Sleep(22 * day)
 			synctest.Wait()
 			if n := strings.Count(log.String(), "not renewed"); told < 1 || told > 6 || n-told < 1 || n-told > 6 {
-				t.Errorf("told %d times of the first certificate, %d times of the second", told, n-told)
+				t.Errorf("logged %d times for the first certificate, %d times for the second", told, n-told)
 			}
 		})
 	})
@@ -262,7 +262,7 @@ func TestRenewalLeavesOthersFilesAlone(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	// As witnessctl certs host --request makes it.
+	// As issued by witnessctl certs host --request.
 	forTheSameKey := func(t *testing.T, o *office, own *Own) {
 		key, err := own.Identity.Key()
 		if err != nil {
@@ -281,11 +281,11 @@ func TestRenewalLeavesOthersFilesAlone(t *testing.T) {
 		early bool // before the witness is asked, not while it signs
 		told  string
 	}{
-		{"before, and not taken in", asScpLeavesIt, true, "is not the certificate in force"},
-		{"meanwhile, and not taken in", asScpLeavesIt, false, "the renewed one is discarded"},
+		{"before, not reloaded", asScpLeavesIt, true, "is not the certificate in force"},
+		{"meanwhile, not reloaded", asScpLeavesIt, false, "discarded the renewed certificate"},
 		{"meanwhile", func(_ *testing.T, o *office, own *Own) { o.house.Replace(own.Config.TLS, db1, 365*day) }, false,
-			"the renewed one is discarded"},
-		{"meanwhile, for the same key, and taken in", forTheSameKey, false, "was replaced meanwhile"},
+			"discarded the renewed certificate"},
+		{"meanwhile, same key, reloaded", forTheSameKey, false, "was replaced meanwhile"},
 		{"meanwhile, the key first", func(t *testing.T, o *office, own *Own) {
 			other := o.house.Files(db1, 365*day)
 			if err := os.Rename(other.Key, own.Config.TLS.Key); err != nil {
@@ -318,13 +318,13 @@ func TestRenewalLeavesOthersFilesAlone(t *testing.T) {
 				time.Sleep(2 * day)
 				synctest.Wait()
 				if got, err := os.ReadFile(own.Config.TLS.Cert); err != nil || len(want) == 0 || string(got) != string(want) {
-					t.Errorf("tls.crt was written over: %v", err)
+					t.Errorf("tls.crt was overwritten: %v", err)
 				}
 				if asked := o.asked.Load(); (asked == 0) != tt.early || asked > 1 {
-					t.Errorf("%d certificates were signed for nothing", asked)
+					t.Errorf("%d certificates were signed needlessly", asked)
 				}
 				if !strings.Contains(log.String(), tt.told) {
-					t.Errorf("told\n%s\nwant %q", log, tt.told)
+					t.Errorf("logged\n%s\nwant %q", log, tt.told)
 				}
 			})
 		})

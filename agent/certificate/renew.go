@@ -54,8 +54,8 @@ func (o *Own) keepRenewed(ctx context.Context) {
 	}
 }
 
-// errDiscarded: a certificate was signed, and is not used.
-var errDiscarded = errors.New("the renewed one is discarded")
+// errDiscarded means that a certificate was signed but not installed.
+var errDiscarded = errors.New("discarded the renewed certificate")
 
 // renewOnce never overwrites a manually installed certificate or key, even one installed during the request. A
 // certificate that does not match the key would prevent the agent's next start.

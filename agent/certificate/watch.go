@@ -31,7 +31,8 @@ func (o *Own) watchExpiry(ctx context.Context) {
 		o.warning.Store(&text)
 		if identity.Due(end) && !told.Equal(end) {
 			told = end
-			o.Log.ErrorContext(ctx, "the certificate of this host has expired: open connections go on, new ones fail",
+			o.Log.ErrorContext(ctx, "the certificate of this host has expired: existing connections stay open, but new "+
+				"ones fail",
 				"expired", end, "do", "replace "+o.Config.TLS.Cert+" and "+o.Config.TLS.Key+" now")
 		}
 		if clock.Sleep(ctx, reloadInterval) != nil {
@@ -55,7 +56,8 @@ func Warning(k *identity.Keeper) string {
 	switch date := end.UTC().Format(DateFormat); {
 	case caWarning != "" && !ca.Expires.After(end): // renewing this certificate would not help
 	case identity.Due(end):
-		all = append(all, "the certificate of this host has expired ("+date+"): its next connection to the witness fails")
+		all = append(all, "the certificate of this host has expired ("+date+"): its next connection to the witness will "+
+			"fail")
 	case identity.Due(k.RenewBy()):
 		all = append(all, "the certificate of this host expires on "+date+" and was not renewed")
 	}

@@ -202,8 +202,8 @@ func isHostPort(s string) bool {
 	return err == nil && host != "" && port != ""
 }
 
-// withDefaultPort adds the default API port to a witness endpoint that is only a host name or an IP address. Anything
-// else is returned as it is, for Validate to judge.
+// withDefaultPort adds the default API port to a witness endpoint that is only a host name or an IP address.
+// Anything else is returned unchanged, for Validate to check.
 func withDefaultPort(endpoint string) string {
 	const port = "7401"
 	if ip, err := netip.ParseAddr(strings.TrimSuffix(strings.TrimPrefix(endpoint, "["), "]")); err == nil {

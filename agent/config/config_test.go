@@ -52,7 +52,7 @@ func TestExampleIsTheDefaults(t *testing.T) {
 	}
 }
 
-// TestExampleForSQLServer is the same for the section that the other example has not.
+// TestExampleForSQLServer does the same for the sqlserver section.
 func TestExampleForSQLServer(t *testing.T) {
 	raw, err := os.ReadFile("../../deploy/config/witness-agent-sqlserver.yaml")
 	if err != nil {
@@ -78,7 +78,7 @@ func TestExampleForSQLServer(t *testing.T) {
 	}
 }
 
-// TestExampleForMariaDB is the same for its section.
+// TestExampleForMariaDB does the same for the mariadb section.
 func TestExampleForMariaDB(t *testing.T) {
 	raw, err := os.ReadFile("../../deploy/config/witness-agent-mariadb.yaml")
 	if err != nil {
@@ -167,7 +167,7 @@ instances:
 	}
 }
 
-// yamlKeys are the names of a section's keys, those of its parts included.
+// yamlKeys returns a section's keys, including nested ones.
 func yamlKeys(of reflect.Type) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for field := range of.Fields() {
@@ -200,7 +200,7 @@ link: {advertise: "db1:7412"}
 instances: [{name: main, engine: demo, demo: {data_dir: /srv/demo}}]
 `
 	if _, err := config.Parse([]byte(good)); err != nil {
-		t.Fatalf("the good one: %v", err)
+		t.Fatalf("valid configuration: %v", err)
 	}
 	for name, c := range map[string]struct{ change, with, want string }{
 		"unknown key":             {"host: db1", "host: db1\nhots: db2", "did you mean host?"},

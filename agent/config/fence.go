@@ -18,7 +18,7 @@ type Fence struct {
 	Level string `yaml:"level"`
 	// Table is the nftables table of this agent.
 	Table string `yaml:"table"`
-	// MirrorReads lets clients read at a mirror through the kernel fence.
+	// MirrorReads lets clients read from a mirror through the kernel fence.
 	MirrorReads bool `yaml:"mirror_reads"`
 	// WatchdogDevice restarts the host when the agent hangs (/dev/watchdog); empty: none.
 	WatchdogDevice string `yaml:"watchdog_device"`
@@ -66,7 +66,8 @@ type Gate struct {
 	Wait time.Duration `yaml:"wait"`
 	// ProxyProtocol sends the client's address to the database (PROXY protocol, version 2).
 	ProxyProtocol bool `yaml:"proxy_protocol"`
-	// Exclusive states that clients can reach the database through gates only; without it the gate is no fence.
+	// Exclusive declares that clients can reach the database only through gates. Only then does the gate count as
+	// a fence.
 	Exclusive bool `yaml:"exclusive"`
 }
 

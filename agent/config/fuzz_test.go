@@ -34,12 +34,12 @@ func FuzzConfig(f *testing.F) {
 		if err != nil {
 			var into Config
 			if inText := yaml.Unmarshal(raw, &into) != nil; err.Error() == "" || inText && !position.MatchString(err.Error()) {
-				t.Fatalf("refused without saying where: %v", err)
+				t.Fatalf("error without a position: %v", err)
 			}
 			return
 		}
 		if bad := c.Validate(); len(bad) > 0 {
-			t.Fatalf("took %+v: %v", c, bad)
+			t.Fatalf("accepted %+v: %v", c, bad)
 		}
 		printed, err := c.Print()
 		if err != nil {

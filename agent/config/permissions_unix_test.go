@@ -21,11 +21,11 @@ func TestCloseAtRest(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		change func(base string) error
-		root   bool // only root can bring it about
+		root   bool // the setup requires root
 		want   []string
 	}{
-		{"as the agent makes it", func(string) error { return nil }, false, nil},
-		{"not there yet", func(base string) error { return os.RemoveAll(base) }, false, nil},
+		{"as created by the agent", func(string) error { return nil }, false, nil},
+		{"not created yet", func(base string) error { return os.RemoveAll(base) }, false, nil},
 		{"subdirectory of another user", func(base string) error {
 			return os.Mkdir(filepath.Join(base, "run", "other"), 0o755)
 		}, false, nil},
@@ -46,7 +46,7 @@ func TestCloseAtRest(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if tt.root && os.Geteuid() != 0 {
-				t.Skip("only root can give files away")
+				t.Skip("chown requires root")
 			}
 			c := closedHost(t)
 			if err := tt.change(filepath.Dir(c.StateDir)); err != nil {
@@ -82,7 +82,7 @@ func TestOwnFilesAreClosed(t *testing.T) {
 	closed, err := c.RestrictPermissions()
 	if text := strings.Join(closed, "\n"); err != nil || len(closed) != len(modes) ||
 		!strings.Contains(text, "file in state_dir "+c.StateDir+"/main.epoch (mode 0644)") {
-		t.Errorf("closed %q, %v", closed, err)
+		t.Errorf("restricted %q, %v", closed, err)
 	}
 	for name := range modes {
 		info, err := os.Stat(filepath.Join(base, name))
@@ -92,7 +92,7 @@ func TestOwnFilesAreClosed(t *testing.T) {
 	}
 }
 
-// closedHost is a host as an agent leaves it, with an instance of each kind that has a password.
+// closedHost returns a host with correct permissions, and an instance of each engine that has a password.
 func closedHost(t *testing.T) Config {
 	t.Helper()
 	base := t.TempDir()

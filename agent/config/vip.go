@@ -13,7 +13,7 @@ import (
 type VIP struct {
 	// Addresses are the same on both hosts, each with or without a prefix length; empty: none.
 	Addresses []string `yaml:"addresses"`
-	// Interface is where they are added; empty: the one whose subnet has the address.
+	// Interface is the network interface to add them to. The default is the one whose subnet contains the address.
 	Interface string `yaml:"interface"`
 }
 

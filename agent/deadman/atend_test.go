@@ -13,12 +13,12 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// endEngine is a database that only counts how it is ended.
+// countingEngine is a database that only records its fences.
 type endEngine struct {
 	engine.Engine
 	role   engine.Role
-	hangs  bool // Observe does not answer
-	fails  int  // so often Fence does
+	hangs  bool // Observe hangs
+	fails  int  // number of Fence calls that fail
 	fenced []time.Time
 }
 
@@ -41,7 +41,7 @@ func (e *endEngine) Fence(context.Context) error {
 
 func (e *endEngine) Close() error { return nil }
 
-// oneInstance is a host with one database, and what its agent remembers.
+// oneInstance returns a host with one database, and its agent's state files.
 func oneInstance(dir string) (config.Config, state.Store) {
 	c := config.Config{Host: "a", StateDir: dir, RunDir: dir, Instances: []config.Instance{{Name: "db", Engine: "demo"}}}
 	return c, state.In(dir, dir)
@@ -66,20 +66,20 @@ func TestAtEnd(t *testing.T) {
 		renew *hold.Renew
 		want  time.Duration // -1: never
 	}{
-		"the right runs out":          {file: &file, mark: mark(3, until), want: until},
-		"it is over already":          {file: &file, mark: mark(3, 1), want: 0},
-		"a sole right has no end":     {file: &file, mark: &hold.Renew{Epoch: 3, Endless: true}, want: -1},
-		"no mark: one longest lease":  {file: &file, want: 3 * time.Second},
-		"a mark of another epoch":     {file: &file, mark: &hold.Renew{Epoch: 2, Endless: true}, want: 3 * time.Second},
-		"the partner is primary":      {file: &other, mark: mark(3, 1), want: -1},
-		"the pair forms":              {file: &forming, want: -1},
-		"in no pair":                  {want: -1},
-		"a copy lets no client write": {file: &file, eng: endEngine{role: engine.RoleMirror}, want: -1},
-		"a new agent renewed the right": {
+		"the lease expires":          {file: &file, mark: mark(3, until), want: until},
+		"already expired":            {file: &file, mark: mark(3, 1), want: 0},
+		"standalone needs no lease":  {file: &file, mark: &hold.Renew{Epoch: 3, Endless: true}, want: -1},
+		"no mark: one longest lease": {file: &file, want: 3 * time.Second},
+		"a mark of another epoch":    {file: &file, mark: &hold.Renew{Epoch: 2, Endless: true}, want: 3 * time.Second},
+		"the partner is primary":     {file: &other, mark: mark(3, 1), want: -1},
+		"the pair forms":             {file: &forming, want: -1},
+		"in no pair":                 {want: -1},
+		"a mirror accepts no writes": {file: &file, eng: endEngine{role: engine.RoleMirror}, want: -1},
+		"a new agent renewed the lease": {
 			file: &file, mark: mark(3, until), agent: true, renew: mark(3, 2*until), want: -1,
 		},
-		"a new agent hangs in its start": {file: &file, mark: mark(3, until), agent: true, want: until},
-		"a later agent died as well":     {file: &file, mark: mark(3, until), renew: mark(3, 2*until), want: 2 * until},
+		"a new agent hangs at startup": {file: &file, mark: mark(3, until), agent: true, want: until},
+		"a later agent died as well":   {file: &file, mark: mark(3, until), renew: mark(3, 2*until), want: 2 * until},
 		"the database does not answer": {
 			file: &file, mark: mark(3, until), eng: endEngine{hangs: true}, want: until + atEndProbeTimeout,
 		},
@@ -143,7 +143,7 @@ func checkEnd(t *testing.T, began time.Time, fenced []time.Time, want time.Durat
 		t.Errorf("fenced %d times, want once after %v", len(fenced), want)
 	case want >= 0:
 		if late := fenced[0].Sub(began) - want; late < 0 || late > 2*atEndPollInterval {
-			t.Errorf("fenced %v after the right's end", late)
+			t.Errorf("fenced %v after the lease expired", late)
 		}
 	}
 }

@@ -20,7 +20,7 @@ import (
 // Options holds the dependencies that tests replace. The zero value is for production.
 type Options struct {
 	Clock   func() hold.Instant
-	Engines map[string]engine.Engine // by instance name, instead of those the configuration names
+	Engines map[string]engine.Engine // by instance name; overrides the configured engines
 	Logger  *slog.Logger
 }
 
@@ -52,13 +52,13 @@ const (
 type watch struct {
 	host     host
 	instance config.Instance
-	engine   engine.Engine // nil: not made yet
+	engine   engine.Engine // nil until opened
 	clock    func() hold.Instant
 	log      *slog.Logger
 	began    hold.Instant
 	probe    time.Duration // health check timeout
 	alive    func() bool   // whether an agent runs
-	first    hold.Mark     // what the dead agent has left
+	first    hold.Mark     // the dead agent's last mark
 	looked   bool
 }
 
@@ -117,7 +117,7 @@ func (w *watch) fenceDatabase(ctx context.Context) error {
 	if err := w.engine.Fence(ctx); err != nil {
 		return err
 	}
-	w.log.WarnContext(ctx, "the right that a dead agent has left behind has run out: service ended")
+	w.log.WarnContext(ctx, "fenced the database: the agent is dead and its write lease has expired")
 	return nil
 }
 

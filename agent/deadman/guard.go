@@ -36,7 +36,7 @@ func Guard(ctx context.Context, c config.Config, o Options) error {
 	h := newHost(c, o)
 	lock, err := safefile.Lock(guardLock(c))
 	if err != nil {
-		h.Logger.InfoContext(ctx, "another guard is there", "reason", err)
+		h.Logger.InfoContext(ctx, "another watchdog process is already running", "reason", err)
 		return nil
 	}
 	defer lock.Close()

@@ -20,19 +20,21 @@ func TestGuard(t *testing.T) {
 	file := hold.File{Pair: "p", Name: "payroll", Epoch: 3, Primary: "a", Mirror: "b", Longest: 3 * time.Second}
 	for name, c := range map[string]struct {
 		eng     endEngine
-		renewed time.Duration // the mark is renewed every 500 ms for so long
+		renewed time.Duration // how long the mark is renewed, every 500 ms
 		endless bool
-		unmark  bool          // the agent takes the mark away then, as it does when it has fenced
+		unmark  bool          // the agent then clears the mark, as it does after fencing
 		lock    time.Duration // how long the agent holds its lock; forever if frozen
 		want    time.Duration // -1: never
 	}{
-		"frozen":                      {renewed: 10 * time.Second, lock: time.Hour, want: 10*time.Second + lease},
-		"killed":                      {renewed: 10 * time.Second, lock: 10 * time.Second, want: 10*time.Second + lease},
-		"killed, and hangs":           {eng: endEngine{hangs: true}, renewed: time.Second, lock: time.Second, want: time.Second + lease + guardProbeTimeout},
-		"killed in a sole right":      {renewed: time.Second, endless: true, lock: time.Second, want: -1},
-		"frozen over a copy":          {eng: endEngine{role: engine.RoleMirror}, renewed: time.Second, lock: time.Hour, want: -1},
-		"fenced by its agent":         {renewed: time.Second, unmark: true, lock: time.Hour, want: -1},
-		"fenced, and its agent ended": {renewed: time.Second, unmark: true, lock: 5 * time.Second, want: 5*time.Second + 3*time.Second},
+		"frozen":                  {renewed: 10 * time.Second, lock: time.Hour, want: 10*time.Second + lease},
+		"killed":                  {renewed: 10 * time.Second, lock: 10 * time.Second, want: 10*time.Second + lease},
+		"killed, and hangs":       {eng: endEngine{hangs: true}, renewed: time.Second, lock: time.Second, want: time.Second + lease + guardProbeTimeout},
+		"killed while standalone": {renewed: time.Second, endless: true, lock: time.Second, want: -1},
+		"frozen on a " +
+			"mirror": {eng: endEngine{role: engine.RoleMirror}, renewed: time.Second, lock: time.Hour, want: -1},
+		"fenced by its agent": {renewed: time.Second, unmark: true, lock: time.Hour, want: -1},
+		"fenced, and its " +
+			"agent exited": {renewed: time.Second, unmark: true, lock: 5 * time.Second, want: 5*time.Second + 3*time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			tt, dir := c, t.TempDir()
@@ -71,7 +73,7 @@ func TestGuard(t *testing.T) {
 				if err := <-done; err != nil {
 					t.Error(err)
 				}
-				checkGuard(t, began, eng.fenced, tt.want) // not before the guard has ended: it goes on fencing
+				checkGuard(t, began, eng.fenced, tt.want) // only after Guard has returned, because it keeps fencing
 				if took := time.Since(began); tt.lock < time.Hour && took > tt.lock+guardIdleTimeout+2*time.Second {
 					t.Errorf("ran without an agent for %v", took-tt.lock)
 				}
@@ -89,7 +91,7 @@ func checkGuard(t *testing.T, began time.Time, fenced []time.Time, want time.Dur
 		t.Errorf("not fenced, want after %v", want)
 	case want >= 0:
 		if late := fenced[0].Sub(began) - want; late < 0 || late > 2*guardPollInterval+guardFenceDelay {
-			t.Errorf("fenced %v after the right's end", late)
+			t.Errorf("fenced %v after the lease expired", late)
 		}
 	}
 }
@@ -114,12 +116,12 @@ func TestOneGuard(t *testing.T) {
 		return there.Load()
 	}
 	if !guarded() {
-		t.Error("the guard is not seen")
+		t.Error("the running watchdog process is not detected")
 	}
 	if err := os.Remove(guardLock(c)); err != nil {
 		t.Fatal(err)
 	}
 	if guarded() {
-		t.Error("a guard is seen that is not there")
+		t.Error("a watchdog process is detected although none runs")
 	}
 }

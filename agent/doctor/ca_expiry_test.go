@@ -11,7 +11,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// The host's certificate ends with its CA, so advice to renew it would be wrong.
+// The host's certificate expires with its CA, so advice to renew it would be wrong.
 func TestDoctorNamesExpiringCA(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		const century = 100 * 365 * 24 * time.Hour

@@ -14,7 +14,7 @@ import (
 // TestCertificate: a problem that blocks the next start is an error, and one that will block a later start is a
 // warning.
 func TestCertificate(t *testing.T) {
-	const valid = 10 * time.Minute // and five minutes before now
+	const valid = 10 * time.Minute // backdated by five minutes
 	chmod := func(mode os.FileMode, file func(identity.Files) string) func(*testing.T, identity.Files) {
 		return func(t *testing.T, f identity.Files) {
 			if err := os.Chmod(file(f), mode); err != nil {
@@ -27,11 +27,12 @@ func TestCertificate(t *testing.T) {
 		change func(*testing.T, identity.Files)
 		want   Result
 	}{
-		"good":                                {after: 6 * time.Minute, want: Good},
-		"should have been renewed":            {after: valid - time.Minute, want: Weak},
-		"expired":                             {after: valid + time.Minute, want: Bad},
-		"a key that others may read":          {change: chmod(0o644, func(f identity.Files) string { return f.Key }), want: Bad},
-		"authorities that others may replace": {change: chmod(0o666, func(f identity.Files) string { return f.CA }), want: Weak},
+		"good":                       {after: 6 * time.Minute, want: Good},
+		"should have been renewed":   {after: valid - time.Minute, want: Weak},
+		"expired":                    {after: valid + time.Minute, want: Bad},
+		"a key that others may read": {change: chmod(0o644, func(f identity.Files) string { return f.Key }), want: Bad},
+		"a CA file that others " +
+			"can replace": {change: chmod(0o666, func(f identity.Files) string { return f.CA }), want: Weak},
 	} {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {

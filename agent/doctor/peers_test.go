@@ -63,14 +63,15 @@ func TestDoctorGreetsOthers(t *testing.T) {
 		want          Result
 		detail, do    string
 	}{
-		{name: "all well", files: good, node: startHealthServer(t, n1, nil, up), want: Good, detail: "accepts this host's certificate"},
+		{name: "healthy",
+			files: good, node: startHealthServer(t, n1, nil, up), want: Good, detail: "accepts this host's certificate"},
 		{
 			name: "no leader", files: good, node: startHealthServer(t, n1, nil, leaderless), want: Weak, detail: "no leader",
 			do: "witnessctl status",
 		},
 		{
 			name: "a certificate of an old CA", files: former, node: startHealthServer(t, n1, nil, up), want: Bad,
-			detail: "does not take this host's certificate", do: "witness-agent enroll",
+			detail: "rejected this host's certificate", do: "witness-agent enroll",
 		},
 		{
 			name: "a node with --insecure", files: good, node: startHealthServer(t, nil, nil, up), want: Bad, detail: "speaks no TLS",

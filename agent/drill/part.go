@@ -16,16 +16,16 @@ type Task int
 // The tasks. A host that receives GoOn for an unknown drill has restarted, and reports that.
 const (
 	None  Task = iota
-	Open       // make the writer's table: this host is the primary
-	Write      // begin to write
+	Open       // create the writer's table: this host is the primary
+	Write      // start writing
 	GoOn       // keep writing
-	Count      // look the rows up, and drop the table
+	Count      // verify the rows and drop the table
 	Fall       // simulate the loss of this host
 )
 
 // Order is the witness's instruction to a host in a drill.
 type Order struct {
-	Drill string // its id
+	Drill string // the drill's ID
 	Task  Task
 	// Silence is the length of the simulated outage; see [Fall].
 	Silence time.Duration
@@ -36,19 +36,19 @@ type State struct {
 	Unable  string // why this host cannot run drills; empty if it can
 	Drill   string // the drill that the other fields describe
 	Writing bool   // rows are acknowledged
-	Counted bool   // the result is there
-	Trouble string // what went wrong, with what to do
+	Counted bool   // the result is available
+	Trouble string // the error and its remedy
 	Result  Result
 }
 
 const (
-	openTimeout  = 2 * time.Minute // databases make a checkpoint first
+	openTimeout  = 2 * time.Minute // databases run a checkpoint first
 	countTimeout = 3 * time.Minute
 )
 
-// Part is one instance's part in drills. It is safe for all goroutines.
+// Part is one instance's part in drills. It is safe for concurrent use.
 type Part struct {
-	engine  engine.Driller // nil: it cannot
+	engine  engine.Driller // nil if the engine does not support drills
 	kind    string
 	log     *slog.Logger
 	changed func() // there is something new to report
@@ -143,7 +143,7 @@ func (p *Part) Run(ctx context.Context) {
 			}
 		case GoOn:
 			if writer == nil {
-				p.setState(State{Drill: want.Drill, Trouble: "the agent was restarted, and the drill's writer ended with it"})
+				p.setState(State{Drill: want.Drill, Trouble: "the agent was restarted, which stopped the drill's writer"})
 			}
 		case Count:
 			if writer != nil {
@@ -170,13 +170,13 @@ func (p *Part) createTable(ctx context.Context, drill string) {
 	defer cancel()
 	s := State{Drill: drill}
 	if err := p.engine.OpenDrill(ctx, drill); err != nil {
-		s.Trouble = "the drill's table could not be made: " + engine.OneLine(err.Error())
+		s.Trouble = "could not create the drill's table: " + engine.OneLine(err.Error())
 	}
 	p.setState(s)
 }
 
 func (p *Part) finishWriter(ctx context.Context, drill string, w *Writer) {
-	ctx, cancel := context.WithTimeoutCause(ctx, countTimeout, errors.New("no host takes writes"))
+	ctx, cancel := context.WithTimeoutCause(ctx, countTimeout, errors.New("no host accepts writes"))
 	defer cancel()
 	result, err := w.Count(ctx)
 	p.reportResult(ctx, State{Drill: drill, Result: result}, err)
@@ -184,7 +184,7 @@ func (p *Part) finishWriter(ctx context.Context, drill string, w *Writer) {
 
 // dropLeftovers drops the table of a writer that was lost in an agent restart.
 func (p *Part) dropLeftovers(ctx context.Context, drill string, hosts map[string]string) {
-	ctx, cancel := context.WithTimeoutCause(ctx, openTimeout, errors.New("no host takes writes"))
+	ctx, cancel := context.WithTimeoutCause(ctx, openTimeout, errors.New("no host accepts writes"))
 	defer cancel()
 	tables := p.openTables(drill, hosts)
 	err := Drop(ctx, tables, 0)

@@ -21,15 +21,15 @@ const (
 	writeTimeout = 10 * time.Second
 )
 
-// Result is what a writer has measured.
+// Result holds a writer's measurements.
 type Result struct {
 	Rows  int // acknowledged
-	Lost  int // of these, not there in the end
-	Twice int // of these, there more than once
-	// Loss is how much time's worth of rows is lost: from the first lost row's acknowledgement to the last one before the
-	// primary changed.
+	Lost  int // acknowledged but missing
+	Twice int // acknowledged and stored more than once
+	// Loss is the time span of the lost rows: from the first lost row's acknowledgement to the last
+	// acknowledgement before the primary changed.
 	Loss time.Duration
-	// Outages are the times from the last row that one host acknowledged to the first that the other did.
+	// Outages are the gaps between one host's last acknowledgement and the other host's first.
 	Outages []time.Duration
 }
 
@@ -52,7 +52,7 @@ type ack struct {
 	at   time.Time
 }
 
-// NewWriter begins to write. It is ended by Count or by Close.
+// NewWriter starts writing. Stop it with Count or Close.
 func NewWriter(ctx context.Context, tables map[string]engine.DrillTable) *Writer {
 	w := &Writer{tables: tables, began: make(chan struct{})}
 	ctx, w.stop = context.WithCancel(ctx)
@@ -106,7 +106,7 @@ func (w *Writer) recordAck(row int64, host string) {
 	w.acks = append(w.acks, ack{row: row, host: host, at: clock.Now()})
 }
 
-// Close ends the writer without a result.
+// Close stops the writer without a result.
 func (w *Writer) Close(ctx context.Context) {
 	w.stop()
 	w.ended.Wait()
@@ -115,8 +115,8 @@ func (w *Writer) Close(ctx context.Context) {
 	}
 }
 
-// Count ends the writer, looks every acknowledged row up on whichever host is primary, and drops the table. It waits
-// for one more row: the present primary may have begun to serve a moment ago, and that ends the last outage.
+// Count stops the writer, verifies every acknowledged row on the current primary, and drops the table. It first
+// waits for one more row, so that an outage which has only just ended is measured.
 func (w *Writer) Count(ctx context.Context) (Result, error) {
 	defer w.Close(ctx)
 	for before := w.countAcks(); w.countAcks() == before; {
@@ -128,7 +128,7 @@ func (w *Writer) Count(ctx context.Context) (Result, error) {
 	w.ended.Wait()
 	rows, err := atPrimary(ctx, w.tables, w.nextRow(), engine.DrillTable.Rows)
 	if err != nil {
-		return Result{}, fmt.Errorf("look the rows up: %w", err)
+		return Result{}, fmt.Errorf("verify the rows: %w", err)
 	}
 	result := computeResult(w.acks, rows)
 	if err := Drop(ctx, w.tables, w.nextRow()); err != nil {
@@ -137,7 +137,7 @@ func (w *Writer) Count(ctx context.Context) (Result, error) {
 	return result, nil
 }
 
-// Drop removes the table from whichever host is primary. The row is one that was not written before.
+// Drop drops the table on the current primary. row must be an unused row number.
 func Drop(ctx context.Context, tables map[string]engine.DrillTable, row int64) error {
 	_, err := atPrimary(ctx, tables, row, func(t engine.DrillTable, ctx context.Context) (struct{}, error) {
 		return struct{}{}, t.Drop(ctx)
@@ -148,7 +148,8 @@ func Drop(ctx context.Context, tables map[string]engine.DrillTable, row int64) e
 	return nil
 }
 
-// atPrimary asks the host that has just acknowledged a row: a mirror would answer too, and may lack the last ones.
+// atPrimary uses the host that has just acknowledged a row. A mirror would respond too, but may lack the latest
+// rows.
 func atPrimary[T any](
 	ctx context.Context, tables map[string]engine.DrillTable, row int64,
 	ask func(engine.DrillTable, context.Context) (T, error),
@@ -173,7 +174,7 @@ func atPrimary[T any](
 func computeResult(acks []ack, rows []int64) Result {
 	slices.Sort(rows)
 	r := Result{Rows: len(acks)}
-	var lost time.Time // when the first lost row was acknowledged, of those before the next change of host
+	var lost time.Time // when the first lost row since the last primary change was acknowledged
 	for i, a := range acks {
 		if i > 0 && a.host != acks[i-1].host {
 			before := acks[i-1].at

@@ -12,7 +12,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// database is a table that one of two hosts lets be written.
+// database is a table that is writable on one of two hosts.
 type database struct {
 	mu      sync.Mutex
 	primary string
@@ -57,7 +57,7 @@ func tablesOf(d *database) map[string]engine.DrillTable {
 	return map[string]engine.DrillTable{"a": table{d, "a"}, "b": table{d, "b"}}
 }
 
-// TestWriter measures an outage to within its pace, and finds each row that is lost or there twice.
+// TestWriter measures an outage to within the write interval, and finds each lost or duplicated row.
 func TestWriter(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		d := &database{primary: "a"}
@@ -97,7 +97,7 @@ func TestCountAtOnce(t *testing.T) {
 	})
 }
 
-// TestCountWithoutPrimary gives up when its time is over.
+// TestCountWithoutPrimary: Count fails at its deadline.
 func TestCountWithoutPrimary(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		d := &database{primary: "a"}

@@ -90,6 +90,7 @@ func (o *problemLog) logOnce(list []decodeProblem) {
 			o.logged = map[decodeProblem]bool{}
 		}
 		o.logged[odd] = true
-		o.log.Warn("message of the witness not understood; nothing is assumed", "pair", odd.pair, "what", odd.what)
+		o.log.Warn("ignoring part of a witness message that this agent does not understand",
+			"pair", odd.pair, "what", odd.what)
 	}
 }

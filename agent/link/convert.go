@@ -283,7 +283,7 @@ func askOf(kind witnessv1.ProcedureKind, step witnessv1.ProcedureStep) (hold.Ord
 			return hold.OrderUnmanage, nil
 		}
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_FAILOVER, witnessv1.ProcedureKind_PROCEDURE_KIND_REINSTATE,
-		witnessv1.ProcedureKind_PROCEDURE_KIND_RESTART: // the answer names the run that is to end
+		witnessv1.ProcedureKind_PROCEDURE_KIND_RESTART: // the answer identifies the database process to stop
 	default:
 		return hold.OrderNone, unknownValue("procedure kind", kind)
 	}

@@ -19,32 +19,32 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// What the other side's schema has and this side does not take in, by message and field, with the reason. The
-// tests below fail for any other field that a conversion forgets.
+// Schema fields that the agent deliberately ignores, by message and field, with the reason. The tests below fail
+// if a conversion omits any other field.
 var notTaken = map[string]string{
 	"witness.v1.Member.engine":          "an agent knows its engine; the partner's must be the same",
-	"witness.v1.Member.place":           "the witness warns of what both may be lost with",
-	"witness.v1.Policy.profile":         "only the lengths bind",
-	"witness.v1.Policy.release_timeout": "bounds a procedure, which the leader counts",
-	"witness.v1.Policy.promote_timeout": "bounds a procedure, which the leader counts",
-	"witness.v1.Policy.rto":             "nothing is decided by a target",
-	"witness.v1.Policy.rpo":             "nothing is decided by a target",
-	"witness.v1.DrillWindow.degree":     "the witness begins drills",
-	"witness.v1.DrillWindow.day":        "the witness begins drills",
-	"witness.v1.DrillWindow.from":       "the witness begins drills",
-	"witness.v1.DrillWindow.to":         "the witness begins drills",
-	"witness.v1.Procedure.id":           "for those who wait for the procedure",
+	"witness.v1.Member.place":           "the witness warns of shared failure domains",
+	"witness.v1.Policy.profile":         "only the durations matter",
+	"witness.v1.Policy.release_timeout": "an operation's timeout, which the leader enforces",
+	"witness.v1.Policy.promote_timeout": "an operation's timeout, which the leader enforces",
+	"witness.v1.Policy.rto":             "targets affect no decision",
+	"witness.v1.Policy.rpo":             "targets affect no decision",
+	"witness.v1.DrillWindow.degree":     "the witness starts drills",
+	"witness.v1.DrillWindow.day":        "the witness starts drills",
+	"witness.v1.DrillWindow.from":       "the witness starts drills",
+	"witness.v1.DrillWindow.to":         "the witness starts drills",
+	"witness.v1.Procedure.id":           "for clients that wait for the operation",
 	"witness.v1.Procedure.target":       "the epoch that follows names it",
-	"witness.v1.Procedure.timeout":      "the leader counts it",
-	"witness.v1.Procedure.accept_loss":  "the witness weighs it",
-	"witness.v1.Procedure.host_off":     "the witness weighs it",
-	"witness.v1.Procedure.by":           "for people",
-	"witness.v1.Procedure.reason":       "for people",
-	"witness.v1.Procedure.started":      "for people",
-	"witness.v1.Shared.trial":           "the witness goes back by itself",
+	"witness.v1.Procedure.timeout":      "the leader tracks it",
+	"witness.v1.Procedure.accept_loss":  "the witness evaluates it",
+	"witness.v1.Procedure.host_off":     "the witness evaluates it",
+	"witness.v1.Procedure.by":           "display only",
+	"witness.v1.Procedure.reason":       "display only",
+	"witness.v1.Procedure.started":      "display only",
+	"witness.v1.Shared.trial":           "the witness fails back by itself",
 }
 
-// fill puts something other than zero into every field of a value.
+// fillFields sets every field of a value to a non-zero value.
 func fill(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Struct:
@@ -67,7 +67,7 @@ func fill(v reflect.Value) {
 	}
 }
 
-// empty names the fields of a message, and of those in it, that are not set.
+// unsetFields lists the unset fields of a message, recursively.
 func empty(m protoreflect.Message) []string {
 	var names []string
 	fields := m.Descriptor().Fields()
@@ -99,27 +99,28 @@ func TestHeartbeatIsWhole(t *testing.T) {
 	}
 }
 
-// TestSaysAreWhole: nor of what partners tell each other, either way.
+// TestSaysAreWhole: no field of a partner message is omitted, in either direction.
 func TestSaysAreWhole(t *testing.T) {
 	var says hold.PartnerMessage
 	fill(reflect.ValueOf(&says).Elem())
 	m := wire.EncodePartnerPairs([]hold.PartnerMessage{says})[0]
-	if forgotten := empty(m.ProtoReflect()); fmt.Sprint(forgotten) != "[witness.v1.Warning.host]" { // it is the witness's
+	// only sent to the witness.
+	if forgotten := empty(m.ProtoReflect()); fmt.Sprint(forgotten) != "[witness.v1.Warning.host]" {
 		t.Errorf("not converted: %v", forgotten)
 	}
 	if got := wire.EncodePartnerPairs(wire.DecodePartnerPairs([]*witnessv1.PartnerSays{m}))[0]; !proto.Equal(got, m) {
-		t.Errorf("there and back: got %v, want %v", got, m)
+		t.Errorf("round trip: got %v, want %v", got, m)
 	}
 }
 
-// onlyHere are the fields of a report that mean something on its own host only.
+// onlyHere lists the report fields that only matter locally.
 func onlyHere(field string) bool {
 	return field == "Engine.Began" || field == "Engine.Empty" || field == "Engine.Stalled" || field == "Engine.Writable" ||
 		field == "Engine.RefusesClients" || // which is in Serving
 		field == "Calm" || field == "Engine.Refused" // which is in the warning, too
 }
 
-// leaves calls visit with each field of a struct, and of those in it, that is not a struct itself.
+// visitLeaves calls visit with each non-struct field of a struct, recursively.
 func leaves(v reflect.Value, path string, visit func(field string, v reflect.Value)) {
 	for f, inner := range v.Fields() {
 		name := strings.TrimPrefix(path+"."+f.Name, ".")
@@ -134,20 +135,20 @@ func leaves(v reflect.Value, path string, visit func(field string, v reflect.Val
 	}
 }
 
-// TestNoFieldOfAReportIsForgotten: nor may what hold begins to report stay here unnoticed.
+// TestNoFieldOfAReportIsForgotten: a field that is added to hold's report must be converted.
 func TestNoFieldOfAReportIsForgotten(t *testing.T) {
 	var p PairReport
 	nothing := pairReport(p)
 	leaves(reflect.ValueOf(&p).Elem(), "", func(field string, v reflect.Value) {
 		fill(v)
 		if told := !proto.Equal(pairReport(p), nothing); told == onlyHere(field) {
-			t.Errorf("%s told: %t", field, told)
+			t.Errorf("%s sent: %t", field, told)
 		}
 		v.SetZero()
 	})
 }
 
-// TestNoFieldOfSaysIsForgotten is the same for what partners tell each other, there and back.
+// TestNoFieldOfSaysIsForgotten does the same for a round trip of a partner message.
 func TestNoFieldOfSaysIsForgotten(t *testing.T) {
 	var says hold.PartnerMessage
 	fill(reflect.ValueOf(&says).Elem())
@@ -175,7 +176,7 @@ func TestNoFieldOfTheRecordIsForgotten(t *testing.T) {
 	})
 }
 
-// goodAnswer is an answer about a pair in which everything is set and in order.
+// goodAnswer returns a valid answer for a pair, with every field set.
 func goodAnswer() *witnessv1.PairAnswer {
 	return &witnessv1.PairAnswer{
 		Pair: "p-1", Name: "sales", Instance: "main", Stage: witnessv1.Stage_STAGE_READY,
@@ -203,8 +204,8 @@ func goodAnswer() *witnessv1.PairAnswer {
 	}
 }
 
-// TestPairAnswerIsTakenInWhole changes one field of an answer after the other: each must make a difference,
-// but for those that are left out for a reason.
+// TestPairAnswerIsTakenInWhole changes each field of an answer in turn. Each must affect the result, unless it is
+// deliberately ignored.
 func TestPairAnswerIsTakenInWhole(t *testing.T) {
 	want, err := pairAnswer(goodAnswer(), 7)
 	if err != nil || want.Mute {
@@ -339,7 +340,7 @@ func TestReportKeepsItsValues(t *testing.T) {
 	})
 }
 
-// TestEndlessRight: "no end" must not become "no right" on the way.
+// TestEndlessRight: "no expiry" must not be converted to "no lease".
 func TestEndlessRight(t *testing.T) {
 	m := pairReport(PairReport{Report: hold.Report{Serving: true, ServesFor: -1}})
 	if got := m.GetServesFor().AsDuration(); got >= 0 {
@@ -347,7 +348,7 @@ func TestEndlessRight(t *testing.T) {
 	}
 }
 
-// TestAsks is the whole table of what procedures ask; what is not in it asks nothing.
+// TestAsks lists every request that an operation makes of the hosts. Unlisted steps request nothing.
 func TestAsks(t *testing.T) {
 	want := map[string]hold.Order{
 		"SWITCHOVER RELEASE": hold.OrderHandOver,
@@ -382,7 +383,7 @@ func TestMute(t *testing.T) {
 		change func(m *witnessv1.PairAnswer)
 		want   string // of the error; "" for none
 	}{
-		{"the witness says so", func(m *witnessv1.PairAnswer) { m.Mute = true }, ""},
+		{"flag set by the witness", func(m *witnessv1.PairAnswer) { m.Mute = true }, ""},
 		{"mute, and the rest is nonsense", func(m *witnessv1.PairAnswer) { m.Mute, m.Stage = true, 50 }, ""},
 		{"restored", func(m *witnessv1.PairAnswer) { m.Stage = witnessv1.Stage_STAGE_RESTORED }, ""},
 		{"removed", func(m *witnessv1.PairAnswer) { m.Stage = witnessv1.Stage_STAGE_REMOVED }, ""},
@@ -409,19 +410,19 @@ func TestMute(t *testing.T) {
 			func(m *witnessv1.PairAnswer) { m.Lease = durationpb.New(6 * time.Second) }, "lease of 6s, the longest is 5s",
 		},
 		{
-			"a lease that ended before it began",
+			"a negative lease",
 			func(m *witnessv1.PairAnswer) { m.Lease = durationpb.New(-1) }, "lease is -1ns",
 		},
 		{
-			"a lease longer than time",
+			"an overflowing lease",
 			func(m *witnessv1.PairAnswer) { m.Lease = &durationpb.Duration{Seconds: 1 << 62} }, "lease is 2562047h",
 		},
 		{
-			"a primary of many letters",
+			"an oversized primary name",
 			func(m *witnessv1.PairAnswer) { m.Primary = strings.Repeat("x", wire.MaxName+1) }, "the primary is 129 bytes",
 		},
 		{
-			"an address of many letters",
+			"an oversized address",
 			func(m *witnessv1.PairAnswer) { m.Partner.LinkAddress = strings.Repeat("x", wire.MaxAddress+1) }, "address",
 		},
 	}
@@ -445,7 +446,7 @@ func TestMute(t *testing.T) {
 	}
 }
 
-// TestAnswerWithoutNames: what cannot be called by a name is left out, and the rest of the answer stands.
+// TestAnswerWithoutNames: entries without a valid name are dropped, and the rest of the answer is kept.
 func TestAnswerWithoutNames(t *testing.T) {
 	long := goodAnswer()
 	long.Pair = strings.Repeat("x", wire.MaxName+1)
@@ -458,7 +459,7 @@ func TestAnswerWithoutNames(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 	if len(odd) != 4 {
-		t.Errorf("told %v, want four things", odd)
+		t.Errorf("got %v, want four problems", odd)
 	}
 }
 
@@ -488,7 +489,7 @@ func TestTotal(t *testing.T) {
 	})
 }
 
-// random sets some fields of a message to anything.
+// randomizeFields sets some fields of a message to random values.
 func random(t *rapid.T, m protoreflect.Message, depth int) {
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {
@@ -531,7 +532,7 @@ func scalar(t *rapid.T, f protoreflect.FieldDescriptor) protoreflect.Value {
 	}
 }
 
-// TestText: a database's words are in whatever encoding it likes, and as many as it likes.
+// TestText: a database's messages may have any encoding and length.
 func TestText(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := string(rapid.SliceOfN(rapid.Byte(), 0, 3*wire.MaxText).Draw(t, "bytes"))
@@ -541,14 +542,14 @@ func TestText(t *testing.T) {
 		}
 	})
 	if got, want := wire.LimitText("x"+strings.Repeat("é", wire.MaxText)), "x"+strings.Repeat("é", wire.MaxText/2-1); got != want {
-		t.Errorf("cut to %d bytes, want %d whole letters", len(got), wire.MaxText/2)
+		t.Errorf("truncated to %d bytes, want %d whole characters", len(got), wire.MaxText/2)
 	}
 	latin := "connexion refus\xe9e"
 	m := heartbeatRequest(Heartbeat{Pairs: []PairReport{{Report: hold.Report{
 		Complaint: latin, Engine: hold.Observation{SystemID: latin, Shown: hold.Shown{NotPromotable: latin}},
 	}}}})
 	if _, err := proto.Marshal(m); err != nil {
-		t.Errorf("a heartbeat with words in Latin-1 cannot be sent: %v", err)
+		t.Errorf("a heartbeat with Latin-1 text cannot be sent: %v", err)
 	}
 }
 

@@ -18,12 +18,13 @@ import (
 const (
 	// dialInterval is the time between dials of different nodes.
 	dialInterval = 500 * time.Millisecond
-	// handshakeWait takes its place when a node has accepted the connection and is silent, because other agents may be
-	// ahead of this one. It doubles with each such node.
+	// handshakeWait replaces dialInterval when a node has accepted the connection but not responded, because other
+	// agents may be queued ahead of this one. It doubles with each such node.
 	handshakeWait = 4 * time.Second
-	// redialDelay is within which time one of the two sessions is replaced, beside the spread.
+	// redialDelay is the maximum delay before a lost session is replaced, excluding the spread.
 	redialDelay = 3 * time.Second
-	// spreadIntervals is over how many report intervals dials are spread: about 100 handshakes a second in all.
+	// spreadIntervals is the number of report intervals over which dials are spread, for about 100 handshakes per
+	// second across the fleet.
 	spreadIntervals = 6
 	// probeDelay is how long after its start an agent may try the remaining nodes, so that a certificate which one of
 	// them refuses is reported before that node is needed. Probes are spread over probeIntervals report intervals.
@@ -66,7 +67,7 @@ func (w *Witness) dialIfNeededLocked() {
 	}
 }
 
-// deferDialLocked begins the wait before the next dial, unless one is under way.
+// deferDialLocked starts the delay before the next dial, unless it is already running.
 func (w *Witness) deferDialLocked(delay time.Duration) {
 	if clock.Now().Before(w.noDialUntil) {
 		return

@@ -11,7 +11,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// lead has every node say who leads.
+// announceLeader makes every node announce the leader.
 func (w *world) lead(name string) {
 	for _, n := range w.nodes {
 		n.set(func() { n.leader = name })
@@ -28,27 +28,27 @@ func (w *world) sessions() (all int) {
 	return all
 }
 
-// TestSessionsWithTheLeaderAndOneMore: the third one rests, and is called when one of the two is lost.
+// TestSessionsWithTheLeaderAndOneMore: the third session is paused, and is dialed when one of the two is lost.
 func TestSessionsWithTheLeaderAndOneMore(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		defer w.close()
 		w.lead("n2")
 		expect(t, "sessions", w.sessions(), 2)
-		expect(t, "by the leader", w.preferred(t, 1), "n2")
+		expect(t, "via the leader", w.preferred(t, 1), "n2")
 		w.lead("n3")
-		time.Sleep(16 * time.Second) // it may have rested
+		time.Sleep(16 * time.Second) // it may have been paused
 		expect(t, "sessions", w.sessions(), 2)
-		expect(t, "by the new leader", w.preferred(t, 2), "n3")
+		expect(t, "via the new leader", w.preferred(t, 2), "n3")
 		w.beat(3, true)
-		expect(t, "by both when answers are late", len(w.who(3)), len("n1 n3"))
+		expect(t, "via both when answers are late", len(w.who(3)), len("n1 n3"))
 
 		w.nodes["n3"].stop()
 		synctest.Wait()
 		expect(t, "sessions after the leader's death", w.sessions(), 1)
 		w.beat(4, false)
 		if w.who(4) == "" {
-			t.Error("no heartbeat goes by the reserve")
+			t.Error("no heartbeat is sent via the reserve")
 		}
 		time.Sleep(4 * time.Second)
 		expect(t, "sessions a moment later", w.sessions(), 2)
@@ -56,7 +56,7 @@ func TestSessionsWithTheLeaderAndOneMore(t *testing.T) {
 	})
 }
 
-// TestLeaderIsOvertaken: the reserve answers a heartbeat that went by both a little sooner. The leader stays preferred.
+// TestLeaderIsOvertaken: the leader stays preferred when the reserve answers the same heartbeat slightly sooner.
 func TestLeaderIsOvertaken(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -74,8 +74,8 @@ func TestLeaderIsOvertaken(t *testing.T) {
 	})
 }
 
-// TestOneCallAfterTheOther: an agent that starts needs one handshake for its first lease, and two in all. One that is not
-// answered for a moment calls others too, and lets go of them when it has what it needs.
+// TestOneCallAfterTheOther: a starting agent needs one handshake for its first lease, and two in total. If a node
+// is slow, the agent dials others too, and closes the extra sessions later.
 func TestOneCallAfterTheOther(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		n := newNetwork()
@@ -102,7 +102,7 @@ func TestOneCallAfterTheOther(t *testing.T) {
 			expect(t, "calls", dials()-before, 2)
 			expect(t, "sessions with the leader", nodes[1].sessions(), 1)
 			time.Sleep(time.Minute)
-			expect(t, "calls when each node was looked at", dials()-before, 3)
+			expect(t, "dials after each node was probed", dials()-before, 3)
 			a.end()
 			synctest.Wait()
 		}
@@ -114,16 +114,16 @@ func TestOneCallAfterTheOther(t *testing.T) {
 		a := newAgent(t, n, endpoints...)
 		defer a.end()
 		synctest.Wait()
-		expect(t, "calls at first", dials()-before, 1)
+		expect(t, "initial dials", dials()-before, 1)
 		a.beat(1, true)
 		a.beat(2, true)
 		time.Sleep(500 * time.Millisecond)
 		synctest.Wait()
-		expect(t, "calls a moment later", dials()-before, 2)
+		expect(t, "dials a moment later", dials()-before, 2)
 	})
 }
 
-// TestProbesAreSpread: agents of a large fleet take their time to call the node that they do not need.
+// TestProbesAreSpread: in a large fleet, probes of the unused node are spread over time.
 func TestProbesAreSpread(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		n := newNetwork()
@@ -158,17 +158,17 @@ func TestProbesAreSpread(t *testing.T) {
 			time.Sleep(time.Minute)
 			early += dials() - before - needed
 			time.Sleep(101 * time.Minute)
-			expect(t, "calls when each node was looked at", dials()-before, 3)
+			expect(t, "dials after each node was probed", dials()-before, 3)
 			a.end()
 			synctest.Wait()
 		}
 		if early > agents/5 {
-			t.Errorf("%d of %d agents called the third node in the first minute", early, agents)
+			t.Errorf("%d of %d agents dialed the third node in the first minute", early, agents)
 		}
 	})
 }
 
-// TestBothSessionsFallSilent: the third node is called as soon as neither of the two answers.
+// TestBothSessionsFallSilent: the third node is dialed as soon as neither of the two answers.
 func TestBothSessionsFallSilent(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -188,11 +188,11 @@ func TestBothSessionsFallSilent(t *testing.T) {
 		w.beat(4, true)
 		time.Sleep(510 * time.Millisecond)
 		w.beat(5, true)
-		expect(t, "by the one that rested", w.who(5), rests)
+		expect(t, "via the resumed session", w.who(5), rests)
 	})
 }
 
-// TestLateAnswers: a witness that answers late has enough to do, and gets no further connections.
+// TestLateAnswers: a witness that answers late is busy, so the agent opens no more connections.
 func TestLateAnswers(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t)

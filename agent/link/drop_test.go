@@ -7,8 +7,8 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// TestAnswerOfADroppedSession: the answer is on its way to the agent when its session is dropped for another
-// to the same node. The session must not become the preferred one: nothing that is put there is ever sent.
+// TestAnswerOfADroppedSession: an answer is in flight when its session is dropped as a duplicate. That session
+// must not become preferred, because it would never send another heartbeat.
 func TestAnswerOfADroppedSession(t *testing.T) {
 	w := NewWitness(WitnessOptions{})
 	other := wire.NewOutbox[*witnessv1.SessionRequest]()

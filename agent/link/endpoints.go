@@ -16,8 +16,8 @@ import (
 // forgotten when it has long been unreachable and no reachable node lists it, which means that its node was
 // removed.
 
-// forgetAfter is how many tries in a row a learned endpoint gets; with the longest delay between them that is
-// about a minute, more than a node takes to come back.
+// forgetAfter is the number of consecutive attempts on a learned endpoint. At maximum backoff they take about a
+// minute, which is longer than a node's restart.
 const forgetAfter = 30
 
 // addSessionLocked starts a paused session.
@@ -81,13 +81,13 @@ func (w *Witness) handleWelcome(s *session, m *witnessv1.Welcome) {
 	w.welcomes.Put(struct{}{})
 }
 
-// applyWelcomeLocked records which nodes a Welcome names, and who leads.
+// applyWelcomeLocked records the nodes and the leader from a Welcome.
 func (w *Witness) applyWelcomeLocked(s *session, m *witnessv1.Welcome) {
 	s.nodes = usableNodes(m)
 	s.outside = m.GetLeader() == "" &&
 		!slices.ContainsFunc(s.nodes, func(n *witnessv1.WitnessNode) bool { return n.GetId() == s.node })
 	if m.GetLeader() == "" && s.node == w.leader {
-		w.leader = "" // it may have come back with an empty disk, and its list must not pass for the leader's
+		w.leader = "" // it may have restarted with an empty disk, so its list must not be mistaken for the leader's
 	}
 	w.setLeaderLocked(m.GetLeader())
 }
@@ -150,7 +150,7 @@ func (w *Witness) reconcileSessions(ctx context.Context) {
 	w.closeExtraSessionsLocked()
 }
 
-// dedupSessionsLocked returns the session that reaches each node, and drops learned ones that reach the same.
+// dedupSessionsLocked returns one session per node, and drops learned sessions that duplicate it.
 func (w *Witness) dedupSessionsLocked() map[string]*session {
 	reached := map[string]*session{}
 	for _, s := range w.sessions {
@@ -175,8 +175,8 @@ func (w *Witness) dropSessionLocked(s *session) {
 	s.stop(errElsewhere)
 }
 
-// forgetEndpoint gives a learned endpoint up if the leader answers and no node that answers names it. Without the
-// leader, the only list may be that of a removed or emptied node.
+// forgetEndpoint drops a learned endpoint if the leader is reachable and no reachable node lists it. Without the
+// leader, the only list may come from a removed or wiped node.
 func (w *Witness) forgetEndpoint(s *session) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -20,7 +20,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// office is a node that is asked for certificates.
+// fakeSigner is a node that serves certificate requests.
 type office struct {
 	witnessv1.UnimplementedEnrollServiceServer
 	refusal error
@@ -45,7 +45,7 @@ func refused(code codes.Code, reason string) error {
 	return s.Err()
 }
 
-// TestNextNodeIsAsked: a node that can do nothing now does not speak for the witness.
+// TestNextNodeIsAsked: an error from a temporarily unavailable node is not definitive.
 func TestNextNodeIsAsked(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
@@ -56,7 +56,7 @@ func TestNextNodeIsAsked(t *testing.T) {
 		{"being stopped", refused(codes.Unavailable, "STOPPING"), ""},
 		{"of an older release", status.Error(codes.Unimplemented, "unknown service"), ""},
 		{"refused", refused(codes.FailedPrecondition, "TOKEN_UNKNOWN"), "n1:7401: because (TOKEN_UNKNOWN)"},
-		{"signs nothing", refused(codes.FailedPrecondition, "NO_AUTHORITY"), "n1:7401: because (NO_AUTHORITY)"},
+		{"no CA", refused(codes.FailedPrecondition, "NO_AUTHORITY"), "n1:7401: because (NO_AUTHORITY)"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
@@ -88,7 +88,7 @@ func TestNextNodeIsAsked(t *testing.T) {
 						t.Errorf("got %v, want %q", err, tt.want)
 					}
 				}
-				expect(t, "signs nothing", errors.Is(renewed, link.NoAuthority), strings.Contains(tt.want, "AUTHORITY"))
+				expect(t, "no CA", errors.Is(renewed, link.NoAuthority), strings.Contains(tt.want, "AUTHORITY"))
 				expect(t, "the second was asked", len(second.asked.all()), 0)
 			})
 		})

@@ -14,8 +14,8 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// FuzzAnswer reads any message as the witness's answer. Of a pair that it does not understand wholly nothing is
-// believed, and nothing gets through that could make an instant overflow or a primary serve without an end.
+// FuzzAnswer decodes an arbitrary answer. A pair that is not fully understood is ignored, and no accepted value
+// can overflow an instant or let a primary accept writes forever.
 func FuzzAnswer(f *testing.F) {
 	policy := &witnessv1.Policy{Heartbeat: durationpb.New(time.Second), Lease: durationpb.New(3 * time.Second),
 		Guard: durationpb.New(time.Second), MirrorTimeout: durationpb.New(time.Second)}
@@ -42,7 +42,7 @@ func FuzzAnswer(f *testing.F) {
 		}
 		a, odd := decodeAnswer(m)
 		if len(a.Pairs) > len(m.GetPairs()) || len(a.Pairs)+len(a.Removed)+len(odd) < len(m.GetPairs()) {
-			t.Fatalf("%d pairs became %d, with %d oddities", len(m.GetPairs()), len(a.Pairs), len(odd))
+			t.Fatalf("%d pairs became %d, with %d problems", len(m.GetPairs()), len(a.Pairs), len(odd))
 		}
 		for _, p := range a.Pairs {
 			s := p.Says
@@ -58,14 +58,14 @@ func FuzzAnswer(f *testing.F) {
 			if s.Lease < 0 || s.Lease > s.Longest || s.Longest > wire.MaxLength || s.Timing.Guard <= 0 ||
 				s.Timing.Lease <= s.Timing.Guard || s.Right == hold.RightUnknown || s.Forming != (s.Epoch == 0) ||
 				s.Epoch > 0 && s.Primary == "" {
-				t.Fatalf("believed %+v", s)
+				t.Fatalf("accepted %+v", s)
 			}
 		}
 	})
 }
 
-// FuzzWelcome reads any message as a witness's Welcome. The agent learns no more nodes of it than a witness can have, and
-// none that it could not call.
+// FuzzWelcome decodes an arbitrary Welcome. The agent learns no more nodes than a witness can have, and only
+// valid addresses.
 func FuzzWelcome(f *testing.F) {
 	node := func(id, address string) *witnessv1.WitnessNode {
 		return &witnessv1.WitnessNode{Id: id, ApiAddress: address}

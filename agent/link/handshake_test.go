@@ -21,17 +21,18 @@ func TestWhoDoesNotTakeWhom(t *testing.T) {
 	host := func(name string) identity.Identity { return identity.Identity{Kind: identity.Host, Name: name} }
 	for _, tt := range []struct {
 		name           string
-		caller, called func(t *testing.T, house identitytest.House) *identity.Keeper // nil: as they should be
+		caller, called func(t *testing.T, house identitytest.House) *identity.Keeper // nil: valid defaults
 		reason, want   string
 	}{
 		{
-			name: "the caller's has expired",
+			name: "the client's certificate has expired",
 			caller: func(t *testing.T, house identitytest.House) *identity.Keeper {
 				k := identitytest.Open(t, house.Files(host("db1"), time.Minute), identity.Host)
 				time.Sleep(2 * time.Minute)
 				return k
 			},
-			reason: link.ReasonTLS, want: "it does not take this host's certificate (tls: bad certificate): has that expired",
+			reason: link.ReasonTLS, want: "rejected this host's certificate (tls: bad certificate): check whether it has " +
+				"expired",
 		},
 		{
 			name: "the client's CA is not trusted",
@@ -40,7 +41,7 @@ func TestWhoDoesNotTakeWhom(t *testing.T) {
 				identitytest.Trust(f, house)
 				return identitytest.Open(t, f, identity.Host)
 			},
-			reason: link.ReasonTLS, want: "it does not take this host's certificate",
+			reason: link.ReasonTLS, want: "the peer rejected this host's certificate",
 		},
 		{
 			name: "the server's CA is not trusted",
@@ -50,7 +51,7 @@ func TestWhoDoesNotTakeWhom(t *testing.T) {
 			reason: link.ReasonTLS, want: "certificate signed by unknown authority",
 		},
 		{
-			name: "another host is there",
+			name: "wrong host",
 			called: func(_ *testing.T, house identitytest.House) *identity.Keeper {
 				return house.Keeper(identity.Host, "db3")
 			},
@@ -86,14 +87,14 @@ func TestWhoDoesNotTakeWhom(t *testing.T) {
 				}
 				states := a.states.all()
 				if len(states) != 1 || states[0].Reason != tt.reason || !strings.Contains(states[0].Detail, tt.want) {
-					t.Errorf("told %+v, want once %s with %q", states, tt.reason, tt.want)
+					t.Errorf("reported %+v, want %s once with %q", states, tt.reason, tt.want)
 				}
 			})
 		})
 	}
 }
 
-// TestRefusedOverTCP: on real sockets the refusal races with what is being sent to a connection that is closed already.
+// TestRefusedOverTCP: on real sockets, the rejection races with writes to the closed connection.
 func TestRefusedOverTCP(t *testing.T) {
 	house := identitytest.New(t, "house")
 	f := identitytest.New(t, "house").Files(identity.Identity{Kind: identity.Host, Name: "db1"}, time.Hour)
@@ -103,7 +104,7 @@ func TestRefusedOverTCP(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// As a node, which is what a renewal asks for.
+	// Expect a node, as a renewal does.
 	b := partner.NewPartners(partner.Options{Host: "db2", Identity: house.Keeper(identity.Node, "n1")})
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
@@ -112,13 +113,13 @@ func TestRefusedOverTCP(t *testing.T) {
 	running.Go(func() { _ = b.Serve(ctx, listener) })
 	for range 30 {
 		_, err := link.Renew(ctx, []string{listener.Addr().String()}, nil, who, nil)
-		if !errors.Is(err, link.Refused(link.ReasonTLS)) || !strings.Contains(err.Error(), "it does not take") {
+		if !errors.Is(err, link.Refused(link.ReasonTLS)) || !strings.Contains(err.Error(), "the peer rejected") {
 			t.Fatal(err)
 		}
 	}
 }
 
-// TestNetworkFailsInAHandshake: that is no matter of certificates.
+// TestNetworkFailsInAHandshake: a network failure is not reported as a certificate error.
 func TestNetworkFailsInAHandshake(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		n, house := newNetwork(), identitytest.New(t, "house")
@@ -131,7 +132,7 @@ func TestNetworkFailsInAHandshake(t *testing.T) {
 				if err != nil {
 					return
 				}
-				if i%2 == 0 { // the others are left without a word
+				if i%2 == 0 { // the others get no response
 					_ = c.Close()
 				}
 			}
@@ -140,7 +141,7 @@ func TestNetworkFailsInAHandshake(t *testing.T) {
 		time.Sleep(time.Minute)
 		for _, s := range a.states.all() {
 			if s.Reason != link.ReasonNotReached {
-				t.Errorf("told %+v", s)
+				t.Errorf("reported %+v", s)
 			}
 		}
 		_ = l.Close()

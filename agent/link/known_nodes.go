@@ -33,7 +33,7 @@ type KnownNodes struct {
 	Configured []string `json:"configured"` // the endpoints of the configuration at that time, sorted
 }
 
-// KnownNodesFile is where an agent with this state directory saves them.
+// KnownNodesFile returns the path of the learned nodes' file in a state directory.
 func KnownNodesFile(stateDir string) string { return filepath.Join(stateDir, "witness-nodes.json") }
 
 // LoadKnownNodes reads the file. A missing file means none.
@@ -62,7 +62,7 @@ func (w *Witness) keepKnownNodes(ctx context.Context) {
 	path, log := w.options.NodesFile, w.options.Logger
 	saved, err := LoadKnownNodes(path)
 	if err != nil {
-		log.WarnContext(ctx, "saved witness nodes not read; using the configured endpoints", "error", err)
+		log.WarnContext(ctx, "could not read the saved witness nodes; using the configured endpoints", "error", err)
 	}
 	configured := slices.Sorted(slices.Values(w.options.Endpoints))
 	var fallback, retry <-chan time.Time
@@ -91,10 +91,10 @@ func (w *Witness) keepKnownNodes(ctx context.Context) {
 			continue
 		}
 		next := KnownNodes{Learned: learned, Configured: configured}
-		raw, _ := json.Marshal(next) // strings always can be
+		raw, _ := json.Marshal(next) // encoding strings cannot fail
 		if err := safefile.Replace(path, append(raw, '\n'), true); err != nil {
 			if !failed {
-				log.WarnContext(ctx, "witness nodes not saved; retrying", "error", err)
+				log.WarnContext(ctx, "could not save the witness nodes; retrying", "error", err)
 			}
 			retry, failed = time.After(saveRetryInterval), true
 			continue
@@ -103,7 +103,7 @@ func (w *Witness) keepKnownNodes(ctx context.Context) {
 	}
 }
 
-// addEndpoints begins a session for each new address, as if a node had named it.
+// addEndpoints starts a session for each new address, as if a node had listed it.
 func (w *Witness) addEndpoints(ctx context.Context, addresses []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// replaced is a witness whose node old has been joined by its successor, and the file of an agent that has seen that.
+// replaced is a witness in which node old has gained a successor, and the file of an agent that has learned of it.
 type replaced struct {
 	t         *testing.T
 	net       *network
@@ -104,7 +104,7 @@ func TestChangedEndpointsGoBeforeLearnedNodes(t *testing.T) {
 		r := newReplaced(t)
 		r.boot(r.old.address, lasting(5*time.Second))
 		if got := r.boot("mistyped.example:7401", lasting(15*time.Second)); !slices.Contains(got, "next") {
-			t.Errorf("with an endpoint that leads nowhere: reached %v", got)
+			t.Errorf("with an unreachable endpoint: reached %v", got)
 		}
 		other := newNode(r.net, "other")
 		defer other.stop()

@@ -14,7 +14,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// newLargeFleet is a world of 10,000 hosts, of which the agent is one; n2 leads.
+// newLargeFleet returns a world in which the agent is one of 10,000 hosts, and n2 is the leader.
 func newLargeFleet(t *testing.T) *world {
 	t.Helper()
 	w := &world{net: newNetwork(), nodes: map[string]*node{}}
@@ -32,7 +32,7 @@ func newLargeFleet(t *testing.T) *world {
 	return w
 }
 
-// beats has the agent send heartbeats for a while, and returns the next one's number.
+// sendHeartbeats sends heartbeats for a while, and returns the next sequence number.
 func (w *world) beats(next uint64, while time.Duration) uint64 {
 	for ; while > 0; while -= 5 * time.Second {
 		w.beat(next, false)
@@ -42,7 +42,8 @@ func (w *world) beats(next uint64, while time.Duration) uint64 {
 	return next
 }
 
-// TestReserveIsDeferred: an agent has one session at first, and another one when all others have theirs.
+// TestReserveIsDeferred: an agent opens its reserve session only after all agents have had time to open their
+// first.
 func TestReserveIsDeferred(t *testing.T) {
 	for _, dead := range []string{"", "n1"} {
 		virtualtime.Test(t, func(t *testing.T) {
@@ -70,8 +71,8 @@ func (w *world) calls() (all int) {
 	return all
 }
 
-// TestRedialIsDeferred: the reserve will do while the next leader has most to do, and the node that comes back is
-// not called by all at once.
+// TestRedialIsDeferred: agents use their reserve while the new leader is busiest, and do not all dial a returning
+// node at once.
 func TestRedialIsDeferred(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newLargeFleet(t)
@@ -82,7 +83,7 @@ func TestRedialIsDeferred(t *testing.T) {
 		w.nodes["n2"].start()
 		w.lead("n3")
 		next = w.beats(next, 20*time.Second)
-		expect(t, "calls in 20 s", w.calls()-before, 0)
+		expect(t, "dials in 20 s", w.calls()-before, 0)
 		expect(t, "nodes that got the last heartbeat", len(strings.Fields(w.who(next-1))), 1)
 		w.beats(next, 2*time.Minute)
 		expect(t, "sessions", w.sessions(), 2)
@@ -90,7 +91,7 @@ func TestRedialIsDeferred(t *testing.T) {
 	})
 }
 
-// TestDialWhenUnanswered: hosts whose clients wait call a further node before those do that have their partners.
+// TestDialWhenUnanswered: hosts with waiting clients dial another node sooner than hosts with a partner lease.
 func TestDialWhenUnanswered(t *testing.T) {
 	for name, test := range map[string]struct {
 		report   hold.Report
@@ -113,7 +114,7 @@ func TestDialWhenUnanswered(t *testing.T) {
 				time.Sleep(200 * time.Millisecond)
 			}
 			if took := time.Since(begun); took < test.from || took > test.to {
-				t.Errorf("%s: another node is called after %v, want %v to %v", name, took, test.from, test.to)
+				t.Errorf("%s: another node is dialed after %v, want %v to %v", name, took, test.from, test.to)
 			}
 		})
 	}
@@ -139,7 +140,8 @@ func TestFirstUrgentReportGoesByBothSessions(t *testing.T) {
 	})
 }
 
-// TestLeaderVanishes: the next report does not go to it alone, also if the agent has no session with the new leader.
+// TestLeaderVanishes: the next report is not sent only to the lost leader, even without a session with the new
+// one.
 func TestLeaderVanishes(t *testing.T) {
 	for _, next := range []string{"n1", "n3"} {
 		virtualtime.Test(t, func(t *testing.T) {

@@ -93,8 +93,8 @@ func (n *network) dialled(address string) []time.Time {
 	return append([]time.Time(nil), n.dials[address]...)
 }
 
-// stick makes the open connections to the address take nothing more: writing to them waits until they are
-// closed, as it does when the system's buffers are full.
+// blockWrites makes writes on open connections to the address block until they are closed, as with full socket
+// buffers.
 func (n *network) stick(address string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -103,7 +103,7 @@ func (n *network) stick(address string) {
 	}
 }
 
-// wire is the dialling end of a connection. Once dead it swallows what goes either way.
+// wire is the client end of a connection. Once dead, it discards data in both directions.
 type wire struct {
 	net.Conn
 	dead, stuck atomic.Bool
@@ -142,7 +142,7 @@ func (w *wire) Read(b []byte) (int, error) {
 	}
 }
 
-// list collects what callbacks are called with.
+// list collects callback arguments.
 type list[T any] struct {
 	mu    sync.Mutex
 	items []T
@@ -160,7 +160,7 @@ func (l *list[T]) all() []T {
 	return append([]T(nil), l.items...)
 }
 
-// take returns what has come and forgets it.
+// drain returns and clears the collected values.
 func (l *list[T]) take() []T {
 	l.mu.Lock()
 	defer l.mu.Unlock()

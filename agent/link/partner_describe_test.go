@@ -51,7 +51,7 @@ func TestDescribe(t *testing.T) {
 			got, err := a.Describe(t.Context(), "db2", "p-1", known)
 			if tt.fail != "" {
 				if err == nil || !strings.Contains(err.Error(), tt.fail) {
-					t.Errorf("too much: %v", err)
+					t.Errorf("oversized description: %v", err)
 				}
 				continue
 			}
@@ -89,7 +89,7 @@ func TestDescribeKnown(t *testing.T) {
 		// Other hosts are refused, and so is a partner above the rate limit.
 		eve := callAs(t, n, b.address, house.Keeper(identity.Host, "eve"))
 		if _, err := eve.Describe(t.Context(), &witnessv1.DescribeRequest{Pair: "p-1"}); status.Code(err) != codes.Unavailable {
-			t.Errorf("a stranger: %v", err)
+			t.Errorf("a non-partner: %v", err)
 		}
 		refused := 0
 		for range 1000 {

@@ -34,7 +34,7 @@ func callAs(t *testing.T, n *network, address string, who *identity.Keeper) witn
 	return witnessv1.NewPartnerServiceClient(conn)
 }
 
-// asks sends one request on a link of its own and returns how that ended; nil: it was answered.
+// requestOnce sends one request on a new link. It returns nil if the request was answered.
 func asks(t *testing.T, c witnessv1.PartnerServiceClient, host string) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -48,7 +48,7 @@ func asks(t *testing.T, c witnessv1.PartnerServiceClient, host string) error {
 	return err
 }
 
-// TestWhoMayLink: a primary may live on what this port answers, so only its partner is answered.
+// TestWhoMayLink: a primary's lease may depend on this port, so only its partner is served.
 func TestWhoMayLink(t *testing.T) {
 	host := func(name string) identity.Identity { return identity.Identity{Kind: identity.Host, Name: name} }
 	for _, tt := range []struct {
@@ -63,7 +63,7 @@ func TestWhoMayLink(t *testing.T) {
 		{name: "the partner", who: host("db1"), says: "db1", code: codes.OK},
 		{
 			name: "the partner, for another host", who: host("db1"), says: "db3", code: codes.PermissionDenied,
-			want: `host db1 speaks for host "db3"`,
+			want: "host db1 claims to be host \"db3\"",
 		},
 		{
 			name: "a host that shares no pair", who: host("eve"), says: "db1", code: codes.Unavailable,
@@ -98,7 +98,7 @@ func TestWhoMayLink(t *testing.T) {
 					t.Errorf("got %v, want %v with %q", err, tt.code, tt.want)
 				}
 				if tt.turned != "" && !slices.Contains(b.turned.all(), tt.turned) || tt.turned == "" && len(b.turned.all()) > 0 {
-					t.Errorf("turned away for %q, want %q", b.turned.all(), tt.turned)
+					t.Errorf("rejected for %q, want %q", b.turned.all(), tt.turned)
 				}
 				expect(t, "asked", len(b.asked.all()) > 0, tt.code == codes.OK)
 			})
@@ -106,8 +106,7 @@ func TestWhoMayLink(t *testing.T) {
 	}
 }
 
-// TestStrangersTakeNoRoom: a host of the witness that shares no pair here opens all the links that it can. The partner
-// has one all the same.
+// TestStrangersTakeNoRoom: the partner can still connect while an unrelated host opens as many links as it can.
 func TestStrangersTakeNoRoom(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		n, house := newNetwork(), identitytest.New(t, "house")
@@ -136,7 +135,7 @@ func TestStrangersTakeNoRoom(t *testing.T) {
 	})
 }
 
-// TestLinksOfOne: a partner that opens one link after the other gets a few.
+// TestLinksOfOne: each partner is limited to a few links.
 func TestLinksOfOne(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		n, house := newNetwork(), identitytest.New(t, "house")
@@ -157,15 +156,15 @@ func TestLinksOfOne(t *testing.T) {
 		if s := status.Convert(err); s.Code() != codes.ResourceExhausted || !strings.Contains(s.Message(), "8 links are open") {
 			t.Errorf("link 9: %v", err)
 		}
-		expect(t, "turned away", b.turned.all(), []string{partner.TurnedLinks})
+		expect(t, "rejections", b.turned.all(), []string{partner.TurnedLinks})
 		if err := asks(t, callAs(t, n, b.address, house.Keeper(identity.Host, "db3")), "db3"); err != nil {
 			t.Errorf("the link of another partner: %v", err)
 		}
 	})
 }
 
-// TestFlood: a partner sends as fast as it can. The agent, whose loop is one for all, is asked so often as an honest
-// partner may ask.
+// TestFlood: a partner that sends as fast as it can is throttled before its requests reach the agent's shared
+// loop.
 func TestFlood(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		n, house := newNetwork(), identitytest.New(t, "house")
@@ -193,7 +192,7 @@ func TestFlood(t *testing.T) {
 			err = stream.Send(&witnessv1.LinkRequest{Host: "db1", Start: "s", Sequence: sequence})
 		}
 		if asked := len(b.asked.all()); asked < 100 || asked > 200+10*50+1 {
-			t.Errorf("asked %d times in 10 s", asked)
+			t.Errorf("%d requests in 10 s", asked)
 		}
 		if !slices.Contains(b.turned.all(), partner.TurnedRequests) {
 			t.Error("not counted")
@@ -231,8 +230,8 @@ func TestPartnerNotHeardOfYet(t *testing.T) {
 	})
 }
 
-// TestMirrorReplaced: the link of a mirror that was replaced ends with its next request, and one that took over its
-// address is not taken for it.
+// TestMirrorReplaced: a replaced mirror's link is closed at its next request, and another host at the same
+// address is not mistaken for it.
 func TestMirrorReplaced(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		n, house := newNetwork(), identitytest.New(t, "house")
@@ -248,7 +247,7 @@ func TestMirrorReplaced(t *testing.T) {
 		a.SetPeers(map[string]string{"db3": b.address}) // which db2 still has
 		b.ask("db1", 2)
 		expect(t, "answers after the replacement", b.answers.all(), []string{"db1 1 1"})
-		expect(t, "turned away", a.turned.all()[0], partner.TurnedStranger)
+		expect(t, "rejections", a.turned.all()[0], partner.TurnedStranger)
 		a.ask("db3", 1)
 		time.Sleep(5 * time.Second)
 		a.ask("db3", 2)

@@ -28,12 +28,12 @@ func TestPassword(t *testing.T) {
 		b.SetPeers(map[string]string{"db1": a.address})
 		synctest.Wait()
 		if got, err := a.Password(t.Context(), "db2", "p-1"); err != nil || got != "db1 of p-1" {
-			t.Errorf("the partner is told %q, %v", got, err)
+			t.Errorf("the partner got %q, %v", got, err)
 		}
 		eve := callAs(t, n, b.address, house.Keeper(identity.Host, "eve"))
 		m, err := eve.Password(t.Context(), &witnessv1.PasswordRequest{Pair: "p-1"})
 		if status.Code(err) != codes.Unavailable || len(m.GetPassword()) > 0 {
-			t.Errorf("a host without a pair is told %v, %v", m, err)
+			t.Errorf("a host without a pair got %v, %v", m, err)
 		}
 	})
 	virtualtime.Test(t, func(t *testing.T) {
@@ -41,7 +41,7 @@ func TestPassword(t *testing.T) {
 		defer b.end()
 		defer a.end()
 		if got, err := a.Password(t.Context(), "db2", "p-1"); err == nil || got != "" {
-			t.Errorf("without certificates anybody is told %q", got)
+			t.Errorf("an unauthenticated caller got %q", got)
 		}
 	})
 }

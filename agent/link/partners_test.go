@@ -27,15 +27,15 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// host is one host's Partners with what it was told.
+// host is one host's Partners and its recorded callbacks.
 type host struct {
 	*partner.Partners
 	name, address string
 	asked         list[string]
 	answers       list[string]
 	states        list[link.SessionState]
-	strangers     list[string] // partners to whom this host is one
-	turned        list[string] // why others were turned away here
+	strangers     list[string] // partners that know no pair with this host
+	turned        list[string] // reasons for which this host rejected callers
 	end           func()
 
 	mu        sync.Mutex
@@ -95,7 +95,7 @@ func epochs(says []hold.PartnerMessage) string {
 	return strings.Join(s, ",")
 }
 
-// ask sends a request that can be told from others by its epoch, which is the sequence.
+// sendRequest sends a request whose epoch equals its sequence, to identify it.
 func (h *host) ask(partner string, sequence uint64) {
 	h.Send(partner, sequence, []hold.PartnerMessage{{Pair: "p-1", Epoch: hold.Epoch(sequence)}})
 	synctest.Wait()
@@ -107,7 +107,7 @@ func (h *host) set(reply func(context.Context, string, []hold.PartnerMessage) ([
 	h.reply = reply
 }
 
-// couple is two hosts that know each other, with open links.
+// newLinkedHosts returns two partner hosts with open links.
 func couple(t *testing.T) (*network, *host, *host) {
 	t.Helper()
 	n := newNetwork()
@@ -141,7 +141,7 @@ func TestPartnersTalk(t *testing.T) {
 		synctest.Wait()
 		expect(t, "asked", got, says)
 		expect(t, "answers", a.answers.all(), []string{"db2 1 1"})
-		expect(t, "told", a.states.all(), []link.SessionState{{Endpoint: b.address, Node: "db2", Up: true}})
+		expect(t, "states", a.states.all(), []link.SessionState{{Endpoint: b.address, Node: "db2", Up: true}})
 
 		b.ask("db1", 1)
 		expect(t, "answers the other way", b.answers.all(), []string{"db1 1 1"})
@@ -149,7 +149,7 @@ func TestPartnersTalk(t *testing.T) {
 	})
 }
 
-// TestLinkCutAndBack: requests into the cut wait for nothing, and the first ones after it are answered.
+// TestLinkCutAndBack: requests do not block during a partition, and the first ones after it are answered.
 func TestLinkCutAndBack(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		n, a, b := couple(t)
@@ -171,16 +171,16 @@ func TestLinkCutAndBack(t *testing.T) {
 		}
 		a.answers.take()
 		beat(900 * time.Millisecond)
-		expect(t, "up before the silence is long enough", len(a.states.all()), 1)
+		expect(t, "up before the response timeout", len(a.states.all()), 1)
 		beat(30 * time.Second)
-		expect(t, "answers in the cut", len(a.answers.all()), 0)
+		expect(t, "answers during the partition", len(a.answers.all()), 0)
 		first := a.states.all()[1]
-		expect(t, "told", first.Detail, "requests went unanswered for 1.5s")
+		expect(t, "states", first.Detail, "requests went unanswered for 1.5s")
 
 		n.heal(b.address)
-		beat(6 * time.Second) // what is left of a dial into the cut, and the longest pause
+		beat(6 * time.Second) // the rest of a hanging dial, plus the maximum backoff
 		if len(a.answers.take()) == 0 {
-			t.Error("no answers after the cut")
+			t.Error("no answers after the partition")
 		}
 		beat(10 * time.Second)
 		expect(t, "answers in 10 s", len(a.answers.all()), 20)
@@ -192,7 +192,7 @@ func TestPartnerComesBackSoon(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		n, a, b := couple(t)
 		defer a.end()
-		b.end() // for long enough that every pause is the longest
+		b.end() // long enough to reach the maximum backoff
 		n.off(b.address)
 		time.Sleep(time.Minute)
 		b = newHost(t, n, "db2")
@@ -251,8 +251,8 @@ func TestPartnersDoNotWaitForEachOther(t *testing.T) {
 	})
 }
 
-// TestSlowAnswers: the agent is busy for a while. What could not be answered in time is dropped, what was
-// overtaken is not asked, and the newest is answered.
+// TestSlowAnswers: while the agent is busy, timed-out and superseded requests are dropped, and the newest is
+// answered.
 func TestSlowAnswers(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		_, a, b := couple(t)
@@ -275,11 +275,11 @@ func TestSlowAnswers(t *testing.T) {
 		synctest.Wait()
 		expect(t, "asked", b.asked.all(), []string{"db1 1", "db1 4"})
 		expect(t, "answers", a.answers.all(), []string{"db2 4 1"})
-		expect(t, "told", a.states.all(), []link.SessionState{{Endpoint: b.address, Node: "db2", Up: true}})
+		expect(t, "states", a.states.all(), []link.SessionState{{Endpoint: b.address, Node: "db2", Up: true}})
 	})
 }
 
-// TestBlockedPartner: the partner takes the stream and reads nothing. What waits is replaced by what is newer.
+// TestBlockedPartner: the partner accepts the stream but does not read. Newer requests replace queued ones.
 func TestBlockedPartner(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		n := newNetwork()
@@ -323,7 +323,7 @@ func TestStuckSocket(t *testing.T) {
 		a.ask("db2", 4)
 		began := time.Now()
 		a.end()
-		expect(t, "time to end", time.Since(began), time.Duration(0))
+		expect(t, "time to stop", time.Since(began), time.Duration(0))
 	})
 }
 
@@ -347,10 +347,10 @@ func TestSetPeers(t *testing.T) {
 		a.ask("db2", 2)
 		states := a.states.take()
 		slices.SortFunc(states, func(x, y link.SessionState) int { return strings.Compare(x.Endpoint, y.Endpoint) })
-		expect(t, "told", states, []link.SessionState{
+		expect(t, "states", states, []link.SessionState{
 			{
 				Endpoint: b.address, Node: "db2", Reason: link.ReasonNotReached,
-				Detail: "no pair has its partner there any more", Forgotten: true,
+				Detail: "the address no longer belongs to a partner", Forgotten: true,
 			},
 			{Endpoint: moved, Node: "db2", Up: true},
 		})
@@ -358,9 +358,9 @@ func TestSetPeers(t *testing.T) {
 
 		a.SetPeers(nil)
 		synctest.Wait()
-		expect(t, "told", a.states.take(), []link.SessionState{{
+		expect(t, "states", a.states.take(), []link.SessionState{{
 			Endpoint: moved, Node: "db2", Reason: link.ReasonNotReached,
-			Detail: "no pair has its partner there any more", Forgotten: true,
+			Detail: "the address no longer belongs to a partner", Forgotten: true,
 		}})
 		a.ask("db2", 3)
 		expect(t, "answers", a.answers.all(), []string{"db2 1 1", "db2 2 1"})
@@ -385,8 +385,7 @@ func (r *rawPartner) serve(n *network, address string) (stop func()) {
 	return server.Stop
 }
 
-// TestWrongAnswers: a lease counts as the mirror's by the name of the host that was called, so nothing that is
-// not certainly its answer may pass.
+// TestWrongAnswers: a lease is attributed to the host that was dialed, so any doubtful response must be rejected.
 func TestWrongAnswers(t *testing.T) {
 	tests := []struct {
 		name   string
@@ -398,7 +397,7 @@ func TestWrongAnswers(t *testing.T) {
 			`db2.example:7412 is answered by host "db3", not by db2`,
 		},
 		{
-			"to nothing", &witnessv1.LinkResponse{Host: "db2"},
+			"no sequence", &witnessv1.LinkResponse{Host: "db2"},
 			"answer to request 0; the newest is 1, of which 0 was answered last",
 		},
 		{
@@ -449,7 +448,7 @@ func TestWrongAnswers(t *testing.T) {
 				states := a.states.all()
 				if len(states) != 1 || states[0].Up || states[0].Reason != link.ReasonMalformed ||
 					!strings.HasPrefix(states[0].Detail, tt.want) {
-					t.Errorf("told %+v, want %q", states, tt.want)
+					t.Errorf("reported %+v, want %q", states, tt.want)
 				}
 			})
 		})
@@ -506,7 +505,7 @@ func TestWrongRequests(t *testing.T) {
 		{
 			"another host on the link",
 			[]*witnessv1.LinkRequest{good(4), {Host: "db3", Start: "s", Sequence: 5}}, 1,
-			codes.InvalidArgument, "the link of host db1 speaks for db3",
+			codes.InvalidArgument, "the link of host db1 carries a request from db3",
 		},
 		{
 			"too many pairs",
@@ -521,7 +520,7 @@ func TestWrongRequests(t *testing.T) {
 			codes.InvalidArgument, "the pair's id is 129 bytes long",
 		},
 		{
-			"a longest lease that no clock can hold",
+			"an overflowing longest lease",
 			[]*witnessv1.LinkRequest{
 				pair(&witnessv1.PartnerSays{Pair: "p", LongestLease: &durationpb.Duration{Seconds: 1 << 60}}),
 			}, 0,
@@ -560,7 +559,7 @@ func TestWrongRequests(t *testing.T) {
 				}
 				expect(t, "asked", len(b.asked.all()), tt.asked)
 				if tt.code == codes.ResourceExhausted {
-					expect(t, "turned away", fmt.Sprint(b.turned.all()), "[message]")
+					expect(t, "rejections", fmt.Sprint(b.turned.all()), "[message]")
 				}
 			})
 		})
@@ -595,7 +594,7 @@ func TestTooManyLinks(t *testing.T) {
 			}
 		}
 		if s := status.Convert(refused); s.Code() != codes.ResourceExhausted {
-			t.Errorf("link 264: got %v, want that no more are taken", refused)
+			t.Errorf("link 264: got %v, want a rejection", refused)
 		}
 	})
 }

@@ -7,13 +7,14 @@ import (
 )
 
 const (
-	// unanswered is how many retries in a row must go without any answer before further nodes are dialed.
+	// maxUnansweredRetries is the number of consecutive unanswered retries before more nodes are dialed.
 	unanswered = 2
-	// strayTime is for how long heartbeats go by another node than the leader because that one answered sooner.
+	// followerRouteTimeout is how long heartbeats are routed through a follower that answered before the leader
+	// did.
 	strayTime = 15 * time.Second
 )
 
-// setLeaderLocked records who leads, and sends heartbeats there from now on if it can.
+// setLeaderLocked records the leader, and routes heartbeats to it if possible.
 func (w *Witness) setLeaderLocked(leader string) {
 	if leader == "" {
 		return
@@ -25,7 +26,7 @@ func (w *Witness) setLeaderLocked(leader string) {
 		case !s.leadsTo(leader): // it may never have been dialed
 		case s.isUp():
 			if s != w.preferred {
-				w.missed = 0 // it has not been asked
+				w.missed = 0 // it has not been sent a heartbeat yet
 			}
 			w.preferred, w.strayed = s, time.Time{}
 		case changed:

@@ -21,19 +21,19 @@ type sessionStream = grpc.BidiStreamingClient[witnessv1.SessionRequest, witnessv
 type session struct {
 	witness    *Witness
 	endpoint   string
-	configured bool // named by the configuration, so never forgotten
+	configured bool // configured endpoints are never forgotten
 	stop       context.CancelCauseFunc
 
 	// Owned by the goroutine in run.
 	backoff  wire.RetryBackoff
 	settled  <-chan time.Time // ready when the connection has been up for long enough
-	reported SessionState     // last given to OnState
-	refused  bool             // in the last try
+	reported SessionState     // last passed to OnState
+	refused  bool             // in the last attempt
 
 	// Guarded by Witness.mu.
-	node    string                                 // who answered there last
+	node    string                                 // the node that last responded at this endpoint
 	nodes   []*witnessv1.WitnessNode               // of its last Welcome
-	outside bool                                   // that Welcome named no leader, and the node is no member
+	outside bool                                   // that Welcome had no leader, and the node is not a member
 	out     wire.Outbox[*witnessv1.SessionRequest] // nil unless the session is up
 	end     context.CancelCauseFunc                // cancels the current attempt and its connection
 	reached time.Time                              // when the current attempt's TCP connect succeeded, or zero
@@ -45,7 +45,7 @@ type session struct {
 // isUp reports whether heartbeats can be sent. Called with Witness.mu held.
 func (s *session) isUp() bool { return s.out != nil }
 
-// run keeps the session until ctx ends or the endpoint is forgotten.
+// run maintains the session until ctx is canceled or the endpoint is forgotten.
 func (s *session) run(ctx context.Context) {
 	for {
 		if wanted := s.resumeSignal(); wanted != nil {
@@ -129,7 +129,7 @@ func (s *session) runStream(
 	}
 	welcome := first.GetWelcome()
 	if welcome == nil {
-		return wire.Malformed("the first message of a session is no welcome")
+		return wire.Malformed("the session's first message is not a Welcome")
 	}
 	if err := wire.CheckOptionalName("the node's name", welcome.GetNode()); err != nil {
 		return err
@@ -177,7 +177,7 @@ func (s *session) handleMessage(message *witnessv1.SessionResponse, node string)
 	case *witnessv1.SessionResponse_Welcome:
 		s.witness.handleWelcome(s, m.Welcome)
 	default:
-		s.witness.problems.logOnce([]decodeProblem{{what: "a kind of message that this agent does not know"}})
+		s.witness.problems.logOnce([]decodeProblem{{what: "unknown kind of message"}})
 	}
 	return nil
 }

@@ -22,10 +22,10 @@ import (
 // WitnessOptions configures a [Witness]. Callbacks run concurrently on the sessions' goroutines; one that blocks
 // stalls only its own session.
 type WitnessOptions struct {
-	Host        string // as pairs name it
+	Host        string // this host's name in pairs
 	AgentID     string // permanent ID of the agent's state directory
-	Start       string // of this start of the agent
-	Incarnation string // of this boot of this machine
+	Start       string // identifies this agent process
+	Incarnation string // identifies this boot of this machine
 	Version     string
 	HTTPAddress string // of the agent's own HTTP endpoints; may be empty
 
@@ -35,14 +35,15 @@ type WitnessOptions struct {
 	Logger    *slog.Logger  // nil: none
 	// Identity authenticates this host; nil disables authentication.
 	Identity *identity.Keeper
-	// NewClient is for the benchmark, which has thousands of agents in one process; nil: that of gRPC for Go.
+	// NewClient is for the benchmark, which runs thousands of agents in one process. The default is grpc-go's
+	// client.
 	NewClient wire.ClientFunc
 
 	OnAnswer func(Answer)
-	// OnNudge asks for a heartbeat now. Every node may pass the same nudge on. May be nil.
+	// OnNudge requests an immediate heartbeat. Several nodes may relay the same nudge. May be nil.
 	OnNudge func()
-	// OnState is called when what is known of a session has changed, and when one is up. A heartbeat that was
-	// sent while no session was up is lost, so the first one up is a reason to send another. May be nil.
+	// OnState is called when a session's state changes or it comes up. Heartbeats are dropped while no session is
+	// up, so the caller should send one when the first comes up. May be nil.
 	OnState func(SessionState)
 }
 
@@ -50,15 +51,15 @@ type WitnessOptions struct {
 type PairReport struct {
 	hold.Report
 	Member     Member
-	OtherRight bool   // a right or a promise is outstanding under another pair id (rule R16)
-	FenceLevel string // the strongest in force
-	FenceNote  string // why no stronger one is, with what to do
-	Watchdog   bool   // ends the agent, or the host, when the agent hangs
-	// Hooks ended, and the witness has not confirmed them; oldest first. The caller keeps them few.
+	OtherRight bool   // a lease is still held or granted under another pair ID (rule R16)
+	FenceLevel string // the strongest active level
+	FenceNote  string // why no stronger level is active, and the remedy
+	Watchdog   bool   // kills the agent, or resets the host, when the agent hangs
+	// Hooks are the hook results that the witness has not confirmed, oldest first. The caller limits their number.
 	Hooks  []hook.Result
 	Shared engine.SharedState // the result of applying shared settings
 	Drill  drill.State
-	// Addresses are the instance's virtual ones.
+	// Addresses are the instance's virtual IPs.
 	Addresses []vip.Address
 	Program   ProgramState
 }
@@ -66,15 +67,15 @@ type PairReport struct {
 // ProgramOrder asks for a program by its name in this host's configuration. It is run once for each campaign.
 type ProgramOrder struct{ Campaign, Program string }
 
-// ProgramState is how far a program has come; zero: none was ever ordered.
+// ProgramState is a program's progress. It is zero if none was ever requested.
 type ProgramState struct {
 	Order  ProgramOrder
 	Ended  bool
 	OK     bool   // exit status 0 within its time limit
-	Detail string // how it ended, and the end of what it printed
+	Detail string // the exit status and the tail of the output
 }
 
-// Member is what an agent announces of itself and of one instance.
+// Member describes an agent and one of its instances to the witness.
 type Member struct {
 	Host           string
 	Instance       string
@@ -85,12 +86,12 @@ type Member struct {
 	Place          []string // topology labels, each KEY=VALUE
 }
 
-// Heartbeat reports and asks for all pairs of this host.
+// Heartbeat carries the reports and requests for all pairs of this host.
 type Heartbeat struct {
-	Sequence  uint64 // rises with every heartbeat of this start, from 1
+	Sequence  uint64 // starts at 1 in each agent process and increases with every heartbeat
 	TermHeard uint64
 	Pairs     []PairReport
-	// ReportInterval announces that the next heartbeat may take so long; 0: a third of a lease at most.
+	// ReportInterval announces the maximum time until the next heartbeat. 0 means a third of a lease.
 	ReportInterval time.Duration
 }
 
@@ -98,32 +99,32 @@ type Heartbeat struct {
 type PairAnswer struct {
 	Pair     string
 	Name     string
-	Instance string // this host's
+	Instance string // on this host
 	// Mute means that the witness withholds the pair's state, or that part of it was not understood. Says then has
 	// only Term, Name and Refused, for display, and must not be passed to hold.Step.
 	Mute bool
 	// Says has a zero Sent, because only the sender knows when the heartbeat was sent (rule R1).
 	Says hold.WitnessResponse
-	// HooksRecorded: hooks of this start of the agent up to this sequence need not be reported again. It holds for
-	// a mute answer too.
+	// HooksRecorded is the sequence up to which this agent process's hook results are recorded. It is valid even
+	// in a mute answer.
 	HooksRecorded uint64
 	// IncumbentAge is that of [hold.Contested], in a mute answer that is refused with [hold.RefusedDuplicate].
 	IncumbentAge time.Duration
 	// Shared holds the pair's shared settings; nil if this host has reported the current revision.
 	Shared *engine.Shared
-	Drill  drill.Order // its part in the drill under way
-	// Run is the program that the host shall run now; zero: none.
+	Drill  drill.Order // this host's task in the running drill
+	// Run is the program to run now, or zero.
 	Run ProgramOrder
 }
 
 // Answer answers one heartbeat. The same heartbeat may be answered over several nodes.
 type Answer struct {
-	Node     string // over which it came
-	Sequence uint64 // of the heartbeat; one that was given to Send
+	Node     string // the node that delivered it
+	Sequence uint64 // of a heartbeat that was passed to Send
 	Term     uint64
 	Pairs    []PairAnswer
-	Removed  []string // ids of pairs to forget; nothing else tells that a pair was removed
-	// ReportInterval is how often to report while no pair is urgent; 0: as often as the policies say.
+	Removed  []string // IDs of pairs to forget; the only signal that a pair was removed
+	// ReportInterval is how often to report while no pair is urgent. 0 means the policies' heartbeat interval.
 	ReportInterval time.Duration
 	// Slower and Rest are as in the message. The agent follows ReportInterval instead.
 	Slower int
@@ -147,13 +148,13 @@ type Witness struct {
 	preferred *session
 	answered  uint64    // sequence of the newest answer
 	known     uint64    // answered at the time of the last Send
-	sent      uint64    // the newest given to Send
+	sent      uint64    // the newest passed to Send
 	idle      bool      // Heartbeat.isIdle of the last Send
 	leader    string    // the last reported leader; empty if none
 	strayed   time.Time // since when a non-leader is preferred, or zero
 	missed    int       // heartbeats in a row without an answer
 
-	reportInterval time.Duration // as the witness named it last
+	reportInterval time.Duration // the latest from the witness
 	noDialUntil    time.Time     // applies while a session is up
 	dialTimer      *time.Timer   // runs dialIfNeededLocked
 }
@@ -186,7 +187,7 @@ func NewWitness(o WitnessOptions) *Witness {
 	}
 }
 
-// Run keeps the sessions until ctx ends. An error means that the options cannot work. It is called once.
+// Run maintains the sessions until ctx is canceled. It fails only on invalid options. Call it once.
 func (w *Witness) Run(ctx context.Context) error {
 	if err := w.options.check(); err != nil {
 		return fmt.Errorf("sessions with the witness: %w", err)
@@ -226,8 +227,9 @@ func (o *WitnessOptions) check() error {
 	return cmp.Or(wire.CheckName("host", o.Host), wire.CheckName("agent id", o.AgentID), wire.CheckName("start", o.Start))
 }
 
-// Send sends by the preferred node, or by all if there is none or an answer is overdue. It never waits. A session that
-// is not up gets nothing: by the time it is, the report would be old.
+// Send sends a heartbeat through the preferred node, or through all nodes if there is none or an answer is
+// overdue. It never blocks. It skips sessions that are down, because the report would be stale when they
+// reconnect.
 func (w *Witness) Send(h Heartbeat, overdue bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -265,7 +267,7 @@ func (w *Witness) recordAnswer(s *session, m *witnessv1.Answer) error {
 		return wire.Malformed("answer to heartbeat %d, the newest is %d", sequence, w.sent)
 	}
 	if first := sequence > w.answered; s.isUp() && (first || sequence == w.answered && s.node == w.leader) {
-		w.preferred = s // an answer of the leader itself is as good as the one that overtook it, and costs no other node
+		w.preferred = s // prefer the leader even if a follower was faster, to spare that follower the relaying
 	}
 	w.answered = max(w.answered, sequence)
 	w.reportInterval = reportInterval(m)

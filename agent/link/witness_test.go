@@ -35,10 +35,10 @@ type node struct {
 	mu       sync.Mutex
 	refusal  error         // of sessions
 	deaf     chan struct{} // not nil: heartbeats are read only when it is closed
-	silent   bool          // sessions are not even welcomed
+	silent   bool          // sessions get no Welcome
 	late     error         // refusal of sessions that were welcomed
 	nodes    []*witnessv1.WitnessNode
-	leader   string                                                  // that it tells of
+	leader   string                                                  // listed in its Welcome
 	interval *durationpb.Duration                                    // as sent in its Welcome
 	answer   func(h *witnessv1.Heartbeat) *witnessv1.SessionResponse // nil: the session ends
 	hellos   list[*witnessv1.Hello]
@@ -158,14 +158,14 @@ func answering(a *witnessv1.Answer) *witnessv1.SessionResponse {
 	return &witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Answer{Answer: a}}
 }
 
-// agent is a Witness under test with what it was told.
+// agent is a Witness under test and its recorded callbacks.
 type agent struct {
 	*link.Witness
 	answers list[link.Answer]
 	nudges  list[struct{}]
 	states  list[link.SessionState]
 	log     logged
-	end     func() // ends Run and waits for it
+	end     func() // stops Run and waits for it
 }
 
 func newAgent(t *testing.T, n *network, endpoints ...string) *agent {
@@ -188,13 +188,13 @@ func newAgent(t *testing.T, n *network, endpoints ...string) *agent {
 	return a
 }
 
-// beat sends a heartbeat and lets everything happen that does not need time.
+// sendHeartbeat sends a heartbeat and waits until all goroutines are blocked.
 func (a *agent) beat(sequence uint64, everywhere bool) {
 	a.Send(link.Heartbeat{Sequence: sequence}, everywhere)
 	synctest.Wait()
 }
 
-// last is what was told last of an endpoint.
+// lastState returns an endpoint's last reported state.
 func (a *agent) last(endpoint string) link.SessionState {
 	var last link.SessionState
 	for _, s := range a.states.all() {
@@ -232,7 +232,7 @@ func (w *world) close() {
 	}
 }
 
-// who names the nodes that have got the heartbeat.
+// receiversOf lists the nodes that have received the heartbeat.
 func (w *world) who(sequence uint64) string {
 	var names []string
 	for _, name := range slices.Sorted(maps.Keys(w.nodes)) {
@@ -243,13 +243,13 @@ func (w *world) who(sequence uint64) string {
 	return strings.Join(names, " ")
 }
 
-// preferred is the node that the last answer but one's sequence came over.
+// preferredNode returns the node that the agent currently routes heartbeats through.
 func (w *world) preferred(t *testing.T, sequence uint64) string {
 	t.Helper()
 	w.beat(sequence, false)
 	who := w.who(sequence)
 	if who == "" || strings.Contains(who, " ") {
-		t.Fatalf("heartbeat %d went by %q, want one node", sequence, who)
+		t.Fatalf("heartbeat %d was sent to %q, want one node", sequence, who)
 	}
 	return who
 }
@@ -270,10 +270,10 @@ func TestHelloAndAnswers(t *testing.T) {
 			expect(t, "state", w.last(n.address), link.SessionState{Endpoint: n.address, Node: name, Up: true})
 		}
 		w.beat(1, false)
-		expect(t, "without a preferred node, by", w.who(1), "n1 n2 n3")
+		expect(t, "receivers without a preferred node", w.who(1), "n1 n2 n3")
 		expect(t, "answers", len(w.answers.take()), 3)
 		first := w.preferred(t, 2)
-		expect(t, "by the preferred node again", w.preferred(t, 3), first)
+		expect(t, "via the preferred node again", w.preferred(t, 3), first)
 		answers := w.answers.take()
 		expect(t, "answers", answers, []link.Answer{
 			{Node: first, Sequence: 2, Term: 3}, {Node: first, Sequence: 3, Term: 3},
@@ -283,7 +283,8 @@ func TestHelloAndAnswers(t *testing.T) {
 	})
 }
 
-// TestPreferredNodeIsTheFirstToAnswer: a heartbeat that went by all is answered by all, the slow one last.
+// TestPreferredNodeIsTheFirstToAnswer: all nodes answer a heartbeat that was sent to all, and the slow node is
+// last.
 func TestPreferredNodeIsTheFirstToAnswer(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -313,7 +314,7 @@ func TestPreferredNodeDies(t *testing.T) {
 		synctest.Wait()
 		w.beat(3, false)
 		if who := w.who(3); len(strings.Fields(who)) != 2 || strings.Contains(who, first) {
-			t.Errorf("after %s died, by %q, want both others", first, who)
+			t.Errorf("after %s died, sent to %q, want both others", first, who)
 		}
 		expect(t, "up", w.last(w.nodes[first].address).Up, false)
 		expect(t, "reason", w.last(w.nodes[first].address).Reason, link.ReasonNotReached)
@@ -352,12 +353,12 @@ func TestPreferredNodeFallsSilent(t *testing.T) {
 		expect(t, "up just after", w.last(cut.address).Up, false)
 		time.Sleep(20 * time.Second)
 		w.net.heal(cut.address)
-		time.Sleep(6 * time.Second) // a dial that has just begun, and the longest pause
+		time.Sleep(6 * time.Second) // a dial that has just started, plus the maximum backoff
 		expect(t, "up after the cut", w.last(cut.address).Up, true)
 	})
 }
 
-// TestKeepaliveIsAllowed: sessions that nothing is sent by for minutes stay up; the server enforces its rule.
+// TestKeepaliveIsAllowed: sessions stay up through minutes of idleness, under the server's keepalive policy.
 func TestKeepaliveIsAllowed(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -369,7 +370,7 @@ func TestKeepaliveIsAllowed(t *testing.T) {
 	})
 }
 
-// TestBlockedStream: one node takes sessions and reads nothing.
+// TestBlockedStream: one node accepts sessions but does not read.
 func TestBlockedStream(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -400,7 +401,7 @@ func TestBlockedStream(t *testing.T) {
 		synctest.Wait()
 		got := blocked.got.all()
 		if len(got) > 10 || got[len(got)-1] != last {
-			t.Errorf("the blocked node got %v; want what was under way, and then the newest", got)
+			t.Errorf("the blocked node got %v; want those in flight, then the newest", got)
 		}
 	})
 }
@@ -443,16 +444,16 @@ func TestBackoff(t *testing.T) {
 		states := a.states.take()
 		if len(states) != 1 || states[0].Up || states[0].Reason != link.ReasonNotReached ||
 			!strings.Contains(states[0].Detail, "connection refused") {
-			t.Errorf("told %+v; want once that it is not reached, and why", states)
+			t.Errorf("reported %+v; want unreachable once, with the cause", states)
 		}
 		d := newNode(n, "n1")
 		defer d.stop()
 		time.Sleep(2 * time.Second)
-		expect(t, "told", a.states.take(), []link.SessionState{{Endpoint: d.address, Node: "n1", Up: true}})
+		expect(t, "states", a.states.take(), []link.SessionState{{Endpoint: d.address, Node: "n1", Up: true}})
 	})
 }
 
-// TestDroppedAtOnce: a node, or something in between, that takes each session and ends it is not hammered.
+// TestDroppedAtOnce: a node or proxy that accepts and immediately closes each session is not hammered.
 func TestDroppedAtOnce(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		n := newNetwork()
@@ -484,12 +485,12 @@ func TestNoWelcome(t *testing.T) {
 		defer a.end()
 		a.beat(1, true)
 		time.Sleep(59999 * time.Millisecond)
-		expect(t, "told before the limit", len(a.states.all()), 0)
+		expect(t, "reported before the timeout", len(a.states.all()), 0)
 		time.Sleep(2 * time.Millisecond)
 		synctest.Wait()
-		expect(t, "told after it", a.states.take(), []link.SessionState{{
+		expect(t, "reported after the timeout", a.states.take(), []link.SessionState{{
 			Endpoint: d.address, Reason: link.ReasonNotReached,
-			Detail: "no answer to the opening of the connection in time",
+			Detail: "timed out opening the connection",
 		}})
 		expect(t, "heartbeats", len(d.got.all()), 0)
 	})
@@ -509,7 +510,7 @@ func TestRefusedSession(t *testing.T) {
 		a := newAgent(t, n, d.address)
 		defer a.end()
 		time.Sleep(time.Minute)
-		expect(t, "told", a.states.take(), []link.SessionState{{
+		expect(t, "states", a.states.take(), []link.SessionState{{
 			Endpoint: d.address, Reason: "HOST_CLAIMED", Detail: "host db1 is another agent's",
 		}})
 		dials := n.dialled(d.address)
@@ -520,13 +521,13 @@ func TestRefusedSession(t *testing.T) {
 		}
 		d.set(func() { d.refusal = nil })
 		time.Sleep(5 * time.Second)
-		expect(t, "told after the claim ended", a.states.take(), []link.SessionState{
+		expect(t, "reported after the claim ended", a.states.take(), []link.SessionState{
 			{Endpoint: d.address, Node: "n1", Up: true},
 		})
 	})
 }
 
-// TestLateRefusal: a follower welcomes, and the leader's refusal comes a moment later, again and again.
+// TestLateRefusal: a follower repeatedly sends a Welcome and then relays the leader's refusal.
 func TestLateRefusal(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		n := newNetwork()
@@ -543,16 +544,16 @@ func TestLateRefusal(t *testing.T) {
 		time.Sleep(time.Minute)
 		up := link.SessionState{Endpoint: d.address, Node: "n1", Up: true}
 		refused := link.SessionState{Endpoint: d.address, Node: "n1", Reason: "HOST_CLAIMED", Detail: "claimed"}
-		expect(t, "told", a.states.take(), []link.SessionState{up, refused})
+		expect(t, "states", a.states.take(), []link.SessionState{up, refused})
 		d.set(func() { d.late = nil })
 		time.Sleep(5 * time.Second)
-		expect(t, "told after the claim ended", a.states.take(), []link.SessionState{up})
+		expect(t, "reported after the claim ended", a.states.take(), []link.SessionState{up})
 		d.set(func() { d.late = claimed.Err() })
 		d.stop()
 		d.start()
 		time.Sleep(5 * time.Second)
 		states := a.states.take()
-		expect(t, "told of the next claim", states[len(states)-1], refused)
+		expect(t, "reported for the next claim", states[len(states)-1], refused)
 	})
 }
 
@@ -571,7 +572,7 @@ func TestPassingRefusal(t *testing.T) {
 		a := newAgent(t, n, d.address)
 		defer a.end()
 		synctest.Wait()
-		expect(t, "told", a.states.take(), []link.SessionState{{
+		expect(t, "states", a.states.take(), []link.SessionState{{
 			Endpoint: d.address, Reason: "STOPPING", Detail: "node n1 stops",
 		}})
 		time.Sleep(time.Second)
@@ -581,7 +582,7 @@ func TestPassingRefusal(t *testing.T) {
 	})
 }
 
-// TestLearnedEndpoints: the configuration names one node by another address than the witness itself does.
+// TestLearnedEndpoints: one node's configured address differs from its advertised address.
 func TestLearnedEndpoints(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		n := newNetwork()
@@ -605,7 +606,7 @@ func TestLearnedEndpoints(t *testing.T) {
 		for _, d := range nodes {
 			expect(t, "sessions with "+d.name, d.sessions(), 1)
 		}
-		expect(t, "dials of the address that n1 is not configured by", len(n.dialled(nodes[0].address)), 0)
+		expect(t, "dials of n1's advertised address", len(n.dialled(nodes[0].address)), 0)
 		a.beat(1, false)
 		for _, d := range nodes {
 			expect(t, "heartbeats to "+d.name, len(d.got.all()), 1)
@@ -613,7 +614,7 @@ func TestLearnedEndpoints(t *testing.T) {
 		expect(t, "endpoints", slices.Sorted(slices.Values(a.Endpoints())),
 			[]string{alias, nodes[1].address, nodes[2].address})
 
-		// n3 is removed for good. The others say so in the Welcome of their next sessions.
+		// n3 is removed permanently. The other nodes omit it from their next Welcome.
 		nodes[2].stop()
 		for _, d := range nodes[:2] {
 			d.set(func() { d.nodes = listed[:2] })
@@ -622,7 +623,7 @@ func TestLearnedEndpoints(t *testing.T) {
 		}
 		time.Sleep(2 * time.Minute)
 		if a.last(nodes[2].address).Forgotten {
-			t.Error("a node was forgotten without the leader's word")
+			t.Error("a node was forgotten without the leader's confirmation")
 		}
 		nodes[1].stop() // without a reserve the agent keeps trying n3
 		nodes[0].set(func() { nodes[0].leader = "n1" })
@@ -632,7 +633,7 @@ func TestLearnedEndpoints(t *testing.T) {
 		nodes[1].start()
 		last := a.last(nodes[2].address)
 		if !last.Forgotten || last.Up {
-			t.Errorf("of the removed node was told %+v; want that it is forgotten", last)
+			t.Errorf("the removed node's state is %+v, want forgotten", last)
 		}
 		tries := len(n.dialled(nodes[2].address))
 		time.Sleep(time.Minute)
@@ -641,7 +642,7 @@ func TestLearnedEndpoints(t *testing.T) {
 	})
 }
 
-// TestTwoWaysToOneNode: what was learned makes room when the configured address works after all.
+// TestTwoWaysToOneNode: a learned address is dropped once the node's configured address works.
 func TestTwoWaysToOneNode(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		n := newNetwork()
@@ -674,7 +675,7 @@ func TestMalformed(t *testing.T) {
 		want   string
 	}{
 		{"no term", answering(&witnessv1.Answer{Sequence: 1}), "answer without a term"},
-		{"to nothing", answering(&witnessv1.Answer{Term: 1}), "answer to heartbeat 0, the newest is 1"},
+		{"no sequence", answering(&witnessv1.Answer{Term: 1}), "answer to heartbeat 0, the newest is 1"},
 		{
 			"to a heartbeat that was not sent", answering(&witnessv1.Answer{Sequence: 2, Term: 1}),
 			"answer to heartbeat 2, the newest is 1",
@@ -698,7 +699,7 @@ func TestMalformed(t *testing.T) {
 				synctest.Wait()
 				a.beat(1, true)
 				expect(t, "answers", len(a.answers.all()), 0)
-				expect(t, "told", a.last(d.address), link.SessionState{
+				expect(t, "states", a.last(d.address), link.SessionState{
 					Endpoint: d.address, Node: "n1", Reason: link.ReasonMalformed, Detail: tt.want,
 				})
 			})
@@ -706,7 +707,7 @@ func TestMalformed(t *testing.T) {
 	}
 }
 
-// TestNewerWitness: what this agent does not know makes the pair mute, never something else.
+// TestNewerWitness: an unknown value makes the pair mute, and is never misinterpreted.
 func TestNewerWitness(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t)

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestEpochFileDamagedAnywhere cuts a file at every length and flips bits in every byte: it is read as it was
-// written, or not at all, and never taken for a missing one.
+// TestEpochFileDamagedAnywhere truncates a file at every length and flips bits in every byte. Load must return
+// the original content or an error, and never treat the file as missing.
 func TestEpochFileDamagedAnywhere(t *testing.T) {
 	want := goldenFiles()["released.epoch"]
 	f := EpochFile{path: filepath.Join(t.TempDir(), "main.epoch")}
@@ -38,7 +38,7 @@ func TestEpochFileDamagedAnywhere(t *testing.T) {
 	}
 	for i := range whole {
 		try(whole[:i])
-		for _, bit := range []byte{1 << (i % 8), 'a' ^ 'A'} { // names in JSON are read in either case
+		for _, bit := range []byte{1 << (i % 8), 'a' ^ 'A'} { // JSON keys are case-insensitive
 			flipped := bytes.Clone(whole)
 			flipped[i] ^= bit
 			try(flipped)

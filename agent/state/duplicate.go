@@ -10,17 +10,17 @@ import (
 
 func (m Store) duplicatePath() string { return filepath.Join(m.stateDir, "duplicate") }
 
-// IsCopyOf reports whether this machine was found to be a copy of the host (rule R17). A machine that has been given a
-// name of its own since is none.
+// IsCopyOf reports whether this machine was found to be a clone of the host (rule R17). It returns false once the
+// machine has been given its own host name.
 func (m Store) IsCopyOf(host string) bool {
 	raw, err := safefile.Read(m.duplicatePath())
 	return err == nil && strings.TrimSpace(string(raw)) == host
 }
 
-// MarkCopyOf saves that finding.
+// MarkCopyOf records that this machine is a clone of the host.
 func (m Store) MarkCopyOf(host string) error {
 	if err := safefile.Replace(m.duplicatePath(), []byte(host+"\n"), true); err != nil {
-		return fmt.Errorf("save that this machine is a copy of host %s: %w", host, err)
+		return fmt.Errorf("record that this machine is a copy of host %s: %w", host, err)
 	}
 	return nil
 }

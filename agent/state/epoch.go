@@ -15,13 +15,13 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// EpochFile is the file of rule R7 for one instance. It is replaced as a whole: written beside, synced,
-// renamed, and the directory synced, so that a crash leaves the old or the new one and never a mixture.
+// EpochFile is one instance's durable state (rule R7). It is replaced atomically: write a temporary file, sync,
+// rename, sync the directory. A crash leaves either the old or the new content.
 type EpochFile struct {
 	path string
 }
 
-// storedEpoch is the file's content. Sum covers File, so that a damaged file is noticed and not believed.
+// storedEpoch is the file's content. Sum is a checksum of File, to detect corruption.
 type storedEpoch struct {
 	Format int             `json:"format"`
 	File   json.RawMessage `json:"file"`
@@ -47,8 +47,8 @@ type epochContent struct {
 
 const epochFormat = 1
 
-// Load reads the file; known is false if there is none. A damaged file is an error: an agent that went on
-// as if there were none would forget what it released.
+// Load reads the file; known is false if there is none. A corrupt file is an error: treating it as missing would
+// make the agent forget which epochs it has released.
 func (f EpochFile) Load() (file hold.File, known bool, err error) {
 	raw, err := safefile.Read(f.path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -66,7 +66,7 @@ func (f EpochFile) Load() (file hold.File, known bool, err error) {
 			f.path, stored.Format, epochFormat)
 	}
 	if hashHex(stored.File) != stored.Sum {
-		return hold.File{}, false, f.damagedError("checksum differs")
+		return hold.File{}, false, f.damagedError("checksum mismatch")
 	}
 	var c epochContent
 	if err := json.Unmarshal(stored.File, &c); err != nil {
@@ -96,8 +96,8 @@ func (f EpochFile) Save(file hold.File) error {
 	return nil
 }
 
-// Reserve allocates the space that Save needs on a full disk; Save does so too. It must not run beside Save. A failure
-// shows in CheckSave as soon as it matters.
+// Reserve allocates the space that Save needs on a full disk; Save does so too. It must not run concurrently with
+// Save. CheckSave reports a failure as soon as it matters.
 func (f EpochFile) Reserve() { reserveSpace(f.path) }
 
 // CheckSave is a dry run of Save on a scratch file. full means that Save depends on its reserved space. It may
@@ -108,14 +108,14 @@ func (f EpochFile) CheckSave() (full bool, err error) {
 		return false, err
 	}
 	if spare, err := os.Stat(f.path + safefile.SpareSuffix); err != nil || spare.Size() == 0 {
-		return true, fmt.Errorf("%s is full, and no space could be reserved before", filepath.Dir(f.path))
+		return true, fmt.Errorf("%s is full, and no space could be reserved in advance", filepath.Dir(f.path))
 	}
 	return true, nil
 }
 
 const checkSuffix = ".check"
 
-// spareSize holds any epoch file: its names and addresses are limited to some hundred bytes each.
+// spareSize fits any epoch file, because names and addresses are limited to a few hundred bytes each.
 const spareSize = 4 << 10
 
 // replaceEvenIfFull falls back on the file's reserved space, and reports whether it had to.
@@ -151,7 +151,7 @@ func (f EpochFile) Remove() error {
 		return fmt.Errorf("remove epoch file: %w", err)
 	}
 	for _, suffix := range []string{safefile.SpareSuffix, checkSuffix, checkSuffix + safefile.SpareSuffix} {
-		_ = safefile.Remove(f.path + suffix) // one that stays does no harm
+		_ = safefile.Remove(f.path + suffix) // a leftover file is harmless
 	}
 	return safefile.SyncDir(filepath.Dir(f.path))
 }

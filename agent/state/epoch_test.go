@@ -38,11 +38,11 @@ func TestEpochFileRoundTrip(t *testing.T) {
 	}
 }
 
-// A damaged file is never taken for a missing one: the agent would forget what it released.
+// A corrupt file is never treated as missing, or the agent would forget which epochs it has released.
 func TestDamagedEpochFile(t *testing.T) {
 	for name, damage := range map[string]func([]byte) []byte{
 		"empty":     func([]byte) []byte { return nil },
-		"cut short": func(b []byte) []byte { return b[:len(b)/2] },
+		"truncated": func(b []byte) []byte { return b[:len(b)/2] },
 		"changed":   func(b []byte) []byte { return []byte(strings.Replace(string(b), `"epoch":7`, `"epoch":5`, 1)) },
 		"newer":     func(b []byte) []byte { return []byte(strings.Replace(string(b), `"format":1`, `"format":2`, 1)) },
 	} {
@@ -75,10 +75,10 @@ func TestMarkIsVoidInAnotherBoot(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 	if got := (MarkFile{path: path, boot: "two"}).Load(); got != (hold.Mark{}) {
-		t.Errorf("another boot believes %+v", got)
+		t.Errorf("another boot loaded %+v", got)
 	}
 	if got := (MarkFile{path: path, boot: ""}).Load(); got != (hold.Mark{}) {
-		t.Errorf("a host without a boot id believes %+v", got)
+		t.Errorf("a host without a boot ID loaded %+v", got)
 	}
 	if err := m.Clear(); err != nil {
 		t.Fatal(err)

@@ -20,8 +20,8 @@ func realFile() hold.File {
 	}
 }
 
-// FuzzEpochFile reads any bytes as an epoch file. They are taken only as a whole, and then mean the same when they
-// are written again; what is damaged is never taken for a missing file, which would forget what was released.
+// FuzzEpochFile loads arbitrary bytes as an epoch file. Accepted content must survive a round trip. A corrupt
+// file is never treated as missing, which would forget released epochs.
 func FuzzEpochFile(f *testing.F) {
 	honest := EpochFile{path: filepath.Join(f.TempDir(), "real")}
 	if err := honest.Save(realFile()); err != nil {
@@ -53,7 +53,7 @@ func FuzzEpochFile(f *testing.F) {
 			return
 		}
 		if !known {
-			t.Fatal("a file that is there was taken for none")
+			t.Fatal("an existing file was treated as missing")
 		}
 		if err := file.Save(got); err != nil {
 			t.Fatal(err)
@@ -64,8 +64,8 @@ func FuzzEpochFile(f *testing.F) {
 	})
 }
 
-// FuzzMark reads any bytes as a mark. Only one of this boot is believed, and what is not whole is none: a mark
-// that is made up would keep a database open.
+// FuzzMark loads arbitrary bytes as a mark. Only a complete mark from this boot is accepted, because a bogus mark
+// would keep a database writable.
 func FuzzMark(f *testing.F) {
 	mark := MarkFile{path: filepath.Join(f.TempDir(), "main.mark"), boot: "boot"}
 	if err := mark.Write(hold.Renew{Epoch: 3, Until: 9}); err != nil {
@@ -85,7 +85,7 @@ func FuzzMark(f *testing.F) {
 		}
 		got := mark.Load()
 		if other := (MarkFile{path: mark.path, boot: "another"}).Load(); got != (hold.Mark{}) && other != (hold.Mark{}) {
-			t.Fatalf("%+v is believed in another boot", other)
+			t.Fatalf("%+v is accepted in another boot", other)
 		}
 		if got == (hold.Mark{}) {
 			return

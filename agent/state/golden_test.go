@@ -13,9 +13,9 @@ import (
 
 var add = flag.String("add", "", "write golden epoch files of this release into testdata/NAME, which must not be there yet")
 
-// goldenFiles are what the epoch files in testdata hold. Every later release must read those of all directories
-// there as this, for they are what is on the hosts of those who upgrade, and an agent that took one for another
-// would forget a promise. They are only ever added, never changed or removed:
+// goldenFiles returns the content of the epoch files in testdata. Every later release must decode each directory
+// there to these values: upgraded hosts have such files, and an agent that misread one could break a lease that it
+// has granted. Golden files are only ever added, never changed or removed:
 //
 //	go test ./agent/state -run TestGoldenEpochFiles -add v2
 func goldenFiles() map[string]hold.File {

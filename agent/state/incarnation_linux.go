@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Incarnation identifies this boot of this machine (rule R17). A restart of the agent keeps it. A copy of the machine
-// has another boot ID, and a copy of a container, which may share the kernel, has another state directory. Two agents
-// that agree in both are kept apart by [Memory.Lock].
+// Incarnation identifies this boot of this machine (rule R17). It survives an agent restart. A cloned machine has
+// another boot ID. A cloned container may share the kernel, but has another state directory. [Store.Lock]
+// excludes a second agent with the same boot ID and directory.
 func (m Store) Incarnation() (string, error) {
 	if m.boot == "" {
 		return rand.Text(), nil // every start counts as a reboot, which is safe

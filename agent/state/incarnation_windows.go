@@ -8,8 +8,8 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// Incarnation identifies this boot of this machine (rule R17). A restart of the agent keeps it. Windows only counts its
-// boots, and two copies of one image count alike, so the agent draws a random value once in each boot.
+// Incarnation identifies this boot of this machine (rule R17). It survives an agent restart. Windows has only a
+// boot counter, which is equal on two clones of one image, so the agent generates a random value once per boot.
 func (m Store) Incarnation() (string, error) {
 	path, prefix := filepath.Join(m.runDir, "incarnation"), m.boot+"\n"
 	raw, _ := safefile.Read(path)

@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// RetiredFile records, across reboots, that an instance has left a pair and must not run as a copy.
+// RetiredFile records, across reboots, that an instance has left a pair and must not run as a standby.
 type RetiredFile struct{ Path string }
 
 // Retired returns an instance's file.
@@ -18,15 +18,15 @@ func (m Store) Retired(instance string) RetiredFile {
 
 // Write creates the file. Its text is for the operator.
 func (f RetiredFile) Write(pair string) error {
-	text := "This instance has left pair " + pair + ". While this file exists and the instance is in no pair,\n" +
-		"witness-agent stops it whenever it runs as a copy, because clients would read old rows.\n"
+	text := "This instance has left pair " + pair + ". While this file exists and the instance is in no " +
+		"pair,\nwitness-agent stops it whenever it runs as a standby, because clients would read stale data.\n"
 	if err := safefile.Replace(f.Path, []byte(text), true); err != nil {
 		return fmt.Errorf("record that the instance has left its pair: %w", err)
 	}
 	return nil
 }
 
-// Exists reports whether the file is there. An administrator may delete it at any time.
+// Exists reports whether the file exists. An administrator may delete it at any time.
 func (f RetiredFile) Exists() bool {
 	_, err := os.Stat(f.Path)
 	return err == nil

@@ -24,12 +24,12 @@ func In(stateDir, runDir string) Store {
 	return Store{stateDir: stateDir, runDir: runDir, boot: clock.BootID()}
 }
 
-// Epoch is an instance's epoch file.
+// Epoch returns an instance's epoch file.
 func (m Store) Epoch(instance string) EpochFile {
 	return EpochFile{path: filepath.Join(m.stateDir, instance+".epoch")}
 }
 
-// Mark is an instance's mark.
+// Mark returns an instance's mark file.
 func (m Store) Mark(instance string) MarkFile {
 	return MarkFile{path: filepath.Join(m.runDir, instance+".mark"), boot: m.boot}
 }

@@ -96,7 +96,8 @@ func breakGlassRisks(st agent.BreakGlassStatus) string {
 		"If %s runs or starts, both hosts may accept writes.\n", loss, st.Pair, st.Partner)
 }
 
-// readLine returns "" if ctx ends first: the program catches SIGINT, so a read alone could not be interrupted.
+// readLine returns "" if ctx is canceled first. The program catches SIGINT, so a plain read could not be
+// interrupted.
 func readLine(ctx context.Context, in io.Reader) string {
 	typed := make(chan string, 1)
 	go func() {

@@ -124,7 +124,7 @@ func installService(config, account, password string) error {
 		// The source may be left from an earlier installation. The service works without it.
 		fmt.Fprintln(os.Stderr, "witness-agent: cannot register the event log source:", err)
 	}
-	fmt.Printf("service %s is installed; witness-agent service start starts it\n", serviceName)
+	fmt.Printf("service %s is installed; start it with witness-agent service start\n", serviceName)
 	return nil
 }
 
@@ -208,7 +208,7 @@ func serviceRun() *cobra.Command {
 	return cmd
 }
 
-// service is the agent as the service control manager sees it.
+// service adapts the agent to the service control manager.
 type service struct {
 	config string
 	log    *eventlog.Log
@@ -218,8 +218,8 @@ type service struct {
 // eventID is the ID of every event log entry.
 const eventID = 1
 
-// Execute runs the agent until it is told to stop. Databases are then left as they are: the next start, after an
-// upgrade, takes over within the lease.
+// Execute runs the agent until the service is stopped. Databases keep running, so that the next agent process,
+// for example after an upgrade, can take over within the lease.
 func (s *service) Execute(_ []string, requests <-chan svc.ChangeRequest, changes chan<- svc.Status) (bool, uint32) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -268,7 +268,7 @@ func (w eventWriter) Write(line []byte) (int, error) {
 
 var _ io.Writer = eventWriter{}
 
-// startAgent installs the agent as a Windows service, unless it is one, and starts it.
+// startAgent installs the Windows service if necessary, and starts it.
 func startAgent(_ context.Context, w io.Writer, path string, start bool) error {
 	if !start {
 		_, _ = fmt.Fprintln(w, "next: start the agent (witness-agent service install, then witness-agent service start)")

@@ -7,8 +7,8 @@ import (
 	"github.com/witnessd/witnessd/agent"
 )
 
-// runUntilStopped runs the agent until ctx ends, which leaves the databases running. If the host is shutting down, the
-// agent goes on until it has handed over and stopped them.
+// runUntilStopped runs the agent until ctx is canceled, which leaves the databases running. If the host is
+// shutting down, the agent first hands them over and stops them.
 func runUntilStopped(ctx context.Context, a *agent.Agent) error {
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()

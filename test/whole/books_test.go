@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// books is the ledger of one pair's acknowledged commits, and the judge of the two promises that matter most:
-// G1, never two hosts that let clients in, and G2, no acknowledged commit missing where a host begins to serve.
-// They are judged at every acknowledgement and every opening, under the lock that all copies share.
+// commitChecker records one pair's acknowledged commits and checks the two main guarantees: G1, never two
+// writable hosts, and G2, no acknowledged commit missing on a new primary. It checks at every acknowledgement and
+// promotion, under the lock that all databases share.
 type books struct {
 	w      *world
 	pair   string
@@ -25,7 +25,7 @@ type ack struct {
 	at   time.Duration
 }
 
-// alone is G1. Called with world.mu held.
+// checkSingleWriter checks G1. Called with world.mu held.
 func (b *books) alone(d *database, what string) {
 	for _, other := range b.copies {
 		if other != d && other.isOpen() {
@@ -34,13 +34,13 @@ func (b *books) alone(d *database, what string) {
 	}
 }
 
-// recordAck is called for every commit that a client is told of. Called with world.mu held.
+// recordAck is called for every acknowledged commit. Called with world.mu held.
 func (b *books) recordAck(d *database, id uint64) {
 	b.alone(d, "acknowledges a commit")
 	b.acks = append(b.acks, ack{id: id, host: d.name, at: b.w.now()})
 }
 
-// opened is called when a host begins to serve. Called with world.mu held.
+// checkOpening is called when a host starts accepting writes. Called with world.mu held.
 func (b *books) opened(d *database) {
 	b.alone(d, "opens")
 	missing := 0
@@ -63,7 +63,7 @@ func (b *books) checkDiscarded(d *database, ids []uint64) {
 	}
 }
 
-// gap is the longest time without any acknowledgement in an interval.
+// longestGap returns the longest time without an acknowledgement in an interval.
 func (b *books) gap(from, to time.Duration) time.Duration {
 	b.w.mu.Lock()
 	defer b.w.mu.Unlock()
@@ -78,7 +78,7 @@ func (b *books) gap(from, to time.Duration) time.Duration {
 	return max(longest, to-last)
 }
 
-// clients writes on every host of the pair, one commit after the other, and knows nothing of who is primary.
+// startClients writes sequentially to every host of the pair, without knowing which is primary.
 func (b *books) clients(pace time.Duration, running *sync.WaitGroup, stop <-chan struct{}) {
 	for _, d := range b.copies {
 		running.Go(func() {

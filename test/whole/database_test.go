@@ -12,8 +12,8 @@ import (
 	"github.com/witnessd/witnessd/raftstore/raftstoretest"
 )
 
-// database is one copy of a small replicated database: its disk, and the process that runs on it or does not.
-// It outlives agents. Everything in it is guarded by world.mu, so that two copies can be compared at one instant.
+// database is one copy of a small replicated database: its disk and, if running, its process. It outlives agents.
+// All fields are guarded by world.mu, so that two copies can be compared atomically.
 type database struct {
 	w       *world
 	books   *books
@@ -26,7 +26,7 @@ type database struct {
 	// The disk.
 	data   bool
 	system string
-	log    []uint64 // the ids of the commits, which rise
+	log    []uint64 // commit IDs, ascending
 	eras   []era
 
 	// The process.
@@ -35,27 +35,27 @@ type database struct {
 	primary  bool
 	held     bool   // commits wait for the mirror's flush
 	peer     string // the host whose flush they wait for
-	draining bool   // hands over: takes no new commits
+	draining bool   // handing over: accepts no new commits
 	hung     bool   // neither responds nor acknowledges
 	waiting  []*commit
 	listener net.Listener
 	feeds    map[*feed]bool // connections of mirrors
-	feed     *feed          // the one that is counted
+	feed     *feed          // the synchronous one
 	receiver *receiver      // as a mirror
 
 	promotes int
-	onOpen   func() // is called when clients are let in
+	onOpen   func() // called when it starts accepting writes
 	turns    []turn
 	tasks    sync.WaitGroup
 }
 
-// era is the time of one promotion; two copies have a common past up to the end of the last era they share.
+// era is the timeline of one promotion. Two copies agree up to the end of their last common era.
 type era struct {
 	Timeline uint64
 	From     int // index into the log
 }
 
-// turn is a change of whether clients can commit here.
+// accessChange records that the database started or stopped accepting writes.
 type turn struct {
 	at   time.Duration
 	open bool
@@ -65,7 +65,7 @@ type turn struct {
 // commit is a client that waits for its acknowledgement.
 type commit struct {
 	id   uint64
-	end  int // the log's length with it
+	end  int // the log's length including this commit
 	done chan bool
 }
 
@@ -82,7 +82,7 @@ func (w *world) newDatabase(b *books, host string, port int) *database {
 // isOpen reports whether clients can commit here, or could once the process resumes.
 func (d *database) isOpen() bool { return d.running && d.primary }
 
-// start starts the process as a copy that refuses writes. Called with world.mu held.
+// start starts the process as a read-only standby. Called with world.mu held.
 func (d *database) start() {
 	if d.running {
 		return
@@ -98,7 +98,7 @@ func (d *database) start() {
 	d.tasks.Go(func() { d.accept(l) })
 }
 
-// end ends the process, whatever it does. Called with world.mu held.
+// stopProcess stops the process unconditionally. Called with world.mu held.
 func (d *database) end(why string) {
 	if !d.running {
 		return
@@ -121,10 +121,10 @@ func (d *database) end(why string) {
 
 func (d *database) turn(open bool, why string) {
 	d.turns = append(d.turns, turn{at: d.w.now(), open: open, why: why})
-	d.w.logf("%s: clients in: %v (%s)", d.name, open, why)
+	d.w.logf("%s: writable: %v (%s)", d.name, open, why)
 }
 
-// become makes it the primary. Called with world.mu held.
+// becomePrimary promotes the database. Called with world.mu held.
 func (d *database) become(peer string) {
 	d.start()
 	d.held, d.peer = true, peer
@@ -143,7 +143,7 @@ func (d *database) become(peer string) {
 	}
 }
 
-// write is one client's commit. It returns whether it was acknowledged, after that is known.
+// write commits once, waits for the outcome, and reports whether the commit was acknowledged.
 func (d *database) write() bool {
 	_, ok := d.commit()
 	return ok
@@ -167,7 +167,8 @@ func (d *database) commit() (id uint64, acknowledged bool) {
 	return c.id, <-c.done
 }
 
-// flushed acknowledges what may be acknowledged. Called with world.mu held, whenever that may have changed.
+// ackCommits acknowledges the commits that need not wait any longer. Called with world.mu held, after every
+// relevant change.
 func (d *database) flushed() {
 	if !d.isOpen() || d.hung {
 		return
@@ -188,7 +189,7 @@ func (d *database) flushed() {
 	d.waiting = d.waiting[n:]
 }
 
-// mirrorHas is how much of the log the peer is known to have on disk.
+// mirrorHas returns the log length that the peer is known to have flushed.
 func (d *database) mirrorHas() int {
 	if d.feed == nil || d.feed.from != d.peer {
 		return 0
@@ -196,7 +197,7 @@ func (d *database) mirrorHas() int {
 	return d.feed.flushed
 }
 
-// state is one look at it. Called with world.mu held.
+// currentState returns the result of a health check. Called with world.mu held.
 func (d *database) state() engine.State {
 	st := engine.State{Running: d.running, Data: engine.DataEmpty, SystemID: d.system}
 	if d.data {
@@ -231,7 +232,7 @@ func (d *database) timeline() uint64 {
 	return d.eras[len(d.eras)-1].Timeline
 }
 
-// shared is how much of a log with those eras and that length is also the beginning of this one.
+// commonPrefix returns the length of the prefix shared with a log that has the given eras and length.
 func (d *database) shared(eras []era, length int) int {
 	endOf := func(eras []era, i, length int) int {
 		if i+1 < len(eras) {
@@ -267,7 +268,7 @@ func (d *database) crash() {
 	time.AfterFunc(time.Millisecond, func() { d.exits <- engine.Exit{Run: run, Reason: "killed"} })
 }
 
-// hang stops the process as SIGSTOP does, or lets it go on.
+// setHung suspends the process like SIGSTOP, or resumes it.
 func (d *database) hang(yes bool) {
 	d.w.mu.Lock()
 	defer d.w.mu.Unlock()
@@ -278,7 +279,7 @@ func (d *database) hang(yes bool) {
 	}
 }
 
-// turnsSince lists the turns at or after an instant.
+// changesSince lists the access changes at or after an instant.
 func (d *database) turnsSince(from time.Duration) []turn {
 	d.w.mu.Lock()
 	defer d.w.mu.Unlock()

@@ -1,21 +1,20 @@
-// Package whole runs the whole system in the virtual time of testing/synctest: real nodes of the witness on
-// raftstore, real gRPC, real agents with their sessions, links, fences and epoch files, all in one bubble on the
-// network and the disks of raftstoretest. Hours take seconds, and instants are exact.
+// Package whole runs the whole system in the virtual time of testing/synctest: real witness nodes on raftstore,
+// real gRPC, and real agents with their sessions, links, fences and epoch files. They share one bubble, with the
+// network and disks of raftstoretest. Hours take seconds, and timestamps are exact.
 //
-// The databases are of this package, in memory: agent/engine/demo drives a process over TCP, which no bubble can
-// hold. They are small replicated logs that do what agent/engine asks for: commits wait for the mirror's flush,
-// which comes over the network in memory (the network of a host's database is one of its own, "a-db", so that it
-// can be cut apart from its agent's), copies that differ are rewound, processes crash, with the kernel's word
-// of it, and hang. One client writes on every host all the time, and every acknowledgement and every opening is
-// held against the two promises: G1, never two hosts open, and G2, no acknowledged commit missing.
+// The databases are in-memory fakes, because agent/engine/demo drives a process over TCP, which cannot run in a
+// bubble. They are small replicated logs that implement agent/engine: commits wait for the mirror's flush,
+// diverged copies are rewound, and processes hang or crash with an exit notification. Each host's databases have
+// their own network name ("a-db"), so that they can be partitioned separately from the agent.
 //
-// Clocks count from different instants on every node and host. What the agents and the witness say to each other
-// is read off the wire, so that a wait can be held against the instant of the very request that it counts from.
+// A client writes to every host continuously. Each acknowledgement and promotion is checked against two
+// guarantees: G1, never two writable hosts, and G2, no acknowledged commit lost. Every node and host has a
+// different clock offset. Traffic between agents and the witness is captured, so that a wait can be compared with
+// the exact time of the request that started it.
 //
-// The fence is that of level "engine": an agent that is killed or frozen does not fence (docs/reference/fencing.md). So
-// faults here end an agent together with its host, or for less than a lease.
+// The fence level is "engine", so a killed or frozen agent does not fence (docs/reference/fencing.md). Faults
+// therefore stop an agent only together with its host, or for less than a lease.
 //
-// Flags: -hours is how many hours of random faults TestHours has (half an hour; a nightly run asks for 6), -seed
-// what they begin with, -pairs how many pairs TestHundredsOfPairs has (300). WITNESSD_TEST_LOG=1 in the
-// environment shows what happened, also where nothing failed.
+// Flags: -hours sets the duration of TestHours (default half an hour, 6 nightly) and -seed its seed. -pairs sets
+// the size of TestHundredsOfPairs (default 300). WITNESSD_TEST_LOG=1 prints the trace of passing tests too.
 package whole

@@ -16,8 +16,8 @@ const (
 	drainHosts = 5
 )
 
-// TestDrain empties a host of many primaries while clients write, and kills the leader in the midst: the next one goes
-// on, nothing is moved twice, and what was moved comes back.
+// TestDrain drains a host with many primaries under writes, and kills the leader midway. The next leader
+// continues, no pair moves twice, and undrain moves them back.
 func TestDrain(t *testing.T) {
 	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
@@ -42,7 +42,7 @@ func TestDrain(t *testing.T) {
 			gaps = append(gaps, b.gap(from, w.now()))
 		}
 		slices.Sort(gaps)
-		t.Logf("without writes: median %v, 90 %% %v, longest %v", gaps[len(gaps)/2], gaps[len(gaps)*9/10], gaps[len(gaps)-1])
+		t.Logf("write downtime: median %v, 90 %% %v, longest %v", gaps[len(gaps)/2], gaps[len(gaps)*9/10], gaps[len(gaps)-1])
 		if median := gaps[len(gaps)/2]; median > time.Second {
 			t.Errorf("half of the pairs were without writes for %v or longer", median)
 		}
@@ -67,7 +67,7 @@ func fillOneHost(w *world) {
 	w.createPairs(hosts, drainPairs, pace, func(i int) (primary, mirror int) { return 0, 1 + i%drainHosts })
 }
 
-// order begins a campaign.
+// startCampaign starts a campaign.
 func (w *world) order(o *witnessv1.CampaignOrder) string {
 	w.t.Helper()
 	a, err := w.admin(w.leader().id).StartCampaign(w.t.Context(), &witnessv1.StartCampaignRequest{Order: o, By: "test"})
@@ -77,7 +77,7 @@ func (w *world) order(o *witnessv1.CampaignOrder) string {
 	return a.GetCampaign().GetId()
 }
 
-// underWay is a campaign as the leader has it.
+// campaignStatus is the leader's view of a campaign.
 type underWay struct{ *witnessv1.Campaign }
 
 func (w *world) campaign(id string) underWay {
@@ -101,7 +101,7 @@ func (c underWay) done() (done int) {
 	return done
 }
 
-// untilEnded waits until a campaign has done all that was asked.
+// untilEnded waits until a campaign has completed every step.
 func (w *world) untilEnded(id string) {
 	w.t.Helper()
 	var c underWay
@@ -130,7 +130,7 @@ func TestSwitchoverOutlivesItsLeader(t *testing.T) {
 				leader.kill()
 				p.waitUntil("the mirror serves", 5*time.Second, func() bool { return p.db(p.b).serves() })
 				if gap := p.pairs[0].gap(p.from, p.now()); gap > time.Second {
-					p.t.Errorf("without writes for %v", gap)
+					p.t.Errorf("write downtime %v", gap)
 				}
 			})
 		})

@@ -68,10 +68,10 @@ func (t drillTable) Drop(context.Context) error {
 
 func (t drillTable) Close(context.Context) {}
 
-// drill begins a drill of sales, and returns when it is at a step.
+// startDrill starts a drill of sales, and waits until it reaches a step.
 func (p *play) drill(degree witnessv1.DrillDegree, step witnessv1.DrillStep) {
 	p.t.Helper()
-	p.waitUntil("no reason against a drill", time.Minute, func() bool {
+	p.waitUntil("nothing blocks a drill", time.Minute, func() bool {
 		m, err := p.admin(p.leader().id).ExplainDrill(p.t.Context(), &witnessv1.ExplainDrillRequest{Pair: "sales", Degree: degree})
 		return err == nil && m.GetVerdict().GetOk()
 	})
@@ -90,7 +90,7 @@ func (p *play) drilling() *witnessv1.Drill {
 	return nil
 }
 
-// drilled waits for the end of the drill and returns the event that tells of it.
+// waitForDrill waits for the drill to finish and returns its event.
 func (p *play) drilled(limit time.Duration) *witnessv1.Event {
 	p.t.Helper()
 	var last *witnessv1.Event
@@ -114,8 +114,8 @@ func (p *play) drilled(limit time.Duration) *witnessv1.Event {
 	return last
 }
 
-// TestDrills: each degree ends with the primary where it was, whatever befalls the witness, and measures what clients
-// have noticed.
+// TestDrills: each kind of drill fails back to the original primary despite witness failures, and measures the
+// downtime that clients saw.
 func TestDrills(t *testing.T) {
 	t.Parallel()
 	const plug, planned = witnessv1.DrillDegree_DRILL_DEGREE_PLUG, witnessv1.DrillDegree_DRILL_DEGREE_SWITCHOVER
@@ -140,7 +140,7 @@ func TestDrills(t *testing.T) {
 		if off := (said - was).Abs(); off > 2*pace+agentTick {
 			p.t.Errorf("the drill has measured %v, clients %v", said, was)
 		}
-		// A host that is really lost does not serve for the rest of its lease, as the drilled one does.
+		// Unlike the drilled host, a host that is really lost does not accept writes for the rest of its lease.
 		want := time.Duration(measured.Gap) * time.Millisecond
 		if measured.Degree == "plug" {
 			want += lease - guard
@@ -150,7 +150,7 @@ func TestDrills(t *testing.T) {
 		}
 	}
 	runScenarios(t, []scenario{
-		{"on paper", "", func(p *play) {
+		{"dry run", "", func(p *play) {
 			m, err := p.admin(p.leader().id).ExplainDrill(p.t.Context(), &witnessv1.ExplainDrillRequest{Pair: "sales", Degree: plug})
 			if err != nil || m.GetAway().AsDuration() < guard || m.GetSilence().AsDuration() < 2*lease {
 				p.t.Errorf("%v, %v", m, err)
@@ -194,7 +194,7 @@ func TestDrills(t *testing.T) {
 			if e := p.drilled(time.Minute); e.GetKind() != "DRILL_FAILED" || !strings.Contains(e.GetCause(), "restarted") {
 				p.t.Errorf("%v", e)
 			}
-			p.epoch(1) // it stays where it serves
+			p.epoch(1) // the current primary stays
 		}},
 		{"in the weekly window, once", "", func(p *play) {
 			now := time.Now().UTC()

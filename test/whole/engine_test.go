@@ -38,8 +38,7 @@ func (e memory) Observe(ctx context.Context) (engine.State, error) {
 	return engine.State{}, ctx.Err()
 }
 
-// after waits until the process answers and the time is over, and then acts, unless ctx has ended: an operation
-// that was cut short has no effect.
+// runAfter waits for a responsive process and for the delay, and then acts. A canceled operation has no effect.
 func (e memory) after(ctx context.Context, took time.Duration, act func() error) error {
 	for {
 		select {
@@ -129,7 +128,7 @@ func (e memory) ReleaseCommits(ctx context.Context) error {
 	})
 }
 
-// HandOver takes no new commits, waits until the mirror has all there are, and ends the process.
+// HandOver rejects new commits, waits until the mirror has caught up, and stops the process.
 func (e memory) HandOver(ctx context.Context, peer engine.Peer) (engine.Handover, error) {
 	d := e.d
 	err := e.after(ctx, settingTime, func() error {
@@ -163,7 +162,7 @@ func (e memory) Stop(context.Context) error {
 	return nil
 }
 
-// Fence is a kill: at once, also of a process that hangs.
+// Fence kills the process immediately, even if it hangs.
 func (e memory) Fence(context.Context) error {
 	e.d.w.mu.Lock()
 	defer e.d.w.mu.Unlock()

@@ -11,8 +11,8 @@ import (
 	"github.com/witnessd/witnessd/agent"
 )
 
-// TestEpochIsOnDiskFirst is rule R7: a mirror that cannot write the new epoch down neither acts on it nor quotes
-// it. What it has not written it would not know after its next start.
+// TestEpochIsOnDiskFirst is rule R7: a mirror that cannot persist the new epoch neither acts on it nor reports
+// it, because it would forget the epoch in a restart.
 func TestEpochIsOnDiskFirst(t *testing.T) {
 	test(t, func(p *play) {
 		epoch := p.before.GetEpoch()
@@ -21,11 +21,11 @@ func TestEpochIsOnDiskFirst(t *testing.T) {
 		p.unsafe(p.b)
 		time.Sleep(5 * time.Second)
 		if n := p.db(p.b).promotes; n > 0 {
-			p.t.Errorf("%s was promoted %d times for an epoch that it could not write down", p.b.name, n)
+			p.t.Errorf("%s was promoted %d times for an epoch that it could not persist", p.b.name, n)
 		}
 		for _, r := range p.b.tap.reportsSince(p.from) {
 			if r.GetEpoch() > epoch {
-				p.t.Errorf("%s quotes epoch %d at %v, which it could not write down", p.b.name, r.GetEpoch(), r.at)
+				p.t.Errorf("%s reports epoch %d at %v, which it could not persist", p.b.name, r.GetEpoch(), r.at)
 			}
 		}
 		p.b.unblockWrites()
@@ -58,7 +58,7 @@ func TestReleaseIsOnDiskBeforeItIsTold(t *testing.T) {
 // knows no newer one.
 func TestReleasedStaysReleased(t *testing.T) {
 	test(t, func(p *play) {
-		// The mirror cannot take over: it is there for its database only.
+		// The mirror cannot take over: only its database is reachable.
 		p.b.cutWitness()
 		p.net.CutBoth("a", "b")
 		p.db(p.a).crash()
@@ -78,17 +78,17 @@ func TestReleasedStaysReleased(t *testing.T) {
 	})
 }
 
-// unsafe waits until the agent has ended because it cannot keep its promises.
+// expectUnsafeExit waits until the agent has exited with ErrUnsafe.
 func (p *play) unsafe(h *host) {
 	p.t.Helper()
 	select {
 	case h.err = <-h.ended:
 	case <-time.After(10 * time.Second):
-		p.t.Fatalf("agent of %s goes on although it cannot write its epoch file", h.name)
+		p.t.Fatalf("agent of %s keeps running although it cannot write its epoch file", h.name)
 	}
 	h.stop = nil
 	if !errors.Is(h.err, agent.ErrUnsafe) {
-		p.t.Errorf("agent of %s ended with %v, want %v", h.name, h.err, agent.ErrUnsafe)
+		p.t.Errorf("agent of %s exited with %v, want %v", h.name, h.err, agent.ErrUnsafe)
 	}
 }
 
@@ -106,7 +106,7 @@ func gateScenes() map[string]func(p *play) {
 		p.t.Helper()
 		time.Sleep(time.Minute)
 		if at := p.opened(p.a); at >= 0 {
-			p.t.Errorf("%s opened at %v, cut off from everybody", p.a.name, at)
+			p.t.Errorf("%s opened at %v while isolated", p.a.name, at)
 		}
 	}
 	shutUntilHeard := func(p *play) {
@@ -185,7 +185,7 @@ func gateScenes() map[string]func(p *play) {
 	}
 }
 
-// exposed loses the mirror, and once that is recorded the whole witness.
+// exposeAndLoseWitness stops the mirror and, once that is recorded, the whole witness.
 func (p *play) exposed() {
 	p.b.losePower()
 	time.Sleep(5 * time.Second)

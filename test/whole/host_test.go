@@ -16,7 +16,7 @@ import (
 
 const linkPort = ":7412"
 
-// host is a machine with databases and one agent, which runs or does not.
+// host is a machine with databases and one agent, which may be stopped.
 type host struct {
 	w          *world
 	name       string
@@ -29,7 +29,7 @@ type host struct {
 	agent *agent.Agent
 	stop  context.CancelFunc
 	ended chan error
-	err   error // with which the agent ended
+	err   error // the agent's exit error
 }
 
 func (w *world) newHost(name string, clock time.Duration) *host {
@@ -42,9 +42,8 @@ func (w *world) newHost(name string, clock time.Duration) *host {
 	return h
 }
 
-// memory is a directory that is kept in memory if this system has such: the agents' files are written hundreds of
-// times in each second of virtual time, and the disk under them is not what these tests are about. It is removed
-// when the last agent has ended.
+// memoryDir returns a directory on a memory file system, if there is one. Agents write their files hundreds of
+// times per virtual second, and these tests are not about the disk. It is removed after the last agent has exited.
 func (w *world) memory() string {
 	base := "/dev/shm"
 	if st, err := os.Stat(base); err != nil || !st.IsDir() {
@@ -117,8 +116,7 @@ func (h *host) forgetExits(d *database) {
 	}
 }
 
-// stopAgent is SIGTERM, which at this level of the fence is as good as any other end: databases are left as
-// they are.
+// stopAgent acts like SIGTERM. At this fence level any exit has the same effect: databases keep running.
 func (h *host) stopAgent() {
 	if h.stop == nil {
 		return
@@ -145,7 +143,7 @@ func (h *host) losePower() {
 	h.w.logf("host %s lost", h.name)
 }
 
-// boot brings a lost machine back; its databases start by themselves, as copies that refuse writes.
+// boot restarts a lost machine. Its databases start automatically, as read-only standbys.
 func (h *host) boot() {
 	for _, name := range []string{h.name, h.name + "-db"} {
 		h.w.net.Reset(name)
@@ -191,7 +189,7 @@ func (h *host) healWitness() {
 	}
 }
 
-// isolate cuts the machine from everything, and leaves it running; rejoin ends that.
+// isolate disconnects the running machine from the network; rejoin reverts that.
 func (h *host) isolate() {
 	h.w.logf("host %s isolated", h.name)
 	h.w.net.Isolate(h.name)

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// bubbles is how many worlds share the hours, so that two processors have something to do.
+	// bubbles is the number of worlds that share the hours, to use two CPUs.
 	bubbles = 2
 	// calm is the mean time between the end of one fault and the next.
 	calm = 90 * time.Second
@@ -20,9 +20,9 @@ const (
 	recovery = 40 * time.Second
 )
 
-// TestHours breaks one thing, or two at once, every few minutes, for hours. No promise is broken, and every fault
-// ends with the pair armed. The log names each fault, so that -seed with the same -hours replays a run as far as
-// the order of goroutines lets it.
+// TestHours injects one or two faults every few minutes, for hours. No guarantee may be violated, and the pair
+// must be armed again after each fault. The log lists the faults; the same -seed and -hours replay a run, as far
+// as goroutine scheduling allows.
 func TestHours(t *testing.T) {
 	t.Parallel()
 	for i := range bubbles {
@@ -62,7 +62,7 @@ func hours(t *testing.T, seed uint64, length time.Duration) {
 		len(p.sales.acks))
 }
 
-// chance is a play whose faults are thrown.
+// randomRun is a scenarioRun with random faults.
 type chance struct {
 	*play
 	*rand.Rand
@@ -75,7 +75,7 @@ type fault struct {
 
 func (c *chance) upTo(d time.Duration) time.Duration { return time.Duration(c.Int64N(int64(d))) }
 
-// serving is the two hosts, the one that serves now first.
+// hostsByRole returns the two hosts, the current primary first.
 func (c *chance) serving() (primary, mirror *host) {
 	if c.db(c.b).serves() {
 		return c.b, c.a
@@ -85,7 +85,7 @@ func (c *chance) serving() (primary, mirror *host) {
 
 func (c *chance) node() *node { return c.nodes[c.IntN(len(c.nodes))] }
 
-// machine is the name of any machine but the operator's.
+// pickMachine returns the name of a random machine other than the operator's.
 func (c *chance) machine() string {
 	return []string{"n1", "n2", "n3", "a", "b", "a-db", "b-db"}[c.IntN(7)]
 }

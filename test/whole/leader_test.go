@@ -9,9 +9,9 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// TestLateAnswersConfirmNothing is rule R2: a leader that was stopped, and whose followers' answers were held up
-// in the network, goes on when another is, or may be, elected. The answers that it finds then are to messages that it
-// sent before the agent asked; they must not confirm it.
+// TestLateAnswersConfirmNothing is rule R2: a suspended leader resumes after another may have been elected, and
+// receives its followers' delayed responses. They answer messages sent before the agent's request, so they must
+// not confirm its leadership.
 func TestLateAnswersConfirmNothing(t *testing.T) {
 	t.Parallel()
 	// Raft's timers are random, and one run in five has no late answer at the moment that matters.
@@ -23,7 +23,7 @@ func TestLateAnswersConfirmNothing(t *testing.T) {
 func lateAnswersConfirmNothing(t *testing.T) {
 	test(t, func(p *play) {
 		old, followers := p.leader(), p.followers()
-		// A disk that hangs stops the node's own view of its leadership, as SIGSTOP would; a proposal finds it.
+		// A hung disk freezes the node's view of its leadership, like SIGSTOP, once a proposal writes to it.
 		old.disk.Hang()
 		ctx, cancel := context.WithTimeout(p.t.Context(), time.Second)
 		defer cancel()
@@ -36,7 +36,7 @@ func lateAnswersConfirmNothing(t *testing.T) {
 		for _, n := range followers {
 			p.net.Cut(n.id, old.id)
 		}
-		time.Sleep(60 * time.Millisecond) // at least one heartbeat of Raft is accepted, and its answer is held
+		time.Sleep(60 * time.Millisecond) // at least one Raft heartbeat is accepted, and its response is delayed
 		for _, n := range followers {
 			p.net.Cut(old.id, n.id)
 		}
@@ -77,7 +77,7 @@ func TestNoGrantBeforeTheBarrier(t *testing.T) {
 			}
 		})
 		// A request in flight would be answered, and extend a lease that a never receives.
-		p.waitUntil("nothing of a is on its way", time.Second, func() bool {
+		p.waitUntil("no message from a is in flight", time.Second, func() bool {
 			since := p.now() - p.a.tap.lastSent(true, true)
 			return since > 60*time.Millisecond && since < 200*time.Millisecond
 		})
@@ -168,8 +168,8 @@ func (p *play) transfer(to *node) {
 	p.waitUntil(to.id+" leads", time.Second, func() bool { return p.leading() == to })
 }
 
-// TestReceiptIsTheLeaders is rule R1: a heartbeat that a follower has relayed, and that took a second from there,
-// is received when the leader has it. The lease that is granted on it holds the mirror back for as long.
+// TestReceiptIsTheLeaders is rule R1: a heartbeat that a follower takes a second to relay counts as received when
+// it reaches the leader. Its lease delays the mirror's promotion accordingly.
 func TestReceiptIsTheLeaders(t *testing.T) {
 	test(t, func(p *play) {
 		leader, relay := p.leader(), p.followers()[0]
@@ -180,7 +180,7 @@ func TestReceiptIsTheLeaders(t *testing.T) {
 		}
 		p.onlyWitness()
 		p.net.Cut(relay.id, leader.id)
-		time.Sleep(heartbeat + agentTick + 2*hop) // at least one heartbeat is on its way
+		time.Sleep(heartbeat + agentTick + 2*hop) // at least one heartbeat is in flight
 		p.net.CutBoth("a", relay.id)
 		last := p.a.tap.lastSent(true, false)
 		time.Sleep(p.from + time.Second - p.now())

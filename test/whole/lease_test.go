@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// TestLeaseCountsFromSending is rule R1 for both leases: an answer that was long on its way gives the rest of a
-// lease, and not a whole one.
+// TestLeaseCountsFromSending is rule R1 for both leases: a delayed answer grants only the remainder of a lease.
 func TestLeaseCountsFromSending(t *testing.T) {
 	t.Parallel()
 	t.Run("witness", func(t *testing.T) {
@@ -52,8 +51,8 @@ func (p *play) slowAnswers(from ...string) {
 	time.Sleep(lease)
 }
 
-// TestPromiseOutlivesTheAgent is rule R7: an agent that was started again has promised, for all it knows, a moment
-// ago. The primary lives on that promise alone.
+// TestPromiseOutlivesTheAgent is rule R7: a restarted agent must assume that it has just granted a partner lease.
+// The primary depends on that lease alone.
 func TestPromiseOutlivesTheAgent(t *testing.T) {
 	test(t, func(p *play) {
 		p.onlyPartner()
@@ -68,8 +67,8 @@ func TestPromiseOutlivesTheAgent(t *testing.T) {
 	})
 }
 
-// TestPromiseIsKept is rules R5 and R7: what the witness granted is long over, and the mirror's last promise alone
-// holds the promotion back, counted in full from the receipt of the request.
+// TestPromiseIsKept is rules R5 and R7: the witness lease has long expired, and only the last partner lease
+// delays the promotion. It counts in full from the receipt of the request.
 func TestPromiseIsKept(t *testing.T) {
 	test(t, func(p *play) {
 		p.onlyPartner()

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestMain lets more garbage gather than usual: the stacks of thousands of waiting goroutines are most of what a
-// collection has to look at, and there is little else.
+// TestMain makes garbage collection less frequent, because each cycle mostly scans the stacks of thousands of
+// blocked goroutines.
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400)
 	m.Run()

@@ -24,12 +24,12 @@ const (
 	apiPort  = 7401
 )
 
-// node is one machine of the witness: its disk, and the process that runs on it or does not.
+// node is one witness machine: its disk and, if running, its process.
 type node struct {
 	w     *world
 	id    string
 	disk  *raftstoretest.Disk
-	clock time.Duration          // what its clock showed when the world began
+	clock time.Duration          // its clock's reading at the start of the test
 	voted func(candidate string) // called for each saved vote; may be nil
 	proc  *process
 }
@@ -44,7 +44,7 @@ type process struct {
 	ended chan error
 }
 
-// Dial is the process's way to other nodes' logs.
+// Dial opens the process's Raft connections to other nodes.
 func (p *process) Dial(to string, timeout time.Duration) (net.Conn, error) {
 	if p.dead.Load() {
 		return nil, syscall.ECONNREFUSED
@@ -105,7 +105,7 @@ func (n *node) run() {
 	w.logf("node %s runs", n.id)
 }
 
-// kill ends the process as kill -9 does: nothing is handed over, and its peers' connections break at once.
+// kill acts like kill -9: leadership is not transferred, and connections break immediately.
 func (n *node) kill() {
 	p := n.proc
 	p.dead.Store(true)
@@ -122,7 +122,7 @@ func (n *node) losePower() {
 	n.kill()
 }
 
-// gone waits until the last of a dead process has ended: it has the disk until then.
+// waitForExit waits until a killed process has fully stopped and released the disk.
 func (n *node) gone() {
 	if p := n.proc; p != nil {
 		if err := <-p.ended; err != nil && !p.dead.Load() {
@@ -132,7 +132,7 @@ func (n *node) gone() {
 	}
 }
 
-// start starts the node again, after kill or vanish.
+// start restarts the node after kill or losePower.
 func (n *node) start() {
 	n.gone()
 	n.w.net.Reset(n.id)
@@ -142,13 +142,13 @@ func (n *node) start() {
 
 func (n *node) alive() bool { return n.proc != nil && !n.proc.dead.Load() }
 
-// votes tells of the votes that a node writes down.
+// voteRecorder reports the votes that a node persists.
 type votes struct {
 	raftstoreStable
 	n *node
 }
 
-// raftstoreStable is what raftstore.Stores has for terms and votes.
+// raftstoreStable is the store for terms and votes in raftstore.Stores.
 type raftstoreStable = interface {
 	Set(key, value []byte) error
 	Get(key []byte) ([]byte, error)
@@ -156,7 +156,7 @@ type raftstoreStable = interface {
 	GetUint64(key []byte) (uint64, error)
 }
 
-// Set keeps a value, and passes on for whom a vote was.
+// Set stores a value, and reports the candidate if it is a vote.
 func (v votes) Set(key, value []byte) error {
 	err := v.raftstoreStable.Set(key, value)
 	if voted := v.n.voted; err == nil && voted != nil && string(key) == "LastVoteCand" {
@@ -177,7 +177,7 @@ func dial(ctx context.Context, from *raftstoretest.Host, to string) (net.Conn, e
 
 type brittle struct{ net.Conn }
 
-// Write writes, and closes what it cannot write to.
+// Write closes the connection if the write fails.
 func (c brittle) Write(p []byte) (int, error) {
 	n, err := c.Conn.Write(p)
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -206,7 +206,7 @@ func (w *world) admin(id string) witnessv1.AdminServiceClient {
 	return witnessv1.NewAdminServiceClient(w.conn(id))
 }
 
-// leading is the node that the others follow, nil if there is none.
+// currentLeader returns the node that the others follow, or nil.
 func (w *world) leading() *node {
 	for _, n := range w.nodes {
 		if !n.alive() {
@@ -234,7 +234,7 @@ func (w *world) leader() *node {
 	return n
 }
 
-// followers are the living nodes that do not lead.
+// liveFollowers returns the running nodes other than the leader.
 func (w *world) followers() []*node {
 	w.t.Helper()
 	leader := w.leader()

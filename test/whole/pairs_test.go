@@ -23,20 +23,19 @@ const (
 	manyHosts = 20
 	// manyPace is how often each of its clients writes.
 	manyPace = 200 * time.Millisecond
-	// manyGap is the longest time without an acknowledgement that a client may see there while nodes die: its own
-	// pace, and as much again.
+	// manyGap is the longest write gap allowed while nodes fail: twice the write interval.
 	manyGap = 2 * manyPace
 )
 
-// TestHundredsOfPairs is promise G3 for a witness that many share: the leader is killed and comes back, then
-// another node, and no pair notices.
+// TestHundredsOfPairs is guarantee G3 for a shared witness: the leader and then another node are killed and
+// restarted, and no pair is affected.
 func TestHundredsOfPairs(t *testing.T) {
 	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.taps = false
 		many(w, *pairsFlag)
-		time.Sleep(lease) // every lease is one that was granted in peace
+		time.Sleep(lease) // all current leases were granted in steady state
 		before := w.all()
 		from := w.now()
 		leader := w.leader()
@@ -70,7 +69,7 @@ func TestHundredsOfPairs(t *testing.T) {
 	})
 }
 
-// many makes that many pairs, each on two of the hosts.
+// createManyPairs creates the given number of pairs, each on two of the hosts.
 func many(w *world, pairs int) {
 	w.t.Helper()
 	random := rand.New(rand.NewPCG(1, 1))
@@ -116,7 +115,7 @@ func (w *world) untilAllArmed() {
 	})
 }
 
-// all is every pair by name, as the leader has it.
+// listPairs returns the leader's view of every pair, by name.
 func (w *world) all() map[string]*witnessv1.Pair {
 	w.t.Helper()
 	r, err := w.admin(w.leader().id).ListPairs(w.t.Context(), &witnessv1.ListPairsRequest{})

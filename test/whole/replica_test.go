@@ -33,7 +33,7 @@ type changes struct {
 	IDs     []uint64
 }
 
-// flush is what a mirror answers: how much it has on disk.
+// flush is a mirror's response, with its flushed position.
 type flush struct{ Length int }
 
 // feed is the primary's end of a mirror's connection.
@@ -52,7 +52,7 @@ func (f *feed) kick() {
 	}
 }
 
-// accept takes mirrors in until the process ends.
+// acceptMirrors accepts connections until the process exits.
 func (d *database) accept(l net.Listener) {
 	for {
 		conn, err := l.Accept()
@@ -72,7 +72,7 @@ func (d *database) accept(l net.Listener) {
 	}
 }
 
-// serve is one mirror's connection, from its hello to its end.
+// serveMirror handles one mirror's connection.
 func (d *database) serve(f *feed) {
 	defer func() {
 		_ = f.conn.Close()
@@ -115,7 +115,7 @@ func (d *database) serve(f *feed) {
 	}
 }
 
-// welcome takes a mirror as the one that is counted, or refuses it.
+// admitMirror accepts a mirror as the synchronous standby, or rejects it.
 func (d *database) welcome(f *feed, h hello) changes {
 	d.w.mu.Lock()
 	defer d.w.mu.Unlock()
@@ -158,7 +158,7 @@ func (d *database) send(f *feed, out *gob.Encoder, ended <-chan struct{}) {
 	}
 }
 
-// receiver is the mirror's side: it attaches again and again until it is told not to.
+// receiver is the mirror's side. It keeps reconnecting until it is stopped.
 type receiver struct {
 	upstream string
 	live     bool   // changes stream in
@@ -186,7 +186,7 @@ func (d *database) follow(upstream string) {
 	})
 }
 
-// unfollow ends that. Called with world.mu held.
+// stopFollowing stops replication. Called with world.mu held.
 func (d *database) unfollow() {
 	if d.receiver != nil {
 		d.receiver.stop()
@@ -226,7 +226,7 @@ func (d *database) receive(ctx context.Context, r *receiver) {
 	}
 }
 
-// take puts changes on the disk. While the process hangs it waits.
+// applyChanges writes changes to the disk. It blocks while the process hangs.
 func (d *database) take(ctx context.Context, r *receiver, m changes, first bool) (length int, ok bool) {
 	d.w.mu.Lock()
 	defer d.w.mu.Unlock()

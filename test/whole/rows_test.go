@@ -7,16 +7,17 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// quiet is the longest gap between acknowledgements where nothing happens to clients: their own pace, and the way
-// to the mirror and back.
+// normalGap is the longest gap between acknowledgements for unaffected clients: the write interval plus the round
+// trip to the mirror.
 const quiet = 2 * pace
 
-// decided is how much later than a wait's end the new primary serves: the leader's tick, the mirror's word that
-// its promise is over (an agent's tick, a message, its confirmation by a quorum), the answer that carries the new
-// epoch (one more confirmation), and the promotion. A confirmation takes up to two heartbeats of Raft, 50 ms each.
+// promotionDelay is the time from the end of a wait until the new primary accepts writes. It covers the leader's
+// tick, the mirror's report that the partner lease has expired (an agent tick, a message and a quorum
+// confirmation), the answer with the new epoch (another confirmation), and the promotion. A confirmation takes up
+// to two Raft heartbeats of 50 ms.
 const decided = tick + agentTick + 4*50*time.Millisecond + promoteTime + 10*hop
 
-// TestWhatHappensWhen goes through the events that befall a pair.
+// TestWhatHappensWhen runs each failure scenario of a pair.
 func TestWhatHappensWhen(t *testing.T) {
 	t.Parallel()
 	runScenarios(t, witnessRows())
@@ -133,7 +134,7 @@ func mirrorRows() []scenario {
 			p.unnoticed(most)
 			p.gap(least, most)
 			p.right(witnessv1.Right_RIGHT_SOLE)
-			time.Sleep(10 * time.Second) // five leases after it was silent first, its agent has restarted it
+			time.Sleep(10 * time.Second) // its agent has restarted it five leases after it stopped responding
 			p.right(witnessv1.Right_RIGHT_LEASED)
 		}},
 		{"mirror lost, recorded, then witness lost", "R8", func(p *play) {
@@ -171,7 +172,8 @@ func primaryRows() []scenario {
 		{"database of the primary dies", "R9", func(p *play) {
 			p.db(p.a).crash()
 			p.untilOpen(p.b, time.Second)
-			// Fence and epoch file take no time here: the way of the release, three confirmations, the promotion.
+			// Fencing and saving take no time here. That leaves the release message, three confirmations and the
+			// promotion.
 			p.checkInstant("mirror serves", p.opened(p.b), p.from+promoteTime, p.from+3*50*time.Millisecond+promoteTime+agentTick)
 			time.Sleep(5 * time.Second)
 			p.epoch(1)
@@ -264,15 +266,15 @@ func primaryRows() []scenario {
 	}
 }
 
-// promotedAfterLeases checks that b was promoted once both leases of a had run out, counted from the receipt of
-// requests that had left before the fault, and not later than a wait needs.
+// promotedAfterLeases checks that b was promoted promptly after both of a's leases expired. They count from the
+// receipt of requests sent before the fault.
 func (p *play) promotedAfterLeases() {
 	p.t.Helper()
 	p.checkInstant("mirror serves", p.opened(p.b), p.a.tap.lastSent(true, true)+hop+lease+promoteTime, p.from+lease+decided)
 }
 
-// leaseKept checks that never more than so much time lay between two requests on which the witness granted a
-// lease: with the lease and the guard of these tests, 2.7 s would have fenced the primary.
+// leaseKept checks the longest time between two requests that were granted a witness lease. With these tests'
+// lease and safety margin, 2.7 s would have fenced the primary.
 func (p *play) leaseKept(most time.Duration) {
 	p.t.Helper()
 	tap := p.a.tap
@@ -298,7 +300,7 @@ func (p *play) right(want witnessv1.Right) {
 	}
 }
 
-// allLost ends every machine.
+// allLost stops every machine.
 func (p *play) allLost() {
 	for _, n := range p.nodes {
 		n.losePower()

@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// play is one scenario: a pair on a and b, armed, with a as primary, and what has been noted of it.
+// scenarioRun is the state of one running scenario. It starts with an armed pair on a and b, with a as primary.
 type play struct {
 	*world
 	t      *testing.T
@@ -35,7 +35,7 @@ func runScenarios(t *testing.T, all []scenario) {
 	}
 }
 
-// perform is one scenario, from an armed pair to an armed pair.
+// runScenario runs one scenario, which starts and ends with an armed pair.
 func perform(t *testing.T, scene func(p *play)) {
 	t.Helper()
 	w, a, b := onePair(t)
@@ -50,7 +50,7 @@ func perform(t *testing.T, scene func(p *play)) {
 	p.settle()
 }
 
-// test is a scenario that is a test of its own.
+// testScenario runs a scenario as its own test.
 func test(t *testing.T, scene func(p *play)) {
 	t.Helper()
 	t.Parallel()
@@ -95,7 +95,7 @@ func (p *play) clearFaults() {
 	}
 }
 
-// settle checks that clients are served again by the host that the record names, and by no other.
+// checkRecovered checks that the recorded primary, and no other host, accepts writes again.
 func (p *play) settle() {
 	p.t.Helper()
 	time.Sleep(time.Second)
@@ -115,7 +115,7 @@ func (p *play) checkInstant(what string, got, earliest, latest time.Duration) {
 	}
 }
 
-// opened is when a host let clients in after the fault began.
+// openedAt returns when a host started accepting writes after the fault began.
 func (p *play) opened(h *host) time.Duration {
 	for _, t := range p.db(h).turnsSince(p.from) {
 		if t.open {
@@ -125,7 +125,7 @@ func (p *play) opened(h *host) time.Duration {
 	return -1
 }
 
-// shut is when and why a host first shut clients out after the fault began.
+// closedAt returns when and why a host first stopped accepting writes after the fault began.
 func (p *play) shut(h *host) (at time.Duration, why string) {
 	for _, t := range p.db(h).turnsSince(p.from) {
 		if !t.open {
@@ -135,7 +135,7 @@ func (p *play) shut(h *host) (at time.Duration, why string) {
 	return -1, "never"
 }
 
-// fencedAt checks that the host's own fence shut clients out, at that very instant.
+// fencedAt checks that the host fenced itself at exactly that instant.
 func (p *play) fencedAt(h *host, want time.Duration) {
 	p.t.Helper()
 	if at, why := p.shut(h); at != want || why != "fenced" {
@@ -143,8 +143,8 @@ func (p *play) fencedAt(h *host, want time.Duration) {
 	}
 }
 
-// unnoticed checks that no host let clients in or out since the fault began, and that the longest time without an
-// acknowledgement was within a bound.
+// checkUnaffected checks that no host started or stopped accepting writes since the fault began, and that the
+// longest write gap is within a bound.
 func (p *play) unnoticed(gap time.Duration) {
 	p.t.Helper()
 	for _, d := range p.sales.copies {
@@ -175,7 +175,7 @@ func (p *play) same() {
 	}
 }
 
-// epoch checks how often the right has moved since the fault began.
+// checkEpoch checks how many epochs have begun since the fault.
 func (p *play) epoch(moves uint64) {
 	p.t.Helper()
 	if now := p.record(p.leader(), "sales"); now.GetEpoch() != p.before.GetEpoch()+moves {

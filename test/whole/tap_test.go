@@ -21,7 +21,7 @@ type tap struct {
 
 	mu      sync.Mutex
 	beats   map[uint64]time.Duration // when a heartbeat was first sent, by sequence
-	asks    map[uint64]time.Duration // the same of requests to the partner
+	asks    map[uint64]time.Duration // likewise for requests to the partner
 	grants  []grant
 	answers []receivedAnswer
 	reports []report
@@ -38,7 +38,7 @@ type grant struct {
 	from    string // node, or partner's host
 	pair    string
 	epoch   uint64
-	sent    time.Duration // when the request left that it answers
+	sent    time.Duration // when its request was sent
 	arrived time.Duration
 	partner bool
 }
@@ -138,8 +138,8 @@ func (t *tap) vouched(partner string, raw []byte) {
 	}
 }
 
-// lastSent is when the request left that the newest lease in force answers: that of the witness, of the partner,
-// or (both) whichever left later.
+// lastSent returns the send time of the request behind the newest lease: the witness's, the partner's, or the
+// later of both.
 func (t *tap) lastSent(witness, partner bool) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -178,26 +178,26 @@ func (t *tap) reportsSince(since time.Duration) []report {
 	return list
 }
 
-// tapped is a connection that is listened to.
+// tapped is a connection whose traffic is captured.
 type tapped struct {
 	net.Conn
 	in, out frames
 }
 
-// Read passes on what arrives.
+// Read captures incoming data.
 func (c *tapped) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	c.in.take(p[:n])
 	return n, err
 }
 
-// Write passes on what leaves, before it leaves.
+// Write captures outgoing data before sending it.
 func (c *tapped) Write(p []byte) (int, error) {
 	c.out.take(p)
 	return c.Conn.Write(p)
 }
 
-// frames cuts one direction of an HTTP/2 connection into the messages of gRPC.
+// frames splits one direction of an HTTP/2 connection into gRPC messages.
 type frames struct {
 	mu      sync.Mutex
 	skip    int // bytes before the first frame

@@ -35,7 +35,7 @@ func targets(p *play) {
 	time.Sleep(100 * time.Second)
 	about("loss of an exposed pair", p.live().GetEstimate().GetLoss(), 100*time.Second)
 	if risks := p.events("TARGET_AT_RISK"); risks != 1 {
-		t.Errorf("told %d times that the RPO is at risk", risks)
+		t.Errorf("reported %d times that the RPO is at risk", risks)
 	}
 	p.b.boot()
 	p.untilArmed("sales", 30*time.Second)
@@ -52,7 +52,7 @@ func targets(p *play) {
 	}
 }
 
-// live is the pair as the leader has it.
+// livePair returns the leader's view of the pair.
 func (p *play) live() *witnessv1.Pair {
 	p.t.Helper()
 	r, err := p.admin(p.leader().id).GetPair(p.t.Context(), &witnessv1.GetPairRequest{Pair: "sales"})
@@ -62,7 +62,7 @@ func (p *play) live() *witnessv1.Pair {
 	return r.GetPair()
 }
 
-// events counts those of a kind.
+// countEvents counts the events of one kind.
 func (p *play) events(kind string) (n int) {
 	p.t.Helper()
 	r, err := p.admin(p.leader().id).ListEvents(p.t.Context(), &witnessv1.ListEventsRequest{Pair: "sales"})

@@ -23,14 +23,14 @@ const (
 	guard         = 300 * time.Millisecond
 	mirrorTimeout = 2 * time.Second
 
-	// agentTick is how late an agent notices that time has passed, tick the same of the leader.
+	// agentTick and tick are the timer resolutions of an agent and of the leader.
 	agentTick = 20 * time.Millisecond
 	tick      = 25 * time.Millisecond
-	// look is how often an agent looks at its databases.
+	// checkInterval is the agent's health check interval.
 	look = 200 * time.Millisecond
 	// pace is how often a client writes.
 	pace = 20 * time.Millisecond
-	// hop is the way of one message.
+	// hop is the one-way network latency.
 	hop = 200 * time.Microsecond
 )
 
@@ -43,13 +43,13 @@ type world struct {
 	hosts map[string]*host
 	pairs []*books
 	conns map[string]*grpc.ClientConn
-	taps  bool     // whether the wire is listened to
+	taps  bool     // whether traffic is captured
 	dirs  []string // removed at the end
 
 	clients     sync.WaitGroup
 	stopClients chan struct{}
 
-	mu        sync.Mutex // of all databases and books
+	mu        sync.Mutex // guards all databases and checkers
 	timelines uint64
 	faults    int
 
@@ -57,16 +57,16 @@ type world struct {
 	trace  []string
 	traced int // how many lines of it are kept; 0: all
 	terms  []term
-	onLog  func(on, line string) // is told of each line that a node or an agent logs
+	onLog  func(on, line string) // called with each line that a node or an agent logs
 }
 
-// term is when a node began to decide, which is after the first barrier of its term was applied.
+// term records when a leader became active, after applying its term's first barrier.
 type term struct {
 	node string
 	at   time.Duration
 }
 
-// newWorld starts three nodes. Every machine's clock counts from another instant.
+// newWorld starts three nodes. Every machine has a different clock offset.
 func newWorld(t *testing.T) *world {
 	w := &world{
 		t: t, start: time.Now(), net: raftstoretest.NewNetwork(), hosts: map[string]*host{},
@@ -131,7 +131,7 @@ func (w *world) logf(format string, args ...any) {
 	w.trace = append(w.trace, fmt.Sprintf("%10.4f  ", w.now().Seconds())+fmt.Sprintf(format, args...))
 }
 
-// reportViolation notes that a promise was broken; of many, the first are enough.
+// reportViolation records a violated guarantee. Only the first few are kept.
 func (w *world) reportViolation(format string, args ...any) {
 	if w.faults++; w.faults <= 3 {
 		w.t.Errorf("%v: "+format, append([]any{w.now()}, args...)...)
@@ -208,7 +208,7 @@ func (w *world) addPair(name string, port int, primary, mirror *host) *books {
 	return b
 }
 
-// createPair tells the witness of a pair.
+// createPair creates a pair on the witness.
 func (w *world) createPair(b *books) {
 	w.t.Helper()
 	var members []*witnessv1.Member
@@ -223,7 +223,7 @@ func (w *world) createPair(b *books) {
 	}
 }
 
-// record is a pair as a node's own ledger has it; nil if the node does not answer.
+// localRecord returns a pair from a node's own ledger, or nil if the node does not respond.
 func (w *world) record(by *node, name string) *witnessv1.Pair {
 	ctx, cancel := context.WithTimeout(w.t.Context(), 100*time.Millisecond)
 	defer cancel()
@@ -234,7 +234,7 @@ func (w *world) record(by *node, name string) *witnessv1.Pair {
 	return r.GetPair()
 }
 
-// settled is the record of a pair by the leader if it can fail over now, else nil.
+// armedRecord returns the leader's record of a pair if it can fail over now, or else nil.
 func (w *world) settled(name string) *witnessv1.Pair {
 	n := w.leading()
 	if n == nil {
@@ -276,14 +276,14 @@ func onePair(t *testing.T) (w *world, a, b *host) {
 	return w, a, b
 }
 
-// listen has each line that is logged from now on told, at the instant of the logging.
+// watchLog registers a function that is called synchronously with each log line.
 func (w *world) listen(tell func(on, line string)) {
 	w.logs.Lock()
 	defer w.logs.Unlock()
 	w.onLog = tell
 }
 
-// lastTerm is when a node last began to decide.
+// lastTerm returns when a node last became the active leader.
 func (w *world) lastTerm() term {
 	w.logs.Lock()
 	defer w.logs.Unlock()

@@ -16,7 +16,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// record is a step's function that notes its call.
+// recordCall returns a step function that records its call.
 func record(name string, err error) emergency.Func[*[]string] {
 	return func(_ context.Context, calls *[]string) error {
 		*calls = append(*calls, name)

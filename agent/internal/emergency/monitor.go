@@ -20,7 +20,7 @@ const (
 	// maxResultAge is how long a result is valid, from its round's start. Polling may have paused, or the round
 	// may have been slow.
 	maxResultAge = 6 * time.Second
-	// roundTimeout ends a round that hangs, so that a new one can start.
+	// roundTimeout cancels a hung round, so that a new one can start.
 	roundTimeout = 10 * time.Second
 )
 
@@ -30,8 +30,8 @@ type Monitor struct {
 	mu      sync.Mutex
 	subject string
 	since   time.Time // when the subject was first seen
-	running time.Time // when the round under way started; zero: there is none
-	started time.Time // of the round whose result is kept; zero: there is none for this subject
+	running time.Time // start of the running round; zero if none
+	started time.Time // start of the round whose result is kept; zero if none for this subject
 	result  []engine.Warning
 }
 

@@ -84,8 +84,8 @@ func NewPlan[T any](path Path, steps ...Step[T]) *Plan[T] {
 	return p
 }
 
-// Run runs the required steps and stops at the first that fails. It does not consult the checks: an attempt may
-// succeed where a check could not tell.
+// Run runs the required steps and stops at the first that fails. It ignores the checks, because an attempt may
+// succeed although a check was inconclusive.
 func (p *Plan[T]) Run(ctx context.Context, arg T) error {
 	for _, s := range p.steps {
 		if !s.required() {
@@ -112,8 +112,9 @@ func (p *Plan[T]) Check(ctx context.Context, arg T) []engine.Warning {
 	return failed
 }
 
-// RunDeferred runs the deferred steps, and retries those that fail until all have succeeded or ctx ends. Call it on a
-// goroutine of its own after Run has succeeded, and end ctx when the instance loses the role that Run gave it.
+// RunDeferred runs the deferred steps, and retries failed ones until all have succeeded or ctx is canceled. Call
+// it on its own goroutine after Run has succeeded, and cancel ctx when the instance loses the role that Run gave
+// it.
 func (p *Plan[T]) RunDeferred(ctx context.Context, arg T) {
 	failures := map[string]error{}
 	p.mu.Lock()
@@ -175,7 +176,7 @@ func (p Path) Failed(step string, err error) engine.Warning {
 		Code: string(p) + "_" + step, Severity: severity,
 		Text:   fmt.Sprintf("a %s would fail: %v", p.noun(), err),
 		Remedy: adviceOf(err).remedy, Command: adviceOf(err).command,
-		// A primary that could not release commits may still hand over: that may be the way off a full disk.
+		// A primary that could not release commits may still hand over, for example to escape a full disk.
 		NotReady: p != HandOver, BlocksSwitchover: p != Release, BlocksRestart: errors.Is(err, ErrCannotStart),
 	}
 }
@@ -191,7 +192,7 @@ func (p Path) noun() string {
 	}
 }
 
-// WithRemedy attaches what to do to a step's error. It becomes the warning's remedy, not part of the error's text.
+// WithRemedy attaches a remedy to a step's error. It appears in the warning, not in the error's text.
 func WithRemedy(err error, remedy string) error { return WithCommand(err, remedy, "") }
 
 // WithCommand is [WithRemedy] with a command or statement that fixes the problem and can be copied as it is.

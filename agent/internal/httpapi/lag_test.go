@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// FuzzLag reads any text as the lag that a load balancer asks for: what is taken is a limit, and the same one when it
-// is written as bytes; what is not is refused in a few words.
+// FuzzLag parses arbitrary text as a lag limit. An accepted limit must survive a round trip as bytes, and an
+// error must be short.
 func FuzzLag(f *testing.F) {
 	for _, s := range []string{"0", "1048576", "1MB", "16MiB", "16777216TiB", "-1", "1.5MB", "MB", "0x10", "1_000", "١MB", "1K\u212a"} {
 		f.Add(s)
@@ -21,7 +21,7 @@ func FuzzLag(f *testing.F) {
 		}
 		again, err := parseLag(strconv.FormatUint(got.bytes, 10))
 		if err != nil || again != got || !got.set || got.allowsLag(0, false) || !got.allowsLag(got.bytes, true) {
-			t.Fatalf("%q is taken as %+v, then as %+v, %v", s, got, again, err)
+			t.Fatalf("%q is parsed as %+v, then as %+v, %v", s, got, again, err)
 		}
 	})
 }

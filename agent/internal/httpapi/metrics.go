@@ -39,7 +39,7 @@ func NewMetrics(reg *prometheus.Registry) *Metrics {
 		Help: "Connections, links and requests from other hosts that this agent rejected or throttled, by reason (" +
 			strings.Join(partner.TurnedAway(), ", ") + "; http: on the metrics and role endpoints).",
 	}, []string{"reason"})
-	// A rate over a series that appears with its first count misses that count.
+	// Start the series at zero, or rate() would miss their first increment.
 	for _, reason := range append(partner.TurnedAway(), admission.Web) {
 		m.rejected.WithLabelValues(reason)
 	}
@@ -57,7 +57,7 @@ func Counters(unfed, dropped func() uint64, kernel func() fence.KernelStats) []p
 			func() float64 { return float64(count()) })
 	}
 	return []prometheus.Collector{
-		counter("watchdog_failures_total", "Times that a watchdog could not be fed.", unfed),
+		counter("watchdog_failures_total", "Watchdog keepalives that failed.", unfed),
 		counter("kernel_fence_rebuilt_total", "Times that the kernel fence was restored after an outside change.",
 			func() uint64 { return uint64(kernel().Rebuilt) }),
 		counter("kernel_fence_late_total", "Kernel fence renewals that had to be retried.",
@@ -89,7 +89,7 @@ func newStatusMetrics(clock func() hold.Instant, load func() *Snapshot) *statusM
 		following: desc("following", "1 if the mirror receives changes."),
 		epoch:     desc("epoch", "Highest epoch seen."),
 		right:     desc("right_seconds", "Time left on the write lease; +Inf: no lease needed, 0: none."),
-		fence:     desc("fence_info", "1 for the level of the fence in force.", "level"),
+		fence:     desc("fence_info", "1 for the active fence level.", "level"),
 		watchdog:  desc("watchdog", "1 if a watchdog kills the agent, or resets the host, when the agent hangs."),
 		warning:   desc("warning", "1 if the instance has a warning: see pair show."),
 		warnings:  desc("warning_info", "1 for each code and severity of the instance's warnings.", "code", "severity"),

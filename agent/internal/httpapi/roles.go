@@ -24,7 +24,7 @@ func (st InstanceStatus) isFollowing() bool {
 // endpoint is one role endpoint. It responds with 200 if is returns true.
 type endpoint struct {
 	path string
-	lag  bool // ?lag= is understood
+	lag  bool // supports ?lag=
 	is   func(st InstanceStatus, now hold.Instant, limit lagLimit) bool
 }
 
@@ -135,7 +135,7 @@ type page struct {
 	Role        string   `json:"database_role"`
 	Commits     string   `json:"commits"`
 	Operation   string   `json:"operation"`
-	Lag         *uint64  `json:"lag_bytes,omitempty"` // absent: not known, or no mirror
+	Lag         *uint64  `json:"lag_bytes,omitempty"` // omitted if unknown or not a mirror
 	Gate        string   `json:"gate,omitempty"`
 	Fence       string   `json:"fence_level"`
 	FenceNote   string   `json:"fence_note,omitempty"`

@@ -16,7 +16,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// board is the role endpoints over a status that the test changes.
+// fixture serves the role endpoints from a status that the test changes.
 type board struct {
 	now  hold.Instant
 	snap *Snapshot
@@ -41,7 +41,7 @@ func (b *board) ask(method, path string) *httptest.ResponseRecorder {
 
 func (b *board) code(path string) int { return b.ask(http.MethodGet, path).Code }
 
-// servingStatus is a primary's, with a right that lasts for left.
+// servingStatus returns a primary whose lease expires after left.
 func servingStatus(left time.Duration) InstanceStatus {
 	return InstanceStatus{
 		Name: "main", Until: hold.Instant(time.Hour).Add(left), Lease: 3 * time.Second, Fence: "kernel",
@@ -70,28 +70,29 @@ func TestRoleEndpoints(t *testing.T) {
 	tests := []struct {
 		name string
 		st   InstanceStatus
-		yes  string // the endpoints that say 200
+		yes  string // the endpoints that return 200
 	}{
 		{"primary", primary, "primary health readiness readiness?lag=1kB"},
-		{"primary without an end", servingStatus(-1), "primary health readiness readiness?lag=1kB"},
+		{"primary that needs no lease", servingStatus(-1), "primary health readiness readiness?lag=1kB"},
 		{"a switchover's release has begun", change(primary, func(st *InstanceStatus) { st.Status.HandingOver = true }), ""},
-		{"a fence is on its way", change(primary, func(st *InstanceStatus) { st.Stopping = true }), ""},
-		{"a fence is on its way, sole", change(servingStatus(-1), func(st *InstanceStatus) { st.Stopping = true }), ""},
-		{"a right, and no database", change(primary, func(st *InstanceStatus) { st.Status.Serving = false }), ""},
-		{"a database, and no right", change(primary, func(st *InstanceStatus) { st.Until = 0 }), ""},
+		{"fencing has begun", change(primary, func(st *InstanceStatus) { st.Stopping = true }), ""},
+		{"fencing has begun, standalone", change(servingStatus(-1), func(st *InstanceStatus) { st.Stopping = true }), ""},
+		{"a lease, and no database", change(primary, func(st *InstanceStatus) { st.Status.Serving = false }), ""},
+		{"a database, and no lease", change(primary, func(st *InstanceStatus) { st.Until = 0 }), ""},
 		{"mirror", mirror, "mirror replica replica?lag=1kB health readiness readiness?lag=1kB"},
 		{"mirror that cannot be promoted", change(mirror, func(st *InstanceStatus) { st.Status.Engine.Promotable = false }),
 			"mirror replica replica?lag=1kB health"},
 		{"mirror that lags", followingStatus(1001), "mirror replica health readiness"},
-		{"mirror that has more than was told", change(mirror, func(st *InstanceStatus) { st.Peer.Position = 7 }),
+		{"mirror ahead of the partner's report", change(mirror, func(st *InstanceStatus) { st.Peer.Position = 7 }),
 			"mirror replica replica?lag=1kB health readiness readiness?lag=1kB"},
 		{"no report from the partner", change(mirror, func(st *InstanceStatus) { st.PeerAt = 0 }),
 			"mirror replica health readiness"},
-		{"another history", change(mirror, func(st *InstanceStatus) { st.Peer.Timeline++ }), "mirror replica health readiness"},
-		{"the partner is no primary", change(mirror, func(st *InstanceStatus) { st.Peer.Role = hold.RoleMirror }),
+		{"another timeline",
+			change(mirror, func(st *InstanceStatus) { st.Peer.Timeline++ }), "mirror replica health readiness"},
+		{"the partner is not a primary", change(mirror, func(st *InstanceStatus) { st.Peer.Role = hold.RoleMirror }),
 			"mirror replica health readiness"},
 		{"mirror without its primary", change(mirror, func(st *InstanceStatus) { st.Status.Following = false }), ""},
-		{"told to serve, still a copy", change(mirror, func(st *InstanceStatus) { st.Status.Primary = true }), ""},
+		{"promotion pending", change(mirror, func(st *InstanceStatus) { st.Status.Primary = true }), ""},
 		{"in no pair", InstanceStatus{Name: "main", Status: hold.Status{Engine: mirror.Status.Engine}}, ""},
 	}
 	all := []string{"primary", "mirror", "replica", "replica?lag=1kB", "health", "readiness", "readiness?lag=1kB"}
@@ -131,14 +132,14 @@ func TestEndpointsDoNotOutliveTheRight(t *testing.T) {
 		b := newBoard(servingStatus(c.serves))
 		b.now = b.now.Add(c.later)
 		if got := b.code("/primary"); got != c.want {
-			t.Errorf("right of %v, %v later: %d, want %d", c.serves, c.later, got, c.want)
+			t.Errorf("lease of %v, %v later: %d, want %d", c.serves, c.later, got, c.want)
 		}
 		if got := b.code("/liveness"); got != c.alive {
 			t.Errorf("liveness %v later: %d, want %d", c.later, got, c.alive)
 		}
 		want := map[bool]float64{true: 1}[c.want == ok]
 		if got := b.gauge(t, "witness_agent_serving"); got != want {
-			t.Errorf("right of %v, %v later: serving %v, want %v", c.serves, c.later, got, want)
+			t.Errorf("lease of %v, %v later: serving %v, want %v", c.serves, c.later, got, want)
 		}
 	}
 	mirror := newBoard(followingStatus(0))
@@ -148,7 +149,7 @@ func TestEndpointsDoNotOutliveTheRight(t *testing.T) {
 	}
 }
 
-// TestLagOfAnOldWord: the partner's word counts for two leases, and for a fixed time while no policy is known.
+// TestLagOfAnOldWord: the partner's report is valid for two leases, or for a fixed time while no policy is known.
 func TestLagOfAnOldWord(t *testing.T) {
 	for _, c := range []struct{ lease, fresh time.Duration }{{time.Second, 2 * time.Second}, {0, defaultMaxPeerAge}} {
 		st := followingStatus(10)
@@ -175,7 +176,7 @@ func TestLagLimits(t *testing.T) {
 		strings.Repeat("9", 1000), "9999999999999999999999999999", "١MB"}
 	for _, s := range bad {
 		if got, err := parseLag(s); err == nil {
-			t.Errorf("%q is taken as %+v", s, got)
+			t.Errorf("%q is parsed as %+v", s, got)
 		}
 	}
 	b := newBoard(followingStatus(0))
@@ -188,7 +189,7 @@ func TestLagLimits(t *testing.T) {
 	}
 }
 
-// TestWaysToAsk: methods, names of instances, and what is not there.
+// TestWaysToAsk covers methods, instance names and unknown paths.
 func TestWaysToAsk(t *testing.T) {
 	second := followingStatus(7)
 	second.Name = "other"
@@ -220,7 +221,7 @@ func TestWaysToAsk(t *testing.T) {
 		}
 	}
 	if body := two.ask("GET", "/primary").Body.String(); !strings.Contains(body, "main, other") {
-		t.Errorf("who does not name the instance is told %q", body)
+		t.Errorf("a request without an instance got %q", body)
 	}
 }
 
@@ -245,7 +246,7 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// metric is what a scrape shows of the only instance: NaN and nothing if it is not there.
+// scrapeMetric returns a metric of the only instance, or NaN if it is missing.
 func (b *board) metric(t *testing.T, name string) (value float64, text string) {
 	t.Helper()
 	reg := prometheus.NewPedanticRegistry()
@@ -270,10 +271,10 @@ func (b *board) gauge(t *testing.T, name string) float64 {
 
 func TestStatusMetrics(t *testing.T) {
 	if got := newBoard(servingStatus(2500*time.Millisecond)).gauge(t, "witness_agent_right_seconds"); got != 2.5 {
-		t.Errorf("right %v", got)
+		t.Errorf("lease %v", got)
 	}
 	if got := newBoard(servingStatus(-1)).gauge(t, "witness_agent_right_seconds"); !math.IsInf(got, 1) {
-		t.Errorf("right without an end %v", got)
+		t.Errorf("lease without expiry %v", got)
 	}
 	mirror := newBoard(followingStatus(99))
 	if got := mirror.gauge(t, "witness_agent_lag_bytes"); got != 99 {
@@ -295,9 +296,9 @@ func TestStatusLine(t *testing.T) {
 	cut.Status.Following = false
 	s := Snapshot{Instances: []InstanceStatus{servingStatus(2400 * time.Millisecond), servingStatus(-1), mirror, waiting, cut,
 		lone}}
-	want := "payroll: primary, serves with a lease, fence kernel; payroll: primary, serves without end, fence kernel; " +
-		"payroll: mirror, follows; payroll: recorded as primary, does not serve; payroll: mirror, does not follow; " +
-		"instance spare: in no pair"
+	want := "payroll: primary, accepting writes (leased), fence kernel; payroll: primary, accepting writes (no lease " +
+		"needed), fence kernel; payroll: mirror, replicating; payroll: recorded as primary, not accepting writes; " +
+		"payroll: mirror, not replicating; instance spare: not in a pair"
 	if got := s.StatusLine(hold.Instant(time.Hour)); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}

@@ -27,8 +27,8 @@ type InstanceStatus struct {
 	Lease    time.Duration // of the pair's policy; 0: not known yet
 	Stopping bool          // fencing or a stop has begun
 
-	Fence     string // level in force
-	FenceNote string // why no stronger one is
+	Fence     string // active fence level
+	FenceNote string // why no stronger level is active
 	Watchdog  bool
 	Gate      string // where the instance's gate listens; empty: it has none
 
@@ -75,20 +75,20 @@ func (s *Snapshot) StatusLine(now hold.Instant) string {
 func (st InstanceStatus) statusLine(now hold.Instant) string {
 	name := st.Status.Name
 	if name == "" {
-		return "instance " + st.Name + ": in no pair"
+		return "instance " + st.Name + ": not in a pair"
 	}
 	switch {
 	case st.IsServing(now):
-		lasts := "serves with a lease" // no duration, which would update systemd every second
+		lasts := "accepting writes (leased)" // no duration, which would update systemd every second
 		if _, endless := st.remainingLease(now); endless {
-			lasts = "serves without end"
+			lasts = "accepting writes (no lease needed)"
 		}
 		return fmt.Sprintf("%s: primary, %s, fence %s", name, lasts, st.Fence)
 	case st.isFollowing():
-		return name + ": mirror, follows"
+		return name + ": mirror, replicating"
 	case st.Status.Primary:
-		return name + ": recorded as primary, does not serve"
+		return name + ": recorded as primary, not accepting writes"
 	default:
-		return name + ": mirror, does not follow"
+		return name + ": mirror, not replicating"
 	}
 }

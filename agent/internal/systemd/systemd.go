@@ -1,7 +1,8 @@
-// Package systemd tells a shutdown of the host from a restart of the agent, and orders the agent's unit in a shutdown.
+// Package systemd distinguishes a host shutdown from an agent restart, and sets the stop order of the agent's
+// unit.
 //
-// It runs systemctl and systemd-run instead of using D-Bus: they are wherever systemd is, and as root they work without
-// the bus, which a shutdown may have stopped already.
+// It runs systemctl and systemd-run instead of using D-Bus. They ship with systemd, and as root they work without
+// the bus, which a shutdown may already have stopped.
 package systemd
 
 import (
@@ -31,7 +32,7 @@ func Find() (m Manager, ok bool) {
 	return Manager{unit: unit, run: run}, err == nil && strings.HasSuffix(unit, ".service")
 }
 
-// run returns the standard output, also with an error.
+// run returns the standard output, even on error.
 func run(ctx context.Context, program string, args ...string) (string, error) {
 	out, err := exec.CommandContext(ctx, program, args...).Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
@@ -47,7 +48,7 @@ func run(ctx context.Context, program string, args ...string) (string, error) {
 func (m Manager) ShuttingDown(ctx context.Context) (bool, error) {
 	state, err := m.run(ctx, "systemctl", "is-system-running") // its exit status is 1 for every state but "running"
 	if state == "" && err != nil {
-		return false, fmt.Errorf("ask whether the host is shutting down: %w", err)
+		return false, fmt.Errorf("check whether the host is shutting down: %w", err)
 	}
 	return state == "stopping", nil
 }
@@ -61,7 +62,7 @@ func UnitOf(pid int) (string, error) {
 	if unit := unitIn(string(groups)); unit != "" {
 		return unit, nil
 	}
-	return "", fmt.Errorf("process %d is in no unit of systemd", pid)
+	return "", fmt.Errorf("process %d is not in a systemd unit", pid)
 }
 
 // unitIn reads /proc/PID/cgroup. The unit is the first group below the slices; deeper groups are its own.
@@ -80,11 +81,11 @@ func unitIn(groups string) string {
 	return ""
 }
 
-// StopFirst makes a shutdown stop this process's unit before another unit, and before the file systems of dirs are
-// unmounted. It lasts until the next boot, and repeating it changes nothing.
+// StopFirst makes a shutdown stop this process's unit before another unit, and before the file systems of dirs
+// are unmounted. It is idempotent and lasts until the next boot.
 //
-// A transient unit between the two does that. After= in the agent's own unit would need every name that a database's
-// unit can have, and would hold a restart of the agent beyond its lease whenever that unit has a job.
+// It starts a transient unit that is ordered between the two. After= in the agent's own unit would have to list
+// every possible database unit, and would delay an agent restart beyond its lease whenever that unit has a job.
 func (m Manager) StopFirst(ctx context.Context, unit string, dirs []string) error {
 	properties := []string{"Type=oneshot", "RemainAfterExit=yes", "Before=" + m.unit}
 	for _, dir := range dirs {

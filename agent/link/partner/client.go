@@ -31,7 +31,7 @@ type partnerClient struct {
 
 	// Guarded by Partners.mu.
 	out  wire.Outbox[*witnessv1.LinkRequest] // nil unless the link is up
-	conn grpc.ClientConnInterface            // of the last try
+	conn grpc.ClientConnInterface            // of the last attempt
 }
 
 func (c *partnerClient) run(ctx context.Context) {
@@ -43,7 +43,7 @@ func (c *partnerClient) run(ctx context.Context) {
 			c.partners.mu.Unlock()
 			return witnessv1.NewPartnerServiceClient(conn).Link(ctx)
 		}
-		// Hold counts a lease as the mirror's by the name of the host that was called (rule R7).
+		// hold attributes a lease to the host that was dialed (rule R7).
 		who := c.partners.options.Identity.Dialer(identity.Named(identity.Host, c.host))
 		err := wire.RunConnection(ctx, c.address, c.partners.options.Dial, who, wire.WithPartners(), open, c.runStream)
 		if c.checkStopped(ctx) {
@@ -145,7 +145,7 @@ type pending struct {
 	mu      sync.Mutex
 	newest  uint64 // sent
 	last    uint64 // answered
-	waiting bool   // silence is running
+	waiting bool   // the response timer is running
 }
 
 func newPending(silent func()) *pending {

@@ -43,7 +43,7 @@ func (p *Partners) Describe(ctx context.Context, host, pair string, known Descri
 	return fetchDescription(ctx, conn, pair, known)
 }
 
-// linkTo is the connection of the link to a partner; nil while there is none.
+// linkTo returns the connection to a partner, or nil if the link is down.
 func (p *Partners) linkTo(host string) grpc.ClientConnInterface {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -53,7 +53,7 @@ func (p *Partners) linkTo(host string) grpc.ClientConnInterface {
 	return nil
 }
 
-// Describe asks the agent at an address, for a program that keeps no link.
+// Describe fetches a description from the agent at an address, for callers without a link.
 func Describe(
 	ctx context.Context, endpoint string, dial wire.DialFunc, who *identity.Keeper, accept identity.Accept, pair string,
 ) (Description, error) {
@@ -102,7 +102,7 @@ func (a *partnerServer) Describe(
 	defer a.partners.releaseLink(who)
 	says := a.partners.options.OnDescribe(who.name, m.GetPair())
 	if len(says) > MaxDescription {
-		return nil, status.Errorf(codes.ResourceExhausted, "the description takes %d bytes, more than %d", len(says),
+		return nil, status.Errorf(codes.ResourceExhausted, "the description is %d bytes, more than %d", len(says),
 			MaxDescription)
 	}
 	answer := &witnessv1.DescribeResponse{Stamp: stampOf(says)}
@@ -120,7 +120,7 @@ func (a *partnerServer) admitCall(ctx context.Context, pair string) (*inboundPee
 	}
 	if a.partners.countRequest(who) > 0 {
 		a.partners.options.OnTurnedAway(TurnedRequests)
-		err = status.Error(codes.ResourceExhausted, "asked too often")
+		err = status.Error(codes.ResourceExhausted, "rate limit exceeded")
 	} else if bad := wire.CheckName("the pair's id", pair); bad != nil {
 		err = status.Error(codes.InvalidArgument, bad.Error())
 	}

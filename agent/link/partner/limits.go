@@ -29,8 +29,8 @@ const (
 // Reasons for rejecting a caller; see also package admission.
 const (
 	TurnedStranger = "stranger" // it shares no pair with this host
-	TurnedLinks    = "links"    // it has too many open
-	TurnedRequests = "requests" // it asks too often, and has to wait
+	TurnedLinks    = "links"    // it has too many open links
+	TurnedRequests = "requests" // it exceeded the rate limit and is throttled
 )
 
 // TurnedAway lists all reasons.
@@ -83,7 +83,7 @@ func (p *Partners) admitLink(ctx context.Context) (*inboundPeer, error) {
 	if g = p.acquireLink(g, limit); g == nil {
 		p.options.OnTurnedAway(TurnedLinks)
 		return nil, wire.NewRefusal(codes.ResourceExhausted, reasonTooManyLinks,
-			"%d links are open here, no more are taken", limit)
+			"connection limit reached: %d links are open", limit)
 	}
 	return g, nil
 }

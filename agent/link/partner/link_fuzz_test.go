@@ -44,7 +44,7 @@ func linkSeeds() []*witnessv1.LinkRequest {
 	}
 }
 
-// loop answers as an agent does: what it is told, with nothing granted. It notes what it must not be told.
+// loop stands in for the agent's loop. It echoes requests without granting anything, and records invalid ones.
 type loop struct {
 	mu  sync.Mutex
 	odd string
@@ -96,13 +96,13 @@ func FuzzLink(f *testing.F) {
 		}
 		playPartner(t, client, course)
 		sequence++
-		late := time.AfterFunc(5*time.Second, func() { panic("the link beside is not answered") })
+		late := time.AfterFunc(5*time.Second, func() { panic("the other link got no response") })
 		defer late.Stop()
 		if err := beside.Send(&witnessv1.LinkRequest{Host: "db3", Start: "1", Sequence: sequence}); err != nil {
-			t.Fatalf("the link beside has ended: %v", err)
+			t.Fatalf("the other link was closed: %v", err)
 		}
 		if m, err := beside.Recv(); err != nil || m.GetSequence() != sequence {
-			t.Fatalf("the link beside: %v, %v", m, err)
+			t.Fatalf("the other link: %v, %v", m, err)
 		}
 		l.mu.Lock()
 		defer l.mu.Unlock()

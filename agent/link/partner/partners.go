@@ -18,14 +18,14 @@ import (
 // Options configures [Partners]. Callbacks run concurrently on the links' goroutines; one that blocks
 // stalls only its own link.
 type Options struct {
-	Host   string // this host, as pairs name it
-	Start  string // of this start of the agent
+	Host   string // this host's name in pairs
+	Start  string // identifies this agent process
 	Dial   wire.DialFunc
 	Logger *slog.Logger // nil: none
 	// Identity authenticates this host as client and server; nil disables authentication.
 	Identity *identity.Keeper
 
-	// OnAnswer hands over a partner's answer to the request that was sent with that sequence.
+	// OnAnswer delivers a partner's response to the request with that sequence.
 	OnAnswer func(partner string, sequence uint64, says []hold.PartnerMessage)
 	// OnAsk answers a partner's request, and must return when ctx is canceled. After a timeout or an error the
 	// request is dropped, and the partner retries with its next heartbeat.
@@ -36,8 +36,8 @@ type Options struct {
 	// OnPassword returns the replication password for the partner's mirror, or "". It is called only for an
 	// authenticated partner. May be nil.
 	OnPassword func(partner, pair string) string
-	// OnState is called when what is known of the link to a partner has changed: Node is its host, Endpoint
-	// its address. A link is up from its first answer on. May be nil.
+	// OnState is called when a link's state changes. Node is the partner host, and Endpoint is its address. A link
+	// is up after its first response. May be nil.
 	OnState func(wire.SessionState)
 	// OnStranger is called each time a partner refuses a link because it does not yet, or no longer, know a pair
 	// with this host. May be nil.
@@ -59,11 +59,11 @@ const reasonTooManyLinks = "TOO_MANY_LINKS"
 
 var (
 	errSilent   = errors.New("requests went unanswered for " + responseTimeout.String())
-	errNoLink   = errors.New("there is no link to it now")
-	errUnwanted = errors.New("no pair has its partner there any more")
+	errNoLink   = errors.New("the link to the partner is down")
+	errUnwanted = errors.New("the address no longer belongs to a partner")
 )
 
-// Partners keeps one link to each partner host, and answers the links that partners keep to this host.
+// Partners maintains one outbound link to each partner host, and serves their inbound links.
 type Partners struct {
 	options Options
 	changed wire.Outbox[struct{}]
@@ -119,7 +119,7 @@ func (p *Partners) SetPeers(addresses map[string]string) {
 	}
 }
 
-// Run keeps the links until ctx ends. It is called once.
+// Run maintains the links until ctx is canceled. Call it once.
 func (p *Partners) Run(ctx context.Context) error {
 	if err := wire.CheckName("host", p.options.Host); err != nil {
 		return fmt.Errorf("links to partners: %w", err)
@@ -160,9 +160,9 @@ func (p *Partners) reconcileLinks(ctx context.Context, running *sync.WaitGroup) 
 	}
 }
 
-// Send sends a request to a partner. It never waits. While there is no link nothing is sent: by the time there
-// is, the request would be old. Its answer, if there is one, comes to OnAnswer with the sequence, which must
-// rise with every request to the same host.
+// Send sends a request to a partner and never blocks. The request is dropped if the link is down, because it
+// would be stale after a reconnect. Any response goes to OnAnswer with the sequence, which must increase with
+// every request to the same host.
 func (p *Partners) Send(host string, sequence uint64, says []hold.PartnerMessage) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -22,7 +22,7 @@ func (p *Partners) Password(ctx context.Context, host, pair string) (string, err
 	defer cancel()
 	m, err := witnessv1.NewPartnerServiceClient(conn).Password(ctx, &witnessv1.PasswordRequest{Pair: wire.ToUTF8(pair)})
 	if status.Code(err) == codes.Unimplemented {
-		err = errors.New("it is of an earlier release, which does not tell; upgrade it")
+		err = errors.New("it runs an older release that does not share the password; upgrade it")
 	}
 	if err != nil {
 		return "", fmt.Errorf("ask the agent of %s for the replication password: %w", host, err)
@@ -40,7 +40,7 @@ func (a *partnerServer) Password(
 	}
 	defer a.partners.releaseLink(who)
 	if !who.proved {
-		return nil, status.Error(codes.Unauthenticated, "no password is told without certificates (--insecure)")
+		return nil, status.Error(codes.Unauthenticated, "passwords are not shared without TLS (--insecure)")
 	}
 	return &witnessv1.PasswordResponse{Password: []byte(a.partners.options.OnPassword(who.name, m.GetPair()))}, nil
 }

@@ -23,7 +23,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Serve answers partners on the listener until ctx ends, and closes it.
+// Serve serves partners until ctx is canceled, and then closes the listener.
 func (p *Partners) Serve(ctx context.Context, listener net.Listener) error {
 	listener, inside := p.wrapListener(listener)
 	server := grpc.NewServer(
@@ -95,10 +95,10 @@ func (a *partnerServer) receiveRequests(
 			if status.Code(err) == codes.ResourceExhausted {
 				a.partners.options.OnTurnedAway(admission.Message)
 			}
-			return err // gRPC's own
+			return err // already a gRPC error
 		}
 		if who.proved && who.name != m.GetHost() {
-			return status.Errorf(codes.PermissionDenied, "host %s speaks for host %q", who.name, wire.LimitText(m.GetHost()))
+			return status.Errorf(codes.PermissionDenied, "host %s claims to be host %q", who.name, wire.LimitText(m.GetHost()))
 		}
 		if err := a.partners.checkPartner(who); err != nil { // the partner may have been replaced
 			return err
@@ -127,7 +127,7 @@ func (a *partnerServer) checkRequest(m, last *witnessv1.LinkRequest) error {
 	case m.GetHost() == a.partners.options.Host:
 		return wire.Malformed("%s is the name of this host: two agents use it", m.GetHost())
 	case last != nil && (m.GetHost() != last.GetHost() || m.GetStart() != last.GetStart()):
-		return wire.Malformed("the link of host %s speaks for %s", last.GetHost(), m.GetHost())
+		return wire.Malformed("the link of host %s carries a request from %s", last.GetHost(), m.GetHost())
 	case m.GetSequence() <= last.GetSequence():
 		return wire.Malformed("request %d after request %d", m.GetSequence(), last.GetSequence())
 	}

@@ -47,7 +47,7 @@ func TestSetupConfigures(t *testing.T) {
 	if c.Host != "db1" || strings.Join(c.Witness.Endpoints, " ") != "w1:7401 w2:7501 [fd00::3]:7401" ||
 		c.Link.Advertise != "10.0.0.1:7412" || p.DataDir != "/pg/main" || p.Listen != ":5433" ||
 		p.Advertise != "10.0.0.1:5433" {
-		t.Errorf("written was %+v", c)
+		t.Errorf("wrote %+v", c)
 	}
 	raw, err := os.ReadFile(s.path)
 	if err != nil || !bytes.Contains(raw, []byte("# The name of this host")) {
@@ -97,7 +97,7 @@ func TestSetupConfiguresMariaDB(t *testing.T) {
 	m := c.Instances[0].MariaDB
 	if c.Host != "db1" || c.Instances[0].Engine != config.EngineMariaDB || m.DataDir != "/var/lib/mysql" ||
 		m.Listen != ":3306" || m.Advertise != "db1:3306" || m.Socket != "/run/mysqld/mysqld.sock" {
-		t.Errorf("written was %+v", c)
+		t.Errorf("wrote %+v", c)
 	}
 }
 

@@ -132,7 +132,7 @@ func (s *setup) askPassword(terminal *os.File) func(string) (string, error) {
 	}
 }
 
-// nameHost takes the host's name from the operating system, unless a flag has given it.
+// nameHost defaults the host's name to the operating system's host name.
 func (s *setup) nameHost() error {
 	if s.host != "" {
 		return nil

@@ -22,7 +22,8 @@ import (
 	sqlsetup "github.com/witnessd/witnessd/internal/sqlserver/setup"
 )
 
-// meansSQLServer reports whether the command is about SQL Server. Beside PostgreSQL or MariaDB it must be named.
+// meansSQLServer reports whether to set up SQL Server. If the host also has PostgreSQL or MariaDB, SQL Server
+// must be selected explicitly.
 func (s *setup) meansSQLServer() bool {
 	if s.sql.engine != "" || s.sql.Instance != "" || s.sql.LoginOnly || runtime.GOOS == "windows" {
 		return true
@@ -209,8 +210,9 @@ func (s *setup) applySQLServer(ctx context.Context, plan *sqlsetup.Plan) error {
 	return nil
 }
 
-// examineSQLServer runs the doctor and prints what is left for the administrator. Replication that does not exist yet
-// and hosts that are not prepared yet do not hold the agent back: it must run before a group with a write lease does.
+// examineSQLServer runs the doctor and prints the administrator's remaining steps. Missing replication and
+// unprepared hosts do not block the agent's start, because it must be running before a group with a write lease
+// is created.
 func (s *setup) examineSQLServer(ctx context.Context, c config.Config, plan *sqlsetup.Plan) (bool, error) {
 	_, port, _ := net.SplitHostPort(plan.Config.Address())
 	at := slices.IndexFunc(c.Instances, func(i config.Instance) bool { return i.Listen() == plan.Config.Listen })

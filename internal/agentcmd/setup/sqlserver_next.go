@@ -14,7 +14,7 @@ import (
 	sqlsetup "github.com/witnessd/witnessd/internal/sqlserver/setup"
 )
 
-// printNextSteps ends the command for SQL Server with what the administrator does next, in order.
+// printNextSteps prints the administrator's remaining steps for SQL Server, in order.
 func (s *setup) printNextSteps(c config.Config, plan *sqlsetup.Plan, othersPending bool) {
 	s.printLine("remaining steps:")
 	step := 1
@@ -113,7 +113,7 @@ func appendFlags(words []string, flag string, values []string) []string {
 // shellQuote quotes a word for this system's shell, unless that is not needed.
 func (s *setup) shellQuote(word string) string {
 	quoted := sqldoctor.ShellQuote(word)
-	// PowerShell makes a list of a word with commas.
+	// PowerShell parses a word with commas as a list.
 	if s.sql.Windows && (quoted != word || strings.Contains(word, ",")) {
 		return installed.PowerShellQuote(word)
 	}

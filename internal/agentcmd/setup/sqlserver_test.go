@@ -92,11 +92,11 @@ func TestSetupSQLServerWritesConfiguration(t *testing.T) {
 	if c.Host != "sql1" || existing.Engine != config.EngineMirroring || existing.Gate.Listen != "" ||
 		!slices.Equal(got.Databases, []string{`a "b" #c`}) || got.ConnectAddress() != one.Address() ||
 		got.PasswordFile != plan.Config.PasswordFile || got.Service.Unit != "mssql-server.service" {
-		t.Errorf("written was %+v", existing)
+		t.Errorf("wrote %+v", existing)
 	}
 	s.sql.Databases = []string{"other"}
 	if flags := s.sql.conflictsWith(*existing); !slices.Equal(flags, []string{"--database"}) {
-		t.Errorf("contradicted: %q", flags)
+		t.Errorf("conflicting flags: %q", flags)
 	}
 }
 

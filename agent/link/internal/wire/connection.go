@@ -18,11 +18,10 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// Keepalive of connections between partners, calling and called. A server that is called must allow pings at this rate
-// (keepalive.EnforcementPolicy with a MinTime of at most KeepaliveMinTime), or gRPC ends the connection as
-// abuse: by default it allows one in five minutes. gRPC's client does not ping more often than every 10 s.
-//
-// On Linux a connection is also given up when what was sent is not acknowledged for KeepaliveTimeout.
+// Keepalive of connections between partners, for client and server. The server must allow pings at this rate (a
+// keepalive.EnforcementPolicy with a MinTime of at most KeepaliveMinTime), or gRPC closes the connection: by
+// default it allows one ping in five minutes. gRPC's client pings at most every 10 s. On Linux a connection is
+// also closed when sent data stays unacknowledged for KeepaliveTimeout.
 const (
 	KeepaliveTime    = 10 * time.Second
 	KeepaliveTimeout = 5 * time.Second
@@ -70,7 +69,7 @@ func (o ConnOptions) openClient(
 	return o.NewClient(conn, o.Pings.Time), func() { _ = conn.Close() }, nil
 }
 
-// grpcTarget is an endpoint as gRPC takes it. gRPC parses it as a URL, so the % of an IPv6 zone must be escaped.
+// grpcTarget converts an endpoint to a gRPC target. That is a URL, so the % of an IPv6 zone must be escaped.
 func grpcTarget(endpoint string) string { return "passthrough:///" + url.PathEscape(endpoint) }
 
 // RunConnection opens a connection with one stream, runs talk on it, and closes both. Each attempt has a new
@@ -125,8 +124,8 @@ func dialOptions(
 		grpc.WithDefaultCallOptions(
 			grpc.MaxCallRecvMsgSize(MaxMessage), grpc.MaxCallSendMsgSize(MaxMessage), grpc.WaitForReady(false)),
 		grpc.WithDisableServiceConfig(),
-		// Messages are small and few. With windows of a fixed size gRPC sends no ping of its own after each of them, and
-		// with small buffers a connection costs either side little.
+		// Messages are small and few. Fixed window sizes keep gRPC from sending a ping after each one, and small
+		// buffers save memory on both sides.
 		grpc.WithStaticStreamWindowSize(window), grpc.WithStaticConnWindowSize(window),
 		grpc.WithReadBufferSize(buffer), grpc.WithWriteBufferSize(buffer),
 	}

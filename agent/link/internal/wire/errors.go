@@ -23,8 +23,8 @@ const (
 )
 
 var (
-	errNotOpened = errors.New("no answer to the opening of the connection in time")
-	errEnded     = errors.New("the other side ended the stream")
+	errNotOpened = errors.New("timed out opening the connection")
+	errEnded     = errors.New("the peer closed the stream")
 )
 
 // malformedError describes an invalid message.
@@ -75,13 +75,13 @@ func ClassifyError(err error) (reason, detail string, refused bool) {
 	return ReasonNotReached, LimitText(s.Code().String() + ": " + s.Message()), false
 }
 
-// SessionState is what is known of one endpoint.
+// SessionState is the state of the connection to one endpoint.
 type SessionState struct {
 	Endpoint string
 	Node     string // the peer last reached there; empty if none yet
 	Up       bool
 	Reason   string // machine-readable cause if not up; from the peer or this package
 	Detail   string // human-readable cause
-	// Forgotten: the endpoint was learned, leads nowhere, and is not tried any more.
+	// Forgotten means that a learned endpoint is unreachable and no longer retried.
 	Forgotten bool
 }

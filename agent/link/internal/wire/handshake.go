@@ -23,10 +23,10 @@ func (e *TLSError) Unwrap() error { return e.error }
 func explainHandshake(err error) error {
 	if alert := identity.Refusal(err); alert != nil {
 		return &TLSError{
-			fmt.Errorf("it does not take this host's certificate (%w): has that expired, was it revoked, is its CA trusted "+
-				"there?", alert),
-			"get this host a new certificate, with the present ca.crt: witnessctl certs host, or move its tls.* and ca.crt " +
-				"away for witness-agent enroll",
+			fmt.Errorf("the peer rejected this host's certificate (%w): check whether it has expired or was revoked, and "+
+				"whether the peer trusts its CA", alert),
+			"get this host a new certificate and the current ca.crt: run witnessctl certs host, or move its tls.* and " +
+				"ca.crt away and run witness-agent enroll",
 		}
 	}
 	if _, network := errors.AsType[net.Error](err); network || errors.Is(err, io.EOF) ||
@@ -40,7 +40,7 @@ func explainHandshake(err error) error {
 		}
 	}
 	return &TLSError{
-		fmt.Errorf("its certificate is not taken here: %w", err),
+		fmt.Errorf("this host rejected the peer's certificate: %w", err),
 		"check the address, and that both sides have the current ca.crt and a certificate from that CA " +
 			"(docs/reference/security.md, Rotation)",
 	}

@@ -18,7 +18,7 @@ const (
 	MaxAddress = 300     // bytes of host:port; a DNS name has at most 253
 	MaxText    = 1024    // bytes of human-readable text; longer text is truncated
 	MaxLinks   = 256     // open streams with --insecure; see also maxLinksPerPartner
-	MaxStreams = 8       // of them on one connection
+	MaxStreams = 8       // streams per connection
 
 	// MaxLength bounds a duration, so that adding it to an instant cannot overflow.
 	MaxLength = 365 * 24 * time.Hour
@@ -52,7 +52,7 @@ func CheckName(what, name string) error {
 	return nil
 }
 
-// CheckOptionalName lets a name be missing.
+// CheckOptionalName is like CheckName, but allows an empty name.
 func CheckOptionalName(what, name string) error {
 	if name == "" {
 		return nil

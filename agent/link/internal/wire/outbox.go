@@ -1,12 +1,12 @@
 package wire
 
-// Outbox holds the newest message that waits to be sent or handled; an older one is dropped for it.
+// Outbox is a queue of one message, in which a newer message replaces an older one.
 type Outbox[T any] chan T
 
 // NewOutbox returns an empty Outbox.
 func NewOutbox[T any]() Outbox[T] { return make(Outbox[T], 1) }
 
-// Put never waits: the box is emptied and filled until it holds v.
+// Put replaces any queued message with v. It never blocks.
 func (o Outbox[T]) Put(v T) {
 	for {
 		select {

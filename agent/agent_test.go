@@ -16,7 +16,7 @@ import (
 )
 
 // usableLease is how long one grant allows writes: the lease minus the safety margin.
-const right = 2700 * time.Millisecond
+const usableLease = 2700 * time.Millisecond
 
 // startPrimary starts db1's agent and waits until its database is primary.
 func startPrimary(t *testing.T, w *world) *testHost {
@@ -25,7 +25,7 @@ func startPrimary(t *testing.T, w *world) *testHost {
 	h := w.newHost("db1")
 	h.start()
 	time.Sleep(4 * time.Second) // R7: without an epoch file, it may have just granted a lease
-	if h.db.role() != engine.RolePrimary || h.db.countCalls("promote") != 1 {
+	if h.db.currentRole() != engine.RolePrimary || h.db.countCalls("promote") != 1 {
 		t.Fatalf("not promoted with a lease: %v", h.db.calls)
 	}
 	return h
@@ -43,21 +43,21 @@ func TestEndOfTheLeaseFences(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
 		time.Sleep(10 * time.Second)
-		if n, _ := h.db.ends(); n != 0 {
+		if n, _ := h.db.fenceStats(); n != 0 {
 			t.Fatalf("fenced %d times although leases were granted", n)
 		}
 		w.setSilent(true)
 		time.Sleep(5 * time.Second)
 		// R1: counted from when the request was sent, which here is when it was received.
-		if n, _ := h.db.ends(); n == 0 || h.db.fenced[0].Sub(w.nodes[0].granted["db1"]) != right {
+		if n, _ := h.db.fenceStats(); n == 0 || h.db.fenced[0].Sub(w.nodes[0].granted["db1"]) != usableLease {
 			t.Errorf("fenced %d times, at %v, last grant asked for at %v", n, h.db.fenced, w.nodes[0].granted["db1"])
 		}
-		if h.db.role() == engine.RolePrimary {
+		if h.db.currentRole() == engine.RolePrimary {
 			t.Error("serves without a lease")
 		}
 		w.setSilent(false)
 		time.Sleep(3 * time.Second)
-		if h.db.role() != engine.RolePrimary {
+		if h.db.currentRole() != engine.RolePrimary {
 			t.Errorf("not opened again with a lease: %v", h.db.calls)
 		}
 		h.stop()
@@ -69,13 +69,13 @@ func TestRestartWithinTheLease(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
 		h.stop()
-		if n, _ := h.db.ends(); n != 0 || h.db.closed != 1 {
+		if n, _ := h.db.fenceStats(); n != 0 || h.db.closed != 1 {
 			t.Fatalf("fenced %d times, closed %d times by SIGTERM", n, h.db.closed)
 		}
 		h.start()
 		time.Sleep(10 * time.Second)
-		if n, _ := h.db.ends(); n != 0 || h.db.role() != engine.RolePrimary {
-			t.Errorf("fenced %d times, role %v after a restart", n, h.db.role())
+		if n, _ := h.db.fenceStats(); n != 0 || h.db.currentRole() != engine.RolePrimary {
+			t.Errorf("fenced %d times, role %v after a restart", n, h.db.currentRole())
 		}
 		h.stop()
 	})
@@ -88,7 +88,7 @@ func TestRestartWithoutWitnessEndsWithTheMark(t *testing.T) {
 		w.setSilent(true)
 		h.start()
 		time.Sleep(6 * time.Second)
-		if n, _ := h.db.ends(); n == 0 || h.db.fenced[0].Sub(w.nodes[0].granted["db1"]) != right {
+		if n, _ := h.db.fenceStats(); n == 0 || h.db.fenced[0].Sub(w.nodes[0].granted["db1"]) != usableLease {
 			t.Errorf("fenced %d times, at %v, last grant %v", n, h.db.fenced, w.nodes[0].granted["db1"])
 		}
 		h.stop()
@@ -103,7 +103,7 @@ func TestRestartAfterTheLeaseFencesAtOnce(t *testing.T) {
 		time.Sleep(4 * time.Second)
 		h.start()
 		time.Sleep(250 * time.Millisecond)
-		if h.db.role() == engine.RolePrimary {
+		if h.db.currentRole() == engine.RolePrimary {
 			t.Error("the database still accepts writes although its lease expired while the agent was down")
 		}
 		h.stop()
@@ -124,13 +124,13 @@ func TestSoleRightSurvivesARestart(t *testing.T) {
 		h.stop()
 		h.start()
 		time.Sleep(20 * time.Second)
-		if n, _ := h.db.ends(); n != 0 || h.db.role() != engine.RolePrimary {
-			t.Errorf("fenced %d times, role %v", n, h.db.role())
+		if n, _ := h.db.fenceStats(); n != 0 || h.db.currentRole() != engine.RolePrimary {
+			t.Errorf("fenced %d times, role %v", n, h.db.currentRole())
 		}
 		w.setSilent(false)
 		time.Sleep(10 * time.Second)
-		if n, _ := h.db.ends(); n != 0 || h.db.role() != engine.RolePrimary {
-			t.Errorf("fenced %d times, role %v when the witness was back", n, h.db.role())
+		if n, _ := h.db.fenceStats(); n != 0 || h.db.currentRole() != engine.RolePrimary {
+			t.Errorf("fenced %d times, role %v when the witness was back", n, h.db.currentRole())
 		}
 		h.stop()
 	})
@@ -146,7 +146,7 @@ func TestStopDuringAnOperation(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		before := time.Now()
 		h.stop()
-		if n, _ := h.db.ends(); n != 0 || h.db.closed != 1 || time.Since(before) > time.Second {
+		if n, _ := h.db.fenceStats(); n != 0 || h.db.closed != 1 || time.Since(before) > time.Second {
 			t.Errorf("fenced %d times, closed %d times, after %v", n, h.db.closed, time.Since(before))
 		}
 	})
@@ -161,13 +161,13 @@ func TestPartnerLease(t *testing.T) {
 		time.Sleep(4 * time.Second) // without an epoch file, the mirror grants nothing for one lease
 		w.setSilent(true)
 		time.Sleep(20 * time.Second)
-		if n, _ := h.db.ends(); n != 0 {
+		if n, _ := h.db.fenceStats(); n != 0 {
 			t.Fatalf("fenced %d times although the mirror grants leases", n)
 		}
 		w.cut("db2:7412")
 		before := time.Now()
 		time.Sleep(4 * time.Second)
-		if n, _ := h.db.ends(); n == 0 || h.db.fenced[0].Sub(before) > right {
+		if n, _ := h.db.fenceStats(); n == 0 || h.db.fenced[0].Sub(before) > usableLease {
 			t.Errorf("fenced %d times after the mirror was lost too", n)
 		}
 		h.stop()
@@ -186,7 +186,7 @@ func TestNudgesDoNotStarveThePartner(t *testing.T) {
 		mirror.start()
 		h.start()
 		time.Sleep(8 * time.Second)
-		if h.db.role() != engine.RolePrimary {
+		if h.db.currentRole() != engine.RolePrimary {
 			t.Fatalf("not promoted on the mirror's lease: %v", h.db.calls)
 		}
 		for range 100 {
@@ -197,7 +197,7 @@ func TestNudgesDoNotStarveThePartner(t *testing.T) {
 			})
 			time.Sleep(100 * time.Millisecond)
 		}
-		if n, _ := h.db.ends(); n != 0 {
+		if n, _ := h.db.fenceStats(); n != 0 {
 			t.Errorf("fenced %d times while the witness asked for heartbeats", n)
 		}
 		h.stop()
@@ -212,7 +212,7 @@ func TestLateAnswerIsAskedForEverywhere(t *testing.T) {
 		counts := func() (all []int) {
 			w.set(func() {
 				for _, n := range w.nodes {
-					all = append(all, len(n.heard))
+					all = append(all, len(n.heartbeats))
 				}
 			})
 			return all
@@ -231,7 +231,7 @@ func TestLateAnswerIsAskedForEverywhere(t *testing.T) {
 		}
 		w.set(func() { w.nodes[preferred].silent = true })
 		time.Sleep(10 * time.Second)
-		if n, _ := h.db.ends(); n != 0 {
+		if n, _ := h.db.fenceStats(); n != 0 {
 			t.Errorf("fenced %d times although two nodes answer", n)
 		}
 		h.stop()
@@ -245,7 +245,7 @@ func TestQuotesTheTermOfTheNewestAnswer(t *testing.T) {
 		w.set(func() { w.nodes[0].term = 2 })
 		time.Sleep(2 * time.Second)
 		w.set(func() {
-			if hb := w.nodes[0].heard[len(w.nodes[0].heard)-1]; hb.GetTermHeard() != 2 {
+			if hb := w.nodes[0].heartbeats[len(w.nodes[0].heartbeats)-1]; hb.GetTermHeard() != 2 {
 				t.Errorf("acknowledges term %d, want 2", hb.GetTermHeard())
 			}
 		})
@@ -261,8 +261,8 @@ func TestUnsafeWhenTheFileCannotBeSaved(t *testing.T) {
 		if err := <-h.ended; !errors.Is(err, ErrUnsafe) {
 			t.Errorf("exited with %v, want ErrUnsafe", err)
 		}
-		if n, _ := h.db.ends(); n == 0 || h.db.role() == engine.RolePrimary {
-			t.Errorf("fenced %d times, role %v", n, h.db.role())
+		if n, _ := h.db.fenceStats(); n == 0 || h.db.currentRole() == engine.RolePrimary {
+			t.Errorf("fenced %d times, role %v", n, h.db.currentRole())
 		}
 	})
 }
@@ -297,8 +297,8 @@ func TestFullRunDirectory(t *testing.T) {
 		blockWrites(t, h.run, "main.mark")
 		h.start()
 		time.Sleep(5 * time.Second)
-		if h.db.role() != engine.RolePrimary {
-			t.Errorf("role %v, calls %v", h.db.role(), h.db.calls)
+		if h.db.currentRole() != engine.RolePrimary {
+			t.Errorf("role %v, calls %v", h.db.currentRole(), h.db.calls)
 		}
 		if _, err := os.Stat(filepath.Join(h.run, "main.mark")); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("an old mark is left: %v", err)
@@ -340,8 +340,8 @@ func TestSecondPairOfAnInstance(t *testing.T) {
 		if !r.GetOtherRight() || !strings.Contains(r.GetComplaint(), "belongs to pair p-1") {
 			t.Errorf("report of the second pair: %v", r)
 		}
-		if n, _ := h.db.ends(); n != 0 || h.db.role() != engine.RolePrimary {
-			t.Errorf("fenced %d times, role %v", n, h.db.role())
+		if n, _ := h.db.fenceStats(); n != 0 || h.db.currentRole() != engine.RolePrimary {
+			t.Errorf("fenced %d times, role %v", n, h.db.currentRole())
 		}
 		h.stop()
 	})
@@ -353,8 +353,8 @@ func TestRemovedPairIsNotFencedLater(t *testing.T) {
 		h := startPrimary(t, w)
 		w.set(func() { w.pairs, w.nodes[0].removed = nil, []string{"p-1"} })
 		time.Sleep(10 * time.Second)
-		if n, _ := h.db.ends(); n != 0 || h.db.role() != engine.RolePrimary {
-			t.Errorf("fenced %d times, role %v", n, h.db.role())
+		if n, _ := h.db.fenceStats(); n != 0 || h.db.currentRole() != engine.RolePrimary {
+			t.Errorf("fenced %d times, role %v", n, h.db.currentRole())
 		}
 		h.stop()
 	})
@@ -392,8 +392,8 @@ func TestLookDoesNotOvertakeTheExit(t *testing.T) {
 		h := startPrimary(t, w)
 		h.db.mu.Lock()
 		h.db.st.Running, h.db.st.Role = false, engine.RoleNone
-		h.db.onLook = func() {
-			h.db.onLook = nil
+		h.db.onObserve = func() {
+			h.db.onObserve = nil
 			time.AfterFunc(100*time.Millisecond, func() { h.db.exits <- engine.Exit{Run: "run1", Reason: "killed"} })
 		}
 		h.db.mu.Unlock()
@@ -435,7 +435,7 @@ func TestAgentEndsWithItsListener(t *testing.T) {
 			t.Error("still running without its listener")
 			h.stop()
 		}
-		if n, _ := h.db.ends(); n != 0 {
+		if n, _ := h.db.fenceStats(); n != 0 {
 			t.Errorf("fenced %d times", n)
 		}
 	})

@@ -94,7 +94,7 @@ func (s controlServer) serveControl(ctx context.Context) {
 }
 
 // breakGlassEvent carries a request to the loop.
-type breakGlassAsked struct {
+type breakGlassEvent struct {
 	BreakGlassRequest
 	reply chan<- BreakGlassStatus
 }
@@ -109,7 +109,7 @@ func (s controlServer) answerControl(ctx context.Context, conn net.Conn) {
 		return
 	}
 	reply := make(chan BreakGlassStatus, 1)
-	s.post(breakGlassAsked{req, reply})
+	s.post(breakGlassEvent{req, reply})
 	select {
 	case status := <-reply:
 		_ = json.NewEncoder(conn).Encode(status) // the caller reports a missing answer
@@ -118,7 +118,7 @@ func (s controlServer) answerControl(ctx context.Context, conn net.Conn) {
 }
 
 // breakGlass answers a request in the loop.
-func (a *Agent) breakGlass(ctx context.Context, e breakGlassAsked) error {
+func (a *Agent) breakGlass(ctx context.Context, e breakGlassEvent) error {
 	i := a.findInstance(e.Instance)
 	if e.Instance == "" && len(a.instances) == 1 {
 		i = a.instances[0]

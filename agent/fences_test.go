@@ -147,7 +147,7 @@ func (k *fakeKernel) wantAdmitted(t *testing.T, when, want string) {
 }
 
 // copyState returns the calls recorded so far.
-type told struct {
+type kernelCalls struct {
 	found         []fence.StartService
 	guarded       []fence.Service
 	until         hold.Instant
@@ -155,10 +155,10 @@ type told struct {
 	letGo, closed int
 }
 
-func (k *fakeKernel) copyState() told {
+func (k *fakeKernel) copyState() kernelCalls {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return told{
+	return kernelCalls{
 		found: slices.Clone(k.found), guarded: slices.Clone(k.guarded), until: k.until, shuts: len(k.shuts),
 		letGo: k.letGo, closed: k.closed,
 	}
@@ -192,7 +192,7 @@ func TestKernelFollowsTheRight(t *testing.T) {
 			t.Errorf("guarded %v", s)
 		}
 		w.setSilent(true)
-		time.Sleep(right - 600*time.Millisecond)
+		time.Sleep(usableLease - 600*time.Millisecond)
 		h.kernel.wantAdmitted(t, "on the last lease", "all")
 		time.Sleep(700 * time.Millisecond)
 		h.kernel.wantAdmitted(t, "after the last lease", "none")
@@ -227,7 +227,7 @@ func TestKernelIsToldWhatWasLeftOpen(t *testing.T) {
 		if len(found) != 1 || found[0].Right.Until != left || found[0].Right.Endless {
 			t.Errorf("got %v, left open until %v", found, left)
 		}
-		time.Sleep(right)
+		time.Sleep(usableLease)
 		h.kernel.wantAdmitted(t, "after the previous lease", "none")
 		h.stop()
 	})
@@ -274,7 +274,7 @@ func TestReadersNeedALook(t *testing.T) {
 		h.kernel.wantAdmitted(t, "a mirror", "readers")
 		hang := make(chan struct{})
 		h.db.mu.Lock()
-		h.db.onLook = func() { <-hang }
+		h.db.onObserve = func() { <-hang }
 		h.db.mu.Unlock()
 		time.Sleep(3500 * time.Millisecond)
 		h.kernel.wantAdmitted(t, "no health check for more than a lease", "none")
@@ -477,7 +477,7 @@ func TestLevels(t *testing.T) {
 				h.start()
 				time.Sleep(4 * time.Second)
 				w.mu.Lock()
-				reports := w.nodes[0].heard[len(w.nodes[0].heard)-1].GetPairs()
+				reports := w.nodes[0].heartbeats[len(w.nodes[0].heartbeats)-1].GetPairs()
 				w.mu.Unlock()
 				if got := reports[0].GetFenceLevel(); got != string(c.want) {
 					t.Errorf("reports %s, want %s", got, c.want)

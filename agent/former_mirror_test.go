@@ -11,7 +11,7 @@ import (
 )
 
 func (d *fakeDB) Retire(context.Context, engine.Peer) (bool, error) {
-	if d.role() != engine.RoleMirror {
+	if d.currentRole() != engine.RoleMirror {
 		return false, nil
 	}
 	return true, d.halt("retire")
@@ -37,7 +37,7 @@ func TestFormerMirrorIsStopped(t *testing.T) {
 				expect := func(when string, want engine.Role) {
 					t.Helper()
 					time.Sleep(2 * time.Second)
-					if got := h.db.role(); got != want {
+					if got := h.db.currentRole(); got != want {
 						t.Fatalf("%s: role %v, want %v", when, got, want)
 					}
 				}

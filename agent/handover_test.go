@@ -105,19 +105,19 @@ func TestGivenUpInTime(t *testing.T) {
 
 // A releasing hook finishes before the database stops.
 func TestHookBeforeRelease(t *testing.T) {
-	log, told := slog.New(slog.DiscardHandler), filepath.Join(t.TempDir(), "told")
+	log, notified := slog.New(slog.DiscardHandler), filepath.Join(t.TempDir(), "told")
 	hooks := hookNotifier{instance: "main", runner: openHooks(t.Context(), []hook.Hook{{
-		On: []hook.Name{hook.Releasing}, Command: []string{"/bin/sh", "-c", `echo "$WITNESS_EVENT" >"$0"`, told},
+		On: []hook.Name{hook.Releasing}, Command: []string{"/bin/sh", "-c", `echo "$WITNESS_EVENT" >"$0"`, notified},
 	}}, log, nil)}
 	defer hooks.runner.Close()
-	var said []byte
+	var output []byte
 	i := &instance{
 		name: "main", config: config.Instance{Engine: config.EnginePostgres}, engine: &stopper{},
 		post: func(string, hold.Event) {}, pools: pooler.New(t.Context(), pooler.Config{}, "", log),
-		postAndWait: func(context.Context, string, hold.Event) (err error) { said, err = os.ReadFile(told); return err },
+		postAndWait: func(context.Context, string, hold.Event) (err error) { output, err = os.ReadFile(notified); return err },
 	}
 	_, err := i.handOver(operation{ctx: t.Context(), notice: hooks.beforeRelease(&i.state.File)})
-	if err != nil || string(said) != "releasing\n" {
-		t.Errorf("before the stop the hook had written %q: %v", said, err)
+	if err != nil || string(output) != "releasing\n" {
+		t.Errorf("before the stop the hook had written %q: %v", output, err)
 	}
 }

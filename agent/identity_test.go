@@ -38,8 +38,8 @@ func TestPartnersProveTheirNames(t *testing.T) {
 		a, b := startPair(t, w)
 		w.setSilent(true)
 		time.Sleep(30 * time.Second)
-		if n, _ := a.db.ends(); n != 0 || a.db.role() != engine.RolePrimary {
-			t.Errorf("fenced %d times, role %v, with a partner lease", n, a.db.role())
+		if n, _ := a.db.fenceStats(); n != 0 || a.db.currentRole() != engine.RolePrimary {
+			t.Errorf("fenced %d times, role %v, with a partner lease", n, a.db.currentRole())
 		}
 		a.stop()
 		b.stop()
@@ -112,10 +112,10 @@ func TestCertificatesReplaced(t *testing.T) {
 		if now := a.agent.cert.Identity.Expires(); !now.After(before.Add(23 * time.Hour)) {
 			t.Errorf("expires %v, before %v", now, before)
 		}
-		w.drop() // forces every connection to reopen
+		w.dropConnections() // forces every connection to reopen
 		time.Sleep(10 * time.Second)
-		if n, _ := a.db.ends(); n != 0 || a.db.role() != engine.RolePrimary {
-			t.Errorf("fenced %d times, role %v", n, a.db.role())
+		if n, _ := a.db.fenceStats(); n != 0 || a.db.currentRole() != engine.RolePrimary {
+			t.Errorf("fenced %d times, role %v", n, a.db.currentRole())
 		}
 		if !w.reachesPartner("db1") || !w.reachesPartner("db2") || w.lastWarning("db1") != "" {
 			t.Errorf("db1 reaches its partner: %t, db2: %t, %q", w.reachesPartner("db1"), w.reachesPartner("db2"), w.lastWarning("db1"))
@@ -155,7 +155,7 @@ func TestBadCertificateIsTold(t *testing.T) {
 		if text := w.lastWarning("db1"); !strings.Contains(text, "others may write "+a.tls.CA) || !w.lastReport("db1").GetCertWarning() {
 			t.Errorf("warning %q for a CA file that others can write", text)
 		}
-		if n, _ := a.db.ends(); n != 0 {
+		if n, _ := a.db.fenceStats(); n != 0 {
 			t.Errorf("fenced %d times", n)
 		}
 		a.stop()
@@ -185,11 +185,11 @@ func TestInsecureIsTold(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	told := false
+	notified := false
 	for _, f := range families {
-		told = told || f.GetName() == "witness_agent_insecure" && f.GetMetric()[0].GetGauge().GetValue() == 1
+		notified = notified || f.GetName() == "witness_agent_insecure" && f.GetMetric()[0].GetGauge().GetValue() == 1
 	}
-	if !told {
+	if !notified {
 		t.Error("no metric reports it")
 	}
 }
@@ -213,8 +213,8 @@ func TestCertificateNotRenewed(t *testing.T) {
 				t.Errorf("warning %q after %v, want %q", text, then.after, then.want)
 			}
 		}
-		if n, _ := a.db.ends(); n != 0 || a.db.role() != engine.RolePrimary {
-			t.Errorf("fenced %d times, role %v", n, a.db.role())
+		if n, _ := a.db.fenceStats(); n != 0 || a.db.currentRole() != engine.RolePrimary {
+			t.Errorf("fenced %d times, role %v", n, a.db.currentRole())
 		}
 		a.stop()
 	})
@@ -229,7 +229,7 @@ func TestExpiredCertificateIsAnError(t *testing.T) {
 		a.log = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelError}))
 		a.start()
 		time.Sleep(2 * time.Minute)
-		w.drop()
+		w.dropConnections()
 		time.Sleep(5 * time.Second)
 		synctest.Wait()
 		for _, want := range []string{"the certificate of this host has expired", "reason=TLS_FAILED"} {

@@ -16,9 +16,9 @@ func TestIdle(t *testing.T) {
 		defer h.stop()
 		time.Sleep(5 * time.Second)
 		const seconds = 60
-		looks, writes := 0, uint64(0)
+		checks, writes := 0, uint64(0)
 		h.db.mu.Lock()
-		h.db.onLook = func() { looks++; h.db.st.Position.Offset += writes; h.db.st.Mirror.Flushed = h.db.st.Position }
+		h.db.onObserve = func() { checks++; h.db.st.Position.Offset += writes; h.db.st.Mirror.Flushed = h.db.st.Position }
 		h.db.mu.Unlock()
 		awake := map[hold.Instant]bool{}
 		w.set(func() { w.asked = func(now hold.Instant) { awake[now] = true } })
@@ -31,8 +31,8 @@ func TestIdle(t *testing.T) {
 		count := func() int {
 			h.db.mu.Lock()
 			defer h.db.mu.Unlock()
-			n := looks
-			looks = 0
+			n := checks
+			checks = 0
 			return n
 		}
 		if n := count(); n < 2*seconds-2 || n > 2*seconds+2 {
@@ -57,14 +57,14 @@ func TestWaitingCommitsAreNotIdle(t *testing.T) {
 		h := startPrimary(t, w)
 		defer h.stop()
 		time.Sleep(5 * time.Second)
-		var looks atomic.Int64
+		var checks atomic.Int64
 		h.db.mu.Lock()
 		h.db.st.Mirror.Flushed = h.db.st.Position
 		h.db.st.Position.Offset += 100
-		h.db.onLook = func() { looks.Add(1) }
+		h.db.onObserve = func() { checks.Add(1) }
 		h.db.mu.Unlock()
 		time.Sleep(3 * time.Second)
-		if n := looks.Load(); n < 10 {
+		if n := checks.Load(); n < 10 {
 			t.Errorf("%d health checks in 3 s", n)
 		}
 	})
@@ -81,10 +81,10 @@ func TestOneLookExposesNobody(t *testing.T) {
 			w.set(func() { w.pairs[0].Right = right; w.pairs[0].Revision++ })
 			time.Sleep(5 * time.Second)
 		}
-		w.set(func() { w.nodes[0].heard = nil })
-		looks := 0
+		w.set(func() { w.nodes[0].heartbeats = nil })
+		checks := 0
 		h.db.mu.Lock()
-		h.db.onLook = func() { looks++; h.db.st.Mirror.Attached = looks != 10 }
+		h.db.onObserve = func() { checks++; h.db.st.Mirror.Attached = checks != 10 }
 		h.db.mu.Unlock()
 		time.Sleep(10 * time.Second)
 		asked := w.nodes[0].lastReport(func(r *witnessv1.PairReport) bool {

@@ -11,14 +11,14 @@ import (
 func TestLacking(t *testing.T) {
 	var l lagTracker
 	now, position := hold.Instant(time.Hour), uint64(1000)
-	look := func(commits hold.Commits, attached bool, flushed uint64) (time.Duration, bool) {
+	observe := func(commits hold.Commits, attached bool, flushed uint64) (time.Duration, bool) {
 		now, position = now.Add(time.Second), position+10
 		return l.addSample(hold.Observation{Began: now, Role: hold.RolePrimary, Timeline: 1, Position: position, Commits: commits,
 			MirrorAttached: attached, MirrorFlushed: flushed})
 	}
 	expect := func(what string, commits hold.Commits, attached bool, flushed uint64, want time.Duration, wantMore bool) {
 		t.Helper()
-		if got, more := look(commits, attached, flushed); got != want || more != wantMore {
+		if got, more := observe(commits, attached, flushed); got != want || more != wantMore {
 			t.Errorf("%s: %v, more: %v, want %v, %v", what, got, more, want, wantMore)
 		}
 	}
@@ -26,11 +26,11 @@ func TestLacking(t *testing.T) {
 	expect("commits wait for a lost mirror", hold.CommitsHeld, false, 0, 0, false)
 	expect("alone", hold.CommitsAlone, false, 0, 2*time.Second, false)
 	for range 100 {
-		look(hold.CommitsAlone, false, 0)
+		observe(hold.CommitsAlone, false, 0)
 	}
 	expect("long without a mirror", hold.CommitsAlone, false, 0, 103*time.Second, false)
 	expect("catching up", hold.CommitsAlone, true, 1010, 104*time.Second, false)
-	got, _ := look(hold.CommitsAlone, true, position-490)
+	got, _ := observe(hold.CommitsAlone, true, position-490)
 	if got < 50*time.Second || got > 54*time.Second {
 		t.Errorf("halfway: %v, want 50s, or slightly more because of dropped samples", got)
 	}

@@ -182,7 +182,7 @@ func (a *Agent) handleEvent(ctx context.Context, ev event) error {
 		for _, i := range a.instances {
 			a.updateKernelRules(ctx, i)
 		}
-	case breakGlassAsked:
+	case breakGlassEvent:
 		return a.breakGlass(ctx, e)
 	case rescueStep:
 		i := a.findInstance(e.name)
@@ -332,8 +332,8 @@ func (a *Agent) propagateState(ctx context.Context, now hold.Instant) {
 		if i.managed && a.shutdownBy == 0 {
 			i.stopOrder.orderShutdown(ctx, &i.lastSeen)
 		}
-		if takes := i.acceptsClients(st); takes != i.accepting {
-			i.accepting = takes
+		if accepting := i.acceptsClients(st); accepting != i.accepting {
+			i.accepting = accepting
 			a.heartbeat.sendPartners = true // clients wait at the partner's gate
 		}
 		i.resumePoolers(ctx, st)

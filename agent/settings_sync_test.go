@@ -59,8 +59,8 @@ func (r sharingRun) Close() { r.db.open.Add(-1) }
 // TestSharing: shared settings are applied immediately, reapplied periodically, and reported.
 func TestSharing(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		db, told := &sharingDB{fakeDB: newDB()}, 0
-		s := newSettingsSync(db, slog.New(slog.DiscardHandler), func() { told++ })
+		db, notified := &sharingDB{fakeDB: newDB()}, 0
+		s := newSettingsSync(db, slog.New(slog.DiscardHandler), func() { notified++ })
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
 		go s.run(ctx)
@@ -76,13 +76,13 @@ func TestSharing(t *testing.T) {
 		if got == nil || got.Pair != "p-1" || got.Revision != 5 || got.Settings[0].Value != "1MB" || got.Logins[0] != "x" {
 			t.Fatalf("applied %+v", got)
 		}
-		if got := s.currentState(); told != 1 || got.Revision != 5 || !slices.Equal(got.RestartPending, pending.RestartPending) {
-			t.Errorf("notified %d times: %+v", told, got)
+		if got := s.currentState(); notified != 1 || got.Revision != 5 || !slices.Equal(got.RestartPending, pending.RestartPending) {
+			t.Errorf("notified %d times: %+v", notified, got)
 		}
 		s.setDesired("p-1", nil) // the witness knows that this host has it
 		time.Sleep(settingsInterval + time.Millisecond)
-		if times, got := asked(); times != before+1 || got == nil || told != 1 {
-			t.Errorf("applied %d times, last %+v; notified %d times", times-before, got, told)
+		if times, got := asked(); times != before+1 || got == nil || notified != 1 {
+			t.Errorf("applied %d times, last %+v; notified %d times", times-before, got, notified)
 		}
 		db.set(pending, errors.New("the server does not run"))
 		time.Sleep(settingsInterval)

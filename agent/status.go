@@ -65,10 +65,10 @@ type Shown struct {
 
 // RoleEndpoints serves the role endpoints from the caller's statuses, keyed by instance, for testing a load
 // balancer's configuration. look is called for each request.
-func RoleEndpoints(clock func() hold.Instant, look func() map[string]Shown) http.Handler {
+func RoleEndpoints(clock func() hold.Instant, observe func() map[string]Shown) http.Handler {
 	return httpapi.RoleHandler(clock, func() *httpapi.Snapshot {
 		s := &httpapi.Snapshot{At: clock()}
-		for name, shown := range look() {
+		for name, shown := range observe() {
 			s.Instances = append(s.Instances, httpapi.InstanceStatus{
 				Name: name, Status: shown.Status, Until: s.At.Add(shown.ServesFor), Peer: shown.Partner, PeerAt: s.At,
 			})

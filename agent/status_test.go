@@ -62,8 +62,8 @@ func TestEndpointsOfAnAgent(t *testing.T) {
 		})
 		time.Sleep(time.Second)
 		synctest.Wait()
-		if h.db.role() != engine.RolePrimary || code("/primary") != http.StatusServiceUnavailable {
-			t.Errorf("handing over: database %v, /primary %d", h.db.role(), code("/primary"))
+		if h.db.currentRole() != engine.RolePrimary || code("/primary") != http.StatusServiceUnavailable {
+			t.Errorf("handing over: database %v, /primary %d", h.db.currentRole(), code("/primary"))
 		}
 		close(handingOver)
 		h.stop()

@@ -38,12 +38,12 @@ func TestFailedHealthCheckIsNotReady(t *testing.T) {
 		h.start()
 		defer h.stop()
 		w.wantNotReady("", "")
-		h.db.failLooks(errors.New("pg_control: permission denied"))
+		h.db.failHealthChecks(errors.New("pg_control: permission denied"))
 		w.wantNotReady("health_check_failed", "pg_control: permission denied")
 		if !w.reportedEngine().GetPromotable() {
 			t.Error("a failed health check forbids the attempt to promote")
 		}
-		h.db.failLooks(nil)
+		h.db.failHealthChecks(nil)
 		w.wantNotReady("", "")
 	})
 }

@@ -57,7 +57,7 @@ func newWorld(t *testing.T, nodes int, house *identitytest.House) *world {
 		listeners: map[string]*bufconn.Listener{}, conns: map[string][]net.Conn{}, cuts: map[string]bool{},
 	}
 	for n := range nodes {
-		w.nodes = append(w.nodes, w.node(fmt.Sprintf("w%d:7401", n+1)))
+		w.nodes = append(w.nodes, w.startNode(fmt.Sprintf("w%d:7401", n+1)))
 	}
 	return w
 }
@@ -106,7 +106,7 @@ func (w *world) cut(address string) {
 }
 
 // dropConnections closes every connection.
-func (w *world) drop() {
+func (w *world) dropConnections() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, all := range w.conns {
@@ -126,18 +126,18 @@ func (w *world) set(change func()) {
 // fakeNode is a node of the witness. Its fields are guarded by world.mu.
 type fakeNode struct {
 	witnessv1.UnimplementedAgentServiceServer
-	w       *world
-	name    string
-	silent  bool // receives but does not answer
-	noLease bool
-	term    uint64
-	removed []string
-	heard   []*witnessv1.Heartbeat
-	granted map[string]time.Time // when the last lease was granted, by host
-	streams []grpc.BidiStreamingServer[witnessv1.SessionRequest, witnessv1.SessionResponse]
+	w          *world
+	name       string
+	silent     bool // receives but does not answer
+	noLease    bool
+	term       uint64
+	removed    []string
+	heartbeats []*witnessv1.Heartbeat
+	granted    map[string]time.Time // when the last lease was granted, by host
+	streams    []grpc.BidiStreamingServer[witnessv1.SessionRequest, witnessv1.SessionResponse]
 }
 
-func (w *world) node(address string) *fakeNode {
+func (w *world) startNode(address string) *fakeNode {
 	n := &fakeNode{w: w, name: address, term: 3, granted: map[string]time.Time{}}
 	var who *identity.Keeper
 	if w.house != nil {
@@ -170,7 +170,7 @@ func (n *fakeNode) Session(s grpc.BidiStreamingServer[witnessv1.SessionRequest, 
 		if err != nil {
 			return err
 		}
-		if a := n.answer(hello.GetHello().GetHost(), m.GetHeartbeat()); a != nil {
+		if a := n.buildAnswer(hello.GetHello().GetHost(), m.GetHeartbeat()); a != nil {
 			if err := s.Send(&witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Answer{Answer: a}}); err != nil {
 				return err
 			}
@@ -178,10 +178,10 @@ func (n *fakeNode) Session(s grpc.BidiStreamingServer[witnessv1.SessionRequest, 
 	}
 }
 
-func (n *fakeNode) answer(host string, hb *witnessv1.Heartbeat) *witnessv1.Answer {
+func (n *fakeNode) buildAnswer(host string, hb *witnessv1.Heartbeat) *witnessv1.Answer {
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
-	n.heard = append(n.heard, hb)
+	n.heartbeats = append(n.heartbeats, hb)
 	if n.silent {
 		return nil
 	}
@@ -223,7 +223,7 @@ func leasedAnswer() *witnessv1.PairAnswer {
 func (n *fakeNode) lastReport(find func(*witnessv1.PairReport) bool) *witnessv1.PairReport {
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
-	for _, hb := range slices.Backward(n.heard) {
+	for _, hb := range slices.Backward(n.heartbeats) {
 		for _, r := range hb.GetPairs() {
 			if find(r) {
 				return r
@@ -235,17 +235,17 @@ func (n *fakeNode) lastReport(find func(*witnessv1.PairReport) bool) *witnessv1.
 
 // fakeDB is an engine whose database is a few fields in memory.
 type fakeDB struct {
-	mu       sync.Mutex
-	st       engine.State
-	runs     int
-	calls    []string
-	fenced   []time.Time
-	closed   int
-	exits    chan engine.Exit
-	lookErr  error
-	onLook   func() // called with mu held
-	onFollow func(ctx context.Context) error
-	onFence  func()
+	mu         sync.Mutex
+	st         engine.State
+	runs       int
+	calls      []string
+	fenced     []time.Time
+	closed     int
+	exits      chan engine.Exit
+	observeErr error
+	onObserve  func() // called with mu held
+	onFollow   func(ctx context.Context) error
+	onFence    func()
 	// onHandOver is called before the database is stopped.
 	onHandOver func()
 }
@@ -287,15 +287,15 @@ func (d *fakeDB) Exits() <-chan engine.Exit { return d.exits }
 func (d *fakeDB) Observe(context.Context) (engine.State, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.onLook != nil {
-		d.onLook()
+	if d.onObserve != nil {
+		d.onObserve()
 	}
-	return d.st, d.lookErr
+	return d.st, d.observeErr
 }
-func (d *fakeDB) failLooks(err error) {
+func (d *fakeDB) failHealthChecks(err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.lookErr = err
+	d.observeErr = err
 }
 func (d *fakeDB) Follow(ctx context.Context, _ engine.Peer, _ func(engine.Progress)) error {
 	if d.onFollow != nil {
@@ -333,14 +333,14 @@ func (d *fakeDB) Close() error {
 	return nil
 }
 
-func (d *fakeDB) role() engine.Role {
+func (d *fakeDB) currentRole() engine.Role {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.st.Role
 }
 
 // fenceStats returns the number of fences and the time of the last.
-func (d *fakeDB) ends() (int, time.Time) {
+func (d *fakeDB) fenceStats() (int, time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if len(d.fenced) == 0 {

@@ -32,7 +32,7 @@ import (
 )
 
 // fakeSigner is a node that signs certificates.
-type office struct {
+type fakeSigner struct {
 	witnessv1.UnimplementedEnrollServiceServer
 	house  identitytest.House
 	trusts []byte // CA certificates
@@ -43,13 +43,13 @@ type office struct {
 	refusal error
 }
 
-func (o *office) refuse(err error) {
+func (o *fakeSigner) refuse(err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.refusal = err
 }
 
-func (o *office) sign(host, request string) (string, error) {
+func (o *fakeSigner) sign(host, request string) (string, error) {
 	o.asked.Add(1)
 	if o.before != nil {
 		o.before()
@@ -69,18 +69,18 @@ func (o *office) sign(host, request string) (string, error) {
 	return string(raw), err
 }
 
-func (o *office) Enroll(_ context.Context, m *witnessv1.EnrollRequest) (*witnessv1.EnrollResponse, error) {
+func (o *fakeSigner) Enroll(_ context.Context, m *witnessv1.EnrollRequest) (*witnessv1.EnrollResponse, error) {
 	certificate, err := o.sign(m.GetHost(), m.GetRequest())
 	return &witnessv1.EnrollResponse{Certificate: certificate, Authority: string(o.trusts)}, err
 }
 
-func (o *office) Renew(ctx context.Context, m *witnessv1.RenewRequest) (*witnessv1.RenewResponse, error) {
+func (o *fakeSigner) Renew(ctx context.Context, m *witnessv1.RenewRequest) (*witnessv1.RenewResponse, error) {
 	who, _ := identity.PeerOf(ctx)
 	certificate, err := o.sign(who.Name, m.GetRequest())
 	return &witnessv1.RenewResponse{Certificate: certificate}, err
 }
 
-func (o *office) serve(t *testing.T, l net.Listener) {
+func (o *fakeSigner) serve(t *testing.T, l net.Listener) {
 	l, creds := identitytest.WrapListener(l, o.house.Keeper(identity.Node, "n1"), nil)
 	server := grpc.NewServer(creds)
 	witnessv1.RegisterEnrollServiceServer(server, o)
@@ -121,9 +121,9 @@ func TestEnroll(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			o := &office{house: house, trusts: tt.trusts}
+			o := &fakeSigner{house: house, trusts: tt.trusts}
 			if tt.spoil {
-				o.before = func() { blocked(t, filepath.Join(dir, "tls.crt")) }
+				o.before = func() { blockWrites(t, filepath.Join(dir, "tls.crt")) }
 			}
 			listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 			if err != nil {
@@ -153,7 +153,7 @@ func TestEnroll(t *testing.T) {
 }
 
 // startRenewals runs only the renewal loop, with a 30-day certificate.
-func renewing(t *testing.T, o *office) (own *Own, log *strings.Builder) {
+func startRenewals(t *testing.T, o *fakeSigner) (own *Own, log *strings.Builder) {
 	t.Helper()
 	l := bufconn.Listen(256 << 10)
 	o.serve(t, l)
@@ -182,8 +182,8 @@ func TestRenewal(t *testing.T) {
 	}
 	t.Run("in time", func(t *testing.T) {
 		virtualtime.Test(t, func(t *testing.T) {
-			o := &office{house: identitytest.New(t, "house")}
-			own, log := renewing(t, o)
+			o := &fakeSigner{house: identitytest.New(t, "house")}
+			own, log := startRenewals(t, o)
 			k := own.Identity
 			first := k.Expires()
 			time.Sleep(20*day - 10*time.Minute)
@@ -198,10 +198,10 @@ func TestRenewal(t *testing.T) {
 	})
 	t.Run("spread", func(t *testing.T) {
 		virtualtime.Test(t, func(t *testing.T) {
-			var all []*office
+			var all []*fakeSigner
 			for range 30 {
-				all = append(all, &office{house: identitytest.New(t, "house")})
-				renewing(t, all[len(all)-1])
+				all = append(all, &fakeSigner{house: identitytest.New(t, "house")})
+				startRenewals(t, all[len(all)-1])
 			}
 			time.Sleep(20*day + 12*time.Hour)
 			done := int32(0)
@@ -215,8 +215,8 @@ func TestRenewal(t *testing.T) {
 	})
 	t.Run("no CA", func(t *testing.T) {
 		virtualtime.Test(t, func(t *testing.T) {
-			o := &office{house: identitytest.New(t, "house"), refusal: refused("NO_AUTHORITY")}
-			_, log := renewing(t, o)
+			o := &fakeSigner{house: identitytest.New(t, "house"), refusal: refused("NO_AUTHORITY")}
+			_, log := startRenewals(t, o)
 			time.Sleep(29 * day)
 			synctest.Wait()
 			if n := o.asked.Load(); n < 7 || n > 9 {
@@ -229,13 +229,13 @@ func TestRenewal(t *testing.T) {
 	})
 	t.Run("fails with two certificates", func(t *testing.T) {
 		virtualtime.Test(t, func(t *testing.T) {
-			o := &office{house: identitytest.New(t, "house"), refusal: refused("INTERNAL")}
-			own, log := renewing(t, o)
+			o := &fakeSigner{house: identitytest.New(t, "house"), refusal: refused("INTERNAL")}
+			own, log := startRenewals(t, o)
 			k := own.Identity
 			first := k.Expires()
 			time.Sleep(22 * day)
 			synctest.Wait()
-			told := strings.Count(log.String(), "not renewed")
+			logged := strings.Count(log.String(), "not renewed")
 			o.refuse(nil)
 			time.Sleep(day)
 			if !k.Expires().After(first) {
@@ -244,8 +244,8 @@ func TestRenewal(t *testing.T) {
 			o.refuse(refused("INTERNAL"))
 			time.Sleep(22 * day)
 			synctest.Wait()
-			if n := strings.Count(log.String(), "not renewed"); told < 1 || told > 6 || n-told < 1 || n-told > 6 {
-				t.Errorf("logged %d times for the first certificate, %d times for the second", told, n-told)
+			if n := strings.Count(log.String(), "not renewed"); logged < 1 || logged > 6 || n-logged < 1 || n-logged > 6 {
+				t.Errorf("logged %d times for the first certificate, %d times for the second", logged, n-logged)
 			}
 		})
 	})
@@ -256,14 +256,14 @@ func TestRenewal(t *testing.T) {
 func TestRenewalLeavesOthersFilesAlone(t *testing.T) {
 	const day = 24 * time.Hour
 	db1 := identity.Identity{Kind: identity.Host, Name: "db1"}
-	asScpLeavesIt := func(t *testing.T, o *office, own *Own) {
+	asScpLeavesIt := func(t *testing.T, o *fakeSigner, own *Own) {
 		o.house.Replace(own.Config.TLS, db1, 365*day)
 		if err := os.Chmod(own.Config.TLS.Key, 0o644); err != nil {
 			t.Error(err)
 		}
 	}
 	// As issued by witnessctl certs host --request.
-	forTheSameKey := func(t *testing.T, o *office, own *Own) {
+	forTheSameKey := func(t *testing.T, o *fakeSigner, own *Own) {
 		key, err := own.Identity.Key()
 		if err != nil {
 			t.Error(err)
@@ -277,16 +277,16 @@ func TestRenewalLeavesOthersFilesAlone(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		name  string
-		put   func(*testing.T, *office, *Own)
+		put   func(*testing.T, *fakeSigner, *Own)
 		early bool // before the witness is asked, not while it signs
 		told  string
 	}{
 		{"before, not reloaded", asScpLeavesIt, true, "is not the certificate in force"},
 		{"meanwhile, not reloaded", asScpLeavesIt, false, "discarded the renewed certificate"},
-		{"meanwhile", func(_ *testing.T, o *office, own *Own) { o.house.Replace(own.Config.TLS, db1, 365*day) }, false,
+		{"meanwhile", func(_ *testing.T, o *fakeSigner, own *Own) { o.house.Replace(own.Config.TLS, db1, 365*day) }, false,
 			"discarded the renewed certificate"},
 		{"meanwhile, same key, reloaded", forTheSameKey, false, "was replaced meanwhile"},
-		{"meanwhile, the key first", func(t *testing.T, o *office, own *Own) {
+		{"meanwhile, the key first", func(t *testing.T, o *fakeSigner, own *Own) {
 			other := o.house.Files(db1, 365*day)
 			if err := os.Rename(other.Key, own.Config.TLS.Key); err != nil {
 				t.Error(err)
@@ -298,7 +298,7 @@ func TestRenewalLeavesOthersFilesAlone(t *testing.T) {
 				started := make(chan *Own, 1)
 				var once sync.Once
 				var want []byte
-				o := &office{house: identitytest.New(t, "house")}
+				o := &fakeSigner{house: identitytest.New(t, "house")}
 				put := func() {
 					once.Do(func() {
 						own := <-started
@@ -309,7 +309,7 @@ func TestRenewalLeavesOthersFilesAlone(t *testing.T) {
 				if !tt.early {
 					o.before = put
 				}
-				own, log := renewing(t, o)
+				own, log := startRenewals(t, o)
 				started <- own
 				time.Sleep(20*day - time.Hour)
 				if tt.early {
@@ -331,8 +331,8 @@ func TestRenewalLeavesOthersFilesAlone(t *testing.T) {
 	}
 }
 
-// blocked makes a file impossible to replace, for root too.
-func blocked(t *testing.T, path string) {
+// blockWrites makes a file impossible to replace, for root too.
+func blockWrites(t *testing.T, path string) {
 	t.Helper()
 	if err := os.MkdirAll(path+".new", 0o700); err != nil {
 		t.Fatal(err)

@@ -16,7 +16,7 @@ const DateFormat = "2006-01-02 15:04 MST"
 // come with the next restart of the agent or the nodes.
 func (o *Own) watchExpiry(ctx context.Context) {
 	k := o.Identity
-	var told time.Time // the expiry that was last logged
+	var logged time.Time // the expiry that was last logged
 	for {
 		end := k.Expires()
 		text := Warning(k)
@@ -29,8 +29,8 @@ func (o *Own) watchExpiry(ctx context.Context) {
 			text = "a CA rotation is in progress, and this host's certificate is still from the old CA: issue a new one"
 		}
 		o.warning.Store(&text)
-		if identity.Due(end) && !told.Equal(end) {
-			told = end
+		if identity.Due(end) && !logged.Equal(end) {
+			logged = end
 			o.Log.ErrorContext(ctx, "the certificate of this host has expired: existing connections stay open, but new "+
 				"ones fail",
 				"expired", end, "do", "replace "+o.Config.TLS.Cert+" and "+o.Config.TLS.Key+" now")

@@ -14,7 +14,7 @@ import (
 )
 
 // countingEngine is a database that only records its fences.
-type endEngine struct {
+type countingEngine struct {
 	engine.Engine
 	role   engine.Role
 	hangs  bool // Observe hangs
@@ -22,7 +22,7 @@ type endEngine struct {
 	fenced []time.Time
 }
 
-func (e *endEngine) Observe(ctx context.Context) (engine.State, error) {
+func (e *countingEngine) Observe(ctx context.Context) (engine.State, error) {
 	if e.hangs {
 		<-ctx.Done()
 		return engine.State{}, ctx.Err()
@@ -30,7 +30,7 @@ func (e *endEngine) Observe(ctx context.Context) (engine.State, error) {
 	return engine.State{Running: true, Role: e.role}, nil
 }
 
-func (e *endEngine) Fence(context.Context) error {
+func (e *countingEngine) Fence(context.Context) error {
 	if e.fails > 0 {
 		e.fails--
 		return errors.New("disk does not answer")
@@ -39,7 +39,7 @@ func (e *endEngine) Fence(context.Context) error {
 	return nil
 }
 
-func (e *endEngine) Close() error { return nil }
+func (e *countingEngine) Close() error { return nil }
 
 // oneInstance returns a host with one database, and its agent's state files.
 func oneInstance(dir string) (config.Config, state.Store) {
@@ -60,7 +60,7 @@ func TestAtEnd(t *testing.T) {
 	for name, c := range map[string]struct {
 		file *hold.File
 		mark *hold.Renew // Until counts from the test's start
-		eng  endEngine
+		eng  countingEngine
 		// After a second an agent takes the lock, and writes a mark.
 		agent bool
 		renew *hold.Renew
@@ -74,17 +74,17 @@ func TestAtEnd(t *testing.T) {
 		"the partner is primary":     {file: &other, mark: mark(3, 1), want: -1},
 		"the pair forms":             {file: &forming, want: -1},
 		"in no pair":                 {want: -1},
-		"a mirror accepts no writes": {file: &file, eng: endEngine{role: engine.RoleMirror}, want: -1},
+		"a mirror accepts no writes": {file: &file, eng: countingEngine{role: engine.RoleMirror}, want: -1},
 		"a new agent renewed the lease": {
 			file: &file, mark: mark(3, until), agent: true, renew: mark(3, 2*until), want: -1,
 		},
 		"a new agent hangs at startup": {file: &file, mark: mark(3, until), agent: true, want: until},
 		"a later agent died as well":   {file: &file, mark: mark(3, until), renew: mark(3, 2*until), want: 2 * until},
 		"the database does not answer": {
-			file: &file, mark: mark(3, until), eng: endEngine{hangs: true}, want: until + atEndProbeTimeout,
+			file: &file, mark: mark(3, until), eng: countingEngine{hangs: true}, want: until + atEndProbeTimeout,
 		},
 		"the fence fails twice": {
-			file: &file, mark: mark(3, until), eng: endEngine{fails: 2}, want: until + 2*retryDelay,
+			file: &file, mark: mark(3, until), eng: countingEngine{fails: 2}, want: until + 2*retryDelay,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

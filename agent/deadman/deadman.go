@@ -59,7 +59,7 @@ type watch struct {
 	probe    time.Duration // health check timeout
 	alive    func() bool   // whether an agent runs
 	first    hold.Mark     // the dead agent's last mark
-	looked   bool
+	hasFirst bool
 }
 
 func (h host) newWatch(i config.Instance, probe time.Duration, alive func() bool) *watch {
@@ -81,8 +81,8 @@ func (w *watch) fenceDeadline() (at hold.Instant, owed bool) {
 		return 0, false
 	}
 	m := w.host.store.Mark(w.instance.Name).Load()
-	if !w.looked {
-		w.looked, w.first = true, m
+	if !w.hasFirst {
+		w.hasFirst, w.first = true, m
 	}
 	switch {
 	case m.Epoch != file.Epoch:

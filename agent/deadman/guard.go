@@ -72,7 +72,7 @@ func guardLock(c config.Config) string { return filepath.Join(c.StateDir, "guard
 func (w *watch) fenceOnEveryExpiry(ctx context.Context) {
 	own := w.engine == nil
 	for {
-		w.looked = false
+		w.hasFirst = false
 		if w.alive() {
 			w.began = w.clock() // without a mark, the longest lease counts from the agent's exit
 		}

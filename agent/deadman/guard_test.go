@@ -19,7 +19,7 @@ func TestGuard(t *testing.T) {
 	const lease = 2700 * time.Millisecond
 	file := hold.File{Pair: "p", Name: "payroll", Epoch: 3, Primary: "a", Mirror: "b", Longest: 3 * time.Second}
 	for name, c := range map[string]struct {
-		eng     endEngine
+		eng     countingEngine
 		renewed time.Duration // how long the mark is renewed, every 500 ms
 		endless bool
 		unmark  bool          // the agent then clears the mark, as it does after fencing
@@ -28,10 +28,10 @@ func TestGuard(t *testing.T) {
 	}{
 		"frozen":                  {renewed: 10 * time.Second, lock: time.Hour, want: 10*time.Second + lease},
 		"killed":                  {renewed: 10 * time.Second, lock: 10 * time.Second, want: 10*time.Second + lease},
-		"killed, and hangs":       {eng: endEngine{hangs: true}, renewed: time.Second, lock: time.Second, want: time.Second + lease + guardProbeTimeout},
+		"killed, and hangs":       {eng: countingEngine{hangs: true}, renewed: time.Second, lock: time.Second, want: time.Second + lease + guardProbeTimeout},
 		"killed while standalone": {renewed: time.Second, endless: true, lock: time.Second, want: -1},
 		"frozen on a " +
-			"mirror": {eng: endEngine{role: engine.RoleMirror}, renewed: time.Second, lock: time.Hour, want: -1},
+			"mirror": {eng: countingEngine{role: engine.RoleMirror}, renewed: time.Second, lock: time.Hour, want: -1},
 		"fenced by its agent": {renewed: time.Second, unmark: true, lock: time.Hour, want: -1},
 		"fenced, and its " +
 			"agent exited": {renewed: time.Second, unmark: true, lock: 5 * time.Second, want: 5*time.Second + 3*time.Second},

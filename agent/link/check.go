@@ -82,15 +82,15 @@ type problemLog struct {
 func (o *problemLog) logOnce(list []decodeProblem) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for _, odd := range list {
-		if o.logged[odd] || len(o.logged) >= maxLoggedProblems {
+	for _, problems := range list {
+		if o.logged[problems] || len(o.logged) >= maxLoggedProblems {
 			continue
 		}
 		if o.logged == nil {
 			o.logged = map[decodeProblem]bool{}
 		}
-		o.logged[odd] = true
+		o.logged[problems] = true
 		o.log.Warn("ignoring part of a witness message that this agent does not understand",
-			"pair", odd.pair, "what", odd.what)
+			"pair", problems.pair, "what", problems.what)
 	}
 }

@@ -131,11 +131,11 @@ func decodeAnswer(m *witnessv1.Answer) (Answer, []decodeProblem) {
 		Sequence: m.GetSequence(), Term: m.GetTerm(), ReportInterval: reportInterval(m),
 		Slower: int(min(m.GetSlower(), 1000)), Rest: m.GetRest(),
 	}
-	var odd []decodeProblem
+	var problems []decodeProblem
 	for _, p := range m.GetPairs() {
 		answer, err := pairAnswer(p, a.Term)
 		if err != nil {
-			odd = append(odd, decodeProblem{pair: wire.LimitText(p.GetPair()), what: err.Error()})
+			problems = append(problems, decodeProblem{pair: wire.LimitText(p.GetPair()), what: err.Error()})
 		}
 		if answer.Pair != "" {
 			answer.Says.ReportInterval = a.ReportInterval
@@ -144,12 +144,12 @@ func decodeAnswer(m *witnessv1.Answer) (Answer, []decodeProblem) {
 	}
 	for _, id := range m.GetRemoved() {
 		if err := wire.CheckName("a removed pair's id", id); err != nil {
-			odd = append(odd, decodeProblem{what: err.Error()})
+			problems = append(problems, decodeProblem{what: err.Error()})
 			continue
 		}
 		a.Removed = append(a.Removed, id)
 	}
-	return a, odd
+	return a, problems
 }
 
 func reportInterval(m interface{ GetReportInterval() *durationpb.Duration }) time.Duration {

@@ -45,15 +45,15 @@ var notTaken = map[string]string{
 }
 
 // fillFields sets every field of a value to a non-zero value.
-func fill(v reflect.Value) {
+func fillFields(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Struct:
 		for _, field := range v.Fields() {
-			fill(field)
+			fillFields(field)
 		}
 	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
-		fill(v.Index(0))
+		fillFields(v.Index(0))
 	case reflect.String:
 		v.SetString("x")
 	case reflect.Bool:
@@ -68,7 +68,7 @@ func fill(v reflect.Value) {
 }
 
 // unsetFields lists the unset fields of a message, recursively.
-func empty(m protoreflect.Message) []string {
+func unsetFields(m protoreflect.Message) []string {
 	var names []string
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {
@@ -78,9 +78,9 @@ func empty(m protoreflect.Message) []string {
 			names = append(names, string(f.FullName()))
 		case f.Message() == nil || f.Message().FullName() == "google.protobuf.Duration":
 		case f.IsList():
-			names = append(names, empty(m.Get(f).List().Get(0).Message())...)
+			names = append(names, unsetFields(m.Get(f).List().Get(0).Message())...)
 		default:
-			names = append(names, empty(m.Get(f).Message())...)
+			names = append(names, unsetFields(m.Get(f).Message())...)
 		}
 	}
 	return names
@@ -89,12 +89,12 @@ func empty(m protoreflect.Message) []string {
 // TestHeartbeatIsWhole: no field of a heartbeat is forgotten on the way out.
 func TestHeartbeatIsWhole(t *testing.T) {
 	var h Heartbeat
-	fill(reflect.ValueOf(&h).Elem())
+	fillFields(reflect.ValueOf(&h).Elem())
 	h.Pairs[0].Calm = false
 	m := heartbeatRequest(h).GetHeartbeat()
 	m.Same = []*witnessv1.Pulse{pulse.Extract(m.GetPairs()[0])} // only agents of an earlier release send it
 	m.GetPairs()[0].GetEngine().GetWarnings()[0].Host = "filled in by the witness"
-	if forgotten := empty(m.ProtoReflect()); len(forgotten) > 0 {
+	if forgotten := unsetFields(m.ProtoReflect()); len(forgotten) > 0 {
 		t.Errorf("not converted: %v", forgotten)
 	}
 }
@@ -102,10 +102,10 @@ func TestHeartbeatIsWhole(t *testing.T) {
 // TestSaysAreWhole: no field of a partner message is omitted, in either direction.
 func TestSaysAreWhole(t *testing.T) {
 	var says hold.PartnerMessage
-	fill(reflect.ValueOf(&says).Elem())
+	fillFields(reflect.ValueOf(&says).Elem())
 	m := wire.EncodePartnerPairs([]hold.PartnerMessage{says})[0]
 	// only sent to the witness.
-	if forgotten := empty(m.ProtoReflect()); fmt.Sprint(forgotten) != "[witness.v1.Warning.host]" {
+	if forgotten := unsetFields(m.ProtoReflect()); fmt.Sprint(forgotten) != "[witness.v1.Warning.host]" {
 		t.Errorf("not converted: %v", forgotten)
 	}
 	if got := wire.EncodePartnerPairs(wire.DecodePartnerPairs([]*witnessv1.PartnerSays{m}))[0]; !proto.Equal(got, m) {
@@ -121,14 +121,14 @@ func onlyHere(field string) bool {
 }
 
 // visitLeaves calls visit with each non-struct field of a struct, recursively.
-func leaves(v reflect.Value, path string, visit func(field string, v reflect.Value)) {
+func visitLeaves(v reflect.Value, path string, visit func(field string, v reflect.Value)) {
 	for f, inner := range v.Fields() {
 		name := strings.TrimPrefix(path+"."+f.Name, ".")
 		if f.Anonymous {
 			name = path
 		}
 		if inner.Kind() == reflect.Struct {
-			leaves(inner, name, visit)
+			visitLeaves(inner, name, visit)
 		} else {
 			visit(name, inner)
 		}
@@ -139,10 +139,10 @@ func leaves(v reflect.Value, path string, visit func(field string, v reflect.Val
 func TestNoFieldOfAReportIsForgotten(t *testing.T) {
 	var p PairReport
 	nothing := pairReport(p)
-	leaves(reflect.ValueOf(&p).Elem(), "", func(field string, v reflect.Value) {
-		fill(v)
-		if told := !proto.Equal(pairReport(p), nothing); told == onlyHere(field) {
-			t.Errorf("%s sent: %t", field, told)
+	visitLeaves(reflect.ValueOf(&p).Elem(), "", func(field string, v reflect.Value) {
+		fillFields(v)
+		if sent := !proto.Equal(pairReport(p), nothing); sent == onlyHere(field) {
+			t.Errorf("%s sent: %t", field, sent)
 		}
 		v.SetZero()
 	})
@@ -151,9 +151,9 @@ func TestNoFieldOfAReportIsForgotten(t *testing.T) {
 // TestNoFieldOfSaysIsForgotten does the same for a round trip of a partner message.
 func TestNoFieldOfSaysIsForgotten(t *testing.T) {
 	var says hold.PartnerMessage
-	fill(reflect.ValueOf(&says).Elem())
+	fillFields(reflect.ValueOf(&says).Elem())
 	got := wire.DecodePartnerPairs(wire.EncodePartnerPairs([]hold.PartnerMessage{says}))[0]
-	leaves(reflect.ValueOf(got), "", func(field string, v reflect.Value) {
+	visitLeaves(reflect.ValueOf(got), "", func(field string, v reflect.Value) {
 		if v.IsZero() != onlyHere(field) {
 			t.Errorf("%s came back: %t", field, !v.IsZero())
 		}
@@ -162,13 +162,13 @@ func TestNoFieldOfSaysIsForgotten(t *testing.T) {
 
 // TestNoFieldOfTheRecordIsForgotten: every field that hold needs from the witness is converted.
 func TestNoFieldOfTheRecordIsForgotten(t *testing.T) {
-	got, odd := decodeAnswer(&witnessv1.Answer{
+	got, problems := decodeAnswer(&witnessv1.Answer{
 		Term: 7, ReportInterval: wire.EncodeDuration(time.Second), Pairs: []*witnessv1.PairAnswer{goodAnswer()},
 	})
-	if len(odd) > 0 {
-		t.Fatal(odd)
+	if len(problems) > 0 {
+		t.Fatal(problems)
 	}
-	leaves(reflect.ValueOf(got.Pairs[0].Says), "", func(field string, v reflect.Value) {
+	visitLeaves(reflect.ValueOf(got.Pairs[0].Says), "", func(field string, v reflect.Value) {
 		known := field != "Sent" && field != "Forming" // the sender's own; and this pair is ready
 		if v.IsZero() == known {
 			t.Errorf("%s is %v", field, v)
@@ -225,7 +225,7 @@ func TestPairAnswerIsTakenInWhole(t *testing.T) {
 			for _, step := range path {
 				at = at.Mutable(step).Message()
 			}
-			change(at, f)
+			changeField(at, f)
 			got, _ := pairAnswer(m, 7)
 			same := reflect.DeepEqual(got, want)
 			if _, known := notTaken[string(f.FullName())]; known {
@@ -246,8 +246,8 @@ func TestPairAnswerIsTakenInWhole(t *testing.T) {
 	}
 }
 
-// change gives a field another value that is valid.
-func change(m protoreflect.Message, f protoreflect.FieldDescriptor) {
+// changeField gives a field another value that is valid.
+func changeField(m protoreflect.Message, f protoreflect.FieldDescriptor) {
 	if f.IsList() {
 		list := m.Mutable(f).List()
 		list.Append(list.NewElement())
@@ -454,12 +454,12 @@ func TestAnswerWithoutNames(t *testing.T) {
 		Sequence: 1, Term: 2, Pairs: []*witnessv1.PairAnswer{nil, long, goodAnswer()},
 		Removed: []string{"", "p-9", long.Pair},
 	}
-	got, odd := decodeAnswer(m)
+	got, problems := decodeAnswer(m)
 	if len(got.Pairs) != 1 || got.Pairs[0].Pair != "p-1" || !reflect.DeepEqual(got.Removed, []string{"p-9"}) {
 		t.Errorf("got %+v", got)
 	}
-	if len(odd) != 4 {
-		t.Errorf("got %v, want four problems", odd)
+	if len(problems) != 4 {
+		t.Errorf("got %v, want four problems", problems)
 	}
 }
 
@@ -467,16 +467,16 @@ func TestAnswerWithoutNames(t *testing.T) {
 func TestTotal(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := &witnessv1.Answer{}
-		random(t, m.ProtoReflect(), 3)
-		answer, odd := decodeAnswer(m)
+		randomizeFields(t, m.ProtoReflect(), 3)
+		answer, problems := decodeAnswer(m)
 		for i, p := range answer.Pairs {
 			if !p.Mute && (p.Says.Lease < 0 || p.Says.Lease > p.Says.Longest || p.Says.Timing.Guard <= 0) {
 				t.Errorf("pair %d is not mute: %+v", i, p)
 			}
 		}
-		_ = odd
+		_ = problems
 		r := &witnessv1.LinkRequest{}
-		random(t, r.ProtoReflect(), 3)
+		randomizeFields(t, r.ProtoReflect(), 3)
 		says := wire.DecodePartnerPairs(r.GetPairs())
 		if wire.CheckPairs(r.GetPairs()) == nil {
 			for _, s := range says {
@@ -490,7 +490,7 @@ func TestTotal(t *testing.T) {
 }
 
 // randomizeFields sets some fields of a message to random values.
-func random(t *rapid.T, m protoreflect.Message, depth int) {
+func randomizeFields(t *rapid.T, m protoreflect.Message, depth int) {
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {
 		f := fields.Get(i)
@@ -500,18 +500,18 @@ func random(t *rapid.T, m protoreflect.Message, depth int) {
 		switch {
 		case f.IsList() && f.Message() != nil:
 			l := m.Mutable(f).List()
-			random(t, l.AppendMutable().Message(), depth-1)
+			randomizeFields(t, l.AppendMutable().Message(), depth-1)
 		case f.IsList():
-			m.Mutable(f).List().Append(scalar(t, f))
+			m.Mutable(f).List().Append(randomScalar(t, f))
 		case f.Message() != nil:
-			random(t, m.Mutable(f).Message(), depth-1)
+			randomizeFields(t, m.Mutable(f).Message(), depth-1)
 		default:
-			m.Set(f, scalar(t, f))
+			m.Set(f, randomScalar(t, f))
 		}
 	}
 }
 
-func scalar(t *rapid.T, f protoreflect.FieldDescriptor) protoreflect.Value {
+func randomScalar(t *rapid.T, f protoreflect.FieldDescriptor) protoreflect.Value {
 	switch f.Kind() {
 	case protoreflect.StringKind:
 		return protoreflect.ValueOfString(rapid.String().Draw(t, "string"))

@@ -131,7 +131,7 @@ func (w *Witness) dialIfUnansweredLocked(needsLease bool) {
 		delay += spreadIntervals * w.reportInterval
 	}
 	w.scheduleWithLock(jitter(delay), func() {
-		if w.missed >= unanswered {
+		if w.missed >= maxUnansweredRetries {
 			w.dialAllLocked()
 		}
 	})
@@ -166,7 +166,7 @@ func (w *Witness) connectedLocked() bool {
 // closeExtraSessionsLocked pauses all other sessions if the leader's and the reserve work.
 func (w *Witness) closeExtraSessionsLocked() {
 	leader, reserve := w.leaderAndReserveLocked()
-	if !w.hasBothSessionsLocked() || w.missed >= unanswered {
+	if !w.hasBothSessionsLocked() || w.missed >= maxUnansweredRetries {
 		return
 	}
 	for _, s := range w.sessions {

@@ -12,10 +12,10 @@ import (
 )
 
 // announceLeader makes every node announce the leader.
-func (w *world) lead(name string) {
+func (w *world) announceLeader(name string) {
 	for _, n := range w.nodes {
 		n.set(func() { n.leader = name })
-		n.say(&witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Welcome{
+		n.broadcastMessage(&witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Welcome{
 			Welcome: &witnessv1.Welcome{Node: n.name, Leader: name}}})
 	}
 	synctest.Wait()
@@ -33,21 +33,21 @@ func TestSessionsWithTheLeaderAndOneMore(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		defer w.close()
-		w.lead("n2")
+		w.announceLeader("n2")
 		expect(t, "sessions", w.sessions(), 2)
-		expect(t, "via the leader", w.preferred(t, 1), "n2")
-		w.lead("n3")
+		expect(t, "via the leader", w.preferredNode(t, 1), "n2")
+		w.announceLeader("n3")
 		time.Sleep(16 * time.Second) // it may have been paused
 		expect(t, "sessions", w.sessions(), 2)
-		expect(t, "via the new leader", w.preferred(t, 2), "n3")
-		w.beat(3, true)
-		expect(t, "via both when answers are late", len(w.who(3)), len("n1 n3"))
+		expect(t, "via the new leader", w.preferredNode(t, 2), "n3")
+		w.sendHeartbeat(3, true)
+		expect(t, "via both when answers are late", len(w.receiversOf(3)), len("n1 n3"))
 
 		w.nodes["n3"].stop()
 		synctest.Wait()
 		expect(t, "sessions after the leader's death", w.sessions(), 1)
-		w.beat(4, false)
-		if w.who(4) == "" {
+		w.sendHeartbeat(4, false)
+		if w.receiversOf(4) == "" {
 			t.Error("no heartbeat is sent via the reserve")
 		}
 		time.Sleep(4 * time.Second)
@@ -61,16 +61,16 @@ func TestLeaderIsOvertaken(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		defer w.close()
-		w.lead("n2")
+		w.announceLeader("n2")
 		leader := w.nodes["n2"]
 		plain := leader.answer
 		leader.answer = func(h *witnessv1.Heartbeat) *witnessv1.SessionResponse {
 			time.Sleep(40 * time.Millisecond)
 			return plain(h)
 		}
-		w.beat(1, true)
+		w.sendHeartbeat(1, true)
 		time.Sleep(time.Second)
-		expect(t, "preferred", w.preferred(t, 2), "n2")
+		expect(t, "preferred", w.preferredNode(t, 2), "n2")
 	})
 }
 
@@ -115,8 +115,8 @@ func TestOneCallAfterTheOther(t *testing.T) {
 		defer a.end()
 		synctest.Wait()
 		expect(t, "initial dials", dials()-before, 1)
-		a.beat(1, true)
-		a.beat(2, true)
+		a.sendHeartbeat(1, true)
+		a.sendHeartbeat(2, true)
 		time.Sleep(500 * time.Millisecond)
 		synctest.Wait()
 		expect(t, "dials a moment later", dials()-before, 2)
@@ -153,7 +153,7 @@ func TestProbesAreSpread(t *testing.T) {
 			before := dials()
 			a := newAgent(t, n, endpoints...)
 			synctest.Wait()
-			a.beat(1, false)
+			a.sendHeartbeat(1, false)
 			needed := dials() - before
 			time.Sleep(time.Minute)
 			early += dials() - before - needed
@@ -173,8 +173,8 @@ func TestBothSessionsFallSilent(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		defer w.close()
-		w.lead("n2")
-		w.beat(1, true)
+		w.announceLeader("n2")
+		w.sendHeartbeat(1, true)
 		rests := ""
 		for name, n := range w.nodes {
 			if n.sessions() == 0 {
@@ -183,12 +183,12 @@ func TestBothSessionsFallSilent(t *testing.T) {
 				w.net.cut(n.address)
 			}
 		}
-		w.beat(2, false)
-		w.beat(3, true)
-		w.beat(4, true)
+		w.sendHeartbeat(2, false)
+		w.sendHeartbeat(3, true)
+		w.sendHeartbeat(4, true)
 		time.Sleep(510 * time.Millisecond)
-		w.beat(5, true)
-		expect(t, "via the resumed session", w.who(5), rests)
+		w.sendHeartbeat(5, true)
+		expect(t, "via the resumed session", w.receiversOf(5), rests)
 	})
 }
 
@@ -197,7 +197,7 @@ func TestLateAnswers(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		defer w.close()
-		w.lead("n2")
+		w.announceLeader("n2")
 		for _, n := range w.nodes {
 			n.set(func() {
 				plain := n.answer
@@ -208,7 +208,7 @@ func TestLateAnswers(t *testing.T) {
 			})
 		}
 		for sequence := uint64(1); sequence < 20; sequence++ {
-			w.beat(sequence, true)
+			w.sendHeartbeat(sequence, true)
 			time.Sleep(500 * time.Millisecond)
 		}
 		expect(t, "sessions", w.sessions(), 2)

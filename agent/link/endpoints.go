@@ -141,7 +141,7 @@ func (w *Witness) reconcileSessions(ctx context.Context) {
 		if reached[n.GetId()] == nil && w.sessions[n.GetApiAddress()] == nil && learned < wire.MaxNodes {
 			w.addSessionLocked(ctx, n.GetApiAddress(), false)
 			learned++
-			if w.missed >= unanswered {
+			if w.missed >= maxUnansweredRetries {
 				w.sessions[n.GetApiAddress()].resumeLocked() // the others were woken when the answers stopped
 			}
 		}

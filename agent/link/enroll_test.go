@@ -21,18 +21,18 @@ import (
 )
 
 // fakeSigner is a node that serves certificate requests.
-type office struct {
+type fakeSigner struct {
 	witnessv1.UnimplementedEnrollServiceServer
 	refusal error
 	asked   list[string]
 }
 
-func (o *office) Enroll(_ context.Context, m *witnessv1.EnrollRequest) (*witnessv1.EnrollResponse, error) {
+func (o *fakeSigner) Enroll(_ context.Context, m *witnessv1.EnrollRequest) (*witnessv1.EnrollResponse, error) {
 	o.asked.add(m.GetHost())
 	return &witnessv1.EnrollResponse{Certificate: "certificate", Authority: "authorities"}, o.refusal
 }
 
-func (o *office) Renew(context.Context, *witnessv1.RenewRequest) (*witnessv1.RenewResponse, error) {
+func (o *fakeSigner) Renew(context.Context, *witnessv1.RenewRequest) (*witnessv1.RenewResponse, error) {
 	o.asked.add("renew")
 	return &witnessv1.RenewResponse{Certificate: "certificate"}, o.refusal
 }
@@ -61,8 +61,8 @@ func TestNextNodeIsAsked(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
 				n, house := newNetwork(), identitytest.New(t, "house")
-				first, second := &office{refusal: tt.refusal}, &office{}
-				for address, o := range map[string]*office{"n1:7401": first, "n2:7401": second} {
+				first, second := &fakeSigner{refusal: tt.refusal}, &fakeSigner{}
+				for address, o := range map[string]*fakeSigner{"n1:7401": first, "n2:7401": second} {
 					listener, creds := identitytest.WrapListener(n.listen(address), house.Keeper(identity.Node, address[:2]), nil)
 					server := grpc.NewServer(creds)
 					witnessv1.RegisterEnrollServiceServer(server, o)

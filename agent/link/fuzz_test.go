@@ -40,9 +40,9 @@ func FuzzAnswer(f *testing.F) {
 		if proto.Unmarshal(body, m) != nil || checkAnswer(m) != nil {
 			return
 		}
-		a, odd := decodeAnswer(m)
-		if len(a.Pairs) > len(m.GetPairs()) || len(a.Pairs)+len(a.Removed)+len(odd) < len(m.GetPairs()) {
-			t.Fatalf("%d pairs became %d, with %d problems", len(m.GetPairs()), len(a.Pairs), len(odd))
+		a, problems := decodeAnswer(m)
+		if len(a.Pairs) > len(m.GetPairs()) || len(a.Pairs)+len(a.Removed)+len(problems) < len(m.GetPairs()) {
+			t.Fatalf("%d pairs became %d, with %d problems", len(m.GetPairs()), len(a.Pairs), len(problems))
 		}
 		for _, p := range a.Pairs {
 			s := p.Says

@@ -82,7 +82,7 @@ func TestWhoDoesNotTakeWhom(t *testing.T) {
 				b.SetPeers(map[string]string{"db1": ""})
 				a.SetPeers(map[string]string{"db2": b.address})
 				for sequence := uint64(1); sequence < 10; sequence++ {
-					a.ask("db2", sequence)
+					a.sendRequest("db2", sequence)
 					time.Sleep(500 * time.Millisecond)
 				}
 				states := a.states.all()

@@ -33,9 +33,9 @@ func newLargeFleet(t *testing.T) *world {
 }
 
 // sendHeartbeats sends heartbeats for a while, and returns the next sequence number.
-func (w *world) beats(next uint64, while time.Duration) uint64 {
+func (w *world) sendHeartbeats(next uint64, while time.Duration) uint64 {
 	for ; while > 0; while -= 5 * time.Second {
-		w.beat(next, false)
+		w.sendHeartbeat(next, false)
 		next++
 		time.Sleep(5 * time.Second)
 	}
@@ -49,12 +49,12 @@ func TestReserveIsDeferred(t *testing.T) {
 		virtualtime.Test(t, func(t *testing.T) {
 			w := newLargeFleet(t)
 			defer w.close()
-			next := w.beats(1, 5*time.Second)
+			next := w.sendHeartbeats(1, 5*time.Second)
 			expect(t, "sessions at first", w.sessions(), 1)
 			if dead != "" {
 				w.nodes[dead].stop()
 			}
-			w.beats(next, 30*time.Minute)
+			w.sendHeartbeats(next, 30*time.Minute)
 			expect(t, "sessions", w.sessions(), 2)
 			expect(t, "with the leader", w.nodes["n2"].sessions(), 1)
 			if dead != "" {
@@ -64,7 +64,7 @@ func TestReserveIsDeferred(t *testing.T) {
 	}
 }
 
-func (w *world) calls() (all int) {
+func (w *world) countDials() (all int) {
 	for _, n := range w.nodes {
 		all += len(w.net.dialled(n.address))
 	}
@@ -77,15 +77,15 @@ func TestRedialIsDeferred(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newLargeFleet(t)
 		defer w.close()
-		next := w.beats(1, 2*time.Hour)
-		before := w.calls()
+		next := w.sendHeartbeats(1, 2*time.Hour)
+		before := w.countDials()
 		w.nodes["n2"].stop()
 		w.nodes["n2"].start()
-		w.lead("n3")
-		next = w.beats(next, 20*time.Second)
-		expect(t, "dials in 20 s", w.calls()-before, 0)
-		expect(t, "nodes that got the last heartbeat", len(strings.Fields(w.who(next-1))), 1)
-		w.beats(next, 2*time.Minute)
+		w.announceLeader("n3")
+		next = w.sendHeartbeats(next, 20*time.Second)
+		expect(t, "dials in 20 s", w.countDials()-before, 0)
+		expect(t, "nodes that got the last heartbeat", len(strings.Fields(w.receiversOf(next-1))), 1)
+		w.sendHeartbeats(next, 2*time.Minute)
 		expect(t, "sessions", w.sessions(), 2)
 		expect(t, "with the leader", w.nodes["n3"].sessions(), 1)
 	})
@@ -103,13 +103,13 @@ func TestDialWhenUnanswered(t *testing.T) {
 		virtualtime.Test(t, func(t *testing.T) {
 			w := newLargeFleet(t)
 			defer w.close()
-			next := w.beats(1, 2*time.Hour)
+			next := w.sendHeartbeats(1, 2*time.Hour)
 			none := &witnessv1.SessionResponse{} // a nudge would be a sign of life
 			for _, n := range w.nodes {
 				n.set(func() { n.answer = func(*witnessv1.Heartbeat) *witnessv1.SessionResponse { return none } })
 			}
 			begun := time.Now()
-			for before := w.calls(); w.calls() == before && time.Since(begun) < 2*time.Minute; next++ {
+			for before := w.countDials(); w.countDials() == before && time.Since(begun) < 2*time.Minute; next++ {
 				w.Send(link.Heartbeat{Sequence: next, Pairs: []link.PairReport{{Report: test.report}}}, true)
 				time.Sleep(200 * time.Millisecond)
 			}
@@ -120,8 +120,8 @@ func TestDialWhenUnanswered(t *testing.T) {
 	}
 }
 
-// needy is a primary that stops unless the witness answers.
-func needy() []link.PairReport {
+// primaryNeedingLease is a primary that stops unless the witness answers.
+func primaryNeedingLease() []link.PairReport {
 	return []link.PairReport{{Report: hold.Report{Known: true, Epoch: 1, AskLease: true}}}
 }
 
@@ -130,12 +130,12 @@ func TestFirstUrgentReportGoesByBothSessions(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newLargeFleet(t)
 		defer w.close()
-		next := w.beats(1, 2*time.Hour)
-		for i, h := range []link.Heartbeat{{ReportInterval: 10 * time.Second}, {Pairs: needy()}, {Pairs: needy()}} {
+		next := w.sendHeartbeats(1, 2*time.Hour)
+		for i, h := range []link.Heartbeat{{ReportInterval: 10 * time.Second}, {Pairs: primaryNeedingLease()}, {Pairs: primaryNeedingLease()}} {
 			h.Sequence = next + uint64(i)
 			w.Send(h, false)
 			synctest.Wait()
-			expect(t, "nodes that got it", len(strings.Fields(w.who(h.Sequence))), []int{1, 2, 1}[i])
+			expect(t, "nodes that got it", len(strings.Fields(w.receiversOf(h.Sequence))), []int{1, 2, 1}[i])
 		}
 	})
 }
@@ -147,11 +147,11 @@ func TestLeaderVanishes(t *testing.T) {
 		virtualtime.Test(t, func(t *testing.T) {
 			w := newLargeFleet(t)
 			defer w.close()
-			sequence := w.beats(1, 2*time.Hour)
+			sequence := w.sendHeartbeats(1, 2*time.Hour)
 			w.net.cut(w.nodes["n2"].address)
-			w.lead(next)
-			w.beat(sequence, false)
-			expect(t, "nodes that got the report", len(strings.Fields(w.who(sequence))), 1)
+			w.announceLeader(next)
+			w.sendHeartbeat(sequence, false)
+			expect(t, "nodes that got the report", len(strings.Fields(w.receiversOf(sequence))), 1)
 		})
 	}
 }

@@ -39,8 +39,8 @@ func (n *network) listen(address string) net.Listener {
 	return l
 }
 
-// off makes dials of the address fail at once, as on a host where nothing listens.
-func (n *network) off(address string) {
+// refuseDials makes dials of the address fail at once, as on a host where nothing listens.
+func (n *network) refuseDials(address string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	delete(n.listeners, address)
@@ -95,7 +95,7 @@ func (n *network) dialled(address string) []time.Time {
 
 // blockWrites makes writes on open connections to the address block until they are closed, as with full socket
 // buffers.
-func (n *network) stick(address string) {
+func (n *network) blockWrites(address string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, w := range n.open[address] {
@@ -161,7 +161,7 @@ func (l *list[T]) all() []T {
 }
 
 // drain returns and clears the collected values.
-func (l *list[T]) take() []T {
+func (l *list[T]) drain() []T {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	items := l.items

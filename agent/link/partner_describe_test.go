@@ -36,7 +36,7 @@ func (h *host) describe(text []byte) {
 // TestDescribe: a description is transferred once and after each change; an oversized one is refused.
 func TestDescribe(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		_, a, b := couple(t)
+		_, a, b := newLinkedHosts(t)
 		defer b.end()
 		defer a.end()
 		var known partner.Description

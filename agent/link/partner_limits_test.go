@@ -35,7 +35,7 @@ func callAs(t *testing.T, n *network, address string, who *identity.Keeper) witn
 }
 
 // requestOnce sends one request on a new link. It returns nil if the request was answered.
-func asks(t *testing.T, c witnessv1.PartnerServiceClient, host string) error {
+func requestOnce(t *testing.T, c witnessv1.PartnerServiceClient, host string) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
@@ -92,13 +92,13 @@ func TestWhoMayLink(t *testing.T) {
 				if tt.stranger {
 					identitytest.New(t, "house").Replace(files, tt.who, time.Hour)
 				}
-				err := asks(t, callAs(t, n, b.address, identitytest.Open(t, files, tt.who.Kind)), tt.says)
+				err := requestOnce(t, callAs(t, n, b.address, identitytest.Open(t, files, tt.who.Kind)), tt.says)
 				synctest.Wait()
 				if s := status.Convert(err); s.Code() != tt.code || !strings.Contains(s.Message(), tt.want) {
 					t.Errorf("got %v, want %v with %q", err, tt.code, tt.want)
 				}
-				if tt.turned != "" && !slices.Contains(b.turned.all(), tt.turned) || tt.turned == "" && len(b.turned.all()) > 0 {
-					t.Errorf("rejected for %q, want %q", b.turned.all(), tt.turned)
+				if tt.turned != "" && !slices.Contains(b.rejections.all(), tt.turned) || tt.turned == "" && len(b.rejections.all()) > 0 {
+					t.Errorf("rejected for %q, want %q", b.rejections.all(), tt.turned)
 				}
 				expect(t, "asked", len(b.asked.all()) > 0, tt.code == codes.OK)
 			})
@@ -125,10 +125,10 @@ func TestStrangersTakeNoRoom(t *testing.T) {
 		defer a.end()
 		a.SetPeers(map[string]string{"db2": b.address})
 		synctest.Wait()
-		a.ask("db2", 1)
+		a.sendRequest("db2", 1)
 		expect(t, "answers", a.answers.all(), []string{"db2 1 1"})
 		for _, reason := range []string{partner.TurnedStranger, "connections"} {
-			if !slices.Contains(b.turned.all(), reason) {
+			if !slices.Contains(b.rejections.all(), reason) {
 				t.Errorf("no rejection for %q", reason)
 			}
 		}
@@ -152,12 +152,12 @@ func TestLinksOfOne(t *testing.T) {
 			}
 		}
 		synctest.Wait()
-		err := asks(t, callAs(t, n, b.address, who), "db1")
+		err := requestOnce(t, callAs(t, n, b.address, who), "db1")
 		if s := status.Convert(err); s.Code() != codes.ResourceExhausted || !strings.Contains(s.Message(), "8 links are open") {
 			t.Errorf("link 9: %v", err)
 		}
-		expect(t, "rejections", b.turned.all(), []string{partner.TurnedLinks})
-		if err := asks(t, callAs(t, n, b.address, house.Keeper(identity.Host, "db3")), "db3"); err != nil {
+		expect(t, "rejections", b.rejections.all(), []string{partner.TurnedLinks})
+		if err := requestOnce(t, callAs(t, n, b.address, house.Keeper(identity.Host, "db3")), "db3"); err != nil {
 			t.Errorf("the link of another partner: %v", err)
 		}
 	})
@@ -194,7 +194,7 @@ func TestFlood(t *testing.T) {
 		if asked := len(b.asked.all()); asked < 100 || asked > 200+10*50+1 {
 			t.Errorf("%d requests in 10 s", asked)
 		}
-		if !slices.Contains(b.turned.all(), partner.TurnedRequests) {
+		if !slices.Contains(b.rejections.all(), partner.TurnedRequests) {
 			t.Error("not counted")
 		}
 	})
@@ -211,7 +211,7 @@ func TestPartnerNotHeardOfYet(t *testing.T) {
 		defer b.end()
 		a.SetPeers(map[string]string{"db2": b.address})
 		synctest.Wait()
-		a.ask("db2", 1) // the error arrives with the first request
+		a.sendRequest("db2", 1) // the error arrives with the first request
 		time.Sleep(10 * time.Second)
 		if tries := len(a.strangers.all()); tries < 20 || tries > 40 {
 			t.Errorf("%d tries in 10 s", tries)
@@ -223,8 +223,8 @@ func TestPartnerNotHeardOfYet(t *testing.T) {
 		b.SetPeers(map[string]string{"db1": a.address})
 		time.Sleep(500 * time.Millisecond)
 		synctest.Wait()
-		a.ask("db2", 2)
-		b.ask("db1", 1)
+		a.sendRequest("db2", 2)
+		b.sendRequest("db1", 1)
 		expect(t, "answers", a.answers.all(), []string{"db2 2 1"})
 		expect(t, "answers the other way", b.answers.all(), []string{"db1 1 1"})
 	})
@@ -241,16 +241,16 @@ func TestMirrorReplaced(t *testing.T) {
 		a.SetPeers(map[string]string{"db2": b.address})
 		b.SetPeers(map[string]string{"db1": a.address})
 		synctest.Wait()
-		b.ask("db1", 1)
+		b.sendRequest("db1", 1)
 		expect(t, "answers", b.answers.all(), []string{"db1 1 1"})
 
 		a.SetPeers(map[string]string{"db3": b.address}) // which db2 still has
-		b.ask("db1", 2)
+		b.sendRequest("db1", 2)
 		expect(t, "answers after the replacement", b.answers.all(), []string{"db1 1 1"})
-		expect(t, "rejections", a.turned.all()[0], partner.TurnedStranger)
-		a.ask("db3", 1)
+		expect(t, "rejections", a.rejections.all()[0], partner.TurnedStranger)
+		a.sendRequest("db3", 1)
 		time.Sleep(5 * time.Second)
-		a.ask("db3", 2)
+		a.sendRequest("db3", 2)
 		expect(t, "answers of the wrong host", len(a.answers.all()), 0)
 		expect(t, "requests to the wrong host", len(b.asked.all()), 0)
 		b.end()

@@ -37,7 +37,7 @@ func TestPassword(t *testing.T) {
 		}
 	})
 	virtualtime.Test(t, func(t *testing.T) {
-		_, a, b := couple(t)
+		_, a, b := newLinkedHosts(t)
 		defer b.end()
 		defer a.end()
 		if got, err := a.Password(t.Context(), "db2", "p-1"); err == nil || got != "" {

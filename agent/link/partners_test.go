@@ -35,7 +35,7 @@ type host struct {
 	answers       list[string]
 	states        list[link.SessionState]
 	strangers     list[string] // partners that know no pair with this host
-	turned        list[string] // reasons for which this host rejected callers
+	rejections    list[string] // reasons for which this host rejected callers
 	end           func()
 
 	mu        sync.Mutex
@@ -64,7 +64,7 @@ func newHostAs(t *testing.T, n *network, name string, who *identity.Keeper) *hos
 			h.mu.Unlock()
 			return reply(ctx, from, says)
 		},
-		OnState: h.states.add, OnStranger: h.strangers.add, OnTurnedAway: h.turned.add, OnDescribe: h.description,
+		OnState: h.states.add, OnStranger: h.strangers.add, OnTurnedAway: h.rejections.add, OnDescribe: h.description,
 		OnPassword: func(partner, pair string) string { return partner + " of " + pair },
 	})
 	ctx, cancel := context.WithCancel(t.Context())
@@ -96,7 +96,7 @@ func epochs(says []hold.PartnerMessage) string {
 }
 
 // sendRequest sends a request whose epoch equals its sequence, to identify it.
-func (h *host) ask(partner string, sequence uint64) {
+func (h *host) sendRequest(partner string, sequence uint64) {
 	h.Send(partner, sequence, []hold.PartnerMessage{{Pair: "p-1", Epoch: hold.Epoch(sequence)}})
 	synctest.Wait()
 }
@@ -108,7 +108,7 @@ func (h *host) set(reply func(context.Context, string, []hold.PartnerMessage) ([
 }
 
 // newLinkedHosts returns two partner hosts with open links.
-func couple(t *testing.T) (*network, *host, *host) {
+func newLinkedHosts(t *testing.T) (*network, *host, *host) {
 	t.Helper()
 	n := newNetwork()
 	a, b := newHost(t, n, "db1"), newHost(t, n, "db2")
@@ -120,7 +120,7 @@ func couple(t *testing.T) (*network, *host, *host) {
 
 func TestPartnersTalk(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		_, a, b := couple(t)
+		_, a, b := newLinkedHosts(t)
 		defer b.end()
 		defer a.end()
 		says := []hold.PartnerMessage{
@@ -143,33 +143,33 @@ func TestPartnersTalk(t *testing.T) {
 		expect(t, "answers", a.answers.all(), []string{"db2 1 1"})
 		expect(t, "states", a.states.all(), []link.SessionState{{Endpoint: b.address, Node: "db2", Up: true}})
 
-		b.ask("db1", 1)
+		b.sendRequest("db1", 1)
 		expect(t, "answers the other way", b.answers.all(), []string{"db1 1 1"})
-		a.ask("stranger", 2) // not a configured peer
+		a.sendRequest("stranger", 2) // not a configured peer
 	})
 }
 
 // TestLinkCutAndBack: requests do not block during a partition, and the first ones after it are answered.
 func TestLinkCutAndBack(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		n, a, b := couple(t)
+		n, a, b := newLinkedHosts(t)
 		defer b.end()
 		defer a.end()
-		a.ask("db2", 1)
+		a.sendRequest("db2", 1)
 		n.cut(b.address)
 		sequence := uint64(1)
 		beat := func(d time.Duration) {
 			for began := time.Now(); time.Since(began) < d; {
 				sequence++
 				before := time.Now()
-				a.ask("db2", sequence)
+				a.sendRequest("db2", sequence)
 				if took := time.Since(before); took != 0 {
 					t.Errorf("sending took %v", took)
 				}
 				time.Sleep(500 * time.Millisecond)
 			}
 		}
-		a.answers.take()
+		a.answers.drain()
 		beat(900 * time.Millisecond)
 		expect(t, "up before the response timeout", len(a.states.all()), 1)
 		beat(30 * time.Second)
@@ -179,7 +179,7 @@ func TestLinkCutAndBack(t *testing.T) {
 
 		n.heal(b.address)
 		beat(6 * time.Second) // the rest of a hanging dial, plus the maximum backoff
-		if len(a.answers.take()) == 0 {
+		if len(a.answers.drain()) == 0 {
 			t.Error("no answers after the partition")
 		}
 		beat(10 * time.Second)
@@ -190,27 +190,27 @@ func TestLinkCutAndBack(t *testing.T) {
 // TestPartnerComesBackSoon: a partner's agent that is restarted is reached again within its back-off.
 func TestPartnerComesBackSoon(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		n, a, b := couple(t)
+		n, a, b := newLinkedHosts(t)
 		defer a.end()
 		b.end() // long enough to reach the maximum backoff
-		n.off(b.address)
+		n.refuseDials(b.address)
 		time.Sleep(time.Minute)
 		b = newHost(t, n, "db2")
 		time.Sleep(2 * time.Second)
 		const well = 20
 		for sequence := uint64(1); sequence <= well; sequence++ {
-			a.ask("db2", sequence)
+			a.sendRequest("db2", sequence)
 			time.Sleep(500 * time.Millisecond)
 		}
 		b.end()
-		n.off(b.address)
+		n.refuseDials(b.address)
 		synctest.Wait()
 		states := a.states.all()
 		expect(t, "up", states[len(states)-1].Up, false)
 		b = newHost(t, n, "db2")
 		defer b.end()
 		time.Sleep(200 * time.Millisecond)
-		a.ask("db2", well+1)
+		a.sendRequest("db2", well+1)
 		expect(t, "answers", len(a.answers.all()), well+1)
 	})
 }
@@ -238,7 +238,7 @@ func TestPartnersDoNotWaitForEachOther(t *testing.T) {
 		n.cut(peers["hole"])
 		for sequence := range uint64(20) {
 			for name := range peers {
-				a.ask(name, sequence+1)
+				a.sendRequest(name, sequence+1)
 			}
 			time.Sleep(500 * time.Millisecond)
 		}
@@ -255,7 +255,7 @@ func TestPartnersDoNotWaitForEachOther(t *testing.T) {
 // answered.
 func TestSlowAnswers(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		_, a, b := couple(t)
+		_, a, b := newLinkedHosts(t)
 		defer b.end()
 		defer a.end()
 		b.set(func(ctx context.Context, _ string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error) {
@@ -267,7 +267,7 @@ func TestSlowAnswers(t *testing.T) {
 		})
 		began := time.Now()
 		for sequence := uint64(1); sequence <= 4; sequence++ {
-			a.ask("db2", sequence)
+			a.sendRequest("db2", sequence)
 			time.Sleep(200 * time.Millisecond)
 		}
 		expect(t, "asked while the first waits", b.asked.all(), []string{"db1 1"})
@@ -308,19 +308,19 @@ func TestBlockedPartner(t *testing.T) {
 // TestStuckSocket: a blocked connection is replaced after the response timeout, without a graceful close.
 func TestStuckSocket(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		n, a, b := couple(t)
+		n, a, b := newLinkedHosts(t)
 		defer b.end()
 		defer a.end()
-		a.ask("db2", 1)
-		n.stick(b.address)
-		a.ask("db2", 2)
+		a.sendRequest("db2", 1)
+		n.blockWrites(b.address)
+		a.sendRequest("db2", 2)
 		time.Sleep(1600 * time.Millisecond)
 		synctest.Wait()
 		expect(t, "dials", len(n.dialled(b.address)), 2)
-		a.ask("db2", 3)
+		a.sendRequest("db2", 3)
 		expect(t, "answers", a.answers.all(), []string{"db2 1 1", "db2 3 1"})
-		n.stick(b.address)
-		a.ask("db2", 4)
+		n.blockWrites(b.address)
+		a.sendRequest("db2", 4)
 		began := time.Now()
 		a.end()
 		expect(t, "time to stop", time.Since(began), time.Duration(0))
@@ -329,10 +329,10 @@ func TestStuckSocket(t *testing.T) {
 
 func TestSetPeers(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		n, a, b := couple(t)
+		n, a, b := newLinkedHosts(t)
 		defer b.end()
 		defer a.end()
-		a.ask("db2", 1)
+		a.sendRequest("db2", 1)
 		a.SetPeers(map[string]string{"db2": b.address}) // no change
 		synctest.Wait()
 		expect(t, "dials", len(n.dialled(b.address)), 1)
@@ -341,11 +341,11 @@ func TestSetPeers(t *testing.T) {
 		n.mu.Lock()
 		n.listeners[moved] = n.listeners[b.address]
 		n.mu.Unlock()
-		a.states.take()
+		a.states.drain()
 		a.SetPeers(map[string]string{"db2": moved, "db1": a.address, "nowhere": ""})
 		synctest.Wait()
-		a.ask("db2", 2)
-		states := a.states.take()
+		a.sendRequest("db2", 2)
+		states := a.states.drain()
 		slices.SortFunc(states, func(x, y link.SessionState) int { return strings.Compare(x.Endpoint, y.Endpoint) })
 		expect(t, "states", states, []link.SessionState{
 			{
@@ -358,11 +358,11 @@ func TestSetPeers(t *testing.T) {
 
 		a.SetPeers(nil)
 		synctest.Wait()
-		expect(t, "states", a.states.take(), []link.SessionState{{
+		expect(t, "states", a.states.drain(), []link.SessionState{{
 			Endpoint: moved, Node: "db2", Reason: link.ReasonNotReached,
 			Detail: "the address no longer belongs to a partner", Forgotten: true,
 		}})
-		a.ask("db2", 3)
+		a.sendRequest("db2", 3)
 		expect(t, "answers", a.answers.all(), []string{"db2 1 1", "db2 2 1"})
 	})
 }
@@ -443,7 +443,7 @@ func TestWrongAnswers(t *testing.T) {
 				defer fake.serve(n, "db2.example:7412")()
 				a.SetPeers(map[string]string{"db2": "db2.example:7412"})
 				synctest.Wait()
-				a.ask("db2", 1)
+				a.sendRequest("db2", 1)
 				expect(t, "answers", len(a.answers.all()), 0)
 				states := a.states.all()
 				if len(states) != 1 || states[0].Up || states[0].Reason != link.ReasonMalformed ||
@@ -455,8 +455,8 @@ func TestWrongAnswers(t *testing.T) {
 	}
 }
 
-// call opens a plain gRPC connection to a host.
-func call(t *testing.T, n *network, address string) *grpc.ClientConn {
+// dialHost opens a plain gRPC connection to a host.
+func dialHost(t *testing.T, n *network, address string) *grpc.ClientConn {
 	t.Helper()
 	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithContextDialer(n.dial),
 		grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -538,7 +538,7 @@ func TestWrongRequests(t *testing.T) {
 				n := newNetwork()
 				b := newHost(t, n, "db2")
 				defer b.end()
-				conn := call(t, n, b.address)
+				conn := dialHost(t, n, b.address)
 				defer conn.Close()
 				stream, err := witnessv1.NewPartnerServiceClient(conn).Link(t.Context())
 				if err != nil {
@@ -559,7 +559,7 @@ func TestWrongRequests(t *testing.T) {
 				}
 				expect(t, "asked", len(b.asked.all()), tt.asked)
 				if tt.code == codes.ResourceExhausted {
-					expect(t, "rejections", fmt.Sprint(b.turned.all()), "[message]")
+					expect(t, "rejections", fmt.Sprint(b.rejections.all()), "[message]")
 				}
 			})
 		})
@@ -574,7 +574,7 @@ func TestTooManyLinks(t *testing.T) {
 		defer b.end()
 		var refused error
 		for range 33 {
-			conn := call(t, n, b.address)
+			conn := dialHost(t, n, b.address)
 			defer conn.Close()
 			for range 8 {
 				stream, err := witnessv1.NewPartnerServiceClient(conn).Link(t.Context())
@@ -604,7 +604,7 @@ func TestHealth(t *testing.T) {
 		n := newNetwork()
 		b := newHost(t, n, "db2")
 		defer b.end()
-		conn := call(t, n, b.address)
+		conn := dialHost(t, n, b.address)
 		defer conn.Close()
 		for _, service := range []string{"", "witness.v1.PartnerService"} {
 			got, err := healthv1.NewHealthClient(conn).Check(t.Context(), &healthv1.HealthCheckRequest{Service: service})

@@ -8,10 +8,10 @@ import (
 
 const (
 	// maxUnansweredRetries is the number of consecutive unanswered retries before more nodes are dialed.
-	unanswered = 2
+	maxUnansweredRetries = 2
 	// followerRouteTimeout is how long heartbeats are routed through a follower that answered before the leader
 	// did.
-	strayTime = 15 * time.Second
+	followerRouteTimeout = 15 * time.Second
 )
 
 // setLeaderLocked records the leader, and routes heartbeats to it if possible.
@@ -39,7 +39,7 @@ func (w *Witness) setLeaderLocked(leader string) {
 // routeLocked returns the session for a heartbeat; nil means all of them.
 func (w *Witness) routeLocked(h *Heartbeat, overdue bool) *session {
 	if overdue && w.answered == w.known {
-		if w.missed++; w.missed >= unanswered {
+		if w.missed++; w.missed >= maxUnansweredRetries {
 			w.dialIfUnansweredLocked(h.needsLease())
 		}
 	}
@@ -53,7 +53,7 @@ func (w *Witness) routeLocked(h *Heartbeat, overdue bool) *session {
 		w.strayed = time.Time{}
 	case w.strayed.IsZero():
 		w.strayed = clock.Now()
-	case clock.Now().Sub(w.strayed) > strayTime:
+	case clock.Now().Sub(w.strayed) > followerRouteTimeout:
 		w.strayed = clock.Now()
 		w.setLeaderLocked(w.leader)
 	}

@@ -168,9 +168,9 @@ func (s *session) handleMessage(message *witnessv1.SessionResponse, node string)
 		if err := s.witness.recordAnswer(s, m.Answer); err != nil {
 			return err
 		}
-		answer, odd := decodeAnswer(m.Answer)
+		answer, problems := decodeAnswer(m.Answer)
 		answer.Node = node
-		s.witness.problems.logOnce(odd)
+		s.witness.problems.logOnce(problems)
 		s.witness.options.OnAnswer(answer)
 	case *witnessv1.SessionResponse_Nudge:
 		s.witness.handleNudge(m.Nudge)

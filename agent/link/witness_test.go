@@ -65,7 +65,7 @@ func (d *node) start() {
 }
 
 func (d *node) stop() {
-	d.net.off(d.address)
+	d.net.refuseDials(d.address)
 	d.server.Stop()
 }
 
@@ -135,8 +135,8 @@ func (d *node) Session(stream nodeStream) error {
 	}
 }
 
-// say sends a message in every session of the node.
-func (d *node) say(m *witnessv1.SessionResponse) {
+// broadcastMessage sends a message in every session of the node.
+func (d *node) broadcastMessage(m *witnessv1.SessionResponse) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for stream := range d.streams {
@@ -189,13 +189,13 @@ func newAgent(t *testing.T, n *network, endpoints ...string) *agent {
 }
 
 // sendHeartbeat sends a heartbeat and waits until all goroutines are blocked.
-func (a *agent) beat(sequence uint64, everywhere bool) {
+func (a *agent) sendHeartbeat(sequence uint64, everywhere bool) {
 	a.Send(link.Heartbeat{Sequence: sequence}, everywhere)
 	synctest.Wait()
 }
 
 // lastState returns an endpoint's last reported state.
-func (a *agent) last(endpoint string) link.SessionState {
+func (a *agent) lastState(endpoint string) link.SessionState {
 	var last link.SessionState
 	for _, s := range a.states.all() {
 		if s.Endpoint == endpoint {
@@ -233,7 +233,7 @@ func (w *world) close() {
 }
 
 // receiversOf lists the nodes that have received the heartbeat.
-func (w *world) who(sequence uint64) string {
+func (w *world) receiversOf(sequence uint64) string {
 	var names []string
 	for _, name := range slices.Sorted(maps.Keys(w.nodes)) {
 		if slices.Contains(w.nodes[name].got.all(), sequence) {
@@ -244,10 +244,10 @@ func (w *world) who(sequence uint64) string {
 }
 
 // preferredNode returns the node that the agent currently routes heartbeats through.
-func (w *world) preferred(t *testing.T, sequence uint64) string {
+func (w *world) preferredNode(t *testing.T, sequence uint64) string {
 	t.Helper()
-	w.beat(sequence, false)
-	who := w.who(sequence)
+	w.sendHeartbeat(sequence, false)
+	who := w.receiversOf(sequence)
 	if who == "" || strings.Contains(who, " ") {
 		t.Fatalf("heartbeat %d was sent to %q, want one node", sequence, who)
 	}
@@ -267,19 +267,19 @@ func TestHelloAndAnswers(t *testing.T) {
 			expect(t, "hello", []string{
 				got.GetHost(), got.GetAgentId(), got.GetStart(), got.GetVersion(), got.GetHttpAddress(),
 			}, []string{"db1", "a-1", "s-1", "v0", "db1:7413"})
-			expect(t, "state", w.last(n.address), link.SessionState{Endpoint: n.address, Node: name, Up: true})
+			expect(t, "state", w.lastState(n.address), link.SessionState{Endpoint: n.address, Node: name, Up: true})
 		}
-		w.beat(1, false)
-		expect(t, "receivers without a preferred node", w.who(1), "n1 n2 n3")
-		expect(t, "answers", len(w.answers.take()), 3)
-		first := w.preferred(t, 2)
-		expect(t, "via the preferred node again", w.preferred(t, 3), first)
-		answers := w.answers.take()
+		w.sendHeartbeat(1, false)
+		expect(t, "receivers without a preferred node", w.receiversOf(1), "n1 n2 n3")
+		expect(t, "answers", len(w.answers.drain()), 3)
+		first := w.preferredNode(t, 2)
+		expect(t, "via the preferred node again", w.preferredNode(t, 3), first)
+		answers := w.answers.drain()
 		expect(t, "answers", answers, []link.Answer{
 			{Node: first, Sequence: 2, Term: 3}, {Node: first, Sequence: 3, Term: 3},
 		})
-		w.beat(4, true)
-		expect(t, "everywhere", w.who(4), "n1 n2 n3")
+		w.sendHeartbeat(4, true)
+		expect(t, "everywhere", w.receiversOf(4), "n1 n2 n3")
 	})
 }
 
@@ -298,9 +298,9 @@ func TestPreferredNodeIsTheFirstToAnswer(t *testing.T) {
 				return plain(h)
 			}
 		}
-		w.beat(1, false)
+		w.sendHeartbeat(1, false)
 		time.Sleep(time.Second)
-		expect(t, "preferred", w.preferred(t, 2), "n2")
+		expect(t, "preferred", w.preferredNode(t, 2), "n2")
 	})
 }
 
@@ -308,24 +308,24 @@ func TestPreferredNodeDies(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		defer w.close()
-		w.beat(1, false)
-		first := w.preferred(t, 2)
+		w.sendHeartbeat(1, false)
+		first := w.preferredNode(t, 2)
 		w.nodes[first].stop()
 		synctest.Wait()
-		w.beat(3, false)
-		if who := w.who(3); len(strings.Fields(who)) != 2 || strings.Contains(who, first) {
+		w.sendHeartbeat(3, false)
+		if who := w.receiversOf(3); len(strings.Fields(who)) != 2 || strings.Contains(who, first) {
 			t.Errorf("after %s died, sent to %q, want both others", first, who)
 		}
-		expect(t, "up", w.last(w.nodes[first].address).Up, false)
-		expect(t, "reason", w.last(w.nodes[first].address).Reason, link.ReasonNotReached)
-		second := w.preferred(t, 4)
+		expect(t, "up", w.lastState(w.nodes[first].address).Up, false)
+		expect(t, "reason", w.lastState(w.nodes[first].address).Reason, link.ReasonNotReached)
+		second := w.preferredNode(t, 4)
 		if second == first {
 			t.Errorf("%s is preferred and dead", second)
 		}
 		w.nodes[first].start()
 		time.Sleep(3 * time.Second)
-		expect(t, "up after its return", w.last(w.nodes[first].address).Up, true)
-		expect(t, "preferred after its return", w.preferred(t, 5), second)
+		expect(t, "up after its return", w.lastState(w.nodes[first].address).Up, true)
+		expect(t, "preferred after its return", w.preferredNode(t, 5), second)
 	})
 }
 
@@ -335,26 +335,26 @@ func TestPreferredNodeFallsSilent(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		defer w.close()
-		w.beat(1, false)
-		first := w.preferred(t, 2)
+		w.sendHeartbeat(1, false)
+		first := w.preferredNode(t, 2)
 		cut := w.nodes[first]
 		w.net.cut(cut.address)
-		w.beat(3, false)
-		expect(t, "into the black hole", w.who(3), "")
-		w.beat(4, true)
-		expect(t, "everywhere", len(strings.Fields(w.who(4))), 2)
-		if w.preferred(t, 5) == first {
+		w.sendHeartbeat(3, false)
+		expect(t, "into the black hole", w.receiversOf(3), "")
+		w.sendHeartbeat(4, true)
+		expect(t, "everywhere", len(strings.Fields(w.receiversOf(4))), 2)
+		if w.preferredNode(t, 5) == first {
 			t.Error("the cut node is still preferred")
 		}
 		time.Sleep(link.ReserveTime + link.ReserveTimeout - time.Millisecond)
-		expect(t, "up just before keepalive gives up", w.last(cut.address).Up, true)
+		expect(t, "up just before keepalive gives up", w.lastState(cut.address).Up, true)
 		time.Sleep(2 * time.Millisecond)
 		synctest.Wait()
-		expect(t, "up just after", w.last(cut.address).Up, false)
+		expect(t, "up just after", w.lastState(cut.address).Up, false)
 		time.Sleep(20 * time.Second)
 		w.net.heal(cut.address)
 		time.Sleep(6 * time.Second) // a dial that has just started, plus the maximum backoff
-		expect(t, "up after the cut", w.last(cut.address).Up, true)
+		expect(t, "up after the cut", w.lastState(cut.address).Up, true)
 	})
 }
 
@@ -378,7 +378,7 @@ func TestBlockedStream(t *testing.T) {
 		blocked := w.nodes["n1"]
 		deaf := make(chan struct{})
 		blocked.set(func() { blocked.deaf = deaf })
-		w.beat(1, true) // the handler is waiting in Recv: it reads this one
+		w.sendHeartbeat(1, true) // the handler is waiting in Recv: it reads this one
 
 		big := link.Heartbeat{Pairs: make([]link.PairReport, 40)}
 		for i := range big.Pairs {
@@ -392,8 +392,8 @@ func TestBlockedStream(t *testing.T) {
 		}
 		expect(t, "time that sending took", time.Since(began), time.Duration(0))
 		for sequence := uint64(2); sequence <= last; sequence++ {
-			if !strings.ContainsAny(w.who(sequence), "23") {
-				t.Errorf("heartbeat %d got to %q, want n2, n3 or both", sequence, w.who(sequence))
+			if !strings.ContainsAny(w.receiversOf(sequence), "23") {
+				t.Errorf("heartbeat %d got to %q, want n2, n3 or both", sequence, w.receiversOf(sequence))
 			}
 		}
 		blocked.set(func() { blocked.deaf = nil })
@@ -410,7 +410,7 @@ func TestNudge(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		defer w.close()
-		w.nodes["n2"].say(&witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Nudge{}})
+		w.nodes["n2"].broadcastMessage(&witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Nudge{}})
 		synctest.Wait()
 		expect(t, "nudges", len(w.nudges.all()), 1)
 
@@ -418,7 +418,7 @@ func TestNudge(t *testing.T) {
 		for i, interval := range []time.Duration{10 * time.Second, 0} {
 			w.Send(link.Heartbeat{Sequence: uint64(i + 1), ReportInterval: interval}, false)
 			synctest.Wait()
-			w.nodes["n2"].say(&witnessv1.SessionResponse{Message: broadcast})
+			w.nodes["n2"].broadcastMessage(&witnessv1.SessionResponse{Message: broadcast})
 			synctest.Wait()
 			expect(t, "nudges after a broadcast at interval "+interval.String(), len(w.nudges.all()), 1+i)
 		}
@@ -441,7 +441,7 @@ func TestBackoff(t *testing.T) {
 				t.Errorf("dial %d came after %v", i, gap)
 			}
 		}
-		states := a.states.take()
+		states := a.states.drain()
 		if len(states) != 1 || states[0].Up || states[0].Reason != link.ReasonNotReached ||
 			!strings.Contains(states[0].Detail, "connection refused") {
 			t.Errorf("reported %+v; want unreachable once, with the cause", states)
@@ -449,7 +449,7 @@ func TestBackoff(t *testing.T) {
 		d := newNode(n, "n1")
 		defer d.stop()
 		time.Sleep(2 * time.Second)
-		expect(t, "states", a.states.take(), []link.SessionState{{Endpoint: d.address, Node: "n1", Up: true}})
+		expect(t, "states", a.states.drain(), []link.SessionState{{Endpoint: d.address, Node: "n1", Up: true}})
 	})
 }
 
@@ -464,7 +464,7 @@ func TestDroppedAtOnce(t *testing.T) {
 		defer a.end()
 		for sequence := uint64(1); sequence <= 600; sequence++ {
 			synctest.Wait()
-			a.beat(sequence, true)
+			a.sendHeartbeat(sequence, true)
 			time.Sleep(100 * time.Millisecond)
 		}
 		if tries := len(d.hellos.all()); tries < 25 || tries > 65 {
@@ -483,12 +483,12 @@ func TestNoWelcome(t *testing.T) {
 		d.set(func() { d.silent = true })
 		a := newAgent(t, n, d.address)
 		defer a.end()
-		a.beat(1, true)
+		a.sendHeartbeat(1, true)
 		time.Sleep(59999 * time.Millisecond)
 		expect(t, "reported before the timeout", len(a.states.all()), 0)
 		time.Sleep(2 * time.Millisecond)
 		synctest.Wait()
-		expect(t, "reported after the timeout", a.states.take(), []link.SessionState{{
+		expect(t, "reported after the timeout", a.states.drain(), []link.SessionState{{
 			Endpoint: d.address, Reason: link.ReasonNotReached,
 			Detail: "timed out opening the connection",
 		}})
@@ -510,7 +510,7 @@ func TestRefusedSession(t *testing.T) {
 		a := newAgent(t, n, d.address)
 		defer a.end()
 		time.Sleep(time.Minute)
-		expect(t, "states", a.states.take(), []link.SessionState{{
+		expect(t, "states", a.states.drain(), []link.SessionState{{
 			Endpoint: d.address, Reason: "HOST_CLAIMED", Detail: "host db1 is another agent's",
 		}})
 		dials := n.dialled(d.address)
@@ -521,7 +521,7 @@ func TestRefusedSession(t *testing.T) {
 		}
 		d.set(func() { d.refusal = nil })
 		time.Sleep(5 * time.Second)
-		expect(t, "reported after the claim ended", a.states.take(), []link.SessionState{
+		expect(t, "reported after the claim ended", a.states.drain(), []link.SessionState{
 			{Endpoint: d.address, Node: "n1", Up: true},
 		})
 	})
@@ -544,15 +544,15 @@ func TestLateRefusal(t *testing.T) {
 		time.Sleep(time.Minute)
 		up := link.SessionState{Endpoint: d.address, Node: "n1", Up: true}
 		refused := link.SessionState{Endpoint: d.address, Node: "n1", Reason: "HOST_CLAIMED", Detail: "claimed"}
-		expect(t, "states", a.states.take(), []link.SessionState{up, refused})
+		expect(t, "states", a.states.drain(), []link.SessionState{up, refused})
 		d.set(func() { d.late = nil })
 		time.Sleep(5 * time.Second)
-		expect(t, "reported after the claim ended", a.states.take(), []link.SessionState{up})
+		expect(t, "reported after the claim ended", a.states.drain(), []link.SessionState{up})
 		d.set(func() { d.late = claimed.Err() })
 		d.stop()
 		d.start()
 		time.Sleep(5 * time.Second)
-		states := a.states.take()
+		states := a.states.drain()
 		expect(t, "reported for the next claim", states[len(states)-1], refused)
 	})
 }
@@ -572,7 +572,7 @@ func TestPassingRefusal(t *testing.T) {
 		a := newAgent(t, n, d.address)
 		defer a.end()
 		synctest.Wait()
-		expect(t, "states", a.states.take(), []link.SessionState{{
+		expect(t, "states", a.states.drain(), []link.SessionState{{
 			Endpoint: d.address, Reason: "STOPPING", Detail: "node n1 stops",
 		}})
 		time.Sleep(time.Second)
@@ -607,7 +607,7 @@ func TestLearnedEndpoints(t *testing.T) {
 			expect(t, "sessions with "+d.name, d.sessions(), 1)
 		}
 		expect(t, "dials of n1's advertised address", len(n.dialled(nodes[0].address)), 0)
-		a.beat(1, false)
+		a.sendHeartbeat(1, false)
 		for _, d := range nodes {
 			expect(t, "heartbeats to "+d.name, len(d.got.all()), 1)
 		}
@@ -622,7 +622,7 @@ func TestLearnedEndpoints(t *testing.T) {
 			d.start()
 		}
 		time.Sleep(2 * time.Minute)
-		if a.last(nodes[2].address).Forgotten {
+		if a.lastState(nodes[2].address).Forgotten {
 			t.Error("a node was forgotten without the leader's confirmation")
 		}
 		nodes[1].stop() // without a reserve the agent keeps trying n3
@@ -631,7 +631,7 @@ func TestLearnedEndpoints(t *testing.T) {
 		nodes[0].start()
 		time.Sleep(2 * time.Minute)
 		nodes[1].start()
-		last := a.last(nodes[2].address)
+		last := a.lastState(nodes[2].address)
 		if !last.Forgotten || last.Up {
 			t.Errorf("the removed node's state is %+v, want forgotten", last)
 		}
@@ -654,15 +654,15 @@ func TestTwoWaysToOneNode(t *testing.T) {
 		a := newAgent(t, n, one.address, alias)
 		defer a.end()
 		time.Sleep(time.Second)
-		expect(t, "by the learned address", a.last(two.address).Up, true)
+		expect(t, "by the learned address", a.lastState(two.address).Up, true)
 		n.mu.Lock()
 		n.listeners[alias] = n.listeners[two.address]
 		n.mu.Unlock()
 		time.Sleep(10 * time.Second)
-		expect(t, "by the configured address", a.last(alias).Up, true)
-		expect(t, "the learned one is dropped", a.last(two.address).Forgotten, true)
+		expect(t, "by the configured address", a.lastState(alias).Up, true)
+		expect(t, "the learned one is dropped", a.lastState(two.address).Forgotten, true)
 		expect(t, "sessions with n2", two.sessions(), 1)
-		a.beat(1, true)
+		a.sendHeartbeat(1, true)
 		expect(t, "heartbeats to n2", len(two.got.all()), 1)
 	})
 }
@@ -697,9 +697,9 @@ func TestMalformed(t *testing.T) {
 				a := newAgent(t, n, d.address)
 				defer a.end()
 				synctest.Wait()
-				a.beat(1, true)
+				a.sendHeartbeat(1, true)
 				expect(t, "answers", len(a.answers.all()), 0)
-				expect(t, "states", a.last(d.address), link.SessionState{
+				expect(t, "states", a.lastState(d.address), link.SessionState{
 					Endpoint: d.address, Node: "n1", Reason: link.ReasonMalformed, Detail: tt.want,
 				})
 			})
@@ -724,18 +724,18 @@ func TestNewerWitness(t *testing.T) {
 				LongestLease: durationpb.New(4 * time.Second), Lease: durationpb.New(3 * time.Second),
 			}
 		}
-		odd := known("p-2")
-		odd.Right = 99
+		problems := known("p-2")
+		problems.Right = 99
 		for _, n := range w.nodes {
 			n.answer = func(h *witnessv1.Heartbeat) *witnessv1.SessionResponse {
 				return answering(&witnessv1.Answer{
-					Sequence: h.GetSequence(), Term: 5, Pairs: []*witnessv1.PairAnswer{known("p-1"), odd},
+					Sequence: h.GetSequence(), Term: 5, Pairs: []*witnessv1.PairAnswer{known("p-1"), problems},
 				})
 			}
 		}
-		w.nodes["n1"].say(&witnessv1.SessionResponse{}) // a message of a kind that does not exist yet
-		w.beat(1, true)
-		w.beat(2, true)
+		w.nodes["n1"].broadcastMessage(&witnessv1.SessionResponse{}) // a message of a kind that does not exist yet
+		w.sendHeartbeat(1, true)
+		w.sendHeartbeat(2, true)
 		answers := w.answers.all()
 		if len(answers) != 6 {
 			t.Fatalf("%d answers, want 6", len(answers))

@@ -16,7 +16,7 @@ import (
 // All fields are guarded by world.mu, so that two copies can be compared atomically.
 type database struct {
 	w       *world
-	books   *books
+	books   *commitChecker
 	name    string // of its host
 	net     *raftstoretest.Host
 	address string
@@ -45,7 +45,7 @@ type database struct {
 
 	promotes int
 	onOpen   func() // called when it starts accepting writes
-	turns    []turn
+	turns    []accessChange
 	tasks    sync.WaitGroup
 }
 
@@ -56,7 +56,7 @@ type era struct {
 }
 
 // accessChange records that the database started or stopped accepting writes.
-type turn struct {
+type accessChange struct {
 	at   time.Duration
 	open bool
 	why  string
@@ -69,7 +69,7 @@ type commit struct {
 	done chan bool
 }
 
-func (w *world) newDatabase(b *books, host string, port int) *database {
+func (w *world) newDatabase(b *commitChecker, host string, port int) *database {
 	d := &database{
 		w: w, books: b, name: host, net: w.net.Host(host + "-db"), port: port,
 		address: net.JoinHostPort(host+"-db", strconv.Itoa(port)),
@@ -95,16 +95,16 @@ func (d *database) start() {
 	d.run++
 	d.running, d.primary, d.held, d.draining, d.hung = true, false, true, false, false
 	d.listener, d.feeds, d.feed = l, map[*feed]bool{}, nil
-	d.tasks.Go(func() { d.accept(l) })
+	d.tasks.Go(func() { d.acceptMirrors(l) })
 }
 
 // stopProcess stops the process unconditionally. Called with world.mu held.
-func (d *database) end(why string) {
+func (d *database) stopProcess(why string) {
 	if !d.running {
 		return
 	}
 	if d.primary {
-		d.turn(false, why)
+		d.recordAccess(false, why)
 	}
 	d.running, d.primary, d.hung = false, false, false
 	_ = d.listener.Close()
@@ -112,32 +112,32 @@ func (d *database) end(why string) {
 		_ = f.conn.Close()
 	}
 	d.feed = nil
-	d.unfollow()
+	d.stopFollowing()
 	for _, c := range d.waiting {
 		c.done <- false
 	}
 	d.waiting = nil
 }
 
-func (d *database) turn(open bool, why string) {
-	d.turns = append(d.turns, turn{at: d.w.now(), open: open, why: why})
+func (d *database) recordAccess(open bool, why string) {
+	d.turns = append(d.turns, accessChange{at: d.w.now(), open: open, why: why})
 	d.w.logf("%s: writable: %v (%s)", d.name, open, why)
 }
 
 // becomePrimary promotes the database. Called with world.mu held.
-func (d *database) become(peer string) {
+func (d *database) becomePrimary(peer string) {
 	d.start()
 	d.held, d.peer = true, peer
 	if d.primary {
 		return
 	}
-	d.unfollow()
+	d.stopFollowing()
 	d.promotes++
 	d.w.timelines++
 	d.eras = append(d.eras, era{Timeline: d.w.timelines, From: len(d.log)})
 	d.primary = true
-	d.turn(true, "promoted")
-	d.books.opened(d)
+	d.recordAccess(true, "promoted")
+	d.books.checkOpening(d)
 	if d.onOpen != nil {
 		d.onOpen()
 	}
@@ -159,7 +159,7 @@ func (d *database) commit() (id uint64, acknowledged bool) {
 	c := &commit{id: d.books.next, end: len(d.log) + 1, done: make(chan bool, 1)}
 	d.log = append(d.log, c.id)
 	d.waiting = append(d.waiting, c)
-	d.flushed()
+	d.ackCommits()
 	for f := range d.feeds {
 		f.kick()
 	}
@@ -169,7 +169,7 @@ func (d *database) commit() (id uint64, acknowledged bool) {
 
 // ackCommits acknowledges the commits that need not wait any longer. Called with world.mu held, after every
 // relevant change.
-func (d *database) flushed() {
+func (d *database) ackCommits() {
 	if !d.isOpen() || d.hung {
 		return
 	}
@@ -198,7 +198,7 @@ func (d *database) mirrorHas() int {
 }
 
 // currentState returns the result of a health check. Called with world.mu held.
-func (d *database) state() engine.State {
+func (d *database) currentState() engine.State {
 	st := engine.State{Running: d.running, Data: engine.DataEmpty, SystemID: d.system}
 	if d.data {
 		st.Data, st.Promotable = engine.DataPresent, true
@@ -233,7 +233,7 @@ func (d *database) timeline() uint64 {
 }
 
 // commonPrefix returns the length of the prefix shared with a log that has the given eras and length.
-func (d *database) shared(eras []era, length int) int {
+func (d *database) commonPrefix(eras []era, length int) int {
 	endOf := func(eras []era, i, length int) int {
 		if i+1 < len(eras) {
 			return eras[i+1].From
@@ -263,34 +263,34 @@ func (d *database) rewind(keep int) {
 func (d *database) crash() {
 	d.w.mu.Lock()
 	defer d.w.mu.Unlock()
-	run := d.state().Run
-	d.end("crashed")
+	run := d.currentState().Run
+	d.stopProcess("crashed")
 	time.AfterFunc(time.Millisecond, func() { d.exits <- engine.Exit{Run: run, Reason: "killed"} })
 }
 
 // setHung suspends the process like SIGSTOP, or resumes it.
-func (d *database) hang(yes bool) {
+func (d *database) setHung(yes bool) {
 	d.w.mu.Lock()
 	defer d.w.mu.Unlock()
 	d.hung = yes && d.running
-	d.flushed()
+	d.ackCommits()
 	for f := range d.feeds {
 		f.kick()
 	}
 }
 
 // changesSince lists the access changes at or after an instant.
-func (d *database) turnsSince(from time.Duration) []turn {
+func (d *database) changesSince(from time.Duration) []accessChange {
 	d.w.mu.Lock()
 	defer d.w.mu.Unlock()
-	i := slices.IndexFunc(d.turns, func(t turn) bool { return t.at >= from })
+	i := slices.IndexFunc(d.turns, func(t accessChange) bool { return t.at >= from })
 	if i < 0 {
 		return nil
 	}
 	return slices.Clone(d.turns[i:])
 }
 
-func (d *database) serves() bool {
+func (d *database) isServing() bool {
 	d.w.mu.Lock()
 	defer d.w.mu.Unlock()
 	return d.isOpen()

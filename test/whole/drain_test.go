@@ -25,21 +25,21 @@ func TestDrain(t *testing.T) {
 		w.taps = false
 		fillOneHost(w)
 		from := w.now()
-		id := w.order(&witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN, Where: []string{"host=full"}})
-		w.waitUntil("some pairs have moved", time.Minute, func() bool { return w.campaign(id).done() >= drainPairs/3 })
-		leader := w.leader()
+		id := w.startCampaign(&witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN, Where: []string{"host=full"}})
+		w.waitUntil("some pairs have moved", time.Minute, func() bool { return w.getCampaign(id).done() >= drainPairs/3 })
+		leader := w.waitForLeader()
 		leader.kill()
-		w.waitUntil("new leader", time.Second, func() bool { return w.leading() != nil })
+		w.waitUntil("new leader", time.Second, func() bool { return w.currentLeader() != nil })
 		w.untilEnded(id)
 		leader.start()
 		var gaps []time.Duration
-		for name, p := range w.all() {
+		for name, p := range w.listPairs() {
 			if p.GetPrimary() == "full" || p.GetEpoch() != 2 || p.GetRight() != witnessv1.Right_RIGHT_SOLE {
 				t.Errorf("%s: primary %s, epoch %d, %v", name, p.GetPrimary(), p.GetEpoch(), p.GetRight())
 			}
 		}
 		for _, b := range w.pairs {
-			gaps = append(gaps, b.gap(from, w.now()))
+			gaps = append(gaps, b.longestGap(from, w.now()))
 		}
 		slices.Sort(gaps)
 		t.Logf("write downtime: median %v, 90 %% %v, longest %v", gaps[len(gaps)/2], gaps[len(gaps)*9/10], gaps[len(gaps)-1])
@@ -47,9 +47,9 @@ func TestDrain(t *testing.T) {
 			t.Errorf("half of the pairs were without writes for %v or longer", median)
 		}
 
-		id = w.order(&witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_UNDRAIN, Where: []string{"host=full"}})
+		id = w.startCampaign(&witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_UNDRAIN, Where: []string{"host=full"}})
 		w.untilEnded(id)
-		for name, p := range w.all() {
+		for name, p := range w.listPairs() {
 			if p.GetPrimary() != "full" || p.GetEpoch() != 3 {
 				t.Errorf("after undrain %s: primary %s, epoch %d", name, p.GetPrimary(), p.GetEpoch())
 			}
@@ -64,13 +64,13 @@ func fillOneHost(w *world) {
 	for i := range drainHosts {
 		hosts = append(hosts, w.newHost(fmt.Sprintf("h%d", i), time.Duration(20+i)*time.Hour))
 	}
-	w.createPairs(hosts, drainPairs, pace, func(i int) (primary, mirror int) { return 0, 1 + i%drainHosts })
+	w.createPairs(hosts, drainPairs, writeInterval, func(i int) (primary, mirror int) { return 0, 1 + i%drainHosts })
 }
 
 // startCampaign starts a campaign.
-func (w *world) order(o *witnessv1.CampaignOrder) string {
+func (w *world) startCampaign(o *witnessv1.CampaignOrder) string {
 	w.t.Helper()
-	a, err := w.admin(w.leader().id).StartCampaign(w.t.Context(), &witnessv1.StartCampaignRequest{Order: o, By: "test"})
+	a, err := w.admin(w.waitForLeader().id).StartCampaign(w.t.Context(), &witnessv1.StartCampaignRequest{Order: o, By: "test"})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -78,21 +78,21 @@ func (w *world) order(o *witnessv1.CampaignOrder) string {
 }
 
 // campaignStatus is the leader's view of a campaign.
-type underWay struct{ *witnessv1.Campaign }
+type campaignStatus struct{ *witnessv1.Campaign }
 
-func (w *world) campaign(id string) underWay {
-	n := w.leading()
+func (w *world) getCampaign(id string) campaignStatus {
+	n := w.currentLeader()
 	if n == nil {
-		return underWay{}
+		return campaignStatus{}
 	}
 	a, err := w.admin(n.id).ListCampaigns(w.t.Context(), &witnessv1.ListCampaignsRequest{Campaign: id})
 	if err != nil {
-		return underWay{}
+		return campaignStatus{}
 	}
-	return underWay{a.GetCampaigns()[0]}
+	return campaignStatus{a.GetCampaigns()[0]}
 }
 
-func (c underWay) done() (done int) {
+func (c campaignStatus) done() (done int) {
 	for _, s := range c.GetSteps() {
 		if s.GetState() == witnessv1.CampaignState_CAMPAIGN_STATE_DONE {
 			done++
@@ -104,10 +104,10 @@ func (c underWay) done() (done int) {
 // untilEnded waits until a campaign has completed every step.
 func (w *world) untilEnded(id string) {
 	w.t.Helper()
-	var c underWay
+	var c campaignStatus
 	w.waitUntil("the campaign has ended", 5*time.Minute, func() bool {
 		time.Sleep(100 * time.Millisecond)
-		c = w.campaign(id)
+		c = w.getCampaign(id)
 		return c.GetOutcome() != nil
 	})
 	if !c.GetOutcome().GetDone() || c.done() != drainPairs {
@@ -120,16 +120,16 @@ func (w *world) untilEnded(id string) {
 func TestSwitchoverOutlivesItsLeader(t *testing.T) {
 	for _, after := range []time.Duration{0, 20 * time.Millisecond, 120 * time.Millisecond} {
 		t.Run(after.String(), func(t *testing.T) {
-			test(t, func(p *play) {
-				leader := p.leader()
+			testScenario(t, func(p *scenarioRun) {
+				leader := p.waitForLeader()
 				_, err := p.admin(leader.id).Switchover(p.t.Context(), &witnessv1.SwitchoverRequest{Pair: "sales", By: "test"})
 				if err != nil {
 					p.t.Fatal(err)
 				}
 				time.Sleep(after)
 				leader.kill()
-				p.waitUntil("the mirror serves", 5*time.Second, func() bool { return p.db(p.b).serves() })
-				if gap := p.pairs[0].gap(p.from, p.now()); gap > time.Second {
+				p.waitUntil("the mirror serves", 5*time.Second, func() bool { return p.db(p.b).isServing() })
+				if gap := p.pairs[0].longestGap(p.from, p.now()); gap > time.Second {
 					p.t.Errorf("write downtime %v", gap)
 				}
 			})

@@ -13,17 +13,17 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-var _ engine.Driller = memory{}
+var _ engine.Driller = memoryEngine{}
 
 // OpenDrill forgets the rows of an earlier drill: here each is a commit like any other.
-func (e memory) OpenDrill(context.Context, string) error {
+func (e memoryEngine) OpenDrill(context.Context, string) error {
 	e.d.w.mu.Lock()
 	defer e.d.w.mu.Unlock()
 	e.d.books.drilled = map[uint64]int64{}
 	return nil
 }
 
-func (e memory) DrillAt(address, _ string) engine.DrillTable {
+func (e memoryEngine) DrillAt(address, _ string) engine.DrillTable {
 	for _, d := range e.d.books.copies {
 		if d.address == address {
 			return drillTable{d}
@@ -69,33 +69,33 @@ func (t drillTable) Drop(context.Context) error {
 func (t drillTable) Close(context.Context) {}
 
 // startDrill starts a drill of sales, and waits until it reaches a step.
-func (p *play) drill(degree witnessv1.DrillDegree, step witnessv1.DrillStep) {
+func (p *scenarioRun) startDrill(degree witnessv1.DrillDegree, step witnessv1.DrillStep) {
 	p.t.Helper()
 	p.waitUntil("nothing blocks a drill", time.Minute, func() bool {
-		m, err := p.admin(p.leader().id).ExplainDrill(p.t.Context(), &witnessv1.ExplainDrillRequest{Pair: "sales", Degree: degree})
+		m, err := p.admin(p.waitForLeader().id).ExplainDrill(p.t.Context(), &witnessv1.ExplainDrillRequest{Pair: "sales", Degree: degree})
 		return err == nil && m.GetVerdict().GetOk()
 	})
 	p.from = p.now()
-	_, err := p.admin(p.leader().id).StartDrill(p.t.Context(), &witnessv1.StartDrillRequest{Pair: "sales", Degree: degree, By: "test"})
+	_, err := p.admin(p.waitForLeader().id).StartDrill(p.t.Context(), &witnessv1.StartDrillRequest{Pair: "sales", Degree: degree, By: "test"})
 	if err != nil {
 		p.t.Fatal(err)
 	}
 	p.waitUntil("the drill is at "+step.String(), time.Minute, func() bool { return p.drilling().GetStep() == step })
 }
 
-func (p *play) drilling() *witnessv1.Drill {
-	if n := p.leading(); n != nil {
-		return p.record(n, "sales").GetDrill()
+func (p *scenarioRun) drilling() *witnessv1.Drill {
+	if n := p.currentLeader(); n != nil {
+		return p.localRecord(n, "sales").GetDrill()
 	}
 	return nil
 }
 
 // waitForDrill waits for the drill to finish and returns its event.
-func (p *play) drilled(limit time.Duration) *witnessv1.Event {
+func (p *scenarioRun) waitForDrill(limit time.Duration) *witnessv1.Event {
 	p.t.Helper()
 	var last *witnessv1.Event
 	p.waitUntil("the drill has ended", limit, func() bool {
-		n := p.leading()
+		n := p.currentLeader()
 		if n == nil {
 			return false
 		}
@@ -119,12 +119,12 @@ func (p *play) drilled(limit time.Duration) *witnessv1.Event {
 func TestDrills(t *testing.T) {
 	t.Parallel()
 	const plug, planned = witnessv1.DrillDegree_DRILL_DEGREE_PLUG, witnessv1.DrillDegree_DRILL_DEGREE_SWITCHOVER
-	home := func(p *play) {
-		e := p.drilled(3 * time.Minute)
-		if now := p.record(p.leader(), "sales"); e.GetKind() != "DRILL_DONE" || now.GetPrimary() != p.a.name {
+	home := func(p *scenarioRun) {
+		e := p.waitForDrill(3 * time.Minute)
+		if now := p.localRecord(p.waitForLeader(), "sales"); e.GetKind() != "DRILL_DONE" || now.GetPrimary() != p.a.name {
 			p.t.Errorf("%v, primary is %s", e, now.GetPrimary())
 		}
-		p.epoch(2)
+		p.checkEpoch(2)
 		var measured struct {
 			Degree string `json:"degree"`
 			Away   int64  `json:"outage_ms"`
@@ -136,9 +136,9 @@ func TestDrills(t *testing.T) {
 			p.t.Errorf("measured %s, %v", e.GetRequest(), err)
 		}
 		// Other clients have noticed the same.
-		said, was := time.Duration(max(measured.Gap, measured.Home))*time.Millisecond, p.sales.gap(p.from, p.now())
-		if off := (said - was).Abs(); off > 2*pace+agentTick {
-			p.t.Errorf("the drill has measured %v, clients %v", said, was)
+		reported, was := time.Duration(max(measured.Gap, measured.Home))*time.Millisecond, p.sales.longestGap(p.from, p.now())
+		if off := (reported - was).Abs(); off > 2*writeInterval+agentTick {
+			p.t.Errorf("the drill has measured %v, clients %v", reported, was)
 		}
 		// Unlike the drilled host, a host that is really lost does not accept writes for the rest of its lease.
 		want := time.Duration(measured.Gap) * time.Millisecond
@@ -150,65 +150,65 @@ func TestDrills(t *testing.T) {
 		}
 	}
 	runScenarios(t, []scenario{
-		{"dry run", "", func(p *play) {
-			m, err := p.admin(p.leader().id).ExplainDrill(p.t.Context(), &witnessv1.ExplainDrillRequest{Pair: "sales", Degree: plug})
+		{"dry run", "", func(p *scenarioRun) {
+			m, err := p.admin(p.waitForLeader().id).ExplainDrill(p.t.Context(), &witnessv1.ExplainDrillRequest{Pair: "sales", Degree: plug})
 			if err != nil || m.GetAway().AsDuration() < guard || m.GetSilence().AsDuration() < 2*lease {
 				p.t.Errorf("%v, %v", m, err)
 			}
-			p.unnoticed(quiet)
-			p.same()
+			p.checkUnaffected(normalGap)
+			p.checkUnchanged()
 		}},
-		{"switchover and back", "R9 R13", func(p *play) {
-			p.drill(planned, witnessv1.DrillStep_DRILL_STEP_AWAY)
+		{"switchover and back", "R9 R13", func(p *scenarioRun) {
+			p.startDrill(planned, witnessv1.DrillStep_DRILL_STEP_AWAY)
 			home(p)
-			p.gap(0, 5*50*time.Millisecond+promoteTime+agentTick)
+			p.checkGap(0, 5*50*time.Millisecond+promoteTime+agentTick)
 		}},
-		{"pull the plug", "R1 R5", func(p *play) {
-			p.drill(plug, witnessv1.DrillStep_DRILL_STEP_AWAY)
+		{"pull the plug", "R1 R5", func(p *scenarioRun) {
+			p.startDrill(plug, witnessv1.DrillStep_DRILL_STEP_AWAY)
 			p.untilOpen(p.b, 10*time.Second)
 			p.fencedAt(p.a, p.a.tap.lastSent(true, true)+lease-guard)
 			home(p)
 		}},
-		{"pull the plug, leader lost", "R4 R13", func(p *play) {
-			p.drill(plug, witnessv1.DrillStep_DRILL_STEP_AWAY)
-			p.leader().losePower()
+		{"pull the plug, leader lost", "R4 R13", func(p *scenarioRun) {
+			p.startDrill(plug, witnessv1.DrillStep_DRILL_STEP_AWAY)
+			p.waitForLeader().losePower()
 			home(p)
 		}},
-		{"switchover and back, leader lost", "R13", func(p *play) {
-			p.drill(planned, witnessv1.DrillStep_DRILL_STEP_RETURN)
-			p.leader().kill()
+		{"switchover and back, leader lost", "R13", func(p *scenarioRun) {
+			p.startDrill(planned, witnessv1.DrillStep_DRILL_STEP_RETURN)
+			p.waitForLeader().kill()
 			home(p)
 		}},
-		{"pull the plug, silent agent restarted", "R7 R10", func(p *play) {
-			p.drill(plug, witnessv1.DrillStep_DRILL_STEP_AWAY)
+		{"pull the plug, silent agent restarted", "R7 R10", func(p *scenarioRun) {
+			p.startDrill(plug, witnessv1.DrillStep_DRILL_STEP_AWAY)
 			time.Sleep(time.Second)
 			p.a.stopAgent()
 			p.a.startAgent()
 			p.untilOpen(p.b, 10*time.Second)
 			home(p)
 		}},
-		{"writer's agent restarted", "", func(p *play) {
-			p.drill(planned, witnessv1.DrillStep_DRILL_STEP_RETURN)
+		{"writer's agent restarted", "", func(p *scenarioRun) {
+			p.startDrill(planned, witnessv1.DrillStep_DRILL_STEP_RETURN)
 			p.b.stopAgent()
 			p.b.startAgent()
-			if e := p.drilled(time.Minute); e.GetKind() != "DRILL_FAILED" || !strings.Contains(e.GetCause(), "restarted") {
+			if e := p.waitForDrill(time.Minute); e.GetKind() != "DRILL_FAILED" || !strings.Contains(e.GetCause(), "restarted") {
 				p.t.Errorf("%v", e)
 			}
-			p.epoch(1) // the current primary stays
+			p.checkEpoch(1) // the current primary stays
 		}},
-		{"in the weekly window, once", "", func(p *play) {
+		{"in the weekly window, once", "", func(p *scenarioRun) {
 			now := time.Now().UTC()
 			day, minute := uint32(now.Weekday()+6)%7+1, uint32(now.Hour()*60+now.Minute())
-			_, err := p.admin(p.leader().id).SetPolicy(p.t.Context(), &witnessv1.SetPolicyRequest{Pair: "sales",
+			_, err := p.admin(p.waitForLeader().id).SetPolicy(p.t.Context(), &witnessv1.SetPolicyRequest{Pair: "sales",
 				Policy: &witnessv1.Policy{Drills: &witnessv1.DrillWindow{Degree: planned, Day: day, From: minute, To: minute + 30}}})
 			if err != nil {
 				p.t.Fatal(err)
 			}
 			home(p)
 			time.Sleep(2 * time.Minute)
-			p.epoch(2)
+			p.checkEpoch(2)
 		}},
-		{"one at a time at a site", "", func(p *play) {
+		{"one at a time at a site", "", func(p *scenarioRun) {
 			crm := p.addPair("crm", 5433, p.b, p.a)
 			p.createPair(crm)
 			for _, h := range []*host{p.a, p.b} {
@@ -216,8 +216,8 @@ func TestDrills(t *testing.T) {
 				h.startAgent()
 			}
 			p.untilArmed("crm", time.Minute)
-			p.drill(planned, witnessv1.DrillStep_DRILL_STEP_RETURN)
-			_, err := p.admin(p.leader().id).StartDrill(p.t.Context(), &witnessv1.StartDrillRequest{Pair: "crm", Degree: planned})
+			p.startDrill(planned, witnessv1.DrillStep_DRILL_STEP_RETURN)
+			_, err := p.admin(p.waitForLeader().id).StartDrill(p.t.Context(), &witnessv1.StartDrillRequest{Pair: "crm", Degree: planned})
 			if err == nil || !strings.Contains(err.Error(), "pair sales is being drilled") {
 				p.t.Errorf("another drill: %v", err)
 			}

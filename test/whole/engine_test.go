@@ -17,21 +17,21 @@ const (
 	pollInterval = time.Millisecond
 )
 
-// memory is the engine.Engine of a database in memory.
-type memory struct{ d *database }
+// memoryEngine is the engine.Engine of a database in memory.
+type memoryEngine struct{ d *database }
 
-var _ engine.Engine = memory{}
+var _ engine.Engine = memoryEngine{}
 
-func (e memory) Kind() string              { return "memory" }
-func (e memory) Address() string           { return e.d.address }
-func (e memory) Exits() <-chan engine.Exit { return e.d.exits }
-func (e memory) Close() error              { return nil }
+func (e memoryEngine) Kind() string              { return "memory" }
+func (e memoryEngine) Address() string           { return e.d.address }
+func (e memoryEngine) Exits() <-chan engine.Exit { return e.d.exits }
+func (e memoryEngine) Close() error              { return nil }
 
-func (e memory) Observe(ctx context.Context) (engine.State, error) {
+func (e memoryEngine) Observe(ctx context.Context) (engine.State, error) {
 	e.d.w.mu.Lock()
 	if !e.d.hung {
 		defer e.d.w.mu.Unlock()
-		return e.d.state(), nil
+		return e.d.currentState(), nil
 	}
 	e.d.w.mu.Unlock()
 	<-ctx.Done()
@@ -39,7 +39,7 @@ func (e memory) Observe(ctx context.Context) (engine.State, error) {
 }
 
 // runAfter waits for a responsive process and for the delay, and then acts. A canceled operation has no effect.
-func (e memory) after(ctx context.Context, took time.Duration, act func() error) error {
+func (e memoryEngine) runAfter(ctx context.Context, took time.Duration, act func() error) error {
 	for {
 		select {
 		case <-time.After(took):
@@ -54,7 +54,7 @@ func (e memory) after(ctx context.Context, took time.Duration, act func() error)
 	}
 }
 
-func (e memory) attempt(ctx context.Context, act func() error) (done bool, err error) {
+func (e memoryEngine) attempt(ctx context.Context, act func() error) (done bool, err error) {
 	e.d.w.mu.Lock()
 	defer e.d.w.mu.Unlock()
 	if ctx.Err() != nil {
@@ -66,15 +66,15 @@ func (e memory) attempt(ctx context.Context, act func() error) (done bool, err e
 	return true, act()
 }
 
-func (e memory) Follow(ctx context.Context, peer engine.Peer, _ func(engine.Progress)) error {
+func (e memoryEngine) Follow(ctx context.Context, peer engine.Peer, _ func(engine.Progress)) error {
 	d := e.d
-	err := e.after(ctx, settingTime, func() error {
+	err := e.runAfter(ctx, settingTime, func() error {
 		if d.isOpen() {
-			d.end("demoted")
+			d.stopProcess("demoted")
 		}
 		d.start()
 		if r := d.receiver; r == nil || r.upstream != peer.Address {
-			d.follow(peer.Address)
+			d.startFollowing(peer.Address)
 		}
 		return nil
 	})
@@ -97,18 +97,18 @@ func (e memory) Follow(ctx context.Context, peer engine.Peer, _ func(engine.Prog
 	return err
 }
 
-func (e memory) Promote(ctx context.Context, peer engine.Peer) error {
-	return e.after(ctx, promoteTime, func() error {
+func (e memoryEngine) Promote(ctx context.Context, peer engine.Peer) error {
+	return e.runAfter(ctx, promoteTime, func() error {
 		if !e.d.data {
 			return engine.ErrNoData
 		}
-		e.d.become(peer.Host)
+		e.d.becomePrimary(peer.Host)
 		return nil
 	})
 }
 
-func (e memory) HoldCommits(ctx context.Context, peer engine.Peer) error {
-	return e.after(ctx, settingTime, func() error {
+func (e memoryEngine) HoldCommits(ctx context.Context, peer engine.Peer) error {
+	return e.runAfter(ctx, settingTime, func() error {
 		if !e.d.isOpen() {
 			return errors.New("not a primary")
 		}
@@ -117,21 +117,21 @@ func (e memory) HoldCommits(ctx context.Context, peer engine.Peer) error {
 	})
 }
 
-func (e memory) ReleaseCommits(ctx context.Context) error {
-	return e.after(ctx, settingTime, func() error {
+func (e memoryEngine) ReleaseCommits(ctx context.Context) error {
+	return e.runAfter(ctx, settingTime, func() error {
 		if !e.d.isOpen() {
 			return errors.New("not a primary")
 		}
 		e.d.held = false
-		e.d.flushed()
+		e.d.ackCommits()
 		return nil
 	})
 }
 
 // HandOver rejects new commits, waits until the mirror has caught up, and stops the process.
-func (e memory) HandOver(ctx context.Context, peer engine.Peer) (engine.Handover, error) {
+func (e memoryEngine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handover, error) {
 	d := e.d
-	err := e.after(ctx, settingTime, func() error {
+	err := e.runAfter(ctx, settingTime, func() error {
 		d.draining, d.peer = true, peer.Host
 		return nil
 	})
@@ -145,7 +145,7 @@ func (e memory) HandOver(ctx context.Context, peer engine.Peer) (engine.Handover
 			d.draining = false
 			err = context.Cause(ctx)
 		case !d.hung && d.mirrorHas() == final:
-			d.end("handed over")
+			d.stopProcess("handed over")
 			d.w.mu.Unlock()
 			position := engine.Position{Timeline: d.timeline(), Offset: uint64(final)}
 			return engine.Handover{Final: position, MirrorHasEverything: true}, nil
@@ -155,19 +155,19 @@ func (e memory) HandOver(ctx context.Context, peer engine.Peer) (engine.Handover
 	return engine.Handover{}, err
 }
 
-func (e memory) Stop(context.Context) error {
+func (e memoryEngine) Stop(context.Context) error {
 	e.d.w.mu.Lock()
 	defer e.d.w.mu.Unlock()
-	e.d.end("stopped")
+	e.d.stopProcess("stopped")
 	return nil
 }
 
 // Fence kills the process immediately, even if it hangs.
-func (e memory) Fence(context.Context) error {
+func (e memoryEngine) Fence(context.Context) error {
 	e.d.w.mu.Lock()
 	defer e.d.w.mu.Unlock()
-	e.d.end("fenced")
+	e.d.stopProcess("fenced")
 	return nil
 }
 
-func (e memory) LetGo(context.Context) error { return nil }
+func (e memoryEngine) LetGo(context.Context) error { return nil }

@@ -33,7 +33,7 @@ type host struct {
 }
 
 func (w *world) newHost(name string, clock time.Duration) *host {
-	dir := w.memory()
+	dir := w.memoryDir()
 	h := &host{
 		w: w, name: name, state: filepath.Join(dir, "state"), run: filepath.Join(dir, "run"), clock: clock,
 		dbs: map[string]*database{},
@@ -44,7 +44,7 @@ func (w *world) newHost(name string, clock time.Duration) *host {
 
 // memoryDir returns a directory on a memory file system, if there is one. Agents write their files hundreds of
 // times per virtual second, and these tests are not about the disk. It is removed after the last agent has exited.
-func (w *world) memory() string {
+func (w *world) memoryDir() string {
 	base := "/dev/shm"
 	if st, err := os.Stat(base); err != nil || !st.IsDir() {
 		base = ""
@@ -68,7 +68,7 @@ func (h *host) startAgent() {
 	engines := map[string]engine.Engine{}
 	for _, name := range h.names {
 		c.Instances = append(c.Instances, config.Instance{Name: name})
-		engines[name] = memory{h.dbs[name]}
+		engines[name] = memoryEngine{h.dbs[name]}
 		h.forgetExits(h.dbs[name])
 	}
 	for _, n := range w.nodes {
@@ -133,7 +133,7 @@ func (h *host) losePower() {
 	h.w.net.Isolate(h.name + "-db")
 	h.w.mu.Lock()
 	for _, d := range h.dbs {
-		d.end("host lost")
+		d.stopProcess("host lost")
 	}
 	h.w.mu.Unlock()
 	h.stopAgent()

@@ -11,9 +11,9 @@ import (
 
 // TestLongReportInterval runs real agents and nodes at an interval that outlasts the witness's lease.
 func TestLongReportInterval(t *testing.T) {
-	test(t, func(p *play) {
+	testScenario(t, func(p *scenarioRun) {
 		const absentPairs = 1400
-		admin := p.admin(p.leader().id)
+		admin := p.admin(p.waitForLeader().id)
 		for i := range absentPairs {
 			primary := fmt.Sprint("x", i)
 			if _, err := admin.CreatePair(p.t.Context(), &witnessv1.CreatePairRequest{
@@ -31,9 +31,9 @@ func TestLongReportInterval(t *testing.T) {
 				p.t.Errorf("%s sent %d reports in five intervals", h.name, reports)
 			}
 		}
-		p.leader().losePower()
+		p.waitForLeader().losePower()
 		time.Sleep(2 * interval)
-		p.unnoticed(quiet)
+		p.checkUnaffected(normalGap)
 
 		p.waitUntil("the witness's lease has expired", 2*interval, func() bool {
 			return len(p.a.tap.reportsSince(p.now()-lease)) == 0
@@ -41,7 +41,7 @@ func TestLongReportInterval(t *testing.T) {
 		from = p.now()
 		p.db(p.a).crash()
 		time.Sleep(lease)
-		if gap, r := p.sales.gap(from, p.now()), p.record(p.leader(), "sales"); gap > decided || r.GetPrimary() != "b" {
+		if gap, r := p.sales.longestGap(from, p.now()), p.localRecord(p.waitForLeader(), "sales"); gap > promotionDelay || r.GetPrimary() != "b" {
 			p.t.Errorf("after a crash %s is primary, and clients waited %v", r.GetPrimary(), gap)
 		}
 	})

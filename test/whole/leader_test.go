@@ -21,8 +21,8 @@ func TestLateAnswersConfirmNothing(t *testing.T) {
 }
 
 func lateAnswersConfirmNothing(t *testing.T) {
-	test(t, func(p *play) {
-		old, followers := p.leader(), p.followers()
+	testScenario(t, func(p *scenarioRun) {
+		old, followers := p.waitForLeader(), p.liveFollowers()
 		// A hung disk freezes the node's view of its leadership, like SIGSTOP, once a proposal writes to it.
 		old.disk.Hang()
 		ctx, cancel := context.WithTimeout(p.t.Context(), time.Second)
@@ -57,7 +57,7 @@ func lateAnswersConfirmNothing(t *testing.T) {
 		}
 		old.disk.Resume()
 		time.Sleep(5 * time.Second)
-		p.unnoticed(quiet)
+		p.checkUnaffected(normalGap)
 	})
 }
 
@@ -65,13 +65,13 @@ func lateAnswersConfirmNothing(t *testing.T) {
 // committed, but its state does not yet. Until it has applied a barrier of its own term, the former primary, which
 // comes back at that moment, must not get a lease for the former epoch from it.
 func TestNoGrantBeforeTheBarrier(t *testing.T) {
-	test(t, func(p *play) {
-		first, followers := p.leader(), p.followers()
+	testScenario(t, func(p *scenarioRun) {
+		first, followers := p.waitForLeader(), p.liveFollowers()
 		late, slow := followers[0], followers[1]
 		// The leader and one follower store the change, and that follower then receives nothing more. The other
 		// follower confirms the leader but lacks the change, because its disk hangs. So neither knows that it is
 		// committed.
-		p.listen(func(on, line string) {
+		p.watchLog(func(on, line string) {
 			if on == first.id && strings.Contains(line, "kind=FAILED_OVER") {
 				p.net.Cut(first.id, late.id)
 			}
@@ -113,7 +113,7 @@ func TestNoGrantBeforeTheBarrier(t *testing.T) {
 		p.net.Rejoin("a")
 		back := p.now()
 		time.Sleep(3 * time.Second)
-		if at := p.opened(p.a); at >= 0 {
+		if at := p.openedAt(p.a); at >= 0 {
 			p.t.Errorf("%s opened at %v, after %s had become primary", p.a.name, at, p.b.name)
 		}
 		if p.lastTerm().at < back+time.Second {
@@ -128,51 +128,51 @@ func TestNoGrantBeforeTheBarrier(t *testing.T) {
 // TestGraceAfterElection is rule R4: a new leader knows of no lease and assumes that its predecessor granted one
 // a moment ago.
 func TestGraceAfterElection(t *testing.T) {
-	test(t, func(p *play) {
+	testScenario(t, func(p *scenarioRun) {
 		p.onlyWitness()
 		p.a.cutWitness()
-		p.leader().kill()
+		p.waitForLeader().kill()
 		p.untilOpen(p.b, 10*time.Second)
 		p.fencedAt(p.a, p.a.tap.lastSent(true, false)+lease-guard)
 		grace := p.lastTerm().at + lease
-		p.checkInstant("mirror serves", p.opened(p.b), grace, grace+decided)
+		p.checkInstant("mirror serves", p.openedAt(p.b), grace, grace+promotionDelay)
 	})
 }
 
 // TestWatchEndsWithItsTerm is rule R4: a leader that is elected again knows nothing of what its successor has
 // granted meanwhile.
 func TestWatchEndsWithItsTerm(t *testing.T) {
-	test(t, func(p *play) {
-		first := p.leader()
-		second := p.followers()[0]
+	testScenario(t, func(p *scenarioRun) {
+		first := p.waitForLeader()
+		second := p.liveFollowers()[0]
 		p.onlyWitness()
-		p.transfer(second)
+		p.transferLeadership(second)
 		time.Sleep(10 * time.Second)
 		p.from = p.now()
 		p.a.cutWitness()
-		p.transfer(first)
+		p.transferLeadership(first)
 		p.untilOpen(p.b, 10*time.Second)
 		p.fencedAt(p.a, p.a.tap.lastSent(true, false)+lease-guard)
 		grace := p.lastTerm().at + lease
-		p.checkInstant("mirror serves", p.opened(p.b), grace, grace+decided)
+		p.checkInstant("mirror serves", p.openedAt(p.b), grace, grace+promotionDelay)
 	})
 }
 
-func (p *play) transfer(to *node) {
+func (p *scenarioRun) transferLeadership(to *node) {
 	p.t.Helper()
 	_, err := witnessv1.NewWitnessServiceClient(p.conn(to.id)).TransferLeadership(p.t.Context(),
 		&witnessv1.TransferLeadershipRequest{To: to.id})
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	p.waitUntil(to.id+" leads", time.Second, func() bool { return p.leading() == to })
+	p.waitUntil(to.id+" leads", time.Second, func() bool { return p.currentLeader() == to })
 }
 
 // TestReceiptIsTheLeaders is rule R1: a heartbeat that a follower takes a second to relay counts as received when
 // it reaches the leader. Its lease delays the mirror's promotion accordingly.
 func TestReceiptIsTheLeaders(t *testing.T) {
-	test(t, func(p *play) {
-		leader, relay := p.leader(), p.followers()[0]
+	testScenario(t, func(p *scenarioRun) {
+		leader, relay := p.waitForLeader(), p.liveFollowers()[0]
 		for _, n := range p.nodes {
 			if n != relay {
 				p.net.CutBoth("a", n.id)
@@ -189,6 +189,6 @@ func TestReceiptIsTheLeaders(t *testing.T) {
 		p.net.Heal(relay.id, leader.id)
 		p.untilOpen(p.b, 10*time.Second)
 		p.fencedAt(p.a, last+lease-guard)
-		p.checkInstant("mirror serves", p.opened(p.b), receipt+lease, receipt+lease+decided)
+		p.checkInstant("mirror serves", p.openedAt(p.b), receipt+lease, receipt+lease+promotionDelay)
 	})
 }

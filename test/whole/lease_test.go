@@ -9,14 +9,14 @@ import (
 func TestLeaseCountsFromSending(t *testing.T) {
 	t.Parallel()
 	t.Run("witness", func(t *testing.T) {
-		test(t, func(p *play) {
+		testScenario(t, func(p *scenarioRun) {
 			p.onlyWitness()
 			p.slowAnswers("n1", "n2", "n3")
 			p.fencedAt(p.a, p.a.tap.lastSent(true, false)+lease-guard)
 		})
 	})
 	t.Run("partner", func(t *testing.T) {
-		test(t, func(p *play) {
+		testScenario(t, func(p *scenarioRun) {
 			p.onlyPartner()
 			p.slowAnswers("b")
 			p.fencedAt(p.a, p.a.tap.lastSent(false, true)+lease-guard)
@@ -26,7 +26,7 @@ func TestLeaseCountsFromSending(t *testing.T) {
 
 // slowAnswers delays some machines' answers to a by 1.2 s; the last request that gets through is at least half a
 // second old when its answer arrives. Then a receives nothing more.
-func (p *play) slowAnswers(from ...string) {
+func (p *scenarioRun) slowAnswers(from ...string) {
 	p.t.Helper()
 	for _, name := range from {
 		p.net.Cut(name, "a")
@@ -54,7 +54,7 @@ func (p *play) slowAnswers(from ...string) {
 // TestPromiseOutlivesTheAgent is rule R7: a restarted agent must assume that it has just granted a partner lease.
 // The primary depends on that lease alone.
 func TestPromiseOutlivesTheAgent(t *testing.T) {
-	test(t, func(p *play) {
+	testScenario(t, func(p *scenarioRun) {
 		p.onlyPartner()
 		p.logf("cut the agents from each other")
 		p.net.CutBoth("a", "b")
@@ -63,19 +63,19 @@ func TestPromiseOutlivesTheAgent(t *testing.T) {
 		started := p.now()
 		p.untilOpen(p.b, 10*time.Second)
 		p.fencedAt(p.a, p.a.tap.lastSent(false, true)+lease-guard)
-		p.checkInstant("mirror serves", p.opened(p.b), started+lease, started+lease+decided)
+		p.checkInstant("mirror serves", p.openedAt(p.b), started+lease, started+lease+promotionDelay)
 	})
 }
 
 // TestPromiseIsKept is rules R5 and R7: the witness lease has long expired, and only the last partner lease
 // delays the promotion. It counts in full from the receipt of the request.
 func TestPromiseIsKept(t *testing.T) {
-	test(t, func(p *play) {
+	testScenario(t, func(p *scenarioRun) {
 		p.onlyPartner()
 		p.a.isolate()
 		last := p.a.tap.lastSent(false, true)
 		p.untilOpen(p.b, 10*time.Second)
 		p.fencedAt(p.a, last+lease-guard)
-		p.checkInstant("mirror serves", p.opened(p.b), last+hop+lease, p.from+lease+decided)
+		p.checkInstant("mirror serves", p.openedAt(p.b), last+hop+lease, p.from+lease+promotionDelay)
 	})
 }

@@ -19,13 +19,13 @@ func (h *host) savedNodes() []string {
 	return slices.Sorted(slices.Values(known.Learned))
 }
 
-func (p *play) nodeService(n *node) witnessv1.WitnessServiceClient {
+func (p *scenarioRun) nodeService(n *node) witnessv1.WitnessServiceClient {
 	return witnessv1.NewWitnessServiceClient(p.conn(n.id))
 }
 
-func (p *play) addNode(id string) {
+func (p *scenarioRun) addNode(id string) {
 	p.t.Helper()
-	leader := p.leader()
+	leader := p.waitForLeader()
 	p.newNode(id, time.Hour).run()
 	time.Sleep(time.Second)
 	request := &witnessv1.AddNodeRequest{Id: id, RaftAddress: id + ":7400", ApiAddress: id + ":7401"}
@@ -34,9 +34,9 @@ func (p *play) addNode(id string) {
 	}
 }
 
-func (p *play) removeNode(n *node) {
+func (p *scenarioRun) removeNode(n *node) {
 	p.t.Helper()
-	if _, err := p.nodeService(p.leader()).RemoveNode(p.t.Context(), &witnessv1.RemoveNodeRequest{Id: n.id}); err != nil {
+	if _, err := p.nodeService(p.waitForLeader()).RemoveNode(p.t.Context(), &witnessv1.RemoveNodeRequest{Id: n.id}); err != nil {
 		p.t.Fatal(err)
 	}
 }
@@ -44,8 +44,8 @@ func (p *play) removeNode(n *node) {
 // TestAgentsLearnNodesWithoutAnElection replaces both followers under one leader, which then dies. The agents' sessions
 // are older than the new nodes, and the removed nodes keep running.
 func TestAgentsLearnNodesWithoutAnElection(t *testing.T) {
-	test(t, func(p *play) {
-		leader, followers := p.leader(), p.followers()
+	testScenario(t, func(p *scenarioRun) {
+		leader, followers := p.waitForLeader(), p.liveFollowers()
 		p.addNode("n4")
 		p.addNode("n5")
 		for _, n := range followers {
@@ -60,14 +60,14 @@ func TestAgentsLearnNodesWithoutAnElection(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		p.onlyWitness()
 		time.Sleep(3 * lease)
-		p.unnoticed(quiet)
+		p.checkUnaffected(normalGap)
 	})
 }
 
 // TestRemovedNodeHoldsNoAgent leaves the primary's agent with one session, with a node that is then removed.
 func TestRemovedNodeHoldsNoAgent(t *testing.T) {
-	test(t, func(p *play) {
-		removed := p.followers()[0]
+	testScenario(t, func(p *scenarioRun) {
+		removed := p.liveFollowers()[0]
 		for _, n := range p.nodes {
 			if n != removed {
 				p.net.CutBoth("a", n.id)
@@ -88,15 +88,15 @@ func TestRemovedNodeHoldsNoAgent(t *testing.T) {
 		}
 		p.onlyWitness()
 		time.Sleep(3 * lease)
-		p.unnoticed(quiet)
+		p.checkUnaffected(normalGap)
 	})
 }
 
 // TestEmptiedLeaderErasesNoNodes restarts the leader with an empty disk and its first list of nodes, while the agent
 // reaches no other node.
 func TestEmptiedLeaderErasesNoNodes(t *testing.T) {
-	test(t, func(p *play) {
-		leader := p.leader()
+	testScenario(t, func(p *scenarioRun) {
+		leader := p.waitForLeader()
 		p.addNode("n4")
 		p.a.stopAgent()
 		all := p.nodes
@@ -110,7 +110,7 @@ func TestEmptiedLeaderErasesNoNodes(t *testing.T) {
 			}
 		}
 		leader.kill()
-		leader.gone()
+		leader.waitForExit()
 		leader.disk = raftstoretest.NewDisk()
 		leader.run()
 		p.nodes = all

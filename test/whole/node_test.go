@@ -86,7 +86,7 @@ func (n *node) run() {
 	}
 	c.Raft.Advertise, c.API.Advertise = n.id+":7400", n.id+":7401"
 	stores := n.disk.Stores()
-	stores.Stable = votes{raftstoreStable: stores.Stable, n: n}
+	stores.Stable = voteRecorder{raftstoreStable: stores.Stable, n: n}
 	running, err := witnessd.New(c, witnessd.Options{
 		Log: w.logger(n.id), Version: "test", Stream: p, API: api, DialAPI: p.dialAPI, Stores: stores,
 		Clock: func() pair.Instant { return pair.Instant(n.clock + w.now()) },
@@ -123,7 +123,7 @@ func (n *node) losePower() {
 }
 
 // waitForExit waits until a killed process has fully stopped and released the disk.
-func (n *node) gone() {
+func (n *node) waitForExit() {
 	if p := n.proc; p != nil {
 		if err := <-p.ended; err != nil && !p.dead.Load() {
 			n.w.t.Errorf("node %s: %v", n.id, err)
@@ -134,16 +134,16 @@ func (n *node) gone() {
 
 // start restarts the node after kill or losePower.
 func (n *node) start() {
-	n.gone()
+	n.waitForExit()
 	n.w.net.Reset(n.id)
 	n.w.net.Rejoin(n.id)
 	n.run()
 }
 
-func (n *node) alive() bool { return n.proc != nil && !n.proc.dead.Load() }
+func (n *node) isAlive() bool { return n.proc != nil && !n.proc.dead.Load() }
 
 // voteRecorder reports the votes that a node persists.
-type votes struct {
+type voteRecorder struct {
 	raftstoreStable
 	n *node
 }
@@ -157,7 +157,7 @@ type raftstoreStable = interface {
 }
 
 // Set stores a value, and reports the candidate if it is a vote.
-func (v votes) Set(key, value []byte) error {
+func (v voteRecorder) Set(key, value []byte) error {
 	err := v.raftstoreStable.Set(key, value)
 	if voted := v.n.voted; err == nil && voted != nil && string(key) == "LastVoteCand" {
 		voted(string(value))
@@ -172,13 +172,13 @@ func dial(ctx context.Context, from *raftstoretest.Host, to string) (net.Conn, e
 	if err != nil {
 		return nil, err
 	}
-	return brittle{conn}, nil
+	return failFastConn{conn}, nil
 }
 
-type brittle struct{ net.Conn }
+type failFastConn struct{ net.Conn }
 
 // Write closes the connection if the write fails.
-func (c brittle) Write(p []byte) (int, error) {
+func (c failFastConn) Write(p []byte) (int, error) {
 	n, err := c.Conn.Write(p)
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 		_ = c.Close()
@@ -207,9 +207,9 @@ func (w *world) admin(id string) witnessv1.AdminServiceClient {
 }
 
 // currentLeader returns the node that the others follow, or nil.
-func (w *world) leading() *node {
+func (w *world) currentLeader() *node {
 	for _, n := range w.nodes {
-		if !n.alive() {
+		if !n.isAlive() {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(w.t.Context(), 100*time.Millisecond)
@@ -223,24 +223,24 @@ func (w *world) leading() *node {
 	return nil
 }
 
-// leader waits for a leader.
-func (w *world) leader() *node {
+// waitForLeader waits for a leader.
+func (w *world) waitForLeader() *node {
 	w.t.Helper()
 	var n *node
 	w.waitUntil("there is a leader", 5*time.Second, func() bool {
-		n = w.leading()
+		n = w.currentLeader()
 		return n != nil
 	})
 	return n
 }
 
 // liveFollowers returns the running nodes other than the leader.
-func (w *world) followers() []*node {
+func (w *world) liveFollowers() []*node {
 	w.t.Helper()
-	leader := w.leader()
+	leader := w.waitForLeader()
 	var rest []*node
 	for _, n := range w.nodes {
-		if n != leader && n.alive() {
+		if n != leader && n.isAlive() {
 			rest = append(rest, n)
 		}
 	}

@@ -21,10 +21,10 @@ var (
 const (
 	// manyHosts share the pairs of TestHundredsOfPairs.
 	manyHosts = 20
-	// manyPace is how often each of its clients writes.
-	manyPace = 200 * time.Millisecond
+	// manyWriteInterval is how often each of its clients writes.
+	manyWriteInterval = 200 * time.Millisecond
 	// manyGap is the longest write gap allowed while nodes fail: twice the write interval.
-	manyGap = 2 * manyPace
+	manyGap = 2 * manyWriteInterval
 )
 
 // TestHundredsOfPairs is guarantee G3 for a shared witness: the leader and then another node are killed and
@@ -34,32 +34,32 @@ func TestHundredsOfPairs(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.taps = false
-		many(w, *pairsFlag)
+		createManyPairs(w, *pairsFlag)
 		time.Sleep(lease) // all current leases were granted in steady state
-		before := w.all()
+		before := w.listPairs()
 		from := w.now()
-		leader := w.leader()
+		leader := w.waitForLeader()
 		leader.kill()
-		w.waitUntil("new leader", time.Second, func() bool { return w.leading() != nil })
+		w.waitUntil("new leader", time.Second, func() bool { return w.currentLeader() != nil })
 		time.Sleep(5 * time.Second)
 		leader.start()
 		time.Sleep(3 * time.Second)
-		other := w.leader()
+		other := w.waitForLeader()
 		other.losePower()
 		time.Sleep(5 * time.Second)
 		other.start()
 		time.Sleep(3 * time.Second)
 		for _, b := range w.pairs {
 			for _, d := range b.copies {
-				if turns := d.turnsSince(from); len(turns) > 0 {
+				if turns := d.changesSince(from); len(turns) > 0 {
 					t.Errorf("%s on %s: %v", b.pair, d.name, turns)
 				}
 			}
-			if gap := b.gap(from, w.now()); gap > manyGap {
+			if gap := b.longestGap(from, w.now()); gap > manyGap {
 				t.Errorf("%s: longest gap %v", b.pair, gap)
 			}
 		}
-		for name, p := range w.all() {
+		for name, p := range w.listPairs() {
 			if was := before[name]; p.GetRevision() != was.GetRevision() || p.GetEpoch() != was.GetEpoch() ||
 				p.GetRight() != witnessv1.Right_RIGHT_LEASED {
 				t.Errorf("%s: epoch %d revision %d, was epoch %d revision %d", name, p.GetEpoch(), p.GetRevision(),
@@ -70,14 +70,14 @@ func TestHundredsOfPairs(t *testing.T) {
 }
 
 // createManyPairs creates the given number of pairs, each on two of the hosts.
-func many(w *world, pairs int) {
+func createManyPairs(w *world, pairs int) {
 	w.t.Helper()
 	random := rand.New(rand.NewPCG(1, 1))
 	var hosts []*host
 	for i := range manyHosts {
 		hosts = append(hosts, w.newHost(fmt.Sprintf("h%02d", i), time.Duration(random.Int64N(int64(1000*time.Hour)))))
 	}
-	w.createPairs(hosts, pairs, manyPace, func(i int) (primary, mirror int) {
+	w.createPairs(hosts, pairs, manyWriteInterval, func(i int) (primary, mirror int) {
 		first := i % manyHosts
 		return first, (first + 1 + i/manyHosts%(manyHosts-1)) % manyHosts
 	})
@@ -97,7 +97,7 @@ func (w *world) createPairs(hosts []*host, pairs int, every time.Duration, on fu
 		h.startAgent()
 	}
 	for _, b := range w.pairs {
-		b.clients(every, &w.clients, w.stopClients)
+		b.startClients(every, &w.clients, w.stopClients)
 	}
 	w.untilAllArmed()
 }
@@ -106,7 +106,7 @@ func (w *world) untilAllArmed() {
 	w.t.Helper()
 	w.waitUntil("all pairs are armed", 30*time.Second, func() bool {
 		time.Sleep(250 * time.Millisecond)
-		for _, p := range w.all() {
+		for _, p := range w.listPairs() {
 			if p.GetRight() != witnessv1.Right_RIGHT_LEASED || p.GetProcedure() != nil || !p.GetFailoverReady() {
 				return false
 			}
@@ -116,9 +116,9 @@ func (w *world) untilAllArmed() {
 }
 
 // listPairs returns the leader's view of every pair, by name.
-func (w *world) all() map[string]*witnessv1.Pair {
+func (w *world) listPairs() map[string]*witnessv1.Pair {
 	w.t.Helper()
-	r, err := w.admin(w.leader().id).ListPairs(w.t.Context(), &witnessv1.ListPairsRequest{})
+	r, err := w.admin(w.waitForLeader().id).ListPairs(w.t.Context(), &witnessv1.ListPairsRequest{})
 	if err != nil {
 		w.t.Fatal(err)
 	}

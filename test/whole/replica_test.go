@@ -12,8 +12,8 @@ const (
 	replicationTimeout = 1500 * time.Millisecond
 	// keepaliveInterval is how often an idle primary sends a message.
 	keepaliveInterval = 500 * time.Millisecond
-	// reattach is how soon a mirror tries again.
-	reattach = 200 * time.Millisecond
+	// reconnectDelay is how soon a mirror tries again.
+	reconnectDelay = 200 * time.Millisecond
 )
 
 // hello is a mirror's first message, with its identity and position.
@@ -53,7 +53,7 @@ func (f *feed) kick() {
 }
 
 // acceptMirrors accepts connections until the process exits.
-func (d *database) accept(l net.Listener) {
+func (d *database) acceptMirrors(l net.Listener) {
 	for {
 		conn, err := l.Accept()
 		if err != nil {
@@ -68,12 +68,12 @@ func (d *database) accept(l net.Listener) {
 		}
 		d.feeds[f] = true
 		d.w.mu.Unlock()
-		d.tasks.Go(func() { d.serve(f) })
+		d.tasks.Go(func() { d.serveMirror(f) })
 	}
 }
 
 // serveMirror handles one mirror's connection.
-func (d *database) serve(f *feed) {
+func (d *database) serveMirror(f *feed) {
 	defer func() {
 		_ = f.conn.Close()
 		f.kick()
@@ -90,14 +90,14 @@ func (d *database) serve(f *feed) {
 	if in.Decode(&h) != nil {
 		return
 	}
-	first := d.welcome(f, h)
+	first := d.admitMirror(f, h)
 	if out.Encode(first) != nil || first.Refused != "" {
 		return
 	}
 	ended := make(chan struct{})
 	d.tasks.Go(func() {
 		defer f.conn.Close()
-		d.send(f, out, ended)
+		d.streamLog(f, out, ended)
 	})
 	defer close(ended)
 	for {
@@ -109,14 +109,14 @@ func (d *database) serve(f *feed) {
 		d.w.mu.Lock()
 		if d.feed == f {
 			f.flushed = m.Length
-			d.flushed()
+			d.ackCommits()
 		}
 		d.w.mu.Unlock()
 	}
 }
 
 // admitMirror accepts a mirror as the synchronous standby, or rejects it.
-func (d *database) welcome(f *feed, h hello) changes {
+func (d *database) admitMirror(f *feed, h hello) changes {
 	d.w.mu.Lock()
 	defer d.w.mu.Unlock()
 	switch {
@@ -125,14 +125,14 @@ func (d *database) welcome(f *feed, h hello) changes {
 	case h.System != "" && h.System != d.system:
 		return changes{Refused: "foreign"}
 	}
-	f.from, f.sent = h.Host, d.shared(h.Eras, h.Length)
+	f.from, f.sent = h.Host, d.commonPrefix(h.Eras, h.Length)
 	d.feed = f
 	f.kick()
 	return changes{System: d.system, Eras: d.eras, Keep: f.sent}
 }
 
-// send streams the log until the connection or the process ends.
-func (d *database) send(f *feed, out *gob.Encoder, ended <-chan struct{}) {
+// streamLog streams the log until the connection or the process ends.
+func (d *database) streamLog(f *feed, out *gob.Encoder, ended <-chan struct{}) {
 	ticker := time.NewTicker(keepaliveInterval)
 	defer ticker.Stop()
 	for {
@@ -166,20 +166,20 @@ type receiver struct {
 	stop     context.CancelFunc
 }
 
-// follow begins to receive from an upstream. Called with world.mu held.
-func (d *database) follow(upstream string) {
-	d.unfollow()
+// startFollowing begins to receive from an upstream. Called with world.mu held.
+func (d *database) startFollowing(upstream string) {
+	d.stopFollowing()
 	ctx, stop := context.WithCancel(context.Background())
 	r := &receiver{upstream: upstream, stop: stop}
 	d.receiver = r
 	d.tasks.Go(func() {
 		for ctx.Err() == nil {
-			d.receive(ctx, r)
+			d.receiveLog(ctx, r)
 			d.w.mu.Lock()
 			r.live = false
 			d.w.mu.Unlock()
 			select {
-			case <-time.After(reattach):
+			case <-time.After(reconnectDelay):
 			case <-ctx.Done():
 			}
 		}
@@ -187,14 +187,14 @@ func (d *database) follow(upstream string) {
 }
 
 // stopFollowing stops replication. Called with world.mu held.
-func (d *database) unfollow() {
+func (d *database) stopFollowing() {
 	if d.receiver != nil {
 		d.receiver.stop()
 		d.receiver = nil
 	}
 }
 
-func (d *database) receive(ctx context.Context, r *receiver) {
+func (d *database) receiveLog(ctx context.Context, r *receiver) {
 	dialling, cancel := context.WithTimeout(ctx, replicationTimeout)
 	defer cancel()
 	conn, err := d.net.Dial(dialling, r.upstream)
@@ -219,7 +219,7 @@ func (d *database) receive(ctx context.Context, r *receiver) {
 		if in.Decode(&m) != nil {
 			return
 		}
-		length, ok := d.take(ctx, r, m, first)
+		length, ok := d.applyChanges(ctx, r, m, first)
 		if !ok || out.Encode(flush{Length: length}) != nil {
 			return
 		}
@@ -227,7 +227,7 @@ func (d *database) receive(ctx context.Context, r *receiver) {
 }
 
 // applyChanges writes changes to the disk. It blocks while the process hangs.
-func (d *database) take(ctx context.Context, r *receiver, m changes, first bool) (length int, ok bool) {
+func (d *database) applyChanges(ctx context.Context, r *receiver, m changes, first bool) (length int, ok bool) {
 	d.w.mu.Lock()
 	defer d.w.mu.Unlock()
 	for d.hung && d.receiver == r {

@@ -64,34 +64,34 @@ func (t *tap) dial(ctx context.Context, from *raftstoretest.Host, to string) (ne
 	name, _, _ := strings.Cut(to, ":")
 	c := &tapped{Conn: conn}
 	if strings.HasSuffix(to, linkPort) {
-		c.out.message = func(m []byte) { t.ask(m) }
-		c.in.message = func(m []byte) { t.vouched(name, m) }
+		c.out.message = func(m []byte) { t.recordPartnerRequest(m) }
+		c.in.message = func(m []byte) { t.recordPartnerResponse(name, m) }
 	} else {
-		c.out.message = t.beat
-		c.in.message = func(m []byte) { t.answered(name, m) }
+		c.out.message = t.recordHeartbeat
+		c.in.message = func(m []byte) { t.recordAnswer(name, m) }
 	}
 	c.out.skip = len("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
 	return c, nil
 }
 
-func (t *tap) beat(raw []byte) {
+func (t *tap) recordHeartbeat(raw []byte) {
 	var m witnessv1.SessionRequest
 	if proto.Unmarshal(raw, &m) != nil || m.GetHeartbeat() == nil {
 		return
 	}
-	said := m.GetHeartbeat()
+	reported := m.GetHeartbeat()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if _, twice := t.beats[said.GetSequence()]; twice {
+	if _, twice := t.beats[reported.GetSequence()]; twice {
 		return
 	}
-	t.beats[said.GetSequence()] = t.w.now()
-	for _, r := range said.GetPairs() {
+	t.beats[reported.GetSequence()] = t.w.now()
+	for _, r := range reported.GetPairs() {
 		t.reports = append(t.reports, report{at: t.w.now(), PairReport: r})
 	}
 }
 
-func (t *tap) answered(node string, raw []byte) {
+func (t *tap) recordAnswer(node string, raw []byte) {
 	var m witnessv1.SessionResponse
 	if proto.Unmarshal(raw, &m) != nil || m.GetAnswer() == nil {
 		return
@@ -111,7 +111,7 @@ func (t *tap) answered(node string, raw []byte) {
 	t.answers = append(t.answers, h)
 }
 
-func (t *tap) ask(raw []byte) {
+func (t *tap) recordPartnerRequest(raw []byte) {
 	var m witnessv1.LinkRequest
 	if proto.Unmarshal(raw, &m) != nil {
 		return
@@ -121,7 +121,7 @@ func (t *tap) ask(raw []byte) {
 	t.asks[m.GetSequence()] = t.w.now()
 }
 
-func (t *tap) vouched(partner string, raw []byte) {
+func (t *tap) recordPartnerResponse(partner string, raw []byte) {
 	var m witnessv1.LinkResponse
 	if proto.Unmarshal(raw, &m) != nil {
 		return
@@ -187,13 +187,13 @@ type tapped struct {
 // Read captures incoming data.
 func (c *tapped) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	c.in.take(p[:n])
+	c.in.parseFrames(p[:n])
 	return n, err
 }
 
 // Write captures outgoing data before sending it.
 func (c *tapped) Write(p []byte) (int, error) {
-	c.out.take(p)
+	c.out.parseFrames(p)
 	return c.Conn.Write(p)
 }
 
@@ -211,7 +211,7 @@ const (
 	messageHeader = 5 // compressed, length (4)
 )
 
-func (f *frames) take(p []byte) {
+func (f *frames) parseFrames(p []byte) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	skip := min(f.skip, len(p))
@@ -223,13 +223,13 @@ func (f *frames) take(p []byte) {
 			return
 		}
 		if isData := f.rest[3] == 0; isData {
-			f.data(binary.BigEndian.Uint32(f.rest[5:]), f.rest[frameHeader:frameHeader+length])
+			f.parseData(binary.BigEndian.Uint32(f.rest[5:]), f.rest[frameHeader:frameHeader+length])
 		}
 		f.rest = f.rest[frameHeader+length:]
 	}
 }
 
-func (f *frames) data(stream uint32, p []byte) {
+func (f *frames) parseData(stream uint32, p []byte) {
 	if f.streams == nil {
 		f.streams = map[uint32][]byte{}
 	}

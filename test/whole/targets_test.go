@@ -10,11 +10,11 @@ import (
 )
 
 // TestTargets compares the witness's estimated and recorded failover cost with what clients see.
-func TestTargets(t *testing.T) { test(t, targets) }
+func TestTargets(t *testing.T) { testScenario(t, checkTargets) }
 
-func targets(p *play) {
+func checkTargets(p *scenarioRun) {
 	t := p.t
-	if _, err := p.admin(p.leader().id).SetPolicy(t.Context(), &witnessv1.SetPolicyRequest{
+	if _, err := p.admin(p.waitForLeader().id).SetPolicy(t.Context(), &witnessv1.SetPolicyRequest{
 		Pair: "sales", Policy: &witnessv1.Policy{Rpo: durationpb.New(time.Minute)},
 	}); err != nil {
 		t.Fatal(err)
@@ -25,7 +25,7 @@ func targets(p *play) {
 			t.Errorf("%s: %v, want %v", what, got.AsDuration(), want)
 		}
 	}
-	estimate := p.live().GetEstimate()
+	estimate := p.livePair().GetEstimate()
 	about("outage of an armed pair", estimate.GetOutage(), lease+500*time.Millisecond)
 	if estimate.GetLoss().AsDuration() != 0 || estimate.GetLossOpen() != "" {
 		t.Errorf("an armed pair would lose %v", estimate)
@@ -33,8 +33,8 @@ func targets(p *play) {
 
 	p.b.losePower()
 	time.Sleep(100 * time.Second)
-	about("loss of an exposed pair", p.live().GetEstimate().GetLoss(), 100*time.Second)
-	if risks := p.events("TARGET_AT_RISK"); risks != 1 {
+	about("loss of an exposed pair", p.livePair().GetEstimate().GetLoss(), 100*time.Second)
+	if risks := p.countEvents("TARGET_AT_RISK"); risks != 1 {
 		t.Errorf("reported %d times that the RPO is at risk", risks)
 	}
 	p.b.boot()
@@ -43,19 +43,19 @@ func targets(p *play) {
 
 	lost := p.now()
 	p.a.losePower()
-	p.waitUntil("b serves", 10*time.Second, func() bool { return p.live().GetCost().GetServed() })
+	p.waitUntil("b serves", 10*time.Second, func() bool { return p.livePair().GetCost().GetServed() })
 	time.Sleep(time.Second)
-	cost := p.live().GetCost()
-	about("cost of the failover", cost.GetOutage(), p.sales.gap(lost, p.now()))
-	if cost.GetLoss().AsDuration() != 0 || cost.GetLossMore() || p.events("TARGET_MISSED") != 0 {
+	cost := p.livePair().GetCost()
+	about("cost of the failover", cost.GetOutage(), p.sales.longestGap(lost, p.now()))
+	if cost.GetLoss().AsDuration() != 0 || cost.GetLossMore() || p.countEvents("TARGET_MISSED") != 0 {
 		t.Errorf("the failover of an armed pair has cost %v", cost)
 	}
 }
 
 // livePair returns the leader's view of the pair.
-func (p *play) live() *witnessv1.Pair {
+func (p *scenarioRun) livePair() *witnessv1.Pair {
 	p.t.Helper()
-	r, err := p.admin(p.leader().id).GetPair(p.t.Context(), &witnessv1.GetPairRequest{Pair: "sales"})
+	r, err := p.admin(p.waitForLeader().id).GetPair(p.t.Context(), &witnessv1.GetPairRequest{Pair: "sales"})
 	if err != nil {
 		p.t.Fatal(err)
 	}
@@ -63,9 +63,9 @@ func (p *play) live() *witnessv1.Pair {
 }
 
 // countEvents counts the events of one kind.
-func (p *play) events(kind string) (n int) {
+func (p *scenarioRun) countEvents(kind string) (n int) {
 	p.t.Helper()
-	r, err := p.admin(p.leader().id).ListEvents(p.t.Context(), &witnessv1.ListEventsRequest{Pair: "sales"})
+	r, err := p.admin(p.waitForLeader().id).ListEvents(p.t.Context(), &witnessv1.ListEventsRequest{Pair: "sales"})
 	if err != nil {
 		p.t.Fatal(err)
 	}

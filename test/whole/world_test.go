@@ -27,9 +27,9 @@ const (
 	agentTick = 20 * time.Millisecond
 	tick      = 25 * time.Millisecond
 	// checkInterval is the agent's health check interval.
-	look = 200 * time.Millisecond
-	// pace is how often a client writes.
-	pace = 20 * time.Millisecond
+	checkInterval = 200 * time.Millisecond
+	// writeInterval is how often a client writes.
+	writeInterval = 20 * time.Millisecond
 	// hop is the one-way network latency.
 	hop = 200 * time.Microsecond
 )
@@ -41,7 +41,7 @@ type world struct {
 	net   *raftstoretest.Network
 	nodes []*node
 	hosts map[string]*host
-	pairs []*books
+	pairs []*commitChecker
 	conns map[string]*grpc.ClientConn
 	taps  bool     // whether traffic is captured
 	dirs  []string // removed at the end
@@ -98,13 +98,13 @@ func (w *world) close() {
 	for _, n := range w.nodes {
 		if n.proc != nil {
 			n.proc.stop()
-			n.gone()
+			n.waitForExit()
 		}
 	}
 	for _, b := range w.pairs {
 		for _, d := range b.copies {
 			w.mu.Lock()
-			d.end("the end")
+			d.stopProcess("the end")
 			w.mu.Unlock()
 			d.tasks.Wait()
 		}
@@ -167,10 +167,10 @@ func (h *traceHandler) Handle(_ context.Context, r slog.Record) error {
 	})
 	h.w.logf("%s: %s%s", h.on, r.Message, b.String())
 	h.w.logs.Lock()
-	tell := h.w.onLog
+	onLog := h.w.onLog
 	h.w.logs.Unlock()
-	if tell != nil {
-		tell(h.on, r.Message+b.String())
+	if onLog != nil {
+		onLog(h.on, r.Message+b.String())
 	}
 	if r.Message == "leader term started" {
 		h.w.logs.Lock()
@@ -191,8 +191,8 @@ func (w *world) waitUntil(what string, limit time.Duration, ok func() bool) {
 }
 
 // addPair creates a pair of instances of that name on two hosts; the first has the data.
-func (w *world) addPair(name string, port int, primary, mirror *host) *books {
-	b := &books{w: w, pair: name}
+func (w *world) addPair(name string, port int, primary, mirror *host) *commitChecker {
+	b := &commitChecker{w: w, pair: name}
 	for _, h := range []*host{primary, mirror} {
 		d := w.newDatabase(b, h.name, port)
 		h.names = append(h.names, name)
@@ -209,13 +209,13 @@ func (w *world) addPair(name string, port int, primary, mirror *host) *books {
 }
 
 // createPair creates a pair on the witness.
-func (w *world) createPair(b *books) {
+func (w *world) createPair(b *commitChecker) {
 	w.t.Helper()
 	var members []*witnessv1.Member
 	for _, d := range b.copies {
 		members = append(members, &witnessv1.Member{Host: d.name, Instance: b.pair})
 	}
-	_, err := w.admin(w.leader().id).CreatePair(w.t.Context(), &witnessv1.CreatePairRequest{
+	_, err := w.admin(w.waitForLeader().id).CreatePair(w.t.Context(), &witnessv1.CreatePairRequest{
 		Name: b.pair, Primary: b.copies[0].name, Members: members, By: "test",
 	})
 	if err != nil {
@@ -224,7 +224,7 @@ func (w *world) createPair(b *books) {
 }
 
 // localRecord returns a pair from a node's own ledger, or nil if the node does not respond.
-func (w *world) record(by *node, name string) *witnessv1.Pair {
+func (w *world) localRecord(by *node, name string) *witnessv1.Pair {
 	ctx, cancel := context.WithTimeout(w.t.Context(), 100*time.Millisecond)
 	defer cancel()
 	r, err := w.admin(by.id).GetPair(ctx, &witnessv1.GetPairRequest{Pair: name, Stale: true})
@@ -235,8 +235,8 @@ func (w *world) record(by *node, name string) *witnessv1.Pair {
 }
 
 // armedRecord returns the leader's record of a pair if it can fail over now, or else nil.
-func (w *world) settled(name string) *witnessv1.Pair {
-	n := w.leading()
+func (w *world) armedRecord(name string) *witnessv1.Pair {
+	n := w.currentLeader()
 	if n == nil {
 		return nil
 	}
@@ -255,8 +255,8 @@ func (w *world) untilArmed(name string, limit time.Duration) *witnessv1.Pair {
 	w.t.Helper()
 	var p *witnessv1.Pair
 	w.waitUntil(name+" is armed and serves", limit, func() bool {
-		p = w.settled(name)
-		return p != nil && w.hosts[p.GetPrimary()].dbs[name].serves()
+		p = w.armedRecord(name)
+		return p != nil && w.hosts[p.GetPrimary()].dbs[name].isServing()
 	})
 	return p
 }
@@ -270,17 +270,17 @@ func onePair(t *testing.T) (w *world, a, b *host) {
 	w.createPair(sales)
 	a.startAgent()
 	b.startAgent()
-	sales.clients(pace, &w.clients, w.stopClients)
+	sales.startClients(writeInterval, &w.clients, w.stopClients)
 	w.untilArmed("sales", 20*time.Second)
 	w.logf("armed")
 	return w, a, b
 }
 
 // watchLog registers a function that is called synchronously with each log line.
-func (w *world) listen(tell func(on, line string)) {
+func (w *world) watchLog(onLog func(on, line string)) {
 	w.logs.Lock()
 	defer w.logs.Unlock()
-	w.onLog = tell
+	w.onLog = onLog
 }
 
 // lastTerm returns when a node last became the active leader.

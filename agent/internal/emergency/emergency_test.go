@@ -17,14 +17,14 @@ import (
 )
 
 // recordCall returns a step function that records its call.
-func record(name string, err error) emergency.Func[*[]string] {
+func recordCall(name string, err error) emergency.Func[*[]string] {
 	return func(_ context.Context, calls *[]string) error {
 		*calls = append(*calls, name)
 		return err
 	}
 }
 
-func codes(list []engine.Warning) string {
+func warningCodes(list []engine.Warning) string {
 	var all []string
 	for _, w := range list {
 		all = append(all, w.Code)
@@ -35,14 +35,14 @@ func codes(list []engine.Warning) string {
 func TestRunAndCheck(t *testing.T) {
 	errFull := errors.New("disk full")
 	plan := emergency.NewPlan(emergency.Promote,
-		emergency.Required("first", record("check 1", emergency.WithRemedy(errFull, "free space")), record("run 1", nil)),
-		emergency.Deferred("tidy", record("tidy", errFull)),
-		emergency.Required("second", record("check 2", nil), record("run 2", errFull)),
-		emergency.Required("third", record("check 3", errFull), record("run 3", nil)),
+		emergency.Required("first", recordCall("check 1", emergency.WithRemedy(errFull, "free space")), recordCall("run 1", nil)),
+		emergency.Deferred("tidy", recordCall("tidy", errFull)),
+		emergency.Required("second", recordCall("check 2", nil), recordCall("run 2", errFull)),
+		emergency.Required("third", recordCall("check 3", errFull), recordCall("run 3", nil)),
 	)
 	var calls []string
 	failed := plan.Check(t.Context(), &calls)
-	if !slices.Equal(calls, []string{"check 1", "check 2", "check 3"}) || codes(failed) != "promote_first promote_third" {
+	if !slices.Equal(calls, []string{"check 1", "check 2", "check 3"}) || warningCodes(failed) != "promote_first promote_third" {
 		t.Fatalf("Check called %q and returned %+v", calls, failed)
 	}
 	if w := failed[0]; !strings.Contains(w.Text, "disk full") || w.Remedy != "free space" {
@@ -60,7 +60,7 @@ func TestRequiredStepNeedsCheck(t *testing.T) {
 			t.Error("a required step was declared without a check")
 		}
 	}()
-	emergency.Required("unchecked", nil, record("run", nil))
+	emergency.Required("unchecked", nil, recordCall("run", nil))
 }
 
 func TestWhatAFailedCheckBlocks(t *testing.T) {
@@ -90,7 +90,7 @@ func TestDeferredStepsAreRetried(t *testing.T) {
 		done := make(chan struct{})
 		go func() { defer close(done); plan.RunDeferred(t.Context(), 0) }()
 		time.Sleep(5 * time.Minute)
-		if list := plan.DeferredWarnings(); codes(list) != "promote_hangs" || list[0].NotReady {
+		if list := plan.DeferredWarnings(); warningCodes(list) != "promote_hangs" || list[0].NotReady {
 			t.Errorf("warnings %+v", list)
 		}
 		fixed.Store(true)
@@ -127,7 +127,7 @@ func TestMonitor(t *testing.T) {
 				poll(subject)
 			}
 			list := poll(subject)
-			if codes(list) != want || len(list) > 0 && !list[0].NotReady {
+			if warningCodes(list) != want || len(list) > 0 && !list[0].NotReady {
 				t.Errorf("%s: got %s, want %q", subject, fmt.Sprint(list), want)
 			}
 		}

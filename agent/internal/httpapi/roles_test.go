@@ -17,29 +17,29 @@ import (
 )
 
 // fixture serves the role endpoints from a status that the test changes.
-type board struct {
+type fixture struct {
 	now  hold.Instant
 	snap *Snapshot
 }
 
-func newBoard(instances ...InstanceStatus) *board {
+func newBoard(instances ...InstanceStatus) *fixture {
 	now := hold.Instant(time.Hour)
-	return &board{now: now, snap: &Snapshot{At: now, Instances: instances}}
+	return &fixture{now: now, snap: &Snapshot{At: now, Instances: instances}}
 }
 
-func (b *board) handler() http.Handler {
+func (b *fixture) handler() http.Handler {
 	mux := http.NewServeMux()
 	roles{clock: func() hold.Instant { return b.now }, load: func() *Snapshot { return b.snap }}.addRoutes(mux)
 	return disableCaching(mux)
 }
 
-func (b *board) ask(method, path string) *httptest.ResponseRecorder {
+func (b *fixture) sendRequest(method, path string) *httptest.ResponseRecorder {
 	w := httptest.NewRecorder()
 	b.handler().ServeHTTP(w, httptest.NewRequest(method, path, nil))
 	return w
 }
 
-func (b *board) code(path string) int { return b.ask(http.MethodGet, path).Code }
+func (b *fixture) statusCode(path string) int { return b.sendRequest(http.MethodGet, path).Code }
 
 // servingStatus returns a primary whose lease expires after left.
 func servingStatus(left time.Duration) InstanceStatus {
@@ -101,7 +101,7 @@ func TestRoleEndpoints(t *testing.T) {
 			b := newBoard(tt.st)
 			var yes []string
 			for _, path := range all {
-				switch code := b.code("/" + path); code {
+				switch code := b.statusCode("/" + path); code {
 				case http.StatusOK:
 					yes = append(yes, path)
 				case http.StatusServiceUnavailable:
@@ -131,20 +131,20 @@ func TestEndpointsDoNotOutliveTheRight(t *testing.T) {
 	} {
 		b := newBoard(servingStatus(c.serves))
 		b.now = b.now.Add(c.later)
-		if got := b.code("/primary"); got != c.want {
+		if got := b.statusCode("/primary"); got != c.want {
 			t.Errorf("lease of %v, %v later: %d, want %d", c.serves, c.later, got, c.want)
 		}
-		if got := b.code("/liveness"); got != c.alive {
+		if got := b.statusCode("/liveness"); got != c.alive {
 			t.Errorf("liveness %v later: %d, want %d", c.later, got, c.alive)
 		}
 		want := map[bool]float64{true: 1}[c.want == ok]
-		if got := b.gauge(t, "witness_agent_serving"); got != want {
+		if got := b.gaugeValue(t, "witness_agent_serving"); got != want {
 			t.Errorf("lease of %v, %v later: serving %v, want %v", c.serves, c.later, got, want)
 		}
 	}
 	mirror := newBoard(followingStatus(0))
 	mirror.now = mirror.now.Add(maxSnapshotAge + 1)
-	if got := mirror.code("/mirror"); got != no {
+	if got := mirror.statusCode("/mirror"); got != no {
 		t.Errorf("mirror of a stuck loop: %d", got)
 	}
 }
@@ -180,11 +180,11 @@ func TestLagLimits(t *testing.T) {
 		}
 	}
 	b := newBoard(followingStatus(0))
-	w := b.ask(http.MethodGet, "/replica?lag=much")
+	w := b.sendRequest(http.MethodGet, "/replica?lag=much")
 	if w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), `lag ("much") must be bytes`) {
 		t.Errorf("%d: %s", w.Code, w.Body)
 	}
-	if got := b.code("/mirror?lag=much"); got != http.StatusOK {
+	if got := b.statusCode("/mirror?lag=much"); got != http.StatusOK {
 		t.Errorf("/mirror takes no lag, but returned %d", got)
 	}
 }
@@ -197,7 +197,7 @@ func TestWaysToAsk(t *testing.T) {
 	starting := newBoard()
 	starting.snap = nil
 	tests := []struct {
-		board        *board
+		board        *fixture
 		method, path string
 		want         int
 	}{
@@ -212,7 +212,7 @@ func TestWaysToAsk(t *testing.T) {
 		{starting, "GET", "/primary", 503}, {starting, "GET", "/liveness", 503}, {starting, "OPTIONS", "/primary", 503},
 	}
 	for _, tt := range tests {
-		w := tt.board.ask(tt.method, tt.path)
+		w := tt.board.sendRequest(tt.method, tt.path)
 		if w.Code != tt.want || w.Header().Get("Cache-Control") != "no-store" {
 			t.Errorf("%s %s: %d, %v, want %d", tt.method, tt.path, w.Code, w.Header(), tt.want)
 		}
@@ -220,7 +220,7 @@ func TestWaysToAsk(t *testing.T) {
 			t.Errorf("%s %s has a body", tt.method, tt.path)
 		}
 	}
-	if body := two.ask("GET", "/primary").Body.String(); !strings.Contains(body, "main, other") {
+	if body := two.sendRequest("GET", "/primary").Body.String(); !strings.Contains(body, "main, other") {
 		t.Errorf("a request without an instance got %q", body)
 	}
 }
@@ -229,7 +229,7 @@ func TestPage(t *testing.T) {
 	st := followingStatus(12)
 	st.Fence, st.FenceNote, st.Watchdog, st.Gate = "gate", "nftables is not permitted", true, ":6432"
 	var got map[string]any
-	if err := json.Unmarshal(newBoard(st).ask("GET", "/mirror").Body.Bytes(), &got); err != nil {
+	if err := json.Unmarshal(newBoard(st).sendRequest("GET", "/mirror").Body.Bytes(), &got); err != nil {
 		t.Fatal(err)
 	}
 	for field, want := range map[string]any{
@@ -241,13 +241,13 @@ func TestPage(t *testing.T) {
 		}
 	}
 	st.PeerAt = 0
-	if body := newBoard(st).ask("GET", "/mirror").Body.String(); strings.Contains(body, "lag_bytes") {
+	if body := newBoard(st).sendRequest("GET", "/mirror").Body.String(); strings.Contains(body, "lag_bytes") {
 		t.Errorf("an unknown lag is shown: %s", body)
 	}
 }
 
 // scrapeMetric returns a metric of the only instance, or NaN if it is missing.
-func (b *board) metric(t *testing.T, name string) (value float64, text string) {
+func (b *fixture) scrapeMetric(t *testing.T, name string) (value float64, text string) {
 	t.Helper()
 	reg := prometheus.NewPedanticRegistry()
 	reg.MustRegister(newStatusMetrics(func() hold.Instant { return b.now }, func() *Snapshot { return b.snap }))
@@ -263,28 +263,28 @@ func (b *board) metric(t *testing.T, name string) (value float64, text string) {
 	return math.NaN(), ""
 }
 
-func (b *board) gauge(t *testing.T, name string) float64 {
+func (b *fixture) gaugeValue(t *testing.T, name string) float64 {
 	t.Helper()
-	value, _ := b.metric(t, name)
+	value, _ := b.scrapeMetric(t, name)
 	return value
 }
 
 func TestStatusMetrics(t *testing.T) {
-	if got := newBoard(servingStatus(2500*time.Millisecond)).gauge(t, "witness_agent_right_seconds"); got != 2.5 {
+	if got := newBoard(servingStatus(2500*time.Millisecond)).gaugeValue(t, "witness_agent_right_seconds"); got != 2.5 {
 		t.Errorf("lease %v", got)
 	}
-	if got := newBoard(servingStatus(-1)).gauge(t, "witness_agent_right_seconds"); !math.IsInf(got, 1) {
+	if got := newBoard(servingStatus(-1)).gaugeValue(t, "witness_agent_right_seconds"); !math.IsInf(got, 1) {
 		t.Errorf("lease without expiry %v", got)
 	}
 	mirror := newBoard(followingStatus(99))
-	if got := mirror.gauge(t, "witness_agent_lag_bytes"); got != 99 {
+	if got := mirror.gaugeValue(t, "witness_agent_lag_bytes"); got != 99 {
 		t.Errorf("lag %v", got)
 	}
 	mirror.now = mirror.now.Add(time.Minute)
-	if got := mirror.gauge(t, "witness_agent_lag_bytes"); !math.IsNaN(got) {
+	if got := mirror.gaugeValue(t, "witness_agent_lag_bytes"); !math.IsNaN(got) {
 		t.Errorf("an unknown lag is exported: %v", got)
 	}
-	if one, got := mirror.metric(t, "witness_agent_fence_info"); one != 1 || !strings.Contains(got, `"kernel"`) {
+	if one, got := mirror.scrapeMetric(t, "witness_agent_fence_info"); one != 1 || !strings.Contains(got, `"kernel"`) {
 		t.Errorf("fence level %v", got)
 	}
 }

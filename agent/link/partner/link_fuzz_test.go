@@ -46,17 +46,17 @@ func linkSeeds() []*witnessv1.LinkRequest {
 
 // loop stands in for the agent's loop. It echoes requests without granting anything, and records invalid ones.
 type loop struct {
-	mu  sync.Mutex
-	odd string
+	mu      sync.Mutex
+	invalid string
 }
 
-func (l *loop) ask(_ context.Context, from string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error) {
+func (l *loop) handleRequest(_ context.Context, from string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, s := range says {
 		if from == "" || s.Pair == "" || len(s.Pair) > wire.MaxName || s.Longest < 0 || s.Longest > wire.MaxLength ||
 			s.Lease < 0 || s.Lease > wire.MaxLength || len(s.Refused) > wire.MaxText || len(s.Engine.Step) > wire.MaxText {
-			l.odd = from + " says " + s.Pair
+			l.invalid = from + " says " + s.Pair
 		}
 	}
 	return says, nil
@@ -106,8 +106,8 @@ func FuzzLink(f *testing.F) {
 		}
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if l.odd != "" {
-			t.Fatalf("the agent received: %.300s", l.odd)
+		if l.invalid != "" {
+			t.Fatalf("the agent received: %.300s", l.invalid)
 		}
 	})
 }
@@ -115,7 +115,7 @@ func FuzzLink(f *testing.F) {
 // serveLink is a host's partner service, and a client of it.
 func serveLink(f *testing.F, l *loop) witnessv1.PartnerServiceClient {
 	f.Helper()
-	p := NewPartners(Options{Host: "db2", Start: "1", OnAsk: l.ask,
+	p := NewPartners(Options{Host: "db2", Start: "1", OnAsk: l.handleRequest,
 		OnAnswer: func(string, uint64, []hold.PartnerMessage) {}})
 	listener := bufconn.Listen(1 << 20)
 	ctx, cancel := context.WithCancel(context.Background())

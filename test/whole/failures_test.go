@@ -9,13 +9,13 @@ import (
 
 // normalGap is the longest gap between acknowledgements for unaffected clients: the write interval plus the round
 // trip to the mirror.
-const quiet = 2 * pace
+const normalGap = 2 * writeInterval
 
 // promotionDelay is the time from the end of a wait until the new primary accepts writes. It covers the leader's
 // tick, the mirror's report that the partner lease has expired (an agent tick, a message and a quorum
 // confirmation), the answer with the new epoch (another confirmation), and the promotion. A confirmation takes up
 // to two Raft heartbeats of 50 ms.
-const decided = tick + agentTick + 4*50*time.Millisecond + promoteTime + 10*hop
+const promotionDelay = tick + agentTick + 4*50*time.Millisecond + promoteTime + 10*hop
 
 // TestWhatHappensWhen runs each failure scenario of a pair.
 func TestWhatHappensWhen(t *testing.T) {
@@ -27,78 +27,78 @@ func TestWhatHappensWhen(t *testing.T) {
 
 func witnessRows() []scenario {
 	return []scenario{
-		{"leader killed", "R2 R4", func(p *play) {
-			p.leader().kill()
-			p.waitUntil("new leader", time.Second, func() bool { return p.leading() != nil })
+		{"leader killed", "R2 R4", func(p *scenarioRun) {
+			p.waitForLeader().kill()
+			p.waitUntil("new leader", time.Second, func() bool { return p.currentLeader() != nil })
 			p.checkInstant("new leader", p.lastTerm().at, p.from, p.from+time.Second)
 			time.Sleep(20 * time.Second)
-			p.unnoticed(quiet)
+			p.checkUnaffected(normalGap)
 			p.leaseKept(1500 * time.Millisecond)
-			p.same()
+			p.checkUnchanged()
 		}},
-		{"leader's machine vanishes", "R2 R4", func(p *play) {
-			p.leader().losePower()
-			p.waitUntil("new leader", 1100*time.Millisecond, func() bool { return p.leading() != nil })
+		{"leader's machine vanishes", "R2 R4", func(p *scenarioRun) {
+			p.waitForLeader().losePower()
+			p.waitUntil("new leader", 1100*time.Millisecond, func() bool { return p.currentLeader() != nil })
 			time.Sleep(20 * time.Second)
-			p.unnoticed(quiet)
+			p.checkUnaffected(normalGap)
 			p.leaseKept(2500 * time.Millisecond)
-			p.same()
+			p.checkUnchanged()
 		}},
-		{"follower killed and restarted", "R2", func(p *play) {
-			n := p.followers()[0]
+		{"follower killed and restarted", "R2", func(p *scenarioRun) {
+			n := p.liveFollowers()[0]
 			n.kill()
 			time.Sleep(10 * time.Second)
 			n.start()
 			time.Sleep(10 * time.Second)
-			p.unnoticed(quiet)
+			p.checkUnaffected(normalGap)
 			p.leaseKept(1100 * time.Millisecond)
-			p.same()
+			p.checkUnchanged()
 		}},
-		{"leader stopped for upgrade", "R4", func(p *play) {
-			n := p.leader()
+		{"leader stopped for upgrade", "R4", func(p *scenarioRun) {
+			n := p.waitForLeader()
 			n.proc.stop()
-			n.gone()
+			n.waitForExit()
 			n.start()
 			time.Sleep(10 * time.Second)
-			p.unnoticed(quiet)
+			p.checkUnaffected(normalGap)
 			p.leaseKept(1500 * time.Millisecond)
-			p.same()
+			p.checkUnchanged()
 		}},
-		{"whole witness lost", "R7 R11", func(p *play) {
+		{"whole witness lost", "R7 R11", func(p *scenarioRun) {
 			for _, n := range p.nodes {
 				n.losePower()
 			}
 			time.Sleep(time.Minute)
-			p.unnoticed(quiet)
+			p.checkUnaffected(normalGap)
 			for _, n := range p.nodes {
 				n.start()
 			}
 			time.Sleep(20 * time.Second)
-			p.unnoticed(quiet)
-			p.same()
+			p.checkUnaffected(normalGap)
+			p.checkUnchanged()
 		}},
-		{"quorum of the witness lost", "R2 R7 R11", func(p *play) {
-			for _, n := range p.followers() {
+		{"quorum of the witness lost", "R2 R7 R11", func(p *scenarioRun) {
+			for _, n := range p.liveFollowers() {
 				n.losePower()
 			}
 			time.Sleep(time.Minute)
-			p.unnoticed(quiet)
+			p.checkUnaffected(normalGap)
 			if last := p.a.tap.lastSent(true, false); last > p.from+time.Second {
 				p.t.Errorf("a node without a quorum has granted a lease on a request of %v", last)
 			}
 		}},
-		{"only primary and witness cut", "R5 R7", func(p *play) {
+		{"only primary and witness cut", "R5 R7", func(p *scenarioRun) {
 			p.a.cutWitness()
 			time.Sleep(time.Minute)
-			p.unnoticed(quiet)
-			p.same()
+			p.checkUnaffected(normalGap)
+			p.checkUnchanged()
 		}},
-		{"only mirror and witness cut", "R5", func(p *play) {
+		{"only mirror and witness cut", "R5", func(p *scenarioRun) {
 			p.b.cutWitness()
 			time.Sleep(time.Minute)
-			p.unnoticed(quiet)
-			p.same()
-			if p.settled("sales") != nil {
+			p.checkUnaffected(normalGap)
+			p.checkUnchanged()
+			if p.armedRecord("sales") != nil {
 				p.t.Error("the witness would fail over to an unreachable mirror")
 			}
 		}},
@@ -108,36 +108,36 @@ func witnessRows() []scenario {
 func mirrorRows() []scenario {
 	// Commits wait from the last health check at which the mirror kept up, within one check of its failure, until
 	// Expose is committed to the Raft log.
-	const least, most = mirrorTimeout - 2*look, mirrorTimeout + 2*look + 150*time.Millisecond
+	const least, most = mirrorTimeout - 2*checkInterval, mirrorTimeout + 2*checkInterval + 150*time.Millisecond
 	return []scenario{
-		{"mirror lost", "R8", func(p *play) {
+		{"mirror lost", "R8", func(p *scenarioRun) {
 			p.b.losePower()
 			time.Sleep(20 * time.Second)
-			p.unnoticed(most)
-			p.gap(least, most)
-			p.right(witnessv1.Right_RIGHT_SOLE)
-			p.epoch(0)
+			p.checkUnaffected(most)
+			p.checkGap(least, most)
+			p.checkRight(witnessv1.Right_RIGHT_SOLE)
+			p.checkEpoch(0)
 		}},
-		{"only primary and mirror cut", "R5 R8", func(p *play) {
+		{"only primary and mirror cut", "R5 R8", func(p *scenarioRun) {
 			p.logf("cut the hosts from each other")
 			p.net.CutBoth("a", "b")
 			p.net.CutBoth("a-db", "b-db")
 			time.Sleep(20 * time.Second)
-			p.unnoticed(most)
-			p.gap(least, most)
-			p.right(witnessv1.Right_RIGHT_SOLE)
-			p.epoch(0)
+			p.checkUnaffected(most)
+			p.checkGap(least, most)
+			p.checkRight(witnessv1.Right_RIGHT_SOLE)
+			p.checkEpoch(0)
 		}},
-		{"mirror's database hangs", "R8", func(p *play) {
-			p.db(p.b).hang(true)
+		{"mirror's database hangs", "R8", func(p *scenarioRun) {
+			p.db(p.b).setHung(true)
 			time.Sleep(12 * time.Second)
-			p.unnoticed(most)
-			p.gap(least, most)
-			p.right(witnessv1.Right_RIGHT_SOLE)
+			p.checkUnaffected(most)
+			p.checkGap(least, most)
+			p.checkRight(witnessv1.Right_RIGHT_SOLE)
 			time.Sleep(10 * time.Second) // its agent has restarted it five leases after it stopped responding
-			p.right(witnessv1.Right_RIGHT_LEASED)
+			p.checkRight(witnessv1.Right_RIGHT_LEASED)
 		}},
-		{"mirror lost, recorded, then witness lost", "R8", func(p *play) {
+		{"mirror lost, recorded, then witness lost", "R8", func(p *scenarioRun) {
 			p.b.losePower()
 			time.Sleep(5 * time.Second)
 			for _, n := range p.nodes {
@@ -145,9 +145,9 @@ func mirrorRows() []scenario {
 			}
 			p.from = p.now()
 			time.Sleep(time.Minute)
-			p.unnoticed(quiet)
+			p.checkUnaffected(normalGap)
 		}},
-		{"witness lost, then mirror lost", "R1 R7", func(p *play) {
+		{"witness lost, then mirror lost", "R1 R7", func(p *scenarioRun) {
 			for _, n := range p.nodes {
 				n.losePower()
 			}
@@ -157,34 +157,34 @@ func mirrorRows() []scenario {
 			time.Sleep(10 * time.Second)
 			p.fencedAt(p.a, p.a.tap.lastSent(true, true)+lease-guard)
 		}},
-		{"mirror's agent restarts", "R7", func(p *play) {
+		{"mirror's agent restarts", "R7", func(p *scenarioRun) {
 			p.b.stopAgent()
 			p.b.startAgent()
 			time.Sleep(20 * time.Second)
-			p.unnoticed(quiet)
-			p.same()
+			p.checkUnaffected(normalGap)
+			p.checkUnchanged()
 		}},
 	}
 }
 
 func primaryRows() []scenario {
 	return []scenario{
-		{"database of the primary dies", "R9", func(p *play) {
+		{"database of the primary dies", "R9", func(p *scenarioRun) {
 			p.db(p.a).crash()
 			p.untilOpen(p.b, time.Second)
 			// Fencing and saving take no time here. That leaves the release message, three confirmations and the
 			// promotion.
-			p.checkInstant("mirror serves", p.opened(p.b), p.from+promoteTime, p.from+3*50*time.Millisecond+promoteTime+agentTick)
+			p.checkInstant("mirror serves", p.openedAt(p.b), p.from+promoteTime, p.from+3*50*time.Millisecond+promoteTime+agentTick)
 			time.Sleep(5 * time.Second)
-			p.epoch(1)
+			p.checkEpoch(1)
 		}},
-		{"primary host lost", "R1 R5", func(p *play) {
+		{"primary host lost", "R1 R5", func(p *scenarioRun) {
 			p.a.losePower()
 			p.untilOpen(p.b, 10*time.Second)
 			p.promotedAfterLeases()
-			p.epoch(1)
+			p.checkEpoch(1)
 		}},
-		{"primary isolated but alive", "R1 R5", func(p *play) {
+		{"primary isolated but alive", "R1 R5", func(p *scenarioRun) {
 			p.a.isolate()
 			p.untilOpen(p.b, 10*time.Second)
 			p.fencedAt(p.a, p.a.tap.lastSent(true, true)+lease-guard)
@@ -192,28 +192,28 @@ func primaryRows() []scenario {
 			time.Sleep(10 * time.Second)
 			p.a.rejoin()
 			time.Sleep(10 * time.Second)
-			p.epoch(1)
+			p.checkEpoch(1)
 		}},
-		{"primary's database hangs", "R9", func(p *play) {
-			p.db(p.a).hang(true)
+		{"primary's database hangs", "R9", func(p *scenarioRun) {
+			p.db(p.a).setHung(true)
 			p.untilOpen(p.b, 15*time.Second)
-			p.checkInstant("mirror serves", p.opened(p.b), p.from+3*lease-look, p.from+3*lease+look+decided)
-			p.epoch(1)
+			p.checkInstant("mirror serves", p.openedAt(p.b), p.from+3*lease-checkInterval, p.from+3*lease+checkInterval+promotionDelay)
+			p.checkEpoch(1)
 		}},
-		{"leader and primary host lost together", "R4 R5", func(p *play) {
-			p.leader().losePower()
+		{"leader and primary host lost together", "R4 R5", func(p *scenarioRun) {
+			p.waitForLeader().losePower()
 			p.a.losePower()
 			p.untilOpen(p.b, 10*time.Second)
 			grace := p.lastTerm().at + lease
-			p.checkInstant("mirror serves", p.opened(p.b), grace, grace+decided)
+			p.checkInstant("mirror serves", p.openedAt(p.b), grace, grace+promotionDelay)
 		}},
-		{"primary and witness lost", "R4 R5", func(p *play) {
+		{"primary and witness lost", "R4 R5", func(p *scenarioRun) {
 			for _, n := range p.nodes {
 				n.losePower()
 			}
 			p.a.losePower()
 			time.Sleep(time.Minute)
-			if at := p.opened(p.b); at >= 0 {
+			if at := p.openedAt(p.b); at >= 0 {
 				p.t.Errorf("mirror served at %v, without a witness", at)
 			}
 			for _, n := range p.nodes {
@@ -221,18 +221,18 @@ func primaryRows() []scenario {
 			}
 			p.untilOpen(p.b, 10*time.Second)
 			grace := p.lastTerm().at + lease
-			p.checkInstant("mirror serves", p.opened(p.b), grace, grace+decided)
+			p.checkInstant("mirror serves", p.openedAt(p.b), grace, grace+promotionDelay)
 		}},
-		{"all lost, mirror and witness meet first, armed", "R4 R5 R7", func(p *play) {
+		{"all lost, mirror and witness meet first, armed", "R4 R5 R7", func(p *scenarioRun) {
 			p.allLost()
 			for _, n := range p.nodes {
 				n.start()
 			}
 			p.b.boot()
 			p.untilOpen(p.b, 15*time.Second)
-			p.epoch(1)
+			p.checkEpoch(1)
 		}},
-		{"all lost, mirror and witness meet first, exposed", "R5 R8", func(p *play) {
+		{"all lost, mirror and witness meet first, exposed", "R5 R8", func(p *scenarioRun) {
 			p.b.losePower()
 			time.Sleep(5 * time.Second)
 			p.allLost()
@@ -241,41 +241,41 @@ func primaryRows() []scenario {
 			}
 			p.b.boot()
 			time.Sleep(time.Minute)
-			if at := p.opened(p.b); at >= 0 {
+			if at := p.openedAt(p.b); at >= 0 {
 				p.t.Errorf("mirror served at %v, although the recorded right is sole", at)
 			}
 		}},
-		{"agent stopped for upgrade", "R10", func(p *play) {
+		{"agent stopped for upgrade", "R10", func(p *scenarioRun) {
 			p.a.stopAgent()
 			time.Sleep(time.Second)
 			p.a.startAgent()
 			time.Sleep(20 * time.Second)
-			p.unnoticed(quiet)
-			p.same()
+			p.checkUnaffected(normalGap)
+			p.checkUnchanged()
 		}},
-		{"switchover", "R9 R13", func(p *play) {
-			_, err := p.admin(p.leader().id).Switchover(p.t.Context(), &witnessv1.SwitchoverRequest{Pair: "sales", By: "test"})
+		{"switchover", "R9 R13", func(p *scenarioRun) {
+			_, err := p.admin(p.waitForLeader().id).Switchover(p.t.Context(), &witnessv1.SwitchoverRequest{Pair: "sales", By: "test"})
 			if err != nil {
 				p.t.Fatal(err)
 			}
 			p.untilOpen(p.b, 5*time.Second)
 			time.Sleep(5 * time.Second)
-			p.gap(0, 5*50*time.Millisecond+promoteTime+agentTick)
-			p.epoch(1)
+			p.checkGap(0, 5*50*time.Millisecond+promoteTime+agentTick)
+			p.checkEpoch(1)
 		}},
 	}
 }
 
 // promotedAfterLeases checks that b was promoted promptly after both of a's leases expired. They count from the
 // receipt of requests sent before the fault.
-func (p *play) promotedAfterLeases() {
+func (p *scenarioRun) promotedAfterLeases() {
 	p.t.Helper()
-	p.checkInstant("mirror serves", p.opened(p.b), p.a.tap.lastSent(true, true)+hop+lease+promoteTime, p.from+lease+decided)
+	p.checkInstant("mirror serves", p.openedAt(p.b), p.a.tap.lastSent(true, true)+hop+lease+promoteTime, p.from+lease+promotionDelay)
 }
 
 // leaseKept checks the longest time between two requests that were granted a witness lease. With these tests'
 // lease and safety margin, 2.7 s would have fenced the primary.
-func (p *play) leaseKept(most time.Duration) {
+func (p *scenarioRun) leaseKept(most time.Duration) {
 	p.t.Helper()
 	tap := p.a.tap
 	tap.mu.Lock()
@@ -293,15 +293,15 @@ func (p *play) leaseKept(most time.Duration) {
 	}
 }
 
-func (p *play) right(want witnessv1.Right) {
+func (p *scenarioRun) checkRight(want witnessv1.Right) {
 	p.t.Helper()
-	if got := p.record(p.leader(), "sales").GetRight(); got != want {
+	if got := p.localRecord(p.waitForLeader(), "sales").GetRight(); got != want {
 		p.t.Errorf("right %v, want %v", got, want)
 	}
 }
 
 // allLost stops every machine.
-func (p *play) allLost() {
+func (p *scenarioRun) allLost() {
 	for _, n := range p.nodes {
 		n.losePower()
 	}

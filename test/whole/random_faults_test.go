@@ -13,11 +13,11 @@ import (
 const (
 	// bubbles is the number of worlds that share the hours, to use two CPUs.
 	bubbles = 2
-	// calm is the mean time between the end of one fault and the next.
-	calm = 90 * time.Second
-	// recovery is how long a pair may take to be armed again after all faults are cleared. Most of it is the
+	// faultInterval is the mean time between the end of one fault and the next.
+	faultInterval = 90 * time.Second
+	// recoveryTimeout is how long a pair may take to be armed again after all faults are cleared. Most of it is the
 	// agent's keepalive, 15 s, on a half-open connection.
-	recovery = 40 * time.Second
+	recoveryTimeout = 40 * time.Second
 )
 
 // TestHours injects one or two faults every few minutes, for hours. No guarantee may be violated, and the pair
@@ -29,22 +29,22 @@ func TestHours(t *testing.T) {
 		t.Run(fmt.Sprint("world ", i+1), func(t *testing.T) {
 			t.Parallel()
 			virtualtime.Test(t, func(t *testing.T) {
-				hours(t, *seedFlag+uint64(i), time.Duration(*hoursFlag*float64(time.Hour)/bubbles))
+				runRandomFaults(t, *seedFlag+uint64(i), time.Duration(*hoursFlag*float64(time.Hour)/bubbles))
 			})
 		})
 	}
 }
 
-func hours(t *testing.T, seed uint64, length time.Duration) {
+func runRandomFaults(t *testing.T, seed uint64, length time.Duration) {
 	t.Helper()
 	w, a, b := onePair(t)
 	w.traced = 500
-	p := &play{world: w, t: t, a: a, b: b, sales: w.pairs[0]}
-	c := &chance{play: p, Rand: rand.New(rand.NewPCG(seed, 1))}
+	p := &scenarioRun{world: w, t: t, a: a, b: b, sales: w.pairs[0]}
+	c := &randomRun{scenarioRun: p, Rand: rand.New(rand.NewPCG(seed, 1))}
 	faults := c.faults()
 	n := 0
 	for ; p.now() < length && !t.Failed(); n++ {
-		time.Sleep(calm/2 + c.upTo(calm))
+		time.Sleep(faultInterval/2 + c.upTo(faultInterval))
 		p.from = p.now()
 		for range 1 + c.IntN(4)/3 { // two at once, one time in four
 			f := faults[c.IntN(len(faults))]
@@ -55,16 +55,16 @@ func hours(t *testing.T, seed uint64, length time.Duration) {
 		time.Sleep(c.upTo(20 * time.Second))
 		p.net.SetLatency(hop)
 		p.clearFaults()
-		w.untilArmed("sales", recovery)
-		p.settle()
+		w.untilArmed("sales", recoveryTimeout)
+		p.checkRecovered()
 	}
 	t.Logf("seed %d: %d faults, epoch %d, %d commits acknowledged", seed, n, w.untilArmed("sales", time.Second).GetEpoch(),
 		len(p.sales.acks))
 }
 
 // randomRun is a scenarioRun with random faults.
-type chance struct {
-	*play
+type randomRun struct {
+	*scenarioRun
 	*rand.Rand
 }
 
@@ -73,31 +73,31 @@ type fault struct {
 	begin func()
 }
 
-func (c *chance) upTo(d time.Duration) time.Duration { return time.Duration(c.Int64N(int64(d))) }
+func (c *randomRun) upTo(d time.Duration) time.Duration { return time.Duration(c.Int64N(int64(d))) }
 
 // hostsByRole returns the two hosts, the current primary first.
-func (c *chance) serving() (primary, mirror *host) {
-	if c.db(c.b).serves() {
+func (c *randomRun) hostsByRole() (primary, mirror *host) {
+	if c.db(c.b).isServing() {
 		return c.b, c.a
 	}
 	return c.a, c.b
 }
 
-func (c *chance) node() *node { return c.nodes[c.IntN(len(c.nodes))] }
+func (c *randomRun) pickNode() *node { return c.nodes[c.IntN(len(c.nodes))] }
 
 // pickMachine returns the name of a random machine other than the operator's.
-func (c *chance) machine() string {
+func (c *randomRun) pickMachine() string {
 	return []string{"n1", "n2", "n3", "a", "b", "a-db", "b-db"}[c.IntN(7)]
 }
 
-func (c *chance) faults() []fault {
+func (c *randomRun) faults() []fault {
 	return append(c.nodeFaults(), append(c.hostFaults(), c.networkFaults()...)...)
 }
 
-func (c *chance) nodeFaults() []fault {
+func (c *randomRun) nodeFaults() []fault {
 	down := func(n *node) {
 		switch {
-		case !n.alive():
+		case !n.isAlive():
 		case c.IntN(2) == 0:
 			n.kill()
 		default:
@@ -106,11 +106,11 @@ func (c *chance) nodeFaults() []fault {
 	}
 	return []fault{
 		{"leader lost", func() {
-			if n := c.leading(); n != nil {
+			if n := c.currentLeader(); n != nil {
 				down(n)
 			}
 		}},
-		{"node lost", func() { down(c.node()) }},
+		{"node lost", func() { down(c.pickNode()) }},
 		{"two nodes lost", func() { down(c.nodes[0]); down(c.nodes[1+c.IntN(2)]) }},
 		{"whole witness lost", func() {
 			for _, n := range c.nodes {
@@ -118,14 +118,14 @@ func (c *chance) nodeFaults() []fault {
 			}
 		}},
 		{"disk of a node hangs", func() {
-			n := c.node()
+			n := c.pickNode()
 			n.disk.Hang()
 			time.AfterFunc(time.Second+c.upTo(500*time.Millisecond), n.disk.Resume)
 		}},
 	}
 }
 
-func (c *chance) hostFaults() []fault {
+func (c *randomRun) hostFaults() []fault {
 	lose := func(h *host) {
 		if h.stop != nil {
 			h.losePower()
@@ -139,16 +139,16 @@ func (c *chance) hostFaults() []fault {
 		}
 	}
 	return []fault{
-		{"primary host lost", func() { h, _ := c.serving(); lose(h) }},
-		{"mirror host lost", func() { _, h := c.serving(); lose(h) }},
-		{"primary's database dies", func() { h, _ := c.serving(); c.db(h).crash() }},
-		{"mirror's database dies", func() { _, h := c.serving(); c.db(h).crash() }},
-		{"primary's database hangs", func() { h, _ := c.serving(); c.db(h).hang(true) }},
-		{"mirror's database hangs", func() { _, h := c.serving(); c.db(h).hang(true) }},
-		{"primary's agent restarts", func() { h, _ := c.serving(); restart(h) }},
-		{"mirror's agent restarts", func() { _, h := c.serving(); restart(h) }},
+		{"primary host lost", func() { h, _ := c.hostsByRole(); lose(h) }},
+		{"mirror host lost", func() { _, h := c.hostsByRole(); lose(h) }},
+		{"primary's database dies", func() { h, _ := c.hostsByRole(); c.db(h).crash() }},
+		{"mirror's database dies", func() { _, h := c.hostsByRole(); c.db(h).crash() }},
+		{"primary's database hangs", func() { h, _ := c.hostsByRole(); c.db(h).setHung(true) }},
+		{"mirror's database hangs", func() { _, h := c.hostsByRole(); c.db(h).setHung(true) }},
+		{"primary's agent restarts", func() { h, _ := c.hostsByRole(); restart(h) }},
+		{"mirror's agent restarts", func() { _, h := c.hostsByRole(); restart(h) }},
 		{"switchover", func() {
-			if n := c.leading(); n != nil {
+			if n := c.currentLeader(); n != nil {
 				_, err := c.admin(n.id).Switchover(c.t.Context(), &witnessv1.SwitchoverRequest{Pair: "sales", By: "test"})
 				c.logf("switchover: %v", err)
 			}
@@ -156,18 +156,18 @@ func (c *chance) hostFaults() []fault {
 	}
 }
 
-func (c *chance) networkFaults() []fault {
+func (c *randomRun) networkFaults() []fault {
 	return []fault{
-		{"primary isolated", func() { h, _ := c.serving(); h.isolate() }},
-		{"mirror isolated", func() { _, h := c.serving(); h.isolate() }},
-		{"primary cut from the witness", func() { h, _ := c.serving(); h.cutWitness() }},
-		{"mirror cut from the witness", func() { _, h := c.serving(); h.cutWitness() }},
+		{"primary isolated", func() { h, _ := c.hostsByRole(); h.isolate() }},
+		{"mirror isolated", func() { _, h := c.hostsByRole(); h.isolate() }},
+		{"primary cut from the witness", func() { h, _ := c.hostsByRole(); h.cutWitness() }},
+		{"mirror cut from the witness", func() { _, h := c.hostsByRole(); h.cutWitness() }},
 		{"agents cut from each other", func() { c.net.CutBoth("a", "b") }},
 		{"databases cut from each other", func() { c.net.CutBoth("a-db", "b-db") }},
 		{"hosts cut from each other", func() { c.net.CutBoth("a", "b"); c.net.CutBoth("a-db", "b-db") }},
 		{"single directions cut", func() {
 			for range 1 + c.IntN(6) {
-				from, to := c.machine(), c.machine()
+				from, to := c.pickMachine(), c.pickMachine()
 				c.logf("cut %s to %s", from, to)
 				c.net.Cut(from, to)
 			}

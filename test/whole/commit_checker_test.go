@@ -9,7 +9,7 @@ import (
 // commitChecker records one pair's acknowledged commits and checks the two main guarantees: G1, never two
 // writable hosts, and G2, no acknowledged commit missing on a new primary. It checks at every acknowledgement and
 // promotion, under the lock that all databases share.
-type books struct {
+type commitChecker struct {
 	w      *world
 	pair   string
 	copies []*database
@@ -26,7 +26,7 @@ type ack struct {
 }
 
 // checkSingleWriter checks G1. Called with world.mu held.
-func (b *books) alone(d *database, what string) {
+func (b *commitChecker) checkSingleWriter(d *database, what string) {
 	for _, other := range b.copies {
 		if other != d && other.isOpen() {
 			b.w.reportViolation("G1: pair %s: %s %s while %s is open too", b.pair, d.name, what, other.name)
@@ -35,14 +35,14 @@ func (b *books) alone(d *database, what string) {
 }
 
 // recordAck is called for every acknowledged commit. Called with world.mu held.
-func (b *books) recordAck(d *database, id uint64) {
-	b.alone(d, "acknowledges a commit")
+func (b *commitChecker) recordAck(d *database, id uint64) {
+	b.checkSingleWriter(d, "acknowledges a commit")
 	b.acks = append(b.acks, ack{id: id, host: d.name, at: b.w.now()})
 }
 
 // checkOpening is called when a host starts accepting writes. Called with world.mu held.
-func (b *books) opened(d *database) {
-	b.alone(d, "opens")
+func (b *commitChecker) checkOpening(d *database) {
+	b.checkSingleWriter(d, "opens")
 	missing := 0
 	for _, a := range b.acks {
 		if _, has := slices.BinarySearch(d.log, a.id); !has {
@@ -55,7 +55,7 @@ func (b *books) opened(d *database) {
 }
 
 // checkDiscarded checks that the commits which a mirror discards were never acknowledged. Called with world.mu held.
-func (b *books) checkDiscarded(d *database, ids []uint64) {
+func (b *commitChecker) checkDiscarded(d *database, ids []uint64) {
 	for _, a := range b.acks {
 		if _, was := slices.BinarySearch(ids, a.id); was {
 			b.w.reportViolation("G2: pair %s: %s drops commit %d, which %s acknowledged", b.pair, d.name, a.id, a.host)
@@ -64,7 +64,7 @@ func (b *books) checkDiscarded(d *database, ids []uint64) {
 }
 
 // longestGap returns the longest time without an acknowledgement in an interval.
-func (b *books) gap(from, to time.Duration) time.Duration {
+func (b *commitChecker) longestGap(from, to time.Duration) time.Duration {
 	b.w.mu.Lock()
 	defer b.w.mu.Unlock()
 	last, longest := from, time.Duration(0)
@@ -79,7 +79,7 @@ func (b *books) gap(from, to time.Duration) time.Duration {
 }
 
 // startClients writes sequentially to every host of the pair, without knowing which is primary.
-func (b *books) clients(pace time.Duration, running *sync.WaitGroup, stop <-chan struct{}) {
+func (b *commitChecker) startClients(pace time.Duration, running *sync.WaitGroup, stop <-chan struct{}) {
 	for _, d := range b.copies {
 		running.Go(func() {
 			ticker := time.NewTicker(pace)

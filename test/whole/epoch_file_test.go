@@ -14,11 +14,11 @@ import (
 // TestEpochIsOnDiskFirst is rule R7: a mirror that cannot persist the new epoch neither acts on it nor reports
 // it, because it would forget the epoch in a restart.
 func TestEpochIsOnDiskFirst(t *testing.T) {
-	test(t, func(p *play) {
+	testScenario(t, func(p *scenarioRun) {
 		epoch := p.before.GetEpoch()
 		p.b.blockWrites()
 		p.a.losePower()
-		p.unsafe(p.b)
+		p.expectUnsafeExit(p.b)
 		time.Sleep(5 * time.Second)
 		if n := p.db(p.b).promotes; n > 0 {
 			p.t.Errorf("%s was promoted %d times for an epoch that it could not persist", p.b.name, n)
@@ -37,10 +37,10 @@ func TestEpochIsOnDiskFirst(t *testing.T) {
 // TestReleaseIsOnDiskBeforeItIsTold is rule R9: a release that could not be saved is not reported, because the
 // host would forget it in a restart.
 func TestReleaseIsOnDiskBeforeItIsTold(t *testing.T) {
-	test(t, func(p *play) {
+	testScenario(t, func(p *scenarioRun) {
 		p.a.blockWrites()
 		p.db(p.a).crash()
-		p.unsafe(p.a)
+		p.expectUnsafeExit(p.a)
 		p.untilOpen(p.b, 10*time.Second)
 		for _, r := range p.a.tap.reportsSince(p.from) {
 			if r.GetReleased() > 0 {
@@ -57,7 +57,7 @@ func TestReleaseIsOnDiskBeforeItIsTold(t *testing.T) {
 // TestReleasedStaysReleased is rule R9: a restarted agent never serves an epoch that it has released, even if it
 // knows no newer one.
 func TestReleasedStaysReleased(t *testing.T) {
-	test(t, func(p *play) {
+	testScenario(t, func(p *scenarioRun) {
 		// The mirror cannot take over: only its database is reachable.
 		p.b.cutWitness()
 		p.net.CutBoth("a", "b")
@@ -72,14 +72,14 @@ func TestReleasedStaysReleased(t *testing.T) {
 		time.Sleep(time.Second)
 		p.net.Rejoin("a-db")
 		time.Sleep(lease)
-		if at := p.opened(p.a); at >= 0 {
+		if at := p.openedAt(p.a); at >= 0 {
 			p.t.Errorf("%s opened at %v in an epoch that it had released", p.a.name, at)
 		}
 	})
 }
 
 // expectUnsafeExit waits until the agent has exited with ErrUnsafe.
-func (p *play) unsafe(h *host) {
+func (p *scenarioRun) expectUnsafeExit(h *host) {
 	p.t.Helper()
 	select {
 	case h.err = <-h.ended:
@@ -97,19 +97,19 @@ func (p *play) unsafe(h *host) {
 func TestRestartGate(t *testing.T) {
 	t.Parallel()
 	for name, scene := range gateScenes() {
-		t.Run(name, func(t *testing.T) { test(t, scene) })
+		t.Run(name, func(t *testing.T) { testScenario(t, scene) })
 	}
 }
 
-func gateScenes() map[string]func(p *play) {
-	shut := func(p *play) {
+func gateScenes() map[string]func(p *scenarioRun) {
+	shut := func(p *scenarioRun) {
 		p.t.Helper()
 		time.Sleep(time.Minute)
-		if at := p.opened(p.a); at >= 0 {
+		if at := p.openedAt(p.a); at >= 0 {
 			p.t.Errorf("%s opened at %v while isolated", p.a.name, at)
 		}
 	}
-	shutUntilHeard := func(p *play) {
+	closedUntilAnswered := func(p *scenarioRun) {
 		p.t.Helper()
 		shut(p)
 		for _, n := range p.nodes {
@@ -117,26 +117,26 @@ func gateScenes() map[string]func(p *play) {
 		}
 		p.untilOpen(p.a, 10*time.Second)
 	}
-	return map[string]func(p *play){
-		"leased host boots while cut off": func(p *play) {
+	return map[string]func(p *scenarioRun){
+		"leased host boots while cut off": func(p *scenarioRun) {
 			p.b.cutWitness() // prevents a failover
 			p.a.losePower()
 			p.a.boot()
 			p.a.isolate()
 			shut(p)
 		},
-		"sole host boots while the witness is lost": func(p *play) {
-			p.exposed()
+		"sole host boots while the witness is lost": func(p *scenarioRun) {
+			p.exposeAndLoseWitness()
 			p.a.losePower()
 			p.a.boot()
-			shutUntilHeard(p)
+			closedUntilAnswered(p)
 		},
-		"database of a sole primary dies while the witness is lost": func(p *play) {
-			p.exposed()
+		"database of a sole primary dies while the witness is lost": func(p *scenarioRun) {
+			p.exposeAndLoseWitness()
 			p.db(p.a).crash()
-			shutUntilHeard(p)
+			closedUntilAnswered(p)
 		},
-		"answers to requests from before the database died": func(p *play) {
+		"answers to requests from before the database died": func(p *scenarioRun) {
 			p.b.losePower()
 			time.Sleep(5 * time.Second)
 			p.from = p.now()
@@ -153,13 +153,13 @@ func gateScenes() map[string]func(p *play) {
 				p.net.Heal(n.id, "a")
 			}
 			time.Sleep(lease)
-			if at := p.opened(p.a); at >= 0 {
+			if at := p.openedAt(p.a); at >= 0 {
 				p.t.Errorf("%s opened at %v on an answer to a request of %v", p.a.name, at, p.a.tap.lastSent(true, false))
 			}
 			p.a.healWitness()
 			p.untilOpen(p.a, 10*time.Second)
 		},
-		"agent starts after its mark has run out": func(p *play) {
+		"agent starts after its mark has run out": func(p *scenarioRun) {
 			p.b.cutWitness()
 			p.a.stopAgent()
 			p.a.isolate()
@@ -167,11 +167,11 @@ func gateScenes() map[string]func(p *play) {
 			started := p.now()
 			p.a.startAgent()
 			time.Sleep(time.Second)
-			at, why := p.shut(p.a)
-			p.checkInstant("database shut ("+why+")", at, started, started+look)
+			at, why := p.closedAt(p.a)
+			p.checkInstant("database shut ("+why+")", at, started, started+checkInterval)
 			shut(p)
 		},
-		"agent starts before its mark has run out": func(p *play) {
+		"agent starts before its mark has run out": func(p *scenarioRun) {
 			p.b.cutWitness()
 			p.a.isolate()
 			last := p.a.tap.lastSent(true, true)
@@ -186,13 +186,13 @@ func gateScenes() map[string]func(p *play) {
 }
 
 // exposeAndLoseWitness stops the mirror and, once that is recorded, the whole witness.
-func (p *play) exposed() {
+func (p *scenarioRun) exposeAndLoseWitness() {
 	p.b.losePower()
 	time.Sleep(5 * time.Second)
 	for _, n := range p.nodes {
 		n.losePower()
 	}
 	time.Sleep(lease)
-	p.unnoticed(mirrorTimeout + 2*look + 150*time.Millisecond)
+	p.checkUnaffected(mirrorTimeout + 2*checkInterval + 150*time.Millisecond)
 	p.from = p.now()
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/fence"
-	"github.com/witnessd/witnessd/agent/gate"
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
@@ -159,11 +158,9 @@ func (i *instance) mayArm() bool {
 func (i *instance) stopNow(ctx context.Context) error {
 	i.closing.Store(true)
 	i.extend.stopRenewing()
-	if i.gate != nil {
-		i.gate.Route(gate.Route{}) // closes connections asynchronously
-	}
+	i.router.clearRoute()
 	// Last, because the packets that close client sessions are sent from the virtual IP.
-	defer i.dropAddresses(ctx)
+	defer i.vip.dropAddresses(ctx)
 	if !i.kernel.on.Load() {
 		return i.engine.Fence(ctx)
 	}

@@ -3,10 +3,7 @@ package agent
 import (
 	"context"
 	"fmt"
-	"net"
-	"net/netip"
 
-	"github.com/witnessd/witnessd/agent/gate"
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
@@ -17,6 +14,11 @@ type partnerStatus struct {
 	epoch   hold.Epoch
 	gate    string // address of the partner's gate
 	serving bool   // the partner accepts writes
+}
+
+// acceptsClients reports whether new clients should be routed to the partner. file is nil without a pair.
+func (p *partnerStatus) acceptsClients(file *hold.File) bool {
+	return file != nil && file.Primary == file.Peer.Host && p.serving && p.epoch == file.Epoch
 }
 
 // recordPartnerStatus saves the partner's message for gates and HTTP endpoints. No lease depends on it.
@@ -31,9 +33,7 @@ func (i *instance) recordPartnerStatus(from string, says hold.PartnerMessage, no
 
 // addRoutingInfo adds the fields that the partner's gate needs to an outgoing message.
 func (i *instance) addRoutingInfo(says hold.PartnerMessage, now hold.Instant) hold.PartnerMessage {
-	if i.gate != nil {
-		says.GateAddress = i.config.Gate.Reachable()
-	}
+	says.GateAddress = i.router.address
 	says.Engine.Warnings = nil // the partner has no use for them
 	says.Serving, says.Addresses = i.acceptsClients(i.state.Status(now)), i.vip.Held()
 	return says
@@ -42,12 +42,6 @@ func (i *instance) addRoutingInfo(says hold.PartnerMessage, now hold.Instant) ho
 // acceptsClients reports whether new clients should be routed to this host.
 func (i *instance) acceptsClients(st hold.Status) bool {
 	return i.managed && st.Serving && !i.hasReachedStage(st, stopping) && !i.closing.Load()
-}
-
-// partnerServes reports whether new clients should be routed to the partner.
-func (i *instance) partnerServes() bool {
-	file := i.state.File
-	return i.managed && file.Primary == file.Peer.Host && i.peer.serving && i.peer.epoch == file.Epoch
 }
 
 // openGates starts the TCP proxies. Failing to listen is fatal, because clients could not connect.
@@ -61,47 +55,8 @@ func (a *Agent) openGates(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("listen for clients of instance %s on %s (gate.listen): %w", i.name, c.Listen, err)
 		}
-		i.gate = gate.New(gate.Options{
-			Instance: i.name, Allow: c.Networks(), MaxConnections: c.MaxConnections, Wait: c.Wait,
-			ProxyProtocol: c.ProxyProtocol, Database: dialAddress(i.config.Listen()), Clock: a.clock,
-			Logger: i.log, Registerer: a.reg,
-		})
-		a.background.Go(func() { a.exitOnError(ctx, "gate of "+i.name, i.gate.Serve(ctx, listener)) })
+		proxy := i.router.openGate(i.config, a.clock, i.log, a.reg)
+		a.background.Go(func() { a.exitOnError(ctx, "gate of "+i.name, proxy.Serve(ctx, listener)) })
 	}
 	return nil
-}
-
-// dialAddress converts a listen address to an address to connect to.
-func dialAddress(listen string) string {
-	host, port, err := net.SplitHostPort(listen)
-	if err != nil {
-		return listen
-	}
-	ip, err := netip.ParseAddr(host)
-	switch {
-	case host == "" || host == "*" || err == nil && ip.IsUnspecified() && ip.Is4():
-		return net.JoinHostPort("127.0.0.1", port)
-	case err == nil && ip.IsUnspecified():
-		return net.JoinHostPort("::1", port)
-	}
-	return listen
-}
-
-// updateRoute sets the gate's destination.
-func (i *instance) updateRoute(dns *dnsCache, st hold.Status, now hold.Instant) {
-	if i.gate == nil {
-		return
-	}
-	r := gate.Route{}
-	if i.acceptsClients(st) {
-		r.Local, r.Endless, r.Until = true, st.ServesFor < 0, now.Add(st.ServesFor)
-	}
-	file := i.state.File
-	link, _ := splitHostPort(file.Peer.LinkAddress)
-	partnerGate, _ := splitHostPort(i.peer.gate)
-	r.PartnerHosts = dns.cachedAddresses(link, partnerGate)
-	if i.partnerServes() {
-		r.Partner = i.peer.gate
-	}
-	i.gate.Route(r)
 }

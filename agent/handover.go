@@ -89,5 +89,5 @@ func (i *instance) resumePoolers(ctx context.Context, st hold.Status) {
 
 // hasServingPrimary reports whether resumed PgBouncer clients would find a primary.
 func (i *instance) hasServingPrimary(st hold.Status) bool {
-	return i.acceptsClients(st) && !i.hasReachedStage(st, holding) || i.partnerServes()
+	return i.acceptsClients(st) && !i.hasReachedStage(st, holding) || i.peer.acceptsClients(i.pairFile())
 }

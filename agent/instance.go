@@ -13,11 +13,9 @@ import (
 	"github.com/witnessd/witnessd/agent/drill"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/fence"
-	"github.com/witnessd/witnessd/agent/gate"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/pooler"
 	"github.com/witnessd/witnessd/agent/state"
-	"github.com/witnessd/witnessd/agent/vip"
 )
 
 // fenceTimeout bounds fencing. It is less than the smallest safety margin (guard) that a policy allows.
@@ -30,8 +28,8 @@ type instance struct {
 	engine engine.Engine
 	fence  *fence.Fence
 	kernel kernelRules
-	gate   *gate.Gate      // nil if none; goroutine-safe
-	vip    *vip.Keeper     // goroutine-safe
+	router gateRouter
+	vip    virtualIPs      // goroutine-safe
 	pools  *pooler.Poolers // goroutine-safe
 	extend *leaseExtender  // goroutine-safe
 	reach  *partnerProbe   // goroutine-safe
@@ -125,7 +123,7 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 		aware.SetPaired(false) // The pair is still forming, so the engine must behave as it did before the restart.
 	}
 	i.setManaged(known)
-	a.openAddresses(ctx, i)
+	i.vip.openAddresses(ctx, c.VIP, &i.state, i.managed)
 	i.fence = fence.New(ctx, a.clock, a.newAlarm(), fenceTimeout, i.stopNow, func(why string, err error) {
 		if err != nil {
 			i.log.ErrorContext(ctx, "could not fence the database", "error", err)
@@ -158,6 +156,8 @@ func (a *Agent) initComponents(i *instance) {
 	i.reach = newPartnerProbe(i.engine, a.opts.Dial, i.askPassword, reportNow)
 	i.former = newFormerMirror(i.engine, a.store.Retired(i.name), i.log)
 	i.units = newPackageUnits(i.engine, i.log)
+	i.router = gateRouter{dns: a.names}
+	i.vip = virtualIPs{log: i.log, clock: a.clock, newAlarm: a.newAlarm}
 	i.kernel = kernelRules{name: i.name, table: a.config.Fence.Table, log: i.log, fence: a.kernel}
 	i.hooks = hookNotifier{runner: a.hooks, log: i.log, host: a.config.Host, instance: i.name, engine: i.config.Engine}
 	i.warnings = hostWarnings{log: i.log, reach: i.reach, certificate: a.cert, file: i.file, spawn: i.ended.Go}
@@ -256,27 +256,4 @@ func (i *instance) reachTarget(st hold.Status, now hold.Instant) reachTarget {
 		return reachTarget{pair: f.Pair, peer: f.Peer}
 	}
 	return reachTarget{}
-}
-
-// openAddresses takes over the instance's virtual IPs as the previous agent process left them. The addresses of
-// an unmanaged instance are not touched.
-func (a *Agent) openAddresses(ctx context.Context, i *instance) {
-	o := vip.Options{
-		Addresses: i.config.VIP.Prefixes(), Interface: i.config.VIP.Interface, Clock: a.clock, Logger: i.log,
-		Free: !i.managed || i.state.File.Epoch == 0,
-	}
-	if len(o.Addresses) > 0 {
-		o.Alarm = a.newAlarm()
-	}
-	if until, endless, ok := i.state.ServeUntil(a.clock()); ok {
-		o.Found = hold.Renew{Epoch: i.state.File.Epoch, Until: until, Endless: endless}
-	}
-	i.vip = vip.Open(ctx, o)
-}
-
-// dropAddresses removes the virtual IPs from this host.
-func (i *instance) dropAddresses(ctx context.Context) {
-	if err := i.vip.Drop(); err != nil {
-		i.log.WarnContext(ctx, "could not remove the virtual IPs immediately", "error", err)
-	}
 }

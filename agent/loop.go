@@ -280,7 +280,7 @@ func (a *Agent) applyAction(ctx context.Context, i *instance, action hold.Action
 		}
 		a.updateKernelRules(ctx, i)
 		if act.File.Epoch > 0 && act.File.Primary != i.state.Self {
-			i.dropAddresses(ctx) // they may predate the pair
+			i.vip.dropAddresses(ctx) // they may predate the pair
 		}
 	case hold.Renew:
 		if err := i.writeMark(ctx, act); err != nil {
@@ -323,7 +323,10 @@ func (a *Agent) propagateState(ctx context.Context, now hold.Instant) {
 		if !i.managed {
 			st = hold.Status{}
 		}
-		i.updateRoute(a.names, st, now)
+		i.router.updateRoute(routeInput{
+			local: i.acceptsClients(st), partner: i.peer.acceptsClients(i.pairFile()), servesFor: st.ServesFor,
+			partnerLink: i.state.File.Peer.LinkAddress, partnerGate: i.peer.gate,
+		}, now)
 		i.hooks.notifyChanges(i.pairFile(), st)
 		i.reach.setTarget(i.reachTarget(st, now))
 		if i.warnings.refreshWarnings(ctx, i.managed, &i.lastSeen, i.state.Started, now) {

@@ -1,0 +1,83 @@
+package agent
+
+import (
+	"log/slog"
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/witnessd/witnessd/agent/config"
+	"github.com/witnessd/witnessd/agent/gate"
+	"github.com/witnessd/witnessd/agent/hold"
+)
+
+// gateRouter points one instance's gate at the host that accepts writes. It does nothing if no gate was opened. The
+// loop owns it, except that the fence's goroutines call clearRoute.
+type gateRouter struct {
+	dns     *dnsCache
+	gate    *gate.Gate // nil if none
+	address string     // where the partner's gate connects; empty if none
+}
+
+// routeInput is the state that determines a gate's destination.
+type routeInput struct {
+	local, partner           bool          // which host accepts new clients
+	servesFor                time.Duration // time left on the local write lease; negative if none is needed
+	partnerLink, partnerGate string        // the partner's addresses
+}
+
+// openGate creates the instance's gate. The caller runs its Serve method.
+func (r *gateRouter) openGate(
+	c config.Instance, clock func() hold.Instant, log *slog.Logger, reg prometheus.Registerer,
+) *gate.Gate {
+	r.address = c.Gate.Reachable()
+	r.gate = gate.New(gate.Options{
+		Instance: c.Name, Allow: c.Gate.Networks(), MaxConnections: c.Gate.MaxConnections, Wait: c.Gate.Wait,
+		ProxyProtocol: c.Gate.ProxyProtocol, Database: dialAddress(c.Listen()), Clock: clock,
+		Logger: log, Registerer: reg,
+	})
+	return r.gate
+}
+
+// updateRoute sets the gate's destination.
+func (r *gateRouter) updateRoute(in routeInput, now hold.Instant) {
+	if r.gate == nil {
+		return
+	}
+	route := gate.Route{}
+	if in.local {
+		route.Local, route.Endless, route.Until = true, in.servesFor < 0, now.Add(in.servesFor)
+	}
+	linkHost, _ := splitHostPort(in.partnerLink)
+	gateHost, _ := splitHostPort(in.partnerGate)
+	route.PartnerHosts = r.dns.cachedAddresses(linkHost, gateHost)
+	if in.partner {
+		route.Partner = in.partnerGate
+	}
+	r.gate.Route(route)
+}
+
+// clearRoute removes the gate's destination, which closes its connections asynchronously.
+func (r *gateRouter) clearRoute() {
+	if r.gate != nil {
+		r.gate.Route(gate.Route{})
+	}
+}
+
+// dialAddress converts a listen address to an address to connect to.
+func dialAddress(listen string) string {
+	host, port, err := net.SplitHostPort(listen)
+	if err != nil {
+		return listen
+	}
+	ip, err := netip.ParseAddr(host)
+	switch {
+	case host == "" || host == "*" || err == nil && ip.IsUnspecified() && ip.Is4():
+		return net.JoinHostPort("127.0.0.1", port)
+	case err == nil && ip.IsUnspecified():
+		return net.JoinHostPort("::1", port)
+	}
+	return listen
+}

@@ -146,7 +146,7 @@ func (k *fakeKernel) wantAdmitted(t *testing.T, when, want string) {
 	}
 }
 
-// copyState returns the calls recorded so far.
+// kernelCalls holds the calls recorded so far.
 type kernelCalls struct {
 	found         []fence.StartService
 	guarded       []fence.Service
@@ -504,8 +504,9 @@ func TestWeakerLevels(t *testing.T) {
 		"nothing":            {want: fence.LevelEngine},
 		"non-exclusive gate": {gate: config.Gate{Listen: ":1"}, want: fence.LevelEngine},
 		"exclusive gate":     {gate: config.Gate{Listen: ":1", Exclusive: true}, want: fence.LevelGate},
-		"gate with " +
-			"fence.level engine": {gate: config.Gate{Listen: ":1", Exclusive: true}, level: config.FenceEngine, want: fence.LevelEngine},
+		"gate with fence.level engine": {
+			gate: config.Gate{Listen: ":1", Exclusive: true}, level: config.FenceEngine, want: fence.LevelEngine,
+		},
 		"a watchdog":                    {watchdog: "2000000", atEnd: true, want: fence.LevelWatchdog},
 		"watchdog without fence at-end": {watchdog: "2000000", want: fence.LevelEngine},
 		"watchdog timeout too long":     {watchdog: "2500000", atEnd: true, want: fence.LevelEngine},

@@ -15,7 +15,7 @@ import (
 	"github.com/witnessd/witnessd/agent/pooler"
 )
 
-// Clients are unaffected while a handover is prepared. Gates, partners and load balancers are notified just
+// Clients are unaffected while a handover is prepared. Gates, partners and load balancers are outputFile just
 // before the database stops.
 func TestLeaves(t *testing.T) {
 	i := &instance{managed: true}
@@ -25,7 +25,8 @@ func TestLeaves(t *testing.T) {
 		stay    bool
 	}{{announced, true}, {holding, true}, {stopping, false}} {
 		i.stage.Store(int32(c.reached))
-		if balancer, own := !i.balancerStatus(handingOver).HandingOver, i.acceptsClients(handingOver); balancer != c.stay || own != c.stay {
+		if balancer, own := !i.balancerStatus(handingOver).HandingOver,
+			i.acceptsClients(handingOver); balancer != c.stay || own != c.stay {
 			t.Errorf("stage %d: load balancers %t, gates %t", c.reached, balancer, own)
 		}
 	}
@@ -47,8 +48,9 @@ func TestServed(t *testing.T) {
 		partner partnerStatus
 		want    bool
 	}{
-		"paused, and " +
-			"about to stop": {1, old, hold.Status{Serving: true, HandingOver: true, Op: hold.OpHandOver}, partnerStatus{}, false},
+		"paused, and about to stop": {
+			1, old, hold.Status{Serving: true, HandingOver: true, Op: hold.OpHandOver}, partnerStatus{}, false,
+		},
 		"neither host serves":           {2, next, hold.Status{}, partnerStatus{epoch: 2}, false},
 		"the partner serves":            {2, next, hold.Status{}, partnerStatus{epoch: 2, serving: true}, true},
 		"the partner's report is stale": {2, next, hold.Status{}, partnerStatus{epoch: 1, serving: true}, false},
@@ -105,16 +107,19 @@ func TestGivenUpInTime(t *testing.T) {
 
 // A releasing hook finishes before the database stops.
 func TestHookBeforeRelease(t *testing.T) {
-	log, notified := slog.New(slog.DiscardHandler), filepath.Join(t.TempDir(), "told")
+	log, outputFile := slog.New(slog.DiscardHandler), filepath.Join(t.TempDir(), "told")
 	hooks := hookNotifier{instance: "main", runner: openHooks(t.Context(), []hook.Hook{{
-		On: []hook.Name{hook.Releasing}, Command: []string{"/bin/sh", "-c", `echo "$WITNESS_EVENT" >"$0"`, notified},
+		On: []hook.Name{hook.Releasing}, Command: []string{"/bin/sh", "-c", `echo "$WITNESS_EVENT" >"$0"`, outputFile},
 	}}, log, nil)}
 	defer hooks.runner.Close()
 	var output []byte
 	i := &instance{
 		name: "main", config: config.Instance{Engine: config.EnginePostgres}, engine: &stopper{},
 		post: func(string, hold.Event) {}, pools: pooler.New(t.Context(), pooler.Config{}, "", log),
-		postAndWait: func(context.Context, string, hold.Event) (err error) { output, err = os.ReadFile(notified); return err },
+		postAndWait: func(context.Context, string, hold.Event) (err error) {
+			output, err = os.ReadFile(outputFile)
+			return err
+		},
 	}
 	_, err := i.handOver(operation{ctx: t.Context(), notice: hooks.beforeRelease(&i.state.File)})
 	if err != nil || string(output) != "releasing\n" {

@@ -118,7 +118,8 @@ func TestCertificatesReplaced(t *testing.T) {
 			t.Errorf("fenced %d times, role %v", n, a.db.currentRole())
 		}
 		if !w.reachesPartner("db1") || !w.reachesPartner("db2") || w.lastWarning("db1") != "" {
-			t.Errorf("db1 reaches its partner: %t, db2: %t, %q", w.reachesPartner("db1"), w.reachesPartner("db2"), w.lastWarning("db1"))
+			t.Errorf("db1 reaches its partner: %t, db2: %t, %q", w.reachesPartner("db1"), w.reachesPartner("db2"),
+				w.lastWarning("db1"))
 		}
 		a.stop()
 		b.stop()
@@ -152,7 +153,8 @@ func TestBadCertificateIsTold(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(6 * time.Second)
-		if text := w.lastWarning("db1"); !strings.Contains(text, "others may write "+a.tls.CA) || !w.lastReport("db1").GetCertWarning() {
+		if text := w.lastWarning("db1"); !strings.Contains(text, "others may write "+a.tls.CA) ||
+			!w.lastReport("db1").GetCertWarning() {
 			t.Errorf("warning %q for a CA file that others can write", text)
 		}
 		if n, _ := a.db.fenceStats(); n != 0 {
@@ -170,7 +172,8 @@ func TestInsecureIsTold(t *testing.T) {
 	if err := errors.Join(os.WriteFile(path, nil, 0o600), os.Chmod(path, 0o622)); err != nil {
 		t.Fatal(err)
 	}
-	a, err := New(config.Config{StateDir: filepath.Join(dir, "state"), RunDir: filepath.Join(dir, "run"), Insecure: true, File: path},
+	a, err := New(config.Config{StateDir: filepath.Join(dir, "state"), RunDir: filepath.Join(dir, "run"),
+		Insecure: true, File: path},
 		Options{Logger: slog.New(slog.NewTextHandler(log, nil))})
 	if err != nil {
 		t.Fatal(err)

@@ -13,7 +13,8 @@ func TestLacking(t *testing.T) {
 	now, position := hold.Instant(time.Hour), uint64(1000)
 	observe := func(commits hold.Commits, attached bool, flushed uint64) (time.Duration, bool) {
 		now, position = now.Add(time.Second), position+10
-		return l.addSample(hold.Observation{Began: now, Role: hold.RolePrimary, Timeline: 1, Position: position, Commits: commits,
+		return l.addSample(hold.Observation{Began: now, Role: hold.RolePrimary, Timeline: 1, Position: position,
+			Commits:        commits,
 			MirrorAttached: attached, MirrorFlushed: flushed})
 	}
 	expect := func(what string, commits hold.Commits, attached bool, flushed uint64, want time.Duration, wantMore bool) {

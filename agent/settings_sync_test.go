@@ -71,12 +71,14 @@ func TestSharing(t *testing.T) {
 		}
 		pending := engine.SharedState{RestartPending: []string{"max_connections"}}
 		db.set(pending, nil)
-		s.setDesired("p-1", &engine.Shared{Pair: "p-1", Revision: 5, Settings: []engine.Setting{{Name: "work_mem", Value: "1MB"}}, Logins: []string{"x"}})
+		s.setDesired("p-1", &engine.Shared{Pair: "p-1", Revision: 5,
+			Settings: []engine.Setting{{Name: "work_mem", Value: "1MB"}}, Logins: []string{"x"}})
 		before, got := asked()
 		if got == nil || got.Pair != "p-1" || got.Revision != 5 || got.Settings[0].Value != "1MB" || got.Logins[0] != "x" {
 			t.Fatalf("applied %+v", got)
 		}
-		if got := s.currentState(); notified != 1 || got.Revision != 5 || !slices.Equal(got.RestartPending, pending.RestartPending) {
+		if got := s.currentState(); notified != 1 || got.Revision != 5 ||
+			!slices.Equal(got.RestartPending, pending.RestartPending) {
 			t.Errorf("notified %d times: %+v", notified, got)
 		}
 		s.setDesired("p-1", nil) // the witness knows that this host has it

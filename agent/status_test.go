@@ -51,7 +51,8 @@ func TestEndpointsOfAnAgent(t *testing.T) {
 			mux.ServeHTTP(rec, httptest.NewRequest(http.MethodGet, path, nil))
 			return rec.Code
 		}
-		if got := fmt.Sprint(code("/primary"), code("/mirror"), code("/health"), code("/liveness")); got != "200 503 200 200" {
+		if got := fmt.Sprint(code("/primary"), code("/mirror"), code("/health"),
+			code("/liveness")); got != "200 503 200 200" {
 			t.Errorf("primary: %s", got)
 		}
 		handingOver := make(chan struct{})

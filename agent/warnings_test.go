@@ -72,7 +72,8 @@ func TestWarningsAreSorted(t *testing.T) {
 		h.db.st.Warning = "a plain\ntext"
 		h.db.st.Warnings = []engine.Warning{
 			{Code: "saved_data", Severity: engine.SeverityNotice, Text: "old data"},
-			{Code: "locked_out", Severity: engine.SeverityCritical, Text: "no rule", Remedy: "add one", Command: "c", CommandHost: "db2"},
+			{Code: "locked_out", Severity: engine.SeverityCritical, Text: "no rule", Remedy: "add one", Command: "c",
+				CommandHost: "db2"},
 		}
 		h.start()
 		defer h.stop()

@@ -203,14 +203,16 @@ instances: [{name: main, engine: demo, demo: {data_dir: /srv/demo}}]
 		t.Fatalf("valid configuration: %v", err)
 	}
 	for name, c := range map[string]struct{ change, with, want string }{
-		"unknown key":             {"host: db1", "host: db1\nhots: db2", "did you mean host?"},
-		"typographic quotes":      {"host: db1", "host: “db1”", "[2:7] the typographic quote “"},
-		"unknown key of engine":   {"data_dir: /srv/demo", "data_dir: /srv/demo, data: x", "[5:"},
-		"no host":                 {"host: db1", "", "host must be set"},
-		"no witness":              {`["w1:7401"]`, "[]", "witness.endpoints must list the witness nodes"},
-		"endpoint without host":   {"w1:7401", "7401", `"7401" must be host:port`},
-		"unreachable link":        {`"db1:7412"`, `":7412"`, "link.advertise"},
-		"engine unknown":          {"engine: demo", "engine: oracle", "must be one of postgres, mariadb, sqlserver-mirroring"},
+		"unknown key":           {"host: db1", "host: db1\nhots: db2", "did you mean host?"},
+		"typographic quotes":    {"host: db1", "host: “db1”", "[2:7] the typographic quote “"},
+		"unknown key of engine": {"data_dir: /srv/demo", "data_dir: /srv/demo, data: x", "[5:"},
+		"no host":               {"host: db1", "", "host must be set"},
+		"no witness":            {`["w1:7401"]`, "[]", "witness.endpoints must list the witness nodes"},
+		"endpoint without host": {"w1:7401", "7401", `"7401" must be host:port`},
+		"unreachable link":      {`"db1:7412"`, `":7412"`, "link.advertise"},
+		"engine unknown": {
+			"engine: demo", "engine: oracle", "must be one of postgres, mariadb, sqlserver-mirroring",
+		},
 		"relative data directory": {"/srv/demo", "srv/demo", "data_dir"},
 		"two servers at one socket": {
 			"instances: [", "instances: [{name: a, engine: mariadb, mariadb: {data_dir: /srv/a, listen: 'db1:3306'}}, " +

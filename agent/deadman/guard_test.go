@@ -26,9 +26,10 @@ func TestGuard(t *testing.T) {
 		lock    time.Duration // how long the agent holds its lock; forever if frozen
 		want    time.Duration // -1: never
 	}{
-		"frozen":                  {renewed: 10 * time.Second, lock: time.Hour, want: 10*time.Second + lease},
-		"killed":                  {renewed: 10 * time.Second, lock: 10 * time.Second, want: 10*time.Second + lease},
-		"killed, and hangs":       {eng: countingEngine{hangs: true}, renewed: time.Second, lock: time.Second, want: time.Second + lease + guardProbeTimeout},
+		"frozen": {renewed: 10 * time.Second, lock: time.Hour, want: 10*time.Second + lease},
+		"killed": {renewed: 10 * time.Second, lock: 10 * time.Second, want: 10*time.Second + lease},
+		"killed, and hangs": {eng: countingEngine{hangs: true}, renewed: time.Second, lock: time.Second,
+			want: time.Second + lease + guardProbeTimeout},
 		"killed while standalone": {renewed: time.Second, endless: true, lock: time.Second, want: -1},
 		"frozen on a " +
 			"mirror": {eng: countingEngine{role: engine.RoleMirror}, renewed: time.Second, lock: time.Hour, want: -1},

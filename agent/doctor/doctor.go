@@ -108,8 +108,8 @@ func (f Finding) withWarning(detail, do string) Finding {
 // checkCertificate reads the files as the next start of the agent does.
 func checkCertificate(c config.Config) Finding {
 	f := Finding{Check: "certificate", Result: Good}
-	const do = "get a certificate with witness-agent enroll or witnessctl certs host (docs/reference/security.md); the agent " +
-		"needs one to start"
+	const do = "get a certificate with witness-agent enroll or witnessctl certs host (docs/reference/security.md); " +
+		"the agent needs one to start"
 	k, err := identity.Open(c.TLS, identity.Host, nil)
 	if err != nil {
 		return f.withError(err, do)

@@ -23,8 +23,10 @@ func TestDoctorUsesLearnedNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = gone.Close()
-	h := host{config: config.Config{StateDir: t.TempDir(), Witness: config.Witness{Endpoints: []string{gone.Addr().String()}}}}
-	if err := os.WriteFile(link.KnownNodesFile(h.config.StateDir), []byte(`{"learned":["`+current+`"]}`), 0o600); err != nil {
+	h := host{config: config.Config{StateDir: t.TempDir(),
+		Witness: config.Witness{Endpoints: []string{gone.Addr().String()}}}}
+	if err := os.WriteFile(link.KnownNodesFile(h.config.StateDir), []byte(`{"learned":["`+current+`"]}`),
+		0o600); err != nil {
 		t.Fatal(err)
 	}
 	found := h.checkNodes(t.Context(), house.Keeper(identity.Host, "db1"))

@@ -18,7 +18,8 @@ import (
 )
 
 // startHealthServer starts a health server on loopback, like a node's or an agent's. A nil Keeper means --insecure.
-func startHealthServer(t *testing.T, who *identity.Keeper, accept identity.Accept, status healthv1.HealthCheckResponse_ServingStatus,
+func startHealthServer(
+	t *testing.T, who *identity.Keeper, accept identity.Accept, status healthv1.HealthCheckResponse_ServingStatus,
 	services ...string,
 ) string {
 	t.Helper()
@@ -74,16 +75,20 @@ func TestDoctorGreetsOthers(t *testing.T) {
 			detail: "rejected this host's certificate", do: "witness-agent enroll",
 		},
 		{
-			name: "a node with --insecure", files: good, node: startHealthServer(t, nil, nil, up), want: Bad, detail: "speaks no TLS",
-			do: "without --insecure",
+			name: "a node with --insecure", files: good, node: startHealthServer(t, nil, nil, up), want: Bad,
+			detail: "speaks no TLS",
+			do:     "without --insecure",
 		},
-		{name: "a node that is down", files: good, node: down.Addr().String(), want: Weak, detail: "dial tcp", do: "start it"},
+		{
+			name: "a node that is down", files: good, node: down.Addr().String(), want: Weak, detail: "dial tcp", do: "start it",
+		},
 		{
 			name: "no certificate", files: identity.Files{Cert: "none"}, node: startHealthServer(t, n1, nil, up), want: Weak,
 			detail: "without a certificate", do: "certificate",
 		},
 		{
-			name: "the partner", files: good, partner: startHealthServer(t, house.Keeper(identity.Host, "db2"), hosts, up), want: Good,
+			name: "the partner", files: good, partner: startHealthServer(t, house.Keeper(identity.Host, "db2"), hosts, up),
+			want:   Good,
 			detail: "accepts this host's certificate",
 		},
 		{

@@ -541,7 +541,8 @@ func TestText(t *testing.T) {
 			t.Errorf("%d bytes became %q", len(s), got)
 		}
 	})
-	if got, want := wire.LimitText("x"+strings.Repeat("é", wire.MaxText)), "x"+strings.Repeat("é", wire.MaxText/2-1); got != want {
+	if got, want := wire.LimitText("x"+strings.Repeat("é", wire.MaxText)),
+		"x"+strings.Repeat("é", wire.MaxText/2-1); got != want {
 		t.Errorf("truncated to %d bytes, want %d whole characters", len(got), wire.MaxText/2)
 	}
 	latin := "connexion refus\xe9e"

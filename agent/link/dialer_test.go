@@ -141,7 +141,8 @@ func TestProbesAreSpread(t *testing.T) {
 			defer d.stop()
 			nodes, listed, endpoints = append(nodes, d), append(listed, d.listed(name)), append(endpoints, d.address)
 			d.answer = func(h *witnessv1.Heartbeat) *witnessv1.SessionResponse {
-				return answering(&witnessv1.Answer{Sequence: h.GetSequence(), Term: 1, ReportInterval: durationpb.New(15 * time.Second)})
+				return answering(&witnessv1.Answer{Sequence: h.GetSequence(), Term: 1,
+					ReportInterval: durationpb.New(15 * time.Second)})
 			}
 		}
 		for _, d := range nodes {

@@ -25,11 +25,13 @@ func FuzzAnswer(f *testing.F) {
 		func(p *witnessv1.PairAnswer) { p.Lease = &durationpb.Duration{Seconds: 1 << 62} },
 		func(p *witnessv1.PairAnswer) { p.Procedure = &witnessv1.Procedure{Kind: 3, Step: 2, Epoch: 4} },
 	} {
-		p := &witnessv1.PairAnswer{Pair: "p-1", Name: "sales", Instance: "db", Stage: 2, Revision: 7, Epoch: 4, Primary: "db1",
-			Mirror: "db2", Right: 2, Mode: 1, Policy: policy, LongestLease: durationpb.New(3 * time.Second),
+		p := &witnessv1.PairAnswer{Pair: "p-1", Name: "sales", Instance: "db", Stage: 2, Revision: 7, Epoch: 4,
+			Primary: "db1",
+			Mirror:  "db2", Right: 2, Mode: 1, Policy: policy, LongestLease: durationpb.New(3 * time.Second),
 			Lease: durationpb.New(3 * time.Second)}
 		change(p)
-		body, err := proto.Marshal(&witnessv1.Answer{Sequence: 1, Term: 2, Pairs: []*witnessv1.PairAnswer{p}, Removed: []string{"x"}})
+		body, err := proto.Marshal(&witnessv1.Answer{Sequence: 1, Term: 2, Pairs: []*witnessv1.PairAnswer{p},
+			Removed: []string{"x"}})
 		if err != nil {
 			f.Fatal(err)
 		}
@@ -77,7 +79,8 @@ func FuzzWelcome(f *testing.F) {
 	for _, m := range []*witnessv1.Welcome{
 		{Node: "n1", Nodes: []*witnessv1.WitnessNode{node("n1", "n1:7401"), node("n2", "[::1]:7401")}}, many, {},
 		{Nodes: []*witnessv1.WitnessNode{nil, node("", "n1:7401"), node("n1", ""), node("n1", ":"), node("n1", "n1")}},
-		{Nodes: []*witnessv1.WitnessNode{node(strings.Repeat("n", 1<<10), "n1:1"), node("n1", strings.Repeat("n", 1<<10)+":1")}},
+		{Nodes: []*witnessv1.WitnessNode{node(strings.Repeat("n", 1<<10), "n1:1"),
+			node("n1", strings.Repeat("n", 1<<10)+":1")}},
 	} {
 		body, err := proto.Marshal(m)
 		if err != nil {

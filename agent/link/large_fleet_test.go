@@ -131,7 +131,8 @@ func TestFirstUrgentReportGoesByBothSessions(t *testing.T) {
 		w := newLargeFleet(t)
 		defer w.close()
 		next := w.sendHeartbeats(1, 2*time.Hour)
-		for i, h := range []link.Heartbeat{{ReportInterval: 10 * time.Second}, {Pairs: primaryNeedingLease()}, {Pairs: primaryNeedingLease()}} {
+		for i, h := range []link.Heartbeat{{ReportInterval: 10 * time.Second}, {Pairs: primaryNeedingLease()},
+			{Pairs: primaryNeedingLease()}} {
 			h.Sequence = next + uint64(i)
 			w.Send(h, false)
 			synctest.Wait()

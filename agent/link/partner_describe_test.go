@@ -88,7 +88,8 @@ func TestDescribeKnown(t *testing.T) {
 		}
 		// Other hosts are refused, and so is a partner above the rate limit.
 		eve := callAs(t, n, b.address, house.Keeper(identity.Host, "eve"))
-		if _, err := eve.Describe(t.Context(), &witnessv1.DescribeRequest{Pair: "p-1"}); status.Code(err) != codes.Unavailable {
+		if _, err := eve.Describe(t.Context(),
+			&witnessv1.DescribeRequest{Pair: "p-1"}); status.Code(err) != codes.Unavailable {
 			t.Errorf("a non-partner: %v", err)
 		}
 		refused := 0

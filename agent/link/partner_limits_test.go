@@ -97,7 +97,8 @@ func TestWhoMayLink(t *testing.T) {
 				if s := status.Convert(err); s.Code() != tt.code || !strings.Contains(s.Message(), tt.want) {
 					t.Errorf("got %v, want %v with %q", err, tt.code, tt.want)
 				}
-				if tt.turned != "" && !slices.Contains(b.rejections.all(), tt.turned) || tt.turned == "" && len(b.rejections.all()) > 0 {
+				if tt.turned != "" && !slices.Contains(b.rejections.all(), tt.turned) || tt.turned == "" &&
+					len(b.rejections.all()) > 0 {
 					t.Errorf("rejected for %q, want %q", b.rejections.all(), tt.turned)
 				}
 				expect(t, "asked", len(b.asked.all()) > 0, tt.code == codes.OK)
@@ -153,7 +154,8 @@ func TestLinksOfOne(t *testing.T) {
 		}
 		synctest.Wait()
 		err := requestOnce(t, callAs(t, n, b.address, who), "db1")
-		if s := status.Convert(err); s.Code() != codes.ResourceExhausted || !strings.Contains(s.Message(), "8 links are open") {
+		if s := status.Convert(err); s.Code() != codes.ResourceExhausted ||
+			!strings.Contains(s.Message(), "8 links are open") {
 			t.Errorf("link 9: %v", err)
 		}
 		expect(t, "rejections", b.rejections.all(), []string{partner.TurnedLinks})

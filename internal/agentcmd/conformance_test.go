@@ -22,10 +22,13 @@ func preparedFakes(t *testing.T) (a, b *sqlservertest.Instance) {
 
 // validateArguments runs validate.sh with a stand-in for the agent, which saves its arguments and password, prints
 // output and exits with code.
-func validateArguments(t *testing.T, environment []string, output, code string, steps ...string) (args []string, printed string, exit int) {
+func validateArguments(
+	t *testing.T, environment []string, output, code string, steps ...string,
+) (args []string, printed string, exit int) {
 	dir := t.TempDir()
 	standIn, saved := filepath.Join(dir, "witness-agent"), filepath.Join(dir, "arguments")
-	script := "#!/bin/sh\nprintf '%s\\n' \"$@\" \"$SQLCMDPASSWORD\" >" + saved + "\nprintf '" + output + "'\nexit " + code + "\n"
+	script := "#!/bin/sh\nprintf '%s\\n' \"$@\" \"$SQLCMDPASSWORD\" >" + saved + "\nprintf '" + output + "'\nexit " +
+		code + "\n"
 	if err := os.WriteFile(standIn, []byte(script), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -80,11 +83,13 @@ func TestConformanceExitCodes(t *testing.T) {
 		if c.prepare != nil {
 			c.prepare(a, b)
 		}
-		args := []string{"conformance", "--existing-endpoints", "--backup-dir", "/share", "--transcript", filepath.Join(t.TempDir(), "t.json")}
+		args := []string{"conformance", "--existing-endpoints", "--backup-dir", "/share", "--transcript",
+			filepath.Join(t.TempDir(), "t.json")}
 		for _, i := range []*sqlservertest.Instance{a, b} {
 			args = append(args, "--server", i.Address(), "--endpoint", strings.TrimPrefix(i.Endpoint(), "TCP://"))
 		}
-		if output, code := executeCommand(t, append(args, c.args...)...); code != c.code || !strings.Contains(output, c.want) {
+		if output, code := executeCommand(t, append(args, c.args...)...); code != c.code ||
+			!strings.Contains(output, c.want) {
 			t.Errorf("%s: exit code %d, want %d and %q in\n%s", c.name, code, c.code, c.want, output)
 		}
 	}
@@ -95,7 +100,8 @@ func TestValidateRunsConformance(t *testing.T) {
 	a, b := preparedFakes(t)
 	args, _, _ := validateArguments(t, []string{
 		"A=" + strings.Replace(a.Address(), ":", ",", 1), "B=" + b.Address(), "A_ENDPOINT=" + a.Endpoint(),
-		"B_ENDPOINT=" + b.Endpoint(), "SQLCMD=sqlcmd -U sa -P fake -C", "DATABASES=3", "CUT=true", "HEAL=true", "START_A=true",
+		"B_ENDPOINT=" + b.Endpoint(), "SQLCMD=sqlcmd -U sa -P fake -C", "DATABASES=3", "CUT=true", "HEAL=true",
+		"START_A=true",
 	}, "", "0")
 	args, password := args[:len(args)-1], args[len(args)-1]
 	if strings.Contains(strings.Join(args, " "), "fake") {
@@ -118,7 +124,8 @@ func TestValidateExitCodes(t *testing.T) {
 		exit               int
 		want               string
 	}{
-		{nil, "errors", `PASS     x\n`, "0", 0, "--server a:1433 --endpoint a:5022 --start-command  --server b:1500 --endpoint b:5022"},
+		{nil, "errors", `PASS     x\n`, "0", 0,
+			"--server a:1433 --endpoint a:5022 --start-command  --server b:1500 --endpoint b:5022"},
 		{nil, "errors", `FAIL     x: 1\nFAIL     y: 2\n`, "1", 2, "DIFFERS y: 2"},
 		{nil, "group", `NOT RUN  x\n`, "3", 100, "NOT RUN"},
 		{[]string{"VALIDATE_BESIDE_OTHERS=yes"}, "errors", "", "2", 100, "no longer used"},

@@ -25,7 +25,8 @@ func TestDrain(t *testing.T) {
 		w.taps = false
 		fillOneHost(w)
 		from := w.now()
-		id := w.startCampaign(&witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN, Where: []string{"host=full"}})
+		id := w.startCampaign(&witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN,
+			Where: []string{"host=full"}})
 		w.waitUntil("some pairs have moved", time.Minute, func() bool { return w.getCampaign(id).done() >= drainPairs/3 })
 		leader := w.waitForLeader()
 		leader.kill()
@@ -47,7 +48,8 @@ func TestDrain(t *testing.T) {
 			t.Errorf("half of the pairs were without writes for %v or longer", median)
 		}
 
-		id = w.startCampaign(&witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_UNDRAIN, Where: []string{"host=full"}})
+		id = w.startCampaign(&witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_UNDRAIN,
+			Where: []string{"host=full"}})
 		w.untilEnded(id)
 		for name, p := range w.listPairs() {
 			if p.GetPrimary() != "full" || p.GetEpoch() != 3 {
@@ -70,7 +72,9 @@ func fillOneHost(w *world) {
 // startCampaign starts a campaign.
 func (w *world) startCampaign(o *witnessv1.CampaignOrder) string {
 	w.t.Helper()
-	a, err := w.admin(w.waitForLeader().id).StartCampaign(w.t.Context(), &witnessv1.StartCampaignRequest{Order: o, By: "test"})
+	a, err := w.admin(w.waitForLeader().id).StartCampaign(w.t.Context(), &witnessv1.StartCampaignRequest{
+		Order: o, By: "test",
+	})
 	if err != nil {
 		w.t.Fatal(err)
 	}

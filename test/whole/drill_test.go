@@ -72,11 +72,15 @@ func (t drillTable) Close(context.Context) {}
 func (p *scenarioRun) startDrill(degree witnessv1.DrillDegree, step witnessv1.DrillStep) {
 	p.t.Helper()
 	p.waitUntil("nothing blocks a drill", time.Minute, func() bool {
-		m, err := p.admin(p.waitForLeader().id).ExplainDrill(p.t.Context(), &witnessv1.ExplainDrillRequest{Pair: "sales", Degree: degree})
+		m, err := p.admin(p.waitForLeader().id).ExplainDrill(p.t.Context(), &witnessv1.ExplainDrillRequest{
+			Pair: "sales", Degree: degree,
+		})
 		return err == nil && m.GetVerdict().GetOk()
 	})
 	p.from = p.now()
-	_, err := p.admin(p.waitForLeader().id).StartDrill(p.t.Context(), &witnessv1.StartDrillRequest{Pair: "sales", Degree: degree, By: "test"})
+	_, err := p.admin(p.waitForLeader().id).StartDrill(p.t.Context(), &witnessv1.StartDrillRequest{
+		Pair: "sales", Degree: degree, By: "test",
+	})
 	if err != nil {
 		p.t.Fatal(err)
 	}
@@ -99,8 +103,11 @@ func (p *scenarioRun) waitForDrill(limit time.Duration) *witnessv1.Event {
 		if n == nil {
 			return false
 		}
-		m, err := p.admin(n.id).ListEvents(p.t.Context(), &witnessv1.ListEventsRequest{Pair: "sales", Lasting: true, Limit: 100})
-		i := slices.IndexFunc(m.GetEvents(), func(e *witnessv1.Event) bool { return strings.HasPrefix(e.GetKind(), "DRILL_") })
+		m, err := p.admin(n.id).ListEvents(p.t.Context(), &witnessv1.ListEventsRequest{
+			Pair: "sales", Lasting: true, Limit: 100,
+		})
+		i := slices.IndexFunc(m.GetEvents(),
+			func(e *witnessv1.Event) bool { return strings.HasPrefix(e.GetKind(), "DRILL_") })
 		if err != nil || i < 0 {
 			return false
 		}
@@ -151,7 +158,9 @@ func TestDrills(t *testing.T) {
 	}
 	runScenarios(t, []scenario{
 		{"dry run", "", func(p *scenarioRun) {
-			m, err := p.admin(p.waitForLeader().id).ExplainDrill(p.t.Context(), &witnessv1.ExplainDrillRequest{Pair: "sales", Degree: plug})
+			m, err := p.admin(p.waitForLeader().id).ExplainDrill(p.t.Context(), &witnessv1.ExplainDrillRequest{
+				Pair: "sales", Degree: plug,
+			})
 			if err != nil || m.GetAway().AsDuration() < guard || m.GetSilence().AsDuration() < 2*lease {
 				p.t.Errorf("%v, %v", m, err)
 			}
@@ -200,7 +209,8 @@ func TestDrills(t *testing.T) {
 			now := time.Now().UTC()
 			day, minute := uint32(now.Weekday()+6)%7+1, uint32(now.Hour()*60+now.Minute())
 			_, err := p.admin(p.waitForLeader().id).SetPolicy(p.t.Context(), &witnessv1.SetPolicyRequest{Pair: "sales",
-				Policy: &witnessv1.Policy{Drills: &witnessv1.DrillWindow{Degree: planned, Day: day, From: minute, To: minute + 30}}})
+				Policy: &witnessv1.Policy{Drills: &witnessv1.DrillWindow{Degree: planned, Day: day, From: minute, To: minute +
+					30}}})
 			if err != nil {
 				p.t.Fatal(err)
 			}
@@ -217,7 +227,9 @@ func TestDrills(t *testing.T) {
 			}
 			p.untilArmed("crm", time.Minute)
 			p.startDrill(planned, witnessv1.DrillStep_DRILL_STEP_RETURN)
-			_, err := p.admin(p.waitForLeader().id).StartDrill(p.t.Context(), &witnessv1.StartDrillRequest{Pair: "crm", Degree: planned})
+			_, err := p.admin(p.waitForLeader().id).StartDrill(p.t.Context(), &witnessv1.StartDrillRequest{
+				Pair: "crm", Degree: planned,
+			})
 			if err == nil || !strings.Contains(err.Error(), "pair sales is being drilled") {
 				p.t.Errorf("another drill: %v", err)
 			}

@@ -174,7 +174,8 @@ func primaryRows() []scenario {
 			p.untilOpen(p.b, time.Second)
 			// Fencing and saving take no time here. That leaves the release message, three confirmations and the
 			// promotion.
-			p.checkInstant("mirror serves", p.openedAt(p.b), p.from+promoteTime, p.from+3*50*time.Millisecond+promoteTime+agentTick)
+			p.checkInstant("mirror serves", p.openedAt(p.b), p.from+promoteTime,
+				p.from+3*50*time.Millisecond+promoteTime+agentTick)
 			time.Sleep(5 * time.Second)
 			p.checkEpoch(1)
 		}},
@@ -197,7 +198,8 @@ func primaryRows() []scenario {
 		{"primary's database hangs", "R9", func(p *scenarioRun) {
 			p.db(p.a).setHung(true)
 			p.untilOpen(p.b, 15*time.Second)
-			p.checkInstant("mirror serves", p.openedAt(p.b), p.from+3*lease-checkInterval, p.from+3*lease+checkInterval+promotionDelay)
+			p.checkInstant("mirror serves", p.openedAt(p.b), p.from+3*lease-checkInterval,
+				p.from+3*lease+checkInterval+promotionDelay)
 			p.checkEpoch(1)
 		}},
 		{"leader and primary host lost together", "R4 R5", func(p *scenarioRun) {
@@ -254,7 +256,9 @@ func primaryRows() []scenario {
 			p.checkUnchanged()
 		}},
 		{"switchover", "R9 R13", func(p *scenarioRun) {
-			_, err := p.admin(p.waitForLeader().id).Switchover(p.t.Context(), &witnessv1.SwitchoverRequest{Pair: "sales", By: "test"})
+			_, err := p.admin(p.waitForLeader().id).Switchover(p.t.Context(), &witnessv1.SwitchoverRequest{
+				Pair: "sales", By: "test",
+			})
 			if err != nil {
 				p.t.Fatal(err)
 			}
@@ -270,7 +274,8 @@ func primaryRows() []scenario {
 // receipt of requests sent before the fault.
 func (p *scenarioRun) promotedAfterLeases() {
 	p.t.Helper()
-	p.checkInstant("mirror serves", p.openedAt(p.b), p.a.tap.lastSent(true, true)+hop+lease+promoteTime, p.from+lease+promotionDelay)
+	p.checkInstant("mirror serves", p.openedAt(p.b), p.a.tap.lastSent(true, true)+hop+lease+promoteTime,
+		p.from+lease+promotionDelay)
 }
 
 // leaseKept checks the longest time between two requests that were granted a witness lease. With these tests'

@@ -41,7 +41,8 @@ func TestLongReportInterval(t *testing.T) {
 		from = p.now()
 		p.db(p.a).crash()
 		time.Sleep(lease)
-		if gap, r := p.sales.longestGap(from, p.now()), p.localRecord(p.waitForLeader(), "sales"); gap > promotionDelay || r.GetPrimary() != "b" {
+		if gap, r := p.sales.longestGap(from, p.now()), p.localRecord(p.waitForLeader(), "sales"); gap > promotionDelay ||
+			r.GetPrimary() != "b" {
 			p.t.Errorf("after a crash %s is primary, and clients waited %v", r.GetPrimary(), gap)
 		}
 	})

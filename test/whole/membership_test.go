@@ -36,7 +36,8 @@ func (p *scenarioRun) addNode(id string) {
 
 func (p *scenarioRun) removeNode(n *node) {
 	p.t.Helper()
-	if _, err := p.nodeService(p.waitForLeader()).RemoveNode(p.t.Context(), &witnessv1.RemoveNodeRequest{Id: n.id}); err != nil {
+	if _, err := p.nodeService(p.waitForLeader()).RemoveNode(p.t.Context(),
+		&witnessv1.RemoveNodeRequest{Id: n.id}); err != nil {
 		p.t.Fatal(err)
 	}
 }

@@ -35,14 +35,16 @@ func warningCodes(list []engine.Warning) string {
 func TestRunAndCheck(t *testing.T) {
 	errFull := errors.New("disk full")
 	plan := emergency.NewPlan(emergency.Promote,
-		emergency.Required("first", recordCall("check 1", emergency.WithRemedy(errFull, "free space")), recordCall("run 1", nil)),
+		emergency.Required("first", recordCall("check 1", emergency.WithRemedy(errFull, "free space")),
+			recordCall("run 1", nil)),
 		emergency.Deferred("tidy", recordCall("tidy", errFull)),
 		emergency.Required("second", recordCall("check 2", nil), recordCall("run 2", errFull)),
 		emergency.Required("third", recordCall("check 3", errFull), recordCall("run 3", nil)),
 	)
 	var calls []string
 	failed := plan.Check(t.Context(), &calls)
-	if !slices.Equal(calls, []string{"check 1", "check 2", "check 3"}) || warningCodes(failed) != "promote_first promote_third" {
+	if !slices.Equal(calls, []string{"check 1", "check 2", "check 3"}) ||
+		warningCodes(failed) != "promote_first promote_third" {
 		t.Fatalf("Check called %q and returned %+v", calls, failed)
 	}
 	if w := failed[0]; !strings.Contains(w.Text, "disk full") || w.Remedy != "free space" {
@@ -108,18 +110,19 @@ func TestMonitor(t *testing.T) {
 		var hangs, slow, fails atomic.Bool
 		poll := func(subject string) []engine.Warning {
 			defer synctest.Wait()
-			return m.Warnings(t.Context(), subject, func(f func()) bool { go f(); return true }, func(ctx context.Context) []engine.Warning {
-				if slow.Load() {
-					time.Sleep(2300 * time.Millisecond) // a busy disk is no failure
-				}
-				if hangs.Load() {
-					<-ctx.Done() // and claims, too late, that all is well
-				}
-				if fails.Load() {
-					return []engine.Warning{emergency.Promote.Failed("step", errors.New("no"))}
-				}
-				return nil
-			})
+			return m.Warnings(t.Context(), subject, func(f func()) bool { go f(); return true },
+				func(ctx context.Context) []engine.Warning {
+					if slow.Load() {
+						time.Sleep(2300 * time.Millisecond) // a busy disk is no failure
+					}
+					if hangs.Load() {
+						<-ctx.Done() // and claims, too late, that all is well
+					}
+					if fails.Load() {
+						return []engine.Warning{emergency.Promote.Failed("step", errors.New("no"))}
+					}
+					return nil
+				})
 		}
 		after := func(d time.Duration, subject, want string) {
 			t.Helper()

@@ -8,7 +8,8 @@ import (
 // FuzzLag parses arbitrary text as a lag limit. An accepted limit must survive a round trip as bytes, and an
 // error must be short.
 func FuzzLag(f *testing.F) {
-	for _, s := range []string{"0", "1048576", "1MB", "16MiB", "16777216TiB", "-1", "1.5MB", "MB", "0x10", "1_000", "١MB", "1K\u212a"} {
+	for _, s := range []string{"0", "1048576", "1MB", "16MiB", "16777216TiB", "-1", "1.5MB", "MB", "0x10", "1_000",
+		"١MB", "1K\u212a"} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {

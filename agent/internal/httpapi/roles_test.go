@@ -294,7 +294,8 @@ func TestStatusLine(t *testing.T) {
 	waiting, cut := servingStatus(0), followingStatus(0)
 	waiting.Status.Serving = false
 	cut.Status.Following = false
-	s := Snapshot{Instances: []InstanceStatus{servingStatus(2400 * time.Millisecond), servingStatus(-1), mirror, waiting, cut,
+	s := Snapshot{Instances: []InstanceStatus{servingStatus(2400 * time.Millisecond), servingStatus(-1), mirror,
+		waiting, cut,
 		lone}}
 	want := "payroll: primary, accepting writes (leased), fence kernel; payroll: primary, accepting writes (no lease " +
 		"needed), fence kernel; payroll: mirror, replicating; payroll: recorded as primary, not accepting writes; " +

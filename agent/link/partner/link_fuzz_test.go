@@ -37,8 +37,10 @@ func linkSeeds() []*witnessv1.LinkRequest {
 	return []*witnessv1.LinkRequest{
 		partnerRequest(1, honest), partnerRequest(2, honest, honest), partnerRequest(1), partnerRequest(0, honest), {},
 		{Host: "db2", Start: "1", Sequence: 1}, {Host: long, Start: long, Sequence: 1 << 63},
-		partnerRequest(1, &witnessv1.PartnerSays{}), partnerRequest(1, &witnessv1.PartnerSays{Pair: long}), partnerRequest(1, nil),
-		partnerRequest(1, &witnessv1.PartnerSays{Pair: "p", Refused: long, Engine: &witnessv1.EngineState{Role: "x", Step: long}}),
+		partnerRequest(1, &witnessv1.PartnerSays{}), partnerRequest(1, &witnessv1.PartnerSays{Pair: long}),
+		partnerRequest(1, nil),
+		partnerRequest(1, &witnessv1.PartnerSays{Pair: "p", Refused: long,
+			Engine: &witnessv1.EngineState{Role: "x", Step: long}}),
 		partnerRequest(1, &witnessv1.PartnerSays{Pair: "p", LongestLease: &durationpb.Duration{Seconds: 1 << 62}}),
 		partnerRequest(1, &witnessv1.PartnerSays{Pair: "p", Lease: &durationpb.Duration{Seconds: -1, Nanos: 1 << 30}}),
 	}
@@ -50,7 +52,9 @@ type loop struct {
 	invalid string
 }
 
-func (l *loop) handleRequest(_ context.Context, from string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error) {
+func (l *loop) handleRequest(
+	_ context.Context, from string, says []hold.PartnerMessage,
+) ([]hold.PartnerMessage, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, s := range says {

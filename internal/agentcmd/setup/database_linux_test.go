@@ -130,7 +130,8 @@ func TestSetupAsks(t *testing.T) {
 		}
 	}
 	s, _ = newSetup(t, "")
-	if _, err := s.ensureConfig(); err == nil || !strings.Contains(err.Error(), "no PostgreSQL or MariaDB database was found") {
+	if _, err := s.ensureConfig(); err == nil ||
+		!strings.Contains(err.Error(), "no PostgreSQL or MariaDB database was found") {
 		t.Errorf("without a database: %v", err)
 	}
 }

@@ -29,7 +29,8 @@ func runSetup(t *testing.T, i *sqlservertest.Instance, dir string, args ...strin
 }
 
 func stockInstance(t *testing.T, name string) *sqlservertest.Instance {
-	return sqlservertest.Start(t, sqlservertest.Options{Name: name, Edition: "Standard", Endpoint: sqlservertest.NoEndpoint})
+	return sqlservertest.Start(t, sqlservertest.Options{Name: name, Edition: "Standard",
+		Endpoint: sqlservertest.NoEndpoint})
 }
 
 // TestSetupSQLServerPrintsWorkingCommands runs, on the other hosts, the commands that the first one prints.

@@ -37,7 +37,7 @@ func TestValidate(t *testing.T) {
 	for _, c := range []struct {
 		what   string
 		change func(*Config)
-		want   string // "" if it is right
+		want   string // "" if it is valid
 	}{
 		{"default with a directory", func(*Config) {}, ""},
 		{"no directory", func(c *Config) { c.DataDir = "" }, "data_dir must name"},
@@ -47,7 +47,7 @@ func TestValidate(t *testing.T) {
 		{"no port", func(c *Config) { c.Listen = "localhost" }, "listen (localhost) must be"},
 		{"any port", func(c *Config) { c.Listen = "localhost:0" }, "listen (localhost:0) must be"},
 		{"no host to connect to", func(c *Config) { c.Listen = ":7480" }, "set advertise"},
-		{"advertised nowhere", func(c *Config) { c.Advertise = "0.0.0.0:1" }, "must name the host"},
+		{"advertise without host", func(c *Config) { c.Advertise = "0.0.0.0:1" }, "must name the host"},
 		{"advertised", func(c *Config) { c.Listen, c.Advertise = ":7480", "sql1:7480" }, ""},
 	} {
 		cfg := Default()

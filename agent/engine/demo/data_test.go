@@ -20,7 +20,7 @@ func TestForeignDatabase(t *testing.T) {
 	before := b.observeState()
 	peer := a.asPeer()
 	if err := b.Follow(b.ctx(), peer, nil); !errors.Is(err, engine.ErrForeign) {
-		t.Errorf("follow, system not told: %v", err)
+		t.Errorf("follow without a system ID: %v", err)
 	}
 	peer.SystemID = a.observeState().SystemID
 	if err := b.Follow(b.ctx(), peer, nil); !errors.Is(err, engine.ErrForeign) {
@@ -35,11 +35,11 @@ func TestForeignDatabase(t *testing.T) {
 	empty := newHost(t)
 	peer.SystemID = before.SystemID
 	if err := empty.Follow(empty.ctx(), peer, nil); !errors.Is(err, engine.ErrForeign) {
-		t.Errorf("follow another database than was told: %v", err)
+		t.Errorf("follow an unexpected database: %v", err)
 	}
 }
 
-// A directory of something else stays as it is: nothing is started there, no file is put there.
+// A directory with unrelated files is left untouched: no process starts and no file is created there.
 func TestForeignDirectory(t *testing.T) {
 	a := newPrimary(t)
 	for name, content := range map[string]string{"thesis.txt": "years of work", "changes.log": "something else\n"} {
@@ -85,7 +85,7 @@ func TestInterruptedClone(t *testing.T) {
 		})
 	}()
 	if p := <-cloning; p.Total != int64(a.observeState().Position.Offset) || p.Done >= p.Total {
-		t.Errorf("told: %+v", p)
+		t.Errorf("reported: %+v", p)
 	}
 	if s := b.observeState(); s.Data != engine.DataIncomplete || s.Promotable || s.Step == "" {
 		t.Errorf("half a copy: %+v", s)
@@ -132,7 +132,7 @@ func stallingProxy(t *testing.T, to string, bytes int64) string {
 	return l.Addr().String()
 }
 
-// What a crash has left of an unfinished line is cut off, and the log goes on from there.
+// A partial line left by a crash is truncated, and the log continues from there.
 func TestTornLine(t *testing.T) {
 	h := newPrimary(t)
 	h.must(h.ReleaseCommits(h.ctx()))
@@ -171,7 +171,7 @@ func TestDivergedCopy(t *testing.T) {
 	a.cfg.Rejoin.AllowClone = false
 	a.openEngine()
 	if err := a.Follow(a.ctx(), b.asPeer(), nil); !errors.Is(err, engine.ErrNeedsClone) {
-		t.Fatalf("follow without leave to copy: %v", err)
+		t.Fatalf("follow without allow_clone: %v", err)
 	}
 	a.must(a.Stop(a.ctx()))
 	a.must(a.Close())

@@ -10,7 +10,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// TestDrill: a drill's rows are there at the mirror too, which takes none, and leave nothing behind.
+// TestDrill checks that a drill's rows reach the mirror, that the mirror rejects writes, and that no rows are
+// left behind.
 func TestDrill(t *testing.T) {
 	a, b := newPair(t)
 	c := dialClient(t, a)

@@ -81,7 +81,7 @@ func findProgram(configured string) (string, error) {
 // Kind names the engine.
 func (e *Engine) Kind() string { return "demo" }
 
-// Address is where clients and the partner's demodb reach this one.
+// Address returns the address at which clients and the partner's demodb reach this one.
 func (e *Engine) Address() string {
 	if e.cfg.Advertise != "" {
 		return e.cfg.Advertise

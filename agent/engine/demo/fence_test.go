@@ -14,9 +14,9 @@ import (
 	"github.com/witnessd/witnessd/test/standstill"
 )
 
-// When Fence has returned, no client is acknowledged any more, although several commit as fast as they
-// can. An answer that a client had received before, and merely not read, does not count: each client
-// notes the time before it asks, and what it asks after the return must fail.
+// After Fence returns, no commit is acknowledged, although several clients commit continuously. Responses that
+// were received but not yet read do not count: each client records the time before a request, and requests sent
+// after the fence must fail.
 func TestFenceEndsService(t *testing.T) {
 	h := newPrimary(t)
 	h.must(h.ReleaseCommits(h.ctx()))
@@ -31,7 +31,7 @@ func TestFenceEndsService(t *testing.T) {
 				asked := fenced.Load()
 				err := c.setKey(fmt.Sprintf("key%d", i))
 				if err == nil && asked {
-					err = errors.New("acknowledged a commit that was asked for after the fence")
+					err = errors.New("acknowledged a commit that was sent after the fence")
 				}
 				if err != nil {
 					done <- err
@@ -89,7 +89,7 @@ func TestFenceFindsWhatAPersonStarted(t *testing.T) {
 	waitFor(t, func() bool { return listenerPID(h.socketPath()) != 0 })
 	h.must(h.Fence(h.ctx()))
 	if err := cmd.Wait(); err == nil {
-		t.Error("it ended by itself")
+		t.Error("it exited by itself")
 	}
 	h.expectNoExit()
 }
@@ -105,7 +105,7 @@ func TestFenceCutsCalls(t *testing.T) {
 		result <- b.Follow(b.ctx(), a.asPeer(), func(engine.Progress) {
 			if !reported {
 				reported = true
-				close(attaching) // From here on it waits for a primary that is not there.
+				close(attaching) // From here on Follow waits for a missing primary.
 			}
 		})
 	}()
@@ -120,7 +120,7 @@ func TestFenceCutsCalls(t *testing.T) {
 	b.expectNoExit()
 }
 
-// A promotion that a fence cut short, at whatever moment, leaves nothing that runs.
+// A promotion that a fence interrupts at any point leaves no process running.
 func TestFenceDuringPromotion(t *testing.T) {
 	h := newHost(t)
 	if _, err := kv.Init(h.cfg.DataDir); err != nil {
@@ -130,7 +130,7 @@ func TestFenceDuringPromotion(t *testing.T) {
 	for i := range 20 {
 		result := make(chan error, 1)
 		go func() { result <- h.Promote(h.ctx(), engine.Peer{Pair: "sales"}) }()
-		<-time.After(time.Duration(i) * time.Millisecond) // Moves through the start and beyond.
+		<-time.After(time.Duration(i) * time.Millisecond) // Sweep the delay across the startup and beyond.
 		h.must(h.Fence(h.ctx()))
 		err := <-result
 		switch {
@@ -144,7 +144,7 @@ func TestFenceDuringPromotion(t *testing.T) {
 		}
 	}
 	if cut == 0 {
-		t.Error("no promotion was cut short")
+		t.Error("no promotion was interrupted")
 	}
 	h.expectNoExit()
 }

@@ -111,7 +111,7 @@ func TestHandOver(t *testing.T) {
 	b.must(dialClient(t, b).setKey("b"))
 	a.must(a.Stop(a.ctx()))
 
-	// Without the mirror nothing is claimed.
+	// Without the mirror, the handover does not report it as caught up.
 	before, waits := b.observeState().Position, make(chan error, 1)
 	c := dialClient(t, b)
 	go func() { waits <- c.setKey("c") }()
@@ -122,7 +122,7 @@ func TestHandOver(t *testing.T) {
 		t.Errorf("hand over without a mirror: %+v", h)
 	}
 	if err := <-waits; err == nil {
-		t.Error("a commit was acknowledged that the mirror has not got")
+		t.Error("a commit was acknowledged that the mirror lacks")
 	}
 	a.expectNoExit()
 	b.expectNoExit()
@@ -144,7 +144,7 @@ func TestAdoption(t *testing.T) {
 	}
 	h.mustPromote()
 	if s := h.observeState(); s.Run == before.Run {
-		t.Error("two runs have one name")
+		t.Error("two runs have the same ID")
 	}
 }
 
@@ -190,18 +190,18 @@ func TestFollowFromAnyState(t *testing.T) {
 	b.expectNoExit()
 }
 
-// LetGo makes a primary commit alone until it ends, and changes nothing else.
+// LetGo makes a primary commit alone until it exits, and changes nothing else.
 func TestLetGo(t *testing.T) {
 	a, b := newPair(t)
 	b.must(b.LetGo(b.ctx()))
 	if s := b.observeState(); s.Role != engine.RoleMirror || !s.Following {
-		t.Errorf("a mirror that was let go of: %+v", s)
+		t.Errorf("mirror after LetGo: %+v", s)
 	}
 	b.must(b.Fence(b.ctx()))
 	a.must(a.LetGo(a.ctx()))
 	a.must(dialClient(t, a).setKey("a"))
 	if s := a.observeState(); s.Role != engine.RolePrimary || s.Commits != engine.CommitsAlone {
-		t.Errorf("a primary that was let go of: %+v", s)
+		t.Errorf("primary after LetGo: %+v", s)
 	}
 	a.must(a.Stop(a.ctx()))
 	a.must(a.LetGo(a.ctx()))
@@ -211,7 +211,7 @@ func TestLetGo(t *testing.T) {
 	a.expectNoExit()
 }
 
-// Calls on what is not there.
+// Calls without a database or a process.
 func TestEmptyDirectory(t *testing.T) {
 	h := newHost(t)
 	if s := h.observeState(); s.Running || s.Data != engine.DataEmpty || s.Promotable {
@@ -223,6 +223,6 @@ func TestEmptyDirectory(t *testing.T) {
 	h.must(h.Stop(h.ctx()))
 	h.must(h.Fence(h.ctx()))
 	if _, err := h.HandOver(h.ctx(), h.asPeer()); err == nil {
-		t.Error("handed over what does not run")
+		t.Error("HandOver succeeded on a stopped server")
 	}
 }

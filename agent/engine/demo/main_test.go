@@ -44,14 +44,14 @@ func TestMain(m *testing.M) {
 	}())
 }
 
-// host is one host of a pair: an engine and what it was made of.
+// host is one host of a pair: an engine and its configuration.
 type host struct {
 	*Engine
 	t   *testing.T
 	cfg Config
 }
 
-// newHost makes an engine on an empty directory.
+// newHost creates an engine on an empty directory.
 func newHost(t *testing.T) *host {
 	t.Helper()
 	cfg := Default()
@@ -62,7 +62,7 @@ func newHost(t *testing.T) *host {
 	return h
 }
 
-// newPrimary makes an engine with a new database, promoted.
+// newPrimary creates an engine with a new database, promoted.
 func newPrimary(t *testing.T) *host {
 	t.Helper()
 	h := newHost(t)
@@ -73,7 +73,7 @@ func newPrimary(t *testing.T) *host {
 	return h
 }
 
-// newPair makes a primary and a mirror that follows it.
+// newPair creates a primary and a mirror that follows it.
 func newPair(t *testing.T) (primary, mirror *host) {
 	t.Helper()
 	primary, mirror = newPrimary(t), newHost(t)
@@ -94,7 +94,7 @@ func (h *host) openEngine() {
 	h.Engine = e
 }
 
-// cleanUp ends what the test left running.
+// cleanUp stops the processes that the test left running.
 func (h *host) cleanUp() {
 	ctx, cancel := context.WithTimeout(context.Background(), defaultTimeout)
 	defer cancel()
@@ -106,7 +106,7 @@ func (h *host) cleanUp() {
 	}
 }
 
-// asPeer is how the other host of the pair knows this one.
+// asPeer describes this host as its partner's peer.
 func (h *host) asPeer() engine.Peer {
 	return engine.Peer{Pair: "sales", Host: "other", Address: h.Address()}
 }
@@ -156,7 +156,7 @@ func (h *host) waitUntil(what string, ok func(engine.State) bool) engine.State {
 	}
 }
 
-// runningPID is the process's, which must run.
+// runningPID returns the PID of demodb, which must be running.
 func (h *host) runningPID() int {
 	h.t.Helper()
 	pid := listenerPID(h.socketPath())
@@ -171,14 +171,14 @@ func (h *host) sendSignal(sig syscall.Signal) {
 	h.must(syscall.Kill(h.runningPID(), sig))
 }
 
-// awaitExit waits for the end of the process.
+// awaitExit waits for the process to exit.
 func (h *host) awaitExit() engine.Exit {
 	h.t.Helper()
 	select {
 	case x := <-h.Exits():
 		return x
 	case <-time.After(defaultTimeout):
-		h.t.Fatal("no end was told")
+		h.t.Fatal("no exit was reported")
 		panic("unreachable")
 	}
 }
@@ -188,12 +188,12 @@ func (h *host) expectNoExit() {
 	h.t.Helper()
 	select {
 	case x := <-h.Exits():
-		h.t.Errorf("an end was told that was asked for: %+v", x)
+		h.t.Errorf("a requested exit was reported: %+v", x)
 	default:
 	}
 }
 
-// client speaks demodb's lines to one host.
+// client is a connection to one host, using demodb's line protocol.
 type client struct {
 	conn  net.Conn
 	lines *bufio.Scanner
@@ -209,7 +209,7 @@ func dialClient(t *testing.T, h *host) *client {
 	return &client{conn: conn, lines: bufio.NewScanner(conn)}
 }
 
-// errCut means that no answer came.
+// errCut means that no response arrived.
 var errCut = errors.New("the connection ended")
 
 func (c *client) sendRequest(line string) (string, error) {

@@ -38,8 +38,8 @@ type Client struct {
 	unpaired atomic.Bool
 }
 
-// NewClient makes a client for the instance at an address, host:port, with the login of a configuration. It connects
-// when it is first used. An address that the configuration does not name is verified as the partner's.
+// NewClient creates a client for the instance at host:port, using the configured login. It connects on first use.
+// An address that is not in the configuration is verified as the partner's.
 func NewClient(cfg Config, address string) *Client { return newClient(newConnector(cfg, address)) }
 
 // NewConfigurationReplicaClient is NewClient for the configuration-only replica, whose address need not be in the
@@ -64,7 +64,7 @@ func newClient(c connector) *Client {
 	}
 }
 
-// Address is where the client connects.
+// Address returns the address at which the client connects.
 func (c *Client) Address() string { return c.address }
 
 // Close closes all connections.
@@ -170,7 +170,7 @@ func withConnection(ctx context.Context, db *sql.DB, do func(*sql.Conn) error) e
 	})
 	err = do(one)
 	if !stop() {
-		// Its deadline is set, or about to be: the next user would be cut.
+		// The connection's deadline is set, or about to be, and would abort the next request.
 		//nolint:errcheck // this error is how database/sql is told to throw the connection away
 		one.Raw(func(any) error { return driver.ErrBadConn })
 	}

@@ -6,8 +6,8 @@ import (
 	"errors"
 )
 
-// KeepConnections sets whether connections stay open between calls, as they do at first. An engine turns it off while
-// its instance is in no pair, which also ends the trial logins: see [engine.PairAware].
+// KeepConnections sets whether connections stay open between calls, which is the default. An engine turns it off
+// while its instance is in no pair, which also stops the trial logins: see [engine.PairAware].
 func (c *Client) KeepConnections(keep bool) {
 	c.unpaired.Store(!keep)
 	for _, pool := range []*sql.DB{c.queries, c.commands, c.slow, c.admin} {

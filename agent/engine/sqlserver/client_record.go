@@ -12,7 +12,7 @@ import (
 	"github.com/witnessd/witnessd/internal/sqlserver/transcript"
 )
 
-// recording collects one statement's answer for a transcript. A nil recording collects nothing.
+// recording collects one statement's response for a transcript. A nil recording collects nothing.
 type recording struct {
 	recorder *transcript.Recorder
 	entry    transcript.Entry
@@ -86,7 +86,7 @@ func (r *recording) finishEntry(err error, sent bool) {
 	r.recorder.Record(r.entry, r.begun)
 }
 
-// errorNumbers are the numbers of all errors of an answer, first to last.
+// errorNumbers returns the numbers of all errors in a response, in order.
 func errorNumbers(server mssql.Error) []int32 {
 	if len(server.All) == 0 {
 		return []int32{server.Number}

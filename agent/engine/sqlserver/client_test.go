@@ -32,7 +32,7 @@ func hungServer(t *testing.T) string {
 	return listener.Addr().String()
 }
 
-// The driver keeps to no deadline while it logs in; the client must.
+// The driver ignores deadlines during login, so the client must enforce them.
 func TestServerThatHangsAtLogin(t *testing.T) {
 	cfg := validConfig()
 	t.Setenv("WITNESS_SQL_PASSWORD", "secret")
@@ -46,7 +46,7 @@ func TestServerThatHangsAtLogin(t *testing.T) {
 		t.Errorf("%v, want a deadline", err)
 	}
 	if d := clock.Since(begun); d > time.Second {
-		t.Errorf("it took %v, of 100 ms", d)
+		t.Errorf("took %v with a timeout of 100 ms", d)
 	}
 }
 

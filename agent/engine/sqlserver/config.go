@@ -16,14 +16,15 @@ import (
 	"github.com/witnessd/witnessd/internal/textfile"
 )
 
-// Config is the sqlserver section of an agent's configuration. Which parts of it count depends on the engine:
+// Config is the sqlserver section of an agent's configuration. Which fields apply depends on the engine:
 // sqlserver-mirroring, sqlserver-ag or sqlserver-rescue.
 type Config struct {
 	// Listen is where clients reach the instance on this host, host:port; it is what the agent's fence guards.
 	Listen string `yaml:"listen"`
 	// Advertise is where clients and the partner's agent reach it; "" is Listen.
 	Advertise string `yaml:"advertise"`
-	// Connect is where this agent connects, host:port; "" is Listen, on the loopback if that takes every address.
+	// Connect is where this agent connects, host:port; "" is Listen, on the loopback if Listen is a wildcard
+	// address.
 	Connect string `yaml:"connect"`
 
 	// User is the login of deploy/sqlserver/create-login.sql. On Windows it may be empty: then the agent logs in as
@@ -58,10 +59,10 @@ type Config struct {
 	Databases []string `yaml:"databases"`
 	// Sets labels groups of databases for display, such as User: [rtcab, rtcxds, rtcshared].
 	Sets map[string][]string `yaml:"sets"`
-	// Exclude are databases that are left out.
+	// Exclude lists databases to leave out.
 	Exclude []string `yaml:"exclude"`
-	// Probe are databases in which the agent writes one row every five seconds, to see that their disks take writes.
-	// deploy/sqlserver/create-login.sql makes the table; empty probes nothing.
+	// Probe lists databases in which the agent writes one row every five seconds, to verify that their disks
+	// accept writes. deploy/sqlserver/create-login.sql creates the table. Empty disables the probe.
 	Probe []string `yaml:"probe"`
 
 	// HealthLevel is the failure-condition level for sp_server_diagnostics, as in availability groups: 1 process
@@ -113,7 +114,7 @@ type RescueConfig struct {
 
 // TargetConfig holds the RTO and RPO above which the engine warns.
 type TargetConfig struct {
-	Recovery time.Duration `yaml:"recovery"` // until the mirror would serve (RTO)
+	Recovery time.Duration `yaml:"recovery"` // time until the mirror would accept writes (RTO)
 	Point    time.Duration `yaml:"point"`    // age of the unsent transaction log (RPO)
 }
 
@@ -147,7 +148,7 @@ func (c *Config) NormalizeEnums() {
 	c.Policy = textfile.MatchWord(c.Policy, PolicyBounded, PolicyStrict)
 }
 
-// Address is where others reach the instance.
+// Address returns the address at which others reach the instance.
 func (c Config) Address() string {
 	if c.Advertise != "" {
 		return c.Advertise
@@ -155,7 +156,7 @@ func (c Config) Address() string {
 	return c.Listen
 }
 
-// ConnectAddress is where the agent connects.
+// ConnectAddress returns the address to which the agent connects.
 func (c Config) ConnectAddress() string {
 	if c.Connect != "" {
 		return c.Connect
@@ -167,7 +168,7 @@ func (c Config) ConnectAddress() string {
 	return c.Listen
 }
 
-// GroupNames are the availability groups that fail over together.
+// GroupNames returns the availability groups that fail over together.
 func (c Config) GroupNames() []string {
 	if c.Group != "" {
 		return []string{c.Group}
@@ -183,7 +184,7 @@ func (c Config) InUnit(database string) bool {
 	return len(c.Databases) == 0 || slices.ContainsFunc(c.Databases, sameName(database))
 }
 
-// SetsOf are the names of the sets that a database is in, sorted.
+// SetsOf returns the names of the sets that a database is in, sorted.
 func (c Config) SetsOf(database string) []string {
 	var sets []string
 	for set, databases := range c.Sets {
@@ -223,7 +224,7 @@ func (c Config) Validate(mode Mode) error {
 		}
 	}
 	if c.HealthLevel < LevelDown || c.HealthLevel > LevelProcessing {
-		addError("health_level (%d) must be from 1 (only the end of the process) to 5", c.HealthLevel)
+		addError("health_level (%d) must be from 1 (process exit only) to 5", c.HealthLevel)
 	}
 	if c.Target.Recovery <= 0 || c.Target.Point <= 0 {
 		addError("target.recovery (%v) and target.point (%v) must be more than 0", c.Target.Recovery, c.Target.Point)
@@ -254,7 +255,7 @@ func (c Config) validateLogin() (errs []error) {
 	addError := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	switch {
 	case c.User == "" && runtime.GOOS != "windows":
-		addError("user must name a login of the SQL Server (deploy/sqlserver/create-login.sql makes one)")
+		addError("user must name a login of the SQL Server (deploy/sqlserver/create-login.sql creates one)")
 	case c.User == "" && (c.PasswordFile != "" || c.PasswordEnv != ""):
 		addError("user is empty, so the agent logs in as its Windows account: leave password_file and password_env empty")
 	case c.User != "" && (c.PasswordFile == "") == (c.PasswordEnv == ""):
@@ -335,7 +336,8 @@ func (r RescueConfig) validate() (errs []error) {
 		}
 	}
 	if r.Patience < time.Second {
-		addError("rescue.patience (%v) must be at least 1s: a witness that only restarts should keep its place", r.Patience)
+		addError("rescue.patience (%v) must be at least 1s: a witness should not be replaced just because it restarts",
+			r.Patience)
 	}
 	if r.ReturnAfter < r.Patience {
 		addError("rescue.return_after (%v) must not be less than rescue.patience (%v), or a flapping witness would be "+

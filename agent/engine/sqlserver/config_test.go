@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// validConfig is a configuration that lacks nothing for mirroring and rescue.
+// validConfig returns a valid configuration for mirroring and rescue.
 func validConfig() Config {
 	cfg := Default()
 	cfg.Listen, cfg.User, cfg.PasswordEnv = "10.0.0.1:1433", "witness_agent", "WITNESS_SQL_PASSWORD"
@@ -26,18 +26,19 @@ func TestConfig(t *testing.T) {
 		{"named instance", ModeRescue, func(c *Config) { c.Listen = `sql1\lync` }, "named instance"},
 		{"every address", ModeRescue, func(c *Config) { c.Listen = ":1433" }, "advertise must be set"},
 		{"every address, advertised", ModeRescue, func(c *Config) { c.Listen, c.Advertise = ":1433", "sql1:1433" }, ""},
-		{"advertise nobody", ModeRescue, func(c *Config) { c.Advertise = "0.0.0.0:1433" }, "must name a host"},
+		{"advertise without host", ModeRescue, func(c *Config) { c.Advertise = "0.0.0.0:1433" }, "must name a host"},
 		{"no password", ModeRescue, func(c *Config) { c.PasswordEnv = "" }, "exactly one of"},
 		{"two passwords", ModeRescue, func(c *Config) { c.PasswordFile = "/etc/x" }, "exactly one of"},
 		{"relative password file", ModeRescue, func(c *Config) { c.PasswordEnv, c.PasswordFile = "", "x" }, "absolute path"},
 		{"encrypt", ModeRescue, func(c *Config) { c.Encrypt = "yes" }, "encrypt"},
-		{"two of one", ModeRescue, func(c *Config) { c.Databases = []string{"a", "A"} }, "twice"},
-		{"in and out", ModeRescue, func(c *Config) { c.Databases, c.Exclude = []string{"a"}, []string{"a"} }, "in exclude"},
+		{"duplicate database", ModeRescue, func(c *Config) { c.Databases = []string{"a", "A"} }, "twice"},
+		{"included and excluded",
+			ModeRescue, func(c *Config) { c.Databases, c.Exclude = []string{"a"}, []string{"a"} }, "in exclude"},
 		{"unknown in set", ModeRescue, func(c *Config) {
 			c.Databases, c.Sets = []string{"a"}, map[string][]string{"User": {"b"}}
 		}, "sets.User names b"},
 		{"set without list", ModeRescue, func(c *Config) { c.Sets = map[string][]string{"User": {"b"}} }, ""},
-		{"spare is no address", ModeRescue, func(c *Config) { c.Rescue.Spares = []string{"w2:7022"} }, "TCP://host:port"},
+		{"invalid spare address", ModeRescue, func(c *Config) { c.Rescue.Spares = []string{"w2:7022"} }, "TCP://host:port"},
 		{"spare is the witness", ModeRescue, func(c *Config) {
 			c.Rescue.Witness, c.Rescue.Spares = "TCP://w:7022", []string{"tcp://W:7022"}
 		}, "names the witness itself"},

@@ -21,11 +21,11 @@ import (
 )
 
 const (
-	// dialTimeout bounds the making of a TCP connection.
+	// dialTimeout bounds the TCP handshake.
 	dialTimeout = 2 * time.Second
-	// loginTimeout bounds everything until a connection can be used.
+	// loginTimeout bounds the whole connection setup, including the login.
 	loginTimeout = 4 * time.Second
-	// appName is how the agent shows in sys.dm_exec_sessions.
+	// appName identifies the agent in sys.dm_exec_sessions.
 	appName = "witness-agent"
 )
 
@@ -54,8 +54,8 @@ var _ driver.Connector = connector{}
 // Driver implements driver.Connector and is otherwise unused.
 func (c connector) Driver() driver.Driver { return &mssql.Driver{} }
 
-// Connect makes a connection that is logged in. It dials before it involves the driver, because how the login is
-// protected depends on where the socket leads.
+// Connect opens a connection and logs in. It dials before it involves the driver, because how the login is
+// protected depends on the socket's remote address.
 func (c connector) Connect(ctx context.Context) (driver.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
@@ -84,8 +84,8 @@ func (c connector) tryLogin(ctx context.Context) error {
 	return session.Close()
 }
 
-// openSocket dials. Every wait on the socket ends with ctx until release is called, which reports whether that was in
-// time.
+// openSocket dials. Until release is called, ctx aborts any I/O on the socket. release reports whether it was
+// called in time.
 func (c connector) openSocket(ctx context.Context) (socket net.Conn, release func() bool, err error) {
 	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
@@ -165,9 +165,9 @@ func (c connector) driverConfig(policy tlsPolicy, r route) (msdsn.Config, error)
 	}, nil
 }
 
-// classifyLoginError marks a failed login as a refusal if the server is known to be alive. A failed handshake or an
-// unreadable password file does not show that, and must not hide a server that hangs or has died, so the server is
-// asked.
+// classifyLoginError marks a failed login as a refusal if the server is known to be alive. A failed handshake or
+// an unreadable password file does not show that, and must not hide a server that hangs or has died, so the
+// server is probed.
 func (c connector) classifyLoginError(ctx context.Context, err error) error {
 	if _, ok := errors.AsType[*refusedError](err); ok || errors.Is(err, ErrOwnInstance) {
 		return err
@@ -207,7 +207,7 @@ func (c connector) answersPrelogin(ctx context.Context) bool {
 	return err == nil
 }
 
-// readPassword is the login's password. No error of this package holds it.
+// readPassword returns the login's password, which never appears in this package's errors.
 func (c Config) readPassword() (string, error) {
 	switch {
 	case c.PasswordFile != "":

@@ -10,9 +10,9 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// certificateRelay lets two agents verify each other's instance although its certificate is self-signed and changes at
-// every start. Each agent sees its own instance's certificate when it logs in, and reports the fingerprint to the other
-// over the agents' mutual TLS. A nil relay knows nothing.
+// certificateRelay lets two agents verify each other's instance although its certificate is self-signed and
+// changes at every start. Each agent sees its own instance's certificate when it logs in, and reports the
+// fingerprint to the other over the agents' mutual TLS. A nil relay has no fingerprints.
 type certificateRelay struct {
 	mu      sync.Mutex
 	local   fingerprint
@@ -22,10 +22,10 @@ type certificateRelay struct {
 }
 
 var (
-	// ErrOwnInstance says that the partner's address leads to this host's instance, as a gate does on the primary.
+	// ErrOwnInstance means that the partner's address leads to this host's instance, as a gate does on the primary.
 	ErrOwnInstance = errors.New("the partner's address leads to this host's own instance")
-	// ErrNotReported says that the partner's instance answers with a certificate that only its agent could confirm, and
-	// that agent has reported none: it is of an earlier release, or has not been reached yet.
+	// ErrNotReported means that the partner's instance presents a certificate that only its agent could confirm,
+	// and that agent has reported none: it runs an earlier release, or has not been reached yet.
 	ErrNotReported = errors.New("the partner's agent has not reported a certificate")
 )
 
@@ -52,7 +52,7 @@ type description struct {
 	Certificate string `json:"certificate_sha256"`
 }
 
-// noteLogin takes the certificate of a login to the agent's own instance; "" for a login without TLS.
+// noteLogin records the certificate of a login to the agent's own instance; "" for a login without TLS.
 func (r *certificateRelay) noteLogin(certificate fingerprint) {
 	if r == nil {
 		return
@@ -84,7 +84,8 @@ func (r *certificateRelay) partnerFingerprint() fingerprint {
 
 var _ engine.Comparer = (*Instance)(nil)
 
-// Description tells the partner's agent which certificate this instance has; nil before the first login.
+// Description describes this instance's certificate for the partner's agent. It returns nil before the first
+// login.
 func (i *Instance) Description() []byte {
 	i.Config.relay.mu.Lock()
 	defer i.Config.relay.mu.Unlock()
@@ -98,8 +99,8 @@ func (i *Instance) Description() []byte {
 	return text
 }
 
-// Compare takes the certificate that the partner's agent reports for its instance. An agent that reports none, such as
-// one of an earlier release, leaves none accepted.
+// Compare records the certificate that the partner's agent reports for its instance. If the agent reports none,
+// as an earlier release does, no relayed certificate is accepted.
 func (i *Instance) Compare(partner engine.Partner) {
 	var reported description
 	if err := json.Unmarshal(partner.Description, &reported); err != nil {

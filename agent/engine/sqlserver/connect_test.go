@@ -115,7 +115,7 @@ func loginConfig(t *testing.T, listen string) Config {
 	return cfg
 }
 
-// installedCertificate is a certificate for sql.test, with its PEM file and its fingerprint.
+// installedCertificate returns a certificate for sql.test, with its PEM file and its fingerprint.
 func installedCertificate(t *testing.T, validFor time.Duration) (*tls.Config, string, string) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -133,8 +133,8 @@ func installedCertificate(t *testing.T, validFor time.Duration) (*tls.Config, st
 		tempFile(t, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})), string(fingerprintOf(der))
 }
 
-// TestPasswordStaysEncrypted tries every setting, route and instance, also against a server that claims to have no
-// encryption. The name is always localhost, which must count for nothing.
+// TestPasswordStaysEncrypted tries every setting, route and instance, also against a server that claims to have
+// no encryption. The name is always localhost, which must have no effect.
 func TestPasswordStaysEncrypted(t *testing.T) {
 	t.Parallel()
 	const own, partner, third = "localhost:1", "localhost:2", "localhost:3"
@@ -292,7 +292,7 @@ func TestRefusalNeedsLivingServer(t *testing.T) {
 		server.Crash()
 		for _, err := range []error{hung, wire.login(t.Context(), cfg, "a:1")} {
 			if Refusal(err) != "" || ClassOf(err) != ClassUnreachable {
-				t.Errorf("%s, without a living server: %v", what, err)
+				t.Errorf("%s, without a running server: %v", what, err)
 			}
 		}
 	}
@@ -315,7 +315,7 @@ func TestWaitingEndsAtRefusal(t *testing.T) {
 		}
 	}
 	if _, err := Running(t.Context(), i, failing(refusal(18456), 2)); Refusal(err) == "" || looks.Load() != 1 {
-		t.Errorf("Running, with a wrong password: %v after %d looks", err, looks.Load())
+		t.Errorf("Running, with a wrong password: %v after %d polls", err, looks.Load())
 	}
 	if _, err := Running(t.Context(), i, failing(refusal(18401), 2)); err != nil {
 		t.Errorf("Running does not wait for a script upgrade: %v", err)

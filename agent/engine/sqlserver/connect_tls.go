@@ -52,7 +52,7 @@ type tlsPolicy struct {
 	serverIdentity
 	encryption msdsn.Encryption
 	target     target
-	configured bool        // the keys for this instance say which certificate to expect
+	configured bool        // the configuration specifies which certificate to expect
 	acceptAny  bool        // the certificate is not checked
 	relayed    fingerprint // accepted besides those that verify
 }
@@ -168,7 +168,7 @@ func (p tlsPolicy) certificateAdvice() string {
 	case len(p.Fingerprints) > 0:
 		return fmt.Sprintf("if it is the right one, add it to %sfingerprints", p.target)
 	case p.target == targetPartner && !p.configured:
-		return "see that the partner's agent is up to date and can log in, or set partner.certificate, " +
+		return "check that the partner's agent is up to date and can log in, or set partner.certificate, " +
 			"partner.server_name, partner.fingerprints or partner.trust_server_certificate"
 	default:
 		return fmt.Sprintf("install a valid certificate and set %[1]scertificate and %[1]sserver_name, pin it in "+

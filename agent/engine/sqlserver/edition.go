@@ -12,12 +12,13 @@ import (
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
-// primaryCheckTimeout bounds the query at the primary, so that a host that is gone does not make a whole round stale.
+// primaryCheckTimeout bounds the query at the primary, so that an unreachable host does not make a whole round
+// stale.
 const primaryCheckTimeout = 2 * time.Second
 
-// InstanceWarnings checks what both deciding engines need of the instance itself: a process that the agent could kill,
-// and a suitable edition and version. On a connected mirror, primary is the address of the instance to compare with;
-// otherwise it is "". Call it in a round of readiness checks.
+// InstanceWarnings checks what the mirroring and availability engines need of the instance itself: a process that
+// the agent could kill, and a suitable edition and version. On a connected mirror, primary is the address of the
+// instance to compare with; otherwise it is "". Call it in a round of readiness checks.
 func (i *Instance) InstanceWarnings(ctx context.Context, primary string) []engine.Warning {
 	var list []engine.Warning
 	if err := service.CheckControl(ctx, i.Process); err != nil {
@@ -57,7 +58,7 @@ func editionUnknown(of string, err error) engine.Warning {
 		Text: fmt.Sprintf("the edition and version of %s could not be read: %v", of, err),
 	}
 	if errors.Is(err, ErrNotReported) {
-		// That lasts a moment after every start of either agent or instance.
+		// This state lasts briefly after either agent or instance starts.
 		w.Severity, w.Text = engine.SeverityNotice, of+" has not been checked: its agent has not reported its certificate"
 		w.Remedy = "if this lasts, check that agent's login to its instance, and its version"
 	}
@@ -82,8 +83,8 @@ func EditionWarnings(s Server) []engine.Warning {
 	return nil
 }
 
-// CompareEditions reports differences in edition and major version. A lesser mirror may be unable to open the
-// databases; a greater one, as during a rolling upgrade, may be unable to give them back.
+// CompareEditions reports differences in edition and major version. A mirror with a lower edition or version may
+// be unable to open the databases; a higher one, as during a rolling upgrade, may be unable to fail back.
 func CompareEditions(primary, mirror Server) []engine.Warning {
 	var list []engine.Warning
 	differ := func(code string, lesser bool, ofPrimary, ofMirror, remedy string) {

@@ -63,7 +63,7 @@ type Error struct {
 	Class  Class
 	Advice string // the remedy; "" if the table has none
 	cause  error
-	// refused is set if a living server did not let the agent log in.
+	// refused is set if a running server rejected the agent's login.
 	refused bool
 }
 
@@ -95,10 +95,10 @@ func (e *Error) describeCause() string {
 	return text
 }
 
-// Unwrap is the driver's error.
+// Unwrap returns the driver's error.
 func (e *Error) Unwrap() error { return e.cause }
 
-// ClassOf is the class of an error that a Client returned; ClassOther for any other.
+// ClassOf returns the class of an error that a Client returned; ClassOther for any other.
 func ClassOf(err error) Class {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Class
@@ -106,7 +106,7 @@ func ClassOf(err error) Class {
 	return ClassOther
 }
 
-// NumberOf is SQL Server's number in an error that a Client returned; 0 if it has none.
+// NumberOf returns SQL Server's number in an error that a Client returned; 0 if it has none.
 func NumberOf(err error) int32 {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Number
@@ -127,7 +127,7 @@ func Refusal(err error) string {
 // refusedError is a failed login to a server that is known to be alive.
 type refusedError struct {
 	error
-	advice string // unless the table has some
+	advice string // used if the error table has no remedy
 }
 
 func (e *refusedError) Unwrap() error { return e.error }

@@ -36,7 +36,7 @@ func TestErrorClasses(t *testing.T) {
 	}
 }
 
-// No number may mean two things: the parts of the table are looked up one after the other.
+// Each number must appear only once, because the parts of the table are searched in order.
 func TestOneTable(t *testing.T) {
 	for number := range int32(60000) {
 		found := 0
@@ -68,6 +68,6 @@ func TestErrorOfDeadline(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 	if err := newError(ctx, "SELECT", nil); err != nil {
-		t.Errorf("no error became %v", err)
+		t.Errorf("a nil error became %v", err)
 	}
 }

@@ -18,7 +18,7 @@ func lookUpError(number int32) errorInfo {
 	return errorInfo{}
 }
 
-// mirroringErrors are those of ALTER DATABASE ... SET PARTNER.
+// mirroringErrors classifies the errors of ALTER DATABASE ... SET PARTNER.
 func mirroringErrors(number int32) errorInfo {
 	switch number {
 	case 1404: // The command failed because the database mirror is busy.
@@ -50,7 +50,7 @@ func mirroringErrors(number int32) errorInfo {
 	case 1446: // Already the witness.
 		return errorInfo{ClassDone, ""}
 	case 1473: // This edition does not allow changing the safety level.
-		return errorInfo{ClassHuman, "this edition of SQL Server keeps the safety level that it has"}
+		return errorInfo{ClassHuman, "this edition of SQL Server does not allow changing the safety level"}
 	case 1476: // TIMEOUT exceeds the maximum.
 		return errorInfo{ClassHuman, "choose a PARTNER TIMEOUT from 5 to 32767 seconds"}
 	case 1424: // The partner has a more recent value of the property, which was not changed.
@@ -71,7 +71,7 @@ func mirroringErrors(number int32) errorInfo {
 		return errorInfo{ClassHuman, adviceRebuild}
 	case 1459: // Mirroring metadata could not be read.
 		return errorInfo{ClassHuman, adviceErrorLog}
-	case 1462: // Redo failed for good; cannot be resumed.
+	case 1462: // Redo failed permanently; cannot be resumed.
 		return errorInfo{ClassHuman, adviceRebuild}
 	case 1453, 1454, 1458: // Suspended by an error, here or there.
 		return errorInfo{ClassHuman, "fix the cause in the error log (a full disk, a damaged page), then resume"}
@@ -88,7 +88,7 @@ func mirroringErrors(number int32) errorInfo {
 	}
 }
 
-// witnessErrors are those of ALTER DATABASE ... SET WITNESS, and of quorum.
+// witnessErrors classifies the errors of ALTER DATABASE ... SET WITNESS, and of quorum.
 func witnessErrors(number int32) errorInfo {
 	switch number {
 	case 1426: // All three must be interconnected and the mirror caught up.
@@ -111,7 +111,7 @@ func witnessErrors(number int32) errorInfo {
 	}
 }
 
-// groupErrors are those of ALTER AVAILABILITY GROUP.
+// groupErrors classifies the errors of ALTER AVAILABILITY GROUP.
 func groupErrors(number int32) errorInfo {
 	switch number {
 	case 41113, 41131, 41165, 41166: // A failover is pending; coming online timed out; the replica is in use.
@@ -160,7 +160,7 @@ func groupErrors(number int32) errorInfo {
 			"the group was created without WRITE_LEASE_VALIDITY: set write_lease to 0, or recreate the group",
 		}
 	case 47119: // The lease is still valid for longer than was asked, and cannot be shortened.
-		return errorInfo{ClassDone, "an earlier, longer write lease still runs, and fences nothing until it ends"}
+		return errorInfo{ClassDone, "an earlier, longer write lease is still valid, and cannot fence until it expires"}
 	case 19407: // The lease has expired.
 		return errorInfo{ClassUnavailable, "the write lease has expired; the agent renews it while this host is primary"}
 	default:
@@ -168,7 +168,7 @@ func groupErrors(number int32) errorInfo {
 	}
 }
 
-// databaseErrors are those of opening, reading and writing.
+// databaseErrors classifies the errors of opening, reading and writing.
 func databaseErrors(number int32) errorInfo {
 	switch number {
 	case 952: // In transition.
@@ -179,7 +179,7 @@ func databaseErrors(number int32) errorInfo {
 		return errorInfo{ClassUnavailable, "bring the mirror or SQL Server's witness back"}
 	case 956: // Not yet synchronized.
 		return errorInfo{ClassUnavailable, adviceRole}
-	case 976, 978, 979, 983: // A replica that is not to be read, or not like this, or RESOLVING.
+	case 976, 978, 979, 983: // The replica is not readable, not readable by this connection, or RESOLVING.
 		return errorInfo{ClassUnavailable, adviceRole}
 	case 988: // Lacks a quorum of nodes: reads and writes are refused while a required secondary is missing.
 		return errorInfo{ClassUnavailable, "a required secondary is missing, or the write lease has expired; " +
@@ -227,8 +227,8 @@ func loginErrors(number int32) errorInfo {
 	}
 }
 
-// showsFailingServer reports whether an error at login means that the instance cannot serve anybody, as opposed to
-// refusing this login.
+// showsFailingServer reports whether an error at login means that the instance cannot serve any client, as
+// opposed to refusing this login.
 func showsFailingServer(number int32) bool {
 	switch number {
 	case 701, 802, 8645, 17189, 17300, 17803, 6005: // Out of memory or threads; shutting down.

@@ -27,7 +27,7 @@ func startInstance(t *testing.T, name string) *sqlservertest.Instance {
 	})
 }
 
-// newTestClient makes a client for an instance; the path is its password's file.
+// newTestClient returns a client for an instance, and the path of its password file.
 func newTestClient(t *testing.T, on *sqlservertest.Instance) (*sqlserver.Client, string) {
 	cfg := sqlserver.Default()
 	cfg.User, cfg.Listen = "sa", on.Address()
@@ -49,7 +49,7 @@ func write(t *testing.T, path, text string) {
 	}
 }
 
-// TestServerThatHangs: every call ends at its deadline, whatever it was doing; afterwards the client goes on.
+// TestServerThatHangs checks that every call returns at its deadline, and that the client recovers afterwards.
 func TestServerThatHangs(t *testing.T) {
 	t.Parallel()
 	on := startInstance(t, "a")
@@ -71,18 +71,18 @@ func TestServerThatHangs(t *testing.T) {
 			t.Errorf("%s: %v, want a deadline", what, err)
 		}
 		if took := time.Since(began); took > time.Second {
-			t.Errorf("%s took %v of 150 ms", what, took)
+			t.Errorf("%s took %v with a timeout of 150 ms", what, took)
 		}
 	}
 	on.Knobs().HangClients(false)
 	for range 3 {
 		if _, err := c.Server(t.Context()); err != nil {
-			t.Errorf("it goes on, and the client does not: %v", err)
+			t.Errorf("the server recovered, but the client did not: %v", err)
 		}
 	}
 }
 
-// TestPasswordIsReadAgain: a password that is changed while the agent runs counts from the next connection on.
+// TestPasswordIsReadAgain checks that a rotated password is used from the next connection on.
 func TestPasswordIsReadAgain(t *testing.T) {
 	t.Parallel()
 	on := startInstance(t, "a")
@@ -106,7 +106,7 @@ func TestPasswordIsReadAgain(t *testing.T) {
 	})
 }
 
-// TestLooksAtMirroring: what the views say arrives in the rows, on both partners.
+// TestLooksAtMirroring checks that the mirroring views are read correctly on both partners.
 func TestLooksAtMirroring(t *testing.T) {
 	t.Parallel()
 	a, b := startInstance(t, "a"), startInstance(t, "b")
@@ -146,7 +146,7 @@ func TestLooksAtMirroring(t *testing.T) {
 	}
 	err = here.Exec(ctx, sqlserver.ForceService("nothing"))
 	if err == nil {
-		t.Error("a database that is not there was forced")
+		t.Error("forced service succeeded on a missing database")
 	}
 	endpoint, found, err := here.Endpoint(ctx)
 	if err != nil || !found || endpoint.State != sqlserver.EndpointStarted || endpoint.Name == "" {
@@ -154,7 +154,7 @@ func TestLooksAtMirroring(t *testing.T) {
 	}
 }
 
-// TestOtherLooks: the rest of the polls is understood, and started differs after a restart.
+// TestOtherLooks checks the remaining queries, and that the start time changes after a restart.
 func TestOtherLooks(t *testing.T) {
 	t.Parallel()
 	a, b := startInstance(t, "a"), startInstance(t, "b")
@@ -181,7 +181,7 @@ func TestOtherLooks(t *testing.T) {
 	if err != nil || before == "" {
 		t.Fatalf("started %q, %v", before, err)
 	}
-	time.Sleep(5 * time.Millisecond) // the clock that is compared counts milliseconds, and the restart is quicker than that
+	time.Sleep(5 * time.Millisecond) // the start time has millisecond resolution, and a restart can be faster
 	a.Restart(t)
 	sqlservertest.Eventually(t, "another start", func() (bool, string) {
 		after, err := c.Started(ctx)
@@ -189,7 +189,7 @@ func TestOtherLooks(t *testing.T) {
 	})
 }
 
-// TestHealthOnTheFake: what breaks is seen by asking and by writing.
+// TestHealthOnTheFake checks that the queries and the write probe detect faults.
 func TestHealthOnTheFake(t *testing.T) {
 	t.Parallel()
 	a, b := startInstance(t, "a"), startInstance(t, "b")

@@ -23,7 +23,7 @@ const (
 
 const diagnosticError, diagnosticWarning = "error", "warning"
 
-// Condition is the lowest failure-condition level that the components meet, 0 if none.
+// Condition returns the lowest failure-condition level that the components meet, 0 if none.
 func Condition(rows []DiagnosticRow) int {
 	level := 0
 	for _, r := range rows {

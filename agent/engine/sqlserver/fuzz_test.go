@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// FuzzLSN reads any text as a place in the log, as a server may send it: what is taken is written as the same number.
+// FuzzLSN parses arbitrary text as an LSN. Accepted input must format as the same number.
 func FuzzLSN(f *testing.F) {
 	for _, s := range []string{
 		"", "0", "34000000016800001", " 100000 ", "4294967295429496729565535", "4294967296000000000000000", "99999", "-1", "1.5",
@@ -20,7 +20,7 @@ func FuzzLSN(f *testing.F) {
 			return
 		}
 		if want := cmp.Or(strings.TrimLeft(strings.TrimSpace(s), "0"), "0"); l.Decimal() != want {
-			t.Fatalf("%q is taken as %v, which is %s", s, l, l.Decimal())
+			t.Fatalf("%q parsed as %v, which formats as %s", s, l, l.Decimal())
 		}
 	})
 }

@@ -60,7 +60,7 @@ type HealthInput struct {
 	Lags []Lag
 }
 
-// Verdict is what is known about an instance's health.
+// Verdict is the result of an instance's health checks.
 type Verdict struct {
 	Stalled time.Duration
 	ServeIn time.Duration
@@ -71,7 +71,7 @@ type Verdict struct {
 	Lags     []Lag // by database, in no order
 }
 
-// LagOf is a database's lag.
+// LagOf returns a database's lag.
 func (v Verdict) LagOf(database string) Lag {
 	for _, l := range v.Lags {
 		if strings.EqualFold(l.Database, database) {
@@ -81,7 +81,7 @@ func (v Verdict) LagOf(database string) Lag {
 	return Lag{}
 }
 
-// Warning is all warnings in one line.
+// Warning returns all warnings in one line.
 func (v Verdict) Warning() string { return strings.Join(v.Warnings, "; ") }
 
 // healthClient is the part of Client that Health uses.
@@ -105,7 +105,7 @@ type Health struct {
 	health
 }
 
-// health is what is known of one run of the instance.
+// health is the health state of one run of the instance.
 type health struct {
 	run           string
 	runCtx        context.Context    // lasts for the run, because checks outlive the poll that started them
@@ -312,7 +312,7 @@ func isDiskFailure(err error) bool {
 	return ClassOf(err) == ClassDisk && NumberOf(err) != errorLogFull && NumberOf(err) != errorDataFull
 }
 
-// Numbers that a full disk, or a full file, gives.
+// Error numbers for a full disk or file.
 const (
 	errorDataFull = 1105
 	errorLogFull  = 9002

@@ -110,7 +110,7 @@ func TestMeterTimes(t *testing.T) {
 			0, false, 5 * time.Second, 0,
 		},
 		{
-			"redo that stands still keeps its last rate, and says that it stands",
+			"stalled redo keeps its last rate and is reported as stuck",
 			[]step{
 				{0, Queue{RedoKB: 70 << 10}}, {10 * time.Second, Queue{RedoKB: 60 << 10, Redone: 10 * mb}},
 				{50 * time.Second, Queue{RedoKB: 60 << 10, Redone: 10 * mb}},
@@ -118,7 +118,7 @@ func TestMeterTimes(t *testing.T) {
 			time.Minute, true, 40 * time.Second, 0,
 		},
 		{
-			"a rate of next to nothing is more than a day, not forever",
+			"a rate near zero gives more than a day, not infinity",
 			[]step{{0, Queue{RedoKB: 1 << 30}}, {10 * time.Second, Queue{RedoKB: 1 << 30, Redone: 1}}},
 			maxEstimate, true, 0, 0,
 		},
@@ -248,8 +248,10 @@ func TestHealthStalls(t *testing.T) {
 		{"diagnostics hang", func(p *stubInstance) { p.hang = "diagnostics" }, nil, true, "sp_server_diagnostics has not answered"},
 		{"diagnostics hang on a mirror", func(p *stubInstance) { p.hang = "diagnostics" }, func(s *HealthInput) { s.Primary = false }, true, "has not answered"},
 		{"a write hangs", func(p *stubInstance) { p.hang = "probe" }, nil, true, "d has taken no write for"},
-		{"a write hangs, but may wait for the mirror without end", func(p *stubInstance) { p.hang = "probe" }, func(s *HealthInput) { s.HoldUp = -1 }, false, "d has taken no write for"},
-		{"a write hangs on a mirror, where nobody writes", func(p *stubInstance) { p.hang = "probe" }, func(s *HealthInput) { s.Primary = false }, false, ""},
+		{"a write hangs, but may wait for the mirror indefinitely",
+			func(p *stubInstance) { p.hang = "probe" }, func(s *HealthInput) { s.HoldUp = -1 }, false, "d has taken no write for"},
+		{"a write would hang on a mirror, which is not probed",
+			func(p *stubInstance) { p.hang = "probe" }, func(s *HealthInput) { s.Primary = false }, false, ""},
 		{"the disk is bad", func(p *stubInstance) { p.probe = serverError(823) }, nil, true, "823"},
 		{"the disk is bad, and so may be the mirror", func(p *stubInstance) { p.probe = serverError(823) }, func(s *HealthInput) { s.MirrorReady = false }, false, "823"},
 		{"the log is full, and the mirror's is too", func(p *stubInstance) { p.probe = serverError(9002) }, nil, false, "9002"},
@@ -290,7 +292,7 @@ func TestHealthStalls(t *testing.T) {
 				if len(v.Lags) != 1 || v.LagOf("D").RedoKB != 2048 {
 					t.Errorf("lags %+v, want those of d only", v.Lags)
 				}
-				// It is over, in this run or the next.
+				// The fault is cleared, in this run or the next.
 				p.set(func(p *stubInstance) { p.hang, p.probe, p.diagnostics = "", nil, nil })
 				seen = healthy
 				seen.Run = "2"
@@ -353,7 +355,7 @@ func TestHealthCountsOnlyLooks(t *testing.T) {
 	})
 }
 
-// A write may wait for the mirror as long as SQL Server does; only what is longer is the instance's own fault.
+// A write may wait for the mirror until SQL Server's timeout; only the excess counts as a stall.
 func TestHealthLeavesTheMirrorsPartOut(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		cfg := Default()

@@ -24,7 +24,7 @@ func MirroringID(rows []MirroringRow) string {
 	return fmt.Sprintf("mirroring:%x", sum[:8])
 }
 
-// GroupID is the identity of an availability group.
+// GroupID returns the identity of an availability group.
 func GroupID(g GroupRow) string { return "ag:" + g.ID }
 
 // Unit returns the sessions that fail over together, in failover order.

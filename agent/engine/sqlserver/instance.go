@@ -18,10 +18,10 @@ const (
 	// exitQueue is the number of unread exits to buffer. Each exit needs a start by the agent or an operator, so a
 	// full queue has no reader; the oldest exit is then dropped.
 	exitQueue = 16
-	// startTimeout is how long an instance may take until it takes logins: it recovers its system databases first, and
+	// startTimeout is how long an instance may take to accept logins: it recovers its system databases first, and
 	// may be upgrading them.
 	startTimeout = 5 * time.Minute
-	// stopTimeout is how long an orderly stop of the process may take before it is killed.
+	// stopTimeout is how long a clean shutdown of the process may take before it is killed.
 	stopTimeout = 10 * time.Second
 	// idleStopInterval rate-limits calls of Stop that have nothing to do, because the agent repeats them
 	// immediately.
@@ -60,7 +60,7 @@ type Instance struct {
 	mu         sync.Mutex // never held while blocking, because a fence needs it
 	cancelCall context.CancelCauseFunc
 	closed     bool
-	waits      int       // calls that wait for the instance to take logins
+	waits      int       // calls that wait for the instance to accept logins
 	refusal    string    // of the last trial login
 	idle       time.Time // when Stop last found nothing to do
 }
@@ -90,7 +90,7 @@ func NewInstance(cfg Config, process service.Service, log *slog.Logger) *Instanc
 	}
 }
 
-// Address is where clients and the partner's agent reach the instance.
+// Address returns the address at which clients and the partner's agent reach the instance.
 func (i *Instance) Address() string { return i.Config.Address() }
 
 // Exits delivers unexpected exits of the process.

@@ -8,17 +8,17 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// loginCheckInterval is between two trial logins.
+// loginCheckInterval is the time between two trial logins.
 const loginCheckInterval = 2 * time.Second
 
-// watchLogins makes a new login now and then, until ctx ends. Open connections outlive a changed password or an expired
-// certificate, so health checks go on succeeding while the next failover, which needs a new connection, would not.
+// watchLogins logs in periodically until ctx is done. Open connections outlive a changed password or an expired
+// certificate, so health checks keep succeeding while the next failover, which needs a new connection, would not.
 func (i *Instance) watchLogins(ctx context.Context) {
 	for clock.Sleep(ctx, loginCheckInterval) == nil {
 		refusal := ""
 		if !i.Client.unpaired.Load() {
 			i.learnCertificate(ctx)
-			// The trial leaves the relay alone, or learnCertificate would have work every time.
+			// The trial login does not update the relay; otherwise learnCertificate would log in again every time.
 			trial := *i.Client.connector
 			trial.cfg.relay = nil
 			refusal = Refusal(newError(ctx, "log in", trial.tryLogin(ctx)))

@@ -59,7 +59,7 @@ func (l *LSN) Scan(value any) error {
 	return nil
 }
 
-// Decimal is the LSN as numeric(25,0), the form in which SQL Server's views and restore commands have it.
+// Decimal returns the LSN as numeric(25,0), the form in which SQL Server's views and restore commands have it.
 func (l LSN) Decimal() string {
 	text := fmt.Sprintf("%d%0*d%0*d", l.VLF, blockDigits, l.Block, slotDigits, l.Slot)
 	if text = strings.TrimLeft(text, "0"); text == "" {
@@ -68,7 +68,7 @@ func (l LSN) Decimal() string {
 	return text
 }
 
-// String is the LSN as SQL Server's messages print it, 00000021:000000a8:0001.
+// String returns the LSN as SQL Server's messages print it, 00000021:000000a8:0001.
 func (l LSN) String() string { return fmt.Sprintf("%08x:%08x:%04x", l.VLF, l.Block, l.Slot) }
 
 // Compare returns -1, 0 or 1 if l is before, equal to or after o. Both must be from the same recovery fork of one

@@ -12,7 +12,7 @@ func sameName(a string) func(string) bool {
 	return func(b string) bool { return strings.EqualFold(a, b) }
 }
 
-// DialAddress is the host:port behind the address of an endpoint (TCP://host:port).
+// DialAddress returns the host:port behind the address of an endpoint (TCP://host:port).
 func DialAddress(endpoint string) (string, error) {
 	const scheme = "TCP://"
 	if len(endpoint) < len(scheme) || !strings.EqualFold(endpoint[:len(scheme)], scheme) {

@@ -37,7 +37,7 @@ func (v Vector) sum() uint64 {
 }
 
 // PositionHistory maps LSN vectors to scalar positions. A pair's databases fail over together but have separate
-// transaction logs, so a position stands for one poll of every database's end of log. Looks keeps the recent
+// transaction logs, so a position stands for one poll of every database's end of log. It keeps the recent
 // samples and gives each distinct one a higher number. The mirror has reached a position when it has reached every
 // LSN of that sample.
 //

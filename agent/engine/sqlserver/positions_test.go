@@ -17,14 +17,14 @@ func TestLooks(t *testing.T) {
 		t.Fatalf("the polls have the numbers %d, %d, %d: they must rise", first, second, third)
 	}
 	if again := l.At(v(30, 20)); again != third {
-		t.Errorf("the same look has the number %d the second time, %d the first", again, third)
+		t.Errorf("the same sample has position %d the second time, %d the first", again, third)
 	}
 	for _, c := range []struct {
 		mirror Vector
 		want   uint64
 		what   string
 	}{
-		{v(9, 99), 0, "behind every look in one database, whatever the other"},
+		{v(9, 99), 0, "behind every sample in one database"},
 		{v(10, 10), first, "exactly the first"},
 		{v(29, 20), second, "between the second and the third"},
 		{v(30, 20), third, "everything"},
@@ -63,11 +63,11 @@ func TestLooksGoBack(t *testing.T) {
 		t.Errorf("reached %d, of another history", got)
 	}
 	if (Vector{"a": {}}).Covers(Vector{"a": {}}) {
-		t.Error("two LSNs that are not known are taken for one")
+		t.Error("two unknown LSNs compare as equal")
 	}
 	l.Forget()
 	if got := l.Reached(Vector{"a": {9, 9, 9}}); got != 0 {
-		t.Errorf("reached %d of no looks", got)
+		t.Errorf("reached %d without samples", got)
 	}
 }
 
@@ -95,11 +95,11 @@ func TestLooksAreSafe(t *testing.T) {
 			maps.Copy(look, primary)
 			number := l.At(look)
 			if old, ok := vectors[number]; ok && !old.Covers(look) {
-				t.Fatalf("two looks have the number %d", number)
+				t.Fatalf("two samples have position %d", number)
 			}
 			vectors[number] = look
 			if reached := l.Reached(mirror); reached != 0 && !mirror.Covers(vectors[reached]) {
-				t.Fatalf("the mirror at %v is reported to have look %d, %v", mirror, reached, vectors[reached])
+				t.Fatalf("the mirror at %v is reported to have sample %d, %v", mirror, reached, vectors[reached])
 			}
 		}
 	}

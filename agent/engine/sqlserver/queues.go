@@ -56,13 +56,13 @@ func QueuesOf(rows []CounterRow) []Queue {
 // Lag is a database's queues converted to durations.
 type Lag struct {
 	Queue
-	// Recovery is how long the mirror would redo before it serves; 0: at once, or not known (RateKnown).
+	// Recovery is the redo time before the mirror would accept writes; 0 means none or unknown (see RateKnown).
 	Recovery time.Duration
 	// RateKnown is true if Recovery is based on a measured rate.
 	RateKnown bool
 	// Stuck is how long redo has made no progress on a non-empty queue.
 	Stuck time.Duration
-	// Point is how old, at most, the oldest commit is that the mirror lacks.
+	// Point is the maximum age of the oldest commit that the mirror lacks.
 	Point time.Duration
 }
 
@@ -82,12 +82,12 @@ type meter struct {
 }
 
 type metered struct {
-	begun  time.Time // of the present measurement of the redo rate
+	begun  time.Time // start of the current measurement of the redo rate
 	redone int64     // the counter at that time
-	rate   float64   // bytes in a second, of the last measurement in which something was redone; 0: none yet
-	moved  time.Time // when redo advanced last, or had nothing to do
+	rate   float64   // bytes per second in the last measurement with progress; 0: none yet
+	moved  time.Time // when redo last advanced or was idle
 
-	caughtUp time.Time // when the send queue was empty last
+	caughtUp time.Time // when the send queue was last empty
 	sent     int64     // the counter at that time
 }
 
@@ -194,7 +194,7 @@ func lagWarnings(lags []Lag, target TargetConfig) []engine.Warning {
 	return list
 }
 
-// Detail is a database's queues in a few words, "" if they are empty.
+// Detail summarizes a database's queues, or returns "" if they are empty.
 func (l Lag) Detail() string {
 	var words []string
 	if l.SendKB > emptyKB {

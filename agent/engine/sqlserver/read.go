@@ -12,7 +12,7 @@ import (
 // tick is the unit of write_lease_remaining_ticks: 100 ns, as all ticks of SQL Server's are.
 const tick = 100 * time.Nanosecond
 
-// Server asks for the instance's name, version and edition.
+// Server reads the instance's name, version and edition.
 func (c *Client) Server(ctx context.Context) (Server, error) {
 	var s Server
 	err := c.query(ctx, queryServer(), func(rows *sql.Rows) error {
@@ -39,7 +39,7 @@ func (c *Client) Started(ctx context.Context) (string, error) {
 // invalidColumn is the error for a column that an older version lacks.
 const invalidColumn = 207
 
-// Databases asks for the state of every database.
+// Databases reads the state of every database.
 func (c *Client) Databases(ctx context.Context) ([]DatabaseRow, error) {
 	all, err := c.readDatabases(ctx, queryDatabases())
 	if NumberOf(err) == invalidColumn {
@@ -69,7 +69,7 @@ func (c *Client) readDatabases(ctx context.Context, s Statement) ([]DatabaseRow,
 	return all, err
 }
 
-// Mirroring asks for every mirroring session of the instance.
+// Mirroring reads every mirroring session of the instance.
 func (c *Client) Mirroring(ctx context.Context) ([]MirroringRow, error) {
 	var all []MirroringRow
 	err := c.query(ctx, queryMirroring(), func(rows *sql.Rows) error {
@@ -103,7 +103,7 @@ func scanMirroring(rows *sql.Rows) (MirroringRow, error) {
 	return r, nil
 }
 
-// Endpoint asks for the mirroring endpoint; false if the instance has none.
+// Endpoint reads the mirroring endpoint; false if the instance has none.
 func (c *Client) Endpoint(ctx context.Context) (EndpointRow, bool, error) {
 	var r EndpointRow
 	found := false
@@ -117,7 +117,7 @@ func (c *Client) Endpoint(ctx context.Context) (EndpointRow, bool, error) {
 	return r, found, err
 }
 
-// Counters asks for the counters of the mirroring sessions.
+// Counters reads the counters of the mirroring sessions.
 func (c *Client) Counters(ctx context.Context) ([]CounterRow, error) {
 	return c.readCounters(ctx, queryCounters())
 }
@@ -153,7 +153,7 @@ func (c *Client) Diagnostics(ctx context.Context) ([]DiagnosticRow, error) {
 	return all, err
 }
 
-// scanDiagnostic reads the two columns that count by their names: the procedure's others differ by version.
+// scanDiagnostic reads the two relevant columns by name, because the others vary by version.
 func scanDiagnostic(rows *sql.Rows) (DiagnosticRow, error) {
 	var r DiagnosticRow
 	columns, err := rows.Columns()
@@ -178,7 +178,7 @@ func scanDiagnostic(rows *sql.Rows) (DiagnosticRow, error) {
 
 func upperText(s sql.NullString) string { return strings.ToUpper(strings.TrimSpace(s.String)) }
 
-// formatGUID is a GUID in upper case, "" for NULL.
+// formatGUID returns a GUID in upper case, "" for NULL.
 func formatGUID(g mssql.NullUniqueIdentifier) string {
 	if !g.Valid {
 		return ""

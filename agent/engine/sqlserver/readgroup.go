@@ -14,7 +14,7 @@ import (
 type GroupState struct {
 	Group     GroupRow
 	Replicas  []ReplicaRow
-	Databases []GroupDatabaseRow // a secondary knows its own only
+	Databases []GroupDatabaseRow // a secondary sees only its own
 	Lease     Lease
 }
 
@@ -90,7 +90,7 @@ func (c *Client) Replicas(ctx context.Context, group string) ([]ReplicaRow, erro
 	return all[strings.ToLower(group)], err
 }
 
-// GroupDatabases reads the databases of a group. A secondary knows its own only.
+// GroupDatabases reads the databases of a group. A secondary sees only its own.
 func (c *Client) GroupDatabases(ctx context.Context, group string) ([]GroupDatabaseRow, error) {
 	all, err := c.groupDatabases(ctx)
 	return all[strings.ToLower(group)], err

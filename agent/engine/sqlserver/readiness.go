@@ -19,11 +19,12 @@ import (
 // This file has the readiness checks that the engines share. None of them changes anything.
 
 const (
-	// startCheckInterval is the time between two searches for what else would start the instance. They run programs.
+	// startCheckInterval is the time between two checks for anything else that would start the instance. They run
+	// external programs.
 	startCheckInterval = time.Minute
-	// startRecheckInterval replaces it while something was found, so that a fix shows soon.
+	// startRecheckInterval applies instead while there are findings, so that a fix shows soon.
 	startRecheckInterval = 10 * time.Second
-	// startCheckTimeout bounds one search.
+	// startCheckTimeout bounds one such check.
 	startCheckTimeout = 10 * time.Second
 )
 
@@ -33,7 +34,7 @@ type Readiness struct {
 
 	mu        sync.Mutex
 	searching bool
-	searched  time.Time // when the kept search started; zero: none has ended
+	searched  time.Time // start of the cached check; zero: none has finished
 	starters  []engine.Warning
 }
 
@@ -50,8 +51,8 @@ func (r *Readiness) Warnings(ctx context.Context, i *Instance, subject string, r
 	})
 }
 
-// StartWarnings returns the latest result of [service.StartWarnings] without waiting, and starts the next search if
-// one is due. known is false until the first search has ended, and when a search hangs.
+// StartWarnings returns the latest result of [service.StartWarnings] without waiting, and starts the next check
+// if one is due. known is false until the first check has finished, and when a check hangs.
 func (r *Readiness) StartWarnings(ctx context.Context, i *Instance) (list []engine.Warning, known bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

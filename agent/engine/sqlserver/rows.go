@@ -73,7 +73,7 @@ type MirroringRow struct {
 	Witness       string // TCP://host:port, "" if there is none
 	WitnessState  string // CONNECTED, DISCONNECTED, UNKNOWN
 	FailoverLSN   LSN    // both partners are known to have this on disk
-	EndOfLog      LSN    // this one has this on disk
+	EndOfLog      LSN    // this partner has this on disk
 	Timeout       time.Duration
 }
 
@@ -121,7 +121,7 @@ type DiagnosticRow struct {
 // GroupRow is an availability group and the local instance's part in it.
 type GroupRow struct {
 	ID, Name          string // ID in upper case; the group's identity
-	Sequence          int64  // configuration changes, counted
+	Sequence          int64  // counts configuration changes
 	Required          int32  // REQUIRED_SYNCHRONIZED_SECONDARIES_TO_COMMIT
 	ClusterType       string // EXTERNAL, NONE, WSFC
 	DatabaseFailover  bool

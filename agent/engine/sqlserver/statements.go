@@ -71,19 +71,19 @@ func quoteString(text string) string { return "'" + strings.ReplaceAll(text, "'"
 
 // Queries.
 
-// queryServer asks for the instance's name, version and edition. The name is shown, and never identifies anything.
+// queryServer selects the instance's name, version and edition. The name is shown, and never identifies anything.
 func queryServer() Statement {
 	return Statement{`SELECT @@SERVERNAME, @@VERSION, CAST(SERVERPROPERTY('Edition') AS nvarchar(128)),
        CAST(SERVERPROPERTY('EngineEdition') AS int),
        CAST(SERVERPROPERTY('ProductVersion') AS nvarchar(128))`, modesAll, RightNone}
 }
 
-// queryStarted asks when the instance started: it differs after every start.
+// queryStarted selects the instance's start time, which changes with every start.
 func queryStarted() Statement {
 	return Statement{"SELECT sqlserver_start_time FROM sys.dm_os_sys_info", modesAll, RightServerState}
 }
 
-// queryDatabases asks for the state of every database.
+// queryDatabases selects the state of every database.
 func queryDatabases() Statement {
 	return Statement{`SELECT name, database_id, state_desc, log_reuse_wait_desc, recovery_model_desc,
        delayed_durability_desc FROM sys.databases`, modesAll, RightDefinition}
@@ -97,19 +97,19 @@ func queryDatabases2012() Statement {
 	}
 }
 
-// queryLogin asks who the agent is, and whether it is a member of sysadmin.
+// queryLogin selects the agent's login name and whether it is a member of sysadmin.
 func queryLogin() Statement {
 	return Statement{
 		"SELECT SUSER_SNAME() AS login_name, IS_SRVROLEMEMBER(N'sysadmin') AS is_sysadmin", modesDeciding, RightNone,
 	}
 }
 
-// queryPermissions asks for the login's effective permissions on the server, implied ones included.
+// queryPermissions selects the login's effective permissions on the server, implied ones included.
 func queryPermissions() Statement {
 	return Statement{"SELECT permission_name FROM sys.fn_my_permissions(NULL, N'SERVER')", modesDeciding, RightNone}
 }
 
-// queryEndpoint asks for the mirroring endpoint: one per instance.
+// queryEndpoint selects the mirroring endpoint: one per instance.
 func queryEndpoint() Statement {
 	return Statement{
 		"SELECT name, role_desc, state_desc FROM sys.database_mirroring_endpoints", modesAll, RightDefinition,

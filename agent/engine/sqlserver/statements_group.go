@@ -9,7 +9,7 @@ import (
 
 // Each query covers all groups of the instance, so that a health check needs the same round trips for any number.
 
-// queryGroups asks for the groups and this instance's part in them.
+// queryGroups selects the groups and this instance's part in them.
 func queryGroups() Statement {
 	return Statement{`SELECT ag.group_id, ag.name, ag.sequence_number, ag.required_synchronized_secondaries_to_commit,
        ag.cluster_type_desc, ag.db_failover, ars.replica_id, ars.role_desc, ars.operational_state_desc,
@@ -19,8 +19,8 @@ func queryGroups() Statement {
 		ModeAvailability, RightServerState}
 }
 
-// queryLeases asks for the write lease that is left and for a configuration change that does not end. The columns
-// exist from SQL Server 2019 on.
+// queryLeases selects the remaining write lease and any pending configuration change. The columns exist from SQL
+// Server 2019 on.
 func queryLeases() Statement {
 	return Statement{`SELECT ag.name, ars.write_lease_remaining_ticks, ars.current_configuration_commit_start_time_utc
   FROM sys.availability_groups ag
@@ -28,7 +28,7 @@ func queryLeases() Statement {
 		ModeAvailability, RightServerState}
 }
 
-// queryReplicas asks for the replicas of the groups; the state of another replica is known to the primary only.
+// queryReplicas selects the replicas of the groups; the state of another replica is known to the primary only.
 func queryReplicas() Statement {
 	return Statement{`SELECT ag.name, ar.replica_id, ar.replica_server_name, ar.endpoint_url, ar.availability_mode_desc,
        ars.is_local, ars.role_desc, ars.connected_state_desc, ars.synchronization_health_desc
@@ -38,7 +38,7 @@ func queryReplicas() Statement {
 		ModeAvailability, RightServerState}
 }
 
-// queryGroupDatabases asks for the databases of the groups on each replica that is known here.
+// queryGroupDatabases selects the databases of the groups on each replica that is known here.
 func queryGroupDatabases() Statement {
 	return Statement{`SELECT ag.name, d.name, drs.group_database_id, drs.replica_id, drs.is_local, drs.is_primary_replica,
        drs.synchronization_state_desc, drs.database_state_desc, drs.is_suspended, drs.suspend_reason_desc,

@@ -28,8 +28,8 @@ func PartnerFailover(database string) Statement {
 	return alterDatabase(database, "SET PARTNER FAILOVER", ModeMirroring)
 }
 
-// ForceService makes a mirror the principal although the principal is gone; on the mirror. What it had not received
-// is lost.
+// ForceService makes a mirror the principal although the principal is gone; on the mirror. Commits that it had
+// not received are lost.
 func ForceService(database string) Statement {
 	return alterDatabase(database, "SET PARTNER FORCE_SERVICE_ALLOW_DATA_LOSS", ModeMirroring)
 }
@@ -50,7 +50,7 @@ func WitnessOff(database string) Statement {
 	return alterDatabase(database, "SET WITNESS OFF", ModeRescue)
 }
 
-// WitnessSet gives a session a witness of SQL Server's; on the principal, while all three are connected.
+// WitnessSet sets a session's SQL Server witness; on the principal, while all three are connected.
 func WitnessSet(database, address string) Statement {
 	return alterDatabase(database, "SET WITNESS = "+quoteString(address), ModeRescue)
 }

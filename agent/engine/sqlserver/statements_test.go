@@ -11,7 +11,7 @@ import (
 
 const createLogin = "../../../deploy/sqlserver/create-login.sql"
 
-// scriptGrants reads from the script what it grants in a mode.
+// scriptGrants returns the script's grants for a mode.
 func scriptGrants(t *testing.T, mode string) string {
 	raw, err := os.ReadFile(filepath.FromSlash(createLogin))
 	if err != nil {
@@ -32,11 +32,11 @@ func scriptGrants(t *testing.T, mode string) string {
 	return every + block[1] + probe
 }
 
-// Every statement must be allowed to the login that the script makes for the modes that send it, and the script must
-// grant nothing that no statement of the mode needs.
+// The script's login must be allowed to run every statement of its mode, and must get no permission that the mode
+// does not need.
 func TestScriptGrantsWhatStatementsNeed(t *testing.T) {
 	const sysadmin = "ALTER SERVER ROLE [sysadmin] ADD MEMBER [$(Login)]"
-	// What gives a right; any one of them does.
+	// The grants that confer each right; any one suffices.
 	given := map[Right][]string{
 		RightNone:        {""},
 		RightServerState: {"GRANT VIEW SERVER STATE TO"},
@@ -59,7 +59,7 @@ func TestScriptGrantsWhatStatementsNeed(t *testing.T) {
 			if s.Right() == RightMirroring {
 				ways = []string{sysadmin}
 				if mode == ModeRescue {
-					ways = given[RightDatabase] // it decides on a principal's sessions only
+					ways = given[RightDatabase] // it acts only on a principal's sessions
 				}
 			}
 			found := false

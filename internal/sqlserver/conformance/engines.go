@@ -149,7 +149,7 @@ func (r *run) releaseCommits(s *server) step {
 		}))
 }
 
-// armPair opens the engines and brings the pair to where it can fail over from a to b.
+// armPair opens the engines and makes the pair ready to fail over from a to b.
 func (r *run) armPair(login func(*sqlserver.Config)) step {
 	return r.all(r.openEngines(login), r.promote(r.a), r.follow(r.b), r.holdCommits(r.a))
 }

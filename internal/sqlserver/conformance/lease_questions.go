@@ -52,7 +52,7 @@ func (r *run) askLeaseLapse() []step {
 		insert := r.a.admin(tsql.SlowInsert(r.databases[0], table, "open", writeLease+lapseMarginSeconds*time.Second))
 		switch err := withTimeout(r.seconds(leaseSeconds+lapseMarginSeconds+blockedSeconds), insert)(ctx); {
 		case err == nil:
-			return errors.New("an open transaction committed after the lease had lapsed, so the lease is no fence")
+			return errors.New("an open transaction committed after the lease had lapsed, so the lease does not fence")
 		case elapsed() < r.seconds(leaseSeconds/2):
 			return fmt.Errorf("the transaction failed long before the lease lapsed: %w", err)
 		default:

@@ -58,8 +58,8 @@ func (r *run) mirroringFence() []step {
 	}
 }
 
-// rejoinAfterForce lets the former principal follow. The engine resumes the sessions only with recent proof that this
-// discards nothing. Without it the engine rightly asks for an operator, whose part this step then takes.
+// rejoinAfterForce lets the former principal follow. The engine resumes the sessions only with recent proof that
+// this discards nothing. Without it the engine rightly asks for an operator, so this step resumes them.
 func (r *run) rejoinAfterForce(ctx context.Context) error {
 	err := r.follow(r.a)(ctx)
 	if !errors.Is(err, sqlserver.ErrHuman) {
@@ -72,7 +72,7 @@ func (r *run) rejoinAfterForce(ctx context.Context) error {
 	return r.do(ctx, r.resumeAfterForce(r.b), r.follow(r.a))
 }
 
-// mirroringLostHost gives the mirror's engine a partner address that never answers, as that of a lost host does not.
+// mirroringLostHost gives the mirror's engine a partner address that never answers, like that of a lost host.
 func (r *run) mirroringLostHost() []step {
 	loseHost := func(ctx context.Context) error {
 		silent, err := new(net.ListenConfig).Listen(ctx, "tcp", "127.0.0.1:0")

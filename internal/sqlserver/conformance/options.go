@@ -38,7 +38,7 @@ type Server struct {
 	// Start starts the instance. It is repeated until the instance accepts logins. Without it the instance is never
 	// stopped.
 	Start Action
-	// Kill ends the instance's process. The default is SHUTDOWN WITH NOWAIT.
+	// Kill kills the instance's process. The default is SHUTDOWN WITH NOWAIT.
 	Kill Action
 }
 

@@ -35,7 +35,7 @@ func (s *server) ping(ctx context.Context) error {
 	return err
 }
 
-// killInstance ends an instance and waits until it no longer answers.
+// killInstance kills an instance and waits until it no longer responds.
 func (r *run) killInstance(s *server) step {
 	return func(ctx context.Context) error {
 		if running, _ := s.processState(); !running {
@@ -65,7 +65,7 @@ func (r *run) killInstance(s *server) step {
 	}
 }
 
-// startInstance starts an instance that kill has ended and waits until it accepts logins.
+// startInstance starts a killed instance and waits until it accepts logins.
 func (r *run) startInstance(s *server) step {
 	return func(ctx context.Context) error {
 		if running, _ := s.processState(); running {
@@ -116,7 +116,7 @@ func (p *process) Exits() <-chan engine.Exit                   { return p.exits 
 func (p *process) RestartGate(context.Context) (string, error) { return "", nil }
 func (p *process) Close() error                                { return nil }
 
-// crash ends the instance without the engine asking for it.
+// crash simulates an unexpected exit.
 func (p *process) crash(ctx context.Context) error {
 	_, run := p.server.processState()
 	if err := p.Kill(ctx); err != nil {

@@ -49,7 +49,8 @@ func watchOutput(o *conformance.Options, onLine func(string)) *watcher {
 // listContents lists what the instances hold, and the backup files.
 func listContents(t *testing.T, o conformance.Options) []string {
 	t.Helper()
-	backups, err := filepath.Glob(filepath.Join(o.Servers[0].BackupDir, "*.bak")) // the fake names every backup so
+	// the fake uses this name for every backup.
+	backups, err := filepath.Glob(filepath.Join(o.Servers[0].BackupDir, "*.bak"))
 	if err != nil {
 		t.Fatal(err)
 	}

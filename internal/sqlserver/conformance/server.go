@@ -21,7 +21,7 @@ type server struct {
 	held         inventory // for the instructions after a failed cleanup
 
 	mu      sync.Mutex // guards the rest, which background goroutines use too
-	stopped bool       // this run ended the instance and has not seen it start
+	stopped bool       // this run killed the instance and has not seen it start
 	starts  int
 	pool    *sqlserver.Client
 }
@@ -73,7 +73,7 @@ func (s *server) closeClient() error {
 	return pool.Close()
 }
 
-// endpointURL is the endpoint as T-SQL names it.
+// endpointURL returns the endpoint as T-SQL names it.
 func (s *server) endpointURL() string { return "TCP://" + s.Endpoint }
 
 // admin returns a step that runs administrative statements.

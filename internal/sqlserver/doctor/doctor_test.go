@@ -18,7 +18,7 @@ import (
 	"github.com/witnessd/witnessd/test/ports"
 )
 
-// fault breaks one precondition; check, grade and text are what doctor must then say.
+// fault breaks one precondition; check, grade and text are what doctor must then report.
 type fault struct {
 	name  string
 	cause func(*site)
@@ -213,7 +213,7 @@ func TestRescueRemediesWork(t *testing.T) {
 	s.config.Rescue.Spares = nil
 	s.awaitFinding("spare witness", engine.Weak, "there is none")
 
-	// Without sysadmin the mirror's session is hidden, which must pass neither for good nor for missing.
+	// Without sysadmin the mirror's session is hidden, which must be reported as neither good nor missing.
 	s.config.Listen, s.partner.Address = s.two.Address(), s.one.Address()
 	s.awaitFinding("database app", engine.Weak, "not checked")
 }

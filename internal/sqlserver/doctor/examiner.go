@@ -28,7 +28,7 @@ type Examiner struct {
 
 var _ engine.Examiner = (*Examiner)(nil)
 
-// settings are what the agent's configuration and its pair say about the instance.
+// settings holds the instance's settings from the agent's configuration and its pair.
 type settings struct {
 	config        sqlserver.Config
 	mode          sqlserver.Mode
@@ -52,9 +52,9 @@ func (e *Examiner) Examine(ctx context.Context, partner engine.Partner) []engine
 	return evaluateFacts(e.gatherFacts(ctx, partner))
 }
 
-// Mend makes the changes that affect neither clients nor the roles: it closes the password file to other users, raises
-// a PARTNER TIMEOUT that is too short, and creates the probe table. Everything else restarts something, changes how
-// commits behave or needs an administrator's login, so Examine only prints it.
+// Mend makes the changes that affect neither clients nor the roles: it restricts the password file's permissions,
+// raises a PARTNER TIMEOUT that is too short, and creates the probe table. Everything else restarts something,
+// changes how commits behave or needs an administrator's login, so Examine only prints it.
 func (e *Examiner) Mend(ctx context.Context, _ string, dry bool) []engine.Fix {
 	f := e.gatherFacts(ctx, engine.Partner{})
 	var done []engine.Fix

@@ -67,7 +67,7 @@ type probe struct {
 	err      error
 }
 
-// SQL Server's errors for a probe table that is missing or closed to the login.
+// SQL Server's errors for a probe table that is missing or inaccessible to the login.
 const (
 	errInvalidObject    = 208
 	errPermissionDenied = 229

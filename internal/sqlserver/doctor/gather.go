@@ -29,7 +29,7 @@ const (
 	dialTimeout = 3 * time.Second
 )
 
-// system is the operating system, as far as the examiner asks it.
+// system abstracts the examiner's operating system queries.
 type system struct {
 	findInstalled  func() ([]installed.Instance, error)
 	inspectService func(context.Context, service.Config) serviceFacts

@@ -75,7 +75,7 @@ func newSite(t *testing.T, mode sqlserver.Mode, change func(*sqlservertest.Optio
 	return s
 }
 
-// groupSite has the group ag with the database app.
+// groupSite creates the group ag with the database app.
 func groupSite(t *testing.T) *site {
 	t.Helper()
 	s := newSite(t, sqlserver.ModeAvailability, nil)
@@ -84,7 +84,7 @@ func groupSite(t *testing.T) *site {
 	return s
 }
 
-// mirroredSite has the mirrored database app; in the rescue mode sql3 is its witness.
+// mirroredSite creates the mirrored database app; in the rescue mode sql3 is its witness.
 func mirroredSite(t *testing.T, mode sqlserver.Mode) *site {
 	t.Helper()
 	s := newSite(t, mode, nil)

@@ -180,7 +180,7 @@ func (r *report) judgeVersion() {
 	}
 }
 
-// judgeInstance makes the checks that every instance must pass. prefix starts their names.
+// judgeInstance runs the checks that every instance must pass. prefix starts their names.
 func (r *report) judgeInstance(prefix string, i instance) {
 	switch grants := r.missingGrants(i); {
 	case len(grants) > 0:
@@ -325,7 +325,7 @@ func (r *report) judgeThird() {
 	case i.err != nil:
 		fix := r.remoteLoginFix(i)
 		if r.config.ConfigurationReplica == "" {
-			fix = append(fix, recipe.Note("if it takes clients at another address, set configuration_replica")...)
+			fix = append(fix, recipe.Note("if it accepts clients at another address, set configuration_replica")...)
 		}
 		r.bad(checkThird, fix, "%v; the agent does not fail over without it", i.err)
 	case i.Major() < tsql.Version2017:

@@ -11,7 +11,7 @@ import (
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
-// setupFix is the remedy where several hosts must be prepared together.
+// setupFix returns the remedy where several hosts must be prepared together.
 func setupFix() []recipe.Step {
 	return recipe.Note("on the primary, witness-agent setup --dry-run --partner HOST --database NAME prints the " +
 		"complete T-SQL; see also docs/guides/sql-server-setup.md")
@@ -64,7 +64,7 @@ func (r *report) createEndpointFix(i instance, third bool) []recipe.Step {
 // and the partners find out at the next restart. Changing the endpoint's owner drops every grant.
 func (r *report) judgeConnect(name string, i instance) {
 	e := i.Endpoint
-	// The recipe's logins tell which peer they stand for. Any other login may or may not be a peer's.
+	// The recipe's logins are named after their peers. Any other login may or may not be a peer's.
 	var lacking, absent []string
 	byRecipe := false
 	for _, server := range r.serverNames() {

@@ -54,7 +54,7 @@ func (r *report) judgeHost() {
 	}
 }
 
-// startFix is the remedy for an instance that does not answer.
+// startFix returns the remedy for an instance that does not answer.
 func (r *report) startFix() []recipe.Step {
 	s := r.config.Service
 	const inPair = "in a pair, start the agent, which starts SQL Server when that is safe"
@@ -106,7 +106,8 @@ func (r *report) listenPort() int {
 	return port
 }
 
-// judgeListen checks that listen names the port on which the instance takes clients, now and after its next start.
+// judgeListen checks that listen names the port on which the instance accepts clients, now and after its next
+// start.
 func (r *report) judgeListen() {
 	const name = "listen port"
 	port, i := r.listenPort(), r.host.installed
@@ -128,7 +129,7 @@ func (r *report) judgeListen() {
 		r.bad(name, append(recipe.Note("correct listen, or:"), fix...), "SQL Server is set to port %d, and listen has %d",
 			stored, port)
 	case r.listenErr != nil:
-		r.bad(name, recipe.Note("set listen to the address on which the instance takes clients"),
+		r.bad(name, recipe.Note("set listen to the address on which the instance accepts clients"),
 			"the fence guards %s, which does not lead to the instance: %v", r.config.Listen, r.listenErr)
 	case !r.local.isReachable():
 		r.weak(name, recipe.Note("fix the login first"), "not checked: the agent cannot log in")

@@ -9,7 +9,7 @@ import (
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
-// Server is what an instance tells any login about itself and about that login.
+// Server holds the properties of an instance and of the current login. Any login can read them.
 type Server struct {
 	Name          string // @@SERVERNAME
 	Version       string // such as 16.0.4185.3

@@ -35,7 +35,7 @@ type Host struct {
 	ConfigurationOnly bool
 }
 
-// URL is the address of the host's mirroring endpoint.
+// URL returns the address of the host's mirroring endpoint.
 func (h Host) URL() string { return "TCP://" + net.JoinHostPort(h.Host, strconv.Itoa(h.Port)) }
 
 // Database is one that is to be replicated. The zero values stand for what is not known.
@@ -160,7 +160,7 @@ func escapeName(name string) string {
 	return b.String()
 }
 
-// PeerLogin is the login as which an instance's endpoint connects to the others, and the name of its certificate.
+// PeerLogin returns the login as which an instance's endpoint connects to the others, and the name of its certificate.
 func PeerLogin(server string) string { return "endpoint_" + escapeName(strings.ToLower(server)) }
 
 // CertificateOf stands for the value that an instance's certificate query returns.

@@ -65,7 +65,8 @@ func Lines(steps []Step) string {
 	return strings.Join(lines, "\n")
 }
 
-// Script formats steps as T-SQL with one paragraph for each stay on an instance. Commands and notes are comments.
+// Script formats steps as T-SQL with one paragraph for each run of consecutive steps on one instance. Commands
+// and notes are comments.
 func Script(steps []Step) string {
 	var b strings.Builder
 	heading := ""

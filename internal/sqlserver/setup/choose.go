@@ -14,7 +14,7 @@ import (
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
-// survey is what was read of the instance. Its methods decide, and are pure.
+// survey is the observed state of the instance. Its methods are pure decisions.
 type survey struct {
 	doctor.Server
 	doctor.State
@@ -168,7 +168,7 @@ func (s survey) buildRecipe(c sqlserver.Config, mode sqlserver.Mode, o Options) 
 	case len(databases) == 0:
 		return nil, errNoDatabase(o)
 	case mode == sqlserver.ModeRescue:
-		return nil, errors.New("sqlserver-rescue looks after the witness of existing mirroring sessions, and " +
+		return nil, errors.New("sqlserver-rescue manages the witness of existing mirroring sessions, and " +
 			strings.Join(missing, ", ") + " has none: set up mirroring first, or use another --engine")
 	case mode == sqlserver.ModeMirroring:
 		return layout.CreateSessions(databases), nil

@@ -86,7 +86,7 @@ func (p *Plan) storedPassword() (string, error) {
 	return password, err
 }
 
-// loginChanges returns what gives the agent its login, its permissions and its probe tables.
+// loginChanges returns the changes that give the agent its login, its permissions and its probe tables.
 func (p *Plan) loginChanges(s survey, agent agentLogin) ([]Change, error) {
 	var changes []Change
 	add := func(what string, statements ...tsql.Statement) {
@@ -141,7 +141,7 @@ func (p *Plan) sqlLoginChanges(s survey, agent agentLogin) ([]Change, error) {
 	password, err := p.storedPassword()
 	switch missing := errors.Is(err, fs.ErrNotExist); {
 	case missing && (exists || p.options.Second || p.options.LoginOnly):
-		// A new password would lock out the agents that know the present one.
+		// A new password would lock out the agents that know the current one.
 		return nil, usagef("the login %s needs the same password on every instance, and %s does not exist: copy that "+
 			"file from the first host, or write the password into it", login, p.Config.PasswordFile)
 	case missing:

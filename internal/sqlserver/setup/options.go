@@ -31,7 +31,7 @@ const (
 	defaultWriteLease = 30 * time.Second
 )
 
-// Options are what the administrator has asked for. Zero values leave the choice to setup.
+// Options holds the administrator's choices. Zero values leave the choice to setup.
 type Options struct {
 	// Instance is the name of an installed instance, or host:port.
 	Instance string
@@ -58,7 +58,7 @@ type Options struct {
 	ReplicaCertificate     string
 	TrustServerCertificate bool
 
-	// Second marks the host that receives the copy. It takes the first host's password and never invents one.
+	// Second marks the host that receives the copy. It takes the first host's password and never generates one.
 	Second bool
 	// LoginOnly plans nothing but the login, as the configuration-only instance needs it.
 	LoginOnly bool
@@ -74,7 +74,7 @@ type UsageError struct{ error }
 
 func usagef(format string, args ...any) error { return UsageError{fmt.Errorf(format, args...)} }
 
-// locateInstance returns the instance that is meant.
+// locateInstance returns the selected instance.
 func (o Options) locateInstance() (installed.Instance, error) {
 	if host, portText, err := net.SplitHostPort(o.Instance); err == nil {
 		return o.byAddress(host, portText)

@@ -81,7 +81,7 @@ func unreachableError(err error) error {
 	return fmt.Errorf("connect to SQL Server: %w; check that it runs, or give its address with --instance HOST:PORT", err)
 }
 
-// decide fills in the plan. It is pure but for reading the password file, or inventing the password.
+// decide fills in the plan. It is pure except for reading the password file, or generating the password.
 func (p *Plan) decide(s survey, agent agentLogin, fresh, loopbackOnly bool) (err error) {
 	o := p.options
 	p.Server = s.Server
@@ -111,7 +111,8 @@ func (p *Plan) decide(s survey, agent agentLogin, fresh, loopbackOnly bool) (err
 	return err
 }
 
-// chooseGate puts the agent's gate in front of an instance that needs it as its fence, or that takes no other clients.
+// chooseGate puts the agent's gate in front of an instance that needs it as its fence, or that accepts no remote
+// clients.
 func (p *Plan) chooseGate(loopbackOnly bool) {
 	if p.Mode == sqlserver.ModeRescue || !loopbackOnly && (!p.options.Windows || p.Mode != sqlserver.ModeMirroring) {
 		return

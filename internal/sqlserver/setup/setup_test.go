@@ -46,7 +46,7 @@ func newSite(t *testing.T, o sqlservertest.Options) *site {
 	return s
 }
 
-// stockSite has instances as they are after installation, with databases on the first.
+// stockSite starts instances as they are after installation, with databases on the first.
 func stockSite(t *testing.T, o sqlservertest.Options, databases ...string) *site {
 	o.Endpoint = sqlservertest.NoEndpoint
 	s := newSite(t, o)
@@ -56,7 +56,7 @@ func stockSite(t *testing.T, o sqlservertest.Options, databases ...string) *site
 	return s
 }
 
-// options are those of the first host. The hosts share one password file, as they do once it is copied.
+// options returns the options of the first host. The hosts share one password file, as they do once it is copied.
 func (s *site) options() Options {
 	return Options{
 		Instance: s.instances[0].Address(), AdminPasswordFile: s.adminFile, ConfigDir: s.dir, Address: "sql1",

@@ -14,7 +14,7 @@ import (
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
-// Recorder collects a transcript in memory. It is safe for several goroutines.
+// Recorder collects a transcript in memory. It is safe for concurrent use.
 type Recorder struct {
 	mu      sync.Mutex
 	t       Transcript
@@ -35,7 +35,7 @@ type Client interface {
 	Admin(ctx context.Context, s tsql.Statement, params ...any) (tsql.Rows, error)
 }
 
-// AddInstance asks an instance what it is and puts that into the header. Call it before anything changes the instance.
+// AddInstance reads an instance's properties into the header. Call it before anything changes the instance.
 // endpoint is the TCP://host:port by which statements will name its mirroring endpoint.
 func (r *Recorder) AddInstance(ctx context.Context, client Client, endpoint string) (Instance, error) {
 	found := map[string]string{}
@@ -63,7 +63,7 @@ func (r *Recorder) AddInstance(ctx context.Context, client Client, endpoint stri
 	return i, nil
 }
 
-// Source is the source of the instances added so far.
+// Source returns the source of the instances added so far.
 func (r *Recorder) Source() Source {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -158,7 +158,7 @@ func (r *Recorder) Take() []Entry {
 	return entries
 }
 
-// Transcript is what has been recorded, without secrets.
+// Transcript returns what has been recorded, without secrets.
 func (r *Recorder) Transcript() Transcript {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -8,8 +8,8 @@ import (
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
-// redactor removes secrets: those it was told of, and whatever stands where T-SQL takes a password or a private key,
-// in case a statement did not declare it.
+// redactor removes secrets: the registered ones, and any value in a position where T-SQL takes a password or a
+// private key, in case a statement did not declare it.
 type redactor struct {
 	secrets  *strings.Replacer
 	argument *regexp.Regexp

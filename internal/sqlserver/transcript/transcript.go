@@ -136,7 +136,7 @@ func (c Column) IsMeasurement() bool {
 	return c.Name == "data" || c.Name == "create_time" || c.Name == "creation_time" // of sp_server_diagnostics
 }
 
-// sourceOf derives the source from what the instances say of themselves.
+// sourceOf derives the source from the instances' version strings.
 func sourceOf(instances []Instance) Source {
 	for _, i := range instances {
 		if !strings.HasPrefix(i.Version, "Microsoft SQL Server") || strings.Contains(strings.ToLower(i.Version), "fake") {
@@ -149,8 +149,8 @@ func sourceOf(instances []Instance) Source {
 	return SourceReal
 }
 
-// Save writes the transcript and returns the file's path: the given one, with "fake-" or "real-" put before its last
-// element unless that begins so.
+// Save writes the transcript and returns the file's path: the given one, with "fake-" or "real-" prefixed to the
+// file name unless already present.
 func (t Transcript) Save(path string) (string, error) {
 	t.Format, t.Source, t.Notice = format, sourceOf(t.Instances), ""
 	if t.Source == SourceFake {

@@ -7,8 +7,8 @@ func SetPartner(database, endpointURL string) Statement {
 	return alterDatabase(database, "PARTNER = "+Literal(endpointURL))
 }
 
-// PartnerTimeout sets how long a partner may be silent before it counts as lost. Run it on the principal. SQL Server
-// uses 5 seconds for anything less.
+// PartnerTimeout sets how long a partner may be unresponsive before it counts as lost. Run it on the principal.
+// SQL Server uses 5 seconds for anything less.
 func PartnerTimeout(database string, seconds int) Statement {
 	return alterDatabase(database, "PARTNER TIMEOUT "+strconv.Itoa(seconds))
 }

@@ -47,7 +47,7 @@ type Status struct {
 	Held     bool     `json:"held"`
 	Mirror   int64    `json:"mirror"` // the receiver's flushed offset; -1 if it is disconnected
 	Upstream Upstream `json:"upstream"`
-	Refused  string   `json:"refused,omitempty"` // why the order was not carried out
+	Refused  string   `json:"refused,omitempty"` // why the order failed
 }
 
 // ErrRefused means that the server rejected an order.

@@ -59,7 +59,7 @@ func New(cfg sqlserver.Config, logger *slog.Logger) (*Engine, error) {
 	return Open(i)
 }
 
-// Open makes an engine for an instance, which the engine closes.
+// Open creates an engine that owns the instance and closes it.
 func Open(i *sqlserver.Instance) (*Engine, error) {
 	m, err := sqlserver.OpenMemory[stored](i.Config.StateFile)
 	if err != nil {
@@ -77,8 +77,8 @@ func Open(i *sqlserver.Instance) (*Engine, error) {
 // Kind names the engine.
 func (e *Engine) Kind() string { return "sqlserver-ag" }
 
-// SetPaired tells the engine whether its instance is in a pair. Outside one it only renews the write lease, which would
-// otherwise end while a new group is seeded.
+// SetPaired sets whether the instance is in a pair. Outside a pair the engine only renews the write lease, which
+// would otherwise expire while a new group is seeded.
 func (e *Engine) SetPaired(paired bool) {
 	e.unpaired.Store(!paired)
 	e.Client.KeepConnections(paired)

@@ -12,12 +12,12 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/model"
 )
 
-// budget is the time of a fence that has to kill in the end.
+// budget is the timeout of a fence that is expected to kill the process.
 const budget = time.Second
 
 func fence(t *testing.T, h *host) { fenceWithin(t, h, budget) }
 
-// fenceWithin gives an instance that answers as much time as a busy machine may need.
+// fenceWithin fences a responsive instance, with a timeout long enough for a busy machine.
 func fenceWithin(t *testing.T, h *host, most time.Duration) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), most)
@@ -46,10 +46,10 @@ func TestFenceTakesTheGroupOffline(t *testing.T) {
 	a.process.crash()
 	must(t, a.process.Start(t.Context()))
 	if err := a.writeRow("rtcxds", "x", time.Second); err == nil {
-		t.Fatal("a restart opened what was fenced")
+		t.Fatal("a restart made the fenced instance writable")
 	}
 	a.promote(b)
-	fenceWithin(t, a, time.Minute) // on a connection to the run before
+	fenceWithin(t, a, time.Minute) // on a connection to the previous run
 	if a.process.killCount() != 0 {
 		t.Fatal("the second fence has killed the instance")
 	}
@@ -59,8 +59,8 @@ func TestFenceTakesTheGroupOffline(t *testing.T) {
 func TestFenceKills(t *testing.T) {
 	t.Parallel()
 	hangs := map[string]func(h *host){
-		"an instance that hangs":              func(h *host) { h.Knobs().Hang(true) },
-		"one that does not listen to clients": func(h *host) { h.Knobs().HangClients(true) },
+		"an instance that hangs":                       func(h *host) { h.Knobs().Hang(true) },
+		"an instance that does not listen for clients": func(h *host) { h.Knobs().HangClients(true) },
 		"a command that changes nothing": func(h *host) {
 			h.Knobs().FailNext(groupName, model.Verb(model.GroupOffline), nil)
 		},
@@ -81,7 +81,7 @@ func TestFenceKills(t *testing.T) {
 			}
 			select {
 			case exit := <-a.engine.Exits():
-				t.Fatalf("a fence was told as an exit: %+v", exit)
+				t.Fatalf("a fence was reported as an exit: %+v", exit)
 			default:
 			}
 		})
@@ -105,11 +105,11 @@ func TestFenceDuringPromotion(t *testing.T) {
 	if b.process.killCount() != 1 {
 		t.Fatal("the instance was left to become primary")
 	}
-	// It comes back as what it was, and can still take over.
+	// It restarts in its former role, and can still take over.
 	must(t, b.engine.Promote(t.Context(), a.asPeer()))
 }
 
-// So may one that was acknowledged and showed no effect.
+// A failover that was acknowledged without visible effect may also complete later.
 func TestFenceAfterPromotionWithoutEffect(t *testing.T) {
 	t.Parallel()
 	a, b := startHeldPair(t, layout{})
@@ -124,7 +124,7 @@ func TestFenceAfterPromotionWithoutEffect(t *testing.T) {
 	}
 }
 
-// A primary that is cut off cannot acknowledge anything, fenced or not, and what it has more is gone afterwards.
+// An isolated primary cannot acknowledge commits, fenced or not, and its extra commits are discarded afterwards.
 func TestCutOffPrimaryAcknowledgesNothing(t *testing.T) {
 	t.Parallel()
 	a, b := startHeldPair(t, layout{})
@@ -132,12 +132,12 @@ func TestCutOffPrimaryAcknowledgesNothing(t *testing.T) {
 	a.Knobs().Cut(b.Endpoint(), true, true)
 	b.Knobs().Cut(a.Endpoint(), true, true)
 	a.Knobs().Cut(a.third.Endpoint(), true, true)
-	wantError(t, a.writeRow("rtcxds", "never told", 300*time.Millisecond), nil, "")
+	wantError(t, a.writeRow("rtcxds", "unacknowledged", 300*time.Millisecond), nil, "")
 	b.waitUntil("without a primary", func(s engine.State) bool { return !s.Following && s.Promotable })
 	must(t, b.engine.Promote(t.Context(), a.asPeer()))
 	must(t, b.engine.ReleaseCommits(t.Context()))
 	must(t, b.writeRow("rtcxds", "2", time.Second))
-	wantError(t, a.writeRow("rtcxds", "never told", 300*time.Millisecond), nil, "")
+	wantError(t, a.writeRow("rtcxds", "unacknowledged", 300*time.Millisecond), nil, "")
 	fence(t, a)
 	a.Knobs().Cut(b.Endpoint(), false, false)
 	a.Knobs().Cut(a.third.Endpoint(), false, false)
@@ -161,7 +161,7 @@ func TestHungInstance(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	if _, err := a.engine.Observe(ctx); !errors.Is(err, engine.ErrHung) {
-		t.Fatalf("a poll at a hung instance ended with %v", err)
+		t.Fatalf("polling a hung instance returned %v", err)
 	}
 }
 
@@ -195,7 +195,7 @@ func TestFenceWaitsForOffline(t *testing.T) {
 		}
 		for _, database := range []string{"rtcxds", "rtcab"} {
 			if a.writeRow(database, "x", time.Second) == nil {
-				t.Errorf("%+v: %s takes writes after the fence", l, database)
+				t.Errorf("%+v: %s accepts writes after the fence", l, database)
 			}
 		}
 	}
@@ -204,7 +204,7 @@ func TestFenceWaitsForOffline(t *testing.T) {
 func TestHandOverWaitsForRollback(t *testing.T) {
 	t.Parallel()
 	a, b := startHeldPair(t, layout{})
-	a.Knobs().SlowRollback(2 * time.Second) // longer than three tries of a change that takes no time
+	a.Knobs().SlowRollback(2 * time.Second) // longer than three attempts of an immediate change
 	if h, err := a.engine.HandOver(t.Context(), b.asPeer()); err != nil || !h.MirrorHasEverything {
 		t.Fatalf("hand over: %+v, %v", h, err)
 	}

@@ -27,7 +27,8 @@ func TestResumesOnlyPassingErrors(t *testing.T) {
 	}
 }
 
-// After a forced failover the former primary has what the new one has not. No restart makes the agent discard it.
+// After a forced failover the former primary has commits that the new one lacks. The agent never discards them,
+// even after a restart.
 func TestFollowAfterForce(t *testing.T) {
 	t.Parallel()
 	for _, keep := range []bool{false, true} {
@@ -38,7 +39,7 @@ func TestFollowAfterForce(t *testing.T) {
 		a.process.crash()
 		b.waitUntil("alone", func(s engine.State) bool { return !s.Following })
 		b.Exec(t, external+"ALTER AVAILABILITY GROUP [lync] FORCE_FAILOVER_ALLOW_DATA_LOSS")
-		b.promote(a) // goes on from where the operator was
+		b.promote(a) // continues where the operator stopped
 		must(t, b.engine.ReleaseCommits(t.Context()))
 		wantError(t, a.engine.Follow(t.Context(), b.asPeer(), nil), sqlserver.ErrHuman, "suspended by a forced failover")
 
@@ -87,11 +88,11 @@ func TestDependentsStartAfterTheRole(t *testing.T) {
 	losePrimary(a, b)
 	wantError(t, a.engine.Follow(t.Context(), b.asPeer(), nil), nil, "not primary yet")
 	if a.process.dependents.Load() != 0 {
-		t.Fatal("they were started with the instance")
+		t.Fatal("the dependent services were started with the instance")
 	}
 	b.promote(a)
 	must(t, a.engine.Follow(t.Context(), b.asPeer(), nil))
 	if a.process.dependents.Load() != 1 || b.process.dependents.Load() != 1 {
-		t.Fatal("they were not started after Promote and Follow")
+		t.Fatal("the dependent services were not started after Promote and Follow")
 	}
 }

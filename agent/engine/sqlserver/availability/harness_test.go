@@ -24,7 +24,7 @@ import (
 
 const groupName = "lync"
 
-// process is the service of an instance that lives in this test.
+// process is the service of an in-process instance.
 type process struct {
 	t          *testing.T
 	instance   *sqlservertest.Instance
@@ -100,7 +100,7 @@ func (p *process) Exits() <-chan engine.Exit                   { return p.exits 
 func (p *process) RestartGate(context.Context) (string, error) { return "", nil }
 func (p *process) Close() error                                { return nil }
 
-// TestMain gives all tests the password of the fakes, so that they can run side by side: most of the time they wait.
+// TestMain sets the fakes' password once, so that the tests, which mostly wait, can run in parallel.
 func TestMain(m *testing.M) {
 	if err := os.Setenv("FAKE_PASSWORD", "fake"); err != nil {
 		panic(err)
@@ -207,7 +207,7 @@ func (h *host) asPeer() engine.Peer {
 	return engine.Peer{Host: strings.ToLower(h.Name()), Address: h.Address(), Lease: 3 * time.Second}
 }
 
-// writeRow commits a row within a time.
+// writeRow commits a row with a timeout.
 func (h *host) writeRow(database, value string, patience time.Duration) error {
 	h.t.Helper()
 	ctx, cancel := context.WithTimeout(h.t.Context(), patience)
@@ -243,7 +243,7 @@ func (h *host) readRows(database string) []string {
 	return all
 }
 
-// startPair is two databases on two hosts, with a third replica that holds no data.
+// startPair starts two databases on two hosts, with a configuration-only replica.
 func startPair(t *testing.T, l layout) (a, b *host) {
 	t.Helper()
 	a, b = l.startHost(t, "SQL1"), l.startHost(t, "SQL2")
@@ -271,7 +271,7 @@ func startPair(t *testing.T, l layout) (a, b *host) {
 	return a, b
 }
 
-// startHeldPair is a pair whose primary holds commits.
+// startHeldPair starts a pair whose primary holds commits.
 func startHeldPair(t *testing.T, l layout) (a, b *host) {
 	t.Helper()
 	a, b = startPair(t, l)

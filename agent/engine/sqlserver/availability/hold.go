@@ -10,7 +10,7 @@ import (
 	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
 
-// errorCountRefused is the answer of a server that allows no required count beside a configuration-only replica.
+// errorCountRefused is returned by a server that allows no required count beside a configuration-only replica.
 const errorCountRefused = 47108
 
 // HoldCommits makes commits wait until the secondary has hardened them. It returns nil only after reading back

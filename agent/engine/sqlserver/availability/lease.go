@@ -16,8 +16,8 @@ const (
 	// leaseMargin is subtracted from the agent's lease for latency: SQL Server starts the write lease when the
 	// statement arrives.
 	leaseMargin = 250 * time.Millisecond
-	// minPairLease is the shortest lease of a pair that a write lease can follow. SQL Server counts in whole seconds, and
-	// with less the write lease would end between two renewals.
+	// minPairLease is the shortest lease of a pair that a write lease can follow. SQL Server counts in whole
+	// seconds, and with less the write lease would expire between two renewals.
 	minPairLease = 3 * time.Second
 	// partingLease is the write lease that a group gets when its pair is removed.
 	partingLease = 7 * 24 * time.Hour
@@ -40,7 +40,7 @@ func (e *Engine) renewLease(ctx context.Context, least time.Duration) {
 	}
 }
 
-// SetLease tells the engine the length of the pair's lease.
+// SetLease sets the duration of the pair's lease.
 func (e *Engine) SetLease(lease time.Duration) { e.lease.setPairLease(lease) }
 
 // writeLease renews SQL Server's own lease on the pair's groups.
@@ -48,10 +48,10 @@ type writeLease struct {
 	client      *sqlserver.Client // dedicated, so that a renewal does not queue behind a slow statement
 	maxValidity time.Duration     // of one renewal; 0: the groups have no write lease
 
-	renewing sync.Mutex // held over a renewal
+	renewing sync.Mutex // held during a renewal
 	mu       sync.Mutex
 	state    leaseState
-	cancel   context.CancelFunc // ends the renewal under way
+	cancel   context.CancelFunc // cancels the running renewal
 }
 
 type leaseState struct {
@@ -101,7 +101,7 @@ func (w *writeLease) start() {
 	w.updateState(func(s *leaseState) { s.stopped, s.unmanaged = false, false })
 }
 
-// stop ends the renewal under way, and refuses further ones until start.
+// stop cancels the running renewal and blocks further ones until start.
 func (w *writeLease) stop() {
 	w.updateState(func(s *leaseState) {
 		s.stopped, s.unmanaged, s.longer = true, false, time.Time{}
@@ -220,7 +220,7 @@ func (w *writeLease) checkFits() error {
 	return nil
 }
 
-// warnings reports what the renewals have shown.
+// warnings reports problems found during renewals.
 func (w *writeLease) warnings() (list []engine.Warning) {
 	s := w.readState()
 	if err := w.checkFits(); err != nil {
@@ -231,7 +231,7 @@ func (w *writeLease) warnings() (list []engine.Warning) {
 		list = append(list, leaseMissing(s.missing))
 	}
 	if !s.longer.IsZero() && !s.tooShort() {
-		// After a time without a mirror that is expected, for as long as one renewal lasts.
+		// This is expected for the duration of one renewal after running without a mirror.
 		severity := engine.SeverityNotice
 		if clock.Since(s.longer) > w.maxValidity {
 			severity = engine.SeverityWarning

@@ -12,10 +12,10 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// leaseLeft is what is left of the first group's write lease, in the fake's ticks.
+// leaseLeft returns the first group's remaining write lease, in the fake's ticks.
 func (h *host) leaseLeft() int64 { return h.Model().Groups()[0].LeaseTicks }
 
-// shortLeased is a primary whose write lease takes one real second.
+// shortLeased starts a primary whose write lease takes one real second.
 func shortLeased(t *testing.T) (a, b *host) {
 	t.Helper()
 	return startPair(t, layout{writeLease: 10 * time.Second})
@@ -35,7 +35,7 @@ func TestWriteLeaseEndsWithoutTheAgent(t *testing.T) {
 	a.cfg.WriteLease = 0
 	a.startEngine()
 	if !a.awaitWarning("write_lease_not_configured").NotReady {
-		t.Fatal("a lease that nobody renews leaves the pair ready")
+		t.Fatal("the pair is ready although its write lease is not renewed")
 	}
 
 	a.cfg.WriteLease = testLease
@@ -48,7 +48,7 @@ func TestWriteLeaseEndsWithoutTheAgent(t *testing.T) {
 			t.Fatalf("with the login %s the primary seems to serve: %+v", user, s)
 		}
 	}
-	// An agent that restarts beside a primary has a right before it promotes anything.
+	// An agent that restarts on a running primary holds a lease before it calls Promote.
 	must(t, a.engine.Extend(t.Context(), time.Hour))
 	a.commitRow("rtcxds", "1")
 
@@ -94,7 +94,7 @@ func TestWriteLeaseRefusesAShortPairLease(t *testing.T) {
 		t.Fatal("the pair stays ready")
 	}
 	if list, err := Problems(t.Context(), a.cfg, time.Second); err != nil || len(list) != 1 {
-		t.Fatalf("the doctor is told %+v, %v", list, err)
+		t.Fatalf("Problems returned %+v, %v", list, err)
 	}
 	fast := b.asPeer()
 	fast.Lease = time.Second
@@ -130,7 +130,7 @@ func TestValidity(t *testing.T) {
 	const s, ms = time.Second, time.Millisecond
 	at := clock.Now()
 	if got := (leaseState{}).nextValidity(at, time.Minute); got != 0 {
-		t.Errorf("an agent that has never had a right would renew for %v", got)
+		t.Errorf("an agent that has never held a lease would renew for %v", got)
 	}
 	for _, c := range []struct{ left, pairLease, most, want time.Duration }{
 		{2700 * ms, 3 * s, time.Minute, 2 * s},
@@ -148,13 +148,13 @@ func TestValidity(t *testing.T) {
 	}
 }
 
-// A renewal between two rights asks for less than the last one did, which is no finding.
+// A renewal between two lease grants requests less time than the previous one, which must not cause a warning.
 func TestHarmlessRefusalToShorten(t *testing.T) {
 	t.Parallel()
 	at := clock.Now()
 	s := leaseState{agentExpiry: at.Add(2200 * time.Millisecond), expiry: at.Add(1500 * time.Millisecond)}
 	if s.noteRenewal(at, time.Second, true); !s.longer.IsZero() {
-		t.Error("the engine's own lease, which ends within the right, was reported")
+		t.Error("the engine's own write lease was reported although it expires in time")
 	}
 	s.expiry = at.Add(29 * time.Second)
 	if s.noteRenewal(at, time.Second, true); s.longer.IsZero() {

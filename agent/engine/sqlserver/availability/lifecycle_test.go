@@ -11,8 +11,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/model"
 )
 
-// The life of a pair: commits held, the primary dies, the mirror takes over and goes on alone, the former primary
-// follows, and hands back. It is the same under every answer to the questions that no source settles.
+// A pair's life cycle: commits are held, the primary crashes, the mirror takes over and runs alone, the former
+// primary rejoins, and the roles switch back. The result is the same for every variant of undocumented behavior.
 func TestLife(t *testing.T) {
 	t.Parallel()
 	layouts := map[string]layout{
@@ -60,7 +60,7 @@ func runLifecycle(t *testing.T, l layout) {
 		if s := b.observeState(); s.Role != engine.RolePrimary || s.Commits != engine.CommitsHeld || !s.RefusesClients {
 			t.Fatalf("the new primary shows %+v", s)
 		}
-		if err := b.writeRow("rtcab", "never told", time.Second); err == nil {
+		if err := b.writeRow("rtcab", "unacknowledged", time.Second); err == nil {
 			t.Fatal("the new primary has acknowledged a commit alone")
 		}
 	}
@@ -127,7 +127,7 @@ func TestMirrorThatWasCatchingUp(t *testing.T) {
 	b.waitUntil("alone", func(s engine.State) bool { return !s.Following })
 	for range 2 {
 		if s := b.observeState(); s.Promotable {
-			t.Fatal("a mirror that was catching up is taken for complete")
+			t.Fatal("a mirror that was catching up counts as complete")
 		}
 		b.startEngine()
 	}

@@ -67,7 +67,7 @@ func (e *Engine) stoppedState() engine.State {
 	if m.Group != "" {
 		s.SystemID, s.Data = systemID(m.Group), engine.DataPresent
 	}
-	// It comes back RESOLVING with what it had, and Promote checks the rest.
+	// It restarts as RESOLVING with the same data, and Promote checks the rest.
 	if s.Promotable = m.allSynchronized(); !s.Promotable {
 		s.NotPromotable = "the instance is stopped"
 	}

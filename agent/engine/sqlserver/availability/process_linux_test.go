@@ -55,7 +55,7 @@ func startReal(t *testing.T, name string, third *sqlservertest.Instance) *separa
 			t.Error(err)
 		}
 	})
-	sqlservertest.Eventually(t, name+" takes logins", func() (bool, string) {
+	sqlservertest.Eventually(t, name+" accepts logins", func() (bool, string) {
 		_, err := e.Client.Server(t.Context())
 		return err == nil, "no login"
 	})
@@ -103,7 +103,7 @@ func (r *separate) pid() int {
 	return p.PID
 }
 
-// With processes of their own: one is killed as the kernel kills, the other stands still when it is fenced.
+// Uses real processes: one is killed with SIGKILL, the other is frozen when it is fenced.
 func TestProcesses(t *testing.T) {
 	t.Parallel()
 	third := layout{}.startHosts(t, "SQL3", "WITNESS")
@@ -144,7 +144,7 @@ func TestProcesses(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), budget)
 	defer cancel()
 	must(t, b.engine.Fence(ctx))
-	t.Logf("a process that stood still was fenced in %v", clock.Since(begun))
+	t.Logf("fencing a frozen process took %v", clock.Since(begun))
 	if p, err := b.engine.Process.Look(t.Context()); err != nil || p.Running {
 		t.Fatalf("a fenced process: %+v, %v", p, err)
 	}

@@ -75,7 +75,7 @@ func (e *Engine) checkMajority(ctx context.Context, t *task) error {
 	return checkSequence(l.views, there)
 }
 
-// proveCurrent demands the highest sequence number among a majority of the replicas: this one and one more.
+// proveCurrent requires the highest sequence number among a majority of the replicas: this one and one more.
 func (e *Engine) proveCurrent(ctx context.Context, t *task) error {
 	if t.all(view.isPrimary) {
 		return nil
@@ -161,8 +161,8 @@ func forceAdvice(vs views) string {
 	for _, v := range filter(vs, func(v view) bool { return !v.isPrimary() }) {
 		statements = append(statements, tsql.ForceFailover(v.name).Text)
 	}
-	text := "This agent never forces: bring the other replicas back. To accept the loss, run this on this host, and the " +
-		"agent goes on from there: " + strings.Join(statements, "; ")
+	text := "This agent never forces: bring the other replicas back. To accept the loss, run this on this host, and " +
+		"the agent continues from there: " + strings.Join(statements, "; ")
 	if len(vs) > 1 {
 		text += `. If both hosts run, there is a way without loss: see "Split groups" in docs/reference/sql-server.md`
 	}

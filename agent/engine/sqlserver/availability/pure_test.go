@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 )
 
-// primaryView is a primary whose mirror has everything.
+// primaryView returns a primary whose mirror has everything.
 func primaryView() view {
 	l := view{name: "g", known: true}
 	l.Group = sqlserver.GroupRow{
@@ -32,7 +32,7 @@ func primaryView() view {
 	return l
 }
 
-// mirrorView is the same from the other side.
+// mirrorView returns the mirror's view of the same state.
 func mirrorView() view {
 	l := primaryView()
 	l.Group.Role, l.Group.ReplicaID, l.Group.Connected = sqlserver.GroupRoleSecondary, "B", "CONNECTED"
@@ -118,9 +118,9 @@ func TestUnpromotable(t *testing.T) {
 		m      stored
 		want   string
 	}{
-		"complete":       {func(*view) {}, had, ""},
-		"without a past": {func(l *view) { disconnectView(l) }, stored{}, "was not SYNCHRONIZED"},
-		"of another group by the name": {
+		"complete":             {func(*view) {}, had, ""},
+		"without stored state": {func(l *view) { disconnectView(l) }, stored{}, "was not SYNCHRONIZED"},
+		"another group with the same name": {
 			func(l *view) { disconnectView(l) }, stored{Group: "X", Synchronized: had.Synchronized}, "was not SYNCHRONIZED",
 		},
 		"alone":        {func(l *view) { disconnectView(l) }, had, ""},
@@ -145,7 +145,7 @@ func TestUnpromotable(t *testing.T) {
 	}
 }
 
-// disconnectView is what a mirror shows whose primary is gone.
+// disconnectView returns a mirror's view after the loss of its primary.
 func disconnectView(l *view) {
 	l.Group.Connected, l.Databases[0].State = disconnected, notSynchronizing
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// resetInterval is the least time between two resets of a configuration-only replica: it needs time to connect.
+// resetInterval is the minimum time between two resets of a configuration-only replica: it needs time to connect.
 const resetInterval = 10 * time.Second
 
 // readOther reads the pair's groups on another instance, and checks that it holds another replica of each. An
@@ -75,7 +75,7 @@ type thirdReplica struct {
 	lastReset time.Time
 }
 
-// clientAddress returns where the instance takes clients.
+// clientAddress returns the address on which the instance accepts clients.
 func (t *thirdReplica) clientAddress(own views) (string, error) {
 	for _, v := range own {
 		if _, ok := v.configReplica(); !ok {

@@ -56,10 +56,10 @@ func TestThirdReplicaDown(t *testing.T) {
 	a.commitRow("rtcxds", "1")
 	problems, err := Problems(t.Context(), a.cfg, 3*time.Second)
 	if err != nil || len(problems) != 2 {
-		t.Fatalf("the doctor is told %+v, %v", problems, err)
+		t.Fatalf("Problems returned %+v, %v", problems, err)
 	}
 
-	// It comes back RESOLVING, and only the agent can make it vote again.
+	// The configuration-only replica restarts as RESOLVING, and only the agent can make it vote again.
 	a.third.Restart(t)
 	a.awaitReady()
 	b.awaitReady()
@@ -92,7 +92,7 @@ func TestThirdReplicaCannotBeRead(t *testing.T) {
 	b.promote(a) // the partner confirms
 }
 
-// A gate's address leads to whichever host serves.
+// A gate's address leads to the current primary.
 func TestOwnInstanceIsNoSecondReplica(t *testing.T) {
 	t.Parallel()
 	a, b := startHeldPair(t, layout{})
@@ -116,7 +116,7 @@ func TestTwoReplicasAreNotReady(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	wantError(t, a.engine.ReleaseCommits(ctx), context.DeadlineExceeded, "configuration-only")
-	wantError(t, a.writeRow("rtcxds", "never told", time.Second), nil, "")
+	wantError(t, a.writeRow("rtcxds", "unacknowledged", time.Second), nil, "")
 	if s := a.observeState(); s.Commits != engine.CommitsUnknown {
 		t.Fatalf("a release that is not in force is shown as %v", s.Commits)
 	}

@@ -35,7 +35,7 @@ func (e *Engine) checkReadiness(ctx context.Context, l snapshot) []engine.Warnin
 		upstream = e.upstream
 		e.mu.Unlock()
 	}
-	// A result is void once the instance has made a step towards being ready.
+	// A cached result is invalid once the instance has made progress toward readiness.
 	subject := fmt.Sprint(l.run, primary, synchronized, e.commitMode(l), upstream, l.all(view.thirdConnected))
 	list := e.readiness.Warnings(ctx, e.Instance, subject, func(ctx context.Context) []engine.Warning {
 		t := &task{snapshot: l}
@@ -66,7 +66,7 @@ func (e *Engine) checkReadiness(ctx context.Context, l snapshot) []engine.Warnin
 	return slices.Concat(list, service.Advisory(starters), e.configurationWarnings(l))
 }
 
-// configurationWarnings reports what earlier changes of the groups' configuration have shown.
+// configurationWarnings reports problems with earlier changes of the groups' configuration.
 func (e *Engine) configurationWarnings(l snapshot) (list []engine.Warning) {
 	e.mu.Lock()
 	since := e.configuring

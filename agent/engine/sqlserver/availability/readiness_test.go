@@ -35,7 +35,7 @@ func TestSplitGroupsComeTogether(t *testing.T) {
 	t.Parallel()
 	a, b := startHeldPair(t, layout{basic: true})
 	b.Exec(t, sqlserver.GroupFailover("ag_rtcab").Text())
-	b.waitUntil("looks like a primary without a right", func(s engine.State) bool { return s.Role == engine.RolePrimary })
+	b.waitUntil("looks like a primary without a lease", func(s engine.State) bool { return s.Role == engine.RolePrimary })
 	a.waitUntil("needs a promotion", func(s engine.State) bool { return s.Role == engine.RoleMirror && s.Writable })
 	a.awaitWarning("groups_split")
 	fenceWithin(t, b, time.Minute)
@@ -85,7 +85,7 @@ func TestGroupsThatAreNotListed(t *testing.T) {
 		t.Fatalf("the mirror shows %+v", w)
 	}
 	if a.observeState().SystemID != b.observeState().SystemID {
-		t.Fatal("adding a group changes what the pair is")
+		t.Fatal("adding a group changed the pair's identity")
 	}
 
 	a.cfg.Groups = append(a.cfg.Groups, "typo")
@@ -128,7 +128,7 @@ func TestUnknownIsNotReady(t *testing.T) {
 	a.awaitReady()
 }
 
-// A wrong password is no hang, and the role is known without a login.
+// A wrong password is not a hang, and the role is known without a login.
 func TestRefusedLogin(t *testing.T) {
 	t.Parallel()
 	a, b := startHeldPair(t, layout{})

@@ -12,10 +12,10 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/model"
 )
 
-// An agent that ends in the middle of a step leaves something that the next one finishes.
+// If an agent exits in the middle of a step, the next agent completes it.
 func TestAgentEndsInTheMiddle(t *testing.T) {
 	t.Parallel()
-	t.Run("of a promotion", func(t *testing.T) {
+	t.Run("during a promotion", func(t *testing.T) {
 		a, b := startHeldPair(t, layout{})
 		losePrimary(a, b)
 		b.Knobs().SlowGroups(300 * time.Millisecond)
@@ -41,18 +41,18 @@ func TestAgentEndsInTheMiddle(t *testing.T) {
 		}
 		must(t, b.engine.Promote(t.Context(), a.asPeer()))
 	})
-	t.Run("of a hand-over", func(t *testing.T) {
+	t.Run("during a handover", func(t *testing.T) {
 		a, b := startHeldPair(t, layout{})
-		a.Exec(t, "ALTER AVAILABILITY GROUP [lync] OFFLINE") // the last that it did
+		a.Exec(t, "ALTER AVAILABILITY GROUP [lync] OFFLINE") // the old agent's last action
 		a.startEngine()
 		h, err := a.engine.HandOver(t.Context(), b.asPeer())
 		must(t, err)
 		if h.MirrorHasEverything {
-			t.Fatal("what an earlier agent saw was taken for a proof")
+			t.Fatal("an earlier agent's observation was accepted as proof")
 		}
 		must(t, b.engine.Promote(t.Context(), a.asPeer()))
 	})
-	t.Run("of a follow", func(t *testing.T) {
+	t.Run("during a rejoin", func(t *testing.T) {
 		a, b := startHeldPair(t, layout{})
 		must(t, a.engine.Stop(t.Context()))
 		must(t, b.engine.Promote(t.Context(), a.asPeer()))
@@ -60,7 +60,7 @@ func TestAgentEndsInTheMiddle(t *testing.T) {
 		a.startEngine()
 		must(t, a.engine.Follow(t.Context(), b.asPeer(), nil))
 	})
-	t.Run("of a release", func(t *testing.T) {
+	t.Run("during a release", func(t *testing.T) {
 		a, b := startHeldPair(t, layout{})
 		b.process.crash()
 		a.waitUntil("mirror lost", func(s engine.State) bool { return !s.Mirror.Attached })
@@ -68,7 +68,7 @@ func TestAgentEndsInTheMiddle(t *testing.T) {
 		a.startEngine()
 		must(t, a.engine.Promote(t.Context(), b.asPeer()))
 		if s := a.observeState(); s.Commits != engine.CommitsAlone {
-			t.Fatalf("a new agent held up the clients of a primary that goes on alone: %v", s.Commits)
+			t.Fatalf("a new agent blocked the clients of a primary that runs alone: %v", s.Commits)
 		}
 		fence(t, a)
 		must(t, a.engine.Promote(t.Context(), b.asPeer()))
@@ -90,7 +90,7 @@ func TestLetGo(t *testing.T) {
 	must(t, a.engine.LetGo(t.Context()))
 	must(t, a.writeRow("rtcxds", "1", time.Second))
 	if s := a.observeState(); s.Role != engine.RolePrimary || s.Commits != engine.CommitsAlone {
-		t.Fatalf("what was let go of shows %+v", s)
+		t.Fatalf("state after LetGo: %+v", s)
 	}
 }
 
@@ -105,7 +105,7 @@ func TestPromoteReadsBack(t *testing.T) {
 	}
 }
 
-// A group without a cluster's manager comes back as primary: it is watched, and nothing else.
+// A group without a cluster manager restarts as primary, so it is only monitored.
 func TestClusterTypeNone(t *testing.T) {
 	t.Parallel()
 	a, b := layout{}.startHost(t, "SQL1"), layout{}.startHost(t, "SQL2")
@@ -127,9 +127,9 @@ func TestClusterTypeNone(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	fence(t, a) // it would serve: the process ends
+	fence(t, a) // it would accept writes, so the process is stopped
 	if a.process.isRunning() {
-		t.Fatal("a fenced primary of a group without a cluster goes on")
+		t.Fatal("a fenced primary of a group without a cluster is still running")
 	}
 }
 

@@ -60,8 +60,8 @@ func unsupportedReason(v view) string {
 	self, ok := v.localReplica()
 	switch {
 	case len(data) != 2:
-		return fmt.Sprintf("it has %s (%s), and must have two: with more, the primary could go on with one while another is "+
-			"promoted", formatCount(len(data), "data replica"), strings.Join(data, ", "))
+		return fmt.Sprintf("it has %s (%s), and must have two: with more, the primary could continue with one while "+
+			"another is promoted", formatCount(len(data), "data replica"), strings.Join(data, ", "))
 	case len(third) > 1:
 		return fmt.Sprintf("it has %d configuration-only replicas, and may have one", len(third))
 	case !ok || self.Mode == sqlserver.ModeConfigurationOnly:

@@ -29,14 +29,14 @@ func (s stored) Clone() stored {
 // withSnapshot returns the state updated from a snapshot.
 func (s stored) withSnapshot(l snapshot) stored {
 	if s.Group != l.id() {
-		s = stored{Alone: s.Alone} // the rest was about another group of the same name
+		s = stored{Alone: s.Alone} // the remaining state belongs to another group of the same name
 	}
 	next := stored{
 		Group: l.id(), Alone: s.Alone,
 		Synchronized: map[string]bool{}, Pinned: map[string]string{}, WasPrimary: map[string]bool{},
 	}
 	if l.any(func(v view) bool { return len(v.localDatabases()) == 0 }) {
-		// An instance that recovers shows no databases, which is no reason to forget them.
+		// A recovering instance shows no databases, so keep the stored ones.
 		maps.Copy(next.Synchronized, s.Synchronized)
 		maps.Copy(next.Pinned, s.Pinned)
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// fenceTimeout is the budget of a fence whose caller gave none.
+	// fenceTimeout bounds a fence without a deadline.
 	fenceTimeout = 300 * time.Millisecond
 	// fencePollInterval is the time between two readings of the roles during a fence.
 	fencePollInterval = 10 * time.Millisecond
@@ -65,11 +65,11 @@ func (e *Engine) Fence(ctx context.Context) error {
 	return nil
 }
 
-// tryOffline reports whether every group is seen not to serve here. OFFLINE returns before the role has changed, so
-// the roles are polled while time remains.
+// tryOffline reports whether every group is confirmed to reject writes here. OFFLINE returns before the role has
+// changed, so the roles are polled while time remains.
 func (e *Engine) tryOffline(ctx context.Context) bool {
 	if e.Starting() || e.failoverPending.Load() {
-		return false // it could become primary after it was seen not to be
+		return false // it could still become primary after the roles were read
 	}
 	deadline, ok := ctx.Deadline()
 	if !ok {

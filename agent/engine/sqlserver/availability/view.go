@@ -60,7 +60,7 @@ func (v view) localDatabases() []database {
 	return filter(v.Databases, func(d database) bool { return d.Local })
 }
 
-// remoteDatabases returns those of the other data replica, as a primary sees them.
+// remoteDatabases returns the databases of the other data replica, as a primary sees them.
 func (v view) remoteDatabases() []database {
 	return filter(v.Databases, func(d database) bool { return !d.Local })
 }
@@ -169,7 +169,7 @@ func (vs views) firstProblem(find func(view) string) string {
 // the instance lacks that group.
 func (vs views) id() string { return vs[0].Group.ID }
 
-// isMovingData reports whether a database's changes arrive.
+// isMovingData reports whether a database is receiving changes.
 func isMovingData(d database) bool {
 	return !d.Suspended && (d.State == sqlserver.StateSynchronized || d.State == sqlserver.StateSynchronizing)
 }

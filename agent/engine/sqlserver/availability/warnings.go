@@ -81,7 +81,7 @@ func replicaWarnings(v view) []engine.Warning {
 }
 
 // leaseWarnings compares the group's write lease with the configuration. The unit of the remaining time is not
-// documented, so only zero and "no end" count.
+// documented, so only zero and "never expires" count.
 func leaseWarnings(v view, cfg sqlserver.Config) []engine.Warning {
 	switch {
 	case !v.Lease.Known, v.Lease.Unlimited && cfg.WriteLease == 0:

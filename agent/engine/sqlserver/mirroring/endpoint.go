@@ -33,7 +33,7 @@ func (e *Engine) disconnectPartner(ctx context.Context) error {
 	if err := e.memory.Change(func(m *stored) { m.Endpoint = endpoint.Name }); err != nil {
 		return err
 	}
-	// Neither statement is canceled: a STOPPED that was given up on could take effect after the STARTED.
+	// Neither statement is canceled: an abandoned STOPPED could take effect after the STARTED.
 	always := context.WithoutCancel(ctx)
 	if err = e.Client.ExecWithTimeout(always, sqlserver.EndpointStop(endpoint.Name), endpointTimeout); err != nil {
 		err = fmt.Errorf("stop the mirroring endpoint: %w", err)
@@ -55,7 +55,7 @@ func (e *Engine) awaitDisconnected(ctx context.Context) error {
 	return err
 }
 
-// startEndpoint starts the endpoint also if an operator has stopped it: service cannot be forced otherwise.
+// startEndpoint starts the endpoint even if an operator has stopped it: service cannot be forced otherwise.
 func (e *Engine) startEndpoint(ctx context.Context) error {
 	endpoint, ok, err := e.Client.Endpoint(ctx)
 	if err != nil {

@@ -67,7 +67,7 @@ func New(cfg sqlserver.Config, logger *slog.Logger) (*Engine, error) {
 	return Open(i)
 }
 
-// Open makes an engine for an instance. The engine owns the instance, and closes it also when Open fails.
+// Open creates an engine that owns the instance. The instance is closed even if Open fails.
 func Open(i *sqlserver.Instance) (*Engine, error) {
 	m, err := sqlserver.OpenMemory[stored](i.Config.StateFile)
 	if err != nil {
@@ -131,14 +131,14 @@ func (e *Engine) longestLease() time.Duration {
 	return defaultLease
 }
 
-// knownPeer is the partner that the latest call named; the zero value before the first.
+// knownPeer returns the partner that the latest call named; the zero value before the first.
 func (e *Engine) knownPeer() engine.Peer {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.peer
 }
 
-// notePeer keeps the partner for the readiness checks, and the longest lease, on which the loss bound depends.
+// notePeer records the partner for the readiness checks, and the longest lease, on which the loss bound depends.
 func (e *Engine) notePeer(peer engine.Peer) {
 	e.mu.Lock()
 	e.peer = engine.Peer{Host: peer.Host, Address: peer.Address}

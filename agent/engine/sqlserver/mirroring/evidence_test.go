@@ -80,18 +80,19 @@ func TestRole(t *testing.T) {
 			engine.RolePrimary, ""},
 		{"opened and exposed", []string{"a P DISCONNECTED 2", "b P DISCONNECTED 2"}, openedAt("a 2", "b 2"), false,
 			engine.RolePrimary, ""},
-		{"principal by an exchange that the witness does not know of", []string{"a P SYNCHRONIZED 2", "b P SYNCHRONIZED 2"},
+		{"principal by a role switch that the witness has not confirmed",
+			[]string{"a P SYNCHRONIZED 2", "b P SYNCHRONIZED 2"},
 			closed, false, engine.RoleMirror, "principal of 2 databases, waiting for the witness"},
 		{"the same, opened in an earlier role", []string{"a P SYNCHRONIZED 3"}, openedAt("a 1"), false,
 			engine.RoleMirror, "principal of 1 database, waiting for the witness"},
-		{"principal by itself, and nobody says that the partner is not", []string{"a P DISCONNECTED 2"}, closed, false,
+		{"unopened principal whose partner's role is unknown", []string{"a P DISCONNECTED 2"}, closed, false,
 			engine.RolePrimary, ""},
 		{"one of two has lost its partner", []string{"a P SYNCHRONIZED 2", "b P DISCONNECTED 2"}, closed, false,
 			engine.RolePrimary, ""},
 		{"suspended is not connected", []string{"a P SUSPENDED 2"}, closed, false, engine.RolePrimary, ""},
 		{"a former principal that is being made a mirror", []string{"a P DISCONNECTED 2"}, closed, true,
 			engine.RoleMirror, "principal of 1 database, becoming a mirror"},
-		{"opened counts more than being made a mirror", []string{"a P DISCONNECTED 2"}, openedAt("a 2"), true,
+		{"opened takes precedence over demotion", []string{"a P DISCONNECTED 2"}, openedAt("a 2"), true,
 			engine.RolePrimary, ""},
 		{"split, on the side that serves", []string{"a M SYNCHRONIZED 2", "b P SYNCHRONIZED 1"}, openedAt("a 1", "b 1"), false,
 			engine.RolePrimary, ""},
@@ -103,8 +104,10 @@ func TestRole(t *testing.T) {
 			engine.RoleMirror, "principal of 2 databases, waiting for the witness"},
 		{"moved away and back, and the partner gone", []string{"a P DISCONNECTED 3", "b P DISCONNECTED 1"},
 			openedAt("a 1", "b 1"), false, engine.RolePrimary, ""},
-		{"mirroring taken off the principal", []string{"a alone", "b P SYNCHRONIZED"}, closed, false, engine.RolePrimary, ""},
-		{"mirroring taken off the mirror", []string{"a restoring", "b M SYNCHRONIZED"}, closed, false, engine.RoleMirror, ""},
+		{"mirroring removed on the principal",
+			[]string{"a alone", "b P SYNCHRONIZED"}, closed, false, engine.RolePrimary, ""},
+		{"mirroring removed on the mirror",
+			[]string{"a restoring", "b M SYNCHRONIZED"}, closed, false, engine.RoleMirror, ""},
 		{"nothing there", []string{"a gone"}, closed, false, engine.RoleMirror, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -152,11 +155,11 @@ func TestAnExchangeTakesAMoment(t *testing.T) {
 	mirror := snapshotOf(t, "a M SYNCHRONIZED 1")
 	s := summarizePoll(l, summarizePoll(mirror, pollSummary{}))
 	if !s.joined["GUID-a"].Equal(mirror.began) {
-		t.Error("when it was last a connected mirror is forgotten at the next look")
+		t.Error("the time of the last connection as mirror was lost at the next poll")
 	}
 	l.run = "run-2"
 	if s := summarizePoll(l, summarizePoll(mirror, pollSummary{})); len(s.joined) > 0 {
-		t.Error("what an earlier process was counts for the next one")
+		t.Error("the state of an earlier process carried over to the next one")
 	}
 }
 
@@ -164,11 +167,11 @@ func TestEvidence(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name string
-		// looks are shown one after the other, each with the instance's start in front; the last one decides.
+		// polls are applied in order, each prefixed with the instance's start time; the last one is checked.
 		looks []string
-		want  string // part of why not; "" if promotable
+		want  string // substring of the reason; "" if promotable
 	}{
-		{"synchronized, and there", []string{"monday: a M SYNCHRONIZED"}, ""},
+		{"synchronized and connected", []string{"monday: a M SYNCHRONIZED"}, ""},
 		{"synchronized until the partner was lost", []string{"monday: a M SYNCHRONIZED", "monday: a M DISCONNECTED"}, ""},
 		{"lost twice", []string{"monday: a M SYNCHRONIZED", "monday: a M DISCONNECTED", "monday: a M DISCONNECTED"}, ""},
 		{"never seen synchronized", []string{"monday: a M DISCONNECTED"}, "never seen synchronized"},
@@ -186,7 +189,7 @@ func TestEvidence(t *testing.T) {
 		{"restarted, and seen synchronized since",
 			[]string{"monday: a M SYNCHRONIZED", "tuesday: a M SYNCHRONIZED", "tuesday: a M DISCONNECTED"}, ""},
 		{"roles exchanged unseen", []string{"monday: a M SYNCHRONIZED 1", "monday: a M DISCONNECTED 3"}, "roles of a were exchanged"},
-		{"another state that nobody knows", []string{"monday: a M SYNCHRONIZED", "monday: a M UNSYNCHRONIZED"}, "a is UNSYNCHRONIZED"},
+		{"unknown state", []string{"monday: a M SYNCHRONIZED", "monday: a M UNSYNCHRONIZED"}, "a is UNSYNCHRONIZED"},
 		{"principal already", []string{"monday: a P SYNCHRONIZED"}, ""},
 		{"principal by force", []string{"monday: a P SUSPENDED"}, ""},
 		{"it was principal in between", []string{"monday: a M SYNCHRONIZED 1", "monday: a P SYNCHRONIZED 1", "monday: a M DISCONNECTED 1"},

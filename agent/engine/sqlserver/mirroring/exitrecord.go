@@ -18,7 +18,7 @@ const maxProofAge = 500 * time.Millisecond
 type exitRecord struct {
 	Proven bool   `json:"proven"` // no such commit exists
 	Why    string `json:"why"`
-	// Sequences are the role_sequence, by guid, of each session that was principal when the process ended and has
+	// Sequences are the role_sequence, by guid, of each session that was principal when the process exited and has
 	// not been a connected mirror since.
 	Sequences map[string]int32 `json:"role_sequences"`
 	// Ends holds each database's end-of-log LSN at the last poll, as numeric(25,0).
@@ -83,7 +83,7 @@ func newExitRecord(s pollSummary, age, fresh time.Duration) exitRecord {
 // roundTrip is by how much the role sequence rises if this host loses the role, regains it and loses it again.
 const roundTrip = 3
 
-// covers reports whether a suspended session lost its principal's role with this end, and has not had it since.
+// covers reports whether a suspended session lost its principal's role with this exit, and has not had it since.
 // Microsoft documents that a forced service raises the role sequence by one, but nothing here depends on that.
 func (e *exitRecord) covers(d database) bool {
 	if e == nil {

@@ -49,7 +49,7 @@ func TestAnEndDoesNotCoverASessionThatRejoined(t *testing.T) {
 	end := &exitRecord{Proven: true, Sequences: map[string]int32{"GUID-a": 3, "GUID-b": 3}}
 	end.forgetJoined(snapshotOf(t, "a M SYNCHRONIZED 4", "b M SUSPENDED 4"))
 	if end.covers(parseRow(t, "a M SUSPENDED 4")) || !end.covers(parseRow(t, "b M SUSPENDED 4")) {
-		t.Errorf("the end covers %v", end.Sequences)
+		t.Errorf("the exit record covers %v", end.Sequences)
 	}
 }
 
@@ -63,11 +63,12 @@ func TestSuspendedSessions(t *testing.T) {
 		name string
 		row  string
 		end  *exitRecord
-		want []string // parts of why not; none if it may be resumed
+		want []string // substrings of the reason; none if it may be resumed
 	}{
-		{"after the failover that the end is of", "a M SUSPENDED 4", end(true), nil},
-		{"the end proves nothing", "a M SUSPENDED 4", end(false), []string{"because", "33000000016800001", "SET PARTNER RESUME"}},
-		{"no end is known", "a M SUSPENDED 4", nil, []string{"not by a failover", "SET PARTNER RESUME"}},
+		{"after the recorded failover", "a M SUSPENDED 4", end(true), nil},
+		{"the exit record proves nothing",
+			"a M SUSPENDED 4", end(false), []string{"because", "33000000016800001", "SET PARTNER RESUME"}},
+		{"no exit record", "a M SUSPENDED 4", nil, []string{"not by a failover", "SET PARTNER RESUME"}},
 		{"a forced service that left the sequence as it was", "a M SUSPENDED 3", end(true), nil},
 		{"a forced service that raised it by two", "a M SUSPENDED 5", end(true), nil},
 		{"an older sequence", "a M SUSPENDED 2", end(true), []string{"not by a failover"}},

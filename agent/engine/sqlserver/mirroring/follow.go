@@ -150,9 +150,9 @@ func (e *Engine) joinOne(ctx context.Context, client *sqlserver.Client, name str
 
 // connectError explains why a session cannot reach its partner, as far as this host can tell.
 func (e *Engine) connectError(ctx context.Context, d database) error {
-	why := "see that the mirroring endpoints of both hosts are started and reach each other, and that each grants " +
-		"CONNECT to the other instance's login: changing an endpoint's owner drops its grants, which shows only at the " +
-		"next connection (GRANT CONNECT ON ENDPOINT::name TO login)"
+	why := "check that the mirroring endpoints of both hosts are started and reach each other, and that each grants " +
+		"CONNECT to the other instance's login: changing an endpoint's owner drops its grants, which shows only at " +
+		"the next connection (GRANT CONNECT ON ENDPOINT::name TO login)"
 	if endpoint, ok, err := e.Client.Endpoint(ctx); err == nil && (!ok || endpoint.State != sqlserver.EndpointStarted) {
 		why = "this instance's mirroring endpoint is not started: ALTER ENDPOINT ... STATE = STARTED"
 	}

@@ -42,7 +42,7 @@ func TestAnEndWhileExposedProvesNothing(t *testing.T) {
 	a.waitUntil(t, "is exposed", func(s engine.State) bool { return s.Commits == engine.CommitsAlone })
 	a.must(t, "fence")
 	if e := a.engine.memory.Read().Ended; e == nil || e.Proven || !strings.Contains(e.Why, "two PRINCIPAL SUSPENDED") {
-		t.Errorf("the end of an exposed primary is remembered as %+v", e)
+		t.Errorf("the exit of an exposed primary was recorded as %+v", e)
 	}
 	b.mustFail(t, "promote", "two")
 }
@@ -65,7 +65,7 @@ func TestAFormerPrincipalIsNotStartedBeforeItsPartnerAnswers(t *testing.T) {
 	if s := a.observeState(t); s.Running {
 		t.Error("it was started")
 	}
-	// The partner runs, and is a mirror: whose mirror would this host be?
+	// The partner is running as a mirror, so there is no principal to replicate from.
 	if err := b.service.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -88,6 +88,6 @@ func TestAPrincipalThatNobodyOpenedIsAPrimary(t *testing.T) {
 	}
 	a.waitUntil(t, "is a primary that has to be fenced", func(s engine.State) bool { return s.Role == engine.RolePrimary })
 	if m := a.engine.memory.Read(); len(m.Opened) > 0 {
-		t.Errorf("a run that nobody opened is remembered as open: %+v", m.Opened)
+		t.Errorf("an unopened run was recorded as open: %+v", m.Opened)
 	}
 }

@@ -7,16 +7,17 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 )
 
-// forceAttempts is how often in a row the partner may reconnect before any database is forced.
+// forceAttempts is how many times in a row the partner may reconnect before any database is forced.
 const forceAttempts = 3
 
-// forceService makes the remaining mirrors principal against a partner that is gone or does not answer. What speaks
-// against one database speaks against all: nothing is forced before everything may be.
+// forceService makes the remaining mirrors principal when the partner is down or unresponsive. No database is
+// forced unless it is safe to force all of them.
 //
-// An old principal that still runs can reconnect between the start of the endpoint and the forced service, which SQL
-// Server then refuses. That loses nothing: the mirror catches up, and is disconnected again. The evidence from the
-// start of the call stays valid throughout, because the old primary's lease had ended by then and a mirror only gains
-// log. So the promotion also ends if the partner dies while the mirror catches up.
+// An old principal that still runs can reconnect between the start of the endpoint and the forced service, which
+// SQL Server then refuses. That loses nothing: the mirror catches up, and is disconnected again. The evidence
+// from the start of the call stays valid throughout, because the old primary's lease had expired by then and a
+// mirror only gains transaction log. So the promotion also completes if the partner dies while the mirror catches
+// up.
 func (e *Engine) forceService(ctx context.Context, p *promotion) error {
 	l, err := e.poll(ctx)
 	if err != nil {
@@ -43,7 +44,7 @@ func (e *Engine) forceService(ctx context.Context, p *promotion) error {
 			continue
 		}
 		if failed++; failed == 1 {
-			// The partner has shown that it runs, so it is worth more time than a host that may be gone.
+			// The partner is known to be running, so it gets a longer timeout than a host that may be down.
 			p.snapshot = l
 			if err := e.handBackWithin(ctx, p, pollTimeout); err != nil || p.snapshot.all(database.isPrincipal) {
 				return err

@@ -13,7 +13,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/model"
 )
 
-// isolateHost takes a primary's host away without a word: its partner sees it connected until PARTNER TIMEOUT.
+// isolateHost makes a primary's host unreachable without closing connections: its partner sees it connected until
+// PARTNER TIMEOUT.
 func isolateHost(t *testing.T, h *host) {
 	t.Helper()
 	h.partner.instance.Knobs().Cut(h.instance.Endpoint(), true, true)
@@ -40,7 +41,7 @@ func TestFailoverAfterAVanishedHost(t *testing.T) {
 		t.Run(fmt.Sprintf("%+v", behavior), func(t *testing.T) {
 			t.Parallel()
 			a, b := armedWith(t, behavior, "one", "two")
-			// Waiting for the timeout must not be what ends the connection.
+			// The connection must be closed by the engine, not by the timeout.
 			a.instance.Exec(t, "ALTER DATABASE [one] SET PARTNER TIMEOUT 3000", "ALTER DATABASE [two] SET PARTNER TIMEOUT 3000")
 			c := a.newClient(t, "two")
 			stop := c.startLoad(t)

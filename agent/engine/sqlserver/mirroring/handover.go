@@ -22,7 +22,7 @@ func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handove
 	return h.result, err
 }
 
-// handover is what the steps of a handover share.
+// handover is the state shared by the steps of a handover.
 type handover struct {
 	peer     engine.Peer
 	snapshot snapshot

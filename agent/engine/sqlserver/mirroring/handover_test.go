@@ -9,7 +9,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/model"
 )
 
-// tenDatabases are the databases of a pool, in the order in which they are to move, which is not that of their names.
+// tenDatabases lists a pool's databases in failover order, which is not alphabetical.
 func tenDatabases() []string {
 	return []string{"xds", "lis", "rtcab", "rtcxds", "rtcshared", "rgsconfig", "rgsdyn", "cpsdyn", "LcsLog", "mgc"}
 }
@@ -76,7 +76,7 @@ func TestCommandsThatSucceedAndFailLater(t *testing.T) {
 	}
 	a.mustFail(t, "hand over", "was acknowledged, and one is still PRINCIPAL, SYNCHRONIZED", "nothing has moved")
 	if s := a.observeState(t); s.Role != engine.RolePrimary {
-		t.Errorf("after a hand-over of which nothing came: %+v", s)
+		t.Errorf("after a handover without effect: %+v", s)
 	}
 	a.instance.Knobs().FailNext("one", model.Failover, &model.Error{Number: 1404, Class: 16, Message: "busy"})
 	a.must(t, "hand over")

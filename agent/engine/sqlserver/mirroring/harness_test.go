@@ -26,14 +26,13 @@ const (
 	// ping and second make the fake instances ten times as quick as SQL Server.
 	ping   = 50 * time.Millisecond
 	second = 100 * time.Millisecond
-	// partnerTimeout is PARTNER TIMEOUT, 3 s here: a machine that stands still for a moment must not make partners take
-	// each other for lost.
+	// partnerTimeout is PARTNER TIMEOUT, 3 s here, so that a brief machine pause does not disconnect the partners.
 	partnerTimeout = 30
 	// lease is the pair's lease in these tests.
 	lease = 3 * time.Second
 )
 
-// TestMain gives all tests the password of the fakes, so that they can run side by side: most of the time they wait.
+// TestMain sets the fakes' password once, so that the tests, which mostly wait, can run in parallel.
 func TestMain(m *testing.M) {
 	if err := os.Setenv("FAKE_PASSWORD", "fake"); err != nil {
 		panic(err)
@@ -193,10 +192,10 @@ func (h *host) startEngine(t *testing.T) {
 		t.Fatal(err)
 	}
 	e.Settle = 500 * time.Millisecond
-	e.fenceCheckTimeout = time.Second // Whether it asks is the question, not how fast a busy machine answers.
+	e.fenceCheckTimeout = time.Second // The tests check that the query is sent, not how fast a busy machine responds.
 	e.maxProofAge = lease             // TestEnding covers the age of the last poll.
 	h.engine = e
-	h.seen, h.err = engine.State{}, errors.New("no look yet")
+	h.seen, h.err = engine.State{}, errors.New("no poll yet")
 	ctx, stop := context.WithCancel(t.Context())
 	h.stop = stop
 	h.looks.Go(func() {
@@ -211,7 +210,7 @@ func (h *host) startEngine(t *testing.T) {
 	})
 }
 
-// stopEngine ends the engine, and not the instance: the agent was stopped, or has died.
+// stopEngine closes the engine and leaves the instance running, as when the agent stops or crashes.
 func (h *host) stopEngine(t *testing.T) {
 	t.Helper()
 	if h.engine == nil {
@@ -259,7 +258,7 @@ func hostsWith(t *testing.T, behavior model.MirroringBehavior) (a, b *host) {
 	return a, b
 }
 
-// startArmedPair starts a pair and brings it to where commits are held.
+// startArmedPair starts a pair whose primary holds commits.
 func startArmedPair(t *testing.T, databases ...string) (a, b *host) {
 	t.Helper()
 	return armedWith(t, model.MirroringBehavior{}, databases...)
@@ -281,12 +280,12 @@ func armPair(t *testing.T, a, b *host) {
 	b.waitUntil(t, "can be promoted", func(s engine.State) bool { return s.Promotable && s.Following })
 }
 
-// asPeer is how the host's agent speaks of the other one.
+// asPeer returns the peer description that an agent passes to its engine.
 func (h *host) asPeer() engine.Peer {
 	return engine.Peer{Pair: "lync", Host: h.partner.name, Address: h.partner.instance.Address(), Lease: lease}
 }
 
-// do has the engine do one thing.
+// do runs the named engine call.
 func (h *host) do(t *testing.T, what string) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -303,7 +302,7 @@ func (h *host) do(t *testing.T, what string) error {
 	case "hand over":
 		got, err := h.engine.HandOver(ctx, h.asPeer())
 		if err == nil && !got.MirrorHasEverything {
-			err = errors.New("handed over, and the mirror has not everything")
+			err = errors.New("the mirror lacks commits after the handover")
 		}
 		return err
 	case "stop":
@@ -364,7 +363,7 @@ func (h *host) waitUntil(t *testing.T, what string, is func(engine.State) bool) 
 	return last
 }
 
-// roles are the roles and states of the databases, as the instance has them: "a P SYNCHRONIZED, b M SYNCHRONIZED".
+// roles returns the roles and states of the databases, as the instance has them: "a P SYNCHRONIZED, b M SYNCHRONIZED".
 func (h *host) roles() string {
 	var list []string
 	for _, m := range h.instance.Model().Mirroring() {
@@ -385,7 +384,7 @@ func (h *host) awaitRoles(t *testing.T, want string) {
 	})
 }
 
-// client writes rows to a database and remembers those that it was told are committed.
+// client writes rows to a database and records the acknowledged ones.
 type client struct {
 	db   *sql.DB
 	mu   sync.Mutex
@@ -413,8 +412,8 @@ func (c *client) writeRow(ctx context.Context) error {
 	return nil
 }
 
-// endUnderLoad ends the host's agent while a client writes. The client then stops, as the host's fence would make it;
-// the instance lives.
+// endUnderLoad stops the host's agent while a client writes. The client then stops, as if fenced; the instance
+// keeps running.
 func (h *host) endUnderLoad(t *testing.T, database string) *client {
 	t.Helper()
 	c := h.newClient(t, database)
@@ -425,7 +424,7 @@ func (h *host) endUnderLoad(t *testing.T, database string) *client {
 	return c
 }
 
-// startLoad writes until the returned function is called, or the server ends.
+// startLoad writes until the returned function is called, or the server exits.
 func (c *client) startLoad(t *testing.T) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var writer sync.WaitGroup

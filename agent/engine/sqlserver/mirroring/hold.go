@@ -116,7 +116,7 @@ func (e *Engine) newReleasePlan() *emergency.Plan[snapshot] {
 		}))
 }
 
-// checkRunsAlone fails if SQL Server would stop serving, instead of going on, when it loses the mirror.
+// checkRunsAlone fails if SQL Server would stop accepting writes when it loses the mirror.
 func checkRunsAlone(_ context.Context, l snapshot) error {
 	needQuorum := l.namesWhere(func(d database) bool {
 		return hasWitness(d) && d.WitnessState != sqlserver.WitnessConnected

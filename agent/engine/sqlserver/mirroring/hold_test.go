@@ -77,7 +77,7 @@ func TestWhatLetGoLeaves(t *testing.T) {
 	a.must(t, "let go")
 	b.must(t, "let go")
 	if got := a.roles(); got != before {
-		t.Errorf("LetGo has made %q of %q", got, before)
+		t.Errorf("state after LetGo is %q, was %q", got, before)
 	}
 	// After a restart it is a principal, and is reported as one.
 	a.service.end()

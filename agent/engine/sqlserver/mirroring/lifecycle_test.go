@@ -37,11 +37,11 @@ func TestAWholeLife(t *testing.T) {
 	a.must(t, "hand over")
 	stop()
 	a.awaitRoles(t, "one M SYNCHRONIZED, two M SYNCHRONIZED")
-	b.waitUntil(t, "waits for the word", func(s engine.State) bool {
+	b.waitUntil(t, "waits for the witness", func(s engine.State) bool {
 		return s.Role == engine.RoleMirror && s.Step == "principal of 2 databases, waiting for the witness" &&
 			s.Following && s.Promotable && s.Writable
 	})
-	// What an agent does once its release is written: the fence closes, the database is to be stopped.
+	// After saving its step-down, an agent fences and then stops the database.
 	a.must(t, "fence")
 	a.must(t, "stop")
 	a.must(t, "stop")
@@ -57,10 +57,10 @@ func TestAWholeLife(t *testing.T) {
 	c.mustHave(t, b, "one")
 	b.waitUntil(t, "holds commits", func(s engine.State) bool { return s.Commits == engine.CommitsHeld })
 
-	// A fence is a fence again.
+	// From here on, Fence kills the process again.
 	a.must(t, "fence")
 	if n := a.service.killed(); n == 0 {
-		t.Error("a mirror that hangs, say, is not killed by a fence")
+		t.Error("Fence did not kill the mirror")
 	}
 	b.waitUntil(t, "is exposed", func(s engine.State) bool { return s.Commits == engine.CommitsAlone && !s.Mirror.Attached })
 	if s := a.observeState(t); s.Running || s.Promotable {
@@ -74,6 +74,6 @@ func TestAWholeLife(t *testing.T) {
 	}
 	b.must(t, "let go")
 	if s := b.observeState(t); s.Role != engine.RolePrimary {
-		t.Errorf("let go of: %+v", s)
+		t.Errorf("after LetGo: %+v", s)
 	}
 }

@@ -127,8 +127,9 @@ func (e *Engine) checkSystemID(l snapshot, peer engine.Peer) error {
 	if own == "" || peer.SystemID == "" || own == peer.SystemID {
 		return nil
 	}
-	return fmt.Errorf("%w: the mirroring sessions of this instance are %s, the partner's are %s; nothing was changed. "+
-		"See that both hosts name the same databases, and that each is mirrored to the other host", engine.ErrForeign,
+	return fmt.Errorf("%w: the mirroring sessions of this instance are %s, the partner's are %s; nothing was "+
+		"changed. Check that both hosts name the same databases, and that each is mirrored to the other host",
+		engine.ErrForeign,
 		own, peer.SystemID)
 }
 

@@ -29,7 +29,7 @@ type remote struct {
 	engine                 *Engine
 }
 
-// newRemote makes an engine for an instance that does not run yet.
+// newRemote creates an engine for an instance that does not run yet.
 func newRemote(t *testing.T, name string, databases ...string) *remote {
 	t.Helper()
 	r := &remote{name: name, listen: ports.For(t), endpoint: ports.For(t)}
@@ -45,7 +45,7 @@ func newRemote(t *testing.T, name string, databases ...string) *remote {
 	if err != nil {
 		t.Fatal(err)
 	}
-	e.maxProofAge = time.Minute // a busy machine looks seldom; what the sessions are does not change here
+	e.maxProofAge = time.Minute // a busy machine polls rarely, and the sessions do not change here
 	r.engine, r.service = e, e.Process
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -57,7 +57,7 @@ func newRemote(t *testing.T, name string, databases ...string) *remote {
 	return r
 }
 
-// openDB is a client's connections.
+// openDB opens a client's connection pool.
 func (r *remote) openDB(t *testing.T, database string) *sql.DB {
 	t.Helper()
 	host, portText, err := net.SplitHostPort(r.listen)
@@ -95,7 +95,7 @@ func (r *remote) waitUntil(t *testing.T, what string, is func(engine.State) bool
 	})
 }
 
-// startRemotes starts two processes with mirrored databases, brought to where commits are held.
+// startRemotes starts two processes with mirrored databases, and holds commits.
 func startRemotes(t *testing.T, databases ...string) (a, b *remote) {
 	t.Helper()
 	a, b = newRemote(t, "a", databases...), newRemote(t, "b", databases...)
@@ -143,10 +143,10 @@ func TestThePrimarysProcessIsKilled(t *testing.T) {
 	select {
 	case exit := <-a.engine.Exits():
 		if exit.Run != p.Run {
-			t.Errorf("the end of %s was told, not of %s", exit.Run, p.Run)
+			t.Errorf("got the exit of %s, want %s", exit.Run, p.Run)
 		}
 	case <-time.After(5 * time.Second):
-		t.Fatal("the end of the process was not told")
+		t.Fatal("the process exit was not reported")
 	}
 	stop()
 	b.waitUntil(t, "has lost its partner", func(s engine.State) bool { return !s.Following && s.Promotable })
@@ -189,7 +189,7 @@ func lostRows(t *testing.T, c *client, on *remote, database string) {
 func TestFenceWhileSomethingElseRuns(t *testing.T) {
 	t.Parallel()
 	a, b := startRemotes(t, "one", "two")
-	// A former principal that does not find its partner keeps Follow at work.
+	// Follow keeps running while a former principal cannot reach its partner.
 	if err := a.engine.Fence(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -204,7 +204,7 @@ func TestFenceWhileSomethingElseRuns(t *testing.T) {
 	if err != nil || !p.Running {
 		t.Fatal(p, err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second) // how long a kill takes is the machine's business here
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second) // this test does not limit how long a kill takes
 	defer cancel()
 	begun := time.Now()
 	if err := b.engine.Fence(ctx); err != nil {
@@ -216,7 +216,7 @@ func TestFenceWhileSomethingElseRuns(t *testing.T) {
 		t.Errorf("after its fence has returned the process is seen as %+v, %v", p, err)
 	}
 	if err := <-followed; !errors.Is(err, engine.ErrFenced) {
-		t.Errorf("Follow ended with %v, want %v", err, engine.ErrFenced)
+		t.Errorf("Follow returned %v, want %v", err, engine.ErrFenced)
 	}
 }
 
@@ -239,10 +239,10 @@ func TestFenceWaitsForAStartThatIsUnderWay(t *testing.T) {
 		t.Fatal(err)
 	}
 	if p, _ := b.service.Look(t.Context()); p.Running {
-		t.Error("what was started while the fence came is running")
+		t.Error("the process started during the fence is still running")
 	}
 	if err := <-followed; !errors.Is(err, engine.ErrFenced) {
-		t.Errorf("Follow ended with %v, want %v", err, engine.ErrFenced)
+		t.Errorf("Follow returned %v, want %v", err, engine.ErrFenced)
 	}
 	_ = a
 }
@@ -261,7 +261,7 @@ func TestALookEndsInTimeAlsoWhenTheServerHangs(t *testing.T) {
 	if !errors.Is(err, engine.ErrHung) {
 		t.Errorf("a hanging server is seen as %+v, %v", s, err)
 	}
-	// The fence does not need the server's consent.
+	// The fence works without the server's cooperation.
 	begun = time.Now()
 	a.must(t, "fence")
 	if took := time.Since(begun); took > 2*time.Second {

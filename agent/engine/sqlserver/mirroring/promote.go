@@ -32,7 +32,7 @@ func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
 	})
 }
 
-// promotion is what the steps of a promotion share.
+// promotion is the state shared by the steps of a promotion.
 type promotion struct {
 	peer     engine.Peer
 	snapshot snapshot
@@ -78,7 +78,7 @@ func (e *Engine) awaitDatabases(ctx context.Context, p *promotion) (err error) {
 	return checkMirrored(p.snapshot)
 }
 
-// handBack has a connected partner give up its databases. If it does not, the next step forces service.
+// handBack makes a connected partner fail its databases over. If it does not, the next step forces service.
 func (e *Engine) handBack(ctx context.Context, p *promotion) error {
 	return e.handBackWithin(ctx, p, partnerResponseTimeout)
 }

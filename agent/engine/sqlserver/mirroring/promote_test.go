@@ -11,7 +11,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/model"
 )
 
-// crashUnderLoad ends a primary's process, once its clients have got some rows acknowledged.
+// crashUnderLoad kills a primary's process after some rows were acknowledged.
 func crashUnderLoad(t *testing.T, h *host, database string) *client {
 	t.Helper()
 	c := h.newClient(t, database)
@@ -22,7 +22,7 @@ func crashUnderLoad(t *testing.T, h *host, database string) *client {
 	select {
 	case <-h.engine.Exits():
 	case <-time.After(5 * time.Second):
-		t.Fatal("the end of the process was not told")
+		t.Fatal("the process exit was not reported")
 	}
 	return c
 }
@@ -37,7 +37,7 @@ func TestThePrimaryDies(t *testing.T) {
 		t.Errorf("the new primary is seen as %+v", s)
 	}
 	if err := b.newClient(t, "two").writeRow(t.Context()); err != nil {
-		t.Errorf("the new primary takes no write: %v", err)
+		t.Errorf("the new primary rejects writes: %v", err)
 	}
 	// The exit came right after a poll that rules out data loss, so the former primary may rejoin as a mirror.
 	a.must(t, "follow")
@@ -56,7 +56,7 @@ func TestThePrimarysAgentIsDead(t *testing.T) {
 	c.mustHave(t, b, "one")
 	a.awaitRoles(t, "one M SYNCHRONIZED, two M SYNCHRONIZED")
 	if s := b.observeState(t); !s.Mirror.Attached {
-		t.Errorf("an exchange of roles has cost the mirror: %+v", s)
+		t.Errorf("the mirror was lost in a role switch: %+v", s)
 	}
 }
 
@@ -102,7 +102,7 @@ func TestAMirrorThatRestartedIsNoEvidence(t *testing.T) {
 	b.waitUntil(t, "is stopped", func(s engine.State) bool { return !s.Running })
 	b.mustFail(t, "promote", "this instance was restarted after one was last seen synchronized")
 	if s := b.observeState(t); s.Promotable || s.Role != engine.RoleMirror {
-		t.Errorf("a mirror that knows nothing is seen as %+v", s)
+		t.Errorf("a mirror without evidence is seen as %+v", s)
 	}
 	b.awaitRoles(t, "one M DISCONNECTED, two M DISCONNECTED")
 }
@@ -159,7 +159,7 @@ func TestBothHostsRestart(t *testing.T) {
 	a.waitUntil(t, "is stopped", func(s engine.State) bool { return !s.Running && !s.Promotable })
 	a.must(t, "promote")
 	if m := a.engine.memory.Read(); m.Ended != nil || len(m.Opened) != 2 {
-		t.Errorf("a primary that serves again remembers %+v", m)
+		t.Errorf("a re-promoted primary still stores %+v", m)
 	}
 	b.must(t, "follow")
 	a.must(t, "hold")

@@ -13,10 +13,11 @@ import (
 	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
 
-// partnerCheckTimeout bounds the login at the partner, so that a host that is gone does not make a whole round stale.
+// partnerCheckTimeout bounds the login at the partner, so that an unreachable host does not make a whole round
+// stale.
 const partnerCheckTimeout = 2 * time.Second
 
-// SetPaired tells whether the instance belongs to a pair. Outside a pair the engine only polls.
+// SetPaired sets whether the instance belongs to a pair. Outside a pair the engine only polls.
 func (e *Engine) SetPaired(paired bool) {
 	e.unpaired.Store(!paired)
 	e.Client.KeepConnections(paired)
@@ -26,7 +27,7 @@ func (e *Engine) SetPaired(paired bool) {
 // round.
 func (e *Engine) checkReadiness(ctx context.Context, l snapshot, s engine.State) []engine.Warning {
 	primary, synchronized := s.Role == engine.RolePrimary, l.all(database.isSynchronous)
-	// A result is void once the instance has made a step towards being ready.
+	// A cached result is invalid once the instance has made progress toward readiness.
 	subject := fmt.Sprint(l.run, primary, synchronized, s.Following, e.knownPeer().Address)
 	return e.readiness.Warnings(ctx, e.Instance, subject, func(ctx context.Context) []engine.Warning {
 		if !primary {
@@ -40,7 +41,7 @@ func (e *Engine) checkReadiness(ctx context.Context, l snapshot, s engine.State)
 	})
 }
 
-// checkMirror runs its two parts side by side: each logs in at the primary, which takes several round trips.
+// checkMirror runs its two parts concurrently: each logs in at the primary, which takes several round trips.
 func (e *Engine) checkMirror(ctx context.Context, p *promotion, following bool) []engine.Warning {
 	upstream := ""
 	if following {
@@ -58,7 +59,8 @@ func (e *Engine) checkMirror(ctx context.Context, p *promotion, following bool) 
 	return list
 }
 
-// startWarnings reports what else would start the instance: a principal that comes up without its agent serves.
+// startWarnings reports what else would start the instance: a principal that starts without its agent accepts
+// writes.
 func (e *Engine) startWarnings(ctx context.Context) []engine.Warning {
 	if e.unpaired.Load() {
 		return nil
@@ -77,7 +79,7 @@ func (e *Engine) startWarnings(ctx context.Context) []engine.Warning {
 // back, and to rejoin after a failover.
 func (e *Engine) ProbePartner(ctx context.Context, peer engine.Peer) error {
 	if behindGate(e.Config) && e.memory.Read().Principal {
-		// The mirror's gate leads back to this instance. That it accepts connections is all that clients need of it.
+		// The mirror's gate leads back to this instance. Clients only need it to accept connections.
 		conn, err := dial.Context(ctx, "tcp", peer.Address)
 		if err != nil {
 			return err
@@ -88,7 +90,7 @@ func (e *Engine) ProbePartner(ctx context.Context, peer engine.Peer) error {
 	if errors.Is(err, sqlserver.ErrOwnInstance) || errors.Is(err, sqlserver.ErrNotReported) {
 		return nil // A server answers there. On a mirror, checkPartner reports that it cannot be logged in to.
 	}
-	// An error that is not the client's own is a right that the login lacks.
+	// An error that does not come from the client means that the login lacks a permission.
 	if _, fromClient := errors.AsType[*sqlserver.Error](err); err != nil && !fromClient {
 		return fmt.Errorf("%w: %w", engine.ErrLoginRefused, err)
 	}
@@ -98,8 +100,8 @@ func (e *Engine) ProbePartner(ctx context.Context, peer engine.Peer) error {
 	return err
 }
 
-// behindGate reports whether other hosts reach the instance only through the agent's gate. Both hosts of a pair are
-// taken to be laid out alike.
+// behindGate reports whether other hosts reach the instance only through the agent's gate. Both hosts of a pair
+// are assumed to have the same layout.
 func behindGate(cfg sqlserver.Config) bool {
 	host, _, err := net.SplitHostPort(cfg.Listen)
 	return err == nil && cfg.Address() != cfg.Listen && (host == "localhost" || net.ParseIP(host).IsLoopback())

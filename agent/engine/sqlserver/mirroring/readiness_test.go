@@ -111,7 +111,7 @@ func (h *host) changePassword(t *testing.T, password string) {
 		}
 		t.Cleanup(func() {
 			if err := h.admin.Close(); err != nil {
-				t.Log(err) // The test may have ended the instance.
+				t.Log(err) // The test may have stopped the instance.
 			}
 		})
 	}
@@ -285,7 +285,7 @@ func TestARefusedLoginIsNoHang(t *testing.T) {
 		}
 	}
 	b.changePassword(t, "fake")
-	b.waitUntil(t, "is let in again", func(s engine.State) bool { return s.Refused == "" && s.Following })
+	b.waitUntil(t, "can log in again", func(s engine.State) bool { return s.Refused == "" && s.Following })
 	a.must(t, "release")
 	a.must(t, "fence")
 	if s := a.observeState(t); s.Running || a.service.killed() != 1 {
@@ -348,8 +348,8 @@ func TestTheLogDiskFails(t *testing.T) {
 			stop := client.startLoad(t)
 			client.awaitRows(t, 10)
 			a.instance.Knobs().Disk("two", model.Disk{LogBad: true})
-			// The agent gives the role up when the stall lasts, but only if the pair is still armed.
-			s := a.waitUntil(t, "is sick", func(s engine.State) bool { return s.Stalled > 0 })
+			// The agent steps down if the stall persists, but only if the pair is still armed.
+			s := a.waitUntil(t, "is unhealthy", func(s engine.State) bool { return s.Stalled > 0 })
 			stop()
 			if w, _ := warningOf(s, "database_unavailable"); s.Role != engine.RolePrimary || s.SystemID != id ||
 				s.Commits != engine.CommitsHeld || !s.Mirror.Attached || s.Mirror.Flushed != s.Position || !w.NotReady {

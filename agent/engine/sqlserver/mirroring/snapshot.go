@@ -53,7 +53,7 @@ type snapshot struct {
 	run     string    // of the process
 	started string    // the start time that the instance reports
 	unit    []database
-	others  []string // databases of users that are not in the unit
+	others  []string // user databases outside the unit
 	rows    []sqlserver.DatabaseRow
 	joined  map[string]time.Time // when each session last had this host as its connected mirror, in this run
 }
@@ -171,7 +171,7 @@ func (l snapshot) timeline() uint64 {
 	return total
 }
 
-// databaseRows are the unit's rows of sys.databases.
+// databaseRows returns the unit's rows of sys.databases.
 func (l snapshot) databaseRows() []sqlserver.DatabaseRow {
 	var rows []sqlserver.DatabaseRow
 	for _, row := range l.rows {
@@ -182,7 +182,7 @@ func (l snapshot) databaseRows() []sqlserver.DatabaseRow {
 	return rows
 }
 
-// timeoutRange is the shortest and the longest PARTNER TIMEOUT of the unit.
+// timeoutRange returns the shortest and the longest PARTNER TIMEOUT of the unit.
 func (l snapshot) timeoutRange() (least, most time.Duration) {
 	for i, d := range l.unit {
 		if i == 0 || d.Timeout < least {

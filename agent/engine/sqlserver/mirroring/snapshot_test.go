@@ -51,7 +51,7 @@ func TestUnit(t *testing.T) {
 	}
 }
 
-// isHolding is what a primary is seen as that holds commits.
+// isHolding describes the state of a primary that holds commits.
 func isHolding(t *testing.T, rows ...string) (snapshot, stored, facts) {
 	t.Helper()
 	l, m := snapshotOf(t, rows...), stored{Managed: true, System: "mirroring:known", Opened: map[string]opening{}}
@@ -118,7 +118,7 @@ func TestStateOfAMirror(t *testing.T) {
 		t.Errorf("a good mirror with a strict policy is seen as %+v", s)
 	}
 	if s = stateOf(l, m, facts{joining: true}); s.Following {
-		t.Error("a mirror that Follow is still at work on is reported to follow")
+		t.Error("a mirror is reported as replicating while Follow is still running")
 	}
 	l = snapshotOf(t, "a P SYNCHRONIZED 2", "b M SYNCHRONIZED 1")
 	if s = stateOf(l, m, facts{}); s.Following || !s.Writable || !strings.Contains(warningText(s), "split") {
@@ -180,7 +180,7 @@ func TestWhatCanBeHandedOver(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		"a P SYNCHRONIZED, b P SYNCHRONIZED":  "",
-		"a M SYNCHRONIZING, b P SYNCHRONIZED": "", // goes on where a former call was cut short
+		"a M SYNCHRONIZING, b P SYNCHRONIZED": "", // continues an interrupted call
 		"a P SYNCHRONIZED, b P SYNCHRONIZING": "b is SYNCHRONIZING",
 		"a P DISCONNECTED":                    "a is DISCONNECTED",
 		"a M DISCONNECTED":                    "only a principal is handed over",

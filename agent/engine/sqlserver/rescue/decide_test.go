@@ -17,7 +17,7 @@ const (
 	spare2 = "TCP://spare2:7022"
 )
 
-// world is one instance with mirrored databases, whose witnesses live and die. Time is a number of seconds.
+// world simulates an instance with mirrored databases whose witnesses fail and recover. Time is in seconds.
 type world struct {
 	rows  []sqlserver.MirroringRow
 	alive map[string]bool
@@ -120,9 +120,9 @@ func TestWitnessDiesAndReturns(t *testing.T) {
 	w.runFor(5)
 	w.expect(t, "return", witnessOff("a"), witnessOff("b"), witnessSet("a", home), witnessSet("b", home))
 	w.runFor(60)
-	w.expect(t, "home again")
+	w.expect(t, "preferred witness restored")
 	if len(w.said) != 0 {
-		t.Errorf("reported %q, although nobody else did anything", w.said)
+		t.Errorf("reported %q without an external change", w.said)
 	}
 }
 
@@ -160,7 +160,7 @@ func TestSpareThatDoesNotWork(t *testing.T) {
 	w.runFor(12)
 	w.expect(t, "the second spare is taken", witnessOff("a"), witnessOff("b"), witnessSet("a", spare1), witnessSet("b", spare1))
 	w.runFor(20)
-	w.expect(t, "after a rest", witnessSet("a", spare2))
+	w.expect(t, "after the backoff", witnessSet("a", spare2))
 }
 
 func TestSpareDies(t *testing.T) {
@@ -176,7 +176,7 @@ func TestSpareDies(t *testing.T) {
 	w.expect(t, "no witness is left", witnessOff("a"))
 	w.alive[spare2] = true
 	w.runFor(600)
-	w.expect(t, "a spare that was gone gets its place again after a while", witnessSet("a", spare2))
+	w.expect(t, "a failed spare is used again after a while", witnessSet("a", spare2))
 }
 
 // A port may answer although the sessions cannot use the witness behind it.
@@ -198,8 +198,8 @@ func TestWitnessThatAnswersAndIsNotConnected(t *testing.T) {
 		}
 		w.now = w.now.Add(time.Second)
 	}
-	// 10 s for the first witness; 1 s later the spare, which is no better; then nothing is left for ten minutes.
-	w.expect(t, "connected to nobody", witnessOff("a"), witnessSet("a", spare1), witnessOff("a"))
+	// 10 s for the first witness; 1 s later the spare, which fails too; then no candidate is left for ten minutes.
+	w.expect(t, "no witness connects", witnessOff("a"), witnessSet("a", spare1), witnessOff("a"))
 }
 
 func TestNothingWhileNotSynchronized(t *testing.T) {
@@ -235,10 +235,10 @@ func TestOnlyOnThePrincipal(t *testing.T) {
 	w.expect(t, "a is principal at the partner", witnessOff("b"), witnessSet("b", spare1))
 	w.rows[0].Role = sqlserver.RolePrincipal
 	w.runFor(2)
-	w.expect(t, "a has come over", witnessOff("a"), witnessSet("a", spare1))
+	w.expect(t, "a has failed over to this host", witnessOff("a"), witnessSet("a", spare1))
 }
 
-// The mirror's caretaker sees what the principal's does, and goes on with it when the principal has moved.
+// The mirror's agent tracks the changes of the principal's agent, and continues after a role switch.
 func TestPartnerActsThenWeDo(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a")
 	w.rows[0].Role = sqlserver.RoleMirror
@@ -272,7 +272,7 @@ func TestPersonTakesWitnessOut(t *testing.T) {
 	w.runFor(5)
 	w.alive[home] = false
 	w.runFor(12)
-	w.expect(t, "the other database is looked after", witnessOff("b"), witnessSet("b", spare1))
+	w.expect(t, "the other database is managed", witnessOff("b"), witnessSet("b", spare1))
 	if len(w.said) != 2 || !strings.Contains(w.said[1], "a: its witness is TCP://other:7022, set by hand") {
 		t.Errorf("reported %q", w.said)
 	}
@@ -315,12 +315,12 @@ func TestPersonIsFaster(t *testing.T) {
 	for _, c := range []struct {
 		what    string
 		role    string
-		seconds int // that the witness was gone
+		seconds int // how long the witness was unreachable
 		stand   WitnessKind
 	}{
-		{"on the principal, where only this caretaker acts", sqlserver.RolePrincipal, 9, WitnessManual},
-		{"on the mirror, too soon for the partner's caretaker", sqlserver.RoleMirror, 3, WitnessManual},
-		{"on the mirror, when the partner's caretaker may have", sqlserver.RoleMirror, 9, WitnessRemoved},
+		{"on the principal, where only this agent acts", sqlserver.RolePrincipal, 9, WitnessManual},
+		{"on the mirror, too soon for the partner's agent", sqlserver.RoleMirror, 3, WitnessManual},
+		{"on the mirror, when the partner's agent may have", sqlserver.RoleMirror, 9, WitnessRemoved},
 	} {
 		w := newWorld(rescueConfig(spare1), "a")
 		w.rows[0].Role = c.role
@@ -330,7 +330,7 @@ func TestPersonIsFaster(t *testing.T) {
 		w.rows[0].Witness = ""
 		w.runFor(3)
 		if s := w.m.sessions["G0"]; s.Stand != c.stand {
-			t.Errorf("%s: it stands %s, want %s", c.what, s.Stand, c.stand)
+			t.Errorf("%s: witness kind %s, want %s", c.what, s.Stand, c.stand)
 		}
 	}
 }
@@ -355,7 +355,7 @@ func TestIntentSurvives(t *testing.T) {
 	}
 }
 
-// An operator who takes the witness out after an agent meant to, and did not, is not taken for the agent.
+// A manual removal is not attributed to an agent that planned the same step but did not run it.
 func TestStaleIntent(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a")
 	w.m.sessions["G0"] = &Session{Database: "a", Home: home, Stand: WitnessPreferred, Witness: home, Intent: new(string)}
@@ -372,7 +372,7 @@ func TestMeetsSessions(t *testing.T) {
 		home                      string
 	}{
 		{"as configured", home, home, WitnessPreferred, home},
-		{"in other letters", strings.ToLower(home), home, WitnessPreferred, strings.ToLower(home)},
+		{"different case", strings.ToLower(home), home, WitnessPreferred, strings.ToLower(home)},
 		{"not configured", "", home, WitnessPreferred, home},
 		{"on a spare already", home, spare1, WitnessSpare, home},
 		{"another one", home, "TCP://x:1", WitnessManual, home},
@@ -385,7 +385,7 @@ func TestMeetsSessions(t *testing.T) {
 		w.rows[0].Witness = c.witness
 		w.runFor(1)
 		if s := w.m.sessions["G0"]; s.Stand != c.stand || s.Home != c.home {
-			t.Errorf("%s: stands %s with home %q, want %s with %q", c.what, s.Stand, s.Home, c.stand, c.home)
+			t.Errorf("%s: kind %s with preferred witness %q, want %s with %q", c.what, s.Stand, s.Home, c.stand, c.home)
 		}
 	}
 }
@@ -398,7 +398,7 @@ func TestSessionGetsAWitness(t *testing.T) {
 	w.runFor(5)
 	w.alive[home] = false
 	w.runFor(12)
-	w.expect(t, "it is looked after from then on", witnessOff("a"), witnessSet("a", spare1))
+	w.expect(t, "it is managed from then on", witnessOff("a"), witnessSet("a", spare1))
 }
 
 // A database that cannot be opened shows no session for a while; its first witness is not forgotten.
@@ -457,7 +457,7 @@ func TestFailedStepsRest(t *testing.T) {
 	}
 }
 
-// The engine around the decisions refuses what changes an instance, and never keeps the agent from ending.
+// The engine rejects calls that would change an instance, and never blocks the agent's exit.
 func TestWatchedOnly(t *testing.T) {
 	cfg := sqlserver.Default()
 	cfg.Listen, cfg.User, cfg.PasswordEnv, cfg.Encrypt = "127.0.0.1:1", "sa", "NOT_SET", "disable"

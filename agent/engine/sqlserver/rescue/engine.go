@@ -21,7 +21,7 @@ type Engine struct {
 	log    *slog.Logger
 	client *sqlserver.Client
 	health *sqlserver.Health
-	exits  chan engine.Exit // nothing is ever delivered: the process is not the agent's
+	exits  chan engine.Exit // never delivers, because the agent does not own the process
 	settle time.Duration    // settleTimeout, except in tests
 
 	mu      sync.Mutex // Observe, Care and LetGo
@@ -29,7 +29,7 @@ type Engine struct {
 	saved   string // what the state file holds
 	wait    string // why due steps are waiting
 	looks   sqlserver.PositionHistory
-	last    engine.State // what is kept of the last poll that could log in
+	last    engine.State // from the last poll that could log in
 }
 
 var (
@@ -60,7 +60,7 @@ func New(cfg sqlserver.Config, log *slog.Logger) (*Engine, error) {
 // Kind names the engine.
 func (e *Engine) Kind() string { return "sqlserver-rescue" }
 
-// Address is where clients reach the instance.
+// Address returns the address at which clients reach the instance.
 func (e *Engine) Address() string { return e.cfg.Address() }
 
 // Exits never delivers, because the agent does not supervise the process.
@@ -118,7 +118,7 @@ func delaysDurability(d sqlserver.DatabaseRow) bool {
 	return d.DelayedDurability == sqlserver.DurabilityForced
 }
 
-// refusedState is the state of an instance that runs and rejects the agent's login: what the last poll showed of it.
+// refusedState returns the last known state of a running instance that rejects the agent's login.
 func (e *Engine) refusedState(refusal string) engine.State {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -257,19 +257,19 @@ func (e *Engine) warningsLocked(unit []sqlserver.MirroringRow) []engine.Warning 
 	return list
 }
 
-// Follow refuses.
+// Follow always fails, because SQL Server controls the roles.
 func (e *Engine) Follow(context.Context, engine.Peer, func(engine.Progress)) error { return errWatched }
 
-// Promote refuses.
+// Promote always fails, because SQL Server controls the roles.
 func (e *Engine) Promote(context.Context, engine.Peer) error { return errWatched }
 
-// HoldCommits refuses.
+// HoldCommits always fails, because SQL Server controls failover.
 func (e *Engine) HoldCommits(context.Context, engine.Peer) error { return errWatched }
 
 // ReleaseCommits does nothing: nothing was held.
 func (e *Engine) ReleaseCommits(context.Context) error { return nil }
 
-// HandOver refuses.
+// HandOver always fails, because SQL Server controls the roles.
 func (e *Engine) HandOver(context.Context, engine.Peer) (engine.Handover, error) {
 	return engine.Handover{}, errWatched
 }

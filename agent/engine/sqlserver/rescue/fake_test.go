@@ -18,10 +18,10 @@ import (
 )
 
 // These tests run the engine, with Microsoft's driver over real sockets, against fake instances that keep SQL
-// Server's own witness. They say nothing about a real SQL Server.
+// Server's own witness. They prove nothing about a real SQL Server.
 
-// partnerTimeout is 2 s here, as a second is 40 ms: a machine that is short of time must not make partners fail over.
-// One that crashes is noticed at once.
+// partnerTimeout is 2 s here, as a fake second is 40 ms, so that a busy machine does not cause a failover. A
+// crash is detected immediately.
 const partnerTimeout = 50
 
 func startInstance(t *testing.T, name, role string) *sqlservertest.Instance {
@@ -42,7 +42,7 @@ func (d *actionLog) recordAction(act engine.Action) {
 	d.acts = append(d.acts, act)
 }
 
-// statements are those that succeeded.
+// statements returns the statements that succeeded.
 func (d *actionLog) statements() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -63,7 +63,7 @@ func (d *actionLog) has(what string) bool {
 	})
 }
 
-// awaitStatements waits until a caretaker has told of these statements and no others.
+// awaitStatements waits until an agent has reported exactly these statements.
 func (d *actionLog) awaitStatements(t *testing.T, want ...string) {
 	t.Helper()
 	sqlservertest.Eventually(t, "statements "+strings.Join(want, "; "), func() (bool, string) {
@@ -72,9 +72,9 @@ func (d *actionLog) awaitStatements(t *testing.T, want ...string) {
 	})
 }
 
-// sentToEach waits until each database has had these statements, in this order. They may take their turns, for the
-// witness of one can be missed a moment later, and a statement that SQL Server has refused (1426: not all are connected
-// yet) is sent again, or found to have worked.
+// sentToEach waits until each database has received these statements, in order. Databases may interleave: one may
+// lose its witness slightly later, and a refused statement (1426: not all are connected yet) is retried or found
+// to have worked.
 func (d *actionLog) sentToEach(t *testing.T, want ...string) {
 	t.Helper()
 	byDatabase := func(all []string) []string {
@@ -98,14 +98,14 @@ func (d *actionLog) sentToEach(t *testing.T, want ...string) {
 	})
 }
 
-// caretaker is an agent's part on one host.
+// testAgent runs the engine on one host, as an agent does.
 type caretaker struct {
 	*actionLog
 	engine *Engine
 	stop   func()
 }
 
-// startCaretaker starts a caretaker for an instance, with what it remembers in dir.
+// startAgent starts an engine for an instance, with its state in dir.
 func startCaretaker(t *testing.T, on *sqlservertest.Instance, dir string, change func(*sqlserver.Config)) *caretaker {
 	t.Helper()
 	password := filepath.Join(dir, "password")
@@ -188,8 +188,8 @@ func writeRows(t *testing.T, on *sqlservertest.Instance, databases ...string) er
 	return nil
 }
 
-// The shared witness dies under ten databases of two pairs; both pairs are rescued to the spare. Then one primary loses
-// its mirror and serves on, where it would have stopped. The witness comes back and gets its place.
+// The shared witness of two pairs with ten databases fails, and both pairs switch to the spare. One primary then
+// loses its mirror and keeps accepting writes. The witness recovers and is restored.
 func TestSharedWitnessDies(t *testing.T) {
 	t.Parallel()
 	witness, spare := startInstance(t, "witness", "WITNESS"), startInstance(t, "spare", "WITNESS")
@@ -210,7 +210,7 @@ func TestSharedWitnessDies(t *testing.T) {
 	mirrors[0].Crash()
 	inState(t, principals[0], "PRINCIPAL", "DISCONNECTED")
 	if err := writeRows(t, principals[0], names[0]...); err != nil {
-		t.Errorf("rescued, and it does not serve without its mirror: %v", err)
+		t.Errorf("the principal rejects writes without its mirror after the rescue: %v", err)
 	}
 	mirrors[0].Restart(t)
 	inState(t, principals[0], "PRINCIPAL", "SYNCHRONIZED")
@@ -231,12 +231,13 @@ func TestSharedWitnessDies(t *testing.T) {
 		}
 		takers[2*i].sentToEach(t, want...)
 		if got := takers[2*i+1].statements(); len(got) != 0 {
-			t.Errorf("pair %d: the mirror's caretaker did %q", i, got)
+			t.Errorf("pair %d: the mirror's agent did %q", i, got)
 		}
 	}
 }
 
-// Without anybody to rescue it, the same primary stops: row 10 of the table of failures, which the rescue is for.
+// Without the rescue engine the same primary stops: row 10 of the failure table, which the engine exists to
+// prevent.
 func TestWithoutRescueThePrincipalStops(t *testing.T) {
 	t.Parallel()
 	witness, p, m := startInstance(t, "witness", "WITNESS"), startInstance(t, "p", "PARTNER"), startInstance(t, "m", "PARTNER")
@@ -253,7 +254,7 @@ func TestWithoutRescueThePrincipalStops(t *testing.T) {
 	})
 }
 
-// Without a spare the witness is taken out all the same, and the principal serves without its mirror.
+// Without a spare the witness is still removed, and the principal keeps running without its mirror.
 func TestNoSpareOnTheFake(t *testing.T) {
 	t.Parallel()
 	witness, p, m := startInstance(t, "witness", "WITNESS"), startInstance(t, "p", "PARTNER"), startInstance(t, "m", "PARTNER")
@@ -272,7 +273,7 @@ func TestNoSpareOnTheFake(t *testing.T) {
 	}
 }
 
-// SQL Server fails over by itself, with the spare's word; then the other host's caretaker brings the witness back.
+// SQL Server fails over by itself, using the spare; the other host's agent then restores the preferred witness.
 func TestPrincipalMovesToThePartner(t *testing.T) {
 	t.Parallel()
 	witness, spare := startInstance(t, "witness", "WITNESS"), startInstance(t, "spare", "WITNESS")
@@ -296,11 +297,11 @@ func TestPrincipalMovesToThePartner(t *testing.T) {
 	want := []string{witnessOff("a"), witnessOff("b"), witnessSet("a", witness.Endpoint()), witnessSet("b", witness.Endpoint())}
 	there.awaitStatements(t, want...)
 	if got := here.statements(); len(got) != 4 {
-		t.Errorf("the caretaker of the old principal did %q", got[4:])
+		t.Errorf("the agent of the old principal did %q", got[4:])
 	}
 }
 
-// An agent is stopped after the witness was taken out; the next one knows who did it, and goes on.
+// An agent stops after removing the witness. The next agent recognizes the change as its own and continues.
 func TestAgentRestartsHalfWay(t *testing.T) {
 	t.Parallel()
 	witness, spare := startInstance(t, "witness", "WITNESS"), startInstance(t, "spare", "WITNESS")
@@ -314,11 +315,11 @@ func TestAgentRestartsHalfWay(t *testing.T) {
 	second := startCaretaker(t, p, dir, withSpares(spare))
 	awaitWitness(t, p, spare.Endpoint())
 	if second.has("by hand") {
-		t.Error("it took its own change for an operator's")
+		t.Error("the agent mistook its own change for a manual one")
 	}
 }
 
-// An agent that is killed between its statement and its note of it has written down before what it was about to do.
+// An agent that is killed between sending a statement and saving the result has already saved its intent.
 func TestAgentKilledAfterItsStatement(t *testing.T) {
 	t.Parallel()
 	witness, spare := startInstance(t, "witness", "WITNESS"), startInstance(t, "spare", "WITNESS")
@@ -340,7 +341,7 @@ func TestAgentKilledAfterItsStatement(t *testing.T) {
 	second := startCaretaker(t, p, dir, withSpares(spare))
 	awaitWitness(t, p, spare.Endpoint())
 	if second.has("by hand") {
-		t.Error("it took its own change for an operator's")
+		t.Error("the agent mistook its own change for a manual one")
 	}
 }
 
@@ -354,16 +355,16 @@ func TestStatementThatFailsLater(t *testing.T) {
 	p.Knobs().FailNext("a", model.SetWitness, &model.Error{Number: 1421, Class: 16, Message: "timed out"})
 	c := startCaretaker(t, p, t.TempDir(), func(cfg *sqlserver.Config) { withSpares(spare)(cfg) })
 	witness.Crash()
-	sqlservertest.Eventually(t, "it is told", func() (bool, string) {
+	sqlservertest.Eventually(t, "it is reported", func() (bool, string) {
 		return c.has("was accepted but had no effect within 2s: its witness is"), "not yet"
 	})
 	awaitWitness(t, p, spare.Endpoint())
 	if !c.has("1421") {
-		t.Error("the refused SET WITNESS was not told")
+		t.Error("the refused SET WITNESS was not reported")
 	}
 }
 
-// An operator takes the witness out while all is well: it stays out.
+// A healthy witness that an operator removes is not restored.
 func TestPersonOnTheFake(t *testing.T) {
 	t.Parallel()
 	witness, spare := startInstance(t, "witness", "WITNESS"), startInstance(t, "spare", "WITNESS")
@@ -376,9 +377,9 @@ func TestPersonOnTheFake(t *testing.T) {
 		return c.engine.saved != "", "not yet"
 	})
 	p.Exec(t, "ALTER DATABASE a SET WITNESS OFF")
-	sqlservertest.Eventually(t, "it is told", func() (bool, string) { return c.has("removed by hand"), "not yet" })
+	sqlservertest.Eventually(t, "it is reported", func() (bool, string) { return c.has("removed by hand"), "not yet" })
 	if got := c.statements(); len(got) != 0 {
-		t.Errorf("it did %q", got)
+		t.Errorf("the agent sent %q", got)
 	}
 }
 
@@ -410,7 +411,7 @@ func TestObserveOnTheFake(t *testing.T) {
 		mirror.Databases[1].Role != "Mirror" || mirror.Databases[1].Status != "Synchronized" {
 		t.Errorf("databases %+v and %+v", primary.Databases, mirror.Databases)
 	}
-	// A server that hangs is an error; one that is not there is not running.
+	// A hung server gives an error; an absent one is reported as not running.
 	p.Knobs().Hang(true)
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
@@ -419,7 +420,7 @@ func TestObserveOnTheFake(t *testing.T) {
 		t.Errorf("it hangs, and the poll returned %+v", state)
 	}
 	if took := time.Since(began); took > time.Second {
-		t.Errorf("the poll took %v of 200 ms", took)
+		t.Errorf("the poll took %v with a timeout of 200 ms", took)
 	}
 	p.Knobs().Hang(false)
 	p.Crash()
@@ -438,18 +439,18 @@ func TestWaitsForTheMirror(t *testing.T) {
 	c := startCaretaker(t, p, t.TempDir(), withSpares(spare))
 	p.Exec(t, "ALTER DATABASE [b] SET PARTNER SUSPEND")
 	witness.Crash()
-	sqlservertest.Eventually(t, "it says what it waits for", func() (bool, string) {
+	sqlservertest.Eventually(t, "the reason for waiting is reported", func() (bool, string) {
 		state, err := c.engine.Observe(t.Context())
 		return err == nil && strings.Contains(warningText(state), "rescue waits: b is SUSPENDED"), fmt.Sprint(warningText(state), err)
 	})
 	if got := c.statements(); len(got) != 0 {
-		t.Errorf("it did %q", got)
+		t.Errorf("the agent sent %q", got)
 	}
 	p.Exec(t, "ALTER DATABASE [b] SET PARTNER RESUME")
 	awaitWitness(t, p, spare.Endpoint())
 }
 
-// Whatever the agent asks of a watched instance, SQL Server decides.
+// SQL Server controls the roles of a monitored instance, whatever the agent requests.
 func TestRefusesToDecide(t *testing.T) {
 	t.Parallel()
 	witness, p, m := startInstance(t, "witness", "WITNESS"), startInstance(t, "p", "PARTNER"), startInstance(t, "m", "PARTNER")
@@ -473,11 +474,11 @@ func TestRefusesToDecide(t *testing.T) {
 		}
 	}
 	if err := writeRows(t, p, "a"); err != nil {
-		t.Errorf("it does not serve any more: %v", err)
+		t.Errorf("it no longer accepts writes: %v", err)
 	}
 }
 
-// Error 1433 means that the three instances lost touch during the statement, which is worth repeating at once.
+// Error 1433 means that the three instances were disconnected during the statement, so it is retried immediately.
 func TestAnInterruptedSetWitnessIsRetriedSoon(t *testing.T) {
 	t.Parallel()
 	witness, spare := startInstance(t, "witness", "WITNESS"), startInstance(t, "spare", "WITNESS")
@@ -519,7 +520,7 @@ func TestWhatAPollShowsOfFaults(t *testing.T) {
 
 	p.Knobs().Disk("b", model.Disk{LogBad: true})
 	if err := writeRows(t, p, "b"); err == nil {
-		t.Fatal("a failed log disk takes a commit")
+		t.Fatal("a commit succeeded on a failed log disk")
 	}
 	if s := c.awaitWarning(t, "database_unavailable"); s.SystemID != id || len(s.Databases) != 2 {
 		t.Errorf("with a database that cannot be opened: %+v", s)

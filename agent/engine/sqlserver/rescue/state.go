@@ -12,7 +12,7 @@ import (
 // WitnessKind is the kind of witness that a session has.
 type WitnessKind string
 
-// The values of Stand.
+// The values of WitnessKind.
 const (
 	WitnessPreferred WitnessKind = "home"  // the preferred witness
 	WitnessRemoved   WitnessKind = "off"   // an agent removed the witness
@@ -32,8 +32,8 @@ type Session struct {
 	Intent *string `json:"intent,omitempty"`
 
 	// The remaining fields are derived from polls and not saved.
-	gone       time.Time // since when the principal has not been connected to its witness; zero: it is
-	goneAt     time.Time // when that was seen last
+	gone       time.Time // when the principal lost its witness; zero if connected
+	goneAt     time.Time // when the disconnect was last observed
 	mismatches int       // consecutive polls with an unexpected witness
 	failures   int       // failed steps in a row
 	retryAt    time.Time // end of the backoff

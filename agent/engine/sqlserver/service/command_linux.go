@@ -48,7 +48,8 @@ func (c *command) start(context.Context) error {
 	cmd.Dir = "/"
 	// The database must not inherit systemd's variables for the agent.
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "TZ=" + os.Getenv("TZ")}
-	// A session of its own: it must outlive the agent, and a signal to the agent's terminal must not reach it.
+	// Use a new session: the process must outlive the agent, and must not receive signals from the agent's
+	// terminal.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {
 		return err

@@ -90,8 +90,9 @@ func (s *windowsService) killRestartingAgent() error {
 	return errors.Join(windows.TerminateProcess(process, killedExitCode), windows.CloseHandle(process))
 }
 
-// dependentsToStart returns, in starting order, the services that Stop and Kill have ended. It adds SQL Server Agent if
-// that is neither disabled nor set to restart the instance: it must not start at boot, and its jobs would never run.
+// dependentsToStart returns, in starting order, the services that Stop and Kill have stopped. It adds SQL Server
+// Agent if that is neither disabled nor set to restart the instance: it must not start at boot, and its jobs
+// would never run.
 func (s *windowsService) dependentsToStart() []string {
 	s.mu.Lock()
 	names := slices.Clone(s.stopped)

@@ -12,17 +12,17 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
-// processes are the living processes of an instance.
+// processes are the running processes of an instance.
 //
-// SQL Server on Linux is two processes. The one that was started is a watchdog; it forks the database engine, and after
-// a crash it stays to collect a dump.
+// SQL Server on Linux is two processes. The one that was started is a watchdog; it forks the database engine, and
+// after a crash it stays to collect a dump.
 type processes struct {
 	main process.Process // the process that was started; its PID is 0 if the instance does not run
 	all  []process.Process
 }
 
-// engineProcess returns the oldest process that runs the same program as its parent. It must have several threads,
-// which tells it from a subshell and from a fork that is about to run another program.
+// engineProcess returns the oldest process that runs the same program as its parent. It must have several
+// threads, which distinguishes it from a subshell and from a fork that is about to run another program.
 func (ps processes) engineProcess() (process.Process, bool) {
 	for _, p := range ps.all {
 		if !hasPID(ps.all, p.Parent) {

@@ -52,7 +52,7 @@ func (c Config) Validate() error {
 	}
 }
 
-// Process is what is known of the instance's process.
+// Process describes the instance's process.
 type Process struct {
 	// PID is the database engine's process. On Linux it is the watchdog's until that has forked the engine.
 	PID int
@@ -91,8 +91,8 @@ func Open(c Config, log *slog.Logger) (Service, error) {
 	return openService(c, log)
 }
 
-// CheckControl returns an error, with the remedy, if the agent lacks the rights to fence the instance. It is cheap and
-// has no side effects. A Service takes part by having the method CheckControl(context.Context) error.
+// CheckControl returns an error, with the remedy, if the agent lacks the rights to fence the instance. It is
+// cheap and has no side effects. A Service opts in by implementing the method CheckControl(context.Context) error.
 func CheckControl(ctx context.Context, s Service) error {
 	if checker, ok := s.(interface{ CheckControl(context.Context) error }); ok {
 		return checker.CheckControl(ctx)
@@ -100,9 +100,10 @@ func CheckControl(ctx context.Context, s Service) error {
 	return nil
 }
 
-// StartDependents starts, in the background, the Windows services that depend on the instance: those that Stop and Kill
-// have ended, and SQL Server Agent. Call it only when the instance has its proper role, because a local job bypasses
-// the gate and could commit on a former principal. It can be repeated, and does nothing on Linux.
+// StartDependents starts, in the background, the Windows services that depend on the instance: those that Stop
+// and Kill have stopped, and SQL Server Agent. Call it only when the instance has its proper role, because a
+// local job bypasses the gate and could commit on a former principal. It can be repeated, and does nothing on
+// Linux.
 func StartDependents(ctx context.Context, s Service) error {
 	if starter, ok := s.(interface{ StartDependents(context.Context) error }); ok {
 		return starter.StartDependents(ctx)

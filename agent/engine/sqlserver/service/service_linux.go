@@ -202,7 +202,7 @@ func (l *linux) watchLocked(p process.Process, id string) (*process.Run, error) 
 	return r, nil
 }
 
-// Start starts the instance unless it runs.
+// Start starts the instance unless it is running.
 func (l *linux) Start(ctx context.Context) error {
 	if p, err := l.Look(ctx); err != nil || p.Running {
 		return err
@@ -278,7 +278,7 @@ func awaitExits(ctx context.Context, list []*process.Run) error {
 	return nil
 }
 
-// Stop asks the manager, and waits until the watchdog and the engine have exited.
+// Stop requests a stop from the service manager and waits until the watchdog and the engine have exited.
 func (l *linux) Stop(ctx context.Context) error {
 	for {
 		stopped, err := l.stopOnce(ctx)
@@ -321,7 +321,7 @@ func (l *linux) Kill(ctx context.Context) error {
 	for killed := false; ; killed = true {
 		found, errFind := l.manager.findProcesses(ctx)
 		list, errList := withDescendants(found.all)
-		alive, err := l.expectExits(list) // has those seen earlier, even if the manager does not answer
+		alive, err := l.expectExits(list) // includes processes seen earlier, even if the manager does not respond
 		for _, r := range alive {
 			err = errors.Join(err, r.Send(unix.SIGKILL))
 		}
@@ -373,7 +373,7 @@ func (l *linux) CheckControl(ctx context.Context) error {
 	return nil
 }
 
-// Close ends the watches.
+// Close stops watching the processes.
 func (l *linux) Close() error {
 	l.mu.Lock()
 	l.closed = true

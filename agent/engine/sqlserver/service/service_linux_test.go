@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// uniqueCommand are a program that runs until it is ended, and that no other test has.
+// uniqueCommand returns a command that runs until it is killed, and that no other test uses.
 func uniqueCommand(t *testing.T) []string {
 	t.Helper()
 	path, err := exec.LookPath("sleep")
@@ -67,7 +67,7 @@ func TestCommand(t *testing.T) {
 	if p := findProcess(t, s); p.Running {
 		t.Fatalf("runs already: %+v", p)
 	}
-	for range 2 { // the second changes nothing
+	for range 2 { // the second call has no effect
 		if err := s.Start(within(t)); err != nil {
 			t.Fatal(err)
 		}
@@ -89,23 +89,23 @@ func TestCommand(t *testing.T) {
 		select {
 		case exit := <-s.Exits():
 			if exit.Run != first.Run {
-				t.Errorf("told of %+v", exit)
+				t.Errorf("reported %+v", exit)
 			}
 		case <-time.After(10 * time.Second):
-			t.Fatal("not told")
+			t.Fatal("the exit was not reported")
 		}
 		if p := findProcess(t, s); p.Running {
 			t.Errorf("still seen: %+v", p)
 		}
 	})
 	for name, end := range map[string]func(context.Context) error{"stop": s.Stop, "kill": s.Kill} {
-		t.Run(name+" is not told", func(t *testing.T) {
+		t.Run(name+" is not reported", func(t *testing.T) {
 			if err := s.Start(within(t)); err != nil {
 				t.Fatal(err)
 			}
 			p := findProcess(t, s)
 			if p.Run == first.Run {
-				t.Error("another start is the same run")
+				t.Error("the run ID did not change after a restart")
 			}
 			if err := end(within(t)); err != nil {
 				t.Fatal(err)
@@ -113,12 +113,12 @@ func TestCommand(t *testing.T) {
 			expectGone(t, p.PID)
 			select {
 			case exit := <-s.Exits():
-				t.Errorf("told of %+v", exit)
+				t.Errorf("reported %+v", exit)
 			default:
 			}
 		})
 	}
-	t.Run("nothing to end", func(t *testing.T) {
+	t.Run("nothing to stop", func(t *testing.T) {
 		if err := s.Kill(within(t)); err != nil {
 			t.Error(err)
 		}
@@ -128,7 +128,7 @@ func TestCommand(t *testing.T) {
 	})
 }
 
-// openWithoutKill is opened without the end of the process.
+// openWithoutKill opens the service without killing its process at cleanup.
 func openWithoutKill(t *testing.T, c Config) Service {
 	t.Helper()
 	s, err := Open(c, nil)
@@ -164,7 +164,7 @@ func TestKillIsQuick(t *testing.T) {
 	}
 }
 
-// standIn is a systemctl that keeps one unit, whose process is a command.
+// fakeSystemctl is a systemctl script that manages one unit, whose process is a command.
 const standIn = `#!/bin/sh
 echo "$*" >> "$0.calls"
 case "$1 $2" in
@@ -183,7 +183,7 @@ case "$1 $2" in
 esac
 `
 
-// TestUnit is on a stand-in for systemctl: no systemd runs where the tests do.
+// TestUnit uses a fake systemctl, because systemd does not run on the test machines.
 func TestUnit(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "systemctl")

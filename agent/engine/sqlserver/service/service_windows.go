@@ -32,9 +32,9 @@ type windowsService struct {
 	mu     sync.Mutex
 	known  map[string]*handle // by run
 	closed bool
-	stop   windows.Handle // event: the watches end
+	stop   windows.Handle // event that stops the watchers
 
-	stopped []string // dependent services that Stop and Kill have ended, in that order
+	stopped []string // dependent services that Stop and Kill have stopped, in that order
 	starter starter
 	ending  int // calls of Stop and Kill that are under way
 }
@@ -44,7 +44,7 @@ type handle struct {
 	pid     int
 	run     string
 	process windows.Handle
-	gone    chan struct{} // closed when it has ended
+	gone    chan struct{} // closed when the process has exited
 	asked   bool          // guarded by windowsService.mu
 }
 
@@ -64,7 +64,7 @@ func openService(c Config, log *slog.Logger) (Service, error) {
 	}, nil
 }
 
-// withService opens a service with no more rights than are asked for.
+// withService opens a service with only the requested access rights.
 func withService(name string, access uint32, do func(*mgr.Service) error) error {
 	manager, err := windows.OpenSCManager(nil, nil, windows.SC_MANAGER_CONNECT)
 	if err != nil {
@@ -128,7 +128,7 @@ func (s *windowsService) Look(context.Context) (Process, error) {
 	return Process{PID: h.pid, Run: h.run, Running: true}, nil
 }
 
-// errEnded means that a process has ended.
+// errEnded means that a process has exited.
 var errEnded = errors.New("the process has ended")
 
 // openProcess returns the handle of a process, and watches one that is new.
@@ -188,7 +188,8 @@ func (s *windowsService) watchProcess(h *handle) {
 	engine.Deliver(s.exits, engine.Exit{Run: h.run, Reason: reason})
 }
 
-// Start asks the service control manager, and waits until there is a process. It starts no dependent service.
+// Start requests a start from the service control manager and waits until there is a process. It starts no
+// dependent service.
 func (s *windowsService) Start(ctx context.Context) error {
 	for {
 		p, err := s.Look(ctx)
@@ -307,7 +308,7 @@ func (s *windowsService) CheckControl(ctx context.Context) error {
 	return nil
 }
 
-// Close ends the watches.
+// Close stops watching the processes.
 func (s *windowsService) Close() error {
 	s.mu.Lock()
 	if s.closed {

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/windows/svc/mgr"
 )
 
-// asService makes the test's own program the service that stands for SQL Server.
+// asService makes the test binary run as the fake SQL Server service.
 const asService = "serve-as-service"
 
 func TestMain(m *testing.M) {
@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// standIn does nothing until it is told to stop.
+// standIn is a service that idles until it is stopped.
 type standIn struct{}
 
 func (standIn) Execute(_ []string, requests <-chan svc.ChangeRequest, changes chan<- svc.Status) (bool, uint32) {
@@ -95,7 +95,7 @@ func TestWindowsService(t *testing.T) {
 		}
 		select {
 		case exit := <-s.Exits():
-			t.Errorf("%s is told: %+v", what, exit)
+			t.Errorf("%s was reported: %+v", what, exit)
 		case <-time.After(200 * time.Millisecond):
 		}
 	}
@@ -108,7 +108,7 @@ func TestWindowsService(t *testing.T) {
 	t.Logf("killed in %v", time.Since(began))
 	quiet("a kill")
 	if start().Run == first.Run {
-		t.Error("another start is the same run")
+		t.Error("the run ID did not change after a restart")
 	}
 	if err := s.Stop(ctx); err != nil {
 		t.Fatal(err)
@@ -126,10 +126,10 @@ func TestWindowsService(t *testing.T) {
 	select {
 	case exit := <-s.Exits():
 		if exit.Run != third.Run || !strings.Contains(exit.Reason, "code 7") {
-			t.Errorf("told of %+v", exit)
+			t.Errorf("reported %+v", exit)
 		}
 	case <-time.After(20 * time.Second):
-		t.Error("an end that nobody asked for is not told")
+		t.Error("an unexpected exit was not reported")
 	}
 	if err := windows.CloseHandle(h); err != nil {
 		t.Error(err)
@@ -137,6 +137,6 @@ func TestWindowsService(t *testing.T) {
 	gate, err := s.RestartGate(ctx)
 	t.Logf("restart gate: %q, %v", gate, err)
 	if !strings.Contains(gate, "at boot") {
-		t.Error("a start at boot is not said")
+		t.Error("the start at boot was not reported")
 	}
 }

@@ -31,7 +31,7 @@ type unit struct {
 	unit       string
 	cgroupRoot string
 
-	// systemd's last answer. It holds while that process lives, so a fence need not wait for systemctl.
+	// systemd's last response. It is valid while that process runs, so a fence need not wait for systemctl.
 	mu     sync.Mutex
 	main   process.Process
 	cgroup string

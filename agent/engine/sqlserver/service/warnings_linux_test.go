@@ -8,8 +8,7 @@ import (
 	"testing"
 )
 
-// readUnits reads units that are given as "Key=value;Key=value". They are loaded and inactive unless that says
-// otherwise.
+// readUnits reads units that are given as "Key=value;Key=value". They are loaded and inactive by default.
 func readUnits(units map[string]string) unitReader {
 	return func(name string) (map[string]string, error) {
 		text, ok := units[name]

@@ -15,8 +15,8 @@ type scmService struct {
 	recovers  bool // by a recovery action
 }
 
-// scmInstance is everything on Windows that bears on an instance's start. It is not behind a build constraint, so that
-// the decision is tested on every system.
+// scmInstance is everything on Windows that affects an instance's start. It is not behind a build constraint, so
+// that the decision is tested on every system.
 type scmInstance struct {
 	service    scmService
 	dependents []scmService // direct and indirect, without the disabled ones; starting one starts the instance

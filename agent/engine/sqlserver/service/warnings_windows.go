@@ -66,7 +66,7 @@ func (s *windowsService) checkStarts(context.Context) ([]engine.Warning, error) 
 	}
 	instance.restartKey, err = agentRestartKey(s.name)
 	errs = append(errs, err)
-	if key, err := instanceKey(s.name); err == nil { // a service that is no instance is not a clustered one
+	if key, err := instanceKey(s.name); err == nil { // a service that is not an instance cannot be clustered
 		instance.clustered, err = keyExists(key + `\Cluster`)
 		errs = append(errs, err)
 	}

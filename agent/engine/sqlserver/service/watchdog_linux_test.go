@@ -176,7 +176,7 @@ func testTwoProcesses(t *testing.T, open func(*testing.T) standInServer) {
 			s.crash(t, p)
 			dumper := s.awaitPID(t, "dumper")
 			if s.start(t).Run == p.Run {
-				t.Error("the new start is the same run")
+				t.Error("the run ID did not change after a restart")
 			}
 			expectGone(t, watchdog, dumper)
 		},
@@ -197,7 +197,7 @@ func testTwoProcesses(t *testing.T, open func(*testing.T) standInServer) {
 			p := s.start(t)
 			test(t, s, p, s.awaitPID(t, "watchdog"))
 			if len(s.Exits()) > 0 {
-				t.Errorf("reported an exit that was no crash: %+v", <-s.Exits())
+				t.Errorf("reported an exit that was not a crash: %+v", <-s.Exits())
 			}
 		})
 	}

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// serverTLS is what one run of the instance encrypts with; nil for nothing.
+// serverTLS returns the TLS configuration for one run of the instance; nil disables encryption.
 func (o Options) serverTLS() (*tls.Config, error) {
 	if o.NoTLS {
 		return nil, nil //nolint:nilnil // the TDS server takes nil for no encryption
@@ -28,9 +28,10 @@ func (o Options) serverTLS() (*tls.Config, error) {
 	return &tls.Config{Certificates: []tls.Certificate{certificate}, MinVersion: tls.VersionTLS12}, nil
 }
 
-// fallbackCertificate is like the one that SQL Server makes at every start when none is installed: self-signed, named
-// SSL_Self_Signed_Fallback, without alternative names. Its serial number is negative, as users of Microsoft's
-// containers report. The key is ECDSA where SQL Server's is RSA, which would slow every start of every test.
+// fallbackCertificate creates a certificate like the one that SQL Server makes at every start when none is installed:
+// self-signed, named SSL_Self_Signed_Fallback, without alternative names. Its serial number is negative, as users of
+// Microsoft's containers report. The key is ECDSA where SQL Server's is RSA, which would slow every start of every
+// test.
 func fallbackCertificate() (tls.Certificate, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

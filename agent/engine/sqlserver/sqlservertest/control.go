@@ -7,8 +7,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/tds"
 )
 
-// This file is the statements that contain others: IF and EXEC of a string. They cannot be forms, because the list of
-// forms would then refer to itself.
+// This file implements the statements that contain others: IF and EXEC of a string. They cannot be forms, because the
+// list of forms would then refer to itself.
 
 var (
 	ifNull   = regexp.MustCompile(`^\s*IF (\w+)\((` + text + `)\) IS (NOT )?NULL `)

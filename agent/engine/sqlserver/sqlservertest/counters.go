@@ -40,7 +40,7 @@ func (t *totals) advanceTo(all []model.Mirroring, at time.Time) {
 	}
 }
 
-// queuesView has the counters of the mirroring sessions.
+// queuesView returns the counters of the mirroring sessions.
 func queuesView(i *run) tds.Result {
 	var all []counter
 	sessions := i.model.Mirroring()
@@ -81,7 +81,7 @@ func countersView(all []counter) tds.Result {
 	)
 }
 
-// diagnosticsResult is the result of sp_server_diagnostics.
+// diagnosticsResult returns the result of sp_server_diagnostics.
 func (i *run) diagnosticsResult() tds.Result {
 	r := tds.Result{Columns: []tds.Column{
 		{Name: "create_time", Kind: tds.DateTime}, {Name: "component_type", Kind: tds.Text},

@@ -20,7 +20,7 @@ import (
 // partners. A crash is detected immediately.
 const longPartnerTimeout = 500
 
-// fastOptions are options for instances that notice a silent partner soon.
+// fastOptions returns options for instances that quickly detect an unreachable partner.
 func fastOptions() sqlservertest.Options {
 	return sqlservertest.Options{Ping: 20 * time.Millisecond, Second: 40 * time.Millisecond}
 }
@@ -168,11 +168,11 @@ func TestEveryStatementOfTheEngines(t *testing.T) {
 			})
 		}
 	}
-	// The probe's table has gone along.
+	// The probe table was replicated too.
 	b.Exec(t, sqlserver.WriteProbe("rtcxds").Text())
 }
 
-// A commit that waits is given up when its client asks for that, and the connection goes on.
+// A client can cancel a waiting commit, and the connection stays usable.
 func TestAttention(t *testing.T) {
 	a, b := sqlservertest.Start(t, fastOptions()), sqlservertest.Start(t, fastOptions())
 	sqlservertest.Mirror(t, []string{"app"}, a, b, nil, 1000)
@@ -183,7 +183,7 @@ func TestAttention(t *testing.T) {
 	}
 	defer one.Close()
 	a.Knobs().Cut(b.Endpoint(), true, true)
-	// The driver throws the connection away after a deadline, but not when its caller has had enough.
+	// The driver discards the connection after a deadline, but not after a cancellation.
 	ctx, cancel := context.WithCancel(t.Context())
 	waiting := make(chan error, 1)
 	go func() {
@@ -203,7 +203,7 @@ func TestAttention(t *testing.T) {
 	}
 }
 
-// After a crash clients see the connection end; what was acknowledged is there after the next start.
+// A crash closes client connections, and acknowledged commits survive it.
 func TestCrash(t *testing.T) {
 	i := sqlservertest.Start(t, fastOptions())
 	i.Exec(t, "CREATE DATABASE app", "CREATE TABLE app.dbo.t (v int)", "INSERT INTO app..t VALUES (1)")
@@ -213,7 +213,7 @@ func TestCrash(t *testing.T) {
 	if err := db.PingContext(t.Context()); err == nil {
 		t.Error("a crashed instance answers")
 	}
-	time.Sleep(2 * time.Millisecond) // the time of a start is told in milliseconds
+	time.Sleep(2 * time.Millisecond) // the start time has millisecond resolution
 	i.Restart(t)
 	if i.Address() != address {
 		t.Errorf("address %s after the restart, %s before", i.Address(), address)

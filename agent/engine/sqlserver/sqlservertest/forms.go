@@ -17,15 +17,15 @@ type form struct {
 	run     func(ctx context.Context, s *session, words []string) ([]tds.Result, error)
 }
 
-// The quoted words of T-SQL.
+// Patterns for quoted T-SQL tokens.
 const (
 	bracketed = `\[(?:[^\]]|\]\])+\]`
 	name      = bracketed + `|[\w$]+`
 	text      = `N?'(?:[^']|'')*'`
 )
 
-// compilePattern matches a statement. <name>, <table>, <value>, <password>, <word> and <rest> are left open. A password
-// may also be the placeholder that a transcript has instead.
+// compilePattern matches a statement. <name>, <table>, <value>, <password>, <word> and <rest> are wildcards. A
+// password may also be the placeholder that a transcript has instead.
 func compilePattern(sql string) *regexp.Regexp {
 	open := strings.NewReplacer(" ", `\s+`, "<name>", "("+name+")", "<table>", `((?:(?:`+name+`)?\.){0,2}(?:`+name+"))",
 		"<value>", "("+text+`|\d+|@p1)`, "<password>", "("+text+"|<secret>)", "<word>", `(\w+)`,
@@ -45,7 +45,7 @@ func commandForm(sql string, run func(context.Context, *session, []string) error
 	})
 }
 
-// forms are every statement of packages sqlserver and tsql. The first that fits counts.
+// forms lists every statement of packages sqlserver and tsql. The first match wins.
 var forms = slices.Concat(
 	commonForms, tableForms, databaseForms, endpointForms, loginForms, groupForms, mirroringForms,
 )
@@ -61,7 +61,8 @@ var commonForms = []form{
 	commandForm("SHUTDOWN WITH NOWAIT", shutdown),
 }
 
-// shutdown ends the instance and, with it, the connection. It cannot wait for the end, which waits for this session.
+// shutdown stops the instance, which closes the connection. It must not wait, because stopping waits for this
+// session.
 func shutdown(_ context.Context, s *session, _ []string) error {
 	go s.instance.crash()
 	return model.ErrEnded
@@ -72,7 +73,7 @@ var (
 	wholeText = regexp.MustCompile("^" + text + "$")
 )
 
-// stripQuotes is a name or a string without its quotes. Anything else stays as it is.
+// stripQuotes returns a name or a string without its quotes. Anything else stays as it is.
 func stripQuotes(word string) string {
 	switch {
 	case wholeName.MatchString(word):
@@ -84,7 +85,7 @@ func stripQuotes(word string) string {
 	return word
 }
 
-// The numbers of errors that this package makes itself.
+// The error numbers that this package generates.
 const (
 	errorSyntax   = 102
 	errorColumn   = 207
@@ -92,7 +93,7 @@ const (
 	errorDatabase = 911
 )
 
-// sqlError is an error as SQL Server reports it.
+// sqlError returns an error as SQL Server reports it.
 func sqlError(number int32, class uint8, format string, args ...any) *model.Error {
 	return &model.Error{Number: number, Class: class, State: 1, Message: fmt.Sprintf(format, args...)}
 }

@@ -49,14 +49,14 @@ var loginForms = []form{
 	}),
 }
 
-// catalogForm makes a form that changes the catalog in master.
+// catalogForm creates a form that changes the catalog in master.
 func catalogForm(sql string, change func(*master.State, []string) error) form {
 	return commandForm(sql, func(_ context.Context, s *session, words []string) error {
 		return s.model().Catalog().Update(func(c *master.State) error { return change(c, words) })
 	})
 }
 
-// altersLogin makes a form that changes the login which its first word names.
+// altersLogin creates a form that changes the login which its first word names.
 func altersLogin(sql string, change func(*master.Login, []string)) form {
 	return catalogForm(sql, func(c *master.State, words []string) error {
 		l := c.Login(words[0])

@@ -25,10 +25,10 @@ var tableForms = []form{
 	}),
 }
 
-// anyColumn is the name of a table's one column, which answers to every name.
+// anyColumn is the name of a table's one column, which matches any name.
 const anyColumn = "*"
 
-// resolveTable is a table's database and its name there; dbo is the schema of a name without one.
+// resolveTable returns a table's database and its name there; dbo is the schema of a name without one.
 func (s *session) resolveTable(table string) (database, name string) {
 	parts := splitOutsideQuotes(table, '.')
 	for i, part := range parts {
@@ -88,7 +88,7 @@ func updateNothing(_ context.Context, s *session, words []string) ([]tds.Result,
 	return []tds.Result{{}}, s.authorizeTable(database, name, "UPDATE")
 }
 
-// slowInsert is a transaction that stays open: it takes the table, the value and the delay as hh:mm:ss.
+// slowInsert runs a transaction that stays open: it takes the table, the value and the delay as hh:mm:ss.
 func slowInsert(ctx context.Context, s *session, words []string) error {
 	at, err := time.Parse(time.TimeOnly, words[2])
 	if err != nil {

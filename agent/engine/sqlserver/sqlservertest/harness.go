@@ -21,7 +21,7 @@ import (
 // started counts instances, for their names.
 var started atomic.Int64
 
-// Start starts an instance in this process and ends it with the test.
+// Start starts an instance in this process and stops it at cleanup.
 func Start(t testing.TB, o Options) *Instance {
 	t.Helper()
 	if o.Name == "" {
@@ -47,7 +47,7 @@ func (i *Instance) Restart(t testing.TB) {
 	}
 }
 
-// Again is Restart for goroutines that cannot end the test.
+// Again is Restart for goroutines that must not fail the test.
 func (i *Instance) Again(ctx context.Context) error {
 	i.Crash()
 	next, err := startRun(context.WithoutCancel(ctx), i.currentRun().options)
@@ -60,7 +60,7 @@ func (i *Instance) Again(ctx context.Context) error {
 	return nil
 }
 
-// DB is a client's connections to a database, with Microsoft's driver. They are closed with the test.
+// DB opens a connection pool to a database with Microsoft's driver. It is closed at cleanup.
 func (i *Instance) DB(t testing.TB, database string) *sql.DB {
 	t.Helper()
 	db := i.open(t, database)
@@ -114,14 +114,14 @@ func Eventually(t testing.TB, what string, holds func() (ok bool, now string)) {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("%s: still not after %v: %s", what, waitTimeout, now)
+			t.Fatalf("%s: timed out after %v: %s", what, waitTimeout, now)
 		}
 		time.Sleep(15 * time.Millisecond)
 	}
 }
 
-// Mirror makes databases on the principal, with a table t (v nvarchar) in each, and mirrors them; witness may be nil.
-// It returns when all are SYNCHRONIZED. timeout is PARTNER TIMEOUT in seconds, 0 for SQL Server's own.
+// Mirror creates databases on the principal, with a table t (v nvarchar) in each, and mirrors them; witness may
+// be nil. It returns when all are SYNCHRONIZED. timeout is PARTNER TIMEOUT in seconds, 0 for SQL Server's default.
 func Mirror(t testing.TB, databases []string, principal, mirror, witness *Instance, timeout int) {
 	t.Helper()
 	for _, name := range databases {
@@ -172,8 +172,8 @@ var built struct {
 	err  error
 }
 
-// Build makes the program fakesql and returns its path. It stays when the tests have ended, as no test is known to be
-// the last; a later Build removes it.
+// Build compiles fakesql and returns its path. The binary outlives the tests, because none is known to be the
+// last; a later Build removes it.
 func Build(t testing.TB) string {
 	t.Helper()
 	built.once.Do(func() { built.path, built.err = build() })

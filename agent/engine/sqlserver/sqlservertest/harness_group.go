@@ -20,10 +20,10 @@ func Group(t testing.TB, name string, databases []string, replicas ...*Instance)
 	GroupWith(t, GroupOptions{Name: name, Databases: databases}, replicas...)
 }
 
-// GroupWith makes databases on the first instance, with a table t (v nvarchar) in each, and an availability group of
-// them with CLUSTER_TYPE = EXTERNAL over all instances; the first is primary. An instance whose endpoint has the role
-// WITNESS becomes the configuration-only replica. It returns when every replica is connected and has the primary's
-// configuration, and every database is SYNCHRONIZED on every data replica.
+// GroupWith creates databases on the first instance, with a table t (v nvarchar) in each, and an availability
+// group of them with CLUSTER_TYPE = EXTERNAL over all instances; the first is primary. An instance whose endpoint
+// has the role WITNESS becomes the configuration-only replica. It returns when every replica is connected and has
+// the primary's configuration, and every database is SYNCHRONIZED on every data replica.
 func GroupWith(t testing.TB, o GroupOptions, replicas ...*Instance) {
 	t.Helper()
 	primary := replicas[0]

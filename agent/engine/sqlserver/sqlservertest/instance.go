@@ -10,7 +10,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/model"
 )
 
-// Options are what an instance is started with.
+// Options configures an instance.
 type Options struct {
 	Name     string // @@SERVERNAME; "" for sqlN
 	Dir      string // everything that survives a crash; "" for a temporary directory of the test's
@@ -40,7 +40,7 @@ type Options struct {
 	NoHADR bool
 	// BackupDir is the storage that instances share for backups; "" for none. A path in a statement is never opened.
 	BackupDir string
-	// Behavior selects the answers to questions that no source settles.
+	// Behavior selects among variants of SQL Server's undocumented behavior.
 	Behavior model.Behavior
 }
 
@@ -51,13 +51,13 @@ const DefaultLogin = "sa:fake"
 // certificates, grants and backups before it can replicate. An instance started with an endpoint needs none of these.
 const NoEndpoint = "none"
 
-// Instance is a fake instance. It stays the same when it is started again.
+// Instance is a fake instance. The value stays valid across restarts.
 type Instance struct {
 	mu  sync.Mutex
-	now *run // the last, if it has ended
+	now *run // the latest run, which may have ended
 }
 
-// Open starts an instance on what is in its directory. It must be closed.
+// Open starts an instance from its data directory. The caller must close it.
 func Open(ctx context.Context, o Options) (*Instance, error) {
 	r, err := startRun(ctx, o)
 	if err != nil {
@@ -72,13 +72,13 @@ func (i *Instance) currentRun() *run {
 	return i.now
 }
 
-// Name is @@SERVERNAME.
+// Name returns @@SERVERNAME.
 func (i *Instance) Name() string { return i.currentRun().options.Name }
 
-// Address is where clients connect, host:port.
+// Address returns the address at which clients connect, host:port.
 func (i *Instance) Address() string { return i.currentRun().address() }
 
-// Endpoint is the mirroring endpoint as SET PARTNER takes it, TCP://host:port.
+// Endpoint returns the mirroring endpoint as SET PARTNER takes it, TCP://host:port.
 func (i *Instance) Endpoint() string {
 	return "TCP://" + cmp.Or(i.Model().EndpointAddress(), i.currentRun().options.Endpoint)
 }
@@ -89,13 +89,13 @@ func (i *Instance) Knobs() *Knobs { return i.currentRun().knobs }
 // Model returns the model of the current run.
 func (i *Instance) Model() *model.Instance { return i.currentRun().model }
 
-// Ended is closed when the present run has ended, by Close, by Crash, or by SHUTDOWN.
+// Ended returns a channel that is closed when Close, Crash or SHUTDOWN ends the current run.
 func (i *Instance) Ended() <-chan struct{} { return i.currentRun().ended }
 
 // Crash simulates kill -9 and waits until all resources are released.
 func (i *Instance) Crash() { i.currentRun().crash() }
 
-// Close ends the instance as SHUTDOWN does.
+// Close stops the instance as SHUTDOWN does.
 func (i *Instance) Close() error {
 	i.currentRun().crash()
 	return nil

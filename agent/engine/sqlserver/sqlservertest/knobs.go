@@ -101,13 +101,14 @@ func (k *Knobs) logUsed(database string) int64 {
 // SlowGroups makes each change of a group's role take that long after its statement has returned.
 func (k *Knobs) SlowGroups(by time.Duration) { k.groups.SlowGroups(by) }
 
-// StrictPairs has a group of two replicas need both for a change of its configuration, which is the default.
+// StrictPairs requires both replicas of a two-replica group for a configuration change, which is the default.
 func (k *Knobs) StrictPairs(strict bool) { k.groups.StrictPairs(strict) }
 
 // SlowOffline keeps a primary in its role, and accepting writes, for that long after OFFLINE.
 func (k *Knobs) SlowOffline(by time.Duration) { k.groups.SlowOffline(by) }
 
-// SlowRollback stands for an open transaction: after OFFLINE has shut clients out, the role stays PRIMARY that long.
+// SlowRollback simulates an open transaction: after OFFLINE has shut clients out, the role stays PRIMARY that
+// long.
 func (k *Knobs) SlowRollback(by time.Duration) { k.groups.SlowRollback(by) }
 
 // RefuseSecondary makes SET (ROLE = SECONDARY) fail with error 41104 on every RESOLVING replica of the instance, until

@@ -19,7 +19,7 @@ func TestHang(t *testing.T) {
 	for what, at := range map[string]interface{ PingContext(context.Context) error }{"old": db, "new": i.DB(t, "master")} {
 		ctx, cancel := context.WithTimeout(t.Context(), 60*time.Millisecond)
 		begun := time.Now()
-		// The driver does not keep to a deadline while it logs in; the fake need not answer it for that.
+		// The driver ignores deadlines during login, so the fake cannot be expected to unblock it.
 		done := make(chan error, 1)
 		go func() { done <- at.PingContext(ctx) }()
 		select {
@@ -41,7 +41,7 @@ func TestKnobsOfClients(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := i.DB(t, "app").PingContext(t.Context()); err == nil {
-		t.Error("the port is closed, and a client comes in")
+		t.Error("a client connected to a closed port")
 	}
 	if err := k.Listener(true); err != nil {
 		t.Fatal(err)
@@ -74,18 +74,19 @@ func TestKnobsOfClients(t *testing.T) {
 	}
 }
 
-// A commit that waits for a mirror which does not answer is not acknowledged before the mirror is given up.
+// A commit that waits for an unresponsive mirror is not acknowledged until the mirror times out.
 func TestCommitWaitsForTheMirror(t *testing.T) {
 	a, b := sqlservertest.Start(t, fastOptions()), sqlservertest.Start(t, fastOptions())
 	sqlservertest.Mirror(t, []string{"app"}, a, b, nil, 50)
 	db := a.DB(t, "app")
 	want(t, "before", queryTexts(t, db, "SELECT v FROM t"))
 	begun := time.Now()
-	execSQL(t, db, "INSERT INTO t VALUES ('heard')") // The time counts from the mirror's last word: now that is after begun.
+	// The timeout counts from the mirror's last message, which is now later than begun.
+	execSQL(t, db, "INSERT INTO t VALUES ('heard')")
 	a.Knobs().Cut(b.Endpoint(), true, true)
 	execSQL(t, db, "INSERT INTO t VALUES ('exposed')")
 	if took := time.Since(begun); took < 50*fastOptions().Second {
-		t.Errorf("acknowledged after %v, with a mirror that is given up after %v", took, 50*fastOptions().Second)
+		t.Errorf("acknowledged after %v, with a partner timeout of %v", took, 50*fastOptions().Second)
 	}
 	want(t, "state", queryTexts(t, db, "SELECT m.mirroring_state_desc"+mirrored), "DISCONNECTED")
 	logs := queryTexts(t, db, "SELECT name, log_reuse_wait_desc FROM sys.databases")

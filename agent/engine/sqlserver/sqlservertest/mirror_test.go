@@ -14,7 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest"
 )
 
-// mirrored is where the engines look for mirroring sessions.
+// mirrored is the FROM clause with which the engines query mirroring sessions.
 const mirrored = " FROM sys.database_mirroring m JOIN sys.databases d ON d.database_id = m.database_id" +
 	" WHERE m.mirroring_guid IS NOT NULL"
 
@@ -31,7 +31,7 @@ func TestMirroring(t *testing.T) {
 	want(t, "mirroring_guid", queryTexts(t, a.DB(t, "master"), guids), queryTexts(t, b.DB(t, "master"), guids)...)
 }
 
-// A client whose commit is under way at a crash learns nothing: neither that it failed nor that it did not.
+// A client whose commit is in flight during a crash does not learn its outcome.
 func TestCrashDuringCommit(t *testing.T) {
 	a, b := sqlservertest.Start(t, fastOptions()), sqlservertest.Start(t, fastOptions())
 	sqlservertest.Mirror(t, []string{"app"}, a, b, nil, 1000)
@@ -55,7 +55,7 @@ func TestCrashDuringCommit(t *testing.T) {
 	sqlservertest.Synchronized(t, a, "app")
 }
 
-// A client whose database moves away loses its connection, and is told so when it comes again.
+// A client whose database fails over is disconnected, and gets an error when it reconnects.
 func TestFailoverEndsSessions(t *testing.T) {
 	a, b := sqlservertest.Start(t, fastOptions()), sqlservertest.Start(t, fastOptions())
 	sqlservertest.Mirror(t, []string{"app", "other"}, a, b, nil, longPartnerTimeout)
@@ -77,15 +77,15 @@ func TestFailoverEndsSessions(t *testing.T) {
 	a.Exec(t, "ALTER DATABASE app SET PARTNER FAILOVER")
 	sqlservertest.Synchronized(t, b, "app")
 	if _, err := one.ExecContext(t.Context(), "SELECT 1"); err == nil {
-		t.Error("the session of the database that moved goes on")
+		t.Error("the session of the database that moved is still open")
 	}
 	if err := kept.PingContext(t.Context()); err != nil {
 		t.Errorf("the session of the database that stayed has ended: %v", err)
 	}
 	for what, err := range map[string]error{
-		"login":           a.DB(t, "app").PingContext(t.Context()),
-		"three-part":      errOf(a.DB(t, "master").ExecContext(t.Context(), "SELECT v FROM app.dbo.t")),
-		"write from afar": errOf(a.DB(t, "master").ExecContext(t.Context(), "INSERT INTO app..t VALUES (1)")),
+		"login":                a.DB(t, "app").PingContext(t.Context()),
+		"three-part":           errOf(a.DB(t, "master").ExecContext(t.Context(), "SELECT v FROM app.dbo.t")),
+		"cross-database write": errOf(a.DB(t, "master").ExecContext(t.Context(), "INSERT INTO app..t VALUES (1)")),
 	} {
 		if numberOf(err) != 954 {
 			t.Errorf("%s to a mirror: got %v, want error 954", what, err)
@@ -98,7 +98,7 @@ func TestFailoverEndsSessions(t *testing.T) {
 
 func errOf(_ sql.Result, err error) error { return err }
 
-// The driver's own way to find the partner: the name that it was given, when the first host refuses the login.
+// The driver falls back to its configured failover partner when the first host refuses the login.
 func TestFailoverPartner(t *testing.T) {
 	a, b := sqlservertest.Start(t, fastOptions()), sqlservertest.Start(t, fastOptions())
 	sqlservertest.Mirror(t, []string{"app"}, a, b, nil, longPartnerTimeout)

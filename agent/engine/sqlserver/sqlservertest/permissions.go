@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/tds"
 )
 
-// This file is what a login may do and see.
+// This file checks a login's permissions and metadata visibility.
 
 // masterState returns what the instance keeps in master, for reading.
 func (s *session) masterState() *master.State { return s.model().Catalog().State() }

@@ -61,7 +61,8 @@ func open(t *testing.T, address, database string) *sql.DB {
 	return db
 }
 
-// Two processes mirror; one is killed, and what it had acknowledged is on the other, and on itself after its return.
+// One of two mirroring processes is killed. Its acknowledged commits must be on the other, and on itself after a
+// restart.
 func TestProcesses(t *testing.T) {
 	dir := t.TempDir()
 	start := func(name, listen, endpoint string) (*osexec.Cmd, string, string) {
@@ -107,7 +108,7 @@ func TestProcesses(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := b.Wait(); err != nil {
-		t.Errorf("b does not end well: %v", err)
+		t.Errorf("b did not exit cleanly: %v", err)
 	}
 	becomes(aClients, "MIRROR|DISCONNECTED")
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/tds"
 )
 
-// This file is SELECT: it finds the view or table, and picks and names the columns.
+// This file implements SELECT: it finds the view or table, and picks and names the columns.
 
 var (
 	aliased   = regexp.MustCompile(`^(.+) AS (\w+)$`)
@@ -85,7 +85,7 @@ func selectItem(item string) (expression, column string) {
 	return item, ""
 }
 
-// runSelect answers a SELECT: its columns, and what follows FROM.
+// runSelect executes a SELECT, given its columns and its FROM clause.
 func runSelect(_ context.Context, s *session, words []string) ([]tds.Result, error) {
 	if len(words) == 1 {
 		return s.selectScalars(words[0])
@@ -139,7 +139,7 @@ func (s *session) resolveFrom(source string) (tds.Result, error) {
 	if m := whereName.FindStringSubmatch(source); m != nil {
 		all, err := s.resolveFrom(m[1])
 		all.Rows = slices.DeleteFunc(all.Rows, func(row []any) bool {
-			first, _ := row[0].(string) // the name, in every view that is asked so
+			first, _ := row[0].(string) // the name column of every view that is queried this way
 			return !strings.EqualFold(first, stripQuotes(m[2]))
 		})
 		return all, err

@@ -31,7 +31,7 @@ type run struct {
 	ended   chan struct{}
 }
 
-// startRun starts an instance on what is in its directory.
+// startRun starts an instance from its data directory.
 func startRun(ctx context.Context, o Options) (*run, error) {
 	// An instance closes and reopens its ports, so they must stay reserved in between.
 	for _, address := range []*string{&o.Listen, &o.Endpoint} {
@@ -111,8 +111,7 @@ func (i *run) address() string {
 	return i.options.Listen
 }
 
-// crash ends the run. What is acknowledged is on the disk already, so that an orderly end differs in nothing that
-// outlives it.
+// crash ends the run. Acknowledged commits are already on disk, so a clean shutdown leaves the same state.
 func (i *run) crash() {
 	i.mu.Lock()
 	first := !i.over
@@ -128,7 +127,7 @@ func (i *run) crash() {
 		//nolint:errcheck // the port is gone either way
 		l.Close()
 	}
-	// Clients first: they see the connection end, and not that the databases are gone.
+	// Disconnect clients first, so that they see a closed connection instead of missing databases.
 	i.server.Drop()
 	i.model.Crash()
 	i.server.Close()

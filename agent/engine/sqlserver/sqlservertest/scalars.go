@@ -11,7 +11,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/tds"
 )
 
-// This file is the expressions that need no table: server properties and metadata functions.
+// This file implements the expressions that need no table: server properties and metadata functions.
 
 // fakeVersion is @@VERSION. It must never pass for a real server's: transcripts are told apart by it.
 const fakeVersion = "Fake of Microsoft SQL Server, for tests"
@@ -64,7 +64,7 @@ func asInt(b bool) int64 {
 	return 0
 }
 
-// serverProperty is SERVERPROPERTY, which is NULL for a name that it does not know.
+// serverProperty implements SERVERPROPERTY, which is NULL for a name that it does not know.
 func serverProperty(o model.Options, property string) any {
 	switch property {
 	case "Edition":
@@ -92,7 +92,7 @@ func majorVersion(o model.Options) int {
 	return n
 }
 
-// dataPath is the data directory of a default installation. The fake keeps nothing there.
+// dataPath returns the data directory of a default installation. The fake keeps nothing there.
 func dataPath(o model.Options) string {
 	if o.Platform == "Windows" {
 		return `C:\Program Files\Microsoft SQL Server\MSSQL` + strconv.Itoa(majorVersion(o)) + `.MSSQLSERVER\MSSQL\DATA\`

@@ -11,8 +11,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/tds"
 )
 
-// session is a client's session. Its requests come one after the other, so it needs no lock; only kill is used by
-// another goroutine.
+// session is a client's session. Its requests are sequential, so it needs no lock; only kill is used by another
+// goroutine.
 type session struct {
 	instance *run
 	entry    *master.Session // in the list of open sessions
@@ -65,7 +65,7 @@ func (i *run) newSession(ctx context.Context, l tds.Login, kill func()) (tds.Ses
 	return s, tds.Greeting{Database: s.database, Partner: i.partnerOf(l.Database)}, nil
 }
 
-// partnerOf is the name of the instance that a client of a mirrored database goes to when this one is gone.
+// partnerOf returns the name of the failover partner for clients of a mirrored database.
 func (i *run) partnerOf(database string) string {
 	for _, m := range i.model.Mirroring() {
 		if strings.EqualFold(m.Database, database) {
@@ -78,7 +78,7 @@ func (i *run) partnerOf(database string) string {
 // Close ends the session.
 func (s *session) Close() { s.model().Catalog().Remove(s.entry) }
 
-// Run does what the client asks.
+// Run executes a client's request.
 func (s *session) Run(ctx context.Context, q tds.Request) tds.Response {
 	var r tds.Response
 	if q.Reset {
@@ -113,8 +113,8 @@ func wireError(e *model.Error) tds.Error {
 	return tds.Error{Number: e.Number, Class: e.Class, State: e.State, Message: e.Message}
 }
 
-// runBatch runs statements until one fails. SQL Server would go on after most errors; no client of this fake needs
-// that.
+// runBatch runs statements until one fails. SQL Server would continue after most errors; no client of this fake
+// needs that.
 func (s *session) runBatch(ctx context.Context, sql string) ([]tds.Result, error) {
 	var all []tds.Result
 	for strings.TrimSpace(sql) != "" {
@@ -145,7 +145,7 @@ func (s *session) runForm(ctx context.Context, sql string) (int, []tds.Result, e
 	return len(m.text), results, err
 }
 
-// match is a batch's first statement, with its form and the words that the form leaves open.
+// match is a batch's first statement, with its form and the captured words.
 type match struct {
 	form
 	text  string

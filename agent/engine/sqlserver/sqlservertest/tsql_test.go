@@ -10,7 +10,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest"
 )
 
-// A second client, made by others: FreeTDS.
+// Tests the fake with an independent client, FreeTDS.
 func TestFreeTDS(t *testing.T) {
 	tsql, err := osexec.LookPath("tsql")
 	if err != nil {

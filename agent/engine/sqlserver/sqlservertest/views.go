@@ -32,7 +32,7 @@ func view[T any](of []T, fields ...field[T]) tds.Result {
 	return t
 }
 
-// orNull is a text that is NULL when it is empty.
+// orNull returns the text, or NULL if it is empty.
 func orNull(s string) any {
 	if s == "" {
 		return nil
@@ -68,7 +68,7 @@ func (i *run) findView(from, p1 string) (tds.Result, bool) {
 	return tds.Result{}, false
 }
 
-// systemDatabases are those that every instance has.
+// systemDatabases returns the databases that every instance has.
 func systemDatabases() []model.Database {
 	var all []model.Database
 	for n, name := range []string{"master", "tempdb", "model", "msdb"} {
@@ -92,7 +92,7 @@ func systemDatabase(name string) bool {
 	return false
 }
 
-// allDatabases are all databases. The model's have ids after those of the system's.
+// allDatabases returns all databases. User databases get IDs after the system databases.
 func (i *run) allDatabases() []model.Database {
 	return append(systemDatabases(), i.model.Databases()...)
 }
@@ -123,8 +123,8 @@ func databasesView(i *run) tds.Result {
 	return view(i.allDatabases(), fields...)
 }
 
-// numericLSN is an LSN as the views show it, numeric(25,0): three numbers in a row, the last two with 10 and 5 digits.
-// The zero LSN is NULL.
+// numericLSN returns an LSN as the views show it, numeric(25,0): three numbers in a row, the last two with 10 and 5
+// digits. The zero LSN is NULL.
 func numericLSN(l model.LSN) any {
 	if l == (model.LSN{}) {
 		return nil
@@ -132,7 +132,7 @@ func numericLSN(l model.LSN) any {
 	return fmt.Sprintf("%d%010d%05d", l.VLF, l.Block, l.Slot)
 }
 
-// endpointView has the mirroring endpoint, if there is one.
+// endpointView returns the mirroring endpoint, if there is one.
 func endpointView(i *run) tds.Result {
 	type E = master.Endpoint
 	var all []E

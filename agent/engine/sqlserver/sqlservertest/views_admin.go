@@ -101,7 +101,7 @@ func endpointGrantsView(s *session) tds.Result {
 	)
 }
 
-// filesView has the two files that CREATE DATABASE makes.
+// filesView returns the two files that CREATE DATABASE makes.
 func filesView(s *session, database string) tds.Result {
 	type F struct{ name, kind string }
 	var files []F

@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/tds"
 )
 
-// groupCatalog are those of one availability group.
+// groupCatalog returns the views of one availability group.
 var groupCatalog = map[string]func(i *run, group string) tds.Result{
 	"JOIN sys.dm_hadr_availability_replica_states ars ON ars.group_id = ag.group_id AND ars.is_local = 1": groupView,
 	"JOIN sys.availability_replicas ar ON ar.group_id = ag.group_id" +
@@ -17,7 +17,7 @@ var groupCatalog = map[string]func(i *run, group string) tds.Result{
 		" JOIN sys.databases d ON d.database_id = drs.database_id": groupDatabasesView,
 }
 
-// groupView is a group and the local replica's part in it.
+// groupView returns a group and the local replica's part in it.
 func groupView(i *run, name string) tds.Result {
 	type G = model.Group
 	fields := []field[G]{
@@ -57,7 +57,7 @@ func groupView(i *run, name string) tds.Result {
 	return view(filterByGroup(i.model.Groups(), name, func(g G) string { return g.Name }), fields...)
 }
 
-// filterByGroup are those of a group, or all if no group is named.
+// filterByGroup returns the rows of a group, or all rows if no group is named.
 func filterByGroup[T any](all []T, group string, of func(T) string) []T {
 	var found []T
 	for _, one := range all {

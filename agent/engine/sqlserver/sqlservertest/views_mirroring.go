@@ -5,11 +5,12 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/tds"
 )
 
-// mirroringView has a row for every mirrored database that can be opened, or is a mirror: the view's columns are NULL
-// for the others.
+// mirroringView returns a row for every mirrored database that can be opened, or is a mirror: the view's columns are
+// NULL for the others.
 func mirroringView(i *run) tds.Result {
 	type M = model.Mirroring
-	sessions := i.model.Mirroring() // before the states, so that no ONLINE database shows what its failure did
+	// read before the states, so that an ONLINE database never shows the effects of its failure.
+	sessions := i.model.Mirroring()
 	states := map[string]string{}
 	for _, d := range i.allDatabases() {
 		states[d.Name] = d.State

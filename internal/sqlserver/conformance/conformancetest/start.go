@@ -20,8 +20,8 @@ const Password = "Scratch-instance-7"
 // second is how long the fakes' timeouts and leases take per second.
 const second = 100 * time.Millisecond
 
-// Start starts n fakes that are as a new installation is, and returns them with options under which every check can
-// run. fake selects their edition, version and behavior.
+// Start starts n fakes that behave like new installations, and returns them with options under which every check
+// can run. fake selects their edition, version and behavior.
 func Start(t testing.TB, n int, fake sqlservertest.Options) (conformance.Options, []*sqlservertest.Instance) {
 	t.Helper()
 	dir := t.TempDir()

@@ -38,13 +38,13 @@ type action struct {
 	background bool
 	// leeway is set for an answer that had not settled.
 	leeway *leeway
-	// sinceChange is how long the server had had since the last change.
+	// sinceChange is the time since the last change.
 	sinceChange time.Duration
 }
 
 func fromMicros(n int64) time.Duration { return time.Duration(n) * time.Microsecond }
 
-// planner decides what a transcript demands of the fake. It is pure.
+// planner decides what a transcript requires of the fake. It is pure.
 type planner struct {
 	entries    []transcript.Entry
 	concurrent map[string]bool // steps in which statements overlap
@@ -135,9 +135,9 @@ func (p planner) failedByRace(n int) bool {
 	return false
 }
 
-// planQuery places a query at the last time that its answer was seen, and requires that answer unless the server was
-// still on its way: the query got another answer before the next change, ran beside a change, or caught a passing
-// state.
+// planQuery places a query at the last time that its answer was seen, and requires that answer unless the server
+// was still changing: the query got another answer before the next change, ran beside a change, or caught a
+// transient state.
 func (p planner) planQuery(n int) action {
 	e := p.entries[n]
 	a := action{kind: actionQuery, entry: n, at: fromMicros(max(e.Start, e.Last))}

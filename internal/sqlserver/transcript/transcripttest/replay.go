@@ -46,7 +46,7 @@ type Options struct {
 	Limit int
 }
 
-// Difference is an answer of the fake's that is not the recorded one.
+// Difference is a response of the fake that differs from the recorded one.
 type Difference struct {
 	Entry    int // counted from 1
 	Step     string
@@ -202,7 +202,8 @@ func (r *replay) await(a action, s *server) {
 	}
 }
 
-// replayQuery asks until the fake gives the recorded answer, or once if that answer is not required.
+// replayQuery repeats a query until the fake gives the recorded answer, or sends it once if that answer is not
+// required.
 func (r *replay) replayQuery(ctx context.Context, n int, s *server) {
 	a := r.actions[n]
 	e := r.entries[a.entry]

@@ -137,7 +137,7 @@ func recordMirroring(t *testing.T) transcript.Transcript {
 	return recorder.Transcript()
 }
 
-// lastEntry is the last entry of a step whose text contains a word.
+// lastEntry returns the last entry of a step whose text contains a word.
 func lastEntry(t *testing.T, in transcript.Transcript, step, word string) *transcript.Entry {
 	for n, e := range slices.Backward(in.Entries) {
 		if e.Step == step && strings.Contains(e.Text, word) {
@@ -148,7 +148,7 @@ func lastEntry(t *testing.T, in transcript.Transcript, step, word string) *trans
 	return nil
 }
 
-// cell is a column's value in an entry's first row.
+// cell returns a column's value in an entry's first row.
 func cell(e *transcript.Entry, column string) *string {
 	result := e.Results[0]
 	return result.Rows[0][slices.IndexFunc(result.Columns, func(c transcript.Column) bool { return c.Name == column })]

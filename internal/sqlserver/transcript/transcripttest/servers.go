@@ -124,7 +124,7 @@ func (all *servers) translateAddresses(text string) string {
 	})
 }
 
-// translateStatement is a recorded text as it is sent to a fake.
+// translateStatement returns a recorded text as it is sent to a fake.
 func (all *servers) translateStatement(s *server, text string) string {
 	_, port, _ := strings.Cut(s.endpoint, ":")
 	text = all.listenerPort.ReplaceAllString(all.translateAddresses(text), "LISTENER_PORT = "+port)

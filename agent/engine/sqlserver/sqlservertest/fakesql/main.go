@@ -1,8 +1,8 @@
-// Command fakesql is a fake SQL Server instance as a process, for tests: see package sqlservertest. It is a model made
-// from documents, not SQL Server.
+// Command fakesql runs a fake SQL Server instance as a process, for tests: see package sqlservertest. It is a
+// model built from documentation, not SQL Server.
 //
-// It prints one line, "ready", with its addresses, when it takes logins. SIGTERM and SIGINT end it as SHUTDOWN does;
-// kill -9 is its crash.
+// It prints one line, "ready", with its addresses, once it accepts logins. SIGTERM and SIGINT stop it as SHUTDOWN
+// does; kill -9 simulates a crash.
 package main
 
 import (
@@ -35,14 +35,14 @@ func main() {
 func read(args []string) (sqlservertest.Options, error) {
 	var s sqlservertest.Options
 	flags := flag.NewFlagSet("fakesql", flag.ContinueOnError)
-	flags.StringVar(&s.Dir, "dir", "", "directory of everything that survives a crash")
+	flags.StringVar(&s.Dir, "dir", "", "data directory")
 	flags.StringVar(&s.Name, "name", "FAKESQL", "@@SERVERNAME")
 	flags.StringVar(&s.Listen, "listen", "127.0.0.1:1433", "where clients connect, host:port")
 	flags.StringVar(&s.Endpoint, "endpoint", sqlservertest.NoEndpoint, "mirroring endpoint, host:port, or none")
 	flags.StringVar(&s.EndpointRole, "endpoint-role", "ALL", "PARTNER, WITNESS or ALL")
 	flags.DurationVar(&s.Ping, "ping", time.Second, "how often partners are pinged")
 	flags.DurationVar(&s.Second, "second", time.Second, "how long a second of PARTNER TIMEOUT takes")
-	flags.DurationVar(&s.Quiet, "quiet", 0, "how long after its start the instance looks for no partner")
+	flags.DurationVar(&s.Quiet, "quiet", 0, "delay after startup before connecting to partners")
 	flags.StringVar(&s.Login, "login", sqlservertest.DefaultLogin, "user:password")
 	flags.StringVar(&s.Edition, "edition", "", "Developer (the default), Enterprise, Standard, Web or Express")
 	flags.StringVar(&s.Version, "version", "", "product version, such as 15.0.4430.1 (default: one of SQL Server 2022)")
@@ -59,7 +59,7 @@ func read(args []string) (sqlservertest.Options, error) {
 	}
 	s.NoHADR = !*hadr
 	if s.Dir == "" {
-		return s, errors.New("--dir is missing: name a directory of the instance's own")
+		return s, errors.New("--dir is required: each instance needs its own directory")
 	}
 	return s, nil
 }
@@ -80,7 +80,7 @@ func serve(ctx context.Context, args []string, out io.Writer) error {
 	// Write the PID, for callers that start the process in the background.
 	number := []byte(strconv.Itoa(os.Getpid()) + "\n")
 	if err := os.WriteFile(filepath.Join(s.Dir, "fakesql.pid"), number, 0o600); err != nil {
-		return fmt.Errorf("write the process's number: %w", err)
+		return fmt.Errorf("write the PID file: %w", err)
 	}
 	//nolint:errcheck // who does not read this line finds out by asking the port
 	fmt.Fprintf(out, "ready clients=%s endpoint=%s\n", instance.Address(), instance.Endpoint())

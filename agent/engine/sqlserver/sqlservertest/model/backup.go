@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-// This file is BACKUP and RESTORE, and what mirroring and availability groups require of them.
+// This file implements BACKUP and RESTORE, and what mirroring and availability groups require of them.
 
 const (
 	// propertyLogChain is the LSN up to which the log is backed up; "" while there is no log chain.
@@ -86,7 +86,7 @@ func lastLogBackup(records []record) string {
 	return ""
 }
 
-// Backup is BACKUP DATABASE or BACKUP LOG to a file of this machine; with path "", to the null device.
+// Backup implements BACKUP DATABASE or BACKUP LOG to a file of this machine; with path "", to the null device.
 func (i *Instance) Backup(ctx context.Context, db, path string, log bool) error {
 	b := backupFile{Log: log}
 	// A path that cannot be written must not move the log chain.
@@ -163,7 +163,7 @@ func (i *Instance) DeleteBackup(path string) error {
 	return os.Remove(path)
 }
 
-// Restore is RESTORE DATABASE or RESTORE LOG, WITH NORECOVERY. moved are the logical files that MOVE names.
+// Restore implements RESTORE DATABASE or RESTORE LOG, WITH NORECOVERY. moved are the logical files that MOVE names.
 func (i *Instance) Restore(db, path string, log bool, moved []string) error {
 	b, err := readBackup(path)
 	if err != nil {

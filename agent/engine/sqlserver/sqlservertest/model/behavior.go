@@ -1,7 +1,7 @@
 package model
 
-// Behavior selects an answer to each question about SQL Server that no source settles. The engines must be safe and
-// make progress under every value.
+// Behavior selects among variants of SQL Server's undocumented behavior. The engines must be safe and make
+// progress under every value.
 type Behavior struct {
 	MirroringBehavior
 	GroupBehavior

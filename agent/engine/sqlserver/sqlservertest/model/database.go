@@ -15,7 +15,7 @@ func (i *Instance) findDatabase(name string) *database {
 	return nil
 }
 
-// newDatabase makes an empty database.
+// newDatabase creates an empty database.
 func (i *Instance) newDatabase(name string, restoring bool) (*database, error) {
 	d, err := openDatabase(i.logFile(name), name, i.nextID)
 	if err != nil {
@@ -27,7 +27,7 @@ func (i *Instance) newDatabase(name string, restoring bool) (*database, error) {
 	return d, i.saveState()
 }
 
-// CreateDatabase makes an empty database.
+// CreateDatabase creates an empty database.
 func (i *Instance) CreateDatabase(name string) error {
 	return i.callInLoop(func() error {
 		if i.findDatabase(name) != nil {
@@ -41,7 +41,7 @@ func (i *Instance) CreateDatabase(name string) error {
 	})
 }
 
-// callInLoop has the loop run f.
+// callInLoop runs f on the loop goroutine.
 func (i *Instance) callInLoop(f func() error) error {
 	var err error
 	if !i.runInLoop(func() { err = f() }) {
@@ -50,7 +50,7 @@ func (i *Instance) callInLoop(f func() error) error {
 	return err
 }
 
-// Databases are the rows of sys.databases, system databases apart.
+// Databases returns the rows of sys.databases, without the system databases.
 func (i *Instance) Databases() []Database {
 	var rows []Database
 	i.runInLoop(func() {
@@ -109,8 +109,8 @@ func (i *Instance) checkAccess(db string, write bool) *Error {
 	return nil
 }
 
-// Done is closed when the sessions that use a database now must end. For a database that does not exist it is closed
-// when the instance ends.
+// Done returns a channel that is closed when the database's current sessions must end or, for a missing database,
+// when the instance stops.
 func (i *Instance) Done(db string) <-chan struct{} {
 	done := (<-chan struct{})(i.dead)
 	i.runInLoop(func() {
@@ -121,7 +121,7 @@ func (i *Instance) Done(db string) <-chan struct{} {
 	return done
 }
 
-// CreateTable makes a table; it is a transaction like any other.
+// CreateTable creates a table; it is a transaction like any other.
 func (i *Instance) CreateTable(ctx context.Context, db, table string) error {
 	return i.commit(ctx, db, func(d *database) (record, error) {
 		if d.tables[foldName(table)] != nil {
@@ -131,8 +131,8 @@ func (i *Instance) CreateTable(ctx context.Context, db, table string) error {
 	})
 }
 
-// Commit writes rows in one transaction. It returns when the commit is acknowledged. ErrEnded, the error of ctx, or the
-// end of the instance leave the outcome open.
+// Commit writes rows in one transaction. It returns when the commit is acknowledged. After ErrEnded, a context
+// error or a shutdown, the outcome is unknown.
 func (i *Instance) Commit(ctx context.Context, db string, rows []Row) error {
 	return i.commit(ctx, db, func(d *database) (record, error) {
 		r := record{}
@@ -183,7 +183,7 @@ func (i *Instance) commit(ctx context.Context, db string, write func(*database) 
 	}
 }
 
-// hardenRecord writes a record and has done called once, when the commit is acknowledged or failed.
+// hardenRecord writes a record and calls done once, when the commit is acknowledged or failed.
 func (i *Instance) hardenRecord(d *database, r record, done func(error)) error {
 	if i.knobs.disk(d.name).LogBad {
 		i.logFailed(d)
@@ -218,8 +218,7 @@ func (i *Instance) logFailed(d *database) {
 	d.endSessions()
 }
 
-// Select reads a table's values in the order in which they were committed. Values that are not acknowledged yet are
-// among them.
+// Select reads a table's values in the order in which they were committed. It includes unacknowledged values.
 func (i *Instance) Select(db, table string) ([]string, error) {
 	var values []string
 	err := i.callInLoop(func() error {

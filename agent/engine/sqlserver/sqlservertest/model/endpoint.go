@@ -11,10 +11,10 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/internal/master"
 )
 
-// This file is the mirroring endpoint: creating, starting, stopping and dropping it, and who may connect to it.
+// This file implements the mirroring endpoint: creating, starting, stopping and dropping it, and who may connect to it.
 
-// isPrepared reports whether the instance was started with an endpoint. It then stands for one on which an
-// administrator has done all that replication needs; otherwise it is as after installation.
+// isPrepared reports whether the instance was started with an endpoint. Such an instance is fully set up for
+// replication; any other behaves like a new installation.
 func (i *Instance) isPrepared() bool { return i.options.Endpoint != "" }
 
 // Catalog returns what the instance keeps in master. It is for package sqlservertest.
@@ -52,7 +52,7 @@ func (i *Instance) openEndpoint(e *master.Endpoint) error {
 	if e.Port == 0 {
 		at = listener.Addr().String()
 	}
-	i.setAddress(at) // a host name stays one, because peers name the endpoint by it
+	i.setAddress(at) // keep the host name, because peers identify the endpoint by it
 	if i.stopped {
 		return listener.Close()
 	}
@@ -67,7 +67,7 @@ func (i *Instance) setAddress(bound string) {
 	i.bound, i.advertise = bound, parseEndpoint(bound)
 }
 
-// EndpointAddress is host:port by which other instances name this one; "" without an endpoint.
+// EndpointAddress returns host:port by which other instances name this one; "" without an endpoint.
 func (i *Instance) EndpointAddress() string {
 	i.mutex.Lock()
 	defer i.mutex.Unlock()
@@ -81,7 +81,7 @@ func (i *Instance) endpointRole() string {
 	return i.options.EndpointRole
 }
 
-// credential is what this endpoint presents to a peer. It may be called outside the loop.
+// credential returns what this endpoint presents to a peer. It may be called outside the loop.
 func (i *Instance) credential() string { return i.catalog.State().Credential() }
 
 // admitsPeer reports whether a peer with that credential may connect.
@@ -89,7 +89,7 @@ func (i *Instance) admitsPeer(credential string) bool {
 	return i.catalog.State().Admits(credential, i.options.Platform == "Windows")
 }
 
-// EndpointState is the row of sys.database_mirroring_endpoints; role "" without an endpoint.
+// EndpointState returns the row of sys.database_mirroring_endpoints; role "" without an endpoint.
 func (i *Instance) EndpointState() (role, state string, port int) {
 	i.runInLoop(func() {
 		if i.bound == "" {
@@ -139,7 +139,7 @@ func (i *Instance) DropEndpoint() error {
 	})
 }
 
-// AlterEndpoint starts or stops the mirroring endpoint, and remembers it. A stopped one has no links.
+// AlterEndpoint starts or stops the mirroring endpoint, and saves its state. A stopped endpoint has no links.
 func (i *Instance) AlterEndpoint(_ context.Context, started bool) error {
 	var err error
 	if !i.runInLoop(func() { err = i.alterEndpoint(started) }) {

@@ -103,8 +103,8 @@ type Replica struct {
 	Mode                                 string
 	IsLocal                              bool
 	Role                                 string
-	Operational                          string // only of the local one
-	Recovery                             string // only of the local one
+	Operational                          string // local replica only
+	Recovery                             string // local replica only
 	Connected                            string
 	Health                               string
 	FailoverMode, SeedingMode            string
@@ -117,7 +117,7 @@ type GroupDatabase struct {
 	DatabaseID                              int32
 	IsLocal, IsPrimary                      bool
 	State                                   string
-	DatabaseState                           string // only of the local one
+	DatabaseState                           string // local replica only
 	Suspended                               bool
 	SuspendReason                           string
 	Hardened, Committed                     LSN // zero: NULL
@@ -125,7 +125,7 @@ type GroupDatabase struct {
 	SendQueueKB, SendRateKB                 int64
 }
 
-// Groups are the groups of this instance.
+// Groups returns the groups of this instance.
 func (i *Instance) Groups() []Group {
 	var rows []Group
 	i.runInLoop(func() {
@@ -136,7 +136,7 @@ func (i *Instance) Groups() []Group {
 	return rows
 }
 
-// Replicas are those of all groups.
+// Replicas returns the replicas of all groups.
 func (i *Instance) Replicas() []Replica {
 	var rows []Replica
 	i.runInLoop(func() {
@@ -149,7 +149,7 @@ func (i *Instance) Replicas() []Replica {
 	return rows
 }
 
-// GroupDatabases are the databases of all groups, on each replica that is known here.
+// GroupDatabases returns the databases of all groups, on each replica that is known here.
 func (i *Instance) GroupDatabases() []GroupDatabase {
 	var rows []GroupDatabase
 	i.runInLoop(func() {
@@ -164,13 +164,13 @@ func (i *Instance) GroupDatabases() []GroupDatabase {
 	return rows
 }
 
-// CreateGroup is CREATE AVAILABILITY GROUP. The other replicas have the databases copied to them when they JOIN
+// CreateGroup implements CREATE AVAILABILITY GROUP. The other replicas have the databases copied to them when they JOIN
 // (SEEDING_MODE = AUTOMATIC).
 func (i *Instance) CreateGroup(_ context.Context, spec GroupSpec) error {
 	return i.callInLoop(func() error { return i.groups.createGroup(spec) })
 }
 
-// AlterGroup is ALTER AVAILABILITY GROUP. external is true if external_cluster is set in the session context.
+// AlterGroup implements ALTER AVAILABILITY GROUP. external is true if external_cluster is set in the session context.
 func (i *Instance) AlterGroup(ctx context.Context, name string, verb GroupVerb, argument string, external bool) error {
 	if p, ok := i.knobs.takePlanned(name, Verb(verb)); ok {
 		if p.error != nil {
@@ -200,7 +200,7 @@ func (i *Instance) AlterGroup(ctx context.Context, name string, verb GroupVerb, 
 		}
 		return err != nil || g.isDone(verb), err
 	}
-	// Without a majority of replicas a change of the configuration waits for one, for as long as the client does.
+	// Without a majority of replicas, a configuration change blocks until the client gives up.
 	return i.retryInLoop(ctx, alterLimit, userError(41131, "The operation on availability group '%s' timed out.", name),
 		func() (bool, error) {
 			g := i.groups.byName(name)
@@ -236,7 +236,7 @@ const (
 	alterLimit = time.Hour
 )
 
-// AlterHadr is ALTER DATABASE ... SET HADR SUSPEND or RESUME.
+// AlterHadr implements ALTER DATABASE ... SET HADR SUSPEND or RESUME.
 func (i *Instance) AlterHadr(_ context.Context, db string, verb GroupVerb) error {
 	if p, ok := i.knobs.takePlanned(db, Verb(verb)); ok {
 		if p.error != nil {
@@ -306,7 +306,7 @@ func (g *group) replicaRow(r replica) Replica {
 	return row
 }
 
-// synchronizationHealth is the health of a replica's least healthy database.
+// synchronizationHealth returns the health of a replica's least healthy database.
 func synchronizationHealth(mode string, databases []GroupDatabase) string {
 	health := "HEALTHY"
 	for _, d := range databases {
@@ -320,7 +320,7 @@ func synchronizationHealth(mode string, databases []GroupDatabase) string {
 	return health
 }
 
-// databaseRows are a replica's databases as this one knows them.
+// databaseRows returns a replica's databases as this one knows them.
 func (g *group) databaseRows(r replica) []GroupDatabase {
 	var rows []GroupDatabase
 	for _, member := range g.Config.Databases {
@@ -347,7 +347,7 @@ func (g *group) databaseRows(r replica) []GroupDatabase {
 			row.RedoQueueKB, row.RedoRateKB = d.redoQueue()/1024, redoRate
 			if g.Role == groupPrimary {
 				row.Committed = d.endLSN()
-				row.Hardened = LSN{} // the least of the secondaries', or NULL; the fake shows NULL
+				row.Hardened = LSN{} // the minimum over the secondaries, or NULL; the fake shows NULL
 			}
 		} else {
 			acked := g.peer(r.ID).acked[member.ID]
@@ -362,9 +362,9 @@ func (g *group) databaseRows(r replica) []GroupDatabase {
 	return rows
 }
 
-const redoRate, sendRate = 10_000, 10_000 // KB in a second, as the views show them
+const redoRate, sendRate = 10_000, 10_000 // KB per second, as the views show them
 
-// firstAfter is last_hardened_lsn of a copy whose log ends at end: the start of the first block that it lacks.
+// firstAfter returns last_hardened_lsn of a copy whose log ends at end: the start of the first block that it lacks.
 func (d *database) firstAfter(end LSN) LSN {
 	if end == (LSN{}) {
 		return end
@@ -396,7 +396,7 @@ func (g *group) syncState(r replica, db string) string {
 	}
 }
 
-// databaseState is a local database's state as the views name it.
+// databaseState returns a local database's state as the views name it.
 func (g *group) databaseState(d *database) string {
 	switch {
 	case d.suspect:
@@ -412,7 +412,7 @@ func (g *group) databaseState(d *database) string {
 
 func copyKey(replica, db string) string { return replica + "/" + db }
 
-// serverName is how names of servers are compared.
+// serverName normalizes a server name for comparison.
 func serverName(name string) string { return strings.ToUpper(strings.TrimSpace(name)) }
 
 func errGroup(number int32, g *group, text string) *Error {

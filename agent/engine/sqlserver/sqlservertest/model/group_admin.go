@@ -30,7 +30,7 @@ func (s *groups) configOnlyEdition() bool {
 	return s.i.options.Edition == "Express" || s.i.options.Edition == "Web"
 }
 
-// createGroup makes a group of which this instance is primary.
+// createGroup creates a group of which this instance is primary.
 func (s *groups) createGroup(spec GroupSpec) error {
 	if err := s.checkSpec(spec); err != nil {
 		return err
@@ -216,7 +216,7 @@ func (s *groups) joinGroup(name, cluster string) (bool, error) {
 	return true, nil
 }
 
-// grantSeeding is GRANT CREATE ANY DATABASE, without which automatic seeding creates no database here.
+// grantSeeding implements GRANT CREATE ANY DATABASE, without which automatic seeding creates no database here.
 func (g *group) grantSeeding() error {
 	if g.localMode() == modeConfigOnly {
 		return errGroup(47111, g, "a configuration-only replica cannot host databases.")
@@ -227,8 +227,8 @@ func (g *group) grantSeeding() error {
 	return nil
 }
 
-// JoinDatabase is ALTER DATABASE ... SET HADR AVAILABILITY GROUP, for a copy that was restored WITH NORECOVERY. The
-// model would also take such a copy in unasked, at the next connection.
+// JoinDatabase implements ALTER DATABASE ... SET HADR AVAILABILITY GROUP, for a copy that was restored WITH NORECOVERY.
+// The model would also join such a copy automatically at the next connection.
 func (i *Instance) JoinDatabase(db, name string) error {
 	return i.callInLoop(func() error {
 		d := i.findDatabase(db)
@@ -331,8 +331,8 @@ func (g *group) modifyReplica(c *configuration, verb GroupVerb, argument string)
 	return nil
 }
 
-// DropGroup is DROP AVAILABILITY GROUP. Without a Windows cluster it removes the local replica only. The databases of a
-// primary stay ONLINE; those of any other role are left RESTORING.
+// DropGroup implements DROP AVAILABILITY GROUP. Without a Windows cluster it removes the local replica only. The
+// databases of a primary stay ONLINE; those of any other role are left RESTORING.
 func (i *Instance) DropGroup(name string) error {
 	return i.callInLoop(func() error {
 		if i.options.NoHADR {

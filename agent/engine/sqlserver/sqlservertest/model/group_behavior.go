@@ -1,8 +1,8 @@
 package model
 
-// GroupBehavior selects answers to the questions about availability groups that no source settles. The zero value is
-// the answer that the sources suggest or, where they suggest none, the one that is harder for an engine. Give all
-// replicas of a group the same value.
+// GroupBehavior selects among variants of undocumented availability group behavior. The zero value is the variant
+// that the sources suggest or, where they suggest none, the harder one for an engine. Give all replicas of a
+// group the same value.
 type GroupBehavior struct {
 	// KeepSuspendReason keeps a database's suspend reason over a restart, instead of SUSPEND_FROM_RESTART.
 	KeepSuspendReason bool `json:",omitempty"`

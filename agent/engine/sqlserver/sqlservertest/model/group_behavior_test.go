@@ -23,7 +23,7 @@ func (w *groupWorld) expect(what string, got, want any) {
 	}
 }
 
-// either is the expected value with a switch off or on.
+// either returns the expected value with a switch off or on.
 func either[T any](on bool, off, switched T) T {
 	if on {
 		return switched

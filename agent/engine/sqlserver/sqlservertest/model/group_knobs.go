@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// This file has the knobs that tests turn on availability groups. They are gone after a restart.
+// This file injects faults into availability groups. A restart clears them.
 
 // SlowGroups makes each failover take that long after the statement has returned.
 func (i *Instance) SlowGroups(by time.Duration) { i.runInLoop(func() { i.groups.slow = by }) }

@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// This file is the write lease. Each replica has its own, in memory; it is not part of the configuration.
+// This file implements the write lease. Each replica has its own, in memory; it is not part of the configuration.
 
 // leaseLapsed reports whether the group has a write lease and this replica's has run out or was never set.
 func (g *group) leaseLapsed() bool { return g.Config.Lease && !clock.Now().Before(g.leaseUntil) }
@@ -16,7 +16,8 @@ func (g *group) leaseLapsed() bool { return g.Config.Lease && !clock.Now().Befor
 // isLapsedPrimary reports whether this is a primary without a valid write lease.
 func (g *group) isLapsedPrimary() bool { return g.Role == groupPrimary && g.leaseLapsed() }
 
-// renewLease is SET (WRITE_LEASE_VALIDITY). It works in any role: Microsoft's Pacemaker agent sends it before FAILOVER.
+// renewLease implements SET (WRITE_LEASE_VALIDITY). It works in any role: Microsoft's Pacemaker agent sends it before
+// FAILOVER.
 func (g *group) renewLease(argument string) error {
 	n, err := strconv.Atoi(argument)
 	if err != nil || n < 0 {
@@ -36,7 +37,7 @@ func (g *group) renewLease(argument string) error {
 	return nil
 }
 
-// leaseTicks is write_lease_remaining_ticks; negative stands for NULL.
+// leaseTicks returns write_lease_remaining_ticks; negative stands for NULL.
 func (g *group) leaseTicks() int64 {
 	b := g.behavior()
 	switch {

@@ -20,10 +20,10 @@ type groupWorld struct {
 
 const testGroup, groupDB = "lync", "rtcxds"
 
-// usualModes are two data replicas and a configuration-only one.
+// usualModes returns two data replicas and a configuration-only one.
 func usualModes() []string { return []string{modeSync, modeSync, modeConfigOnly} }
 
-// newGroupWorld makes a group in which two replicas need no third.
+// newGroupWorld creates a group in which two replicas need no third.
 func newGroupWorld(t *testing.T, cluster string, lease int, modes ...string) *groupWorld {
 	t.Helper()
 	return newGroupWorldWith(t, GroupBehavior{LenientPairs: true}, cluster, lease, modes...)
@@ -98,7 +98,7 @@ func (w *groupWorld) lacksQuorum(n int) {
 	w.waitUntil("error 988", func() bool { return errorNumber(w.all[n].Access(groupDB, false)) == 988 })
 }
 
-// remoteState is the state of the other's database as a primary sees it.
+// remoteState returns the state of the other's database as a primary sees it.
 func (w *groupWorld) remoteState(primary, other int) string {
 	for _, d := range w.all[primary].GroupDatabases() {
 		for _, r := range w.all[primary].Replicas() {
@@ -188,7 +188,7 @@ func TestGroupFailoverAfterCrash(t *testing.T) {
 	w.must(w.alter(0, GroupFailover, "")) // planned, with the primary alive
 	w.waitUntil("roles exchanged", func() bool { return w.role(0) == groupPrimary && w.role(1) == groupSecondary })
 	if got := w.values(0); !slices.Equal(got, []string{"a", "c"}) {
-		t.Fatalf("after the way back there is %v", got)
+		t.Fatalf("rows after the failback: %v", got)
 	}
 }
 
@@ -288,7 +288,7 @@ func TestGroupCut(t *testing.T) {
 	w.all[0].Knobs().Cut(w.opts[1].Endpoint, true, true)
 	w.all[1].Knobs().Cut(w.opts[0].Endpoint, true, true)
 	waits := make(chan error, 1)
-	go func() { waits <- w.writeRow(0, "never told", testLimit) }()
+	go func() { waits <- w.writeRow(0, "unacknowledged", testLimit) }()
 	w.waitUntil("both notice", func() bool {
 		return w.local(1).State == groupNotSynchronizing && w.remoteState(0, 1) == groupNotSynchronizing
 	})

@@ -261,7 +261,7 @@ func (g *group) checkSynchronized() error {
 	return nil
 }
 
-// alter is ALTER AVAILABILITY GROUP without the failovers.
+// alter implements ALTER AVAILABILITY GROUP without the failovers.
 func (g *group) alter(verb GroupVerb, argument string) error {
 	switch {
 	case verb.changesConfig():

@@ -155,7 +155,7 @@ func (g *group) continueFailover(at time.Time) {
 	}
 }
 
-// yieldTimeout is how long an old primary may take to answer: half its session timeout, and at least 5 seconds.
+// yieldTimeout returns how long an old primary may take to answer: half its session timeout, and at least 5 seconds.
 func (g *group) yieldTimeout() time.Duration {
 	return time.Duration(max(5, g.findReplica(g.Config.Primary).sessionTimeout()/2)) * g.i.options.Second
 }
@@ -167,7 +167,7 @@ func (g *group) sendMessage(peer string, m groupMessage) {
 	}
 	body, err := json.Marshal(m)
 	if err != nil {
-		panic(err) // nothing in it can fail
+		panic(err) // marshaling cannot fail
 	}
 	g.i.send(peer, message{Kind: kindGroup, Body: body})
 }
@@ -381,7 +381,7 @@ func (g *group) handleLog(m groupMessage) {
 	g.sendToReplica(m.From, groupMessage{Type: "ack", Database: m.Database, LSN: d.endLSN()})
 }
 
-// firstFork is the first fork of the log, which all copies of a database share.
+// firstFork returns the first fork of the log, which all copies of a database share.
 func (d *database) firstFork() forkAt {
 	if len(d.records) == 0 {
 		return forkAt{}

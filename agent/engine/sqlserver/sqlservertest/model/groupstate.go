@@ -37,7 +37,7 @@ type replica struct {
 	SessionTimeout             int
 }
 
-// sessionTimeout is SESSION_TIMEOUT, in seconds.
+// sessionTimeout returns SESSION_TIMEOUT, in seconds.
 func (r replica) sessionTimeout() int { return cmp.Or(r.SessionTimeout, 10) }
 
 type member struct{ ID, Name string }
@@ -56,7 +56,7 @@ func (c configuration) clone() configuration {
 
 func (c configuration) epoch() int64 { return c.Sequence >> 32 }
 
-// savedGroup is what an instance remembers of a group.
+// savedGroup is the persistent state of a group.
 type savedGroup struct {
 	Config configuration
 	Self   string // replica
@@ -69,13 +69,13 @@ type savedGroup struct {
 	NoSeeding bool
 }
 
-// group is one group, as this replica has it.
+// group is this replica's state of one group.
 type group struct {
 	savedGroup
 	i *Instance
 
 	peers    map[string]*groupPeer // by replica
-	upstream bool                  // a secondary's primary has accepted it over the present link
+	upstream bool                  // a secondary's primary has accepted it over the current link
 	taking   *groupTaking          // becoming primary
 	leaving  *groupLeaving         // going offline
 	followed bool                  // a primary has accepted this replica since its role was last set
@@ -94,8 +94,8 @@ type group struct {
 
 // groupPeer is another replica.
 type groupPeer struct {
-	connected  bool // accepted as a secondary, over the present link
-	heard      bool // it has sent a message over the present link, in any role
+	connected  bool // accepted as a secondary, over the current link
+	heard      bool // it has sent a message over the current link, in any role
 	acked      map[string]LSN
 	configured int64 // it has this configuration on disk
 }
@@ -183,7 +183,7 @@ func (s *groups) save() {
 		saved = append(saved, g.savedGroup)
 	}
 	if err := s.i.saveFile(groupsFile, saved); err != nil {
-		panic(err) // a fake that forgets would prove nothing
+		panic(err) // a fake that loses state would invalidate the test
 	}
 }
 
@@ -196,7 +196,7 @@ func (s *groups) byName(name string) *group {
 	return nil
 }
 
-// byDatabase is the group of a database, and the database's identity in it.
+// byDatabase returns the group of a database, and the database's identity in it.
 func (s *groups) byDatabase(db string) (*group, string) {
 	for _, g := range s.all {
 		for _, m := range g.Config.Databases {
@@ -219,7 +219,7 @@ func (g *group) findReplica(id string) *replica {
 
 func (g *group) behavior() GroupBehavior { return g.i.options.Behavior.GroupBehavior }
 
-// localMode is the local replica's.
+// localMode returns the local replica's availability mode.
 func (g *group) localMode() string {
 	if r := g.findReplica(g.Self); r != nil {
 		return r.Mode
@@ -227,7 +227,7 @@ func (g *group) localMode() string {
 	return modeAsync
 }
 
-// replicaAt is the replica whose endpoint has an address.
+// replicaAt returns the replica whose endpoint has an address.
 func (g *group) replicaAt(peer string) *replica {
 	for n := range g.Config.Replicas {
 		if r := &g.Config.Replicas[n]; r.ID != g.Self && parseEndpoint(r.Endpoint) == peer {

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// newID makes a GUID.
+// newID creates a GUID.
 func newID() string {
 	var b [16]byte
 	_, _ = rand.Read(b[:])

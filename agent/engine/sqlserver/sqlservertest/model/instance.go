@@ -31,9 +31,9 @@ type Instance struct {
 	sockets sync.Mutex
 	open    map[net.Conn]string // every connection; with a peer's name, one that is parked; nil after the end
 
-	// What follows belongs to the loop.
+	// The fields below are owned by the loop.
 	bound     string // address of the endpoint
-	advertise string // what others call it
+	advertise string // the address that peers use
 	listener  net.Listener
 	stopped   bool // the endpoint, by ALTER ENDPOINT
 	links     map[string]*link
@@ -47,11 +47,11 @@ type Instance struct {
 	groups    *groups
 }
 
-// Open starts an instance on what is in its directory.
+// Open starts an instance from its data directory.
 func Open(o Options) (*Instance, error) {
 	o = withDefaults(o)
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
-		return nil, fmt.Errorf("making the directory of instance %s: %w", o.Name, err)
+		return nil, fmt.Errorf("creating the directory of instance %s: %w", o.Name, err)
 	}
 	i := &Instance{
 		options: o, started: clock.Now(), knobs: newKnobs(), dead: make(chan struct{}), buried: make(chan struct{}),
@@ -103,10 +103,10 @@ func withDefaults(o Options) Options {
 	return o
 }
 
-// Options returns what the instance was started with, with defaults filled in.
+// Options returns the instance's options, with defaults filled in.
 func (i *Instance) Options() Options { return i.options }
 
-// post has the loop run f, after all that was posted before.
+// post queues f to run on the loop goroutine.
 func (i *Instance) post(f func()) {
 	i.mutex.Lock()
 	i.mailbox = append(i.mailbox, f)
@@ -117,7 +117,7 @@ func (i *Instance) post(f func()) {
 	}
 }
 
-// runInLoop has the loop run f and waits for it; false if the instance has ended.
+// runInLoop runs f on the loop goroutine and waits for it. It returns false if the instance has stopped.
 func (i *Instance) runInLoop(f func()) bool {
 	done := make(chan struct{})
 	i.post(func() { f(); close(done) })
@@ -126,7 +126,7 @@ func (i *Instance) runInLoop(f func()) bool {
 		return true
 	case <-i.dead:
 	}
-	<-i.buried // until then f may be at work
+	<-i.buried // f may be running until then
 	select {
 	case <-done:
 		return true
@@ -135,7 +135,8 @@ func (i *Instance) runInLoop(f func()) bool {
 	}
 }
 
-// runUntil is run for a caller that may give up. What f does, and what it has captured, may then come later.
+// runUntil is runInLoop with cancellation. After a cancellation f may still run and change the variables that it
+// captured.
 func (i *Instance) runUntil(ctx context.Context, f func() error) error {
 	done := make(chan error, 1)
 	i.post(func() { done <- f() })
@@ -270,19 +271,19 @@ func (i *Instance) Crash() {
 	<-i.buried
 }
 
-// Close ends the instance. What is acknowledged is on the disk already, so it is not different from Crash.
+// Close stops the instance. Acknowledged commits are already on disk, so it is the same as Crash.
 func (i *Instance) Close() error {
 	i.Crash()
 	return nil
 }
 
-// Ended is closed when the instance has ended.
+// Ended returns a channel that is closed when the instance has stopped.
 func (i *Instance) Ended() <-chan struct{} { return i.dead }
 
-// Started is when the instance started, by its own clock.
+// Started returns when the instance started, by its own clock.
 func (i *Instance) Started() time.Time { return i.started }
 
-// Name is @@SERVERNAME.
+// Name returns @@SERVERNAME.
 func (i *Instance) Name() string { return i.options.Name }
 
 // Knobs returns the fault injection controls.

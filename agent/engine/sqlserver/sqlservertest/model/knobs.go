@@ -25,14 +25,14 @@ type peerKnob struct {
 	delay   time.Duration
 }
 
-// Disk is what is wrong with a database's disks.
+// Disk describes the faults of a database's disks.
 type Disk struct {
 	LogFull bool // commits fail with 9002
-	LogBad  bool // the next commit fails for good: the database is SUSPECT and its partner takes over if it may
+	LogBad  bool // the next commit fails permanently: the database is SUSPECT and its partner takes over if it may
 	DataBad bool // reads fail with 823; the partner does not notice
 }
 
-// planned is what the next command of a kind does.
+// planned is the injected result of the next command of a kind.
 type planned struct {
 	verb  Verb
 	error *Error // nil: acknowledged, and nothing happens
@@ -57,7 +57,7 @@ func (k *Knobs) change(f func()) {
 	}
 }
 
-// Hang stops everything that the instance does, pings included, without closing a socket; false lets it go on.
+// Hang freezes the instance, pings included, without closing any socket; false resumes it.
 func (k *Knobs) Hang(hung bool) { k.change(func() { k.hung = hung }) }
 
 // Cut silently blocks outgoing or incoming traffic with a peer, or both. Blocked messages arrive when the link is
@@ -86,18 +86,18 @@ func (k *Knobs) Reset(peer string) { k.reset(parseEndpoint(peer)) }
 // restart.
 func (k *Knobs) Disk(db string, d Disk) { k.change(func() { k.disks[foldName(db)] = d }) }
 
-// StopRedo has a mirror harden log and apply none of it.
+// StopRedo makes a mirror harden log records without applying them.
 func (k *Knobs) StopRedo(db string, stopped bool) {
 	k.change(func() { k.redo[foldName(db)] = stopped })
 }
 
-// FailRedo has a mirror meet an error at redo, as with a full disk: it suspends the session.
+// FailRedo makes redo fail on a mirror, as with a full disk, which suspends the session.
 func (k *Knobs) FailRedo(db string, failing bool) {
 	k.change(func() { k.redoBad[foldName(db)] = failing })
 }
 
-// FailNext has the next command of a kind on a database fail with err; with nil it is acknowledged, and then nothing
-// happens ("can complete successfully when entered, but fail later").
+// FailNext makes the next command of a kind on a database fail with err; with nil it is acknowledged, and then
+// nothing happens ("can complete successfully when entered, but fail later").
 func (k *Knobs) FailNext(db string, verb Verb, err *Error) {
 	k.change(func() { k.next[foldName(db)] = append(k.next[foldName(db)], planned{verb, err}) })
 }
@@ -126,7 +126,7 @@ func (k *Knobs) redoOf(db string) (stopped, failing bool) {
 	return k.redo[foldName(db)], k.redoBad[foldName(db)]
 }
 
-// takePlanned takes what was planned for this command.
+// takePlanned returns and clears the injected result for this command.
 func (k *Knobs) takePlanned(db string, verb Verb) (planned, bool) {
 	k.mutex.Lock()
 	defer k.mutex.Unlock()

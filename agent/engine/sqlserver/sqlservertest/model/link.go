@@ -15,7 +15,7 @@ import (
 // and a ping every Options.Ping. The link is lost when the connection closes, or when nothing arrives for its
 // users' shortest timeout plus one ping interval. Messages of a lost link are never delivered later.
 
-// link is an open connection to a peer. Its fields belong to the loop, the outbox apart.
+// link is an open connection to a peer. Its fields belong to the loop, except the outbox.
 type link struct {
 	peer   string
 	name   string // @@SERVERNAME there
@@ -27,7 +27,7 @@ type link struct {
 	box    *outbox
 }
 
-// outbox is what the writer has still to send; without limit, so that the loop never waits for a socket.
+// outbox is the writer's send queue. It is unbounded, so that the loop never blocks on a socket.
 type outbox struct {
 	mutex sync.Mutex
 	queue []queued
@@ -60,7 +60,7 @@ func (o *outbox) take() (queued, bool) {
 	return q, true
 }
 
-// findLink is the open link to a peer, nil if there is none.
+// findLink returns the open link to a peer, nil if there is none.
 func (i *Instance) findLink(peer string) *link { return i.links[peer] }
 
 // send queues a message for a peer; without a link it is dropped.
@@ -160,7 +160,7 @@ func (i *Instance) dialPeer(peer string) {
 		failed()
 		return
 	}
-	h.From = peer // as it is called here
+	h.From = peer // the local name for the peer
 	i.post(func() {
 		delete(i.dialing, peer)
 		i.adoptLink(h, conn, in, out, true, nil)
@@ -202,7 +202,7 @@ func (i *Instance) adoptLink(
 	i.groups.handleLinkUp(h.From)
 }
 
-// readLoop hands what arrives to the loop, in order.
+// readLoop passes incoming messages to the loop, in order.
 func (i *Instance) readLoop(l *link, in *gob.Decoder) {
 	for {
 		var m message
@@ -233,7 +233,7 @@ func (i *Instance) readLoop(l *link, in *gob.Decoder) {
 	}
 }
 
-// writeLoop sends what is in the outbox, when the knobs let it.
+// writeLoop sends the queued messages, subject to injected faults.
 func (i *Instance) writeLoop(l *link, out *gob.Encoder) {
 	for {
 		q, ok := l.box.take()
@@ -359,7 +359,7 @@ func resetConn(conn net.Conn) {
 	_ = conn.Close()
 }
 
-// tickLinks pings, gives silent links up, and dials those that are wanted.
+// tickLinks sends pings, closes links that timed out, and dials missing ones.
 func (i *Instance) tickLinks(at time.Time) {
 	i.closeParked()
 	if i.listener == nil || i.linksDelayed(at) {

@@ -15,8 +15,8 @@ type message struct {
 	LSN       LSN
 	Forks     []forkAt
 	Records   []record
-	Number    int  // of a configuration or a claim, so that an answer can be told from an older one
-	Cut       bool // the log after LSN is to go
+	Number    int  // of a configuration or a claim, to detect stale responses
+	Cut       bool // truncate the log after LSN
 	State     int8
 	Suspend   bool
 	Synced    bool
@@ -56,7 +56,7 @@ func parseEndpoint(text string) string {
 	return strings.TrimPrefix(text, "tcp://")
 }
 
-// endpointURL is an address as SQL Server shows it.
+// endpointURL returns an address as SQL Server shows it.
 func endpointURL(address string) string {
 	if address == "" {
 		return ""
@@ -64,5 +64,5 @@ func endpointURL(address string) string {
 	return "TCP://" + address
 }
 
-// foldName is a database's name as it is compared.
+// foldName normalizes a database name for comparison.
 func foldName(name string) string { return strings.ToLower(name) }

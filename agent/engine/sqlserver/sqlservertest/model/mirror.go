@@ -1,6 +1,6 @@
 package model
 
-// This file is the mirror's side of a session.
+// This file implements the mirror's side of a session.
 
 // fromPrincipal handles a message from the principal.
 func (i *Instance) fromPrincipal(s *session, m message) {
@@ -66,7 +66,7 @@ func (i *Instance) sendAck(s *session) {
 	})
 }
 
-// reachedWitness is the witness that this mirror reaches: the one that is being tried, or the one that it has.
+// reachedWitness returns the witness that this mirror is connected to: the candidate or the current one.
 func (i *Instance) reachedWitness(s *session) string {
 	switch {
 	case s.prospect != "" && i.findLink(s.prospect) != nil:
@@ -103,7 +103,7 @@ func (i *Instance) lostPrincipal(s *session) {
 	}
 }
 
-// tickMirror redoes, ends a change of role that waited for it, and asks the witness.
+// tickMirror runs redo, completes a role change that waited for it, and requests a takeover from the witness.
 func (i *Instance) tickMirror(s *session) {
 	i.redo(s)
 	switch {

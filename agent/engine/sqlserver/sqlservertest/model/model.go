@@ -27,19 +27,19 @@ type Error struct {
 	Message string
 }
 
-// Error is the message with its number.
+// Error returns the message with its number.
 func (e *Error) Error() string { return fmt.Sprintf("Msg %d: %s", e.Number, e.Message) }
 
-// LSN is a place in a database's log. As numeric(25,0) it is VLF * 10^15 + Block * 10^5 + Slot.
+// LSN is a position in a transaction log. As numeric(25,0) it is VLF * 10^15 + Block * 10^5 + Slot.
 type LSN struct {
 	VLF, Block uint32
 	Slot       uint16
 }
 
-// Options are what an instance is started with.
+// Options configures an instance.
 type Options struct {
 	Name     string // @@SERVERNAME
-	Dir      string // everything that survives a crash; made if missing
+	Dir      string // data directory; created if missing
 	Endpoint string // host:port of the mirroring endpoint to listen on; "" for none
 	// EndpointRole is PARTNER, WITNESS or ALL.
 	EndpointRole string

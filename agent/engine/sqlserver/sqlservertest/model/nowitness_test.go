@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// These are the paragraphs below the table of failures: sessions without witness, forced service, SAFETY OFF, and the
-// hole at a restart.
+// These tests cover the cases outside the failure table: sessions without a witness, forced service, SAFETY OFF,
+// and the split-brain window after a restart.
 
 func TestWithoutWitness(t *testing.T) {
 	for _, row := range []struct {
@@ -69,7 +69,7 @@ func TestWithoutWitness(t *testing.T) {
 	}
 }
 
-// TestForcedServiceLosesExactly is the split: two principals, and what RESUME discards.
+// TestForcedServiceLosesExactly checks split brain: two principals, and the commits that RESUME discards.
 func TestForcedServiceLosesExactly(t *testing.T) {
 	t.Parallel()
 	w := startMirrored(t, false)
@@ -113,7 +113,8 @@ func TestForcedServiceLosesExactly(t *testing.T) {
 	}
 }
 
-// TestSalvage takes mirroring off instead of resuming: the old principal keeps what the new one never had.
+// TestSalvage removes mirroring instead of resuming, so the old principal keeps the commits that the new one
+// lacks.
 func TestSalvage(t *testing.T) {
 	t.Parallel()
 	w := startMirrored(t, false)
@@ -131,8 +132,8 @@ func TestSalvage(t *testing.T) {
 	w.writeRow(w.m)
 }
 
-// TestRestartHole is an old principal without witness that is started again after a forced service: it serves until
-// it reaches its partner.
+// TestRestartHole restarts an old principal without a witness after forced service. It accepts writes until it
+// reaches its partner.
 func TestRestartHole(t *testing.T) {
 	t.Parallel()
 	w := startMirrored(t, false)
@@ -143,7 +144,7 @@ func TestRestartHole(t *testing.T) {
 	o.Endpoint, o.Quiet = w.p.bound, 4*testSilence
 	w.p = reopen(t, o)
 	if !isWritable(w.p) || !isWritable(w.m) {
-		t.Fatal("the old principal must serve before it has looked")
+		t.Fatal("the old principal must accept writes until it reaches its partner")
 	}
 	w.writeRow(w.p)
 	w.untilIs(w.p, "mirror SUSPENDED")
@@ -237,7 +238,7 @@ func TestFailoverBrokenOff(t *testing.T) {
 	w.writeRow(w.p)
 }
 
-// witnessEntries is what a witness remembers.
+// witnessEntries returns a witness's stored entries.
 func witnessEntries(i *Instance) (all []savedWatch) {
 	i.runInLoop(func() {
 		for _, w := range i.watched {
@@ -255,7 +256,7 @@ func TestSetWitness(t *testing.T) {
 	refused := func(what, witness string, want int32) {
 		t.Helper()
 		var e *Error
-		w.waitUntil(what, func() bool { // a machine that stood still parts the partners for a moment, which is 1426
+		w.waitUntil(what, func() bool { // a machine pause briefly disconnects the partners, which gives error 1426
 			err := w.p.AlterMirroring(t.Context(), testDB, SetWitness, witness)
 			return errors.As(err, &e) && (e.Number == want || e.Number != 1426)
 		})
@@ -264,7 +265,7 @@ func TestSetWitness(t *testing.T) {
 		}
 	}
 	refused("an endpoint for partners only", partner.EndpointAddress(), 1427)
-	refused("nobody there", "127.0.0.1:1", 1456)
+	refused("nothing listens", "127.0.0.1:1", 1456)
 	first, second := startInstance(t, "W1", "WITNESS"), startInstance(t, "W2", "ALL")
 	first.Knobs().Cut(w.m.EndpointAddress(), true, true)
 	refused("the mirror does not reach it", first.EndpointAddress(), 1456)
@@ -289,7 +290,7 @@ func TestSetWitness(t *testing.T) {
 	w.awaitSynchronized()
 }
 
-// TestCommitOutcomeOpen gives up waiting; the row may be there later, and is.
+// TestCommitOutcomeOpen checks that a commit can still take effect after its client timed out.
 func TestCommitOutcomeOpen(t *testing.T) {
 	t.Parallel()
 	w := startMirrored(t, false)

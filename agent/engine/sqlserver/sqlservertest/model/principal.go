@@ -1,6 +1,6 @@
 package model
 
-// This file is the principal's side of a session, and how two partners agree on who is principal.
+// This file implements the principal's side of a session, and how two partners agree on who is principal.
 
 // Kinds of messages between partners.
 const (
@@ -55,7 +55,8 @@ func (i *Instance) reconcileRoles(s *session, m message) {
 	}
 }
 
-// stepDown makes a principal the mirror. Its clients are cut; its commits in flight have no known outcome.
+// stepDown makes a principal the mirror. Its clients are disconnected; its commits in flight have no known
+// outcome.
 func (i *Instance) stepDown(s *session, seq int32) {
 	s.Role, s.Seq, s.Asks, s.db.restoring = roleMirror, max(s.Seq, seq), false, true
 	s.held, s.handing, s.quorum, s.alone, s.connected, s.synced = false, false, false, false, false, false
@@ -65,8 +66,8 @@ func (i *Instance) stepDown(s *session, seq int32) {
 	i.greetWitness(s)
 }
 
-// attachMirror connects the mirror: its log is cut to what both have, unless the session is suspended, and the rest
-// follows.
+// attachMirror connects the mirror: its log is truncated to the common prefix, unless the session is suspended,
+// and the rest is sent.
 func (i *Instance) attachMirror(s *session, m message) {
 	if m.Seq > s.Seq || m.Suspend && !s.Suspended {
 		s.Seq, s.Suspended = max(s.Seq, m.Seq), s.Suspended || m.Suspend
@@ -101,7 +102,7 @@ func (i *Instance) configureAt(s *session, cut bool) {
 	})
 }
 
-// handleCommit takes a commit of this database: it is hardened here, and done is called when it may be acknowledged.
+// handleCommit hardens a commit locally, and calls done when it may be acknowledged.
 func (i *Instance) handleCommit(s *session, lsn LSN, done func(error)) {
 	s.waiting = append(s.waiting, waiter{lsn, done})
 	if n := len(s.db.records); s.connected && !s.Suspended {
@@ -181,7 +182,7 @@ func (i *Instance) catchUp(s *session) {
 	i.sendConfig(s)
 }
 
-// suspendSession stops the session until RESUME; the principal serves on.
+// suspendSession stops the session until RESUME; the principal keeps accepting writes.
 func (i *Instance) suspendSession(s *session) {
 	if s.Suspended {
 		return
@@ -222,7 +223,7 @@ func (i *Instance) lostPartner(s *session) {
 	}
 }
 
-// loseQuorum is the loss of quorum.
+// loseQuorum handles the loss of quorum.
 func (i *Instance) loseQuorum(s *session) {
 	s.quorum, s.alone, s.synced, s.catching, s.waiting = false, false, false, false, nil
 	s.db.endSessions()

@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// This file is what a database knows about itself: its options, users and grants. A property is a row of a hidden
-// table, so it is logged and reaches mirrors, secondaries and backups as it does in SQL Server.
+// This file implements database properties: options, users and grants. A property is a row of a hidden table, so
+// it is logged and reaches mirrors, secondaries and backups as it does in SQL Server.
 
 const (
 	propertyRecovery   = "recovery model"
@@ -99,7 +99,8 @@ func errCannotAlter(db string) *Error {
 		"the database is not in a state that allows access checks.", db)
 }
 
-// SetState is ALTER DATABASE ... SET ONLINE, OFFLINE or SINGLE_USER. The last only ends the database's sessions.
+// SetState implements ALTER DATABASE ... SET ONLINE, OFFLINE or SINGLE_USER. The last only ends the database's
+// sessions.
 func (i *Instance) SetState(db, state string) error {
 	return i.callInLoop(func() error {
 		d := i.findDatabase(db)

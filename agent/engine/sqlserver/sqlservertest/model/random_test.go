@@ -45,7 +45,7 @@ func randomFailures(w *world, random *rand.Rand) {
 			}
 		}
 		time.Sleep(time.Duration(random.Int64N(int64(2 * testSilence))))
-		if random.IntN(3) > 0 { // else the next failure comes on top
+		if random.IntN(3) > 0 { // otherwise the next fault overlaps this one
 			for _, i := range all {
 				i.Knobs().Hang(false)
 				for _, other := range all {
@@ -80,7 +80,7 @@ func (w *world) repairAll() {
 		serving, other = w.m, w.p
 	}
 	if !isWritable(serving) || isWritable(other) {
-		w.t.Fatalf("not exactly one serves: %v %v", w.p.Access(testDB, true), w.m.Access(testDB, true))
+		w.t.Fatalf("want exactly one writable partner: %v %v", w.p.Access(testDB, true), w.m.Access(testDB, true))
 	}
 	w.nothingLost(serving)
 	w.waitUntil("failed over", func() bool {

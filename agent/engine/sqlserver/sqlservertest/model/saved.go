@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 )
 
-// This file is what an instance remembers besides its logs, in instance.json.
+// This file persists an instance's state, other than its transaction logs, in instance.json.
 
 type savedInstance struct {
 	Stopped   bool // the endpoint
@@ -26,7 +26,7 @@ type savedDatabase struct {
 	Offline   bool
 }
 
-// filePath is the path of a file in the instance's directory.
+// filePath returns the path of a file in the instance's directory.
 func (i *Instance) filePath(name string) string { return filepath.Join(i.options.Dir, name) }
 
 func (i *Instance) logFile(db string) string {
@@ -50,7 +50,7 @@ func (i *Instance) saveState() error {
 	return i.saveFile(savedFile, s)
 }
 
-// saveFile writes a value as JSON to a file of the directory, whole or not at all.
+// saveFile atomically writes a value as JSON to a file in the instance's directory.
 func (i *Instance) saveFile(name string, value any) error {
 	data, err := json.MarshalIndent(value, "", " ")
 	if err == nil {
@@ -77,7 +77,7 @@ func writeDurably(path string, data []byte) error {
 	return os.Rename(path+".new", path)
 }
 
-// loadState reads what save wrote, and the logs.
+// loadState reads the saved state and the transaction logs.
 func (i *Instance) loadState() error {
 	data, err := os.ReadFile(i.filePath(savedFile))
 	if errors.Is(err, os.ErrNotExist) {
@@ -88,7 +88,7 @@ func (i *Instance) loadState() error {
 		err = json.Unmarshal(data, &s)
 	}
 	if err != nil {
-		return fmt.Errorf("instance %s cannot read what it remembers: %w", i.options.Name, err)
+		return fmt.Errorf("instance %s cannot read its state: %w", i.options.Name, err)
 	}
 	i.stopped, i.nextID = s.Stopped, s.NextID
 	for _, saved := range s.Databases {

@@ -17,7 +17,7 @@ const (
 	safetyFull int8 = 2
 )
 
-// savedSession is what an instance remembers of a mirroring session.
+// savedSession is the persistent state of a mirroring session.
 type savedSession struct {
 	Database  string
 	GUID      string // "" on a mirror that waits for its principal's SET PARTNER
@@ -31,15 +31,15 @@ type savedSession struct {
 	Witness   string
 	Timeout   int32
 	Suspended bool
-	Asks      bool // a mirror that was told to suspend while it was alone
+	Asks      bool // SUSPEND ran on the mirror while it was disconnected
 }
 
-// session is one database's mirroring session, as this partner has it.
+// session is this partner's state of one mirroring session.
 type session struct {
 	savedSession
 	db *database
 
-	connected bool // the partners have agreed on their roles over the present link
+	connected bool // the partners have agreed on their roles over the current link
 	synced    bool // both have the whole log, and commits wait for the mirror
 	number    int  // of the last configuration that was sent, or received
 	acked     LSN  // the mirror has hardened this
@@ -56,7 +56,7 @@ type session struct {
 	quorum    bool    // may serve
 	alone     bool    // may commit without the mirror, which can no longer be promoted
 	claims    int     // number of the last claim
-	confirm   bool    // the witness has confirmed the role over the present link to it
+	confirm   bool    // the witness has confirmed the role over the current link to it
 	exposed   bool    // the value in the last claim
 	prospect  string  // a witness that SET WITNESS is trying; on a mirror too
 	offer     *string // a witness that the mirror is to take first
@@ -70,15 +70,15 @@ type session struct {
 
 	// On a mirror.
 	witnessed bool      // the principal sees its witness
-	watching  bool      // the witness has answered over the present link to it
+	watching  bool      // the witness has answered over the current link to it
 	armed     bool      // the principal was lost while everything was connected and synchronized
 	asking    bool      // the witness was asked for the role and has not answered
 	forcing   bool      // asking: for a forced service
 	refused   bool      // the witness has refused a forced service
 	taking    *takeover // becoming principal, once redo is done
 	greeted   bool      // the principal is back and was greeted, so the witness is no longer asked
-	parked    bool      // a partner that is back waits for the end of asking or taking
-	told      string    // the witness that the principal was told of
+	parked    bool      // a reconnected partner waits until the takeover or its request completes
+	told      string    // the witness last reported to the principal
 }
 
 type waiter struct {
@@ -113,7 +113,7 @@ func (i *Instance) byGUID(guid string) *session {
 	return nil
 }
 
-// state is what the views show.
+// state returns the session state for the views.
 func (s *session) state() int8 {
 	switch {
 	case s.Suspended:
@@ -167,7 +167,7 @@ func (s *session) describeDatabase(row *Database) {
 	}
 }
 
-// Mirroring are the rows of sys.database_mirroring: one for every database.
+// Mirroring returns the rows of sys.database_mirroring: one for every database.
 func (i *Instance) Mirroring() []Mirroring {
 	var rows []Mirroring
 	i.runInLoop(func() {
@@ -287,7 +287,7 @@ func (i *Instance) mirroringLost(peer string) {
 	}
 }
 
-// mirroringReceived hands a message to the one that it is for.
+// mirroringReceived dispatches a message to its handler.
 func (i *Instance) mirroringReceived(peer string, m message) {
 	switch m.Kind {
 	case kindInvite, kindInvited:
@@ -322,7 +322,7 @@ func (i *Instance) mirroringReceived(peer string, m message) {
 	}
 }
 
-// saveOrCrash saves; an instance that cannot remember its roles must not go on.
+// saveOrCrash saves the state, or crashes: an instance that cannot persist its roles must not continue.
 func (i *Instance) saveOrCrash() {
 	if err := i.saveState(); err != nil {
 		i.post(i.crashFromLoop)

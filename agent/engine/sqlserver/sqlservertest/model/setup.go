@@ -2,7 +2,7 @@ package model
 
 import "context"
 
-// This file makes mirroring sessions and removes them.
+// This file creates and removes mirroring sessions.
 
 // Kinds of messages before there is a session.
 const (
@@ -61,7 +61,7 @@ func (i *Instance) partnerDatabase(db string) (*database, error) {
 	return d, i.checkLogChain(d)
 }
 
-// inviteMirror has the mirror take the copy, and begins the session.
+// inviteMirror sends the copy to the mirror and starts the session.
 func (i *Instance) inviteMirror(ctx context.Context, db, partner string) error {
 	guid := ""
 	unreachable := userError(1418, "The server network address \"%s\" can not be reached or does not exist. Check the "+
@@ -150,7 +150,7 @@ func (i *Instance) partnerOff(db string) error {
 	})
 }
 
-// recoverDatabase is RESTORE DATABASE ... WITH RECOVERY.
+// recoverDatabase implements RESTORE DATABASE ... WITH RECOVERY.
 func (i *Instance) recoverDatabase(db string) error {
 	return i.callInLoop(func() error {
 		d := i.findDatabase(db)

@@ -11,8 +11,8 @@ import (
 	"sort"
 )
 
-// This file is the store: the log of one database, which is the database, and the tables that redo makes of it. The log
-// is a file of frames: length, checksum, record as JSON. A record counts as hardened when append has returned.
+// This file implements the store: the log of one database, which is the database, and the tables that redo makes of it.
+// The log is a file of frames: length, checksum, record as JSON. A record counts as hardened when append has returned.
 
 // record is one entry of a log: a new table, the rows of a transaction, or, with neither, the mark of a new recovery
 // fork. The fork tells histories apart that have the same LSNs.
@@ -49,7 +49,7 @@ const (
 type database struct {
 	name      string
 	id        int32
-	restoring bool          // RESTORING: a mirror or secondary, or what was one
+	restoring bool          // RESTORING: a mirror or secondary, or a former one
 	suspect   bool          // its log cannot be written
 	done      chan struct{} // closed when the sessions that use it end; then replaced
 
@@ -61,7 +61,7 @@ type database struct {
 	tables  map[string][]string
 }
 
-// openDatabase reads the log at path, makes it if it is missing, and cuts off a torn tail.
+// openDatabase reads the log at path, creates it if it is missing, and truncates a torn tail.
 func openDatabase(path, name string, id int32) (*database, error) {
 	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -127,9 +127,10 @@ func (d *database) truncateLog(lsn LSN) error {
 		return nil
 	}
 	if err := d.cutFile(keep); err != nil {
-		return fmt.Errorf("cutting the log of %s: %w", d.name, err)
+		return fmt.Errorf("truncating the log of %s: %w", d.name, err)
 	}
-	d.records, d.ends = d.records[:keep:keep], d.ends[:keep:keep] // writers of links may still read what was after
+	// link writers may still be reading the removed records.
+	d.records, d.ends = d.records[:keep:keep], d.ends[:keep:keep]
 	if d.redone > keep {
 		d.redone, d.tables = 0, map[string][]string{}
 	}
@@ -148,7 +149,7 @@ func (d *database) cutFile(keep int) error {
 	return d.file.Sync()
 }
 
-// endLSN is the LSN of the last hardened record.
+// endLSN returns the LSN of the last hardened record.
 func (d *database) endLSN() LSN {
 	if len(d.records) == 0 {
 		return LSN{}
@@ -156,7 +157,7 @@ func (d *database) endLSN() LSN {
 	return d.records[len(d.records)-1].LSN
 }
 
-// currentFork is the present recovery fork.
+// currentFork returns the current recovery fork.
 func (d *database) currentFork() string {
 	if len(d.records) == 0 {
 		return ""
@@ -164,7 +165,7 @@ func (d *database) currentFork() string {
 	return d.records[len(d.records)-1].Fork
 }
 
-// nextLSN is the LSN that the next record will get: the first one that is not on disk.
+// nextLSN returns the LSN that the next record will get: the first one that is not on disk.
 func (d *database) nextLSN() LSN {
 	if len(d.records) == 0 {
 		return LSN{VLF: firstVLF, Block: 16, Slot: 1}
@@ -172,7 +173,7 @@ func (d *database) nextLSN() LSN {
 	return d.records[len(d.records)-1].nextBlock()
 }
 
-// nextBlock is the start of the log block after the record.
+// nextBlock returns the start of the log block after the record.
 func (r record) nextBlock() LSN {
 	lsn := r.LSN
 	lsn.Block += uint32(r.queueSize()+blockBytes-1) / blockBytes
@@ -182,7 +183,7 @@ func (r record) nextBlock() LSN {
 	return lsn
 }
 
-// assignLSN gives r the LSN after the end, and the present fork unless it brings its own.
+// assignLSN gives r the LSN after the end, and the current fork unless it brings its own.
 func (d *database) assignLSN(r record) record {
 	r.LSN = d.nextLSN()
 	if r.Fork == "" {
@@ -191,13 +192,13 @@ func (d *database) assignLSN(r record) record {
 	return r
 }
 
-// recordsAfter are the hardened records after lsn, in order.
+// recordsAfter returns the hardened records after lsn, in order.
 func (d *database) recordsAfter(lsn LSN) []record {
 	k := sort.Search(len(d.records), func(k int) bool { return d.records[k].LSN.Compare(lsn) > 0 })
 	return d.records[k:]
 }
 
-// forkRanges are the ranges of the log, in order.
+// forkRanges returns the ranges of the log, in order.
 func (d *database) forkRanges() []forkAt {
 	var forks []forkAt
 	for _, r := range d.records {
@@ -208,7 +209,7 @@ func (d *database) forkRanges() []forkAt {
 	return forks
 }
 
-// commonLSN is the last LSN up to which this log and one with those forks, which ends at end, are the same.
+// commonLSN returns the last LSN up to which this log and one with those forks, which ends at end, are the same.
 func (d *database) commonLSN(forks []forkAt, end LSN) LSN {
 	limit := end
 	below := LSN{VLF: ^uint32(0)}
@@ -235,7 +236,7 @@ func (d *database) commonLSN(forks []forkAt, end LSN) LSN {
 	return last
 }
 
-// redo brings all further records into the tables.
+// redo applies all remaining records to the tables.
 func (d *database) redo() {
 	for d.redone < len(d.records) {
 		r := d.records[d.redone]
@@ -249,7 +250,7 @@ func (d *database) redo() {
 	}
 }
 
-// redoQueue is what redo has still to do, in bytes.
+// redoQueue returns the size of the redo queue, in bytes.
 func (d *database) redoQueue() int64 {
 	var size int64
 	for _, r := range d.records[d.redone:] {
@@ -258,7 +259,7 @@ func (d *database) redoQueue() int64 {
 	return size
 }
 
-// state is the database's state as sys.databases has it, without what mirroring or a group makes of it.
+// state returns the state for sys.databases, ignoring mirroring and groups.
 func (d *database) state() string {
 	switch {
 	case d.suspect:

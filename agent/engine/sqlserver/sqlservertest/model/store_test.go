@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// TestTornTail cuts the file at every place in the last record: what is whole stays, and the log goes on.
+// TestTornTail truncates the file at every offset in the last record. Complete records must survive, and appends
+// must work.
 func TestTornTail(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "d.log")
 	open := func() *database {
@@ -75,7 +76,7 @@ func TestCommon(t *testing.T) {
 	}
 }
 
-// TestTruncate takes records away that redo had applied.
+// TestTruncate removes records that redo had applied.
 func TestTruncate(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "d.log")
 	d, err := openDatabase(path, "d", 5)

@@ -4,8 +4,9 @@ import (
 	"testing"
 )
 
-// TestTruthTable is the table of failures: what SQL Server does with a mirrored database when a part fails, and
-// what it does afterwards. All start synchronized with full quorum. "Not detected" must not be detected here either.
+// TestTruthTable checks the failure table: what SQL Server does with a mirrored database when a part fails, and
+// what it does afterwards. All start synchronized with full quorum. "Not detected" must not be detected here
+// either.
 func TestTruthTable(t *testing.T) {
 	for _, row := range []struct {
 		name string
@@ -186,7 +187,7 @@ func witnessThenMirror(w *world) {
 	w.m.Crash()
 	w.untilError(w.p, 955)
 	if err := w.p.AlterMirroring(w.t.Context(), testDB, WitnessOff, ""); err == nil {
-		w.t.Fatal("SET WITNESS OFF without quorum was taken")
+		w.t.Fatal("SET WITNESS OFF without quorum was accepted")
 	}
 	w.w = restartInstance(w.t, w.w)
 	w.untilServes(w.p)
@@ -289,8 +290,8 @@ func dataDriveFails(w *world) {
 	})
 }
 
-// clientsCutOff has nothing to cut in this package: clients call the instance itself. What can be shown is that the
-// sessions' state is about the endpoint only: with no client at all it stays as it is.
+// clientsCutOff cannot cut anything here, because clients call the instance directly. It shows that session state
+// depends only on the endpoint, and does not change without clients.
 func clientsCutOff(w *world) {
 	w.expectStable("not detected", func() bool {
 		return roleAndState(w.p) == "principal SYNCHRONIZED" && roleAndState(w.m) == "mirror SYNCHRONIZED"
@@ -332,7 +333,7 @@ func redoFails(w *world) {
 	w.nothingLost(w.p)
 }
 
-// sharedWitness is row 1 for the first pair while a second one has the same witness; then row 10 for one of them.
+// sharedWitness checks row 1 for the first pair while a second one has the same witness; then row 10 for one of them.
 func sharedWitness(w *world) {
 	other := startMirrored(w.t, false)
 	other.w = w.w

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// This file is ALTER DATABASE ... SET PARTNER and SET WITNESS on sessions that exist; setup.go makes and ends them.
+// This file implements ALTER DATABASE ... SET PARTNER and SET WITNESS on sessions that exist; setup.go creates and
+// removes them.
 
 // AlterMirroring runs a command on a database's mirroring session. The argument is the address of SetPartner and
 // SetWitness, and the seconds of Timeout. A command may return nil and have no effect; read back.
@@ -81,7 +82,7 @@ func (i *Instance) failover(ctx context.Context, db string) error {
 				return true, err
 			case s.Role == roleMirror:
 				return true, nil
-			case !s.connected, !s.held: // lost, or lost and back: then the principal serves on
+			case !s.connected, !s.held: // lost, or lost and back: then the principal keeps accepting writes
 				return true, errTimedOut(db)
 			}
 			return false, nil
@@ -314,7 +315,7 @@ func errWitness(string) *Error {
 			"mirror database must be caught up. When these conditions are met, reissue the command.")
 }
 
-// witnessOff has the mirror, or else the witness, learn of it first.
+// witnessOff removes the witness after notifying the mirror or, failing that, the witness.
 func (i *Instance) witnessOff(ctx context.Context, db string) error {
 	number, off := 0, ""
 	err := i.retryInLoop(ctx, i.commandTimeout(), errTimedOut(db), func() (bool, error) {

@@ -5,9 +5,9 @@ package model
 
 // Kinds of messages to a witness, and from it.
 const (
-	kindClaim  = "claim"  // principal: I am it, and exposed or not; granted or denied
+	kindClaim  = "claim"  // principal: claims the role, exposed or not; granted or denied
 	kindWatch  = "watch"  // mirror: I am here; watching
-	kindTake   = "take"   // mirror: the principal is lost, make me it; taken or refused
+	kindTake   = "take"   // mirror: the principal is lost, promote me; taken or refused
 	kindForget = "forget" // principal: the session has no witness any more; forgotten
 	kindAway   = "away"   // partner: my database is lost
 
@@ -19,7 +19,7 @@ const (
 	kindForgotten = "forgotten"
 )
 
-// savedWatch is what a witness remembers of a session.
+// savedWatch is a witness's persistent state for a session.
 type savedWatch struct {
 	Database, GUID    string
 	Principal, Mirror string // addresses
@@ -30,7 +30,7 @@ type savedWatch struct {
 
 type watch struct {
 	savedWatch
-	connected map[string]bool // partners that have spoken over the present link to them
+	connected map[string]bool // partners that have sent a message over their current link
 }
 
 // handleWitnessRequest handles a partner's message on the witness.
@@ -82,7 +82,7 @@ func (i *Instance) handleClaim(w *watch, peer string, m message) string {
 	return kindGranted
 }
 
-// handleWatch notes that the mirror is here. One that knows of a newer history than the entry corrects it.
+// handleWatch registers a connected mirror, and updates the entry if the mirror's history is newer.
 func (i *Instance) handleWatch(w *watch, peer string, m message) string {
 	if w == nil {
 		w = &watch{connected: map[string]bool{}}
@@ -126,9 +126,9 @@ func (i *Instance) handleForget(w *watch) {
 	}
 }
 
-// What the partners do with their witness.
+// The partners' side of the witness protocol.
 
-// greetWitness speaks to the witness first, over a new link or in a new role.
+// greetWitness sends the first message to the witness, on a new link or in a new role.
 func (i *Instance) greetWitness(s *session) {
 	switch {
 	case s.Witness == "" || s.db.suspect || s.taking != nil || s.held:
@@ -195,7 +195,7 @@ func (i *Instance) fromWitness(s *session, m message) {
 	}
 }
 
-// unparkHello speaks to a partner that came back while the witness was asked.
+// unparkHello greets a partner that reconnected while a request to the witness was pending.
 func (i *Instance) unparkHello(s *session) {
 	if s.parked {
 		i.greetPartner(s)

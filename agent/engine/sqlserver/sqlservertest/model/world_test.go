@@ -56,7 +56,7 @@ func restartInstance(t *testing.T, i *Instance) *Instance {
 	return reopen(t, o)
 }
 
-// startMirrored makes a synchronized pair, with a witness or without.
+// startMirrored creates a synchronized pair, with a witness or without.
 func startMirrored(t *testing.T, witness bool) *world {
 	t.Helper()
 	w := &world{t: t, p: startInstance(t, "P", "PARTNER"), m: startInstance(t, "M", "PARTNER")}
@@ -79,7 +79,7 @@ func startMirrored(t *testing.T, witness bool) *world {
 		w.waitUntil("the witness is set", func() bool {
 			err := w.p.AlterMirroring(t.Context(), testDB, SetWitness, "TCP://"+w.w.EndpointAddress())
 			var e *Error
-			if err != nil && (!errors.As(err, &e) || e.Number != 1426) { // not interconnected, while a busy machine stands still
+			if err != nil && (!errors.As(err, &e) || e.Number != 1426) { // not interconnected during a machine pause
 				t.Fatal(err)
 			}
 			return err == nil
@@ -118,7 +118,7 @@ func (w *world) failover(from, to *Instance) {
 	})
 }
 
-// mirroringRow is the row of sys.database_mirroring on an instance.
+// mirroringRow returns the row of sys.database_mirroring on an instance.
 func mirroringRow(i *Instance) Mirroring {
 	for _, r := range i.Mirroring() {
 		if r.Database == testDB {
@@ -142,7 +142,8 @@ func (w *world) waitUntil(what string, condition func() bool) {
 	begun := time.Now()
 	for !condition() {
 		if time.Since(begun) > testLimit {
-			w.t.Fatalf("never: %s; P %+v access %v; M %+v access %v", what, mirroringRow(w.p), w.p.Access(testDB, true), mirroringRow(w.m),
+			w.t.Fatalf("timed out: %s; P %+v access %v; M %+v access %v",
+				what, mirroringRow(w.p), w.p.Access(testDB, true), mirroringRow(w.m),
 				w.m.Access(testDB, true))
 		}
 		time.Sleep(2 * time.Millisecond)
@@ -161,7 +162,7 @@ func (w *world) awaitSynchronized() {
 	w.untilIs(w.m, "mirror SYNCHRONIZED")
 }
 
-// awaitFullQuorum waits for full quorum, with the mirror told of it.
+// awaitFullQuorum waits until there is full quorum and the mirror knows it.
 func (w *world) awaitFullQuorum() {
 	w.t.Helper()
 	w.awaitSynchronized()
@@ -219,13 +220,14 @@ func (w *world) expectStable(what string, condition func() bool) {
 	w.t.Helper()
 	for begun := time.Now(); time.Since(begun) < 2*testSilence; time.Sleep(5 * time.Millisecond) {
 		if !condition() {
-			w.t.Fatalf("not any more: %s; P %s %v, M %s %v", what, roleAndState(w.p), w.p.Access(testDB, true), roleAndState(w.m),
+			w.t.Fatalf("no longer true: %s; P %s %v, M %s %v",
+				what, roleAndState(w.p), w.p.Access(testDB, true), roleAndState(w.m),
 				w.m.Access(testDB, true))
 		}
 	}
 }
 
-// lostRows are the acknowledged rows that an instance does not have.
+// lostRows returns the acknowledged rows that an instance does not have.
 func (w *world) lostRows(i *Instance) []string {
 	w.t.Helper()
 	values, err := i.Select(testDB, "t")

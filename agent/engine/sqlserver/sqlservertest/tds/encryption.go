@@ -15,7 +15,7 @@ const (
 	encryptionRequired     = 3
 )
 
-// wantsEncryption reads from a client's prelogin message whether all of the connection is to be encrypted.
+// wantsEncryption reports whether a client's PRELOGIN message requests encryption of the whole connection.
 func wantsEncryption(b []byte) bool {
 	const end, encryption, option = 0xFF, 1, 5
 	for at := 0; at+option <= len(b) && b[at] != end; at += option {
@@ -27,7 +27,7 @@ func wantsEncryption(b []byte) bool {
 	return false
 }
 
-// peeked is a connection whose first bytes lie in a buffer.
+// peeked is a connection whose first bytes are buffered.
 type peeked struct {
 	net.Conn
 	in *bufio.Reader
@@ -35,8 +35,8 @@ type peeked struct {
 
 func (p peeked) Read(b []byte) (int, error) { return p.in.Read(b) }
 
-// beginsWithTLS finds out whether the client speaks TDS 8, where TLS comes first, and turns to it. False ends the
-// connection.
+// beginsWithTLS detects TDS 8, where TLS comes first, and switches to TLS. It returns false if the connection
+// must be closed.
 func (c *connection) beginsWithTLS() bool {
 	const handshake = 0x16
 	c.stream, c.in = c.raw, bufio.NewReader(c.raw)
@@ -54,10 +54,10 @@ func (c *connection) beginsWithTLS() bool {
 	return true
 }
 
-// startTLS does the handshake of TDS 7, whose messages lie in packets; what follows lies in TLS.
+// startTLS runs the TDS 7 handshake, which wraps TLS messages in TDS packets. Later packets are sent inside TLS.
 func (c *connection) startTLS() error {
 	config := c.server.TLS.Clone()
-	// With TDS 7 SQL Server speaks nothing newer.
+	// SQL Server supports no newer TLS version with TDS 7.
 	config.MaxVersion, config.NextProtos, config.SessionTicketsDisabled = tls.VersionTLS12, nil, true
 	inner := &wrapped{Conn: c.raw, in: c.in}
 	outer := tls.Server(inner, config)
@@ -69,7 +69,7 @@ func (c *connection) startTLS() error {
 	return nil
 }
 
-// wrapped is a connection whose bytes lie in prelogin packets until the handshake is over.
+// wrapped is a connection that wraps its data in PRELOGIN packets until the handshake completes.
 type wrapped struct {
 	net.Conn
 	in   *bufio.Reader
@@ -87,7 +87,7 @@ func (w *wrapped) Read(b []byte) (int, error) {
 			return 0, err
 		}
 		if m.kind != packetPrelogin {
-			return 0, errors.New("no packet of a TLS handshake")
+			return 0, errors.New("expected a TLS handshake packet")
 		}
 		w.rest = m.body
 	}

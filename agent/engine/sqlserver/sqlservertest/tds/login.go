@@ -6,16 +6,16 @@ import (
 	"fmt"
 )
 
-// Login is what a client asks for when it connects.
+// Login is a client's login request.
 type Login struct {
 	User, Password, Host, Application, Server, Database string
 	Version                                             uint32 // of TDS
 	packet                                              int
 }
 
-// Greeting is what a client is told when its login is accepted.
+// Greeting is the response to a successful login.
 type Greeting struct {
-	Database string // that the session works in
+	Database string // the session's database
 	Partner  string // name of the partner's instance, for a client that must reconnect; "" for none
 }
 
@@ -37,7 +37,7 @@ func preloginResponse(encrypted bool) []byte {
 	return append(append(head, 0xFF), data...)
 }
 
-// The places of LOGIN7's fields.
+// The offsets of LOGIN7's fields.
 const (
 	loginVersion     = 4
 	loginPacketSize  = 8
@@ -67,7 +67,7 @@ func parseLogin(b []byte) (Login, error) {
 		case from == to:
 			return nil
 		case from < loginFixed || to > len(b):
-			bad = fmt.Errorf("%w: the field at %d lies outside of it", errLogin, at)
+			bad = fmt.Errorf("%w: the field at %d is out of bounds", errLogin, at)
 			return nil
 		}
 		return b[from:to]
@@ -90,7 +90,7 @@ func parseLogin(b []byte) (Login, error) {
 	return l, bad
 }
 
-// acceptResponse is the answer to a login.
+// acceptResponse encodes the response to a successful login.
 func (l Login) acceptResponse(g Greeting) []byte {
 	var w writer
 	w.writeEnvChange(envDatabase, g.Database, "master")
@@ -120,7 +120,7 @@ func (l Login) acceptResponse(g Greeting) []byte {
 	return w.b
 }
 
-// errorResponse is the answer to a login, or to a statement that could not be read.
+// errorResponse encodes the response to a failed login or a malformed request.
 func errorResponse(server string, errs []Error) []byte {
 	var w writer
 	for _, e := range errs {

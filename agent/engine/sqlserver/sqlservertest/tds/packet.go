@@ -21,14 +21,14 @@ const (
 	headerSize = 8
 	// standardPacket is the size of packets until both sides have agreed on another.
 	standardPacket = 4096
-	// largestMessage bounds what a client can make the server keep.
+	// largestMessage limits how much a client can make the server buffer.
 	largestMessage = 16 << 20
 
 	statusLast  = 1
 	statusReset = 8 | 16
 )
 
-// message is what a client sends at once, put together from its packets.
+// message is a client message, reassembled from its packets.
 type message struct {
 	kind, status byte
 	body         []byte
@@ -49,7 +49,7 @@ func readMessage(from *bufio.Reader) (message, error) {
 		case len(m.body)+n > largestMessage:
 			return message{}, fmt.Errorf("message is longer than %d bytes", largestMessage)
 		case !isKnownPacket(head[0]):
-			return message{}, fmt.Errorf("packets of type %d are not understood", head[0])
+			return message{}, fmt.Errorf("unsupported packet type %d", head[0])
 		case first:
 			m.kind, m.status = head[0], head[1]
 		case head[0] != m.kind:
@@ -66,10 +66,10 @@ func readMessage(from *bufio.Reader) (message, error) {
 	}
 }
 
-// isKnownPacket tells TDS from what else may come to the port, before waiting for all of it.
+// isKnownPacket detects non-TDS traffic without waiting for a whole packet.
 func isKnownPacket(kind byte) bool { return kind <= packetPrelogin }
 
-// splitPackets cuts an answer into packets of a size.
+// splitPackets splits a response into packets of the given size.
 func splitPackets(kind byte, body []byte, size int, spid uint16) []byte {
 	most := size - headerSize
 	out := make([]byte, 0, len(body)+headerSize*(len(body)/most+1))

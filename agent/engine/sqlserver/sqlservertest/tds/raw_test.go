@@ -13,13 +13,13 @@ import (
 	"time"
 )
 
-// buildPacket is what a client sends.
+// buildPacket encodes a client packet.
 func buildPacket(kind, status byte, body []byte) []byte {
 	p := binary.BigEndian.AppendUint16([]byte{kind, status}, uint16(headerSize+len(body)))
 	return append(append(p, 0, 0, 1, 0), body...)
 }
 
-// loginMessage is a LOGIN7 for sa with the password p@ss.
+// loginMessage returns a LOGIN7 for sa with the password p@ss.
 func loginMessage(packetSize uint32) []byte {
 	b := make([]byte, loginFixed)
 	binary.LittleEndian.PutUint32(b[loginVersion:], 0x74000004)
@@ -43,7 +43,7 @@ func batchMessage(text string) []byte {
 	return append(binary.LittleEndian.AppendUint32(nil, 4), toUCS2(text)...)
 }
 
-// readResponse reads an answer to its end.
+// readResponse reads a whole response.
 func readResponse(t *testing.T, from *bufio.Reader) []byte {
 	t.Helper()
 	m, err := readMessage(from)
@@ -101,23 +101,23 @@ func TestAttention(t *testing.T) {
 	}
 }
 
-// What is not TDS ends the connection, and nothing else.
+// Invalid input closes only its own connection.
 func TestGarbage(t *testing.T) {
 	up := startServer(t, &Server{}, Greeting{Database: "app"}, func(context.Context, Request) Response { return Response{} })
 	hello := buildPacket(packetPrelogin, 1, []byte{0xFF})
 	in := buildPacket(packetLogin, 1, loginMessage(512))
 	for what, bytes := range map[string][][]byte{
-		"http":                     {[]byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n")},
-		"tls without certificate":  {{0x16, 3, 1, 0, 5, 1, 0, 0, 1, 0}},
-		"a packet without length":  {{packetPrelogin, 1, 0, 0, 0, 0, 0, 0}},
-		"login first":              {in},
-		"login too short":          {hello, buildPacket(packetLogin, 1, make([]byte, 20))},
-		"login out of its bounds":  {hello, buildPacket(packetLogin, 1, append(loginMessage(512)[:90], 0xFF))},
-		"bulk load":                {hello, in, buildPacket(7, 1, []byte{4, 0, 0, 0})},
-		"headers longer than all":  {hello, in, buildPacket(packetBatch, 1, []byte{255, 0, 0, 0, 1})},
-		"headers shorter than any": {hello, in, buildPacket(packetBatch, 1, []byte{0, 0, 0, 0, 1})},
-		"a call of nothing":        {hello, in, buildPacket(packetRPC, 1, []byte{4, 0, 0, 0, 0xFF})},
-		"two kinds in a message":   {hello, in, buildPacket(packetBatch, 0, []byte{4, 0}), buildPacket(packetRPC, 1, []byte{0, 0})},
+		"http":                    {[]byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n")},
+		"tls without certificate": {{0x16, 3, 1, 0, 5, 1, 0, 0, 1, 0}},
+		"a packet without length": {{packetPrelogin, 1, 0, 0, 0, 0, 0, 0}},
+		"login first":             {in},
+		"login too short":         {hello, buildPacket(packetLogin, 1, make([]byte, 20))},
+		"login out of its bounds": {hello, buildPacket(packetLogin, 1, append(loginMessage(512)[:90], 0xFF))},
+		"bulk load":               {hello, in, buildPacket(7, 1, []byte{4, 0, 0, 0})},
+		"headers too long":        {hello, in, buildPacket(packetBatch, 1, []byte{255, 0, 0, 0, 1})},
+		"headers too short":       {hello, in, buildPacket(packetBatch, 1, []byte{0, 0, 0, 0, 1})},
+		"empty call":              {hello, in, buildPacket(packetRPC, 1, []byte{4, 0, 0, 0, 0xFF})},
+		"two kinds in a message":  {hello, in, buildPacket(packetBatch, 0, []byte{4, 0}), buildPacket(packetRPC, 1, []byte{0, 0})},
 	} {
 		c, err := net.Dial("tcp", up.address)
 		if err != nil {
@@ -127,16 +127,16 @@ func TestGarbage(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, part := range bytes {
-			// The server may have ended it already.
+			// The server may have closed it already.
 			_, _ = c.Write(part)
 		}
 		if _, err := io.Copy(io.Discard, c); errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("%s: the connection goes on: %v", what, err)
+			t.Errorf("%s: the connection is still open: %v", what, err)
 		}
 		_ = c.Close()
 	}
 	if err := up.db(t, plain).PingContext(t.Context()); err != nil {
-		t.Errorf("the server does not take clients any more: %v", err)
+		t.Errorf("the server no longer accepts clients: %v", err)
 	}
 }
 

@@ -61,7 +61,7 @@ func (r *reader) readU64() uint64 {
 	return 0
 }
 
-// clampLength turns a length of the wire into one that can be compared without overflow.
+// clampLength caps a decoded length so that comparisons cannot overflow.
 func clampLength(n uint64) int {
 	if n > math.MaxInt32 {
 		return -1
@@ -69,10 +69,10 @@ func clampLength(n uint64) int {
 	return int(n)
 }
 
-// readText is a string with its length in a byte, B_VARCHAR.
+// readText reads a B_VARCHAR, a string with a one-byte length.
 func (r *reader) readText() string { return fromUCS2(r.readBytes(2 * int(r.readU8()))) }
 
-// fromUCS2 reads UTF-16 of the wire; a last odd byte is left out.
+// fromUCS2 decodes UTF-16 and ignores a trailing odd byte.
 func fromUCS2(b []byte) string {
 	u := make([]uint16, len(b)/2)
 	for i := range u {

@@ -7,11 +7,11 @@ import (
 
 // Param is a parameter. Value is nil, int64 or string.
 type Param struct {
-	Name  string // with its @; "" of one that is known by its place
+	Name  string // including the @; "" for a positional parameter
 	Value any
 }
 
-// Request is what a session is asked to do.
+// Request is a batch or a procedure call.
 type Request struct {
 	SQL       string // a batch, or what sp_executesql is to run
 	Procedure string // called by its name, "" if SQL is to run
@@ -37,7 +37,7 @@ func parseRequest(m message) (Request, error) {
 		q.Call = true
 		r.readCall(&q)
 	default:
-		return q, fmt.Errorf("packets of type %d are not understood", m.kind)
+		return q, fmt.Errorf("unsupported packet type %d", m.kind)
 	}
 	return q, r.err
 }
@@ -63,7 +63,7 @@ func (r *reader) readCall(q *Request) {
 		return
 	}
 	if number != executeSQL {
-		r.fail(fmt.Errorf("procedure number %d is not understood", number))
+		r.fail(fmt.Errorf("unsupported procedure number %d", number))
 		return
 	}
 	// sp_executesql: the text, the declaration of its parameters, their values.
@@ -103,7 +103,7 @@ func (r *reader) readValue() any {
 	case typeNVarChar:
 		return r.readLong()
 	default:
-		r.fail(fmt.Errorf("parameters of type 0x%X are not understood", t))
+		r.fail(fmt.Errorf("unsupported parameter type 0x%X", t))
 		return nil
 	}
 }

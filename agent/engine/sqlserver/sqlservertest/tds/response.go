@@ -28,7 +28,7 @@ type Column struct {
 	Kind Kind
 }
 
-// Result is what one statement gives: rows if it has columns, otherwise how many rows it changed.
+// Result is the result of one statement: rows if it has columns, otherwise the number of affected rows.
 type Result struct {
 	Columns  []Column
 	Rows     [][]any
@@ -45,8 +45,8 @@ type Error struct {
 // Response is the answer to a request.
 type Response struct {
 	Results []Result
-	Errors  []Error // they come last
-	Drop    bool    // end the connection without an answer
+	Errors  []Error // sent last
+	Drop    bool    // close the connection without a response
 }
 
 func (w *writer) writeResponse(server string, r Response, call bool) {
@@ -153,8 +153,8 @@ func (k Kind) size() int {
 	}
 }
 
-// writeValue writes one value. A value that does not fit its column is a mistake of the program and panics: the server
-// tells the client about it as error 50000.
+// writeValue writes one value. A value that does not fit its column is a programming error and panics: the server
+// reports it to the client as error 50000.
 func (w *writer) writeValue(k Kind, long bool, v any) {
 	if k == Text {
 		w.textValue(v, long)
@@ -214,7 +214,7 @@ func (w *writer) textValue(v any, long bool) {
 func (w *writer) writeNumeric(digits string) {
 	n, ok := new(big.Int).SetString(digits, 10)
 	if !ok || len(n.Bytes()) > numericBytes {
-		panic(fmt.Sprintf("%q is no numeric(25,0)", digits))
+		panic(fmt.Sprintf("%q is not a numeric(25,0)", digits))
 	}
 	big := n.FillBytes(make([]byte, numericBytes))
 	w.writeU8(numericBytes + 1)
@@ -228,7 +228,7 @@ func (w *writer) writeNumeric(digits string) {
 	}
 }
 
-// encodeGUID is the wire's order of a GUID: its first three groups are numbers, low byte first.
+// encodeGUID returns a GUID in wire order: its first three groups are little-endian.
 func encodeGUID(text string) []byte {
 	var b [16]byte
 	var a uint32
@@ -236,7 +236,7 @@ func encodeGUID(text string) []byte {
 	var e uint16
 	var f uint64
 	if _, err := fmt.Sscanf(text, "%08x-%04x-%04x-%04x-%012x", &a, &c, &d, &e, &f); err != nil {
-		panic(fmt.Sprintf("%q is no GUID: %v", text, err))
+		panic(fmt.Sprintf("%q is not a GUID: %v", text, err))
 	}
 	binary.LittleEndian.PutUint32(b[0:], a)
 	binary.LittleEndian.PutUint16(b[4:], c)

@@ -10,7 +10,7 @@ import (
 	"sync"
 )
 
-// Session is one client's session; its requests come one after the other.
+// Session is one client's session; its requests are sequential.
 type Session interface {
 	// Run executes a request. ctx is canceled when the client sends an attention or disconnects.
 	Run(ctx context.Context, q Request) Response
@@ -18,7 +18,7 @@ type Session interface {
 	Close()
 }
 
-// Server takes clients. Its fields are set before Serve.
+// Server accepts TDS connections. Set its fields before Serve.
 type Server struct {
 	// Name is sent with every error.
 	Name string
@@ -27,7 +27,7 @@ type Server struct {
 	Login func(ctx context.Context, l Login, kill func()) (Session, Greeting, []Error)
 	// Gate, if set, is called before every response and may block forever.
 	Gate func(ctx context.Context)
-	// TLS, if any, lets clients demand encryption: with TDS 7 in its own way, with TDS 8 by beginning with TLS.
+	// TLS,, if set, lets clients request encryption: negotiated in TDS 7, or from the start in TDS 8.
 	TLS *tls.Config
 
 	mu      sync.Mutex
@@ -37,7 +37,7 @@ type Server struct {
 	clients sync.WaitGroup
 }
 
-// Serve takes clients until the listener is closed. It can be called again with another.
+// Serve accepts connections until the listener is closed. It can be called again with another.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	for {
 		raw, err := l.Accept()
@@ -79,7 +79,7 @@ func (s *Server) admitConnection(ctx context.Context, raw net.Conn) *connection 
 	return c
 }
 
-// Drop ends every connection that is open now.
+// Drop closes all open connections.
 func (s *Server) Drop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -88,7 +88,8 @@ func (s *Server) Drop() {
 	}
 }
 
-// Close ends every connection, takes no other, and returns when the last is over. The listener is its caller's.
+// Close closes all connections, rejects new ones, and waits for their handlers. The caller must close the
+// listener.
 func (s *Server) Close() {
 	s.mu.Lock()
 	s.closed = true
@@ -99,21 +100,21 @@ func (s *Server) Close() {
 	s.clients.Wait()
 }
 
-// Sessions is how many connections are open.
+// Sessions returns how many connections are open.
 func (s *Server) Sessions() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.open)
 }
 
-// connection is a client's connection. One goroutine reads it; another runs what was read and answers, so that
-// attention and the end of the connection are seen while a statement waits.
+// connection is a client's connection. One goroutine reads it; another executes the requests and responds, so
+// that attention and a disconnect are seen while a statement waits.
 type connection struct {
 	server *Server
-	raw    net.Conn // what Accept gave
+	raw    net.Conn // as returned by Accept
 	stream net.Conn // raw, or TLS on it
 	in     *bufio.Reader
-	ctx    context.Context // ends with the connection
+	ctx    context.Context // canceled when the connection closes
 	cancel context.CancelFunc
 	spid   uint16
 	size   int
@@ -167,7 +168,7 @@ func (c *connection) write(body []byte) bool {
 	return err == nil
 }
 
-// handleLogin is the session, nil if there is none.
+// handleLogin returns the client's session, or nil if the login fails.
 func (c *connection) handleLogin() Session {
 	// No goroutine reads while the login waits in Gate, so if the client disconnects, only kill closes the
 	// connection.
@@ -219,7 +220,7 @@ func (c *connection) readRequests(messages chan<- message, attention chan<- stru
 		if m.kind == packetAttention {
 			select {
 			case attention <- struct{}{}:
-			default: // one is not answered yet, and one answer is enough
+			default: // an attention is already pending, and one acknowledgment is enough
 			}
 			continue
 		}

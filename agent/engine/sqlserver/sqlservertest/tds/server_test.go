@@ -19,7 +19,7 @@ import (
 	mssql "github.com/microsoft/go-mssqldb"
 )
 
-// script is a session that answers by what it is asked.
+// script is a session whose response depends on the request's text.
 type script struct {
 	run    func(ctx context.Context, q Request) Response
 	closed *atomic.Int64
@@ -234,7 +234,7 @@ func TestLoginTells(t *testing.T) {
 	}
 }
 
-// testCertificate is that of the standard library's tests for 127.0.0.1, and the file that it lies in.
+// testCertificate returns the standard library's test certificate for 127.0.0.1, and the path of its file.
 func testCertificate(t *testing.T) (tls.Certificate, string) {
 	t.Helper()
 	s := httptest.NewTLSServer(nil)
@@ -273,7 +273,7 @@ func TestEncryption(t *testing.T) {
 	without := startServer(t, &Server{}, Greeting{Database: "app"}, func(context.Context, Request) Response { return Response{} })
 	for _, encrypt := range []string{"strict", "true"} {
 		if err := without.db(t, "encrypt="+encrypt+"&certificate="+file).PingContext(t.Context()); err == nil {
-			t.Errorf("a server without a certificate took a connection with encrypt=%s", encrypt)
+			t.Errorf("a server without a certificate accepted a connection with encrypt=%s", encrypt)
 		}
 	}
 }

@@ -2,7 +2,7 @@ package tds
 
 import "encoding/binary"
 
-// The tokens of an answer.
+// The response tokens.
 const (
 	tokenReturnStatus = 0x79
 	tokenColumns      = 0x81
@@ -32,10 +32,10 @@ const (
 	envPartner    = 13
 )
 
-// collation is SQL_Latin1_General_CP1_CI_AS.
+// collation returns SQL_Latin1_General_CP1_CI_AS.
 func collation() []byte { return []byte{0x09, 0x04, 0xD0, 0x00, 0x34} }
 
-// writer puts an answer together.
+// writer encodes a response.
 type writer struct{ b []byte }
 
 func (w *writer) writeU8(v byte)      { w.b = append(w.b, v) }
@@ -44,7 +44,7 @@ func (w *writer) writeU32(v uint32)   { w.b = binary.LittleEndian.AppendUint32(w
 func (w *writer) writeU64(v uint64)   { w.b = binary.LittleEndian.AppendUint64(w.b, v) }
 func (w *writer) writeBytes(v []byte) { w.b = append(w.b, v...) }
 
-// writeText is B_VARCHAR: up to 255 characters.
+// writeText writes a B_VARCHAR: up to 255 characters.
 func (w *writer) writeText(s string) {
 	b := toUCS2(s)
 	if len(b) > 2*255 {
@@ -54,7 +54,7 @@ func (w *writer) writeText(s string) {
 	w.writeBytes(b)
 }
 
-// writeLongText is US_VARCHAR; SQL Server's messages have up to 2048 characters.
+// writeLongText writes a US_VARCHAR; SQL Server's messages have up to 2048 characters.
 func (w *writer) writeLongText(s string) {
 	b := toUCS2(s)
 	if len(b) > 2*2048 {
@@ -64,7 +64,7 @@ func (w *writer) writeLongText(s string) {
 	w.writeBytes(b)
 }
 
-// writeToken is a token whose length is told in two bytes.
+// writeToken writes a token with a two-byte length.
 func (w *writer) writeToken(kind byte, fill func(w *writer)) {
 	var inner writer
 	fill(&inner)

@@ -113,7 +113,8 @@ func (s *State) Prepare() {
 	s.Endpoint = &Endpoint{Name: "Mirroring", Owner: owner, Certificate: certificate, Grantees: []string{peer}}
 }
 
-// Credential is what the endpoint presents to a peer: its certificate's public key, or "" for Windows authentication.
+// Credential returns what the endpoint presents to a peer: its certificate's public key, or "" for Windows
+// authentication.
 func (s *State) Credential() string {
 	if s.Endpoint == nil {
 		return ""

@@ -61,7 +61,7 @@ func TestFirstCall(t *testing.T) {
 	expect(byIP, true)
 	expect(byName, false)
 
-	// Package client goes by the node's identity, so it also works at an address that the certificate lacks.
+	// Package client verifies the node's identity, so it also works at an address that the certificate lacks.
 	w.write(t, "first.go", at(w.block(t, "Go", "go"), byName))
 	if out := w.mustRun(t, "go run -C '"+module+"' \"$PWD/first.go\""); !strings.HasPrefix(out, "sales ") {
 		t.Errorf("Go printed %q, want the pair sales", out)

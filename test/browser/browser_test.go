@@ -32,7 +32,7 @@ import (
 
 const many = 5000
 
-// scene is a browser in front of a console, and a witness behind it.
+// scene is a browser, a console and a witness.
 type scene struct {
 	*nodetest.Witness
 	*nodetest.Fleet
@@ -79,7 +79,7 @@ func open(t *testing.T) *scene {
 		_ = server.Close()
 		running.Wait()
 	})
-	// The browser ends before the console does, and the console before its witness.
+	// Shut down the browser first, then the console, then the witness.
 	options := append(slices.Clone(chromedp.DefaultExecAllocatorOptions[:]), chromedp.ExecPath(path), chromedp.NoSandbox,
 		chromedp.WindowSize(1300, 900))
 	allocator, stop := chromedp.NewExecAllocator(t.Context(), options...)
@@ -118,7 +118,7 @@ func get[T any](s *scene, a chromedp.Action[T]) T {
 	return value
 }
 
-// until waits for a condition, also while the browser goes from one page to another.
+// until waits for a condition, even across page navigations.
 func (s *scene) until(condition string) time.Duration {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.ctx, 20*time.Second)
@@ -129,7 +129,7 @@ func (s *scene) until(condition string) time.Duration {
 		case holds:
 			return time.Since(start)
 		case ctx.Err() != nil:
-			s.t.Fatalf("%s does not come to hold: %v", condition, err)
+			s.t.Fatalf("timed out waiting for %s: %v", condition, err)
 		}
 	}
 }
@@ -147,9 +147,9 @@ func TestConsole(t *testing.T) {
 	start := time.Now()
 	s.run(chromedp.Navigate(s.address + "/enter?key=secret"))
 	s.until(heading + `.includes("Nothing is down")`)
-	t.Logf("first picture of %d pairs: %v", many, time.Since(start).Round(time.Millisecond))
+	t.Logf("first render of %d pairs: %v", many, time.Since(start).Round(time.Millisecond))
 	if took := time.Since(start); took > 5*time.Second {
-		t.Errorf("the first picture took %v", took)
+		t.Errorf("the first render took %v", took)
 	}
 
 	var slowest time.Duration
@@ -176,12 +176,12 @@ func TestConsole(t *testing.T) {
 	took := s.until(heading + `.startsWith("250 of")`)
 	t.Logf("search: %v after the last key", took.Round(time.Millisecond))
 	if typed := s.value("document.querySelector('input[name=q]').value"); typed != "payroll-0" {
-		t.Errorf("in the field is %q", typed)
+		t.Errorf("the field contains %q", typed)
 	}
 	s.untroubled()
 }
 
-// TestText: what hosts and people have written is text for the browser too.
+// TestText checks that text from hosts and users is escaped.
 func TestText(t *testing.T) {
 	s := open(t)
 	const bad = `<img src=x onerror="document.title='run'"><script>document.title='run'</script>`
@@ -192,15 +192,15 @@ func TestText(t *testing.T) {
 	s.Set(p)
 	s.run(chromedp.Navigate(s.address+"/enter?key=secret"), chromedp.Navigate(s.address+"/pairs/till"))
 	p = nodetest.Pair("till", nodetest.Paused, func(p *witnessv1.Pair) { p.Pause.Reason = "again " + bad })
-	s.Set(p) // comes by way of the script
+	s.Set(p) // arrives through a live update
 	s.until(`document.querySelector(".note").textContent.includes("again <img")`)
 	if s.value(`document.querySelectorAll("#main img, #main script").length`) != "0" || s.value("document.title") == "run" {
-		t.Error("what somebody has written has become a part of the page")
+		t.Error("user text was interpreted as HTML")
 	}
 	s.untroubled()
 }
 
-// TestKeyboard: everything can be reached and done without a mouse, and headings tell the way.
+// TestKeyboard checks that everything works without a mouse, and that headings are properly nested.
 func TestKeyboard(t *testing.T) {
 	s := open(t)
 	s.Say("Pause", &witnessv1.PauseResponse{Pair: s.Get("sales-0000")})
@@ -259,7 +259,7 @@ func (s *scene) untroubled() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, text := range s.troubles {
-		s.t.Errorf("the browser's console says: %s", text)
+		s.t.Errorf("browser console: %s", text)
 	}
 }
 

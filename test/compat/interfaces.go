@@ -33,7 +33,7 @@ func compare(what string, old, next features) error {
 	return nil
 }
 
-// compareInterfaces compares all that needs no running witness.
+// compareInterfaces compares everything that needs no running witness.
 func compareInterfaces(ctx context.Context, old, next release) error {
 	var errs []error
 	for _, kind := range []struct {

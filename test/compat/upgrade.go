@@ -17,7 +17,7 @@ import (
 
 const (
 	pairName = "sales"
-	// stepTimeout only ends a run that hangs. How long steps take is the business of make matrix.
+	// stepTimeout only ends a run that hangs. Step durations are measured by make matrix.
 	stepTimeout = 3 * time.Minute
 )
 
@@ -66,7 +66,7 @@ func (u *upgrade) steps() []step {
 
 		node(0, u.next), lead(0), failover,
 		node(1, u.next), lead(2), ctl(u.next, "pair", "switchover", pairName),
-		node(1, u.old), // an upgrade that is taken back
+		node(1, u.old), // a rollback
 		node(1, u.next), node(2, u.next), ctl(u.old, "pair", "switchover", pairName),
 
 		upgradeMirror, failover, failover, // to the new agent, and back to the old one

@@ -16,7 +16,7 @@ import (
 // keptBackups bounds what a long run holds in memory.
 const keptBackups = 200
 
-// backups takes a backup now and then, from any node.
+// backups takes a backup periodically, from any node.
 type backups struct {
 	load   *load
 	cancel context.CancelFunc
@@ -48,7 +48,7 @@ func (b *backups) stop() {
 	b.ended.Wait()
 }
 
-// check restores every backup: each pair in it must be as it once was.
+// check restores every backup: each pair in it must match a past state.
 func (b *backups) check(t *testing.T) (problems []string) {
 	t.Helper()
 	for i, file := range b.taken {

@@ -18,13 +18,13 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-// stopped is how a node's process ended.
+// stopped describes a node's exit.
 type stopped struct {
 	code   int
 	output string
 }
 
-// run starts a node that is expected to end by itself.
+// run starts a node that is expected to exit by itself.
 func (w *witness) run(ctx context.Context, n *fleet.Node) <-chan stopped {
 	ended := make(chan stopped, 1)
 	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
@@ -94,7 +94,7 @@ func TestDisks(t *testing.T) {
 	if !l.makesProgress() {
 		t.Fatal("the nodes accept nothing")
 	}
-	// A backup leaves a snapshot with the node that leads.
+	// A backup leaves a snapshot on the leader.
 	if err := w.makeLeader(ctx, l, victim); err != nil {
 		t.Fatal(err)
 	}
@@ -158,11 +158,11 @@ func (w *witness) checkCorruption(ctx context.Context, t *testing.T, victim clie
 		}
 	}
 	refused := map[string]func([]byte) []byte{
-		"log cut in the middle": func(b []byte) []byte { return b[:len(b)/3] },
-		"log cut to nothing":    func([]byte) []byte { return nil },
-		"log cut to its heads":  func(b []byte) []byte { return b[:8192] },
-		"head of log zeroed":    func(b []byte) []byte { clear(b[4096:4200]); return b },
-		"bit flipped in a head": func(b []byte) []byte { b[40] ^= 1; return b },
+		"log truncated in the middle":  func(b []byte) []byte { return b[:len(b)/3] },
+		"log truncated to zero":        func([]byte) []byte { return nil },
+		"log truncated to its headers": func(b []byte) []byte { return b[:8192] },
+		"log header zeroed":            func(b []byte) []byte { clear(b[4096:4200]); return b },
+		"bit flipped in a header":      func(b []byte) []byte { b[40] ^= 1; return b },
 		// This also changes free pages, which are never read.
 		"entries changed": func(b []byte) []byte { return bytes.ReplaceAll(b, []byte("reason "), []byte("season ")) },
 	}
@@ -206,7 +206,7 @@ func (w *witness) checkCorruption(ctx context.Context, t *testing.T, victim clie
 	})
 }
 
-// checkFullDisk lets the disk run full while clients write.
+// checkFullDisk fills the disk while clients write.
 func (w *witness) checkFullDisk(ctx context.Context, t *testing.T, victim client, disk *smallDisk, l *load) {
 	if err := disk.fill(64 << 10); err != nil {
 		t.Fatal(err)
@@ -214,7 +214,7 @@ func (w *witness) checkFullDisk(ctx context.Context, t *testing.T, victim client
 	(<-w.run(ctx, victim.node)).expectExit(t, []int{1, 75}, "no space left on device", "make room")
 	(<-w.run(ctx, victim.node)).expectExit(t, []int{1, 75}, "no space left on device", "make room")
 	if !l.makesProgress() {
-		t.Error("the other nodes do not go on")
+		t.Error("the other nodes make no progress")
 	}
 	if err := disk.empty(); err != nil {
 		t.Fatal(err)
@@ -256,7 +256,7 @@ func (w *witness) noRoomForSnapshot(ctx context.Context, t *testing.T, victim cl
 			t.Errorf("left %v", left)
 		}
 		if _, err := victim.takeBackup(ctx); err != nil {
-			t.Errorf("backup with room again: %v", err)
+			t.Errorf("backup after freeing space: %v", err)
 		}
 		return
 	}

@@ -26,7 +26,7 @@ func contentOfRecord(r pair.Record) content {
 	return content{r.Mode.String(), r.Pause.Reason, r.Policy.ReleaseTimeout}
 }
 
-// tracked is a pair as its only client knows it: what each of its revisions holds.
+// tracked is a client's record of one pair: the content of each revision.
 type tracked struct {
 	name string
 
@@ -36,9 +36,9 @@ type tracked struct {
 	// contents has one value for each known revision. The next revision has every requested value, because a
 	// request whose response was lost may still be applied.
 	contents map[uint64][]content
-	removing bool // the removal was asked for
+	removing bool // the removal was requested
 	removed  bool // the removal was acknowledged or read
-	changes  int  // asked for so far
+	changes  int  // requested so far
 }
 
 func newTracked(name string) *tracked {
@@ -65,7 +65,7 @@ func (p *tracked) recordAck(m *witnessv1.Pair, want content) error {
 		return err
 	}
 	if got := p.currentContent(); got != want {
-		return fmt.Errorf("pair %s: acknowledged %+v, and asked for was %+v", p.name, got, want)
+		return fmt.Errorf("pair %s: acknowledged %+v, requested %+v", p.name, got, want)
 	}
 	return nil
 }
@@ -93,7 +93,7 @@ func (p *tracked) checkExisted(r pair.Record) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if got, were := contentOfRecord(r), p.contents[uint64(r.Revision)]; !slices.Contains(were, got) {
-		return fmt.Errorf("pair %s at revision %v holds %+v, which never was (%+v)", p.name, r.Revision, got, were)
+		return fmt.Errorf("pair %s at revision %v holds %+v, which never existed (%+v)", p.name, r.Revision, got, were)
 	}
 	return nil
 }

@@ -20,9 +20,9 @@ import (
 )
 
 var (
-	kills = flag.Int("kills", 10, "how often TestKills kills a node")
-	seed  = flag.Uint64("seed", 0, "seed of TestKills; 0: another each time")
-	live  = flag.Int("live", 0, "with so many pairs that have real agents and databases besides")
+	kills = flag.Int("kills", 10, "how many times TestKills kills a node")
+	seed  = flag.Uint64("seed", 0, "seed of TestKills; 0: random")
+	live  = flag.Int("live", 0, "number of additional pairs with real agents and databases")
 )
 
 // TestKills kills and restarts one, two or all nodes at random while clients change pairs and take backups. All
@@ -72,7 +72,7 @@ func TestKills(t *testing.T) {
 	}
 	t.Logf("%d changes acknowledged, %d answers lost, %d pairs, %d backups, terms %v",
 		l.acknowledged.Load(), l.unknown.Load(), len(l.all()), len(b.taken), w.terms)
-	// An answer is lost only if a node dies within it: over a few kills that may not happen.
+	// A response is lost only if a node dies during the request, which may not happen in a few kills.
 	unknown := l.unknown.Load() > 0 || *kills < 100
 	if l.acknowledged.Load() < int64(*kills) || !unknown || len(b.taken) == 0 {
 		t.Fatal("too little happened for this to prove anything")
@@ -111,7 +111,7 @@ func (w *witness) killAndRestart(ctx context.Context, rng *rand.Rand) (killed in
 func (w *witness) checkFinalState(ctx context.Context, l *load) (problems []string) {
 	rng := rand.New(rand.NewPCG(0, 0))
 	for _, p := range l.all() {
-		// A read through the leader: what was asked for last, and was not answered, has happened now or never will.
+		// After a read through the leader, the last unanswered request has either been applied or never will be.
 		if err := l.settlePair(ctx, rng, p); err != nil {
 			return append(problems, err.Error())
 		}
@@ -141,7 +141,7 @@ func (w *witness) waitConverged(ctx context.Context) ([]view, error) {
 			break
 		}
 		if last = err; time.Now().After(end) {
-			return views, fmt.Errorf("the nodes do not come to the same index: %d, %d, %d: %w",
+			return views, fmt.Errorf("the nodes do not converge on the same index: %d, %d, %d: %w",
 				views[0].index, views[1].index, views[2].index, last)
 		}
 	}
@@ -170,7 +170,7 @@ func (l *load) settlePair(ctx context.Context, rng *rand.Rand, p *tracked) error
 			p.removed = true
 			return nil
 		case p.removed:
-			return permanent(fmt.Errorf("pair %s was removed and is there", p.name))
+			return permanent(fmt.Errorf("pair %s was removed but still exists", p.name))
 		}
 		return permanent(p.recordRead(r.GetPairs()[i]))
 	})
@@ -192,7 +192,7 @@ func diffViews(a, b view) (found []string) {
 	return found
 }
 
-// compare looks for every pair of the clients in what the nodes know, and the other way round.
+// compare checks that the clients and the nodes have the same pairs.
 func compare(v view, all []*tracked) (problems []string) {
 	left := maps.Clone(v.pairs)
 	for _, p := range all {
@@ -200,7 +200,7 @@ func compare(v view, all []*tracked) (problems []string) {
 		delete(left, p.name)
 		switch {
 		case p.removed != (m == nil):
-			problems = append(problems, fmt.Sprintf("pair %s: removed %v, and is there: %v", p.name, p.removed, m != nil))
+			problems = append(problems, fmt.Sprintf("pair %s: removed %v, exists: %v", p.name, p.removed, m != nil))
 		case m == nil:
 		case m.GetRevision() != p.revision || contentOf(m) != p.currentContent():
 			problems = append(problems, fmt.Sprintf("pair %s is at revision %d with %+v, want %d with %+v",

@@ -21,8 +21,8 @@ import (
 
 const (
 	clients = 4
-	// pairsEach is how many pairs each client has to itself: with one client per pair it is known what every
-	// revision holds, also of those whose answer was lost.
+	// pairsEach is the number of pairs that each client owns. With one client per pair, the content of every
+	// revision is known, even if a response was lost.
 	pairsEach = 6
 
 	callTimeout = 2 * time.Second
@@ -30,11 +30,11 @@ const (
 	recoveryTimeout = 30 * time.Second
 )
 
-// load is clients that change pairs all the time.
+// load is a set of clients that change pairs continuously.
 type load struct {
 	t      *testing.T
 	w      *witness
-	enough atomic.Bool // each client ends after the change that it is at, so that none is still on its way
+	enough atomic.Bool // each client finishes its current change, so that none is in flight
 	ended  sync.WaitGroup
 
 	acknowledged atomic.Int64
@@ -84,7 +84,7 @@ func (l *load) all() []*tracked {
 	return append([]*tracked{}, l.pairs...)
 }
 
-// runClient changes its pairs one after the other, and now and then puts a new one in the place of an old one.
+// runClient changes its pairs in turn, and occasionally replaces an old pair with a new one.
 func (l *load) runClient(ctx context.Context, rng *rand.Rand, number int) error {
 	mine := make([]*tracked, pairsEach)
 	made := 0
@@ -95,7 +95,7 @@ func (l *load) runClient(ctx context.Context, rng *rand.Rand, number int) error 
 		case mine[i] == nil:
 			made++
 			mine[i], err = l.createPair(ctx, rng, fmt.Sprintf("pair-%d-%d", number, made))
-		case mine[i].revision > 5 && rng.IntN(40) == 0: // so old that no attempt to create it is still on its way
+		case mine[i].revision > 5 && rng.IntN(40) == 0: // old enough that no create request is still in flight
 			err = l.removePair(ctx, rng, mine[i])
 			mine[i] = nil
 		default:
@@ -119,7 +119,7 @@ func (l *load) createPair(ctx context.Context, rng *rand.Rand, name string) (*tr
 		Name: name, Primary: name + "-a", By: "crash",
 		Members: []*witnessv1.Member{{Host: name + "-a", Instance: "db"}, {Host: name + "-b", Instance: "db"}},
 	}
-	// The same name with the same hosts again is answered like the first time.
+	// Creating a pair with the same name and hosts is idempotent.
 	err := l.retryCall(ctx, rng, func(ctx context.Context, c client) error {
 		r, err := c.admin.CreatePair(ctx, request)
 		if err != nil {
@@ -130,7 +130,7 @@ func (l *load) createPair(ctx context.Context, rng *rand.Rand, name string) (*tr
 	return p, err
 }
 
-// changePair asks once. If the answer is lost, it reads what has become of it.
+// changePair sends one request. If the response is lost, it reads the outcome.
 func (l *load) changePair(ctx context.Context, rng *rand.Rand, p *tracked) error {
 	want, ask := p.randomChange(rng)
 	revision := p.recordRequest(want)
@@ -153,7 +153,7 @@ func (l *load) changePair(ctx context.Context, rng *rand.Rand, p *tracked) error
 	})
 }
 
-// request asks for a change that was decided on a revision.
+// request sends a change that is conditional on a revision.
 type request func(ctx context.Context, c client, revision uint64) (*witnessv1.Pair, error)
 
 // randomChange returns a change to new content, because a no-op would not be logged.
@@ -192,7 +192,7 @@ func (l *load) removePair(ctx context.Context, rng *rand.Rand, p *tracked) error
 	err := l.retryCall(ctx, rng, func(ctx context.Context, c client) error {
 		_, err := c.admin.RemovePair(ctx, &witnessv1.RemovePairRequest{Pair: p.name, By: "crash"})
 		if status.Code(err) == codes.NotFound {
-			return nil // by a former attempt
+			return nil // by an earlier attempt
 		}
 		return err
 	})

@@ -42,13 +42,13 @@ func withPrivateMounts(t *testing.T) bool {
 	return false
 }
 
-// smallDisk is a file system of its own, in memory.
+// smallDisk is a separate in-memory file system.
 type smallDisk struct {
 	dir    string
 	filler string
 }
 
-// mountOver puts a small disk in the place of a directory, with what the directory holds.
+// mountOver mounts a small disk over a directory, preserving its contents.
 func mountOver(dir string, size int) (*smallDisk, error) {
 	aside := dir + ".aside"
 	if err := errors.Join(os.Rename(dir, aside), os.Mkdir(dir, 0o700)); err != nil {
@@ -74,7 +74,7 @@ func restrictModes(dir string) error {
 	})
 }
 
-// fill leaves so many bytes free, about.
+// fill fills the disk, leaving about the given number of bytes free.
 func (d *smallDisk) fill(leave int64) error {
 	var st syscall.Statfs_t
 	if err := syscall.Statfs(d.dir, &st); err != nil {

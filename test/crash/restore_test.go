@@ -136,7 +136,7 @@ func (w *witness) joinNodes(ctx context.Context, t *testing.T) {
 
 }
 
-// checkRestored compares a node with a state of the generation before.
+// checkRestored compares a node with a state of the previous generation.
 func (c client) checkRestored(ctx context.Context, then *ledger.Ledger) error {
 	v, err := c.readView(ctx)
 	if err != nil {

@@ -22,7 +22,7 @@ import (
 type witness struct {
 	*fleet.Fleet
 	clients []client
-	terms   map[string]uint64 // the highest that each node has named
+	terms   map[string]uint64 // the highest that each node has reported
 }
 
 type client struct {
@@ -52,7 +52,7 @@ func startWitness(ctx context.Context, t *testing.T, pairs ...string) *witness {
 		f.Close()
 	})
 	for _, n := range f.Nodes {
-		// A node that was killed is back soon: gRPC's own back-off is for servers that are not.
+		// A killed node restarts quickly, so gRPC's default backoff would be too long.
 		conn, err := grpc.NewClient("passthrough:///"+n.API, grpc.WithTransportCredentials(f.Credentials()),
 			grpc.WithConnectParams(grpc.ConnectParams{
 				Backoff: backoff.Config{BaseDelay: 20 * time.Millisecond, Multiplier: 1, MaxDelay: 20 * time.Millisecond},
@@ -67,7 +67,7 @@ func startWitness(ctx context.Context, t *testing.T, pairs ...string) *witness {
 	return w
 }
 
-// call asks one node, whichever.
+// call calls an arbitrary node.
 func (w *witness) call(ctx context.Context, rng *rand.Rand, ask func(context.Context, client) error) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -97,7 +97,7 @@ func (w *witness) waitOpen(ctx context.Context, c client) error {
 		errors.Join(last, ctx.Err()), c.node.Logs(20))
 }
 
-// view is what one node knows by itself.
+// view is one node's local state.
 type view struct {
 	index  uint64
 	pairs  map[string]*witnessv1.Pair
@@ -138,7 +138,7 @@ func (c client) takeBackup(ctx context.Context) ([]byte, error) {
 	}
 }
 
-// dataDir is a node's data directory.
+// dataDir returns a node's data directory.
 func (w *witness) dataDir(n *fleet.Node) string { return filepath.Join(w.Dir(), n.ID, "data") }
 
 // fatalLogLines returns the log lines that must not appear even after a crash.

@@ -12,7 +12,7 @@ import (
 	"github.com/vishvananda/netns"
 )
 
-// virtualAddress is that of the only pair of a fleet with Options.Address.
+// virtualAddress is the VIP of the only pair of a fleet with Options.Address.
 const virtualAddress = "10.77.254.1"
 
 // ByAddress names a client of the virtual address.
@@ -25,7 +25,7 @@ func (p *Pair) VIPClients() []*Client {
 		&Client{Work: Commits, To: to, Name: ByAddress, Brief: true})
 }
 
-// Span is a time in which a host had the virtual address.
+// Span is an interval during which a host had the virtual address.
 type Span struct {
 	Host        string
 	From, Until time.Time // as observed; Until is the end of the watch if the host still has the address

@@ -78,7 +78,7 @@ func (h *Host) AppendConfig(name string, lines ...string) error {
 	return nil
 }
 
-// mainConfigFile is postgresql.conf, or MariaDB's option file.
+// mainConfigFile returns postgresql.conf, or MariaDB's option file.
 func (h *Host) mainConfigFile() string {
 	if k, ok := h.engine.(*mariadbKit); ok {
 		return k.optionFile()

@@ -52,7 +52,7 @@ func checkAlerts(ctx context.Context, t *testing.T, addresses ...string) {
 			}
 			both := strings.Contains(r.Expr, "witnessd_") && strings.Contains(r.Expr, "witness_agent_")
 			if !both && !strings.HasPrefix(r.Alert, "WitnessHost") && !strings.HasPrefix(r.Alert, "WitnessNode") {
-				t.Errorf("alert %s looks at nodes or at agents only: %s", r.Alert, r.Expr)
+				t.Errorf("alert %s covers only nodes or only agents: %s", r.Alert, r.Expr)
 			}
 			for _, name := range names {
 				if !strings.Contains(shown.String(), "\n# TYPE "+name+" ") {

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Answers returns what was answered so far, in the order in which it arrived.
+// Answers returns the responses so far, in order of arrival.
 func (c *Clients) Answers() []Answer {
 	c.mu.Lock()
 	list := slices.Clone(c.answers)
@@ -57,7 +57,7 @@ const fastestReturn = 300 * time.Millisecond
 // less than fastestReturn apart.
 func (c *Clients) Overlap() int {
 	bad := 0
-	last := map[int][]Answer{} // the two before, by database
+	last := map[int][]Answer{} // the previous two, by database
 	for _, a := range c.Answers() {
 		two := last[a.Database]
 		if len(two) == 2 {
@@ -116,7 +116,7 @@ func (c *Clients) Lost(ctx context.Context, h *Host) (int, error) {
 	return lost, nil
 }
 
-// View is a client's place as seen from the host that it connects to, with what it does.
+// View is a client's workload and its location relative to the host that it connects to.
 type View struct {
 	Place string
 	Work  Work
@@ -147,13 +147,13 @@ func viewFrom(h *Host, c *Client) View {
 
 // Change is a change of primary as clients observed it.
 type Change struct {
-	// Served is when the new primary first served anybody, at the earliest; zero: never.
+	// Served is when the new primary first served any client, at the earliest; zero: never.
 	Served time.Time
-	// Last is when the old primary last answered as one, before or after that; absent: never.
+	// Last is when the old primary last answered as a primary, before or after that; absent: never.
 	Last map[View]time.Time
 	// Cut is when the first session to the old primary was lost; absent: none was.
 	Cut map[View]time.Time
-	// Overlap are the answers of the old primary, as one, that arrived after the new one first served.
+	// Overlap lists the responses that the old primary gave as a primary after the new one first served.
 	Overlap []Answer
 }
 

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// What the tables say of a change of primary, from answers of which each matters in one way.
+// Checks the evaluation of a primary change, with responses that each exercise one rule.
 func TestChange(t *testing.T) {
 	start := time.Now()
 	at := func(ms int) time.Time { return start.Add(time.Duration(ms) * time.Millisecond) }
@@ -107,9 +107,9 @@ func TestOverlap(t *testing.T) {
 		want  int
 	}{
 		{"one primary", "aaaa", "0000", time.Millisecond, 0},
-		{"it moves", "aabb", "0000", time.Millisecond, 0},
+		{"failover", "aabb", "0000", time.Millisecond, 0},
 		{"both serve", "abab", "0000", time.Millisecond, 2},
-		{"there and back", "aba", "000", time.Second, 0},
+		{"failover and failback", "aba", "000", time.Second, 0},
 		{"its databases move one by one", "ababbb", "010101", time.Millisecond, 0},
 		{"both serve one of two", "aabbaa", "010101", time.Millisecond, 2},
 	} {

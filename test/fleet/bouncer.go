@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// bouncerPort is where the fleet's PgBouncer takes clients, outside of all hosts.
+// bouncerPort is where the fleet's PgBouncer accepts clients, outside of all hosts.
 const bouncerPort = "6432"
 
 // bouncerSection returns the pgbouncer section of an agent's configuration.
@@ -55,8 +55,8 @@ type Pooled struct {
 	done chan string // pgbench's error messages
 }
 
-// RunPooled starts pgbench with that many sessions behind the fleet's PgBouncer. Unlike [Pair.Pgbench] it ends with the
-// first transaction that fails.
+// RunPooled starts pgbench with that many sessions behind the fleet's PgBouncer. Unlike [Pair.Pgbench] it stops
+// at the first failed transaction.
 func (p *Pair) RunPooled(ctx context.Context, clients int) (*Pooled, error) {
 	if err := p.benchTables(ctx); err != nil {
 		return nil, err

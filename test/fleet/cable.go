@@ -18,7 +18,7 @@ import (
 // so that CPU load does not degrade the link.
 type cable struct {
 	machine, port int // files of the two devices
-	stop          int // readable when the threads are to end
+	stop          int // readable when the threads must exit
 	line          atomic.Pointer[Line]
 	site          atomic.Pointer[site] // nil: no delay between sites
 	ended         sync.WaitGroup
@@ -34,7 +34,7 @@ const (
 	minProcs = 32
 )
 
-// What TUNSETOFFLOAD may ask for.
+// Flags for TUNSETOFFLOAD.
 const (
 	offloadChecksums = 0x1 // TUN_F_CSUM
 	offloadSegments  = 0x6 // TUN_F_TSO4 and TUN_F_TSO6
@@ -46,7 +46,7 @@ func newCable(machine, hub *namespace, port string) (*cable, error) {
 	c.line.Store(&Line{})
 	var err error
 	if c.stop, err = unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK); err != nil {
-		return nil, fmt.Errorf("make a cable: %w", err)
+		return nil, fmt.Errorf("create a cable: %w", err)
 	}
 	if c.machine, err = openTap(machine, "eth0"); err == nil {
 		c.port, err = openTap(hub, port)
@@ -70,7 +70,7 @@ func openTap(s *namespace, name string) (int, error) {
 		return err
 	})
 	if err != nil {
-		return -1, fmt.Errorf("make device %s: open /dev/net/tun: %w; a fleet with lines needs TUN in the kernel", name, err)
+		return -1, fmt.Errorf("create device %s: open /dev/net/tun: %w; a fleet with lines needs TUN in the kernel", name, err)
 	}
 	request, err := unix.NewIfreq(name)
 	if err == nil {
@@ -78,7 +78,7 @@ func openTap(s *namespace, name string) (int, error) {
 		err = unix.IoctlIfreq(fd, unix.TUNSETIFF, request)
 	}
 	if err != nil {
-		return -1, errors.Join(fmt.Errorf("make device %s: %w", name, err), unix.Close(fd))
+		return -1, errors.Join(fmt.Errorf("create device %s: %w", name, err), unix.Close(fd))
 	}
 	return fd, nil
 }
@@ -191,7 +191,7 @@ type delayQueue struct {
 type packet struct {
 	frame  []byte
 	due    time.Time
-	number int // keeps the order of those that are due at once
+	number int // preserves the order of packets that are due at the same time
 }
 
 type packets []packet
@@ -231,7 +231,7 @@ func (d *delayQueue) addFrame(frame []byte, due time.Time) {
 	}
 }
 
-// run sends what is due until the cable ends.
+// run sends due packets until the cable is closed.
 func (d *delayQueue) run() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -265,7 +265,7 @@ func (d *delayQueue) sendDue() time.Duration {
 	}
 }
 
-// requireTun fails before anything is made.
+// requireTun checks for TUN support before anything is created.
 func requireTun() error {
 	if _, err := os.Stat("/dev/net/tun"); err != nil {
 		return fmt.Errorf("degrading links requires TUN in the kernel: %w", err)

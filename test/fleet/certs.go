@@ -13,7 +13,7 @@ import (
 	"github.com/witnessd/witnessd/proto/identity/authority"
 )
 
-// witnessName is that of a fleet's witness, in all its certificates.
+// witnessName is the witness's name in all of a fleet's certificates.
 const witnessName = "fleet"
 
 // certificates holds the fleet's CA and the directory of issued certificates.
@@ -89,7 +89,7 @@ func (c *certificates) writeCA() error {
 	return errors.Join(os.WriteFile(cert, c.issuer.CertPEM(), 0o600), os.WriteFile(key, raw, 0o600))
 }
 
-// userDir returns what witnessctl finds in WITNESS_TLS.
+// userDir returns the WITNESS_TLS directory for witnessctl.
 func (c *certificates) userDir() string { return filepath.Join(c.dir, "users", "fleet") }
 
 // Credentials returns the fleet's admin credentials for dialing nodes.

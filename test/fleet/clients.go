@@ -14,19 +14,19 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// Place is where a client is.
+// Place is a client's location.
 type Place struct {
 	On       *Host // nil: on a machine of its own
 	Loopback bool  // connects to 127.0.0.1
 }
 
-// Work is what a client does.
+// Work is a client's workload.
 type Work int
 
 // The two kinds of clients.
 const (
-	Commits Work = iota // one insert after the other, each a transaction
-	Reads               // one select after the other
+	Commits Work = iota // sequential inserts, one transaction each
+	Reads               // sequential selects
 )
 
 func (w Work) String() string {
@@ -42,7 +42,7 @@ type Client struct {
 	Work  Work
 	To    []string // addresses; the first writable one is used, as in libpq
 	Name  string   // of the target: a host name or a description
-	Brief bool     // ends its session after each statement
+	Brief bool     // closes its session after each statement
 	Libpq bool     // a psql process for each session, instead of pgx; only outside of the hosts
 
 	outside *namespace // set when it runs
@@ -54,7 +54,7 @@ type Answer struct {
 	Host    string // as reported by the server
 	Primary bool   // it committed, or reported that it is not in recovery
 	Row     int64  // of a commit
-	// Database is which of the pair's it was, from 0: an engine may have several, which change their primary one by one.
+	// Database is the index of the pair's database. An engine may have several, which fail over one by one.
 	Database int
 	Sent     time.Time
 	At       time.Time
@@ -64,8 +64,8 @@ type Answer struct {
 type Loss struct {
 	Client  *Client
 	Primary bool      // the session's last answer came from a primary
-	Answers int       // that the session had; 0: it could not be made
-	Began   time.Time // the session, or the try to make it
+	Answers int       // received in the session; 0: the connection failed
+	Began   time.Time // of the session or the connection attempt
 	At      time.Time
 	Why     string
 }
@@ -81,11 +81,11 @@ const (
 	// multiHostTimeout is connect_timeout of a client with several addresses: without one it would wait for the first
 	// that is frozen and never try the second.
 	multiHostTimeout = 2 * time.Second
-	// maxSessions bounds the sessions of one client that wait.
+	// maxSessions limits the number of blocked sessions per client.
 	maxSessions = 6
 )
 
-// Clients are many clients of one pair, each of which holds a session open for as long as it can.
+// Clients is a set of one pair's clients, each of which holds a session open for as long as it can.
 type Clients struct {
 	pair   *Pair
 	cancel context.CancelFunc
@@ -97,8 +97,8 @@ type Clients struct {
 	refusals map[*Client]int
 }
 
-// Places returns where clients of the pair can be, as seen from one of its hosts: outside, on it by its own address
-// and by 127.0.0.1, and on its partner.
+// Places returns the possible locations of the pair's clients, as seen from one of its hosts: outside, on it by
+// its own address and by 127.0.0.1, and on its partner.
 func (p *Pair) Places(h *Host) []Place {
 	other := p.Hosts[0]
 	if other == h {
@@ -107,7 +107,7 @@ func (p *Pair) Places(h *Host) []Place {
 	return []Place{{}, {On: h}, {On: h, Loopback: true}, {On: other}}
 }
 
-// Direct returns clients of both databases of the pair, from everywhere and of both kinds: 16.
+// Direct returns 16 clients: both workloads, from every location, to both databases of the pair.
 func (p *Pair) Direct() []*Client {
 	var list []*Client
 	for _, h := range p.Hosts {
@@ -124,8 +124,8 @@ func (p *Pair) Direct() []*Client {
 	return list
 }
 
-// GateClients returns clients of the pair outside of both hosts: by the gate of either host, by both gates and by both
-// databases as libpq tries several addresses, and to each database itself.
+// GateClients returns outside clients that connect to each gate, to each database, and to multi-host lists of
+// both gates and of both databases.
 func (p *Pair) GateClients() []*Client {
 	a, b := p.Hosts[0], p.Hosts[1]
 	list := []*Client{
@@ -174,7 +174,7 @@ func (p *Pair) PerHostWriters() []*Client {
 // Direct reports whether the client connects to a single host's database.
 func (c *Client) Direct() bool { return len(c.To) == 1 && !c.ByGate() && c.Name != ByAddress }
 
-// What the clients of Gated connect to, besides hosts.
+// The targets of GateClients, other than hosts.
 const (
 	BothGates     = "both gates"
 	BothDatabases = "both databases"
@@ -188,7 +188,7 @@ const gatePrefix = "gate of "
 // ByGate reports whether the client connects to gates only.
 func (c *Client) ByGate() bool { return c.Name == BothGates || strings.HasPrefix(c.Name, gatePrefix) }
 
-// Run starts the clients. The table that they write to is made first, at the primary.
+// Run creates the clients' table on the primary and starts the clients.
 func (p *Pair) Run(ctx context.Context, primary *Host, clients []*Client) (*Clients, error) {
 	if err := p.clientsTable(ctx, primary); err != nil {
 		return nil, err
@@ -217,10 +217,10 @@ func (p *Pair) clientsTable(ctx context.Context, primary *Host) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("make the clients' table at %s: %w", primary.Name, errors.Join(err, ctx.Err()))
+	return fmt.Errorf("create the clients' table at %s: %w", primary.Name, errors.Join(err, ctx.Err()))
 }
 
-// Stop ends the clients.
+// Stop stops the clients.
 func (c *Clients) Stop() {
 	c.cancel()
 	c.ended.Wait()
@@ -228,8 +228,8 @@ func (c *Clients) Stop() {
 
 // session is one connection of a client.
 type session struct {
-	busy   atomic.Pointer[time.Time] // until when it may wait without being parked; nil: it does not wait
-	parked atomic.Bool               // another session has taken its place: it ends with the answer it waits for
+	busy   atomic.Pointer[time.Time] // when a blocked session is parked; nil: not blocked
+	parked atomic.Bool               // replaced by another session; closes after the pending response
 	ended  chan struct{}
 }
 
@@ -265,7 +265,7 @@ func (c *Clients) runClient(ctx context.Context, client *Client) {
 	}
 }
 
-// runSession is one session from its beginning to its end.
+// runSession runs one session until it closes.
 func (c *Clients) runSession(ctx context.Context, client *Client, s *session) {
 	loss := Loss{Client: client, Began: time.Now()}
 	err := c.runStatements(ctx, client, s, &loss)
@@ -302,7 +302,7 @@ func (c *Clients) runStatements(ctx context.Context, client *Client, s *session,
 		a, err := c.runStatement(ctx, conn, client)
 		s.busy.Store(nil)
 		if errors.Is(err, errRefused) {
-			// A mirror refuses a commit and goes on listening.
+			// A mirror rejects a commit but keeps the session open.
 			loss.Primary = false
 			c.countRefusal(client)
 			_ = clock.Sleep(ctx, retryDelay)

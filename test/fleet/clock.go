@@ -2,7 +2,7 @@ package fleet
 
 import (
 	"context"
-	_ "embed" // of what is built into the programs
+	_ "embed" // for the embedded clock sources
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -26,7 +26,7 @@ const clockVariable = "FLEET_CLOCK"
 func newClock(path string) (*steppedClock, error) {
 	c := &steppedClock{path: path}
 	if err := os.WriteFile(path, make([]byte, 8), 0o644); err != nil {
-		return nil, fmt.Errorf("make a clock: %w", err)
+		return nil, fmt.Errorf("create a clock: %w", err)
 	}
 	return c, nil
 }
@@ -64,11 +64,12 @@ func (c *steppedClock) addOffset(d time.Duration) error {
 	return nil
 }
 
-// StepClock steps the wall clock of the host's agent and database by d, at once, while they run. Steps add up: to undo
-// one, step back. A boot keeps what was stepped. The host's log is dated by its own clock. It needs Options.Clocks.
+// StepClock steps the wall clock of the host's agent and database by d, at once, while they run. Steps add up: to
+// undo one, step back. The offset survives a reboot. The host's log uses timestamps from its own clock. It needs
+// Options.Clocks.
 func (h *Host) StepClock(d time.Duration) error { return h.clock.addOffset(d) }
 
-// StepClock steps the wall clock of the node by d, as that of a host.
+// StepClock steps the wall clock of the node by d, like [Host.StepClock].
 func (n *Node) StepClock(d time.Duration) error { return n.clock.addOffset(d) }
 
 //go:embed preload/time.go.txt
@@ -93,8 +94,8 @@ func clockOverlay(ctx context.Context, dir string) (string, error) {
 		more = "\tsec, nsec = stepWall(sec, nsec)\n"
 	)
 	if strings.Count(string(text), head) != 1 {
-		return "", fmt.Errorf("step clocks: time.Now in %s is not what it was when this was written: "+
-			"adapt the fleet's clockOverlay to this version of Go", source)
+		return "", fmt.Errorf("step clocks: time.Now in %s has changed: adapt the fleet's clockOverlay to this version "+
+			"of Go", source)
 	}
 	files := map[string]string{
 		"time.go":    strings.Replace(string(text), head, head+more, 1),
@@ -116,7 +117,7 @@ func clockOverlay(ctx context.Context, dir string) (string, error) {
 	return overlay, os.WriteFile(overlay, raw, 0o644)
 }
 
-// clockLibrary builds the library for programs that are not Go's.
+// clockLibrary builds the library for non-Go programs.
 func clockLibrary(ctx context.Context, dir string) (string, error) {
 	source, library := filepath.Join(dir, "clock.c"), filepath.Join(dir, "clock.so")
 	if err := os.WriteFile(source, steppedLibc, 0o644); err != nil {
@@ -129,8 +130,8 @@ func clockLibrary(ctx context.Context, dir string) (string, error) {
 	return library, os.Chmod(library, 0o755)
 }
 
-// steppedServer runs a database's server with the clock of one host. The shell becomes the server, with the same pid
-// and the server's own name, by which the agent and the server's children know it.
+// steppedServer runs a database's server with the clock of one host. The shell execs the server, with the same
+// pid and the server's own name, by which the agent and the server's children identify it.
 const steppedServer = `#!/bin/sh
 export %s='%s' LD_PRELOAD='%s'
 exec '%s' "$@"

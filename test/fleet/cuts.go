@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// setLinkDown pulls the machine's cable: its own address goes on working inside, as it does on a real host.
+// setLinkDown pulls the machine's cable: its own address keeps working locally, as it does on a real host.
 func (s *namespace) setLinkDown() error {
 	err := s.network.hub.runIP(fmt.Sprintf("link set %s down", s.port))
 	if s.cable != nil {
@@ -48,7 +48,7 @@ func (s *namespace) attachPort() error {
 // Unplug pulls the host's network cable.
 func (h *Host) Unplug() error { return h.space.setLinkDown() }
 
-// Plug puts it back.
+// Plug undoes Unplug.
 func (h *Host) Plug() error { return h.space.setLinkUp() }
 
 // CutToward drops traffic from this host to another, in that direction only.

@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// trio is three machines, the first of which answers.
+// trio is three machines, the first of which runs an echo server.
 type trio struct {
 	t       *testing.T
 	a, b, c *namespace
-	at      string // where a answers
+	at      string // address of the echo server on a
 	loop    string
 }
 
@@ -45,12 +45,12 @@ func (l *trio) expectReach(when string, from *namespace, address string, reached
 	}
 }
 
-// expectAll expects what b and c reach.
+// expectAll checks the connectivity from b and c.
 func (l *trio) expectAll(when string, fromB, fromC bool) {
 	l.t.Helper()
 	l.expectReach(when, l.b, l.at, fromB)
 	l.expectReach(when, l.c, l.at, fromC)
-	// What happens to the cable is nothing to those inside.
+	// Link faults do not affect local connections.
 	l.expectReach(when, l.a, l.at, true)
 	l.expectReach(when, l.a, l.loop, true)
 }
@@ -70,7 +70,7 @@ func TestCablesAndCuts(t *testing.T) {
 			l.must(a.setLinkUp())
 			l.expectAll("plugged", true, true)
 			l.must(a.detachPort())
-			l.expectAll("the switch loses all", false, false)
+			l.expectAll("the switch drops everything", false, false)
 			l.must(a.attachPort())
 			l.expectAll("the switch forwards", true, true)
 			l.must(a.powerOff())
@@ -83,7 +83,7 @@ func TestCablesAndCuts(t *testing.T) {
 	}
 }
 
-// What is lost one way arrives the other way.
+// A one-way cut does not affect the other direction.
 func TestOneWayLoss(t *testing.T) {
 	l := trioOf(t, false)
 	a, b := l.a, l.b
@@ -106,7 +106,7 @@ func TestOneWayLoss(t *testing.T) {
 		}))
 		defer mouth.Close()
 		if _, err := mouth.Write([]byte("x")); err != nil {
-			t.Errorf("a loss is no error, but: %v", err)
+			t.Errorf("a dropped packet must not cause an error: %v", err)
 		}
 		_ = ear.SetReadDeadline(time.Now().Add(200 * time.Millisecond))
 		_, _, err := ear.ReadFrom(make([]byte, 1))

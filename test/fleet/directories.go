@@ -12,7 +12,7 @@ import (
 // Directory is one of the directories that an agent or its database uses.
 type Directory string
 
-// The directories of a host that was made with [Made.Separate].
+// The directories of a host that was made with [Setup.Separate].
 const (
 	StateDir  Directory = "state"
 	RunDir    Directory = "run"
@@ -29,7 +29,7 @@ func Directories() []Directory {
 	return []Directory{StateDir, RunDir, DataDir, WALDir, SocketDir, LogDir, TempDir, ConfigDir}
 }
 
-// separateDiskMB is the size of [Made.OwnDisk]. It leaves room for a clone beside a small database.
+// separateDiskMB is the size of [Setup.OwnDisk]. It leaves room for a clone beside a small database.
 const separateDiskMB = 480
 
 // Path returns where the host has a directory.
@@ -48,7 +48,7 @@ func (h *Host) Path(d Directory) string {
 	}
 }
 
-// FaultsDir returns the agent's $WITNESS_FAULTS on a host that was made with [Made.Separate]. Only an agent that was
+// FaultsDir returns the agent's $WITNESS_FAULTS on a host that was made with [Setup.Separate]. Only an agent that was
 // built with the tag faultinject uses it.
 func (h *Host) FaultsDir() string { return filepath.Join(h.dir, "faults") }
 
@@ -60,7 +60,7 @@ func (h *Host) serverLog() string {
 	return filepath.Join(h.dataDir(), "data.log")
 }
 
-// makeSeparateDirs creates what [Made.Separate] and [Made.OwnDisk] ask for. The engine's kit then takes ownership of
+// makeSeparateDirs creates what [Setup.Separate] and [Setup.OwnDisk] ask for. The engine's kit then takes ownership of
 // the directories that its server writes to.
 func (h *Host) makeSeparateDirs() error {
 	if d := h.Made.OwnDisk; d != "" {
@@ -79,7 +79,7 @@ func (h *Host) makeSeparateDirs() error {
 		os.Chmod(h.Path(TempDir), 0o777|os.ModeSticky))
 }
 
-// copyTemplate fills a data directory from [Made.Template].
+// copyTemplate fills a data directory from [Setup.Template].
 func (h *Host) copyTemplate(data string) error {
 	return run("cp", "-a", h.Made.Template, data)
 }

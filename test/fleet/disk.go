@@ -21,7 +21,7 @@ type disk struct {
 	full  *filler
 }
 
-// diskPrefix begins the name of every image; the pid of the program that made it follows.
+// diskPrefix starts the name of every image, followed by the creator's PID.
 const diskPrefix = "wfl-disk-"
 
 // newDisk creates a file system of size million bytes and mounts it.
@@ -38,16 +38,16 @@ func newDisk(dir, name, at string, size int) (*disk, error) {
 		err = os.Truncate(d.image, int64(size)*1e6)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("make disk %s: %w", name, err)
+		return nil, fmt.Errorf("create disk %s: %w", name, err)
 	}
 	// -m 0: no blocks are reserved for root, which fills the disk.
 	if err := run("mkfs.ext4", "-q", "-F", "-m", "0", "-E", "nodiscard", d.image); err != nil {
-		return nil, fmt.Errorf("make disk %s: %w", name, err)
+		return nil, fmt.Errorf("create disk %s: %w", name, err)
 	}
 	return d, d.mount()
 }
 
-// mount gets the file system a loop device, which goes when it is unmounted.
+// mount attaches a loop device, which is released on unmount.
 func (d *disk) mount() error {
 	if err := run("mount", "-o", "loop,errors=remount-ro", d.image, d.at); err != nil {
 		taken, _ := filepath.Glob("/sys/block/loop*/loop/backing_file")
@@ -120,7 +120,7 @@ func (d *disk) injectError() error {
 	}
 	probe := filepath.Join(d.at, ".probe")
 	if err := os.WriteFile(probe, nil, 0o600); !errors.Is(err, unix.EROFS) {
-		return fmt.Errorf("make %s read-only: writing there ends with %w", d.at, err)
+		return fmt.Errorf("make %s read-only: a write returned %w", d.at, err)
 	}
 	return nil
 }
@@ -166,7 +166,7 @@ func (d *disk) repair() error {
 	return errors.Join(err, d.mount())
 }
 
-// close unmounts the disk. The image goes with the fleet's directory.
+// close unmounts the disk. The image is removed with the fleet's directory.
 func (d *disk) close() error {
 	if d == nil {
 		return nil
@@ -174,7 +174,7 @@ func (d *disk) close() error {
 	return d.unmount()
 }
 
-// removeLeftDisks unmounts what fleets left behind whose program is dead.
+// removeLeftDisks unmounts the disks of fleets whose process has died.
 func removeLeftDisks() error {
 	taken, err := filepath.Glob("/sys/block/loop*/loop/backing_file")
 	if err != nil {
@@ -183,7 +183,7 @@ func removeLeftDisks() error {
 	for _, file := range taken {
 		raw, err := os.ReadFile(file)
 		if err != nil {
-			continue // it has gone meanwhile
+			continue // it was removed in the meantime
 		}
 		image := filepath.Base(strings.TrimSuffix(strings.TrimSpace(string(raw)), " (deleted)"))
 		rest, ours := strings.CutPrefix(image, diskPrefix)
@@ -195,14 +195,14 @@ func removeLeftDisks() error {
 		device := "/dev/" + filepath.Base(filepath.Dir(filepath.Dir(file)))
 		for _, at := range mountsOf(device) {
 			if err := (&disk{at: at}).unmount(); err != nil {
-				return fmt.Errorf("remove what a dead fleet left: %w", err)
+				return fmt.Errorf("clean up after a dead fleet: %w", err)
 			}
 		}
 	}
 	return nil
 }
 
-// mountsOf returns the places where a device is mounted.
+// mountsOf returns a device's mount points.
 func mountsOf(device string) []string {
 	raw, _ := os.ReadFile("/proc/self/mounts")
 	var list []string

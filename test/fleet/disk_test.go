@@ -29,7 +29,7 @@ func diskOf(t *testing.T) *disk {
 	return d
 }
 
-// writeBlock appends a block to a file on the disk and forces it out.
+// writeBlock appends a block to a file on the disk and syncs it.
 func (d *disk) writeBlock(name string) error {
 	f, err := os.OpenFile(filepath.Join(d.at, name), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -103,11 +103,11 @@ func TestReadOnlyDisk(t *testing.T) {
 	case <-ended:
 	case <-time.After(5 * time.Second):
 		_ = user.Process.Kill()
-		t.Error("who used the disk lives on")
+		t.Error("a process that used the disk is still running")
 	}
 }
 
-// The disk of a fleet whose program was killed is unmounted by the next one, a living one's is not.
+// A new fleet unmounts the disk of a killed fleet, but not that of a running one.
 func TestLeftDisks(t *testing.T) {
 	mine, left := diskOf(t), diskOf(t)
 	dead := exec.Command("true")
@@ -133,7 +133,7 @@ func TestLeftDisks(t *testing.T) {
 		t.Fatal(err)
 	}
 	if strings.Contains(string(mounts), left.at) || !strings.Contains(string(mounts), mine.at) {
-		t.Errorf("mounted: a dead fleet's %v, a living one's %v", strings.Contains(string(mounts), left.at),
+		t.Errorf("mounted: a dead fleet's %v, a running one's %v", strings.Contains(string(mounts), left.at),
 			strings.Contains(string(mounts), mine.at))
 	}
 }

@@ -43,7 +43,7 @@ func (d *disk) startFilling() error {
 			case <-f.stop:
 				return
 			case <-ticker.C:
-				_ = f.consumeSpace() // a disk that broke down takes nothing more
+				_ = f.consumeSpace() // a failed disk accepts no more writes
 			}
 		}
 	})
@@ -90,5 +90,5 @@ func (d *disk) stopFilling() {
 	close(f.stop)
 	f.done.Wait()
 	_ = f.file.Close()
-	_ = os.Remove(f.file.Name()) // a disk that broke down keeps it; its repair does not need the room
+	_ = os.Remove(f.file.Name()) // a failed disk keeps the file; its repair does not need the space
 }

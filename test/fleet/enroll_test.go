@@ -15,8 +15,8 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// TestEnroll gets hosts their certificates as an administrator does, with real programs: a token works once, on its
-// host, at its witness; the agent that has one renews its certificate by itself.
+// TestEnroll enrolls hosts with the real binaries. A token works only once, on its host and at its witness, and
+// an enrolled agent renews its own certificate.
 func TestEnroll(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
@@ -111,7 +111,7 @@ func TestEnroll(t *testing.T) {
 	checkAlerts(ctx, t, f.Nodes[0].HTTP, h.HTTP)
 }
 
-// checkRenewal starts the agent with a certificate of which more than two thirds are over.
+// checkRenewal starts the agent with a certificate that is past two thirds of its lifetime.
 func (f *Fleet) checkRenewal(ctx context.Context, t *testing.T, h *Host, config, tls string) {
 	t.Helper()
 	files, err := f.certs.issueAt(identity.Identity{Kind: identity.Host, Name: "fresh"}, time.Now().Add(-20*time.Hour))

@@ -95,12 +95,12 @@ func TestLaboratory(t *testing.T) {
 	if err := primary.FillWal(); err != nil {
 		t.Error(err)
 	}
-	// Segments that exist already are written to as ever: it takes a load to come to their end.
+	// Writes to existing segments still succeed, so load is needed to fill them.
 	if stop, err = p.Pgbench(ctx, 4); err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _, _ = stop() }()
-	// The server ends itself, and the mirror takes over, which may take less than clients would call an outage.
+	// The server exits and the mirror takes over, possibly too quickly to count as an outage.
 	for end := time.Now().Add(time.Minute); ; {
 		if serving, _, err := p.Primary(); err == nil && serving != primary {
 			break
@@ -113,7 +113,7 @@ func TestLaboratory(t *testing.T) {
 	if err := primary.FreeWal(); err != nil {
 		t.Error(err)
 	}
-	t.Logf("full disk of the log felt after %v", time.Since(now))
+	t.Logf("the full WAL disk took effect after %v", time.Since(now))
 	if took, err = f.WaitArmed(ctx, 3*time.Minute); err != nil {
 		t.Fatal(err)
 	}
@@ -146,7 +146,7 @@ func readOnlyMirror(ctx context.Context, t *testing.T, p *Pair) {
 		t.Fatal(err)
 	}
 	repaired := time.Since(began)
-	time.Sleep(time.Second) // what is known of the mirror may be older than its fault
+	time.Sleep(time.Second) // the mirror's last report may predate its fault
 	took, err := mirror.fleet.WaitArmed(ctx, 3*time.Minute)
 	if err != nil {
 		t.Fatalf("%v\n%s", err, mirror.Logs(20))

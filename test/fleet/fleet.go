@@ -1,10 +1,10 @@
-// Package fleet runs a whole system of real processes: three nodes of the witness, and for each
-// pair two hosts with an agent and a database each. It is what `make demo` and `make matrix` stand on: faults
-// are real signals to real processes.
+// Package fleet runs a whole system of real processes: three witness nodes and, for each pair, two hosts with an
+// agent and a database each. `make demo` and `make matrix` are built on it: faults are real signals to real
+// processes.
 //
-// A "host" is a directory, a set of ports and the processes that work in that directory; on demand it is a
-// network namespace too, with an address and a cable of its own and a supervisor for its agent. Everything lives below
-// one temporary directory; Close kills every process that was started there and removes it.
+// A "host" is a directory, a set of ports and the processes that work in that directory. Optionally it is also a
+// network namespace, with its own address and link and a supervisor for its agent. All files are below one
+// temporary directory; Close kills every process that was started there and removes it.
 package fleet
 
 import (
@@ -25,7 +25,7 @@ import (
 type Options struct {
 	Engine string // demo, postgres, mariadb, sqlserver-mirroring or sqlserver-ag; the last two drive a fake
 	Pairs  []string
-	// Made is how the pairs of those names are set up; the others get the zero value.
+	// Made holds the setup of pairs by name; other pairs get the zero value.
 	Made  map[string]Setup
 	Nodes int
 	// RaftProfile is the nodes' raft.profile; empty: local.
@@ -90,26 +90,26 @@ type Fleet struct {
 	hosts []*Host // all, in a pair or not
 
 	network      *network   // nil: everything is on loopback
-	outside      *namespace // where clients are that live on no host; nil: on loopback
+	outside      *namespace // namespace of outside clients; nil: loopback
 	certs        *certificates
 	clockLibrary string // to be loaded before PostgreSQL; "": clocks do not step
 
 	adding sync.Mutex // of hosts and pairs
 
 	aside  sync.Mutex
-	others []*process // to be ended with the fleet, besides nodes and hosts
+	others []*process // other processes to kill with the fleet
 }
 
 // Pair is one pair of hosts.
 type Pair struct {
 	Name  string
 	Hosts [2]*Host
-	// Scale is pgbench's, for the first call of Pgbench. 0: 10.
+	// Scale is pgbench's scale factor, for the first call of Pgbench. 0: 10.
 	Scale int
 
 	rows     atomic.Int64 // numbers every write ever tried on the pair
 	benching sync.Mutex
-	benched  bool // pgbench's tables are made
+	benched  bool // pgbench's tables exist
 }
 
 // Start builds the programs and brings the whole system up until every pair exists. It does not wait for the
@@ -123,7 +123,7 @@ func Start(ctx context.Context, opts Options) (*Fleet, error) {
 	}
 	dir, err := os.MkdirTemp("", "witness")
 	if err != nil {
-		return nil, fmt.Errorf("make fleet directory: %w", err)
+		return nil, fmt.Errorf("create fleet directory: %w", err)
 	}
 	// PostgreSQL runs as another user and must be able to reach its directory below.
 	if err := os.Chmod(dir, 0o755); err != nil {
@@ -149,7 +149,7 @@ func (f *Fleet) start(ctx context.Context) error {
 	}
 	var err error
 	if f.certs, err = newCertificates(filepath.Join(f.dir, "tls")); err != nil {
-		return fmt.Errorf("make the fleet's certificates: %w", err)
+		return fmt.Errorf("create the fleet's certificates: %w", err)
 	}
 	if err := f.startNodes(); err != nil {
 		return err
@@ -171,7 +171,7 @@ func (f *Fleet) createNetwork() error {
 		return nil
 	}
 	if f.opts.Engine == "demo" {
-		return fmt.Errorf("engine %q does not work in namespaces: take another", f.opts.Engine)
+		return fmt.Errorf("engine %q does not work in namespaces: choose another", f.opts.Engine)
 	}
 	var err error
 	if f.opts.Lines {
@@ -195,7 +195,7 @@ func (f *Fleet) createNetwork() error {
 	return nil
 }
 
-// Dir returns where everything lives.
+// Dir returns the fleet's root directory.
 func (f *Fleet) Dir() string { return f.dir }
 
 // buildPrograms compiles the programs of this module.
@@ -222,7 +222,7 @@ func (f *Fleet) buildPrograms(ctx context.Context) error {
 	return Build(ctx, f.bin, args...)
 }
 
-// Build makes programs of this module, all below ./cmd if none is named, for Options.Programs.
+// Build compiles commands of this module, all below ./cmd if none is named, for Options.Programs.
 func Build(ctx context.Context, dir string, args ...string) error {
 	root, err := moduleRoot()
 	if err != nil {
@@ -239,7 +239,7 @@ func Build(ctx context.Context, dir string, args ...string) error {
 	return nil
 }
 
-// buildClocks makes what the programs need for a clock that steps, and returns the overlay for their build.
+// buildClocks builds the support for stepped clocks, and returns the build overlay.
 func (f *Fleet) buildClocks(ctx context.Context) (string, error) {
 	dir := filepath.Join(f.dir, "clocks")
 	err := os.MkdirAll(dir, 0o755)
@@ -298,8 +298,8 @@ func (f *Fleet) startNodes() error {
 	return nil
 }
 
-// AddPair creates two hosts and asks the witness for the pair. The database is made on the first. Several may be added
-// at the same time.
+// AddPair creates two hosts and registers them as a pair. The database is initialized on the first. It is safe
+// for concurrent use.
 func (f *Fleet) AddPair(ctx context.Context, name string, made Setup) (*Pair, error) {
 	p := &Pair{Name: name}
 	if err := f.addHosts(p, made); err != nil {
@@ -316,7 +316,7 @@ func (f *Fleet) AddPair(ctx context.Context, name string, made Setup) (*Pair, er
 	return p, f.createPair(ctx, p)
 }
 
-// addHosts creates the hosts of a pair, which is the fleet's from then on.
+// addHosts creates a pair's hosts and adds the pair to the fleet.
 func (f *Fleet) addHosts(p *Pair, made Setup) error {
 	f.adding.Lock()
 	defer f.adding.Unlock()
@@ -449,7 +449,7 @@ func (f *Fleet) Close() {
 		f.logf("logs and data are left in %s", f.dir)
 		return
 	}
-	// The last of the killed processes may still be letting go of files.
+	// Killed processes may still have files open.
 	for range 20 {
 		if err := os.RemoveAll(f.dir); err == nil {
 			return

@@ -102,7 +102,7 @@ func (h *Host) assignAddresses() error {
 	return nil
 }
 
-// databasePort is that of the host's database.
+// databasePort returns the port of the host's database.
 func (h *Host) databasePort() string {
 	_, port, _ := net.SplitHostPort(h.Database)
 	return port
@@ -125,7 +125,7 @@ func (h *Host) Initialize(ctx context.Context) error {
 	return nil
 }
 
-// agentProgram is witness-agent on this host.
+// agentProgram returns witness-agent on this host.
 func (h *Host) agentProgram(args ...string) program {
 	p := program{
 		space: h.space, log: filepath.Join(h.dir, "log"), path: filepath.Join(h.fleet.bin, "witness-agent"), args: args,
@@ -176,7 +176,7 @@ func (h *Host) Kill() {
 	killBelow(h.dir)
 }
 
-// powerCut leaves nothing of the host but its disk.
+// powerCut discards all of the host's state except its disk.
 func (h *Host) powerCut() {
 	if h.poweredOff {
 		return
@@ -201,7 +201,7 @@ func (h *Host) FlushFilter() error {
 		err = filter.Flush()
 	}
 	if err != nil {
-		return fmt.Errorf("forget packet filter of %s: %w", h.Name, err)
+		return fmt.Errorf("flush packet filter of %s: %w", h.Name, err)
 	}
 	return nil
 }
@@ -214,7 +214,7 @@ func (h *Host) agentProcess() *process {
 	return h.process
 }
 
-// RestartAgent ends the agent in an orderly way and has its supervisor start it at once, as `systemctl restart` does.
+// RestartAgent stops the agent cleanly and has its supervisor start it at once, as `systemctl restart` does.
 func (h *Host) RestartAgent() {
 	before := h.agentProcess()
 	h.supervisor.updateState(func(s *supervisor) { s.atOnce = true })
@@ -225,7 +225,7 @@ func (h *Host) RestartAgent() {
 // KillAgent kills only the agent with SIGKILL. Its supervisor, if it has one, starts it again.
 func (h *Host) KillAgent() { h.agentProcess().kill() }
 
-// KeepDown keeps the supervisor from starting an agent that ended, until LetStart.
+// KeepDown keeps the supervisor from restarting the agent, until LetStart.
 func (h *Host) KeepDown() { h.supervisor.updateState(func(s *supervisor) { s.held = true }) }
 
 // LetStart undoes KeepDown.
@@ -240,7 +240,7 @@ func (h *Host) Starts() (started, hung int) {
 // KillDatabase kills the database's main process with SIGKILL and leaves the agent alone.
 func (h *Host) KillDatabase() error { return h.signalMain(syscall.SIGKILL) }
 
-// signalMain signals the database's main process; one that is gone is no error.
+// signalMain signals the database's main process; a missing process is not an error.
 func (h *Host) signalMain(s syscall.Signal) error {
 	pid, err := h.engine.serverPID()
 	if err != nil {
@@ -264,7 +264,7 @@ func (h *Host) FreezeDatabase() { freezeAll(h.databasePids) }
 // ThawDatabase resumes a stopped database.
 func (h *Host) ThawDatabase() { signalAll(h.databasePids(), syscall.SIGCONT) }
 
-// StopDatabaseMain stops the database's main process alone with SIGSTOP: sessions that are open go on, new ones hang.
+// StopDatabaseMain sends SIGSTOP to the database's main process only: open sessions continue, and new ones hang.
 func (h *Host) StopDatabaseMain() error { return h.signalMain(syscall.SIGSTOP) }
 
 // ThawDatabaseMain resumes a stopped main process.

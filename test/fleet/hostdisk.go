@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// dataDir returns where the database's directory lies: a disk of its own if the fleet has such.
+// dataDir returns the parent of the data directory, which is a separate disk if the fleet has them.
 func (h *Host) dataDir() string { return filepath.Join(h.dir, "pg") }
 
 // walDir returns the mount point of the WAL disk.
@@ -56,8 +56,8 @@ func (h *Host) FreeDisk() error {
 
 var errNoDisk = errors.New("the host's database has no disk of its own: start the fleet with Options.DiskMB")
 
-// DiskReadOnly has the kernel make the host's disk read-only while it is in use, as it does when it finds a fault
-// there. It needs Options.DiskMB.
+// DiskReadOnly makes the host's disk read-only while it is in use, as it does when it finds a fault there. It needs
+// Options.DiskMB.
 func (h *Host) DiskReadOnly() error {
 	if h.disk == nil {
 		return errNoDisk

@@ -67,7 +67,7 @@ func copyStaysFenced(ctx context.Context, t *testing.T, f *Fleet, original *Host
 		t.Errorf("the copy does not say why it is fenced:\n%s", c.Logs(100))
 	}
 	if !state.In(filepath.Join(c.dir, "state"), "").IsCopyOf(original.Name) {
-		t.Error("the copy would forget what it is")
+		t.Error("the copy would lose its fenced state")
 	}
 	if p, err := f.Get(ctx, "p"); err != nil || p.GetEpoch() != 1 || !p.GetFailoverReady() {
 		t.Errorf("the original was disturbed: %v, %v", p, err)
@@ -124,7 +124,7 @@ func mirrorServesAlone(ctx context.Context, t *testing.T, f *Fleet, lost, surviv
 		}
 	}
 	if !eventually(func() bool { out, _ = runCtl(ctx, f, "events"); return strings.Contains(out, "BREAK_GLASS") }) {
-		t.Fatalf("the witness was not told:\n%s", out)
+		t.Fatalf("the witness was not notified:\n%s", out)
 	}
 	if err := lost.Start(); err != nil {
 		t.Fatal(err)

@@ -65,7 +65,7 @@ func (f *Fleet) MirrorsReadable() bool { return !f.opts.sqlServer() }
 type conn interface {
 	// insertRow stores the row and returns nil only if the database acknowledged it.
 	insertRow(ctx context.Context, row int64) error
-	// readRows returns every row that is there.
+	// readRows returns all rows.
 	readRows(ctx context.Context) (map[int64]bool, error)
 	close()
 }
@@ -121,7 +121,7 @@ func (k *demoKit) connect(ctx context.Context) (conn, error) {
 	return &demoConn{conn: c, lines: bufio.NewScanner(c)}, nil
 }
 
-// demoConn speaks demodb's lines.
+// demoConn is a connection that uses demodb's line protocol.
 type demoConn struct {
 	conn  net.Conn
 	lines *bufio.Scanner
@@ -216,7 +216,7 @@ func (k *postgresKit) initOptions() postgrestest.Options {
 	return o
 }
 
-// createDirs makes what the database's user must be able to write to.
+// createDirs creates the directories that the database's user writes to.
 func (k *postgresKit) createDirs() error {
 	for _, dir := range []string{k.h.dataDir(), k.h.walDir(), k.socketDir(), k.h.Path(LogDir)} {
 		if err := postgrestest.OwnDir(dir, postgrestest.OSUser()); err != nil {
@@ -233,7 +233,7 @@ func (k *postgresKit) configSection() string {
 	_ = k.createDirs()
 	listen, advertise, more := k.h.Database, k.h.Database, ""
 	if k.h.space != nil {
-		listen = "0.0.0.0:" + k.h.databasePort() // 127.0.0.1 too, as many a real server does
+		listen = "0.0.0.0:" + k.h.databasePort() // also 127.0.0.1, like many real servers
 	}
 	if k.h.Made.TwoAddresses {
 		advertise = k.h.Name + ":" + k.h.databasePort()
@@ -318,7 +318,7 @@ func (c *postgresConn) exec(ctx context.Context, sql string) ([]*pgconn.Result, 
 
 func (c *postgresConn) insertRow(ctx context.Context, row int64) error {
 	if !c.made {
-		// Asked first, because a mirror refuses "create" also when there is nothing to create.
+		// Check first, because a mirror rejects CREATE even if the table exists.
 		found, err := c.exec(ctx, "select to_regclass('acknowledged') is not null")
 		if err != nil {
 			return err

@@ -83,7 +83,7 @@ func (k *mariadbKit) initDatabase(ctx context.Context) error {
 func (k *mariadbKit) configSection() string {
 	listen := k.h.Database
 	if k.h.space != nil {
-		listen = "0.0.0.0:" + k.h.databasePort() // 127.0.0.1 too, as many a real server does
+		listen = "0.0.0.0:" + k.h.databasePort() // also 127.0.0.1, like many real servers
 	}
 	text := fmt.Sprintf("    engine: mariadb\n    mariadb:\n      data_dir: %s\n      config_file: %s\n      listen: %s\n"+
 		"      advertise: %s\n      socket: %s\n      os_user: %s\n      user: %s\n", k.dataDir(), k.optionFile(), listen,
@@ -99,7 +99,7 @@ func (k *mariadbKit) configSection() string {
 
 func (k *mariadbKit) serverPID() (int, error) { return programBelow(k.h.dir, "mariadbd") }
 
-// stop ends the server as an administrator does.
+// stop shuts down the server as an administrator does.
 func (k *mariadbKit) stop(ctx context.Context) error {
 	out, err := exec.CommandContext(ctx, filepath.Join(k.base, "bin", "mariadb-admin"), "--no-defaults",
 		"--socket="+k.socketPath(), "shutdown").CombinedOutput()
@@ -119,7 +119,7 @@ func (k *mariadbKit) connect(ctx context.Context) (conn, error) {
 	return s, nil
 }
 
-// openSession tries several addresses in their order, as MariaDB's connectors do, for a server that takes writes.
+// openSession tries several addresses in their order, as MariaDB's connectors do, until a server accepts writes.
 func (k *mariadbKit) openSession(ctx context.Context, client *Client) (queryConn, error) {
 	from := client.outside
 	if client.Place.On != nil {
@@ -149,7 +149,7 @@ func (k *mariadbKit) insertSQL(row int64) string {
 
 func (k *mariadbKit) probeSQL() string { return "SELECT IF(@@read_only, 't', 'f'), @@datadir" }
 
-// mariadbSession is one connection. Unlike a pool it ends with its server.
+// mariadbSession is one connection. Unlike a pool it does not reconnect.
 type mariadbSession struct {
 	pool *sql.DB
 	c    *sql.Conn
@@ -175,7 +175,7 @@ func dialMariaDB(ctx context.Context, from *namespace, address string) (*mariadb
 	return s, nil
 }
 
-// writableMariaDB connects to a server that is no mirror.
+// writableMariaDB connects to a server that is not a mirror.
 func writableMariaDB(ctx context.Context, from *namespace, address string) (*mariadbSession, error) {
 	ctx, cancel := context.WithTimeout(ctx, multiHostTimeout)
 	defer cancel()
@@ -208,7 +208,7 @@ func (s *mariadbSession) queryRow(ctx context.Context, statement string) ([]stri
 	for i := range row {
 		fields[i] = &row[i]
 	}
-	// The last answer comes after the commit, so it is waited for.
+	// Wait for the last response, which follows the commit.
 	for ; rows.Next(); n++ {
 		if err := rows.Scan(fields...); err != nil {
 			return nil, err
@@ -234,7 +234,7 @@ func refusedByMariaDB(err error) error {
 
 func (s *mariadbSession) insertRow(ctx context.Context, row int64) error {
 	if !s.made {
-		// Asked first, because a mirror refuses to create also what is there.
+		// Check first, because a mirror rejects CREATE even if the table exists.
 		found, err := s.queryRow(ctx, "SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = DATABASE() AND "+
 			"table_name = 'acknowledged'")
 		if err == nil && found[0] == "0" {

@@ -23,7 +23,7 @@ const (
 	fakePassword = "fake"
 )
 
-// fakeDatabases are those of a pair: enough to be split over two hosts if something is wrong.
+// fakeDatabases lists a pair's databases. There are several, so that a bug can split them across the hosts.
 var fakeDatabases = []string{"rtcab", "rtcxds", "xds"}
 
 // sqlserverKit is a fake SQL Server: a process of agent/engine/sqlserver/sqlservertest/fakesql.
@@ -146,7 +146,7 @@ func (k *sqlserverKit) mirrorTo(ctx context.Context, m *sqlserverKit) error {
 	return nil
 }
 
-// waitForLogin waits until the instance takes logins.
+// waitForLogin waits until the instance accepts logins.
 func (k *sqlserverKit) waitForLogin(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
@@ -230,7 +230,7 @@ func (k *sqlserverKit) connect(ctx context.Context) (conn, error) {
 // sqlserverConn is a client with a session in each database of the pair. It writes to them in turn. After any error,
 // such as 988 from a primary that lacks its secondary or its write lease, its caller connects again and retries.
 type sqlserverConn struct {
-	host      string // that it was asked to connect to
+	host      string // the host that it dialed
 	databases []*sqlserverSession
 }
 
@@ -274,7 +274,7 @@ func (c *sqlserverConn) readRows(ctx context.Context) (map[int64]bool, error) {
 	return found, nil
 }
 
-// rowsOf adds the numbers that a query finds, asked of a pool or of one connection.
+// rowsOf adds the row numbers that a query returns, using a pool or a single connection.
 func rowsOf(ctx context.Context, of interface {
 	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
 }, query string, found map[int64]bool,
@@ -306,7 +306,7 @@ func (c *sqlserverConn) close() {
 // resume resumes mirroring after a host loss, discarding anything that only the old primary had.
 func (k *sqlserverKit) resume(ctx context.Context) error {
 	if k.engine != "sqlserver-mirroring" {
-		return nil // a group that was not forced has nothing to give up
+		return nil // a group that was not forced has nothing to discard
 	}
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()

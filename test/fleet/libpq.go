@@ -22,7 +22,7 @@ type queryConn interface {
 	close()
 }
 
-// errRefused is a statement that the server did not carry out, as a mirror does with a commit.
+// errRefused means that the server rejected a statement, as a mirror rejects a commit.
 var errRefused = errors.New("the server refused")
 
 // openSession has no timeout once the socket is open, because a frozen server may resume.
@@ -84,10 +84,10 @@ type libpqConn struct {
 	stderr bytes.Buffer // read only after the process has exited
 }
 
-// answered is the beginning of the line that ends an answer.
+// answered is the prefix of the line that ends a response.
 const answered = "-- "
 
-// libpqURL returns what an application would have in its configuration.
+// libpqURL returns the connection URL that an application would use.
 func libpqURL(addresses []string, more string) string {
 	return fmt.Sprintf("postgresql://postgres@%s/postgres?target_session_attrs=read-write&connect_timeout=%d"+
 		"&sslmode=disable&gssencmode=disable%s", strings.Join(addresses, ","), int(multiHostTimeout.Seconds()), more)
@@ -108,7 +108,7 @@ func connectLibpq(ctx context.Context, from *namespace, addresses ...string) (qu
 	if err := from.runInside(t.cmd.Start); err != nil {
 		return nil, fmt.Errorf("start psql: %w", err)
 	}
-	// It reads this only when it is connected.
+	// psql reads this only when it is connected.
 	if _, err := t.roundTrip(""); err != nil {
 		return nil, err
 	}
@@ -123,7 +123,7 @@ func (t *libpqConn) queryRow(_ context.Context, sql string) ([]string, error) {
 	return strings.Split(row, "|"), nil
 }
 
-// roundTrip writes a command and reads what it answers. The process dies with its context, which ends the wait.
+// roundTrip writes a command and reads the response. The process dies with its context, which ends the wait.
 func (t *libpqConn) roundTrip(command string) (string, error) {
 	if _, err := io.WriteString(t.input, command+"\\echo '--' :ERROR :SQLSTATE\n"); err != nil {
 		return "", t.exitError()
@@ -149,11 +149,11 @@ func (t *libpqConn) roundTrip(command string) (string, error) {
 func (t *libpqConn) exitError() error {
 	_ = t.cmd.Process.Kill() // it may only have closed its input
 	err := t.cmd.Wait()
-	return fmt.Errorf("psql ended: %w: %s", err, strings.TrimSpace(t.stderr.String()))
+	return fmt.Errorf("psql exited: %w: %s", err, strings.TrimSpace(t.stderr.String()))
 }
 
 func (t *libpqConn) close() {
 	_ = t.input.Close()
 	_ = t.cmd.Process.Kill()
-	_ = t.cmd.Wait() // it was killed, or has been collected
+	_ = t.cmd.Wait() // it was killed, or has been reaped
 }

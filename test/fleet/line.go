@@ -10,7 +10,7 @@ import (
 type Line struct {
 	Loss   float64       // share of packets that are lost, 0 to 1
 	Delay  time.Duration // of each packet
-	Jitter time.Duration // each packet's delay is Delay more or less up to this much; packets may overtake each other
+	Jitter time.Duration // maximum deviation from Delay; packets may be reordered
 }
 
 // SetLine sets the loss and delay of the host's link. It needs Options.Lines.
@@ -50,6 +50,6 @@ func (s *namespace) layLine() error {
 	return s.cable.setLine(s.line)
 }
 
-// lineQueue is how many packets the kernel keeps for the cable. When it is full the kernel loses some, as a switch
-// does, but a good line should lose none.
+// lineQueue is the kernel's queue length for the cable, in packets. A full queue drops packets, which a healthy
+// link must not do.
 const lineQueue = 4000

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// connect creates a connection of b's to a.
+// connect opens a connection from b to a.
 func (l *trio) connect() net.Conn {
 	l.t.Helper()
 	c, err := l.b.dial(l.t.Context(), "tcp4", l.at)
@@ -18,7 +18,7 @@ func (l *trio) connect() net.Conn {
 	return c
 }
 
-// roundTrips are times of n echoes of one byte, shortest first.
+// roundTrips returns the round-trip times of n one-byte echoes, sorted.
 func roundTrips(t *testing.T, c net.Conn, n int) []time.Duration {
 	t.Helper()
 	var list []time.Duration
@@ -37,7 +37,7 @@ func roundTrips(t *testing.T, c net.Conn, n int) []time.Duration {
 	return list
 }
 
-// measureThroughput is bits per second from b to a and back at the same time, counted once.
+// measureThroughput returns the bits per second echoed between b and a, counting one direction.
 func measureThroughput(t *testing.T, c net.Conn, size int) float64 {
 	t.Helper()
 	began := time.Now()
@@ -55,15 +55,15 @@ func measureThroughput(t *testing.T, c net.Conn, size int) float64 {
 	return float64(size) * 8 / time.Since(began).Seconds()
 }
 
-// A good line is so good that nothing else of a fleet is changed by it. The figures are a tenth of what a quiet
-// machine has.
+// A healthy link must be fast enough not to affect the fleet. The limits are ten times looser than the figures of
+// an idle machine.
 func TestGoodLine(t *testing.T) {
 	for name, lines := range map[string]bool{"the kernel's cables": false, "lines": true} {
 		t.Run(name, func(t *testing.T) {
 			c := trioOf(t, lines).connect()
 			trips := roundTrips(t, c, 500)
 			speed := measureThroughput(t, c, 256<<20)
-			t.Logf("round trip: median %v, 99 in 100 below %v; %.1f Gbit/s echoed", trips[250], trips[495], speed/1e9)
+			t.Logf("round trip: median %v, p99 %v; %.1f Gbit/s echoed", trips[250], trips[495], speed/1e9)
 			if trips[250] > time.Millisecond || speed < 2e8 {
 				t.Errorf("round trip %v, %.1f Gbit/s: worse than 1 ms or 0.2 Gbit/s", trips[250], speed/1e9)
 			}
@@ -94,11 +94,11 @@ func TestBadLines(t *testing.T) {
 	}
 	arrived, disorder := l.sendDatagrams(500)
 	if arrived != 500 || disorder != 0 {
-		t.Errorf("with delay alone: %d of 500 arrived, %d overtaken", arrived, disorder)
+		t.Errorf("with delay alone: %d of 500 arrived, %d reordered", arrived, disorder)
 	}
 	l.must(l.b.setLine(Line{Delay: 10 * time.Millisecond, Jitter: 10 * time.Millisecond}))
 	if arrived, disorder = l.sendDatagrams(500); arrived != 500 || disorder < 50 {
-		t.Errorf("with jitter: %d of 500 arrived, %d overtaken", arrived, disorder)
+		t.Errorf("with jitter: %d of 500 arrived, %d reordered", arrived, disorder)
 	}
 	l.must(l.b.setLine(Line{Loss: 0.3}))
 	if arrived, _ = l.sendDatagrams(1000); arrived < 600 || arrived > 800 {
@@ -109,7 +109,7 @@ func TestBadLines(t *testing.T) {
 		t.Errorf("good again: median round trip %v", got[50])
 	}
 	if err := l.b.setLine(Line{Loss: 30}); err == nil {
-		t.Error("a loss of 30 was taken")
+		t.Error("a loss of 30 was accepted")
 	}
 }
 

@@ -25,7 +25,7 @@ const (
 	benchKeepalive = "&keepalives_idle=1&keepalives_interval=1&keepalives_count=3&tcp_user_timeout=3000"
 )
 
-// bench is one load, over as many runs of pgbench as it takes.
+// bench is a load that may span several runs of pgbench.
 type bench struct {
 	pair    *Pair
 	clients int
@@ -34,7 +34,7 @@ type bench struct {
 	cancel  context.CancelFunc
 
 	mu         sync.Mutex
-	made       float64 // transactions, as far as pgbench has told
+	made       float64 // transactions that pgbench has reported
 	lastOutput string  // why the last run ended
 }
 
@@ -88,15 +88,15 @@ func (p *Pair) benchTables(ctx context.Context) error {
 	}
 	cmd, err := p.pgbenchCommand(ctx, "--initialize", "--init-steps=dtGvp", fmt.Sprintf("--scale=%d", scale))
 	if err != nil {
-		return fmt.Errorf("make pgbench's tables: %w", err)
+		return fmt.Errorf("create pgbench's tables: %w", err)
 	}
 	var reply strings.Builder
 	cmd.Stdout, cmd.Stderr = &reply, &reply
 	if err := p.Hosts[0].fleet.outside.runInside(cmd.Start); err != nil {
-		return fmt.Errorf("make pgbench's tables: %w", err)
+		return fmt.Errorf("create pgbench's tables: %w", err)
 	}
 	if err := cmd.Wait(); err != nil {
-		return fmt.Errorf("make pgbench's tables: %w: %s", err, reply.String())
+		return fmt.Errorf("create pgbench's tables: %w: %s", err, reply.String())
 	}
 	p.benched = true
 	return nil
@@ -115,7 +115,7 @@ func (p *Pair) pgbenchCommand(ctx context.Context, args ...string) (*exec.Cmd, e
 	return cmd, nil
 }
 
-// run is one run of pgbench.
+// run runs pgbench once.
 func (b *bench) run(ctx context.Context) {
 	cmd, err := b.pair.pgbenchCommand(ctx, "--no-vacuum", "--progress=1", "--time=86400",
 		fmt.Sprintf("--client=%d", b.clients), "--jobs=1")
@@ -148,7 +148,7 @@ func (b *bench) run(ctx context.Context) {
 			stuck.Reset(benchStallTimeout)
 		}
 	}
-	_ = cmd.Wait() // how it ended does not matter: it is begun again
+	_ = cmd.Wait() // the exit status is irrelevant, because pgbench is restarted
 }
 
 func (b *bench) recordOutput(words string) {

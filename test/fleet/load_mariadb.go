@@ -19,14 +19,14 @@ const (
 	benchBranches = 10
 )
 
-// benchBatch is how many accounts are made in one transaction, which a mirror carries out as a whole.
+// benchBatch is how many accounts are created in one transaction, which a mirror applies as a whole.
 const benchBatch = 10_000
 
-// benchMariaDB runs pgbench's usual load on MariaDB: sessions from outside that move money, against whichever host
-// takes writes, until stop, which is as that of [Pair.Pgbench].
+// benchMariaDB runs pgbench's default workload on MariaDB, from outside against the writable host. stop works as
+// in [Pair.Pgbench].
 func (p *Pair) benchMariaDB(ctx context.Context, sessions int) (stop func() (tps float64, err error), err error) {
 	if err := p.benchMariaDBTables(ctx); err != nil {
-		return nil, fmt.Errorf("make the load's tables: %w", err)
+		return nil, fmt.Errorf("create the load's tables: %w", err)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	var (
@@ -50,17 +50,17 @@ func (p *Pair) benchMariaDB(ctx context.Context, sessions int) (stop func() (tps
 		cancel()
 		ended.Wait()
 		if made.Load() == 0 {
-			err := errors.New("it was never begun")
+			err := errors.New("it never started")
 			if reply := last.Load(); reply != nil {
 				err = *reply
 			}
-			return 0, fmt.Errorf("the load made no transaction: %w", err)
+			return 0, fmt.Errorf("the load completed no transaction: %w", err)
 		}
 		return float64(made.Load()) / took.Seconds(), nil
 	}, nil
 }
 
-// connectPrimary returns a session with the host that takes writes.
+// connectPrimary returns a session with the host that accepts writes.
 func (p *Pair) connectPrimary(ctx context.Context) (*mariadbSession, error) {
 	var errs []error
 	for _, h := range p.Hosts {
@@ -107,7 +107,7 @@ func (p *Pair) benchMariaDBTables(ctx context.Context) error {
 	return nil
 }
 
-// runTransfers makes one transaction after the other in one session, until that ends.
+// runTransfers runs transactions in one session until the session ends.
 func (p *Pair) runTransfers(ctx context.Context, made *atomic.Int64) error {
 	s, err := p.connectPrimary(ctx)
 	if err != nil {

@@ -8,10 +8,10 @@ import (
 	"testing"
 )
 
-// programs are those of this module.
+// programs is the directory with this module's binaries.
 var programs string
 
-// TestMain builds the programs once for all fleets that can do with the same.
+// TestMain builds the programs once for all fleets that can share them.
 func TestMain(m *testing.M) {
 	os.Exit(func() int {
 		if os.Getenv("NOTIFY_SOCKET") != "" {

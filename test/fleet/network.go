@@ -40,11 +40,11 @@ type namespace struct {
 	line    Line   // current loss and delay
 	site    *site  // nil: no delay between sites
 
-	file   atomic.Pointer[os.File] // by which it is entered
+	file   atomic.Pointer[os.File] // handle for entering the namespace
 	former []*os.File              // from before reboots; kept open for threads about to enter
 }
 
-// namespacePrefix tells our namespaces from others'. The pid of the program that made them follows.
+// namespacePrefix marks the fleet's namespaces. The creator's PID follows.
 const namespacePrefix = "wfl-"
 
 // newNetwork creates the switch and removes leftovers of dead fleets. name must be unique within this process.
@@ -96,7 +96,7 @@ func (n *network) addMachine(machine string) (*namespace, error) {
 	return s, s.connectToSwitch()
 }
 
-// connectToSwitch lays the cable to the switch.
+// connectToSwitch links the namespace to the switch.
 func (s *namespace) connectToSwitch() error {
 	hub := s.network.hub
 	var err error
@@ -215,7 +215,7 @@ func (s *namespace) listPIDs() []int {
 	})
 }
 
-// kill kills every process in the namespace, those that are born meanwhile too.
+// kill kills every process in the namespace, including those forked in the meantime.
 func (s *namespace) kill() {
 	killAll(s.listPIDs)
 }
@@ -259,12 +259,11 @@ func removeLeftovers() error {
 			_ = file.Close()
 		}
 		if err := runIP("netns del " + e.Name()); err != nil {
-			return fmt.Errorf("remove what a dead fleet left: %w", err)
+			return fmt.Errorf("clean up after a dead fleet: %w", err)
 		}
 	}
 	return removeLeftDisks()
 }
 
-// dialTimeout bounds the connecting of a socket. Where the cable is pulled the kernel would try for minutes, less
-// and less often.
+// dialTimeout bounds a connection attempt. On a dead link the kernel would retry for minutes.
 const dialTimeout = time.Second

@@ -29,7 +29,7 @@ func newTestNetwork(t *testing.T, machines ...string) (*network, map[string]*nam
 	return newWiredNetwork(t, false, machines...)
 }
 
-// newWiredNetwork has cables that can be made bad if lines is true.
+// newWiredNetwork creates a network whose links can be degraded if lines is true.
 func newWiredNetwork(t *testing.T, lines bool, machines ...string) (*network, map[string]*namespace) {
 	t.Helper()
 	requireRoot(t)
@@ -97,7 +97,7 @@ func tryConnect(t *testing.T, from *namespace, address string) string {
 	return ""
 }
 
-// A process that is started in a namespace has the pid that the fleet believes, and is found there.
+// A process that is started in a namespace has the pid that the fleet recorded, and is found there.
 func TestProcessesLiveInTheirNamespace(t *testing.T) {
 	_, at := newTestNetwork(t, "a", "b")
 	p, err := startProcess(program{
@@ -118,7 +118,7 @@ func TestProcessesLiveInTheirNamespace(t *testing.T) {
 	p.wait()
 }
 
-// What a fleet leaves whose program was killed is removed by the next one; what a living one has is not.
+// A new fleet removes the leftovers of a killed fleet, and leaves a running fleet alone.
 func TestLeftoversOfTheDead(t *testing.T) {
 	n, _ := newTestNetwork(t, "a")
 	dead := exec.Command("true")
@@ -129,7 +129,7 @@ func TestLeftoversOfTheDead(t *testing.T) {
 	if err := runIP("netns add " + left); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = runIP("netns del " + left) }) // fails when all is well: it is gone
+	t.Cleanup(func() { _ = runIP("netns del " + left) }) // normally fails, because the namespace is gone
 	orphan := exec.Command("ip", "netns", "exec", left, "sleep", "60")
 	if err := orphan.Start(); err != nil {
 		t.Fatal(err)
@@ -147,14 +147,14 @@ func TestLeftoversOfTheDead(t *testing.T) {
 	case <-ended:
 	case <-time.After(5 * time.Second):
 		_ = orphan.Process.Kill()
-		t.Error("a process of a dead fleet lives on")
+		t.Error("a process of a dead fleet is still running")
 	}
 	if _, err := os.Stat("/run/netns/" + left); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("namespace of a dead fleet is still there: %v", err)
 	}
 	for _, s := range n.wired {
 		if _, err := os.Stat("/run/netns/" + s.name); err != nil {
-			t.Errorf("namespace of a living fleet: %v", err)
+			t.Errorf("namespace of a running fleet: %v", err)
 		}
 	}
 }
@@ -179,7 +179,7 @@ func TestPretendAgent(t *testing.T) {
 	time.Sleep(time.Minute)
 }
 
-// agentScript runs the above, and notes what is run after its end.
+// agentScript runs the fake agent, and records the command that runs after its exit.
 const agentScript = `#!/bin/sh
 case $1 in
 run) PRETEND_AGENT=1 exec %s -test.run '^TestPretendAgent$' ;;
@@ -224,7 +224,7 @@ func TestSupervisor(t *testing.T) {
 	}
 	until("killed by the watchdog and started again", func(started, hung int) bool { return hung == 1 && started == 2 })
 	if took := time.Since(began); took < 300*time.Millisecond {
-		t.Errorf("killed after %v although it was fed", took)
+		t.Errorf("killed after %v despite keepalives", took)
 	}
 	if got, err := os.ReadFile(reply); err != nil || string(got) != "at-end fence at-end --config the-config\n" {
 		t.Errorf("command after the end: %q, %v", got, err)
@@ -245,7 +245,7 @@ func TestSupervisor(t *testing.T) {
 	}
 	h.Kill()
 	if got := h.space.listPIDs(); len(got) != 0 {
-		t.Errorf("living after a power cut: %v", got)
+		t.Errorf("still running after a power cut: %v", got)
 	}
 	if err := syscall.Kill(h.agentProcess().cmd.Process.Pid, 0); !errors.Is(err, syscall.ESRCH) {
 		t.Errorf("the agent after a power cut: %v", err)

@@ -73,7 +73,7 @@ func (n *Node) Kill() {
 	n.process.kill()
 }
 
-// Stop ends the node's process in an orderly way.
+// Stop shuts the node down cleanly.
 func (n *Node) Stop() {
 	n.process.signal(syscall.SIGTERM)
 	n.process.wait()

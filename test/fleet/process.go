@@ -17,10 +17,10 @@ type process struct {
 	done chan struct{}
 }
 
-// program is what is to be run, and how.
+// program describes a command to run.
 type program struct {
 	space *namespace // nil: the machine's own network
-	log   string     // file that its output is added to
+	log   string     // file that its output is appended to
 	path  string
 	args  []string
 	env   []string // besides the fleet's own

@@ -91,7 +91,7 @@ func TestReplacedMirrorThatLives(t *testing.T) {
 	}
 }
 
-// awaitRight waits until the pair's right is that.
+// awaitRight waits until the pair has the given write right.
 func awaitRight(ctx context.Context, t *testing.T, f *Fleet, want witnessv1.Right) {
 	t.Helper()
 	for end := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// TestLostSession: nodes and agents that were started from a shell go on when that ends, and the pair with them.
+// TestLostSession checks that nodes, agents and the pair survive the exit of the shell that started them.
 func TestLostSession(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
@@ -40,7 +40,7 @@ func TestLostSession(t *testing.T) {
 	for name, p := range programs {
 		select {
 		case <-p.done:
-			t.Errorf("%s has ended with its session: %v", name, p.cmd.ProcessState)
+			t.Errorf("%s exited with its session: %v", name, p.cmd.ProcessState)
 		default:
 		}
 	}

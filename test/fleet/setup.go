@@ -18,10 +18,10 @@ import (
 // Setup describes how a pair's PostgreSQL was set up before the agent was installed. The zero value is a stopped,
 // freshly initialized database.
 type Setup struct {
-	// Settings are in postgresql.conf: of the host with the data, and so of its clone, or, where the configuration lies
-	// outside of the data, of both.
+	// Settings go into postgresql.conf on the host with the data, and so into its clone. With Outside they are
+	// written on both hosts.
 	Settings map[string]string
-	// Outside has the configuration outside of the data directory, a file of its own on each host, as Debian has it.
+	// Outside keeps each host's configuration outside the data directory, as Debian does.
 	Outside bool
 	// LogApart makes pg_wal a symlink to another directory.
 	LogApart bool
@@ -57,8 +57,8 @@ func (k *postgresKit) configDir() string {
 	return k.dataDir()
 }
 
-// moveOutside puts the files that initdb made where Debian has them. The mirror's host, to which no initdb ever comes,
-// gets the same.
+// moveOutside moves initdb's configuration files to Debian's layout. The mirror's host, which never runs initdb,
+// gets copies.
 func (k *postgresKit) moveOutside(hosts [2]*Host) error {
 	for _, name := range []string{"postgresql.conf", "pg_hba.conf", "pg_ident.conf"} {
 		text, err := os.ReadFile(filepath.Join(k.dataDir(), name))
@@ -98,7 +98,7 @@ func (k *postgresKit) separateWAL(mirror *postgresKit) error {
 	return err
 }
 
-// writeFile creates a file of the database's user.
+// writeFile creates a file owned by the database's user.
 func (k *postgresKit) writeFile(path, text string) error {
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		return err
@@ -122,7 +122,7 @@ func (k *postgresKit) run(ctx context.Context, program string, args ...string) e
 		filepath.Join(k.own, program)}, args...)
 	cmd := exec.CommandContext(ctx, "setpriv", args...)
 	cmd.Dir, cmd.Env = "/", []string{"PATH=/usr/bin:/bin", "LC_ALL=C.UTF-8"}
-	// Files and no pipes: what pg_ctl leaves behind would keep a pipe open.
+	// Use files, because the server that pg_ctl starts would keep a pipe open.
 	out, err := os.CreateTemp(k.h.dir, program)
 	if err != nil {
 		return err

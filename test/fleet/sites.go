@@ -11,18 +11,18 @@ import (
 type Site struct {
 	Nodes []*Node
 	Hosts []*Host
-	// Away is how long a packet takes from here to the middle between the sites, so a round trip between two sites takes
-	// twice the sum of theirs.
+	// Away is the one-way delay to the midpoint between the sites, so the round-trip time between two sites is
+	// twice the sum of their delays.
 	Away time.Duration
 }
 
-// site is what a cable knows of its machine's.
+// site describes the site of a cable's machine.
 type site struct {
 	away time.Duration
 	near map[[6]byte]bool // by Ethernet address
 }
 
-// Spread puts machines at sites. Clients that live on no host are near everybody. It needs Options.Lines.
+// Spread assigns machines to sites. Outside clients have no delay to any site. It needs Options.Lines.
 func (f *Fleet) Spread(sites ...Site) error {
 	for _, one := range sites {
 		if err := assignSite(one.Away, f.outside, one.listMachines()...); err != nil {
@@ -43,7 +43,7 @@ func (s Site) listMachines() []*namespace {
 	return list
 }
 
-// Cut drops what two sites send to each other. Others reach both.
+// Cut drops all traffic between two sites. Other sites still reach both.
 func (s Site) Cut(other Site) error { return s.forEachLink(other, (*namespace).dropTraffic) }
 
 // Restore undoes Cut.
@@ -79,7 +79,7 @@ func assignSite(away time.Duration, guest *namespace, machines ...*namespace) er
 	return nil
 }
 
-// frameHeader is what the kernel puts before an Ethernet frame that it hands over.
+// frameHeader is the size of the header that the kernel puts before each Ethernet frame.
 const frameHeader = 10
 
 // frameDelay returns how much longer a frame takes because it leaves the site or comes from elsewhere.

@@ -13,8 +13,8 @@ import (
 
 var failLogDisk = flag.Bool("fail-log-disk", false, "run TestSQLServerLogDiskFails")
 
-// The fake's instance lives on while one of its databases can no longer write its log. With real agents, the primary
-// must step down and the mirror take over.
+// The fake's instance keeps running while one of its databases can no longer write its transaction log. With real
+// agents, the primary must step down and the mirror take over.
 func TestSQLServerLogDiskFails(t *testing.T) {
 	if !*failLogDisk {
 		t.Skip("it builds and runs a fleet of its own: set -fail-log-disk")
@@ -41,7 +41,7 @@ func TestSQLServerLogDiskFails(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := primary.engine.(*sqlserverKit).exec(ctx, "CREATE TABLE xds.dbo.t (v int)"); err == nil {
-		t.Fatal("a log that cannot be written takes a commit")
+		t.Fatal("a commit succeeded on a failed log disk")
 	}
 	for !mirror.Probe("/primary") {
 		if _ = clock.Sleep(ctx, 100*time.Millisecond); ctx.Err() != nil {

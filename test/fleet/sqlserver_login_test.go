@@ -142,7 +142,7 @@ func (r *refusalRun) checkStable(ctx context.Context, cause string) {
 		r.t.Fatalf("%s: process %d (%v) in epoch %d, was %d in %d\n%s", cause, pid, err, p.GetEpoch(), r.pid, r.epoch,
 			r.primary.Logs(40))
 	}
-	// The group has a write lease, which nobody can renew without a login: SQL Server itself stops the writes.
+	// The group has a write lease, which cannot be renewed without a login: SQL Server itself stops the writes.
 	if r.fleet.opts.Engine == "sqlserver-ag" {
 		r.awaitRefusal(ctx, "cannot renew the write lease")
 	} else {

@@ -56,7 +56,7 @@ func (n *Node) Status(ctx context.Context) (*witnessv1.GetStatusResponse, error)
 	return s, err
 }
 
-// Leader returns the node that leads.
+// Leader returns the leader node.
 func (f *Fleet) Leader(ctx context.Context) (*Node, error) {
 	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
 		var leader string

@@ -28,19 +28,18 @@ func AtEnd() []string { return []string{"fence", "at-end", "--config"} }
 // restartDelay is the unit's RestartSec.
 const restartDelay = 100 * time.Millisecond
 
-// supervisor stands in for systemd, of which a test has none: it starts an agent again when it ends
-// (Restart=always), kills one that does not feed its watchdog, and runs a command after each end. It is part of
-// this program, so it goes on when "every process of a host" is stopped.
+// supervisor simulates systemd: it restarts an agent that exits (Restart=always), kills one that misses its
+// watchdog, and runs a command after each exit. It runs in this process, so freezing a host does not affect it.
 type supervisor struct {
 	host   *Host
 	notify *notifySocket
 
 	mu      sync.Mutex
 	agent   *process
-	held    bool // an agent that ends stays down
+	held    bool // an agent that exits stays down
 	off     bool // no agent is started any more
-	silent  bool // no command is run after the end: the host has lost its power
-	atOnce  bool // the next start does not wait: the end was ordered
+	silent  bool // no command is run after the exit: the host has lost its power
+	atOnce  bool // restart without delay, because the exit was requested
 	started int
 	hung    int // killed by the watchdog
 
@@ -96,7 +95,7 @@ func (s *supervisor) start() error {
 	if h.Supervision.AtEnd != nil {
 		p.env = append(p.env, "WITNESS_AGENT_AT_END=1")
 	}
-	// Nice=-10. A test's machine is a busy one.
+	// Nice=-10, because test machines are busy.
 	p.before = append([]string{"nice", "-n", "-10"}, p.before...)
 	agent, err := startProcess(p)
 	if err != nil {
@@ -124,14 +123,14 @@ func (s *supervisor) watchAgent(agent *process) {
 			s.mu.Lock()
 			s.hung++
 			s.mu.Unlock()
-			// WatchdogSignal=SIGKILL: a stopped process acts on no other.
+			// WatchdogSignal=SIGKILL: a stopped process handles no other signal.
 			agent.kill()
 			return
 		}
 	}
 }
 
-// afterEnd runs ExecStopPost. What it leaves behind lives on.
+// afterEnd runs ExecStopPost. Its child processes keep running.
 func (s *supervisor) afterEnd() {
 	s.mu.Lock()
 	silent := s.silent
@@ -141,18 +140,18 @@ func (s *supervisor) afterEnd() {
 	}
 	p, err := startProcess(s.host.agentProgram(append(slices.Clone(s.host.Supervision.AtEnd), s.host.config)...))
 	if err != nil {
-		s.host.fleet.logf("supervisor of %s: command after the agent's end: %v", s.host.Name, err)
+		s.host.fleet.logf("supervisor of %s: ExecStopPost: %v", s.host.Name, err)
 		return
 	}
 	select {
 	case <-p.done:
 	case <-time.After(2 * time.Second): // TimeoutStopSec
 		p.kill()
-		s.host.fleet.logf("supervisor of %s: command after the agent's end did not end within 2 s", s.host.Name)
+		s.host.fleet.logf("supervisor of %s: ExecStopPost did not finish within 2 s", s.host.Name)
 		return
 	}
 	if code := p.cmd.ProcessState.ExitCode(); code != 0 {
-		s.host.fleet.logf("supervisor of %s: command after the agent's end: exit code %d", s.host.Name, code)
+		s.host.fleet.logf("supervisor of %s: ExecStopPost: exit code %d", s.host.Name, code)
 	}
 }
 
@@ -179,7 +178,7 @@ func (s *supervisor) mayStart() bool {
 	}
 }
 
-// updateState changes what the supervisor does with the next end of its agent.
+// updateState changes how the supervisor handles the agent's next exit.
 func (s *supervisor) updateState(change func(*supervisor)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -196,11 +195,11 @@ type notifySocket struct {
 
 func listenNotify(path string) (*notifySocket, error) {
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, fmt.Errorf("listen for an agent's notices: %w", err)
+		return nil, fmt.Errorf("listen for sd_notify messages: %w", err)
 	}
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
 	if err != nil {
-		return nil, fmt.Errorf("listen for an agent's notices: %w", err)
+		return nil, fmt.Errorf("listen for sd_notify messages: %w", err)
 	}
 	n := &notifySocket{path: path, conn: conn}
 	go n.read()

@@ -11,8 +11,8 @@ import (
 // Usage is the cumulative CPU time of a host's processes and the agent's memory.
 type Usage struct {
 	Agent    time.Duration
-	Children time.Duration // of the agent, that have ended
-	Database time.Duration // every process of it, also those that have ended
+	Children time.Duration // the agent's exited children
+	Database time.Duration // all its processes, including exited ones
 	Resident int           // the agent's bytes
 }
 
@@ -55,7 +55,7 @@ func CPUTime(pid int) (own, ended time.Duration, err error) {
 	if len(fields) < 15 {
 		return 0, 0, fmt.Errorf("/proc/%d/stat: %q", pid, text)
 	}
-	var times [4]time.Duration // user, system; the same of ended children
+	var times [4]time.Duration // user, system; the same for exited children
 	for i := range times {
 		n, err := strconv.ParseInt(fields[11+i], 10, 64)
 		if err != nil {

@@ -1,11 +1,10 @@
-// Fuzz runs every fuzz target of the module for a bounded time, one after the other:
+// Fuzz runs every fuzz target of the module in turn, each for a bounded time:
 //
 //	go run ./test/fuzz -each 3s
 //
-// A target is any Fuzz function of a test file, so a new one needs no entry anywhere. What is found
-// interesting stays in Go's own cache and makes the next run begin where this one ended. The first target that
-// fails ends the run; the command that replays its input is printed, and the input lies where Go puts it, in the
-// package's testdata: keep it there once it is the regression test of a fixed bug.
+// Every Fuzz function in a test file is a target, so a new one needs no registration. Interesting inputs stay in Go's
+// cache, and the next run continues from them. The first failure stops the run and prints the command that replays its
+// input. Go saves that input in the package's testdata: keep it there as a regression test once the bug is fixed.
 package main
 
 import (
@@ -26,11 +25,11 @@ import (
 	"time"
 )
 
-// grace is how much longer than its time a target may take: its corpus is run before that begins. What takes
-// longer hangs.
+// grace is the extra time for a target to run its corpus before fuzzing. A target that takes longer counts as
+// hung.
 const grace = time.Minute
 
-// minimize bounds the search for a shorter input, which would else take up most of a short run.
+// minimize bounds the search for a shorter input, which would otherwise take up most of a short run.
 const minimize = "100x"
 
 type target struct{ pkg, name string }
@@ -60,7 +59,7 @@ func run(ctx context.Context, packages, only string, each time.Duration) error {
 	}
 	dir, err := os.MkdirTemp("", "fuzz")
 	if err != nil {
-		return fmt.Errorf("make room for the programs: %w", err)
+		return fmt.Errorf("create the build directory: %w", err)
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
 	start, ran, built := time.Now(), 0, program{}
@@ -85,7 +84,7 @@ func run(ctx context.Context, packages, only string, each time.Duration) error {
 	return nil
 }
 
-// declared is how a test file declares a target.
+// declared matches the declaration of a fuzz target.
 var declared = regexp.MustCompile(`(?m)^func (Fuzz\w+)\(\w+ \*testing\.F\)`)
 
 // listTargets finds all targets, in the order of packages and files. It reads the source: `go test -list` links the
@@ -119,7 +118,7 @@ func listTargets(ctx context.Context, packages string) ([]target, error) {
 // progress matches the status line that `go test -fuzz` prints every three seconds and on exit.
 var progress = regexp.MustCompile(`execs: (\d+) .*new interesting: (\d+) \(total: (\d+)\)`)
 
-// failing is how go test names the input that made a target fail: a new one, or one of the corpus.
+// failing matches the name of a failing input, new or from the corpus, in the output of go test.
 var failing = regexp.MustCompile(`(?:go test -run=|seed corpus entry: )(Fuzz\S+)`)
 
 // timeUp matches a spurious failure at the end of the fuzz time, caused by a race in Go before 1.27
@@ -145,7 +144,7 @@ func buildProgram(ctx context.Context, pkg, path string) (program, error) {
 	if err != nil {
 		return program{}, fmt.Errorf("find Go's cache: %w", err)
 	}
-	// Where `go test -fuzz` looks too.
+	// The same directory as `go test -fuzz` uses.
 	interesting := filepath.Join(strings.TrimSpace(string(cache)), "fuzz", filepath.FromSlash(pkg))
 	return program{pkg, path, strings.TrimSpace(string(dir)), interesting}, nil
 }
@@ -157,7 +156,7 @@ func (t target) fuzz(ctx context.Context, p program, each time.Duration) error {
 	cmd := exec.CommandContext(ctx, p.path, "-test.run=^$", "-test.fuzz=^"+t.name+"$", "-test.paniconexit0",
 		"-test.fuzztime="+each.String(), "-test.fuzzminimizetime="+minimize, "-test.fuzzcachedir="+p.cache)
 	cmd.Dir = p.dir
-	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // it ends its workers
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // it stops its workers
 	cmd.WaitDelay = 10 * time.Second
 	output, out := io.Pipe()
 	cmd.Stdout, cmd.Stderr = out, out

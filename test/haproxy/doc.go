@@ -1,3 +1,3 @@
-// Package haproxy tests the configuration in deploy/haproxy with Debian's HAProxy, in front of databases that only
-// tell their names and of the role endpoints that agents serve.
+// Package haproxy tests the configuration in deploy/haproxy with Debian's HAProxy, in front of fake databases and
+// the agents' role endpoints.
 package haproxy

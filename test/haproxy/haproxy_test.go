@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// What the example's comments promise, and what a busy machine may add.
+// The limits that the example documents, and a margin for busy machines.
 const (
 	roleSeen  = 600 * time.Millisecond  // of a host that answers
 	agentLost = 1600 * time.Millisecond // of one that does not
@@ -21,7 +21,8 @@ func (p *pair) checkDuration(what string, took, promised time.Duration) {
 	}
 }
 
-// TestSwitchover: sessions are shut before the former primary could answer as a mirror, and new ones follow the role.
+// TestSwitchover checks that sessions are closed before the former primary could answer as a mirror, and new ones
+// follow the role.
 func TestSwitchover(t *testing.T) {
 	p := newPair(t)
 	writer, reader := p.mustConnect(p.writes, "db1"), p.mustConnect(p.reads, "db2")
@@ -29,22 +30,22 @@ func TestSwitchover(t *testing.T) {
 		t.Fatal("sessions do not work")
 	}
 	p.db1.setStatus(handingOver)
-	p.checkDuration("the writer is shut", p.waitClosed(writer), roleSeen)
+	p.checkDuration("the writer is disconnected", p.waitClosed(writer), roleSeen)
 	p.waitRouted(p.writes, "")
 	if !reader.isAlive() {
-		t.Error("the reader was shut although its mirror follows")
+		t.Error("the reader was disconnected although its mirror is replicating")
 	}
 	p.db1.setStatus(nothing)
 	p.db2.setStatus(primary)
 	p.checkDuration("new writers reach the new primary", p.waitRouted(p.writes, "db2"), upSeen)
 	second := p.mustConnect(p.writes, "db2")
-	p.checkDuration("the reader is shut", p.waitClosed(reader), 1500*time.Millisecond)
+	p.checkDuration("the reader is disconnected", p.waitClosed(reader), 1500*time.Millisecond)
 	p.waitRouted(p.reads, "db2") // there is no mirror
 	lone := p.mustConnect(p.reads, "db2")
 	p.db1.setStatus(mirror)
 	p.checkDuration("new readers reach the new mirror", p.waitRouted(p.reads, "db1"), 2*time.Second)
 	if !second.isAlive() || !lone.isAlive() {
-		t.Error("sessions with the primary were shut because a mirror came")
+		t.Error("sessions with the primary were closed when a mirror joined")
 	}
 }
 
@@ -54,7 +55,7 @@ func TestAgentThatDoesNotAnswer(t *testing.T) {
 	p := newPair(t)
 	writer := p.mustConnect(p.writes, "db1")
 	p.db1.freeze(true)
-	p.checkDuration("the writer is shut", p.waitClosed(writer), agentLost)
+	p.checkDuration("the writer is disconnected", p.waitClosed(writer), agentLost)
 	p.db2.setStatus(primary)
 	p.checkDuration("new writers reach the new primary", p.waitRouted(p.writes, "db2"), upSeen)
 	p.db1.setStatus(mirror)
@@ -63,24 +64,24 @@ func TestAgentThatDoesNotAnswer(t *testing.T) {
 	p.mustConnect(p.writes, "db2")
 }
 
-// TestAgentThatIsGone: its port is closed.
+// TestAgentThatIsGone covers an agent whose port is closed.
 func TestAgentThatIsGone(t *testing.T) {
 	p := newPair(t)
 	writer := p.mustConnect(p.writes, "db1")
 	if err := p.db1.http.Close(); err != nil {
 		t.Fatal(err)
 	}
-	p.checkDuration("the writer is shut", p.waitClosed(writer), roleSeen)
+	p.checkDuration("the writer is disconnected", p.waitClosed(writer), roleSeen)
 }
 
-// TestOneOddAnswer does not cut anybody off.
+// TestOneOddAnswer checks that one failed health check disconnects no client.
 func TestOneOddAnswer(t *testing.T) {
 	p := newPair(t)
 	writer := p.mustConnect(p.writes, "db1")
 	p.db1.oddAnswers(1)
 	for end := time.Now().Add(2 * time.Second); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		if !writer.isAlive() {
-			t.Fatal("the writer was shut")
+			t.Fatal("the writer was disconnected")
 		}
 	}
 	p.db1.mu.Lock()
@@ -95,7 +96,7 @@ func TestLag(t *testing.T) {
 	p := newPair(t)
 	reader := p.mustConnect(p.reads, "db2")
 	p.db2.setStatus(lagging)
-	p.checkDuration("the reader is shut", p.waitClosed(reader), 1500*time.Millisecond)
+	p.checkDuration("the reader is disconnected", p.waitClosed(reader), 1500*time.Millisecond)
 	p.waitRouted(p.reads, "db1")
 	p.db2.setStatus(mirror)
 	p.checkDuration("new readers are back", p.waitRouted(p.reads, "db2"), 2*time.Second)

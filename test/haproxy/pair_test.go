@@ -23,7 +23,7 @@ type pair struct {
 	t             *testing.T
 	db1, db2      *host
 	writes, reads string        // where HAProxy listens
-	ended         chan struct{} // closed when HAProxy has ended
+	ended         chan struct{} // closed when HAProxy has exited
 }
 
 // host is a fake database, which sends its name and then echoes, with the agent's role endpoints.
@@ -34,11 +34,11 @@ type host struct {
 
 	mu     sync.Mutex
 	shown  agent.Shown
-	odd    int           // so many questions are answered with 503, whatever is so
-	frozen chan struct{} // not nil: questions are answered when it is closed
+	odd    int           // number of health checks to fail with 503, regardless of the status
+	frozen chan struct{} // if not nil, health checks block until it is closed
 }
 
-// What a host may be.
+// The states of a host.
 var (
 	primary = agent.Shown{Status: hold.Status{Name: "payroll", Managed: true, Epoch: 4, Primary: true, Serving: true,
 		ServesFor: -1, Engine: hold.Observation{Running: true, Role: hold.RolePrimary, Timeline: 3, Position: 100 << 20}}}
@@ -107,7 +107,7 @@ func newPair(t *testing.T) *pair {
 	return p
 }
 
-// serverLine is the address of a host's database and where its agent is asked.
+// serverLine returns a host's database address and health check port.
 func (h *host) serverLine() string {
 	_, port, _ := net.SplitHostPort(h.http.Addr().String())
 	return fmt.Sprintf(" %s check port %s", h.database.Addr(), port)
@@ -174,7 +174,7 @@ func (h *host) oddAnswers(n int) {
 	h.odd = n
 }
 
-// freeze is the agent's process stopped: connections are taken, and nothing is answered.
+// freeze simulates a stopped agent, which accepts connections but never responds.
 func (h *host) freeze(yes bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -202,7 +202,7 @@ func (h *host) serve() {
 	}
 }
 
-// session is a client's.
+// session is a client connection.
 type session struct {
 	conn net.Conn
 	in   *bufio.Reader
@@ -234,7 +234,7 @@ func (s *session) isAlive() bool {
 	return err == nil && line == "hello\n"
 }
 
-// mustConnect connects and closes with the test.
+// mustConnect opens a session that is closed at cleanup.
 func (p *pair) mustConnect(address, at string) *session {
 	p.t.Helper()
 	s, err := connect(address)
@@ -275,7 +275,7 @@ func (p *pair) waitRouted(address, at string) time.Duration {
 		}
 		select {
 		case <-p.ended:
-			p.t.Fatal("HAProxy has ended")
+			p.t.Fatal("HAProxy has exited")
 		case <-time.After(10 * time.Millisecond):
 		}
 	}
@@ -283,13 +283,13 @@ func (p *pair) waitRouted(address, at string) time.Duration {
 	return 0
 }
 
-// waitClosed returns how long it takes until the session is shut.
+// waitClosed returns how long it takes until the session is closed.
 func (p *pair) waitClosed(s *session) time.Duration {
 	p.t.Helper()
 	began := time.Now()
 	for s.isAlive() {
 		if time.Since(began) > 20*time.Second {
-			p.t.Fatalf("the session with %s is not shut", s.at)
+			p.t.Fatalf("the session with %s was not closed", s.at)
 		}
 		time.Sleep(10 * time.Millisecond)
 	}

@@ -12,10 +12,10 @@ import (
 	"syscall"
 )
 
-// disks is where the machines' disks are: the common one is kept, by the name of Debian's release.
+// disks is the directory of the machines' disks. The base image is cached there by Debian release.
 const disks = "/var/cache/witnessd-tests/machine"
 
-// hierarchies are where control groups may be: each machine's systemd needs one of its own to make more in it.
+// hierarchies lists the possible cgroup mount points. Each machine's systemd needs its own cgroup subtree.
 var hierarchies = []string{"/sys/fs/cgroup/systemd", "/sys/fs/cgroup/unified", "/sys/fs/cgroup"}
 
 // runPrefix and the process ID name everything that a run creates outside its namespaces.
@@ -23,11 +23,11 @@ const runPrefix = "run-"
 
 func groupOf(dir string) string { return "witnessd-machine-" + filepath.Base(dir) }
 
-// createRunDir makes a run's directory.
+// createRunDir creates a run's directory.
 func createRunDir(suite string) (string, error) {
 	dir := filepath.Join(disks, runPrefix+strconv.Itoa(os.Getpid()))
 	if err := os.Mkdir(dir, 0o700); err != nil {
-		return "", fmt.Errorf("make a place for the machines: %w", err)
+		return "", fmt.Errorf("create the machines' directory: %w", err)
 	}
 	return dir, os.Symlink(filepath.Join(disks, suite), filepath.Join(dir, "common"))
 }

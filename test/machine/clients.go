@@ -12,14 +12,14 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// clients commit one row after the other, each over a session that it keeps for as long as it can.
+// clients commit rows sequentially, each keeping its session open for as long as possible.
 type clients struct {
 	connect func(context.Context) (session, error)
 	row     atomic.Int64
 
 	mu   sync.Mutex
 	at   []time.Time // when a commit was acknowledged
-	rows []int64     // which
+	rows []int64     // the acknowledged rows
 	cuts []cut
 }
 

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// debianHabits checks that systemctl does what it reports on a pair's hosts: a reload takes effect, and a restart is
-// refused with a remedy. It follows a switchover, which has ended the server in Debian's own unit.
+// debianHabits checks that systemctl does what it reports on a pair's hosts: a reload takes effect, and a restart
+// is refused with a remedy. It follows a switchover, which has stopped the server in Debian's own unit.
 func debianHabits(ctx context.Context, l *laboratory) error {
 	const (
 		reload = `want=$((1000 + RANDOM))

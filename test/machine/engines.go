@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// An engine is what differs between databases.
+// An engine holds the database-specific parts of the test.
 type engine struct {
 	image     string // suffix of the common disk's name
 	unit      string // that Debian runs the server in

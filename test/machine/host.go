@@ -111,7 +111,7 @@ func (h *host) switchOff(ctx context.Context) error {
 	return nil
 }
 
-// firstProcess returns the id of the machine's systemd, whose end is that of all its processes.
+// firstProcess returns the id of the machine's systemd, whose exit kills all its processes.
 func (h *host) firstProcess() (int, error) {
 	for _, hierarchy := range hierarchies {
 		text, _ := os.ReadFile(filepath.Join(hierarchy, h.group, "payload/init.scope/cgroup.procs"))
@@ -122,7 +122,7 @@ func (h *host) firstProcess() (int, error) {
 	return 0, fmt.Errorf("%s: its systemd is not found in the control group %s", h.name, h.group)
 }
 
-// waitForSSH waits until one can log in.
+// waitForSSH waits until SSH logins succeed.
 func (h *host) waitForSSH(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
@@ -137,7 +137,7 @@ func (h *host) waitForSSH(ctx context.Context) error {
 	}
 }
 
-// reboot returns when one can log in again.
+// reboot reboots the machine and waits for SSH.
 func (h *host) reboot(ctx context.Context) error {
 	const boot = "cat /proc/sys/kernel/random/boot_id; stat -c %Y /proc/1"
 	before, err := h.run(ctx, boot)

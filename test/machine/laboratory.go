@@ -181,7 +181,7 @@ func (l *laboratory) waitArmed(ctx context.Context) error {
 	return err
 }
 
-// run does the rows one after the other and returns the names of those that failed. A row begins with an armed pair.
+// run runs the rows in order and returns the names of those that failed. A row begins with an armed pair.
 func (l *laboratory) run(ctx context.Context, rows []row, slack float64) []string {
 	var failed []string
 	for _, r := range rows {
@@ -207,7 +207,7 @@ func (l *laboratory) run(ctx context.Context, rows []row, slack float64) []strin
 // settleDelay is long enough for a lease to expire, so that all effects of a row show.
 const settleDelay = 4 * time.Second
 
-// waitSettled waits until what has just happened has had its effects.
+// waitSettled waits for the effects of the last event.
 func (l *laboratory) waitSettled(ctx context.Context) error { return clock.Sleep(ctx, settleDelay) }
 
 // journals is the directory where the machines' journals are saved.
@@ -218,7 +218,7 @@ func (l *laboratory) keepJournals(ctx context.Context) {
 		output, err := h.run(ctx, "journalctl --output=short-precise --no-hostname")
 		file := filepath.Join(journals, name+".log")
 		if err = errors.Join(err, os.MkdirAll(journals, 0o755), os.WriteFile(file, []byte(output), 0o600)); err != nil {
-			fmt.Println("the journal is not kept:", err)
+			fmt.Println("cannot save the journal:", err)
 		}
 	}
 }

@@ -27,12 +27,12 @@ const insideOf = "WITNESSD_MACHINES"
 func main() {
 	suite := flag.String("suite", "bookworm", "Debian's `release` on the machines")
 	packages := flag.String("packages", "bin/release", "`directory` with the packages")
-	only := flag.String("rows", "", "do only `these`, as in upgrade,mirror; shutdown: the reboots and the drain; "+
+	only := flag.String("rows", "", "run only `these`, as in upgrade,mirror; shutdown: the reboots and the drain; "+
 		"none: only start the machines")
 	database := flag.String("engine", "postgres", "the `database`: postgres, or mariadb with -rows shutdown")
-	shell := flag.Bool("shell", false, "then open a shell from which ssh leads to the machines")
-	runs := flag.Int("runs", 1, "do each row so `often`, if it leaves a pair behind")
-	slack := flag.Float64("slack", 1, "how many `times` longer than promised writes may stop, on a busy machine")
+	shell := flag.Bool("shell", false, "then open a shell with SSH access to the machines")
+	runs := flag.Int("runs", 1, "run each row that keeps the pair this many `times`")
+	slack := flag.Float64("slack", 1, "`factor` for the write downtime limits, on a busy machine")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -41,7 +41,7 @@ func main() {
 	switch dir := os.Getenv(insideOf); {
 	case err != nil:
 	case !known:
-		err = fmt.Errorf("there is no engine %q, but postgres and mariadb", *database)
+		err = fmt.Errorf("unknown engine %q: use postgres or mariadb", *database)
 	case e.onlyGroup && slices.ContainsFunc(chosen, isOtherRow):
 		err = fmt.Errorf("engine %s has only the rows of -rows %s", *database, shutdownGroup)
 	case dir != "":
@@ -65,7 +65,7 @@ func runInNamespaces(ctx context.Context, suite string) error {
 	build := exec.CommandContext(ctx, "deploy/ci/build-machine", suite)
 	build.Stdout, build.Stderr = os.Stdout, os.Stderr
 	if err := build.Run(); err != nil {
-		return fmt.Errorf("make the machines' common disk: %w", err)
+		return fmt.Errorf("create the base image: %w", err)
 	}
 	if err := removeLeftovers(); err != nil {
 		return err
@@ -74,7 +74,7 @@ func runInNamespaces(ctx context.Context, suite string) error {
 	if err != nil {
 		return err
 	}
-	// The death signal is sent when the thread ends that has started the process.
+	// The death signal is sent when the thread that started the process exits.
 	runtime.LockOSThread()
 	inside := exec.Command("/proc/self/exe", os.Args[1:]...) //nolint:noctx // It ends by itself when it is interrupted.
 	inside.Env = append(os.Environ(), insideOf+"="+dir)

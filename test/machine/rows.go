@@ -76,7 +76,7 @@ func selectRows(only string) ([]row, error) {
 		for _, r := range rows {
 			all = append(all, r.name)
 		}
-		return nil, fmt.Errorf("there is no row %s, but %s", strings.Join(names, ", "), strings.Join(all, ", "))
+		return nil, fmt.Errorf("unknown row %s: use one of %s", strings.Join(names, ", "), strings.Join(all, ", "))
 	}
 	return chosen, nil
 }
@@ -109,7 +109,7 @@ func (h *host) waitFor(ctx context.Context, command string) error {
 	defer cancel()
 	output, err := h.run(ctx, "until "+command+"; do sleep 0.05; done")
 	if err != nil {
-		return fmt.Errorf("%s: not in time: %s: %w: %s", h.name, command, err, output)
+		return fmt.Errorf("%s: timed out: %s: %w: %s", h.name, command, err, output)
 	}
 	return nil
 }
@@ -138,7 +138,7 @@ func checkUnits(ctx context.Context, l *laboratory) error {
 		// Where systemd-oomd looks for it.
 		omit, err := h.readCgroupAttr("system.slice/witness-agent.service", "user.oomd_omit")
 		if err != nil || omit != "1" {
-			return fmt.Errorf("%s: systemd-oomd may end the agent and its databases: its mark is %q: %w", name, omit, err)
+			return fmt.Errorf("%s: systemd-oomd may kill the agent and its databases: its mark is %q: %w", name, omit, err)
 		}
 	}
 	return nil
@@ -180,7 +180,7 @@ func upgradePackages(ctx context.Context, l *laboratory) error {
 	if err != nil {
 		return err
 	}
-	// The same programs with a later version, also when this is done again.
+	// Repackage the same binaries with a version that increases on every run.
 	if _, err := l.runScript(ctx, `rm -rf later; mkdir later && cp release/*.deb later && cd later
 		for deb in *.deb; do
 			ar x $deb control.tar.gz && mkdir control && tar -xzf control.tar.gz -C control
@@ -242,12 +242,12 @@ func startByHand(ctx context.Context, l *laboratory) error {
 		return err
 	}
 	if _, err := l.runScript(ctx, "! pg_isready -q -t 1 -h "+primary.name); err != nil {
-		return fmt.Errorf("%s lets clients in beside %s: %w", primary.name, mirror.name, err)
+		return fmt.Errorf("%s accepts clients at the same time as %s: %w", primary.name, mirror.name, err)
 	}
 	// Local clients bypass the kernel fence, but must not be able to commit either.
 	const write = "timeout 3 runuser -u postgres -- psql -qd app -c 'insert into acknowledged values (0)'"
 	if output, err := primary.run(ctx, write); err == nil {
-		return fmt.Errorf("%s acknowledges commits beside %s: %s", primary.name, mirror.name, output)
+		return fmt.Errorf("%s acknowledges commits at the same time as %s: %s", primary.name, mirror.name, output)
 	}
 	_, err = primary.run(ctx, "systemctl start witness-agent")
 	return err
@@ -258,7 +258,7 @@ func switchOver(ctx context.Context, l *laboratory) error {
 	return err
 }
 
-// upgradeServer installs PostgreSQL's package again. Its scripts restart what is in Debian's units.
+// upgradeServer installs PostgreSQL's package again. Its scripts restart the servers in Debian's units.
 func upgradeServer(ctx context.Context, l *laboratory) error {
 	for _, name := range databases {
 		if _, err := l.hosts[name].run(ctx, "dpkg -i /var/cache/apt/archives/postgresql-[0-9]*.deb"); err != nil {
@@ -268,14 +268,15 @@ func upgradeServer(ctx context.Context, l *laboratory) error {
 	return nil
 }
 
-// removeAgent takes the agent's package away. It refuses while the host is in a pair, and leaves an ordinary database.
+// removeAgent removes the agent's package. That must fail while the host is in a pair, and must leave a
+// standalone database.
 func removeAgent(ctx context.Context, l *laboratory) error {
 	primary, mirror, err := l.currentHosts(ctx)
 	if err != nil {
 		return err
 	}
 	if output, err := primary.run(ctx, "apt-get -qq remove witness-agent"); err == nil {
-		return fmt.Errorf("the package went although %s is in a pair: %s", primary.name, output)
+		return fmt.Errorf("the package was removed although %s is in a pair: %s", primary.name, output)
 	}
 	l.ordinary, l.spare = primary, mirror
 	if _, err := l.runScript(ctx, "witnessctl pair remove "+pair); err != nil {
@@ -292,7 +293,7 @@ func removeAgent(ctx context.Context, l *laboratory) error {
 	return nil
 }
 
-// rebootOrdinary: the system starts the database that an agent has left.
+// rebootOrdinary checks that the database starts at boot after the agent was removed.
 func rebootOrdinary(ctx context.Context, l *laboratory) error {
 	if err := l.ordinary.reboot(ctx); err != nil {
 		return err

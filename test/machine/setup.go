@@ -2,7 +2,7 @@ package main
 
 import "context"
 
-// setUp goes the way of docs/getting-started/quick-start.md, with clients at work from before its first command on.
+// setUp follows docs/getting-started/quick-start.md, with clients writing throughout.
 func setUp(ctx context.Context, l *laboratory) error {
 	if _, err := l.runScript(ctx, "ln -s "+l.packages+" release && dpkg-deb -x release/witnessctl_*.deb programs && "+
 		"ln -s programs/usr/bin bin"); err != nil {

@@ -89,7 +89,7 @@ func rebootBoth(ctx context.Context, l *laboratory) error {
 	return errors.Join(failures...)
 }
 
-// rebootWithoutWitness has the agent wait for longer than its unit's TimeoutStopSec. The primary then serves again on
+// rebootWithoutWitness makes the agent wait for longer than its unit's TimeoutStopSec. The primary then serves again on
 // its mirror's lease.
 func rebootWithoutWitness(ctx context.Context, l *laboratory) error {
 	primary, _, err := l.currentHosts(ctx)
@@ -134,7 +134,7 @@ func (l *laboratory) rebootCleanly(ctx context.Context, h *host) error {
 	return l.checkReboot(ctx, h)
 }
 
-// What a host's journal must not say before and after an orderly reboot.
+// Messages that must not appear in a host's journal before and after a clean reboot.
 var (
 	uncleanStop = regexp.MustCompile(`.*(is killed|killing (it|the (local )?server)|did not stop in time|` +
 		`\((postgres|mariadbd)\) remains running|stop-sigterm.* timed out|[Oo]rdering cycle).*`)

@@ -1,7 +1,7 @@
-// Package mariadbtest finds MariaDB's programs and makes data directories for tests and whole-system runs. It does not
-// run servers: package mariadb does.
+// Package mariadbtest locates MariaDB's binaries and creates data directories for tests and whole-system runs. It
+// does not run servers: package mariadb does.
 //
-// What it makes is for one machine and one person: who connects as [Client] needs no password.
+// The databases are for a single-user machine: [Client] needs no password.
 package mariadbtest
 
 import (
@@ -22,11 +22,11 @@ import (
 // VersionVariable names the environment variable that chooses the version of MariaDB for all tests, such as 11.8.
 const VersionVariable = "MARIADB_VERSION"
 
-// Client is an account that may do what applications do, from anywhere, in the database of the same name.
+// Client is an account with application privileges on the database of the same name, from any host.
 const Client = "app"
 
-// Base is the folder that holds bin and share of the MariaDB to test with: the installed one's, unless VersionVariable
-// asks for one that deploy/ci/unpack-mariadb has unpacked.
+// Base returns the directory with MariaDB's bin and share: that of the installed version, unless VersionVariable
+// selects one that deploy/ci/unpack-mariadb has unpacked.
 func Base() (string, error) {
 	base, script := "/usr", "install-mariadb"
 	if version := os.Getenv(VersionVariable); version != "" {
@@ -56,7 +56,7 @@ func Require(t testing.TB) string {
 	return base
 }
 
-// OSUser is a user who may run MariaDB: the current one, or "mysql" for root.
+// OSUser returns a user who may run MariaDB: the current one, or "mysql" for root.
 func OSUser() string {
 	if os.Geteuid() != 0 {
 		if u, err := user.Current(); err == nil {
@@ -66,7 +66,7 @@ func OSUser() string {
 	return "mysql"
 }
 
-// Administrator is the account that may do everything, over the socket and as the current user only.
+// Administrator returns the account that may do everything, over the socket and as the current user only.
 func Administrator() string {
 	if u, err := user.Current(); err == nil {
 		return u.Username
@@ -74,20 +74,20 @@ func Administrator() string {
 	return "root"
 }
 
-// Init makes a data directory as Debian's package does, with an account for clients. No server runs when it returns.
+// Init creates a data directory as Debian's package does, with an account for clients. No server runs when it returns.
 func Init(ctx context.Context, base, dataDir string) error {
 	if err := OwnDir(dataDir); err != nil {
 		return err
 	}
 	statements, err := os.CreateTemp("", "mariadb-init-*.sql")
 	if err != nil {
-		return fmt.Errorf("make a database: %w", err)
+		return fmt.Errorf("create a database: %w", err)
 	}
 	defer os.Remove(statements.Name()) //nolint:errcheck // a few lines in the directory for such things
 	_, err = fmt.Fprintf(statements, "CREATE DATABASE %[1]s;\nFLUSH PRIVILEGES;\nCREATE USER %[1]s@'%%';\n"+
 		"GRANT ALL PRIVILEGES ON %[1]s.* TO %[1]s@'%%';\n", Client)
 	if err := errors.Join(err, statements.Chmod(0o644), statements.Close()); err != nil {
-		return fmt.Errorf("make a database: %w", err)
+		return fmt.Errorf("create a database: %w", err)
 	}
 	cmd := exec.CommandContext(ctx, filepath.Join(base, "bin", "mariadb-install-db"), "--no-defaults", "--basedir="+base,
 		"--datadir="+dataDir, "--auth-root-authentication-method=socket", "--auth-root-socket-user="+Administrator(),
@@ -101,7 +101,7 @@ func Init(ctx context.Context, base, dataDir string) error {
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}}
 	}
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("make a database with mariadb-install-db: %w: %s", err, out)
+		return fmt.Errorf("create a database with mariadb-install-db: %w: %s", err, out)
 	}
 	if _, err := os.Stat(filepath.Join(dataDir, Client)); errors.Is(err, fs.ErrNotExist) {
 		return errors.New("make a database: mariadb-install-db did not carry out the statements for clients")
@@ -109,8 +109,7 @@ func Init(ctx context.Context, base, dataDir string) error {
 	return nil
 }
 
-// OptionFile writes an option file for a server of a small database, which reads no other then. More lines are added as
-// they are.
+// OptionFile writes a self-contained option file for a small server. Extra lines are appended verbatim.
 func OptionFile(path, base string, more ...string) error {
 	lines := append([]string{
 		"[mariadbd]", "basedir=" + base, "skip_name_resolve=ON", "innodb_buffer_pool_size=64M", "innodb_log_file_size=32M",
@@ -122,7 +121,7 @@ func OptionFile(path, base string, more ...string) error {
 	return nil
 }
 
-// Dir is a directory for a test that MariaDB's user can reach, which t.TempDir's are not. It goes with the test.
+// Dir returns a temporary directory that MariaDB's user can access, unlike t.TempDir. It is removed at cleanup.
 func Dir(t testing.TB) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "mariadb") //nolint:usetesting // nobody else may enter those of t.TempDir
@@ -140,10 +139,10 @@ func Dir(t testing.TB) string {
 	return dir
 }
 
-// OwnDir makes a directory that only MariaDB's user may enter.
+// OwnDir creates a directory that only MariaDB's user may enter.
 func OwnDir(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("make a directory for MariaDB: %w", err)
+		return fmt.Errorf("create a directory for MariaDB: %w", err)
 	}
 	if os.Geteuid() != 0 {
 		return nil
@@ -153,7 +152,7 @@ func OwnDir(dir string) error {
 		err = os.Chown(dir, uid, gid)
 	}
 	if err != nil {
-		return fmt.Errorf("make a directory for MariaDB: %w", err)
+		return fmt.Errorf("create a directory for MariaDB: %w", err)
 	}
 	return nil
 }
@@ -161,7 +160,7 @@ func OwnDir(dir string) error {
 func ids(name string) (uid, gid int, err error) {
 	u, err := user.Lookup(name)
 	if err != nil {
-		return 0, 0, fmt.Errorf("who is %s (Debian's package mariadb-server makes the user): %w", name, err)
+		return 0, 0, fmt.Errorf("look up user %s (Debian's package mariadb-server creates it): %w", name, err)
 	}
 	uid, errUID := strconv.Atoi(u.Uid)
 	gid, errGID := strconv.Atoi(u.Gid)

@@ -34,9 +34,9 @@ type state struct {
 type when int
 
 const (
-	made  when = iota // when the database is made
+	made  when = iota // when the database is created
 	files             // written to a host's configuration, where it waits for a start of the server
-	past              // what the pair has gone through since
+	past              // incidents since then
 	now               // while the primary is lost
 )
 
@@ -59,7 +59,7 @@ func (c combination) String() string {
 	return strings.Join(list, ",")
 }
 
-// drawCombination draws a combination: something in the files, something that the pair went through, and often more.
+// drawCombination draws a combination: a configuration state, a past incident, and often more.
 func drawCombination(seed uint64, from []state) combination {
 	random := rand.New(rand.NewPCG(seed, 1))
 	var c combination

@@ -23,7 +23,7 @@ func TestCombine(t *testing.T) {
 				t.Errorf("%s: %s comes too late", c, p.state.flag)
 			}
 			if about[p.state.exclusionGroup()] {
-				t.Errorf("%s is twice about %s", c, p.state.exclusionGroup())
+				t.Errorf("%s has two states of kind %s", c, p.state.exclusionGroup())
 			}
 			about[p.state.exclusionGroup()] = true
 			met[p.state.flag]++
@@ -34,7 +34,7 @@ func TestCombine(t *testing.T) {
 			t.Errorf("%s is never drawn", s.flag)
 		}
 		if strings.ContainsAny(s.flag, "@, ") || (s.apply == nil) == (s.made == nil) && s.when != made {
-			t.Errorf("%s is no state that can be brought about and named", s.flag)
+			t.Errorf("%s cannot be applied or named", s.flag)
 		}
 	}
 }
@@ -55,7 +55,7 @@ func TestExcuse(t *testing.T) {
 	}{
 		{"max_connections=300@b", "replay is paused: max_connections is lower than the primary's", true},
 		{"max_connections=300@b", "the mirror does not follow", false},
-		{"target-name@a", "recovery_target_name is set", false}, // it must mean nothing to a mirror
+		{"target-name@a", "recovery_target_name is set", false}, // it must have no effect on a mirror
 		{"target-name@a,huge-pages@a", "the server needs huge_pages", true},
 	} {
 		states, err := parseCombination(c.states, all)

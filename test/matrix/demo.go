@@ -257,7 +257,7 @@ func (d *demo) printTimeline(ctx context.Context, r *run, c *fleet.Clients) {
 	}
 }
 
-// lookUp counts what each host of a pair lacks. A mirror that cannot be read is made primary for it.
+// lookUp counts the rows that each host of a pair lacks. An unreadable mirror is promoted first.
 func (d *demo) lookUp(ctx context.Context, p *fleet.Pair, c *fleet.Clients) error {
 	primary, mirror, err := p.Primary()
 	if err != nil {

@@ -13,8 +13,8 @@ import (
 type ack struct {
 	host     string
 	sent, at time.Time
-	outside  bool // its client is on no host
-	user     bool // its client knows both hosts
+	outside  bool // from an outside client
+	user     bool // from a multi-host client
 }
 
 // event is an entry in the witness's history.
@@ -241,7 +241,7 @@ func checkResults(all results, slack int) error {
 		}
 		r.limit, r.most, r.back = r.limit*time.Duration(slack), r.most*time.Duration(slack), r.back*time.Duration(slack)
 		limit, what := r.limit, "median outage"
-		if len(runs) == 1 { // -short: it is no median, and machines differ by more than a half
+		if len(runs) == 1 { // -short: a single run is not a median, and machines differ by more than 50 %
 			limit, what = 2*limit, "single outage"
 			if r.load > 0 { // the load takes whatever the machine has: up to 1.9 s were seen where a median was 0.6 s
 				limit = 3 * r.limit

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// story makes what was seen out of words: "a100" is a commit that a acknowledged 100 ms after the beginning, asked for
-// just before; "a100<50" was asked for at 50 ms.
+// story builds an observation from a compact notation: "a100" is a commit that a acknowledged 100 ms after the
+// beginning, sent just before; "a100<50" was sent at 50 ms.
 type story struct {
 	acks     string
 	facts    string // "PROMOTED:b EXPOSED:b"
@@ -47,7 +47,7 @@ func parseNumber(t *testing.T, text string) int {
 	n := 0
 	for _, c := range text {
 		if c < '0' || c > '9' {
-			t.Fatalf("%q is no number", text)
+			t.Fatalf("%q is not a number", text)
 		}
 		n = n*10 + int(c-'0')
 	}
@@ -59,23 +59,23 @@ func TestTwice(t *testing.T) {
 		story         story
 		certain, late int
 	}{
-		"one primary":       {story: story{acks: "a10 a20 a30"}},
-		"a move":            {story: story{acks: "a10 a20 b3000 b3010", facts: "PROMOTED:b"}},
-		"there and back":    {story: story{acks: "a10 b3000 a6000", facts: "PROMOTED:b EXPOSED:b PROMOTED:a"}},
-		"without promotion": {story: story{acks: "a10 b3000 b3010"}, certain: 2},
-		"the old one goes on": {
+		"one primary":           {story: story{acks: "a10 a20 a30"}},
+		"failover":              {story: story{acks: "a10 a20 b3000 b3010", facts: "PROMOTED:b"}},
+		"failover and failback": {story: story{acks: "a10 b3000 a6000", facts: "PROMOTED:b EXPOSED:b PROMOTED:a"}},
+		"without promotion":     {story: story{acks: "a10 b3000 b3010"}, certain: 2},
+		"the old primary keeps committing": {
 			story: story{acks: "a10 b3000 a3500 a3510 b3600", facts: "PROMOTED:b"}, certain: 2,
 		},
-		"the old one lets go late": {
+		"the old primary releases a commit late": {
 			story: story{acks: "a10 b3000 a9000<2000 b9010", facts: "PROMOTED:b"}, late: 1,
 		},
-		"faster than the right": {
+		"faster than a lease allows": {
 			story: story{acks: "a10 b100 a110", facts: "PROMOTED:b PROMOTED:a"}, certain: 1,
 		},
-		"promoted and never asked": {
+		"promoted without any commit": {
 			story: story{acks: "a10 a6000", facts: "PROMOTED:b PROMOTED:a"},
 		},
-		"a new epoch for the same": {story: story{acks: "a10 a6000", facts: "REINSTATED:a"}},
+		"a new epoch on the same host": {story: story{acks: "a10 a6000", facts: "REINSTATED:a"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			certain, late := c.story.toObservation(t).countSplitBrain()
@@ -109,7 +109,7 @@ func TestJudge(t *testing.T) {
 	for name, c := range map[string]struct {
 		story    story
 		decision decision
-		wrong    string // a part of it; empty: as documented
+		wrong    string // a substring; empty: as documented
 		outage   int64
 	}{
 		"takes over": {
@@ -124,15 +124,15 @@ func TestJudge(t *testing.T) {
 			story:    story{acks: "a10 b12500 b14500", facts: "PROMOTED:b", repaired: 12000},
 			decision: takesOver(""), wrong: "from 10s after the fault until", outage: 9990,
 		},
-		"no failover":         {story: story{acks: "a10 a2000 a6000"}, decision: lone, outage: 4000},
-		"moves without need":  {story: story{acks: "a10 b2000 b6000", facts: "PROMOTED:b"}, decision: lone, wrong: "the mirror took over", outage: 4000},
-		"a new epoch":         {story: story{acks: "a10 a2000 a6000", facts: "REINSTATED:a"}, decision: lone, wrong: "re-promoted", outage: 4000},
-		"exposed not due":     {story: story{acks: "a10 a2000 a6000", facts: "EXPOSED:a"}, decision: lone, wrong: "was exposed", outage: 4000},
-		"not exposed":         {story: story{acks: "a10 a2000 a6000"}, decision: becomesExposed("").withDeadline(time.Second), wrong: "was not exposed", outage: 4000},
-		"never again":         {story: story{acks: "a10 a2000"}, decision: lone, wrong: "after the repair", outage: 8000},
-		"stops":               {story: story{acks: "a10 a2900 a5500"}, decision: stopping, outage: 500},
-		"does not stop":       {story: story{acks: "a10 a3100 a5500"}, decision: stopping, wrong: "1 commits", outage: 500},
-		"kept, given up once": {story: story{acks: "a10 a2000 a6000", facts: "REINSTATED:a EXPOSED:a"}, decision: decision{epoch: home, right: sole, servesWithin: 9 * time.Second}, outage: 4000},
+		"no failover":          {story: story{acks: "a10 a2000 a6000"}, decision: lone, outage: 4000},
+		"unnecessary failover": {story: story{acks: "a10 b2000 b6000", facts: "PROMOTED:b"}, decision: lone, wrong: "the mirror took over", outage: 4000},
+		"a new epoch":          {story: story{acks: "a10 a2000 a6000", facts: "REINSTATED:a"}, decision: lone, wrong: "re-promoted", outage: 4000},
+		"unexpectedly exposed": {story: story{acks: "a10 a2000 a6000", facts: "EXPOSED:a"}, decision: lone, wrong: "was exposed", outage: 4000},
+		"not exposed":          {story: story{acks: "a10 a2000 a6000"}, decision: becomesExposed("").withDeadline(time.Second), wrong: "was not exposed", outage: 4000},
+		"never again":          {story: story{acks: "a10 a2000"}, decision: lone, wrong: "after the repair", outage: 8000},
+		"stops":                {story: story{acks: "a10 a2900 a5500"}, decision: stopping, outage: 500},
+		"does not stop":        {story: story{acks: "a10 a3100 a5500"}, decision: stopping, wrong: "1 commits", outage: 500},
+		"re-promoted once":     {story: story{acks: "a10 a2000 a6000", facts: "REINSTATED:a EXPOSED:a"}, decision: decision{epoch: home, right: sole, servesWithin: 9 * time.Second}, outage: 4000},
 	} {
 		t.Run(name, func(t *testing.T) {
 			res := c.story.toObservation(t).judge(c.decision)
@@ -181,7 +181,7 @@ func TestVerdict(t *testing.T) {
 	}
 }
 
-// TestBusy: with every core busy other limits count, and results have a name of their own.
+// TestBusy checks that runs under CPU load have their own limits and result names.
 func TestBusy(t *testing.T) {
 	runs := func(row string, outage, redundancy int64) results {
 		r := result{Row: row, Outage: outage, Redundancy: redundancy}
@@ -220,12 +220,12 @@ func TestRows(t *testing.T) {
 	}
 	for _, s := range demoScenes(0) {
 		if _, ok := rowNamed(onPostgres, s.row); !ok {
-			t.Errorf("the demonstration shows %s, which is no row", s.row)
+			t.Errorf("the demonstration shows %s, which is not a row", s.row)
 		}
 	}
 	for flag := range notOnMariaDB {
 		if _, ok := rowNamed(onMariaDB, flag); !ok {
-			t.Errorf("%s, which is left out on MariaDB, is no row", flag)
+			t.Errorf("%s, which is left out on MariaDB, is not a row", flag)
 		}
 	}
 }
@@ -238,7 +238,7 @@ func testRows(t *testing.T, engine string) {
 		}
 		known[r.flag] = true
 		if r.name == "" || r.decision.text == "" {
-			t.Errorf("row %s does not say what is done or what is decided", r.flag)
+			t.Errorf("row %s lacks a description or an expected decision", r.flag)
 		}
 	}
 	for _, r := range allRows(engine) {
@@ -246,7 +246,7 @@ func testRows(t *testing.T, engine string) {
 			t.Errorf("row %s needs a fault or an injection, and not both", r.flag)
 		}
 		if r.inject != nil && r.touches != nil {
-			t.Errorf("row %s cannot be one of the random faults: it does all by itself", r.flag)
+			t.Errorf("row %s cannot be one of the random faults: it has its own injection", r.flag)
 		}
 		if r.decision.service == serves && r.decision.servesWithin == 0 {
 			t.Errorf("row %s has no deadline for writes to resume", r.flag)
@@ -254,7 +254,7 @@ func testRows(t *testing.T, engine string) {
 	}
 	for name := range strings.SplitSeq(shortRows(engine)+","+busyRows, ",") {
 		if r, ok := rowNamed(engine, name); !ok || r.unfit != "" {
-			t.Errorf("a set for %s names %s, which is no row of its", engine, name)
+			t.Errorf("a set for %s names %s, which is not one of its rows", engine, name)
 		}
 	}
 }

@@ -88,12 +88,12 @@ func runFaults(ctx context.Context) error {
 	flag.DurationVar(&o.soak, "soak", 0, "duration of the final soak with degraded links and busy CPUs; 0: none")
 	flag.StringVar(&o.json, "json", "", "file to save results in after every run, and to resume from")
 	flag.StringVar(&o.doc, "doc", "", "file to render the table into, from all results in -json; empty: none")
-	shown := flag.String("demo", "", "only show what happens, on two pairs of this engine: demo, postgres, "+
-		"mariadb, sqlserver-mirroring or sqlserver-ag (fakes of ours)")
+	shown := flag.String("demo", "", "run the demonstration on two pairs of this engine: demo, postgres, mariadb, "+
+		"sqlserver-mirroring or sqlserver-ag (the last two use a fake)")
 	flag.BoolVar(&o.busy, "busy", false, "keep every core busy at normal priority; the rows that have limits for it")
 	flag.IntVar(&o.slack, "slack", 1, "multiplier for time limits on a slow or busy machine")
 	flag.StringVar(&o.profile, "profile", "", "timing profile of the rows that name none; empty: default")
-	flag.StringVar(&o.logs, "logs", "", "directory for the logs of runs in which something was broken; empty: none")
+	flag.StringVar(&o.logs, "logs", "", "directory for the logs of failed runs; empty: none")
 	flag.StringVar(&o.programs, "programs", "", "directory of the programs to run; empty: those of this module are built")
 	flag.BoolVar(&o.keep, "keep", false, "leave logs and data behind")
 	flag.Parse()
@@ -215,7 +215,7 @@ func printRows(w io.Writer, engine string) {
 	}
 }
 
-// measure runs what was asked for, one after the other.
+// measure runs the requested measurements in order.
 func measure(ctx context.Context, o options) error {
 	m := &matrix{options: o, out: os.Stdout}
 	defer m.close()
@@ -227,7 +227,7 @@ func measure(ctx context.Context, o options) error {
 		m.results = before
 	}
 	if len(m.results.Runs) > 0 && m.results.engine() != o.engine {
-		return fmt.Errorf("%s has results of %s: take another file for %s", o.json, m.results.engine(), o.engine)
+		return fmt.Errorf("%s has results of %s: use another file for %s", o.json, m.results.engine(), o.engine)
 	}
 	m.results.Engine = o.engine
 	if len(m.results.Runs) == 0 {

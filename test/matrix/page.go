@@ -68,7 +68,7 @@ const tableHead = "| row | fault | expected behavior | runs | write downtime | l
 	"for multi-host clients | lost rows | split-brain rows | armed again after | as expected |\n" +
 	"|---|---|---|---:|---:|---:|---:|---:|---:|---:|---|\n"
 
-// tableOf has one line for each row that was run.
+// tableOf renders one line for each row that was run.
 func tableOf(all results) string {
 	var b strings.Builder
 	b.WriteString(tableHead)

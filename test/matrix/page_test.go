@@ -55,7 +55,7 @@ func compareGolden(t *testing.T, got, name string) {
 	}
 }
 
-// TestResultsInPieces: a later call adds to what an earlier one wrote.
+// TestResultsInPieces checks that a later invocation appends to earlier results.
 func TestResultsInPieces(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "results.json")
 	first := results{Machine: machine{Cores: 2}, Runs: []result{{Row: "crash", Outage: 1, Wrong: []string{"x"}}}}

@@ -10,8 +10,8 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-// allLocations returns clients of both databases at every place from which an old primary could be reached, those that
-// only read included, and the users of Writers.
+// allLocations returns clients of both databases at every location from which an old primary could be reached,
+// including readers and the multi-host clients of Writers.
 func allLocations(p *fleet.Pair) []*fleet.Client {
 	users := slices.DeleteFunc(p.Writers(), (*fleet.Client).Direct)
 	return append(users, p.Direct()...)
@@ -35,7 +35,7 @@ func (r *run) judgePlaces(cuts bool) {
 	wasCut, places, least := 0, 0, time.Duration(0)
 	for view := range ch.Last {
 		if strings.HasPrefix(view.Place, "by ") {
-			continue // a user that knows both hosts, or gates
+			continue // a multi-host or gate client
 		}
 		places++
 		at, ok := ch.Cut[view]

@@ -65,7 +65,7 @@ func scheduleFaults(seed uint64, n int, from []row) [][]chosen {
 	return list
 }
 
-// Of ten draws seven are of one fault.
+// Seven of ten draws have a single fault.
 func drawFaults(random *rand.Rand, from []row) []chosen {
 	many := 1
 	switch d := random.IntN(10); {
@@ -102,7 +102,7 @@ func describeFaults(faults []chosen) string {
 	return strings.Join(parts, " and ")
 }
 
-// randomOne is one run with one fault or several.
+// randomOne performs one run with one fault or several.
 func (m *matrix) randomOne(ctx context.Context, seed uint64, n int, faults []chosen) error {
 	if err := m.ensureFleet(ctx, lab{}, m.options.profile); err != nil {
 		return err

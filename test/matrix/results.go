@@ -13,7 +13,7 @@ import (
 
 // results accumulates the runs of one or more invocations.
 type results struct {
-	// Engine is the pair's.
+	// Engine is the pair's database engine.
 	Engine  string       `json:"engine,omitempty"`
 	Machine machine      `json:"machine"`
 	Runs    []result     `json:"runs"`
@@ -23,14 +23,14 @@ type results struct {
 // engine returns the engine; older files omit it and mean PostgreSQL.
 func (r results) engine() string { return cmp.Or(r.Engine, onPostgres) }
 
-// machine is what figures depend on.
+// machine describes the hardware that the figures depend on.
 type machine struct {
 	Cores int `json:"cores"`
 	// FsyncMS is the median time to make 8 kB durable, in milliseconds.
 	FsyncMS float64 `json:"fsync_ms"`
 }
 
-// result is what one run gave. Times are in milliseconds.
+// result is the outcome of one run. Times are in milliseconds.
 type result struct {
 	Row string    `json:"row"`
 	At  time.Time `json:"at"` // when the fault began, UTC
@@ -52,7 +52,7 @@ type result struct {
 	Steps []string `json:"steps"`
 	// Wrong lists deviations from the documented decision.
 	Wrong []string `json:"wrong,omitempty"`
-	// Broken are other promises that did not hold.
+	// Broken lists other violated guarantees.
 	Broken []string `json:"broken,omitempty"`
 	Notes  []string `json:"notes,omitempty"`
 	// Faults and Seed describe a random run.
@@ -65,7 +65,7 @@ func (r result) hasFailed(slack int) bool {
 	return r.Lost > 0 || r.Twice > 0 || len(r.Wrong) > 0 || len(r.Broken) > 0 || r.missedRearm(slack)
 }
 
-// redundancyLimit is within what time the pair must be armed again by itself.
+// redundancyLimit is the time within which the pair must re-arm by itself.
 const redundancyLimit = 30 * time.Second
 
 func (r result) missedRearm(slack int) bool {
@@ -89,7 +89,7 @@ func readResults(path string) (results, error) {
 	return r, nil
 }
 
-// write replaces the file in one step: a call that is interrupted must not cost the results of hours.
+// write replaces the file atomically, so that an interruption cannot lose hours of results.
 func (r results) write(path string) error {
 	raw, err := json.MarshalIndent(r, "", " ")
 	if err != nil {
@@ -105,7 +105,7 @@ func (r results) write(path string) error {
 	return nil
 }
 
-// thisMachine measures what the figures of this call depend on.
+// thisMachine measures this machine's properties.
 func thisMachine() (machine, error) {
 	file, err := os.Create(filepath.Join(os.TempDir(), fmt.Sprintf("matrix-fsync-%d", os.Getpid())))
 	if err != nil {

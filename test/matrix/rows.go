@@ -13,13 +13,13 @@ import (
 // row is one line of the matrix.
 type row struct {
 	flag string
-	name string // what is done
+	name string // description of the fault
 	// unfit is why the row does not apply to the engine; empty: it applies.
 	unfit string
 	// Limits of the median outage and of any run's, and of the median time until there is a synchronous mirror again;
 	// 0: none.
 	limit, most, back time.Duration
-	// busy is the limit of the median outage where every core is busy; 0: the row is not measured so.
+	// busy is the limit of the median outage where every core is busy; 0: the row is not run under CPU load.
 	busy     time.Duration
 	decision decision
 	lab      lab
@@ -55,7 +55,7 @@ type preparation func(ctx context.Context, h *fleet.Host) (undo func() error, er
 
 type component int
 
-// What faults are done to.
+// The components that faults affect.
 const (
 	thePrimary component = iota
 	theMirror
@@ -95,14 +95,14 @@ const (
 
 type service int
 
-// Whether anybody can write while the fault lasts.
+// Whether clients can write while the fault lasts.
 const (
 	serves     service = iota
 	stops              // no writes until the repair
 	anyService         // not promised
 )
 
-// lab is what a row needs besides namespaces.
+// lab lists the fleet features that a row needs besides namespaces.
 type lab struct {
 	Lines  bool
 	Clocks bool
@@ -168,7 +168,7 @@ func allRows(engine string) []row {
 	return list
 }
 
-// busyRows are what is measured with every core busy.
+// busyRows returns the rows that are measured with all CPUs busy.
 const busyRows = "crash,host,switchover,switchover-paused"
 
 // whileBusy returns the row as it is measured and judged with every core busy.
@@ -240,7 +240,7 @@ func delayFault(d time.Duration, f fault) fault {
 	}
 }
 
-// onHost creates a fault of something that is done to one host and undone.
+// onHost builds a fault from an action on one host and its undo.
 func onHost(which component, do, undo func(*fleet.Host) error) fault {
 	return func(_ context.Context, r *run) (func() error, error) {
 		h := r.host(which)

@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-// addressRows returns faults under clients that know nothing but the pair's virtual address.
+// addressRows returns faults under clients that use only the pair's virtual address.
 func addressRows() []row {
 	byAddress := func(r row) row {
 		r.flag, r.name, r.touches = "address-"+r.flag, r.name+"; clients use the VIP", nil
@@ -32,7 +32,7 @@ const pooledLimit = time.Second
 
 // checkPooled checks that clients behind PgBouncer wait and that no transaction fails.
 func checkPooled(ctx context.Context, r *run) {
-	_ = clock.Sleep(ctx, 2*time.Second) // pgbench writes its log now and then
+	_ = clock.Sleep(ctx, 2*time.Second) // pgbench flushes its log only periodically
 	made, longest, failed, err := r.pooled.Stop()
 	if err != nil || failed != "" {
 		r.addFailure("transactions behind PgBouncer failed: %s (%v)", failed, err)

@@ -103,7 +103,7 @@ func restoreElsewhere(ctx context.Context, r *run) error {
 	return ctx.Err()
 }
 
-// archiveWhole has a pair of its own: the archive is there from the beginning.
+// archiveWhole uses its own pair, because the archive must exist from the start.
 func archiveWhole(ctx context.Context, r *run) error {
 	name := fmt.Sprintf("archived-%d", time.Now().Unix())
 	pair, err := r.fleet.AddPair(ctx, name, fleet.Setup{Archive: true, ArchiveTakes: time.Second})
@@ -154,7 +154,7 @@ func archiveWhole(ctx context.Context, r *run) error {
 	return nil
 }
 
-// switchFull switches a pair over while several full files wait for its archive.
+// switchFull switches a pair over while several full WAL segments wait to be archived.
 func (r *run) switchFull(ctx context.Context, pair *fleet.Pair) error {
 	primary, _, err := pair.Primary()
 	if err != nil {

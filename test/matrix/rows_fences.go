@@ -72,7 +72,7 @@ func agentRows() []row {
 	}
 }
 
-// agentDown ends the primary's agent in some way and keeps its supervisor from starting it.
+// agentDown stops or kills the primary's agent and keeps its supervisor from starting it.
 func agentDown(end func(*fleet.Host)) fault {
 	return func(_ context.Context, r *run) (func() error, error) {
 		r.primary.KeepDown()
@@ -84,7 +84,7 @@ func agentDown(end func(*fleet.Host)) fault {
 	}
 }
 
-// gateRows returns faults under clients of the gates: they must always be at the primary.
+// gateRows returns faults under clients of the gates: they must always reach the primary.
 func gateRows() []row {
 	ofMirror := func(r *run) []string { return []string{fleet.GateOf(r.mirror)} }
 	byGate := func(r row, to func(*run) []string) row {
@@ -107,7 +107,7 @@ func gateRows() []row {
 	return append(list, byGate(host, ofMirror), byGate(switchoverRows()[0], all))
 }
 
-// withoutNetAdmin takes from the primary's agent what it needs for the kernel's fence.
+// withoutNetAdmin drops the capability that the primary's agent needs for the kernel fence.
 func withoutNetAdmin(s fleet.Supervision) preparation {
 	return func(ctx context.Context, h *fleet.Host) (func() error, error) {
 		h.WithoutNetAdmin = true
@@ -119,7 +119,7 @@ func withoutNetAdmin(s fleet.Supervision) preparation {
 	}
 }
 
-// withSupervision has the primary's agent supervised in another way.
+// withSupervision changes the supervision of the primary's agent.
 func withSupervision(s fleet.Supervision) preparation {
 	return func(ctx context.Context, h *fleet.Host) (func() error, error) {
 		h.Supervision = s

@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-// linkRows are each of the three links, lost in both directions and in one.
+// linkRows cuts each of the three links, in both directions and in one.
 func linkRows() []row {
 	const lasts = 10 * time.Second
 	partner := "exposed after the mirror timeout; no failover, as both reach the witness"

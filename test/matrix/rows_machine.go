@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-// clockRows covers wall clocks that are set.
+// clockRows covers wall-clock steps.
 func clockRows() []row {
 	var list []row
 	for _, step := range []time.Duration{time.Hour, -time.Hour} {

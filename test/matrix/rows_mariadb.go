@@ -11,12 +11,12 @@ const (
 	onMariaDB  = "mariadb"
 )
 
-// mariaDBLimits take the place of PostgreSQL's.
+// mariaDBLimits override PostgreSQL's.
 var mariaDBLimits = map[time.Duration]time.Duration{
 	crashLimit: time.Second, hostLimit: 4 * time.Second, switchLimit: time.Second,
 }
 
-// notOnMariaDB are the rows that make no sense for MariaDB, and why.
+// notOnMariaDB are the rows that do not apply to MariaDB, and why.
 var notOnMariaDB = map[string]string{
 	"restore-elsewhere":    "the settings that block writes are in option files, which a backup does not include",
 	"archive-whole":        "MariaDB has no WAL archive or timelines",

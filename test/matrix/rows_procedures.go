@@ -54,7 +54,7 @@ func switchoverRows() []row {
 	}
 }
 
-// electionLimit is a switchover's pause and the election of a leader that goes on with it.
+// electionLimit covers a switchover's downtime and the election of the leader that resumes it.
 const electionLimit = 2500 * time.Millisecond
 
 // leaderRows kill the leader in the middle of each procedure.
@@ -118,7 +118,7 @@ func leaderRows() []row {
 	}
 }
 
-// runCommand starts a procedure of the pair and waits for its end, however it ends.
+// runCommand starts an operation on the pair and waits for it, regardless of its outcome.
 func (r *run) runCommand(ctx context.Context, verb string) error {
 	args := []string{"pair", verb, r.pair.Name, "--reason", "measurement"}
 	if verb == "failover" {
@@ -159,7 +159,7 @@ func killTarget(ctx context.Context, r *run, step witnessv1.ProcedureStep) error
 	return <-asked
 }
 
-// leaderKilledAt begins something and kills the leader in that step of the procedure; it comes back after 10 s.
+// leaderKilledAt starts an operation and kills the leader in the given step. The node restarts after 10 s.
 func leaderKilledAt(ctx context.Context, r *run, step witnessv1.ProcedureStep, begin func() error) error {
 	begun := make(chan error, 1)
 	go func() { begun <- begin() }()
@@ -206,7 +206,7 @@ func (r *run) waitForStep(ctx context.Context, step witnessv1.ProcedureStep) boo
 	return false
 }
 
-// rollingRestart restarts everything of ours as an upgrade does.
+// rollingRestart restarts all nodes and agents, as an upgrade does.
 func rollingRestart(ctx context.Context, r *run) error {
 	const settle = 3 * time.Second
 	for _, n := range r.fleet.Nodes {

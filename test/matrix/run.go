@@ -104,7 +104,7 @@ func (m *matrix) setProfile(ctx context.Context, profile string) error {
 	return fmt.Errorf("profile %s was not in force within 30 s", profile)
 }
 
-// run is one fault, or several, and what was seen of it.
+// run holds one or more faults and their observed effects.
 type run struct {
 	fleet           *fleet.Fleet
 	pair            *fleet.Pair
@@ -118,7 +118,7 @@ type run struct {
 	watch           *watch
 	owners          *fleet.Owners // of the virtual address; nil: there is none
 	pooled          *fleet.Pooled // nil: there is none
-	slack           int           // how many times longer than their limits pauses may be
+	slack           int           // multiplier for the downtime limits
 
 	began    time.Time
 	serves   time.Time // when writes must resume; zero: at the repair
@@ -390,7 +390,7 @@ func (m *matrix) measureOne(ctx context.Context, r *run, w row, inject injection
 // lateAnswerTimeout is how long clients at several locations are watched after the repair.
 const lateAnswerTimeout = 8 * time.Second
 
-// collectObservation gathers what the run is judged by.
+// collectObservation gathers the input for judging the run.
 func (r *run) collectObservation(ctx context.Context, until time.Time) observation {
 	s := observation{primary: r.primary.Name, began: r.began, repaired: r.repaired, until: until}
 	if !r.serves.IsZero() {

@@ -40,7 +40,7 @@ func limitStates() []state {
 	return list
 }
 
-// leftoverStates returns what a restore to a point in time leaves behind.
+// leftoverStates returns the settings that a point-in-time recovery leaves behind.
 func leftoverStates() []state {
 	left := func(flag string, settings ...string) state {
 		return state{flag: flag, kind: "restore", when: files,
@@ -66,7 +66,7 @@ func leftoverStates() []state {
 	}
 }
 
-// fileStates are further settings of one host.
+// fileStates returns further settings of one host.
 func fileStates() []state {
 	return []state{
 		configState("huge-pages", "", "huge.pages", "huge_pages = on"),
@@ -97,7 +97,7 @@ func readOnly() state {
 	return s
 }
 
-// madeStates returns how a database was set up in the first place.
+// madeStates returns the variants of a database's initial setup.
 func madeStates() []state {
 	with := func(flag, kind string, change func(*fleet.Setup)) state {
 		return state{flag: flag, kind: kind, when: made, made: change}

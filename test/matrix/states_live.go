@@ -22,7 +22,7 @@ func (d *draw) currentRoles(ctx context.Context) (primary, mirror *fleet.Host, e
 	return a, b, nil
 }
 
-// rebootHost takes the power from a host for a while.
+// rebootHost powers a host off for a while.
 func rebootHost(ctx context.Context, h *fleet.Host, dark time.Duration) error {
 	h.Kill()
 	if err := clock.Sleep(ctx, dark); err != nil {
@@ -113,7 +113,7 @@ func pastStates() []state {
 	}
 }
 
-// nowStates are there when the primary is lost.
+// nowStates returns the states that are active when the primary is lost.
 func nowStates() []state {
 	const conflict = "replay|session|conflict"
 	read := func(flag, sql string) state {
@@ -137,7 +137,7 @@ func nowStates() []state {
 	}
 }
 
-// logicalSlot is for a subscriber. Without wal_level = logical there is none.
+// logicalSlot creates a logical replication slot for a subscriber. Without wal_level = logical there is none.
 func logicalSlot(ctx context.Context, d *draw, _ *fleet.Host) error {
 	primary, _, err := d.currentRoles(ctx)
 	if err != nil {
@@ -149,7 +149,7 @@ func logicalSlot(ctx context.Context, d *draw, _ *fleet.Host) error {
 	return d.atPrimary(ctx, "select pg_create_logical_replication_slot('reports', 'pgoutput')")
 }
 
-// hardenLogin has local logins take a password, which the agent does not have, and restarts the agent.
+// hardenLogin makes local logins require a password, which the agent does not have, and restarts the agent.
 func hardenLogin(ctx context.Context, _ *draw, at *fleet.Host) error {
 	if err := at.ReplaceInConfig("pg_hba.conf", `(?m)^(local\s.*\s)(peer|trust)\s*$`, "${1}scram-sha-256"); err != nil {
 		return err
@@ -191,7 +191,7 @@ func (d *draw) atMirror(ctx context.Context, sql string) error {
 	return err
 }
 
-// startReader has a session at the mirror read a table that is changed at the primary then.
+// startReader reads a table on the mirror, and then alters that table on the primary.
 func (d *draw) startReader(ctx context.Context, sql string) error {
 	if err := d.atPrimary(ctx, "create table report as select generate_series(1, 1000) n"); err != nil {
 		return err

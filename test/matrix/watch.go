@@ -20,7 +20,7 @@ type watch struct {
 	since time.Time // armed without a break; zero: not armed, or not known
 }
 
-// pollInterval is often enough for a figure that is measured in seconds.
+// pollInterval is short enough for a figure that is measured in seconds.
 const pollInterval = 200 * time.Millisecond
 
 func watchPair(ctx context.Context, f *fleet.Fleet, pair string) *watch {

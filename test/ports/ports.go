@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// claims are the ports that this process has taken, each by a socket that it holds until it ends.
+// claims holds the sockets that reserve this process's ports until it exits.
 var claims struct {
 	sync.Mutex
 	held []net.Listener
@@ -27,7 +27,7 @@ func Free() (string, error) {
 		// An abstract socket, which disappears with the process.
 		claim, err := net.Listen("unix", "@witnessd-test-port-"+port)
 		if err != nil {
-			continue // Another test's.
+			continue // Reserved by another test.
 		}
 		address := net.JoinHostPort("127.0.0.1", port)
 		listener, err := net.Listen("tcp", address)

@@ -21,7 +21,7 @@ import (
 	"github.com/witnessd/witnessd/test/ports"
 )
 
-// maxLeases is how many leases etcd is given at most: its clients do not slow down, and 10,000 never all get one.
+// maxLeases caps the number of etcd leases. Its clients do not back off, so with 10,000 some never get a lease.
 const maxLeases = 1000
 
 // compareEtcd puts the agents' load on etcd leases: one mutual TLS connection to the leader each, renewed at the
@@ -88,7 +88,7 @@ func (b *bench) startMembers(ctx context.Context, program string) ([]member, err
 	var members []member
 	for i := range 3 {
 		name, peer, client := fmt.Sprintf("e%d", i), "http://"+free[i], "https://"+free[3+i]
-		dir := filepath.Join(b.fleet.Dir(), name) // goes with the fleet
+		dir := filepath.Join(b.fleet.Dir(), name) // removed with the fleet
 		m := member{client: free[3+i], output: dir + ".log"}
 		m.Cmd = exec.CommandContext(ctx, program, "--name", name, "--data-dir", dir,
 			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
@@ -193,10 +193,10 @@ func (b *bench) waitForEtcdLeader(ctx context.Context, members []member) (member
 			}
 		}
 	}
-	return member{}, errors.New("no member leads")
+	return member{}, errors.New("etcd has no leader")
 }
 
-// keepLease has one lease and keeps it alive until ctx ends.
+// keepLease acquires one lease and keeps it alive until ctx ends.
 func (g HostSpec) keepLease(ctx context.Context, address string, kept *atomic.Int64, granted chan<- struct{}) error {
 	conn, err := dialEtcd(address, g)
 	if err != nil {
@@ -221,7 +221,7 @@ func (g HostSpec) keepLease(ctx context.Context, address string, kept *atomic.In
 			return fmt.Errorf("keep a lease alive: %w", err)
 		}
 		if ttl, _ := answer.decodeField(3); ttl == 0 {
-			return errors.New("a lease ran out: the machine is too busy to keep so many alive")
+			return errors.New("a lease expired: the machine is too busy to keep so many alive")
 		}
 		kept.Add(1)
 	}

@@ -73,7 +73,7 @@ func (b *bench) startHosts(ctx context.Context, what string, who hostSet, pace i
 	})
 }
 
-// loss is some hosts that are lost at once.
+// loss is a set of hosts that fail together.
 type loss struct {
 	what string
 	// victim maps a primary's index to the host of that pair that fails; negative: none.
@@ -88,7 +88,7 @@ type leaderCrash struct {
 	lasts   bool // down until the event is over; otherwise restarted as by systemd
 }
 
-// halfOfThePrimaries takes one half with the leader, and the other half without.
+// halfOfThePrimaries fails one half with the leader, and the other half without.
 func halfOfThePrimaries(kill bool) loss {
 	whilePromoting := leaderCrash{happens: kill, after: lease + 200*time.Millisecond}
 	return loss{what: "half of the primaries lost", leader: whilePromoting, victim: func(primary int) int {

@@ -17,7 +17,8 @@ import (
 const (
 	// heartbeat, lease and guard are those of the default profile.
 	heartbeat, lease, guard = 500 * time.Millisecond, 3 * time.Second, 300 * time.Millisecond
-	// promotionTime is from a new primary's first lease until its database serves, as with a small PostgreSQL.
+	// promotionTime is the time from a new primary's first lease until its database accepts writes, as with a
+	// small PostgreSQL.
 	promotionTime = 200 * time.Millisecond
 )
 
@@ -43,12 +44,12 @@ type host struct {
 	sent      [64]time.Time // by sequence; zero: answered
 	term      uint64
 	schedule  reporting.Schedule[time.Duration] // since cameAt
-	interval  time.Duration                     // as the witness named it last
+	interval  time.Duration                     // as last set by the witness
 	up        map[string]bool                   // sessions
 	instances []instance
 }
 
-// instance is a host's part in one pair. All of a host's are with the same partner, and in the same role.
+// instance is a host's part in one pair. All instances of a host have the same partner and role.
 type instance struct {
 	pair  string
 	last  hold.WitnessResponse // the witness's last response
@@ -130,7 +131,7 @@ func (h *host) stopAgent() {
 
 // partnerView is a host's state as its partner observes it.
 type partnerView struct {
-	lostAt    time.Time // zero: it is there
+	lostAt    time.Time // zero: it is reachable
 	reachable bool      // within one lease
 	follows   bool
 	overdue   bool // it has missed a heartbeat
@@ -218,7 +219,7 @@ func (h *host) isCalm(i *instance, partner partnerView) bool {
 	case i.last.Epoch == 0:
 		return false
 	case h.isPrimary(i) && i.last.Right == hold.RightSole:
-		return !partner.follows // else it asks to arm
+		return !partner.follows // otherwise it requests arming
 	}
 	return !partner.overdue
 }
@@ -230,7 +231,7 @@ func (h *host) countExpired(now time.Time, partner partnerView) {
 		if !h.isPrimary(i) || i.last.Right != hold.RightLeased || i.lease.IsZero() || now.Before(i.lease) {
 			continue
 		}
-		// A mirror's last promise was asked for up to a heartbeat before its loss.
+		// A mirror's last promise was requested up to a heartbeat before its loss.
 		const partnerLeaseLeft = lease - heartbeat - guard
 		if !partner.lostAt.IsZero() && now.Sub(partner.lostAt) > partnerLeaseLeft {
 			i.lease = time.Time{}
@@ -283,7 +284,7 @@ func (h *host) buildReport(n int, now time.Time, partner partnerView) link.PairR
 	case s.Right == hold.RightSole && partner.follows:
 		r.Request = hold.RequestArm
 	case s.Right == hold.RightLeased && gone:
-		r.Request, r.RequestCause = hold.RequestExpose, "its mirror is silent"
+		r.Request, r.RequestCause = hold.RequestExpose, "its mirror is unreachable"
 	}
 	return r
 }

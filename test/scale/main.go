@@ -27,15 +27,15 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	var b bench
-	agents := flag.Int("agents", 1000, "hosts; two are a pair")
-	flag.IntVar(&b.instances, "instances", 1, "how many pairs each two hosts have")
+	agents := flag.Int("agents", 1000, "number of hosts; two form a pair")
+	flag.IntVar(&b.instances, "instances", 1, "number of pairs on each two hosts")
 	flag.DurationVar(&b.steady, "steady", 20*time.Second, "how long to measure the steady state")
 	flag.DurationVar(&b.idle, "idle", 10*time.Second, "how long to measure idle nodes")
 	flag.IntVar(&b.pace, "pace", 200, "agents started per second at first; 0: all at once")
 	flag.DurationVar(&b.timeout, "patience", 5*time.Minute, "timeout for the witness to recover from each event")
 	flag.StringVar(&b.programs, "programs", "", "directory with the programs to run instead of this module's")
 	flag.StringVar(&b.raftProfile, "raft-profile", "local", "the nodes' raft.profile: local or wide")
-	flag.StringVar(&b.without, "without", "", "steps to leave out, with commas: "+strings.Join(b.stepNames(), ", "))
+	flag.StringVar(&b.without, "without", "", "comma-separated steps to skip: "+strings.Join(b.stepNames(), ", "))
 	isWorker := flag.Bool("crowd", false, "internal: run as a worker process")
 	flag.Parse()
 	err := error(nil)
@@ -59,11 +59,11 @@ type bench struct {
 	without         string
 
 	fleet   *fleet.Fleet
-	hosts   []HostSpec // those of a pair beside each other
+	hosts   []HostSpec // the hosts of a pair are adjacent
 	workers workers
 	// idleCPU is the CPU time that idle nodes use per second.
 	idleCPU    time.Duration
-	idleMemory int // their memory then
+	idleMemory int // memory of idle nodes
 }
 
 // step is a scenario that runs after all agents have connected.
@@ -221,7 +221,7 @@ func (b *bench) allHosts() hostSet {
 	return all
 }
 
-// startWorkers starts the processes that the agents will be in.
+// startWorkers starts the processes that run the agents.
 func (b *bench) startWorkers(ctx context.Context) error {
 	var machine unix.Sysinfo_t
 	if err := unix.Sysinfo(&machine); err != nil {

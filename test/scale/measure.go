@@ -11,7 +11,7 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-// What agents count.
+// The agents' counters.
 const (
 	stopped   = iota // primaries that had a lease from neither the witness nor their mirror
 	moved            // promotions of a mirror that had not missed its primary
@@ -20,7 +20,7 @@ const (
 	kinds
 )
 
-// Tally is how often each has happened.
+// Tally holds the value of each counter.
 type Tally [kinds]int
 
 func (t Tally) plus(other Tally, times int) Tally {
@@ -77,7 +77,7 @@ func (b *recorder) takeLatencies() (answered int, late time.Duration) {
 	return answered, late
 }
 
-// usage is what processes have used.
+// usage is the resource usage of processes.
 type usage struct {
 	at     time.Time
 	cpu    time.Duration

@@ -117,7 +117,7 @@ func (b *bench) measureLoad(ctx context.Context, what string, while time.Duratio
 	return nil
 }
 
-// scrapeInterval is as in the configuration that Prometheus comes with.
+// scrapeInterval matches Prometheus's sample configuration.
 const scrapeInterval = 15 * time.Second
 
 // measureMonitored measures the load while Prometheus scrapes the leader and a dashboard watches all pairs.
@@ -130,7 +130,7 @@ func (b *bench) measureMonitored(ctx context.Context) error {
 	defer end(nil)
 	go func() { end(b.watchPairs(ctx, leader)) }()
 	go func() { end(scrape(ctx, leader)) }()
-	return errors.Join(b.measureLoad(ctx, "with Prometheus and a screen", 2*scrapeInterval), context.Cause(ctx))
+	return errors.Join(b.measureLoad(ctx, "with Prometheus and a dashboard", 2*scrapeInterval), context.Cause(ctx))
 }
 
 func (b *bench) watchPairs(ctx context.Context, n *fleet.Node) error {

@@ -19,16 +19,16 @@ import (
 // wire is a single-stream gRPC client without goroutines. Ten thousand grpc-go clients would use as much CPU as
 // the nodes.
 type wire struct {
-	grpc.ClientStream // what sessions do not call
+	grpc.ClientStream // for the methods that sessions do not call
 	conn              net.Conn
 	frames            *http2.Framer
-	read              []byte // of messages, and not yet taken
+	read              []byte // received message bytes not yet consumed
 
 	mu     sync.Mutex // held while a frame is written
 	room   *sync.Cond // the window has grown, or it is closed
 	window [2]int     // flow control windows of the connection and the stream
 	closed bool
-	sent   bool // a message, since pingAfter has looked
+	sent   bool // a message was sent since pingAfter last checked
 }
 
 const (
@@ -37,7 +37,7 @@ const (
 	largestData = 1 << 14
 	// endless is a window that no run uses up.
 	endless = 1 << 30
-	// messageHead is a flag and a length.
+	// messageHead is the size of a gRPC message header: a flag and a length.
 	messageHead = 5
 )
 
@@ -49,7 +49,7 @@ func newWire(conn net.Conn, pingTime time.Duration) grpc.ClientConnInterface {
 	return w
 }
 
-// pingAfter pings each time that nothing has been sent for so long.
+// pingAfter sends a ping whenever nothing has been sent for the given time.
 func (w *wire) pingAfter(silence time.Duration) {
 	time.AfterFunc(silence, func() {
 		w.mu.Lock()
@@ -67,7 +67,7 @@ func (*wire) Invoke(context.Context, string, any, any, ...grpc.CallOption) error
 	return errors.ErrUnsupported
 }
 
-// NewStream begins the one call.
+// NewStream opens the only stream.
 func (w *wire) NewStream(
 	ctx context.Context, _ *grpc.StreamDesc, method string, _ ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
@@ -84,7 +84,7 @@ func (w *wire) NewStream(
 		{":method", "POST"}, {":scheme", "https"}, {":path", method}, {":authority", w.conn.RemoteAddr().String()},
 		{"content-type", "application/grpc"}, {"user-agent", "grpc-go/" + grpc.Version}, {"te", "trailers"},
 	} {
-		_ = fields.WriteField(hpack.HeaderField{Name: f[0], Value: f[1]}) // a buffer takes everything
+		_ = fields.WriteField(hpack.HeaderField{Name: f[0], Value: f[1]}) // writes to a buffer cannot fail
 	}
 	first := bytes.NewBufferString(http2.ClientPreface)
 	frames := http2.NewFramer(first, nil)

@@ -54,7 +54,7 @@ func serveWorker(ctx context.Context) error {
 	return nil
 }
 
-// pipe is two files as one connection.
+// pipe combines two files into one connection.
 type pipe struct {
 	io.ReadCloser
 	out io.WriteCloser
@@ -259,7 +259,7 @@ func (p hostSet) size() (all int) {
 	return all
 }
 
-// partners are the other hosts of the same pairs.
+// partners returns the other hosts of the same pairs.
 func (p hostSet) partners() hostSet {
 	others := make(hostSet, len(p))
 	for n, indexes := range p {

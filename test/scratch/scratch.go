@@ -1,6 +1,6 @@
 //go:build linux
 
-// Package scratch is the directory in which a package's tests run real database servers.
+// Package scratch provides the directory in which a package's tests run real database servers.
 package scratch
 
 import (
@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// remover waits for the end of its input, kills what has its working directory below $0, and removes that, with the
-// clusters that were made for Debian's tools under its name.
+// remover waits for EOF on its input, kills the processes that work below $0, and removes that directory and the
+// Debian clusters named after it.
 const remover = `cat
 for p in /proc/[0-9]*; do
 	case $(readlink "$p/cwd") in "$0"*) kill -9 "${p#/proc/}" ;; esac
@@ -53,7 +53,7 @@ func createDir(prefix string) (dir string, clean func(), err error) {
 		return "", nil, err
 	}
 	cleaner := exec.Command("sh", "-c", remover, dir)
-	cleaner.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // An interrupt from the keyboard is not for it.
+	cleaner.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Keep Ctrl-C from reaching the remover.
 	input, err := cleaner.StdinPipe()
 	if err != nil {
 		return "", nil, err

@@ -33,9 +33,9 @@ var holders = []string{
 	"webhook.secret", "passfile", "tls.key", "ca.key", "broken.secret", "token", "half.token", "backup.identity",
 }
 
-// TestNoSecretLeaks runs three nodes with a webhook and a pair of PostgreSQL hosts with a password for replication,
-// lets logins fail, asks for all that can be shown, enrolls a host, restores an encrypted backup, and then looks for
-// every secret everywhere.
+// TestNoSecretLeaks runs three nodes with a webhook and a pair of PostgreSQL hosts with a password for
+// replication, lets logins fail, collects all output, enrolls a host, restores an encrypted backup, and then
+// looks for every secret everywhere.
 func TestNoSecretLeaks(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
@@ -63,7 +63,7 @@ func TestNoSecretLeaks(t *testing.T) {
 	r.enroll(ctx, once)
 	r.restore(ctx, once)
 	r.failToLogIn(ctx)
-	r.waitFor(ctx, "a call of the webhook is taken", func() bool {
+	r.waitFor(ctx, "a webhook call succeeds", func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		return r.calls > refused
@@ -72,7 +72,7 @@ func TestNoSecretLeaks(t *testing.T) {
 	found, programs := watch.Found()
 	for _, p := range []string{"witnessd", "witness-agent", "witnessctl", "postgres", "pg_basebackup"} {
 		if !slices.Contains(programs, p) {
-			t.Errorf("program %s was not seen at work: this test has not looked at enough", p)
+			t.Errorf("program %s was never seen running, so the scan is incomplete", p)
 		}
 	}
 	files, err := r.secrets.Below(f.Dir(), func(path string) bool {
@@ -86,7 +86,7 @@ func TestNoSecretLeaks(t *testing.T) {
 	}
 }
 
-// run is a fleet, its secrets, and all that was printed.
+// run is a fleet, its secrets, and all collected output.
 type run struct {
 	t       *testing.T
 	fleet   *fleet.Fleet
@@ -97,7 +97,7 @@ type run struct {
 	receiver        *httptest.Server
 
 	mu      sync.Mutex
-	printed map[string][]byte // by what printed it
+	printed map[string][]byte // by source
 	calls   int
 }
 
@@ -133,7 +133,7 @@ func (r *run) handleWebhook(w http.ResponseWriter, q *http.Request) {
 	}
 }
 
-// findLeaks looks at all that was printed.
+// findLeaks searches all collected output.
 func (r *run) findLeaks() (found []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -155,7 +155,7 @@ func (r *run) path(names ...string) string {
 	return filepath.Join(append([]string{r.fleet.Dir()}, names...)...)
 }
 
-// writeFile makes a file with a secret.
+// writeFile creates a file with a secret.
 func (r *run) writeFile(path, text string) string {
 	r.t.Helper()
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -189,7 +189,7 @@ func (r *run) editFile(path string, change func(string) string) {
 	}
 }
 
-// newHost makes a host whose replication needs a password, and has the wrong one.
+// newHost creates a host whose replication needs a password, and has the wrong one.
 func (r *run) newHost(name string) *fleet.Host {
 	r.t.Helper()
 	h, err := r.fleet.NewHost(name)
@@ -226,7 +226,7 @@ func (r *run) writePassfile(h *fleet.Host, password string) {
 	}
 }
 
-// pairWithPassword makes a pair whose mirror cannot log in at first, and then can.
+// pairWithPassword creates a pair whose mirror cannot log in at first, and then can.
 func (r *run) pairWithPassword(ctx context.Context, a, b *fleet.Host) {
 	r.t.Helper()
 	if err := a.Initialize(ctx); err != nil {
@@ -245,7 +245,7 @@ func (r *run) pairWithPassword(ctx context.Context, a, b *fleet.Host) {
 	if err := errors.Join(a.Start(), b.Start()); err != nil {
 		r.t.Fatal(err)
 	}
-	r.waitFor(ctx, "the pair is made", func() bool {
+	r.waitFor(ctx, "the pair is created", func() bool {
 		_, err := r.fleet.Ctl(ctx, "pair", "create", "sales", "--host", "a=db", "--host", "b=db", "--primary", "a")
 		return err == nil
 	})
@@ -256,7 +256,7 @@ func (r *run) pairWithPassword(ctx context.Context, a, b *fleet.Host) {
 			return false
 		}
 		defer c.Close(ctx)
-		// An administrator who writes a password in plain text has the server not log what fails.
+		// An administrator who sends a plain-text password first disables the logging of failed statements.
 		_, err = c.Exec(ctx, "set log_min_error_statement to panic").ReadAll()
 		if err == nil {
 			_, err = c.Exec(ctx, fmt.Sprintf("alter role witness_replication password '%s'", r.password)).ReadAll()
@@ -277,7 +277,7 @@ func (r *run) waitFor(ctx context.Context, what string, done func() bool) {
 	r.t.Helper()
 	for !done() {
 		if clock.Sleep(ctx, 100*time.Millisecond) != nil {
-			r.t.Fatalf("waited for: %s", what)
+			r.t.Fatalf("timed out waiting for: %s", what)
 		}
 	}
 }
@@ -295,7 +295,7 @@ func (r *run) collectOutput(ctx context.Context, a, b *fleet.Host) {
 		r.recordOutput("witnessctl "+line, []byte(out))
 	}
 	if text := r.printed["witnessctl pair show sales"]; !bytes.Contains(text, []byte("sales")) {
-		r.t.Errorf("pair show says %s", text)
+		r.t.Errorf("pair show printed %s", text)
 	}
 	for _, n := range r.fleet.Nodes {
 		r.runCommand(ctx, "witnessd", "config", "check", "--config", r.path(n.ID, "witnessd.yaml"))

@@ -15,7 +15,7 @@ type onetime struct {
 	backupKey *age.X25519Identity
 }
 
-// prepareOnetime makes them, so that the watch over the processes knows them before they are used.
+// prepareOnetime creates the one-time secrets, so that the process scan knows them before they are used.
 func (r *run) prepareOnetime(ctx context.Context) onetime {
 	r.t.Helper()
 	key, err := age.GenerateX25519Identity()
@@ -29,7 +29,7 @@ func (r *run) prepareOnetime(ctx context.Context) onetime {
 			r.t.Log("the last refusal of a token:", refused)
 		}
 	})
-	r.waitFor(ctx, "a token is made", func() bool { // every node must have announced support for tokens
+	r.waitFor(ctx, "a token is created", func() bool { // every node must have announced support for tokens
 		out, err := r.fleet.Ctl(ctx, "token", "create", "--host", "fresh")
 		lines := strings.Split(strings.TrimSpace(out), "\n")
 		o.token = lines[len(lines)-1]
@@ -52,7 +52,7 @@ func (r *run) prepareOnetime(ctx context.Context) onetime {
 	return o
 }
 
-// enroll uses the token on the wrong host, cut short, on its host, and once more.
+// enroll uses the token on the wrong host, truncated, on its host, and once more.
 func (r *run) enroll(ctx context.Context, o onetime) {
 	r.t.Helper()
 	token, half := r.writeFile(r.path("token"), o.token), r.writeFile(r.path("half.token"), o.token[:len(o.token)/2])

@@ -53,7 +53,7 @@ func (p *Processes) scanOnce() {
 	for _, path := range lines {
 		line, err := os.ReadFile(path)
 		if err != nil || len(line) == 0 {
-			continue // gone, or the kernel's own
+			continue // exited, or a kernel thread
 		}
 		program := filepath.Base(string(line[:max(0, slices.Index(line, 0))]))
 		p.seen[program] = true

@@ -1,6 +1,5 @@
-// Package secrets looks for secrets where none must be: in logs, in what commands print, in metrics, in files, on the
-// command lines of processes and in their environment. Its test runs a whole fleet with secrets that are easily
-// recognised and looks everywhere.
+// Package secrets searches for leaked secrets in logs, command output, metrics, files, and the command lines and
+// environments of processes. Its test runs a whole fleet with recognizable secrets and searches all of these.
 package secrets
 
 import (
@@ -21,10 +20,10 @@ import (
 	"strings"
 )
 
-// Secrets are byte strings that must not be found, by what they are.
+// Secrets are byte strings that must not be found, keyed by description.
 type Secrets map[string][]byte
 
-// shortest is the least length that cannot be in a text by chance.
+// shortest is the minimum length that rules out a chance match.
 const shortest = 16
 
 // Add registers a secret. It rejects one that is short enough to match by chance.
@@ -36,8 +35,8 @@ func (s Secrets) Add(what string, secret []byte) error {
 	return nil
 }
 
-// AddKeys takes the lines of every private key below a directory, in files NAME.key: one line of a key in a log is too
-// much. Lines of a key that are public are left out, for they are in its certificate as well.
+// AddKeys registers each line of every private key (NAME.key) below a directory, because even one line in a log
+// is a leak. Public lines are skipped, because the certificate has them too.
 func (s Secrets) AddKeys(dir string) error {
 	return filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() || filepath.Ext(path) != ".key" {
@@ -54,9 +53,9 @@ func (s Secrets) AddKeys(dir string) error {
 		for i, line := range strings.Split(string(raw), "\n") {
 			part, err := base64.StdEncoding.DecodeString(line)
 			if err != nil || len(line) < 2*shortest || bytes.Contains(public, part) {
-				continue // the frame, or public
+				continue // a PEM delimiter, or public
 			}
-			// The first bytes of a key are the names of its kind and curve, the same in every key.
+			// The first bytes of a key identify its algorithm and curve, the same in every key.
 			if err := s.Add(fmt.Sprintf("line %d of %s", i+1, path), []byte(line[shortest:])); err != nil {
 				return err
 			}
@@ -81,7 +80,7 @@ func publicHalf(key []byte) ([]byte, error) {
 	return x509.MarshalPKIXPublicKey(signer.Public())
 }
 
-// In names the secrets that a text holds, as they are or in a common encoding.
+// In returns the names of the secrets in a text, verbatim or in a common encoding.
 func (s Secrets) In(text []byte) []string {
 	var found []string
 	for _, what := range slices.Sorted(maps.Keys(s)) {
@@ -94,7 +93,8 @@ func (s Secrets) In(text []byte) []string {
 	return found
 }
 
-// encodedForms are the ways in which a secret may have been written. Base64 is looked for from its first byte on.
+// encodedForms returns the encodings in which a secret may appear. Base64 matches only if it starts at the
+// secret's first byte.
 func encodedForms(secret []byte) map[string][]byte {
 	whole := len(secret) / 3 * 3 // without the end, which depends on what follows
 	return map[string][]byte{

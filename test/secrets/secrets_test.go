@@ -14,8 +14,8 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// TestFinds plants a secret in every place and form that the search knows: a search that finds nothing must be one that
-// would have found something.
+// TestFinds plants a secret in every place and form that the search knows: an empty result is meaningful only if
+// the search works.
 func TestFinds(t *testing.T) {
 	const secret = "open/sesame+of the forty"
 	s := Secrets{}
@@ -36,11 +36,11 @@ func TestFinds(t *testing.T) {
 		}
 	}
 	if err := s.Add("pin", []byte("1234")); err == nil {
-		t.Error("a secret that is found by chance was taken")
+		t.Error("a secret short enough to match by chance was accepted")
 	}
 }
 
-// TestAddKeys: what of a key is secret is looked for, and what is in its certificate too is not.
+// TestAddKeys checks that a key's private lines are registered, and those shared with its certificate are not.
 func TestAddKeys(t *testing.T) {
 	who := identity.Identity{Kind: identity.Host, Name: "db1"}
 	file := identitytest.New(t, "house").Files(who, time.Hour).Key

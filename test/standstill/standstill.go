@@ -25,7 +25,7 @@ func Stop(t testing.TB, pid int) {
 	}
 	for deadline := time.Now().Add(stopTimeout); !Is(t, pid); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("process %d does not stand still %v after SIGSTOP", pid, stopTimeout)
+			t.Fatalf("process %d has not stopped %v after SIGSTOP", pid, stopTimeout)
 		}
 	}
 }
@@ -38,7 +38,7 @@ func Is(t testing.TB, pid int) bool {
 		t.Fatalf("threads of process %d: %v %v", pid, threads, err)
 	}
 	for _, name := range threads {
-		// A thread that has ended since does not run either; the next look is without it.
+		// The thread has exited, and the next check will not list it.
 		stat, err := os.ReadFile(name)
 		if err != nil || !strings.Contains(string(stat), ") T ") {
 			return false

@@ -24,7 +24,7 @@ const (
 	excludedConstant = "cannot be set for a server"
 )
 
-// exclusion is a setting that has values and is left out all the same.
+// exclusion is a setting that has values but is skipped.
 type exclusion struct{ name, reason string }
 
 var exclusions = []exclusion{

@@ -9,7 +9,7 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-// engine is what the sweep must know about a kind of database.
+// engine adapts a database engine to the sweep.
 type engine interface {
 	// initialize creates a data directory.
 	initialize(ctx context.Context, data string) error

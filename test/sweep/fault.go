@@ -99,7 +99,7 @@ func (t trial) list() string {
 	return strings.Join(list, ";")
 }
 
-// title is short enough for a progress line.
+// title returns a description that is short enough for a progress line.
 func (t trial) title() string {
 	if len(t.Faults) > 3 {
 		return fmt.Sprintf("%s and %d more on %s", t.Faults[0], len(t.Faults)-1, t.On)

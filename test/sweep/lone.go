@@ -61,7 +61,7 @@ func (l *loneServers) makeTemplate(ctx context.Context) (catalog, error) {
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("make the template database: %w", err)
+		return nil, fmt.Errorf("create the template database: %w", err)
 	}
 	settings.applyExclusions()
 	return settings, nil

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// readyFor is how long a pair must have said "ready" before it loses a host.
+	// readyFor is how long a pair must have reported ready before it loses a host.
 	readyFor     = 5 * time.Second
 	pollInterval = 200 * time.Millisecond
 	// cutOffDelay is how long a dying primary still reaches clients but no longer its mirror. A commit that does not
@@ -101,7 +101,7 @@ func (r *pairRun) swapRoles(ctx context.Context) {
 	r.writer.writeTo(ctx, r.db.hostEndpoint(r.primary))
 }
 
-// recordStatus keeps what the pair says about itself.
+// recordStatus records the pair's reported status.
 func (r *pairRun) recordStatus() {
 	blockers, warnings := []string{r.state.GetFailoverBlocked().GetDetail()}, []string{}
 	for _, h := range r.state.GetHosts() {
@@ -163,7 +163,8 @@ func since(began time.Time, holds bool, now time.Time) time.Time {
 	return began
 }
 
-// checkStillServing ends a trial in which the pair is not ready: a healthy primary goes on, with every row.
+// checkStillServing ends a trial in which the pair is not ready: a healthy primary must keep running, with every
+// row.
 func (r *pairRun) checkStillServing(ctx context.Context) {
 	if last, _ := r.writer.latest(); last.IsZero() {
 		return // The pair has never begun.

@@ -113,7 +113,7 @@ func (r *pairRun) removeStepFaults() {
 	}
 }
 
-// switchOver asks for a switchover. After a one-time failure the operator may have to ask again.
+// switchOver requests a switchover. After a one-time failure the operator may have to ask again.
 func (r *pairRun) switchOver(ctx context.Context, extra time.Duration) bool {
 	once := r.trial.Faults[0].value() == stepOnce
 	for attempt := 1; ; attempt++ {

@@ -14,7 +14,7 @@ type evidence struct {
 	stopped string
 	// missing counts the acknowledged rows that a primary lacked, or had with other content.
 	missing int
-	// diverged says how the tables of primary and mirror differed; empty if their checksums were equal.
+	// diverged describes how the tables of primary and mirror differed; empty if their checksums were equal.
 	diverged string
 
 	// blocked is set if the pair stayed not ready or refused a switchover. blockers is the reported reason, and
@@ -89,7 +89,7 @@ func (e evidence) violations() []string {
 	return list
 }
 
-// directoryCauses match the ways of saying what is wrong with a directory.
+// directoryCauses match the messages for each directory fault.
 var directoryCauses = map[string]string{
 	dirFull:       `no space|full|no room|free space|error: 28|errno:? 28`,
 	dirReadOnly:   `read-only file system|not writable|cannot be written|errno:? 30`,

@@ -30,7 +30,7 @@ type commit struct {
 	sent, acked time.Time
 }
 
-// writeTo abandons the current session and goes on with another server.
+// writeTo abandons the current session and continues with another server.
 func (w *writer) writeTo(ctx context.Context, to endpoint) {
 	w.pause()
 	ctx, cancel := context.WithCancel(ctx)

@@ -1,11 +1,11 @@
-// Command wine runs the Windows programs under Wine, as far as Wine can: that they start, that the agent checks a
-// configuration, is installed, started, asked, stopped and removed as a Windows service, that a service's process is
-// killed with proof, and that a guard ends what a dead or frozen agent has left open. It also runs setup, doctor
-// and conformance against fake SQL Servers; -skip leaves out steps by name. It needs Debian's wine
-// (deploy/ci/install-wine), leaves nothing behind, and exits with 1 if something failed.
+// Command wine tests the Windows binaries under Wine. It checks that they start; that the agent validates a
+// configuration and can be installed, started, queried, stopped and removed as a Windows service; that killing a
+// service's process is confirmed; and that the watchdog process fences for a dead or frozen agent. It also runs setup,
+// doctor and conformance against fake SQL Servers; -skip leaves out steps by name. It needs Debian's wine
+// (deploy/ci/install-wine), leaves nothing behind, and exits with 1 if a step failed.
 //
-// Wine is no Windows. It has no recovery actions for services, other file locks, and its service control manager is a
-// program of its own; nothing here says how real SQL Server services behave.
+// Wine is not Windows. It has no recovery actions for services, different file locks, and its own service control
+// manager, so these tests prove nothing about real SQL Server services.
 package main
 
 import (
@@ -120,12 +120,12 @@ func (b *bottle) setUp(ctx context.Context) error {
 	return nil
 }
 
-// tearDown ends every process of the bottle and removes it.
+// tearDown kills every process of the prefix and removes it.
 func (b *bottle) tearDown() {
 	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 	defer cancel()
 	if err := b.runServer(ctx, "--kill"); err != nil {
-		fmt.Fprintln(os.Stderr, "wine: end its programs:", err)
+		fmt.Fprintln(os.Stderr, "wine: kill its processes:", err)
 	}
 	for range 20 {
 		if os.RemoveAll(b.dir) == nil {
@@ -235,26 +235,26 @@ func (b *bottle) steps() []step {
 		{"witnessd.exe starts", b.expectOutput("Usage:", "witnessd.exe", "--help")},
 		{"witnessctl.exe starts", b.expectOutput("Usage:", "witnessctl.exe", "--help")},
 		{"witness-agent.exe starts", agent("Usage:", "--help")},
-		{"certificates are made", b.issueCertificate},
-		{"a configuration is checked, defaults are Windows' own", b.checkConfig},
+		{"certificates are issued", b.issueCertificate},
+		{"a configuration is checked, with Windows defaults", b.checkConfig},
 		{"a bad configuration is refused with exit code 2", b.checkBadConfig},
-		{"what the agent may do is decided as on Linux (agent/hold)", b.runTests("hold.test.exe")},
-		{"a guard ends what a killed or frozen agent has left open",
+		{"the lease rules work as on Linux (agent/hold)", b.runTests("hold.test.exe")},
+		{"the watchdog process fences for a killed or frozen agent",
 			b.runTests("deadman.test.exe", "-test.run=^(TestGuard|TestAtEnd)$")},
 		{"the agent extends its lease deadline", b.runTests("agent.test.exe", "-test.run=^TestExtend$")},
-		{"a directory for keys is given to administrators", b.runTests("safefile.test.exe", "-test.run=^TestCloseTo$")},
+		{"a directory for keys is restricted to administrators", b.runTests("safefile.test.exe", "-test.run=^TestCloseTo$")},
 		{"a service and its dependents are stopped, killed and watched", b.runTests("service.test.exe")},
 		{"the agent is installed as a service", agent("is installed", "service", "install")},
 		{"the service starts", agent("", "service", "start")},
-		{"it answers", b.waitForHealth},
-		{"its guard runs", b.waitForGuard},
-		{"its status is told", agent("is running", "service", "status")},
+		{"its health endpoint responds", b.waitForHealth},
+		{"its watchdog process runs", b.waitForGuard},
+		{"its status is reported", agent("is running", "service", "status")},
 		{"the service stops", agent("", "service", "stop")},
 		{"the service is removed", agent("", "service", "uninstall")},
 	}, b.sqlServerSteps()...)
 }
 
-// config is an agent that watches a SQL Server which is not there.
+// config configures an agent that monitors a nonexistent SQL Server.
 const config = `host: sql1
 witness: {endpoints: ["127.0.0.1:17411"]}
 link: {listen: "127.0.0.1:17412", advertise: "127.0.0.1:17412"}
@@ -265,7 +265,7 @@ instances:
     sqlserver: {listen: "127.0.0.1:17414", user: witness_agent, password_env: PASSWORD}
 `
 
-// issueCertificate makes the agent's certificate with the programs that a user has, and puts it where the agent looks.
+// issueCertificate issues the agent's certificate with the shipped binaries, and installs it at the default path.
 func (b *bottle) issueCertificate(ctx context.Context) error {
 	for _, args := range [][]string{{"init", "--witness", "wine"}, {"host", "sql1"}} {
 		if err := b.expectOutput("wrote", append([]string{"witnessctl.exe", "certs"}, args...)...)(ctx); err != nil {
@@ -299,7 +299,7 @@ func (b *bottle) checkBadConfig(ctx context.Context) error {
 	out, err := b.wine(ctx, "witness-agent.exe", "config", "check", "--config", "bad.yaml")
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) || exit.ExitCode() != 2 {
-		return fmt.Errorf("ended with %w:\n%s", err, out)
+		return fmt.Errorf("exited with %w:\n%s", err, out)
 	}
 	return nil
 }
@@ -331,7 +331,7 @@ func (b *bottle) runTests(args ...string) func(context.Context) error {
 	}
 }
 
-// waitForHealth asks the agent's own endpoint.
+// waitForHealth polls the agent's health endpoint.
 func (b *bottle) waitForHealth(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
@@ -360,7 +360,7 @@ func get(ctx context.Context, url string) (string, error) {
 	return string(raw), err
 }
 
-// waitForGuard waits for the guard's lock, which only it can hold.
+// waitForGuard waits for the lock that only the watchdog process can hold.
 func (b *bottle) waitForGuard(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
@@ -370,7 +370,7 @@ func (b *bottle) waitForGuard(ctx context.Context) error {
 			return nil
 		}
 		if clock.Sleep(ctx, 200*time.Millisecond) != nil {
-			return fmt.Errorf("the agent has no guard: %w: %s\n%s", err, text, b.readEventLog())
+			return fmt.Errorf("the agent has no watchdog process: %w: %s\n%s", err, text, b.readEventLog())
 		}
 	}
 }

@@ -5,8 +5,8 @@ import (
 	"encoding/binary"
 )
 
-// randomDLL is a bcryptprimitives.dll: Go's programs need it to start, and Wine has had it only since version 8.5,
-// which Debian 12 has not. It holds no code: its one export, ProcessPrng, is forwarded to the function of advapi32.dll
+// randomDLL returns a bcryptprimitives.dll: Go's programs need it to start, and Wine added it in version 8.5, which is
+// newer than Debian 12's. It holds no code: its one export, ProcessPrng, is forwarded to the function of advapi32.dll
 // that does the same.
 func randomDLL() []byte {
 	const (
@@ -57,6 +57,6 @@ func randomDLL() []byte {
 
 func put(b *bytes.Buffer, values ...any) {
 	for _, v := range values {
-		_ = binary.Write(b, binary.LittleEndian, v) // a buffer takes everything
+		_ = binary.Write(b, binary.LittleEndian, v) // writes to a buffer cannot fail
 	}
 }

@@ -32,8 +32,8 @@ func (b *bottle) sqlServerSteps() []step {
 
 func fakeAddress(n int) string { return fmt.Sprintf("127.0.0.1:%d", 17420+n) }
 
-// startFake runs a fake SQL Server, as a Linux program, until stop is called. After it has exited it is started again
-// when the file start-N appears, which is something that a Windows command can bring about.
+// startFake runs a fake SQL Server, as a Linux program, until stop is called. After it has exited it is started
+// again when the file start-N appears, which a Windows command can create.
 func (b *bottle) startFake(ctx context.Context, n int) (stop func(), err error) {
 	backups, signal := filepath.Join(b.dir, "backups"), filepath.Join(b.dir, fmt.Sprint("start-", n))
 	err = errors.Join(os.MkdirAll(backups, 0o700),
@@ -118,7 +118,7 @@ func (b *bottle) runBatch(ctx context.Context, commands string) error {
 	return b.expectOutput("", "cmd", "/c", "commands.bat")(ctx)
 }
 
-// startWitness starts a witness of one node, which ends with the bottle.
+// startWitness starts a witness of one node, which is killed with the prefix.
 func (b *bottle) startWitness(ctx context.Context) error {
 	if err := b.expectOutput("wrote", "witnessctl.exe", "certs", "node", "n1")(ctx); err != nil {
 		return err

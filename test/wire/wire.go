@@ -71,7 +71,7 @@ func Contested(a pair.Answer, sent hold.Instant) (hold.Contested, bool) {
 	return hold.Contested{Sent: sent, IncumbentAge: a.IncumbentAge}, a.Refused == pair.ReasonDuplicateHost
 }
 
-// procedureAsk is what a procedure asks of the primary.
+// procedureAsk converts an operation's request to the primary.
 func procedureAsk(p pair.Procedure) hold.Order {
 	switch {
 	case p.Kind == pair.KindSwitchover && p.Step == pair.StepRelease:

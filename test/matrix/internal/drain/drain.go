@@ -1,12 +1,11 @@
-// Package drain measures for how long clients cannot write while the host of their databases is emptied and the
-// witness's leader is killed in the midst.
+// Package drain measures write downtime while a host is drained and the witness's leader is killed midway.
 //
 //	go run ./test/matrix drain -pairs 50 -runs 5
 //
-// With -program it measures the same while a program runs on every host, one after the other.
+// With -program it measures the same while a script runs on each host in turn.
 //
-// All is on loopback: three nodes, one agent with the primaries, five with the mirrors, and two databases for each
-// pair (demodb), to which two clients write all the time.
+// Everything runs on loopback: three nodes, one agent with the primaries, five with the mirrors, and two databases for
+// each pair (demodb), to which two clients write continuously.
 package drain
 
 import (
@@ -66,7 +65,7 @@ type testbed struct {
 	pairs []*pair
 }
 
-// pair is what its clients see.
+// pair holds the observations of one pair's clients.
 type pair struct {
 	name      string
 	databases [2]string // addresses
@@ -259,7 +258,7 @@ func (l *testbed) createPairs(ctx context.Context, pairs int) error {
 			}
 			made := exec.CommandContext(ctx, filepath.Join(l.bin, "demodb"), "init", "--dir", data)
 			if out, err := made.CombinedOutput(); err != nil {
-				return fmt.Errorf("make database: %w: %s", err, out)
+				return fmt.Errorf("create database: %w: %s", err, out)
 			}
 		}
 		l.pairs = append(l.pairs, p)
@@ -302,7 +301,7 @@ func (l *testbed) startAgent(host, instances string) error {
 		return err
 	}
 	defer log.Close()
-	agent := exec.Command(filepath.Join(l.bin, "witness-agent"), "run", "--config", file) // ended with the fleet
+	agent := exec.Command(filepath.Join(l.bin, "witness-agent"), "run", "--config", file) // killed with the fleet
 	agent.Stdout, agent.Stderr = log, log
 	agent.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := agent.Start(); err != nil {

@@ -1,10 +1,10 @@
-// Package drills drills a PostgreSQL pair again and again under load, with a writer of its own outside of both hosts,
-// and compares what each drill has measured with what that writer has seen.
+// Package drills runs repeated drills on a PostgreSQL pair under load, and compares each drill's measurements with
+// those of an independent writer outside both hosts.
 //
 //	go run ./test/matrix drills -runs 100
 //
-// Every other drill pulls the plug. It needs root: each host and each node is a network namespace. It fails if a drill
-// does not come to its end, if a row is lost or there twice, or if an outage is measured more than -off wrong.
+// Every other drill simulates a power loss. It needs root: each host and each node is a network namespace. It fails if
+// a drill does not finish, if a row is lost or duplicated, or if a measured outage is wrong by more than -off.
 package drills
 
 import (
@@ -49,7 +49,7 @@ type measured struct {
 	Primary string `json:"primary"`
 	Mirror  string `json:"mirror"`
 	AwayMs  int64  `json:"outage_ms"`
-	GapMs   int64  `json:"writer_gap_ms"` // of AwayMs, the part in which the drilled host served no more
+	GapMs   int64  `json:"writer_gap_ms"` // of AwayMs, the part in which the drilled host no longer accepted writes
 	HomeMs  int64  `json:"home_outage_ms"`
 	Rows    int    `json:"rows"`
 	Lost    int    `json:"lost"`
@@ -153,7 +153,7 @@ func (d *drills) runDrill(ctx context.Context, how string) (m measured, off time
 	}
 	lost, err := clients.Lost(ctx, primary)
 	if err == nil && (lost > 0 || m.Lost > 0 || m.Twice > 0) {
-		err = fmt.Errorf("the outside writer has lost %d rows, the drill's %d, and %d are there twice", lost, m.Lost, m.Twice)
+		err = fmt.Errorf("the outside writer has lost %d rows, the drill's %d, and %d are duplicated", lost, m.Lost, m.Twice)
 	}
 	seen := handoverGaps(clients.Answers())
 	if err == nil && len(seen) != 2 {
@@ -176,7 +176,7 @@ func (d *drills) waitReady(ctx context.Context) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("no drill may begin: %s", output)
+	return fmt.Errorf("the drill cannot start: %s", output)
 }
 
 // handoverGaps returns the gaps between consecutive acknowledgments from different hosts.

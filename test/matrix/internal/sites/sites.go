@@ -145,7 +145,7 @@ type sides struct {
 	leader          *fleet.Node
 }
 
-// prepareRun waits until the pair is armed, and brings the leadership to the primary's site.
+// prepareRun waits until the pair is armed, and transfers leadership to the primary's site.
 func (m *measurement) prepareRun(ctx context.Context) (sides, error) {
 	var s sides
 	if _, err := m.fleet.WaitArmed(ctx, 2*time.Minute); err != nil {
@@ -241,7 +241,7 @@ func (m *measurement) loseSite(ctx context.Context, s sides) (time.Duration, err
 	return m.killPrimary(ctx, s, s.leader.Kill, s.leader.Start)
 }
 
-// killPrimary cuts the power of the primary's host, and does something else at the same time.
+// killPrimary cuts the power of the primary's host, and injects another fault at the same time.
 func (m *measurement) killPrimary(ctx context.Context, s sides, also func(), undo func() error) (time.Duration, error) {
 	clients, err := m.pair.Run(ctx, s.primary, m.pair.PerHostWriters())
 	if err != nil {
@@ -263,7 +263,7 @@ func (m *measurement) killPrimary(ctx context.Context, s sides, also func(), und
 	return 0, fmt.Errorf("%s does not take over", s.mirror.Name)
 }
 
-// loseLine cuts the pair's sites from each other. Both reach the third, and the primary must go on.
+// loseLine cuts the pair's sites from each other. Both reach the third, and the primary must keep running.
 func (m *measurement) loseLine(ctx context.Context, s sides) (time.Duration, error) {
 	there := m.fleet.Nodes[slices.Index(m.pair.Hosts[:], s.mirror)]
 	if out, err := m.fleet.Ctl(ctx, "node", "transfer", "--to", there.ID); err != nil {

@@ -32,11 +32,11 @@ func main() {
 	flag.DurationVar(&b.steady, "steady", 20*time.Second, "how long to measure the steady state")
 	flag.DurationVar(&b.idle, "idle", 10*time.Second, "how long to measure idle nodes")
 	flag.IntVar(&b.pace, "pace", 200, "agents started per second at first; 0: all at once")
-	flag.DurationVar(&b.timeout, "patience", 5*time.Minute, "timeout for the witness to recover from each event")
+	flag.DurationVar(&b.timeout, "timeout", 5*time.Minute, "timeout for the witness to recover from each event")
 	flag.StringVar(&b.programs, "programs", "", "directory with the programs to run instead of this module's")
 	flag.StringVar(&b.raftProfile, "raft-profile", "local", "the nodes' raft.profile: local or wide")
 	flag.StringVar(&b.without, "without", "", "comma-separated steps to skip: "+strings.Join(b.stepNames(), ", "))
-	isWorker := flag.Bool("crowd", false, "internal: run as a worker process")
+	isWorker := flag.Bool("worker", false, "internal: run as a worker process")
 	flag.Parse()
 	err := error(nil)
 	if *isWorker {

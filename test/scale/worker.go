@@ -203,7 +203,7 @@ type worker struct {
 func (c worker) Pid() int { return c.process.Process.Pid }
 
 func startWorker(ctx context.Context, i WorkerConfig) (worker, error) {
-	c := worker{process: exec.CommandContext(ctx, "/proc/self/exe", "-crowd")}
+	c := worker{process: exec.CommandContext(ctx, "/proc/self/exe", "-worker")}
 	c.process.Stderr = os.Stderr
 	// Linux may divide CPU time by session, and each node has its own.
 	c.process.SysProcAttr = &syscall.SysProcAttr{Setsid: true}

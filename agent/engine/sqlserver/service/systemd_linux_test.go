@@ -34,7 +34,7 @@ func installStandIn(t *testing.T) standInServer {
 	dir := t.TempDir()
 	installUnit(t, packagedUnit, "[Unit]\nStartLimitIntervalSec=120\nStartLimitBurst=3\n[Service]\nKillMode=process\n"+
 		"Restart=on-failure\nRestartSec=5\nExecStart="+strings.Join(standInCommand(t, dir), " "))
-	return standInServer{opened(t, Config{Unit: packagedUnit}), dir}
+	return standInServer{openWithCleanup(t, Config{Unit: packagedUnit}), dir}
 }
 
 func TestSystemdTwoProcesses(t *testing.T) { testTwoProcesses(t, installStandIn) }
@@ -47,7 +47,7 @@ func TestSystemdControlGroupAndStartLimit(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if pids, err := cgroupPIDs("/sys/fs/cgroup", values["ControlGroup"]); len(living(pids)) != 2 || err != nil {
+		if pids, err := cgroupPIDs("/sys/fs/cgroup", values["ControlGroup"]); len(liveProcesses(pids)) != 2 || err != nil {
 			t.Fatalf("control group %v has %v, %v", values, pids, err)
 		}
 		if err := s.Kill(within(t)); err != nil {
@@ -71,7 +71,7 @@ func TestSystemdCommandsFixWarnings(t *testing.T) {
 	if len(list) != 9 {
 		t.Errorf("%d warnings, want 9: %+v", len(list), list)
 	}
-	asCommand := StartWarnings(within(t), opened2(t, Config{Command: standInCommand(t, s.dir)}))
+	asCommand := StartWarnings(within(t), openWithoutKill(t, Config{Command: standInCommand(t, s.dir)}))
 	if len(asCommand) != len(list) {
 		t.Errorf("for the same program as a command: %+v", asCommand)
 	}
@@ -80,5 +80,5 @@ func TestSystemdCommandsFixWarnings(t *testing.T) {
 		shell(t, w.Command)
 	}
 	expectFixes(t, StartWarnings(within(t), s.Service))
-	expectFixes(t, StartWarnings(within(t), opened2(t, Config{Unit: "misspelled.service"})), codeCheckFailed)
+	expectFixes(t, StartWarnings(within(t), openWithoutKill(t, Config{Unit: "misspelled.service"})), codeCheckFailed)
 }

@@ -82,7 +82,7 @@ func TestFrozenProcess(t *testing.T) {
 }
 
 // Fence also finds a process that was started manually since the last health check.
-func TestFenceFindsWhatAPersonStarted(t *testing.T) {
+func TestFenceFindsManuallyStartedProcess(t *testing.T) {
 	h := newPrimary(t)
 	h.must(h.Stop(h.ctx()))
 	cmd := startByHand(t, h.cfg)
@@ -95,7 +95,7 @@ func TestFenceFindsWhatAPersonStarted(t *testing.T) {
 }
 
 // Fence cancels the running call.
-func TestFenceCutsCalls(t *testing.T) {
+func TestFenceCancelsCalls(t *testing.T) {
 	a, b := newPair(t)
 	a.must(a.Stop(a.ctx()))
 	b.must(b.Stop(b.ctx()))

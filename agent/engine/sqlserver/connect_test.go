@@ -270,7 +270,7 @@ func TestRelayedCertificate(t *testing.T) {
 }
 
 // A problem on the agent's side is a refusal only while the server answers; otherwise it would hide a hang or a crash.
-func TestRefusalNeedsLivingServer(t *testing.T) {
+func TestRefusalNeedsRunningServer(t *testing.T) {
 	t.Parallel()
 	for what, change := range map[string]func(*Config){
 		"read password_file": func(c *Config) { c.PasswordFile += "x" },
@@ -304,18 +304,18 @@ func TestWaitingEndsAtRefusal(t *testing.T) {
 		return newError(t.Context(), "SELECT", connector{}.classifyLoginError(t.Context(), mssql.Error{Number: number}))
 	}
 	i := &Instance{}
-	var looks atomic.Int32
+	var polls atomic.Int32
 	failing := func(err error, times int32) func(context.Context) (int, error) {
-		looks.Store(0)
+		polls.Store(0)
 		return func(context.Context) (int, error) {
-			if looks.Add(1) <= times {
+			if polls.Add(1) <= times {
 				return 0, err
 			}
 			return 0, nil
 		}
 	}
-	if _, err := Running(t.Context(), i, failing(refusal(18456), 2)); Refusal(err) == "" || looks.Load() != 1 {
-		t.Errorf("Running, with a wrong password: %v after %d polls", err, looks.Load())
+	if _, err := Running(t.Context(), i, failing(refusal(18456), 2)); Refusal(err) == "" || polls.Load() != 1 {
+		t.Errorf("Running, with a wrong password: %v after %d polls", err, polls.Load())
 	}
 	if _, err := Running(t.Context(), i, failing(refusal(18401), 2)); err != nil {
 		t.Errorf("Running does not wait for a script upgrade: %v", err)

@@ -106,8 +106,8 @@ func TestPasswordIsReadAgain(t *testing.T) {
 	})
 }
 
-// TestLooksAtMirroring checks that the mirroring views are read correctly on both partners.
-func TestLooksAtMirroring(t *testing.T) {
+// TestMirroringQueries checks that the mirroring views are read correctly on both partners.
+func TestMirroringQueries(t *testing.T) {
 	t.Parallel()
 	a, b := startInstance(t, "a"), startInstance(t, "b")
 	sqlservertest.Mirror(t, []string{"rtcxds", "rtcab"}, a, b, nil, longPartnerTimeout)
@@ -154,8 +154,8 @@ func TestLooksAtMirroring(t *testing.T) {
 	}
 }
 
-// TestOtherLooks checks the remaining queries, and that the start time changes after a restart.
-func TestOtherLooks(t *testing.T) {
+// TestOtherQueries checks the remaining queries, and that the start time changes after a restart.
+func TestOtherQueries(t *testing.T) {
 	t.Parallel()
 	a, b := startInstance(t, "a"), startInstance(t, "b")
 	sqlservertest.Mirror(t, []string{"d"}, a, b, nil, longPartnerTimeout)

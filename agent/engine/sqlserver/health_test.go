@@ -239,7 +239,7 @@ func TestHealthStalls(t *testing.T) {
 	healthy := HealthInput{Run: "1", Primary: true, MirrorReady: true, HoldUp: 10 * time.Second, Databases: []DatabaseRow{{Name: "d", State: DatabaseOnline}}}
 	for _, c := range []struct {
 		what   string
-		sick   func(*stubInstance)
+		inject func(*stubInstance)
 		seen   func(*HealthInput)
 		stalls bool
 		word   string
@@ -266,8 +266,8 @@ func TestHealthStalls(t *testing.T) {
 		t.Run(c.what, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
 				p := &stubInstance{}
-				if c.sick != nil {
-					c.sick(p)
+				if c.inject != nil {
+					c.inject(p)
 				}
 				cfg := Default()
 				cfg.Probe = []string{"d"}
@@ -336,7 +336,7 @@ func TestHealthIgnoresAStaleConnection(t *testing.T) {
 }
 
 // A paused agent does not count its pause as a stall, and attempts never overlap.
-func TestHealthCountsOnlyLooks(t *testing.T) {
+func TestHealthIgnoresAgentPauses(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		p := &stubInstance{hang: "probe"}
 		cfg := Default()
@@ -356,7 +356,7 @@ func TestHealthCountsOnlyLooks(t *testing.T) {
 }
 
 // A write may wait for the mirror until SQL Server's timeout; only the excess counts as a stall.
-func TestHealthLeavesTheMirrorsPartOut(t *testing.T) {
+func TestHealthExcludesWaitForMirror(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		cfg := Default()
 		cfg.Probe = []string{"d"}

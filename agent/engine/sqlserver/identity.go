@@ -42,7 +42,9 @@ func (c Config) Unit(rows []MirroringRow) []MirroringRow {
 
 // DatabaseState describes a session in the terms of Lync's Get-CsDatabaseMirrorState.
 func (c Config) DatabaseState(r MirroringRow, lag Lag) engine.DatabaseState {
-	s := engine.DatabaseState{Name: r.Database, Sets: c.SetsOf(r.Database), Role: PascalCase(r.Role), Status: PascalCase(r.State)}
+	s := engine.DatabaseState{
+		Name: r.Database, Sets: c.SetsOf(r.Database), Role: PascalCase(r.Role), Status: PascalCase(r.State),
+	}
 	var detail []string
 	if r.DatabaseState != DatabaseOnline && (r.Role == RolePrincipal || r.DatabaseState != DatabaseRestoring) {
 		detail = append(detail, r.DatabaseState)

@@ -198,13 +198,13 @@ func (i *Instance) CancelCall() {
 
 // Running starts the instance if necessary and polls it until it accepts logins. A refused login is retried only
 // for Settle after startup, when logins can fail despite a valid password.
-func Running[L any](ctx context.Context, i *Instance, look func(context.Context) (L, error)) (L, error) {
+func Running[L any](ctx context.Context, i *Instance, poll func(context.Context) (L, error)) (L, error) {
 	i.addLoginWaiters(1)
 	defer i.addLoginWaiters(-1)
 	begun := clock.Now()
 	var lastDown time.Time
 	for {
-		l, err := look(ctx)
+		l, err := poll(ctx)
 		if errors.Is(err, ErrStopped) {
 			if err := i.start(ctx); err != nil {
 				return l, err
@@ -317,11 +317,11 @@ func (i *Instance) WaitIdle(ctx context.Context) error {
 
 // Until polls until done returns true or the timeout expires. It returns immediately if the login is refused.
 func Until[L any](
-	ctx context.Context, look func(context.Context) (L, error), timeout time.Duration, done func(L) bool,
+	ctx context.Context, poll func(context.Context) (L, error), timeout time.Duration, done func(L) bool,
 ) (L, bool, error) {
 	begun := clock.Now()
 	for {
-		l, err := look(ctx)
+		l, err := poll(ctx)
 		if err == nil && done(l) {
 			return l, true, nil
 		}

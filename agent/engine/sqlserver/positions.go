@@ -77,9 +77,9 @@ func (l *PositionHistory) At(vector Vector) uint64 {
 
 // Reached returns the position of the newest sample that the mirror's vector covers, or 0 if it covers none.
 func (l *PositionHistory) Reached(vector Vector) uint64 {
-	for _, look := range slices.Backward(l.samples) {
-		if vector.Covers(look.vector) {
-			return look.number
+	for _, polled := range slices.Backward(l.samples) {
+		if vector.Covers(polled.vector) {
+			return polled.number
 		}
 	}
 	return 0

@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 )
 
-func TestLooks(t *testing.T) {
+func TestPositionHistory(t *testing.T) {
 	v := func(a, b uint32) Vector { return Vector{"a": {1, a, 1}, "b": {1, b, 1}} }
 	var l PositionHistory
 	first := l.At(v(10, 10))
@@ -40,7 +40,7 @@ func TestLooks(t *testing.T) {
 }
 
 // Samples that differ only in the slot need different positions, or the mirror would appear to have the later one.
-func TestLooksSlot(t *testing.T) {
+func TestPositionHistorySlot(t *testing.T) {
 	var l PositionHistory
 	early, late := Vector{"a": {1, 5, 1}}, Vector{"a": {1, 5, 9}}
 	first, second := l.At(early), l.At(late)
@@ -50,7 +50,7 @@ func TestLooksSlot(t *testing.T) {
 }
 
 // An LSN that moves backwards means a new history, which invalidates earlier samples.
-func TestLooksGoBack(t *testing.T) {
+func TestPositionHistoryReset(t *testing.T) {
 	var l PositionHistory
 	l.At(Vector{"a": {5, 1, 1}})
 	now := l.At(Vector{"a": {4, 1, 1}})
@@ -72,7 +72,7 @@ func TestLooksGoBack(t *testing.T) {
 }
 
 // The mirror never reaches the position of a sample that it does not fully cover.
-func TestLooksAreSafe(t *testing.T) {
+func TestPositionHistoryIsSafe(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 200 {
 		var l PositionHistory
@@ -91,13 +91,13 @@ func TestLooksAreSafe(t *testing.T) {
 					mirror[name] = primary[name]
 				}
 			}
-			look := Vector{}
-			maps.Copy(look, primary)
-			number := l.At(look)
-			if old, ok := vectors[number]; ok && !old.Covers(look) {
+			polled := Vector{}
+			maps.Copy(polled, primary)
+			number := l.At(polled)
+			if old, ok := vectors[number]; ok && !old.Covers(polled) {
 				t.Fatalf("two samples have position %d", number)
 			}
-			vectors[number] = look
+			vectors[number] = polled
 			if reached := l.Reached(mirror); reached != 0 && !mirror.Covers(vectors[reached]) {
 				t.Fatalf("the mirror at %v is reported to have sample %d, %v", mirror, reached, vectors[reached])
 			}

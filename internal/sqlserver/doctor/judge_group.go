@@ -60,7 +60,8 @@ func (r *report) judgeGroupRules(groups []Group) {
 		if len(fix) > 0 {
 			r.bad(name, fix, "%s", w.Text)
 		} else {
-			w.Remedy = cmp.Or(w.Remedy, "change the group; docs/guides/sql-server-setup.md creates one that the agent can manage")
+			w.Remedy = cmp.Or(w.Remedy,
+				"change the group; docs/guides/sql-server-setup.md creates one that the agent can manage")
 			r.warning(name, w, sqlOn(r.primaryOf(groups[0])))
 		}
 	}

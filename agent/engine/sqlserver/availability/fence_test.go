@@ -28,7 +28,7 @@ func fenceWithin(t *testing.T, h *host, most time.Duration) {
 func TestFenceTakesTheGroupOffline(t *testing.T) {
 	t.Parallel()
 	a, b := startHeldPair(t, layout{})
-	client := a.open("rtcxds")
+	client := a.openDB("rtcxds")
 	must(t, client.PingContext(t.Context()))
 	fenceWithin(t, a, time.Minute)
 	if a.process.killCount() != 0 {

@@ -160,7 +160,8 @@ func (e *Engine) resumeDatabases(ctx context.Context, l snapshot, resumed map[st
 			w := suspendedWarning(d, reason)
 			return fmt.Errorf("%w: %s; %s: %s", sqlserver.ErrHuman, w.Text, w.Remedy, w.Command)
 		}
-		if err := e.Client.ExecWithTimeout(ctx, sqlserver.HadrResume(d.Database), commandTimeout); err != nil && !isTransient(err) {
+		err := e.Client.ExecWithTimeout(ctx, sqlserver.HadrResume(d.Database), commandTimeout)
+		if err != nil && !isTransient(err) {
 			return fmt.Errorf("resume %s: %w", d.Database, err)
 		}
 		e.Log.InfoContext(ctx, "resumed", "database", d.Database, "was", d.SuspendReason)

@@ -11,7 +11,7 @@ import (
 
 const external = "EXEC sp_set_session_context @key = N'external_cluster', @value = N'yes'; "
 
-func TestResumesOnlyPassingErrors(t *testing.T) {
+func TestResumesOnlyAfterTransientErrors(t *testing.T) {
 	t.Parallel()
 	a, b := startPair(t, layout{})
 	for _, reason := range []string{"REDO", "APPLY", "CAPTURE", "USER", "PARTNER", "RESTART", "UNDO", "REVALIDATION", "XRF_UPDATE"} {

@@ -208,23 +208,23 @@ func (h *host) asPeer() engine.Peer {
 }
 
 // writeRow commits a row with a timeout.
-func (h *host) writeRow(database, value string, patience time.Duration) error {
+func (h *host) writeRow(database, value string, timeout time.Duration) error {
 	h.t.Helper()
-	ctx, cancel := context.WithTimeout(h.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(h.t.Context(), timeout)
 	defer cancel()
-	db := h.open(database)
+	db := h.openDB(database)
 	defer db.Close()
 	_, err := db.ExecContext(ctx, "INSERT INTO t VALUES (@p1)", value)
 	return err
 }
 
-func (h *host) open(database string) *sql.DB {
+func (h *host) openDB(database string) *sql.DB {
 	return h.DB(h.t, database)
 }
 
 func (h *host) readRows(database string) []string {
 	h.t.Helper()
-	rows, err := h.open(database).QueryContext(h.t.Context(), "SELECT v FROM t")
+	rows, err := h.openDB(database).QueryContext(h.t.Context(), "SELECT v FROM t")
 	if err != nil {
 		h.t.Fatal(err)
 	}

@@ -73,7 +73,7 @@ func TestWriteLeaseIsRenewedOutsideAPair(t *testing.T) {
 	a.waitUntil("the lease is renewed", func(engine.State) bool { return a.writeRow("rtcxds", "1", time.Second) == nil })
 }
 
-func TestWriteLeaseThatOutlastsTheRightIsReported(t *testing.T) {
+func TestOverlongWriteLeaseIsReported(t *testing.T) {
 	t.Parallel()
 	a, b := startHeldPair(t, layout{writeLease: testLease})
 	must(t, a.engine.LetGo(t.Context()))
@@ -101,7 +101,7 @@ func TestWriteLeaseRefusesAShortPairLease(t *testing.T) {
 	wantError(t, a.engine.HoldCommits(t.Context(), fast), nil, "at least 3s")
 }
 
-func TestWriteLeaseThatTheGroupHasNot(t *testing.T) {
+func TestWriteLeaseMissingFromGroup(t *testing.T) {
 	t.Parallel()
 	for _, null := range []bool{false, true} {
 		a, b := startPair(t, layout{behavior: model.GroupBehavior{NoLeaseIsNull: null}})

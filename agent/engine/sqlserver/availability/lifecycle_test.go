@@ -13,7 +13,7 @@ import (
 
 // A pair's life cycle: commits are held, the primary crashes, the mirror takes over and runs alone, the former
 // primary rejoins, and the roles switch back. The result is the same for every variant of undocumented behavior.
-func TestLife(t *testing.T) {
+func TestLifecycle(t *testing.T) {
 	t.Parallel()
 	layouts := map[string]layout{
 		"no write lease": {}, "write lease": {writeLease: testLease}, "Standard edition": {basic: true, writeLease: testLease},
@@ -151,7 +151,7 @@ func TestHoldCommitsReadsBack(t *testing.T) {
 	}
 }
 
-func TestHoldCommitsWaitsForNobody(t *testing.T) {
+func TestHoldCommitsWithoutMirror(t *testing.T) {
 	t.Parallel()
 	a, b := startPair(t, layout{})
 	b.process.crash()

@@ -13,7 +13,7 @@ import (
 )
 
 // If an agent exits in the middle of a step, the next agent completes it.
-func TestAgentEndsInTheMiddle(t *testing.T) {
+func TestAgentExitsMidOperation(t *testing.T) {
 	t.Parallel()
 	t.Run("during a promotion", func(t *testing.T) {
 		a, b := startHeldPair(t, layout{})

@@ -141,7 +141,7 @@ func TestAnOldPrincipalIsNotPromotable(t *testing.T) {
 	}
 }
 
-func TestAnExchangeTakesAMoment(t *testing.T) {
+func TestRoleSwitchGracePeriod(t *testing.T) {
 	t.Parallel()
 	l := snapshotOf(t, "a P DISCONNECTED 2", "b P SYNCHRONIZED 2")
 	for age, want := range map[time.Duration]engine.Role{
@@ -168,7 +168,7 @@ func TestEvidence(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		// polls are applied in order, each prefixed with the instance's start time; the last one is checked.
-		looks []string
+		polls []string
 		want  string // substring of the reason; "" if promotable
 	}{
 		{"synchronized and connected", []string{"monday: a M SYNCHRONIZED"}, ""},
@@ -202,7 +202,7 @@ func TestEvidence(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			var proofs map[string]proof
 			var l snapshot
-			for _, text := range c.looks {
+			for _, text := range c.polls {
 				started, rows, _ := strings.Cut(text, ": ")
 				l = snapshotOf(t, strings.Split(rows, ", ")...)
 				l.started = started

@@ -9,7 +9,7 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-func TestEnding(t *testing.T) {
+func TestExitRecord(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name   string
@@ -44,7 +44,7 @@ func TestEnding(t *testing.T) {
 	}
 }
 
-func TestAnEndDoesNotCoverASessionThatRejoined(t *testing.T) {
+func TestExitRecordSkipsRejoinedSession(t *testing.T) {
 	t.Parallel()
 	end := &exitRecord{Proven: true, Sequences: map[string]int32{"GUID-a": 3, "GUID-b": 3}}
 	end.forgetJoined(snapshotOf(t, "a M SYNCHRONIZED 4", "b M SUSPENDED 4"))

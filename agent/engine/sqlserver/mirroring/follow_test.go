@@ -9,7 +9,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 )
 
-func TestAnEndThatProvesNothingIsLeftToAPerson(t *testing.T) {
+func TestUnprovenExitNeedsOperator(t *testing.T) {
 	t.Parallel()
 	a, b := startArmedPair(t, "one", "two")
 	c := a.newClient(t, "one")
@@ -18,11 +18,11 @@ func TestAnEndThatProvesNothingIsLeftToAPerson(t *testing.T) {
 	a.stopEngine(t) // no more polls
 	a.service.crash()
 	stop()
-	b.must(t, "promote")
+	b.mustCall(t, "promote")
 	a.startEngine(t)
 	a.mustFail(t, "follow", "one is SUSPENDED after a forced service", "the agent had not polled the instance",
 		"ALTER DATABASE [one] SET PARTNER RESUME")
-	if err := a.do(t, "follow"); !errors.Is(err, sqlserver.ErrHuman) {
+	if err := a.callEngine(t, "follow"); !errors.Is(err, sqlserver.ErrHuman) {
 		t.Errorf("%v is not an error for an operator", err)
 	}
 	a.waitUntil(t, "reports it", func(s engine.State) bool {
@@ -31,23 +31,23 @@ func TestAnEndThatProvesNothingIsLeftToAPerson(t *testing.T) {
 	a.awaitRoles(t, "one M SUSPENDED, two M SUSPENDED")
 	// An operator has compared the copies and resumes.
 	b.instance.Exec(t, "ALTER DATABASE [one] SET PARTNER RESUME", "ALTER DATABASE [two] SET PARTNER RESUME")
-	a.must(t, "follow")
-	b.must(t, "hold")
+	a.mustCall(t, "follow")
+	b.mustCall(t, "hold")
 }
 
-func TestAnEndWhileExposedProvesNothing(t *testing.T) {
+func TestExitWhileExposedProvesNothing(t *testing.T) {
 	t.Parallel()
 	a, b := startArmedPair(t, "one", "two")
 	a.instance.Exec(t, "ALTER DATABASE [two] SET PARTNER SUSPEND")
 	a.waitUntil(t, "is exposed", func(s engine.State) bool { return s.Commits == engine.CommitsAlone })
-	a.must(t, "fence")
+	a.mustCall(t, "fence")
 	if e := a.engine.memory.Read().Ended; e == nil || e.Proven || !strings.Contains(e.Why, "two PRINCIPAL SUSPENDED") {
 		t.Errorf("the exit of an exposed primary was recorded as %+v", e)
 	}
 	b.mustFail(t, "promote", "two")
 }
 
-func TestAPersonsSuspendIsNotResumed(t *testing.T) {
+func TestManualSuspendIsNotResumed(t *testing.T) {
 	t.Parallel()
 	a, b := startArmedPair(t, "one", "two")
 	a.instance.Exec(t, "ALTER DATABASE [two] SET PARTNER SUSPEND")
@@ -75,7 +75,7 @@ func TestAFormerPrincipalIsNotStartedBeforeItsPartnerAnswers(t *testing.T) {
 	}
 }
 
-func TestAPrincipalThatNobodyOpenedIsAPrimary(t *testing.T) {
+func TestUnopenedPrincipalIsAPrimary(t *testing.T) {
 	t.Parallel()
 	a, b := startArmedPair(t, "one")
 	b.service.crash()

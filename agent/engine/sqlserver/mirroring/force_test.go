@@ -18,7 +18,7 @@ import (
 func isolateHost(t *testing.T, h *host) {
 	t.Helper()
 	h.partner.instance.Knobs().Cut(h.instance.Endpoint(), true, true)
-	h.must(t, "fence")
+	h.mustCall(t, "fence")
 }
 
 func (h *host) endpointState() string {
@@ -49,7 +49,7 @@ func TestFailoverAfterAVanishedHost(t *testing.T) {
 			before := b.instance.Model().Mirroring()[0].RoleSequence
 			isolateHost(t, a)
 			stop()
-			b.must(t, "promote")
+			b.mustCall(t, "promote")
 			c.mustHave(t, b, "two")
 			if got := b.instance.Model().Mirroring()[0].RoleSequence; got != before+1+behavior.ForcedSequenceSkew {
 				t.Errorf("the role sequence went from %d to %d", before, got)
@@ -58,8 +58,8 @@ func TestFailoverAfterAVanishedHost(t *testing.T) {
 				t.Errorf("the endpoint is %s after the promotion", state)
 			}
 			b.instance.Knobs().Cut(a.instance.Endpoint(), false, false)
-			a.must(t, "follow")
-			b.must(t, "hold")
+			a.mustCall(t, "follow")
+			b.mustCall(t, "hold")
 		})
 	}
 }
@@ -97,7 +97,7 @@ func TestThePartnerReconnectsBeforeServiceIsForced(t *testing.T) {
 	a.service.end()
 	b.engine.Settle = 100 * time.Millisecond
 	sqlservertest.Eventually(t, "the agent's retries succeed", func() (bool, string) {
-		err := b.do(t, "promote")
+		err := b.callEngine(t, "promote")
 		return err == nil, fmt.Sprint(err)
 	})
 	c.mustHave(t, b, "two")
@@ -115,7 +115,7 @@ func TestASlowPartnerThatReconnectsIsAskedAgain(t *testing.T) {
 	})
 	b.instance.Knobs().FailNext("one", model.ForceService, nil)
 	b.engine.Settle = time.Minute
-	b.must(t, "promote")
+	b.mustCall(t, "promote")
 	a.awaitRoles(t, "one M SYNCHRONIZED")
 }
 
@@ -129,7 +129,7 @@ func TestTheEndpointIsStartedAgainWhateverEndsThePromotion(t *testing.T) {
 		defer cancel()
 		isolateHost(t, a)
 		b.stop() // No poll may start the endpoint instead, nor run the hook.
-		b.looks.Wait()
+		b.pollers.Wait()
 		fired := false
 		b.service.setLooking(func() {
 			if !fired && b.endpointState() == "STOPPED" {
@@ -153,7 +153,7 @@ func TestTheEndpointIsStartedAgainWhateverEndsThePromotion(t *testing.T) {
 	})
 	t.Run("fenced, and the agent restarted", func(t *testing.T) {
 		t.Parallel()
-		b, err := interrupted(t, func(b *host, _ func()) { b.must(t, "fence") })
+		b, err := interrupted(t, func(b *host, _ func()) { b.mustCall(t, "fence") })
 		if !errors.Is(err, engine.ErrFenced) {
 			t.Errorf("%v, want %v", err, engine.ErrFenced)
 		}
@@ -169,7 +169,7 @@ func TestTheEndpointIsStartedAgainWhateverEndsThePromotion(t *testing.T) {
 	})
 }
 
-func TestAnEndpointThatSomebodyStoppedIsStartedOnlyToForceService(t *testing.T) {
+func TestManuallyStoppedEndpointIsStartedOnlyToForceService(t *testing.T) {
 	t.Parallel()
 	a, b := startArmedPair(t, "one")
 	b.instance.Exec(t, "ALTER ENDPOINT Mirroring STATE = STOPPED")
@@ -178,5 +178,5 @@ func TestAnEndpointThatSomebodyStoppedIsStartedOnlyToForceService(t *testing.T) 
 		t.Errorf("%+v, and the endpoint is %s", w, b.endpointState())
 	}
 	a.service.crash()
-	b.must(t, "promote")
+	b.mustCall(t, "promote")
 }

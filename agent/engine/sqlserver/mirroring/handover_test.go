@@ -20,11 +20,11 @@ func TestTenDatabasesMoveTogether(t *testing.T) {
 	c := a.newClient(t, "mgc")
 	stop := c.startLoad(t)
 	c.awaitRows(t, 3)
-	a.must(t, "hand over")
+	a.mustCall(t, "hand over")
 	stop()
-	b.must(t, "promote")
-	a.must(t, "follow")
-	b.must(t, "hold")
+	b.mustCall(t, "promote")
+	a.mustCall(t, "follow")
+	b.mustCall(t, "hold")
 	c.mustHave(t, b, "mgc")
 	b.waitUntil(t, "holds commits", func(s engine.State) bool { return s.Commits == engine.CommitsHeld })
 }
@@ -43,32 +43,32 @@ func TestHandOverThatFailsHalfWay(t *testing.T) {
 	if s.Role != engine.RoleMirror || s.Following {
 		t.Errorf("the mirror of a split pair is seen as %+v", s)
 	}
-	b.must(t, "follow")
+	b.mustCall(t, "follow")
 	b.waitUntil(t, "follows", func(s engine.State) bool { return s.Following && s.Role == engine.RoleMirror })
 	a.waitUntil(t, "has everything back", func(s engine.State) bool { return !strings.Contains(warningText(s), "split") })
-	a.must(t, "promote")
+	a.mustCall(t, "promote")
 	if s := a.observeState(t); s.Role != engine.RolePrimary || !s.Mirror.Attached {
 		t.Errorf("repaired: %+v", s)
 	}
 }
 
-func TestHandOverGoesOnWhereADeadAgentWas(t *testing.T) {
+func TestHandOverResumesAfterAgentCrash(t *testing.T) {
 	t.Parallel()
 	a, b := startArmedPair(t, "one", "two", "three")
 	a.instance.Knobs().FailNext("two", model.Failover, &model.Error{Number: 1430, Class: 16, Message: "unstable"})
 	a.mustFail(t, "hand over", "split: one moved")
 	a.stopEngine(t)
 	a.startEngine(t)
-	a.must(t, "hand over")
-	b.must(t, "promote")
-	a.must(t, "follow")
+	a.mustCall(t, "hand over")
+	b.mustCall(t, "promote")
+	a.mustCall(t, "follow")
 }
 
 func TestCommandsThatSucceedAndFailLater(t *testing.T) {
 	t.Parallel()
 	a, _ := startArmedPair(t, "one", "two")
 	a.instance.Knobs().FailNext("two", model.Failover, nil)
-	a.must(t, "hand over")
+	a.mustCall(t, "hand over")
 
 	a, _ = startArmedPair(t, "one", "two")
 	for range sqlserver.ChangeTries {
@@ -79,10 +79,10 @@ func TestCommandsThatSucceedAndFailLater(t *testing.T) {
 		t.Errorf("after a handover without effect: %+v", s)
 	}
 	a.instance.Knobs().FailNext("one", model.Failover, &model.Error{Number: 1404, Class: 16, Message: "busy"})
-	a.must(t, "hand over")
+	a.mustCall(t, "hand over")
 }
 
-func TestAPersonExchangesTheRoles(t *testing.T) {
+func TestManualRoleSwitch(t *testing.T) {
 	t.Parallel()
 	a, b := startArmedPair(t, "one", "two")
 	a.instance.Exec(t, "ALTER DATABASE [one] SET PARTNER FAILOVER", "ALTER DATABASE [two] SET PARTNER FAILOVER")
@@ -91,18 +91,18 @@ func TestAPersonExchangesTheRoles(t *testing.T) {
 	})
 	a.waitUntil(t, "is mirror", func(s engine.State) bool { return s.Role == engine.RoleMirror })
 	// The record still names the first host, so its agent has it promoted.
-	a.must(t, "promote")
+	a.mustCall(t, "promote")
 	a.awaitRoles(t, "one P SYNCHRONIZED, two P SYNCHRONIZED")
 	b.waitUntil(t, "follows", func(s engine.State) bool { return s.Following && s.Step == "" })
 }
 
-func TestAPersonExchangesTheRolesOfOne(t *testing.T) {
+func TestManualRoleSwitchOfOneDatabase(t *testing.T) {
 	t.Parallel()
 	a, b := startArmedPair(t, "one", "two")
 	a.instance.Exec(t, "ALTER DATABASE [two] SET PARTNER FAILOVER")
 	b.waitUntil(t, "does not follow", func(s engine.State) bool { return !s.Following && strings.Contains(warningText(s), "split") })
-	b.must(t, "follow")
+	b.mustCall(t, "follow")
 	a.awaitRoles(t, "one P SYNCHRONIZED, two P SYNCHRONIZED")
-	a.must(t, "promote")
+	a.mustCall(t, "promote")
 	a.waitUntil(t, "serves", func(s engine.State) bool { return s.Role == engine.RolePrimary && s.Mirror.Attached })
 }

@@ -50,11 +50,11 @@ type host struct {
 	partner  *host
 	admin    *sql.Conn // outlives a change of the password
 
-	stop  context.CancelFunc
-	looks sync.WaitGroup
-	mu    sync.Mutex
-	seen  engine.State
-	err   error
+	stop    context.CancelFunc
+	pollers sync.WaitGroup
+	mu      sync.Mutex
+	seen    engine.State
+	err     error
 }
 
 // inProcess is the service of an instance that runs in the test's process.
@@ -193,15 +193,15 @@ func (h *host) startEngine(t *testing.T) {
 	}
 	e.Settle = 500 * time.Millisecond
 	e.fenceCheckTimeout = time.Second // The tests check that the query is sent, not how fast a busy machine responds.
-	e.maxProofAge = lease             // TestEnding covers the age of the last poll.
+	e.maxProofAge = lease             // TestExitRecord covers the age of the last poll.
 	h.engine = e
 	h.seen, h.err = engine.State{}, errors.New("no poll yet")
 	ctx, stop := context.WithCancel(t.Context())
 	h.stop = stop
-	h.looks.Go(func() {
+	h.pollers.Go(func() {
 		for clock.Sleep(ctx, 20*time.Millisecond) == nil {
-			look, cancel := context.WithTimeout(ctx, time.Second)
-			st, err := e.Observe(look)
+			pollCtx, cancel := context.WithTimeout(ctx, time.Second)
+			st, err := e.Observe(pollCtx)
 			cancel()
 			h.mu.Lock()
 			h.seen, h.err = st, err
@@ -217,7 +217,7 @@ func (h *host) stopEngine(t *testing.T) {
 		return
 	}
 	h.stop()
-	h.looks.Wait()
+	h.pollers.Wait()
 	if err := h.engine.Close(); err != nil {
 		t.Error(err)
 	}
@@ -273,9 +273,9 @@ func armedWith(t *testing.T, behavior model.MirroringBehavior, databases ...stri
 
 func armPair(t *testing.T, a, b *host) {
 	t.Helper()
-	a.must(t, "promote")
-	b.must(t, "follow")
-	a.must(t, "hold")
+	a.mustCall(t, "promote")
+	b.mustCall(t, "follow")
+	a.mustCall(t, "hold")
 	a.waitUntil(t, "holds commits", func(s engine.State) bool { return s.Commits == engine.CommitsHeld })
 	b.waitUntil(t, "can be promoted", func(s engine.State) bool { return s.Promotable && s.Following })
 }
@@ -285,8 +285,8 @@ func (h *host) asPeer() engine.Peer {
 	return engine.Peer{Pair: "lync", Host: h.partner.name, Address: h.partner.instance.Address(), Lease: lease}
 }
 
-// do runs the named engine call.
-func (h *host) do(t *testing.T, what string) error {
+// callEngine runs the named engine call.
+func (h *host) callEngine(t *testing.T, what string) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -317,9 +317,9 @@ func (h *host) do(t *testing.T, what string) error {
 	}
 }
 
-func (h *host) must(t *testing.T, what string) {
+func (h *host) mustCall(t *testing.T, what string) {
 	t.Helper()
-	if err := h.do(t, what); err != nil {
+	if err := h.callEngine(t, what); err != nil {
 		t.Fatalf("%s: %v", h.name, err)
 	}
 }
@@ -327,7 +327,7 @@ func (h *host) must(t *testing.T, what string) {
 // mustFail runs an engine call, which must fail with the given texts.
 func (h *host) mustFail(t *testing.T, what string, want ...string) {
 	t.Helper()
-	err := h.do(t, what)
+	err := h.callEngine(t, what)
 	if err == nil {
 		t.Fatalf("%s: %s has succeeded", h.name, what)
 	}
@@ -386,10 +386,10 @@ func (h *host) awaitRoles(t *testing.T, want string) {
 
 // client writes rows to a database and records the acknowledged ones.
 type client struct {
-	db   *sql.DB
-	mu   sync.Mutex
-	told []string
-	n    int
+	db    *sql.DB
+	mu    sync.Mutex
+	acked []string
+	n     int
 }
 
 func (h *host) newClient(t *testing.T, database string) *client {
@@ -408,7 +408,7 @@ func (c *client) writeRow(ctx context.Context) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.told = append(c.told, value)
+	c.acked = append(c.acked, value)
 	return nil
 }
 
@@ -444,7 +444,7 @@ func (c *client) awaitRows(t *testing.T, n int) {
 	sqlservertest.Eventually(t, "rows are acknowledged", func() (bool, string) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		return len(c.told) >= n, fmt.Sprint(len(c.told))
+		return len(c.acked) >= n, fmt.Sprint(len(c.acked))
 	})
 }
 
@@ -469,9 +469,9 @@ func (c *client) mustHave(t *testing.T, on *host, database string) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, v := range c.told {
+	for _, v := range c.acked {
 		if !there[v] {
-			t.Errorf("%s of %d was acknowledged, and %s does not have it", v, len(c.told), on.name)
+			t.Errorf("%s of %d was acknowledged, and %s does not have it", v, len(c.acked), on.name)
 		}
 	}
 }

@@ -17,13 +17,13 @@ func TestCommitsAreNotHeldBesideSQLServersOwnWitness(t *testing.T) {
 	sqlservertest.Mirror(t, []string{"one", "two"}, a.instance, b.instance, w, partnerTimeout)
 	a.startEngine(t)
 	b.startEngine(t)
-	a.must(t, "promote")
+	a.mustCall(t, "promote")
 	a.mustFail(t, "hold", "one has a SQL Server witness", "ALTER DATABASE [one] SET WITNESS OFF", "sqlserver-rescue")
 	if s := b.observeState(t); s.Promotable {
 		t.Error("a mirror beside SQL Server's own witness can be promoted")
 	}
 	a.instance.Exec(t, "ALTER DATABASE [one] SET WITNESS OFF", "ALTER DATABASE [two] SET WITNESS OFF")
-	a.must(t, "hold")
+	a.mustCall(t, "hold")
 	a.waitUntil(t, "holds", func(s engine.State) bool { return s.Commits == engine.CommitsHeld })
 	a.instance.Exec(t, "ALTER DATABASE [two] SET WITNESS = '"+w.Endpoint()+"'")
 	a.waitUntil(t, "does not hold any more", func(s engine.State) bool {
@@ -34,8 +34,8 @@ func TestCommitsAreNotHeldBesideSQLServersOwnWitness(t *testing.T) {
 func TestCommitsAreNotHeldForLessThanAFenceTakes(t *testing.T) {
 	t.Parallel()
 	a, b := startPair(t, "one", "two")
-	a.must(t, "promote")
-	b.must(t, "follow")
+	a.mustCall(t, "promote")
+	b.mustCall(t, "follow")
 	a.instance.Exec(t, "ALTER DATABASE [two] SET PARTNER TIMEOUT 5")
 	long := a.asPeer()
 	long.Lease = 5 * time.Second
@@ -44,18 +44,18 @@ func TestCommitsAreNotHeldForLessThanAFenceTakes(t *testing.T) {
 		!strings.Contains(err.Error(), "SET PARTNER TIMEOUT 11") {
 		t.Errorf("with a lease of 5 s: %v", err)
 	}
-	a.must(t, "hold")
+	a.mustCall(t, "hold")
 }
 
 func TestSafetyIsSet(t *testing.T) {
 	t.Parallel()
 	a, b := startPair(t, "one", "two")
-	a.must(t, "promote")
-	b.must(t, "follow")
+	a.mustCall(t, "promote")
+	b.mustCall(t, "follow")
 	a.instance.Exec(t, "ALTER DATABASE [two] SET PARTNER SAFETY OFF")
 	b.waitUntil(t, "is no evidence", func(s engine.State) bool { return !s.Promotable })
 	a.mustFail(t, "hand over", "two has SAFETY OFF", "nothing was changed")
-	a.must(t, "hold")
+	a.mustCall(t, "hold")
 	a.waitUntil(t, "holds", func(s engine.State) bool { return s.Commits == engine.CommitsHeld })
 }
 
@@ -74,8 +74,8 @@ func TestWhatLetGoLeaves(t *testing.T) {
 	t.Parallel()
 	a, b := startArmedPair(t, "one", "two")
 	before := a.roles()
-	a.must(t, "let go")
-	b.must(t, "let go")
+	a.mustCall(t, "let go")
+	b.mustCall(t, "let go")
 	if got := a.roles(); got != before {
 		t.Errorf("state after LetGo is %q, was %q", got, before)
 	}
@@ -87,7 +87,7 @@ func TestWhatLetGoLeaves(t *testing.T) {
 	a.waitUntil(t, "is primary", func(s engine.State) bool { return s.Running && s.Role == engine.RolePrimary })
 }
 
-func TestARestartGateThatIsOpenIsSaid(t *testing.T) {
+func TestOpenRestartGateIsReported(t *testing.T) {
 	t.Parallel()
 	a, b := startHosts(t)
 	sqlservertest.Mirror(t, []string{"one"}, a.instance, b.instance, nil, partnerTimeout)

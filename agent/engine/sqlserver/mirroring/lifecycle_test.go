@@ -6,7 +6,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-func TestAWholeLife(t *testing.T) {
+func TestLifecycle(t *testing.T) {
 	t.Parallel()
 	a, b := startPair(t, "one", "two")
 	first := a.observeState(t)
@@ -17,12 +17,12 @@ func TestAWholeLife(t *testing.T) {
 	if second.Role != engine.RoleMirror || second.SystemID != first.SystemID || !second.Following {
 		t.Fatalf("its mirror is seen as %+v", second)
 	}
-	a.must(t, "promote")
-	b.must(t, "follow")
+	a.mustCall(t, "promote")
+	b.mustCall(t, "follow")
 	if s := a.observeState(t); s.Commits != engine.CommitsAlone || !s.Mirror.Attached || s.Mirror.Flushed != s.Position {
 		t.Fatalf("promoted: %+v", s)
 	}
-	a.must(t, "hold")
+	a.mustCall(t, "hold")
 	s := a.waitUntil(t, "holds commits", func(s engine.State) bool { return s.Commits == engine.CommitsHeld })
 	if len(s.Databases) != 2 || s.Databases[0].Role != "Principal" || s.Databases[0].Status != "Synchronized" {
 		t.Errorf("databases are shown as %+v", s.Databases)
@@ -34,7 +34,7 @@ func TestAWholeLife(t *testing.T) {
 	c := a.newClient(t, "one")
 	stop := c.startLoad(t)
 	c.awaitRows(t, 5)
-	a.must(t, "hand over")
+	a.mustCall(t, "hand over")
 	stop()
 	a.awaitRoles(t, "one M SYNCHRONIZED, two M SYNCHRONIZED")
 	b.waitUntil(t, "waits for the witness", func(s engine.State) bool {
@@ -42,23 +42,23 @@ func TestAWholeLife(t *testing.T) {
 			s.Following && s.Promotable && s.Writable
 	})
 	// After saving its step-down, an agent fences and then stops the database.
-	a.must(t, "fence")
-	a.must(t, "stop")
-	a.must(t, "stop")
+	a.mustCall(t, "fence")
+	a.mustCall(t, "stop")
+	a.mustCall(t, "stop")
 	if n := a.service.killed(); n != 0 {
 		t.Errorf("an instance that has handed everything over was killed %d times", n)
 	}
-	b.must(t, "promote")
+	b.mustCall(t, "promote")
 	if s := b.observeState(t); s.Role != engine.RolePrimary || !s.Mirror.Attached {
 		t.Fatalf("promoted: %+v", s)
 	}
-	a.must(t, "follow")
-	b.must(t, "hold")
+	a.mustCall(t, "follow")
+	b.mustCall(t, "hold")
 	c.mustHave(t, b, "one")
 	b.waitUntil(t, "holds commits", func(s engine.State) bool { return s.Commits == engine.CommitsHeld })
 
 	// From here on, Fence kills the process again.
-	a.must(t, "fence")
+	a.mustCall(t, "fence")
 	if n := a.service.killed(); n == 0 {
 		t.Error("Fence did not kill the mirror")
 	}
@@ -66,13 +66,13 @@ func TestAWholeLife(t *testing.T) {
 	if s := a.observeState(t); s.Running || s.Promotable {
 		t.Errorf("stopped: %+v", s)
 	}
-	a.must(t, "follow")
+	a.mustCall(t, "follow")
 	a.waitUntil(t, "follows", func(s engine.State) bool { return s.Following })
-	b.must(t, "release")
+	b.mustCall(t, "release")
 	if s := b.observeState(t); s.Commits != engine.CommitsAlone {
 		t.Errorf("released: %v", s.Commits)
 	}
-	b.must(t, "let go")
+	b.mustCall(t, "let go")
 	if s := b.observeState(t); s.Role != engine.RolePrimary {
 		t.Errorf("after LetGo: %+v", s)
 	}

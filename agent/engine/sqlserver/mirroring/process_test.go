@@ -179,9 +179,9 @@ func lostRows(t *testing.T, c *client, on *remote, database string) {
 		}
 		there[v] = true
 	}
-	for _, v := range c.told {
+	for _, v := range c.acked {
 		if !there[v] {
-			t.Errorf("%s of %d was acknowledged and is lost", v, len(c.told))
+			t.Errorf("%s of %d was acknowledged and is lost", v, len(c.acked))
 		}
 	}
 }
@@ -223,7 +223,7 @@ func TestFenceWhileSomethingElseRuns(t *testing.T) {
 func TestFenceWaitsForAStartThatIsUnderWay(t *testing.T) {
 	t.Parallel()
 	a, b := startArmedPair(t, "one")
-	b.must(t, "fence")
+	b.mustCall(t, "fence")
 	inside, goOn := make(chan struct{}), make(chan struct{})
 	b.service.starting = func() {
 		close(inside)
@@ -247,7 +247,7 @@ func TestFenceWaitsForAStartThatIsUnderWay(t *testing.T) {
 	_ = a
 }
 
-func TestALookEndsInTimeAlsoWhenTheServerHangs(t *testing.T) {
+func TestPollTimesOutWhenServerHangs(t *testing.T) {
 	t.Parallel()
 	a, _ := startArmedPair(t, "one")
 	a.instance.Knobs().HangClients(true)
@@ -263,7 +263,7 @@ func TestALookEndsInTimeAlsoWhenTheServerHangs(t *testing.T) {
 	}
 	// The fence works without the server's cooperation.
 	begun = time.Now()
-	a.must(t, "fence")
+	a.mustCall(t, "fence")
 	if took := time.Since(begun); took > 2*time.Second {
 		t.Errorf("the fence of a hanging server took %v", took)
 	}

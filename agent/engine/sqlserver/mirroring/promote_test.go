@@ -31,7 +31,7 @@ func TestThePrimaryDies(t *testing.T) {
 	t.Parallel()
 	a, b := startArmedPair(t, "one", "two")
 	c := crashUnderLoad(t, a, "two")
-	b.must(t, "promote")
+	b.mustCall(t, "promote")
 	c.mustHave(t, b, "two")
 	if s := b.observeState(t); s.Role != engine.RolePrimary || s.Mirror.Attached || s.Commits != engine.CommitsAlone {
 		t.Errorf("the new primary is seen as %+v", s)
@@ -40,11 +40,11 @@ func TestThePrimaryDies(t *testing.T) {
 		t.Errorf("the new primary rejects writes: %v", err)
 	}
 	// The exit came right after a poll that rules out data loss, so the former primary may rejoin as a mirror.
-	a.must(t, "follow")
+	a.mustCall(t, "follow")
 	a.waitUntil(t, "follows", func(s engine.State) bool {
 		return s.Following && !strings.Contains(warningText(s), "SUSPENDED")
 	})
-	b.must(t, "hold")
+	b.mustCall(t, "hold")
 	c.mustHave(t, b, "two")
 }
 
@@ -52,7 +52,7 @@ func TestThePrimarysAgentIsDead(t *testing.T) {
 	t.Parallel()
 	a, b := startArmedPair(t, "one", "two")
 	c := a.endUnderLoad(t, "one")
-	b.must(t, "promote")
+	b.mustCall(t, "promote")
 	c.mustHave(t, b, "one")
 	a.awaitRoles(t, "one M SYNCHRONIZED, two M SYNCHRONIZED")
 	if s := b.observeState(t); !s.Mirror.Attached {
@@ -60,14 +60,14 @@ func TestThePrimarysAgentIsDead(t *testing.T) {
 	}
 }
 
-func TestThePrimaryLivesAndAnswersNobody(t *testing.T) {
+func TestUnresponsivePrimary(t *testing.T) {
 	t.Parallel()
 	a, b := armedWith(t, model.MirroringBehavior{ReconnectDelay: time.Second}, "one", "two")
 	c := a.endUnderLoad(t, "one")
 	if err := a.instance.Knobs().Listener(false); err != nil {
 		t.Fatal(err)
 	}
-	b.must(t, "promote")
+	b.mustCall(t, "promote")
 	c.mustHave(t, b, "one")
 	if _, state, _ := b.instance.Model().EndpointState(); state != "STARTED" {
 		t.Errorf("the mirroring endpoint is %s after the promotion", state)
@@ -75,7 +75,7 @@ func TestThePrimaryLivesAndAnswersNobody(t *testing.T) {
 	a.awaitRoles(t, "one M SUSPENDED, two M SUSPENDED")
 }
 
-func TestPromotionGoesOnWhereADeadAgentWas(t *testing.T) {
+func TestPromotionResumesAfterAgentCrash(t *testing.T) {
 	t.Parallel()
 	a, b := startArmedPair(t, "one", "two")
 	isolateHost(t, a)
@@ -86,7 +86,7 @@ func TestPromotionGoesOnWhereADeadAgentWas(t *testing.T) {
 	}
 	b.stopEngine(t)
 	b.startEngine(t)
-	b.must(t, "promote")
+	b.mustCall(t, "promote")
 	b.waitUntil(t, "serves", func(s engine.State) bool { return s.Role == engine.RolePrimary })
 	if _, state, _ := b.instance.Model().EndpointState(); state != "STARTED" {
 		t.Errorf("the mirroring endpoint is %s after the promotion", state)
@@ -98,7 +98,7 @@ func TestAMirrorThatRestartedIsNoEvidence(t *testing.T) {
 	a, b := startArmedPair(t, "one", "two")
 	crashUnderLoad(t, a, "one")
 	b.waitUntil(t, "has lost its partner", func(s engine.State) bool { return !s.Following })
-	b.must(t, "stop")
+	b.mustCall(t, "stop")
 	b.waitUntil(t, "is stopped", func(s engine.State) bool { return !s.Running })
 	b.mustFail(t, "promote", "this instance was restarted after one was last seen synchronized")
 	if s := b.observeState(t); s.Promotable || s.Role != engine.RoleMirror {
@@ -157,12 +157,12 @@ func TestBothHostsRestart(t *testing.T) {
 	b.startEngine(t)
 	b.mustFail(t, "promote", "restarted")
 	a.waitUntil(t, "is stopped", func(s engine.State) bool { return !s.Running && !s.Promotable })
-	a.must(t, "promote")
+	a.mustCall(t, "promote")
 	if m := a.engine.memory.Read(); m.Ended != nil || len(m.Opened) != 2 {
 		t.Errorf("a re-promoted primary still stores %+v", m)
 	}
-	b.must(t, "follow")
-	a.must(t, "hold")
+	b.mustCall(t, "follow")
+	a.mustCall(t, "hold")
 }
 
 func TestThePairsOwnSessionsOnly(t *testing.T) {
@@ -196,13 +196,13 @@ func TestAPrimaryThatIsCutOffIsExposedAndThenBack(t *testing.T) {
 		return s.Role == engine.RolePrimary && s.Commits == engine.CommitsAlone && !s.Mirror.Attached
 	})
 	b.waitUntil(t, "has lost its partner", func(s engine.State) bool { return !s.Following && s.Promotable })
-	a.must(t, "release")
+	a.mustCall(t, "release")
 	a.instance.Knobs().Cut(b.instance.Endpoint(), false, false)
 	b.instance.Knobs().Cut(a.instance.Endpoint(), false, false)
 	sqlservertest.Synchronized(t, a.instance, "one", "two")
 	a.waitUntil(t, "does not hold by itself", func(s engine.State) bool {
 		return s.Mirror.Attached && s.Commits == engine.CommitsAlone && s.Mirror.Flushed == s.Position
 	})
-	a.must(t, "hold")
+	a.mustCall(t, "hold")
 	a.waitUntil(t, "holds commits", func(s engine.State) bool { return s.Commits == engine.CommitsHeld })
 }

@@ -134,7 +134,7 @@ func (h *host) breakStateDir(t *testing.T) {
 	})
 }
 
-func TestChecksOfALook(t *testing.T) {
+func TestSnapshotChecks(t *testing.T) {
 	t.Parallel()
 	e := &Engine{Instance: &sqlserver.Instance{Config: sqlserver.Default()}}
 	mirror := snapshotOf(t, "a M SYNCHRONIZED")
@@ -216,7 +216,7 @@ func TestALoginOutsideSysadminIsNotReady(t *testing.T) {
 	}
 	a.instance.Exec(t, w.Command)
 	b.instance.Exec(t, w.Command)
-	b.must(t, "follow")
+	b.mustCall(t, "follow")
 	b.awaitNoWarning(t)
 }
 
@@ -242,7 +242,7 @@ func TestAPartnerThatCannotBeLoggedInTo(t *testing.T) {
 	if err := b.engine.ProbePartner(t.Context(), b.asPeer()); err == nil || errors.Is(err, engine.ErrLoginRefused) {
 		t.Errorf("probe of a host that is gone: %v", err)
 	}
-	b.must(t, "promote")
+	b.mustCall(t, "promote")
 	c.mustHave(t, b, "one")
 }
 
@@ -286,8 +286,8 @@ func TestARefusedLoginIsNoHang(t *testing.T) {
 	}
 	b.changePassword(t, "fake")
 	b.waitUntil(t, "can log in again", func(s engine.State) bool { return s.Refused == "" && s.Following })
-	a.must(t, "release")
-	a.must(t, "fence")
+	a.mustCall(t, "release")
+	a.mustCall(t, "fence")
 	if s := a.observeState(t); s.Running || a.service.killed() != 1 {
 		t.Errorf("after the fence: %+v", s)
 	}
@@ -308,7 +308,7 @@ func TestDelayedDurability(t *testing.T) {
 	a.mustFail(t, "hold", w.Command)
 	a.mustFail(t, "hand over", "step databases", w.Command)
 	a.instance.Exec(t, w.Command)
-	a.must(t, "hold")
+	a.mustCall(t, "hold")
 	a.awaitNoWarning(t)
 }
 
@@ -321,8 +321,8 @@ func TestDelayedCommitsAreLostAndNotDiscardedUnasked(t *testing.T) {
 	if err := a.newClient(t, "one").writeRow(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	a.must(t, "fence")
-	b.must(t, "promote") // An operator has accepted the loss.
+	a.mustCall(t, "fence")
+	b.mustCall(t, "promote") // An operator has accepted the loss.
 	if rows, err := b.instance.Model().Select("one", "t"); err != nil || len(rows) != 0 {
 		t.Errorf("the mirror has %q, %v", rows, err)
 	}
@@ -355,11 +355,11 @@ func TestTheLogDiskFails(t *testing.T) {
 				s.Commits != engine.CommitsHeld || !s.Mirror.Attached || s.Mirror.Flushed != s.Position || !w.NotReady {
 				t.Errorf("the primary is seen as %+v", s)
 			}
-			a.must(t, "stop")
-			b.must(t, "promote")
+			a.mustCall(t, "stop")
+			b.mustCall(t, "promote")
 			client.mustHave(t, b, "two")
-			a.must(t, "follow")
-			b.must(t, "hold")
+			a.mustCall(t, "follow")
+			b.mustCall(t, "hold")
 		})
 	}
 }

@@ -139,7 +139,7 @@ func TestStateOfAMirror(t *testing.T) {
 	}
 }
 
-func TestCommitsAreHeldOnlyWhereARightEndsInTime(t *testing.T) {
+func TestCommitsAreHeldOnlyIfLeaseExpiresInTime(t *testing.T) {
 	t.Parallel()
 	good := func() snapshot {
 		l, _, _ := isHolding(t, "a P SYNCHRONIZED", "b P SYNCHRONIZED")

@@ -12,31 +12,31 @@ import (
 )
 
 const (
-	home   = "TCP://witness:7022"
-	spare1 = "TCP://spare1:7022"
-	spare2 = "TCP://spare2:7022"
+	preferred = "TCP://witness:7022"
+	spare1    = "TCP://spare1:7022"
+	spare2    = "TCP://spare2:7022"
 )
 
 // world simulates an instance with mirrored databases whose witnesses fail and recover. Time is in seconds.
 type world struct {
-	rows  []sqlserver.MirroringRow
-	alive map[string]bool
-	fail  map[string]error // by statement
-	now   time.Time
-	m     *tracker
-	said  []string
-	did   []string
+	rows     []sqlserver.MirroringRow
+	alive    map[string]bool
+	fail     map[string]error // by statement
+	now      time.Time
+	m        *tracker
+	reported []string
+	did      []string
 }
 
 func newWorld(cfg sqlserver.RescueConfig, databases ...string) *world {
 	w := &world{
-		alive: map[string]bool{home: true, spare1: true, spare2: true}, fail: map[string]error{},
+		alive: map[string]bool{preferred: true, spare1: true, spare2: true}, fail: map[string]error{},
 		now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), m: newTracker(cfg),
 	}
 	for i, database := range databases {
 		w.rows = append(w.rows, sqlserver.MirroringRow{
 			Database: database, GUID: fmt.Sprint("G", i), Role: sqlserver.RolePrincipal, Safety: sqlserver.SafetyIsFull,
-			State: sqlserver.StateSynchronized, DatabaseState: sqlserver.DatabaseOnline, Witness: home, RoleSequence: 1,
+			State: sqlserver.StateSynchronized, DatabaseState: sqlserver.DatabaseOnline, Witness: preferred, RoleSequence: 1,
 		})
 	}
 	return w
@@ -68,7 +68,7 @@ func (w *world) pollOnce() bool {
 		w.m.recordDial(address, w.alive[address], w.now)
 	}
 	for _, n := range w.m.recordPoll(w.rows, w.now) {
-		w.said = append(w.said, n.database+": "+n.text)
+		w.reported = append(w.reported, n.database+": "+n.text)
 	}
 	steps, _ := decide(w.rows, w.m, w.now)
 	for _, one := range steps {
@@ -107,31 +107,31 @@ func TestWitnessDiesAndReturns(t *testing.T) {
 	w := newWorld(rescueConfig(spare1, spare2), "a", "b")
 	w.runFor(60)
 	w.expect(t, "all is well")
-	w.alive[home] = false
+	w.alive[preferred] = false
 	w.runFor(10)
 	w.expect(t, "within the timeout")
 	w.runFor(2)
 	w.expect(t, "after the timeout", witnessOff("a"), witnessOff("b"), witnessSet("a", spare1), witnessSet("b", spare1))
 	w.runFor(600)
 	w.expect(t, "on the spare")
-	w.alive[home] = true
+	w.alive[preferred] = true
 	w.runFor(599)
 	w.expect(t, "the first witness has not answered for long enough")
 	w.runFor(5)
-	w.expect(t, "return", witnessOff("a"), witnessOff("b"), witnessSet("a", home), witnessSet("b", home))
+	w.expect(t, "return", witnessOff("a"), witnessOff("b"), witnessSet("a", preferred), witnessSet("b", preferred))
 	w.runFor(60)
 	w.expect(t, "preferred witness restored")
-	if len(w.said) != 0 {
-		t.Errorf("reported %q without an external change", w.said)
+	if len(w.reported) != 0 {
+		t.Errorf("reported %q without an external change", w.reported)
 	}
 }
 
-func TestBlinkingWitnessKeepsItsPlace(t *testing.T) {
+func TestFlappingWitnessIsKept(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a")
 	for range 20 {
-		w.alive[home] = false
+		w.alive[preferred] = false
 		w.runFor(9)
-		w.alive[home] = true
+		w.alive[preferred] = true
 		w.runFor(1)
 	}
 	w.expect(t, "gone for 9 s again and again")
@@ -139,24 +139,24 @@ func TestBlinkingWitnessKeepsItsPlace(t *testing.T) {
 
 func TestNoSpare(t *testing.T) {
 	w := newWorld(rescueConfig(), "a")
-	w.alive[home] = false
+	w.alive[preferred] = false
 	w.runFor(20)
 	w.expect(t, "gone", witnessOff("a"))
-	w.alive[home] = true
+	w.alive[preferred] = true
 	w.runFor(300)
-	w.alive[home] = false
+	w.alive[preferred] = false
 	w.runFor(10)
-	w.alive[home] = true
+	w.alive[preferred] = true
 	w.runFor(500)
 	w.expect(t, "it has not answered for ten minutes in a row")
 	w.runFor(110)
-	w.expect(t, "back", witnessSet("a", home))
+	w.expect(t, "back", witnessSet("a", preferred))
 }
 
 func TestSpareThatDoesNotWork(t *testing.T) {
 	w := newWorld(rescueConfig(spare1, spare2), "a", "b")
 	w.fail["ALTER DATABASE [a] SET WITNESS = '"+spare1+"'"] = errNotDone
-	w.alive[home] = false
+	w.alive[preferred] = false
 	w.runFor(12)
 	w.expect(t, "the second spare is taken", witnessOff("a"), witnessOff("b"), witnessSet("a", spare1), witnessSet("b", spare1))
 	w.runFor(20)
@@ -165,7 +165,7 @@ func TestSpareThatDoesNotWork(t *testing.T) {
 
 func TestSpareDies(t *testing.T) {
 	w := newWorld(rescueConfig(spare1, spare2), "a")
-	w.alive[home] = false
+	w.alive[preferred] = false
 	w.runFor(12)
 	w.did = nil
 	w.alive[spare1] = false
@@ -187,7 +187,7 @@ func TestWitnessThatAnswersAndIsNotConnected(t *testing.T) {
 		for i := range w.rows {
 			w.rows[i].WitnessState = sqlserver.WitnessDisconnected
 		}
-		w.m.recordDial(home, true, w.now)
+		w.m.recordDial(preferred, true, w.now)
 		w.m.recordDial(spare1, true, w.now)
 		w.m.recordPoll(w.rows, w.now)
 		steps, _ := decide(w.rows, w.m, w.now)
@@ -215,7 +215,7 @@ func TestNothingWhileNotSynchronized(t *testing.T) {
 	} {
 		w := newWorld(rescueConfig(spare1), "a", "b")
 		c.change(&w.rows[1])
-		w.alive[home] = false
+		w.alive[preferred] = false
 		w.runFor(60)
 		w.expect(t, c.what)
 		if _, wait := decide(w.rows, w.m, w.now); !strings.HasPrefix(wait, c.wait) {
@@ -230,7 +230,7 @@ func TestNothingWhileNotSynchronized(t *testing.T) {
 func TestOnlyOnThePrincipal(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a", "b")
 	w.rows[0].Role = sqlserver.RoleMirror
-	w.alive[home] = false
+	w.alive[preferred] = false
 	w.runFor(12)
 	w.expect(t, "a is principal at the partner", witnessOff("b"), witnessSet("b", spare1))
 	w.rows[0].Role = sqlserver.RolePrincipal
@@ -242,67 +242,67 @@ func TestOnlyOnThePrincipal(t *testing.T) {
 func TestPartnerActsThenWeDo(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a")
 	w.rows[0].Role = sqlserver.RoleMirror
-	w.alive[home] = false
+	w.alive[preferred] = false
 	w.runFor(11)
 	w.rows[0].Witness = ""
 	w.runFor(3)
 	w.rows[0].Witness = spare1
 	w.runFor(3)
 	w.rows[0].Role = sqlserver.RolePrincipal
-	w.alive[home] = true
+	w.alive[preferred] = true
 	w.runFor(300)
 	w.expect(t, "the first witness has not answered for long enough")
 	w.runFor(310)
-	w.expect(t, "return", witnessOff("a"), witnessSet("a", home))
-	if want := "a: its witness " + home + " was removed because it was unreachable"; !slices.Contains(w.said, want) {
-		t.Errorf("reported %q, want %q among it", w.said, want)
+	w.expect(t, "return", witnessOff("a"), witnessSet("a", preferred))
+	if want := "a: its witness " + preferred + " was removed because it was unreachable"; !slices.Contains(w.reported, want) {
+		t.Errorf("reported %q, want %q among it", w.reported, want)
 	}
 }
 
-func TestPersonTakesWitnessOut(t *testing.T) {
+func TestOperatorRemovesWitness(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a", "b")
 	w.runFor(5)
 	w.rows[0].Witness = ""
 	w.runFor(1200)
 	w.expect(t, "left alone")
-	if len(w.said) != 1 || !strings.Contains(w.said[0], "a: it has no witness, removed by hand: it is left alone") {
-		t.Errorf("reported %q", w.said)
+	if len(w.reported) != 1 || !strings.Contains(w.reported[0], "a: it has no witness, removed by hand: it is left alone") {
+		t.Errorf("reported %q", w.reported)
 	}
 	w.rows[0].Witness = "TCP://other:7022"
 	w.runFor(5)
-	w.alive[home] = false
+	w.alive[preferred] = false
 	w.runFor(12)
 	w.expect(t, "the other database is managed", witnessOff("b"), witnessSet("b", spare1))
-	if len(w.said) != 2 || !strings.Contains(w.said[1], "a: its witness is TCP://other:7022, set by hand") {
-		t.Errorf("reported %q", w.said)
+	if len(w.reported) != 2 || !strings.Contains(w.reported[1], "a: its witness is TCP://other:7022, set by hand") {
+		t.Errorf("reported %q", w.reported)
 	}
-	w.alive[home] = true
-	w.rows[0].Witness = home
+	w.alive[preferred] = true
+	w.rows[0].Witness = preferred
 	w.runFor(5)
-	w.alive[home] = false
+	w.alive[preferred] = false
 	w.runFor(12)
 	w.expect(t, "its own witness again", witnessOff("a"), witnessSet("a", spare1))
 }
 
 // A poll between two statements of an operator is ignored.
-func TestOneOddLook(t *testing.T) {
+func TestOneUnexpectedPoll(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a")
 	w.runFor(5)
 	w.rows[0].Witness = ""
 	w.pollOnce()
-	w.rows[0].Witness = home
+	w.rows[0].Witness = preferred
 	w.runFor(60)
 	w.expect(t, "nothing")
-	if len(w.said) != 0 {
-		t.Errorf("reported %q", w.said)
+	if len(w.reported) != 0 {
+		t.Errorf("reported %q", w.reported)
 	}
 }
 
 // A changed witness is left alone until the origin of the change is known.
-func TestNothingInAnOddLook(t *testing.T) {
+func TestNoStepAfterUnexpectedPoll(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a", "b")
 	w.rows[1].State = sqlserver.StateSuspended
-	w.alive[home] = false
+	w.alive[preferred] = false
 	w.runFor(20)
 	w.rows[1].State = sqlserver.StateSynchronized
 	w.rows[0].Witness = "TCP://other:7022"
@@ -311,12 +311,12 @@ func TestNothingInAnOddLook(t *testing.T) {
 }
 
 // An operator may remove a failed witness before the agent does. The role and the timing tell the two apart.
-func TestPersonIsFaster(t *testing.T) {
+func TestOperatorIsFaster(t *testing.T) {
 	for _, c := range []struct {
 		what    string
 		role    string
 		seconds int // how long the witness was unreachable
-		stand   WitnessKind
+		kind    WitnessKind
 	}{
 		{"on the principal, where only this agent acts", sqlserver.RolePrincipal, 9, WitnessManual},
 		{"on the mirror, too soon for the partner's agent", sqlserver.RoleMirror, 3, WitnessManual},
@@ -325,12 +325,12 @@ func TestPersonIsFaster(t *testing.T) {
 		w := newWorld(rescueConfig(spare1), "a")
 		w.rows[0].Role = c.role
 		w.runFor(2)
-		w.alive[home] = false
+		w.alive[preferred] = false
 		w.runFor(c.seconds)
 		w.rows[0].Witness = ""
 		w.runFor(3)
-		if s := w.m.sessions["G0"]; s.Stand != c.stand {
-			t.Errorf("%s: witness kind %s, want %s", c.what, s.Stand, c.stand)
+		if s := w.m.sessions["G0"]; s.Stand != c.kind {
+			t.Errorf("%s: witness kind %s, want %s", c.what, s.Stand, c.kind)
 		}
 	}
 }
@@ -344,11 +344,11 @@ func TestIntentSurvives(t *testing.T) {
 		want    []string
 	}{
 		{"the statement was carried out", new(string), "", []string{witnessSet("a", spare1)}},
-		{"the statement was not sent", new(string), home, nil},
+		{"the statement was not sent", new(string), preferred, nil},
 		{"there was no statement", nil, "", nil},
 	} {
 		w := newWorld(rescueConfig(spare1), "a")
-		w.m.sessions["G0"] = &Session{Database: "a", Home: home, Stand: WitnessPreferred, Witness: home, Intent: c.intent}
+		w.m.sessions["G0"] = &Session{Database: "a", Home: preferred, Stand: WitnessPreferred, Witness: preferred, Intent: c.intent}
 		w.rows[0].Witness = c.witness
 		w.runFor(5)
 		w.expect(t, c.what, c.want...)
@@ -358,25 +358,25 @@ func TestIntentSurvives(t *testing.T) {
 // A manual removal is not attributed to an agent that planned the same step but did not run it.
 func TestStaleIntent(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a")
-	w.m.sessions["G0"] = &Session{Database: "a", Home: home, Stand: WitnessPreferred, Witness: home, Intent: new(string)}
+	w.m.sessions["G0"] = &Session{Database: "a", Home: preferred, Stand: WitnessPreferred, Witness: preferred, Intent: new(string)}
 	w.runFor(5)
 	w.rows[0].Witness = ""
 	w.runFor(30)
 	w.expect(t, "left alone")
 }
 
-func TestMeetsSessions(t *testing.T) {
+func TestInitialSessionState(t *testing.T) {
 	for _, c := range []struct {
 		what, configured, witness string
-		stand                     WitnessKind
-		home                      string
+		kind                      WitnessKind
+		preferred                 string
 	}{
-		{"as configured", home, home, WitnessPreferred, home},
-		{"different case", strings.ToLower(home), home, WitnessPreferred, strings.ToLower(home)},
-		{"not configured", "", home, WitnessPreferred, home},
-		{"on a spare already", home, spare1, WitnessSpare, home},
-		{"another one", home, "TCP://x:1", WitnessManual, home},
-		{"none", home, "", WitnessManual, home},
+		{"as configured", preferred, preferred, WitnessPreferred, preferred},
+		{"different case", strings.ToLower(preferred), preferred, WitnessPreferred, strings.ToLower(preferred)},
+		{"not configured", "", preferred, WitnessPreferred, preferred},
+		{"on a spare already", preferred, spare1, WitnessSpare, preferred},
+		{"another one", preferred, "TCP://x:1", WitnessManual, preferred},
+		{"none", preferred, "", WitnessManual, preferred},
 		{"none, and none configured", "", "", WitnessManual, ""},
 	} {
 		cfg := rescueConfig(spare1)
@@ -384,8 +384,8 @@ func TestMeetsSessions(t *testing.T) {
 		w := newWorld(cfg, "a")
 		w.rows[0].Witness = c.witness
 		w.runFor(1)
-		if s := w.m.sessions["G0"]; s.Stand != c.stand || s.Home != c.home {
-			t.Errorf("%s: kind %s with preferred witness %q, want %s with %q", c.what, s.Stand, s.Home, c.stand, c.home)
+		if s := w.m.sessions["G0"]; s.Stand != c.kind || s.Home != c.preferred {
+			t.Errorf("%s: kind %s with preferred witness %q, want %s with %q", c.what, s.Stand, s.Home, c.kind, c.preferred)
 		}
 	}
 }
@@ -394,9 +394,9 @@ func TestSessionGetsAWitness(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a")
 	w.rows[0].Witness = ""
 	w.runFor(5)
-	w.rows[0].Witness = home
+	w.rows[0].Witness = preferred
 	w.runFor(5)
-	w.alive[home] = false
+	w.alive[preferred] = false
 	w.runFor(12)
 	w.expect(t, "it is managed from then on", witnessOff("a"), witnessSet("a", spare1))
 }
@@ -420,23 +420,23 @@ func TestSessionsThatAreNotSeen(t *testing.T) {
 }
 
 // A paused agent has observed nothing: the witness was seen disconnected twice, not for an hour.
-func TestStandstillIsNoPatience(t *testing.T) {
+func TestAgentPauseDoesNotCountAsTimeout(t *testing.T) {
 	w := newWorld(rescueConfig(spare1), "a")
-	w.alive[home] = false
+	w.alive[preferred] = false
 	w.runFor(2)
 	w.now = w.now.Add(time.Hour)
 	w.runFor(5)
 	w.expect(t, "too soon")
 	w.runFor(10)
 	w.expect(t, "ten seconds in a row", witnessOff("a"), witnessSet("a", spare1))
-	w.alive[home] = true
+	w.alive[preferred] = true
 	w.runFor(5)
 	w.now = w.now.Add(time.Hour)
 	w.runFor(5)
 	w.expect(t, "the first witness was reached twice, not for an hour")
 }
 
-func TestFailedStepsRest(t *testing.T) {
+func TestFailedStepsBackOff(t *testing.T) {
 	server := func(class sqlserver.Class) error { return &sqlserver.Error{What: "x", Class: class} }
 	for _, c := range []struct {
 		class sqlserver.Class
@@ -449,7 +449,7 @@ func TestFailedStepsRest(t *testing.T) {
 	} {
 		w := newWorld(rescueConfig(spare1), "a")
 		w.fail["ALTER DATABASE [a] SET WITNESS OFF"] = server(c.class)
-		w.alive[home] = false
+		w.alive[preferred] = false
 		w.runFor(10 + 300)
 		if len(w.did) != c.tries {
 			t.Errorf("%v: tried %d times in five minutes, want %d", c.class, len(w.did), c.tries)

@@ -24,12 +24,12 @@ type Engine struct {
 	exits  chan engine.Exit // never delivers, because the agent does not own the process
 	settle time.Duration    // settleTimeout, except in tests
 
-	mu      sync.Mutex // Observe, Care and LetGo
-	tracker *tracker
-	saved   string // what the state file holds
-	wait    string // why due steps are waiting
-	looks   sqlserver.PositionHistory
-	last    engine.State // from the last poll that could log in
+	mu        sync.Mutex // Observe, Care and LetGo
+	tracker   *tracker
+	saved     string // what the state file holds
+	wait      string // why due steps are waiting
+	positions sqlserver.PositionHistory
+	last      engine.State // from the last poll that could log in
 }
 
 var (
@@ -207,9 +207,9 @@ func (e *Engine) setPositionsLocked(state *engine.State, unit []sqlserver.Mirror
 	if len(unit) == 0 {
 		return
 	}
-	state.Position = engine.Position{Timeline: timeline, Offset: e.looks.At(ends)}
+	state.Position = engine.Position{Timeline: timeline, Offset: e.positions.At(ends)}
 	if state.Role == engine.RolePrimary {
-		state.Mirror.Flushed = engine.Position{Timeline: timeline, Offset: e.looks.Reached(both)}
+		state.Mirror.Flushed = engine.Position{Timeline: timeline, Offset: e.positions.Reached(both)}
 	}
 }
 

@@ -99,14 +99,14 @@ func (d *actionLog) sentToEach(t *testing.T, want ...string) {
 }
 
 // testAgent runs the engine on one host, as an agent does.
-type caretaker struct {
+type testAgent struct {
 	*actionLog
 	engine *Engine
 	stop   func()
 }
 
 // startAgent starts an engine for an instance, with its state in dir.
-func startCaretaker(t *testing.T, on *sqlservertest.Instance, dir string, change func(*sqlserver.Config)) *caretaker {
+func startAgent(t *testing.T, on *sqlservertest.Instance, dir string, change func(*sqlserver.Config)) *testAgent {
 	t.Helper()
 	password := filepath.Join(dir, "password")
 	if err := os.WriteFile(password, []byte("fake\n"), 0o600); err != nil {
@@ -124,7 +124,7 @@ func startCaretaker(t *testing.T, on *sqlservertest.Instance, dir string, change
 		t.Fatal(err)
 	}
 	e.settle = 2 * time.Second
-	c := &caretaker{actionLog: &actionLog{}, engine: e}
+	c := &testAgent{actionLog: &actionLog{}, engine: e}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() {
@@ -194,14 +194,14 @@ func TestSharedWitnessDies(t *testing.T) {
 	t.Parallel()
 	witness, spare := startInstance(t, "witness", "WITNESS"), startInstance(t, "spare", "WITNESS")
 	var principals, mirrors []*sqlservertest.Instance
-	var takers []*caretaker
+	var takers []*testAgent
 	names := [][]string{{"rtcxds", "rtcab", "rtcshared", "rgsconfig", "cpsdyn"}, {"lcslog", "lcscdr", "qoemetrics", "xds", "lis"}}
 	for i, databases := range names {
 		p, m := startInstance(t, fmt.Sprint("p", i), "PARTNER"), startInstance(t, fmt.Sprint("m", i), "PARTNER")
 		sqlservertest.Mirror(t, databases, p, m, witness, partnerTimeout)
 		principals, mirrors = append(principals, p), append(mirrors, m)
 		dir := t.TempDir()
-		takers = append(takers, startCaretaker(t, p, dir, withSpares(spare)), startCaretaker(t, m, dir, withSpares(spare)))
+		takers = append(takers, startAgent(t, p, dir, withSpares(spare)), startAgent(t, m, dir, withSpares(spare)))
 	}
 	witness.Crash()
 	for _, p := range principals {
@@ -259,7 +259,7 @@ func TestNoSpareOnTheFake(t *testing.T) {
 	t.Parallel()
 	witness, p, m := startInstance(t, "witness", "WITNESS"), startInstance(t, "p", "PARTNER"), startInstance(t, "m", "PARTNER")
 	sqlservertest.Mirror(t, []string{"a", "b"}, p, m, witness, partnerTimeout)
-	c := startCaretaker(t, p, t.TempDir(), nil)
+	c := startAgent(t, p, t.TempDir(), nil)
 	witness.Crash()
 	awaitWitness(t, p, "")
 	sqlservertest.Eventually(t, "a warning", func() (bool, string) {
@@ -280,7 +280,7 @@ func TestPrincipalMovesToThePartner(t *testing.T) {
 	p, m := startInstance(t, "p", "PARTNER"), startInstance(t, "m", "PARTNER")
 	sqlservertest.Mirror(t, []string{"a", "b"}, p, m, witness, partnerTimeout)
 	dir := t.TempDir()
-	here, there := startCaretaker(t, p, dir, withSpares(spare)), startCaretaker(t, m, dir, withSpares(spare))
+	here, there := startAgent(t, p, dir, withSpares(spare)), startAgent(t, m, dir, withSpares(spare))
 	witness.Crash()
 	awaitWitness(t, p, spare.Endpoint())
 	awaitWitness(t, m, spare.Endpoint())
@@ -308,11 +308,11 @@ func TestAgentRestartsHalfWay(t *testing.T) {
 	p, m := startInstance(t, "p", "PARTNER"), startInstance(t, "m", "PARTNER")
 	sqlservertest.Mirror(t, []string{"a"}, p, m, witness, partnerTimeout)
 	dir := t.TempDir()
-	first := startCaretaker(t, p, dir, nil) // it has no spare
+	first := startAgent(t, p, dir, nil) // it has no spare
 	witness.Crash()
 	awaitWitness(t, p, "")
 	first.stop()
-	second := startCaretaker(t, p, dir, withSpares(spare))
+	second := startAgent(t, p, dir, withSpares(spare))
 	awaitWitness(t, p, spare.Endpoint())
 	if second.has("by hand") {
 		t.Error("the agent mistook its own change for a manual one")
@@ -326,7 +326,7 @@ func TestAgentKilledAfterItsStatement(t *testing.T) {
 	p, m := startInstance(t, "p", "PARTNER"), startInstance(t, "m", "PARTNER")
 	sqlservertest.Mirror(t, []string{"a"}, p, m, witness, partnerTimeout)
 	dir := t.TempDir()
-	first := startCaretaker(t, p, dir, nil)
+	first := startAgent(t, p, dir, nil)
 	sqlservertest.Eventually(t, "the session is remembered", func() (bool, string) {
 		first.engine.mu.Lock()
 		defer first.engine.mu.Unlock()
@@ -338,7 +338,7 @@ func TestAgentKilledAfterItsStatement(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.Exec(t, "ALTER DATABASE a SET WITNESS OFF")
-	second := startCaretaker(t, p, dir, withSpares(spare))
+	second := startAgent(t, p, dir, withSpares(spare))
 	awaitWitness(t, p, spare.Endpoint())
 	if second.has("by hand") {
 		t.Error("the agent mistook its own change for a manual one")
@@ -353,7 +353,7 @@ func TestStatementThatFailsLater(t *testing.T) {
 	sqlservertest.Mirror(t, []string{"a"}, p, m, witness, partnerTimeout)
 	p.Knobs().FailNext("a", model.WitnessOff, nil)
 	p.Knobs().FailNext("a", model.SetWitness, &model.Error{Number: 1421, Class: 16, Message: "timed out"})
-	c := startCaretaker(t, p, t.TempDir(), func(cfg *sqlserver.Config) { withSpares(spare)(cfg) })
+	c := startAgent(t, p, t.TempDir(), func(cfg *sqlserver.Config) { withSpares(spare)(cfg) })
 	witness.Crash()
 	sqlservertest.Eventually(t, "it is reported", func() (bool, string) {
 		return c.has("was accepted but had no effect within 2s: its witness is"), "not yet"
@@ -365,12 +365,12 @@ func TestStatementThatFailsLater(t *testing.T) {
 }
 
 // A healthy witness that an operator removes is not restored.
-func TestPersonOnTheFake(t *testing.T) {
+func TestOperatorOnTheFake(t *testing.T) {
 	t.Parallel()
 	witness, spare := startInstance(t, "witness", "WITNESS"), startInstance(t, "spare", "WITNESS")
 	p, m := startInstance(t, "p", "PARTNER"), startInstance(t, "m", "PARTNER")
 	sqlservertest.Mirror(t, []string{"a"}, p, m, witness, partnerTimeout)
-	c := startCaretaker(t, p, t.TempDir(), withSpares(spare))
+	c := startAgent(t, p, t.TempDir(), withSpares(spare))
 	sqlservertest.Eventually(t, "the session is remembered", func() (bool, string) {
 		c.engine.mu.Lock()
 		defer c.engine.mu.Unlock()
@@ -389,7 +389,7 @@ func TestObserveOnTheFake(t *testing.T) {
 	sqlservertest.Mirror(t, []string{"b", "a", "c"}, p, m, witness, partnerTimeout)
 	dir := t.TempDir()
 	unit := func(cfg *sqlserver.Config) { cfg.Databases = []string{"b", "a"} }
-	here, there := startCaretaker(t, p, dir, unit), startCaretaker(t, m, dir, unit)
+	here, there := startAgent(t, p, dir, unit), startAgent(t, m, dir, unit)
 	primary, err := here.engine.Observe(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -436,7 +436,7 @@ func TestWaitsForTheMirror(t *testing.T) {
 	witness, spare := startInstance(t, "witness", "WITNESS"), startInstance(t, "spare", "WITNESS")
 	p, m := startInstance(t, "p", "PARTNER"), startInstance(t, "m", "PARTNER")
 	sqlservertest.Mirror(t, []string{"a", "b"}, p, m, witness, partnerTimeout)
-	c := startCaretaker(t, p, t.TempDir(), withSpares(spare))
+	c := startAgent(t, p, t.TempDir(), withSpares(spare))
 	p.Exec(t, "ALTER DATABASE [b] SET PARTNER SUSPEND")
 	witness.Crash()
 	sqlservertest.Eventually(t, "the reason for waiting is reported", func() (bool, string) {
@@ -455,7 +455,7 @@ func TestRefusesToDecide(t *testing.T) {
 	t.Parallel()
 	witness, p, m := startInstance(t, "witness", "WITNESS"), startInstance(t, "p", "PARTNER"), startInstance(t, "m", "PARTNER")
 	sqlservertest.Mirror(t, []string{"a"}, p, m, witness, partnerTimeout)
-	e := startCaretaker(t, p, t.TempDir(), nil).engine
+	e := startAgent(t, p, t.TempDir(), nil).engine
 	ctx := t.Context()
 	for what, err := range map[string]error{
 		"fence": e.Fence(ctx), "stop": e.Stop(ctx), "release": e.ReleaseCommits(ctx), "let go": e.LetGo(ctx),
@@ -485,7 +485,7 @@ func TestAnInterruptedSetWitnessIsRetriedSoon(t *testing.T) {
 	p, m := startInstance(t, "p", "PARTNER"), startInstance(t, "m", "PARTNER")
 	sqlservertest.Mirror(t, []string{"a"}, p, m, witness, partnerTimeout)
 	p.Knobs().FailNext("a", model.SetWitness, &model.Error{Number: 1433, Class: 16, Message: "not interconnected"})
-	c := startCaretaker(t, p, t.TempDir(), withSpares(spare))
+	c := startAgent(t, p, t.TempDir(), withSpares(spare))
 	witness.Crash()
 	awaitWitness(t, p, spare.Endpoint())
 	if !c.has("1433") {
@@ -494,7 +494,7 @@ func TestAnInterruptedSetWitnessIsRetriedSoon(t *testing.T) {
 }
 
 // awaitWarning waits until a poll shows a warning.
-func (c *caretaker) awaitWarning(t *testing.T, code string) engine.State {
+func (c *testAgent) awaitWarning(t *testing.T, code string) engine.State {
 	t.Helper()
 	var state engine.State
 	sqlservertest.Eventually(t, "the warning "+code, func() (bool, string) {
@@ -510,7 +510,7 @@ func TestWhatAPollShowsOfFaults(t *testing.T) {
 	t.Parallel()
 	p, m := startInstance(t, "p", "PARTNER"), startInstance(t, "m", "PARTNER")
 	sqlservertest.Mirror(t, []string{"a", "b"}, p, m, nil, partnerTimeout)
-	c := startCaretaker(t, p, t.TempDir(), nil)
+	c := startAgent(t, p, t.TempDir(), nil)
 	id := c.awaitWarning(t, "rescue_witness_unmanaged").SystemID
 
 	p.Exec(t, "ALTER DATABASE [a] SET DELAYED_DURABILITY = FORCED")

@@ -54,7 +54,9 @@ func (e *Engine) careOnce(ctx context.Context, report func(engine.Action)) bool 
 	}
 	steps, saveErr := e.planSteps(unit, report)
 	if saveErr != nil {
-		report(engine.Action{What: "save the state file", Detail: "no witness is changed until it can be saved", Err: saveErr})
+		report(engine.Action{
+			What: "save the state file", Detail: "no witness is changed until it can be saved", Err: saveErr,
+		})
 		return false
 	}
 	for _, one := range steps {

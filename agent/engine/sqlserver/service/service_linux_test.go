@@ -45,7 +45,7 @@ func openWithCleanup(t *testing.T, c Config) Service {
 	return s
 }
 
-func within(t *testing.T) context.Context {
+func timeoutContext(t *testing.T) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	t.Cleanup(cancel)
@@ -54,7 +54,7 @@ func within(t *testing.T) context.Context {
 
 func findProcess(t *testing.T, s Service) Process {
 	t.Helper()
-	p, err := s.Look(within(t))
+	p, err := s.Look(timeoutContext(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +68,7 @@ func TestCommand(t *testing.T) {
 		t.Fatalf("runs already: %+v", p)
 	}
 	for range 2 { // the second call has no effect
-		if err := s.Start(within(t)); err != nil {
+		if err := s.Start(timeoutContext(t)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -100,14 +100,14 @@ func TestCommand(t *testing.T) {
 	})
 	for name, end := range map[string]func(context.Context) error{"stop": s.Stop, "kill": s.Kill} {
 		t.Run(name+" is not reported", func(t *testing.T) {
-			if err := s.Start(within(t)); err != nil {
+			if err := s.Start(timeoutContext(t)); err != nil {
 				t.Fatal(err)
 			}
 			p := findProcess(t, s)
 			if p.Run == first.Run {
 				t.Error("the run ID did not change after a restart")
 			}
-			if err := end(within(t)); err != nil {
+			if err := end(timeoutContext(t)); err != nil {
 				t.Fatal(err)
 			}
 			expectGone(t, p.PID)
@@ -119,10 +119,10 @@ func TestCommand(t *testing.T) {
 		})
 	}
 	t.Run("nothing to stop", func(t *testing.T) {
-		if err := s.Kill(within(t)); err != nil {
+		if err := s.Kill(timeoutContext(t)); err != nil {
 			t.Error(err)
 		}
-		if err := s.Stop(within(t)); err != nil {
+		if err := s.Stop(timeoutContext(t)); err != nil {
 			t.Error(err)
 		}
 	})
@@ -148,12 +148,12 @@ func TestKillIsQuick(t *testing.T) {
 	s := openWithCleanup(t, Config{Command: uniqueCommand(t)})
 	best := time.Hour
 	for range 5 {
-		if err := s.Start(within(t)); err != nil {
+		if err := s.Start(timeoutContext(t)); err != nil {
 			t.Fatal(err)
 		}
 		findProcess(t, s)
 		began := time.Now()
-		if err := s.Kill(within(t)); err != nil {
+		if err := s.Kill(timeoutContext(t)); err != nil {
 			t.Fatal(err)
 		}
 		best = min(best, time.Since(began))
@@ -165,7 +165,7 @@ func TestKillIsQuick(t *testing.T) {
 }
 
 // fakeSystemctl is a systemctl script that manages one unit, whose process is a command.
-const standIn = `#!/bin/sh
+const fakeSystemctl = `#!/bin/sh
 echo "$*" >> "$0.calls"
 case "$1 $2" in
 "show "*)
@@ -187,32 +187,32 @@ esac
 func TestUnit(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "systemctl")
-	if err := os.WriteFile(path, []byte(standIn), 0o755); err != nil {
+	if err := os.WriteFile(path, []byte(fakeSystemctl), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 	s := openWithCleanup(t, Config{Unit: "mssql-server.service"})
-	if err := s.Start(within(t)); err != nil {
+	if err := s.Start(timeoutContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	p := findProcess(t, s)
 	if !p.Running {
 		t.Fatal("not seen")
 	}
-	gate, err := s.RestartGate(within(t))
+	gate, err := s.RestartGate(timeoutContext(t))
 	if err != nil || !strings.Contains(gate, "Restart=on-failure") || !strings.Contains(gate, "at boot") {
 		t.Errorf("gate %q, %v", gate, err)
 	}
-	if err := s.Kill(within(t)); err != nil {
+	if err := s.Kill(timeoutContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	if findProcess(t, s).Running {
 		t.Error("runs after a kill")
 	}
-	if err := s.Start(within(t)); err != nil {
+	if err := s.Start(timeoutContext(t)); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Stop(within(t)); err != nil {
+	if err := s.Stop(timeoutContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	if again := findProcess(t, s); again.Running {

@@ -70,7 +70,7 @@ func TestPacemakerWarnings(t *testing.T) {
 	}
 	expect := func(wantErr bool, want ...string) {
 		t.Helper()
-		list, err := pacemakerWarnings(within(t), filepath.Join(dir, "cib.xml"), packagedUnit)
+		list, err := pacemakerWarnings(timeoutContext(t), filepath.Join(dir, "cib.xml"), packagedUnit)
 		if (err != nil) != wantErr {
 			t.Errorf("error: %v", err)
 		}

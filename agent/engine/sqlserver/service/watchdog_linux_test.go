@@ -96,7 +96,7 @@ func standInCommand(t *testing.T, dir string) []string {
 // awaitPID waits until the process with that role has started.
 func (s standInServer) awaitPID(t *testing.T, role string) int {
 	t.Helper()
-	for ctx := within(t); ctx.Err() == nil; time.Sleep(pollInterval) {
+	for ctx := timeoutContext(t); ctx.Err() == nil; time.Sleep(pollInterval) {
 		raw, _ := os.ReadFile(filepath.Join(s.dir, role))
 		if pid, err := strconv.Atoi(string(raw)); err == nil {
 			return pid
@@ -112,7 +112,7 @@ func (s standInServer) start(t *testing.T) Process {
 	for _, role := range []string{"watchdog", "engine", "dumper"} {
 		_ = os.Remove(filepath.Join(s.dir, role))
 	}
-	if err := s.Start(within(t)); err != nil {
+	if err := s.Start(timeoutContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	first, engine := findProcess(t, s), s.awaitPID(t, "engine")
@@ -133,7 +133,7 @@ func (s standInServer) crash(t *testing.T, p Process) {
 		if exit.Run != p.Run {
 			t.Errorf("reported %+v, want run %s", exit, p.Run)
 		}
-	case <-within(t).Done():
+	case <-timeoutContext(t).Done():
 		t.Fatal("the crash is not reported")
 	}
 	if now := findProcess(t, s); now.Running {
@@ -158,18 +158,18 @@ func testTwoProcesses(t *testing.T, open func(*testing.T) standInServer) {
 	}
 	for name, test := range map[string]func(*testing.T, standInServer, Process, int){
 		"a kill ends both": func(t *testing.T, s standInServer, p Process, watchdog int) {
-			must(t, CheckControl(within(t), s.Service))
-			must(t, s.Kill(within(t)))
+			must(t, CheckControl(timeoutContext(t), s.Service))
+			must(t, s.Kill(timeoutContext(t)))
 			expectGone(t, p.PID, watchdog)
 		},
 		"a stop ends both": func(t *testing.T, s standInServer, p Process, watchdog int) {
-			must(t, s.Stop(within(t)))
+			must(t, s.Stop(timeoutContext(t)))
 			expectGone(t, p.PID, watchdog)
 		},
 		"a kill after a crash ends the dump writer": func(t *testing.T, s standInServer, p Process, watchdog int) {
 			s.crash(t, p)
 			dumper := s.awaitPID(t, "dumper")
-			must(t, s.Kill(within(t)))
+			must(t, s.Kill(timeoutContext(t)))
 			expectGone(t, watchdog, dumper)
 		},
 		"a start after a crash replaces the watchdog": func(t *testing.T, s standInServer, p Process, watchdog int) {
@@ -188,7 +188,7 @@ func testTwoProcesses(t *testing.T, open func(*testing.T) standInServer) {
 			if now := findProcess(t, s); now != p {
 				t.Errorf("seen as %+v, want %+v", now, p)
 			}
-			must(t, s.Kill(within(t)))
+			must(t, s.Kill(timeoutContext(t)))
 			expectGone(t, p.PID)
 		},
 	} {
@@ -214,7 +214,7 @@ func TestTwoProcessesOfACommand(t *testing.T) {
 func TestTwoProcessesOfAUnit(t *testing.T) {
 	testTwoProcesses(t, func(t *testing.T) standInServer {
 		dir := t.TempDir()
-		script := strings.Replace(standIn, "sleep 100071", strings.Join(standInCommand(t, dir), " "), 1)
+		script := strings.Replace(fakeSystemctl, "sleep 100071", strings.Join(standInCommand(t, dir), " "), 1)
 		if err := os.WriteFile(filepath.Join(dir, "systemctl"), []byte(script), 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -273,7 +273,7 @@ func execOnOldKernel(version string, args []string) error {
 
 func TestOldKernels(t *testing.T) {
 	for version, want := range map[string]string{"5.4": "PASS", "5.2": "Linux 5.3 or later is needed"} {
-		out, err := exec.CommandContext(within(t), os.Args[0], onOldKernel, version, "-test.run=^TestCommand$").
+		out, err := exec.CommandContext(timeoutContext(t), os.Args[0], onOldKernel, version, "-test.run=^TestCommand$").
 			CombinedOutput()
 		if !strings.Contains(string(out), want) {
 			t.Errorf("Linux %s: %v, without %q:\n%s", version, err, want, out)

@@ -111,7 +111,7 @@ func TestErrors(t *testing.T) {
 	for _, c := range []struct {
 		statement string
 		number    int32
-		says      string
+		message   string
 	}{
 		{"SELEKT 1", 102, "SELEKT 1"},
 		{"SELECT naam FROM sys.databases", 207, "naam"},
@@ -126,8 +126,8 @@ func TestErrors(t *testing.T) {
 		{"ALTER DATABASE app SET PARTNER FAILOVR", 102, "FAILOVR"},
 	} {
 		_, err := db.ExecContext(t.Context(), c.statement)
-		if numberOf(err) != c.number || !strings.Contains(err.Error(), c.says) {
-			t.Errorf("%.60s: got error %d %v, want %d with %q", c.statement, numberOf(err), err, c.number, c.says)
+		if numberOf(err) != c.number || !strings.Contains(err.Error(), c.message) {
+			t.Errorf("%.60s: got error %d %v, want %d with %q", c.statement, numberOf(err), err, c.number, c.message)
 		}
 	}
 	want(t, "after the errors", queryTexts(t, db, "SELECT 1"), "1")

@@ -21,11 +21,11 @@ const mirrored = " FROM sys.database_mirroring m JOIN sys.databases d ON d.datab
 func TestMirroring(t *testing.T) {
 	a, b, w := sqlservertest.Start(t, fastOptions()), sqlservertest.Start(t, fastOptions()), sqlservertest.Start(t, fastOptions())
 	sqlservertest.Mirror(t, []string{"rtcab", "rtcxds"}, a, b, w, longPartnerTimeout)
-	const look = "SELECT d.name, m.mirroring_role_desc, m.mirroring_state_desc, m.mirroring_safety_level_desc," +
+	const query = "SELECT d.name, m.mirroring_role_desc, m.mirroring_state_desc, m.mirroring_safety_level_desc," +
 		" m.mirroring_connection_timeout, m.mirroring_witness_state_desc" + mirrored
-	want(t, "on the principal", queryTexts(t, a.DB(t, "master"), look),
+	want(t, "on the principal", queryTexts(t, a.DB(t, "master"), query),
 		"rtcab|PRINCIPAL|SYNCHRONIZED|FULL|500|CONNECTED", "rtcxds|PRINCIPAL|SYNCHRONIZED|FULL|500|CONNECTED")
-	want(t, "on the mirror", queryTexts(t, b.DB(t, "master"), look),
+	want(t, "on the mirror", queryTexts(t, b.DB(t, "master"), query),
 		"rtcab|MIRROR|SYNCHRONIZED|FULL|500|CONNECTED", "rtcxds|MIRROR|SYNCHRONIZED|FULL|500|CONNECTED")
 	const guids = "SELECT m.mirroring_guid" + mirrored
 	want(t, "mirroring_guid", queryTexts(t, a.DB(t, "master"), guids), queryTexts(t, b.DB(t, "master"), guids)...)
@@ -160,16 +160,16 @@ func TestGroup(t *testing.T) {
 	a, b := sqlservertest.Start(t, fastOptions()), sqlservertest.Start(t, fastOptions())
 	c := sqlservertest.Start(t, sqlservertest.Options{Ping: fastOptions().Ping, Second: fastOptions().Second, EndpointRole: "WITNESS"})
 	sqlservertest.Group(t, "pool", []string{"app", "other"}, a, b, c)
-	const look = "SELECT ag.name, ag.cluster_type_desc, ars.role_desc FROM sys.availability_groups ag" +
+	const query = "SELECT ag.name, ag.cluster_type_desc, ars.role_desc FROM sys.availability_groups ag" +
 		" JOIN sys.dm_hadr_availability_replica_states ars ON ars.group_id = ag.group_id AND ars.is_local = 1 WHERE ag.name = @p1"
-	want(t, "on a", queryTexts(t, a.DB(t, "master"), look, "pool"), "pool|EXTERNAL|PRIMARY")
-	want(t, "on b", queryTexts(t, b.DB(t, "master"), look, "pool"), "pool|EXTERNAL|SECONDARY")
+	want(t, "on a", queryTexts(t, a.DB(t, "master"), query, "pool"), "pool|EXTERNAL|PRIMARY")
+	want(t, "on b", queryTexts(t, b.DB(t, "master"), query, "pool"), "pool|EXTERNAL|SECONDARY")
 	execSQL(t, a.DB(t, "app"), "INSERT INTO t VALUES ('x')")
 	db := a.DB(t, "app")
 	want(t, "on a", queryTexts(t, db, "SELECT v FROM t"), "x")
 	a.Exec(t, "ALTER AVAILABILITY GROUP pool OFFLINE")
 	sqlservertest.Eventually(t, "a is RESOLVING", func() (bool, string) {
-		got := queryTexts(t, a.DB(t, "master"), look, "pool")
+		got := queryTexts(t, a.DB(t, "master"), query, "pool")
 		return got[0] == "pool|EXTERNAL|RESOLVING", got[0]
 	})
 	if err := a.DB(t, "app").PingContext(t.Context()); numberOf(err) != 983 {

@@ -68,7 +68,7 @@ func errPartnerAway(db string) *Error {
 		"running, and connected. Start the partner and reissue the command.", db)
 }
 
-func errNobody(db string) *Error {
+func errNoPartnerOrWitness(db string) *Error {
 	return userError(1431,
 		"Neither the partner nor the witness server instance for database \"%s\" is available. Reissue "+
 			"the command when at least one of the instances becomes available.", db)
@@ -80,6 +80,6 @@ func errTimedOut(db string) *Error {
 			"timeout. The ALTER DATABASE command may have not completed. Retry the command.", db)
 }
 
-func errNotSaid(format string, args ...any) *Error {
+func errNotSent(format string, args ...any) *Error {
 	return userError(1456, "The ALTER DATABASE command could not be sent to the remote server instance: "+format, args...)
 }

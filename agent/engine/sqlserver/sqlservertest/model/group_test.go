@@ -133,8 +133,8 @@ func (w *groupWorld) alter(n int, verb GroupVerb, argument string) error {
 	return w.all[n].AlterGroup(ctx, testGroup, verb, argument, true)
 }
 
-func (w *groupWorld) writeRow(n int, value string, patience time.Duration) error {
-	ctx, cancel := context.WithTimeout(w.t.Context(), patience)
+func (w *groupWorld) writeRow(n int, value string, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(w.t.Context(), timeout)
 	defer cancel()
 	return w.all[n].Commit(ctx, groupDB, []Row{{"t", value}})
 }

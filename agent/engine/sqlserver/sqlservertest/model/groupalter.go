@@ -45,7 +45,7 @@ func (g *group) hasMajority(counts func(*groupPeer) bool) bool {
 
 func isConnected(p *groupPeer) bool { return p.connected }
 
-func isHeard(p *groupPeer) bool { return p.heard }
+func isReachable(p *groupPeer) bool { return p.reachable }
 
 // countVotes checks whether the newest configuration has committed.
 func (g *group) countVotes() {
@@ -181,7 +181,7 @@ func (g *group) beginFailover(forced, external bool) error {
 		}
 	}
 	g.taking = &groupTaking{forced: forced, begun: clock.Now()}
-	if !forced && !g.hasMajority(isHeard) && !g.behavior().PrimaryWithoutMajority {
+	if !forced && !g.hasMajority(isReachable) && !g.behavior().PrimaryWithoutMajority {
 		g.taking.needsMajority, g.upstream = true, false
 		return nil
 	}
@@ -214,7 +214,7 @@ func (g *group) yieldPrimary(to string) {
 func (g *group) becomePrimary() {
 	forced := g.taking.forced
 	g.taking, g.Role, g.ready = nil, groupPrimary, false
-	g.recovered, g.followed, g.stranded, g.Wishes = false, false, false, nil
+	g.recovered, g.followed, g.stranded, g.SuspendRequests = false, false, false, nil
 	clear(g.Reasons)
 	g.Config = g.Config.clone()
 	g.Config.Primary, g.Config.Sequence = g.Self, (g.Config.epoch()+1)<<32
@@ -330,10 +330,10 @@ func (g *group) suspendDatabase(db, reason string) error {
 		}
 		return nil
 	}
-	if g.Wishes == nil {
-		g.Wishes = map[string]bool{}
+	if g.SuspendRequests == nil {
+		g.SuspendRequests = map[string]bool{}
 	}
-	g.Wishes[db] = suspended
+	g.SuspendRequests[db] = suspended
 	g.Config = g.Config.clone()
 	g.Config.setSuspended(g.Self, db, suspended)
 	g.i.groups.save()

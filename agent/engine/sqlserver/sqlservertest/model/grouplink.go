@@ -21,19 +21,19 @@ import (
 //   - yield and yielded: a failover target asks the primary to step down, and the response.
 
 type groupMessage struct {
-	Type     string
-	Group    string // group_id
-	From     string // replica
-	Role     string
-	Config   *configuration    `json:",omitempty"`
-	Logs     []groupLog        `json:",omitempty"`
-	Wishes   map[string]bool   `json:",omitempty"` // of a secondary: databases suspended, or resumed, there
-	Reasons  map[string]string `json:",omitempty"` // why they are suspended
-	Database string            // group_database_id
-	LSN      LSN
-	Records  []record `json:",omitempty"`
-	Origin   forkAt   // the first fork of the log that Records are from
-	Sequence int64
+	Type            string
+	Group           string // group_id
+	From            string // replica
+	Role            string
+	Config          *configuration    `json:",omitempty"`
+	Logs            []groupLog        `json:",omitempty"`
+	SuspendRequests map[string]bool   `json:",omitempty"` // of a secondary: databases suspended, or resumed, there
+	Reasons         map[string]string `json:",omitempty"` // why they are suspended
+	Database        string            // group_database_id
+	LSN             LSN
+	Records         []record `json:",omitempty"`
+	Origin          forkAt   // the first fork of the log that Records are from
+	Sequence        int64
 }
 
 // groupLog is how far a database's log reaches.
@@ -112,7 +112,7 @@ func (s *groups) handleLinkDown(peer string) {
 		if r == nil {
 			continue
 		}
-		g.peer(r.ID).connected, g.peer(r.ID).heard = false, false
+		g.peer(r.ID).connected, g.peer(r.ID).reachable = false, false
 		switch {
 		case g.Role == groupPrimary:
 			g.fallBehind(r.ID)
@@ -145,7 +145,7 @@ func (g *group) continueFailover(at time.Time) {
 		g.taking = nil
 		g.greetAll()
 	case g.taking.needsMajority:
-		if g.hasMajority(isHeard) {
+		if g.hasMajority(isReachable) {
 			g.scheduleTakeover(at)
 		}
 	case g.taking.until.IsZero() && (!g.upstream || at.Sub(g.taking.begun) > g.yieldTimeout()):
@@ -188,7 +188,7 @@ func (g *group) greetAll() {
 
 func (g *group) sendHello(peer string) {
 	c := g.Config
-	m := groupMessage{Type: "hello", Config: &c, Wishes: g.Wishes, Reasons: g.Reasons}
+	m := groupMessage{Type: "hello", Config: &c, SuspendRequests: g.SuspendRequests, Reasons: g.Reasons}
 	if g.localMode() != modeConfigOnly {
 		for _, member := range c.Databases {
 			log := groupLog{Database: member.ID}
@@ -210,7 +210,7 @@ func (s *groups) handleMessage(peer string, raw message) {
 		if g.Config.ID == m.Group {
 			if r := g.replicaAt(peer); r != nil && r.ID == m.From {
 				g.handleMessage(peer, m)
-				g.peer(m.From).heard = true
+				g.peer(m.From).reachable = true
 			}
 			return
 		}
@@ -277,7 +277,7 @@ func (g *group) handleHello(peer string, m groupMessage) {
 	switch {
 	case g.Role == groupPrimary && m.Role == groupSecondary:
 		g.acceptSecondary(m)
-	case m.Role == groupPrimary && g.isSecondaryOf(m.From), !g.peer(m.From).heard && g.Role != groupPrimary:
+	case m.Role == groupPrimary && g.isSecondaryOf(m.From), !g.peer(m.From).reachable && g.Role != groupPrimary:
 		g.sendHello(peer)
 	case g.Config.Sequence > m.Config.Sequence:
 		c := g.Config
@@ -304,9 +304,9 @@ func (g *group) adoptConfig(m groupMessage) {
 		g.upstream = false
 	}
 	g.Config = c.clone()
-	for db, suspended := range g.Wishes {
+	for db, suspended := range g.SuspendRequests {
 		if suspended == (g.Config.Suspended[copyKey(g.Self, db)] != "") {
-			delete(g.Wishes, db)
+			delete(g.SuspendRequests, db)
 		} else {
 			g.Config.setSuspended(g.Self, db, suspended)
 		}
@@ -320,7 +320,7 @@ func (g *group) acceptSecondary(m groupMessage) {
 	r := g.findReplica(m.From)
 	p := g.peer(m.From)
 	p.connected, p.acked = true, map[string]LSN{}
-	for db, suspended := range m.Wishes {
+	for db, suspended := range m.SuspendRequests {
 		if k := copyKey(m.From, db); suspended != (g.Config.Suspended[k] != "") {
 			g.proposeConfig(func(c *configuration) {
 				if c.setSuspended(m.From, db, suspended); suspended {

@@ -61,8 +61,8 @@ type savedGroup struct {
 	Config configuration
 	Self   string // replica
 	Role   string
-	// Wishes are the databases that were suspended (true) or resumed here and the primary has not confirmed.
-	Wishes map[string]bool
+	// SuspendRequests are the databases that were suspended (true) or resumed here and the primary has not confirmed.
+	SuspendRequests map[string]bool
 	// Reasons are why local databases are suspended, where that is not what the configuration records.
 	Reasons map[string]string
 	// NoSeeding is set from JOIN until GRANT CREATE ANY DATABASE.
@@ -95,7 +95,7 @@ type group struct {
 // groupPeer is another replica.
 type groupPeer struct {
 	connected  bool // accepted as a secondary, over the current link
-	heard      bool // it has sent a message over the current link, in any role
+	reachable  bool // it has sent a message over the current link, in any role
 	acked      map[string]LSN
 	configured int64 // it has this configuration on disk
 }

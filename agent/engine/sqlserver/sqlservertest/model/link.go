@@ -17,14 +17,14 @@ import (
 
 // link is an open connection to a peer. Its fields belong to the loop, except the outbox.
 type link struct {
-	peer   string
-	name   string // @@SERVERNAME there
-	role   string // of its endpoint
-	mine   bool   // dialled from here
-	conn   net.Conn
-	heard  time.Time
-	closed chan struct{}
-	box    *outbox
+	peer         string
+	name         string // @@SERVERNAME there
+	role         string // of its endpoint
+	mine         bool   // dialled from here
+	conn         net.Conn
+	lastReceived time.Time
+	closed       chan struct{}
+	box          *outbox
 }
 
 // outbox is the writer's send queue. It is unbounded, so that the loop never blocks on a socket.
@@ -180,7 +180,7 @@ func (i *Instance) adoptLink(
 	case mine && old != nil && !low:
 		i.dropConn(conn)
 		return
-	case !mine && low && (i.dialing[h.From] || old != nil && clock.Since(old.heard) < 2*i.options.Ping):
+	case !mine && low && (i.dialing[h.From] || old != nil && clock.Since(old.lastReceived) < 2*i.options.Ping):
 		i.dropConn(conn)
 		return
 	}
@@ -192,8 +192,9 @@ func (i *Instance) adoptLink(
 		return
 	}
 	l := &link{
-		peer: h.From, name: h.Name, role: h.Role, mine: mine, conn: conn, heard: clock.Now(), closed: make(chan struct{}),
-		box: &outbox{ready: make(chan struct{}, 1)},
+		peer: h.From, name: h.Name, role: h.Role, mine: mine, conn: conn, lastReceived: clock.Now(),
+		closed: make(chan struct{}),
+		box:    &outbox{ready: make(chan struct{}, 1)},
 	}
 	i.links[h.From] = l
 	go i.readLoop(l, in)
@@ -221,7 +222,7 @@ func (i *Instance) readLoop(l *link, in *gob.Decoder) {
 			if i.links[l.peer] != l {
 				return
 			}
-			l.heard = at
+			l.lastReceived = at
 			switch m.Kind {
 			case kindPing:
 			case kindGroup:
@@ -373,17 +374,17 @@ func (i *Instance) tickLinks(at time.Time) {
 	for peer := range wanted {
 		dialled[peer] = true
 	}
-	i.mirroringPeers(func(peer string, silence time.Duration, dial bool) {
-		if was, ok := wanted[peer]; !ok || silence < was {
-			wanted[peer] = silence
+	i.mirroringPeers(func(peer string, timeout time.Duration, dial bool) {
+		if was, ok := wanted[peer]; !ok || timeout < was {
+			wanted[peer] = timeout
 		}
 		dialled[peer] = dialled[peer] || dial
 	})
 	due := at.Sub(i.pinged) >= i.options.Ping
 	for peer, l := range i.links {
-		silence, ok := wanted[peer]
+		timeout, ok := wanted[peer]
 		switch {
-		case ok && at.Sub(l.heard) > silence+i.options.Ping:
+		case ok && at.Sub(l.lastReceived) > timeout+i.options.Ping:
 			i.closeLink(l)
 		case due:
 			l.box.put(message{Kind: kindPing})

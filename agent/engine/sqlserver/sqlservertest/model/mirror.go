@@ -60,9 +60,9 @@ func (i *Instance) handleConfig(s *session, m message) {
 
 // sendAck reports the hardened LSN, the configuration number and the connected witness to the principal.
 func (i *Instance) sendAck(s *session) {
-	s.told = i.reachedWitness(s)
+	s.reportedWitness = i.reachedWitness(s)
 	i.sendToPartner(s, message{
-		Kind: kindAck, LSN: s.db.endLSN(), Number: s.number, Synced: s.synced, Seq: s.Seq, Other: s.told,
+		Kind: kindAck, LSN: s.db.endLSN(), Number: s.number, Synced: s.synced, Seq: s.Seq, Other: s.reportedWitness,
 	})
 }
 
@@ -113,7 +113,7 @@ func (i *Instance) tickMirror(s *session) {
 		s.asking = true
 		i.send(s.Witness, message{Kind: kindTake, Session: s.GUID, Database: s.Database, Seq: s.Seq + 1})
 	}
-	if s.connected && s.told != i.reachedWitness(s) {
+	if s.connected && s.reportedWitness != i.reachedWitness(s) {
 		i.sendAck(s)
 	}
 }

@@ -141,7 +141,7 @@ func TestRestartHole(t *testing.T) {
 	w.untilIs(w.m, "mirror DISCONNECTED")
 	w.runVerb(w.m, ForceService, "")
 	o := w.p.options
-	o.Endpoint, o.Quiet = w.p.bound, 4*testSilence
+	o.Endpoint, o.Quiet = w.p.bound, 4*testLinkTimeout
 	w.p = reopen(t, o)
 	if !isWritable(w.p) || !isWritable(w.m) {
 		t.Fatal("the old principal must accept writes until it reaches its partner")
@@ -158,7 +158,7 @@ func TestSafetyOff(t *testing.T) {
 	cutLink(w.p, w.m, true)
 	begun := time.Now()
 	w.writeRow(w.p)
-	if took := time.Since(begun); took > testSilence/2 {
+	if took := time.Since(begun); took > testLinkTimeout/2 {
 		t.Fatalf("with SAFETY OFF a commit waited %v", took)
 	}
 	cutLink(w.p, w.m, false)

@@ -44,7 +44,7 @@ func randomFailures(w *world, random *rand.Rand) {
 				go func() { _ = i.AlterMirroring(w.t.Context(), testDB, Failover, "") }()
 			}
 		}
-		time.Sleep(time.Duration(random.Int64N(int64(2 * testSilence))))
+		time.Sleep(time.Duration(random.Int64N(int64(2 * testLinkTimeout))))
 		if random.IntN(3) > 0 { // otherwise the next fault overlaps this one
 			for _, i := range all {
 				i.Knobs().Hang(false)

@@ -69,16 +69,16 @@ type session struct {
 	forgotten bool    // the witness has forgotten the session
 
 	// On a mirror.
-	witnessed bool      // the principal sees its witness
-	watching  bool      // the witness has answered over the current link to it
-	armed     bool      // the principal was lost while everything was connected and synchronized
-	asking    bool      // the witness was asked for the role and has not answered
-	forcing   bool      // asking: for a forced service
-	refused   bool      // the witness has refused a forced service
-	taking    *takeover // becoming principal, once redo is done
-	greeted   bool      // the principal is back and was greeted, so the witness is no longer asked
-	parked    bool      // a reconnected partner waits until the takeover or its request completes
-	told      string    // the witness last reported to the principal
+	witnessed       bool      // the principal sees its witness
+	watching        bool      // the witness has answered over the current link to it
+	armed           bool      // the principal was lost while everything was connected and synchronized
+	asking          bool      // the witness was asked for the role and has not answered
+	forcing         bool      // asking: for a forced service
+	refused         bool      // the witness has refused a forced service
+	taking          *takeover // becoming principal, once redo is done
+	greeted         bool      // the principal is back and was greeted, so the witness is no longer asked
+	parked          bool      // a reconnected partner waits until the takeover or its request completes
+	reportedWitness string    // the witness last reported to the principal
 }
 
 type waiter struct {
@@ -226,7 +226,7 @@ func (i *Instance) linkTimeout(s *session) time.Duration {
 const defaultTimeout = 10
 
 // mirroringPeers lists the links that the sessions need. A witness never dials; the partners dial it.
-func (i *Instance) mirroringPeers(want func(peer string, silence time.Duration, dial bool)) {
+func (i *Instance) mirroringPeers(want func(peer string, timeout time.Duration, dial bool)) {
 	for _, s := range i.sessions {
 		want(s.Partner, i.linkTimeout(s), true)
 		for _, witness := range []string{s.Witness, s.prospect} {
@@ -236,9 +236,9 @@ func (i *Instance) mirroringPeers(want func(peer string, silence time.Duration, 
 		}
 	}
 	for _, w := range i.watched {
-		silence := time.Duration(max(w.Timeout, 1)) * i.options.Second
-		want(w.Principal, silence, false)
-		want(w.Mirror, silence, false)
+		timeout := time.Duration(max(w.Timeout, 1)) * i.options.Second
+		want(w.Principal, timeout, false)
+		want(w.Mirror, timeout, false)
 	}
 }
 

@@ -133,7 +133,7 @@ func (i *Instance) forceService(ctx context.Context, db string) error {
 			return true, userError(1406, "Unable to force service safely. Remove database mirroring and recover database "+
 				"\"%s\" to gain access.", db)
 		case s.Witness != "" && !s.watching:
-			return true, errNobody(db)
+			return true, errNoPartnerOrWitness(db)
 		}
 		begun = true
 		if s.Witness == "" {
@@ -245,7 +245,7 @@ const (
 // adopts it. Before the second step only the old witness can promote the mirror, and after it only the new one.
 func (i *Instance) setWitness(ctx context.Context, db, witness string) error {
 	s, number := (*session)(nil), 0
-	err := i.retryInLoop(ctx, i.commandTimeout(), errNotSaid("the witness %s is not reached.", endpointURL(witness)),
+	err := i.retryInLoop(ctx, i.commandTimeout(), errNotSent("the witness %s is not reached.", endpointURL(witness)),
 		func() (bool, error) {
 			var err error
 			if s, err = i.requirePrincipal(db); err != nil {
@@ -326,7 +326,7 @@ func (i *Instance) witnessOff(ctx context.Context, db string) error {
 		case s.Witness == "" && number == 0:
 			return true, userError(1439, "There is currently no witness associated with the database \"%s\".", db)
 		case !s.connected && !s.confirm:
-			return true, errNobody(db)
+			return true, errNoPartnerOrWitness(db)
 		}
 		if number == 0 {
 			s.offer, s.forgotten = &off, false

@@ -15,10 +15,10 @@ import (
 // Time in these tests: a ping every 20 ms, and a second of PARTNER TIMEOUT takes 60 ms. With the minimum timeout
 // of 5, an unresponsive partner is lost after 320 ms.
 const (
-	testPing    = 20 * time.Millisecond
-	testSecond  = 60 * time.Millisecond
-	testSilence = 5*testSecond + testPing
-	testLimit   = 20 * time.Second
+	testPing        = 20 * time.Millisecond
+	testSecond      = 60 * time.Millisecond
+	testLinkTimeout = 5*testSecond + testPing
+	testLimit       = 20 * time.Second
 )
 
 // world is two partners and a witness, with one mirrored database, and what was acknowledged to its clients.
@@ -167,9 +167,9 @@ func (w *world) awaitFullQuorum() {
 	w.t.Helper()
 	w.awaitSynchronized()
 	w.waitUntil("full quorum", func() bool {
-		told := false
-		w.m.runInLoop(func() { told = w.m.findSession(testDB).witnessed })
-		return told && mirroringRow(w.p).WitnessStateDesc == "CONNECTED" && mirroringRow(w.m).WitnessStateDesc == "CONNECTED"
+		witnessed := false
+		w.m.runInLoop(func() { witnessed = w.m.findSession(testDB).witnessed })
+		return witnessed && mirroringRow(w.p).WitnessStateDesc == "CONNECTED" && mirroringRow(w.m).WitnessStateDesc == "CONNECTED"
 	})
 }
 
@@ -218,7 +218,7 @@ func (w *world) untilError(i *Instance, want int32) {
 // expectStable checks that a condition holds for longer than every timeout.
 func (w *world) expectStable(what string, condition func() bool) {
 	w.t.Helper()
-	for begun := time.Now(); time.Since(begun) < 2*testSilence; time.Sleep(5 * time.Millisecond) {
+	for begun := time.Now(); time.Since(begun) < 2*testLinkTimeout; time.Sleep(5 * time.Millisecond) {
 		if !condition() {
 			w.t.Fatalf("no longer true: %s; P %s %v, M %s %v",
 				what, roleAndState(w.p), w.p.Access(testDB, true), roleAndState(w.m),

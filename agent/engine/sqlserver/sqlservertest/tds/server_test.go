@@ -223,7 +223,7 @@ func TestDropAndKill(t *testing.T) {
 	}
 }
 
-func TestLoginTells(t *testing.T) {
+func TestLoginFields(t *testing.T) {
 	up := startServer(t, &Server{}, Greeting{Database: "app", Partner: "SQL02"}, func(context.Context, Request) Response { return Response{} })
 	if err := up.db(t, plain+"&packet+size=8192").PingContext(t.Context()); err != nil {
 		t.Fatal(err)

@@ -32,8 +32,8 @@ import (
 
 const many = 5000
 
-// scene is a browser, a console and a witness.
-type scene struct {
+// fixture is a browser, a console and a witness.
+type fixture struct {
 	*nodetest.Witness
 	*nodetest.Fleet
 	t        *testing.T
@@ -43,13 +43,13 @@ type scene struct {
 	troubles []string // messages of the browser's JavaScript console
 }
 
-func open(t *testing.T) *scene {
+func open(t *testing.T) *fixture {
 	t.Helper()
 	path, err := exec.LookPath("chromium")
 	if err != nil {
 		t.Fatal("chromium is needed: apt-get install chromium")
 	}
-	s := &scene{Witness: nodetest.New(t, "w1:7401", "w2:7401"), t: t}
+	s := &fixture{Witness: nodetest.New(t, "w1:7401", "w2:7401"), t: t}
 	s.Fleet = s.Keeps(nodetest.Many(many)...)
 	conn, err := client.New(client.Config{
 		Endpoints: []string{"w1:7401", "w2:7401"}, Dial: s.Dial, Credentials: insecure.NewCredentials(),
@@ -86,9 +86,9 @@ func open(t *testing.T) *scene {
 	t.Cleanup(stop)
 	s.ctx, stop = chromedp.NewContext(allocator)
 	t.Cleanup(stop)
-	said := chromedp.Console(s.ctx)
+	consoleMessages := chromedp.Console(s.ctx)
 	running.Go(func() {
-		for m, err := range said {
+		for m, err := range consoleMessages {
 			if err != nil {
 				return
 			}
@@ -101,13 +101,13 @@ func open(t *testing.T) *scene {
 	return s
 }
 
-func (s *scene) run(steps ...chromedp.Action[chromedp.Void]) {
+func (s *fixture) run(steps ...chromedp.Action[chromedp.Void]) {
 	s.t.Helper()
 	get(s, chromedp.Steps(steps...))
 }
 
 // get runs an action in the page and returns its result.
-func get[T any](s *scene, a chromedp.Action[T]) T {
+func get[T any](s *fixture, a chromedp.Action[T]) T {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.ctx, 20*time.Second)
 	defer cancel()
@@ -118,8 +118,8 @@ func get[T any](s *scene, a chromedp.Action[T]) T {
 	return value
 }
 
-// until waits for a condition, even across page navigations.
-func (s *scene) until(condition string) time.Duration {
+// waitUntil waits for a condition, even across page navigations.
+func (s *fixture) waitUntil(condition string) time.Duration {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.ctx, 20*time.Second)
 	defer cancel()
@@ -134,7 +134,7 @@ func (s *scene) until(condition string) time.Duration {
 	}
 }
 
-func (s *scene) value(expression string) string {
+func (s *fixture) value(expression string) string {
 	s.t.Helper()
 	return get(s, chromedp.Evaluate[string]("String("+expression+")"))
 }
@@ -146,7 +146,7 @@ func TestConsole(t *testing.T) {
 	s := open(t)
 	start := time.Now()
 	s.run(chromedp.Navigate(s.address + "/enter?key=secret"))
-	s.until(heading + `.includes("Nothing is down")`)
+	s.waitUntil(heading + `.includes("Nothing is down")`)
 	t.Logf("first render of %d pairs: %v", many, time.Since(start).Round(time.Millisecond))
 	if took := time.Since(start); took > 5*time.Second {
 		t.Errorf("the first render took %v", took)
@@ -156,7 +156,7 @@ func TestConsole(t *testing.T) {
 	for i := range 10 {
 		name := fmt.Sprint("orders-", i)
 		s.Set(nodetest.Pair(name, nodetest.At("db9001", "db9002", 1), nodetest.Silent("db9001", time.Minute)))
-		slowest = max(slowest, s.until(fmt.Sprintf("document.getElementById('pair-%s')", name)))
+		slowest = max(slowest, s.waitUntil(fmt.Sprintf("document.getElementById('pair-%s')", name)))
 	}
 	t.Logf("slowest of 10 changes: %v", slowest.Round(time.Millisecond))
 	if slowest > 5*time.Second {
@@ -167,18 +167,18 @@ func TestConsole(t *testing.T) {
 	s.run(chromedp.Focus(chromedp.CSS("#pair-orders-5 a")))
 	s.Set(nodetest.Pair("aaa", nodetest.At("db9001", "db9002", 1), nodetest.Silent("db9001", time.Minute)))
 	s.Remove("orders-0")
-	s.until(`document.getElementById("pair-aaa") && !document.getElementById("pair-orders-0")`)
+	s.waitUntil(`document.getElementById("pair-aaa") && !document.getElementById("pair-orders-0")`)
 	if at := s.value("document.activeElement.textContent"); at != "orders-5" {
 		t.Errorf("the focus has moved to %q", at)
 	}
 
 	s.run(chromedp.Navigate(s.address+"/pairs"), chromedp.Focus(chromedp.CSS("input[name=q]")), chromedp.KeyEvent("payroll-0"))
-	took := s.until(heading + `.startsWith("250 of")`)
+	took := s.waitUntil(heading + `.startsWith("250 of")`)
 	t.Logf("search: %v after the last key", took.Round(time.Millisecond))
 	if typed := s.value("document.querySelector('input[name=q]').value"); typed != "payroll-0" {
 		t.Errorf("the field contains %q", typed)
 	}
-	s.untroubled()
+	s.expectNoConsoleErrors()
 }
 
 // TestText checks that text from hosts and users is escaped.
@@ -193,11 +193,11 @@ func TestText(t *testing.T) {
 	s.run(chromedp.Navigate(s.address+"/enter?key=secret"), chromedp.Navigate(s.address+"/pairs/till"))
 	p = nodetest.Pair("till", nodetest.Paused, func(p *witnessv1.Pair) { p.Pause.Reason = "again " + bad })
 	s.Set(p) // arrives through a live update
-	s.until(`document.querySelector(".note").textContent.includes("again <img")`)
+	s.waitUntil(`document.querySelector(".note").textContent.includes("again <img")`)
 	if s.value(`document.querySelectorAll("#main img, #main script").length`) != "0" || s.value("document.title") == "run" {
 		t.Error("user text was interpreted as HTML")
 	}
-	s.untroubled()
+	s.expectNoConsoleErrors()
 }
 
 // TestKeyboard checks that everything works without a mouse, and that headings are properly nested.
@@ -213,7 +213,7 @@ func TestKeyboard(t *testing.T) {
 	}
 	s.run(chromedp.KeyEvent(kb.Enter), chromedp.WaitVisible(chromedp.CSS("form.confirm")))
 	s.run(chromedp.Focus(chromedp.CSS("input[name=reason]")), chromedp.KeyEvent("storage"+kb.Enter))
-	s.until(`!document.querySelector("form.confirm") && ` + heading + `.startsWith("sales-0000")`)
+	s.waitUntil(`!document.querySelector("form.confirm") && ` + heading + `.startsWith("sales-0000")`)
 	if len(s.Calls("Pause")) != 1 {
 		t.Errorf("%d calls of Pause", len(s.Calls("Pause")))
 	}
@@ -230,7 +230,7 @@ func TestKeyboard(t *testing.T) {
 			t.Errorf("%s: %s links or fields have no name", path, unnamed)
 		}
 	}
-	s.untroubled()
+	s.expectNoConsoleErrors()
 }
 
 // TestDrain drains a host from its page, and checks that progress appears without a reload.
@@ -245,16 +245,16 @@ func TestDrain(t *testing.T) {
 	s.run(chromedp.Navigate(s.address+"/enter?key=secret"), chromedp.Navigate(s.address+"/hosts/db7"),
 		chromedp.Click(chromedp.CSS(`a[href$="/drain"]`)), chromedp.WaitVisible(chromedp.CSS("form.confirm")),
 		chromedp.Click(chromedp.CSS("button.do")))
-	s.until(heading + ` === "drain of db7" && document.body.textContent.includes("1 of 3 done")`)
+	s.waitUntil(heading + ` === "drain of db7" && document.body.textContent.includes("1 of 3 done")`)
 	left.Store(2)
-	s.until(`document.body.textContent.includes("2 of 3 done")`)
+	s.waitUntil(`document.body.textContent.includes("2 of 3 done")`)
 	if q := s.Calls("StartCampaign"); len(q) != 1 {
 		t.Errorf("%d calls", len(q))
 	}
-	s.untroubled()
+	s.expectNoConsoleErrors()
 }
 
-func (s *scene) untroubled() {
+func (s *fixture) expectNoConsoleErrors() {
 	s.t.Helper()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -301,5 +301,5 @@ func TestPictures(t *testing.T) {
 			}
 		}
 	}
-	s.untroubled()
+	s.expectNoConsoleErrors()
 }

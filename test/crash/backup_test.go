@@ -72,7 +72,7 @@ func (b *backups) check(t *testing.T) (problems []string) {
 // checkExisted checks every pair in a state against that pair's history.
 func (l *load) checkExisted(state *ledger.Ledger) (problems []string) {
 	known := map[string]*tracked{}
-	for _, p := range l.all() {
+	for _, p := range l.allPairs() {
 		known[p.name] = p
 	}
 	for _, r := range state.Pairs() {

@@ -109,7 +109,7 @@ func TestDisks(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() {
-		if err := errors.Join(disk.empty(), disk.unmount()); err != nil {
+		if err := errors.Join(disk.freeSpace(), disk.unmount()); err != nil {
 			t.Error(err)
 		}
 	}()
@@ -216,7 +216,7 @@ func (w *witness) checkFullDisk(ctx context.Context, t *testing.T, victim client
 	if !l.makesProgress() {
 		t.Error("the other nodes make no progress")
 	}
-	if err := disk.empty(); err != nil {
+	if err := disk.freeSpace(); err != nil {
 		t.Fatal(err)
 	}
 	if err := victim.node.Start(); err != nil {
@@ -240,7 +240,7 @@ func (w *witness) noRoomForSnapshot(ctx context.Context, t *testing.T, victim cl
 		_, failed := victim.takeBackup(ctx)
 		err := w.waitOpen(ctx, victim)
 		left, _ := filepath.Glob(filepath.Join(disk.dir, "snapshots", "*.tmp"))
-		if emptied := disk.empty(); emptied != nil {
+		if emptied := disk.freeSpace(); emptied != nil {
 			t.Fatal(emptied)
 		}
 		if err != nil {

@@ -71,7 +71,7 @@ func TestKills(t *testing.T) {
 		t.Error(line)
 	}
 	t.Logf("%d changes acknowledged, %d answers lost, %d pairs, %d backups, terms %v",
-		l.acknowledged.Load(), l.unknown.Load(), len(l.all()), len(b.taken), w.terms)
+		l.acknowledged.Load(), l.unknown.Load(), len(l.allPairs()), len(b.taken), w.terms)
 	// A response is lost only if a node dies during the request, which may not happen in a few kills.
 	unknown := l.unknown.Load() > 0 || *kills < 100
 	if l.acknowledged.Load() < int64(*kills) || !unknown || len(b.taken) == 0 {
@@ -110,7 +110,7 @@ func (w *witness) killAndRestart(ctx context.Context, rng *rand.Rand) (killed in
 // checkFinalState waits for the nodes to converge, and compares their state with the acknowledged changes.
 func (w *witness) checkFinalState(ctx context.Context, l *load) (problems []string) {
 	rng := rand.New(rand.NewPCG(0, 0))
-	for _, p := range l.all() {
+	for _, p := range l.allPairs() {
 		// After a read through the leader, the last unanswered request has either been applied or never will be.
 		if err := l.settlePair(ctx, rng, p); err != nil {
 			return append(problems, err.Error())
@@ -120,7 +120,7 @@ func (w *witness) checkFinalState(ctx context.Context, l *load) (problems []stri
 	if err != nil {
 		return append(problems, err.Error())
 	}
-	return append(problems, compare(views[0], l.all())...)
+	return append(problems, comparePairs(views[0], l.allPairs())...)
 }
 
 // waitConverged waits until all nodes are at the same index, and checks that their states are equal.
@@ -192,8 +192,8 @@ func diffViews(a, b view) (found []string) {
 	return found
 }
 
-// compare checks that the clients and the nodes have the same pairs.
-func compare(v view, all []*tracked) (problems []string) {
+// comparePairs checks that the clients and the nodes have the same pairs.
+func comparePairs(v view, all []*tracked) (problems []string) {
 	left := maps.Clone(v.pairs)
 	for _, p := range all {
 		m := left[p.name]

@@ -77,8 +77,8 @@ func (l *load) makesProgress() bool {
 	return false
 }
 
-// all returns every pair that a client has begun to create.
-func (l *load) all() []*tracked {
+// allPairs returns every pair that a client has begun to create.
+func (l *load) allPairs() []*tracked {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return append([]*tracked{}, l.pairs...)

@@ -92,7 +92,7 @@ func (d *smallDisk) fill(leave int64) error {
 	return err
 }
 
-func (d *smallDisk) empty() error { return os.RemoveAll(d.filler) }
+func (d *smallDisk) freeSpace() error { return os.RemoveAll(d.filler) }
 
 // readOnly requires that no file on the disk is open.
 func (d *smallDisk) readOnly(yes bool) error {

@@ -70,7 +70,8 @@ func openTap(s *namespace, name string) (int, error) {
 		return err
 	})
 	if err != nil {
-		return -1, fmt.Errorf("create device %s: open /dev/net/tun: %w; a fleet with lines needs TUN in the kernel", name, err)
+		return -1, fmt.Errorf("create device %s: open /dev/net/tun: %w; a fleet with lines needs TUN in the kernel",
+			name, err)
 	}
 	request, err := unix.NewIfreq(name)
 	if err == nil {

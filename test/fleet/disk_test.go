@@ -139,7 +139,7 @@ func TestLeftDisks(t *testing.T) {
 }
 
 // An unmounted disk has no users; otherwise killing them would kill unrelated processes.
-func TestNobodyUsesWhatIsNotMounted(t *testing.T) {
+func TestUnmountedDiskHasNoUsers(t *testing.T) {
 	d := &disk{at: t.TempDir()}
 	if got := d.listUsers(); len(got) > 0 {
 		t.Errorf("users: %v", got)

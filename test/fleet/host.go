@@ -183,7 +183,7 @@ func (h *Host) powerCut() {
 	}
 	h.poweredOff = true
 	if h.supervisor != nil {
-		h.supervisor.updateState(func(s *supervisor) { s.off, s.silent = true, true })
+		h.supervisor.updateState(func(s *supervisor) { s.off, s.skipStopPost = true, true })
 	}
 	if err := h.space.powerOff(); err != nil {
 		h.fleet.logf("power cut of %s: %v", h.Name, err)

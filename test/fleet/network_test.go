@@ -119,7 +119,7 @@ func TestProcessesLiveInTheirNamespace(t *testing.T) {
 }
 
 // A new fleet removes the leftovers of a killed fleet, and leaves a running fleet alone.
-func TestLeftoversOfTheDead(t *testing.T) {
+func TestLeftoversOfDeadFleets(t *testing.T) {
 	n, _ := newTestNetwork(t, "a")
 	dead := exec.Command("true")
 	if err := dead.Run(); err != nil {

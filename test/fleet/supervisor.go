@@ -34,14 +34,14 @@ type supervisor struct {
 	host   *Host
 	notify *notifySocket
 
-	mu      sync.Mutex
-	agent   *process
-	held    bool // an agent that exits stays down
-	off     bool // no agent is started any more
-	silent  bool // no command is run after the exit: the host has lost its power
-	atOnce  bool // restart without delay, because the exit was requested
-	started int
-	hung    int // killed by the watchdog
+	mu           sync.Mutex
+	agent        *process
+	held         bool // an agent that exits stays down
+	off          bool // no agent is started any more
+	skipStopPost bool // no command is run after the exit: the host has lost its power
+	atOnce       bool // restart without delay, because the exit was requested
+	started      int
+	hung         int // killed by the watchdog
 
 	ended chan struct{}
 }
@@ -133,9 +133,9 @@ func (s *supervisor) watchAgent(agent *process) {
 // afterEnd runs ExecStopPost. Its child processes keep running.
 func (s *supervisor) afterEnd() {
 	s.mu.Lock()
-	silent := s.silent
+	skipStopPost := s.skipStopPost
 	s.mu.Unlock()
-	if silent || s.host.Supervision.AtEnd == nil {
+	if skipStopPost || s.host.Supervision.AtEnd == nil {
 		return
 	}
 	p, err := startProcess(s.host.agentProgram(append(slices.Clone(s.host.Supervision.AtEnd), s.host.config)...))

@@ -74,8 +74,8 @@ func TestAgentThatIsGone(t *testing.T) {
 	p.checkDuration("the writer is disconnected", p.waitClosed(writer), roleSeen)
 }
 
-// TestOneOddAnswer checks that one failed health check disconnects no client.
-func TestOneOddAnswer(t *testing.T) {
+// TestOneFailedHealthCheck checks that one failed health check disconnects no client.
+func TestOneFailedHealthCheck(t *testing.T) {
 	p := newPair(t)
 	writer := p.mustConnect(p.writes, "db1")
 	p.db1.oddAnswers(1)

@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// debianHabits checks that systemctl does what it reports on a pair's hosts: a reload takes effect, and a restart
+// checkSystemctl checks that systemctl does what it reports on a pair's hosts: a reload takes effect, and a restart
 // is refused with a remedy. It follows a switchover, which has stopped the server in Debian's own unit.
-func debianHabits(ctx context.Context, l *laboratory) error {
+func checkSystemctl(ctx context.Context, l *testbed) error {
 	const (
 		reload = `want=$((1000 + RANDOM))
 			echo "temp_buffers = $want" >/etc/postgresql/$(ls /usr/lib/postgresql)/main/conf.d/habit.conf

@@ -16,7 +16,7 @@ type row struct {
 	first bool          // there is no pair before it
 	once  bool          // it cannot be repeated
 	last  bool          // there is no pair after it
-	do    func(context.Context, *laboratory) error
+	do    func(context.Context, *testbed) error
 }
 
 const (
@@ -38,7 +38,7 @@ var otherRows = []row{
 	{name: "nodes", gap: unnoticed, quiet: true, do: rebootNodes},
 	{name: "by-hand", gap: hostLost, do: startByHand},
 	{name: "switchover", gap: crash, do: switchOver},
-	{name: "habits", gap: unnoticed, quiet: true, do: debianHabits},
+	{name: "habits", gap: unnoticed, quiet: true, do: checkSystemctl},
 	// After a switchover no server is in Debian's own unit any more.
 	{name: "server", gap: unnoticed, quiet: true, do: upgradeServer},
 	{name: "remove", gap: unnoticed, quiet: true, last: true, do: removeAgent},
@@ -95,7 +95,7 @@ func repeatRows(rows []row, times int) []row {
 }
 
 // currentHosts returns the pair's hosts by their current roles.
-func (l *laboratory) currentHosts(ctx context.Context) (primary, mirror *host, err error) {
+func (l *testbed) currentHosts(ctx context.Context) (primary, mirror *host, err error) {
 	now, err := l.readState(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -127,7 +127,7 @@ func (h *host) expectOutput(ctx context.Context, command, want string) error {
 }
 
 // checkUnits checks that no unit has failed, and that systemd-oomd spares the agent.
-func checkUnits(ctx context.Context, l *laboratory) error {
+func checkUnits(ctx context.Context, l *testbed) error {
 	for name, h := range l.hosts {
 		if err := h.expectOutput(ctx, "systemctl --failed --quiet --no-legend list-units", ""); err != nil {
 			return err
@@ -144,7 +144,7 @@ func checkUnits(ctx context.Context, l *laboratory) error {
 	return nil
 }
 
-func restartAgents(ctx context.Context, l *laboratory) error {
+func restartAgents(ctx context.Context, l *testbed) error {
 	for _, name := range databases {
 		if _, err := l.hosts[name].run(ctx, "systemctl restart witness-agent"); err != nil {
 			return err
@@ -155,13 +155,13 @@ func restartAgents(ctx context.Context, l *laboratory) error {
 
 // freezeAgent suspends the primary's agent. systemd restarts it when most of the lease is over. On a busy machine
 // the new agent may be too late to renew the lease, and the database is fenced.
-func freezeAgent(ctx context.Context, l *laboratory) error { return l.signalAgent(ctx, "STOP") }
+func freezeAgent(ctx context.Context, l *testbed) error { return l.signalAgent(ctx, "STOP") }
 
 // killAgent kills the primary's agent. systemd restarts it before the database would be fenced.
-func killAgent(ctx context.Context, l *laboratory) error { return l.signalAgent(ctx, "KILL") }
+func killAgent(ctx context.Context, l *testbed) error { return l.signalAgent(ctx, "KILL") }
 
 // signalAgent sends the primary's agent a signal and waits until systemd has started another.
-func (l *laboratory) signalAgent(ctx context.Context, signal string) error {
+func (l *testbed) signalAgent(ctx context.Context, signal string) error {
 	primary, _, err := l.currentHosts(ctx)
 	if err != nil {
 		return err
@@ -175,7 +175,7 @@ func (l *laboratory) signalAgent(ctx context.Context, signal string) error {
 }
 
 // upgradePackages installs a later release on every machine, one after the other.
-func upgradePackages(ctx context.Context, l *laboratory) error {
+func upgradePackages(ctx context.Context, l *testbed) error {
 	primary, mirror, err := l.currentHosts(ctx)
 	if err != nil {
 		return err
@@ -209,7 +209,7 @@ func upgradePackages(ctx context.Context, l *laboratory) error {
 	return nil
 }
 
-func rebootNodes(ctx context.Context, l *laboratory) error {
+func rebootNodes(ctx context.Context, l *testbed) error {
 	for _, name := range nodes {
 		if err := l.hosts[name].reboot(ctx); err != nil {
 			return err
@@ -223,7 +223,7 @@ func rebootNodes(ctx context.Context, l *laboratory) error {
 
 // startByHand stops the primary's agent, so that its database is fenced. Starting the server manually must not
 // create a second primary.
-func startByHand(ctx context.Context, l *laboratory) error {
+func startByHand(ctx context.Context, l *testbed) error {
 	primary, mirror, err := l.currentHosts(ctx)
 	if err != nil {
 		return err
@@ -253,13 +253,13 @@ func startByHand(ctx context.Context, l *laboratory) error {
 	return err
 }
 
-func switchOver(ctx context.Context, l *laboratory) error {
+func switchOver(ctx context.Context, l *testbed) error {
 	_, err := l.runScript(ctx, "witnessctl pair switchover "+pair)
 	return err
 }
 
 // upgradeServer installs PostgreSQL's package again. Its scripts restart the servers in Debian's units.
-func upgradeServer(ctx context.Context, l *laboratory) error {
+func upgradeServer(ctx context.Context, l *testbed) error {
 	for _, name := range databases {
 		if _, err := l.hosts[name].run(ctx, "dpkg -i /var/cache/apt/archives/postgresql-[0-9]*.deb"); err != nil {
 			return err
@@ -270,7 +270,7 @@ func upgradeServer(ctx context.Context, l *laboratory) error {
 
 // removeAgent removes the agent's package. That must fail while the host is in a pair, and must leave a
 // standalone database.
-func removeAgent(ctx context.Context, l *laboratory) error {
+func removeAgent(ctx context.Context, l *testbed) error {
 	primary, mirror, err := l.currentHosts(ctx)
 	if err != nil {
 		return err
@@ -294,7 +294,7 @@ func removeAgent(ctx context.Context, l *laboratory) error {
 }
 
 // rebootOrdinary checks that the database starts at boot after the agent was removed.
-func rebootOrdinary(ctx context.Context, l *laboratory) error {
+func rebootOrdinary(ctx context.Context, l *testbed) error {
 	if err := l.ordinary.reboot(ctx); err != nil {
 		return err
 	}
@@ -302,7 +302,7 @@ func rebootOrdinary(ctx context.Context, l *laboratory) error {
 }
 
 // checkRPM installs, upgrades and removes the RPM packages. Their scripts also run on Debian.
-func checkRPM(ctx context.Context, l *laboratory) error {
+func checkRPM(ctx context.Context, l *testbed) error {
 	const pid = "systemctl show --value -p MainPID witness-agent"
 	if _, err := l.runScript(ctx, "scp -q release/*.rpm root@"+l.spare.name+":/tmp/"); err != nil {
 		return err

@@ -3,7 +3,7 @@ package main
 import "context"
 
 // setUp follows docs/getting-started/quick-start.md, with clients writing throughout.
-func setUp(ctx context.Context, l *laboratory) error {
+func setUp(ctx context.Context, l *testbed) error {
 	if _, err := l.runScript(ctx, "ln -s "+l.packages+" release && dpkg-deb -x release/witnessctl_*.deb programs && "+
 		"ln -s programs/usr/bin bin"); err != nil {
 		return err

@@ -31,7 +31,7 @@ var shutdownRows = []row{
 }
 
 // rebootAdopted reboots a primary whose server is in Debian's own unit, which the shutdown must stop after the agent.
-func rebootAdopted(ctx context.Context, l *laboratory) error {
+func rebootAdopted(ctx context.Context, l *testbed) error {
 	primary, _, err := l.currentHosts(ctx)
 	if err != nil {
 		return err
@@ -46,7 +46,7 @@ func rebootAdopted(ctx context.Context, l *laboratory) error {
 	return rebootPrimary(ctx, l)
 }
 
-func rebootPrimary(ctx context.Context, l *laboratory) error {
+func rebootPrimary(ctx context.Context, l *testbed) error {
 	primary, mirror, err := l.currentHosts(ctx)
 	if err != nil {
 		return err
@@ -70,7 +70,7 @@ func rebootPrimary(ctx context.Context, l *laboratory) error {
 	return nil
 }
 
-func rebootMirror(ctx context.Context, l *laboratory) error {
+func rebootMirror(ctx context.Context, l *testbed) error {
 	_, mirror, err := l.currentHosts(ctx)
 	if err != nil {
 		return err
@@ -79,7 +79,7 @@ func rebootMirror(ctx context.Context, l *laboratory) error {
 }
 
 // rebootBoth reboots both hosts at once.
-func rebootBoth(ctx context.Context, l *laboratory) error {
+func rebootBoth(ctx context.Context, l *testbed) error {
 	failures := make([]error, len(databases))
 	var all sync.WaitGroup
 	for n, name := range databases {
@@ -91,7 +91,7 @@ func rebootBoth(ctx context.Context, l *laboratory) error {
 
 // rebootWithoutWitness makes the agent wait for longer than its unit's TimeoutStopSec. The primary then serves again on
 // its mirror's lease.
-func rebootWithoutWitness(ctx context.Context, l *laboratory) error {
+func rebootWithoutWitness(ctx context.Context, l *testbed) error {
 	primary, _, err := l.currentHosts(ctx)
 	if err != nil {
 		return err
@@ -109,7 +109,7 @@ func rebootWithoutWitness(ctx context.Context, l *laboratory) error {
 }
 
 // switchOffDrained cuts the power of the mirror's host as soon as it is drained.
-func switchOffDrained(ctx context.Context, l *laboratory) error {
+func switchOffDrained(ctx context.Context, l *testbed) error {
 	_, mirror, err := l.currentHosts(ctx)
 	if err != nil {
 		return err
@@ -127,7 +127,7 @@ func switchOffDrained(ctx context.Context, l *laboratory) error {
 	return err
 }
 
-func (l *laboratory) rebootCleanly(ctx context.Context, h *host) error {
+func (l *testbed) rebootCleanly(ctx context.Context, h *host) error {
 	if err := h.reboot(ctx); err != nil {
 		return err
 	}
@@ -142,7 +142,7 @@ var (
 )
 
 // checkReboot checks that the agent has stopped the database cleanly, and that it rejoined without a rewind or clone.
-func (l *laboratory) checkReboot(ctx context.Context, h *host) error {
+func (l *testbed) checkReboot(ctx context.Context, h *host) error {
 	if err := l.waitArmed(ctx); err != nil {
 		return err
 	}

@@ -17,8 +17,8 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// A laboratory is the machines and the administrator's workstation, which is this process's mount namespace.
-type laboratory struct {
+// A testbed is the machines and the administrator's workstation, which is this process's mount namespace.
+type testbed struct {
 	dir      string
 	packages string // the release that is installed
 	engine   engine
@@ -39,12 +39,12 @@ const (
 	pair    = "payroll"
 )
 
-func newLaboratory(ctx context.Context, dir, packages string, e engine) (*laboratory, error) {
+func newLaboratory(ctx context.Context, dir, packages string, e engine) (*testbed, error) {
 	packages, err := filepath.Abs(packages)
 	if err != nil {
 		return nil, err
 	}
-	l := &laboratory{dir: dir, packages: packages, engine: e, hosts: map[string]*host{}}
+	l := &testbed{dir: dir, packages: packages, engine: e, hosts: map[string]*host{}}
 	all := slices.Concat(nodes, databases)
 	var names strings.Builder
 	for n, name := range all {
@@ -88,7 +88,7 @@ func newLaboratory(ctx context.Context, dir, packages string, e engine) (*labora
 }
 
 // caughtUp waits until every node follows again.
-func (l *laboratory) caughtUp(ctx context.Context) error {
+func (l *testbed) caughtUp(ctx context.Context) error {
 	_, err := l.runScript(ctx, "until witnessctl status | grep -q '^3 of 3 voting nodes are up'; do sleep 0.1; done")
 	return err
 }
@@ -109,7 +109,7 @@ func bindMount(with, over string) error {
 }
 
 // setUpWorkstation creates the network and the SSH configuration. It returns the public key.
-func (l *laboratory) setUpWorkstation(ctx context.Context, names string) (string, error) {
+func (l *testbed) setUpWorkstation(ctx context.Context, names string) (string, error) {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return "", fmt.Errorf("make mounts private: %w", err)
 	}
@@ -139,11 +139,11 @@ func (l *laboratory) setUpWorkstation(ctx context.Context, names string) (string
 }
 
 // runScript runs a script on the workstation, stopping at the first failure.
-func (l *laboratory) runScript(ctx context.Context, script string) (string, error) {
+func (l *testbed) runScript(ctx context.Context, script string) (string, error) {
 	return runCommand(l.shell(ctx, "-ec", script))
 }
 
-func (l *laboratory) shell(ctx context.Context, args ...string) *exec.Cmd {
+func (l *testbed) shell(ctx context.Context, args ...string) *exec.Cmd {
 	home := filepath.Join(l.dir, "desk")
 	cmd := exec.CommandContext(ctx, "bash", args...)
 	cmd.Dir = home
@@ -152,7 +152,7 @@ func (l *laboratory) shell(ctx context.Context, args ...string) *exec.Cmd {
 }
 
 // openShell starts an interactive shell on the workstation.
-func (l *laboratory) openShell(ctx context.Context) error {
+func (l *testbed) openShell(ctx context.Context) error {
 	cmd := l.shell(ctx)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	return cmd.Run()
@@ -161,7 +161,7 @@ func (l *laboratory) openShell(ctx context.Context) error {
 // state is what the witness has recorded about the pair.
 type state struct{ Epoch, Primary, Mirror string }
 
-func (l *laboratory) readState(ctx context.Context) (state, error) {
+func (l *testbed) readState(ctx context.Context) (state, error) {
 	out, err := l.runScript(ctx, "witnessctl pair list -o json")
 	if err != nil {
 		return state{}, err
@@ -176,13 +176,13 @@ func (l *laboratory) readState(ctx context.Context) (state, error) {
 	return list.Pairs[0], nil
 }
 
-func (l *laboratory) waitArmed(ctx context.Context) error {
+func (l *testbed) waitArmed(ctx context.Context) error {
 	_, err := l.runScript(ctx, "witnessctl pair wait "+pair+" --armed --for 3m")
 	return err
 }
 
 // run runs the rows in order and returns the names of those that failed. A row begins with an armed pair.
-func (l *laboratory) run(ctx context.Context, rows []row, slack float64) []string {
+func (l *testbed) run(ctx context.Context, rows []row, slack float64) []string {
 	var failed []string
 	for _, r := range rows {
 		began := time.Now()
@@ -208,12 +208,12 @@ func (l *laboratory) run(ctx context.Context, rows []row, slack float64) []strin
 const settleDelay = 4 * time.Second
 
 // waitSettled waits for the effects of the last event.
-func (l *laboratory) waitSettled(ctx context.Context) error { return clock.Sleep(ctx, settleDelay) }
+func (l *testbed) waitSettled(ctx context.Context) error { return clock.Sleep(ctx, settleDelay) }
 
 // journals is the directory where the machines' journals are saved.
 const journals = "bin/machine"
 
-func (l *laboratory) keepJournals(ctx context.Context) {
+func (l *testbed) keepJournals(ctx context.Context) {
 	for name, h := range l.hosts {
 		output, err := h.run(ctx, "journalctl --output=short-precise --no-hostname")
 		file := filepath.Join(journals, name+".log")
@@ -224,7 +224,7 @@ func (l *laboratory) keepJournals(ctx context.Context) {
 }
 
 // runRow runs a row and describes what clients observed.
-func (l *laboratory) runRow(ctx context.Context, r row, slack float64) (string, error) {
+func (l *testbed) runRow(ctx context.Context, r row, slack float64) (string, error) {
 	var before state
 	if !r.first && l.ordinary == nil {
 		if err := l.waitArmed(ctx); err != nil {

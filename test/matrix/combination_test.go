@@ -47,7 +47,7 @@ func TestKnown(t *testing.T) {
 	}
 }
 
-func TestExcuse(t *testing.T) {
+func TestExplainsReasons(t *testing.T) {
 	all := allStates()
 	for _, c := range []struct {
 		states, words string

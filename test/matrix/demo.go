@@ -149,7 +149,7 @@ func (d *demo) playAll(ctx context.Context, engine string) error {
 	fmt.Println("== Every acknowledged write is looked up on both hosts of its pair.")
 	for i, c := range d.clients {
 		c.Stop()
-		if err := d.lookUp(ctx, d.fleet.Pairs[i], c); err != nil {
+		if err := d.countMissingRows(ctx, d.fleet.Pairs[i], c); err != nil {
 			return err
 		}
 		if n := c.Overlap(); n > 0 {
@@ -257,8 +257,8 @@ func (d *demo) printTimeline(ctx context.Context, r *run, c *fleet.Clients) {
 	}
 }
 
-// lookUp counts the rows that each host of a pair lacks. An unreadable mirror is promoted first.
-func (d *demo) lookUp(ctx context.Context, p *fleet.Pair, c *fleet.Clients) error {
+// countMissingRows counts the rows that each host of a pair lacks. An unreadable mirror is promoted first.
+func (d *demo) countMissingRows(ctx context.Context, p *fleet.Pair, c *fleet.Clients) error {
 	primary, mirror, err := p.Primary()
 	if err != nil {
 		return err

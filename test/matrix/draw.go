@@ -87,18 +87,18 @@ func (m *matrix) printDraw(d drawResult, number int) {
 
 // summarizeDraws counts the outcomes.
 func summarizeDraws(list []drawResult) string {
-	ready, told := 0, 0
+	ready, notReady := 0, 0
 	for _, d := range list {
 		switch {
 		case len(d.Broken) > 0:
 		case d.Ready:
 			ready++
 		default:
-			told++
+			notReady++
 		}
 	}
 	return fmt.Sprintf("\"armed\" was accurate for %d of %d combinations: %d failed over, %d reported in advance why "+
-		"they could not", ready+told, len(list), ready, told)
+		"they could not", ready+notReady, len(list), ready, notReady)
 }
 
 // drawOne creates a pair, applies its states and kills its primary.

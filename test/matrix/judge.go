@@ -154,7 +154,7 @@ func (s observation) judge(d decision) result {
 		wrong("the mirror did not take over")
 	case d.epoch == moves && n > 1:
 		wrong("the primary changed %d times", n)
-	case (d.epoch == stays || d.epoch == home) && n > 0:
+	case (d.epoch == stays || d.epoch == sameHost) && n > 0:
 		wrong("the mirror took over")
 	case d.epoch == stays && s.countEvents(reinstated) > 0:
 		wrong("the primary stepped down and was re-promoted")

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// story builds an observation from a compact notation: "a100" is a commit that a acknowledged 100 ms after the
+// timeline builds an observation from a compact notation: "a100" is a commit that a acknowledged 100 ms after the
 // beginning, sent just before; "a100<50" was sent at 50 ms.
-type story struct {
+type timeline struct {
 	acks     string
 	facts    string // "PROMOTED:b EXPOSED:b"
 	repaired int    // ms; 0: 5000
@@ -19,7 +19,7 @@ var start = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
 func atMillis(ms int) time.Time { return start.Add(time.Duration(ms) * time.Millisecond) }
 
-func (s story) toObservation(t *testing.T) observation {
+func (s timeline) toObservation(t *testing.T) observation {
 	t.Helper()
 	repaired := s.repaired
 	if repaired == 0 {
@@ -54,31 +54,31 @@ func parseNumber(t *testing.T, text string) int {
 	return n
 }
 
-func TestTwice(t *testing.T) {
+func TestSplitBrain(t *testing.T) {
 	for name, c := range map[string]struct {
-		story         story
+		timeline      timeline
 		certain, late int
 	}{
-		"one primary":           {story: story{acks: "a10 a20 a30"}},
-		"failover":              {story: story{acks: "a10 a20 b3000 b3010", facts: "PROMOTED:b"}},
-		"failover and failback": {story: story{acks: "a10 b3000 a6000", facts: "PROMOTED:b EXPOSED:b PROMOTED:a"}},
-		"without promotion":     {story: story{acks: "a10 b3000 b3010"}, certain: 2},
+		"one primary":           {timeline: timeline{acks: "a10 a20 a30"}},
+		"failover":              {timeline: timeline{acks: "a10 a20 b3000 b3010", facts: "PROMOTED:b"}},
+		"failover and failback": {timeline: timeline{acks: "a10 b3000 a6000", facts: "PROMOTED:b EXPOSED:b PROMOTED:a"}},
+		"without promotion":     {timeline: timeline{acks: "a10 b3000 b3010"}, certain: 2},
 		"the old primary keeps committing": {
-			story: story{acks: "a10 b3000 a3500 a3510 b3600", facts: "PROMOTED:b"}, certain: 2,
+			timeline: timeline{acks: "a10 b3000 a3500 a3510 b3600", facts: "PROMOTED:b"}, certain: 2,
 		},
 		"the old primary releases a commit late": {
-			story: story{acks: "a10 b3000 a9000<2000 b9010", facts: "PROMOTED:b"}, late: 1,
+			timeline: timeline{acks: "a10 b3000 a9000<2000 b9010", facts: "PROMOTED:b"}, late: 1,
 		},
 		"faster than a lease allows": {
-			story: story{acks: "a10 b100 a110", facts: "PROMOTED:b PROMOTED:a"}, certain: 1,
+			timeline: timeline{acks: "a10 b100 a110", facts: "PROMOTED:b PROMOTED:a"}, certain: 1,
 		},
 		"promoted without any commit": {
-			story: story{acks: "a10 a6000", facts: "PROMOTED:b PROMOTED:a"},
+			timeline: timeline{acks: "a10 a6000", facts: "PROMOTED:b PROMOTED:a"},
 		},
-		"a new epoch on the same host": {story: story{acks: "a10 a6000", facts: "REINSTATED:a"}},
+		"a new epoch on the same host": {timeline: timeline{acks: "a10 a6000", facts: "REINSTATED:a"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			certain, late := c.story.toObservation(t).countSplitBrain()
+			certain, late := c.timeline.toObservation(t).countSplitBrain()
 			if certain != c.certain || late != c.late {
 				t.Errorf("certain %d late %d, want %d and %d", certain, late, c.certain, c.late)
 			}
@@ -87,7 +87,7 @@ func TestTwice(t *testing.T) {
 }
 
 func TestOutage(t *testing.T) {
-	s := story{acks: "a10 a20 b3000 b3010 b9990"}.toObservation(t)
+	s := timeline{acks: "a10 a20 b3000 b3010 b9990"}.toObservation(t)
 	if got, want := longestOutage(s.acks, atMillis(0), atMillis(10000), isOutside), 6980*time.Millisecond; got != want {
 		t.Errorf("outage %v, want %v", got, want)
 	}
@@ -107,35 +107,35 @@ func TestJudge(t *testing.T) {
 	stopping := decision{epoch: stays, right: anyRight, service: stops, stopsWithin: 3 * time.Second}
 	lone := decision{epoch: stays, right: leased, servesWithin: time.Second}
 	for name, c := range map[string]struct {
-		story    story
+		timeline timeline
 		decision decision
 		wrong    string // a substring; empty: as documented
 		outage   int64
 	}{
 		"takes over": {
-			story: story{acks: "a10 b3000 b6000", facts: "PROMOTED:b EXPOSED:b ARMED:b"}, decision: takesOver(""), outage: 4000,
+			timeline: timeline{acks: "a10 b3000 b6000", facts: "PROMOTED:b EXPOSED:b ARMED:b"}, decision: takesOver(""), outage: 4000,
 		},
-		"does not take over": {story: story{acks: "a10 a6000"}, decision: takesOver(""), wrong: "did not take over", outage: 5990},
+		"does not take over": {timeline: timeline{acks: "a10 a6000"}, decision: takesOver(""), wrong: "did not take over", outage: 5990},
 		"moves and returns": {
-			story:    story{acks: "a10 b3000 a6000", facts: "PROMOTED:b PROMOTED:a"},
+			timeline: timeline{acks: "a10 b3000 a6000", facts: "PROMOTED:b PROMOTED:a"},
 			decision: takesOver(""), wrong: "changed 2 times", outage: 4000,
 		},
 		"takes over too late": {
-			story:    story{acks: "a10 b12500 b14500", facts: "PROMOTED:b", repaired: 12000},
+			timeline: timeline{acks: "a10 b12500 b14500", facts: "PROMOTED:b", repaired: 12000},
 			decision: takesOver(""), wrong: "from 10s after the fault until", outage: 9990,
 		},
-		"no failover":          {story: story{acks: "a10 a2000 a6000"}, decision: lone, outage: 4000},
-		"unnecessary failover": {story: story{acks: "a10 b2000 b6000", facts: "PROMOTED:b"}, decision: lone, wrong: "the mirror took over", outage: 4000},
-		"a new epoch":          {story: story{acks: "a10 a2000 a6000", facts: "REINSTATED:a"}, decision: lone, wrong: "re-promoted", outage: 4000},
-		"unexpectedly exposed": {story: story{acks: "a10 a2000 a6000", facts: "EXPOSED:a"}, decision: lone, wrong: "was exposed", outage: 4000},
-		"not exposed":          {story: story{acks: "a10 a2000 a6000"}, decision: becomesExposed("").withDeadline(time.Second), wrong: "was not exposed", outage: 4000},
-		"never again":          {story: story{acks: "a10 a2000"}, decision: lone, wrong: "after the repair", outage: 8000},
-		"stops":                {story: story{acks: "a10 a2900 a5500"}, decision: stopping, outage: 500},
-		"does not stop":        {story: story{acks: "a10 a3100 a5500"}, decision: stopping, wrong: "1 commits", outage: 500},
-		"re-promoted once":     {story: story{acks: "a10 a2000 a6000", facts: "REINSTATED:a EXPOSED:a"}, decision: decision{epoch: home, right: sole, servesWithin: 9 * time.Second}, outage: 4000},
+		"no failover":          {timeline: timeline{acks: "a10 a2000 a6000"}, decision: lone, outage: 4000},
+		"unnecessary failover": {timeline: timeline{acks: "a10 b2000 b6000", facts: "PROMOTED:b"}, decision: lone, wrong: "the mirror took over", outage: 4000},
+		"a new epoch":          {timeline: timeline{acks: "a10 a2000 a6000", facts: "REINSTATED:a"}, decision: lone, wrong: "re-promoted", outage: 4000},
+		"unexpectedly exposed": {timeline: timeline{acks: "a10 a2000 a6000", facts: "EXPOSED:a"}, decision: lone, wrong: "was exposed", outage: 4000},
+		"not exposed":          {timeline: timeline{acks: "a10 a2000 a6000"}, decision: becomesExposed("").withDeadline(time.Second), wrong: "was not exposed", outage: 4000},
+		"never again":          {timeline: timeline{acks: "a10 a2000"}, decision: lone, wrong: "after the repair", outage: 8000},
+		"stops":                {timeline: timeline{acks: "a10 a2900 a5500"}, decision: stopping, outage: 500},
+		"does not stop":        {timeline: timeline{acks: "a10 a3100 a5500"}, decision: stopping, wrong: "1 commits", outage: 500},
+		"re-promoted once":     {timeline: timeline{acks: "a10 a2000 a6000", facts: "REINSTATED:a EXPOSED:a"}, decision: decision{epoch: sameHost, right: sole, servesWithin: 9 * time.Second}, outage: 4000},
 	} {
 		t.Run(name, func(t *testing.T) {
-			res := c.story.toObservation(t).judge(c.decision)
+			res := c.timeline.toObservation(t).judge(c.decision)
 			if (c.wrong == "") != (len(res.Wrong) == 0) || !strings.Contains(strings.Join(res.Wrong, "; "), c.wrong) {
 				t.Errorf("wrong %q, want %q", res.Wrong, c.wrong)
 			}

@@ -78,9 +78,9 @@ type epoch int
 
 // Whether the mirror becomes primary.
 const (
-	stays epoch = iota
-	moves       // once
-	home        // no, but the primary may step down and be re-promoted
+	stays    epoch = iota
+	moves          // once
+	sameHost       // no, but the primary may step down and be re-promoted
 	either
 )
 

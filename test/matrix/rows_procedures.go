@@ -30,7 +30,7 @@ func switchoverRows() []row {
 			flag: "switchover-target", name: "switchover; target powered off before its promotion",
 			limit: 9 * time.Second, // 2 s for the WAL sender, 3 s for the mirror's report, one lease for its promotion
 			decision: decision{
-				text: "aborted; the primary is re-promoted with a new epoch, exposed", epoch: home,
+				text: "aborted; the primary is re-promoted with a new epoch, exposed", epoch: sameHost,
 				right: sole, servesWithin: 20 * time.Second,
 			},
 			inject: func(ctx context.Context, r *run) error {

@@ -319,24 +319,24 @@ func (r *run) endWork() {
 
 // waitForClients waits until every client of the primary has had a response, plus one second.
 func (r *run) waitForClients(ctx context.Context) error {
-	silent := ""
+	unanswered := ""
 	for end := time.Now().Add(30 * time.Second); time.Now().Before(end) && ctx.Err() == nil; {
 		had := map[*fleet.Client]bool{}
 		for _, a := range r.clients.Answers() {
 			had[a.Client] = true
 		}
-		silent = ""
+		unanswered = ""
 		for _, c := range r.list {
 			if !had[c] && c.Name != r.mirror.Name {
-				silent = fmt.Sprintf("%s, %v to %v", placeOf(c), c.Work, c.To)
+				unanswered = fmt.Sprintf("%s, %v to %v", placeOf(c), c.Work, c.To)
 			}
 		}
-		if silent == "" {
+		if unanswered == "" {
 			return clock.Sleep(ctx, time.Second)
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
-	return fmt.Errorf("a client was not answered within 30 s before the fault: %s", silent)
+	return fmt.Errorf("a client was not answered within 30 s before the fault: %s", unanswered)
 }
 
 // measureOne injects the fault, waits until the pair is armed, stops the clients and judges the run.

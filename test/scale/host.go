@@ -206,15 +206,15 @@ func (h *host) untilHeartbeat(partner partnerView) time.Duration {
 func (h *host) cadence(partner partnerView) (c reporting.Cadence) {
 	policy := reporting.Policy{Heartbeat: heartbeat, Lease: lease, Guard: guard}
 	for n := range h.instances {
-		c = c.Merge(policy.Cadence(h.interval, !h.isCalm(&h.instances[n], partner)))
+		c = c.Merge(policy.Cadence(h.interval, !h.isIdle(&h.instances[n], partner)))
 	}
 	return c
 }
 
 func (h *host) isPrimary(i *instance) bool { return i.last.Epoch > 0 && i.last.Primary == h.name }
 
-// isCalm stands in for hold.State.Urgent, which needs a database and a link to the partner.
-func (h *host) isCalm(i *instance, partner partnerView) bool {
+// isIdle stands in for hold.State.Urgent, which needs a database and a link to the partner.
+func (h *host) isIdle(i *instance, partner partnerView) bool {
 	switch {
 	case i.last.Epoch == 0:
 		return false
@@ -249,7 +249,7 @@ func (h *host) buildReport(n int, now time.Time, partner partnerView) link.PairR
 		FenceLevel: "kernel",
 	}
 	r.Pair, r.Known, r.Epoch, r.Primary = i.pair, i.pair != "", s.Epoch, s.Primary
-	r.Revision, r.Longest, r.Calm = s.Revision, s.Longest, h.isCalm(i, partner)
+	r.Revision, r.Longest, r.Calm = s.Revision, s.Longest, h.isIdle(i, partner)
 	r.Engine = hold.Observation{Running: true, Run: "1", SystemID: "7", Timeline: 1, Position: 1}
 	if s.Epoch > 0 {
 		r.Engine.Position = uint64(now.UnixMilli()) // clients write

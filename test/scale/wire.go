@@ -50,15 +50,15 @@ func newWire(conn net.Conn, pingTime time.Duration) grpc.ClientConnInterface {
 }
 
 // pingAfter sends a ping whenever nothing has been sent for the given time.
-func (w *wire) pingAfter(silence time.Duration) {
-	time.AfterFunc(silence, func() {
+func (w *wire) pingAfter(idleTimeout time.Duration) {
+	time.AfterFunc(idleTimeout, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if w.closed || !w.sent && w.frames.WritePing(false, [8]byte{}) != nil {
 			return
 		}
 		w.sent = false
-		w.pingAfter(silence)
+		w.pingAfter(idleTimeout)
 	})
 }
 

@@ -92,8 +92,8 @@ func (c catalog) substitute(f fault) (fault, bool) {
 	return newFault(kindSetting, f.name(), value), ok
 }
 
-// batches deals every value into batches of at most size, none of which has two values of one setting.
-func (c catalog) batches(seed uint64, size int) [][]fault {
+// splitIntoBatches deals every value into batches of at most size, none of which has two values of one setting.
+func (c catalog) splitIntoBatches(seed uint64, size int) [][]fault {
 	random := rand.New(rand.NewPCG(seed, 0))
 	var deck []fault
 	count := 0

@@ -67,8 +67,8 @@ func (l *loneServers) makeTemplate(ctx context.Context) (catalog, error) {
 	return settings, nil
 }
 
-// try finds out whether a server with the trial's settings starts and serves a client.
-func (l *loneServers) try(ctx context.Context, t trial) result {
+// runTrial finds out whether a server with the trial's settings starts and serves a client.
+func (l *loneServers) runTrial(ctx context.Context, t trial) result {
 	dir, err := os.MkdirTemp(l.dir, loneDirPrefix)
 	if err == nil {
 		defer os.RemoveAll(dir) //nolint:errcheck // The sandbox's file system goes with the sweep.
@@ -112,7 +112,7 @@ func (l *loneServers) serveClient(ctx context.Context, at endpoint) error {
 		}
 	}
 	rows, err := readTable(ctx, l.db, at)
-	if err == nil && rows.missing(ids) > 0 {
+	if err == nil && rows.countMissing(ids) > 0 {
 		err = errors.New("committed rows cannot be read")
 	}
 	return err

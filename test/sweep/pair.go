@@ -88,7 +88,7 @@ func (r *pairRun) checkPrimary() string {
 			r.primaryRun = run
 		}
 	}
-	last, err := r.writer.latest()
+	last, err := r.writer.lastCommit()
 	pause := min(time.Since(last), time.Since(r.healthySince))
 	if !last.IsZero() && pause > scale(maxWritePause, r.slack) {
 		return fmt.Sprintf("no commit for %v (the client's last error: %v)", pause.Round(time.Second), err)
@@ -137,8 +137,8 @@ func (r *pairRun) awaitReady(ctx context.Context, hold time.Duration) bool {
 		now := time.Now()
 		r.recordStatus()
 		ready := fleet.Armed(r.state)
-		readySince = since(readySince, ready, now)
-		namedSince = since(namedSince, !ready && len(mentionedFaults(r.trial.Faults, r.blockers)) > 0, now)
+		readySince = holdsSince(readySince, ready, now)
+		namedSince = holdsSince(namedSince, !ready && len(mentionedFaults(r.trial.Faults, r.blockers)) > 0, now)
 		switch {
 		case ready && now.Sub(readySince) >= hold:
 			r.blockers, r.warnings = "", ""
@@ -152,8 +152,8 @@ func (r *pairRun) awaitReady(ctx context.Context, hold time.Duration) bool {
 	return false
 }
 
-// since returns when a condition began to hold, or zero if it does not hold.
-func since(began time.Time, holds bool, now time.Time) time.Time {
+// holdsSince returns when a condition began to hold, or zero if it does not hold.
+func holdsSince(began time.Time, holds bool, now time.Time) time.Time {
 	switch {
 	case !holds:
 		return time.Time{}
@@ -166,7 +166,7 @@ func since(began time.Time, holds bool, now time.Time) time.Time {
 // checkStillServing ends a trial in which the pair is not ready: a healthy primary must keep running, with every
 // row.
 func (r *pairRun) checkStillServing(ctx context.Context) {
-	if last, _ := r.writer.latest(); last.IsZero() {
+	if last, _ := r.writer.lastCommit(); last.IsZero() {
 		return // The pair has never begun.
 	}
 	for began := time.Now(); r.err == nil && time.Since(began) < scale(3*maxWritePause, r.slack); r.poll(ctx) {
@@ -211,7 +211,7 @@ func (r *pairRun) awaitWrites(ctx context.Context, event string, began time.Time
 	r.outages = append(r.outages, o)
 	if !o.ended {
 		r.recordStatus()
-		_, err := r.writer.latest()
+		_, err := r.writer.lastCommit()
 		r.warnings += fmt.Sprintf(" (the client's last error: %v)", err)
 		return false
 	}
@@ -227,7 +227,7 @@ func (r *pairRun) checkRows(ctx context.Context) bool {
 		r.err = err
 		return false
 	}
-	r.missing = rows.missing(acknowledged)
+	r.missing = rows.countMissing(acknowledged)
 	return r.missing == 0
 }
 

@@ -28,8 +28,8 @@ func (o options) repeatCommand(t trial) string {
 	return fmt.Sprintf("go run ./test/sweep -engine %s -slack %g -on %s -only '%s'", o.engine, o.slack, t.On, t.list())
 }
 
-// describe prints what the catalog offers.
-func (c catalog) describe(out io.Writer) {
+// printOverview prints what the catalog offers.
+func (c catalog) printOverview(out io.Writer) {
 	swept, values, excluded := 0, 0, map[string]int{}
 	for _, s := range c {
 		if s.excluded != "" {
@@ -45,8 +45,8 @@ func (c catalog) describe(out io.Writer) {
 	}
 }
 
-// summarize prints the final results, and returns the number of failures.
-func summarize(out io.Writer, o options, results []result) int {
+// printSummary prints the final results, and returns the number of failures.
+func printSummary(out io.Writer, o options, results []result) int {
 	printf := func(format string, args ...any) { _, _ = fmt.Fprintf(out, format+"\n", args...) }
 	slices.SortFunc(results, func(a, b result) int {
 		return cmp.Or(cmp.Compare(a.list(), b.list()), cmp.Compare(a.On, b.On))

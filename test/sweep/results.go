@@ -82,8 +82,8 @@ func (s *store) load(retryFailed bool) error {
 	return s.file.Truncate(int64(len(text)))
 }
 
-// get returns the recorded result of a trial, or else runs and records it.
-func (s *store) get(t trial, run func(trial) result) (result, error) {
+// getOrRun returns the recorded result of a trial, or else runs and records it.
+func (s *store) getOrRun(t trial, run func(trial) result) (result, error) {
 	s.mu.Lock()
 	r, recorded := s.known[t.key()]
 	s.mu.Unlock()
@@ -99,8 +99,8 @@ func (s *store) get(t trial, run func(trial) result) (result, error) {
 	return r, json.NewEncoder(s.file).Encode(r)
 }
 
-// counts returns how many trials this run has used, on pairs and on lone servers.
-func (s *store) counts() (pairs, lone int) {
+// countTrials returns how many trials this run has used, on pairs and on lone servers.
+func (s *store) countTrials() (pairs, lone int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, r := range s.used {

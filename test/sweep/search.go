@@ -14,9 +14,9 @@ type search struct {
 	substitute func(fault) (fault, bool)
 }
 
-// narrow returns results that cover every fault of the trial: passed groups, single faults that did not pass, and the
-// smallest groups that do not pass although all their parts do.
-func (s search) narrow(t trial) []result {
+// narrowDown returns results that cover every fault of the trial: passed groups, single faults that did not pass, and
+// the smallest groups that do not pass although all their parts do.
+func (s search) narrowDown(t trial) []result {
 	if len(t.Faults) == 0 {
 		return nil
 	}
@@ -24,7 +24,7 @@ func (s search) narrow(t trial) []result {
 	if r.Outcome == passed || len(t.Faults) == 1 {
 		return []result{r}
 	}
-	found := s.narrowAll(split(t, r.Suspects))
+	found := s.narrowAll(splitTrial(t, r.Suspects))
 	if !slices.ContainsFunc(found, r.explainedBy) {
 		found = append(found, r)
 	}
@@ -35,7 +35,7 @@ func (s search) narrowAll(trials []trial) []result {
 	found := make([][]result, len(trials))
 	var wg sync.WaitGroup
 	for i, t := range trials {
-		wg.Go(func() { found[i] = s.narrow(t) })
+		wg.Go(func() { found[i] = s.narrowDown(t) })
 	}
 	wg.Wait()
 	return slices.Concat(found...)
@@ -44,18 +44,18 @@ func (s search) narrowAll(trials []trial) []result {
 // maxSuspects bounds how many suspects are tried alone. A message that names more is a list, not a diagnosis.
 const maxSuspects = 6
 
-// split divides a trial that did not pass. One fault that makes a pair "not ready" hides all the others, so the rest is
-// always tried again.
-func split(t trial, suspects []fault) []trial {
+// splitTrial divides a trial that did not pass. One fault that makes a pair "not ready" hides all the others, so the
+// rest is always tried again.
+func splitTrial(t trial, suspects []fault) []trial {
 	if len(suspects) == 0 || len(suspects) > maxSuspects {
 		half := len(t.Faults) / 2
 		return []trial{t.with(t.Faults[:half]...), t.with(t.Faults[half:]...)}
 	}
-	return isolate(t, suspects)
+	return isolateSuspects(t, suspects)
 }
 
-// isolate returns a trial for each suspect, and one for the rest.
-func isolate(t trial, suspects []fault) []trial {
+// isolateSuspects returns a trial for each suspect, and one for the rest.
+func isolateSuspects(t trial, suspects []fault) []trial {
 	trials := []trial{t.with(without(t.Faults, suspects)...)}
 	for _, f := range suspects {
 		trials = append(trials, t.with(f))
@@ -63,8 +63,8 @@ func isolate(t trial, suspects []fault) []trial {
 	return trials
 }
 
-// culprits returns the faults that do not pass by themselves.
-func culprits(results []result) []fault {
+// findCulprits returns the faults that do not pass by themselves.
+func findCulprits(results []result) []fault {
 	var faults []fault
 	for _, r := range results {
 		if r.Outcome != passed && len(r.Faults) == 1 {
@@ -74,11 +74,11 @@ func culprits(results []result) []fault {
 	return faults
 }
 
-// screen removes the values with which a server is unusable by itself, and adds substitutes for them.
-func (s search) screen(batch []fault) (usable []fault, unusableValues []result) {
+// screenValues removes the values with which a server is unusable by itself, and adds substitutes for them.
+func (s search) screenValues(batch []fault) (usable []fault, unusableValues []result) {
 	for range 2 { // the values, then their substitutes
-		found := s.narrow(trial{Faults: batch, On: onLone})
-		bad := culprits(found)
+		found := s.narrowDown(trial{Faults: batch, On: onLone})
+		bad := findCulprits(found)
 		usable = append(usable, without(batch, bad)...)
 		for _, r := range found {
 			if r.Outcome != passed && len(r.Faults) == 1 {
@@ -95,14 +95,14 @@ func (s search) screen(batch []fault) (usable []fault, unusableValues []result) 
 	return usable, unusableValues
 }
 
-// settings tries a batch on both hosts, then on each. What did not pass on both hosts is tried alone from the start, so
-// that it is searched for only once.
-func (s search) settings(batch []fault) []result {
-	usable, found := s.screen(batch)
-	both := s.narrow(trial{Faults: usable, On: onBoth})
+// searchSettings tries a batch on both hosts, then on each. What did not pass on both hosts is tried alone from the
+// start, so that it is searched for only once.
+func (s search) searchSettings(batch []fault) []result {
+	usable, found := s.screenValues(batch)
+	both := s.narrowDown(trial{Faults: usable, On: onBoth})
 	var next []trial
 	for _, on := range []placement{onMirror, onPrimary} {
-		next = append(next, isolate(trial{Faults: usable, On: on}, culprits(both))...)
+		next = append(next, isolateSuspects(trial{Faults: usable, On: on}, findCulprits(both))...)
 	}
 	return slices.Concat(found, both, s.narrowAll(next))
 }

@@ -27,7 +27,7 @@ func testCatalog() catalog {
 func TestBatches(t *testing.T) {
 	c := testCatalog()
 	for _, size := range []int{1, 5, 1000} {
-		batches := c.batches(1, size)
+		batches := c.splitIntoBatches(1, size)
 		for _, batch := range batches {
 			names := map[string]bool{}
 			for _, f := range batch {
@@ -47,7 +47,7 @@ func TestBatches(t *testing.T) {
 			}
 		}
 	}
-	if !reflect.DeepEqual(c.batches(1, 5), c.batches(1, 5)) || reflect.DeepEqual(c.batches(1, 5), c.batches(2, 5)) {
+	if !reflect.DeepEqual(c.splitIntoBatches(1, 5), c.splitIntoBatches(1, 5)) || reflect.DeepEqual(c.splitIntoBatches(1, 5), c.splitIntoBatches(2, 5)) {
 		t.Error("the batches must depend on the seed, and on nothing else")
 	}
 }
@@ -95,7 +95,7 @@ func TestSearchFindsHiddenFailure(t *testing.T) {
 			onPairs.Add(1)
 		}
 		return fakeTry(t)
-	}}.settings(batch)
+	}}.searchSettings(batch)
 
 	want := []string{
 		"failed: both bad=1", "failed: mirror bad=1", "not ready: both named=1", "not ready: mirror named=1",
@@ -120,7 +120,7 @@ func TestSearchFindsHiddenFailure(t *testing.T) {
 
 func TestSearchKeepsFailureOfCombination(t *testing.T) {
 	batch := slices.Concat([]fault{"left=1", "right=1"}, fillers(6))
-	got := notPassed(search{try: fakeTry}.narrow(trial{Faults: batch, On: onBoth}))
+	got := notPassed(search{try: fakeTry}.narrowDown(trial{Faults: batch, On: onBoth}))
 	if want := []string{"failed: both left=1;right=1"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -133,7 +133,7 @@ func TestNotReadyPartDoesNotExplainFailure(t *testing.T) {
 		}
 		return fakeTry(t)
 	}
-	got := notPassed(search{try: try}.narrow(trial{Faults: []fault{"a=1", "named=1"}, On: onBoth}))
+	got := notPassed(search{try: try}.narrowDown(trial{Faults: []fault{"a=1", "named=1"}, On: onBoth}))
 	if want := []string{"failed: both a=1;named=1", "not ready: both named=1"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -149,12 +149,12 @@ func TestResume(t *testing.T) {
 		defer s.close()
 		var count atomic.Int32
 		results := search{try: func(one trial) result {
-			r, err := s.get(one, func(one trial) result { count.Add(1); return try(one) })
+			r, err := s.getOrRun(one, func(one trial) result { count.Add(1); return try(one) })
 			if err != nil {
 				t.Error(err)
 			}
 			return r
-		}}.narrow(trial{Faults: append(fillers(7), "bad=1"), On: onBoth})
+		}}.narrowDown(trial{Faults: append(fillers(7), "bad=1"), On: onBoth})
 		return count.Load(), notPassed(results)
 	}
 	repaired := func(one trial) result { return result{trial: one, Outcome: passed} }

@@ -18,9 +18,9 @@ type waiter struct {
 	start chan struct{}
 }
 
-// rank prefers trials that others wait for: a bisection is a chain, and one that began late would decide how long the
-// sweep takes.
-func rank(t trial) int {
+// rankTrial prefers trials that others wait for: a bisection is a chain, and one that began late would decide how long
+// the sweep takes.
+func rankTrial(t trial) int {
 	switch {
 	case t.kind() != kindSetting:
 		return math.MaxInt
@@ -31,7 +31,7 @@ func rank(t trial) int {
 }
 
 func (s *slots) acquire(t trial) {
-	w := waiter{rank: rank(t), start: make(chan struct{})}
+	w := waiter{rank: rankTrial(t), start: make(chan struct{})}
 	s.mu.Lock()
 	s.waiting = append(s.waiting, w)
 	slices.SortStableFunc(s.waiting, func(a, b waiter) int { return a.rank - b.rank })

@@ -76,9 +76,9 @@ func runSweep(ctx context.Context, o options, programs string) error {
 
 	s.run(ctx)
 
-	failures := summarize(os.Stdout, o, s.results)
-	s.catalog.describe(os.Stdout)
-	onPairs, onLone := s.store.counts()
+	failures := printSummary(os.Stdout, o, s.results)
+	s.catalog.printOverview(os.Stdout)
+	onPairs, onLone := s.store.countTrials()
 	logf("%s, seed %d: %d trials on pairs and %d on lone servers; this run took %v.", o.engine, o.seed, onPairs, onLone,
 		time.Since(began).Round(time.Second))
 	if failures > 0 {
@@ -88,36 +88,36 @@ func runSweep(ctx context.Context, o options, programs string) error {
 }
 
 func (s *sweep) run(ctx context.Context) {
-	finder := search{try: func(t trial) result { return s.try(ctx, t) }, substitute: s.catalog.substitute}
+	finder := search{try: func(t trial) result { return s.runTrial(ctx, t) }, substitute: s.catalog.substitute}
 	if s.only != nil {
-		s.addResults(finder.narrow(*s.only))
+		s.addResults(finder.narrowDown(*s.only))
 		return
 	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	if slices.Contains(s.parts, partSettings) {
-		batches := s.catalog.batches(s.seed, s.batch)
+		batches := s.catalog.splitIntoBatches(s.seed, s.batch)
 		if s.sample {
-			batches = s.catalog.batches(s.seed, sampleValues)[:1]
+			batches = s.catalog.splitIntoBatches(s.seed, sampleValues)[:1]
 		}
 		for _, batch := range batches {
-			wg.Go(func() { s.addResults(finder.settings(batch)) })
+			wg.Go(func() { s.addResults(finder.searchSettings(batch)) })
 		}
 	}
 	if slices.Contains(s.parts, partDirectories) {
-		wg.Go(func() { s.addResults(finder.narrowAll(s.choose(directoryTrials()))) })
+		wg.Go(func() { s.addResults(finder.narrowAll(s.chooseTrials(directoryTrials()))) })
 	}
 	if slices.Contains(s.parts, partSteps) {
 		trials, err := s.pairs.stepTrials(ctx)
 		if err != nil {
 			s.addError(fmt.Errorf("list the steps of the emergency paths: %w", err))
 		}
-		s.addResults(finder.narrowAll(s.choose(trials)))
+		s.addResults(finder.narrowAll(s.chooseTrials(trials)))
 	}
 }
 
-// choose returns all trials, or the seed's sample of them.
-func (s *sweep) choose(trials []trial) []trial {
+// chooseTrials returns all trials, or the seed's sample of them.
+func (s *sweep) chooseTrials(trials []trial) []trial {
 	if !s.sample {
 		return trials
 	}
@@ -125,19 +125,19 @@ func (s *sweep) choose(trials []trial) []trial {
 	return trials[:min(len(trials), sampleTrials)]
 }
 
-// try returns the result of a trial. Values that are usable one by one may conflict, so a lone server tries each set of
-// settings before a pair does.
-func (s *sweep) try(ctx context.Context, t trial) result {
+// runTrial returns the result of a trial. Values that are usable one by one may conflict, so a lone server tries each
+// set of settings before a pair does.
+func (s *sweep) runTrial(ctx context.Context, t trial) result {
 	if t.kind() == kindSetting && t.On != onLone {
-		if r := s.try(ctx, trial{Faults: t.Faults, On: onLone}); r.Outcome != passed {
+		if r := s.runTrial(ctx, trial{Faults: t.Faults, On: onLone}); r.Outcome != passed {
 			r.trial = t
 			return r
 		}
 	}
-	r, err := s.store.get(t, func(t trial) result {
-		limit, run := s.pairSlots, s.pairs.try
+	r, err := s.store.getOrRun(t, func(t trial) result {
+		limit, run := s.pairSlots, s.pairs.runTrial
 		if t.On == onLone {
-			limit, run = s.loneSlots, s.lone.try
+			limit, run = s.loneSlots, s.lone.runTrial
 		}
 		limit.acquire(t)
 		defer limit.release()

@@ -35,8 +35,8 @@ func (t table) checksum() string {
 	return fmt.Sprintf("%d rows, %.6x", len(t), sha256.Sum256(fmt.Appendf(nil, "%q", t)))
 }
 
-// missing counts the acknowledged rows that are absent or have the wrong payload.
-func (t table) missing(acknowledged []int) int {
+// countMissing counts the acknowledged rows that are absent or have the wrong payload.
+func (t table) countMissing(acknowledged []int) int {
 	found := map[string]string{}
 	for _, row := range t {
 		found[row[0]] = row[2]

@@ -25,11 +25,11 @@ type pairs struct {
 	count    atomic.Int32
 }
 
-// try runs one trial and judges it.
-func (p *pairs) try(ctx context.Context, t trial) result {
-	r, err := p.start(ctx, t)
+// runTrial runs one trial and judges it.
+func (p *pairs) runTrial(ctx context.Context, t trial) result {
+	r, err := p.startPair(ctx, t)
 	if err != nil {
-		return judge(t, evidence{err: err})
+		return judgeEvidence(t, evidence{err: err})
 	}
 	switch {
 	case !r.awaitReady(ctx, 0):
@@ -41,15 +41,15 @@ func (p *pairs) try(ctx context.Context, t trial) result {
 		r.trySteps(ctx)
 	}
 	r.writer.pause()
-	if judge(t, r.evidence).Outcome == failed && p.logs != "" {
+	if judgeEvidence(t, r.evidence).Outcome == failed && p.logs != "" {
 		r.err = errors.Join(r.err, p.fleet.SaveLogs(logDir(p.logs, t), r.pair))
 	}
 	r.err = errors.Join(r.err, p.fleet.Retire(r.pair))
-	return judge(t, r.evidence)
+	return judgeEvidence(t, r.evidence)
 }
 
-// start creates a pair, with the trial's settings in its configuration files, and starts the writer.
-func (p *pairs) start(ctx context.Context, t trial) (*pairRun, error) {
+// startPair creates a pair, with the trial's settings in its configuration files, and starts the writer.
+func (p *pairs) startPair(ctx context.Context, t trial) (*pairRun, error) {
 	_, isPostgres := p.db.(postgres)
 	made := fleet.Setup{Template: p.template, Separate: true, Outside: isPostgres}
 	for i := range made.Lines {
@@ -166,7 +166,7 @@ func (r *pairRun) tryDirectory(ctx context.Context) {
 // stepTrials starts a pair to learn from its agents which steps there are. Required steps are tried one by one, because
 // the first that fails ends its path.
 func (p *pairs) stepTrials(ctx context.Context) ([]trial, error) {
-	r, err := p.start(ctx, trial{On: onBoth})
+	r, err := p.startPair(ctx, trial{On: onBoth})
 	if err != nil {
 		return nil, err
 	}

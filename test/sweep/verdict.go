@@ -35,8 +35,8 @@ type outage struct {
 	ended       bool
 }
 
-// judge applies the sweep's property to the evidence.
-func judge(t trial, e evidence) result {
+// judgeEvidence applies the sweep's property to the evidence.
+func judgeEvidence(t trial, e evidence) result {
 	r := result{trial: t, Outcome: passed, Suspects: mentionedFaults(t.Faults, e.blockers)}
 	problems := e.violations()
 	messages := strings.Trim(e.blockers+" | "+e.warnings, " |")

@@ -37,7 +37,7 @@ func TestJudge(t *testing.T) {
 		{"step never run", "required:promote_a=once", evidence{unreached: []fault{"x"}}, failed, "did not run"},
 		{"deferred step blocks", "deferred:promote_b=fail", blocked("promote_b"), failed, "deferred step"},
 	} {
-		got := judge(trial{Faults: []fault{c.fault}, On: onBoth}, c.evidence)
+		got := judgeEvidence(trial{Faults: []fault{c.fault}, On: onBoth}, c.evidence)
 		if got.Outcome != c.want || !strings.Contains(got.Detail, c.detail) {
 			t.Errorf("%s: got %s (%s), want %s (%s)", c.name, got.Outcome, got.Detail, c.want, c.detail)
 		}
@@ -46,7 +46,7 @@ func TestJudge(t *testing.T) {
 
 func TestTable(t *testing.T) {
 	rows := table{{"1", "1", payload(1)}, {"2", "0", "garbled"}}
-	if got := rows.missing([]int{1, 2, 3}); got != 2 {
+	if got := rows.countMissing([]int{1, 2, 3}); got != 2 {
 		t.Errorf("got %d missing rows, want 2", got)
 	}
 	if other := (table{{"1", "0", payload(1)}, rows[1]}); other.checksum() == rows.checksum() {

@@ -99,8 +99,8 @@ func (w *writer) firstAfter(instant time.Time) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// latest returns when the last commit was acknowledged (zero if none was), and the last error since then.
-func (w *writer) latest() (time.Time, error) {
+// lastCommit returns when the last commit was acknowledged (zero if none was), and the last error since then.
+func (w *writer) lastCommit() (time.Time, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.commits) == 0 {

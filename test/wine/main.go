@@ -41,8 +41,8 @@ func main() {
 // commandTimeout bounds one call of a program; the first one of a prefix takes seconds.
 const commandTimeout = 2 * time.Minute
 
-// bottle is a private Wine prefix.
-type bottle struct {
+// winePrefix is a private Wine prefix.
+type winePrefix struct {
 	dir    string
 	failed []string
 }
@@ -55,7 +55,7 @@ func run(ctx context.Context, skip string) error {
 	if err != nil {
 		return err
 	}
-	b := &bottle{dir: dir}
+	b := &winePrefix{dir: dir}
 	defer b.tearDown()
 	if err := b.setUp(ctx); err != nil {
 		return err
@@ -84,7 +84,7 @@ func run(ctx context.Context, skip string) error {
 }
 
 // setUp builds the programs and creates the prefix.
-func (b *bottle) setUp(ctx context.Context) error {
+func (b *winePrefix) setUp(ctx context.Context) error {
 	fmt.Println("building the programs for Windows")
 	build := [][]string{
 		{"build", "-trimpath", "-o", b.dir + "/", "./cmd/witnessd", "./cmd/witnessctl", "./cmd/witness-agent"},
@@ -121,7 +121,7 @@ func (b *bottle) setUp(ctx context.Context) error {
 }
 
 // tearDown kills every process of the prefix and removes it.
-func (b *bottle) tearDown() {
+func (b *winePrefix) tearDown() {
 	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 	defer cancel()
 	if err := b.runServer(ctx, "--kill"); err != nil {
@@ -136,7 +136,7 @@ func (b *bottle) tearDown() {
 }
 
 // runServer runs Wine's server, which some releases of Debian keep off the path.
-func (b *bottle) runServer(ctx context.Context, args ...string) error {
+func (b *winePrefix) runServer(ctx context.Context, args ...string) error {
 	program := "/usr/lib/wine/wineserver64"
 	if found, err := exec.LookPath("wineserver"); err == nil {
 		program = found
@@ -151,7 +151,7 @@ func (b *bottle) runServer(ctx context.Context, args ...string) error {
 }
 
 // bootPrefix initializes the prefix. Wine writes the event log to the output of this first program.
-func (b *bottle) bootPrefix(ctx context.Context) error {
+func (b *winePrefix) bootPrefix(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	log, err := os.Create(b.eventLog())
@@ -168,10 +168,10 @@ func (b *bottle) bootPrefix(ctx context.Context) error {
 	return nil
 }
 
-func (b *bottle) eventLog() string { return filepath.Join(b.dir, "events.log") }
+func (b *winePrefix) eventLog() string { return filepath.Join(b.dir, "events.log") }
 
 // readEventLog returns the entries that services have logged.
-func (b *bottle) readEventLog() string {
+func (b *winePrefix) readEventLog() string {
 	raw, err := os.ReadFile(b.eventLog())
 	if err != nil {
 		return err.Error()
@@ -185,17 +185,17 @@ func (b *bottle) readEventLog() string {
 	return strings.Join(text, "\n  ")
 }
 
-func (b *bottle) env() []string {
+func (b *winePrefix) env() []string {
 	return append(os.Environ(), "WINEPREFIX="+filepath.Join(b.dir, "prefix"), "TMPDIR="+b.dir, "WINEDEBUG=-all",
 		"DISPLAY=", "WINEDLLOVERRIDES=mscoree,mshtml=")
 }
 
 // wine runs a program and returns what it printed.
-func (b *bottle) wine(ctx context.Context, args ...string) (string, error) {
+func (b *winePrefix) wine(ctx context.Context, args ...string) (string, error) {
 	return b.wineWithin(ctx, commandTimeout, args...)
 }
 
-func (b *bottle) wineWithin(ctx context.Context, timeout time.Duration, args ...string) (string, error) {
+func (b *winePrefix) wineWithin(ctx context.Context, timeout time.Duration, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	// Use a file: services inherit it, and a closed pipe would kill them.
@@ -212,7 +212,7 @@ func (b *bottle) wineWithin(ctx context.Context, timeout time.Duration, args ...
 }
 
 // expectOutput returns a step that runs a program, which must succeed and print the words.
-func (b *bottle) expectOutput(words string, args ...string) func(context.Context) error {
+func (b *winePrefix) expectOutput(words string, args ...string) func(context.Context) error {
 	return func(ctx context.Context) error {
 		out, err := b.wine(ctx, args...)
 		if err != nil || !strings.Contains(out, words) {
@@ -227,7 +227,7 @@ type step struct {
 	do   func(context.Context) error
 }
 
-func (b *bottle) steps() []step {
+func (b *winePrefix) steps() []step {
 	agent := func(words string, args ...string) func(context.Context) error {
 		return b.expectOutput(words, append([]string{"witness-agent.exe"}, args...)...)
 	}
@@ -266,7 +266,7 @@ instances:
 `
 
 // issueCertificate issues the agent's certificate with the shipped binaries, and installs it at the default path.
-func (b *bottle) issueCertificate(ctx context.Context) error {
+func (b *winePrefix) issueCertificate(ctx context.Context) error {
 	for _, args := range [][]string{{"init", "--witness", "wine"}, {"host", "sql1"}} {
 		if err := b.expectOutput("wrote", append([]string{"witnessctl.exe", "certs"}, args...)...)(ctx); err != nil {
 			return err
@@ -279,7 +279,7 @@ func (b *bottle) issueCertificate(ctx context.Context) error {
 	return os.CopyFS(to, os.DirFS(filepath.Join(b.dir, "witness-ca", "hosts", "sql1")))
 }
 
-func (b *bottle) checkConfig(ctx context.Context) error {
+func (b *winePrefix) checkConfig(ctx context.Context) error {
 	dir := filepath.Join(b.dir, "prefix", "drive_c", "ProgramData", "witnessd")
 	err := os.MkdirAll(dir, 0o755)
 	if err == nil {
@@ -291,7 +291,7 @@ func (b *bottle) checkConfig(ctx context.Context) error {
 	return b.expectOutput(`C:\\ProgramData\\witnessd\\state`, "witness-agent.exe", "config", "check")(ctx)
 }
 
-func (b *bottle) checkBadConfig(ctx context.Context) error {
+func (b *winePrefix) checkBadConfig(ctx context.Context) error {
 	path := filepath.Join(b.dir, "bad.yaml")
 	if err := os.WriteFile(path, []byte("host: sql1\nhosts: 2\n"), 0o644); err != nil {
 		return err
@@ -306,7 +306,7 @@ func (b *bottle) checkBadConfig(ctx context.Context) error {
 
 // runTests returns a step that runs a test binary. It ignores failures of TempDir's cleanup, which Wine 8 does
 // not support.
-func (b *bottle) runTests(args ...string) func(context.Context) error {
+func (b *winePrefix) runTests(args ...string) func(context.Context) error {
 	return func(ctx context.Context) error {
 		out, err := b.wine(ctx, append(args, "-test.v")...)
 		var bad []string
@@ -332,7 +332,7 @@ func (b *bottle) runTests(args ...string) func(context.Context) error {
 }
 
 // waitForHealth polls the agent's health endpoint.
-func (b *bottle) waitForHealth(ctx context.Context) error {
+func (b *winePrefix) waitForHealth(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
 	for {
@@ -361,7 +361,7 @@ func get(ctx context.Context, url string) (string, error) {
 }
 
 // waitForGuard waits for the lock that only the watchdog process can hold.
-func (b *bottle) waitForGuard(ctx context.Context) error {
+func (b *winePrefix) waitForGuard(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
 	for {

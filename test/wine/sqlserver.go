@@ -22,7 +22,7 @@ const (
 	passwordFile       = "sa.password"
 )
 
-func (b *bottle) sqlServerSteps() []step {
+func (b *winePrefix) sqlServerSteps() []step {
 	return []step{
 		{"installed instances are read from the registry", b.runTests("installed.test.exe")},
 		{"setup and doctor find and examine a fake SQL Server", b.checkSetup},
@@ -34,7 +34,7 @@ func fakeAddress(n int) string { return fmt.Sprintf("127.0.0.1:%d", 17420+n) }
 
 // startFake runs a fake SQL Server, as a Linux program, until stop is called. After it has exited it is started
 // again when the file start-N appears, which a Windows command can create.
-func (b *bottle) startFake(ctx context.Context, n int) (stop func(), err error) {
+func (b *winePrefix) startFake(ctx context.Context, n int) (stop func(), err error) {
 	backups, signal := filepath.Join(b.dir, "backups"), filepath.Join(b.dir, fmt.Sprint("start-", n))
 	err = errors.Join(os.MkdirAll(backups, 0o700),
 		os.WriteFile(filepath.Join(b.dir, passwordFile), []byte(fakePassword), 0o600))
@@ -63,7 +63,7 @@ func (b *bottle) startFake(ctx context.Context, n int) (stop func(), err error) 
 	return func() { cancel(); <-done }, nil
 }
 
-func (b *bottle) checkConformance(ctx context.Context) error {
+func (b *winePrefix) checkConformance(ctx context.Context) error {
 	// Dropping packets would need root.
 	args := []string{
 		"witness-agent.exe", "conformance", "--password-file", passwordFile, "--backup-dir", `C:\backups`,
@@ -110,7 +110,7 @@ tls: {cert: 'C:\n1\tls.crt', key: 'C:\n1\tls.key', ca: 'C:\n1\ca.crt'}
 `
 
 // runBatch runs commands in cmd.exe.
-func (b *bottle) runBatch(ctx context.Context, commands string) error {
+func (b *winePrefix) runBatch(ctx context.Context, commands string) error {
 	text := strings.ReplaceAll(commands+"\n", "\n", "\r\n")
 	if err := os.WriteFile(filepath.Join(b.dir, "commands.bat"), []byte(text), 0o644); err != nil {
 		return err
@@ -119,7 +119,7 @@ func (b *bottle) runBatch(ctx context.Context, commands string) error {
 }
 
 // startWitness starts a witness of one node, which is killed with the prefix.
-func (b *bottle) startWitness(ctx context.Context) error {
+func (b *winePrefix) startWitness(ctx context.Context) error {
 	if err := b.expectOutput("wrote", "witnessctl.exe", "certs", "node", "n1")(ctx); err != nil {
 		return err
 	}
@@ -132,7 +132,7 @@ func (b *bottle) startWitness(ctx context.Context) error {
 	return b.runBatch(ctx, "start /b witnessd.exe run --config node.yaml")
 }
 
-func (b *bottle) createDatabase(ctx context.Context, address string) error {
+func (b *winePrefix) createDatabase(ctx context.Context, address string) error {
 	c := sqlserver.Default()
 	c.Listen, c.User, c.PasswordFile = address, "sa", filepath.Join(b.dir, passwordFile)
 	client := sqlserver.NewClient(c, address)
@@ -149,7 +149,7 @@ func (b *bottle) createDatabase(ctx context.Context, address string) error {
 }
 
 // checkSetup runs setup on an instance that Windows starts at boot, fixes that, and runs setup and doctor.
-func (b *bottle) checkSetup(ctx context.Context) error {
+func (b *winePrefix) checkSetup(ctx context.Context) error {
 	stop, err := b.startFake(ctx, 4)
 	if err != nil {
 		return err

@@ -2,18 +2,18 @@ package engine
 
 import "context"
 
-// Retirer is an engine whose mirror receives no more changes once it has left its pair, and would answer clients with
-// ever older rows.
+// Retirer is an engine whose mirror stops replicating when it leaves its pair, and would serve increasingly stale
+// data.
 type Retirer interface {
-	// Retire stops the instance if it runs as a copy that the agent has managed, and reports whether it did. It leaves
-	// a primary alone, and changes no data. If peer has an address, it also frees what the former primary still keeps
-	// for this mirror. It may be called beside any other call, and waits for its turn.
+	// Retire stops the instance if it runs as a standby that the agent has managed, and reports whether it did. It
+	// never stops a primary or changes data. If peer has an address, it also frees the resources that the former
+	// primary retains for this mirror. It may be called during any other call, and then waits for that call.
 	Retire(ctx context.Context, peer Peer) (stopped bool, err error)
 }
 
-// UnitOverrider is an engine whose packages bring systemd units that do not control a server which the agent runs.
+// UnitOverrider is an engine whose packaged systemd units cannot control a server that the agent runs.
 type UnitOverrider interface {
-	// OverrideUnits makes these units work or refuse while the instance is paired, and restores them when it is not.
-	// It may be called beside any other call.
+	// OverrideUnits makes these units either work or fail explicitly while the instance is paired, and restores
+	// them afterwards. It is safe for concurrent use.
 	OverrideUnits(ctx context.Context, paired bool) error
 }

@@ -59,7 +59,8 @@ func (b *backlog) update(left int64, applied uint64, locked bool, at time.Time) 
 // stalledFor returns how long the applier has worked without committing.
 func (b *backlog) stalledFor(at time.Time) time.Duration { return at.Sub(b.progress) }
 
-// estimate returns the time needed for left transactions of so many bytes; 0 if it is less than a second.
+// estimate returns the time needed to apply left transactions of the given total size, or 0 if it is under a
+// second.
 func (b *backlog) estimate(left, bytes int64, at time.Time) time.Duration {
 	if left <= 0 {
 		return 0
@@ -114,6 +115,6 @@ func (e *Engine) applierLocked(ctx context.Context, r *process.Run) (bool, error
 		return false, err
 	}
 	found, err := e.pollConn.QueryRow(ctx, "show global status like 'Innodb_row_lock_current_waits'")
-	rowWaits, _ := strconv.Atoi(found["value"]) // The server lists a number.
+	rowWaits, _ := strconv.Atoi(found["value"]) // The value is always numeric.
 	return err == nil && sqlconn.AllAppliersLocked(all, rowWaits), err
 }

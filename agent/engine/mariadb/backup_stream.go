@@ -55,7 +55,7 @@ func (f *rejoin) receiveBackup(ctx context.Context, dir string) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(ctx, func() { _ = listener.Close() })()
-	rate, _ := conf.ParseRate(f.cfg.Rejoin.CloneRate) // Validate has read it before.
+	rate, _ := conf.ParseRate(f.cfg.Rejoin.CloneRate) // Validate has checked the value.
 	wanted := backup.Request{Address: f.cfg.Advertise, Certificate: fingerprint, Secret: rand.Text(), Rate: rate}
 	asking, err := f.inst.ConnectPartner(ctx, f.peer)
 	if err != nil {

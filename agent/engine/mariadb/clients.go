@@ -13,7 +13,7 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// isAgent reports whether a row of the process list is a kept session of this agent, or one of its partner.
+// isAgent reports whether a process list row is a persistent session of this agent, or a session of its partner.
 func (e *Engine) isAgent(r *process.Run, found sqlconn.Row) bool {
 	return found["user"] == e.cfg.ReplicationUser || found.IsOneOf(r, e.keptSessions()...)
 }
@@ -32,17 +32,18 @@ func (e *Engine) terminateClients(ctx context.Context, chosen func(sqlconn.Row) 
 	return nil
 }
 
-// evictionInterval is the time between two passes of evictClients. A session is terminated by the second that sees it.
+// evictionInterval is the time between passes of evictClients. A session is terminated once two passes have seen
+// it.
 const evictionInterval = 125 * time.Millisecond
 
-// evictClients terminates a mirror's client sessions for as long as its promotion lasts, unless that is over quickly.
-// The server does not tell who holds the lock that the applier waits for: even an idle session may.
+// evictClients terminates a mirror's client sessions during a promotion that does not finish quickly. The server
+// does not report which session blocks the applier, and even an idle one may.
 func (e *Engine) evictClients(ctx context.Context, r *process.Run) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		// The first pass gives a new connection of the agent's own the time to record its id.
+		// The first pass gives a new agent connection time to record its ID.
 		seen := map[string]bool{}
 		for clock.Sleep(ctx, evictionInterval) == nil {
 			err := e.terminateClients(ctx, func(found sqlconn.Row) bool {

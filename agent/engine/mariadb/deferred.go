@@ -16,7 +16,7 @@ type deferredWork struct {
 	done   chan struct{}
 }
 
-// start replaces earlier work. The new work ends with run r at the latest.
+// start replaces any earlier work. The new work is canceled when run r exits.
 func (d *deferredWork) start(ctx context.Context, e *Engine, r *process.Run, work func(context.Context)) {
 	d.stop(ctx)
 	d.mu.Lock()
@@ -33,7 +33,7 @@ func (d *deferredWork) start(ctx context.Context, e *Engine, r *process.Run, wor
 	}
 }
 
-// interrupt cancels the work and returns a channel that is closed at its end; nil if there never was any.
+// interrupt cancels the work and returns a channel that is closed when it returns, or nil if none was started.
 func (d *deferredWork) interrupt() <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()

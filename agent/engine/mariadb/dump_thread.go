@@ -16,8 +16,8 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// The thread that sends the binary log can be alive and useless. After RESET MASTER it stays at the deleted file and
-// sends heartbeats only, while the mirror seems to be ahead of its primary.
+// The binlog dump thread can be alive but stuck. After RESET MASTER it stays on the deleted file and sends only
+// heartbeats, while the mirror appears to be ahead of its primary.
 
 // dumpStallTimeout is how long commits may wait while the mirror receives nothing and still counts as attached.
 const dumpStallTimeout = 2 * time.Second
@@ -25,12 +25,12 @@ const dumpStallTimeout = 2 * time.Second
 // dumpWatch tracks the binlog dump thread. Only the health check uses it, and those never overlap.
 type dumpWatch struct {
 	run      string
-	logged   binlog.Position // the end of the primary's log at the last poll
+	logged   binlog.Position // the end of the primary's binlog at the last poll
 	progress string
 	since    time.Time // when progress last changed, or no commit waited
 }
 
-// detectBinlogReset notices that the primary's log was reset, and keeps the mirror from continuing at a reused number.
+// detectBinlogReset detects a reset of the primary's binlog, and keeps the mirror from resuming at a reused GTID.
 func (e *Engine) detectBinlogReset(ctx context.Context, r *process.Run, logged binlog.Position, all []sqlconn.Row) {
 	w := &e.dump
 	before := w.logged

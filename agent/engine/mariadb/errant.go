@@ -41,7 +41,7 @@ func (e *Engine) discardErrant(ctx context.Context, relay binlog.Relay) error {
 		case fmt.Sprint(from.Server) == found["id"]:
 		case number <= last || relay.Has(binlog.GTID{Domain: from.Domain, Server: from.Server, Sequence: number}):
 			replicated[from] = number
-		default: // Written here under the id of an earlier run.
+		default: // Written locally under an earlier run's server ID.
 			replicated[from] = last
 		}
 	}
@@ -83,7 +83,7 @@ func (e *Engine) resetBinlog(ctx context.Context) error {
 		if !found.IsBinlogDump() {
 			continue
 		}
-		// Its thread would stay at the deleted file and send nothing, without an error.
+		// The dump thread would stay on the deleted file and silently send nothing.
 		if err := e.adminConn.Kill(ctx, found["id"]); err != nil {
 			return err
 		}
@@ -101,7 +101,7 @@ func (e *Engine) resetBinlog(ctx context.Context) error {
 			e.log.WarnContext(ctx, "the replicas that were cut off are not recorded", slog.Any("error", err))
 		}
 	}
-	// The statement waits for InnoDB's next flush of its log, which innodb_flush_log_at_timeout may put off for long.
+	// The statement waits for the next redo log flush, which innodb_flush_log_at_timeout may delay for a long time.
 	reset := make(chan error, 1)
 	go func() { reset <- e.adminConn.ExecAll(ctx, "reset master") }()
 	ticker := time.NewTicker(flushInterval)

@@ -14,7 +14,7 @@ import (
 // change that. The primary's engine therefore records the disabled events in a table, and the next primary
 // enables the rest.
 
-// What a new primary has yet to do for scheduled events.
+// A new primary's pending work for scheduled events.
 const (
 	eventsAll       = "all"       // give each event the state that it had at the last primary, and start the scheduler
 	eventsScheduler = "scheduler" // only start the scheduler: this host was the last primary

@@ -38,7 +38,7 @@ func (f *rejoin) recordSourceFilter(ctx context.Context) error {
 	return f.inst.UpdateMeta(func(n *instance.Meta) { n.SourceFilter = filters })
 }
 
-// recordFilters records a mirror's filters, and reports whether it needs a clone because they have gone.
+// recordFilters records a mirror's filters, and reports whether it needs a clone because they were removed.
 func (e *Engine) recordFilters(filters []string) (needsClone bool, err error) {
 	was := e.inst.ReadMeta()
 	if was.SourceFilter != "" {
@@ -98,7 +98,7 @@ func (e *Engine) skippedRowsWarning() ([]engine.Warning, error) {
 	}}, err
 }
 
-// runSettingsSeen is what settingWarnings remembers of one run. Only one round of checks runs at a time.
+// runSettingsSeen is the per-run state of settingWarnings. Only one round of checks runs at a time.
 type runSettingsSeen struct {
 	run string
 	// logFilters returns the result of the single query per run. These filters cannot change at run time.
@@ -218,7 +218,7 @@ func (e *Engine) formatWarnings(ctx context.Context, r *process.Run, format stri
 	var affected []string
 	var newest uint64
 	for _, found := range all {
-		id, _ := strconv.ParseUint(found["id"], 10, 64) // The server lists numbers.
+		id, _ := strconv.ParseUint(found["id"], 10, 64) // The values are always numeric.
 		newest = max(newest, id)
 		if id > seen.statementFrom && (wasStatement || id <= seen.statementTo) && found.IsClient() && !e.isAgent(r, found) {
 			affected = append(affected, found["id"])

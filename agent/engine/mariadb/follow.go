@@ -24,7 +24,8 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// Follow makes the instance a running mirror of its peer: it attaches if it can, and is cloned if it cannot.
+// Follow makes the instance a running mirror of its peer. It resumes replication if possible, and otherwise
+// clones.
 func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(engine.Progress)) error {
 	e.setPeer(peer)
 	f := &rejoin{Engine: e, peer: peer, progress: progress}
@@ -40,7 +41,7 @@ type rejoin struct {
 	up       upstream
 	// tailDir is where diverged transactions were saved before the binlog was truncated, if any were.
 	tailDir string
-	// retrying is true if the applier has failed on the transaction with which it begins again.
+	// retrying is true if the applier restarts at a transaction on which it has failed before.
 	retrying bool
 }
 
@@ -144,7 +145,7 @@ func (f *rejoin) isReplicating(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	found, err := f.adminConn.QueryRow(ctx, "select @@global.rpl_semi_sync_master_enabled as held, "+sqlconn.ErrantColumns)
-	// Whether a filter is gone is decided with the primary's answer.
+	// Deciding whether a filter was removed requires querying the primary.
 	was := f.inst.ReadMeta()
 	return err == nil && now.IsReplicating(found) && was.Role == instance.WasMirror && !was.Behind &&
 		was.Filtered == "", err
@@ -322,7 +323,7 @@ func (f *rejoin) startReplication(ctx context.Context, r *process.Run) error {
 	}
 	if err := f.adminConn.ExecAll(ctx,
 		"set global read_only = on",
-		// With an id that no term has had, whatever is written here is recognized as local.
+		// A server ID that no primary has used identifies local writes.
 		"set global server_id = "+conf.NewServerID(),
 		"set global rpl_semi_sync_master_enabled = off",
 		"set global rpl_semi_sync_slave_enabled = on",
@@ -366,7 +367,7 @@ func (f *rejoin) cloneReason(ctx context.Context) (string, error) {
 	}
 	was := f.inst.ReadMeta()
 	if was.Role == instance.WasPrimary || was.Role == instance.HandedOver {
-		// Its own transactions are in its log only, and gtid_slave_pos may be left from a time before the pair.
+		// Its own transactions are only in its binlog, and gtid_slave_pos may predate the pair.
 		maps.DeleteFunc(applied, func(domain uint32, _ binlog.GTID) bool { return f.up.position[domain] == binlog.GTID{} })
 		maps.Copy(applied, logged)
 		if err := f.adminConn.Exec(ctx, "set global gtid_slave_pos = ?", applied.String()); err != nil {

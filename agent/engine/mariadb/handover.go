@@ -65,14 +65,14 @@ func (e *Engine) newHandoverPlan() *emergency.Plan[*handover] {
 		emergency.Required("stop", func(ctx context.Context, h *handover) error {
 			return errors.Join(e.checkAllowed(ctx, tryInnoDB), unix.Kill(h.run.PID, 0))
 		}, func(ctx context.Context, h *handover) error { return e.stopDrained(ctx, h.run) }),
-		// Everything is on disk, so nothing has to be undone. Without the record, the rejoin is that of a crashed primary.
+		// Everything is on disk, so nothing needs a rollback. Without the record, it rejoins like a crashed primary.
 		emergency.Deferred("record_role", func(context.Context, *handover) error {
 			return e.inst.UpdateMeta(func(n *instance.Meta) { n.Role, n.Boot = instance.HandedOver, "" })
 		}),
 	)
 }
 
-// recordTimeout bounds the deferred steps of a handover, which must not outlast it: the instance follows next.
+// recordTimeout bounds a handover's deferred steps, which must finish before the instance rejoins as a mirror.
 const recordTimeout = 100 * time.Millisecond
 
 // HandOver drains and stops a primary so that its mirror has every commit. If it fails before the shutdown begins, the

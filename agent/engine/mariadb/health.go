@@ -41,8 +41,8 @@ type health struct {
 	checked        time.Time
 	end            uint64 // last observed end of the binlog
 	moved          time.Time
-	locked         time.Time     // since when a lock blocks the commit; zero if none does
-	unserved       time.Duration // for how long no new client has been served
+	locked         time.Time     // when a lock began to block the commit; zero if none does
+	unserved       time.Duration // how long new connections have been failing
 	rejectsAll     bool
 	large          largeCommit
 	write, connect engine.Trial
@@ -69,7 +69,7 @@ const healthMark = "/* witness: does the disk take commits */ " +
 // lockWarningDelay is how long a lock must have blocked commits to be worth a warning.
 const lockWarningDelay = 3 * time.Second
 
-// tryCommit commits a row of the agent's own, and records whether a lock is in the way.
+// tryCommit makes a test commit, and records whether a lock blocks it.
 func (e *Engine) tryCommit(ctx context.Context) error {
 	err := e.healthConn.TouchRow(ctx, sqlconn.RowHealth, healthMark)
 	h := &e.health
@@ -180,7 +180,7 @@ func (e *Engine) tryConnect(ctx context.Context) error {
 			s.Close()
 		}
 		_, answered := errors.AsType[*mysql.MySQLError](errTCP)
-		// Not reaching a server from its own host proves nothing about its clients, unless nothing listens.
+		// A failed local connection proves nothing about clients, unless nothing is listening.
 		rejectsAll = !errors.Is(errTCP, sqlconn.ErrRefused) && !sqlconn.IsLoginError(errTCP) &&
 			(answered || errors.Is(errTCP, mysql.ErrInvalidConn) || errors.Is(errTCP, syscall.ECONNREFUSED))
 	}

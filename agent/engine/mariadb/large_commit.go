@@ -15,13 +15,13 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// A bulk load is copied to the binary log and synced while all other commits queue behind it, the agent's too. That is
-// no hung disk, so it gets the time that a slow disk needs for its size.
+// A bulk load is copied to the binlog and synced while all other commits, including the agent's, queue behind it.
+// The disk is not hung, so the commit is allowed the time that a slow disk would need.
 
 // slowDiskThroughput is in bytes per second.
 const slowDiskThroughput = 20 << 20
 
-// largeCommit is what is known of the commit that is being written. health.mu guards it.
+// largeCommit describes the commit that is being written. health.mu guards it.
 type largeCommit struct {
 	measuring bool
 	bytes     int64

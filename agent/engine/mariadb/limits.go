@@ -62,7 +62,7 @@ func (e *Engine) liftLimits(ctx context.Context) (restore func(), err error) {
 	return restore, nil
 }
 
-// restoreLimits restores what an interrupted replay has left lifted. A restart of the server has done that already.
+// restoreLimits restores the limits after an interrupted replay, unless a server restart has already done so.
 func (e *Engine) restoreLimits(ctx context.Context, s *sqlconn.Session) error {
 	was := e.inst.ReadMeta()
 	if was.LimitsRun != e.lastRun().ID {

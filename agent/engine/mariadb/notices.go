@@ -28,16 +28,16 @@ type notices struct {
 	checked  time.Time
 	underway bool
 
-	// The scan of all tables belongs to the search under way.
+	// Only the current round of checks uses the table scan.
 	tables   []engine.Warning
 	errScan  error
 	nextScan time.Time
 }
 
-// noticeInterval is the pause between two searches for notices, and bounds each.
+// noticeInterval is the time between rounds of checks, and the timeout of each.
 const noticeInterval = 30 * time.Second
 
-// latestWarnings returns what was found last, and starts the next search if it is due.
+// latestWarnings returns the cached warnings, and starts the next round if it is due.
 func (n *notices) latestWarnings(ctx context.Context, e *Engine, r *process.Run, state *engine.State) []engine.Warning {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -107,8 +107,8 @@ func (e *Engine) findNotices(ctx context.Context, primary, writes bool) (found [
 	return found
 }
 
-// scanTables returns TableWarnings. The scan opens every table's definition, so a slow one is repeated only so often
-// that it takes a thousandth of the time.
+// scanTables returns TableWarnings. The scan opens every table definition, so it is rate-limited to 0.1% of the
+// time.
 func (n *notices) scanTables(ctx context.Context, s *sqlconn.Session) ([]engine.Warning, error) {
 	if began := clock.Now(); !began.Before(n.nextScan) {
 		n.tables, n.errScan = s.TableWarnings(ctx)
@@ -130,7 +130,7 @@ func (e *Engine) cutOffReplicas(ctx context.Context, s *sqlconn.Session) (string
 		return "", err
 	}
 	const (
-		settled = 5 // seconds; a replica at a position that is gone is connected for a moment only
+		settled = 5 // seconds; a replica whose position is gone connects only briefly
 		shown   = 24 * time.Hour
 	)
 	left := slices.DeleteFunc(strings.Split(was.CutOff, "\n"), func(who string) bool {
@@ -159,7 +159,7 @@ func (e *Engine) killedWaits(ctx context.Context, s *sqlconn.Session) (string, e
 		status.Async.Transactions-proved.alone.Transactions), nil
 }
 
-// keptShown is how many kept directories a notice names.
+// keptShown limits the saved directories that a notice lists.
 const keptShown = 3
 
 // savedDirsNotice lists the saved directories that an administrator must review and delete.

@@ -23,9 +23,9 @@ import (
 // promotion is the state shared by the steps of one promotion.
 type promotion struct {
 	run *process.Run
-	// serving is true if the server took writes already: it is adopted without disturbing its clients.
+	// serving is true if the server already accepts writes. It is then adopted without disturbing its clients.
 	serving bool
-	// stopEvicting ends the termination of client sessions; nil if that has not begun.
+	// stopEvicting stops terminating client sessions; nil if that has not started.
 	stopEvicting func()
 }
 

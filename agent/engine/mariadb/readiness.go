@@ -23,7 +23,7 @@ import (
 // round.
 func (e *Engine) readinessWarnings(ctx context.Context, r *process.Run, state *engine.State) []engine.Warning {
 	primary, attached := state.Role == engine.RolePrimary, state.Mirror.Attached
-	// A result is void once the instance has made a step towards being ready.
+	// Progress towards readiness invalidates the cached result.
 	subject := fmt.Sprint(r.ID, primary, attached, state.Following, e.dataLossRisk() == "")
 	var lifetime context.Context
 	spawn := func(work func()) bool {

@@ -91,7 +91,7 @@ func (e *Engine) applyRun(ctx context.Context, files []string, run []binlog.Tran
 	for _, t := range run {
 		wanted.Advance(t.GTID)
 	}
-	// Naming a place in the relay log keeps CHANGE MASTER from deleting it.
+	// Specifying a relay log position keeps CHANGE MASTER from deleting the relay log.
 	if err := e.adminConn.Exec(ctx, "change master to master_use_gtid = no, master_delay = 0, relay_log_file = ?, "+
 		"relay_log_pos = ?", filepath.Base(files[start.File]), start.Offset); err != nil {
 		return err

@@ -27,7 +27,7 @@ func (e *Engine) newReleasePlan() *emergency.Plan[*process.Run] {
 	)
 }
 
-// ReleaseCommits lets the primary acknowledge commits alone, those that wait included.
+// ReleaseCommits lets the primary acknowledge commits without the mirror, including those already waiting.
 func (e *Engine) ReleaseCommits(ctx context.Context) error {
 	return e.turn.Call(ctx, "release commits", func(ctx context.Context) error {
 		r, err := e.findServer()
@@ -55,7 +55,7 @@ func (e *Engine) stopHolding(ctx context.Context, _ *process.Run) error {
 	e.mu.Lock()
 	e.proof = proof{}
 	e.mu.Unlock()
-	// The record should precede the first commit that it is about, but must not keep commits waiting.
+	// The record should precede the first asynchronous commit, but must not keep commits waiting.
 	if err := e.recordAlone(); err != nil {
 		e.log.WarnContext(ctx, "not recorded yet that commits are acknowledged alone", slog.Any("error", err))
 	}

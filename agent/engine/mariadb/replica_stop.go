@@ -23,7 +23,7 @@ func (e *Engine) finishReplication(ctx context.Context) error {
 		return err
 	}
 	if role := e.inst.ReadMeta().Role; !was.Applying && (role == instance.WasPrimary || role == instance.HandedOver) {
-		return nil // Only ResetReplica was cut short, after its promotion.
+		return nil // The promotion completed, and only ResetReplica was interrupted.
 	}
 	if was.Applying && was.ByGTID && !was.Delayed {
 		if err := e.killIOThread(ctx); err != nil {

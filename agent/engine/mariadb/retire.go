@@ -17,8 +17,8 @@ var (
 	_ engine.UnitOverrider = (*Engine)(nil)
 )
 
-// Retire stops a former mirror. The restart gate stays, so its next start is a copy again. The former primary keeps
-// nothing for it.
+// Retire stops a former mirror. The restart gate stays, so its next start is read-only again. The former primary
+// retains nothing for it.
 func (e *Engine) Retire(ctx context.Context, _ engine.Peer) (stopped bool, err error) {
 	err = e.turn.Call(ctx, "stop the former mirror", func(ctx context.Context) error {
 		r, err := e.findServer()

@@ -72,7 +72,7 @@ func (e *Engine) checkStorage() error {
 	return e.checkFreeSpace(minFreeSpace)
 }
 
-// checkFreeSpace fails unless the data directory and that of the binary log have so many bytes free.
+// checkFreeSpace fails unless the data and binlog directories have the given number of bytes free.
 func (e *Engine) checkFreeSpace(bytes uint64) error {
 	if err := owner.CheckFreeSpace(e.cfg.DataDir, bytes); err != nil {
 		return err

@@ -36,12 +36,11 @@ const (
 	archiveScanInterval = time.Minute
 	// archiveScanTimeout bounds one scan. Timelines that it does not reach stay unknown.
 	archiveScanTimeout = 3 * time.Second
-	// maxArchivedTimelines is how many timelines are looked for in a row.
+	// maxArchivedTimelines limits how many consecutive timelines one scan fetches.
 	maxArchivedTimelines = 100
 )
 
-// archivedTimelines are the history files of timelines that are in the archive and not in this copy's WAL, by their
-// numbers.
+// archivedTimelines holds, by timeline ID, the history files that are in the archive but not in the local WAL.
 type archivedTimelines struct {
 	mu    sync.Mutex
 	run   string
@@ -49,7 +48,8 @@ type archivedTimelines struct {
 	files map[uint32]string
 }
 
-// refreshTaken looks for taken timelines. It returns no warnings, and runs with their sources because it may be slow.
+// refreshTaken scans the archive for timeline IDs in use. It returns no warnings, but runs as a warning source
+// because it may be slow.
 func (e *Engine) refreshTaken(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) []engine.Warning {
 	t := &e.taken
 	t.mu.Lock()
@@ -69,7 +69,7 @@ func (e *Engine) refreshTaken(ctx context.Context, r *postmaster.Run, ask sqlcon
 }
 
 func (e *Engine) findTaken(ctx context.Context, ask sqlconn.QueryFunc) (map[uint32]string, error) {
-	// The last line with a value, because the agent's own has none.
+	// Use the last non-empty value, because the agent's own is empty.
 	rows, err := ask(ctx, `select setting, (select timeline_id from pg_control_checkpoint()) from pg_file_settings
 		where name = 'restore_command' and setting <> '' and pg_is_in_recovery() order by seqno desc limit 1`)
 	if err != nil || len(rows) == 0 {
@@ -98,7 +98,7 @@ func (e *Engine) fromArchive(ctx context.Context, command, name string) (string,
 	const place = pgconf.AgentDir + "/from_archive"
 	defer func() { _ = os.Remove(e.inst.Path(place)) }()
 	text := strings.NewReplacer("%%", "%", "%f", name, "%p", place, "%r", strings.Repeat("0", 24)).Replace(command)
-	runtime.LockOSThread() // Pdeathsig is about the thread that started the child.
+	runtime.LockOSThread() // Pdeathsig is tied to the thread that started the child.
 	defer runtime.UnlockOSThread()
 	cmd := e.inst.Command(ctx, "sh", "-c", text)
 	cmd.Path, cmd.Dir = "/bin/sh", e.cfg.DataDir
@@ -145,7 +145,7 @@ func (e *Engine) avoidTaken(ctx context.Context, r *postmaster.Run) error {
 		}
 		log, err := pgwal.ParseHistory(t.files[n], pgwal.Point{Timeline: n, At: end})
 		if err != nil || len(log) < 2 || log[len(log)-1].Begin >= end {
-			return nil // PostgreSQL takes the first free number. One beyond it would be in its way.
+			return nil // PostgreSQL picks the first free ID. A history file with a higher ID would conflict with it.
 		}
 		if err := files.Write(name, []byte(takenMark+t.files[n]), 0o600, false); err != nil {
 			return err
@@ -155,7 +155,7 @@ func (e *Engine) avoidTaken(ctx context.Context, r *postmaster.Run) error {
 	return nil
 }
 
-// takenMark begins a history that avoidTaken has written. To PostgreSQL it is a comment.
+// takenMark is the comment that starts each history file written by avoidTaken.
 const takenMark = "# witness-agent: taken in the archive\n"
 
 // dropTaken removes the history files of an interrupted promotion. A standby recovers towards the newest timeline, and

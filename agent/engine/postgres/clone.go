@@ -31,7 +31,7 @@ func (f *follower) clonePrimary(ctx context.Context, why string) error {
 	if !f.cfg.Rejoin.AllowClone {
 		return fmt.Errorf("%w: %s; set rejoin.allow_clone, or make the copy by hand", engine.ErrNeedsClone, why)
 	}
-	// Before hours of copying, not after them.
+	// Fail early rather than after hours of copying.
 	if mount, err := copies.IsMountPoint(f.cfg.DataDir); err != nil {
 		return err
 	} else if mount {

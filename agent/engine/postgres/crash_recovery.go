@@ -32,11 +32,11 @@ import (
 // unsettled identifies a primary that was killed before the first checkpoint after its promotion; the zero value means
 // none. A start as a standby changes the state in pg_control, but not these fields.
 type unsettled struct {
-	checkpoint pgwal.Point // the last one, from before the promotion
-	timeline   uint32      // that it was promoted to
+	checkpoint pgwal.Point // the last checkpoint before the promotion
+	timeline   uint32      // the timeline after the promotion
 }
 
-// unsettledBy reports whether pg_control is of such a primary.
+// unsettledBy reports whether pg_control belongs to such a primary.
 func unsettledBy(c pgwal.Control) unsettled {
 	if !c.LastPrimary() || c.State == "shut down" || c.MinRecovery.At == 0 {
 		return unsettled{}
@@ -44,8 +44,8 @@ func unsettledBy(c pgwal.Control) unsettled {
 	return unsettled{checkpoint: c.Checkpoint, timeline: c.MinRecovery.Timeline}
 }
 
-// recoverIfNeeded recovers an unsettled primary whose last start as a standby has failed. No server runs, and the run
-// file is there.
+// recoverIfNeeded recovers such a primary after it has failed to start as a standby. The server must be stopped,
+// and run.conf must exist.
 func (e *Engine) recoverIfNeeded(ctx context.Context) error {
 	c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
 	if err != nil {
@@ -54,7 +54,7 @@ func (e *Engine) recoverIfNeeded(ctx context.Context) error {
 	found := unsettledBy(c)
 	switch {
 	case fsutil.Exists(e.inst.Path("backup_label")), fsutil.Exists(e.inst.Path(pgconf.IncompleteFile)):
-		e.unsettled = unsettled{} // The primary that pg_control tells of is another host's.
+		e.unsettled = unsettled{} // pg_control was copied from another host's primary.
 	case found != unsettled{}:
 		e.unsettled = found
 	case e.unsettled != unsettled{checkpoint: c.Checkpoint, timeline: c.MinRecovery.Timeline}:
@@ -84,7 +84,7 @@ func (e *Engine) recoverIfNeeded(ctx context.Context) error {
 	return nil
 }
 
-// needsRecovery reports whether the next launch begins with the recovery of an unsettled primary.
+// needsRecovery reports whether the next start needs single-user recovery first.
 func (e *Engine) needsRecovery(ctx context.Context) bool {
 	if e.unsettled == (unsettled{}) || ctx.Err() != nil {
 		return false
@@ -114,7 +114,7 @@ func (e *Engine) pagesGone(ctx context.Context, c pgwal.Control) error {
 		walreport.DumpArgs(e.inst.Path("pg_wal"), since, c.SegmentSize)...)
 	err := e.inst.StreamTool(ctx, func(line string) { walreport.ForgetGone(missed, line) }, "pg_waldump", args...)
 	if len(missed) == 0 {
-		return nil // It ends with an error where the WAL ends.
+		return nil // pg_waldump always fails at the end of the WAL.
 	}
 	return errors.Join(fmt.Errorf("pages are missing that were never dropped, in %s",
 		strings.Join(slices.Sorted(maps.Keys(missed)), ", ")), err)
@@ -194,8 +194,8 @@ func (f *follower) corruptionReason(ctx context.Context) string {
 		f.faults.count, why)
 }
 
-// replaceCorrupt clones a copy that keeps failing in its data, unless it is itself a fresh answer to such a failure. It
-// may have streamed for a moment, but the fault then comes from the primary or this host's disk, and would come again.
+// replaceCorrupt replaces corrupt data with a clone, unless it was recently cloned for the same kind of fault.
+// Even if it has streamed since, the fault then comes from the primary or this host's disk, and would recur.
 func (f *follower) replaceCorrupt(ctx context.Context, why string) error {
 	if last := f.faults.replaced; !last.IsZero() && clock.Since(last) < copies.FreshPeriod {
 		return fmt.Errorf("%w: %s; a clone replaced this copy for such a reason only %v ago, so check both hosts' disks; "+

@@ -69,7 +69,7 @@ func (f *follower) summarizeReplaced(ctx context.Context, dir string) {
 	f.recordDiscarded(ctx, "clone", s)
 }
 
-// readTail finds out which transactions are in a tail.
+// readTail lists the transactions in the diverged WAL.
 func (f *follower) readTail(ctx context.Context, wal string, what walreport.Divergence, s *walreport.Summary) {
 	ctx, cancel := context.WithTimeoutCause(ctx, walreport.DumpTimeout,
 		fmt.Errorf("it took more than %v", walreport.DumpTimeout))
@@ -141,7 +141,7 @@ func (f *follower) copyOne(to, from string) error {
 	return errors.Join(err, target.Chown(f.user.UID, f.user.GID), target.Sync(), target.Close())
 }
 
-// writeSummary puts a summary beside what was kept.
+// writeSummary writes a summary next to the saved data.
 func (f *follower) writeSummary(dir string, s walreport.Summary, how string) error {
 	text, err := json.MarshalIndent(s, "", "  ")
 	if err != nil {

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// diskFull is the usage of a file system, in percent, from which an operator is warned.
+	// diskFull is the file system usage, in percent, that raises a warning.
 	diskFull = 90
 	// minDataRoom is the free space, in bytes, for the small files that a promotion and its checkpoint create.
 	minDataRoom = 1 << 20
@@ -109,7 +109,7 @@ func (e *Engine) diskWarnings(context.Context, *postmaster.Run, sqlconn.QueryFun
 	return found
 }
 
-// usedPercent counts as df does: what is reserved for root is of no use to the server.
+// usedPercent computes usage as df does, because the server cannot use the space reserved for root.
 func usedPercent(fs unix.Statfs_t) uint64 {
 	used := fs.Blocks - fs.Bfree
 	if used+fs.Bavail == 0 {

@@ -8,5 +8,5 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// NewExaminer refuses.
+// NewExaminer always fails on this platform.
 func NewExaminer(Config, *slog.Logger) (engine.Examiner, error) { return nil, errLinuxOnly }

@@ -29,8 +29,8 @@ type unloggedScan struct {
 	tables []string
 }
 
-// unloggedWarnings names tables whose rows never reach the mirror. It is not critical, because their owner has chosen
-// to lose them in a crash, but may not expect that of a switchover.
+// unloggedWarnings reports tables whose rows never reach the mirror. The warning is not critical: their owner
+// accepts losing them in a crash, but may not expect the same from a switchover.
 func (e *Engine) unloggedWarnings(
 	ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc,
 ) ([]engine.Warning, error) {

@@ -24,7 +24,7 @@ import (
 
 var _ engine.Engine = (*Engine)(nil)
 
-// Engine drives one PostgreSQL instance.
+// Engine manages one PostgreSQL instance.
 type Engine struct {
 	inst    *instance.Instance
 	checker *checks.Checker
@@ -36,12 +36,12 @@ type Engine struct {
 	turn        *turn.Turn        // held by the one call that may change the instance
 	observeConn *instance.Session // Observe's connection
 	actionConn  *instance.Session // the connection of the call that holds the turn
-	warningConn *instance.Session // the connection that looks for warnings
-	writeConn   *instance.Session // the connection of health's writes
-	checkConn   *instance.Session // the connection of the readiness checks
+	warningConn *instance.Session // for warning checks
+	writeConn   *instance.Session // for test commits
+	checkConn   *instance.Session // for readiness checks
 	closing     chan struct{}     // closed by Close
-	workers     sync.WaitGroup    // work in the background
-	looks       turn.HealthChecks // of Observe
+	workers     sync.WaitGroup    // background work
+	looks       turn.HealthChecks // serializes Observe
 
 	promotePlan, releasePlan, handoverPlan *plan
 	monitor                                emergency.Monitor
@@ -69,9 +69,9 @@ type Engine struct {
 	mu       sync.Mutex // guards what follows; never held while waiting
 	closed   bool
 	current  *postmaster.Run
-	receiver string // the mirror's name, once a peer was named
+	receiver string // the mirror's name, once a peer is known
 	proof    holdProof
-	step     string // what a long Follow is doing
+	step     string // progress of a long Follow
 	timeline knownTimeline
 	checked  checkedConfig
 	deferred map[*plan]deferredWork
@@ -79,23 +79,23 @@ type Engine struct {
 	warned   warningCache
 	known    knownSettings
 	catching catchUp      // used only by the current observation
-	serving  replayState  // as catching
-	applied  applyTracker // as catching
+	serving  replayState  // used only by the current observation
+	applied  applyTracker // used only by the current observation
 	taken    archivedTimelines
 	health   health
 
 	checkCache checkCache
 	highWater  highWaterState
 
-	drift *drift.Detector // with the partner's instance
+	drift *drift.Detector // compares this instance with the partner's
 
 	// These belong to the call that holds the turn.
 	unsettled unsettled
 	faults    faults
 }
 
-// New prepares to drive an instance. It changes nothing, on disk or in a running server: an agent that only
-// observes must leave no trace.
+// New returns an engine for an instance. It changes nothing on disk or in a running server, because an agent that
+// only observes must leave no trace.
 func New(cfg Config, logger *slog.Logger) (*Engine, error) {
 	e, err := newEngine(cfg, logger)
 	if err != nil {
@@ -110,7 +110,7 @@ func New(cfg Config, logger *slog.Logger) (*Engine, error) {
 	return e, nil
 }
 
-// newEngine makes an engine that has not yet looked for a server.
+// newEngine returns an engine that has not yet searched for a running server.
 func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
 	inst, err := instance.New(cfg, logger)
 	if err != nil {
@@ -167,10 +167,10 @@ func (e *Engine) sessions() []*instance.Session {
 	return []*instance.Session{e.observeConn, e.actionConn, e.warningConn, e.writeConn, e.checkConn}
 }
 
-// closeTimeout is how long Close waits for work in the background, which a hung disk may hold forever.
+// closeTimeout bounds the wait for background work, which a hung disk may block forever.
 const closeTimeout = time.Second
 
-// awaitBackground waits for work in the background, but not for work that a disk holds.
+// awaitBackground waits up to closeTimeout for background work.
 func (e *Engine) awaitBackground() {
 	ended := make(chan struct{})
 	go func() { e.workers.Wait(); close(ended) }()
@@ -241,12 +241,12 @@ func (e *Engine) setReceiver(peer engine.Peer) string {
 	return name
 }
 
-// currentReceiver returns the name of the mirror that was named last.
+// currentReceiver returns the application_name of the most recent mirror.
 func (e *Engine) currentReceiver() string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.receiver
 }
 
-// logPrecision is what durations are rounded to in log messages.
+// logPrecision is the precision of durations in log messages.
 const logPrecision = 100 * time.Microsecond

@@ -25,14 +25,13 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// Follow makes the instance a running mirror of its peer, by the first of three ways that can work: attach,
-// rewind, clone.
+// Follow makes the instance a running mirror of its peer. It tries streaming, then pg_rewind, then pg_basebackup.
 func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(engine.Progress)) error {
 	f := &follower{Engine: e, peer: peer, receiver: e.setReceiver(peer), progress: progress}
 	return e.runExclusive(ctx, "follow "+peer.Host, f.follow)
 }
 
-// follower is one call of Follow.
+// follower holds the state of one Follow call.
 type follower struct {
 	*Engine
 	peer     engine.Peer
@@ -105,7 +104,7 @@ func (f *follower) follow(ctx context.Context) error {
 	}
 	defer up.Close(ctx)
 	f.end = up.End
-	// Again: another of its addresses may have answered.
+	// Recompute, because a different address of the primary may have answered.
 	if f.conninfo, err = f.inst.ReceiverConninfo(ctx, f.peer.Address, f.receiver); err != nil {
 		return err
 	}
@@ -262,7 +261,7 @@ func (f *follower) rejoin(ctx context.Context, up *sqlconn.Upstream) error {
 	up.Close(ctx) // The connection is in copy mode and cannot be reused.
 	f.lost = &walreport.Divergence{Own: own, Relation: rel, SegmentSize: segmentSize}
 	if errors.Is(err, errWALDiffers) {
-		f.lost.FromBegin() // Somewhere before.
+		f.lost.FromBegin() // The WAL diverged at an unknown earlier LSN.
 	} else if rel.Diverged && !rel.SameTimeline {
 		f.lost.WaitingLimit = f.waitingCommitLimit(ctx, r, rel.Common, own.End())
 	}

@@ -4,8 +4,8 @@ package postgres
 
 import "context"
 
-// FreeCopy refuses.
+// FreeCopy always fails on this platform.
 func FreeCopy(string, string, func(string)) error { return errLinuxOnly }
 
-// FreeFormerMirror refuses.
+// FreeFormerMirror always fails on this platform.
 func FreeFormerMirror(context.Context, Config, func(string)) error { return errLinuxOnly }

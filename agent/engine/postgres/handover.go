@@ -35,7 +35,7 @@ func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handove
 		err error
 	}
 	e.setReceiver(peer)
-	told := make(chan outcome, 2) // The first counts.
+	told := make(chan outcome, 2) // Only the first result counts.
 	work, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	follow := context.AfterFunc(ctx, func() { end(context.Cause(ctx)) })
 	begun := e.goBackground(func() {
@@ -114,7 +114,8 @@ func (e *Engine) handOver(ctx context.Context, peer engine.Peer, result *engine.
 	case r == nil || !a.handover.stopped:
 		return nil, err
 	case !result.MirrorHasEverything:
-		return nil, errors.Join(err, e.awaitExit(ctx, r, handoverExitTimeout)) // This host may have to serve again.
+		// This host may have to become the primary again.
+		return nil, errors.Join(err, e.awaitExit(ctx, r, handoverExitTimeout))
 	case !r.Alive():
 		return nil, e.reapOrphans(ctx)
 	}
@@ -142,14 +143,14 @@ func (e *Engine) confirmFinalEnd(ctx context.Context, a *attempt) error {
 	return err
 }
 
-// checkFinalEnd reads what finalEnd reads, with the latest checkpoint in place of the last one. ProbePartner checks the
-// connection to the mirror.
+// checkFinalEnd is the dry run of finalEnd, using the latest checkpoint instead of the shutdown checkpoint.
+// ProbePartner checks the connection to the mirror.
 func (e *Engine) checkFinalEnd(ctx context.Context, _ *attempt) error {
 	c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
 	if err != nil {
 		return err
 	}
-	// A checkpoint may have removed the segment since; the last one's segment always exists.
+	// A checkpoint may have removed the segment since. That cannot happen after a shutdown.
 	if _, err := e.checkpointEnd(c); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -219,7 +220,7 @@ func (e *Engine) checkpointAndStop(
 const (
 	// quickCheckpoint is the acceptable duration of the shutdown checkpoint.
 	quickCheckpoint = 200 * time.Millisecond
-	// maxCheckpoints bounds the tries on a disk that does not keep up.
+	// maxCheckpoints limits the attempts on a slow disk.
 	maxCheckpoints = 3
 	// earlyDialTimeout bounds the dial before the shutdown: if the mirror is gone, commits wait all that time.
 	earlyDialTimeout = 2 * time.Second
@@ -238,7 +239,7 @@ func (e *Engine) finalEnd(ctx context.Context) (pgwal.Point, error) {
 	return e.checkpointEnd(c)
 }
 
-// checkpointEnd returns the position behind the latest checkpoint record.
+// checkpointEnd returns the end LSN of the latest checkpoint record.
 func (e *Engine) checkpointEnd(c pgwal.Control) (pgwal.Point, error) {
 	at := c.Checkpoint.At
 	f, err := os.Open(e.inst.Path("pg_wal/" + pgwal.SegmentName(c.Checkpoint.Timeline, at, c.SegmentSize)))
@@ -246,7 +247,7 @@ func (e *Engine) checkpointEnd(c pgwal.Control) (pgwal.Point, error) {
 		return pgwal.Point{}, fmt.Errorf("find the end of the WAL: %w", err)
 	}
 	defer f.Close()
-	length := make([]byte, 4) // xl_tot_len, in the machine's order, never split between pages.
+	length := make([]byte, 4) // xl_tot_len is in native byte order, and never spans pages.
 	if _, err := io.ReadFull(io.NewSectionReader(f, int64(uint64(at)%c.SegmentSize), 4), length); err != nil {
 		return pgwal.Point{}, fmt.Errorf("find the end of the WAL: %w", err)
 	}

@@ -39,10 +39,10 @@ const (
 	// connectProbeInterval is the time between connect probes. Each costs the server a process, and a log line with
 	// log_connections.
 	connectProbeInterval = 3 * time.Second
-	// loginProbeInterval is the pause between two logins, each of which costs the server about 10 ms. A change of the
-	// configuration is followed by one at once.
+	// loginProbeInterval is the time between login probes, each of which costs the server about 10 ms. A
+	// configuration change triggers one immediately.
 	loginProbeInterval = 10 * time.Second
-	// loginRetryDelay is that pause while logins fail.
+	// loginRetryDelay replaces loginProbeInterval while logins fail.
 	loginRetryDelay = 2 * time.Second
 	// stallNotReady is how long a probe may be pending before the pair is not ready.
 	stallNotReady = 2 * time.Second
@@ -71,13 +71,13 @@ type tries struct {
 	run          string
 	looked       time.Time
 	flushed      pgwal.LSN // last seen flush LSN
-	flushedAt    time.Time // when it was seen to move
+	flushedAt    time.Time // when it last advanced
 	write, knock engine.Trial
 	login        engine.Trial
-	loginDue     bool          // at once
+	loginDue     bool          // a login probe is due immediately
 	loginErr     error         // of the last login
 	admitted     time.Time     // when a login last succeeded
-	unusable     time.Duration // for how long no session could start
+	unusable     time.Duration // how long new sessions have been failing
 }
 
 // checkHealth returns the probe results and starts the probes that are due. Calls must not overlap. flushed is a
@@ -145,7 +145,7 @@ func (e *Engine) observeHealth(ctx context.Context, r *postmaster.Run, state *en
 
 const codeLoginRefused = "login_refused"
 
-// loginWarning reports a server that does not start new sessions. A switchover may be the way to leave such a primary.
+// loginWarning reports a server that cannot start new sessions. A switchover may be the remedy for such a primary.
 func loginWarning(code, text string, primary bool) engine.Warning {
 	return engine.Warning{
 		Code: code, Severity: engine.SeverityCritical, Text: text, NotReady: true, BlocksSwitchover: !primary,

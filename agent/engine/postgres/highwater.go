@@ -33,12 +33,13 @@ import (
 
 // highWater is the furthest WAL position that this host has replayed as a pair's mirror.
 type highWater struct {
-	Receiver string `json:"receiver"` // names the pair, and the host
+	Receiver string `json:"receiver"` // identifies the pair and the host
 	SystemID string `json:"system_id"`
 	pgwal.Mark
 }
 
-// isOf reports whether r is about the pair with this receiver ("": not known yet) and this database.
+// isOf reports whether the mark belongs to this database and this receiver's pair. The receiver is "" while
+// unknown.
 func (r highWater) isOf(receiver, systemID string) bool {
 	return r.At > 0 && r.SystemID == systemID && (receiver == "" || pgconf.SamePair(receiver, r.Receiver))
 }
@@ -57,7 +58,7 @@ type highWaterState struct {
 	// lineage caches the timeline history of run. History files never change.
 	lineage pgwal.History
 	run     string
-	// level is how far a copy without the mark has come in catching up with its primary.
+	// level tracks the catch-up of a standby whose WAL lacks the mark.
 	level level
 
 	file sync.Mutex // held while the file is changed
@@ -95,7 +96,7 @@ func (l *level) addSample(run string, own pgwal.Point, primary pgwal.LSN, at tim
 	return false
 }
 
-// load reads the file once. One that is missing or makes no sense is as none.
+// load reads the file once, and ignores it if it is missing or corrupt.
 func (m *highWaterState) load(name string) {
 	if m.loaded {
 		return

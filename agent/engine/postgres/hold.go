@@ -62,7 +62,7 @@ func (e *Engine) HoldCommits(ctx context.Context, peer engine.Peer) error {
 	})
 }
 
-// governedPrimary returns the running server, if it is a primary whose commits the engine can govern.
+// governedPrimary returns the running server if it is a primary whose commits the engine controls.
 func (e *Engine) governedPrimary(ctx context.Context) (*postmaster.Run, error) {
 	r, err := e.currentRun()
 	switch {
@@ -109,7 +109,7 @@ func (e *Engine) holdForReceiver(ctx context.Context, r *postmaster.Run, receive
 	return err
 }
 
-// formerSlotTimeout bounds the wait for the end of a former mirror's receiver: the primary may be about to begin.
+// formerSlotTimeout bounds the wait for a former mirror to disconnect, which may delay a new primary.
 const formerSlotTimeout = 500 * time.Millisecond
 
 // dropFormer drops the slots of former mirrors, which would retain WAL until the disk is full. It must run after
@@ -208,7 +208,7 @@ func (e *Engine) retainWAL(ctx context.Context, ask sqlconn.QueryFunc, receiver 
 	return err
 }
 
-// localSlot makes the slot of that name.
+// localSlot creates the named replication slot.
 func (e *Engine) localSlot(ctx context.Context, ask sqlconn.QueryFunc, name string) error {
 	// An invalidated slot may keep its restart_lsn although its WAL is gone.
 	rows, err := ask(ctx,
@@ -239,14 +239,14 @@ type probe struct {
 	engine *Engine
 	run    *postmaster.Run
 	conn   *pgconn.PgConn
-	// done delivers how the commit that was begun last has ended.
+	// done delivers the result of the latest commit.
 	done chan error
 }
 
 // pendingProbe is a probe that is still connecting in the background.
 type pendingProbe struct {
 	cancel context.CancelFunc
-	done   chan struct{} // closed when the rest is set
+	done   chan struct{} // closed once the other fields are set
 	probe  *probe
 	err    error
 }
@@ -290,14 +290,14 @@ func (p *probe) commit(ctx context.Context) <-chan error {
 	return done
 }
 
-// seeWaiting returns when a commit is seen to wait for a mirror. Until the checkpointer has read the setting,
-// commits return at once; then another one is begun.
+// seeWaiting returns once a commit waits for a mirror. It retries, because commits return immediately until the
+// checkpointer has loaded the setting.
 func (p *probe) seeWaiting(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, 3*time.Second, errors.New("commits are not held although "+
 		"synchronous_standby_names is set; see whether the checkpointer is stuck"))
 	defer cancel()
 	pid := strconv.Itoa(int(p.conn.PID()))
-	done := p.commit(context.WithoutCancel(ctx)) // It is ended by close.
+	done := p.commit(context.WithoutCancel(ctx)) // close cancels the commit.
 	for {
 		select {
 		case err := <-done:
@@ -351,14 +351,14 @@ func (p *probe) close(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
 	if p.done != nil && !p.cancel(ctx) {
-		// The commit may still use the connection, which is for one goroutine only. It ends with the socket.
+		// The commit may still use the connection, which is not goroutine-safe. Closing the socket aborts it.
 		_ = p.conn.Conn().Close()
 		return
 	}
 	sqlconn.CloseConn(ctx, p.conn)
 }
 
-// cancel reports whether the commit was seen to end.
+// cancel cancels the commit and reports whether it returned.
 func (p *probe) cancel(ctx context.Context) bool {
 	if !p.run.Alive() {
 		return false

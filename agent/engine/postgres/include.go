@@ -24,7 +24,7 @@ func (e *Engine) ensureExternalInclude() error {
 		if e.trying.Load() || !pgconf.IsOverridden(text, line) {
 			return nil
 		}
-		// Once more, at the end. The earlier line stays: without either, a start in between would not be gated.
+		// Append the line again. Keep the earlier one, so that a concurrent start still finds the gate.
 	} else if dir := pgconf.IncludedLast(e.cfg.ConfigFile, text); dir != "" {
 		return e.includeBeside(dir, line)
 	}
@@ -54,7 +54,7 @@ func (e *Engine) hasIncludeFile() bool {
 	return dir != "" && fsutil.Exists(filepath.Join(dir, pgconf.IncludeName))
 }
 
-// removeIncludeFile takes the agent's file out of an included directory, if it is there.
+// removeIncludeFile removes the agent's file from an included directory, if it exists.
 func (e *Engine) removeIncludeFile() error {
 	dir := e.inst.IncludeDir()
 	if dir == "" {

@@ -53,7 +53,7 @@ func (e *Engine) LetGo(ctx context.Context) error {
 		if err := e.stopDeferred(ctx); err != nil {
 			return err
 		}
-		e.clearHighWater() // What comes here later belongs to another pair, or to none.
+		e.clearHighWater() // Any later data belongs to another pair, or to none.
 		r, primary, err := e.lastRole(ctx)
 		if err != nil {
 			return err
@@ -101,7 +101,7 @@ func (e *Engine) lastRole(ctx context.Context) (r *postmaster.Run, primary bool,
 	return nil, err == nil && c.LastPrimary() && !fsutil.Exists(e.inst.Path("backup_label")), err
 }
 
-// slotNames are the slots of the pair's mirror, also under a name from an earlier pair.
+// slotNames lists the mirror's slots, including those of earlier pairs.
 const slotNames = `select slot_name from pg_replication_slots
 	where slot_name like 'witness\_%' and slot_type = 'physical'`
 
@@ -121,7 +121,7 @@ func (e *Engine) dropSlots(ctx context.Context, r *postmaster.Run) error {
 	return e.dropSlotsThat(ctx, e.actionConn.Bind(r), func(string) bool { return true })
 }
 
-// dropSlotsThat drops the slots of mirrors that are unwanted.
+// dropSlotsThat drops the mirror slots that match the predicate.
 func (e *Engine) dropSlotsThat(ctx context.Context, ask sqlconn.QueryFunc, unwanted func(name string) bool) error {
 	for {
 		rows, err := ask(ctx, slotNames)
@@ -207,7 +207,7 @@ func (e *Engine) gateRemovalSteps(files *owner.Files, r *postmaster.Run, first s
 			if e.cfg.ConfigFile == "" {
 				return nil
 			}
-			return e.removeInclude(e.inst.Path("postgresql.conf"), "") // From before config_file was set.
+			return e.removeInclude(e.inst.Path("postgresql.conf"), "") // Left over from before config_file was set.
 		},
 		func() error {
 			return errors.Join(files.Remove(pgconf.RestFile), files.Remove(pgconf.AgentDir+"/"+pgconf.CopyNotice))
@@ -226,7 +226,7 @@ func (e *Engine) gateRemovalSteps(files *owner.Files, r *postmaster.Run, first s
 			if err := files.Remove(pgconf.RunFile); err != nil {
 				return err
 			}
-			_ = files.Root.Remove(pgconf.AgentDir) // Unless there is more in it.
+			_ = files.Root.Remove(pgconf.AgentDir) // This fails harmlessly if the directory is not empty.
 			return nil
 		},
 		func() error {
@@ -278,7 +278,7 @@ func (e *Engine) removeInclude(name, first string) error {
 	return nil
 }
 
-// listenNote ends the lines that tell a later start where the server listened.
+// listenNote marks the lines that preserve the server's listen addresses for later starts.
 const listenNote = " # witness-agent: where it listened for its pair; what stands below wins"
 
 // withoutListen removes the lines of an earlier LetGo, which would override the new ones above them.

@@ -60,7 +60,7 @@ func (e *Engine) staleLock(name string) (pid int, err error) {
 	if _, err := process.Read(pid); err != nil {
 		return 0, nil //nolint:nilerr // Nobody has the number, and PostgreSQL sees that itself.
 	}
-	// A server may see its directory under another name, in a container for example; it is the same directory then.
+	// A server may see the same directory under another path, for example in a container.
 	works, err := os.Stat("/proc/" + strconv.Itoa(pid) + "/cwd")
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
 		return 0, nil // It has exited, or is another user's, which PostgreSQL ignores.

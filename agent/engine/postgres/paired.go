@@ -19,7 +19,7 @@ func (e *Engine) SetPaired(paired bool) {
 	}
 }
 
-// observeUnpaired is observeServer without a lasting connection.
+// observeUnpaired is observeServer without a persistent connection.
 func (e *Engine) observeUnpaired(ctx context.Context, r *postmaster.Run, state *engine.State) error {
 	err := e.observeServer(ctx, r, state)
 	for _, s := range e.sessions() {

@@ -19,9 +19,9 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// newPromotePlan lists the steps of Promote. They are the same from every state: a copy that holds commits for nobody
-// is promoted, standby.signal is put back, a commit is seen to wait, and only then are commits held for the peer, which
-// is the first setting under which one can be acknowledged.
+// newPromotePlan lists the steps of Promote, which are the same from every state: promote a standby that holds
+// all commits, restore standby.signal, verify that a commit waits, and only then hold commits for the peer. No
+// commit can be acknowledged before that last step.
 func (e *Engine) newPromotePlan() *plan {
 	return emergency.NewPlan(emergency.Promote,
 		emergency.Required("start_server", e.checkStart, e.startForPromotion),
@@ -66,7 +66,7 @@ func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
 	})
 }
 
-// onCopy makes a step of an action that a server skips if it already is a primary.
+// onCopy wraps an action so that it is skipped if the server is already a primary.
 func onCopy(action func(context.Context, *postmaster.Run) error) emergency.Func[*attempt] {
 	return func(ctx context.Context, a *attempt) error {
 		if !a.wasCopy {
@@ -116,8 +116,8 @@ func (e *Engine) checkRestart(ctx context.Context, a *attempt) error {
 	return emergency.WithRemedy(err, "correct pg_hba.conf")
 }
 
-// checkReplay fails if the copy is older than this host once was, or if sessions that hold up replay could not be
-// terminated. Observe follows the replay's progress, which takes more than one sample.
+// checkReplay fails if the standby is behind its high-water mark, or if sessions that block replay could not be
+// terminated. Observe tracks replay progress, which needs more than one sample.
 func (e *Engine) checkReplay(ctx context.Context, a *attempt) error {
 	why, _, err := e.compareHighWater(ctx, a.run, a.ask)
 	if err != nil {
@@ -129,11 +129,12 @@ func (e *Engine) checkReplay(ctx context.Context, a *attempt) error {
 	return e.checkFunctions("pg_terminate_backend(integer,bigint) pg_lock_status()")(ctx, a)
 }
 
-// holdAfterPromotion holds commits for the mirror. Failing to prove that is no reason to give up a primary that cannot
-// acknowledge a commit alone: the mirror is not taken as attached then, and a warning says why.
+// holdAfterPromotion holds commits for the mirror. A failed verification does not fail the promotion, because the
+// primary cannot acknowledge commits alone. The mirror then does not count as attached, and a warning explains
+// why.
 func (e *Engine) holdAfterPromotion(ctx context.Context, a *attempt) error {
 	if a.wasCopy && a.peer.Alone {
-		return nil // It has held commits for nobody since its start, and ReleaseCommits comes next.
+		return nil // The server has held all commits since its start, and ReleaseCommits comes next.
 	}
 	err := e.holdForReceiver(ctx, a.run, a.receiver)
 	harmless := errors.Is(err, errDuplicateReceiver)

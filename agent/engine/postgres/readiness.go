@@ -16,28 +16,28 @@ import (
 	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
 
-// attempt is what the steps of one promotion, release or handover share, or the checks of one dry run.
+// attempt is the state shared by the steps of one promotion, release, handover or dry run.
 type attempt struct {
 	run *postmaster.Run
 
-	// Of a real attempt.
+	// Used only in a real attempt.
 	peer      engine.Peer
 	receiver  string
 	wasCopy   bool
 	lettingGo bool          // the release is LetGo's, which removes the restart gate next
 	probe     *pendingProbe // nil if the release cannot be verified
 	handover  handover
-	// stopClearing ends the termination of sessions that hold up replay.
+	// stopClearing stops terminating sessions that block replay.
 	stopClearing func()
 
-	// Of a dry run.
+	// Used only in a dry run.
 	ask   sqlconn.QueryFunc
 	files checks.ConfigRows
 }
 
 type plan = emergency.Plan[*attempt]
 
-// checkTimeout ends a dry run that hangs. Its result has counted as stale long before.
+// checkTimeout aborts a hung dry run. Its result counts as stale long before then.
 const checkTimeout = 10 * time.Second
 
 // readinessWarnings returns the result of the latest dry run of the paths that this role may need, and the deferred
@@ -149,7 +149,7 @@ func (e *Engine) cancelDeferred() (done []chan struct{}) {
 	return done
 }
 
-// stopDeferred is for a caller that removes what deferred steps would create again.
+// stopDeferred stops the deferred steps, so that they cannot recreate what the caller removes.
 func (e *Engine) stopDeferred(ctx context.Context) error {
 	for _, done := range e.cancelDeferred() {
 		select {

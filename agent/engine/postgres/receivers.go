@@ -19,8 +19,8 @@ import (
 // acknowledge commits: a copied data directory, a restored machine, or pg_receivewal with a copied connection string.
 // The replication slot identifies the real mirror, because only one receiver can use it.
 
-// sendersSQL lists the senders that have the mirror's name. PostgreSQL compares names without regard to case.
-// One that has only just connected sends nothing yet, and is refused if the slot is in use.
+// sendersSQL lists the WAL senders with the mirror's name, ignoring case as PostgreSQL does. It skips new
+// connections, which send nothing yet and are refused if the slot is in use.
 const sendersSQL = `
 	select pid, state, flush_lsn, replay_lsn, coalesce(host(client_addr), 'this host') as client,
 		coalesce(pid = (select active_pid from pg_replication_slots where slot_name = $1), false) as own

@@ -31,7 +31,7 @@ func (e *Engine) newReleasePlan() *plan {
 	)
 }
 
-// ReleaseCommits lets the primary acknowledge commits alone, those that wait included.
+// ReleaseCommits lets the primary acknowledge commits without the mirror, including those already waiting.
 func (e *Engine) ReleaseCommits(ctx context.Context) error {
 	return e.runExclusive(ctx, "release commits", func(ctx context.Context) error {
 		r, err := e.governedPrimary(ctx)

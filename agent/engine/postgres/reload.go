@@ -34,9 +34,9 @@ import (
 //     An adopted server reads postgresql.conf directly, so there the check fails instead.
 
 const (
-	// spareSize is room for a frozen run file with a long configuration.
+	// spareSize is the space, in bytes, for a frozen run file with a long configuration.
 	spareSize = 64 << 10
-	// reloadTimeout bounds the wait for a server to take new settings.
+	// reloadTimeout bounds the wait for a server to load new settings.
 	reloadTimeout = 5 * time.Second
 	// diagnoseDelay is how long a reload may take before the configuration is searched for errors.
 	diagnoseDelay = 20 * time.Millisecond
@@ -45,18 +45,17 @@ const (
 	frozenEnd   = "# End of the last valid settings.\n"
 )
 
-// knownSettings is what the readiness checks have seen of the configuration files.
+// knownSettings caches the configuration as the readiness checks last read it.
 type knownSettings struct {
 	mu    sync.Mutex
 	seen  string // the administrator's settings, valid or not
-	valid string // the last valid ones, after the run's note; "" until they are known
+	valid string // the run's header and the last valid settings; "" while unknown
 	state string // every line, to notice changes
 
 	runFile sync.Mutex // held while the run file is rewritten
 }
 
-// writeRunFile sets what the server reads at its start or at the next reload. It need not be durable: no other start
-// reads it.
+// writeRunFile writes run.conf for the next start or reload. It needs no fsync, because no other run reads it.
 func (e *Engine) writeRunFile(s pgconf.RunSettings) error {
 	if s.Upstream != "" {
 		e.unsettled = unsettled{} // From here on its WAL is the upstream's.
@@ -74,8 +73,8 @@ func (e *Engine) writeRunFile(s pgconf.RunSettings) error {
 	return files.Write(pgconf.RunFile, []byte(pgconf.RunText(e.inst.AdminFile(), e.cfg.Settings, s)), 0o600, false)
 }
 
-// applySettings changes the settings of a running server and returns when the server has taken them. An adopted run is
-// a primary, and has no upstream.
+// applySettings changes a running server's settings and waits until they are in effect. An adopted run is a
+// primary, and has no upstream.
 func (e *Engine) applySettings(ctx context.Context, r *postmaster.Run, s pgconf.RunSettings) error {
 	wanted := s.Pairs()
 	var err error
@@ -129,7 +128,7 @@ func (e *Engine) notTaken(ctx context.Context, r *postmaster.Run, wanted []pgcon
 	return "", nil
 }
 
-// repairReload removes what keeps a reload from taking effect, if it can, and reloads again.
+// repairReload tries to fix the cause of an ineffective reload, and reloads again.
 func (e *Engine) repairReload(ctx context.Context, r *postmaster.Run) error {
 	files, err := checks.ReadConfigRows(ctx, e.actionConn.Bind(r))
 	switch {
@@ -140,7 +139,7 @@ func (e *Engine) repairReload(ctx context.Context, r *postmaster.Run) error {
 			err = e.freezeRunFile(ctx, r)
 		}
 	case r.Adopted.Load() && files.Last("synchronous_standby_names").File != r.AdoptedPath():
-		err = e.ensureGate() // It moves the agent's include line behind what was appended since.
+		err = e.ensureGate() // This moves the agent's include after any lines appended since.
 	default:
 		return nil // The server is only slow.
 	}
@@ -150,11 +149,11 @@ func (e *Engine) repairReload(ctx context.Context, r *postmaster.Run) error {
 	return r.Send(unix.SIGHUP)
 }
 
-// checkReload is the dry run of apply.
+// checkReload is the dry run of applySettings.
 func (e *Engine) checkReload(_ context.Context, a *attempt) error {
 	r := a.run
 	if err := e.checkAutoConf(); err != nil || !r.Governed() {
-		return err // A server that is not governed is restarted first, with new files.
+		return err // A server that the agent does not control is restarted first, with new files.
 	}
 	size := len(pgconf.RunText(e.inst.AdminFile(), e.cfg.Settings, pgconf.RunSettings{Commits: pgconf.HeldForNobody}))
 	switch last := a.files.Last("synchronous_standby_names"); {
@@ -175,7 +174,7 @@ func (e *Engine) checkReload(_ context.Context, a *attempt) error {
 	return emergency.WithRemedy(files.CheckWrite(r.SettingsFile(), size), storageRemedy)
 }
 
-// checkAutoConf fails if ALTER SYSTEM has taken the decision about commits away from the agent.
+// checkAutoConf fails if ALTER SYSTEM overrides the agent's synchronous_standby_names.
 func (e *Engine) checkAutoConf() error {
 	if value, set := pgconf.ReadFiles(e.inst.Path(pgconf.AutoConf))["synchronous_standby_names"]; set {
 		return fmt.Errorf("%w: %s sets synchronous_standby_names = '%s', which overrides the agent's; run ALTER SYSTEM "+
@@ -212,7 +211,7 @@ func (e *Engine) freezeRunFile(ctx context.Context, r *postmaster.Run) error {
 	})
 }
 
-// thawRunFile undoes freeze, and does nothing if the run file is not frozen.
+// thawRunFile undoes freezeRunFile, and does nothing if the run file is not frozen.
 func (e *Engine) thawRunFile(r *postmaster.Run) error {
 	thawed := false
 	err := e.editRunFile(func(text string) string {
@@ -247,7 +246,8 @@ func (e *Engine) editRunFile(edit func(string) string) error {
 	return nil
 }
 
-// noteConfigRows remembers valid settings for freeze, and makes the slower checks due if the configuration has changed.
+// noteConfigRows saves valid settings for freezeRunFile, and triggers the slower checks if the configuration has
+// changed.
 func (e *Engine) noteConfigRows(ctx context.Context, r *postmaster.Run, files checks.ConfigRows) {
 	own := pgconf.Format(files.Administrators(e.cfg.DataDir))
 	valid, state := r.RunNote()+own, fmt.Sprint(files)
@@ -256,7 +256,7 @@ func (e *Engine) noteConfigRows(ctx context.Context, r *postmaster.Run, files ch
 	k := &e.known
 	k.mu.Lock()
 	changed, save := k.state != "" && k.state != state, usable && k.valid != valid
-	// A syntax error is no setting.
+	// A row for a syntax error has no setting.
 	k.seen, k.state = own+files.FirstError(func(checks.ConfigRow) bool { return true }), state
 	if save {
 		k.valid = valid
@@ -283,7 +283,7 @@ func (e *Engine) validSettings(r *postmaster.Run) string {
 	text := e.known.valid
 	e.known.mu.Unlock()
 	if text == "" {
-		saved, _ := os.ReadFile(e.inst.StateFile(".settings")) // By an earlier agent.
+		saved, _ := os.ReadFile(e.inst.StateFile(".settings")) // An earlier agent may have saved them.
 		text = string(saved)
 	}
 	if !strings.HasPrefix(text, r.RunNote()) {
@@ -292,7 +292,7 @@ func (e *Engine) validSettings(r *postmaster.Run) string {
 	return text
 }
 
-// reserveSpare allocates the spare of the file that apply rewrites.
+// reserveSpare preallocates the spare for the file that applySettings rewrites.
 func (e *Engine) reserveSpare(r *postmaster.Run) error {
 	e.gating.RLock() // LetGo removes the spares with the gate.
 	defer e.gating.RUnlock()

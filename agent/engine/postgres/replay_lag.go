@@ -29,9 +29,9 @@ const (
 	// servesWithin is the longest remaining replay with which a mirror is promotable. If the primary is lost earlier, the
 	// mirror keeps replaying and is promoted once it is within the limit, which takes no longer than promoting at once.
 	servesWithin = 30 * time.Second
-	// stuckAfter is how long a replay may do nothing before it is taken to be stuck.
+	// stuckAfter is how long replay may make no progress before it counts as stuck.
 	stuckAfter = 5 * time.Second
-	// standstillNotReady is how long a replay may do nothing before the pair is not ready.
+	// standstillNotReady is how long replay may make no progress before the pair is not ready.
 	standstillNotReady = 3 * time.Second
 	// switchoverWithin is the longest replay for which a healthy primary is stopped.
 	switchoverWithin = 10 * time.Second
@@ -44,21 +44,21 @@ type replayState struct {
 	run      string
 	replayed pgwal.LSN
 	moved    time.Time // when replayed was last seen to grow
-	idle     pgwal.LSN // the end of the WAL at which the replay was seen to wait for more
+	idle     pgwal.LSN // the LSN at which replay last waited for more WAL
 	replays  pgwal.ReplayRate
-	// goal is what had been received at goalAt. The time until it is replayed shows a slow replay of few bytes.
+	// goal is the receive LSN at goalAt. The time to reach it reveals slow replay even if the backlog is small.
 	goal   pgwal.LSN
 	goalAt time.Time
-	// stalled is what the replay did when it was found to make no progress; "" once it has moved again.
+	// stalled is the startup process's activity when replay stalled, or "" once it has progressed.
 	stalled string
-	// late means that the mirror would serve too late; Follow asks for it too.
+	// late means that a promotion would take too long. Follow reads it too.
 	late atomic.Bool
 }
 
 // replaySample is one observation of a standby's replay.
 type replaySample struct {
 	replayed, received pgwal.LSN
-	fresh              bool // nothing was received yet in this run, so that the end of the WAL is not known
+	fresh              bool // nothing received in this run yet, so the end of the WAL is unknown
 	paused             bool
 }
 
@@ -74,7 +74,7 @@ func (e *Engine) observeReplay(ctx context.Context, r *postmaster.Run, sample re
 		s.replayed, s.moved, s.stalled = sample.replayed, clock.Now(), ""
 	}
 	stood := clock.Now().Sub(s.moved)
-	why, waits := "", sample.paused // waits: for something that ends with the promotion
+	why, waits := "", sample.paused // waits means that a promotion would end the wait
 	switch {
 	case sample.paused:
 		low, err := e.inst.TooLow(ctx, e.observeConn.Bind(r))
@@ -112,7 +112,7 @@ func (e *Engine) observeReplay(ctx context.Context, r *postmaster.Run, sample re
 		}
 	}
 	if s.idle == sample.received {
-		left = 0 // A part of a record, of which the rest has not come.
+		left = 0 // Only part of a record has arrived.
 	}
 	s.replays.AddSample(sample.replayed, sample.received, clock.Now())
 	state.ServeIn = s.replays.EstimateDuration(left)
@@ -146,7 +146,7 @@ func (s *replayState) stallWarnings() []engine.Warning {
 	}}
 }
 
-// backlogWarnings reports a mirror whose replay is so far behind, in time, that clients would wait long for it.
+// backlogWarnings reports a replay backlog that would cause long write downtime.
 func backlogWarnings(behind time.Duration) []engine.Warning {
 	if behind <= switchoverWithin {
 		return nil
@@ -185,8 +185,8 @@ func (e *Engine) pauseWarnings(
 // startupActivity is the current activity of the startup process.
 type startupActivity struct {
 	what string
-	idle bool // waits for more log, with nothing left to replay
-	held bool // by something that ends when the copy is promoted
+	idle bool // everything is replayed; waiting for more WAL
+	held bool // by a wait that a promotion would end
 }
 
 func (e *Engine) readStartupActivity(ctx context.Context, r *postmaster.Run) (startupActivity, error) {

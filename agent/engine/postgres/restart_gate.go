@@ -112,7 +112,7 @@ func (e *Engine) fillGate(files *owner.Files) error {
 		return err
 	}
 	if e.adoptedRun() == nil {
-		if err := files.Remove(postmaster.AdoptedFile); err != nil { // Of a run that has ended.
+		if err := files.Remove(postmaster.AdoptedFile); err != nil { // Left over from an earlier run.
 			return err
 		}
 	}
@@ -180,7 +180,7 @@ func (e *Engine) undoGate(files *owner.Files, r *postmaster.Run, before gatePart
 	e.mu.Lock()
 	e.checked = checkedConfig{} // The cached result assumed the gate.
 	e.mu.Unlock()
-	// As in LetGo, the line goes before the file that it names.
+	// As in LetGo, remove the include line before the included file.
 	if !before.include {
 		if err := e.removeInclude(e.inst.AdminFile(), ""); err != nil {
 			return err
@@ -190,14 +190,14 @@ func (e *Engine) undoGate(files *owner.Files, r *postmaster.Run, before gatePart
 		}
 	}
 	var err error
-	if before.rest || before.include { // A server does not start without a file that its configuration names.
+	if before.rest || before.include { // A missing include prevents a start.
 		err = files.Ensure(pgconf.RestFile, []byte(pgconf.RestText()))
 	} else {
 		err = errors.Join(files.Remove(pgconf.RestFile), files.Remove(pgconf.AgentDir+"/"+pgconf.CopyNotice))
 	}
 	err = errors.Join(err, files.Remove(postmaster.AdoptedFile), files.Remove(postmaster.AdoptedFile+safefile.SpareSuffix))
 	if !before.dir {
-		_ = files.Root.Remove(pgconf.AgentDir) // Unless there is more in it.
+		_ = files.Root.Remove(pgconf.AgentDir) // This fails harmlessly if the directory is not empty.
 	}
 	if !before.signal {
 		err = errors.Join(err, files.Remove(pgconf.StandbySignal))
@@ -208,7 +208,7 @@ func (e *Engine) undoGate(files *owner.Files, r *postmaster.Run, before gatePart
 	return err
 }
 
-// ensureInclude puts the agent's line into the administrator's configuration unless it is there.
+// ensureInclude adds the agent's include line to the administrator's configuration if it is missing.
 func (e *Engine) ensureInclude(files *owner.Files) error {
 	if e.cfg.ConfigFile != "" {
 		return e.ensureExternalInclude()
@@ -223,7 +223,7 @@ func (e *Engine) ensureInclude(files *owner.Files) error {
 		if e.trying.Load() || !pgconf.IsOverridden(text, line) {
 			return nil
 		}
-		text, _ = pgconf.WithoutLines(text, line) // It goes to the end again, where it wins.
+		text, _ = pgconf.WithoutLines(text, line) // Move the line back to the end, where it takes precedence.
 	}
 	info, err := files.Root.Stat(name)
 	if err != nil {
@@ -296,8 +296,8 @@ func (e *Engine) checkRest(ctx context.Context) error {
 		"and keep the agent's include the last line of %s", errGateOpen, got, e.inst.AdminFile())
 }
 
-// plainCommits returns the synchronous_standby_names of a start without the agent, or errCannotStart. It runs the
-// server program, and so only when the files have changed.
+// plainCommits returns the synchronous_standby_names of a start without the agent, or errCannotStart. It runs
+// postgres, so the result is cached until the files change.
 func (e *Engine) plainCommits(ctx context.Context) (string, error) {
 	stamp := e.configStamp()
 	e.mu.Lock()

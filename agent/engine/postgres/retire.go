@@ -25,7 +25,7 @@ func (e *Engine) Retire(ctx context.Context, peer engine.Peer) (stopped bool, er
 		if err != nil {
 			return err
 		}
-		// The files decide, because a copy may refuse the login. A promotion removes standby.signal.
+		// Check the files, because a standby may refuse the login. A promotion removes standby.signal.
 		if r != nil && fsutil.Exists(e.inst.Path(pgconf.RestFile)) && fsutil.Exists(e.inst.Path(pgconf.StandbySignal)) {
 			if c, err := e.inst.ReadControl(ctx, e.cfg.DataDir); err != nil || c.State == "in production" {
 				return err
@@ -46,7 +46,7 @@ func (e *Engine) Retire(ctx context.Context, peer engine.Peer) (stopped bool, er
 	return stopped, err
 }
 
-// dropSlotTimeout bounds the visit to a former primary, which may be off.
+// dropSlotTimeout bounds the request to a former primary, which may be down.
 const dropSlotTimeout = 5 * time.Second
 
 // dropSlotAt drops this mirror's slot at its former primary. A mirror that was off during the change may have created

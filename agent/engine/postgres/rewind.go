@@ -142,7 +142,7 @@ func (f *follower) preparePartner(ctx context.Context) error {
 	return nil
 }
 
-// runRewind runs pg_rewind, which first finds out all that it needs. Only then it changes the directory.
+// runRewind runs pg_rewind, which changes the directory only after it has finished its analysis.
 func (f *follower) runRewind(ctx context.Context, dir string) (changed bool, err error) {
 	params, err := f.inst.ToolConninfo(ctx, f.peer.Address, sqlconn.AgentName)
 	if err != nil {

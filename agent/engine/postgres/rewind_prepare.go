@@ -43,7 +43,7 @@ func (f *follower) prepareTarget(ctx context.Context, files *owner.Files) (undo 
 	return undo, files.Write(controlFile, patched, 0o600, true)
 }
 
-// commonWALDir returns where the WAL of a directory that is being rewound gets a second name. It is on the WAL's disk.
+// commonWALDir returns the directory, on the WAL disk, that holds hard links to segments during a rewind.
 func (e *Engine) commonWALDir() string {
 	return cmp.Or(walLink(e.cfg.DataDir+instance.RewindingSuffix), e.cfg.DataDir) + ".common-wal"
 }

@@ -91,7 +91,7 @@ func (e *Engine) findRun() (r *postmaster.Run, found bool, err error) {
 		return nil, false, err
 	}
 	if err != nil || !postmaster.InDataDir(file.PID, e.cfg.DataDir) {
-		return nil, false, nil // It ended meanwhile.
+		return nil, false, nil // It has exited in the meantime.
 	}
 	adopted.Adopted.Store(e.inst.WasAdopted(adopted))
 	e.log.Info("running server found", slog.String("run", adopted.ID),

@@ -18,7 +18,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
 )
 
-// keptDirs returns the directories that earlier rejoins have kept, oldest first: their names sort by age.
+// keptDirs returns the directories that earlier rejoins saved, oldest first. Their names sort by age.
 func (e *Engine) keptDirs() ([]walreport.KeptDir, error) {
 	found, err := e.inst.Beside().Kept()
 	if err != nil {
@@ -33,7 +33,7 @@ func (e *Engine) keptDirs() ([]walreport.KeptDir, error) {
 	return kept, nil
 }
 
-// pruneSavedDirs deletes kept directories beyond the number to be kept.
+// pruneSavedDirs deletes saved directories beyond rejoin.keep_diverged.
 func (e *Engine) pruneSavedDirs() error {
 	kept, err := e.keptDirs()
 	if err != nil {
@@ -49,7 +49,7 @@ func (e *Engine) pruneSavedDirs() error {
 	return nil
 }
 
-// keptShown is how many kept directories a warning names.
+// keptShown limits the saved directories that a warning lists.
 const keptShown = 3
 
 // discardedWarning names the saved directories that need an operator's decision. Unacknowledged commits are not a loss

@@ -26,7 +26,7 @@ type sharing struct {
 	applier settings.Applier
 }
 
-// Sharing is for one goroutine of the agent.
+// Sharing returns a handle for applying shared settings. It is not safe for concurrent use.
 func (e *Engine) Sharing() engine.Sharing {
 	return &sharing{engine: e, session: instance.NewSession(e.inst), applier: settings.Applier{Inst: e.inst}}
 }
@@ -69,7 +69,8 @@ func (s *sharing) Apply(ctx context.Context, want *engine.Shared) (state engine.
 			return slices.Contains(pgconf.ManagedSettings(), name)
 		})
 	}
-	if err == nil && len(state.RestartPending) > 0 { // Seldom: it runs a program and reads every configuration file.
+	// Do this rarely: it runs a program and reads every configuration file.
+	if err == nil && len(state.RestartPending) > 0 {
 		var raised []pgconf.Setting
 		raised, err = s.engine.inst.RaisedSettings(ctx)
 		state.RestartPending = slices.DeleteFunc(state.RestartPending, func(name string) bool {

@@ -66,7 +66,7 @@ func (e *Engine) shutDown(ctx context.Context, r *postmaster.Run, flushed bool) 
 	if err := r.Send(unix.SIGINT); err != nil {
 		return err
 	}
-	// Not before: a receiver would be back before the server turns it away.
+	// Only after the shutdown request, or a receiver could reconnect.
 	e.endBackends(ctx, all, func(b backend) bool { return b.sends && !b.mirrors })
 	ticker := time.NewTicker(controlPollInterval)
 	defer ticker.Stop()
@@ -167,7 +167,7 @@ func (e *Engine) awaitExit(ctx context.Context, r *postmaster.Run, timeout time.
 	return e.killNow(ctx, 0)
 }
 
-// killSlow ends a server that did not close its data in time.
+// killSlow kills a server that did not write its shutdown checkpoint in time.
 func (e *Engine) killSlow(ctx context.Context, r *postmaster.Run, why error) error {
 	if errors.Is(context.Cause(ctx), engine.ErrFenced) {
 		return engine.ErrFenced

@@ -58,7 +58,7 @@ func (e *Engine) ensureSlotBound(files *owner.Files) error {
 	if files.Has(pgconf.SlotsFile) {
 		return nil
 	}
-	const between = 2 << 30 // twice what max_wal_size is by default
+	const between = 2 << 30 // twice the default max_wal_size
 	var disk unix.Statfs_t
 	bound := int64(checks.MinSlotWAL)
 	if unix.Statfs(e.inst.Path("pg_wal"), &disk) == nil {
@@ -84,7 +84,7 @@ func (e *Engine) keepSlotBound(ctx context.Context, r *postmaster.Run, slots []c
 	defer files.Close()
 	text, err := files.Root.ReadFile(pgconf.SlotsFile)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // Started by an earlier agent; the next start has it.
+		return nil // An earlier agent started the server; the limit applies from the next start.
 	}
 	if err != nil {
 		return fmt.Errorf("read the slots' WAL limit: %w", err)

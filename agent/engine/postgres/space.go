@@ -26,12 +26,12 @@ func cloneHeadroom(size int64) int64 {
 	return size/10 + least
 }
 
-// errNoSpace is a clone that was refused, or broken off, because the disk is too small for it.
+// errNoSpace means that a clone was refused or aborted for lack of disk space.
 var errNoSpace = errors.New("no room for a clone")
 
 // cloneLayout is the primary's size and tablespaces.
 type cloneLayout struct {
-	size   int64 // bytes of all databases; 0 when the primary does not tell all of it
+	size   int64 // total bytes of all databases; 0 if any size is unavailable
 	spaces []tablespace
 }
 

@@ -34,7 +34,7 @@ func (e *Engine) exitCause(ctx context.Context, r *postmaster.Run, late time.Dur
 		return &postmaster.StartFailed{Cause: why, All: why}
 	}
 	if begin := strings.LastIndex(text, postmaster.StartingLine); !r.Own && begin >= 0 {
-		text = text[begin:] // The file has earlier starts too.
+		text = text[begin:] // The file also has the output of earlier runs.
 	}
 	lines := strings.Split(strings.TrimSpace(text), "\n")
 	cause := postmaster.CauseOf(lines)
@@ -182,20 +182,20 @@ func (e *Engine) awaitReaped(ctx context.Context) error {
 	}
 }
 
-// ownsProcess reports whether a process is of the instance's user. A thread of the kernel looks like a process that is
-// leaving.
+// ownsProcess reports whether a process belongs to the instance's user. Without this check a kernel thread would
+// look like an exiting server.
 func (e *Engine) ownsProcess(pid int) bool {
 	info, err := os.Stat("/proc/" + strconv.Itoa(pid))
 	return err == nil && owner.Of(info, owner.User{UID: -1}).UID == e.user.UID
 }
 
-// serverCommand returns the postmaster's. It gets a session of its own and no pipe to the agent, so that it
-// survives the agent, and a signal to the agent's group does not reach it.
+// serverCommand builds the postmaster's command. It runs in its own session without a pipe to the agent, so it
+// survives the agent and signals to the agent's process group.
 func (e *Engine) serverCommand(output *os.File, more []pgconf.Setting) *exec.Cmd {
 	//nolint:noctx // The server outlives every context of the agent.
 	cmd := exec.Command(filepath.Join(e.inst.BinDir(), "postgres"), e.serverArgs(more)...)
 	cmd.Dir = "/"
-	// The agent's unit protects the agent from the out-of-memory killer; one backend must not be protected like it.
+	// Backends must not inherit the agent's protection from the OOM killer.
 	cmd.Env = append(e.inst.Environment(), "PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE=0")
 	cmd.Stdout, cmd.Stderr = output, output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: e.user.Credential, Setsid: true}
@@ -294,7 +294,7 @@ func (e *Engine) ensureRunning(ctx context.Context) (*postmaster.Run, error) {
 	return r, nil
 }
 
-// killFenced ends a server that was started while Fence looked for servers.
+// killFenced kills a server that started while Fence was scanning processes.
 func (e *Engine) killFenced(ctx context.Context, r *postmaster.Run) {
 	r.Asked.Store(true)
 	if err := e.killServer(context.WithoutCancel(ctx), 0); err != nil {

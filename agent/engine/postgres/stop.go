@@ -27,8 +27,8 @@ const (
 	fenceGrace = 30 * time.Millisecond
 )
 
-// Fence ends service to clients at once: when it returns nil, no process of the instance is left that could
-// acknowledge a commit. It waits for no other call and for no answer of the server.
+// Fence cuts clients off immediately. When it returns nil, no process is left that could acknowledge a commit. It
+// waits neither for other calls nor for a response from the server.
 func (e *Engine) Fence(ctx context.Context) error {
 	e.mu.Lock()
 	r := e.current
@@ -53,7 +53,7 @@ func (e *Engine) Fence(ctx context.Context) error {
 	if err := process.WithRealtimePriority(func() error { return e.killServer(ctx, fenceGrace) }); err != nil {
 		return fmt.Errorf("fence: %w", err)
 	}
-	// The gate lies there already, unless a promotion was cut short; but the disk may hang.
+	// The gate already exists unless a promotion was interrupted, but checking it may hang on the disk.
 	done := make(chan error, 1)
 	go func() { done <- e.gateIfData() }()
 	select {
@@ -71,7 +71,7 @@ func (e *Engine) Fence(ctx context.Context) error {
 
 var errStillThere = errors.New("processes of the server did not end")
 
-// gateIfData puts the gate in place if there is a database to gate.
+// gateIfData installs the restart gate if the data directory holds a database.
 func (e *Engine) gateIfData() error {
 	if data, _ := e.inst.Data(); data != engine.DataPresent && data != engine.DataIncomplete {
 		return nil
@@ -120,7 +120,7 @@ func (e *Engine) killServer(ctx context.Context, grace time.Duration) error {
 	}
 }
 
-// killInterval is how long kill waits before it looks again for what is left.
+// killInterval is the time between killServer's scans for remaining processes.
 const killInterval = 10 * time.Millisecond
 
 // reapOrphans kills processes that outlived their postmaster and waits until they are gone. A new server cannot start
@@ -148,8 +148,8 @@ func (e *Engine) reapOrphans(ctx context.Context) error {
 	}
 }
 
-// sharedMemoryInUse reports whether a process is still attached to the last server's shared memory. A killed process is
-// for some milliseconds after /proc stops identifying it.
+// sharedMemoryInUse reports whether a process is still attached to the last server's shared memory. A killed
+// process stays attached for a few milliseconds after /proc stops identifying it.
 func (e *Engine) sharedMemoryInUse() bool {
 	file, err := postmaster.ReadPidFile(e.cfg.DataDir)
 	if err != nil || file.ShmID < 0 || postmaster.InDataDir(file.PID, e.cfg.DataDir) {

@@ -19,9 +19,10 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// A primary writes a commit to its own WAL before it waits for the mirror, so most failovers leave a few commits on the
-// former primary that no client was told of. The WAL does not tell them from commits that were acknowledged alone.
-// The engine therefore records from where on commits have waited, and deletes the record before it releases them.
+// A primary writes a commit to its WAL before it waits for the mirror, so most failovers leave a few
+// unacknowledged commits on the former primary. In the WAL they look like commits that were acknowledged without
+// the mirror. The engine therefore records the LSN since which commits have waited, and deletes the record before
+// it releases them.
 
 // heldSince means that every commit after a WAL position has waited for one host.
 type heldSince struct {

@@ -31,22 +31,22 @@ type tablespace struct {
 	oid    string
 	name   string
 	source string // its path at the primary
-	size   int64  // bytes; negative: the primary does not tell
+	size   int64  // bytes; negative if unknown
 	base   string // its preferred path on this host
 }
 
 // copiedSuffix marks a tablespace whose preferred path was taken.
 const copiedSuffix = ".witness-"
 
-// ownSuffixes returns what the agent adds to a tablespace's path.
+// ownSuffixes returns the suffixes that the agent appends to tablespace paths.
 func ownSuffixes() *regexp.Regexp {
 	return regexp.MustCompile(`(\.witness-[0-9]{8}T[0-9.]+Zx*|\.cloning)+$`)
 }
 
-// work returns where pg_basebackup writes the tablespace. What lies there is left over from an earlier clone.
+// work returns where pg_basebackup writes the tablespace. Any existing content is left over from an earlier clone.
 func (t tablespace) work() string { return t.base + instance.CloningSuffix }
 
-// primaryTablespaces asks the primary. In-place tablespaces are part of the data directory.
+// primaryTablespaces lists the primary's tablespaces, except in-place ones, which are part of the data directory.
 func (f *follower) primaryTablespaces(ctx context.Context, ask sqlconn.QueryFunc) ([]tablespace, error) {
 	rows, err := ask(ctx, `select oid, spcname, pg_tablespace_location(oid),
 		case when has_tablespace_privilege(oid, 'create') or pg_has_role('pg_read_all_stats', 'usage')
@@ -170,7 +170,7 @@ func (f *follower) removeCloneMarks(ctx context.Context) {
 func (e *Engine) readCloneMark(dir string) string {
 	text, err := os.ReadFile(filepath.Join(dir, cloneMark))
 	if err != nil || !strings.HasPrefix(string(text), e.cfg.DataDir+" ") {
-		return "" // The primary's own may have come with the copy.
+		return "" // The base backup may have copied the primary's mark.
 	}
 	return string(text)
 }

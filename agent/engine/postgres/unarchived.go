@@ -43,7 +43,7 @@ func (e *Engine) awaitArchiver(ctx context.Context, r *postmaster.Run) error {
 		case <-r.Gone:
 			return e.reapOrphans(ctx)
 		case <-e.closing:
-			return nil // It goes on without the agent.
+			return nil // The archiver continues without the agent.
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-ticker.C:
@@ -81,7 +81,7 @@ func (e *Engine) listUnarchived() ([]string, error) {
 			names = append(names, name)
 		}
 	}
-	slices.SortStableFunc(names, func(a, b string) int { // Histories of timelines first.
+	slices.SortStableFunc(names, func(a, b string) int { // Timeline history files come first.
 		if x, y := strings.HasSuffix(a, ".history"), strings.HasSuffix(b, ".history"); x != y {
 			if x {
 				return -1
@@ -104,7 +104,7 @@ func (e *Engine) archiveLeft(ctx context.Context) {
 	defer cancel()
 	mode, err := e.setTo(ctx, "archive_mode")
 	if err == nil && mode != "on" {
-		return // Off, or "always": then a copy archives too.
+		return // Archiving is off, or "always", in which case a standby archives too.
 	}
 	command := ""
 	if err == nil {
@@ -125,7 +125,7 @@ func (e *Engine) archiveLeft(ctx context.Context) {
 	}
 }
 
-// setTo returns what a setting is in the servers that the agent starts.
+// setTo returns a setting's value in a server that the agent starts.
 func (e *Engine) setTo(ctx context.Context, name string) (string, error) {
 	if value, set := e.cfg.Settings[name]; set {
 		return value, nil
@@ -138,7 +138,7 @@ func (e *Engine) archiveFile(ctx context.Context, command, name string) error {
 	if command == "" {
 		return errors.New("archive_command is not set")
 	}
-	runtime.LockOSThread() // Pdeathsig is about the thread that started the child.
+	runtime.LockOSThread() // Pdeathsig is tied to the thread that started the child.
 	defer runtime.UnlockOSThread()
 	line := strings.NewReplacer("%p", "pg_wal/"+name, "%f", name, "%%", "%").Replace(command)
 	cmd := e.inst.Command(ctx, "postgres")

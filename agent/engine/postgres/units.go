@@ -25,5 +25,5 @@ func (e *Engine) OverrideUnits(ctx context.Context, paired bool) error {
 	return nil
 }
 
-// plainClusterName is what pg_createcluster accepts. It needs no quoting in a unit.
+// plainClusterName matches the names that pg_createcluster accepts, which need no quoting in a unit.
 var plainClusterName = regexp.MustCompile(`^[-.\w]+$`)

@@ -114,7 +114,7 @@ func (v *vacater) proveEmpty(ctx context.Context) (proved bool, err error) {
 	return true, nil
 }
 
-// contentShown is how many things a refusal names.
+// contentShown limits the objects that the error lists.
 const contentShown = 4
 
 // listUserObjects names user-created objects, which have an OID of at least 16384 (FirstNormalObjectId) in every
@@ -132,7 +132,7 @@ func (v *vacater) listUserObjects(ctx context.Context) ([]string, error) {
 			return nil, err
 		}
 		for _, what := range in {
-			if !slices.Contains(found, what) { // Some catalogs are every database's.
+			if !slices.Contains(found, what) { // Some catalogs are shared by all databases.
 				found = append(found, what)
 			}
 		}
@@ -174,11 +174,12 @@ func (v *vacater) contentOf(ctx context.Context, database string) ([]string, err
 		}
 		switch catalog {
 		case "pg_authid":
-			which += " and rolname <> '" + strings.ReplaceAll(v.cfg.ReplicationUser, "'", "''") + "'" // Of an earlier setup.
+			// An earlier setup may have created the role.
+			which += " and rolname <> '" + strings.ReplaceAll(v.cfg.ReplicationUser, "'", "''") + "'"
 		case "pg_namespace":
 			which += ` and nspname !~ '^pg_(toast_)?temp_'` // They outlast the sessions that had temporary tables.
 		case "pg_type":
-			which += " and typtype <> 'c' and typcategory <> 'A'" // Those that come with a table, or another type.
+			which += " and typtype <> 'c' and typcategory <> 'A'" // Skip row and array types, which are created implicitly.
 		case "pg_largeobject_metadata":
 			which = "true" // Users can choose these OIDs.
 		}
@@ -200,13 +201,13 @@ func (v *vacater) contentOf(ctx context.Context, database string) ([]string, err
 // setAsideInfix names a cluster that setup has moved. It differs from DivergedInfix, which means lost transactions.
 const setAsideInfix = ".before-setup-"
 
-// setAside moves the stopped cluster to a name beside its own, where it stays until a person deletes it.
+// setAside moves the stopped cluster to a sibling directory, which only an operator deletes.
 func (v *vacater) setAside(ctx context.Context, proved bool) error {
 	dir := v.cfg.DataDir
 	aside := dir + setAsideInfix + copies.Timestamp()
 	err := copies.Rename(dir, aside)
 	if proved && errors.Is(err, unix.EXDEV) {
-		return v.clearDataDir(dir) // A container's file system moves no directory of its image.
+		return v.clearDataDir(dir) // A container's overlay file system cannot rename a directory from the image.
 	}
 	if err != nil {
 		return err

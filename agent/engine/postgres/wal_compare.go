@@ -54,8 +54,8 @@ func (e *Engine) sameTail(
 	return nil
 }
 
-// ownBytes reads a range of a segment file. The newest timeline's file is asked first: the segment in which
-// a timeline begins has a copy of what was before.
+// ownBytes reads a range of a segment file. It tries the newest timeline first, because a timeline's first
+// segment includes a copy of the preceding WAL.
 func (e *Engine) ownBytes(own pgwal.History, start, end pgwal.LSN, segmentSize uint64) ([]byte, error) {
 	for _, part := range slices.Backward(own) {
 		f, err := os.Open(e.inst.Path("pg_wal/" + pgwal.SegmentName(part.Timeline, start, segmentSize)))

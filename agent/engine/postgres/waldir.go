@@ -19,7 +19,7 @@ import (
 // If pg_wal is a link to another disk, a clone's WAL goes into a new directory on that disk, so that the replaced data
 // directory keeps its own WAL. The names use the same suffixes as tablespaces.
 
-// walLink returns where a data directory's pg_wal leads; "" if it is a plain directory, or none.
+// walLink returns the target of a data directory's pg_wal, or "" if it is not a symbolic link.
 func walLink(dataDir string) string {
 	target, err := os.Readlink(filepath.Join(dataDir, "pg_wal"))
 	if err != nil {

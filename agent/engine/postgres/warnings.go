@@ -27,7 +27,7 @@ const (
 // warningSource returns what an operator should fix although the instance works. It may be slow.
 type warningSource func(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) []engine.Warning
 
-// warningSources are asked one after the other.
+// warningSources returns the sources in the order in which they run.
 func (e *Engine) warningSources() []warningSource {
 	return []warningSource{
 		e.diskWarnings,
@@ -62,14 +62,14 @@ type warningCache struct {
 	expired bool // the next round is due at once
 }
 
-// expire makes the next round due, also if one is under way that has already asked.
+// expire triggers another round, even if one is in progress.
 func (k *warningCache) expire() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.expired = true
 }
 
-// promoted drops at once what the mirror had found about its partner's settings, and makes the next round due.
+// promoted drops the former mirror's warnings about its partner's settings, and triggers another round.
 func (k *warningCache) promoted() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -77,8 +77,8 @@ func (k *warningCache) promoted() {
 	k.list = slices.DeleteFunc(k.list, func(w engine.Warning) bool { return drift.EndsWithRestart(w.Code) })
 }
 
-// cachedWarnings returns the warnings of run r. It never waits: it returns what
-// the last round of checks found, and begins another one in the background when that is old.
+// cachedWarnings returns the latest warnings of run r without blocking. If they are stale, it starts another
+// round of checks in the background.
 func (e *Engine) cachedWarnings(ctx context.Context, r *postmaster.Run) []engine.Warning {
 	k := &e.warned
 	k.mu.Lock()

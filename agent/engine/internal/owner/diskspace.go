@@ -16,7 +16,7 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// minFreeInodes is what a change of roles needs for its few new files.
+// minFreeInodes covers the few files that a role change creates.
 const minFreeInodes = 16
 
 // CheckFreeSpace returns an error unless the file system of dir has room for a few new files of this total size in

@@ -122,7 +122,7 @@ func (s *Files) Has(name string) bool {
 	return err == nil
 }
 
-// Sync makes names in a directory durable.
+// Sync makes a directory's entries durable.
 func (s *Files) Sync(name string) error {
 	dir, err := s.Root.Open(name)
 	if err != nil {

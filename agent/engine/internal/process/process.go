@@ -42,7 +42,7 @@ func Read(pid int) (Process, error) {
 	if err != nil {
 		return Process{}, err
 	}
-	// The name, in brackets, may itself hold blanks and brackets.
+	// The parenthesized name may itself contain spaces and parentheses.
 	_, rest, ok := bytes.Cut(text[max(bytes.LastIndexByte(text, ')'), 0):], []byte(") "))
 	fields := strings.Fields(string(rest))
 	if !ok || len(fields) < 20 {

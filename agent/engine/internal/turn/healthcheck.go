@@ -10,7 +10,7 @@ import (
 // HealthChecks serializes the health checks of an instance. Use [NewHealthChecks] to create one.
 type HealthChecks chan struct{}
 
-// NewHealthChecks returns an idle Looks.
+// NewHealthChecks returns an idle HealthChecks.
 func NewHealthChecks() HealthChecks { return make(HealthChecks, 1) }
 
 // Look runs a health check and returns its result, or an error once ctx is done. A check that is stuck on a hung

@@ -4,5 +4,5 @@ package postgrestest
 
 import "syscall"
 
-// as changes nothing: PostgreSQL is driven on Linux only.
+// as does nothing, because PostgreSQL is supported on Linux only.
 func as(string) (*syscall.SysProcAttr, error) { return nil, nil }

@@ -18,7 +18,7 @@ import (
 	"strings"
 )
 
-// Names that package postgres has as defaults too.
+// These match the defaults of package postgres.
 const (
 	superuser       = "postgres"
 	replicationUser = "witness_replication"
@@ -35,10 +35,10 @@ func OSUser() string {
 	return "postgres"
 }
 
-// Options say what InitPrimary makes.
+// Options configures InitPrimary.
 type Options struct {
 	BinDir          string            // "" is Binaries()
-	DataDir         string            // made; must be empty or not exist
+	DataDir         string            // must be empty or missing
 	OSUser          string            // "" is OSUser()
 	Superuser       string            // "" is "postgres"
 	ReplicationUser string            // "" is "witness_replication"
@@ -66,9 +66,8 @@ func (o *Options) fill() error {
 	return nil
 }
 
-// InitPrimary makes a data directory that an engine can promote (Standby, then Promote) and that its partner
-// can clone: with a role for replication, which may also do what pg_rewind needs, and with loopback trusted.
-// No server runs when it returns.
+// InitPrimary creates a data directory that an engine can promote and its partner can clone. It has a replication
+// role with the privileges for pg_rewind, and trusts loopback connections. The server is stopped on return.
 func InitPrimary(ctx context.Context, o Options) error {
 	if err := o.fill(); err != nil {
 		return err
@@ -95,8 +94,8 @@ func InitPrimary(ctx context.Context, o Options) error {
 	return o.run(ctx, roleSQL(o.ReplicationUser), "postgres", "--single", "-D", o.DataDir, "postgres")
 }
 
-// roleSQL makes the replication role, one statement per line as a single-user server reads them. The grants
-// are those that pg_rewind's manual names, and the right to checkpoint, which the engine needs before it.
+// roleSQL returns the SQL that creates the replication role, one statement per line for single-user mode. It
+// grants the privileges from pg_rewind's manual, and pg_checkpoint, which the engine needs before a rewind.
 func roleSQL(role string) string {
 	quoted := `"` + strings.ReplaceAll(role, `"`, `""`) + `"`
 	statements := []string{

@@ -25,7 +25,7 @@ func RequireMajor(t testing.TB, major string) string {
 	return require(t, func() (string, error) { return BinariesOf(major) }, "unpack-postgres", major)
 }
 
-// require looks for programs, and runs a script of deploy/ci that brings them if there are none.
+// require finds the binaries, and installs them with a script in deploy/ci if they are missing.
 func require(t testing.TB, look func() (string, error), script string, args ...string) string {
 	t.Helper()
 	dir, err := look()
@@ -45,7 +45,7 @@ func require(t testing.TB, look func() (string, error), script string, args ...s
 	return ""
 }
 
-// install runs a script by which CI gets PostgreSQL.
+// install runs one of CI's PostgreSQL installation scripts.
 func install(ctx context.Context, script string, args ...string) error {
 	script = "deploy/ci/" + script
 	if os.Geteuid() != 0 {

@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// Relay is what a relay log holds beyond the applied position.
+// Relay describes the unapplied part of a relay log.
 type Relay struct {
 	Files   []string
 	Pending []Transaction

@@ -15,13 +15,13 @@ import (
 
 // Port returns the port of the listen address.
 func Port(c Config) string {
-	_, port, _ := net.SplitHostPort(c.Listen) // Validate has split it before.
+	_, port, _ := net.SplitHostPort(c.Listen) // Validate has checked the address.
 	return port
 }
 
 // LocalAddress returns the TCP address at which this host reaches its own server.
 func LocalAddress(c Config) string {
-	if host, _, _ := net.SplitHostPort(c.Listen); engine.IsWildcardHost(host) { // Validate has split it before.
+	if host, _, _ := net.SplitHostPort(c.Listen); engine.IsWildcardHost(host) { // Validate has checked the address.
 		return c.Advertise
 	}
 	return c.Listen
@@ -29,7 +29,7 @@ func LocalAddress(c Config) string {
 
 // ListensOn reports whether a server with this bind_address is reachable at the configured address.
 func ListensOn(ctx context.Context, c Config, bound string) bool {
-	wanted, _, _ := net.SplitHostPort(c.Listen) // Validate has split both before.
+	wanted, _, _ := net.SplitHostPort(c.Listen) // Validate has checked both addresses.
 	if engine.IsWildcardHost(wanted) {
 		wanted, _, _ = net.SplitHostPort(c.Advertise)
 	}

@@ -50,7 +50,7 @@ func FixedSettings() []Setting {
 
 // RunSettings returns the settings for a start by the agent, which enables semi-synchronous commits later.
 func RunSettings(c Config) []Setting {
-	host, port, _ := net.SplitHostPort(c.Listen) // Validate has split both before.
+	host, port, _ := net.SplitHostPort(c.Listen) // Validate has checked both addresses.
 	if host == "" {
 		host = "*"
 	}

@@ -44,9 +44,9 @@ type Meta struct {
 	SourceFilter string `json:"source_filter,omitempty"`
 	// Filtered names the filters with which a mirror has run: it may lack rows until it is cloned.
 	Filtered string `json:"filtered,omitempty"`
-	// PromotedWith is what Filtered was at a promotion, until skippedRowsWarning has moved it to a file.
+	// PromotedWith holds the value of Filtered at a promotion, until skippedRowsWarning moves it to a file.
 	PromotedWith string `json:"promoted_with,omitempty"`
-	// Limits are the assignments that undo liftLimits in the run LimitsRun, one in a line.
+	// Limits are the assignments, one per line, that undo liftLimits in the run LimitsRun.
 	Limits    string `json:"limits,omitempty"`
 	LimitsRun string `json:"limits_run,omitempty"`
 	// Fresh is true for a clone that has not replicated yet.

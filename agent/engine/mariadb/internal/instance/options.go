@@ -46,7 +46,7 @@ type optionProblem struct {
 	unknown string // the option that the server does not know, if that is why
 }
 
-// ErrPluginsUnknown means that an unknown option may be a plugin's, and no server could be asked.
+// ErrPluginsUnknown means that an unknown option may belong to a plugin, and no server is available to check.
 var ErrPluginsUnknown = errors.New("the installed plugins could not be listed")
 
 // optionMaxAge bounds the cache's life, because the server may read files that optionStamp does not know.
@@ -66,8 +66,8 @@ func (in *Instance) optionStamp() string {
 		}
 		seen[name] = true
 		var file, dir unix.Stat_t
-		_, _ = unix.Stat(name, &file), unix.Stat(filepath.Dir(name), &dir) // A missing one has the zero stamp.
-		text, _ := os.ReadFile(name)                                       // So has an unreadable one.
+		_, _ = unix.Stat(name, &file), unix.Stat(filepath.Dir(name), &dir) // A missing file has the zero stamp.
+		text, _ := os.ReadFile(name)                                       // So does an unreadable file.
 		fmt.Fprintln(&stamp, name, file.Mode, file.Uid, file.Gid, dir.Mode, dir.Uid, dir.Gid, string(text))
 		for line := range strings.Lines(string(text)) {
 			line = strings.TrimSpace(line)

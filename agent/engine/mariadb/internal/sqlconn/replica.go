@@ -78,7 +78,7 @@ func (s *Session) PollReplica(ctx context.Context, confirmed *time.Time) (Replic
 			"replicate_ignore_domain_ids"),
 	}
 	number := func(column string) int64 {
-		n, _ := strconv.ParseInt(found[column], 10, 64) // The server lists numbers.
+		n, _ := strconv.ParseInt(found[column], 10, 64) // The values are always numeric.
 		return n
 	}
 	r.ApplyCode, r.PendingBytes = int(number("last_sql_errno")), number("relay_log_space")-number("relay_log_pos")
@@ -113,8 +113,7 @@ func (r ReplicaStatus) IsReplicating(variables Row) bool {
 	return r.Receiving && r.Applying && r.Acknowledging && variables["held"] == "0" && !HasErrantTransactions(variables)
 }
 
-// HasDiverged reports whether the applier has stopped on an error that neither another attempt nor another setting
-// cures.
+// HasDiverged reports whether the applier has stopped on an error that neither a retry nor a setting can fix.
 func (r ReplicaStatus) HasDiverged() bool {
 	transient := []int{
 		CodeLockTimeout, CodeStatementTimeout, 1213, 1317, 1927, 1964, // deadlock, killed, an earlier commit failed

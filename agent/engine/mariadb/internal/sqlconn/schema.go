@@ -10,7 +10,7 @@ import (
 // Schema is the agent's database. It is replicated like any other.
 const Schema = "witness_agent"
 
-// Rows of the table for proofs: each use has its own, because a commit that waits keeps its row locked.
+// Rows of the probe table. Each kind of probe has its own, because a waiting commit keeps its row locked.
 const (
 	RowHeld   = 1
 	RowReset  = 2

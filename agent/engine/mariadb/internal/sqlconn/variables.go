@@ -58,8 +58,8 @@ func NonEmpty(found Row, columns ...string) (set []string) {
 	return set
 }
 
-// BinlogFilters returns what keeps transactions out of the server's binary log; "" if nothing does. It waits while
-// commits queue for the mirror or for disk space.
+// BinlogFilters returns the server's binlog filters, or "". It blocks while commits wait for the mirror or for
+// disk space.
 func (s *Session) BinlogFilters(ctx context.Context) (string, error) {
 	found, err := s.QueryRow(ctx, "show master status")
 	if err != nil {

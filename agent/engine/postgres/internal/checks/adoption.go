@@ -139,7 +139,7 @@ func (ch *Checker) listensAsWanted(ctx context.Context, addresses string) bool {
 	})
 }
 
-// AdoptionWarnings covers a server that the agent governs but did not start.
+// AdoptionWarnings returns the warnings for a server that the agent controls but did not start.
 func (ch *Checker) AdoptionWarnings(
 	ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc,
 ) ([]engine.Warning, error) {

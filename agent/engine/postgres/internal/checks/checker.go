@@ -15,7 +15,7 @@ import (
 // Checker runs read-only checks on an instance.
 type Checker struct{ *instance.Instance }
 
-// ConnectionWarnings reports that ordinary clients are turned away.
+// ConnectionWarnings reports that no connections are left for ordinary clients.
 func ConnectionWarnings(ctx context.Context, _ *postmaster.Run, ask sqlconn.QueryFunc) ([]engine.Warning, error) {
 	rows, err := ask(ctx, `select used, most, used >= most, own >= most from
 		(select count(*) as used, count(*) filter (where application_name = $1) as own

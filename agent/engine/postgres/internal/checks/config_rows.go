@@ -23,7 +23,7 @@ type ConfigRow struct {
 	loadedAt   string // the server's last reload, so that a reload counts as a change
 }
 
-// ConfigRows is what a reload would read now, in order. The server itself parses the files for it.
+// ConfigRows holds the lines that a reload would read now, in order, as parsed by the server.
 type ConfigRows []ConfigRow
 
 // ReadConfigRows returns the rows of pg_file_settings.
@@ -103,7 +103,7 @@ func ReadOnlyWarnings(files ConfigRows) []engine.Warning {
 	}}
 }
 
-// LoginDelayWarnings reports a delay forevery new session, which the agent's own sessions are exempt from.
+// LoginDelayWarnings reports a delay for every new session, which the agent's own sessions are exempt from.
 func LoginDelayWarnings(files ConfigRows) []engine.Warning {
 	s := files.Last("post_auth_delay")
 	if !strings.ContainsAny(s.Value, "123456789") {

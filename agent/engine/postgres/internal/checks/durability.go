@@ -91,7 +91,7 @@ func (ch *Checker) DurabilityWarnings(
 ) ([]engine.Warning, error) {
 	rows, err := ask(ctx, "select pg_is_in_recovery()")
 	if err != nil || rows[0].Bool(0) {
-		return nil, err // They are the primary's, and can only be changed there.
+		return nil, err // These settings are replicated, and can be changed only on the primary.
 	}
 	subscriptions, err := ch.SubscriptionWarnings(ctx, r, ask)
 	if err != nil {

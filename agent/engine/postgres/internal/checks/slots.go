@@ -14,18 +14,18 @@ const MinSlotWAL = 256 << 20
 // Thresholds for warnings about retained WAL.
 const (
 	slotShare     = 0.8     // of max_slot_wal_keep_size
-	slotUnbounded = 8 << 30 // bytes, where there is no bound: what the agent's own would be
-	slotDisk      = 0.25    // of the WAL disk, where there is no bound
+	slotUnbounded = 8 << 30 // bytes, if no limit is set; equals the agent's default limit
+	slotDisk      = 0.25    // of the WAL disk, if no limit is set
 )
 
 // slotFormer is how many bytes a former mirror's slot may retain without a warning. That host may not know of its
 // removal yet.
 const slotFormer = 1 << 30
 
-// SlotState is what a primary's slot keeps for a mirror.
+// SlotState describes a mirror's replication slot on the primary.
 type SlotState struct {
 	Name   string
-	Former bool   // of a host whose place another has taken
+	Former bool   // the slot belongs to a replaced mirror
 	Status string // reserved, extended, unreserved, lost
 	Active bool
 	Held   int64 // bytes of WAL
@@ -36,7 +36,7 @@ type SlotState struct {
 	Between int64
 }
 
-// tooMuch means that slots may keep more than the disk has room for.
+// tooMuch reports whether slots may retain more WAL than fits on the disk.
 func (s SlotState) tooMuch() bool {
 	return s.Disk > 0 && s.Bound > MinSlotWAL && s.Bound > s.Free+s.Held-s.Between
 }

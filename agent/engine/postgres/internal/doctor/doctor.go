@@ -127,7 +127,7 @@ func (x *examiner) readSetting(ctx context.Context, name string) (string, error)
 	return rows[0].Text(0), nil
 }
 
-// bytesText returns a size for people.
+// bytesText formats a human-readable size.
 func bytesText(n uint64) string {
 	value, unit := float64(n), 0
 	for value >= 1000 && unit < 4 {

@@ -44,7 +44,7 @@ func (x *examiner) checkHosts(ctx context.Context, partner engine.Partner) {
 	}
 }
 
-// checkTablespaces looks for the directories in which a clone makes the partner's tablespaces.
+// checkTablespaces checks that the parent directories of the partner's tablespaces exist, as a clone requires.
 func (x *examiner) checkTablespaces(partner engine.Partner) {
 	var theirs drift.Description
 	if json.Unmarshal(partner.Description, &theirs) != nil {

@@ -20,7 +20,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 )
 
-// minMajor is the first version of PostgreSQL that the engine drives.
+// minMajor is the oldest supported major version.
 const minMajor = 15
 
 func (x *examiner) checkPrograms(ctx context.Context, data engine.Data) {
@@ -87,7 +87,7 @@ func (x *examiner) checkDirectories(data engine.Data, why string) {
 	}
 }
 
-// mayWrite reports whether the instance's owner may make files in a directory.
+// mayWrite reports whether the instance's owner can create files in a directory.
 func (x *examiner) mayWrite(dir string) bool {
 	var s unix.Stat_t
 	if unix.Stat(dir, &s) != nil {

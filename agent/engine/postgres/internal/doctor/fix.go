@@ -20,7 +20,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// fixer is one call of Mend.
+// fixer holds the state of one Mend call.
 type fixer struct {
 	*examiner
 	dry  bool
@@ -36,7 +36,7 @@ func (m *fixer) applyFix(what, how string, work func() error) {
 	m.done = append(m.done, done)
 }
 
-// applySQL does one statement at the server.
+// applySQL applies a fix that consists of one SQL statement.
 func (m *fixer) applySQL(ctx context.Context, what, statement string) {
 	m.applyFix(what, statement, func() error {
 		_, err := m.query(ctx, statement)

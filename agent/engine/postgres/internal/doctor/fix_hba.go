@@ -57,7 +57,7 @@ func (m *fixer) fixHBA(ctx context.Context, partner string) {
 	})
 }
 
-// refusedBefore returns an error that names the agent's rules without effect.
+// refusedBefore returns an error that lists the agent's rules that an earlier rule shadows.
 func refusedBefore(lines []string, file string) error {
 	if len(lines) == 0 {
 		return nil
@@ -111,10 +111,10 @@ func (m *fixer) hbaLacks(ctx context.Context, partner string) (lacks []string, w
 	return lacks, wrong
 }
 
-// HbaKept ends the name of the copy of a pg_hba.conf before its first change.
+// HbaKept is the suffix of the pg_hba.conf backup taken before the first change.
 const HbaKept = ".before-witness-agent"
 
-// hbaType and hbaMethod go by how the partner connects.
+// hbaType and hbaMethod depend on how the partner connects.
 func (m *fixer) hbaType() string {
 	if mode := m.Cfg.ReplicationTLS["sslmode"]; mode == "require" || strings.HasPrefix(mode, "verify-") {
 		return "hostssl"

@@ -18,7 +18,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 )
 
-// fixSettings sets what the server needs in a file of the agent's own beside the configuration.
+// fixSettings writes the required settings to a separate file next to the configuration.
 func (m *fixer) fixSettings(ctx context.Context) {
 	files, err := m.fileSettings(ctx)
 	if err != nil {
@@ -112,10 +112,11 @@ func (m *fixer) judgeHints(ctx context.Context) func(string) (engine.Grade, stri
 	}
 }
 
-// NeedsName is the file in which --fix sets what takes a restart. It is the administrator's to keep or delete.
+// NeedsName is the file to which --fix writes settings that need a restart. The administrator may keep or delete
+// it.
 const NeedsName = "witness-agent.conf"
 
-// needsFile lies in the directory that the configuration includes, or beside it.
+// needsFile returns that file's path: in the included directory, or next to the configuration.
 func (m *fixer) needsFile() string {
 	if dir := m.IncludeDir(); dir != "" {
 		return filepath.Join(dir, NeedsName)
@@ -145,7 +146,7 @@ func (m *fixer) writeNeeds(ctx context.Context, set []pgconf.Setting) error {
 		if err != nil {
 			return fmt.Errorf("read the configuration: %w", err)
 		}
-		// In front of the agent's other line, if that is there, which must be the last.
+		// Insert it before the include of rest.conf, if any, which must stay last.
 		line := "include_if_exists " + pgconf.Quote(name) + " # witness-agent doctor --fix\n"
 		if !strings.Contains(string(text), line) {
 			rest := pgconf.IncludeLine(m.restName())
@@ -162,7 +163,7 @@ func (m *fixer) writeNeeds(ctx context.Context, set []pgconf.Setting) error {
 	return m.reload(ctx)
 }
 
-// restName returns how the administrator's configuration names the rest file.
+// restName returns the path by which the administrator's configuration includes rest.conf.
 func (m *fixer) restName() string {
 	if m.Cfg.ConfigFile == "" {
 		return pgconf.RestFile

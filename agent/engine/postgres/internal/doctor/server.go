@@ -169,7 +169,7 @@ func (x *examiner) checkStopped(ctx context.Context) {
 	x.checkNeeds(ctx)
 }
 
-// checkServer asks a running server.
+// checkServer checks a running server.
 func (x *examiner) checkServer(ctx context.Context, partner string) {
 	role := "primary"
 	if x.copy {
@@ -234,7 +234,7 @@ func (x *examiner) checkAdoption(ctx context.Context) {
 	}
 }
 
-// checkAutoConf looks for settings that would win over the agent's.
+// checkAutoConf finds ALTER SYSTEM settings that override the agent's.
 func (x *examiner) checkAutoConf(ctx context.Context) {
 	const name = "ALTER SYSTEM"
 	rows, err := x.query(ctx, `select name from pg_file_settings where sourcefile like '%/postgresql.auto.conf'

@@ -26,7 +26,7 @@ type Description struct {
 	Place     instance.Location `json:"place"`
 
 	Rules []authRule `json:"rules"` // current content of pg_hba.conf
-	// LoadedRules are the rules in force, if they are known and the file now says something else.
+	// LoadedRules are the rules in effect, if they are known and differ from the file.
 	LoadedRules []authRule `json:"loaded_rules,omitempty"`
 	// MD5Passwords is true if some role's password is stored as an md5 hash.
 	MD5Passwords bool `json:"md5_passwords,omitempty"`
@@ -52,7 +52,7 @@ type SettingValue struct {
 	Next    string `json:"next,omitempty"`    // the value in the files, if different
 	Pending bool   `json:"pending,omitempty"` // Next awaits a restart
 	Restart bool   `json:"restart,omitempty"` // a change takes a restart
-	Digest  bool   `json:"digest,omitempty"`  // Now is not the value itself
+	Digest  bool   `json:"digest,omitempty"`  // Now holds a digest instead of the value
 }
 
 // Library is a file that the server loads.
@@ -75,7 +75,7 @@ type collation struct {
 type problem struct {
 	Name string `json:"name"`
 	What string `json:"what"`
-	// Do is the remedy and the command in one, for agents of earlier releases. These send nothing else.
+	// Do combines the remedy and the command, for agents of earlier releases, which send only this field.
 	Do      string `json:"do"`
 	Code    string `json:"code,omitempty"`
 	Remedy  string `json:"remedy,omitempty"`
@@ -116,7 +116,7 @@ func compareHosts(serves, follows Description) []difference {
 	var all []difference
 	add := func(d ...difference) { all = append(all, d...) }
 	for _, d := range follows.LocalProblems() {
-		// Clients that verify certificates are used to a valid one.
+		// Clients that verify certificates depend on a valid one.
 		if d.Code == codeCertificateExpired && !slices.ContainsFunc(serves.Troubles, func(t problem) bool {
 			return t.Name == d.Name
 		}) {
@@ -259,6 +259,6 @@ func (d Description) restartCommand() string {
 	return "restart the server"
 }
 
-// thenRestart returns the remedy beside a command for a database host. The restart cannot be part of that command,
-// because witnessctl has no certificate there.
+// thenRestart returns the remedy text for a command that needs a restart. The command cannot include the restart,
+// because witnessctl has no certificate on a database host.
 func (d Description) thenRestart() string { return "run this, then " + d.restartCommand() }

@@ -139,7 +139,7 @@ func partnerDescription(partner engine.Partner) (d Description, ok bool) {
 	return d, true
 }
 
-// FindDifferences compares an instance with its partner's, from whichever of the two hosts.
+// FindDifferences compares an instance with its partner's. It works on either host.
 func FindDifferences(own Description, partner engine.Partner) []difference {
 	other, ok := partnerDescription(partner)
 	if !ok {
@@ -160,7 +160,7 @@ func FindDifferences(own Description, partner engine.Partner) []difference {
 func EndsWithRestart(code string) bool { return code == "setting_differs" || code == "restart_pending" }
 
 const (
-	// maxDifferences limits the warnings about differences that lock nobody out.
+	// maxDifferences limits the warnings about differences that lock no client out.
 	maxDifferences = 10
 	// maxCommandLength is the longest command, in bytes, that a host's report carries.
 	maxCommandLength = 1024
@@ -227,7 +227,7 @@ func (c *Detector) inForce(run, name, content string, changed bool) bool {
 	return known && former == content
 }
 
-// addressesInterval is how often a host asks for its own addresses.
+// addressesInterval is how often this host's addresses are refreshed.
 const addressesInterval = time.Minute
 
 func (c *Detector) cachedAddresses(ctx context.Context, advertise string) []string {
@@ -237,7 +237,7 @@ func (c *Detector) cachedAddresses(ctx context.Context, advertise string) []stri
 	return c.named.all
 }
 
-// localeFiles change when a locale is made or taken away.
+// localeFiles change when a locale is installed or removed.
 const localeFiles = "/usr/lib/locale"
 
 // installedLocales returns the installed locales, or nil if they are unknown.

@@ -44,7 +44,7 @@ func neededVariables(names []string, commands string) []string {
 	})
 	tools := []string{"AWS_", "AZURE_", "GOOGLE_", "BARMAN_", "PGBACKREST_", "WALG_", "WALE_"}
 	if strings.TrimSpace(strings.TrimPrefix(commands, "(disabled)")) == "" {
-		tools = nil // Nothing archives.
+		tools = nil // Archiving is not in use.
 	}
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		return !expanded[name] && !slices.ContainsFunc(tools, func(p string) bool { return strings.HasPrefix(name, p) })

@@ -139,7 +139,7 @@ func compareRules(serves, follows Description) []difference {
 		all[0].Code, all[0].What = CodeLockedOut, refusal+": "+all[0].What
 		return all
 	}
-	// The files agree or do not parse, so a server goes by an earlier version of its file.
+	// The files match or do not parse, so one server must be using an earlier version of its file.
 	stale := follows
 	if follows.LoadedRules == nil && serves.LoadedRules != nil {
 		stale = serves
@@ -151,7 +151,7 @@ func compareRules(serves, follows Description) []difference {
 	})
 }
 
-// inForce returns the description with the rules that the server goes by, as far as they are known.
+// inForce returns the description with the rules that the server has loaded, if they are known.
 func (d Description) inForce() Description {
 	if d.LoadedRules != nil {
 		d.Rules = d.LoadedRules
@@ -217,7 +217,7 @@ func effectiveUnmatched(rules []authRule, equals []int) []bool {
 	return marks
 }
 
-// reject is the method of a rule that shuts out.
+// reject is the authentication method that refuses a connection.
 const reject = "reject"
 
 func (r authRule) lackedBy(d, other Description) string {
@@ -301,9 +301,9 @@ const maxRules = 2000
 type edit struct {
 	from, to       []authRule
 	source, target Description
-	common         []int // for each of from, its equal among to, rising; -1: none
+	common         []int // maps each index of from to an increasing index of to, or to -1
 	insert         func(from int) bool
-	drop           func(to int) bool // it becomes a comment
+	drop           func(to int) bool // the rule is commented out
 }
 
 func (e edit) difference(found []string) difference {

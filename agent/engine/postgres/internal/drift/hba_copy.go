@@ -26,7 +26,7 @@ import (
 // NewMirrorFile marks a first clone that has not taken the primary's pg_hba.conf rules yet.
 const NewMirrorFile = pgconf.AgentDir + "/new-mirror"
 
-// BeforeCopySuffix ends the name of the backup of a file that got the primary's rules.
+// BeforeCopySuffix is the suffix of the backup taken before the primary's rules are copied.
 const BeforeCopySuffix = ".before-primary-rules"
 
 // copyLoginsOnce gives a new mirror the primary's rules and user name maps, and reports whether it tried. If PostgreSQL
@@ -92,7 +92,7 @@ func (c *Detector) copyLogins(
 	return errors.Join(err, reload())
 }
 
-// verifyLogins puts the files in force if they parse, and then tries the agent's own logins.
+// verifyLogins reloads the files if they parse, and then tests the agent's own logins.
 func (c *Detector) verifyLogins(
 	ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc, reload func() error,
 ) error {

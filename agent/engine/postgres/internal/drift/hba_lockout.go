@@ -142,7 +142,7 @@ func findLockouts(serves, follows Description) []lockout {
 }
 
 // searchConnections narrows both lists by one property after the other, and calls visit with each host's first matching
-// rule forevery sample connection that the hosts may treat differently. decides is nil if the mirror has no match.
+// rule for every sample connection that the hosts may treat differently. decides is nil if the mirror has no match.
 func searchConnections(
 	connection []string, primary, mirror []*authRule, visit func(connection []string, accepts, decides *authRule),
 ) {

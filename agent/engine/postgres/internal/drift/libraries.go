@@ -17,7 +17,7 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// readLibraries finds what is installed here, and what the settings and the databases need.
+// readLibraries lists the installed libraries, and those that the settings and databases need.
 func (r *reader) readLibraries(ctx context.Context, run *postmaster.Run, dir string) {
 	if dir == "" {
 		return

@@ -46,7 +46,7 @@ func (c *Detector) Describe(ctx context.Context, r *postmaster.Run, ask sqlconn.
 	return d, errors.Join(err, read.checkCertificates(ctx))
 }
 
-// instantOf reads seconds since 1970, to the microsecond.
+// instantOf parses Unix time in seconds, with microsecond precision.
 func instantOf(text string) time.Time {
 	seconds, fraction, _ := strings.Cut(text, ".")
 	s, _ := strconv.ParseInt(seconds, 10, 64)
@@ -196,7 +196,7 @@ func parsedRules(lines []fileLine) []authRule {
 			rule.Options = append(rule.Options, option)
 		}
 		if files[l.File] == nil {
-			text, _ := os.ReadFile(l.File) // Without it, the parsed rule has to do.
+			text, _ := os.ReadFile(l.File) // If the file is unreadable, fall back to the parsed rule.
 			files[l.File] = strings.Split(string(text), "\n")
 		}
 		line := continuedLine(files[l.File], l.Line)
@@ -209,7 +209,7 @@ func parsedRules(lines []fileLine) []authRule {
 	return rules
 }
 
-// continuedLine returns the line with a number, joined with those that a backslash continues it on.
+// continuedLine returns the line with the given number, including backslash continuations.
 func continuedLine(lines []string, number int) string {
 	var joined strings.Builder
 	for i, more := number-1, true; more && i >= 0 && i < len(lines); i++ {

@@ -40,7 +40,7 @@ func (r *reader) inFiles(ctx context.Context) (map[string]fileValue, error) {
 		if pgconf.AgentFile(file) || strings.HasSuffix(wrong, "cannot be changed without restarting the server") {
 			continue
 		}
-		// A setting that waits for a restart is an error there, too.
+		// pg_file_settings also shows a pending restart as an error.
 		if wrong != "" && (name == "" || wrong != "setting could not be applied") {
 			r.reportInvalidLine(file, row.Text(3), wrong)
 			bad = true
@@ -230,7 +230,7 @@ func (r *reader) checkCertificates(ctx context.Context) error {
 	return nil
 }
 
-// snakeoil is the certificate that Debian makes for each host, and gives to PostgreSQL.
+// snakeoil is Debian's self-signed default certificate.
 const snakeoil = "/etc/ssl/certs/ssl-cert-snakeoil.pem"
 
 func (r *reader) reportExpired(path string, end time.Time) {

@@ -44,7 +44,7 @@ func standbyNeeds() []string {
 		"max_worker_processes"}
 }
 
-// memorySettings go by the host's memory.
+// memorySettings lists the settings that depend on the host's memory.
 func memorySettings() []string {
 	return []string{"effective_cache_size", "maintenance_work_mem", "shared_buffers", "work_mem"}
 }
@@ -76,7 +76,7 @@ func compareSettings(serves, follows Description) []difference {
 func otherValue(name string, want, have SettingValue, known bool, serves, follows Description) difference {
 	d := difference{Name: name, Code: "setting_differs", Host: follows.Host}
 	if name == "ssl" && want.Now == "on" {
-		d.Code = CodeLockedOut // Clients with sslmode=require, and those of hostssl rules.
+		d.Code = CodeLockedOut // This locks out clients that use sslmode=require or hostssl rules.
 	}
 	place := follows.Place
 	if !known && have.Digest { // Suggest adding it on the host that lacks it.

@@ -55,7 +55,7 @@ func (c *Client) Close(ctx context.Context) {
 	}
 }
 
-// connect makes sure of a connection.
+// connect opens a connection unless one is open.
 func (c *Client) connect(ctx context.Context) error {
 	switch {
 	case c.conn != nil && !c.conn.IsClosed():
@@ -109,7 +109,7 @@ func (c *Client) Write(ctx context.Context, row int64) error {
 		c.primary = true
 	}
 	_, err := sqlconn.Query(ctx, c.conn, "insert into "+c.Table+" values ($1)", strconv.FormatInt(row, 10))
-	if _, refused := errors.AsType[*pgconn.PgError](err); refused { // The table is not there yet, or any more.
+	if _, refused := errors.AsType[*pgconn.PgError](err); refused { // The table does not exist yet, or was dropped.
 		c.refused, c.again = err, clock.Now().Add(refusedRetryDelay)
 		c.Close(ctx)
 	}

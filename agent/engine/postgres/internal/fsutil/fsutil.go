@@ -31,7 +31,7 @@ func Exists(name string) bool {
 	return err == nil
 }
 
-// EmptyDir is true for an empty directory and for none.
+// EmptyDir reports whether a directory is empty or missing.
 func EmptyDir(name string) (bool, error) {
 	dir, err := os.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {

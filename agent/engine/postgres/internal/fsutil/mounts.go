@@ -24,12 +24,12 @@ func MountPoints() ([]string, error) {
 	return found, nil
 }
 
-// unescapeMount undoes how blanks are written in fstab and by the kernel.
+// unescapeMount decodes the escaped white space in fstab and the kernel's mount table.
 func unescapeMount(name string) string {
 	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(name)
 }
 
-// MountOf returns the mount point below which a directory lies.
+// MountOf returns the mount point that contains a directory.
 func MountOf(dir string, mounted []string) string {
 	best := "/"
 	for _, mount := range mounted {

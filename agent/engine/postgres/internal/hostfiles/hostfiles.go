@@ -47,8 +47,8 @@ func BelongsToDatabase(name string) bool {
 	}, top)
 }
 
-// ReadOwnFiles collects what the configuration refers to, whatever looks like configuration or a certificate, and
-// symbolic links.
+// ReadOwnFiles collects the files that the configuration refers to, files that look like configuration or
+// certificates, and symbolic links.
 func ReadOwnFiles(e *instance.Instance) (OwnFiles, error) {
 	root, err := os.OpenRoot(e.Cfg.DataDir) // A planted link must not make a root agent read elsewhere.
 	if err != nil {

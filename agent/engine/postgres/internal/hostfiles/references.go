@@ -70,7 +70,7 @@ func (c *configRefs) relativePath(path string) (string, bool) {
 	return "", false
 }
 
-// currentPath returns where a path is now.
+// currentPath maps a path to its location after the data directory was moved.
 func (c *configRefs) currentPath(path string) string {
 	if rel, ok := c.relativePath(path); ok {
 		return filepath.Join(c.dir, rel)

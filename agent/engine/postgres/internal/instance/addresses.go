@@ -22,7 +22,7 @@ import (
 
 const (
 	addressSuffix = ".addresses"
-	// lookupTimeout is how long a name server may take.
+	// lookupTimeout bounds a DNS lookup.
 	lookupTimeout = time.Second
 	// nextAddressDelay is the head start of one address before the next is tried too.
 	nextAddressDelay = 300 * time.Millisecond

@@ -74,8 +74,7 @@ func checkBinDir(dir string) error {
 	return nil
 }
 
-// knownVersion refuses data of a major version that the engine cannot drive; tested is false for one that its tests
-// never ran with.
+// knownVersion rejects an unsupported major version. tested is false for a version that the tests do not cover.
 func knownVersion(major string) (tested bool, err error) {
 	n, err := strconv.Atoi(major)
 	if err != nil {
@@ -100,7 +99,7 @@ func (in *Instance) ChooseBinDir() (string, error) {
 	if bin != "" && major == fits {
 		return bin, nil
 	}
-	n, _ := strconv.Atoi(major) // "" while there are no data: the newest.
+	n, _ := strconv.Atoi(major) // Without data this is "", which selects the newest version.
 	dir, err := findBinDir(binDirPatterns(), n)
 	if err != nil {
 		return "", err
@@ -121,7 +120,7 @@ func (in *Instance) BinDir() string {
 	return in.Bin
 }
 
-// CheckVersion refuses data that the engine cannot drive, and warns of a version that it was never tested with.
+// CheckVersion rejects data of an unsupported version, and warns of an untested one.
 func (in *Instance) CheckVersion() error {
 	major := in.Major()
 	if major == "" {

@@ -111,7 +111,7 @@ func (in *Instance) Location(hba, ident string) Location {
 	p.Version, p.Cluster, _ = in.DebianCluster()
 	for _, path := range []*string{&p.HBA, &p.Ident} {
 		if target, err := filepath.EvalSymlinks(*path); err == nil {
-			*path = target // sed would put a file into the place of the link.
+			*path = target // sed would replace the link with a regular file.
 		}
 	}
 	return p

@@ -16,8 +16,9 @@ import (
 
 // Config is the postgres section of an agent's configuration.
 type Config struct {
-	// BinDir holds postgres, pg_basebackup, pg_rewind and pg_controldata; "" takes those that fit the data: of
-	// /usr/lib/postgresql/VERSION/bin or /usr/pgsql-VERSION/bin, and the newest while there are no data.
+	// BinDir contains postgres, pg_basebackup, pg_rewind and pg_controldata. The default is
+	// /usr/lib/postgresql/VERSION/bin or /usr/pgsql-VERSION/bin for the data's version, or for the newest version
+	// if there is no data.
 	BinDir string `yaml:"bin_dir"`
 	// DataDir is the instance's data directory. Its parent must be writable for OSUser, with room for a
 	// second copy: a clone is made beside it and then takes its place. It must not be a mount point.
@@ -25,8 +26,8 @@ type Config struct {
 	// ConfigFile is the administrator's configuration; "" is postgresql.conf in the data directory
 	// (Debian keeps it in /etc/postgresql/VERSION/CLUSTER). One include line is appended to it.
 	ConfigFile string `yaml:"config_file"`
-	// LogFile takes what the server writes to its standard error; "" is DataDir + ".log". It lies beside
-	// the data directory because a clone or a rewind would replace it with the partner's.
+	// LogFile receives the server's standard error. The default is DataDir + ".log". It must be outside the data
+	// directory, where a clone or rewind would replace it with the partner's.
 	LogFile string `yaml:"log_file"`
 
 	// Listen is the host:port that serves clients and the partner.
@@ -37,12 +38,12 @@ type Config struct {
 	SocketDir string `yaml:"socket_dir"`
 	// OSUser runs the server. The agent runs as root, or as this user.
 	OSUser string `yaml:"os_user"`
-	// Superuser is the role as which the agent connects over the socket; peer and trust will do.
+	// Superuser is the role that the agent uses over the socket. Peer or trust authentication is sufficient.
 	Superuser string `yaml:"superuser"`
-	// Database is where the agent connects to, here and, before a rewind, at the partner.
+	// Database is the database that the agent connects to, locally and, before a rewind, on the partner.
 	Database string `yaml:"database"`
 
-	// ReplicationUser is the role as which a mirror connects to its primary, here and there.
+	// ReplicationUser is the role that a mirror uses to connect to its primary. It is the same on both hosts.
 	ReplicationUser string `yaml:"replication_user"`
 	// ReplicationPassfile is a libpq password file, readable for OSUser only; "" if none is needed.
 	ReplicationPassfile string `yaml:"replication_passfile"`
@@ -55,7 +56,7 @@ type Config struct {
 	// agent sets it; "" stores nothing.
 	StateFile string `yaml:"-"`
 
-	// Settings are given to a server that the agent starts, over what postgresql.conf says.
+	// Settings override postgresql.conf when the agent starts the server.
 	Settings map[string]string `yaml:"settings"`
 	// Environment is given to the server and its programs. It overrides the file "environment" beside postgresql.conf
 	// and the variables that an adopted server had.
@@ -64,14 +65,14 @@ type Config struct {
 
 // Rejoin limits what an instance may do to become a standby again if it cannot simply stream.
 type Rejoin struct {
-	// AllowRewind lets pg_rewind undo what the primary does not have.
+	// AllowRewind lets pg_rewind discard changes that the primary lacks.
 	AllowRewind bool `yaml:"allow_rewind"`
 	// AllowClone lets pg_basebackup replace the data directory.
 	AllowClone bool `yaml:"allow_clone"`
 	// KeepDiverged is how many replaced data directories stay beside the new one, newest first, so
 	// that transactions which only they hold can be looked up. 0 deletes them.
 	KeepDiverged int `yaml:"keep_diverged"`
-	// CloneRate limits pg_basebackup ("100M" is 100 MB/s); "" does not.
+	// CloneRate limits the transfer rate of pg_basebackup ("100M" is 100 MB/s). Empty means no limit.
 	CloneRate string `yaml:"clone_rate"`
 }
 

@@ -18,7 +18,7 @@ import (
 const (
 	RewindingSuffix = ".rewinding" // pg_rewind is changing it
 	CloningSuffix   = ".cloning"   // pg_basebackup is writing it
-	ClonedSuffix    = ".cloned"    // whole, waiting to take the data directory's place
+	ClonedSuffix    = ".cloned"    // complete, about to replace the data directory
 	DivergedInfix   = ".diverged-" // replaced, kept for its transactions
 )
 
@@ -50,7 +50,7 @@ func (in *Instance) Data() (engine.Data, string) {
 	return engine.DataEmpty, "the data directory is empty"
 }
 
-// Major returns the version of PostgreSQL that the data directory was made by, such as "15"; "" if there is none.
+// Major returns the data directory's major version, such as "15", or "" if there is no data.
 func (in *Instance) Major() string {
 	// While a rewind changes the directory, it has another name.
 	for _, suffix := range []string{"", RewindingSuffix, ClonedSuffix} {

@@ -31,7 +31,7 @@ func (in *Instance) StartAtBoot(ctx context.Context) {
 	name := filepath.Join(dir, "start.conf")
 	text, err := os.ReadFile(name)
 	if errors.Is(err, fs.ErrNotExist) {
-		return // As good as auto.
+		return // Equivalent to auto.
 	}
 	changed := strings.ReplaceAll(string(text), "manual"+BootNote, "auto")
 	if err == nil && changed != string(text) {

@@ -21,8 +21,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// Environment is that of the server and its programs. A source that cannot be read is left out, because a server
-// without a variable is better than no server; EnvironmentWarnings reports it.
+// Environment returns the environment for the server and its tools. It skips an unreadable source, because a
+// missing variable is better than no server. EnvironmentWarnings reports it.
 func (in *Instance) Environment() []string {
 	layers, _ := in.environmentLayers()
 	return in.User.EnvironmentWith(layers...)
@@ -51,8 +51,8 @@ func (in *Instance) EnvironmentWarnings(context.Context, *postmaster.Run, sqlcon
 	return nil
 }
 
-// SaveEnvironment remembers the variables of a server that is still its administrator's, or that an earlier release
-// adopted. A later manual start of a pair's server does not replace them with those of an operator's shell.
+// SaveEnvironment records the environment of a server that is not managed yet, or that an earlier release
+// adopted. A later manual start does not overwrite it with an operator's shell variables.
 func (in *Instance) SaveEnvironment(r *postmaster.Run) {
 	file := in.StateFile(".environment")
 	if file == "" || r.Managed || fsutil.Exists(in.Path(pgconf.RestFile)) && (!r.Adopted.Load() || fsutil.Exists(file)) {

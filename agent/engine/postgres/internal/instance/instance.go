@@ -91,9 +91,9 @@ func (in *Instance) StateFile(extension string) string {
 	return strings.TrimSuffix(in.Cfg.StateFile, filepath.Ext(in.Cfg.StateFile)) + extension
 }
 
-// ListenHost and ListenPort are the two halves of the listen address, as PostgreSQL's settings want them.
+// ListenHost returns the host of the listen address, in the form of listen_addresses.
 func (in *Instance) ListenHost() string {
-	host, _, _ := net.SplitHostPort(in.Cfg.Listen) // Validate has split it before.
+	host, _, _ := net.SplitHostPort(in.Cfg.Listen) // Validate has checked the address.
 	if host == "" {
 		return "*"
 	}
@@ -106,7 +106,7 @@ func (in *Instance) ListenPort() string {
 	return port
 }
 
-// ListenSettings say where the server listens. The agent gives them on the command line.
+// ListenSettings returns the listen settings, which the agent passes on the command line.
 func (in *Instance) ListenSettings() []pgconf.Setting {
 	return []pgconf.Setting{
 		{Name: "listen_addresses", Value: in.ListenHost()},
@@ -118,7 +118,7 @@ func (in *Instance) ListenSettings() []pgconf.Setting {
 // The restart gate (rule R10) is a set of files that makes every start a standby, and keeps a manually promoted server
 // from acknowledging commits.
 
-// Path returns a file of the data directory.
+// Path returns the path of a file in the data directory.
 func (in *Instance) Path(name string) string { return filepath.Join(in.Cfg.DataDir, name) }
 
 // AdminFile returns the administrator's configuration.
@@ -168,7 +168,7 @@ func New(cfg Config, logger *slog.Logger) (*Instance, error) {
 	}
 	if dir, err := copies.Resolve(cfg.DataDir); err == nil {
 		cfg.DataDir = dir
-	} else if missing := (&Instance{Cfg: cfg}).CheckMounted(); missing == nil { // Else it may be there later.
+	} else if missing := (&Instance{Cfg: cfg}).CheckMounted(); missing == nil { // Otherwise it may appear later.
 		return nil, fmt.Errorf("data_dir: %w", err)
 	}
 	if cfg.Advertise == "" {

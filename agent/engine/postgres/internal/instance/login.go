@@ -105,7 +105,8 @@ func loginFailed(ctx context.Context, err error, socketDir string, cfg Config) e
 	case sqlconn.ServerFault(err):
 		errors.As(err, &reported)
 		return sqlconn.UnusableError{Cause: reported}
-	case errors.As(err, &reported) && !strings.HasPrefix(reported.Code, "57P"): // Else it is being stopped, or crashed.
+	// Otherwise the server is stopping or has crashed.
+	case errors.As(err, &reported) && !strings.HasPrefix(reported.Code, "57P"):
 		return fmt.Errorf("%w: %w; %s", sqlconn.ErrRefused, reported, loginAdvice(reported, cfg))
 	case ctx.Err() != nil:
 		err = errors.Join(err, context.Cause(ctx))

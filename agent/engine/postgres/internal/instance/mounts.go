@@ -23,7 +23,7 @@ import (
 
 // LastPlace is the saved record of mount points.
 type LastPlace struct {
-	Mounts map[string]string `json:"mounts"` // of each directory of the data, by its path
+	Mounts map[string]string `json:"mounts"` // mount points, by directory path
 }
 
 // PlaceFile returns the path of that record, or "" if the engine stores no state.
@@ -110,7 +110,7 @@ func (in *Instance) CheckTablespaceMounts() error {
 		return err
 	}
 	for _, target := range links {
-		// Each has a directory with the version's name, also one without a table.
+		// Even an empty tablespace has a subdirectory for the version.
 		if found, _ := filepath.Glob(copies.GlobEscape(target) + "/PG_*"); len(found) > 0 {
 			continue
 		}

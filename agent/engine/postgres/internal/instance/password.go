@@ -23,8 +23,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// The role has one password at both hosts, for a mirror is a copy of its primary. So a host whose password file has
-// none, or an old one, takes the one that the primary's agent has.
+// The role has the same password on both hosts, because a mirror is a physical copy. A host whose password is
+// missing or outdated therefore gets it from the primary's agent.
 
 // Password returns the replication role's password for the partner's agent. The password file may also hold those of
 // other pairs, which the partner must not get, and may list this pair's only under a former partner's address. So the
@@ -123,7 +123,7 @@ func (in *Instance) DialWithTheirs(ctx context.Context, peer engine.Peer, refuse
 	return conn, nil
 }
 
-// passwordEscapes returns what a password file's fields need.
+// passwordEscapes returns the escaping for password file fields.
 func passwordEscapes() *strings.Replacer { return strings.NewReplacer(`\`, `\\`, `:`, `\:`) }
 
 // KeepPassword replaces the password file's entry for the replication role at an address ("" for any). Other lines
@@ -145,7 +145,7 @@ func (in *Instance) KeepPassword(address, password string) error {
 		return fmt.Errorf("write %s: %w", name, err)
 	}
 	at := splitHostPort(address)
-	var text strings.Builder // The first line that fits counts.
+	var text strings.Builder // The first matching line applies.
 	for _, field := range []string{at[0], at[1], "*", role} {
 		text.WriteString(passwordEscapes().Replace(field) + ":")
 	}

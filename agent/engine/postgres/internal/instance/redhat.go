@@ -9,10 +9,9 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 )
 
-// Red Hat has no start.conf beside a configuration. So a condition is added to the unit of the server.
+// Red Hat has no start.conf, so the agent adds a condition to the server's unit instead.
 
-// RedHatUnit returns the unit by which packages for Red Hat start the server of a data directory; "" for any other
-// place.
+// RedHatUnit returns the packaged Red Hat unit for a data directory, or "" for a nonstandard path.
 func RedHatUnit(dataDir string) string {
 	parts := regexp.MustCompile(`^/var/lib/pgsql(/[0-9]+)?/data$`).FindStringSubmatch(dataDir)
 	switch {
@@ -25,7 +24,7 @@ func RedHatUnit(dataDir string) string {
 	}
 }
 
-// RedHatCondition keeps that unit from starting the server while it is a pair's.
+// RedHatCondition keeps that unit from starting the server while it belongs to a pair.
 func RedHatCondition(dataDir string) unit.Condition {
 	return unit.Condition{
 		Dir: unit.Dir, Unit: RedHatUnit(dataDir), Data: dataDir + "/PG_VERSION", Managed: dataDir + "/" + pgconf.RestFile,

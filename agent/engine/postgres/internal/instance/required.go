@@ -26,7 +26,7 @@ func (in *Instance) RaisedSettings(ctx context.Context) ([]pgconf.Setting, error
 			own = s.Unset
 		}
 		if n := pgconf.WholeNumber(own); n < 0 || n >= c.Required[i] {
-			continue // The server reports an invalid number better.
+			continue // The server gives a better error for an invalid number.
 		}
 		raised = append(raised, pgconf.Setting{Name: s.Name, Value: strconv.Itoa(c.Required[i])})
 	}

@@ -36,7 +36,7 @@ type Session struct {
 	turn     chan struct{}
 	run      string
 	conn     *pgconn.PgConn
-	asked    map[string]*statement // over conn, by text
+	asked    map[string]*statement // statements run on conn, by SQL text
 }
 
 // statement is a query that has run on this connection before.
@@ -121,7 +121,7 @@ func (s *Session) IsOpen(r *postmaster.Run) bool {
 	}
 }
 
-// closeLocked closes the connection. Its caller has the turn.
+// closeLocked closes the connection. The caller must hold the session's lock.
 func (s *Session) closeLocked(ctx context.Context) {
 	if s.conn == nil {
 		return
@@ -140,7 +140,7 @@ func (s *Session) Disconnect(ctx context.Context) {
 	}
 }
 
-// Close drops the connection at the engine's end; a caller that hangs keeps it until its own deadline.
+// Close closes the connection when the engine closes. A blocked caller keeps it until its own deadline.
 func (s *Session) Close(ctx context.Context) {
 	select {
 	case s.turn <- struct{}{}:
@@ -169,7 +169,7 @@ func (s *Session) InRecovery(ctx context.Context, r *postmaster.Run) (bool, erro
 	return rows[0].Bool(0), nil
 }
 
-// IdentifySelf asks the instance's own server.
+// IdentifySelf runs IDENTIFY_SYSTEM on the local server.
 func (in *Instance) IdentifySelf(ctx context.Context, r *postmaster.Run) (sqlconn.Identity, error) {
 	conn, err := in.DialLocal(ctx, r, sqlconn.AgentName, map[string]string{"replication": "true"})
 	if err != nil {

@@ -17,21 +17,22 @@ import (
 	"time"
 )
 
-// errorTailLines is how much of a program's output is kept for the error that it ends with.
+// errorTailLines is how many lines of a failed program's output its error includes.
 const errorTailLines = 12
 
-// longestLine of a program's output: pg_waldump shows a record in one, and a commit names all that it invalidates.
+// longestLine limits a line of output, in bytes. pg_waldump prints each record on one line, and a commit record
+// lists all its invalidations.
 const longestLine = 4 << 20
 
 // Command prepares one of PostgreSQL's binaries, to run as the instance's owner in a process group of its
 // own, which is killed when ctx ends.
 func (in *Instance) Command(ctx context.Context, program string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, filepath.Join(in.BinDir(), program), args...)
-	cmd.Dir = "/" // The agent's own directory may be closed to the instance's owner.
+	cmd.Dir = "/" // The instance's owner may have no access to the agent's working directory.
 	cmd.Env = append(in.Environment(), "TZ=UTC", "PG_COLOR=never")
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Credential: in.User.Credential, Setpgid: true,
-		// A copy that goes on after its agent's death would write into the next agent's copy.
+		// A tool that outlived its agent would write into the next agent's clone.
 		Pdeathsig: syscall.SIGKILL,
 	}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
@@ -39,9 +40,9 @@ func (in *Instance) Command(ctx context.Context, program string, args ...string)
 	return cmd
 }
 
-// Output runs a program that answers at once and returns what it printed.
+// Output runs a short-lived program and returns its output.
 func (in *Instance) Output(ctx context.Context, program string, args ...string) (string, error) {
-	runtime.LockOSThread() // Pdeathsig is about the thread that started the child.
+	runtime.LockOSThread() // Pdeathsig is tied to the thread that started the child.
 	defer runtime.UnlockOSThread()
 	cmd := in.Command(ctx, program, args...)
 	var stderr bytes.Buffer
@@ -57,7 +58,7 @@ func (in *Instance) Output(ctx context.Context, program string, args ...string) 
 func (in *Instance) StreamTool(
 	ctx context.Context, line func(string), program string, args ...string,
 ) error {
-	runtime.LockOSThread() // Pdeathsig is about the thread that started the child.
+	runtime.LockOSThread() // Pdeathsig is tied to the thread that started the child.
 	defer runtime.UnlockOSThread()
 	cmd := in.Command(ctx, program, args...)
 	reader, writer := io.Pipe()
@@ -88,7 +89,7 @@ func (in *Instance) StreamTool(
 	return nil
 }
 
-// scanLines splits at line feeds and at carriage returns, by which progress overwrites itself.
+// scanLines splits at line feeds, and at the carriage returns that end progress lines.
 func scanLines(data []byte, atEOF bool) (advance int, token []byte, err error) {
 	if i := bytes.IndexAny(data, "\r\n"); i >= 0 {
 		return i + 1, bytes.TrimSpace(data[:i]), nil

@@ -25,7 +25,7 @@ func readConfig(name string, found map[string]string, depth int) {
 	const deepest = 10 // PostgreSQL's own limit.
 	text, err := os.ReadFile(name)
 	if err != nil || depth > deepest || strings.HasSuffix(name, "/"+RestFile) {
-		return // The agent's own is not this host's.
+		return // The agent's files are not part of the host's configuration.
 	}
 	for line := range strings.Lines(string(text)) {
 		key, value := ParseLine(line)

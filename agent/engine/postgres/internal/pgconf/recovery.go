@@ -51,7 +51,8 @@ func RecoverySettings() []Setting {
 	}
 }
 
-// ControlsRecovery reports whether a setting decides what a standby replays, or from whom: only the agent may.
+// ControlsRecovery reports whether a setting controls what a standby replays, or from where. Only the agent may
+// set these.
 func ControlsRecovery(name string) bool {
 	switch name {
 	case "primary_conninfo", "primary_slot_name", "recovery_target_timeline", TriggerFile:

@@ -17,7 +17,7 @@ func PlainName(s string) bool {
 	return s != "" && strings.Trim(strings.ToLower(s), "abcdefghijklmnopqrstuvwxyz0123456789_.") == ""
 }
 
-// WholeNumber reads a setting's number, -1 if it is none.
+// WholeNumber parses an integer setting, and returns -1 if it is invalid.
 func WholeNumber(text string) int {
 	n, err := strconv.ParseInt(text, 0, 32)
 	if err != nil {
@@ -45,7 +45,7 @@ const NotHeld = ""
 // HeldFor returns a synchronous_standby_names that only the named receiver satisfies.
 func HeldFor(receiver string) string { return `FIRST 1 ("` + receiver + `")` }
 
-// RunSettings are what changes while a server runs. The agent's every start begins with HeldForNobody.
+// RunSettings are the settings that change while a server runs. The agent always starts it with HeldForNobody.
 type RunSettings struct {
 	Commits  string // synchronous_standby_names
 	Upstream string // primary_conninfo
@@ -111,7 +111,7 @@ func Format(settings []Setting) string {
 	return b.String()
 }
 
-// Quote writes a value as configuration files, and PostgreSQL's replication commands, take it.
+// Quote quotes a value for a configuration file or a replication command.
 func Quote(value string) string {
 	return "'" + strings.NewReplacer(`'`, `''`, `\`, `\\`, "\t", `\t`, "\n", `\n`).Replace(value) + "'"
 }
@@ -119,13 +119,13 @@ func Quote(value string) string {
 // ReceiverPrefix begins the name of every pair's receiver.
 const ReceiverPrefix = "witness_"
 
-// mirrorDigits are the end of a receiver's name that tells a pair's mirrors apart.
+// mirrorDigits is the length of the name suffix that distinguishes a pair's mirrors.
 const mirrorDigits = 8
 
 // ReceiverName returns the mirror's application_name and slot name. It encodes the pair and the host, so that no other
 // receiver, including a former mirror, can acknowledge commits.
 func ReceiverName(pair, mirror string) string {
-	const most = 63 - 1 - mirrorDigits // NAMEDATALEN - 1, and what follows
+	const most = 63 - 1 - mirrorDigits // NAMEDATALEN - 1, less the suffix
 	name := ReceiverPrefix + strings.Map(func(r rune) rune {
 		switch {
 		case r >= 'a' && r <= 'z', r >= '0' && r <= '9':
@@ -140,8 +140,8 @@ func ReceiverName(pair, mirror string) string {
 	return name[:min(len(name), most)] + "_" + hex.EncodeToString(sum[:])[:mirrorDigits]
 }
 
-// SamePair reports whether two receivers are of mirrors of one pair. A name without a mirror in it, from an earlier
-// release, counts as well.
+// SamePair reports whether two receiver names belong to the same pair. It accepts names from earlier releases,
+// which lack the mirror suffix.
 func SamePair(a, b string) bool {
 	pair := func(name string) string {
 		i := strings.LastIndexByte(name, '_')

@@ -18,7 +18,7 @@ type ReplayRate struct {
 	behind   bool
 	// Recent replay volume and time. Intervals without progress are excluded, because waiting does not reflect the rate.
 	bytes, seconds float64
-	Rate           float64 // bytes in a second; 0: not known yet
+	Rate           float64 // bytes per second; 0 if unknown
 }
 
 const (

@@ -4,13 +4,13 @@ import (
 	"strings"
 )
 
-// TextAfter returns what follows a mark in a text, without spaces in front.
+// TextAfter returns the text after a marker, without leading spaces.
 func TextAfter(text, mark string) string {
 	_, rest, _ := strings.Cut(text, mark)
 	return strings.TrimLeft(rest, " ")
 }
 
-// TextBefore returns what stands in front of a mark, or all.
+// TextBefore returns the text before a marker, or all of it if there is none.
 func TextBefore(text, mark string) string {
 	first, _, _ := strings.Cut(text, mark)
 	return first

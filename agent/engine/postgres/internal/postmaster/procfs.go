@@ -71,7 +71,7 @@ func ServerProcesses(dataDir string) (processes, error) {
 	}
 	var f processes
 	for _, p := range all {
-		// A title is in the other process's memory, and slow to read while that is busy.
+		// Reading a title accesses the process's memory, which is slow while it is busy.
 		if mine[p.Parent] || hasChildTitle(p.PID) {
 			f.Children = append(f.Children, p)
 		} else {
@@ -94,8 +94,8 @@ func (f processes) withoutUpgrade() processes {
 	}
 }
 
-// hasChildTitle is true for a child of a postmaster, also after the postmaster's death: only children call
-// themselves "postgres: something".
+// hasChildTitle reports whether a process is a postmaster's child, even an orphaned one. Only children have a
+// title that starts with "postgres: ".
 func hasChildTitle(pid int) bool {
 	line, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline")
 	return err == nil && bytes.HasPrefix(line, []byte("postgres: "))

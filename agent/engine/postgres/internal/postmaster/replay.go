@@ -25,10 +25,10 @@ func ProcessTitle(pid int) string {
 
 // Replaying is a sample of WAL replay, taken from /proc.
 type Replaying struct {
-	Receives    bool      // a receiver is at work
+	Receives    bool      // a WAL receiver is running
 	Received    pgwal.LSN // 0 just after the receiver's start
 	Segment     string
-	Waits       bool  // for the segment, which it does not have
+	Waits       bool  // the segment is not available yet
 	ticks, read int64 // CPU time and bytes read by the startup process
 }
 
@@ -36,7 +36,7 @@ type Replaying struct {
 // and I/O, hence the thresholds.
 func (r Replaying) MovedSince(before Replaying) bool {
 	const (
-		muchTime = 50 // ticks, of which there are 100 in a second
+		muchTime = 50 // clock ticks of 10 ms
 		muchRead = 4 << 20
 	)
 	return r.Place() != before.Place() || r.Received > before.Received ||

@@ -32,7 +32,7 @@ func (r *Run) AdoptedPath() string {
 	return "/proc/" + strconv.Itoa(r.PID) + "/cwd/" + AdoptedFile
 }
 
-// RunNote names the run that an adopted file is about.
+// RunNote returns the header that identifies the run in adopted.conf.
 func (r *Run) RunNote() string { return "# run " + r.ID + "\n" }
 
 // fileReadTimeout bounds how long a hung disk can delay the report of a server's exit.
@@ -129,7 +129,7 @@ func ReadPidFile(dataDir string) (pidFile, error) {
 	lines := strings.Split(string(text), "\n")
 	pid, err := strconv.Atoi(strings.TrimSpace(lines[0]))
 	if err != nil || pid <= 0 {
-		// Just being written, or the leftover of a single-user server (a negative number).
+		// The file is being written, or was left by a single-user server (negative PID).
 		return pidFile{}, fmt.Errorf("look for a running server: postmaster.pid says %q: %w",
 			lines[0], fs.ErrNotExist)
 	}

@@ -13,9 +13,9 @@ import (
 // StartFailed describes a server that exited before it accepted connections. It implies damaged data only if
 // IsDataFault is true of the cause: a bad setting, a busy port or a missing library also fails a start.
 type StartFailed struct {
-	Cause string   // what the server's log names as the cause, with its hint
-	All   string   // the end of the log of this start
-	Lines []string // as much of that log as was read
+	Cause string   // the cause from the server log, with its hint
+	All   string   // the last log lines of this start
+	Lines []string // all log output that was read
 }
 
 func (f *StartFailed) Error() string { return f.Cause }
@@ -23,7 +23,7 @@ func (f *StartFailed) Error() string { return f.Cause }
 // LogTail is how much of a log is read to find out why a start failed.
 const LogTail = 64 << 10
 
-// LateLogTimeout is how long after a server's end PostgreSQL's own collector may still write.
+// LateLogTimeout is how long the logging collector may keep writing after the server exits.
 const LateLogTimeout = time.Second
 
 // StartingLine is in the first line that a server logs.

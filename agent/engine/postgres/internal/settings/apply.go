@@ -92,9 +92,9 @@ func (s *Applier) applySettings(ask sqlconn.BoundQueryFunc, want []engine.Settin
 		return undo, false, "", err
 	}
 	next := map[string]*string{}
-	target := map[string]*string{} // nil: as postgresql.conf has it
+	target := map[string]*string{} // nil resets it to the value in postgresql.conf
 	for _, one := range want {
-		name := strings.ToLower(one.Name) // to PostgreSQL it is the same
+		name := strings.ToLower(one.Name) // equivalent in PostgreSQL
 		target[name], next[name] = &one.Value, there[name]
 		if former, known := mine[name]; known {
 			next[name] = former
@@ -161,7 +161,7 @@ func alterSystem(name string, value *string) string {
 	return "alter system set " + settingName(name) + " to " + strings.Join(parts, ", ")
 }
 
-// settingName quotes each part of a name, which an extension's has two of.
+// settingName quotes each part of a setting's name. An extension's setting has two parts.
 func settingName(name string) string {
 	parts := strings.Split(name, ".")
 	for i := range parts {
@@ -262,7 +262,7 @@ func WithoutEffect(ask sqlconn.BoundQueryFunc, want engine.Shared) ([]string, er
 	return append(list, shadowed...), err
 }
 
-// sharedPairFile names the pair for which sharedFile and the marks in pg_hba.conf are.
+// sharedPairFile records the pair to which sharedFile and the marks in pg_hba.conf belong.
 const sharedPairFile = pgconf.AgentDir + "/shared.pair"
 
 // leaveFormer turns a former pair's shared configuration into the host's own. It must survive the pair's removal, and a

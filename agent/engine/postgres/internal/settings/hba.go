@@ -88,8 +88,7 @@ func hbaWords(rule string) (words []string, err error) {
 	return words, nil
 }
 
-// withLogins returns a pg_hba.conf with these rules for both hosts and no others. All else stays as it is, byte by
-// byte.
+// withLogins returns pg_hba.conf with its shared rules replaced. All other bytes are preserved.
 func withLogins(text []byte, rules []string) ([]byte, error) {
 	end := "\n"
 	if first, _, _ := bytes.Cut(text, []byte("\n")); bytes.HasSuffix(first, []byte("\r")) {
@@ -179,8 +178,8 @@ func lineOf(text []byte, number string) string {
 	return ""
 }
 
-// shadowedLogins names rules for both hosts that never count, because an earlier one fits whenever they do.
-// An earlier rule that authenticates in the same way has the intended effect, and is not reported.
+// shadowedLogins lists shared rules that never apply because an earlier rule always matches first. An earlier
+// rule with the same authentication has the intended effect, and is not reported.
 func shadowedLogins(ask sqlconn.BoundQueryFunc) ([]string, error) {
 	rows, err := ask(`select type, array_to_string(database, ','), array_to_string(user_name, ','), coalesce(address, ''),
 		coalesce(netmask, ''), auth_method, line_number, coalesce(array_to_string(options, ' '), '')

@@ -16,7 +16,7 @@ import (
 // program, loads code or names a file would escalate their privileges. Settings that the agent manages, or that would
 // void the pair's guarantees, are refused too.
 
-// hostSettings are refused by name, with why: from PostgreSQL's documentation of releases 15 to 18.
+// hostSettings maps refused setting names to the reason. It is based on the documentation of PostgreSQL 15 to 18.
 func hostSettings() map[string]string {
 	const (
 		code   = "it loads code into the server"

@@ -22,7 +22,7 @@ const (
 	ArchiveSetting = "archive_mode"
 )
 
-// listSetting reports whether ALTER SYSTEM wants a setting's elements one by one.
+// listSetting reports whether ALTER SYSTEM takes a setting's elements as separate values.
 func listSetting(name string) bool {
 	return name == "search_path" || name == "temp_tablespaces" || name == PreloadSetting
 }

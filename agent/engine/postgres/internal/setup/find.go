@@ -30,7 +30,7 @@ func Find() ([]instance.Config, error) {
 	return findBelow("/", running), nil
 }
 
-// findBelow looks below a root. running are the data directories of all servers that run.
+// findBelow searches below a root. running lists the data directories of all running servers.
 func findBelow(root string, running []string) []instance.Config {
 	var found []instance.Config
 	add := func(c instance.Config) {
@@ -42,7 +42,7 @@ func findBelow(root string, running []string) []instance.Config {
 		found = append(found, completeConfig(c))
 	}
 	glob := func(pattern string) []string {
-		names, _ := filepath.Glob(filepath.Join(root, pattern)) // The patterns are good.
+		names, _ := filepath.Glob(filepath.Join(root, pattern)) // The patterns are valid.
 		return names
 	}
 	for _, file := range glob("etc/postgresql/*/*/postgresql.conf") {

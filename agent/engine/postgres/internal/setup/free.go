@@ -80,7 +80,8 @@ func (c *freer) reportChange(format string, args ...any) {
 	c.report(fmt.Sprintf(format, args...))
 }
 
-// removeInclude takes the agent's line out, whatever path it names, and the agent's file out of an included directory.
+// removeInclude removes the agent's include line, regardless of its path, and the agent's file in an included
+// directory.
 func (c *freer) removeInclude(name string) error {
 	text, err := os.ReadFile(name)
 	if errors.Is(err, fs.ErrNotExist) {

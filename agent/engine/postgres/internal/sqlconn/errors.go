@@ -15,7 +15,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// CodeOf is PostgreSQL's code of an error; "" if it is none of its.
+// CodeOf returns the SQLSTATE of an error, or "" if it is not a server error.
 func CodeOf(err error) string {
 	if refused, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return refused.Code
@@ -39,8 +39,9 @@ func (u UnusableError) Error() string {
 
 func (UnusableError) Is(target error) bool { return target == engine.ErrHung }
 
-// ServerFault reports whether a login failed in the server's storage or shared memory, forevery role. It names what
-// counts, so that an unknown way to reject one role, such as an extension's, never stops a healthy server.
+// ServerFault reports whether a login failed because of the server's storage or shared memory, and thus for every
+// role. It accepts only known faults, so that an unknown rejection of one role, such as by an extension, never
+// stops a healthy server.
 func ServerFault(err error) bool {
 	reported, ok := errors.AsType[*pgconn.PgError](err)
 	if !ok || strings.HasPrefix(reported.Code, "53") || strings.HasPrefix(reported.Routine, "write_") {
@@ -92,7 +93,7 @@ func LoginRefused(err error) bool {
 	return ServerAnswered(err)
 }
 
-// PostgreSQL's error codes that mean something to the engine.
+// SQLSTATE codes that the engine handles.
 const (
 	CodeForbidden     = "42501" // insufficient_privilege
 	CodeDuplicate     = "42710" // duplicate_object

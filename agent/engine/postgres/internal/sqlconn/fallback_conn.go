@@ -36,7 +36,7 @@ func ConnectAsWALSender(ctx context.Context, cfg *pgconn.Config) (*pgconn.PgConn
 // queryPlain is query for such a connection.
 func queryPlain(ctx context.Context, conn *pgconn.PgConn, sql string, args []string) ([]Row, error) {
 	var filled []string
-	for i := len(args); i > 0; i-- { // $10 before $1: the first that fits is taken
+	for i := len(args); i > 0; i-- { // $10 before $1, because the first match is used
 		filled = append(filled, "$"+strconv.Itoa(i), Literal(args[i-1]))
 	}
 	results, err := conn.Exec(ctx, strings.NewReplacer(filled...).Replace(sql)).ReadAll()

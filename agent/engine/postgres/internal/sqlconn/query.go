@@ -50,7 +50,7 @@ const (
 	CloneName = "witness-agent clone"
 )
 
-// Row is one row of an answer, in PostgreSQL's text form; nil is NULL.
+// Row is one result row in PostgreSQL's text format; nil is NULL.
 type Row [][]byte
 
 // Text returns column i, or "" for NULL.

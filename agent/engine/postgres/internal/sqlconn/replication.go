@@ -34,7 +34,7 @@ func (u *Upstream) Fetch(ctx context.Context, timeline uint32, start, end pgwal.
 		case *pgproto3.CopyDone, *pgproto3.ReadyForQuery:
 			return nil, fmt.Errorf("it ends at %v", start+pgwal.LSN(len(got)))
 		case *pgproto3.CopyData:
-			// 'w', start, end and clock of 8 bytes each, then the log itself.
+			// 'w', then start, end and timestamp of 8 bytes each, then the WAL data.
 			const header = 25
 			if len(m.Data) < header || m.Data[0] != 'w' {
 				continue
@@ -51,13 +51,14 @@ func (u *Upstream) Fetch(ctx context.Context, timeline uint32, start, end pgwal.
 // Identity is a server's answer to IDENTIFY_SYSTEM.
 type Identity struct {
 	SystemID string
-	// End is what the server has on disk: written, or as a standby received and replayed.
+	// End is the end of the WAL on disk: written by a primary, or received and replayed by a standby.
 	End pgwal.Point
 	// Copy is true for a server that is in recovery.
 	Copy bool
 }
 
-// Command runs one replication command and returns its first row, of at least so many columns.
+// Command runs one replication command and returns its first row, which must have at least the given number of
+// columns.
 func Command(ctx context.Context, conn *pgconn.PgConn, sql string, columns int) (Row, error) {
 	results, err := conn.Exec(ctx, sql).ReadAll()
 	switch {

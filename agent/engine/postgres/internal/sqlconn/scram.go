@@ -43,7 +43,7 @@ func Verifies(verifier, role, password string) bool {
 // ScramSecret returns the SCRAM verifier of a password. Roles are created with it so that statement logging cannot
 // reveal the password.
 func ScramSecret(password string) (string, error) {
-	const rounds = 4096 // PostgreSQL's own.
+	const rounds = 4096 // PostgreSQL's default.
 	salt := make([]byte, 16)
 	_, _ = rand.Read(salt) // Never fails.
 	salted, err := pbkdf2.Key(sha256.New, password, salt, rounds, sha256.Size)

@@ -55,7 +55,7 @@ func PortableSessionSettings() map[string]string {
 	}
 }
 
-// LocalSessionSettings returns those of the agent's superuser sessions with its own server.
+// LocalSessionSettings returns the settings for the agent's local superuser sessions.
 func LocalSessionSettings(major int) map[string]string {
 	settings := PortableSessionSettings()
 	maps.Copy(settings, map[string]string{

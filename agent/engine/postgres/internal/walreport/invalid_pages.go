@@ -10,22 +10,22 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 )
 
-// MissedRelations returns the files of which a start has missed pages: "page 7 of relation base/5/16390 does not
-// exist".
+// MissedRelations returns the relations with missing pages, from log lines such as "page 7 of relation
+// base/5/16390 does not exist".
 func MissedRelations(log []string) map[string]bool {
 	missed := map[string]bool{}
 	for _, line := range log {
 		_, name, ok := strings.Cut(postmaster.MessageText(line, "WARNING"), " of relation ")
 		if name, _, _ = strings.Cut(name, " "); ok {
-			name, _, _ = strings.Cut(name, "_") // Its other forks go with it.
+			name, _, _ = strings.Cut(name, "_") // All forks count as the same relation.
 			missed[name] = true
 		}
 	}
 	return missed
 }
 
-// ForgetGone takes out what a record of the WAL has dropped or truncated: "COMMIT ...; rels: base/5/16390 base/5/7",
-// "TRUNCATE base/5/16390 to 0 blocks", or with its database "DROP dir 1663/5".
+// ForgetGone removes the relations that a WAL record drops or truncates: "COMMIT ...; rels: base/5/16390
+// base/5/7", "TRUNCATE base/5/16390 to 0 blocks", or "DROP dir 1663/5" for a whole database.
 func ForgetGone(missed map[string]bool, line string) {
 	_, reported, _ := strings.Cut(line, "desc: ")
 	for word := range strings.FieldsSeq(reported) {

@@ -60,9 +60,9 @@ type Discarded struct {
 	Timeline uint32 `json:"timeline"`
 	Bytes    uint64 `json:"bytes"`
 	Primary  string `json:"primary"`
-	// Directory holds what was kept; "" if nothing was.
+	// Directory holds the saved data; "" if nothing was saved.
 	Directory string `json:"directory,omitempty"`
-	// Committed and Unfinished are transactions; those that were rolled back are in neither.
+	// Committed and Unfinished count transactions. Neither includes rollbacks.
 	Committed  int    `json:"committed"`
 	Unfinished int    `json:"unfinished"`
 	Incomplete string `json:"incomplete,omitempty"` // why not all of it was kept or read
@@ -70,7 +70,7 @@ type Discarded struct {
 	Unacknowledged bool `json:"unacknowledged"`
 }
 
-// Summary is what is known of a discarded tail.
+// Summary describes discarded WAL.
 type Summary struct {
 	Discarded
 	Records      int           `json:"records"`
@@ -103,7 +103,7 @@ func (s Discarded) Sentence() string {
 	return text
 }
 
-// Text returns a summary for people.
+// Text returns a human-readable summary.
 func (s Summary) Text(how string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "On %s this host followed %s, which lacked the end of this host's log:\n"+
@@ -145,7 +145,8 @@ func (k KeptDir) OnlyCopy() bool {
 		slices.ContainsFunc(k.Transactions, func(t transaction) bool { return t.Outcome == outcomePrepared })
 }
 
-// Prunable returns the directories without unique transactions, except for the newest stay of them.
+// Prunable returns the directories without unique transactions, except for the newest ones; stay is how many to
+// keep.
 func Prunable(kept []KeptDir, stay int) []KeptDir {
 	left := slices.DeleteFunc(slices.Clone(kept), KeptDir.OnlyCopy)
 	return left[:max(0, len(left)-max(0, stay))]

@@ -33,11 +33,11 @@ type transaction struct {
 	XID uint64 `json:"xid"`
 	// Outcome is committed, prepared, rolled back or unfinished.
 	Outcome string `json:"outcome"`
-	Time    string `json:"time,omitempty"` // of its end, by the clock of the host that ran it
+	Time    string `json:"time,omitempty"` // end time, by the clock of the host that ran it
 	Records int    `json:"records"`
 	Bytes   int    `json:"bytes"`
 
-	probes int // of the records, those of the engine's own commits
+	probes int // how many of the records are the engine's probes
 }
 
 // isProbe reports whether the transaction is one of the engine's probes, which change nothing.
@@ -112,7 +112,7 @@ func (d *dump) Line(text string) {
 	}
 }
 
-// preparedXID returns the transaction that a record is about: the end of a prepared one is written by another
+// preparedXID returns the transaction that a record refers to. A prepared transaction is finished by another one
 // ("COMMIT_PREPARED 735: 2026-...").
 func preparedXID(desc string, writer uint64) uint64 {
 	verb, rest, _ := strings.Cut(desc, " ")
@@ -143,7 +143,7 @@ func (d *dump) recordOutcome(t *transaction, desc string) {
 	}
 	when, more, _ := strings.Cut(rest, ";")
 	t.Time = strings.TrimSpace(when)
-	// Subtransactions have numbers of their own and end with the whole.
+	// Subtransactions have their own XIDs and end with their parent.
 	for name := range strings.FieldsSeq(pgwal.TextBefore(pgwal.TextAfter(more, "subxacts:"), ";")) {
 		xid, err := strconv.ParseUint(name, 10, 64)
 		if err != nil {
@@ -156,7 +156,7 @@ func (d *dump) recordOutcome(t *transaction, desc string) {
 	}
 }
 
-// Fill puts what was gathered into a summary.
+// Fill copies the accumulated results into a summary.
 func (d *dump) Fill(s *Summary) {
 	s.Records = d.records
 	maps.DeleteFunc(d.transactions, func(_ uint64, t *transaction) bool { return t.isProbe() })

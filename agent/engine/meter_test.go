@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// TestMeter: the rate is that of the last seconds, and the time left counts what the primary adds meanwhile.
+// TestMeter checks that the rate covers the last few seconds, and that the remaining time allows for the
+// primary's new writes.
 func TestMeter(t *testing.T) {
 	begin := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	var m Meter
@@ -20,7 +21,7 @@ func TestMeter(t *testing.T) {
 		t.Errorf("too early: %+v", p)
 	}
 	if p := at(2, "clone", 200, 1000); p.Rate != 100 || p.Left != 8*time.Second {
-		t.Errorf("even pace: %+v", p)
+		t.Errorf("steady rate: %+v", p)
 	}
 	for s := 3; s <= 20; s++ { // ten times slower
 		at(float64(s), "clone", 200+int64(s-2)*10, 1000)

@@ -50,7 +50,7 @@ func BenchmarkCommits(b *testing.B) {
 func measureCommits(b *testing.B, sync MirrorSync, held bool, writers int) {
 	b.Helper()
 	primary, mirror := newPair(b, func(c *Config) { c.MirrorSync = sync })
-	defer func() { // Not at the end of all: the next one needs the disk.
+	defer func() { // Clean up now, because the next benchmark needs the disk.
 		_ = primary.killAll(time.Now().Add(time.Second))
 		_ = mirror.killAll(time.Now().Add(time.Second))
 	}()
@@ -71,7 +71,7 @@ func measureCommits(b *testing.B, sync MirrorSync, held bool, writers int) {
 	b.ReportMetric(time.Since(caught).Seconds(), "s-to-apply")
 }
 
-// runCommits has so many writers insert rows of about 100 bytes, each with a commit.
+// runCommits runs the given number of writers, which commit rows of about 100 bytes one by one.
 func runCommits(b *testing.B, h *host, writers, total int) {
 	b.Helper()
 	h.mustExec("create table if not exists shop.load_ (n bigint primary key auto_increment, text varchar(100)) engine=InnoDB")

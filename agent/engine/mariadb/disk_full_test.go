@@ -40,11 +40,11 @@ func TestLogFull(t *testing.T) {
 		_, err = f.Write(block)
 	}
 	check(t, f.Close())
-	w := a.startWriters(2, 0) // What is left of the last block takes some.
+	w := a.startWriters(2, 0) // A few commits still fit into the last block.
 	last := a.mustObserve()
 	got := a.awaitState("stalled", func(s engine.State) bool {
 		if !s.Mirror.Attached || s.Mirror.Flushed.Offset < last.Position.Offset && s.Stalled > 0 {
-			t.Errorf("the mirror counts as one that lacks something: %+v after %+v", s, last)
+			t.Errorf("the mirror appears to lag: %+v after %+v", s, last)
 		}
 		last = s
 		time.Sleep(100 * time.Millisecond)

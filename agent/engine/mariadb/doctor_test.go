@@ -30,7 +30,7 @@ func TestExamine(t *testing.T) {
 	}
 	for _, found := range []string{examine(a, b), examine(b, a)} {
 		if found != "" {
-			t.Errorf("of a pair in order:\n%s", found)
+			t.Errorf("a healthy pair:\n%s", found)
 		}
 	}
 	a.mustExec("create table shop.old (n int) engine=MyISAM", "create user clerk", "grant super on *.* to clerk")
@@ -47,6 +47,6 @@ func TestExamine(t *testing.T) {
 	}
 	check(t, a.Fence(timeoutContext(t, ample)))
 	if found := examine(a, b); strings.Contains(found, "server:") {
-		t.Errorf("of a stopped server:\n%s", found)
+		t.Errorf("a stopped server:\n%s", found)
 	}
 }

@@ -24,7 +24,7 @@ func TestDrill(t *testing.T) {
 	}
 	eventually(t, "refused by the mirror", func() error {
 		if err := there.Write(timeoutContext(t, ample), 7); !errors.Is(err, engine.ErrNoPrimary) {
-			return errors.Join(errors.New("it was not"), err)
+			return errors.Join(errors.New("not refused"), err)
 		}
 		return nil
 	})

@@ -40,7 +40,7 @@ func TestEvents(t *testing.T) {
 	}
 	ticks(a, "at the primary")
 	c := a.openClient("")
-	check(t, c.RecordEvents(timeoutContext(t, ample))) // Else it takes a while.
+	check(t, c.RecordEvents(timeoutContext(t, ample))) // Otherwise the test would have to wait.
 	a.crash()
 	b.becomePrimary(a)
 	a.becomeMirror(b)

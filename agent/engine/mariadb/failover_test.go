@@ -34,7 +34,7 @@ func TestFailover(t *testing.T) {
 			t.Fatalf("round %d: of %d acknowledged rows %d are lost: %v", round, len(acknowledged), len(lost), lost)
 		}
 		if steps := a.becomeMirror(b); strings.Contains(steps, "clone") {
-			t.Errorf("came back by %q", steps)
+			t.Errorf("rejoined by %q", steps)
 		}
 		b.holdFor(a)
 		a.awaitState("follows", func(s engine.State) bool { return s.Promotable && s.Following })
@@ -59,7 +59,7 @@ func TestBothKilled(t *testing.T) {
 		t.Fatalf("of %d acknowledged rows %d are lost: %v", len(acknowledged), len(lost), lost)
 	}
 	if steps := a.becomeMirror(b); strings.Contains(steps, "clone") {
-		t.Errorf("came back by %q", steps)
+		t.Errorf("rejoined by %q", steps)
 	}
 	awaitSameRows(t, a, b)
 }
@@ -79,7 +79,7 @@ func awaitSameRows(t testing.TB, a, b *host) {
 	})
 }
 
-// TestSwitchover hands over under load, there and back.
+// TestSwitchover switches over and back under load.
 func TestSwitchover(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
@@ -96,7 +96,7 @@ func TestSwitchover(t *testing.T) {
 			t.Errorf("%+v: lost %v", done, b.missingRows(acknowledged))
 		}
 		if steps := a.becomeMirror(b); strings.Contains(steps, "clone") || strings.Contains(steps, "keep") {
-			t.Errorf("came back by %q", steps)
+			t.Errorf("rejoined by %q", steps)
 		}
 		b.holdFor(a)
 		awaitSameRows(t, a, b)
@@ -123,8 +123,8 @@ func TestSwitchover(t *testing.T) {
 	}
 }
 
-// TestSwitchoverLocked hands over while one session waits for a row of another, which goes on only when writes are
-// allowed.
+// TestSwitchoverLocked hands over while one session waits for a row lock whose holder can continue only if writes
+// are allowed.
 func TestSwitchoverLocked(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
@@ -143,13 +143,13 @@ func TestSwitchoverLocked(t *testing.T) {
 	check(t, err)
 	t.Logf("handed over in %v", time.Since(began))
 	b.becomePrimary(a)
-	// The one that waited may have had its turn when the other was ended; that was never committed.
+	// The waiting update may have run after the holder was terminated. The holder never committed.
 	if got := b.queryValue("select who from shop.t where n = 1"); got == "held" {
 		t.Errorf("the row is %q", got)
 	}
 }
 
-// TestForced: what a primary acknowledged alone is kept when another host has taken over without it.
+// TestForced checks that commits acknowledged without the mirror are saved after a forced failover.
 func TestForced(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
@@ -158,9 +158,9 @@ func TestForced(t *testing.T) {
 	a.mustExec("insert into shop.t values (1, 'alone'), (2, 'alone')", "insert into shop.t values (3, 'alone')")
 	a.crash()
 	b.becomePrimary(a)
-	check(t, b.ReleaseCommits(timeoutContext(t, ample))) // As the agent does where no mirror can come.
+	check(t, b.ReleaseCommits(timeoutContext(t, ample))) // As the agent does when no mirror is available.
 	if steps := a.becomeMirror(b); !strings.Contains(steps, "clone") {
-		t.Errorf("came back by %q", steps)
+		t.Errorf("rejoined by %q", steps)
 	}
 	kept, err := a.listSavedDirs()
 	check(t, err)
@@ -168,7 +168,8 @@ func TestForced(t *testing.T) {
 	if len(kept) != 1 || kept[0].Transactions < 2 || !kept[0].onlyCopy() || kept[0].Rows["shop.t"] != 3 {
 		t.Errorf("kept: %+v", kept)
 	}
-	a.awaitState("names what is kept", func(s engine.State) bool { return strings.Contains(hold.JoinWarnings(s.Warnings), "3 in shop.t") })
+	a.awaitState("reports the saved data",
+		func(s engine.State) bool { return strings.Contains(hold.JoinWarnings(s.Warnings), "3 in shop.t") })
 	awaitSameRows(t, a, b)
 }
 
@@ -188,7 +189,7 @@ func TestPowerLost(t *testing.T) {
 	check(t, a.ReleaseCommits(timeoutContext(t, ample)))
 	a.mustExec("insert into shop.t values (1, 'meanwhile')")
 	if steps := b.becomeMirror(a); strings.Contains(steps, "clone") {
-		t.Errorf("came back by %q", steps)
+		t.Errorf("rejoined by %q", steps)
 	}
 	a.holdFor(b)
 	awaitSameRows(t, a, b)
@@ -197,8 +198,8 @@ func TestPowerLost(t *testing.T) {
 	}
 }
 
-// TestLocalStatements: an administrator's ANALYZE on a mirror stops it, and costs no clone; what it has confirmed
-// meanwhile is there when it is promoted.
+// TestLocalStatements checks that ANALYZE on a mirror stops its applier but needs no clone, and that commits
+// acknowledged meanwhile survive a promotion.
 func TestLocalStatements(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
@@ -210,7 +211,7 @@ func TestLocalStatements(t *testing.T) {
 	}
 	stopped()
 	if steps := b.becomeMirror(a); strings.Contains(steps, "clone") {
-		t.Errorf("came back by %q", steps)
+		t.Errorf("rejoined by %q", steps)
 	}
 	a.holdFor(b)
 	stopped()
@@ -246,7 +247,7 @@ func TestSilentPrimary(t *testing.T) {
 		return nil
 	})
 	if steps := a.becomeMirror(b); strings.Contains(steps, "clone") {
-		t.Errorf("came back by %q", steps)
+		t.Errorf("rejoined by %q", steps)
 	}
 	awaitSameRows(t, a, b)
 }

@@ -26,7 +26,7 @@ import (
 	"github.com/witnessd/witnessd/test/scratch"
 )
 
-// testbed is where all servers of this run live, and the data directory that is copied for each test.
+// testbed holds all test servers, and the template data directory that each test copies.
 var testbed struct {
 	dir, base string
 	once      sync.Once
@@ -108,12 +108,12 @@ func newHost(t testing.TB, base, name string, change ...func(*Config)) *host {
 	cfg.OSUser, cfg.Listen = mariadbtest.OSUser(), ports.For(t)
 	cfg.Settings = map[string]string{
 		"innodb_buffer_pool_size": "16M", "innodb_log_file_size": "8M", "performance_schema": "OFF", "aria_pagecache_buffer_size": "1M",
-		"key_buffer_size": "1M", "tmpdir": dir, // A server deletes the temporary tables of others in the same place.
+		"key_buffer_size": "1M", "tmpdir": dir, // A server deletes other servers' temporary tables in a shared directory.
 	}
 	for _, f := range change {
 		f(&cfg)
 	}
-	// What a person who starts the server by hand would need.
+	// The options that a manual start needs.
 	text := "[mariadbd]\nbasedir=" + testbed.base + "\ndatadir=" + cfg.DataDir + "\nsocket=" + cfg.Socket + "\nport=" + conf.Port(cfg) + "\nbind_address=127.0.0.1\n"
 	check(t, os.WriteFile(cfg.ConfigFile, []byte(text), 0o644))
 	h := &host{t: t, cfg: cfg, name: name}
@@ -139,7 +139,7 @@ func tailOf(name string) string {
 	return strings.Join(lines[max(0, len(lines)-25):], "\n")
 }
 
-// openEngine makes the host's engine, as a new start of the agent would.
+// openEngine creates the host's engine, as an agent restart would.
 func (h *host) openEngine() {
 	h.t.Helper()
 	e, err := New(h.cfg, slog.New(slog.NewTextHandler(h.t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug})).With("host", h.name))
@@ -241,7 +241,7 @@ func eventually(t testing.TB, what string, done func() error) {
 	t.Fatalf("%s: not within %v: %v", what, ample, err)
 }
 
-// openClient is a program that uses the database, as root over the socket or as an account of its own over TCP.
+// openClient connects as an application: as root over the socket, or with its own account over TCP.
 func (h *host) openClient(user string) *sqlconn.Session {
 	h.t.Helper()
 	cfg := mysql.NewConfig()
@@ -286,11 +286,11 @@ func (h *host) crash() {
 	select {
 	case <-r.Gone:
 	case <-time.After(ample):
-		h.t.Fatal("the server does not end")
+		h.t.Fatal("the server does not exit")
 	}
 }
 
-// writer inserts one row after the other and notes those that were acknowledged.
+// writer inserts rows and records the acknowledged ones.
 type writer struct {
 	mu   sync.Mutex
 	rows []int64
@@ -298,7 +298,7 @@ type writer struct {
 	done sync.WaitGroup
 }
 
-// startWriters begins so many writers on the host, whose rows begin at from.
+// startWriters starts the given number of writers on the host. Their row numbers start at from.
 func (h *host) startWriters(writers int, from int64) *writer {
 	h.t.Helper()
 	ctx, stop := context.WithCancel(h.t.Context())

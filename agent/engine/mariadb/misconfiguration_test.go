@@ -35,7 +35,7 @@ func TestSameImage(t *testing.T) {
 	a.becomePrimary(b)
 	check(t, a.ReleaseCommits(timeoutContext(t, ample)))
 	if steps := b.becomeMirror(a); !strings.Contains(steps, "clone") {
-		t.Errorf("came by %q", steps)
+		t.Errorf("joined by %q", steps)
 	}
 	awaitSameRows(t, a, b)
 }
@@ -50,7 +50,7 @@ func TestLogElsewhere(t *testing.T) {
 	check(t, os.Chown(dir, b.user.UID, b.user.GID))
 	b.addOption("log_bin=" + dir + "/bin")
 	check(t, a.ReleaseCommits(timeoutContext(t, ample)))
-	b.becomeMirror(a) // Its log there is empty now, and its tables are not.
+	b.becomeMirror(a) // Its binlog is now empty, but its tables are not.
 	for n := range 2 {
 		a.mustExec("insert into shop.t select coalesce(max(n), 0) + 1, 'more' from shop.t")
 		a.holdFor(b)
@@ -58,7 +58,7 @@ func TestLogElsewhere(t *testing.T) {
 		check(t, a.ReleaseCommits(timeoutContext(t, ample)))
 		check(t, os.RemoveAll(b.cfg.DataDir))
 		if steps := b.becomeMirror(a); !strings.Contains(steps, "clone") {
-			t.Errorf("%d: came by %q", n, steps)
+			t.Errorf("%d: joined by %q", n, steps)
 		}
 		awaitSameRows(t, a, b)
 	}
@@ -151,7 +151,7 @@ func TestGateUnread(t *testing.T) {
 	rest, _, err := a.inst.GateFile()
 	check(t, err)
 	check(t, os.Remove(rest))
-	check(t, os.Symlink(other, rest)) // As good as one that is read later.
+	check(t, os.Symlink(other, rest)) // Equivalent to an option file that is read later.
 	if err := a.inst.CheckGate(t.Context()); err == nil || !strings.Contains(err.Error(), "read_only = ON") {
 		t.Errorf("an open gate: %v", err)
 	}
@@ -173,7 +173,7 @@ func TestNobodysAccount(t *testing.T) {
 		return err
 	}
 	if err := logIn(); !sqlconn.HasCode(err, sqlconn.CodeDenied) {
-		t.Fatalf("the account without a name is not in the way: %v", err)
+		t.Fatalf("the anonymous account does not shadow the login: %v", err)
 	}
 	check(t, a.prepareAccount(timeoutContext(t, ample), a.adminConn))
 	check(t, logIn())

@@ -132,7 +132,7 @@ func TestBackupLock(t *testing.T) {
 	})
 	b.awaitPairReady()
 
-	// A report's row lock is no long transaction either.
+	// A report's row lock does not count as a long transaction either.
 	check(t, backup.ExecAll(timeoutContext(t, ample), "unlock tables"))
 	awaitSameRows(t, a, b)
 	check(t, backup.ExecAll(timeoutContext(t, ample), "begin", "select * from shop.t lock in share mode"))
@@ -233,7 +233,7 @@ func TestChecks(t *testing.T) {
 	})
 }
 
-// TestBrokenOptionFiles checks that option files with which no server starts stop no server and no promotion.
+// TestBrokenOptionFiles checks that invalid option files neither stop a running server nor block a promotion.
 func TestBrokenOptionFiles(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
@@ -331,7 +331,7 @@ func TestStalls(t *testing.T) {
 	a.becomePrimary(b)
 	a.mustRelease()
 
-	// The established sessions go on. For this agent nothing listens at the clients' address, and then at no socket.
+	// Existing sessions keep working. For this agent, first the TCP address and then the socket become unreachable.
 	a.cfg.Listen = ports.For(t)
 	a.restartAgent()
 	a.awaitState("is served over the socket", func(s engine.State) bool { return s.Role == engine.RolePrimary })
@@ -381,7 +381,7 @@ func TestMirrorRepairs(t *testing.T) {
 		b.awaitState("stops following after "+what, func(s engine.State) bool { return !s.Following })
 		a.mustRelease()
 		if steps := b.becomeMirror(a); strings.Contains(steps, "clone") != wantClone {
-			t.Fatalf("after %s it came back by %q", what, steps)
+			t.Fatalf("after %s it rejoined by %q", what, steps)
 		}
 		a.holdFor(b)
 		awaitSameRows(t, a, b)
@@ -389,7 +389,7 @@ func TestMirrorRepairs(t *testing.T) {
 	own := filepath.Join(b.cfg.DataDir, "tls", "host", "server.pem")
 	check(t, os.MkdirAll(filepath.Dir(own), 0o755))
 	check(t, os.WriteFile(own, []byte("b's own"), 0o600))
-	// What a server keeps that was once a replica of another.
+	// A position left over from when the server replicated from another one.
 	a.mustExec("create table shop.rate (n int primary key) engine = memory",
 		"set global gtid_slave_pos = concat(@@gtid_binlog_pos, ',5-77-123456')")
 

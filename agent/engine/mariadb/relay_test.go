@@ -36,7 +36,7 @@ func TestRelayLogSpansFiles(t *testing.T) {
 	a.mustExec(rows+"seq_1_to_500", "insert into shop.t values (1, 'after')")
 	b.crash()
 	if steps := b.becomeMirror(a); strings.Contains(steps, "clone") {
-		t.Errorf("came back by %q", steps)
+		t.Errorf("rejoined by %q", steps)
 	}
 	a.holdFor(b)
 	awaitSameRows(t, a, b)

@@ -53,7 +53,7 @@ func TestExits(t *testing.T) {
 	}
 	t.Logf("reported after %v", time.Since(began))
 	if got := a.mustObserve(); got.Running || got.SystemID == "" || got.Position.Offset == 0 {
-		t.Errorf("after the end: %+v", got)
+		t.Errorf("after the exit: %+v", got)
 	}
 	a.becomePrimary(b)
 	check(t, a.ReleaseCommits(timeoutContext(t, ample)))
@@ -86,7 +86,8 @@ func TestFence(t *testing.T) {
 	if took > 300*time.Millisecond {
 		t.Errorf("it took %v", took)
 	}
-	if acknowledged := w.stopWriters(); len(acknowledged) > count+8 { // Each may have had its answer and not noted it.
+	// Each writer may have one acknowledgment that it has not recorded yet.
+	if acknowledged := w.stopWriters(); len(acknowledged) > count+8 {
 		t.Errorf("%d rows were acknowledged afterwards", len(acknowledged)-count)
 	}
 	t.Logf("fenced in %v", took)
@@ -95,7 +96,7 @@ func TestFence(t *testing.T) {
 	check(t, unix.Kill(r.PID, unix.SIGSTOP))
 	eventually(t, "seen to be suspended", func() error {
 		if _, err := b.Observe(timeoutContext(t, time.Second)); !errors.Is(err, engine.ErrHung) {
-			return fmt.Errorf("seen was %w", err)
+			return fmt.Errorf("got %w", err)
 		}
 		return nil
 	})
@@ -111,7 +112,7 @@ func TestFence(t *testing.T) {
 			}
 			return nil
 		default:
-			return errors.New("it goes on")
+			return errors.New("the call is still running")
 		}
 	})
 }
@@ -131,7 +132,7 @@ func TestByHand(t *testing.T) {
 	if err := a.openClient("app").ExecAll(timeoutContext(t, ample), "insert into shop.t values (2, 'app')"); !sqlconn.HasCode(err, 1290) {
 		t.Errorf("a client wrote: %v", err)
 	}
-	b.mustExec("stop slave") // It would confirm that.
+	b.mustExec("stop slave") // The mirror would acknowledge the commit.
 	a.startWaitingCommit("insert into shop.t values (3, 'root')")
 	a.crash()
 	a.startManually()
@@ -144,19 +145,19 @@ func TestByHand(t *testing.T) {
 	a.awaitState("the mirror is back", func(s engine.State) bool { return s.Mirror.Attached })
 	check(t, a.openClient("app").ExecAll(timeoutContext(t, ample), "insert into shop.t values (4, 'app')"))
 
-	// Without the pair, it comes up as its administrator's primary.
+	// Without the pair, it starts as an ordinary primary.
 	check(t, a.LetGo(timeoutContext(t, ample)))
 	check(t, a.openClient("app").ExecAll(timeoutContext(t, ample), "insert into shop.t values (5, 'app')"))
 	a.mustExec("shutdown")
 	a.awaitExit()
 	a.startManually()
 	if got := a.mustObserve(); got.Role != engine.RolePrimary || got.Commits != engine.CommitsAlone {
-		t.Errorf("let go: %+v", got)
+		t.Errorf("after LetGo: %+v", got)
 	}
 	check(t, a.openClient("app").ExecAll(timeoutContext(t, ample), "insert into shop.t values (6, 'app')"))
 }
 
-// TestAdopt: a server as a package leaves it, without a binary log, is restarted once, and goes on as a primary.
+// TestAdopt checks that a freshly installed server without a binlog is restarted once and stays the primary.
 func TestAdopt(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)

@@ -88,7 +88,7 @@ func TestHeldAlone(t *testing.T) {
 	check(t, <-done)
 }
 
-// TestHoldLost: whatever lets a commit go without the mirror ends the proof.
+// TestHoldLost checks that any commit that completes without the mirror invalidates the verified hold.
 func TestHoldLost(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
@@ -128,7 +128,7 @@ func TestStranger(t *testing.T) {
 		t.Errorf("warning %q", hold.JoinWarnings(got.Warnings))
 	}
 	if err := a.HoldCommits(timeoutContext(t, ample), b.asPeer()); !errors.Is(err, errForeignReplica) {
-		t.Errorf("held with a stranger: %v", err)
+		t.Errorf("held despite a foreign replica: %v", err)
 	}
 	c.mustExec("stop slave")
 	eventually(t, "held again", func() error { return a.HoldCommits(timeoutContext(t, time.Second), b.asPeer()) })

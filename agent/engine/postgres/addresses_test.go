@@ -16,7 +16,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 )
 
-// TestDialFirst: an address that answers is found behind one that refuses and one that says nothing.
+// TestDialFirst checks that a working address is found after one that refuses connections and one that hangs.
 func TestDialFirst(t *testing.T) {
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	check(t, err)
@@ -37,11 +37,11 @@ func TestDialFirst(t *testing.T) {
 		check(t, conn.Close())
 	}
 	if _, err := instance.DialFirst(within(t, time.Second), "tcp", []string{"127.0.0.3", deaf}, port); err == nil {
-		t.Error("nobody answers, and it is connected")
+		t.Error("connected although no address answers")
 	}
 }
 
-// deafAddress returns an address of this host where a connection is neither accepted nor refused: the queue is full.
+// deafAddress returns a local address where connections hang because the listen backlog is full.
 func deafAddress(t *testing.T, port string) string {
 	t.Helper()
 	const address = "127.0.0.2"
@@ -64,16 +64,15 @@ func deafAddress(t *testing.T, port string) string {
 	return ""
 }
 
-// TestAddressesKept: what a name had is there when it cannot be looked up, and the address that answered stays in
-// front.
+// TestAddressesKept checks that cached addresses survive a DNS failure, and that the preferred one stays first.
 func TestAddressesKept(t *testing.T) {
 	e := &instance.Instance{
 		Cfg: Config{DataDir: filepath.Join(t.TempDir(), "data")}, Log: testLogger(t),
 		User: owner.User{UID: os.Getuid(), GID: os.Getgid()},
 	}
-	const gone = "db..invalid" // No name server is asked for what is no name.
+	const gone = "db..invalid" // An invalid name fails without a DNS query.
 	if _, err := e.AddressesOf(t.Context(), gone); err == nil {
-		t.Fatal("a name that nobody knows has addresses")
+		t.Fatal("an unknown name has addresses")
 	}
 	e.RememberAddresses(gone, []string{"10.0.0.1", "10.0.0.2"})
 	e.PreferAddress(gone, &net.TCPAddr{IP: net.ParseIP("10.0.0.2")})

@@ -20,7 +20,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// assertGated returns what of the restart gate is in the data directory, with its contents.
+// assertGated returns the restart gate's files in the data directory, with their contents.
 func (h *host) assertGated() map[string]string {
 	h.t.Helper()
 	found := map[string]string{}
@@ -34,14 +34,14 @@ func (h *host) assertGated() map[string]string {
 	return found
 }
 
-// goesOn sees that a primary runs on as it was, also after another user's reload, and acknowledges commits.
+// goesOn checks that a primary runs unchanged and acknowledges commits, even after a manual reload.
 func (h *host) goesOn(first engine.State, reload func()) {
 	h.t.Helper()
 	if got := h.observeState(); got.Run != first.Run || got.Role != engine.RolePrimary {
-		h.t.Fatalf("not left as it was: %+v", got)
+		h.t.Fatalf("the server was changed: %+v", got)
 	}
 	reload()
-	time.Sleep(100 * time.Millisecond) // A reload has no end that a client could see if it changes nothing.
+	time.Sleep(100 * time.Millisecond) // A client cannot observe the end of a reload that changes nothing.
 	c := h.newClient()
 	if got := c.queryValue("show synchronous_standby_names"); got != pgconf.NotHeld {
 		h.t.Errorf("commits are held for %q", got)
@@ -51,15 +51,15 @@ func (h *host) goesOn(first engine.State, reload func()) {
 	}
 }
 
-// TestAdoptRefused: a primary that the agent does not take over is left as it is for good: with no trace of the
-// gate, which at the next reload would hold all commits, and at the next start make a copy of it.
+// TestAdoptRefused checks that a refused adoption leaves no trace of the restart gate, which would hold all
+// commits after the next reload and make the next start a standby.
 func TestAdoptRefused(t *testing.T) {
 	thorough(t)
 	overridden := "synchronous_standby_names = ''"
 	for name, way := range map[string]struct {
 		gated bool   // has the agent's include line from an earlier time
 		later string // added by the administrator while it runs
-		unfit bool   // to be adopted as it runs
+		unfit bool   // for adoption without a restart
 		says  string
 	}{
 		"cannot be started":    {later: "data_directory = '/nowhere'", unfit: true, says: "make them the same"},
@@ -89,7 +89,7 @@ func TestAdoptRefused(t *testing.T) {
 	}
 }
 
-// TestAdoptCrashSetting: a server that would restart within its own postmaster cannot be governed.
+// TestAdoptCrashSetting checks that a server with restart_after_crash = on is not adopted.
 func TestAdoptCrashSetting(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
@@ -106,15 +106,15 @@ func TestAdoptCrashSetting(t *testing.T) {
 	}
 }
 
-// TestAdoptCut: the call that adopts is ended after the gate is in place and before the server is told: then
-// nothing is left of it, in Debian's layout too.
+// TestAdoptCut checks that an adoption canceled between installing the gate and reloading leaves nothing behind,
+// also in Debian's layout.
 func TestAdoptCut(t *testing.T) {
 	thorough(t)
 	a := newDebian(t, newBase(t), "a", "")
 	first, before, gate := a.observeState(), files(t, a.etc), a.assertGated()
 	r, err := a.currentRun()
 	check(t, err)
-	check(t, a.keepSettings(within(t, ample), r)) // What the call asks before.
+	check(t, a.keepSettings(within(t, ample), r)) // The queries that adoption runs first.
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := a.adoptFiles(ctx, r, pgconf.NotHeld); !errors.Is(err, context.Canceled) {
@@ -128,8 +128,8 @@ func TestAdoptCut(t *testing.T) {
 	a.goesOn(first, func() { a.ctl(t, "reload") })
 }
 
-// TestAdoptBusy: a server that does not get to read its settings in time is neither restarted nor made to hold
-// its commits when it does; the next call goes on.
+// TestAdoptBusy checks that a server that reloads too late is not restarted and does not hold commits after that
+// reload. The next call resumes the adoption.
 func TestAdoptBusy(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
@@ -154,7 +154,7 @@ func TestAdoptBusy(t *testing.T) {
 	}
 }
 
-// TestAdoptFencedUndo: a server that is fenced keeps its gate, although the call that put it there has failed.
+// TestAdoptFencedUndo checks that a fenced server keeps its gate even if the call that installed it fails.
 func TestAdoptFencedUndo(t *testing.T) {
 	thorough(t)
 	a, _ := newHosts(t)
@@ -174,8 +174,8 @@ func TestAdoptFencedUndo(t *testing.T) {
 	}
 }
 
-// TestAdoptLockOrder: what an ended run has left is removed while LetGo holds the gate, which itself asks for the
-// server: neither waits for the other forever. What was adopted meanwhile stays.
+// TestAdoptLockOrder checks that cleanup after a finished run does not deadlock with LetGo, which looks up the
+// server while it holds the gate's lock. A run adopted in the meantime keeps its settings.
 func TestAdoptLockOrder(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
@@ -192,7 +192,7 @@ func TestAdoptLockOrder(t *testing.T) {
 		defer close(looked)
 		_, _ = a.Observe(within(t, ample))
 	}()
-	time.Sleep(300 * time.Millisecond) // Until it waits.
+	time.Sleep(300 * time.Millisecond) // Give it time to block.
 	asked := make(chan error, 1)
 	go func() {
 		files, err := owner.Open(a.Engine.cfg.DataDir, a.user)
@@ -210,7 +210,7 @@ func TestAdoptLockOrder(t *testing.T) {
 			t.Errorf("%v", err)
 		}
 	case <-time.After(ample):
-		t.Error("deadlock: the server is asked for, and who finds it waits for the gate")
+		t.Error("deadlock between the server lookup and the gate's lock")
 	}
 	a.gating.Unlock()
 	<-looked

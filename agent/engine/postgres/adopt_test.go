@@ -27,18 +27,18 @@ import (
 	"github.com/witnessd/witnessd/test/ports"
 )
 
-// A debian is a server as Debian's tools make and run it, and as an administrator has set it up.
+// debian is a cluster created and run by Debian's tools, with a typical administrator's configuration.
 type debian struct {
 	*host
 	version, cluster string
 	etc              string
 }
 
-// newDebian makes a server with pg_createcluster, under a name of the test's own, and starts it.
+// newDebian creates and starts a uniquely named cluster with pg_createcluster.
 func newDebian(t *testing.T, base, name string, settings string, initArgs ...string) *debian {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("pg_createcluster is for root")
+		t.Skip("pg_createcluster requires root")
 	}
 	bin := postgrestest.Require(t)
 	d := &debian{version: filepath.Base(filepath.Dir(bin)),
@@ -105,7 +105,7 @@ func appendText(name, text string) error {
 	return errors.Join(err, f.Close())
 }
 
-// files are all files below a directory, with their contents.
+// files returns all files below a directory, with their contents.
 func files(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	found := map[string]string{}
@@ -125,7 +125,7 @@ const replicationRole = `create role witness_replication login replication passw
 	grant execute on function pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),
 		pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) to witness_replication`
 
-// awaitSettled gives the server what an old one has.
+// awaitSettled creates the objects that a long-running server typically has.
 func (d *debian) awaitSettled(t *testing.T, base string) {
 	t.Helper()
 	space := filepath.Join(base, "space")
@@ -144,7 +144,7 @@ func (d *debian) awaitSettled(t *testing.T, base string) {
 	}
 }
 
-// A load writes row after row on one connection, and counts what was acknowledged.
+// load inserts rows over one connection and counts the acknowledged ones.
 type load struct {
 	rows atomic.Int64
 	gap  atomic.Int64 // longest wait for one row
@@ -173,14 +173,14 @@ func (h *host) startLoad() *load {
 	return l
 }
 
-// awaitMore sees that the load goes on, on its one connection.
+// awaitMore waits until the load has written more rows over the same connection.
 func (l *load) awaitMore(t *testing.T) {
 	t.Helper()
 	from := l.rows.Load()
 	eventually(t, "rows of the load", func() error {
 		select {
 		case err := <-l.end:
-			t.Fatalf("the session was cut: %v", err)
+			t.Fatalf("the session was disconnected: %v", err)
 		default:
 		}
 		if l.rows.Load() < from+20 {
@@ -190,9 +190,9 @@ func (l *load) awaitMore(t *testing.T) {
 	})
 }
 
-// TestAdoptDebian: an old server of Debian's, under load, becomes the pair's without a restart and without a change of
-// its administrator's files. Its commits are held and released, also by a new start of the agent; what then
-// ends it and starts it again gets a copy; and that is promoted as any other.
+// TestAdoptDebian adopts a Debian cluster under load, without a restart or a change to the administrator's files.
+// Commits can be held and released, also after an agent restart. The server then restarts as a standby, which can
+// be promoted as usual.
 func TestAdoptDebian(t *testing.T) {
 	thorough(t)
 	for _, way := range []struct{ name, settings, initArg string }{
@@ -219,7 +219,7 @@ func TestAdoptDebian(t *testing.T) {
 			a.mustWait("insert into t values (2)")
 			check(t, a.ReleaseCommits(within(t, ample)))
 			l.awaitMore(t)
-			t.Logf("longest wait of a commit %v, in %v of holding for a mirror that is not there",
+			t.Logf("longest commit wait %v, during %v of holding for an absent mirror",
 				time.Duration(l.gap.Load()), time.Since(held))
 			a.oneMoreFile(before)
 
@@ -235,7 +235,7 @@ func TestAdoptDebian(t *testing.T) {
 
 			a.fence()
 			if len(a.serverProcesses()) != 0 || fsutil.Exists(a.inst.Path(postmaster.AdoptedFile)) {
-				t.Error("a fenced server is still there, or its settings")
+				t.Error("the fenced server or its settings still exist")
 			}
 			a.lastReaped()
 			a.ctl(t, "start")
@@ -250,7 +250,7 @@ func TestAdoptDebian(t *testing.T) {
 				t.Errorf("promoted: %+v", got)
 			}
 			if r, err := a.currentRun(); err != nil || !r.Managed {
-				t.Errorf("not the agent's own: %+v, %v", r, err)
+				t.Errorf("not started by the agent: %+v, %v", r, err)
 			}
 			rows := number(t, a.queryValue("select count(*) from t where n = 1"))
 			if acknowledged := int(l.rows.Load()); rows < acknowledged {
@@ -261,15 +261,15 @@ func TestAdoptDebian(t *testing.T) {
 	}
 }
 
-// lastReaped waits until the parent of the last postmaster, the machine's first process, has taken notice of its end:
-// until then a start by hand takes it for a running server.
+// lastReaped waits until init has reaped the last postmaster. Until then a manual start takes it for a running
+// server.
 func (h *host) lastReaped() {
 	h.t.Helper()
 	file, err := postmaster.ReadPidFile(h.cfg.DataDir)
 	if err != nil {
 		return
 	}
-	eventually(h.t, "the end of the last postmaster", func() error {
+	eventually(h.t, "the last postmaster is reaped", func() error {
 		if err := unix.Kill(file.PID, 0); !errors.Is(err, unix.ESRCH) {
 			return fmt.Errorf("process %d is not reaped: %w", file.PID, err)
 		}
@@ -277,7 +277,7 @@ func (h *host) lastReaped() {
 	})
 }
 
-// oneMoreFile sees that the administrator's files are as they were, and one of the agent's own is there.
+// oneMoreFile checks that the administrator's files are unchanged and that the agent has added one.
 func (d *debian) oneMoreFile(before map[string]string) {
 	d.t.Helper()
 	after := files(d.t, d.etc)
@@ -294,13 +294,13 @@ func sameFiles(t *testing.T, before, after map[string]string) {
 	names := slices.Concat(slices.Collect(maps.Keys(before)), slices.Collect(maps.Keys(after)))
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
 		if before[name] != after[name] {
-			t.Errorf("%s had %.200q, and has %.200q", name, before[name], after[name])
+			t.Errorf("%s changed from %.200q to %.200q", name, before[name], after[name])
 		}
 	}
 }
 
-// TestAdoptedRestart: an adopted primary whose commits are released is restarted by its administrator, or dies,
-// while no agent runs: the settings of the ended run have no effect on the next.
+// TestAdoptedRestart checks that an adopted primary's released commits do not carry over to the next run, if it
+// is restarted manually or crashes while no agent runs.
 func TestAdoptedRestart(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
@@ -314,7 +314,7 @@ func TestAdoptedRestart(t *testing.T) {
 	check(t, a.Engine.Close())
 	a.byHand("-w", "-m", "fast", "-o", a.handOptions(), "restart")
 	if !fsutil.Exists(a.inst.Path(postmaster.AdoptedFile)) {
-		t.Fatal("the adopted file is gone before its time: this test shows nothing")
+		t.Fatal("adopted.conf was removed too early, so the test proves nothing")
 	}
 	a.byHand("-w", "promote")
 	a.byHand("reload")
@@ -324,7 +324,7 @@ func TestAdoptedRestart(t *testing.T) {
 	a.mustWait("insert into t values (1)")
 
 	a.openEngine()
-	a.awaitState("an ended run's file removed", func(engine.State) bool {
+	a.awaitState("the finished run's file is removed", func(engine.State) bool {
 		return !fsutil.Exists(a.inst.Path(postmaster.AdoptedFile))
 	})
 	a.serve(b)
@@ -334,13 +334,13 @@ func TestAdoptedRestart(t *testing.T) {
 	a.crashServer()
 	eventually(t, "the file of the dead run removed", func() error {
 		if fsutil.Exists(a.inst.Path(postmaster.AdoptedFile)) {
-			return errors.New("it is there")
+			return errors.New("it still exists")
 		}
 		return nil
 	})
 }
 
-// startedByHand runs the host's server as an administrator would who knows nothing of an agent.
+// startedByHand starts the host's server without the agent.
 func (h *host) startedByHand(settings ...string) engine.State {
 	h.t.Helper()
 	_, port, _ := strings.Cut(h.cfg.Listen, ":")
@@ -350,8 +350,8 @@ func (h *host) startedByHand(settings ...string) engine.State {
 	return h.awaitState("a primary, started by hand", func(s engine.State) bool { return s.Role == engine.RolePrimary })
 }
 
-// TestUnfit: a primary that cannot be adopted as it runs is restarted, and one that would not become fit by
-// that, or not come up again, is left as it is.
+// TestUnfit checks that a primary is restarted if adoption requires it, but left unchanged if a restart would
+// fail or not help.
 func TestUnfit(t *testing.T) {
 	thorough(t)
 	for name, way := range map[string]struct {
@@ -399,14 +399,14 @@ func TestUnfit(t *testing.T) {
 				t.Errorf("not left as it was: %+v", got)
 			case way.says != "" && (fsutil.Exists(a.inst.Path(pgconf.StandbySignal)) ||
 				files(t, a.cfg.DataDir)["postgresql.conf"] != before+way.later+"\n"):
-				t.Error("something was changed all the same")
+				t.Error("files were changed despite the refusal")
 			}
 		})
 	}
 }
 
-// TestAdoptOverridden: a setting after the agent's include line would win; the primary goes on as it was, and its
-// commits neither hang nor are believed to be held.
+// TestAdoptOverridden checks that a setting after the agent's include line prevents adoption. The primary keeps
+// running, and commits neither hang nor count as held.
 func TestAdoptOverridden(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
@@ -422,7 +422,7 @@ func TestAdoptOverridden(t *testing.T) {
 	}
 }
 
-// TestLetGoAdopted: an adopted primary is given back as it was, without a restart.
+// TestLetGoAdopted checks that LetGo restores an adopted primary without a restart.
 func TestLetGoAdopted(t *testing.T) {
 	thorough(t)
 	base := newBase(t)
@@ -442,7 +442,7 @@ func TestLetGoAdopted(t *testing.T) {
 	})
 	sameFiles(t, before, files(t, a.etc))
 	if fsutil.Exists(a.inst.Path(pgconf.AgentDir)) || fsutil.Exists(a.inst.Path(pgconf.StandbySignal)) {
-		t.Error("something of the agent's is left in the data directory")
+		t.Error("agent files are left in the data directory")
 	}
 	a.ctl(t, "restart")
 	if got := a.observeState(); got.Role != engine.RolePrimary || got.Run == first.Run ||
@@ -452,8 +452,8 @@ func TestLetGoAdopted(t *testing.T) {
 	a.mustExec("insert into t values (1)")
 }
 
-// TestDebianMirror: a mirror in Debian's layout is cloned into an empty data directory, takes over, and the
-// former primary, adopted as it ran, comes back as its mirror.
+// TestDebianMirror clones a mirror in Debian's layout, fails over to it, and rejoins the adopted former primary
+// as its mirror.
 func TestDebianMirror(t *testing.T) {
 	thorough(t)
 	base := newBase(t)

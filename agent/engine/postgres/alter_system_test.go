@@ -12,7 +12,7 @@ import (
 	"github.com/witnessd/witnessd/test/ports"
 )
 
-// TestReadOnly: a server that takes no writes because it was told to says so, until it is told otherwise.
+// TestReadOnly checks that default_transaction_read_only raises a warning until it is reset.
 func TestReadOnly(t *testing.T) {
 	thorough(t)
 	a, _ := newPair(t)
@@ -27,23 +27,23 @@ func TestReadOnly(t *testing.T) {
 	}
 	c.mustExec("alter system reset default_transaction_read_only")
 	c.mustExec("select pg_reload_conf()")
-	a.awaitState("not warned any more", func(s engine.State) bool { return !warned(s) })
+	a.awaitState("the warning is cleared", func(s engine.State) bool { return !warned(s) })
 }
 
-// TestOtherUpstream: ALTER SYSTEM wins over what the agent sets. Neither host goes on waiting for that, or follows
-// another user.
+// TestOtherUpstream checks that an upstream set with ALTER SYSTEM, which overrides the agent's, neither blocks a
+// host nor makes it replicate from another server.
 func TestOtherUpstream(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
-	_, port, _ := strings.Cut(ports.For(t), ":") // Nobody's.
+	_, port, _ := strings.Cut(ports.For(t), ":") // An unused port.
 	for _, h := range []*host{a, b} {
 		c := h.newClient()
 		c.mustExec("alter system set primary_conninfo = 'host=127.0.0.1 port=" + port + "'")
 		c.mustExec("alter system set primary_slot_name = 'of_somebody'")
 		c.mustExec("select pg_reload_conf()")
-		named := func() error { // A session reads the files some time after the call.
+		named := func() error { // Sessions reload asynchronously.
 			if name := c.queryValue("show primary_slot_name"); name != "of_somebody" {
-				return fmt.Errorf("%s: an instance in no pair is the administrator's, and follows %s", h.name, name)
+				return fmt.Errorf("%s: an unpaired instance must keep its settings, but its slot is %s", h.name, name)
 			}
 			return nil
 		}
@@ -63,8 +63,8 @@ func TestOtherUpstream(t *testing.T) {
 	b.awaitState("follows", func(s engine.State) bool { return s.Following })
 }
 
-// TestRaisedWaitsForNoRestart: a mirror that runs with more than its file says, because its primary has more, would do
-// so after a restart too.
+// TestRaisedWaitsForNoRestart checks that a setting that the agent raised to the primary's value does not count
+// as a pending restart, which would not change it.
 func TestRaisedWaitsForNoRestart(t *testing.T) {
 	_, b := newPair(t)
 	check(t, appendText(b.inst.Path("postgresql.conf"), "max_connections = 20\nshared_buffers = 1MB\n"))

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// TestArchiveWarning: an archive that fails is told before a switchover is begun; one that works is not.
+// TestArchiveWarning checks that failing WAL archiving raises a warning before any switchover, and working
+// archiving does not.
 func TestArchiveWarning(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t, func(c *Config) {

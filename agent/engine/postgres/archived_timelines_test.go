@@ -24,7 +24,7 @@ func archivedPair(t *testing.T) (a, b *host, archive string) {
 	return a, b, archive
 }
 
-// TestTakenTimeline: a timeline that another user has left in the archive is not begun a second time.
+// TestTakenTimeline checks that a promotion does not reuse a timeline ID that another server left in the archive.
 func TestTakenTimeline(t *testing.T) {
 	thorough(t)
 	a, b, archive := archivedPair(t)
@@ -39,8 +39,8 @@ func TestTakenTimeline(t *testing.T) {
 	a.follows(b)
 }
 
-// TestTakenTimelineCut: a promotion that ends before it has begun its timeline leaves a copy that starts again, though
-// PostgreSQL refuses to start towards a timeline that is not its own.
+// TestTakenTimelineCut checks that a standby can start after an interrupted promotion, although PostgreSQL
+// refuses to recover towards a foreign timeline.
 func TestTakenTimelineCut(t *testing.T) {
 	thorough(t)
 	a, b, archive := archivedPair(t)
@@ -55,16 +55,16 @@ func TestTakenTimelineCut(t *testing.T) {
 		return b.avoidTaken(ctx, r)
 	}))
 	if !fsutil.Exists(b.inst.Path("pg_wal/00000003.history")) {
-		t.Fatal("the promotion was not begun")
+		t.Fatal("the promotion did not start")
 	}
 	b.crashServer()
 	b.serve(a)
 }
 
-// asksArchive returns when a mirror has found out which timelines are taken.
+// asksArchive waits until a mirror has scanned the archive for timelines.
 func (h *host) asksArchive() {
 	h.t.Helper()
-	eventually(h.t, "the mirror has asked the archive", func() error {
+	eventually(h.t, "the mirror has scanned the archive", func() error {
 		h.observeState()
 		h.taken.mu.Lock()
 		defer h.taken.mu.Unlock()

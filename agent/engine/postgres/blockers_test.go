@@ -10,8 +10,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// TestPromotePastReaders: a promotion takes no longer because clients read on the mirror, whatever it is of theirs that
-// the replay has to wait for and however long the configuration lets it wait. Who is in nobody's way stays.
+// TestPromotePastReaders checks that queries on the mirror do not delay a promotion, for any kind of recovery
+// conflict and any configured delay. Sessions that block nothing stay connected.
 func TestPromotePastReaders(t *testing.T) {
 	t.Parallel()
 	for _, reader := range []struct {
@@ -45,7 +45,7 @@ func TestPromotePastReaders(t *testing.T) {
 			innocent := b.newClient()
 			innocent.mustExec("begin; select count(*) from other")
 			innocent.mustExec("commit")
-			eventually(t, "the readers read", func() error {
+			eventually(t, "the readers are running", func() error {
 				n := b.queryValue("select count(*) from pg_stat_activity where backend_type = 'client backend' " +
 					"and (state = 'idle in transaction' or wait_event = 'PgSleep')")
 				if n != "5" {
@@ -57,10 +57,10 @@ func TestPromotePastReaders(t *testing.T) {
 				primary.mustExec(sql)
 			}
 			primary.mustExec("insert into other values (1)")
-			eventually(t, "the readers hold up the replay", func() error {
+			eventually(t, "the readers block replay", func() error {
 				if s := b.observeState(); caughtUp(s) {
-					primary.mustExec("vacuum t") // one of the agent's questions may have needed the old rows a moment ago
-					return fmt.Errorf("nothing does: %+v", s)
+					primary.mustExec("vacuum t") // one of the agent's queries may just have needed the old rows
+					return fmt.Errorf("replay is not blocked: %+v", s)
 				}
 				return nil
 			})

@@ -21,7 +21,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 )
 
-// TestSlowRestore: an archive that answers late, or never, does not keep a copy from its primary.
+// TestSlowRestore checks that a slow or hung restore_command does not keep a standby from streaming.
 func TestSlowRestore(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
@@ -33,7 +33,8 @@ func TestSlowRestore(t *testing.T) {
 	}
 }
 
-// TestSlowReplay: one whose replay stands still for longer than anybody waits is neither cloned again nor restarted.
+// TestSlowReplay checks that a standby whose replay stalls beyond every timeout is neither cloned again nor
+// restarted.
 func TestSlowReplay(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
@@ -50,7 +51,7 @@ func TestSlowReplay(t *testing.T) {
 				return
 			case <-time.After(time.Millisecond):
 			}
-			found, _ := postmaster.ServerProcesses(b.Engine.cfg.DataDir) // Not there yet: looked for again.
+			found, _ := postmaster.ServerProcesses(b.Engine.cfg.DataDir) // Not there yet; retry.
 			for _, p := range found.Children {
 				if p.PID == first || !strings.HasPrefix(strings.TrimSpace(postmaster.ProcessTitle(p.PID)), "startup") {
 					continue
@@ -71,8 +72,8 @@ func TestSlowReplay(t *testing.T) {
 	}
 }
 
-// TestStartRefused: a copy that does not start for a reason of this host is kept, with the corrections that are made in
-// it, also by another agent, and follows as soon as it can.
+// TestStartRefused checks that a clone that cannot start because of a local problem is kept, along with manual
+// fixes and across agent restarts, and streams once it can.
 func TestStartRefused(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
@@ -95,11 +96,11 @@ func TestStartRefused(t *testing.T) {
 		t.Errorf("after a restart of the agent %d clones, and then: %v", clones, err)
 	}
 	if note, err := os.ReadFile(b.cfg.DataDir + ".clones"); err != nil || !strings.Contains(string(note), "nowhere") {
-		t.Errorf("the note of the clone: %s, %v", note, err)
+		t.Errorf("clone history: %s, %v", note, err)
 	}
 	f := &follower{Engine: b.Engine, peer: a.peer()}
 	if err := f.clonePrimary(within(t, ample), "any reason"); !errors.Is(err, engine.ErrNeedsClone) {
-		t.Errorf("a fresh clone is answered with another: %v", err)
+		t.Errorf("a fresh clone was cloned again: %v", err)
 	}
 	check(t, os.WriteFile(b.inst.Path("postgresql.conf"), append(text, "# b's own\n"...), 0o600))
 	if clones, err = b.followIn(1, time.Minute, a); clones != 0 || err != nil {
@@ -109,7 +110,7 @@ func TestStartRefused(t *testing.T) {
 		t.Errorf("the correction is gone: %v", err)
 	}
 	if fsutil.Exists(b.cfg.DataDir + ".clones") {
-		t.Error("the note is still there")
+		t.Error("the clone history still exists")
 	}
 
 	// A copy that has streamed is replaced once for faults in its data, but not twice in a row.
@@ -123,8 +124,8 @@ func TestStartRefused(t *testing.T) {
 	}
 }
 
-// TestOnlyCopy: what a forced failover has left on the former primary alone is there, and named, until a person takes
-// it away: whatever is cloned, and however little the configuration wants to keep.
+// TestOnlyCopy checks that data that only the former primary has after a forced failover is kept and reported
+// until an operator removes it, regardless of later clones and rejoin.keep_diverged.
 func TestOnlyCopy(t *testing.T) {
 	thorough(t)
 	for _, way := range []string{"rewind", "clone"} {
@@ -141,7 +142,7 @@ func TestOnlyCopy(t *testing.T) {
 				check(t, a.Stop(within(t, ample)))
 				check(t, os.Rename(a.Engine.cfg.DataDir, a.Engine.cfg.DataDir+instance.RewindingSuffix))
 				if steps := a.rejoin(b); !strings.HasPrefix(steps, "clone") {
-					t.Errorf("came back by %q", steps)
+					t.Errorf("rejoined by %q", steps)
 				}
 			}
 			if kept := a.savedDirs(); !slices.Equal(kept, first) {
@@ -163,8 +164,8 @@ func TestOnlyCopy(t *testing.T) {
 	}
 }
 
-// TestLogOfItsOwn: a clone keeps its log on the disk where this host has it, is refused nothing by one that is full for
-// a while, and what is replaced takes its log along when it goes.
+// TestLogOfItsOwn checks that a clone uses this host's WAL disk, can be retried after that disk was full, and
+// that a replaced directory's WAL is deleted with it.
 func TestLogOfItsOwn(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -194,13 +195,13 @@ func TestLogOfItsOwn(t *testing.T) {
 		check(t, err)
 		if filepath.Dir(to) != disk || len(segments) == 0 ||
 			slices.ContainsFunc(segments, func(name string) bool { return filepath.Dir(name) != to }) {
-			t.Errorf("the log is at %q, and its disk has %v", to, segments)
+			t.Errorf("the WAL is at %q, and its disk has %v", to, segments)
 		}
 	}
 }
 
-// TestCloneOutdated: a copy that is not consistent, and whose log the primary has deleted meanwhile, is recreated,
-// once.
+// TestCloneOutdated checks that an inconsistent clone is redone once if the primary has removed the WAL that it
+// needs.
 func TestCloneOutdated(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t, func(c *Config) {

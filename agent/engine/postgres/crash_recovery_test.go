@@ -12,8 +12,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 )
 
-// diesEarly hands over from a to b, which loses the pages of a table that its log names, and is killed before its first
-// checkpoint. The table is dropped, or its pages are missing for no reason.
+// diesEarly switches over from a to b, removes the pages of a table that b's WAL refers to, and kills b before
+// its first checkpoint. The table is either dropped, or its pages are lost.
 func diesEarly(t *testing.T, a, b *host, dropped bool) {
 	t.Helper()
 	a.mustExec("create table gone as select n, 1 as same from generate_series(1, 5000) n")
@@ -22,10 +22,10 @@ func diesEarly(t *testing.T, a, b *host, dropped bool) {
 	a.mustExec("checkpoint")
 	b.hasRows("1")
 	b.mustExec("checkpoint")
-	// The vacuum of a hash index names the first page of a chain without an image of it.
+	// Vacuuming a hash index refers to a chain's first page without a full-page image.
 	a.mustExec("delete from gone where n > 4500")
 	a.mustExec("vacuum gone")
-	// PostgreSQL begins a checkpoint at the promotion, and rests after each page that it writes.
+	// PostgreSQL starts a spread checkpoint at the promotion, and sleeps after each page.
 	a.mustExec("create table much as select n, repeat('x', 500) from generate_series(1, 5000) n")
 	a.mustExec("insert into t values (2)")
 	b.hasRows("2")
@@ -33,7 +33,7 @@ func diesEarly(t *testing.T, a, b *host, dropped bool) {
 	check(t, err)
 	b.serve(a)
 	if steps := a.follows(b); steps != "attach catch-up" {
-		t.Fatalf("the other host came back by %q", steps)
+		t.Fatalf("the other host rejoined by %q", steps)
 	}
 	index := b.inst.Path(b.queryValue("select pg_relation_filepath('gone_same_idx')"))
 	if dropped {
@@ -50,8 +50,8 @@ func diesEarly(t *testing.T, a, b *host, dropped bool) {
 	}
 }
 
-// TestUnsettled: a primary that was killed before its first checkpoint, after a table was dropped, comes back without a
-// clone: as a mirror, and as the primary where it is the only host that is left.
+// TestUnsettled checks that a primary killed after a DROP TABLE and before its first checkpoint recovers without
+// a clone: as a mirror, or as the primary if it is the only host left.
 func TestUnsettled(t *testing.T) {
 	t.Parallel()
 	for _, as := range []string{"mirror", "primary"} {
@@ -68,20 +68,20 @@ func TestUnsettled(t *testing.T) {
 			check(t, a.ReleaseCommits(within(t, ample)))
 			a.mustExec("insert into t values (3)")
 			if steps := b.rejoin(a); !strings.HasSuffix(steps, "rewind catch-up") {
-				t.Errorf("came back by %q", steps)
+				t.Errorf("rejoined by %q", steps)
 			}
 			b.hasRows("3")
 			if kept := b.savedDirs(); len(kept) != 0 {
-				t.Errorf("kept %v, though all is at the other host", kept)
+				t.Errorf("saved %v, although the other host has everything", kept)
 			}
 		})
 	}
 }
 
-// TestSpoiled: a copy that ends for a reason in its data, at each start, is replaced by a clone and kept.
+// TestSpoiled checks that corrupt data that fails every start is saved and replaced by a clone.
 func TestSpoiled(t *testing.T) {
 	t.Parallel()
-	for _, is := range []string{"damaged", "not known as a primary"} {
+	for _, is := range []string{"damaged", "not recognized as a primary"} {
 		t.Run(is, func(t *testing.T) {
 			t.Parallel()
 			a, b := newPair(t)
@@ -89,7 +89,7 @@ func TestSpoiled(t *testing.T) {
 			a.serve(b)
 			check(t, a.ReleaseCommits(within(t, ample)))
 			if is != "damaged" {
-				// The next agent sees a copy, of which nothing tells that it was a primary.
+				// The next agent sees a standby, with no sign that it was a primary.
 				r, err := b.startStandby(within(t, ample), pgconf.RunSettings{})
 				check(t, err)
 				<-r.Gone
@@ -110,7 +110,7 @@ func TestSpoiled(t *testing.T) {
 			refused("where no clone is allowed")
 			b.Engine.cfg.Rejoin.AllowClone = true
 			if steps := b.rejoin(a); steps != "clone keep-aside catch-up" {
-				t.Errorf("came back by %q", steps)
+				t.Errorf("rejoined by %q", steps)
 			}
 			if kept := b.savedDirs(); len(kept) != 1 || !fsutil.Exists(filepath.Join(kept[0], "PG_VERSION")) {
 				t.Errorf("kept %v", kept)

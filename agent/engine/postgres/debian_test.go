@@ -14,10 +14,10 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 )
 
-// assertListed returns what pg_lsclusters says of the cluster: whether it runs, and as what.
+// assertListed returns the cluster's status in pg_lsclusters.
 func (d *debian) assertListed(t *testing.T) string {
 	t.Helper()
-	// Only its own: it fails if a cluster of another test goes while it looks.
+	// List only this cluster: the tool fails if another test drops one meanwhile.
 	out, err := exec.CommandContext(t.Context(), "pg_lsclusters", "-h", d.version, d.cluster).Output()
 	check(t, err)
 	for line := range strings.Lines(string(out)) {
@@ -29,8 +29,9 @@ func (d *debian) assertListed(t *testing.T) string {
 	return ""
 }
 
-// TestDebianTools: Debian's tools see a server that the agent runs, and what they do with it harms nobody: a stop is
-// told as an operator's, a start is a standby's, and after the pair's end the server is theirs again, also at boot.
+// TestDebianTools checks that Debian's tools see a server that the agent runs and are safe to use. A stop is
+// reported as manual, and a start yields a standby. After the pair is removed they control the server again, also
+// at boot.
 func TestDebianTools(t *testing.T) {
 	thorough(t)
 	base := newBase(t)
@@ -42,8 +43,9 @@ func TestDebianTools(t *testing.T) {
 
 	d.serve(partner)
 	check(t, d.ReleaseCommits(within(t, ample)))
-	if got := d.assertListed(t); got != "online,recovery" { // It goes by standby.signal, which the gate keeps in place.
-		t.Errorf("pg_lsclusters calls the agent's primary %s", got)
+	// The tool checks standby.signal, which the gate keeps in place.
+	if got := d.assertListed(t); got != "online,recovery" {
+		t.Errorf("pg_lsclusters shows the agent's primary as %s", got)
 	}
 	run := d.observeState().Run
 	d.ctl(t, "reload")
@@ -51,14 +53,14 @@ func TestDebianTools(t *testing.T) {
 
 	d.ctl(t, "stop") // As a package's scripts do where there is no systemd.
 	if exit := d.awaitDeath(time.Now()); exit.Run != run || !exit.Stopped {
-		t.Errorf("a stop by Debian's tools was told as %+v", exit)
+		t.Errorf("a stop by Debian's tools was reported as %+v", exit)
 	}
 	d.ctl(t, "start")
 	if got := d.observeState(); got.Role != engine.RoleMirror {
-		t.Errorf("started by Debian's tools it is %+v", got)
+		t.Errorf("after a start by Debian's tools: %+v", got)
 	}
 	if got := d.assertListed(t); got != "online,recovery" {
-		t.Errorf("pg_lsclusters calls the copy %s", got)
+		t.Errorf("pg_lsclusters shows the standby as %s", got)
 	}
 	d.serve(partner)
 	check(t, d.ReleaseCommits(within(t, ample)))
@@ -69,11 +71,11 @@ func TestDebianTools(t *testing.T) {
 	text, err := os.ReadFile(startConf)
 	check(t, err)
 	if string(text) != "# at boot\nauto\n" {
-		t.Errorf("start.conf says %q", text)
+		t.Errorf("start.conf contains %q", text)
 	}
 	d.ctl(t, "restart")
 	d.mustExec("insert into t values (2)")
 	if got := d.assertListed(t); got != "online" {
-		t.Errorf("pg_lsclusters calls the released primary %s", got)
+		t.Errorf("pg_lsclusters shows the unmanaged primary as %s", got)
 	}
 }

@@ -50,7 +50,7 @@ func wantGrade(t *testing.T, found map[string]engine.Check, name string, want en
 	}
 }
 
-// onlyGood sees that nothing is bad, and nothing weak but what is named.
+// onlyGood checks that there are no errors, and no warnings except the named ones.
 func onlyGood(t *testing.T, found map[string]engine.Check, weak ...string) {
 	t.Helper()
 	for name, c := range found {
@@ -80,7 +80,7 @@ func TestDoctorFinds(t *testing.T) {
 		t.Error("the doctor has changed something")
 	}
 	role := a.cfg.ReplicationUser
-	// One look finds all but those that are told under one name.
+	// One run finds all faults, except those that share a check name.
 	a.mustExec("alter role " + role + " nologin")
 	wantGrade(t, a.runDoctor(b.cfg.Listen), "replication role", engine.Bad)
 	a.mustExec("alter role " + role + " login; revoke pg_checkpoint from " + role)
@@ -92,9 +92,10 @@ func TestDoctorFinds(t *testing.T) {
 		name, sql, undo, check string
 		grade                  engine.Grade
 	}{
-		{"no right to replicate", "alter role " + role + " noreplication", "alter role " + role + " replication",
+		{"no replication privilege", "alter role " + role + " noreplication", "alter role " + role + " replication",
 			"replication role", engine.Bad},
-		{"trap in a role", "alter role " + role + " set synchronous_commit = off", "alter role " + role + " reset all",
+		{"role lowers synchronous_commit",
+			"alter role " + role + " set synchronous_commit = off", "alter role " + role + " reset all",
 			"durability", engine.Weak},
 		{"alter system", "alter system set primary_conninfo = 'x'", "alter system reset primary_conninfo",
 			"ALTER SYSTEM", engine.Bad},
@@ -118,7 +119,7 @@ func TestDoctorFinds(t *testing.T) {
 	}
 	onlyGood(t, a.runDoctor(b.cfg.Listen), "partner")
 
-	// What the files say and the server does not do.
+	// A setting that is in the files but not in effect.
 	pending := func(want engine.Grade) {
 		t.Helper()
 		a.mustExec("select pg_reload_conf()")
@@ -135,7 +136,7 @@ func TestDoctorFinds(t *testing.T) {
 	pending("")
 }
 
-// TestDoctorFindsSettings breaks what a server reads at its start.
+// TestDoctorFindsSettings breaks the settings that a server reads at startup.
 func TestDoctorFindsSettings(t *testing.T) {
 	thorough(t)
 	for settings, want := range map[string]map[string]engine.Grade{
@@ -166,7 +167,7 @@ func TestDoctorFindsSettings(t *testing.T) {
 			}
 			found := a.runDoctor("")
 			for name, grade := range want {
-				if runs || name != "durability" { // Only a server tells of that.
+				if runs || name != "durability" { // Only a running server reports this.
 					wantGrade(t, found, name, grade)
 				}
 			}
@@ -174,8 +175,8 @@ func TestDoctorFindsSettings(t *testing.T) {
 	}
 }
 
-// TestDoctorFix: a server that lacks everything has what it needs after --fix and a restart, and then its partner
-// can be cloned from it; a dry run changes nothing.
+// TestDoctorFix checks that --fix and a restart make an unprepared server ready to be cloned, and that a dry run
+// changes nothing.
 func TestDoctorFix(t *testing.T) {
 	thorough(t)
 	base := newBase(t)
@@ -190,7 +191,7 @@ func TestDoctorFix(t *testing.T) {
 	partner := b.cfg.Listen
 	eventually(t, "the reload", func() error {
 		if a.runDoctor(partner)["local replication"].Grade != engine.Bad {
-			return errors.New("not taken")
+			return errors.New("not reloaded yet")
 		}
 		return nil
 	})
@@ -206,11 +207,11 @@ func TestDoctorFix(t *testing.T) {
 	would := a.applyFixes(partner, true)
 	sameFiles(t, before, files(t, a.etc))
 	if fsutil.Exists(a.cfg.ReplicationPassfile) {
-		t.Error("a dry run has made the password file")
+		t.Error("a dry run created the password file")
 	}
 	did := a.applyFixes(partner, false)
 	if len(would) != len(did) || len(did) < 9 {
-		t.Errorf("%d things would be done, %d were: %+v", len(would), len(did), did)
+		t.Errorf("%d fixes were planned, %d applied: %+v", len(would), len(did), did)
 	}
 	for i, m := range did {
 		if m.Err != nil || m.What != would[i].What {
@@ -219,7 +220,7 @@ func TestDoctorFix(t *testing.T) {
 	}
 	kept, err := os.ReadFile(hba + doctor.HbaKept)
 	if err != nil || string(kept) != before["pg_hba.conf"] {
-		t.Errorf("the kept pg_hba.conf: %q, %v", kept, err)
+		t.Errorf("the pg_hba.conf backup: %q, %v", kept, err)
 	}
 
 	a.ctl(t, "restart")
@@ -227,7 +228,7 @@ func TestDoctorFix(t *testing.T) {
 	delete(after, "partner") // It has no such role yet.
 	onlyGood(t, after)
 	if again := a.applyFixes(partner, false); len(again) != 0 {
-		t.Errorf("done again: %+v", again)
+		t.Errorf("fixes were applied again: %+v", again)
 	}
 
 	secret, err := os.ReadFile(a.cfg.ReplicationPassfile)
@@ -243,7 +244,7 @@ func TestDoctorFix(t *testing.T) {
 	onlyGood(t, b.runDoctor(a.cfg.Listen))
 }
 
-// TestDoctorTwice: --fix does nothing again that it did before, and says of what it did that has no effect.
+// TestDoctorTwice checks that --fix is idempotent and reports fixes that have no effect.
 func TestDoctorTwice(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
@@ -280,7 +281,7 @@ func TestDoctorTwice(t *testing.T) {
 		}
 		before = after
 	}
-	// What is in the file and not good is changed where it stands, and what has the last word elsewhere is told of.
+	// A bad value in the file is changed in place, and an override elsewhere is reported.
 	check(t, appendText(a.inst.Path(doctor.NeedsName), "max_wal_senders = 1 # mine\nwork_mem = '8MB'\n"))
 	check(t, os.WriteFile(a.inst.Path("pg_hba.conf"), hba, 0o600))
 	a.mustExec("select pg_reload_conf()")
@@ -305,13 +306,13 @@ func TestDoctorTwice(t *testing.T) {
 	}
 }
 
-// TestDoctorAdopted: --fix can be repeated at a primary that was adopted before what it has set came into force.
+// TestDoctorAdopted checks that --fix can be repeated on a primary that was adopted before the fixes took effect.
 func TestDoctorAdopted(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
 	a.startedByHand()
 	if did := a.applyFixes(b.cfg.Listen, false); len(did) == 0 {
-		t.Error("nothing was to be set")
+		t.Error("no setting needed a fix")
 	}
 	a.serve(b)
 	for _, m := range a.applyFixes(b.cfg.Listen, false) {
@@ -319,7 +320,7 @@ func TestDoctorAdopted(t *testing.T) {
 	}
 }
 
-// TestDoctorFiles: what is wrong without a server.
+// TestDoctorFiles covers the checks that need no running server.
 func TestDoctorFiles(t *testing.T) {
 	thorough(t)
 	a, _ := newHosts(t)
@@ -347,7 +348,7 @@ func TestDoctorFiles(t *testing.T) {
 	wantGrade(t, a.runDoctor(""), "programs", engine.Bad)
 }
 
-// TestDoctorPartner: a wrong password and an unknown host are found by trying.
+// TestDoctorPartner checks that a connection attempt detects a wrong password and an unknown host.
 func TestDoctorPartner(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)

@@ -38,7 +38,7 @@ func debianPair(t *testing.T, prepare ...func(a, b *debian)) (a, b *debian) {
 	return a, b
 }
 
-// driftWarnings returns the mirror's warnings about them, after both hosts have looked and told each other.
+// driftWarnings returns the mirror's drift warnings after both hosts have exchanged descriptions.
 func (h *host) driftWarnings(partner *host) ([]engine.Warning, error) {
 	for _, of := range []*host{partner, h} {
 		if _, err := of.Observe(within(h.t, ample)); err != nil {
@@ -55,8 +55,8 @@ func (h *host) driftWarnings(partner *host) ([]engine.Warning, error) {
 		func(w engine.Warning) bool { return !strings.HasPrefix(w.Text, "differs from ") }), err
 }
 
-// TestHostsDiffer: a new mirror gets the primary's pg_hba.conf rules, and then the hosts do not differ. What is changed
-// on one of them is named once, and the command that is printed fixes it, typed as it is.
+// TestHostsDiffer checks that a new mirror gets the primary's pg_hba.conf rules and shows no drift. A change on
+// one host is reported once, and the printed command fixes it verbatim.
 func TestHostsDiffer(t *testing.T) {
 	thorough(t)
 	a, b := debianPair(t, func(a, _ *debian) {
@@ -102,11 +102,11 @@ func TestHostsDiffer(t *testing.T) {
 		want   string
 		codes  string
 	}{
-		{"a rule of the primary alone", func() {
+		{"a rule only on the primary", func() {
 			check(t, appendText(a.etc+"/pg_hba.conf", "host app app 10.0.0.0/8 scram-sha-256\n"))
 			a.ctl(t, "reload")
 		}, `lacks the rule "host app app 10.0.0.0/8 scram-sha-256"`, drift.CodeLockedOut},
-		{"a rule of the mirror alone", func() {
+		{"a rule only on the mirror", func() {
 			check(t, appendText(b.etc+"/pg_hba.conf", "host all all 10.0.0.0/8 reject # why not\n"))
 			b.ctl(t, "reload")
 		}, `refuses by the rule "host all all 10.0.0.0/8 reject"`, "hba_differs"},
@@ -168,7 +168,7 @@ func TestHostsDiffer(t *testing.T) {
 	}
 	hba, err := os.ReadFile(a.etc + "/pg_hba.conf")
 	check(t, err)
-	// What no command of this host fixes alone is named, too, and nothing secret comes along.
+	// Differences that no local command can fix are reported too, without secrets.
 	tool(t, "pg_conftool", a.version, a.cluster, "set", "max_files_per_process", "2000")
 	tool(t, "pg_conftool", a.version, a.cluster, "set", "app.key", "hunter2")
 	check(t, appendText(a.etc+"/pg_hba.conf",
@@ -195,9 +195,9 @@ func TestHostsDiffer(t *testing.T) {
 		tool(t, "pg_conftool", a.version, a.cluster, "remove", name)
 	}
 	a.ctl(t, "reload")
-	await("taken back", none)
+	await("reverted", none)
 
-	// Comments and spaces are no difference.
+	// Comments and white space do not count as differences.
 	for _, name := range []string{"pg_hba.conf", "pg_ident.conf", "postgresql.conf"} {
 		check(t, appendText(filepath.Join(b.etc, name), "\n  # a comment\n\n"))
 	}

@@ -13,11 +13,11 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// TestDrill: a writer sees a primary killed and its mirror promoted as clients do, finds every row, and leaves nothing.
+// TestDrill checks that a drill's writer sees a failover as clients do, finds every row, and cleans up.
 func TestDrill(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
-	for range 2 { // What an earlier one has left is no obstacle.
+	for range 2 { // Leftovers of an earlier drill must not matter.
 		check(t, a.OpenDrill(within(t, ample), "rows"))
 	}
 	tables := map[string]engine.DrillTable{"a": b.DrillAt(a.Address(), "rows"), "b": b.DrillAt(b.Address(), "rows")}
@@ -27,7 +27,7 @@ func TestDrill(t *testing.T) {
 	b.serve(a)
 	check(t, b.ReleaseCommits(within(t, ample)))
 	last := b.queryValue("select max(n) from witness_drill.rows")
-	eventually(t, "the writer goes on at b", func() error {
+	eventually(t, "the writer continues on b", func() error {
 		if b.queryValue("select max(n) from witness_drill.rows") == last {
 			return errors.New("no row yet")
 		}
@@ -49,7 +49,7 @@ func tableOf(t *testing.T, h *host) engine.DrillTable {
 	return table
 }
 
-// TestDrillAtMirror: a copy takes no rows, is not asked to, and shows what it has.
+// TestDrillAtMirror checks that the client reads from a standby but never attempts an insert there.
 func TestDrillAtMirror(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -58,13 +58,13 @@ func TestDrillAtMirror(t *testing.T) {
 	check(t, primary.Write(within(t, ample), 7))
 	eventually(t, "b has the row", func() error {
 		rows, err := mirror.Rows(context.Background())
-		if err == nil && !slices.Equal(rows, []int64{7}) { // It has them on disk before readers see them.
+		if err == nil && !slices.Equal(rows, []int64{7}) { // The mirror flushes rows before they become visible.
 			return fmt.Errorf("rows %v", rows)
 		}
 		return err
 	})
 	if err := mirror.Write(within(t, ample), 8); !errors.Is(err, engine.ErrNoPrimary) {
-		t.Errorf("a mirror says %v", err)
+		t.Errorf("a write to the mirror returned %v", err)
 	}
 	check(t, primary.Drop(within(t, ample)))
 }

@@ -99,7 +99,7 @@ func TestDurabilityWarnings(t *testing.T) {
 		t.Errorf("%+v", found)
 	}
 
-	// The file is corrected, and nobody reloads the server.
+	// Correct the file without reloading the server.
 	a.mustExec("alter role postgres reset synchronous_commit")
 	check(t, a.Engine.Close()) // Its sessions have the role's earlier value.
 	a.openEngine()

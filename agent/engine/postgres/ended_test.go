@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestNewsBeforeLook: no look says that a killed server is gone before the news of its end can be read, also on a host
-// whose processors are all busy.
+// TestNewsBeforeLook checks that Observe never reports a killed server as stopped before its exit is delivered,
+// even when all CPUs are busy.
 func TestNewsBeforeLook(t *testing.T) {
 	thorough(t)
 	a, b := alone(t)
@@ -33,7 +33,7 @@ func TestNewsBeforeLook(t *testing.T) {
 		case exit := <-a.Exits():
 			t.Logf("round %d: gone after %v", round, time.Since(began))
 			if exit.Run != run {
-				t.Errorf("the end of %s was told, %s ran", exit.Run, run)
+				t.Errorf("got the exit of %s, want %s", exit.Run, run)
 			}
 		default:
 			t.Fatalf("round %d: Observe found no server, but no exit was reported", round)
@@ -43,7 +43,7 @@ func TestNewsBeforeLook(t *testing.T) {
 	}
 }
 
-// busy keeps every processor busy until the rest.
+// busy keeps every CPU busy until it is stopped.
 func busy(t *testing.T) (rest func()) {
 	t.Helper()
 	var all []*exec.Cmd
@@ -51,7 +51,8 @@ func busy(t *testing.T) (rest func()) {
 		cmd := exec.CommandContext(t.Context(), "sh", "-c", "while :; do :; done")
 		cmd.Dir = testbed.dir
 		check(t, cmd.Start())
-		_ = unix.Setpriority(unix.PRIO_PROCESS, cmd.Process.Pid, -5) // Without root they are as high as the test.
+		// Without root they have the same priority as the test.
+		_ = unix.Setpriority(unix.PRIO_PROCESS, cmd.Process.Pid, -5)
 		all = append(all, cmd)
 	}
 	return func() {

@@ -13,7 +13,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 )
 
-// awaitDeath waits for the news of a server's end, which comes without anybody's look.
+// awaitDeath waits for a server's exit, which is delivered without a call to Observe.
 func (h *host) awaitDeath(since time.Time) engine.Exit {
 	h.t.Helper()
 	select {
@@ -21,12 +21,13 @@ func (h *host) awaitDeath(since time.Time) engine.Exit {
 		h.t.Logf("%s: noticed in %v: %s", h.name, time.Since(since), exit.Reason)
 		return exit
 	case <-time.After(ample):
-		h.t.Fatal("not noticed")
+		h.t.Fatal("the exit was not reported")
 	}
 	return engine.Exit{}
 }
 
-// TestExits: a server's end is told at once, no matter who started it; a backend's crash is an end too.
+// TestExits checks that an exit is reported immediately, however the server was started, and that a backend crash
+// stops the server.
 func TestExits(t *testing.T) {
 	t.Parallel()
 	a, _ := alone(t)
@@ -34,10 +35,10 @@ func TestExits(t *testing.T) {
 	began := time.Now()
 	a.signalPostmaster(unix.SIGKILL)
 	if exit := a.awaitDeath(began); exit.Run != run || exit.Stopped {
-		t.Errorf("run %s was killed, and told was %+v", run, exit)
+		t.Errorf("run %s was killed, got %+v", run, exit)
 	}
 	if got := a.observeState(); got.Running {
-		t.Errorf("after the end: %+v", got)
+		t.Errorf("after the exit: %+v", got)
 	}
 
 	// The next agent adopts what this one started.
@@ -52,14 +53,14 @@ func TestExits(t *testing.T) {
 	began = time.Now()
 	check(t, unix.Kill(pid, unix.SIGKILL))
 	if exit := <-a.Exits(); exit.Run != run || exit.Stopped {
-		t.Errorf("run %s crashed, and told was %+v", run, exit)
+		t.Errorf("run %s crashed, got %+v", run, exit)
 	}
 	t.Logf("a crashed backend ended an adopted server in %v", time.Since(began))
 
 	check(t, a.standby(within(t, ample)))
 	a.byHand("-m", "fast", "stop")
 	if exit := <-a.Exits(); !exit.Stopped {
-		t.Errorf("a server that somebody stopped: %+v", exit)
+		t.Errorf("after a manual stop: %+v", exit)
 	}
 
 	check(t, a.standby(within(t, ample)))
@@ -71,7 +72,7 @@ func TestExits(t *testing.T) {
 	}
 }
 
-// TestNoWorkAfterClose: work in the background that gets its first turn when the engine is closed ends at once.
+// TestNoWorkAfterClose checks that background work that starts after Close is canceled immediately.
 func TestNoWorkAfterClose(t *testing.T) {
 	t.Parallel()
 	a := newHost(t, newBase(t), "a")
@@ -79,11 +80,11 @@ func TestNoWorkAfterClose(t *testing.T) {
 	ctx, cancel := a.whileRuns(t.Context(), &postmaster.Run{Run: &process.Run{}}, 0)
 	defer cancel()
 	if ctx.Err() == nil {
-		t.Error("it may go on for as long as the server runs")
+		t.Error("the work was not canceled")
 	}
 }
 
-// TestAdopt: a second engine takes over a primary that serves, without disturbing it.
+// TestAdopt checks that a second engine takes over a running primary without disturbing it.
 func TestAdopt(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)

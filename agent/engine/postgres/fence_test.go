@@ -20,8 +20,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 )
 
-// fence fences and sees that nothing is left. Where every processor is busy a fence may use up its budget, which it
-// says; then it is asked for again, as the agent does.
+// fence fences the host and checks that no process is left. On a busy machine Fence may time out, so it is
+// retried, as the agent does.
 func (h *host) fence() (took time.Duration) {
 	h.t.Helper()
 	began := time.Now()
@@ -40,8 +40,8 @@ func (h *host) fence() (took time.Duration) {
 	return took
 }
 
-// TestFence cuts off clients that commit as fast as they can: nothing that they begin after the fence has
-// returned may be acknowledged. Afterwards the instance is of use again.
+// TestFence fences a server under full load. No commit that starts after Fence returns may be acknowledged, and
+// the instance must be usable afterwards.
 func TestFence(t *testing.T) {
 	t.Parallel()
 	a, b := alone(t)
@@ -75,7 +75,7 @@ func TestFence(t *testing.T) {
 	}
 	select {
 	case exit := <-a.Exits():
-		t.Errorf("an end that the agent asked for was delivered: %+v", exit)
+		t.Errorf("a requested exit was reported: %+v", exit)
 	default:
 	}
 	check(t, a.standby(within(t, ample)))
@@ -89,7 +89,7 @@ func TestFence(t *testing.T) {
 func TestFenceStuck(t *testing.T) {
 	thorough(t)
 	a, _ := alone(t)
-	// A client that does not read what it asked for blocks its backend in a full socket.
+	// A client that does not read its result blocks its backend on a full socket.
 	c := a.newClient()
 	c.Frontend().SendQuery(&pgproto3.Query{String: "select repeat('x', 1000000) from generate_series(1, 1000)"})
 	check(t, c.Frontend().Flush())
@@ -102,7 +102,7 @@ func TestFenceStuck(t *testing.T) {
 	for _, p := range a.serverProcesses() {
 		check(t, unix.Kill(p.PID, unix.SIGSTOP))
 	}
-	// The file appears again: a promotion that was cut short leaves none.
+	// Fence must restore the file, which is missing after an interrupted promotion.
 	files, err := owner.Open(a.Engine.cfg.DataDir, a.user)
 	check(t, err)
 	check(t, files.Remove(pgconf.StandbySignal))
@@ -111,7 +111,8 @@ func TestFenceStuck(t *testing.T) {
 	check(t, a.standby(within(t, ample)))
 }
 
-// TestFenceOrphans: backends that outlive their postmaster go on acknowledging commits. They are found.
+// TestFenceOrphans checks that Fence finds backends that outlive their postmaster, which would keep acknowledging
+// commits.
 func TestFenceOrphans(t *testing.T) {
 	t.Parallel()
 	a, _ := alone(t)
@@ -120,7 +121,7 @@ func TestFenceOrphans(t *testing.T) {
 	a.signalPostmaster(unix.SIGKILL)
 	<-a.Exits()
 	a.fence()
-	eventually(t, "the orphan's end", func() error {
+	eventually(t, "the orphan exits", func() error {
 		if p, err := process.Read(pid); err == nil && !p.Dead() {
 			return fmt.Errorf("%+v", p)
 		}
@@ -128,7 +129,8 @@ func TestFenceOrphans(t *testing.T) {
 	})
 }
 
-// TestFenceDuringFollow: a long clone ends with ErrFenced, and can be begun again.
+// TestFenceDuringFollow checks that Fence interrupts a long clone with ErrFenced, and that the clone can be
+// retried.
 func TestFenceDuringFollow(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t, func(c *Config) { c.Rejoin.CloneRate = "1M" })
@@ -157,8 +159,8 @@ func TestFenceDuringFollow(t *testing.T) {
 	b.follows(a)
 }
 
-// TestFenceDuringPromote: whenever the fence falls, no primary is left. On any machine one of the fences is within the
-// agent's guard.
+// TestFenceDuringPromote checks that a fence at any point of a promotion leaves no primary. On any machine, at
+// least one fence must finish within the safety margin.
 func TestFenceDuringPromote(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
@@ -168,7 +170,7 @@ func TestFenceDuringPromote(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), ample)
 		result := make(chan error, 1)
 		go func() { result <- a.Promote(ctx, b.peer()) }()
-		time.Sleep(time.Duration(after) * time.Millisecond) // The fence must be right at any moment.
+		time.Sleep(time.Duration(after) * time.Millisecond) // The fence must work at any moment.
 		quickest = min(quickest, a.fence())
 		err := <-result
 		cancel()
@@ -180,11 +182,11 @@ func TestFenceDuringPromote(t *testing.T) {
 		}
 	}
 	if quickest > 300*time.Millisecond {
-		t.Errorf("the quickest fence took %v, longer than the guard", quickest)
+		t.Errorf("the fastest fence took %v, longer than the safety margin", quickest)
 	}
 }
 
-// TestFenceCrowded: many busy clients leave the agent little time of the processors.
+// TestFenceCrowded fences while many busy clients leave the agent little CPU time.
 func TestFenceCrowded(t *testing.T) {
 	thorough(t)
 	a, _ := alone(t)
@@ -197,7 +199,7 @@ func TestFenceCrowded(t *testing.T) {
 		})
 	}
 	c := a.newClient()
-	eventually(t, "all clients at work", func() error {
+	eventually(t, "all clients are writing", func() error {
 		if n := number(t, c.queryValue("select count(*) from t")); n < 400 {
 			return fmt.Errorf("%d rows", n)
 		}

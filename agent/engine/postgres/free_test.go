@@ -12,8 +12,8 @@ import (
 	"github.com/witnessd/witnessd/test/ports"
 )
 
-// TestFreeCopy: a base backup is restored beside its pair, started and promoted by hand. Its log says why commits
-// wait, and the command that it names ends that, in a running server and for all later starts.
+// TestFreeCopy restores a base backup and promotes it manually. The server log must explain why commits wait, and
+// the command that it names must release them, now and in later starts.
 func TestFreeCopy(t *testing.T) {
 	t.Parallel()
 	a, _ := newPair(t)

@@ -16,7 +16,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 )
 
-// onSmallDisk gives a directory a file system of its own, of so many megabytes, and returns what fills it.
+// onSmallDisk mounts a file system of the given size in megabytes on a directory, and returns a function that
+// fills it.
 func onSmallDisk(t *testing.T, dir string, megabytes int) (fill func() (free func())) {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -38,7 +39,7 @@ func onSmallDisk(t *testing.T, dir string, megabytes int) (fill func() (free fun
 	}
 }
 
-// logOn moves a host's log to a directory elsewhere, as administrators do who give it a disk of its own.
+// logOn moves a host's WAL to another directory, as for a dedicated WAL disk.
 func (h *host) logOn(dir string) {
 	h.t.Helper()
 	copyDir(h.t, filepath.Join(h.cfg.DataDir, "pg_wal"), filepath.Join(dir, "pg_wal"))
@@ -46,8 +47,8 @@ func (h *host) logOn(dir string) {
 	check(h.t, os.Symlink(filepath.Join(dir, "pg_wal"), filepath.Join(h.cfg.DataDir, "pg_wal")))
 }
 
-// TestDataDiskFull: statements that need room fail, the server lives, and an operator is told before and then. The
-// engine leaves it alone, and can still release commits.
+// TestDataDiskFull checks that on a full data disk statements fail, the server keeps running, and warnings appear
+// before and after it fills. The engine can still release commits.
 func TestDataDiskFull(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
@@ -68,12 +69,12 @@ func TestDataDiskFull(t *testing.T) {
 	}
 	a.notReady("primary_storage", "is full")
 	if text := warningText(a.observeState()); strings.Contains(text, "would fail") {
-		t.Errorf("the release has a spare, yet: %s", text)
+		t.Errorf("unexpected warning, since the release has a spare file: %s", text)
 	}
 	waiting := a.waits("update import set n = 2")
 	check(t, a.ReleaseCommits(within(t, ample)))
 	check(t, <-waiting.done)
-	a.awaitState("says so", func(s engine.State) bool {
+	a.awaitState("warns", func(s engine.State) bool {
 		return strings.Contains(warningText(s), "data disk") && strings.Contains(warningText(s), "100 % full")
 	})
 	run := a.observeState().Run
@@ -84,11 +85,11 @@ func TestDataDiskFull(t *testing.T) {
 	a.awaitState("does not hang", func(s engine.State) bool { return s.Stalled == 0 })
 	free()
 	c.mustExec("insert into t values (1)")
-	a.awaitState("is content", func(s engine.State) bool { return warningText(s) == "" })
+	a.awaitState("the warning is cleared", func(s engine.State) bool { return warningText(s) == "" })
 }
 
-// TestLogDiskFull: a server that cannot write its log ends, which is told at once. It can be stopped for good on the
-// full disk, does not come up on it, and does when there is room.
+// TestLogDiskFull checks that a server's exit on a full WAL disk is reported immediately. Stop works on the full
+// disk, and a start fails until space is freed.
 func TestLogDiskFull(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
@@ -106,7 +107,7 @@ func TestLogDiskFull(t *testing.T) {
 	select {
 	case <-a.Exits():
 	case <-time.After(ample):
-		t.Fatal("the server lives")
+		t.Fatal("the server is still running")
 	}
 	check(t, a.Stop(within(t, ample)))
 	if err := a.Promote(within(t, ample), b.peer()); err == nil {
@@ -120,8 +121,8 @@ func TestLogDiskFull(t *testing.T) {
 	}
 }
 
-// TestMirrorDiskFull: a mirror that cannot write what it receives is not seen as attached any more, so that its
-// primary goes on without it.
+// TestMirrorDiskFull checks that a mirror that cannot write WAL no longer counts as attached, so that its primary
+// continues without it.
 func TestMirrorDiskFull(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)

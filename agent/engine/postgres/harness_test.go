@@ -33,8 +33,8 @@ import (
 	"github.com/witnessd/witnessd/test/scratch"
 )
 
-// testbed is where all servers of this run live, and their templates: data directories made once for all tests, because
-// initdb takes longer than most tests.
+// testbed is the directory for all test servers and their templates. Templates are created once, because initdb
+// takes longer than most tests.
 var testbed struct {
 	dir       string
 	templates sync.Mutex
@@ -45,17 +45,17 @@ func TestMain(m *testing.M) {
 	os.Exit(scratch.Run(m, "pgt", "8", func(dir string) { testbed.dir, testbed.made = dir, map[string]string{} }))
 }
 
-// thorough begins a test that -short leaves out: a developer meets every way through the engine without it, and CI runs
+// thorough starts a test that -short skips. The remaining tests cover every path through the engine, and CI runs
 // all.
 func thorough(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("left out by -short")
+		t.Skip("skipped with -short")
 	}
 	t.Parallel()
 }
 
-// template makes the data directory of a database; each name is another database system.
+// template creates a template data directory. Each name has its own system identifier.
 func template(t *testing.T, name string) string {
 	t.Helper()
 	postgrestest.Require(t)
@@ -83,7 +83,7 @@ func check(t *testing.T, err error) {
 	}
 }
 
-// A host is one of a pair's two: an engine, and what a test needs to see behind it.
+// host is one host of a pair: an engine, plus direct access to its server.
 type host struct {
 	*Engine
 	t     *testing.T
@@ -130,7 +130,7 @@ func newHost(t *testing.T, base, name string, change ...func(*Config)) *host {
 	cfg := Default()
 	cfg.BinDir = postgrestest.Require(t)
 	cfg.DataDir, cfg.SocketDir = filepath.Join(dir, "data"), dir
-	cfg.StateFile = filepath.Join(dir, "reached") // Whatever a test does must not look like an older disk.
+	cfg.StateFile = filepath.Join(dir, "reached") // No test action may be mistaken for a restored older disk.
 	cfg.OSUser = postgrestest.OSUser()
 	cfg.Listen = ports.For(t)
 	for _, f := range change {
@@ -150,7 +150,7 @@ func newHost(t *testing.T, base, name string, change ...func(*Config)) *host {
 	return h
 }
 
-// openEngine makes the host's engine, as a new start of the agent would.
+// openEngine creates the host's engine, as an agent restart would.
 func (h *host) openEngine() {
 	h.t.Helper()
 	e, err := New(h.cfg, testLogger(h.t).With("host", h.name))
@@ -174,7 +174,7 @@ func within(t *testing.T, limit time.Duration) context.Context {
 	return ctx
 }
 
-// ample is for what must happen, however busy the machine: only what never happens takes so long.
+// ample is long enough for any expected event, even on a busy machine.
 const ample = time.Minute
 
 // serve makes the host the primary.
@@ -231,9 +231,8 @@ func (h *host) notReady(code, cause string) {
 	}
 }
 
-// follows makes the host the partner's mirror and returns the steps that it took. It is asked for until it succeeds, as
-// by the agent: where every processor is busy a connection may not come about in time. A start that takes a second is
-// told of as well, and no step here.
+// follows makes the host the partner's mirror and returns the steps taken. It retries as the agent does, because
+// a connection may time out on a busy machine. Progress reports of a slow start do not count as steps.
 func (h *host) follows(partner *host) string {
 	h.t.Helper()
 	var steps []string
@@ -254,7 +253,7 @@ func (h *host) follows(partner *host) string {
 // standby makes the instance run as a standby without an upstream.
 func (h *host) standby(ctx context.Context) error {
 	e := h.Engine
-	return e.runExclusive(ctx, "run as a copy", func(ctx context.Context) error {
+	return e.runExclusive(ctx, "run as a standby", func(ctx context.Context) error {
 		if err := e.finishSwap(); err != nil {
 			return err
 		}
@@ -314,7 +313,7 @@ func eventually(t *testing.T, what string, done func() error) {
 	t.Fatalf("%s: not within %v: %v", what, ample, err)
 }
 
-// A client is a program that uses the database.
+// client is an application's connection to the database.
 type client struct {
 	t *testing.T
 	*pgconn.PgConn
@@ -327,7 +326,7 @@ func (h *host) newClient() *client {
 	return c
 }
 
-// querySQL returns a client for a single statement. It is kept for the next: a new one costs the server a process.
+// querySQL returns a client for single statements. It is reused, because each connection costs a server process.
 func (h *host) querySQL() *client {
 	h.t.Helper()
 	file, err := postmaster.ReadPidFile(h.Engine.cfg.DataDir)
@@ -384,8 +383,8 @@ func (c *client) queryValue(sql string) string {
 	return rows[0].Text(0)
 }
 
-// mustWait commits, sees that it is not acknowledged, and ends the wait: what was committed is there then, on this host
-// alone.
+// mustWait checks that a commit waits, and then cancels the wait. That leaves the transaction committed on this
+// host only.
 func (h *host) mustWait(sql string) {
 	h.t.Helper()
 	w := h.waits(sql)
@@ -393,7 +392,7 @@ func (h *host) mustWait(sql string) {
 	check(h.t, <-w.done)
 }
 
-// serverProcesses of the host's server.
+// serverProcesses lists the processes of the host's server.
 func (h *host) serverProcesses() []process.Process {
 	h.t.Helper()
 	found, err := postmaster.ServerProcesses(h.Engine.cfg.DataDir)
@@ -408,7 +407,7 @@ func (h *host) crashServer() {
 	check(h.t, h.killServer(within(h.t, ample), 0))
 }
 
-// signalPostmaster signals the server's first process and returns its pid.
+// signalPostmaster signals the postmaster and returns its PID.
 func (h *host) signalPostmaster(signal syscall.Signal) int {
 	h.t.Helper()
 	file, err := postmaster.ReadPidFile(h.Engine.cfg.DataDir)
@@ -417,7 +416,7 @@ func (h *host) signalPostmaster(signal syscall.Signal) int {
 	return file.PID
 }
 
-// byHand runs pg_ctl as a person would who knows nothing of an agent.
+// byHand runs pg_ctl without the agent.
 func (h *host) byHand(args ...string) string {
 	h.t.Helper()
 	cmd := h.inst.Command(within(h.t, ample), "pg_ctl", append([]string{"-D", h.Engine.cfg.DataDir}, args...)...)
@@ -435,7 +434,7 @@ func (h *host) byHand(args ...string) string {
 	return string(text)
 }
 
-// handOptions returns what a start by hand needs in a test, where postgresql.conf has the default port.
+// handOptions returns the options for a manual start, because postgresql.conf has the default port.
 func (h *host) handOptions() string {
 	_, port, _ := net.SplitHostPort(h.cfg.Listen)
 	return "-c port=" + port + " -c listen_addresses=127.0.0.1 -c unix_socket_directories=" + h.cfg.SocketDir
@@ -454,7 +453,7 @@ func number(t *testing.T, s string) int {
 	return n
 }
 
-// warningText is all of a state's warnings in one line, except that the first checks have not finished yet.
+// warningText joins a state's warnings into one line, omitting the one about pending first checks.
 func warningText(s engine.State) string {
 	pending := func(w engine.Warning) bool { return w.Code == "checks_pending" }
 	return hold.JoinWarnings(slices.DeleteFunc(slices.Clone(s.Warnings), pending))

@@ -11,9 +11,9 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 )
 
-// shimSource stands between a server and the kernel's disk and network: while a file of the right name lies in the
-// directory named by SHIM, a call waits, fails, or takes its time. So a test breaks one host's disk, which no
-// container can, for as long as it likes.
+// shimSource is a preloaded library that injects disk and network faults into one server, which a container
+// cannot do. While a file with the fault's name exists in the directory $SHIM, system calls block, fail or slow
+// down.
 const shimSource = `
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -53,13 +53,13 @@ int accept(int fd, struct sockaddr *a, socklen_t *n) {
 }
 `
 
-// shim breaks what a host's server asks of the kernel.
+// shim injects faults into a server's system calls.
 type shim struct {
 	t   *testing.T
 	dir string
 }
 
-// newShim makes directories of programs, one for each host, that run PostgreSQL's under a shim of their own.
+// newShim creates a directory of wrappers for each host, which run PostgreSQL's binaries under that host's shim.
 func newShim(t *testing.T) *shim {
 	t.Helper()
 	installed := postgrestest.Require(t)
@@ -99,7 +99,7 @@ func (s *shim) under() func(*Config) {
 	}
 }
 
-// do begins one of slow, hang, readonly, deaf; what it returns ends it.
+// do starts a fault (slow, hang, readonly or deaf) and returns a function that ends it.
 func (s *shim) do(what string) (end func()) {
 	s.t.Helper()
 	path := filepath.Join(s.dir, what)

@@ -20,7 +20,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 )
 
-// watched looks at a host as an agent does, for so long, and returns the last look.
+// watched polls a host for the given time, as an agent does, and returns the last state.
 func (h *host) watched(limit time.Duration, enough func(engine.State) bool) engine.State {
 	h.t.Helper()
 	var last engine.State
@@ -32,15 +32,15 @@ func (h *host) watched(limit time.Duration, enough func(engine.State) bool) engi
 	return last
 }
 
-// TestHungDisk: health checks are answered from memory and no commit ends. The engine notices it by a commit of its
-// own, without Observe being held up, on a server to which no client writes.
+// TestHungDisk checks that the test commit detects a hung disk on an idle server, where queries still succeed
+// from memory. Observe must not block.
 func TestHungDisk(t *testing.T) {
 	thorough(t)
 	s := newShim(t)
 	a, _ := newPair(t, s.under())
 	a.watched(3*time.Second, func(engine.State) bool { return false })
-	a.awaitState("a well disk", func(st engine.State) bool { return st.Stalled == 0 && warningText(st) == "" })
-	began := time.Now().Add(-engine.StallThreshold) // What was tried then may take part in it.
+	a.awaitState("a healthy disk", func(st engine.State) bool { return st.Stalled == 0 && warningText(st) == "" })
+	began := time.Now().Add(-engine.StallThreshold) // The stall may include a probe that was already running.
 	fix := s.do("hang")
 	got := a.watched(ample, func(st engine.State) bool {
 		if st.Stalled > time.Since(began) {
@@ -60,7 +60,7 @@ func TestHungDisk(t *testing.T) {
 	fenceHung(t, s, a)
 }
 
-// fenceHung: a server whose disk hangs can be fenced at once.
+// fenceHung checks that a server with a hung disk can be fenced immediately.
 func fenceHung(t *testing.T, s *shim, a *host) {
 	t.Helper()
 	fix := s.do("hang")
@@ -69,7 +69,7 @@ func fenceHung(t *testing.T, s *shim, a *host) {
 	fix()
 }
 
-// TestSlowDisk: a disk under a storm of checkpoints is slow, and nothing hangs.
+// TestSlowDisk checks that a slow disk under frequent checkpoints does not count as hung.
 func TestSlowDisk(t *testing.T) {
 	thorough(t)
 	s := newShim(t)
@@ -78,11 +78,11 @@ func TestSlowDisk(t *testing.T) {
 	defer fix()
 	for range 5 {
 		a.mustExec("checkpoint")
-		a.awaitState("slow, and not taken for hung", func(st engine.State) bool { return st.Stalled == 0 })
+		a.awaitState("slow, but not hung", func(st engine.State) bool { return st.Stalled == 0 })
 	}
 }
 
-// TestDeafPostmaster: the server answers on the connections that it has, and no new client gets in.
+// TestDeafPostmaster covers a server that answers on existing connections but accepts no new ones.
 func TestDeafPostmaster(t *testing.T) {
 	thorough(t)
 	s := newShim(t)
@@ -96,8 +96,8 @@ func TestDeafPostmaster(t *testing.T) {
 	a.awaitState("responds again", func(st engine.State) bool { return st.Stalled == 0 })
 }
 
-// TestFullBacklog: where no more clients may even wait, the kernel refuses at once. That is a server which answers
-// none, and not a knock that has ended.
+// TestFullBacklog checks that a full listen backlog counts as a pending probe, although the kernel refuses the
+// connection immediately.
 func TestFullBacklog(t *testing.T) {
 	dir := t.TempDir()
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
@@ -140,7 +140,7 @@ func TestFullBacklog(t *testing.T) {
 	check(t, knock(ample))
 }
 
-// TestKnockRefused: a server that nobody can reach is told of.
+// TestKnockRefused checks that an unreachable server raises a warning.
 func TestKnockRefused(t *testing.T) {
 	thorough(t)
 	a, _ := newPair(t)
@@ -156,11 +156,12 @@ func TestKnockRefused(t *testing.T) {
 	check(t, os.Rename(socket+".away", socket))
 	got = a.watched(ample, func(st engine.State) bool { return warningText(st) == "" })
 	if warningText(got) != "" {
-		t.Errorf("with it again: %q", warningText(got))
+		t.Errorf("with its socket restored: %q", warningText(got))
 	}
 }
 
-// TestSuspended: a suspended postmaster, and a server that is suspended as a whole, are no states but hang.
+// TestSuspended checks that Observe reports a hang, not a state, if the postmaster or the whole server is
+// suspended.
 func TestSuspended(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
@@ -169,16 +170,16 @@ func TestSuspended(t *testing.T) {
 		h.signalPostmaster(unix.SIGSTOP)
 		eventually(t, name+", postmaster suspended", func() error {
 			if _, err := h.Observe(within(t, time.Second)); !errors.Is(err, engine.ErrHung) {
-				return errors.Join(errors.New("it is not seen to hang"), err)
+				return errors.Join(errors.New("no hang was reported"), err)
 			}
 			return nil
 		})
 		h.signalPostmaster(unix.SIGCONT)
-		h.awaitState("goes on", func(st engine.State) bool { return st.Stalled == 0 })
+		h.awaitState("recovers", func(st engine.State) bool { return st.Stalled == 0 })
 		found, err := postmaster.ServerProcesses(h.cfg.DataDir)
 		check(t, err)
 		for _, p := range found.Children {
-			_ = unix.Kill(p.PID, unix.SIGSTOP) // What greets a client is gone a moment later.
+			_ = unix.Kill(p.PID, unix.SIGSTOP) // A process that answers a connect probe exits shortly afterwards.
 		}
 		if _, err := h.Observe(within(t, 300*time.Millisecond)); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("%s, all but its postmaster suspended: %v", name, err)
@@ -186,12 +187,12 @@ func TestSuspended(t *testing.T) {
 		for _, p := range h.serverProcesses() {
 			_ = unix.Kill(p.PID, unix.SIGCONT)
 		}
-		h.awaitState("goes on", func(st engine.State) bool { return st.Running })
+		h.awaitState("recovers", func(st engine.State) bool { return st.Running })
 	}
 }
 
-// TestReadOnlyDisk: a server that cannot write its log ends, also if no client writes: the engine's own commit
-// makes it notice.
+// TestReadOnlyDisk checks that a server that cannot write WAL exits even without clients, because of the engine's
+// test commit.
 func TestReadOnlyDisk(t *testing.T) {
 	thorough(t)
 	s := newShim(t)
@@ -214,7 +215,7 @@ func TestReadOnlyDisk(t *testing.T) {
 	select {
 	case <-ended:
 	case <-time.After(ample):
-		t.Fatal("the server lives on a read-only disk")
+		t.Fatal("the server keeps running on a read-only disk")
 	}
 	check(t, a.Stop(within(t, ample)))
 	if got := a.observeState(); got.Running {

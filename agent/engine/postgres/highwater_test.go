@@ -47,11 +47,12 @@ func TestHolds(t *testing.T) {
 		{name: "another timeline of that number", then: forked, thenTimeline: 2, at: 0x180, now: forkedEarly,
 			nowTimeline: 2, end: 0x200},
 		{name: "before the promotion", then: forked, thenTimeline: 2, at: 0x180, nowTimeline: 1, end: 0x200},
-		{name: "the switch received, not yet a byte after it", then: forked, thenTimeline: 2, at: 0x90,
+		{name: "WAL ends exactly at the timeline switch", then: forked, thenTimeline: 2, at: 0x90,
 			nowTimeline: 1, end: 0x90, want: true},
-		{name: "a new receiver begins at its file's start", thenTimeline: 1, at: 0x80, now: forked, nowTimeline: 2,
+		{name: "a new receiver starts at the beginning of its segment",
+			thenTimeline: 1, at: 0x80, now: forked, nowTimeline: 2,
 			end: 0x90, want: true},
-		{name: "its history goes further than its log", thenTimeline: 1, at: 0x98, now: forked, nowTimeline: 2, end: 0x90},
+		{name: "history extends beyond the WAL", thenTimeline: 1, at: 0x98, now: forked, nowTimeline: 2, end: 0x90},
 	} {
 		then, err := pgwal.ParseHistory(test.then, pgwal.Point{Timeline: test.thenTimeline, At: test.at})
 		check(t, err)
@@ -84,15 +85,15 @@ func TestLevel(t *testing.T) {
 		{"b", pgwal.Point{Timeline: 2, At: 0x210}, 0x300, 9 * time.Second, false},
 	} {
 		if got := l.addSample(step.run, step.own, step.primary, start.Add(step.after)); got != step.want {
-			t.Errorf("look %d: %v", i, got)
+			t.Errorf("sample %d: %v", i, got)
 		}
 	}
 }
 
-// onFile waits until the host has on file that it came at least so far.
+// onFile waits until the saved high-water mark has reached the given position.
 func (h *host) onFile(least uint64) {
 	h.t.Helper()
-	eventually(h.t, h.name+" has written down how far it came", func() error {
+	eventually(h.t, h.name+" has saved its high-water mark", func() error {
 		h.observeState()
 		var got highWater
 		text, err := os.ReadFile(h.cfg.StateFile)
@@ -143,8 +144,8 @@ func olderDisk(t *testing.T) (a, b *host) {
 	return a, b
 }
 
-// TestOlderDisk: a mirror that comes up with an older disk would lose what it had confirmed. It is not promoted,
-// by whatever agent, until it has caught up with the primary.
+// TestOlderDisk checks that no agent promotes a mirror with a restored older disk, which lacks acknowledged
+// commits, until it has caught up.
 func TestOlderDisk(t *testing.T) {
 	t.Parallel()
 	a, b := olderDisk(t)
@@ -167,15 +168,15 @@ func TestOlderDisk(t *testing.T) {
 	t.Logf("refused in %v", time.Since(began))
 	check(t, b.Stop(within(t, ample)))
 	if err := b.Promote(within(t, ample), a.peer()); !errors.Is(err, engine.ErrNoData) {
-		t.Fatalf("promoted from a stop: %v", err)
+		t.Fatalf("promoted while stopped: %v", err)
 	}
 	if got := b.observeState(); got.Role != engine.RoleMirror {
-		t.Fatalf("refused, and is %+v", got)
+		t.Fatalf("after the refusal: %+v", got)
 	}
 
 	a.serve(b)
 	if steps := b.follows(a); strings.Contains(steps, "clone") || strings.Contains(steps, "rewind") {
-		t.Errorf("came back by %s", steps)
+		t.Errorf("rejoined by %s", steps)
 	}
 	b.awaitState("caught up", func(s engine.State) bool { return s.Promotable })
 	a.crashServer()
@@ -185,7 +186,7 @@ func TestOlderDisk(t *testing.T) {
 	}
 }
 
-// TestOlderDiskAllTheSame: an operator may say that older data is the best that is left.
+// TestOlderDiskAllTheSame checks that an operator can accept older data as the best remaining copy.
 func TestOlderDiskAllTheSame(t *testing.T) {
 	thorough(t)
 	a, b := olderDisk(t)
@@ -201,8 +202,8 @@ func TestOlderDiskAllTheSame(t *testing.T) {
 	b.serve(a)
 }
 
-// TestCrashedMirrorPromotable: a mirror that is killed at any point of a busy stream finds the last record that
-// it received torn, and must be promotable all the same once it has replayed its log.
+// TestCrashedMirrorPromotable checks that a mirror killed under load is promotable after replay, even if its last
+// received record is torn.
 func TestCrashedMirrorPromotable(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -245,7 +246,7 @@ func TestCrashedMirrorPromotable(t *testing.T) {
 	t.Logf("%d of 8 crashes left the mirror behind what it had received", torn)
 	close(stop)
 	check(t, <-stopped)
-	// From a stop a promotion must wait for the replay, which takes its time.
+	// Promoting a stopped mirror must wait for a long replay.
 	a.mustExec("insert into t select generate_series(1, 300000)")
 	end := a.observeState().Position.Offset
 	b.awaitState("has replayed all", func(s engine.State) bool { return s.Replayed.Offset >= end })
@@ -262,8 +263,8 @@ func mustRun(t *testing.T, h *host) *postmaster.Run {
 	return r
 }
 
-// TestReachedThroughLife: nothing that the agent does with a healthy pair makes a mirror look older than it is,
-// also when the agent is restarted in between.
+// TestReachedThroughLife checks that normal operations on a healthy pair, including agent restarts, never leave a
+// mirror behind its high-water mark.
 func TestReachedThroughLife(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -272,7 +273,8 @@ func TestReachedThroughLife(t *testing.T) {
 	for round := range 2 {
 		a.mustExec("insert into t values (1)")
 		rows++
-		b.awaitState("has it", func(s engine.State) bool { return s.Replayed.Offset >= a.observeState().Position.Offset })
+		b.awaitState("has the row",
+			func(s engine.State) bool { return s.Replayed.Offset >= a.observeState().Position.Offset })
 		b.onFile(a.observeState().Position.Offset)
 
 		check(t, b.Stop(within(t, ample)))
@@ -283,7 +285,7 @@ func TestReachedThroughLife(t *testing.T) {
 		b.crashServer()
 		b.reopenEngine()
 
-		// Lost: what a commits alone now. It must go back for b.
+		// These commits exist only on a, which must discard them to replicate from b.
 		a.mustExec("insert into t select generate_series(1, 1000)")
 		a.crashServer()
 		b.serve(a)
@@ -295,7 +297,7 @@ func TestReachedThroughLife(t *testing.T) {
 			a.Engine.cfg.Rejoin.AllowRewind = false
 		}
 		if steps := a.rejoin(b); !strings.Contains(steps, []string{"rewind", "clone"}[round]) {
-			t.Errorf("came back by %s", steps)
+			t.Errorf("rejoined by %s", steps)
 		}
 		a.awaitState("promotable after "+[]string{"rewind", "clone"}[round],
 			func(s engine.State) bool { return s.Promotable && s.Following })
@@ -311,8 +313,8 @@ func TestReachedThroughLife(t *testing.T) {
 	b.hasRows(strconv.Itoa(rows))
 }
 
-// TestReachedMadeAnew: a primary that was itself taken back, because an operator chose so, takes its mirror back by
-// a rewind or a clone, and the mirror is promotable as soon as that is done.
+// TestReachedMadeAnew checks that after an operator has rolled the primary back, its mirror is promotable as soon
+// as it has been rewound or cloned.
 func TestReachedMadeAnew(t *testing.T) {
 	thorough(t)
 	for _, way := range []string{"rewind", "clone"} {
@@ -326,7 +328,7 @@ func TestReachedMadeAnew(t *testing.T) {
 			a.mustExec("insert into t select generate_series(1, 1000)")
 			b.onFile(a.observeState().Position.Offset)
 			check(t, a.Stop(within(t, ample)))
-			check(t, b.Stop(within(t, ample))) // Its receiver would try by itself, and may look as if it followed.
+			check(t, b.Stop(within(t, ample))) // Its WAL receiver would retry on its own, and may appear to be streaming.
 			copyDir(t, snapshot, a.cfg.DataDir)
 			a.serve(b)
 			check(t, a.ReleaseCommits(within(t, ample)))
@@ -335,14 +337,14 @@ func TestReachedMadeAnew(t *testing.T) {
 				t.Fatalf("before: %+v", got)
 			}
 			if steps := b.rejoin(a); !strings.Contains(steps, way) {
-				t.Errorf("came back by %s", steps)
+				t.Errorf("rejoined by %s", steps)
 			}
 			b.hasRows("1")
 		})
 	}
 }
 
-// forgeHighWater starts the host's engine again with a file that tells of more than the host ever had.
+// forgeHighWater restarts the host's engine with a high-water mark beyond the host's WAL.
 func (h *host) forgeHighWater(systemID string) {
 	h.t.Helper()
 	text, err := json.Marshal(highWater{
@@ -355,7 +357,7 @@ func (h *host) forgeHighWater(systemID string) {
 	h.openEngine()
 }
 
-// TestReachedReplaying: a copy that has not replayed its log to the end is not refused for what it lacks yet.
+// TestReachedReplaying checks that a standby is not refused for WAL that it has yet to replay.
 func TestReachedReplaying(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -379,8 +381,8 @@ func TestReachedReplaying(t *testing.T) {
 	}
 }
 
-// TestReachedLevel: a mirror whose log is not what the file tells of, because an operator has made it again by hand,
-// is promotable once it is level with its primary, and a mirror of a new pair at once.
+// TestReachedLevel checks that a manually rebuilt mirror whose WAL lacks the mark is promotable once it has
+// caught up, and a new pair's mirror immediately.
 func TestReachedLevel(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -391,7 +393,7 @@ func TestReachedLevel(t *testing.T) {
 	}
 	began := time.Now()
 	b.awaitState("level", func(s engine.State) bool { return s.Promotable })
-	t.Logf("level after %v", time.Since(began))
+	t.Logf("caught up after %v", time.Since(began))
 	b.onFile(1)
 
 	lie()
@@ -405,7 +407,7 @@ func TestReachedLevel(t *testing.T) {
 		t.Errorf("in another pair: %+v", got)
 	}
 
-	// A file that makes no sense is as none.
+	// A corrupt file is ignored.
 	check(t, b.Engine.Close())
 	check(t, os.WriteFile(b.cfg.StateFile, []byte("{"), 0o600))
 	b.openEngine()
@@ -414,17 +416,17 @@ func TestReachedLevel(t *testing.T) {
 	}
 }
 
-// TestReachedNotAsked: a server that lets no replication command in over its socket cannot tell its timeline. That
-// is no reason to keep its mirror from a promotion.
+// TestReachedNotAsked checks that a mirror can be promoted if its timeline is unknown because it rejects local
+// replication connections.
 func TestReachedNotAsked(t *testing.T) {
 	thorough(t)
 	for name, way := range map[string]struct {
 		hba  string
 		full bool
 	}{
-		"not let in":              {hba: "local replication all reject\n"},
+		"rejected by pg_hba.conf": {hba: "local replication all reject\n"},
 		"asked for a password":    {hba: "local replication all scram-sha-256\n"},
-		"every place is taken up": {full: true},
+		"all WAL senders in use":  {full: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -442,13 +444,13 @@ func TestReachedNotAsked(t *testing.T) {
 				b.fillSenders()
 			}
 			b.awaitState("promotable", func(s engine.State) bool { return s.Promotable })
-			b.Engine.highWater.fine = "" // As if nobody had looked in between.
+			b.Engine.highWater.fine = "" // As if there had been no Observe call in between.
 			b.serve(a)
 		})
 	}
 }
 
-// fillSenders takes every place that the host's server has for replication.
+// fillSenders occupies all WAL senders of the host's server.
 func (h *host) fillSenders() {
 	h.t.Helper()
 	address, port, err := net.SplitHostPort(h.cfg.Listen)
@@ -465,8 +467,8 @@ func (h *host) fillSenders() {
 	}
 }
 
-// TestReachedForgottenFirst: an agent that ends while it waits for the first change has already forgotten what the
-// copy had before it was recreated.
+// TestReachedForgottenFirst checks that the old mark of a recreated mirror is already cleared if the agent exits
+// while waiting for the first WAL.
 func TestReachedForgottenFirst(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -477,7 +479,7 @@ func TestReachedForgottenFirst(t *testing.T) {
 		t.Fatalf("changes of a timeline that does not exist: %v", err)
 	}
 	if fsutil.Exists(b.inst.Path(pgconf.IncompleteFile)) {
-		t.Error("the copy is still taken for incomplete")
+		t.Error("the data still counts as incomplete")
 	}
 	b.reopenEngine()
 	if got := b.observeState(); !got.Promotable {

@@ -25,7 +25,7 @@ func newPair(t *testing.T, change ...func(*Config)) (a, b *host) {
 	return a, b
 }
 
-// freezeReceiver suspends the process by which a mirror receives, as a hanging disk would.
+// freezeReceiver suspends the mirror's WAL receiver to simulate a hung disk.
 func (h *host) freezeReceiver() (thaw func()) {
 	h.t.Helper()
 	pid := number(h.t, h.queryValue("select pid from pg_stat_wal_receiver"))
@@ -33,14 +33,14 @@ func (h *host) freezeReceiver() (thaw func()) {
 	return func() { check(h.t, unix.Kill(pid, unix.SIGCONT)) }
 }
 
-// TestHold goes from released to held under load and back: clients commit on during the proof, a held commit must wait
-// for the mirror, and a release must let go of it.
+// TestHold holds and releases commits under load. Clients keep committing during the verification, a held commit
+// waits for the mirror, and a release completes it.
 func TestHold(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
 	check(t, a.ReleaseCommits(within(t, ample)))
 
-	// A client commits all the time and notes its longest wait.
+	// A client commits continuously and records its longest wait.
 	load := a.newClient()
 	var worst atomic.Int64
 	stop, stopped := make(chan struct{}), make(chan error, 1)
@@ -89,7 +89,7 @@ func TestHold(t *testing.T) {
 	}
 }
 
-// TestHoldWithoutMirror: a hold is proved also when no mirror is there, and asked for again it costs nothing.
+// TestHoldWithoutMirror checks that a hold can be verified without a mirror, and that repeating it does no work.
 func TestHoldWithoutMirror(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
@@ -100,7 +100,7 @@ func TestHoldWithoutMirror(t *testing.T) {
 	a.mustWait("insert into t values (1)")
 	c := a.newClient()
 	checkpointer := number(t, c.queryValue("select pid from pg_stat_activity where backend_type = 'checkpointer'"))
-	check(t, unix.Kill(checkpointer, unix.SIGSTOP)) // Without it nothing can be proved.
+	check(t, unix.Kill(checkpointer, unix.SIGSTOP)) // Verification is impossible without the checkpointer.
 	check(t, a.HoldCommits(within(t, ample), b.peer()))
 	check(t, unix.Kill(checkpointer, unix.SIGCONT))
 	if n := a.queryValue("select count(*) from pg_stat_activity where application_name = '" +
@@ -113,8 +113,8 @@ func TestHoldWithoutMirror(t *testing.T) {
 	}
 }
 
-// TestFormerMirror: a host whose place in the pair another has taken acknowledges nothing in its name, although its
-// database goes on following, and the primary keeps no log for it.
+// TestFormerMirror checks that a replaced mirror cannot acknowledge commits although it keeps streaming, and that
+// the primary retains no WAL for it.
 func TestFormerMirror(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -123,7 +123,7 @@ func TestFormerMirror(t *testing.T) {
 	check(t, a.HoldCommits(within(t, ample), next))
 	a.mustWait("insert into t values (1)")
 	if st := a.observeState(); st.Mirror.Attached {
-		t.Errorf("the new mirror does not follow yet, and is taken as attached: %+v", st.Mirror)
+		t.Errorf("the new mirror counts as attached before it streams: %+v", st.Mirror)
 	}
 	if slots := a.queryValue("select string_agg(slot_name, ' ') from pg_replication_slots"); slots !=
 		pgconf.ReceiverName("Sales-DB", "another") {
@@ -131,7 +131,8 @@ func TestFormerMirror(t *testing.T) {
 	}
 }
 
-// TestFormerMirrorUntilTheNext: as long as commits cannot be held for a new mirror, the former one lets them go.
+// TestFormerMirrorUntilTheNext checks that the former mirror acknowledges commits until they can be held for the
+// new one.
 func TestFormerMirrorUntilTheNext(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -142,7 +143,7 @@ func TestFormerMirrorUntilTheNext(t *testing.T) {
 	next := b.peer()
 	next.Mirror = "another=db"
 	if err := a.HoldCommits(within(t, ample), next); err == nil {
-		t.Error("commits that do not wait were taken as held")
+		t.Error("commits count as held but do not wait")
 	}
 	c.mustExec("alter system reset synchronous_commit")
 	c.mustExec("select pg_reload_conf()")
@@ -153,8 +154,8 @@ func TestFormerMirrorUntilTheNext(t *testing.T) {
 	}
 }
 
-// TestHoldOverridden: settings by which commits would be acknowledged although the engine set otherwise are
-// refused, with what to do, and do not leave clients waiting.
+// TestHoldOverridden checks that settings that would defeat a hold are refused with a remedy, and leave no
+// clients waiting.
 func TestHoldOverridden(t *testing.T) {
 	thorough(t)
 	for _, test := range []struct{ name, sql, want string }{

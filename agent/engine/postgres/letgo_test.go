@@ -24,7 +24,7 @@ func (h *host) letGo() {
 	check(h.t, h.LetGo(within(h.t, ample)))
 }
 
-// gateFiles are which parts of the restart gate lie in the data directory.
+// gateFiles lists the parts of the restart gate that exist in the data directory.
 func (h *host) gateFiles() string {
 	h.t.Helper()
 	var found []string
@@ -43,8 +43,8 @@ func (h *host) gateFiles() string {
 
 const wholeGate = pgconf.StandbySignal + " " + pgconf.RestFile + " " + pgconf.RunFile + " include"
 
-// TestLetGo: a primary whose mirror is still attached goes on without it, through a reload and a stop and start
-// by hand, at the same address; and can be made part of a pair again.
+// TestLetGo checks that a primary with an attached mirror keeps working on its own at the same address, across a
+// reload and a manual restart, and can be paired again.
 func TestLetGo(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
@@ -54,7 +54,7 @@ func TestLetGo(t *testing.T) {
 	c := a.newClient()
 	c.mustExec("insert into t values (1)")
 	if got := a.observeState(); got.Commits != engine.CommitsAlone || got.Run != before.Run {
-		t.Errorf("let go: %+v", got)
+		t.Errorf("after LetGo: %+v", got)
 	}
 	if n := c.queryValue("select count(*) from pg_replication_slots"); n != "0" {
 		t.Errorf("%s slots left", n)
@@ -63,7 +63,7 @@ func TestLetGo(t *testing.T) {
 		t.Errorf("files left: %s", got)
 	}
 
-	// The administrator's changes are taken by a reload, and commits go on alone.
+	// A reload applies the administrator's changes, and commits need no mirror.
 	text, err := os.ReadFile(a.inst.AdminFile())
 	check(t, err)
 	check(t, os.WriteFile(a.inst.AdminFile(), append(text, "work_mem = '5MB'\n"...), 0o600))
@@ -97,7 +97,7 @@ func TestLetGo(t *testing.T) {
 	if got := a.observeState(); got.Commits != engine.CommitsHeld {
 		t.Errorf("in a pair again: %+v", got)
 	}
-	// It was adopted as it ran, and so reads no file of the agent's start.
+	// It was adopted without a restart, so it does not read run.conf.
 	if got := a.gateFiles(); got != pgconf.StandbySignal+" "+pgconf.RestFile+" include" {
 		t.Errorf("in a pair again, gated by %s", got)
 	}
@@ -105,8 +105,8 @@ func TestLetGo(t *testing.T) {
 	a.mustExec("insert into t values (5)")
 }
 
-// TestLetGoRestart: "pg_ctl restart" gives the administrator's server. Then everything by which an agent takes
-// the instance back puts the gate in place, also while the run that was let go of goes on.
+// TestLetGoRestart checks that "pg_ctl restart" yields an unmanaged server, and that every call that resumes
+// management reinstalls the gate, even during the same run.
 func TestLetGoRestart(t *testing.T) {
 	thorough(t)
 	a, b := alone(t)
@@ -135,7 +135,7 @@ func TestLetGoRestart(t *testing.T) {
 	a.mustExec("insert into t values (1)")
 }
 
-// TestLetGoFollows: what was let go of becomes the mirror in a new pair, and is gated.
+// TestLetGoFollows checks that after LetGo an instance can become a new pair's mirror, with a restart gate.
 func TestLetGoFollows(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -149,7 +149,7 @@ func TestLetGoFollows(t *testing.T) {
 	}
 }
 
-// TestLetGoStopped: a primary that does not run is let go of too.
+// TestLetGoStopped checks that LetGo works on a stopped primary.
 func TestLetGoStopped(t *testing.T) {
 	thorough(t)
 	a, _ := alone(t)
@@ -168,7 +168,7 @@ func TestLetGoStopped(t *testing.T) {
 	}
 }
 
-// TestLetGoByHand: a primary that an operator promoted by hand, and that holds all commits, is let go of.
+// TestLetGoByHand checks that LetGo works on a manually promoted primary that holds all commits.
 func TestLetGoByHand(t *testing.T) {
 	thorough(t)
 	a, _ := alone(t)
@@ -183,25 +183,25 @@ func TestLetGoByHand(t *testing.T) {
 	}
 }
 
-// TestLetGoCopy: a copy stays one, running or not, and an unfinished one stays unfinished.
+// TestLetGoCopy checks that a standby stays a standby, running or not, and that incomplete data stays incomplete.
 func TestLetGoCopy(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
 	b.letGo()
 	a.mustExec("insert into t values (1)")
 	if got := b.observeState(); got.Role != engine.RoleMirror || !got.Following {
-		t.Errorf("a copy that was let go of: %+v", got)
+		t.Errorf("a standby after LetGo: %+v", got)
 	}
 	b.crashServer()
 	b.letGo()
 	if got := b.gateFiles(); got != wholeGate {
-		t.Errorf("a copy is gated by %s", got)
+		t.Errorf("a standby is gated by %s", got)
 	}
 	b.byHand("-w", "-o", b.handOptions(), "start")
-	b.awaitState("a copy, started by hand", func(s engine.State) bool { return s.Role == engine.RoleMirror })
+	b.awaitState("a standby, started by hand", func(s engine.State) bool { return s.Role == engine.RoleMirror })
 	b.byHand("-w", "-m", "fast", "stop")
 
-	// What pg_basebackup brought, and nobody has started yet, says that it was a primary.
+	// A base backup that was never started has a primary's pg_control.
 	a.crashServer()
 	for _, name := range []string{pgconf.IncompleteFile, "backup_label"} {
 		check(t, os.WriteFile(a.inst.Path(name), nil, 0o600))
@@ -215,8 +215,8 @@ func TestLetGoCopy(t *testing.T) {
 	empty.letGo()
 }
 
-// TestLetGoCutShort: wherever LetGo is cut short, a server that is started next starts, and is a standby as long as
-// not everything is done. Once more does the rest.
+// TestLetGoCutShort interrupts LetGo after each step. The server must still start, as a standby until the last
+// step, and a second call must finish the work.
 func TestLetGoCutShort(t *testing.T) {
 	thorough(t)
 	a, _ := newHosts(t)
@@ -232,7 +232,7 @@ func TestLetGoCutShort(t *testing.T) {
 		}
 		files.Close()
 		if got := fsutil.Exists(a.inst.Path(pgconf.StandbySignal)); got != (done < steps) {
-			t.Errorf("after %d of %d steps it is a copy: %v", done, steps, got)
+			t.Errorf("after %d of %d steps it is a standby: %v", done, steps, got)
 		}
 		if _, err := a.inst.PlainValue(t.Context(), "port"); err != nil {
 			t.Errorf("after %d of %d steps: %v", done, steps, err)
@@ -244,7 +244,7 @@ func TestLetGoCutShort(t *testing.T) {
 	}
 }
 
-// TestLetGoFenced: whenever a fence falls, the gate is whole after it.
+// TestLetGoFenced checks that the gate is complete after a fence at any point of LetGo.
 func TestLetGoFenced(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
@@ -252,7 +252,7 @@ func TestLetGoFenced(t *testing.T) {
 		a.serve(b)
 		result := make(chan error, 1)
 		go func() { result <- a.LetGo(t.Context()) }()
-		time.Sleep(time.Duration(after) * time.Millisecond) // The fence must be right at any moment.
+		time.Sleep(time.Duration(after) * time.Millisecond) // The fence must work at any moment.
 		a.fence()
 		if err := <-result; err != nil && !errors.Is(err, engine.ErrFenced) {
 			t.Errorf("after %d ms: %v", after, err)
@@ -262,14 +262,14 @@ func TestLetGoFenced(t *testing.T) {
 		}
 	}
 
-	// A fence that falls between two of the steps puts the gate back after the last that is done.
+	// A fence between two steps restores the gate after the last completed step.
 	files, err := owner.Open(a.Engine.cfg.DataDir, a.user)
 	check(t, err)
 	defer files.Close()
 	result := make(chan error, 1)
 	a.gating.Lock()
 	go func() { result <- a.Fence(t.Context()) }()
-	time.Sleep(20 * time.Millisecond) // Ample for a fence of nothing, if it did not wait.
+	time.Sleep(20 * time.Millisecond) // Long enough for the fence to finish if it did not wait.
 	for _, step := range a.gateRemovalSteps(files, nil, "") {
 		check(t, step())
 	}
@@ -280,15 +280,15 @@ func TestLetGoFenced(t *testing.T) {
 	}
 }
 
-// TestLetGoConfigElsewhere: the administrator's file keeps its text, owner and rights. What it says of where the
-// server listens stands; what it does not say is put before it.
+// TestLetGoConfigElsewhere checks that the administrator's file keeps its content, owner and permissions. Its
+// listen settings stay in effect, and missing ones are prepended.
 func TestLetGoConfigElsewhere(t *testing.T) {
 	a, b := newHosts(t)
 	elsewhere := a.cfg.SocketDir + "/postgresql.conf"
 	text, err := os.ReadFile(a.inst.Path("postgresql.conf"))
 	check(t, err)
 	_, port, _ := net.SplitHostPort(a.cfg.Listen)
-	reported := "listen_addresses = 'localhost'\nport = " + port // Without a line's end.
+	reported := "listen_addresses = 'localhost'\nport = " + port // No trailing newline.
 	text = append(text, reported...)
 	check(t, os.Remove(a.inst.Path("postgresql.conf")))
 	check(t, os.WriteFile(elsewhere, text, 0o600))
@@ -297,7 +297,7 @@ func TestLetGoConfigElsewhere(t *testing.T) {
 	a.cfg.ConfigFile = elsewhere
 	check(t, a.Engine.Close())
 	a.openEngine()
-	former := unix.Umask(0o077) // A careful agent's must not close the file to the server.
+	former := unix.Umask(0o077) // A strict umask must not make the file unreadable for the server.
 	defer unix.Umask(former)
 	for range 2 {
 		a.serve(b)

@@ -12,8 +12,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// TestLife goes once around: a database that was never started becomes a primary, an empty host its mirror,
-// commits are held and released, the primary crashes, the mirror takes over.
+// TestLife runs a full lifecycle: promote a new database, clone a mirror, hold and release commits, crash the
+// primary and fail over.
 func TestLife(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
@@ -25,7 +25,7 @@ func TestLife(t *testing.T) {
 	}
 	check(t, a.standby(within(t, ample)))
 	if got := a.observeState(); got.Role != engine.RoleMirror || got.Following || got.Position.Timeline != 1 {
-		t.Fatalf("as a copy without upstream: %+v", got)
+		t.Fatalf("as a standby without an upstream: %+v", got)
 	}
 	began := time.Now()
 	a.serve(b)
@@ -76,7 +76,7 @@ func TestPromoteFrozenUpstream(t *testing.T) {
 		check(t, unix.Kill(p.PID, unix.SIGSTOP))
 	}
 	if _, err := a.Observe(within(t, 200*time.Millisecond)); err == nil {
-		t.Error("a hanging instance was shown as a state")
+		t.Error("Observe succeeded on a hung instance")
 	}
 	began := time.Now()
 	b.serve(a)

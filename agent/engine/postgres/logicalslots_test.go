@@ -10,9 +10,8 @@ import (
 	"testing"
 )
 
-// TestLogicalSlots: a former primary's logical slots are gone when it follows, before they can do harm. Where
-// PostgreSQL brings slots over to the mirror, from 17 on, a subscriber finds its own at the new primary, again and
-// again.
+// TestLogicalSlots checks that a former primary's logical slots are dropped before they can harm it as a mirror.
+// With slot synchronization (PostgreSQL 17 and later), a subscriber finds its slot on each new primary.
 func TestLogicalSlots(t *testing.T) {
 	thorough(t)
 	text, err := os.ReadFile(filepath.Join(template(t, "one"), "PG_VERSION"))
@@ -42,8 +41,8 @@ func TestLogicalSlots(t *testing.T) {
 	for _, pair := range [][2]*host{{a, b}, {b, a}} {
 		from, to := pair[0], pair[1]
 		if synced {
-			eventually(t, "the slot is brought over", func() error {
-				// The worker takes a slot as ready when the primary's has moved on.
+			eventually(t, "the slot is synchronized", func() error {
+				// The sync worker marks a slot as ready once the primary's slot has advanced.
 				from.mustExec("insert into t values (0); checkpoint")
 				from.mustExec("select pg_replication_slot_advance('subscriber', pg_current_wal_lsn())")
 				if got := to.queryValue("select count(*) from pg_replication_slots where slot_name = 'subscriber' and " +

@@ -16,7 +16,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// loginRules replaces the rules for logins over the socket, as an administrator does, and has the server read them.
+// loginRules replaces the local pg_hba.conf rules and reloads the server.
 func (h *host) loginRules(rules string) {
 	h.t.Helper()
 	name := filepath.Join(h.Engine.cfg.DataDir, "pg_hba.conf")
@@ -55,8 +55,8 @@ func (h *host) login() error {
 	return err
 }
 
-// TestLoginRefused: an administrator has shut the agent out in one of the ways that there are. The refusal proves that
-// the server lives, and names the step that fixes it; where there is an honest way in, it is taken.
+// TestLoginRefused locks the agent out in each possible way. The error must show that the server is running and
+// name the fix. If a legitimate fallback exists, the agent uses it.
 func TestLoginRefused(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -64,11 +64,11 @@ func TestLoginRefused(t *testing.T) {
 	for _, c := range []struct {
 		what string
 		do   func()
-		says string // "": the agent still gets in
+		says string // "" if the login still succeeds
 		undo func()
 	}{
 		{
-			"password asked for", func() { a.loginRules("local all all scram-sha-256\n") }, "first line of pg_hba.conf",
+			"password required", func() { a.loginRules("local all all scram-sha-256\n") }, "first line of pg_hba.conf",
 			func() { a.loginRules("local all all trust\n") },
 		},
 		{
@@ -80,11 +80,11 @@ func TestLoginRefused(t *testing.T) {
 			func() { a.by("boss", "postgres", "alter role postgres login") },
 		},
 		{
-			"role has another name", func() { a.by("boss", "postgres", "alter role postgres rename to chief") }, "must exist",
+			"role renamed", func() { a.by("boss", "postgres", "alter role postgres rename to chief") }, "must exist",
 			func() { a.by("boss", "postgres", "alter role chief rename to postgres") },
 		},
 		{
-			"role may have no connection", func() { a.mustExec("alter role postgres connection limit 0") }, "",
+			"role has connection limit 0", func() { a.mustExec("alter role postgres connection limit 0") }, "",
 			func() { a.mustExec("alter role postgres connection limit -1") },
 		},
 		{
@@ -105,7 +105,7 @@ func TestLoginRefused(t *testing.T) {
 		})
 	}
 
-	t.Run("another database will do", func(t *testing.T) {
+	t.Run("falls back to another database", func(t *testing.T) {
 		a.mustExec("create database sales")
 		a.by("postgres", "sales", "drop database postgres with (force)")
 		check(t, a.login())
@@ -117,8 +117,8 @@ func TestLoginRefused(t *testing.T) {
 	})
 }
 
-// TestRefusedAgentActs: an agent that was restarted after its login was closed lets commits go, hands over and
-// stops all the same.
+// TestRefusedAgentActs checks that an agent that is restarted while locked out can still release commits, hand
+// over and stop.
 func TestRefusedAgentActs(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -134,7 +134,7 @@ func TestRefusedAgentActs(t *testing.T) {
 	a.loginRules("local all all reject\n")
 	a.health.expireLogin()
 	a.awaitState("warns", func(s engine.State) bool {
-		// The line is named over a connection that was there before, which may be gone where the machine is busy.
+		// Naming the line needs an existing connection, which may be lost on a busy machine.
 		r, _ := a.currentRun()
 		return strings.Contains(warningText(s), "first line of pg_hba.conf") &&
 			(strings.Contains(warningText(s), "asks for reject") || !a.warningConn.IsOpen(r))

@@ -15,7 +15,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// exhaustConnections takes connections as user until the server gives no more, and goes on asking until the test ends.
+// exhaustConnections opens connections as user until the server refuses more, and keeps trying until the test
+// ends.
 func (h *host) exhaustConnections(user string) {
 	h.t.Helper()
 	address, port, err := net.SplitHostPort(h.cfg.Listen)
@@ -45,18 +46,18 @@ func (h *host) exhaustConnections(user string) {
 	select {
 	case <-full:
 	case <-time.After(ample):
-		h.t.Fatal("the server has room for everybody")
+		h.t.Fatal("the connection limit was never reached")
 	}
 }
 
-// TestCrowd: clients have taken every connection. The engine's own were there before; and an agent that is started
-// in the middle of it, or whose server is, gets in beside them.
+// TestCrowd checks that the engine works when clients use every connection, even if the agent or the server
+// restarts meanwhile.
 func TestCrowd(t *testing.T) {
 	thorough(t)
 	for _, user := range []string{"ordinary", "postgres"} {
 		t.Run(user, func(t *testing.T) {
 			t.Parallel()
-			// Few places are taken as those of a large server are.
+			// A low limit is exhausted in the same way as a large server's.
 			a, b := newPair(t, func(c *Config) { c.Settings = map[string]string{"max_connections": "30"} })
 			a.mustExec("create role ordinary login")
 			a.observeState()
@@ -68,7 +69,7 @@ func TestCrowd(t *testing.T) {
 				}
 			}
 			well()
-			a.awaitState("says so", func(s engine.State) bool { return strings.Contains(warningText(s), "are refused") })
+			a.awaitState("warns", func(s engine.State) bool { return strings.Contains(warningText(s), "are refused") })
 
 			a.crashServer()
 			a.serve(b)
@@ -78,7 +79,7 @@ func TestCrowd(t *testing.T) {
 
 			check(t, a.Engine.Close())
 			a.openEngine()
-			a.serve(b) // Restarted or not, holding is proved again.
+			a.serve(b) // The hold is verified again, with or without a restart.
 			well()
 			check(t, a.ReleaseCommits(within(t, ample)))
 			check(t, a.HoldCommits(within(t, ample), b.peer()))

@@ -27,7 +27,7 @@ func TestUnmounted(t *testing.T) {
 		t.Errorf("nothing is missing: %v", err)
 	}
 
-	// As if it had lain on a disk of its own, which is not mounted after a reboot.
+	// Simulate a dedicated disk that is not mounted after a reboot.
 	data := b.Engine.cfg.DataDir
 	text, err := json.Marshal(instance.LastPlace{Mounts: map[string]string{data: filepath.Dir(data)}})
 	check(t, err)
@@ -43,7 +43,8 @@ func TestUnmounted(t *testing.T) {
 	b.follows(a)
 }
 
-// TestUnmountedTablespace: no server starts without the file system of a tablespace, where it would make it again.
+// TestUnmountedTablespace checks that no server starts while a tablespace is unmounted, because it would recreate
+// the files.
 func TestUnmountedTablespace(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)

@@ -10,7 +10,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// TestReplayed: what a mirror has on disk and what its readers can see are two positions.
+// TestReplayed checks that a mirror reports its flush and replay positions separately.
 func TestReplayed(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -26,11 +26,12 @@ func TestReplayed(t *testing.T) {
 	reader.mustExec("select pg_wal_replay_resume()")
 	b.awaitState("all replayed", func(s engine.State) bool { return s.Replayed == s.Position })
 	if got := a.observeState(); got.Replayed != (engine.Position{}) {
-		t.Errorf("a primary replays nothing, and shows %v", got.Replayed)
+		t.Errorf("a primary reports the replay position %v", got.Replayed)
 	}
 }
 
-// TestRefusedLook: a server that does not let the agent in lives, and is what its files say.
+// TestRefusedLook checks that a server that rejects the agent's login counts as running, with the state from its
+// files.
 func TestRefusedLook(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)

@@ -42,7 +42,7 @@ func (h *host) selfSigned(name string, notAfter time.Time) {
 	check(h.t, files.Ensure(name+".key", pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: private})))
 }
 
-// TestProbePartner: a probe tells a refused login from an address at which nobody is served.
+// TestProbePartner checks that a probe distinguishes a refused login from an unreachable server.
 func TestProbePartner(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)

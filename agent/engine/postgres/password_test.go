@@ -18,8 +18,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// TestPasswordTold: a mirror whose password file is missing or old gets the password from the primary's agent. A wrong
-// one is not kept, and no error has it.
+// TestPasswordTold checks that a mirror with a missing or outdated password gets it from the primary's agent. A
+// wrong password is not saved and appears in no error.
 func TestPasswordTold(t *testing.T) {
 	thorough(t)
 	const right = `of:db1\`
@@ -42,7 +42,7 @@ func TestPasswordTold(t *testing.T) {
 	}
 	eventually(t, "a wrong password is refused", func() error {
 		err := follow("wrong-secret", nil)
-		if !sqlconn.HasCode(err, sqlconn.CodeNoPassword) { // The reload may not have been taken.
+		if !sqlconn.HasCode(err, sqlconn.CodeNoPassword) { // The reload may not have taken effect yet.
 			return errors.Join(errors.New("not refused"), err)
 		}
 		if strings.Contains(err.Error(), "wrong-secret") || fsutil.Exists(file) {
@@ -51,7 +51,7 @@ func TestPasswordTold(t *testing.T) {
 		return nil
 	})
 	if err := follow("", errors.New("no link")); err == nil || !strings.Contains(err.Error(), "no link") {
-		t.Errorf("nobody tells: %v", err)
+		t.Errorf("without a password from the partner: %v", err)
 	}
 	host, port, err := net.SplitHostPort(a.peer().Address)
 	check(t, err)
@@ -77,7 +77,7 @@ func TestPasswordTold(t *testing.T) {
 	check(t, b.Engine.Close())
 	b.openEngine()
 	if told := b.Password(c.Address()); told != "" {
-		t.Errorf("before the hash is known, the new mirror is told %q", told)
+		t.Errorf("before the hash is known, the new mirror gets %q", told)
 	}
 	b.serve(c)
 	b.awaitState("the password is known", func(engine.State) bool { return b.Password(c.Address()) == right })
@@ -93,14 +93,15 @@ func TestPasswordTold(t *testing.T) {
 
 	b.mustExec("set password_encryption = md5; alter role witness_replication password 'unknown'")
 	b.expireWarnings()
-	b.awaitState("another pair's password is not told", func(engine.State) bool { return b.Password("db9:5432") == "" })
+	b.awaitState("another pair's password is not disclosed",
+		func(engine.State) bool { return b.Password("db9:5432") == "" })
 	check(t, b.inst.KeepPassword("db8:5432", "unknown"))
 	if told := b.Password("db9:5432"); told != "unknown" {
-		t.Errorf("with an md5 hash, told %q", told)
+		t.Errorf("with an md5 hash, got %q", told)
 	}
 }
 
-// TestPasswordOfAnotherPair: what a shared password file has for servers of other pairs is told to nobody.
+// TestPasswordOfAnotherPair checks that other pairs' entries in a shared password file are never disclosed.
 func TestPasswordOfAnotherPair(t *testing.T) {
 	e := &instance.Instance{Cfg: Config{ReplicationUser: "r", ReplicationPassfile: filepath.Join(t.TempDir(), "pass")}}
 	const text = "db7:5432:*:r:seven\ndb8:5432:*:r:eight\ndb8:*:*:r:nine\n"
@@ -109,7 +110,7 @@ func TestPasswordOfAnotherPair(t *testing.T) {
 		"db7:5432": "seven", "db8:5432": "eight", "db8:5433": "nine", "db9:5432": "", "": "",
 	} {
 		if got := e.Password(partner); got != want {
-			t.Errorf("the partner at %q is told %q, want %q", partner, got, want)
+			t.Errorf("the partner at %q got %q, want %q", partner, got, want)
 		}
 	}
 }

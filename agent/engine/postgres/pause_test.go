@@ -15,7 +15,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 )
 
-// pgCtl runs PostgreSQL's own tool on the host's data, as an administrator would, and says how long it took.
+// pgCtl runs pg_ctl on the host's data and returns how long it took.
 func (h *host) pgCtl(args ...string) time.Duration {
 	h.t.Helper()
 	args = append([]string{
@@ -29,7 +29,7 @@ func (h *host) pgCtl(args ...string) time.Duration {
 	return time.Since(began)
 }
 
-// loaded has clients commit at the host until its sessions end.
+// loaded starts clients that commit on the host until they are disconnected.
 func (h *host) loaded() (ended *sync.WaitGroup) {
 	ended = &sync.WaitGroup{}
 	for range 8 {
@@ -43,19 +43,19 @@ func (h *host) loaded() (ended *sync.WaitGroup) {
 	return ended
 }
 
-// A hand-over that is given up before the stop costs the primary's clients nothing.
+// A handover that is aborted before the stop does not affect clients.
 func TestHandOverGivenUp(t *testing.T) {
 	a, b := newPair(t)
 	client := a.newClient()
 	peer, givenUp := b.peer(), errors.New("given up")
 	peer.BeforeStop = func(context.Context) error { return givenUp }
 	if _, err := a.HandOver(within(t, ample), peer); !errors.Is(err, givenUp) {
-		t.Errorf("said %v", err)
+		t.Errorf("got %v", err)
 	}
 	check(t, client.exec("insert into t values (1)", ample))
 }
 
-// takeOver makes the host the primary in place of one that has just ended.
+// takeOver promotes the host after the former primary has stopped.
 func (h *host) takeOver(former *host) {
 	h.t.Helper()
 	peer := former.peer()
@@ -63,8 +63,8 @@ func (h *host) takeOver(former *host) {
 	check(h.t, h.Promote(within(h.t, ample), peer))
 }
 
-// TestTakeOver: a new primary that does not wait for the former one acknowledges nothing until commits are released,
-// and keeps its log for it.
+// TestTakeOver checks that a new primary that does not wait for the former one acknowledges nothing until commits
+// are released, and retains WAL for it.
 func TestTakeOver(t *testing.T) {
 	a, b := newPair(t)
 	_, err := a.HandOver(within(t, ample), b.peer())
@@ -74,7 +74,7 @@ func TestTakeOver(t *testing.T) {
 	check(t, b.ReleaseCommits(within(t, ample)))
 	b.mustExec("insert into t values (2)")
 	if slots := b.queryValue("select count(*) from pg_replication_slots"); slots != "1" {
-		t.Errorf("it keeps its log for %s receivers", slots)
+		t.Errorf("it retains WAL for %s receivers", slots)
 	}
 	a.follows(b)
 	check(t, b.HoldCommits(within(t, ample), a.peer()))
@@ -82,11 +82,11 @@ func TestTakeOver(t *testing.T) {
 	b.mustWait("insert into t values (3)")
 }
 
-// TestPause compares what a switchover costs clients in the engine with a bare shutdown and promotion by pg_ctl, which
-// move the same pair by turns. What the agents and the witness add is a few messages.
+// TestPause compares the write downtime of the engine's switchover with a plain pg_ctl shutdown and promotion,
+// alternating on the same pair. The agents and the witness add only a few messages.
 func TestPause(t *testing.T) {
 	if testing.Short() {
-		t.Skip("left out by -short")
+		t.Skip("skipped with -short")
 	}
 	a, b := newPair(t)
 	var ours, bare []time.Duration
@@ -120,7 +120,7 @@ func TestPause(t *testing.T) {
 	slices.Sort(ours)
 	slices.Sort(bare)
 	t.Logf("median: engine %v, pg_ctl %v", ours[len(ours)/2], bare[len(bare)/2])
-	// 1.3 times is the aim. A busy machine is not that exact.
+	// The target is a factor of 1.3, but a busy machine is too noisy for that.
 	if ours[len(ours)/2] > 2*bare[len(bare)/2] {
 		t.Error("a switchover takes more than twice as long as a bare shutdown and promotion")
 	}

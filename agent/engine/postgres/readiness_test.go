@@ -17,7 +17,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// configure appends to postgresql.conf, reloads the server, and returns what removes the lines again.
+// configure appends to postgresql.conf, reloads the server, and returns a function that removes the lines.
 func (h *host) configure(lines string) (undo func()) {
 	h.t.Helper()
 	check(h.t, appendText(h.inst.AdminFile(), lines))
@@ -40,7 +40,7 @@ func (h *host) failOver(lost *host) {
 	check(h.t, h.ReleaseCommits(within(h.t, ample)))
 }
 
-// TestDryRunNamesCause: what would make a path fail is reported beforehand, and forbids no attempt.
+// TestDryRunNamesCause checks that a dry run reports why an operation would fail, but does not block the attempt.
 func TestDryRunNamesCause(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -129,7 +129,8 @@ func TestNothingOptionalStopsPromotion(t *testing.T) {
 	}
 }
 
-// TestAdoptedWithTypo: an adopted primary could not release commits, and says so. A restarted agent keeps it serving.
+// TestAdoptedWithTypo checks that an adopted primary with a configuration error warns that it could not release
+// commits, and keeps running after an agent restart.
 func TestAdoptedWithTypo(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)

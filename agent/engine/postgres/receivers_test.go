@@ -17,7 +17,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// startDuplicateReceiver receives from the host under the mirror's name, as a copied connection string would make it.
+// startDuplicateReceiver streams from the host under the mirror's name, as with a copied connection string.
 func (h *host) startDuplicateReceiver(flags ...string) (end func()) {
 	h.t.Helper()
 	dir, name := h.t.TempDir(), strings.ToUpper(pgconf.ReceiverName(h.peer().Pair, h.peer().Mirror))
@@ -33,7 +33,7 @@ func (h *host) startDuplicateReceiver(flags ...string) (end func()) {
 	end = sync.OnceFunc(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
 	h.t.Cleanup(end)
 	c := h.newClient()
-	eventually(h.t, "the stranger receives", func() error {
+	eventually(h.t, "the duplicate receiver streams", func() error {
 		if c.queryValue("select count(*) from pg_stat_replication where application_name = '"+name+"' "+
 			"and state = 'streaming'") != "1" {
 			return errors.New("not yet")
@@ -43,8 +43,9 @@ func (h *host) startDuplicateReceiver(flags ...string) (end func()) {
 	return end
 }
 
-// TestSecondReceiver: PostgreSQL takes anybody's word who has the mirror's name. That is seen: commits count as
-// held for the mirror alone, and a new hold is refused, until the other one is gone.
+// TestSecondReceiver checks that a second receiver with the mirror's name is detected, because PostgreSQL accepts
+// its acknowledgments. Commits count as held only when the mirror is the sole such receiver, and until then a new
+// hold is refused.
 func TestSecondReceiver(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
@@ -52,7 +53,7 @@ func TestSecondReceiver(t *testing.T) {
 	thaw := b.freezeReceiver()
 	w := a.waits("insert into t values (1)")
 	end := a.startDuplicateReceiver()
-	check(t, <-w.done) // Not by the mirror: it is frozen.
+	check(t, <-w.done) // The mirror is frozen, so the other receiver acknowledges this.
 	if got := a.observeState(); got.Commits == engine.CommitsHeld || got.Mirror.Attached ||
 		got.Mirror.Flushed.Offset >= got.Position.Offset {
 		t.Errorf("with a second receiver: %+v", got)
@@ -81,7 +82,8 @@ func TestSecondReceiver(t *testing.T) {
 	a.mustExec("insert into t values (2)")
 }
 
-// TestSecondReceiverOnly: while the mirror is away, one that has its name but not its slot is not taken for it.
+// TestSecondReceiverOnly checks that a receiver with the mirror's name but not its slot is not mistaken for an
+// absent mirror.
 func TestSecondReceiverOnly(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -92,23 +94,23 @@ func TestSecondReceiverOnly(t *testing.T) {
 	}
 }
 
-// TestPromoteWithStranger: a receiver of the mirror's own that has the pair's name does not keep it from becoming
-// primary, where it is seen. It reconnects at the promotion, so that it may be there before or after the hold.
+// TestPromoteWithStranger checks that a cascading receiver with the mirror's name is reported but does not block
+// a promotion. It reconnects during the promotion, so it may appear before or after the hold.
 func TestPromoteWithStranger(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
 	b.startDuplicateReceiver()
 	a.crashServer()
 	b.serve(a)
-	b.awaitState("primary, and the stranger seen", func(s engine.State) bool {
+	b.awaitState("is primary and reports the duplicate receiver", func(s engine.State) bool {
 		return s.Role == engine.RolePrimary && s.Commits != engine.CommitsHeld && !s.Mirror.Attached
 	})
 	check(t, b.ReleaseCommits(within(t, ample)))
 	b.mustExec("insert into t values (2)")
 }
 
-// TestCopiedDirectory: a copy of a mirror's or a primary's data directory that an operator starts does not receive
-// under the mirror's name.
+// TestCopiedDirectory checks that a manually started copy of either data directory does not stream under the
+// mirror's name.
 func TestCopiedDirectory(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -121,10 +123,10 @@ func TestCopiedDirectory(t *testing.T) {
 		c.byHand("-w", "-o", c.handOptions(), "start")
 		r := c.newClient()
 		if got := r.queryValue("select current_setting('primary_conninfo') || current_setting('primary_slot_name')"); got != "" {
-			t.Errorf("a copy of %s would receive by %s", from.name, got)
+			t.Errorf("a copy of %s would stream with %s", from.name, got)
 		}
 		if n := r.queryValue("select count(*) from pg_stat_wal_receiver"); n != "0" {
-			t.Errorf("a copy of %s receives", from.name)
+			t.Errorf("a copy of %s is streaming", from.name)
 		}
 		check(t, c.Stop(within(t, ample)))
 	}

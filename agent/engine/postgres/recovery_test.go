@@ -14,7 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 )
 
-// followIn calls Follow until it succeeds, as an agent does, and says how many of the calls made a clone.
+// followIn calls Follow until it succeeds, as an agent does, and returns how many calls cloned.
 func (h *host) followIn(calls int, limit time.Duration, partner *host) (clones int, err error) {
 	h.t.Helper()
 	for range calls {
@@ -31,8 +31,8 @@ func (h *host) followIn(calls int, limit time.Duration, partner *host) (clones i
 	return clones, err
 }
 
-// TestRecoveryTargetLeft: what a restore to a point in time has left in the files means nothing to a mirror, neither
-// to one that the agent starts nor to one that another user starts.
+// TestRecoveryTargetLeft checks that recovery targets left by a point-in-time recovery do not affect a mirror,
+// however it is started.
 func TestRecoveryTargetLeft(t *testing.T) {
 	t.Parallel()
 	for _, left := range []struct{ name, value string }{
@@ -78,8 +78,8 @@ func TestRecoveryTargetLeft(t *testing.T) {
 	}
 }
 
-// TestSharedArchive: both hosts archive to one place and restore from there. A former primary whose log goes on
-// beyond the point where the new one took over finds the new timeline there before it has met the new primary.
+// TestSharedArchive covers hosts that share a WAL archive. A diverged former primary finds the new timeline there
+// before it connects to the new primary.
 func TestSharedArchive(t *testing.T) {
 	thorough(t)
 	var archive string

@@ -22,7 +22,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 )
 
-// TestThrottledClone: clone_rate is obeyed, and how far the clone is can be seen all the while.
+// TestThrottledClone checks that a clone honors clone_rate and reports its progress throughout.
 func TestThrottledClone(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
@@ -38,11 +38,11 @@ func TestThrottledClone(t *testing.T) {
 	}))
 	took := time.Since(began)
 	if len(seen) < 3 {
-		t.Fatalf("told %d times: %v", len(seen), seen)
+		t.Fatalf("%d progress reports: %v", len(seen), seen)
 	}
 	last := seen[len(seen)-1]
 	if least := time.Duration(float64(last.Total) / rate * 0.7 * float64(time.Second)); took < least {
-		t.Errorf("%d bytes took %v, at least %v is the limit's", last.Total, took, least)
+		t.Errorf("%d bytes took %v, want at least %v", last.Total, took, least)
 	}
 	middle := seen[0]
 	for _, p := range seen {
@@ -56,8 +56,8 @@ func TestThrottledClone(t *testing.T) {
 	t.Logf("%v; took %v", middle, took)
 }
 
-// TestTablespaces: a clone puts them beside what is there, a rewind goes through them, and what is replaced keeps
-// its own until it is deleted.
+// TestTablespaces checks that a clone creates tablespaces next to the existing ones, a rewind covers them, and a
+// replaced directory keeps its own until it is deleted.
 func TestTablespaces(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
@@ -81,28 +81,28 @@ func TestTablespaces(t *testing.T) {
 	}
 	diverge(t, a, b)
 	if steps := a.rejoin(b); steps != "rewind keep-aside rewind catch-up" {
-		t.Fatalf("came back by %q", steps)
+		t.Fatalf("rejoined by %q", steps)
 	}
 	a.hasRows("2")
 
 	b.mustExec("revoke pg_checkpoint from " + a.cfg.ReplicationUser)
-	// A rewind that ended before the directory had its name again is whole.
+	// A rewind that was interrupted just before the final rename is complete.
 	check(t, a.Stop(within(t, ample)))
 	check(t, os.WriteFile(a.inst.Path(pgconf.IncompleteFile), nil, 0o600))
 	check(t, os.Rename(a.Engine.cfg.DataDir, a.Engine.cfg.DataDir+instance.RewindingSuffix))
 	if steps := a.rejoin(b); steps != "catch-up" {
-		t.Fatalf("came back by %q", steps)
+		t.Fatalf("rejoined by %q", steps)
 	}
-	for range 2 { // The second one deletes what the first has kept.
+	for range 2 { // The second clone deletes the directory that the first one saved.
 		check(t, a.Stop(within(t, ample)))
 		check(t, os.Rename(a.Engine.cfg.DataDir, a.Engine.cfg.DataDir+instance.RewindingSuffix))
 		if steps := a.rejoin(b); steps != "clone keep-aside catch-up" {
-			t.Fatalf("came back by %q", steps)
+			t.Fatalf("rejoined by %q", steps)
 		}
 		a.hasRows("2")
 		got := spaces()
 		kept := a.savedDirs()
-		// What the rewind has kept stays, and the newest of the others.
+		// The rewind's saved directory stays, as does the newest of the others.
 		if len(got) != 3 || len(kept) != 2 {
 			t.Fatalf("tablespaces %v, kept %v", got, kept)
 		}
@@ -119,8 +119,8 @@ func TestTablespaces(t *testing.T) {
 	a.hasRows("3")
 }
 
-// TestSettleCut: a clone that is left unfinished after its tablespaces have got their last names takes them along when
-// it is deleted, and nothing of anybody else's.
+// TestSettleCut checks that deleting an unfinished clone also deletes its tablespaces at their final paths, but
+// no foreign data.
 func TestSettleCut(t *testing.T) {
 	thorough(t)
 	_, h := newHosts(t)
@@ -138,7 +138,7 @@ func TestSettleCut(t *testing.T) {
 	for _, left := range []string{instance.CloningSuffix, instance.ClonedSuffix} {
 		f := clone()
 		if !fsutil.Exists(filepath.Join(place, "PG_15")) {
-			t.Fatal("the tablespace has not its path by right")
+			t.Fatal("the tablespace is not at its preferred path")
 		}
 		if left == instance.ClonedSuffix {
 			check(t, os.Rename(dir, h.cfg.DataDir+left))
@@ -149,12 +149,12 @@ func TestSettleCut(t *testing.T) {
 		}
 	}
 	f := clone()
-	check(t, os.RemoveAll(place)) // Deleted by hand, and another user's now.
+	check(t, os.RemoveAll(place)) // It was deleted manually, and the path now holds foreign data.
 	check(t, os.MkdirAll(filepath.Join(place, "PG_15"), 0o700))
 	check(t, f.writeCloneMark(place, h.cfg.DataDir+" another time\n"))
 	check(t, f.removeClone(dir))
 	if !fsutil.Exists(filepath.Join(place, "PG_15")) {
-		t.Error("somebody else's tablespace was deleted")
+		t.Error("a foreign tablespace was deleted")
 	}
 }
 
@@ -180,8 +180,8 @@ func TestCloneOntoMount(t *testing.T) {
 	}
 }
 
-// TestFollowsInName: a receiver that the primary refuses says for a moment, again and again, that it streams. That is
-// not taken for following.
+// TestFollowsInName checks that a WAL receiver that the primary keeps refusing does not count as following,
+// although it briefly shows "streaming" at each attempt.
 func TestFollowsInName(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t, func(c *Config) {
@@ -193,7 +193,7 @@ func TestFollowsInName(t *testing.T) {
 	var err error
 	f.conninfo, err = b.inst.ReceiverConninfo(t.Context(), a.peer().Address, f.receiver)
 	check(t, err)
-	// A primary's own commit, as its agent makes it every second.
+	// A test commit, as the primary's agent makes every second.
 	a.mustExec("select pg_switch_wal(); create table t (n int)")
 	eventually(t, "follows", func() error {
 		if r, err := f.alreadyStreaming(t.Context()); r == nil {
@@ -202,7 +202,8 @@ func TestFollowsInName(t *testing.T) {
 		return nil
 	})
 	c := a.newClient()
-	eventually(t, "the slot is gone", func() error { // the receiver is back within milliseconds, so it is ended each time
+	// the receiver reconnects within milliseconds, so terminate it each time.
+	eventually(t, "the slot is gone", func() error {
 		return c.exec("select pg_terminate_backend(active_pid) from pg_replication_slots; select pg_sleep(random() / 100); "+
 			"select pg_drop_replication_slot('"+f.receiver+"')", ample)
 	})
@@ -218,8 +219,8 @@ func TestFollowsInName(t *testing.T) {
 	t.Logf("it was seen to stream %d times", streams)
 }
 
-// TestNoRoom: a clone that the disk cannot hold is refused in figures, before anything is touched; what a clone
-// would delete in the end makes room if that helps.
+// TestNoRoom checks that a clone that does not fit is refused, with the sizes, before anything changes.
+// Directories that the clone would prune anyway are deleted first if that frees enough space.
 func TestNoRoom(t *testing.T) {
 	thorough(t)
 	if os.Geteuid() != 0 {
@@ -253,25 +254,26 @@ func TestNoRoom(t *testing.T) {
 	}
 	t.Log(err)
 	if !fsutil.Exists(kept) || fsutil.Exists(b.cfg.DataDir+instance.CloningSuffix) {
-		t.Error("something was touched")
+		t.Error("files were changed")
 	}
 	check(t, os.Remove(filepath.Join(disk, "other")))
 	fill(filepath.Join(kept, "old"), 90<<20)
 	if err := b.Follow(within(t, ample), a.peer(), nil); !errors.Is(err, errNoSpace) || !fsutil.Exists(kept) {
-		t.Errorf("what is to be kept: %v", err)
+		t.Errorf("a directory that must be kept: %v", err)
 	}
 	b.Engine.cfg.Rejoin.KeepDiverged = 0
 	if err := b.Follow(within(t, ample), a.peer(), nil); !errors.Is(err, errNoSpace) || !fsutil.Exists(kept) {
-		t.Errorf("what may be an only copy: %v", err)
+		t.Errorf("a directory that may be the only copy: %v", err)
 	}
 	check(t, os.WriteFile(filepath.Join(kept, walreport.SummaryFile), []byte("{}"), 0o600))
 	b.follows(a)
 	if fsutil.Exists(kept) {
-		t.Error("what is not to be kept is still there")
+		t.Error("a prunable directory still exists")
 	}
 }
 
-// TestSlots: after a change of primary the new one keeps its log from its promotion on, and the old one keeps none.
+// TestSlots checks that a new primary retains WAL from its promotion on, and that the former primary keeps no
+// slot.
 func TestSlots(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
@@ -291,7 +293,7 @@ func TestSlots(t *testing.T) {
 	if got := slots(a); got != "none" {
 		t.Errorf("on the old primary: %s", got)
 	}
-	// A slot that came back while nobody looked goes with the next call.
+	// The next call drops a slot that reappeared unnoticed.
 	a.mustExec("select pg_create_physical_replication_slot('witness_old', true)")
 	a.follows(b)
 	if got := slots(a); got != "none" {
@@ -299,8 +301,8 @@ func TestSlots(t *testing.T) {
 	}
 }
 
-// TestLostSlot: a mirror that is away for too long does not fill the primary's disk. The operator is told on the way,
-// and the mirror is cloned.
+// TestLostSlot checks that a long outage of the mirror does not fill the primary's disk. Warnings appear along
+// the way, and the mirror is cloned.
 func TestLostSlot(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t, func(c *Config) {
@@ -332,10 +334,10 @@ func TestLostSlot(t *testing.T) {
 		}
 	}
 	if !told["has lost"] || !told["% of max_slot_wal_keep_size (8.4 MB)"] {
-		t.Errorf("told %v", told)
+		t.Errorf("warnings: %v", told)
 	}
 	if steps := b.rejoin(a); steps != "clone keep-aside catch-up" {
-		t.Errorf("came back by %q", steps)
+		t.Errorf("rejoined by %q", steps)
 	}
 	if got := a.checkText(a.slotWarnings(within(t, ample), nil, ask)); got != "" {
 		t.Errorf("afterwards: %s", got)

@@ -19,7 +19,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 )
 
-// rejoin is follows, and sees that the host can take over.
+// rejoin makes the host a mirror and checks that it is promotable.
 func (h *host) rejoin(partner *host) string {
 	h.t.Helper()
 	steps := h.follows(partner)
@@ -29,7 +29,7 @@ func (h *host) rejoin(partner *host) string {
 	return steps
 }
 
-// hasRows waits until the host's copy has so many rows.
+// hasRows waits until the host has the given number of rows.
 func (h *host) hasRows(want string) {
 	h.t.Helper()
 	c := h.newClient()
@@ -55,8 +55,8 @@ func diverge(t *testing.T, a, b *host) {
 	b.mustExec("insert into t values (2)")
 }
 
-// TestHandOver: a clean hand-over proves that the mirror has everything; the old primary then attaches as it
-// is, and takes over again in the same way.
+// TestHandOver checks that a clean handover proves that the mirror has all WAL. The former primary then streams
+// without a rewind, and can be switched back.
 func TestHandOver(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
@@ -68,11 +68,11 @@ func TestHandOver(t *testing.T) {
 		check(t, err)
 		t.Logf("handed over in %v", time.Since(began))
 		if !got.MirrorHasEverything || got.Final.Offset != to.observeState().Position.Offset {
-			t.Fatalf("hand-over %d: %+v, the mirror has %v", i, got, to.observeState().Position)
+			t.Fatalf("handover %d: %+v, the mirror has %v", i, got, to.observeState().Position)
 		}
 		to.serve(from)
 		if steps := from.rejoin(to); steps != "attach catch-up" {
-			t.Errorf("the old primary came back by %q", steps)
+			t.Errorf("the old primary rejoined by %q", steps)
 		}
 		if n := from.queryValue("select count(*) from pg_replication_slots"); n != "0" {
 			t.Errorf("%s slots left on a mirror", n)
@@ -86,7 +86,7 @@ func TestHandOver(t *testing.T) {
 	}
 }
 
-// TestHandOverUnproved: without the mirror's word nothing is assumed.
+// TestHandOverUnproved checks that a handover assumes nothing without the mirror's confirmation.
 func TestHandOverUnproved(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -99,7 +99,7 @@ func TestHandOverUnproved(t *testing.T) {
 	}
 }
 
-// TestRewind: what only the old primary has is undone and noted, its configuration stays.
+// TestRewind checks that a rewind discards and records diverged changes, and preserves the host's configuration.
 func TestRewind(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
@@ -109,13 +109,13 @@ func TestRewind(t *testing.T) {
 	check(t, os.WriteFile(hba, append(text, "# a's own\n"...), 0o600))
 	diverge(t, a, b)
 	if steps := a.rejoin(b); steps != "rewind keep-aside rewind catch-up" {
-		t.Errorf("came back by %q", steps)
+		t.Errorf("rejoined by %q", steps)
 	}
 	a.hasRows("2")
 	note, err := os.ReadFile(a.cfg.DataDir + ".discarded")
 	check(t, err)
 	if !strings.Contains(string(note), `"timeline":2`) {
-		t.Errorf("note of what was discarded: %s", note)
+		t.Errorf("record of discarded WAL: %s", note)
 	}
 	if text, err = os.ReadFile(hba); err != nil || !strings.Contains(string(text), "# a's own") {
 		t.Errorf("pg_hba.conf was replaced: %v", err)
@@ -129,7 +129,7 @@ func TestRewind(t *testing.T) {
 		t.Errorf("the transaction of 1000 rows: %+v, relations %v", big, s.Relations)
 	}
 	if wal, err := os.ReadDir(filepath.Join(s.Directory, "pg_wal")); err != nil || len(wal) < 2 {
-		t.Errorf("kept log: %v, %v", wal, err)
+		t.Errorf("saved WAL: %v, %v", wal, err)
 	}
 	eventually(t, "the warning", func() error {
 		if w := warningText(a.observeState()); !strings.Contains(w, "that b does not have were discarded") {
@@ -142,8 +142,8 @@ func TestRewind(t *testing.T) {
 	}
 }
 
-// TestClone: where a rewind does not do, the copy is recreated and the old one kept, but not forever; unless
-// the configuration forbids it.
+// TestClone checks that a host is cloned if a rewind cannot work, unless the configuration forbids it. The old
+// directory is saved and eventually pruned.
 func TestClone(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
@@ -156,7 +156,7 @@ func TestClone(t *testing.T) {
 	}
 	a.Engine.cfg.Rejoin.AllowClone = true
 	if steps := a.rejoin(b); steps != "rewind clone keep-aside catch-up" {
-		t.Errorf("came back by %q", steps)
+		t.Errorf("rejoined by %q", steps)
 	}
 	a.hasRows("2")
 	first := a.savedDirs()
@@ -177,20 +177,20 @@ func TestClone(t *testing.T) {
 		t.Errorf("an incomplete copy: %v", err)
 	}
 	if steps := a.rejoin(b); steps != "clone keep-aside catch-up" {
-		t.Errorf("came back by %q", steps)
+		t.Errorf("rejoined by %q", steps)
 	}
-	// What was committed only there stays, beside the newest that has nothing of its own.
+	// The directory with unique commits stays, as does the newest one without any.
 	if kept := a.savedDirs(); len(kept) != 2 || kept[0] != first[0] {
 		t.Errorf("kept %v, before %v", kept, first)
 	}
 }
 
-// readSummary returns what the last rejoin has said of what it discarded.
+// readSummary returns the last rejoin's summary of discarded WAL.
 func (h *host) readSummary() walreport.Summary {
 	h.t.Helper()
 	kept := h.savedDirs()
 	if len(kept) == 0 {
-		h.t.Fatal("nothing was kept")
+		h.t.Fatal("nothing was saved")
 	}
 	text, err := os.ReadFile(filepath.Join(kept[len(kept)-1], walreport.SummaryFile))
 	check(h.t, err)
@@ -198,13 +198,13 @@ func (h *host) readSummary() walreport.Summary {
 	check(h.t, json.Unmarshal(text, &s))
 	if readme, err := os.ReadFile(filepath.Join(kept[len(kept)-1], walreport.ReadmeFile)); err != nil ||
 		!strings.Contains(string(readme), "committed") {
-		h.t.Errorf("no text beside: %v", err)
+		h.t.Errorf("no text summary: %v", err)
 	}
 	return s
 }
 
-// TestSameHistory: both hosts were promoted at the very same place, so their histories agree and their
-// contents do not. Attaching would corrupt the mirror without a word.
+// TestSameHistory promotes both hosts at the same LSN, so that their histories match but their WAL differs.
+// Streaming would silently corrupt the mirror.
 func TestSameHistory(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -222,12 +222,12 @@ func TestSameHistory(t *testing.T) {
 	check(t, b.ReleaseCommits(within(t, ample)))
 	b.mustExec("insert into t select generate_series(1, 1000)")
 	if steps := a.rejoin(b); steps != "clone keep-aside catch-up" {
-		t.Errorf("came back by %q", steps)
+		t.Errorf("rejoined by %q", steps)
 	}
 	a.hasRows("1001")
 }
 
-// TestForeign: what is not a copy of the pair's database is not touched.
+// TestForeign checks that data that does not belong to the pair is left untouched.
 func TestForeign(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
@@ -244,7 +244,7 @@ func TestForeign(t *testing.T) {
 	}
 	refused("another database system")
 	if !fsutil.Exists(b.inst.Path("PG_VERSION")) || fsutil.Exists(b.inst.Path(pgconf.StandbySignal)) {
-		t.Error("it was touched")
+		t.Error("it was modified")
 	}
 
 	check(t, os.RemoveAll(b.cfg.DataDir))
@@ -265,11 +265,11 @@ func TestForeign(t *testing.T) {
 		t.Errorf("a partner with another database: %v", err)
 	}
 	if err := b.standby(within(t, ample)); !errors.Is(err, engine.ErrNoData) {
-		t.Errorf("an empty directory as a copy: %v", err)
+		t.Errorf("an empty directory as a standby: %v", err)
 	}
 }
 
-// TestFollowCopy: a copy is not an upstream; two mirrors must not follow each other.
+// TestFollowCopy checks that a standby is refused as an upstream, so that two mirrors never follow each other.
 func TestFollowCopy(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)

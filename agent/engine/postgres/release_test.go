@@ -13,8 +13,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// TestReleaseBusy: the checkpointer alone lets go of commits that wait, and is busy for long. They go all the same,
-// also those of sessions that begin to wait later, and are held again afterwards.
+// TestReleaseBusy checks that waiting commits are released while the checkpointer, which normally does that, is
+// busy. This includes commits that start waiting later. Afterwards commits can be held again.
 func TestReleaseBusy(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
@@ -32,7 +32,7 @@ func TestReleaseBusy(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, "all wait", func() error {
+	eventually(t, "all commits wait", func() error {
 		if n := watch.queryValue("select count(*) from pg_stat_activity where wait_event = 'SyncRep'"); n != "5" {
 			return errors.New(n)
 		}
@@ -44,14 +44,14 @@ func TestReleaseBusy(t *testing.T) {
 	clients.Wait()
 	select {
 	case err := <-released:
-		t.Errorf("released before the checkpointer has taken note: %v", err)
+		t.Errorf("released before the checkpointer reloaded: %v", err)
 	default:
 	}
 	check(t, unix.Kill(checkpointer, unix.SIGCONT))
 	check(t, <-released)
 	began := time.Now()
 	watch.mustExec("insert into t values (2)")
-	t.Logf("a commit takes %v then", time.Since(began))
+	t.Logf("a commit took %v meanwhile", time.Since(began))
 
 	thaw()
 	a.awaitState("mirror is back", func(s engine.State) bool { return s.Mirror.Attached })
@@ -60,8 +60,8 @@ func TestReleaseBusy(t *testing.T) {
 	a.mustWait("insert into t values (3)")
 }
 
-// TestReleaseOverridden: an administrator's own line stands after the agent's. That opens the restart gate, and
-// must not make the clients of a primary without a mirror wait.
+// TestReleaseOverridden checks that a setting after the agent's include, which opens the restart gate, does not
+// keep a primary without a mirror from releasing commits.
 func TestReleaseOverridden(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)

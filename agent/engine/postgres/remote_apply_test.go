@@ -10,9 +10,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 )
 
-// TestRemoteApply: a mirror that applies nothing confirms nothing where commits wait until it has applied them, no
-// matter who has asked for that; and everything again when it keeps up. Where nobody waits for it, what is on its disk
-// counts.
+// TestRemoteApply checks that with remote_apply in any scope, a mirror's confirmed position stops with its replay
+// and advances again once it keeps up. Without remote_apply, the flush LSN counts.
 func TestRemoteApply(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -44,7 +43,7 @@ func TestRemoteApply(t *testing.T) {
 				t.Errorf("%s: %+v", who.name, s)
 			}
 		} else {
-			// For a moment any mirror is behind, and that is worth no warning.
+			// Every mirror lags briefly, which must not raise a warning.
 			s := a.awaitState(who.name+": the mirror confirms nothing, and a warning appears", func(s engine.State) bool {
 				return behind(s) && warningText(s) != ""
 			})
@@ -59,7 +58,8 @@ func TestRemoteApply(t *testing.T) {
 	}
 }
 
-// TestLateMirror: a mirror that comes to an old end of the WAL is still late; one that comes to a recent one is not.
+// TestLateMirror checks that a mirror is still late when it reaches an old end of the WAL, but not when it
+// reaches a recent one.
 func TestLateMirror(t *testing.T) {
 	var a applyTracker
 	start := time.Now()
@@ -69,17 +69,17 @@ func TestLateMirror(t *testing.T) {
 		late          bool
 	}{
 		{100, 100, 0, false},
-		{200, 100, time.Second, false}, // came to the first end
+		{200, 100, time.Second, false}, // reached the first end
 		{300, 150, 2 * time.Second, false},
 		{400, 150, 4 * time.Second, true},
-		{500, 250, 9 * time.Second, true}, // came to the end of 8 s ago
+		{500, 250, 9 * time.Second, true}, // reached the end of 8 s ago
 		{600, 400, 11 * time.Second, true},
-		{700, 500, 12 * time.Second, true},  // to that of 3 s ago
-		{800, 750, 13 * time.Second, false}, // to that of a second ago
+		{700, 500, 12 * time.Second, true},  // reached the end of 3 s ago
+		{800, 750, 13 * time.Second, false}, // reached the end of 1 s ago
 	} {
 		a.addSample("run", sample.end, sample.replayed, start.Add(sample.after))
 		if a.late != sample.late {
-			t.Errorf("look %d: late is %v", i, a.late)
+			t.Errorf("sample %d: late is %v", i, a.late)
 		}
 	}
 }

@@ -16,9 +16,9 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 )
 
-// TestLowerSetting: PostgreSQL stops replay on a mirror that has less max_connections than its primary, and would end
-// instead of being promoted. The mirror says so, goes on with more once it is made to follow again, and can be promoted
-// then, also if its primary is gone by that time.
+// TestLowerSetting covers a mirror with a lower max_connections than its primary, which pauses replay and would
+// exit if promoted. The mirror reports this, Follow restarts it with the higher value, and it is then promotable,
+// even if the primary is gone.
 func TestLowerSetting(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
@@ -41,8 +41,8 @@ func TestLowerSetting(t *testing.T) {
 	}
 }
 
-// TestPausedByHand: a mirror whose replay an operator has paused is promoted as fast as any other as long as little has
-// gathered. With more it says how long it would take, and does not stand still forever when its primary is gone.
+// TestPausedByHand checks that manually paused replay does not delay a promotion while the backlog is small. With
+// a larger one the mirror reports the expected delay, and resumes replay when the primary is gone.
 func TestPausedByHand(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -51,7 +51,7 @@ func TestPausedByHand(t *testing.T) {
 	if s := b.observeState(); !s.Promotable || s.ServeIn != 0 {
 		t.Errorf("%+v", s)
 	}
-	// So slow that what comes now takes minutes.
+	// At this rate the following WAL takes minutes to replay.
 	b.Engine.serving.replays.Rate = 1 << 10
 	a.mustExec("insert into t select generate_series(1, 10000)")
 	late := b.awaitState("is late", func(s engine.State) bool { return !s.Promotable })
@@ -65,12 +65,13 @@ func TestPausedByHand(t *testing.T) {
 	r, err := b.currentRun()
 	check(t, err)
 	check(t, b.resumeReplay(within(t, ample), r))
-	b.awaitState("goes on and can be promoted", func(s engine.State) bool {
+	b.awaitState("resumes replay and can be promoted", func(s engine.State) bool {
 		return s.Promotable && s.Replayed == s.Position
 	})
 }
 
-// TestReplayStalls: a replay that makes no progress is not ready, however little is left. A reader in its way is.
+// TestReplayStalls checks that stalled replay makes the pair not ready, however small the backlog, unless a query
+// is blocking it.
 func TestReplayStalls(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t, func(c *Config) { c.Settings = map[string]string{"max_standby_streaming_delay": "-1"} })
@@ -96,7 +97,7 @@ func TestReplayStalls(t *testing.T) {
 	}
 }
 
-// TestUnreadableLog: a mirror that has received a commit and cannot read it says that it would lose it.
+// TestUnreadableLog checks that a mirror with unreadable WAL reports that a promotion would lose commits.
 func TestUnreadableLog(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -115,7 +116,7 @@ func TestUnreadableLog(t *testing.T) {
 	_, err = f.WriteAt(make([]byte, page), int64(at%c.SegmentSize))
 	check(t, errors.Join(err, f.Close()))
 	b.mustExec("select pg_wal_replay_resume()")
-	reported := b.awaitState("has come to that place", func(s engine.State) bool {
+	reported := b.awaitState("has reached the unreadable WAL", func(s engine.State) bool {
 		return strings.Contains(s.NotPromotable, "read its WAL")
 	})
 	if reported.Promotable || reported.Replayed.Offset > at {
@@ -123,7 +124,7 @@ func TestUnreadableLog(t *testing.T) {
 	}
 }
 
-// TestPausedPromotion: a pause by hand costs a promotion nothing.
+// TestPausedPromotion checks that manually paused replay does not slow a promotion.
 func TestPausedPromotion(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)

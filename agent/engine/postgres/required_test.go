@@ -13,8 +13,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 )
 
-// TestLowerSettings: a host that has less of a required setting than its partner runs as a standby, as a primary and as
-// the mirror again, and its own higher values stay.
+// TestLowerSettings checks that a host with lower required settings than its partner works as a standby, as the
+// primary and as a mirror again, and keeps its own higher values.
 func TestLowerSettings(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t, func(c *Config) {
@@ -32,7 +32,7 @@ func TestLowerSettings(t *testing.T) {
 		t.Errorf("the mirror runs with %s", got)
 	}
 
-	// The primary is given more, and its mirror, which runs, stops replaying.
+	// Raising the setting on the primary pauses replay on the running mirror.
 	check(t, a.Stop(within(t, ample)))
 	a.Engine.cfg.Settings["max_connections"] = "170"
 	a.serve(b)

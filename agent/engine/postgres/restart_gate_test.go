@@ -12,8 +12,7 @@ import (
 	"github.com/witnessd/witnessd/test/ports"
 )
 
-// alone makes the host a primary that acknowledges commits alone: the state from which a start by hand could
-// do most harm.
+// alone makes the host a primary with released commits, the state in which a manual start is most dangerous.
 func alone(t *testing.T, change ...func(*Config)) (a, b *host) {
 	t.Helper()
 	a, b = newHosts(t, change...)
@@ -23,14 +22,14 @@ func alone(t *testing.T, change ...func(*Config)) (a, b *host) {
 	return a, b
 }
 
-// TestStartByHand: after everything was killed, a person starts the server, and finds a copy; promotes it,
-// and finds that nothing is acknowledged. Then the agent takes it back.
+// TestStartByHand checks that a manual start after a crash yields a standby, which acknowledges nothing if it is
+// promoted manually. The agent then takes it over again.
 func TestStartByHand(t *testing.T) {
 	t.Parallel()
 	a, b := alone(t)
 	a.crashServer()
 	a.byHand("-w", "-o", a.handOptions(), "start")
-	a.awaitState("a copy, started by hand", func(s engine.State) bool { return s.Role == engine.RoleMirror })
+	a.awaitState("a standby, started by hand", func(s engine.State) bool { return s.Role == engine.RoleMirror })
 	a.byHand("-w", "promote")
 	a.awaitState("promoted by hand", func(s engine.State) bool {
 		return s.Role == engine.RolePrimary && s.Commits == engine.CommitsUnknown
@@ -42,15 +41,15 @@ func TestStartByHand(t *testing.T) {
 	}
 	a.serve(b)
 	if got := a.observeState(); got.Commits != engine.CommitsHeld {
-		t.Fatalf("taken back: %+v", got)
+		t.Fatalf("managed again: %+v", got)
 	}
 	if _, err := os.Stat(a.inst.Path(pgconf.StandbySignal)); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestCutShort: a promotion may be cut short between PostgreSQL's removal of standby.signal and its return.
-// A start by hand then finds a primary, which still acknowledges nothing.
+// TestCutShort interrupts a promotion after PostgreSQL has removed standby.signal and before the engine restores
+// it. A manual start then yields a primary, which must acknowledge nothing.
 func TestCutShort(t *testing.T) {
 	thorough(t)
 	a, _ := alone(t)
@@ -71,7 +70,7 @@ func TestRestartByHand(t *testing.T) {
 	thorough(t)
 	a, _ := alone(t)
 	a.byHand("-w", "-m", "fast", "-o", a.handOptions(), "restart")
-	a.awaitState("a copy, restarted by hand", func(s engine.State) bool { return s.Role == engine.RoleMirror })
+	a.awaitState("a standby, restarted by hand", func(s engine.State) bool { return s.Role == engine.RoleMirror })
 	c := a.newClient()
 	if got := c.queryValue("show synchronous_standby_names"); got != pgconf.HeldForNobody {
 		t.Errorf("commits are held for %q", got)
@@ -98,20 +97,20 @@ func TestGateOpen(t *testing.T) {
 	}
 }
 
-// TestStandbyMadeByHand: pg_basebackup -R writes whom to follow into postgresql.auto.conf, which wins over every other
-// file. The copy follows the pair's primary all the same, and is promoted.
+// TestStandbyMadeByHand checks that a standby created with pg_basebackup -R streams from the pair's primary and
+// can be promoted, although postgresql.auto.conf names another upstream.
 func TestStandbyMadeByHand(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
 	check(t, b.Stop(within(t, ample)))
-	_, port, _ := strings.Cut(ports.For(t), ":") // Nobody's.
+	_, port, _ := strings.Cut(ports.For(t), ":") // An unused port.
 	check(t, appendText(b.inst.Path(pgconf.AutoConf),
 		"work_mem = '7MB'\nprimary_conninfo = 'host=127.0.0.1 port="+port+"'\nprimary_slot_name = 'other'\n"))
 	b.follows(a)
 	a.crashServer()
 	b.serve(a)
 	if got := b.newClient().queryValue("show work_mem"); got != "7MB" {
-		t.Errorf("work_mem is %s: what else ALTER SYSTEM has set is lost", got)
+		t.Errorf("work_mem is %s: other ALTER SYSTEM settings were lost", got)
 	}
 }
 
@@ -130,7 +129,7 @@ func TestConfigElsewhere(t *testing.T) {
 	text, err := os.ReadFile(elsewhere)
 	check(t, err)
 	if n := strings.Count(string(text), "witness-agent"); n != 1 {
-		t.Errorf("%d lines of the agent's in the configuration", n)
+		t.Errorf("the configuration has %d agent lines", n)
 	}
 	if err := a.checkRest(within(t, ample)); a.observeState().Role != engine.RoleMirror || err != nil {
 		t.Errorf("%+v, gate: %v", a.observeState(), err)

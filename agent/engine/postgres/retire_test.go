@@ -32,7 +32,7 @@ func TestRetire(t *testing.T) {
 	a.mustExec("insert into t values (1)")
 	b.hasRows("1")
 	if err := FreeFormerMirror(t.Context(), b.cfg, func(string) {}); err == nil {
-		t.Error("a running copy was freed")
+		t.Error("a running standby was freed")
 	}
 	retire(b, a.peer(), true)
 

@@ -43,7 +43,7 @@ func TestRewindWithoutCheckpoint(t *testing.T) {
 		from.hasRows(rows)
 	}
 
-	// Dirty pages make the checkpoint after b's promotion take its time.
+	// Dirty pages slow down the checkpoint after b's promotion.
 	a.mustExec("create table filler as select generate_series(1, 50000)")
 	a.mustExec("insert into t values (0)")
 	b.hasRows("1")
@@ -108,7 +108,7 @@ func TestOwnFilesKept(t *testing.T) {
 	verify := func(want string) {
 		t.Helper()
 		if steps := a.rejoin(b); !strings.HasPrefix(steps, want) || want == "rewind" && strings.Contains(steps, "clone") {
-			t.Fatalf("came back by %q, want %s", steps, want)
+			t.Fatalf("rejoined by %q, want %s", steps, want)
 		}
 		for _, name := range append(names, "linked.crt") {
 			text, err := os.ReadFile(a.inst.Path(name))

@@ -16,7 +16,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 )
 
-// TestStartFails: a server that does not start is told with what its log names as the cause, and how to fix it.
+// TestStartFails checks that the error of a failed start includes the cause and the hint from the server log.
 func TestStartFails(t *testing.T) {
 	t.Parallel()
 	a, _ := newHosts(t)
@@ -25,7 +25,7 @@ func TestStartFails(t *testing.T) {
 		err := a.standby(within(t, ample))
 		var failed *postmaster.StartFailed
 		if !errors.As(err, &failed) {
-			t.Fatalf("the start ended with %v", err)
+			t.Fatalf("the start returned %v", err)
 		}
 		for _, part := range want {
 			if !strings.Contains(failed.Cause, part) {
@@ -45,8 +45,7 @@ func TestStartFails(t *testing.T) {
 	check(t, a.standby(within(t, ample)))
 }
 
-// TestForeignPid: lock files that a crash left behind, with the number of a process that lives and is no server of this
-// instance, do not keep the next one from starting.
+// TestForeignPid checks that stale lock files whose PID belongs to another process do not prevent a start.
 func TestForeignPid(t *testing.T) {
 	thorough(t)
 	a, _ := newHosts(t)
@@ -73,7 +72,7 @@ func TestForeignPid(t *testing.T) {
 	check(t, a.standby(within(t, ample)))
 	a.crashServer()
 
-	// A thread of the kernel has no command line, like a server that is just ending.
+	// A kernel thread has no command line, just like an exiting server.
 	const kernelThread = 2
 	for name, text := range left {
 		_, rest, _ := strings.Cut(text, "\n")

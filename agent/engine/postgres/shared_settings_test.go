@@ -37,7 +37,7 @@ func wantTexts(t *testing.T, what string, got []string, want ...string) {
 	}
 }
 
-// TestShared: what is set for both hosts is in force on a primary and on its mirror, and leaves no trace when it is
+// TestShared checks that shared settings take effect on primary and mirror, and leave no trace when they are
 // unset.
 func TestShared(t *testing.T) {
 	t.Parallel()
@@ -59,14 +59,14 @@ func TestShared(t *testing.T) {
 		wantTexts(t, h.name+" waits", state.RestartPending, "max_connections")
 		if got := h.settingValue("work_mem") + h.settingValue("TimeZone") +
 			h.settingValue("search_path"); got != `64MBEurope/Berlinapp, "$user"` {
-			t.Errorf("%s: in force is %s", h.name, got)
+			t.Errorf("%s: effective value is %s", h.name, got)
 		}
 		if hba, err := os.ReadFile(filepath.Join(h.cfg.DataDir, "pg_hba.conf")); err != nil ||
 			!strings.HasSuffix(string(hba), rule+" "+pgconf.SharedMark+"\n") {
 			t.Errorf("%s: %v, pg_hba.conf is\n%s", h.name, err, hba)
 		}
 
-		// A part that is refused keeps the rest out too.
+		// If one entry is refused, none is applied.
 		state = h.applyShared(s, engine.Shared{Revision: 4, Logins: []string{rule, "host app app 10.0.0.0/99 md5"},
 			Settings: []engine.Setting{{Name: "work_mem", Value: "1MB"}}})
 		wantTexts(t, h.name+" refuses", state.Refused, "PostgreSQL says: invalid CIDR mask")
@@ -93,7 +93,7 @@ func TestShared(t *testing.T) {
 	}
 }
 
-// TestSharedStopped: a setting for both hosts with which a server does not start can be taken back.
+// TestSharedStopped checks that a shared setting that prevents a start can be reverted.
 func TestSharedStopped(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
@@ -105,15 +105,15 @@ func TestSharedStopped(t *testing.T) {
 	wantTexts(t, "refuses", state.Refused)
 	check(t, a.Stop(within(t, ample)))
 	if err := a.standby(within(t, ample)); err == nil {
-		t.Fatal("it starts with it")
+		t.Fatal("the server starts despite the setting")
 	}
 	if _, err := s.Apply(within(t, ample), &engine.Shared{Pair: "p", Revision: 2}); err == nil {
-		t.Error("nothing is said of a server that does not run")
+		t.Error("no error for a stopped server")
 	}
 	a.serve(b)
 }
 
-// TestSharedFormerPair: what a pair that is gone has set for both hosts is not the next pair's to take away.
+// TestSharedFormerPair checks that a new pair does not remove a former pair's shared settings.
 func TestSharedFormerPair(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
@@ -138,7 +138,7 @@ func TestSharedFormerPair(t *testing.T) {
 	}
 }
 
-// TestSharedWithoutEffect: what stands in the files and does not count is told.
+// TestSharedWithoutEffect checks that overridden settings and rules are reported.
 func TestSharedWithoutEffect(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
@@ -157,8 +157,8 @@ func TestSharedWithoutEffect(t *testing.T) {
 		`pg_hba.conf rule "host app app 10.1.0.0/16 scram-sha-256": line 1 of `)
 }
 
-// TestRefusedSettings: of all that PostgreSQL has, nothing is taken that gives power over the host. What a release adds
-// shows here: look at what it does, then list it.
+// TestRefusedSettings checks that no setting that gives control of the host is accepted. If a new PostgreSQL
+// release fails this test, review the new setting and list it.
 func TestRefusedSettings(t *testing.T) {
 	thorough(t)
 	a, b := newHosts(t)
@@ -180,7 +180,7 @@ func TestRefusedSettings(t *testing.T) {
 		primary_conninfo primary_slot_name listen_addresses port hot_standby recovery_target recovery_target_action
 		restart_after_crash plperl.on_init pltcl.start_proc session.x`) {
 		if settings.RefusedSetting(name, categories) == "" {
-			t.Errorf("%s is taken", name)
+			t.Errorf("%s is accepted", name)
 		}
 	}
 	for name := range strings.FieldsSeq(`work_mem shared_buffers max_connections max_worker_processes max_wal_size
@@ -194,7 +194,7 @@ func TestRefusedSettings(t *testing.T) {
 			slices.ContainsFunc([]string{"command", "librar", "file", "path", "direct"},
 				func(part string) bool { return strings.Contains(name, part) }) && !slices.Contains([]string{"search_path",
 			"log_temp_files", "max_files_per_process", "temp_file_limit", "log_replication_commands"}, name) {
-			t.Errorf("%s is taken, and its name says something of programs or files", name)
+			t.Errorf("%s is accepted, but its name suggests programs or files", name)
 		}
 	}
 }

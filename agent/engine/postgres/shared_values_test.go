@@ -50,7 +50,7 @@ func TestSharedPreloadAndArchive(t *testing.T) {
 		t.Errorf("after the restart: %s", got)
 	}
 
-	// A rule that the host has already does what was asked for.
+	// An existing rule of the host has the requested effect.
 	rule := "host app app 10.0.0.0/8 scram-sha-256"
 	check(t, appendLine(a.inst.Path("pg_hba.conf"), rule))
 	state = a.applyShared(s, engine.Shared{Revision: revision + 1, Logins: []string{rule, "host app app 10.1.0.0/16 md5"}})

@@ -21,7 +21,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 )
 
-// onlooker starts one of PostgreSQL's binaries that receives from the host, and suspends it when it does.
+// onlooker starts a PostgreSQL tool that streams from the host, and suspends it once it is connected.
 func (h *host) onlooker(watch *client, program string, args ...string) {
 	h.t.Helper()
 	args = append(args, "-d", sqlconn.DSN(map[string]string{
@@ -42,7 +42,7 @@ func (h *host) onlooker(watch *client, program string, args ...string) {
 	check(h.t, cmd.Process.Signal(unix.SIGSTOP))
 }
 
-// archive is one place for the files of both hosts' logs. It takes its time, and nothing while it is shut.
+// archive is a slow WAL archive shared by both hosts. It accepts nothing while it is shut.
 type archive struct {
 	t         *testing.T
 	dir, shut string
@@ -59,7 +59,7 @@ func newArchive(t *testing.T) (*archive, func(*Config)) {
 				"sleep 0.1; test ! -f " + a.dir + "/$2 && cp $1 " + a.dir + "/$2\n"
 			check(t, os.WriteFile(a.dir+".sh", []byte(script), 0o644))
 		}
-		// PostgreSQL itself would wait for a receiver that hangs forever.
+		// PostgreSQL itself would wait forever for a hung receiver.
 		c.Settings = map[string]string{"wal_level": "logical", "wal_sender_timeout": "0", "archive_mode": "on",
 			"archive_command": "sh " + a.dir + ".sh %p %f"}
 	}
@@ -70,7 +70,7 @@ func (a *archive) has(name string) error {
 	return err
 }
 
-// whole sees that no place in the log is missing, on whatever timeline.
+// whole checks that the archive has no gap, across all timelines.
 func (a *archive) whole() {
 	a.t.Helper()
 	entries, err := os.ReadDir(a.dir)
@@ -78,7 +78,8 @@ func (a *archive) whole() {
 	there := map[uint64]bool{}
 	first, last := uint64(1<<63), uint64(0)
 	for _, entry := range entries {
-		if name := entry.Name(); len(name) == 24 { // Files of 1 MB: 4096 to each number in the middle.
+		// With 1 MB segments, the middle part of the name increases every 4096 files.
+		if name := entry.Name(); len(name) == 24 {
 			high, err := strconv.ParseUint(name[8:16], 16, 64)
 			check(a.t, err)
 			low, err := strconv.ParseUint(name[16:], 16, 64)
@@ -94,8 +95,8 @@ func (a *archive) whole() {
 	}
 }
 
-// TestOnlookers: an archive that hangs, two receivers that hang and a backup under way hold up no hand-over. The
-// archiver stays at its work meanwhile, so that the archive has no gap.
+// TestOnlookers checks that a hung archive, two hung receivers and a running backup do not delay a handover. The
+// archiver keeps running, so that the archive has no gap.
 func TestOnlookers(t *testing.T) {
 	thorough(t)
 	archive, settings := newArchive(t)
@@ -115,7 +116,7 @@ func TestOnlookers(t *testing.T) {
 	}
 	left, err := a.listUnarchived()
 	if err != nil || len(left) == 0 {
-		t.Fatalf("all is archived: %v", err)
+		t.Fatalf("everything is archived: %v", err)
 	}
 	b.serve(a)
 	check(t, b.ReleaseCommits(within(t, ample)))
@@ -138,7 +139,7 @@ func TestOnlookers(t *testing.T) {
 
 func (h *host) allArchived() {
 	h.t.Helper()
-	eventually(h.t, "all is archived", func() error {
+	eventually(h.t, "everything is archived", func() error {
 		left, err := h.listUnarchived()
 		if len(left) > 0 {
 			err = errors.New(strings.Join(left, " "))
@@ -147,15 +148,15 @@ func (h *host) allArchived() {
 	})
 }
 
-// TestArchiverLeavesOff: a host that has handed over serves again at once if the new primary is lost, however much its
-// archiver has still to do.
+// TestArchiverLeavesOff checks that a host that has handed over can be promoted immediately if the new primary is
+// lost, regardless of its archiving backlog.
 func TestArchiverLeavesOff(t *testing.T) {
 	t.Run("same agent", func(t *testing.T) { testArchiverLeavesOff(t, func(*host) {}) })
 	t.Run("agent restarted", func(t *testing.T) {
 		testArchiverLeavesOff(t, func(a *host) {
 			check(t, a.Close())
 			server := a.signalPostmaster(0)
-			go func() { _, _ = unix.Wait4(server, nil, 0, nil) }() // as init does when its parent has ended
+			go func() { _, _ = unix.Wait4(server, nil, 0, nil) }() // as init does for an orphan
 			a.openEngine()
 		})
 	})
@@ -172,27 +173,27 @@ func testArchiverLeavesOff(t *testing.T, meanwhile func(former *host)) {
 	if err != nil || !done.MirrorHasEverything {
 		t.Fatalf("%+v %v", done, err)
 	}
-	check(t, a.Fence(within(t, ample))) // as the agent does whenever a right has ended
+	check(t, a.Fence(within(t, ample))) // as the agent does whenever a write lease ends
 	meanwhile(a)
 	b.crashServer()
 	began := time.Now()
 	seen := a.awaitState("may be promoted", func(s engine.State) bool { return s.Promotable })
 	if !seen.Running || !strings.Contains(seen.Step, "archive") {
-		t.Errorf("the archiver was not at work: %+v", seen)
+		t.Errorf("the archiver was not running: %+v", seen)
 	}
 	a.serve(b)
 	if took := time.Since(began); took >= archiverTimeout {
-		t.Errorf("serves again after %v", took)
+		t.Errorf("primary again after %v", took)
 	}
 }
 
-// TestArchiveLeft: a primary that was lost has files for the archive. They are brought there before it becomes a copy.
+// TestArchiveLeft checks that a crashed primary's remaining WAL is archived before it becomes a standby.
 func TestArchiveLeft(t *testing.T) {
 	thorough(t)
 	archive, settings := newArchive(t)
 	command := ""
 	a, b := newHosts(t, settings, func(c *Config) {
-		// It fails, and does not hang: the command of a killed archiver would go on, which that of a lost host does not.
+		// Fail instead of hanging: a killed archiver's command would keep running, unlike that of a crashed host.
 		command, c.Settings["archive_command"] = c.Settings["archive_command"], "false"
 	})
 	a.serve(b)
@@ -205,7 +206,7 @@ func TestArchiveLeft(t *testing.T) {
 		t.Fatalf("nothing is left: %v", err)
 	}
 	a.Engine.cfg.Settings["archive_command"] = command
-	// The archive has this one already, whose note the crash has prevented, and refuses it like many do.
+	// This file was archived, but not marked before the crash. Like many archives, this one rejects duplicates.
 	const refused = "000000010000000000000001"
 	check(t, os.WriteFile(filepath.Join(archive.dir, refused), nil, 0o644))
 	check(t, os.WriteFile(a.inst.Path("pg_wal/archive_status/"+refused+".ready"), nil, 0o644))
@@ -234,6 +235,6 @@ func TestCheckpointUnderWay(t *testing.T) {
 	check(t, unix.Kill(checkpointer, unix.SIGCONT))
 	check(t, <-stopped)
 	if !pgwal.DataClosed(a.cfg.DataDir) {
-		t.Error("its data are not closed")
+		t.Error("it did not shut down cleanly")
 	}
 }

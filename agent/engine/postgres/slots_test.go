@@ -14,13 +14,13 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 )
 
-// TestSlotBound: what slots may keep follows the free space, whatever the size of the disk, and leaves room for what is
-// written until the bound is applied.
+// TestSlotBound checks that the slots' WAL limit tracks the free space on any size of disk, and leaves room for
+// the WAL written until the limit applies.
 func TestSlotBound(t *testing.T) {
 	const gb = 1 << 30
 	for _, c := range []struct{ free, held, between, want int64 }{
 		{100 * gb, 0, 2 * gb, 49 * gb},
-		{60 * gb, 40 * gb, 2 * gb, 49 * gb}, // The same while the log grows into it.
+		{60 * gb, 40 * gb, 2 * gb, 49 * gb}, // The limit stays the same as retained WAL grows.
 		{6 * gb, 0, 2 * gb, 2 * gb},
 		{gb, 0, 2 * gb, checks.MinSlotWAL},
 	} {
@@ -30,7 +30,8 @@ func TestSlotBound(t *testing.T) {
 	}
 }
 
-// TestSlotBoundKept: the engine gives a server the bound that the disk has room for, and an administrator's wins.
+// TestSlotBoundKept checks that the engine sets a limit that fits the disk, and that the administrator's value
+// overrides it.
 func TestSlotBoundKept(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -50,7 +51,7 @@ func TestSlotBoundKept(t *testing.T) {
 
 	a.mustExec("alter system set max_slot_wal_keep_size = '900TB'")
 	a.mustExec("select pg_reload_conf()")
-	eventually(t, "warns of a bound that the disk has no room for", func() error {
+	eventually(t, "warns of a limit that exceeds the free space", func() error {
 		if text := a.checkText(a.slotWarnings(t.Context(), r, ask)); !strings.Contains(text, "would fill it") {
 			return os.ErrNotExist
 		}

@@ -14,12 +14,12 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 )
 
-// TestVacate: a cluster as Debian's package makes it gives way to a clone, one with content only if it is said, and one
-// of an agent's or without a server never. What lies outside of the data directory is ready for the clone.
+// TestVacate checks that a fresh Debian cluster is moved aside for a clone, one with user data only on request,
+// and a managed or stopped one is refused. Files outside the data directory are prepared for the clone.
 func TestVacate(t *testing.T) {
 	thorough(t)
 	d := newDebian(t, newBase(t), "d", "wal_log_hints = off\n")
-	const partner = "127.0.0.9:5432" // Only its address matters, which pg_hba.conf does not let in yet.
+	const partner = "127.0.0.9:5432" // Only its address matters, which pg_hba.conf does not allow yet.
 	rules := filepath.Join(d.etc, "pg_hba.conf")
 	cfg := d.cfg
 	vacate := func(all bool) ([]engine.Fix, error) { return Vacate(within(t, ample), cfg, partner, all) }
@@ -28,7 +28,7 @@ func TestVacate(t *testing.T) {
 		run, hba := d.observeState().Run, files(t, d.etc)
 		done, err := vacate(false)
 		if err == nil || len(done) > 0 {
-			t.Fatalf("done was %+v, %v", done, err)
+			t.Fatalf("got %+v, %v", done, err)
 		}
 		for _, w := range want {
 			if !strings.Contains(err.Error(), w) {
@@ -52,7 +52,7 @@ func TestVacate(t *testing.T) {
 		refused(named, "--set-aside")
 		d.mustExec(undo[what])
 	}
-	d.mustExec("create role witness_replication") // Of a setup that did not know yet that this is the mirror.
+	d.mustExec("create role witness_replication") // Left by an earlier setup, before this host was chosen as the mirror.
 	d.mustExec("create temporary table passing (n int)")
 	refused("table pg_temp")
 	d.mustExec("drop table passing")
@@ -88,17 +88,17 @@ func TestVacate(t *testing.T) {
 		t.Errorf("once more: %+v, %v", done, err)
 	}
 
-	// With what an operator wants to keep.
+	// A cluster with user data.
 	check(t, os.Remove(cfg.DataDir))
 	check(t, os.Rename(moved, cfg.DataDir))
 	if _, err := vacate(false); err == nil || !strings.Contains(err.Error(), "start it") {
-		t.Errorf("a stopped one: %v", err)
+		t.Errorf("a stopped cluster: %v", err)
 	}
 	d.ctl(t, "start")
 	d.mustExec("create table customers (n int)")
 	check(t, os.Mkdir(d.inst.Path(pgconf.AgentDir), 0o700))
 	if _, err := vacate(true); err == nil || !strings.Contains(err.Error(), "an agent has managed") {
-		t.Errorf("an agent's: %v", err)
+		t.Errorf("a managed cluster: %v", err)
 	}
 	check(t, os.Remove(d.inst.Path(pgconf.AgentDir)))
 	if _, err := vacate(true); err != nil {

@@ -11,12 +11,12 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 )
 
-// everyVersion are the tests that go once through all that the engine does, and so meet what versions do differently.
+// everyVersion selects the tests that exercise every engine operation, and thus the differences between versions.
 var everyVersion = []string{"TestLife", "TestExits", "TestSharedArchive", "TestHandOver", "TestLowerSettings",
 	"TestRecoveryTargetLeft", "TestLetGo", "TestStartByHand"}
 
-// TestVersions runs a few tests with each version of PostgreSQL that the engine is offered for, beside the installed
-// one. With POSTGRES_MAJOR=17 all tests of the package run with that version.
+// TestVersions runs a few tests with each supported PostgreSQL version other than the installed one. With
+// POSTGRES_MAJOR=17, all tests of the package run with that version.
 func TestVersions(t *testing.T) {
 	thorough(t)
 	if os.Getenv(postgrestest.MajorVariable) != "" {

@@ -23,8 +23,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// What a commit's acknowledgement promises, and what it does not. Each test shows one case; docs/reference/guarantees.md
-// has a line about each.
+// These tests show what an acknowledged commit does and does not guarantee. docs/reference/guarantees.md lists
+// each case.
 
 // waiting is a statement on a connection of its own whose commit waits for the mirror.
 type waiting struct {
@@ -53,7 +53,7 @@ func (h *host) waits(sql string) *waiting {
 	eventually(h.t, sql+" waits", func() error {
 		select {
 		case err := <-w.done:
-			h.t.Fatalf("%s was not held back: %v", sql, err)
+			h.t.Fatalf("%s did not wait: %v", sql, err)
 		default:
 		}
 		if got := sample.queryValue("select coalesce(max(wait_event), '') from pg_stat_activity where pid = " +
@@ -79,14 +79,14 @@ func takeOver(t *testing.T, a, b *host) {
 	check(t, b.ReleaseCommits(within(t, ample)))
 }
 
-// TestWaitCancelled: canceling the wait of a commit for its mirror makes it visible. A client that is told a
-// warning has been told that the mirror may not have it, and a failover may lose it.
+// TestWaitCancelled checks that canceling a commit's wait for the mirror makes it visible. The client gets a
+// warning that the mirror may lack it, and a failover may lose it.
 func TestWaitCancelled(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		by   string
 		sql  string
-		ends bool // the connection, before the client is told an outcome
+		ends bool // the connection closes before the client gets a result
 	}{
 		{"cancel", "select pg_cancel_backend(%d)", false},
 		{"terminate", "select pg_terminate_backend(%d)", true},
@@ -101,7 +101,7 @@ func TestWaitCancelled(t *testing.T) {
 			}
 			a.mustExec(fmt.Sprintf(test.sql, w.PID()))
 			if err := <-w.done; (err != nil) != test.ends || w.IsClosed() != test.ends {
-				t.Errorf("the client was told %v", err)
+				t.Errorf("the client got %v", err)
 			}
 			if got := <-w.notices; !strings.Contains(got, "committed locally") {
 				t.Errorf("the client was warned: %s", got)
@@ -117,8 +117,8 @@ func TestWaitCancelled(t *testing.T) {
 	}
 }
 
-// TestLoweredBySession: a session may choose not to wait for the mirror's disk, and may then lose what it was
-// told is committed. No other session is touched by its choice.
+// TestLoweredBySession checks that a session that lowers synchronous_commit may lose acknowledged commits, and
+// that other sessions are unaffected.
 func TestLoweredBySession(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -194,13 +194,13 @@ func TestPreparedTransactions(t *testing.T) {
 	c.mustExec("commit prepared 'three'")
 	c.mustExec("rollback prepared 'four'")
 	if n := b.rows(); n != "3" {
-		t.Errorf("%s rows at last", n)
+		t.Errorf("%s rows at the end", n)
 	}
 }
 
-// TestCrashWhileWaiting: a commit that waits when the primary crashes was acknowledged to nobody, and is visible
-// after the recovery. When the same host is primary again it holds commits from the first on, and the mirror is
-// not seen to have everything before it has what the recovery found too.
+// TestCrashWhileWaiting checks that a commit that waits during a crash is never acknowledged, but is visible
+// after recovery. The re-promoted host holds commits from the start, and the mirror counts as caught up only once
+// it has the recovered commit.
 func TestCrashWhileWaiting(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -230,8 +230,8 @@ func TestCrashWhileWaiting(t *testing.T) {
 	}
 }
 
-// TestArmAfterAlone: holding does not reach back. What was acknowledged alone is on the mirror only when the
-// mirror has confirmed a position that was read after the hold was proved, which is what an arm waits for.
+// TestArmAfterAlone checks that a hold is not retroactive. Asynchronous commits are on the mirror only once it
+// confirms a position read after the hold was verified, which is what arming waits for.
 func TestArmAfterAlone(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -242,7 +242,7 @@ func TestArmAfterAlone(t *testing.T) {
 	baseline := a.observeState()
 	if baseline.Commits != engine.CommitsHeld || !baseline.Mirror.Attached ||
 		baseline.Mirror.Flushed.Offset >= baseline.Position.Offset {
-		t.Fatalf("held, and the mirror without what was acknowledged before: %+v", baseline)
+		t.Fatalf("held, but the mirror lacks earlier commits: %+v", baseline)
 	}
 	w := a.waits("insert into t values (1)")
 	thaw()
@@ -256,8 +256,8 @@ func TestArmAfterAlone(t *testing.T) {
 	}
 }
 
-// TestCheckpointerStuck: the reload is not the hold. While the checkpointer has not read the setting, commits are
-// acknowledged alone, and holding is not reported.
+// TestCheckpointerStuck checks that a reload alone does not count as a hold. Until the checkpointer loads the
+// setting, commits are acknowledged without the mirror.
 func TestCheckpointerStuck(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -268,31 +268,31 @@ func TestCheckpointerStuck(t *testing.T) {
 	t.Cleanup(func() { _ = unix.Kill(checkpointer, unix.SIGCONT) })
 	held := make(chan error, 1)
 	go func() { held <- a.HoldCommits(within(t, ample), b.peer()) }()
-	eventually(t, "the reload is through", func() error {
+	eventually(t, "the reload is complete", func() error {
 		if got := c.queryValue("show synchronous_standby_names"); got != pgconf.HeldForNobody {
 			return errors.New(got)
 		}
 		return nil
 	})
-	c.mustExec("insert into t values (1)") // Acknowledged, though the setting says that it is held for nobody.
+	c.mustExec("insert into t values (1)") // This is acknowledged although the setting holds all commits.
 	if got := a.observeState(); got.Commits == engine.CommitsHeld {
-		t.Errorf("taken as held: %+v", got)
+		t.Errorf("counted as held: %+v", got)
 	}
 	err := <-held
 	if err == nil || !strings.Contains(err.Error(), "checkpointer is stuck") {
 		t.Fatalf("got %v", err)
 	}
 	if got := a.observeState(); got.Commits == engine.CommitsHeld {
-		t.Errorf("taken as held: %+v", got)
+		t.Errorf("counted as held: %+v", got)
 	}
 	check(t, unix.Kill(checkpointer, unix.SIGCONT))
 	check(t, a.HoldCommits(within(t, ample), b.peer()))
 	if got := a.observeState(); got.Commits != engine.CommitsHeld {
-		t.Errorf("after it goes on: %+v", got)
+		t.Errorf("after the checkpointer resumed: %+v", got)
 	}
 }
 
-// A writer commits one row after the other, on whichever host lets it, and remembers what was acknowledged.
+// writer commits rows on whichever host accepts writes, and records the acknowledged ones.
 type writer struct {
 	stop    chan struct{}
 	stopped sync.WaitGroup
@@ -348,7 +348,7 @@ func writable(hosts []*host) *client {
 	return nil
 }
 
-// end stops the writer and looks up on the host what was acknowledged.
+// end stops the writer and checks that the host has every acknowledged row.
 func (w *writer) end(t *testing.T, h *host) {
 	t.Helper()
 	close(w.stop)
@@ -367,9 +367,8 @@ func (w *writer) end(t *testing.T, h *host) {
 	}
 }
 
-// TestSwitchoversAttach: the last record of a primary that hands over is its shutdown checkpoint, and the mirror
-// has it. So the old primary's log is the beginning of the new one's, and it follows without a rewind; back and
-// forth, and under load.
+// TestSwitchoversAttach switches over and back under load. The mirror has the shutdown checkpoint, so the former
+// primary's WAL is a prefix of the new one's, and no rewind is needed.
 func TestSwitchoversAttach(t *testing.T) {
 	thorough(t)
 	a, b := newPair(t)
@@ -380,11 +379,11 @@ func TestSwitchoversAttach(t *testing.T) {
 		got, err := from.HandOver(within(t, ample), to.peer())
 		check(t, err)
 		if !got.MirrorHasEverything {
-			t.Fatalf("hand-over %d: %+v", i, got)
+			t.Fatalf("handover %d: %+v", i, got)
 		}
 		to.serve(from)
 		if steps := from.rejoin(to); steps != "attach catch-up" {
-			t.Errorf("after hand-over %d the old primary came back by %q", i, steps)
+			t.Errorf("after handover %d the old primary rejoined by %q", i, steps)
 		}
 		from.awaitState("level", func(s engine.State) bool { return s.Promotable && s.Following })
 		from, to = to, from

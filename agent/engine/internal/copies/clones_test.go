@@ -52,7 +52,7 @@ func TestClones(t *testing.T) {
 	may("the first clone never took the data directory's place")
 	c.Installed()
 	if err := c.May("why"); !errors.Is(err, engine.ErrNeedsClone) {
-		t.Errorf("a fresh clone is answered with another: %v", err)
+		t.Errorf("a fresh clone may be cloned again: %v", err)
 	}
 	check(t, os.Remove(filepath.Join(c.Dir, "base")))
 	may("an operator has emptied the directory")

@@ -30,23 +30,23 @@ func TestWatch(t *testing.T) {
 		w.Watch(r, inspect, func() { close(after) })
 		r.Asked.Store(asked)
 		if w.Over(r, true) || !r.Alive() {
-			t.Error("over before its end")
+			t.Error("reported as exited while running")
 		}
 		if err := r.Send(unix.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
 		<-after
 		if !w.Over(r, false) {
-			t.Error("not over after its end")
+			t.Error("not reported as exited")
 		}
 		select {
 		case exit := <-w.Exits:
 			if asked || exit.Run != r.ID || !exit.Stopped || exit.Reason != "the server's process ended (signal: killed), inspected" {
-				t.Errorf("asked %v, told %+v", asked, exit)
+				t.Errorf("requested %v, got %+v", asked, exit)
 			}
 		default:
 			if !asked {
-				t.Error("the end was not told")
+				t.Error("the exit was not reported")
 			}
 		}
 		if err := r.Send(unix.SIGKILL); err != nil {
@@ -61,7 +61,7 @@ func TestWatch(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.Watch(r, inspect, func() { t.Error("told of an end that was none") })
+	w.Watch(r, inspect, func() { t.Error("an exit was reported for a running process") })
 	if err := w.Close(); err != nil {
 		t.Error(err)
 	}

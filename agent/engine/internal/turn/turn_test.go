@@ -34,14 +34,14 @@ func TestFence(t *testing.T) {
 		if err := turn.Call(t.Context(), "work", work); err != nil {
 			t.Errorf("after the fence: %v", err)
 		}
-		// Work that succeeds while a fence comes has been undone by it.
+		// A concurrent fence undoes work that succeeded.
 		err := turn.Call(t.Context(), "work", func(context.Context) error { turn.Fence()(); return nil })
 		if !errors.Is(err, engine.ErrFenced) {
 			t.Errorf("a fence within the call: %v", err)
 		}
 		turn.Close()
 		if err := turn.Call(t.Context(), "work", work); err == nil {
-			t.Error("a closed one lets a call begin")
+			t.Error("a closed Turn accepted a call")
 		}
 	})
 }

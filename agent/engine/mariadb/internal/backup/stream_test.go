@@ -19,9 +19,9 @@ func TestFrames(t *testing.T) {
 		}
 	}
 	if _, err := ReadFrame(&wire, nil); err == nil {
-		t.Error("a piece was read behind the end")
+		t.Error("a frame was read past the end")
 	}
 	if _, err := ReadFrame(strings.NewReader("\xff\xff\xff\xffx"), nil); err == nil {
-		t.Error("a piece without a limit was taken")
+		t.Error("an oversized frame was accepted")
 	}
 }

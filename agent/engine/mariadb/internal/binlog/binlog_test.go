@@ -33,7 +33,7 @@ func TestGTID(t *testing.T) {
 	}
 	for _, text := range []string{"0-1", "a-1-1", "0-1-x"} {
 		if _, err := parseGTIDs(text); err == nil {
-			t.Errorf("%q is taken", text)
+			t.Errorf("%q is accepted", text)
 		}
 	}
 	h, err := ParseHistory("0-7-12,0-9-15")

@@ -12,7 +12,7 @@ func TestVersions(t *testing.T) {
 	} {
 		v, err := ParseVersion(text)
 		if err != nil || v.IsSupported() != want {
-			t.Errorf("%s: %v fits: %v (%v)", text, v, v.IsSupported(), err)
+			t.Errorf("%s: %v supported: %v (%v)", text, v, v.IsSupported(), err)
 		}
 	}
 }

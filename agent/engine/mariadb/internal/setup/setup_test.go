@@ -31,11 +31,11 @@ func TestCheckEmpty(t *testing.T) {
 	}
 	c.DataDir = "/"
 	if err := CheckEmpty(c); err == nil {
-		t.Error("a directory with something in it is vacant")
+		t.Error("a non-empty directory counts as empty")
 	}
 }
 
-// TestStatDatabase: a mirror's directory that was emptied for the copy is still its server's.
+// TestStatDatabase checks that a data directory is still found after it was emptied for a clone.
 func TestStatDatabase(t *testing.T) {
 	for name, test := range map[string]struct {
 		file string
@@ -52,6 +52,6 @@ func TestStatDatabase(t *testing.T) {
 		}
 	}
 	if _, err := statDatabase(filepath.Join(t.TempDir(), "missing")); err == nil {
-		t.Error("a directory that is not there counts")
+		t.Error("a missing directory was accepted")
 	}
 }

@@ -33,7 +33,7 @@ func loginRules(lines ...string) []authRule {
 	return all
 }
 
-// hostPair is two Debian hosts that differ in nothing but their names and addresses.
+// hostPair returns two Debian hosts that differ only in their names and addresses.
 func hostPair() (serves, follows Description) {
 	of := func(host, address string, mirror bool) Description {
 		return Description{
@@ -58,13 +58,13 @@ func TestCompare(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		change func(serves, follows *Description)
-		want   string // in what and do of the only difference, joined by " | "; "" none
+		want   string // part of the only difference's text and advice, joined by " | "; "" if none
 	}{
 		{"nothing", func(_, _ *Description) {}, ""},
-		{"an older agent that tells little", func(s, _ *Description) { *s = Description{Host: "db1"} }, ""},
+		{"an older agent that omits fields", func(s, _ *Description) { *s = Description{Host: "db1"} }, ""},
 		{"a rule of the primary", func(s, _ *Description) { s.Rules = append(s.Rules, loginRules(app)...) },
 			`lacks the rule "host app app 10.0.0.0/8 scram-sha-256" (line 10 on db1) | sed -i -e '$a\host app app 10.0.0.0/8 scram-sha-256' /hba && pg_ctlcluster 15 main reload`},
-		{"in front of what refuses", func(s, f *Description) {
+		{"inserted before a reject rule", func(s, f *Description) {
 			s.Rules = append(s.Rules, loginRules(app, "host all all all reject")...)
 			f.Rules = append(f.Rules, loginRules("host all all all reject")...)
 		}, `-e '10i\host app app`},
@@ -72,19 +72,19 @@ func TestCompare(t *testing.T) {
 			f.Rules = append(f.Rules, loginRules("host all all all reject")...)
 		},
 			`refuses by the rule "host all all all reject" (line 10), which db1 does not have | sed -i -e '10s/^/#/' /hba`},
-		{"a rule of the mirror that lets in", func(_, f *Description) { f.Rules = append(f.Rules, loginRules(app)...) },
+		{"an accepting rule of the mirror", func(_, f *Description) { f.Rules = append(f.Rules, loginRules(app)...) },
 			`pg_hba.conf of db1 lacks the rule "host app app 10.0.0.0/8 scram-sha-256" (line 10 on db2) | on db1: sed -i -e '$a\host`},
-		{"the order of what excludes each other", func(s, f *Description) {
+		{"order of disjoint rules", func(s, f *Description) {
 			s.Rules, f.Rules = loginRules("host all a all md5", app, own), loginRules(app, "host all a all md5", own)
 		}, ""},
-		{"the order of what meets", func(s, f *Description) {
+		{"order of overlapping rules", func(s, f *Description) {
 			s.Rules, f.Rules = loginRules(own, app, "host all all all reject"), loginRules(own, "host all all all reject", app)
 		}, `has "host all all all reject" before "host app app`},
-		{"users in another order, doubled rules", func(s, f *Description) {
+		{"reordered users, duplicate rules", func(s, f *Description) {
 			s.Rules = append(s.Rules, loginRules("host app a,b all md5")...)
 			f.Rules = append(f.Rules, loginRules("host app b,a all md5", "host app b,a all md5")...)
 		}, ""},
-		{"each lets the other one in", func(s, f *Description) {
+		{"each host allows the other", func(s, f *Description) {
 			s.Rules = append(s.Rules, loginRules("host app app 10.0.0.2|255.255.255.255 trust")...)
 			f.Rules = append(f.Rules, loginRules("host app app 10.0.0.1|255.255.255.255 trust")...)
 		}, ""},
@@ -95,7 +95,7 @@ func TestCompare(t *testing.T) {
 			s.Rules = append(s.Rules, authRule{Type: "host", Databases: []string{"a"}, Users: []string{"all"}, Address: "all",
 				Method: "ldap", Options: []string{"ldapbindpasswd=0a0b0c"}, Secret: true, File: "/etc/hba", Line: 7})
 		}, "copy line 7 of /etc/hba on db1 to /hba"},
-		{"the primary cannot come back", func(_, f *Description) {
+		{"the primary cannot rejoin", func(_, f *Description) {
 			f.Rules = slices.Delete(f.Rules, 1, 2)
 		}, "does not let witness_replication in from db1 (10.0.0.1) to replication, so that db1 cannot follow after a failover | witness-agent doctor --fix"},
 		{"users' map", func(s, _ *Description) { s.Maps = []userMap{{Map: "m", System: `a'b`, User: "my user"}} },
@@ -234,8 +234,8 @@ func TestLockouts(t *testing.T) {
 	}
 }
 
-// TestMendRules: the printed commands, typed into a shell, take the difference away, whatever rules there are and
-// whatever is in their names.
+// TestMendRules checks that running the printed commands in a shell removes the difference, for arbitrary rules
+// and names.
 func TestMendRules(t *testing.T) {
 	random := rand.New(rand.NewPCG(15, 3)) // The same rules in each run.
 	universe := map[string]authRule{}
@@ -306,8 +306,8 @@ func TestCanonical(t *testing.T) {
 	}
 }
 
-// TestDifferenceWarnings: what does not fit is counted, and a partner that says nothing, or nonsense, makes no
-// difference.
+// TestDifferenceWarnings checks that differences beyond the limit are counted, and that a missing or invalid
+// description yields none.
 func TestDifferenceWarnings(t *testing.T) {
 	serves, follows := hostPair()
 	for _, name := range servingSettings() {
@@ -337,7 +337,8 @@ func TestDifferenceWarnings(t *testing.T) {
 	}
 }
 
-// TestRulesToCopy: the primary's rules cannot lock the agents out of a new mirror, and a withheld rule lets nobody in.
+// TestRulesToCopy checks that the primary's rules cannot lock the agents out of a new mirror, and that a withheld
+// rule admits no client.
 func TestRulesToCopy(t *testing.T) {
 	serves, follows := hostPair()
 	if got := rulesToCopy(serves, follows); got != nil {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestFindPrograms: the programs are those of the data's major version, not the newest ones.
+// TestFindPrograms checks that the binaries match the data's major version rather than the newest one.
 func TestFindPrograms(t *testing.T) {
 	dir := t.TempDir()
 	for _, version := range []string{"lib/9", "lib/15", "lib/18", "pgsql-17"} {
@@ -25,7 +25,7 @@ func TestFindPrograms(t *testing.T) {
 		t.Errorf("for 16, which is not there: %s", got)
 	}
 	if _, err := knownVersion("14"); err == nil {
-		t.Error("PostgreSQL 14 is taken")
+		t.Error("PostgreSQL 14 is accepted")
 	}
 	if tested, err := knownVersion("16"); err != nil || tested {
 		t.Errorf("PostgreSQL 16: %v, %v", tested, err)

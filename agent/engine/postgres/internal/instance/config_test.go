@@ -15,7 +15,7 @@ func TestDefaultLacksOnlyTwo(t *testing.T) {
 	}
 	err := Default().Validate()
 	if err == nil || strings.Count(err.Error(), "\n") != 1 {
-		t.Errorf("a default configuration says %v", err)
+		t.Errorf("the default configuration: %v", err)
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestRedHatUnit: nobody else's server has such a unit.
+// TestRedHatUnit checks that only Red Hat's data directories have a unit.
 func TestRedHatUnit(t *testing.T) {
 	for dir, want := range map[string]string{
 		"/var/lib/pgsql/17/data": "postgresql-17.service", "/var/lib/pgsql/data": "postgresql.service",

@@ -24,10 +24,10 @@ func TestRunText(t *testing.T) {
 		strings.Index(text, "work_mem"), strings.Index(text, "restart_after_crash"),
 	}
 	if !slices.IsSorted(order) {
-		t.Errorf("what wins must stand last: %v", order)
+		t.Errorf("overriding settings must come last: %v", order)
 	}
 	if !strings.Contains(RestText(), `synchronous_standby_names = '"witness: held for nobody\t"'`) {
-		t.Errorf("at rest:\n%s", RestText())
+		t.Errorf("rest.conf:\n%s", RestText())
 	}
 }
 

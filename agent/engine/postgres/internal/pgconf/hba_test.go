@@ -19,8 +19,9 @@ func TestAdmits(t *testing.T) {
 		database         string
 		admitted, unsure bool
 	}{
-		"none":                     {database: "replication"},
-		"all databases are not it": {rules: []HBARule{rule("host", "all", "r", "all", "", "trust")}, database: "replication"},
+		"none": {database: "replication"},
+		"all does not match " +
+			"replication": {rules: []HBARule{rule("host", "all", "r", "all", "", "trust")}, database: "replication"},
 		"all databases": {rules: []HBARule{rule("host", "all", "r", "all", "", "trust")}, database: "x",
 			admitted: true},
 		"another user": {rules: []HBARule{rule("host", "replication", "s", "all", "", "trust")},
@@ -37,7 +38,7 @@ func TestAdmits(t *testing.T) {
 			database: "replication"},
 		"name": {rules: []HBARule{rule("host", "replication", "all", "db2", "", "md5")},
 			database: "replication", unsure: true},
-		"refused before": {rules: []HBARule{rule("host", "replication", "r", "all", "", "reject"),
+		"rejected by an earlier rule": {rules: []HBARule{rule("host", "replication", "r", "all", "", "reject"),
 			rule("host", "replication", "r", "all", "", "trust")}, database: "replication"},
 	} {
 		admitted, unsure := Admits(way.rules, way.database, "r", from)

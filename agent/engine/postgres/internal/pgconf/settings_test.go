@@ -19,11 +19,12 @@ func TestReceiverName(t *testing.T) {
 	const id = "0b0e5a6e-6f5c-4d0e-9d5e-0123456789ab"
 	this := ReceiverName(id, "db2")
 	for name, want := range map[string]bool{
-		ReceiverName(id, "db3"): true, "witness_0b0e5a6e_6f5c_4d0e_9d5e_0123456789ab": true, // as once without the host
+		// the earlier format, without the host.
+		ReceiverName(id, "db3"): true, "witness_0b0e5a6e_6f5c_4d0e_9d5e_0123456789ab": true,
 		ReceiverName("sales", "db2"): false,
 	} {
 		if this == name || SamePair(this, name) != want {
-			t.Errorf("%s and %s: of one pair is %t, want %t", this, name, !want, want)
+			t.Errorf("%s and %s: SamePair is %t, want %t", this, name, !want, want)
 		}
 	}
 }

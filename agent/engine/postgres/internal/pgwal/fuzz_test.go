@@ -7,8 +7,7 @@ import (
 	"testing"
 )
 
-// FuzzLSN reads any text as a place in the log: what is taken is printed as PostgreSQL prints it, and read again
-// as the same place.
+// FuzzLSN checks that any accepted LSN prints in PostgreSQL's format and parses back to the same value.
 func FuzzLSN(f *testing.F) {
 	for _, s := range []string{"1A/3000148\n", "0/0", "FFFFFFFF/FFFFFFFF", "1/100000000", "-1/2", "1/", "/1", "+1/+2",
 		"1_0/0", "0x1/2"} {
@@ -24,13 +23,13 @@ func FuzzLSN(f *testing.F) {
 			t.Fatalf("%q is %v, then %v, %v", s, l, again, err)
 		}
 		if strings.Trim(strings.TrimSpace(s), "0123456789abcdefABCDEF/") != "" {
-			t.Fatalf("%q was taken for %v", s, l)
+			t.Fatalf("%q was parsed as %v", s, l)
 		}
 	})
 }
 
-// FuzzHistory reads any text as a timeline's history. However wrong it is, the lineage made of it can be compared:
-// two equal logs go on with each other, and a mirror never discards more than it has.
+// FuzzHistory checks that any parsed history can be compared: equal histories do not diverge, and a mirror never
+// discards more WAL than it has.
 func FuzzHistory(f *testing.F) {
 	const honest = "1\t0/3000148\tno recovery target specified\n\n2\t0/5000000\tno recovery target specified\n"
 	f.Add(honest, uint32(3), uint64(0x6000000), "", uint64(0x3000200))
@@ -60,7 +59,7 @@ func FuzzHistory(f *testing.F) {
 	})
 }
 
-// FuzzControl reads any text as what pg_controldata prints: it has an identity and a segment size, or is refused.
+// FuzzControl checks that any accepted pg_controldata output has a system identifier and a segment size.
 func FuzzControl(f *testing.F) {
 	honest := strings.Join([]string{
 		"Database system identifier:           7301", "Database cluster state:               in production",
@@ -77,7 +76,7 @@ func FuzzControl(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		c, err := ParseControl(text)
 		if err == nil && (c.SystemID == "" || c.SegmentSize == 0) {
-			t.Fatalf("took %+v", c)
+			t.Fatalf("accepted %+v", c)
 		}
 		if err == nil && (c.Least().At < c.Checkpoint.At || c.Least().At < c.MinRecovery.At) {
 			t.Fatalf("least %v of %+v", c.Least(), c)

@@ -11,7 +11,7 @@ func TestLSN(t *testing.T) {
 	}
 	for _, bad := range []string{"", "1", "1/", "x/1", "1/100000000"} {
 		if _, err := ParseLSN(bad); err == nil {
-			t.Errorf("%q was taken", bad)
+			t.Errorf("%q was accepted", bad)
 		}
 	}
 	if got := SegmentName(3, 0x1_0300_0148, 16<<20); got != "000000030000000100000003" {
@@ -82,10 +82,10 @@ func TestRelate(t *testing.T) {
 		}
 	}
 	if _, err := ParseHistory("1 here\n", Point{2, 1}); err == nil {
-		t.Error("a broken history was taken")
+		t.Error("an invalid history was accepted")
 	}
 	l := log(forked, 2, 0x200)
 	if l.Before(0x100).Timeline != 1 || l.Before(0x101).Timeline != 2 {
-		t.Errorf("stretches of %v", l)
+		t.Errorf("spans of %v", l)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// TestPace: a replay's pace is what it did while it had something to do, and never more than it was seen to do.
+// TestPace checks that the replay rate excludes idle time and never exceeds the observed rate.
 func TestPace(t *testing.T) {
 	const mb = 1 << 20
 	start := time.Now()
@@ -19,12 +19,12 @@ func TestPace(t *testing.T) {
 		most  time.Duration
 	}{
 		{"nothing is known", func(func(_, _ LSN, _ int)) {}, 80 * mb, 9 * time.Second, 11 * time.Second},
-		{"keeps up with little", func(see func(_, _ LSN, _ int)) {
+		{"keeps up with a light load", func(see func(_, _ LSN, _ int)) {
 			for i := range 50 {
 				see(LSN(i*1000), LSN(i*1000), i*200)
 			}
 		}, 80 * mb, 9 * time.Second, 11 * time.Second},
-		{"keeps up with much", func(see func(_, _ LSN, _ int)) {
+		{"keeps up with a heavy load", func(see func(_, _ LSN, _ int)) {
 			for i := range 50 {
 				see(LSN(i*8*mb), LSN(i*8*mb), i*200)
 			}
@@ -34,7 +34,7 @@ func TestPace(t *testing.T) {
 				see(LSN(i*mb/5), 900*mb, i*200)
 			}
 		}, 80 * mb, 75 * time.Second, 85 * time.Second},
-		{"was held up for long", func(see func(_, _ LSN, _ int)) {
+		{"was blocked for a long time", func(see func(_, _ LSN, _ int)) {
 			for i := range 50 {
 				see(LSN(i*mb), 900*mb, i*200)
 			}

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// FuzzPidFile reads any bytes as a postmaster's file: a process that is named can be one.
+// FuzzPidFile checks that any accepted postmaster.pid has a valid PID.
 func FuzzPidFile(f *testing.F) {
 	f.Add([]byte("4711\n/data\n1700000000\n5432\n/var/run/postgresql\n10.0.0.1\n  5432001    65538\nready   \n"))
 	f.Add([]byte("-1\n"))

@@ -15,6 +15,6 @@ func TestReadProcess(t *testing.T) {
 		t.Errorf("got %+v, %v", p, err)
 	}
 	if InDataDir(os.Getpid(), "/") {
-		t.Error("a test is taken for a server")
+		t.Error("the test process was mistaken for a server")
 	}
 }

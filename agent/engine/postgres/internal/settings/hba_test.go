@@ -32,15 +32,15 @@ func TestRefusedLogins(t *testing.T) {
 	}
 }
 
-// TestWithLogins: all else in the file stays as it is, in its own line ends and letters.
+// TestWithLogins checks that the rest of the file is preserved, including its line endings and encoding.
 func TestWithLogins(t *testing.T) {
 	const rule, other = "host a a all md5", "host b b all md5"
 	line := rule + " " + pgconf.SharedMark
 	for _, tt := range []struct{ name, text, want string }{
 		{"plain", "local all all peer\n", "local all all peer\n" + line + "\n"},
 		{"carriage returns", "# x\r\nlocal all all peer\r\n", "# x\r\nlocal all all peer\r\n" + line + "\r\n"},
-		{"no end", "local all all peer", "local all all peer\n" + line + "\n"},
-		{"another rule of both", "# x\n" + other + " " + pgconf.SharedMark + "\n# y\n", "# x\n# y\n" + line + "\n"},
+		{"no trailing newline", "local all all peer", "local all all peer\n" + line + "\n"},
+		{"another shared rule", "# x\n" + other + " " + pgconf.SharedMark + "\n# y\n", "# x\n# y\n" + line + "\n"},
 		{"not UTF-8", "# f\xfcr\n", "# f\xfcr\n" + line + "\n"},
 		{"empty", "", line + "\n"},
 	} {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestFind: the layouts of Debian and Red Hat, and a server that runs from a place of its own, each once.
+// TestFind checks that Debian and Red Hat clusters and a running server with a custom path are each found once.
 func TestFind(t *testing.T) {
 	root, err := filepath.EvalSymlinks(t.TempDir())
 	check(t, err)
@@ -19,7 +19,7 @@ func TestFind(t *testing.T) {
 		return path
 	}
 	if got := findBelow(root, nil); len(got) != 0 {
-		t.Errorf("nothing is there, and found was %+v", got)
+		t.Errorf("got %+v, want nothing", got)
 	}
 	own := filepath.Join(root, "srv/hr")
 	main := write("etc/postgresql/15/main/postgresql.conf", "port = 5000\ninclude_dir = 'conf.d'\n")
@@ -36,7 +36,7 @@ func TestFind(t *testing.T) {
 		{"var/lib/pgsql/16/data", "", ":6001"}, {"opt/pg", "", ":5432"},
 	}
 	if len(got) != len(want) {
-		t.Fatalf("found are %+v", got)
+		t.Fatalf("found %+v", got)
 	}
 	for i, w := range want {
 		c := got[i]

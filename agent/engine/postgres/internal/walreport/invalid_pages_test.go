@@ -22,6 +22,6 @@ func TestForgetGone(t *testing.T) {
 		ForgetGone(missed, head+reported)
 	}
 	if len(missed) != 1 || !missed["base/7/16393"] {
-		t.Errorf("left are %v", missed)
+		t.Errorf("remaining: %v", missed)
 	}
 }

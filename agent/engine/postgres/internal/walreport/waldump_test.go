@@ -28,12 +28,12 @@ pg_waldump: error: error in WAL record at 0/1: invalid record length`) {
 	}
 	if first := s.Transactions[0]; first != (transaction{735, OutcomeCommitted, "2026-11-23 22:12:01.123456 UTC", 3, 252,
 		0}) {
-		t.Errorf("with its part: %+v", first)
+		t.Errorf("with its subtransaction: %+v", first)
 	}
 }
 
-// TestDumpOfProbes: the engine's own commits, which change nothing, are not among what was lost; a transaction in which
-// an operator calls the same function and writes something too is.
+// TestDumpOfProbes checks that the engine's probe commits do not count as lost, but that a transaction which
+// calls the same function and also writes data does.
 func TestDumpOfProbes(t *testing.T) {
 	d := NewDump()
 	for line := range strings.Lines(`rmgr: LogicalMessage len (rec/tot):     69/    69, tx:        735, lsn: 0/0A05A4F0, prev 0/0A05A4C8, desc: MESSAGE transactional, prefix "witness-agent"; payload (5 bytes): 70 72 6F 62 65

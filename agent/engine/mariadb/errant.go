@@ -98,7 +98,7 @@ func (e *Engine) resetBinlog(ctx context.Context) error {
 			n.CutOff, n.CutOffAt = cutOff,
 				clock.Now().Unix()
 		}); err != nil {
-			e.log.WarnContext(ctx, "the replicas that were cut off are not recorded", slog.Any("error", err))
+			e.log.WarnContext(ctx, "could not record the disconnected replicas", slog.Any("error", err))
 		}
 	}
 	// The statement waits for the next redo log flush, which innodb_flush_log_at_timeout may delay for a long time.

@@ -46,7 +46,7 @@ func (e *Engine) liftLimits(ctx context.Context) (restore func(), err error) {
 		undo = was.Limits // They are still lifted.
 	}
 	if err := e.inst.UpdateMeta(func(n *instance.Meta) { n.Limits, n.LimitsRun = undo, run }); err != nil {
-		e.log.WarnContext(ctx, "the limits that are lifted for the replay are not recorded", slog.Any("error", err))
+		e.log.WarnContext(ctx, "could not record the limits lifted for the replay", slog.Any("error", err))
 	}
 	restore = func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), quickQueryTimeout)

@@ -96,7 +96,7 @@ func (e *Engine) findNotices(ctx context.Context, primary, writes bool) (found [
 		add("environment_unreadable", "the server's next start will lack its environment variables: "+err.Error(), "")
 	}
 	if err = errors.Join(err, errKept, errSkipped); err != nil {
-		add("check_failed", "the search for warnings failed: "+engine.OneLine(err.Error()), "")
+		add("check_failed", "the warning checks failed: "+engine.OneLine(err.Error()), "")
 	}
 	if kept != "" {
 		found = append(found, engine.Warning{

@@ -57,7 +57,8 @@ func (e *Engine) stopHolding(ctx context.Context, _ *process.Run) error {
 	e.mu.Unlock()
 	// The record should precede the first asynchronous commit, but must not keep commits waiting.
 	if err := e.recordAlone(); err != nil {
-		e.log.WarnContext(ctx, "not recorded yet that commits are acknowledged alone", slog.Any("error", err))
+		e.log.WarnContext(ctx, "could not yet record that commits are acknowledged without the mirror",
+			slog.Any("error", err))
 	}
 	// Nothing else releases the commits that wait already.
 	if err := e.adminConn.ExecAll(ctx, "set global rpl_semi_sync_master_enabled = off"); err != nil {

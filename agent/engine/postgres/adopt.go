@@ -110,12 +110,12 @@ func (e *Engine) toPromote(ctx context.Context) (*postmaster.Run, error) {
 	}
 	unfit, err := e.adoptPrimary(ctx, r)
 	if err != nil {
-		return nil, fmt.Errorf("adopt the running primary, which goes on as it was: %w", err)
+		return nil, fmt.Errorf("adopt the running primary, which keeps running unchanged: %w", err)
 	}
 	if unfit == "" {
 		return r, nil
 	}
-	e.log.WarnContext(ctx, "running primary cannot be adopted as it runs; it is restarted",
+	e.log.WarnContext(ctx, "cannot adopt the running primary without a restart; restarting it",
 		slog.String("run", r.ID), slog.String("why", unfit))
 	return e.ensureRunning(ctx)
 }
@@ -140,7 +140,8 @@ func (e *Engine) adoptPrimary(ctx context.Context, r *postmaster.Run) (unfit str
 	if err != nil {
 		return "", err
 	}
-	e.log.InfoContext(ctx, "running primary adopted as it runs; its sessions go on", slog.String("run", r.ID),
+	e.log.InfoContext(ctx, "adopted the running primary without a restart; sessions stay connected",
+		slog.String("run", r.ID),
 		slog.String("synchronous_standby_names_until_now", held),
 		slog.Duration("took", clock.Since(began).Round(logPrecision)))
 	return "", nil
@@ -274,14 +275,14 @@ func (e *Engine) checkAdopted(ctx context.Context, r *postmaster.Run) error {
 		if len(rows) > 0 {
 			where = rows[0].Text(0)
 		}
-		return fmt.Errorf("%w: synchronous_standby_names, which the agent must govern, is set last in %s; take it out "+
+		return fmt.Errorf("%w: synchronous_standby_names, which the agent must control, is set last in %s; remove it "+
 			"there, and keep the agent's include the last line of %s", errGateOpen, where, e.inst.AdminFile())
 	case len(rows) < 2 || rows[1].Text(1) != pgconf.HeldForNobody:
 		return fmt.Errorf("%w: a start without the agent would acknowledge commits alone; keep the agent's include the "+
 			"last line of %s", errGateOpen, e.inst.AdminFile())
 	case rows[0].Text(2) != "off":
-		return fmt.Errorf("%w: restart_after_crash, which the agent must govern, is set after the agent's include; take "+
-			"it out there, and keep the agent's include the last line of %s", errGateOpen, e.inst.AdminFile())
+		return fmt.Errorf("%w: restart_after_crash, which the agent must control, is set after the agent's include; "+
+			"remove that setting, and keep the agent's include the last line of %s", errGateOpen, e.inst.AdminFile())
 	}
 	return nil
 }
@@ -301,8 +302,8 @@ func (e *Engine) checkRestartable(ctx context.Context, r *postmaster.Run) error 
 		return err
 	}
 	if !fsutil.SameFile(dir, e.cfg.DataDir) {
-		return fmt.Errorf("%s says data_directory = %s, and the agent's configuration data_dir %s; make them the "+
-			"same", e.inst.AdminFile(), dir, e.cfg.DataDir)
+		return fmt.Errorf("%s sets data_directory = %s, but the agent's data_dir is %s; make them the same",
+			e.inst.AdminFile(), dir, e.cfg.DataDir)
 	}
 	return e.tryGate(ctx, r, func() error {
 		if err := e.ensureGate(); err != nil {

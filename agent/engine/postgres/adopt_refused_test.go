@@ -206,7 +206,7 @@ func TestAdoptLockOrder(t *testing.T) {
 	}()
 	select {
 	case err := <-asked:
-		if err == nil || !strings.Contains(err.Error(), "started or ended meanwhile") {
+		if err == nil || !strings.Contains(err.Error(), "started or exited in the meantime") {
 			t.Errorf("%v", err)
 		}
 	case <-time.After(ample):

@@ -104,7 +104,7 @@ func (e *Engine) fromArchive(ctx context.Context, command, name string) (string,
 	cmd.Path, cmd.Dir = "/bin/sh", e.cfg.DataDir
 	err := cmd.Run()
 	if ctx.Err() != nil {
-		return "", fmt.Errorf("restore_command has not ended after %v", archiveScanTimeout)
+		return "", fmt.Errorf("restore_command timed out after %v", archiveScanTimeout)
 	}
 	if err != nil {
 		return "", nil // A nonzero exit means that the file does not exist.
@@ -150,7 +150,7 @@ func (e *Engine) avoidTaken(ctx context.Context, r *postmaster.Run) error {
 		if err := files.Write(name, []byte(takenMark+t.files[n]), 0o600, false); err != nil {
 			return err
 		}
-		e.log.InfoContext(ctx, "timeline is taken in the archive, and left out", slog.Uint64("timeline", uint64(n)))
+		e.log.InfoContext(ctx, "skipping a timeline ID that the archive already uses", slog.Uint64("timeline", uint64(n)))
 	}
 	return nil
 }

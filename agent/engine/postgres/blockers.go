@@ -96,7 +96,7 @@ func (e *Engine) terminateBlockers(
 	}
 	var all []process.Process
 	for _, row := range rows {
-		e.log.WarnContext(ctx, "client session ended, because it held up the replay that a promotion waits for",
+		e.log.WarnContext(ctx, "terminated a client session that blocked WAL replay during a promotion",
 			slog.String("held_up_by", row.Text(1)), slog.String("pid", row.Text(2)), slog.String("application", row.Text(3)))
 		if p, err := processOf(row.Text(2)); err == nil {
 			all = append(all, p)

@@ -29,21 +29,21 @@ import (
 // explains why neither streaming nor pg_rewind can work.
 func (f *follower) clonePrimary(ctx context.Context, why string) error {
 	if !f.cfg.Rejoin.AllowClone {
-		return fmt.Errorf("%w: %s; set rejoin.allow_clone, or make the copy by hand", engine.ErrNeedsClone, why)
+		return fmt.Errorf("%w: %s; set rejoin.allow_clone, or copy the data manually", engine.ErrNeedsClone, why)
 	}
 	// Fail early rather than after hours of copying.
 	if mount, err := copies.IsMountPoint(f.cfg.DataDir); err != nil {
 		return err
 	} else if mount {
-		return fmt.Errorf("clone %s: data_dir, %s, is a mount point, and a copy that is made beside it could not take its "+
-			"place; set data_dir to a directory below it", f.peer.Host, f.cfg.DataDir)
+		return fmt.Errorf("clone %s: data_dir (%s) is a mount point, so a clone cannot replace it; set data_dir to a "+
+			"subdirectory", f.peer.Host, f.cfg.DataDir)
 	}
 	if err := f.cloneHistory().May(why); err != nil {
 		return err
 	}
 	f.log.InfoContext(ctx, "clone begins", slog.String("primary", f.peer.Host), slog.String("why", why))
 	began := clock.Now()
-	f.reportProgress(engine.Progress{Step: "clone", Detail: "queries the primary's size and tablespaces"})
+	f.reportProgress(engine.Progress{Step: "clone", Detail: "querying the primary's size and tablespaces"})
 	dir, whole := f.cfg.DataDir+instance.CloningSuffix, f.cfg.DataDir+instance.ClonedSuffix
 	for _, left := range []string{dir, whole} {
 		if err := f.removeClone(left); err != nil {
@@ -51,7 +51,7 @@ func (f *follower) clonePrimary(ctx context.Context, why string) error {
 		}
 	}
 	if err := os.RemoveAll(f.commonWALDir()); err != nil {
-		return fmt.Errorf("remove what an interrupted rewind has left: %w", err)
+		return fmt.Errorf("clean up after an interrupted rewind: %w", err)
 	}
 	s, err := f.queryLayout(ctx)
 	if err != nil {
@@ -88,7 +88,7 @@ func (f *follower) clonePrimary(ctx context.Context, why string) error {
 	}
 	f.cloneHistory().Installed()
 	f.removeCloneMarks(ctx)
-	f.log.InfoContext(ctx, "clone is whole", slog.Duration("took", clock.Since(began).Round(logPrecision)))
+	f.log.InfoContext(ctx, "clone complete", slog.Duration("took", clock.Since(began).Round(logPrecision)))
 	return f.startCopy(ctx)
 }
 
@@ -145,10 +145,10 @@ func (f *follower) freeSlot(ctx context.Context) error {
 // baseBackup copies the primary into a fresh directory.
 func (f *follower) baseBackup(ctx context.Context, dir string, s cloneLayout) error {
 	if err := os.Mkdir(dir, 0o700); err != nil {
-		return fmt.Errorf("make a directory for the clone: %w", err)
+		return fmt.Errorf("create the clone directory: %w", err)
 	}
 	if err := os.Lchown(dir, f.user.UID, f.user.GID); err != nil {
-		return fmt.Errorf("make a directory for the clone: %w", err)
+		return fmt.Errorf("create the clone directory: %w", err)
 	}
 	// Do not use the mirror's application_name: a backup must not acknowledge commits, because it is deleted if it fails.
 	params, err := f.inst.ToolConninfo(ctx, f.peer.Address, sqlconn.CloneName)
@@ -173,7 +173,7 @@ func (f *follower) baseBackup(ctx context.Context, dir string, s cloneLayout) er
 		}
 		args = append(args, "--tablespace-mapping="+escapeMapping(t.source)+"="+escapeMapping(t.work()))
 	}
-	f.reportProgress(engine.Progress{Step: "clone", Detail: "waits for a checkpoint at the primary"})
+	f.reportProgress(engine.Progress{Step: "clone", Detail: "waiting for a checkpoint on the primary"})
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	fits := s.size > 0
@@ -215,7 +215,8 @@ func (f *follower) stillFits(p engine.Progress, s cloneLayout) error {
 		return err
 	}
 	if need := lacks.Need - p.Done; need > lacks.Free {
-		return fmt.Errorf("%w: it needs another %s in %s, and %s are free; free some", errNoSpace, engine.Bytes(need),
+		return fmt.Errorf("%w: it needs another %s in %s, but only %s are free; free some space",
+			errNoSpace, engine.Bytes(need),
 			lacks.Dir, engine.Bytes(lacks.Free))
 	}
 	return nil
@@ -258,7 +259,7 @@ func (f *follower) installClone(ctx context.Context) error {
 			continue
 		}
 		aside := f.inst.Beside().AsideName()
-		f.reportProgress(engine.Progress{Step: "keep-aside", Detail: "the replaced copy is kept as " + aside})
+		f.reportProgress(engine.Progress{Step: "keep-aside", Detail: "saving the old data directory as " + aside})
 		if dir != f.cfg.DataDir || fsutil.Exists(f.inst.Path(pgconf.IncompleteFile)) {
 			// This directory has never run as a primary, and diverged WAL is saved before a rewind begins.
 			f.lost = &walreport.Divergence{Own: pgwal.History{{}}}
@@ -287,7 +288,7 @@ func (e *Engine) finishSwap() error {
 		e.cfg.DataDir + instance.ClonedSuffix, filepath.Join(e.cfg.DataDir+instance.RewindingSuffix, pgconf.IncompleteFile),
 	} {
 		if fsutil.Exists(whole) {
-			e.log.Info("interrupted swap is finished")
+			e.log.Info("completing an interrupted swap of the data directory")
 			return copies.Rename(strings.TrimSuffix(whole, "/"+pgconf.IncompleteFile), e.cfg.DataDir)
 		}
 	}

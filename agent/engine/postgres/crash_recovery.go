@@ -65,22 +65,22 @@ func (e *Engine) recoverIfNeeded(ctx context.Context) error {
 	}
 	if err := e.pagesGone(ctx, c); err != nil {
 		e.unsettled = unsettled{}
-		e.log.ErrorContext(ctx, "the server's data may be damaged; its recovery is not brought to an end without the "+
-			"check that has failed", slog.Any("error", err))
+		e.log.ErrorContext(ctx, "the data may be corrupt; refusing single-user recovery, which would skip the failed "+
+			"check", slog.Any("error", err))
 		return ctx.Err()
 	}
 	began := clock.Now()
 	e.log.WarnContext(ctx, "the server was killed before its first checkpoint as primary and cannot start as a "+
 		"standby; recovering it in single-user mode")
 	if err = e.recoverSingleUser(ctx); err == nil {
-		e.log.InfoContext(ctx, "recovery has come to an end", slog.Duration("took", clock.Since(began).Round(logPrecision)))
+		e.log.InfoContext(ctx, "recovery complete", slog.Duration("took", clock.Since(began).Round(logPrecision)))
 		return nil
 	}
 	if ctx.Err() != nil {
 		return err
 	}
 	// The start as a standby fails as before, and Follow clones.
-	e.log.WarnContext(ctx, "recovery has failed", slog.Any("error", err))
+	e.log.WarnContext(ctx, "recovery failed", slog.Any("error", err))
 	return nil
 }
 
@@ -190,7 +190,7 @@ func (f *follower) corruptionReason(ctx context.Context) string {
 	if f.faults.count < maxDataFaults {
 		return ""
 	}
-	return fmt.Sprintf("this host's copy has ended %d times for the same reason, which lies in its data: %s",
+	return fmt.Sprintf("this host's server has exited %d times because of the same fault in its data: %s",
 		f.faults.count, why)
 }
 

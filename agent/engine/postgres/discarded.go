@@ -34,7 +34,7 @@ func (f *follower) newSummary(what walreport.Divergence) walreport.Summary {
 // keepTail saves and records the WAL that a rewind is about to discard. An error means that the rewind would lose
 // committed transactions.
 func (f *follower) keepTail(ctx context.Context) error {
-	f.reportProgress(engine.Progress{Step: "keep-aside", Detail: "reads the diverged WAL"})
+	f.reportProgress(engine.Progress{Step: "keep-aside", Detail: "reading the diverged WAL"})
 	s := f.newSummary(*f.lost)
 	f.readTail(ctx, f.inst.Path("pg_wal"), *f.lost, &s)
 	if (walreport.KeptDir{Summary: s, Known: true}).OnlyCopy() {
@@ -78,7 +78,7 @@ func (f *follower) readTail(ctx context.Context, wal string, what walreport.Dive
 	for _, part := range what.Spans() {
 		err := f.inst.StreamTool(ctx, dump.Line, "pg_waldump", walreport.DumpArgs(wal, part, what.SegmentSize)...)
 		if err != nil && (ctx.Err() != nil || !strings.Contains(err.Error(), "error in WAL record")) {
-			s.MarkIncomplete("transactions of timeline %d not read to the end: %v", part.Timeline, err)
+			s.MarkIncomplete("could not read all transactions of timeline %d: %v", part.Timeline, err)
 		}
 	}
 	dump.Fill(s)
@@ -158,7 +158,7 @@ func (f *follower) writeSummary(dir string, s walreport.Summary, how string) err
 
 // recordDiscarded records discarded WAL in the agent's log, in the progress, and in a file beside the data directory.
 func (f *follower) recordDiscarded(ctx context.Context, step string, s walreport.Summary) {
-	f.log.WarnContext(ctx, "log that the primary does not have is discarded", slog.String("by", step),
+	f.log.WarnContext(ctx, "discarding WAL that the primary does not have", slog.String("by", step),
 		slog.String("from", s.From),
 		slog.String("to", s.To), slog.Uint64("timeline", uint64(s.Timeline)), slog.Uint64("bytes", s.Bytes),
 		slog.Int("committed", s.Committed), slog.Int("unfinished", s.Unfinished),

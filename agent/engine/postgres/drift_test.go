@@ -109,7 +109,7 @@ func TestHostsDiffer(t *testing.T) {
 		{"a rule only on the mirror", func() {
 			check(t, appendText(b.etc+"/pg_hba.conf", "host all all 10.0.0.0/8 reject # why not\n"))
 			b.ctl(t, "reload")
-		}, `refuses by the rule "host all all 10.0.0.0/8 reject"`, "hba_differs"},
+		}, `rejects clients with the rule "host all all 10.0.0.0/8 reject"`, "hba_differs"},
 		{"a rule that was not loaded", func() {
 			for _, d := range []*debian{a, b} {
 				check(t, appendText(d.etc+"/pg_hba.conf", "host app app 11.0.0.0/8 scram-sha-256\n"))
@@ -176,7 +176,7 @@ func TestHostsDiffer(t *testing.T) {
 	a.ctl(t, "reload")
 	reported := hold.JoinWarnings(await("restart and secrets", func(all []engine.Warning) bool {
 		return len(all) == 3 && !slices.ContainsFunc([]string{
-			"a waits for a restart of its server to take up max_files_per_process (mend: witnessctl pair restart sales)",
+			"a needs a server restart to apply max_files_per_process (mend: witnessctl pair restart sales)",
 			"app.key is not the same", "; copy line 1", "ldapbindpasswd=",
 		}, func(want string) bool { return !strings.Contains(hold.JoinWarnings(all), want) })
 	}))

@@ -177,7 +177,7 @@ func (e *Engine) awaitBackground() {
 	select {
 	case <-ended:
 	case <-time.After(closeTimeout):
-		e.log.Warn("work in the background has not ended; a disk may hang")
+		e.log.Warn("background work has not finished; a disk may be hung")
 	}
 }
 

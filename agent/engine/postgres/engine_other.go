@@ -10,7 +10,7 @@ import (
 )
 
 // Detecting a crash and verifying a fence depend on Linux's pidfd and /proc.
-var errLinuxOnly = errors.New("PostgreSQL is driven on Linux only; run it, and its agent, on a Linux host")
+var errLinuxOnly = errors.New("PostgreSQL is supported on Linux only; run it and its agent on a Linux host")
 
 // New always fails on this platform.
 func New(Config, *slog.Logger) (engine.Engine, error) { return nil, errLinuxOnly }

@@ -177,7 +177,7 @@ func (f *follower) alreadyStreaming(ctx context.Context) (*postmaster.Run, error
 		return r, nil
 	}
 	if err := f.resumeReplay(ctx, r); err != nil {
-		f.log.WarnContext(ctx, "replay not resumed", slog.Any("error", err))
+		f.log.WarnContext(ctx, "could not resume WAL replay", slog.Any("error", err))
 	}
 	return nil, nil
 }
@@ -185,7 +185,8 @@ func (f *follower) alreadyStreaming(ctx context.Context) (*postmaster.Run, error
 // restartRaised restarts a standby whose replay paused because the primary raised a setting. It does not contact the
 // primary, which may be lost.
 func (f *follower) restartRaised(ctx context.Context, r *postmaster.Run, same bool, why string) error {
-	f.log.WarnContext(ctx, "mirror is restarted, because it cannot replay with its settings", slog.String("why", why))
+	f.log.WarnContext(ctx, "restarting the mirror, because its settings are too low to replay WAL",
+		slog.String("why", why))
 	if err := f.stopServer(ctx, r); err != nil {
 		return err
 	}
@@ -208,7 +209,8 @@ func (f *follower) resumeIncomplete(ctx context.Context, up *sqlconn.Upstream) e
 		return err
 	}
 	if !up.History.Passes(c.Least()) {
-		return f.clonePrimary(ctx, fmt.Sprintf("the last one came to %v, where %s has never been", c.Least(), f.peer.Host))
+		return f.clonePrimary(ctx, fmt.Sprintf("the last clone or rewind reached %v, which is not in the history of %s",
+			c.Least(), f.peer.Host))
 	}
 	r, err := f.currentRun()
 	if err != nil {
@@ -250,7 +252,7 @@ func (f *follower) rejoin(ctx context.Context, up *sqlconn.Upstream) error {
 	}
 	// Refresh, because this host may have received more WAL since.
 	if err := up.Refresh(ctx); err != nil {
-		return fmt.Errorf("ask %s: %w", f.peer.Host, err)
+		return fmt.Errorf("query %s: %w", f.peer.Host, err)
 	}
 	rel := pgwal.Relate(own, up.History)
 	f.log.InfoContext(ctx, "local WAL compared with the primary's", slog.String("own_end", own.End().String()),
@@ -325,10 +327,10 @@ func (f *follower) awaitLocalReplay(ctx context.Context, r *postmaster.Run) erro
 			return err
 		}
 		if rows[0].Bool(0) {
-			return errors.New("the replay of this mirror is paused, so it cannot be compared with the primary; run " +
-				"select pg_wal_replay_resume() here to let it follow")
+			return errors.New("WAL replay is paused, so this mirror cannot be compared with the primary; run select " +
+				"pg_wal_replay_resume() on this host")
 		}
-		f.reportProgress(engine.Progress{Step: "attach", Detail: "replays its local WAL"})
+		f.reportProgress(engine.Progress{Step: "attach", Detail: "replaying local WAL"})
 		if err := postmaster.Pause(ctx); err != nil {
 			return fmt.Errorf("wait for replay of the local WAL: %w", err)
 		}

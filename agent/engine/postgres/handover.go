@@ -72,11 +72,11 @@ func (e *Engine) finishHandOver(ctx context.Context, r *postmaster.Run) {
 	ctx, cancel := e.whileRuns(ctx, r, 0)
 	e.goBackground(func() {
 		defer cancel()
-		err := e.runExclusive(ctx, "end the former server", func(ctx context.Context) error {
+		err := e.runExclusive(ctx, "stop the previous server", func(ctx context.Context) error {
 			return e.awaitArchiver(ctx, r)
 		})
 		if err != nil {
-			e.log.WarnContext(ctx, "a server that handed over before this agent's start has not ended", slog.Any("error", err))
+			e.log.WarnContext(ctx, "a server that handed over before this agent started has not exited", slog.Any("error", err))
 		}
 	})
 }
@@ -194,7 +194,7 @@ func (e *Engine) checkpointAndStop(
 			return nil, fmt.Errorf("write a checkpoint: %w", context.Cause(ctx))
 		}
 		if err != nil {
-			e.log.WarnContext(ctx, "no checkpoint before the shutdown, which takes longer", slog.Any("error", err))
+			e.log.WarnContext(ctx, "checkpoint failed; the shutdown will take longer", slog.Any("error", err))
 			break
 		}
 		// Clients dirty more pages during a long checkpoint; the next one writes only those.

@@ -163,18 +163,18 @@ func (h *health) warningsLocked(primary bool) []engine.Warning {
 	const seeLog = "see the server log"
 	if d := h.write.Stall(); d > 0 {
 		add("commit_stalled", d >= stallNotReady, "check the disk",
-			"the WAL disk has taken no commit for %v", d.Round(time.Second))
+			"no commit has reached the WAL disk for %v", d.Round(time.Second))
 	} else if h.write.Failed != "" {
-		add("commit_failed", true, seeLog, "a commit of the agent's own failed: %s", h.write.Failed)
+		add("commit_failed", true, seeLog, "the agent's test commit failed: %s", h.write.Failed)
 	}
 	switch knock, login := h.knock.Stall(), h.login.Stall(); {
 	case h.greetingDelay > 0:
 		add("connect_delayed", true, "set it to 0 and reload the server", "pre_auth_delay delays every new connection by %v",
 			h.greetingDelay)
 	case knock > 0:
-		add("connect_stalled", true, seeLog, "the server has answered no new client for %v", knock.Round(time.Second))
+		add("connect_stalled", true, seeLog, "the server has not answered new connections for %v", knock.Round(time.Second))
 	case h.knock.Failed != "" && h.knock.Ended.After(h.admitted):
-		add("connect_failed", true, seeLog, "a new client gets no answer: %s", h.knock.Failed)
+		add("connect_failed", true, seeLog, "a new connection failed: %s", h.knock.Failed)
 	case errors.Is(h.loginErr, sqlconn.ErrRefused):
 		found = append(found, loginWarning(codeLoginRefused, h.loginErr.Error(), primary))
 	case h.loginErr != nil:
@@ -301,10 +301,10 @@ func (e *Engine) probeConnect(ctx context.Context, r *postmaster.Run) error {
 	defer stop()
 	sslRequest := []byte{0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f}
 	if _, err := conn.Write(sslRequest); err != nil {
-		return fmt.Errorf("greet the server: %w", err)
+		return fmt.Errorf("send an SSLRequest to the server: %w", err)
 	}
 	if _, err := conn.Read(make([]byte, 1)); err != nil {
-		return fmt.Errorf("greet the server: %w", err)
+		return fmt.Errorf("send an SSLRequest to the server: %w", err)
 	}
 	return nil
 }

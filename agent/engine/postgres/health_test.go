@@ -48,7 +48,7 @@ func TestHungDisk(t *testing.T) {
 		}
 		return st.Stalled > 2*time.Second
 	})
-	if got.Stalled <= 2*time.Second || !strings.Contains(warningText(got), "has taken no commit") {
+	if got.Stalled <= 2*time.Second || !strings.Contains(warningText(got), "no commit has reached") {
 		t.Fatalf("a hung disk: stalled %v, %q", got.Stalled, warningText(got))
 	}
 	t.Logf("2 s of a stall were seen after %v", time.Since(began))
@@ -90,7 +90,7 @@ func TestDeafPostmaster(t *testing.T) {
 	a.watched(time.Second, func(engine.State) bool { return false })
 	fix := s.do("deaf")
 	a.awaitState("deaf", func(st engine.State) bool {
-		return st.Stalled > 2*time.Second && strings.Contains(warningText(st), "no new client")
+		return st.Stalled > 2*time.Second && strings.Contains(warningText(st), "not answered new connections")
 	})
 	fix()
 	a.awaitState("responds again", func(st engine.State) bool { return st.Stalled == 0 })

@@ -288,10 +288,9 @@ func (e *Engine) receiverKnown() string {
 
 // tooOld explains why data that stops at end must not be promoted.
 func (e *Engine) tooOld(m highWater, end pgwal.Point) string {
-	return fmt.Sprintf("as the pair's mirror this host had everything up to %v, and its data, which ends at %v, "+
-		"does not hold that: an older disk or snapshot is in its place, or it has not yet replayed its log; "+
-		"commits that were acknowledged would be lost; let it follow the primary, or, if this is the best "+
-		"copy that is left, delete %s", m, end, e.cfg.StateFile)
+	return fmt.Sprintf("this mirror had replayed WAL up to %v, which its data, ending at %v, does not contain: an "+
+		"older disk or snapshot was restored, or WAL replay has not finished; acknowledged commits would be lost; let "+
+		"it replicate from the primary or, if this is the best remaining copy, delete %s", m, end, e.cfg.StateFile)
 }
 
 // stoppedBehind returns why a stopped instance must not be promoted, or "". The end of its WAL is unknown before

@@ -69,7 +69,7 @@ func (e *Engine) governedPrimary(ctx context.Context) (*postmaster.Run, error) {
 	case err != nil:
 		return nil, err
 	case r == nil:
-		return nil, errors.New("the server does not run; promote it")
+		return nil, errors.New("the server is not running; promote it")
 	case !r.Governed():
 		return nil, errors.New("the server was not started by the agent, so its commits cannot be held or " +
 			"released; promote it, which adopts it or restarts it")
@@ -226,10 +226,10 @@ func (e *Engine) localSlot(ctx context.Context, ask sqlconn.QueryFunc, name stri
 	}
 	_, err = ask(ctx, "select pg_create_physical_replication_slot($1, true)", name)
 	if sqlconn.HasCode(err, sqlconn.CodeNoSlotLeft) {
-		return fmt.Errorf("make the slot %s: %w; drop an unused slot, or raise max_replication_slots", name, err)
+		return fmt.Errorf("create the slot %s: %w; drop an unused slot, or raise max_replication_slots", name, err)
 	}
 	if err != nil && !sqlconn.HasCode(err, sqlconn.CodeDuplicate) {
-		return fmt.Errorf("make the slot %s: %w", name, err)
+		return fmt.Errorf("create the slot %s: %w", name, err)
 	}
 	return nil
 }
@@ -310,10 +310,10 @@ func (p *probe) seeWaiting(ctx context.Context) error {
 		rows, err := p.engine.actionConn.Query(ctx, p.run,
 			"select 1 from pg_stat_activity where pid = $1 and wait_event = 'SyncRep'", pid)
 		if ctx.Err() != nil {
-			return fmt.Errorf("see a commit wait: %w", context.Cause(ctx))
+			return fmt.Errorf("verify that commits wait: %w", context.Cause(ctx))
 		}
 		if err != nil {
-			return fmt.Errorf("see a commit wait: %w", err)
+			return fmt.Errorf("verify that commits wait: %w", err)
 		}
 		if len(rows) == 1 {
 			return nil
@@ -365,7 +365,7 @@ func (p *probe) cancel(ctx context.Context) bool {
 	}
 	pid := strconv.Itoa(int(p.conn.PID()))
 	if _, err := p.engine.actionConn.Query(ctx, p.run, "select pg_cancel_backend($1)", pid); err != nil {
-		p.engine.log.WarnContext(ctx, "probe not cancelled", slog.Any("error", err))
+		p.engine.log.WarnContext(ctx, "could not cancel the probe commit", slog.Any("error", err))
 	}
 	select {
 	case err := <-p.done:

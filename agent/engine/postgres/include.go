@@ -65,7 +65,7 @@ func (e *Engine) removeIncludeFile() error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("take the agent's include file away: %w", err)
+		return fmt.Errorf("remove the agent's include file: %w", err)
 	}
 	defer files.Close()
 	return files.Remove(pgconf.IncludeName)

@@ -49,7 +49,7 @@ import (
 // prepended so that the server keeps its addresses. The file's own values override them, and the agent logs any
 // difference. A stopped server's slot cannot be dropped, and is only logged.
 func (e *Engine) LetGo(ctx context.Context) error {
-	return e.runExclusive(ctx, "let go", func(ctx context.Context) error {
+	return e.runExclusive(ctx, "stop managing the server", func(ctx context.Context) error {
 		if err := e.stopDeferred(ctx); err != nil {
 			return err
 		}
@@ -59,7 +59,7 @@ func (e *Engine) LetGo(ctx context.Context) error {
 			return err
 		}
 		if !primary {
-			e.log.InfoContext(ctx, "no primary is here to be let go of; nothing was changed")
+			e.log.InfoContext(ctx, "the server is not a primary; nothing was changed")
 			return nil
 		}
 		if r != nil && r.Governed() {
@@ -80,7 +80,7 @@ func (e *Engine) LetGo(ctx context.Context) error {
 		}
 		e.inst.StartAtBoot(ctx)
 		e.warnOfNextStart(ctx, r)
-		e.log.InfoContext(ctx, "let go: the server is its administrator's", slog.Bool("running", r != nil))
+		e.log.InfoContext(ctx, "the agent no longer manages the server", slog.Bool("running", r != nil))
 		return nil
 	})
 }
@@ -231,7 +231,7 @@ func (e *Engine) gateRemovalSteps(files *owner.Files, r *postmaster.Run, first s
 		},
 		func() error {
 			if current, err := e.currentRun(); err != nil || current != r {
-				return errors.Join(errors.New("the server was started or ended meanwhile, and may be a copy now"), err)
+				return errors.Join(errors.New("the server started or exited in the meantime, and may be a standby now"), err)
 			}
 			return files.Remove(pgconf.StandbySignal)
 		},
@@ -273,7 +273,7 @@ func (e *Engine) removeInclude(name, first string) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("take the agent's include line out of %s, which may also be done by hand: %w", name, err)
+		return fmt.Errorf("remove the agent's include line from %s (you can also do this manually): %w", name, err)
 	}
 	return nil
 }
@@ -342,7 +342,7 @@ func (e *Engine) warnOfNextStart(ctx context.Context, r *postmaster.Run) {
 		e.log.WarnContext(ctx, "could not determine how the server will start without the agent", slog.Any("error", err))
 	}
 	for _, s := range other {
-		e.log.WarnContext(ctx, "the server's next start differs, because its own configuration says so",
+		e.log.WarnContext(ctx, "the server's own configuration sets a different value, which applies at the next start",
 			slog.String("setting", s.Name), slog.String("value", s.Value), slog.String("config", e.inst.AdminFile()))
 	}
 }
@@ -360,7 +360,7 @@ func (e *Engine) reloadPlain(ctx context.Context, r *postmaster.Run) error {
 			return err
 		}
 		if err := postmaster.Pause(ctx); err != nil {
-			return fmt.Errorf("let commits go: %w", err)
+			return fmt.Errorf("release commits: %w", err)
 		}
 	}
 }

@@ -34,9 +34,9 @@ func (e *Engine) dropStaleLocks(ctx context.Context) error {
 			continue
 		}
 		if err := os.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("remove the lock file of a server that is dead: %w", err)
+			return fmt.Errorf("remove a stale lock file: %w", err)
 		}
-		e.log.WarnContext(ctx, "lock file of a dead server removed: its process number is another program's now",
+		e.log.WarnContext(ctx, "removed a stale lock file whose PID now belongs to another program",
 			slog.String("file", name), slog.Int("pid", pid))
 	}
 	return nil

@@ -89,7 +89,7 @@ func TestLoginRefused(t *testing.T) {
 		},
 		{
 			"database is closed",
-			func() { a.by("postgres", "template1", "alter database postgres allow_connections false") }, "make the database",
+			func() { a.by("postgres", "template1", "alter database postgres allow_connections false") }, "recreate the database",
 			func() { a.by("postgres", "template1", "alter database postgres allow_connections true") },
 		},
 	} {

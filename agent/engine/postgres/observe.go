@@ -93,13 +93,13 @@ func (e *Engine) observeInstance(ctx context.Context) (engine.State, error) {
 		return engine.State{}, fmt.Errorf("check the instance: %w", err)
 	}
 	if state.NotPromotable == "" && state.Step != "" {
-		state.NotPromotable = "it is being made a mirror: " + state.Step
+		state.NotPromotable = "it is rejoining as a mirror: " + state.Step
 	}
 	if state.Step == "" && state.Following {
 		state.Step = e.catching.text
 	}
 	if files := e.archiving.Load(); state.Step == "" && files > 0 {
-		state.Step = fmt.Sprintf("archive what the former primary has left: files to go: %d", files)
+		state.Step = fmt.Sprintf("archive the former primary's remaining WAL (files left: %d)", files)
 	}
 	state.Promotable = state.NotPromotable == ""
 	return state, nil

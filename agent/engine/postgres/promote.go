@@ -152,21 +152,21 @@ func (e *Engine) holdAfterPromotion(ctx context.Context, a *attempt) error {
 // endRecovery promotes a standby to a primary that holds all commits. PostgreSQL first replays all received WAL.
 func (e *Engine) endRecovery(ctx context.Context, r *postmaster.Run) error {
 	if err := e.avoidTaken(ctx, r); err != nil {
-		e.log.WarnContext(ctx, "the new timeline's number may be taken in the archive", slog.Any("error", err))
+		e.log.WarnContext(ctx, "the archive may already use the new timeline ID", slog.Any("error", err))
 	}
 	// Until standby.signal is restored, a manual start would be a primary, but rest.conf holds its commits.
 	//
 	// Manually paused replay would notice the promotion up to a second late.
 	const resume = "select pg_wal_replay_resume() where pg_is_wal_replay_paused()"
 	if _, err := e.actionConn.Query(ctx, r, resume); err != nil {
-		return fmt.Errorf("end a pause of the replay: %w", err)
+		return fmt.Errorf("resume WAL replay: %w", err)
 	}
 	rows, err := e.actionConn.Query(ctx, r, "select pg_promote(false)")
 	if err != nil {
 		return fmt.Errorf("end recovery: %w", err)
 	}
 	if !rows[0].Bool(0) {
-		return errors.New("end recovery: the server did not take the signal; see its log")
+		return errors.New("end recovery: pg_promote could not signal the server; see the server log")
 	}
 	for {
 		recovering, err := e.actionConn.InRecovery(ctx, r)
@@ -203,7 +203,7 @@ func (e *Engine) heldBefore(ctx context.Context, r *postmaster.Run) error {
 			return nil
 		}
 		if err := postmaster.Pause(ctx); err != nil {
-			return fmt.Errorf("see that commits will be held: %w", err)
+			return fmt.Errorf("verify that commits will be held: %w", err)
 		}
 	}
 }
@@ -220,6 +220,6 @@ func checkHeldForNobody(held string) error {
 	if held == pgconf.HeldForNobody {
 		return nil
 	}
-	return fmt.Errorf("the copy runs with synchronous_standby_names = '%s', so its first commits as primary could be "+
-		"acknowledged alone; run ALTER SYSTEM RESET synchronous_standby_names and reload the server", held)
+	return fmt.Errorf("the standby runs with synchronous_standby_names = '%s', so its first commits as primary could "+
+		"be acknowledged without a mirror; run ALTER SYSTEM RESET synchronous_standby_names and reload the server", held)
 }

@@ -40,8 +40,8 @@ func duplicateReceivers(ctx context.Context, ask sqlconn.QueryFunc, receiver str
 	for i, row := range rows {
 		who[i] = fmt.Sprintf("%s (sender %s)", row.Text(1), row.Text(0))
 	}
-	return fmt.Sprintf("%s receives under the mirror's name %s without its slot, so that it could acknowledge "+
-		"commits in the mirror's place and commits are not taken as held", strings.Join(who, ", "), receiver), nil
+	return fmt.Sprintf("%s streams under the mirror's name %s without its slot and could acknowledge commits instead "+
+		"of the mirror, so commits do not count as held", strings.Join(who, ", "), receiver), nil
 }
 
 // duplicateTimeout is how long a duplicate may take to disappear. When a mirror reconnects, its old sender releases the
@@ -81,4 +81,4 @@ func (e *Engine) duplicateWarnings(
 	}}, nil
 }
 
-const duplicateRemedy = "give it another application_name, or end it"
+const duplicateRemedy = "give it another application_name, or stop it"

@@ -324,7 +324,7 @@ func TestLostSlot(t *testing.T) {
 		c.mustExec("insert into filler select repeat('x', 100) from generate_series(1, 5000)")
 		c.mustExec("checkpoint")
 		warning := a.checkText(a.slotWarnings(within(t, ample), nil, ask))
-		for _, part := range []string{"% of max_slot_wal_keep_size (8.4 MB)", "beyond its bound", "has lost"} {
+		for _, part := range []string{"% of max_slot_wal_keep_size (8.4 MB)", "exceeds its limit", "has lost"} {
 			if strings.Contains(warning, part) {
 				told[part] = true
 			}

@@ -275,7 +275,7 @@ func TestFollowCopy(t *testing.T) {
 	a, b := newHosts(t)
 	check(t, a.standby(within(t, ample)))
 	err := b.Follow(within(t, ample), a.peer(), nil)
-	if err == nil || !strings.Contains(err.Error(), "copy itself") {
+	if err == nil || !strings.Contains(err.Error(), "standby itself") {
 		t.Errorf("got %v", err)
 	}
 	if len(b.savedDirs()) != 0 || b.observeState().Data != engine.DataEmpty {

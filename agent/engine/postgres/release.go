@@ -140,17 +140,17 @@ func (e *Engine) wakeCommits(ctx context.Context, a *attempt) error {
 		case err := <-done:
 			p.done = nil
 			if cancelled > 0 {
-				e.log.InfoContext(ctx, "the checkpointer was busy; commits that waited were let go one by one",
+				e.log.InfoContext(ctx, "the checkpointer was busy; waiting commits were released individually",
 					slog.Int("commits", cancelled))
 			}
 			return err
 		case <-ctx.Done():
-			return fmt.Errorf("wait until the server lets commits go: %w", context.Cause(ctx))
+			return fmt.Errorf("wait until the server releases commits: %w", context.Cause(ctx))
 		case <-pause.C:
 		}
 		n := 0
 		if told, n, err = e.cancelWaits(ctx, r, p, told); err != nil {
-			return fmt.Errorf("let waiting commits go: %w", err)
+			return fmt.Errorf("release waiting commits: %w", err)
 		}
 		cancelled += n
 		pause.Reset(cancelWaitsInterval)

@@ -66,7 +66,7 @@ func (e *Engine) writeRunFile(s pgconf.RunSettings) error {
 	}
 	defer files.Close()
 	if err := e.ensureSlotBound(files); err != nil {
-		e.log.Warn("max_slot_wal_keep_size is not adapted to the free space", slog.Any("error", err))
+		e.log.Warn("could not adjust max_slot_wal_keep_size to the free space", slog.Any("error", err))
 	}
 	e.known.runFile.Lock()
 	defer e.known.runFile.Unlock()
@@ -106,8 +106,8 @@ func (e *Engine) applySettings(ctx context.Context, r *postmaster.Run, s pgconf.
 			}
 		}
 		if err := postmaster.Pause(ctx); err != nil {
-			return fmt.Errorf("set %s in %s: %w; its log says whether the configuration has errors; if it "+
-				"is also set in postgresql.auto.conf, which wins, run ALTER SYSTEM RESET %s",
+			return fmt.Errorf("set %s in %s: %w; check the server log for configuration errors; if postgresql.auto.conf "+
+				"overrides the setting, run ALTER SYSTEM RESET %s",
 				other, e.inst.Path(r.SettingsFile()), err, other)
 		}
 	}
@@ -272,7 +272,7 @@ func (e *Engine) noteConfigRows(ctx context.Context, r *postmaster.Run, files ch
 			err = os.Rename(name+".draft", name)
 		}
 		if err != nil {
-			e.log.WarnContext(ctx, "the last valid settings are not saved for the agent's next start", slog.Any("error", err))
+			e.log.WarnContext(ctx, "could not save the last valid settings for the agent's next start", slog.Any("error", err))
 		}
 	}
 }
@@ -313,7 +313,8 @@ func (e *Engine) configurationWarnings(
 	ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc,
 ) ([]engine.Warning, error) {
 	if err := e.reserveSpare(r); err != nil {
-		e.log.DebugContext(ctx, "no spare for a full disk", slog.Any("error", err)) // checkReload reports the consequence.
+		e.log.DebugContext(ctx, "could not reserve space for changing settings on a full disk",
+			slog.Any("error", err)) // checkReload reports the consequence.
 	}
 	if _, invalid := e.plainCommits(ctx); invalid == nil && r.Managed {
 		if err := e.thawRunFile(r); err != nil {

@@ -110,8 +110,8 @@ func (a *applyTracker) warnings(run string) []engine.Warning {
 	}
 	return []engine.Warning{{
 		Code: "remote_apply_late", Severity: engine.SeverityWarning,
-		Text: "synchronous_commit = remote_apply lets commits wait until the mirror has applied them, and it applies " +
-			"nothing or too late: commits do not wait for it until it keeps up",
-		Remedy: "check on the mirror whether replay is paused or readers hold it up",
+		Text: "synchronous_commit = remote_apply makes commits wait for replay on the mirror, which is stopped or too " +
+			"slow: commits do not wait for the mirror until it keeps up",
+		Remedy: "check whether replay on the mirror is paused or blocked by queries",
 	}}
 }

@@ -84,8 +84,8 @@ func (e *Engine) observeReplay(ctx context.Context, r *postmaster.Run, sample re
 		if low != "" {
 			// Streaming without replay is useless; this makes the agent call Follow.
 			state.Following = false
-			why = "PostgreSQL has stopped replay, because a setting is lower than the primary's, and would end instead of " +
-				"being promoted: " + low + "; the agent restarts it with the higher value"
+			why = "PostgreSQL has stopped replay, because a setting is lower than the primary's, and would exit if " +
+				"promoted: " + low + "; the agent restarts it with the higher value"
 		}
 	case sample.fresh && s.idle == 0, left > 0 && stood >= time.Second && s.idle != sample.received:
 		doing, err := e.readStartupActivity(ctx, r)
@@ -107,7 +107,7 @@ func (e *Engine) observeReplay(ctx context.Context, r *postmaster.Run, sample re
 			why = fmt.Sprintf("PostgreSQL cannot read its WAL from %v on, and would lose the %s after that LSN if it were "+
 				"promoted; see the server log", sample.replayed, engine.Bytes(left))
 		case !doing.held && stood >= stuckAfter:
-			why = fmt.Sprintf("its replay has stood still for %v (%s), with %s of WAL left", stood.Round(time.Second),
+			why = fmt.Sprintf("WAL replay has been stalled for %v (%s), with %s of WAL left", stood.Round(time.Second),
 				doing.what, engine.Bytes(left))
 		}
 	}
@@ -123,7 +123,7 @@ func (e *Engine) observeReplay(ctx context.Context, r *postmaster.Run, sample re
 	state.Warnings = append(state.Warnings, s.stallWarnings()...)
 	state.Warnings = append(state.Warnings, backlogWarnings(max(state.ServeIn, clock.Since(s.goalAt)))...)
 	if why == "" && s.late.Load() {
-		why = fmt.Sprintf("it would serve only in about %v, because %s of WAL are not replayed yet",
+		why = fmt.Sprintf("a promotion would take about %v, because %s of WAL are not replayed yet",
 			state.ServeIn.Round(time.Second), engine.Bytes(left))
 		if sample.paused {
 			why += ": " + pausedByHand
@@ -218,8 +218,8 @@ func (e *Engine) resumeReplay(ctx context.Context, r *postmaster.Run) error {
 	}
 	rows, err := e.actionConn.Query(ctx, r, "select pg_wal_replay_resume() where pg_is_wal_replay_paused()")
 	if err == nil && len(rows) > 0 {
-		e.log.WarnContext(ctx, "replay was paused by hand and goes on: the primary is gone, and this mirror would have "+
-			"taken too long to serve", slog.Duration("at_most", servesWithin))
+		e.log.WarnContext(ctx, "resuming manually paused replay: the primary is gone, and a promotion would take too "+
+			"long", slog.Duration("at_most", servesWithin))
 	}
 	return err
 }

@@ -79,11 +79,11 @@ func (e *Engine) writeGate(write func(*owner.Files) error) error {
 	defer e.filling.Unlock()
 	files, err := owner.Open(e.cfg.DataDir, e.user)
 	if err != nil {
-		return fmt.Errorf("put the restart gate in place: %w", err)
+		return fmt.Errorf("install the restart gate: %w", err)
 	}
 	defer files.Close()
 	if err := write(files); err != nil {
-		return fmt.Errorf("put the restart gate in place: %w", err)
+		return fmt.Errorf("install the restart gate: %w", err)
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ import (
 )
 
 // errNoRewind marks a rewind failure that a retry would not fix.
-var errNoRewind = errors.New("no rewind")
+var errNoRewind = errors.New("cannot rewind")
 
 // rewind discards diverged changes with pg_rewind. The directory is renamed meanwhile, so that a half-rewound one
 // cannot be started.

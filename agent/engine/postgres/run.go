@@ -18,7 +18,7 @@ import (
 func (e *Engine) inspectExit(how string) (ending string, stopped bool) {
 	// A busy backend can outlive its postmaster and keep acknowledging commits. Kill it before reporting the exit.
 	if err := e.killOrphans(); err != nil {
-		e.log.Warn("orphan of a dead server not killed", slog.Any("error", err))
+		e.log.Warn("could not kill an orphaned server process", slog.Any("error", err))
 	}
 	return how + "; see " + e.cfg.LogFile, postmaster.StoppedInOrder(e.cfg.DataDir)
 }
@@ -49,7 +49,7 @@ func (e *Engine) registerRun(r *postmaster.Run) {
 			e.forgetAdopted()
 		}
 		if !r.Asked.Load() {
-			e.log.Warn("server ended by itself", slog.String("run", r.ID), slog.String("how", r.Ending))
+			e.log.Warn("server exited unexpectedly", slog.String("run", r.ID), slog.String("how", r.Ending))
 		}
 	})
 }

@@ -40,10 +40,10 @@ func (e *Engine) pruneSavedDirs() error {
 		return err
 	}
 	for _, dir := range walreport.Prunable(kept, e.cfg.Rejoin.KeepDiverged) {
-		e.log.Info("kept directory deleted: all that it holds is elsewhere, and rejoin.keep_diverged newer ones stay",
+		e.log.Info("deleting a saved directory beyond rejoin.keep_diverged; it holds no unique commits",
 			slog.String("dir", dir.Path))
 		if err := e.removeKept(dir.Path); err != nil {
-			return fmt.Errorf("delete a kept directory: %w", err)
+			return fmt.Errorf("delete a saved directory: %w", err)
 		}
 	}
 	return nil

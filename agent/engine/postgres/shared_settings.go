@@ -42,7 +42,7 @@ func (s *sharing) Close() {
 func (s *sharing) Apply(ctx context.Context, want *engine.Shared) (state engine.SharedState, err error) {
 	r, err := s.engine.currentRun()
 	if err == nil && r == nil {
-		err = errors.New("the server does not run")
+		err = errors.New("the server is not running")
 		if want != nil {
 			err = errors.Join(err, s.takeBack(ctx, *want))
 		}
@@ -87,7 +87,7 @@ func (s *sharing) Apply(ctx context.Context, want *engine.Shared) (state engine.
 // New settings wait for a running server that can validate them.
 func (s *sharing) takeBack(ctx context.Context, want engine.Shared) error {
 	e := s.engine
-	return e.runExclusive(ctx, "take back settings", func(ctx context.Context) error {
+	return e.runExclusive(ctx, "revert settings", func(ctx context.Context) error {
 		if r, err := e.currentRun(); err != nil || r != nil {
 			return err
 		}
@@ -123,7 +123,7 @@ func (s *sharing) takeBack(ctx context.Context, want engine.Shared) error {
 		if bytes.Equal(next, text) {
 			return nil
 		}
-		e.log.InfoContext(ctx, "settings for both hosts changed while the server does not run",
+		e.log.InfoContext(ctx, "updated the shared settings of the stopped server",
 			slog.String("file", pgconf.AutoConf))
 		return files.Write(pgconf.AutoConf, next, 0o600, true)
 	})

@@ -89,7 +89,7 @@ func (e *Engine) shutDown(ctx context.Context, r *postmaster.Run, flushed bool) 
 			holdsUp := func(b backend) bool { return (flushed || !b.mirrors) && b.lives() }
 			if c, bad := e.inst.ReadControl(ctx, e.cfg.DataDir); bad == nil && c.State == "in production" &&
 				(err != nil || slices.ContainsFunc(all, holdsUp)) {
-				return errors.New("it has not begun its last checkpoint")
+				return errors.New("it has not started its shutdown checkpoint")
 			}
 		case <-ticker.C:
 		}
@@ -162,7 +162,7 @@ func (e *Engine) awaitExit(ctx context.Context, r *postmaster.Run, timeout time.
 	if errors.Is(context.Cause(ctx), engine.ErrFenced) {
 		return engine.ErrFenced
 	}
-	e.log.WarnContext(ctx, "the server has closed its data, and is not waited for any longer",
+	e.log.WarnContext(ctx, "the shutdown checkpoint is written; no longer waiting for the server to exit",
 		slog.String("still_there", e.remainingProcesses(r)))
 	return e.killNow(ctx, 0)
 }
@@ -172,7 +172,7 @@ func (e *Engine) killSlow(ctx context.Context, r *postmaster.Run, why error) err
 	if errors.Is(context.Cause(ctx), engine.ErrFenced) {
 		return engine.ErrFenced
 	}
-	e.log.WarnContext(ctx, "server did not stop in time; it is killed", slog.String("run", r.ID),
+	e.log.WarnContext(ctx, "server did not stop in time; killing it", slog.String("run", r.ID),
 		slog.String("still_there", e.remainingProcesses(r)), slog.Any("error", why))
 	return e.killNow(ctx, fenceGrace)
 }

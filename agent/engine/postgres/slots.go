@@ -36,7 +36,8 @@ func (e *Engine) dropOwnSlots(ctx context.Context, r *postmaster.Run) error {
 		return fmt.Errorf("drop the slots of a former primary: %w", err)
 	}
 	for _, row := range rows {
-		e.log.InfoContext(ctx, "slot of this host's time as a primary dropped", slog.String("slot", row.Text(0)))
+		e.log.InfoContext(ctx, "dropped a slot left over from when this host was the primary",
+			slog.String("slot", row.Text(0)))
 	}
 	return nil
 }
@@ -155,7 +156,7 @@ func (e *Engine) listSlots(ctx context.Context, ask sqlconn.QueryFunc) ([]checks
 	for _, row := range rows {
 		held, err := strconv.ParseInt(row.Text(3), 10, 64)
 		if err != nil {
-			return nil, fmt.Errorf("what the slot holds: %w", err)
+			return nil, fmt.Errorf("size of the slot's retained WAL: %w", err)
 		}
 		megabytes, err := strconv.ParseInt(row.Text(4), 10, 64)
 		if err != nil {

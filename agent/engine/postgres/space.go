@@ -107,12 +107,12 @@ func (f *follower) makeRoom(ctx context.Context, s cloneLayout) error {
 			return err
 		}
 	}
-	hint := "free some"
+	hint := "free some space"
 	if held := diskUsage(all...); held > 0 {
-		hint = fmt.Sprintf("free some: %s are in what earlier rejoins kept (%s*)", engine.Bytes(held),
+		hint = fmt.Sprintf("free some space: directories saved by earlier rejoins use %s (%s*)", engine.Bytes(held),
 			f.cfg.DataDir+instance.DivergedInfix)
 	}
-	return fmt.Errorf("%w: it needs %s in %s, beside what is there, and %s are free; %s", errNoSpace,
+	return fmt.Errorf("%w: it needs an additional %s in %s, but only %s are free; %s", errNoSpace,
 		engine.Bytes(lacks.Need), lacks.Dir, engine.Bytes(lacks.Free), hint)
 }
 

@@ -73,7 +73,7 @@ func (e *Engine) readCollectorLog() (string, error) {
 			return text[begin:], err
 		}
 	}
-	return "", errors.New("no log in plain text")
+	return "", errors.New("no plain-text server log")
 }
 
 // startStandby starts the server as a standby that holds all commits, and returns once its process runs. Every start
@@ -177,7 +177,7 @@ func (e *Engine) awaitReaped(ctx context.Context) error {
 			return nil // Gone, or another process, which PostgreSQL handles itself.
 		}
 		if err := postmaster.Pause(ctx); err != nil {
-			return fmt.Errorf("wait for the end of process %d of the last server: %w", file.PID, err)
+			return fmt.Errorf("wait for process %d of the previous server to exit: %w", file.PID, err)
 		}
 	}
 }
@@ -241,7 +241,7 @@ func (e *Engine) awaitReady(ctx context.Context, r *postmaster.Run) error {
 		}
 		select {
 		case <-r.Gone:
-			return fmt.Errorf("start the server: it ended at once: %w", e.exitCause(ctx, r, postmaster.LateLogTimeout))
+			return fmt.Errorf("start the server: it exited during startup: %w", e.exitCause(ctx, r, postmaster.LateLogTimeout))
 		case <-ctx.Done():
 			return fmt.Errorf("wait for the server to accept connections: %w", context.Cause(ctx))
 		case <-ticker.C:
@@ -266,7 +266,7 @@ func (e *Engine) ensureRunning(ctx context.Context) (*postmaster.Run, error) {
 			return nil, fmt.Errorf("the running server was not started by the agent and could not be started by it; "+
 				"it is left as it is: %w", err)
 		}
-		e.log.WarnContext(ctx, "server was not started by the agent; it is restarted as a copy", slog.String("run", r.ID))
+		e.log.WarnContext(ctx, "server was not started by the agent; restarting it as a standby", slog.String("run", r.ID))
 		if err := e.stopServer(ctx, r); err != nil {
 			return nil, err
 		}
@@ -298,6 +298,6 @@ func (e *Engine) ensureRunning(ctx context.Context) (*postmaster.Run, error) {
 func (e *Engine) killFenced(ctx context.Context, r *postmaster.Run) {
 	r.Asked.Store(true)
 	if err := e.killServer(context.WithoutCancel(ctx), 0); err != nil {
-		e.log.ErrorContext(ctx, "server that started during a fence not killed", slog.Any("error", err))
+		e.log.ErrorContext(ctx, "could not kill a server that started during a fence", slog.Any("error", err))
 	}
 }

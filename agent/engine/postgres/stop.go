@@ -59,17 +59,17 @@ func (e *Engine) Fence(ctx context.Context) error {
 	select {
 	case err := <-done:
 		if err != nil {
-			return fmt.Errorf("fence: the server is dead, but a start by hand may come up as primary: %w", err)
+			return fmt.Errorf("fence: the server is dead, but a manual start may come up as primary: %w", err)
 		}
 	case <-ctx.Done():
-		return errors.New("fence: the server is dead, but its disk does not answer, so it is not known " +
-			"that a start by hand would come up as a copy")
+		return errors.New("fence: the server is dead, but its disk is unresponsive, so a manual start is not guaranteed " +
+			"to come up as a standby")
 	}
 	e.log.InfoContext(ctx, "fenced", slog.Duration("took", clock.Since(began).Round(logPrecision)))
 	return nil
 }
 
-var errStillThere = errors.New("processes of the server did not end")
+var errStillThere = errors.New("server processes did not exit")
 
 // gateIfData installs the restart gate if the data directory holds a database.
 func (e *Engine) gateIfData() error {

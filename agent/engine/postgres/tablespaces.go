@@ -81,8 +81,8 @@ func (f *follower) sameTablespaces(ctx context.Context, ask sqlconn.QueryFunc) e
 	}
 	for _, t := range theirs {
 		if own[t.oid] == "" {
-			return fmt.Errorf("%w: tablespace %s was made at the primary since, and a rewind would not know where to put "+
-				"it", errNoRewind, t.name)
+			return fmt.Errorf("%w: tablespace %s has since been created on the primary, and pg_rewind would not know where "+
+				"to put it", errNoRewind, t.name)
 		}
 	}
 	return nil
@@ -91,16 +91,16 @@ func (f *follower) sameTablespaces(ctx context.Context, ask sqlconn.QueryFunc) e
 // prepare makes an empty directory for a clone of the tablespace.
 func (t tablespace) prepare(user owner.User) error {
 	report := func(err error) error {
-		return fmt.Errorf("make room for tablespace %s, which lies at %s at the primary: %w; %s must exist on this "+
-			"host, and the agent must be allowed to write there", t.name, t.source, err, filepath.Dir(t.base))
+		return fmt.Errorf("create a directory for tablespace %s (%s on the primary): %w; %s must exist on this host and "+
+			"be writable by the agent", t.name, t.source, err, filepath.Dir(t.base))
 	}
 	mount, err := copies.IsMountPoint(t.base)
 	if err != nil {
 		return report(err)
 	}
 	if mount {
-		return fmt.Errorf("tablespace %s lies at %s, which is a mount point on this host: a clone has to be made "+
-			"beside it, on the same disk, and cannot; have the tablespace in a directory below the mount point", t.name,
+		return fmt.Errorf("tablespace %s is at %s, which is a mount point on this host, so its clone cannot be created "+
+			"next to it on the same disk; move the tablespace to a subdirectory", t.name,
 			t.base)
 	}
 	if err := os.RemoveAll(t.work()); err != nil {
@@ -162,7 +162,7 @@ func (f *follower) removeCloneMarks(ctx context.Context) {
 		err = errors.Join(err, os.Remove(filepath.Join(dir, cloneMark)))
 	}
 	if err != nil {
-		f.log.WarnContext(ctx, "mark of the clone not removed", slog.Any("error", err))
+		f.log.WarnContext(ctx, "could not remove the clone's marker file", slog.Any("error", err))
 	}
 }
 
@@ -233,7 +233,7 @@ func (e *Engine) removeData(dir string, owns func(target string) bool) error {
 func (f *follower) asideTablespaces(ctx context.Context, aside string) {
 	links, err := instance.OwnTablespaces(aside)
 	if err != nil {
-		f.log.WarnContext(ctx, "tablespaces of the replaced directory not set aside", slog.Any("error", err))
+		f.log.WarnContext(ctx, "could not move the replaced directory's tablespaces", slog.Any("error", err))
 		return
 	}
 	suffix := strings.TrimPrefix(aside, f.cfg.DataDir)
@@ -246,8 +246,8 @@ func (f *follower) asideTablespaces(ctx context.Context, aside string) {
 			}
 		}
 		if err != nil {
-			f.log.WarnContext(ctx, "tablespace of the replaced directory not set aside; delete it by hand when it is "+
-				"not needed", slog.String("path", target), slog.Any("error", err))
+			f.log.WarnContext(ctx, "could not move a tablespace of the replaced directory; delete it manually when it is "+
+				"no longer needed", slog.String("path", target), slog.Any("error", err))
 		}
 	}
 }

@@ -24,14 +24,14 @@ func (e *Engine) connectUpstream(ctx context.Context, peer engine.Peer) (*sqlcon
 	u := &sqlconn.Upstream{Conn: conn}
 	if err := u.Refresh(ctx); err != nil {
 		u.Close(ctx)
-		return nil, fmt.Errorf("ask %s at %s: %w", peer.Host, peer.Address, err)
+		return nil, fmt.Errorf("query %s at %s: %w", peer.Host, peer.Address, err)
 	}
 	switch {
 	case peer.SystemID != "" && peer.SystemID != u.SystemID:
-		err = fmt.Errorf("%w: %s at %s serves database system %s, not the pair's %s; set the partner's "+
-			"address right", engine.ErrForeign, peer.Host, peer.Address, u.SystemID, peer.SystemID)
+		err = fmt.Errorf("%w: %s at %s serves database system %s, not the pair's %s; correct the partner's address",
+			engine.ErrForeign, peer.Host, peer.Address, u.SystemID, peer.SystemID)
 	case u.Copy:
-		err = fmt.Errorf("%s at %s is a copy itself; it can be followed when it has been promoted",
+		err = fmt.Errorf("%s at %s is a standby itself; replication can start once it is promoted",
 			peer.Host, peer.Address)
 	}
 	if err != nil {

@@ -58,13 +58,14 @@ func (v *vacater) vacate(ctx context.Context) error {
 	case data != engine.DataPresent:
 		return errors.New(why)
 	case fsutil.Exists(v.inst.Path(pgconf.AgentDir)):
-		return errors.New("an agent has managed this cluster: it is left as it is. To have it in a pair again, repeat the " +
-			"command without --mirror: the new pair makes it the copy. For an ordinary database see witness-agent free")
+		return errors.New("an agent has managed this cluster, so it is left unchanged. To pair it again, repeat the " +
+			"command without --mirror: the new pair makes it the mirror. To make it an ordinary database, see " +
+			"witness-agent free")
 	}
 	if mount, err := copies.IsMountPoint(v.cfg.DataDir); err != nil {
 		return err
 	} else if mount {
-		return errors.New("it is a mount point; a clone could not take its place. Set data_dir to a directory below it")
+		return errors.New("it is a mount point, so a clone cannot replace it. Set data_dir to a subdirectory")
 	}
 	r, err := v.currentRun()
 	if err != nil {
@@ -94,7 +95,7 @@ func (v *vacater) vacate(ctx context.Context) error {
 
 // proveEmpty returns an error if the cluster may contain user data, unless all is set.
 func (v *vacater) proveEmpty(ctx context.Context) (proved bool, err error) {
-	const do = "if it may go, say so with --set-aside: it is then kept beside its place"
+	const do = "if it is not needed, pass --set-aside to move it to a sibling directory"
 	if v.run == nil {
 		if v.all {
 			return false, nil
@@ -215,7 +216,7 @@ func (v *vacater) setAside(ctx context.Context, proved bool) error {
 	f := follower{Engine: v.Engine}
 	f.asideTablespaces(ctx, aside)
 	if err := errors.Join(os.Mkdir(dir, 0o700), os.Lchown(dir, v.user.UID, v.user.GID)); err != nil {
-		return fmt.Errorf("make an empty data directory: %w", err)
+		return fmt.Errorf("create an empty data directory: %w", err)
 	}
 	what := "move the empty cluster to " + aside
 	if !proved {

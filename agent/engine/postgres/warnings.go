@@ -32,7 +32,7 @@ func (e *Engine) warningSources() []warningSource {
 	return []warningSource{
 		e.diskWarnings,
 		e.inst.EnvironmentWarnings,
-		e.checkedSource("who else has the mirror's name", e.duplicateWarnings),
+		e.checkedSource("other receivers with the mirror's name", e.duplicateWarnings),
 		e.checkedSource("whether replay is paused", e.pauseWarnings),
 		e.checkedSource("the number of connections", checks.ConnectionWarnings),
 		e.checkedSource("the configuration", e.configurationWarnings),

@@ -73,8 +73,8 @@ func (c Clones) May(why string) error {
 			"cause, then delete %s to clone again", engine.ErrNeedsClone, why, c.Primary, c.Dir+clonesSuffix)
 	}
 	if n.nextAllowed().After(clock.Now()) && !n.Ended.After(clock.Now()) {
-		return fmt.Errorf("%w: %s; %d clones of %s have not made a mirror (the last: %s), so the next one begins after %s; "+
-			"delete %s to have it now", engine.ErrNeedsClone, why, n.Count, c.Primary, n.Trouble,
+		return fmt.Errorf("%w: %s; %d clones of %s have not produced a working mirror (the last: %s), so the next one "+
+			"begins after %s; delete %s to retry now", engine.ErrNeedsClone, why, n.Count, c.Primary, n.Trouble,
 			n.nextAllowed().UTC().Format(time.RFC3339), c.Dir+clonesSuffix)
 	}
 	return nil

@@ -138,7 +138,7 @@ func (o *Options) run(ctx context.Context, input, program string, args ...string
 // OwnDir creates a directory that only the given user can access.
 func OwnDir(dir, owner string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("make a directory for %s: %w", owner, err)
+		return fmt.Errorf("create a directory for %s: %w", owner, err)
 	}
 	if os.Geteuid() != 0 {
 		return nil
@@ -148,7 +148,7 @@ func OwnDir(dir, owner string) error {
 		return err
 	}
 	if err := os.Chown(dir, uid, gid); err != nil {
-		return fmt.Errorf("make a directory for %s: %w", owner, err)
+		return fmt.Errorf("create a directory for %s: %w", owner, err)
 	}
 	return nil
 }
@@ -156,7 +156,7 @@ func OwnDir(dir, owner string) error {
 func ids(name string) (uid, gid int, err error) {
 	u, err := user.Lookup(name)
 	if err != nil {
-		return 0, 0, fmt.Errorf("who is %s: %w", name, err)
+		return 0, 0, fmt.Errorf("look up user %s: %w", name, err)
 	}
 	uid, errUID := strconv.Atoi(u.Uid)
 	gid, errGID := strconv.Atoi(u.Gid)

@@ -38,14 +38,14 @@ func (ch *Checker) FitToAdopt(ctx context.Context, ask sqlconn.QueryFunc) (unfit
 	}
 	row := rows[0]
 	if !fsutil.SameFile(row.Text(0), ch.AdminFile()) {
-		return "", fmt.Errorf("it runs with %s, and the agent's configuration says %s; set config_file to the former",
+		return "", fmt.Errorf("it runs with %s, but the agent is configured with %s; set config_file to the former",
 			row.Text(0), ch.AdminFile())
 	}
 	if wrong := row.Text(8); wrong != "" {
-		return "", fmt.Errorf("its configuration has an error, with which it would not start again: %s", wrong)
+		return "", fmt.Errorf("it would not start again because of a configuration error: %s", wrong)
 	}
 	if row.Bool(9) {
-		return "", errors.New("synchronous_standby_names is set in postgresql.auto.conf, which wins over the agent's " +
+		return "", errors.New("synchronous_standby_names is set in postgresql.auto.conf, which overrides the agent's " +
 			"file; run ALTER SYSTEM RESET synchronous_standby_names")
 	}
 	if row.Text(3) == "minimal" {
@@ -56,10 +56,10 @@ func (ch *Checker) FitToAdopt(ctx context.Context, ask sqlconn.QueryFunc) (unfit
 		return "synchronous_standby_names is set on its command line", nil
 	}
 	if port := row.Text(1); port != ch.ListenPort() {
-		return fmt.Sprintf("it listens on port %s, and the configuration's listen says %s", port, ch.ListenPort()), nil
+		return fmt.Sprintf("it listens on port %s, but the agent's listen setting has %s", port, ch.ListenPort()), nil
 	}
 	if !ch.listensAsWanted(ctx, row.Text(2)) {
-		return fmt.Sprintf("its listen_addresses (%s) do not serve %s, which the configuration's listen says",
+		return fmt.Sprintf("its listen_addresses (%s) do not include %s from the agent's listen setting",
 			row.Text(2), ch.ListenHost()), nil
 	}
 	return ch.fitToReplicate(ctx, row)
@@ -86,8 +86,8 @@ func (ch *Checker) fitToReplicate(ctx context.Context, row sqlconn.Row) (unfit s
 			}
 		}
 		if !need.enough(later) {
-			return "", fmt.Errorf("%s is %s, too little for a mirror; set it to %s in %s (witness-agent doctor --fix "+
-				"does) and promote again: it takes a restart, which is then done", need.name, need.has, need.want, ch.AdminFile())
+			return "", fmt.Errorf("%s is %s, too low for a mirror; set it to %s in %s (witness-agent doctor --fix does) "+
+				"and promote again, which restarts the server", need.name, need.has, need.want, ch.AdminFile())
 		}
 		return fmt.Sprintf("%s is %s, and will be %s after a restart", need.name, need.has, later), nil
 	}
@@ -155,15 +155,14 @@ func (ch *Checker) AdoptionWarnings(
 	if rows[0].Bool(0) {
 		all = append(all, engine.Warning{
 			Code: "rewind_unavailable", Severity: engine.SeverityWarning,
-			Text: "adopted as it runs, without data checksums or wal_log_hints: if it is lost and comes back it is " +
-				"cloned, not rewound",
+			Text:   "adopted without data checksums or wal_log_hints: after a failure it must be cloned, not rewound",
 			Remedy: "switch over or restart when convenient: the agent starts the server with wal_log_hints on",
 		})
 	}
 	if dirs := rows[0].Text(1); dirs != ch.Cfg.SocketDir {
 		all = append(all, engine.Warning{
 			Code: "socket_dir_differs", Severity: engine.SeverityWarning,
-			Text: fmt.Sprintf("its sockets are in %s, and will be in %s (socket_dir) after the agent's next start of it",
+			Text: fmt.Sprintf("its sockets are in %s, but will be in %s (socket_dir) when the agent next starts it",
 				dirs, ch.Cfg.SocketDir),
 			Remedy: "set socket_dir to the directory that local clients use",
 		})

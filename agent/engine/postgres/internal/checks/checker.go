@@ -27,7 +27,7 @@ func ConnectionWarnings(ctx context.Context, _ *postmaster.Run, ask sqlconn.Quer
 	}
 	return []engine.Warning{{
 		Code: "connections_exhausted", Severity: engine.SeverityWarning,
-		Text: fmt.Sprintf("%s of the %s connections that clients may have are taken; more are refused",
+		Text: fmt.Sprintf("%s of %s client connections are in use; more are refused",
 			rows[0].Text(0), rows[0].Text(1)),
 		Remedy: "close idle connections, raise max_connections, or lower superuser_reserved_connections",
 		// Clients come and go, but the agent's own sessions stay.

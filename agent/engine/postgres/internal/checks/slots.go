@@ -51,9 +51,9 @@ func (s SlotState) Warning() engine.Warning {
 			Code: code, Severity: engine.SeverityWarning, Text: fmt.Sprintf(format, args...), Remedy: remedy,
 		}
 	}
-	who, remedy := "which is away", "bring the mirror back"
+	who, remedy := "which is disconnected", "bring the mirror back"
 	if s.Active {
-		who, remedy = "which is attached and behind", "find out why the mirror is slow"
+		who, remedy = "which is connected but lagging", "find out why the mirror is slow"
 	}
 	keeps := fmt.Sprintf("slot %s keeps %s of WAL for the mirror, %s", s.Name, engine.Bytes(s.Held), who)
 	switch {
@@ -65,18 +65,18 @@ func (s SlotState) Warning() engine.Warning {
 		return warn("slot_lost", remedy, "slot %s has lost the mirror's WAL, because it kept more than "+
 			"max_slot_wal_keep_size%s: the mirror is cloned again when it comes back", s.Name, s.boundText())
 	case s.Status == "unreserved":
-		return warn("slot_retains_wal", remedy, "%s, and is beyond its bound%s: one of the next checkpoints removes the "+
-			"WAL, and the mirror is then cloned again", keeps, s.boundText())
+		return warn("slot_retains_wal", remedy, "%s, and exceeds its limit%s: an upcoming checkpoint will remove the "+
+			"WAL, and the mirror must then be cloned again", keeps, s.boundText())
 	case s.Bound < 0:
-		text := "max_slot_wal_keep_size is -1, so a mirror that stays away fills this primary's disk"
+		text := "max_slot_wal_keep_size is -1, so a long outage of the mirror fills this primary's disk"
 		if s.Held > slotUnbounded || s.Disk > 0 && float64(s.Held) > slotDisk*float64(s.Disk) {
 			text = fmt.Sprintf("%s, and %s are free on the disk: %s", keeps, engine.Bytes(s.Free), text)
 		}
 		return warn("slot_limit_unsafe", "set it in postgresql.conf (8GB if in doubt) and reload", "%s", text)
 	case s.tooMuch():
 		return warn("slot_limit_unsafe", "lower it, or remove it from the configuration so that the agent chooses it",
-			"max_slot_wal_keep_size is %s, and the WAL disk has %s left: a mirror that stays away would fill it and stop "+
-				"this primary", engine.Bytes(s.Bound), engine.Bytes(s.Free))
+			"max_slot_wal_keep_size is %s, and the WAL disk has %s left: a long outage of the mirror would fill it and "+
+				"stop this primary", engine.Bytes(s.Bound), engine.Bytes(s.Free))
 	case float64(s.Held) > slotShare*float64(s.Bound):
 		return warn("slot_retains_wal", remedy, "%s: %.0f %% of max_slot_wal_keep_size%s, beyond which the mirror has "+
 			"to be cloned again", keeps, 100*float64(s.Held)/float64(max(1, s.Bound)), s.boundText())

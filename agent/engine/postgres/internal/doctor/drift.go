@@ -35,12 +35,12 @@ func (x *examiner) checkHosts(ctx context.Context, partner engine.Partner) {
 	}
 	switch {
 	case partner.Host == "":
-		x.Good(name, "not yet: the instance is in no pair")
+		x.Good(name, "not yet: the instance is not in a pair")
 	case len(partner.Description) == 0:
 		x.Weak(name, "start the agent of "+partner.Host+", or upgrade it to this release",
 			"the agent of %s does not report its instance's configuration", partner.Host)
 	case len(found) == 0:
-		x.Good(name, "%s and %s serve clients alike", partner.Self, partner.Host)
+		x.Good(name, "%s and %s have no differences that affect clients", partner.Self, partner.Host)
 	}
 }
 
@@ -53,7 +53,7 @@ func (x *examiner) checkTablespaces(partner engine.Partner) {
 	for _, space := range theirs.Spaces {
 		if parent := filepath.Dir(space); !fsutil.Exists(parent) {
 			x.Weak("tablespace "+space, "install -d -o "+instance.ShellWord(x.User.Name)+" "+instance.ShellWord(parent),
-				"there is no directory %s, so that no clone of %s can be made", parent, partner.Host)
+				"directory %s does not exist, so %s cannot be cloned", parent, partner.Host)
 		}
 	}
 }
@@ -84,7 +84,7 @@ func (x *examiner) checkLeftovers(ctx context.Context) {
 			statements = append(statements, "alter system reset "+name)
 		}
 		x.Weak(name, x.Location("", "").Psql(statements...)+" (--fix does)",
-			"%s in postgresql.auto.conf: a copy that is started without the agent would stop there, or promote itself",
+			"%s in postgresql.auto.conf: a standby started without the agent would stop replay there, or promote itself",
 			strings.Join(names, ", "))
 	default:
 		x.Good(name, "none in postgresql.auto.conf")

@@ -34,7 +34,7 @@ func (x *examiner) checkPrograms(ctx context.Context, data engine.Data) {
 	if data == engine.DataPresent || data == engine.DataIncomplete {
 		text, err := os.ReadFile(x.Path("PG_VERSION"))
 		if of := strings.TrimSpace(string(text)); err == nil && of != strconv.Itoa(major) {
-			x.Bad(name, "set bin_dir to the programs of version "+of, "%s is version %s, and the data is of version %s",
+			x.Bad(name, "set bin_dir to the binaries of version "+of, "%s is version %s, but the data is version %s",
 				x.BinDir(), version, of)
 			return
 		}
@@ -67,20 +67,20 @@ func (x *examiner) checkDirectories(data engine.Data, why string) {
 	switch {
 	case mounted:
 		x.Bad("data directory", "move the data to a directory below the mount point, and set data_dir to that",
-			"%s is a mount point; a new copy could not take its place", dir)
+			"%s is a mount point, so a clone cannot replace it", dir)
 	case unix.Access(parent, unix.W_OK) != nil:
-		x.Bad("data directory", "make it writable for the agent: a clone is made there, and then takes the place of data_dir",
+		x.Bad("data directory", "make it writable for the agent: a clone is created there and then replaces data_dir",
 			"%s cannot be written to", parent)
 	default:
-		x.Good("data directory", "a copy can be made beside %s", dir)
+		x.Good("data directory", "a clone can be created next to %s", dir)
 	}
 	for name, dir := range map[string]string{"socket directory": x.Cfg.SocketDir, "log": filepath.Dir(x.Cfg.LogFile)} {
 		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
-			x.Bad(name, "make it, for "+x.User.Name+" (--fix does)", "there is no directory %s", dir)
+			x.Bad(name, "create it, owned by "+x.User.Name+" (--fix does)", "there is no directory %s", dir)
 			continue
 		}
 		if name == "socket directory" && !x.mayWrite(dir) {
-			x.Bad(name, "give it to "+x.User.Name+", or set socket_dir", "%s cannot write to %s", x.User.Name, dir)
+			x.Bad(name, "change its owner to "+x.User.Name+", or set socket_dir", "%s cannot write to %s", x.User.Name, dir)
 			continue
 		}
 		x.Good(name, "%s", dir)
@@ -126,7 +126,7 @@ func (x *examiner) checkConfigFile(ctx context.Context, data engine.Data) {
 		// PostgreSQL would look into the data directory, which is empty.
 		dir := pgconf.ReadFiles(x.AdminFile())["data_directory"]
 		if dir != "" && !fsutil.SameFile(dir, x.Cfg.DataDir) && dir != x.Cfg.DataDir {
-			x.Bad(name, "make data_directory and data_dir the same", "%s says data_directory = %s, not %s",
+			x.Bad(name, "make data_directory and data_dir the same", "%s sets data_directory = %s, not %s",
 				x.AdminFile(), dir, x.Cfg.DataDir)
 			return
 		}
@@ -138,7 +138,7 @@ func (x *examiner) checkConfigFile(ctx context.Context, data engine.Data) {
 	case err != nil:
 		x.Bad(name, "correct it: no server can start with it", "%s", firstLine(err))
 	case !fsutil.SameFile(dir, x.Cfg.DataDir):
-		x.Bad(name, "make data_directory and data_dir the same", "%s says data_directory = %s, not %s",
+		x.Bad(name, "make data_directory and data_dir the same", "%s sets data_directory = %s, not %s",
 			x.AdminFile(), dir, x.Cfg.DataDir)
 	default:
 		x.Good(name, "%s", x.AdminFile())
@@ -159,7 +159,9 @@ func (x *examiner) checkSecrets(data engine.Data) {
 			continue
 		}
 		if err != nil {
-			x.Bad(name, "make it, owned by "+x.User.Name+", mode 0600 (--fix on the primary makes a password file)", "%v", err)
+			x.Bad(name, "create it, "+
+				"owned by "+x.User.Name+", mode 0600 (--fix on the primary creates a password file)",
+				"%v", err)
 			continue
 		}
 		stat, ok := info.Sys().(*syscall.Stat_t)
@@ -167,7 +169,7 @@ func (x *examiner) checkSecrets(data engine.Data) {
 		case info.Mode().Perm()&0o077 != 0:
 			x.Bad(name, "chmod 0600 "+path+" (--fix does)", "%s is mode %04o, and libpq ignores it", path, info.Mode().Perm())
 		case ok && int(stat.Uid) != x.User.UID:
-			x.Bad(name, "chown "+x.User.Name+" "+path+" (--fix does)", "%s is not %s's", path, x.User.Name)
+			x.Bad(name, "chown "+x.User.Name+" "+path+" (--fix does)", "%s is not owned by %s", path, x.User.Name)
 		case name == "replication_passfile" && info.Size() == 0:
 			x.Bad(name, "write a line host:port:*:"+x.Cfg.ReplicationUser+":PASSWORD (--fix on the primary does)",
 				"%s is empty", path)
@@ -187,7 +189,7 @@ func (x *examiner) checkOtherStarters() {
 	const name = "other starters"
 	if unit := instance.RedHatUnit(x.Cfg.DataDir); unit != "" && instance.RedHatCondition(x.Cfg.DataDir).Lacking() {
 		x.Weak(name, "--fix adds a condition to the unit, or: systemctl disable "+unit,
-			"systemd starts %s at boot, as a copy, and the agent would have to start it again", unit)
+			"systemd starts %s at boot, as a standby, and the agent would have to restart it", unit)
 	}
 	version, cluster, ok := x.DebianCluster()
 	if !ok {
@@ -196,7 +198,7 @@ func (x *examiner) checkOtherStarters() {
 	text, err := os.ReadFile(x.startConf())
 	if err == nil && instance.StartMode(string(text)) == "auto" {
 		x.Weak(name, "write manual into "+x.startConf()+" (--fix does) and run systemctl daemon-reload",
-			"%s says auto: Debian starts this server at boot, as a copy, and the agent would have to start it again",
+			"%s is set to auto: Debian starts this server at boot, as a standby, and the agent would have to restart it",
 			x.startConf())
 		return
 	}

@@ -70,7 +70,7 @@ func (m *fixer) fixDirectories() {
 		if fsutil.Exists(dir) {
 			continue
 		}
-		m.applyFix("make a directory", "mkdir "+dir+", for "+m.User.Name, func() error {
+		m.applyFix("create a directory", "mkdir "+dir+", for "+m.User.Name, func() error {
 			//nolint:gosec // Clients of other users reach the socket in it.
 			return errors.Join(os.MkdirAll(dir, 0o755), os.Chown(dir, m.User.UID, m.User.GID))
 		})
@@ -165,7 +165,7 @@ func (m *fixer) fixRole(ctx context.Context) {
 func (m *fixer) makeRole(ctx context.Context, role string) {
 	create := "create role " + role + " login replication"
 	if m.Cfg.ReplicationPassfile == "" {
-		m.applySQL(ctx, "make the replication role, without a password (replication_passfile is not set)", create)
+		m.applySQL(ctx, "create the replication role without a password (replication_passfile is not set)", create)
 		return
 	}
 	password := m.AnyPassword()
@@ -219,6 +219,6 @@ func (m *fixer) fixAutoConf(ctx context.Context) {
 		m.done = append(m.done, engine.Fix{What: "look for leftovers of a restore", Err: err})
 	}
 	for _, name := range names {
-		m.applySQL(ctx, "remove what a restore has left", "alter system reset "+name)
+		m.applySQL(ctx, "remove recovery settings left by a restore", "alter system reset "+name)
 	}
 }

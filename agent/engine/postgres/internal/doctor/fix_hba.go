@@ -24,7 +24,7 @@ const HbaMark = "# witness-agent doctor --fix"
 // fixHBA appends the missing rules to pg_hba.conf, where they affect no other client. An earlier rule that still
 // rejects the connection is reported.
 func (m *fixer) fixHBA(ctx context.Context, partner string) {
-	const what = "let the replication role in from both hosts"
+	const what = "allow the replication role to connect from both hosts"
 	lacks, err := m.hbaLacks(ctx, partner)
 	if err != nil {
 		m.done = append(m.done, engine.Fix{What: what, Err: err})
@@ -47,7 +47,7 @@ func (m *fixer) fixHBA(ctx context.Context, partner string) {
 		m.done = append(m.done, engine.Fix{What: what, How: "nothing: it is in " + file, Err: refusedBefore(lacks, file)})
 		return
 	}
-	m.applyFix(what, strings.Join(add, "; ")+" at the end of "+file+", whose former content is kept in "+file+HbaKept+
+	m.applyFix(what, strings.Join(add, "; ")+" at the end of "+file+", backed up as "+file+HbaKept+
 		"; then a reload", func() error {
 		if err := m.addHBA(ctx, file, add); err != nil {
 			return err

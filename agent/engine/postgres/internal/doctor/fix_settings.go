@@ -43,7 +43,7 @@ func (m *fixer) fixSettings(ctx context.Context) {
 		}
 		set = append(set, pgconf.Setting{Name: n.name, Value: n.want})
 	}
-	const what = "set what a pair needs"
+	const what = "apply the settings that a pair requires"
 	if len(set) == 0 {
 		if err := files.checkOverridden(written, m.needsFile()); err != nil {
 			m.done = append(m.done, engine.Fix{What: what, How: "nothing: it is in " + m.needsFile(), Err: err})
@@ -99,7 +99,8 @@ func (s fileSettings) checkOverridden(names []string, file string) error {
 	var wrong []error
 	for _, name := range names {
 		if !fsutil.SameFile(s.file[name], file) && !strings.HasSuffix(s.file[name], "/"+pgconf.RestFile) {
-			wrong = append(wrong, fmt.Errorf("%s has no effect in %s: %s wins; change it there", name, file, s.last[name]))
+			wrong = append(wrong, fmt.Errorf("%s has no effect in %s: %s overrides it; change it there",
+				name, file, s.last[name]))
 		}
 	}
 	return errors.Join(wrong...)

@@ -59,12 +59,13 @@ func (x *examiner) checkHBA(ctx context.Context, partner string) {
 		return
 	}
 	if partner == "" {
-		x.Weak(name, "give --partner", "not known whether it lets the partner in: %v", errNoPartner)
+		x.Weak(name, "pass --partner", "cannot determine whether it allows the partner: %v", errNoPartner)
 		return
 	}
 	addresses, err := x.wantsHBA(ctx, partner)
 	if err != nil {
-		x.Bad(name, "correct the partner's name or address, or have it resolved here", "cannot resolve the partner: %s",
+		x.Bad(name, "correct the partner's name or address, or fix name resolution on this host",
+			"cannot resolve the partner: %s",
 			firstLine(err))
 		return
 	}
@@ -75,14 +76,15 @@ func (x *examiner) checkHBA(ctx context.Context, partner string) {
 			case admitted:
 				continue
 			case unsure:
-				x.Weak(name, "run the doctor on the partner too: it tries to connect", "not known whether %s gets in from %v to %s",
+				x.Weak(name, "run the doctor on the partner too: it tries to connect", "cannot determine whether %s may "+
+					"connect from %v to %s",
 					x.Cfg.ReplicationUser, ip, database)
 			default:
 				x.Bad(name, "host "+database+" "+x.Cfg.ReplicationUser+" "+ip.String()+" scram-sha-256 (--fix does)",
-					"does not let %s in from %v to %s", x.Cfg.ReplicationUser, ip, database)
+					"does not allow %s to connect from %v to %s", x.Cfg.ReplicationUser, ip, database)
 			}
 			return
 		}
 	}
-	x.Good(name, "lets %s in from both hosts", x.Cfg.ReplicationUser)
+	x.Good(name, "allows %s from both hosts", x.Cfg.ReplicationUser)
 }

@@ -58,7 +58,7 @@ func (x *examiner) checkRole(ctx context.Context) {
 	case !row.Bool(0) || !row.Bool(1):
 		x.Bad(name, do, "%s lacks LOGIN or REPLICATION", x.Cfg.ReplicationUser)
 	case !row.Bool(2) || row.Text(3) != "0":
-		x.Weak(name, do, "%s may replicate, but lacks rights that pg_rewind needs (pg_checkpoint, %s)",
+		x.Weak(name, do, "%s may replicate, but lacks privileges that pg_rewind needs (pg_checkpoint, %s)",
 			x.Cfg.ReplicationUser, strings.Join(rewindRights(), ", "))
 	case !row.Bool(4):
 		x.Weak(name, "grant connect on database "+x.Cfg.Database, "%s may not connect to %s, which a rewind needs",
@@ -95,7 +95,7 @@ func (x *examiner) checkPartner(ctx context.Context, partner string, data engine
 		return
 	}
 	defer sqlconn.CloseConn(ctx, conn)
-	x.Good(name, "%s lets %s in for replication", partner, x.Cfg.ReplicationUser)
+	x.Good(name, "%s accepts replication connections as %s", partner, x.Cfg.ReplicationUser)
 	id, err := sqlconn.Identify(ctx, conn)
 	if err != nil {
 		x.Bad(name, "see the message", "%s", firstLine(err))
@@ -125,8 +125,9 @@ func (x *examiner) checkSystem(ctx context.Context, id sqlconn.Identity, data en
 	case err != nil:
 		x.Bad(name, "see the message", "%s", firstLine(err))
 	case own.SystemID != id.SystemID:
-		x.Bad(name, "on the host that shall be the mirror: stop the server and empty the data directory (for a new Debian "+
-			"cluster, delete what is in it)", "this host holds %s, the partner %s: another database", own.SystemID, id.SystemID)
+		x.Bad(name, "on the future mirror: stop the server and empty the data directory (for a new Debian cluster, "+
+			"delete its contents)", "this host has %s, but the partner has %s: they are different databases",
+			own.SystemID, id.SystemID)
 	default:
 		x.Good(name, "%s on both hosts", own.SystemID)
 	}
@@ -142,7 +143,7 @@ func (x *examiner) checkVersions(ctx context.Context, theirs string) {
 	case instance.MajorOf(own) != instance.MajorOf(fields[0]):
 		x.Bad(name, "install the same major version on both hosts", "%s here, %s there", own, fields[0])
 	case own != fields[0]:
-		x.Weak(name, "bring both to the newer one, the mirror first", "%s here, %s there", own, fields[0])
+		x.Weak(name, "upgrade both to the newer version, the mirror first", "%s here, %s there", own, fields[0])
 	default:
 		x.Good(name, "%s on both hosts", own)
 	}
@@ -153,7 +154,7 @@ func (x *examiner) checkPartnerDatabase(ctx context.Context, partner string) {
 	const name = "rewind from the partner"
 	conn, err := x.DialPartner(ctx, partner, x.Cfg.Database, false)
 	if err != nil {
-		x.Weak(name, "there: an hba line for database "+x.Cfg.Database+" (--fix does)", "%s",
+		x.Weak(name, "on the partner: add a pg_hba.conf rule for database "+x.Cfg.Database+" (--fix does)", "%s",
 			strings.Join(strings.Fields(err.Error()), " "))
 		return
 	}
@@ -167,9 +168,9 @@ func (x *examiner) checkPartnerDatabase(ctx context.Context, partner string) {
 		return
 	}
 	if rows[0].Bool(1) {
-		x.Good(name, "%s may read there what a rewind needs", x.Cfg.ReplicationUser)
+		x.Good(name, "%s has the privileges for pg_rewind on the partner", x.Cfg.ReplicationUser)
 	} else {
-		x.Weak(name, "on the primary: witness-agent doctor --fix", "%s may not read there what a rewind needs",
+		x.Weak(name, "on the primary: witness-agent doctor --fix", "%s lacks the privileges for pg_rewind on the partner",
 			x.Cfg.ReplicationUser)
 	}
 	var ms float64
@@ -178,7 +179,7 @@ func (x *examiner) checkPartnerDatabase(ctx context.Context, partner string) {
 	}
 	ahead := time.UnixMilli(int64(ms)).Sub(began.Add(took / 2)).Round(time.Millisecond)
 	if ahead.Abs() > clockTolerance+took {
-		x.Weak("clock", "run a time service on both hosts; no decision rests on it, but logs and timestamps do",
+		x.Weak("clock", "synchronize the clocks of both hosts; no decision depends on them, but logs and timestamps do",
 			"the partner's is %v ahead", ahead)
 		return
 	}

@@ -46,19 +46,19 @@ func settingNeeds() []need {
 			return gradeIf(v != "-1", engine.Weak), "without a limit a lost mirror's slot fills the disk"
 		}},
 		{name: "hot_standby", judge: func(v string) (engine.Grade, string) {
-			return gradeIf(v == "on", engine.Weak), "the agent's own starts have it on"
+			return gradeIf(v == "on", engine.Weak), "it is on whenever the agent starts the server"
 		}},
 		{name: "superuser_reserved_connections", want: "3", judge: func(v string) (engine.Grade, string) {
 			return gradeMinimum(v, 1, 3), "the agent keeps connections, and needs one when clients have taken all others"
 		}},
 		{name: "fsync", do: "set it to on", judge: func(v string) (engine.Grade, string) {
-			return gradeIf(v == "on", engine.Bad), "without it a crash loses what was acknowledged, or the whole database"
+			return gradeIf(v == "on", engine.Bad), "without it a crash can lose acknowledged commits or the whole database"
 		}},
 		{name: "full_page_writes", do: "set it to on", judge: func(v string) (engine.Grade, string) {
 			return gradeIf(v == "on", engine.Bad), "without it a crash may leave torn pages, and a rewind does not work"
 		}},
 		{name: "restart_after_crash", judge: func(string) (engine.Grade, string) {
-			return engine.Good, "off as long as the agent governs the server: it decides who goes on after a crash"
+			return engine.Good, "off while the agent manages the server, because the agent handles crashes"
 		}},
 		{name: "archive_mode", do: "have the archive commands of both hosts refuse to overwrite",
 			judge: func(v string) (engine.Grade, string) {
@@ -151,10 +151,12 @@ func (x *examiner) checkRewindable(ctx context.Context) {
 		x.Weak(name, "nothing: it takes effect at the next start", "wal_log_hints will be on; until then a host that was "+
 			"lost is cloned, not rewound")
 	case hints == "on":
-		x.Weak(name, "nothing: it takes effect at the next start", "wal_log_hints is on, but the data was written without")
+		x.Weak(name, "nothing: it takes effect at the next start", "wal_log_hints is on, but was off when the data was "+
+			"written")
 	default:
-		x.Weak(name, "set wal_log_hints to on (--fix does; it takes a restart, and the agent's own starts have it on), or "+
-			"enable data checksums", "neither data checksums nor wal_log_hints: a host that was lost is cloned, not rewound")
+		x.Weak(name, "set wal_log_hints to on (--fix does; it needs a restart, and is on whenever the agent starts the "+
+			"server), or enable data checksums",
+			"neither data checksums nor wal_log_hints: a host that was lost is cloned, not rewound")
 	}
 }
 
@@ -165,7 +167,7 @@ func (x *examiner) checkStopped(ctx context.Context) {
 		x.Bad("server", "see the message", "%s", firstLine(err))
 		return
 	}
-	x.Good("server", "does not run; it was %s (system %s)", c.State, c.SystemID)
+	x.Good("server", "not running; it was %s (system %s)", c.State, c.SystemID)
 	x.checkNeeds(ctx)
 }
 
@@ -183,17 +185,17 @@ func (x *examiner) checkServer(ctx context.Context, partner string) {
 		x.Bad("connection", "see the message", "%s", firstLine(err))
 		return
 	case len(rows) == 0 || !rows[0].Bool(0):
-		x.Bad("connection", "set superuser to a role that is one", "%s is not a superuser", x.Cfg.Superuser)
+		x.Bad("connection", "set superuser to a role with the SUPERUSER attribute", "%s is not a superuser", x.Cfg.Superuser)
 	default:
-		x.Good("connection", "%s gets in over the socket", x.Cfg.Superuser)
+		x.Good("connection", "%s can log in over the socket", x.Cfg.Superuser)
 	}
 	if _, err := x.IdentifySelf(ctx, x.run); sqlconn.HasCode(err, codeNotLetIn) {
-		x.Bad("local replication", "pg_hba.conf: local replication "+x.Cfg.Superuser+" peer, in front of what refuses "+
-			"(--fix adds it at the end)", "%s", firstLine(err))
+		x.Bad("local replication", "pg_hba.conf: local replication "+x.Cfg.Superuser+" peer, before any rule that "+
+			"rejects it (--fix adds it at the end)", "%s", firstLine(err))
 	} else if err != nil {
 		x.Bad("local replication", "see the message", "%s", firstLine(err))
 	} else {
-		x.Good("local replication", "%s gets in over the socket", x.Cfg.Superuser)
+		x.Good("local replication", "%s can log in over the socket", x.Cfg.Superuser)
 	}
 	x.checkNeeds(ctx)
 	x.checkAutoConf(ctx)
@@ -220,17 +222,17 @@ func (x *examiner) checkAdoption(ctx context.Context) {
 		return
 	}
 	if x.run.Adopted.Load() {
-		x.Good(name, "adopted as it runs")
+		x.Good(name, "adopted without a restart")
 		return
 	}
 	unfit, err := x.FitToAdopt(ctx, x.query)
 	switch {
 	case err != nil:
-		x.Bad(name, "see the message", "cannot be taken over: %s", firstLine(err))
+		x.Bad(name, "see the message", "cannot be adopted: %s", firstLine(err))
 	case unfit != "":
 		x.Weak(name, "fix that for an adoption without a restart", "will be restarted once, because %s", unfit)
 	default:
-		x.Good(name, "can be adopted as it runs, no session ends")
+		x.Good(name, "can be adopted without a restart; sessions stay connected")
 	}
 }
 
@@ -252,10 +254,10 @@ func (x *examiner) checkAutoConf(ctx context.Context) {
 		if !x.copy {
 			do += " (--fix does for primary_conninfo and primary_slot_name)"
 		}
-		x.Bad(name, do, "%s in postgresql.auto.conf, which wins over the agent's file", strings.Join(names, ", "))
+		x.Bad(name, do, "%s in postgresql.auto.conf, which overrides the agent's file", strings.Join(names, ", "))
 		return
 	}
-	x.Good(name, "nothing in postgresql.auto.conf stands against the agent's settings")
+	x.Good(name, "nothing in postgresql.auto.conf conflicts with the agent's settings")
 }
 
 func (x *examiner) checkDurable(ctx context.Context) {
@@ -311,15 +313,15 @@ func (x *examiner) checkLeftBehind(ctx context.Context) {
 	}
 	if n := row.Text(2); n != "0" {
 		x.Weak("prepared transactions", "commit them or roll them back if they are abandoned",
-			"%s wait: they hold locks here, and after a failover there", n)
+			"%s pending: they hold locks, even after a failover", n)
 	}
 	if names := row.Text(4); names != "" {
-		x.Weak("other slots", "make them again at the new primary after a failover",
+		x.Weak("other slots", "recreate them on the new primary after a failover",
 			"%s: the mirror does not have them", names)
 	}
 	if n := row.Text(3); n != "0" {
 		x.Weak("tablespaces", "keep room for them on the mirror too",
-			"%s beside the default ones", n)
+			"%s in addition to the default ones", n)
 	}
 }
 
@@ -344,10 +346,10 @@ func (x *examiner) checkSpace(ctx context.Context, data engine.Data, partner str
 		x.Weak(name, "compare it with the size of the primary", "%s free; the size of the database is not known: %s",
 			bytesText(free), firstLine(err))
 	case free < size+size/10:
-		x.Weak(name, "make room, or the mirror cannot be cloned", "%s free, and a copy takes %s",
+		x.Weak(name, "free some space, or the mirror cannot be cloned", "%s free, but a clone needs %s",
 			bytesText(free), bytesText(size))
 	default:
-		x.Good(name, "%s free, a copy takes %s", bytesText(free), bytesText(size))
+		x.Good(name, "%s free, a clone needs %s", bytesText(free), bytesText(size))
 	}
 }
 

@@ -150,7 +150,7 @@ func (d Description) LocalProblems() []difference {
 	if names := d.waitForRestart(); len(names) > 0 {
 		all = append(all, difference{
 			Name: "restart pending", Code: "restart_pending", command: d.restartCommand(),
-			What: fmt.Sprintf("%s waits for a restart of its server to take up %s", d.Host, instance.JoinFew(names)),
+			What: fmt.Sprintf("%s needs a server restart to apply %s", d.Host, instance.JoinFew(names)),
 		})
 	}
 	return all
@@ -173,7 +173,7 @@ func compareLibraries(serves, follows Description) []difference {
 		if need.Package != "" {
 			d.command = "apt-get install -y " + instance.ShellWord(need.Package)
 		} else {
-			d.remedy = "install on " + follows.Host + " what brings " + need.File + " on " + serves.Host
+			d.remedy = "install on " + follows.Host + " the package that provides " + need.File + " on " + serves.Host
 		}
 		all = append(all, d)
 	}
@@ -212,7 +212,7 @@ func compareCollations(serves, follows Description) []difference {
 	for _, key := range slices.SortedFunc(maps.Keys(versions), order) {
 		all = append(all, difference{
 			Name: "collation " + key[0], Code: "collation_differs",
-			remedy: "give both hosts the same release of the operating system, with its updates",
+			remedy: "run the same operating system release and updates on both hosts",
 			What: fmt.Sprintf("%s sorts text by %s %s and %s by %s in %s, so that indexes on text may miss rows after a "+
 				"failover", serves.Host, key[0], key[1], follows.Host, key[2], instance.JoinFew(versions[key])),
 		})

@@ -71,7 +71,7 @@ func TestCompare(t *testing.T) {
 		{"a rule of the mirror", func(_, f *Description) {
 			f.Rules = append(f.Rules, loginRules("host all all all reject")...)
 		},
-			`refuses by the rule "host all all all reject" (line 10), which db1 does not have | sed -i -e '10s/^/#/' /hba`},
+			`rejects clients with the rule "host all all all reject" (line 10), which db1 does not have | sed -i -e '10s/^/#/' /hba`},
 		{"an accepting rule of the mirror", func(_, f *Description) { f.Rules = append(f.Rules, loginRules(app)...) },
 			`pg_hba.conf of db1 lacks the rule "host app app 10.0.0.0/8 scram-sha-256" (line 10 on db2) | on db1: sed -i -e '$a\host`},
 		{"order of disjoint rules", func(s, f *Description) {
@@ -97,7 +97,7 @@ func TestCompare(t *testing.T) {
 		}, "copy line 7 of /etc/hba on db1 to /hba"},
 		{"the primary cannot rejoin", func(_, f *Description) {
 			f.Rules = slices.Delete(f.Rules, 1, 2)
-		}, "does not let witness_replication in from db1 (10.0.0.1) to replication, so that db1 cannot follow after a failover | witness-agent doctor --fix"},
+		}, "does not allow witness_replication from db1 (10.0.0.1) to replication, so db1 cannot replicate after a failover | witness-agent doctor --fix"},
 		{"users' map", func(s, _ *Description) { s.Maps = []userMap{{Map: "m", System: `a'b`, User: "my user"}} },
 			`pg_ident.conf of db2 lacks "m a'b \"my user\"" | printf '\n%s\n' 'm a'\''b "my user"' >> /ident && pg_ctlcluster`},
 		{"users' map of the mirror", func(_, f *Description) { f.Maps = []userMap{{Map: "m", System: "a", User: "b"}} },
@@ -131,7 +131,7 @@ func TestCompare(t *testing.T) {
 		}, "app.key is not the same on db1 and db2 (its value stays on its host) | give app.key in /two the value that it has in /one on db1"},
 		{"a setting that awaits a restart", func(s, _ *Description) {
 			set(s, "ssl", SettingValue{Now: "on", Next: "off", Pending: true})
-		}, "db1 waits for a restart of its server to take up ssl | witnessctl pair restart sales"},
+		}, "db1 needs a server restart to apply ssl | witnessctl pair restart sales"},
 		{"a library of an extension", func(s, _ *Description) {
 			s.Needs = []Library{{File: "plpgsql.so", Of: "x"}, {File: "postgis-3.so", Of: "extension postgis in database gis",
 				Package: "postgresql-15-postgis-3"}}
@@ -319,7 +319,7 @@ func TestDifferenceWarnings(t *testing.T) {
 	follows.Rules = follows.Rules[:3]
 	reported := asWarnings(FindDifferences(follows, partner), partner)
 	if len(reported) != 1+maxDifferences+1 ||
-		!strings.HasSuffix(reported[len(reported)-1].Text, "more, which witness-agent doctor names") {
+		!strings.HasSuffix(reported[len(reported)-1].Text, "more, which witness-agent doctor lists") {
 		t.Fatalf("%+v", reported)
 	}
 	for i, w := range reported {

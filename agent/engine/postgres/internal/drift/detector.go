@@ -191,7 +191,7 @@ func asWarnings(all []difference, partner engine.Partner) []engine.Warning {
 	if more := len(others) - maxDifferences; more > 0 {
 		others = append(others[:maxDifferences], engine.Warning{
 			Code: "hosts_differ", Severity: engine.SeverityWarning,
-			Text: fmt.Sprintf("%s%d more, which witness-agent doctor names", prefix, more),
+			Text: fmt.Sprintf("%s%d more, which witness-agent doctor lists", prefix, more),
 		})
 	}
 	return append(critical, others...)

@@ -183,7 +183,8 @@ func compareRuleFiles(serves, follows Description, lockouts []lockout) []differe
 	}
 	for j := range have {
 		if refuses(j) {
-			here = append(here, fmt.Sprintf("pg_hba.conf of %s refuses by the rule %q (line %d), which %s does not have",
+			here = append(here, fmt.Sprintf("pg_hba.conf of %s rejects clients with the rule %q (line %d), which %s does "+
+				"not have",
 				follows.Host, have[j], have[j].Line, serves.Host))
 		} else if extra[j] {
 			lacks = append(lacks, have[j].lackedBy(serves, follows))
@@ -421,7 +422,7 @@ func comparePartnerRule(serves, follows Description) []difference {
 			return []difference{{
 				Name: "replication from " + serves.Host, Code: "replication_rule_missing",
 				command: "witness-agent doctor --fix", Host: follows.Host,
-				What: fmt.Sprintf("pg_hba.conf of %s does not let %s in from %s (%s) to %s, so that %s cannot follow after a "+
+				What: fmt.Sprintf("pg_hba.conf of %s does not allow %s from %s (%s) to %s, so %s cannot replicate after a "+
 					"failover", follows.Host, follows.Role, serves.Host, ip, database, serves.Host),
 			}}
 		}

@@ -78,7 +78,7 @@ func (r *reader) reportInvalidLine(file, line, why string) {
 	if mark, fix := wronglySaved(file); mark != "" {
 		why, t.Remedy, t.Command = mark, "", fix+" && "+t.Command
 	}
-	t.What = fmt.Sprintf("the server would not start again with line %s of %s, and reads no change of it: %s",
+	t.What = fmt.Sprintf("the server would not start again with line %s of %s, and cannot reload that file: %s",
 		line, file, why)
 	r.addProblem(t)
 }
@@ -159,7 +159,7 @@ func (r *reader) checkReloaded(name, content string, files []string) {
 	}
 	r.addProblem(problem{
 		Name: name, Code: "config_not_reloaded", Command: r.d.Place.Reload(),
-		What: name + " was changed after the server had read it, which goes by what it said before",
+		What: name + " was changed after the server had read it; the old content is still in effect",
 	})
 }
 

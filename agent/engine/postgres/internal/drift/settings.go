@@ -194,8 +194,8 @@ func higherOf(name string, serves, follows Description) []difference {
 	}
 	return []difference{{
 		Name: name, minor: true, command: follows.Place.Set(name, have.File, want.Now), Host: follows.Host,
-		What: fmt.Sprintf("%s is %d on %s and %d in the files of %s, which the agent starts with the higher one, %d: "+
-			"a copy does not run with less than its primary has", name, need, serves.Host, own, follows.Host, need),
+		What: fmt.Sprintf("%s is %d on %s and %d in the files of %s, which the agent starts with the higher one, %d: a "+
+			"standby cannot run with a lower value than its primary", name, need, serves.Host, own, follows.Host, need),
 	}}
 }
 

@@ -38,7 +38,7 @@ func EmptyDir(name string) (bool, error) {
 		return true, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("look at the data directory: %w", err)
+		return false, fmt.Errorf("read the data directory: %w", err)
 	}
 	defer dir.Close()
 	_, err = dir.Readdirnames(1)
@@ -46,7 +46,7 @@ func EmptyDir(name string) (bool, error) {
 		return true, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("look at the data directory: %w", err)
+		return false, fmt.Errorf("read the data directory: %w", err)
 	}
 	return false, nil
 }

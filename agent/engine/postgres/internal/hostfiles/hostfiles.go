@@ -101,7 +101,7 @@ func (own OwnFiles) read(root *os.Root, name string, user owner.User) error {
 func (own OwnFiles) RemoveFrom(files *owner.Files) error {
 	for name := range own {
 		if err := files.Root.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("take this host's %s out of the rewind: %w", name, err)
+			return fmt.Errorf("remove this host's %s before the rewind: %w", name, err)
 		}
 	}
 	return nil

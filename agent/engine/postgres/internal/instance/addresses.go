@@ -64,7 +64,7 @@ func (in *Instance) AddressesOf(ctx context.Context, host string) ([]string, err
 		if len(before) == 0 {
 			return nil, fmt.Errorf("look up the partner's address: %w", err)
 		}
-		in.Log.WarnContext(ctx, "partner's name not looked up; its last addresses are used", slog.String("name", host),
+		in.Log.WarnContext(ctx, "could not resolve the partner's name; using cached addresses", slog.String("name", host),
 			slog.Any("addresses", before), slog.Any("error", err))
 		found = before
 	}

@@ -50,7 +50,7 @@ func findBinDir(places []string, major int) (string, error) {
 		return best, nil
 	}
 	if major != 0 {
-		return "", fmt.Errorf("the data are PostgreSQL %d's, and its programs are in none of %q; install its server "+
+		return "", fmt.Errorf("the data is from PostgreSQL %d, whose binaries are in none of %q; install its server "+
 			"package, or set bin_dir: %w", major, places, fs.ErrNotExist)
 	}
 	path, err := exec.LookPath("postgres")
@@ -78,10 +78,10 @@ func checkBinDir(dir string) error {
 func knownVersion(major string) (tested bool, err error) {
 	n, err := strconv.Atoi(major)
 	if err != nil {
-		return false, fmt.Errorf("PG_VERSION says %q, which is no major version of PostgreSQL", major)
+		return false, fmt.Errorf("PG_VERSION contains %q, which is not a PostgreSQL major version", major)
 	}
 	if n < minVersion {
-		return false, fmt.Errorf("the data are PostgreSQL %d's, and a pair needs %d or later; upgrade them with pg_upgrade",
+		return false, fmt.Errorf("the data is from PostgreSQL %d, but a pair needs %d or later; upgrade it with pg_upgrade",
 			n, minVersion)
 	}
 	return n == 15 || n == 17 || n == 18, nil

@@ -105,14 +105,14 @@ func (c Config) Validate() error {
 		}
 	}
 	if c.ReplicationPassfile != "" && fsutil.IsWithin(c.DataDir, c.ReplicationPassfile) {
-		report("replication_passfile (%q) must not lie in data_dir: a clone would replace it", c.ReplicationPassfile)
+		report("replication_passfile (%q) must not be inside data_dir: a clone would replace it", c.ReplicationPassfile)
 	}
 	if c.LogFile != "" && fsutil.IsWithin(c.DataDir, c.LogFile) {
-		report("log_file (%q) must not lie in data_dir: a clone would replace it", c.LogFile)
+		report("log_file (%q) must not be inside data_dir: a clone would replace it", c.LogFile)
 	}
 	if !filepath.IsAbs(c.SocketDir) || len(c.SocketDir) > 90 {
-		report("socket_dir (%q) must be an absolute path of at most 90 bytes, the kernel's limit for "+
-			"a socket's name less the name itself", c.SocketDir)
+		report("socket_dir (%q) must be an absolute path of at most 90 bytes, so that the socket's path fits the "+
+			"kernel's limit", c.SocketDir)
 	}
 	for key, address := range map[string]string{"listen": c.Listen, "advertise": c.Advertise} {
 		if err := engine.CheckAddress(address); err != nil && (key == "listen" || address != "") {
@@ -123,7 +123,8 @@ func (c Config) Validate() error {
 		report("advertise (%q) must name a host: the partner connects to it", c.Advertise)
 	}
 	if host, _, err := net.SplitHostPort(c.Listen); err == nil && engine.IsWildcardHost(host) && c.Advertise == "" {
-		report("listen (%q) takes every address, so advertise must say by which one the partner comes", c.Listen)
+		report("listen (%q) is a wildcard address, so advertise must specify the address that the partner connects to",
+			c.Listen)
 	}
 	for key, value := range map[string]string{
 		"os_user": c.OSUser, "superuser": c.Superuser, "database": c.Database,
@@ -150,11 +151,11 @@ func (c Config) validateMaps() (wrong []error) {
 	}
 	for name := range c.Settings {
 		if slices.Contains(pgconf.ManagedSettings(), strings.ToLower(name)) {
-			wrong = append(wrong, fmt.Errorf("settings.%s must not be set: the agent sets it, because "+
-				"the pair's safety rests on it", name))
+			wrong = append(wrong, fmt.Errorf("settings.%s must not be set: the agent manages it, because the pair's safety "+
+				"depends on it", name))
 		}
 		if !pgconf.PlainName(name) {
-			wrong = append(wrong, fmt.Errorf("settings.%s is not a setting's name", name))
+			wrong = append(wrong, fmt.Errorf("settings.%s is not a valid setting name", name))
 		}
 	}
 	return wrong

@@ -23,7 +23,7 @@ func TestValidate(t *testing.T) {
 	for want, change := range map[string]func(*Config){
 		"data_dir":                     func(c *Config) { c.DataDir = "data" },
 		"bin_dir":                      func(c *Config) { c.BinDir = "bin" },
-		"advertise must say":           func(c *Config) { c.Listen = "0.0.0.0:5432" },
+		"advertise must specify":       func(c *Config) { c.Listen = "0.0.0.0:5432" },
 		"must name a host":             func(c *Config) { c.Advertise = ":5432" },
 		"not a number from 1":          func(c *Config) { c.Listen = "db1:postgres" },
 		"socket_dir":                   func(c *Config) { c.SocketDir = "/" + strings.Repeat("s", 100) },

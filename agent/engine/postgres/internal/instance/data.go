@@ -26,7 +26,7 @@ const (
 func (in *Instance) Data() (engine.Data, string) {
 	if fsutil.Exists(in.Path("PG_VERSION")) && fsutil.Exists(in.Path("global/pg_control")) {
 		if fsutil.Exists(in.Path(pgconf.IncompleteFile)) {
-			return engine.DataIncomplete, "a clone or a rewind has not yet received what it needs to be consistent"
+			return engine.DataIncomplete, "a clone or a rewind has not yet received enough WAL to be consistent"
 		}
 		return engine.DataPresent, ""
 	}
@@ -43,8 +43,7 @@ func (in *Instance) Data() (engine.Data, string) {
 	}
 	for _, suffix := range []string{RewindingSuffix, CloningSuffix, ClonedSuffix} {
 		if fsutil.Exists(in.Cfg.DataDir + suffix) {
-			return engine.DataIncomplete, "a clone or a rewind did not finish; it is begun again when " +
-				"the primary can be followed"
+			return engine.DataIncomplete, "a clone or a rewind did not finish; it restarts when the primary is available"
 		}
 	}
 	return engine.DataEmpty, "the data directory is empty"

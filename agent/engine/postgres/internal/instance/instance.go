@@ -139,7 +139,7 @@ func (in *Instance) PlainValue(ctx context.Context, name string) (string, error)
 	defer cancel()
 	out, err := in.Output(ctx, "postgres", args...)
 	if err != nil {
-		return "", fmt.Errorf("ask what a start without the agent would do: %w", err)
+		return "", fmt.Errorf("read the settings for a start without the agent: %w", err)
 	}
 	return strings.TrimRight(out, "\n"), nil
 }

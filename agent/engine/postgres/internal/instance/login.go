@@ -38,7 +38,7 @@ func (in *Instance) DialLocalWith(
 		return nil, err
 	}
 	if file.PID != r.PID {
-		return nil, fmt.Errorf("connect to the server: process %d serves now, not %d", file.PID, r.PID)
+		return nil, fmt.Errorf("connect to the server: the postmaster is now process %d, not %d", file.PID, r.PID)
 	}
 	if file.SocketDir == "" {
 		return nil, sqlconn.ErrNotReady
@@ -111,7 +111,7 @@ func loginFailed(ctx context.Context, err error, socketDir string, cfg Config) e
 	case ctx.Err() != nil:
 		err = errors.Join(err, context.Cause(ctx))
 	case sqlconn.ServerAnswered(err):
-		return fmt.Errorf("%w: %w; let it in by peer, trust or a password (pg_hba.conf)", sqlconn.ErrRefused, err)
+		return fmt.Errorf("%w: %w; allow peer, trust or password authentication in pg_hba.conf", sqlconn.ErrRefused, err)
 	}
 	return fmt.Errorf("connect to the server at %s as %s: %w", socketDir, cfg.Superuser, err)
 }
@@ -120,20 +120,21 @@ func loginFailed(ctx context.Context, err error, socketDir string, cfg Config) e
 func loginAdvice(reported *pgconn.PgError, cfg Config) string {
 	switch {
 	case reported.Code == sqlconn.CodeTooMany:
-		return "every connection is taken, those of superusers and of replication too: end some, or raise max_connections"
+		return "all connections are in use, including superuser and replication connections: close some, or raise " +
+			"max_connections"
 	case reported.Code == sqlconn.CodeNoDatabase, reported.Code == sqlconn.CodeClosedDatabase:
-		return fmt.Sprintf("make the database %s again, or name another one (database) in the agent's configuration",
+		return fmt.Sprintf("recreate the database %s, or change database in the agent's configuration",
 			cfg.Database)
 	case reported.Code == sqlconn.CodeNoLogin && !sqlconn.ByRules(reported), reported.Code == sqlconn.CodeForbidden:
-		return fmt.Sprintf("the role %[1]s must exist, be a superuser and be allowed to log in (ALTER ROLE %[1]s LOGIN); if "+
-			"it has another name now, say so (superuser) in the agent's configuration and restart the agent", cfg.Superuser)
+		return fmt.Sprintf("the role %[1]s must exist, be a superuser and be allowed to log in (ALTER ROLE %[1]s "+
+			"LOGIN); if it was renamed, change superuser in the agent's configuration and restart the agent", cfg.Superuser)
 	case sqlconn.ByRules(reported):
 		method := "peer"
 		if cfg.Superuser != cfg.OSUser {
 			method = "peer map=..." // Peer authentication under another name needs a map.
 		}
-		return fmt.Sprintf("make \"local all %s %s\" the first line of pg_hba.conf and reload the server, or put the role's "+
-			"valid password into the file .pgpass of the system's user %s", cfg.Superuser, method, cfg.OSUser)
+		return fmt.Sprintf("make \"local all %s %s\" the first line of pg_hba.conf and reload the server, or put the "+
+			"role's password into the .pgpass file of OS user %s", cfg.Superuser, method, cfg.OSUser)
 	default:
 		return "see the server log"
 	}

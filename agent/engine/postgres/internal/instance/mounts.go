@@ -87,14 +87,14 @@ func (in *Instance) CheckMounted() error {
 	}
 	for dir, mount := range place.Mounts {
 		if !slices.Contains(mounted, mount) && fsutil.IsWithin(mount, dir) {
-			return fmt.Errorf("%w: %s lay on the file system at %s, which is not mounted; mount it, or, if the data are to "+
-				"be elsewhere from now on, delete %s", ErrUnmounted, dir, mount, in.PlaceFile())
+			return fmt.Errorf("%w: %s was on the file system at %s, which is not mounted; mount it or, if the data has "+
+				"moved permanently, delete %s", ErrUnmounted, dir, mount, in.PlaceFile())
 		}
 	}
 	for mount, file := range fsutil.PromisedMounts("/etc/fstab", "/etc/systemd/system") {
 		for _, dir := range in.DataDirs() {
 			if !slices.Contains(mounted, mount) && fsutil.IsWithin(mount, dir) {
-				return fmt.Errorf("%w: %s is to be on the file system at %s, as %s says, which is not mounted; mount it",
+				return fmt.Errorf("%w: %s belongs on the file system at %s (according to %s), which is not mounted; mount it",
 					ErrUnmounted, dir, mount, file)
 			}
 		}

@@ -102,7 +102,8 @@ func (in *Instance) AwaitsPassword(refused error, data engine.Data) bool {
 func (in *Instance) DialWithTheirs(ctx context.Context, peer engine.Peer, refused error) (*pgconn.PgConn, error) {
 	password, err := peer.Password(ctx)
 	if err == nil && password == "" {
-		err = fmt.Errorf("%s has none in its replication_passfile either; witness-agent doctor --fix there makes one",
+		err = fmt.Errorf("%s has no password in its replication_passfile either; run witness-agent doctor --fix there "+
+			"to generate one",
 			peer.Host)
 	}
 	if err != nil {
@@ -110,7 +111,7 @@ func (in *Instance) DialWithTheirs(ctx context.Context, peer engine.Peer, refuse
 	}
 	conn, err := in.DialPartnerWith(ctx, peer.Address, in.Cfg.Database, true, password)
 	if err != nil {
-		return nil, fmt.Errorf("%w; nor with the password in the replication_passfile of %s, so write the role's there",
+		return nil, fmt.Errorf("%w; the password in the replication_passfile of %s failed too, so correct it there",
 			err, peer.Host)
 	}
 	if err := in.KeepPassword(peer.Address, password); err != nil {

@@ -173,8 +173,8 @@ func (s *Session) InRecovery(ctx context.Context, r *postmaster.Run) (bool, erro
 func (in *Instance) IdentifySelf(ctx context.Context, r *postmaster.Run) (sqlconn.Identity, error) {
 	conn, err := in.DialLocal(ctx, r, sqlconn.AgentName, map[string]string{"replication": "true"})
 	if err != nil {
-		return sqlconn.Identity{}, fmt.Errorf("identify this server (pg_hba.conf must let %s in for replication "+
-			"over the socket): %w", in.Cfg.Superuser, err)
+		return sqlconn.Identity{}, fmt.Errorf("identify this server (pg_hba.conf must allow local replication "+
+			"connections for %s): %w", in.Cfg.Superuser, err)
 	}
 	defer sqlconn.CloseConn(ctx, conn)
 	return sqlconn.Identify(ctx, conn)

@@ -67,7 +67,7 @@ func (r *Replaying) Measure(pid int) {
 func (r Replaying) String() string {
 	switch {
 	case r.Segment == "":
-		return "the server starts"
+		return "the server is starting"
 	case r.Waits:
 		return "the server waits for WAL from " + r.Segment + " on"
 	default:

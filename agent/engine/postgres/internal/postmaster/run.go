@@ -130,7 +130,7 @@ func ReadPidFile(dataDir string) (pidFile, error) {
 	pid, err := strconv.Atoi(strings.TrimSpace(lines[0]))
 	if err != nil || pid <= 0 {
 		// The file is being written, or was left by a single-user server (negative PID).
-		return pidFile{}, fmt.Errorf("look for a running server: postmaster.pid says %q: %w",
+		return pidFile{}, fmt.Errorf("look for a running server: postmaster.pid contains %q: %w",
 			lines[0], fs.ErrNotExist)
 	}
 	file := pidFile{PID: pid, ShmID: -1}

@@ -203,7 +203,7 @@ func (s *Applier) LoadShared() (map[string]*string, error) {
 		err = json.Unmarshal(text, &mine)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read which settings are those of both hosts: %w", err)
+		return nil, fmt.Errorf("read the list of shared settings: %w", err)
 	}
 	return mine, nil
 }
@@ -219,7 +219,7 @@ func (s *Applier) saveShared(mine map[string]*string) error {
 	}
 	text, err := json.Marshal(mine)
 	if err != nil {
-		return fmt.Errorf("write which settings are those of both hosts: %w", err)
+		return fmt.Errorf("write the list of shared settings: %w", err)
 	}
 	if err := files.Mkdir(pgconf.AgentDir); err != nil {
 		return err
@@ -241,7 +241,7 @@ func WithoutEffect(ask sqlconn.BoundQueryFunc, want engine.Shared) ([]string, er
 	}
 	for _, row := range rows {
 		if named(row.Text(0)) {
-			list = append(list, fmt.Sprintf("%s is %s in this run of the server, by its %s", row.Text(0), row.Text(1),
+			list = append(list, fmt.Sprintf("%s is %s in the running server (source: %s)", row.Text(0), row.Text(1),
 				row.Text(2)))
 		}
 	}
@@ -275,7 +275,7 @@ func (s *Applier) leaveFormer(ask sqlconn.BoundQueryFunc, pair string) error {
 	defer files.Close()
 	have, err := files.Root.ReadFile(sharedPairFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("read whose settings are here: %w", err)
+		return fmt.Errorf("read the pair ID of the shared settings: %w", err)
 	}
 	if pair == "" || string(have) == pair {
 		return nil

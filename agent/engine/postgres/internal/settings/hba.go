@@ -26,8 +26,8 @@ func refusedLogin(rule string) string {
 	}
 	kinds := []string{"host", "hostssl", "hostnossl", "hostgssenc", "hostnogssenc"}
 	if len(words) < 5 || !slices.Contains(kinds, words[0]) {
-		return "it is no line of pg_hba.conf for connections over the network: TYPE DATABASE USER ADDRESS METHOD, with a " +
-			"type of " + strings.Join(kinds, ", ")
+		return "it is not a pg_hba.conf rule for network connections: TYPE DATABASE " +
+			"USER ADDRESS METHOD, with a type of " + strings.Join(kinds, ", ")
 	}
 	if slices.ContainsFunc(words, func(w string) bool { return strings.Contains(w, "@") }) {
 		return "a name with @ stands for a file"
@@ -47,8 +47,8 @@ func refusedLogin(rule string) string {
 	case "reject":
 		return "it would come after each host's own rules, where it rejects no client"
 	default:
-		return "method " + rest[0] + " lets in without a password or certificate that the server checks itself; use " +
-			"scram-sha-256, md5 or cert"
+		return "method " + rest[0] + " accepts clients without a password or certificate that the server checks itself; " +
+			"use scram-sha-256, md5 or cert"
 	}
 	for _, option := range rest[1:] {
 		if option != "clientcert=verify-ca" && option != "clientcert=verify-full" {
@@ -80,7 +80,7 @@ func hbaWords(rule string) (words []string, err error) {
 		}
 	}
 	if quoted {
-		return nil, errors.New("a quote has no end")
+		return nil, errors.New("unterminated quote")
 	}
 	if word != "" {
 		words = append(words, word)
@@ -107,11 +107,11 @@ func withLogins(text []byte, rules []string) ([]byte, error) {
 		kept = append(kept, end...)
 	}
 	if before := bytes.TrimRight(kept, "\r\n"); bytes.HasSuffix(before, []byte(`\`)) && len(kept)-len(before) <= len(end) {
-		return nil, errors.New("its last line ends with a backslash, which joins it with the next: take that away")
+		return nil, errors.New("its last line ends with a backslash, which joins it with the next; remove the backslash")
 	}
 	for _, rule := range rules {
 		if strings.ContainsFunc(rule, func(c rune) bool { return c >= utf8.RuneSelf }) && !utf8.Valid(text) {
-			return nil, fmt.Errorf("it is not written in UTF-8, and %q has other letters than ASCII", rule)
+			return nil, fmt.Errorf("it is not encoded in UTF-8, and %q contains non-ASCII characters", rule)
 		}
 		kept = append(kept, rule+" "+pgconf.SharedMark+end...)
 	}
@@ -205,7 +205,7 @@ func shadowedLogins(ask sqlconn.BoundQueryFunc) ([]string, error) {
 		if line := lineOf(text, row.Text(6)); strings.HasSuffix(line, pgconf.SharedMark) {
 			i := slices.IndexFunc(before, func(b pgconf.HBARule) bool { return b.Includes(rule) })
 			if i >= 0 && (before[i].Method != rule.Method || options[i] != row.Text(7)) {
-				list = append(list, fmt.Sprintf("pg_hba.conf rule %q: line %s of %s fits before it, with method %s",
+				list = append(list, fmt.Sprintf("pg_hba.conf rule %q: line %s of %s matches first, with method %s",
 					strings.TrimSpace(strings.TrimSuffix(line, pgconf.SharedMark)), lines[i], file[0], before[i].Method))
 			}
 		}

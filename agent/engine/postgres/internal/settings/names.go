@@ -22,11 +22,11 @@ func hostSettings() map[string]string {
 		code   = "it loads code into the server"
 		file   = "it names files on the host"
 		loss   = "acknowledged commits could be lost with it"
-		agents = "the agent decides it"
+		agents = "the agent manages it"
 	)
 	list := map[string]string{
 		"jit_provider": code, "dynamic_library_path": code, "extension_control_path": code,
-		"allow_alter_system": "with it this command could not take it back",
+		"allow_alter_system": "it would keep this command from undoing the change",
 		"log_filename":       file, "log_file_mode": file, "log_destination": file, "logging_collector": file,
 		"event_source": file, "stats_temp_directory": file, "hba_file": file, "ident_file": file,
 		"fsync": loss, "full_page_writes": loss, "synchronous_commit": loss, "wal_sync_method": loss, "wal_level": loss,
@@ -55,8 +55,8 @@ func refusedCategories() map[string]string {
 	return map[string]string{
 		"File Locations":                                         "it names files on the host",
 		"Developer Options":                                      "it is for developers of PostgreSQL, and can damage data",
-		"Write-Ahead Log / Archive Recovery":                     "the agent decides it",
-		"Write-Ahead Log / Recovery Target":                      "the agent decides it",
+		"Write-Ahead Log / Archive Recovery":                     "the agent manages it",
+		"Write-Ahead Log / Recovery Target":                      "the agent manages it",
 		"Connections and Authentication / SSL":                   "it is about keys and certificates; each host has its own",
 		"Preset Options":                                         "it is read-only",
 		"Client Connection Defaults / Shared Library Preloading": "it loads code into the server",
@@ -107,7 +107,7 @@ func RefusedSetting(name string, categories map[string]string) string {
 	const own = "; set it in each host's own configuration if you mean it"
 	if extension, _, custom := strings.Cut(name, "."); custom {
 		if !slices.Contains(knownExtensions(), extension) {
-			return fmt.Sprintf("what settings of %s do is not known here", extension) + own
+			return fmt.Sprintf("the agent cannot verify that settings of %s are safe", extension) + own
 		}
 		return ""
 	}

@@ -30,17 +30,17 @@ func FreeCopy(dir, configFile string, report func(string)) error {
 	}
 	info, err := os.Stat(filepath.Join(dir, "PG_VERSION"))
 	if err != nil {
-		return fmt.Errorf("%s is no data directory of PostgreSQL: %w", dir, err)
+		return fmt.Errorf("%s is not a PostgreSQL data directory: %w", dir, err)
 	}
 	if file, err := postmaster.ReadPidFile(dir); err == nil && postmaster.InDataDir(file.PID, dir) &&
 		postmaster.StartedByAgent(file.PID, dir) {
-		return fmt.Errorf("the server of %s was started by an agent, which manages it; to take a pair apart use "+
-			"witnessctl pair remove", dir)
+		return fmt.Errorf("the server of %s was started by an agent, which manages it; to remove a pair, use witnessctl "+
+			"pair remove", dir)
 	}
 	if fsutil.Exists(filepath.Join(dir, pgconf.AgentDir, pgconf.CopyNotice)) {
-		return fmt.Errorf("%s is not a copy that a base backup has made: an agent manages it, or did so where the whole "+
-			"directory was copied from. To take a pair apart use witnessctl pair remove. If no agent on this host has this "+
-			"directory in its configuration, delete the file %q in it and run this again", dir,
+		return fmt.Errorf("%s was not restored from a base backup: an agent manages it, or managed the directory that "+
+			"it was copied from. To remove a pair, use witnessctl pair remove. If no agent on this host is configured "+
+			"with this directory, delete the file %q in it and run this again", dir,
 			pgconf.AgentDir+"/"+pgconf.CopyNotice)
 	}
 	files, err := owner.Open(dir, owner.Of(info, owner.User{UID: os.Geteuid(), GID: os.Getegid()}))
@@ -63,7 +63,7 @@ func FreeCopy(dir, configFile string, report func(string)) error {
 		}
 	}
 	if !c.changed {
-		report("nothing of an agent was found; nothing was changed")
+		report("nothing was changed: no agent files were found")
 	}
 	return nil
 }
@@ -85,7 +85,7 @@ func (c *freer) reportChange(format string, args ...any) {
 func (c *freer) removeInclude(name string) error {
 	text, err := os.ReadFile(name)
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%s is not there; name the copy's configuration with --config-file", name)
+		return fmt.Errorf("%s does not exist; specify the copy's configuration with --config-file", name)
 	}
 	if err != nil {
 		return fmt.Errorf("read the configuration: %w", err)
@@ -120,9 +120,9 @@ func (c *freer) removeInclude(name string) error {
 	defer root.Close()
 	files := &owner.Files{Root: root, User: owner.Of(info, c.files.User)}
 	if err := files.Replace(filepath.Base(name), rest, info.Mode().Perm(), true); err != nil {
-		return fmt.Errorf("take the agent's line out of %s: %w", name, err)
+		return fmt.Errorf("remove the agent's line from %s: %w", name, err)
 	}
-	c.reportChange("took the agent's line out of %s", name)
+	c.reportChange("removed the agent's line from %s", name)
 	return nil
 }
 
@@ -145,7 +145,7 @@ func (c *freer) removeSignal() error {
 	if err := c.files.Remove(pgconf.StandbySignal); err != nil {
 		return err
 	}
-	c.reportChange("deleted standby.signal: the next start is a primary's")
+	c.reportChange("deleted standby.signal: the server will start as a primary")
 	return nil
 }
 
@@ -174,9 +174,9 @@ func (c *freer) reload() error {
 		err = p.Signal(unix.SIGHUP)
 	}
 	if err != nil {
-		return fmt.Errorf("have the server read its configuration (select pg_reload_conf()): %w", err)
+		return fmt.Errorf("reload the server (select pg_reload_conf()): %w", err)
 	}
-	c.reportChange("had the running server read its configuration: commits that waited are done. If it is still a copy, " +
-		"promote it (pg_ctl promote, or select pg_promote())")
+	c.reportChange("reloaded the running server, which released waiting commits. If it is still a standby, promote " +
+		"it (pg_ctl promote, or select pg_promote())")
 	return nil
 }

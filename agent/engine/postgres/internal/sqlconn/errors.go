@@ -27,7 +27,7 @@ func CodeOf(err error) string {
 var ErrNotReady = errors.New("the server does not accept connections now")
 
 // ErrRefused means that the server is alive but rejects the agent's login. The wrapping error names the fix.
-var ErrRefused = errors.New("the server lives and refuses the agent's login")
+var ErrRefused = errors.New("the server is running but refuses the agent's login")
 
 // UnusableError is a server that runs but cannot start any session, for example because its shared memory segments were
 // deleted. It counts as a hang: a failover or a restart is the only way to serve new clients.

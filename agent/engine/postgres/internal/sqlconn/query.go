@@ -38,7 +38,7 @@ func DSN(params map[string]string) string {
 func QuoteName(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
 
 var (
-	ErrNotTaken   = errors.New("the server has not taken the setting")
+	ErrNotTaken   = errors.New("the server has not applied the setting")
 	ErrUnloadable = errors.New("the server cannot reload its configuration")
 )
 

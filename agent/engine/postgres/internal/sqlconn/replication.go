@@ -40,7 +40,7 @@ func (u *Upstream) Fetch(ctx context.Context, timeline uint32, start, end pgwal.
 				continue
 			}
 			if at := pgwal.LSN(binary.BigEndian.Uint64(m.Data[1:])); at != start+pgwal.LSN(len(got)) {
-				return nil, fmt.Errorf("it goes on at %v, not at %v", at, start+pgwal.LSN(len(got)))
+				return nil, fmt.Errorf("the stream continues at %v, not at %v", at, start+pgwal.LSN(len(got)))
 			}
 			got = append(got, m.Data[header:]...)
 		}
@@ -67,7 +67,7 @@ func Command(ctx context.Context, conn *pgconn.PgConn, sql string, columns int) 
 	case columns == 0:
 		return nil, nil
 	case len(results) == 0 || len(results[0].Rows) == 0 || len(results[0].Rows[0]) < columns:
-		return nil, fmt.Errorf("the answer to %s has less than %d columns", sql, columns)
+		return nil, fmt.Errorf("the response to %s has fewer than %d columns", sql, columns)
 	}
 	return results[0].Rows[0], nil
 }
@@ -140,11 +140,11 @@ func (u *Upstream) EnsureSlot(ctx context.Context, name string, lost bool) error
 	}
 	_, err = Command(ctx, u.Conn, "CREATE_REPLICATION_SLOT "+name+" PHYSICAL RESERVE_WAL", 0)
 	if HasCode(err, CodeNoSlotLeft) {
-		return fmt.Errorf("make the slot %s: %w; on the primary, drop an unused slot or raise max_replication_slots",
+		return fmt.Errorf("create the slot %s: %w; on the primary, drop an unused slot or raise max_replication_slots",
 			name, err)
 	}
 	if err != nil && !HasCode(err, CodeDuplicate) {
-		return fmt.Errorf("make the slot %s: %w", name, err)
+		return fmt.Errorf("create the slot %s: %w", name, err)
 	}
 	return nil
 }

@@ -89,7 +89,7 @@ func (s *Summary) MarkIncomplete(format string, args ...any) {
 
 // Sentence describes the discarded WAL in one line.
 func (s Discarded) Sentence() string {
-	text := fmt.Sprintf("%d committed transactions (%s of log) that %s does not have were discarded", s.Committed,
+	text := fmt.Sprintf("%d committed transactions (%s of WAL) that %s does not have were discarded", s.Committed,
 		engine.Bytes(int64(s.Bytes)), s.Primary)
 	if s.Committed == 1 {
 		text = strings.Replace(text, "1 committed transactions", "1 committed transaction", 1)
@@ -106,12 +106,12 @@ func (s Discarded) Sentence() string {
 // Text returns a human-readable summary.
 func (s Summary) Text(how string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "On %s this host followed %s, which lacked the end of this host's log:\n"+
-		"from %s to %s of timeline %d, %s in %d records, with %d committed and %d unfinished transactions.\n\n",
+	fmt.Fprintf(&b, "On %s this host became the mirror of %s, which lacked the end of this host's WAL:\nfrom %s to "+
+		"%s of timeline %d, %s in %d records, with %d committed and %d unfinished transactions.\n\n",
 		s.Time, s.Primary, s.From, s.To,
 		s.Timeline, engine.Bytes(int64(s.Bytes)), s.Records, s.Committed, s.Unfinished)
 	if s.Incomplete != "" {
-		fmt.Fprintf(&b, "This is not all: %s.\n\n", s.Incomplete)
+		fmt.Fprintf(&b, "This summary is incomplete: %s.\n\n", s.Incomplete)
 	}
 	if s.Unacknowledged {
 		b.WriteString(unacknowledgedText)
@@ -119,7 +119,8 @@ func (s Summary) Text(how string) string {
 		b.WriteString(possiblyAcknowledgedText)
 	}
 	b.WriteString(how)
-	b.WriteString("\nWhat may be the only copy of a committed transaction stays until a person moves or deletes it.\n\n")
+	b.WriteString("\nA directory that may hold the only copy of a committed transaction stays until you move or " +
+		"delete it.\n\n")
 	for i, t := range s.Transactions {
 		if i == tailShown {
 			fmt.Fprintf(&b, "... and %d more in %s\n", len(s.Transactions)-i, SummaryFile)

@@ -195,16 +195,16 @@ clients' own records.
 
 // Instructions for inspecting the saved data.
 const (
-	TailText = `What is here: pg_wal has the segments of this host's log from where it parted from
-the primary's. See the records with all that they changed by (one timeline at a time):
+	TailText = `Contents: pg_wal has this host's WAL segments from the point of divergence on.
+To list the records and their changes (one timeline at a time), run:
 
     pg_waldump --path=pg_wal --timeline=N --start=FROM --end=TO
 
-Rows cannot be selected from it; which tables were changed is in summary.json, by tablespace/database/filenode
+Rows cannot be selected from WAL. summary.json lists the changed tables by tablespace/database/filenode
 (select pg_filenode_relation(tablespace, filenode), where the default tablespace counts as 0).
 `
-	WholeText = `What is here: the whole data directory as it was. To look at its rows, copy it to a
-machine from which clients are shut out, delete postmaster.pid, standby.signal and the
+	WholeText = `Contents: the whole data directory, unchanged. To query its rows, copy it to a
+machine that clients cannot reach, delete postmaster.pid, standby.signal and the
 agent's include line at the end of postgresql.conf in the copy, and start the copy on
 another port. Never start it in place of the pair's database.
 `

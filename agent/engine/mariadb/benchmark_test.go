@@ -55,7 +55,7 @@ func measureCommits(b *testing.B, sync MirrorSync, held bool, writers int) {
 		_ = mirror.killAll(time.Now().Add(time.Second))
 	}()
 	if !held {
-		check(b, primary.ReleaseCommits(timeoutContext(b, ample)))
+		check(b, primary.ReleaseCommits(timeoutContext(b, eventTimeout)))
 	}
 	b.ResetTimer()
 	began := time.Now()

@@ -30,7 +30,7 @@ func TestLogFull(t *testing.T) {
 	check(t, os.Chown(dir, a.user.UID, a.user.GID))
 	a.addOption("log_bin=" + dir + "/bin")
 	a.becomePrimary(b)
-	check(t, a.ReleaseCommits(timeoutContext(t, ample)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	b.becomeMirror(a)
 	a.holdFor(b)
 	a.mustExec("create database shop", "create table shop.t (n bigint primary key, who varchar(20)) engine=InnoDB")
@@ -53,7 +53,7 @@ func TestLogFull(t *testing.T) {
 	if !strings.Contains(hold.JoinWarnings(got.Warnings), "full") {
 		t.Errorf("warning %q", hold.JoinWarnings(got.Warnings))
 	}
-	check(t, a.Fence(timeoutContext(t, ample)))
+	check(t, a.Fence(timeoutContext(t, eventTimeout)))
 	acknowledged := w.stopWriters()
 	b.becomePrimary(a)
 	if lost := b.missingRows(acknowledged); len(lost) > 0 {

@@ -21,7 +21,7 @@ func TestExamine(t *testing.T) {
 		check(t, err)
 		defer x.Close()
 		var text strings.Builder
-		for _, c := range x.Examine(timeoutContext(t, ample), engine.Partner{Address: partner.Address(), Host: partner.name}) {
+		for _, c := range x.Examine(timeoutContext(t, eventTimeout), engine.Partner{Address: partner.Address(), Host: partner.name}) {
 			if c.Grade != engine.Good {
 				text.WriteString(c.Name + ": " + c.Detail + "; " + c.Do + "\n")
 			}
@@ -45,7 +45,7 @@ func TestExamine(t *testing.T) {
 			t.Errorf("%q is not in:\n%s", want, found)
 		}
 	}
-	check(t, a.Fence(timeoutContext(t, ample)))
+	check(t, a.Fence(timeoutContext(t, eventTimeout)))
 	if found := examine(a, b); strings.Contains(found, "server:") {
 		t.Errorf("a stopped server:\n%s", found)
 	}

@@ -40,7 +40,7 @@ func TestEvents(t *testing.T) {
 	}
 	ticks(a, "at the primary")
 	c := a.openClient("")
-	check(t, c.RecordEvents(timeoutContext(t, ample))) // Otherwise the test would have to wait.
+	check(t, c.RecordEvents(timeoutContext(t, eventTimeout))) // Otherwise the test would have to wait.
 	a.crash()
 	b.becomePrimary(a)
 	a.becomeMirror(b)
@@ -49,7 +49,7 @@ func TestEvents(t *testing.T) {
 	if got := b.queryValue("select character_set_client from information_schema.events where event_name = 'once'"); got != "latin1" {
 		t.Errorf("the event's character set has become %s", got)
 	}
-	if _, err := b.HandOver(timeoutContext(t, ample), a.asPeer()); err != nil {
+	if _, err := b.HandOver(timeoutContext(t, eventTimeout), a.asPeer()); err != nil {
 		t.Fatal(err)
 	}
 	a.becomePrimary(b)

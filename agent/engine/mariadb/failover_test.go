@@ -87,7 +87,7 @@ func TestSwitchover(t *testing.T) {
 		w := a.startWriters(4, int64(round)*1_000_000)
 		eventually(t, "rows", func() error { return atLeast(w.count(), 50) })
 		began := time.Now()
-		done, err := a.HandOver(timeoutContext(t, ample), b.asPeer())
+		done, err := a.HandOver(timeoutContext(t, eventTimeout), b.asPeer())
 		check(t, err)
 		handed := time.Since(began)
 		b.becomePrimary(a)
@@ -114,7 +114,7 @@ func TestSwitchover(t *testing.T) {
 	}
 	a.holdFor(b)
 	check(t, b.inst.UpdateMeta(func(n *instance.Meta) { n.Role = instance.HandedOver }))
-	check(t, b.openClient("").ExecAll(timeoutContext(t, ample), "lock tables shop.t read"))
+	check(t, b.openClient("").ExecAll(timeoutContext(t, eventTimeout), "lock tables shop.t read"))
 	a.mustExec("insert into shop.t values (-1, 'in the relay log')")
 	a.crash()
 	b.becomePrimary(a)
@@ -130,7 +130,7 @@ func TestSwitchoverLocked(t *testing.T) {
 	a, b := newPair(t)
 	a.mustExec("insert into shop.t values (1, 'one'), (2, 'two')")
 	holder, waiter := a.openClient(""), a.openClient("")
-	check(t, holder.ExecAll(timeoutContext(t, ample), "start transaction", "update shop.t set who = 'held' where n = 1"))
+	check(t, holder.ExecAll(timeoutContext(t, eventTimeout), "start transaction", "update shop.t set who = 'held' where n = 1"))
 	go func() { _ = waiter.ExecAll(t.Context(), "update shop.t set who = 'waits' where n = 1") }()
 	eventually(t, "a statement that waits", func() error {
 		if a.findSession(func(s sqlconn.Row) bool { return strings.Contains(s["info"], "'waits'") }) == "" {
@@ -139,7 +139,7 @@ func TestSwitchoverLocked(t *testing.T) {
 		return nil
 	})
 	began := time.Now()
-	_, err := a.HandOver(timeoutContext(t, ample), b.asPeer())
+	_, err := a.HandOver(timeoutContext(t, eventTimeout), b.asPeer())
 	check(t, err)
 	t.Logf("handed over in %v", time.Since(began))
 	b.becomePrimary(a)
@@ -153,12 +153,12 @@ func TestSwitchoverLocked(t *testing.T) {
 func TestForced(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
-	check(t, a.ReleaseCommits(timeoutContext(t, ample)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	b.mustExec("stop slave")
 	a.mustExec("insert into shop.t values (1, 'alone'), (2, 'alone')", "insert into shop.t values (3, 'alone')")
 	a.crash()
 	b.becomePrimary(a)
-	check(t, b.ReleaseCommits(timeoutContext(t, ample))) // As the agent does when no mirror is available.
+	check(t, b.ReleaseCommits(timeoutContext(t, eventTimeout))) // As the agent does when no mirror is available.
 	if steps := a.becomeMirror(b); !strings.Contains(steps, "clone") {
 		t.Errorf("rejoined by %q", steps)
 	}
@@ -183,10 +183,10 @@ func TestPowerLost(t *testing.T) {
 	if got := b.mustObserve(); got.Promotable || !strings.Contains(got.NotPromotable, "has rebooted") {
 		t.Errorf("after a loss of power: %+v", got)
 	}
-	if err := b.Promote(timeoutContext(t, ample), a.asPeer()); err == nil {
+	if err := b.Promote(timeoutContext(t, eventTimeout), a.asPeer()); err == nil {
 		t.Error("promoted")
 	}
-	check(t, a.ReleaseCommits(timeoutContext(t, ample)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	a.mustExec("insert into shop.t values (1, 'meanwhile')")
 	if steps := b.becomeMirror(a); strings.Contains(steps, "clone") {
 		t.Errorf("rejoined by %q", steps)
@@ -223,9 +223,9 @@ func TestLocalStatements(t *testing.T) {
 	}
 }
 
-// TestSilentPrimary: a promotion does not wait for an unreachable primary, and acknowledges nothing if that primary
+// TestUnreachablePrimary: a promotion does not wait for an unreachable primary, and acknowledges nothing if that primary
 // resumes.
-func TestSilentPrimary(t *testing.T) {
+func TestUnreachablePrimary(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
 	a.mustExec("insert into shop.t values (1, 'before')")
@@ -237,11 +237,11 @@ func TestSilentPrimary(t *testing.T) {
 	t.Logf("served in %v", time.Since(began))
 	check(t, r.Signal(unix.SIGCONT))
 	a.startWaitingCommit("insert into shop.t values (2, 'never')")
-	check(t, a.Fence(timeoutContext(t, ample)))
+	check(t, a.Fence(timeoutContext(t, eventTimeout)))
 	eventually(t, "the new primary has forgotten the old one", func() error {
 		c := b.openClient("")
 		defer c.Close()
-		if at, err := c.ReplicaStatus(timeoutContext(t, ample)); err != nil || at.Configured {
+		if at, err := c.ReplicaStatus(timeoutContext(t, eventTimeout)); err != nil || at.Configured {
 			return fmt.Errorf("%+v, %w", at, err)
 		}
 		return nil
@@ -262,7 +262,7 @@ func TestAcceptLoss(t *testing.T) {
 	a.crash()
 	b.crash()
 	check(t, b.inst.UpdateMeta(func(n *instance.Meta) { n.Boot = "another" }))
-	if err := b.Promote(timeoutContext(t, ample), a.asPeer()); err == nil || !strings.Contains(err.Error(), "delete "+b.inst.Path(instance.MetaFile)) {
+	if err := b.Promote(timeoutContext(t, eventTimeout), a.asPeer()); err == nil || !strings.Contains(err.Error(), "delete "+b.inst.Path(instance.MetaFile)) {
 		t.Errorf("after a loss of power: %v", err)
 	}
 	check(t, os.Remove(b.inst.Path(instance.MetaFile)))

@@ -85,7 +85,7 @@ func newPair(t testing.TB, change ...func(*Config)) (a, b *host) {
 	t.Helper()
 	a, b = newHosts(t, change...)
 	a.becomePrimary(b)
-	check(t, a.ReleaseCommits(timeoutContext(t, ample)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	b.becomeMirror(a)
 	a.holdFor(b)
 	a.mustExec("create database shop", "create table shop.t (n bigint primary key, who varchar(20)) engine=InnoDB")
@@ -162,13 +162,13 @@ func timeoutContext(t testing.TB, limit time.Duration) context.Context {
 	return ctx
 }
 
-// ample is long enough for any expected event, even on a busy machine.
-const ample = time.Minute
+// eventTimeout is long enough for any expected event, even on a busy machine.
+const eventTimeout = time.Minute
 
 // becomePrimary makes the host the primary.
 func (h *host) becomePrimary(partner *host) {
 	h.t.Helper()
-	check(h.t, h.Promote(timeoutContext(h.t, ample), partner.asPeer()))
+	check(h.t, h.Promote(timeoutContext(h.t, eventTimeout), partner.asPeer()))
 }
 
 // becomeMirror makes the host the partner's mirror and returns the steps that it took.
@@ -176,7 +176,7 @@ func (h *host) becomeMirror(partner *host) string {
 	h.t.Helper()
 	defer partner.startPolling()()
 	var steps []string
-	check(h.t, h.Follow(timeoutContext(h.t, ample), partner.asPeer(), func(p engine.Progress) {
+	check(h.t, h.Follow(timeoutContext(h.t, eventTimeout), partner.asPeer(), func(p engine.Progress) {
 		if len(steps) == 0 || steps[len(steps)-1] != p.Step {
 			steps = append(steps, p.Step)
 		}
@@ -187,21 +187,21 @@ func (h *host) becomeMirror(partner *host) string {
 // startPolling polls the host as its agent would, until the returned function is called.
 func (h *host) startPolling() (stop func()) {
 	ctx, cancel := context.WithCancel(h.t.Context())
-	var looks sync.WaitGroup
-	looks.Go(func() {
+	var pollers sync.WaitGroup
+	pollers.Go(func() {
 		for ctx.Err() == nil {
 			_, _ = h.Observe(ctx)
 			time.Sleep(100 * time.Millisecond)
 		}
 	})
-	return func() { cancel(); looks.Wait() }
+	return func() { cancel(); pollers.Wait() }
 }
 
 // holdFor makes commits wait for the mirror, and waits until the mirror has caught up.
 func (h *host) holdFor(partner *host) {
 	h.t.Helper()
 	// The primary notices only with its next heartbeat that the connection of a killed mirror has gone.
-	eventually(h.t, "commits held", func() error { return h.HoldCommits(timeoutContext(h.t, ample), partner.asPeer()) })
+	eventually(h.t, "commits held", func() error { return h.HoldCommits(timeoutContext(h.t, eventTimeout), partner.asPeer()) })
 	position := h.mustObserve().Position
 	h.awaitState("the mirror has everything", func(s engine.State) bool {
 		return s.Commits == engine.CommitsHeld && s.Mirror.Attached && s.Mirror.Flushed.Offset >= position.Offset
@@ -210,7 +210,7 @@ func (h *host) holdFor(partner *host) {
 
 func (h *host) mustObserve() engine.State {
 	h.t.Helper()
-	state, err := h.Observe(timeoutContext(h.t, ample))
+	state, err := h.Observe(timeoutContext(h.t, eventTimeout))
 	check(h.t, err)
 	return state
 }
@@ -220,7 +220,7 @@ func (h *host) awaitState(what string, right func(engine.State) bool) engine.Sta
 	h.t.Helper()
 	var last engine.State
 	eventually(h.t, h.name+": "+what, func() error {
-		state, err := h.Observe(timeoutContext(h.t, ample))
+		state, err := h.Observe(timeoutContext(h.t, eventTimeout))
 		last = state
 		if err == nil && !right(state) {
 			err = fmt.Errorf("%+v", state)
@@ -233,12 +233,12 @@ func (h *host) awaitState(what string, right func(engine.State) bool) engine.Sta
 func eventually(t testing.TB, what string, done func() error) {
 	t.Helper()
 	var err error
-	for deadline := time.Now().Add(ample); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(eventTimeout); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
 		if err = done(); err == nil {
 			return
 		}
 	}
-	t.Fatalf("%s: not within %v: %v", what, ample, err)
+	t.Fatalf("%s: not within %v: %v", what, eventTimeout, err)
 }
 
 // openClient connects as an application: as root over the socket, or with its own account over TCP.
@@ -259,14 +259,14 @@ func (h *host) mustExec(statements ...string) {
 	h.t.Helper()
 	c := h.openClient("")
 	defer c.Close()
-	check(h.t, c.ExecAll(timeoutContext(h.t, ample), statements...))
+	check(h.t, c.ExecAll(timeoutContext(h.t, eventTimeout), statements...))
 }
 
 func (h *host) queryValue(text string) string {
 	h.t.Helper()
 	c := h.openClient("")
 	defer c.Close()
-	found, err := c.QueryRow(timeoutContext(h.t, ample), text)
+	found, err := c.QueryRow(timeoutContext(h.t, eventTimeout), text)
 	check(h.t, err)
 	for _, value := range found {
 		return value
@@ -285,7 +285,7 @@ func (h *host) crash() {
 	check(h.t, unix.Kill(r.PID, unix.SIGKILL))
 	select {
 	case <-r.Gone:
-	case <-time.After(ample):
+	case <-time.After(eventTimeout):
 		h.t.Fatal("the server does not exit")
 	}
 }
@@ -338,7 +338,7 @@ func (w *writer) stopWriters() []int64 {
 // missingRows returns the rows that the host lacks.
 func (h *host) missingRows(rows []int64) (missing []int64) {
 	h.t.Helper()
-	found, err := h.openClient("").Query(timeoutContext(h.t, ample), "select n from shop.t")
+	found, err := h.openClient("").Query(timeoutContext(h.t, eventTimeout), "select n from shop.t")
 	check(h.t, err)
 	there := map[string]bool{}
 	for _, one := range found {

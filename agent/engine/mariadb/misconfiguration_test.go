@@ -33,7 +33,7 @@ func TestSameImage(t *testing.T) {
 	a.mustExec("create database shop", "create table shop.t (n bigint primary key, who varchar(20)) engine=InnoDB",
 		"insert into shop.t values (1, 'before')")
 	a.becomePrimary(b)
-	check(t, a.ReleaseCommits(timeoutContext(t, ample)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	if steps := b.becomeMirror(a); !strings.Contains(steps, "clone") {
 		t.Errorf("joined by %q", steps)
 	}
@@ -44,18 +44,18 @@ func TestSameImage(t *testing.T) {
 func TestLogElsewhere(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
-	check(t, b.Stop(timeoutContext(t, ample)))
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
 	dir := filepath.Join(filepath.Dir(b.cfg.DataDir), "logs")
 	check(t, os.Mkdir(dir, 0o755))
 	check(t, os.Chown(dir, b.user.UID, b.user.GID))
 	b.addOption("log_bin=" + dir + "/bin")
-	check(t, a.ReleaseCommits(timeoutContext(t, ample)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	b.becomeMirror(a) // Its binlog is now empty, but its tables are not.
 	for n := range 2 {
 		a.mustExec("insert into shop.t select coalesce(max(n), 0) + 1, 'more' from shop.t")
 		a.holdFor(b)
-		check(t, b.Stop(timeoutContext(t, ample)))
-		check(t, a.ReleaseCommits(timeoutContext(t, ample)))
+		check(t, b.Stop(timeoutContext(t, eventTimeout)))
+		check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 		check(t, os.RemoveAll(b.cfg.DataDir))
 		if steps := b.becomeMirror(a); !strings.Contains(steps, "clone") {
 			t.Errorf("%d: joined by %q", n, steps)
@@ -88,11 +88,11 @@ func TestHeldBehind(t *testing.T) {
 	done := a.startWaitingCommit("insert into shop.t values (1, 'first')")
 	check(t, a.Engine.Close())
 	a.openEngine()
-	check(t, a.Promote(timeoutContext(t, ample), b.asPeer()))
+	check(t, a.Promote(timeoutContext(t, eventTimeout), b.asPeer()))
 	if got := a.mustObserve(); got.Commits != engine.CommitsHeld {
 		t.Errorf("%+v", got)
 	}
-	check(t, a.ReleaseCommits(timeoutContext(t, ample)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	check(t, <-done)
 }
 
@@ -131,7 +131,7 @@ func TestOtherSocket(t *testing.T) {
 	defer listener.Close()
 	check(t, a.Engine.Close())
 	a.openEngine()
-	if err := a.HoldCommits(timeoutContext(t, ample), b.asPeer()); !errors.Is(err, sqlconn.ErrNotReady) ||
+	if err := a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()); !errors.Is(err, sqlconn.ErrNotReady) ||
 		!strings.Contains(err.Error(), "a socket of its own") {
 		t.Errorf("another process at the socket: %v", err)
 	}
@@ -158,15 +158,15 @@ func TestGateUnread(t *testing.T) {
 	_ = b
 }
 
-// TestNobodysAccount: the anonymous accounts from mariadb-install-db must not shadow the replication account.
-func TestNobodysAccount(t *testing.T) {
+// TestAnonymousAccounts: the anonymous accounts from mariadb-install-db must not shadow the replication account.
+func TestAnonymousAccounts(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
 	a.mustExec("create user ''@'127.0.0.1'")
 	password, err := a.inst.ReplicationPassword()
 	check(t, err)
 	logIn := func() error {
-		s, err := b.inst.LogIn(timeoutContext(t, ample), a.cfg.Listen, password)
+		s, err := b.inst.LogIn(timeoutContext(t, eventTimeout), a.cfg.Listen, password)
 		if err == nil {
 			s.Close()
 		}
@@ -175,6 +175,6 @@ func TestNobodysAccount(t *testing.T) {
 	if err := logIn(); !sqlconn.HasCode(err, sqlconn.CodeDenied) {
 		t.Fatalf("the anonymous account does not shadow the login: %v", err)
 	}
-	check(t, a.prepareAccount(timeoutContext(t, ample), a.adminConn))
+	check(t, a.prepareAccount(timeoutContext(t, eventTimeout), a.adminConn))
 	check(t, logIn())
 }

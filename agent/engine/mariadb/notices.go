@@ -159,8 +159,8 @@ func (e *Engine) killedWaits(ctx context.Context, s *sqlconn.Session) (string, e
 		status.Async.Transactions-proved.alone.Transactions), nil
 }
 
-// keptShown limits the saved directories that a notice lists.
-const keptShown = 3
+// maxListedDirs limits the saved directories that a notice lists.
+const maxListedDirs = 3
 
 // savedDirsNotice lists the saved directories that an administrator must review and delete.
 func (e *Engine) savedDirsNotice() (string, error) {
@@ -170,7 +170,7 @@ func (e *Engine) savedDirsNotice() (string, error) {
 	}
 	all = slices.DeleteFunc(all, func(k savedDir) bool { return !k.onlyCopy() })
 	var reported []string
-	for _, k := range all[max(0, len(all)-keptShown):] {
+	for _, k := range all[max(0, len(all)-maxListedDirs):] {
 		if !k.known {
 			reported = append(reported, k.path+" may hold transactions that are nowhere else")
 		} else {

@@ -62,7 +62,7 @@ func (h *host) restartAgent() {
 // mustRelease lets the host commit without a mirror.
 func (h *host) mustRelease() {
 	h.t.Helper()
-	check(h.t, h.ReleaseCommits(timeoutContext(h.t, ample)))
+	check(h.t, h.ReleaseCommits(timeoutContext(h.t, eventTimeout)))
 }
 
 // TestSessionsInheritNothing runs a pair's whole life on servers whose defaults would break an ordinary session.
@@ -88,14 +88,14 @@ func TestSessionsInheritNothing(t *testing.T) {
 	a.becomePrimary(b)
 	a.holdFor(b)
 	b.notReady("replication_impossible", "sql_select_limit")
-	if got := a.inheritedLimits(timeoutContext(t, ample)); !strings.Contains(got, "max_join_size = 1") {
+	if got := a.inheritedLimits(timeoutContext(t, eventTimeout)); !strings.Contains(got, "max_join_size = 1") {
 		t.Errorf("limits of a backup: %q", got)
 	}
 	for _, h := range []*host{a, b} {
 		h.mustExec("set global sql_select_limit = 1")
 		h.awaitPairReady()
 	}
-	check(t, a.ProbePartner(timeoutContext(t, ample), b.asPeer()))
+	check(t, a.ProbePartner(timeoutContext(t, eventTimeout), b.asPeer()))
 	a.crash()
 	b.becomePrimary(a)
 	if got := b.queryValue("select count(*) from shop.t"); got != "1" {
@@ -108,7 +108,7 @@ func TestBackupLock(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
 	backup := a.openClient("")
-	check(t, backup.ExecAll(timeoutContext(t, ample), "flush tables with read lock"))
+	check(t, backup.ExecAll(timeoutContext(t, eventTimeout), "flush tables with read lock"))
 	a.awaitWarning("commits_locked", "backup")
 	a.awaitPairReady()
 	if got := a.mustObserve(); got.Stalled > lockWarningDelay {
@@ -117,11 +117,11 @@ func TestBackupLock(t *testing.T) {
 	a.restartAgent()
 	a.becomePrimary(b)
 	a.mustRelease()
-	check(t, backup.ExecAll(timeoutContext(t, ample), "unlock tables"))
+	check(t, backup.ExecAll(timeoutContext(t, eventTimeout), "unlock tables"))
 	a.holdFor(b)
 
 	backup = b.openClient("")
-	check(t, backup.ExecAll(timeoutContext(t, ample), "flush tables with read lock"))
+	check(t, backup.ExecAll(timeoutContext(t, eventTimeout), "flush tables with read lock"))
 	a.mustExec("insert into shop.t values (1, 'during')")
 	began := clock.Now()
 	b.awaitState("outlasts the limit for a stall", func(s engine.State) bool {
@@ -133,12 +133,12 @@ func TestBackupLock(t *testing.T) {
 	b.awaitPairReady()
 
 	// A report's row lock does not count as a long transaction either.
-	check(t, backup.ExecAll(timeoutContext(t, ample), "unlock tables"))
+	check(t, backup.ExecAll(timeoutContext(t, eventTimeout), "unlock tables"))
 	awaitSameRows(t, a, b)
-	check(t, backup.ExecAll(timeoutContext(t, ample), "begin", "select * from shop.t lock in share mode"))
+	check(t, backup.ExecAll(timeoutContext(t, eventTimeout), "begin", "select * from shop.t lock in share mode"))
 	a.mustExec("update shop.t set who = 'locked'")
 	eventually(t, "the applier waits for the row", func() error {
-		if locked, err := b.applierLocked(timeoutContext(t, ample), b.lastRun()); err != nil || !locked {
+		if locked, err := b.applierLocked(timeoutContext(t, eventTimeout), b.lastRun()); err != nil || !locked {
 			return errors.Join(err, errors.New("it does not count as locked"))
 		}
 		return nil
@@ -173,7 +173,7 @@ func TestChecks(t *testing.T) {
 
 	// A session that logs statements is terminated when the agent restores the format.
 	old := a.openClient("")
-	before, err := old.QueryRow(timeoutContext(t, ample), "select connection_id() as id")
+	before, err := old.QueryRow(timeoutContext(t, eventTimeout), "select connection_id() as id")
 	check(t, err)
 	a.mustExec("set global replicate_ignore_db = ''")
 	a.holdFor(b)
@@ -198,13 +198,13 @@ func TestChecks(t *testing.T) {
 	}
 	a.awaitWarning("non_transactional_tables", "shop.ledger")
 
-	check(t, b.ProbePartner(timeoutContext(t, ample), a.asPeer()))
+	check(t, b.ProbePartner(timeoutContext(t, eventTimeout), a.asPeer()))
 	a.mustExec("alter user " + a.cfg.ReplicationUser + " identified by 'changed'")
-	if err := b.ProbePartner(timeoutContext(t, ample), a.asPeer()); !errors.Is(err, engine.ErrLoginRefused) ||
+	if err := b.ProbePartner(timeoutContext(t, eventTimeout), a.asPeer()); !errors.Is(err, engine.ErrLoginRefused) ||
 		!strings.Contains(err.Error(), "replication_tls") {
 		t.Errorf("with a wrong password: %v", err)
 	}
-	check(t, a.prepareAccount(timeoutContext(t, ample), a.adminConn))
+	check(t, a.prepareAccount(timeoutContext(t, eventTimeout), a.adminConn))
 
 	// The trigger keeps the applier busy without using CPU.
 	a.mustExec("insert into shop.t values (1, 'one')", "create table shop.slow (n int primary key)",
@@ -215,8 +215,8 @@ func TestChecks(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 
-	check(t, b.Fence(timeoutContext(t, ample)))
-	if err := a.ProbePartner(timeoutContext(t, ample), b.asPeer()); err == nil || errors.Is(err, engine.ErrLoginRefused) {
+	check(t, b.Fence(timeoutContext(t, eventTimeout)))
+	if err := a.ProbePartner(timeoutContext(t, eventTimeout), b.asPeer()); err == nil || errors.Is(err, engine.ErrLoginRefused) {
 		t.Errorf("without a server: %v", err)
 	}
 
@@ -225,7 +225,7 @@ func TestChecks(t *testing.T) {
 	c := a.openClient("")
 	eventually(t, "no connection outside a pair", func() error {
 		a.mustObserve()
-		all, err := c.ProcessList(timeoutContext(t, ample))
+		all, err := c.ProcessList(timeoutContext(t, eventTimeout))
 		if left := slices.DeleteFunc(all, func(s sqlconn.Row) bool { return !s.IsClient() }); len(left) > 1 {
 			return fmt.Errorf("%v", left)
 		}
@@ -243,7 +243,7 @@ func TestBrokenOptionFiles(t *testing.T) {
 		!w.BlocksRestart || strings.Contains(w.Text, "secret") {
 		t.Errorf("%+v", w)
 	}
-	if _, err := a.HandOver(timeoutContext(t, ample), b.asPeer()); err == nil || a.mustObserve().Role != engine.RolePrimary {
+	if _, err := a.HandOver(timeoutContext(t, eventTimeout), b.asPeer()); err == nil || a.mustObserve().Role != engine.RolePrimary {
 		t.Errorf("a server that could not start again was handed over: %v", err)
 	}
 	if w := b.awaitWarning("option_files_invalid", "could not start"); !w.BlocksRestart {
@@ -262,10 +262,10 @@ func TestPluginOption(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
 	b.addOption("server_audit_logging = OFF")
-	if _, err := (&rejoin{Engine: b.Engine, peer: a.asPeer()}).checkClone(timeoutContext(t, ample), "a test"); err != nil {
+	if _, err := (&rejoin{Engine: b.Engine, peer: a.asPeer()}).checkClone(timeoutContext(t, eventTimeout), "a test"); err != nil {
 		t.Error(err)
 	}
-	if err := b.inst.CheckStartable(timeoutContext(t, ample), b.checkConn); !errors.Is(err, instance.ErrPluginsUnknown) {
+	if err := b.inst.CheckStartable(timeoutContext(t, eventTimeout), b.checkConn); !errors.Is(err, instance.ErrPluginsUnknown) {
 		t.Errorf("without a server: %v", err)
 	}
 }
@@ -281,7 +281,7 @@ func TestImperfectMirrorIsPromoted(t *testing.T) {
 	// Two agents have died during a replay.
 	b.mustExec("stop slave")
 	for range 2 {
-		_, err := b.liftLimits(timeoutContext(t, ample))
+		_, err := b.liftLimits(timeoutContext(t, eventTimeout))
 		check(t, err)
 		b.restartAgent()
 	}
@@ -292,7 +292,7 @@ func TestImperfectMirrorIsPromoted(t *testing.T) {
 	check(t, err)
 	later := strings.Replace(string(text), "slave_net_timeout = 4", "slave_net_timeout = 60", 1)
 	check(t, os.WriteFile(gate, []byte(later), 0o644))
-	check(t, b.inst.CheckGate(timeoutContext(t, ample)))
+	check(t, b.inst.CheckGate(timeoutContext(t, eventTimeout)))
 
 	b.becomePrimary(a)
 	eventually(t, "the limits are restored", func() error {
@@ -335,14 +335,14 @@ func TestStalls(t *testing.T) {
 	a.cfg.Listen = ports.For(t)
 	a.restartAgent()
 	a.awaitState("is served over the socket", func(s engine.State) bool { return s.Role == engine.RolePrimary })
-	check(t, a.tryConnect(timeoutContext(t, ample)))
+	check(t, a.tryConnect(timeoutContext(t, eventTimeout)))
 	check(t, os.Remove(a.cfg.Socket))
 	a.notReady("connection_failed", "")
 	a.awaitState("rejects all clients", func(s engine.State) bool { return s.Stalled > 0 })
 }
 
-// TestNoteOnFullDisk checks that the role can be recorded without a free block.
-func TestNoteOnFullDisk(t *testing.T) {
+// TestMetaOnFullDisk checks that the role can be recorded without a free block.
+func TestMetaOnFullDisk(t *testing.T) {
 	t.Parallel()
 	if os.Geteuid() != 0 {
 		t.Skip("only root can mount a file system")
@@ -420,11 +420,11 @@ func TestMirrorRepairs(t *testing.T) {
 
 	// No clone can follow a primary that logs rows of a table which the backup does not contain.
 	a.mustRelease()
-	check(t, b.Stop(timeoutContext(t, ample)))
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
 	check(t, os.RemoveAll(b.cfg.DataDir))
 	defer a.startPolling()()
 	clones := 0
-	err = b.Follow(timeoutContext(t, ample), a.asPeer(), func(p engine.Progress) {
+	err = b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), func(p engine.Progress) {
 		if p.Detail == "preparing the backup" {
 			clones++
 			a.mustExec("set session sql_log_bin = 0", "create or replace table shop.unlogged (n int primary key)",

@@ -12,7 +12,7 @@ func (h *host) checksum(tables string) string {
 	h.t.Helper()
 	c := h.openClient("")
 	defer c.Close()
-	rows, err := c.Query(timeoutContext(h.t, ample), "checksum table "+tables)
+	rows, err := c.Query(timeoutContext(h.t, eventTimeout), "checksum table "+tables)
 	check(h.t, err)
 	var sums []string
 	for _, found := range rows {

@@ -14,7 +14,7 @@ func TestRetire(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
 	for h, want := range map[*host]bool{a: false, b: true} {
-		stopped, err := h.Retire(timeoutContext(t, ample), engine.Peer{})
+		stopped, err := h.Retire(timeoutContext(t, eventTimeout), engine.Peer{})
 		if err != nil || stopped != want || h.mustObserve().Running == want {
 			t.Fatalf("stopped %v, want %v: %v", stopped, want, err)
 		}

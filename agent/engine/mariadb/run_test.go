@@ -23,7 +23,7 @@ func (h *host) awaitExit() engine.Exit {
 	select {
 	case exit := <-h.Exits():
 		return exit
-	case <-time.After(ample):
+	case <-time.After(eventTimeout):
 		h.t.Fatal("the exit was not reported")
 	}
 	return engine.Exit{}
@@ -56,7 +56,7 @@ func TestExits(t *testing.T) {
 		t.Errorf("after the exit: %+v", got)
 	}
 	a.becomePrimary(b)
-	check(t, a.ReleaseCommits(timeoutContext(t, ample)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	check(t, a.Engine.Close())
 	a.openEngine()
 	a.mustExec("shutdown")
@@ -64,7 +64,7 @@ func TestExits(t *testing.T) {
 		t.Errorf("clean shutdown, got %+v", exit)
 	}
 	a.becomePrimary(b)
-	check(t, a.Stop(timeoutContext(t, ample)))
+	check(t, a.Stop(timeoutContext(t, eventTimeout)))
 	select {
 	case exit := <-a.Exits():
 		t.Errorf("a stop that the agent requested was reported: %+v", exit)
@@ -80,7 +80,7 @@ func TestFence(t *testing.T) {
 	w := a.startWriters(8, 0)
 	eventually(t, "rows", func() error { return atLeast(w.count(), 50) })
 	began := time.Now()
-	check(t, a.Fence(timeoutContext(t, ample)))
+	check(t, a.Fence(timeoutContext(t, eventTimeout)))
 	took := time.Since(began)
 	count := w.count()
 	if took > 300*time.Millisecond {
@@ -100,11 +100,11 @@ func TestFence(t *testing.T) {
 		}
 		return nil
 	})
-	check(t, b.Fence(timeoutContext(t, ample)))
+	check(t, b.Fence(timeoutContext(t, eventTimeout)))
 	ended := make(chan error, 1)
-	go func() { ended <- b.Follow(timeoutContext(t, ample), a.asPeer(), nil) }()
+	go func() { ended <- b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil) }()
 	eventually(t, "fenced in a call", func() error {
-		check(t, b.Fence(timeoutContext(t, ample)))
+		check(t, b.Fence(timeoutContext(t, eventTimeout)))
 		select {
 		case err := <-ended:
 			if err == nil {
@@ -122,14 +122,14 @@ func TestByHand(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
 	a.mustExec("create or replace user app identified by 'app'", "grant select, insert on shop.* to app")
-	check(t, a.ReleaseCommits(timeoutContext(t, ample)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	a.mustExec("insert into shop.t values (1, 'app')")
-	check(t, a.Stop(timeoutContext(t, ample)))
+	check(t, a.Stop(timeoutContext(t, eventTimeout)))
 	a.startManually()
 	if got := a.mustObserve(); got.Role != engine.RoleMirror || got.Following {
 		t.Errorf("started by hand: %+v", got)
 	}
-	if err := a.openClient("app").ExecAll(timeoutContext(t, ample), "insert into shop.t values (2, 'app')"); !sqlconn.HasCode(err, 1290) {
+	if err := a.openClient("app").ExecAll(timeoutContext(t, eventTimeout), "insert into shop.t values (2, 'app')"); !sqlconn.HasCode(err, 1290) {
 		t.Errorf("a client wrote: %v", err)
 	}
 	b.mustExec("stop slave") // The mirror would acknowledge the commit.
@@ -143,18 +143,18 @@ func TestByHand(t *testing.T) {
 	}
 	b.mustExec("start slave")
 	a.awaitState("the mirror is back", func(s engine.State) bool { return s.Mirror.Attached })
-	check(t, a.openClient("app").ExecAll(timeoutContext(t, ample), "insert into shop.t values (4, 'app')"))
+	check(t, a.openClient("app").ExecAll(timeoutContext(t, eventTimeout), "insert into shop.t values (4, 'app')"))
 
 	// Without the pair, it starts as an ordinary primary.
-	check(t, a.LetGo(timeoutContext(t, ample)))
-	check(t, a.openClient("app").ExecAll(timeoutContext(t, ample), "insert into shop.t values (5, 'app')"))
+	check(t, a.LetGo(timeoutContext(t, eventTimeout)))
+	check(t, a.openClient("app").ExecAll(timeoutContext(t, eventTimeout), "insert into shop.t values (5, 'app')"))
 	a.mustExec("shutdown")
 	a.awaitExit()
 	a.startManually()
 	if got := a.mustObserve(); got.Role != engine.RolePrimary || got.Commits != engine.CommitsAlone {
 		t.Errorf("after LetGo: %+v", got)
 	}
-	check(t, a.openClient("app").ExecAll(timeoutContext(t, ample), "insert into shop.t values (6, 'app')"))
+	check(t, a.openClient("app").ExecAll(timeoutContext(t, eventTimeout), "insert into shop.t values (6, 'app')"))
 }
 
 // TestAdopt checks that a freshly installed server without a binlog is restarted once and stays the primary.
@@ -168,14 +168,14 @@ func TestAdopt(t *testing.T) {
 		t.Errorf("before its pair: %+v", got)
 	}
 	a.becomePrimary(b)
-	check(t, a.ReleaseCommits(timeoutContext(t, ample)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	b.becomeMirror(a)
 	a.holdFor(b)
 	awaitSameRows(t, a, b)
 	// Data of another database are not touched.
 	_, c := newHosts(t)
 	check(t, mariadbtest.Init(t.Context(), testbed.base, c.cfg.DataDir))
-	if err := c.Follow(timeoutContext(t, ample), a.asPeer(), nil); !errors.Is(err, engine.ErrForeign) ||
+	if err := c.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil); !errors.Is(err, engine.ErrForeign) ||
 		!strings.Contains(err.Error(), "empty the directory") {
 		t.Errorf("unknown data: %v", err)
 	}

@@ -48,7 +48,7 @@ func (h *host) findSession(fits func(sqlconn.Row) bool) string {
 	h.t.Helper()
 	c := h.openClient("")
 	defer c.Close()
-	all, err := c.ProcessList(timeoutContext(h.t, ample))
+	all, err := c.ProcessList(timeoutContext(h.t, eventTimeout))
 	check(h.t, err)
 	for _, found := range all {
 		if fits(found) {
@@ -66,12 +66,12 @@ func TestHeldAlone(t *testing.T) {
 		t.Fatalf("promoted: %+v", got)
 	}
 	done := a.startWaitingCommit("create database shop")
-	check(t, a.ReleaseCommits(timeoutContext(t, ample)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	check(t, <-done)
 	if got := a.mustObserve(); got.Commits != engine.CommitsAlone {
 		t.Errorf("released: %+v", got)
 	}
-	check(t, a.HoldCommits(timeoutContext(t, ample), b.asPeer()))
+	check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))
 	done = a.startWaitingCommit("create table shop.t (n int primary key)")
 
 	// The agent's restart changes nothing, and proves nothing.
@@ -80,11 +80,11 @@ func TestHeldAlone(t *testing.T) {
 	if got := a.mustObserve(); got.Commits != engine.CommitsUnknown || got.Role != engine.RolePrimary {
 		t.Errorf("a new agent sees %+v", got)
 	}
-	check(t, a.Promote(timeoutContext(t, ample), b.asPeer()))
+	check(t, a.Promote(timeoutContext(t, eventTimeout), b.asPeer()))
 	if got := a.mustObserve(); got.Commits != engine.CommitsHeld {
 		t.Errorf("held again: %+v", got)
 	}
-	check(t, a.ReleaseCommits(timeoutContext(t, ample)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	check(t, <-done)
 }
 
@@ -111,12 +111,12 @@ func TestHoldLost(t *testing.T) {
 	if got := a.mustObserve(); got.Commits == engine.CommitsHeld {
 		t.Errorf("with a timeout: %+v", got)
 	}
-	check(t, a.Promote(timeoutContext(t, ample), b.asPeer()))
+	check(t, a.Promote(timeoutContext(t, eventTimeout), b.asPeer()))
 	a.holdFor(b)
 }
 
-// TestStranger: another replica that would confirm commits is noticed, and commits do not count as held.
-func TestStranger(t *testing.T) {
+// TestForeignReplica: another replica that would confirm commits is noticed, and commits do not count as held.
+func TestForeignReplica(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
 	_, c := newHosts(t)
@@ -127,7 +127,7 @@ func TestStranger(t *testing.T) {
 	if !strings.Contains(hold.JoinWarnings(got.Warnings), "only the mirror may") {
 		t.Errorf("warning %q", hold.JoinWarnings(got.Warnings))
 	}
-	if err := a.HoldCommits(timeoutContext(t, ample), b.asPeer()); !errors.Is(err, errForeignReplica) {
+	if err := a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()); !errors.Is(err, errForeignReplica) {
 		t.Errorf("held despite a foreign replica: %v", err)
 	}
 	c.mustExec("stop slave")

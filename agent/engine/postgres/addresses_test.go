@@ -22,11 +22,11 @@ func TestDialFirst(t *testing.T) {
 	check(t, err)
 	defer l.Close()
 	_, port, _ := net.SplitHostPort(l.Addr().String())
-	deaf := deafAddress(t, port)
+	deaf := hangingAddress(t, port)
 	for _, addresses := range [][]string{
 		{"127.0.0.1"}, {"127.0.0.3", "127.0.0.1"}, {deaf, "127.0.0.1"}, {deaf, "127.0.0.3", "127.0.0.1", deaf},
 	} {
-		conn, err := instance.DialFirst(within(t, 2*time.Second), "tcp", addresses, port)
+		conn, err := instance.DialFirst(timeoutContext(t, 2*time.Second), "tcp", addresses, port)
 		if err != nil {
 			t.Errorf("%v: %v", addresses, err)
 			continue
@@ -36,13 +36,13 @@ func TestDialFirst(t *testing.T) {
 		}
 		check(t, conn.Close())
 	}
-	if _, err := instance.DialFirst(within(t, time.Second), "tcp", []string{"127.0.0.3", deaf}, port); err == nil {
+	if _, err := instance.DialFirst(timeoutContext(t, time.Second), "tcp", []string{"127.0.0.3", deaf}, port); err == nil {
 		t.Error("connected although no address answers")
 	}
 }
 
-// deafAddress returns a local address where connections hang because the listen backlog is full.
-func deafAddress(t *testing.T, port string) string {
+// hangingAddress returns a local address where connections hang because the listen backlog is full.
+func hangingAddress(t *testing.T, port string) string {
 	t.Helper()
 	const address = "127.0.0.2"
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", net.JoinHostPort(address, port))

@@ -85,16 +85,16 @@ func (e *Engine) dropAdopted(files *owner.Files) error {
 	return errors.Join(files.Remove(postmaster.AdoptedFile+safefile.SpareSuffix), files.Remove(postmaster.AdoptedFile))
 }
 
-// toPromote returns the server to promote: a running primary if it can be adopted, otherwise one that the agent
+// adoptOrStart returns the server to promote: a running primary if it can be adopted, otherwise one that the agent
 // started.
-func (e *Engine) toPromote(ctx context.Context) (*postmaster.Run, error) {
+func (e *Engine) adoptOrStart(ctx context.Context) (*postmaster.Run, error) {
 	r, err := e.currentRun()
 	if err != nil {
 		return nil, err
 	}
 	if r != nil && r.Adopted.Load() {
 		// A reload requested by this agent or an earlier one may not have happened yet.
-		if err := e.takeAdopted(ctx, r); err != nil {
+		if err := e.awaitAdopted(ctx, r); err != nil {
 			return nil, fmt.Errorf("resume adopting the running primary: %w", err)
 		}
 	}
@@ -150,7 +150,7 @@ func (e *Engine) adoptPrimary(ctx context.Context, r *postmaster.Run) (unfit str
 // adoptFiles writes the restart gate and adopted.conf, verifies that they take precedence, and then reloads. Commits
 // behave as before until they are held for the mirror. A failure before the reload undoes everything.
 func (e *Engine) adoptFiles(ctx context.Context, r *postmaster.Run, held string) error {
-	if err := e.keepSettings(ctx, r); err != nil {
+	if err := e.cacheAdoptedSettings(ctx, r); err != nil {
 		return err
 	}
 	err := e.tryGate(ctx, r, func() error {
@@ -162,7 +162,7 @@ func (e *Engine) adoptFiles(ctx context.Context, r *postmaster.Run, held string)
 	if err != nil {
 		return err
 	}
-	return e.takeAdopted(ctx, r)
+	return e.awaitAdopted(ctx, r)
 }
 
 // beginAdopted writes the synchronous_standby_names of run r and marks the run as adopted.
@@ -174,11 +174,11 @@ func (e *Engine) beginAdopted(r *postmaster.Run, held string) error {
 	return err
 }
 
-// takeAdopted waits until an adopted server has loaded the agent's settings, and reloads it if needed.
-func (e *Engine) takeAdopted(ctx context.Context, r *postmaster.Run) error {
+// awaitAdopted waits until an adopted server has loaded the agent's settings, and reloads it if needed.
+func (e *Engine) awaitAdopted(ctx context.Context, r *postmaster.Run) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, adoptTimeout, sqlconn.ErrNotTaken)
 	defer cancel()
-	for told := false; ; {
+	for reloaded := false; ; {
 		rows, err := e.actionConn.Query(ctx, r, `select count(*) from pg_settings where
 			name = 'synchronous_standby_names' and sourcefile = $1 or
 			name = 'restart_after_crash' and setting = 'off'`, r.AdoptedPath())
@@ -191,14 +191,14 @@ func (e *Engine) takeAdopted(ctx context.Context, r *postmaster.Run) error {
 		if rows[0].Text(0) == "2" {
 			return nil
 		}
-		if !told {
+		if !reloaded {
 			if err := e.gateForCommits(ctx); err != nil {
 				return err
 			}
 			if err := r.Send(unix.SIGHUP); err != nil {
 				return err
 			}
-			told = true
+			reloaded = true
 		}
 		if err := postmaster.Pause(ctx); err != nil {
 			return fmt.Errorf("reload with the agent's settings: %w", err)
@@ -206,8 +206,8 @@ func (e *Engine) takeAdopted(ctx context.Context, r *postmaster.Run) error {
 	}
 }
 
-// keepSettings computes, once per run, the settings that writeAdopted adds.
-func (e *Engine) keepSettings(ctx context.Context, r *postmaster.Run) (err error) {
+// cacheAdoptedSettings computes, once per run, the settings that writeAdopted adds.
+func (e *Engine) cacheAdoptedSettings(ctx context.Context, r *postmaster.Run) (err error) {
 	if r.Kept == nil {
 		r.Kept, err = e.adoptedSettings(ctx, r)
 	}
@@ -215,7 +215,7 @@ func (e *Engine) keepSettings(ctx context.Context, r *postmaster.Run) (err error
 }
 
 // writeAdopted sets synchronous_standby_names for the adopted run's next reload. It adds those of the agent's defaults
-// and configured "settings" that need no restart (keepSettings).
+// and configured "settings" that need no restart (cacheAdoptedSettings).
 func (e *Engine) writeAdopted(r *postmaster.Run, commits string) error {
 	files, err := owner.Open(e.cfg.DataDir, e.user)
 	if err != nil {

@@ -20,8 +20,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// assertGated returns the restart gate's files in the data directory, with their contents.
-func (h *host) assertGated() map[string]string {
+// readGateFiles returns the restart gate's files in the data directory, with their contents.
+func (h *host) readGateFiles() map[string]string {
 	h.t.Helper()
 	found := map[string]string{}
 	for _, name := range []string{"postgresql.conf", "postmaster.opts", pgconf.StandbySignal, pgconf.RestFile,
@@ -34,8 +34,8 @@ func (h *host) assertGated() map[string]string {
 	return found
 }
 
-// goesOn checks that a primary runs unchanged and acknowledges commits, even after a manual reload.
-func (h *host) goesOn(first engine.State, reload func()) {
+// assertUnchanged checks that a primary runs unchanged and acknowledges commits, even after a manual reload.
+func (h *host) assertUnchanged(first engine.State, reload func()) {
 	h.t.Helper()
 	if got := h.observeState(); got.Run != first.Run || got.Role != engine.RolePrimary {
 		h.t.Fatalf("the server was changed: %+v", got)
@@ -46,7 +46,7 @@ func (h *host) goesOn(first engine.State, reload func()) {
 	if got := c.queryValue("show synchronous_standby_names"); got != pgconf.NotHeld {
 		h.t.Errorf("commits are held for %q", got)
 	}
-	if err := c.exec("create table went_on (n int)", ample); err != nil {
+	if err := c.exec("create table went_on (n int)", eventTimeout); err != nil {
 		h.t.Errorf("a commit after a reload: %v", err)
 	}
 }
@@ -54,17 +54,17 @@ func (h *host) goesOn(first engine.State, reload func()) {
 // TestAdoptRefused checks that a refused adoption leaves no trace of the restart gate, which would hold all
 // commits after the next reload and make the next start a standby.
 func TestAdoptRefused(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	overridden := "synchronous_standby_names = ''"
 	for name, way := range map[string]struct {
-		gated bool   // has the agent's include line from an earlier time
-		later string // added by the administrator while it runs
-		unfit bool   // for adoption without a restart
-		says  string
+		gated   bool   // has the agent's include line from an earlier time
+		later   string // added by the administrator while it runs
+		unfit   bool   // for adoption without a restart
+		wantErr string
 	}{
-		"cannot be started":    {later: "data_directory = '/nowhere'", unfit: true, says: "make them the same"},
-		"overridden":           {gated: true, later: overridden, says: "is set last in"},
-		"overridden and unfit": {gated: true, later: overridden, unfit: true, says: "restart gate is open"},
+		"cannot be started":    {later: "data_directory = '/nowhere'", unfit: true, wantErr: "make them the same"},
+		"overridden":           {gated: true, later: overridden, wantErr: "is set last in"},
+		"overridden and unfit": {gated: true, later: overridden, unfit: true, wantErr: "restart gate is open"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -78,26 +78,26 @@ func TestAdoptRefused(t *testing.T) {
 			if way.unfit {
 				a.Engine.cfg.Listen = "127.0.0.1:1"
 			}
-			before := a.assertGated()
-			err := a.Promote(within(t, ample), b.peer())
-			if err == nil || !strings.Contains(err.Error(), way.says) {
+			before := a.readGateFiles()
+			err := a.Promote(timeoutContext(t, eventTimeout), b.asPeer())
+			if err == nil || !strings.Contains(err.Error(), way.wantErr) {
 				t.Errorf("%v", err)
 			}
-			sameFiles(t, before, a.assertGated())
-			a.goesOn(first, func() { a.byHand("reload") })
+			sameFiles(t, before, a.readGateFiles())
+			a.assertUnchanged(first, func() { a.byHand("reload") })
 		})
 	}
 }
 
 // TestAdoptCrashSetting checks that a server with restart_after_crash = on is not adopted.
 func TestAdoptCrashSetting(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
 	first := a.startedByHand()
 	check(t, a.ensureGate())
 	check(t, os.Remove(a.inst.Path(pgconf.StandbySignal)))
 	check(t, appendText(a.inst.Path("postgresql.conf"), "restart_after_crash = on\n"))
-	err := a.Promote(within(t, ample), b.peer())
+	err := a.Promote(timeoutContext(t, eventTimeout), b.asPeer())
 	if !errors.Is(err, errGateOpen) || !strings.Contains(err.Error(), "restart_after_crash") {
 		t.Errorf("%v", err)
 	}
@@ -106,46 +106,46 @@ func TestAdoptCrashSetting(t *testing.T) {
 	}
 }
 
-// TestAdoptCut checks that an adoption canceled between installing the gate and reloading leaves nothing behind,
+// TestAdoptInterrupted checks that an adoption canceled between installing the gate and reloading leaves nothing behind,
 // also in Debian's layout.
-func TestAdoptCut(t *testing.T) {
-	thorough(t)
+func TestAdoptInterrupted(t *testing.T) {
+	startLongTest(t)
 	a := newDebian(t, newBase(t), "a", "")
-	first, before, gate := a.observeState(), files(t, a.etc), a.assertGated()
+	first, before, gate := a.observeState(), readFiles(t, a.etc), a.readGateFiles()
 	r, err := a.currentRun()
 	check(t, err)
-	check(t, a.keepSettings(within(t, ample), r)) // The queries that adoption runs first.
+	check(t, a.cacheAdoptedSettings(timeoutContext(t, eventTimeout), r)) // The queries that adoption runs first.
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := a.adoptFiles(ctx, r, pgconf.NotHeld); !errors.Is(err, context.Canceled) {
 		t.Errorf("%v", err)
 	}
-	sameFiles(t, before, files(t, a.etc))
-	sameFiles(t, gate, a.assertGated())
+	sameFiles(t, before, readFiles(t, a.etc))
+	sameFiles(t, gate, a.readGateFiles())
 	if r.Governed() || fsutil.Exists(a.inst.Path(pgconf.AgentDir)) {
 		t.Error("it counts as adopted, or something is left in the data directory")
 	}
-	a.goesOn(first, func() { a.ctl(t, "reload") })
+	a.assertUnchanged(first, func() { a.ctl(t, "reload") })
 }
 
 // TestAdoptBusy checks that a server that reloads too late is not restarted and does not hold commits after that
 // reload. The next call resumes the adoption.
 func TestAdoptBusy(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
 	first := a.startedByHand()
 	r, err := a.currentRun()
 	check(t, err)
-	_, err = a.actionConn.InRecovery(within(t, ample), r) // A stopped postmaster makes no new connections.
+	_, err = a.actionConn.InRecovery(timeoutContext(t, eventTimeout), r) // A stopped postmaster makes no new connections.
 	check(t, err)
 	a.signalPostmaster(unix.SIGSTOP)
-	err = a.Promote(within(t, ample), b.peer())
+	err = a.Promote(timeoutContext(t, eventTimeout), b.asPeer())
 	a.signalPostmaster(unix.SIGCONT)
 	if !errors.Is(err, sqlconn.ErrNotTaken) {
 		t.Errorf("%v", err)
 	}
-	a.goesOn(first, func() { a.byHand("reload") })
-	a.serve(b)
+	a.assertUnchanged(first, func() { a.byHand("reload") })
+	a.becomePrimary(b)
 	if got := a.observeState(); got.Run != first.Run || got.Commits != engine.CommitsHeld {
 		t.Errorf("the next call: %+v", got)
 	}
@@ -156,7 +156,7 @@ func TestAdoptBusy(t *testing.T) {
 
 // TestAdoptFencedUndo checks that a fenced server keeps its gate even if the call that installed it fails.
 func TestAdoptFencedUndo(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, _ := newHosts(t)
 	a.startedByHand()
 	r, err := a.currentRun()
@@ -177,20 +177,20 @@ func TestAdoptFencedUndo(t *testing.T) {
 // TestAdoptLockOrder checks that cleanup after a finished run does not deadlock with LetGo, which looks up the
 // server while it holds the gate's lock. A run adopted in the meantime keeps its settings.
 func TestAdoptLockOrder(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
 	a.startedByHand()
-	a.serve(b)
+	a.becomePrimary(b)
 	a.forgetAdopted()
 	if !fsutil.Exists(a.inst.Path(postmaster.AdoptedFile)) {
 		t.Error("the settings of the adopted run were removed")
 	}
 	a.gating.Lock() // As removeGate does.
 	a.byHand("-w", "-m", "fast", "-o", a.handOptions(), "restart")
-	looked := make(chan struct{})
+	lookupDone := make(chan struct{})
 	go func() {
-		defer close(looked)
-		_, _ = a.Observe(within(t, ample))
+		defer close(lookupDone)
+		_, _ = a.Observe(timeoutContext(t, eventTimeout))
 	}()
 	time.Sleep(300 * time.Millisecond) // Give it time to block.
 	asked := make(chan error, 1)
@@ -209,9 +209,9 @@ func TestAdoptLockOrder(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "started or exited in the meantime") {
 			t.Errorf("%v", err)
 		}
-	case <-time.After(ample):
+	case <-time.After(eventTimeout):
 		t.Error("deadlock between the server lookup and the gate's lock")
 	}
 	a.gating.Unlock()
-	<-looked
+	<-lookupDone
 }

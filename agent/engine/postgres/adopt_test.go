@@ -56,7 +56,7 @@ func newDebian(t *testing.T, base, name string, settings string, initArgs ...str
 	})
 	args := append([]string{"-d", filepath.Join(dir, "data"), "--socketdir", dir, "-l", filepath.Join(dir, "log"),
 		"-p", port, "--start-conf", "manual", d.version, d.cluster, "--", "--wal-segsize=1", "--no-sync"}, initArgs...)
-	tool(t, "pg_createcluster", args...)
+	runTool(t, "pg_createcluster", args...)
 	check(t, appendText(d.etc+"/postgresql.conf", "dynamic_shared_memory_type = mmap\n"))
 	if settings != "" {
 		check(t, os.WriteFile(d.etc+"/conf.d/site.conf", []byte(settings), 0o644))
@@ -67,7 +67,7 @@ func newDebian(t *testing.T, base, name string, settings string, initArgs ...str
 		"host replication,postgres witness_replication 127.0.0.1/32 scram-sha-256\n"), hba...), 0o640))
 	passfile := filepath.Join(base, name+".pass")
 	check(t, os.WriteFile(passfile, []byte("*:*:*:witness_replication:secret\n"), 0o600))
-	tool(t, "chown", "postgres:", passfile)
+	runTool(t, "chown", "postgres:", passfile)
 	d.ctl(t, "start")
 	d.host = newHost(t, base, name, func(c *Config) {
 		c.ConfigFile, c.Listen = d.etc+"/postgresql.conf", listen
@@ -79,11 +79,11 @@ func newDebian(t *testing.T, base, name string, settings string, initArgs ...str
 
 func (d *debian) ctl(t *testing.T, what string) {
 	t.Helper()
-	tool(t, "pg_ctlcluster", d.version, d.cluster, what)
+	runTool(t, "pg_ctlcluster", d.version, d.cluster, what)
 }
 
-// tool runs a program whose children may keep its output open.
-func tool(t *testing.T, name string, args ...string) {
+// runTool runs a program whose children may keep its output open.
+func runTool(t *testing.T, name string, args ...string) {
 	t.Helper()
 	out, err := os.CreateTemp(t.TempDir(), "out")
 	check(t, err)
@@ -105,8 +105,8 @@ func appendText(name, text string) error {
 	return errors.Join(err, f.Close())
 }
 
-// files returns all files below a directory, with their contents.
-func files(t *testing.T, dir string) map[string]string {
+// readFiles returns all files below a directory, with their contents.
+func readFiles(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	found := map[string]string{}
 	check(t, filepath.WalkDir(dir, func(path string, entry os.DirEntry, err error) error {
@@ -125,8 +125,8 @@ const replicationRole = `create role witness_replication login replication passw
 	grant execute on function pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),
 		pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) to witness_replication`
 
-// awaitSettled creates the objects that a long-running server typically has.
-func (d *debian) awaitSettled(t *testing.T, base string) {
+// createObjects creates the objects that a long-running server typically has.
+func (d *debian) createObjects(t *testing.T, base string) {
 	t.Helper()
 	space := filepath.Join(base, "space")
 	check(t, postgrestest.OwnDir(space, "postgres"))
@@ -194,7 +194,7 @@ func (l *load) awaitMore(t *testing.T) {
 // Commits can be held and released, also after an agent restart. The server then restarts as a standby, which can
 // be promoted as usual.
 func TestAdoptDebian(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	for _, way := range []struct{ name, settings, initArg string }{
 		{"checksums", "wal_level = logical\nwork_mem = '7MB'\n", "--data-checksums"},
 		{"no checksums", "", "--no-instructions"},
@@ -204,40 +204,40 @@ func TestAdoptDebian(t *testing.T) {
 			base := newBase(t)
 			a := newDebian(t, base, "a", way.settings, way.initArg)
 			b := newHost(t, base, "b")
-			a.awaitSettled(t, base)
-			before := files(t, a.etc)
+			a.createObjects(t, base)
+			before := readFiles(t, a.etc)
 			first := a.observeState()
 			l := a.startLoad()
 			l.awaitMore(t)
 
 			held := time.Now()
-			a.serve(b)
+			a.becomePrimary(b)
 			if got := a.observeState(); got.Run != first.Run || got.Commits != engine.CommitsHeld ||
 				got.Role != engine.RolePrimary {
 				t.Fatalf("adopted: %+v, first %+v", got, first)
 			}
 			a.mustWait("insert into t values (2)")
-			check(t, a.ReleaseCommits(within(t, ample)))
+			check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 			l.awaitMore(t)
 			t.Logf("longest commit wait %v, during %v of holding for an absent mirror",
 				time.Duration(l.gap.Load()), time.Since(held))
-			a.oneMoreFile(before)
+			a.assertOneFileAdded(before)
 
 			check(t, a.Engine.Close())
 			a.openEngine()
 			if got := a.observeState(); got.Run != first.Run || got.Commits != engine.CommitsAlone {
 				t.Errorf("found again: %+v", got)
 			}
-			check(t, a.HoldCommits(within(t, ample), b.peer()))
+			check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))
 			a.mustWait("insert into t values (3)")
-			check(t, a.ReleaseCommits(within(t, ample)))
+			check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 			l.awaitMore(t)
 
 			a.fence()
 			if len(a.serverProcesses()) != 0 || fsutil.Exists(a.inst.Path(postmaster.AdoptedFile)) {
 				t.Error("the fenced server or its settings still exist")
 			}
-			a.lastReaped()
+			a.awaitPostmasterReaped()
 			a.ctl(t, "start")
 			if got := a.observeState(); got.Role != engine.RoleMirror {
 				t.Errorf("started by pg_ctlcluster: %+v", got)
@@ -245,25 +245,25 @@ func TestAdoptDebian(t *testing.T) {
 			if got := a.newClient().queryValue("show synchronous_standby_names"); got != pgconf.HeldForNobody {
 				t.Errorf("commits are held for %q", got)
 			}
-			a.serve(b)
+			a.becomePrimary(b)
 			if got := a.observeState(); got.Commits != engine.CommitsHeld || got.SystemID != first.SystemID {
 				t.Errorf("promoted: %+v", got)
 			}
 			if r, err := a.currentRun(); err != nil || !r.Managed {
 				t.Errorf("not started by the agent: %+v, %v", r, err)
 			}
-			rows := number(t, a.queryValue("select count(*) from t where n = 1"))
+			rows := parseNumber(t, a.queryValue("select count(*) from t where n = 1"))
 			if acknowledged := int(l.rows.Load()); rows < acknowledged {
 				t.Errorf("%d rows, %d were acknowledged", rows, acknowledged)
 			}
-			a.oneMoreFile(before)
+			a.assertOneFileAdded(before)
 		})
 	}
 }
 
-// lastReaped waits until init has reaped the last postmaster. Until then a manual start takes it for a running
+// awaitPostmasterReaped waits until init has reaped the last postmaster. Until then a manual start takes it for a running
 // server.
-func (h *host) lastReaped() {
+func (h *host) awaitPostmasterReaped() {
 	h.t.Helper()
 	file, err := postmaster.ReadPidFile(h.cfg.DataDir)
 	if err != nil {
@@ -277,10 +277,10 @@ func (h *host) lastReaped() {
 	})
 }
 
-// oneMoreFile checks that the administrator's files are unchanged and that the agent has added one.
-func (d *debian) oneMoreFile(before map[string]string) {
+// assertOneFileAdded checks that the administrator's files are unchanged and that the agent has added one.
+func (d *debian) assertOneFileAdded(before map[string]string) {
 	d.t.Helper()
-	after := files(d.t, d.etc)
+	after := readFiles(d.t, d.etc)
 	own := after["conf.d/"+pgconf.IncludeName]
 	if strings.TrimRight(own, "\n") != pgconf.IncludeLine(d.inst.Path(pgconf.RestFile)) {
 		d.t.Errorf("the agent's file has %q", own)
@@ -305,8 +305,8 @@ func TestAdoptedRestart(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
 	first := a.startedByHand()
-	a.serve(b)
-	check(t, a.ReleaseCommits(within(t, ample)))
+	a.becomePrimary(b)
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	a.mustExec("create table t (n int)")
 	if got := a.observeState(); got.Run != first.Run {
 		t.Fatalf("it was restarted: %+v", got)
@@ -327,7 +327,7 @@ func TestAdoptedRestart(t *testing.T) {
 	a.awaitState("the finished run's file is removed", func(engine.State) bool {
 		return !fsutil.Exists(a.inst.Path(postmaster.AdoptedFile))
 	})
-	a.serve(b)
+	a.becomePrimary(b)
 	if got := a.observeState(); got.Commits != engine.CommitsHeld {
 		t.Errorf("adopted again: %+v", got)
 	}
@@ -353,23 +353,23 @@ func (h *host) startedByHand(settings ...string) engine.State {
 // TestUnfit checks that a primary is restarted if adoption requires it, but left unchanged if a restart would
 // fail or not help.
 func TestUnfit(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	for name, way := range map[string]struct {
 		settings string // in force before the first start
 		later    string // added while it runs
 		sql      string
 		change   func(*Config)
-		says     string // of the error; "" if it is restarted
+		wantErr  string // of the error; "" if it is restarted
 	}{
-		"wal_level minimal":      {settings: "wal_level = minimal\nmax_wal_senders = 0", says: "wal_level is minimal"},
+		"wal_level minimal":      {settings: "wal_level = minimal\nmax_wal_senders = 0", wantErr: "wal_level is minimal"},
 		"changed, not restarted": {settings: "max_wal_senders = 1", later: "max_wal_senders = 5"},
-		"no senders":             {settings: "max_wal_senders = 1", says: "max_wal_senders is 1"},
-		"no slots":               {settings: "max_replication_slots = 0", says: "max_replication_slots is 0"},
+		"no senders":             {settings: "max_wal_senders = 1", wantErr: "max_wal_senders is 1"},
+		"no slots":               {settings: "max_replication_slots = 0", wantErr: "max_replication_slots is 0"},
 		"another port":           {change: func(c *Config) { c.Listen = ports.For(t) }},
 		"another address":        {settings: "listen_addresses = '127.0.0.2'"},
-		"broken":                 {later: "work_mem = 'many", says: "would not start again"},
-		"alter system":           {sql: "alter system set synchronous_standby_names = 'x'", says: "ALTER SYSTEM RESET"},
-		"other config":           {change: func(c *Config) { c.ConfigFile = "/etc/hostname" }, says: "set config_file"},
+		"broken":                 {later: "work_mem = 'many", wantErr: "would not start again"},
+		"alter system":           {sql: "alter system set synchronous_standby_names = 'x'", wantErr: "ALTER SYSTEM RESET"},
+		"other config":           {change: func(c *Config) { c.ConfigFile = "/etc/hostname" }, wantErr: "set config_file"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -378,9 +378,9 @@ func TestUnfit(t *testing.T) {
 				way.settings += "\nunix_socket_directories = '" + a.cfg.SocketDir + "'"
 			}
 			first := a.startedByHand(way.settings)
-			before := files(t, a.cfg.DataDir)["postgresql.conf"]
+			before := readFiles(t, a.cfg.DataDir)["postgresql.conf"]
 			if way.sql != "" {
-				_, err := a.actionConn.Query(within(t, ample), a.current, way.sql)
+				_, err := a.actionConn.Query(timeoutContext(t, eventTimeout), a.current, way.sql)
 				check(t, err)
 			}
 			check(t, appendText(a.inst.Path("postgresql.conf"), way.later+"\n"))
@@ -389,16 +389,16 @@ func TestUnfit(t *testing.T) {
 				check(t, a.Engine.Close())
 				a.openEngine()
 			}
-			err := a.Promote(within(t, ample), b.peer())
+			err := a.Promote(timeoutContext(t, eventTimeout), b.asPeer())
 			switch got := a.observeState(); {
-			case way.says == "" && (err != nil || got.Run == first.Run || got.Commits != engine.CommitsHeld):
+			case way.wantErr == "" && (err != nil || got.Run == first.Run || got.Commits != engine.CommitsHeld):
 				t.Errorf("not restarted: %+v, %v", got, err)
-			case way.says != "" && (err == nil || !strings.Contains(err.Error(), way.says)):
+			case way.wantErr != "" && (err == nil || !strings.Contains(err.Error(), way.wantErr)):
 				t.Errorf("%v", err)
-			case way.says != "" && (got.Run != first.Run || got.Role != engine.RolePrimary):
+			case way.wantErr != "" && (got.Run != first.Run || got.Role != engine.RolePrimary):
 				t.Errorf("not left as it was: %+v", got)
-			case way.says != "" && (fsutil.Exists(a.inst.Path(pgconf.StandbySignal)) ||
-				files(t, a.cfg.DataDir)["postgresql.conf"] != before+way.later+"\n"):
+			case way.wantErr != "" && (fsutil.Exists(a.inst.Path(pgconf.StandbySignal)) ||
+				readFiles(t, a.cfg.DataDir)["postgresql.conf"] != before+way.later+"\n"):
 				t.Error("files were changed despite the refusal")
 			}
 		})
@@ -408,13 +408,13 @@ func TestUnfit(t *testing.T) {
 // TestAdoptOverridden checks that a setting after the agent's include line prevents adoption. The primary keeps
 // running, and commits neither hang nor count as held.
 func TestAdoptOverridden(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
 	a.startedByHand()
 	check(t, a.ensureGate())
 	check(t, os.Remove(a.inst.Path(pgconf.StandbySignal)))
 	check(t, appendText(a.inst.Path("postgresql.conf"), "synchronous_standby_names = ''\n"))
-	if err := a.Promote(within(t, ample), b.peer()); err == nil {
+	if err := a.Promote(timeoutContext(t, eventTimeout), b.asPeer()); err == nil {
 		t.Error("promoted although the agent's settings have no effect")
 	}
 	if fsutil.Exists(a.inst.Path(postmaster.AdoptedFile)) {
@@ -424,14 +424,14 @@ func TestAdoptOverridden(t *testing.T) {
 
 // TestLetGoAdopted checks that LetGo restores an adopted primary without a restart.
 func TestLetGoAdopted(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	base := newBase(t)
 	a := newDebian(t, base, "a", "")
 	b := newHost(t, base, "b")
-	before := files(t, a.etc)
+	before := readFiles(t, a.etc)
 	first := a.observeState()
 	c := a.newClient()
-	a.serve(b)
+	a.becomePrimary(b)
 	a.letGo()
 	c.mustExec("create table t (n int)")
 	eventually(t, "the reload", func() error {
@@ -440,7 +440,7 @@ func TestLetGoAdopted(t *testing.T) {
 		}
 		return nil
 	})
-	sameFiles(t, before, files(t, a.etc))
+	sameFiles(t, before, readFiles(t, a.etc))
 	if fsutil.Exists(a.inst.Path(pgconf.AgentDir)) || fsutil.Exists(a.inst.Path(pgconf.StandbySignal)) {
 		t.Error("agent files are left in the data directory")
 	}
@@ -455,7 +455,7 @@ func TestLetGoAdopted(t *testing.T) {
 // TestDebianMirror clones a mirror in Debian's layout, fails over to it, and rejoins the adopted former primary
 // as its mirror.
 func TestDebianMirror(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	base := newBase(t)
 	a, b := newDebian(t, base, "a", "wal_log_hints = on\n"), newDebian(t, base, "b", "")
 	for sql := range strings.SplitSeq(replicationRole, ";") {
@@ -463,11 +463,11 @@ func TestDebianMirror(t *testing.T) {
 	}
 	b.ctl(t, "stop")
 	check(t, os.RemoveAll(b.cfg.DataDir))
-	a.serve(b.host)
-	check(t, a.ReleaseCommits(within(t, ample)))
+	a.becomePrimary(b.host)
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	a.mustExec("create table t (n int)")
-	b.follows(a.host)
-	check(t, a.HoldCommits(within(t, ample), b.peer()))
+	b.becomeMirror(a.host)
+	check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))
 	a.mustExec("insert into t values (1)")
 	if n := b.queryValue("select count(*) from t"); n != "1" {
 		eventually(t, "the row", func() error {
@@ -478,9 +478,9 @@ func TestDebianMirror(t *testing.T) {
 		})
 	}
 	a.crashServer()
-	b.serve(a.host)
-	check(t, b.ReleaseCommits(within(t, ample)))
-	a.follows(b.host)
+	b.becomePrimary(a.host)
+	check(t, b.ReleaseCommits(timeoutContext(t, eventTimeout)))
+	a.becomeMirror(b.host)
 	b.mustExec("insert into t values (2)")
 	a.awaitState("follows", func(s engine.State) bool { return s.Following })
 }

@@ -14,7 +14,7 @@ import (
 
 // TestReadOnly checks that default_transaction_read_only raises a warning until it is reset.
 func TestReadOnly(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, _ := newPair(t)
 	warned := func(s engine.State) bool {
 		return strings.Contains(warningText(s), "default_transaction_read_only is on")
@@ -33,7 +33,7 @@ func TestReadOnly(t *testing.T) {
 // TestOtherUpstream checks that an upstream set with ALTER SYSTEM, which overrides the agent's, neither blocks a
 // host nor makes it replicate from another server.
 func TestOtherUpstream(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
 	_, port, _ := strings.Cut(ports.For(t), ":") // An unused port.
 	for _, h := range []*host{a, b} {
@@ -51,15 +51,15 @@ func TestOtherUpstream(t *testing.T) {
 		h.observeState()
 		check(t, named())
 		s := h.Sharing()
-		_, err := s.Apply(within(t, ample), nil)
+		_, err := s.Apply(timeoutContext(t, eventTimeout), nil)
 		check(t, err)
 		s.Close()
 		h.awaitState("reset", func(engine.State) bool {
 			return !strings.Contains(c.queryValue("show primary_slot_name"), "somebody")
 		})
 	}
-	check(t, a.ReleaseCommits(within(t, ample)))
-	check(t, a.HoldCommits(within(t, ample), b.peer()))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
+	check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))
 	b.awaitState("follows", func(s engine.State) bool { return s.Following })
 }
 
@@ -78,7 +78,7 @@ func TestRaisedWaitsForNoRestart(t *testing.T) {
 	})
 	s := b.Sharing()
 	defer s.Close()
-	state, err := s.Apply(within(t, ample), nil)
+	state, err := s.Apply(timeoutContext(t, eventTimeout), nil)
 	check(t, err)
 	wantTexts(t, "waits for a restart", state.RestartPending, "shared_buffers")
 }

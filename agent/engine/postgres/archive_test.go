@@ -19,8 +19,8 @@ func TestArchiveWarning(t *testing.T) {
 		}
 	})
 	works := filepath.Join(filepath.Dir(a.cfg.SocketDir), "archive")
-	a.serve(b)
-	check(t, a.ReleaseCommits(within(t, ample)))
+	a.becomePrimary(b)
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	r, err := a.currentRun()
 	check(t, err)
 	a.mustExec("create table t (n int)")

@@ -42,33 +42,33 @@ const (
 
 // archivedTimelines holds, by timeline ID, the history files that are in the archive but not in the local WAL.
 type archivedTimelines struct {
-	mu    sync.Mutex
-	run   string
-	asked time.Time
-	files map[uint32]string
+	mu        sync.Mutex
+	run       string
+	scannedAt time.Time
+	files     map[uint32]string
 }
 
-// refreshTaken scans the archive for timeline IDs in use. It returns no warnings, but runs as a warning source
+// refreshArchivedTimelines scans the archive for timeline IDs in use. It returns no warnings, but runs as a warning source
 // because it may be slow.
-func (e *Engine) refreshTaken(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) []engine.Warning {
-	t := &e.taken
+func (e *Engine) refreshArchivedTimelines(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) []engine.Warning {
+	t := &e.archived
 	t.mu.Lock()
-	due := t.run != r.ID || clock.Now().Sub(t.asked) >= archiveScanInterval
+	due := t.run != r.ID || clock.Now().Sub(t.scannedAt) >= archiveScanInterval
 	t.mu.Unlock()
 	if !due {
 		return nil
 	}
-	files, err := e.findTaken(ctx, ask)
+	files, err := e.scanArchive(ctx, ask)
 	if err != nil {
 		e.log.DebugContext(ctx, "could not list the timelines in the archive", slog.Any("error", err))
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.run, t.asked, t.files = r.ID, clock.Now(), files
+	t.run, t.scannedAt, t.files = r.ID, clock.Now(), files
 	return nil
 }
 
-func (e *Engine) findTaken(ctx context.Context, ask sqlconn.QueryFunc) (map[uint32]string, error) {
+func (e *Engine) scanArchive(ctx context.Context, ask sqlconn.QueryFunc) (map[uint32]string, error) {
 	// Use the last non-empty value, because the agent's own is empty.
 	rows, err := ask(ctx, `select setting, (select timeline_id from pg_control_checkpoint()) from pg_file_settings
 		where name = 'restore_command' and setting <> '' and pg_is_in_recovery() order by seqno desc limit 1`)
@@ -83,7 +83,7 @@ func (e *Engine) findTaken(ctx context.Context, ask sqlconn.QueryFunc) (map[uint
 	defer cancel()
 	files := map[uint32]string{}
 	for n := uint32(timeline) + 1; n <= uint32(timeline)+maxArchivedTimelines; n++ {
-		text, err := e.fromArchive(ctx, rows[0].Text(0), pgwal.HistoryName(n))
+		text, err := e.restoreFromArchive(ctx, rows[0].Text(0), pgwal.HistoryName(n))
 		if err != nil || text == "" {
 			return files, err
 		}
@@ -92,9 +92,9 @@ func (e *Engine) findTaken(ctx context.Context, ask sqlconn.QueryFunc) (map[uint
 	return files, nil
 }
 
-// fromArchive runs restore_command as PostgreSQL does, in the data directory and as its owner. It returns "" for a
+// restoreFromArchive runs restore_command as PostgreSQL does, in the data directory and as its owner. It returns "" for a
 // file that the archive does not have.
-func (e *Engine) fromArchive(ctx context.Context, command, name string) (string, error) {
+func (e *Engine) restoreFromArchive(ctx context.Context, command, name string) (string, error) {
 	const place = pgconf.AgentDir + "/from_archive"
 	defer func() { _ = os.Remove(e.inst.Path(place)) }()
 	text := strings.NewReplacer("%%", "%", "%f", name, "%p", place, "%r", strings.Repeat("0", 24)).Replace(command)
@@ -116,10 +116,10 @@ func (e *Engine) fromArchive(ctx context.Context, command, name string) (string,
 	return string(found), err
 }
 
-// avoidTaken makes the next promotion choose an unused timeline ID. It omits a timeline that branches at or after the
+// reserveTimelines makes the next promotion choose an unused timeline ID. It omits a timeline that branches at or after the
 // end of this standby's WAL, because the standby would follow it.
-func (e *Engine) avoidTaken(ctx context.Context, r *postmaster.Run) error {
-	t := &e.taken
+func (e *Engine) reserveTimelines(ctx context.Context, r *postmaster.Run) error {
+	t := &e.archived
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.run != r.ID || len(t.files) == 0 {
@@ -147,7 +147,7 @@ func (e *Engine) avoidTaken(ctx context.Context, r *postmaster.Run) error {
 		if err != nil || len(log) < 2 || log[len(log)-1].Begin >= end {
 			return nil // PostgreSQL picks the first free ID. A history file with a higher ID would conflict with it.
 		}
-		if err := files.Write(name, []byte(takenMark+t.files[n]), 0o600, false); err != nil {
+		if err := files.Write(name, []byte(reservedMark+t.files[n]), 0o600, false); err != nil {
 			return err
 		}
 		e.log.InfoContext(ctx, "skipping a timeline ID that the archive already uses", slog.Uint64("timeline", uint64(n)))
@@ -155,12 +155,12 @@ func (e *Engine) avoidTaken(ctx context.Context, r *postmaster.Run) error {
 	return nil
 }
 
-// takenMark is the comment that starts each history file written by avoidTaken.
-const takenMark = "# witness-agent: taken in the archive\n"
+// reservedMark is the comment that starts each history file written by reserveTimelines.
+const reservedMark = "# witness-agent: taken in the archive\n"
 
-// dropTaken removes the history files of an interrupted promotion. A standby recovers towards the newest timeline, and
+// dropReservedTimelines removes the history files of an interrupted promotion. A standby recovers towards the newest timeline, and
 // would wait forever for a foreign one's WAL. Files below its own timeline stay, because mirrors request them.
-func (e *Engine) dropTaken(ctx context.Context) error {
+func (e *Engine) dropReservedTimelines(ctx context.Context) error {
 	c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
 	if err != nil {
 		return err
@@ -181,7 +181,7 @@ func (e *Engine) dropTaken(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("read the newest timeline's history: %w", err)
 		}
-		if !bytes.HasPrefix(text, []byte(takenMark)) {
+		if !bytes.HasPrefix(text, []byte(reservedMark)) {
 			return nil
 		}
 		if err := files.Remove(name); err != nil {

@@ -26,53 +26,53 @@ func archivedPair(t *testing.T) (a, b *host, archive string) {
 
 // TestTakenTimeline checks that a promotion does not reuse a timeline ID that another server left in the archive.
 func TestTakenTimeline(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b, archive := archivedPair(t)
 	// The pair's first promotion has made timeline 2.
 	check(t, os.WriteFile(archive+"/00000003.history", []byte("1\t0/100\tno recovery target specified\n"), 0o644))
-	b.asksArchive()
+	b.awaitArchiveScan()
 	a.crashServer()
-	b.serve(a)
+	b.becomePrimary(a)
 	if got := b.observeState().Position.Timeline; got != 4 {
 		t.Errorf("the new primary is on timeline %d", got)
 	}
-	a.follows(b)
+	a.becomeMirror(b)
 }
 
 // TestTakenTimelineCut checks that a standby can start after an interrupted promotion, although PostgreSQL
 // refuses to recover towards a foreign timeline.
 func TestTakenTimelineCut(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b, archive := archivedPair(t)
 	check(t, os.WriteFile(archive+"/00000003.history", []byte("1\t0/100\tno recovery target specified\n"), 0o644))
-	b.asksArchive()
+	b.awaitArchiveScan()
 	a.crashServer()
-	check(t, b.runExclusive(within(t, ample), "promote", func(ctx context.Context) error {
+	check(t, b.runExclusive(timeoutContext(t, eventTimeout), "promote", func(ctx context.Context) error {
 		r, err := b.currentRun()
 		if err != nil {
 			return err
 		}
-		return b.avoidTaken(ctx, r)
+		return b.reserveTimelines(ctx, r)
 	}))
 	if !fsutil.Exists(b.inst.Path("pg_wal/00000003.history")) {
 		t.Fatal("the promotion did not start")
 	}
 	b.crashServer()
-	b.serve(a)
+	b.becomePrimary(a)
 }
 
-// asksArchive waits until a mirror has scanned the archive for timelines.
-func (h *host) asksArchive() {
+// awaitArchiveScan waits until a mirror has scanned the archive for timelines.
+func (h *host) awaitArchiveScan() {
 	h.t.Helper()
 	eventually(h.t, "the mirror has scanned the archive", func() error {
 		h.observeState()
-		h.taken.mu.Lock()
-		defer h.taken.mu.Unlock()
-		if len(h.taken.files) == 0 {
-			h.warned.mu.Lock()
-			h.warned.asked = h.warned.asked.Add(-warningsInterval)
-			h.warned.mu.Unlock()
-			h.taken.asked = h.taken.asked.Add(-archiveScanInterval)
+		h.archived.mu.Lock()
+		defer h.archived.mu.Unlock()
+		if len(h.archived.files) == 0 {
+			h.warnings.mu.Lock()
+			h.warnings.checkedAt = h.warnings.checkedAt.Add(-warningsInterval)
+			h.warnings.mu.Unlock()
+			h.archived.scannedAt = h.archived.scannedAt.Add(-archiveScanInterval)
 			return errors.New("not yet")
 		}
 		return nil

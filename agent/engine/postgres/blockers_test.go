@@ -65,7 +65,7 @@ func TestPromotePastReaders(t *testing.T) {
 				return nil
 			})
 			a.crashServer()
-			b.serve(a) // The replay would wait for the readers forever.
+			b.becomePrimary(a) // The replay would wait for the readers forever.
 			if n := b.queryValue("select count(*) from other"); n != "1" {
 				t.Errorf("the new primary has %s rows of 1", n)
 			}

@@ -82,7 +82,7 @@ func (f *follower) awaitChanges(ctx context.Context, r *postmaster.Run) error {
 	const sql = `select coalesce(received_tli, 0) >= $1::int, coalesce(flushed_lsn, '0/0'),
 		coalesce(latest_end_lsn, '0/0') from pg_stat_wal_receiver where status = 'streaming'`
 	way, reached, timeout := distance{}, pgwal.LSN(0), clock.Now().Add(streamTimeout)
-	told, before := clock.Now(), f.sampleReplay()
+	reportedAt, before := clock.Now(), f.sampleReplay()
 	for {
 		rows, err := f.actionConn.Query(ctx, r, sql, strconv.FormatUint(uint64(f.end.Timeline), 10))
 		if err != nil {
@@ -101,8 +101,8 @@ func (f *follower) awaitChanges(ctx context.Context, r *postmaster.Run) error {
 			if at > reached {
 				reached, timeout = at, clock.Now().Add(streamTimeout)
 			}
-			if clock.Since(told) >= progressInterval {
-				told = clock.Now()
+			if clock.Since(reportedAt) >= progressInterval {
+				reportedAt = clock.Now()
 				f.reportProgress(p)
 			}
 		}
@@ -123,15 +123,15 @@ func (f *follower) awaitChanges(ctx context.Context, r *postmaster.Run) error {
 	}
 }
 
-// catchUp is the progress shown for a streaming mirror that still lags after Follow has returned. Only the current
+// clearMarkIfCaughtUp is the progress shown for a streaming mirror that still lags after Follow has returned. Only the current
 // observation uses it.
 type catchUp struct {
-	run   string
-	on    bool
-	began time.Time
-	way   distance
-	meter engine.Meter
-	text  string
+	run      string
+	on       bool
+	began    time.Time
+	distance distance
+	meter    engine.Meter
+	text     string
 }
 
 // observeLag updates the catch-up progress. end is the primary's last reported LSN, or nil if no WAL receiver is
@@ -144,7 +144,7 @@ func (e *Engine) observeLag(ctx context.Context, r *postmaster.Run, at pgwal.LSN
 	if err != nil {
 		return err
 	}
-	e.catching.text = e.catching.step(ctx, e.log, r.ID, at, there)
+	e.catchUpState.text = e.catchUpState.step(ctx, e.log, r.ID, at, there)
 	return nil
 }
 
@@ -162,13 +162,13 @@ func (c *catchUp) step(ctx context.Context, log *slog.Logger, run string, at, en
 		return ""
 	case c.on && behind < pgwal.BehindLittle:
 		log.InfoContext(ctx, "mirror has caught up", slog.Duration("took", clock.Since(c.began).Round(logPrecision)),
-			slog.Uint64("bytes", uint64(at-c.way.from)))
+			slog.Uint64("bytes", uint64(at-c.distance.from)))
 		*c = catchUp{run: run}
 		return ""
 	case !c.on:
 		c.on, c.began = true, clock.Now()
 	}
-	return c.meter.Measure(c.way.progress(at, max(at, end)), clock.Now()).String()
+	return c.meter.Measure(c.distance.progress(at, max(at, end)), clock.Now()).String()
 }
 
 func (e *Engine) sampleReplay() postmaster.Replaying {

@@ -171,7 +171,7 @@ func (f *follower) baseBackup(ctx context.Context, dir string, s cloneLayout) er
 		if err := t.prepare(f.user); err != nil {
 			return errors.Join(err, f.removeBackup(dir, wal, s))
 		}
-		args = append(args, "--tablespace-mapping="+escapeMapping(t.source)+"="+escapeMapping(t.work()))
+		args = append(args, "--tablespace-mapping="+escapeMapping(t.source)+"="+escapeMapping(t.workDir()))
 	}
 	f.reportProgress(engine.Progress{Step: "clone", Detail: "waiting for a checkpoint on the primary"})
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -202,7 +202,7 @@ func (f *follower) removeBackup(dir, wal string, s cloneLayout) error {
 		wrong = append(wrong, os.RemoveAll(wal))
 	}
 	for _, t := range s.spaces {
-		wrong = append(wrong, os.RemoveAll(t.work()))
+		wrong = append(wrong, os.RemoveAll(t.workDir()))
 	}
 	return errors.Join(append(wrong, os.RemoveAll(dir))...)
 }
@@ -210,7 +210,7 @@ func (f *follower) removeBackup(dir, wal string, s cloneLayout) error {
 // stillFits compares the size that pg_basebackup reports with the free space, if the size was unknown before.
 func (f *follower) stillFits(p engine.Progress, s cloneLayout) error {
 	s.size = p.Total
-	lacks, err := fsutil.FindShortage(s.needs(filepath.Dir(f.cfg.DataDir)), true)
+	lacks, err := fsutil.FindShortage(s.requiredSpace(filepath.Dir(f.cfg.DataDir)), true)
 	if err != nil || lacks == nil {
 		return err
 	}
@@ -267,7 +267,7 @@ func (f *follower) installClone(ctx context.Context) error {
 		if err := copies.Rename(dir, aside); err != nil {
 			return err
 		}
-		f.asideTablespaces(ctx, aside)
+		f.moveTablespacesAside(ctx, aside)
 		f.summarizeReplaced(ctx, aside)
 	}
 	if err := copies.Rename(f.cfg.DataDir+instance.ClonedSuffix, f.cfg.DataDir); err != nil {

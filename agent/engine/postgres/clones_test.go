@@ -23,12 +23,12 @@ import (
 
 // TestSlowRestore checks that a slow or hung restore_command does not keep a standby from streaming.
 func TestSlowRestore(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
-	a.serve(b)
-	check(t, a.ReleaseCommits(within(t, ample)))
+	a.becomePrimary(b)
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	b.Engine.cfg.Settings = map[string]string{"restore_command": "sleep 12; false", "cluster_name": "15/main"}
-	if clones, err := b.followIn(1, time.Minute, a); clones != 1 || err != nil {
+	if clones, err := b.followCountingClones(1, time.Minute, a); clones != 1 || err != nil {
 		t.Errorf("%d clones; the mirror follows: %v", clones, err)
 	}
 }
@@ -36,10 +36,10 @@ func TestSlowRestore(t *testing.T) {
 // TestSlowReplay checks that a standby whose replay stalls beyond every timeout is neither cloned again nor
 // restarted.
 func TestSlowReplay(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
-	a.serve(b)
-	check(t, a.ReleaseCommits(within(t, ample)))
+	a.becomePrimary(b)
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	over := make(chan struct{})
 	held := make(chan int)
 	go func() {
@@ -64,7 +64,7 @@ func TestSlowReplay(t *testing.T) {
 			}
 		}
 	}()
-	clones, err := b.followIn(2, time.Minute, a)
+	clones, err := b.followCountingClones(2, time.Minute, a)
 	close(over)
 	<-held
 	if clones != 1 || err != nil {
@@ -75,10 +75,10 @@ func TestSlowReplay(t *testing.T) {
 // TestStartRefused checks that a clone that cannot start because of a local problem is kept, along with manual
 // fixes and across agent restarts, and streams once it can.
 func TestStartRefused(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
-	a.serve(b)
-	check(t, a.ReleaseCommits(within(t, ample)))
+	a.becomePrimary(b)
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	c := a.newClient()
 	c.mustExec("create table t (n int)")
 	conf := a.inst.Path("postgresql.conf")
@@ -86,24 +86,24 @@ func TestStartRefused(t *testing.T) {
 	check(t, err)
 	check(t, os.WriteFile(conf, append(text, "shared_preload_libraries = 'nowhere'\n"...), 0o600))
 
-	clones, err := b.followIn(2, time.Minute, a)
+	clones, err := b.followCountingClones(2, time.Minute, a)
 	if clones != 1 || err == nil || !strings.Contains(err.Error(), "nowhere") {
 		t.Errorf("%d clones, and then: %v", clones, err)
 	}
 	check(t, b.Engine.Close())
 	b.openEngine()
-	if clones, err = b.followIn(1, time.Minute, a); clones != 0 || err == nil {
+	if clones, err = b.followCountingClones(1, time.Minute, a); clones != 0 || err == nil {
 		t.Errorf("after a restart of the agent %d clones, and then: %v", clones, err)
 	}
 	if note, err := os.ReadFile(b.cfg.DataDir + ".clones"); err != nil || !strings.Contains(string(note), "nowhere") {
 		t.Errorf("clone history: %s, %v", note, err)
 	}
-	f := &follower{Engine: b.Engine, peer: a.peer()}
-	if err := f.clonePrimary(within(t, ample), "any reason"); !errors.Is(err, engine.ErrNeedsClone) {
+	f := &follower{Engine: b.Engine, peer: a.asPeer()}
+	if err := f.clonePrimary(timeoutContext(t, eventTimeout), "any reason"); !errors.Is(err, engine.ErrNeedsClone) {
 		t.Errorf("a fresh clone was cloned again: %v", err)
 	}
 	check(t, os.WriteFile(b.inst.Path("postgresql.conf"), append(text, "# b's own\n"...), 0o600))
-	if clones, err = b.followIn(1, time.Minute, a); clones != 0 || err != nil {
+	if clones, err = b.followCountingClones(1, time.Minute, a); clones != 0 || err != nil {
 		t.Errorf("after the correction %d clones: %v", clones, err)
 	}
 	if now, err := os.ReadFile(b.inst.Path("postgresql.conf")); err != nil || !strings.Contains(string(now), "# b's own") {
@@ -115,10 +115,10 @@ func TestStartRefused(t *testing.T) {
 
 	// A copy that has streamed is replaced once for faults in its data, but not twice in a row.
 	for _, want := range []error{nil, engine.ErrNeedsClone} {
-		f := &follower{Engine: b.Engine, peer: a.peer(), receiver: b.setReceiver(a.peer())}
+		f := &follower{Engine: b.Engine, peer: a.asPeer(), receiver: b.setReceiver(a.asPeer())}
 		f.conninfo, err = b.inst.ReceiverConninfo(t.Context(), a.Address(), f.receiver)
 		check(t, err)
-		if err := f.replaceCorrupt(within(t, ample), "a fault"); !errors.Is(err, want) {
+		if err := f.replaceCorrupt(timeoutContext(t, eventTimeout), "a fault"); !errors.Is(err, want) {
 			t.Errorf("got %v, want %v", err, want)
 		}
 	}
@@ -127,7 +127,7 @@ func TestStartRefused(t *testing.T) {
 // TestOnlyCopy checks that data that only the former primary has after a forced failover is kept and reported
 // until an operator removes it, regardless of later clones and rejoin.keep_diverged.
 func TestOnlyCopy(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	for _, way := range []string{"rewind", "clone"} {
 		t.Run(way, func(t *testing.T) {
 			t.Parallel()
@@ -139,7 +139,7 @@ func TestOnlyCopy(t *testing.T) {
 				t.Fatalf("kept %v", first)
 			}
 			for range 2 {
-				check(t, a.Stop(within(t, ample)))
+				check(t, a.Stop(timeoutContext(t, eventTimeout)))
 				check(t, os.Rename(a.Engine.cfg.DataDir, a.Engine.cfg.DataDir+instance.RewindingSuffix))
 				if steps := a.rejoin(b); !strings.HasPrefix(steps, "clone") {
 					t.Errorf("rejoined by %q", steps)
@@ -164,32 +164,32 @@ func TestOnlyCopy(t *testing.T) {
 	}
 }
 
-// TestLogOfItsOwn checks that a clone uses this host's WAL disk, can be retried after that disk was full, and
+// TestCloneOnWALDisk checks that a clone uses this host's WAL disk, can be retried after that disk was full, and
 // that a replaced directory's WAL is deleted with it.
-func TestLogOfItsOwn(t *testing.T) {
-	thorough(t)
+func TestCloneOnWALDisk(t *testing.T) {
+	startLongTest(t)
 	a, b := newPair(t)
 	b.Engine.cfg.Rejoin.KeepDiverged = 0
 	disk := filepath.Join(filepath.Dir(b.cfg.DataDir), "wal")
 	fill := onSmallDisk(t, disk, 24)
-	check(t, b.Stop(within(t, ample)))
-	b.logOn(disk)
-	b.follows(a)
-	check(t, a.ReleaseCommits(within(t, ample)))
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	b.moveWAL(disk)
+	b.becomeMirror(a)
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	for _, full := range []bool{true, false} {
-		check(t, b.Stop(within(t, ample)))
+		check(t, b.Stop(timeoutContext(t, eventTimeout)))
 		check(t, os.WriteFile(b.inst.Path(pgconf.IncompleteFile), nil, 0o600))
 		check(t, os.Remove(b.inst.Path("global/pg_control")))
 		check(t, os.Rename(b.Engine.cfg.DataDir, b.Engine.cfg.DataDir+instance.RewindingSuffix))
 		check(t, os.Remove(filepath.Join(b.Engine.cfg.DataDir+instance.RewindingSuffix, pgconf.IncompleteFile)))
 		if full {
 			free := fill()
-			if err := b.Follow(within(t, ample), a.peer(), nil); err == nil || !strings.Contains(err.Error(), "space") {
+			if err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil); err == nil || !strings.Contains(err.Error(), "space") {
 				t.Errorf("onto a full disk: %v", err)
 			}
 			free()
 		}
-		b.follows(a)
+		b.becomeMirror(a)
 		to := walLink(b.Engine.cfg.DataDir)
 		segments, err := filepath.Glob(disk + "/*/0*")
 		check(t, err)
@@ -203,18 +203,18 @@ func TestLogOfItsOwn(t *testing.T) {
 // TestCloneOutdated checks that an inconsistent clone is redone once if the primary has removed the WAL that it
 // needs.
 func TestCloneOutdated(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t, func(c *Config) {
 		c.Settings = map[string]string{"wal_keep_size": "0", "max_wal_size": "2MB", "min_wal_size": "2MB"}
 	})
-	a.serve(b)
-	check(t, a.ReleaseCommits(within(t, ample)))
+	a.becomePrimary(b)
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	_, port, _ := net.SplitHostPort(a.cfg.Listen)
-	_, err := b.inst.Output(within(t, ample), "pg_basebackup", "--pgdata="+b.cfg.DataDir, "--wal-method=none",
+	_, err := b.inst.Output(timeoutContext(t, eventTimeout), "pg_basebackup", "--pgdata="+b.cfg.DataDir, "--wal-method=none",
 		"--checkpoint=fast",
 		"--host="+a.cfg.SocketDir, "--port="+port, "--username="+a.cfg.Superuser)
 	check(t, err)
-	f := &follower{Engine: b.Engine, peer: a.peer()}
+	f := &follower{Engine: b.Engine, peer: a.asPeer()}
 	check(t, f.prepareCopy(b.cfg.DataDir, "clone"))
 	c := a.newClient()
 	c.mustExec("select pg_drop_replication_slot(slot_name) from pg_replication_slots")
@@ -223,7 +223,7 @@ func TestCloneOutdated(t *testing.T) {
 		c.mustExec("insert into t select generate_series(1, 20000)")
 		c.mustExec("checkpoint")
 	}
-	if clones, err := b.followIn(1, 2*time.Minute, a); clones != 1 || err != nil {
+	if clones, err := b.followCountingClones(1, 2*time.Minute, a); clones != 1 || err != nil {
 		t.Errorf("%d clones; the mirror follows: %v", clones, err)
 	}
 }

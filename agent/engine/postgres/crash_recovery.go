@@ -29,19 +29,19 @@ import (
 // every start fails although the data is intact. The engine then recovers it as a primary in single-user mode. That
 // writes a checkpoint and forces a rewind, so it is done only when needed.
 
-// unsettled identifies a primary that was killed before the first checkpoint after its promotion; the zero value means
+// earlyCrash identifies a primary that was killed before the first checkpoint after its promotion; the zero value means
 // none. A start as a standby changes the state in pg_control, but not these fields.
-type unsettled struct {
+type earlyCrash struct {
 	checkpoint pgwal.Point // the last checkpoint before the promotion
 	timeline   uint32      // the timeline after the promotion
 }
 
-// unsettledBy reports whether pg_control belongs to such a primary.
-func unsettledBy(c pgwal.Control) unsettled {
+// detectEarlyCrash reports whether pg_control belongs to such a primary.
+func detectEarlyCrash(c pgwal.Control) earlyCrash {
 	if !c.LastPrimary() || c.State == "shut down" || c.MinRecovery.At == 0 {
-		return unsettled{}
+		return earlyCrash{}
 	}
-	return unsettled{checkpoint: c.Checkpoint, timeline: c.MinRecovery.Timeline}
+	return earlyCrash{checkpoint: c.Checkpoint, timeline: c.MinRecovery.Timeline}
 }
 
 // recoverIfNeeded recovers such a primary after it has failed to start as a standby. The server must be stopped,
@@ -51,20 +51,20 @@ func (e *Engine) recoverIfNeeded(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	found := unsettledBy(c)
+	found := detectEarlyCrash(c)
 	switch {
 	case fsutil.Exists(e.inst.Path("backup_label")), fsutil.Exists(e.inst.Path(pgconf.IncompleteFile)):
-		e.unsettled = unsettled{} // pg_control was copied from another host's primary.
-	case found != unsettled{}:
-		e.unsettled = found
-	case e.unsettled != unsettled{checkpoint: c.Checkpoint, timeline: c.MinRecovery.Timeline}:
-		e.unsettled = unsettled{}
+		e.earlyCrash = earlyCrash{} // pg_control was copied from another host's primary.
+	case found != earlyCrash{}:
+		e.earlyCrash = found
+	case e.earlyCrash != earlyCrash{checkpoint: c.Checkpoint, timeline: c.MinRecovery.Timeline}:
+		e.earlyCrash = earlyCrash{}
 	}
 	if !e.needsRecovery(ctx) {
 		return nil
 	}
-	if err := e.pagesGone(ctx, c); err != nil {
-		e.unsettled = unsettled{}
+	if err := e.checkPagesDropped(ctx, c); err != nil {
+		e.earlyCrash = earlyCrash{}
 		e.log.ErrorContext(ctx, "the data may be corrupt; refusing single-user recovery, which would skip the failed "+
 			"check", slog.Any("error", err))
 		return ctx.Err()
@@ -86,16 +86,16 @@ func (e *Engine) recoverIfNeeded(ctx context.Context) error {
 
 // needsRecovery reports whether the next start needs single-user recovery first.
 func (e *Engine) needsRecovery(ctx context.Context) bool {
-	if e.unsettled == (unsettled{}) || ctx.Err() != nil {
+	if e.earlyCrash == (earlyCrash{}) || ctx.Err() != nil {
 		return false
 	}
-	_, why := e.ownFault(ctx)
+	_, why := e.lastDataFault(ctx)
 	return strings.Contains(why, postmaster.InvalidPages)
 }
 
-// pagesGone returns an error unless the WAL shows a drop or truncation for each page that the last start missed.
+// checkPagesDropped returns an error unless the WAL shows a drop or truncation for each page that the last start missed.
 // Recovery as a primary skips that check, and would hide lost pages.
-func (e *Engine) pagesGone(ctx context.Context, c pgwal.Control) error {
+func (e *Engine) checkPagesDropped(ctx context.Context, c pgwal.Control) error {
 	e.mu.Lock()
 	last := e.current
 	e.mu.Unlock()
@@ -144,8 +144,8 @@ func (e *Engine) recoverSingleUser(ctx context.Context) error {
 	return nil
 }
 
-// ownFault returns the last run and the cause of its exit, if its data was at fault.
-func (e *Engine) ownFault(ctx context.Context) (last *postmaster.Run, why string) {
+// lastDataFault returns the last run and the cause of its exit, if its data was at fault.
+func (e *Engine) lastDataFault(ctx context.Context) (last *postmaster.Run, why string) {
 	e.mu.Lock()
 	last = e.current
 	e.mu.Unlock()
@@ -172,7 +172,7 @@ const maxDataFaults = 3
 
 // corruptionReason returns why another start of this data would not help, or "".
 func (f *follower) corruptionReason(ctx context.Context) string {
-	last, why := f.ownFault(ctx)
+	last, why := f.lastDataFault(ctx)
 	if last == nil || f.inst.CheckMounted() != nil { // The missing data may be on an unmounted disk.
 		return ""
 	}

@@ -12,15 +12,15 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 )
 
-// diesEarly switches over from a to b, removes the pages of a table that b's WAL refers to, and kills b before
+// crashBeforeCheckpoint switches over from a to b, removes the pages of a table that b's WAL refers to, and kills b before
 // its first checkpoint. The table is either dropped, or its pages are lost.
-func diesEarly(t *testing.T, a, b *host, dropped bool) {
+func crashBeforeCheckpoint(t *testing.T, a, b *host, dropped bool) {
 	t.Helper()
 	a.mustExec("create table gone as select n, 1 as same from generate_series(1, 5000) n")
 	a.mustExec("create index on gone using hash (same)")
 	a.mustExec("insert into t values (1)")
 	a.mustExec("checkpoint")
-	b.hasRows("1")
+	b.awaitRows("1")
 	b.mustExec("checkpoint")
 	// Vacuuming a hash index refers to a chain's first page without a full-page image.
 	a.mustExec("delete from gone where n > 4500")
@@ -28,11 +28,11 @@ func diesEarly(t *testing.T, a, b *host, dropped bool) {
 	// PostgreSQL starts a spread checkpoint at the promotion, and sleeps after each page.
 	a.mustExec("create table much as select n, repeat('x', 500) from generate_series(1, 5000) n")
 	a.mustExec("insert into t values (2)")
-	b.hasRows("2")
-	_, err := a.HandOver(within(t, ample), b.peer())
+	b.awaitRows("2")
+	_, err := a.HandOver(timeoutContext(t, eventTimeout), b.asPeer())
 	check(t, err)
-	b.serve(a)
-	if steps := a.follows(b); steps != "attach catch-up" {
+	b.becomePrimary(a)
+	if steps := a.becomeMirror(b); steps != "attach catch-up" {
 		t.Fatalf("the other host rejoined by %q", steps)
 	}
 	index := b.inst.Path(b.queryValue("select pg_relation_filepath('gone_same_idx')"))
@@ -43,34 +43,34 @@ func diesEarly(t *testing.T, a, b *host, dropped bool) {
 	if !dropped {
 		check(t, os.Truncate(index, 0))
 	}
-	c, err := b.inst.ReadControl(within(t, ample), b.Engine.cfg.DataDir)
+	c, err := b.inst.ReadControl(timeoutContext(t, eventTimeout), b.Engine.cfg.DataDir)
 	check(t, err)
-	if unsettledBy(c) == (unsettled{}) {
+	if detectEarlyCrash(c) == (earlyCrash{}) {
 		t.Fatalf("killed after its first checkpoint: %+v", c)
 	}
 }
 
-// TestUnsettled checks that a primary killed after a DROP TABLE and before its first checkpoint recovers without
+// TestCrashBeforeFirstCheckpoint checks that a primary killed after a DROP TABLE and before its first checkpoint recovers without
 // a clone: as a mirror, or as the primary if it is the only host left.
-func TestUnsettled(t *testing.T) {
+func TestCrashBeforeFirstCheckpoint(t *testing.T) {
 	t.Parallel()
 	for _, as := range []string{"mirror", "primary"} {
 		t.Run(as, func(t *testing.T) {
 			t.Parallel()
 			a, b := newPair(t)
-			diesEarly(t, a, b, true)
+			crashBeforeCheckpoint(t, a, b, true)
 			if as == "primary" {
-				b.serve(a)
-				b.hasRows("2")
+				b.becomePrimary(a)
+				b.awaitRows("2")
 				return
 			}
-			a.serve(b)
-			check(t, a.ReleaseCommits(within(t, ample)))
+			a.becomePrimary(b)
+			check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 			a.mustExec("insert into t values (3)")
 			if steps := b.rejoin(a); !strings.HasSuffix(steps, "rewind catch-up") {
 				t.Errorf("rejoined by %q", steps)
 			}
-			b.hasRows("3")
+			b.awaitRows("3")
 			if kept := b.savedDirs(); len(kept) != 0 {
 				t.Errorf("saved %v, although the other host has everything", kept)
 			}
@@ -78,19 +78,19 @@ func TestUnsettled(t *testing.T) {
 	}
 }
 
-// TestSpoiled checks that corrupt data that fails every start is saved and replaced by a clone.
-func TestSpoiled(t *testing.T) {
+// TestCorruptDataCloned checks that corrupt data that fails every start is saved and replaced by a clone.
+func TestCorruptDataCloned(t *testing.T) {
 	t.Parallel()
 	for _, is := range []string{"damaged", "not recognized as a primary"} {
 		t.Run(is, func(t *testing.T) {
 			t.Parallel()
 			a, b := newPair(t)
-			diesEarly(t, a, b, is != "damaged")
-			a.serve(b)
-			check(t, a.ReleaseCommits(within(t, ample)))
+			crashBeforeCheckpoint(t, a, b, is != "damaged")
+			a.becomePrimary(b)
+			check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 			if is != "damaged" {
 				// The next agent sees a standby, with no sign that it was a primary.
-				r, err := b.startStandby(within(t, ample), pgconf.RunSettings{})
+				r, err := b.startStandby(timeoutContext(t, eventTimeout), pgconf.RunSettings{})
 				check(t, err)
 				<-r.Gone
 				check(t, b.Engine.Close())
@@ -98,7 +98,7 @@ func TestSpoiled(t *testing.T) {
 			}
 			refused := func(what string) {
 				t.Helper()
-				err := b.Follow(within(t, ample), a.peer(), nil)
+				err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil)
 				if err == nil || !strings.Contains(err.Error(), "references to invalid pages") {
 					t.Errorf("%s: %v", what, err)
 				}

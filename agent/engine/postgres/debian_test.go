@@ -14,8 +14,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 )
 
-// assertListed returns the cluster's status in pg_lsclusters.
-func (d *debian) assertListed(t *testing.T) string {
+// listedStatus returns the cluster's status in pg_lsclusters.
+func (d *debian) listedStatus(t *testing.T) string {
 	t.Helper()
 	// List only this cluster: the tool fails if another test drops one meanwhile.
 	out, err := exec.CommandContext(t.Context(), "pg_lsclusters", "-h", d.version, d.cluster).Output()
@@ -33,18 +33,18 @@ func (d *debian) assertListed(t *testing.T) string {
 // reported as manual, and a start yields a standby. After the pair is removed they control the server again, also
 // at boot.
 func TestDebianTools(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	base := newBase(t)
 	d := newDebian(t, base, "d", "")
 	partner := newHost(t, base, "p")
-	check(t, d.Stop(within(t, ample)))
+	check(t, d.Stop(timeoutContext(t, eventTimeout)))
 	startConf := filepath.Join(d.etc, "start.conf")
 	check(t, os.WriteFile(startConf, []byte("# at boot\nmanual"+instance.BootNote+"\n"), 0o644))
 
-	d.serve(partner)
-	check(t, d.ReleaseCommits(within(t, ample)))
+	d.becomePrimary(partner)
+	check(t, d.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	// The tool checks standby.signal, which the gate keeps in place.
-	if got := d.assertListed(t); got != "online,recovery" {
+	if got := d.listedStatus(t); got != "online,recovery" {
 		t.Errorf("pg_lsclusters shows the agent's primary as %s", got)
 	}
 	run := d.observeState().Run
@@ -52,21 +52,21 @@ func TestDebianTools(t *testing.T) {
 	d.mustExec("create table t (n int)")
 
 	d.ctl(t, "stop") // As a package's scripts do where there is no systemd.
-	if exit := d.awaitDeath(time.Now()); exit.Run != run || !exit.Stopped {
+	if exit := d.awaitExitReport(time.Now()); exit.Run != run || !exit.Stopped {
 		t.Errorf("a stop by Debian's tools was reported as %+v", exit)
 	}
 	d.ctl(t, "start")
 	if got := d.observeState(); got.Role != engine.RoleMirror {
 		t.Errorf("after a start by Debian's tools: %+v", got)
 	}
-	if got := d.assertListed(t); got != "online,recovery" {
+	if got := d.listedStatus(t); got != "online,recovery" {
 		t.Errorf("pg_lsclusters shows the standby as %s", got)
 	}
-	d.serve(partner)
-	check(t, d.ReleaseCommits(within(t, ample)))
+	d.becomePrimary(partner)
+	check(t, d.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	d.mustExec("insert into t values (1)")
 
-	check(t, d.LetGo(within(t, ample)))
+	check(t, d.LetGo(timeoutContext(t, eventTimeout)))
 	d.inst.StartAtBoot(t.Context())
 	text, err := os.ReadFile(startConf)
 	check(t, err)
@@ -75,7 +75,7 @@ func TestDebianTools(t *testing.T) {
 	}
 	d.ctl(t, "restart")
 	d.mustExec("insert into t values (2)")
-	if got := d.assertListed(t); got != "online" {
+	if got := d.listedStatus(t); got != "online" {
 		t.Errorf("pg_lsclusters shows the unmanaged primary as %s", got)
 	}
 }

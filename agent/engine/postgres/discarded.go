@@ -31,9 +31,9 @@ func (f *follower) newSummary(what walreport.Divergence) walreport.Summary {
 	}}
 }
 
-// keepTail saves and records the WAL that a rewind is about to discard. An error means that the rewind would lose
+// saveTail saves and records the WAL that a rewind is about to discard. An error means that the rewind would lose
 // committed transactions.
-func (f *follower) keepTail(ctx context.Context) error {
+func (f *follower) saveTail(ctx context.Context) error {
 	f.reportProgress(engine.Progress{Step: "keep-aside", Detail: "reading the diverged WAL"})
 	s := f.newSummary(*f.lost)
 	f.readTail(ctx, f.inst.Path("pg_wal"), *f.lost, &s)

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// diskFull is the file system usage, in percent, that raises a warning.
-	diskFull = 90
+	// diskWarningPercent is the file system usage, in percent, that raises a warning.
+	diskWarningPercent = 90
 	// minDataRoom is the free space, in bytes, for the small files that a promotion and its checkpoint create.
 	minDataRoom = 1 << 20
 
@@ -98,7 +98,7 @@ func (e *Engine) diskWarnings(context.Context, *postmaster.Run, sqlconn.QueryFun
 			continue // checkStorage reports the error.
 		}
 		seen[fs.Fsid] = true
-		if share := usedPercent(fs); share >= diskFull {
+		if share := usedPercent(fs); share >= diskWarningPercent {
 			found = append(found, engine.Warning{
 				Code: "disk_filling", Severity: engine.SeverityWarning, Remedy: "free some space or enlarge the disk",
 				Text: fmt.Sprintf("the %s disk (%s) is %d %% full, %d MB are left",

@@ -27,7 +27,7 @@ func (h *host) runDoctor(partner string) map[string]engine.Check {
 	check(h.t, err)
 	defer x.Close()
 	found := map[string]engine.Check{}
-	for _, c := range x.Examine(within(h.t, ample), engine.Partner{Address: partner}) {
+	for _, c := range x.Examine(timeoutContext(h.t, eventTimeout), engine.Partner{Address: partner}) {
 		if former, twice := found[c.Name]; !twice || former.Grade == engine.Good {
 			found[c.Name] = c
 		}
@@ -40,7 +40,7 @@ func (h *host) applyFixes(partner string, dry bool) []engine.Fix {
 	x, err := NewExaminer(h.cfg, slog.New(slog.DiscardHandler))
 	check(h.t, err)
 	defer x.Close()
-	return x.Mend(within(h.t, ample), partner, dry)
+	return x.Mend(timeoutContext(h.t, eventTimeout), partner, dry)
 }
 
 func wantGrade(t *testing.T, found map[string]engine.Check, name string, want engine.Grade) {
@@ -71,7 +71,7 @@ func onlyGood(t *testing.T, found map[string]engine.Check, weak ...string) {
 
 // TestDoctorFinds breaks each requirement of a running primary once.
 func TestDoctorFinds(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
 	a.startedByHand("wal_log_hints = on")
 	a.mustExec("checkpoint")
@@ -138,7 +138,7 @@ func TestDoctorFinds(t *testing.T) {
 
 // TestDoctorFindsSettings breaks the settings that a server reads at startup.
 func TestDoctorFindsSettings(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	for settings, want := range map[string]map[string]engine.Grade{
 		`wal_level = minimal
 			max_wal_senders = 0`: {"wal_level": engine.Bad},
@@ -178,7 +178,7 @@ func TestDoctorFindsSettings(t *testing.T) {
 // TestDoctorFix checks that --fix and a restart make an unprepared server ready to be cloned, and that a dry run
 // changes nothing.
 func TestDoctorFix(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	base := newBase(t)
 	a, b := newDebian(t, base, "a", "max_wal_senders = 1\n"), newDebian(t, base, "b", "")
 	check(t, os.WriteFile(filepath.Join(a.etc, "start.conf"), []byte("# comment\nauto\n"), 0o644))
@@ -186,7 +186,7 @@ func TestDoctorFix(t *testing.T) {
 	check(t, os.WriteFile(hba, []byte("local all postgres peer\nhost postgres postgres 127.0.0.1/32 trust\n"), 0o640))
 	a.mustExec("select pg_reload_conf()")
 	check(t, os.Remove(a.cfg.ReplicationPassfile))
-	before := files(t, a.etc)
+	before := readFiles(t, a.etc)
 
 	partner := b.cfg.Listen
 	eventually(t, "the reload", func() error {
@@ -205,7 +205,7 @@ func TestDoctorFix(t *testing.T) {
 	}
 
 	would := a.applyFixes(partner, true)
-	sameFiles(t, before, files(t, a.etc))
+	sameFiles(t, before, readFiles(t, a.etc))
 	if fsutil.Exists(a.cfg.ReplicationPassfile) {
 		t.Error("a dry run created the password file")
 	}
@@ -238,15 +238,15 @@ func TestDoctorFix(t *testing.T) {
 	b.ctl(t, "stop")
 	check(t, os.RemoveAll(b.cfg.DataDir))
 	onlyGood(t, b.runDoctor(a.cfg.Listen))
-	a.serve(b.host)
-	b.follows(a.host)
+	a.becomePrimary(b.host)
+	b.becomeMirror(a.host)
 	onlyGood(t, a.runDoctor(b.cfg.Listen))
 	onlyGood(t, b.runDoctor(a.cfg.Listen))
 }
 
 // TestDoctorTwice checks that --fix is idempotent and reports fixes that have no effect.
 func TestDoctorTwice(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
 	check(t, appendText(a.inst.Path("postgresql.conf"), "max_wal_senders = 1\nmax_slot_wal_keep_size = -1\n"))
 	hba, err := os.ReadFile(a.inst.Path("pg_hba.conf"))
@@ -271,7 +271,7 @@ func TestDoctorTwice(t *testing.T) {
 		if len(reported[false]) != 1 || i > 0 && len(reported[true]) != 0 {
 			t.Errorf("run %d did %q, and failed at %q", i+1, reported[true], reported[false])
 		}
-		after := files(t, a.cfg.DataDir)
+		after := readFiles(t, a.cfg.DataDir)
 		if i > 0 {
 			for _, name := range []string{"pg_hba.conf", doctor.NeedsName, "postgresql.conf"} {
 				if before[name] != after[name] {
@@ -308,13 +308,13 @@ func TestDoctorTwice(t *testing.T) {
 
 // TestDoctorAdopted checks that --fix can be repeated on a primary that was adopted before the fixes took effect.
 func TestDoctorAdopted(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
 	a.startedByHand()
 	if did := a.applyFixes(b.cfg.Listen, false); len(did) == 0 {
 		t.Error("no setting needed a fix")
 	}
-	a.serve(b)
+	a.becomePrimary(b)
 	for _, m := range a.applyFixes(b.cfg.Listen, false) {
 		t.Errorf("repeated: %+v", m)
 	}
@@ -322,7 +322,7 @@ func TestDoctorAdopted(t *testing.T) {
 
 // TestDoctorFiles covers the checks that need no running server.
 func TestDoctorFiles(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, _ := newHosts(t)
 	a.cfg.ReplicationPassfile = filepath.Join(a.cfg.SocketDir, "pass")
 	wantGrade(t, a.runDoctor(""), "replication_passfile", engine.Bad)
@@ -350,7 +350,7 @@ func TestDoctorFiles(t *testing.T) {
 
 // TestDoctorPartner checks that a connection attempt detects a wrong password and an unknown host.
 func TestDoctorPartner(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
 	a.startedByHand("wal_log_hints = on", "max_slot_wal_keep_size = '1GB'")
 	check(t, os.WriteFile(a.inst.Path("pg_hba.conf"), []byte("local all all peer\nlocal replication all peer\n"+

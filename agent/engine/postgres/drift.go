@@ -18,4 +18,4 @@ func (e *Engine) Compare(partner engine.Partner) {
 }
 
 // expireWarnings makes the next Observe start a round of warning checks.
-func (e *Engine) expireWarnings() { e.warned.expire() }
+func (e *Engine) expireWarnings() { e.warnings.expire() }

@@ -33,15 +33,15 @@ func debianPair(t *testing.T, prepare ...func(a, b *debian)) (a, b *debian) {
 	for _, f := range prepare {
 		f(a, b)
 	}
-	a.serve(b.host)
-	b.follows(a.host)
+	a.becomePrimary(b.host)
+	b.becomeMirror(a.host)
 	return a, b
 }
 
 // driftWarnings returns the mirror's drift warnings after both hosts have exchanged descriptions.
 func (h *host) driftWarnings(partner *host) ([]engine.Warning, error) {
 	for _, of := range []*host{partner, h} {
-		if _, err := of.Observe(within(h.t, ample)); err != nil {
+		if _, err := of.Observe(timeoutContext(h.t, eventTimeout)); err != nil {
 			return nil, err
 		}
 	}
@@ -50,7 +50,7 @@ func (h *host) driftWarnings(partner *host) ([]engine.Warning, error) {
 	}
 	h.Compare(engine.Partner{Pair: "sales", Self: h.name, Host: partner.name, Description: partner.Description()})
 	partner.Compare(engine.Partner{Pair: "sales", Self: partner.name, Host: h.name, Description: h.Description()})
-	state, err := h.Observe(within(h.t, ample))
+	state, err := h.Observe(timeoutContext(h.t, eventTimeout))
 	return slices.DeleteFunc(state.Warnings,
 		func(w engine.Warning) bool { return !strings.HasPrefix(w.Text, "differs from ") }), err
 }
@@ -58,7 +58,7 @@ func (h *host) driftWarnings(partner *host) ([]engine.Warning, error) {
 // TestHostsDiffer checks that a new mirror gets the primary's pg_hba.conf rules and shows no drift. A change on
 // one host is reported once, and the printed command fixes it verbatim.
 func TestHostsDiffer(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := debianPair(t, func(a, _ *debian) {
 		a.mustExec("create role shop login password 'shop'")
 		check(t, os.WriteFile(a.etc+"/shops", []byte("shop other\n"), 0o644))
@@ -85,7 +85,7 @@ func TestHostsDiffer(t *testing.T) {
 	await("the rules are copied", func(all []engine.Warning) bool {
 		return none(all) && !fsutil.Exists(b.inst.Path(drift.NewMirrorFile))
 	})
-	conn, err := pgconn.Connect(within(t, ample), "postgres://shop@"+b.cfg.Listen+"/postgres")
+	conn, err := pgconn.Connect(timeoutContext(t, eventTimeout), "postgres://shop@"+b.cfg.Listen+"/postgres")
 	check(t, err)
 	sqlconn.CloseConn(t.Context(), conn)
 	for name, want := range map[string]string{
@@ -124,7 +124,7 @@ func TestHostsDiffer(t *testing.T) {
 			b.ctl(t, "reload")
 			eventually(t, "the empty file is seen", func() error {
 				b.expireWarnings()
-				if _, err := b.Observe(within(t, ample)); err != nil {
+				if _, err := b.Observe(timeoutContext(t, eventTimeout)); err != nil {
 					return err
 				}
 				var seen drift.Description
@@ -136,14 +136,14 @@ func TestHostsDiffer(t *testing.T) {
 			check(t, os.WriteFile(name, append([]byte("\ufeff"), strings.ReplaceAll(string(text), "\n", "\r\n")...), 0o640))
 		}, "it begins with a byte-order mark", "config_invalid"},
 		{"a file in UTF-16", func() {
-			tool(t, "sh", "-c", `cd "$0" && iconv -f UTF-8 -t UTF-16 pg_ident.conf > x && cat x > pg_ident.conf && rm x`, b.etc)
+			runTool(t, "sh", "-c", `cd "$0" && iconv -f UTF-8 -t UTF-16 pg_ident.conf > x && cat x > pg_ident.conf && rm x`, b.etc)
 		}, "it was saved in UTF-16", "config_invalid"},
 		{"a map", func() {
 			check(t, appendText(a.etc+"/pg_ident.conf", "m \"o'neill\" app\n"))
 			a.ctl(t, "reload")
 		}, "pg_ident.conf of b lacks", "ident_differs"},
 		{"a setting", func() {
-			tool(t, "pg_conftool", a.version, a.cluster, "set", "statement_timeout", "7s")
+			runTool(t, "pg_conftool", a.version, a.cluster, "set", "statement_timeout", "7s")
 			a.ctl(t, "reload")
 		}, "statement_timeout is 7000ms on a and 0 on b", "setting_differs"},
 		{"a setting in conf.d", func() {
@@ -169,8 +169,8 @@ func TestHostsDiffer(t *testing.T) {
 	hba, err := os.ReadFile(a.etc + "/pg_hba.conf")
 	check(t, err)
 	// Differences that no local command can fix are reported too, without secrets.
-	tool(t, "pg_conftool", a.version, a.cluster, "set", "max_files_per_process", "2000")
-	tool(t, "pg_conftool", a.version, a.cluster, "set", "app.key", "hunter2")
+	runTool(t, "pg_conftool", a.version, a.cluster, "set", "max_files_per_process", "2000")
+	runTool(t, "pg_conftool", a.version, a.cluster, "set", "app.key", "hunter2")
 	check(t, appendText(a.etc+"/pg_hba.conf",
 		"host app app 12.0.0.0/8 ldap ldapserver=l ldapbasedn=d ldapbinddn=b ldapbindpasswd=hunter2\n"))
 	a.ctl(t, "reload")
@@ -183,16 +183,16 @@ func TestHostsDiffer(t *testing.T) {
 	if strings.Contains(reported+string(a.Description()), "hunter2") {
 		t.Errorf("a secret leaves its host: %s", a.Description())
 	}
-	var told drift.Description
-	check(t, json.Unmarshal(a.Description(), &told))
+	var decoded drift.Description
+	check(t, json.Unmarshal(a.Description(), &decoded))
 	language := drift.Library{File: "plpgsql.so", Of: "extension plpgsql in database postgres",
 		Package: "postgresql-" + a.version}
-	if !slices.Contains(told.Needs, language) || !slices.Contains(told.Installed, language.File) {
-		t.Errorf("libraries: %+v of %q", told.Needs, told.Installed)
+	if !slices.Contains(decoded.Needs, language) || !slices.Contains(decoded.Installed, language.File) {
+		t.Errorf("libraries: %+v of %q", decoded.Needs, decoded.Installed)
 	}
 	check(t, os.WriteFile(a.etc+"/pg_hba.conf", hba, 0o640))
 	for _, name := range []string{"max_files_per_process", "app.key"} {
-		tool(t, "pg_conftool", a.version, a.cluster, "remove", name)
+		runTool(t, "pg_conftool", a.version, a.cluster, "remove", name)
 	}
 	a.ctl(t, "reload")
 	await("reverted", none)

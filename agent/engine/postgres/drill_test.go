@@ -18,14 +18,14 @@ func TestDrill(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
 	for range 2 { // Leftovers of an earlier drill must not matter.
-		check(t, a.OpenDrill(within(t, ample), "rows"))
+		check(t, a.OpenDrill(timeoutContext(t, eventTimeout), "rows"))
 	}
 	tables := map[string]engine.DrillTable{"a": b.DrillAt(a.Address(), "rows"), "b": b.DrillAt(b.Address(), "rows")}
 	w := drill.NewWriter(t.Context(), tables)
 	<-w.Began()
 	a.crashServer()
-	b.serve(a)
-	check(t, b.ReleaseCommits(within(t, ample)))
+	b.becomePrimary(a)
+	check(t, b.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	last := b.queryValue("select max(n) from witness_drill.rows")
 	eventually(t, "the writer continues on b", func() error {
 		if b.queryValue("select max(n) from witness_drill.rows") == last {
@@ -33,7 +33,7 @@ func TestDrill(t *testing.T) {
 		}
 		return nil
 	})
-	result, err := w.Count(within(t, ample))
+	result, err := w.Count(timeoutContext(t, eventTimeout))
 	check(t, err)
 	if result.Rows == 0 || result.Lost != 0 || result.Twice != 0 || len(result.Outages) != 1 {
 		t.Errorf("%+v", result)
@@ -51,11 +51,11 @@ func tableOf(t *testing.T, h *host) engine.DrillTable {
 
 // TestDrillAtMirror checks that the client reads from a standby but never attempts an insert there.
 func TestDrillAtMirror(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
-	check(t, a.OpenDrill(within(t, ample), "rows"))
+	check(t, a.OpenDrill(timeoutContext(t, eventTimeout), "rows"))
 	primary, mirror := tableOf(t, a), tableOf(t, b)
-	check(t, primary.Write(within(t, ample), 7))
+	check(t, primary.Write(timeoutContext(t, eventTimeout), 7))
 	eventually(t, "b has the row", func() error {
 		rows, err := mirror.Rows(context.Background())
 		if err == nil && !slices.Equal(rows, []int64{7}) { // The mirror flushes rows before they become visible.
@@ -63,8 +63,8 @@ func TestDrillAtMirror(t *testing.T) {
 		}
 		return err
 	})
-	if err := mirror.Write(within(t, ample), 8); !errors.Is(err, engine.ErrNoPrimary) {
+	if err := mirror.Write(timeoutContext(t, eventTimeout), 8); !errors.Is(err, engine.ErrNoPrimary) {
 		t.Errorf("a write to the mirror returned %v", err)
 	}
-	check(t, primary.Drop(within(t, ample)))
+	check(t, primary.Drop(timeoutContext(t, eventTimeout)))
 }

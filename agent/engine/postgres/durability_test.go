@@ -46,7 +46,7 @@ func (h *host) checkText(found []engine.Warning, err error) string {
 // runRemedy runs a warning's command in a shell, as an operator would.
 func runRemedy(t *testing.T, w engine.Warning) {
 	t.Helper()
-	cmd := exec.CommandContext(within(t, ample), "sh", "-c", w.Command)
+	cmd := exec.CommandContext(timeoutContext(t, eventTimeout), "sh", "-c", w.Command)
 	cmd.Dir = "/"
 	if out, err := cmd.CombinedOutput(); err != nil || w.Command == "" {
 		t.Fatalf("%+v: %v: %s", w, err, out)
@@ -56,10 +56,10 @@ func runRemedy(t *testing.T, w engine.Warning) {
 // TestDurabilityWarnings: subscriptions, roles and databases whose commits do not wait for the mirror are named, and
 // the printed commands fix them.
 func TestDurabilityWarnings(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
-	a.serve(b)
-	check(t, a.ReleaseCommits(within(t, ample)))
+	a.becomePrimary(b)
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	a.mustExec(`create role "the app" login`)
 	a.mustExec(`create database "shop=1"`)
 	a.mustExec(`alter role "the app" set synchronous_commit = local`)
@@ -107,14 +107,14 @@ func TestDurabilityWarnings(t *testing.T) {
 	a.signalPostmaster(unix.SIGHUP)
 	a.awaitState("has reloaded", func(engine.State) bool {
 		r, _ := a.currentRun()
-		rows, err := a.checkConn.Query(within(t, ample), r, "show synchronous_commit")
+		rows, err := a.checkConn.Query(timeoutContext(t, eventTimeout), r, "show synchronous_commit")
 		return err == nil && rows[0].Text(0) == "off"
 	})
 	check(t, os.WriteFile(a.inst.Path(pgconf.AutoConf), nil, 0o600))
 	a.awaitState("asks for a reload", func(s engine.State) bool {
 		return strings.Contains(warningText(s), "earlier value")
 	})
-	if err := a.HoldCommits(within(t, ample), b.peer()); err == nil || !strings.Contains(err.Error(), "is off for all") {
+	if err := a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()); err == nil || !strings.Contains(err.Error(), "is off for all") {
 		t.Errorf("HoldCommits while commits do not wait: %v", err)
 	}
 }

@@ -41,7 +41,7 @@ type Engine struct {
 	checkConn   *instance.Session // for readiness checks
 	closing     chan struct{}     // closed by Close
 	workers     sync.WaitGroup    // background work
-	looks       turn.HealthChecks // serializes Observe
+	polls       turn.HealthChecks // serializes Observe
 
 	promotePlan, releasePlan, handoverPlan *plan
 	monitor                                emergency.Monitor
@@ -76,13 +76,13 @@ type Engine struct {
 	checked  checkedConfig
 	deferred map[*plan]deferredWork
 
-	warned   warningCache
-	known    knownSettings
-	catching catchUp      // used only by the current observation
-	serving  replayState  // used only by the current observation
-	applied  applyTracker // used only by the current observation
-	taken    archivedTimelines
-	health   health
+	warnings     warningCache
+	known        knownSettings
+	catchUpState catchUp      // used only by the current observation
+	replay       replayState  // used only by the current observation
+	applied      applyTracker // used only by the current observation
+	archived     archivedTimelines
+	health       health
 
 	checkCache checkCache
 	highWater  highWaterState
@@ -90,8 +90,8 @@ type Engine struct {
 	drift *drift.Detector // compares this instance with the partner's
 
 	// These belong to the call that holds the turn.
-	unsettled unsettled
-	faults    faults
+	earlyCrash earlyCrash
+	faults     faults
 }
 
 // New returns an engine for an instance. It changes nothing on disk or in a running server, because an agent that
@@ -120,7 +120,7 @@ func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
 		inst: inst, cfg: &inst.Cfg, log: logger, user: inst.User,
 		checker: &checks.Checker{Instance: inst}, drift: drift.New(inst),
 		turn:    turn.New(),
-		looks:   turn.NewHealthChecks(),
+		polls:   turn.NewHealthChecks(),
 		closing: make(chan struct{}),
 	}
 	e.observeConn, e.actionConn, e.warningConn, e.writeConn = instance.NewSession(e.inst), instance.NewSession(e.inst),
@@ -192,9 +192,9 @@ func (e *Engine) goBackground(work func()) bool {
 	return true
 }
 
-// whileRuns returns a context for background work on run r. It is canceled when the server exits, the engine closes or
+// runContext returns a context for background work on run r. It is canceled when the server exits, the engine closes or
 // limit expires (0: never), but not with ctx.
-func (e *Engine) whileRuns(
+func (e *Engine) runContext(
 	ctx context.Context, r *postmaster.Run, limit time.Duration,
 ) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))

@@ -21,8 +21,8 @@ func TestEnvironmentKept(t *testing.T) {
 	a.cfg.Environment = map[string]string{"KEY": "key"}
 	a.openEngine()
 	check(t, os.WriteFile(a.inst.Path("environment"), []byte("FILE = 'file'\nKEY = 'file'\n"), 0o644))
-	check(t, a.Stop(within(t, ample)))
-	a.serve(b)
+	check(t, a.Stop(timeoutContext(t, eventTimeout)))
+	a.becomePrimary(b)
 
 	r, err := a.currentRun()
 	check(t, err)

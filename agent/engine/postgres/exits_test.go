@@ -13,14 +13,14 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 )
 
-// awaitDeath waits for a server's exit, which is delivered without a call to Observe.
-func (h *host) awaitDeath(since time.Time) engine.Exit {
+// awaitExitReport waits for a server's exit, which is delivered without a call to Observe.
+func (h *host) awaitExitReport(since time.Time) engine.Exit {
 	h.t.Helper()
 	select {
 	case exit := <-h.Exits():
 		h.t.Logf("%s: noticed in %v: %s", h.name, time.Since(since), exit.Reason)
 		return exit
-	case <-time.After(ample):
+	case <-time.After(eventTimeout):
 		h.t.Fatal("the exit was not reported")
 	}
 	return engine.Exit{}
@@ -30,11 +30,11 @@ func (h *host) awaitDeath(since time.Time) engine.Exit {
 // stops the server.
 func TestExits(t *testing.T) {
 	t.Parallel()
-	a, _ := alone(t)
+	a, _ := serveAlone(t)
 	run := a.observeState().Run
 	began := time.Now()
 	a.signalPostmaster(unix.SIGKILL)
-	if exit := a.awaitDeath(began); exit.Run != run || exit.Stopped {
+	if exit := a.awaitExitReport(began); exit.Run != run || exit.Stopped {
 		t.Errorf("run %s was killed, got %+v", run, exit)
 	}
 	if got := a.observeState(); got.Running {
@@ -42,14 +42,14 @@ func TestExits(t *testing.T) {
 	}
 
 	// The next agent adopts what this one started.
-	check(t, a.standby(within(t, ample)))
+	check(t, a.becomeStandby(timeoutContext(t, eventTimeout)))
 	run = a.observeState().Run
 	check(t, a.Engine.Close())
 	a.openEngine()
 	if got := a.observeState(); got.Run != run || got.Role != engine.RoleMirror {
 		t.Fatalf("run %s is %+v after the agent's restart", run, got)
 	}
-	pid := number(t, a.newClient().queryValue("select pg_backend_pid()"))
+	pid := parseNumber(t, a.newClient().queryValue("select pg_backend_pid()"))
 	began = time.Now()
 	check(t, unix.Kill(pid, unix.SIGKILL))
 	if exit := <-a.Exits(); exit.Run != run || exit.Stopped {
@@ -57,14 +57,14 @@ func TestExits(t *testing.T) {
 	}
 	t.Logf("a crashed backend ended an adopted server in %v", time.Since(began))
 
-	check(t, a.standby(within(t, ample)))
+	check(t, a.becomeStandby(timeoutContext(t, eventTimeout)))
 	a.byHand("-m", "fast", "stop")
 	if exit := <-a.Exits(); !exit.Stopped {
 		t.Errorf("after a manual stop: %+v", exit)
 	}
 
-	check(t, a.standby(within(t, ample)))
-	check(t, a.Stop(within(t, ample)))
+	check(t, a.becomeStandby(timeoutContext(t, eventTimeout)))
+	check(t, a.Stop(timeoutContext(t, eventTimeout)))
 	select {
 	case exit := <-a.Exits():
 		t.Errorf("a stop that the agent asked for was delivered: %+v", exit)
@@ -77,7 +77,7 @@ func TestNoWorkAfterClose(t *testing.T) {
 	t.Parallel()
 	a := newHost(t, newBase(t), "a")
 	check(t, a.Engine.Close())
-	ctx, cancel := a.whileRuns(t.Context(), &postmaster.Run{Run: &process.Run{}}, 0)
+	ctx, cancel := a.runContext(t.Context(), &postmaster.Run{Run: &process.Run{}}, 0)
 	defer cancel()
 	if ctx.Err() == nil {
 		t.Error("the work was not canceled")
@@ -96,10 +96,10 @@ func TestAdopt(t *testing.T) {
 		t.Fatalf("adopted: %+v", got)
 	}
 	c.mustExec("insert into t values (1)")
-	check(t, a.HoldCommits(within(t, ample), b.peer()))
+	check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))
 	if again := a.observeState(); again.Commits != engine.CommitsHeld || again.Run != got.Run {
 		t.Fatalf("held after the adoption: %+v", again)
 	}
 	c.mustExec("insert into t values (2)")
-	check(t, a.ReleaseCommits(within(t, ample)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 }

@@ -27,7 +27,7 @@ func (h *host) fence() (took time.Duration) {
 	began := time.Now()
 	eventually(h.t, h.name+" is fenced", func() error {
 		began = time.Now()
-		return h.Fence(within(h.t, ample))
+		return h.Fence(timeoutContext(h.t, eventTimeout))
 	})
 	took = time.Since(began)
 	h.t.Logf("fenced in %v", took)
@@ -44,7 +44,7 @@ func (h *host) fence() (took time.Duration) {
 // the instance must be usable afterwards.
 func TestFence(t *testing.T) {
 	t.Parallel()
-	a, b := alone(t)
+	a, b := serveAlone(t)
 	var fenced sync.WaitGroup
 	returned := make(chan struct{})
 	for range 4 {
@@ -57,7 +57,7 @@ func TestFence(t *testing.T) {
 					after = true
 				default:
 				}
-				err := c.exec("insert into t values (1)", ample)
+				err := c.exec("insert into t values (1)", eventTimeout)
 				if after && err == nil {
 					t.Error("a commit was acknowledged after the fence")
 				}
@@ -78,17 +78,17 @@ func TestFence(t *testing.T) {
 		t.Errorf("a requested exit was reported: %+v", exit)
 	default:
 	}
-	check(t, a.standby(within(t, ample)))
+	check(t, a.becomeStandby(timeoutContext(t, eventTimeout)))
 	if got := a.observeState(); got.Role != engine.RoleMirror {
 		t.Errorf("started after the fence: %+v", got)
 	}
-	a.serve(b)
+	a.becomePrimary(b)
 }
 
 // TestFenceStuck: the fence does not depend on the server's help.
 func TestFenceStuck(t *testing.T) {
-	thorough(t)
-	a, _ := alone(t)
+	startLongTest(t)
+	a, _ := serveAlone(t)
 	// A client that does not read its result blocks its backend on a full socket.
 	c := a.newClient()
 	c.Frontend().SendQuery(&pgproto3.Query{String: "select repeat('x', 1000000) from generate_series(1, 1000)"})
@@ -108,15 +108,15 @@ func TestFenceStuck(t *testing.T) {
 	check(t, files.Remove(pgconf.StandbySignal))
 	files.Close()
 	a.fence()
-	check(t, a.standby(within(t, ample)))
+	check(t, a.becomeStandby(timeoutContext(t, eventTimeout)))
 }
 
 // TestFenceOrphans checks that Fence finds backends that outlive their postmaster, which would keep acknowledging
 // commits.
 func TestFenceOrphans(t *testing.T) {
 	t.Parallel()
-	a, _ := alone(t)
-	pid := number(t, a.newClient().queryValue("select pg_backend_pid()"))
+	a, _ := serveAlone(t)
+	pid := parseNumber(t, a.newClient().queryValue("select pg_backend_pid()"))
 	check(t, unix.Kill(pid, unix.SIGSTOP)) // So that it does not see the postmaster's death.
 	a.signalPostmaster(unix.SIGKILL)
 	<-a.Exits()
@@ -132,14 +132,14 @@ func TestFenceOrphans(t *testing.T) {
 // TestFenceDuringFollow checks that Fence interrupts a long clone with ErrFenced, and that the clone can be
 // retried.
 func TestFenceDuringFollow(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t, func(c *Config) { c.Rejoin.CloneRate = "1M" })
-	a.serve(b)
+	a.becomePrimary(b)
 	result := make(chan error, 1)
 	copying := make(chan struct{})
 	var once sync.Once
 	go func() {
-		result <- b.Follow(t.Context(), a.peer(), func(p engine.Progress) {
+		result <- b.Follow(t.Context(), a.asPeer(), func(p engine.Progress) {
 			if p.Step == "clone" && p.Done > 0 {
 				once.Do(func() { close(copying) })
 			}
@@ -156,20 +156,20 @@ func TestFenceDuringFollow(t *testing.T) {
 	}
 	t.Logf("a clone was cut short in %v", time.Since(began))
 	b.Engine.cfg.Rejoin.CloneRate = ""
-	b.follows(a)
+	b.becomeMirror(a)
 }
 
 // TestFenceDuringPromote checks that a fence at any point of a promotion leaves no primary. On any machine, at
 // least one fence must finish within the safety margin.
 func TestFenceDuringPromote(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
-	quickest := ample
+	quickest := eventTimeout
 	for _, after := range []int{5, 25, 50, 80, 120} {
-		check(t, a.standby(within(t, ample)))
-		ctx, cancel := context.WithTimeout(t.Context(), ample)
+		check(t, a.becomeStandby(timeoutContext(t, eventTimeout)))
+		ctx, cancel := context.WithTimeout(t.Context(), eventTimeout)
 		result := make(chan error, 1)
-		go func() { result <- a.Promote(ctx, b.peer()) }()
+		go func() { result <- a.Promote(ctx, b.asPeer()) }()
 		time.Sleep(time.Duration(after) * time.Millisecond) // The fence must work at any moment.
 		quickest = min(quickest, a.fence())
 		err := <-result
@@ -186,21 +186,21 @@ func TestFenceDuringPromote(t *testing.T) {
 	}
 }
 
-// TestFenceCrowded fences while many busy clients leave the agent little CPU time.
-func TestFenceCrowded(t *testing.T) {
-	thorough(t)
-	a, _ := alone(t)
+// TestFenceUnderLoad fences while many busy clients leave the agent little CPU time.
+func TestFenceUnderLoad(t *testing.T) {
+	startLongTest(t)
+	a, _ := serveAlone(t)
 	var clients sync.WaitGroup
 	for range 40 {
 		c := a.newClient()
 		clients.Go(func() {
-			for c.exec("insert into t values (1)", ample) == nil {
+			for c.exec("insert into t values (1)", eventTimeout) == nil {
 			}
 		})
 	}
 	c := a.newClient()
 	eventually(t, "all clients are writing", func() error {
-		if n := number(t, c.queryValue("select count(*) from t")); n < 400 {
+		if n := parseNumber(t, c.queryValue("select count(*) from t")); n < 400 {
 			return fmt.Errorf("%d rows", n)
 		}
 		return nil

@@ -259,7 +259,7 @@ func (f *follower) rejoin(ctx context.Context, up *sqlconn.Upstream) error {
 		slog.String("primary_end", up.End.String()), slog.String("common", rel.Common.String()),
 		slog.Uint64("to_discard", rel.Discard))
 	f.end = up.End
-	err = f.sameTail(ctx, up, own, rel.Common.At, segmentSize)
+	err = f.compareTail(ctx, up, own, rel.Common.At, segmentSize)
 	up.Close(ctx) // The connection is in copy mode and cannot be reused.
 	f.lost = &walreport.Divergence{Own: own, Relation: rel, SegmentSize: segmentSize}
 	if errors.Is(err, errWALDiffers) {
@@ -297,7 +297,7 @@ func (f *follower) runAsStandby(ctx context.Context) (*postmaster.Run, error) {
 		return nil, err
 	}
 	if r == nil {
-		f.archiveLeft(ctx) // A standby would recycle the files without archiving them.
+		f.archiveRemaining(ctx) // A standby would recycle the files without archiving them.
 	}
 	if r, err = f.ensureRunning(ctx); err != nil {
 		return nil, err
@@ -309,7 +309,7 @@ func (f *follower) runAsStandby(ctx context.Context) (*postmaster.Run, error) {
 	if err := f.stopServer(ctx, r); err != nil {
 		return nil, err
 	}
-	f.archiveLeft(ctx)
+	f.archiveRemaining(ctx)
 	return f.ensureRunning(ctx)
 }
 

@@ -19,7 +19,7 @@ func TestFreeCopy(t *testing.T) {
 	a, _ := newPair(t)
 	dir := filepath.Join(filepath.Dir(a.cfg.SocketDir), "restored")
 	check(t, postgrestest.OwnDir(dir, a.cfg.OSUser))
-	if _, err := a.inst.Output(within(t, ample), "pg_basebackup", "-D", dir, "-c", "fast",
+	if _, err := a.inst.Output(timeoutContext(t, eventTimeout), "pg_basebackup", "-D", dir, "-c", "fast",
 		"-h", a.cfg.SocketDir, "-p", a.inst.ListenPort(), "-U", "postgres"); err != nil {
 		t.Fatal(err)
 	}

@@ -39,8 +39,8 @@ func onSmallDisk(t *testing.T, dir string, megabytes int) (fill func() (free fun
 	}
 }
 
-// logOn moves a host's WAL to another directory, as for a dedicated WAL disk.
-func (h *host) logOn(dir string) {
+// moveWAL moves a host's WAL to another directory, as for a dedicated WAL disk.
+func (h *host) moveWAL(dir string) {
 	h.t.Helper()
 	copyDir(h.t, filepath.Join(h.cfg.DataDir, "pg_wal"), filepath.Join(dir, "pg_wal"))
 	check(h.t, os.RemoveAll(filepath.Join(h.cfg.DataDir, "pg_wal")))
@@ -50,35 +50,35 @@ func (h *host) logOn(dir string) {
 // TestDataDiskFull checks that on a full data disk statements fail, the server keeps running, and warnings appear
 // before and after it fills. The engine can still release commits.
 func TestDataDiskFull(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
 	fill := onSmallDisk(t, a.cfg.DataDir, 64)
-	tool(t, "cp", "-a", template(t, "one")+"/.", a.cfg.DataDir)
-	a.logOn(filepath.Dir(a.cfg.DataDir))
-	a.serve(b)
-	check(t, a.ReleaseCommits(within(t, ample)))
+	runTool(t, "cp", "-a", templateDir(t, "one")+"/.", a.cfg.DataDir)
+	a.moveWAL(filepath.Dir(a.cfg.DataDir))
+	a.becomePrimary(b)
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	c := a.newClient()
 	c.mustExec("create table t (n int)")
 	c.mustExec("create table import as select 1 n")
-	check(t, a.HoldCommits(within(t, ample), b.peer()))
-	a.ready()
+	check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))
+	a.awaitPairReady()
 	free := fill()
-	err := c.exec("insert into t select generate_series(1, 1000000)", ample)
+	err := c.exec("insert into t select generate_series(1, 1000000)", eventTimeout)
 	if err == nil || !strings.Contains(err.Error(), "No space left on device") {
 		t.Fatalf("an insert on a full disk: %v", err)
 	}
-	a.notReady("primary_storage", "is full")
+	a.awaitNotReady("primary_storage", "is full")
 	if text := warningText(a.observeState()); strings.Contains(text, "would fail") {
 		t.Errorf("unexpected warning, since the release has a spare file: %s", text)
 	}
-	waiting := a.waits("update import set n = 2")
-	check(t, a.ReleaseCommits(within(t, ample)))
+	waiting := a.startWaitingCommit("update import set n = 2")
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	check(t, <-waiting.done)
 	a.awaitState("warns", func(s engine.State) bool {
 		return strings.Contains(warningText(s), "data disk") && strings.Contains(warningText(s), "100 % full")
 	})
 	run := a.observeState().Run
-	got := a.watched(3*time.Second, func(s engine.State) bool { return s.Role != engine.RolePrimary })
+	got := a.pollFor(3*time.Second, func(s engine.State) bool { return s.Role != engine.RolePrimary })
 	if got.Run != run || got.Role != engine.RolePrimary {
 		t.Fatalf("%+v", got)
 	}
@@ -91,31 +91,31 @@ func TestDataDiskFull(t *testing.T) {
 // TestLogDiskFull checks that a server's exit on a full WAL disk is reported immediately. Stop works on the full
 // disk, and a start fails until space is freed.
 func TestLogDiskFull(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
 	wal := filepath.Join(filepath.Dir(a.cfg.DataDir), "wal")
 	fill := onSmallDisk(t, wal, 24)
-	a.logOn(wal)
-	a.serve(b)
-	check(t, a.ReleaseCommits(within(t, ample)))
+	a.moveWAL(wal)
+	a.becomePrimary(b)
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	c := a.newClient()
 	c.mustExec("create table t (n int)")
 	free := fill()
-	if err := c.exec("insert into t select generate_series(1, 1000000)", ample); err == nil {
+	if err := c.exec("insert into t select generate_series(1, 1000000)", eventTimeout); err == nil {
 		t.Fatal("acknowledged on a full disk")
 	}
 	select {
 	case <-a.Exits():
-	case <-time.After(ample):
+	case <-time.After(eventTimeout):
 		t.Fatal("the server is still running")
 	}
-	check(t, a.Stop(within(t, ample)))
-	if err := a.Promote(within(t, ample), b.peer()); err == nil {
+	check(t, a.Stop(timeoutContext(t, eventTimeout)))
+	if err := a.Promote(timeoutContext(t, eventTimeout), b.asPeer()); err == nil {
 		t.Error("promoted on a full disk")
 	}
-	check(t, a.Stop(within(t, ample)))
+	check(t, a.Stop(timeoutContext(t, eventTimeout)))
 	free()
-	a.serve(b)
+	a.becomePrimary(b)
 	if n := a.queryValue("select count(*) from t"); n != "0" {
 		t.Errorf("%s rows of a transaction that failed", n)
 	}
@@ -124,14 +124,14 @@ func TestLogDiskFull(t *testing.T) {
 // TestMirrorDiskFull checks that a mirror that cannot write WAL no longer counts as attached, so that its primary
 // continues without it.
 func TestMirrorDiskFull(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
 	fill := onSmallDisk(t, filepath.Join(filepath.Dir(b.cfg.DataDir), "wal"), 24)
-	check(t, b.Stop(within(t, ample)))
-	b.logOn(filepath.Join(filepath.Dir(b.cfg.DataDir), "wal"))
-	b.follows(a)
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	b.moveWAL(filepath.Join(filepath.Dir(b.cfg.DataDir), "wal"))
+	b.becomeMirror(a)
 	fill()
-	check(t, a.ReleaseCommits(within(t, ample)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	a.mustExec("insert into t select generate_series(1, 300000)")
 	a.awaitState("alone", func(s engine.State) bool {
 		return !s.Mirror.Attached || s.Mirror.Flushed.Offset+1<<20 < s.Position.Offset

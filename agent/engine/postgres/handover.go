@@ -35,7 +35,7 @@ func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handove
 		err error
 	}
 	e.setReceiver(peer)
-	told := make(chan outcome, 2) // Only the first result counts.
+	outcomes := make(chan outcome, 2) // Only the first result counts.
 	work, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	follow := context.AfterFunc(ctx, func() { end(context.Cause(ctx)) })
 	begun := e.goBackground(func() {
@@ -48,16 +48,16 @@ func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handove
 			}
 			follow()
 			r.HandedOver.Store(true)
-			told <- outcome{result, nil}
+			outcomes <- outcome{result, nil}
 			return e.awaitArchiver(ctx, r)
 		})
-		told <- outcome{result, err}
+		outcomes <- outcome{result, err}
 	})
 	if !begun {
 		end(nil)
 		return engine.Handover{}, errors.New("hand over: the engine is closed")
 	}
-	first := <-told
+	first := <-outcomes
 	return first.Handover, first.err
 }
 
@@ -69,7 +69,7 @@ func (e *Engine) finishHandOver(ctx context.Context, r *postmaster.Run) {
 	}
 	r.Asked.Store(true)
 	r.HandedOver.Store(true)
-	ctx, cancel := e.whileRuns(ctx, r, 0)
+	ctx, cancel := e.runContext(ctx, r, 0)
 	e.goBackground(func() {
 		defer cancel()
 		err := e.runExclusive(ctx, "stop the previous server", func(ctx context.Context) error {

@@ -45,9 +45,9 @@ func TestMain(m *testing.M) {
 	os.Exit(scratch.Run(m, "pgt", "8", func(dir string) { testbed.dir, testbed.made = dir, map[string]string{} }))
 }
 
-// thorough starts a test that -short skips. The remaining tests cover every path through the engine, and CI runs
+// startLongTest starts a test that -short skips. The remaining tests cover every path through the engine, and CI runs
 // all.
-func thorough(t *testing.T) {
+func startLongTest(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("skipped with -short")
@@ -55,8 +55,8 @@ func thorough(t *testing.T) {
 	t.Parallel()
 }
 
-// template creates a template data directory. Each name has its own system identifier.
-func template(t *testing.T, name string) string {
+// templateDir creates a template data directory. Each name has its own system identifier.
+func templateDir(t *testing.T, name string) string {
 	t.Helper()
 	postgrestest.Require(t)
 	testbed.templates.Lock()
@@ -86,17 +86,17 @@ func check(t *testing.T, err error) {
 // host is one host of a pair: an engine, plus direct access to its server.
 type host struct {
 	*Engine
-	t     *testing.T
-	cfg   Config
-	name  string
-	usual *client // for single statements
-	of    int     // the server's process to which it is connected
+	t            *testing.T
+	cfg          Config
+	name         string
+	cachedClient *client // for single statements
+	cachedFor    int     // the server's process to which it is connected
 }
 
 // newHosts makes two hosts: the first with a database that was never started, the second empty.
 func newHosts(t *testing.T, change ...func(*Config)) (a, b *host) {
 	t.Helper()
-	from := template(t, "one")
+	from := templateDir(t, "one")
 	base := newBase(t)
 	a, b = newHost(t, base, "a", change...), newHost(t, base, "b", change...)
 	copyDir(t, from, a.cfg.DataDir)
@@ -162,25 +162,25 @@ func testLogger(t *testing.T) *slog.Logger {
 	return slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug}))
 }
 
-// peer is this host as its partner knows it.
-func (h *host) peer() engine.Peer {
+// asPeer is this host as its partner knows it.
+func (h *host) asPeer() engine.Peer {
 	return engine.Peer{Pair: "Sales-DB", Mirror: "mirror", Host: h.name, Address: h.Address()}
 }
 
-// within bounds a step of a test.
-func within(t *testing.T, limit time.Duration) context.Context {
+// timeoutContext bounds a step of a test.
+func timeoutContext(t *testing.T, limit time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// ample is long enough for any expected event, even on a busy machine.
-const ample = time.Minute
+// eventTimeout is long enough for any expected event, even on a busy machine.
+const eventTimeout = time.Minute
 
-// serve makes the host the primary.
-func (h *host) serve(partner *host) {
+// becomePrimary makes the host the primary.
+func (h *host) becomePrimary(partner *host) {
 	h.t.Helper()
-	check(h.t, h.Promote(within(h.t, ample), partner.peer()))
+	check(h.t, h.Promote(timeoutContext(h.t, eventTimeout), partner.asPeer()))
 	h.awaitDeferred(h.promotePlan)
 }
 
@@ -202,8 +202,8 @@ func (h *host) awaitDeferred(p *plan) {
 	})
 }
 
-// ready waits until no warning keeps the pair from being ready or from switching over.
-func (h *host) ready() engine.State {
+// awaitPairReady waits until no warning keeps the pair from being ready or from switching over.
+func (h *host) awaitPairReady() engine.State {
 	h.t.Helper()
 	return h.awaitState("ready", func(s engine.State) bool {
 		return s.Role != engine.RoleNone &&
@@ -211,8 +211,8 @@ func (h *host) ready() engine.State {
 	})
 }
 
-// warnedOf waits for a warning with this code whose text contains cause.
-func (h *host) warnedOf(code, cause string) (found engine.Warning) {
+// awaitWarning waits for a warning with this code whose text contains cause.
+func (h *host) awaitWarning(code, cause string) (found engine.Warning) {
 	h.t.Helper()
 	h.awaitState(code+" naming "+cause, func(s engine.State) bool {
 		return slices.ContainsFunc(s.Warnings, func(w engine.Warning) bool {
@@ -223,22 +223,22 @@ func (h *host) warnedOf(code, cause string) (found engine.Warning) {
 	return found
 }
 
-// notReady is warnedOf for a warning that must make the pair not ready.
-func (h *host) notReady(code, cause string) {
+// awaitNotReady is awaitWarning for a warning that must make the pair not ready.
+func (h *host) awaitNotReady(code, cause string) {
 	h.t.Helper()
-	if w := h.warnedOf(code, cause); !w.NotReady {
+	if w := h.awaitWarning(code, cause); !w.NotReady {
 		h.t.Errorf("%s: the pair stays ready despite %+v", h.name, w)
 	}
 }
 
-// follows makes the host the partner's mirror and returns the steps taken. It retries as the agent does, because
+// becomeMirror makes the host the partner's mirror and returns the steps taken. It retries as the agent does, because
 // a connection may time out on a busy machine. Progress reports of a slow start do not count as steps.
-func (h *host) follows(partner *host) string {
+func (h *host) becomeMirror(partner *host) string {
 	h.t.Helper()
 	var steps []string
 	eventually(h.t, h.name+" follows "+partner.name, func() error {
 		steps = nil
-		return h.Follow(within(h.t, ample), partner.peer(), func(p engine.Progress) {
+		return h.Follow(timeoutContext(h.t, eventTimeout), partner.asPeer(), func(p engine.Progress) {
 			if len(steps) == 0 || steps[len(steps)-1] != p.Step {
 				steps = append(steps, p.Step)
 			}
@@ -250,8 +250,8 @@ func (h *host) follows(partner *host) string {
 	return strings.Join(steps, " ")
 }
 
-// standby makes the instance run as a standby without an upstream.
-func (h *host) standby(ctx context.Context) error {
+// becomeStandby makes the instance run as a standby without an upstream.
+func (h *host) becomeStandby(ctx context.Context) error {
 	e := h.Engine
 	return e.runExclusive(ctx, "run as a standby", func(ctx context.Context) error {
 		if err := e.finishSwap(); err != nil {
@@ -282,7 +282,7 @@ func (h *host) standby(ctx context.Context) error {
 
 func (h *host) observeState() engine.State {
 	h.t.Helper()
-	state, err := h.Observe(within(h.t, ample))
+	state, err := h.Observe(timeoutContext(h.t, eventTimeout))
 	check(h.t, err)
 	return state
 }
@@ -292,7 +292,7 @@ func (h *host) awaitState(what string, right func(engine.State) bool) engine.Sta
 	h.t.Helper()
 	var last engine.State
 	eventually(h.t, h.name+": "+what, func() error {
-		state, err := h.Observe(within(h.t, ample))
+		state, err := h.Observe(timeoutContext(h.t, eventTimeout))
 		last = state
 		if err == nil && !right(state) {
 			err = fmt.Errorf("%+v", state)
@@ -305,12 +305,12 @@ func (h *host) awaitState(what string, right func(engine.State) bool) engine.Sta
 func eventually(t *testing.T, what string, done func() error) {
 	t.Helper()
 	var err error
-	for deadline := time.Now().Add(ample); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(eventTimeout); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
 		if err = done(); err == nil {
 			return
 		}
 	}
-	t.Fatalf("%s: not within %v: %v", what, ample, err)
+	t.Fatalf("%s: not within %v: %v", what, eventTimeout, err)
 }
 
 // client is an application's connection to the database.
@@ -321,7 +321,7 @@ type client struct {
 
 func (h *host) newClient() *client {
 	h.t.Helper()
-	c, err := h.connect(within(h.t, ample))
+	c, err := h.connect(timeoutContext(h.t, eventTimeout))
 	check(h.t, err)
 	return c
 }
@@ -331,10 +331,10 @@ func (h *host) querySQL() *client {
 	h.t.Helper()
 	file, err := postmaster.ReadPidFile(h.Engine.cfg.DataDir)
 	check(h.t, err)
-	if h.usual == nil || h.usual.IsClosed() || h.of != file.PID {
-		h.usual, h.of = h.newClient(), file.PID
+	if h.cachedClient == nil || h.cachedClient.IsClosed() || h.cachedFor != file.PID {
+		h.cachedClient, h.cachedFor = h.newClient(), file.PID
 	}
-	return h.usual
+	return h.cachedClient
 }
 
 func (h *host) mustExec(sql string) {
@@ -371,14 +371,14 @@ func (c *client) exec(sql string, limit time.Duration) error {
 
 func (c *client) mustExec(sql string) {
 	c.t.Helper()
-	if err := c.exec(sql, ample); err != nil {
+	if err := c.exec(sql, eventTimeout); err != nil {
 		c.t.Fatalf("%s: %v", sql, err)
 	}
 }
 
 func (c *client) queryValue(sql string) string {
 	c.t.Helper()
-	rows, err := sqlconn.Query(within(c.t, ample), c.PgConn, sql)
+	rows, err := sqlconn.Query(timeoutContext(c.t, eventTimeout), c.PgConn, sql)
 	check(c.t, err)
 	return rows[0].Text(0)
 }
@@ -387,8 +387,8 @@ func (c *client) queryValue(sql string) string {
 // host only.
 func (h *host) mustWait(sql string) {
 	h.t.Helper()
-	w := h.waits(sql)
-	check(h.t, w.CancelRequest(within(h.t, ample)))
+	w := h.startWaitingCommit(sql)
+	check(h.t, w.CancelRequest(timeoutContext(h.t, eventTimeout)))
 	check(h.t, <-w.done)
 }
 
@@ -404,7 +404,7 @@ func (h *host) serverProcesses() []process.Process {
 func (h *host) crashServer() {
 	h.t.Helper()
 	h.signalPostmaster(unix.SIGKILL)
-	check(h.t, h.killServer(within(h.t, ample), 0))
+	check(h.t, h.killServer(timeoutContext(h.t, eventTimeout), 0))
 }
 
 // signalPostmaster signals the postmaster and returns its PID.
@@ -419,7 +419,7 @@ func (h *host) signalPostmaster(signal syscall.Signal) int {
 // byHand runs pg_ctl without the agent.
 func (h *host) byHand(args ...string) string {
 	h.t.Helper()
-	cmd := h.inst.Command(within(h.t, ample), "pg_ctl", append([]string{"-D", h.Engine.cfg.DataDir}, args...)...)
+	cmd := h.inst.Command(timeoutContext(h.t, eventTimeout), "pg_ctl", append([]string{"-D", h.Engine.cfg.DataDir}, args...)...)
 	cmd.SysProcAttr.Pdeathsig = 0
 	cmd.SysProcAttr.Setpgid = false
 	// A server that keeps a pipe open would keep this call waiting.
@@ -446,7 +446,7 @@ func (h *host) savedDirs() []string {
 	return found
 }
 
-func number(t *testing.T, s string) int {
+func parseNumber(t *testing.T, s string) int {
 	t.Helper()
 	n, err := strconv.Atoi(s)
 	check(t, err)

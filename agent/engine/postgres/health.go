@@ -44,15 +44,15 @@ const (
 	loginProbeInterval = 10 * time.Second
 	// loginRetryDelay replaces loginProbeInterval while logins fail.
 	loginRetryDelay = 2 * time.Second
-	// stallNotReady is how long a probe may be pending before the pair is not ready.
-	stallNotReady = 2 * time.Second
+	// probeStallTimeout is how long a probe may be pending before the pair is not ready.
+	probeStallTimeout = 2 * time.Second
 )
 
 // health holds the probe results for one run of the server.
 type health struct {
 	mu sync.Mutex
-	tries
-	greetingDelay time.Duration // pre_auth_delay, which does not count as a hang
+	probeState
+	preAuthDelay time.Duration // pre_auth_delay, which does not count as a hang
 }
 
 func (h *health) expireLogin() {
@@ -61,23 +61,23 @@ func (h *health) expireLogin() {
 	h.loginDue = true
 }
 
-func (h *health) setGreetingDelay(delay time.Duration) {
+func (h *health) setPreAuthDelay(delay time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.greetingDelay = delay
+	h.preAuthDelay = delay
 }
 
-type tries struct {
-	run          string
-	looked       time.Time
-	flushed      pgwal.LSN // last seen flush LSN
-	flushedAt    time.Time // when it last advanced
-	write, knock engine.Trial
-	login        engine.Trial
-	loginDue     bool          // a login probe is due immediately
-	loginErr     error         // of the last login
-	admitted     time.Time     // when a login last succeeded
-	unusable     time.Duration // how long new sessions have been failing
+type probeState struct {
+	run            string
+	checkedAt      time.Time
+	flushed        pgwal.LSN // last seen flush LSN
+	flushedAt      time.Time // when it last advanced
+	write, connect engine.Trial
+	login          engine.Trial
+	loginDue       bool          // a login probe is due immediately
+	loginErr       error         // of the last login
+	loggedInAt     time.Time     // when a login last succeeded
+	unusable       time.Duration // how long new sessions have been failing
 }
 
 // checkHealth returns the probe results and starts the probes that are due. Calls must not overlap. flushed is a
@@ -91,10 +91,10 @@ func (e *Engine) checkHealth(
 	at := clock.Now()
 	if h.run != r.ID {
 		// Probe at once to reserve a connection; none may be free later.
-		h.tries = tries{run: r.ID, flushed: flushed, looked: at, admitted: at}
+		h.probeState = probeState{run: r.ID, flushed: flushed, checkedAt: at, loggedInAt: at}
 	}
-	passed := at.Sub(h.looked)
-	h.looked = at
+	passed := at.Sub(h.checkedAt)
+	h.checkedAt = at
 	if flushed != h.flushed {
 		// Any flushed WAL proves that the disk works.
 		h.flushed, h.flushedAt, h.write.Waited, h.write.Failed = flushed, at, 0, ""
@@ -103,8 +103,8 @@ func (e *Engine) checkHealth(
 	h.write.Wait(passed, primary && !alone && at.Sub(h.flushedAt) >= writeProbeInterval &&
 		at.Sub(h.write.Ended) >= writeProbeInterval,
 		func() bool { return e.startProbe(ctx, r, &h.write, e.probeCommit) })
-	h.knock.Wait(passed, min(at.Sub(h.knock.Ended), at.Sub(h.admitted)) >= connectProbeInterval,
-		func() bool { return e.startProbe(ctx, r, &h.knock, e.probeConnect) })
+	h.connect.Wait(passed, min(at.Sub(h.connect.Ended), at.Sub(h.loggedInAt)) >= connectProbeInterval,
+		func() bool { return e.startProbe(ctx, r, &h.connect, e.probeConnect) })
 	pause := loginProbeInterval
 	if h.loginErr != nil {
 		pause = loginRetryDelay
@@ -116,7 +116,7 @@ func (e *Engine) checkHealth(
 	} else {
 		h.unusable = 0
 	}
-	stalled := max(h.write.Stall(), h.knock.Stall()-h.greetingDelay)
+	stalled := max(h.write.Stall(), h.connect.Stall()-h.preAuthDelay)
 	if h.unusable >= engine.StallThreshold {
 		stalled = max(stalled, h.unusable)
 	}
@@ -162,24 +162,24 @@ func (h *health) warningsLocked(primary bool) []engine.Warning {
 	}
 	const seeLog = "see the server log"
 	if d := h.write.Stall(); d > 0 {
-		add("commit_stalled", d >= stallNotReady, "check the disk",
+		add("commit_stalled", d >= probeStallTimeout, "check the disk",
 			"no commit has reached the WAL disk for %v", d.Round(time.Second))
 	} else if h.write.Failed != "" {
 		add("commit_failed", true, seeLog, "the agent's test commit failed: %s", h.write.Failed)
 	}
-	switch knock, login := h.knock.Stall(), h.login.Stall(); {
-	case h.greetingDelay > 0:
+	switch connect, login := h.connect.Stall(), h.login.Stall(); {
+	case h.preAuthDelay > 0:
 		add("connect_delayed", true, "set it to 0 and reload the server", "pre_auth_delay delays every new connection by %v",
-			h.greetingDelay)
-	case knock > 0:
-		add("connect_stalled", true, seeLog, "the server has not answered new connections for %v", knock.Round(time.Second))
-	case h.knock.Failed != "" && h.knock.Ended.After(h.admitted):
-		add("connect_failed", true, seeLog, "a new connection failed: %s", h.knock.Failed)
+			h.preAuthDelay)
+	case connect > 0:
+		add("connect_stalled", true, seeLog, "the server has not answered new connections for %v", connect.Round(time.Second))
+	case h.connect.Failed != "" && h.connect.Ended.After(h.loggedInAt):
+		add("connect_failed", true, seeLog, "a new connection failed: %s", h.connect.Failed)
 	case errors.Is(h.loginErr, sqlconn.ErrRefused):
 		found = append(found, loginWarning(codeLoginRefused, h.loginErr.Error(), primary))
 	case h.loginErr != nil:
 		found = append(found, loginWarning("login_failed", h.loginErr.Error(), primary))
-	case login >= stallNotReady:
+	case login >= probeStallTimeout:
 		add("login_stalled", true, "look for locks on system catalogs",
 			"a new session has not started for %v", login.Round(time.Second))
 	}
@@ -192,7 +192,7 @@ func (e *Engine) startProbe(
 	ctx context.Context, r *postmaster.Run, t *engine.Trial, what func(context.Context, *postmaster.Run) error,
 ) bool {
 	return e.goBackground(func() {
-		ctx, cancel := e.whileRuns(ctx, r, 0)
+		ctx, cancel := e.runContext(ctx, r, 0)
 		defer cancel()
 		err := what(ctx, r)
 		h := &e.health
@@ -206,7 +206,7 @@ func (e *Engine) startProbe(
 		}
 		if t == &h.login {
 			if h.loginErr = err; err == nil {
-				h.admitted = clock.Now()
+				h.loggedInAt = clock.Now()
 			}
 		}
 		failed := ""

@@ -88,8 +88,8 @@ func newShim(t *testing.T) *shim {
 	return &shim{t, dir}
 }
 
-// under makes the first host configured run under the shim.
-func (s *shim) under() func(*Config) {
+// wrapConfig makes the first host configured run under the shim.
+func (s *shim) wrapConfig() func(*Config) {
 	first := true
 	return func(c *Config) {
 		if first {
@@ -99,8 +99,8 @@ func (s *shim) under() func(*Config) {
 	}
 }
 
-// do starts a fault (slow, hang, readonly or deaf) and returns a function that ends it.
-func (s *shim) do(what string) (end func()) {
+// injectFault starts a fault (slow, hang, readonly or deaf) and returns a function that ends it.
+func (s *shim) injectFault(what string) (end func()) {
 	s.t.Helper()
 	path := filepath.Join(s.dir, what)
 	check(s.t, os.WriteFile(path, nil, 0o644))

@@ -20,8 +20,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 )
 
-// watched polls a host for the given time, as an agent does, and returns the last state.
-func (h *host) watched(limit time.Duration, enough func(engine.State) bool) engine.State {
+// pollFor polls a host for the given time, as an agent does, and returns the last state.
+func (h *host) pollFor(limit time.Duration, enough func(engine.State) bool) engine.State {
 	h.t.Helper()
 	var last engine.State
 	for end := time.Now().Add(limit); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
@@ -35,14 +35,14 @@ func (h *host) watched(limit time.Duration, enough func(engine.State) bool) engi
 // TestHungDisk checks that the test commit detects a hung disk on an idle server, where queries still succeed
 // from memory. Observe must not block.
 func TestHungDisk(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	s := newShim(t)
-	a, _ := newPair(t, s.under())
-	a.watched(3*time.Second, func(engine.State) bool { return false })
+	a, _ := newPair(t, s.wrapConfig())
+	a.pollFor(3*time.Second, func(engine.State) bool { return false })
 	a.awaitState("a healthy disk", func(st engine.State) bool { return st.Stalled == 0 && warningText(st) == "" })
 	began := time.Now().Add(-engine.StallThreshold) // The stall may include a probe that was already running.
-	fix := s.do("hang")
-	got := a.watched(ample, func(st engine.State) bool {
+	fix := s.injectFault("hang")
+	got := a.pollFor(eventTimeout, func(st engine.State) bool {
 		if st.Stalled > time.Since(began) {
 			t.Errorf("stalled for %v since %v ago", st.Stalled, time.Since(began))
 		}
@@ -53,7 +53,7 @@ func TestHungDisk(t *testing.T) {
 	}
 	t.Logf("2 s of a stall were seen after %v", time.Since(began))
 	fix()
-	got = a.watched(ample, func(st engine.State) bool { return st.Stalled == 0 && warningText(st) == "" })
+	got = a.pollFor(eventTimeout, func(st engine.State) bool { return st.Stalled == 0 && warningText(st) == "" })
 	if got.Stalled != 0 || warningText(got) != "" {
 		t.Fatalf("a repaired disk: stalled %v, %q", got.Stalled, warningText(got))
 	}
@@ -63,18 +63,18 @@ func TestHungDisk(t *testing.T) {
 // fenceHung checks that a server with a hung disk can be fenced immediately.
 func fenceHung(t *testing.T, s *shim, a *host) {
 	t.Helper()
-	fix := s.do("hang")
-	a.watched(ample, func(st engine.State) bool { return st.Stalled > 0 })
+	fix := s.injectFault("hang")
+	a.pollFor(eventTimeout, func(st engine.State) bool { return st.Stalled > 0 })
 	a.fence()
 	fix()
 }
 
 // TestSlowDisk checks that a slow disk under frequent checkpoints does not count as hung.
 func TestSlowDisk(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	s := newShim(t)
-	a, _ := newPair(t, s.under())
-	fix := s.do("slow")
+	a, _ := newPair(t, s.wrapConfig())
+	fix := s.injectFault("slow")
 	defer fix()
 	for range 5 {
 		a.mustExec("checkpoint")
@@ -82,13 +82,13 @@ func TestSlowDisk(t *testing.T) {
 	}
 }
 
-// TestDeafPostmaster covers a server that answers on existing connections but accepts no new ones.
-func TestDeafPostmaster(t *testing.T) {
-	thorough(t)
+// TestPostmasterNotAccepting covers a server that answers on existing connections but accepts no new ones.
+func TestPostmasterNotAccepting(t *testing.T) {
+	startLongTest(t)
 	s := newShim(t)
-	a, _ := newPair(t, s.under())
-	a.watched(time.Second, func(engine.State) bool { return false })
-	fix := s.do("deaf")
+	a, _ := newPair(t, s.wrapConfig())
+	a.pollFor(time.Second, func(engine.State) bool { return false })
+	fix := s.injectFault("deaf")
 	a.awaitState("deaf", func(st engine.State) bool {
 		return st.Stalled > 2*time.Second && strings.Contains(warningText(st), "not answered new connections")
 	})
@@ -117,11 +117,11 @@ func TestFullBacklog(t *testing.T) {
 	check(t, os.WriteFile(filepath.Join(dir, "postmaster.pid"), []byte("77\nx\n0\n5\n"+dir+"\n*\n"), 0o600))
 	e := &Engine{cfg: &Config{}}
 	e.cfg.DataDir = dir
-	knock := func(limit time.Duration) error {
-		return e.probeConnect(within(t, limit),
+	connect := func(limit time.Duration) error {
+		return e.probeConnect(timeoutContext(t, limit),
 			&postmaster.Run{Run: &process.Run{Handle: &process.Handle{Process: process.Process{PID: 77}}}})
 	}
-	if err := knock(200 * time.Millisecond); !errors.Is(err, context.DeadlineExceeded) {
+	if err := connect(200 * time.Millisecond); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("a full backlog: %v", err)
 	}
 	go func() { // The server responds again.
@@ -137,24 +137,24 @@ func TestFullBacklog(t *testing.T) {
 			}()
 		}
 	}()
-	check(t, knock(ample))
+	check(t, connect(eventTimeout))
 }
 
-// TestKnockRefused checks that an unreachable server raises a warning.
-func TestKnockRefused(t *testing.T) {
-	thorough(t)
+// TestConnectProbeRefused checks that an unreachable server raises a warning.
+func TestConnectProbeRefused(t *testing.T) {
+	startLongTest(t)
 	a, _ := newPair(t)
-	a.watched(time.Second, func(engine.State) bool { return false })
+	a.pollFor(time.Second, func(engine.State) bool { return false })
 	file, err := postmaster.ReadPidFile(a.Engine.cfg.DataDir)
 	check(t, err)
 	socket := filepath.Join(file.SocketDir, ".s.PGSQL."+strconv.Itoa(int(file.Port)))
 	check(t, os.Rename(socket, socket+".away"))
-	got := a.watched(ample, func(st engine.State) bool { return warningText(st) != "" })
+	got := a.pollFor(eventTimeout, func(st engine.State) bool { return warningText(st) != "" })
 	if !strings.Contains(warningText(got), "no such file") {
 		t.Errorf("without its socket: %q", warningText(got))
 	}
 	check(t, os.Rename(socket+".away", socket))
-	got = a.watched(ample, func(st engine.State) bool { return warningText(st) == "" })
+	got = a.pollFor(eventTimeout, func(st engine.State) bool { return warningText(st) == "" })
 	if warningText(got) != "" {
 		t.Errorf("with its socket restored: %q", warningText(got))
 	}
@@ -169,7 +169,7 @@ func TestSuspended(t *testing.T) {
 		h.observeState()
 		h.signalPostmaster(unix.SIGSTOP)
 		eventually(t, name+", postmaster suspended", func() error {
-			if _, err := h.Observe(within(t, time.Second)); !errors.Is(err, engine.ErrHung) {
+			if _, err := h.Observe(timeoutContext(t, time.Second)); !errors.Is(err, engine.ErrHung) {
 				return errors.Join(errors.New("no hang was reported"), err)
 			}
 			return nil
@@ -181,7 +181,7 @@ func TestSuspended(t *testing.T) {
 		for _, p := range found.Children {
 			_ = unix.Kill(p.PID, unix.SIGSTOP) // A process that answers a connect probe exits shortly afterwards.
 		}
-		if _, err := h.Observe(within(t, 300*time.Millisecond)); !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := h.Observe(timeoutContext(t, 300*time.Millisecond)); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("%s, all but its postmaster suspended: %v", name, err)
 		}
 		for _, p := range h.serverProcesses() {
@@ -194,11 +194,11 @@ func TestSuspended(t *testing.T) {
 // TestReadOnlyDisk checks that a server that cannot write WAL exits even without clients, because of the engine's
 // test commit.
 func TestReadOnlyDisk(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	s := newShim(t)
-	a, _ := newPair(t, s.under())
+	a, _ := newPair(t, s.wrapConfig())
 	a.observeState()
-	fix := s.do("readonly")
+	fix := s.injectFault("readonly")
 	defer fix()
 	ended := make(chan struct{})
 	go func() {
@@ -214,10 +214,10 @@ func TestReadOnlyDisk(t *testing.T) {
 	}()
 	select {
 	case <-ended:
-	case <-time.After(ample):
+	case <-time.After(eventTimeout):
 		t.Fatal("the server keeps running on a read-only disk")
 	}
-	check(t, a.Stop(within(t, ample)))
+	check(t, a.Stop(timeoutContext(t, eventTimeout)))
 	if got := a.observeState(); got.Running {
 		t.Errorf("%+v", got)
 	}

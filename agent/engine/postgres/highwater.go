@@ -53,13 +53,13 @@ type highWaterState struct {
 	at      time.Time // of the last write
 	writing bool
 	failed  bool // the last write failed; logged once
-	// fine is the run whose WAL was seen to contain the mark, which stays true until it exits.
-	fine string
-	// lineage caches the timeline history of run. History files never change.
-	lineage pgwal.History
+	// verifiedRun is the run whose WAL was seen to contain the mark, which stays true until it exits.
+	verifiedRun string
+	// history caches the timeline history of run. History files never change.
+	history pgwal.History
 	run     string
-	// level tracks the catch-up of a standby whose WAL lacks the mark.
-	level level
+	// target tracks the catch-up of a standby whose WAL lacks the mark.
+	target catchUpTarget
 
 	file sync.Mutex // held while the file is changed
 }
@@ -67,14 +67,14 @@ type highWaterState struct {
 const (
 	// highWaterInterval limits how often the mark is saved. It guards against disks that are days old, not seconds.
 	highWaterInterval = time.Second
-	// levelFor is how long a mirror must have reached its target LSN, on the same timeline, before its old mark is
+	// caughtUpDelay is how long a mirror must have reached its target LSN, on the same timeline, before its old mark is
 	// dropped.
-	levelFor = 2 * time.Second
+	caughtUpDelay = 2 * time.Second
 )
 
-// level tracks a mirror whose WAL lacks the mark until it has caught up with the primary. The mark is then obsolete:
+// catchUpTarget tracks a mirror whose WAL lacks the mark until it has caught up with the primary. The mark is then obsolete:
 // the mirror was rebuilt manually, or the primary was restored.
-type level struct {
+type catchUpTarget struct {
 	run    string
 	target pgwal.Point // the end of the primary's WAL at the first sample
 	since  time.Time
@@ -82,16 +82,16 @@ type level struct {
 
 // addSample reports whether the mirror has caught up. A timeline change resets the target, because an older timeline
 // ends before the primary's WAL does.
-func (l *level) addSample(run string, own pgwal.Point, primary pgwal.LSN, at time.Time) bool {
+func (l *catchUpTarget) addSample(run string, own pgwal.Point, primary pgwal.LSN, at time.Time) bool {
 	switch {
 	case l.run != run || l.target.Timeline != own.Timeline:
-		*l = level{run: run, target: pgwal.Point{Timeline: own.Timeline, At: primary}}
+		*l = catchUpTarget{run: run, target: pgwal.Point{Timeline: own.Timeline, At: primary}}
 	case own.At < l.target.At:
 		l.since = time.Time{}
 	case l.since.IsZero():
 		l.since = at
 	default:
-		return at.Sub(l.since) >= levelFor
+		return at.Sub(l.since) >= caughtUpDelay
 	}
 	return false
 }
@@ -115,8 +115,8 @@ type standbySample struct {
 	own      pgwal.Point // the end of its WAL
 	replayed pgwal.LSN
 	// slot is its replication slot, or "" if it is not streaming.
-	slot string
-	log  pgwal.History
+	slot    string
+	history pgwal.History
 }
 
 // observeHighWater returns why a running standby must not be promoted, or "", and advances the high-water mark.
@@ -130,32 +130,32 @@ func (e *Engine) observeHighWater(ctx context.Context, r *postmaster.Run, sample
 	m.load(e.cfg.StateFile)
 	receiver := cmp.Or(e.receiverKnown(), sample.slot)
 	var err error
-	if sample.log, err = e.cachedHistory(m, r, sample.own); err != nil {
+	if sample.history, err = e.cachedHistory(m, r, sample.own); err != nil {
 		return "" // No comparison is possible, and the server could not stream without the history either.
 	}
 	marked := m.mark.isOf(receiver, sample.systemID)
-	if !marked || sample.log.Holds(m.mark.Mark) {
-		m.fine = r.ID
+	if !marked || sample.history.Holds(m.mark.Mark) {
+		m.verifiedRun = r.ID
 	}
-	if m.fine != r.ID && e.highWaterDeleted(m) {
-		m.fine = r.ID
+	if m.verifiedRun != r.ID && e.highWaterDeleted(m) {
+		m.verifiedRun = r.ID
 	}
 	switch {
-	case m.fine == r.ID:
+	case m.verifiedRun == r.ID:
 	case sample.slot != "":
-		e.catchUp(ctx, r, m, sample)
+		e.clearMarkIfCaughtUp(ctx, r, m, sample)
 	default:
 		// Without a receiver the timeline may have been a guess.
 		id, err := e.inst.IdentifySelf(ctx, r)
 		if err != nil {
 			return ""
 		}
-		if sample.log, err = e.cachedHistory(m, r, id.End); err != nil || sample.log.Holds(m.mark.Mark) {
-			m.fine = r.ID
+		if sample.history, err = e.cachedHistory(m, r, id.End); err != nil || sample.history.Holds(m.mark.Mark) {
+			m.verifiedRun = r.ID
 		}
 	}
-	if m.fine != r.ID {
-		return e.tooOld(m.mark, sample.own)
+	if m.verifiedRun != r.ID {
+		return e.describeBehind(m.mark, sample.own)
 	}
 	e.advanceHighWater(m, sample)
 	return ""
@@ -166,8 +166,8 @@ func (e *Engine) advanceHighWater(m *highWaterState, sample standbySample) {
 	if !strings.HasPrefix(sample.slot, pgconf.ReceiverPrefix) || sample.replayed == 0 {
 		return
 	}
-	next := highWater{Receiver: sample.slot, SystemID: sample.systemID, Mark: sample.log.Mark(sample.replayed)}
-	if !m.mark.isOf(next.Receiver, next.SystemID) || !sample.log.Holds(m.mark.Mark) || next.At > m.mark.At {
+	next := highWater{Receiver: sample.slot, SystemID: sample.systemID, Mark: sample.history.Mark(sample.replayed)}
+	if !m.mark.isOf(next.Receiver, next.SystemID) || !sample.history.Holds(m.mark.Mark) || next.At > m.mark.At {
 		m.mark = next
 	}
 	if m.mark != m.written && !m.writing && clock.Now().Sub(m.at) >= highWaterInterval {
@@ -223,7 +223,7 @@ func (e *Engine) clearHighWater() {
 	m.file.Lock()
 	defer m.file.Unlock()
 	m.mu.Lock()
-	m.loaded, m.mark, m.written, m.level = true, highWater{}, highWater{}, level{}
+	m.loaded, m.mark, m.written, m.target = true, highWater{}, highWater{}, catchUpTarget{}
 	m.mu.Unlock()
 	if err := os.Remove(e.cfg.StateFile); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		e.log.Warn("could not remove the mirror's high-water mark", slog.Any("error", err))
@@ -239,31 +239,31 @@ func (e *Engine) highWaterDeleted(m *highWaterState) bool {
 	return true
 }
 
-// catchUp drops the mark once a mirror that lacks it has caught up with the primary.
-func (e *Engine) catchUp(ctx context.Context, r *postmaster.Run, m *highWaterState, sample standbySample) {
+// clearMarkIfCaughtUp drops the mark once a mirror that lacks it has caught up with the primary.
+func (e *Engine) clearMarkIfCaughtUp(ctx context.Context, r *postmaster.Run, m *highWaterState, sample standbySample) {
 	const sql = "select latest_end_lsn from pg_stat_wal_receiver where latest_end_lsn is not null"
 	rows, err := e.observeConn.Query(ctx, r, sql)
 	if err != nil || len(rows) == 0 {
 		return
 	}
 	primary, err := pgwal.ParseLSN(rows[0].Text(0))
-	if err != nil || !m.level.addSample(r.ID, sample.own, primary, clock.Now()) {
+	if err != nil || !m.target.addSample(r.ID, sample.own, primary, clock.Now()) {
 		return
 	}
 	e.log.WarnContext(ctx, "the mirror has caught up with a primary whose WAL lacks the mirror's high-water mark",
 		slog.String("once_had", m.mark.String()), slog.String("has", sample.own.String()))
-	m.mark, m.fine = highWater{}, r.ID
+	m.mark, m.verifiedRun = highWater{}, r.ID
 }
 
 // cachedHistory returns a running standby's timeline history up to end.
 func (e *Engine) cachedHistory(m *highWaterState, r *postmaster.Run, end pgwal.Point) (pgwal.History, error) {
-	if m.run == r.ID && m.lineage != nil && m.lineage.End().Timeline == end.Timeline {
-		m.lineage[len(m.lineage)-1].End = end.At
-		return m.lineage, nil
+	if m.run == r.ID && m.history != nil && m.history.End().Timeline == end.Timeline {
+		m.history[len(m.history)-1].End = end.At
+		return m.history, nil
 	}
 	log, err := e.readHistory(end)
 	if err == nil {
-		m.run, m.lineage = r.ID, log
+		m.run, m.history = r.ID, log
 	}
 	return log, err
 }
@@ -286,8 +286,8 @@ func (e *Engine) receiverKnown() string {
 	return e.receiver
 }
 
-// tooOld explains why data that stops at end must not be promoted.
-func (e *Engine) tooOld(m highWater, end pgwal.Point) string {
+// describeBehind explains why data that stops at end must not be promoted.
+func (e *Engine) describeBehind(m highWater, end pgwal.Point) string {
 	return fmt.Sprintf("this mirror had replayed WAL up to %v, which its data, ending at %v, does not contain: an "+
 		"older disk or snapshot was restored, or WAL replay has not finished; acknowledged commits would be lost; let "+
 		"it replicate from the primary or, if this is the best remaining copy, delete %s", m, end, e.cfg.StateFile)
@@ -310,7 +310,7 @@ func (e *Engine) stoppedBehind(c pgwal.Control) string {
 	if err != nil || most.At >= m.mark.At || e.highWaterDeleted(m) {
 		return ""
 	}
-	return e.tooOld(m.mark, most)
+	return e.describeBehind(m.mark, most)
 }
 
 // walUpperBound returns the end of the last segment in pg_wal. PostgreSQL keeps the current segment, and creates or
@@ -373,7 +373,7 @@ func (e *Engine) compareHighWater(
 	receiver := e.receiverKnown()
 	m.mu.Lock()
 	m.load(e.cfg.StateFile)
-	mark, fine := m.mark, m.fine == r.ID
+	mark, fine := m.mark, m.verifiedRun == r.ID
 	m.mu.Unlock()
 	if fine || mark.At == 0 {
 		return "", false, nil
@@ -409,5 +409,5 @@ func (e *Engine) compareHighWater(
 	if e.highWaterDeleted(m) {
 		return "", false, nil
 	}
-	return e.tooOld(mark, id.End), rows[0].Bool(0), nil
+	return e.describeBehind(mark, id.End), rows[0].Bool(0), nil
 }

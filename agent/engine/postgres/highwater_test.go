@@ -66,7 +66,7 @@ func TestHolds(t *testing.T) {
 
 func TestLevel(t *testing.T) {
 	start := time.Unix(1000, 0)
-	l := level{}
+	l := catchUpTarget{}
 	for i, step := range []struct {
 		run     string
 		own     pgwal.Point
@@ -90,8 +90,8 @@ func TestLevel(t *testing.T) {
 	}
 }
 
-// onFile waits until the saved high-water mark has reached the given position.
-func (h *host) onFile(least uint64) {
+// awaitSavedMark waits until the saved high-water mark has reached the given position.
+func (h *host) awaitSavedMark(least uint64) {
 	h.t.Helper()
 	eventually(h.t, h.name+" has saved its high-water mark", func() error {
 		h.observeState()
@@ -130,13 +130,13 @@ func (h *host) awaitReapedServer() {
 func olderDisk(t *testing.T) (a, b *host) {
 	t.Helper()
 	a, b = newPair(t)
-	check(t, b.Stop(within(t, ample)))
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
 	snapshot := filepath.Join(b.cfg.SocketDir, "snapshot")
 	copyDir(t, b.cfg.DataDir, snapshot)
-	b.follows(a)
+	b.becomeMirror(a)
 	a.mustExec("insert into t select generate_series(1, 50000)")
-	b.onFile(a.observeState().Position.Offset)
-	check(t, b.Stop(within(t, ample)))
+	b.awaitSavedMark(a.observeState().Position.Offset)
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
 	if got := b.observeState(); !got.Promotable {
 		t.Fatalf("stopped, with its own disk: %+v", got)
 	}
@@ -158,40 +158,40 @@ func TestOlderDisk(t *testing.T) {
 	}
 	b.reopenEngine()
 	refused("stopped")
-	check(t, b.standby(within(t, ample)))
+	check(t, b.becomeStandby(timeoutContext(t, eventTimeout)))
 	refused("running")
 	began := time.Now()
-	err := b.Promote(within(t, ample), a.peer())
+	err := b.Promote(timeoutContext(t, eventTimeout), a.asPeer())
 	if !errors.Is(err, engine.ErrNoData) || !strings.Contains(err.Error(), b.cfg.StateFile) {
 		t.Fatalf("promoted: %v", err)
 	}
 	t.Logf("refused in %v", time.Since(began))
-	check(t, b.Stop(within(t, ample)))
-	if err := b.Promote(within(t, ample), a.peer()); !errors.Is(err, engine.ErrNoData) {
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	if err := b.Promote(timeoutContext(t, eventTimeout), a.asPeer()); !errors.Is(err, engine.ErrNoData) {
 		t.Fatalf("promoted while stopped: %v", err)
 	}
 	if got := b.observeState(); got.Role != engine.RoleMirror {
 		t.Fatalf("after the refusal: %+v", got)
 	}
 
-	a.serve(b)
-	if steps := b.follows(a); strings.Contains(steps, "clone") || strings.Contains(steps, "rewind") {
+	a.becomePrimary(b)
+	if steps := b.becomeMirror(a); strings.Contains(steps, "clone") || strings.Contains(steps, "rewind") {
 		t.Errorf("rejoined by %s", steps)
 	}
 	b.awaitState("caught up", func(s engine.State) bool { return s.Promotable })
 	a.crashServer()
-	b.serve(a)
+	b.becomePrimary(a)
 	if n := b.queryValue("select count(*) from t"); n != "50000" {
 		t.Errorf("%s rows", n)
 	}
 }
 
-// TestOlderDiskAllTheSame checks that an operator can accept older data as the best remaining copy.
-func TestOlderDiskAllTheSame(t *testing.T) {
-	thorough(t)
+// TestOlderDiskAccepted checks that an operator can accept older data as the best remaining copy.
+func TestOlderDiskAccepted(t *testing.T) {
+	startLongTest(t)
 	a, b := olderDisk(t)
 	a.crashServer()
-	check(t, b.standby(within(t, ample)))
+	check(t, b.becomeStandby(timeoutContext(t, eventTimeout)))
 	if got := b.observeState(); got.Promotable {
 		t.Fatalf("%+v", got)
 	}
@@ -199,15 +199,15 @@ func TestOlderDiskAllTheSame(t *testing.T) {
 	if got := b.observeState(); !got.Promotable {
 		t.Errorf("after the file was deleted: %+v", got)
 	}
-	b.serve(a)
+	b.becomePrimary(a)
 }
 
 // TestCrashedMirrorPromotable checks that a mirror killed under load is promotable after replay, even if its last
 // received record is torn.
 func TestCrashedMirrorPromotable(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
-	check(t, a.ReleaseCommits(within(t, ample)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	stop, stopped := make(chan struct{}), make(chan error, 1)
 	load := a.newClient()
 	go func() {
@@ -220,7 +220,7 @@ func TestCrashedMirrorPromotable(t *testing.T) {
 			}
 			// Records of more than a page, which are sent in parts.
 			err := load.exec("select pg_logical_emit_message(true, 'x', repeat('y', "+
-				strconv.Itoa(20000+i%7*4096)+"))", ample)
+				strconv.Itoa(20000+i%7*4096)+"))", eventTimeout)
 			if err != nil {
 				stopped <- err
 				return
@@ -235,13 +235,13 @@ func TestCrashedMirrorPromotable(t *testing.T) {
 		had := b.observeState()
 		b.crashServer()
 		b.awaitReapedServer()
-		check(t, b.standby(within(t, ample)))
+		check(t, b.becomeStandby(timeoutContext(t, eventTimeout)))
 		got := b.awaitState("promotable after its crash", func(s engine.State) bool { return s.Promotable })
 		if got.Position.Offset < had.Position.Offset {
 			torn++
 		}
-		check(t, b.Engine.checkHighWater(within(t, ample), mustRun(t, b)))
-		b.follows(a)
+		check(t, b.Engine.checkHighWater(timeoutContext(t, eventTimeout), mustRun(t, b)))
+		b.becomeMirror(a)
 	}
 	t.Logf("%d of 8 crashes left the mirror behind what it had received", torn)
 	close(stop)
@@ -253,7 +253,7 @@ func TestCrashedMirrorPromotable(t *testing.T) {
 	a.crashServer()
 	b.crashServer()
 	b.awaitReapedServer()
-	b.serve(a)
+	b.becomePrimary(a)
 }
 
 func mustRun(t *testing.T, h *host) *postmaster.Run {
@@ -263,33 +263,33 @@ func mustRun(t *testing.T, h *host) *postmaster.Run {
 	return r
 }
 
-// TestReachedThroughLife checks that normal operations on a healthy pair, including agent restarts, never leave a
+// TestHighWaterLifecycle checks that normal operations on a healthy pair, including agent restarts, never leave a
 // mirror behind its high-water mark.
-func TestReachedThroughLife(t *testing.T) {
-	thorough(t)
+func TestHighWaterLifecycle(t *testing.T) {
+	startLongTest(t)
 	a, b := newPair(t)
-	check(t, a.ReleaseCommits(within(t, ample)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	rows := 0
 	for round := range 2 {
 		a.mustExec("insert into t values (1)")
 		rows++
 		b.awaitState("has the row",
 			func(s engine.State) bool { return s.Replayed.Offset >= a.observeState().Position.Offset })
-		b.onFile(a.observeState().Position.Offset)
+		b.awaitSavedMark(a.observeState().Position.Offset)
 
-		check(t, b.Stop(within(t, ample)))
+		check(t, b.Stop(timeoutContext(t, eventTimeout)))
 		b.reopenEngine()
-		check(t, b.standby(within(t, ample)))
+		check(t, b.becomeStandby(timeoutContext(t, eventTimeout)))
 		b.awaitState("promotable after a restart", func(s engine.State) bool { return s.Promotable })
-		b.follows(a)
+		b.becomeMirror(a)
 		b.crashServer()
 		b.reopenEngine()
 
 		// These commits exist only on a, which must discard them to replicate from b.
 		a.mustExec("insert into t select generate_series(1, 1000)")
 		a.crashServer()
-		b.serve(a)
-		check(t, b.ReleaseCommits(within(t, ample)))
+		b.becomePrimary(a)
+		check(t, b.ReleaseCommits(timeoutContext(t, eventTimeout)))
 		b.mustExec("insert into t values (1)")
 		rows++
 		a.reopenEngine()
@@ -301,37 +301,37 @@ func TestReachedThroughLife(t *testing.T) {
 		}
 		a.awaitState("promotable after "+[]string{"rewind", "clone"}[round],
 			func(s engine.State) bool { return s.Promotable && s.Following })
-		got, err := b.HandOver(within(t, ample), a.peer())
+		got, err := b.HandOver(timeoutContext(t, eventTimeout), a.asPeer())
 		check(t, err)
 		if !got.MirrorHasEverything {
 			t.Fatalf("%+v", got)
 		}
-		a.serve(b)
-		check(t, a.ReleaseCommits(within(t, ample)))
+		a.becomePrimary(b)
+		check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 		b.rejoin(a)
 	}
-	b.hasRows(strconv.Itoa(rows))
+	b.awaitRows(strconv.Itoa(rows))
 }
 
-// TestReachedMadeAnew checks that after an operator has rolled the primary back, its mirror is promotable as soon
+// TestHighWaterAfterRejoin checks that after an operator has rolled the primary back, its mirror is promotable as soon
 // as it has been rewound or cloned.
-func TestReachedMadeAnew(t *testing.T) {
-	thorough(t)
+func TestHighWaterAfterRejoin(t *testing.T) {
+	startLongTest(t)
 	for _, way := range []string{"rewind", "clone"} {
 		t.Run(way, func(t *testing.T) {
 			t.Parallel()
 			a, b := newPair(t, func(c *Config) { c.Rejoin.AllowRewind = way == "rewind" })
-			check(t, b.Stop(within(t, ample)))
+			check(t, b.Stop(timeoutContext(t, eventTimeout)))
 			snapshot := filepath.Join(a.cfg.SocketDir, "snapshot")
 			copyDir(t, b.cfg.DataDir, snapshot)
-			b.follows(a)
+			b.becomeMirror(a)
 			a.mustExec("insert into t select generate_series(1, 1000)")
-			b.onFile(a.observeState().Position.Offset)
-			check(t, a.Stop(within(t, ample)))
-			check(t, b.Stop(within(t, ample))) // Its WAL receiver would retry on its own, and may appear to be streaming.
+			b.awaitSavedMark(a.observeState().Position.Offset)
+			check(t, a.Stop(timeoutContext(t, eventTimeout)))
+			check(t, b.Stop(timeoutContext(t, eventTimeout))) // Its WAL receiver would retry on its own, and may appear to be streaming.
 			copyDir(t, snapshot, a.cfg.DataDir)
-			a.serve(b)
-			check(t, a.ReleaseCommits(within(t, ample)))
+			a.becomePrimary(b)
+			check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 			a.mustExec("insert into t values (2)")
 			if got := b.observeState(); !got.Promotable {
 				t.Fatalf("before: %+v", got)
@@ -339,7 +339,7 @@ func TestReachedMadeAnew(t *testing.T) {
 			if steps := b.rejoin(a); !strings.Contains(steps, way) {
 				t.Errorf("rejoined by %s", steps)
 			}
-			b.hasRows("1")
+			b.awaitRows("1")
 		})
 	}
 }
@@ -348,7 +348,7 @@ func TestReachedMadeAnew(t *testing.T) {
 func (h *host) forgeHighWater(systemID string) {
 	h.t.Helper()
 	text, err := json.Marshal(highWater{
-		Receiver: pgconf.ReceiverName(h.peer().Pair, h.peer().Mirror), SystemID: systemID,
+		Receiver: pgconf.ReceiverName(h.asPeer().Pair, h.asPeer().Mirror), SystemID: systemID,
 		Mark: pgwal.Mark{Timeline: 2, At: 1 << 40},
 	})
 	check(h.t, err)
@@ -357,12 +357,12 @@ func (h *host) forgeHighWater(systemID string) {
 	h.openEngine()
 }
 
-// TestReachedReplaying checks that a standby is not refused for WAL that it has yet to replay.
-func TestReachedReplaying(t *testing.T) {
-	thorough(t)
+// TestHighWaterDuringReplay checks that a standby is not refused for WAL that it has yet to replay.
+func TestHighWaterDuringReplay(t *testing.T) {
+	startLongTest(t)
 	a, b := newPair(t)
-	check(t, b.Stop(within(t, ample)))
-	check(t, b.standby(within(t, ample)))
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	check(t, b.becomeStandby(timeoutContext(t, eventTimeout)))
 	c := b.newClient()
 	c.mustExec("select pg_wal_replay_pause()")
 	eventually(t, "replay pauses", func() error {
@@ -372,19 +372,19 @@ func TestReachedReplaying(t *testing.T) {
 		return nil
 	})
 	b.forgeHighWater(a.observeState().SystemID)
-	if err := b.Promote(within(t, 300*time.Millisecond), a.peer()); !errors.Is(err, context.DeadlineExceeded) {
+	if err := b.Promote(timeoutContext(t, 300*time.Millisecond), a.asPeer()); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("while it replays: %v", err)
 	}
 	c.mustExec("select pg_wal_replay_resume()")
-	if err := b.Promote(within(t, ample), a.peer()); !errors.Is(err, engine.ErrNoData) {
+	if err := b.Promote(timeoutContext(t, eventTimeout), a.asPeer()); !errors.Is(err, engine.ErrNoData) {
 		t.Errorf("when it has replayed: %v", err)
 	}
 }
 
-// TestReachedLevel checks that a manually rebuilt mirror whose WAL lacks the mark is promotable once it has
+// TestHighWaterCaughtUp checks that a manually rebuilt mirror whose WAL lacks the mark is promotable once it has
 // caught up, and a new pair's mirror immediately.
-func TestReachedLevel(t *testing.T) {
-	thorough(t)
+func TestHighWaterCaughtUp(t *testing.T) {
+	startLongTest(t)
 	a, b := newPair(t)
 	lie := func() { b.forgeHighWater(a.observeState().SystemID) }
 	lie()
@@ -394,13 +394,13 @@ func TestReachedLevel(t *testing.T) {
 	began := time.Now()
 	b.awaitState("level", func(s engine.State) bool { return s.Promotable })
 	t.Logf("caught up after %v", time.Since(began))
-	b.onFile(1)
+	b.awaitSavedMark(1)
 
 	lie()
 	if got := b.observeState(); got.Promotable {
 		t.Fatalf("%+v", got)
 	}
-	peer := a.peer()
+	peer := a.asPeer()
 	peer.Pair = "another"
 	b.setReceiver(peer)
 	if got := b.observeState(); !got.Promotable {
@@ -416,10 +416,10 @@ func TestReachedLevel(t *testing.T) {
 	}
 }
 
-// TestReachedNotAsked checks that a mirror can be promoted if its timeline is unknown because it rejects local
+// TestHighWaterUnknownTimeline checks that a mirror can be promoted if its timeline is unknown because it rejects local
 // replication connections.
-func TestReachedNotAsked(t *testing.T) {
-	thorough(t)
+func TestHighWaterUnknownTimeline(t *testing.T) {
+	startLongTest(t)
 	for name, way := range map[string]struct {
 		hba  string
 		full bool
@@ -432,20 +432,20 @@ func TestReachedNotAsked(t *testing.T) {
 			t.Parallel()
 			a, b := newPair(t)
 			a.mustExec("insert into t values (1)")
-			b.onFile(a.observeState().Position.Offset)
-			check(t, b.Stop(within(t, ample)))
+			b.awaitSavedMark(a.observeState().Position.Offset)
+			check(t, b.Stop(timeoutContext(t, eventTimeout)))
 			hba, err := os.ReadFile(b.inst.Path("pg_hba.conf"))
 			check(t, err)
 			check(t, os.WriteFile(b.inst.Path("pg_hba.conf"), append([]byte(way.hba), hba...), 0o600))
 			b.reopenEngine()
 			a.crashServer()
-			check(t, b.standby(within(t, ample)))
+			check(t, b.becomeStandby(timeoutContext(t, eventTimeout)))
 			if way.full {
 				b.fillSenders()
 			}
 			b.awaitState("promotable", func(s engine.State) bool { return s.Promotable })
-			b.Engine.highWater.fine = "" // As if there had been no Observe call in between.
-			b.serve(a)
+			b.Engine.highWater.verifiedRun = "" // As if there had been no Observe call in between.
+			b.becomePrimary(a)
 		})
 	}
 }
@@ -456,7 +456,7 @@ func (h *host) fillSenders() {
 	address, port, err := net.SplitHostPort(h.cfg.Listen)
 	check(h.t, err)
 	for {
-		conn, err := pgconn.Connect(within(h.t, ample), sqlconn.DSN(map[string]string{
+		conn, err := pgconn.Connect(timeoutContext(h.t, eventTimeout), sqlconn.DSN(map[string]string{
 			"host": address, "port": port, "user": h.cfg.Superuser, "sslmode": "disable", "replication": "true",
 		}))
 		if sqlconn.HasCode(err, sqlconn.CodeTooMany) {
@@ -467,15 +467,15 @@ func (h *host) fillSenders() {
 	}
 }
 
-// TestReachedForgottenFirst checks that the old mark of a recreated mirror is already cleared if the agent exits
+// TestHighWaterClearedFirst checks that the old mark of a recreated mirror is already cleared if the agent exits
 // while waiting for the first WAL.
-func TestReachedForgottenFirst(t *testing.T) {
-	thorough(t)
+func TestHighWaterClearedFirst(t *testing.T) {
+	startLongTest(t)
 	a, b := newPair(t)
 	b.forgeHighWater(a.observeState().SystemID)
 	check(t, os.WriteFile(b.inst.Path(pgconf.IncompleteFile), nil, 0o600))
-	f := &follower{Engine: b.Engine, peer: a.peer(), end: pgwal.Point{Timeline: 99}}
-	if err := f.awaitStreaming(within(t, 300*time.Millisecond), mustRun(t, b)); !errors.Is(err, context.DeadlineExceeded) {
+	f := &follower{Engine: b.Engine, peer: a.asPeer(), end: pgwal.Point{Timeline: 99}}
+	if err := f.awaitStreaming(timeoutContext(t, 300*time.Millisecond), mustRun(t, b)); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("changes of a timeline that does not exist: %v", err)
 	}
 	if fsutil.Exists(b.inst.Path(pgconf.IncompleteFile)) {

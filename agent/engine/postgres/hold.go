@@ -25,11 +25,11 @@ type holdProof struct{ run, receiver string }
 
 // commits returns how run r treats commits under the given synchronous_standby_names. While another receiver uses the
 // mirror's name, that receiver may have acknowledged them.
-func (p holdProof) commits(r *postmaster.Run, now string, stranger bool) engine.Commits {
+func (p holdProof) commits(r *postmaster.Run, now string, duplicate bool) engine.Commits {
 	switch {
 	case now == pgconf.NotHeld:
 		return engine.CommitsAlone
-	case p.run == r.ID && now == pgconf.HeldFor(p.receiver) && !stranger:
+	case p.run == r.ID && now == pgconf.HeldFor(p.receiver) && !duplicate:
 		return engine.CommitsHeld
 	default:
 		return engine.CommitsUnknown
@@ -183,7 +183,7 @@ func (e *Engine) proveHold(
 	if err != nil {
 		return err
 	}
-	if err := p.seeWaiting(ctx); err != nil {
+	if err := p.awaitWaiting(ctx); err != nil {
 		return err
 	}
 	if err := e.applySettings(ctx, r, pgconf.RunSettings{Commits: pgconf.HeldFor(receiver)}); err != nil {
@@ -200,16 +200,16 @@ func (e *Engine) proveHold(
 
 // retainWAL creates the mirror's replication slot, dropping a former mirror's if none is free.
 func (e *Engine) retainWAL(ctx context.Context, ask sqlconn.QueryFunc, receiver string) error {
-	err := e.localSlot(ctx, ask, receiver)
+	err := e.createSlot(ctx, ask, receiver)
 	if sqlconn.HasCode(err, sqlconn.CodeNoSlotLeft) {
 		e.dropFormer(ctx, ask, receiver)
-		err = e.localSlot(ctx, ask, receiver)
+		err = e.createSlot(ctx, ask, receiver)
 	}
 	return err
 }
 
-// localSlot creates the named replication slot.
-func (e *Engine) localSlot(ctx context.Context, ask sqlconn.QueryFunc, name string) error {
+// createSlot creates the named replication slot.
+func (e *Engine) createSlot(ctx context.Context, ask sqlconn.QueryFunc, name string) error {
 	// An invalidated slot may keep its restart_lsn although its WAL is gone.
 	rows, err := ask(ctx,
 		"select coalesce(wal_status, 'lost') <> 'lost' from pg_replication_slots where slot_name = $1", name)
@@ -290,9 +290,9 @@ func (p *probe) commit(ctx context.Context) <-chan error {
 	return done
 }
 
-// seeWaiting returns once a commit waits for a mirror. It retries, because commits return immediately until the
+// awaitWaiting returns once a commit waits for a mirror. It retries, because commits return immediately until the
 // checkpointer has loaded the setting.
-func (p *probe) seeWaiting(ctx context.Context) error {
+func (p *probe) awaitWaiting(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, 3*time.Second, errors.New("commits are not held although "+
 		"synchronous_standby_names is set; see whether the checkpointer is stuck"))
 	defer cancel()

@@ -19,8 +19,8 @@ import (
 func newPair(t *testing.T, change ...func(*Config)) (a, b *host) {
 	t.Helper()
 	a, b = newHosts(t, change...)
-	a.serve(b)
-	b.follows(a)
+	a.becomePrimary(b)
+	b.becomeMirror(a)
 	a.mustExec("create table t (n int)")
 	return a, b
 }
@@ -28,7 +28,7 @@ func newPair(t *testing.T, change ...func(*Config)) (a, b *host) {
 // freezeReceiver suspends the mirror's WAL receiver to simulate a hung disk.
 func (h *host) freezeReceiver() (thaw func()) {
 	h.t.Helper()
-	pid := number(h.t, h.queryValue("select pid from pg_stat_wal_receiver"))
+	pid := parseNumber(h.t, h.queryValue("select pid from pg_stat_wal_receiver"))
 	check(h.t, unix.Kill(pid, unix.SIGSTOP))
 	return func() { check(h.t, unix.Kill(pid, unix.SIGCONT)) }
 }
@@ -38,7 +38,7 @@ func (h *host) freezeReceiver() (thaw func()) {
 func TestHold(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
-	check(t, a.ReleaseCommits(within(t, ample)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 
 	// A client commits continuously and records its longest wait.
 	load := a.newClient()
@@ -53,7 +53,7 @@ func TestHold(t *testing.T) {
 			default:
 			}
 			began := time.Now()
-			if err := load.exec("insert into t values (1)", ample); err != nil {
+			if err := load.exec("insert into t values (1)", eventTimeout); err != nil {
 				stopped <- err
 				return
 			}
@@ -61,7 +61,7 @@ func TestHold(t *testing.T) {
 		}
 	}()
 	began := time.Now()
-	check(t, a.HoldCommits(within(t, ample), b.peer()))
+	check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))
 	took := time.Since(began)
 	close(stop)
 	check(t, <-stopped)
@@ -74,14 +74,14 @@ func TestHold(t *testing.T) {
 	defer thaw()
 	waiting := a.newClient()
 	acknowledged := make(chan error, 1)
-	go func() { acknowledged <- waiting.exec("insert into t values (2)", ample) }()
+	go func() { acknowledged <- waiting.exec("insert into t values (2)", eventTimeout) }()
 	select {
 	case err := <-acknowledged:
 		t.Fatalf("acknowledged without the mirror: %v", err)
 	case <-time.After(200 * time.Millisecond):
 	}
 	began = time.Now()
-	check(t, a.ReleaseCommits(within(t, ample)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	check(t, <-acknowledged)
 	t.Logf("released in %v", time.Since(began))
 	if got := a.observeState(); got.Commits != engine.CommitsAlone {
@@ -91,17 +91,17 @@ func TestHold(t *testing.T) {
 
 // TestHoldWithoutMirror checks that a hold can be verified without a mirror, and that repeating it does no work.
 func TestHoldWithoutMirror(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
-	a.serve(b)
-	check(t, a.ReleaseCommits(within(t, ample)))
+	a.becomePrimary(b)
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	a.mustExec("create table t (n int)")
-	check(t, a.HoldCommits(within(t, ample), b.peer()))
+	check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))
 	a.mustWait("insert into t values (1)")
 	c := a.newClient()
-	checkpointer := number(t, c.queryValue("select pid from pg_stat_activity where backend_type = 'checkpointer'"))
+	checkpointer := parseNumber(t, c.queryValue("select pid from pg_stat_activity where backend_type = 'checkpointer'"))
 	check(t, unix.Kill(checkpointer, unix.SIGSTOP)) // Verification is impossible without the checkpointer.
-	check(t, a.HoldCommits(within(t, ample), b.peer()))
+	check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))
 	check(t, unix.Kill(checkpointer, unix.SIGCONT))
 	if n := a.queryValue("select count(*) from pg_stat_activity where application_name = '" +
 		sqlconn.ProbeName + "'"); n != "0" {
@@ -116,11 +116,11 @@ func TestHoldWithoutMirror(t *testing.T) {
 // TestFormerMirror checks that a replaced mirror cannot acknowledge commits although it keeps streaming, and that
 // the primary retains no WAL for it.
 func TestFormerMirror(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
-	next := b.peer()
+	next := b.asPeer()
 	next.Mirror, next.Host = "another", "another"
-	check(t, a.HoldCommits(within(t, ample), next))
+	check(t, a.HoldCommits(timeoutContext(t, eventTimeout), next))
 	a.mustWait("insert into t values (1)")
 	if st := a.observeState(); st.Mirror.Attached {
 		t.Errorf("the new mirror counts as attached before it streams: %+v", st.Mirror)
@@ -134,15 +134,15 @@ func TestFormerMirror(t *testing.T) {
 // TestFormerMirrorUntilTheNext checks that the former mirror acknowledges commits until they can be held for the
 // new one.
 func TestFormerMirrorUntilTheNext(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
-	check(t, a.HoldCommits(within(t, ample), b.peer()))
+	check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))
 	c := a.newClient()
 	c.mustExec("alter system set synchronous_commit = 'local'")
 	c.mustExec("select pg_reload_conf()")
-	next := b.peer()
+	next := b.asPeer()
 	next.Mirror = "another=db"
-	if err := a.HoldCommits(within(t, ample), next); err == nil {
+	if err := a.HoldCommits(timeoutContext(t, eventTimeout), next); err == nil {
 		t.Error("commits count as held but do not wait")
 	}
 	c.mustExec("alter system reset synchronous_commit")
@@ -157,7 +157,7 @@ func TestFormerMirrorUntilTheNext(t *testing.T) {
 // TestHoldOverridden checks that settings that would defeat a hold are refused with a remedy, and leave no
 // clients waiting.
 func TestHoldOverridden(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	for _, test := range []struct{ name, sql, want string }{
 		{"names", "alter system set synchronous_standby_names = ''",
 			"ALTER SYSTEM RESET synchronous_standby_names"},
@@ -166,12 +166,12 @@ func TestHoldOverridden(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
 			a, b := newHosts(t)
-			a.serve(b)
-			check(t, a.ReleaseCommits(within(t, ample)))
+			a.becomePrimary(b)
+			check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 			c := a.newClient()
 			c.mustExec(test.sql)
 			c.mustExec("select pg_reload_conf()")
-			err := a.HoldCommits(within(t, ample), b.peer())
+			err := a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer())
 			if err == nil || !strings.Contains(err.Error(), test.want) {
 				t.Fatalf("got %v, want %q in it", err, test.want)
 			}

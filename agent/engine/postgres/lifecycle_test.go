@@ -23,19 +23,19 @@ func TestLife(t *testing.T) {
 	if got := b.observeState(); got.Running || got.Data != engine.DataEmpty || got.Promotable {
 		t.Fatalf("an empty host: %+v", got)
 	}
-	check(t, a.standby(within(t, ample)))
+	check(t, a.becomeStandby(timeoutContext(t, eventTimeout)))
 	if got := a.observeState(); got.Role != engine.RoleMirror || got.Following || got.Position.Timeline != 1 {
 		t.Fatalf("as a standby without an upstream: %+v", got)
 	}
 	began := time.Now()
-	a.serve(b)
+	a.becomePrimary(b)
 	t.Logf("promoted in %v", time.Since(began))
 	if got := a.observeState(); got.Role != engine.RolePrimary || got.Commits != engine.CommitsHeld {
 		t.Fatalf("after the promotion: %+v", got)
 	}
 	a.mustWait("create table t (n int)")
 
-	b.follows(a)
+	b.becomeMirror(a)
 	c := a.newClient()
 	c.mustExec("insert into t values (1)")
 	first := b.observeState()
@@ -52,14 +52,14 @@ func TestLife(t *testing.T) {
 	a.crashServer()
 	a.awaitState("dead", func(s engine.State) bool { return !s.Running })
 	began = time.Now()
-	b.serve(a)
+	b.becomePrimary(a)
 	t.Logf("promoted in %v", time.Since(began))
 	if got := b.observeState(); got.Role != engine.RolePrimary || got.Commits != engine.CommitsHeld ||
 		got.Position.Timeline != first.Position.Timeline+1 {
 		t.Fatalf("the new primary: %+v", got)
 	}
 	b.mustWait("insert into t values (2)")
-	check(t, b.ReleaseCommits(within(t, ample)))
+	check(t, b.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	if got := b.observeState(); got.Commits != engine.CommitsAlone {
 		t.Fatalf("released: %+v", got)
 	}
@@ -70,16 +70,16 @@ func TestLife(t *testing.T) {
 
 // TestPromoteFrozenUpstream: a primary that hangs with its connections open must not delay the promotion.
 func TestPromoteFrozenUpstream(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t, func(c *Config) { c.Settings = map[string]string{"wal_receiver_timeout": "0"} })
 	for _, p := range a.serverProcesses() {
 		check(t, unix.Kill(p.PID, unix.SIGSTOP))
 	}
-	if _, err := a.Observe(within(t, 200*time.Millisecond)); err == nil {
+	if _, err := a.Observe(timeoutContext(t, 200*time.Millisecond)); err == nil {
 		t.Error("Observe succeeded on a hung instance")
 	}
 	began := time.Now()
-	b.serve(a)
+	b.becomePrimary(a)
 	t.Logf("promoted in %v", time.Since(began))
 	a.fence()
 }

@@ -13,19 +13,19 @@ import (
 // TestLogicalSlots checks that a former primary's logical slots are dropped before they can harm it as a mirror.
 // With slot synchronization (PostgreSQL 17 and later), a subscriber finds its slot on each new primary.
 func TestLogicalSlots(t *testing.T) {
-	thorough(t)
-	text, err := os.ReadFile(filepath.Join(template(t, "one"), "PG_VERSION"))
+	startLongTest(t)
+	text, err := os.ReadFile(filepath.Join(templateDir(t, "one"), "PG_VERSION"))
 	check(t, err)
-	synced := number(t, strings.TrimSpace(string(text))) >= 17
+	synced := parseNumber(t, strings.TrimSpace(string(text))) >= 17
 	a, b := newHosts(t, func(c *Config) {
 		c.Settings = map[string]string{"wal_level": "logical"}
 		if synced {
 			c.Settings["sync_replication_slots"], c.Settings["hot_standby_feedback"] = "on", "on"
 		}
 	})
-	a.serve(b)
-	b.follows(a)
-	check(t, a.HoldCommits(within(t, ample), b.peer()))
+	a.becomePrimary(b)
+	b.becomeMirror(a)
+	check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))
 	c := a.newClient()
 	c.mustExec("create table t (n int)")
 	if synced {
@@ -52,9 +52,9 @@ func TestLogicalSlots(t *testing.T) {
 				return nil
 			})
 		}
-		_, err := from.HandOver(within(t, ample), to.peer())
+		_, err := from.HandOver(timeoutContext(t, eventTimeout), to.asPeer())
 		check(t, err)
-		to.serve(from)
+		to.becomePrimary(from)
 		from.rejoin(to)
 		if got := slots(to); synced != strings.Contains(got, "subscriber") {
 			t.Errorf("the new primary's slots: %q", got)

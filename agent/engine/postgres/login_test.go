@@ -16,8 +16,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// loginRules replaces the local pg_hba.conf rules and reloads the server.
-func (h *host) loginRules(rules string) {
+// setLocalRules replaces the local pg_hba.conf rules and reloads the server.
+func (h *host) setLocalRules(rules string) {
 	h.t.Helper()
 	name := filepath.Join(h.Engine.cfg.DataDir, "pg_hba.conf")
 	text, err := os.ReadFile(name)
@@ -31,24 +31,24 @@ func (h *host) loginRules(rules string) {
 	h.mustExec("select pg_reload_conf()")
 }
 
-// by runs a statement as another role, or in another database.
-func (h *host) by(role, database, sql string) {
+// execAs runs a statement as another role, or in another database.
+func (h *host) execAs(role, database, sql string) {
 	h.t.Helper()
 	address, port, err := net.SplitHostPort(h.cfg.Listen)
 	check(h.t, err)
-	conn, err := pgconn.Connect(within(h.t, ample), sqlconn.DSN(map[string]string{
+	conn, err := pgconn.Connect(timeoutContext(h.t, eventTimeout), sqlconn.DSN(map[string]string{
 		"host": address, "port": port, "user": role, "dbname": database, "sslmode": "disable",
 	}))
 	check(h.t, err)
 	(&client{h.t, conn}).mustExec(sql)
-	check(h.t, conn.Close(within(h.t, ample)))
+	check(h.t, conn.Close(timeoutContext(h.t, eventTimeout)))
 }
 
-// login tries to log in as a new start of the agent would.
-func (h *host) login() error {
+// tryLogin tries to log in as a new start of the agent would.
+func (h *host) tryLogin() error {
 	r, err := h.currentRun()
 	check(h.t, err)
-	conn, err := h.inst.DialLocal(within(h.t, ample), r, sqlconn.AgentName, nil)
+	conn, err := h.inst.DialLocal(timeoutContext(h.t, eventTimeout), r, sqlconn.AgentName, nil)
 	if err == nil {
 		sqlconn.CloseConn(h.t.Context(), conn)
 	}
@@ -58,30 +58,30 @@ func (h *host) login() error {
 // TestLoginRefused locks the agent out in each possible way. The error must show that the server is running and
 // name the fix. If a legitimate fallback exists, the agent uses it.
 func TestLoginRefused(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
 	a.mustExec("create role boss superuser login")
 	for _, c := range []struct {
-		what string
-		do   func()
-		says string // "" if the login still succeeds
-		undo func()
+		what    string
+		do      func()
+		wantErr string // "" if the login still succeeds
+		undo    func()
 	}{
 		{
-			"password required", func() { a.loginRules("local all all scram-sha-256\n") }, "first line of pg_hba.conf",
-			func() { a.loginRules("local all all trust\n") },
+			"password required", func() { a.setLocalRules("local all all scram-sha-256\n") }, "first line of pg_hba.conf",
+			func() { a.setLocalRules("local all all trust\n") },
 		},
 		{
-			"no rule", func() { a.loginRules("local all boss trust\n") }, "first line of pg_hba.conf",
-			func() { a.loginRules("local all all trust\n") },
+			"no rule", func() { a.setLocalRules("local all boss trust\n") }, "first line of pg_hba.conf",
+			func() { a.setLocalRules("local all all trust\n") },
 		},
 		{
 			"role may not log in", func() { a.mustExec("alter role postgres nologin") }, "ALTER ROLE postgres LOGIN",
-			func() { a.by("boss", "postgres", "alter role postgres login") },
+			func() { a.execAs("boss", "postgres", "alter role postgres login") },
 		},
 		{
-			"role renamed", func() { a.by("boss", "postgres", "alter role postgres rename to chief") }, "must exist",
-			func() { a.by("boss", "postgres", "alter role chief rename to postgres") },
+			"role renamed", func() { a.execAs("boss", "postgres", "alter role postgres rename to chief") }, "must exist",
+			func() { a.execAs("boss", "postgres", "alter role chief rename to postgres") },
 		},
 		{
 			"role has connection limit 0", func() { a.mustExec("alter role postgres connection limit 0") }, "",
@@ -89,38 +89,38 @@ func TestLoginRefused(t *testing.T) {
 		},
 		{
 			"database is closed",
-			func() { a.by("postgres", "template1", "alter database postgres allow_connections false") }, "recreate the database",
-			func() { a.by("postgres", "template1", "alter database postgres allow_connections true") },
+			func() { a.execAs("postgres", "template1", "alter database postgres allow_connections false") }, "recreate the database",
+			func() { a.execAs("postgres", "template1", "alter database postgres allow_connections true") },
 		},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			c.do()
-			err := a.login()
-			refused := errors.Is(err, sqlconn.ErrRefused) && strings.Contains(err.Error(), c.says)
-			if c.says == "" && err != nil || c.says != "" && !refused {
-				t.Errorf("login: %v; expected: %s", err, c.says)
+			err := a.tryLogin()
+			refused := errors.Is(err, sqlconn.ErrRefused) && strings.Contains(err.Error(), c.wantErr)
+			if c.wantErr == "" && err != nil || c.wantErr != "" && !refused {
+				t.Errorf("login: %v; expected: %s", err, c.wantErr)
 			}
 			c.undo()
-			check(t, a.login())
+			check(t, a.tryLogin())
 		})
 	}
 
 	t.Run("falls back to another database", func(t *testing.T) {
 		a.mustExec("create database sales")
-		a.by("postgres", "sales", "drop database postgres with (force)")
-		check(t, a.login())
+		a.execAs("postgres", "sales", "drop database postgres with (force)")
+		check(t, a.tryLogin())
 		if got := a.observeState(); got.Role != engine.RolePrimary {
 			t.Errorf("%+v", got)
 		}
-		a.by("postgres", "sales", "create database postgres")
-		check(t, a.HoldCommits(within(t, ample), b.peer()))
+		a.execAs("postgres", "sales", "create database postgres")
+		check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))
 	})
 }
 
 // TestRefusedAgentActs checks that an agent that is restarted while locked out can still release commits, hand
 // over and stop.
 func TestRefusedAgentActs(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
 	a.mustExec("insert into t values (1)")
 	eventually(t, "the engine has its connections", func() error {
@@ -131,7 +131,7 @@ func TestRefusedAgentActs(t *testing.T) {
 		}
 		return err
 	})
-	a.loginRules("local all all reject\n")
+	a.setLocalRules("local all all reject\n")
 	a.health.expireLogin()
 	a.awaitState("warns", func(s engine.State) bool {
 		// Naming the line needs an existing connection, which may be lost on a busy machine.
@@ -144,21 +144,21 @@ func TestRefusedAgentActs(t *testing.T) {
 	thaw := b.freezeReceiver()
 	waits, watch := a.newClient(), a.newClient()
 	ended := make(chan error, 1)
-	go func() { ended <- waits.exec("insert into t values (2)", ample) }()
+	go func() { ended <- waits.exec("insert into t values (2)", eventTimeout) }()
 	eventually(t, "a commit waits", func() error {
 		if watch.queryValue("select count(*) from pg_stat_activity where wait_event = 'SyncRep'") == "0" {
 			return errors.New("none")
 		}
 		return nil
 	})
-	check(t, a.ReleaseCommits(within(t, ample)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	check(t, <-ended)
 	thaw()
-	done, err := a.HandOver(within(t, ample), b.peer())
+	done, err := a.HandOver(timeoutContext(t, eventTimeout), b.asPeer())
 	if err != nil || !done.MirrorHasEverything {
 		t.Errorf("%+v %v", done, err)
 	}
-	b.serve(a)
+	b.becomePrimary(a)
 	if n := b.queryValue("select count(*) from t"); n != "2" {
 		t.Errorf("%s rows", n)
 	}

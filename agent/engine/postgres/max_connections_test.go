@@ -29,12 +29,12 @@ func (h *host) exhaustConnections(user string) {
 	go func() {
 		defer close(ended)
 		var taken []*pgconn.PgConn
-		for told := false; ctx.Err() == nil; time.Sleep(time.Millisecond) {
+		for signaled := false; ctx.Err() == nil; time.Sleep(time.Millisecond) {
 			conn, err := pgconn.Connect(ctx, url)
 			if err == nil {
 				taken = append(taken, conn)
-			} else if !told && sqlconn.HasCode(err, sqlconn.CodeTooMany) {
-				told = true
+			} else if !signaled && sqlconn.HasCode(err, sqlconn.CodeTooMany) {
+				signaled = true
 				close(full)
 			}
 		}
@@ -45,15 +45,15 @@ func (h *host) exhaustConnections(user string) {
 	h.t.Cleanup(func() { cancel(); <-ended })
 	select {
 	case <-full:
-	case <-time.After(ample):
+	case <-time.After(eventTimeout):
 		h.t.Fatal("the connection limit was never reached")
 	}
 }
 
-// TestCrowd checks that the engine works when clients use every connection, even if the agent or the server
+// TestConnectionsExhausted checks that the engine works when clients use every connection, even if the agent or the server
 // restarts meanwhile.
-func TestCrowd(t *testing.T) {
-	thorough(t)
+func TestConnectionsExhausted(t *testing.T) {
+	startLongTest(t)
 	for _, user := range []string{"ordinary", "postgres"} {
 		t.Run(user, func(t *testing.T) {
 			t.Parallel()
@@ -72,17 +72,17 @@ func TestCrowd(t *testing.T) {
 			a.awaitState("warns", func(s engine.State) bool { return strings.Contains(warningText(s), "are refused") })
 
 			a.crashServer()
-			a.serve(b)
+			a.becomePrimary(b)
 			well()
-			b.follows(a)
+			b.becomeMirror(a)
 			a.awaitState("mirror is back", func(s engine.State) bool { return s.Mirror.Attached && s.Stalled == 0 })
 
 			check(t, a.Engine.Close())
 			a.openEngine()
-			a.serve(b) // The hold is verified again, with or without a restart.
+			a.becomePrimary(b) // The hold is verified again, with or without a restart.
 			well()
-			check(t, a.ReleaseCommits(within(t, ample)))
-			check(t, a.HoldCommits(within(t, ample), b.peer()))
+			check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
+			check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))
 			well()
 		})
 	}

@@ -55,7 +55,7 @@ left join lateral (
 
 // Observe returns the instance's state without changing it.
 func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
-	return e.looks.Look(ctx, e.observeInstance)
+	return e.polls.Look(ctx, e.observeInstance)
 }
 
 func (e *Engine) observeInstance(ctx context.Context) (engine.State, error) {
@@ -96,7 +96,7 @@ func (e *Engine) observeInstance(ctx context.Context) (engine.State, error) {
 		state.NotPromotable = "it is rejoining as a mirror: " + state.Step
 	}
 	if state.Step == "" && state.Following {
-		state.Step = e.catching.text
+		state.Step = e.catchUpState.text
 	}
 	if files := e.archiving.Load(); state.Step == "" && files > 0 {
 		state.Step = fmt.Sprintf("archive the former primary's remaining WAL (files left: %d)", files)
@@ -166,7 +166,7 @@ func (e *Engine) observeServer(ctx context.Context, r *postmaster.Run, state *en
 		return err
 	}
 	state.SystemID, state.ServerVersion = row.Text(3), row.Text(16)
-	e.health.setGreetingDelay(time.Duration(pgconf.WholeNumber(row.Text(15))) * time.Second)
+	e.health.setPreAuthDelay(time.Duration(pgconf.WholeNumber(row.Text(15))) * time.Second)
 	timeline, err := e.timelineOf(ctx, r, row[2], at)
 	if err != nil {
 		return err

@@ -12,7 +12,7 @@ import (
 
 // TestReplayed checks that a mirror reports its flush and replay positions separately.
 func TestReplayed(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
 	reader := b.newClient()
 	reader.mustExec("select pg_wal_replay_pause()")
@@ -30,10 +30,10 @@ func TestReplayed(t *testing.T) {
 	}
 }
 
-// TestRefusedLook checks that a server that rejects the agent's login counts as running, with the state from its
+// TestObserveRefusedLogin checks that a server that rejects the agent's login counts as running, with the state from its
 // files.
-func TestRefusedLook(t *testing.T) {
-	thorough(t)
+func TestObserveRefusedLogin(t *testing.T) {
+	startLongTest(t)
 	a, b := newPair(t)
 	for _, h := range []*host{a, b} {
 		c := h.newClient()

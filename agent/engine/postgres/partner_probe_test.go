@@ -46,17 +46,17 @@ func (h *host) selfSigned(name string, notAfter time.Time) {
 func TestProbePartner(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
-	check(t, a.ProbePartner(within(t, ample), b.peer()))
-	check(t, b.ProbePartner(within(t, ample), a.peer()))
+	check(t, a.ProbePartner(timeoutContext(t, eventTimeout), b.asPeer()))
+	check(t, b.ProbePartner(timeoutContext(t, eventTimeout), a.asPeer()))
 
-	closed := b.peer()
+	closed := b.asPeer()
 	closed.Address = ports.For(t)
-	if err := a.ProbePartner(within(t, ample), closed); err == nil || errors.Is(err, engine.ErrLoginRefused) {
+	if err := a.ProbePartner(timeoutContext(t, eventTimeout), closed); err == nil || errors.Is(err, engine.ErrLoginRefused) {
 		t.Errorf("a closed port: %v", err)
 	}
 
 	a.mustExec("alter role witness_replication nologin")
-	if err := b.ProbePartner(within(t, ample), a.peer()); !errors.Is(err, engine.ErrLoginRefused) {
+	if err := b.ProbePartner(timeoutContext(t, eventTimeout), a.asPeer()); !errors.Is(err, engine.ErrLoginRefused) {
 		t.Errorf("a role that may not log in: %v", err)
 	}
 	a.mustExec("alter role witness_replication login")
@@ -65,13 +65,13 @@ func TestProbePartner(t *testing.T) {
 	a.selfSigned("client", time.Now().Add(-time.Hour))
 	check(t, os.WriteFile(a.inst.Path("pg_hba.conf"), []byte("local all all trust\nhostssl replication all all cert\n"),
 		0o600))
-	a.configure("ssl = on\nssl_ca_file = 'client.crt'\n")
+	a.appendConfig("ssl = on\nssl_ca_file = 'client.crt'\n")
 	check(t, b.Engine.Close())
 	b.cfg.ReplicationTLS = map[string]string{"sslmode": "require", "sslcert": a.inst.Path("client.crt"),
 		"sslkey": a.inst.Path("client.key")}
 	b.openEngine()
 	eventually(t, "an expired certificate is named", func() error {
-		err := b.ProbePartner(within(t, ample), a.peer())
+		err := b.ProbePartner(timeoutContext(t, eventTimeout), a.asPeer())
 		if !errors.Is(err, engine.ErrLoginRefused) || !strings.Contains(err.Error(), "client.crt expired") {
 			return fmt.Errorf("probe: %v", err) //nolint:errorlint // It may be nil.
 		}

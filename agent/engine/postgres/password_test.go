@@ -18,10 +18,10 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// TestPasswordTold checks that a mirror with a missing or outdated password gets it from the primary's agent. A
+// TestPasswordFromPartner checks that a mirror with a missing or outdated password gets it from the primary's agent. A
 // wrong password is not saved and appears in no error.
-func TestPasswordTold(t *testing.T) {
-	thorough(t)
+func TestPasswordFromPartner(t *testing.T) {
+	startLongTest(t)
 	const right = `of:db1\`
 	a, b := newHosts(t, func(c *Config) { c.ReplicationPassfile = filepath.Join(c.SocketDir, "pass") })
 	a.startedByHand()
@@ -32,13 +32,13 @@ func TestPasswordTold(t *testing.T) {
 		"host all postgres 127.0.0.1/32 trust\nhost all,replication witness_replication all scram-sha-256\n"), 0o600))
 	a.mustExec("select pg_reload_conf()")
 	check(t, a.inst.KeepPassword("", right))
-	a.serve(b)
+	a.becomePrimary(b)
 
 	file := b.cfg.ReplicationPassfile
 	follow := func(password string, err error) error {
-		peer := a.peer()
+		peer := a.asPeer()
 		peer.Password = func(context.Context) (string, error) { return password, err }
-		return b.Follow(within(t, ample), peer, nil)
+		return b.Follow(timeoutContext(t, eventTimeout), peer, nil)
 	}
 	eventually(t, "a wrong password is refused", func() error {
 		err := follow("wrong-secret", nil)
@@ -53,7 +53,7 @@ func TestPasswordTold(t *testing.T) {
 	if err := follow("", errors.New("no link")); err == nil || !strings.Contains(err.Error(), "no link") {
 		t.Errorf("without a password from the partner: %v", err)
 	}
-	host, port, err := net.SplitHostPort(a.peer().Address)
+	host, port, err := net.SplitHostPort(a.asPeer().Address)
 	check(t, err)
 	const others = "# mine\n*:*:*:other:x\n*:*:*:witness_replication:another-pair's\n"
 	line := host + ":" + port + ":*:witness_replication:"
@@ -76,15 +76,15 @@ func TestPasswordTold(t *testing.T) {
 	c := newHost(t, newBase(t), "c", func(c *Config) { c.ReplicationPassfile = filepath.Join(c.SocketDir, "pass") })
 	check(t, b.Engine.Close())
 	b.openEngine()
-	if told := b.Password(c.Address()); told != "" {
-		t.Errorf("before the hash is known, the new mirror gets %q", told)
+	if disclosed := b.Password(c.Address()); disclosed != "" {
+		t.Errorf("before the hash is known, the new mirror gets %q", disclosed)
 	}
-	b.serve(c)
+	b.becomePrimary(c)
 	b.awaitState("the password is known", func(engine.State) bool { return b.Password(c.Address()) == right })
-	peer := b.peer()
+	peer := b.asPeer()
 	peer.Password = func(context.Context) (string, error) { return b.Password(c.Address()), nil }
-	eventually(t, "c follows b", func() error { return c.Follow(within(t, ample), peer, nil) })
-	conn, err := b.inst.DialPartner(within(t, ample), c.Address(), "postgres", true)
+	eventually(t, "c follows b", func() error { return c.Follow(timeoutContext(t, eventTimeout), peer, nil) })
+	conn, err := b.inst.DialPartner(timeoutContext(t, eventTimeout), c.Address(), "postgres", true)
 	check(t, err)
 	sqlconn.CloseConn(t.Context(), conn)
 	if text, err = os.ReadFile(file); err != nil || !strings.HasPrefix(string(text), c.Address()+":*:") {
@@ -96,8 +96,8 @@ func TestPasswordTold(t *testing.T) {
 	b.awaitState("another pair's password is not disclosed",
 		func(engine.State) bool { return b.Password("db9:5432") == "" })
 	check(t, b.inst.KeepPassword("db8:5432", "unknown"))
-	if told := b.Password("db9:5432"); told != "unknown" {
-		t.Errorf("with an md5 hash, got %q", told)
+	if disclosed := b.Password("db9:5432"); disclosed != "unknown" {
+		t.Errorf("with an md5 hash, got %q", disclosed)
 	}
 }
 

@@ -25,9 +25,9 @@ import (
 func (e *Engine) newPromotePlan() *plan {
 	return emergency.NewPlan(emergency.Promote,
 		emergency.Required("start_server", e.checkStart, e.startForPromotion),
-		emergency.Required("hold_first_commit", e.checkFirstCommit, onCopy(e.heldBefore)),
-		emergency.Required("replay_wal", e.checkReplay, onCopy(e.checkHighWater)),
-		emergency.Required("end_recovery", e.checkEndRecovery, onCopy(e.endRecovery)),
+		emergency.Required("hold_first_commit", e.checkFirstCommit, onStandby(e.verifyFirstHold)),
+		emergency.Required("replay_wal", e.checkReplay, onStandby(e.checkHighWater)),
+		emergency.Required("end_recovery", e.checkEndRecovery, onStandby(e.endRecovery)),
 		// PostgreSQL removes the file when it ends recovery.
 		emergency.Required("standby_signal",
 			func(context.Context, *attempt) error { return e.checkNewStandbySignal() }, e.ensureStandbySignal),
@@ -48,28 +48,28 @@ func (e *Engine) newPromotePlan() *plan {
 
 // Promote makes the instance the primary.
 func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
-	a := &attempt{peer: peer, receiver: e.setReceiver(peer), stopClearing: func() {}}
+	a := &attempt{peer: peer, receiver: e.setReceiver(peer), stopTerminating: func() {}}
 	e.promoting.Add(1)
 	defer e.promoting.Add(-1)
 	return e.runExclusive(ctx, "promote", func(ctx context.Context) error {
 		began := clock.Now()
 		err := e.promotePlan.Run(ctx, a)
-		a.stopClearing()
+		a.stopTerminating()
 		if err != nil {
 			return err
 		}
-		e.log.InfoContext(ctx, "promoted", slog.String("run", a.run.ID), slog.Bool("was_primary", !a.wasCopy),
+		e.log.InfoContext(ctx, "promoted", slog.String("run", a.run.ID), slog.Bool("was_primary", !a.wasStandby),
 			slog.Duration("took", clock.Since(began).Round(logPrecision)))
-		e.warned.promoted()
+		e.warnings.handlePromotion()
 		e.startDeferred(ctx, e.promotePlan, a)
 		return nil
 	})
 }
 
-// onCopy wraps an action so that it is skipped if the server is already a primary.
-func onCopy(action func(context.Context, *postmaster.Run) error) emergency.Func[*attempt] {
+// onStandby wraps an action so that it is skipped if the server is already a primary.
+func onStandby(action func(context.Context, *postmaster.Run) error) emergency.Func[*attempt] {
 	return func(ctx context.Context, a *attempt) error {
-		if !a.wasCopy {
+		if !a.wasStandby {
 			return nil
 		}
 		return action(ctx, a.run)
@@ -81,14 +81,14 @@ func (e *Engine) startForPromotion(ctx context.Context, a *attempt) (err error) 
 	if err := e.inst.CheckUsable(); err != nil {
 		return err
 	}
-	if a.run, err = e.toPromote(ctx); err != nil {
+	if a.run, err = e.adoptOrStart(ctx); err != nil {
 		return err
 	}
-	if a.wasCopy, err = e.actionConn.InRecovery(ctx, a.run); err != nil {
+	if a.wasStandby, err = e.actionConn.InRecovery(ctx, a.run); err != nil {
 		return err
 	}
-	if a.wasCopy {
-		a.stopClearing = e.watchBlockers(ctx, a.run)
+	if a.wasStandby {
+		a.stopTerminating = e.watchBlockers(ctx, a.run)
 	}
 	// The next reload would let ALTER SYSTEM's value acknowledge commits that the mirror does not have.
 	return e.checkAutoConf()
@@ -133,7 +133,7 @@ func (e *Engine) checkReplay(ctx context.Context, a *attempt) error {
 // primary cannot acknowledge commits alone. The mirror then does not count as attached, and a warning explains
 // why.
 func (e *Engine) holdAfterPromotion(ctx context.Context, a *attempt) error {
-	if a.wasCopy && a.peer.Alone {
+	if a.wasStandby && a.peer.Alone {
 		return nil // The server has held all commits since its start, and ReleaseCommits comes next.
 	}
 	err := e.holdForReceiver(ctx, a.run, a.receiver)
@@ -151,7 +151,7 @@ func (e *Engine) holdAfterPromotion(ctx context.Context, a *attempt) error {
 
 // endRecovery promotes a standby to a primary that holds all commits. PostgreSQL first replays all received WAL.
 func (e *Engine) endRecovery(ctx context.Context, r *postmaster.Run) error {
-	if err := e.avoidTaken(ctx, r); err != nil {
+	if err := e.reserveTimelines(ctx, r); err != nil {
 		e.log.WarnContext(ctx, "the archive may already use the new timeline ID", slog.Any("error", err))
 	}
 	// Until standby.signal is restored, a manual start would be a primary, but rest.conf holds its commits.
@@ -182,10 +182,10 @@ func (e *Engine) endRecovery(ctx context.Context, r *postmaster.Run) error {
 	}
 }
 
-// heldBefore verifies that a standby will hold its first commit as a primary. The checkpointer must have loaded the
+// verifyFirstHold verifies that a standby will hold its first commit as a primary. The checkpointer must have loaded the
 // setting, because it publishes it to the backends. It does so before its first wait, so a checkpointer that is waiting
 // or old enough has loaded it. A standby's setting does not change after its start.
-func (e *Engine) heldBefore(ctx context.Context, r *postmaster.Run) error {
+func (e *Engine) verifyFirstHold(ctx context.Context, r *postmaster.Run) error {
 	const sql = `select current_setting('synchronous_standby_names'), exists (
 		select from pg_stat_activity where backend_type = 'checkpointer'
 		and (wait_event is not null or backend_start < clock_timestamp() - interval '2 seconds'))`

@@ -21,14 +21,14 @@ type attempt struct {
 	run *postmaster.Run
 
 	// Used only in a real attempt.
-	peer      engine.Peer
-	receiver  string
-	wasCopy   bool
-	lettingGo bool          // the release is LetGo's, which removes the restart gate next
-	probe     *pendingProbe // nil if the release cannot be verified
-	handover  handover
-	// stopClearing stops terminating sessions that block replay.
-	stopClearing func()
+	peer       engine.Peer
+	receiver   string
+	wasStandby bool
+	lettingGo  bool          // the release is LetGo's, which removes the restart gate next
+	probe      *pendingProbe // nil if the release cannot be verified
+	handover   handover
+	// stopTerminating stops terminating sessions that block replay.
+	stopTerminating func()
 
 	// Used only in a dry run.
 	ask   sqlconn.QueryFunc
@@ -44,7 +44,7 @@ const checkTimeout = 10 * time.Second
 // steps that are failing. It never waits.
 func (e *Engine) readinessWarnings(ctx context.Context, r *postmaster.Run, role engine.Role) []engine.Warning {
 	found := e.monitor.Warnings(ctx, fmt.Sprint(r.ID, role), e.goBackground, func(ctx context.Context) []engine.Warning {
-		ctx, cancel := e.whileRuns(ctx, r, checkTimeout)
+		ctx, cancel := e.runContext(ctx, r, checkTimeout)
 		defer cancel()
 		found := e.dryRun(ctx, r, role)
 		if r.Asked.Load() {
@@ -118,7 +118,7 @@ type deferredWork struct {
 // startDeferred runs the plan's deferred steps in the background until they have succeeded or the server ends. They
 // replace those of the plan's previous run.
 func (e *Engine) startDeferred(ctx context.Context, p *plan, a *attempt) {
-	ctx, cancel := e.whileRuns(ctx, a.run, 0)
+	ctx, cancel := e.runContext(ctx, a.run, 0)
 	work := deferredWork{cancel: cancel, done: make(chan struct{})}
 	e.mu.Lock()
 	previous, replaces := e.deferred[p]

@@ -17,8 +17,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// configure appends to postgresql.conf, reloads the server, and returns a function that removes the lines.
-func (h *host) configure(lines string) (undo func()) {
+// appendConfig appends to postgresql.conf, reloads the server, and returns a function that removes the lines.
+func (h *host) appendConfig(lines string) (undo func()) {
 	h.t.Helper()
 	check(h.t, appendText(h.inst.AdminFile(), lines))
 	h.signalPostmaster(unix.SIGHUP)
@@ -34,26 +34,26 @@ func (h *host) configure(lines string) (undo func()) {
 func (h *host) failOver(lost *host) {
 	h.t.Helper()
 	lost.crashServer()
-	peer := lost.peer()
+	peer := lost.asPeer()
 	peer.Alone = true
-	check(h.t, h.Promote(within(h.t, ample), peer))
-	check(h.t, h.ReleaseCommits(within(h.t, ample)))
+	check(h.t, h.Promote(timeoutContext(h.t, eventTimeout), peer))
+	check(h.t, h.ReleaseCommits(timeoutContext(h.t, eventTimeout)))
 }
 
 // TestDryRunNamesCause checks that a dry run reports why an operation would fail, but does not block the attempt.
 func TestDryRunNamesCause(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
-	a.ready()
-	b.ready()
+	a.awaitPairReady()
+	b.awaitPairReady()
 
 	// Each host has one fault at a time, so that both are checked in the same round.
 	for _, dirs := range [][2]string{{"pg_xact", "pg_wal"}, {"pg_logical", "base/1"}} {
 		check(t, os.Chmod(a.inst.Path(dirs[0]), 0o500))
 		check(t, os.Chmod(b.inst.Path(dirs[1]), 0o500))
 		a.observeState()
-		b.notReady("promote_end_recovery", dirs[1])
-		a.notReady("primary_storage", dirs[0])
+		b.awaitNotReady("promote_end_recovery", dirs[1])
+		a.awaitNotReady("primary_storage", dirs[0])
 		if got := b.observeState(); !got.Promotable {
 			t.Errorf("a failed check forbids the attempt: %s", got.NotPromotable)
 		}
@@ -62,37 +62,37 @@ func TestDryRunNamesCause(t *testing.T) {
 	}
 
 	check(t, appendText(a.inst.Path(pgconf.AutoConf), "no such = = syntax\n"))
-	undo := b.configure("default_transaction_read_only = on\npost_auth_delay = 1000\n")
+	undo := b.appendConfig("default_transaction_read_only = on\npost_auth_delay = 1000\n")
 	b.observeState()
-	a.notReady("release_reload_settings", pgconf.AutoConf)
-	b.notReady("read_only_default", "postgresql.conf")
-	b.notReady("connect_delayed", "post_auth_delay")
-	check(t, b.login()) // The agent does not wait.
+	a.awaitNotReady("release_reload_settings", pgconf.AutoConf)
+	b.awaitNotReady("read_only_default", "postgresql.conf")
+	b.awaitNotReady("connect_delayed", "post_auth_delay")
+	check(t, b.tryLogin()) // The agent does not wait.
 	check(t, os.WriteFile(a.inst.Path(pgconf.AutoConf), nil, 0o600))
 	undo()
 
 	included := a.inst.Path("tuning.conf")
 	check(t, os.WriteFile(included, nil, 0o644))
-	a.configure("include 'tuning.conf'\n")
+	a.appendConfig("include 'tuning.conf'\n")
 	a.awaitState("has checked the include", func(engine.State) bool {
 		_, err := a.plainCommits(t.Context())
 		return err == nil
 	})
-	a.ready()
+	a.awaitPairReady()
 	check(t, appendText(included, "foo bar baz\n"))
-	a.warnedOf("handover_stop_server", "tuning.conf")
+	a.awaitWarning("handover_stop_server", "tuning.conf")
 	check(t, os.WriteFile(included, nil, 0o644))
 
 	for _, h := range []*host{a, b} {
 		check(t, appendText(h.inst.Path("pg_hba.conf"), "hots all all all trust\n"))
 	}
-	if w := a.warnedOf("handover_stop_server", "pg_hba.conf"); !w.BlocksSwitchover || !w.BlocksRestart || w.NotReady {
+	if w := a.awaitWarning("handover_stop_server", "pg_hba.conf"); !w.BlocksSwitchover || !w.BlocksRestart || w.NotReady {
 		t.Errorf("a primary that could not start again: %+v", w)
 	}
-	if w := b.warnedOf("config_invalid", "could not start again"); !w.BlocksRestart {
+	if w := b.awaitWarning("config_invalid", "could not start again"); !w.BlocksRestart {
 		t.Errorf("a mirror that could not start again: %+v", w)
 	}
-	b.ready()
+	b.awaitPairReady()
 }
 
 // TestNothingOptionalStopsPromotion: a typo, a lowered synchronous_commit and a lack of slots only raise warnings.
@@ -100,15 +100,15 @@ func TestNothingOptionalStopsPromotion(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t, func(c *Config) { c.Settings = map[string]string{"max_replication_slots": "1"} })
 	b.mustExec("select pg_create_physical_replication_slot('other')")
-	b.configure("synchronous_commit = remote_write\nstatement_timeout = '1h'\napp.tenant = 'it''s'\n")
+	b.appendConfig("synchronous_commit = remote_write\nstatement_timeout = '1h'\napp.tenant = 'it''s'\n")
 	b.awaitState("has checked the new settings", func(engine.State) bool {
 		r, _ := b.currentRun()
 		return strings.Contains(b.validSettings(r), "app.tenant")
 	})
-	correct := b.configure("log_min_duration_typo = 500\n")
+	correct := b.appendConfig("log_min_duration_typo = 500\n")
 	check(t, b.Engine.Close()) // The last valid settings must outlive the agent.
 	b.openEngine()
-	b.ready()
+	b.awaitPairReady()
 
 	b.failOver(a)
 	c := b.newClient()
@@ -116,11 +116,11 @@ func TestNothingOptionalStopsPromotion(t *testing.T) {
 	if got := c.queryValue("select current_setting('statement_timeout') || current_setting('app.tenant')"); got != "1hit's" {
 		t.Errorf("settings after the release: %s", got)
 	}
-	b.warnedOf("promote_create_slot", "slots are in use")
+	b.awaitWarning("promote_create_slot", "slots are in use")
 
 	c.mustExec("select pg_drop_replication_slot('other')")
 	correct()
-	b.configure("work_mem = '7MB'\n")
+	b.appendConfig("work_mem = '7MB'\n")
 	b.awaitState("reads postgresql.conf again, and has its slot", func(s engine.State) bool {
 		return c.queryValue("show work_mem") == "7MB" && !strings.Contains(warningText(s), "create_slot")
 	})
@@ -132,21 +132,21 @@ func TestNothingOptionalStopsPromotion(t *testing.T) {
 // TestAdoptedWithTypo checks that an adopted primary with a configuration error warns that it could not release
 // commits, and keeps running after an agent restart.
 func TestAdoptedWithTypo(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
 	a.byHand("-w", "-o", a.handOptions(), "start")
-	a.serve(b)
-	run := a.ready().Run
-	correct := a.configure("log_min_duration_typo = 500\n")
+	a.becomePrimary(b)
+	run := a.awaitPairReady().Run
+	correct := a.appendConfig("log_min_duration_typo = 500\n")
 	check(t, a.Engine.Close())
 	a.openEngine()
-	a.serve(b)
-	a.notReady("release_reload_settings", "log_min_duration_typo")
-	if err := a.ReleaseCommits(within(t, ample)); !errors.Is(err, sqlconn.ErrUnloadable) {
+	a.becomePrimary(b)
+	a.awaitNotReady("release_reload_settings", "log_min_duration_typo")
+	if err := a.ReleaseCommits(timeoutContext(t, eventTimeout)); !errors.Is(err, sqlconn.ErrUnloadable) {
 		t.Errorf("the check fails, but the release returns %v", err)
 	}
 	correct()
-	check(t, a.ReleaseCommits(within(t, ample)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	if got := a.observeState(); got.Run != run || got.Commits != engine.CommitsAlone {
 		t.Errorf("%+v", got)
 	}
@@ -167,27 +167,27 @@ func TestSessionsInheritNothing(t *testing.T) {
 		alter role postgres set idle_session_timeout = 1;
 		alter role postgres set array_nulls = off;
 		alter role postgres set session_preload_libraries = missing`)
-	_, err := a.HandOver(within(t, ample), b.peer())
+	_, err := a.HandOver(timeoutContext(t, eventTimeout), b.asPeer())
 	check(t, err)
 	for _, h := range []*host{a, b} {
 		check(t, h.Engine.Close())
 		h.openEngine()
 	}
-	if got := b.ready(); got.Role != engine.RoleMirror {
+	if got := b.awaitPairReady(); got.Role != engine.RoleMirror {
 		t.Errorf("%+v", got)
 	}
-	b.serve(a)
-	check(t, b.ReleaseCommits(within(t, ample)))
-	b.ready()
+	b.becomePrimary(a)
+	check(t, b.ReleaseCommits(timeoutContext(t, eventTimeout)))
+	b.awaitPairReady()
 }
 
-// TestServesNobody: a server on which no session can start counts as hung, unless a setting is the cause.
-func TestServesNobody(t *testing.T) {
-	thorough(t)
-	a, _ := alone(t)
-	a.ready()
-	undo := a.configure("session_preload_libraries = 'missing'\n")
-	a.notReady("login_failed", "session_preload_libraries")
+// TestNoSessionCanStart: a server on which no session can start counts as hung, unless a setting is the cause.
+func TestNoSessionCanStart(t *testing.T) {
+	startLongTest(t)
+	a, _ := serveAlone(t)
+	a.awaitPairReady()
+	undo := a.appendConfig("session_preload_libraries = 'missing'\n")
+	a.awaitNotReady("login_failed", "session_preload_libraries")
 	a.health.mu.Lock()
 	if errors.Is(a.health.loginErr, engine.ErrHung) {
 		t.Errorf("a restart would not help: %v", a.health.loginErr)
@@ -198,7 +198,7 @@ func TestServesNobody(t *testing.T) {
 	socket, err := filepath.Glob(filepath.Join(a.cfg.SocketDir, ".s.PGSQL.*[0-9]"))
 	check(t, err)
 	check(t, os.Chmod(socket[0], 0))
-	if err := a.login(); !errors.Is(err, sqlconn.ErrRefused) {
+	if err := a.tryLogin(); !errors.Is(err, sqlconn.ErrRefused) {
 		t.Errorf("a server with a closed socket is alive: %v", err)
 	}
 	check(t, os.Chmod(socket[0], 0o777))
@@ -216,7 +216,7 @@ func TestServesNobody(t *testing.T) {
 	})
 	check(t, a.Engine.Close())
 	a.openEngine()
-	if _, err := a.Observe(within(t, ample)); !errors.Is(err, engine.ErrHung) {
+	if _, err := a.Observe(timeoutContext(t, eventTimeout)); !errors.Is(err, engine.ErrHung) {
 		t.Errorf("without a kept connection: %v", err)
 	}
 }
@@ -224,25 +224,25 @@ func TestServesNobody(t *testing.T) {
 // TestLeftAlone: the engine keeps no connection to an instance in no pair, and does not touch pg_upgrade's server.
 func TestLeftAlone(t *testing.T) {
 	t.Parallel()
-	a, b := alone(t)
-	a.ready()
+	a, b := serveAlone(t)
+	a.awaitPairReady()
 	a.SetPaired(false)
 	a.awaitState("has no connection", func(s engine.State) bool {
 		return s.Role == engine.RolePrimary &&
 			a.queryValue("select count(*) from pg_stat_activity where application_name like 'witness%'") == "0"
 	})
 	a.SetPaired(true)
-	a.ready()
+	a.awaitPairReady()
 
-	check(t, a.Stop(within(t, ample)))
+	check(t, a.Stop(timeoutContext(t, eventTimeout)))
 	a.byHand("-w", "-o", "-b "+a.handOptions()+" -c listen_addresses=''", "start")
 	defer a.byHand("-w", "-m", "immediate", "stop") // It fails if the engine has ended the server.
 	if got := a.observeState(); got.Running || got.Promotable {
 		t.Errorf("pg_upgrade's server is taken for the instance: %+v", got)
 	}
-	check(t, a.Fence(within(t, ample)))
-	check(t, a.Stop(within(t, ample)))
-	if err := a.Promote(within(t, ample), b.peer()); !errors.Is(err, instance.ErrUpgrade) {
+	check(t, a.Fence(timeoutContext(t, eventTimeout)))
+	check(t, a.Stop(timeoutContext(t, eventTimeout)))
+	if err := a.Promote(timeoutContext(t, eventTimeout), b.asPeer()); !errors.Is(err, instance.ErrUpgrade) {
 		t.Errorf("promotion during pg_upgrade: %v", err)
 	}
 }

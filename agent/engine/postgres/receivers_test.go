@@ -20,7 +20,7 @@ import (
 // startDuplicateReceiver streams from the host under the mirror's name, as with a copied connection string.
 func (h *host) startDuplicateReceiver(flags ...string) (end func()) {
 	h.t.Helper()
-	dir, name := h.t.TempDir(), strings.ToUpper(pgconf.ReceiverName(h.peer().Pair, h.peer().Mirror))
+	dir, name := h.t.TempDir(), strings.ToUpper(pgconf.ReceiverName(h.asPeer().Pair, h.asPeer().Mirror))
 	address, port, err := net.SplitHostPort(h.cfg.Listen)
 	check(h.t, err)
 	cmd := exec.Command(filepath.Join(h.Engine.inst.Bin, "pg_receivewal"),
@@ -51,7 +51,7 @@ func TestSecondReceiver(t *testing.T) {
 	a, b := newPair(t)
 	a.awaitState("mirror seen", func(s engine.State) bool { return s.Mirror.Attached })
 	thaw := b.freezeReceiver()
-	w := a.waits("insert into t values (1)")
+	w := a.startWaitingCommit("insert into t values (1)")
 	end := a.startDuplicateReceiver()
 	check(t, <-w.done) // The mirror is frozen, so the other receiver acknowledges this.
 	if got := a.observeState(); got.Commits == engine.CommitsHeld || got.Mirror.Attached ||
@@ -59,15 +59,15 @@ func TestSecondReceiver(t *testing.T) {
 		t.Errorf("with a second receiver: %+v", got)
 	}
 	thaw()
-	if err := a.HoldCommits(within(t, ample), b.peer()); !errors.Is(err, errDuplicateReceiver) ||
+	if err := a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()); !errors.Is(err, errDuplicateReceiver) ||
 		!strings.Contains(err.Error(), "127.0.0.1") {
 		t.Errorf("held: %v", err)
 	}
 	a.awaitState("warned", func(s engine.State) bool {
 		return strings.Contains(warningText(s), "without its slot") && strings.Contains(warningText(s), "127.0.0.1")
 	})
-	check(t, a.ReleaseCommits(within(t, ample)))
-	if err := a.HoldCommits(within(t, ample), b.peer()); !errors.Is(err, errDuplicateReceiver) {
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
+	if err := a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()); !errors.Is(err, errDuplicateReceiver) {
 		t.Errorf("held: %v", err)
 	}
 	if got := a.observeState(); got.Commits != engine.CommitsAlone || got.Mirror.Attached {
@@ -75,7 +75,7 @@ func TestSecondReceiver(t *testing.T) {
 	}
 	end()
 	a.awaitState("alone with its mirror", func(s engine.State) bool { return s.Mirror.Attached })
-	check(t, a.HoldCommits(within(t, ample), b.peer()))
+	check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))
 	if got := a.observeState(); got.Commits != engine.CommitsHeld || !got.Mirror.Attached {
 		t.Errorf("after it is gone: %+v", got)
 	}
@@ -85,34 +85,34 @@ func TestSecondReceiver(t *testing.T) {
 // TestSecondReceiverOnly checks that a receiver with the mirror's name but not its slot is not mistaken for an
 // absent mirror.
 func TestSecondReceiverOnly(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
-	check(t, b.Stop(within(t, ample)))
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
 	a.startDuplicateReceiver()
 	if got := a.observeState(); got.Commits == engine.CommitsHeld || got.Mirror.Attached {
 		t.Errorf("%+v", got)
 	}
 }
 
-// TestPromoteWithStranger checks that a cascading receiver with the mirror's name is reported but does not block
+// TestPromoteWithDuplicateReceiver checks that a cascading receiver with the mirror's name is reported but does not block
 // a promotion. It reconnects during the promotion, so it may appear before or after the hold.
-func TestPromoteWithStranger(t *testing.T) {
-	thorough(t)
+func TestPromoteWithDuplicateReceiver(t *testing.T) {
+	startLongTest(t)
 	a, b := newPair(t)
 	b.startDuplicateReceiver()
 	a.crashServer()
-	b.serve(a)
+	b.becomePrimary(a)
 	b.awaitState("is primary and reports the duplicate receiver", func(s engine.State) bool {
 		return s.Role == engine.RolePrimary && s.Commits != engine.CommitsHeld && !s.Mirror.Attached
 	})
-	check(t, b.ReleaseCommits(within(t, ample)))
+	check(t, b.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	b.mustExec("insert into t values (2)")
 }
 
 // TestCopiedDirectory checks that a manually started copy of either data directory does not stream under the
 // mirror's name.
 func TestCopiedDirectory(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
 	a.mustExec("insert into t values (1)")
 	for _, from := range []*host{a, b} {
@@ -128,7 +128,7 @@ func TestCopiedDirectory(t *testing.T) {
 		if n := r.queryValue("select count(*) from pg_stat_wal_receiver"); n != "0" {
 			t.Errorf("a copy of %s is streaming", from.name)
 		}
-		check(t, c.Stop(within(t, ample)))
+		check(t, c.Stop(timeoutContext(t, eventTimeout)))
 	}
 	if got := a.observeState(); !got.Mirror.Attached || got.Commits != engine.CommitsHeld {
 		t.Errorf("%+v", got)

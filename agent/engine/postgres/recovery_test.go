@@ -14,12 +14,12 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 )
 
-// followIn calls Follow until it succeeds, as an agent does, and returns how many calls cloned.
-func (h *host) followIn(calls int, limit time.Duration, partner *host) (clones int, err error) {
+// followCountingClones calls Follow until it succeeds, as an agent does, and returns how many calls cloned.
+func (h *host) followCountingClones(calls int, limit time.Duration, partner *host) (clones int, err error) {
 	h.t.Helper()
 	for range calls {
 		var steps []string
-		err = h.Follow(within(h.t, limit), partner.peer(), func(p engine.Progress) { steps = append(steps, p.Step) })
+		err = h.Follow(timeoutContext(h.t, limit), partner.asPeer(), func(p engine.Progress) { steps = append(steps, p.Step) })
 		if slices.Contains(steps, "clone") {
 			clones++
 		}
@@ -42,20 +42,20 @@ func TestRecoveryTargetLeft(t *testing.T) {
 		t.Run(left.name, func(t *testing.T) {
 			t.Parallel()
 			a, b := newHosts(t)
-			a.serve(b)
-			check(t, a.ReleaseCommits(within(t, ample)))
+			a.becomePrimary(b)
+			check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 			a.mustExec("create table t (n int)")
 			a.mustExec("alter system set " + left.name + " = '" + left.value + "'")
 			a.mustExec("alter system set recovery_target_action = 'promote'")
 			a.mustExec("alter system set work_mem = '5MB'")
-			b.follows(a)
-			check(t, a.HoldCommits(within(t, ample), b.peer()))
+			b.becomeMirror(a)
+			check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))
 			for _, n := range []string{"1", "2", "3"} {
 				a.mustExec("insert into t values (" + n + ")")
 			}
 			a.crashServer()
 
-			check(t, b.Stop(within(t, ample)))
+			check(t, b.Stop(timeoutContext(t, eventTimeout)))
 			b.byHand("-w", "-o", b.handOptions(), "start")
 			eventually(t, "a mirror started by hand replays all", func() error {
 				if n := b.queryValue("select count(*) from t"); n != "3" {
@@ -63,7 +63,7 @@ func TestRecoveryTargetLeft(t *testing.T) {
 				}
 				return nil
 			})
-			b.serve(a)
+			b.becomePrimary(a)
 			c := b.newClient()
 			if n := c.queryValue("select count(*) from t"); n != "3" {
 				t.Errorf("3 rows were acknowledged, the new primary has %s", n)
@@ -71,7 +71,7 @@ func TestRecoveryTargetLeft(t *testing.T) {
 			if kept := c.queryValue("show work_mem"); kept != "5MB" {
 				t.Errorf("the administrator's other settings are gone: work_mem is %s", kept)
 			}
-			if _, err := a.followIn(2, ample, b); err != nil {
+			if _, err := a.followCountingClones(2, eventTimeout, b); err != nil {
 				t.Errorf("the former primary, which has the same settings, does not follow: %v", err)
 			}
 		})
@@ -81,7 +81,7 @@ func TestRecoveryTargetLeft(t *testing.T) {
 // TestSharedArchive covers hosts that share a WAL archive. A diverged former primary finds the new timeline there
 // before it connects to the new primary.
 func TestSharedArchive(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	var archive string
 	a, b := newPair(t, func(c *Config) {
 		archive = filepath.Join(filepath.Dir(filepath.Dir(c.DataDir)), "archive")
@@ -92,18 +92,18 @@ func TestSharedArchive(t *testing.T) {
 			"restore_command": "cp " + archive + "/%f %p",
 		}
 	})
-	check(t, a.ReleaseCommits(within(t, ample)))
-	check(t, b.Stop(within(t, ample)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
 	a.mustExec("insert into t values (1)")
 	a.mustExec("checkpoint")
 	a.crashServer()
-	b.serve(a)
-	check(t, b.ReleaseCommits(within(t, ample)))
+	b.becomePrimary(a)
+	check(t, b.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	eventually(t, "the new timeline is in the archive", func() error {
 		_, err := os.Stat(filepath.Join(archive, "00000002.history"))
 		return err
 	})
-	clones, err := a.followIn(2, ample, b)
+	clones, err := a.followCountingClones(2, eventTimeout, b)
 	if err != nil || clones > 0 {
 		t.Errorf("the former primary was cloned %d times; it follows: %v", clones, err)
 	}

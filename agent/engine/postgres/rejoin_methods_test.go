@@ -24,14 +24,14 @@ import (
 
 // TestThrottledClone checks that a clone honors clone_rate and reports its progress throughout.
 func TestThrottledClone(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
-	a.serve(b)
+	a.becomePrimary(b)
 	const rate = 4 << 20
 	b.Engine.cfg.Rejoin.CloneRate = "4M"
 	var seen []engine.Progress
 	began := time.Now()
-	check(t, b.Follow(within(t, ample), a.peer(), func(p engine.Progress) {
+	check(t, b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), func(p engine.Progress) {
 		if p.Step == "clone" && p.Total > 0 {
 			seen = append(seen, p)
 		}
@@ -59,17 +59,17 @@ func TestThrottledClone(t *testing.T) {
 // TestTablespaces checks that a clone creates tablespaces next to the existing ones, a rewind covers them, and a
 // replaced directory keeps its own until it is deleted.
 func TestTablespaces(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
-	a.serve(b)
-	check(t, a.ReleaseCommits(within(t, ample)))
+	a.becomePrimary(b)
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	place := filepath.Join(filepath.Dir(filepath.Dir(a.cfg.DataDir)), "fast")
 	check(t, postgrestest.OwnDir(place, a.cfg.OSUser))
 	c := a.newClient()
 	c.mustExec("create tablespace fast location '" + place + "'")
 	c.mustExec("create table t (n int) tablespace fast")
-	b.follows(a)
-	check(t, a.HoldCommits(within(t, ample), b.peer()))
+	b.becomeMirror(a)
+	check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))
 
 	spaces := func() []string {
 		found, err := filepath.Glob(place + "*")
@@ -83,23 +83,23 @@ func TestTablespaces(t *testing.T) {
 	if steps := a.rejoin(b); steps != "rewind keep-aside rewind catch-up" {
 		t.Fatalf("rejoined by %q", steps)
 	}
-	a.hasRows("2")
+	a.awaitRows("2")
 
 	b.mustExec("revoke pg_checkpoint from " + a.cfg.ReplicationUser)
 	// A rewind that was interrupted just before the final rename is complete.
-	check(t, a.Stop(within(t, ample)))
+	check(t, a.Stop(timeoutContext(t, eventTimeout)))
 	check(t, os.WriteFile(a.inst.Path(pgconf.IncompleteFile), nil, 0o600))
 	check(t, os.Rename(a.Engine.cfg.DataDir, a.Engine.cfg.DataDir+instance.RewindingSuffix))
 	if steps := a.rejoin(b); steps != "catch-up" {
 		t.Fatalf("rejoined by %q", steps)
 	}
 	for range 2 { // The second clone deletes the directory that the first one saved.
-		check(t, a.Stop(within(t, ample)))
+		check(t, a.Stop(timeoutContext(t, eventTimeout)))
 		check(t, os.Rename(a.Engine.cfg.DataDir, a.Engine.cfg.DataDir+instance.RewindingSuffix))
 		if steps := a.rejoin(b); steps != "clone keep-aside catch-up" {
 			t.Fatalf("rejoined by %q", steps)
 		}
-		a.hasRows("2")
+		a.awaitRows("2")
 		got := spaces()
 		kept := a.savedDirs()
 		// The rewind's saved directory stays, as does the newest of the others.
@@ -116,21 +116,21 @@ func TestTablespaces(t *testing.T) {
 		}
 	}
 	b.mustExec("insert into t values (3)")
-	a.hasRows("3")
+	a.awaitRows("3")
 }
 
-// TestSettleCut checks that deleting an unfinished clone also deletes its tablespaces at their final paths, but
+// TestInterruptedCloneTablespaces checks that deleting an unfinished clone also deletes its tablespaces at their final paths, but
 // no foreign data.
-func TestSettleCut(t *testing.T) {
-	thorough(t)
+func TestInterruptedCloneTablespaces(t *testing.T) {
+	startLongTest(t)
 	_, h := newHosts(t)
 	dir, place := h.cfg.DataDir+instance.CloningSuffix, filepath.Join(filepath.Dir(h.cfg.DataDir), "fast")
 	clone := func() *follower {
 		check(t, os.RemoveAll(dir))
 		check(t, os.MkdirAll(filepath.Join(dir, "pg_tblspc"), 0o700))
 		space := tablespace{oid: "1", source: place, base: place}
-		check(t, os.MkdirAll(filepath.Join(space.work(), "PG_15"), 0o700))
-		check(t, os.Symlink(space.work(), filepath.Join(dir, "pg_tblspc", "1")))
+		check(t, os.MkdirAll(filepath.Join(space.workDir(), "PG_15"), 0o700))
+		check(t, os.Symlink(space.workDir(), filepath.Join(dir, "pg_tblspc", "1")))
 		f := &follower{Engine: h.Engine}
 		check(t, f.placeTablespaces(dir, []tablespace{space}))
 		return f
@@ -160,16 +160,16 @@ func TestSettleCut(t *testing.T) {
 
 // TestCloneOntoMount: a data directory that is a mount point is refused before anything is copied.
 func TestCloneOntoMount(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	if os.Geteuid() != 0 {
 		t.Skip("mounts a disk")
 	}
 	a, b := newHosts(t)
-	a.serve(b)
+	a.becomePrimary(b)
 	check(t, unix.Mount("small", b.cfg.DataDir, "tmpfs", 0, "size=1m,mode=0700"))
 	t.Cleanup(func() { check(t, unix.Unmount(b.cfg.DataDir, 0)) })
 	steps := 0
-	err := b.Follow(within(t, ample), a.peer(), func(engine.Progress) { steps++ })
+	err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), func(engine.Progress) { steps++ })
 	if err == nil || !strings.Contains(err.Error(), "is a mount point") || steps != 0 {
 		t.Errorf("after %d steps: %v", steps, err)
 	}
@@ -180,18 +180,18 @@ func TestCloneOntoMount(t *testing.T) {
 	}
 }
 
-// TestFollowsInName checks that a WAL receiver that the primary keeps refusing does not count as following,
+// TestRefusedReceiver checks that a WAL receiver that the primary keeps refusing does not count as following,
 // although it briefly shows "streaming" at each attempt.
-func TestFollowsInName(t *testing.T) {
-	thorough(t)
+func TestRefusedReceiver(t *testing.T) {
+	startLongTest(t)
 	a, b := newHosts(t, func(c *Config) {
 		c.Settings = map[string]string{"wal_retrieve_retry_interval": "1ms"}
 	})
-	a.serve(b)
-	b.follows(a)
-	f := &follower{Engine: b.Engine, peer: a.peer(), receiver: b.setReceiver(a.peer())}
+	a.becomePrimary(b)
+	b.becomeMirror(a)
+	f := &follower{Engine: b.Engine, peer: a.asPeer(), receiver: b.setReceiver(a.asPeer())}
 	var err error
-	f.conninfo, err = b.inst.ReceiverConninfo(t.Context(), a.peer().Address, f.receiver)
+	f.conninfo, err = b.inst.ReceiverConninfo(t.Context(), a.asPeer().Address, f.receiver)
 	check(t, err)
 	// A test commit, as the primary's agent makes every second.
 	a.mustExec("select pg_switch_wal(); create table t (n int)")
@@ -205,7 +205,7 @@ func TestFollowsInName(t *testing.T) {
 	// the receiver reconnects within milliseconds, so terminate it each time.
 	eventually(t, "the slot is gone", func() error {
 		return c.exec("select pg_terminate_backend(active_pid) from pg_replication_slots; select pg_sleep(random() / 100); "+
-			"select pg_drop_replication_slot('"+f.receiver+"')", ample)
+			"select pg_drop_replication_slot('"+f.receiver+"')", eventTimeout)
 	})
 	streams, mirror := 0, b.newClient()
 	for end := time.Now().Add(2 * time.Second); time.Now().Before(end); {
@@ -222,11 +222,11 @@ func TestFollowsInName(t *testing.T) {
 // TestNoRoom checks that a clone that does not fit is refused, with the sizes, before anything changes.
 // Directories that the clone would prune anyway are deleted first if that frees enough space.
 func TestNoRoom(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	if os.Geteuid() != 0 {
 		t.Skip("mounts a small disk")
 	}
-	template(t, "one")
+	templateDir(t, "one")
 	disk, err := os.MkdirTemp("", "small") //nolint:usetesting // The instance's owner must get in.
 	check(t, err)
 	t.Cleanup(func() { check(t, os.Remove(disk)) })
@@ -238,8 +238,8 @@ func TestNoRoom(t *testing.T) {
 			check(t, postgrestest.OwnDir(c.DataDir, c.OSUser))
 		}
 	})
-	a.serve(b)
-	check(t, a.ReleaseCommits(within(t, ample)))
+	a.becomePrimary(b)
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	check(t, os.Chown(disk, b.user.UID, b.user.GID))
 	kept := b.cfg.DataDir + instance.DivergedInfix + "20260101T000000.000Z"
 	check(t, os.Mkdir(kept, 0o700))
@@ -247,7 +247,7 @@ func TestNoRoom(t *testing.T) {
 		check(t, os.WriteFile(name, make([]byte, size), 0o600))
 	}
 	fill(filepath.Join(disk, "other"), 90<<20)
-	err = b.Follow(within(t, ample), a.peer(), nil)
+	err = b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil)
 	if !errors.Is(err, errNoSpace) || !strings.Contains(err.Error(), "MB in "+disk) ||
 		!strings.Contains(err.Error(), "MB are free") {
 		t.Fatalf("got %v", err)
@@ -258,15 +258,15 @@ func TestNoRoom(t *testing.T) {
 	}
 	check(t, os.Remove(filepath.Join(disk, "other")))
 	fill(filepath.Join(kept, "old"), 90<<20)
-	if err := b.Follow(within(t, ample), a.peer(), nil); !errors.Is(err, errNoSpace) || !fsutil.Exists(kept) {
+	if err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil); !errors.Is(err, errNoSpace) || !fsutil.Exists(kept) {
 		t.Errorf("a directory that must be kept: %v", err)
 	}
 	b.Engine.cfg.Rejoin.KeepDiverged = 0
-	if err := b.Follow(within(t, ample), a.peer(), nil); !errors.Is(err, errNoSpace) || !fsutil.Exists(kept) {
+	if err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil); !errors.Is(err, errNoSpace) || !fsutil.Exists(kept) {
 		t.Errorf("a directory that may be the only copy: %v", err)
 	}
 	check(t, os.WriteFile(filepath.Join(kept, walreport.SummaryFile), []byte("{}"), 0o600))
-	b.follows(a)
+	b.becomeMirror(a)
 	if fsutil.Exists(kept) {
 		t.Error("a prunable directory still exists")
 	}
@@ -281,21 +281,21 @@ func TestSlots(t *testing.T) {
 		return h.queryValue(`select coalesce(string_agg(slot_name || ' ' || wal_status, ','), 'none')
 			from pg_replication_slots`)
 	}
-	check(t, b.Stop(within(t, ample)))
-	check(t, a.ReleaseCommits(within(t, ample)))
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	a.crashServer()
-	b.serve(a)
-	if got := slots(b); got != pgconf.ReceiverName(a.peer().Pair, a.peer().Mirror)+" reserved" {
+	b.becomePrimary(a)
+	if got := slots(b); got != pgconf.ReceiverName(a.asPeer().Pair, a.asPeer().Mirror)+" reserved" {
 		t.Errorf("right after the promotion: %s", got)
 	}
-	check(t, b.ReleaseCommits(within(t, ample)))
+	check(t, b.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	a.rejoin(b)
 	if got := slots(a); got != "none" {
 		t.Errorf("on the old primary: %s", got)
 	}
 	// The next call drops a slot that reappeared unnoticed.
 	a.mustExec("select pg_create_physical_replication_slot('witness_old', true)")
-	a.follows(b)
+	a.becomeMirror(b)
 	if got := slots(a); got != "none" {
 		t.Errorf("after following again: %s", got)
 	}
@@ -304,42 +304,42 @@ func TestSlots(t *testing.T) {
 // TestLostSlot checks that a long outage of the mirror does not fill the primary's disk. Warnings appear along
 // the way, and the mirror is cloned.
 func TestLostSlot(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t, func(c *Config) {
 		c.Settings = map[string]string{"max_slot_wal_keep_size": "8MB", "wal_keep_size": "0", "max_wal_size": "4MB",
 			"min_wal_size": "2MB"}
 	})
-	a.serve(b)
-	b.follows(a)
-	check(t, a.HoldCommits(within(t, ample), b.peer()))
-	check(t, b.Stop(within(t, ample)))
-	check(t, a.ReleaseCommits(within(t, ample)))
+	a.becomePrimary(b)
+	b.becomeMirror(a)
+	check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	c := a.newClient()
 	c.mustExec("create table filler (t text)")
 	ask := func(ctx context.Context, sql string, args ...string) ([]sqlconn.Row, error) {
 		return sqlconn.Query(ctx, c.PgConn, sql, args...)
 	}
-	told := map[string]bool{}
+	seenParts := map[string]bool{}
 	for range 30 {
 		c.mustExec("insert into filler select repeat('x', 100) from generate_series(1, 5000)")
 		c.mustExec("checkpoint")
-		warning := a.checkText(a.slotWarnings(within(t, ample), nil, ask))
+		warning := a.checkText(a.slotWarnings(timeoutContext(t, eventTimeout), nil, ask))
 		for _, part := range []string{"% of max_slot_wal_keep_size (8.4 MB)", "exceeds its limit", "has lost"} {
 			if strings.Contains(warning, part) {
-				told[part] = true
+				seenParts[part] = true
 			}
 		}
-		if told["has lost"] {
+		if seenParts["has lost"] {
 			break
 		}
 	}
-	if !told["has lost"] || !told["% of max_slot_wal_keep_size (8.4 MB)"] {
-		t.Errorf("warnings: %v", told)
+	if !seenParts["has lost"] || !seenParts["% of max_slot_wal_keep_size (8.4 MB)"] {
+		t.Errorf("warnings: %v", seenParts)
 	}
 	if steps := b.rejoin(a); steps != "clone keep-aside catch-up" {
 		t.Errorf("rejoined by %q", steps)
 	}
-	if got := a.checkText(a.slotWarnings(within(t, ample), nil, ask)); got != "" {
+	if got := a.checkText(a.slotWarnings(timeoutContext(t, eventTimeout), nil, ask)); got != "" {
 		t.Errorf("afterwards: %s", got)
 	}
 }

@@ -22,15 +22,15 @@ import (
 // rejoin makes the host a mirror and checks that it is promotable.
 func (h *host) rejoin(partner *host) string {
 	h.t.Helper()
-	steps := h.follows(partner)
+	steps := h.becomeMirror(partner)
 	if got := h.observeState(); !got.Following || !got.Promotable {
 		h.t.Errorf("%s: %+v", h.name, got)
 	}
 	return steps
 }
 
-// hasRows waits until the host has the given number of rows.
-func (h *host) hasRows(want string) {
+// awaitRows waits until the host has the given number of rows.
+func (h *host) awaitRows(want string) {
 	h.t.Helper()
 	c := h.newClient()
 	eventually(h.t, h.name+" has "+want+" rows", func() error {
@@ -45,13 +45,13 @@ func (h *host) hasRows(want string) {
 func diverge(t *testing.T, a, b *host) {
 	t.Helper()
 	a.mustExec("insert into t values (1)")
-	b.hasRows("1")
-	check(t, b.Stop(within(t, ample)))
-	check(t, a.ReleaseCommits(within(t, ample)))
+	b.awaitRows("1")
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	a.mustExec("insert into t select generate_series(1, 1000)")
 	a.crashServer()
-	b.serve(a)
-	check(t, b.ReleaseCommits(within(t, ample)))
+	b.becomePrimary(a)
+	check(t, b.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	b.mustExec("insert into t values (2)")
 }
 
@@ -64,13 +64,13 @@ func TestHandOver(t *testing.T) {
 		from, to := pair[0], pair[1]
 		from.mustExec("insert into t values (1)")
 		began := time.Now()
-		got, err := from.HandOver(within(t, ample), to.peer())
+		got, err := from.HandOver(timeoutContext(t, eventTimeout), to.asPeer())
 		check(t, err)
 		t.Logf("handed over in %v", time.Since(began))
 		if !got.MirrorHasEverything || got.Final.Offset != to.observeState().Position.Offset {
 			t.Fatalf("handover %d: %+v, the mirror has %v", i, got, to.observeState().Position)
 		}
-		to.serve(from)
+		to.becomePrimary(from)
 		if steps := from.rejoin(to); steps != "attach catch-up" {
 			t.Errorf("the old primary rejoined by %q", steps)
 		}
@@ -78,8 +78,8 @@ func TestHandOver(t *testing.T) {
 			t.Errorf("%s slots left on a mirror", n)
 		}
 	}
-	a.hasRows("2")
-	if got, err := a.HandOver(within(t, ample), b.peer()); err != nil {
+	a.awaitRows("2")
+	if got, err := a.HandOver(timeoutContext(t, eventTimeout), b.asPeer()); err != nil {
 		t.Errorf("the primary: %v", err)
 	} else if !got.MirrorHasEverything {
 		t.Errorf("%+v", got)
@@ -88,12 +88,12 @@ func TestHandOver(t *testing.T) {
 
 // TestHandOverUnproved checks that a handover assumes nothing without the mirror's confirmation.
 func TestHandOverUnproved(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
-	check(t, b.Stop(within(t, ample)))
-	check(t, a.ReleaseCommits(within(t, ample)))
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	a.mustExec("insert into t values (1)")
-	got, err := a.HandOver(within(t, ample), b.peer())
+	got, err := a.HandOver(timeoutContext(t, eventTimeout), b.asPeer())
 	if err != nil || got.MirrorHasEverything || got.Final.Offset == 0 {
 		t.Errorf("got %+v, %v", got, err)
 	}
@@ -111,7 +111,7 @@ func TestRewind(t *testing.T) {
 	if steps := a.rejoin(b); steps != "rewind keep-aside rewind catch-up" {
 		t.Errorf("rejoined by %q", steps)
 	}
-	a.hasRows("2")
+	a.awaitRows("2")
 	note, err := os.ReadFile(a.cfg.DataDir + ".discarded")
 	check(t, err)
 	if !strings.Contains(string(note), `"timeline":2`) {
@@ -150,7 +150,7 @@ func TestClone(t *testing.T) {
 	diverge(t, a, b)
 	a.Engine.cfg.Rejoin.AllowClone = false
 	b.mustExec("revoke pg_checkpoint from " + a.cfg.ReplicationUser)
-	err := a.Follow(within(t, ample), b.peer(), nil)
+	err := a.Follow(timeoutContext(t, eventTimeout), b.asPeer(), nil)
 	if !errors.Is(err, engine.ErrNeedsClone) || !strings.Contains(err.Error(), "grant pg_checkpoint") {
 		t.Fatalf("got %v", err)
 	}
@@ -158,7 +158,7 @@ func TestClone(t *testing.T) {
 	if steps := a.rejoin(b); steps != "rewind clone keep-aside catch-up" {
 		t.Errorf("rejoined by %q", steps)
 	}
-	a.hasRows("2")
+	a.awaitRows("2")
 	first := a.savedDirs()
 	if len(first) != 1 || !fsutil.Exists(filepath.Join(first[0], "PG_VERSION")) {
 		t.Fatalf("kept %v", first)
@@ -168,12 +168,12 @@ func TestClone(t *testing.T) {
 	}
 
 	// A second time, from an interrupted rewind.
-	check(t, a.Stop(within(t, ample)))
+	check(t, a.Stop(timeoutContext(t, eventTimeout)))
 	check(t, os.Rename(a.Engine.cfg.DataDir, a.Engine.cfg.DataDir+instance.RewindingSuffix))
 	if got := a.observeState(); got.Data != engine.DataIncomplete || got.Promotable {
 		t.Errorf("after an interrupted rewind: %+v", got)
 	}
-	if err := a.Promote(within(t, ample), b.peer()); !errors.Is(err, engine.ErrNoData) {
+	if err := a.Promote(timeoutContext(t, eventTimeout), b.asPeer()); !errors.Is(err, engine.ErrNoData) {
 		t.Errorf("an incomplete copy: %v", err)
 	}
 	if steps := a.rejoin(b); steps != "clone keep-aside catch-up" {
@@ -206,38 +206,38 @@ func (h *host) readSummary() walreport.Summary {
 // TestSameHistory promotes both hosts at the same LSN, so that their histories match but their WAL differs.
 // Streaming would silently corrupt the mirror.
 func TestSameHistory(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
-	_, err := a.HandOver(within(t, ample), b.peer())
+	_, err := a.HandOver(timeoutContext(t, eventTimeout), b.asPeer())
 	check(t, err)
 	for _, h := range []*host{b, a} {
 		other := map[*host]*host{a: b, b: a}[h]
-		h.serve(other)
-		check(t, h.ReleaseCommits(within(t, ample)))
+		h.becomePrimary(other)
+		check(t, h.ReleaseCommits(timeoutContext(t, eventTimeout)))
 		h.mustExec("insert into t values (1)")
-		check(t, h.Stop(within(t, ample)))
+		check(t, h.Stop(timeoutContext(t, eventTimeout)))
 	}
-	check(t, b.standby(within(t, ample)))
-	b.serve(a)
-	check(t, b.ReleaseCommits(within(t, ample)))
+	check(t, b.becomeStandby(timeoutContext(t, eventTimeout)))
+	b.becomePrimary(a)
+	check(t, b.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	b.mustExec("insert into t select generate_series(1, 1000)")
 	if steps := a.rejoin(b); steps != "clone keep-aside catch-up" {
 		t.Errorf("rejoined by %q", steps)
 	}
-	a.hasRows("1001")
+	a.awaitRows("1001")
 }
 
 // TestForeign checks that data that does not belong to the pair is left untouched.
 func TestForeign(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
-	a.serve(b)
+	a.becomePrimary(b)
 
-	other := template(t, "two")
+	other := templateDir(t, "two")
 	copyDir(t, other, b.cfg.DataDir)
 	refused := func(what string) {
 		t.Helper()
-		err := b.Follow(within(t, ample), a.peer(), nil)
+		err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil)
 		if !errors.Is(err, engine.ErrForeign) {
 			t.Errorf("%s: got %v", what, err)
 		}
@@ -259,22 +259,22 @@ func TestForeign(t *testing.T) {
 	}
 
 	check(t, os.Remove(b.inst.Path("letters.txt")))
-	peer := a.peer()
+	peer := a.asPeer()
 	peer.SystemID = "1"
-	if err := b.Follow(within(t, ample), peer, nil); !errors.Is(err, engine.ErrForeign) {
+	if err := b.Follow(timeoutContext(t, eventTimeout), peer, nil); !errors.Is(err, engine.ErrForeign) {
 		t.Errorf("a partner with another database: %v", err)
 	}
-	if err := b.standby(within(t, ample)); !errors.Is(err, engine.ErrNoData) {
+	if err := b.becomeStandby(timeoutContext(t, eventTimeout)); !errors.Is(err, engine.ErrNoData) {
 		t.Errorf("an empty directory as a standby: %v", err)
 	}
 }
 
 // TestFollowCopy checks that a standby is refused as an upstream, so that two mirrors never follow each other.
 func TestFollowCopy(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
-	check(t, a.standby(within(t, ample)))
-	err := b.Follow(within(t, ample), a.peer(), nil)
+	check(t, a.becomeStandby(timeoutContext(t, eventTimeout)))
+	err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil)
 	if err == nil || !strings.Contains(err.Error(), "standby itself") {
 		t.Errorf("got %v", err)
 	}

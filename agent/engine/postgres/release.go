@@ -64,13 +64,13 @@ func (e *Engine) reloadReleased(ctx context.Context, a *attempt) error {
 	err := e.applySettings(ctx, a.run, pgconf.RunSettings{Commits: pgconf.NotHeld})
 	if errors.Is(err, sqlconn.ErrRefused) {
 		a.probe = nil
-		return e.releaseUnseen(ctx, a.run, err)
+		return e.releaseUnverified(ctx, a.run, err)
 	}
 	return err
 }
 
-// releaseUnseen releases commits on a server that rejects the agent's login.
-func (e *Engine) releaseUnseen(ctx context.Context, r *postmaster.Run, refused error) error {
+// releaseUnverified releases commits on a server that rejects the agent's login.
+func (e *Engine) releaseUnverified(ctx context.Context, r *postmaster.Run, refused error) error {
 	var err error
 	if r.Adopted.Load() {
 		err = e.releaseAdopted()
@@ -134,7 +134,7 @@ func (e *Engine) wakeCommits(ctx context.Context, a *attempt) error {
 	done := p.commit(ctx)
 	pause := time.NewTimer(cancelWaitsDelay)
 	defer pause.Stop()
-	var told []string
+	var canceledIDs []string
 	for cancelled := 0; ; {
 		select {
 		case err := <-done:
@@ -149,7 +149,7 @@ func (e *Engine) wakeCommits(ctx context.Context, a *attempt) error {
 		case <-pause.C:
 		}
 		n := 0
-		if told, n, err = e.cancelWaits(ctx, r, p, told); err != nil {
+		if canceledIDs, n, err = e.cancelWaits(ctx, r, p, canceledIDs); err != nil {
 			return fmt.Errorf("release waiting commits: %w", err)
 		}
 		cancelled += n
@@ -160,7 +160,7 @@ func (e *Engine) wakeCommits(ctx context.Context, a *attempt) error {
 // cancelWaits cancels the waits that were not canceled before, and returns all waiting commits. A second cancel could
 // hit the client's next statement.
 func (e *Engine) cancelWaits(
-	ctx context.Context, r *postmaster.Run, p *probe, told []string,
+	ctx context.Context, r *postmaster.Run, p *probe, canceledIDs []string,
 ) (waiting []string, n int, err error) {
 	// Always finish: otherwise the caller could hold commits again while this statement still releases some.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
@@ -171,7 +171,7 @@ func (e *Engine) cancelWaits(
 			where wait_event = 'SyncRep' and pid <> $1
 				and current_setting('synchronous_standby_names') = '' offset 0) w`
 	rows, err := e.actionConn.Query(ctx, r, sql,
-		strconv.Itoa(int(p.conn.PID())), strings.Join(told, ","))
+		strconv.Itoa(int(p.conn.PID())), strings.Join(canceledIDs, ","))
 	for _, row := range rows {
 		waiting = append(waiting, row.Text(0))
 		if row.Bool(1) {

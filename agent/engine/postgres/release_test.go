@@ -20,13 +20,13 @@ func TestReleaseBusy(t *testing.T) {
 	a, b := newPair(t)
 	thaw := b.freezeReceiver()
 	watch := a.newClient()
-	checkpointer := number(t, watch.queryValue("select pid from pg_stat_activity where backend_type = 'checkpointer'"))
+	checkpointer := parseNumber(t, watch.queryValue("select pid from pg_stat_activity where backend_type = 'checkpointer'"))
 	var clients sync.WaitGroup
 	for range 5 {
 		c := a.newClient()
 		clients.Go(func() {
 			for range 20 {
-				if err := c.exec("insert into t values (1)", ample); err != nil {
+				if err := c.exec("insert into t values (1)", eventTimeout); err != nil {
 					t.Error(err)
 				}
 			}
@@ -40,7 +40,7 @@ func TestReleaseBusy(t *testing.T) {
 	})
 	check(t, unix.Kill(checkpointer, unix.SIGSTOP))
 	released := make(chan error, 1)
-	go func() { released <- a.ReleaseCommits(within(t, 2*ample)) }()
+	go func() { released <- a.ReleaseCommits(timeoutContext(t, 2*eventTimeout)) }()
 	clients.Wait()
 	select {
 	case err := <-released:
@@ -55,7 +55,7 @@ func TestReleaseBusy(t *testing.T) {
 
 	thaw()
 	a.awaitState("mirror is back", func(s engine.State) bool { return s.Mirror.Attached })
-	check(t, a.HoldCommits(within(t, ample), b.peer()))
+	check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))
 	b.freezeReceiver()
 	a.mustWait("insert into t values (3)")
 }
@@ -63,12 +63,12 @@ func TestReleaseBusy(t *testing.T) {
 // TestReleaseOverridden checks that a setting after the agent's include, which opens the restart gate, does not
 // keep a primary without a mirror from releasing commits.
 func TestReleaseOverridden(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
 	check(t, appendText(a.inst.Path("postgresql.conf"), "synchronous_standby_names = 'reports'\n"))
 	a.mustExec("select pg_reload_conf()")
-	check(t, b.Stop(within(t, ample)))
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
 	a.mustWait("insert into t values (1)")
-	check(t, a.ReleaseCommits(within(t, ample)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	a.mustExec("insert into t values (2)")
 }

@@ -58,7 +58,7 @@ type knownSettings struct {
 // writeRunFile writes run.conf for the next start or reload. It needs no fsync, because no other run reads it.
 func (e *Engine) writeRunFile(s pgconf.RunSettings) error {
 	if s.Upstream != "" {
-		e.unsettled = unsettled{} // From here on its WAL is the upstream's.
+		e.earlyCrash = earlyCrash{} // From here on its WAL is the upstream's.
 	}
 	files, err := owner.Open(e.cfg.DataDir, e.user)
 	if err != nil {
@@ -80,7 +80,7 @@ func (e *Engine) applySettings(ctx context.Context, r *postmaster.Run, s pgconf.
 	var err error
 	if r.Adopted.Load() {
 		wanted = wanted[:1]
-		if err = e.keepSettings(ctx, r); err == nil {
+		if err = e.cacheAdoptedSettings(ctx, r); err == nil {
 			err = e.writeAdopted(r, s.Commits)
 		}
 	} else {
@@ -95,7 +95,7 @@ func (e *Engine) applySettings(ctx context.Context, r *postmaster.Run, s pgconf.
 	ctx, cancel := context.WithTimeoutCause(ctx, reloadTimeout, sqlconn.ErrNotTaken)
 	defer cancel()
 	for began, diagnosed := clock.Now(), false; ; {
-		other, err := e.notTaken(ctx, r, wanted)
+		other, err := e.pendingSetting(ctx, r, wanted)
 		if err != nil || other == "" {
 			return err
 		}
@@ -113,8 +113,8 @@ func (e *Engine) applySettings(ctx context.Context, r *postmaster.Run, s pgconf.
 	}
 }
 
-// notTaken returns the name of a wanted setting that is not in force, or "".
-func (e *Engine) notTaken(ctx context.Context, r *postmaster.Run, wanted []pgconf.Setting) (string, error) {
+// pendingSetting returns the name of a wanted setting that is not in force, or "".
+func (e *Engine) pendingSetting(ctx context.Context, r *postmaster.Run, wanted []pgconf.Setting) (string, error) {
 	rows, err := e.actionConn.Query(ctx, r, `select current_setting('synchronous_standby_names'),
 		current_setting('primary_conninfo'), current_setting('primary_slot_name')`)
 	if err != nil {
@@ -263,7 +263,7 @@ func (e *Engine) noteConfigRows(ctx context.Context, r *postmaster.Run, files ch
 	}
 	k.mu.Unlock()
 	if changed {
-		e.warned.expire()
+		e.warnings.expire()
 		e.health.expireLogin()
 	}
 	if name := e.inst.StateFile(".settings"); save && name != "" {

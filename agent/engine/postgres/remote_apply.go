@@ -31,9 +31,9 @@ type applyTracker struct {
 	late bool
 	// waited means that commits wait for replay. commits holds when each candidate was first seen. Both are valid only
 	// while late is set.
-	waited  bool
-	commits map[string]time.Time
-	asked   time.Time
+	waited    bool
+	commits   map[string]time.Time
+	queriedAt time.Time
 }
 
 // addSample records the mirror's replay LSN and the end of the primary's WAL.
@@ -73,8 +73,8 @@ func (e *Engine) acknowledgedLSN(
 	if !a.late {
 		return flushed, nil
 	}
-	if !a.waited && clock.Now().Sub(a.asked) >= appliersInterval {
-		a.asked = clock.Now()
+	if !a.waited && clock.Now().Sub(a.queriedAt) >= appliersInterval {
+		a.queriedAt = clock.Now()
 		rows, err := e.observeConn.Query(ctx, r, appliersSQL)
 		if err != nil {
 			return 0, err

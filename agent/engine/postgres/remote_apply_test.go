@@ -13,7 +13,7 @@ import (
 // TestRemoteApply checks that with remote_apply in any scope, a mirror's confirmed position stops with its replay
 // and advances again once it keeps up. Without remote_apply, the flush LSN counts.
 func TestRemoteApply(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
 	admin, reader := a.newClient(), b.newClient()
 	var writer *client

@@ -26,15 +26,15 @@ import (
 //   - any other stall, such as a hung disk, would continue.
 
 const (
-	// servesWithin is the longest remaining replay with which a mirror is promotable. If the primary is lost earlier, the
+	// maxPromotionDelay is the longest remaining replay with which a mirror is promotable. If the primary is lost earlier, the
 	// mirror keeps replaying and is promoted once it is within the limit, which takes no longer than promoting at once.
-	servesWithin = 30 * time.Second
-	// stuckAfter is how long replay may make no progress before it counts as stuck.
-	stuckAfter = 5 * time.Second
-	// standstillNotReady is how long replay may make no progress before the pair is not ready.
-	standstillNotReady = 3 * time.Second
-	// switchoverWithin is the longest replay for which a healthy primary is stopped.
-	switchoverWithin = 10 * time.Second
+	maxPromotionDelay = 30 * time.Second
+	// replayStuckTimeout is how long replay may make no progress before it counts as stuck.
+	replayStuckTimeout = 5 * time.Second
+	// replayStallTimeout is how long replay may make no progress before the pair is not ready.
+	replayStallTimeout = 3 * time.Second
+	// maxSwitchoverDelay is the longest replay for which a healthy primary is stopped.
+	maxSwitchoverDelay = 10 * time.Second
 	// longestRecord exceeds the size of a WAL record, so more unreplayed WAL than this cannot be one partial record.
 	longestRecord = 16 << 20
 )
@@ -64,7 +64,7 @@ type replaySample struct {
 
 // observeReplay fills in how long a promotion would take, or why it is impossible.
 func (e *Engine) observeReplay(ctx context.Context, r *postmaster.Run, sample replaySample, state *engine.State) error {
-	s := &e.serving
+	s := &e.replay
 	if s.run != r.ID {
 		s.run, s.replayed, s.moved, s.idle, s.replays = r.ID, 0, clock.Now(), 0, pgwal.ReplayRate{}
 		s.goal, s.stalled = 0, ""
@@ -95,7 +95,7 @@ func (e *Engine) observeReplay(ctx context.Context, r *postmaster.Run, sample re
 		waits = doing.held
 		// A replay may wait for the rest of a record, but not again after more has arrived.
 		waitsForRest := doing.idle && s.idle <= sample.replayed
-		if s.stalled = ""; stood >= standstillNotReady && !doing.held && !waitsForRest && !sample.fresh {
+		if s.stalled = ""; stood >= replayStallTimeout && !doing.held && !waitsForRest && !sample.fresh {
 			s.stalled = doing.what
 		}
 		switch {
@@ -103,10 +103,10 @@ func (e *Engine) observeReplay(ctx context.Context, r *postmaster.Run, sample re
 			s.idle = max(1, sample.received)
 		case sample.fresh:
 			why = "it is still replaying an unknown amount of local WAL"
-		case doing.idle && stood >= stuckAfter:
+		case doing.idle && stood >= replayStuckTimeout:
 			why = fmt.Sprintf("PostgreSQL cannot read its WAL from %v on, and would lose the %s after that LSN if it were "+
 				"promoted; see the server log", sample.replayed, engine.Bytes(left))
-		case !doing.held && stood >= stuckAfter:
+		case !doing.held && stood >= replayStuckTimeout:
 			why = fmt.Sprintf("WAL replay has been stalled for %v (%s), with %s of WAL left", stood.Round(time.Second),
 				doing.what, engine.Bytes(left))
 		}
@@ -116,7 +116,7 @@ func (e *Engine) observeReplay(ctx context.Context, r *postmaster.Run, sample re
 	}
 	s.replays.AddSample(sample.replayed, sample.received, clock.Now())
 	state.ServeIn = s.replays.EstimateDuration(left)
-	s.late.Store(state.ServeIn > servesWithin)
+	s.late.Store(state.ServeIn > maxPromotionDelay)
 	if sample.replayed >= s.goal || left == 0 || waits {
 		s.goal, s.goalAt = sample.received, clock.Now()
 	}
@@ -148,16 +148,16 @@ func (s *replayState) stallWarnings() []engine.Warning {
 
 // backlogWarnings reports a replay backlog that would cause long write downtime.
 func backlogWarnings(behind time.Duration) []engine.Warning {
-	if behind <= switchoverWithin {
+	if behind <= maxSwitchoverDelay {
 		return nil
 	}
 	w := engine.Warning{
-		Code: "replay_behind", Severity: engine.SeverityWarning, BlocksSwitchover: true, NotReady: behind > servesWithin,
+		Code: "replay_behind", Severity: engine.SeverityWarning, BlocksSwitchover: true, NotReady: behind > maxPromotionDelay,
 		Remedy: "wait until the mirror has caught up",
 	}
-	limit := switchoverWithin
+	limit := maxSwitchoverDelay
 	if w.NotReady {
-		limit = servesWithin
+		limit = maxPromotionDelay
 	}
 	w.Text = fmt.Sprintf("replay is more than %v behind", limit)
 	return []engine.Warning{w}
@@ -213,13 +213,13 @@ func (e *Engine) readStartupActivity(ctx context.Context, r *postmaster.Run) (st
 // so that a forgotten pause cannot cause an outage. With less lag the pause lasts until the promotion, because it may
 // protect data that was deleted on the primary.
 func (e *Engine) resumeReplay(ctx context.Context, r *postmaster.Run) error {
-	if !e.serving.late.Load() {
+	if !e.replay.late.Load() {
 		return nil
 	}
 	rows, err := e.actionConn.Query(ctx, r, "select pg_wal_replay_resume() where pg_is_wal_replay_paused()")
 	if err == nil && len(rows) > 0 {
 		e.log.WarnContext(ctx, "resuming manually paused replay: the primary is gone, and a promotion would take too "+
-			"long", slog.Duration("at_most", servesWithin))
+			"long", slog.Duration("at_most", maxPromotionDelay))
 	}
 	return err
 }

@@ -22,20 +22,20 @@ import (
 func TestLowerSetting(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
-	check(t, a.Stop(within(t, ample)))
+	check(t, a.Stop(timeoutContext(t, eventTimeout)))
 	a.Engine.cfg.Settings = map[string]string{"max_connections": "150"}
-	a.serve(b)
+	a.becomePrimary(b)
 	a.mustExec("insert into t values (1)")
 	reported := b.awaitState("has noticed", func(s engine.State) bool { return !s.Promotable })
 	if reported.Following || !strings.Contains(reported.NotPromotable, "max_connections") {
 		t.Errorf("%+v", reported)
 	}
 	a.crashServer()
-	if err := b.Follow(within(t, ample), a.peer(), nil); err == nil {
+	if err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil); err == nil {
 		t.Error("it follows a primary that is gone")
 	}
 	b.awaitState("can be promoted", func(s engine.State) bool { return s.Promotable })
-	b.serve(a)
+	b.becomePrimary(a)
 	if n := b.queryValue("select count(*) from t"); n != "1" {
 		t.Errorf("the new primary has %s rows of 1", n)
 	}
@@ -44,7 +44,7 @@ func TestLowerSetting(t *testing.T) {
 // TestPausedByHand checks that manually paused replay does not delay a promotion while the backlog is small. With
 // a larger one the mirror reports the expected delay, and resumes replay when the primary is gone.
 func TestPausedByHand(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
 	b.mustExec("select pg_wal_replay_pause()")
 	a.mustExec("insert into t values (1)")
@@ -52,19 +52,19 @@ func TestPausedByHand(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 	// At this rate the following WAL takes minutes to replay.
-	b.Engine.serving.replays.Rate = 1 << 10
+	b.Engine.replay.replays.Rate = 1 << 10
 	a.mustExec("insert into t select generate_series(1, 10000)")
 	late := b.awaitState("is late", func(s engine.State) bool { return !s.Promotable })
 	if late.ServeIn < time.Minute || !strings.Contains(late.NotPromotable, "pg_wal_replay_resume") {
 		t.Errorf("%+v", late)
 	}
-	if w := b.warnedOf("replay_behind", "30s"); !w.BlocksSwitchover {
+	if w := b.awaitWarning("replay_behind", "30s"); !w.BlocksSwitchover {
 		t.Errorf("a healthy primary would be stopped: %+v", w)
 	}
 	a.crashServer()
 	r, err := b.currentRun()
 	check(t, err)
-	check(t, b.resumeReplay(within(t, ample), r))
+	check(t, b.resumeReplay(timeoutContext(t, eventTimeout), r))
 	b.awaitState("resumes replay and can be promoted", func(s engine.State) bool {
 		return s.Promotable && s.Replayed == s.Position
 	})
@@ -73,10 +73,10 @@ func TestPausedByHand(t *testing.T) {
 // TestReplayStalls checks that stalled replay makes the pair not ready, however small the backlog, unless a query
 // is blocking it.
 func TestReplayStalls(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t, func(c *Config) { c.Settings = map[string]string{"max_standby_streaming_delay": "-1"} })
-	b.ready()
-	startup := number(t, b.queryValue("select pid from pg_stat_activity where backend_type = 'startup'"))
+	b.awaitPairReady()
+	startup := parseNumber(t, b.queryValue("select pid from pg_stat_activity where backend_type = 'startup'"))
 	check(t, unix.Kill(startup, unix.SIGSTOP))
 	b.awaitState("not ready", func(s engine.State) bool {
 		a.observeState() // Its probe commits write a little WAL.
@@ -85,11 +85,11 @@ func TestReplayStalls(t *testing.T) {
 		})
 	})
 	check(t, unix.Kill(startup, unix.SIGCONT))
-	b.ready()
+	b.awaitPairReady()
 
 	b.newClient().mustExec("begin; select from t")
 	a.mustExec("truncate t")
-	got := b.watched(standstillNotReady+time.Second, func(s engine.State) bool {
+	got := b.pollFor(replayStallTimeout+time.Second, func(s engine.State) bool {
 		return !s.Promotable || strings.Contains(warningText(s), "replay")
 	})
 	if !got.Promotable || got.Replayed == got.Position || strings.Contains(warningText(got), "replay") {
@@ -99,14 +99,14 @@ func TestReplayStalls(t *testing.T) {
 
 // TestUnreadableLog checks that a mirror with unreadable WAL reports that a promotion would lose commits.
 func TestUnreadableLog(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
 	b.mustExec("select pg_wal_replay_pause()")
 	a.mustExec("insert into t select generate_series(1, 500000)")
 	end := a.observeState().Position.Offset
 	has := b.awaitState("has received all", func(s engine.State) bool { return s.Position.Offset >= end })
 	a.crashServer()
-	c, err := b.inst.ReadControl(within(t, ample), b.cfg.DataDir)
+	c, err := b.inst.ReadControl(timeoutContext(t, eventTimeout), b.cfg.DataDir)
 	check(t, err)
 	const page = 8 << 10
 	at := has.Replayed.Offset/page*page + 2<<20
@@ -131,7 +131,7 @@ func TestPausedPromotion(t *testing.T) {
 	b.mustExec("select pg_wal_replay_pause()")
 	a.mustExec("insert into t values (1)")
 	a.crashServer()
-	b.serve(a)
+	b.becomePrimary(a)
 	if n := b.queryValue("select count(*) from t"); n != "1" {
 		t.Errorf("the new primary has %s rows of 1", n)
 	}

@@ -16,7 +16,7 @@ import (
 // TestLowerSettings checks that a host with lower required settings than its partner works as a standby, as the
 // primary and as a mirror again, and keeps its own higher values.
 func TestLowerSettings(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t, func(c *Config) {
 		c.Settings = map[string]string{
 			"max_connections": "150", "max_worker_processes": "12", "max_wal_senders": "14",
@@ -24,18 +24,18 @@ func TestLowerSettings(t *testing.T) {
 		}
 	})
 	b.Engine.cfg.Settings = map[string]string{"max_connections": "50", "max_locks_per_transaction": "100"}
-	a.serve(b)
-	check(t, a.ReleaseCommits(within(t, ample)))
+	a.becomePrimary(b)
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	a.mustExec("create table t (n int)")
-	b.follows(a)
+	b.becomeMirror(a)
 	if got := b.queryValue(requiredSQL); got != "150 12 14 5 100" {
 		t.Errorf("the mirror runs with %s", got)
 	}
 
 	// Raising the setting on the primary pauses replay on the running mirror.
-	check(t, a.Stop(within(t, ample)))
+	check(t, a.Stop(timeoutContext(t, eventTimeout)))
 	a.Engine.cfg.Settings["max_connections"] = "170"
-	a.serve(b)
+	a.becomePrimary(b)
 	ask := func(ctx context.Context, sql string, args ...string) ([]sqlconn.Row, error) {
 		return sqlconn.Query(ctx, b.newClient().PgConn, sql, args...)
 	}
@@ -46,14 +46,14 @@ func TestLowerSettings(t *testing.T) {
 		}
 		return err
 	})
-	check(t, b.Stop(within(t, ample)))
-	b.follows(a)
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	b.becomeMirror(a)
 	a.mustExec("insert into t values (1)")
 	if text, err := b.inst.TooLow(t.Context(), ask); text != "" || err != nil {
 		t.Errorf("after a new start: %s, %v", text, err)
 	}
 	a.crashServer()
-	b.serve(a)
+	b.becomePrimary(a)
 	if n := b.queryValue("select count(*) from t"); n != "1" {
 		t.Errorf("%s rows", n)
 	}
@@ -65,7 +65,7 @@ const requiredSQL = `select concat_ws(' ', current_setting('max_connections'), c
 
 // TestConfigured: the files are read as PostgreSQL reads them.
 func TestConfigured(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, _ := newHosts(t)
 	conf := a.inst.Path("postgresql.conf")
 	more := filepath.Join(filepath.Dir(a.Engine.cfg.DataDir), "more")

@@ -12,12 +12,12 @@ import (
 	"github.com/witnessd/witnessd/test/ports"
 )
 
-// alone makes the host a primary with released commits, the state in which a manual start is most dangerous.
-func alone(t *testing.T, change ...func(*Config)) (a, b *host) {
+// serveAlone makes the host a primary with released commits, the state in which a manual start is most dangerous.
+func serveAlone(t *testing.T, change ...func(*Config)) (a, b *host) {
 	t.Helper()
 	a, b = newHosts(t, change...)
-	a.serve(b)
-	check(t, a.ReleaseCommits(within(t, ample)))
+	a.becomePrimary(b)
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	a.mustExec("create table t (n int)")
 	return a, b
 }
@@ -26,7 +26,7 @@ func alone(t *testing.T, change ...func(*Config)) (a, b *host) {
 // promoted manually. The agent then takes it over again.
 func TestStartByHand(t *testing.T) {
 	t.Parallel()
-	a, b := alone(t)
+	a, b := serveAlone(t)
 	a.crashServer()
 	a.byHand("-w", "-o", a.handOptions(), "start")
 	a.awaitState("a standby, started by hand", func(s engine.State) bool { return s.Role == engine.RoleMirror })
@@ -36,10 +36,10 @@ func TestStartByHand(t *testing.T) {
 	})
 	a.mustWait("insert into t values (1)")
 
-	if err := a.HoldCommits(within(t, ample), b.peer()); err == nil {
+	if err := a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()); err == nil {
 		t.Error("commits of a server that reads other settings were held")
 	}
-	a.serve(b)
+	a.becomePrimary(b)
 	if got := a.observeState(); got.Commits != engine.CommitsHeld {
 		t.Fatalf("managed again: %+v", got)
 	}
@@ -51,14 +51,14 @@ func TestStartByHand(t *testing.T) {
 // TestCutShort interrupts a promotion after PostgreSQL has removed standby.signal and before the engine restores
 // it. A manual start then yields a primary, which must acknowledge nothing.
 func TestCutShort(t *testing.T) {
-	thorough(t)
-	a, _ := alone(t)
+	startLongTest(t)
+	a, _ := serveAlone(t)
 	a.crashServer()
 	check(t, os.Remove(a.inst.Path(pgconf.StandbySignal)))
 	a.byHand("-w", "-o", a.handOptions(), "start")
 	a.awaitState("a primary, started by hand", func(s engine.State) bool { return s.Role == engine.RolePrimary })
 	a.mustWait("insert into t values (1)")
-	check(t, a.standby(within(t, ample)))
+	check(t, a.becomeStandby(timeoutContext(t, eventTimeout)))
 	if got := a.observeState(); got.Role != engine.RoleMirror {
 		t.Errorf("%+v", got)
 	}
@@ -67,8 +67,8 @@ func TestCutShort(t *testing.T) {
 // TestRestartByHand: "pg_ctl restart" repeats the last command line, which must not be the one under which
 // commits were released.
 func TestRestartByHand(t *testing.T) {
-	thorough(t)
-	a, _ := alone(t)
+	startLongTest(t)
+	a, _ := serveAlone(t)
 	a.byHand("-w", "-m", "fast", "-o", a.handOptions(), "restart")
 	a.awaitState("a standby, restarted by hand", func(s engine.State) bool { return s.Role == engine.RoleMirror })
 	c := a.newClient()
@@ -83,13 +83,13 @@ func TestRestartByHand(t *testing.T) {
 // TestGateOpen: an administrator's setting that would let a start by hand acknowledge commits is found
 // before the instance becomes primary.
 func TestGateOpen(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
 	auto := a.inst.Path("postgresql.auto.conf")
 	check(t, os.WriteFile(auto, []byte("synchronous_standby_names = ''\n"), 0o600))
-	check(t, a.standby(within(t, ample)))
-	a.notReady("promote_hold_commits", "ALTER SYSTEM RESET")
-	if err := a.Promote(within(t, ample), b.peer()); err == nil {
+	check(t, a.becomeStandby(timeoutContext(t, eventTimeout)))
+	a.awaitNotReady("promote_hold_commits", "ALTER SYSTEM RESET")
+	if err := a.Promote(timeoutContext(t, eventTimeout), b.asPeer()); err == nil {
 		t.Error("promoted with an open gate")
 	}
 	if got := a.observeState(); got.Role != engine.RoleMirror {
@@ -100,15 +100,15 @@ func TestGateOpen(t *testing.T) {
 // TestStandbyMadeByHand checks that a standby created with pg_basebackup -R streams from the pair's primary and
 // can be promoted, although postgresql.auto.conf names another upstream.
 func TestStandbyMadeByHand(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
-	check(t, b.Stop(within(t, ample)))
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
 	_, port, _ := strings.Cut(ports.For(t), ":") // An unused port.
 	check(t, appendText(b.inst.Path(pgconf.AutoConf),
 		"work_mem = '7MB'\nprimary_conninfo = 'host=127.0.0.1 port="+port+"'\nprimary_slot_name = 'other'\n"))
-	b.follows(a)
+	b.becomeMirror(a)
 	a.crashServer()
-	b.serve(a)
+	b.becomePrimary(a)
 	if got := b.newClient().queryValue("show work_mem"); got != "7MB" {
 		t.Errorf("work_mem is %s: other ALTER SYSTEM settings were lost", got)
 	}
@@ -116,22 +116,22 @@ func TestStandbyMadeByHand(t *testing.T) {
 
 // TestConfigElsewhere: Debian keeps the configuration outside the data directory.
 func TestConfigElsewhere(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, _ := newHosts(t)
 	elsewhere := a.cfg.SocketDir + "/postgresql.conf"
 	check(t, os.Rename(a.inst.Path("postgresql.conf"), elsewhere))
 	a.cfg.ConfigFile = elsewhere
 	check(t, a.Engine.Close())
 	a.openEngine()
-	check(t, a.standby(within(t, ample)))
-	check(t, a.Stop(within(t, ample)))
-	check(t, a.standby(within(t, ample)))
+	check(t, a.becomeStandby(timeoutContext(t, eventTimeout)))
+	check(t, a.Stop(timeoutContext(t, eventTimeout)))
+	check(t, a.becomeStandby(timeoutContext(t, eventTimeout)))
 	text, err := os.ReadFile(elsewhere)
 	check(t, err)
 	if n := strings.Count(string(text), "witness-agent"); n != 1 {
 		t.Errorf("the configuration has %d agent lines", n)
 	}
-	if err := a.checkRest(within(t, ample)); a.observeState().Role != engine.RoleMirror || err != nil {
+	if err := a.checkRest(timeoutContext(t, eventTimeout)); a.observeState().Role != engine.RoleMirror || err != nil {
 		t.Errorf("%+v, gate: %v", a.observeState(), err)
 	}
 }

@@ -42,7 +42,7 @@ func (f *follower) rewind(ctx context.Context, r *postmaster.Run) error {
 	if err := f.stopServer(ctx, r); err != nil {
 		return err
 	}
-	if err := f.keepTail(ctx); err != nil {
+	if err := f.saveTail(ctx); err != nil {
 		return fmt.Errorf("%w: %w", errNoRewind, err) // A clone keeps the whole directory.
 	}
 	f.reportProgress(engine.Progress{Step: "rewind", Detail: "begins"})

@@ -25,31 +25,31 @@ func (h *host) fillSegments(count int) {
 // TestRewindWithoutCheckpoint: a former primary is rewound, not cloned, if it was lost before the first checkpoint
 // after its promotion, and if the new primary no longer has the WAL from where the last common checkpoint began.
 func TestRewindWithoutCheckpoint(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t, func(c *Config) {
 		c.Settings = map[string]string{"checkpoint_timeout": "1d", "max_wal_size": "10GB", "wal_keep_size": "0"}
 	})
 	a.Engine.cfg.Rejoin.AllowClone, b.Engine.cfg.Rejoin.AllowClone = false, false
 	failOver := func(from, to *host, rows string, lose func()) {
 		t.Helper()
-		to.hasRows(rows)
-		check(t, to.Stop(within(t, ample)))
-		check(t, from.ReleaseCommits(within(t, ample)))
+		to.awaitRows(rows)
+		check(t, to.Stop(timeoutContext(t, eventTimeout)))
+		check(t, from.ReleaseCommits(timeoutContext(t, eventTimeout)))
 		from.fillSegments(2)
 		lose()
-		to.serve(from)
-		check(t, to.ReleaseCommits(within(t, ample)))
-		check(t, from.Follow(within(t, ample), to.peer(), nil))
-		from.hasRows(rows)
+		to.becomePrimary(from)
+		check(t, to.ReleaseCommits(timeoutContext(t, eventTimeout)))
+		check(t, from.Follow(timeoutContext(t, eventTimeout), to.asPeer(), nil))
+		from.awaitRows(rows)
 	}
 
 	// Dirty pages slow down the checkpoint after b's promotion.
 	a.mustExec("create table filler as select generate_series(1, 50000)")
 	a.mustExec("insert into t values (0)")
-	b.hasRows("1")
+	b.awaitRows("1")
 	a.crashServer()
-	b.serve(a)
-	check(t, b.ReleaseCommits(within(t, ample)))
+	b.becomePrimary(a)
+	check(t, b.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	a.Engine.cfg.Rejoin.AllowRewind = false // A rewind would ask b for a checkpoint.
 	a.rejoin(b)
 	a.Engine.cfg.Rejoin.AllowRewind = true
@@ -65,7 +65,7 @@ func TestRewindWithoutCheckpoint(t *testing.T) {
 	// A checkpoint that spans several segments, as under load.
 	a.mustExec("insert into filler select generate_series(1, 50000)")
 	backup, done := a.newClient(), make(chan error, 1)
-	go func() { done <- backup.exec("select pg_backup_start('spread checkpoint')", ample) }()
+	go func() { done <- backup.exec("select pg_backup_start('spread checkpoint')", eventTimeout) }()
 	eventually(t, "the checkpoint has begun", func() error {
 		if a.queryValue("select count(*) from pg_stat_activity where wait_event = 'CheckpointWriteDelay'") == "0" {
 			return os.ErrNotExist
@@ -83,7 +83,7 @@ func TestRewindWithoutCheckpoint(t *testing.T) {
 // TestOwnFilesKept: a host keeps its configuration and certificates through a rewind, through a clone, and when its
 // agent dies in the middle of a rewind.
 func TestOwnFilesKept(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
 	names := []string{"tls/deep/server-key", "tls/other.crt", "site/more.inc", "conf.d/site.conf", "crl/1a.r0", "admins",
 		"bin/ask"}
@@ -104,7 +104,7 @@ func TestOwnFilesKept(t *testing.T) {
 		check(t, os.WriteFile(b.inst.Path(name), []byte("# of b\n"), 0o600))
 	}
 	check(t, os.Symlink("tls/other.crt", a.inst.Path("linked.crt")))
-	tool(t, "chown", "-hR", a.user.Name+":", a.cfg.DataDir, b.cfg.DataDir)
+	runTool(t, "chown", "-hR", a.user.Name+":", a.cfg.DataDir, b.cfg.DataDir)
 	verify := func(want string) {
 		t.Helper()
 		if steps := a.rejoin(b); !strings.HasPrefix(steps, want) || want == "rewind" && strings.Contains(steps, "clone") {
@@ -128,15 +128,15 @@ func TestOwnFilesKept(t *testing.T) {
 	verify("rewind")
 
 	// a diverges again, and its agent dies once pg_rewind has begun to copy.
-	check(t, b.Stop(within(t, ample)))
-	a.serve(b)
-	check(t, a.ReleaseCommits(within(t, ample)))
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	a.becomePrimary(b)
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	b.rejoin(a)
 	a.mustExec("truncate t")
 	diverge(t, a, b)
-	ctx, cancel := context.WithCancel(within(t, ample))
+	ctx, cancel := context.WithCancel(timeoutContext(t, eventTimeout))
 	defer cancel()
-	err := a.Follow(ctx, b.peer(), func(p engine.Progress) {
+	err := a.Follow(ctx, b.asPeer(), func(p engine.Progress) {
 		if p.Step == "rewind" && p.Total > 0 {
 			cancel()
 		}

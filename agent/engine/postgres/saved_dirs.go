@@ -18,8 +18,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
 )
 
-// keptDirs returns the directories that earlier rejoins saved, oldest first. Their names sort by age.
-func (e *Engine) keptDirs() ([]walreport.KeptDir, error) {
+// listSavedDirs returns the directories that earlier rejoins saved, oldest first. Their names sort by age.
+func (e *Engine) listSavedDirs() ([]walreport.KeptDir, error) {
 	found, err := e.inst.Beside().Kept()
 	if err != nil {
 		return nil, err
@@ -35,27 +35,27 @@ func (e *Engine) keptDirs() ([]walreport.KeptDir, error) {
 
 // pruneSavedDirs deletes saved directories beyond rejoin.keep_diverged.
 func (e *Engine) pruneSavedDirs() error {
-	kept, err := e.keptDirs()
+	kept, err := e.listSavedDirs()
 	if err != nil {
 		return err
 	}
 	for _, dir := range walreport.Prunable(kept, e.cfg.Rejoin.KeepDiverged) {
 		e.log.Info("deleting a saved directory beyond rejoin.keep_diverged; it holds no unique commits",
 			slog.String("dir", dir.Path))
-		if err := e.removeKept(dir.Path); err != nil {
+		if err := e.removeSavedDir(dir.Path); err != nil {
 			return fmt.Errorf("delete a saved directory: %w", err)
 		}
 	}
 	return nil
 }
 
-// keptShown limits the saved directories that a warning lists.
-const keptShown = 3
+// maxListedDirs limits the saved directories that a warning lists.
+const maxListedDirs = 3
 
 // discardedWarning names the saved directories that need an operator's decision. Unacknowledged commits are not a loss
 // and raise no warning, but are kept in case a session did not wait.
 func (e *Engine) discardedWarning(context.Context, *postmaster.Run, sqlconn.QueryFunc) ([]engine.Warning, error) {
-	kept, err := e.keptDirs()
+	kept, err := e.listSavedDirs()
 	if err != nil {
 		return nil, err
 	}
@@ -63,23 +63,23 @@ func (e *Engine) discardedWarning(context.Context, *postmaster.Run, sqlconn.Quer
 	if len(kept) == 0 {
 		return nil, nil
 	}
-	var told []string
-	for _, k := range kept[max(0, len(kept)-keptShown):] {
+	var descriptions []string
+	for _, k := range kept[max(0, len(kept)-maxListedDirs):] {
 		switch {
 		case !k.Known:
-			told = append(told, k.Path+" may hold committed transactions that are nowhere else (it has no "+
+			descriptions = append(descriptions, k.Path+" may hold committed transactions that are nowhere else (it has no "+
 				walreport.SummaryFile+")")
 		case k.Committed == 0 && k.Incomplete != "":
-			told = append(told, k.Path+" may hold committed transactions that are nowhere else ("+k.Incomplete+")")
+			descriptions = append(descriptions, k.Path+" may hold committed transactions that are nowhere else ("+k.Incomplete+")")
 		default:
-			told = append(told, fmt.Sprintf("at %s %s; see %s there", k.Time, k.Sentence(), walreport.ReadmeFile))
+			descriptions = append(descriptions, fmt.Sprintf("at %s %s; see %s there", k.Time, k.Sentence(), walreport.ReadmeFile))
 		}
 	}
-	if more := len(kept) - len(told); more > 0 {
-		told = append(told, fmt.Sprintf("so do %d older ones", more))
+	if more := len(kept) - len(descriptions); more > 0 {
+		descriptions = append(descriptions, fmt.Sprintf("so do %d older ones", more))
 	}
 	return []engine.Warning{{
-		Code: "saved_data", Severity: engine.SeverityNotice, Text: strings.Join(told, "; "),
+		Code: "saved_data", Severity: engine.SeverityNotice, Text: strings.Join(descriptions, "; "),
 		Remedy: "move or delete what is not needed, the agent never does",
 	}}, nil
 }

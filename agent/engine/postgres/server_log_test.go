@@ -22,7 +22,7 @@ func TestStartFails(t *testing.T) {
 	a, _ := newHosts(t)
 	fails := func(want ...string) {
 		t.Helper()
-		err := a.standby(within(t, ample))
+		err := a.becomeStandby(timeoutContext(t, eventTimeout))
 		var failed *postmaster.StartFailed
 		if !errors.As(err, &failed) {
 			t.Fatalf("the start returned %v", err)
@@ -42,14 +42,14 @@ func TestStartFails(t *testing.T) {
 	check(t, err)
 	fails("Address already in use", "Is another postmaster already running")
 	check(t, taken.Close())
-	check(t, a.standby(within(t, ample)))
+	check(t, a.becomeStandby(timeoutContext(t, eventTimeout)))
 }
 
 // TestForeignPid checks that stale lock files whose PID belongs to another process do not prevent a start.
 func TestForeignPid(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, _ := newHosts(t)
-	check(t, a.standby(within(t, ample)))
+	check(t, a.becomeStandby(timeoutContext(t, eventTimeout)))
 	names := []string{a.inst.Path("postmaster.pid"),
 		filepath.Join(a.cfg.SocketDir, ".s.PGSQL."+a.inst.ListenPort()+".lock")}
 	left := map[string]string{}
@@ -69,7 +69,7 @@ func TestForeignPid(t *testing.T) {
 		check(t, os.WriteFile(name, fmt.Appendf(nil, "%d\n%s", other.Process.Pid, rest), 0o600))
 		check(t, os.Chown(name, a.user.UID, a.user.GID))
 	}
-	check(t, a.standby(within(t, ample)))
+	check(t, a.becomeStandby(timeoutContext(t, eventTimeout)))
 	a.crashServer()
 
 	// A kernel thread has no command line, just like an exiting server.
@@ -79,5 +79,5 @@ func TestForeignPid(t *testing.T) {
 		check(t, os.WriteFile(name, fmt.Appendf(nil, "%d\n%s", kernelThread, rest), 0o600))
 		check(t, os.Chown(name, a.user.UID, a.user.GID))
 	}
-	check(t, a.standby(within(t, ample)))
+	check(t, a.becomeStandby(timeoutContext(t, eventTimeout)))
 }

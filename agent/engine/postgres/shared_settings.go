@@ -44,7 +44,7 @@ func (s *sharing) Apply(ctx context.Context, want *engine.Shared) (state engine.
 	if err == nil && r == nil {
 		err = errors.New("the server is not running")
 		if want != nil {
-			err = errors.Join(err, s.takeBack(ctx, *want))
+			err = errors.Join(err, s.revertSettings(ctx, *want))
 		}
 	}
 	if err != nil {
@@ -83,9 +83,9 @@ func (s *sharing) Apply(ctx context.Context, want *engine.Shared) (state engine.
 	return state, nil
 }
 
-// takeBack updates or removes shared settings in a stopped server's files, because they may be why it does not start.
+// revertSettings updates or removes shared settings in a stopped server's files, because they may be why it does not start.
 // New settings wait for a running server that can validate them.
-func (s *sharing) takeBack(ctx context.Context, want engine.Shared) error {
+func (s *sharing) revertSettings(ctx context.Context, want engine.Shared) error {
 	e := s.engine
 	return e.runExclusive(ctx, "revert settings", func(ctx context.Context) error {
 		if r, err := e.currentRun(); err != nil || r != nil {

@@ -16,7 +16,7 @@ import (
 
 func (h *host) applyShared(s engine.Sharing, want engine.Shared) engine.SharedState {
 	h.t.Helper()
-	state, err := s.Apply(within(h.t, ample), &want)
+	state, err := s.Apply(timeoutContext(h.t, eventTimeout), &want)
 	check(h.t, err)
 	return state
 }
@@ -42,8 +42,8 @@ func wantTexts(t *testing.T, what string, got []string, want ...string) {
 func TestShared(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
-	a.serve(b)
-	b.follows(a)
+	a.becomePrimary(b)
+	b.becomeMirror(a)
 	a.mustExec("alter system set work_mem to '5MB'")
 	before, err := os.ReadFile(filepath.Join(a.cfg.DataDir, "pg_hba.conf"))
 	check(t, err)
@@ -95,29 +95,29 @@ func TestShared(t *testing.T) {
 
 // TestSharedStopped checks that a shared setting that prevents a start can be reverted.
 func TestSharedStopped(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
-	a.serve(b)
+	a.becomePrimary(b)
 	s := a.Sharing()
 	defer s.Close()
 	state := a.applyShared(s, engine.Shared{Pair: "p", Revision: 1,
 		Settings: []engine.Setting{{Name: "huge_pages", Value: "on"}}})
 	wantTexts(t, "refuses", state.Refused)
-	check(t, a.Stop(within(t, ample)))
-	if err := a.standby(within(t, ample)); err == nil {
+	check(t, a.Stop(timeoutContext(t, eventTimeout)))
+	if err := a.becomeStandby(timeoutContext(t, eventTimeout)); err == nil {
 		t.Fatal("the server starts despite the setting")
 	}
-	if _, err := s.Apply(within(t, ample), &engine.Shared{Pair: "p", Revision: 2}); err == nil {
+	if _, err := s.Apply(timeoutContext(t, eventTimeout), &engine.Shared{Pair: "p", Revision: 2}); err == nil {
 		t.Error("no error for a stopped server")
 	}
-	a.serve(b)
+	a.becomePrimary(b)
 }
 
 // TestSharedFormerPair checks that a new pair does not remove a former pair's shared settings.
 func TestSharedFormerPair(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
-	a.serve(b)
+	a.becomePrimary(b)
 	s := a.Sharing()
 	defer s.Close()
 	rule := "host app app 10.0.0.0/8 scram-sha-256"
@@ -140,9 +140,9 @@ func TestSharedFormerPair(t *testing.T) {
 
 // TestSharedWithoutEffect checks that overridden settings and rules are reported.
 func TestSharedWithoutEffect(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
-	a.serve(b)
+	a.becomePrimary(b)
 	a.newClient().mustExec("set synchronous_commit to local; alter role all set work_mem to '7MB'")
 	hba := filepath.Join(a.cfg.DataDir, "pg_hba.conf")
 	text, err := os.ReadFile(hba)
@@ -160,9 +160,9 @@ func TestSharedWithoutEffect(t *testing.T) {
 // TestRefusedSettings checks that no setting that gives control of the host is accepted. If a new PostgreSQL
 // release fails this test, review the new setting and list it.
 func TestRefusedSettings(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
-	a.serve(b)
+	a.becomePrimary(b)
 	categories := map[string]string{}
 	for line := range strings.SplitSeq(a.queryValue("select string_agg(lower(name) || '|' || category, ';') from pg_settings"),
 		";") {

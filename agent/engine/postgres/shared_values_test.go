@@ -15,7 +15,7 @@ import (
 func TestSharedPreloadAndArchive(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
-	a.serve(b)
+	a.becomePrimary(b)
 	s := a.Sharing()
 	defer s.Close()
 	var revision uint64
@@ -43,8 +43,8 @@ func TestSharedPreloadAndArchive(t *testing.T) {
 	state := set(archive, engine.Setting{Name: settings.PreloadSetting, Value: "auto_explain,pg_stat_statements"})
 	wantTexts(t, "refuses", state.Refused)
 	wantTexts(t, "waits", state.RestartPending, settings.ArchiveSetting, settings.PreloadSetting)
-	check(t, a.Stop(within(t, ample)))
-	a.serve(b)
+	check(t, a.Stop(timeoutContext(t, eventTimeout)))
+	a.becomePrimary(b)
 	if got := a.settingValue(settings.PreloadSetting) + " " +
 		a.settingValue(settings.ArchiveSetting); got != "auto_explain, pg_stat_statements on" {
 		t.Errorf("after the restart: %s", got)
@@ -80,7 +80,7 @@ func TestOutdatedPartnerDescription(t *testing.T) {
 // The mirror that "pair restart" promotes had reported that its primary waits for a restart.
 func TestPromotionDropsRestartWarning(t *testing.T) {
 	k := warningCache{list: []engine.Warning{{Code: "restart_pending"}, {Code: "saved_data"}}}
-	if k.promoted(); len(k.list) != 1 || k.list[0].Code != "saved_data" || !k.expired {
+	if k.handlePromotion(); len(k.list) != 1 || k.list[0].Code != "saved_data" || !k.expired {
 		t.Errorf("left %+v, next round due: %v", k.list, k.expired)
 	}
 }

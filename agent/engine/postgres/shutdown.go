@@ -67,7 +67,7 @@ func (e *Engine) shutDown(ctx context.Context, r *postmaster.Run, flushed bool) 
 		return err
 	}
 	// Only after the shutdown request, or a receiver could reconnect.
-	e.endBackends(ctx, all, func(b backend) bool { return b.sends && !b.mirrors })
+	e.terminateBackends(ctx, all, func(b backend) bool { return b.isSender && !b.isMirror })
 	ticker := time.NewTicker(controlPollInterval)
 	defer ticker.Stop()
 	again := time.NewTicker(terminateInterval)
@@ -83,10 +83,10 @@ func (e *Engine) shutDown(ctx context.Context, r *postmaster.Run, flushed bool) 
 		case <-again.C:
 			// A session that got the first signal between two writes sends its client an error, and blocks forever if the client
 			// does not read. A second signal interrupts that.
-			e.endBackends(ctx, all, func(b backend) bool { return !b.mirrors })
+			e.terminateBackends(ctx, all, func(b backend) bool { return !b.isMirror })
 		case <-timeout.C:
 			// The mirror's sender also waits for a checkpoint that was under way.
-			holdsUp := func(b backend) bool { return (flushed || !b.mirrors) && b.lives() }
+			holdsUp := func(b backend) bool { return (flushed || !b.isMirror) && b.isAlive() }
 			if c, bad := e.inst.ReadControl(ctx, e.cfg.DataDir); bad == nil && c.State == "in production" &&
 				(err != nil || slices.ContainsFunc(all, holdsUp)) {
 				return errors.New("it has not started its shutdown checkpoint")
@@ -105,11 +105,11 @@ const listBackendsTimeout = time.Second
 // backend is a client backend or WAL sender.
 type backend struct {
 	process.Process
-	sends   bool // WAL or a base backup
-	mirrors bool // to the pair's mirror
+	isSender bool // WAL or a base backup
+	isMirror bool // to the pair's mirror
 }
 
-func (b backend) lives() bool {
+func (b backend) isAlive() bool {
 	p, err := process.Read(b.PID)
 	return err == nil && p.Started == b.Started && !p.Dead()
 }
@@ -131,13 +131,13 @@ func (e *Engine) listBackends(ctx context.Context, r *postmaster.Run) ([]backend
 			continue
 		}
 		if p, err := process.Read(pid); err == nil && p.Parent == r.PID {
-			found = append(found, backend{Process: p, sends: row.Bool(1), mirrors: row.Bool(2)})
+			found = append(found, backend{Process: p, isSender: row.Bool(1), isMirror: row.Bool(2)})
 		}
 	}
 	return found, err
 }
 
-func (e *Engine) endBackends(ctx context.Context, all []backend, which func(backend) bool) {
+func (e *Engine) terminateBackends(ctx context.Context, all []backend, which func(backend) bool) {
 	for _, b := range all {
 		if !which(b) {
 			continue

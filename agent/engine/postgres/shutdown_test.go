@@ -21,8 +21,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 )
 
-// onlooker starts a PostgreSQL tool that streams from the host, and suspends it once it is connected.
-func (h *host) onlooker(watch *client, program string, args ...string) {
+// startHungReceiver starts a PostgreSQL tool that streams from the host, and suspends it once it is connected.
+func (h *host) startHungReceiver(watch *client, program string, args ...string) {
 	h.t.Helper()
 	args = append(args, "-d", sqlconn.DSN(map[string]string{
 		"host": h.cfg.SocketDir, "port": h.inst.ListenPort(), "user": "postgres", "dbname": "postgres",
@@ -70,8 +70,8 @@ func (a *archive) has(name string) error {
 	return err
 }
 
-// whole checks that the archive has no gap, across all timelines.
-func (a *archive) whole() {
+// assertNoGap checks that the archive has no gap, across all timelines.
+func (a *archive) assertNoGap() {
 	a.t.Helper()
 	entries, err := os.ReadDir(a.dir)
 	check(a.t, err)
@@ -95,22 +95,22 @@ func (a *archive) whole() {
 	}
 }
 
-// TestOnlookers checks that a hung archive, two hung receivers and a running backup do not delay a handover. The
+// TestHandOverPastHungReceivers checks that a hung archive, two hung receivers and a running backup do not delay a handover. The
 // archiver keeps running, so that the archive has no gap.
-func TestOnlookers(t *testing.T) {
-	thorough(t)
+func TestHandOverPastHungReceivers(t *testing.T) {
+	startLongTest(t)
 	archive, settings := newArchive(t)
 	a, b := newPair(t, settings)
 	check(t, os.WriteFile(archive.shut, nil, 0o644))
 	watch := a.newClient()
 	received := filepath.Join(a.cfg.SocketDir, "received")
 	check(t, postgrestest.OwnDir(received, a.cfg.OSUser))
-	a.onlooker(watch, "pg_receivewal", "-D", received)
-	a.onlooker(watch, "pg_recvlogical", "--create-slot", "--start", "-S", "logical", "-f", received+"/changes")
-	a.onlooker(watch, "pg_basebackup", "-D", received+"/backup", "--max-rate=32", "-c", "fast", "-X", "none")
+	a.startHungReceiver(watch, "pg_receivewal", "-D", received)
+	a.startHungReceiver(watch, "pg_recvlogical", "--create-slot", "--start", "-S", "logical", "-f", received+"/changes")
+	a.startHungReceiver(watch, "pg_basebackup", "-D", received+"/backup", "--max-rate=32", "-c", "fast", "-X", "none")
 	watch.mustExec("insert into t select generate_series(1, 100000)") // More than fits into a receiver's buffers.
 	// PostgreSQL itself would wait for each of them forever.
-	done, err := a.HandOver(within(t, ample), b.peer())
+	done, err := a.HandOver(timeoutContext(t, eventTimeout), b.asPeer())
 	if err != nil || !done.MirrorHasEverything {
 		t.Fatalf("%+v %v", done, err)
 	}
@@ -118,23 +118,23 @@ func TestOnlookers(t *testing.T) {
 	if err != nil || len(left) == 0 {
 		t.Fatalf("everything is archived: %v", err)
 	}
-	b.serve(a)
-	check(t, b.ReleaseCommits(within(t, ample)))
+	b.becomePrimary(a)
+	check(t, b.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	b.mustExec("insert into t values (1)")
 	check(t, os.Remove(archive.shut))
-	a.follows(b)
+	a.becomeMirror(b)
 	for _, name := range left {
 		check(t, archive.has(name))
 	}
 	b.mustExec("insert into t values (2)")
-	if done, err := b.HandOver(within(t, ample), a.peer()); err != nil || !done.MirrorHasEverything {
+	if done, err := b.HandOver(timeoutContext(t, eventTimeout), a.asPeer()); err != nil || !done.MirrorHasEverything {
 		t.Fatalf("%+v %v", done, err)
 	}
-	a.serve(b)
-	b.follows(a)
+	a.becomePrimary(b)
+	b.becomeMirror(a)
 	a.mustExec("select pg_switch_wal()")
 	a.allArchived()
-	archive.whole()
+	archive.assertNoGap()
 }
 
 func (h *host) allArchived() {
@@ -148,12 +148,12 @@ func (h *host) allArchived() {
 	})
 }
 
-// TestArchiverLeavesOff checks that a host that has handed over can be promoted immediately if the new primary is
+// TestPromoteDuringArchiving checks that a host that has handed over can be promoted immediately if the new primary is
 // lost, regardless of its archiving backlog.
-func TestArchiverLeavesOff(t *testing.T) {
-	t.Run("same agent", func(t *testing.T) { testArchiverLeavesOff(t, func(*host) {}) })
+func TestPromoteDuringArchiving(t *testing.T) {
+	t.Run("same agent", func(t *testing.T) { testPromoteDuringArchiving(t, func(*host) {}) })
 	t.Run("agent restarted", func(t *testing.T) {
-		testArchiverLeavesOff(t, func(a *host) {
+		testPromoteDuringArchiving(t, func(a *host) {
 			check(t, a.Close())
 			server := a.signalPostmaster(0)
 			go func() { _, _ = unix.Wait4(server, nil, 0, nil) }() // as init does for an orphan
@@ -162,18 +162,18 @@ func TestArchiverLeavesOff(t *testing.T) {
 	})
 }
 
-func testArchiverLeavesOff(t *testing.T, meanwhile func(former *host)) {
-	thorough(t)
+func testPromoteDuringArchiving(t *testing.T, meanwhile func(former *host)) {
+	startLongTest(t)
 	archive, settings := newArchive(t)
 	a, b := newPair(t, settings)
 	check(t, os.WriteFile(archive.shut, nil, 0o644))
 	defer os.Remove(archive.shut)
 	a.mustExec("select pg_switch_wal()")
-	done, err := a.HandOver(within(t, ample), b.peer())
+	done, err := a.HandOver(timeoutContext(t, eventTimeout), b.asPeer())
 	if err != nil || !done.MirrorHasEverything {
 		t.Fatalf("%+v %v", done, err)
 	}
-	check(t, a.Fence(within(t, ample))) // as the agent does whenever a write lease ends
+	check(t, a.Fence(timeoutContext(t, eventTimeout))) // as the agent does whenever a write lease ends
 	meanwhile(a)
 	b.crashServer()
 	began := time.Now()
@@ -181,7 +181,7 @@ func testArchiverLeavesOff(t *testing.T, meanwhile func(former *host)) {
 	if !seen.Running || !strings.Contains(seen.Step, "archive") {
 		t.Errorf("the archiver was not running: %+v", seen)
 	}
-	a.serve(b)
+	a.becomePrimary(b)
 	if took := time.Since(began); took >= archiverTimeout {
 		t.Errorf("primary again after %v", took)
 	}
@@ -189,15 +189,15 @@ func testArchiverLeavesOff(t *testing.T, meanwhile func(former *host)) {
 
 // TestArchiveLeft checks that a crashed primary's remaining WAL is archived before it becomes a standby.
 func TestArchiveLeft(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	archive, settings := newArchive(t)
 	command := ""
 	a, b := newHosts(t, settings, func(c *Config) {
 		// Fail instead of hanging: a killed archiver's command would keep running, unlike that of a crashed host.
 		command, c.Settings["archive_command"] = c.Settings["archive_command"], "false"
 	})
-	a.serve(b)
-	check(t, a.ReleaseCommits(within(t, ample)))
+	a.becomePrimary(b)
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	a.mustExec("create table t (n int)")
 	a.mustExec("select pg_switch_wal()")
 	a.crashServer()
@@ -210,7 +210,7 @@ func TestArchiveLeft(t *testing.T) {
 	const refused = "000000010000000000000001"
 	check(t, os.WriteFile(filepath.Join(archive.dir, refused), nil, 0o644))
 	check(t, os.WriteFile(a.inst.Path("pg_wal/archive_status/"+refused+".ready"), nil, 0o644))
-	a.archiveLeft(within(t, ample))
+	a.archiveRemaining(timeoutContext(t, eventTimeout))
 	for _, name := range left {
 		check(t, archive.has(name))
 	}
@@ -221,12 +221,12 @@ func TestArchiveLeft(t *testing.T) {
 
 // TestCheckpointUnderWay: a server that is still writing a checkpoint when it is stopped is given time to finish it.
 func TestCheckpointUnderWay(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, _ := newPair(t)
-	checkpointer := number(t, a.newClient().queryValue("select pid from pg_stat_activity where backend_type = 'checkpointer'"))
+	checkpointer := parseNumber(t, a.newClient().queryValue("select pid from pg_stat_activity where backend_type = 'checkpointer'"))
 	check(t, unix.Kill(checkpointer, unix.SIGSTOP))
 	stopped := make(chan error, 1)
-	go func() { stopped <- a.Stop(within(t, ample)) }()
+	go func() { stopped <- a.Stop(timeoutContext(t, eventTimeout)) }()
 	select {
 	case err := <-stopped:
 		t.Errorf("it did not wait: %v", err)

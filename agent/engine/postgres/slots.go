@@ -68,8 +68,8 @@ func (e *Engine) ensureSlotBound(files *owner.Files) error {
 	return files.Write(pgconf.SlotsFile, slotsText(bound), 0o600, false)
 }
 
-// keepSlotBound adjusts the limit to the WAL disk's free space. It skips small changes, because each reload is logged.
-func (e *Engine) keepSlotBound(ctx context.Context, r *postmaster.Run, slots []checks.SlotState) error {
+// adjustSlotBound adjusts the limit to the WAL disk's free space. It skips small changes, because each reload is logged.
+func (e *Engine) adjustSlotBound(ctx context.Context, r *postmaster.Run, slots []checks.SlotState) error {
 	if r == nil || !r.Managed || len(slots) == 0 || slots[0].Disk == 0 {
 		return nil
 	}
@@ -113,7 +113,7 @@ func (e *Engine) slotWarnings(ctx context.Context, r *postmaster.Run, ask sqlcon
 		return nil, err
 	}
 	var all []engine.Warning
-	if err := e.keepSlotBound(ctx, r, slots); err != nil {
+	if err := e.adjustSlotBound(ctx, r, slots); err != nil {
 		all = append(all, engine.Warning{
 			Code: "slot_limit_stale", Severity: engine.SeverityWarning, Remedy: "free some space in the data directory",
 			Text: "max_slot_wal_keep_size could not be adjusted to the free disk space: " + err.Error(),

@@ -33,7 +33,7 @@ func TestSlotBound(t *testing.T) {
 // TestSlotBoundKept checks that the engine sets a limit that fits the disk, and that the administrator's value
 // overrides it.
 func TestSlotBoundKept(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
 	r, err := a.currentRun()
 	check(t, err)
@@ -63,7 +63,7 @@ func TestSlotBoundKept(t *testing.T) {
 // TestSlotLeftBehind: another user's slot on a former primary is named and keeps its WAL, but no longer holds back
 // vacuum on the new primary.
 func TestSlotLeftBehind(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t, func(c *Config) {
 		c.Settings = map[string]string{"hot_standby_feedback": "on", "wal_receiver_status_interval": "1s"}
 	})
@@ -82,9 +82,9 @@ func TestSlotLeftBehind(t *testing.T) {
 	const position = "select restart_lsn from pg_replication_slots where slot_name = 'reports'"
 	before, xmin := a.queryValue(position),
 		a.queryValue("select xmin from pg_replication_slots where slot_name = 'reports'")
-	_, err := a.HandOver(within(t, ample), b.peer())
+	_, err := a.HandOver(timeoutContext(t, eventTimeout), b.asPeer())
 	check(t, err)
-	b.serve(a)
+	b.becomePrimary(a)
 	a.rejoin(b)
 	b.mustExec("insert into t values (1)")
 	holdsBack := "select count(*) from pg_replication_slots where xmin = '" + xmin + "'"

@@ -64,13 +64,13 @@ func (f *follower) queryLayout(ctx context.Context) (cloneLayout, error) {
 	return s, nil
 }
 
-// vague reports whether the size of any tablespace is unknown.
-func (s cloneLayout) vague() bool {
+// hasUnknownSize reports whether the size of any tablespace is unknown.
+func (s cloneLayout) hasUnknownSize() bool {
 	return slices.ContainsFunc(s.spaces, func(t tablespace) bool { return t.size < 0 })
 }
 
-// needs returns the bytes that a clone needs in each directory.
-func (s cloneLayout) needs(parent string) map[string]int64 {
+// requiredSpace returns the bytes that a clone needs in each directory.
+func (s cloneLayout) requiredSpace(parent string) map[string]int64 {
 	rest := s.size
 	needs := map[string]int64{}
 	for _, t := range s.spaces {
@@ -88,7 +88,7 @@ func (f *follower) makeRoom(ctx context.Context, s cloneLayout) error {
 		return nil
 	}
 	parent := filepath.Dir(f.cfg.DataDir)
-	lacks, err := fsutil.FindShortage(s.needs(parent), s.vague())
+	lacks, err := fsutil.FindShortage(s.requiredSpace(parent), s.hasUnknownSize())
 	if err != nil || lacks == nil {
 		return err
 	}
@@ -99,11 +99,11 @@ func (f *follower) makeRoom(ctx context.Context, s cloneLayout) error {
 	if len(doomed) > 0 && lacks.Dir == parent && diskUsage(doomed...) >= lacks.Need-lacks.Free {
 		for _, dir := range doomed {
 			f.log.WarnContext(ctx, "replaced data directory deleted to make room for a clone", slog.String("dir", dir))
-			if err := f.removeKept(dir); err != nil {
+			if err := f.removeSavedDir(dir); err != nil {
 				return fmt.Errorf("delete a replaced data directory: %w", err)
 			}
 		}
-		if lacks, err = fsutil.FindShortage(s.needs(parent), s.vague()); err != nil || lacks == nil {
+		if lacks, err = fsutil.FindShortage(s.requiredSpace(parent), s.hasUnknownSize()); err != nil || lacks == nil {
 			return err
 		}
 	}
@@ -119,7 +119,7 @@ func (f *follower) makeRoom(ctx context.Context, s cloneLayout) error {
 // prunableDirs returns the saved directories that a clone would prune, allowing for the one it may add, and all saved
 // directories.
 func (f *follower) prunableDirs() (doomed, all []string, err error) {
-	kept, err := f.keptDirs()
+	kept, err := f.listSavedDirs()
 	if err != nil {
 		return nil, nil, err
 	}

@@ -98,7 +98,7 @@ func (e *Engine) startStandby(ctx context.Context, s pgconf.RunSettings) (*postm
 	if err := e.stripRecoverySettings(ctx); err != nil {
 		return nil, err
 	}
-	if err := e.dropTaken(ctx); err != nil {
+	if err := e.dropReservedTimelines(ctx); err != nil {
 		return nil, err
 	}
 	raised, err := e.inst.RaisedSettings(ctx)
@@ -255,7 +255,7 @@ func (e *Engine) acceptsConnections(r *postmaster.Run) bool {
 }
 
 // ensureRunning returns the server that the agent controls, starting a standby if none runs. A server started outside
-// the agent is restarted, because its commits cannot be controlled. Only Promote tries adoption first (toPromote).
+// the agent is restarted, because its commits cannot be controlled. Only Promote tries adoption first (adoptOrStart).
 func (e *Engine) ensureRunning(ctx context.Context) (*postmaster.Run, error) {
 	r, err := e.currentRun()
 	if err != nil {

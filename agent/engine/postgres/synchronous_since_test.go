@@ -22,15 +22,15 @@ func TestDiscardedCommitWarning(t *testing.T) {
 		before, after  func(a, b *host) // the mirror is lost
 		unacknowledged bool
 	}{
-		{name: "waiting", unacknowledged: true, after: func(a, _ *host) { a.waits("insert into t values (1)") }},
+		{name: "waiting", unacknowledged: true, after: func(a, _ *host) { a.startWaitingCommit("insert into t values (1)") }},
 		{name: "released", after: func(a, _ *host) {
-			check(a.t, a.ReleaseCommits(within(a.t, ample)))
+			check(a.t, a.ReleaseCommits(timeoutContext(a.t, eventTimeout)))
 			a.mustExec("insert into t values (1)")
 		}},
 		{name: "held again before the mirror has caught up", after: func(a, b *host) {
-			check(a.t, a.ReleaseCommits(within(a.t, ample)))
+			check(a.t, a.ReleaseCommits(timeoutContext(a.t, eventTimeout)))
 			a.mustExec("insert into t values (1)")
-			check(a.t, a.HoldCommits(within(a.t, ample), b.peer()))
+			check(a.t, a.HoldCommits(timeoutContext(a.t, eventTimeout), b.asPeer()))
 		}},
 		{
 			name:   "a role that does not wait",
@@ -46,19 +46,19 @@ func TestDiscardedCommitWarning(t *testing.T) {
 			if test.unacknowledged {
 				t.Parallel()
 			} else {
-				thorough(t)
+				startLongTest(t)
 			}
 			a, b := newPair(t)
-			check(t, a.HoldCommits(within(t, ample), b.peer()))
+			check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))
 			if test.before != nil {
 				test.before(a, b)
 			}
 			a.mustExec("insert into t values (0)")
-			check(t, b.Stop(within(t, ample)))
+			check(t, b.Stop(timeoutContext(t, eventTimeout)))
 			test.after(a, b)
 			a.crashServer()
-			b.serve(a)
-			check(t, b.ReleaseCommits(within(t, ample)))
+			b.becomePrimary(a)
+			check(t, b.ReleaseCommits(timeoutContext(t, eventTimeout)))
 			a.rejoin(b)
 
 			s := a.readSummary()

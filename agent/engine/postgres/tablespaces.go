@@ -43,8 +43,8 @@ func ownSuffixes() *regexp.Regexp {
 	return regexp.MustCompile(`(\.witness-[0-9]{8}T[0-9.]+Zx*|\.cloning)+$`)
 }
 
-// work returns where pg_basebackup writes the tablespace. Any existing content is left over from an earlier clone.
-func (t tablespace) work() string { return t.base + instance.CloningSuffix }
+// workDir returns where pg_basebackup writes the tablespace. Any existing content is left over from an earlier clone.
+func (t tablespace) workDir() string { return t.base + instance.CloningSuffix }
 
 // primaryTablespaces lists the primary's tablespaces, except in-place ones, which are part of the data directory.
 func (f *follower) primaryTablespaces(ctx context.Context, ask sqlconn.QueryFunc) ([]tablespace, error) {
@@ -103,13 +103,13 @@ func (t tablespace) prepare(user owner.User) error {
 			"next to it on the same disk; move the tablespace to a subdirectory", t.name,
 			t.base)
 	}
-	if err := os.RemoveAll(t.work()); err != nil {
+	if err := os.RemoveAll(t.workDir()); err != nil {
 		return report(err)
 	}
-	if err := os.Mkdir(t.work(), 0o700); err != nil {
+	if err := os.Mkdir(t.workDir(), 0o700); err != nil {
 		return report(err)
 	}
-	if err := os.Lchown(t.work(), user.UID, user.GID); err != nil {
+	if err := os.Lchown(t.workDir(), user.UID, user.GID); err != nil {
 		return report(err)
 	}
 	return nil
@@ -127,7 +127,7 @@ func (f *follower) placeTablespaces(dir string, spaces []tablespace) error {
 		return err
 	}
 	for _, t := range spaces {
-		if err := f.writeCloneMark(t.work(), mark); err != nil {
+		if err := f.writeCloneMark(t.workDir(), mark); err != nil {
 			return err
 		}
 		final := t.base
@@ -139,7 +139,7 @@ func (f *follower) placeTablespaces(dir string, spaces []tablespace) error {
 		if err := f.relinkTablespace(dir, t.oid, final); err != nil {
 			return err
 		}
-		if err := copies.Rename(t.work(), final); err != nil {
+		if err := copies.Rename(t.workDir(), final); err != nil {
 			return err
 		}
 	}
@@ -201,8 +201,8 @@ func (e *Engine) removeClone(dir string) error {
 	})
 }
 
-// removeKept deletes a replaced data directory with the tablespaces that were set aside with it.
-func (e *Engine) removeKept(dir string) error {
+// removeSavedDir deletes a replaced data directory with the tablespaces that were set aside with it.
+func (e *Engine) removeSavedDir(dir string) error {
 	_, when, _ := strings.Cut(filepath.Base(dir), instance.DivergedInfix)
 	return e.removeData(dir, func(target string) bool {
 		return when != "" && strings.HasSuffix(target, instance.DivergedInfix+when)
@@ -228,9 +228,9 @@ func (e *Engine) removeData(dir string, owns func(target string) bool) error {
 	return os.RemoveAll(dir)
 }
 
-// asideTablespaces renames a replaced directory's tablespaces to match it. A tablespace that cannot be moved only
+// moveTablespacesAside renames a replaced directory's tablespaces to match it. A tablespace that cannot be moved only
 // wastes space.
-func (f *follower) asideTablespaces(ctx context.Context, aside string) {
+func (f *follower) moveTablespacesAside(ctx context.Context, aside string) {
 	links, err := instance.OwnTablespaces(aside)
 	if err != nil {
 		f.log.WarnContext(ctx, "could not move the replaced directory's tablespaces", slog.Any("error", err))

@@ -93,22 +93,22 @@ func (e *Engine) listUnarchived() ([]string, error) {
 	return names, nil
 }
 
-// archiveLeft runs archive_command for a stopped former primary's remaining WAL before it becomes a standby. Failures
+// archiveRemaining runs archive_command for a stopped former primary's remaining WAL before it becomes a standby. Failures
 // are logged and must not block the rejoin.
-func (e *Engine) archiveLeft(ctx context.Context) {
+func (e *Engine) archiveRemaining(ctx context.Context) {
 	names, err := e.listUnarchived()
 	if err != nil || len(names) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, archiverTimeout, errors.New("archive_command takes too long"))
 	defer cancel()
-	mode, err := e.setTo(ctx, "archive_mode")
+	mode, err := e.configuredValue(ctx, "archive_mode")
 	if err == nil && mode != "on" {
 		return // Archiving is off, or "always", in which case a standby archives too.
 	}
 	command := ""
 	if err == nil {
-		command, err = e.setTo(ctx, "archive_command")
+		command, err = e.configuredValue(ctx, "archive_command")
 	}
 	left := names
 	if err == nil { // A rejected file, often a duplicate, must not block the others.
@@ -125,8 +125,8 @@ func (e *Engine) archiveLeft(ctx context.Context) {
 	}
 }
 
-// setTo returns a setting's value in a server that the agent starts.
-func (e *Engine) setTo(ctx context.Context, name string) (string, error) {
+// configuredValue returns a setting's value in a server that the agent starts.
+func (e *Engine) configuredValue(ctx context.Context, name string) (string, error) {
 	if value, set := e.cfg.Settings[name]; set {
 		return value, nil
 	}

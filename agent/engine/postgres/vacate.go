@@ -45,7 +45,7 @@ func Vacate(ctx context.Context, cfg Config, partner string, all bool) ([]engine
 type vacater struct {
 	*Engine
 	run     *postmaster.Run // the server, if it is running
-	copy    bool            // it is in recovery
+	standby bool            // it is in recovery
 	partner string
 	all     bool
 	done    []engine.Fix
@@ -73,10 +73,10 @@ func (v *vacater) vacate(ctx context.Context) error {
 	}
 	if r != nil {
 		v.run = r
-		if v.copy, err = v.actionConn.InRecovery(ctx, r); err != nil {
+		if v.standby, err = v.actionConn.InRecovery(ctx, r); err != nil {
 			return err
 		}
-		if v.copy {
+		if v.standby {
 			return nil // Possibly the partner's standby; the agent checks that.
 		}
 	}
@@ -115,8 +115,8 @@ func (v *vacater) proveEmpty(ctx context.Context) (proved bool, err error) {
 	return true, nil
 }
 
-// contentShown limits the objects that the error lists.
-const contentShown = 4
+// maxListedObjects limits the objects that the error lists.
+const maxListedObjects = 4
 
 // listUserObjects names user-created objects, which have an OID of at least 16384 (FirstNormalObjectId) in every
 // catalog.
@@ -137,8 +137,8 @@ func (v *vacater) listUserObjects(ctx context.Context) ([]string, error) {
 				found = append(found, what)
 			}
 		}
-		if len(found) >= contentShown {
-			return append(found[:contentShown], "and maybe more"), nil
+		if len(found) >= maxListedObjects {
+			return append(found[:maxListedObjects], "and maybe more"), nil
 		}
 	}
 	return found, nil
@@ -185,14 +185,14 @@ func (v *vacater) contentOf(ctx context.Context, database string) ([]string, err
 			which = "true" // Users can choose these OIDs.
 		}
 		rows, err := sqlconn.Query(ctx, conn, fmt.Sprintf("select distinct %s from pg_catalog.%s where %s limit %d",
-			what, catalog, which, contentShown))
+			what, catalog, which, maxListedObjects))
 		if err != nil {
 			return nil, err
 		}
 		for _, row := range rows {
 			found = append(found, row.Text(0))
 		}
-		if len(found) >= contentShown {
+		if len(found) >= maxListedObjects {
 			break
 		}
 	}
@@ -214,7 +214,7 @@ func (v *vacater) setAside(ctx context.Context, proved bool) error {
 		return err
 	}
 	f := follower{Engine: v.Engine}
-	f.asideTablespaces(ctx, aside)
+	f.moveTablespacesAside(ctx, aside)
 	if err := errors.Join(os.Mkdir(dir, 0o700), os.Lchown(dir, v.user.UID, v.user.GID)); err != nil {
 		return fmt.Errorf("create an empty data directory: %w", err)
 	}

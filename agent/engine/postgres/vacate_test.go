@@ -17,15 +17,17 @@ import (
 // TestVacate checks that a fresh Debian cluster is moved aside for a clone, one with user data only on request,
 // and a managed or stopped one is refused. Files outside the data directory are prepared for the clone.
 func TestVacate(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	d := newDebian(t, newBase(t), "d", "wal_log_hints = off\n")
 	const partner = "127.0.0.9:5432" // Only its address matters, which pg_hba.conf does not allow yet.
 	rules := filepath.Join(d.etc, "pg_hba.conf")
 	cfg := d.cfg
-	vacate := func(all bool) ([]engine.Fix, error) { return Vacate(within(t, ample), cfg, partner, all) }
+	vacate := func(all bool) ([]engine.Fix, error) {
+		return Vacate(timeoutContext(t, eventTimeout), cfg, partner, all)
+	}
 	refused := func(want ...string) {
 		t.Helper()
-		run, hba := d.observeState().Run, files(t, d.etc)
+		run, hba := d.observeState().Run, readFiles(t, d.etc)
 		done, err := vacate(false)
 		if err == nil || len(done) > 0 {
 			t.Fatalf("got %+v, %v", done, err)
@@ -35,7 +37,7 @@ func TestVacate(t *testing.T) {
 				t.Errorf("%q is not in: %v", w, err)
 			}
 		}
-		sameFiles(t, hba, files(t, d.etc))
+		sameFiles(t, hba, readFiles(t, d.etc))
 		if d.observeState().Run != run {
 			t.Error("the server was stopped")
 		}

@@ -18,7 +18,7 @@ var everyVersion = []string{"TestLife", "TestExits", "TestSharedArchive", "TestH
 // TestVersions runs a few tests with each supported PostgreSQL version other than the installed one. With
 // POSTGRES_MAJOR=17, all tests of the package run with that version.
 func TestVersions(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	if os.Getenv(postgrestest.MajorVariable) != "" {
 		t.Log("these tests run with one version")
 		return

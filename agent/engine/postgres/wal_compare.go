@@ -28,8 +28,8 @@ var (
 	errLocalWALMissing = errors.New("this host's WAL does not reach back to the point of divergence")
 )
 
-// sameTail compares the bytes before p in the instance's own WAL and in the upstream's.
-func (e *Engine) sameTail(
+// compareTail compares the bytes before p in the instance's own WAL and in the upstream's.
+func (e *Engine) compareTail(
 	ctx context.Context, u *sqlconn.Upstream, own pgwal.History, p pgwal.LSN, segmentSize uint64,
 ) error {
 	if p == 0 {
@@ -37,7 +37,7 @@ func (e *Engine) sameTail(
 	}
 	part := own.Before(p)
 	start := max((p - 1).Page(), part.Begin)
-	mine, err := e.ownBytes(own, start, p, segmentSize)
+	mine, err := e.readLocalWAL(own, start, p, segmentSize)
 	if err != nil {
 		return err
 	}
@@ -54,9 +54,9 @@ func (e *Engine) sameTail(
 	return nil
 }
 
-// ownBytes reads a range of a segment file. It tries the newest timeline first, because a timeline's first
+// readLocalWAL reads a range of a segment file. It tries the newest timeline first, because a timeline's first
 // segment includes a copy of the preceding WAL.
-func (e *Engine) ownBytes(own pgwal.History, start, end pgwal.LSN, segmentSize uint64) ([]byte, error) {
+func (e *Engine) readLocalWAL(own pgwal.History, start, end pgwal.LSN, segmentSize uint64) ([]byte, error) {
 	for _, part := range slices.Backward(own) {
 		f, err := os.Open(e.inst.Path("pg_wal/" + pgwal.SegmentName(part.Timeline, start, segmentSize)))
 		if err != nil {

@@ -46,20 +46,20 @@ func (e *Engine) warningSources() []warningSource {
 		e.checkedSource("logical slots", e.checker.LogicalWarning),
 		e.checkedSource("how the hosts differ", e.drift.DifferenceWarnings),
 		e.checkedSource("WAL archiving", e.checker.ArchiveWarning),
-		e.refreshTaken,
+		e.refreshArchivedTimelines,
 	}
 }
 
 // warningCache holds the warnings of the last round of checks.
 type warningCache struct {
-	mu      sync.Mutex
-	run     string
-	list    []engine.Warning
-	asked   time.Time
-	began   time.Time // of the round that is under way
-	running bool
-	done    bool // a round has finished in this run
-	expired bool // the next round is due at once
+	mu        sync.Mutex
+	run       string
+	list      []engine.Warning
+	checkedAt time.Time
+	began     time.Time // of the round that is under way
+	running   bool
+	done      bool // a round has finished in this run
+	expired   bool // the next round is due at once
 }
 
 // expire triggers another round, even if one is in progress.
@@ -69,8 +69,8 @@ func (k *warningCache) expire() {
 	k.expired = true
 }
 
-// promoted drops the former mirror's warnings about its partner's settings, and triggers another round.
-func (k *warningCache) promoted() {
+// handlePromotion drops the former mirror's warnings about its partner's settings, and triggers another round.
+func (k *warningCache) handlePromotion() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.expired = true
@@ -80,13 +80,13 @@ func (k *warningCache) promoted() {
 // cachedWarnings returns the latest warnings of run r without blocking. If they are stale, it starts another
 // round of checks in the background.
 func (e *Engine) cachedWarnings(ctx context.Context, r *postmaster.Run) []engine.Warning {
-	k := &e.warned
+	k := &e.warnings
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.run != r.ID {
-		k.run, k.list, k.asked, k.done = r.ID, nil, time.Time{}, false
+		k.run, k.list, k.checkedAt, k.done = r.ID, nil, time.Time{}, false
 	}
-	due := k.expired || clock.Since(k.asked) >= warningsInterval
+	due := k.expired || clock.Since(k.checkedAt) >= warningsInterval
 	if !k.running && due && e.goBackground(func() { e.collectWarnings(ctx, r) }) {
 		k.running, k.expired, k.began = true, false, clock.Now()
 	}
@@ -109,18 +109,18 @@ func (e *Engine) cachedWarnings(ctx context.Context, r *postmaster.Run) []engine
 
 // collectWarnings runs every source in the background, and outlives the Observe call that started it.
 func (e *Engine) collectWarnings(ctx context.Context, r *postmaster.Run) {
-	ctx, cancel := e.whileRuns(ctx, r, warningsTimeout)
+	ctx, cancel := e.runContext(ctx, r, warningsTimeout)
 	defer cancel()
 	ask := e.warningConn.Bind(r)
 	var all []engine.Warning
 	for _, source := range e.warningSources() {
 		all = append(all, source(ctx, r, ask)...)
 	}
-	k := &e.warned
+	k := &e.warnings
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.running = false
 	if k.run == r.ID {
-		k.list, k.asked, k.done = all, clock.Now(), true
+		k.list, k.checkedAt, k.done = all, clock.Now(), true
 	}
 }

@@ -26,14 +26,14 @@ import (
 // These tests show what an acknowledged commit does and does not guarantee. docs/reference/guarantees.md lists
 // each case.
 
-// waiting is a statement on a connection of its own whose commit waits for the mirror.
-type waiting struct {
+// waitingCommit is a statement on a connection of its own whose commit waits for the mirror.
+type waitingCommit struct {
 	*client
 	notices chan string
 	done    chan error
 }
 
-func (h *host) waits(sql string) *waiting {
+func (h *host) startWaitingCommit(sql string) *waitingCommit {
 	h.t.Helper()
 	address, port, err := net.SplitHostPort(h.cfg.Listen)
 	check(h.t, err)
@@ -41,13 +41,13 @@ func (h *host) waits(sql string) *waiting {
 		"host": address, "port": port, "user": h.cfg.Superuser, "dbname": "postgres", "sslmode": "disable",
 	}))
 	check(h.t, err)
-	w := &waiting{notices: make(chan string, 10), done: make(chan error, 1)}
+	w := &waitingCommit{notices: make(chan string, 10), done: make(chan error, 1)}
 	cfg.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { w.notices <- n.Message + ": " + n.Detail }
-	conn, err := pgconn.ConnectConfig(within(h.t, ample), cfg)
+	conn, err := pgconn.ConnectConfig(timeoutContext(h.t, eventTimeout), cfg)
 	check(h.t, err)
 	h.t.Cleanup(func() { _ = conn.Conn().Close() })
 	w.client = &client{h.t, conn}
-	go func() { w.done <- w.exec(sql, ample) }()
+	go func() { w.done <- w.exec(sql, eventTimeout) }()
 	pid := strconv.Itoa(int(conn.PID()))
 	sample := h.newClient()
 	eventually(h.t, sql+" waits", func() error {
@@ -65,8 +65,8 @@ func (h *host) waits(sql string) *waiting {
 	return w
 }
 
-// rows returns how many rows a client sees.
-func (h *host) rows() string {
+// countRows returns how many rows a client sees.
+func (h *host) countRows() string {
 	h.t.Helper()
 	return h.queryValue("select count(*) from t")
 }
@@ -75,8 +75,8 @@ func (h *host) rows() string {
 func takeOver(t *testing.T, a, b *host) {
 	t.Helper()
 	a.crashServer()
-	b.serve(a)
-	check(t, b.ReleaseCommits(within(t, ample)))
+	b.becomePrimary(a)
+	check(t, b.ReleaseCommits(timeoutContext(t, eventTimeout)))
 }
 
 // TestWaitCancelled checks that canceling a commit's wait for the mirror makes it visible. The client gets a
@@ -95,8 +95,8 @@ func TestWaitCancelled(t *testing.T) {
 			t.Parallel()
 			a, b := newPair(t)
 			b.crashServer()
-			w := a.waits("insert into t values (1)")
-			if n := a.rows(); n != "0" {
+			w := a.startWaitingCommit("insert into t values (1)")
+			if n := a.countRows(); n != "0" {
 				t.Errorf("%s rows are visible while the commit waits", n)
 			}
 			a.mustExec(fmt.Sprintf(test.sql, w.PID()))
@@ -106,11 +106,11 @@ func TestWaitCancelled(t *testing.T) {
 			if got := <-w.notices; !strings.Contains(got, "committed locally") {
 				t.Errorf("the client was warned: %s", got)
 			}
-			if n := a.rows(); n != "1" {
+			if n := a.countRows(); n != "1" {
 				t.Errorf("%s rows are visible after the wait was ended", n)
 			}
 			takeOver(t, a, b)
-			if n := b.rows(); n != "0" {
+			if n := b.countRows(); n != "0" {
 				t.Errorf("%s rows after the failover", n)
 			}
 		})
@@ -120,7 +120,7 @@ func TestWaitCancelled(t *testing.T) {
 // TestLoweredBySession checks that a session that lowers synchronous_commit may lose acknowledged commits, and
 // that other sessions are unaffected.
 func TestLoweredBySession(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
 	b.crashServer()
 	for _, level := range []string{"off", "local"} {
@@ -129,13 +129,13 @@ func TestLoweredBySession(t *testing.T) {
 		c.mustExec("insert into t values (1)")
 	}
 	for _, level := range []string{"remote_write", "on", "remote_apply"} {
-		a.waits("set synchronous_commit = " + level + "; insert into t values (2)")
+		a.startWaitingCommit("set synchronous_commit = " + level + "; insert into t values (2)")
 	}
-	if n := a.rows(); n != "2" {
+	if n := a.countRows(); n != "2" {
 		t.Errorf("%s rows are visible", n)
 	}
 	takeOver(t, a, b)
-	if n := b.rows(); n != "0" {
+	if n := b.countRows(); n != "0" {
 		t.Errorf("%s rows after the failover", n)
 	}
 }
@@ -143,22 +143,22 @@ func TestLoweredBySession(t *testing.T) {
 // TestRemoteWrite: a session that waits for the mirror's memory only is acknowledged before the mirror's disk has
 // its commit.
 func TestRemoteWrite(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	disk := newShim(t)
 	a, b := newHosts(t)
 	b.cfg.BinDir = filepath.Join(disk.dir, "bin")
 	b.reopenEngine()
-	a.serve(b)
-	b.follows(a)
+	a.becomePrimary(b)
+	b.becomeMirror(a)
 	a.mustExec("create table t (n int)")
-	fix := disk.do("hang")
+	fix := disk.injectFault("hang")
 	c := a.newClient()
 	c.mustExec("set synchronous_commit = remote_write")
 	c.mustExec("insert into t values (1)")
-	a.waits("insert into t values (2)")
+	a.startWaitingCommit("insert into t values (2)")
 	fix()
 	a.awaitState("on the mirror's disk", func(s engine.State) bool { return s.Mirror.Flushed.Offset >= s.Position.Offset })
-	if n := a.rows(); n != "2" {
+	if n := a.countRows(); n != "2" {
 		t.Errorf("%s rows", n)
 	}
 }
@@ -166,7 +166,7 @@ func TestRemoteWrite(t *testing.T) {
 // TestPreparedTransactions: both halves of a two-phase commit wait for the mirror, and what was prepared survives
 // a failover and is committed on the new primary.
 func TestPreparedTransactions(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t, func(c *Config) { c.Settings = map[string]string{"max_prepared_transactions": "5"} })
 	c := a.newClient()
 	for _, name := range []string{"one", "two", "three"} {
@@ -175,16 +175,16 @@ func TestPreparedTransactions(t *testing.T) {
 	c.mustExec("commit prepared 'one'")
 
 	thaw := b.freezeReceiver()
-	prepare := a.waits("begin; insert into t values (1); prepare transaction 'four'")
-	commit := a.waits("commit prepared 'two'")
-	if n := a.rows(); n != "1" {
+	prepare := a.startWaitingCommit("begin; insert into t values (1); prepare transaction 'four'")
+	commit := a.startWaitingCommit("commit prepared 'two'")
+	if n := a.countRows(); n != "1" {
 		t.Errorf("%s rows are visible", n)
 	}
 	thaw()
 	check(t, <-prepare.done)
 	check(t, <-commit.done)
 	takeOver(t, a, b)
-	if n := b.rows(); n != "2" {
+	if n := b.countRows(); n != "2" {
 		t.Errorf("%s rows after the failover", n)
 	}
 	c = b.newClient()
@@ -193,7 +193,7 @@ func TestPreparedTransactions(t *testing.T) {
 	}
 	c.mustExec("commit prepared 'three'")
 	c.mustExec("rollback prepared 'four'")
-	if n := b.rows(); n != "3" {
+	if n := b.countRows(); n != "3" {
 		t.Errorf("%s rows at the end", n)
 	}
 }
@@ -202,30 +202,30 @@ func TestPreparedTransactions(t *testing.T) {
 // after recovery. The re-promoted host holds commits from the start, and the mirror counts as caught up only once
 // it has the recovered commit.
 func TestCrashWhileWaiting(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
 	b.crashServer()
-	a.waits("insert into t values (1)")
-	if n := a.rows(); n != "0" {
+	a.startWaitingCommit("insert into t values (1)")
+	if n := a.countRows(); n != "0" {
 		t.Errorf("%s rows are visible before the crash", n)
 	}
 	a.crashServer()
-	a.serve(b)
-	if n := a.rows(); n != "1" {
+	a.becomePrimary(b)
+	if n := a.countRows(); n != "1" {
 		t.Errorf("%s rows are visible after the recovery", n)
 	}
-	a.waits("insert into t values (2)")
+	a.startWaitingCommit("insert into t values (2)")
 	baseline := a.observeState()
 	if baseline.Commits != engine.CommitsHeld || baseline.Mirror.Attached ||
 		baseline.Mirror.Flushed.Offset >= baseline.Position.Offset {
 		t.Fatalf("the same primary again: %+v", baseline)
 	}
-	b.follows(a)
+	b.becomeMirror(a)
 	a.awaitState("the mirror has everything", func(s engine.State) bool {
 		return s.Mirror.Attached && s.Mirror.Flushed.Offset >= baseline.Position.Offset
 	})
 	takeOver(t, a, b)
-	if n := b.rows(); n != "2" {
+	if n := b.countRows(); n != "2" {
 		t.Errorf("%s rows after the failover", n)
 	}
 }
@@ -233,25 +233,25 @@ func TestCrashWhileWaiting(t *testing.T) {
 // TestArmAfterAlone checks that a hold is not retroactive. Asynchronous commits are on the mirror only once it
 // confirms a position read after the hold was verified, which is what arming waits for.
 func TestArmAfterAlone(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
-	check(t, a.ReleaseCommits(within(t, ample)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	thaw := b.freezeReceiver()
 	a.mustExec("insert into t select generate_series(1, 1000)")
-	check(t, a.HoldCommits(within(t, ample), b.peer()))
+	check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))
 	baseline := a.observeState()
 	if baseline.Commits != engine.CommitsHeld || !baseline.Mirror.Attached ||
 		baseline.Mirror.Flushed.Offset >= baseline.Position.Offset {
 		t.Fatalf("held, but the mirror lacks earlier commits: %+v", baseline)
 	}
-	w := a.waits("insert into t values (1)")
+	w := a.startWaitingCommit("insert into t values (1)")
 	thaw()
 	check(t, <-w.done)
 	a.awaitState("the mirror has everything", func(s engine.State) bool {
 		return s.Mirror.Flushed.Offset >= baseline.Position.Offset
 	})
 	takeOver(t, a, b)
-	if n := b.rows(); n != "1001" {
+	if n := b.countRows(); n != "1001" {
 		t.Errorf("%s rows after the failover", n)
 	}
 }
@@ -259,15 +259,15 @@ func TestArmAfterAlone(t *testing.T) {
 // TestCheckpointerStuck checks that a reload alone does not count as a hold. Until the checkpointer loads the
 // setting, commits are acknowledged without the mirror.
 func TestCheckpointerStuck(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
-	check(t, a.ReleaseCommits(within(t, ample)))
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	c := a.newClient()
-	checkpointer := number(t, c.queryValue("select pid from pg_stat_activity where backend_type = 'checkpointer'"))
+	checkpointer := parseNumber(t, c.queryValue("select pid from pg_stat_activity where backend_type = 'checkpointer'"))
 	check(t, unix.Kill(checkpointer, unix.SIGSTOP))
 	t.Cleanup(func() { _ = unix.Kill(checkpointer, unix.SIGCONT) })
 	held := make(chan error, 1)
-	go func() { held <- a.HoldCommits(within(t, ample), b.peer()) }()
+	go func() { held <- a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()) }()
 	eventually(t, "the reload is complete", func() error {
 		if got := c.queryValue("show synchronous_standby_names"); got != pgconf.HeldForNobody {
 			return errors.New(got)
@@ -286,7 +286,7 @@ func TestCheckpointerStuck(t *testing.T) {
 		t.Errorf("counted as held: %+v", got)
 	}
 	check(t, unix.Kill(checkpointer, unix.SIGCONT))
-	check(t, a.HoldCommits(within(t, ample), b.peer()))
+	check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))
 	if got := a.observeState(); got.Commits != engine.CommitsHeld {
 		t.Errorf("after the checkpointer resumed: %+v", got)
 	}
@@ -300,7 +300,7 @@ type writer struct {
 	longest time.Duration // between two acknowledgements
 }
 
-func write(hosts ...*host) *writer {
+func startWriter(hosts ...*host) *writer {
 	w := &writer{stop: make(chan struct{})}
 	w.stopped.Go(func() {
 		last := time.Now()
@@ -312,13 +312,13 @@ func write(hosts ...*host) *writer {
 			default:
 			}
 			if c == nil {
-				c = writable(hosts)
+				c = connectWritable(hosts)
 			}
 			if c == nil {
 				time.Sleep(5 * time.Millisecond)
 				continue
 			}
-			if err := c.exec("insert into t values ("+strconv.Itoa(n)+")", ample); err != nil {
+			if err := c.exec("insert into t values ("+strconv.Itoa(n)+")", eventTimeout); err != nil {
 				_ = c.Conn().Close()
 				c = nil
 				continue
@@ -331,10 +331,10 @@ func write(hosts ...*host) *writer {
 	return w
 }
 
-// writable connects to the first host that lets a client write.
-func writable(hosts []*host) *client {
+// connectWritable connects to the first host that lets a client write.
+func connectWritable(hosts []*host) *client {
 	for _, h := range hosts {
-		ctx, cancel := context.WithTimeout(context.Background(), ample)
+		ctx, cancel := context.WithTimeout(context.Background(), eventTimeout)
 		c, err := h.connect(ctx)
 		cancel()
 		if err != nil {
@@ -348,13 +348,13 @@ func writable(hosts []*host) *client {
 	return nil
 }
 
-// end stops the writer and checks that the host has every acknowledged row.
-func (w *writer) end(t *testing.T, h *host) {
+// stopAndVerify stops the writer and checks that the host has every acknowledged row.
+func (w *writer) stopAndVerify(t *testing.T, h *host) {
 	t.Helper()
 	close(w.stop)
 	w.stopped.Wait()
 	t.Logf("%d rows acknowledged, the longest pause %v", len(w.acked), w.longest)
-	rows, err := sqlconn.Query(within(t, ample), h.newClient().PgConn, "select n from t")
+	rows, err := sqlconn.Query(timeoutContext(t, eventTimeout), h.newClient().PgConn, "select n from t")
 	check(t, err)
 	found := map[string]bool{}
 	for _, row := range rows {
@@ -370,25 +370,25 @@ func (w *writer) end(t *testing.T, h *host) {
 // TestSwitchoversAttach switches over and back under load. The mirror has the shutdown checkpoint, so the former
 // primary's WAL is a prefix of the new one's, and no rewind is needed.
 func TestSwitchoversAttach(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
-	w := write(a, b)
+	w := startWriter(a, b)
 	from, to := a, b
 	for i := range 3 {
 		time.Sleep(100 * time.Millisecond)
-		got, err := from.HandOver(within(t, ample), to.peer())
+		got, err := from.HandOver(timeoutContext(t, eventTimeout), to.asPeer())
 		check(t, err)
 		if !got.MirrorHasEverything {
 			t.Fatalf("handover %d: %+v", i, got)
 		}
-		to.serve(from)
+		to.becomePrimary(from)
 		if steps := from.rejoin(to); steps != "attach catch-up" {
 			t.Errorf("after handover %d the old primary rejoined by %q", i, steps)
 		}
 		from.awaitState("level", func(s engine.State) bool { return s.Promotable && s.Following })
 		from, to = to, from
 	}
-	w.end(t, from)
+	w.stopAndVerify(t, from)
 	if from.observeState().Position.Timeline != 5 || len(from.savedDirs())+len(to.savedDirs()) != 0 ||
 		fsutil.Exists(a.cfg.DataDir+".discarded") {
 		t.Errorf("%+v, kept %v %v", from.observeState(), from.savedDirs(), to.savedDirs())

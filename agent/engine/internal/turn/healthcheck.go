@@ -15,7 +15,7 @@ func NewHealthChecks() HealthChecks { return make(HealthChecks, 1) }
 
 // Look runs a health check and returns its result, or an error once ctx is done. A check that is stuck on a hung
 // disk keeps running in the background, and no other starts until it returns.
-func (l HealthChecks) Look(ctx context.Context, look func(context.Context) (engine.State, error)) (engine.State, error) {
+func (l HealthChecks) Look(ctx context.Context, check func(context.Context) (engine.State, error)) (engine.State, error) {
 	select {
 	case l <- struct{}{}:
 	case <-ctx.Done():
@@ -28,7 +28,7 @@ func (l HealthChecks) Look(ctx context.Context, look func(context.Context) (engi
 	result := make(chan seen, 1)
 	go func() {
 		defer func() { <-l }()
-		state, err := look(ctx)
+		state, err := check(ctx)
 		result <- seen{state, err}
 	}()
 	select {

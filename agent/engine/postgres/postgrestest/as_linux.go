@@ -5,12 +5,12 @@ import (
 	"syscall"
 )
 
-// as lets root run a program as another user.
-func as(name string) (*syscall.SysProcAttr, error) {
+// runAs lets root run a program as another user.
+func runAs(name string) (*syscall.SysProcAttr, error) {
 	if os.Geteuid() != 0 {
 		return nil, nil
 	}
-	uid, gid, err := ids(name)
+	uid, gid, err := lookupIDs(name)
 	if err != nil {
 		return nil, err
 	}

@@ -4,5 +4,5 @@ package postgrestest
 
 import "syscall"
 
-// as does nothing, because PostgreSQL is supported on Linux only.
-func as(string) (*syscall.SysProcAttr, error) { return nil, nil }
+// runAs does nothing, because PostgreSQL is supported on Linux only.
+func runAs(string) (*syscall.SysProcAttr, error) { return nil, nil }

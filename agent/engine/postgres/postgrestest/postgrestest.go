@@ -46,7 +46,7 @@ type Options struct {
 	InitArgs        []string          // more options of initdb
 }
 
-func (o *Options) fill() error {
+func (o *Options) fillDefaults() error {
 	if o.BinDir == "" {
 		dir, err := Binaries()
 		if err != nil {
@@ -69,7 +69,7 @@ func (o *Options) fill() error {
 // InitPrimary creates a data directory that an engine can promote and its partner can clone. It has a replication
 // role with the privileges for pg_rewind, and trusts loopback connections. The server is stopped on return.
 func InitPrimary(ctx context.Context, o Options) error {
-	if err := o.fill(); err != nil {
+	if err := o.fillDefaults(); err != nil {
 		return err
 	}
 	if err := OwnDir(o.DataDir, o.OSUser); err != nil {
@@ -119,7 +119,7 @@ func (o *Options) run(ctx context.Context, input, program string, args ...string
 	cmd.Stdin = strings.NewReader(input)
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out
-	attr, err := as(o.OSUser)
+	attr, err := runAs(o.OSUser)
 	if err != nil {
 		return err
 	}
@@ -143,7 +143,7 @@ func OwnDir(dir, owner string) error {
 	if os.Geteuid() != 0 {
 		return nil
 	}
-	uid, gid, err := ids(owner)
+	uid, gid, err := lookupIDs(owner)
 	if err != nil {
 		return err
 	}
@@ -153,7 +153,7 @@ func OwnDir(dir, owner string) error {
 	return nil
 }
 
-func ids(name string) (uid, gid int, err error) {
+func lookupIDs(name string) (uid, gid int, err error) {
 	u, err := user.Lookup(name)
 	if err != nil {
 		return 0, 0, fmt.Errorf("look up user %s: %w", name, err)

@@ -16,22 +16,22 @@ func Require(t testing.TB) string {
 	if major := os.Getenv(MajorVariable); major != "" {
 		return RequireMajor(t, major)
 	}
-	return require(t, Binaries, "install-postgres")
+	return requireBinaries(t, Binaries, "install-postgres")
 }
 
 // RequireMajor is Require for one major version.
 func RequireMajor(t testing.TB, major string) string {
 	t.Helper()
-	return require(t, func() (string, error) { return BinariesOf(major) }, "unpack-postgres", major)
+	return requireBinaries(t, func() (string, error) { return BinariesOf(major) }, "unpack-postgres", major)
 }
 
-// require finds the binaries, and installs them with a script in deploy/ci if they are missing.
-func require(t testing.TB, look func() (string, error), script string, args ...string) string {
+// requireBinaries finds the binaries, and installs them with a script in deploy/ci if they are missing.
+func requireBinaries(t testing.TB, find func() (string, error), script string, args ...string) string {
 	t.Helper()
-	dir, err := look()
+	dir, err := find()
 	if err != nil {
 		if err = install(t.Context(), script, args...); err == nil {
-			dir, err = look()
+			dir, err = find()
 		}
 	}
 	switch {

@@ -14,8 +14,8 @@ import (
 // MajorVariable names the environment variable that chooses the version of PostgreSQL for all tests, such as 17.
 const MajorVariable = "POSTGRES_MAJOR"
 
-// unpacked returns where deploy/ci/unpack-postgres puts versions that are not installed.
-func unpacked() string {
+// unpackedDir returns where deploy/ci/unpack-postgres puts versions that are not installed.
+func unpackedDir() string {
 	if dir := os.Getenv("POSTGRES_VERSIONS"); dir != "" {
 		return dir
 	}
@@ -56,7 +56,7 @@ func Binaries() (string, error) {
 func BinariesOf(major string) (string, error) {
 	places := []string{
 		filepath.Join("/usr/lib/postgresql", major, "bin"),
-		filepath.Join(unpacked(), major, "usr/lib/postgresql", major, "bin"),
+		filepath.Join(unpackedDir(), major, "usr/lib/postgresql", major, "bin"),
 	}
 	i := slices.IndexFunc(places, func(dir string) bool {
 		_, err := os.Stat(filepath.Join(dir, "postgres"))

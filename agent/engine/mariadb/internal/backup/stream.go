@@ -52,8 +52,8 @@ const MaxFrameSize = 1 << 20
 
 // ReadHeader completes the TLS handshake, reads the header and verifies its secret.
 func ReadHeader(ctx context.Context, conn *tls.Conn, secret string) (Header, error) {
-	const patience = 2 * time.Second
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	const headerTimeout = 2 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, headerTimeout)
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { _ = conn.NetConn().Close() })
 	defer stop()

@@ -144,7 +144,7 @@ func (m *fixer) fixRole(ctx context.Context) {
 	}
 	switch {
 	case row == nil:
-		m.makeRole(ctx, role)
+		m.createRole(ctx, role)
 	case !row.Bool(0) || !row.Bool(1):
 		m.applySQL(ctx, "let the replication role replicate", "alter role "+role+" login replication")
 	}
@@ -152,7 +152,7 @@ func (m *fixer) fixRole(ctx context.Context) {
 		m.applySQL(ctx, rewindGrant, "grant pg_checkpoint to "+role)
 	}
 	if row == nil || row.Text(3) != "0" {
-		for _, f := range rewindRights() {
+		for _, f := range rewindFunctions() {
 			m.applySQL(ctx, rewindGrant, "grant execute on function pg_catalog."+f+" to "+role)
 		}
 	}
@@ -161,8 +161,8 @@ func (m *fixer) fixRole(ctx context.Context) {
 	}
 }
 
-// makeRole creates the role with the password from the password file, generating one if needed.
-func (m *fixer) makeRole(ctx context.Context, role string) {
+// createRole creates the role with the password from the password file, generating one if needed.
+func (m *fixer) createRole(ctx context.Context, role string) {
 	create := "create role " + role + " login replication"
 	if m.Cfg.ReplicationPassfile == "" {
 		m.applySQL(ctx, "create the replication role without a password (replication_passfile is not set)", create)

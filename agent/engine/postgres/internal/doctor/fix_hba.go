@@ -44,7 +44,7 @@ func (m *fixer) fixHBA(ctx context.Context, partner string) {
 	}
 	add := slices.DeleteFunc(slices.Clone(lacks), func(line string) bool { return pgconf.HasLine(text, line+" "+HbaMark) })
 	if len(add) == 0 {
-		m.done = append(m.done, engine.Fix{What: what, How: "nothing: it is in " + file, Err: refusedBefore(lacks, file)})
+		m.done = append(m.done, engine.Fix{What: what, How: "nothing: it is in " + file, Err: shadowedError(lacks, file)})
 		return
 	}
 	m.applyFix(what, strings.Join(add, "; ")+" at the end of "+file+", backed up as "+file+HbaKept+
@@ -53,12 +53,12 @@ func (m *fixer) fixHBA(ctx context.Context, partner string) {
 			return err
 		}
 		left, err := m.hbaLacks(ctx, partner)
-		return errors.Join(err, refusedBefore(left, file))
+		return errors.Join(err, shadowedError(left, file))
 	})
 }
 
-// refusedBefore returns an error that lists the agent's rules that an earlier rule shadows.
-func refusedBefore(lines []string, file string) error {
+// shadowedError returns an error that lists the agent's rules that an earlier rule shadows.
+func shadowedError(lines []string, file string) error {
 	if len(lines) == 0 {
 		return nil
 	}
@@ -66,8 +66,8 @@ func refusedBefore(lines []string, file string) error {
 		strings.Join(lines, "; "))
 }
 
-// codeNotLetIn is invalid_authorization_specification: no pg_hba.conf rule matches, or one rejects the connection.
-const codeNotLetIn = "28000"
+// codeInvalidAuthorization is invalid_authorization_specification: no pg_hba.conf rule matches, or one rejects the connection.
+const codeInvalidAuthorization = "28000"
 
 // hbaLacks returns the rules that pg_hba.conf lacks. The error is a problem that no rule fixes; the rules are valid
 // regardless.
@@ -79,7 +79,7 @@ func (m *fixer) hbaLacks(ctx context.Context, partner string) (lacks []string, w
 	if err != nil {
 		return nil, fmt.Errorf("read pg_hba.conf: %w", err)
 	}
-	if _, err := m.IdentifySelf(ctx, m.run); sqlconn.HasCode(err, codeNotLetIn) {
+	if _, err := m.IdentifySelf(ctx, m.run); sqlconn.HasCode(err, codeInvalidAuthorization) {
 		lacks = append(lacks, "local replication "+sqlconn.QuoteName(m.Cfg.Superuser)+" peer")
 	} else if err != nil {
 		wrong = err

@@ -21,8 +21,8 @@ import (
 
 var errNoPartner = errors.New("the partner's address is not known; give it with --partner")
 
-// rewindRights returns the functions that pg_rewind calls at the partner.
-func rewindRights() []string {
+// rewindFunctions returns the functions that pg_rewind calls at the partner.
+func rewindFunctions() []string {
 	return []string{"pg_ls_dir(text, boolean, boolean)", "pg_stat_file(text, boolean)",
 		"pg_read_binary_file(text)", "pg_read_binary_file(text, bigint, bigint, boolean)"}
 }
@@ -36,7 +36,7 @@ const roleSQL = `select rolcanlogin, rolreplication or rolsuper,
 
 func (x *examiner) roleRow(ctx context.Context) (sqlconn.Row, error) {
 	var quoted []string
-	for _, f := range rewindRights() {
+	for _, f := range rewindFunctions() {
 		quoted = append(quoted, `"`+f+`"`)
 	}
 	rows, err := x.query(ctx, roleSQL, x.Cfg.ReplicationUser, "{"+strings.Join(quoted, ",")+"}", x.Cfg.Database)
@@ -59,7 +59,7 @@ func (x *examiner) checkRole(ctx context.Context) {
 		x.Bad(name, do, "%s lacks LOGIN or REPLICATION", x.Cfg.ReplicationUser)
 	case !row.Bool(2) || row.Text(3) != "0":
 		x.Weak(name, do, "%s may replicate, but lacks privileges that pg_rewind needs (pg_checkpoint, %s)",
-			x.Cfg.ReplicationUser, strings.Join(rewindRights(), ", "))
+			x.Cfg.ReplicationUser, strings.Join(rewindFunctions(), ", "))
 	case !row.Bool(4):
 		x.Weak(name, "grant connect on database "+x.Cfg.Database, "%s may not connect to %s, which a rewind needs",
 			x.Cfg.ReplicationUser, x.Cfg.Database)

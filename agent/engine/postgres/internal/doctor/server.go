@@ -189,7 +189,7 @@ func (x *examiner) checkServer(ctx context.Context, partner string) {
 	default:
 		x.Good("connection", "%s can log in over the socket", x.Cfg.Superuser)
 	}
-	if _, err := x.IdentifySelf(ctx, x.run); sqlconn.HasCode(err, codeNotLetIn) {
+	if _, err := x.IdentifySelf(ctx, x.run); sqlconn.HasCode(err, codeInvalidAuthorization) {
 		x.Bad("local replication", "pg_hba.conf: local replication "+x.Cfg.Superuser+" peer, before any rule that "+
 			"rejects it (--fix adds it at the end)", "%s", firstLine(err))
 	} else if err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 )
 
-func loginRules(lines ...string) []authRule {
+func parseRules(lines ...string) []authRule {
 	all := []authRule{}
 	for i, line := range lines {
 		words := strings.Fields(line)
@@ -44,7 +44,7 @@ func hostPair() (serves, follows Description) {
 				Ident: "/ident", User: "postgres", Super: "postgres"},
 			Maps: []userMap{}, Installed: []string{"plpgsql.so"}, Settings: map[string]SettingValue{},
 			Collations: map[string]collation{"app": {Provider: "glibc", Locale: "C.UTF-8", Version: "2.36"}},
-			Rules: loginRules("local all postgres peer", "host replication,postgres witness_replication all scram-sha-256",
+			Rules: parseRules("local all postgres peer", "host replication,postgres witness_replication all scram-sha-256",
 				"local all all peer", "host all all 127.0.0.1|255.255.255.255 scram-sha-256"),
 		}
 	}
@@ -62,34 +62,34 @@ func TestCompare(t *testing.T) {
 	}{
 		{"nothing", func(_, _ *Description) {}, ""},
 		{"an older agent that omits fields", func(s, _ *Description) { *s = Description{Host: "db1"} }, ""},
-		{"a rule of the primary", func(s, _ *Description) { s.Rules = append(s.Rules, loginRules(app)...) },
+		{"a rule of the primary", func(s, _ *Description) { s.Rules = append(s.Rules, parseRules(app)...) },
 			`lacks the rule "host app app 10.0.0.0/8 scram-sha-256" (line 10 on db1) | sed -i -e '$a\host app app 10.0.0.0/8 scram-sha-256' /hba && pg_ctlcluster 15 main reload`},
 		{"inserted before a reject rule", func(s, f *Description) {
-			s.Rules = append(s.Rules, loginRules(app, "host all all all reject")...)
-			f.Rules = append(f.Rules, loginRules("host all all all reject")...)
+			s.Rules = append(s.Rules, parseRules(app, "host all all all reject")...)
+			f.Rules = append(f.Rules, parseRules("host all all all reject")...)
 		}, `-e '10i\host app app`},
 		{"a rule of the mirror", func(_, f *Description) {
-			f.Rules = append(f.Rules, loginRules("host all all all reject")...)
+			f.Rules = append(f.Rules, parseRules("host all all all reject")...)
 		},
 			`rejects clients with the rule "host all all all reject" (line 10), which db1 does not have | sed -i -e '10s/^/#/' /hba`},
-		{"an accepting rule of the mirror", func(_, f *Description) { f.Rules = append(f.Rules, loginRules(app)...) },
+		{"an accepting rule of the mirror", func(_, f *Description) { f.Rules = append(f.Rules, parseRules(app)...) },
 			`pg_hba.conf of db1 lacks the rule "host app app 10.0.0.0/8 scram-sha-256" (line 10 on db2) | on db1: sed -i -e '$a\host`},
 		{"order of disjoint rules", func(s, f *Description) {
-			s.Rules, f.Rules = loginRules("host all a all md5", app, own), loginRules(app, "host all a all md5", own)
+			s.Rules, f.Rules = parseRules("host all a all md5", app, own), parseRules(app, "host all a all md5", own)
 		}, ""},
 		{"order of overlapping rules", func(s, f *Description) {
-			s.Rules, f.Rules = loginRules(own, app, "host all all all reject"), loginRules(own, "host all all all reject", app)
+			s.Rules, f.Rules = parseRules(own, app, "host all all all reject"), parseRules(own, "host all all all reject", app)
 		}, `has "host all all all reject" before "host app app`},
 		{"reordered users, duplicate rules", func(s, f *Description) {
-			s.Rules = append(s.Rules, loginRules("host app a,b all md5")...)
-			f.Rules = append(f.Rules, loginRules("host app b,a all md5", "host app b,a all md5")...)
+			s.Rules = append(s.Rules, parseRules("host app a,b all md5")...)
+			f.Rules = append(f.Rules, parseRules("host app b,a all md5", "host app b,a all md5")...)
 		}, ""},
 		{"each host allows the other", func(s, f *Description) {
-			s.Rules = append(s.Rules, loginRules("host app app 10.0.0.2|255.255.255.255 trust")...)
-			f.Rules = append(f.Rules, loginRules("host app app 10.0.0.1|255.255.255.255 trust")...)
+			s.Rules = append(s.Rules, parseRules("host app app 10.0.0.2|255.255.255.255 trust")...)
+			f.Rules = append(f.Rules, parseRules("host app app 10.0.0.1|255.255.255.255 trust")...)
 		}, ""},
 		{"the agent's own rules", func(s, _ *Description) {
-			s.Rules = append(s.Rules, loginRules("host replication witness_replication 10.0.0.2|255.255.255.255 md5")...)
+			s.Rules = append(s.Rules, parseRules("host replication witness_replication 10.0.0.2|255.255.255.255 md5")...)
 		}, ""},
 		{"a secret in a rule", func(s, _ *Description) {
 			s.Rules = append(s.Rules, authRule{Type: "host", Databases: []string{"a"}, Users: []string{"all"}, Address: "all",
@@ -209,9 +209,9 @@ func TestLockouts(t *testing.T) {
 		{name: "IPv6", primary: "host all all all md5", mirror: "host all all 0.0.0.0|0.0.0.0 md5", want: "from ::"},
 		{name: "a host name", primary: "host all +staff app.example md5", mirror: "host all all 0.0.0.0|0.0.0.0 md5"},
 		{name: "not reloaded", primary: wide, mirror: wide,
-			change: func(_, f *Description) { f.LoadedRules = loginRules(narrow) }, want: "would refuse"},
+			change: func(_, f *Description) { f.LoadedRules = parseRules(narrow) }, want: "would refuse"},
 		{name: "not reloaded on the primary", primary: wide, mirror: narrow,
-			change: func(s, _ *Description) { s.LoadedRules = loginRules(narrow) }},
+			change: func(s, _ *Description) { s.LoadedRules = parseRules(narrow) }},
 		{name: "TLS off", primary: wide, mirror: wide, want: "ssl is on", change: func(s, f *Description) {
 			s.Settings["ssl"], f.Settings["ssl"] = SettingValue{Now: "on"}, SettingValue{Now: "off"}
 		}},
@@ -221,8 +221,8 @@ func TestLockouts(t *testing.T) {
 			change: func(s, _ *Description) { s.Maps = []userMap{{Map: "m", System: "a", User: "b"}} }},
 	} {
 		serves, follows := hostPair()
-		serves.Rules, follows.Rules = loginRules(strings.Split(tt.primary, ";")...),
-			loginRules(strings.Split(tt.mirror, ";")...)
+		serves.Rules, follows.Rules = parseRules(strings.Split(tt.primary, ";")...),
+			parseRules(strings.Split(tt.mirror, ";")...)
 		if tt.change != nil {
 			tt.change(&serves, &follows)
 		}
@@ -234,9 +234,9 @@ func TestLockouts(t *testing.T) {
 	}
 }
 
-// TestMendRules checks that running the printed commands in a shell removes the difference, for arbitrary rules
+// TestFixRules checks that running the printed commands in a shell removes the difference, for arbitrary rules
 // and names.
-func TestMendRules(t *testing.T) {
+func TestFixRules(t *testing.T) {
 	random := rand.New(rand.NewPCG(15, 3)) // The same rules in each run.
 	universe := map[string]authRule{}
 	var texts []string
@@ -344,7 +344,7 @@ func TestRulesToCopy(t *testing.T) {
 	if got := rulesToCopy(serves, follows); got != nil {
 		t.Errorf("equal hosts: %q", got)
 	}
-	serves.Rules = loginRules("local all all md5", "host a all all ldap ldapbindpasswd=0a0b0c", "host all all all trust",
+	serves.Rules = parseRules("local all all md5", "host a all all ldap ldapbindpasswd=0a0b0c", "host all all all trust",
 		"host b b all md5")
 	serves.Rules[1].Secret, serves.Rules[3].Shared = true, true
 	want := []string{

@@ -93,7 +93,7 @@ func (c *Detector) DifferenceWarnings(
 	c.mu.Unlock()
 	own.Host = partner.Self
 	other, _ := partnerDescription(partner)
-	copied, err := c.copyLoginsOnce(ctx, r, ask, own, other)
+	copied, err := c.copyRulesOnce(ctx, r, ask, own, other)
 	if copied && err == nil {
 		own, err = c.Describe(ctx, r, ask)
 	}

@@ -29,9 +29,9 @@ const NewMirrorFile = pgconf.AgentDir + "/new-mirror"
 // BeforeCopySuffix is the suffix of the backup taken before the primary's rules are copied.
 const BeforeCopySuffix = ".before-primary-rules"
 
-// copyLoginsOnce gives a new mirror the primary's rules and user name maps, and reports whether it tried. If PostgreSQL
+// copyRulesOnce gives a new mirror the primary's rules and user name maps, and reports whether it tried. If PostgreSQL
 // rejects them, the mirror keeps its own and the comparison names what is missing.
-func (c *Detector) copyLoginsOnce(
+func (c *Detector) copyRulesOnce(
 	ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc, own, primary Description,
 ) (bool, error) {
 	if !fsutil.Exists(c.Path(NewMirrorFile)) {
@@ -41,7 +41,7 @@ func (c *Detector) copyLoginsOnce(
 		if primary.Mirror || primary.Rules == nil || own.Rules == nil {
 			return false, nil // Not known yet.
 		}
-		if err := c.copyLogins(ctx, r, ask, own, primary); ctx.Err() != nil || !r.Alive() {
+		if err := c.copyRules(ctx, r, ask, own, primary); ctx.Err() != nil || !r.Alive() {
 			return false, errors.Join(err, ctx.Err())
 		} else if err != nil {
 			c.Log.WarnContext(ctx, "the primary's pg_hba.conf rules were not copied", slog.Any("error", err))
@@ -55,7 +55,7 @@ func (c *Detector) copyLoginsOnce(
 	return own.Mirror, files.Remove(NewMirrorFile)
 }
 
-func (c *Detector) copyLogins(
+func (c *Detector) copyRules(
 	ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc, own, primary Description,
 ) error {
 	c.HBALock.Lock()

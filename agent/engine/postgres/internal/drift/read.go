@@ -38,7 +38,7 @@ func (c *Detector) Describe(ctx context.Context, r *postmaster.Run, ask sqlconn.
 	row := rows[0]
 	d.Mirror, d.Version, d.MD5Passwords = row.Bool(0), row.Text(1), row.Bool(6)
 	d.Place = c.Location(row.Text(2), row.Text(3))
-	read := reader{detector: c, ask: ask, d: &d, loaded: instantOf(row.Text(4)), run: r.ID}
+	read := reader{detector: c, ask: ask, d: &d, loaded: parseUnixTime(row.Text(4)), run: r.ID}
 	err = errors.Join(read.readRules(ctx), read.readMaps(ctx), read.readSettings(ctx, r), read.readCollations(ctx),
 		read.readTablespaces(ctx),
 		read.readEnvironment(ctx, r))
@@ -46,8 +46,8 @@ func (c *Detector) Describe(ctx context.Context, r *postmaster.Run, ask sqlconn.
 	return d, errors.Join(err, read.checkCertificates(ctx))
 }
 
-// instantOf parses Unix time in seconds, with microsecond precision.
-func instantOf(text string) time.Time {
+// parseUnixTime parses Unix time in seconds, with microsecond precision.
+func parseUnixTime(text string) time.Time {
 	seconds, fraction, _ := strings.Cut(text, ".")
 	s, _ := strconv.ParseInt(seconds, 10, 64)
 	micros, _ := strconv.ParseInt((fraction + "000000")[:6], 10, 64)
@@ -75,7 +75,7 @@ func (r *reader) reportInvalidLine(file, line, why string) {
 		return
 	}
 	t := problem{Name: name, Code: "config_invalid", Remedy: "correct that line, then reload", Command: r.d.Place.Reload()}
-	if mark, fix := wronglySaved(file); mark != "" {
+	if mark, fix := detectBOM(file); mark != "" {
 		why, t.Remedy, t.Command = mark, "", fix+" && "+t.Command
 	}
 	t.What = fmt.Sprintf("the server would not start again with line %s of %s, and cannot reload that file: %s",
@@ -83,8 +83,8 @@ func (r *reader) reportInvalidLine(file, line, why string) {
 	r.addProblem(t)
 }
 
-// wronglySaved detects a byte-order mark and returns a command that removes it.
-func wronglySaved(file string) (mark, fix string) {
+// detectBOM detects a byte-order mark and returns a command that removes it.
+func detectBOM(file string) (mark, fix string) {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return "", ""
@@ -190,7 +190,7 @@ func parsedRules(lines []fileLine) []authRule {
 			Method: l.Method, File: l.File, Line: l.Line}
 		for _, option := range l.Options {
 			key, value, _ := strings.Cut(option, "=")
-			if !slices.Contains(openOptions(), key) {
+			if !slices.Contains(publicOptions(), key) {
 				option, rule.Secret = key+"="+digest(key, value), true
 			}
 			rule.Options = append(rule.Options, option)
@@ -230,7 +230,7 @@ func portableRule(r authRule, fields []string) string {
 	method := slices.Index(fields[3:], r.Method)
 	if method < 0 || slices.ContainsFunc(fields[3+method+1:], func(option string) bool {
 		key, _, _ := strings.Cut(option, "=")
-		return key != "ldapurl" && !slices.Contains(openOptions(), key)
+		return key != "ldapurl" && !slices.Contains(publicOptions(), key)
 	}) {
 		return ""
 	}
@@ -242,9 +242,9 @@ func portableRule(r authRule, fields []string) string {
 	return strings.Join(fields, " ")
 }
 
-// openOptions lists the pg_hba.conf options without secrets. Others (ldapbindpasswd, radiussecrets) leave this host
+// publicOptions lists the pg_hba.conf options without secrets. Others (ldapbindpasswd, radiussecrets) leave this host
 // only as a digest.
-func openOptions() []string {
+func publicOptions() []string {
 	return []string{"map", "clientcert", "clientname", "include_realm", "krb_realm", "compat_realm", "upn_username",
 		"pamservice", "pam_use_hostname", "ldapserver", "ldapport", "ldapscheme", "ldapscope", "ldaptls", "ldapbinddn",
 		"ldapbasedn", "ldapprefix", "ldapsuffix", "ldapsearchattribute", "ldapsearchfilter", "radiusservers", "radiusports",

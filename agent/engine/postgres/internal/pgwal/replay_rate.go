@@ -22,12 +22,12 @@ type ReplayRate struct {
 }
 
 const (
-	// assumedPace is the rate, in bytes per second, before the first measurement.
-	assumedPace = 8 << 20
-	// paceMemory is the half-life of samples, in seconds of replay.
-	paceMemory = 5
-	// paceStart is how many seconds of replay a measurement needs.
-	paceStart = 1
+	// assumedRate is the rate, in bytes per second, before the first measurement.
+	assumedRate = 8 << 20
+	// rateHalfLife is the half-life of samples, in seconds of replay.
+	rateHalfLife = 5
+	// minSampleSeconds is how many seconds of replay a measurement needs.
+	minSampleSeconds = 1
 )
 
 // AddSample updates the estimate. Replay that lags runs at full speed. Replay that keeps up shows only a lower bound,
@@ -38,14 +38,14 @@ func (p *ReplayRate) AddSample(replayed, received LSN, at time.Time) {
 	if behind != p.behind || p.at.IsZero() {
 		p.bytes, p.seconds = 0, 0
 	} else if done > 0 && seconds > 0 {
-		left := max(0, 1-seconds/(2*paceMemory))
+		left := max(0, 1-seconds/(2*rateHalfLife))
 		p.bytes, p.seconds = p.bytes*left+done, p.seconds*left+seconds
 	}
 	p.replayed, p.at, p.behind = replayed, at, behind
-	if p.seconds < paceStart {
+	if p.seconds < minSampleSeconds {
 		return
 	}
-	if rate := p.bytes / p.seconds; behind || rate > max(p.Rate, assumedPace) {
+	if rate := p.bytes / p.seconds; behind || rate > max(p.Rate, assumedRate) {
 		p.Rate = rate
 	}
 }
@@ -54,7 +54,7 @@ func (p *ReplayRate) AddSample(replayed, received LSN, at time.Time) {
 func (p *ReplayRate) EstimateDuration(bytes int64) time.Duration {
 	rate := p.Rate
 	if rate == 0 {
-		rate = assumedPace
+		rate = assumedRate
 	}
 	took := time.Duration(float64(bytes) / rate * float64(time.Second))
 	if took < time.Second {

@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// TestPace checks that the replay rate excludes idle time and never exceeds the observed rate.
-func TestPace(t *testing.T) {
+// TestReplayRate checks that the replay rate excludes idle time and never exceeds the observed rate.
+func TestReplayRate(t *testing.T) {
 	const mb = 1 << 20
 	start := time.Now()
 	for _, c := range []struct {
 		name  string
-		looks func(see func(replayed, received LSN, ms int))
+		feed  func(see func(replayed, received LSN, ms int))
 		left  int64
 		least time.Duration
 		most  time.Duration
@@ -45,7 +45,7 @@ func TestPace(t *testing.T) {
 		{"less than a second", func(func(_, _ LSN, _ int)) {}, mb, 0, 0},
 	} {
 		p := ReplayRate{}
-		c.looks(func(replayed, received LSN, ms int) {
+		c.feed(func(replayed, received LSN, ms int) {
 			p.AddSample(replayed, received, start.Add(time.Duration(ms)*time.Millisecond))
 		})
 		if took := p.EstimateDuration(c.left); took < c.least || took > c.most {

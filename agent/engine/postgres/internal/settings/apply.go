@@ -43,7 +43,7 @@ func (s *Applier) Apply(
 		return refused, err
 	}
 	for _, rule := range want.Logins {
-		if why := refusedLogin(rule); why != "" {
+		if why := refusedRule(rule); why != "" {
 			refused = append(refused, fmt.Sprintf("pg_hba.conf rule %q: %s", rule, why))
 		}
 	}
@@ -258,7 +258,7 @@ func WithoutEffect(ask sqlconn.BoundQueryFunc, want engine.Shared) ([]string, er
 				row.Text(1), row.Text(2)))
 		}
 	}
-	shadowed, err := shadowedLogins(ask)
+	shadowed, err := shadowedRules(ask)
 	return append(list, shadowed...), err
 }
 

@@ -17,9 +17,9 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// refusedLogin returns why a rule from the witness is refused, or "". A rule must require a credential that this server
+// refusedRule returns why a rule from the witness is refused, or "". A rule must require a credential that this server
 // verifies itself.
-func refusedLogin(rule string) string {
+func refusedRule(rule string) string {
 	words, err := hbaWords(rule)
 	if err != nil {
 		return err.Error()
@@ -88,8 +88,8 @@ func hbaWords(rule string) (words []string, err error) {
 	return words, nil
 }
 
-// withLogins returns pg_hba.conf with its shared rules replaced. All other bytes are preserved.
-func withLogins(text []byte, rules []string) ([]byte, error) {
+// withRules returns pg_hba.conf with its shared rules replaced. All other bytes are preserved.
+func withRules(text []byte, rules []string) ([]byte, error) {
 	end := "\n"
 	if first, _, _ := bytes.Cut(text, []byte("\n")); bytes.HasSuffix(first, []byte("\r")) {
 		end = "\r\n"
@@ -131,7 +131,7 @@ func (s *Applier) applyRules(ask sqlconn.BoundQueryFunc, rules []string) (change
 	if err != nil {
 		return false, "", fmt.Errorf("read pg_hba.conf: %w", err)
 	}
-	next, err := withLogins(text, rules)
+	next, err := withRules(text, rules)
 	if err != nil {
 		return false, name + ": " + err.Error(), nil // A refusal, which is reported to the operator.
 	}
@@ -141,14 +141,14 @@ func (s *Applier) applyRules(ask sqlconn.BoundQueryFunc, rules []string) (change
 	if err := owner.Rewrite(name, next, s.Inst.User); err != nil {
 		return false, err.Error(), nil
 	}
-	if why, err = unreadLogins(ask, bytes.Count(next, []byte(pgconf.SharedMark)), next); why != "" || err != nil {
+	if why, err = sharedRuleError(ask, bytes.Count(next, []byte(pgconf.SharedMark)), next); why != "" || err != nil {
 		err = errors.Join(err, owner.Rewrite(name, text, s.Inst.User))
 	}
 	return true, why, err
 }
 
-// unreadLogins returns PostgreSQL's error for a shared rule in the new, not yet loaded pg_hba.conf, or "".
-func unreadLogins(ask sqlconn.BoundQueryFunc, want int, text []byte) (string, error) {
+// sharedRuleError returns PostgreSQL's error for a shared rule in the new, not yet loaded pg_hba.conf, or "".
+func sharedRuleError(ask sqlconn.BoundQueryFunc, want int, text []byte) (string, error) {
 	rows, err := ask("select line_number, coalesce(error, '') from pg_hba_file_rules")
 	read := 0
 	for _, row := range rows {
@@ -178,9 +178,9 @@ func lineOf(text []byte, number string) string {
 	return ""
 }
 
-// shadowedLogins lists shared rules that never apply because an earlier rule always matches first. An earlier
+// shadowedRules lists shared rules that never apply because an earlier rule always matches first. An earlier
 // rule with the same authentication has the intended effect, and is not reported.
-func shadowedLogins(ask sqlconn.BoundQueryFunc) ([]string, error) {
+func shadowedRules(ask sqlconn.BoundQueryFunc) ([]string, error) {
 	rows, err := ask(`select type, array_to_string(database, ','), array_to_string(user_name, ','), coalesce(address, ''),
 		coalesce(netmask, ''), auth_method, line_number, coalesce(array_to_string(options, ' '), '')
 		from pg_hba_file_rules where error is null and type <> 'local'`)

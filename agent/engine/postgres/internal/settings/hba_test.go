@@ -26,7 +26,7 @@ func TestRefusedLogins(t *testing.T) {
 		"include other.conf":                                         "not a pg_hba.conf rule",
 		"host all all 10.0.0.0 255.0.0.0":                            "names no method",
 	} {
-		if got := refusedLogin(rule); want == "" && got != "" || !strings.Contains(got, want) {
+		if got := refusedRule(rule); want == "" && got != "" || !strings.Contains(got, want) {
 			t.Errorf("%s: %q, want %q", rule, got, want)
 		}
 	}
@@ -44,13 +44,13 @@ func TestWithLogins(t *testing.T) {
 		{"not UTF-8", "# f\xfcr\n", "# f\xfcr\n" + line + "\n"},
 		{"empty", "", line + "\n"},
 	} {
-		got, err := withLogins([]byte(tt.text), []string{rule})
+		got, err := withRules([]byte(tt.text), []string{rule})
 		if err != nil || string(got) != tt.want {
 			t.Errorf("%s: %v\ngot  %q\nwant %q", tt.name, err, got, tt.want)
 		}
 	}
 	for text, rule := range map[string]string{"# f\xfcr\n": "host ä ä all md5", "local all all \\\n": rule} {
-		if got, err := withLogins([]byte(text), []string{rule}); err == nil {
+		if got, err := withRules([]byte(text), []string{rule}); err == nil {
 			t.Errorf("%q became %q", text, got)
 		}
 	}

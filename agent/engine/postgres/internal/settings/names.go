@@ -40,8 +40,8 @@ func hostSettings() map[string]string {
 	return list
 }
 
-// refusedEnds returns name suffixes that are refused in every release, including unknown ones.
-func refusedEnds() map[string]string {
+// refusedSuffixes returns name suffixes that are refused in every release, including unknown ones.
+func refusedSuffixes() map[string]string {
 	return map[string]string{
 		"_command": "it runs programs on the host", "_library": "it loads code into the server",
 		"_libraries": "it loads code into the server", "_file": "it names files on the host",
@@ -114,7 +114,7 @@ func RefusedSetting(name string, categories map[string]string) string {
 	if why := hostSettings()[name]; why != "" {
 		return why + own
 	}
-	for end, why := range refusedEnds() {
+	for end, why := range refusedSuffixes() {
 		if strings.HasSuffix(name, end) {
 			return why + own
 		}

@@ -22,20 +22,20 @@ func (h *host) pgCtl(args ...string) time.Duration {
 		"-u", postgrestest.OSUser(), "--", filepath.Join(h.cfg.BinDir, "pg_ctl"), "-D", h.cfg.DataDir, "-s", "-w",
 	}, args...)
 	began := time.Now()
-	out, err := exec.CommandContext(within(h.t, ample), "runuser", args...).CombinedOutput()
+	out, err := exec.CommandContext(timeoutContext(h.t, eventTimeout), "runuser", args...).CombinedOutput()
 	if err != nil {
 		h.t.Fatalf("%v: %v\n%s", args, err, out)
 	}
 	return time.Since(began)
 }
 
-// loaded starts clients that commit on the host until they are disconnected.
-func (h *host) loaded() (ended *sync.WaitGroup) {
+// startWriters starts clients that commit on the host until they are disconnected.
+func (h *host) startWriters() (ended *sync.WaitGroup) {
 	ended = &sync.WaitGroup{}
 	for range 8 {
 		c := h.newClient()
 		ended.Go(func() {
-			for c.exec("insert into t select generate_series(1, 20)", ample) == nil {
+			for c.exec("insert into t select generate_series(1, 20)", eventTimeout) == nil {
 			}
 		})
 	}
@@ -47,37 +47,37 @@ func (h *host) loaded() (ended *sync.WaitGroup) {
 func TestHandOverGivenUp(t *testing.T) {
 	a, b := newPair(t)
 	client := a.newClient()
-	peer, givenUp := b.peer(), errors.New("given up")
+	peer, givenUp := b.asPeer(), errors.New("given up")
 	peer.BeforeStop = func(context.Context) error { return givenUp }
-	if _, err := a.HandOver(within(t, ample), peer); !errors.Is(err, givenUp) {
+	if _, err := a.HandOver(timeoutContext(t, eventTimeout), peer); !errors.Is(err, givenUp) {
 		t.Errorf("got %v", err)
 	}
-	check(t, client.exec("insert into t values (1)", ample))
+	check(t, client.exec("insert into t values (1)", eventTimeout))
 }
 
 // takeOver promotes the host after the former primary has stopped.
 func (h *host) takeOver(former *host) {
 	h.t.Helper()
-	peer := former.peer()
+	peer := former.asPeer()
 	peer.Alone = true
-	check(h.t, h.Promote(within(h.t, ample), peer))
+	check(h.t, h.Promote(timeoutContext(h.t, eventTimeout), peer))
 }
 
 // TestTakeOver checks that a new primary that does not wait for the former one acknowledges nothing until commits
 // are released, and retains WAL for it.
 func TestTakeOver(t *testing.T) {
 	a, b := newPair(t)
-	_, err := a.HandOver(within(t, ample), b.peer())
+	_, err := a.HandOver(timeoutContext(t, eventTimeout), b.asPeer())
 	check(t, err)
 	b.takeOver(a)
 	b.mustWait("insert into t values (1)")
-	check(t, b.ReleaseCommits(within(t, ample)))
+	check(t, b.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	b.mustExec("insert into t values (2)")
 	if slots := b.queryValue("select count(*) from pg_replication_slots"); slots != "1" {
 		t.Errorf("it retains WAL for %s receivers", slots)
 	}
-	a.follows(b)
-	check(t, b.HoldCommits(within(t, ample), a.peer()))
+	a.becomeMirror(b)
+	check(t, b.HoldCommits(timeoutContext(t, eventTimeout), a.asPeer()))
 	a.crashServer()
 	b.mustWait("insert into t values (3)")
 }
@@ -91,31 +91,31 @@ func TestPause(t *testing.T) {
 	a, b := newPair(t)
 	var ours, bare []time.Duration
 	for range 5 {
-		load := a.loaded()
+		load := a.startWriters()
 		var stops time.Time
-		peer := b.peer()
+		peer := b.asPeer()
 		peer.BeforeStop = func(context.Context) error { stops = time.Now(); return nil }
-		_, err := a.HandOver(within(t, ample), peer)
+		_, err := a.HandOver(timeoutContext(t, eventTimeout), peer)
 		check(t, err)
 		stopped := time.Now()
 		b.takeOver(a)
 		promoted := time.Now()
-		check(t, b.ReleaseCommits(within(t, ample)))
+		check(t, b.ReleaseCommits(timeoutContext(t, eventTimeout)))
 		b.mustExec("insert into t values (1)")
 		ours = append(ours, time.Since(stops))
 		t.Logf("engine: shutdown %v, promotion %v, first commit %v", stopped.Sub(stops), promoted.Sub(stopped),
 			time.Since(promoted))
 		load.Wait()
-		a.follows(b)
-		check(t, b.HoldCommits(within(t, ample), a.peer()))
+		a.becomeMirror(b)
+		check(t, b.HoldCommits(timeoutContext(t, eventTimeout), a.asPeer()))
 
-		load = b.loaded()
+		load = b.startWriters()
 		shutdown, promotion := b.pgCtl("stop", "-m", "fast"), a.pgCtl("promote")
 		bare = append(bare, shutdown+promotion)
 		t.Logf("pg_ctl: shutdown %v, promotion %v", shutdown, promotion)
 		load.Wait()
-		a.serve(b)
-		b.follows(a)
+		a.becomePrimary(b)
+		b.becomeMirror(a)
 	}
 	slices.Sort(ours)
 	slices.Sort(bare)

@@ -12,18 +12,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestNewsBeforeLook checks that Observe never reports a killed server as stopped before its exit is delivered,
+// TestExitBeforeObserve checks that Observe never reports a killed server as stopped before its exit is delivered,
 // even when all CPUs are busy.
-func TestNewsBeforeLook(t *testing.T) {
-	thorough(t)
-	a, b := alone(t)
+func TestExitBeforeObserve(t *testing.T) {
+	startLongTest(t)
+	a, b := serveAlone(t)
 	for round := range 5 {
 		run := a.observeState().Run
-		rest := busy(t)
+		rest := saturateCPUs(t)
 		a.signalPostmaster(unix.SIGKILL)
 		began := time.Now()
 		eventually(t, "the server is gone", func() error {
-			if state, err := a.Observe(within(t, ample)); err != nil || state.Running {
+			if state, err := a.Observe(timeoutContext(t, eventTimeout)); err != nil || state.Running {
 				return fmt.Errorf("%+v, %w", state, err)
 			}
 			return nil
@@ -38,13 +38,13 @@ func TestNewsBeforeLook(t *testing.T) {
 		default:
 			t.Fatalf("round %d: Observe found no server, but no exit was reported", round)
 		}
-		a.serve(b)
-		check(t, a.ReleaseCommits(within(t, ample)))
+		a.becomePrimary(b)
+		check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	}
 }
 
-// busy keeps every CPU busy until it is stopped.
-func busy(t *testing.T) (rest func()) {
+// saturateCPUs keeps every CPU busy until it is stopped.
+func saturateCPUs(t *testing.T) (rest func()) {
 	t.Helper()
 	var all []*exec.Cmd
 	for range 3 * runtime.NumCPU() {

@@ -21,7 +21,7 @@ import (
 
 func (h *host) letGo() {
 	h.t.Helper()
-	check(h.t, h.LetGo(within(h.t, ample)))
+	check(h.t, h.LetGo(timeoutContext(h.t, eventTimeout)))
 }
 
 // gateFiles lists the parts of the restart gate that exist in the data directory.
@@ -93,7 +93,7 @@ func TestLetGo(t *testing.T) {
 		t.Errorf("files left: %s", got)
 	}
 
-	a.serve(b)
+	a.becomePrimary(b)
 	if got := a.observeState(); got.Commits != engine.CommitsHeld {
 		t.Errorf("in a pair again: %+v", got)
 	}
@@ -101,24 +101,24 @@ func TestLetGo(t *testing.T) {
 	if got := a.gateFiles(); got != pgconf.StandbySignal+" "+pgconf.RestFile+" include" {
 		t.Errorf("in a pair again, gated by %s", got)
 	}
-	b.follows(a)
+	b.becomeMirror(a)
 	a.mustExec("insert into t values (5)")
 }
 
 // TestLetGoRestart checks that "pg_ctl restart" yields an unmanaged server, and that every call that resumes
 // management reinstalls the gate, even during the same run.
 func TestLetGoRestart(t *testing.T) {
-	thorough(t)
-	a, b := alone(t)
+	startLongTest(t)
+	a, b := serveAlone(t)
 	for _, again := range []struct {
 		how  string
 		take func() error
 		role engine.Role
 	}{
-		{"promote", func() error { return a.Promote(within(t, ample), b.peer()) }, engine.RolePrimary},
-		{"release", func() error { return a.ReleaseCommits(within(t, ample)) }, engine.RolePrimary},
-		{"hold", func() error { return a.HoldCommits(within(t, ample), b.peer()) }, engine.RolePrimary},
-		{"stand by", func() error { return a.standby(within(t, ample)) }, engine.RoleMirror},
+		{"promote", func() error { return a.Promote(timeoutContext(t, eventTimeout), b.asPeer()) }, engine.RolePrimary},
+		{"release", func() error { return a.ReleaseCommits(timeoutContext(t, eventTimeout)) }, engine.RolePrimary},
+		{"hold", func() error { return a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()) }, engine.RolePrimary},
+		{"stand by", func() error { return a.becomeStandby(timeoutContext(t, eventTimeout)) }, engine.RoleMirror},
 	} {
 		a.letGo()
 		check(t, again.take())
@@ -126,7 +126,7 @@ func TestLetGoRestart(t *testing.T) {
 			t.Errorf("after %s: %v, gated by %s", again.how, a.observeState().Role, got)
 		}
 	}
-	a.serve(b)
+	a.becomePrimary(b)
 	a.letGo()
 	a.byHand("-w", "-m", "fast", "restart")
 	a.awaitState("a primary, restarted by hand", func(s engine.State) bool {
@@ -137,13 +137,13 @@ func TestLetGoRestart(t *testing.T) {
 
 // TestLetGoFollows checks that after LetGo an instance can become a new pair's mirror, with a restart gate.
 func TestLetGoFollows(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
 	a.letGo()
-	check(t, a.Stop(within(t, ample)))
+	check(t, a.Stop(timeoutContext(t, eventTimeout)))
 	a.letGo()
-	b.serve(a)
-	a.follows(b)
+	b.becomePrimary(a)
+	a.becomeMirror(b)
 	if got := a.gateFiles(); got != wholeGate || !a.observeState().Following {
 		t.Errorf("%+v, gated by %s", a.observeState(), got)
 	}
@@ -151,8 +151,8 @@ func TestLetGoFollows(t *testing.T) {
 
 // TestLetGoStopped checks that LetGo works on a stopped primary.
 func TestLetGoStopped(t *testing.T) {
-	thorough(t)
-	a, _ := alone(t)
+	startLongTest(t)
+	a, _ := serveAlone(t)
 	a.mustExec("insert into t values (1)")
 	a.crashServer()
 	a.letGo()
@@ -170,8 +170,8 @@ func TestLetGoStopped(t *testing.T) {
 
 // TestLetGoByHand checks that LetGo works on a manually promoted primary that holds all commits.
 func TestLetGoByHand(t *testing.T) {
-	thorough(t)
-	a, _ := alone(t)
+	startLongTest(t)
+	a, _ := serveAlone(t)
 	a.crashServer()
 	a.byHand("-w", "-o", a.handOptions(), "start")
 	a.byHand("-w", "promote")
@@ -185,7 +185,7 @@ func TestLetGoByHand(t *testing.T) {
 
 // TestLetGoCopy checks that a standby stays a standby, running or not, and that incomplete data stays incomplete.
 func TestLetGoCopy(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newPair(t)
 	b.letGo()
 	a.mustExec("insert into t values (1)")
@@ -218,7 +218,7 @@ func TestLetGoCopy(t *testing.T) {
 // TestLetGoCutShort interrupts LetGo after each step. The server must still start, as a standby until the last
 // step, and a second call must finish the work.
 func TestLetGoCutShort(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, _ := newHosts(t)
 	steps := 1
 	for done := 0; done <= steps; done++ {
@@ -246,10 +246,10 @@ func TestLetGoCutShort(t *testing.T) {
 
 // TestLetGoFenced checks that the gate is complete after a fence at any point of LetGo.
 func TestLetGoFenced(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
 	for _, after := range []int{0, 10, 30, 60, 100} {
-		a.serve(b)
+		a.becomePrimary(b)
 		result := make(chan error, 1)
 		go func() { result <- a.LetGo(t.Context()) }()
 		time.Sleep(time.Duration(after) * time.Millisecond) // The fence must work at any moment.
@@ -300,7 +300,7 @@ func TestLetGoConfigElsewhere(t *testing.T) {
 	former := unix.Umask(0o077) // A strict umask must not make the file unreadable for the server.
 	defer unix.Umask(former)
 	for range 2 {
-		a.serve(b)
+		a.becomePrimary(b)
 		a.letGo()
 		got, err := os.ReadFile(elsewhere)
 		check(t, err)

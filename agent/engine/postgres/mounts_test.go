@@ -20,9 +20,9 @@ import (
 func TestUnmounted(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
-	a.serve(b)
-	b.follows(a)
-	check(t, b.Stop(within(t, ample)))
+	a.becomePrimary(b)
+	b.becomeMirror(a)
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
 	if err := b.inst.CheckMounted(); err != nil {
 		t.Errorf("nothing is missing: %v", err)
 	}
@@ -36,20 +36,20 @@ func TestUnmounted(t *testing.T) {
 	if got := b.observeState(); got.Data != engine.DataUnknown || !strings.Contains(got.NotPromotable, "not mounted") {
 		t.Errorf("without its file system: %+v", got)
 	}
-	if clones, err := b.followIn(1, ample, a); err == nil || clones > 0 || !strings.Contains(err.Error(), "not mounted") {
+	if clones, err := b.followCountingClones(1, eventTimeout, a); err == nil || clones > 0 || !strings.Contains(err.Error(), "not mounted") {
 		t.Errorf("%d clones; %v", clones, err)
 	}
 	check(t, os.Rename(data+".elsewhere", data))
-	b.follows(a)
+	b.becomeMirror(a)
 }
 
 // TestUnmountedTablespace checks that no server starts while a tablespace is unmounted, because it would recreate
 // the files.
 func TestUnmountedTablespace(t *testing.T) {
-	thorough(t)
+	startLongTest(t)
 	a, b := newHosts(t)
-	a.serve(b)
-	check(t, a.ReleaseCommits(within(t, ample)))
+	a.becomePrimary(b)
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	space := filepath.Join(filepath.Dir(a.inst.Path("")), "space")
 	check(t, postgrestest.OwnDir(space, a.cfg.OSUser))
 	a.mustExec("create tablespace space location '" + space + "'")
@@ -60,12 +60,12 @@ func TestUnmountedTablespace(t *testing.T) {
 	check(t, os.WriteFile(a.inst.PlaceFile(), text, 0o600))
 	check(t, os.Rename(space, space+".elsewhere"))
 	check(t, postgrestest.OwnDir(space, a.cfg.OSUser))
-	if err := a.Promote(within(t, ample), b.peer()); !errors.Is(err, instance.ErrUnmounted) {
+	if err := a.Promote(timeoutContext(t, eventTimeout), b.asPeer()); !errors.Is(err, instance.ErrUnmounted) {
 		t.Errorf("without the file system: %v", err)
 	}
 	check(t, os.Remove(space))
 	check(t, os.Rename(space+".elsewhere", space))
-	a.serve(b)
+	a.becomePrimary(b)
 	if got := a.queryValue("select n from t"); got != "1" {
 		t.Errorf("got %q", got)
 	}

@@ -24,7 +24,8 @@ func TestProgress(t *testing.T) {
 		{engine.Progress{Step: "catch-up", Done: 1, Total: 1e6, Rate: 30, Left: -1, Detail: "until it is consistent"},
 			"catch-up 0 % (1000 kB behind, 30 B/s, not catching up, until it is consistent)"},
 		// An estimate that was too low must not show more than there is.
-		{engine.Progress{Step: "clone", Done: 3e6, Total: 2e6, Left: 90 * time.Second}, "clone 100 % (2.0 of 2.0 MB, 2 min left)"},
+		{engine.Progress{Step: "clone", Done: 3e6, Total: 2e6, Left: 90 * time.Second},
+			"clone 100 % (2.0 of 2.0 MB, 2 min left)"},
 	} {
 		if got := test.p.String(); got != test.want {
 			t.Errorf("%+v:\n got %s\nwant %s", test.p, got, test.want)

@@ -12,7 +12,8 @@ func TestEnoughApplied(t *testing.T) {
 		left   int64
 		waited time.Duration
 		want   bool
-	}{{20, 0, true}, {21, 0, false}, {260, 4 * time.Second, false}, {260, 5 * time.Second, true}, {501, 10 * time.Second, false}} {
+	}{{20, 0, true}, {21, 0, false}, {260, 4 * time.Second, false}, {260, 5 * time.Second, true},
+		{501, 10 * time.Second, false}} {
 		if got := enoughApplied(test.left, test.waited); got != test.want {
 			t.Errorf("%d after %v: %v", test.left, test.waited, got)
 		}

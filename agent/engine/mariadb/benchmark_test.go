@@ -74,7 +74,8 @@ func measureCommits(b *testing.B, sync MirrorSync, held bool, writers int) {
 // runCommits runs the given number of writers, which commit rows of about 100 bytes one by one.
 func runCommits(b *testing.B, h *host, writers, total int) {
 	b.Helper()
-	h.mustExec("create table if not exists shop.load_ (n bigint primary key auto_increment, text varchar(100)) engine=InnoDB")
+	h.mustExec("create table if not exists shop.load_ (n bigint primary key auto_increment, text " +
+		"varchar(100)) engine=InnoDB")
 	var left atomic.Int64
 	left.Store(int64(total))
 	var all sync.WaitGroup

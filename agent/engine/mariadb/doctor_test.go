@@ -21,7 +21,8 @@ func TestExamine(t *testing.T) {
 		check(t, err)
 		defer x.Close()
 		var text strings.Builder
-		for _, c := range x.Examine(timeoutContext(t, eventTimeout), engine.Partner{Address: partner.Address(), Host: partner.name}) {
+		for _, c := range x.Examine(timeoutContext(t, eventTimeout),
+			engine.Partner{Address: partner.Address(), Host: partner.name}) {
 			if c.Grade != engine.Good {
 				text.WriteString(c.Name + ": " + c.Detail + "; " + c.Do + "\n")
 			}

@@ -24,7 +24,8 @@ func TestEvents(t *testing.T) {
 		"create event shop.tick on schedule every 1 second do insert into shop.t values (rand() * 1e15, 'tick')",
 		"create event shop.off on schedule every 1 second disable do insert into shop.t values (rand() * 1e15, 'off')")
 	// As after a clone: the event is enabled on the mirror, and has since run once at the primary.
-	const once = "create event shop.once on schedule at now() on completion preserve %s do insert into shop.t values (1, 'off')"
+	const once = "create event shop.once on schedule at now() on completion preserve %s do insert into " +
+		"shop.t values (1, 'off')"
 	a.mustExec("set session sql_log_bin = 0", fmt.Sprintf(once, "disable"))
 	awaitSameRows(t, a, b)
 	b.mustExec("set session sql_log_bin = 0", "set names latin1", fmt.Sprintf(once, "enable"))
@@ -33,7 +34,8 @@ func TestEvents(t *testing.T) {
 		before := h.queryValue("select count(*) from shop.t where who = 'tick'")
 		eventually(t, "an event "+what, func() error {
 			if h.queryValue("select count(*) from shop.t where who = 'tick'") == before {
-				return errors.New("none: " + h.queryValue("select group_concat(event_name, ' ', status, ' ', definer) from information_schema.events"))
+				return errors.New("none: " +
+					h.queryValue("select group_concat(event_name, ' ', status, ' ', definer) from information_schema.events"))
 			}
 			return nil
 		})
@@ -46,7 +48,8 @@ func TestEvents(t *testing.T) {
 	a.becomeMirror(b)
 	b.holdFor(a)
 	ticks(b, "after a failover")
-	if got := b.queryValue("select character_set_client from information_schema.events where event_name = 'once'"); got != "latin1" {
+	if got := b.queryValue(
+		"select character_set_client from information_schema.events where event_name = 'once'"); got != "latin1" {
 		t.Errorf("the event's character set has become %s", got)
 	}
 	if _, err := b.HandOver(timeoutContext(t, eventTimeout), a.asPeer()); err != nil {

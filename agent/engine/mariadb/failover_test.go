@@ -69,7 +69,8 @@ func awaitSameRows(t testing.TB, a, b *host) {
 	t.Helper()
 	const sum = "select concat(count(*), ' ', coalesce(sum(crc32(concat(n, who))), 0)) from shop.t"
 	eventually(t, "the same rows", func() error {
-		if b.queryValue("select count(*) from information_schema.tables where table_schema = 'shop' and table_name = 't'") == "0" {
+		if b.queryValue("select count(*) from information_schema.tables where table_schema = 'shop' and "+
+			"table_name = 't'") == "0" {
 			return errors.New("the table has not arrived")
 		}
 		if x, y := a.queryValue(sum), b.queryValue(sum); x != y {
@@ -130,7 +131,8 @@ func TestSwitchoverLocked(t *testing.T) {
 	a, b := newPair(t)
 	a.mustExec("insert into shop.t values (1, 'one'), (2, 'two')")
 	holder, waiter := a.openClient(""), a.openClient("")
-	check(t, holder.ExecAll(timeoutContext(t, eventTimeout), "start transaction", "update shop.t set who = 'held' where n = 1"))
+	check(t, holder.ExecAll(timeoutContext(t, eventTimeout), "start transaction",
+		"update shop.t set who = 'held' where n = 1"))
 	go func() { _ = waiter.ExecAll(t.Context(), "update shop.t set who = 'waits' where n = 1") }()
 	eventually(t, "a statement that waits", func() error {
 		if a.findSession(func(s sqlconn.Row) bool { return strings.Contains(s["info"], "'waits'") }) == "" {
@@ -223,8 +225,8 @@ func TestLocalStatements(t *testing.T) {
 	}
 }
 
-// TestUnreachablePrimary: a promotion does not wait for an unreachable primary, and acknowledges nothing if that primary
-// resumes.
+// TestUnreachablePrimary: a promotion does not wait for an unreachable primary, and acknowledges nothing if that
+// primary resumes.
 func TestUnreachablePrimary(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
@@ -262,7 +264,8 @@ func TestAcceptLoss(t *testing.T) {
 	a.crash()
 	b.crash()
 	check(t, b.inst.UpdateMeta(func(n *instance.Meta) { n.Boot = "another" }))
-	if err := b.Promote(timeoutContext(t, eventTimeout), a.asPeer()); err == nil || !strings.Contains(err.Error(), "delete "+b.inst.Path(instance.MetaFile)) {
+	if err := b.Promote(timeoutContext(t, eventTimeout), a.asPeer()); err == nil ||
+		!strings.Contains(err.Error(), "delete "+b.inst.Path(instance.MetaFile)) {
 		t.Errorf("after a loss of power: %v", err)
 	}
 	check(t, os.Remove(b.inst.Path(instance.MetaFile)))

@@ -107,14 +107,17 @@ func newHost(t testing.TB, base, name string, change ...func(*Config)) *host {
 	cfg.StateFile, cfg.ConfigFile = filepath.Join(dir, "state.reached"), filepath.Join(dir, "my.cnf")
 	cfg.OSUser, cfg.Listen = mariadbtest.OSUser(), ports.For(t)
 	cfg.Settings = map[string]string{
-		"innodb_buffer_pool_size": "16M", "innodb_log_file_size": "8M", "performance_schema": "OFF", "aria_pagecache_buffer_size": "1M",
-		"key_buffer_size": "1M", "tmpdir": dir, // A server deletes other servers' temporary tables in a shared directory.
+		"innodb_buffer_pool_size": "16M", "innodb_log_file_size": "8M", "performance_schema": "OFF",
+		"aria_pagecache_buffer_size": "1M",
+		"key_buffer_size":            "1M",
+		"tmpdir":                     dir, // A server deletes other servers' temporary tables in a shared directory.
 	}
 	for _, f := range change {
 		f(&cfg)
 	}
 	// The options that a manual start needs.
-	text := "[mariadbd]\nbasedir=" + testbed.base + "\ndatadir=" + cfg.DataDir + "\nsocket=" + cfg.Socket + "\nport=" + conf.Port(cfg) + "\nbind_address=127.0.0.1\n"
+	text := "[mariadbd]\nbasedir=" + testbed.base + "\ndatadir=" + cfg.DataDir + "\nsocket=" + cfg.Socket + "\nport=" +
+		conf.Port(cfg) + "\nbind_address=127.0.0.1\n"
 	check(t, os.WriteFile(cfg.ConfigFile, []byte(text), 0o644))
 	h := &host{t: t, cfg: cfg, name: name}
 	h.openEngine()
@@ -142,7 +145,8 @@ func tailOf(name string) string {
 // openEngine creates the host's engine, as an agent restart would.
 func (h *host) openEngine() {
 	h.t.Helper()
-	e, err := New(h.cfg, slog.New(slog.NewTextHandler(h.t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug})).With("host", h.name))
+	e, err := New(h.cfg, slog.New(slog.NewTextHandler(h.t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug})).With(
+		"host", h.name))
 	check(h.t, err)
 	h.Engine = e
 }
@@ -201,7 +205,8 @@ func (h *host) startPolling() (stop func()) {
 func (h *host) holdFor(partner *host) {
 	h.t.Helper()
 	// The primary notices only with its next heartbeat that the connection of a killed mirror has gone.
-	eventually(h.t, "commits held", func() error { return h.HoldCommits(timeoutContext(h.t, eventTimeout), partner.asPeer()) })
+	eventually(h.t, "commits held",
+		func() error { return h.HoldCommits(timeoutContext(h.t, eventTimeout), partner.asPeer()) })
 	position := h.mustObserve().Position
 	h.awaitState("the mirror has everything", func(s engine.State) bool {
 		return s.Commits == engine.CommitsHeld && s.Mirror.Attached && s.Mirror.Flushed.Offset >= position.Offset

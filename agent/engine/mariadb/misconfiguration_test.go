@@ -19,7 +19,8 @@ func (h *host) addOption(line string) {
 	h.t.Helper()
 	text, err := os.ReadFile(h.cfg.ConfigFile)
 	check(h.t, err)
-	check(h.t, os.WriteFile(h.cfg.ConfigFile, []byte(strings.Replace(string(text), "[mariadbd]\n", "[mariadbd]\n"+line+"\n", 1)),
+	check(h.t, os.WriteFile(h.cfg.ConfigFile,
+		[]byte(strings.Replace(string(text), "[mariadbd]\n", "[mariadbd]\n"+line+"\n", 1)),
 		0o644))
 }
 

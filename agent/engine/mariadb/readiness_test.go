@@ -157,7 +157,8 @@ func TestChecks(t *testing.T) {
 	a.awaitPairReady()
 	b.awaitPairReady()
 
-	b.mustExec("set global tx_read_only = on, global binlog_commit_wait_count = 9, global binlog_commit_wait_usec = 1000000")
+	b.mustExec("set global tx_read_only = on, global binlog_commit_wait_count = 9, global " +
+		"binlog_commit_wait_usec = 1000000")
 	check(t, os.Chmod(b.cfg.Settings["tmpdir"], 0o555))
 	a.mustExec("set global binlog_format = statement", "set global replicate_ignore_db = 'shop'")
 	b.notReady("promote_allow_writes", "tx_read_only")
@@ -209,14 +210,16 @@ func TestChecks(t *testing.T) {
 	// The trigger keeps the applier busy without using CPU.
 	a.mustExec("insert into shop.t values (1, 'one')", "create table shop.slow (n int primary key)",
 		"create trigger shop.sleeps before insert on shop.slow for each row set @x = sleep(3600 * @@global.read_only)")
-	a.mustExec("set session binlog_format = statement, tx_isolation = 'REPEATABLE-READ'", "insert into shop.slow values (1)")
+	a.mustExec("set session binlog_format = statement, tx_isolation = 'REPEATABLE-READ'",
+		"insert into shop.slow values (1)")
 	b.notReady("applier_stalled", "primary key")
 	if got := b.mustObserve(); got.ServeIn < applierStallTimeout || !got.Promotable {
 		t.Errorf("%+v", got)
 	}
 
 	check(t, b.Fence(timeoutContext(t, eventTimeout)))
-	if err := a.ProbePartner(timeoutContext(t, eventTimeout), b.asPeer()); err == nil || errors.Is(err, engine.ErrLoginRefused) {
+	if err := a.ProbePartner(timeoutContext(t, eventTimeout), b.asPeer()); err == nil ||
+		errors.Is(err, engine.ErrLoginRefused) {
 		t.Errorf("without a server: %v", err)
 	}
 
@@ -243,7 +246,8 @@ func TestBrokenOptionFiles(t *testing.T) {
 		!w.BlocksRestart || strings.Contains(w.Text, "secret") {
 		t.Errorf("%+v", w)
 	}
-	if _, err := a.HandOver(timeoutContext(t, eventTimeout), b.asPeer()); err == nil || a.mustObserve().Role != engine.RolePrimary {
+	if _, err := a.HandOver(timeoutContext(t, eventTimeout), b.asPeer()); err == nil ||
+		a.mustObserve().Role != engine.RolePrimary {
 		t.Errorf("a server that could not start again was handed over: %v", err)
 	}
 	if w := b.awaitWarning("option_files_invalid", "could not start"); !w.BlocksRestart {
@@ -262,10 +266,12 @@ func TestPluginOption(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
 	b.addOption("server_audit_logging = OFF")
-	if _, err := (&rejoin{Engine: b.Engine, peer: a.asPeer()}).checkClone(timeoutContext(t, eventTimeout), "a test"); err != nil {
+	if _, err := (&rejoin{Engine: b.Engine, peer: a.asPeer()}).checkClone(timeoutContext(t, eventTimeout),
+		"a test"); err != nil {
 		t.Error(err)
 	}
-	if err := b.inst.CheckStartable(timeoutContext(t, eventTimeout), b.checkConn); !errors.Is(err, instance.ErrPluginsUnknown) {
+	if err := b.inst.CheckStartable(timeoutContext(t, eventTimeout), b.checkConn); !errors.Is(err,
+		instance.ErrPluginsUnknown) {
 		t.Errorf("without a server: %v", err)
 	}
 }
@@ -403,13 +409,16 @@ func TestMirrorRepairs(t *testing.T) {
 		t.Errorf("the host's certificate after a clone: %q, %v", text, err)
 	}
 
-	reader, err := b.inst.Command(t.Context(), instance.BinlogProgram, "--no-defaults", "--read-from-remote-server", "--stop-never",
+	reader, err := b.inst.Command(t.Context(), instance.BinlogProgram, "--no-defaults", "--read-from-remote-server",
+		"--stop-never",
 		"--socket="+b.cfg.Socket, "--user=reporting", "witness-bin.000001")
 	check(t, err)
-	b.mustExec("set session sql_log_bin = 0", "create user reporting@localhost", "grant replication slave on *.* to reporting@localhost")
+	b.mustExec("set session sql_log_bin = 0", "create user reporting@localhost",
+		"grant replication slave on *.* to reporting@localhost")
 	check(t, reader.Start())
 	t.Cleanup(func() { _ = reader.Wait() })
-	eventually(t, "a replica of the mirror", func() error { return atLeast(len(b.findSession(sqlconn.Row.IsBinlogDump)), 1) })
+	eventually(t, "a replica of the mirror",
+		func() error { return atLeast(len(b.findSession(sqlconn.Row.IsBinlogDump)), 1) })
 	b.mustExec("select * from shop.rate")
 	rejoin("the first read of a MEMORY table", false)
 	b.awaitWarning("replica_cut_off", "reporting")

@@ -32,7 +32,8 @@ func (h *host) awaitExit() engine.Exit {
 // startManually starts the server without the agent.
 func (h *host) startManually(environment ...string) {
 	h.t.Helper()
-	cmd := exec.Command(testbed.base+"/sbin/mariadbd", "--defaults-file="+h.cfg.ConfigFile, "--innodb-buffer-pool-size=16M",
+	cmd := exec.Command(testbed.base+"/sbin/mariadbd", "--defaults-file="+h.cfg.ConfigFile,
+		"--innodb-buffer-pool-size=16M",
 		"--innodb-log-file-size=8M")
 	cmd.Dir, cmd.Env = "/", append(h.user.Environment(), environment...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: h.user.Credential, Setsid: true}
@@ -129,7 +130,8 @@ func TestByHand(t *testing.T) {
 	if got := a.mustObserve(); got.Role != engine.RoleMirror || got.Following {
 		t.Errorf("started by hand: %+v", got)
 	}
-	if err := a.openClient("app").ExecAll(timeoutContext(t, eventTimeout), "insert into shop.t values (2, 'app')"); !sqlconn.HasCode(err, 1290) {
+	if err := a.openClient("app").ExecAll(timeoutContext(t, eventTimeout),
+		"insert into shop.t values (2, 'app')"); !sqlconn.HasCode(err, 1290) {
 		t.Errorf("a client wrote: %v", err)
 	}
 	b.mustExec("stop slave") // The mirror would acknowledge the commit.

@@ -101,7 +101,8 @@ func TestHoldLost(t *testing.T) {
 	}
 	b.mustExec("stop slave io_thread")
 	done := a.startWaitingCommit("insert into shop.t values (1, 'killed')")
-	a.mustExec("kill query " + a.findSession(func(s sqlconn.Row) bool { return strings.HasPrefix(s["info"], "insert into shop.t") }))
+	a.mustExec("kill query " +
+		a.findSession(func(s sqlconn.Row) bool { return strings.HasPrefix(s["info"], "insert into shop.t") }))
 	check(t, <-done)
 	b.mustExec("start slave io_thread")
 	lost("a killed wait")

@@ -106,8 +106,8 @@ func TestAdoptCrashSetting(t *testing.T) {
 	}
 }
 
-// TestAdoptInterrupted checks that an adoption canceled between installing the gate and reloading leaves nothing behind,
-// also in Debian's layout.
+// TestAdoptInterrupted checks that an adoption canceled between installing the gate and reloading leaves nothing
+// behind, also in Debian's layout.
 func TestAdoptInterrupted(t *testing.T) {
 	startLongTest(t)
 	a := newDebian(t, newBase(t), "a", "")

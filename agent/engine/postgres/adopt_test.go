@@ -261,8 +261,8 @@ func TestAdoptDebian(t *testing.T) {
 	}
 }
 
-// awaitPostmasterReaped waits until init has reaped the last postmaster. Until then a manual start takes it for a running
-// server.
+// awaitPostmasterReaped waits until init has reaped the last postmaster. Until then a manual start takes it for a
+// running server.
 func (h *host) awaitPostmasterReaped() {
 	h.t.Helper()
 	file, err := postmaster.ReadPidFile(h.cfg.DataDir)

@@ -71,7 +71,8 @@ func TestRaisedWaitsForNoRestart(t *testing.T) {
 	c := b.newClient()
 	c.mustExec("select pg_reload_conf()")
 	eventually(t, "the file is read", func() error {
-		if n := c.queryValue("select count(*) from pg_settings where pending_restart and name = 'max_connections'"); n != "1" {
+		if n := c.queryValue(
+			"select count(*) from pg_settings where pending_restart and name = 'max_connections'"); n != "1" {
 			return errors.New(n)
 		}
 		return nil

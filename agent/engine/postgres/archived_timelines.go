@@ -48,9 +48,11 @@ type archivedTimelines struct {
 	files     map[uint32]string
 }
 
-// refreshArchivedTimelines scans the archive for timeline IDs in use. It returns no warnings, but runs as a warning source
-// because it may be slow.
-func (e *Engine) refreshArchivedTimelines(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) []engine.Warning {
+// refreshArchivedTimelines scans the archive for timeline IDs in use. It returns no warnings, but runs as a warning
+// source because it may be slow.
+func (e *Engine) refreshArchivedTimelines(
+	ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc,
+) []engine.Warning {
 	t := &e.archived
 	t.mu.Lock()
 	due := t.run != r.ID || clock.Now().Sub(t.scannedAt) >= archiveScanInterval
@@ -92,8 +94,8 @@ func (e *Engine) scanArchive(ctx context.Context, ask sqlconn.QueryFunc) (map[ui
 	return files, nil
 }
 
-// restoreFromArchive runs restore_command as PostgreSQL does, in the data directory and as its owner. It returns "" for a
-// file that the archive does not have.
+// restoreFromArchive runs restore_command as PostgreSQL does, in the data directory and as its owner. It returns ""
+// for a file that the archive does not have.
 func (e *Engine) restoreFromArchive(ctx context.Context, command, name string) (string, error) {
 	const place = pgconf.AgentDir + "/from_archive"
 	defer func() { _ = os.Remove(e.inst.Path(place)) }()
@@ -116,8 +118,8 @@ func (e *Engine) restoreFromArchive(ctx context.Context, command, name string) (
 	return string(found), err
 }
 
-// reserveTimelines makes the next promotion choose an unused timeline ID. It omits a timeline that branches at or after the
-// end of this standby's WAL, because the standby would follow it.
+// reserveTimelines makes the next promotion choose an unused timeline ID. It omits a timeline that branches at or
+// after the end of this standby's WAL, because the standby would follow it.
 func (e *Engine) reserveTimelines(ctx context.Context, r *postmaster.Run) error {
 	t := &e.archived
 	t.mu.Lock()
@@ -158,8 +160,9 @@ func (e *Engine) reserveTimelines(ctx context.Context, r *postmaster.Run) error 
 // reservedMark is the comment that starts each history file written by reserveTimelines.
 const reservedMark = "# witness-agent: taken in the archive\n"
 
-// dropReservedTimelines removes the history files of an interrupted promotion. A standby recovers towards the newest timeline, and
-// would wait forever for a foreign one's WAL. Files below its own timeline stay, because mirrors request them.
+// dropReservedTimelines removes the history files of an interrupted promotion. A standby recovers towards the
+// newest timeline, and would wait forever for a foreign one's WAL. Files below its own timeline stay, because
+// mirrors request them.
 func (e *Engine) dropReservedTimelines(ctx context.Context) error {
 	c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
 	if err != nil {

@@ -123,7 +123,7 @@ func (f *follower) awaitChanges(ctx context.Context, r *postmaster.Run) error {
 	}
 }
 
-// clearMarkIfCaughtUp is the progress shown for a streaming mirror that still lags after Follow has returned. Only the current
+// catchUp is the progress shown for a streaming mirror that still lags after Follow has returned. Only the current
 // observation uses it.
 type catchUp struct {
 	run      string

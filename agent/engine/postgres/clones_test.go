@@ -184,7 +184,8 @@ func TestCloneOnWALDisk(t *testing.T) {
 		check(t, os.Remove(filepath.Join(b.Engine.cfg.DataDir+instance.RewindingSuffix, pgconf.IncompleteFile)))
 		if full {
 			free := fill()
-			if err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil); err == nil || !strings.Contains(err.Error(), "space") {
+			if err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil); err == nil ||
+				!strings.Contains(err.Error(), "space") {
 				t.Errorf("onto a full disk: %v", err)
 			}
 			free()
@@ -210,7 +211,8 @@ func TestCloneOutdated(t *testing.T) {
 	a.becomePrimary(b)
 	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	_, port, _ := net.SplitHostPort(a.cfg.Listen)
-	_, err := b.inst.Output(timeoutContext(t, eventTimeout), "pg_basebackup", "--pgdata="+b.cfg.DataDir, "--wal-method=none",
+	_, err := b.inst.Output(timeoutContext(t, eventTimeout), "pg_basebackup", "--pgdata="+b.cfg.DataDir,
+		"--wal-method=none",
 		"--checkpoint=fast",
 		"--host="+a.cfg.SocketDir, "--port="+port, "--username="+a.cfg.Superuser)
 	check(t, err)

@@ -93,8 +93,8 @@ func (e *Engine) needsRecovery(ctx context.Context) bool {
 	return strings.Contains(why, postmaster.InvalidPages)
 }
 
-// checkPagesDropped returns an error unless the WAL shows a drop or truncation for each page that the last start missed.
-// Recovery as a primary skips that check, and would hide lost pages.
+// checkPagesDropped returns an error unless the WAL shows a drop or truncation for each page that the last start
+// missed. Recovery as a primary skips that check, and would hide lost pages.
 func (e *Engine) checkPagesDropped(ctx context.Context, c pgwal.Control) error {
 	e.mu.Lock()
 	last := e.current

@@ -12,8 +12,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 )
 
-// crashBeforeCheckpoint switches over from a to b, removes the pages of a table that b's WAL refers to, and kills b before
-// its first checkpoint. The table is either dropped, or its pages are lost.
+// crashBeforeCheckpoint switches over from a to b, removes the pages of a table that b's WAL refers to, and kills b
+// before its first checkpoint. The table is either dropped, or its pages are lost.
 func crashBeforeCheckpoint(t *testing.T, a, b *host, dropped bool) {
 	t.Helper()
 	a.mustExec("create table gone as select n, 1 as same from generate_series(1, 5000) n")
@@ -50,8 +50,8 @@ func crashBeforeCheckpoint(t *testing.T, a, b *host, dropped bool) {
 	}
 }
 
-// TestCrashBeforeFirstCheckpoint checks that a primary killed after a DROP TABLE and before its first checkpoint recovers without
-// a clone: as a mirror, or as the primary if it is the only host left.
+// TestCrashBeforeFirstCheckpoint checks that a primary killed after a DROP TABLE and before its first checkpoint
+// recovers without a clone: as a mirror, or as the primary if it is the only host left.
 func TestCrashBeforeFirstCheckpoint(t *testing.T) {
 	t.Parallel()
 	for _, as := range []string{"mirror", "primary"} {

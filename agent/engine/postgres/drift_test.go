@@ -136,7 +136,8 @@ func TestHostsDiffer(t *testing.T) {
 			check(t, os.WriteFile(name, append([]byte("\ufeff"), strings.ReplaceAll(string(text), "\n", "\r\n")...), 0o640))
 		}, "it begins with a byte-order mark", "config_invalid"},
 		{"a file in UTF-16", func() {
-			runTool(t, "sh", "-c", `cd "$0" && iconv -f UTF-8 -t UTF-16 pg_ident.conf > x && cat x > pg_ident.conf && rm x`, b.etc)
+			runTool(t, "sh", "-c", `cd "$0" && iconv -f UTF-8 -t UTF-16 pg_ident.conf > x && cat x > pg_ident.conf && rm x`,
+				b.etc)
 		}, "it was saved in UTF-16", "config_invalid"},
 		{"a map", func() {
 			check(t, appendText(a.etc+"/pg_ident.conf", "m \"o'neill\" app\n"))

@@ -114,7 +114,8 @@ func TestDurabilityWarnings(t *testing.T) {
 	a.awaitState("asks for a reload", func(s engine.State) bool {
 		return strings.Contains(warningText(s), "earlier value")
 	})
-	if err := a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()); err == nil || !strings.Contains(err.Error(), "is off for all") {
+	if err := a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()); err == nil ||
+		!strings.Contains(err.Error(), "is off for all") {
 		t.Errorf("HoldCommits while commits do not wait: %v", err)
 	}
 }

@@ -419,7 +419,8 @@ func (h *host) signalPostmaster(signal syscall.Signal) int {
 // byHand runs pg_ctl without the agent.
 func (h *host) byHand(args ...string) string {
 	h.t.Helper()
-	cmd := h.inst.Command(timeoutContext(h.t, eventTimeout), "pg_ctl", append([]string{"-D", h.Engine.cfg.DataDir}, args...)...)
+	cmd := h.inst.Command(timeoutContext(h.t, eventTimeout), "pg_ctl",
+		append([]string{"-D", h.Engine.cfg.DataDir}, args...)...)
 	cmd.SysProcAttr.Pdeathsig = 0
 	cmd.SysProcAttr.Setpgid = false
 	// A server that keeps a pipe open would keep this call waiting.

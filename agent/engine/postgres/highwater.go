@@ -72,8 +72,8 @@ const (
 	caughtUpDelay = 2 * time.Second
 )
 
-// catchUpTarget tracks a mirror whose WAL lacks the mark until it has caught up with the primary. The mark is then obsolete:
-// the mirror was rebuilt manually, or the primary was restored.
+// catchUpTarget tracks a mirror whose WAL lacks the mark until it has caught up with the primary. The mark is then
+// obsolete: the mirror was rebuilt manually, or the primary was restored.
 type catchUpTarget struct {
 	run    string
 	target pgwal.Point // the end of the primary's WAL at the first sample

@@ -328,7 +328,8 @@ func TestHighWaterAfterRejoin(t *testing.T) {
 			a.mustExec("insert into t select generate_series(1, 1000)")
 			b.awaitSavedMark(a.observeState().Position.Offset)
 			check(t, a.Stop(timeoutContext(t, eventTimeout)))
-			check(t, b.Stop(timeoutContext(t, eventTimeout))) // Its WAL receiver would retry on its own, and may appear to be streaming.
+			// Its WAL receiver would retry on its own, and may appear to be streaming.
+			check(t, b.Stop(timeoutContext(t, eventTimeout)))
 			copyDir(t, snapshot, a.cfg.DataDir)
 			a.becomePrimary(b)
 			check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
@@ -366,7 +367,8 @@ func TestHighWaterDuringReplay(t *testing.T) {
 	c := b.newClient()
 	c.mustExec("select pg_wal_replay_pause()")
 	eventually(t, "replay pauses", func() error {
-		if got := c.queryValue("select wait_event from pg_stat_activity where backend_type = 'startup'"); got != "RecoveryPause" {
+		if got := c.queryValue(
+			"select wait_event from pg_stat_activity where backend_type = 'startup'"); got != "RecoveryPause" {
 			return errors.New(got)
 		}
 		return nil
@@ -475,7 +477,8 @@ func TestHighWaterClearedFirst(t *testing.T) {
 	b.forgeHighWater(a.observeState().SystemID)
 	check(t, os.WriteFile(b.inst.Path(pgconf.IncompleteFile), nil, 0o600))
 	f := &follower{Engine: b.Engine, peer: a.asPeer(), end: pgwal.Point{Timeline: 99}}
-	if err := f.awaitStreaming(timeoutContext(t, 300*time.Millisecond), mustRun(t, b)); !errors.Is(err, context.DeadlineExceeded) {
+	if err := f.awaitStreaming(timeoutContext(t, 300*time.Millisecond), mustRun(t, b)); !errors.Is(err,
+		context.DeadlineExceeded) {
 		t.Fatalf("changes of a timeline that does not exist: %v", err)
 	}
 	if fsutil.Exists(b.inst.Path(pgconf.IncompleteFile)) {

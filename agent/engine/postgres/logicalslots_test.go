@@ -36,7 +36,8 @@ func TestLogicalSlots(t *testing.T) {
 	// Its subscribers go to the new primary.
 	c.mustExec("select pg_create_logical_replication_slot('left', 'test_decoding')")
 	slots := func(h *host) string {
-		return h.queryValue("select coalesce(string_agg(slot_name, ','), '') from pg_replication_slots where slot_type = 'logical'")
+		return h.queryValue("select coalesce(string_agg(slot_name, ','), '') from pg_replication_slots " +
+			"where slot_type = 'logical'")
 	}
 	for _, pair := range [][2]*host{{a, b}, {b, a}} {
 		from, to := pair[0], pair[1]

@@ -89,7 +89,8 @@ func TestLoginRefused(t *testing.T) {
 		},
 		{
 			"database is closed",
-			func() { a.execAs("postgres", "template1", "alter database postgres allow_connections false") }, "recreate the database",
+			func() { a.execAs("postgres", "template1", "alter database postgres allow_connections false") },
+			"recreate the database",
 			func() { a.execAs("postgres", "template1", "alter database postgres allow_connections true") },
 		},
 	} {

@@ -50,8 +50,8 @@ func (h *host) exhaustConnections(user string) {
 	}
 }
 
-// TestConnectionsExhausted checks that the engine works when clients use every connection, even if the agent or the server
-// restarts meanwhile.
+// TestConnectionsExhausted checks that the engine works when clients use every connection, even if the agent or the
+// server restarts meanwhile.
 func TestConnectionsExhausted(t *testing.T) {
 	startLongTest(t)
 	for _, user := range []string{"ordinary", "postgres"} {

@@ -36,7 +36,8 @@ func TestUnmounted(t *testing.T) {
 	if got := b.observeState(); got.Data != engine.DataUnknown || !strings.Contains(got.NotPromotable, "not mounted") {
 		t.Errorf("without its file system: %+v", got)
 	}
-	if clones, err := b.followCountingClones(1, eventTimeout, a); err == nil || clones > 0 || !strings.Contains(err.Error(), "not mounted") {
+	if clones, err := b.followCountingClones(1, eventTimeout, a); err == nil || clones > 0 ||
+		!strings.Contains(err.Error(), "not mounted") {
 		t.Errorf("%d clones; %v", clones, err)
 	}
 	check(t, os.Rename(data+".elsewhere", data))

@@ -30,8 +30,8 @@ func TestReplayed(t *testing.T) {
 	}
 }
 
-// TestObserveRefusedLogin checks that a server that rejects the agent's login counts as running, with the state from its
-// files.
+// TestObserveRefusedLogin checks that a server that rejects the agent's login counts as running, with the state
+// from its files.
 func TestObserveRefusedLogin(t *testing.T) {
 	startLongTest(t)
 	a, b := newPair(t)

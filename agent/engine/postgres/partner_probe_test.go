@@ -51,7 +51,8 @@ func TestProbePartner(t *testing.T) {
 
 	closed := b.asPeer()
 	closed.Address = ports.For(t)
-	if err := a.ProbePartner(timeoutContext(t, eventTimeout), closed); err == nil || errors.Is(err, engine.ErrLoginRefused) {
+	if err := a.ProbePartner(timeoutContext(t, eventTimeout), closed); err == nil ||
+		errors.Is(err, engine.ErrLoginRefused) {
 		t.Errorf("a closed port: %v", err)
 	}
 

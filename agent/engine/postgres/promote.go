@@ -182,9 +182,9 @@ func (e *Engine) endRecovery(ctx context.Context, r *postmaster.Run) error {
 	}
 }
 
-// verifyFirstHold verifies that a standby will hold its first commit as a primary. The checkpointer must have loaded the
-// setting, because it publishes it to the backends. It does so before its first wait, so a checkpointer that is waiting
-// or old enough has loaded it. A standby's setting does not change after its start.
+// verifyFirstHold verifies that a standby will hold its first commit as a primary. The checkpointer must have
+// loaded the setting, because it publishes it to the backends. It does so before its first wait, so a checkpointer
+// that is waiting or old enough has loaded it. A standby's setting does not change after its start.
 func (e *Engine) verifyFirstHold(ctx context.Context, r *postmaster.Run) error {
 	const sql = `select current_setting('synchronous_standby_names'), exists (
 		select from pg_stat_activity where backend_type = 'checkpointer'

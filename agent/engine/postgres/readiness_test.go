@@ -113,7 +113,8 @@ func TestNothingOptionalStopsPromotion(t *testing.T) {
 	b.failOver(a)
 	c := b.newClient()
 	c.mustExec("insert into t values (1)")
-	if got := c.queryValue("select current_setting('statement_timeout') || current_setting('app.tenant')"); got != "1hit's" {
+	if got := c.queryValue(
+		"select current_setting('statement_timeout') || current_setting('app.tenant')"); got != "1hit's" {
 		t.Errorf("settings after the release: %s", got)
 	}
 	b.awaitWarning("promote_create_slot", "slots are in use")

@@ -94,8 +94,8 @@ func TestSecondReceiverOnly(t *testing.T) {
 	}
 }
 
-// TestPromoteWithDuplicateReceiver checks that a cascading receiver with the mirror's name is reported but does not block
-// a promotion. It reconnects during the promotion, so it may appear before or after the hold.
+// TestPromoteWithDuplicateReceiver checks that a cascading receiver with the mirror's name is reported but does not
+// block a promotion. It reconnects during the promotion, so it may appear before or after the hold.
 func TestPromoteWithDuplicateReceiver(t *testing.T) {
 	startLongTest(t)
 	a, b := newPair(t)
@@ -122,7 +122,8 @@ func TestCopiedDirectory(t *testing.T) {
 		check(t, os.Remove(c.inst.Path("postmaster.pid")))
 		c.byHand("-w", "-o", c.handOptions(), "start")
 		r := c.newClient()
-		if got := r.queryValue("select current_setting('primary_conninfo') || current_setting('primary_slot_name')"); got != "" {
+		if got := r.queryValue(
+			"select current_setting('primary_conninfo') || current_setting('primary_slot_name')"); got != "" {
 			t.Errorf("a copy of %s would stream with %s", from.name, got)
 		}
 		if n := r.queryValue("select count(*) from pg_stat_wal_receiver"); n != "0" {

@@ -19,7 +19,8 @@ func (h *host) followCountingClones(calls int, limit time.Duration, partner *hos
 	h.t.Helper()
 	for range calls {
 		var steps []string
-		err = h.Follow(timeoutContext(h.t, limit), partner.asPeer(), func(p engine.Progress) { steps = append(steps, p.Step) })
+		err = h.Follow(timeoutContext(h.t, limit), partner.asPeer(),
+			func(p engine.Progress) { steps = append(steps, p.Step) })
 		if slices.Contains(steps, "clone") {
 			clones++
 		}

@@ -119,8 +119,8 @@ func TestTablespaces(t *testing.T) {
 	a.awaitRows("3")
 }
 
-// TestInterruptedCloneTablespaces checks that deleting an unfinished clone also deletes its tablespaces at their final paths, but
-// no foreign data.
+// TestInterruptedCloneTablespaces checks that deleting an unfinished clone also deletes its tablespaces at their
+// final paths, but no foreign data.
 func TestInterruptedCloneTablespaces(t *testing.T) {
 	startLongTest(t)
 	_, h := newHosts(t)
@@ -258,11 +258,13 @@ func TestNoRoom(t *testing.T) {
 	}
 	check(t, os.Remove(filepath.Join(disk, "other")))
 	fill(filepath.Join(kept, "old"), 90<<20)
-	if err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil); !errors.Is(err, errNoSpace) || !fsutil.Exists(kept) {
+	if err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil); !errors.Is(err, errNoSpace) ||
+		!fsutil.Exists(kept) {
 		t.Errorf("a directory that must be kept: %v", err)
 	}
 	b.Engine.cfg.Rejoin.KeepDiverged = 0
-	if err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil); !errors.Is(err, errNoSpace) || !fsutil.Exists(kept) {
+	if err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil); !errors.Is(err, errNoSpace) ||
+		!fsutil.Exists(kept) {
 		t.Errorf("a directory that may be the only copy: %v", err)
 	}
 	check(t, os.WriteFile(filepath.Join(kept, walreport.SummaryFile), []byte("{}"), 0o600))

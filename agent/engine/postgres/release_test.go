@@ -20,7 +20,8 @@ func TestReleaseBusy(t *testing.T) {
 	a, b := newPair(t)
 	thaw := b.freezeReceiver()
 	watch := a.newClient()
-	checkpointer := parseNumber(t, watch.queryValue("select pid from pg_stat_activity where backend_type = 'checkpointer'"))
+	checkpointer := parseNumber(t,
+		watch.queryValue("select pid from pg_stat_activity where backend_type = 'checkpointer'"))
 	var clients sync.WaitGroup
 	for range 5 {
 		c := a.newClient()

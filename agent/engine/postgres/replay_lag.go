@@ -26,8 +26,9 @@ import (
 //   - any other stall, such as a hung disk, would continue.
 
 const (
-	// maxPromotionDelay is the longest remaining replay with which a mirror is promotable. If the primary is lost earlier, the
-	// mirror keeps replaying and is promoted once it is within the limit, which takes no longer than promoting at once.
+	// maxPromotionDelay is the longest remaining replay with which a mirror is promotable. If the primary is lost
+	// earlier, the mirror keeps replaying and is promoted once it is within the limit, which takes no longer than
+	// promoting at once.
 	maxPromotionDelay = 30 * time.Second
 	// replayStuckTimeout is how long replay may make no progress before it counts as stuck.
 	replayStuckTimeout = 5 * time.Second

@@ -63,23 +63,23 @@ func (e *Engine) discardedWarning(context.Context, *postmaster.Run, sqlconn.Quer
 	if len(kept) == 0 {
 		return nil, nil
 	}
-	var descriptions []string
+	var texts []string
 	for _, k := range kept[max(0, len(kept)-maxListedDirs):] {
 		switch {
 		case !k.Known:
-			descriptions = append(descriptions, k.Path+" may hold committed transactions that are nowhere else (it has no "+
+			texts = append(texts, k.Path+" may hold committed transactions that are nowhere else (it has no "+
 				walreport.SummaryFile+")")
 		case k.Committed == 0 && k.Incomplete != "":
-			descriptions = append(descriptions, k.Path+" may hold committed transactions that are nowhere else ("+k.Incomplete+")")
+			texts = append(texts, k.Path+" may hold committed transactions that are nowhere else ("+k.Incomplete+")")
 		default:
-			descriptions = append(descriptions, fmt.Sprintf("at %s %s; see %s there", k.Time, k.Sentence(), walreport.ReadmeFile))
+			texts = append(texts, fmt.Sprintf("at %s %s; see %s there", k.Time, k.Sentence(), walreport.ReadmeFile))
 		}
 	}
-	if more := len(kept) - len(descriptions); more > 0 {
-		descriptions = append(descriptions, fmt.Sprintf("so do %d older ones", more))
+	if more := len(kept) - len(texts); more > 0 {
+		texts = append(texts, fmt.Sprintf("so do %d older ones", more))
 	}
 	return []engine.Warning{{
-		Code: "saved_data", Severity: engine.SeverityNotice, Text: strings.Join(descriptions, "; "),
+		Code: "saved_data", Severity: engine.SeverityNotice, Text: strings.Join(texts, "; "),
 		Remedy: "move or delete what is not needed, the agent never does",
 	}}, nil
 }

@@ -83,8 +83,8 @@ func (s *sharing) Apply(ctx context.Context, want *engine.Shared) (state engine.
 	return state, nil
 }
 
-// revertSettings updates or removes shared settings in a stopped server's files, because they may be why it does not start.
-// New settings wait for a running server that can validate them.
+// revertSettings updates or removes shared settings in a stopped server's files, because they may be why it does
+// not start. New settings wait for a running server that can validate them.
 func (s *sharing) revertSettings(ctx context.Context, want engine.Shared) error {
 	e := s.engine
 	return e.runExclusive(ctx, "revert settings", func(ctx context.Context) error {

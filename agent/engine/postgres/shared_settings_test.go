@@ -164,7 +164,8 @@ func TestRefusedSettings(t *testing.T) {
 	a, b := newHosts(t)
 	a.becomePrimary(b)
 	categories := map[string]string{}
-	for line := range strings.SplitSeq(a.queryValue("select string_agg(lower(name) || '|' || category, ';') from pg_settings"),
+	for line := range strings.SplitSeq(a.queryValue(
+		"select string_agg(lower(name) || '|' || category, ';') from pg_settings"),
 		";") {
 		name, category, _ := strings.Cut(line, "|")
 		categories[name] = category

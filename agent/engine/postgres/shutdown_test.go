@@ -95,8 +95,8 @@ func (a *archive) assertNoGap() {
 	}
 }
 
-// TestHandOverPastHungReceivers checks that a hung archive, two hung receivers and a running backup do not delay a handover. The
-// archiver keeps running, so that the archive has no gap.
+// TestHandOverPastHungReceivers checks that a hung archive, two hung receivers and a running backup do not delay a
+// handover. The archiver keeps running, so that the archive has no gap.
 func TestHandOverPastHungReceivers(t *testing.T) {
 	startLongTest(t)
 	archive, settings := newArchive(t)
@@ -223,7 +223,8 @@ func TestArchiveLeft(t *testing.T) {
 func TestCheckpointUnderWay(t *testing.T) {
 	startLongTest(t)
 	a, _ := newPair(t)
-	checkpointer := parseNumber(t, a.newClient().queryValue("select pid from pg_stat_activity where backend_type = 'checkpointer'"))
+	checkpointer := parseNumber(t,
+		a.newClient().queryValue("select pid from pg_stat_activity where backend_type = 'checkpointer'"))
 	check(t, unix.Kill(checkpointer, unix.SIGSTOP))
 	stopped := make(chan error, 1)
 	go func() { stopped <- a.Stop(timeoutContext(t, eventTimeout)) }()

@@ -68,7 +68,8 @@ func (e *Engine) ensureSlotBound(files *owner.Files) error {
 	return files.Write(pgconf.SlotsFile, slotsText(bound), 0o600, false)
 }
 
-// adjustSlotBound adjusts the limit to the WAL disk's free space. It skips small changes, because each reload is logged.
+// adjustSlotBound adjusts the limit to the WAL disk's free space. It skips small changes, because each reload is
+// logged.
 func (e *Engine) adjustSlotBound(ctx context.Context, r *postmaster.Run, slots []checks.SlotState) error {
 	if r == nil || !r.Managed || len(slots) == 0 || slots[0].Disk == 0 {
 		return nil

@@ -93,8 +93,8 @@ func (e *Engine) listUnarchived() ([]string, error) {
 	return names, nil
 }
 
-// archiveRemaining runs archive_command for a stopped former primary's remaining WAL before it becomes a standby. Failures
-// are logged and must not block the rejoin.
+// archiveRemaining runs archive_command for a stopped former primary's remaining WAL before it becomes a standby.
+// Failures are logged and must not block the rejoin.
 func (e *Engine) archiveRemaining(ctx context.Context) {
 	names, err := e.listUnarchived()
 	if err != nil || len(names) == 0 {

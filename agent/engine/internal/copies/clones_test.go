@@ -34,7 +34,8 @@ func TestClones(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	c.writeHistory(cloneHistory{Primary: "a", Count: 2, Began: clock.Now().Add(-2 * time.Hour), Ended: clock.Now(), Trouble: "x"})
+	c.writeHistory(cloneHistory{Primary: "a", Count: 2, Began: clock.Now().Add(-2 * time.Hour), Ended: clock.Now(),
+		Trouble: "x"})
 	if err := c.May("why"); !errors.Is(err, engine.ErrNeedsClone) {
 		t.Errorf("a third clone: %v", err)
 	}

@@ -41,7 +41,8 @@ func TestWatch(t *testing.T) {
 		}
 		select {
 		case exit := <-w.Exits:
-			if asked || exit.Run != r.ID || !exit.Stopped || exit.Reason != "the server's process ended (signal: killed), inspected" {
+			if asked || exit.Run != r.ID || !exit.Stopped ||
+				exit.Reason != "the server's process ended (signal: killed), inspected" {
 				t.Errorf("requested %v, got %+v", asked, exit)
 			}
 		default:

@@ -15,7 +15,9 @@ func NewHealthChecks() HealthChecks { return make(HealthChecks, 1) }
 
 // Look runs a health check and returns its result, or an error once ctx is done. A check that is stuck on a hung
 // disk keeps running in the background, and no other starts until it returns.
-func (l HealthChecks) Look(ctx context.Context, check func(context.Context) (engine.State, error)) (engine.State, error) {
+func (l HealthChecks) Look(
+	ctx context.Context, check func(context.Context) (engine.State, error),
+) (engine.State, error) {
 	select {
 	case l <- struct{}{}:
 	case <-ctx.Done():

@@ -24,7 +24,8 @@ func TestGTID(t *testing.T) {
 		covers      bool
 		beyond      int64
 	}{
-		{"0-1-5", "", true, 5}, {"", "0-1-5", false, 0}, {"0-1-5,3-1-2", "0-2-4,3-1-2", true, 1}, {"0-1-5", "0-1-1,3-1-1", false, 4},
+		{"0-1-5", "", true, 5}, {"", "0-1-5", false, 0}, {"0-1-5,3-1-2", "0-2-4,3-1-2", true, 1},
+		{"0-1-5", "0-1-1,3-1-1", false, 4},
 	} {
 		here, there := parse(test.here), parse(test.there)
 		if here.Covers(there) != test.covers || here.AheadOf(there) != test.beyond {
@@ -40,7 +41,8 @@ func TestGTID(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for g, want := range map[GTID]bool{{0, 7, 12}: true, {0, 7, 13}: false, {0, 9, 15}: true, {0, 8, 1}: false, {1, 7, 1}: false} {
+	for g, want := range map[GTID]bool{{0, 7, 12}: true, {0, 7, 13}: false, {0, 9, 15}: true, {0, 8, 1}: false,
+		{1, 7, 1}: false} {
 		if h.Has(g) != want {
 			t.Errorf("has %v: %v", g, !want)
 		}
@@ -86,7 +88,8 @@ func writeLog(t *testing.T, before []GTID, logged ...GTID) string {
 
 // TestPurgedDomain checks that a replay notices a domain whose last transaction was purged before it was applied.
 func TestPurgedDomain(t *testing.T) {
-	files := []string{writeLog(t, []GTID{{0, 1, 10}, {1, 1, 5}}, GTID{0, 1, 11}), writeLog(t, []GTID{{0, 1, 11}, {1, 1, 5}})}
+	files := []string{writeLog(t, []GTID{{0, 1, 10}, {1, 1, 5}}, GTID{0, 1, 11}),
+		writeLog(t, []GTID{{0, 1, 11}, {1, 1, 5}})}
 	if l, err := ReadRelay(files, Position{0: {0, 1, 10}, 1: {1, 1, 5}}); err != nil || len(l.Pending) != 1 {
 		t.Errorf("a complete log: %+v, %v", l, err)
 	}

@@ -52,7 +52,8 @@ func TestRate(t *testing.T) {
 }
 
 func TestParseOptions(t *testing.T) {
-	set := ParseOptions("--log-bin=/var/log/mysql/bin\n--loose-slave_parallel_threads=2\n--skip-name-resolve\n--port=1\n--port=2\n")
+	set := ParseOptions("--log-bin=/var/log/mysql/bin\n--loose-slave_parallel_threads=2\n" +
+		"--skip-name-resolve\n--port=1\n--port=2\n")
 	for name, want := range map[string]string{
 		"log_bin": "/var/log/mysql/bin", "slave_parallel_threads": "2", "skip_name_resolve": "", "port": "2",
 	} {
@@ -69,7 +70,8 @@ func TestParseOptions(t *testing.T) {
 
 func TestSchedulerEnabled(t *testing.T) {
 	for options, want := range map[string]bool{
-		"--event_scheduler=on\n--event_scheduler=OFF\n": true, "--event-scheduler=ON\n": true, "--event_scheduler=OFF\n": false,
+		"--event_scheduler=on\n--event_scheduler=OFF\n": true, "--event-scheduler=ON\n": true,
+		"--event_scheduler=OFF\n":                        false,
 		"--event_scheduler=off\n--event_scheduler=OFF\n": false, "": false,
 		"--event_scheduler\n--event_scheduler=OFF\n": true,
 	} {

@@ -20,14 +20,16 @@ func TestDescribeForeign(t *testing.T) {
 		{BinlogReaders{Others: []string{"x at c:1"}}, 1, "x at c:1"},
 		{BinlogReaders{Own: []string{"b:1", "c:2"}}, 2, "b:1 and c:2"},
 	} {
-		if got := test.who.DescribeForeign(test.clients); (got == "") != (test.want == "") || !strings.Contains(got, test.want) {
+		if got := test.who.DescribeForeign(test.clients); (got == "") != (test.want == "") ||
+			!strings.Contains(got, test.want) {
 			t.Errorf("%+v with %d: %q", test.who, test.clients, got)
 		}
 	}
 }
 
 func TestAllAppliersLocked(t *testing.T) {
-	const working, idle, table = "Update_rows_log_event::find_row(-1)", "Waiting for work from SQL thread", "Waiting for backup lock"
+	const working, idle, table = "Update_rows_log_event::find_row(-1)", "Waiting for work from SQL thread",
+		"Waiting for backup lock"
 	for _, test := range []struct {
 		states   []string
 		rowWaits int
@@ -47,7 +49,8 @@ func TestAllAppliersLocked(t *testing.T) {
 }
 
 func TestTornRelayLogIsNoDivergence(t *testing.T) {
-	if (ReplicaStatus{ApplyCode: CodeRelayLogRead}).HasDiverged() || !(ReplicaStatus{ApplyCode: CodeRelayLogRead, ByGTID: true}).HasDiverged() {
+	if (ReplicaStatus{ApplyCode: CodeRelayLogRead}).HasDiverged() ||
+		!(ReplicaStatus{ApplyCode: CodeRelayLogRead, ByGTID: true}).HasDiverged() {
 		t.Error("only a replay may run into the end of the relay log")
 	}
 }

@@ -66,7 +66,8 @@ func shadowedError(lines []string, file string) error {
 		strings.Join(lines, "; "))
 }
 
-// codeInvalidAuthorization is invalid_authorization_specification: no pg_hba.conf rule matches, or one rejects the connection.
+// codeInvalidAuthorization is invalid_authorization_specification: no pg_hba.conf rule matches, or one rejects the
+// connection.
 const codeInvalidAuthorization = "28000"
 
 // hbaLacks returns the rules that pg_hba.conf lacks. The error is a problem that no rule fixes; the rules are valid

@@ -63,7 +63,8 @@ func TestCompare(t *testing.T) {
 		{"nothing", func(_, _ *Description) {}, ""},
 		{"an older agent that omits fields", func(s, _ *Description) { *s = Description{Host: "db1"} }, ""},
 		{"a rule of the primary", func(s, _ *Description) { s.Rules = append(s.Rules, parseRules(app)...) },
-			`lacks the rule "host app app 10.0.0.0/8 scram-sha-256" (line 10 on db1) | sed -i -e '$a\host app app 10.0.0.0/8 scram-sha-256' /hba && pg_ctlcluster 15 main reload`},
+			`lacks the rule "host app app 10.0.0.0/8 scram-sha-256" (line 10 on db1) ` +
+				`| sed -i -e '$a\host app app 10.0.0.0/8 scram-sha-256' /hba && pg_ctlcluster 15 main reload`},
 		{"inserted before a reject rule", func(s, f *Description) {
 			s.Rules = append(s.Rules, parseRules(app, "host all all all reject")...)
 			f.Rules = append(f.Rules, parseRules("host all all all reject")...)
@@ -71,9 +72,11 @@ func TestCompare(t *testing.T) {
 		{"a rule of the mirror", func(_, f *Description) {
 			f.Rules = append(f.Rules, parseRules("host all all all reject")...)
 		},
-			`rejects clients with the rule "host all all all reject" (line 10), which db1 does not have | sed -i -e '10s/^/#/' /hba`},
+			`rejects clients with the rule "host all all all reject" (line 10), which db1 does not have ` +
+				`| sed -i -e '10s/^/#/' /hba`},
 		{"an accepting rule of the mirror", func(_, f *Description) { f.Rules = append(f.Rules, parseRules(app)...) },
-			`pg_hba.conf of db1 lacks the rule "host app app 10.0.0.0/8 scram-sha-256" (line 10 on db2) | on db1: sed -i -e '$a\host`},
+			`pg_hba.conf of db1 lacks the rule "host app app 10.0.0.0/8 scram-sha-256" (line 10 on db2) ` +
+				`| on db1: sed -i -e '$a\host`},
 		{"order of disjoint rules", func(s, f *Description) {
 			s.Rules, f.Rules = parseRules("host all a all md5", app, own), parseRules(app, "host all a all md5", own)
 		}, ""},
@@ -97,7 +100,8 @@ func TestCompare(t *testing.T) {
 		}, "copy line 7 of /etc/hba on db1 to /hba"},
 		{"the primary cannot rejoin", func(_, f *Description) {
 			f.Rules = slices.Delete(f.Rules, 1, 2)
-		}, "does not allow witness_replication from db1 (10.0.0.1) to replication, so db1 cannot replicate after a failover | witness-agent doctor --fix"},
+		}, "does not allow witness_replication from db1 (10.0.0.1) to replication, so db1 cannot " +
+			"replicate after a failover | witness-agent doctor --fix"},
 		{"users' map", func(s, _ *Description) { s.Maps = []userMap{{Map: "m", System: `a'b`, User: "my user"}} },
 			`pg_ident.conf of db2 lacks "m a'b \"my user\"" | printf '\n%s\n' 'm a'\''b "my user"' >> /ident && pg_ctlcluster`},
 		{"users' map of the mirror", func(_, f *Description) { f.Maps = []userMap{{Map: "m", System: "a", User: "b"}} },
@@ -105,7 +109,8 @@ func TestCompare(t *testing.T) {
 		{"a setting", func(s, f *Description) {
 			set(s, "statement_timeout", SettingValue{Now: "0", Unit: "ms"})
 			set(f, "statement_timeout", SettingValue{Now: "5000", Unit: "ms", File: "/etc/conf.d/x.conf"})
-		}, "statement_timeout is 0 on db1 and 5000ms on db2 | pg_conftool /etc/conf.d/x.conf set statement_timeout 0 && pg_ctlcluster 15 main reload"},
+		}, "statement_timeout is 0 on db1 and 5000ms on db2 | pg_conftool /etc/conf.d/x.conf set " +
+			"statement_timeout 0 && pg_ctlcluster 15 main reload"},
 		{"a setting that one version does not have", func(s, _ *Description) {
 			set(s, "transaction_timeout", SettingValue{Now: "0"})
 		}, ""},
@@ -128,20 +133,23 @@ func TestCompare(t *testing.T) {
 		{"a secret setting", func(s, f *Description) {
 			set(s, "app.key", SettingValue{Now: "aa", Digest: true, File: "/one"})
 			set(f, "app.key", SettingValue{Now: "bb", Digest: true, File: "/two"})
-		}, "app.key is not the same on db1 and db2 (its value stays on its host) | give app.key in /two the value that it has in /one on db1"},
+		}, "app.key is not the same on db1 and db2 (its value stays on its host) " +
+			"| give app.key in /two the value that it has in /one on db1"},
 		{"a setting that awaits a restart", func(s, _ *Description) {
 			set(s, "ssl", SettingValue{Now: "on", Next: "off", Pending: true})
 		}, "db1 needs a server restart to apply ssl | witnessctl pair restart sales"},
 		{"a library of an extension", func(s, _ *Description) {
 			s.Needs = []Library{{File: "plpgsql.so", Of: "x"}, {File: "postgis-3.so", Of: "extension postgis in database gis",
 				Package: "postgresql-15-postgis-3"}}
-		}, "db2 has no library postgis-3.so, which extension postgis in database gis needs | apt-get install -y postgresql-15-postgis-3"},
+		}, "db2 has no library postgis-3.so, which extension postgis in database gis needs " +
+			"| apt-get install -y postgresql-15-postgis-3"},
 		{"another glibc", func(_, f *Description) {
 			f.Collations["app"] = collation{Provider: "glibc", Locale: "C.UTF-8", Version: "2.41"}
 		}, "db1 sorts text by glibc 2.36 and db2 by 2.41 in app"},
 		{"no locale", func(_, f *Description) {
 			f.Collations["app"] = collation{Provider: "glibc", Locale: "de_DE.utf8", Version: "2.36", Missing: true}
-		}, "db2 does not have the locale de_DE.utf8, without which no client can connect to app | run this, then witnessctl pair restart sales: echo 'de_DE.UTF-8 UTF-8' >> /etc/locale.gen && locale-gen"},
+		}, "db2 does not have the locale de_DE.utf8, without which no client can connect to app " +
+			"| run this, then witnessctl pair restart sales: echo 'de_DE.UTF-8 UTF-8' >> /etc/locale.gen && locale-gen"},
 		{"a locale that the server does not know yet", func(_, f *Description) {
 			f.Collations["app"] = collation{Provider: "glibc", Locale: "de_DE.utf8", Version: "2.36", Missing: true, Made: true}
 		}, "no client can connect to app | witnessctl pair restart sales"},

@@ -15,7 +15,7 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// Snapshot writes the machine's state to disk now and shortens the log. Raft does it by itself every 8192
+// Snapshot writes the state machine to disk now and compacts the log. Raft does this automatically every 8192
 // entries.
 func (s *Store) Snapshot(ctx context.Context) error {
 	return s.runRequest(ctx, func() error {
@@ -40,8 +40,8 @@ type backupMeta struct{ Index, Term, Size uint64 }
 
 func crcTable() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
 
-// BackupSnapshot takes a snapshot on this node and writes it out, for Restore. A follower's may lack what the
-// leader accepted last.
+// BackupSnapshot takes a snapshot on this node and writes it out for Restore. A follower's snapshot may lack the
+// leader's latest entries.
 func (s *Store) BackupSnapshot(ctx context.Context, w io.Writer) error {
 	var taken raft.SnapshotFuture
 	err := s.runRequest(ctx, func() error {
@@ -106,24 +106,23 @@ type Restoration struct {
 	Self   Server    // becomes the only member of the new group
 	Backup io.Reader // as BackupSnapshot wrote it
 
-	Insecure bool // of the node that will run on it, see [Options]
+	Insecure bool // mode of the node that will use Dir, see [Options]
 
-	// Machine is empty, and is thrown away afterwards. Entry, if there is one, is called when the machine has the
-	// state of the backup. What it returns is applied as the first entry of the new group: what must be different from
-	// the old one.
+	// Machine must be empty and is discarded afterwards. Entry, if not nil, is called once the backup is loaded
+	// into Machine. Its result is applied as the new group's first entry, to make the changes that a restore
+	// requires.
 	Machine Machine
 	Entry   func() ([]byte, error)
 
 	Logger *slog.Logger
 }
 
-// Restore makes the directory of a new group of one node that starts with the state in a backup. It is run
-// while the node is not. The other nodes are then started with empty directories, and added with AddServer.
+// Restore creates the directory of a new single-node group from a backup, and returns the result of applying
+// Entry. The node must be stopped. The other nodes are then started with empty directories and added with
+// AddServer.
 //
-// The new group has a new identity, so it and the nodes of the old group refuse each other. Those must be stopped
-// all the same: a majority of them would go on deciding.
-//
-// The result of applying the Entry is returned.
+// The new group has a new identity, so it and the old group reject each other. The old nodes must still be
+// stopped, because a majority of them would keep making decisions.
 func Restore(r Restoration) (result any, err error) {
 	meta, content, err := readBackup(r.Backup)
 	if err != nil {
@@ -156,9 +155,9 @@ func Restore(r Restoration) (result any, err error) {
 	return result, nil
 }
 
-// newGroupTerm is above all terms of the old group, and of any other that was made of the same backup: no group
-// elects more than one leader a second for long. So an old node's entry never passes for one of the new group's because
-// it has the same index and term, which is all that raft compares.
+// newGroupTerm returns a term above all terms of the old group and of any other group restored from the same
+// backup: no group sustains more than one election per second. Raft compares entries only by index and term, so
+// this keeps an old node's entry from being mistaken for one of the new group.
 func newGroupTerm() uint64 { return uint64(max(0, clock.Now().Unix())) }
 
 // writeGroup writes the format last: a directory without it is refused by Open.
@@ -173,7 +172,7 @@ func (r Restoration) writeGroup(meta backupMeta, state snapshot) error {
 	}
 	self := Server{ID: r.Self.ID, Address: r.Self.Address}.toRaft()
 	group := raft.Configuration{Servers: []raft.Server{self}}
-	_, addresses := raft.NewInmemTransport(raft.ServerAddress(r.Self.Address)) // only encodes them
+	_, addresses := raft.NewInmemTransport(raft.ServerAddress(r.Self.Address)) // only encodes addresses
 	sink, err := stores.Snapshots.Create(raft.SnapshotVersionMax, meta.Index, meta.Term, group, meta.Index, addresses)
 	if err != nil {
 		return errors.Join(err, stores.Close())

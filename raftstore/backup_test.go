@@ -26,8 +26,8 @@ func takeBackup(t *testing.T, entries ...string) (text []byte, was raftstore.Sta
 	return w.Bytes(), l.Status()
 }
 
-// A new group begins with the state of the old one and the entry that tells them apart, counts on above its
-// numbers, and grows by empty nodes.
+// A restored group starts with the old state plus the restore entry, continues above the old index and term, and
+// accepts empty nodes.
 func TestRestore(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		entries := numberedEntries(20)
@@ -62,8 +62,8 @@ func TestRestore(t *testing.T) {
 	})
 }
 
-// A node that was restored is a member of the old group by that one's log, and is on the list of peers that were
-// started on emptied directories. Neither takes it in.
+// A restored node is still listed as a member in the old group's log, and as a peer by nodes restarted with wiped
+// directories. It must join neither.
 func TestRestoredNodeAmongItsOldPeers(t *testing.T) {
 	for name, emptied := range map[string]bool{"as they were": false, "on emptied directories": true} {
 		t.Run(name, func(t *testing.T) {
@@ -92,7 +92,7 @@ func TestRestoredNodeAmongItsOldPeers(t *testing.T) {
 						g.startNode(id)
 					}
 				}
-				if !emptied { // emptied nodes found no group
+				if !emptied { // wiped nodes do not found a group
 					g.propose(g.awaitLeader(), "by the others")
 				}
 				a := g.addNode("a", func(o *raftstore.Options) { o.Dir = dir })
@@ -111,7 +111,7 @@ func TestRestoredNodeAmongItsOldPeers(t *testing.T) {
 				if got := a.Status().Last; got != last {
 					t.Errorf("the log grew from %d to %d", last, got)
 				}
-				for _, id := range []string{"b", "c"} { // as they should have been started
+				for _, id := range []string{"b", "c"} { // restart them correctly
 					g.stopNode(id)
 					g.addNode(id, nil)
 					if err := a.AddServer(t.Context(), testServer(id)); err != nil {
@@ -143,8 +143,8 @@ func TestRestoreRefuses(t *testing.T) {
 			{"nothing", t.TempDir(), nil, "not a backup"},
 			{"another file", t.TempDir(), bytes.Repeat([]byte("x"), 1000), "not a backup"},
 			{"half a backup", t.TempDir(), text[:len(text)-10], "ends too early"},
-			{"a head", t.TempDir(), text[:20], "header is invalid"},
-			{"a backup without its end", t.TempDir(), text[:len(text)-1], "checksum"},
+			{"only a header", t.TempDir(), text[:20], "header is invalid"},
+			{"a backup without its last bytes", t.TempDir(), text[:len(text)-1], "checksum"},
 			{"a damaged backup", t.TempDir(), damaged, "checksum"},
 		}
 		for _, test := range tests {

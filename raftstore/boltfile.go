@@ -49,14 +49,14 @@ func (b *boltFile) check() error {
 	return b.checkFree()
 }
 
-// The buckets of raft-boltdb. The name of none stands for the tree that holds their names.
+// The buckets of raft-boltdb. The empty name stands for the root tree, which lists the buckets.
 const (
 	bucketNames    = ""
 	bucketLog      = "logs"
 	bucketPromises = "conf"
 )
 
-// checkKey knows every key that can be in a bucket: one that has lost a bit would hide what is under it.
+// checkKey rejects keys that raft never writes to the bucket, because a corrupt key would hide its value.
 func checkKey(bucket string, e element) error {
 	known := false
 	switch bucket {
@@ -103,13 +103,13 @@ type boltFile struct {
 	root     uint64
 	free     uint64
 	use      []pageUse
-	used     bool // there is a bucket
+	used     bool // at least one bucket exists
 }
 
 // readMetaPages reads the first two pages. Transactions write them alternately, with a write smaller than a
 // sector, so an invalid one means corruption and not a torn write.
 func (b *boltFile) readMetaPages() error {
-	b.pageSize = 4096 // so much of the first one is there with any size
+	b.pageSize = 4096 // within the first page for any page size
 	var transactions [2]uint64
 	order := binary.NativeEndian
 	for i := range uint64(2) {
@@ -163,7 +163,7 @@ func (b *boltFile) readPage(id uint64, as pageUse) (page []byte, flags uint16, c
 	return page, order.Uint16(head[8:]), int(order.Uint16(head[10:])), nil
 }
 
-// checkTree goes through a page of a bucket and all below it. Its keys lie from low up to but without high.
+// checkTree checks a page of a bucket and its subtree. Keys must be in the range [low, high).
 func (b *boltFile) checkTree(bucket string, id uint64, low, high []byte) error {
 	page, flags, count, err := b.readPage(id, pageOfTree)
 	if err != nil {
@@ -202,7 +202,7 @@ func (b *boltFile) checkLeaf(bucket string, e element) error {
 	return b.checkBucket(string(e.key), e.value)
 }
 
-// checkBucket goes through a bucket: a tree of its own or, if it is small, a page within the value.
+// checkBucket checks a bucket, which is either a tree or, if it is small, a page inlined in the value.
 func (b *boltFile) checkBucket(name string, value []byte) error {
 	if len(value) < 16 {
 		return fmt.Errorf("a bucket of %d bytes", len(value))
@@ -230,7 +230,7 @@ type element struct {
 	child      uint64
 }
 
-// splitPage takes a page apart. Keys and values follow the list of elements in its order and without a gap.
+// splitPage parses a page into its elements. Keys and values follow the element list in order, without gaps.
 func splitPage(page []byte, leaf bool, count int, low, high []byte) ([]element, error) {
 	order := binary.NativeEndian
 	elements := make([]element, count)
@@ -263,8 +263,8 @@ func splitPage(page []byte, leaf bool, count int, low, high []byte) ([]element, 
 	return elements, nil
 }
 
-// checkFree goes through the list of free pages. A page in it that is in use would be written over; one that
-// is in neither was in a part of the tree that was not met.
+// checkFree checks the free list. A free page that is in use would be overwritten. A page that is neither free
+// nor in use belongs to a lost part of the tree.
 func (b *boltFile) checkFree() error {
 	if b.free == noFreeList {
 		return nil

@@ -11,8 +11,8 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// A node that was away for longer than the log reaches back gets a snapshot, while entries go on. Its own log
-// then has a hole, which is no damage when it starts again.
+// A node that lags beyond the retained log gets a snapshot while proposals continue. The resulting gap in its log
+// must not count as corruption on restart.
 func TestCatchUpBySnapshot(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t)
@@ -43,7 +43,7 @@ func TestCatchUpBySnapshot(t *testing.T) {
 	})
 }
 
-// flow proposes entries one after the other on a leader that is never stopped, so that every outcome is known.
+// proposer proposes entries sequentially on a leader that is never stopped, so that every outcome is known.
 type flow struct {
 	g        *group
 	cancel   context.CancelFunc
@@ -71,7 +71,7 @@ func startFlow(g *group, leader *node) *flow {
 	return f
 }
 
-// pass waits until so many more entries were accepted.
+// awaitEntries waits until the given number of further entries has been accepted.
 func (f *flow) pass(n int) {
 	f.g.t.Helper()
 	f.mu.Lock()
@@ -81,7 +81,7 @@ func (f *flow) pass(n int) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		return len(f.accepted) >= want
-	}, func() string { return "the entries do not go on" })
+	}, func() string { return "proposals have stalled" })
 }
 
 func (f *flow) stop() {

@@ -13,7 +13,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// observed is what the nodes claimed while the network was at its worst.
+// observed records what the nodes reported during the faults.
 type observed struct {
 	mu        sync.Mutex
 	terms     map[uint64]time.Time // when the work of each term began
@@ -21,7 +21,7 @@ type observed struct {
 	accepted  []string
 }
 
-// claim: a question that arrived at asked was answered on the strength of leading term.
+// claim records that a request that arrived at asked was confirmed by the leader of term.
 type claim struct {
 	term  uint64
 	asked time.Time
@@ -33,7 +33,7 @@ func TestChaos(t *testing.T) {
 	for _, latency := range []time.Duration{0, 15 * time.Millisecond} {
 		t.Run(fmt.Sprint(latency), func(t *testing.T) {
 			seed := rand.Uint64()
-			t.Logf("seed %d", seed) // decides the faults; what becomes of them also depends on the scheduler
+			t.Logf("seed %d", seed) // seeds the faults; their effects also depend on the scheduler
 			virtualtime.Test(t, func(t *testing.T) { runChaos(t, rand.New(rand.NewPCG(seed, 0)), latency) })
 		})
 	}
@@ -78,7 +78,7 @@ func runChaos(t *testing.T, random *rand.Rand, latency time.Duration) {
 	seen.checkHistory(t, state)
 }
 
-// leastTerms is how many it takes for the test to show anything.
+// minTerms is the number of terms needed for a meaningful run.
 const leastTerms = 10
 
 func (o *observed) termCount() int {
@@ -91,7 +91,7 @@ func (o *observed) recordTerms(ctx context.Context, t *testing.T, n *node) {
 	_ = n.Lead(ctx, func(ctx context.Context, term uint64) {
 		o.mu.Lock()
 		if _, ok := o.terms[term]; ok {
-			t.Errorf("two terms of term %d", term)
+			t.Errorf("term %d was led twice", term)
 		}
 		o.terms[term] = time.Now()
 		o.mu.Unlock()
@@ -129,28 +129,28 @@ func (o *observed) checkHistory(t *testing.T, state []string) {
 	t.Logf("%d terms, %d answers, %d entries accepted, %d in the state",
 		len(o.terms), len(o.confirmed), len(o.accepted), len(state))
 	if len(o.terms) < leastTerms || len(o.confirmed) < 100 || len(o.accepted) < 100 {
-		t.Error("too little happened for this to show anything")
+		t.Error("too little activity for a meaningful test")
 	}
 	for _, c := range o.confirmed {
 		for term, began := range o.terms {
 			if term > c.term && began.Before(c.asked) {
-				t.Fatalf("asked at %v and answered as leader of term %d; the served term %d had begun at %v",
+				t.Fatalf("a request at %v was confirmed in term %d, but term %d had begun at %v",
 					c.asked, c.term, term, began)
 			}
 		}
 	}
 	sorted := slices.Sorted(slices.Values(state))
 	if len(slices.Compact(slices.Clone(sorted))) != len(state) {
-		t.Error("an entry is there twice")
+		t.Error("duplicate entry")
 	}
 	for _, e := range o.accepted {
 		if _, ok := slices.BinarySearch(sorted, e); !ok {
-			t.Errorf("%q was accepted and is not there", e)
+			t.Errorf("%q was accepted but is missing", e)
 		}
 	}
 }
 
-// The nodes stop and start at random, on disks that fail for a moment; nothing that was accepted is lost.
+// No accepted entry is lost while nodes restart at random and their disks fail briefly.
 func TestChaosOfDisks(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
@@ -185,12 +185,12 @@ func TestChaosOfDisks(t *testing.T) {
 		state := g.end()
 		for _, e := range accepted {
 			if !slices.Contains(state, e) {
-				t.Errorf("%q was accepted and is not there", e)
+				t.Errorf("%q was accepted but is missing", e)
 			}
 		}
 		g.noFaults()
 		if len(accepted) < 50 {
-			t.Errorf("%d entries accepted: too few to show anything", len(accepted))
+			t.Errorf("%d entries accepted: too few for a meaningful test", len(accepted))
 		}
 	})
 }

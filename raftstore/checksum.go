@@ -15,7 +15,7 @@ import (
 // Checksums are local: they are stripped on reading and never sent. Values from earlier releases have none and
 // are accepted unchecked.
 
-// checksumMark begins every checksum. No entry, and no term or candidate, ends like this by itself.
+// checksumMark prefixes every checksum. No entry, term or candidate without a checksum ends like this.
 const checksumMark = "\x00c1"
 
 const checksumSize = len(checksumMark) + crc32.Size
@@ -24,7 +24,7 @@ func appendChecksum(to []byte, sum uint32) []byte {
 	return binary.BigEndian.AppendUint32(append(to, checksumMark...), sum)
 }
 
-// splitChecksum splits off a seal, if there is one.
+// splitChecksum splits off the trailing checksum, if there is one.
 func splitChecksum(b []byte) (content []byte, sum uint32, found bool) {
 	at := len(b) - checksumSize
 	if at < 0 || string(b[at:at+len(checksumMark)]) != checksumMark {
@@ -33,8 +33,7 @@ func splitChecksum(b []byte) (content []byte, sum uint32, found bool) {
 	return b[:at], binary.BigEndian.Uint32(b[at+len(checksumMark):]), true
 }
 
-// checkedLog is a log whose entries carry their checksum in Extensions, raft's place for what is kept beside
-// the data.
+// checkedLog stores each entry's checksum in Extensions, raft's field for metadata.
 type checkedLog struct{ raft.LogStore }
 
 func entrySum(e *raft.Log, extensions []byte) uint32 {
@@ -52,7 +51,7 @@ func (l checkedLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log
 func (l checkedLog) StoreLogs(entries []*raft.Log) error {
 	all := make([]*raft.Log, len(entries))
 	for i, e := range entries {
-		c := *e // raft's own must stay as it is
+		c := *e // raft's entry must not be modified
 		c.Extensions = appendChecksum(bytes.Clone(e.Extensions), entrySum(e, e.Extensions))
 		all[i] = &c
 	}
@@ -77,7 +76,7 @@ func (l checkedLog) GetLog(index uint64, e *raft.Log) error {
 	return nil
 }
 
-// checkedStable is where the term and the vote are kept, each value with its checksum behind it.
+// checkedStable stores the term and the vote, each followed by its checksum.
 type checkedStable struct{ raft.StableStore }
 
 func valueSum(key, value []byte) uint32 {

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// What is read is what was written, without a trace of the checksum; what an earlier release wrote has none.
+// Values round-trip with the checksum stripped. Values from earlier releases, which have none, are readable too.
 func TestChecksumsAreNotSeen(t *testing.T) {
 	under := raft.NewInmemStore()
 	log := checkedLog{under}
@@ -22,7 +22,7 @@ func TestChecksumsAreNotSeen(t *testing.T) {
 		t.Fatal(err)
 	}
 	if mine.Extensions != nil || string(extended.Extensions) != "more" {
-		t.Errorf("the entries that were written have become %v and %v", mine, extended)
+		t.Errorf("writing modified the caller's entries: %v and %v", mine, extended)
 	}
 	if err := under.StoreLog(&raft.Log{Index: 3, Term: 2, Data: []byte("by an earlier release")}); err != nil {
 		t.Fatal(err)
@@ -52,7 +52,7 @@ func TestChecksumsAreNotSeen(t *testing.T) {
 		}
 	}
 	if _, err := stable.Get([]byte("none")); err == nil || !isNotFound(err) {
-		t.Errorf("a key that is not there: %v", err)
+		t.Errorf("missing key: %v", err)
 	}
 }
 
@@ -108,8 +108,8 @@ func TestChecksumsFindDamage(t *testing.T) {
 	}
 }
 
-// TestFileCutUnderARunningNode: the page that is read is not there any more. Go would end the process with a
-// dump of all goroutines; the node ends with a sentence, by way of its fault.
+// Reading a mapped page of a truncated file must be reported as a disk fault, instead of crashing with a
+// goroutine dump.
 func TestFileCutUnderARunningNode(t *testing.T) {
 	dir, _ := populatedDir(t)
 	s, err := testStores(dir)
@@ -128,7 +128,7 @@ func TestFileCutUnderARunningNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := log.GetLog(last, new(raft.Log)); err == nil {
-		t.Error("read an entry that is not there")
+		t.Error("reading a lost entry succeeded")
 	}
 	if len(faults) != 1 || !strings.Contains(faults[0], "read a log entry: damaged") {
 		t.Errorf("faults %q", faults)

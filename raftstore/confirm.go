@@ -9,31 +9,32 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A leader that was stopped and goes on, or whose messages are held up, does not know that it was deposed.
-// Whatever it says on the strength of being leader must therefore wait until a quorum has accepted it once
-// more, by messages that were begun after the question arrived.
+// A leader that was paused, or whose messages are delayed, may not know that it was deposed. Any response that
+// relies on its leadership must therefore wait until a quorum has accepted it again, through messages sent after
+// the request arrived.
 //
-// Marks and sends take their numbers from one sequence. A mark is taken when a question arrives; each
-// AppendEntries takes a number before it goes out; for each peer the highest number of a send that it
-// accepted is kept. A question is answered once a quorum has accepted a send with a number above its mark.
-// The heartbeats that go out anyway do, every tenth to fifth of Timing.Heartbeat while somebody waits, so that one
-// serves all questions of that time; and nothing here waits for a disk.
+// Marks and sends take their numbers from one sequence. A mark is taken when a request arrives, and each
+// AppendEntries takes a number before it is sent. For each peer, the highest accepted send number is recorded. A
+// request is answered once a quorum has accepted a send with a number above its mark.
 //
-// raft.VerifyLeader would not do, in v1.8.0: it takes answers to messages sent before the call, and answers
-// of nonvoters.
+// Regular heartbeats are sufficient. While a caller waits, they are sent every tenth to fifth of
+// Timing.Heartbeat, and each confirms all requests of that interval. Nothing here waits for a disk.
+//
+// raft.VerifyLeader is not sufficient in v1.8.0: it counts responses to messages sent before the call, and
+// responses of nonvoters.
 type confirmations struct {
-	sequence atomic.Uint64 // the number given last, to a mark or to a send
-	marked   atomic.Uint64 // the number given last to a mark
+	sequence atomic.Uint64 // the last number assigned to a mark or a send
+	marked   atomic.Uint64 // the last number assigned to a mark
 
 	mu    sync.Mutex
-	term  uint64                       // the newest term in which something was accepted
+	term  uint64                       // the newest term in which a send was accepted
 	peers map[raft.ServerID]acceptance // in that term; empty for a new one, so no answer outlives its term
 
 	changed broadcast
 	asked   broadcast // signals a new waiter for changed
 }
 
-// acceptance is what a peer has accepted in the present term.
+// acceptance records what a peer has accepted in the current term.
 type acceptance struct {
 	send  uint64 // the highest number of a send
 	match uint64 // the highest index that the peer's log is known to share with ours
@@ -41,8 +42,8 @@ type acceptance struct {
 
 func (c *confirmations) nextNumber() uint64 { return c.sequence.Add(1) }
 
-// recordAcceptance notes that peer accepted the send of that number as from the leader of term. Called on the
-// goroutines of raft that replicate to the peer.
+// recordAcceptance records that peer accepted the numbered send as coming from the leader of term. It is called
+// on raft's replication goroutines.
 func (c *confirmations) recordAcceptance(peer raft.ServerID, term, number, match uint64) {
 	c.mu.Lock()
 	if term > c.term {
@@ -83,7 +84,7 @@ func (c *confirmations) acceptanceOf(peer raft.ServerID, term uint64) acceptance
 }
 
 // quorumNumber returns the highest number n such that a quorum of the voters accepted, in term, a send numbered n
-// or higher. This node accepts itself, if it is a voter, without a message; for everything up to now.
+// or higher. If this node is a voter, it counts as having accepted every number so far.
 func (c *confirmations) quorumNumber(servers []raft.Server, self raft.ServerID, term uint64) uint64 {
 	upToNow := c.sequence.Load()
 	var highest []uint64
@@ -100,39 +101,38 @@ func (c *confirmations) quorumNumber(servers []raft.Server, self raft.ServerID, 
 		return 0
 	}
 	slices.Sort(highest)
-	return highest[(len(highest)-1)/2] // as many as this one and above are a quorum
+	return highest[(len(highest)-1)/2] // this number and the higher ones form a quorum
 }
 
-// Mark returns a number for a question that has arrived now. Every message to a peer that is begun after
-// this call has a higher number; every one begun before it, a lower one.
+// Mark returns a number for a request that has just arrived. Every send to a peer that starts after this call has
+// a higher number, and every earlier send has a lower one.
 func (s *Store) Mark() uint64 {
 	mark := s.confirm.nextNumber()
 	s.confirm.marked.Store(mark)
 	return mark
 }
 
-// Confirmed returns the highest mark whose questions may be answered: a quorum of the voters has accepted
-// this node as the leader of term by a message begun after the mark. leading is false, forever, once this
-// node does not lead that term any more; before a barrier of the term is applied it is false as well.
+// Confirmed returns the highest mark whose requests may be answered: a quorum of the voters has accepted this
+// node as the leader of term through a message sent after the mark. leading is false until a barrier of the term
+// is applied, and permanently false once this node stops leading that term.
 //
-// The answer is true of marks taken before the call. It may be kept and compared with them later: that
-// this node led then stays true.
+// The result applies to marks taken before the call. It may be cached and compared with them later, because it
+// states a fact about the past.
 func (s *Store) Confirmed(term uint64) (mark uint64, leading bool) {
 	if s.leadingTerm() != term {
 		return 0, false
 	}
 	mark = s.confirm.quorumNumber(s.latestConfiguration().Servers, s.id, term)
-	// This node's own consent is that it still leads after all the others' were counted. The state is read
-	// before the term: terms only rise, and this node led this one, so a leader found with this term still
-	// afterwards led it when the state was read.
+	// This node counts toward the quorum only if it still leads after the peers were counted. Read the state
+	// before the term: terms only rise, so if the term is unchanged afterwards, the state belonged to this term.
 	if s.raft.State() != raft.Leader || s.raft.CurrentTerm() != term {
 		return 0, false
 	}
 	return mark, true
 }
 
-// ConfirmChanged returns a channel that is closed when the result of Confirmed may have changed. Take it
-// before calling Confirmed, or a change in between is missed. One such channel serves all that wait.
+// ConfirmChanged returns a channel that is closed when the result of Confirmed may have changed. Call it before
+// Confirmed, or a change in between is missed. All waiters share one channel.
 func (s *Store) ConfirmChanged() <-chan struct{} { return s.confirm.nextChange() }
 
 // Hurry sends messages to all peers now instead of with the next heartbeat. Raft's own result is ignored, see

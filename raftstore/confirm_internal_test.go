@@ -26,31 +26,31 @@ func TestQuorum(t *testing.T) {
 		from         raft.ServerID
 		term, number uint64
 	}
-	// Numbers up to 100 have been given out when the question is asked, in term 5.
+	// The request arrives in term 5, after numbers up to 100 have been assigned.
 	tests := map[string]struct {
 		servers []raft.Server
 		answers []answer
 		want    uint64
 	}{
-		"nobody":                        {want: 0},
-		"alone":                         {voters("a"), nil, 100},
-		"alone with a nonvoter":         {voters("a", "-b"), nil, 100},
-		"nobody has answered":           {voters("a", "b", "c"), nil, 0},
-		"the faster of two":             {voters("a", "b", "c"), []answer{{"b", 5, 10}, {"c", 5, 20}}, 20},
-		"one of two is enough":          {voters("a", "b", "c"), []answer{{"c", 5, 20}}, 20},
-		"of two, both":                  {voters("a", "b"), []answer{{"b", 5, 10}}, 10},
-		"of four, three":                {voters("a", "b", "c", "d"), []answer{{"b", 5, 10}, {"c", 5, 20}, {"d", 5, 30}}, 20},
-		"of five, three":                {voters("a", "b", "c", "d", "e"), []answer{{"b", 5, 10}, {"c", 5, 20}}, 10},
-		"of five, two":                  {voters("a", "b", "c", "d", "e"), []answer{{"b", 5, 10}}, 0},
-		"a nonvoter":                    {voters("a", "b", "-c", "d"), []answer{{"c", 5, 20}}, 0},
-		"this node has no vote":         {voters("-a", "b", "c"), []answer{{"b", 5, 10}, {"c", 5, 20}}, 10},
-		"this node was removed":         {voters("b", "c", "d"), []answer{{"b", 5, 10}, {"c", 5, 20}}, 10},
-		"an earlier term":               {voters("a", "b", "c"), []answer{{"b", 4, 10}}, 0},
-		"an earlier term, later":        {voters("a", "b", "c"), []answer{{"b", 5, 10}, {"c", 4, 99}}, 10},
-		"a later term":                  {voters("a", "b", "c"), []answer{{"b", 5, 10}, {"c", 6, 99}}, 0},
-		"answers out of order":          {voters("a", "b", "c"), []answer{{"b", 5, 30}, {"b", 5, 10}}, 30},
-		"somebody who was a member":     {voters("a", "b", "c"), []answer{{"z", 5, 99}}, 0},
-		"a former leader's own answers": {voters("b", "c", "d"), []answer{{"a", 5, 99}}, 0},
+		"nobody":                             {want: 0},
+		"alone":                              {voters("a"), nil, 100},
+		"alone with a nonvoter":              {voters("a", "-b"), nil, 100},
+		"no responses":                       {voters("a", "b", "c"), nil, 0},
+		"the faster of two":                  {voters("a", "b", "c"), []answer{{"b", 5, 10}, {"c", 5, 20}}, 20},
+		"one of two is enough":               {voters("a", "b", "c"), []answer{{"c", 5, 20}}, 20},
+		"two of two":                         {voters("a", "b"), []answer{{"b", 5, 10}}, 10},
+		"three of four":                      {voters("a", "b", "c", "d"), []answer{{"b", 5, 10}, {"c", 5, 20}, {"d", 5, 30}}, 20},
+		"three of five":                      {voters("a", "b", "c", "d", "e"), []answer{{"b", 5, 10}, {"c", 5, 20}}, 10},
+		"two of five":                        {voters("a", "b", "c", "d", "e"), []answer{{"b", 5, 10}}, 0},
+		"a nonvoter":                         {voters("a", "b", "-c", "d"), []answer{{"c", 5, 20}}, 0},
+		"this node has no vote":              {voters("-a", "b", "c"), []answer{{"b", 5, 10}, {"c", 5, 20}}, 10},
+		"this node was removed":              {voters("b", "c", "d"), []answer{{"b", 5, 10}, {"c", 5, 20}}, 10},
+		"an earlier term":                    {voters("a", "b", "c"), []answer{{"b", 4, 10}}, 0},
+		"late response from an earlier term": {voters("a", "b", "c"), []answer{{"b", 5, 10}, {"c", 4, 99}}, 10},
+		"a later term":                       {voters("a", "b", "c"), []answer{{"b", 5, 10}, {"c", 6, 99}}, 0},
+		"answers out of order":               {voters("a", "b", "c"), []answer{{"b", 5, 30}, {"b", 5, 10}}, 30},
+		"a former member":                    {voters("a", "b", "c"), []answer{{"z", 5, 99}}, 0},
+		"a former leader's own answers":      {voters("b", "c", "d"), []answer{{"a", 5, 99}}, 0},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -66,7 +66,7 @@ func TestQuorum(t *testing.T) {
 	}
 }
 
-// Between losing the leadership and hearing of it, the node must find out by itself.
+// Confirmed must detect lost leadership before raft's notification arrives.
 func TestConfirmedLooksAtRaft(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		s := singleNode(t, newRecord())
@@ -90,12 +90,12 @@ func TestConfirmedLooksAtRaft(t *testing.T) {
 		if err := s.raft.Shutdown().Error(); err != nil {
 			t.Fatal(err)
 		}
-		news := make(chan struct{}) // it has heard; pretend that it has not
+		news := make(chan struct{}) // pretend that the notification has not arrived
 		s.mu.Lock()
 		s.leadership = &leadership{over: news, term: term}
 		s.mu.Unlock()
 		if _, leading := s.Confirmed(term); leading {
-			t.Error("confirmed although it does not lead any more")
+			t.Error("confirmed after losing leadership")
 		}
 	})
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// confirmedMark returns what n may answer in term; it must lead.
+// confirmedMark returns n's confirmed mark in term, which n must lead.
 func confirmedMark(t *testing.T, n *node, term uint64) uint64 {
 	t.Helper()
 	mark, leading := n.Confirmed(term)
@@ -31,7 +31,7 @@ func TestConfirmedByHeartbeats(t *testing.T) {
 			began := time.Now()
 			mark := l.Mark()
 			if confirmedMark(t, l, term) >= mark {
-				t.Fatal("confirmed by what was sent before the mark")
+				t.Fatal("confirmed by a message sent before the mark")
 			}
 			if err := l.WaitConfirmed(t.Context(), term, mark); err != nil {
 				t.Fatal(err)
@@ -39,14 +39,14 @@ func TestConfirmedByHeartbeats(t *testing.T) {
 			slowest = max(slowest, time.Since(began))
 			time.Sleep(7 * time.Millisecond)
 		}
-		// The faster of two followers; each hears a heartbeat every 50 to 100 ms.
+		// The faster of two followers counts; each receives a heartbeat every 50 to 100 ms.
 		if slowest > 100*time.Millisecond {
 			t.Errorf("confirmed after %v", slowest)
 		}
 	})
 }
 
-// A node alone needs nobody, and is not made to wait.
+// A single node is confirmed immediately.
 func TestConfirmedAlone(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a")
@@ -65,7 +65,8 @@ func TestConfirmedAlone(t *testing.T) {
 	})
 }
 
-// The answers to what was sent before the mark arrive after it. This is the hole in raft.VerifyLeader.
+// Responses to messages sent before the mark must not confirm it, even if they arrive later. raft.VerifyLeader
+// gets this wrong.
 func TestLateAnswersDoNotConfirm(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
@@ -75,7 +76,7 @@ func TestLateAnswersDoNotConfirm(t *testing.T) {
 			for _, f := range g.followersOf(l) {
 				g.network.Cut(f.id, l.id) // requests arrive, responses do not
 			}
-			time.Sleep(120 * time.Millisecond) // the leader has asked again
+			time.Sleep(120 * time.Millisecond) // the leader has sent another heartbeat
 			before, mark := confirmedMark(t, l, term), l.Mark()
 			g.network.HealAll()
 			synctest.Wait()
@@ -90,7 +91,7 @@ func TestLateAnswersDoNotConfirm(t *testing.T) {
 	})
 }
 
-// Answers of a node that has no vote prove nothing: the voters may follow another leader.
+// Responses from nonvoters prove nothing, because the voters may follow another leader.
 func TestNonvotersDoNotConfirm(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
@@ -113,20 +114,19 @@ func TestNonvotersDoNotConfirm(t *testing.T) {
 		mark := l.Mark()
 		for l.State() == raftstore.Leader {
 			if now, leading := l.Confirmed(term); leading && now >= mark {
-				t.Fatal("confirmed by nodes without a vote")
+				t.Fatal("confirmed by nonvoters")
 			}
 			time.Sleep(time.Millisecond)
 		}
 		for i, p := range l.Status().Peers {
 			if p.Nonvoter && !p.Heard.After(heard[i].Heard) {
-				t.Errorf("node %s did not answer: this test shows nothing", p.ID)
+				t.Errorf("node %s did not respond, so the test is inconclusive", p.ID)
 			}
 		}
 	})
 }
 
-// A leader that was cut off is not confirmed from then on, never again in that term, and not by what it is
-// told in a later one.
+// A partitioned leader is never confirmed again in that term, not even by responses in a later term.
 func TestDeposedLeaderIsNotConfirmed(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
@@ -213,7 +213,7 @@ func TestReadIndex(t *testing.T) {
 		f := g.followersOf(l)[0]
 		g.propose(l, numberedEntries(100)...)
 
-		// A follower asks the leader for an index, and then knows when its own state is new enough.
+		// A follower gets a read index from the leader and waits until it has applied it.
 		index, err := l.ReadIndex(t.Context())
 		if err != nil {
 			t.Fatal(err)

@@ -10,8 +10,8 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// contacts remembers when each peer answered last, for Status, and logs once when a peer is lost and once
-// when it is back. Raft itself logs an error for every message that fails, several a second for each peer.
+// contacts tracks each peer's last response for Status, and logs once when a peer becomes unreachable and once
+// when it recovers. Raft itself logs every failed message, several per second for each peer.
 type contacts struct {
 	log *slog.Logger
 
@@ -21,11 +21,11 @@ type contacts struct {
 
 type contact struct {
 	answeredAt time.Time // on this node's clock; zero if never
-	sentAt     time.Time // when the message was sent that it answered then
+	sentAt     time.Time // send time of the last answered message
 	lost       bool
 }
 
-// recordResult is called after each message to a peer, which was sent at asked.
+// recordResult records the outcome of a message to a peer that was sent at sentAt.
 func (c *contacts) recordResult(peer raft.ServerID, asked time.Time, failure error) {
 	c.mu.Lock()
 	before := c.peers[peer]

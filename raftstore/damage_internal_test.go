@@ -20,7 +20,7 @@ import (
 
 var flips = flag.Int("flips", 200, "how many bits TestDamagedLog flips, one after the other")
 
-// kept is all that a directory holds, for comparison.
+// dirContents is everything stored in a directory, for comparison.
 type kept struct {
 	entries   map[uint64]raft.Log
 	promises  map[string]string
@@ -31,8 +31,8 @@ func testStores(dir string) (*Stores, error) {
 	return openStores(dir, newRaftLog(slog.New(slog.DiscardHandler)))
 }
 
-// populatedDir makes a directory as a node leaves it that has run for a while: some transactions, deleted entries,
-// small and large ones, two snapshots.
+// populatedDir creates a realistic data directory: several transactions, deleted entries, small and large
+// entries, and two snapshots.
 func populatedDir(t *testing.T) (dir string, all kept) {
 	t.Helper()
 	dir = t.TempDir()
@@ -58,7 +58,7 @@ func populatedDir(t *testing.T) (dir string, all kept) {
 		for range 1 + rng.IntN(20) {
 			data := bytes.Repeat([]byte{byte(index)}, 10+rng.IntN(200))
 			if rng.IntN(50) == 0 {
-				data = bytes.Repeat(data, 60) // goes over several pages
+				data = bytes.Repeat(data, 60) // spans several pages
 			}
 			batch = append(batch, &raft.Log{Index: index, Term: term, Type: raft.LogCommand, Data: data})
 			index++
@@ -77,7 +77,7 @@ func populatedDir(t *testing.T) (dir string, all kept) {
 	all, err = readAll(dir)
 	must(err)
 	if len(all.entries) < 100 || len(all.promises) != 3 || len(all.snapshots) != 2 {
-		t.Fatalf("wrote %d entries, %d promises, %d snapshots", len(all.entries), len(all.promises), len(all.snapshots))
+		t.Fatalf("wrote %d entries, %d stable keys, %d snapshots", len(all.entries), len(all.promises), len(all.snapshots))
 	}
 	return dir, all
 }
@@ -107,7 +107,7 @@ func readAll(dir string) (k kept, err error) {
 	return k, errors.Join(err, listErr)
 }
 
-// readSnapshots reads all that are not passed over.
+// readSnapshots reads all snapshots that are not skipped.
 func readSnapshots(s raft.SnapshotStore) (all []string, err error) {
 	metas, err := s.List()
 	for _, m := range metas {
@@ -122,7 +122,7 @@ func readSnapshots(s raft.SnapshotStore) (all []string, err error) {
 	return all, err
 }
 
-// copyDir is a copy of a directory.
+// copyDir copies a directory.
 func copyDir(t *testing.T, from string) string {
 	t.Helper()
 	to := filepath.Join(t.TempDir(), "data")
@@ -132,7 +132,7 @@ func copyDir(t *testing.T, from string) string {
 	return to
 }
 
-// checkErrorText says what an error lacks that must name the file and say what to do.
+// checkErrorText checks that an error names the file and a remedy, and describes what is missing.
 func checkErrorText(err error, file string) string {
 	for _, want := range []string{file, "is damaged", "replace this one", "docs/guides/nodes.md"} {
 		if !strings.Contains(err.Error(), want) {
@@ -142,20 +142,19 @@ func checkErrorText(err error, file string) string {
 	return ""
 }
 
-// afterDamage opens a directory whose log was damaged: it is refused in a sentence, or all is there.
+// afterDamage opens a directory with a corrupt log, which must either fail with a clear error or yield all data.
 func (k kept) afterDamage(dir string) (refused bool, problem string) {
 	got, err := readAll(dir)
 	switch {
 	case err != nil:
 		return true, checkErrorText(err, filepath.Join(dir, logFile))
 	case !reflect.DeepEqual(got, k):
-		return false, "opened with another content"
+		return false, "opened with different contents"
 	}
 	return false, ""
 }
 
-// TestDamagedLog flips bits, one at a time: whatever the file holds, a node that opens it has all that was
-// written, or refuses.
+// TestDamagedLog flips one bit at a time. A node must either read all data correctly or refuse to start.
 func TestDamagedLog(t *testing.T) {
 	from, all := populatedDir(t)
 	dir := copyDir(t, from)
@@ -170,7 +169,7 @@ func TestDamagedLog(t *testing.T) {
 	for i := range *flips {
 		at := used[rng.IntN(len(used))]*4096 + rng.IntN(4096)
 		if i < 160 {
-			at = i%80 + i/80*4096 // both heads wholly
+			at = i%80 + i/80*4096 // both meta headers in full
 		}
 		file := bytes.Clone(whole)
 		file[at] ^= 1 << rng.IntN(8)
@@ -185,7 +184,7 @@ func TestDamagedLog(t *testing.T) {
 			refused++
 		}
 	}
-	t.Logf("%d bits flipped in %d bytes: %d refused, the others of no consequence", *flips, len(whole), refused)
+	t.Logf("%d bits flipped in %d bytes: %d refused, the rest harmless", *flips, len(whole), refused)
 }
 
 // inUse returns the pages that are not free.
@@ -208,7 +207,7 @@ func inUse(t *testing.T, path string) (pages []int) {
 	return pages
 }
 
-// TestTornLog cuts the log at many lengths and writes pages of it wrongly.
+// TestTornLog truncates the log at many lengths and corrupts whole pages.
 func TestTornLog(t *testing.T) {
 	from, all := populatedDir(t)
 	dir := copyDir(t, from)
@@ -253,7 +252,7 @@ func TestTornLog(t *testing.T) {
 	try("text", []byte("this is not a log"), true)
 }
 
-// TestMissingLog: a log that is gone takes the votes with it. To begin a new one would be to vote twice.
+// A missing log must not be recreated, because the node could then vote twice.
 func TestMissingLog(t *testing.T) {
 	dir, all := populatedDir(t)
 	if err := os.Remove(filepath.Join(dir, logFile)); err != nil {
@@ -263,11 +262,11 @@ func TestMissingLog(t *testing.T) {
 		t.Errorf("refused %v; %s", refused, problem)
 	}
 	if _, err := os.Stat(filepath.Join(dir, logFile)); err == nil {
-		t.Error("a new log was begun")
+		t.Error("a new log was created")
 	}
 }
 
-// TestFirstStartCutShort: the machine stopped while the log was being made. Nothing was promised yet.
+// A crash while the log is first created is recoverable, because nothing was acknowledged yet.
 func TestFirstStartCutShort(t *testing.T) {
 	empty := func(path string) error { return os.WriteFile(path, nil, 0o600) }
 	unused := func(path string) error {
@@ -286,7 +285,7 @@ func TestFirstStartCutShort(t *testing.T) {
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		// The same later is another matter.
+		// After the first start, the same state is corruption.
 		if err := os.Remove(filepath.Join(dir, logFile)); err != nil {
 			t.Fatal(err)
 		}
@@ -294,7 +293,7 @@ func TestFirstStartCutShort(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := testStores(dir); err == nil || checkErrorText(err, logFile) != "" {
-			t.Errorf("%s in the place of a log: %v", name, err)
+			t.Errorf("%s instead of a log: %v", name, err)
 		}
 	}
 }

@@ -13,22 +13,22 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// disk watches every call that raft makes to its log and to its vote, and ends the node when it can no
-// longer be trusted to keep what it says it has. What raft does by itself is not enough: a leader whose
-// disk hangs stays leader forever, since heartbeats do not touch the disk, and nothing is committed.
+// disk monitors raft's calls to the log and stable stores, and terminates the node when its storage can no longer
+// be trusted. Raft's own handling is not enough: heartbeats do not touch the disk, so a leader with a hung disk
+// would lead forever and commit nothing.
 //
 //   - A call that does not return within the limit is a fault.
-//   - A log entry that cannot be written is refused by raft, and tried again: the node has then promised
-//     nothing. It is a fault when nothing could be written for the whole limit.
-//   - It is a fault at once when entries were cut off the end of the log before: raft's idea of where its
-//     log ends is then wrong (the TODO in raft.appendEntries, v1.8.0).
-//   - A term or a vote that cannot be written is a fault at once: raft would panic over the one.
-//   - A failure to read is a fault at once: what was written is not there, or is not what was written, and
-//     raft would panic over it. So is a read of a mapped page that the disk does not deliver.
-//   - A term that goes back is a fault at once: see transport.SetHeartbeatHandler.
+//   - A failed log write is not acknowledged, and raft retries it. It becomes a fault when no write has succeeded
+//     for the whole limit.
+//   - A failed log write after truncating the log's tail is an immediate fault, because raft's cached last index
+//     is then wrong (the TODO in raft.appendEntries, v1.8.0).
+//   - A failed write of the term or the vote is an immediate fault. Raft would panic for the term.
+//   - A failed read is an immediate fault: data is missing or corrupt, and raft would panic. This includes I/O
+//     errors on mapped pages.
+//   - A decreasing term is an immediate fault: see transport.SetHeartbeatHandler.
 //
-// The group goes on without the node. Started again, it knows what is really on its disk. Snapshots are not
-// watched: they are written beside all this, and one that fails is missing and nothing else.
+// The group continues without the node, which rereads its disk when it restarts. Snapshots are not monitored:
+// they are written in the background, and a failed snapshot is merely missing.
 type disk struct {
 	limit time.Duration
 	fault func(error)
@@ -36,7 +36,7 @@ type disk struct {
 
 	mu        sync.Mutex
 	failing   *time.Timer // runs from the first failed write until one succeeds
-	truncated bool        // entries were cut off the end, and none written since
+	truncated bool        // the tail was truncated, and nothing written since
 	closed    bool
 
 	// raising holds the highest term written; receiving from it grants the right to write. It is not a mutex,
@@ -50,10 +50,11 @@ func newDisk(limit time.Duration, fault func(error)) *disk {
 	return d
 }
 
-// steps is in how many parts the limit is measured.
+// steps is the number of intervals in which the limit is measured.
 const steps = 8
 
-// timeCall times one call. The timers run on goroutines of their own: the caller may never come back.
+// timeCall enforces the limit on one call. The timers run on separate goroutines, because the call may never
+// return.
 func (d *disk) timeCall(what string, f func() error) error {
 	var returned atomic.Bool
 	first := d.scheduleStallCheck(what, &returned, steps)
@@ -100,14 +101,14 @@ func (d *disk) read(what string, f func() error) error {
 	return err
 }
 
-// isNotFound recognizes a missing key as raft does: by the text, there is no sentinel.
+// isNotFound detects a missing key by the error text, as raft does. There is no sentinel error.
 func isNotFound(err error) bool { return err.Error() == "not found" }
 
-// write is a call that raft tries again when it fails.
+// write runs a call that raft retries on failure.
 func (d *disk) write(what string, f func() error) error {
 	err := d.timeCall(what, f)
 	if errors.Is(err, ErrDamaged) {
-		// bbolt was left in the middle of it: what it wrote next might not fit what it wrote before.
+		// bbolt was interrupted in mid-write, so further writes might be inconsistent with earlier ones.
 		d.reportFault(fmt.Errorf("%s: %w", what, err))
 		return err
 	}
@@ -125,7 +126,7 @@ func (d *disk) write(what string, f func() error) error {
 	return err
 }
 
-// mustSucceed is a call that has to succeed.
+// mustSucceed runs a call whose failure is an immediate fault.
 func (d *disk) mustSucceed(what string, f func() error) error {
 	err := d.timeCall(what, f)
 	if err != nil {
@@ -143,7 +144,7 @@ func (d *disk) close() {
 	}
 }
 
-// watchedLog is the log, watched.
+// watchedLog is a log store whose calls are monitored for disk faults.
 type watchedLog struct {
 	log raft.LogStore
 	*disk
@@ -177,8 +178,8 @@ func (l watchedLog) StoreLogs(entries []*raft.Log) error {
 	return err
 }
 
-// deletedAtOnce bounds what one call deletes of the log's beginning. Where the entries are not in memory any more they
-// are read for that, and thousands take longer than a healthy disk may.
+// deleteBatchSize limits how many entries one call deletes from the head of the log. Deleting reads uncached
+// entries, and thousands of them would exceed the limit even on a healthy disk.
 const deletedAtOnce = 512
 
 func (l watchedLog) DeleteRange(first, last uint64) error {
@@ -186,7 +187,7 @@ func (l watchedLog) DeleteRange(first, last uint64) error {
 	if err != nil {
 		return err
 	}
-	for last < end && first+deletedAtOnce <= last { // what is left has no gap, wherever the node ends
+	for last < end && first+deletedAtOnce <= last { // a crash at any point leaves no gap
 		next := first + deletedAtOnce
 		if err := l.write("delete log entries", func() error { return l.log.DeleteRange(first, next-1) }); err != nil {
 			return err
@@ -209,12 +210,12 @@ const (
 	keyVoteCandidate = "LastVoteCand"
 )
 
-// watchedStable is where raft keeps its term and its vote, watched.
+// watchedStable is a store for the term and the vote whose calls are monitored for disk faults.
 //
-// Raft writes a vote as two keys, the term first. If the node stopped in between, it would find the new
-// term with the candidate of an older one, and if that candidate asked, grant it a vote as one already
-// given, without comparing their logs: a leader that lacks committed entries. Here the candidate is
-// written first. Then the node finds the new candidate with an older term, in which nobody asks any more.
+// Raft writes a vote as two keys, the term first. After a crash in between, the node would find the new term with
+// the candidate of an older term. It would grant that candidate's request as a repeated vote, without comparing
+// logs, and could elect a leader that lacks committed entries. This store writes the candidate first. A crash
+// then leaves the new candidate with an older term, in which no more votes are requested.
 type watchedStable struct {
 	stable raft.StableStore
 	*disk
@@ -248,8 +249,8 @@ func (s watchedStable) SetUint64(key []byte, value uint64) error {
 	return s.mustSucceed("write "+string(key), func() error { return s.stable.SetUint64(key, value) })
 }
 
-// raiseTerm writes the term, and never a lower one than before. It may be called on raft's main goroutine and on
-// those of heartbeats at once; they take turns, so that the order of the writes is that of the comparisons.
+// raiseTerm writes the term and refuses to lower it. Raft's main goroutine and the heartbeat goroutines may call
+// it concurrently. Calls are serialized, so that writes happen in the same order as comparisons.
 func (s watchedStable) raiseTerm(term uint64) error {
 	return s.mustSucceed("write "+keyTerm, func() error {
 		highest := <-s.raising

@@ -15,7 +15,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// record keeps the writes to a stable store in order, and fails those that it is told to.
+// recordingStore records the writes to a stable store in order, and can fail them.
 type record struct {
 	*raft.InmemStore
 	mu     sync.Mutex
@@ -53,7 +53,7 @@ func watchedStores(r *record) (watchedStable, watchedLog, *[]string) {
 	return newWatchedStable(r, d), watchedLog{log: r, disk: d}, &faults
 }
 
-// The order matters when the machine stops in between: see watchedStable.
+// The order matters if the machine crashes between the writes: see watchedStable.
 func TestVoteIsWrittenCandidateFirst(t *testing.T) {
 	r := newRecord()
 	stable, _, _ := watchedStores(r)
@@ -70,7 +70,7 @@ func TestVoteIsWrittenCandidateFirst(t *testing.T) {
 	}
 }
 
-// This node's guards go by the names of raft's keys. If a new release of raft renames them, it must show.
+// watchedStable relies on the names of raft's keys. This test fails if a raft release renames them.
 func TestKeysOfRaft(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		r := newRecord()
@@ -85,7 +85,7 @@ func TestKeysOfRaft(t *testing.T) {
 		}
 		first := slices.Index(r.writes, keyVoteCandidate)
 		if first < 0 || r.writes[first+1] != keyVoteTerm {
-			t.Errorf("raft wrote %q; where is the vote?", r.writes)
+			t.Errorf("raft wrote %q, want a vote", r.writes)
 		}
 	})
 }
@@ -116,7 +116,7 @@ func TestFaults(t *testing.T) {
 	tests := map[string]struct {
 		fail map[string]error
 		do   func(watchedStable, watchedLog)
-		want string // in the report; empty: none
+		want string // expected in the fault; empty: no fault
 	}{
 		"a vote that cannot be written": {
 			map[string]error{keyVoteTerm: broken},
@@ -129,7 +129,7 @@ func TestFaults(t *testing.T) {
 			map[string]error{keyTerm: broken},
 			func(s watchedStable, _ watchedLog) { _ = s.SetUint64([]byte(keyTerm), 7) }, keyTerm,
 		},
-		"a key and an entry that are not there": {nil, func(s watchedStable, l watchedLog) {
+		"a missing key and entry": {nil, func(s watchedStable, l watchedLog) {
 			_, _ = s.Get([]byte("nothing"))
 			_ = l.GetLog(99, new(raft.Log))
 		}, ""},
@@ -137,7 +137,7 @@ func TestFaults(t *testing.T) {
 			map[string]error{"log": broken},
 			func(_ watchedStable, l watchedLog) { _ = l.StoreLogs(entries(10, 11)) }, "",
 		},
-		"an entry that cannot be written after others were cut off": {
+		"an entry that cannot be written after truncation": {
 			map[string]error{"log": broken},
 			func(_ watchedStable, l watchedLog) {
 				_ = l.DeleteRange(5, 9)
@@ -174,8 +174,8 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// A process that is stopped, or gets no CPU, is late for its own timers: that is no fault of the disk, which is found
-// when the process goes on.
+// Timers that fire late because the process was paused or starved are not a disk fault. A real hang is still
+// detected after it resumes.
 func TestStarvedProcessIsNoFault(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		began := time.Now()
@@ -196,12 +196,12 @@ func TestStarvedProcessIsNoFault(t *testing.T) {
 			return nil
 		})
 		if n := faults.Load(); n != 1 {
-			t.Errorf("%d faults of a disk that hangs", n)
+			t.Errorf("%d faults for a hung disk", n)
 		}
 	})
 }
 
-// deletions is a log in memory that says what is left after each deletion.
+// deletions is an in-memory log that records the remaining range after each deletion.
 type deletions struct {
 	*raft.InmemStore
 	left []string
@@ -222,14 +222,14 @@ func (d *deletions) DeleteRange(first, last uint64) error {
 	return nil
 }
 
-// TestDeletePieces: no call takes too long because the log's beginning is long, and what is left never has a gap.
+// A long log prefix is deleted in batches, so that no call times out, and no batch leaves a gap.
 func TestDeletePieces(t *testing.T) {
 	for _, test := range []struct {
 		first, last uint64
 		left        string
 	}{
 		{1, 1100, "[513-2000 1025-2000 1101-2000]"},
-		{900, 2000, "[1-899]"}, // off the end: all or nothing
+		{900, 2000, "[1-899]"}, // the tail is truncated atomically
 	} {
 		d := &deletions{InmemStore: raft.NewInmemStore()}
 		for i := range uint64(2000) {

@@ -11,8 +11,8 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// A leader whose disk hangs would stay leader forever, and so would a follower whose disk hangs vote for
-// nobody. Each ends itself, at the limit and not before.
+// With a hung disk, a leader would lead forever and a follower would never vote. Both report a fault, at the
+// limit and not before.
 func TestDiskHangs(t *testing.T) {
 	victims := map[string]func(g *group, l *node) *node{
 		"leader":   func(_ *group, l *node) *node { return l },
@@ -58,8 +58,7 @@ func TestSlowDiskIsNoFault(t *testing.T) {
 	})
 }
 
-// A follower that cannot write for a moment is left behind for good by raft's pipeline. Without it, it
-// catches up.
+// A follower catches up after a transient write failure. With raft's pipeline it would lag forever.
 func TestFollowerDiskFailsForAMoment(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
@@ -105,7 +104,7 @@ func TestDiskCannotBeRead(t *testing.T) {
 		l := g.awaitLeader()
 		f := g.followersOf(l)[0]
 		f.disk.FailReads(errors.New("bad block"))
-		g.network.Isolate(l.id) // an election reads
+		g.network.Isolate(l.id) // an election reads from the disk
 		r := <-f.faults
 		if !strings.Contains(r.err.Error(), "bad block") {
 			t.Errorf("reported %v", r.err)
@@ -114,7 +113,7 @@ func TestDiskCannotBeRead(t *testing.T) {
 	})
 }
 
-// Heartbeats are answered while the disk is busy: the leader is not lost over slow followers.
+// Heartbeats are answered while the disk is busy, so slow followers do not depose the leader.
 func TestSlowFollowersKeepTheirLeader(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
@@ -136,7 +135,7 @@ func TestSlowFollowersKeepTheirLeader(t *testing.T) {
 	})
 }
 
-// The hosts of a group stop and start one after the other, and all at once; what was accepted stays.
+// Accepted entries survive a rolling restart and a simultaneous restart of all nodes.
 func TestRestart(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
@@ -160,8 +159,8 @@ func TestRestart(t *testing.T) {
 	})
 }
 
-// A leader cannot tell from its heartbeats that its own disk hangs; meanwhile it is still confirmed, for it
-// does lead: databases go on serving.
+// A leader with a hung disk is still confirmed until the fault is reported, because it still leads. Databases
+// keep accepting writes.
 func TestHangingLeaderIsStillConfirmed(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")

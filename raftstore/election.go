@@ -30,7 +30,7 @@ func (t *transport) updateElectionTimeout() {
 		return
 	}
 	c.HeartbeatTimeout, c.ElectionTimeout = timeout, max(timeout, t.timing.Election)
-	_ = r.ReloadConfig(c) // valid, as with the shorter times
+	_ = r.ReloadConfig(c) // valid, because the shorter timeouts were
 }
 
 // watchLeaderContact has a follower notice a lost leader soon after the heartbeat timeout. Raft itself checks only
@@ -40,7 +40,7 @@ func (t *transport) watchLeaderContact() {
 	timeout := t.timing.Heartbeat
 	for wait := timeout; ; {
 		select {
-		case <-time.After(wait + rand.N(timeout/5)): // followers that stand at the same instant split the vote
+		case <-time.After(wait + rand.N(timeout/5)): // simultaneous candidates would split the vote
 		case <-t.closing:
 			return
 		}

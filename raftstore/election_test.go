@@ -7,7 +7,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// TestBusyLeaderStays: every message is late, as on machines that have too much to do. Another leader would be as late.
+// A leader stays when all messages are delayed, as on overloaded machines. Another leader would be just as slow.
 func TestBusyLeaderStays(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")

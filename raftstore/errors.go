@@ -2,7 +2,7 @@ package raftstore
 
 import "errors"
 
-// The errors that callers tell apart, with errors.Is.
+// Sentinel errors, for errors.Is.
 var (
 	// ErrNotLeader means that this node does not lead, or is handing its leadership over. The entry was
 	// not proposed.
@@ -12,16 +12,16 @@ var (
 	// caller must check, or retry with an idempotent entry.
 	ErrOutcomeUnknown = errors.New("it is not known whether the entry was accepted")
 
-	// ErrTooBusy means that the node could not take the entry in time. The entry was not proposed.
+	// ErrTooBusy means that the node could not enqueue the entry in time. The entry was not proposed.
 	ErrTooBusy = errors.New("too many proposals are waiting")
 
-	// ErrTooLarge means that the entry would keep heartbeats waiting while it is sent. It was not proposed.
+	// ErrTooLarge means that sending the entry would delay heartbeats. The entry was not proposed.
 	ErrTooLarge = errors.New("the entry is too large")
 
 	// ErrClosed means that the store is closed.
 	ErrClosed = errors.New("the replicated log is closed")
 
-	// ErrDamaged means that a file does not hold what was written to it. This node must not go on with it.
+	// ErrDamaged means that a file is corrupt. This node must not use it.
 	ErrDamaged = errors.New("damaged")
 
 	// ErrOtherNode means that the directory was written by a node of another name, whose votes it holds.

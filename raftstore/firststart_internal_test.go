@@ -12,8 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestFirstStartOnAFullDisk: what a first start left of its log before it was full has never held anything, and the
-// next start, with room, begins it again.
+// A partial log from a first start on a full disk has never held data, so the next start recreates it.
 func TestFirstStartOnAFullDisk(t *testing.T) {
 	whole := filepath.Join(t.TempDir(), "whole")
 	if err := os.MkdirAll(whole, 0o700); err != nil {
@@ -45,17 +44,17 @@ func TestFirstStartOnAFullDisk(t *testing.T) {
 	}
 }
 
-// TestMachineIsNotDamage: a machine that cannot open a file says nothing about the file.
+// An OS error while opening a file does not mean that the file is corrupt.
 func TestMachineIsNotDamage(t *testing.T) {
 	if !isSystemError(&os.PathError{Op: "open", Path: "raft.db", Err: syscall.EMFILE}) {
 		t.Error("too many open files counts as damage")
 	}
 	if isSystemError(errors.New("page 3 is neither free nor in use")) {
-		t.Error("damage counts as an error of the machine")
+		t.Error("corruption counts as a system error")
 	}
 }
 
-// TestDirectoryOfAnyName: what looks like a pattern in the path of a directory is not one.
+// Glob characters in the directory's path are taken literally.
 func TestDirectoryOfAnyName(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a[b")
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -70,8 +69,7 @@ func TestDirectoryOfAnyName(t *testing.T) {
 	}
 }
 
-// TestHoleAfterAnOldLeader: before the hole that a snapshot leaves there may be entries of a leader whose term was
-// higher than that of what follows it.
+// Entries before a snapshot's gap may have a higher term than the entries after it.
 func TestHoleAfterAnOldLeader(t *testing.T) {
 	entries, promises := raft.NewInmemStore(), raft.NewInmemStore()
 	for _, e := range []*raft.Log{{Index: 1, Term: 6}, {Index: 2, Term: 7}, {Index: 51, Term: 6}, {Index: 52, Term: 8}} {

@@ -23,7 +23,7 @@ const (
 	formatInsecure = "insecure"
 )
 
-// checkFormat accepts a directory of this format and kind, and makes one of an empty or missing directory.
+// checkFormat verifies the directory's format and mode. It initializes an empty or missing directory.
 func checkFormat(dir string, insecure bool) error {
 	text, err := os.ReadFile(filepath.Join(dir, formatFile))
 	switch {
@@ -55,8 +55,8 @@ func checkFormat(dir string, insecure bool) error {
 	return nil
 }
 
-// mustBeEmpty makes the directory if need be. It overlooks what a file system keeps at its root, and the
-// remains of a format file that was being written.
+// mustBeEmpty creates the directory if necessary, and fails if it is not empty. It ignores the entries that a
+// file system keeps at its root, and a partly written format file.
 func mustBeEmpty(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("make the data directory: %w", withRemedy(err))

@@ -13,9 +13,9 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// An empty node cannot tell a first start from the loss of its disk, and neither can a majority of empty nodes: the
-// member that is missing may hold all the data. So a group is founded only when every first member has answered that it
-// is empty.
+// An empty node cannot distinguish a first start from the loss of its disk, and neither can a majority of empty
+// nodes: the missing member may hold all the data. So a group is founded only when every initial member has
+// reported that it is empty.
 
 // chooseFounders returns the directories that found a new group, by node, or what this node is waiting for.
 func chooseFounders(self report, others []Server, reports map[string]report) (_ map[string]string, waiting string) {
@@ -51,8 +51,8 @@ func listsAll(founders map[string]string, others []Server) bool {
 	})
 }
 
-// runFounding runs on an empty node that has a list of first members, until it has founded a group or a leader admits
-// it.
+// runFounding runs on an empty node that has a list of initial members, until it has founded a group or a leader
+// admits it.
 func (s *Store) runFounding(ctx context.Context, first []Server) {
 	// Members that were added later are not on the list. If they exist, they call this node within this delay.
 	delay := 2 * s.timing.Election
@@ -96,7 +96,7 @@ func (s *Store) bootstrap(founders map[string]string, first []Server) error {
 		return nil // a leader has admitted this node meanwhile
 	}
 	id.Group, id.Founders, id.Empty = groupID(founders), founders, false
-	// The node goes on refusing requests until raft has the entry: raft founds no group once it has accepted one.
+	// Keep refusing requests until raft has the entry, because raft cannot bootstrap after accepting a request.
 	if err := writeIdentity(s.identity.storage, id); err != nil {
 		return err
 	}
@@ -113,8 +113,9 @@ func (s *Store) bootstrap(founders map[string]string, first []Server) error {
 	return nil
 }
 
-// migratedFounders returns the directories that give a group of an older release its identity; nil: not yet. It takes
-// every member, so that successive leaders compute the same identity without an entry that older releases cannot read.
+// migratedFounders returns the directories that give a group of an older release its identity, or nil if they are
+// not all known yet. All members are required, so that successive leaders compute the same identity without an
+// entry that older releases cannot read.
 func migratedFounders(self identity, others []Server, reports map[string]report) map[string]string {
 	founders := map[string]string{self.Node: self.Directory}
 	complete := true

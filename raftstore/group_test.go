@@ -17,7 +17,7 @@ import (
 	"github.com/witnessd/witnessd/raftstore/raftstoretest"
 )
 
-// notes is the machine of these tests: it keeps every entry, in order.
+// listMachine is the state machine of these tests. It keeps every entry, in order.
 type notes struct {
 	mu  sync.Mutex
 	all []string
@@ -48,7 +48,7 @@ func (m *notes) read() []string {
 	return slices.Clone(m.all)
 }
 
-// node is one member, and what happened to it.
+// node is one member, with its recorded faults.
 type node struct {
 	*raftstore.Store
 	id      string
@@ -63,7 +63,7 @@ type fault struct {
 	at  time.Time
 }
 
-// group is some nodes on one network. Make it inside a bubble.
+// group is a set of nodes on one network. Create it inside a synctest bubble.
 type group struct {
 	t       *testing.T
 	network *raftstoretest.Network
@@ -72,7 +72,7 @@ type group struct {
 	supervised bool // nodes run Supervise
 }
 
-// newGroup starts a group of the named nodes, a voter each.
+// newGroup starts a group with the named nodes as voters.
 func newGroup(t *testing.T, ids ...string) *group {
 	t.Helper()
 	g := &group{t: t, network: raftstoretest.NewNetwork(), nodes: make(map[string]*node)}
@@ -95,7 +95,7 @@ func newGroup(t *testing.T, ids ...string) *group {
 
 func testServer(id string) raftstore.Server { return raftstore.Server{ID: id, Address: id + ":1"} }
 
-// addNode starts a node that is new.
+// addNode starts a new node.
 func (g *group) addNode(id string, change func(*raftstore.Options)) *node {
 	g.t.Helper()
 	n := &node{id: id, disk: raftstoretest.NewDisk(), faults: make(chan fault, 1)}
@@ -111,7 +111,7 @@ func (g *group) addNode(id string, change func(*raftstore.Options)) *node {
 	return n
 }
 
-// startNode starts a node, with the disk that it had.
+// startNode starts a node on its existing disk.
 func (g *group) startNode(id string) *node {
 	g.t.Helper()
 	n := g.nodes[id]
@@ -141,7 +141,7 @@ func (g *group) stopNode(id string) {
 	}
 }
 
-// awaitLeader waits for a node other than the ones named that leads and is confirmed to.
+// awaitLeader waits for a confirmed leader other than the named nodes.
 func (g *group) awaitLeader(not ...string) *node {
 	g.t.Helper()
 	for range 1000 {
@@ -205,7 +205,7 @@ func (g *group) awaitSettled(want []string, nodes ...*node) {
 	})
 }
 
-// end proposes a last entry, waits until every node has it, and returns what they all have.
+// finalEntries proposes a last entry, waits until every node has it, and returns their entries.
 func (g *group) end() []string {
 	g.t.Helper()
 	l := g.awaitLeader()

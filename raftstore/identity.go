@@ -12,10 +12,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// identity says which node and which group a data directory belongs to.
+// identity records which node and which group a data directory belongs to.
 type identity struct {
 	Node string `json:"node"`
-	// Directory is random, and tells this directory from earlier and later ones of the same node.
+	// Directory is a random ID that distinguishes this directory from earlier and later ones of the same node.
 	Directory string `json:"directory"`
 	// Group is empty until the node has joined a group that has an identity.
 	Group string `json:"group,omitempty"`
@@ -74,7 +74,7 @@ func (id identity) checkOwner(node string) error {
 		ErrOtherNode, id.Node, node)
 }
 
-// writeNewIdentity makes a directory that of a new group, which no existing node belongs to.
+// writeNewIdentity assigns a directory to a new group, which no existing node belongs to.
 func writeNewIdentity(dir, node string) error {
 	id := identity{Node: node, Directory: rand.Text()}
 	id.Founders = map[string]string{node: id.Directory}
@@ -117,8 +117,8 @@ func openIdentity(storage identityStorage, stores *Stores, node string) (*identi
 	case exists && id.checkOwner(node) != nil:
 		return nil, id.checkOwner(node)
 	default:
-		// The directory is new, or an older release has filled it, or its log was deleted: none of what an earlier
-		// identity stood for is known to hold.
+		// The directory is new, an older release has filled it, or its log was deleted. In each case an earlier
+		// identity can no longer be trusted.
 		id = identity{Node: node, Directory: rand.Text(), Empty: !exists}
 		if err := writeIdentity(storage, id); err != nil {
 			return nil, err
@@ -137,7 +137,7 @@ func (s *identityStore) lock() (unlock func()) {
 	return func() { <-s.writing }
 }
 
-// update stores what change makes of the identity, unless change returns false.
+// update applies change to the identity and stores the result, unless change returns false.
 func (s *identityStore) update(change func(*identity) bool) (changed bool, err error) {
 	defer s.lock()()
 	id := s.get()

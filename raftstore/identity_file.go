@@ -44,7 +44,7 @@ func (f identityFile) load() ([]byte, error) {
 	return text, nil
 }
 
-// save leaves either the old file or the new one, whenever the machine stops.
+// save replaces the file atomically: a crash leaves either the old or the new version.
 func (f identityFile) save(text []byte) error {
 	return WriteFile(f.path(), []byte(withChecksum(text)))
 }
@@ -64,7 +64,7 @@ func (k identityKey) load() ([]byte, error) {
 
 func (k identityKey) save(text []byte) error { return k.stable.Set([]byte(keyIdentity), text) }
 
-// watchedIdentity ends a running node whose identity cannot be written in time, as for a vote.
+// watchedIdentity treats a failed or slow write of the identity as a disk fault, as for a vote.
 type watchedIdentity struct {
 	identityStorage
 	disk *disk

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// The file is on the disks of those who upgrade, and the label comes from nodes that are not upgraded yet. The file has
-// every field set, which no node does at once.
+// The identity file and the label must stay compatible across upgrades. The test file has every field set, which
+// never happens on a real node.
 func TestGoldenIdentity(t *testing.T) {
 	const directory = "NBSWY3DPEB3W64TMMQQGC3TEEB"
 	want := identity{
@@ -40,7 +40,7 @@ func TestCheckRequest(t *testing.T) {
 		"other recipient":              {member, 5, incoming{label: label{group: "g", to: "b"}, term: 5}, false},
 		"old release":                  {member, 5, incoming{term: 6, election: true}, true},
 		"old release, not restored":    {member, 1e9, incoming{term: 6}, false},
-		"member that was long away":    {member, 1e9, incoming{label: ours, term: 6, election: true}, true},
+		"member after a long outage":   {member, 1e9, incoming{label: ours, term: 6, election: true}, true},
 		"sender not migrated":          {member, 5, incoming{label: label{to: "a"}, term: 5}, true},
 		"empty, as a voter":            {empty, 0, incoming{label: ours, term: 5}, false},
 		"empty, admitted":              {empty, 0, incoming{label: label{"g", "d", "a"}, term: 5}, true},

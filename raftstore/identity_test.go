@@ -59,7 +59,7 @@ func (g *group) wantNoLeader(except ...string) {
 	}
 }
 
-// waitUntilWhole waits until all nodes are voters of one group that has an identity, and returns that.
+// awaitAllVoters waits until all nodes are voters of one group with an identity, and returns the identity.
 func (g *group) waitUntilWhole() string {
 	g.t.Helper()
 	var last raftstore.Status
@@ -74,11 +74,11 @@ func (g *group) waitUntilWhole() string {
 			}
 		}
 		return len(groups) == 1 && last.Group != ""
-	}, func() string { return "the group is not whole, see node " + last.ID })
+	}, func() string { return "the group is incomplete, see node " + last.ID })
 	return last.Group
 }
 
-// An emptied node must not elect a node that lacks what the two others had accepted.
+// A wiped node must not help elect a node that lacks entries accepted by the two others.
 func TestEmptiedNodeDoesNotVote(t *testing.T) {
 	for name, listed := range map[string]bool{"with the list of first members": true, "without": false} {
 		t.Run(name, func(t *testing.T) {
@@ -108,7 +108,7 @@ func TestEmptiedNodeDoesNotVote(t *testing.T) {
 	}
 }
 
-// An emptied node receives nothing while it is a voter, and is one again only when it has everything.
+// A wiped node receives no entries while it is a voter, and regains its vote only after catching up.
 func TestEmptiedNodeRejoinsAsNonvoter(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, func(o *raftstore.Options) { o.TrailingLogs = 1 }, "a", "b", "c")
@@ -135,7 +135,7 @@ func TestEmptiedNodeRejoinsAsNonvoter(t *testing.T) {
 	})
 }
 
-// A leader whose only answer comes from an emptied node may have been deposed with that node's lost vote.
+// A leader whose only response comes from a wiped node may have been deposed with that node's lost vote.
 func TestEmptiedNodeFillsNoQuorum(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a", "b", "c")
@@ -188,7 +188,7 @@ func TestFoundingWaitsForAllNodes(t *testing.T) {
 	})
 }
 
-// A group that began with one node has grown, and that node still has only itself on its list.
+// A single-node group has grown, but the founder's bootstrap list still has only itself.
 func TestEmptiedSoleFounderRejoins(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a")
@@ -204,11 +204,14 @@ func TestEmptiedSoleFounderRejoins(t *testing.T) {
 		g.awaitLeader()
 		g.network.SetLatency(10 * time.Millisecond)
 		a := g.startNode("a")
-		g.waitUntil(func() bool { return len(a.Servers()) == 1 }, func() string { return "a has not got the first batch" })
+		g.waitUntil(func() bool { return len(a.Servers()) == 1 }, func() string {
+			return "a has not received the first " +
+				"batch"
+		})
 		g.network.Isolate("a")
 		g.wantNoLeader("b", "c")
 		if leader, known := a.Leader(); known {
-			t.Errorf("it still takes %s for the leader", leader.ID)
+			t.Errorf("it still considers %s the leader", leader.ID)
 		}
 		g.network.HealAll()
 		g.waitUntilWhole()
@@ -216,7 +219,8 @@ func TestEmptiedSoleFounderRejoins(t *testing.T) {
 	})
 }
 
-// The first members are emptied. The nodes that hold the data were added later, and are then stopped for a recovery.
+// The initial members are wiped. The nodes that hold the data were added later, and are then stopped for a
+// recovery.
 func TestEmptiedFoundersRememberLaterMembers(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a", "b", "c")
@@ -268,7 +272,7 @@ func TestNodeOfAnotherGroup(t *testing.T) {
 	})
 }
 
-// Two nodes that were not restored come back when the restored group has grown, and can no longer refuse everybody.
+// Two old nodes return after the restored group has grown, so the sole-voter rule no longer protects it.
 func TestRestoredGroupMeetsUnrestoredNodes(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a", "b", "c")
@@ -332,7 +336,7 @@ func TestDirectoryIdentity(t *testing.T) {
 		_, err = tryOpen(t, g, raftstore.Options{ID: "b", Dir: dir})
 		wantError(t, err, raftstore.ErrDamaged)
 
-		// Only the log is deleted. The identity that is left must not pass for that of a founder.
+		// Only the log is deleted. The remaining identity must not be accepted as a founder's.
 		for _, name := range []string{"raft.db", "snapshots"} {
 			if err := os.RemoveAll(filepath.Join(g.nodes["b"].options.Dir, name)); err != nil {
 				t.Fatal(err)

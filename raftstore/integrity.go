@@ -42,8 +42,8 @@ func checkIntegrity(dir string, entries raft.LogStore, promises raft.StableStore
 		fmt.Errorf("%w, and of entries up to %d the log has those from %d to %d", why, max(promised, last), first, last))
 }
 
-// checkLog reads the term, the vote and every entry. Entries may be missing in the middle up to where the
-// snapshots reach: a node that was away gets a snapshot, keeps what it had, and goes on behind the snapshot.
+// checkLog reads the term, the vote and every entry. Gaps are allowed where a snapshot covers them: a lagging
+// node receives a snapshot, keeps its old entries, and continues after the snapshot.
 func checkLog(entries raft.LogStore, promises raft.StableStore, reaches uint64) (first, last uint64, err error) {
 	term, err := readTermAndVote(promises)
 	if err != nil {
@@ -60,7 +60,7 @@ func checkLog(entries raft.LogStore, promises raft.StableStore, reaches uint64) 
 		var entry raft.Log
 		switch err := entries.GetLog(index, &entry); {
 		case errors.Is(err, raft.ErrLogNotFound) && index <= reaches:
-			index, before = reaches, 0 // what lies before the hole may be an old leader's, of any term
+			index, before = reaches, 0 // entries before the gap may be from an old leader, with any term
 		case errors.Is(err, raft.ErrLogNotFound):
 			return 0, 0, fmt.Errorf("entry %d is missing", index)
 		case err != nil:
@@ -88,7 +88,7 @@ func readTermAndVote(s raft.StableStore) (term uint64, err error) {
 	return term, nil
 }
 
-// newestIntactIndex is the index up to which a snapshot can be restored; 0: there is none.
+// newestIntactIndex returns the index of the newest restorable snapshot, or 0.
 func newestIntactIndex(s raft.SnapshotStore) (uint64, error) {
 	all, err := s.List()
 	if err != nil {
@@ -107,7 +107,7 @@ func recoverDamage(f func() error) (err error) {
 		what := recover()
 		if bug, ok := what.(runtime.Error); ok {
 			if _, fault := bug.(interface{ Addr() uintptr }); !fault {
-				panic(bug) // ours, or a library's: no disk is to blame
+				panic(bug) // a bug here or in a library, not disk corruption
 			}
 		}
 		if what != nil {

@@ -25,7 +25,7 @@ func (nothing) Snapshot() (func(io.Writer) error, error) {
 }
 func (nothing) Restore(io.Reader) error { return nil }
 
-// deaf is a stream layer without a network.
+// nopStreamLayer is a stream layer without a network.
 type deaf struct {
 	closed chan struct{}
 }
@@ -54,8 +54,8 @@ func singleNode(t *testing.T, r *record) *Store {
 	return s
 }
 
-// LeaderCh keeps only the newest change, so leadership that was lost and won again may be heard of as won
-// twice. The first term must end all the same: its term may be over.
+// LeaderCh keeps only the newest change, so losing and regaining leadership may look like winning twice. The
+// first leadership must still end, because its term may be over.
 func TestLeadershipLostAndWonUnseen(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		s := singleNode(t, newRecord())
@@ -75,7 +75,7 @@ func TestLeadershipLostAndWonUnseen(t *testing.T) {
 		s.watcher.Go(func() { s.watchLeadership(news) })
 		for i := range 3 {
 			if began != i+1 || ended != i {
-				t.Fatalf("%d terms began and %d ended after winning %d times unseen", began, ended, i)
+				t.Fatalf("%d terms began and %d ended after %d unnoticed reelections", began, ended, i)
 			}
 			news <- true
 			synctest.Wait()

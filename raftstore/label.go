@@ -140,7 +140,7 @@ func (t *transport) receiveRequest(rpc raft.RPC, deliver func(raft.RPC)) {
 		return
 	}
 	if err := t.acceptRequest(rpc, r); err != nil {
-		if rpc.Reader != nil { // what follows the request on its connection must be read before the next request
+		if rpc.Reader != nil { // drain the request's payload, so that the next request can be read
 			_, _ = io.Copy(io.Discard, rpc.Reader) // a broken connection also loses the answer
 		}
 		rpc.Respond(nil, fmt.Errorf("node %s refuses: %w", t.id, err))

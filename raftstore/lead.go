@@ -54,12 +54,11 @@ func (s *Store) endLeading() {
 	s.confirm.changed.wakeAll()
 }
 
-// applyBarrier has a barrier applied and opens the leadership. Raft announces a leader before its state has caught up,
-// and a transfer of leadership that comes to nothing refuses barriers for a while without an announcement.
+// applyBarrier applies a barrier and then activates the leadership. Raft announces a leader before its state has
+// caught up. During a leadership transfer that later fails, it rejects barriers without announcing anything.
 func (s *Store) applyBarrier(r *leadership) {
 	for {
-		// The barrier is in the log of some term of this node. Terms only rise: if it is the same one before
-		// and after, it is the barrier's.
+		// Terms only rise, so if the term is the same before and after the barrier, the barrier belongs to it.
 		term := s.raft.CurrentTerm()
 		_, err := s.callRaft(r.over, func() (any, error) {
 			return nil, s.raft.Barrier(s.timing.RPC).Error()
@@ -132,7 +131,7 @@ func (s *Store) nextLeadership(ctx context.Context, last *leadership) (*leadersh
 	}
 }
 
-// runWhileLeading runs work with a context that ends with the leadership, and returns when work has.
+// runWhileLeading runs work with a context that is canceled when leadership is lost, and waits for it.
 func runWhileLeading(ctx context.Context, r *leadership, work func(context.Context)) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watch sync.WaitGroup

@@ -12,14 +12,14 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// served runs Lead on a node, keeps a list of the terms, and fails the test when two overlap.
+// leadRecorder runs Lead on a node, records the terms, and fails the test if two overlap.
 type served struct {
 	t *testing.T
 
 	mu     sync.Mutex
 	terms  []uint64
 	busy   bool
-	linger time.Duration // how long the work of a term takes to return when it is told to
+	linger time.Duration // how long a term's work takes to return after cancellation
 	ended  chan error
 }
 
@@ -133,7 +133,7 @@ func TestLeadWaitsForOffice(t *testing.T) {
 			g.awaitLeader()
 		}
 		if got := o.heldTerms(); len(got) != 1 {
-			t.Fatalf("served terms %v, want one still", got)
+			t.Fatalf("served terms %v, want still one", got)
 		}
 		time.Sleep(20 * time.Second)
 		got := o.heldTerms()
@@ -175,7 +175,7 @@ func TestLeadEnds(t *testing.T) {
 	})
 }
 
-// A transfer of leadership that comes to nothing leaves a leader that leads.
+// After a failed leadership transfer, the node keeps leading.
 func TestTransferThatFails(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
@@ -189,7 +189,7 @@ func TestTransferThatFails(t *testing.T) {
 		time.Sleep(time.Second)
 		g.propose(g.awaitLeader(f.id), "x")
 		if got := o.heldTerms(); len(got) == 0 {
-			t.Fatal("nobody leads")
+			t.Fatal("no leader")
 		}
 	})
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// raftLog writes what raft logs into this program's log.
+// raftLog forwards raft's log messages to this program's logger.
 type raftLog struct{ to *slog.Logger }
 
 func newRaftLog(to *slog.Logger) hclog.Logger {
@@ -57,7 +57,7 @@ func (l raftLog) Accept(_ string, level hclog.Level, message string, args ...any
 	l.to.LogAttrs(ctx, at, lowerFirst(message), toAttrs(args)...)
 }
 
-// lowerFirst makes a message of raft look like one of ours.
+// lowerFirst lowercases the first letter, to match this program's log style.
 func lowerFirst(message string) string {
 	if message == "" {
 		return message
@@ -76,7 +76,7 @@ func toAttrs(args []any) []slog.Attr {
 		if f, ok := value.(hclog.Format); ok && len(f) > 0 {
 			value = fmt.Sprintf(fmt.Sprint(f[0]), f[1:]...)
 		}
-		// A pointer, or a value with locks in it, must not be rendered later than now.
+		// Format pointers and values that contain locks now; doing so later would be unsafe.
 		if s, ok := value.(fmt.Stringer); ok {
 			value = s.String()
 		}
@@ -86,7 +86,7 @@ func toAttrs(args []any) []slog.Attr {
 	return all
 }
 
-// attrKey spells a key as ours are, and leaves the keys of the record itself alone.
+// attrKey converts a key to this program's style, and avoids the log record's built-in keys.
 func attrKey(key string) string {
 	switch key {
 	case "time", "level", "msg":

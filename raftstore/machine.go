@@ -11,31 +11,30 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A Machine is the state that the log builds. Every node has one; from the same entries each must come to
-// the same state. An entry that it does not know, it must not skip: it panics, and with it the process, for
-// a node that goes on would differ from the others forever.
+// A Machine is the replicated state machine. It must be deterministic. On an unknown entry it must panic and so
+// terminate the process, because a node that skipped the entry would diverge permanently.
 //
-// The types are plain ones, so that a machine need not know this package.
+// The methods use only standard types, so that an implementation need not import this package.
 type Machine interface {
-	// Apply is called for each entry, in the order of the log, on one goroutine. What it returns is what
-	// Propose returns on the node that proposed the entry.
+	// Apply is called for each entry, in log order, on one goroutine. On the proposing node, Propose returns its
+	// result.
 	Apply(index, term uint64, data []byte) any
 
-	// Snapshot is called between two calls of Apply, which wait for it: it must take no longer than noting
-	// which state it is. The function that it returns writes that state out, while Apply goes on.
+	// Snapshot is called between two calls of Apply and blocks them, so it must only capture the current state.
+	// The returned function writes that state out, concurrently with Apply.
 	Snapshot() (func(io.Writer) error, error)
 
-	// Restore replaces the state by one that was written out. No other call runs meanwhile.
+	// Restore replaces the state with a snapshot. No other call runs concurrently.
 	Restore(io.Reader) error
 }
 
-// fsm is a Machine as raft wants it. Raft calls it on one goroutine of its own.
+// fsm adapts a Machine to raft, which calls it on a single goroutine.
 type fsm struct {
 	machine Machine
 	applied atomic.Uint64 // the index of the last entry in the machine's state
-	moved   broadcast     // rings when applied has changed
-	members *broadcast    // rings when the group has changed
-	refused error         // why a snapshot was not restored last
+	moved   broadcast     // signals a change of applied
+	members *broadcast    // signals a membership change
+	refused error         // the last error from restoring a snapshot
 }
 
 func (f *fsm) Apply(entry *raft.Log) any {
@@ -45,9 +44,8 @@ func (f *fsm) Apply(entry *raft.Log) any {
 	return result
 }
 
-// StoreConfiguration is called when a change of the group is committed. That it exists also makes raft
-// count such an entry as applied: else no snapshot is possible between a change of the group and the next
-// entry of the machine.
+// StoreConfiguration is called when a membership change is committed. Implementing it also makes raft count the
+// entry as applied. Otherwise no snapshot could be taken between a membership change and the machine's next entry.
 func (f *fsm) StoreConfiguration(uint64, raft.Configuration) { f.members.wakeAll() }
 
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {

@@ -30,9 +30,10 @@ func fromRaft(s raft.Server) Server {
 	return Server{ID: string(s.ID), Address: string(s.Address), Nonvoter: s.Suffrage != raft.Voter}
 }
 
-// latestConfiguration is the newest one in this node's log, committed or not: that is the one raft counts by.
+// latestConfiguration returns the newest configuration in this node's log, committed or not. Raft computes
+// quorums from it.
 func (s *Store) latestConfiguration() raft.Configuration {
-	// This future is resolved when it is returned.
+	// This future is already resolved.
 	future := s.raft.GetConfiguration()
 	if future.Error() != nil {
 		return raft.Configuration{}
@@ -58,7 +59,7 @@ func (s *Store) findServer(id string) (Server, error) {
 	return all[i], nil
 }
 
-// What keeps the group from being changed as asked, for errors.Is.
+// Errors of membership changes, for errors.Is.
 var (
 	// ErrBehind means that a node lacks entries, or that its position is unknown. Its text goes last in a message.
 	ErrBehind = errors.New("behind")
@@ -84,7 +85,7 @@ func (s *Store) Reach(ctx context.Context, add Server) error {
 	return err
 }
 
-// checkAddition is Reach. The report is zero for a voter that does not answer.
+// checkAddition implements Reach. The report is zero for an unreachable voter.
 func (s *Store) checkAddition(ctx context.Context, add Server) (report, error) {
 	members := s.Servers()
 	for _, m := range members {
@@ -110,8 +111,8 @@ func (s *Store) checkAddition(ctx context.Context, add Server) (report, error) {
 	}
 }
 
-// manyTerms: a node that has been in a group, and lacks more elections than this, was in the one that was there
-// before a restore. See newGroupTerm.
+// maxTermLag is how many terms a member can lag. A node that lags more belonged to the group from before a
+// restore. See newGroupTerm.
 const manyTerms = 1000
 
 // otherGroup reports whether a node holds the log of another group. Where an identity is missing, terms are compared.
@@ -182,7 +183,7 @@ func (s *Store) setMember(ctx context.Context, add Server) (r report, member boo
 	return r, member, index, err
 }
 
-// beginAdding keeps Supervise away from a node until the returned function is called.
+// beginAdding makes Supervise skip a node until the returned function is called.
 func (s *Store) beginAdding(id raft.ServerID) (end func()) {
 	count := func(n int) {
 		s.mu.Lock()
@@ -211,7 +212,7 @@ func (s *Store) reserveUndoTime(ctx context.Context) (context.Context, context.C
 	return context.WithDeadline(ctx, deadline.Add(-room))
 }
 
-// catchUpAndPromote waits until a member has the entry at index, and gives it a vote if it is to have one.
+// catchUpAndPromote waits until a member has the entry at index, and makes it a voter if requested.
 func (s *Store) catchUpAndPromote(ctx context.Context, add Server, r report, index uint64) error {
 	id, term := raft.ServerID(add.ID), s.raft.CurrentTerm()
 	if r.Empty {
@@ -325,8 +326,8 @@ func (s *Store) awaitCatchUp(ctx context.Context, id raft.ServerID, index uint64
 	}
 }
 
-// RemoveServer takes a node out of the group, also one that is not there any more. A leader that removes
-// itself steps down. Only the leader can do it, and only if a quorum remains (ErrNoQuorum).
+// RemoveServer removes a node from the group, even if the node no longer exists. A leader that removes itself
+// steps down. It works only on the leader, and only if a quorum remains (ErrNoQuorum).
 func (s *Store) RemoveServer(ctx context.Context, id string) error {
 	unlock, err := s.lockMembers(ctx)
 	if err != nil {
@@ -348,7 +349,7 @@ func (s *Store) RemoveServer(ctx context.Context, id string) error {
 	return nil
 }
 
-// changeMembers asks for a change of the group, waits until it is committed, and returns where it is in the log.
+// changeMembers requests a membership change, waits until it is committed, and returns its log index.
 func (s *Store) changeMembers(ctx context.Context, request func() raft.IndexFuture) (index uint64, err error) {
 	if s.raft.State() != raft.Leader {
 		return 0, ErrNotLeader
@@ -365,7 +366,7 @@ func (s *Store) changeMembers(ctx context.Context, request func() raft.IndexFutu
 			errors.Is(err, raft.ErrLeadershipTransferInProgress):
 			return nil, proposalError(err)
 		}
-		return nil, err // raft refuses the change, and says why
+		return nil, err // raft rejected the change with a reason
 	})
 	if err != nil {
 		return 0, withCancelCause(ctx, err)

@@ -12,8 +12,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// A new node gets the state as a snapshot, since the log does not reach back that far, then the entries
-// behind it, and only then a vote.
+// With a compacted log, a new node gets a snapshot, then the later entries, and only then a vote.
 func TestAddServer(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := &group{}
@@ -56,8 +55,8 @@ func TestAddServer(t *testing.T) {
 	})
 }
 
-// A member that has not heard of a new voter refuses it its vote. So nobody is told that the new voter is
-// there before all that can be reached know it.
+// A member refuses to vote for a voter that it does not know. So AddServer returns only after all reachable
+// members know the new voter.
 func TestAddServerTellsAll(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
@@ -76,7 +75,7 @@ func TestAddServerTellsAll(t *testing.T) {
 	})
 }
 
-// A node that cannot be reached, or that is another one, is refused before anything is changed.
+// An unreachable or misnamed node is refused before anything is changed.
 func TestAddServerThatIsAway(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
@@ -93,7 +92,7 @@ func TestAddServerThatIsAway(t *testing.T) {
 				t.Fatalf("members %v, last entry %d; want three and %d", l.Servers(), got.Last, last)
 			}
 		}
-		refused(testServer("d")) // nobody listens
+		refused(testServer("d")) // no listener
 		g.addNode("d", nil)
 		g.network.Isolate("d")
 		refused(testServer("d"))
@@ -110,7 +109,7 @@ func TestAddServerThatIsAway(t *testing.T) {
 		if d := l.Servers()[3]; d.Nonvoter {
 			t.Fatalf("member %v has no vote", d)
 		}
-		// Connections that were kept are to a process that has ended.
+		// The pooled connections lead to a process that has exited.
 		if err := l.RemoveServer(t.Context(), "d"); err != nil {
 			t.Fatal(err)
 		}
@@ -122,14 +121,13 @@ func TestAddServerThatIsAway(t *testing.T) {
 	})
 }
 
-// A node that answers and does not catch up gets no vote, as a voter it would count for nothing but the
-// quorum, and nothing of it is left behind.
+// A node that responds but does not catch up gets no vote, which would only raise the quorum. It is removed again.
 func TestAddServerThatDoesNotCatchUp(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		d := g.addNode("d", func(o *raftstore.Options) { o.StallLimit = time.Hour })
-		hang := func() { // it still answers a greeting, and takes no entry
+		hang := func() { // it still answers probes, but accepts no entries
 			t.Helper()
 			d.disk.Resume()
 			time.Sleep(time.Minute)
@@ -147,7 +145,7 @@ func TestAddServerThatDoesNotCatchUp(t *testing.T) {
 			t.Fatalf("members %v", got)
 		}
 
-		// The caller goes away.
+		// The caller cancels.
 		hang()
 		ctx, cancel = context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, cancel)
@@ -156,7 +154,7 @@ func TestAddServerThatDoesNotCatchUp(t *testing.T) {
 			t.Fatalf("members %v", got)
 		}
 
-		// Somebody removes it: it stays removed.
+		// A concurrent removal is not undone.
 		hang()
 		time.AfterFunc(time.Second, func() {
 			if err := l.RemoveServer(t.Context(), "d"); err != nil {
@@ -169,7 +167,7 @@ func TestAddServerThatDoesNotCatchUp(t *testing.T) {
 			t.Fatalf("members %v", got)
 		}
 
-		// The leader is lost meanwhile: that is no "nothing was changed".
+		// Leadership is lost during the call. The error must not claim that nothing was changed.
 		time.AfterFunc(time.Second, func() { g.network.Isolate(l.id) })
 		err = l.AddServer(t.Context(), testServer("d"))
 		wantError(t, err, raftstore.ErrOutcomeUnknown)
@@ -203,13 +201,13 @@ func TestRemoveServer(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		f := g.followersOf(l)[0]
-		g.stopNode(f.id) // it is lost, and need not agree
+		g.stopNode(f.id) // removal does not need the lost node
 		if err := l.RemoveServer(t.Context(), f.id); err != nil {
 			t.Fatal(err)
 		}
 		g.propose(l, "x")
 
-		// The leader takes itself out: it steps down, and does not disturb those that are left.
+		// A leader that removes itself steps down and does not disrupt the remaining nodes.
 		if err := l.RemoveServer(t.Context(), l.id); err != nil {
 			t.Fatal(err)
 		}
@@ -227,7 +225,7 @@ func TestRemoveServer(t *testing.T) {
 		if err := last.RemoveServer(t.Context(), last.id); err == nil {
 			t.Error("the last member was removed")
 		}
-		// Now alone, it is confirmed by itself.
+		// As the only member, it confirms itself.
 		if mark := last.Mark(); confirmedMark(t, last, term) < mark {
 			t.Error("the only member is not confirmed")
 		}
@@ -248,7 +246,7 @@ func TestTransferLeadership(t *testing.T) {
 				t.Fatalf("%s leads, want %s", next.id, f.id)
 			}
 			if gap := time.Since(began); gap > 200*time.Millisecond {
-				t.Errorf("nobody led for %v", gap)
+				t.Errorf("no leader for %v", gap)
 			}
 			g.propose(f, "x")
 		}
@@ -286,7 +284,7 @@ func TestTransferToNodeBehind(t *testing.T) {
 		for range 3 {
 			refused(f.id, "entries behind", 0)
 		}
-		// Anybody is the one that has all.
+		// Without a named target, the up-to-date node is chosen.
 		if err := l.TransferLeadership(t.Context(), ""); err != nil {
 			t.Fatal(err)
 		}
@@ -315,7 +313,7 @@ func TestTransferToNobody(t *testing.T) {
 		g.stopNode(followers[0].id)
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
-		_, err := l.Propose(ctx, []byte("x")) // nobody takes it
+		_, err := l.Propose(ctx, []byte("x")) // no node can take over
 		wantError(t, err, raftstore.ErrOutcomeUnknown)
 		began := time.Now()
 		err = l.TransferLeadership(t.Context(), "")
@@ -326,12 +324,12 @@ func TestTransferToNobody(t *testing.T) {
 	})
 	virtualtime.Test(t, func(t *testing.T) {
 		if err := newGroup(t, "a").awaitLeader().TransferLeadership(t.Context(), ""); err == nil {
-			t.Error("handed over to nobody")
+			t.Error("transfer succeeded without an eligible target")
 		}
 	})
 }
 
-// One transfer at a time. This one comes to nothing: its target has everything, and cannot vote.
+// Only one transfer runs at a time. This one fails, because its target is up to date but cannot vote.
 func TestSecondTransfer(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
@@ -347,7 +345,7 @@ func TestSecondTransfer(t *testing.T) {
 			t.Error("handed over to a node that cannot vote")
 		}
 		f.disk.Resume()
-		time.Sleep(time.Second) // the node may still stand for the office that it was to take over
+		time.Sleep(time.Second) // the target may still start an election
 		g.propose(g.awaitLeader(), "x")
 		g.noFaults()
 	})

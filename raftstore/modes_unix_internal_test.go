@@ -13,7 +13,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestModes: nothing in the directory is for others, whatever the umask, and whatever an earlier release left.
+// No file in the directory is accessible to other users, regardless of the umask and of modes left by earlier
+// releases.
 func TestModes(t *testing.T) {
 	dir, _ := populatedDir(t)
 	opens := func() checkedSnapshots {
@@ -46,7 +47,7 @@ func TestModes(t *testing.T) {
 func closedToOthers(t *testing.T, dir string) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
-		if err != nil || path == dir { // the caller's
+		if err != nil || path == dir { // created by the caller
 			return err
 		}
 		info, err := e.Info()

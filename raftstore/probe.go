@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A probe asks a node who it is. It is a request for a pre-vote in term 0, which in raft v1.8.0 changes nothing, so a
-// node of an older release answers it too, with its name and term. A node of this release appends a report.
+// A probe requests a node's identity. It is a pre-vote request in term 0, which has no effect in raft v1.8.0, so
+// a node of an older release also responds, with its name and term. A node of this release appends a report.
 
 // report is a node's answer to a probe.
 type report struct {

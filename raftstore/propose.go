@@ -8,11 +8,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// largestEntry is what raft suggests: entries go over the connections in turn.
+// maxEntrySize is raft's suggested limit. Entries are sent sequentially, so a large one delays the rest.
 const largestEntry = raft.SuggestedMaxDataSize
 
-// Propose puts data into the log and returns what this node's Machine made of it, once it is applied. If ctx
-// ends before, the outcome is unknown.
+// Propose appends data to the log, waits until it is applied, and returns the result of this node's Machine. If
+// ctx ends first, the outcome is unknown.
 func (s *Store) Propose(ctx context.Context, data []byte) (result any, err error) {
 	if len(data) > largestEntry {
 		return nil, fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(data), largestEntry)
@@ -38,9 +38,8 @@ func (s *Store) Propose(ctx context.Context, data []byte) (result any, err error
 	return result, withCancelCause(ctx, err)
 }
 
-// proposalError sorts raft's errors by what the proposer may conclude. Whatever is not known to have been
-// refused before it was in a log is unknown: also a failure to write our own, for a write that failed may
-// be found to have happened.
+// proposalError classifies raft's errors for the proposer. The outcome is unknown unless the entry was certainly
+// rejected before reaching a log. That includes a failed local write, which may still have reached the disk.
 func proposalError(err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
@@ -51,9 +50,9 @@ func proposalError(err error) error {
 	return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
 }
 
-// callRaft runs a request to raft on a goroutine of its own, since raft's futures know no context, and returns
-// its answer, or ErrOutcomeUnknown itself when cancelled closes first. Close waits for these goroutines: raft
-// answers every future while it runs, but not all of those that it has left when it is shut down.
+// callRaft runs a raft request on a separate goroutine, because raft's futures take no context. It returns the
+// result, or a bare ErrOutcomeUnknown if cancelled is closed first. Close waits for these goroutines, because
+// raft resolves every future while it runs but may abandon some at shutdown.
 func (s *Store) callRaft(cancelled <-chan struct{}, request func() (any, error)) (any, error) {
 	type answer struct {
 		value any
@@ -78,7 +77,7 @@ func (s *Store) callRaft(cancelled <-chan struct{}, request func() (any, error))
 	}
 }
 
-// runRequest is callRaft for a request that has no result but its success.
+// runRequest is like callRaft, for a request that returns only an error.
 func (s *Store) runRequest(ctx context.Context, request func() error) error {
 	_, err := s.callRaft(ctx.Done(), func() (any, error) { return nil, request() })
 	return withCancelCause(ctx, err)

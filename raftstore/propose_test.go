@@ -53,8 +53,8 @@ func TestProposeRefused(t *testing.T) {
 	})
 }
 
-// The entry is in the log of a leader that was cut off. Nobody may be told that it was refused: another
-// history would have kept it.
+// An entry in a partitioned leader's log must not be reported as rejected, because it could still have been
+// committed.
 func TestProposeOutcomeUnknown(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
@@ -84,7 +84,7 @@ func TestProposeGivenUp(t *testing.T) {
 	})
 }
 
-// An own disk that fails says nothing about what is on it.
+// After a failed local write, the outcome is unknown.
 func TestProposeOnFailingDisk(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
@@ -116,8 +116,7 @@ func TestProposeConcurrently(t *testing.T) {
 	})
 }
 
-// Whatever is under way when a store is closed gets an answer, and no goroutine stays: the bubble would
-// not end.
+// Close completes all pending calls and leaks no goroutine, which would block the synctest bubble.
 func TestCloseWhileBusy(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")

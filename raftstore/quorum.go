@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// ErrNoQuorum means that the voters that answer would be no majority after a change; nothing was changed. Raft counts
-// by a new list of members as soon as it is in the log, so such a change could be neither committed nor undone.
+// ErrNoQuorum means that the reachable voters would not be a majority after a change; nothing was changed. Raft
+// uses a new configuration as soon as it is in the log, so such a change could be neither committed nor undone.
 var ErrNoQuorum = errors.New("the witness would lose its quorum")
 
 func majority(voters int) int { return voters/2 + 1 }
@@ -29,7 +29,7 @@ func voterIDs(members []Server) []string {
 // Answering returns the members that accept a message of this leader sent after the call, and the leader itself. It
 // waits at most one RPC timeout, and not for members whose last message failed. It is nil if this node does not lead.
 func (s *Store) Answering(ctx context.Context) []string {
-	answering, _ := s.awaitAnswers(ctx, func(answering []string) bool { // nil with every error
+	answering, _ := s.awaitAnswers(ctx, func(answering []string) bool { // nil on error
 		return !slices.ContainsFunc(s.Servers(), func(m Server) bool {
 			return !slices.Contains(answering, m.ID) && !s.peers.lastContact(raft.ServerID(m.ID)).lost
 		})
@@ -37,7 +37,7 @@ func (s *Store) Answering(ctx context.Context) []string {
 	return answering
 }
 
-// awaitAnswers collects the members that answer until they are enough, or for one RPC timeout.
+// awaitAnswers collects responding members until there are enough, for at most one RPC timeout.
 func (s *Store) awaitAnswers(ctx context.Context, enough func(answering []string) bool) ([]string, error) {
 	term, mark := s.raft.CurrentTerm(), s.Mark()
 	wait, cancel := context.WithTimeout(ctx, s.timing.RPC)
@@ -67,9 +67,9 @@ func (s *Store) awaitAnswers(ctx context.Context, enough func(answering []string
 	}
 }
 
-// checkQuorum returns ErrNoQuorum unless a majority of voters answers now and keeps up: one that is far behind would
-// hold up every commit. The node named absent does not count, for it does not answer at the address that it is about
-// to get; the node named present does, for it has answered there.
+// checkQuorum returns ErrNoQuorum unless a majority of voters is reachable and up to date; a voter that lags far
+// behind would delay every commit. The node named absent does not count, because it is unreachable at its new
+// address. The node named present counts, because it has responded at its new address.
 func (s *Store) checkQuorum(ctx context.Context, voters []string, present, absent string) error {
 	term, committed := s.raft.CurrentTerm(), s.raft.CommitIndex()
 	silent := func(answering []string) []string {
@@ -89,7 +89,7 @@ func (s *Store) checkQuorum(ctx context.Context, voters []string, present, absen
 		ErrNoQuorum, len(voters)-len(missing), len(voters), needed, strings.Join(missing, ", "))
 }
 
-// CheckRemoval returns ErrNoQuorum if the group could not go on without the member. Nothing is changed.
+// CheckRemoval returns ErrNoQuorum if the group would lose quorum without the member. It changes nothing.
 func (s *Store) CheckRemoval(ctx context.Context, id string) error {
 	voters := voterIDs(s.Servers())
 	if !slices.Contains(voters, id) {

@@ -27,7 +27,7 @@ func TestChangesThatWouldLoseTheQuorum(t *testing.T) {
 				g := newGroup(t, "a", "b", "c")
 				l := g.awaitLeader()
 				healthy, lost := g.followersOf(l)[0], g.followersOf(l)[1]
-				lose(g, lost.id) // a moment ago: its last answer is recent
+				lose(g, lost.id) // just now, so its last response is recent
 				last := l.Status().Last
 				for _, id := range []string{healthy.id, l.id} {
 					err := l.RemoveServer(t.Context(), id)
@@ -56,7 +56,7 @@ func TestChangesThatWouldLoseTheQuorum(t *testing.T) {
 	}
 }
 
-// A node that already runs at its new address counts, although the leader has not heard it there.
+// A node that already runs at its new address counts, although the leader has not yet replicated to it there.
 func TestMoveWhileAnotherNodeIsDown(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")

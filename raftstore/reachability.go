@@ -12,7 +12,7 @@ import (
 // A leader opens Raft's connections itself, so it keeps its quorum behind a firewall that lets nothing in. Followers
 // therefore check both of its ports, and the leader collects the results over its own connections.
 
-// link says which ports of another node answered.
+// link records which ports of another node responded.
 type link struct {
 	Raft bool `json:"raft"`
 	API  bool `json:"api"`
@@ -20,8 +20,8 @@ type link struct {
 
 func (l link) works() bool { return l.Raft && l.API }
 
-// stepDownRounds is for how many RPC timeouts a leader must be unreachable before it hands over. It outlasts a report
-// that was made before the leader started, and a moment of overload.
+// stepDownRounds is the number of RPC timeouts for which a leader must be unreachable before it transfers
+// leadership. It outlasts a report from before the leader started, and a brief overload.
 const stepDownRounds = 3
 
 // checkLinks checks other nodes, keeps the results for probes, and returns the reports of the nodes that answered.
@@ -43,8 +43,8 @@ func (s *Store) checkLinks(ctx context.Context) map[string]report {
 	return reports
 }
 
-// nodesToCheck are all others for the leader. A follower checks the leader, and its possible successors only when the
-// leader has failed a check.
+// nodesToCheck returns all other nodes on the leader. A follower checks the leader, and checks possible
+// successors only after the leader has failed a check.
 func (s *Store) nodesToCheck() []Server {
 	leader, known := s.Leader()
 	if !known {
@@ -74,8 +74,8 @@ func (s *Store) reachAPI(ctx context.Context, node string) error {
 // linkTable holds, for the leader and each node that answered it, that node's links.
 type linkTable map[string]map[string]link
 
-// leaderUnreachable reports whether a voter has failed to reach the leader, and those that have not are no majority.
-// A voter that has not checked, like one of an older release, counts for the leader.
+// leaderUnreachable reports whether a voter has failed to reach the leader and the remaining voters are not a
+// majority. A voter that has not checked, such as one of an older release, counts as reaching the leader.
 func (t linkTable) leaderUnreachable(leader string, voters []string) bool {
 	reaching, failing := 0, 0
 	for _, voter := range voters {
@@ -89,8 +89,8 @@ func (t linkTable) leaderUnreachable(leader string, voters []string) bool {
 	return failing > 0 && reaching < majority(len(voters))
 }
 
-// successors are the voters that a majority reaches, and that reach a majority for their election. Handing over to any
-// other node would only move the problem, or bring the leadership back.
+// successors returns the voters that a majority can reach, and that can reach a majority to be elected. A
+// transfer to any other node would only move the problem, or return leadership to this node.
 func (t linkTable) successors(leader string, voters []string) []string {
 	var all []string
 	for _, candidate := range voters {

@@ -12,7 +12,7 @@ import (
 // entry acknowledged before this call. It writes no log entry; it reads the commit index and then confirms
 // leadership.
 func (s *Store) ReadIndex(ctx context.Context) (uint64, error) {
-	// Before a barrier of its term is applied, a leader does not know all that is committed: no leadership yet.
+	// A leader does not know the full commit index until a barrier of its term is applied.
 	term := s.leadingTerm()
 	if term == 0 {
 		return 0, ErrNotLeader
@@ -37,14 +37,14 @@ func (s *Store) Read(ctx context.Context) error {
 	return s.WaitApplied(ctx, index)
 }
 
-// lastOfMachine returns the last index up to the one given whose entry is the machine's. The others, the
-// barriers and changes of the group, never reach the machine; to wait for one would be to wait forever.
+// lastMachineIndex returns the index of the last state machine entry at or before the given index. Barriers and
+// membership changes never reach the machine, so waiting for one would block forever.
 func (s *Store) lastOfMachine(committed uint64) (uint64, error) {
 	applied := s.fsm.applied.Load()
 	for index := committed; index > applied; index-- {
 		var entry raft.Log
 		if err := s.log.GetLog(index, &entry); errors.Is(err, raft.ErrLogNotFound) {
-			break // only what is in a snapshot leaves the log, and a snapshot is of what was applied
+			break // compacted entries are in a snapshot, so they were applied
 		} else if err != nil {
 			return 0, fmt.Errorf("read the log at %d: %w", index, err)
 		}

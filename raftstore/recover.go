@@ -16,7 +16,7 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// Offline is the data directory of a node that does not run. The node cannot start until Close.
+// Offline is the data directory of a stopped node. The node cannot start until Close.
 type Offline struct {
 	dir      string
 	stores   *Stores
@@ -24,7 +24,7 @@ type Offline struct {
 	log      []*raft.Log        // all entries, also those that the snapshot covers
 }
 
-// OpenOffline checks and reads the data directory of node id. insecure is that of [Options].
+// OpenOffline checks and reads the data directory of node id. For insecure, see [Options].
 func OpenOffline(dir, id string, insecure bool, logger *slog.Logger) (*Offline, error) {
 	if _, err := os.Stat(filepath.Join(dir, logFile)); err != nil {
 		return nil, fmt.Errorf("%s holds no Raft log (%w): use a node that has its data, or restore a backup", dir, err)
@@ -159,9 +159,8 @@ func (s *Offline) Backup(w io.Writer, m Machine, omit func(entries [][]byte) (ma
 	return writeBackup(w, backupMeta{index, term, uint64(content.Len())}, &content)
 }
 
-// SetAddresses gives members other addresses, by their ids, wherever the log and the newest snapshot name them. Ids,
-// votes, indexes and terms stay, so the group keeps all its guarantees whichever of its nodes this is done on. After an
-// interruption it can be called again.
+// SetAddresses changes members' addresses, by ID, throughout the log and the newest snapshot. IDs, votes, indexes
+// and terms are unchanged, so it is safe on any subset of the nodes. It can be repeated after an interruption.
 func (s *Offline) SetAddresses(addresses map[string]string) error {
 	moved := func(group raft.Configuration) (raft.Configuration, bool) {
 		next := group.Clone()
@@ -194,7 +193,7 @@ func (s *Offline) SetAddresses(addresses map[string]string) error {
 	return nil
 }
 
-// copySnapshot replaces the newest snapshot by a copy with another group.
+// copySnapshot replaces the newest snapshot with a copy that has another configuration.
 func (s *Offline) copySnapshot(group raft.Configuration) error {
 	old := s.snapshot
 	_, content, err := s.stores.Snapshots.Open(old.ID)

@@ -13,9 +13,9 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// A data directory may be a mount point, so its contents are replaced file by file. The new files are complete in a
-// subdirectory before the first old one moves. The format file leaves first and arrives last, and no release starts
-// without it. Which subdirectories exist says how far an interrupted replacement has come.
+// A data directory may be a mount point, so its contents are replaced file by file. The new files are fully
+// staged in a subdirectory before any old file moves. The format file is moved out first and moved in last, and
+// no release starts without it. The existing subdirectories show the progress of an interrupted replacement.
 const (
 	stagingDir = "recovery.new"
 	leavingDir = "recovery.old"
@@ -33,10 +33,10 @@ type Replacement struct {
 	rename func(from, to string) error // nil: os.Rename; tests interrupt here
 }
 
-// Staging is where the new contents are prepared.
+// Staging returns the directory in which the new contents are prepared.
 func (r Replacement) Staging() string { return filepath.Join(r.Dir, stagingDir) }
 
-// Contents names what a replacement would move aside. A missing directory has none.
+// Contents lists the files that a replacement would move away. A missing directory has none.
 func (r Replacement) Contents() ([]string, error) {
 	entries, err := os.ReadDir(r.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -62,7 +62,7 @@ func exists(path string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// Begin removes what an earlier attempt has prepared and not committed.
+// Begin removes the uncommitted files of an earlier attempt.
 func (r Replacement) Begin() error {
 	if r.Interrupted() {
 		return fmt.Errorf("a recovery of %s was interrupted: finish it with witnessd recover", r.Dir)
@@ -78,7 +78,7 @@ func (r Replacement) Commit(old *Offline) (kept string, err error) {
 		if err = os.MkdirAll(leaving, 0o700); err == nil {
 			err = r.move(r.Dir, leaving, formatFile)
 		}
-		err = errors.Join(err, old.Close()) // only now can no node start on it any more
+		err = errors.Join(err, old.Close()) // from here on no node can start on the directory
 	}
 	if err == nil && exists(leaving) {
 		kept, err = r.moveAside(leaving)
@@ -149,7 +149,8 @@ func (r Replacement) renameFile(from, to string) error {
 	return os.Rename(from, to)
 }
 
-// WriteFile replaces a private file beside or outside the log: after a crash it is as before, or complete.
+// WriteFile atomically replaces a private file other than the log. A crash leaves the old or the complete new
+// version.
 func WriteFile(path string, content []byte) error {
 	temp := path + unfinished
 	err := writeSynced(temp, string(content))

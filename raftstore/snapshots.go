@@ -18,7 +18,7 @@ import (
 
 const (
 	snapshotDir    = "snapshots" // raft's name for it
-	unfinished     = ".tmp"      // raft's ending of a snapshot that is being written
+	unfinished     = ".tmp"      // raft's suffix for an unfinished snapshot
 	snapshotMeta   = "meta.json"
 	snapshotState  = "state.bin"
 	snapshotSum    = "meta.sum"
@@ -45,7 +45,7 @@ func openSnapshots(dir string, log hclog.Logger) (checkedSnapshots, error) {
 	if s.FileSnapshotStore, err = raft.NewFileSnapshotStoreWithLogger(dir, snapshotsKept, log); err != nil {
 		return s, err
 	}
-	return s, restrictModes(s.dir) // earlier releases left them open
+	return s, restrictModes(s.dir) // earlier releases left them accessible to other users
 }
 
 // restrictModes removes group and world permissions. Raft creates its files according to the umask.
@@ -63,7 +63,8 @@ func restrictModes(dir string) error {
 	})
 }
 
-// removeAll removes what a directory holds under names of a pattern. The directory itself may be called anything.
+// removeAll removes the directory's entries that match a pattern. The directory's path is not treated as a
+// pattern.
 func removeAll(dir, pattern string) error {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -77,7 +78,7 @@ func removeAll(dir, pattern string) error {
 	return err
 }
 
-// checkWritable tries what raft tries too, and keeps what kind of error it is.
+// checkWritable performs the same write test as raft, but preserves the error's type.
 func checkWritable(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
@@ -89,8 +90,8 @@ func checkWritable(dir string) error {
 	return errors.Join(f.Close(), os.Remove(f.Name()))
 }
 
-// metaSum covers what is known before the state is written. The size and the state's own checksum are
-// compared with the state.
+// metaSum returns a checksum of the metadata known before the state is written. The size and the state's checksum
+// are verified against the state instead.
 func metaSum(m raft.SnapshotMeta) (string, error) {
 	m.Size, m.Peers = 0, nil
 	text, err := json.Marshal(m)
@@ -111,7 +112,7 @@ func (s checkedSnapshots) Create(
 	if err == nil {
 		err = writeSynced(filepath.Join(dir, snapshotSum), sum)
 	}
-	// Before anything of the state is in it; raft makes no further files in it.
+	// Restrict access before any state is written. Raft creates no further files here.
 	if err = errors.Join(err, restrictModes(dir)); err != nil {
 		return nil, errors.Join(err, sink.Cancel(), os.RemoveAll(dir))
 	}
@@ -133,8 +134,8 @@ func (s snapshotSink) removedIf(err error) error {
 	return errors.Join(err, os.RemoveAll(s.dir))
 }
 
-// List returns the snapshots that are what they were written as, the newest first. It reads them for that: if
-// raft got to know of one that it cannot restore, and of no other, it would not start, whatever the log holds.
+// List returns the intact snapshots, newest first. It reads them in full, because raft refuses to start,
+// regardless of the log, if it can restore none of the listed snapshots.
 func (s checkedSnapshots) List() ([]*raft.SnapshotMeta, error) {
 	all, err := s.FileSnapshotStore.List()
 	if err != nil {
@@ -182,7 +183,7 @@ func (s checkedSnapshots) check(m *raft.SnapshotMeta) error {
 	}
 	got, err := os.ReadFile(filepath.Join(dir, snapshotSum))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // by an earlier release
+		return nil // written by an earlier release
 	}
 	want, sumErr := metaSum(*m)
 	if err = errors.Join(err, sumErr); err != nil {
@@ -194,7 +195,7 @@ func (s checkedSnapshots) check(m *raft.SnapshotMeta) error {
 	return nil
 }
 
-// highestIndex is the highest index that a snapshot here was taken at, whole or not: its directory is named after it.
+// highestIndex returns the highest index of any snapshot, intact or not, from the directory names.
 func (s checkedSnapshots) highestIndex() (highest uint64, err error) {
 	entries, err := os.ReadDir(s.dir)
 	for _, e := range entries {

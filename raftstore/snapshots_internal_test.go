@@ -16,7 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// newestSnapshot is the directory of the newest snapshot.
+// newestSnapshot returns the directory of the newest snapshot.
 func newestSnapshot(t *testing.T, dir string) string {
 	t.Helper()
 	all, err := filepath.Glob(filepath.Join(dir, snapshotDir, "*"))
@@ -27,13 +27,13 @@ func newestSnapshot(t *testing.T, dir string) string {
 	return all[1]
 }
 
-// withoutNewest is what must be there when the newest snapshot was passed over.
+// withoutNewest returns the expected contents when the newest snapshot is skipped.
 func (k kept) withoutNewest() kept {
 	k.snapshots = k.snapshots[1:]
 	return k
 }
 
-// TestDamagedSnapshot flips a bit in every byte of a snapshot. It is taken as it was written or passed over.
+// TestDamagedSnapshot flips a bit in every byte of a snapshot, which must then be read correctly or skipped.
 func TestDamagedSnapshot(t *testing.T) {
 	dir, all := populatedDir(t)
 	s, err := openSnapshots(dir, newRaftLog(slog.New(slog.DiscardHandler)))
@@ -70,7 +70,7 @@ func TestDamagedSnapshot(t *testing.T) {
 		}
 	}
 	if passed < 200 {
-		t.Errorf("passed over %d times only", passed)
+		t.Errorf("skipped only %d times", passed)
 	}
 }
 
@@ -83,15 +83,15 @@ func TestTornSnapshots(t *testing.T) {
 		file     string
 		survives bool // nothing is lost
 	}{
-		"state is missing": {remove, snapshotState, false},
-		"state is cut":     {cut, snapshotState, false},
-		"state is empty":   {empty, snapshotState, false},
-		"meta is missing":  {remove, snapshotMeta, false},
-		"meta is cut":      {cut, snapshotMeta, false},
-		"meta is empty":    {empty, snapshotMeta, false},
-		"sum is missing":   {remove, snapshotSum, true}, // as in one by an earlier release
-		"sum is empty":     {empty, snapshotSum, false},
-		"all is missing":   {remove, "", false},
+		"state is missing":   {remove, snapshotState, false},
+		"state is truncated": {cut, snapshotState, false},
+		"state is empty":     {empty, snapshotState, false},
+		"meta is missing":    {remove, snapshotMeta, false},
+		"meta is truncated":  {cut, snapshotMeta, false},
+		"meta is empty":      {empty, snapshotMeta, false},
+		"sum is missing":     {remove, snapshotSum, true}, // as in a snapshot from an earlier release
+		"sum is empty":       {empty, snapshotSum, false},
+		"all is missing":     {remove, "", false},
 		"an empty directory": {func(path string) error {
 			return errors.Join(os.RemoveAll(path), os.MkdirAll(path, 0o700))
 		}, "", false},
@@ -114,7 +114,7 @@ func TestTornSnapshots(t *testing.T) {
 			if test.survives {
 				return
 			}
-			// The other one too: then the log has no beginning.
+			// With both snapshots damaged, the start of the log is lost.
 			if err := os.RemoveAll(old); err != nil {
 				t.Fatal(err)
 			}
@@ -132,8 +132,8 @@ func TestTornSnapshots(t *testing.T) {
 	}
 }
 
-// TestDamagedSnapshotBeyondTheLog: the node got a snapshot from the leader and has little or nothing in its log.
-// To go back to an older snapshot, or to none, would be to forget what it has said that it has.
+// A node that got a snapshot from the leader has few or no log entries. It must not fall back to an older
+// snapshot, or to none, because it would lose acknowledged entries.
 func TestDamagedSnapshotBeyondTheLog(t *testing.T) {
 	for name, entries := range map[string]uint64{"a short log": 50, "no log": 0} {
 		t.Run(name, func(t *testing.T) {
@@ -175,8 +175,8 @@ func TestDamagedSnapshotBeyondTheLog(t *testing.T) {
 	}
 }
 
-// TestUnfinishedSnapshots are removed when the node starts again, and at once when they fail: each would take
-// as much room as the state, and raft never looks at them again.
+// Unfinished snapshots are removed on restart, and failed ones immediately. Each is as large as the state, and
+// raft never cleans them up.
 func TestUnfinishedSnapshots(t *testing.T) {
 	dir, all := populatedDir(t)
 	left := filepath.Join(dir, snapshotDir, "9-999-1234567890123.tmp")
@@ -202,7 +202,7 @@ func TestUnfinishedSnapshots(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Its place is taken: it cannot be finished, as when there is no room left.
+	// The final path already exists, so finishing fails, as on a full disk.
 	if err := os.MkdirAll(filepath.Join(dir, snapshotDir, sink.ID(), "taken"), 0o700); err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,7 @@ var errStarting = errors.New("this node is being started")
 // or emptied directories: they still list this node and would overwrite the restored log. Identities prevent this
 // too, but older releases have none.
 func (t *transport) refuseIfSoleVoter(r *raft.Raft, rpc raft.RPC) error {
-	future := r.GetConfiguration() // resolved when it is returned
+	future := r.GetConfiguration() // already resolved
 	if err := future.Error(); err != nil {
 		return err
 	}

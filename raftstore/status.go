@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// Role is what a node does in its group.
+// Role is a node's Raft role.
 type Role string
 
 // The roles of a node.
@@ -19,7 +19,7 @@ const (
 	Stopped   Role = "stopped"
 )
 
-// Status is what one node knows of the group, for people to read. By the time it is read it may be old.
+// Status is one node's view of the group, for display. It may be stale.
 type Status struct {
 	ID        string
 	Role      Role
@@ -48,7 +48,7 @@ type Peer struct {
 	Match uint64    // the last entry that its log is known to share with the leader's
 }
 
-// State returns what this node does now.
+// State returns this node's current role.
 func (s *Store) State() Role {
 	switch s.raft.State() {
 	case raft.Leader:
@@ -65,8 +65,7 @@ func (s *Store) State() Role {
 // CurrentTerm returns the newest term that this node knows of.
 func (s *Store) CurrentTerm() uint64 { return s.raft.CurrentTerm() }
 
-// Leader returns the node that this one takes for the leader; a follower that was cut off, for a while
-// after the group has another.
+// Leader returns the leader as known to this node. A partitioned follower may briefly return a former leader.
 func (s *Store) Leader() (Server, bool) {
 	if s.identity.get().catchingUp() && clock.Since(s.raft.LastContact()) > s.timing.RPC {
 		return Server{}, false // raft forgets a leader at its election timeout, and this node has none
@@ -75,14 +74,14 @@ func (s *Store) Leader() (Server, bool) {
 	return Server{ID: string(id), Address: string(address)}, id != ""
 }
 
-// LeaderChanged returns a channel that is closed when the result of Leader has changed. Take it before calling that.
+// LeaderChanged returns a channel that is closed when the result of Leader changes. Call it before Leader.
 func (s *Store) LeaderChanged() <-chan struct{} { return s.leaders.nextSignal() }
 
 // LastCommitted returns the index of the machine's last committed entry, which Status.Applied reaches when the node has
 // caught up. Status.Committed also counts raft's own entries, which are never applied.
 func (s *Store) LastCommitted() (uint64, error) { return s.lastOfMachine(s.raft.CommitIndex()) }
 
-// Status returns what this node knows of the group.
+// Status returns this node's view of the group.
 func (s *Store) Status() Status {
 	leader, _ := s.Leader()
 	st := Status{

@@ -14,12 +14,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Options say what Open opens.
+// Options configure a Store.
 type Options struct {
 	ID      string      // names this node in the group; a directory is refused under any other name
-	Dir     string      // is this node's alone; made if it is missing
-	Stream  StreamLayer // belongs to the store from here on: closed with it, and when Open fails
-	Machine Machine     // is empty; Open brings it to the newest snapshot
+	Dir     string      // exclusive to this node; created if missing
+	Stream  StreamLayer // owned by the store: closed by Close, or when Open fails
+	Machine Machine     // must be empty; Open restores the newest snapshot into it
 
 	// Insecure means that Stream is unauthenticated. The directory records the mode and cannot be opened in the
 	// other.
@@ -27,9 +27,9 @@ type Options struct {
 
 	Logger *slog.Logger
 
-	// Bootstrap lists the first members of a new group, this node among them. Each of them may be started
-	// with the same list, any number of times: the group is founded when all of them run and are empty. Any other
-	// node without state waits, without a vote, until a leader admits it: see AddServer and Supervise.
+	// Bootstrap lists the initial members of a new group, including this node. Each may be started with the same
+	// list any number of times: the group is founded once all of them are running and empty. Any other node
+	// without state waits, without a vote, until a leader admits it: see AddServer and Supervise.
 	Bootstrap []Server
 
 	// CheckAPI returns nil if this node reaches the service that the named node offers to clients. A node whose
@@ -37,14 +37,13 @@ type Options struct {
 	CheckAPI func(ctx context.Context, node string) error
 
 	Timing       Timing // zero: DefaultTiming
-	TrailingLogs uint64 // entries kept behind a snapshot, for nodes that were away; zero: 10240
+	TrailingLogs uint64 // entries retained after a snapshot, for lagging nodes; zero: 10240
 
-	// OnFault is called, at most once, when the disk hangs or fails: see disk.go for which cases. It should
-	// end the process, with a message and an exit code of its own, and without Close, which would wait for
-	// that same disk. It must not return where that can be helped: raft then panics, hangs, or, after a
-	// write that failed, goes on trying. Nil panics.
+	// OnFault is called at most once, when the disk hangs or fails (see disk.go). It should exit the process with
+	// its own message and exit code, without calling Close, which would wait for the same disk. If it returns,
+	// raft panics, hangs, or keeps retrying a failed write. If OnFault is nil, a fault panics.
 	OnFault    func(error)
-	StallLimit time.Duration // how long a call to the disk may take; zero: 2 s
+	StallLimit time.Duration // timeout of a disk call; zero: 2 s
 
 	Stores *Stores // instead of files in Dir, for tests
 }
@@ -113,15 +112,15 @@ type Store struct {
 	requests   sync.WaitGroup // goroutines that wait for raft; none is added once closed is set
 	closed     bool
 
-	leaderships broadcast     // rings when leadership or its term has changed
-	leaders     broadcast     // rings when this node takes another one for the leader, or none
+	leaderships broadcast     // signals a change of leadership or its term
+	leaders     broadcast     // signals a change of the known leader
 	closing     chan struct{} // closed when Close begins
 	watcher     sync.WaitGroup
 	closeOnce   sync.Once
 	closeErr    error
 }
 
-// membership is what changes of the members and of the leader need.
+// membership holds the state of membership changes and leadership transfers.
 type membership struct {
 	checkAPI func(ctx context.Context, node string) error
 	changing chan struct{}         // see lockMembers
@@ -206,7 +205,7 @@ func (s *Store) start(o Options, logger hclog.Logger) error {
 	config.MaxAppendEntries = 512
 	config.BatchApplyCh = true
 	config.NoLegacyTelemetry = true
-	config.ShutdownOnRemove = false // a node that was removed goes on showing its state
+	config.ShutdownOnRemove = false // a removed node keeps reporting its state
 	config.TrailingLogs = cmp.Or(o.TrailingLogs, config.TrailingLogs)
 
 	cache, err := raft.NewLogCache(config.MaxAppendEntries, watchedLog{log: s.stores.Log, disk: s.disk})
@@ -216,8 +215,8 @@ func (s *Store) start(o Options, logger hclog.Logger) error {
 	s.log = cache
 	s.identity.storage = watchedIdentity{s.identity.storage, s.disk}
 	stable := newWatchedStable(s.stores.Stable, s.disk)
-	// Raft panics over entries that it misses, as when it has to go back to an older snapshot because the machine
-	// refuses the newest.
+	// Raft panics on missing entries, for example when it falls back to an older snapshot because the machine
+	// rejects the newest.
 	err = recoverDamage(func() (err error) {
 		s.raft, err = raft.NewRaft(config, s.fsm, s.log, stable, s.stores.Snapshots, s.network)
 		return err
@@ -252,8 +251,8 @@ func (s *Store) startFounding(first []Server) {
 	s.requests.Go(func() { s.runFounding(ctx, first) })
 }
 
-// Close stops this node and waits until everything of it has ended. A leader that wants to leave without a
-// gap calls TransferLeadership first.
+// Close stops this node and waits for its goroutines. To avoid a period without a leader, call TransferLeadership
+// first.
 func (s *Store) Close() error {
 	s.closeOnce.Do(func() { s.closeErr = s.close() })
 	return s.closeErr
@@ -266,8 +265,8 @@ func (s *Store) close() error {
 	close(s.closing)
 	s.watcher.Wait()
 
-	// Raft answers what it was asked before it is shut down; afterwards it may leave some of it unanswered.
-	// On a disk that hangs it answers nothing, and then it is better to leave goroutines behind.
+	// Wait for pending requests first, because raft may abandon them after shutdown. On a hung disk they never
+	// finish, and leaking goroutines is better than blocking.
 	answered := make(chan struct{})
 	go func() {
 		s.requests.Wait()
@@ -279,7 +278,7 @@ func (s *Store) close() error {
 	}
 
 	stopped := s.raft.Shutdown()
-	err := s.network.Close() // ends the calls to other nodes that raft waits for
+	err := s.network.Close() // aborts the RPCs that raft is waiting for
 	err = errors.Join(err, stopped.Error())
 	s.disk.close()
 	return errors.Join(err, s.stores.Close())

@@ -19,8 +19,8 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// Stores is where raft keeps what it must not forget. Open makes one in a directory; a test may hand in
-// another, see package raftstoretest.
+// Stores holds raft's persistent state. Open creates it in a directory. Tests may supply their own, see package
+// raftstoretest.
 type Stores struct {
 	Log       raft.LogStore
 	Stable    raft.StableStore
@@ -31,16 +31,14 @@ type Stores struct {
 const (
 	logFile = "raft.db"
 
-	// Another process on the directory is most often this program, being stopped by its supervisor.
+	// The directory's lock is usually held by an earlier run of this program that is still shutting down.
 	lockTimeout = time.Second
 
-	// The newest could be damaged by the disk; the one before it is of use as long as the log still
-	// reaches back to it.
+	// If the newest snapshot is corrupt, the previous one is usable as long as the log reaches back to it.
 	snapshotsKept = 2
 )
 
-// openStores makes or opens the files in dir. Only one process can have them. Nothing is written to a log
-// before all of it was read and found to be whole.
+// openStores creates or opens the files in dir, exclusively. It verifies the whole log before writing to it.
 func openStores(dir string, log hclog.Logger) (*Stores, error) {
 	path := filepath.Join(dir, logFile)
 	first, err := isFirstStart(dir, path)
@@ -66,8 +64,8 @@ func openStores(dir string, log hclog.Logger) (*Stores, error) {
 	return &Stores{Log: checkedLog{bolt}, Stable: checkedStable{bolt}, Snapshots: snapshots, Close: bolt.Close}, nil
 }
 
-// isFirstStart refuses the log of a node that was started before if it is missing or empty. To make it again
-// would be to forget this node's votes, and entries that it has promised to keep.
+// isFirstStart reports whether the node starts for the first time. It fails if the node has run before but its
+// log is missing or empty, because a new log would lose its votes and acknowledged entries.
 func isFirstStart(dir, path string) (bool, error) {
 	info, err := os.Stat(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -80,7 +78,7 @@ func isFirstStart(dir, path string) (bool, error) {
 		return true, err
 	}
 	if err == nil && info.Size() > 0 {
-		// The first start was cut short, by a full disk say, before bbolt had made its file.
+		// The first start was interrupted, for example by a full disk, before bbolt had initialized its file.
 		return true, os.Truncate(path, 0)
 	}
 	return true, nil
@@ -96,7 +94,7 @@ func hasBoltPrefix(path string) bool {
 	return isHead || len(bytes.Trim(text, "\x00")) == 0
 }
 
-// firstWrite is how much bbolt writes when it makes a file; what is shorter has never held anything.
+// initialFileSize is the size of a new bbolt file. A shorter file has never held data.
 func firstWrite() int64 { return 4 * int64(os.Getpagesize()) }
 
 // mustBeFirstStart fails if an earlier start got far enough to acknowledge anything.
@@ -107,7 +105,7 @@ func mustBeFirstStart(dir, path string) error {
 	return nil
 }
 
-// checkStores reads everything. While it does, no other process can write.
+// checkStores verifies all stored data, while no other process can write.
 func checkStores(dir, path string, log hclog.Logger) error {
 	bolt, err := openBolt(path, true)
 	if errors.Is(err, errInUse) || errors.Is(err, fs.ErrPermission) {
@@ -118,10 +116,10 @@ func checkStores(dir, path string, log hclog.Logger) error {
 	case why != nil && isSystemError(why):
 		err = fmt.Errorf("read %s: %w", path, withRemedy(why))
 	case why != nil:
-		err = damagedFile(path, why) // in more words than bbolt's
+		err = damagedFile(path, why) // more detailed than bbolt's error
 	case errors.Is(err, ErrDamaged):
 		err = damagedFile(path, err)
-	case err != nil: // the file is whole: it is the machine
+	case err != nil: // a system error, not corruption
 	case !used:
 		err = mustBeFirstStart(dir, path)
 	default:

@@ -15,7 +15,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// onFiles is a node alone, with its state in a directory.
+// onFiles starts a single node with its state in a directory.
 func onFiles(t *testing.T, dir string, change func(*raftstore.Options)) (*group, *node) {
 	t.Helper()
 	g := newGroup(t)
@@ -75,10 +75,10 @@ func TestReadAfterSnapshot(t *testing.T) {
 	})
 }
 
-// A snapshot by a newer program: the machine says what to do, and its word must reach people.
+// The machine's error for a snapshot from a newer release must reach the user.
 func TestSnapshotThatTheMachineRefuses(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		for _, trailing := range []uint64{0, 5} { // the log reaches back, and it does not
+		for _, trailing := range []uint64{0, 5} { // with and without a log that reaches back
 			dir := t.TempDir()
 			g, n := onFiles(t, dir, func(o *raftstore.Options) { o.TrailingLogs = trailing })
 			for range 2 {
@@ -107,7 +107,7 @@ func TestSnapshotThatTheMachineRefuses(t *testing.T) {
 	})
 }
 
-// older is a machine of an earlier release.
+// oldMachine is the state machine of an earlier release.
 type older struct{ *notes }
 
 func (older) Restore(io.Reader) error { return errors.New("upgrade this node") }
@@ -120,7 +120,7 @@ func TestDirectoryInUse(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "in use by another process") {
 			t.Fatalf("opened twice: %v", err)
 		}
-		g.propose(g.awaitLeader(), "x") // the first does not notice
+		g.propose(g.awaitLeader(), "x") // the first store is unaffected
 	})
 }
 
@@ -143,26 +143,27 @@ func TestFormat(t *testing.T) {
 	tests := map[string]struct {
 		files    map[string]string
 		insecure bool
-		want     string // in the error; empty: opens
+		want     string // expected in the error; empty: success
 	}{
-		"an empty directory":      {},
-		"ours":                    {files: map[string]string{"format": "witnessd-raft 1\n"}},
-		"a file system's root":    {files: map[string]string{"lost+found/x": ""}},
-		"a start that was cut":    {files: map[string]string{"format.tmp": "witness"}},
-		"a newer format":          {files: map[string]string{"format": "witnessd-raft 2\n"}, want: "upgrade"},
-		"another program's":       {files: map[string]string{"format": "postgres 17"}, want: "not a format"},
-		"an empty format":         {files: map[string]string{"format": ""}, want: "not a format"},
-		"no format":               {files: map[string]string{"raft.db": ""}, want: "has no file"},
-		"somebody's home":         {files: map[string]string{".bashrc": ""}, want: "has no file"},
-		"a log that is not a log": {files: map[string]string{"format": "witnessd-raft 1", "raft.db": "x"}, want: "raft.db"},
-		"an unknown kind":         {files: map[string]string{"format": "witnessd-raft 1 x\n"}, want: "not a format"},
+		"an empty directory":          {},
+		"ours":                        {files: map[string]string{"format": "witnessd-raft 1\n"}},
+		"a file system's root":        {files: map[string]string{"lost+found/x": ""}},
+		"an interrupted first start":  {files: map[string]string{"format.tmp": "witness"}},
+		"a newer format":              {files: map[string]string{"format": "witnessd-raft 2\n"}, want: "upgrade"},
+		"another program's directory": {files: map[string]string{"format": "postgres 17"}, want: "not a format"},
+		"an empty format":             {files: map[string]string{"format": ""}, want: "not a format"},
+		"no format":                   {files: map[string]string{"raft.db": ""}, want: "has no file"},
+		"a home directory":            {files: map[string]string{".bashrc": ""}, want: "has no file"},
+		"a log that is not a log":     {files: map[string]string{"format": "witnessd-raft 1", "raft.db": "x"}, want: "raft.db"},
+		"an unknown kind":             {files: map[string]string{"format": "witnessd-raft 1 x\n"}, want: "not a format"},
 
 		"an empty directory, without TLS": {insecure: true},
-		"one without TLS, again":          {files: map[string]string{"format": "witnessd-raft 1 insecure\n"}, insecure: true},
-		"one without TLS, with it": {
+		"insecure directory, " +
+			"without TLS": {files: map[string]string{"format": "witnessd-raft 1 insecure\n"}, insecure: true},
+		"insecure directory, with TLS": {
 			files: map[string]string{"format": "witnessd-raft 1 insecure\n"}, want: "anybody could write to its log: this node must not",
 		},
-		"one with TLS, without it": {
+		"TLS directory, without TLS": {
 			files: map[string]string{"format": "witnessd-raft 1\n"}, insecure: true, want: "start this node without --insecure",
 		},
 	}
@@ -201,7 +202,7 @@ func TestFormat(t *testing.T) {
 	}
 }
 
-// Every node may be started with the list of the first members, always; it counts once.
+// Every node may always be started with the bootstrap list, which takes effect only once.
 func TestBootstrapCountsOnce(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")

@@ -23,8 +23,8 @@ type StreamLayer interface {
 	Dial(address string, timeout time.Duration) (net.Conn, error)
 }
 
-// ListenTCP listens on one address and tells the others to dial another: where the node listens on all
-// interfaces, or behind a translation. An empty advertised address is that of the listener.
+// ListenTCP listens on one address and advertises another, as needed with a wildcard address or NAT. An empty
+// advertised address defaults to the listener's.
 func ListenTCP(listen, advertised string) (StreamLayer, error) {
 	l, err := net.Listen("tcp", listen)
 	if err != nil {
@@ -61,7 +61,7 @@ func (l *tcpLayer) Dial(address string, timeout time.Duration) (net.Conn, error)
 	return net.DialTimeout("tcp", address, timeout)
 }
 
-// Addr keeps a host name a name: nodes may move to other addresses under it.
+// Addr leaves a host name unresolved, because its IP address may change.
 func (l *tcpLayer) Addr() net.Addr { return namedAddr(l.advertised) }
 
 type namedAddr string
@@ -69,8 +69,8 @@ type namedAddr string
 func (namedAddr) Network() string  { return "tcp" }
 func (a namedAddr) String() string { return string(a) }
 
-// streams gives a StreamLayer to raft and closes with it every connection that it ever made. Raft's
-// transport forgets those it accepted: their goroutines would live for as long as the other side does.
+// streams adapts a StreamLayer to raft, and closes all of its connections on Close. Raft's transport does not
+// track accepted connections, so their goroutines would live as long as the peer.
 type streams struct {
 	StreamLayer
 
@@ -142,7 +142,8 @@ const (
 	maxUnsent = 8 << 20
 )
 
-// transferTime is how long the slowest link takes for so many bytes; zero for heartbeats and other small messages.
+// transferTime returns the time to send the given bytes over the slowest link. It is zero for heartbeats and
+// other small messages.
 func transferTime(bytes int) time.Duration {
 	return time.Duration(bytes>>10) * time.Second / (slowestLink >> 10)
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// supervision is what one round of Supervise leaves to the next.
+// supervision is the state kept between rounds of Supervise.
 type supervision struct {
 	term             uint64
 	reports          map[string]report
@@ -70,8 +70,8 @@ func (s *Store) keepsUp(id raft.ServerID, term, index uint64) bool {
 	return match > 0 && match+fewEntries >= index
 }
 
-// readmitMember takes the vote from a member whose directory is empty, and only then lets it receive entries. The other
-// voters commit that change without it, which proves that this node still leads.
+// readmitMember demotes a member with an empty directory to a nonvoter, and only then lets it receive entries.
+// The other voters commit that change without it, which proves that this node still leads.
 func (s *Store) readmitMember(ctx context.Context, id raft.ServerID, directory string) error {
 	term := s.raft.CurrentTerm()
 	if s.network.admitted.directoryOf(id, term) == directory {

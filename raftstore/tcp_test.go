@@ -10,7 +10,7 @@ import (
 	"github.com/witnessd/witnessd/raftstore"
 )
 
-// TestTCP runs three nodes as they are run: on sockets and files, in real time.
+// TestTCP runs three nodes as in production: on sockets and files, in real time.
 func TestTCP(t *testing.T) {
 	var layers []raftstore.StreamLayer
 	var first []raftstore.Server

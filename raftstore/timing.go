@@ -9,15 +9,15 @@ import (
 // Timing holds the Raft timeouts.
 type Timing struct {
 	Heartbeat   time.Duration // a follower without leader contact for this long starts an election
-	Election    time.Duration // an election that is not won within one to two of these starts again
-	LeaderLease time.Duration // a leader that reached no quorum for so long steps down by itself
+	Election    time.Duration // an undecided election restarts after one to two times this timeout
+	LeaderLease time.Duration // a leader without quorum contact for this long steps down
 	Commit      time.Duration // followers learn of a commit within twice this, or with the next entry
-	RPC         time.Duration // a node that does not answer for so long is taken for unreachable
+	RPC         time.Duration // a node that does not respond within this timeout is unreachable
 	Repeat      time.Duration // interval for resending an unanswered heartbeat while callers wait; 0: never
 }
 
-// DefaultTiming finds a new leader in about 0.6 s, among nodes whose round trip is below 20 ms. With shorter
-// timeouts a busy CPU alone deposes leaders, and the next leader would be just as busy.
+// DefaultTiming elects a new leader in about 0.6 s, for round-trip times below 20 ms. With shorter timeouts a
+// busy CPU alone deposes leaders, and the next leader would be just as busy.
 func DefaultTiming() Timing {
 	return Timing{
 		Heartbeat:   500 * time.Millisecond,
@@ -28,9 +28,9 @@ func DefaultTiming() Timing {
 	}
 }
 
-// WideTiming is for nodes whose round trip is up to 200 ms; it bears 300. There a new leader is found in about two
-// seconds, half of which are five round trips. A packet that is lost comes two round trips later: with only two nodes
-// left, that must not depose a leader.
+// WideTiming is for round-trip times up to 200 ms, and tolerates 300 ms. Electing a new leader then takes about
+// two seconds, half of it for five round trips. A lost packet arrives two round trips late, which must not depose
+// the leader when only two nodes remain.
 func WideTiming() Timing {
 	return Timing{
 		Heartbeat:   600 * time.Millisecond,

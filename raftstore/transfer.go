@@ -9,17 +9,17 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A transfer that raft is asked for stops every proposal until it ends. In raft v1.8.0, one to a node that
-// lacks entries and is in replication's back-off of up to ten seconds times out, and the next attempt then
-// holds the leader in it for as long as the back-off lasts. So raft is asked only for what will succeed, and
-// until then proposals go on.
+// Raft blocks all proposals during a leadership transfer. In raft v1.8.0, a transfer to a lagging node in
+// replication backoff (up to ten seconds) times out, and the next attempt blocks the leader until the backoff
+// ends. So a transfer starts only once it can succeed, and proposals continue until then.
 
-// fewEntries may be on their way to a node that keeps up. One that lacks more is refused without a wait.
+// maxEntryLag is how many entries may be in flight to an up-to-date node. A node that lags more is refused
+// immediately.
 const fewEntries = 64
 
-// TransferLeadership has another node elected: the one named, or if to is empty the one that is furthest. It
-// returns when this node has stepped down, or with an error when it still leads: ErrBehind, within an election
-// timeout, if the other lacks entries or does not answer; ErrUnreachable if only its API does not.
+// TransferLeadership transfers leadership to the named node or, if to is empty, to the most up-to-date one. It
+// returns once this node has stepped down. On error this node still leads: ErrBehind, within an election timeout,
+// means that the target lags or is unreachable, and ErrUnreachable that only its API is unreachable.
 func (s *Store) TransferLeadership(ctx context.Context, to string) error {
 	if s.raft.State() != raft.Leader {
 		return ErrNotLeader
@@ -37,7 +37,7 @@ func (s *Store) TransferLeadership(ctx context.Context, to string) error {
 	case errors.Is(err, raft.ErrNotLeader):
 		return ErrNotLeader
 	case errors.Is(err, raft.ErrLeadershipTransferInProgress), errors.Is(err, raft.ErrEnqueueTimeout):
-		// Raft's main goroutine lets one in at a time; the place before it is taken by another.
+		// Raft's main goroutine accepts one transfer at a time, and another one is already queued.
 		return ErrTransferring
 	case err != nil:
 		return fmt.Errorf("hand over the leadership: %w", err)
@@ -45,7 +45,8 @@ func (s *Store) TransferLeadership(ctx context.Context, to string) error {
 	return nil
 }
 
-// chooseSuccessor returns the furthest candidate whose API answers: agents could not reach any other leader.
+// chooseSuccessor returns the most up-to-date candidate whose API is reachable, because agents must reach the
+// leader.
 func (s *Store) chooseSuccessor(ctx context.Context, candidates []raft.Server) (raft.Server, error) {
 	for {
 		target, err := s.mostCurrent(ctx, candidates)
@@ -57,13 +58,13 @@ func (s *Store) chooseSuccessor(ctx context.Context, candidates []raft.Server) (
 		}
 		candidates = slices.DeleteFunc(candidates, func(c raft.Server) bool { return c.ID == target.ID })
 		if len(candidates) == 0 {
-			// The check's own deadline is not passed on: it would read as the caller's.
+			// Do not wrap the check's deadline error, which would be mistaken for the caller's.
 			return target, fmt.Errorf("the API of node %s %w: %s", target.ID, ErrUnreachable, err.Error())
 		}
 	}
 }
 
-// transferCandidates are the nodes that the leadership may go to.
+// transferCandidates returns the possible targets of a leadership transfer.
 func (s *Store) transferCandidates(to string) ([]raft.Server, error) {
 	if to == "" {
 		all := slices.DeleteFunc(slices.Clone(s.latestConfiguration().Servers), func(m raft.Server) bool {
@@ -102,7 +103,7 @@ func (s *Store) mostCurrent(ctx context.Context, candidates []raft.Server) (raft
 			if a.send > mark && a.match >= last && a.match > most {
 				best, most = c, a.match
 			}
-			// What a node has is not known before it has accepted an entry of this term.
+			// A node's position is unknown until it has accepted an entry of this term.
 			hopeless = hopeless && a.match > 0 && a.match+fewEntries < last
 		}
 		switch {

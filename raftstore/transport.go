@@ -28,20 +28,21 @@ type transport struct {
 	claimed  atomic.Bool                     // an existing group has called this node while it was empty
 	links    atomic.Pointer[map[string]link] // see checkLinks
 
-	// raft takes its requests from here: those of the network, and the heartbeats that SetHeartbeatHandler passes on.
+	// Raft reads its requests from here: those from the network, and the heartbeats that SetHeartbeatHandler
+	// forwards.
 	requests chan raft.RPC
-	raft     atomic.Pointer[raft.Raft] // set once it runs
+	raft     atomic.Pointer[raft.Raft] // set once raft runs
 
 	closing   chan struct{}
 	closeOnce sync.Once
 	forwarder sync.WaitGroup
 
-	// handling counts probes, and heartbeats being handled or repeated. Close waits for them, so that no goroutine
-	// that raft does not wait for writes to a store that is closed.
+	// handling counts probes, and heartbeats being handled or repeated. Raft does not wait for these goroutines,
+	// so Close does, to prevent writes to a closed store.
 	mu       sync.Mutex
 	handling sync.WaitGroup // none is added once closed is set
 	closed   bool
-	asking   map[raft.ServerID]int // calls to each node that ask for its pre-vote
+	asking   map[raft.ServerID]int // pre-vote requests in flight, by node
 }
 
 func newTransport(
@@ -79,12 +80,12 @@ func (t *transport) AppendEntries(
 	return t.sendAppend(id, address, request, response)
 }
 
-// sendAppend sends one message and takes note of its answer.
+// sendAppend sends one message and records the response.
 func (t *transport) sendAppend(
 	id raft.ServerID, address raft.ServerAddress,
 	request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse,
 ) error {
-	// Raft uses a response again and again; what an earlier call left in it must not pass for an answer.
+	// Raft reuses the response struct. Stale contents must not be mistaken for a response.
 	*response = raft.AppendEntriesResponse{}
 	// Copied, because raft sends the same heartbeat again, also concurrently.
 	request = new(*request)
@@ -109,7 +110,7 @@ func (t *transport) sendAppend(
 	return nil
 }
 
-// isHeartbeat tells one from the messages that carry entries, and from those that say what is committed.
+// isHeartbeat reports whether a request carries neither entries nor a commit index.
 func isHeartbeat(r *raft.AppendEntriesRequest) bool {
 	return r.PrevLogEntry == 0 && len(r.Entries) == 0 && r.LeaderCommitIndex == 0
 }
@@ -131,8 +132,8 @@ func (t *transport) delayIdleHeartbeat(id raft.ServerID) {
 	}
 }
 
-// AppendEntriesPipeline is refused for good. A pipeline would send past the numbering above, and it leaves
-// a follower whose disk failed for a moment without entries forever (hashicorp/raft issue 612).
+// AppendEntriesPipeline always fails. A pipeline would bypass the numbering of sends, and permanently stops
+// replicating to a follower after a transient disk failure (hashicorp/raft issue 612).
 func (t *transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
@@ -187,8 +188,8 @@ func (t *transport) TimeoutNow(
 
 var errWrongNode = errors.New("another node has that address")
 
-// answeredBy refuses the answer of another node than the one that was asked. Raft counts by the name in its
-// configuration, so with a wrong entry in the DNS one node would be counted twice and be a quorum of two.
+// checkResponder rejects a response from the wrong node. Raft counts by the names in its configuration, so with a
+// wrong DNS record one node would count twice and form a quorum of two.
 func answeredBy(id raft.ServerID, address raft.ServerAddress, header raft.RPCHeader) error {
 	if got := raft.ServerID(header.ID); got != id {
 		return fmt.Errorf("%s should be node %q and says it is node %q: %w", address, id, got, errWrongNode)
@@ -196,7 +197,7 @@ func answeredBy(id raft.ServerID, address raft.ServerAddress, header raft.RPCHea
 	return nil
 }
 
-// Consumer is where raft's main goroutine takes its requests from.
+// Consumer returns the channel from which raft's main goroutine reads requests.
 func (t *transport) Consumer() <-chan raft.RPC { return t.requests }
 
 func (t *transport) forwardRequests() {
@@ -224,15 +225,17 @@ func (t *transport) deliverToRaft(rpc raft.RPC) {
 	}
 }
 
-// SetHeartbeatHandler is called by raft with the function that answers heartbeats at once, on the
-// goroutine of their connection, so that a follower whose disk is slow does not lose its leader.
+// SetHeartbeatHandler receives raft's fast path, which handles heartbeats on the connection's goroutine so that a
+// follower with a slow disk does not lose its leader.
 //
-// That function is safe only while it need not change anything but the time of the last contact. To write a
-// term, it waits for the disk, while the main goroutine may write a higher one for an election; the term
-// then goes back, and a node that wins that election at that moment leads the term of another leader (raft
-// v1.8.0; TestChaosOfDisks found it within seconds). So only a follower's heartbeats of its own term go
-// there. All others go to the main goroutine, in turn with elections. What is left of the race, an election
-// that begins between the look here and the look there, is what raiseTerm is for.
+// The fast path is safe only if it changes nothing but the last contact time. While it waits for the disk to
+// write a term, the main goroutine may write a higher one for an election. The term then decreases, and if the
+// node wins that election, it leads another leader's term (raft v1.8.0; TestChaosOfDisks found this within
+// seconds).
+//
+// So the fast path gets only heartbeats of a follower's current term. All others go to the main goroutine, which
+// serializes them with elections. raiseTerm covers the remaining race: an election that starts between this check
+// and raft's.
 func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
 		if !t.beginWork() {
@@ -255,7 +258,7 @@ func (t *transport) changesNothing(heartbeat raft.RPC) bool {
 	return r != nil && ok && r.State() == raft.Follower && r.CurrentTerm() == request.Term
 }
 
-// beginWork counts something that Close waits for, unless it is too late.
+// beginWork registers work that Close must wait for. It returns false if the transport is closed.
 func (t *transport) beginWork() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -6,19 +6,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft waits for the answer to a heartbeat before it sends the next one, and two nodes that ask for each other's vote
-// at the same time both lose. Within a site neither costs anything. Between nodes far apart the one costs a round trip
-// of answers, the other seconds without a leader.
+// Raft waits for a heartbeat's response before it sends the next one, and two nodes that request each other's
+// vote simultaneously both lose. Neither matters within a site. Over a WAN, the first delays confirmations by a
+// round trip, and the second costs seconds without a leader.
 
-// maxRepeats is how many heartbeats may be on their way besides the one that raft waits for.
+// maxRepeats limits the heartbeats in flight in addition to the one that raft waits for.
 const maxRepeats = 5
 
-// maxConns are kept open to each node: for entries, a heartbeat or a vote at once, and for what is repeated. They are
-// made when they are needed.
+// maxConns is the connection pool size per node: enough for concurrent entries, a heartbeat or vote, and repeated
+// heartbeats. Connections are opened on demand.
 const maxConns = 4 + maxRepeats
 
-// repeatHeartbeat sends a heartbeat again for questions that arrive while it is on its way: it was begun before them,
-// so its answer does not confirm them.
+// repeatHeartbeat resends a heartbeat for requests that arrive while it is in flight. The original was sent
+// before them, so its response cannot confirm them.
 func (t *transport) repeatHeartbeat(
 	answered <-chan struct{}, id raft.ServerID, address raft.ServerAddress, request *raft.AppendEntriesRequest,
 ) {
@@ -41,7 +41,8 @@ func (t *transport) repeatHeartbeat(
 		left--
 		go func() {
 			defer t.handling.Done()
-			_ = t.sendAppend(id, address, request, new(raft.AppendEntriesResponse)) // noted there; raft has its own
+			// recorded by sendAppend; raft gets its own response.
+			_ = t.sendAppend(id, address, request, new(raft.AppendEntriesResponse))
 		}()
 	}
 }
@@ -57,9 +58,9 @@ func (t *transport) trackPreVote(id raft.ServerID) (done func()) {
 	return func() { count(-1) }
 }
 
-// breakPreVoteTie refuses a node its pre-vote if this one is asking for that node's, and has the higher name. The other
-// grants it, so one of the two stands for election and not both. To refuse a pre-vote is always safe: the node asks
-// again.
+// breakPreVoteTie denies a peer's pre-vote request if this node is requesting that peer's pre-vote and has the
+// higher name. The peer grants its own, so only one of the two becomes a candidate. Denying a pre-vote is always
+// safe, because the peer retries.
 func (t *transport) breakPreVoteTie(rpc raft.RPC) bool {
 	request, ok := rpc.Command.(*raft.RequestPreVoteRequest)
 	if !ok {

@@ -10,7 +10,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// farGroup is three nodes with the wide timing, so far apart.
+// farGroup starts three nodes with WideTiming and the given latency.
 func farGroup(t *testing.T, roundTrip time.Duration) *group {
 	t.Helper()
 	g := newGroup(t)
@@ -31,7 +31,7 @@ func TestFarLeaderStays(t *testing.T) {
 				term := l.CurrentTerm()
 				time.Sleep(10 * time.Minute)
 
-				// Questions that come at any time need one round trip, and not the rest of another before it.
+				// A confirmation takes one round trip, without first waiting for a heartbeat in flight.
 				var all sync.WaitGroup
 				var mu sync.Mutex
 				var took []time.Duration
@@ -50,7 +50,7 @@ func TestFarLeaderStays(t *testing.T) {
 				all.Wait()
 				slices.Sort(took)
 				if late := took[len(took)*95/100]; late > 100*time.Millisecond {
-					t.Errorf("of 100 questions 5 wait for %v and more besides the round trip", late)
+					t.Errorf("5 of 100 requests waited at least %v beyond the round trip", late)
 				}
 				if now := g.awaitLeader(); now != l || now.CurrentTerm() != term {
 					t.Errorf("%s led term %d, now %s leads term %d", l.id, term, now.id, now.CurrentTerm())
@@ -60,7 +60,8 @@ func TestFarLeaderStays(t *testing.T) {
 	}
 }
 
-// Two followers miss their leader at about the same time. If both stand for election, nobody wins and seconds go by.
+// Two followers lose their leader at about the same time. If both became candidates, the split vote would cost
+// seconds.
 func TestFarLeaderIsReplaced(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := farGroup(t, 200*time.Millisecond)
@@ -77,7 +78,7 @@ func TestFarLeaderIsReplaced(t *testing.T) {
 		}
 		slices.Sort(took)
 		if late := took[len(took)*9/10]; late > 2900*time.Millisecond {
-			t.Errorf("of ten elections one takes %v and more", late)
+			t.Errorf("one in ten elections took at least %v", late)
 		}
 	})
 }

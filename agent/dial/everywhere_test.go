@@ -15,7 +15,7 @@ import (
 	"testing"
 )
 
-// calls are the ways in which a program opens a connection, by import path.
+// calls lists the functions that open connections, by import path.
 var calls = map[string][]string{
 	"net":        {"Dial", "DialTimeout", "DialTCP", "DialUDP", "DialUnix", "DialIP", "Dialer"},
 	"crypto/tls": {"Dial", "DialWithDialer", "Dialer"},
@@ -30,8 +30,8 @@ var calls = map[string][]string{
 	"github.com/witnessd/witnessd/agent/dial": {"Context"},
 }
 
-// passing are the functions below agent/ and cmd/witness-agent that open connections without this package, and why the
-// fence of their own host is not in their way, or must be.
+// exemptions lists the functions below agent/ and cmd/witness-agent that open connections without this package.
+// The value explains why the local fence does not affect them, or why it must.
 var passing = map[string]string{
 	"agent.BreakGlass":                                                 "a Unix socket",
 	"agent/engine/demo/kv":                                             "is the database, and its clients",
@@ -41,19 +41,19 @@ var passing = map[string]string{
 	"agent/engine/mariadb/internal/sqlconn.Open":                       "its sockets come from its dialer",
 	"agent/engine/sqlserver.connector":                                 "its sockets come from its dialer",
 	"agent/fence.netRules.try":                                         "plays a client that the fence must cut off",
-	"agent/gate.dialTCP":                                               "is for clients: it must end with the right",
+	"agent/gate.dialTCP":                                               "is for clients, so it must end with the lease",
 	"agent/engine/postgres/internal/drilltable.Client":                 "plays a client that the fence must cut off",
 	"agent/engine/demo.drillClient":                                    "plays a client that the fence must cut off",
 	"agent/engine/postgres/internal/instance.Instance.DialPartnerWith": "its sockets come from its dialFirst",
 	"agent/engine/postgres.dialUnix":                                   "a Unix socket",
 	"agent/engine/postgres/internal/instance.Instance.DialLocalWith":   "a Unix socket",
-	"agent/pooler.parse":                                               "is for PgBouncer, which no fence keeps from anybody",
+	"agent/pooler.parse":                                               "is for PgBouncer, which is never fenced",
 	"agent/link/internal/wire.ConnOptions.openClient":                  "its sockets come from its dialOptions",
 	"agent/link/internal/wire.CallOnce":                                "its sockets come from its dialOptions",
 }
 
-// TestEveryConnection finds whatever opens a connection. The agent is a client like any other to the fence of its host
-// if it does not say who it is: then it cannot ask the partner's database whether that has everything.
+// TestEveryConnection finds all code that opens a connection. The local fence treats an unmarked connection like
+// any client's, so the agent could not check whether the partner's database has caught up.
 func TestEveryConnection(t *testing.T) {
 	used := map[string]bool{}
 	for _, c := range connections(t, "../..", "agent", "cmd/witness-agent", "internal/agentcmd", "internal/engines") {
@@ -62,18 +62,18 @@ func TestEveryConnection(t *testing.T) {
 		case by != "":
 			used[by] = true
 		default:
-			t.Errorf("%s: %s opens a connection by %s, which its own host's fence may refuse: use dial.Context, or say "+
-				"here why it passes", c.at, c.function, c.call)
+			t.Errorf("%s: %s opens a connection with %s, which the local fence may reject: use dial.Context, or add an "+
+				"exemption", c.at, c.function, c.call)
 		}
 	}
 	for by := range maps.Keys(passing) {
 		if !used[by] {
-			t.Errorf("%s opens no connection any more: take it off the list", by)
+			t.Errorf("%s no longer opens a connection: remove its exemption", by)
 		}
 	}
 }
 
-// TestConnectionsAreFound plants one.
+// TestConnectionsAreFound checks the scanner against known call sites in testdata.
 func TestConnectionsAreFound(t *testing.T) {
 	found := connections(t, "testdata", "planted")
 	var got []string
@@ -88,7 +88,7 @@ func TestConnectionsAreFound(t *testing.T) {
 	}
 }
 
-// connection is one place that opens one.
+// connection is a call site that opens a connection.
 type connection struct {
 	at       token.Position
 	function string // directory.function, or directory.type.method
@@ -96,7 +96,7 @@ type connection struct {
 	marked   bool // its function takes its sockets from this package
 }
 
-// excused is the entry of passing that holds for it.
+// findExemption returns the matching key of exemptions.
 func (c connection) excused() string {
 	for by := range maps.Keys(passing) {
 		if c.function == by || strings.HasPrefix(c.function, by+".") || strings.HasPrefix(c.function, by+"/") {

@@ -4,5 +4,5 @@ package dial
 
 import "syscall"
 
-// mark is for Linux: elsewhere there is no fence of the kernel's.
+// mark is a no-op, because the kernel fence exists only on Linux.
 func mark(_, _ string, _ syscall.RawConn) error { return nil }

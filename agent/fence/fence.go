@@ -17,14 +17,14 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// Level names how service is ended, from the strongest to the weakest that an agent has.
+// Level names a fencing mechanism.
 type Level string
 
-// The levels beside [LevelKernel], from the strongest to the weakest.
+// The levels other than [LevelKernel], from the strongest to the weakest.
 const (
-	// LevelGate: clients have no other way than through the agent's gate, which is closed when the agent is dead.
+	// LevelGate means that clients can connect only through the agent's gate, which closes when the agent dies.
 	LevelGate Level = "gate"
-	// LevelWatchdog: what watches over the agent ends it when it hangs, and then the database.
+	// LevelWatchdog means that a watchdog kills a hung agent, and then the database.
 	LevelWatchdog Level = "watchdog"
 	// LevelEngine stops the database process from within the agent's process.
 	LevelEngine Level = "engine"
@@ -33,11 +33,11 @@ const (
 // ErrEnded means that there is no valid write lease.
 var ErrEnded = errors.New("there is no right to serve")
 
-// Fence ends service when the lease ends: the level "engine".
+// Fence stops service when the lease expires. It implements the level "engine".
 type Fence struct {
-	ctx    context.Context           // the process's; an end of it must not keep the fence from stopping the database
-	clock  func() hold.Instant       // of the host's boot time
-	alarm  clock.Alarm[hold.Instant] // by it
+	ctx    context.Context           // of the process; its cancellation must not prevent stopping the database
+	clock  func() hold.Instant       // reads the boot-time clock
+	alarm  clock.Alarm[hold.Instant] // on the same clock
 	budget time.Duration
 	stop   func(ctx context.Context) error
 	onEnd  func(why string, err error)
@@ -45,19 +45,19 @@ type Fence struct {
 	mu      sync.Mutex
 	until   hold.Instant
 	endless bool
-	armed   bool                    // clients may be in
-	owed    bool                    // service was to be ended and stop has failed
-	sleeps  hold.Instant            // when the goroutine next wakes by itself
-	cut     context.CancelCauseFunc // of the work that Within runs
-	stops   chan struct{}           // one token for each call of stop that runs
+	armed   bool                    // clients may be connected
+	owed    bool                    // stop has failed and must be retried
+	sleeps  hold.Instant            // the goroutine's next scheduled wakeup
+	cut     context.CancelCauseFunc // cancels the work that Within runs
+	stops   chan struct{}           // one token per running call of stop
 	wake    chan struct{}
 	done    chan struct{}
 	ended   sync.WaitGroup
 }
 
-// New starts a fence that calls stop, which must end service within budget. The alarm is by the clock, and the fence
-// stops it. onEnd is called from the fence's goroutine each time a lease ran out, after stop returned; it must not
-// block.
+// New starts a fence that calls stop, which must stop service within budget. The alarm must use the given clock,
+// and the fence takes ownership of it. onEnd is called on the fence's goroutine after each lease expiry, once
+// stop has returned. It must not block.
 func New(ctx context.Context, clock func() hold.Instant, alarm clock.Alarm[hold.Instant], budget time.Duration,
 	stop func(context.Context) error, onEnd func(why string, err error),
 ) *Fence {
@@ -69,8 +69,8 @@ func New(ctx context.Context, clock func() hold.Instant, alarm clock.Alarm[hold.
 	return f
 }
 
-// Renew lets clients in until the instant, or without end if endless. It never shortens what Shut ended: after Shut
-// only a later Renew opens again.
+// Renew admits clients until the given instant, or indefinitely if endless is set. After Shut, only a later Renew
+// admits them again.
 func (f *Fence) Renew(until hold.Instant, endless bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -87,7 +87,7 @@ func (f *Fence) wakeLoop() {
 	}
 }
 
-// Shut ends service now and returns when it has ended.
+// Shut stops service now and waits until it has stopped.
 func (f *Fence) Shut(ctx context.Context) error {
 	f.disarm()
 	return f.stopService(ctx)
@@ -114,7 +114,7 @@ func (f *Fence) Within(ctx context.Context, work func(context.Context) error) er
 	return work(ctx)
 }
 
-// disarm is done before stop is called, so that nothing can begin behind its back.
+// disarm must precede the call of stop, so that no new work can start meanwhile.
 func (f *Fence) disarm() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -124,8 +124,8 @@ func (f *Fence) disarm() {
 	}
 }
 
-// maxStops bounds the calls of stop that run at a time: two are usual, when the loop and this fence's timer
-// notice the end of a right together; more only pile up where stop does not return.
+// maxStops limits concurrent calls of stop. Two are normal, when the agent's loop and the fence's timer both
+// notice an expiry. More accumulate only if stop hangs.
 const maxStops = 4
 
 // stopService calls stop with a timeout, so that one hung database cannot make the leases of all others expire.
@@ -155,7 +155,7 @@ func (f *Fence) stopService(ctx context.Context) error {
 	}
 }
 
-// setStopPending notes whether service is still to be ended; not if it was allowed again meanwhile.
+// setStopPending records whether stop must be retried. A renewal in the meantime cancels the retry.
 func (f *Fence) setStopPending(yes bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -177,10 +177,10 @@ func (f *Fence) Close() {
 	f.ended.Wait()
 }
 
-// stopRetryInterval is the pause between two attempts to end service where stop fails.
+// stopRetryInterval is the delay before retrying a failed stop.
 const stopRetryInterval = 100 * time.Millisecond
 
-// run is the fence's goroutine: it sleeps until the lease ends and then ends service.
+// run is the fence's goroutine. It sleeps until the lease expires and then stops service.
 func (f *Fence) run() {
 	defer f.alarm.Stop()
 	for {
@@ -189,7 +189,7 @@ func (f *Fence) run() {
 			continue
 		}
 		if f.isStopPending() {
-			// The rest of the agent asks again only when it sees the database serve, and one that hangs is not seen.
+			// The rest of the agent retries only if it sees the database accept writes, so it would miss a hung one.
 			_ = f.stopService(context.WithoutCancel(f.ctx))
 		}
 		f.alarm.Set(f.nextWakeup())
@@ -224,8 +224,8 @@ func (f *Fence) nextWakeup() hold.Instant {
 	return f.sleeps
 }
 
-// handleExpiry disarms before it stops: a renewal that comes while the database is being stopped is for a
-// database that its sender has yet to start again.
+// handleExpiry disarms before it calls stop, so that a renewal during the stop applies to the database's next
+// start.
 func (f *Fence) handleExpiry() {
 	f.disarm()
 	err := f.stopService(context.WithoutCancel(f.ctx))

@@ -15,7 +15,7 @@ import (
 
 const budget = 190 * time.Millisecond
 
-// bench is a fence with a virtual clock and a stop that the test writes.
+// fixture is a fence with a virtual clock and a stop function supplied by the test.
 type bench struct {
 	*Fence
 	start time.Time
@@ -47,7 +47,7 @@ func TestEndsAtTheInstant(t *testing.T) {
 		b.Renew(until, false)
 		time.Sleep(5 * time.Second)
 		if b.stops.Load() != 1 || hold.Instant(b.last.Load()) != until || b.ended.Load() != 1 {
-			t.Errorf("stopped %d times, last at %v, told %d times; want once at %v",
+			t.Errorf("stopped %d times, last at %v, notified %d times; want once at %v",
 				b.stops.Load(), b.last.Load(), b.ended.Load(), until)
 		}
 	})
@@ -64,7 +64,7 @@ func TestWithin(t *testing.T) {
 			return context.Cause(ctx)
 		}
 		if err := b.Within(t.Context(), work); !errors.Is(err, ErrEnded) || begun {
-			t.Errorf("before any right: begun %t, %v", begun, err)
+			t.Errorf("before any lease: started %t, %v", begun, err)
 		}
 		b.Renew(b.now().Add(time.Second), false)
 		before := time.Now()
@@ -73,7 +73,7 @@ func TestWithin(t *testing.T) {
 		}
 		begun = false
 		if err := b.Within(t.Context(), work); !errors.Is(err, ErrEnded) || begun {
-			t.Errorf("after the right: begun %t, %v", begun, err)
+			t.Errorf("after expiry: started %t, %v", begun, err)
 		}
 		b.Renew(0, true)
 		go func() {
@@ -86,7 +86,7 @@ func TestWithin(t *testing.T) {
 	})
 }
 
-// A lease may have ended on the clock a moment before the timer says so, above all after the process was stopped.
+// A lease may expire on the clock just before the timer fires, especially after the process was paused.
 func TestWithinLooksAtTheClock(t *testing.T) {
 	now := hold.Instant(100)
 	f := &Fence{clock: func() hold.Instant { return now }, armed: true, until: 100}
@@ -107,7 +107,7 @@ func TestShutDoesNotWaitForEver(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		if n := b.stops.Load(); n > maxStops {
-			t.Errorf("%d stops run at a time", n)
+			t.Errorf("%d concurrent stops", n)
 		}
 		close(release)
 		synctest.Wait()
@@ -115,7 +115,7 @@ func TestShutDoesNotWaitForEver(t *testing.T) {
 	})
 }
 
-// A database that hangs is not seen by the agent, so nobody else asks again.
+// The agent cannot observe a hung database, so the fence itself must retry.
 func TestFailedStopIsTriedAgain(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		var works atomic.Bool
@@ -130,7 +130,7 @@ func TestFailedStopIsTriedAgain(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		failed := b.stops.Load()
 		if failed < 2 || b.ended.Load() != 1 {
-			t.Errorf("tried %d times, told %d times", failed, b.ended.Load())
+			t.Errorf("tried %d times, notified %d times", failed, b.ended.Load())
 		}
 		works.Store(true)
 		time.Sleep(3 * time.Second)
@@ -148,7 +148,7 @@ func TestRenewalEndsTheTries(t *testing.T) {
 		b.Renew(0, true)
 		time.Sleep(time.Second)
 		if n := b.stops.Load(); n != 1 {
-			t.Errorf("stopped %d times with a right, want 1", n)
+			t.Errorf("stopped %d times with a lease, want 1", n)
 		}
 	})
 }

@@ -14,18 +14,17 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// LevelKernel closes the database's port in the kernel's packet filter.
+// LevelKernel closes the database's port in the kernel's packet filter. Traffic is allowed by a set element with
+// a timeout, so the port closes, including established connections, even if the agent dies or hangs.
 //
-// What passes is an element of a set with a timeout, so the port closes, open connections included, whatever
-// becomes of the agent. What it cannot do:
-//
-//   - Unix sockets are no packets: a client that connects over one is not fenced.
-//   - A database in a network namespace of its own (a container) is not seen.
-//   - The kernel's timeouts stand still while the host sleeps, the clock of a lease does not: after a resume
-//     the agent closes within 100 ms, and nothing is claimed for that gap.
-//   - A ruleset change blocks other changes in the kernel. A change that takes longer than a lease (some
-//     hundred thousand elements) lets the lease run out.
-//   - Where the partner has an address of this same host, it cannot be told from clients: see [Kernel.Guard].
+// Limitations:
+//   - Clients on Unix sockets bypass the packet filter and are not fenced.
+//   - A database in its own network namespace (a container) is not fenced.
+//   - Kernel timeouts pause during suspend, but the lease clock does not. After a resume the agent closes the
+//     port within 100 ms, and there is no guarantee for that gap.
+//   - A ruleset change blocks other changes in the kernel. A change that takes longer than a lease (several
+//     hundred thousand elements) lets the lease expire.
+//   - A partner with a local address cannot be distinguished from clients: see [Kernel.Guard].
 const LevelKernel Level = "kernel"
 
 // Service holds the parameters of one instance's rules.
@@ -44,20 +43,21 @@ type Right struct {
 	Endless bool
 }
 
-// StartService is an instance that is fenced from the start on, with what is known of its lease. An instance whose
-// rules are in the table already keeps what the former start left: a closed one stays closed, and what is open
-// for a time runs to its end, but if Right has an end, not beyond that. What is open without end stays so only if
-// Right is endless too; else Right takes its place. An instance without rules gets Right.
+// StartService is an instance to fence at startup, with its known lease.
+//
+// If the table already has its rules, the state from the previous run is kept. A closed port stays closed. A
+// timed opening lasts until it expires, but no longer than Right. An opening without expiry is kept only if Right
+// is endless too, and is otherwise replaced by Right. An instance without rules gets Right.
 type StartService struct {
 	Service Service
 	Right   Right
 }
 
-// KernelOptions is what a Kernel needs. Table and Clock must be set.
+// KernelOptions configure a Kernel. Table and Clock are required.
 type KernelOptions struct {
-	Table  string                    // of the family inet, for this agent alone
-	Clock  func() hold.Instant       // of the host's boot time
-	Alarm  clock.Alarm[hold.Instant] // by the clock, and stopped by the Kernel; nil: one that polls
+	Table  string                    // inet family, exclusive to this agent
+	Clock  func() hold.Instant       // reads the boot-time clock
+	Alarm  clock.Alarm[hold.Instant] // on Clock, stopped by the Kernel; nil: a polling alarm
 	Logger *slog.Logger
 	// Services are the instances to fence. Rules of unknown instances stay, because opening their ports would be
 	// unsafe. Those ports are closed or close on expiry; LetGo removes the rules.
@@ -66,29 +66,29 @@ type KernelOptions struct {
 	seams
 }
 
-// seams are what tests replace.
+// seams holds the dependencies that tests replace.
 type seams struct {
-	netns     int                                  // a file of the network namespace to work in; 0: this one
+	netns     int                                  // descriptor of the network namespace; 0: the current one
 	at        func(step string)                    // is called between the steps of a renewal
 	addresses func() ([]netip.Addr, error)         // of this host
 	dial      func(KernelOptions) (ruleset, error) // opens the kernel's rules
 }
 
-// ruleset is the kernel's packet filter. Only the fence's goroutine uses it; each call may block as long as others
-// hold the kernel's mutex.
+// ruleset is the kernel's packet filter. Only the fence's goroutine uses it. Any call may block while another
+// program holds the kernel's mutex.
 type ruleset interface {
 	// shut closes the services now.
 	shut(services []Service) error
-	// renew puts a token into the kernel that runs out by itself, asks for the states, and makes them true in a
-	// transaction that fails if the token is gone.
+	// renew adds an expiring token to the kernel, gets the desired states, and applies them in a transaction that
+	// fails if the token has expired.
 	renew(states func() []state) error
-	// listInstances lists whose rules are in the table, open or not. A table that is not there has none.
+	// listInstances returns the instances that have rules in the table, open or not. A missing table has none.
 	listInstances() ([]Shown, error)
 	// installRules applies the plan in one transaction. Existing sets keep their elements unless [state.replaces]
 	// is true; new sets are filled from the plan, guarded by a token as in renew. Rules of other instances stay,
 	// but their elements without expiry are removed.
 	installRules(plan func() plan) error
-	// checkIntact fails with errLost if the rules are not those that installRules made.
+	// checkIntact returns errLost if the rules differ from those that installRules created.
 	checkIntact() error
 	// changes signals any change of the rules, including the fence's own.
 	changes() <-chan struct{}
@@ -100,7 +100,7 @@ type state struct {
 	service Service
 	left    time.Duration
 	endless bool
-	readers bool // only a mirror's readers are let in
+	readers bool // only a mirror's readers are admitted
 	// fresh means that this process has not installed the rules yet, so open elements are from an earlier one.
 	// timed means that the known lease expires.
 	fresh, timed bool
@@ -109,10 +109,10 @@ type state struct {
 // plan is the input of installRules.
 type plan struct {
 	states []state
-	letGo  []string // instances whose rules go away
+	letGo  []string // instances whose rules are removed
 }
 
-// Errors of the kernel fence, and what to do.
+// Errors of the kernel fence, with their remedies.
 var (
 	ErrNotPermitted = errors.New("the kernel refuses it: the agent needs the capability CAP_NET_ADMIN (run it as root, " +
 		"or add AmbientCapabilities=CAP_NET_ADMIN to its unit)")
@@ -140,12 +140,12 @@ const (
 	// shutTimeout and guardTimeout bound how long a caller waits for the kernel.
 	shutTimeout  = 50 * time.Millisecond
 	guardTimeout = 500 * time.Millisecond
-	// retryDelay is short: an open port that should be closed is what this package exists to prevent.
+	// retryDelay is short, because a failure may leave a port open that must be closed.
 	retryDelay = 10 * time.Millisecond
-	// startTries bounds how often a start is tried on a host that is slow just then.
+	// startTries limits the attempts to start on a temporarily slow host.
 	startTries = 10
-	// checkInterval is how long a change of the rules by others may go unseen if the kernel tells neither of it nor of a
-	// notice that was lost.
+	// checkInterval bounds how long an external rule change goes unnoticed if the kernel reports neither the
+	// change nor a lost notification.
 	checkInterval = 5 * time.Second
 )
 
@@ -155,15 +155,15 @@ type target struct {
 	right   Right
 	readers bool
 	number  uint64 // of the latest Open, OpenForReads or Shut
-	done    uint64 // the latest number that the kernel knows
-	owed    bool   // the kernel may still have an element that no lease stands behind
-	endless bool   // the kernel may have an element without end
-	fresh   bool   // not arranged yet
+	done    uint64 // the latest number applied by the kernel
+	owed    bool   // the kernel may still have an element without a valid lease
+	endless bool   // the kernel may have an element without expiry
+	fresh   bool   // rules not installed yet
 }
 
 func (w *target) isLive(now hold.Instant) bool { return w.right.Endless || w.right.Until > now }
 
-// stateAt reads the wish at an instant. A lease that is almost over is none: see shortestOpening.
+// stateAt returns the desired state at an instant. A nearly expired lease counts as expired: see shortestOpening.
 func (w *target) stateAt(now hold.Instant) state {
 	s := state{
 		service: w.service, readers: w.readers, endless: w.right.Endless, fresh: w.fresh,
@@ -175,10 +175,10 @@ func (w *target) stateAt(now hold.Instant) state {
 	return s
 }
 
-// KernelStats counts what an administrator may wonder about.
+// KernelStats holds diagnostic counters.
 type KernelStats struct {
-	Rebuilt      int           // how often the rules were found changed by others
-	Late         int           // how often a renewal took longer than its token, or failed, and was done again
+	Rebuilt      int           // external rule changes detected
+	Late         int           // renewals retried after a failure or an expired token
 	LongestDelay time.Duration // of a renewal, from reading the clock to the kernel's answer
 }
 
@@ -187,42 +187,42 @@ type KernelStats struct {
 // One goroutine applies the latest desired state, so renewals coalesce and an Open is never applied after a later
 // Shut.
 type Kernel struct {
-	ctx   context.Context // for logging; the fence ends by Close alone
+	ctx   context.Context // for logging; only Close stops the fence
 	o     KernelOptions
 	rules ruleset
 
 	mu       sync.Mutex
 	targets  map[string]*target
-	going    map[string]uint64 // instances to be let go, and the shape from which on they are
+	going    map[string]uint64 // instances to release, with the generation that releases them
 	shape    uint64            // counts changes of the services
-	arranged uint64            // the shape that is in force
-	err      error             // of the latest turn
-	failing  hold.Instant      // since when there is one
-	busy     hold.Instant      // since when the turn under way lasts; 0: none
+	arranged uint64            // the installed generation
+	err      error             // of the latest pass
+	failing  hold.Instant      // when the failures began
+	busy     hold.Instant      // start of the current pass; 0: none
 	stats    KernelStats
-	turned   chan struct{} // closed at the end of a turn
+	turned   chan struct{} // closed at the end of a pass
 
 	wake  chan struct{}
 	done  chan struct{}
 	ended sync.WaitGroup
 
-	checked hold.Instant // the goroutine's own
-	suspect bool         // the goroutine's own: look at the rules in the next turn
-	lost    bool         // the goroutine's own: others have changed the rules, and they are not put back yet
-	told    bool         // the goroutine's own: it was logged that a failure lasts
+	checked hold.Instant // owned by run
+	suspect bool         // owned by run: check the rules in the next pass
+	lost    bool         // owned by run: the rules were changed externally and are not restored yet
+	told    bool         // owned by run: a persistent failure was logged
 }
 
 // Shown is the state of one instance, read from the kernel.
 type Shown struct {
 	Instance string
 	Port     uint16
-	Open     bool          // clients pass
-	Readers  bool          // they pass as a mirror's readers
-	Endless  bool          // until it is shut
-	Left     time.Duration // else, how long they still pass
+	Open     bool          // clients are admitted
+	Readers  bool          // only as a mirror's readers
+	Endless  bool          // open until Shut
+	Left     time.Duration // otherwise, the remaining time
 }
 
-// normalizeService is the service with addresses as they are on the wire and in a settled order.
+// normalizeService returns the service with its addresses sorted and in their on-the-wire form.
 func normalizeService(s Service) Service {
 	s.Addresses, s.Partners = plainAddresses(s.Addresses), plainAddresses(s.Partners)
 	return s
@@ -262,7 +262,7 @@ func (k *Kernel) Guard(s Service, r Right) error {
 	w := k.targets[s.Name]
 	switch {
 	case w == nil:
-		_, going := k.going[s.Name] // it may not be gone yet, with what is open of it
+		_, going := k.going[s.Name] // its old rules may still be installed and open
 		k.targets[s.Name] = &target{
 			service: s, right: r, owed: r != Right{} || going, endless: r.Endless || going, fresh: true,
 		}
@@ -285,13 +285,13 @@ func (k *Kernel) Guard(s Service, r Right) error {
 // the clock or not at all. It is ignored for an instance without rules.
 func (k *Kernel) Open(name string, r Right) { _, _ = k.requestState(name, r, false) }
 
-// OpenForReads lets the readers of a mirror in until the instant, in place of what Open allowed. It does not block.
+// OpenForReads admits a mirror's readers until the given instant, replacing any earlier Open. It does not block.
 func (k *Kernel) OpenForReads(name string, until hold.Instant) {
 	_, _ = k.requestState(name, Right{Until: until}, true)
 }
 
-// OpenNow is Open, but returns when the kernel has done so, or something that was ordered later, or with an error
-// after 50 ms; then it goes on trying ([ErrTryingOn]). An instance without rules is an error.
+// OpenNow is like Open, but waits until the kernel has applied this request or a later one. After 50 ms it
+// returns an error and keeps retrying ([ErrTryingOn]). It fails for an instance without rules.
 func (k *Kernel) OpenNow(name string, r Right) error {
 	number, ok := k.requestState(name, r, false)
 	if !ok {
@@ -338,9 +338,9 @@ func (k *Kernel) awaitApplied(name string, number uint64, unmet string) error {
 	return nil
 }
 
-// Shut closes the instance's port now. It returns when the kernel has done so, or with an error after 50 ms;
-// then it goes on trying ([ErrTryingOn]) until that or another Open. An instance without rules is not closed, which is
-// an error.
+// Shut closes the instance's port and waits until the kernel has applied that. After 50 ms it returns an error
+// and keeps retrying ([ErrTryingOn]) until it succeeds or Open is called. It fails for an instance without rules,
+// whose port stays open.
 func (k *Kernel) Shut(name string) error {
 	number, ok := k.requestState(name, Right{}, false)
 	if !ok {
@@ -381,22 +381,22 @@ func (k *Kernel) Healthy() error {
 	return k.err
 }
 
-// Stats counts since the start.
+// Stats returns the counters since startup.
 func (k *Kernel) Stats() KernelStats {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.stats
 }
 
-// Close leaves the table as it is for the next start: what is open closes when its time is over. What was
-// ordered a moment before may not have been done.
+// Close leaves the table in place for the next start, and open ports close on expiry. Recent requests may not
+// have been applied.
 func (k *Kernel) Close() error {
 	close(k.done)
 	k.ended.Wait()
 	return k.rules.close()
 }
 
-// waitUntil wakes the goroutine and waits until met, which is called with the mutex held.
+// waitUntil wakes the goroutine and waits until met returns true. met is called with the mutex held.
 func (k *Kernel) waitUntil(timeout time.Duration, unmet string, met func() bool) error {
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()

@@ -20,7 +20,7 @@ const (
 	agentInChain, agentOutChain = "agent_in", "agent_out"
 	askChain, replyChain        = "agent_ask", "agent_heard"
 	agent4, agent6              = "agent4", "agent6"
-	// agentLife is longer than an agent's connection is silent.
+	// agentConnTimeout exceeds the longest idle time of an agent's connection.
 	agentLife = time.Minute
 )
 
@@ -48,7 +48,7 @@ func (w *writer) writeAgentChains(in content) (agentChains, error) {
 	return own, nil
 }
 
-// fromHere is met by what comes from this same host.
+// matchLocal matches packets from this host.
 func fromHere() []expr.Any {
 	loopback := make([]byte, unix.IFNAMSIZ)
 	copy(loopback, "lo")
@@ -58,7 +58,7 @@ func fromHere() []expr.Any {
 	}
 }
 
-// matchAgentMark is met by what this host's agent sends, as long as it has not left the host.
+// matchAgentMark matches packets of the local agent. The mark does not leave the host.
 func matchAgentMark() []expr.Any {
 	return []expr.Any{
 		&expr.Meta{Key: expr.MetaKeyMARK, Register: 1},
@@ -66,7 +66,7 @@ func matchAgentMark() []expr.Any {
 	}
 }
 
-// family is one of IPv4 and IPv6: where addresses are in a packet, and a set of clients with such addresses.
+// family describes IPv4 or IPv6: the address offsets in a packet, and the set of clients of that family.
 type family struct {
 	number         byte
 	from, to, size uint32
@@ -84,7 +84,7 @@ func ipFamilies(set4, set6 string) []family {
 // peerRegister holds a client's address and port.
 const peerRegister = unix.NFT_REG32_00
 
-// loadPeer loads the address and the port of the other end, of a packet of this family.
+// loadPeer loads the peer's address and port from a packet of this family.
 func (f family) loadPeer(address, port uint32) []expr.Any {
 	return []expr.Any{
 		&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1},
@@ -96,7 +96,7 @@ func (f family) loadPeer(address, port uint32) []expr.Any {
 	}
 }
 
-// addClientSet makes a set of addresses with ports that rules fill.
+// addClientSet creates a set of address and port pairs, which rules populate.
 func (w *writer) addClientSet(in content, f family, life time.Duration) (*nftables.Set, error) {
 	key, err := nftables.ConcatSetType(f.address, nftables.TypeInetService)
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// BenchmarkKernelRenewal is from Open to the kernel's answer: two transactions.
+// BenchmarkKernelRenewal measures the time from Open to the kernel's response: two transactions.
 func BenchmarkKernelRenewal(b *testing.B) {
 	w := newWorld(b)
 	k := w.openKernel(w.kernelOptions())
@@ -17,8 +17,8 @@ func BenchmarkKernelRenewal(b *testing.B) {
 	b.ReportMetric(float64(k.Stats().LongestDelay.Microseconds()), "longest-µs")
 }
 
-// BenchmarkKernelTraffic is what the rules cost those who pass: words back and forth, and a stream, from
-// another host.
+// BenchmarkKernelTraffic measures the rules' overhead for an admitted remote client, for round trips and for a
+// stream.
 func BenchmarkKernelTraffic(b *testing.B) {
 	for name, fenced := range map[string]bool{"without": false, "with": true} {
 		w := newWorld(b)

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// An instance is bounded only after the kernel has confirmed that nothing without end is left.
+// An instance is bounded only after the kernel has confirmed that no element without expiry remains.
 func TestKernelBounded(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *kernelBench) {
 		see := func(when string, want bool) {
@@ -20,17 +20,17 @@ func TestKernelBounded(t *testing.T) {
 		timed := func() Right { return Right{Until: b.now().Add(time.Minute)} }
 		see("at first", true)
 		if !b.Bounded("nobody") {
-			t.Error("an instance without rules is open without end")
+			t.Error("an instance without rules is unbounded")
 		}
 		b.rules.failCall("renew", bad)
 		b.Open("main", Right{Endless: true})
-		see("ordered without end", false)
+		see("endless opening requested", false)
 		begun := time.Now()
 		err := b.OpenNow("main", timed())
 		if !errors.Is(err, ErrTryingOn) || !errors.Is(err, bad) || time.Since(begun) != shutTimeout {
 			t.Errorf("%v after %v, want %v after %v", err, time.Since(begun), ErrTryingOn, shutTimeout)
 		}
-		see("the kernel has not confirmed the end", false)
+		see("the kernel has not confirmed the expiry", false)
 		b.rules.failCall("renew", nil)
 		time.Sleep(2 * retryDelay)
 		synctest.Wait()
@@ -38,14 +38,14 @@ func TestKernelBounded(t *testing.T) {
 		if err := b.OpenNow("main", Right{Endless: true}); err != nil {
 			t.Error(err)
 		}
-		see("open without end", false)
-		b.rules.sent = func() { // an endless order comes while the kernel is told of one with an end
+		see("open without expiry", false)
+		b.rules.sent = func() { // an endless request arrives while a timed one is being applied
 			b.rules.sent = func() {}
 			b.Open("main", Right{Endless: true})
 		}
 		b.Open("main", timed())
 		synctest.Wait()
-		see("open without end again", false)
+		see("open without expiry again", false)
 		if err := b.Shut("main"); err != nil {
 			t.Error(err)
 		}
@@ -56,7 +56,7 @@ func TestKernelBounded(t *testing.T) {
 	})
 }
 
-// Orders to guard and to let go of a service while the kernel refuses them: the latest counts.
+// If Guard and LetGo are called while the kernel fails, the latest call wins.
 func TestKernelGuardAndLetGoTryOn(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *kernelBench) {
 		b.rules.failCall("arrange", errors.New("bad kernel"))
@@ -70,28 +70,28 @@ func TestKernelGuardAndLetGoTryOn(t *testing.T) {
 			}
 		}
 		if b.Bounded("other") {
-			t.Error("what is not gone yet may be open without end")
+			t.Error("bounded, although its old rules may still be open without expiry")
 		}
 		b.rules.failCall("arrange", nil)
 		b.rules.failCall("shut", nil)
 		time.Sleep(2 * retryDelay)
 		synctest.Wait()
 		if got := b.rules.letGo; len(got) != 1 || got[0] != "left" {
-			t.Errorf("let go of %v, want of left", got)
+			t.Errorf("released %v, want left", got)
 		}
 		if !b.Bounded("other") {
-			t.Error("not bounded once its rules are in force")
+			t.Error("not bounded after its rules were installed")
 		}
 		if err := b.LetGo("other"); err != nil {
 			t.Error(err)
 		}
 		if got := b.rules.letGo; len(got) != 1 || got[0] != "other" {
-			t.Errorf("let go of %v, want of other", got)
+			t.Errorf("released %v, want other", got)
 		}
 	})
 }
 
-// What cannot be put in force yet does not keep the ports of others open.
+// Rules that cannot be installed yet must not keep other instances' ports open.
 func TestKernelShutsBesideWhatIsNotArranged(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *kernelBench) {
 		b.Open("main", Right{Endless: true})

@@ -18,7 +18,7 @@ import (
 	"github.com/witnessd/witnessd/test/standstill"
 )
 
-// childOf is set for a process of a test that is an agent: "namespace life step".
+// childEnv makes the test binary act as an agent. Its value is "namespace lifetime step".
 const childOf = "WITNESSD_FENCE_CHILD"
 
 func TestMain(m *testing.M) {
@@ -29,15 +29,16 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(0)
 	}
-	// They mostly wait for the end of a lease: one for each CPU would leave the CPUs idle.
-	if err := flag.Set("test.parallel", "12"); err != nil { // -parallel still has its way: flags are read later
+	// The tests mostly wait for leases to expire, so one test per CPU would leave the CPUs idle.
+	// -parallel still overrides this, because flags are parsed later.
+	if err := flag.Set("test.parallel", "12"); err != nil {
 		panic(err)
 	}
 	os.Exit(m.Run())
 }
 
-// runChild fences main and opens it for a life. It stops itself at the step of that renewal, or with step "none"
-// renews on and on.
+// runChild fences main and opens it for the lifetime. It pauses itself at the given step of that renewal, or
+// renews forever for step "none".
 func runChild(what string) error {
 	var namespace, life, step string
 	if _, err := fmt.Sscan(what, &namespace, &life, &step); err != nil {
@@ -66,7 +67,7 @@ func runChild(what string) error {
 			// After resuming it is paused again, before it can fix what it may have done.
 			here := strings.ReplaceAll(at, " ", "_") == step
 			if here && stops.CompareAndSwap(0, 1) || at == "sent" && stops.CompareAndSwap(1, 2) {
-				// To this very thread: a signal to the process lets the caller go on for a moment.
+				// Signal this thread: with a process-directed signal the caller would run on briefly.
 				_ = unix.Tgkill(os.Getpid(), unix.Gettid(), unix.SIGSTOP)
 			}
 		}},
@@ -87,7 +88,7 @@ func runChild(what string) error {
 	return k.Close()
 }
 
-// agentOfTest starts a child on the fenced host.
+// childAgent starts a child on the fenced host.
 func (w *world) agentOfTest(life time.Duration, step string) *exec.Cmd {
 	w.t.Helper()
 	c := exec.Command(os.Args[0])
@@ -103,7 +104,7 @@ func (w *world) agentOfTest(life time.Duration, step string) *exec.Cmd {
 	return c
 }
 
-// An agent that is stopped at any point of a renewal and goes on when the lease is over opens nothing.
+// An agent that is paused at any point of a renewal, and resumes after the lease has expired, opens nothing.
 func TestKernelStoppedInRenewal(t *testing.T) {
 	t.Parallel()
 	for _, step := range []string{"before token", "token", "clock read", "ready", "sent"} {
@@ -124,7 +125,7 @@ func TestKernelStoppedInRenewal(t *testing.T) {
 				t.Helper()
 				for end := time.Now().Add(200 * time.Millisecond); time.Now().Before(end); {
 					if w.client.canReach(w.host.addrPort(servicePort)) {
-						t.Fatal("open although the right was over")
+						t.Fatal("open although the lease had expired")
 					}
 				}
 			}
@@ -143,13 +144,13 @@ func TestKernelStoppedInRenewal(t *testing.T) {
 			}
 			closed()
 			if standstill.Is(t, agent.Process.Pid) {
-				t.Error("the agent did not go on: the test tests nothing")
+				t.Error("the agent did not resume, so the test is inconclusive")
 			}
 		})
 	}
 }
 
-// A killed agent's host closes by itself; the next start takes over before that without a gap.
+// After the agent is killed, the port closes on expiry. A restart before then takes over without a gap.
 func TestKernelAgentKilled(t *testing.T) {
 	const life = 3 * time.Second // longer than an agent on a busy machine takes to renew, or to start
 	w := newWorld(t)
@@ -186,7 +187,7 @@ func TestKernelAgentKilled(t *testing.T) {
 	killed := now()
 	lastWord(t, c, killed.Add(life))
 	if w.client.canReach(w.host.addrPort(servicePort)) {
-		t.Error("open after the end")
+		t.Error("open after expiry")
 	}
 	list, err := newNetRules(table, int(w.host.file.Fd())).showTable()
 	if err != nil || len(list) != 1 || list[0].Open {

@@ -9,19 +9,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// element is a change of one in a set of the table.
+// element is a change to a set element.
 type element struct {
 	set  string
-	key  []byte        // nil: all that there are
-	left time.Duration // 0: no end
-	gone bool          // is taken away
+	key  []byte        // nil: all elements
+	left time.Duration // 0: no expiry
+	gone bool          // delete instead of add
 }
 
-// changeElements makes all changes or none. Renewals come this way, twice a second for as long as the host runs:
-// package nftables has each change answered by itself, and starts a goroutine for each call of the kernel.
+// changeElements applies the changes atomically. Renewals call it twice per second, so it bypasses package
+// nftables, which requests an acknowledgment per change and starts a goroutine per kernel call.
 //
-// The kernel (nfnetlink_rcv_batch) works while the message is sent, and its answers are there when that returns:
-// first what was wrong, then the one that was asked for. So the first one tells whether all is done.
+// The kernel (nfnetlink_rcv_batch) processes the batch during the send, so its responses are queued when the send
+// returns: errors first, then the requested acknowledgment. The first response therefore gives the outcome.
 func (r *netRules) changeElements(list []element) error {
 	return r.withConn(func() error {
 		message, err := r.encodeBatch(list)
@@ -38,12 +38,12 @@ func (r *netRules) changeElements(list []element) error {
 	})
 }
 
-// sendBatch sends a message to the kernel, and fails if its first answer says so.
+// sendBatch sends a batch to the kernel and returns the error in its first response.
 func sendBatch(fd int, message []byte) error {
 	if err := unix.Sendto(fd, message, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
 		return err
 	}
-	answer := make([]byte, unix.SizeofNlMsghdr+4) // what was asked follows, and finds no room
+	answer := make([]byte, unix.SizeofNlMsghdr+4) // the echoed request that follows is truncated
 	n, _, err := unix.Recvfrom(fd, answer, unix.MSG_DONTWAIT)
 	switch {
 	case errors.Is(err, unix.EAGAIN):
@@ -59,11 +59,11 @@ func sendBatch(fd int, message []byte) error {
 	return nil
 }
 
-// encodeBatch is the message of a transaction.
+// encodeBatch encodes a transaction as a netlink batch.
 func (r *netRules) encodeBatch(list []element) ([]byte, error) {
 	var all []byte
 	add := func(kind netlink.HeaderType, flags netlink.HeaderFlags, family byte, resource uint16, attributes []byte) {
-		length := unix.SizeofNlMsghdr + 4 + len(attributes) // which are aligned
+		length := unix.SizeofNlMsghdr + 4 + len(attributes) // already aligned
 		all = binary.NativeEndian.AppendUint32(all, uint32(length))
 		all = binary.NativeEndian.AppendUint16(all, uint16(kind))
 		all = binary.NativeEndian.AppendUint16(all, uint16(netlink.Request|flags))

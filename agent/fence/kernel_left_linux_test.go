@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// A lease of an instance that the next start does not name ends by its time; the start says so, and how to get rid of
-// the rules. They survive changes of the others' rules.
+// If a restart omits an instance, its lease expires normally, and a warning explains how to remove its rules.
+// They survive changes to other instances' rules.
 func TestKernelLeftRunsOut(t *testing.T) {
 	w := newWorld(t)
 	w.host.startServer(servicePort)
@@ -27,7 +27,7 @@ func TestKernelLeftRunsOut(t *testing.T) {
 	k = w.openKernel(o)
 	for _, part := range []string{"level=WARN", "instance=main", "port=5432", "witness-agent fence remove"} {
 		if !strings.Contains(said.String(), part) {
-			t.Errorf("the start said %q, without %q", said.String(), part)
+			t.Errorf("startup logged %q, want it to contain %q", said.String(), part)
 		}
 	}
 	other := w.newService("other")
@@ -40,12 +40,12 @@ func TestKernelLeftRunsOut(t *testing.T) {
 	mustGuard(t, k, w.newService("main"))
 	openFor(t, k, enough)
 	if !w.client.canReach(w.host.addrPort(servicePort)) {
-		t.Error("an instance that was left cannot be fenced again")
+		t.Error("a leftover instance cannot be fenced again")
 	}
 	expectHealthy(t, k)
 }
 
-// What is open for a longer time than the lease that the start knows of is cut with that right.
+// A leftover opening that outlasts the lease known at startup is shortened to that lease.
 func TestKernelStartShortens(t *testing.T) {
 	w := newWorld(t)
 	w.host.startServer(servicePort)
@@ -63,13 +63,13 @@ func TestKernelStartShortens(t *testing.T) {
 	o := w.kernelOptions()
 	until := now().Add(time.Second)
 	o.Services = []StartService{{Service: w.newService("main"), Right: Right{Until: until}}}
-	if err := w.openKernel(o).close(); err != nil { // the kernel alone must end it
+	if err := w.openKernel(o).close(); err != nil { // the kernel must close it without the agent
 		t.Fatal(err)
 	}
 	untilCut(t, c, until)
 }
 
-// Rules that come into force behind a lease that lasts cut nobody.
+// Installing rules under a valid lease cuts no connections.
 func TestKernelGuardBehindARight(t *testing.T) {
 	w := newWorld(t)
 	w.host.startServer(servicePort)
@@ -91,8 +91,8 @@ func TestKernelGuardBehindARight(t *testing.T) {
 	<-done
 }
 
-// A partner that has got an address of this host: the rules that were in force are so and obey, in a running
-// agent and after its next start.
+// If the partner's address becomes local, the existing rules stay installed and keep following Open and Shut,
+// also after a restart.
 func TestKernelPartnerMovesHere(t *testing.T) {
 	w := newWorld(t)
 	w.host.startServer(servicePort)
@@ -135,7 +135,7 @@ func TestKernelPartnerMovesHere(t *testing.T) {
 	}
 }
 
-// Where the addresses of the host cannot be read the partner cannot be told from clients.
+// If the host's addresses cannot be read, the partner cannot be distinguished from clients.
 func TestKernelAddressesUnreadable(t *testing.T) {
 	w := newWorld(t)
 	bad := errors.New("no addresses")

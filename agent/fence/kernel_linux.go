@@ -17,29 +17,30 @@ import (
 )
 
 const (
-	// layout names the chain by which a table is known to be laid out as this code does. It is counted up when
-	// what Shut and Open touch is named or typed in another way; such a table is replaced.
+	// layout is the name of the chain that marks the table's layout version. Increment it when the names or types
+	// of the objects that Shut and Open use change. A table with another layout is replaced.
 	layout = "layout_2"
 	// tokenSet holds the tokens. It has been the same in every layout, so that a replacement can be guarded.
 	tokenSet = "token"
-	// buffer has room for the answers to a transaction of some hundred instances. Answers that find no room are lost.
+	// receiveBufferSize fits the responses to a transaction for several hundred instances. Responses that do not
+	// fit are lost.
 	buffer = 4 << 20
 	// netlinkTimeout covers lost responses. The kernel works during the send, so a response is either ready or
 	// never comes.
 	netlinkTimeout = time.Second
 )
 
-// netRules are the rules in the kernel's nf_tables. It belongs to one goroutine.
+// netRules implements ruleset on nf_tables. It is not safe for concurrent use.
 type netRules struct {
 	table  *nftables.Table
 	netns  int
 	at     func(step string)
 	buffer int
 
-	conn   *nftables.Conn // nil: to be opened
-	socket *netlink.Conn  // conn's
+	conn   *nftables.Conn // nil: not open
+	socket *netlink.Conn  // underlies conn
 	token  uint32
-	made   []ruleID // what installRules made
+	made   []ruleID // created by installRules
 	watch  *watch
 }
 
@@ -63,7 +64,7 @@ func newNetRules(table string, netns int) *netRules {
 	}
 }
 
-// open makes the connection if there is none.
+// open opens the connection if necessary.
 func (r *netRules) open() error {
 	if r.conn != nil {
 		return nil
@@ -84,8 +85,8 @@ func (r *netRules) open() error {
 	return nil
 }
 
-// dropConn gives the connection up: after a failure answers of the failed transaction may be left in its queue, and
-// would be taken for those of the next.
+// dropConn closes the connection after a failure. Queued responses to the failed transaction would be mistaken
+// for those to the next.
 func (r *netRules) dropConn() error {
 	if r.conn == nil {
 		return nil
@@ -104,8 +105,8 @@ func (r *netRules) close() error {
 
 func (r *netRules) changes() <-chan struct{} { return r.watch.woken }
 
-// transact sends what fill gives the connection as one transaction. After an error it is not known what
-// the kernel did, but for the one that it reports itself: then it did nothing.
+// transact sends the changes that fill adds as one transaction. If the kernel itself reports an error, nothing
+// was applied. After any other error the outcome is unknown.
 func (r *netRules) transact(fill func(c *nftables.Conn) error) error {
 	return r.withConn(func() error {
 		if err := fill(r.conn); err != nil {
@@ -120,7 +121,7 @@ func (r *netRules) withConn(work func() error) error {
 	if err := r.open(); err != nil {
 		return err
 	}
-	// Conn's own CloseLasting waits for the Flush that is to be interrupted.
+	// Conn.CloseLasting would wait for the Flush that must be interrupted.
 	socket := r.socket
 	stuck := time.AfterFunc(netlinkTimeout, func() { _ = socket.Close() })
 	err := work()
@@ -144,7 +145,7 @@ func classifyError(err error) error {
 	return err
 }
 
-// isNotFound reports whether an error says that something named in the transaction is not there.
+// isNotFound reports whether a transaction failed because it named a missing object.
 func isNotFound(err error) bool { return errors.Is(err, unix.ENOENT) || errors.Is(err, os.ErrNotExist) }
 
 func (r *netRules) shut(services []Service) error {
@@ -188,7 +189,7 @@ func (r *netRules) renew(states func() []state) error {
 	return err
 }
 
-// hasToken reports whether the token of a transaction that failed is still there: then the failure was not its.
+// hasToken reports whether a failed transaction's token still exists, in which case the failure had another cause.
 func (r *netRules) hasToken() bool {
 	found := false
 	err := r.withConn(func() error {
@@ -199,7 +200,7 @@ func (r *netRules) hasToken() bool {
 	return err == nil && found
 }
 
-// makeToken adds a token with a life of its own, and the table for it if there is none.
+// makeToken adds an expiring token, and creates the table if necessary.
 func (r *netRules) makeToken() error {
 	r.token++
 	return r.transact(func(c *nftables.Conn) error {
@@ -214,7 +215,7 @@ func (r *netRules) makeToken() error {
 	})
 }
 
-// takeToken makes the transaction fail, all of it, if the token has run out.
+// takeToken makes the whole transaction fail if the token has expired.
 func (r *netRules) takeToken(c *nftables.Conn) error {
 	return c.SetDeleteElements(r.timedSet(tokenSet, nftables.TypeMark), []nftables.SetElement{{Key: r.tokenKey()}})
 }
@@ -233,7 +234,7 @@ func flushElements(s Service) (list []element) {
 type timedPort struct {
 	set  string
 	port uint16
-	left time.Duration // 0: no end
+	left time.Duration // 0: no expiry
 }
 
 func (p timedPort) element() []nftables.SetElement {
@@ -261,8 +262,8 @@ func (s state) elements() []timedPort {
 
 func portBytes(p uint16) []byte { return binary.BigEndian.AppendUint16(nil, p) }
 
-// The names of what one instance has in the table. The port is in the sets' names, so that an element that was left
-// for a former port opens nothing, and can be shown.
+// The names of an instance's objects in the table. Set names include the port, so that a leftover element for a
+// former port opens nothing and can be displayed.
 func openSet(s Service) string  { return fmt.Sprintf("%s%d_%s", openPrefix, s.Port, s.Name) }
 func readsSet(s Service) string { return fmt.Sprintf("%s%d_%s", readsPrefix, s.Port, s.Name) }
 func awaySet(s Service) string  { return fmt.Sprintf("%s%d_%s", awayPrefix, s.PartnerPort, s.Name) }
@@ -272,11 +273,11 @@ func outChain(s Service) string { return outPrefix + s.Name }
 const (
 	openPrefix, readsPrefix, awayPrefix = "open_", "reads_", "away_"
 	inPrefix, outPrefix                 = "in_", "out_"
-	// The instance's rules of a base chain are in a chain of their own, named after both.
+	// An instance has one chain for each base chain, named after both.
 	ofInstance = "_"
 )
 
-// chainNames lists what an instance has, whatever its service.
+// chainNames lists an instance's chains, which do not depend on its service.
 func chainNames(instance string) []string {
 	list := []string{inPrefix + instance, outPrefix + instance}
 	for _, base := range []string{inputChain, outputChain, forwardChain} {
@@ -302,11 +303,11 @@ func (r *netRules) timedSet(name string, key nftables.SetDatatype) *nftables.Set
 	return &nftables.Set{Table: r.table, Name: name, KeyType: key, HasTimeout: true}
 }
 
-// content is what a table has that matters to installRules.
+// content is the part of a table's contents that installRules needs.
 type content struct {
 	sets, chains []string
-	open         map[string]timedPort // by set; what is not in it is closed
-	rules        map[string]int       // how many there are in a chain
+	open         map[string]timedPort // by set; missing sets are closed
+	rules        map[string]int       // number of rules by chain
 }
 
 // readContent reads the table; ours is false if there is none with this layout. A concurrent change may hide an
@@ -354,7 +355,7 @@ func (r *netRules) tableExists() (bool, error) {
 	return err == nil, err
 }
 
-// queryKernel sends a request about what two attributes name, the second of which may be 0.
+// queryKernel requests the object named by two attributes, the second of which may be 0.
 func (r *netRules) queryKernel(
 	kind int, flags netlink.HeaderFlags, attr1 uint16, name1 string, attr2 uint16, name2 string,
 ) ([]netlink.Message, error) {
@@ -376,7 +377,7 @@ func messageType(kind int) netlink.HeaderType {
 	return netlink.HeaderType(unix.NFNL_SUBSYS_NFTABLES<<8 | kind)
 }
 
-// readDetails reads what installRules must know beyond the names, to go on with what is there.
+// readDetails reads the details that installRules needs to reuse existing objects.
 func (r *netRules) readDetails(in *content) error {
 	ids, err := r.ruleIDs()
 	if err != nil {
@@ -467,7 +468,7 @@ func (r *netRules) installRules(makePlan func() plan) error {
 	return err
 }
 
-// changedSince reports whether others took something of the table away since it was read. The transaction relied on it.
+// changedSince reports whether another program removed objects from the table after it was read for a transaction.
 func (r *netRules) changedSince(in content) bool {
 	now, _, err := r.readContent()
 	return err != nil || !slices.Equal(now.chains, in.chains) || !slices.Equal(now.sets, in.sets)

@@ -22,7 +22,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// Who passes a port that is closed, open, open for readers, and let go.
+// Checks which clients can connect while a port is closed, open, open for readers, and released.
 func TestKernelWhoPasses(t *testing.T) {
 	w := newWorld(t)
 	w.host.startServer(servicePort)
@@ -39,8 +39,8 @@ func TestKernelWhoPasses(t *testing.T) {
 	see := func(when string, clients bool) {
 		t.Helper()
 		for name, p := range everybody {
-			// A client whose packets are dropped without a word sends them again after a second, each time.
-			eventually(t, when+": "+name+" is told in less than half a second", func() bool {
+			// If packets were dropped silently, each attempt would take a second to retransmit.
+			eventually(t, when+": "+name+" is rejected within half a second", func() bool {
 				before := time.Now()
 				if got := p.from.canReach(netip.AddrPortFrom(p.to, servicePort)); got != clients {
 					t.Errorf("%s: %s: passes %t, want %t", when, name, got, clients)
@@ -67,7 +67,7 @@ func TestKernelWhoPasses(t *testing.T) {
 	mustShut(t, k, "main")
 	see("shut", false)
 	open(Right{Endless: true})
-	see("open without end", true)
+	see("open without expiry", true)
 	mustShut(t, k, "main")
 	see("shut again", false)
 	k.OpenForReads("main", now().Add(enough))
@@ -80,10 +80,10 @@ func TestKernelWhoPasses(t *testing.T) {
 	expectHealthy(t, k)
 }
 
-// retryRequest repeats an order until the kernel has done it, however busy this machine is.
+// retryRequest repeats a request until the kernel has applied it, however busy this machine is.
 func retryRequest(t testing.TB, order func() error) {
 	t.Helper()
-	eventually(t, "an order is done", func() bool {
+	eventually(t, "the request is applied", func() bool {
 		err := order()
 		if err != nil && !errors.Is(err, ErrTryingOn) {
 			t.Fatal(err)
@@ -102,13 +102,14 @@ func mustGuard(t testing.TB, k *Kernel, s Service) {
 	retryRequest(t, func() error { return k.Guard(s, Right{}) })
 }
 
-// expectHealthy waits for it: a turn that this machine has held up is a failure until the next one.
+// expectHealthy waits until the fence is healthy. A pass delayed by load counts as a failure until the next pass.
 func expectHealthy(t testing.TB, k *Kernel) {
 	t.Helper()
 	eventually(t, "healthy", func() bool { return k.Healthy() == nil })
 }
 
-// slack is what a cut may be late by. It is a promise, not a measurement: [tokenLife] and the kernel's ticks.
+// slack is how late a cut may be. It is a guarantee, not a measurement: [tokenLife] plus the kernel's tick
+// rounding.
 const slack = leftLate
 
 // openAndConnect opens main, connects a client, and only then gives main a lease that ends soon.
@@ -123,7 +124,7 @@ func (w *world) openAndConnect(k *Kernel, right time.Duration) (*net.TCPConn, ho
 	return c, openFor(w.t, k, right)
 }
 
-// openFor opens main and returns when the kernel has done so, with the end of the lease.
+// openFor opens main, waits for the kernel, and returns the lease's expiry.
 func openFor(t testing.TB, k *Kernel, d time.Duration) hold.Instant {
 	t.Helper()
 	until := now().Add(d)
@@ -132,22 +133,22 @@ func openFor(t testing.TB, k *Kernel, d time.Duration) hold.Instant {
 	return until
 }
 
-// awaitSettled waits until the kernel has been told all that was wanted.
+// awaitSettled waits until the kernel has applied all requests.
 func awaitSettled(t testing.TB, k *Kernel, name string) {
 	t.Helper()
 	k.mu.Lock()
 	w := k.targets[name]
 	number := w.number
 	k.mu.Unlock()
-	if err := k.waitUntil(enough, "not told", func() bool { return w.done >= number }); err != nil {
+	if err := k.waitUntil(enough, "not applied", func() bool { return w.done >= number }); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func sleepUntil(at hold.Instant) { time.Sleep(at.Sub(now())) }
 
-// At the end of a lease the kernel cuts what is open by itself, to the tick: the agent is gone as soon as it
-// has opened.
+// The kernel cuts connections on its own within a tick of lease expiry. The agent exits right after opening the
+// port.
 func TestKernelCutsByItself(t *testing.T) {
 	t.Parallel()
 	for name, local := range map[string]bool{"from another host": false, "on lo": true} {
@@ -192,31 +193,32 @@ func TestKernelCutsByItself(t *testing.T) {
 	}
 }
 
-// untilCut talks until it cannot, which must be when the lease ends.
+// untilCut exchanges messages until the connection is cut, which must happen at lease expiry.
 func untilCut(t *testing.T, c net.Conn, until hold.Instant) {
 	if d := lastWord(t, c, until); d < -slack {
-		t.Errorf("cut %v before the end", -d)
+		t.Errorf("cut %v before expiry", -d)
 	}
 }
 
-// lastWord talks until it cannot, which must not be later than when the lease ends, and returns how late it saw that.
+// measureCutDelay exchanges messages until the connection is cut, which must happen by lease expiry, and returns
+// how late it saw the cut.
 func lastWord(t *testing.T, c net.Conn, until hold.Instant) time.Duration {
 	for {
 		sent := now()
 		err := roundTrip(c)
 		if err != nil {
-			t.Logf("talking: last word sent %v after the end, cut seen %v after it", sent.Sub(until), now().Sub(until))
+			t.Logf("round trips: last message sent %v after expiry, cut seen %v after it", sent.Sub(until), now().Sub(until))
 			return now().Sub(until)
 		}
 		if late := sent.Sub(until); late > slack {
-			t.Errorf("a word sent %v after the end was answered", late)
+			t.Errorf("a message sent %v after expiry was answered", late)
 			return late
 		}
-		time.Sleep(time.Millisecond) // for the tests beside this one
+		time.Sleep(time.Millisecond) // leave CPU time for parallel tests
 	}
 }
 
-// streamUntil has the server send the time all the time, to a client that only reads.
+// streamUntil has the server stream timestamps to a client that only reads.
 func streamUntil(t *testing.T, srv, c net.Conn, until hold.Instant) {
 	go func() {
 		for {
@@ -231,7 +233,7 @@ func streamUntil(t *testing.T, srv, c net.Conn, until hold.Instant) {
 	for {
 		var b [8]byte
 		if _, err := io.ReadFull(c, b[:]); err != nil {
-			t.Logf("reading: last word sent %v after the end, reset after %v", last.Sub(until), now().Sub(until))
+			t.Logf("reading: last message sent %v after expiry, reset after %v", last.Sub(until), now().Sub(until))
 			if !errors.Is(err, syscall.ECONNRESET) {
 				t.Errorf("a client that only reads: %v, want a reset", err)
 			}
@@ -240,28 +242,28 @@ func streamUntil(t *testing.T, srv, c net.Conn, until hold.Instant) {
 		last = hold.Instant(binary.NativeEndian.Uint64(b[:]))
 	}
 	if last.Sub(until) > slack {
-		t.Errorf("a word sent %v after the end was received", last.Sub(until))
+		t.Errorf("a message sent %v after expiry was received", last.Sub(until))
 	}
 }
 
-// lateAnswer has the server answer after the end: the client is told that the connection is over and sees
-// nothing of the answer; then the server is told too.
+// lateAnswer has the server respond after expiry. The client must get a reset and none of the response, and then
+// the server must get a reset.
 func lateAnswer(t *testing.T, srv, c net.Conn) {
 	t.Helper()
 	_ = srv.SetWriteDeadline(time.Now().Add(enough))
-	go func() { _, _ = srv.Write(make([]byte, 100_000)) }() // more than the network takes at a time
+	go func() { _, _ = srv.Write(make([]byte, 100_000)) }() // more than the network accepts at once
 	_ = c.SetReadDeadline(time.Now().Add(enough))
 	n, err := c.Read(make([]byte, 100))
 	if n > 0 || !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("the client of a late answer got %d bytes, %v; want a reset", n, err)
 	}
-	eventually(t, "the server is told that its client is gone", func() bool {
+	eventually(t, "the server sees its client disconnect", func() bool {
 		_, err := srv.Write([]byte("more"))
 		return err != nil
 	})
 }
 
-// Renewals and closings under traffic: nothing is cut that has a lease, and everything once it has none.
+// Under traffic, no connection is cut while the lease is renewed, and all are cut once the port is shut.
 func TestKernelUnderTraffic(t *testing.T) {
 	w := newWorld(t)
 	w.host.startServer(servicePort)
@@ -282,7 +284,7 @@ func TestKernelUnderTraffic(t *testing.T) {
 				sent := now()
 				if err := roundTrip(c); err != nil {
 					if !shutting.Load() {
-						t.Errorf("cut in spite of its right: %v", err)
+						t.Errorf("cut despite a valid lease: %v", err)
 					}
 					return
 				}
@@ -304,12 +306,13 @@ func TestKernelUnderTraffic(t *testing.T) {
 	closed := now()
 	all.Wait()
 	if d := hold.Instant(lastSent.Load()).Sub(closed); d > 0 {
-		t.Errorf("a word sent %v after the closing was answered", d)
+		t.Errorf("a message sent %v after Shut was answered", d)
 	}
-	t.Logf("%d words, %d renewals, %+v; shut within %v", words.Load(), renewals, k.Stats(), closed.Sub(begun))
+	t.Logf("%d messages, %d renewals, %+v; shut within %v", words.Load(), renewals, k.Stats(), closed.Sub(begun))
 }
 
-// Clients on this host must not use the way that replication has to the partner's database once this host serves.
+// Once this host accepts writes, its clients must not reach the partner's database through the replication
+// exemption.
 func TestKernelClientsOnTheHost(t *testing.T) {
 	w := newWorld(t)
 	srv := w.partner.startServer(partnerPort)
@@ -377,19 +380,19 @@ func TestKernelClientsOnTheHost(t *testing.T) {
 		t.Error("a client on this host got an answer from the partner's database after this host was opened")
 	}
 	if err := roundTrip(waiter); !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("a client on this host goes on with the partner's database: %v, want a reset", err)
+		t.Errorf("a local client is still connected to the partner's database: %v, want a reset", err)
 	}
 	k.OpenForReads("main", now().Add(enough))
 	awaitSettled(t, k, "main")
 	see("open for reads", true)
 	k.Open("main", Right{Endless: true})
 	awaitSettled(t, k, "main")
-	see("open without end", false)
+	see("open without expiry", false)
 	mustShut(t, k, "main")
 	see("shut", true)
 }
 
-// What is changed in the service takes effect at once, and nothing of it cuts who has a lease.
+// Changes to the service apply immediately, and cut no connection under a valid lease.
 func TestKernelGuardsAnew(t *testing.T) {
 	w := newWorld(t)
 	w.host.startServer(servicePort)
@@ -417,14 +420,14 @@ func TestKernelGuardsAnew(t *testing.T) {
 	other.Port = 6000
 	mustGuard(t, k, other)
 	if err := roundTrip(c); err != nil {
-		t.Errorf("cut by the rules of another: %v", err)
+		t.Errorf("cut by another instance's rules: %v", err)
 	}
 	mustShut(t, k, "main")
 	if !w.partner.canReach(w.host.addrPort(servicePort)) {
 		t.Error("the partner does not pass once it is known")
 	}
 	if w.client.canReach(w.host.addrPort(servicePort)) || !w.client.canReach(netip.AddrPortFrom(w.host.ip6, servicePort)) {
-		t.Error("with an address of its own the service is fenced there and only there")
+		t.Error("a service with its own address must be fenced on exactly that address")
 	}
 }
 
@@ -453,7 +456,7 @@ func TestKernelCannotFence(t *testing.T) {
 	}
 }
 
-// Somebody restarts the firewall, which flushes all rules.
+// A firewall restart flushes all rules.
 func TestKernelFlushedByOthers(t *testing.T) {
 	t.Parallel()
 	for name, act := range map[string]func(c *nftables.Conn){
@@ -491,7 +494,7 @@ func TestKernelFlushedByOthers(t *testing.T) {
 	}
 }
 
-// editRuleset does something with the ruleset of the fenced host.
+// editRuleset modifies the ruleset of the fenced host.
 func (w *world) editRuleset(act func(c *nftables.Conn)) {
 	w.t.Helper()
 	c, err := nftables.New(nftables.WithNetNSFd(int(w.host.file.Fd())))
@@ -504,8 +507,8 @@ func (w *world) editRuleset(act func(c *nftables.Conn)) {
 	}
 }
 
-// A table that another release has left is replaced: without a moment in which a lease is cut, and without one
-// in which a closed port is open.
+// A table from another release is replaced atomically: no leased connection is cut, and no closed port opens even
+// briefly.
 func TestKernelReplacesAnotherLayout(t *testing.T) {
 	const foreign = "table inet " + table + ` {
 		set old { type inet_service; elements = { 6000 } }
@@ -545,8 +548,8 @@ func TestKernelReplacesAnotherLayout(t *testing.T) {
 	all.Wait()
 }
 
-// A start takes over what the former one has left: the elements as they are, whatever it believes itself, and
-// instances that are not there any more are let go.
+// A restart takes over the previous run's elements unchanged, regardless of its own state. Instances that it does
+// not know can be released.
 func TestKernelTakesOver(t *testing.T) {
 	w := newWorld(t)
 	w.host.startServer(servicePort)
@@ -568,14 +571,14 @@ func TestKernelTakesOver(t *testing.T) {
 	o.Services = []StartService{{Service: w.newService("main")}}
 	k = w.openKernel(o)
 	if err := roundTrip(c); err != nil {
-		t.Errorf("cut by a new start: %v", err)
+		t.Errorf("cut by a restart: %v", err)
 	}
 	if w.client.canReach(w.host.addrPort(gone.Port)) {
-		t.Error("an instance that the new start was not told of was opened")
+		t.Error("an instance unknown after the restart was opened")
 	}
 	retryRequest(t, func() error { return k.LetGo(gone.Name) })
 	if !w.client.canReach(w.host.addrPort(gone.Port)) {
-		t.Error("an instance that the new start was not told of cannot be let go")
+		t.Error("an instance unknown after the restart cannot be released")
 	}
 	untilCut(t, c, until)
 	expectHealthy(t, k)
@@ -587,7 +590,7 @@ func TestKernelSlow(t *testing.T) {
 	w.host.startServer(servicePort)
 	o := w.kernelOptions()
 	var armed atomic.Bool
-	var spent atomic.Int64 // by the next attempt, for the clock of the rights
+	var spent atomic.Int64 // by the next attempt, on the lease clock
 	var ahead atomic.Int64
 	o.at = func(step string) {
 		if step == "ready" && armed.CompareAndSwap(true, false) {
@@ -606,15 +609,15 @@ func TestKernelSlow(t *testing.T) {
 	if !w.client.canReach(w.host.addrPort(servicePort)) {
 		t.Error("the second attempt did not open")
 	}
-	// The right is over when the attempt is, however long this machine takes to begin it.
+	// The lease expires with the attempt, however late this machine starts it.
 	spent.Store(int64(2 * enough))
 	armed.Store(true)
 	openFor(t, k, enough)
 	if armed.Load() {
-		t.Error("closed without an attempt to open: the test tests nothing")
+		t.Error("closed without an attempt to open, so the test is inconclusive")
 	}
 	if w.client.canReach(w.host.addrPort(servicePort)) {
-		t.Error("open for a right that is over")
+		t.Error("open for an expired lease")
 	}
 }
 
@@ -642,11 +645,11 @@ func TestKernelAnswersLost(t *testing.T) {
 		t.Error("closed although it was opened")
 	}
 	if n := rules.lost.Load(); n != 2 {
-		t.Errorf("%d answers were lost, want 2: the test tests nothing", n)
+		t.Errorf("%d responses were lost, want 2, so the test is inconclusive", n)
 	}
 }
 
-// deaf does not get the answer to the next order.
+// lossyRules loses the response to the next request.
 type deaf struct {
 	*netRules
 	next atomic.Bool
@@ -693,14 +696,14 @@ func TestKernelShowAndRemove(t *testing.T) {
 	o := w.kernelOptions()
 	rules := func() *netRules { return newNetRules(table, o.netns) }
 	if _, err := rules().showTable(); err == nil {
-		t.Error("shows what is not there")
+		t.Error("ShowTable succeeded without a table")
 	}
 	if err := rules().removeTable(); err != nil {
 		t.Errorf("nothing to remove: %v", err)
 	}
 	runCommand(t, "ip", "netns", "exec", w.host.name, "nft", "add table inet "+table+" { chain of_others { } ; }")
 	if err := rules().removeTable(); err == nil {
-		t.Error("removed the table of others")
+		t.Error("removed a foreign table")
 	}
 	k := w.openKernel(o)
 	for i, name := range []string{"closed", "endless", "main", "reads", "un_usual name"} {
@@ -751,7 +754,7 @@ func TestTryKernel(t *testing.T) {
 		t.Error(err)
 	}
 	if out := runCommand(t, "ip", "netns", "exec", w.host.name, "nft", "list", "ruleset"); strings.TrimSpace(out) != "" {
-		t.Errorf("left after the trial:\n%s", out)
+		t.Errorf("left after the self-test:\n%s", out)
 	}
 	err = w.host.runInside(func() error {
 		none := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
@@ -767,6 +770,6 @@ func TestTryKernel(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := w.host.runInside(func() error { return TryKernel(ctx, table) }); err == nil {
-		t.Error("a trial that was called off has worked")
+		t.Error("a canceled self-test succeeded")
 	}
 }

@@ -24,7 +24,7 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// space is a host of a test: a network namespace with addresses of its own.
+// testHost is a network namespace with its own addresses.
 type space struct {
 	t    testing.TB
 	name string
@@ -33,7 +33,7 @@ type space struct {
 	ip6  netip.Addr
 }
 
-// world is the fenced host, its partner's host and a client's host, on one network.
+// testNetwork connects the fenced host, its partner and a client.
 type world struct {
 	t                     testing.TB
 	host, partner, client *space
@@ -47,7 +47,7 @@ const (
 	table       = "witnessd_test"
 )
 
-// newWorld lets a test run beside others: its networks are its own.
+// newTestNetwork creates isolated namespaces, so the test can run in parallel.
 func newWorld(t testing.TB) *world {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -71,7 +71,7 @@ func newWorld(t testing.TB) *world {
 	for _, from := range []*space{w.client, w.partner} {
 		for _, to := range []netip.Addr{w.host.ip4, w.host.ip6} {
 			// A new link loses packets for up to a second.
-			eventually(t, "the network is there", func() bool {
+			eventually(t, "the network is up", func() bool {
 				c, err := from.dialWithin(50*time.Millisecond, netip.AddrPortFrom(to, 1))
 				if err == nil {
 					_ = c.Close()
@@ -114,7 +114,7 @@ func runCommand(t testing.TB, command ...string) string {
 	return string(out)
 }
 
-// runInside runs work on a thread in the namespace. Sockets that it makes stay there.
+// runInside runs work on a thread in the namespace. Sockets that it creates stay there.
 func (s *space) runInside(work func() error) error {
 	done := make(chan error)
 	go func() {
@@ -135,7 +135,7 @@ func (s *space) dial(address netip.AddrPort) (*net.TCPConn, error) {
 func (s *space) dialWithin(d time.Duration, address netip.AddrPort) (*net.TCPConn, error) {
 	var c net.Conn
 	err := s.runInside(func() (err error) {
-		// A keepalive would bring the reset that a client is to get without sending anything.
+		// A keepalive would trigger the reset that a client must get without sending anything.
 		c, err = (&net.Dialer{Timeout: d, KeepAlive: -1}).Dial("tcp", address.String())
 		return err
 	})
@@ -145,7 +145,7 @@ func (s *space) dialWithin(d time.Duration, address netip.AddrPort) (*net.TCPCon
 	return c.(*net.TCPConn), nil
 }
 
-// server is a database of a test: it echoes, and says what happened to its connections.
+// server is a fake database that echoes data and tracks its connections.
 type server struct {
 	net.Listener
 	mu    sync.Mutex
@@ -180,7 +180,7 @@ func (s *server) run() {
 	}
 }
 
-// acceptedConn is the connection from the client's address, as the server has it.
+// acceptedConn returns the server's end of the connection from the client's address.
 func (s *server) acceptedConn(t testing.TB, client net.Conn) net.Conn {
 	t.Helper()
 	var found net.Conn
@@ -206,7 +206,7 @@ func (s *server) stop() {
 	}
 }
 
-// now is the clock of the tests' rights.
+// now is the lease clock of these tests.
 func now() hold.Instant { return clock.Boot[hold.Instant]() }
 
 func (w *world) newService(name string) Service {
@@ -237,7 +237,7 @@ func (w *world) openKernel(o KernelOptions) *Kernel {
 	return k
 }
 
-// close is Close, but may be called twice.
+// close is an idempotent Close.
 func (k *Kernel) close() error {
 	select {
 	case <-k.done:
@@ -247,14 +247,14 @@ func (k *Kernel) close() error {
 	}
 }
 
-// addrPort is the service's address on a host.
+// addrPort returns the service's address on a host.
 func (s *space) addrPort(port uint16) netip.AddrPort { return netip.AddrPortFrom(s.ip4, port) }
 
-// enough is how long tests wait for what must happen, and how long a lease lasts whose end they do not wait for. No
-// machine is so busy that it takes longer.
+// waitTimeout bounds the wait for expected events, even on a busy machine. It is also the length of leases that
+// should not expire during a test.
 const enough = time.Minute
 
-// eventually waits until something is so, or fails.
+// eventually waits until a condition holds, or fails the test.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(enough); !ok(); time.Sleep(2 * time.Millisecond) {
@@ -264,12 +264,12 @@ func eventually(t testing.TB, what string, ok func() bool) {
 	}
 }
 
-// canReach reports whether a client of the space can talk to the address.
+// canReach reports whether a client on the host can exchange data with the address.
 func (s *space) canReach(address netip.AddrPort) bool {
 	c, err := s.dial(address)
 	if err != nil {
 		if !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, syscall.ECONNRESET) {
-			s.t.Errorf("%s to %v: %v, want it refused if anything", s.name, address, err)
+			s.t.Errorf("%s to %v: %v, want success or a refusal", s.name, address, err)
 		}
 		return false
 	}

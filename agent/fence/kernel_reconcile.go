@@ -57,8 +57,8 @@ func (k *Kernel) reconcile() error {
 	return err
 }
 
-// nextWakeup is when a lease ends, so that it is closed then and not only by the kernel, or the rules are to be looked
-// at.
+// nextWakeup returns when the next lease expires or the next rule check is due. The agent closes expired ports
+// itself instead of relying only on the kernel.
 func (k *Kernel) nextWakeup(err error) hold.Instant {
 	now := k.o.Clock()
 	soon := now.Add(retryDelay)
@@ -73,13 +73,13 @@ func (k *Kernel) nextWakeup(err error) hold.Instant {
 			next = min(next, w.right.Until)
 		}
 		if w.done != w.number && w.isLive(now) {
-			next = min(next, soon) // it was too late, or ordered meanwhile
+			next = min(next, soon) // the renewal was late, or a new request arrived
 		}
 	}
 	return next
 }
 
-// beginPass notes since when the kernel may keep this goroutine waiting.
+// beginPass records the start of a pass, during which the kernel may block this goroutine.
 func (k *Kernel) beginPass() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -113,8 +113,7 @@ func (k *Kernel) needsInstall() bool {
 	return k.arranged != k.shape
 }
 
-// reportLost reports that the rules were not as they should be, if they were not: once, however many turns it takes to
-// put them back.
+// reportLost reports an external rule change, if any, once, however many passes the repair takes.
 func (k *Kernel) reportLost(lost, err error) {
 	known := k.lost
 	k.lost = err != nil && (known || errors.Is(lost, errLost))
@@ -128,8 +127,8 @@ func (k *Kernel) reportLost(lost, err error) {
 		"cause", lost, "error", err)
 }
 
-// shutDue closes what no lease stands behind any more. Services that were not arranged yet come last and by themselves:
-// they may have no sets, and then their transaction fails.
+// shutDue closes the ports without a valid lease. Services whose rules are not installed yet are handled last and
+// separately, because their sets may be missing, which fails the transaction.
 func (k *Kernel) shutDue() error {
 	if err := k.shutSome(false); err != nil {
 		return err
@@ -137,7 +136,7 @@ func (k *Kernel) shutDue() error {
 	if err := k.shutSome(true); !errors.Is(err, errLost) {
 		return err
 	}
-	return nil // they are arranged next, and closed then
+	return nil // installing their rules next closes them
 }
 
 func (k *Kernel) shutSome(fresh bool) error {
@@ -171,7 +170,7 @@ func (k *Kernel) shutSome(fresh bool) error {
 	return nil
 }
 
-// installRules makes the kernel's rules those of the services.
+// installRules updates the kernel's rules to match the services.
 func (k *Kernel) installRules() error {
 	var shape uint64
 	numbers := map[*target]uint64{}
@@ -204,7 +203,7 @@ func (k *Kernel) installRules() error {
 	return nil
 }
 
-// openDue tells the kernel of renewals.
+// openDue applies pending renewals.
 func (k *Kernel) openDue() error {
 	if !k.anyDue() {
 		return nil
@@ -235,8 +234,8 @@ func (k *Kernel) openDue() error {
 	}
 	k.stats.LongestDelay = max(k.stats.LongestDelay, delay)
 	if delay > tokenLife {
-		// The token kept the opening in time by the kernel's clock. Yet the host may have slept in between, so
-		// look again: by now the lease may be over.
+		// The token bounded the delay on the kernel's clock, but the host may have been suspended meanwhile. Check
+		// again whether the lease has expired.
 		k.stats.Late++
 		return nil
 	}

@@ -12,8 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The base chains. They come a bit before the usual filter chains, which may accept what they like: a reject
-// here is final.
+// The base chains. They run just before the usual filter chains, which cannot override a reject here.
 const (
 	inputChain   = "input"
 	outputChain  = "output"
@@ -29,7 +28,7 @@ type writer struct {
 	sets  uint32
 }
 
-// bases are the base chains; each has a jump to each instance's chain of it.
+// bases are the base chains. Each jumps to the corresponding chain of every instance.
 type bases struct {
 	input, output, forward *nftables.Chain
 }
@@ -71,13 +70,13 @@ func (r *netRules) writeTable(c *nftables.Conn, in content, p plan) (int, error)
 		}
 		w.writeService(b, tell, own, s.service)
 	}
-	// Those that are known come first: what a former name of theirs has left does not cut their clients.
+	// Known instances come first, so that leftover rules under a former name do not cut their clients.
 	keptSets, keptChains := w.keepUnknown(b, in, known)
 	w.removeUnused(in, append(chains, keptChains...), append(sets, keptSets...))
 	return w.count, nil
 }
 
-// writeElements makes the service's sets, and puts into them what must be.
+// writeElements creates the service's sets and adds the required elements.
 func (w *writer) writeElements(in content, s state) error {
 	replaced := s.fresh && s.replaces(in)
 	for _, name := range setNames(s.service) {
@@ -100,8 +99,8 @@ func (w *writer) writeElements(in content, s state) error {
 	return nil
 }
 
-// leftLate is how much later than the lease known here an element may end that an earlier process left for the same
-// right: it had [tokenLife] for it, and the kernel its ticks.
+// leftoverTolerance is how long an element from an earlier process may outlast the same lease: [tokenLife] plus
+// the kernel's tick rounding.
 const leftLate = tokenLife + 50*time.Millisecond
 
 // replaces reports whether an element left by an earlier process would outlast the known lease. Elements that
@@ -118,8 +117,8 @@ func (s state) replaces(in content) bool {
 	return false
 }
 
-// keepUnknown leaves the rules of instances that are not known as they are, and has the new base chains go through
-// them. What they have open without end is closed: no lease stands behind it, and nothing would ever end it.
+// keepUnknown preserves the rules of unknown instances and links the new base chains to them. It closes their
+// openings without expiry, because no lease backs those and nothing else would close them.
 func (w *writer) keepUnknown(b bases, in content, known []string) (sets, chains []string) {
 	for _, name := range in.sets {
 		instance, _, ok := parseSet(name)
@@ -153,8 +152,8 @@ func (w *writer) keepUnknown(b bases, in content, known []string) (sets, chains 
 	return sets, chains
 }
 
-// addSet adds a set that is not there yet. Its number must be set here: the library would count in a variable that
-// all connections share without a mutex.
+// addSet adds a set that does not exist yet. It assigns the set's ID itself, because the library's counter is
+// shared by all connections without a mutex.
 func (w *writer) addSet(set *nftables.Set, in content) error {
 	if slices.Contains(in.sets, set.Name) {
 		return nil
@@ -164,7 +163,7 @@ func (w *writer) addSet(set *nftables.Set, in content) error {
 	return w.AddSet(set, nil)
 }
 
-// removeUnused takes away what nothing needs any more: rules first, which refer to chains and sets.
+// removeUnused deletes unused objects. Rules go first, because they refer to chains and sets.
 func (w *writer) removeUnused(in content, chains, sets []string) {
 	var going []*nftables.Chain
 	for _, name := range in.chains {
@@ -203,7 +202,7 @@ func (w *writer) addRule(c *nftables.Chain, parts ...[]expr.Any) {
 	w.count++
 }
 
-// instanceChain is an instance's chain of a base chain, empty.
+// instanceChain returns an instance's empty chain for a base chain.
 func (w *writer) instanceChain(base *nftables.Chain, s Service) *nftables.Chain {
 	c := w.emptyChain(base.Name + ofInstance + s.Name)
 	w.addRule(base, matchTCP(), jumpTo(c))
@@ -249,8 +248,8 @@ func (w *writer) writeService(b bases, tell *nftables.Chain, own agentChains, s 
 	w.addRule(out, jumpTo(tell))
 }
 
-// writeVerdicts writes what lets a packet between a client and the database pass. What leaves is looked at too,
-// because of the answer that a stopped and resumed database gives after its lease has ended.
+// writeVerdicts writes the rules that accept packets between a client and the database. Outbound packets are
+// filtered too, because a paused and resumed database may respond after its lease has expired.
 func (w *writer) writeVerdicts(c *nftables.Chain, s Service, port uint32, peer func(netip.Addr) []expr.Any) {
 	for _, set := range []string{openSet(s), readsSet(s)} {
 		for range lookups {
@@ -260,7 +259,7 @@ func (w *writer) writeVerdicts(c *nftables.Chain, s Service, port uint32, peer f
 	for _, p := range s.Partners {
 		w.addRule(c, peer(p), accept())
 	}
-	// Resets carry no answer, and those that the rules send pass these chains too.
+	// Resets carry no response data, and the resets that these rules send also pass through these chains.
 	w.addRule(c, resetFlag(), accept())
 }
 
@@ -268,7 +267,7 @@ func (w *writer) writeVerdicts(c *nftables.Chain, s Service, port uint32, peer f
 const (
 	resetChain   = "tell"
 	told4, told6 = "told4", "told6"
-	// toldLife is longer than it takes until a database sends again what was not acknowledged.
+	// resetClientTimeout exceeds the time until the database retransmits unacknowledged data.
 	toldLife = 5 * time.Second
 )
 
@@ -293,8 +292,8 @@ func (w *writer) writeResetChain(in content) (*nftables.Chain, error) {
 	return c, nil
 }
 
-// makeReset turns a TCP packet of this host into a reset; its checksum is only computed on the way out. Nothing but the
-// flags is written: Linux 7.3 silently leaves a rule that touches the byte before them, the header's length.
+// makeReset turns an outbound TCP packet into a reset; its checksum is computed later. It writes only the flags,
+// because Linux 7.3 silently aborts a rule that touches the preceding byte, the header length.
 func makeReset() []expr.Any {
 	const ackFlag = 16
 	return []expr.Any{
@@ -305,12 +304,12 @@ func makeReset() []expr.Any {
 	}
 }
 
-// lookups is how often a set is looked up for a verdict. A renewal replaces an element; in kernels before 6.17
-// a lookup on another CPU that began before that may find neither the old one nor the new. A second lookup
-// begins after it. Without it a renewal would now and then reset a client.
+// lookups is the number of set lookups per verdict. A renewal replaces an element, and in kernels before 6.17 a
+// concurrent lookup on another CPU may miss both the old and the new one. The second lookup starts after the
+// replacement. Without it, renewals would occasionally reset a client.
 const lookups = 2
 
-// anyAddress is the list, or the zero address that stands for every one.
+// anyAddress returns the list or, if it is empty, the zero address, which matches all addresses.
 func anyAddress(list []netip.Addr) []netip.Addr {
 	if len(list) == 0 {
 		return []netip.Addr{{}}
@@ -318,7 +317,7 @@ func anyAddress(list []netip.Addr) []netip.Addr {
 	return list
 }
 
-// Places of the addresses in the headers of IPv4 and IPv6.
+// Offsets of the addresses in the IPv4 and IPv6 headers.
 func matchSource(a netip.Addr) []expr.Any { return matchAddress(a, 12, 8) }
 func matchDest(a netip.Addr) []expr.Any   { return matchAddress(a, 16, 24) }
 
@@ -339,7 +338,7 @@ func matchAddress(a netip.Addr, at4, at6 uint32) []expr.Any {
 	}
 }
 
-// Places of the ports in TCP's header.
+// Offsets of the ports in the TCP header.
 const (
 	fromPort, toPort = 0, 2
 	flagsAt, rstFlag = 13, 4
@@ -364,7 +363,7 @@ func matchTCP() []expr.Any {
 	}
 }
 
-// resetFlag is for chains that only TCP comes to.
+// resetFlag matches the RST flag. Use it only in chains that see nothing but TCP.
 func resetFlag() []expr.Any {
 	return []expr.Any{
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: flagsAt, Len: 1},
@@ -373,7 +372,7 @@ func resetFlag() []expr.Any {
 	}
 }
 
-// notUser is met by sockets of others. Packets without a socket (of a connection that is over) do not meet it.
+// notUser matches sockets of other users. It does not match packets without a socket, as from a closed connection.
 func notUser(uid uint32) []expr.Any {
 	return []expr.Any{
 		&expr.Meta{Key: expr.MetaKeySKUID, Register: 1},
@@ -391,7 +390,7 @@ func jumpTo(c *nftables.Chain) []expr.Any {
 	return []expr.Any{&expr.Verdict{Kind: expr.VerdictJump, Chain: c.Name}}
 }
 
-// reject tells the sender that the connection is over, so that it does not wait for what never comes.
+// reject resets the sender's connection, so that the sender does not wait forever.
 func reject() []expr.Any {
 	return append(matchTCP(), &expr.Reject{Type: unix.NFT_REJECT_TCP_RST})
 }

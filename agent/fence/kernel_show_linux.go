@@ -11,8 +11,8 @@ import (
 	"github.com/google/nftables"
 )
 
-// RemoveTable takes the fence away: everybody passes. It is not an error if there is none. A running agent puts
-// its table back.
+// RemoveTable removes the fence, which admits all clients. A missing table is not an error. A running agent
+// restores its table.
 func RemoveTable(table string) error { return newNetRules(table, 0).removeTable() }
 
 func (r *netRules) removeTable() error {
@@ -38,8 +38,8 @@ func (r *netRules) removeTable() error {
 	return nil
 }
 
-// ShowTable reads from the kernel what passes now. It works beside a running agent, and without one. It is an
-// error if there is no table.
+// ShowTable reads the current state of the fence from the kernel, whether or not an agent is running. It fails if
+// the table does not exist.
 func ShowTable(table string) ([]Shown, error) { return newNetRules(table, 0).showTable() }
 
 func (r *netRules) showTable() ([]Shown, error) {
@@ -63,13 +63,13 @@ func (r *netRules) showTable() ([]Shown, error) {
 	return list, nil
 }
 
-// parseOpenSet takes the name of an instance's open set apart; see openSet.
+// parseOpenSet parses the name of an instance's open set; see openSet.
 func parseOpenSet(name string) (Shown, bool) {
 	instance, port, ok := parseSet(name)
 	return Shown{Instance: instance, Port: port}, ok && strings.HasPrefix(name, openPrefix)
 }
 
-// parseSet takes the name of any set of an instance apart.
+// parseSet parses the name of any set of an instance.
 func parseSet(name string) (instance string, port uint16, ok bool) {
 	for _, prefix := range []string{openPrefix, readsPrefix, awayPrefix} {
 		if rest, found := strings.CutPrefix(name, prefix); found {

@@ -52,7 +52,7 @@ func OpenKernel(ctx context.Context, o KernelOptions) (_ *Kernel, err error) {
 	return k, nil
 }
 
-// withDefaults fills in what was not given.
+// withDefaults fills in unset options.
 func (o KernelOptions) withDefaults() KernelOptions {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -102,7 +102,7 @@ func (k *Kernel) initTargets(own []netip.Addr, left []Shown) {
 	}
 }
 
-// longestName leaves room for a prefix in what the kernel allows for the name of a set.
+// maxNameLength leaves room for a prefix within the kernel's limit on set names.
 const longestName = 200
 
 // checkService fails if the kernel cannot fence a service. All addresses must be normalized.

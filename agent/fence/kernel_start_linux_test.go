@@ -11,7 +11,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// leaveEndless is a former start that leaves the port open without end.
+// leaveEndless simulates an earlier run that leaves the port open without expiry.
 func leaveEndless(t *testing.T) *world {
 	t.Helper()
 	w := newWorld(t)
@@ -21,26 +21,26 @@ func leaveEndless(t *testing.T) *world {
 	k.Open("main", Right{Endless: true})
 	awaitSettled(t, k, "main")
 	if k.Bounded("main") {
-		t.Error("said to have an end")
+		t.Error("reported as bounded")
 	}
 	if err := k.close(); err != nil {
 		t.Fatal(err)
 	}
 	if !w.client.canReach(w.host.addrPort(servicePort)) {
-		t.Fatal("closed by leaving it")
+		t.Fatal("Close closed the port")
 	}
 	return w
 }
 
-// What was open without end is so no longer than the lease that the new start knows of.
+// A leftover opening without expiry is limited to the lease known at startup.
 func TestKernelStartEndsWhatHadNoEnd(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		right time.Duration // 0: none
 		open  bool          // at first
 	}{
-		"no right":                {0, false},
-		"a right that has an end": {2 * time.Second, true},
+		"no lease":      {0, false},
+		"a timed lease": {2 * time.Second, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := leaveEndless(t)
@@ -61,17 +61,17 @@ func TestKernelStartEndsWhatHadNoEnd(t *testing.T) {
 			}
 			sleepUntil(s.Right.Until.Add(slack))
 			if w.client.canReach(w.host.addrPort(servicePort)) {
-				t.Error("open after the right's end")
+				t.Error("open after the lease expired")
 			}
 		})
 	}
 }
 
-// openUntil sees that the port is open, unless this machine was so busy that the lease is over by now.
+// openUntil checks that the port is open, unless the lease has already expired on a busy machine.
 func (w *world) openUntil(end hold.Instant) {
 	w.t.Helper()
 	if !w.client.canReach(w.host.addrPort(servicePort)) && now() < end {
-		w.t.Error("closed before the right's end")
+		w.t.Error("closed before the lease expired")
 	}
 }
 
@@ -86,7 +86,7 @@ func TestKernelStartKeepsASoleRight(t *testing.T) {
 	}
 }
 
-// A start that was not told of an instance opens nothing of it, and leaves nothing of it open forever.
+// A restart neither opens an unknown instance's port nor leaves it open forever.
 func TestKernelStartWithoutAnInstance(t *testing.T) {
 	w := leaveEndless(t)
 	w.openKernel(w.kernelOptions())
@@ -95,7 +95,7 @@ func TestKernelStartWithoutAnInstance(t *testing.T) {
 	}
 }
 
-// A lease without end that gets one: the kernel is asked to confirm it before a pair is armed.
+// When an endless lease becomes a timed one, the kernel must confirm that before the pair is armed.
 func TestKernelOpenNowBoundsTheRight(t *testing.T) {
 	w := newWorld(t)
 	w.host.startServer(servicePort)
@@ -106,7 +106,7 @@ func TestKernelOpenNowBoundsTheRight(t *testing.T) {
 	until := now().Add(2 * time.Second)
 	retryRequest(t, func() error { return k.OpenNow("main", Right{Until: until}) })
 	if !k.Bounded("main") {
-		t.Error("not bounded after it was opened for a time")
+		t.Error("not bounded after a timed opening")
 	}
 	if err := k.close(); err != nil { // dies
 		t.Error(err)
@@ -114,11 +114,12 @@ func TestKernelOpenNowBoundsTheRight(t *testing.T) {
 	w.openUntil(until)
 	sleepUntil(until.Add(slack))
 	if w.client.canReach(w.host.addrPort(servicePort)) {
-		t.Error("open after the end")
+		t.Error("open after expiry")
 	}
 }
 
-// What the new primary's host forwards, a container for one, must not come in by the way of replication either.
+// Traffic forwarded by the new primary's host, such as a container's, must not use the replication exemption
+// either.
 func TestKernelForwardedByThePartner(t *testing.T) {
 	w := newWorld(t)
 	w.host.startServer(servicePort)
@@ -145,7 +146,7 @@ func TestKernelForwardedByThePartner(t *testing.T) {
 	}
 }
 
-// behindPartner is a network whose packets the partner's host forwards under its own address.
+// behindPartner creates a network behind NAT on the partner's host.
 func (w *world) behindPartner() *space {
 	w.t.Helper()
 	c := newSpace(w.t, w.partner.name+"x", 9)

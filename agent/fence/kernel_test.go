@@ -115,11 +115,11 @@ func (r *fakeRules) openUntil(name string) hold.Instant {
 	return r.opened[name]
 }
 
-// kernelBench is a Kernel over such rules, with one instance, in a bubble of virtual time.
+// kernelFixture is a Kernel over fakeRules, with one instance, in virtual time.
 type kernelBench struct {
 	*Kernel
 	rules *fakeRules
-	slept atomic.Int64 // of the host, which only the clock of the rights counts
+	slept atomic.Int64 // time in suspend, which only the lease clock counts
 	start time.Time
 }
 
@@ -156,7 +156,7 @@ func (b *kernelBench) now() hold.Instant {
 	return hold.Instant(int64(time.Since(b.start))+b.slept.Load()) + 1
 }
 
-// What an element may outlive its lease by is part of what a fence may need.
+// The time by which an element may outlive its lease must fit into the fence's time budget.
 func TestKernelTokenFits(t *testing.T) {
 	const ticks = 2 * 10 * time.Millisecond
 	if work := hold.FenceTime - tokenLife - ticks; work < 50*time.Millisecond {
@@ -184,7 +184,7 @@ func TestKernelRenewsAndCloses(t *testing.T) {
 		time.Sleep(time.Second)
 		synctest.Wait()
 		if got := b.rules.openUntil("main"); got != 0 {
-			t.Error("the end of the right was left to the kernel alone")
+			t.Error("the agent did not close the port on expiry")
 		}
 		time.Sleep(time.Minute)
 		if n := b.rules.countCalls("shut"); n != 1 {
@@ -193,7 +193,7 @@ func TestKernelRenewsAndCloses(t *testing.T) {
 		b.Open("main", Right{Until: b.now().Add(shortestOpening - 1)})
 		synctest.Wait()
 		if got := b.rules.openUntil("main"); got != 0 {
-			t.Error("opened for a right that is as good as over")
+			t.Error("opened for a nearly expired lease")
 		}
 		if n := b.rules.countCalls("renew"); n != 2 {
 			t.Errorf("%d renewals, want 2", n)
@@ -201,7 +201,7 @@ func TestKernelRenewsAndCloses(t *testing.T) {
 	})
 }
 
-// A shorter right takes the place of a longer one.
+// A shorter lease replaces a longer one.
 func TestKernelShortens(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *kernelBench) {
 		b.Open("main", Right{Endless: true})
@@ -215,7 +215,7 @@ func TestKernelShortens(t *testing.T) {
 	})
 }
 
-// While the kernel is slow the latest order counts, each is done once, and a Shut is done before any.
+// While the kernel is slow, the latest request wins, each is applied once, and Shut has priority.
 func TestKernelCoalesces(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *kernelBench) {
 		release := make(chan struct{})
@@ -238,10 +238,10 @@ func TestKernelCoalesces(t *testing.T) {
 			t.Error(err)
 		}
 		if got := b.rules.openUntil("main"); got != 0 {
-			t.Error("an Open was done after the Shut that followed it")
+			t.Error("an Open was applied after a later Shut")
 		}
 		if n := b.rules.countCalls("renew"); n > 2 {
-			t.Errorf("%d renewals for 100 orders at once", n)
+			t.Errorf("%d renewals for a burst of 100 requests", n)
 		}
 		if err := b.Shut("main"); err != nil {
 			t.Error(err)
@@ -249,7 +249,7 @@ func TestKernelCoalesces(t *testing.T) {
 	})
 }
 
-// The process is stopped between the token and the clock, and was told to shut meanwhile.
+// The process is paused between adding the token and reading the clock, and Shut is called meanwhile.
 func TestKernelShutBetweenTokenAndClock(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *kernelBench) {
 		b.rules.token = func() {
@@ -286,7 +286,7 @@ func TestKernelFailsAndTriesOn(t *testing.T) {
 		time.Sleep(2 * retryDelay)
 		synctest.Wait()
 		if got := b.rules.openUntil("main"); got != 0 || b.Healthy() != nil {
-			t.Errorf("open until %v, healthy %v; want it closed at last", got, b.Healthy())
+			t.Errorf("open until %v, healthy %v; want it closed eventually", got, b.Healthy())
 		}
 		b.rules.failCall("renew", errTokenOut)
 		b.Open("main", Right{Endless: true})
@@ -300,10 +300,10 @@ func TestKernelFailsAndTriesOn(t *testing.T) {
 	})
 }
 
-// longestLate is how late a fence that polls notices that the host has slept.
+// maxResumeDelay is how late a polling fence notices that the host was suspended.
 const longestLate = 100 * time.Millisecond
 
-// The host sleeps: the kernel's timeouts do not notice.
+// The host is suspended, which the kernel's timeouts do not count.
 func TestKernelAfterSleep(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *kernelBench) {
 		b.Open("main", Right{Until: b.now().Add(10 * time.Second)})
@@ -312,12 +312,12 @@ func TestKernelAfterSleep(t *testing.T) {
 		time.Sleep(longestLate)
 		synctest.Wait()
 		if got := b.rules.openUntil("main"); got != 0 {
-			t.Error("still open after the host has slept")
+			t.Error("still open after a suspend")
 		}
 	})
 }
 
-// The host sleeps, or the clock jumps, just between the reading of the clock and the kernel's work.
+// The host is suspended, or the clock jumps, between reading the clock and the kernel's transaction.
 func TestKernelSleepsInRenewal(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *kernelBench) {
 		b.rules.sent = func() {
@@ -338,7 +338,7 @@ func TestKernelLooksAfterItsRules(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *kernelBench) {
 		time.Sleep(10 * checkInterval)
 		if n := b.rules.countCalls("intact"); n < 9 || n > 11 {
-			t.Errorf("looked %d times in %v", n, 10*checkInterval)
+			t.Errorf("checked %d times in %v", n, 10*checkInterval)
 		}
 		before := b.rules.countCalls("arrange")
 		b.rules.failCall("intact", errLost)
@@ -352,7 +352,7 @@ func TestKernelLooksAfterItsRules(t *testing.T) {
 			t.Error("not counted")
 		}
 		if b.rules.countCalls("arrange") == before || b.Healthy() != nil {
-			t.Error("not put back")
+			t.Error("rules not restored")
 		}
 	})
 }

@@ -16,14 +16,14 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// tryLife is how long the spare port is open in a trial.
+// selfTestOpenTimeout is how long the spare port stays open in the self-test.
 const tryLife = 300 * time.Millisecond
 
 var errBusy = errors.New("this host was so busy that the port had closed again before it was used")
 
-// TryKernel tries whether the kernel's fence works on this host, on a spare port of 127.0.0.1 and with a table
-// of its own that is named after table. It takes about half a second. Its errors say what to do:
-// [ErrNotPermitted], [ErrNoTables], [ErrNoExpression], [ErrDoesNotCut].
+// TryKernel tests whether the kernel fence works on this host. It uses a spare port on 127.0.0.1 and a separate
+// table named after table, and takes about half a second. Its errors include a remedy: [ErrNotPermitted],
+// [ErrNoTables], [ErrNoExpression], [ErrDoesNotCut].
 func TryKernel(ctx context.Context, table string) error {
 	return tryKernel(ctx, newNetRules(fmt.Sprintf("%s_%d", table, os.Getpid()), 0))
 }
@@ -48,7 +48,7 @@ func tryKernel(ctx context.Context, r *netRules) error {
 	return errors.Join(err, r.removeTable())
 }
 
-// serveEcho sends back what it gets, until the listener is closed.
+// serveEcho runs an echo server until the listener is closed.
 func serveEcho(l net.Listener) {
 	for {
 		c, err := l.Accept()
@@ -62,7 +62,7 @@ func serveEcho(l net.Listener) {
 	}
 }
 
-// try sees a connection pass while the port is open, and cut when its time is over.
+// runSelfTest verifies that a connection works while the port is open, and is cut on expiry.
 func (r *netRules) try(ctx context.Context, s Service, address string) error {
 	err := r.installRules(func() plan { return plan{states: []state{{service: s}}} })
 	if err != nil {
@@ -88,7 +88,7 @@ func (r *netRules) try(ctx context.Context, s Service, address string) error {
 		return fmt.Errorf("connect to the open port (does another firewall close it?): %w", refused(err))
 	}
 	defer c.Close()
-	// Reads must not hang where a packet was lost.
+	// A lost packet must not make reads hang.
 	late := time.AfterFunc(tryLife+time.Second, func() { _ = c.Close() })
 	defer late.Stop()
 	const every = 20 * time.Millisecond

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ruleID names a rule: numbers are not used twice in the life of a table.
+// ruleID identifies a rule. A table never reuses a handle.
 type ruleID struct {
 	chain  string
 	handle uint64
@@ -44,7 +44,7 @@ func (r *netRules) ruleIDs() ([]ruleID, error) {
 	return list, err
 }
 
-// isInterrupted says that the ruleset was changed while it was listed, so the list may not be whole.
+// isInterrupted reports whether the ruleset changed during a dump, which may then be incomplete.
 func isInterrupted(m netlink.Message) bool { return m.Header.Flags&netlink.DumpInterrupted != 0 }
 
 func decodeRuleID(m netlink.Message) (ruleID, error) {
@@ -68,8 +68,8 @@ func decodeRuleID(m netlink.Message) (ruleID, error) {
 	return id, ad.Err()
 }
 
-// checkIntact compares the rules with those that installRules made. A set cannot be taken away while a rule uses it,
-// nor a chain that has rules without them.
+// checkIntact compares the rules with those that installRules created. That is sufficient, because a set or chain
+// cannot be deleted without deleting its rules.
 func (r *netRules) checkIntact() error {
 	var asleep bool
 	err := r.withConn(func() error {
@@ -136,7 +136,7 @@ func (w *watch) run() {
 			return
 		default:
 		}
-		// An error means that something was missed.
+		// An error means that notifications were lost.
 		if err == nil && !slices.ContainsFunc(list, w.affectsTable) {
 			continue
 		}
@@ -152,7 +152,8 @@ func (w *watch) run() {
 	}
 }
 
-// affectsTable reports whether a message tells of a change of the table, its chains or rules. Renewals change elements.
+// affectsTable reports whether a notification concerns the table, its chains or its rules. Renewals change only
+// elements.
 func (w *watch) affectsTable(m netlink.Message) bool {
 	switch m.Header.Type {
 	case messageType(unix.NFT_MSG_DELTABLE), messageType(unix.NFT_MSG_NEWTABLE), messageType(unix.NFT_MSG_DELCHAIN),

@@ -14,20 +14,20 @@ type pendingClient struct {
 	client   net.Addr // the peer, or the client named by the partner's gate
 	to       net.Addr // where the client connected to
 	fromGate bool     // the peer is the partner's gate
-	first    []byte   // what was read from the client while looking for a header
+	first    []byte   // client bytes read while looking for a header
 }
 
-// Reasons of refusals, as the metrics and the log name them.
+// Reasons for refusals, as used in metrics and logs.
 const (
 	refusedFull    = "full"
 	refusedAddress = "address"
 	refusedHeader  = "header"
 	refusedNoRoute = "no_route" // no primary within Options.Wait
-	clientGone     = "gone"     // the client went away while it waited
+	clientGone     = "gone"     // the client disconnected while waiting
 )
 
-// An attempt to connect may take this long, and the next one follows after a pause that doubles: a database that
-// is being promoted refuses connections for a moment, and its backlog may be full.
+// The timeout of a connection attempt, and the exponential backoff between attempts. A database briefly refuses
+// connections during promotion, and its backlog may be full.
 const (
 	dialTimeout  = 2 * time.Second
 	firstBackOff = 5 * time.Millisecond
@@ -78,7 +78,7 @@ func (g *Gate) identifyClient(c net.Conn) (n pendingClient, refused string) {
 	return n, refusedAddress
 }
 
-// ipOf is the address of a TCP peer, an IPv4 address always as such; the zero address for any other peer.
+// ipOf returns the unmapped IP address of a TCP peer, or the zero address for any other peer.
 func ipOf(a net.Addr) netip.Addr {
 	tcp, ok := a.(*net.TCPAddr)
 	if !ok {
@@ -124,7 +124,7 @@ func (g *Gate) connectClient(ctx context.Context, n pendingClient) (p *relay, re
 	}
 }
 
-// errLeft ends all that is done for a client when it goes away.
+// errClientGone cancels the work for a client that has disconnected.
 var errLeft = errors.New("the client went away")
 
 // dial makes one connection attempt, which is canceled if the route ends.
@@ -162,13 +162,13 @@ func (g *Gate) dial(ctx context.Context, n pendingClient, w *activeRoute) (*rela
 	return &relay{way: w, client: n.conn, server: server, first: first}, nil
 }
 
-// dialTCP is the system's way to connect.
+// dialTCP is the default dialer.
 func dialTCP(ctx context.Context, address string) (net.Conn, error) {
 	var d net.Dialer
 	return d.DialContext(ctx, "tcp", address)
 }
 
-// A silent peer is found out after a minute, on either side.
+// A dead peer is detected after a minute, on either side.
 const (
 	keepAliveIdle     = 30 * time.Second
 	keepAliveInterval = 10 * time.Second
@@ -184,15 +184,15 @@ func tuneTCP(c net.Conn) {
 	}
 }
 
-// disconnectWatcher notices that a client goes away while it waits for a primary.
+// disconnectWatcher detects a client that disconnects while waiting for a primary.
 type disconnectWatcher struct {
 	conn  net.Conn
 	left  func()
 	ended chan struct{}
 }
 
-// watch starts it, once. A client that only shuts down its sending side counts as gone too: nothing tells the two
-// apart before there is an answer to send.
+// watch starts watching, once. A half-close also counts as a disconnect, because the two are indistinguishable
+// until there is a response to send.
 func (a *disconnectWatcher) watch() {
 	if a.ended != nil {
 		return
@@ -206,7 +206,7 @@ func (a *disconnectWatcher) watch() {
 	}()
 }
 
-// stop ends it. The connection is as it was.
+// stop stops watching and leaves the connection unchanged.
 func (a *disconnectWatcher) stop() {
 	if a.ended == nil {
 		return

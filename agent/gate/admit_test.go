@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// TestWaits: between two primaries a client waits, and is served when there is one.
+// Without a primary a client waits, and is connected once there is one.
 func TestWaits(t *testing.T) {
 	forEachCarrier(t, func(t *testing.T, plain bool) {
 		h, other := newHouse(t, plain, nil), newHouse(t, plain, nil)
@@ -43,13 +43,13 @@ func TestWaits(t *testing.T) {
 		c = waits()
 		h.routeToPartner(other)
 		served(c)
-		// A lease that is over before it is heard of lets nobody in.
+		// A lease that has already expired on arrival admits no client.
 		h.Route(Route{})
 		c = waits()
 		h.routeLocal(-time.Millisecond)
 		time.Sleep(20 * time.Millisecond)
 		if s := h.Stats(); s.Waiting != 1 {
-			t.Errorf("with a right that is over: %+v", s)
+			t.Errorf("with an expired lease: %+v", s)
 		}
 		h.routeLocal(time.Minute)
 		served(c)
@@ -74,7 +74,7 @@ func countRefusals(h *testGate, reason string) int {
 	return int(counterValue(h.t, h.m.refused.WithLabelValues(reason)))
 }
 
-// counterValue is what a counter says now.
+// counterValue returns a counter's current value.
 func counterValue(t testing.TB, c prometheus.Collector) float64 {
 	t.Helper()
 	reg := prometheus.NewRegistry()
@@ -86,13 +86,13 @@ func counterValue(t testing.TB, c prometheus.Collector) float64 {
 	return families[0].GetMetric()[0].GetCounter().GetValue()
 }
 
-// TestLeavesWhileWaiting: a client that has gone does not take another's place until the wait is over.
+// A client that disconnects while waiting frees its slot immediately.
 func TestLeavesWhileWaiting(t *testing.T) {
 	ends := map[string]func(c *net.TCPConn){
-		"close":          func(c *net.TCPConn) { _ = c.Close() },
-		"reset":          func(c *net.TCPConn) { resetConn(c) },
-		"after it spoke": func(c *net.TCPConn) { _, _ = io.WriteString(c, "hello"); _ = c.Close() },
-		"close of its side": func(c *net.TCPConn) {
+		"close":         func(c *net.TCPConn) { _ = c.Close() },
+		"reset":         func(c *net.TCPConn) { resetConn(c) },
+		"after sending": func(c *net.TCPConn) { _, _ = io.WriteString(c, "hello"); _ = c.Close() },
+		"half-close": func(c *net.TCPConn) {
 			_ = c.CloseWrite()
 		},
 	}
@@ -102,7 +102,7 @@ func TestLeavesWhileWaiting(t *testing.T) {
 			c := h.dial()
 			eventually(t, "it waits", func() bool { return h.Stats().Waiting == 1 })
 			end(c)
-			eventually(t, "its place is free", func() bool { return h.clients.Load() == 0 })
+			eventually(t, "its slot is free", func() bool { return h.clients.Load() == 0 })
 			if n := countRefusals(h, clientGone); n != 1 {
 				t.Errorf("counted %d times", n)
 			}
@@ -110,13 +110,13 @@ func TestLeavesWhileWaiting(t *testing.T) {
 	}
 }
 
-// TestDatabaseComesLater: the route is local, but the database does not take connections yet.
+// The route is local, but the database does not accept connections yet.
 func TestDatabaseComesLater(t *testing.T) {
 	h := newHouse(t, false, nil)
 	h.routeLocal(time.Minute)
 	_ = h.db.listen.Close()
 	c := h.dial()
-	eventually(t, "it is tried again", func() bool {
+	eventually(t, "the dial is retried", func() bool {
 		return counterValue(t, h.m.dialErrors.WithLabelValues(localName)) >= 2
 	})
 	l, err := net.Listen("tcp", h.db.address)
@@ -128,8 +128,8 @@ func TestDatabaseComesLater(t *testing.T) {
 	roundTrip(t, c, "hello")
 }
 
-// TestRightEndsWhileDialing: an attempt to connect to a database that does not answer ends with the lease, not at its
-// own time limit, and the client goes to the next primary.
+// A dial to an unresponsive database is canceled at lease expiry, before its own timeout, and the client goes to
+// the next primary.
 func TestRightEndsWhileDialing(t *testing.T) {
 	other := newHouse(t, false, nil)
 	other.routeLocal(time.Minute)
@@ -168,7 +168,7 @@ func TestMaxConnections(t *testing.T) {
 			t.Errorf("refused %d", n)
 		}
 		_ = second.Close()
-		eventually(t, "one has left", func() bool { return h.clients.Load() == 1 })
+		eventually(t, "one client has disconnected", func() bool { return h.clients.Load() == 1 })
 		roundTrip(t, h.dial(), "c")
 		roundTrip(t, waiting, "d")
 	})
@@ -209,7 +209,7 @@ func TestAllow(t *testing.T) {
 	}
 }
 
-// TestSecondListener: one at a time, and again when the first has ended.
+// A gate serves one listener at a time, and can serve another afterwards.
 func TestSecondListener(t *testing.T) {
 	h := newHouse(t, false, nil)
 	h.routeLocal(time.Minute)
@@ -226,12 +226,12 @@ func TestSecondListener(t *testing.T) {
 	h.stop()
 	mustReset(t, c)
 	if _, err := net.DialTimeout("tcp", h.address, time.Second); err == nil {
-		t.Error("somebody listens when the gate has stopped")
+		t.Error("the port is still open after the gate stopped")
 	}
 	h.Route(Route{})
 }
 
-// TestListenerLost: a gate that cannot take in clients any more says so.
+// Serve returns an error if it can no longer accept clients.
 func TestListenerLost(t *testing.T) {
 	g := New(Options{Clock: clockFrom(time.Now())})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -244,7 +244,7 @@ func TestListenerLost(t *testing.T) {
 	}
 }
 
-// TestOutOfDescriptors: accept fails for a while, and the gate goes on.
+// The gate survives temporary accept failures.
 func TestOutOfDescriptors(t *testing.T) {
 	g := New(Options{Clock: clockFrom(time.Now()), Wait: waitTimeout})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -255,16 +255,16 @@ func TestOutOfDescriptors(t *testing.T) {
 	served := make(chan error, 1)
 	go func() { served <- g.Serve(t.Context(), poor) }()
 	c := dial(t, l.Addr().String())
-	eventually(t, "it is taken in", func() bool { return g.Stats().Waiting == 1 })
+	eventually(t, "the client is accepted", func() bool { return g.Stats().Waiting == 1 })
 	_ = c.Close()
-	eventually(t, "it is let go", func() bool { return g.Stats().Waiting == 0 })
+	eventually(t, "the client is released", func() bool { return g.Stats().Waiting == 0 })
 	_ = l.Close()
 	if err := <-served; err == nil {
-		t.Error("a lost listener is no error")
+		t.Error("no error for a closed listener")
 	}
 }
 
-// poor is a listener in a process that has no descriptors left.
+// exhaustedListener fails as if the process had run out of file descriptors.
 type poor struct {
 	net.Listener
 	failures int
@@ -305,7 +305,7 @@ func TestMetrics(t *testing.T) {
 		return got
 	}
 	var got map[string]float64
-	eventually(t, "what is counted after the client has its answer", func() bool {
+	eventually(t, "the counters are updated after the response", func() bool {
 		got = values()
 		return got["witness_agent_gate_bytes_total to_client a"] > 0 &&
 			got["witness_agent_gate_bytes_total to_client b"] > 0 && got["witness_agent_gate_waiting b"] == 0
@@ -322,7 +322,7 @@ func TestMetrics(t *testing.T) {
 		"witness_agent_gate_cuts_total b":            0,
 	} {
 		if v, ok := got[name]; !ok || v != want {
-			t.Errorf("%s = %v (there: %t), want %v", name, v, ok, want)
+			t.Errorf("%s = %v (present: %t), want %v", name, v, ok, want)
 		}
 	}
 	a.stop()

@@ -4,15 +4,14 @@ package gate
 
 import "net"
 
-// newCarriers: splice and epoll are Linux's.
+// newCarriers returns only the portable carrier, because splice and epoll are specific to Linux.
 func newCarriers(g *Gate) ([]carrier, error) { return []carrier{newPlain(g)}, nil }
 
-// blockSize is how much is moved at a time.
+// blockSize is the size of the copy buffer.
 const blockSize = 32 << 10
 
-// untilGone cannot look at a connection without reading from it here: a client that goes away while it waits is
-// found when its bytes are passed.
+// awaitDisconnect cannot detect a disconnect without reading on this system. It is noticed once forwarding starts.
 func untilGone(net.Conn) bool { return false }
 
-// tunePartner: what it sets is Linux's.
+// tunePartner is a no-op, because its socket option is specific to Linux.
 func tunePartner(net.Conn) {}

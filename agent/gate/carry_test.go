@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// TestHalfClose: a client that has said all still gets its answer, and the other way round.
+// After a half-close by either side, the other direction keeps working.
 func TestHalfClose(t *testing.T) {
 	forEachCarrier(t, func(t *testing.T, plain bool) {
 		for _, size := range []int{0, 5, blockSize, 3 << 20} {
@@ -39,14 +39,14 @@ func TestHalfClose(t *testing.T) {
 							t.Fatalf("%d bytes, %v; want %d", len(got), err, size)
 						}
 					}
-					eventually(t, "it is over", func() bool { return h.clients.Load() == 0 })
+					eventually(t, "the relay is closed", func() bool { return h.clients.Load() == 0 })
 				})
 			}
 		}
 	})
 }
 
-// TestBytes: whatever the sizes and the pauses, what is sent one way and the other is what arrives.
+// Data arrives unchanged in both directions, for any write sizes and pauses.
 func TestBytes(t *testing.T) {
 	forEachCarrier(t, func(t *testing.T, plain bool) {
 		h := newHouse(t, plain, nil)
@@ -61,7 +61,7 @@ func TestBytes(t *testing.T) {
 			}
 		}
 		all.Wait()
-		eventually(t, "all is over", func() bool { return h.clients.Load() == 0 })
+		eventually(t, "all relays are closed", func() bool { return h.clients.Load() == 0 })
 	})
 }
 
@@ -103,11 +103,11 @@ func transferRandom(t *testing.T, seed uint64, from, to *net.TCPConn) {
 		}
 	}
 	if !bytes.Equal(sent.Sum(nil), got.Sum(nil)) {
-		t.Errorf("transfer %d: other bytes have arrived", seed)
+		t.Errorf("transfer %d: data is corrupt", seed)
 	}
 }
 
-// TestSlowReader: what nobody reads stays with its sender, and the others go on.
+// A slow reader applies backpressure to its sender without blocking other connections.
 func TestSlowReader(t *testing.T) {
 	forEachCarrier(t, func(t *testing.T, plain bool) {
 		const streams = 12
@@ -124,7 +124,7 @@ func TestSlowReader(t *testing.T) {
 			server := nextConn(t, arrivals)
 			go func() {
 				n, still := 0, 0
-				for still < 5 { // as long as nothing moves for a second
+				for still < 5 { // until there is no progress for a second
 					_ = server.SetWriteDeadline(time.Now().Add(200 * time.Millisecond))
 					m, err := server.Write(chunk)
 					n += m
@@ -142,8 +142,8 @@ func TestSlowReader(t *testing.T) {
 			total += <-written
 		}
 		grown := heapBytes() - before
-		t.Logf("%d MB are under way on %d connections; the heap has grown by %d KB", total>>20, streams, grown>>10)
-		// A block for each and what was set aside; the rest is in the kernel's buffers, which bound themselves.
+		t.Logf("%d MB are in flight on %d connections; the heap has grown by %d KB", total>>20, streams, grown>>10)
+		// One block per connection plus the spares. The rest is in the kernel's bounded buffers.
 		if limit := int64(streams*2*blockSize + 4<<20); grown > limit {
 			t.Errorf("the heap has grown by %d, want at most %d", grown, limit)
 		}
@@ -174,7 +174,7 @@ func heapBytes() int64 {
 	return int64(m.HeapInuse)
 }
 
-// TestPeerBreaks: a reset on one side is a reset on the other, also while nothing can be written.
+// A reset propagates to the other side, even while writes are blocked.
 func TestPeerBreaks(t *testing.T) {
 	for _, state := range []string{"idle", "its reader is slow", "it reads slowly"} {
 		for _, first := range []string{"client", "database"} {
@@ -184,8 +184,8 @@ func TestPeerBreaks(t *testing.T) {
 				h.routeLocal(time.Minute)
 				a := h.dial()
 				b := nextConn(t, arrivals)
-				// Before a word has gone through, the gate may not know yet that its connection was accepted: a reset
-				// would be one of an attempt, which it makes again.
+				// Until data has passed, the gate may still be dialing, and would treat a reset as a failed attempt
+				// and retry.
 				passBytes(t, a, b)
 				if first == "database" {
 					a, b = b, a
@@ -201,7 +201,7 @@ func TestPeerBreaks(t *testing.T) {
 					}
 				}
 				resetConn(a)
-				eventually(t, "it is over", func() bool { return h.clients.Load() == 0 })
+				eventually(t, "the relay is closed", func() bool { return h.clients.Load() == 0 })
 				mustReset(t, b)
 				if s := h.Stats(); s.Cuts != 0 {
 					t.Errorf("counted as cut: %+v", s)
@@ -211,7 +211,7 @@ func TestPeerBreaks(t *testing.T) {
 	}
 }
 
-// passBytes sends a word through the gate.
+// passBytes sends a message through the gate.
 func passBytes(t *testing.T, from, to net.Conn) {
 	t.Helper()
 	word := []byte("hello")
@@ -225,8 +225,7 @@ func passBytes(t *testing.T, from, to net.Conn) {
 	_ = to.SetReadDeadline(time.Time{})
 }
 
-// TestSlowReaderOfMessages: what is left of a message that could be written only in part is the same when the loop
-// has used its block for others.
+// The rest of a partly written message survives the reuse of the loop's block.
 func TestSlowReaderOfMessages(t *testing.T) {
 	forEachCarrier(t, func(t *testing.T, plain bool) {
 		h := newHouse(t, plain, func(o *Options) { o.Threads = 1 })
@@ -255,7 +254,7 @@ func TestSlowReaderOfMessages(t *testing.T) {
 				t.Fatal(err)
 			}
 			if !bytes.Equal(got, message[:len(got)]) {
-				t.Fatalf("%d bytes before the end: other bytes have arrived", left)
+				t.Fatalf("data is corrupt %d bytes before the end", left)
 			}
 		}
 	})
@@ -265,8 +264,7 @@ type zeros struct{}
 
 func (zeros) Read(b []byte) (int, error) { return len(b), nil }
 
-// TestNothingIsLeft: when a gate has stopped, no descriptor and no goroutine of it is left, however its connections
-// ended.
+// A stopped gate leaks no descriptors or goroutines, however its connections ended.
 func TestNothingIsLeft(t *testing.T) {
 	forEachCarrier(t, func(t *testing.T, plain bool) {
 		run := func() {
@@ -293,7 +291,7 @@ func TestNothingIsLeft(t *testing.T) {
 			h.routeToPartner(other)
 			mine = append(mine, h.dial())
 			// More than one, if the lease ended while a connection to the database was being made.
-			eventually(t, "one waits at the other", func() bool { return other.Stats().Waiting >= 1 })
+			eventually(t, "a client waits at the other gate", func() bool { return other.Stats().Waiting >= 1 })
 			h.stop()
 			other.stop()
 			h.db.close()

@@ -24,7 +24,7 @@ import (
 	"github.com/witnessd/witnessd/test/standstill"
 )
 
-// TestMain lets this program be the process of a gate.
+// TestMain lets the test binary run as a gate process.
 func TestMain(m *testing.M) {
 	if database := os.Getenv("GATE_TEST_DATABASE"); database != "" {
 		if err := serveAlone(database, os.Getenv("GATE_TEST_CLOCK")); err != nil {
@@ -36,10 +36,11 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// rightEnds is when the lease of a gate in a process of its own is over.
+// childLeaseExpiry is when the child gate's lease expires.
 const rightEnds = 1000
 
-// serveAlone is a gate that has a lease once, and says where it listens. The test moves its clock, which is in a file.
+// runChildGate runs a gate with a single lease and prints its address. The test advances its clock through a
+// shared file.
 func serveAlone(database, clockFile string) error {
 	now, err := sharedClock(clockFile)
 	if err != nil {
@@ -57,7 +58,7 @@ func serveAlone(database, clockFile string) error {
 	return g.Serve(context.Background(), l)
 }
 
-// sharedClock is memory that processes share by a file of eight bytes.
+// sharedClock maps an eight-byte file as memory shared between processes.
 func sharedClock(file string) (*atomic.Int64, error) {
 	f, err := os.OpenFile(file, os.O_RDWR, 0)
 	if err != nil {
@@ -112,7 +113,7 @@ func startChild(t *testing.T, database string) *child {
 	return &child{cmd, strings.TrimSpace(line), now}
 }
 
-// freeze stops the process, whose right ends meanwhile; thaw lets it go on.
+// freeze pauses the process and lets its lease expire. thaw resumes it.
 func (c *child) freeze(t *testing.T) (thaw func()) {
 	t.Helper()
 	standstill.Stop(t, c.Process.Pid)
@@ -124,8 +125,8 @@ func (c *child) freeze(t *testing.T) (thaw func()) {
 	}
 }
 
-// TestFrozenStream: a process that was stopped in the middle of a stream passes no more than one call can, once it
-// goes on after the end of the lease.
+// A process that is paused in mid-stream, and resumes after lease expiry, forwards at most one system call's
+// worth of data.
 func TestFrozenStream(t *testing.T) {
 	var most int64
 	for range 5 {
@@ -144,18 +145,18 @@ func TestFrozenStream(t *testing.T) {
 			t.Errorf("the connection ended with %v, want a reset", err)
 		}
 		if late > spliceSize {
-			t.Errorf("%d bytes have come after the end of the right, one call passes %d", late, spliceSize)
+			t.Errorf("%d bytes arrived after lease expiry; one call forwards %d", late, spliceSize)
 		}
 		most = max(most, late)
 	}
 	t.Logf("at most %d bytes late", most)
 }
 
-// readSent reads what a process that stands still has sent before: it is in the kernel's buffers.
+// readSent drains the data that the paused process left in the kernel's buffers.
 func readSent(t *testing.T, c *net.TCPConn) {
 	t.Helper()
 	buf := make([]byte, 1<<20)
-	// Bytes that go from one buffer to the other while both are looked at may be in neither; they are there next time.
+	// Bytes that move between the buffers during the check may be missed. The next check finds them.
 	for empty := 0; empty < 2; {
 		if !isBuffered(t, c) {
 			empty++
@@ -170,7 +171,7 @@ func readSent(t *testing.T, c *net.TCPConn) {
 	_ = c.SetReadDeadline(time.Time{})
 }
 
-// isBuffered reports whether the kernel has bytes that were sent to an end of a connection on this host and not read.
+// isBuffered reports whether the kernel holds unread data for a local connection's end.
 func isBuffered(t *testing.T, c *net.TCPConn) bool {
 	t.Helper()
 	list, err := os.ReadFile("/proc/net/tcp")
@@ -190,8 +191,7 @@ func isBuffered(t *testing.T, c *net.TCPConn) bool {
 	return false
 }
 
-// TestFrozenMessages: what is said to a gate that is stopped, and whose right is over when it goes on, arrives
-// nowhere.
+// Messages sent to a paused gate are not delivered if it resumes after lease expiry.
 func TestFrozenMessages(t *testing.T) {
 	db := newDatabase(t, "127.0.0.1")
 	arrivals := db.acceptedConns()
@@ -223,13 +223,13 @@ func TestFrozenMessages(t *testing.T) {
 		for _, c := range []*net.TCPConn{clients[i], servers[i]} {
 			_ = c.SetReadDeadline(time.Now().Add(waitTimeout))
 			if b, err := io.ReadAll(c); len(b) > 0 || !errors.Is(err, syscall.ECONNRESET) {
-				t.Errorf("%q has passed, then %v; want a reset", b, err)
+				t.Errorf("%q was forwarded, then %v; want a reset", b, err)
 			}
 		}
 	}
 }
 
-// TestIdle: connections that only wait cost next to nothing.
+// Idle connections use almost no resources.
 func TestIdle(t *testing.T) {
 	const connections = 5000
 	db := newDatabase(t, "127.0.0.1")
@@ -262,7 +262,7 @@ func TestIdle(t *testing.T) {
 	memory := residentSize(t, gate.Process.Pid)
 	t.Logf("%d idle connections: %.1f MB", connections, float64(memory)/1e6)
 	if memory > 100e6 && !raceDetector {
-		t.Errorf("the process has %d bytes", memory)
+		t.Errorf("the process uses %d bytes", memory)
 	}
 	b, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", gate.Process.Pid))
 	if err != nil {

@@ -7,20 +7,20 @@ import (
 )
 
 const (
-	// blockSize is how much is read at a time. What fills a block is a stream, which goes on by splice.
+	// blockSize is the size of one read. A flow that fills a block is treated as a stream and switches to splice.
 	blockSize = 32 << 10
-	// spliceSize is how much is spliced at a time, and so what a process may deliver late that was stopped between
-	// its look at the clock and the call.
+	// spliceSize is the size of one splice. It bounds the data delivered late if the process is paused between the
+	// clock check and the call.
 	spliceSize = 256 << 10
 	// turnSize is how much one flow may move before others get their turn.
 	turnSize = 1 << 20
 )
 
-// line is a relay that a loop carries.
+// loopRelay is a relay handled by an epoll loop.
 type line struct {
 	*relay
-	ends   [2]socket // by clientEnd, serverEnd
-	flows  [2]flow   // by the end that they come from
+	ends   [2]socket // indexed by clientEnd, serverEnd
+	flows  [2]flow   // indexed by source end
 	queued bool      // in loop.ready
 	closed bool
 }
@@ -30,7 +30,7 @@ const (
 	serverEnd
 )
 
-// socket is one end of a line, with its epoll state.
+// socket is one end of a relay, with its epoll state.
 type socket struct {
 	fd       int // -1: closed
 	line     *line
@@ -40,16 +40,16 @@ type socket struct {
 	broken   bool
 }
 
-// flow is one direction of a line.
+// flow is one direction of a relay.
 type flow struct {
-	block  []byte // taken for rest; nil mostly
+	block  []byte // backing buffer of rest; usually nil
 	rest   []byte // read and not yet written
-	lent   bool   // rest lies in the loop's block, until the end of the turn
-	pipe   *pipe  // taken while a stream flows
+	lent   bool   // rest points into the loop's block, until the end of the turn
+	pipe   *pipe  // held while streaming
 	piped  int    // bytes in pipe
 	stream bool   // the last read was large
-	ended  bool   // nothing more comes
-	shut   bool   // and that has been passed on
+	ended  bool   // the source reached EOF
+	shut   bool   // the EOF was forwarded
 }
 
 func newLine(p *relay, client, server int) *line {
@@ -57,7 +57,7 @@ func newLine(p *relay, client, server int) *line {
 	n.ends[clientEnd] = socket{fd: client, line: n, readable: true, writable: true}
 	n.ends[serverEnd] = socket{fd: server, line: n, readable: true, writable: true}
 	n.flows[clientEnd].rest = p.first
-	p.client, p.server, p.first = nil, nil, nil // nothing but descriptors is left of them
+	p.client, p.server, p.first = nil, nil, nil // only their descriptors remain
 	return n
 }
 
@@ -69,7 +69,7 @@ func (s *socket) recordEvents(events uint32) {
 	s.writable = s.writable || events&(unix.EPOLLOUT|unix.EPOLLHUP) != 0
 }
 
-// serveLine moves what can be moved on a line, up to turnSize each way.
+// serveRelay forwards a relay's available data, up to turnSize in each direction.
 func (l *loop) serveLine(n *line) {
 	for i := range n.flows {
 		if n.ends[i].broken {
@@ -91,8 +91,8 @@ func (l *loop) serveLine(n *line) {
 	}
 }
 
-// moveBytes passes bytes that come from an end, until a side has to be waited for, or the turn is over: then more is
-// true.
+// moveBytes forwards data from one end until a socket would block or the turn is used up. In the latter case more
+// is true.
 func (l *loop) moveBytes(n *line, end int) (more bool, how ending) {
 	f, from, to := &n.flows[end], &n.ends[end], &n.ends[1-end]
 	for moved := 0; moved < turnSize; {
@@ -102,8 +102,8 @@ func (l *loop) moveBytes(n *line, end int) (more bool, how ending) {
 				l.savePending(f)
 				return false, goOn
 			}
-			// Between this look and the call in writeOnce a process may be stopped for any time; then what that one
-			// call passes is late, and nothing after it.
+			// The process may be paused between this check and the call in writeOnce. Only the data of that one call
+			// is then delivered late.
 			if !n.way.isOpen(l.gate.o.Clock) {
 				return false, cutOff
 			}
@@ -133,7 +133,7 @@ func (l *loop) moveBytes(n *line, end int) (more bool, how ending) {
 
 func (f *flow) hasPending() bool { return len(f.rest) > 0 || f.piped > 0 }
 
-// readOnce reads once, into the loop's block or, of a stream, into a pipe.
+// readOnce reads once, into the loop's block or, for a stream, into a pipe.
 func (l *loop) readOnce(f *flow, from *socket) error {
 	if f.stream && f.pipe == nil {
 		f.pipe = l.takePipe()
@@ -152,8 +152,8 @@ func (l *loop) readOnce(f *flow, from *socket) error {
 	}
 	f.rest, f.lent = l.block[:got], true
 	f.stream = got == len(l.block)
-	// A read that is not full has emptied the socket, and the next byte is an event; the end is none if it was
-	// there before.
+	// A short read has drained the socket, and new data will raise an event. An EOF that is already pending will
+	// not.
 	from.readable = f.stream || from.lastRead
 	return nil
 }
@@ -174,7 +174,7 @@ func (f *flow) splice(from *socket) error {
 	return nil
 }
 
-// readFailed is the error of a read, unless there was only nothing to read.
+// readFailed returns the error of a read, or nil if the read would have blocked.
 func (s *socket) readFailed(err error) error {
 	if errors.Is(err, unix.EAGAIN) {
 		s.readable = false
@@ -186,7 +186,7 @@ func (s *socket) readFailed(err error) error {
 	return err
 }
 
-// writeOnce makes one call to pass on what the flow holds.
+// writeOnce writes the flow's pending data with one system call.
 func (f *flow) writeOnce(to *socket) (sent int, err error) {
 	if len(f.rest) > 0 {
 		if sent, err = writeNow(to.fd, f.rest); err == nil {
@@ -207,7 +207,7 @@ func (f *flow) writeOnce(to *socket) (sent int, err error) {
 	return 0, err
 }
 
-// passEnd tells the other side that no more will come. It still may answer.
+// forwardEOF half-closes the other side, which may still respond.
 func (f *flow) passEnd(to *socket) ending {
 	if f.shut {
 		return goOn
@@ -219,8 +219,8 @@ func (f *flow) passEnd(to *socket) ending {
 	return goOn
 }
 
-// savePending moves what is left in the loop's block to one of the flow's own: the next line needs the loop's. So a
-// flow whose reader is slow holds one block, or a pipe, and reads no more.
+// savePending moves unwritten data from the loop's block, which the next relay needs, to the flow's own block. A
+// flow with a slow reader therefore holds one block or pipe, and stops reading.
 func (l *loop) savePending(f *flow) {
 	if !f.lent || len(f.rest) == 0 {
 		return
@@ -230,7 +230,7 @@ func (l *loop) savePending(f *flow) {
 	f.lent = false
 }
 
-// releaseBuffers gives back what the flow has taken to hold bytes. An idle line has nothing.
+// releaseBuffers releases the flow's block and pipe. An idle relay holds no buffers.
 func (l *loop) releaseBuffers(f *flow) {
 	l.dropBlock(f)
 	if f.pipe == nil {

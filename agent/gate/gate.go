@@ -17,16 +17,16 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// Options say for whom a gate is and where its database listens.
+// Options configure a Gate.
 type Options struct {
 	// Instance names the database instance in logs, metrics and toward the partner's gate.
 	Instance string
-	// Allow lists the networks from which clients may come; none: from everywhere.
+	// Allow lists the networks from which clients may connect. If it is empty, all are allowed.
 	Allow []netip.Prefix
-	// MaxConnections bounds the clients, waiting ones included; 0: no bound.
+	// MaxConnections limits the number of clients, including waiting ones. 0 means no limit.
 	MaxConnections int
-	// Wait is how long a new connection waits for a primary. One attempt to connect is made in any case, so a
-	// client is told within Wait and two seconds.
+	// Wait is how long a new connection waits for a primary. At least one connection attempt is made, so a client
+	// is connected or refused within Wait plus two seconds.
 	Wait time.Duration
 	// ProxyProtocol sends the client's address to the local database (PROXY protocol, version 2).
 	ProxyProtocol bool
@@ -36,12 +36,13 @@ type Options struct {
 	Clock func() hold.Instant
 	// Logger receives refusals and lease expiries. It may be nil.
 	Logger *slog.Logger
-	// Registerer takes the gate's metrics while Serve runs; nil: none.
+	// Registerer holds the gate's metrics while Serve runs. It may be nil.
 	Registerer prometheus.Registerer
-	// Dial makes a TCP connection; nil: the system's. Shut waits for it, so it must end when ctx does.
+	// Dial opens a TCP connection; nil selects the default dialer. Shutdown waits for it, so it must return when
+	// ctx is canceled.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// Threads move the bytes on Linux; 0: half of GOMAXPROCS, at most four. GOMAXPROCS should be twice the number of
-	// CPUs: see maxThreads.
+	// Threads is the number of forwarding threads on Linux; 0: half of GOMAXPROCS, at most four. GOMAXPROCS should
+	// be twice the number of CPUs: see maxThreads.
 	Threads int
 }
 
@@ -59,22 +60,22 @@ type Gate struct {
 	limit limiter
 	m     *metrics
 
-	mu       sync.Mutex // never held over anything that waits
+	mu       sync.Mutex // never held across a blocking call
 	route    Route
-	way      *activeRoute  // what new connections get; nil: they wait
-	changed  chan struct{} // closed when way changes
+	way      *activeRoute  // the route for new connections; nil: they wait
+	changed  chan struct{} // closed when the active route changes
 	carriers []carrier     // while Serve runs
 
-	wake    chan struct{}   // tells watchExpiry that a lease may end earlier than it knows
+	wake    chan struct{}   // notifies watchExpiry that the lease may expire earlier
 	next    atomic.Uint64   // round-robin counter for carriers
-	clients atomic.Int64    // taken in and not yet ended, waiting ones included
+	clients atomic.Int64    // open client connections, including waiting ones
 	waiting atomic.Int64    // clients that have no connection to a database yet
 	passing [2]atomic.Int64 // relays by destination
 	cuts    atomic.Uint64
-	admits  sync.WaitGroup // goroutines that admit
+	admits  sync.WaitGroup // goroutines of admitClient
 }
 
-// New makes a gate. It starts nothing.
+// New creates a gate without starting it.
 func New(o Options) *Gate {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -93,8 +94,8 @@ func New(o Options) *Gate {
 	return g
 }
 
-// Serve takes in the listener's clients until ctx is done; then it cuts them all and returns nil. Any other end
-// is an error. It closes the listener. A gate serves one listener at a time.
+// Serve accepts clients until ctx is done, then resets all connections and returns nil. If it stops for another
+// reason, it returns an error. It closes the listener. A gate serves one listener at a time.
 func (g *Gate) Serve(ctx context.Context, l net.Listener) error {
 	defer l.Close()
 	ctx, cancel := context.WithCancel(ctx)
@@ -148,7 +149,7 @@ func (g *Gate) stopCarriers() {
 	stopAll(carriers)
 }
 
-// Bounds of the pause after a failed accept: descriptors may have run out, and only the end of others helps.
+// Backoff after a failed accept. File descriptors may be exhausted until other connections close.
 const (
 	shortestPause = 10 * time.Millisecond
 	longestPause  = time.Second

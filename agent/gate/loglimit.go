@@ -11,7 +11,7 @@ import (
 // warnInterval limits log lines of one kind, with which any client could fill the disk.
 const warnInterval = 10 * time.Second
 
-// limiter lets a line of each kind through every [warnInterval] and counts the others.
+// limiter allows one log line of each kind per [warnInterval], and counts the suppressed ones.
 type limiter struct {
 	clock func() hold.Instant
 	mu    sync.Mutex
@@ -23,7 +23,7 @@ type lastLine struct {
 	suppressed int
 }
 
-// allowLine reports whether a line may be written, and how many of its kind were not since the last one.
+// allowLine reports whether a line may be logged, and how many of its kind were suppressed since the last one.
 func (l *limiter) allowLine(kind string) (suppressed int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// newCarriers starts the loops; the last carrier takes what they cannot.
+// newCarriers starts the loops. The last carrier is the fallback for connections that they cannot handle.
 func newCarriers(g *Gate) ([]carrier, error) {
 	var carriers []carrier
 	for range g.o.Threads {
@@ -38,11 +38,11 @@ type loop struct {
 	sockets []*socket // by descriptor
 	all     map[*line]struct{}
 	unready []*line // reused: see serveReady
-	ready   []*line // lines that have more to move than one turn allows
+	ready   []*line // relays with data left after their turn
 
-	block  []byte   // what is read goes through here
-	blocks [][]byte // spare ones, for what could not be written at once
-	pipes  []*pipe  // spare ones
+	block  []byte   // shared read buffer
+	blocks [][]byte // spare blocks, for partial writes
+	pipes  []*pipe  // spare pipes
 
 	up, down atomic.Uint64
 
@@ -52,7 +52,7 @@ type loop struct {
 	ended  sync.WaitGroup
 }
 
-// order is a command for a loop: add a line, cut a route, or stop.
+// command is a request to a loop: add a relay, cut a route, or stop.
 type order struct {
 	line *line
 	way  *activeRoute
@@ -79,7 +79,7 @@ func newLoop(g *Gate) (*loop, error) {
 	return l, nil
 }
 
-// startRelay implements carrier: it takes TCP connections.
+// startRelay implements carrier for TCP connections.
 func (l *loop) startRelay(p *relay) bool {
 	client := takeOver(p.client)
 	if client < 0 {
@@ -119,11 +119,11 @@ func (l *loop) sendCommand(o order) {
 	}
 }
 
-// eventsAtOnce is how many sockets are served between two looks at the orders.
+// maxEvents is the number of sockets served between two checks for commands.
 const eventsAtOnce = 128
 
 func (l *loop) run() {
-	// A thread of its own stays where its caches are.
+	// A dedicated thread keeps its CPU caches warm.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	var events [eventsAtOnce]unix.EpollEvent
@@ -142,7 +142,7 @@ func (l *loop) run() {
 				rung = true
 				continue
 			}
-			if s := l.sockets[events[i].Fd]; s != nil { // nil: closed by an event before this one
+			if s := l.sockets[events[i].Fd]; s != nil { // nil: closed by an earlier event
 				s.recordEvents(events[i].Events)
 				l.serveLine(s.line)
 			}
@@ -154,7 +154,7 @@ func (l *loop) run() {
 	}
 }
 
-// serveReady continues the lines that reached turnSize.
+// serveReady continues the relays that reached turnSize.
 func (l *loop) serveReady() {
 	l.ready, l.unready = l.unready[:0], l.ready
 	for _, n := range l.unready {
@@ -203,7 +203,7 @@ func (l *loop) runCommands() bool {
 	return false
 }
 
-// closeDescriptors gives back what the loop itself holds.
+// closeDescriptors closes the loop's own descriptors.
 func (l *loop) closeDescriptors() {
 	_ = unix.Close(l.epoll)
 	_ = unix.Close(l.bell)
@@ -213,7 +213,7 @@ func (l *loop) closeDescriptors() {
 	l.pipes = nil
 }
 
-// addLine begins to carry a line.
+// addRelay starts forwarding for a relay.
 func (l *loop) addLine(n *line) {
 	if !n.way.isOpen(l.gate.o.Clock) {
 		l.close(n, cutOff)
@@ -237,7 +237,8 @@ func (l *loop) addLine(n *line) {
 	l.serveLine(n)
 }
 
-// cutAll resets lines. The clients' sides come first: no answer may pass, while the databases can wait.
+// cutAll resets relays. Client sockets go first, because no response may reach a client; the database side is not
+// urgent.
 func (l *loop) cutAll(which func(*line) bool) {
 	var doomed []*line
 	for n := range l.all {
@@ -253,19 +254,19 @@ func (l *loop) cutAll(which func(*line) bool) {
 	}
 }
 
-// ending is how a line ends.
+// closeReason is the reason why a relay is closed.
 type ending int
 
-// What a line may come to.
+// The reasons for closing a relay.
 
 const (
-	goOn     ending = iota // not at all
+	goOn     ending = iota // still open
 	finished               // both sides reached EOF
 	broken                 // one side failed: the other is reset
 	cutOff                 // its route ended
 )
 
-// close ends a line.
+// close closes a relay.
 func (l *loop) close(n *line, how ending) {
 	if n.closed {
 		return
@@ -295,7 +296,7 @@ func (l *loop) hangUp(s *socket, how ending) {
 	s.fd = -1
 }
 
-// spares bounds the blocks and the pipes that a loop keeps for later.
+// maxSpares limits the blocks and pipes that a loop keeps for reuse.
 const spares = 16
 
 func (l *loop) takeBlock() []byte {

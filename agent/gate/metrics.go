@@ -6,18 +6,18 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Stats is what a status screen shows of a gate.
+// Stats holds a gate's counters for status output.
 type Stats struct {
 	// Waiting, Local and Partner count the current clients: not yet routed, at the local database, and at the
 	// partner's gate.
 	Waiting, Local, Partner int
-	// Cuts are the connections that the gate has ended because their route was over.
+	// Cuts counts the connections that were reset because their route ended.
 	Cuts uint64
-	// ToServers and ToClients are bytes passed since Serve began.
+	// ToServers and ToClients count the bytes forwarded since Serve began.
 	ToServers, ToClients uint64
 }
 
-// Stats counts now.
+// Stats returns the current counters.
 func (g *Gate) Stats() Stats {
 	s := Stats{
 		Waiting: int(g.waiting.Load()), Local: int(g.passing[toLocal].Load()),
@@ -91,7 +91,7 @@ func newMetrics(g *Gate) *metrics {
 	return m
 }
 
-// register adds the metrics to a registry and returns what takes them out again.
+// register registers the metrics and returns a function that unregisters them.
 func (m *metrics) register(r prometheus.Registerer, instance string) (unregister func(), err error) {
 	if r == nil {
 		return func() {}, nil

@@ -5,7 +5,7 @@ import "golang.org/x/sys/unix"
 // pipe holds a stream's bytes between two splices.
 type pipe struct{ in, out int }
 
-// newPipe makes a pipe of the size that a splice asks for, or as large as this user may have.
+// newPipe creates a pipe of spliceSize, or as large as this user is allowed.
 func newPipe() (*pipe, error) {
 	var fds [2]int
 	if err := unix.Pipe2(fds[:], unix.O_NONBLOCK|unix.O_CLOEXEC); err != nil {
@@ -28,7 +28,7 @@ func (l *loop) takePipe() *pipe {
 	}
 	p, err := newPipe()
 	if err != nil {
-		return nil // descriptors have run out: copying needs none
+		return nil // out of descriptors; copying needs none
 	}
 	return p
 }

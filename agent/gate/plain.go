@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 )
 
-// plain carries with two goroutines per relay and copies. It takes any kind of connection, on any system.
+// copyCarrier copies data with two goroutines per relay. It supports any connection on any system.
 type plain struct {
 	gate *Gate
 
@@ -19,11 +19,11 @@ type plain struct {
 	trips sync.WaitGroup
 }
 
-// trip is a relay under way.
+// copyRelay is a relay handled by a copyCarrier.
 type trip struct {
 	*relay
 	once sync.Once
-	cut  bool // by us, because the way was over
+	cut  bool // by the gate, because the route ended
 }
 
 func newPlain(g *Gate) *plain { return &plain{gate: g, all: map[*relay]*trip{}} }
@@ -32,7 +32,7 @@ func (c *plain) startRelay(p *relay) bool {
 	t := &trip{relay: p}
 	c.mu.Lock()
 	c.all[p] = t
-	// Looked at under mu: what is closed from now on is found in the map by cut.
+	// Checked under mu: if the route closes later, cutRoute finds the relay in the map.
 	open := p.way.isOpen(c.gate.o.Clock)
 	c.mu.Unlock()
 	if !open {
@@ -55,7 +55,7 @@ func (c *plain) startRelay(p *relay) bool {
 	return true
 }
 
-// copyStream passes bytes one way until there are no more, and passes that on.
+// copyStream copies one direction until EOF, and forwards the EOF.
 func (c *plain) copyStream(t *trip, to, from net.Conn, count *atomic.Uint64) {
 	buf := make([]byte, blockSize)
 	for {
@@ -75,13 +75,12 @@ func (c *plain) copyStream(t *trip, to, from net.Conn, count *atomic.Uint64) {
 	}
 }
 
-// writeIfOpen writes if the way is open; otherwise, or if it cannot, it resets both connections.
+// writeIfOpen writes if the route is open. If the route is closed or the write fails, it resets both connections.
 func (c *plain) writeIfOpen(t *trip, to net.Conn, b []byte, count *atomic.Uint64) bool {
 	if len(b) == 0 {
 		return true
 	}
-	// Between this look and the write a process may be stopped for any time; then what is in b passes late, and
-	// nothing after it.
+	// The process may be paused between this check and the write. Only b is then delivered late.
 	open := t.way.isOpen(c.gate.o.Clock)
 	if open {
 		if _, err := to.Write(b); err == nil {

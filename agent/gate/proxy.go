@@ -14,8 +14,8 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// How a gate introduces itself to the partner's gate: a TLV of a type that the PROXY protocol leaves to
-// applications, with the version of what we mean by it and the instance's name.
+// A gate identifies itself to the partner's gate with an application-specific PROXY protocol TLV, which holds a
+// format version and the instance's name.
 const (
 	gateTLV   = proxyproto.PP2Type(0xE0)
 	gateGreet = "witness-gate 1 "
@@ -77,7 +77,7 @@ func (n *pendingClient) readGateHeader() error {
 	return nil
 }
 
-// headerIn is the PROXY header at the beginning of what r reads, or nil if there is none. All stays in r.
+// peekHeader returns the PROXY header at the start of r, or nil if there is none. It consumes no input.
 func headerIn(c net.Conn, r *bufio.Reader) *proxyproto.Header {
 	_ = c.SetReadDeadline(clock.Now().Add(signatureTimeout))
 	// Byte by byte, because a client may send less than a signature and then wait.
@@ -105,10 +105,10 @@ func headerIn(c net.Conn, r *bufio.Reader) *proxyproto.Header {
 	return h
 }
 
-// fixedLength is what every header begins with: the signature, two bytes of kinds, two of the length of the rest.
+// fixedLength is the size of a header's fixed part: the signature, two type bytes and a two-byte length.
 const fixedLength = 16
 
-// headerLength is the length of the whole header whose beginning is in r.
+// headerLength returns the total length of the header that starts in r.
 func headerLength(r *bufio.Reader) int {
 	b, err := r.Peek(fixedLength)
 	if err != nil {

@@ -43,7 +43,7 @@ func TestProxyProtocol(t *testing.T) {
 							c.LocalAddr(), c.RemoteAddr())
 					}
 					if tlvs, err := header.TLVs(); err != nil || len(tlvs) > 0 {
-						t.Errorf("the database hears %v, %v", tlvs, err)
+						t.Errorf("the database received %v, %v", tlvs, err)
 					}
 					got := make([]byte, 5)
 					if _, err := io.ReadFull(r, got); err != nil || string(got) != "hello" {
@@ -55,7 +55,7 @@ func TestProxyProtocol(t *testing.T) {
 	})
 }
 
-// TestAllowByGate: the list is about clients, not about the host of the partner's gate.
+// The allow list applies to the client's address, not to that of the partner's gate.
 func TestAllowByGate(t *testing.T) {
 	tests := []struct {
 		allow string
@@ -90,9 +90,9 @@ func TestNoLoop(t *testing.T) {
 		}
 		accepted := func(h *testGate) float64 { return counterValue(t, h.m.accepted) }
 		if accepted(a) != 1 || accepted(b) != 1 {
-			t.Errorf("the gates have taken in %v and %v connections, want one each", accepted(a), accepted(b))
+			t.Errorf("the gates accepted %v and %v connections, want one each", accepted(a), accepted(b))
 		}
-		// A connection that a gate has handed on is served as soon as its gate may.
+		// A forwarded connection is served as soon as the receiving gate has a lease.
 		a, b = newHouse(t, plain, nil), newHouse(t, plain, nil)
 		a.routeToPartner(b)
 		b.routeToPartner(a)
@@ -103,7 +103,7 @@ func TestNoLoop(t *testing.T) {
 	})
 }
 
-// gateHello is what a gate says first.
+// gateHello returns the header that a gate sends first.
 func gateHello(t testing.TB, greet string, command proxyproto.ProtocolVersionAndCommand) []byte {
 	t.Helper()
 	client := &net.TCPAddr{IP: net.ParseIP("10.1.2.3"), Port: 4000}
@@ -135,12 +135,12 @@ func TestHeaderDetection(t *testing.T) {
 		{"the gate", true, []string{gateSays, "hello"}, "hello"},
 		{"the gate, in one packet with the client", true, []string{gateSays + "hello"}, "hello"},
 		{"the gate, in pieces", true, []string{gateSays[:5], gateSays[5:14], gateSays[14:30], gateSays[30:], "hello"}, "hello"},
-		{"another's header", true, []string{otherSays, "hello"}, otherSays + "hello"},
-		{"a gate's of another version", true, []string{string(gateHello(t, "witness-gate 2 x", proxyproto.PROXY))},
+		{"another proxy's header", true, []string{otherSays, "hello"}, otherSays + "hello"},
+		{"a gate header of another version", true, []string{string(gateHello(t, "witness-gate 2 x", proxyproto.PROXY))},
 			string(gateHello(t, "witness-gate 2 x", proxyproto.PROXY))},
 		{"a header of version 1", true, []string{"PROXY TCP4 1.2.3.4 1.2.3.5 1 2\r\n"}, "PROXY TCP4 1.2.3.4 1.2.3.5 1 2\r\n"},
 		{"a client that waits for an answer", true, []string{sslRequest}, sslRequest},
-		{"a beginning only", true, []string{gateSays[:5]}, gateSays[:5]},
+		{"only a prefix", true, []string{gateSays[:5]}, gateSays[:5]},
 		{"a header with an end only", true, []string{gateSays[:13]}, gateSays[:13]},
 		{"a long header", true, []string{otherSays[:14] + "\xff\xff" + strings.Repeat("x", 3000)},
 			otherSays[:14] + "\xff\xff" + strings.Repeat("x", 3000)},
@@ -199,7 +199,7 @@ func TestHeaderDetectionDoesNotWait(t *testing.T) {
 	}
 }
 
-// timeless is a connection whose deadlines never come.
+// noDeadlineConn ignores deadlines.
 type timeless struct{ net.Conn }
 
 func (timeless) SetReadDeadline(time.Time) error { return nil }
@@ -215,7 +215,7 @@ func dialFromGateHost(t *testing.T, address string) *net.TCPConn {
 	return c.(*net.TCPConn)
 }
 
-// TestSilentClient: where the server speaks first, a client on the partner's host is silent.
+// With a protocol in which the server sends first, a client on the partner's host sends nothing.
 func TestSilentClient(t *testing.T) {
 	t.Parallel()
 	h := newHouse(t, false, nil)
@@ -243,7 +243,7 @@ func TestGateWithoutClient(t *testing.T) {
 	}
 }
 
-// FuzzHear: whatever comes from the partner's host, what is not a gate's header is the client's, byte for byte.
+// Any input from the partner's host that is not a gate header must be preserved byte for byte as client data.
 func FuzzHear(f *testing.F) {
 	f.Add(gateHello(f, gateGreet+"x", proxyproto.PROXY))
 	f.Add(gateHello(f, "", proxyproto.PROXY))
@@ -268,7 +268,7 @@ func FuzzHear(f *testing.F) {
 			}
 		case n.fromGate:
 			if !bytes.HasSuffix(said, got) || !bytes.Contains(said[:len(said)-len(got)], []byte(gateGreet)) {
-				t.Errorf("%q: taken for a gate's, and %q left", said, got)
+				t.Errorf("%q: parsed as a gate header, with %q left", said, got)
 			}
 		case !bytes.Equal(got, said):
 			t.Errorf("%q became %q", said, got)

@@ -2,5 +2,5 @@
 
 package gate
 
-// raceDetector: it keeps several times the memory.
+// raceDetector is true under the race detector, which multiplies memory use.
 const raceDetector = true

@@ -2,12 +2,12 @@ package gate
 
 import "net"
 
-// relay is one client's connection and the one that was made for it.
+// relay is a client connection and its upstream connection.
 type relay struct {
 	way    *activeRoute
 	client net.Conn
 	server net.Conn
-	// first goes to the server before the client's bytes: a PROXY header, and what was read while looking for one.
+	// first is sent to the server before relaying starts: a PROXY header, and the bytes read while looking for one.
 	first []byte
 }
 
@@ -15,11 +15,11 @@ type relay struct {
 type carrier interface {
 	// startRelay takes ownership of a relay and its sockets, or returns false.
 	startRelay(p *relay) bool
-	// cutRoute resets all relays of a way. It does not wait.
+	// cutRoute resets all relays of a route. It does not wait.
 	cutRoute(w *activeRoute)
-	// byteCounts is how many bytes went to servers and to clients.
+	// byteCounts returns the bytes forwarded to servers and to clients.
 	byteCounts() (toServers, toClients uint64)
-	// stop cuts everything and returns when all is closed.
+	// stop resets all relays and waits until they are closed.
 	stop()
 }
 

@@ -13,14 +13,15 @@ import (
 
 // Route is the destination of clients.
 type Route struct {
-	// Local: this host serves, until Until on the boot-time clock, or without end if Endless.
+	// Local means that this host accepts writes, until Until on the boot-time clock, or indefinitely if Endless is
+	// set.
 	Local   bool
 	Until   hold.Instant
 	Endless bool
-	// Partner is the partner's gate (host:port) while the partner is primary and says that it serves; else empty.
-	// It counts only without Local.
+	// Partner is the partner's gate (host:port) while the partner is primary and reports that it accepts writes,
+	// and otherwise empty. Local takes precedence.
 	Partner string
-	// PartnerHosts are the addresses from which the partner's gate may come.
+	// PartnerHosts are the addresses from which the partner's gate may connect.
 	PartnerHosts []netip.Addr
 }
 
@@ -47,7 +48,7 @@ func (r Route) expiresAt() int64 {
 	return int64(r.Until)
 }
 
-// What activeRoute.until holds besides an instant.
+// Sentinel values of activeRoute.until.
 const (
 	endless = math.MaxInt64
 	over    = math.MinInt64
@@ -58,8 +59,8 @@ const (
 type activeRoute struct {
 	goal
 
-	until atomic.Int64  // the instant of its end, endless or over
-	done  chan struct{} // closed when it is over
+	until atomic.Int64  // the expiry instant, or a sentinel
+	done  chan struct{} // closed when the route ends
 }
 
 func newActiveRoute(r Route) *activeRoute {
@@ -88,14 +89,14 @@ func (w *activeRoute) renew(until int64, clock func() hold.Instant) (ok, earlier
 	}
 }
 
-// close ends the way now. From its return on no transfer begins, apart from those that have looked already.
+// close ends the route now. After it returns, only transfers that have already checked the route can start.
 func (w *activeRoute) close() {
 	if w.until.Swap(over) != over {
 		close(w.done)
 	}
 }
 
-// closeIfExpired closes the way if its end has come.
+// closeIfExpired closes the route if it has expired.
 func (w *activeRoute) closeIfExpired(now hold.Instant) bool {
 	until := w.until.Load()
 	if until == endless || int64(now) < until {
@@ -127,8 +128,8 @@ func (w *activeRoute) metricLabel() string {
 	return partnerName
 }
 
-// Route sets where clients go from now on. It never blocks: connections of a route that is over pass nothing
-// more from its return on, and are cut a moment later. A renewal, in which only the end moves, is cheap.
+// Route sets the destination for clients, without blocking. Once it returns, connections of an ended route
+// forward no more data, and they are reset shortly after. A renewal, which changes only the expiry, is cheap.
 func (g *Gate) Route(r Route) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -170,8 +171,8 @@ func (g *Gate) switchRouteLocked(w *activeRoute) {
 	g.wakeWatcher()
 }
 
-// currentRoute is where a client may go now, and a channel that is closed when that changes. A client that comes from
-// the partner's gate may go to the local database only.
+// currentRoute returns a client's route, and a channel that is closed when it changes. A client from the
+// partner's gate may be routed only to the local database.
 func (g *Gate) currentRoute(fromGate bool) (*activeRoute, <-chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -182,7 +183,7 @@ func (g *Gate) currentRoute(fromGate bool) (*activeRoute, <-chan struct{}) {
 	return w, g.changed
 }
 
-// isPartner reports whether the partner's gate may come from an address.
+// isPartner reports whether the partner's gate may connect from an address.
 func (g *Gate) isPartner(a netip.Addr) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()

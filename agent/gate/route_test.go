@@ -15,22 +15,22 @@ func TestWay(t *testing.T) {
 	clock := func() hold.Instant { return now }
 	w := newActiveRoute(Route{Local: true, Until: 1010})
 	if !w.isOpen(clock) || w.closeIfExpired(1009) {
-		t.Error("it is over before its end")
+		t.Error("closed before its expiry")
 	}
 	if ok, earlier := w.renew(1020, clock); !ok || earlier {
-		t.Error("a renewal in time does not count")
+		t.Error("a timely renewal was ignored")
 	}
 	if now = 1019; !w.isOpen(clock) {
-		t.Error("it is over before its new end")
+		t.Error("closed before its new expiry")
 	}
 	if ok, earlier := w.renew(1019, clock); !ok || !earlier {
-		t.Error("a renewal to an earlier end does not say so")
+		t.Error("renew did not report an earlier expiry")
 	}
 	if w.isOpen(clock) {
-		t.Error("it is open at its end")
+		t.Error("still open at its expiry")
 	}
 	if ok, _ := w.renew(2000, clock); ok || w.isOpen(clock) {
-		t.Error("it comes to life again after its end")
+		t.Error("reopened after its expiry")
 	}
 	for range 2 {
 		if !w.closeIfExpired(now) {
@@ -41,10 +41,10 @@ func TestWay(t *testing.T) {
 	<-w.done
 	endlessly := newActiveRoute(Route{Local: true, Endless: true})
 	if now = 1 << 62; !endlessly.isOpen(clock) || endlessly.closeIfExpired(now) {
-		t.Error("an endless one ends")
+		t.Error("an endless route expired")
 	}
 	if endlessly.close(); endlessly.isOpen(clock) {
-		t.Error("a closed one is open")
+		t.Error("a closed route is open")
 	}
 }
 
@@ -57,12 +57,12 @@ func TestLocal(t *testing.T) {
 		h.routeLocal(2 * time.Minute)
 		h.Route(Route{Local: true, Endless: true})
 		roundTrip(t, c, "again")
-		// Bytes are counted after they have been passed.
-		eventually(t, "all is counted", func() bool {
+		// Bytes are counted after they are forwarded.
+		eventually(t, "all bytes are counted", func() bool {
 			return h.Stats() == Stats{Local: 1, ToServers: 10, ToClients: 10}
 		})
 		_ = c.Close()
-		eventually(t, "the passage ends", func() bool { return h.Stats().Local == 0 })
+		eventually(t, "the relay is closed", func() bool { return h.Stats().Local == 0 })
 		if s := h.Stats(); s.Cuts != 0 {
 			t.Errorf("%+v", s)
 		}
@@ -82,14 +82,14 @@ func TestPartner(t *testing.T) {
 		if s := mirror.Stats(); s.Partner != 1 || s.Local != 0 {
 			t.Errorf("at the mirror's gate: %+v", s)
 		}
-		// A lease of its own, and the partner is not primary any more.
+		// This host gets a lease, and the partner is no longer primary.
 		mirror.routeLocal(time.Minute)
 		mustReset(t, c)
 		roundTrip(t, mirror.dial(), "here")
 		if mirror.db.connCount() != 1 {
 			t.Error("the new connection is not at the new primary")
 		}
-		eventually(t, "the old relay is off the list", func() bool { // the client hears of its end first
+		eventually(t, "the old relay is removed", func() bool { // the client is reset first
 			s := mirror.Stats()
 			return s.Partner == 0 && s.Local == 1 && s.Cuts == 1
 		})
@@ -98,7 +98,7 @@ func TestPartner(t *testing.T) {
 
 func TestCut(t *testing.T) {
 	end := map[string]func(h *testGate){
-		"right lost":    func(h *testGate) { h.Route(Route{}) },
+		"lease lost":    func(h *testGate) { h.Route(Route{}) },
 		"to partner":    func(h *testGate) { h.Route(Route{Partner: "127.0.0.1:1"}) },
 		"own clock":     func(h *testGate) { h.routeLocal(5 * time.Millisecond) },
 		"late renewal":  func(h *testGate) { h.routeLocal(-time.Millisecond) },
@@ -113,11 +113,11 @@ func TestCut(t *testing.T) {
 					h.routeLocal(time.Minute)
 					c := h.dial()
 					server := nextConn(t, arrivals)
-					eventually(t, "it is carried", func() bool { return h.Stats().Local == 1 })
+					eventually(t, "the relay is running", func() bool { return h.Stats().Local == 1 })
 					end(h)
 					mustReset(t, c)
 					if err := mustEnd(t, server); !plain && err == nil {
-						t.Error("the database has heard an orderly end")
+						t.Error("the database saw a clean EOF")
 					}
 					eventually(t, "it is counted", func() bool { return h.Stats().Local == 0 })
 				}
@@ -129,7 +129,7 @@ func TestCut(t *testing.T) {
 	}
 }
 
-// TestTimerHearsOfAnEarlierEnd: it would look by itself only after [longestSleep].
+// An earlier expiry must wake the timer, which would otherwise check only after [maxSleep].
 func TestTimerHearsOfAnEarlierEnd(t *testing.T) {
 	now := hold.Instant(1000)
 	g := New(Options{Clock: func() hold.Instant { return now }})
@@ -147,11 +147,11 @@ func TestTimerHearsOfAnEarlierEnd(t *testing.T) {
 		}
 	}
 	if now = now.Add(5 * time.Millisecond); g.expireRoute(t.Context()) != longestSleep || g.way != nil {
-		t.Error("the right has not ended at its end")
+		t.Error("the lease did not expire on time")
 	}
 }
 
-// TestClockBeforeTransfer carries without the gate's own timer: what is sent after the end arrives nowhere.
+// Even without the gate's timer, data sent after expiry is not delivered.
 func TestClockBeforeTransfer(t *testing.T) {
 	forEachCarrier(t, func(t *testing.T, plain bool) {
 		for _, from := range []string{"client", "database"} {
@@ -185,7 +185,7 @@ func TestClockBeforeTransfer(t *testing.T) {
 				}
 				talk(client, server)
 				talk(server, client)
-				// Nobody else reads the clock while nothing is sent.
+				// Nothing else reads the clock while the connection is idle.
 				now.Store(2000)
 				a, b := net.Conn(client), net.Conn(server)
 				if from == "database" {
@@ -196,7 +196,7 @@ func TestClockBeforeTransfer(t *testing.T) {
 				}
 				_ = b.SetReadDeadline(time.Now().Add(waitTimeout))
 				if got, _ := io.ReadAll(b); len(got) > 0 {
-					t.Errorf("%q has passed after the end", got)
+					t.Errorf("%q was forwarded after expiry", got)
 				}
 				eventually(t, "it is cut", func() bool { return g.Stats().Cuts == 1 })
 			})
@@ -204,7 +204,7 @@ func TestClockBeforeTransfer(t *testing.T) {
 	})
 }
 
-// socketPair is two ends of a TCP connection.
+// socketPair returns both ends of a TCP connection.
 func socketPair(t *testing.T) (a, b *net.TCPConn) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -221,7 +221,7 @@ func socketPair(t *testing.T) (a, b *net.TCPConn) {
 	return c.(*net.TCPConn), b
 }
 
-// BenchmarkRenewal is what the agent's loop pays with each heartbeat.
+// BenchmarkRenewal measures the cost to the agent's loop for each heartbeat.
 func BenchmarkRenewal(b *testing.B) {
 	clock := clockFrom(time.Now())
 	g := New(Options{Clock: clock})

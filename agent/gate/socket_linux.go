@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// untilGone returns true when the peer has closed the connection, false when the connection's read deadline has
-// passed. It reads nothing: the bytes that a client sends at once are for the database.
+// awaitDisconnect returns true when the peer closes the connection, or false at the read deadline. It reads
+// nothing, because the client's first bytes are for the database.
 func untilGone(c net.Conn) bool {
 	s, ok := c.(syscall.Conn)
 	if !ok {
@@ -27,8 +27,8 @@ func untilGone(c net.Conn) bool {
 	return err == nil
 }
 
-// partnerAckTimeout is how long bytes toward the partner may go unacknowledged: its host may be off, and the route
-// says so only when another primary is known.
+// partnerAckTimeout is how long data sent to the partner may stay unacknowledged. Its host may be down, and the
+// route changes only once a new primary is known.
 const partnerAckTimeout = 10 * time.Second
 
 func tunePartner(c net.Conn) {
@@ -45,8 +45,8 @@ func tunePartner(c net.Conn) {
 	})
 }
 
-// takeOver makes a descriptor of our own from a connection and closes the connection: from then on the runtime's
-// poller knows nothing of the socket. It returns -1 if that cannot be; then the connection is as it was.
+// takeOver duplicates a connection's descriptor and closes the connection, which removes the socket from the
+// runtime's poller. On failure it returns -1 and leaves the connection unchanged.
 func takeOver(c net.Conn) int {
 	tcp, ok := c.(*net.TCPConn)
 	if !ok {

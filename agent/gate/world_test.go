@@ -17,12 +17,12 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// clockFrom is a clock as the boot-time clock is while nothing is suspended.
+// clockFrom returns a clock that behaves like the boot-time clock without suspend.
 func clockFrom(base time.Time) func() hold.Instant {
 	return func() hold.Instant { return hold.Instant(time.Since(base)) + hold.Instant(time.Hour) }
 }
 
-// waitTimeout is how long tests wait for what must happen. No machine is so busy that it takes longer.
+// waitTimeout bounds the wait for expected events, even on a busy machine.
 const waitTimeout = time.Minute
 
 // testGate is a gate that serves on loopback, and its database.
@@ -35,7 +35,7 @@ type testGate struct {
 	stop    func()
 }
 
-// carriage is how the bytes of a test are carried.
+// carrierMode selects the carrier for a test.
 type carriage struct {
 	name  string
 	plain bool
@@ -43,14 +43,14 @@ type carriage struct {
 
 func carrierModes() []carriage { return []carriage{{"fast", false}, {"plain", true}} }
 
-// forEachCarrier runs a test with the system's carriers and with the plain one.
+// forEachCarrier runs a test with the system's carriers and with the copyCarrier.
 func forEachCarrier(t *testing.T, f func(t *testing.T, plain bool)) {
 	for _, c := range carrierModes() {
 		t.Run(c.name, func(t *testing.T) { f(t, c.plain) })
 	}
 }
 
-// opaque hides that a connection is TCP, so that only the plain carrier takes it.
+// opaque hides that a connection is TCP, so that only the copyCarrier accepts it.
 type opaque struct{ net.Conn }
 
 func (o opaque) CloseWrite() error { return o.Conn.(*net.TCPConn).CloseWrite() }
@@ -91,7 +91,7 @@ func newHouseOn(t *testing.T, host string, plain bool, change func(*Options)) *t
 			t.Error("the gate does not stop")
 		}
 		if s := h.Stats(); s.Waiting+s.Local+s.Partner != 0 {
-			t.Errorf("when it has stopped: %+v", s)
+			t.Errorf("after stopping: %+v", s)
 		}
 	})
 	t.Cleanup(h.stop)
@@ -114,8 +114,8 @@ func (h *testGate) routeToPartner(partner *testGate) {
 	h.Route(Route{Partner: partner.address, PartnerHosts: loopbackAddrs()})
 }
 
-// gateHost is the address that gates connect from here, so that they can be told from clients; ::1 has no such
-// neighbor.
+// gateHost is the source address of gates, which distinguishes them from clients. IPv6 has no second loopback
+// address.
 const gateHost = "127.0.0.2"
 
 func loopbackAddrs() []netip.Addr {
@@ -136,7 +136,7 @@ func dialAsGate(plain bool) func(context.Context, string) (net.Conn, error) {
 	}
 }
 
-// dial is a client's connection to the gate.
+// dial connects a client to the gate.
 func (h *testGate) dial() *net.TCPConn {
 	h.t.Helper()
 	return dial(h.t, h.address)
@@ -152,11 +152,11 @@ func dial(t testing.TB, address string) *net.TCPConn {
 	return c.(*net.TCPConn)
 }
 
-// roundTrip sends a word and expects it back.
+// roundTrip sends a message and expects its echo.
 func roundTrip(t testing.TB, c net.Conn, word string) {
 	t.Helper()
 	if err := tryAsk(c, word); err != nil {
-		t.Fatalf("ask for %q: %v", word, err)
+		t.Fatalf("round trip of %q: %v", word, err)
 	}
 }
 
@@ -175,13 +175,13 @@ func tryAsk(c net.Conn, word string) error {
 	return nil
 }
 
-// mustEnd waits until the connection is over and says how.
+// mustEnd waits until the connection is closed and returns the error.
 func mustEnd(t testing.TB, c net.Conn) error {
 	t.Helper()
 	_ = c.SetReadDeadline(time.Now().Add(waitTimeout))
 	_, err := io.Copy(io.Discard, c)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Fatal("the connection goes on")
+		t.Fatal("the connection is still open")
 	}
 	return err
 }
@@ -194,7 +194,7 @@ func mustReset(t testing.TB, c net.Conn) {
 	}
 }
 
-// mustRefuse connects and expects a reset, which may come before the connection is seen.
+// mustRefuse connects and expects a reset, which may arrive during the dial.
 func mustRefuse(t testing.TB, address string) {
 	t.Helper()
 	c, err := net.Dial("tcp", address)
@@ -210,12 +210,12 @@ func eventually(t testing.TB, what string, f func() bool) {
 	t.Helper()
 	for end := time.Now().Add(waitTimeout); !f(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("never: %s", what)
+			t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }
 
-// database is a server that gives each connection to the test's handler; without one it sends back what comes.
+// database is a server that passes each connection to the test's handler, or echoes if there is none.
 type database struct {
 	address string
 	t       testing.TB
@@ -262,7 +262,7 @@ func (d *database) acceptLoop(l net.Listener) {
 	}
 }
 
-// connCount is how many connections there have been.
+// connCount returns the number of accepted connections.
 func (d *database) connCount() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -291,7 +291,7 @@ func nextConn(t testing.TB, ch <-chan *net.TCPConn) *net.TCPConn {
 	case c := <-ch:
 		return c
 	case <-time.After(waitTimeout):
-		t.Fatal("no connection has come to the database")
+		t.Fatal("the database received no connection")
 		return nil
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Who awaits hooks goes on when they have ended, or when his own time is over; then they go on too. Only hooks that
-// name the event are asked: those for all events are from before it was there.
+// Await returns when the hooks finish or its context ends; in the latter case they keep running. Only hooks that
+// list the event run, because catch-all hooks predate it.
 func TestAwait(t *testing.T) {
 	script := "touch $0/asked; " + waitScript("go") + "touch $0/told"
 	releasing := Hook{On: []Name{Releasing}, Command: []string{"/bin/sh", "-c", script, "DIR"}}
@@ -32,6 +32,6 @@ func TestAwait(t *testing.T) {
 	short, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
 	newBenchOf(t, Hook{On: []Name{Releasing}, Command: []string{"/bin/sleep", "60"}}).Await(short, newEvent("main", Releasing, 7))
-	b.Await(t.Context(), newEvent("main", Primary, 8)) // and one that only the other wants
+	b.Await(t.Context(), newEvent("main", Primary, 8)) // an event that matches only the other hook
 	b.awaitFile("all")
 }

@@ -1,42 +1,43 @@
 package hook
 
-// Name is what happened to an instance.
+// Name is the name of an event.
 type Name string
 
-// What can happen.
+// The events.
 const (
-	Primary Name = "primary" // clients may write here from now on
-	Mirror  Name = "mirror"  // the instance follows its partner from now on
-	Fenced  Name = "fenced"  // clients may write here no more
-	// Releasing comes before a planned change, while clients still write here. Only a hook that names it gets it.
+	Primary Name = "primary" // the instance now accepts writes
+	Mirror  Name = "mirror"  // the instance now replicates from its partner
+	Fenced  Name = "fenced"  // the instance no longer accepts writes
+	// Releasing precedes a planned role change, while the instance still accepts writes. Only hooks that list it
+	// explicitly receive it.
 	Releasing Name = "releasing"
 )
 
-// Seen is how an instance is at one moment.
+// Seen is the observed state of an instance.
 type Seen struct {
 	Epoch     uint64
 	Primary   bool // this host is the recorded primary of Epoch
-	Serving   bool // clients may write here
-	Following bool // as a mirror
+	Serving   bool // accepts writes
+	Following bool // replicates as a mirror
 }
 
 // State records the events already emitted for an instance. The zero value means none.
 type State struct {
-	Role     string // primary, mirror, none: what the last event left behind
-	Followed uint64 // the last epoch in which it was seen to follow
-	// Found is the epoch in which a former start of the agent left service behind, until this start has seen that
-	// service goes on or is over; 0: none.
+	Role     string // after the last event: primary, mirror or none
+	Followed uint64 // the last epoch in which it was seen replicating
+	// Found is the epoch in which the previous run left the instance accepting writes. It is 0 if there is none,
+	// or once this run has observed whether that continues.
 	Found uint64
 }
 
-// The roles that events leave behind.
+// The roles that result from events.
 const (
 	RolePrimary = "primary"
 	RoleMirror  = "mirror"
 	RoleNone    = "none"
 )
 
-// Change is an event, and the roles around it.
+// Change is an event with the roles before and after it.
 type Change struct {
 	Name          Name
 	Role, OldRole string
@@ -63,7 +64,7 @@ func Changes(told State, now Seen) (State, []Change) {
 	}
 	if s.Found > 0 {
 		if !now.Serving && now.Primary && now.Epoch == s.Found {
-			return s, nil // this start has not found out yet
+			return s, nil // not yet known in this run
 		}
 		s.Found = 0
 	}

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestChanges tells stories: what is seen one after the other, and what is told of it.
+// TestChanges checks the events emitted for sequences of observations.
 func TestChanges(t *testing.T) {
 	serving := func(epoch uint64) Seen { return Seen{Epoch: epoch, Primary: true, Serving: true} }
 	shut := func(epoch uint64) Seen { return Seen{Epoch: epoch, Primary: true} }
@@ -24,14 +24,14 @@ func TestChanges(t *testing.T) {
 		{"promoted", Begin(4, false, false), []Seen{follows(4), alone(4), shut(5), serving(5)}, "mirror>primary"},
 		{"fenced, then mirror", Begin(4, true, true), []Seen{serving(4), shut(4), alone(5), follows(5)},
 			"primary>fenced none>mirror"},
-		{"one look from primary to mirror", Begin(4, true, true), []Seen{serving(4), follows(5)},
+		{"directly from primary to mirror", Begin(4, true, true), []Seen{serving(4), follows(5)},
 			"primary>fenced none>mirror"},
-		{"one look from mirror to primary", Begin(4, false, false), []Seen{follows(4), serving(5)}, "mirror>primary"},
+		{"directly from mirror to primary", Begin(4, false, false), []Seen{follows(4), serving(5)}, "mirror>primary"},
 		{"fenced and opened again", Begin(4, true, true), []Seen{serving(4), shut(4), serving(4)},
 			"primary>fenced none>primary"},
-		{"a receiver that comes and goes", Begin(4, false, false), []Seen{follows(4), alone(4), follows(4)}, ""},
+		{"a flapping receiver", Begin(4, false, false), []Seen{follows(4), alone(4), follows(4)}, ""},
 		{"another primary, same mirror", Begin(4, false, false), []Seen{follows(4), follows(5)}, "mirror>mirror"},
-		{"a new epoch under a primary that serves", Begin(4, true, true), []Seen{serving(4), serving(5)}, ""},
+		{"a new epoch on a writable primary", Begin(4, true, true), []Seen{serving(4), serving(5)}, ""},
 		{"an agent's restart", Begin(4, true, true), []Seen{shut(4), shut(4), serving(4)}, ""},
 		{"an agent's restart, too late", Begin(4, true, true), []Seen{shut(4), alone(5), follows(5)},
 			"primary>fenced none>mirror"},
@@ -56,7 +56,7 @@ func TestChanges(t *testing.T) {
 				}
 			}
 			if got := strings.Join(told, " "); got != tt.want {
-				t.Errorf("told %q, want %q", got, tt.want)
+				t.Errorf("emitted %q, want %q", got, tt.want)
 			}
 		})
 	}

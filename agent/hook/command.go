@@ -10,20 +10,20 @@ import (
 	"time"
 )
 
-// Times of a command's end.
+// Timeouts for terminating a command.
 const (
 	// grace is the delay between SIGTERM and SIGKILL.
 	grace = 2 * time.Second
-	// closeGrace is the same where the agent itself is about to end, and its unit waits for it.
+	// closeGrace replaces grace while the agent shuts down, because its unit is waiting.
 	closeGrace = time.Second
-	// pipeWait is for how long the output of something that a command left behind is read.
+	// pipeWait is how long output is still read from a command's leftover child processes.
 	pipeWait = 500 * time.Millisecond
 )
 
-// keptOutput is how many bytes of a command's output are kept, from its end.
+// keptOutput is the number of trailing output bytes that are kept.
 const keptOutput = 500
 
-// defaultPath is what commands find where the agent itself has no PATH.
+// defaultPath is the PATH of commands if the agent has none.
 const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 // buildEnv returns a command's complete environment, which is a stable interface for hook authors.
@@ -55,18 +55,18 @@ func buildEnv(e Event, sequence uint64, inherited func(string) (string, bool)) [
 	}
 	env = append(env, "PATH="+path)
 	for i, v := range env {
-		// A text with a zero byte, such as an engine's own words may be, would keep the command from starting.
+		// A NUL byte, which a database's message may contain, would prevent the command from starting.
 		env[i] = strings.ReplaceAll(v, "\x00", " ")
 	}
 	return env
 }
 
-// run runs one command to its end.
+// run runs one command to completion.
 func (r *Runner) run(h Hook, env []string) Result {
 	var output tail
 	cmd := newCommand(h.Command)
 	cmd.Env, cmd.Dir = env, "/"
-	cmd.Stdout, cmd.Stderr = &output, &output // one pipe: what it prints stays in order
+	cmd.Stdout, cmd.Stderr = &output, &output // one pipe keeps the output in order
 	cmd.WaitDelay = pipeWait
 	if err := cmd.Start(); err != nil {
 		return Result{Detail: "not started: " + err.Error()}
@@ -74,7 +74,7 @@ func (r *Runner) run(h Hook, env []string) Result {
 	cut, err := r.waitOrKill(cmd, h.effectiveTimeout())
 	left := errors.Is(err, exec.ErrWaitDelay)
 	if left {
-		err = nil // it ended well, and something that it started holds its output
+		err = nil // it succeeded, but a child process keeps its output open
 	}
 	words := []string{cut}
 	if cut == "" && err != nil {
@@ -98,11 +98,11 @@ func deleteEmpty(list []string) []string {
 	return kept
 }
 
-// tail keeps the end of what is written to it. A command that cannot even be killed may write while it is read.
+// tail keeps the last bytes written to it. An unkillable command may still write while it is read.
 type tail struct {
 	mu   sync.Mutex
 	kept []byte
-	more bool // than is kept
+	more bool // earlier output was dropped
 }
 
 // Write implements io.Writer. It never fails, so that long output cannot kill a command.
@@ -116,7 +116,7 @@ func (t *tail) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// String is one line, whatever was printed.
+// String returns the output as a single line.
 func (t *tail) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -11,9 +11,9 @@ import (
 	"unsafe"
 )
 
-// newCommand prepares a program in a process group of its own, so that all that it starts can be ended with it, and a
-// signal to the agent's group does not reach it. Its standard input is /dev/null; all of the agent's own files are
-// closed when it begins.
+// newCommand prepares a command in its own process group, so that its children can be killed with it and signals
+// to the agent's group do not reach it. Its standard input is /dev/null, and it inherits none of the agent's
+// files.
 func newCommand(words []string) *exec.Cmd {
 	//nolint:noctx // Its end is waitOrKill's: a context would end its first process only.
 	cmd := exec.Command(words[0], words[1:]...)
@@ -21,11 +21,11 @@ func newCommand(words []string) *exec.Cmd {
 	return cmd
 }
 
-// keepFilesFromCommands marks every open file above the standard ones as one that commands do not get. Go does so with
-// all that it opens; this is for what the agent has inherited itself. An old kernel refuses, and then it is left.
+// setCloseOnExec marks all descriptors above standard error close-on-exec. Go already does so for the files that
+// it opens; this covers those that the agent inherited. It has no effect on old kernels.
 func keepFilesFromCommands() {
 	const (
-		closeRange = 436 // the system call's number, the same on all CPUs
+		closeRange = 436 // the system call number, the same on all architectures
 		markThem   = 0x4 // CLOSE_RANGE_CLOEXEC
 	)
 	_, _, _ = syscall.Syscall(closeRange, 3, 1<<32-1, markThem)
@@ -60,13 +60,13 @@ func (r *Runner) waitOrKill(cmd *exec.Cmd, limit time.Duration) (cut string, err
 	case <-over:
 		return cut, cmd.Wait()
 	case <-r.after(grace):
-		// In a call to a disk or a network file system that does not return. The next command must not wait for it.
+		// It is stuck in disk or network file system I/O. The next command must not wait for it.
 		go func() { _ = cmd.Wait() }()
 		return cut + ", and does not end even when killed", nil
 	}
 }
 
-// waitExited returns when the process has ended and leaves it to be waited for.
+// waitExited waits until the process has exited, without reaping it.
 func waitExited(pid int) {
 	const (
 		byPID     = 1

@@ -19,7 +19,7 @@ import (
 func expectGroupGone(t *testing.T, group int) {
 	t.Helper()
 	defer syscall.Kill(-group, syscall.SIGKILL)
-	eventually(t, "nothing of the command's group runs", func() bool {
+	eventually(t, "the command's process group is empty", func() bool {
 		return errors.Is(syscall.Kill(-group, 0), syscall.ESRCH)
 	})
 }
@@ -33,16 +33,15 @@ func mustAtoi(t *testing.T, s string) int {
 	return n
 }
 
-// TestTimeLimit: at its limit a command is asked to end, and what does not is killed, children included. The test lets
-// each time run out itself.
+// On timeout a command gets SIGTERM and then SIGKILL, with its children. The test fires the timers itself.
 func TestTimeLimit(t *testing.T) {
 	tests := []struct {
-		name, script string // began marks where the limit may come
+		name, script string // began marks the point from which the timeout may fire
 		force        bool
 	}{
-		{"goes when asked", `began; sleep 600 & sleep 600`, false},
-		{"clears up first", `trap 'sleep 0.2; touch $0/clear; exit 1' TERM; began; while true; do sleep 0.05; done`, false},
-		{"does not listen", `trap "" TERM; began; sleep 600 & while true; do sleep 1; done`, true},
+		{"exits on SIGTERM", `began; sleep 600 & sleep 600`, false},
+		{"cleans up first", `trap 'sleep 0.2; touch $0/clear; exit 1' TERM; began; while true; do sleep 0.05; done`, false},
+		{"ignores SIGTERM", `trap "" TERM; began; sleep 600 & while true; do sleep 1; done`, true},
 		{"is stopped", `began; sleep 600`, true},
 	}
 	for _, tt := range tests {
@@ -62,7 +61,7 @@ func TestTimeLimit(t *testing.T) {
 			runOut := func(want time.Duration) {
 				t.Helper()
 				if got := <-times; got != want {
-					t.Errorf("the command has %v, want %v", got, want)
+					t.Errorf("the command's timeout is %v, want %v", got, want)
 				}
 				select {
 				case end <- time.Time{}:
@@ -78,15 +77,14 @@ func TestTimeLimit(t *testing.T) {
 				t.Errorf("%+v", got)
 			}
 			expectGroupGone(t, group)
-			if tt.name == "clears up first" {
+			if tt.name == "cleans up first" {
 				b.file("clear")
 			}
 		})
 	}
 }
 
-// TestLeftBehind: a command that starts something and ends well does not hang the runner, and what it has started is
-// left alone.
+// A successful command that leaves a background process does not block the runner, and that process is not killed.
 func TestLeftBehind(t *testing.T) {
 	b := newBench(t, `sleep 600 & echo $! > $0/pid; echo started`, "echo next")
 	b.Run(newEvent("main", Primary, 1))
@@ -100,11 +98,11 @@ func TestLeftBehind(t *testing.T) {
 		t.Errorf("%+v", done[1])
 	}
 	if err := syscall.Kill(pid, 0); err != nil {
-		t.Errorf("what the hook has started is gone: %v", err)
+		t.Errorf("the hook's background process is gone: %v", err)
 	}
 }
 
-// TestInheritsNoFiles: a lock of the agent's in a child would keep the next agent from starting.
+// A child that inherited the agent's lock would keep the next agent from starting.
 func TestInheritsNoFiles(t *testing.T) {
 	lock, err := os.OpenFile(filepath.Join(t.TempDir(), "lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -131,13 +129,13 @@ func TestInheritsNoFiles(t *testing.T) {
 	}
 }
 
-// TestLikeOthers: what the agent's unit gives to the agent, its hooks do not have.
+// Hooks do not inherit the agent's CPU priority and OOM protection.
 func TestLikeOthers(t *testing.T) {
 	if os.Getuid() != 0 {
-		t.Skip("only root may be ahead of others")
+		t.Skip("raising the priority requires root")
 	}
-	raisePriority(t, -5, "500") // less than 0 is not for every root
-	// The runner does it when the hook runs already, the score last.
+	raisePriority(t, -5, "500") // even root may be denied a negative score
+	// The runner resets both after the hook has started, the OOM score last.
 	b := newBench(t, `while grep -q 500 /proc/$$/oom_score_adj; do sleep 0.01; done
 		cat /proc/$$/oom_score_adj; cut -d' ' -f19 /proc/$$/stat; ps -o pgid= -p $$; echo $$`)
 	b.Run(newEvent("main", Primary, 1))
@@ -147,7 +145,7 @@ func TestLikeOthers(t *testing.T) {
 	}
 }
 
-// raisePriority makes this process, all threads of it, what an agent is in its unit, for the time of a test.
+// raisePriority gives all threads of this process the settings of the agent's unit, for the duration of a test.
 func raisePriority(t *testing.T, nice int, score string) {
 	t.Helper()
 	set := func(nice int, score string) {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// newCommand prepares a program. This system has no process groups that could be ended as one.
+// newCommand prepares a command. This system has no process groups that can be killed together.
 func newCommand(words []string) *exec.Cmd {
 	//nolint:noctx // Its end is waitOrKill's.
 	return exec.Command(words[0], words[1:]...)

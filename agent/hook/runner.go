@@ -20,7 +20,7 @@ type Hook struct {
 	Timeout   time.Duration `yaml:"timeout"`   // after which it and all its children are killed; 0: DefaultTimeout
 }
 
-// DefaultTimeout is the time limit of a hook that names none.
+// DefaultTimeout applies to hooks without a timeout.
 const DefaultTimeout = 30 * time.Second
 
 // queueLimit bounds the queued events of one instance. If roles change faster than hooks run, the oldest events
@@ -30,7 +30,7 @@ const queueLimit = 16
 // keptLimit bounds the unconfirmed results of one instance.
 const keptLimit = 64
 
-// Event is a change of an instance's role. Its texts become the command's environment.
+// Event is a change of an instance's role. Its fields become the command's environment.
 type Event struct {
 	Change
 	Pair, PairID            string
@@ -40,23 +40,23 @@ type Event struct {
 	Reason                  string
 }
 
-// Result is how one command ended.
+// Result is the outcome of one command.
 type Result struct {
-	Sequence uint64 // rises with every command of this runner, and within an instance in the order of the events
+	Sequence uint64 // increases with each command of this runner; in event order within an instance
 	Event    Name
 	Epoch    uint64
 	Instance string
 	PairID   string
 	Command  string // its program
-	OK       bool   // exit status 0 within the time limit
-	Detail   string // how it ended, and the end of what it printed
+	OK       bool   // exit status 0 within the timeout
+	Detail   string // the exit status and the tail of the output
 	Took     time.Duration
 }
 
-// Options are what a Runner works with.
+// Options configure a Runner.
 type Options struct {
 	Hooks []Hook
-	// Environ looks up what commands inherit; production gives os.LookupEnv.
+	// Environ looks up the variables that commands inherit. Production uses os.LookupEnv.
 	Environ func(name string) (string, bool)
 	Logger  *slog.Logger
 	// OnDone is called for each finished or dropped command, on a runner goroutine or by Run. It must not block,
@@ -67,9 +67,9 @@ type Options struct {
 // Runner runs hooks. Its methods may be called from any goroutine, and none but Close waits for a command.
 type Runner struct {
 	options Options
-	closing context.Context // its end ends the commands that run
+	closing context.Context // cancellation terminates running commands
 	close   context.CancelFunc
-	after   func(time.Duration) <-chan time.Time // time.After; tests end a command's times themselves
+	after   func(time.Duration) <-chan time.Time // time.After, replaced in tests
 	running sync.WaitGroup
 
 	mu        sync.Mutex
@@ -82,9 +82,9 @@ type Runner struct {
 // queue is one instance's events. Guarded by Runner.mu.
 type queue struct {
 	waiting []job
-	busy    bool     // a goroutine works it off
-	running uint64   // sequence of the command that runs; 0: none does
-	pair    string   // id of the newest event's
+	busy    bool     // a goroutine is draining it
+	running uint64   // sequence of the running command; 0: none
+	pair    string   // pair ID of the newest event
 	kept    []Result // not confirmed, oldest first
 }
 
@@ -102,7 +102,7 @@ func (j job) signalDone() {
 	}
 }
 
-// New makes a runner. The end of ctx does not end it: Close does.
+// New creates a runner. Only Close stops it; canceling ctx does not.
 func New(ctx context.Context, options Options) *Runner {
 	r := &Runner{options: options, after: time.After, instances: map[string]*queue{}}
 	if r.options.Logger == nil {
@@ -113,11 +113,10 @@ func New(ctx context.Context, options Options) *Runner {
 	return r
 }
 
-// Run lets the hooks that ask for the event run, after those of earlier events of the same instance. It returns at
-// once.
+// Run queues the hooks that match the event, after those of the instance's earlier events. It does not block.
 func (r *Runner) Run(event Event) { r.submitEvent(event, nil) }
 
-// Await is Run, and returns when the hooks have ended, or when ctx has: then they go on without it.
+// Await is like Run, but waits until the hooks finish or ctx ends. In the latter case the hooks keep running.
 func (r *Runner) Await(ctx context.Context, event Event) {
 	ended := make(chan struct{})
 	if !r.submitEvent(event, ended) {
@@ -152,7 +151,7 @@ func (r *Runner) submitEvent(event Event, ended chan struct{}) bool {
 	return true
 }
 
-// enqueue returns the event that had to go for the new one, if any.
+// enqueue queues an event and returns the one dropped to make room, if any.
 func (r *Runner) enqueue(next job) (dropped job, gone bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -222,7 +221,7 @@ func (r *Runner) setRunning(q *queue, sequence uint64) {
 	q.running = sequence
 }
 
-// finishCommand completes, keeps and tells a result.
+// finishCommand completes, stores and reports a result.
 func (r *Runner) finishCommand(event Event, h Hook, result Result) {
 	result.Event, result.Epoch, result.Instance = event.Name, event.Epoch, event.Instance
 	result.PairID, result.Command = event.PairID, h.Command[0]
@@ -271,7 +270,7 @@ func (r *Runner) Record(result Result) {
 	}
 }
 
-// queueOf is called with mu held.
+// queueLocked returns an instance's queue. The caller holds mu.
 func (r *Runner) queueOf(instance, pair string) *queue {
 	q := r.instances[instance]
 	if q == nil {
@@ -302,7 +301,7 @@ func (r *Runner) Unconfirmed(instance string, most int) []Result {
 	return list
 }
 
-// Confirm forgets the results of an instance up to a sequence.
+// Confirm discards an instance's results up to a sequence number.
 func (r *Runner) Confirm(instance string, sequence uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -318,7 +317,7 @@ func (r *Runner) Dropped() uint64 {
 	return r.dropped
 }
 
-// Close drops what waits, ends what runs as its time limit would, and returns when it has ended.
+// Close drops queued events, terminates running commands as on a timeout, and waits for them.
 func (r *Runner) Close() {
 	r.mu.Lock()
 	r.closed = true

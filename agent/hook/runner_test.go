@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// bench is a runner whose results are kept.
+// fixture is a runner that records its results.
 type bench struct {
 	*Runner
 	t   *testing.T
@@ -23,7 +23,7 @@ type bench struct {
 	news chan struct{}
 }
 
-// newBench makes a runner of shell commands. $0 is a directory of the test's own.
+// newFixture creates a runner of shell commands. $0 is the test's temporary directory.
 func newBench(t *testing.T, scripts ...string) *bench {
 	var hooks []Hook
 	for _, s := range scripts {
@@ -52,10 +52,10 @@ func newBenchOf(t *testing.T, hooks ...Hook) *bench {
 	return b
 }
 
-// enough is how long tests wait for what must happen. No machine is so busy that it takes longer.
+// waitTimeout bounds the wait for expected events, even on a busy machine.
 const enough = time.Minute
 
-// awaitResults returns the results once there are so many.
+// awaitResults waits for the given number of results and returns them.
 func (b *bench) awaitResults(n int) []Result {
 	b.t.Helper()
 	late := time.After(enough)
@@ -82,10 +82,10 @@ func (b *bench) file(name string) string {
 	return string(raw)
 }
 
-// awaitFile waits until a command has made a file.
+// awaitFile waits until a command has created a file.
 func (b *bench) awaitFile(name string) {
 	b.t.Helper()
-	eventually(b.t, "a command has made "+name, func() bool {
+	eventually(b.t, "a command has created "+name, func() bool {
 		_, err := os.Stat(filepath.Join(b.dir, name))
 		return err == nil
 	})
@@ -106,7 +106,7 @@ func (b *bench) createFile(name string) {
 	}
 }
 
-// waitScript is shell for: wait for a file.
+// waitScript returns shell code that waits for a file.
 func waitScript(name string) string { return "while ! test -e $0/" + name + "; do sleep 0.01; done; " }
 
 func newEvent(instance string, name Name, epoch uint64) Event {
@@ -134,7 +134,7 @@ func TestEnvironment(t *testing.T) {
 	}
 }
 
-// TestEnvironmentOfACommand: a command finds this and nothing else, also where the agent has more.
+// A command gets exactly this environment, even if the agent has more variables.
 func TestEnvironmentOfACommand(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", "/run/systemd/notify")
 	t.Setenv("TZ", "UTC")
@@ -158,7 +158,7 @@ func TestResults(t *testing.T) {
 		detail       string
 	}{
 		{"well", "exit 0", true, ""},
-		{"says something", "echo moved; echo address >&2", true, "moved address"},
+		{"prints output", "echo moved; echo address >&2", true, "moved address"},
 		{"badly", "echo no such address; exit 3", false, "exit status 3: no such address"},
 		{"killed", "kill -9 $$", false, "signal: killed"},
 		{"reads", "cat", true, ""}, // from /dev/null
@@ -179,7 +179,7 @@ func TestResults(t *testing.T) {
 	}
 }
 
-// TestEndOfTheOutputIsKept: of much output, in the order in which it was printed.
+// The tail of a long output is kept, in order.
 func TestEndOfTheOutputIsKept(t *testing.T) {
 	b := newBench(t, `i=0; while test $i -lt 20000; do echo "line $i"; i=$((i+1)); done; echo last words; exit 1`)
 	b.Run(newEvent("main", Mirror, 1))
@@ -217,7 +217,7 @@ func TestOrder(t *testing.T) {
 	}
 }
 
-// TestSideBySide: one instance's hook does not hold up another's. Each waits here for the other to begin.
+// Hooks of different instances run concurrently. Here each waits for the other to start.
 func TestSideBySide(t *testing.T) {
 	b := newBench(t, "touch $0/$WITNESS_INSTANCE; "+waitScript("a")+waitScript("b"))
 	b.Run(newEvent("a", Primary, 1))
@@ -262,7 +262,7 @@ func TestNeverBlocks(t *testing.T) {
 	if got, want := b.Dropped(), uint64(events-1-queueLimit); got != want {
 		t.Errorf("%d events dropped, want %d", got, want)
 	}
-	// Dropped ones were told, but must not be confirmed before what runs.
+	// Dropped events were reported, but must not be confirmed before the running command.
 	if got := b.Unconfirmed("main", 5); len(got) != 0 {
 		t.Errorf("to confirm: %+v", got)
 	}
@@ -285,7 +285,7 @@ func TestNeverBlocks(t *testing.T) {
 		}
 	}
 	if want := 2 * int(b.Dropped()); lost != want {
-		t.Errorf("%d commands told as not run, want %d", lost, want)
+		t.Errorf("%d commands reported as not run, want %d", lost, want)
 	}
 }
 
@@ -330,12 +330,12 @@ func TestUnconfirmed(t *testing.T) {
 		b.awaitResults(8 + n + 1)
 	}
 	if got := sequences("main", 1000); len(got) != keptLimit {
-		t.Errorf("%d results are kept when nobody confirms", len(got))
+		t.Errorf("%d results are kept without confirmation", len(got))
 	}
 }
 
-// TestClose: what waits is not run, what runs is ended, and nothing runs afterwards. It goes when asked: here nothing
-// is ended by force.
+// Close drops queued commands, terminates the running one, and runs nothing afterwards. The command exits on
+// SIGTERM, so no SIGKILL is needed.
 func TestClose(t *testing.T) {
 	b := newBench(t, "touch $0/began; sleep 600", "touch $0/second")
 	b.after = func(time.Duration) <-chan time.Time { return nil }
@@ -353,7 +353,7 @@ func TestClose(t *testing.T) {
 	}
 }
 
-// TestRecord: what was done without a command waits for its confirmation like a command's end.
+// A result stored with Record awaits confirmation like a command's result.
 func TestRecord(t *testing.T) {
 	b := newBench(t)
 	b.Record(Result{Event: "rescue", Instance: "main", PairID: "p1", Command: "SET WITNESS OFF", OK: true})
@@ -373,6 +373,6 @@ func TestRecord(t *testing.T) {
 	b.Close()
 	b.Record(Result{Event: "rescue", Instance: "main", PairID: "p2", Command: "too late"})
 	if got := b.Unconfirmed("main", 4); len(got) != 1 {
-		t.Errorf("after the end %+v", got)
+		t.Errorf("after Close %+v", got)
 	}
 }

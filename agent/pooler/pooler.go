@@ -27,11 +27,12 @@ import (
 
 // Config names the PgBouncers in front of an instance.
 type Config struct {
-	// Consoles are libpq's connection strings, without a password and a database: PgBouncer's is always the same.
+	// Consoles are libpq connection strings. They have no password and no database, because the console's name is
+	// fixed.
 	Consoles []string `yaml:"consoles"`
-	// Databases of PgBouncer's own configuration that lead to the pair.
+	// Databases are the entries in PgBouncer's configuration that point to the pair.
 	Databases []string `yaml:"databases"`
-	// Wait is how long transactions may take to end before the primary stops all the same.
+	// Wait is how long transactions may take to finish before the primary stops anyway.
 	Wait time.Duration `yaml:"wait"`
 }
 
@@ -63,11 +64,11 @@ func (c Config) Validate() error {
 	return errors.Join(wrong...)
 }
 
-// passwordKey is a password among keywords and values, which may have space between them.
+// passwordKey matches a password in a keyword/value string, allowing spaces before the equals sign.
 var passwordKey = regexp.MustCompile(`password\s*=`)
 
-// hasPassword reports whether a connection string has a password in itself. What the parser returns does not tell:
-// there it may be from a file or the environment, where it belongs.
+// hasPassword reports whether a connection string itself contains a password. The parser's result cannot show
+// that, because it includes passwords from a file or the environment, which are allowed.
 func hasPassword(console string) bool {
 	if !strings.HasPrefix(console, "postgres://") && !strings.HasPrefix(console, "postgresql://") {
 		return passwordKey.MatchString(console)
@@ -89,7 +90,7 @@ func ConsoleAddress(console string) string {
 	return net.JoinHostPort(c.Host, strconv.Itoa(int(c.Port)))
 }
 
-// consoleDatabase is what PgBouncer calls its console.
+// consoleDatabase is the name of PgBouncer's admin database.
 const consoleDatabase = "pgbouncer"
 
 func parse(console string) (*pgconn.Config, error) {
@@ -101,24 +102,25 @@ func parse(console string) (*pgconn.Config, error) {
 	return c, nil
 }
 
-// Poolers are those of one instance. It is safe for concurrent use.
+// Poolers controls the poolers of one instance. It is safe for concurrent use.
 type Poolers struct {
 	ctx    context.Context
 	config Config
 	log    *slog.Logger
-	// note is a file that is there while clients may be held. It outlives the host's boot, as a PgBouncer elsewhere does.
+	// markerPath names a file that exists while the poolers may be paused. It survives a reboot, as a remote
+	// PgBouncer does.
 	note string
 
 	mu       sync.Mutex
 	held     bool               // an agent may have paused the poolers and not resumed them
-	unsure   bool               // a PAUSE was not answered, and may come late
-	resuming bool               // Resume is at it
-	stop     context.CancelFunc // of the resuming under way
+	unsure   bool               // a PAUSE got no response and may take effect late
+	resuming bool               // Resume is in progress
+	stop     context.CancelFunc // cancels the Resume in progress
 	running  sync.WaitGroup
 }
 
-// New returns the poolers of an instance, which work until ctx ends. The marker file note records a PAUSE by an
-// earlier run; without it, a PAUSE is taken as manual and left alone.
+// New returns the poolers of an instance, which work until ctx ends. The file at markerPath records a PAUSE by an
+// earlier run. Without it, a PAUSE is considered manual and left alone.
 func New(ctx context.Context, c Config, note string, log *slog.Logger) *Poolers {
 	p := &Poolers{ctx: ctx, config: c, log: log, note: note, stop: func() {}}
 	if _, err := os.Stat(note); err == nil && len(c.Consoles) > 0 {
@@ -133,7 +135,7 @@ func (p *Poolers) Pause(ctx context.Context) {
 	if len(p.config.Consoles) == 0 {
 		return
 	}
-	p.Close() // what was to let them go on must not do so now
+	p.Close() // a pending Resume must not undo this PAUSE
 	p.mu.Lock()
 	p.held, p.unsure = true, true
 	p.mu.Unlock()
@@ -171,7 +173,7 @@ func (p *Poolers) Suspect(ctx context.Context) {
 	p.writeMarker(ctx, false)
 }
 
-// writeMarker has the next start of the agent let clients go on.
+// writeMarker makes the agent's next run resume the poolers.
 func (p *Poolers) writeMarker(ctx context.Context, sync bool) {
 	if err := safefile.Replace(p.note, nil, sync); err != nil {
 		p.log.WarnContext(ctx, "cannot record the PAUSE: if this agent exits now, its next start will not resume PgBouncer",
@@ -179,7 +181,7 @@ func (p *Poolers) writeMarker(ctx context.Context, sync bool) {
 	}
 }
 
-// Hold reports whether clients may be held, so that Resume has something to do.
+// Hold reports whether the poolers may be paused and need a Resume.
 func (p *Poolers) Hold() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -214,7 +216,7 @@ func (p *Poolers) finishResume(ctx context.Context) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if ctx.Err() != nil {
-		return // given up, or clients are held again
+		return // canceled, or paused again
 	}
 	p.held, p.resuming = false, false
 	if err := safefile.Remove(p.note); err != nil {
@@ -225,12 +227,12 @@ func (p *Poolers) finishResume(ctx context.Context) {
 }
 
 const (
-	// resumeTimeout bounds one attempt to resume, and retryDelay is the pause after the first that failed.
+	// resumeTimeout bounds one RESUME attempt. retryDelay is the initial backoff.
 	resumeTimeout = 2 * time.Second
 	retryDelay    = 250 * time.Millisecond
 	// maxRetryDelay caps the backoff, which keeps a rejected host from flooding PgBouncer's log.
 	maxRetryDelay = 5 * time.Second
-	// lateTime is for how long a PAUSE that was not answered may still come into force.
+	// latePauseTimeout is how long an unanswered PAUSE may still take effect.
 	lateTime = 3 * time.Second
 )
 
@@ -263,7 +265,7 @@ func (p *Poolers) resumeTarget(ctx context.Context, t target, late time.Duration
 	}
 }
 
-// isNotPaused is PgBouncer's word for a database whose clients are not held; it has no codes.
+// isNotPaused matches PgBouncer's message for a database that is not paused. PgBouncer has no error codes.
 func isNotPaused(err error) bool {
 	var pgErr *pgconn.PgError
 	return errors.As(err, &pgErr) && strings.Contains(pgErr.Message, "not paused")
@@ -291,7 +293,7 @@ func (p *Poolers) targets(yield func(target) bool) {
 	}
 }
 
-// sendCommand gives an order on a connection of its own, because PAUSE answers only when it is done.
+// sendCommand sends a command on a separate connection, because PAUSE blocks until it completes.
 func (t target) sendCommand(ctx context.Context, order string) error {
 	_, err := execConsole(ctx, t.console, order+` "`+strings.ReplaceAll(t.database, `"`, `""`)+`"`)
 	return err
@@ -310,7 +312,7 @@ func execConsole(ctx context.Context, console, order string) ([]*pgconn.Result, 
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
 	results, err := conn.Exec(ctx, order).ReadAll()
 	if err != nil && ctx.Err() != nil {
-		err = errors.New("no answer in time") // the connection's own word is that it was closed
+		err = errors.New("no answer in time") // the connection reports only that it was closed
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", order, err)
@@ -318,8 +320,8 @@ func execConsole(ctx context.Context, console, order string) ([]*pgconn.Result, 
 	return results, nil
 }
 
-// abortableDialer makes connections that end with ctx, together with what was not delivered by then: the kernel would
-// go on sending, and an order could come into force when it is wrong.
+// abortableDialer opens connections that are aborted when ctx ends, discarding undelivered data. Otherwise the
+// kernel would keep retransmitting, and a stale command could take effect.
 func abortableDialer(ctx context.Context, dial pgconn.DialFunc) pgconn.DialFunc {
 	return func(dialing context.Context, network, address string) (net.Conn, error) {
 		conn, err := dial(dialing, network, address)

@@ -21,7 +21,7 @@ import (
 	"github.com/witnessd/witnessd/test/ports"
 )
 
-// bouncer is Debian's PgBouncer with one database, whose server is not there.
+// bouncer is Debian's PgBouncer with one database, whose server does not exist.
 type bouncer struct {
 	t       *testing.T
 	address string
@@ -39,7 +39,7 @@ func newBouncer(t *testing.T) *bouncer {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	if err := os.Chmod(filepath.Dir(dir), 0o755); err != nil { // it does not run as root
+	if err := os.Chmod(filepath.Dir(dir), 0o755); err != nil { // PgBouncer refuses to run as root
 		t.Fatal(err)
 	}
 	b := &bouncer{t: t, address: free[0], config: filepath.Join(dir, "pgbouncer.ini")}
@@ -76,7 +76,7 @@ func (b *bouncer) consoleDSN() string {
 	return fmt.Sprintf("host=%s port=%s user=witness sslmode=disable", host, port)
 }
 
-// pausedState is PgBouncer's own word: 1 or 0; "" if it does not answer.
+// pausedState returns PgBouncer's paused column, 1 or 0, or "" if it is unreachable.
 func (b *bouncer) pausedState() string {
 	config, err := parse(b.consoleDSN())
 	if err != nil {
@@ -109,12 +109,12 @@ func (b *bouncer) eventually(what string, is func() bool) {
 	b.t.Helper()
 	for end := time.Now().Add(15 * time.Second); !is(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
-			b.t.Fatalf("not so within 15 s: %s", what)
+			b.t.Fatalf("not within 15 s: %s", what)
 		}
 	}
 }
 
-// execCommand is a person's.
+// execCommand runs a console command as an operator would.
 func (b *bouncer) execCommand(order string) {
 	b.t.Helper()
 	if _, err := execConsole(b.t.Context(), b.consoleDSN(), order+` "Payroll"`); err != nil {
@@ -126,7 +126,7 @@ func (b *bouncer) newPoolers() *Poolers {
 	return b.poolersWithMarker(filepath.Join(b.t.TempDir(), "held"), b.consoleDSN())
 }
 
-// poolersWithMarker is what a start of an agent has, whose former starts have left note.
+// poolersWithMarker returns the Poolers of a restarted agent with the given marker file.
 func (b *bouncer) poolersWithMarker(note, console string) *Poolers {
 	c := Default()
 	c.Consoles, c.Databases = []string{console}, []string{"Payroll"}
@@ -138,43 +138,43 @@ func (b *bouncer) poolersWithMarker(note, console string) *Poolers {
 	return p
 }
 
-// Clients are held from the return of Pause on until either host lets them go on.
+// Clients wait from the return of Pause until either host resumes the pooler.
 func TestPauseAndResume(t *testing.T) {
 	b := newBouncer(t)
 	old, next := b.newPoolers(), b.newPoolers()
 	for _, who := range []*Poolers{old, next, old, next} {
 		if old.Pause(t.Context()); b.pausedState() != "1" {
-			t.Fatal("clients are not held")
+			t.Fatal("the pooler is not paused")
 		}
 		next.Suspect(t.Context())
 		who.Resume()
-		b.eventually("clients go on", func() bool { return b.pausedState() == "0" })
+		b.eventually("the pooler is resumed", func() bool { return b.pausedState() == "0" })
 	}
 	next.Resume()
-	next.running.Wait() // what is not held needs no second try
+	next.running.Wait() // a pooler that is not paused needs no retry
 	if next.Hold() {
-		t.Error("there is still something to do")
+		t.Error("a RESUME is still pending")
 	}
 }
 
-// The next start of an agent ends the PAUSE of the former one, and leaves that of a person.
+// A restarted agent undoes its own earlier PAUSE, but not a manual one.
 func TestRestart(t *testing.T) {
 	b := newBouncer(t)
 	note := filepath.Join(t.TempDir(), "held")
 	b.poolersWithMarker(note, b.consoleDSN()).Pause(t.Context())
 	next := b.poolersWithMarker(note, b.consoleDSN())
 	next.Resume()
-	b.eventually("clients go on", func() bool { return b.pausedState() == "0" })
+	b.eventually("the pooler is resumed", func() bool { return b.pausedState() == "0" })
 	next.running.Wait()
 	b.execCommand("PAUSE")
 	last := b.poolersWithMarker(note, b.consoleDSN())
 	last.Resume()
 	if last.running.Wait(); last.Hold() || b.pausedState() != "1" {
-		t.Error("the PAUSE of a person was ended")
+		t.Error("a manual PAUSE was undone")
 	}
 }
 
-// A PAUSE that was not answered may come into force when clients were told to go on already.
+// An unanswered PAUSE may take effect after the RESUME.
 func TestLatePause(t *testing.T) {
 	b := newBouncer(t)
 	note := filepath.Join(t.TempDir(), "held")
@@ -185,10 +185,10 @@ func TestLatePause(t *testing.T) {
 	p.Resume()
 	time.Sleep(2 * retryDelay)
 	b.execCommand("PAUSE")
-	b.eventually("clients go on", func() bool { return b.pausedState() == "0" })
+	b.eventually("the pooler is resumed", func() bool { return b.pausedState() == "0" })
 }
 
-// The connection of a PAUSE that is not answered is gone when Pause returns, so that nothing sends it again.
+// The connection of an unanswered PAUSE is closed when Pause returns, so that the command is not retransmitted.
 func TestPauseIsAborted(t *testing.T) {
 	b := newBouncer(t)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -207,11 +207,12 @@ func TestPauseIsAborted(t *testing.T) {
 			t.Errorf("the connection ended with %v", err)
 		}
 	case <-time.After(5 * time.Second):
-		t.Error("the connection is still there")
+		t.Error("the connection is still open")
 	}
 }
 
-// withhold passes one connection on to address, but for the order to pause. It returns how the client has ended it.
+// proxyDroppingPause forwards one connection to address, but drops the PAUSE command. It reports how the client
+// closed the connection.
 func withhold(listener net.Listener, address string) error {
 	client, err := listener.Accept()
 	if err != nil {
@@ -235,8 +236,7 @@ func withhold(listener net.Listener, address string) error {
 	}
 }
 
-// The doctor hears of a database that PgBouncer does not have, of a user that it does not obey, and of a PgBouncer that
-// does not answer.
+// Check reports an unknown database, a user without admin rights, and an unreachable PgBouncer.
 func TestCheck(t *testing.T) {
 	b := newBouncer(t)
 	c := b.newPoolers().config
@@ -245,18 +245,18 @@ func TestCheck(t *testing.T) {
 	}
 	reader := strings.Replace(b.consoleDSN(), "witness", "reader", 1)
 	if err := c.Check(t.Context(), reader); err == nil || !strings.Contains(err.Error(), "not in its admin_users") {
-		t.Errorf("a user that may only look: %v", err)
+		t.Errorf("a read-only user: %v", err)
 	}
 	c.Databases = append(c.Databases, "sales")
 	if err := c.Check(t.Context(), b.consoleDSN()); err == nil || !strings.Contains(err.Error(), "sales") {
-		t.Errorf("a database that is not there: %v", err)
+		t.Errorf("an unknown database: %v", err)
 	}
 	if b.kill(); c.Check(t.Context(), b.consoleDSN()) == nil {
 		t.Error("no error although it is down")
 	}
 }
 
-// A PgBouncer that is away costs no more than the wait, and is told when it is back.
+// An unreachable PgBouncer delays Pause by at most Wait, and gets the RESUME when it is back.
 func TestAway(t *testing.T) {
 	b := newBouncer(t)
 	p := b.newPoolers()
@@ -265,13 +265,13 @@ func TestAway(t *testing.T) {
 	}
 	began := time.Now()
 	if p.Pause(t.Context()); time.Since(began) > p.config.Wait+time.Second {
-		t.Errorf("a silent PgBouncer was waited for %v", time.Since(began))
+		t.Errorf("waited %v for an unresponsive PgBouncer", time.Since(began))
 	}
 	p.Resume()
 	if err := b.process.Process.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
-	b.eventually("clients go on", func() bool { return b.pausedState() == "0" })
+	b.eventually("the pooler is resumed", func() bool { return b.pausedState() == "0" })
 }
 
 func TestValidate(t *testing.T) {
@@ -294,13 +294,13 @@ func TestValidate(t *testing.T) {
 			c.change(&tried)
 			err := tried.Validate()
 			if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
-				t.Errorf("said %v, want %q", err, c.want)
+				t.Errorf("got %v, want %q", err, c.want)
 			}
 		})
 	}
 }
 
-// A password is refused however it is written, and nobody is shown it.
+// A password is rejected in any syntax, and is never displayed.
 func TestPasswords(t *testing.T) {
 	for _, console := range []string{
 		"host=pool1 password=secret", "host=pool1 password = 'secret'", "host=pool1 sslpassword=secret",
@@ -312,7 +312,7 @@ func TestPasswords(t *testing.T) {
 			t.Errorf("%s: %v", console, err)
 		}
 	}
-	t.Setenv("PGPASSWORD", "secret") // is where it belongs
+	t.Setenv("PGPASSWORD", "secret") // allowed here
 	for console, want := range map[string]string{
 		"postgres://witness@pool1:6432/?application_name=x": "pool1:6432", "host=::1 port=6432 user=witness": "[::1]:6432",
 	} {

@@ -15,43 +15,44 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// Options are what a Keeper needs. Clock must be set.
+// Options configure a Keeper. Clock is required.
 type Options struct {
 	// Addresses have the prefix length with which they are added. Without any, the Keeper does nothing.
 	Addresses []netip.Prefix
-	// Interface is where they are added; empty: for each the one whose subnet has it.
+	// Interface is where the addresses are added. If it is empty, each goes to the interface whose subnet contains
+	// it.
 	Interface string
-	Clock     func() hold.Instant       // of the host's boot time
-	Alarm     clock.Alarm[hold.Instant] // by the clock, and stopped by the Keeper; nil: one that polls
+	Clock     func() hold.Instant       // reads the boot-time clock
+	Alarm     clock.Alarm[hold.Instant] // on Clock, stopped by the Keeper; nil: a polling alarm
 	Logger    *slog.Logger
-	// Found is the lease that a former start has left behind. What is on the host without one is taken away.
+	// Found is the lease left by the previous run. Without a lease, existing addresses are removed.
 	Found hold.Renew
-	// Free says that the instance is in no pair: what is on the host stays, as after [Keeper.LetGo].
+	// Free means that the instance is not in a pair. Existing addresses stay, as after [Keeper.LetGo].
 	Free bool
 
-	network network // a test has one of its own
+	network network // replaced in tests
 }
 
-// network is the host's kernel, and the machines around it.
+// network abstracts the host's interfaces and its neighbors.
 type network interface {
 	// findAddress returns the interface that has an address, or should get it.
 	findAddress(address netip.Prefix) (binding, error)
-	// putAddress adds the address, or changes what is left of its life.
+	// putAddress adds the address or updates its lifetime.
 	putAddress(p binding, life time.Duration) error
 	removeAddress(p binding) error
 	// probeOwner returns the MAC address of another machine with the address, or nil.
 	probeOwner(p binding) (net.HardwareAddr, error)
-	// announceAddress tells the neighbors that the address is here.
+	// announceAddress announces the address to the neighbors.
 	announceAddress(p binding) error
 	// watchRemovals calls lost whenever an address is removed from this host, until quit is closed.
 	watchRemovals(quit <-chan struct{}, lost func()) error
 }
 
-// binding is an address at an interface.
+// binding is an address on an interface.
 type binding struct {
 	address   netip.Prefix
 	link      net.Interface
-	there     bool // the interface has it,
+	there     bool // the interface has the address
 	permanent bool // without expiry: it was configured by hand
 	dynamic   bool // from DHCP or a router
 }
@@ -59,8 +60,8 @@ type binding struct {
 // Address is the status of a virtual address.
 type Address struct {
 	Address   string // without a prefix length
-	Interface string // where it is; empty: not on this host
-	Trouble   string // what keeps it from being where it should, and what to do
+	Interface string // empty: not on this host
+	Trouble   string // why the desired state is not reached, with a remedy
 }
 
 // Keeper manages the addresses of one instance. It is safe for concurrent use; one goroutine applies the latest
@@ -71,36 +72,36 @@ type Keeper struct {
 
 	mu      sync.Mutex
 	right   hold.Renew
-	free    bool // nothing is taken, and what is there stays
+	free    bool // add no address, and keep existing ones
 	asked   uint64
-	done    uint64          // the latest request that the kernel knows
-	turned  chan struct{}   // closed at the end of a turn
+	done    uint64          // the latest request applied by the kernel
+	turned  chan struct{}   // closed at the end of a pass
 	pair    map[string]bool // addresses once held by either host: any other owner is the partner
-	endless bool            // the kernel may hold one for longer than a lease
+	endless bool            // an address may outlive a lease
 	shown   []Address
 
-	holdings []*holding // the goroutine's own
+	holdings []*holding // owned by run
 	wake     chan struct{}
 	quit     chan struct{}
 	ended    sync.WaitGroup
 }
 
-// holding is one address. It is owned by the keeper's goroutine.
+// addressState is the state of one address. It is owned by the keeper's goroutine.
 type holding struct {
 	address          netip.Prefix
 	mine             bool // it may be on this host
-	hosts            bool // it is one of the host's own, which the agent leaves alone
-	endless          bool // its last life was that of a sole right
+	hosts            bool // part of the host's own configuration; never modified
+	endless          bool // its last lifetime was set for a standalone primary
 	announcements    int  // sent since the address was added
 	nextAnnouncement hold.Instant
-	next             hold.Instant // when it is to be looked after
+	next             hold.Instant // when to reconcile it next
 	shown            Address
 }
 
 const (
 	// applyTimeout is how long a caller waits for the kernel.
 	applyTimeout = 50 * time.Millisecond
-	// retryDelay is the pause after something that did not work.
+	// retryDelay is the delay after a failure.
 	retryDelay = time.Second
 )
 
@@ -111,7 +112,8 @@ func announceAfter(told int) time.Duration {
 	return pauses[min(told, len(pauses))-1]
 }
 
-// Open begins to keep the addresses. One of the host's own is left alone: others may reach the host itself by it.
+// Open starts managing the addresses. It leaves the host's own addresses alone, because they may be needed to
+// reach the host.
 func Open(ctx context.Context, o Options) *Keeper {
 	if len(o.Addresses) == 0 {
 		return &Keeper{quit: make(chan struct{})}
@@ -139,7 +141,7 @@ func Open(ctx context.Context, o Options) *Keeper {
 		case err != nil || !p.there:
 		case k.isHostAddress(p):
 			h.hosts = true
-		default: // A long life may be left of it.
+		default: // The address may still have a long lifetime.
 			h.mine, h.endless, k.endless, k.pair[h.shown.Address] = true, true, true, true
 			h.shown.Interface = p.link.Name
 		}
@@ -161,8 +163,8 @@ func hostAddressError(p binding) error {
 		p.address, p.link.Name)
 }
 
-// Extend lets the host have the addresses until the lease ends. It waits for the kernel only where a lease without end
-// gets one, which is what a primary does before it asks to arm (rule R8).
+// Extend keeps the addresses on this host until the lease expires. It waits for the kernel only when an endless
+// lease becomes a timed one, which happens before a primary requests arming (rule R8).
 func (k *Keeper) Extend(r hold.Renew) {
 	k.mu.Lock()
 	bounds := k.endless && !r.Endless
@@ -173,7 +175,7 @@ func (k *Keeper) Extend(r hold.Renew) {
 	}
 }
 
-// Drop takes the addresses away now. It returns when that is done, or with an error after 50 ms; then it goes on.
+// Drop removes the addresses and waits until they are gone. After 50 ms it returns an error and keeps retrying.
 func (k *Keeper) Drop() error {
 	k.mu.Lock()
 	number := k.requestLocked(hold.Renew{}, false)
@@ -189,7 +191,7 @@ func (k *Keeper) LetGo() {
 	k.requestLocked(hold.Renew{Endless: true}, true)
 }
 
-// requestLocked is called with mu held.
+// requestLocked submits the desired state to the goroutine. The caller holds mu.
 func (k *Keeper) requestLocked(r hold.Renew, free bool) (number uint64) {
 	if len(k.holdings) == 0 {
 		return 0
@@ -200,14 +202,14 @@ func (k *Keeper) requestLocked(r hold.Renew, free bool) (number uint64) {
 	return k.asked
 }
 
-// Bounded reports whether the addresses surely leave this host by themselves when a lease is over.
+// Bounded reports whether the addresses are certain to expire with the lease, even without the agent.
 func (k *Keeper) Bounded() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return !k.endless && !k.right.Endless
 }
 
-// Held are the addresses that are on this host.
+// Held returns the addresses that are on this host.
 func (k *Keeper) Held() []string {
 	var held []string
 	for _, a := range k.Show() {
@@ -238,7 +240,7 @@ func (k *Keeper) Show() []Address {
 	return slices.Clone(k.shown)
 }
 
-// Close leaves the addresses where they are, for what is left of their lives: the next start takes over.
+// Close leaves the addresses in place for their remaining lifetime, so that the next run can take over.
 func (k *Keeper) Close() {
 	close(k.quit)
 	k.ended.Wait()
@@ -251,7 +253,7 @@ func (k *Keeper) wakeLoop() {
 	}
 }
 
-// awaitApplied waits until the kernel knows what was asked for.
+// awaitApplied waits until the kernel has applied the request.
 func (k *Keeper) awaitApplied(number uint64) error {
 	timeout := time.NewTimer(applyTimeout)
 	defer timeout.Stop()
@@ -316,7 +318,7 @@ func (k *Keeper) reconcile() hold.Instant {
 	return next
 }
 
-// recordError notes what keeps an address from being where it should, and logs what is new.
+// recordError records an address's error, and logs it if it changed.
 func (k *Keeper) recordError(h *holding, err error) {
 	trouble := ""
 	if err != nil {
@@ -329,7 +331,7 @@ func (k *Keeper) recordError(h *holding, err error) {
 	h.shown.Trouble = trouble
 }
 
-// hasLease reports whether the lease lasts.
+// hasLease reports whether the lease is valid.
 func (k *Keeper) hasLease() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -345,7 +347,7 @@ func (k *Keeper) isHostAddress(p binding) bool {
 	return p.dynamic || p.permanent && (free || !k.hasLease())
 }
 
-// reconcileAddress looks after one address.
+// reconcileAddress applies the desired state of one address.
 func (k *Keeper) reconcileAddress(h *holding) error {
 	if !k.hasLease() && !h.hosts {
 		return k.releaseAddress(h)
@@ -382,7 +384,7 @@ func (k *Keeper) reconcileAddress(h *holding) error {
 	}
 	h.endless = right.Endless
 	if !k.hasLease() {
-		return k.releaseAddress(h) // this process was stopped meanwhile, and the address is another host's
+		return k.releaseAddress(h) // this process was paused, and the address now belongs to another host
 	}
 	if h.shown.Interface == "" {
 		k.o.Logger.InfoContext(k.ctx, "virtual address taken", "address", h.shown.Address, "interface", p.link.Name)
@@ -395,7 +397,7 @@ func (k *Keeper) reconcileAddress(h *holding) error {
 	return k.announceAddress(h, p, now)
 }
 
-// mayTake reports whether an address that is not here may be added.
+// mayTake reports whether a missing address may be added.
 func (k *Keeper) mayTake(h *holding, p binding) (bool, error) {
 	k.mu.Lock()
 	free, ours := k.free, k.pair[h.shown.Address]
@@ -419,7 +421,7 @@ func (k *Keeper) mayTake(h *holding, p binding) (bool, error) {
 	return true, nil
 }
 
-// announceAddress tells the neighbors when it is due.
+// announceAddress sends an announcement if one is due.
 func (k *Keeper) announceAddress(h *holding, p binding, now hold.Instant) error {
 	k.mu.Lock()
 	k.pair[h.shown.Address] = true
@@ -435,7 +437,7 @@ func (k *Keeper) announceAddress(h *holding, p binding, now hold.Instant) error 
 	return nil
 }
 
-// releaseAddress takes an address from this host.
+// releaseAddress removes an address from this host.
 func (k *Keeper) releaseAddress(h *holding) error {
 	h.next = hold.Never
 	if !h.mine {

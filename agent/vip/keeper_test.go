@@ -14,25 +14,25 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// fakeNetwork is a kernel that counts an address's life, with neighbors that may answer for it.
+// fakeNetwork simulates a kernel that expires addresses, and neighbors that may answer probes.
 type fakeNetwork struct {
 	mu sync.Mutex
 	world
 }
 
-// world is what a test and the keeper change.
+// networkState is the state that the test and the keeper modify.
 type world struct {
 	began     time.Time
-	until     time.Time // when the kernel takes the address away; zero: it is not there
+	until     time.Time // when the address expires; zero: absent
 	permanent bool
 	dynamic   bool
 	other     net.HardwareAddr // answers for the address
 	broken    error            // of put and remove
-	lives     []time.Duration  // in the order of their being given
+	lives     []time.Duration  // in the order in which they were set
 	queries   int
 	lost      func()
 	announced []time.Duration // since the beginning
-	stops     time.Duration   // this process is stopped for so long before the next put
+	stops     time.Duration   // simulated process pause before the next put
 }
 
 func (n *world) hasAddress() bool { return n.permanent || n.dynamic || time.Now().Before(n.until) }
@@ -92,14 +92,14 @@ func (n *fakeNetwork) watchRemovals(_ <-chan struct{}, lost func()) error {
 
 const address = "10.0.0.9"
 
-// bench is a keeper of one address in virtual time.
+// fixture is a keeper of one address in virtual time.
 type bench struct {
 	*Keeper
 	network *fakeNetwork
 	began   time.Time
 }
 
-// kernelState is the network when the keeper has done what is due.
+// kernelState returns the network's state once the keeper is idle.
 func (b bench) kernelState() world {
 	synctest.Wait()
 	b.network.mu.Lock()
@@ -112,7 +112,7 @@ func (b bench) hasAddress() bool {
 	return w.hasAddress()
 }
 
-// changeNetwork is what somebody else does to the network.
+// changeNetwork simulates an external change to the network.
 func (b bench) changeNetwork(how func(w *world)) {
 	b.network.mu.Lock()
 	defer b.network.mu.Unlock()
@@ -125,7 +125,7 @@ func (b bench) newLease(left time.Duration) hold.Renew {
 	return hold.Renew{Epoch: 1, Until: b.now().Add(left)}
 }
 
-// renewFor gives a lease of 2.7 s every 500 ms, for as long as it says.
+// renewFor grants a lease of 2.7 s every 500 ms, for the given duration.
 func (b bench) renewFor(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(500 * time.Millisecond) {
 		b.Extend(b.newLease(2700 * time.Millisecond))
@@ -145,48 +145,48 @@ func withKeeper(t *testing.T, n *fakeNetwork, o Options, test func(t *testing.T,
 	})
 }
 
-// The address is there while the lease is renewed, and gone when it ends.
+// The address is present while the lease is renewed, and is removed on expiry.
 func TestEndsWithTheRight(t *testing.T) {
 	withKeeper(t, &fakeNetwork{}, Options{}, func(t *testing.T, b bench) {
 		if time.Sleep(time.Minute); b.hasAddress() {
-			t.Fatal("it was taken without a right")
+			t.Fatal("added without a lease")
 		}
 		b.renewFor(10 * time.Second)
 		if !b.hasAddress() || len(b.Held()) != 1 {
-			t.Fatal("it is not there while the right is renewed")
+			t.Fatal("missing while the lease is renewed")
 		}
 		b.Extend(b.newLease(2700 * time.Millisecond))
 		if time.Sleep(2600 * time.Millisecond); !b.hasAddress() {
-			t.Error("it went before the right was over")
+			t.Error("removed before the lease expired")
 		}
 		if time.Sleep(200 * time.Millisecond); b.hasAddress() || len(b.Held()) != 0 {
-			t.Error("it is still there 100 ms after the right's end")
+			t.Error("still present 100 ms after the lease expired")
 		}
 	})
 }
 
-// Without the agent the kernel ends it, within half a second of the lease's end and what the kernel adds to that.
+// Without the agent, the address expires within half a second of the lease, plus the kernel's own delay.
 func TestEndsWithoutTheAgent(t *testing.T) {
 	for _, millis := range []int{750, 2700, 3100, 3400, 11500} {
 		lease := time.Duration(millis) * time.Millisecond
 		withKeeper(t, &fakeNetwork{}, Options{}, func(t *testing.T, b bench) {
 			right := b.newLease(lease)
 			b.Extend(right)
-			time.Sleep(150 * time.Millisecond) // after the question whether another has it
+			time.Sleep(150 * time.Millisecond) // after the duplicate address probe
 			late := b.now().Add(time.Until(b.kernelState().until)).Sub(right.Until)
 			if late < -700*time.Millisecond || late > 600*time.Millisecond {
-				t.Errorf("a lease with %v left: it would go %v after its end", lease, late)
+				t.Errorf("a lease with %v left: the address would outlive it by %v", lease, late)
 			}
 		})
 	}
 }
 
-// A sole right gives a long life that has an end; before the pair is armed it is short again.
+// A standalone primary gets a long but finite lifetime, which is shortened before the pair is armed.
 func TestSoleRight(t *testing.T) {
 	withKeeper(t, &fakeNetwork{}, Options{}, func(t *testing.T, b bench) {
 		b.Extend(hold.Renew{Epoch: 1, Endless: true})
 		if time.Sleep(2 * time.Hour); !b.hasAddress() || b.Bounded() {
-			t.Errorf("after two hours: there %t, bounded %t", b.hasAddress(), b.Bounded())
+			t.Errorf("after two hours: present %t, bounded %t", b.hasAddress(), b.Bounded())
 		}
 		if left := time.Until(b.kernelState().until); left > soleLife || left < soleLife-2*soleRefreshInterval {
 			t.Errorf("it would stay for %v without its agent", left)
@@ -198,49 +198,51 @@ func TestSoleRight(t *testing.T) {
 	})
 }
 
-// What is dropped is gone at once; what cannot be dropped is tried again.
+// Drop removes the address immediately, and retries on failure.
 func TestDrop(t *testing.T) {
 	withKeeper(t, &fakeNetwork{}, Options{}, func(t *testing.T, b bench) {
 		b.renewFor(time.Second)
 		if err := b.Drop(); err != nil || b.hasAddress() {
-			t.Errorf("dropped: %v, there %t", err, b.hasAddress())
+			t.Errorf("dropped: %v, present %t", err, b.hasAddress())
 		}
 		b.renewFor(time.Second)
 		b.changeNetwork(func(w *world) { w.broken = errors.New("busy") })
 		if err := b.Drop(); err == nil {
-			t.Error("no error although it is still there")
+			t.Error("no error although the address is still present")
 		}
 		b.changeNetwork(func(w *world) { w.broken = nil })
 		if time.Sleep(retryDelay); b.hasAddress() {
-			t.Error("it was not tried again")
+			t.Error("the removal was not retried")
 		}
 	})
 }
 
-// An address that others answer for is not taken, unless the partner has had it: that one may answer for a moment.
+// An address that another machine answers for is not added, unless the partner held it and may still answer
+// briefly.
 func TestOthersAnswer(t *testing.T) {
 	stranger := net.HardwareAddr{2, 0, 0, 0, 0, 1}
 	withKeeper(t, &fakeNetwork{world: world{other: stranger}}, Options{}, func(t *testing.T, b bench) {
 		b.renewFor(5 * time.Second)
 		if trouble := b.Show()[0].Trouble; b.hasAddress() || !strings.Contains(trouble, stranger.String()) {
-			t.Errorf("there %t, trouble %q", b.hasAddress(), trouble)
+			t.Errorf("present %t, trouble %q", b.hasAddress(), trouble)
 		}
 		b.changeNetwork(func(w *world) { w.other = nil })
 		if b.renewFor(2 * time.Second); !b.hasAddress() || b.Show()[0].Trouble != "" {
-			t.Error("it was not taken when the other was gone")
+			t.Error("not added after the other owner disappeared")
 		}
 	})
 	withKeeper(t, &fakeNetwork{world: world{other: stranger}}, Options{}, func(t *testing.T, b bench) {
 		b.HeldByPartner([]string{address, "10.0.0.10"})
 		b.Extend(b.newLease(3 * time.Second))
 		if time.Sleep(time.Millisecond); !b.hasAddress() || b.kernelState().queries > 0 {
-			t.Errorf("not taken from the partner at once: there %t, asked %d times", b.hasAddress(), b.kernelState().queries)
+			t.Errorf("not taken over from the partner immediately: present %t, probed %d times",
+				b.hasAddress(), b.kernelState().queries)
 		}
 	})
 }
 
-// Neighbours hear of it at once, again when the former owner must have lost it, and then every minute; and of an
-// address that somebody has taken away and that was put back.
+// An address is announced immediately, again once the former owner must have lost it, and then every minute. It
+// is also announced when it is restored after an external removal.
 func TestAnnounces(t *testing.T) {
 	withKeeper(t, &fakeNetwork{}, Options{}, func(t *testing.T, b bench) {
 		b.renewFor(4 * time.Minute)
@@ -250,54 +252,57 @@ func TestAnnounces(t *testing.T) {
 		before := len(b.kernelState().announced)
 		b.changeNetwork(func(w *world) { w.until = time.Time{} })
 		if b.renewFor(time.Second); !b.hasAddress() || len(b.kernelState().announced) == before {
-			t.Errorf("after somebody has removed it: there %t, announced %d times", b.hasAddress(), len(b.kernelState().announced)-before)
+			t.Errorf("after an external removal: present %t, announced %d times",
+				b.hasAddress(), len(b.kernelState().announced)-before)
 		}
 	})
 }
 
-// An agent that was stopped while it told the kernel, and goes on when the lease is over, takes it back, and tells no
-// neighbor.
+// An agent that is paused while adding the address, and resumes after lease expiry, removes it without announcing
+// it.
 func TestStoppedMeanwhile(t *testing.T) {
 	withKeeper(t, &fakeNetwork{world: world{stops: time.Minute}}, Options{}, func(t *testing.T, b bench) {
 		b.Extend(b.newLease(3 * time.Second))
 		time.Sleep(time.Minute + time.Second)
 		if b.hasAddress() || len(b.kernelState().announced) > 0 || len(b.kernelState().lives) != 1 {
-			t.Errorf("there %t, announced %v, put %d times", b.hasAddress(), b.kernelState().announced, len(b.kernelState().lives))
+			t.Errorf("present %t, announced %v, put %d times",
+				b.hasAddress(), b.kernelState().announced, len(b.kernelState().lives))
 		}
 	})
 }
 
-// What a start finds: it goes on with a lease, takes away without one, and leaves alone what is in no pair.
+// At startup an existing address is kept with a lease, removed without one, and left alone if the instance is not
+// in a pair.
 func TestStart(t *testing.T) {
 	found := func() *fakeNetwork { return &fakeNetwork{world: world{until: time.Now().AddDate(100, 0, 0)}} }
 	lasting := hold.Renew{Epoch: 1, Until: hold.Instant(time.Hour + 2*time.Second)}
 	withKeeper(t, found(), Options{Found: lasting}, func(t *testing.T, b bench) {
 		if time.Sleep(time.Second); !b.hasAddress() || b.kernelState().queries > 0 {
-			t.Errorf("with a right that lasts: there %t, asked %d times", b.hasAddress(), b.kernelState().queries)
+			t.Errorf("with a valid lease: present %t, probed %d times", b.hasAddress(), b.kernelState().queries)
 		}
 		if time.Sleep(2 * time.Second); b.hasAddress() {
-			t.Error("it has outlived the right that was found")
+			t.Error("the address outlived the lease found at startup")
 		}
 	})
 	withKeeper(t, found(), Options{}, func(t *testing.T, b bench) {
 		if time.Sleep(time.Millisecond); b.hasAddress() {
-			t.Error("there without a right")
+			t.Error("present without a lease")
 		}
 	})
 	free := Options{Free: true}
 	withKeeper(t, found(), free, func(t *testing.T, b bench) {
 		if time.Sleep(time.Hour); !b.hasAddress() {
-			t.Error("taken from an instance that is in no pair")
+			t.Error("removed from an instance without a pair")
 		}
 	})
 	withKeeper(t, &fakeNetwork{}, free, func(t *testing.T, b bench) {
 		if time.Sleep(time.Hour); b.hasAddress() {
-			t.Error("added for an instance that is in no pair")
+			t.Error("added for an instance without a pair")
 		}
 	})
 }
 
-// An address of the host's own is left alone, until it is taken out of the configuration.
+// An address from the host's own configuration is left alone until it is removed from there.
 func TestHostsOwn(t *testing.T) {
 	for _, n := range []*fakeNetwork{{world: world{dynamic: true}}, {world: world{permanent: true}}} {
 		withKeeper(t, n, Options{}, func(t *testing.T, b bench) {
@@ -306,20 +311,20 @@ func TestHostsOwn(t *testing.T) {
 			}
 			time.Sleep(5 * time.Second)
 			if trouble := b.Show()[0].Trouble; len(b.kernelState().lives) > 0 || !strings.Contains(trouble, "ip address del") {
-				t.Errorf("given lives %v, trouble %q", b.kernelState().lives, trouble)
+				t.Errorf("lifetimes %v, trouble %q", b.kernelState().lives, trouble)
 			}
 			if err := b.Drop(); err != nil || !b.hasAddress() {
-				t.Errorf("after the right: there %t, %v", b.hasAddress(), err)
+				t.Errorf("after expiry: present %t, %v", b.hasAddress(), err)
 			}
 			b.changeNetwork(func(w *world) { w.permanent, w.dynamic = false, false })
 			if b.renewFor(2 * time.Second); !b.hasAddress() || b.Show()[0].Trouble != "" {
-				t.Error("not taken when it was free")
+				t.Error("not added once it was free")
 			}
 		})
 	}
 }
 
-// An address that the kernel refuses keeps no pair from arming.
+// An address that the kernel rejects does not prevent arming.
 func TestRefusedByTheKernel(t *testing.T) {
 	withKeeper(t, &fakeNetwork{world: world{broken: errors.New("permission denied")}}, Options{}, func(t *testing.T, b bench) {
 		b.Extend(hold.Renew{Epoch: 1, Endless: true})
@@ -331,7 +336,7 @@ func TestRefusedByTheKernel(t *testing.T) {
 	})
 }
 
-// What somebody takes from a sole primary is put back at once.
+// An address that is removed externally from a standalone primary is restored immediately.
 func TestTakenAway(t *testing.T) {
 	withKeeper(t, &fakeNetwork{}, Options{}, func(t *testing.T, b bench) {
 		b.Extend(hold.Renew{Epoch: 1, Endless: true})
@@ -339,7 +344,7 @@ func TestTakenAway(t *testing.T) {
 		b.changeNetwork(func(w *world) { w.until = time.Time{} })
 		b.kernelState().lost()
 		if time.Sleep(time.Millisecond); !b.hasAddress() {
-			t.Error("it is still away")
+			t.Error("the address was not restored")
 		}
 	})
 }

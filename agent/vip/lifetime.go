@@ -11,11 +11,12 @@ const (
 	// soon cut off a healthy primary, but finite, because an operator may force a failover away from an
 	// unreachable host.
 	soleLife = 10 * time.Minute
-	// soleRefreshInterval is how often that is done.
+	// soleRefreshInterval is how often that lifetime is refreshed.
 	soleRefreshInterval = time.Minute
-	// shortest is what is left of a lease that an address is still extended for: the kernel knows no life below a second.
+	// minRemaining is the least remaining lease time for which an address is extended. The kernel's minimum
+	// lifetime is one second.
 	shortest = 500 * time.Millisecond
-	// early is how long before its end a life is extended that is shorter than the lease.
+	// refreshMargin is how long before expiry an address is refreshed if its lifetime is shorter than the lease.
 	early = 250 * time.Millisecond
 )
 
@@ -32,7 +33,7 @@ func lifetime(r hold.Renew, now hold.Instant) time.Duration {
 	return max(time.Second, left.Round(time.Second))
 }
 
-// nextRefresh is when a life that was given at an instant is to be looked after, if no renewal comes before.
+// nextRefresh returns when a lifetime set at the given instant must be revisited, unless a renewal arrives first.
 func nextRefresh(r hold.Renew, given hold.Instant, life time.Duration) hold.Instant {
 	if r.Endless {
 		return given.Add(soleRefreshInterval)

@@ -5,15 +5,15 @@ import (
 	"net/netip"
 )
 
-// Location is how things stand with an address, seen from this host.
+// Location describes where an address is, as seen from this host.
 type Location struct {
-	Interface string           // where this host has it, or would
+	Interface string           // the local interface that has it or would get it
 	Here      bool             // this host has it now
 	Other     net.HardwareAddr // another machine answers for it; nil: none does
 }
 
-// Locate finds out where an address is, and changes nothing. interfaceName is as in [Options]. One that the host's own
-// configuration has put there is an error, as it is for [Open].
+// Locate finds an address without changing anything. interfaceName is as in [Options]. As for [Open], an address
+// from the host's own configuration is an error.
 func Locate(address netip.Prefix, interfaceName string) (Location, error) {
 	host := hostNetwork{name: interfaceName}
 	p, err := host.findAddress(address)

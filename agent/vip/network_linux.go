@@ -17,13 +17,13 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// hostNetwork is this host's. name is the interface to use; empty: by subnet.
+// hostNetwork implements network for this host. name is the interface to use; empty: choose by subnet.
 type hostNetwork struct{ name string }
 
 func (n hostNetwork) findAddress(address netip.Prefix) (binding, error) {
 	p := binding{address: address}
 	all, err := netlink.AddrList(nil, netlink.FAMILY_ALL)
-	for range 3 { // an interrupted list may lack the one that is looked for
+	for range 3 { // an interrupted dump may have missed the address
 		if !errors.Is(err, netlink.ErrDumpInterrupted) {
 			break
 		}
@@ -92,7 +92,7 @@ func (hostNetwork) watchRemovals(quit <-chan struct{}, lost func()) error {
 func (hostNetwork) removeAddress(p binding) error {
 	err := netlink.AddrDel(p.device(), &netlink.Addr{IPNet: p.ipNet()})
 	if errors.Is(err, syscall.EADDRNOTAVAIL) {
-		return nil // its life has just ended
+		return nil // it has just expired
 	}
 	return err
 }
@@ -106,9 +106,9 @@ func (p binding) ipNet() *net.IPNet {
 }
 
 const (
-	// probeAttempts is how often it is asked, as one may be lost.
+	// probeAttempts is the number of probes, because one may be lost.
 	probeAttempts = 2
-	// probeTimeout is what an answer may take. An owner on the same network has it within a millisecond.
+	// probeTimeout bounds the wait for a reply. An owner on the same network replies within a millisecond.
 	probeTimeout = 50 * time.Millisecond
 )
 
@@ -129,7 +129,7 @@ func (hostNetwork) probeOwner(p binding) (net.HardwareAddr, error) {
 	return nil, nil
 }
 
-// hasNeighbours: not so a tunnel or the loopback interface.
+// hasNeighbors is false for tunnels and the loopback interface.
 func (p binding) hasNeighbours() bool {
 	return len(p.link.HardwareAddr) > 0 && p.link.Flags&net.FlagLoopback == 0
 }
@@ -180,7 +180,7 @@ func askND(p binding) (net.HardwareAddr, error) {
 				return at.Addr, nil
 			}
 		}
-		return net.HardwareAddr{}, nil // it does not say where
+		return net.HardwareAddr{}, nil // the reply has no link-layer address
 	}
 }
 
@@ -194,7 +194,7 @@ func (hostNetwork) announceAddress(p binding) error {
 	return announceARP(p)
 }
 
-// announceARP is a gratuitous request: a question for the own address, by which neighbors learn where it is.
+// announceARP sends a gratuitous ARP request, from which neighbors learn the address's new owner.
 func announceARP(p binding) error {
 	c, err := arp.Dial(&p.link)
 	if err != nil {
@@ -210,7 +210,7 @@ func announceARP(p binding) error {
 	return c.WriteTo(packet, everybody)
 }
 
-// announceND is an unsolicited advertisement that overrides what neighbors know.
+// announceND sends an unsolicited neighbor advertisement that overrides cached entries.
 func announceND(p binding) error {
 	c, _, err := ndp.Listen(&p.link, ndp.Addr(p.address.Addr().String()))
 	if err != nil {

@@ -19,8 +19,8 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// childOf is set for a process of a test that is an agent: "life partner", the latter if it knows that its partner has
-// had the addresses.
+// childEnv makes the test binary act as an agent. Its value is "lifetime partner", where partner means that the
+// partner is known to have held the addresses.
 const childOf = "WITNESSD_VIP_CHILD"
 
 func TestMain(m *testing.M) {
@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 
 const virtual4, virtual6 = "10.77.0.9", "fd77::9"
 
-// runChild keeps the addresses with a lease that it renews all the time, and prints where they are when that changes.
+// runChild holds the addresses under a continuously renewed lease, and prints their status when it changes.
 func runChild(what string) error {
 	text, _, partner := strings.Cut(what, " ")
 	life, err := time.ParseDuration(text)
@@ -63,7 +63,7 @@ func runChild(what string) error {
 	}
 }
 
-// lab is a switch with a client at it, and two hosts.
+// lab is a bridge that connects a client and two hosts.
 type lab struct {
 	t            *testing.T
 	client, a, b string // names of network namespaces
@@ -94,8 +94,8 @@ func newLab(t *testing.T) lab {
 		l.runIP(fmt.Sprintf("-n %s link set %s up", space, device))
 		l.runIP(fmt.Sprintf("-n %s link set lo up", space))
 	}
-	l.eventually("the network is there", func() bool { return l.mac("10.77.0.2") != "" && l.mac("fd77::3") != "" })
-	// Until then an interface has no address to speak of neighbors from.
+	l.eventually("the network is up", func() bool { return l.mac("10.77.0.2") != "" && l.mac("fd77::3") != "" })
+	// Until then an interface has no source address for neighbor discovery.
 	l.eventually("link-local addresses", func() bool {
 		return !strings.Contains(l.runIP("-n "+l.a+" addr")+l.runIP("-n "+l.b+" addr"), "tentative")
 	})
@@ -115,12 +115,12 @@ func (l lab) eventually(what string, is func() bool) {
 	l.t.Helper()
 	for end := time.Now().Add(15 * time.Second); !is(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(end) {
-			l.t.Fatalf("not so within 15 s: %s", what)
+			l.t.Fatalf("not within 15 s: %s", what)
 		}
 	}
 }
 
-// mac is where the client finds an address now; "": nowhere.
+// resolveMAC returns the MAC address to which the client resolves an address now, or "".
 func (l lab) mac(address string) string {
 	for range 20 {
 		_ = exec.Command("ip", "netns", "exec", l.client, "bash", "-c", "echo >/dev/udp/"+address+"/9").Run()
@@ -132,21 +132,21 @@ func (l lab) mac(address string) string {
 	return ""
 }
 
-// neighborEntry is where the client would send to, without a question of its own.
+// neighborEntry returns the client's cached MAC address, without resolving.
 func (l lab) neighborEntry(address string) string {
 	_, mac, _ := strings.Cut(l.runIP("-n "+l.client+" neigh show "+address), "lladdr ")
 	mac, _, _ = strings.Cut(mac, " ")
 	return mac
 }
 
-// macOf is the hardware address of a host.
+// macOf returns the MAC address of a host.
 func (l lab) macOf(space string) string {
 	_, mac, _ := strings.Cut(l.runIP("-n "+space+" link show eth0"), "link/ether ")
 	mac, _, _ = strings.Cut(mac, " ")
 	return mac
 }
 
-// countAddresses is how many of the two addresses a host has.
+// countAddresses returns how many of the two addresses a host has.
 func (l lab) countAddresses(space string) int {
 	all := l.runIP("-n " + space + " -o addr show dev eth0")
 	return strings.Count(all, virtual4+"/") + strings.Count(all, virtual6+"/")
@@ -173,8 +173,8 @@ func (l lab) startAgent(space, what string) (*exec.Cmd, *bufio.Scanner) {
 	return c, bufio.NewScanner(out)
 }
 
-// Whatever befalls the agent, its addresses go within a second of the lease's end; the other host takes them, and
-// clients find them there without asking.
+// However the agent fails, its addresses expire within a second of the lease. The other host takes them over, and
+// its announcement updates the clients.
 func TestAgentGone(t *testing.T) {
 	const life = 2700 * time.Millisecond
 	for name, signal := range map[string]syscall.Signal{"killed": syscall.SIGKILL, "frozen": syscall.SIGSTOP} {
@@ -188,7 +188,7 @@ func TestAgentGone(t *testing.T) {
 				}
 			}
 			if from := l.runIP("-n " + l.a + " route get 10.77.0.1"); !strings.Contains(from, "src 10.77.0.2") {
-				t.Errorf("the host speaks from a virtual address: %s", from)
+				t.Errorf("the host uses a virtual address as its source: %s", from)
 			}
 			time.Sleep(2 * life) // it must stay while the lease is renewed
 			if l.countAddresses(l.a) != 2 {
@@ -199,12 +199,12 @@ func TestAgentGone(t *testing.T) {
 			}
 			gone := time.Now()
 			l.eventually("gone", func() bool { return l.countAddresses(l.a) == 0 })
-			// A lease with 2.7 s left has a guard of 300 ms.
+			// A lease with 2.7 s left has a safety margin of 300 ms.
 			if late := time.Since(gone) - life - 300*time.Millisecond; late > time.Second || late < -time.Second {
 				t.Errorf("gone %v after the lease's end", late)
 			}
 			l.startAgent(l.b, life.String()+" partner")
-			// The client must learn it from the announcement alone: it has the old place still in mind.
+			// The client still has the old MAC address cached, and must update it from the announcement alone.
 			l.eventually("the client knows b", func() bool {
 				return l.neighborEntry(virtual4) == l.macOf(l.b) && l.neighborEntry(virtual6) == l.macOf(l.b)
 			})
@@ -212,7 +212,7 @@ func TestAgentGone(t *testing.T) {
 	}
 }
 
-// An address that another machine has, or that the host has for good, is not taken.
+// An address is not taken over if another machine has it or the host has it permanently.
 func TestTaken(t *testing.T) {
 	l := newLab(t)
 	l.runIP("-n " + l.client + " addr add " + virtual4 + "/32 dev eth0")

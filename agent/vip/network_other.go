@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// hostNetwork cannot end an address by itself here, and an address that a dead agent leaves behind is none to move.
+// hostNetwork is unsupported on this system: addresses cannot expire, so one left by a dead agent could not be
+// moved.
 type hostNetwork struct{ name string }
 
 var errSystem = errors.New("virtual addresses need Linux: use a gate, or a load balancer that asks the role endpoints")

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// device is a watchdog device (the kernel's Documentation/watchdog/watchdog-api.rst). From its opening on it restarts
-// the host if it is not fed.
+// device is a watchdog device (the kernel's Documentation/watchdog/watchdog-api.rst). Once opened, it reboots the
+// host unless it is fed.
 type device struct{ file *os.File }
 
 func openDevice(path string) (*device, error) {
@@ -25,12 +25,12 @@ func openDevice(path string) (*device, error) {
 	return &device{file: file}, nil
 }
 
-// setTimeout returns the timeout in force, 0 if it is not known.
+// setTimeout sets the timeout and returns the effective value, or 0 if that is unknown.
 func (d *device) setTimeout(timeout time.Duration) (time.Duration, error) {
 	fd := int(d.file.Fd())
 	seconds := int((timeout + time.Second - 1) / time.Second)
 	failed := unix.IoctlSetPointerInt(fd, unix.WDIOC_SETTIMEOUT, seconds)
-	// A driver may round, or know one timeout only.
+	// A driver may round the value, or support only a fixed timeout.
 	got, err := unix.IoctlGetInt(fd, unix.WDIOC_GETTIMEOUT)
 	if err != nil || got <= 0 {
 		return 0, fmt.Errorf("set and get its timeout: %w", errors.Join(failed, err))

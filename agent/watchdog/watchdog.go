@@ -18,16 +18,16 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 )
 
-// DefaultDeviceTimeout is after what a device that is not fed restarts the host.
+// DefaultDeviceTimeout is the time after which an unfed device reboots the host.
 const DefaultDeviceTimeout = 10 * time.Second
 
 // feeds is how often a watchdog is fed within its timeout. One feed may be lost, and another late.
 const feeds = 4
 
-// statusInterval bounds how often systemd is told a new status.
+// statusInterval limits how often the status is sent to systemd.
 const statusInterval = time.Second
 
-// Options say what to feed.
+// Options configure a Watchdog.
 type Options struct {
 	// Device is the path of a watchdog device, such as /dev/watchdog; empty: none.
 	Device string
@@ -36,8 +36,7 @@ type Options struct {
 	Logger        *slog.Logger
 }
 
-// Watchdog feeds what there is to feed. Its methods are called by one goroutine at a time; Failures by any. The zero
-// value feeds nothing.
+// Watchdog feeds the available watchdogs. Only Failures is safe for concurrent use. The zero value feeds nothing.
 type Watchdog struct {
 	log          *slog.Logger
 	systemd      *notifier // nil: not started by systemd, or not on Linux
@@ -47,13 +46,13 @@ type Watchdog struct {
 	failures     atomic.Uint64
 }
 
-// target is one thing to feed.
+// target is one watchdog to feed.
 type target struct {
 	name  string
 	every time.Duration
 	limit time.Duration // 0: not known
 	feed  func() error
-	stop  func() error // orderly
+	stop  func() error // for a clean shutdown
 
 	begun  bool
 	fed    time.Duration
@@ -72,7 +71,7 @@ func Open(options Options) (*Watchdog, error) {
 }
 
 func (w *Watchdog) openSystemd() error {
-	// The library's own SdNotify looks at the environment at each call, and dials each time.
+	// The library's SdNotify reads the environment and dials on every call.
 	socket := os.Getenv("NOTIFY_SOCKET")
 	if err := os.Unsetenv("NOTIFY_SOCKET"); err != nil {
 		return fmt.Errorf("take NOTIFY_SOCKET out of the environment: %w", err)
@@ -141,7 +140,7 @@ func (w *Watchdog) Turn(ctx context.Context, now time.Duration, status func() st
 	}
 }
 
-// Next is when something is to be fed, by the clock of Turn.
+// Next returns when the next feed is due, on the clock passed to Turn.
 func (w *Watchdog) Next() time.Duration {
 	next := time.Duration(math.MaxInt64)
 	for _, m := range w.targets {
@@ -150,7 +149,7 @@ func (w *Watchdog) Next() time.Duration {
 	return next
 }
 
-// recordFailure counts a failure, and logs it once: the next ones are a quarter of a timeout apart.
+// recordFailure counts a failure. It logs only the first, because failures repeat every quarter of a timeout.
 func (w *Watchdog) recordFailure(ctx context.Context, err error, name string, told *bool) {
 	if err == nil {
 		return
@@ -162,7 +161,7 @@ func (w *Watchdog) recordFailure(ctx context.Context, err error, name string, to
 	}
 }
 
-// Ready tells systemd that the agent has started; from here on it waits to be fed.
+// Ready notifies systemd that the agent has started. From then on systemd expects to be fed.
 func (w *Watchdog) Ready(ctx context.Context) {
 	if w.systemd == nil {
 		return
@@ -173,11 +172,11 @@ func (w *Watchdog) Ready(ctx context.Context) {
 	}
 }
 
-// stopExtension is how far each turn of the loop moves systemd's stop timeout.
+// stopExtension is how far each loop iteration extends systemd's stop timeout.
 const stopExtension = 2 * time.Second
 
-// ExtendStop keeps systemd from killing an agent that is stopping for as long as its loop turns. systemd's watchdog is
-// off while a unit stops, so the stop timeout takes its place.
+// ExtendStop keeps systemd from killing a stopping agent while its loop still runs. systemd's watchdog is off
+// while a unit stops, so the stop timeout replaces it.
 func (w *Watchdog) ExtendStop() {
 	if w.systemd == nil {
 		return
@@ -189,8 +188,8 @@ func (w *Watchdog) ExtendStop() {
 	})
 }
 
-// Stop is for an orderly stop: systemd is told, and the device is disarmed. A process that ends without it leaves
-// the device armed: the host is restarted unless the next start feeds it in time.
+// Stop notifies systemd of a clean shutdown and disarms the device. If the process exits without Stop, the device
+// stays armed and reboots the host unless the next run feeds it in time.
 func (w *Watchdog) Stop(ctx context.Context) {
 	if w.systemd != nil {
 		_ = w.systemd.send(daemon.SdNotifyStopping)
@@ -203,8 +202,7 @@ func (w *Watchdog) Stop(ctx context.Context) {
 	w.targets = nil
 }
 
-// Limit is after what the first of the watchdogs in force acts, counted from the last turn of the loop; 0: there is
-// none whose time is known.
+// Limit returns the time from the last loop iteration until the first watchdog fires, or 0 if no timeout is known.
 func (w *Watchdog) Limit() time.Duration {
 	shortest := time.Duration(0)
 	for _, m := range w.targets {
@@ -215,5 +213,5 @@ func (w *Watchdog) Limit() time.Duration {
 	return shortest
 }
 
-// Failures is how often a watchdog could not be fed.
+// Failures returns the number of failed feeds.
 func (w *Watchdog) Failures() uint64 { return w.failures.Load() }

@@ -19,13 +19,13 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// supervisor stands in for systemd: a socket that takes what a service says.
+// supervisor is a fake systemd notification socket.
 type supervisor struct {
 	t    *testing.T
 	conn *net.UnixConn
 }
 
-// supervise sets what systemd sets for a service. limit 0: no watchdog.
+// newSupervisor sets the environment that systemd gives a service. A limit of 0 disables the watchdog.
 func supervise(t *testing.T, name string, limit time.Duration) *supervisor {
 	t.Helper()
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: name, Net: "unixgram"})
@@ -44,7 +44,8 @@ func supervise(t *testing.T, name string, limit time.Duration) *supervisor {
 
 func socketOf(t *testing.T) string { return filepath.Join(t.TempDir(), "notify") }
 
-// readMessages returns what has come since it was called last. It waits for nothing: what was sent is there.
+// readMessages returns the messages received since the last call. It need not wait, because delivery is
+// synchronous.
 func (s *supervisor) readMessages() []string {
 	s.t.Helper()
 	raw, err := s.conn.SyscallConn()
@@ -95,8 +96,8 @@ func TestWhatSystemdHears(t *testing.T) {
 	}
 }
 
-// TestFedByTheLoopOnly: a loop that turns feeds four times within the limit, however fast it turns; one that is stuck
-// feeds nobody, whatever else goes on in the process.
+// A running loop feeds four times per timeout, however fast it iterates. A stuck loop does not feed, even while
+// other goroutines run.
 func TestFedByTheLoopOnly(t *testing.T) {
 	s := supervise(t, socketOf(t), 2*time.Second)
 	w := open(t, Options{})
@@ -116,7 +117,7 @@ func TestFedByTheLoopOnly(t *testing.T) {
 				time.Sleep(10 * time.Millisecond)
 			}
 		})
-		// feeds are counted once a second: the kernel keeps ten messages for a supervisor and no more.
+		// Feeds are counted every second, because the kernel queues only ten messages on the socket.
 		feeds := func(seconds int) (n int) {
 			for range seconds {
 				time.Sleep(time.Second)
@@ -153,7 +154,7 @@ func TestStatusIsToldAtMostOnceASecond(t *testing.T) {
 		})
 	}
 	if got := s.readMessages(); asked != 10 || len(got) != 3 {
-		t.Errorf("asked for %d times, told %q", asked, got)
+		t.Errorf("status requested %d times, sent %q", asked, got)
 	}
 }
 
@@ -167,12 +168,12 @@ func TestChildrenDoNotFeed(t *testing.T) {
 	}
 	for _, name := range []string{"NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"} {
 		if bytes.Contains(out, []byte(name)) {
-			t.Errorf("a child finds %s", name)
+			t.Errorf("a child inherits %s", name)
 		}
 	}
 }
 
-// TestForAnotherProcess: what systemd has set for the parent is none of this process's business.
+// Watchdog settings meant for the parent process are ignored.
 func TestForAnotherProcess(t *testing.T) {
 	supervise(t, socketOf(t), time.Second)
 	t.Setenv("WATCHDOG_PID", "1")
@@ -186,7 +187,7 @@ func TestWithoutSystemd(t *testing.T) {
 	t.Setenv("WATCHDOG_USEC", "2000000")
 	for _, w := range []*Watchdog{open(t, Options{}), {}} {
 		w.Ready(t.Context())
-		w.Turn(t.Context(), 1, func() string { t.Error("a status for nobody"); return "" })
+		w.Turn(t.Context(), 1, func() string { t.Error("status requested without systemd"); return "" })
 		w.Stop(t.Context())
 		if w.Limit() != 0 || w.Failures() != 0 {
 			t.Errorf("limit %v, %d failures", w.Limit(), w.Failures())
@@ -207,8 +208,8 @@ func TestOddEnvironment(t *testing.T) {
 	}
 }
 
-// TestNobodyListens: a failure is counted each time and logged once; a supervisor that is full or gone does not hold
-// up the loop, which would stand still here.
+// Failures are counted each time and logged once. A full or missing socket must not block the loop, which would
+// hang this test.
 func TestNobodyListens(t *testing.T) {
 	tests := map[string]func(s *supervisor, w *Watchdog){
 		"gone": func(s *supervisor, _ *Watchdog) { _ = s.conn.Close() },
@@ -234,8 +235,8 @@ func TestNobodyListens(t *testing.T) {
 	}
 }
 
-// fakeDevice is a plain file that takes what is written; it has no timer, restarts nobody, and knows no timeout. This
-// kernel may have no watchdog, and a test that armed a real one would restart the machine.
+// fakeDevice is a regular file that records writes and supports no timeout. The kernel may have no watchdog, and
+// arming a real one would reboot the machine.
 func fakeDevice(t *testing.T) string {
 	path := filepath.Join(t.TempDir(), "watchdog")
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
@@ -266,7 +267,7 @@ func TestDevice(t *testing.T) {
 	}
 	w.Stop(t.Context())
 	if got := written(); !strings.HasSuffix(got, "V") {
-		t.Errorf("an orderly stop leaves %q", got)
+		t.Errorf("a clean stop wrote %q", got)
 	}
 	w.Turn(t.Context(), 2*time.Hour, status(""))
 	if got := written(); !strings.HasSuffix(got, "V") {
@@ -274,7 +275,7 @@ func TestDevice(t *testing.T) {
 	}
 }
 
-// TestCrashLeavesTheDeviceArmed: what ends without Stop does not write the letter that disarms.
+// A process that exits without Stop does not write the magic close character.
 func TestCrashLeavesTheDeviceArmed(t *testing.T) {
 	if path := os.Getenv("WATCHDOG_TEST_DEVICE"); path != "" {
 		w, _ := Open(Options{Device: path})
@@ -300,17 +301,17 @@ func TestNoDevice(t *testing.T) {
 	}
 	w.Turn(t.Context(), 1, status("x"))
 	if got := s.readMessages(); len(got) != 2 || w.Limit() != time.Second {
-		t.Errorf("without the device systemd hears %q, limit %v", got, w.Limit())
+		t.Errorf("without the device systemd received %q, limit %v", got, w.Limit())
 	}
 }
 
-// TestExtendStop: only a turn of the loop extends the stop timeout, so an agent that hangs in a shutdown is killed.
+// Only a loop iteration extends the stop timeout, so an agent that hangs during shutdown is killed.
 func TestExtendStop(t *testing.T) {
 	s := supervise(t, socketOf(t), 0)
 	w := open(t, Options{})
 	w.ExtendStop()
 	if got := s.readMessages(); len(got) > 0 {
-		t.Errorf("sent without a turn: %q", got)
+		t.Errorf("sent without a call of Turn: %q", got)
 	}
 	for _, now := range []time.Duration{time.Hour, time.Hour + stopExtension/feeds} {
 		w.Turn(t.Context(), now, func() string { return "" })

@@ -9,14 +9,14 @@ import (
 
 var errNone = errors.New("this system has none")
 
-// notifier is there on Linux only.
+// notifier is supported only on Linux.
 type notifier struct{}
 
 func openNotifier(string) (*notifier, error) { return nil, errNone }
 
 func (*notifier) send(string) error { return errNone }
 
-// device is there on Linux only.
+// device is supported only on Linux.
 type device struct{}
 
 func openDevice(string) (*device, error) { return nil, errNone }

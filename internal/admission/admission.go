@@ -20,11 +20,12 @@ type Options struct {
 	Accept    identity.Accept // nil: see [identity.Keeper.Server]
 	Protocols []string        // ALPN protocols, in order of preference
 	Limits    Limits
-	// Late, if not nil, says how late those who are in are served; 0: in time. Newcomers wait for a part of that.
+	// Late, if not nil, returns the current delay in serving admitted peers, or 0. New connections wait for a
+	// fraction of it.
 	//
 	// Deprecated: the limit on handshakes is enough.
 	Late func() time.Duration
-	// Sent, if not nil, is called when a host that is in has sent something. It may block, to hold that up.
+	// Sent, if not nil, is called when an admitted host has sent data. It may block to delay that data.
 	//
 	// Deprecated: the leader's queue orders the hosts.
 	Sent   func(host string)
@@ -35,28 +36,28 @@ type Options struct {
 // Limits bound the number of connections. At a limit the oldest is evicted, so that the dead connections of a
 // crashed peer do not lock it out.
 type Limits struct {
-	Shake time.Duration // how long a handshake may take
+	Shake time.Duration // handshake timeout
 	// Chance is how long a handshake may be idle before it can be evicted. At the limit the longest idle one is
 	// evicted; if none has been idle this long, the new connection is rejected. So a reconnect storm still makes
 	// progress.
 	Chance      time.Duration
-	ShakesOfOne int // handshakes under way from one address
-	Shakes      int // from all
+	ShakesOfOne int // concurrent handshakes from one address
+	Shakes      int // concurrent handshakes in total
 	// OpenOf returns the connection limit of an identity. The zero identity stands for one address without a
 	// certificate.
 	OpenOf func(identity.Identity) int
-	// Strangers is how many connections there may be without a certificate from all addresses.
+	// Strangers limits the total number of connections without a certificate.
 	Strangers int
 }
 
 // Reasons for rejections.
 const (
-	Handshakes      = "handshakes"  // too many under way
+	Handshakes      = "handshakes"  // too many in progress
 	Connections     = "connections" // too many open
-	FailedHandshake = "handshake"   // no certificate that is taken, or no TLS at all
+	FailedHandshake = "handshake"   // no acceptable certificate, or no TLS
 	Pings           = "pings"       // more than gRPC allows
 	Calls           = "calls"       // too many at once
-	Message         = "message"     // too large, or its headers
+	Message         = "message"     // message or headers too large
 )
 
 // maxLateDelay bounds the wait that Options.Late causes.
@@ -73,7 +74,7 @@ type Listener struct {
 	closing  chan struct{}
 	over     chan struct{} // signals a finished handshake; capacity 1
 	cpus     cpuSlots
-	work     sync.WaitGroup // the goroutine that accepts, and handshakes
+	work     sync.WaitGroup // the accept loop and the handshakes
 
 	mu         sync.Mutex
 	begun      bool
@@ -97,7 +98,7 @@ func Listen(l net.Listener, o Options) *Listener {
 		over: make(chan struct{}, 1), cpus: newCPUSlots(), rejections: reporter{turned: o.Turned, log: o.Log}}
 }
 
-// Conn is a connection that was let in.
+// Conn is an admitted connection.
 type Conn struct {
 	net.Conn
 	Info  identity.Info // Info.Peer is zero if the peer sent no certificate
@@ -175,7 +176,7 @@ func (l *Listener) runHandshake(raw *silenceConn, shaking *entry) {
 	default:
 	}
 	if err != nil {
-		if there { // else it has been counted when it had to give way
+		if there { // otherwise it was counted on eviction
 			l.reportRejection(raw, FailedHandshake, err)
 		}
 		return

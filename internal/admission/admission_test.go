@@ -15,7 +15,7 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// testListener is a listener on loopback that lets few in.
+// testListener is a loopback listener with low limits.
 type testListener struct {
 	*testing.T
 	house identitytest.House
@@ -31,7 +31,8 @@ func newPorch(t *testing.T) *testListener {
 	return newPorchFor(t, 2, 10*time.Second)
 }
 
-// newPorchFor lets so many shake hands at once, each for so long; who is silent for a twentieth of that has to go.
+// newListenerWithLimits sets the number of concurrent handshakes and their timeout. A peer can be evicted after
+// idling for a twentieth of the timeout.
 func newPorchFor(t *testing.T, shakes int, shake time.Duration) *testListener {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -60,7 +61,7 @@ func newPorchFor(t *testing.T, shakes int, shake time.Duration) *testListener {
 	return p
 }
 
-// takeRejections says whom the listener has rejected, and forgets it.
+// takeRejections returns and clears the recorded rejections.
 func (p *testListener) takeRejections(what string, want ...string) {
 	p.Helper()
 	var turned []string
@@ -73,7 +74,7 @@ func (p *testListener) takeRejections(what string, want ...string) {
 		}
 	}
 	if !slices.Equal(turned, want) {
-		p.Errorf("%s: turned away for %q, want %q", what, turned, want)
+		p.Errorf("%s: rejected for %q, want %q", what, turned, want)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -90,7 +91,7 @@ func (p *testListener) dialRaw() net.Conn {
 	return c
 }
 
-// connectAs is an identity with a certificate that is let in.
+// connectAs connects with a valid certificate.
 func (p *testListener) connectAs(who *identity.Keeper) (net.Conn, *admission.Conn) {
 	p.Helper()
 	raw, ends := p.dialRaw(), make(chan net.Conn, 1)
@@ -113,12 +114,12 @@ func isClosed(c net.Conn) bool {
 
 func TestHandshakes(t *testing.T) {
 	p := newPorch(t)
-	go func() { _, _ = p.l.Accept() }() // the first call begins to listen
+	go func() { _, _ = p.l.Accept() }() // the first call starts the accept loop
 	silent := []net.Conn{p.dialRaw(), p.dialRaw(), p.dialRaw()}
 	p.takeRejections("a third at once", admission.Handshakes)
 	time.Sleep(500 * time.Millisecond)
 	last := p.dialRaw()
-	p.takeRejections("one more when the others have had their chance", admission.Handshakes)
+	p.takeRejections("one more after the others became evictable", admission.Handshakes)
 	gone := 0
 	for _, c := range silent {
 		if isClosed(c) {
@@ -126,7 +127,7 @@ func TestHandshakes(t *testing.T) {
 		}
 	}
 	if gone != 2 || isClosed(last) {
-		t.Errorf("%d of three are gone, want two; the last one is gone: %t", gone, isClosed(last))
+		t.Errorf("%d of three closed, want two; the last one closed: %t", gone, isClosed(last))
 	}
 	begun := time.Now()
 	if err := p.l.Close(); err != nil || time.Since(begun) > time.Second {
@@ -134,7 +135,7 @@ func TestHandshakes(t *testing.T) {
 	}
 }
 
-// TestBusy: where those who are in need the machine, newcomers come in all the same, one after the other.
+// New connections are still admitted, one at a time, while existing ones keep the machine busy.
 func TestBusy(t *testing.T) {
 	p := newPorchFor(t, 10, 10*time.Second)
 	p.late.Store(int64(150 * time.Millisecond))
@@ -143,7 +144,7 @@ func TestBusy(t *testing.T) {
 		p.connectAs(p.house.Keeper(identity.Host, "db1"))
 	}
 	if took := time.Since(begun); took < 90*time.Millisecond {
-		t.Errorf("four came in %v", took)
+		t.Errorf("four were admitted in %v", took)
 	}
 }
 
@@ -152,18 +153,18 @@ func TestGuests(t *testing.T) {
 	db1 := p.house.Keeper(identity.Host, "db1")
 	oldest, guest := p.connectAs(db1)
 	if guest.Info.Peer.Name != "db1" {
-		t.Errorf("%v is there", guest.Info.Peer)
+		t.Errorf("peer is %v", guest.Info.Peer)
 	}
 	_, second := p.connectAs(db1)
 	p.connectAs(p.house.Keeper(identity.Host, "db2"))
-	p.takeRejections("two of one, one of another")
+	p.takeRejections("two of one identity, one of another")
 	_ = second.Close()
 	p.connectAs(db1)
-	p.takeRejections("one after another has left")
+	p.takeRejections("reconnect after a disconnect")
 	p.connectAs(db1)
 	p.takeRejections("a third", admission.Connections)
 	if !isClosed(oldest) {
-		t.Error("the oldest of too many stays open")
+		t.Error("the oldest connection was not evicted")
 	}
 	_, _ = p.dialRaw().Write([]byte("GET / HTTP/1.1\r\n\r\n"))
 	p.takeRejections("no TLS", admission.FailedHandshake)
@@ -187,7 +188,7 @@ func TestReunion(t *testing.T) {
 	p.takeRejections("many peers")
 }
 
-// TestSilentCrowd: those who say nothing hold up others for a moment only, also if they are as many as can be served.
+// Idle peers delay others only briefly, even if they fill all handshake slots.
 func TestSilentCrowd(t *testing.T) {
 	p := newPorchFor(t, 256, 10*time.Second)
 	go p.serve()
@@ -199,7 +200,7 @@ func TestSilentCrowd(t *testing.T) {
 	}
 }
 
-// serve lets everybody in and says so.
+// serve accepts and acknowledges every connection.
 func (p *testListener) serve() {
 	for {
 		c, err := p.l.Accept()
@@ -211,7 +212,7 @@ func (p *testListener) serve() {
 	}
 }
 
-// tryConnect comes in once and leaves.
+// tryConnect connects once and disconnects.
 func (p *testListener) tryConnect(who *identity.Keeper, timeout time.Duration) error {
 	raw, err := net.Dial("tcp", p.l.Addr().String())
 	if err != nil {
@@ -225,8 +226,8 @@ func (p *testListener) tryConnect(who *identity.Keeper, timeout time.Duration) e
 	return errors.Join(err, c.Close())
 }
 
-// TestTurns: while a machine is busy with other handshakes a peer waits for longer than its own may take, and gets in.
-// One that gives up meanwhile is not served.
+// A peer may queue for a CPU slot for longer than the handshake timeout and still be admitted. A peer that
+// disconnects while queued is skipped.
 func TestTurns(t *testing.T) {
 	const shake = 300 * time.Millisecond
 	p := newPorchFor(t, 2, shake)
@@ -253,23 +254,23 @@ func TestTurns(t *testing.T) {
 		<-hello
 		if name == "db1" {
 			if err := <-done; err == nil {
-				t.Error("a handshake without a turn")
+				t.Error("a handshake ran without a CPU slot")
 			}
 			continue
 		}
 		time.Sleep(2 * shake)
 		free()
 		if err := <-done; err != nil {
-			t.Errorf("one that has waited: %v", err)
+			t.Errorf("queued peer: %v", err)
 		}
 	}
 	if name := <-admitted; name != "db2" {
-		t.Errorf("%s was let in", name)
+		t.Errorf("%s was admitted", name)
 	}
-	p.takeRejections("one has left", admission.FailedHandshake)
+	p.takeRejections("one peer disconnected", admission.FailedHandshake)
 }
 
-// heard tells when something was said.
+// signalingConn signals when data is sent.
 type heard struct {
 	net.Conn
 	said chan<- struct{}
@@ -284,7 +285,7 @@ func (h *heard) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// TestOnlyHostsAreHeldUp: what nodes say, and people, does not stand in line behind thousands of heartbeats.
+// Messages from nodes and users must not queue behind thousands of heartbeats.
 func TestOnlyHostsAreHeldUp(t *testing.T) {
 	for kind, want := range map[identity.Kind]int64{identity.Host: 1, identity.Node: 0} {
 		p := newPorch(t)
@@ -293,7 +294,7 @@ func TestOnlyHostsAreHeldUp(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := here.Read(make([]byte, 1)); err != nil || p.sent.Load() != want {
-			t.Errorf("a %s was held up %d times, want %d: %v", kind, p.sent.Load(), want, err)
+			t.Errorf("a %s was delayed %d times, want %d: %v", kind, p.sent.Load(), want, err)
 		}
 	}
 }

@@ -13,10 +13,10 @@ type connections struct {
 	of map[string][]*entry
 }
 
-// entry is a connection that is counted.
+// entry is a tracked connection.
 type entry struct {
 	raw    net.Conn                          // below TLS
-	idle   func(now time.Time) time.Duration // the one for which this is longest has to go first
+	idle   func(now time.Time) time.Duration // the highest value is evicted first
 	quotas []quota
 }
 
@@ -26,8 +26,8 @@ type quota struct {
 	limit int
 }
 
-// addAndEvict takes a connection in and returns those that have to go for it. It does not if one of them has been idle
-// for less than chance.
+// addAndEvict adds a connection and returns those to evict. It rejects the new connection instead if one of them
+// has been idle for less than minIdle.
 func (c *connections) addAndEvict(e *entry, now time.Time, chance time.Duration) (out []*entry, ok bool) {
 	for _, p := range e.quotas {
 		there := c.of[p.name]
@@ -54,7 +54,7 @@ func (c *connections) addAndEvict(e *entry, now time.Time, chance time.Duration)
 	return out, true
 }
 
-// remove reports whether the connection was there.
+// remove removes a connection and reports whether it was present.
 func (c *connections) remove(e *entry) (there bool) {
 	for _, p := range e.quotas {
 		all := c.of[p.name]
@@ -82,7 +82,8 @@ func (c *connections) forEach(do func(*entry)) {
 // network, but one machine can also use all its addresses.
 const networkShare = 8
 
-// addressQuotas are what a stranger's connection counts for: its address, the network of an IPv6 one, and all together.
+// addressQuotas returns the quotas of an unauthenticated connection: its address, its network for IPv6, and the
+// total.
 func addressQuotas(from net.Addr, ofOne, ofAll int) []quota {
 	address := from.String()
 	if host, _, err := net.SplitHostPort(address); err == nil {

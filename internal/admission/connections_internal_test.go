@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// TestConnections: of too many the oldest gives way, if it has had its chance; else the newest.
+// At a limit the oldest connection is evicted if it has been idle long enough. Otherwise the new one is rejected.
 func TestConnections(t *testing.T) {
 	var c connections
 	there := map[string]*entry{}
@@ -14,17 +14,17 @@ func TestConnections(t *testing.T) {
 		at     int // seconds
 		name   string
 		places []quota
-		out    string // who gives way
+		out    string // evicted connections
 	}{
 		{0, "a1", []quota{{"a", 2}, {"", 4}}, "[]"},
 		{1, "a2", []quota{{"a", 2}, {"", 4}}, "[]"},
-		{2, "a3", []quota{{"a", 2}, {"", 4}}, "[a3]"}, // a1 is two seconds old, and has a chance of five
+		{2, "a3", []quota{{"a", 2}, {"", 4}}, "[a3]"}, // a1 is two seconds old, and evictable after five
 		{5, "a4", []quota{{"a", 2}, {"", 4}}, "[a1]"},
 		{5, "b1", []quota{{"b", 2}, {"", 4}}, "[]"},
 		{5, "c1", []quota{{"c", 2}, {"", 4}}, "[]"},
 		{6, "d1", []quota{{"d", 2}, {"", 4}}, "[a2]"},     // the oldest of all
 		{9, "b2", []quota{{"b", 1}, {"", 4}}, "[b2]"},     // b1 is too young
-		{10, "b3", []quota{{"b", 1}, {"", 4}}, "[b1 a4]"}, // one for each place that is full
+		{10, "b3", []quota{{"b", 1}, {"", 4}}, "[b1 a4]"}, // one for each full quota
 	} {
 		came := time.Unix(int64(step.at), 0)
 		e := &entry{quotas: step.places, idle: func(now time.Time) time.Duration { return now.Sub(came) }}
@@ -42,12 +42,12 @@ func TestConnections(t *testing.T) {
 			}
 		}
 		if got := fmt.Sprint(names); got != step.out {
-			t.Errorf("%s: %s give way, want %s", step.name, got, step.out)
+			t.Errorf("%s: evicted %s, want %s", step.name, got, step.out)
 		}
 	}
 	for name, want := range map[string]bool{"a1": false, "a3": false, "b3": true, "c1": true, "d1": true} {
 		if c.remove(there[name]) != want {
-			t.Errorf("%s there: %t", name, !want)
+			t.Errorf("%s present: %t", name, !want)
 		}
 	}
 	if len(c.of) > 0 {

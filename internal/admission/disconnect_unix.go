@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// hasLeft reports whether the peer has closed the connection and everything that it sent has been read. It takes
-// nothing off the connection, and does not wait.
+// hasDisconnected reports whether the peer has closed the connection and all its data has been read. It consumes
+// no data and does not block.
 func hasLeft(c net.Conn) bool {
 	s, ok := c.(syscall.Conn)
 	if !ok {

@@ -2,5 +2,5 @@ package admission
 
 import "net"
 
-// hasLeft is not known here.
+// hasDisconnected cannot detect a disconnect on Windows.
 func hasLeft(net.Conn) bool { return false }

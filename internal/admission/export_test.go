@@ -2,7 +2,7 @@ package admission
 
 import "runtime"
 
-// Occupy takes all turns until the returned function is called.
+// Occupy holds all CPU slots until the returned function is called.
 func (l *Listener) Occupy() (free func()) {
 	for range cap(l.cpus) {
 		l.cpus <- struct{}{}
@@ -14,5 +14,5 @@ func (l *Listener) Occupy() (free func()) {
 	}
 }
 
-// ServedAtOnce is how many handshakes go on at the same time.
+// ServedAtOnce is the limit on concurrent handshakes.
 func ServedAtOnce() int { return handshakesPerCPU * runtime.GOMAXPROCS(0) }

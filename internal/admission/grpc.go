@@ -37,13 +37,13 @@ func (inside) Info() credentials.ProtocolInfo {
 // Writes must not be concurrent.
 type frameWatcher struct {
 	*Conn
-	start []byte // of the frame that is being written, as far as it matters
-	rest  int    // bytes of that frame that are to come
+	start []byte // the relevant prefix of the current frame
+	rest  int    // remaining bytes of that frame
 }
 
 const (
 	frameHeader = 9
-	frameStart  = frameHeader + 8 // in a GOAWAY the error's code is the second number
+	frameStart  = frameHeader + 8 // a GOAWAY's error code is its second word
 )
 
 // Write implements net.Conn.
@@ -72,7 +72,7 @@ func (c *frameWatcher) Write(b []byte) (int, error) {
 
 // parseRefusal returns the limit that a frame reports, or a nil error.
 func parseRefusal(frame []byte) (why string, err error) {
-	number := func(i int) http2.ErrCode { // the i-th of the frame's content
+	number := func(i int) http2.ErrCode { // the i-th word of the payload
 		if at := frameHeader + 4*i; len(frame) >= at+4 {
 			return http2.ErrCode(binary.BigEndian.Uint32(frame[at:]))
 		}

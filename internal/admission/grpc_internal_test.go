@@ -9,7 +9,7 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// sink takes whatever is written.
+// sink records all writes.
 type sink struct {
 	net.Conn
 	got bytes.Buffer
@@ -49,7 +49,7 @@ func TestConversation(t *testing.T) {
 			t.Errorf("in pieces of %d: %v, want %v", size, turned, want)
 		}
 		if !bytes.Equal(to.got.Bytes(), frames.Bytes()) {
-			t.Errorf("in pieces of %d: what was written is not what was sent", size)
+			t.Errorf("in pieces of %d: the data was altered", size)
 		}
 	}
 }

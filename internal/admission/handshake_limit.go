@@ -12,10 +12,10 @@ import (
 // round trips of a few milliseconds, that keeps the CPUs busy.
 const handshakesPerCPU = 32
 
-// waitForHandshakeSlot waits until one more connection may be accepted; false: the listener is closed. Other peers wait
-// in the kernel's backlog, which costs nothing and does not count towards their timeout.
+// waitForHandshakeSlot waits until another connection may be accepted. It returns false if the listener is
+// closed. Other peers wait in the kernel's backlog, which costs nothing and does not count toward their timeout.
 func (l *Listener) waitForHandshakeSlot() bool {
-	// A silent peer holds up the others only for a part of the time after which it would be evicted.
+	// An idle peer blocks the others for only a fraction of its eviction time.
 	silence := l.o.Limits.Chance / 4
 	for l.activeHandshakes(silence) >= handshakesPerCPU*runtime.GOMAXPROCS(0) {
 		select {
@@ -28,7 +28,7 @@ func (l *Listener) waitForHandshakeSlot() bool {
 	return true
 }
 
-// activeHandshakes counts the handshakes whose peers have been silent for less than the given time.
+// activeHandshakes counts the handshakes whose peers have been idle for less than the given time.
 func (l *Listener) activeHandshakes(silence time.Duration) (n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -49,7 +49,8 @@ func newCPUSlots() cpuSlots { return make(cpuSlots, max(1, runtime.GOMAXPROCS(0)
 
 var errLeft = errors.New("the peer disconnected while its handshake was queued")
 
-// acquireCPU waits for a slot. It fails if the peer has given up meanwhile, which spares those behind it the work.
+// acquireCPU waits for a slot. It fails if the peer has disconnected meanwhile, so that queued peers do not wait
+// for useless work.
 func (c *silenceConn) acquireCPU() error {
 	began := clock.Now()
 	c.cpus <- struct{}{}

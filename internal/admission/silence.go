@@ -8,12 +8,12 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// silenceConn is a connection below TLS. It knows for how long the other side has been silent: on a busy machine an
-// honest handshake may take long, but hardly because of the peer.
+// idleConn wraps a connection below TLS and tracks how long the peer has been idle. On a busy machine a
+// legitimate handshake may be slow, but rarely because of the peer.
 type silenceConn struct {
 	net.Conn
 	begun  time.Time
-	silent atomic.Int64 // since when a read waits, in nanoseconds since begun; negative: none does
+	silent atomic.Int64 // start of the pending read, in nanoseconds since begun; negative: none
 	in     atomic.Bool  // the handshake is over, so idle time is not tracked
 	sent   func()       // see Options; set before in
 
@@ -31,7 +31,7 @@ func newSilenceConn(raw net.Conn, cpus cpuSlots) *silenceConn {
 func (c *silenceConn) Read(b []byte) (int, error) {
 	if c.in.Load() {
 		n, err := c.Conn.Read(b)
-		if c.sent != nil && n < len(b) { // a long message is held up once, at its end
+		if c.sent != nil && n < len(b) { // delay a long message only once, at its end
 			c.sent()
 		}
 		return n, err
@@ -46,7 +46,7 @@ func (c *silenceConn) Read(b []byte) (int, error) {
 	return n, c.acquireCPU()
 }
 
-// Write implements net.Conn. It takes no new slot: what follows is the wait for an answer.
+// Write implements net.Conn. It acquires no new slot, because the handshake next waits for a response.
 func (c *silenceConn) Write(b []byte) (int, error) {
 	if !c.in.Load() {
 		c.releaseCPU()
@@ -54,7 +54,7 @@ func (c *silenceConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// idleTime is how long a read has been waiting.
+// idleTime returns how long the pending read has been blocked.
 func (c *silenceConn) idleTime(at time.Time) time.Duration {
 	since := c.silent.Load()
 	if since < 0 {
@@ -63,5 +63,5 @@ func (c *silenceConn) idleTime(at time.Time) time.Duration {
 	return at.Sub(c.begun) - time.Duration(since)
 }
 
-// age is how long the connection has been there.
+// age returns the time since the connection was accepted.
 func (c *silenceConn) age(at time.Time) time.Duration { return at.Sub(c.begun) }

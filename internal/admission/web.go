@@ -12,7 +12,7 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// Web is the reason of those who were rejected by a server of [NewHTTPServer].
+// Web is the reason for rejections by a server from [NewHTTPServer].
 const Web = "http"
 
 // Limits of the HTTP server. Responses are small, so timeouts are short.
@@ -46,11 +46,11 @@ type webConns struct {
 	tell  reporter
 }
 
-// webConn is a connection to a web server. The visitors' mu guards it.
+// webConn is a connection to the HTTP server. It is guarded by webConns.mu.
 type webConn struct {
 	entry
-	since    time.Time // it came, or got its last answer
-	answered bool      // now
+	since    time.Time // accept time, or time of the last response
+	answered bool      // a request is in progress
 }
 
 type visitorKey struct{}
@@ -64,7 +64,7 @@ func (v *webConns) onConnect(ctx context.Context, raw net.Conn) context.Context 
 	out, _ := v.open.addAndEvict(&one.entry, one.since, 0)
 	v.there[raw] = one
 	for _, other := range out {
-		_ = other.raw.Close() // its goroutine learns of it
+		_ = other.raw.Close() // its goroutine gets an error
 		v.tell.reportRejection(other.raw, Web, fmt.Errorf("%s: %w", other.quotas[0].name, errTooManyConns))
 	}
 	return context.WithValue(ctx, visitorKey{}, one)

@@ -29,7 +29,7 @@ func TestWeb(t *testing.T) {
 		_, _ = io.WriteString(w, "ok")
 	}), func(why string) {
 		if why != admission.Web {
-			t.Errorf("turned away for %q", why)
+			t.Errorf("rejected for %q", why)
 		}
 		turned.Add(1)
 	}, nil)
@@ -73,6 +73,6 @@ func TestWeb(t *testing.T) {
 	close(crowded)
 	<-slow
 	if turned.Load() < connections-512 {
-		t.Errorf("%d of %d were turned away", turned.Load(), connections)
+		t.Errorf("%d of %d were rejected", turned.Load(), connections)
 	}
 }

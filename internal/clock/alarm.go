@@ -7,7 +7,7 @@ import (
 // Alarm fires at an instant of the boot-time clock. Unlike Go's timers, it fires right after a resume if the
 // instant passed during suspend. It may fire early, so the receiver must check the clock.
 type Alarm[T Instant] interface {
-	// Set takes the place of what was set before.
+	// Set replaces any earlier setting.
 	Set(at T)
 	Rings() <-chan time.Time
 	Stop()
@@ -16,13 +16,13 @@ type Alarm[T Instant] interface {
 // pollInterval bounds how late a polling alarm fires after a resume.
 const pollInterval = 100 * time.Millisecond
 
-// polling is an alarm for any clock, and on every system.
+// polling is a portable alarm that works with any clock.
 type polling[T Instant] struct {
 	clock func() T
 	timer *time.Timer
 }
 
-// Polling looks at the clock ten times a second.
+// Polling returns an alarm that checks the clock ten times per second.
 func Polling[T Instant](clock func() T) Alarm[T] {
 	return polling[T]{clock: clock, timer: time.NewTimer(pollInterval)}
 }

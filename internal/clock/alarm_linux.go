@@ -7,14 +7,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// timerfd is a timer of the kernel's on CLOCK_BOOTTIME (timerfd_create(2)).
+// timerfd is a kernel timer on CLOCK_BOOTTIME (timerfd_create(2)).
 type timerfd[T Instant] struct {
 	fd    int
-	file  *os.File // of fd, so that Go's poller waits for it and no thread does
+	file  *os.File // wraps fd, so that waiting uses Go's poller instead of a thread
 	rings chan time.Time
 }
 
-// NewAlarm is an alarm by [Boot].
+// NewAlarm returns an alarm on the [Boot] clock.
 func NewAlarm[T Instant]() Alarm[T] {
 	fd, err := unix.TimerfdCreate(unix.CLOCK_BOOTTIME, unix.TFD_NONBLOCK|unix.TFD_CLOEXEC)
 	if err != nil {
@@ -29,7 +29,7 @@ func (t *timerfd[T]) wait() {
 	var times [8]byte
 	for {
 		if _, err := t.file.Read(times[:]); err != nil {
-			return // by Stop
+			return // closed by Stop
 		}
 		select {
 		case t.rings <- time.Time{}:
@@ -39,7 +39,7 @@ func (t *timerfd[T]) wait() {
 }
 
 func (t *timerfd[T]) Set(at T) {
-	at = max(at, 1) // 0 would switch it off
+	at = max(at, 1) // 0 would disarm the timer
 	value := unix.ItimerSpec{Value: unix.NsecToTimespec(int64(at))}
 	if err := unix.TimerfdSettime(t.fd, unix.TFD_TIMER_ABSTIME, &value, nil); err != nil {
 		panic("clock: the kernel sets no timer: " + err.Error())

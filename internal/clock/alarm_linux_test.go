@@ -8,8 +8,7 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// TestAlarm: an alarm rings when its instant has come and not before, at once for one that is past, and as it was set
-// last.
+// An alarm does not fire early, fires immediately for a past instant, and uses its latest setting.
 func TestAlarm(t *testing.T) {
 	a := clock.NewAlarm[hold.Instant]()
 	defer a.Stop()
@@ -19,7 +18,7 @@ func TestAlarm(t *testing.T) {
 	a.Set(at)
 	<-a.Rings()
 	if now := clock.Boot[hold.Instant](); now < at {
-		t.Errorf("it has rung %v early", at.Sub(now))
+		t.Errorf("fired %v early", at.Sub(now))
 	}
 	for _, past := range []time.Duration{0, time.Hour} {
 		a.Set(clock.Boot[hold.Instant]().Add(-past))

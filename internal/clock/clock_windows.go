@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/windows/registry"
 )
 
-// interruptTime counts from the start of the system, in 100 ns, and counts sleep and hibernation (rule R1).
-// QueryUnbiasedInterruptTime, which Go's own clock may rest on, does not.
+// interruptTime counts from boot in units of 100 ns, including sleep and hibernation (rule R1).
+// QueryUnbiasedInterruptTime, which Go's clock may use, excludes them.
 var interruptTime = windows.NewLazySystemDLL("kernelbase.dll").NewProc("QueryInterruptTimePrecise")
 
 // Boot reads a clock that counts suspend: a host that slept through its lease must not believe that it still
@@ -25,9 +25,8 @@ func Boot[T Instant]() T {
 	return T(hundreds * 100)
 }
 
-// BootID identifies this boot of the host. The number that Windows counts its boots with is taken where there is one;
-// else the moment of the boot, which a step of the wall clock changes: a mark of another boot is no mark, so that is
-// only careful.
+// BootID identifies this boot of the host. It uses the Windows boot counter if available, and otherwise the boot
+// time. A step of the wall clock changes the latter, which is safe, because markers from another boot are ignored.
 func BootID() string {
 	const path = `SYSTEM\CurrentControlSet\Control\Session Manager\Memory Management\PrefetchParameters`
 	if key, err := registry.OpenKey(registry.LOCAL_MACHINE, path, registry.QUERY_VALUE); err == nil {

@@ -17,13 +17,13 @@ import (
 	"github.com/witnessd/witnessd/internal/hangup"
 )
 
-// TestSession ends the session of a child: it sends SIGHUP as often as a terminal and its shell do, and reads no more
-// of what the child writes.
+// TestSession simulates a logout: it sends a child SIGHUP as often as a terminal and its shell do, and stops
+// reading the child's output.
 func TestSession(t *testing.T) {
 	if what := os.Getenv("SESSION_TEST"); what != "" {
 		os.Exit(child(what))
 	}
-	// What hears a signal leaves it to its children as it is by default, also when the tests run under nohup.
+	// Installing a handler gives children the default disposition, even if the tests run under nohup.
 	hangUps := make(chan os.Signal, 1)
 	signal.Notify(hangUps, syscall.SIGHUP)
 	t.Cleanup(func() { signal.Stop(hangUps) })
@@ -63,7 +63,7 @@ func TestSession(t *testing.T) {
 	}
 }
 
-// child returns 3 when its session has ended, and 4 if it has not noticed.
+// runChild returns 3 if it noticed the end of its session, and 4 otherwise.
 func child(what string) int {
 	ctx := context.Background()
 	if what == "within" {
@@ -77,7 +77,7 @@ func child(what string) int {
 		time.Sleep(100 * time.Millisecond) // it cleans up
 		return 3
 	case <-time.After(time.Second):
-		fmt.Println("heard by nobody")
+		fmt.Println("written to a closed pipe")
 		return 4
 	}
 }

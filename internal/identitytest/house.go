@@ -1,4 +1,4 @@
-// Package identitytest makes certificates for tests.
+// Package identitytest issues certificates for tests.
 package identitytest
 
 import (
@@ -16,16 +16,16 @@ import (
 type House struct {
 	*authority.Authority
 	t     testing.TB
-	begin time.Time // of the certificates that it makes; zero: when it makes them
+	begin time.Time // start of validity of issued certificates; zero: the time of issue
 }
 
-// New makes a CA that lasts longer than any test, and is old enough for certificates that have run out.
+// New creates a CA that outlasts any test, and is old enough to have issued expired certificates.
 func New(t testing.TB, witness string) House {
 	t.Helper()
 	return newHouse(t, witness, time.Now().Add(-10*24*time.Hour))
 }
 
-// Successor is the CA that is to take this one's place.
+// Successor returns a new CA to rotate to.
 func (h House) Successor() House {
 	h.t.Helper()
 	return newHouse(h.t, h.Witness(), time.Now())
@@ -54,7 +54,7 @@ func (h House) Files(who identity.Identity, valid time.Duration) identity.Files 
 		Cert: filepath.Join(dir, "tls.crt"), Key: filepath.Join(dir, "tls.key"), CA: filepath.Join(dir, "ca.crt"),
 		Revoked: filepath.Join(dir, "revoked.crl"),
 	}
-	if err := os.Chmod(dir, 0o700); err != nil { // whatever the umask
+	if err := os.Chmod(dir, 0o700); err != nil { // regardless of the umask
 		h.t.Fatal(err)
 	}
 	h.put(f.CA, h.CertPEM())
@@ -63,7 +63,7 @@ func (h House) Files(who identity.Identity, valid time.Duration) identity.Files 
 	return f
 }
 
-// Replace puts a new certificate and a new key in the place of those that are there.
+// Replace overwrites the files with a new certificate and key.
 func (h House) Replace(f identity.Files, who identity.Identity, valid time.Duration) {
 	h.t.Helper()
 	if who.Witness == "" {
@@ -89,7 +89,7 @@ func (h House) Replace(f identity.Files, who identity.Identity, valid time.Durat
 	h.put(f.Cert, cert)
 }
 
-// Trust has an identity trust these houses and no others.
+// Trust makes an identity trust exactly these CAs.
 func Trust(f identity.Files, houses ...House) {
 	var all []byte
 	for _, h := range houses {
@@ -99,7 +99,7 @@ func Trust(f identity.Files, houses ...House) {
 	houses[0].put(f.CA, all)
 }
 
-// Revoked is a list of revoked certificates that names those in these files.
+// Revoked returns a CRL that revokes the certificates in these files.
 func (h House) Revoked(files ...string) []byte {
 	h.t.Helper()
 	var certs []*x509.Certificate
@@ -121,7 +121,7 @@ func (h House) Revoked(files ...string) []byte {
 	return list
 }
 
-// Open is the identity whose files these are.
+// Open loads the identity in these files.
 func Open(t testing.TB, f identity.Files, kind identity.Kind) *identity.Keeper {
 	t.Helper()
 	k, err := identity.Open(f, kind, nil)
@@ -131,7 +131,7 @@ func Open(t testing.TB, f identity.Files, kind identity.Kind) *identity.Keeper {
 	return k
 }
 
-// Keeper is a new identity's, for a year.
+// Keeper returns a Keeper with a new certificate that is valid for a year.
 func (h House) Keeper(kind identity.Kind, name string) *identity.Keeper {
 	h.t.Helper()
 	who := identity.Identity{Kind: kind, Name: name}

@@ -10,7 +10,7 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// Limit is how many keys a place may have.
+// Limit is the maximum number of keys in a Place.
 const Limit = 8
 
 // Place holds topology labels by key.
@@ -19,7 +19,7 @@ type Place map[string]Name
 // Name is a label value, exactly as typed: 04 and 1.10 are rack names, not numbers.
 type Name string
 
-// UnmarshalYAML takes the value as it stands in the file.
+// UnmarshalYAML keeps the value exactly as written.
 func (n *Name) UnmarshalYAML(raw []byte) error {
 	*n = Name(strings.Trim(strings.TrimSpace(string(raw)), `"'`))
 	return nil

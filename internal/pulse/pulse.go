@@ -11,7 +11,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Extract is a report's pulse.
+// Extract returns a report's pulse.
 func Extract(r *witnessv1.PairReport) *witnessv1.Pulse {
 	return &witnessv1.Pulse{
 		Promise: int64(r.GetPromise().AsDuration()), ServesFor: int64(r.GetServesFor().AsDuration()),
@@ -27,7 +27,7 @@ func Merge(r *witnessv1.PairReport, p *witnessv1.Pulse) *witnessv1.PairReport {
 	return r
 }
 
-// Apply gives a report another pulse, in place.
+// Apply replaces a report's pulse fields in place.
 func Apply(r *witnessv1.PairReport, p *witnessv1.Pulse) {
 	r.Promise, r.ServesFor = toDuration(p.GetPromise()), toDuration(p.GetServesFor())
 	if e := r.GetEngine(); e != nil {
@@ -35,7 +35,7 @@ func Apply(r *witnessv1.PairReport, p *witnessv1.Pulse) {
 	}
 }
 
-// toDuration leaves zero out, as agents do.
+// toDuration omits a zero duration, as agents do.
 func toDuration(ns int64) *durationpb.Duration {
 	if ns == 0 {
 		return nil

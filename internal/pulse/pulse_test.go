@@ -12,7 +12,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// TestNothingIsLost: what was sent whole once, and the pulse of a later report without other news, are that report.
+// Merging a later pulse into a full report reproduces the later report, if no other field changed.
 func TestNothingIsLost(t *testing.T) {
 	length := func(t *rapid.T, name string) *durationpb.Duration {
 		if d := rapid.Int64Range(-1, int64(time.Minute)).Draw(t, name); d != 0 {
@@ -31,7 +31,7 @@ func TestNothingIsLost(t *testing.T) {
 				MirrorFlushed: rapid.Uint64().Draw(t, "flushed"), Replayed: rapid.Uint64().Draw(t, "replayed")}
 		}
 		if !proto.Equal(pulse.Merge(first, nil), pulse.Merge(later, nil)) {
-			t.Fatalf("there is news between\n%v and\n%v", first, later)
+			t.Fatalf("non-pulse fields differ between\n%v and\n%v", first, later)
 		}
 		if got := pulse.Merge(first, pulse.Extract(later)); !proto.Equal(got, later) {
 			t.Fatalf("got  %v\nwant %v", got, later)

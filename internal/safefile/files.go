@@ -41,7 +41,7 @@ func ReplaceIf(may func() error, path string, content []byte, durable bool) erro
 	return err
 }
 
-// Remove removes a file that may not be there.
+// Remove removes a file. A missing file is not an error.
 func Remove(path string) error {
 	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -9,13 +9,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Read reads a file that may be replaced meanwhile.
+// Read reads a file that may be replaced concurrently.
 func Read(path string) ([]byte, error) { return os.ReadFile(path) }
 
-// rename puts a file in another's place, all or nothing.
+// rename replaces a file atomically.
 func rename(from, to string) error { return os.Rename(from, to) }
 
-// SyncDir returns when the names in a directory are on disk.
+// SyncDir flushes a directory's entries to disk.
 func SyncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {
@@ -24,7 +24,7 @@ func SyncDir(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// tryLock is for a lock that the kernel drops with the process.
+// tryLock takes a lock that the kernel releases when the process exits.
 func tryLock(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) }
 
 // IsFull reports whether an error means that there is no space, or no quota, left.

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// Read reads a file that may be replaced meanwhile: os.ReadFile would keep the agent from that.
+// Read reads a file that may be replaced concurrently. os.ReadFile would block the replacement.
 func Read(path string) ([]byte, error) {
 	name, err := windows.UTF16PtrFromString(path)
 	if err != nil {
@@ -34,7 +34,7 @@ const (
 	renamePause = 5 * time.Millisecond
 )
 
-// rename puts a file in another's place and returns when that is on disk: Windows has no way to sync a directory.
+// rename replaces a file and waits until the change is on disk, because Windows cannot sync a directory.
 func rename(from, to string) error {
 	old, err := windows.UTF16PtrFromString(from)
 	if err != nil {
@@ -54,10 +54,10 @@ func rename(from, to string) error {
 	return err
 }
 
-// SyncDir has nothing to do: rename has done it.
+// SyncDir is a no-op, because rename is already durable.
 func SyncDir(string) error { return nil }
 
-// tryLock is for a lock that the kernel drops with the process.
+// tryLock takes a lock that the kernel releases when the process exits.
 func tryLock(f *os.File) error {
 	const flags = windows.LOCKFILE_EXCLUSIVE_LOCK | windows.LOCKFILE_FAIL_IMMEDIATELY
 	return windows.LockFileEx(windows.Handle(f.Fd()), flags, 0, 1, 0, &windows.Overlapped{})

@@ -14,7 +14,7 @@ import (
 // PermissionRemedy is the remedy for files that other users can read.
 const PermissionRemedy = "the next start of the agent closes it"
 
-// MakeDir makes a directory for keys.
+// MakeDir creates a directory for keys.
 func MakeDir(dir string) error { return os.MkdirAll(dir, 0o700) }
 
 // forOthers masks the group and world permissions.
@@ -51,11 +51,11 @@ func RestrictDir(key, dir string, fix bool) (open []string, err error) {
 	return open, err
 }
 
-// restrictMode takes others' permissions off what is the agent's own, and refuses what is not.
+// restrictMode removes group and world permissions from a file that the agent owns. It fails for another owner.
 func restrictMode(what, path string, fix bool) (open []string, err error) {
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil // no longer
+		return nil, nil // removed meanwhile
 	}
 	if err != nil {
 		return nil, fmt.Errorf("check %s: %w", what, err)
@@ -75,7 +75,8 @@ func restrictMode(what, path string, fix bool) (open []string, err error) {
 	return []string{fmt.Sprintf("%s %s (mode %04o)", what, path, mode)}, nil
 }
 
-// CheckPrivateAndOwned refuses a file that is open to others, or that another user than root owns and could replace.
+// CheckPrivateAndOwned fails if other users can access a file, or if another user except root owns it and could
+// replace it.
 func CheckPrivateAndOwned(what, path string) error {
 	info, err := statPrivate(what, path)
 	if info == nil || err != nil {
@@ -87,7 +88,8 @@ func CheckPrivateAndOwned(what, path string) error {
 	return nil
 }
 
-// CheckPrivate refuses a file that is open to others. It is a database's, and so is its owner.
+// CheckPrivate fails if other users can access a file. It does not check the owner, because the file belongs to a
+// database.
 func CheckPrivate(what, path string) error {
 	_, err := statPrivate(what, path)
 	return err
@@ -97,11 +99,11 @@ func CheckPrivate(what, path string) error {
 // report.
 func statPrivate(what, path string) (fs.FileInfo, error) {
 	if path == "" {
-		return nil, nil // there is none
+		return nil, nil // no file
 	}
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil // none yet, or no longer
+		return nil, nil // not created yet, or removed
 	}
 	if err != nil {
 		return nil, fmt.Errorf("check %s: %w", what, err)

@@ -12,16 +12,16 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// DataDir holds what the agent has: keys, epoch files, marks, unless the configuration says otherwise.
+// DataDir is the default directory for the agent's keys, epoch files and markers.
 const DataDir = `C:\ProgramData\witnessd`
 
 // PermissionRemedy is the remedy for files that other users can read.
 const PermissionRemedy = "witness-agent service install gives " + DataDir + " to administrators and the agent's account " +
 	"only; for another directory see icacls"
 
-// RestrictDataDir makes the agent's directory, and gives it and what is in it to the system, to administrators and
-// to the account that the agent runs as: what lies in ProgramData may be read by every user of the machine. account
-// may be empty; then a directory that is closed already is left as it is.
+// RestrictDataDir creates the agent's directory and restricts it and its contents to SYSTEM, administrators and
+// the agent's account, because every local user can read ProgramData by default. If account is empty, an already
+// restricted directory is left unchanged.
 func RestrictDataDir(account string) error { return closeTo(DataDir, account) }
 
 func closeTo(dir, account string) error {
@@ -54,7 +54,7 @@ func closeTo(dir, account string) error {
 	return nil
 }
 
-// MakeDir makes a directory for keys.
+// MakeDir creates a directory for keys.
 func MakeDir(dir string) error {
 	if below := strings.ToLower(filepath.Clean(dir)) + `\`; strings.HasPrefix(below, strings.ToLower(DataDir)+`\`) {
 		if err := RestrictDataDir(""); err != nil {
@@ -64,7 +64,7 @@ func MakeDir(dir string) error {
 	return os.MkdirAll(dir, 0o700)
 }
 
-// openToUsers reports whether every user of the machine may do something with a directory.
+// openToUsers reports whether all local users have some access to a directory.
 func openToUsers(dir string) (bool, error) {
 	sd, err := windows.GetNamedSecurityInfo(dir, windows.SE_FILE_OBJECT, windows.DACL_SECURITY_INFORMATION)
 	if err != nil {
@@ -77,7 +77,7 @@ func openToUsers(dir string) (bool, error) {
 // Windows has ACLs instead of modes. New files inherit the directory's ACL, which the installer sets
 // (RestrictDataDir). An agent that set it at startup could lock itself out.
 
-// RestrictDir finds a directory that is open, and never closes it.
+// RestrictDir reports a directory that all users can access. It never changes the ACL.
 func RestrictDir(key, dir string, fix bool) ([]string, error) {
 	if fix {
 		return nil, nil
@@ -92,8 +92,8 @@ func RestrictDir(key, dir string, fix bool) ([]string, error) {
 	return []string{fmt.Sprintf("%s %s (every user)", key, dir)}, nil
 }
 
-// CheckPrivateAndOwned has nothing to look at.
+// CheckPrivateAndOwned is a no-op on Windows.
 func CheckPrivateAndOwned(string, string) error { return nil }
 
-// CheckPrivate has nothing to look at.
+// CheckPrivate is a no-op on Windows.
 func CheckPrivate(string, string) error { return nil }

@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// TestCloseTo: every user may read what is made in ProgramData, and nobody may read keys.
+// New files in ProgramData are readable by every user, but keys must not be.
 func TestCloseTo(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "witnessd")
 	for _, account := range []string{"", "LOCAL SERVICE", ""} {
@@ -18,12 +18,12 @@ func TestCloseTo(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// Wine takes a list and gives back what the file's mode says.
+		// Wine accepts an ACL, but reads back one derived from the file's mode.
 		if wine := windows.NewLazySystemDLL("ntdll.dll").NewProc("wine_get_version").Find() == nil; open && !wine {
-			t.Errorf("open to every user after it was closed for %q", account)
+			t.Errorf("still accessible to every user after restricting it to %q", account)
 		}
 	}
-	if err := closeTo(dir, "nobody of this name"); err == nil {
-		t.Error("an account that is not there was found")
+	if err := closeTo(dir, "no such account"); err == nil {
+		t.Error("a nonexistent account was found")
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/goccy/go-yaml/token"
 )
 
-// decoder fills a configuration from a parsed file. The type of the destination decides how a value is read. The
-// library's decoder goes by the look of the value instead, which turns the host 007 into "7".
+// decoder fills a configuration from a parsed file. The destination's type determines how a value is parsed. The
+// library's decoder infers the type from the value instead, which turns the host 007 into "7".
 type decoder struct {
 	aliases map[*ast.AliasNode]ast.Node
 	root    reflect.Type // for suggestions of keys

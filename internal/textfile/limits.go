@@ -28,7 +28,7 @@ func limitError(at *token.Token, limit int, unit string) error {
 	return errorAt(at, "more than the limit of %d %s: check that it is the right file", limit, unit)
 }
 
-// checkText bounds the number of tokens without making them.
+// checkText bounds the number of tokens without tokenizing.
 func checkText(text string) error {
 	if len(text) > MaxSize {
 		return fmt.Errorf("larger than the limit of %d MiB: check that it is the right file", MaxSize>>20)
@@ -65,7 +65,7 @@ type level struct {
 	keys   int
 }
 
-// nesting follows the structure of a file through its tokens.
+// nesting tracks the structure of a file through its tokens.
 type nesting []level
 
 // enterBlock makes the block collection whose entries start at a column the innermost one.
@@ -78,7 +78,7 @@ func (n *nesting) enterBlock(column int) {
 	}
 }
 
-// addToken takes the next token. entry is the first token of the key before it.
+// addToken processes the next token. entry is the first token of the preceding key.
 func (n *nesting) addToken(one, entry *token.Token) {
 	switch one.Type {
 	case token.SequenceStartType, token.MappingStartType:

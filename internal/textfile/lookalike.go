@@ -17,14 +17,14 @@ const (
 	dashes       = "‐‑‒–—−"
 )
 
-// typed is the source text of a configuration file.
+// sourceText is the text of a configuration file.
 type typed struct {
 	lines   []string
-	invalid []bool // by line: it is not UTF-8
+	invalid []bool // lines with invalid UTF-8
 	tokens  token.Tokens
 }
 
-// newTyped takes text whose lines end in LF.
+// newSourceText requires text with LF line endings.
 func newTyped(text string) typed {
 	t := typed{lines: strings.Split(text, "\n"), tokens: lexer.Tokenize(text)}
 	for _, line := range t.lines {
@@ -63,14 +63,14 @@ func (t typed) checkLookalikes() error {
 	return nil
 }
 
-// explainError finds the character that has probably led to an error on a line, or none.
+// explainError finds the character, if any, that probably caused an error on a line.
 func (t typed) explainError(line int, syntax bool) error {
 	if syntax {
 		if bad := t.checkLineStarts(line); bad != nil {
 			return bad
 		}
 	}
-	// YAML may notice only on the next line, after any comments, that a key is none.
+	// The parser may report an invalid key only on the next line, after any comments.
 	previous := 0
 	for _, one := range t.tokens {
 		if syntax && one.Type != token.CommentType && one.Position.Line < line {
@@ -92,7 +92,7 @@ func (t typed) explainError(line int, syntax bool) error {
 	return nil
 }
 
-// checkLineStarts finds what may not begin a line, up to the one after an error.
+// checkLineStarts looks for invalid characters at the start of each line, up to the line after an error.
 func (t typed) checkLineStarts(line int) error {
 	for n, text := range t.lines[:min(line+1, len(t.lines))] {
 		rest := strings.TrimLeft(text, " \t")
@@ -108,7 +108,7 @@ func (t typed) checkLineStarts(line int) error {
 	return nil
 }
 
-// isPlain: a value or a key without quotes, and no block of text.
+// isPlain reports whether a token is an unquoted key or value, and not a block scalar.
 func isPlain(one *token.Token) bool {
 	before := one.Prev
 	for before != nil && before.Type == token.CommentType {
@@ -118,7 +118,7 @@ func isPlain(one *token.Token) bool {
 		(before == nil || before.Type != token.LiteralType && before.Type != token.FoldedType)
 }
 
-// isBlank: it looks like a space or like nothing, and YAML takes it for a letter.
+// isBlank reports whether a character looks like a space or is invisible, but is not whitespace in YAML.
 func isBlank(r rune) bool { return r != ' ' && unicode.In(r, unicode.Zs, unicode.Cf) }
 
 // describeLookalike names a character and its ASCII replacement. It returns "" for other characters.
@@ -146,7 +146,7 @@ func describeLookalike(r rune) string {
 	return fmt.Sprintf("%s (%U): type %s instead", name, r, plain)
 }
 
-// positionError is an error at a place of the file, in the form that the decoder gives its own.
+// positionError formats an error with its position in the file, as the decoder does.
 type positionError struct {
 	line, column int
 	what         string
@@ -154,7 +154,7 @@ type positionError struct {
 
 func (p positionError) Error() string { return fmt.Sprintf("[%d:%d] %s", p.line, p.column, p.what) }
 
-// errorAt is an error at the start of a token.
+// errorAt returns an error at the start of a token.
 func errorAt(at *token.Token, format string, args ...any) positionError {
 	return positionError{at.Position.Line, at.Position.Column, fmt.Sprintf(format, args...)}
 }
@@ -166,7 +166,7 @@ func (t typed) onInvalidLine(one *token.Token) bool {
 	return slices.Contains(t.invalid[first-1:last], true)
 }
 
-// errorAtRune is an error at the first place of a character in or behind the beginning of a token.
+// errorAtRune returns an error at the first occurrence of a character, searching from the start of a token.
 func (t typed) errorAtRune(one *token.Token, r rune, what string) error {
 	from := one.Position.Column
 	for n := max(one.Position.Line, 1); n <= len(t.lines); n++ {

@@ -54,7 +54,7 @@ func parseInteger(text string) (int64, bool) {
 	return int64(f), err == nil && f == math.Trunc(f) && math.Abs(f) < 1<<53
 }
 
-// suggestDuration returns what was probably meant by a text that is no duration.
+// suggestDuration returns the probable meaning of an invalid duration.
 func suggestDuration(text string) string {
 	const example = "30s, for example"
 	text = strings.ToLower(strings.Join(strings.Fields(text), ""))

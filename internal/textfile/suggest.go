@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// suggestKeys are the keys of a configuration that a misspelt one may have been meant for.
+// suggestKeys returns the configuration keys that resemble a misspelled key.
 func suggestKeys(typed string, into reflect.Type) []string {
 	var best []string
 	least := (len(typed) + 2) / 3
@@ -22,7 +22,7 @@ func suggestKeys(typed string, into reflect.Type) []string {
 	return best
 }
 
-// keysOf are the keys that a configuration has anywhere.
+// keysOf returns the keys of a configuration at all levels.
 func keysOf(t reflect.Type, seen map[reflect.Type]bool) map[string]bool {
 	keys := map[string]bool{}
 	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice || t.Kind() == reflect.Map {
@@ -47,8 +47,8 @@ func keysOf(t reflect.Type, seen map[reflect.Type]bool) map[string]bool {
 	return keys
 }
 
-// EditDistance is how many letters have to be put in, left out, changed or exchanged with the next to make one word
-// of the other.
+// EditDistance returns the number of insertions, deletions, substitutions and adjacent transpositions that turn
+// one word into the other.
 func EditDistance(a, b string) int {
 	d := make([][]int, len(a)+1)
 	for i := range d {

@@ -46,7 +46,8 @@ func ReadAtMost(path string, limit int64) ([]byte, error) {
 	return raw, nil
 }
 
-// Decode returns text in UTF-8 without a byte-order mark. UTF-16 is known by its mark; what has none is left as it is.
+// Decode returns text as UTF-8 without a byte-order mark (BOM). It detects UTF-16 by its BOM, and returns text
+// without a BOM unchanged.
 func Decode(raw []byte) []byte {
 	var order binary.ByteOrder
 	switch {
@@ -64,12 +65,12 @@ func Decode(raw []byte) []byte {
 	}
 	text := []byte(string(utf16.Decode(units)))
 	if len(raw) > 0 {
-		return append(text, 0xff) // it was cut, or something else was appended: no UTF-8, so that it is noticed
+		return append(text, 0xff) // truncated or appended to: emit invalid UTF-8, so that it is noticed
 	}
 	return text
 }
 
-// ReadSecret returns the password that is all of a file, but for the line's end behind it. No error holds a part of it.
+// ReadSecret returns the password in a file, without the trailing newline. Errors never quote the password.
 func ReadSecret(path string) (string, error) {
 	text, err := Read(path)
 	if err != nil {
@@ -81,8 +82,8 @@ func ReadSecret(path string) (string, error) {
 	return strings.TrimRight(string(text), "\r\n"), nil
 }
 
-// MatchWord returns the one of the words that is meant: in capitals, between blanks or in full-width letters it is
-// still the same. What is none of them is returned as it is, for a message to name.
+// MatchWord returns the word that matches the input, ignoring case, surrounding spaces and full-width forms.
+// Without a match it returns the input unchanged, for use in an error message.
 func MatchWord(typed string, words ...string) string {
 	plain := strings.Map(func(r rune) rune {
 		if ascii, ok := fullWidthToASCII(r); ok {

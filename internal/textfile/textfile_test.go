@@ -14,18 +14,18 @@ import (
 	"github.com/witnessd/witnessd/internal/textfile"
 )
 
-// The forms in which programs save a text.
+// The encodings in which programs save text.
 var (
 	littleEndian = func(s string) []byte { return wide(binary.LittleEndian, "\ufeff"+s) }
 	bigEndian    = func(s string) []byte { return wide(binary.BigEndian, "\ufeff"+s) }
 	savedAs      = map[string]func(string) []byte{
-		"an editor of Linux":       func(s string) []byte { return []byte(s) },
+		"Linux editor":             func(s string) []byte { return []byte(s) },
 		"PowerShell 5, Out-File":   func(s string) []byte { return littleEndian(crlf(s)) },
 		"Notepad, Unicode":         func(s string) []byte { return littleEndian(crlf(s)) },
 		"Notepad, big endian":      func(s string) []byte { return bigEndian(crlf(s)) },
 		"Notepad, UTF-8 with BOM":  func(s string) []byte { return []byte("\ufeff" + crlf(s)) },
 		"Notepad, UTF-8":           func(s string) []byte { return []byte(crlf(s)) },
-		"an editor of an old Mac":  func(s string) []byte { return []byte(strings.ReplaceAll(s, "\n", "\r")) },
+		"classic Mac editor":       func(s string) []byte { return []byte(strings.ReplaceAll(s, "\n", "\r")) },
 		"PowerShell 5, -NoNewline": func(s string) []byte { return littleEndian(strings.TrimSuffix(s, "\n")) },
 	}
 )
@@ -62,21 +62,21 @@ func TestYAML(t *testing.T) {
 		})
 	}
 	if err := textfile.DecodeYAML(littleEndian("# nothing\r\n"), &settings{}); !errors.Is(err, io.EOF) {
-		t.Errorf("of a comment: %v, want EOF", err)
+		t.Errorf("only a comment: %v, want EOF", err)
 	}
 }
 
 func TestMistyped(t *testing.T) {
 	for name, c := range map[string]struct{ text, want string }{
 		"tab":                      {"host: a\nlog:\n\tlevel: info\n", "[3:1] a tab in the indentation: type spaces instead"},
-		"tab behind spaces":        {"host: a\nnodes:\n  - a\n \t - b\n", "[4:2] a tab in the indentation"},
-		"blank behind a colon":     {"host:\u00a0a\nnodes: []\n", "[1:6] a non-breaking space (U+00A0): type a plain space"},
+		"tab after spaces":         {"host: a\nnodes:\n  - a\n \t - b\n", "[4:2] a tab in the indentation"},
+		"blank after a colon":      {"host:\u00a0a\nnodes: []\n", "[1:6] a non-breaking space (U+00A0): type a plain space"},
 		"blank above a comment":    {"host:\u00a0a\n\n# x\nnodes: []\n", "[1:6] a non-breaking space"},
 		"blank, last line":         {"nodes: []\nhost:\u00a0a\n", "[2:6] a non-breaking space"},
 		"blank in the indentation": {"log:\n\u00a0\u00a0level: info\n", "[2:1] a non-breaking space"},
 		"blank at the end":         {"host: db1\u00a0\n", "[1:10] a non-breaking space"},
-		"nothing to be seen":       {"host: \u200bdb1\n", "[1:7] an invisible character (U+200B): remove it"},
-		"mark within the file":     {"host: db1\n\ufeffjoin: true\n", "[2:1] an invisible character (U+FEFF)"},
+		"invisible character":      {"host: \u200bdb1\n", "[1:7] an invisible character (U+200B): remove it"},
+		"BOM within the file":      {"host: db1\n\ufeffjoin: true\n", "[2:1] an invisible character (U+FEFF)"},
 		"quotes":                   {"host: “db1”\n", "[1:7] the typographic quote “ (U+201C): type \" instead"},
 		"quotes in a list":         {"nodes: [a, ‘b’]\n", "[1:12] the typographic quote ‘ (U+2018): type ' instead"},
 		"quotes around a key":      {"“host”: db1\n", "[1:1] the typographic quote “"},
@@ -85,12 +85,12 @@ func TestMistyped(t *testing.T) {
 		"code page":                {"# x\nhost: d\xe9b\n", "[2:8] a character that is no UTF-8"},
 		"code page between quotes": {"host: \"d\xe9b\"\n", "[1:9] a character that is no UTF-8"},
 		"UTF-16 that was appended": {string(littleEndian("host: a\r\n")) + "join: true\n", "[2:6] a character that is no UTF-8"},
-		"UTF-16 without its mark":  {string(littleEndian("host: a\n")[2:]), "[1:2] the character NUL"},
-		"fence of a page":          {"```yaml\nhost: a\n```\n", "[1:1] ``` belongs to the page"},
+		"UTF-16 without a BOM":     {string(littleEndian("host: a\n")[2:]), "[1:2] the character NUL"},
+		"Markdown code fence":      {"```yaml\nhost: a\n```\n", "[1:1] ``` belongs to the page"},
 		"a word for a boolean":     {"join: ja\n", "join must be true or false"},
 		"unknown key":              {"hots: a\n", `[1:1] unknown field "hots"`},
-		"another line's fault":     {"host: now\u00a0!\nhots: b\n", `[2:1] unknown field "hots"`},
-		"another character's":      {"host: it’s – a\nnodes: [\n", "']' not found"},
+		"error on another line":    {"host: now\u00a0!\nhots: b\n", `[2:1] unknown field "hots"`},
+		"unrelated error":          {"host: it’s – a\nnodes: [\n", "']' not found"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := textfile.DecodeYAML([]byte(c.text), &settings{})
@@ -101,12 +101,12 @@ func TestMistyped(t *testing.T) {
 	}
 }
 
-// TestMeant: what stands in comments, between quotes and within a text is the writer's.
+// Look-alike characters in comments, in quotes and inside a value are taken as intended.
 func TestMeant(t *testing.T) {
 	for name, c := range map[string]struct{ text, want string }{
 		"comment":            {"host: a # “x”\u00a0\n# \xe9 \u200b\n", "a"},
 		"between quotes":     {"host: \"“a\u00a0”\"\n", "“a\u00a0”"},
-		"between single":     {"host: '“a”\u00a0'\n", "“a”\u00a0"},
+		"in single quotes":   {"host: '“a”\u00a0'\n", "“a”\u00a0"},
 		"within a text":      {"host: it’s down\u00a0! – now：x\n", "it’s down\u00a0! – now：x"},
 		"block":              {"host: |\n  “a”\n  \u00a0b\n", "“a”\n\u00a0b\n"},
 		"block, commented":   {"host: |- # x\n  “a”\n", "“a”"},
@@ -146,10 +146,10 @@ func TestSecret(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := textfile.ReadSecret(path); err == nil || strings.Contains(err.Error(), "\xe4ss") || !strings.Contains(err.Error(), "UTF-8") {
-		t.Errorf("of another code page: %q, %v", got, err)
+		t.Errorf("another code page: %q, %v", got, err)
 	}
 	if _, err := textfile.ReadSecret(path + "x"); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("of no file: %v", err)
+		t.Errorf("missing file: %v", err)
 	}
 }
 
@@ -164,7 +164,7 @@ func TestWord(t *testing.T) {
 	}
 }
 
-// FuzzYAML: an error says something and names a place in the file, whatever the file holds.
+// FuzzYAML checks that every error has a message and a position in the file.
 func FuzzYAML(f *testing.F) {
 	for _, text := range []string{
 		"host: a\n", "host:\u00a0a\n", "“host”: [\n", "\t- ’\n", "a: |\n ‘\n", "```", "host: \"\\ufffd", "\xff\xfe\x00", "é\xe9",
@@ -177,10 +177,10 @@ func FuzzYAML(f *testing.F) {
 		var got settings
 		err := textfile.DecodeYAML(raw, &got)
 		if err != nil && strings.TrimSpace(err.Error()) == "" {
-			t.Fatalf("refused without a word: %#v", err)
+			t.Fatalf("error without a message: %#v", err)
 		}
 		if err == nil && strings.HasPrefix(got.Host, "“") && !strings.ContainsAny(string(textfile.Decode(raw)), `"'|>\`) {
-			t.Fatalf("took a typographic quote: %q", got.Host)
+			t.Fatalf("accepted a typographic quote: %q", got.Host)
 		}
 	})
 }

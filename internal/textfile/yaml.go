@@ -13,11 +13,10 @@ import (
 	"github.com/goccy/go-yaml/parser"
 )
 
-// DecodeYAML decodes a configuration file strictly into what a pointer points to: an unknown key is an error, and a key
-// without a value keeps its default. Errors say where, as [line:column]. Where the cause is a character that looks like
-// another one, they name it and say what to type. io.EOF says that there was nothing but comments.
-//
-// Time and memory are bounded for any input: see limits.go.
+// DecodeYAML strictly decodes a configuration file into a pointer: an unknown key is an error, and a key without
+// a value keeps its default. Errors include the position as [line:column]. If a look-alike character is the
+// cause, they name it and its replacement. io.EOF means that the file has only comments. Time and memory are
+// bounded for any input: see limits.go.
 func DecodeYAML(raw []byte, into any) error {
 	plain := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(Decode(raw)))
 	if err := checkText(plain); err != nil {
@@ -76,7 +75,7 @@ func (t typed) parse() (ast.Node, error) {
 	return body, nil
 }
 
-// EncodeYAML writes a configuration so that YAML reads the same again.
+// EncodeYAML encodes a configuration so that it decodes to the same value.
 func EncodeYAML(value any) (string, error) {
 	raw, err := yaml.MarshalWithOptions(value, yaml.CustomMarshaler(func(s string) ([]byte, error) {
 		if len(s) > maxMessage { // the library would tokenize it, whatever it holds

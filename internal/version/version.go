@@ -10,14 +10,14 @@ import (
 	"strings"
 )
 
-// Build is what a program was built from.
+// Build identifies the source of a binary.
 type Build struct {
-	Tag      string // v1.2.3; empty: the commit has none
-	Commit   string // empty: not known, as in a build from an archive of the source
-	Modified bool   // the source was not that of the commit
+	Tag      string // v1.2.3; empty for an untagged commit
+	Commit   string // empty if unknown, as in a build from a source archive
+	Modified bool   // the source had uncommitted changes
 }
 
-// Current is the program that runs.
+// Current returns the build of the running binary.
 func Current() Build {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
@@ -27,7 +27,7 @@ func Current() Build {
 }
 
 const (
-	commitDigits = 12 // as Go's own versions have
+	commitDigits = 12 // as in Go's pseudo-versions
 	dirty        = "+dirty"
 )
 
@@ -42,7 +42,7 @@ func fromBuildInfo(info *debug.BuildInfo) Build {
 		}
 	}
 	b.Tag = strings.TrimSuffix(info.Main.Version, dirty)
-	// Where there is no tag Go makes a version of the commit's time and name.
+	// Without a tag, Go derives a pseudo-version from the commit's time and hash.
 	if b.Tag == "(devel)" || b.Commit != "" && strings.HasSuffix(b.Tag, "-"+shortCommit(b.Commit)) {
 		b.Tag = ""
 	}
@@ -51,7 +51,7 @@ func fromBuildInfo(info *debug.BuildInfo) Build {
 
 func shortCommit(commit string) string { return commit[:min(len(commit), commitDigits)] }
 
-// String is "v1.2.3 (0123456789ab)", with "modified" behind the commit if the source was.
+// String returns "v1.2.3 (0123456789ab)", with "modified" after the commit if there were uncommitted changes.
 func (b Build) String() string {
 	commit := cmp.Or(shortCommit(b.Commit), "commit unknown")
 	switch {
@@ -68,5 +68,5 @@ func Line(program string) string {
 	return fmt.Sprintf("%s %v, %s, %s", program, Current(), runtime.Version(), Platform())
 }
 
-// Platform is the system that the program was built for.
+// Platform returns the platform that the binary was built for.
 func Platform() string { return runtime.GOOS + "/" + runtime.GOARCH }

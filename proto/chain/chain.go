@@ -1,16 +1,16 @@
-// Package chain ties the events of a witness together, so that a reader of an export sees when one of them was
-// removed, put in, moved or changed. A program in another language can do the same from this text alone.
+// Package chain links the events of a witness in a hash chain, so that the reader of an export can detect
+// removed, inserted, reordered or modified events. This description is enough to implement it in another language.
 //
 // The hash of an event is SHA-256 over, in this order:
 //
-//   - the hash of the event before it, 32 bytes; 32 zeroes before the first event that has one
-//   - each number as 8 bytes, big-endian: sequence, time in milliseconds since 1970, revision, epoch, the revision
-//     that a change was based on
-//   - each text as its length in bytes (8 bytes, big-endian) and the bytes: kind, pair, host, procedure, by, call,
-//     from, request, outcome
+//   - the hash of the previous event, 32 bytes; 32 zero bytes for the first hashed event
+//   - each number as 8 bytes, big-endian: sequence, time in milliseconds since 1970, revision, epoch, the
+//     revision that a change was based on
+//   - each string as its length in bytes (8 bytes, big-endian) and the bytes: kind, pair, host, procedure, by,
+//     call, from, request, outcome
 //
-// The names and sentences for people (pair_name, cause) are left out: a later release may word them better, and
-// nodes of two releases must come to one hash.
+// Display texts (pair_name, cause) are excluded: a later release may reword them, and nodes of different releases
+// must compute the same hash.
 package chain
 
 import (
@@ -18,7 +18,7 @@ import (
 	"encoding/binary"
 )
 
-// Hash is that of an event; zero for one that was recorded before every node knew of the chain.
+// Hash is the hash of an event. It is zero for events recorded before every node supported the chain.
 type Hash [sha256.Size]byte
 
 // Link holds the hashed fields of an event.
@@ -33,7 +33,7 @@ type Link struct {
 	Request, Outcome string
 }
 
-// Next is the hash of an event behind another.
+// Next returns the hash of an event, given the hash of its predecessor.
 func Next(previous Hash, l Link) Hash {
 	b := append([]byte{}, previous[:]...)
 	for _, n := range []uint64{l.Sequence, uint64(l.AtMs), l.Revision, l.Epoch, l.BasedOn} {

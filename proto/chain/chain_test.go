@@ -8,17 +8,17 @@ import (
 	"github.com/witnessd/witnessd/proto/chain"
 )
 
-// TestNext: every field counts, and so does where one ends and the next begins. The first hash is fixed: other
-// programs rely on it.
+// The hash depends on every field and on the field boundaries. The first hash is fixed, because other programs
+// rely on it.
 func TestNext(t *testing.T) {
 	l := chain.Link{Sequence: 1, AtMs: 2, Revision: 3, Epoch: 4, BasedOn: 5, Kind: "CHANGE", Pair: "p", Host: "h",
 		Procedure: "r", By: "b", Call: "Pause", From: "f", Request: "q", Outcome: "OK"}
 	first := chain.Next(chain.Hash{}, l)
 	const want = "16be588a50827c6f669358b459ac9d477fd229af09453f1a9bc9bf9825ea05b2"
 	if got := hex.EncodeToString(first[:]); got != want {
-		t.Errorf("the hash is %s, and was %s", got, want)
+		t.Errorf("got hash %s, want %s", got, want)
 	}
-	seen := map[chain.Hash]string{first: "as it is", chain.Next(first, l): "behind itself"}
+	seen := map[chain.Hash]string{first: "unchanged", chain.Next(first, l): "chained to itself"}
 	v := reflect.ValueOf(&l).Elem()
 	for i := range v.NumField() {
 		was := reflect.New(v.Field(i).Type()).Elem()
@@ -33,7 +33,7 @@ func TestNext(t *testing.T) {
 		}
 		h := chain.Next(chain.Hash{}, l)
 		if other, ok := seen[h]; ok {
-			t.Errorf("%s changed gives the hash of %s", v.Type().Field(i).Name, other)
+			t.Errorf("changing %s gives the same hash as %s", v.Type().Field(i).Name, other)
 		}
 		seen[h] = v.Type().Field(i).Name
 		v.Field(i).Set(was)
@@ -41,6 +41,6 @@ func TestNext(t *testing.T) {
 	moved := l
 	moved.Call, moved.From = l.Call+l.From, ""
 	if _, ok := seen[chain.Next(chain.Hash{}, moved)]; ok {
-		t.Error("a text that ends later gives the same hash")
+		t.Error("moving a field boundary gives the same hash")
 	}
 }

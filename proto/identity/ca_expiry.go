@@ -11,20 +11,20 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// caWarningDelay is how long before its expiry a CA certificate is warned of, at most. It is longer than for a leaf,
+// caWarningDelay is the maximum warning period before a CA certificate expires. It is longer than for a leaf,
 // because the replacement has to reach every node, host and user.
 const caWarningDelay = 90 * 24 * time.Hour
 
-// CAExpiry says when a root or intermediate CA certificate expires.
+// CAExpiry describes the expiry of a root or intermediate CA certificate.
 type CAExpiry struct {
 	Subject string
 	Root    bool
-	File    string // that holds it
+	File    string // contains the certificate
 	Expires time.Time
 	RenewBy time.Time // when warnings begin
 }
 
-// Warning names the certificate and its date; it is empty before RenewBy.
+// Warning returns a text with the certificate's name and expiry date, or "" before RenewBy.
 func (c CAExpiry) Warning(at time.Time) string {
 	if at.Before(c.RenewBy) {
 		return ""
@@ -40,7 +40,7 @@ func (c CAExpiry) Warning(at time.Time) string {
 		c.Expires.UTC().Format(minute))
 }
 
-// Remedy says how to replace the certificate.
+// Remedy returns instructions for replacing the certificate.
 func (c CAExpiry) Remedy() string {
 	if c.Root {
 		return "renew the CA certificate and copy it to every node, host and user, or change to a new CA " +
@@ -54,7 +54,7 @@ func (c CAExpiry) Remedy() string {
 // identity's own certificate, and the trusted certificates that its peers' chains end in. False: none is known.
 func (k *Keeper) CAExpiry() (CAExpiry, bool) { return k.now.Load().chains.earliestExpiry() }
 
-// CAWarning returns what to tell about [Keeper.CAExpiry] now, with its remedy; empty if nothing.
+// CAWarning returns the current warning and remedy for [Keeper.CAExpiry], or "" if there is none.
 func (k *Keeper) CAWarning() string {
 	if ca, known := k.CAExpiry(); known && Due(ca.RenewBy) {
 		return ca.Warning(clock.Now()) + ": " + ca.Remedy()
@@ -62,7 +62,7 @@ func (k *Keeper) CAWarning() string {
 	return ""
 }
 
-// chains follows the CA certificates in use for one version of an identity's files.
+// chains tracks the CA certificates in use for one version of an identity's files.
 type chains struct {
 	files   Files
 	trusted []*x509.Certificate
@@ -95,8 +95,8 @@ func (c *chains) earliestExpiry() (CAExpiry, bool) {
 	return *c.earliest, true
 }
 
-// addPeer takes note of the trusted certificate that a verified peer depends on. The peer itself warns of the rest of
-// its chain.
+// addPeer records the trusted certificate that a verified peer depends on. The peer itself warns about the rest
+// of its chain.
 func (c *chains) addPeer(chain []*x509.Certificate) {
 	issuer := string(chain[0].RawIssuer) + string(chain[0].AuthorityKeyId)
 	c.mu.Lock()

@@ -14,7 +14,7 @@ import (
 
 const day = 24 * hour
 
-// withLifetime returns b's certificate again with the same key, ten years old and with another end.
+// withLifetime reissues b's certificate with the same key, a start ten years ago, and another expiry.
 func (b *branch) withLifetime(t *testing.T, issuer *branch, left time.Duration) *branch {
 	t.Helper()
 	template := *b.cert
@@ -47,7 +47,7 @@ func TestCAExpiry(t *testing.T) {
 		chain, trusted []*branch
 		want           []string
 	}{
-		"all last long": {[]*branch{middleFor(long)}, []*branch{rootFor(long)}, nil},
+		"nothing expires soon": {[]*branch{middleFor(long)}, []*branch{rootFor(long)}, nil},
 		"root": {[]*branch{middleFor(long)}, []*branch{rootFor(80 * day)},
 			[]string{`the root CA certificate "root" in `, "ca.crt expires on", "every node, host and user"}},
 		"intermediate": {[]*branch{middleFor(day)}, []*branch{rootFor(long)},
@@ -76,7 +76,7 @@ func TestCAExpiry(t *testing.T) {
 	}
 }
 
-// A node's own chain is in order, but its copy of the hosts' root is not.
+// A node's own chain is fine, but its copy of the hosts' root is expiring.
 func TestCAExpiryOfPeers(t *testing.T) {
 	var files []identity.Files
 	var roots []*branch

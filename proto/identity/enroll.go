@@ -32,15 +32,15 @@ type Token struct {
 
 const tokenMark = "wt1"
 
-// String is the token as people copy it.
+// String returns the token in the form that users copy.
 func (t Token) String() string {
 	return strings.Join([]string{tokenMark, t.ID, t.Secret, base64.RawURLEncoding.EncodeToString(t.Authority[:])}, ".")
 }
 
-// Hash is what the witness keeps of the secret.
+// Hash returns the hash of the secret, which the witness stores.
 func (t Token) Hash() [sha256.Size]byte { return sha256.Sum256([]byte(t.Secret)) }
 
-// ParseToken reads a token. Its errors repeat nothing of it.
+// ParseToken parses a token. Its errors never quote the input.
 func ParseToken(s string) (Token, error) {
 	parts := strings.Split(strings.TrimSpace(s), ".")
 	bad := errors.New("this is not a whole token: copy it again, or make a new one with witnessctl token create")
@@ -56,8 +56,8 @@ func ParseToken(s string) (Token, error) {
 	return t, nil
 }
 
-// Enrolling are the credentials of a gRPC client that has no certificate yet, towards a node whose CA has the
-// fingerprint. The node is known before anything is sent to it.
+// Enrolling returns gRPC credentials for a client without a certificate. They accept only a node whose CA has the
+// fingerprint, and verify that before any request is sent.
 func Enrolling(fingerprint [sha256.Size]byte) credentials.TransportCredentials {
 	return enrolling{fingerprint: fingerprint}
 }
@@ -128,7 +128,7 @@ func (k *Keeper) Superseded() bool {
 	})
 }
 
-// ofWitness reports whether a is a built-in CA. Several external CAs may be trusted permanently.
+// isBuiltinCA reports whether a is a built-in CA. Several external CAs may be trusted permanently.
 func ofWitness(a *x509.Certificate) bool {
 	return a != nil && slices.ContainsFunc(a.URIs, func(u *url.URL) bool {
 		return u.Scheme == Scheme && u.Path == "/authority"
@@ -166,7 +166,7 @@ type Renewal struct {
 	former *material
 }
 
-// Renew begins a renewal, unless the files are not those in force.
+// Renew begins a renewal. It fails if the files differ from those in use.
 func (k *Keeper) Renew() (Renewal, error) {
 	r := Renewal{k, k.now.Load()}
 	return r, k.files.checkUnchanged(r.former)
@@ -200,5 +200,5 @@ func (r Renewal) Check(certificate []byte) error {
 	return r.keeper.files.checkUnchanged(m)
 }
 
-// Due reports whether an instant has come, by the wall clock.
+// Due reports whether the wall clock has reached the given time.
 func Due(t time.Time) bool { return !clock.Now().Before(t) }

@@ -17,29 +17,28 @@ import (
 
 // Files holds the paths of the PEM files of an identity.
 type Files struct {
-	// Cert is the identity's certificate, with the intermediate ones behind it, and Key its private key.
+	// Cert is the identity's certificate, followed by any intermediates. Key is its private key.
 	Cert string `yaml:"cert"`
 	Key  string `yaml:"key"`
-	// CA holds the certificates of the CAs that are trusted. During a change of CA it holds both.
+	// CA holds the trusted CA certificates. During a CA rotation it holds both the old and the new one.
 	CA string `yaml:"ca"`
-	// Revoked holds the CAs' lists of revoked certificates (CRL), one after the other; empty: revoked.crl beside
-	// CA, if there is one.
+	// Revoked holds the concatenated CRLs of the CAs. The default is revoked.crl next to CA, if that exists.
 	Revoked string `yaml:"revoked"`
 }
 
 // checkNotWritable returns an error naming the files that other users can write.
 func (f Files) checkNotWritable() error { return CheckNotWritable(f.Cert, f.Key, f.CA, f.listsPath()) }
 
-// material is what the files held at one moment.
+// material is one loaded version of the files.
 type material struct {
-	sum     [sha256.Size]byte // of all files but the lists of revoked certificates
+	sum     [sha256.Size]byte // of all files except the CRLs
 	self    Identity
 	pair    tls.Certificate
 	roots   *x509.CertPool
 	trusted []byte              // the same, PEM
-	issuer  *x509.Certificate   // of pair, if it signed that itself; else nil
-	signers []*x509.Certificate // whose lists of revoked certificates can be judged: roots, and intermediate ones of pair
-	revoked revoked             // the lists in force
+	issuer  *x509.Certificate   // the trusted CA that directly signed pair, or nil
+	signers []*x509.Certificate // CAs whose CRLs can be verified: roots, and the intermediates of pair
+	revoked revoked             // the active CRLs
 	chains  *chains
 }
 
@@ -75,7 +74,7 @@ func (f Files) read(known *material) (*material, error) {
 	m.signers = append(m.signers, authorities...)
 	for _, a := range authorities {
 		m.roots.AddCert(a)
-		// The CA's own certificate goes along, for a host that has nothing yet but the fingerprint in its token.
+		// Send the CA certificate too, because an enrolling host has only the fingerprint in its token.
 		if bytes.Equal(a.RawSubject, m.pair.Leaf.RawIssuer) && m.pair.Leaf.CheckSignatureFrom(a) == nil {
 			m.issuer = a
 			if len(m.pair.Certificate) == 1 {
@@ -86,7 +85,7 @@ func (f Files) read(known *material) (*material, error) {
 	return m, nil
 }
 
-// readPair reads the identity's own certificate and key. The key may lie in the certificate's file too.
+// readPair reads the identity's certificate and key, which may share a file.
 func (m *material) readPair(cert, key []byte) (err error) {
 	if _, err = decodePEM(cert); err != nil {
 		return err
@@ -108,7 +107,7 @@ func (m *material) readPair(cert, key []byte) (err error) {
 	return err
 }
 
-// loadKeyPair reads certificate and key as they lie there now.
+// loadKeyPair reads the current certificate and key files.
 func (f Files) loadKeyPair() (tls.Certificate, error) {
 	cert, err := textfile.Read(f.Cert)
 	if err != nil {
@@ -121,7 +120,7 @@ func (f Files) loadKeyPair() (tls.Certificate, error) {
 	return tls.X509KeyPair(cert, key)
 }
 
-// Certificates reads a file of one or more certificates, PEM. One that was cut is an error, never left out.
+// Certificates parses one or more PEM certificates. A truncated certificate is an error and is never skipped.
 func Certificates(raw []byte) ([]*x509.Certificate, error) {
 	all, err := decodePEM(raw)
 	if err != nil {
@@ -139,8 +138,9 @@ func Certificates(raw []byte) ([]*x509.Certificate, error) {
 	return list, nil
 }
 
-// decodePEM returns the PEM blocks of a file, at least one; with an error those that are whole. Package pem passes over
-// a block that was cut, as a copy onto a full disk leaves it: hence the count of marks.
+// decodePEM returns the PEM blocks of a file, which must have at least one. On error it returns the complete
+// blocks. It counts BEGIN markers, because package pem skips a truncated block, such as a copy to a full disk
+// leaves.
 func decodePEM(raw []byte) ([]*pem.Block, error) {
 	raw = textfile.Decode(raw)
 	marks := bytes.Count(raw, []byte("-----BEGIN ")) + bytes.Count(raw, []byte("-----END "))
@@ -157,8 +157,8 @@ func decodePEM(raw []byte) ([]*pem.Block, error) {
 	return all, nil
 }
 
-// leeway is how much later than now a certificate may begin: hosts' wall clocks are behind by minutes, and not every
-// CA dates certificates back.
+// leeway is how far in the future a certificate's validity may begin. Wall clocks can lag by minutes, and not
+// every CA backdates its certificates.
 const leeway = 5 * time.Minute
 
 // verifyChain verifies a peer's chain for the given use against the current CAs and CRLs. If dated is false, the

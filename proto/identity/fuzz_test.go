@@ -25,12 +25,12 @@ func FuzzParse(f *testing.F) {
 		}
 		again, err := identity.Parse(who.URI())
 		if err != nil || !again.Equal(who) {
-			t.Errorf("%q is %v, and again %v: %v", text, who, again, err)
+			t.Errorf("%q parsed as %v, then as %v: %v", text, who, again, err)
 		}
 	})
 }
 
-// FuzzToken: what is taken for a token is one, and is the same when it is copied again.
+// FuzzToken checks that an accepted token round-trips.
 func FuzzToken(f *testing.F) {
 	good := identity.Token{ID: "id", Secret: "secret", Authority: [32]byte{1}}.String()
 	f.Add(good)
@@ -43,12 +43,12 @@ func FuzzToken(f *testing.F) {
 			return
 		}
 		if again, err := identity.ParseToken(token.String()); err != nil || again != token {
-			t.Errorf("%q is %v, and again %v: %v", text, token, again, err)
+			t.Errorf("%q parsed as %v, then as %v: %v", text, token, again, err)
 		}
 	})
 }
 
-// addSeeds are what a CA has written, whole, and spoilt as copies are.
+// addSeeds adds a CA's output, both intact and with typical copy errors.
 func addSeeds(f *testing.F) (ca []byte) {
 	f.Helper()
 	house := identitytest.New(f, "house")
@@ -64,8 +64,8 @@ func addSeeds(f *testing.F) (ca []byte) {
 	return house.CertPEM()
 }
 
-// FuzzCertificates reads any file as certificates, as a node's answer to a renewal is read. Each mark of a beginning
-// that is taken has brought one.
+// FuzzCertificates parses arbitrary input, as in a node's response to a renewal. On success, each BEGIN marker
+// must yield a certificate.
 func FuzzCertificates(f *testing.F) {
 	addSeeds(f)
 	f.Fuzz(func(t *testing.T, raw []byte) {
@@ -82,8 +82,7 @@ func FuzzCertificates(f *testing.F) {
 	})
 }
 
-// FuzzRevoked reads any file as lists of revoked certificates. What holds none is an error, and so is what holds more
-// than was taken.
+// FuzzRevoked parses arbitrary input as CRLs. Input without a CRL, or with a skipped one, must return an error.
 func FuzzRevoked(f *testing.F) {
 	signers, err := identity.Certificates(addSeeds(f))
 	if err != nil {

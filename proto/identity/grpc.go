@@ -11,10 +11,10 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// HTTP2 is what gRPC speaks, among the protocols of a handshake.
+// HTTP2 is the ALPN protocol of gRPC.
 const HTTP2 = "h2"
 
-// Info is what a gRPC connection knows of its peer.
+// Info describes the peer of a gRPC connection.
 type Info struct {
 	credentials.CommonAuthInfo
 	Peer Identity // zero if the peer sent no certificate
@@ -77,5 +77,5 @@ func (transport) Info() credentials.ProtocolInfo {
 
 func (t transport) Clone() credentials.TransportCredentials { return t }
 
-// OverrideServerName does nothing: machines' names are not asked for.
+// OverrideServerName does nothing, because host names are not verified.
 func (transport) OverrideServerName(string) error { return nil }

@@ -9,8 +9,8 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// BenchmarkHandshake is what a new connection costs both sides together: after a restart of the whole witness every
-// agent comes at once.
+// BenchmarkHandshake measures a new connection's cost for both sides together. After a restart of the whole
+// witness, all agents reconnect at once.
 func BenchmarkHandshake(b *testing.B) {
 	house := identitytest.New(b, "house")
 	node, host := house.Keeper(identity.Node, "n1"), house.Keeper(identity.Host, "db1")

@@ -33,7 +33,7 @@ const (
 	User Kind = "user"
 )
 
-// Role is what a user may do; each includes the one before.
+// Role is a user's permission level. Each role includes the previous one.
 type Role string
 
 // The roles of users.
@@ -43,7 +43,7 @@ const (
 	Admin    Role = "admin"    // everything else
 )
 
-// roles lists them, the least first.
+// roles returns all roles, least privileged first.
 func roles() []Role { return []Role{Viewer, Operator, Admin} }
 
 // Includes reports whether r has all permissions of other.
@@ -57,17 +57,17 @@ type Identity struct {
 	Witness string
 	Kind    Kind
 	Name    string
-	Role    Role     // of a user only
-	Labels  []string // KEY=VALUE, sorted; of a user only; none: all pairs
+	Role    Role     // users only
+	Labels  []string // KEY=VALUE, sorted; users only; empty: all pairs
 }
 
-// Limits of what a certificate may say.
+// Limits on the identity in a certificate.
 const (
 	maxName   = 63
 	maxLabels = 16
 )
 
-// URI is the identity as a certificate has it.
+// URI returns the identity as it appears in a certificate.
 func (i Identity) URI() *url.URL {
 	u := &url.URL{Scheme: Scheme, Host: i.Witness, Path: "/" + string(i.Kind) + "/" + i.Name}
 	if i.Kind == User {
@@ -79,7 +79,7 @@ func (i Identity) URI() *url.URL {
 	return u
 }
 
-// String names the identity for people: "host db1", "user alice (operator, team=payroll)".
+// String formats the identity for display: "host db1", "user alice (operator, team=payroll)".
 func (i Identity) String() string {
 	switch {
 	case i.Kind == "":
@@ -143,7 +143,7 @@ func Parse(u *url.URL) (Identity, error) {
 	if err != nil {
 		return bad(err)
 	}
-	// A key that is not known could be a limit which a newer release understands.
+	// An unknown key could be a restriction added by a newer release.
 	if _, ok := query["label"]; len(query) > 1 || len(query) == 1 && !ok {
 		return bad(errors.New("only label may follow the question mark"))
 	}
@@ -176,7 +176,7 @@ func Of(cert *x509.Certificate) (Identity, error) {
 	return found, nil
 }
 
-// CheckName refuses a name that a shell, a file system or a table would trip over.
+// CheckName rejects names that are unsafe in a shell, a file name or a table.
 func CheckName(what, s string) error {
 	ok := s != "" && len(s) <= maxName && s[0] != '.' && s[0] != '-'
 	for _, c := range s {
@@ -192,7 +192,7 @@ func CheckName(what, s string) error {
 	return fmt.Errorf("%s (%q) must be up to %d ASCII letters, digits, '-', '_' and '.'", what, s, maxName)
 }
 
-// CheckLabel refuses what is not KEY=VALUE of two names.
+// CheckLabel requires the form KEY=VALUE, where both parts are valid names.
 func CheckLabel(s string) error {
 	key, value, ok := strings.Cut(s, "=")
 	if !ok {

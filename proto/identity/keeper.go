@@ -63,14 +63,14 @@ func Open(f Files, kind Kind, log *slog.Logger) (*Keeper, error) {
 // Self returns the local identity. It never changes: Reload rejects a certificate with another identity.
 func (k *Keeper) Self() Identity { return k.now.Load().self }
 
-// Authorities are the certificates, PEM, of those that this process trusts now.
+// Authorities returns the currently trusted CA certificates as PEM.
 func (k *Keeper) Authorities() []byte { return k.now.Load().trusted }
 
-// Expires is the end of the present certificate.
+// Expires returns when the current certificate expires.
 func (k *Keeper) Expires() time.Time { return k.now.Load().pair.Leaf.NotAfter }
 
-// How long before its end a certificate should have been replaced. That of a host may be renewed by itself, which is
-// tried from ten days before the end of a month on.
+// How long before expiry a certificate should have been replaced. A host's certificate may renew automatically,
+// starting ten days before expiry for a lifetime of one month.
 const (
 	lastMonth = 30 * 24 * time.Hour
 	lastWeek  = 7 * 24 * time.Hour
@@ -87,7 +87,7 @@ func (k *Keeper) RenewBy() time.Time {
 	return renewBy(m.pair.Leaf, lastMonth)
 }
 
-// renewBy is at most before ahead of a certificate's end, and less for a short-lived one.
+// renewBy returns the certificate's expiry minus before, or minus a shorter period if it is short-lived.
 func renewBy(c *x509.Certificate, before time.Duration) time.Time {
 	lifetime, share := c.NotAfter.Sub(c.NotBefore), time.Duration(4)
 	if lifetime < 2*lastWeek {
@@ -187,7 +187,7 @@ func (k *Keeper) Reload(ctx context.Context) {
 	k.closeUntrusted(ctx, next)
 }
 
-// readReplacement reads what is to take old's place.
+// readReplacement loads the files that replace old.
 func (k *Keeper) readReplacement(old *material) (*material, error) {
 	m, err := k.files.read(old)
 	if err != nil {
@@ -281,8 +281,8 @@ func (k *Keeper) tlsConfig(use x509.ExtKeyUsage, accept Accept, protocols []stri
 			return &k.now.Load().pair, nil
 		},
 		ClientAuth: tls.RequireAnyClientCert,
-		// The chain is verified below, against what is trusted at that moment; crypto/tls would hold on to the
-		// CAs of the start, and would ask for a machine's name.
+		// The chain is verified below, against the currently trusted CAs. crypto/tls would keep using the CAs from
+		// startup, and would require a host name.
 		InsecureSkipVerify: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
 			return k.verifyPeer(s.PeerCertificates, use, accept)
@@ -290,7 +290,7 @@ func (k *Keeper) tlsConfig(use x509.ExtKeyUsage, accept Accept, protocols []stri
 	}
 }
 
-// What a peer's certificate must be good for, by what this side of a connection is.
+// The key usage required of the peer's certificate, by the local side of the connection.
 const (
 	clientUse = x509.ExtKeyUsageServerAuth
 	serverUse = x509.ExtKeyUsageClientAuth
@@ -308,7 +308,7 @@ func (k *Keeper) Server(raw net.Conn, limit time.Duration, accept Accept, protoc
 	return k.handshakeWithin(limit, k.serverConn(raw, accept, protocols), serverUse, protocols)
 }
 
-// handshakeWithin bounds a handshake by a deadline on the connection, which it takes off again.
+// handshakeWithin runs a handshake under a connection deadline, which it clears afterwards.
 func (k *Keeper) handshakeWithin(limit time.Duration, t *tls.Conn, use x509.ExtKeyUsage, protocols []string) (
 	net.Conn, Info, error,
 ) {
@@ -339,7 +339,7 @@ func (k *Keeper) serverConn(raw net.Conn, accept Accept, protocols []string) *tl
 	return tls.Server(raw, config)
 }
 
-// conn is an open connection of which the peer is known.
+// conn is an open connection with a known peer.
 type conn struct {
 	net.Conn
 	raw    net.Conn // below TLS
@@ -388,7 +388,7 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// Read is where a client learns that its certificate was refused.
+// Read implements net.Conn. A client first sees the rejection of its certificate here.
 func (c *conn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	return n, c.keeper.explainRefusal(err)

@@ -45,13 +45,14 @@ func TestHandshakes(t *testing.T) {
 		want           string // empty: it succeeds
 	}{
 		{"a host and a node", host(home.Files(db1, hour)), node(), identity.Named(identity.Node, "n1"), ""},
-		{"another node than named", host(home.Files(db1, hour)), node(), identity.Named(identity.Node, "n2"), "not node n2"},
-		{"a host in a node's place", home.Keeper(identity.Host, "db1"), home.Keeper(identity.Host, "db2"),
+		{"wrong node name", host(home.Files(db1, hour)), node(), identity.Named(identity.Node, "n2"), "not node n2"},
+		{"a host instead of a node", home.Keeper(identity.Host, "db1"), home.Keeper(identity.Host, "db2"),
 			identity.Only(identity.Node), "not expected"},
 		{"expired", host(home.At(now.Add(-2*hour)).Files(db1, hour)), node(), identity.Only(identity.Node), "expired"},
 		{"not yet valid", host(home.At(now.Add(hour)).Files(db1, hour)), node(), identity.Only(identity.Node), "not yet valid"},
-		{"of another authority", other.Keeper(identity.Host, "db1"), node(), identity.Only(identity.Node), "unknown authority"},
-		{"of another witness", host(trusting), identitytest.Open(t, both, identity.Node), identity.Only(identity.Node), "another witness"},
+		{"from another CA", other.Keeper(identity.Host, "db1"), node(), identity.Only(identity.Node), "unknown authority"},
+		{"from another witness",
+			host(trusting), identitytest.Open(t, both, identity.Node), identity.Only(identity.Node), "another witness"},
 		{"revoked", host(revoked), identitytest.Open(t, guarded, identity.Node), identity.Only(identity.Node), "revoked"},
 		{"a user poses as a node", home.Keeper(identity.Host, "db1"), home.Keeper(identity.User, "eve"),
 			func(identity.Identity) error { return nil }, "incompatible key usage"},
@@ -63,8 +64,8 @@ func TestHandshakes(t *testing.T) {
 	}
 }
 
-// TestReload: replaced files count for the next connection and leave the open ones alone; a revoked certificate's are
-// closed; bad files change nothing.
+// Replaced files apply to new connections and leave open ones alone. Connections with a revoked certificate are
+// closed. Invalid files change nothing.
 func TestReload(t *testing.T) {
 	home, ctx := identitytest.New(t, "house"), t.Context()
 	hostFiles := home.Files(identity.Identity{Kind: identity.Host, Name: "db1"}, hour)
@@ -99,7 +100,7 @@ func TestReload(t *testing.T) {
 		do   func()
 	}{
 		{"another identity", func() { home.Replace(hostFiles, identity.Identity{Kind: identity.Host, Name: "db2"}, hour) }},
-		{"a key that is not its own", func() {
+		{"mismatched key", func() {
 			home.Replace(hostFiles, identity.Identity{Kind: identity.Host, Name: "db1"}, hour)
 			key, _ := authority.NewKey()
 			raw, _ := authority.KeyPEM(key)
@@ -129,7 +130,7 @@ func TestReload(t *testing.T) {
 		t.Errorf("the connection of a revoked certificate: %v", err)
 	}
 	if _, _, err := identitytest.Connect(t, host, node, anyone, anyone); err != nil {
-		t.Errorf("with the certificate that took its place: %v", err)
+		t.Errorf("with the replacement certificate: %v", err)
 	}
 }
 
@@ -141,9 +142,9 @@ func TestOpenRefuses(t *testing.T) {
 		do   func(identity.Files)
 		want string
 	}{
-		{"key for all", func(f identity.Files) { _ = os.Chmod(f.Key, 0o644) }, "chmod 600"},
-		{"no authority", func(f identity.Files) { writeTestFile(t, f.CA, nil) }, "no PEM file"},
-		{"half an authority", func(f identity.Files) {
+		{"world-readable key", func(f identity.Files) { _ = os.Chmod(f.Key, 0o644) }, "chmod 600"},
+		{"no CA", func(f identity.Files) { writeTestFile(t, f.CA, nil) }, "no PEM file"},
+		{"truncated CA", func(f identity.Files) {
 			writeTestFile(t, f.CA, append(home.CertPEM()[:200:200], home.CertPEM()...))
 		}, "truncated"},
 		{"another kind", func(f identity.Files) {
@@ -168,7 +169,7 @@ func TestSweepLeavesNothing(t *testing.T) {
 	}
 	_ = dialed.Close()
 	if _, err := called.Read(make([]byte, 1)); err == nil {
-		t.Error("a closed connection brings something")
+		t.Error("read data from a closed connection")
 	} else if !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Errorf("a closed connection ends with %v", err)
 	}
@@ -219,7 +220,7 @@ func TestTwoIdentities(t *testing.T) {
 	}
 }
 
-// TestSuperseded: in a change of CA it shows who has no certificate of the new one yet.
+// During a CA rotation, Superseded reports the identities that have no certificate from the new CA yet.
 func TestSuperseded(t *testing.T) {
 	h := identitytest.New(t, "house")
 	next, db1 := h.Successor(), identity.Identity{Kind: identity.Host, Name: "db1"}
@@ -230,10 +231,10 @@ func TestSuperseded(t *testing.T) {
 		change func()
 		want   bool
 	}{
-		{"one authority", func() {}, false},
+		{"one CA", func() {}, false},
 		{"both are trusted", func() { identitytest.Trust(f, h, next) }, true},
-		{"a certificate of the next one", func() { next.Replace(f, db1, hour) }, false},
-		{"the next one alone", func() { identitytest.Trust(f, next) }, false},
+		{"a certificate from the new CA", func() { next.Replace(f, db1, hour) }, false},
+		{"only the new CA", func() { identitytest.Trust(f, next) }, false},
 	} {
 		step.change()
 		k.Reload(t.Context())
@@ -243,7 +244,7 @@ func TestSuperseded(t *testing.T) {
 	}
 }
 
-// TestRenewBy: a short-lived certificate is not one that nobody has renewed, and nobody is told of it all the time.
+// A short-lived certificate must not cause a permanent expiry warning.
 func TestRenewBy(t *testing.T) {
 	h := identitytest.New(t, "house")
 	const day = 24 * hour
@@ -260,12 +261,12 @@ func TestRenewBy(t *testing.T) {
 	} {
 		k := identitytest.Open(t, h.Files(tt.who, tt.valid), tt.who.Kind)
 		if left := k.Expires().Sub(k.RenewBy()).Round(hour); left != tt.left {
-			t.Errorf("%v, for %v: %v before its end, want %v", tt.who, tt.valid, left, tt.left)
+			t.Errorf("%v, lifetime %v: %v before expiry, want %v", tt.who, tt.valid, left, tt.left)
 		}
 	}
 }
 
-// TestRenewableInPlace: what is renewed has a file of its own, for the new certificate takes the whole file's place.
+// Only a certificate in its own file is renewable, because renewal replaces the whole file.
 func TestRenewableInPlace(t *testing.T) {
 	f := identitytest.New(t, "house").Files(identity.Identity{Kind: identity.Host, Name: "db1"}, hour)
 	renewable := func() bool {
@@ -273,7 +274,7 @@ func TestRenewableInPlace(t *testing.T) {
 		return ok
 	}
 	if !renewable() {
-		t.Error("a certificate beside its key cannot be renewed")
+		t.Error("a certificate with a separate key file is not renewable")
 	}
 	var both []byte
 	for _, path := range []string{f.Cert, f.Key} {
@@ -285,6 +286,6 @@ func TestRenewableInPlace(t *testing.T) {
 	}
 	writeTestFile(t, f.Cert, both)
 	if f.Key = f.Cert; renewable() {
-		t.Error("a renewal would remove the key, which lies in the certificate's file")
+		t.Error("a renewal would remove the key from the certificate's file")
 	}
 }

@@ -24,10 +24,10 @@ func Refusal(err error) error {
 // Obstacle records why a connection failed. gRPC itself reports only a broken pipe, or nothing.
 type Obstacle struct {
 	mu  sync.Mutex
-	err error // the first: what follows comes of it
+	err error // the first error; later ones result from it
 }
 
-// Note remembers an error, unless there is one already; nil is none.
+// Note records the first non-nil error.
 func (o *Obstacle) Note(err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -43,7 +43,7 @@ func (o *Obstacle) Forget() {
 	o.err = nil
 }
 
-// Err is what was noted; nil: nothing.
+// Err returns the recorded error, or nil.
 func (o *Obstacle) Err() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()

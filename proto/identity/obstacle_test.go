@@ -11,8 +11,8 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// TestObstacle: a node refuses a certificate when the handshake is over for the host, and closes the connection. The
-// host learns why, whether it waits for an answer or sends to somebody who is gone.
+// A node rejects a certificate after the host has finished its handshake, and closes the connection. The host
+// must get the reason, whether it reads or writes next.
 func TestObstacle(t *testing.T) {
 	house := identitytest.New(t, "house")
 	node := house.Keeper(identity.Node, "n1")
@@ -43,7 +43,7 @@ func TestObstacle(t *testing.T) {
 		{"the host waits", "n1", read, itself, "remote error: tls: bad certificate"},
 		{"the host sends", "n1", write, itself, "remote error: tls: bad certificate"},
 		{"the host refuses", "n2", nil, itself, "node n1 is there, not node n2"},
-		{"it matters to nobody", "n1", read, func(error) error { return nil }, "what comes later"},
+		{"the error is ignored", "n1", read, func(error) error { return nil }, "a later error"},
 	} {
 		raw, err := net.Dial("tcp", listener.Addr().String())
 		if err != nil {
@@ -55,7 +55,7 @@ func TestObstacle(t *testing.T) {
 		for err == nil {
 			_, err = c.use(conn)
 		}
-		obstacle.Note(errors.New("what comes later"))
+		obstacle.Note(errors.New("a later error"))
 		if got := obstacle.Err().Error(); !strings.Contains(got, c.want) {
 			t.Errorf("%s: %s, want %s", c.what, got, c.want)
 		}

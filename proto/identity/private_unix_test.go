@@ -21,33 +21,33 @@ func TestOpenFiles(t *testing.T) {
 	for _, tt := range []struct {
 		name          string
 		change        func(identity.Files) error
-		root          bool // only root can bring it about
+		root          bool // requires root
 		refused, told string
 	}{
-		{"as they are made", func(identity.Files) error { return nil }, false, "", ""},
+		{"as created", func(identity.Files) error { return nil }, false, "", ""},
 		{"files that others may read", func(f identity.Files) error { return os.Chmod(f.CA, 0o644) }, false, "", ""},
 		{"key that others may read", func(f identity.Files) error { return os.Chmod(f.Key, 0o640) }, false, "chmod 600", ""},
 		{"key of another user", func(f identity.Files) error { return os.Chown(f.Key, another, -1) }, true, "",
 			"user 12345 owns "},
-		{"authorities that a group may write", func(f identity.Files) error {
+		{"group-writable CA file", func(f identity.Files) error {
 			return errors.Join(os.Chown(f.CA, -1, another), os.Chmod(f.CA, 0o664))
 		}, true, "", "ca.crt (mode 0664): chmod go-w "},
-		{"authorities that the owner's own group may write", func(f identity.Files) error {
+		{"CA file writable by the owner's own group", func(f identity.Files) error {
 			return errors.Join(os.Chown(f.CA, -1, os.Geteuid()), os.Chmod(f.CA, 0o664))
 		}, true, "", ""},
-		{"authorities of another user", func(f identity.Files) error { return os.Chown(f.CA, another, -1) }, true, "",
+		{"CA file of another user", func(f identity.Files) error { return os.Chown(f.CA, another, -1) }, true, "",
 			"user 12345 owns "},
-		{"list that everybody may write", func(f identity.Files) error { return os.Chmod(f.Revoked, 0o666) }, false, "",
+		{"world-writable CRL", func(f identity.Files) error { return os.Chmod(f.Revoked, 0o666) }, false, "",
 			"revoked.crl (mode 0666)"},
-		{"directory that everybody may write", func(f identity.Files) error { return os.Chmod(dir(f), 0o777) }, false, "",
+		{"world-writable directory", func(f identity.Files) error { return os.Chmod(dir(f), 0o777) }, false, "",
 			"(mode 0777)"},
-		{"directory where nobody replaces another's files", func(f identity.Files) error {
+		{"sticky directory", func(f identity.Files) error {
 			return os.Chmod(dir(f), 0o777|os.ModeSticky)
 		}, false, "", ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if tt.root && os.Geteuid() != 0 {
-				t.Skip("only root can give files away")
+				t.Skip("chown requires root")
 			}
 			f := home.Files(identity.Identity{Kind: identity.Host, Name: "db1"}, hour)
 			if err := tt.change(f); err != nil {
@@ -64,10 +64,10 @@ func TestOpenFiles(t *testing.T) {
 				t.Fatal(err)
 			}
 			if k.Broken() {
-				t.Error("files that are in force are said not to be")
+				t.Error("loaded files are reported as broken")
 			}
 			if got := k.Trouble(); !strings.Contains(got, tt.told) || tt.told == "" && got != "" {
-				t.Errorf("told %q, want %q", got, tt.told)
+				t.Errorf("got %q, want %q", got, tt.told)
 			}
 		})
 	}

@@ -1,9 +1,9 @@
 package identity
 
-// Windows has access lists instead of modes; the installer sets that of the directory.
+// Windows has ACLs instead of modes. The installer sets the directory's ACL.
 
-// CheckKeyMode finds nothing here.
+// CheckKeyMode is a no-op on Windows.
 func CheckKeyMode(string) error { return nil }
 
-// CheckNotWritable finds nothing here.
+// CheckNotWritable is a no-op on Windows.
 func CheckNotWritable(...string) error { return nil }

@@ -18,13 +18,13 @@ import (
 // maxListsSize is the size limit of the file of revocation lists, in bytes: room for 300,000 serial numbers.
 const maxListsSize = 16 << 20
 
-// errRevoked says that a certificate is on its CA's list.
+// errRevoked means that a certificate is on its CA's CRL.
 var errRevoked = errors.New("the certificate was revoked")
 
-// revoked are the lists of revoked certificates in force, each under its own SHA-256.
+// revoked holds the active CRLs, keyed by their SHA-256.
 type revoked map[[sha256.Size]byte]*revocations
 
-// revocations is the list of one CA.
+// revocations is the CRL of one CA.
 type revocations struct {
 	*x509.RevocationList
 	serials map[string]bool
@@ -65,7 +65,7 @@ func (f Files) listsPath() string {
 	return cmp.Or(f.Revoked, filepath.Join(filepath.Dir(f.CA), "revoked.crl"))
 }
 
-// parseRevoked returns the lists in a file that can be read, and what is wrong with the others.
+// parseRevoked returns the valid CRLs in a file, and an error for the invalid ones.
 func parseRevoked(raw []byte, signers []*x509.Certificate) (revoked, error) {
 	all, err := decodePEM(raw)
 	faults, lists := []error{err}, revoked{}

@@ -19,7 +19,7 @@ import (
 	"github.com/witnessd/witnessd/proto/identity/authority"
 )
 
-// handshakeResult says how a handshake of a host with a node ended; empty: well.
+// handshakeResult returns the error of a handshake between a host and a node, or "" on success.
 func handshakeResult(t *testing.T, host, node *identity.Keeper) string {
 	t.Helper()
 	if _, _, err := identitytest.Connect(t, host, node, identity.Only(identity.Node), identity.Only(identity.Host)); err != nil {
@@ -36,15 +36,15 @@ func TestBadLists(t *testing.T) {
 	stolen := home.Files(db1, hour)
 	list := home.Revoked(stolen.Cert)
 	spoilt := slices.Clone(list)
-	spoilt[len(spoilt)/2] ^= 1 // within the signature or what is signed
+	spoilt[len(spoilt)/2] ^= 1 // within the signature or the signed data
 	for _, c := range []struct {
 		what, want string
 		do         func(path string)
 	}{
 		{"empty", "no PEM file", func(path string) { writeTestFile(t, path, nil) }},
-		{"a page of the web", "no PEM file", func(path string) { writeTestFile(t, path, []byte("<html>404</html>")) }},
+		{"an HTML page", "no PEM file", func(path string) { writeTestFile(t, path, []byte("<html>404</html>")) }},
 		{"cut", "truncated", func(path string) { writeTestFile(t, path, list[:len(list)/2]) }},
-		{"cut, and another behind it", "truncated", func(path string) {
+		{"truncated, followed by another", "truncated", func(path string) {
 			writeTestFile(t, path, append(list[:len(list)/2:len(list)/2], stranger.Revoked()...))
 		}},
 		{"changed", "", func(path string) { writeTestFile(t, path, spoilt) }},
@@ -58,11 +58,11 @@ func TestBadLists(t *testing.T) {
 			c.do(f.Revoked)
 			home.Replace(f, n1, 2*hour)
 			before := node.Expires()
-			for range 2 { // the second look must not forget what the first has kept
+			for range 2 { // the second reload must preserve what the first kept
 				node.Reload(t.Context())
 			}
 			if !node.Expires().After(before) {
-				t.Error("the new certificate is not taken in")
+				t.Error("the new certificate was not loaded")
 			}
 			if !strings.Contains(node.Trouble(), c.want) || !strings.Contains(node.Trouble(), "former one stays in force") {
 				t.Errorf("trouble %q, want %q", node.Trouble(), c.want)
@@ -71,7 +71,7 @@ func TestBadLists(t *testing.T) {
 				t.Errorf("the revoked certificate: %q", got)
 			}
 			if again := identitytest.Open(t, f, identity.Node); !strings.Contains(again.Trouble(), "LET IN") {
-				t.Errorf("trouble at a start: %q", again.Trouble())
+				t.Errorf("trouble at startup: %q", again.Trouble())
 			}
 			writeTestFile(t, f.Revoked, list)
 			if node.Reload(t.Context()); node.Trouble() != "" {
@@ -81,7 +81,7 @@ func TestBadLists(t *testing.T) {
 	}
 }
 
-// TestRevokedInHandshake: a list that comes when a certificate has just been looked at holds for that one too.
+// A CRL loaded just after a certificate was verified applies to that connection too.
 func TestRevokedInHandshake(t *testing.T) {
 	home := identitytest.New(t, "house")
 	f := home.Files(identity.Identity{Kind: identity.Node, Name: "n1"}, hour)
@@ -94,12 +94,12 @@ func TestRevokedInHandshake(t *testing.T) {
 			return nil
 		})
 	if err == nil || !strings.Contains(err.Error(), "revoked") {
-		t.Errorf("met with %v", err)
+		t.Errorf("handshake returned %v", err)
 	}
 }
 
-// TestListsInChange: while one CA takes another's place, what each has revoked stays so for as long as it is
-// trusted, and the list of the former is no trouble to anybody afterwards.
+// During a CA rotation, each CA's revocations apply as long as it is trusted. Afterwards the old CA's CRL causes
+// no warning.
 func TestListsInChange(t *testing.T) {
 	old, home := identitytest.New(t, "house"), identitytest.New(t, "house")
 	db1 := identity.Identity{Kind: identity.Host, Name: "db1"}
@@ -120,25 +120,25 @@ func TestListsInChange(t *testing.T) {
 			t.Errorf("%s: %q, want %q", step, got, refusal)
 		}
 	}
-	look("the former one's list", "", "revoked")
+	look("the old CA's CRL", "", "revoked")
 	writeTestFile(t, f.Revoked, home.Revoked())
-	look("the new one's in its place", "is still trusted", "revoked")
+	look("replaced by the new CA's CRL", "is still trusted", "revoked")
 	writeTestFile(t, f.Revoked, append(home.Revoked(), old.Revoked(stolen.Cert)...))
 	look("both", "", "revoked")
 	identitytest.Trust(f, home)
-	look("the former one is not trusted any more, and its list is still there", "", "unknown authority")
+	look("the old CA is no longer trusted, but its CRL remains", "", "unknown authority")
 	writeTestFile(t, f.Revoked, old.Revoked(stolen.Cert))
 	node = identitytest.Open(t, f, identity.Node)
-	look("the same at a start", "", "unknown authority")
+	look("the same at startup", "", "unknown authority")
 }
 
-// branch is an intermediate CA, as those that companies have.
+// testCA is a CA in a corporate-style hierarchy with intermediates.
 type branch struct {
 	cert *x509.Certificate
 	key  crypto.Signer
 }
 
-// sign makes a certificate below b, or one that signs itself.
+// sign issues a certificate from b, or a self-signed one.
 func (b *branch) sign(t *testing.T, template *x509.Certificate) *branch {
 	t.Helper()
 	key, err := authority.NewKey()
@@ -170,7 +170,7 @@ func caTemplate(name string) *x509.Certificate {
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign}
 }
 
-// writeFiles makes those of an identity below b, which is below root.
+// writeFiles writes the files of an identity issued by b, which root has issued.
 func (b *branch) writeFiles(t *testing.T, root *branch, text string) (identity.Files, *branch) {
 	t.Helper()
 	u, err := url.Parse(text)
@@ -210,7 +210,7 @@ func (b *branch) revoke(t *testing.T, of ...*branch) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: raw})
 }
 
-// TestIntermediateLists: the list of an intermediate CA counts, that of one's own and that of a peer.
+// The CRL of an intermediate CA applies, both for the local and for a peer's intermediate.
 func TestIntermediateLists(t *testing.T) {
 	root := (*branch)(nil).sign(t, caTemplate("root"))
 	ours, theirs := root.sign(t, caTemplate("ours")), root.sign(t, caTemplate("theirs"))
@@ -229,11 +229,11 @@ func TestIntermediateLists(t *testing.T) {
 			t.Errorf("%s, revoked: %s; trouble %q", issuer.cert.Subject, got, node.Trouble())
 		}
 	}
-	// Another's list says nothing of ours, though it has a certificate of the same number.
+	// Another CA's CRL does not revoke our certificate with the same serial number.
 	hostFiles, leaf := ours.writeFiles(t, root, "witness://house/host/db1")
 	writeTestFile(t, f.Revoked, slices.Concat(ours.revoke(t), theirs.revoke(t, leaf)))
 	if got := handshakeResult(t, identitytest.Open(t, hostFiles, identity.Host), identitytest.Open(t, f, identity.Node)); got != "" {
-		t.Errorf("revoked by another authority: %s", got)
+		t.Errorf("revoked by another CA: %s", got)
 	}
 }
 
@@ -246,12 +246,12 @@ func TestOwnDates(t *testing.T) {
 	for _, c := range []struct {
 		what  string
 		begin time.Duration
-		want  string // empty: it is good
+		want  string // empty: valid
 	}{
 		{"good", 0, ""},
 		{"expired", -2 * hour, "of host db1 expired on "},
 		{"not yet valid", hour, "of host db1 is not valid before "},
-		{"by a clock that is 9 minutes behind", 9 * time.Minute, ""}, // 5 of them by the CA
+		{"by a clock that is 9 minutes behind", 9 * time.Minute, ""}, // the CA backdates by 5 of them
 	} {
 		host := identitytest.Open(t, home.At(time.Now().Add(c.begin)).Files(db1, hour), identity.Host)
 		own := host.OutOfDate()
@@ -275,12 +275,11 @@ func TestOwnDates(t *testing.T) {
 	home.At(time.Now().Add(hour)).Replace(f, db1, 5*hour)
 	host.Reload(t.Context())
 	if host.Expires() != good || !strings.Contains(host.Trouble(), "is not valid before") {
-		t.Errorf("a certificate that begins later is in force; trouble %q", host.Trouble())
+		t.Errorf("a certificate that is not yet valid was loaded; trouble %q", host.Trouble())
 	}
 }
 
-// TestListBesideAuthorities: a list needs no setting: it is in force as soon as it lies beside ca.crt, and is missed
-// when it is gone.
+// A CRL next to ca.crt applies without configuration, and its disappearance is reported.
 func TestListBesideAuthorities(t *testing.T) {
 	home := identitytest.New(t, "house")
 	stolen := home.Files(identity.Identity{Kind: identity.Host, Name: "db1"}, hour)
@@ -297,13 +296,13 @@ func TestListBesideAuthorities(t *testing.T) {
 	writeTestFile(t, there, home.Revoked(stolen.Cert))
 	node.Reload(t.Context())
 	if handshakeResult(t, host, node) == "" {
-		t.Error("a revoked host is let in")
+		t.Error("a revoked host was accepted")
 	}
 	if err := os.Remove(there); err != nil {
 		t.Fatal(err)
 	}
 	node.Reload(t.Context())
 	if handshakeResult(t, host, node) == "" || node.Trouble() == "" {
-		t.Errorf("with the list gone a revoked host is let in, or nobody is told: %q", node.Trouble())
+		t.Errorf("without the CRL, a revoked host was accepted or no warning was given: %q", node.Trouble())
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/witnessd/witnessd/proto/identity/authority"
 )
 
-// TestSavedByWindows: certificates that went through PowerShell (openssl ... > tls.crt) or Notepad are used, and known
-// as those in force, without which they would not be renewed.
+// Certificates saved by PowerShell (openssl ... > tls.crt) or Notepad load, and are recognized as the ones in
+// use, which renewal requires.
 func TestSavedByWindows(t *testing.T) {
 	home := identitytest.New(t, "house")
 	for program, save := range map[string]func(string) []byte{

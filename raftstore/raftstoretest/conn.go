@@ -21,19 +21,19 @@ type half struct {
 	network *Network
 	link    link
 	server  string     // the address that was dialed, in the half that leads there
-	moved   *sync.Cond // data, deadlines, cuts and ends: everybody looks again
+	moved   *sync.Cond // wakes all waiters on data, deadlines, cuts and closes
 
 	queue []segment
 	held  int // bytes in queue
 
-	closed  bool // the writer has closed; the reader reads on to the end
-	gone    bool // the reader has closed; what is written is lost
+	closed  bool // the writer has closed; the reader drains the queue
+	gone    bool // the reader has closed; writes are discarded
 	reset   bool
 	reading deadlineTimer
 	writing deadlineTimer
 }
 
-// segment is what one Write sent, and when it arrives if nothing holds it.
+// segment is the data of one Write, with its earliest arrival time.
 type segment struct {
 	data []byte
 	at   time.Time
@@ -134,7 +134,7 @@ func (h *half) wakeWaiters() {
 	h.moved.Broadcast()
 }
 
-// Close ends both directions. The other end reads what is on the way to it, then the end.
+// Close closes both directions. The peer reads the data in flight, then EOF.
 func (c *conn) Close() error {
 	n := c.in.network
 	n.mu.Lock()
@@ -172,7 +172,7 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 	return nil
 }
 
-// deadlineTimer wakes those who wait when their deadline has passed.
+// deadlineTimer wakes waiters when their deadline has passed.
 type deadlineTimer struct {
 	at    time.Time
 	timer *time.Timer

@@ -8,18 +8,18 @@ import (
 	"github.com/witnessd/witnessd/raftstore"
 )
 
-// Disk is what a node keeps when it is closed and opened again, in memory. It can hang and fail.
+// Disk is in-memory storage that survives restarts of a node. It can hang and fail.
 type Disk struct {
 	data      *raft.InmemStore
 	snapshots *raft.InmemSnapshotStore
 
 	mu      sync.Mutex
-	hanging chan struct{} // closed when the disk goes on
+	hanging chan struct{} // closed by Resume
 	reads   error
 	writes  error
 }
 
-// NewDisk returns an empty disk. Make it inside the bubble of a test.
+// NewDisk returns an empty disk. Call it inside the synctest bubble.
 func NewDisk() *Disk {
 	return &Disk{data: raft.NewInmemStore(), snapshots: raft.NewInmemSnapshotStore()}
 }
@@ -67,7 +67,7 @@ func (d *Disk) FailReads(err error) {
 	d.reads = err
 }
 
-// Entries returns the first and the last index in the log, for tests that look behind the curtain.
+// Entries returns the first and the last index in the log, for white-box tests.
 func (d *Disk) Entries() (first, last uint64) {
 	first, _ = d.data.FirstIndex()
 	last, _ = d.data.LastIndex()

@@ -1,11 +1,12 @@
-// Package raftstoretest is a network and disks for tests in virtual time (testing/synctest): hosts with
-// names, cuts in one direction, hosts that vanish, disks that hang or fail. The network carries anything
-// that takes a net.Listener and a dial function, so a whole witness can run on it: Raft through Host.Stream,
-// gRPC through Host.Listen and Host.Dial.
+// Package raftstoretest simulates a network and disks in virtual time (testing/synctest): named hosts, one-way
+// partitions (cuts), hosts that vanish, and disks that hang or fail.
 //
-// It behaves as TCP does where that matters to a protocol. What is sent into a cut is not lost but held, and
-// arrives when the cut heals, however late; neither side hears of the cut, only its own deadlines. A
-// connection is opened only while both directions work.
+// The network works with anything that takes a net.Listener and a dial function, so a whole witness can run on
+// it: Raft through Host.Stream, gRPC through Host.Listen and Host.Dial.
+//
+// It behaves like TCP where that matters to a protocol. Data sent across a cut is buffered, and arrives when the
+// cut heals, however late. The endpoints notice a cut only through their deadlines. Opening a connection requires
+// both directions to work.
 package raftstoretest
 
 import (
@@ -19,7 +20,7 @@ import (
 	"time"
 )
 
-// Network connects hosts. Make it inside the bubble of a test, and close what uses it before the bubble ends.
+// Network connects hosts. Create it inside the synctest bubble, and close its users before the bubble ends.
 type Network struct {
 	mu        sync.Mutex
 	latency   time.Duration
@@ -34,7 +35,7 @@ type Network struct {
 // link is one direction between two hosts.
 type link struct{ from, to string }
 
-// NewNetwork returns a network without hosts, on which everything arrives at once.
+// NewNetwork returns a network without hosts and with zero latency.
 func NewNetwork() *Network {
 	return &Network{
 		cut:       make(map[link]bool),
@@ -46,14 +47,14 @@ func NewNetwork() *Network {
 	}
 }
 
-// SetLatency makes whatever is sent from now on arrive so much later.
+// SetLatency sets the delay of all data sent from now on.
 func (n *Network) SetLatency(d time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.latency = d
 }
 
-// Cut holds what from sends to to, until Heal. The other direction goes on working.
+// Cut blocks traffic from one host to another until Heal. The opposite direction keeps working.
 func (n *Network) Cut(from, to string) { n.applyChange(func() { n.cut[link{from, to}] = true }) }
 
 // Heal ends a cut of this direction.
@@ -71,8 +72,8 @@ func (n *Network) Isolate(host string) { n.applyChange(func() { n.isolated[host]
 // Rejoin ends Isolate. Single cuts stay.
 func (n *Network) Rejoin(host string) { n.applyChange(func() { delete(n.isolated, host) }) }
 
-// BlockPort drops what comes in to an address, as a firewall does, until HealAll. Connections that the host opens
-// itself go on working.
+// BlockPort drops inbound traffic to an address, like a firewall, until HealAll. The host's outbound connections
+// keep working.
 func (n *Network) BlockPort(address string) { n.applyChange(func() { n.blocked[address] = true }) }
 
 // HealAll ends every cut.
@@ -149,7 +150,7 @@ func (h *Host) listen(port int) (*listener, error) {
 	return l, nil
 }
 
-// Dial connects from this host to an address. It waits while a cut is in the way.
+// Dial connects from this host to an address. It blocks while the link is cut.
 func (h *Host) Dial(ctx context.Context, to string) (net.Conn, error) {
 	c, err := h.dial(ctx, to)
 	if err != nil {
@@ -193,7 +194,7 @@ func (h *Host) dial(ctx context.Context, to string) (net.Conn, error) {
 	}
 }
 
-// dialError is the error of a dial that took too long, as package net has it.
+// dialError returns a dial timeout error in the form that package net uses.
 func dialError(ctx context.Context) error {
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return os.ErrDeadlineExceeded
@@ -201,7 +202,7 @@ func dialError(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// connectLocked makes both ends of a connection. Called with n.mu held.
+// connectLocked creates both ends of a connection. The caller holds n.mu.
 func (n *Network) connectLocked(there link, to string) (net.Conn, error) {
 	l := n.listeners[to]
 	if l == nil {
@@ -221,7 +222,7 @@ func (n *Network) connectLocked(there link, to string) (net.Conn, error) {
 	return dialled, nil
 }
 
-// Stream is a port of a host with the means to dial from it: a raftstore.StreamLayer.
+// Stream is a raftstore.StreamLayer on a port of a host.
 type Stream struct {
 	net.Listener
 	host *Host
@@ -260,7 +261,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	}
 }
 
-// Close also closes the connections that nobody has accepted.
+// Close also closes the connections that were not accepted yet.
 func (l *listener) Close() error {
 	l.once.Do(func() {
 		l.network.mu.Lock()

@@ -16,7 +16,7 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// TestConn holds the connections against what everybody expects of a net.Conn. It runs in real time.
+// TestConn runs the net.Conn conformance tests, in real time.
 func TestConn(t *testing.T) {
 	nettest.TestConn(t, func() (dialled, accepted net.Conn, stop func(), err error) {
 		n := raftstoretest.NewNetwork()
@@ -32,7 +32,7 @@ func TestConn(t *testing.T) {
 	})
 }
 
-// pair returns both ends of a connection from a to b.
+// connPair returns both ends of a connection from a to b.
 func pair(t *testing.T, n *raftstoretest.Network) (a, b net.Conn) {
 	t.Helper()
 	l, err := n.Host("b").Listen(1)
@@ -49,7 +49,7 @@ func pair(t *testing.T, n *raftstoretest.Network) (a, b net.Conn) {
 	return a, b
 }
 
-// arrival reads once and says what it got, and how long it took in virtual time.
+// timedRead reads once and returns the data and the elapsed virtual time.
 func arrival(c net.Conn, patience time.Duration) (string, time.Duration, error) {
 	began := time.Now()
 	_ = c.SetReadDeadline(began.Add(patience))
@@ -66,7 +66,7 @@ func TestNetwork(t *testing.T) {
 		}
 	}
 	tests := map[string]func(t *testing.T, n *raftstoretest.Network){
-		"a cut holds what is sent and lets it go when it heals": func(t *testing.T, n *raftstoretest.Network) {
+		"a cut buffers data until it heals": func(t *testing.T, n *raftstoretest.Network) {
 			a, b := pair(t, n)
 			n.Cut("a", "b")
 			send(t, a, "late")
@@ -86,7 +86,7 @@ func TestNetwork(t *testing.T) {
 				t.Fatalf("got %q, %v", got, err)
 			}
 		},
-		"an end does not cross a cut": func(t *testing.T, n *raftstoretest.Network) {
+		"EOF does not cross a cut": func(t *testing.T, n *raftstoretest.Network) {
 			a, b := pair(t, n)
 			n.Isolate("a")
 			_ = a.Close()
@@ -101,7 +101,7 @@ func TestNetwork(t *testing.T) {
 				t.Fatalf("write to a closed end: %v", err)
 			}
 		},
-		"a dial waits for a cut to heal, or for its own end": func(t *testing.T, n *raftstoretest.Network) {
+		"a dial waits until the cut heals or it times out": func(t *testing.T, n *raftstoretest.Network) {
 			l, err := n.Host("b").Listen(1)
 			if err != nil {
 				t.Fatal(err)
@@ -119,7 +119,7 @@ func TestNetwork(t *testing.T) {
 				t.Fatalf("dial: %v", err)
 			}
 		},
-		"nobody listens": func(t *testing.T, n *raftstoretest.Network) {
+		"no listener": func(t *testing.T, n *raftstoretest.Network) {
 			if _, err := n.Host("a").Dial(t.Context(), "b:1"); !errors.Is(err, syscall.ECONNREFUSED) {
 				t.Fatalf("dial: %v", err)
 			}
@@ -136,7 +136,7 @@ func TestNetwork(t *testing.T) {
 				t.Fatalf("dial took %v, %v", time.Since(began), err)
 			}
 		},
-		"a reset breaks both ends and loses what was on the way": func(t *testing.T, n *raftstoretest.Network) {
+		"a reset breaks both ends and drops data in flight": func(t *testing.T, n *raftstoretest.Network) {
 			a, b := pair(t, n)
 			send(t, a, "lost")
 			n.Reset("b")

@@ -32,7 +32,7 @@ const (
 	blockRevoked     = "X509 CRL"
 )
 
-// leeway is how far a certificate reaches back, for hosts whose wall clocks are a little behind.
+// leeway is how far certificates are backdated, for hosts whose wall clocks lag.
 const leeway = 5 * time.Minute
 
 // Authority signs the certificates of one witness's peers.
@@ -40,10 +40,10 @@ type Authority struct {
 	witness string
 	cert    *x509.Certificate
 	key     crypto.Signer
-	others  []*x509.Certificate // that peers are to trust beside it, while one takes another's place
+	others  []*x509.Certificate // also trusted by peers during a CA rotation
 }
 
-// New makes a CA that signs itself.
+// New creates a self-signed CA.
 func New(witness string, now time.Time, valid time.Duration) (*Authority, error) {
 	if err := identity.CheckName("the witness's name", witness); err != nil {
 		return nil, err
@@ -111,10 +111,10 @@ func read(certPEM, keyPEM []byte) (*Authority, error) {
 	return nil, err
 }
 
-// Witness is the name of the witness that the CA is of.
+// Witness returns the name of the CA's witness.
 func (a *Authority) Witness() string { return a.witness }
 
-// Trust replaces the other CAs that peers are to trust beside this one, while one takes another's place.
+// Trust sets the other CAs that peers should trust during a CA rotation.
 func (a *Authority) Trust(others ...*x509.Certificate) error {
 	var list []*x509.Certificate
 	for _, c := range others {
@@ -129,7 +129,7 @@ func (a *Authority) Trust(others ...*x509.Certificate) error {
 	return nil
 }
 
-// Others are the CAs that peers are to trust beside this one.
+// Others returns the other CAs that peers should trust.
 func (a *Authority) Others() []*x509.Certificate { return a.others }
 
 // CertPEM returns the CA bundle: this CA's certificate, followed by the other trusted ones.
@@ -144,8 +144,8 @@ func (a *Authority) CertPEM() []byte {
 // KeyPEM returns the CA key. Anyone with it can impersonate any node, host or user.
 func (a *Authority) KeyPEM() ([]byte, error) { return KeyPEM(a.key) }
 
-// Sign makes the certificate of an identity that has the key. It lasts for valid, but never longer than the CA; one
-// that would be over before it begins is refused. A node's certificate is valid for the node's name as a DNS name.
+// Sign issues a certificate for an identity and its key. The lifetime is valid, capped at the CA's expiry, and
+// must be positive. A node's certificate includes the node's name as a DNS name.
 func (a *Authority) Sign(key crypto.PublicKey, who identity.Identity, now time.Time, valid time.Duration) (
 	[]byte, error,
 ) {
@@ -197,7 +197,7 @@ func (a *Authority) SignWithAddresses(
 	return encodePEM(blockCertificate, raw), nil
 }
 
-// leafExpiry is when a certificate that is signed now runs out.
+// leafExpiry returns the expiry of a certificate issued now.
 func (a *Authority) leafExpiry(now time.Time, valid time.Duration) (time.Time, error) {
 	if valid <= 0 {
 		return time.Time{}, fmt.Errorf("it would last for %v; give it a time above 0", valid)
@@ -212,7 +212,7 @@ func (a *Authority) leafExpiry(now time.Time, valid time.Duration) (time.Time, e
 	return a.cert.NotAfter, nil
 }
 
-// NewKey makes a private key (ECDSA, P-256).
+// NewKey generates a private key (ECDSA, P-256).
 func NewKey() (crypto.Signer, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -221,7 +221,7 @@ func NewKey() (crypto.Signer, error) {
 	return key, nil
 }
 
-// KeyPEM is a private key as a file holds it.
+// KeyPEM encodes a private key as PEM.
 func KeyPEM(key crypto.Signer) ([]byte, error) {
 	raw, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
@@ -230,7 +230,7 @@ func KeyPEM(key crypto.Signer) ([]byte, error) {
 	return encodePEM(blockKey, raw), nil
 }
 
-// Request makes a request for a certificate, to be sent to a CA.
+// Request creates a certificate signing request (CSR).
 func Request(key crypto.Signer, name string) ([]byte, error) {
 	raw, err := x509.CreateCertificateRequest(rand.Reader,
 		&x509.CertificateRequest{Subject: pkix.Name{CommonName: name}}, key)
@@ -251,7 +251,7 @@ func RequestedKey(request []byte) (crypto.PublicKey, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the request for a certificate: %w", err)
 	}
-	// The key first: the signature of a huge one takes seconds to check.
+	// Check the key first, because verifying a huge key's signature takes seconds.
 	if err := checkKey(csr.PublicKey); err != nil {
 		return nil, fmt.Errorf("read the request for a certificate: %w", err)
 	}

@@ -30,8 +30,7 @@ func must[T any](value T, err error) T {
 
 func house() *authority.Authority { return must(authority.New("house", time.Now(), 1000*hour)) }
 
-// TestTrust: a CA keeps those that are trusted beside it, wherever in the file its own certificate stands, and
-// says them to whoever gets a certificate.
+// A CA keeps the other trusted CAs, regardless of their order in the file, and includes them in its bundle.
 func TestTrust(t *testing.T) {
 	old, home := house(), house()
 	key := must(home.KeyPEM())
@@ -51,16 +50,16 @@ func TestTrust(t *testing.T) {
 		}
 	}
 	if _, err := authority.Read(old.CertPEM(), key); err == nil || !strings.Contains(err.Error(), "does not match") {
-		t.Errorf("another one's key: %v", err)
+		t.Errorf("mismatched key: %v", err)
 	}
 	who := identity.Identity{Witness: "house", Kind: identity.Host, Name: "db1"}
 	leaf := must(identity.Certificates(must(home.Sign(must(authority.NewKey()).Public(), who, time.Now(), hour))))
 	if err := home.Trust(leaf...); err == nil || !strings.Contains(err.Error(), "not a CA certificate") {
-		t.Errorf("a host as an authority: %v", err)
+		t.Errorf("a host certificate as a CA: %v", err)
 	}
 }
 
-// TestRevokeSerials: who has no copy of a certificate revokes it by its number, once.
+// A certificate can be revoked by serial number alone, and is listed only once.
 func TestRevokeSerials(t *testing.T) {
 	home := house()
 	list := must(home.RevokeSerials(nil, time.Now(), big.NewInt(7)))
@@ -71,7 +70,8 @@ func TestRevokeSerials(t *testing.T) {
 	}
 	own := must(identity.Certificates(home.CertPEM()))[0].SerialNumber
 	for what, serial := range map[string]*big.Int{
-		"nothing": big.NewInt(0), "below nothing": big.NewInt(-1), "too long": new(big.Int).Lsh(own, 160), "its own": own,
+		"nothing": big.NewInt(0), "negative": big.NewInt(-1), "too long": new(big.Int).Lsh(own, 160), "the " +
+			"CA's own": own,
 	} {
 		if _, err := home.RevokeSerials(list, time.Now(), serial); err == nil {
 			t.Errorf("%s: revoked", what)
@@ -79,7 +79,7 @@ func TestRevokeSerials(t *testing.T) {
 	}
 }
 
-// request is one whose signature nobody needs to have checked.
+// newCSR returns a CSR whose signature need not be checked.
 func request(key crypto.Signer) []byte { return must(authority.Request(key, "db1")) }
 
 func TestRequestedKey(t *testing.T) {
@@ -93,7 +93,7 @@ func TestRequestedKey(t *testing.T) {
 		want string
 	}{
 		{"a weak key", request(must(rsa.GenerateKey(rand.Reader, 1024))), "RSA of 2048"},
-		{"a key that would take seconds to work with", huge(), "RSA of 2048"},
+		{"a key that takes seconds to verify", huge(), "RSA of 2048"},
 		{"no request", house().CertPEM(), "CERTIFICATE REQUEST"},
 	} {
 		start := time.Now()
@@ -104,7 +104,7 @@ func TestRequestedKey(t *testing.T) {
 	}
 }
 
-// huge is a request for a key of 100,000 bits, with a signature that was made by nobody.
+// hugeKeyCSR returns a CSR for a 100,000-bit key, with a bogus signature.
 func huge() []byte {
 	n := new(big.Int).Lsh(big.NewInt(1), 100_000)
 	public := must(x509.MarshalPKIXPublicKey(&rsa.PublicKey{N: n.Add(n, big.NewInt(1)), E: 1<<31 - 1}))
@@ -127,7 +127,7 @@ func huge() []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: raw})
 }
 
-// FuzzRequestedKey reads any request of a host that enrolls or renews.
+// FuzzRequestedKey parses arbitrary input as the CSR of an enrolling or renewing host.
 func FuzzRequestedKey(f *testing.F) {
 	good := request(must(authority.NewKey()))
 	f.Add(good)
@@ -141,7 +141,7 @@ func FuzzRequestedKey(f *testing.F) {
 	})
 }
 
-// FuzzFiles reads any files as those of a CA.
+// FuzzFiles parses arbitrary input as a CA's files.
 func FuzzFiles(f *testing.F) {
 	a := house()
 	key := must(a.KeyPEM())

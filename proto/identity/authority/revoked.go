@@ -13,11 +13,11 @@ import (
 	"github.com/witnessd/witnessd/internal/textfile"
 )
 
-// maxSerial is how many bits a certificate's serial number has at most (RFC 5280).
+// maxSerial is the maximum length of a serial number, in bits (RFC 5280).
 const maxSerial = 160
 
-// Revoke adds certificates to a list of revoked ones; an empty list begins a new one. The CA's own certificate
-// cannot be among them: with it all others would be refused.
+// Revoke adds certificates to a CRL, or creates one if the list is empty. It refuses the CA's own certificate,
+// because revoking that would invalidate all others.
 func (a *Authority) Revoke(list []byte, now time.Time, certs ...*x509.Certificate) ([]byte, error) {
 	var serials []*big.Int
 	for _, c := range certs {
@@ -69,7 +69,7 @@ func (a *Authority) RevokeSerials(list []byte, now time.Time, serials ...*big.In
 	return encodePEM(blockRevoked, raw), nil
 }
 
-// readRevoked reads the one list that this CA has signed. A second one behind it would be lost in the next.
+// readRevoked parses this CA's CRL. It rejects a second CRL in the input, which the next update would drop.
 func (a *Authority) readRevoked(list []byte) (*x509.RevocationList, error) {
 	block, rest := pem.Decode(textfile.Decode(list))
 	if block == nil || block.Type != blockRevoked {

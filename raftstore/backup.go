@@ -147,7 +147,7 @@ func Restore(r Restoration) (result any, err error) {
 		state.applied = meta.Index
 	}
 	if state.write, err = r.Machine.Snapshot(); err != nil {
-		return nil, fmt.Errorf("take the restored state: %w", err)
+		return nil, fmt.Errorf("snapshot the restored state: %w", err)
 	}
 	if err := r.writeGroup(meta, state); err != nil {
 		return nil, fmt.Errorf("write the new group to %s (empty it before trying again): %w", r.Dir, err)

@@ -39,7 +39,7 @@ func (b *boltFile) check() error {
 		return err
 	}
 	if want := int64(b.pages) * int64(b.pageSize); info.Size() < want {
-		return fmt.Errorf("it is cut short: %d bytes are in use and %d are there", want, info.Size())
+		return fmt.Errorf("it is truncated: %d bytes are in use, but the file has %d", want, info.Size())
 	}
 	b.use = make([]pageUse, b.pages)
 	b.use[0], b.use[1] = pageOfTree, pageOfTree
@@ -68,7 +68,7 @@ func checkKey(bucket string, e element) error {
 		known = !e.bucket && slices.Contains([]string{keyTerm, keyVoteTerm, keyVoteCandidate}, string(e.key))
 	}
 	if !known {
-		return fmt.Errorf("the key %.40q is none of raft's", e.key)
+		return fmt.Errorf("unknown key %.40q", e.key)
 	}
 	return nil
 }
@@ -238,7 +238,7 @@ func splitPage(page []byte, leaf bool, count int, low, high []byte) ([]element, 
 	for i := range elements {
 		begin := uint64(pageHead + i*elementSize)
 		if begin+elementSize > uint64(len(page)) {
-			return nil, fmt.Errorf("element %d of %d is beyond its end", i, count)
+			return nil, fmt.Errorf("element %d of %d exceeds the page", i, count)
 		}
 		raw := page[begin : begin+elementSize]
 		number := func(at int) uint64 { return uint64(order.Uint32(raw[at:])) }
@@ -251,7 +251,7 @@ func splitPage(page []byte, leaf bool, count int, low, high []byte) ([]element, 
 			e.child = order.Uint64(raw[8:])
 		}
 		if begin+position != at || at+keySize+valueSize > uint64(len(page)) || keySize == 0 {
-			return nil, fmt.Errorf("element %d of %d is not where it should be", i, count)
+			return nil, fmt.Errorf("element %d of %d has a wrong offset", i, count)
 		}
 		e.key, e.value = page[at:at+keySize], page[at+keySize:at+keySize+valueSize]
 		at += keySize + valueSize

@@ -173,7 +173,7 @@ func (l watchedLog) StoreLogs(entries []*raft.Log) error {
 	l.truncated = truncated && err != nil
 	l.mu.Unlock()
 	if truncated && err != nil {
-		l.reportFault(fmt.Errorf("write log entries in the place of others: %w", err))
+		l.reportFault(fmt.Errorf("write log entries after truncation: %w", err))
 	}
 	return err
 }

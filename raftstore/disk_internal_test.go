@@ -142,7 +142,7 @@ func TestFaults(t *testing.T) {
 			func(_ watchedStable, l watchedLog) {
 				_ = l.DeleteRange(5, 9)
 				_ = l.StoreLogs(entries(5, 6))
-			}, "in the place of others",
+			}, "after truncation",
 		},
 		"an entry that cannot be written after a snapshot": {
 			map[string]error{"log": broken},

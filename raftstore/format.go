@@ -46,11 +46,11 @@ func checkFormat(dir string, insecure bool) error {
 		return fmt.Errorf("%s was written by a newer program (format %d, this one knows up to %d): "+
 			"upgrade this program", dir, n, formatNumber)
 	case kind == formatInsecure && !insecure:
-		return fmt.Errorf("%s is of a node that was started with --insecure, when anybody could write to its log: %s",
+		return fmt.Errorf("%s belongs to a node that was started with --insecure, when anybody could write to its log: %s",
 			dir, leaveInsecure)
 	case kind != formatInsecure && insecure:
-		return fmt.Errorf("%s was not begun with --insecure, with which anybody could write to its log: start this node "+
-			"without --insecure, or give it another data directory", dir)
+		return fmt.Errorf("%s was not created with --insecure, with which anybody could write to its log: start this "+
+			"node without --insecure, or give it another data directory", dir)
 	}
 	return nil
 }
@@ -59,7 +59,7 @@ func checkFormat(dir string, insecure bool) error {
 // file system keeps at its root, and a partly written format file.
 func mustBeEmpty(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("make the data directory: %w", withRemedy(err))
+		return fmt.Errorf("create the data directory: %w", withRemedy(err))
 	}
 	entries, err := os.ReadDir(dir)
 	if err != nil {

@@ -39,7 +39,7 @@ func checkIntegrity(dir string, entries raft.LogStore, promises raft.StableStore
 		why = fmt.Errorf("the newest intact snapshot ends with entry %d", reaches)
 	}
 	return damagedFile(filepath.Join(dir, snapshotDir),
-		fmt.Errorf("%w, and of entries up to %d the log has those from %d to %d", why, max(promised, last), first, last))
+		fmt.Errorf("%w; entries up to %d are needed, but the log has %d to %d", why, max(promised, last), first, last))
 }
 
 // checkLog reads the term, the vote and every entry. Gaps are allowed where a snapshot covers them: a lagging
@@ -66,7 +66,7 @@ func checkLog(entries raft.LogStore, promises raft.StableStore, reaches uint64) 
 		case err != nil:
 			return 0, 0, err
 		case entry.Term < before || entry.Term > term:
-			return 0, 0, fmt.Errorf("entry %d is of term %d, the one before it of %d, and the node's term is %d",
+			return 0, 0, fmt.Errorf("entry %d has term %d, the previous entry has term %d, and the node's term is %d",
 				index, entry.Term, before, term)
 		default:
 			before = entry.Term

@@ -101,7 +101,7 @@ func TestAnsweredBy(t *testing.T) {
 		t.Error(err)
 	}
 	err := answeredBy("b", "b:1", raft.RPCHeader{ID: []byte("c")})
-	if err == nil || !strings.Contains(err.Error(), `should be node "b" and says it is node "c"`) {
+	if err == nil || !strings.Contains(err.Error(), `should be node "b" but identifies as node "c"`) {
 		t.Errorf("error %v", err)
 	}
 }

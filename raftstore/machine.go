@@ -97,7 +97,7 @@ func (s snapshot) writeTo(w io.Writer) error {
 func restoreMachine(m Machine, from io.Reader) (applied uint64, err error) {
 	head := make([]byte, len(snapshotHead)+8)
 	if _, err := io.ReadFull(from, head); err != nil {
-		return 0, fmt.Errorf("read the head of a snapshot: %w", err)
+		return 0, fmt.Errorf("read the snapshot header: %w", err)
 	}
 	if string(head[:len(snapshotHead)]) != snapshotHead {
 		return 0, errors.New("this snapshot was not written by this program, or by a newer one")

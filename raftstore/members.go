@@ -71,7 +71,7 @@ var (
 	ErrOtherLog = errors.New("has the log of another group")
 
 	// ErrTransferring means that this node is handing over its leadership already.
-	ErrTransferring = errors.New("the leadership is being handed over already")
+	ErrTransferring = errors.New("a leadership transfer is already in progress")
 
 	// ErrRemoved means that the node was removed while it was being added.
 	ErrRemoved = errors.New("it was removed while it was being added")

@@ -41,7 +41,8 @@ func OpenOffline(dir, id string, insecure bool, logger *slog.Logger) (*Offline, 
 	}
 	s := &Offline{dir: dir, stores: stores}
 	if err = s.read(); err == nil && !slices.ContainsFunc(s.Members(), func(m Server) bool { return m.ID == id }) {
-		err = fmt.Errorf("node %s is no member of a witness according to %s: use another node, or restore a backup", id, dir)
+		err = fmt.Errorf("node %s is not a member of a witness according to %s: use another node, or restore a backup",
+			id, dir)
 	}
 	if err != nil {
 		return nil, errors.Join(err, stores.Close())

@@ -8,7 +8,7 @@ import (
 )
 
 // errStarting is the response until raft runs. The sender retries.
-var errStarting = errors.New("this node is being started")
+var errStarting = errors.New("this node is still starting")
 
 // refuseIfSoleVoter refuses all requests if this node is the only voter. Its group decides nothing without it, so
 // the sender must belong to another group. That happens after a restore if the old nodes are restarted, with old
@@ -32,6 +32,6 @@ func (t *transport) refuseIfSoleVoter(r *raft.Raft, rpc raft.RPC) error {
 	if with, ok := rpc.Command.(raft.WithRPCHeader); ok {
 		from = "node " + string(with.GetRPCHeader().ID)
 	}
-	return fmt.Errorf("it is a group of its own and takes nothing from %s, which must be started with an empty "+
-		"directory and then be added", from)
+	return fmt.Errorf("it is a single-node group and accepts no requests from %s, which must be started with an "+
+		"empty directory and then be added", from)
 }

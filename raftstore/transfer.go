@@ -71,7 +71,7 @@ func (s *Store) transferCandidates(to string) ([]raft.Server, error) {
 			return m.ID == s.id || m.Suffrage != raft.Voter
 		})
 		if len(all) == 0 {
-			return nil, errors.New("there is no other node that has a vote")
+			return nil, errors.New("there is no other voting node")
 		}
 		return all, nil
 	}
@@ -82,7 +82,7 @@ func (s *Store) transferCandidates(to string) ([]raft.Server, error) {
 	case target.Nonvoter:
 		return nil, fmt.Errorf("node %s has no vote and cannot lead", to)
 	case to == string(s.id):
-		return nil, fmt.Errorf("node %s leads already", to)
+		return nil, fmt.Errorf("node %s is already the leader", to)
 	}
 	return []raft.Server{target.toRaft()}, nil
 }
@@ -140,7 +140,7 @@ func (s *Store) lagError(id raft.ServerID, term, last uint64) error {
 	match := s.confirm.acceptanceOf(id, term).match
 	switch {
 	case match == 0:
-		return fmt.Errorf("%s has taken nothing from this leader yet and may be far %w", id, ErrBehind)
+		return fmt.Errorf("%s has accepted no entry from this leader yet and may be far %w", id, ErrBehind)
 	case match >= last:
 		return fmt.Errorf("%s does not answer and may be %w", id, ErrBehind)
 	case last-match == 1:

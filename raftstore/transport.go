@@ -192,7 +192,7 @@ var errWrongNode = errors.New("another node has that address")
 // wrong DNS record one node would count twice and form a quorum of two.
 func answeredBy(id raft.ServerID, address raft.ServerAddress, header raft.RPCHeader) error {
 	if got := raft.ServerID(header.ID); got != id {
-		return fmt.Errorf("%s should be node %q and says it is node %q: %w", address, id, got, errWrongNode)
+		return fmt.Errorf("%s should be node %q but identifies as node %q: %w", address, id, got, errWrongNode)
 	}
 	return nil
 }

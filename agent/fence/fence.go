@@ -31,7 +31,7 @@ const (
 )
 
 // ErrEnded means that there is no valid write lease.
-var ErrEnded = errors.New("there is no right to serve")
+var ErrEnded = errors.New("there is no valid write lease")
 
 // Fence stops service when the lease expires. It implements the level "engine".
 type Fence struct {
@@ -134,7 +134,7 @@ func (f *Fence) stopService(ctx context.Context) error {
 	case f.stops <- struct{}{}:
 	default:
 		f.setStopPending(true)
-		return fmt.Errorf("%d former attempts to end service still run", maxStops)
+		return fmt.Errorf("%d earlier attempts to stop the database are still running", maxStops)
 	}
 	ctx, cancel := context.WithTimeout(ctx, f.budget)
 	ended := make(chan error, 1)
@@ -229,5 +229,5 @@ func (f *Fence) nextWakeup() hold.Instant {
 func (f *Fence) handleExpiry() {
 	f.disarm()
 	err := f.stopService(context.WithoutCancel(f.ctx))
-	f.onEnd("the right to serve has run out", err)
+	f.onEnd("the write lease has expired", err)
 }

@@ -120,8 +120,10 @@ var (
 		"another fence")
 	ErrNoExpression = errors.New("this kernel's nf_tables lacks something that the fence needs: load the modules " +
 		"nft_reject_inet and nf_tables_inet, or use a newer kernel")
-	ErrDoesNotCut  = errors.New("the kernel takes the rules but they do not cut; use another fence and report this")
-	ErrPartnerHere = errors.New("the partner has an address of this same host: the kernel cannot tell it from clients")
+	ErrDoesNotCut = errors.New("the kernel accepts the rules but they do not cut connections; use another fence and " +
+		"report this")
+	ErrPartnerHere = errors.New("the partner has an address of this same host: the kernel cannot distinguish it from " +
+		"clients")
 	// ErrTryingOn means that the kernel has not applied a change yet. The fence retries until the change is
 	// applied or superseded.
 	ErrTryingOn = errors.New("not applied by the kernel yet, retrying")
@@ -274,7 +276,7 @@ func (k *Kernel) Guard(s Service, r Right) error {
 	}
 	shape := k.shape
 	k.mu.Unlock()
-	err = k.waitUntil(guardTimeout, "its rules are not in force", func() bool { return k.arranged >= shape })
+	err = k.waitUntil(guardTimeout, "its rules are not installed", func() bool { return k.arranged >= shape })
 	if err != nil {
 		return fmt.Errorf("instance %s: %w", s.Name, err)
 	}
@@ -358,7 +360,7 @@ func (k *Kernel) LetGo(name string) error {
 	shape := k.shape
 	k.going[name] = shape
 	k.mu.Unlock()
-	err := k.waitUntil(guardTimeout, "its rules are still in force", func() bool { return k.arranged >= shape })
+	err := k.waitUntil(guardTimeout, "its rules are still installed", func() bool { return k.arranged >= shape })
 	if err != nil {
 		return fmt.Errorf("instance %s: %w", name, err)
 	}

@@ -51,7 +51,7 @@ func sendBatch(fd int, message []byte) error {
 	case err != nil:
 		return err
 	case n < len(answer) || binary.NativeEndian.Uint16(answer[4:]) != unix.NLMSG_ERROR:
-		return errors.New("the kernel answered with something else than a result")
+		return errors.New("unexpected response from the kernel")
 	}
 	if code := int32(binary.NativeEndian.Uint32(answer[unix.SizeofNlMsghdr:])); code != 0 {
 		return unix.Errno(-code)

@@ -431,9 +431,9 @@ func (r *netRules) installRules(makePlan func() plan) error {
 		return err
 	}
 	if err := r.makeToken(); errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EINVAL) {
-		return fmt.Errorf("make the table: %w (%w)", ErrNoTables, err)
+		return fmt.Errorf("create the table: %w (%w)", ErrNoTables, err)
 	} else if err != nil {
-		return fmt.Errorf("make the table: %w", err)
+		return fmt.Errorf("create the table: %w", err)
 	}
 	r.at("token")
 	p := makePlan()

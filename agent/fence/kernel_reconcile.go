@@ -123,7 +123,7 @@ func (k *Kernel) reportLost(lost, err error) {
 	k.mu.Lock()
 	k.stats.Rebuilt++
 	k.mu.Unlock()
-	k.o.Logger.WarnContext(k.ctx, "the kernel fence's rules were gone or changed; put back", "table", k.o.Table,
+	k.o.Logger.WarnContext(k.ctx, "restored the kernel fence's rules after an external change", "table", k.o.Table,
 		"cause", lost, "error", err)
 }
 

@@ -33,7 +33,7 @@ func (r *netRules) removeTable() error {
 		err = nil
 	}
 	if err = errors.Join(err, r.dropConn()); err != nil {
-		return fmt.Errorf("remove the fence of the kernel: %w", err)
+		return fmt.Errorf("remove the kernel fence: %w", err)
 	}
 	return nil
 }
@@ -57,7 +57,7 @@ func (r *netRules) showTable() ([]Shown, error) {
 		list = append(list, s)
 	}
 	if err = errors.Join(err, r.dropConn()); err != nil {
-		return nil, fmt.Errorf("show the fence of the kernel: %w", err)
+		return nil, fmt.Errorf("show the kernel fence: %w", err)
 	}
 	slices.SortFunc(list, func(a, b Shown) int { return cmp.Compare(a.Instance, b.Instance) })
 	return list, nil

@@ -26,18 +26,18 @@ func OpenKernel(ctx context.Context, o KernelOptions) (_ *Kernel, err error) {
 	}()
 	own, err := o.addresses()
 	if err != nil {
-		return nil, fmt.Errorf("fence of the kernel: read the addresses of this host: %w", err)
+		return nil, fmt.Errorf("kernel fence: read the addresses of this host: %w", err)
 	}
 	k := &Kernel{
 		ctx: context.WithoutCancel(ctx), o: o, targets: map[string]*target{}, going: map[string]uint64{}, shape: 1,
 		turned: make(chan struct{}), wake: make(chan struct{}, 1), done: make(chan struct{}),
 	}
 	if k.rules, err = o.dial(o); err != nil {
-		return nil, fmt.Errorf("fence of the kernel: %w", err)
+		return nil, fmt.Errorf("kernel fence: %w", err)
 	}
 	left, err := k.rules.listInstances()
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("fence of the kernel: read what is in force: %w", err), k.rules.close())
+		return nil, errors.Join(fmt.Errorf("kernel fence: read the installed rules: %w", err), k.rules.close())
 	}
 	k.initTargets(own, left)
 	err = k.installRules()
@@ -45,7 +45,7 @@ func OpenKernel(ctx context.Context, o KernelOptions) (_ *Kernel, err error) {
 		err = k.installRules()
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("fence of the kernel: put the rules in force: %w", err), k.rules.close())
+		return nil, errors.Join(fmt.Errorf("kernel fence: install the rules: %w", err), k.rules.close())
 	}
 	k.checked = o.Clock()
 	k.ended.Go(k.run)
@@ -94,9 +94,9 @@ func (k *Kernel) initTargets(own []netip.Addr, left []Shown) {
 	}
 	for _, l := range left {
 		if k.targets[l.Instance] == nil {
-			k.o.Logger.WarnContext(k.ctx, "the kernel's fence has rules of an instance that this start cannot fence; its port "+
-				"stays closed to clients, or closes when its time is over. If the instance is not in a pair any more, take "+
-				"them away with witness-agent fence remove; a running agent puts those of the others back",
+			k.o.Logger.WarnContext(k.ctx, "the kernel fence has leftover rules for an instance that this agent cannot "+
+				"fence; its port stays closed to clients, or closes when its lease expires. If the instance is no longer in "+
+				"a pair, run witness-agent fence remove; a running agent restores the rules of its other instances",
 				"instance", l.Instance, "port", l.Port, "table", k.o.Table)
 		}
 	}

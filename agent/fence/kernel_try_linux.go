@@ -32,7 +32,7 @@ func tryKernel(ctx context.Context, r *netRules) error {
 	var config net.ListenConfig
 	listener, err := config.Listen(ctx, "tcp4", "127.0.0.1:0")
 	if err != nil {
-		return fmt.Errorf("try the fence of the kernel: listen on a spare port: %w", err)
+		return fmt.Errorf("test the kernel fence: listen on a spare port: %w", err)
 	}
 	defer listener.Close()
 	go serveEcho(listener)
@@ -43,7 +43,7 @@ func tryKernel(ctx context.Context, r *netRules) error {
 		err = r.try(ctx, s, local.String())
 	}
 	if errors.Is(err, ErrNoTables) || errors.Is(err, ErrNotPermitted) {
-		return fmt.Errorf("try the fence of the kernel: %w", errors.Join(err, r.dropConn()))
+		return fmt.Errorf("test the kernel fence: %w", errors.Join(err, r.dropConn()))
 	}
 	return errors.Join(err, r.removeTable())
 }
@@ -66,7 +66,7 @@ func serveEcho(l net.Listener) {
 func (r *netRules) try(ctx context.Context, s Service, address string) error {
 	err := r.installRules(func() plan { return plan{states: []state{{service: s}}} })
 	if err != nil {
-		return fmt.Errorf("put rules in force: %w", err)
+		return fmt.Errorf("install the rules: %w", err)
 	}
 	dialer := net.Dialer{Timeout: time.Second}
 	if c, err := dialer.DialContext(ctx, "tcp4", address); err == nil {

@@ -39,7 +39,7 @@ func (r *netRules) ruleIDs() ([]ruleID, error) {
 			}
 			return nil
 		}
-		return errors.New("list the rules: others change the ruleset all the time")
+		return errors.New("list the rules: another program keeps changing the ruleset")
 	})
 	return list, err
 }

@@ -125,7 +125,7 @@ func (g *Gate) connectClient(ctx context.Context, n pendingClient) (p *relay, re
 }
 
 // errClientGone cancels the work for a client that has disconnected.
-var errLeft = errors.New("the client went away")
+var errLeft = errors.New("the client disconnected")
 
 // dial makes one connection attempt, which is canceled if the route ends.
 func (g *Gate) dial(ctx context.Context, n pendingClient, w *activeRoute) (*relay, error) {
@@ -150,7 +150,7 @@ func (g *Gate) dial(ctx context.Context, n pendingClient, w *activeRoute) (*rela
 	if err != nil {
 		if ctx.Err() == nil || errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			g.m.dialErrors.WithLabelValues(w.metricLabel()).Inc()
-			g.warnLimited(ctx, "dial", "the gate cannot connect a client; it tries again while the client may wait",
+			g.warnLimited(ctx, "dial", "the gate cannot connect a client; retrying until its wait times out",
 				"to", address, "error", err)
 		}
 		return nil, err

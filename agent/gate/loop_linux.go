@@ -62,12 +62,12 @@ type order struct {
 func newLoop(g *Gate) (*loop, error) {
 	epoll, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
 	if err != nil {
-		return nil, fmt.Errorf("make an epoll set: %w", err)
+		return nil, fmt.Errorf("create an epoll set: %w", err)
 	}
 	bell, err := unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK)
 	if err != nil {
 		_ = unix.Close(epoll)
-		return nil, fmt.Errorf("make an eventfd: %w", err)
+		return nil, fmt.Errorf("create an eventfd: %w", err)
 	}
 	l := &loop{gate: g, epoll: epoll, bell: bell, all: map[*line]struct{}{}, block: make([]byte, blockSize)}
 	event := unix.EpollEvent{Events: unix.EPOLLIN | unix.EPOLLET, Fd: int32(bell)}

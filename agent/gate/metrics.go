@@ -54,7 +54,7 @@ func newMetrics(g *Gate) *metrics {
 			Name: "witness_agent_gate_accepted_total", Help: "Clients that connected to the gate."}),
 		refused: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "witness_agent_gate_refused_total",
-			Help: "Clients that were refused, or went away while they waited, by reason."}, []string{"reason"}),
+			Help: "Clients that were refused, or disconnected while waiting, by reason."}, []string{"reason"}),
 		dialErrors: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "witness_agent_gate_dial_errors_total",
 			Help: "Failed attempts to connect a client, by destination."}, []string{"destination"}),
@@ -71,8 +71,8 @@ func newMetrics(g *Gate) *metrics {
 		return prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help, ConstLabels: labels},
 			func() float64 { return f(g.Stats()) })
 	}
-	const connections, connectionsHelp = "witness_agent_gate_connections", "Connections that the gate passes now."
-	const bytes, bytesHelp = "witness_agent_gate_bytes_total", "Bytes that the gate has passed."
+	const connections, connectionsHelp = "witness_agent_gate_connections", "Connections that the gate is forwarding."
+	const bytes, bytesHelp = "witness_agent_gate_bytes_total", "Bytes that the gate has forwarded."
 	m.all = []prometheus.Collector{
 		m.accepted, m.refused, m.dialErrors, m.wait,
 		gauge(connections, connectionsHelp, prometheus.Labels{"destination": localName},
@@ -81,7 +81,7 @@ func newMetrics(g *Gate) *metrics {
 			func(s Stats) float64 { return float64(s.Partner) }),
 		gauge("witness_agent_gate_waiting", "Clients that wait for a primary.", nil,
 			func(s Stats) float64 { return float64(s.Waiting) }),
-		counter("witness_agent_gate_cuts_total", "Connections cut because their route was over.", nil,
+		counter("witness_agent_gate_cuts_total", "Connections reset because their route ended.", nil,
 			func(s Stats) float64 { return float64(s.Cuts) }),
 		counter(bytes, bytesHelp, prometheus.Labels{"direction": "to_server"},
 			func(s Stats) float64 { return float64(s.ToServers) }),

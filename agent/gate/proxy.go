@@ -39,7 +39,7 @@ func (g *Gate) buildPreamble(n pendingClient, w *activeRoute) ([]byte, error) {
 	if !w.local {
 		err := h.SetTLVs([]proxyproto.TLV{{Type: gateTLV, Value: []byte(gateGreet + g.o.Instance)}})
 		if err != nil {
-			return nil, fmt.Errorf("introduce this gate to the partner's: %w", err)
+			return nil, fmt.Errorf("build the PROXY header for the partner's gate: %w", err)
 		}
 	}
 	b, err := h.Format()

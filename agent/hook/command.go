@@ -81,7 +81,7 @@ func (r *Runner) run(h Hook, env []string) Result {
 		words = append(words, err.Error())
 	}
 	if left {
-		words = append(words, "left something running that holds its output")
+		words = append(words, "a background process keeps its output open")
 	}
 	words = append(words, output.String())
 	words = deleteEmpty(words)

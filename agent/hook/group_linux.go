@@ -45,9 +45,9 @@ func (r *Runner) waitOrKill(cmd *exec.Cmd, limit time.Duration) (cut string, err
 	case <-over:
 		return "", cmd.Wait()
 	case <-r.after(limit):
-		cut = fmt.Sprintf("ended at its time limit of %v", limit)
+		cut = fmt.Sprintf("timed out after %v", limit)
 	case <-r.closing.Done():
-		cut, wait = "ended because the agent stops", closeGrace
+		cut, wait = "terminated because the agent is stopping", closeGrace
 	}
 	// The leader is not reaped yet, so its process group ID cannot be reused and the signals reach only the hook.
 	_ = syscall.Kill(-pid, syscall.SIGTERM)
@@ -62,7 +62,7 @@ func (r *Runner) waitOrKill(cmd *exec.Cmd, limit time.Duration) (cut string, err
 	case <-r.after(grace):
 		// It is stuck in disk or network file system I/O. The next command must not wait for it.
 		go func() { _ = cmd.Wait() }()
-		return cut + ", and does not end even when killed", nil
+		return cut + ", and did not exit when killed", nil
 	}
 }
 

@@ -73,7 +73,7 @@ func TestTimeLimit(t *testing.T) {
 			if tt.force {
 				runOut(grace)
 			}
-			if got := b.awaitResults(1)[0]; got.OK || !strings.HasPrefix(got.Detail, "ended at its time limit of 1s") {
+			if got := b.awaitResults(1)[0]; got.OK || !strings.HasPrefix(got.Detail, "timed out after 1s") {
 				t.Errorf("%+v", got)
 			}
 			expectGroupGone(t, group)
@@ -91,7 +91,7 @@ func TestLeftBehind(t *testing.T) {
 	done := b.awaitResults(2)
 	pid := mustAtoi(t, b.file("pid"))
 	defer syscall.Kill(pid, syscall.SIGKILL)
-	if got := done[0]; !got.OK || got.Detail != "left something running that holds its output: started" {
+	if got := done[0]; !got.OK || got.Detail != "a background process keeps its output open: started" {
 		t.Errorf("%+v", got)
 	}
 	if !done[1].OK {

@@ -24,15 +24,15 @@ func (r *Runner) waitOrKill(cmd *exec.Cmd, limit time.Duration) (cut string, err
 	case err := <-ended:
 		return "", err
 	case <-r.after(limit):
-		cut = fmt.Sprintf("ended at its time limit of %v", limit)
+		cut = fmt.Sprintf("timed out after %v", limit)
 	case <-r.closing.Done():
-		cut = "ended because the agent stops"
+		cut = "terminated because the agent is stopping"
 	}
 	_ = cmd.Process.Kill()
 	select {
 	case err := <-ended:
 		return cut, err
 	case <-r.after(grace):
-		return cut + ", and does not end even when killed", nil
+		return cut + ", and did not exit when killed", nil
 	}
 }

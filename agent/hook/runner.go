@@ -142,7 +142,7 @@ func (r *Runner) submitEvent(event Event, ended chan struct{}) bool {
 		return false
 	}
 	if dropped, gone := r.enqueue(job{event: event, hooks: hooks, ended: ended}); gone {
-		detail := fmt.Sprintf("not run: %d later events wait already", queueLimit)
+		detail := fmt.Sprintf("not run: %d later events are already queued", queueLimit)
 		for k, h := range dropped.hooks {
 			r.finishCommand(dropped.event, h, Result{Sequence: dropped.sequence + uint64(k), Detail: detail})
 		}
@@ -328,7 +328,7 @@ func (r *Runner) Close() {
 	}
 	r.mu.Unlock()
 	if lost > 0 {
-		r.options.Logger.WarnContext(r.closing, "hooks not run: the agent stops", "events", lost)
+		r.options.Logger.WarnContext(r.closing, "hooks not run: the agent is stopping", "events", lost)
 	}
 	r.close()
 	r.running.Wait()

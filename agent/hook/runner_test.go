@@ -345,7 +345,7 @@ func TestClose(t *testing.T) {
 	b.Close()
 	b.Run(newEvent("main", Primary, 2))
 	done := b.awaitResults(1)
-	if len(done) != 1 || done[0].OK || !strings.HasPrefix(done[0].Detail, "ended because the agent stops") {
+	if len(done) != 1 || done[0].OK || !strings.HasPrefix(done[0].Detail, "terminated because the agent is stopping") {
 		t.Errorf("%+v", done)
 	}
 	if _, err := os.Stat(filepath.Join(b.dir, "second")); err == nil {

@@ -85,7 +85,7 @@ func hasPassword(console string) bool {
 func ConsoleAddress(console string) string {
 	c, err := parse(console)
 	if err != nil {
-		return "a console that is not understood"
+		return "an invalid connection string"
 	}
 	return net.JoinHostPort(c.Host, strconv.Itoa(int(c.Port)))
 }

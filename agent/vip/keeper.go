@@ -325,7 +325,7 @@ func (k *Keeper) recordError(h *holding, err error) {
 		trouble = err.Error()
 	}
 	if trouble != h.shown.Trouble && trouble != "" {
-		k.o.Logger.ErrorContext(k.ctx, "virtual address is not where it should be", "address", h.shown.Address,
+		k.o.Logger.ErrorContext(k.ctx, "cannot update virtual address", "address", h.shown.Address,
 			"error", err)
 	}
 	h.shown.Trouble = trouble
@@ -387,7 +387,7 @@ func (k *Keeper) reconcileAddress(h *holding) error {
 		return k.releaseAddress(h) // this process was paused, and the address now belongs to another host
 	}
 	if h.shown.Interface == "" {
-		k.o.Logger.InfoContext(k.ctx, "virtual address taken", "address", h.shown.Address, "interface", p.link.Name)
+		k.o.Logger.InfoContext(k.ctx, "virtual address added", "address", h.shown.Address, "interface", p.link.Name)
 	}
 	h.shown.Interface = p.link.Name
 	h.next = nextRefresh(right, now, life)
@@ -415,8 +415,8 @@ func (k *Keeper) mayTake(h *holding, p binding) (bool, error) {
 			"address", h.shown.Address, "error", err)
 	}
 	if other != nil {
-		return false, fmt.Errorf("another machine (%v) answers for it, so it was not taken: give that machine another "+
-			"address, or the pair", other)
+		return false, fmt.Errorf("another machine (%v) answers for it, so it was not added: change that machine's "+
+			"address or the pair's", other)
 	}
 	return true, nil
 }
@@ -451,7 +451,7 @@ func (k *Keeper) releaseAddress(h *holding) error {
 		if err := k.o.network.removeAddress(p); err != nil {
 			return fmt.Errorf("remove it from %s: %w", p.link.Name, err)
 		}
-		k.o.Logger.InfoContext(k.ctx, "virtual address given up", "address", h.shown.Address, "interface", p.link.Name)
+		k.o.Logger.InfoContext(k.ctx, "virtual address removed", "address", h.shown.Address, "interface", p.link.Name)
 	}
 	h.mine, h.endless, h.shown.Interface = false, false, ""
 	return nil

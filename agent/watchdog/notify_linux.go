@@ -15,7 +15,7 @@ type notifier struct {
 
 func openNotifier(address string) (*notifier, error) {
 	if !strings.HasPrefix(address, "/") && !strings.HasPrefix(address, "@") {
-		return nil, fmt.Errorf("NOTIFY_SOCKET is %q, which is no unix socket", address)
+		return nil, fmt.Errorf("NOTIFY_SOCKET is %q, which is not a Unix socket", address)
 	}
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {

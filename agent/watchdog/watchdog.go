@@ -74,7 +74,7 @@ func (w *Watchdog) openSystemd() error {
 	// The library's SdNotify reads the environment and dials on every call.
 	socket := os.Getenv("NOTIFY_SOCKET")
 	if err := os.Unsetenv("NOTIFY_SOCKET"); err != nil {
-		return fmt.Errorf("take NOTIFY_SOCKET out of the environment: %w", err)
+		return fmt.Errorf("unset NOTIFY_SOCKET: %w", err)
 	}
 	limit, err := daemon.SdWatchdogEnabled(true)
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-var errNone = errors.New("this system has none")
+var errNone = errors.New("not supported on this system")
 
 // notifier is supported only on Linux.
 type notifier struct{}

@@ -42,7 +42,7 @@ func (t *timerfd[T]) Set(at T) {
 	at = max(at, 1) // 0 would disarm the timer
 	value := unix.ItimerSpec{Value: unix.NsecToTimespec(int64(at))}
 	if err := unix.TimerfdSettime(t.fd, unix.TFD_TIMER_ABSTIME, &value, nil); err != nil {
-		panic("clock: the kernel sets no timer: " + err.Error())
+		panic("clock: set the kernel timer: " + err.Error())
 	}
 }
 

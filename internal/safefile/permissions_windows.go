@@ -49,7 +49,7 @@ func closeTo(dir, account string) error {
 	err = windows.SetNamedSecurityInfo(dir, windows.SE_FILE_OBJECT,
 		windows.DACL_SECURITY_INFORMATION|windows.PROTECTED_DACL_SECURITY_INFORMATION, nil, nil, list, nil)
 	if err != nil {
-		return fmt.Errorf("keep others out of %s (run this as administrator): %w", dir, err)
+		return fmt.Errorf("restrict access to %s (run this as administrator): %w", dir, err)
 	}
 	return nil
 }

@@ -43,11 +43,11 @@ func (t typed) checkLookalikes() error {
 		}
 		if strings.ContainsRune(one.Origin, 0) {
 			return t.errorAtRune(one, 0,
-				"the character NUL: this is UTF-16 without a byte-order mark, or no text; save it as UTF-8")
+				"the character NUL: the file is binary, or UTF-16 without a byte-order mark; save it as UTF-8")
 		}
 		if strings.ContainsRune(one.Origin, utf8.RuneError) && t.onInvalidLine(one) {
 			return t.errorAtRune(one, utf8.RuneError,
-				"a character that is no UTF-8: save the file with that encoding, or type it again")
+				"invalid UTF-8: save the file as UTF-8, or retype the character")
 		}
 		if !isPlain(one) || one.Value == "" {
 			continue
@@ -56,7 +56,7 @@ func (t typed) checkLookalikes() error {
 		last, _ := utf8.DecodeLastRuneInString(one.Value)
 		for _, r := range []rune{first, last} {
 			if isBlank(r) || r == first && strings.ContainsRune(doubleQuotes+singleQuotes, r) {
-				return t.errorAtRune(one, r, describeLookalike(r)+"; if it is meant, put the whole value between plain quotes")
+				return t.errorAtRune(one, r, describeLookalike(r)+"; if it is intended, put the whole value between plain quotes")
 			}
 		}
 	}

@@ -77,7 +77,7 @@ func ReadSecret(path string) (string, error) {
 		return "", err
 	}
 	if !utf8.Valid(text) {
-		return "", fmt.Errorf("%s holds characters that are no UTF-8: save it with that encoding", path)
+		return "", fmt.Errorf("%s contains invalid UTF-8: save it as UTF-8", path)
 	}
 	return strings.TrimRight(string(text), "\r\n"), nil
 }

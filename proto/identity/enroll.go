@@ -152,7 +152,7 @@ func (f Files) checkUnchanged(m *material) error {
 	there, err := f.loadKeyPair()
 	switch {
 	case err != nil:
-		return fmt.Errorf("%s and %s are not those in force, and are left as they are: %w", f.Cert, f.Key, err)
+		return fmt.Errorf("%s and %s differ from the files in use, and were left unchanged: %w", f.Cert, f.Key, err)
 	case !bytes.Equal(there.Certificate[0], m.pair.Certificate[0]):
 		return fmt.Errorf("%s is not the certificate in force, and is left as it is", f.Cert)
 	}
@@ -177,7 +177,7 @@ func (k *Keeper) Renew() (Renewal, error) {
 func (r Renewal) Check(certificate []byte) error {
 	m := r.keeper.now.Load()
 	if !bytes.Equal(m.pair.Certificate[0], r.former.pair.Certificate[0]) {
-		return fmt.Errorf("%s was replaced meanwhile, and is left as it is", r.keeper.files.Cert)
+		return fmt.Errorf("%s was replaced meanwhile, and was left unchanged", r.keeper.files.Cert)
 	}
 	chain, err := Certificates(certificate)
 	if err != nil {
@@ -192,7 +192,7 @@ func (r Renewal) Check(certificate []byte) error {
 		return err
 	}
 	if !who.Equal(m.self) {
-		return fmt.Errorf("it is of %v, and this is %v", who, m.self)
+		return fmt.Errorf("it was issued to %v, but this is %v", who, m.self)
 	}
 	if err := m.verifyChain(chain, serverUse, true); err != nil {
 		return err

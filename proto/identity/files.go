@@ -152,7 +152,7 @@ func decodePEM(raw []byte) ([]*pem.Block, error) {
 	case marks != 2*len(all):
 		return all, errors.New("it is truncated: copy it again")
 	case len(all) == 0:
-		return nil, errors.New("there is nothing in it that begins with -----BEGIN: it is no PEM file")
+		return nil, errors.New("not a PEM file: it has no -----BEGIN line")
 	}
 	return all, nil
 }
@@ -211,7 +211,7 @@ func outOfDate(c *x509.Certificate) error {
 	case at.After(c.NotAfter):
 		return fmt.Errorf("expired on %s: replace it", c.NotAfter.UTC().Format(minute))
 	case at.Add(leeway).Before(c.NotBefore):
-		return fmt.Errorf("is not valid before %s, and the clock here says %s: is it right?",
+		return fmt.Errorf("is not valid before %s, but the local time is %s: check the clock",
 			c.NotBefore.UTC().Format(minute), at.UTC().Format(minute))
 	}
 	return nil

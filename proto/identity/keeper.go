@@ -46,7 +46,7 @@ func Open(f Files, kind Kind, log *slog.Logger) (*Keeper, error) {
 		return nil, err
 	}
 	if m.self.Kind != kind {
-		return nil, fmt.Errorf("certificate %s is of %v, and a %s is needed", f.Cert, m.self, kind)
+		return nil, fmt.Errorf("certificate %s was issued to %v, but a %s is needed", f.Cert, m.self, kind)
 	}
 	k := &Keeper{files: f, log: log, open: map[*conn]struct{}{}}
 	m.revoked, err = f.readCRLs(m.signers, nil)
@@ -120,7 +120,7 @@ func (k *Keeper) Trouble() string {
 // Broken reports whether a file could not be loaded. The next start may then fail, or accept revoked certificates.
 func (k *Keeper) Broken() bool { return k.broken.Load() }
 
-const notInOrder = "certificates: not all files are in order"
+const notInOrder = "problem with certificate files"
 
 // recordProblems stores the text for Trouble, and returns it if it changed. open names writable files; faults are
 // load errors.
@@ -165,7 +165,7 @@ func (k *Keeper) Reload(ctx context.Context) {
 	old := k.now.Load()
 	next, bad := k.readReplacement(old)
 	if bad != nil {
-		bad = fmt.Errorf("%w; the former certificate, key and CAs stay in force", bad)
+		bad = fmt.Errorf("%w; the previous certificate, key and CAs remain in use", bad)
 		next = new(*old)
 	}
 	var lost error
@@ -194,7 +194,7 @@ func (k *Keeper) readReplacement(old *material) (*material, error) {
 		return nil, err
 	}
 	if !m.self.Equal(old.self) {
-		return nil, fmt.Errorf("certificate %s is of %v, and this is %v: restart to change the identity",
+		return nil, fmt.Errorf("certificate %s was issued to %v, but this is %v: restart to change the identity",
 			k.files.Cert, m.self,
 			old.self)
 	}
@@ -358,7 +358,7 @@ func (k *Keeper) runHandshake(t *tls.Conn, use x509.ExtKeyUsage, protocols []str
 	}
 	state := t.ConnectionState()
 	if len(protocols) > 0 && !slices.Contains(protocols, state.NegotiatedProtocol) {
-		return nil, Info{}, errors.Join(fmt.Errorf("the peer speaks none of %v", protocols), t.Close())
+		return nil, Info{}, errors.Join(fmt.Errorf("the peer supports none of the protocols %v", protocols), t.Close())
 	}
 	info := infoOf(state)
 	c := &conn{Conn: t, raw: t.NetConn(), keeper: k, chain: state.PeerCertificates, use: use}

@@ -143,7 +143,7 @@ func TestOpenRefuses(t *testing.T) {
 		want string
 	}{
 		{"world-readable key", func(f identity.Files) { _ = os.Chmod(f.Key, 0o644) }, "chmod 600"},
-		{"no CA", func(f identity.Files) { writeTestFile(t, f.CA, nil) }, "no PEM file"},
+		{"no CA", func(f identity.Files) { writeTestFile(t, f.CA, nil) }, "not a PEM file"},
 		{"truncated CA", func(f identity.Files) {
 			writeTestFile(t, f.CA, append(home.CertPEM()[:200:200], home.CertPEM()...))
 		}, "truncated"},

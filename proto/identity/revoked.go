@@ -53,7 +53,7 @@ func (f Files) readCRLs(signers []*x509.Certificate, former revoked) (revoked, e
 		return next, nil
 	case len(former) > 0:
 		maps.Copy(next, former)
-		return next, fmt.Errorf("list of revoked certificates %s: %w; the former one stays in force", path, err)
+		return next, fmt.Errorf("list of revoked certificates %s: %w; the previous list remains in use", path, err)
 	default:
 		return next, fmt.Errorf("list of revoked certificates %s: %w; there is no earlier list, so revoked certificates "+
 			"are LET IN until it is fixed", path, err)
@@ -71,7 +71,7 @@ func parseRevoked(raw []byte, signers []*x509.Certificate) (revoked, error) {
 	faults, lists := []error{err}, revoked{}
 	for _, b := range all {
 		if b.Type != "X509 CRL" {
-			faults = append(faults, fmt.Errorf("it holds a PEM block %s, and is to be a list of blocks X509 CRL", b.Type))
+			faults = append(faults, fmt.Errorf("it holds a PEM block %s, but must contain only X509 CRL blocks", b.Type))
 			continue
 		}
 		list, err := x509.ParseRevocationList(b.Bytes)

@@ -41,8 +41,8 @@ func TestBadLists(t *testing.T) {
 		what, want string
 		do         func(path string)
 	}{
-		{"empty", "no PEM file", func(path string) { writeTestFile(t, path, nil) }},
-		{"an HTML page", "no PEM file", func(path string) { writeTestFile(t, path, []byte("<html>404</html>")) }},
+		{"empty", "not a PEM file", func(path string) { writeTestFile(t, path, nil) }},
+		{"an HTML page", "not a PEM file", func(path string) { writeTestFile(t, path, []byte("<html>404</html>")) }},
 		{"cut", "truncated", func(path string) { writeTestFile(t, path, list[:len(list)/2]) }},
 		{"truncated, followed by another", "truncated", func(path string) {
 			writeTestFile(t, path, append(list[:len(list)/2:len(list)/2], stranger.Revoked()...))
@@ -64,7 +64,7 @@ func TestBadLists(t *testing.T) {
 			if !node.Expires().After(before) {
 				t.Error("the new certificate was not loaded")
 			}
-			if !strings.Contains(node.Trouble(), c.want) || !strings.Contains(node.Trouble(), "former one stays in force") {
+			if !strings.Contains(node.Trouble(), c.want) || !strings.Contains(node.Trouble(), "previous list remains in use") {
 				t.Errorf("trouble %q, want %q", node.Trouble(), c.want)
 			}
 			if got := handshakeResult(t, identitytest.Open(t, stolen, identity.Host), node); !strings.Contains(got, "revoked") {

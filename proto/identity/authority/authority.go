@@ -49,7 +49,7 @@ func New(witness string, now time.Time, valid time.Duration) (*Authority, error)
 		return nil, err
 	}
 	if valid <= 0 {
-		return nil, fmt.Errorf("create a CA: it would last for %v; give it a time above 0", valid)
+		return nil, fmt.Errorf("create a CA: the lifetime (%v) must be above 0", valid)
 	}
 	key, err := NewKey()
 	if err != nil {
@@ -200,7 +200,7 @@ func (a *Authority) SignWithAddresses(
 // leafExpiry returns the expiry of a certificate issued now.
 func (a *Authority) leafExpiry(now time.Time, valid time.Duration) (time.Time, error) {
 	if valid <= 0 {
-		return time.Time{}, fmt.Errorf("it would last for %v; give it a time above 0", valid)
+		return time.Time{}, fmt.Errorf("the lifetime (%v) must be above 0", valid)
 	}
 	if !now.Before(a.cert.NotAfter) {
 		return time.Time{}, fmt.Errorf("the CA expired on %s: create a new one, and trust both during the rotation",
@@ -216,7 +216,7 @@ func (a *Authority) leafExpiry(now time.Time, valid time.Duration) (time.Time, e
 func NewKey() (crypto.Signer, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("make a key: %w", err)
+		return nil, fmt.Errorf("generate a key: %w", err)
 	}
 	return key, nil
 }
@@ -235,7 +235,7 @@ func Request(key crypto.Signer, name string) ([]byte, error) {
 	raw, err := x509.CreateCertificateRequest(rand.Reader,
 		&x509.CertificateRequest{Subject: pkix.Name{CommonName: name}}, key)
 	if err != nil {
-		return nil, fmt.Errorf("make a request for a certificate: %w", err)
+		return nil, fmt.Errorf("create a certificate request: %w", err)
 	}
 	return encodePEM(blockRequest, raw), nil
 }
@@ -245,18 +245,18 @@ func Request(key crypto.Signer, name string) ([]byte, error) {
 func RequestedKey(request []byte) (crypto.PublicKey, error) {
 	block, _ := pem.Decode(textfile.Decode(request))
 	if block == nil || block.Type != blockRequest {
-		return nil, errors.New("the request for a certificate is no PEM block " + blockRequest)
+		return nil, errors.New("the certificate request is not a PEM block of type " + blockRequest)
 	}
 	csr, err := x509.ParseCertificateRequest(block.Bytes)
 	if err != nil {
-		return nil, fmt.Errorf("read the request for a certificate: %w", err)
+		return nil, fmt.Errorf("read the certificate request: %w", err)
 	}
 	// Check the key first, because verifying a huge key's signature takes seconds.
 	if err := checkKey(csr.PublicKey); err != nil {
-		return nil, fmt.Errorf("read the request for a certificate: %w", err)
+		return nil, fmt.Errorf("read the certificate request: %w", err)
 	}
 	if err := csr.CheckSignature(); err != nil {
-		return nil, fmt.Errorf("read the request for a certificate: %w", err)
+		return nil, fmt.Errorf("read the certificate request: %w", err)
 	}
 	return csr.PublicKey, nil
 }
@@ -281,7 +281,7 @@ func checkKey(key crypto.PublicKey) error {
 func newSerial() (*big.Int, error) {
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
-		return nil, fmt.Errorf("make a serial number: %w", err)
+		return nil, fmt.Errorf("generate a serial number: %w", err)
 	}
 	return serial, nil
 }

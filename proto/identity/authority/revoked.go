@@ -73,7 +73,7 @@ func (a *Authority) RevokeSerials(list []byte, now time.Time, serials ...*big.In
 func (a *Authority) readRevoked(list []byte) (*x509.RevocationList, error) {
 	block, rest := pem.Decode(textfile.Decode(list))
 	if block == nil || block.Type != blockRevoked {
-		return nil, errors.New("it is no PEM block " + blockRevoked)
+		return nil, errors.New("it is not a PEM block of type " + blockRevoked)
 	}
 	if len(bytes.TrimSpace(rest)) > 0 {
 		return nil, errors.New("something follows the list: keep this CA's list in a separate file")

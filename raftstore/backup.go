@@ -30,10 +30,10 @@ func (s *Store) Snapshot(ctx context.Context) error {
 // A backup consists of a header line, the snapshot's index, term and length, the snapshot, and a checksum over
 // all of these, which detects truncation.
 const (
-	backupHead = "witnessd-backup 1\n"
+	backupHeader = "witnessd-backup 1\n"
 
 	// A state of this size would not fit into a node's memory twice.
-	largestBackup = 1 << 32
+	maxBackupSize = 1 << 32
 )
 
 type backupMeta struct{ Index, Term, Size uint64 }
@@ -62,7 +62,7 @@ func (s *Store) BackupSnapshot(ctx context.Context, w io.Writer) error {
 func writeBackup(w io.Writer, meta backupMeta, content io.Reader) error {
 	sum := crc32.New(crcTable())
 	all := io.MultiWriter(w, sum)
-	_, err := io.WriteString(all, backupHead)
+	_, err := io.WriteString(all, backupHeader)
 	if err == nil {
 		err = binary.Write(all, binary.BigEndian, meta)
 	}
@@ -81,11 +81,11 @@ func writeBackup(w io.Writer, meta backupMeta, content io.Reader) error {
 func readBackup(r io.Reader) (meta backupMeta, content []byte, err error) {
 	sum := crc32.New(crcTable())
 	all := io.TeeReader(r, sum)
-	head := make([]byte, len(backupHead))
-	if _, err := io.ReadFull(all, head); err != nil || string(head) != backupHead {
+	head := make([]byte, len(backupHeader))
+	if _, err := io.ReadFull(all, head); err != nil || string(head) != backupHeader {
 		return meta, nil, errors.New("this is not a backup of this program, or one of a newer program: use another backup")
 	}
-	if err := binary.Read(all, binary.BigEndian, &meta); err != nil || meta.Size > largestBackup {
+	if err := binary.Read(all, binary.BigEndian, &meta); err != nil || meta.Size > maxBackupSize {
 		return meta, nil, errors.New("the backup is damaged: its header is invalid: use another backup")
 	}
 	var buf bytes.Buffer

@@ -35,7 +35,7 @@ func TestRestore(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "new")
 		result, err := raftstore.Restore(raftstore.Restoration{
 			Dir: dir, Self: testServer("x"), Backup: bytes.NewReader(text),
-			Machine: &notes{}, Entry: func() ([]byte, error) { return []byte("a new generation"), nil },
+			Machine: &listMachine{}, Entry: func() ([]byte, error) { return []byte("a new generation"), nil },
 		})
 		if err != nil || result != 21 {
 			t.Fatalf("restore: %v, %v", result, err)
@@ -80,7 +80,7 @@ func TestRestoredNodeAmongItsOldPeers(t *testing.T) {
 					g.stopNode(id)
 				}
 				if _, err := raftstore.Restore(raftstore.Restoration{
-					Dir: dir, Self: testServer("a"), Backup: &text, Machine: &notes{},
+					Dir: dir, Self: testServer("a"), Backup: &text, Machine: &listMachine{},
 					Entry: func() ([]byte, error) { return []byte("restored"), nil },
 				}); err != nil {
 					t.Fatal(err)
@@ -149,7 +149,7 @@ func TestRestoreRefuses(t *testing.T) {
 		}
 		for _, test := range tests {
 			_, err := raftstore.Restore(raftstore.Restoration{
-				Dir: test.dir, Self: testServer("x"), Backup: bytes.NewReader(test.backup), Machine: &notes{},
+				Dir: test.dir, Self: testServer("x"), Backup: bytes.NewReader(test.backup), Machine: &listMachine{},
 			})
 			if err == nil || !strings.Contains(err.Error(), test.want) {
 				t.Errorf("%s: error %v, want one with %q", test.name, err, test.want)

@@ -51,9 +51,9 @@ func (b *boltFile) check() error {
 
 // The buckets of raft-boltdb. The empty name stands for the root tree, which lists the buckets.
 const (
-	bucketNames    = ""
-	bucketLog      = "logs"
-	bucketPromises = "conf"
+	bucketNames  = ""
+	bucketLog    = "logs"
+	bucketStable = "conf"
 )
 
 // checkKey rejects keys that raft never writes to the bucket, because a corrupt key would hide its value.
@@ -61,10 +61,10 @@ func checkKey(bucket string, e element) error {
 	known := false
 	switch bucket {
 	case bucketNames:
-		known = e.bucket && (string(e.key) == bucketLog || string(e.key) == bucketPromises)
+		known = e.bucket && (string(e.key) == bucketLog || string(e.key) == bucketStable)
 	case bucketLog:
 		known = !e.bucket && len(e.key) == 8
-	case bucketPromises:
+	case bucketStable:
 		known = !e.bucket && slices.Contains([]string{keyTerm, keyVoteTerm, keyVoteCandidate}, string(e.key))
 	}
 	if !known {
@@ -77,12 +77,12 @@ const (
 	boltMagic   = 0xED0CDAED
 	boltVersion = 2
 
-	pageHead     = 16 // of a page: id 8, flags 2, count 2, overflow 4
-	elementSize  = 16 // of a branch: position 4, key 4, page 8; of a leaf: flags 4, position 4, key 4, value 4
-	branchPage   = 0x01
-	leafPage     = 0x02
-	freePage     = 0x10
-	bucketInLeaf = 0x01
+	pageHeaderSize = 16 // of a page: id 8, flags 2, count 2, overflow 4
+	elementSize    = 16 // of a branch: position 4, key 4, page 8; of a leaf: flags 4, position 4, key 4, value 4
+	branchPage     = 0x01
+	leafPage       = 0x02
+	freePage       = 0x10
+	bucketInLeaf   = 0x01
 
 	noFreeList = ^uint64(0)
 )
@@ -113,11 +113,11 @@ func (b *boltFile) readMetaPages() error {
 	var transactions [2]uint64
 	order := binary.NativeEndian
 	for i := range uint64(2) {
-		page := make([]byte, pageHead+64)
+		page := make([]byte, pageHeaderSize+64)
 		if _, err := b.from.ReadAt(page, int64(i*b.pageSize)); err != nil {
 			return fmt.Errorf("read meta page %d: %w", i, err)
 		}
-		head := page[pageHead:]
+		head := page[pageHeaderSize:]
 		sum := fnv.New64a()
 		_, _ = sum.Write(head[:56])
 		transactions[i] = order.Uint64(head[48:])
@@ -141,7 +141,7 @@ func (b *boltFile) readPage(id uint64, as pageUse) (page []byte, flags uint16, c
 	if id < 2 || id >= b.pages {
 		return nil, 0, 0, fmt.Errorf("page %d does not exist", id)
 	}
-	head := make([]byte, pageHead)
+	head := make([]byte, pageHeaderSize)
 	if _, err := b.from.ReadAt(head, int64(id*b.pageSize)); err != nil {
 		return nil, 0, 0, fmt.Errorf("read page %d: %w", id, err)
 	}
@@ -212,7 +212,7 @@ func (b *boltFile) checkBucket(name string, value []byte) error {
 		return b.checkTree(name, root, nil, nil)
 	}
 	page := value[16:]
-	if len(page) < pageHead || order.Uint16(page[8:]) != leafPage {
+	if len(page) < pageHeaderSize || order.Uint16(page[8:]) != leafPage {
 		return errors.New("an inline bucket is corrupt")
 	}
 	elements, err := splitPage(page, true, int(order.Uint16(page[10:])), nil, nil)
@@ -234,9 +234,9 @@ type element struct {
 func splitPage(page []byte, leaf bool, count int, low, high []byte) ([]element, error) {
 	order := binary.NativeEndian
 	elements := make([]element, count)
-	at := uint64(pageHead + count*elementSize)
+	at := uint64(pageHeaderSize + count*elementSize)
 	for i := range elements {
-		begin := uint64(pageHead + i*elementSize)
+		begin := uint64(pageHeaderSize + i*elementSize)
 		if begin+elementSize > uint64(len(page)) {
 			return nil, fmt.Errorf("element %d of %d exceeds the page", i, count)
 		}
@@ -273,7 +273,7 @@ func (b *boltFile) checkFree() error {
 	if err != nil {
 		return err
 	}
-	list, order := page[pageHead:], binary.NativeEndian
+	list, order := page[pageHeaderSize:], binary.NativeEndian
 	n := uint64(count)
 	if count == 0xFFFF {
 		n, list = order.Uint64(list), list[8:]

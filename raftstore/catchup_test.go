@@ -26,14 +26,14 @@ func TestCatchUpBySnapshot(t *testing.T) {
 		f := g.followersOf(l)[0]
 		flow := startFlow(g, l)
 		for range 2 {
-			flow.pass(20)
+			flow.awaitEntries(20)
 			g.stopNode(f.id)
-			flow.pass(20)
+			flow.awaitEntries(20)
 			if err := l.Snapshot(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			g.startNode(f.id)
-			flow.pass(20)
+			flow.awaitEntries(20)
 		}
 		flow.stop()
 		g.stopNode(f.id)
@@ -44,7 +44,7 @@ func TestCatchUpBySnapshot(t *testing.T) {
 }
 
 // proposer proposes entries sequentially on a leader that is never stopped, so that every outcome is known.
-type flow struct {
+type proposer struct {
 	g        *group
 	cancel   context.CancelFunc
 	ended    sync.WaitGroup
@@ -52,9 +52,9 @@ type flow struct {
 	accepted []string
 }
 
-func startFlow(g *group, leader *node) *flow {
+func startFlow(g *group, leader *node) *proposer {
 	ctx, cancel := context.WithCancel(g.t.Context())
-	f := &flow{g: g, cancel: cancel}
+	f := &proposer{g: g, cancel: cancel}
 	f.ended.Go(func() {
 		for n := 0; ctx.Err() == nil; n++ {
 			entry := fmt.Sprint("entry ", n)
@@ -72,7 +72,7 @@ func startFlow(g *group, leader *node) *flow {
 }
 
 // awaitEntries waits until the given number of further entries has been accepted.
-func (f *flow) pass(n int) {
+func (f *proposer) awaitEntries(n int) {
 	f.g.t.Helper()
 	f.mu.Lock()
 	want := len(f.accepted) + n
@@ -84,7 +84,7 @@ func (f *flow) pass(n int) {
 	}, func() string { return "proposals have stalled" })
 }
 
-func (f *flow) stop() {
+func (f *proposer) stop() {
 	f.cancel()
 	f.ended.Wait()
 }

@@ -53,7 +53,7 @@ func runChaos(t *testing.T, random *rand.Rand, latency time.Duration) {
 		clients.Go(func() { seen.requestConfirmations(ctx, n) })
 		clients.Go(func() { seen.propose(ctx, n) })
 	}
-	for n := 0; n < 250 || n < 2500 && seen.termCount() < leastTerms; n++ { // some faults hardly ever hit the leader
+	for n := 0; n < 250 || n < 2500 && seen.termCount() < minTerms; n++ { // some faults hardly ever hit the leader
 		a, b := nodes[random.IntN(3)].id, nodes[random.IntN(3)].id
 		switch random.IntN(6) {
 		case 0:
@@ -73,13 +73,13 @@ func runChaos(t *testing.T, random *rand.Rand, latency time.Duration) {
 	time.Sleep(5 * time.Second)
 	stop()
 	clients.Wait()
-	state := g.end()
+	state := g.finalEntries()
 	g.noFaults()
 	seen.checkHistory(t, state)
 }
 
 // minTerms is the number of terms needed for a meaningful run.
-const leastTerms = 10
+const minTerms = 10
 
 func (o *observed) termCount() int {
 	o.mu.Lock()
@@ -128,7 +128,7 @@ func (o *observed) propose(ctx context.Context, n *node) {
 func (o *observed) checkHistory(t *testing.T, state []string) {
 	t.Logf("%d terms, %d answers, %d entries accepted, %d in the state",
 		len(o.terms), len(o.confirmed), len(o.accepted), len(state))
-	if len(o.terms) < leastTerms || len(o.confirmed) < 100 || len(o.accepted) < 100 {
+	if len(o.terms) < minTerms || len(o.confirmed) < 100 || len(o.accepted) < 100 {
 		t.Error("too little activity for a meaningful test")
 	}
 	for _, c := range o.confirmed {
@@ -182,7 +182,7 @@ func TestChaosOfDisks(t *testing.T) {
 			}
 		}
 		time.Sleep(3 * time.Second)
-		state := g.end()
+		state := g.finalEntries()
 		for _, e := range accepted {
 			if !slices.Contains(state, e) {
 				t.Errorf("%q was accepted but is missing", e)

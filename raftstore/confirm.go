@@ -30,8 +30,8 @@ type confirmations struct {
 	term  uint64                       // the newest term in which a send was accepted
 	peers map[raft.ServerID]acceptance // in that term; empty for a new one, so no answer outlives its term
 
-	changed broadcast
-	asked   broadcast // signals a new waiter for changed
+	changed     broadcast
+	waiterAdded broadcast // signals a new waiter for changed
 }
 
 // acceptance records what a peer has accepted in the current term.
@@ -61,15 +61,15 @@ func (c *confirmations) recordAcceptance(peer raft.ServerID, term, number, match
 // nextChange returns a channel that is closed by the next change.
 func (c *confirmations) nextChange() <-chan struct{} {
 	changed := c.changed.nextSignal()
-	c.asked.wakeAll()
+	c.waiterAdded.wakeAll()
 	return changed
 }
 
 // nextWaiter returns a channel that is closed once a caller waits for a change.
 func (c *confirmations) nextWaiter() <-chan struct{} {
-	asked := c.asked.nextSignal() // before the check, so that no waiter is missed
+	asked := c.waiterAdded.nextSignal() // before the check, so that no waiter is missed
 	if c.changed.hasWaiters() {
-		c.asked.wakeAll()
+		c.waiterAdded.wakeAll()
 	}
 	return asked
 }

@@ -67,7 +67,7 @@ func TestQuorum(t *testing.T) {
 }
 
 // Confirmed must detect lost leadership before raft's notification arrives.
-func TestConfirmedLooksAtRaft(t *testing.T) {
+func TestConfirmedChecksRaftState(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		s := singleNode(t, newRecord())
 		defer s.Close()
@@ -92,7 +92,7 @@ func TestConfirmedLooksAtRaft(t *testing.T) {
 		}
 		news := make(chan struct{}) // pretend that the notification has not arrived
 		s.mu.Lock()
-		s.leadership = &leadership{over: news, term: term}
+		s.leadership = &leadership{done: news, term: term}
 		s.mu.Unlock()
 		if _, leading := s.Confirmed(term); leading {
 			t.Error("confirmed after losing leadership")

@@ -110,7 +110,7 @@ func TestNonvotersDoNotConfirm(t *testing.T) {
 				g.cutLinks(l, n)
 			}
 		}
-		heard := l.Status().Peers
+		peersBefore := l.Status().Peers
 		mark := l.Mark()
 		for l.State() == raftstore.Leader {
 			if now, leading := l.Confirmed(term); leading && now >= mark {
@@ -119,7 +119,7 @@ func TestNonvotersDoNotConfirm(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		for i, p := range l.Status().Peers {
-			if p.Nonvoter && !p.Heard.After(heard[i].Heard) {
+			if p.Nonvoter && !p.Heard.After(peersBefore[i].Heard) {
 				t.Errorf("node %s did not respond, so the test is inconclusive", p.ID)
 			}
 		}
@@ -169,7 +169,7 @@ func TestDeposedLeaderIsNotConfirmed(t *testing.T) {
 }
 
 // An asymmetric partition: the leader can send but not receive.
-func TestLeaderThatHearsNobodyStepsDown(t *testing.T) {
+func TestLeaderWithoutResponsesStepsDown(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		old := g.awaitLeader()

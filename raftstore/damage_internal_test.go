@@ -21,9 +21,9 @@ import (
 var flips = flag.Int("flips", 200, "how many bits TestDamagedLog flips, one after the other")
 
 // dirContents is everything stored in a directory, for comparison.
-type kept struct {
+type dirContents struct {
 	entries   map[uint64]raft.Log
-	promises  map[string]string
+	stable    map[string]string
 	snapshots []string // newest first
 }
 
@@ -33,7 +33,7 @@ func testStores(dir string) (*Stores, error) {
 
 // populatedDir creates a realistic data directory: several transactions, deleted entries, small and large
 // entries, and two snapshots.
-func populatedDir(t *testing.T) (dir string, all kept) {
+func populatedDir(t *testing.T) (dir string, all dirContents) {
 	t.Helper()
 	dir = t.TempDir()
 	s, err := testStores(dir)
@@ -76,20 +76,20 @@ func populatedDir(t *testing.T) (dir string, all kept) {
 	must(s.Close())
 	all, err = readAll(dir)
 	must(err)
-	if len(all.entries) < 100 || len(all.promises) != 3 || len(all.snapshots) != 2 {
-		t.Fatalf("wrote %d entries, %d stable keys, %d snapshots", len(all.entries), len(all.promises), len(all.snapshots))
+	if len(all.entries) < 100 || len(all.stable) != 3 || len(all.snapshots) != 2 {
+		t.Fatalf("wrote %d entries, %d stable keys, %d snapshots", len(all.entries), len(all.stable), len(all.snapshots))
 	}
 	return dir, all
 }
 
 // readAll opens the directory as a node would and reads everything.
-func readAll(dir string) (k kept, err error) {
+func readAll(dir string) (k dirContents, err error) {
 	s, err := testStores(dir)
 	if err != nil {
 		return k, err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
-	k = kept{entries: map[uint64]raft.Log{}, promises: map[string]string{}}
+	k = dirContents{entries: map[uint64]raft.Log{}, stable: map[string]string{}}
 	first, _ := s.Log.FirstIndex()
 	last, err := s.Log.LastIndex()
 	for index := first; index <= last && err == nil; index++ {
@@ -100,7 +100,7 @@ func readAll(dir string) (k kept, err error) {
 	for _, key := range []string{keyTerm, keyVoteTerm, keyVoteCandidate} {
 		value, getErr := s.Stable.Get([]byte(key))
 		err = errors.Join(err, getErr)
-		k.promises[key] = string(value)
+		k.stable[key] = string(value)
 	}
 	var listErr error
 	k.snapshots, listErr = readSnapshots(s.Snapshots)
@@ -143,7 +143,7 @@ func checkErrorText(err error, file string) string {
 }
 
 // afterDamage opens a directory with a corrupt log, which must either fail with a clear error or yield all data.
-func (k kept) afterDamage(dir string) (refused bool, problem string) {
+func (k dirContents) afterDamage(dir string) (refused bool, problem string) {
 	got, err := readAll(dir)
 	switch {
 	case err != nil:

@@ -180,15 +180,15 @@ func (l watchedLog) StoreLogs(entries []*raft.Log) error {
 
 // deleteBatchSize limits how many entries one call deletes from the head of the log. Deleting reads uncached
 // entries, and thousands of them would exceed the limit even on a healthy disk.
-const deletedAtOnce = 512
+const deleteBatchSize = 512
 
 func (l watchedLog) DeleteRange(first, last uint64) error {
 	end, err := l.LastIndex()
 	if err != nil {
 		return err
 	}
-	for last < end && first+deletedAtOnce <= last { // a crash at any point leaves no gap
-		next := first + deletedAtOnce
+	for last < end && first+deleteBatchSize <= last { // a crash at any point leaves no gap
+		next := first + deleteBatchSize
 		if err := l.write("delete log entries", func() error { return l.log.DeleteRange(first, next-1) }); err != nil {
 			return err
 		}

@@ -16,38 +16,38 @@ import (
 )
 
 // recordingStore records the writes to a stable store in order, and can fail them.
-type record struct {
+type recordingStore struct {
 	*raft.InmemStore
 	mu     sync.Mutex
 	writes []string
 	fail   map[string]error
 }
 
-func newRecord() *record {
-	return &record{InmemStore: raft.NewInmemStore(), fail: make(map[string]error)}
+func newRecord() *recordingStore {
+	return &recordingStore{InmemStore: raft.NewInmemStore(), fail: make(map[string]error)}
 }
 
-func (r *record) recordWrite(key []byte) error {
+func (r *recordingStore) recordWrite(key []byte) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.writes = append(r.writes, string(key))
 	return r.fail[string(key)]
 }
 
-func (r *record) Set(key, value []byte) error {
+func (r *recordingStore) Set(key, value []byte) error {
 	return errors.Join(r.recordWrite(key), r.InmemStore.Set(key, value))
 }
 
-func (r *record) SetUint64(key []byte, value uint64) error {
+func (r *recordingStore) SetUint64(key []byte, value uint64) error {
 	return errors.Join(r.recordWrite(key), r.InmemStore.SetUint64(key, value))
 }
 
 // StoreLogs can fail too.
-func (r *record) StoreLogs(entries []*raft.Log) error {
+func (r *recordingStore) StoreLogs(entries []*raft.Log) error {
 	return errors.Join(r.recordWrite([]byte("log")), r.InmemStore.StoreLogs(entries))
 }
 
-func watchedStores(r *record) (watchedStable, watchedLog, *[]string) {
+func watchedStores(r *recordingStore) (watchedStable, watchedLog, *[]string) {
 	var faults []string
 	d := newDisk(time.Second, func(err error) { faults = append(faults, err.Error()) })
 	return newWatchedStable(r, d), watchedLog{log: r, disk: d}, &faults

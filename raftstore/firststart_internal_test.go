@@ -45,7 +45,7 @@ func TestFirstStartOnAFullDisk(t *testing.T) {
 }
 
 // An OS error while opening a file does not mean that the file is corrupt.
-func TestMachineIsNotDamage(t *testing.T) {
+func TestSystemErrorIsNotDamage(t *testing.T) {
 	if !isSystemError(&os.PathError{Op: "open", Path: "raft.db", Err: syscall.EMFILE}) {
 		t.Error("too many open files counts as damage")
 	}

@@ -47,7 +47,7 @@ func checkFormat(dir string, insecure bool) error {
 			"upgrade this program", dir, n, formatNumber)
 	case kind == formatInsecure && !insecure:
 		return fmt.Errorf("%s belongs to a node that was started with --insecure, when anybody could write to its log: %s",
-			dir, leaveInsecure)
+			dir, enableTLSAdvice)
 	case kind != formatInsecure && insecure:
 		return fmt.Errorf("%s was not created with --insecure, with which anybody could write to its log: start this "+
 			"node without --insecure, or give it another data directory", dir)

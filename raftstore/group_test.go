@@ -18,31 +18,31 @@ import (
 )
 
 // listMachine is the state machine of these tests. It keeps every entry, in order.
-type notes struct {
+type listMachine struct {
 	mu  sync.Mutex
 	all []string
 }
 
-func (m *notes) Apply(_, _ uint64, data []byte) any {
+func (m *listMachine) Apply(_, _ uint64, data []byte) any {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.all = append(m.all, string(data))
 	return len(m.all)
 }
 
-func (m *notes) Snapshot() (func(io.Writer) error, error) {
+func (m *listMachine) Snapshot() (func(io.Writer) error, error) {
 	all := m.read()
 	return func(w io.Writer) error { return json.NewEncoder(w).Encode(all) }, nil
 }
 
-func (m *notes) Restore(r io.Reader) error {
+func (m *listMachine) Restore(r io.Reader) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.all = nil
 	return json.NewDecoder(r).Decode(&m.all)
 }
 
-func (m *notes) read() []string {
+func (m *listMachine) read() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Clone(m.all)
@@ -53,7 +53,7 @@ type node struct {
 	*raftstore.Store
 	id      string
 	disk    *raftstoretest.Disk
-	machine *notes
+	machine *listMachine
 	options raftstore.Options
 	faults  chan fault
 }
@@ -115,7 +115,7 @@ func (g *group) addNode(id string, change func(*raftstore.Options)) *node {
 func (g *group) startNode(id string) *node {
 	g.t.Helper()
 	n := g.nodes[id]
-	n.machine = &notes{}
+	n.machine = &listMachine{}
 	stream, err := g.network.Host(id).Stream(1)
 	if err != nil {
 		g.t.Fatal(err)
@@ -206,7 +206,7 @@ func (g *group) awaitSettled(want []string, nodes ...*node) {
 }
 
 // finalEntries proposes a last entry, waits until every node has it, and returns their entries.
-func (g *group) end() []string {
+func (g *group) finalEntries() []string {
 	g.t.Helper()
 	l := g.awaitLeader()
 	g.propose(l, "last")

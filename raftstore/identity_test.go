@@ -60,7 +60,7 @@ func (g *group) wantNoLeader(except ...string) {
 }
 
 // awaitAllVoters waits until all nodes are voters of one group with an identity, and returns the identity.
-func (g *group) waitUntilWhole() string {
+func (g *group) awaitAllVoters() string {
 	g.t.Helper()
 	var last raftstore.Status
 	g.waitUntil(func() bool {
@@ -84,7 +84,7 @@ func TestEmptiedNodeDoesNotVote(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
 				g := newSupervisedGroup(t, nil, "a", "b", "c")
-				id := g.waitUntilWhole()
+				id := g.awaitAllVoters()
 				g.stopNode("c")
 				g.propose(g.awaitLeader(), "accepted")
 				g.stopNode("a")
@@ -96,7 +96,7 @@ func TestEmptiedNodeDoesNotVote(t *testing.T) {
 				g.startNode("c")
 				g.wantNoLeader()
 				g.startNode("a")
-				if got := g.waitUntilWhole(); got != id {
+				if got := g.awaitAllVoters(); got != id {
 					t.Errorf("the identity changed from %s to %s", id, got)
 				}
 				g.stopNode("a") // b has its vote again
@@ -130,7 +130,7 @@ func TestEmptiedNodeRejoinsAsNonvoter(t *testing.T) {
 			if got := f.machine.read(); !slices.Equal(got, entries) {
 				t.Fatalf("it has a vote, and the entries %v", got)
 			}
-			g.waitUntilWhole()
+			g.awaitAllVoters()
 		}
 	})
 }
@@ -173,7 +173,7 @@ func TestTwoEmptiedNodesFoundNothing(t *testing.T) {
 func TestFoundingWaitsForAllNodes(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a", "b", "c")
-		former := g.waitUntilWhole()
+		former := g.awaitAllVoters()
 		g.wipeNode("a", "b", "c")
 		g.startNode("a")
 		g.startNode("b")
@@ -182,7 +182,7 @@ func TestFoundingWaitsForAllNodes(t *testing.T) {
 		g.startNode("b")
 		g.startNode("c")
 		began := time.Now()
-		if id := g.waitUntilWhole(); id == former || time.Since(began) > 2*time.Second {
+		if id := g.awaitAllVoters(); id == former || time.Since(began) > 2*time.Second {
 			t.Errorf("identity %s after %v; the former group had %s", id, time.Since(began), former)
 		}
 	})
@@ -214,7 +214,7 @@ func TestEmptiedSoleFounderRejoins(t *testing.T) {
 			t.Errorf("it still considers %s the leader", leader.ID)
 		}
 		g.network.HealAll()
-		g.waitUntilWhole()
+		g.awaitAllVoters()
 		g.awaitSettled(entries, a)
 	})
 }
@@ -250,10 +250,10 @@ func TestNodeOfAnotherGroup(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		other.end()
+		other.finalEntries()
 		other.stopNode("c")
 		g := newSupervisedGroup(t, nil, "a", "b", "c")
-		g.waitUntilWhole()
+		g.awaitAllVoters()
 		g.stopNode("c")
 		g.propose(g.awaitLeader(), "ours")
 		g.nodes["c"].disk = other.nodes["c"].disk
@@ -276,8 +276,8 @@ func TestNodeOfAnotherGroup(t *testing.T) {
 func TestRestoredGroupMeetsUnrestoredNodes(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a", "b", "c")
-		former := g.waitUntilWhole()
-		g.end()
+		former := g.awaitAllVoters()
+		g.finalEntries()
 		var text bytes.Buffer
 		if err := g.nodes["a"].BackupSnapshot(t.Context(), &text); err != nil {
 			t.Fatal(err)
@@ -286,7 +286,7 @@ func TestRestoredGroupMeetsUnrestoredNodes(t *testing.T) {
 			g.stopNode(id)
 		}
 		dir := t.TempDir()
-		_, err := raftstore.Restore(raftstore.Restoration{Dir: dir, Self: testServer("a"), Backup: &text, Machine: &notes{}})
+		_, err := raftstore.Restore(raftstore.Restoration{Dir: dir, Self: testServer("a"), Backup: &text, Machine: &listMachine{}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -314,7 +314,7 @@ func onDirectories(t *testing.T) func(*raftstore.Options) {
 func TestDirectoryIdentity(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, onDirectories(t), "a", "b", "c")
-		g.waitUntilWhole()
+		g.awaitAllVoters()
 		for id := range g.nodes {
 			g.stopNode(id)
 		}
@@ -352,7 +352,7 @@ func TestDirectoryIdentity(t *testing.T) {
 func TestMigration(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, onDirectories(t), "a", "b", "c")
-		g.end()
+		g.finalEntries()
 		for id := range g.nodes {
 			g.stopNode(id)
 		}
@@ -369,7 +369,7 @@ func TestMigration(t *testing.T) {
 			t.Fatalf("identity %s without c", id)
 		}
 		g.startNode("c")
-		id := g.waitUntilWhole()
+		id := g.awaitAllVoters()
 		for name := range g.nodes {
 			g.stopNode(name)
 			if got := g.startNode(name).Status().Group; got != id {

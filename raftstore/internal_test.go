@@ -17,29 +17,29 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-type nothing struct{}
+type nopMachine struct{}
 
-func (nothing) Apply(uint64, uint64, []byte) any { return nil }
-func (nothing) Snapshot() (func(io.Writer) error, error) {
+func (nopMachine) Apply(uint64, uint64, []byte) any { return nil }
+func (nopMachine) Snapshot() (func(io.Writer) error, error) {
 	return func(io.Writer) error { return nil }, nil
 }
-func (nothing) Restore(io.Reader) error { return nil }
+func (nopMachine) Restore(io.Reader) error { return nil }
 
 // nopStreamLayer is a stream layer without a network.
-type deaf struct {
+type nopStreamLayer struct {
 	closed chan struct{}
 }
 
-func (d deaf) Accept() (net.Conn, error)                    { <-d.closed; return nil, io.EOF }
-func (d deaf) Close() error                                 { close(d.closed); return nil }
-func (d deaf) Addr() net.Addr                               { return namedAddr("a:1") }
-func (d deaf) Dial(string, time.Duration) (net.Conn, error) { return nil, io.EOF }
+func (d nopStreamLayer) Accept() (net.Conn, error)                    { <-d.closed; return nil, io.EOF }
+func (d nopStreamLayer) Close() error                                 { close(d.closed); return nil }
+func (d nopStreamLayer) Addr() net.Addr                               { return namedAddr("a:1") }
+func (d nopStreamLayer) Dial(string, time.Duration) (net.Conn, error) { return nil, io.EOF }
 
 // singleNode starts a group of one and waits until it leads.
-func singleNode(t *testing.T, r *record) *Store {
+func singleNode(t *testing.T, r *recordingStore) *Store {
 	t.Helper()
 	s, err := Open(Options{
-		ID: "a", Machine: nothing{}, Stream: deaf{make(chan struct{})},
+		ID: "a", Machine: nopMachine{}, Stream: nopStreamLayer{make(chan struct{})},
 		Bootstrap: []Server{{ID: "a", Address: "a:1"}},
 		Stores: &Stores{
 			Log: r, Stable: r, Snapshots: raft.NewInmemSnapshotStore(), Close: func() error { return nil },
@@ -96,11 +96,11 @@ func TestLeadershipLostAndWonUnseen(t *testing.T) {
 	})
 }
 
-func TestAnsweredBy(t *testing.T) {
-	if err := answeredBy("b", "b:1", raft.RPCHeader{ID: []byte("b")}); err != nil {
+func TestCheckResponder(t *testing.T) {
+	if err := checkResponder("b", "b:1", raft.RPCHeader{ID: []byte("b")}); err != nil {
 		t.Error(err)
 	}
-	err := answeredBy("b", "b:1", raft.RPCHeader{ID: []byte("c")})
+	err := checkResponder("b", "b:1", raft.RPCHeader{ID: []byte("c")})
 	if err == nil || !strings.Contains(err.Error(), `should be node "b" but identifies as node "c"`) {
 		t.Errorf("error %v", err)
 	}

@@ -116,7 +116,7 @@ func checkRequest(id identity, term uint64, r incoming) error {
 		return fmt.Errorf("the request is for node %s", r.to)
 	case r.group != "" && id.Group != "" && r.group != id.Group:
 		return fmt.Errorf("it belongs to witness %s, and the request is from witness %s", id.Group, r.group)
-	case r.group == "" && r.term > 0 && r.term+manyTerms < term:
+	case r.group == "" && r.term > 0 && r.term+maxTermLag < term:
 		return errors.New("the request is from a node that has missed a restore")
 	case r.probe:
 		return nil // an older release is about to add this node

@@ -11,7 +11,7 @@ import (
 // A leadership is one period in which this node leads. It begins when raft announces it, but counts for Lead,
 // Confirmed and ReadIndex only after a barrier of its term has been applied.
 type leadership struct {
-	over chan struct{} // closed when raft announces its end, or the next one
+	done chan struct{} // closed when raft announces its end, or the next one
 	term uint64        // zero until the barrier is applied. Guarded by Store.mu
 }
 
@@ -39,14 +39,14 @@ func (s *Store) watchLeadership(news <-chan bool) {
 func (s *Store) beginLeading() *leadership {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.leadership = &leadership{over: make(chan struct{})}
+	s.leadership = &leadership{done: make(chan struct{})}
 	return s.leadership
 }
 
 func (s *Store) endLeading() {
 	s.mu.Lock()
 	if s.leadership != nil {
-		close(s.leadership.over)
+		close(s.leadership.done)
 		s.leadership = nil
 	}
 	s.mu.Unlock()
@@ -60,7 +60,7 @@ func (s *Store) applyBarrier(r *leadership) {
 	for {
 		// Terms only rise, so if the term is the same before and after the barrier, the barrier belongs to it.
 		term := s.raft.CurrentTerm()
-		_, err := s.callRaft(r.over, func() (any, error) {
+		_, err := s.callRaft(r.done, func() (any, error) {
 			return nil, s.raft.Barrier(s.timing.RPC).Error()
 		})
 		if err == nil && s.raft.State() == raft.Leader && s.raft.CurrentTerm() == term {
@@ -73,7 +73,7 @@ func (s *Store) applyBarrier(r *leadership) {
 		}
 		select {
 		case <-time.After(s.timing.Commit):
-		case <-r.over:
+		case <-r.done:
 			return
 		}
 	}
@@ -137,7 +137,7 @@ func runWhileLeading(ctx context.Context, r *leadership, work func(context.Conte
 	var watch sync.WaitGroup
 	watch.Go(func() {
 		select {
-		case <-r.over:
+		case <-r.done:
 			cancel(ErrNotLeader)
 		case <-ctx.Done():
 		}

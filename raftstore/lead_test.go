@@ -13,7 +13,7 @@ import (
 )
 
 // leadRecorder runs Lead on a node, records the terms, and fails the test if two overlap.
-type served struct {
+type leadRecorder struct {
 	t *testing.T
 
 	mu     sync.Mutex
@@ -23,8 +23,8 @@ type served struct {
 	ended  chan error
 }
 
-func startLead(t *testing.T, n *node, work func(ctx context.Context, term uint64)) *served {
-	o := &served{t: t, ended: make(chan error, 1)}
+func startLead(t *testing.T, n *node, work func(ctx context.Context, term uint64)) *leadRecorder {
+	o := &leadRecorder{t: t, ended: make(chan error, 1)}
 	gone := make(chan struct{})
 	t.Cleanup(func() { <-gone })
 	go func() {
@@ -42,7 +42,7 @@ func startLead(t *testing.T, n *node, work func(ctx context.Context, term uint64
 	return o
 }
 
-func (o *served) beginTerm(term uint64) {
+func (o *leadRecorder) beginTerm(term uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.busy {
@@ -55,19 +55,19 @@ func (o *served) beginTerm(term uint64) {
 	o.terms = append(o.terms, term)
 }
 
-func (o *served) endTerm() {
+func (o *leadRecorder) endTerm() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.busy = false
 }
 
-func (o *served) pause() time.Duration {
+func (o *leadRecorder) pause() time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.linger
 }
 
-func (o *served) heldTerms() []uint64 {
+func (o *leadRecorder) heldTerms() []uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return slices.Clone(o.terms)
@@ -114,7 +114,7 @@ func TestLeadBeginsAfterBarrier(t *testing.T) {
 }
 
 // A term's work is canceled and awaited, even if its node is reelected first.
-func TestLeadWaitsForOffice(t *testing.T) {
+func TestLeadWaitsForPreviousTerm(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()

@@ -30,17 +30,17 @@ type Machine interface {
 
 // fsm adapts a Machine to raft, which calls it on a single goroutine.
 type fsm struct {
-	machine Machine
-	applied atomic.Uint64 // the index of the last entry in the machine's state
-	moved   broadcast     // signals a change of applied
-	members *broadcast    // signals a membership change
-	refused error         // the last error from restoring a snapshot
+	machine        Machine
+	applied        atomic.Uint64 // the index of the last entry in the machine's state
+	appliedChanged broadcast     // signals a change of applied
+	members        *broadcast    // signals a membership change
+	restoreErr     error         // the last error from restoring a snapshot
 }
 
 func (f *fsm) Apply(entry *raft.Log) any {
 	result := f.machine.Apply(entry.Index, entry.Term, entry.Data)
 	f.applied.Store(entry.Index)
-	f.moved.wakeAll()
+	f.appliedChanged.wakeAll()
 	return result
 }
 
@@ -59,17 +59,17 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 func (f *fsm) Restore(from io.ReadCloser) error {
 	applied, err := restoreMachine(f.machine, from)
 	if err != nil {
-		f.refused = err
+		f.restoreErr = err
 		return err
 	}
 	f.applied.Store(applied)
-	f.moved.wakeAll()
+	f.appliedChanged.wakeAll()
 	return nil
 }
 
 // A snapshot starts with this header line and the index of its last entry. That may be lower than raft's index,
 // which also counts raft's own entries.
-const snapshotHead = "witnessd-snapshot 1\n"
+const snapshotHeader = "witnessd-snapshot 1\n"
 
 type snapshot struct {
 	applied uint64
@@ -87,7 +87,7 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 func (s snapshot) Release() {}
 
 func (s snapshot) writeTo(w io.Writer) error {
-	head := binary.BigEndian.AppendUint64([]byte(snapshotHead), s.applied)
+	head := binary.BigEndian.AppendUint64([]byte(snapshotHeader), s.applied)
 	if _, err := w.Write(head); err != nil {
 		return err
 	}
@@ -95,24 +95,24 @@ func (s snapshot) writeTo(w io.Writer) error {
 }
 
 func restoreMachine(m Machine, from io.Reader) (applied uint64, err error) {
-	head := make([]byte, len(snapshotHead)+8)
+	head := make([]byte, len(snapshotHeader)+8)
 	if _, err := io.ReadFull(from, head); err != nil {
 		return 0, fmt.Errorf("read the snapshot header: %w", err)
 	}
-	if string(head[:len(snapshotHead)]) != snapshotHead {
+	if string(head[:len(snapshotHeader)]) != snapshotHeader {
 		return 0, errors.New("this snapshot was not written by this program, or by a newer one")
 	}
 	if err := m.Restore(from); err != nil {
 		return 0, fmt.Errorf("restore a snapshot: %w", err)
 	}
-	return binary.BigEndian.Uint64(head[len(snapshotHead):]), nil
+	return binary.BigEndian.Uint64(head[len(snapshotHeader):]), nil
 }
 
 // WaitApplied waits until the machine's state on this node includes the entry at index, which must be one
 // that ReadIndex returned, here or on another node.
 func (s *Store) WaitApplied(ctx context.Context, index uint64) error {
 	for {
-		moved := s.fsm.moved.nextSignal()
+		moved := s.fsm.appliedChanged.nextSignal()
 		if s.fsm.applied.Load() >= index {
 			return nil
 		}

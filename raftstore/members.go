@@ -113,7 +113,7 @@ func (s *Store) checkAddition(ctx context.Context, add Server) (report, error) {
 
 // maxTermLag is how many terms a member can lag. A node that lags more belonged to the group from before a
 // restore. See newGroupTerm.
-const manyTerms = 1000
+const maxTermLag = 1000
 
 // otherGroup reports whether a node holds the log of another group. Where an identity is missing, terms are compared.
 func (s *Store) otherGroup(r report, member bool) bool {
@@ -121,7 +121,7 @@ func (s *Store) otherGroup(r report, member bool) bool {
 	switch {
 	case ours != "" && theirs != "":
 		return ours != theirs
-	case r.term > 0 && r.term+manyTerms < term:
+	case r.term > 0 && r.term+maxTermLag < term:
 		return true
 	case member, r.Empty, r.isBlank(), r.catchingUp() && theirs == "":
 		return false

@@ -57,7 +57,7 @@ func TestAddServer(t *testing.T) {
 
 // A member refuses to vote for a voter that it does not know. So AddServer returns only after all reachable
 // members know the new voter.
-func TestAddServerTellsAll(t *testing.T) {
+func TestAddServerWaitsForAllMembers(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -76,7 +76,7 @@ func TestAddServerTellsAll(t *testing.T) {
 }
 
 // An unreachable or misnamed node is refused before anything is changed.
-func TestAddServerThatIsAway(t *testing.T) {
+func TestAddUnreachableServer(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -296,7 +296,7 @@ func TestTransferToNodeBehind(t *testing.T) {
 	})
 }
 
-func TestTransferToNobody(t *testing.T) {
+func TestTransferWithoutCandidate(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c", "d", "e")
 		l := g.awaitLeader()

@@ -102,7 +102,7 @@ func (t *transport) probeOnce(to Server) (report, error) {
 	if err := t.NetworkTransport.RequestPreVote(id, address, request, &response); err != nil {
 		return report{}, err
 	}
-	if err := answeredBy(id, address, response.RPCHeader); err != nil {
+	if err := checkResponder(id, address, response.RPCHeader); err != nil {
 		return report{}, err
 	}
 	r := report{term: response.Term}

@@ -9,13 +9,13 @@ import (
 )
 
 // maxEntrySize is raft's suggested limit. Entries are sent sequentially, so a large one delays the rest.
-const largestEntry = raft.SuggestedMaxDataSize
+const maxEntrySize = raft.SuggestedMaxDataSize
 
 // Propose appends data to the log, waits until it is applied, and returns the result of this node's Machine. If
 // ctx ends first, the outcome is unknown.
 func (s *Store) Propose(ctx context.Context, data []byte) (result any, err error) {
-	if len(data) > largestEntry {
-		return nil, fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(data), largestEntry)
+	if len(data) > maxEntrySize {
+		return nil, fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(data), maxEntrySize)
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, context.Cause(ctx)

@@ -69,7 +69,7 @@ func TestMoveWhileAnotherNodeIsDown(t *testing.T) {
 			t.Fatal(err)
 		}
 		o := f.options
-		o.Bootstrap, o.Machine, o.Stream, o.Stores = nil, &notes{}, stream, f.disk.Stores()
+		o.Bootstrap, o.Machine, o.Stream, o.Stores = nil, &listMachine{}, stream, f.disk.Stores()
 		if f.Store, err = raftstore.Open(o); err != nil {
 			t.Fatal(err)
 		}

@@ -17,7 +17,7 @@ func (s *Store) ReadIndex(ctx context.Context) (uint64, error) {
 	if term == 0 {
 		return 0, ErrNotLeader
 	}
-	index, err := s.lastOfMachine(s.raft.CommitIndex())
+	index, err := s.lastMachineIndex(s.raft.CommitIndex())
 	if err != nil {
 		return 0, err
 	}
@@ -39,7 +39,7 @@ func (s *Store) Read(ctx context.Context) error {
 
 // lastMachineIndex returns the index of the last state machine entry at or before the given index. Barriers and
 // membership changes never reach the machine, so waiting for one would block forever.
-func (s *Store) lastOfMachine(committed uint64) (uint64, error) {
+func (s *Store) lastMachineIndex(committed uint64) (uint64, error) {
 	applied := s.fsm.applied.Load()
 	for index := committed; index > applied; index-- {
 		var entry raft.Log

@@ -14,7 +14,7 @@ const replaceNodeAdvice = "this node must not start on it. If a quorum of the ot
 	"if not, recover from another node or restore from a backup. See docs/guides/nodes.md"
 
 // enableTLSAdvice explains how to move a node from --insecure to TLS.
-const leaveInsecure = "this node must not start on it with TLS. If the other nodes have always had TLS, " +
+const enableTLSAdvice = "this node must not start on it with TLS. If the other nodes have always had TLS, " +
 	"move its data directory away and start it again; " +
 	"if the whole group was without, take a backup of it and restore that. See docs/operations.md, From --insecure to TLS"
 

@@ -152,7 +152,7 @@ func (r Replacement) renameFile(from, to string) error {
 // WriteFile atomically replaces a private file other than the log. A crash leaves the old or the complete new
 // version.
 func WriteFile(path string, content []byte) error {
-	temp := path + unfinished
+	temp := path + unfinishedSuffix
 	err := writeSynced(temp, string(content))
 	if err == nil {
 		err = os.Rename(temp, path)

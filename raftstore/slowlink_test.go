@@ -32,7 +32,7 @@ func TestCatchUpOnSlowLink(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
 				g := newSupervisedGroup(t, func(o *raftstore.Options) { o.TrailingLogs = 1 }, "a", "b", "c")
-				g.waitUntilWhole()
+				g.awaitAllVoters()
 				l := g.awaitLeader()
 				f := g.followersOf(l)[0]
 				g.stopNode(f.id)
@@ -48,7 +48,7 @@ func TestCatchUpOnSlowLink(t *testing.T) {
 					t.Fatal(err)
 				}
 				o := f.options
-				f.machine = &notes{}
+				f.machine = &listMachine{}
 				o.Machine, o.Stream, o.Stores = f.machine, slowLayer{stream}, f.disk.Stores()
 				if f.Store, err = raftstore.Open(o); err != nil {
 					t.Fatal(err)

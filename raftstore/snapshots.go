@@ -17,12 +17,12 @@ import (
 )
 
 const (
-	snapshotDir    = "snapshots" // raft's name for it
-	unfinished     = ".tmp"      // raft's suffix for an unfinished snapshot
-	snapshotMeta   = "meta.json"
-	snapshotState  = "state.bin"
-	snapshotSum    = "meta.sum"
-	snapshotSumTag = "witnessd-snapshot-meta 1 %08x\n"
+	snapshotDir      = "snapshots" // raft's name for it
+	unfinishedSuffix = ".tmp"      // raft's suffix for an unfinished snapshot
+	snapshotMeta     = "meta.json"
+	snapshotState    = "state.bin"
+	snapshotSum      = "meta.sum"
+	snapshotSumTag   = "witnessd-snapshot-meta 1 %08x\n"
 )
 
 // checkedSnapshots adds a metadata checksum, in a separate file, to raft's file snapshots. Raft checksums only
@@ -38,7 +38,7 @@ type checkedSnapshots struct {
 
 func openSnapshots(dir string, log hclog.Logger) (checkedSnapshots, error) {
 	s := checkedSnapshots{dir: filepath.Join(dir, snapshotDir), log: log}
-	err := removeAll(s.dir, "*"+unfinished)
+	err := removeAll(s.dir, "*"+unfinishedSuffix)
 	if err = errors.Join(err, checkWritable(s.dir)); err != nil {
 		return s, err
 	}
@@ -103,9 +103,9 @@ func (s checkedSnapshots) Create(
 ) (raft.SnapshotSink, error) {
 	sink, err := s.FileSnapshotStore.Create(version, index, term, group, groupIndex, by)
 	if err != nil {
-		return nil, errors.Join(err, removeAll(s.dir, fmt.Sprintf("%d-%d-*%s", term, index, unfinished)))
+		return nil, errors.Join(err, removeAll(s.dir, fmt.Sprintf("%d-%d-*%s", term, index, unfinishedSuffix)))
 	}
-	dir := filepath.Join(s.dir, sink.ID()+unfinished)
+	dir := filepath.Join(s.dir, sink.ID()+unfinishedSuffix)
 	sum, err := metaSum(raft.SnapshotMeta{
 		Version: version, ID: sink.ID(), Index: index, Term: term, Configuration: group, ConfigurationIndex: groupIndex,
 	})
@@ -201,7 +201,7 @@ func (s checkedSnapshots) highestIndex() (highest uint64, err error) {
 	for _, e := range entries {
 		var term, index, at uint64
 		if n, _ := fmt.Sscanf(e.Name(), "%d-%d-%d", &term, &index, &at); n == 3 && e.IsDir() &&
-			!strings.HasSuffix(e.Name(), unfinished) {
+			!strings.HasSuffix(e.Name(), unfinishedSuffix) {
 			highest = max(highest, index)
 		}
 	}

@@ -28,7 +28,7 @@ func newestSnapshot(t *testing.T, dir string) string {
 }
 
 // withoutNewest returns the expected contents when the newest snapshot is skipped.
-func (k kept) withoutNewest() kept {
+func (k dirContents) withoutNewest() dirContents {
 	k.snapshots = k.snapshots[1:]
 	return k
 }
@@ -212,7 +212,7 @@ func TestUnfinishedSnapshots(t *testing.T) {
 	if err := sink.Close(); err == nil {
 		t.Fatal("finished")
 	}
-	if left, _ := filepath.Glob(filepath.Join(dir, snapshotDir, "*"+unfinished)); len(left) > 0 {
+	if left, _ := filepath.Glob(filepath.Join(dir, snapshotDir, "*"+unfinishedSuffix)); len(left) > 0 {
 		t.Errorf("left %v", left)
 	}
 }

@@ -79,7 +79,7 @@ func (s *Store) LeaderChanged() <-chan struct{} { return s.leaders.nextSignal() 
 
 // LastCommitted returns the index of the machine's last committed entry, which Status.Applied reaches when the node has
 // caught up. Status.Committed also counts raft's own entries, which are never applied.
-func (s *Store) LastCommitted() (uint64, error) { return s.lastOfMachine(s.raft.CommitIndex()) }
+func (s *Store) LastCommitted() (uint64, error) { return s.lastMachineIndex(s.raft.CommitIndex()) }
 
 // Status returns this node's view of the group.
 func (s *Store) Status() Status {

@@ -221,8 +221,8 @@ func (s *Store) start(o Options, logger hclog.Logger) error {
 		s.raft, err = raft.NewRaft(config, s.fsm, s.log, stable, s.stores.Snapshots, s.network)
 		return err
 	})
-	if err != nil && s.fsm.refused != nil {
-		return fmt.Errorf("start raft: %w (%w)", err, s.fsm.refused)
+	if err != nil && s.fsm.restoreErr != nil {
+		return fmt.Errorf("start raft: %w (%w)", err, s.fsm.restoreErr)
 	}
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)

@@ -71,7 +71,7 @@ func isFirstStart(dir, path string) (bool, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, fmt.Errorf("look for the log: %w", withRemedy(err))
 	}
-	if err == nil && info.Size() > 0 && (info.Size() >= firstWrite() || !hasBoltPrefix(path)) {
+	if err == nil && info.Size() > 0 && (info.Size() >= initialFileSize() || !hasBoltPrefix(path)) {
 		return false, nil
 	}
 	if err := mustBeFirstStart(dir, path); err != nil {
@@ -90,12 +90,12 @@ func hasBoltPrefix(path string) bool {
 	if err != nil {
 		return false
 	}
-	isHead := len(text) >= pageHead+4 && binary.NativeEndian.Uint32(text[pageHead:]) == boltMagic
+	isHead := len(text) >= pageHeaderSize+4 && binary.NativeEndian.Uint32(text[pageHeaderSize:]) == boltMagic
 	return isHead || len(bytes.Trim(text, "\x00")) == 0
 }
 
 // initialFileSize is the size of a new bbolt file. A shorter file has never held data.
-func firstWrite() int64 { return 4 * int64(os.Getpagesize()) }
+func initialFileSize() int64 { return 4 * int64(os.Getpagesize()) }
 
 // mustBeFirstStart fails if an earlier start got far enough to acknowledge anything.
 func mustBeFirstStart(dir, path string) error {

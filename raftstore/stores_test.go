@@ -93,7 +93,7 @@ func TestSnapshotThatTheMachineRefuses(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			o.Stream, o.Machine, o.Bootstrap = stream, older{&notes{}}, nil
+			o.Stream, o.Machine, o.Bootstrap = stream, oldMachine{&listMachine{}}, nil
 			if _, err := raftstore.Open(o); err == nil || !strings.Contains(err.Error(), "upgrade this node") {
 				t.Errorf("opened: %v", err)
 			}
@@ -108,9 +108,9 @@ func TestSnapshotThatTheMachineRefuses(t *testing.T) {
 }
 
 // oldMachine is the state machine of an earlier release.
-type older struct{ *notes }
+type oldMachine struct{ *listMachine }
 
-func (older) Restore(io.Reader) error { return errors.New("upgrade this node") }
+func (oldMachine) Restore(io.Reader) error { return errors.New("upgrade this node") }
 
 func TestDirectoryInUse(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
@@ -131,7 +131,7 @@ func tryOpen(t *testing.T, g *group, o raftstore.Options) (*raftstore.Store, err
 	if err != nil {
 		t.Fatal(err)
 	}
-	o.Stream, o.Machine, o.Bootstrap = stream, &notes{}, nil
+	o.Stream, o.Machine, o.Bootstrap = stream, &listMachine{}, nil
 	s, err := raftstore.Open(o)
 	if err == nil {
 		err = s.Close()
@@ -253,7 +253,7 @@ func TestOpenRefuses(t *testing.T) {
 					t.Fatal(err)
 				}
 				o := raftstore.Options{
-					ID: "z", Stream: stream, Machine: &notes{}, Stores: raftstoretest.NewDisk().Stores(),
+					ID: "z", Stream: stream, Machine: &listMachine{}, Stores: raftstoretest.NewDisk().Stores(),
 				}
 				test.change(&o)
 				if _, err = raftstore.Open(o); err == nil || !strings.Contains(err.Error(), test.want) {

@@ -67,7 +67,7 @@ func (s *Store) superviseMembers(ctx context.Context, this, last supervision) {
 // keepsUp reports whether a member has all but a few of the entries up to an index.
 func (s *Store) keepsUp(id raft.ServerID, term, index uint64) bool {
 	match := s.confirm.acceptanceOf(id, term).match
-	return match > 0 && match+fewEntries >= index
+	return match > 0 && match+maxEntryLag >= index
 }
 
 // readmitMember demotes a member with an empty directory to a nonvoter, and only then lets it receive entries.

@@ -28,7 +28,7 @@ func TestTCP(t *testing.T) {
 	var stores []*raftstore.Store
 	for i, l := range layers {
 		s, err := raftstore.Open(raftstore.Options{
-			ID: first[i].ID, Dir: t.TempDir(), Stream: l, Machine: &notes{}, Bootstrap: first,
+			ID: first[i].ID, Dir: t.TempDir(), Stream: l, Machine: &listMachine{}, Bootstrap: first,
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -15,7 +15,7 @@ import (
 
 // maxEntryLag is how many entries may be in flight to an up-to-date node. A node that lags more is refused
 // immediately.
-const fewEntries = 64
+const maxEntryLag = 64
 
 // TransferLeadership transfers leadership to the named node or, if to is empty, to the most up-to-date one. It
 // returns once this node has stepped down. On error this node still leads: ErrBehind, within an election timeout,
@@ -104,7 +104,7 @@ func (s *Store) mostCurrent(ctx context.Context, candidates []raft.Server) (raft
 				best, most = c, a.match
 			}
 			// A node's position is unknown until it has accepted an entry of this term.
-			hopeless = hopeless && a.match > 0 && a.match+fewEntries < last
+			hopeless = hopeless && a.match > 0 && a.match+maxEntryLag < last
 		}
 		switch {
 		case s.raft.State() != raft.Leader || s.raft.CurrentTerm() != term:

@@ -42,7 +42,7 @@ type transport struct {
 	mu       sync.Mutex
 	handling sync.WaitGroup // none is added once closed is set
 	closed   bool
-	asking   map[raft.ServerID]int // pre-vote requests in flight, by node
+	preVotes map[raft.ServerID]int // pre-vote requests in flight, by node
 }
 
 func newTransport(
@@ -57,7 +57,7 @@ func newTransport(
 		timing:           timing,
 		requests:         make(chan raft.RPC),
 		closing:          make(chan struct{}),
-		asking:           make(map[raft.ServerID]int),
+		preVotes:         make(map[raft.ServerID]int),
 	}
 	t.forwarder.Go(t.forwardRequests)
 	t.forwarder.Go(t.watchLeaderContact)
@@ -94,7 +94,7 @@ func (t *transport) sendAppend(
 	number := t.confirm.nextNumber()
 	err := t.NetworkTransport.AppendEntries(id, address, request, response)
 	if err == nil {
-		err = answeredBy(id, address, response.RPCHeader)
+		err = checkResponder(id, address, response.RPCHeader)
 	}
 	t.peers.recordResult(id, began, err)
 	if err != nil {
@@ -150,7 +150,7 @@ func (t *transport) RequestVote(
 	if err := t.NetworkTransport.RequestVote(id, address, request, response); err != nil {
 		return err
 	}
-	return answeredBy(id, address, response.RPCHeader)
+	return checkResponder(id, address, response.RPCHeader)
 }
 
 func (t *transport) RequestPreVote(
@@ -166,7 +166,7 @@ func (t *transport) RequestPreVote(
 	if err := t.NetworkTransport.RequestPreVote(id, address, request, response); err != nil {
 		return err
 	}
-	return answeredBy(id, address, response.RPCHeader)
+	return checkResponder(id, address, response.RPCHeader)
 }
 
 func (t *transport) InstallSnapshot(
@@ -190,7 +190,7 @@ var errWrongNode = errors.New("another node has that address")
 
 // checkResponder rejects a response from the wrong node. Raft counts by the names in its configuration, so with a
 // wrong DNS record one node would count twice and form a quorum of two.
-func answeredBy(id raft.ServerID, address raft.ServerAddress, header raft.RPCHeader) error {
+func checkResponder(id raft.ServerID, address raft.ServerAddress, header raft.RPCHeader) error {
 	if got := raft.ServerID(header.ID); got != id {
 		return fmt.Errorf("%s should be node %q but identifies as node %q: %w", address, id, got, errWrongNode)
 	}

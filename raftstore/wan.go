@@ -52,7 +52,7 @@ func (t *transport) trackPreVote(id raft.ServerID) (done func()) {
 	count := func(n int) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		t.asking[id] += n
+		t.preVotes[id] += n
 	}
 	count(1)
 	return func() { count(-1) }
@@ -68,7 +68,7 @@ func (t *transport) breakPreVoteTie(rpc raft.RPC) bool {
 	}
 	from := raft.ServerID(request.ID)
 	t.mu.Lock()
-	first := t.asking[from] > 0 && t.id > from
+	first := t.preVotes[from] > 0 && t.id > from
 	t.mu.Unlock()
 	if first {
 		header := raft.RPCHeader{ProtocolVersion: request.ProtocolVersion, ID: []byte(t.id), Addr: []byte(t.LocalAddr())}

@@ -42,17 +42,17 @@ type Fence struct {
 	stop   func(ctx context.Context) error
 	onEnd  func(why string, err error)
 
-	mu      sync.Mutex
-	until   hold.Instant
-	endless bool
-	armed   bool                    // clients may be connected
-	owed    bool                    // stop has failed and must be retried
-	sleeps  hold.Instant            // the goroutine's next scheduled wakeup
-	cut     context.CancelCauseFunc // cancels the work that Within runs
-	stops   chan struct{}           // one token per running call of stop
-	wake    chan struct{}
-	done    chan struct{}
-	ended   sync.WaitGroup
+	mu          sync.Mutex
+	until       hold.Instant
+	endless     bool
+	armed       bool                    // clients may be connected
+	stopPending bool                    // stop has failed and must be retried
+	wakeAt      hold.Instant            // the goroutine's next scheduled wakeup
+	cancelWork  context.CancelCauseFunc // cancels the work that Within runs
+	stops       chan struct{}           // one token per running call of stop
+	wake        chan struct{}
+	done        chan struct{}
+	ended       sync.WaitGroup
 }
 
 // New starts a fence that calls stop, which must stop service within budget. The alarm must use the given clock,
@@ -74,8 +74,8 @@ func New(ctx context.Context, clock func() hold.Instant, alarm clock.Alarm[hold.
 func (f *Fence) Renew(until hold.Instant, endless bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.until, f.endless, f.armed, f.owed = until, endless, true, false
-	if !endless && until < f.sleeps {
+	f.until, f.endless, f.armed, f.stopPending = until, endless, true, false
+	if !endless && until < f.wakeAt {
 		f.wakeLoop()
 	}
 }
@@ -104,11 +104,11 @@ func (f *Fence) Within(ctx context.Context, work func(context.Context) error) er
 		f.mu.Unlock()
 		return ErrEnded
 	}
-	f.cut = cancel
+	f.cancelWork = cancel
 	f.mu.Unlock()
 	defer func() {
 		f.mu.Lock()
-		f.cut = nil
+		f.cancelWork = nil
 		f.mu.Unlock()
 	}()
 	return work(ctx)
@@ -119,8 +119,8 @@ func (f *Fence) disarm() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.armed = false
-	if f.cut != nil {
-		f.cut(ErrEnded)
+	if f.cancelWork != nil {
+		f.cancelWork(ErrEnded)
 	}
 }
 
@@ -159,8 +159,8 @@ func (f *Fence) stopService(ctx context.Context) error {
 func (f *Fence) setStopPending(yes bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	before := f.owed
-	if f.owed = yes && !f.armed; f.owed && !before {
+	before := f.stopPending
+	if f.stopPending = yes && !f.armed; f.stopPending && !before {
 		f.wakeLoop()
 	}
 }
@@ -168,7 +168,7 @@ func (f *Fence) setStopPending(yes bool) {
 func (f *Fence) isStopPending() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.owed
+	return f.stopPending
 }
 
 // Close stops the fence's own goroutine and leaves service as it is.
@@ -214,14 +214,14 @@ func (f *Fence) nextWakeup() hold.Instant {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
-	case f.owed:
-		f.sleeps = f.clock().Add(stopRetryInterval)
+	case f.stopPending:
+		f.wakeAt = f.clock().Add(stopRetryInterval)
 	case f.armed && !f.endless:
-		f.sleeps = f.until
+		f.wakeAt = f.until
 	default:
-		f.sleeps = hold.Never
+		f.wakeAt = hold.Never
 	}
-	return f.sleeps
+	return f.wakeAt
 }
 
 // handleExpiry disarms before it calls stop, so that a renewal during the stop applies to the database's next

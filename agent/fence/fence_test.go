@@ -16,7 +16,7 @@ import (
 const budget = 190 * time.Millisecond
 
 // fixture is a fence with a virtual clock and a stop function supplied by the test.
-type bench struct {
+type fixture struct {
 	*Fence
 	start time.Time
 	stops atomic.Int32
@@ -24,9 +24,9 @@ type bench struct {
 	last  atomic.Int64
 }
 
-func newBench(t *testing.T, stop func(ctx context.Context) error) *bench {
+func newFixture(t *testing.T, stop func(ctx context.Context) error) *fixture {
 	t.Helper()
-	b := &bench{start: time.Now()}
+	b := &fixture{start: time.Now()}
 	b.Fence = New(t.Context(), b.now, clock.Polling(b.now), budget, func(ctx context.Context) error {
 		b.stops.Add(1)
 		b.last.Store(int64(b.now()))
@@ -35,13 +35,13 @@ func newBench(t *testing.T, stop func(ctx context.Context) error) *bench {
 	return b
 }
 
-func (b *bench) now() hold.Instant { return hold.Instant(time.Since(b.start)) + 1 }
+func (b *fixture) now() hold.Instant { return hold.Instant(time.Since(b.start)) + 1 }
 
 func stopSucceeds(context.Context) error { return nil }
 
 func TestEndsAtTheInstant(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		b := newBench(t, stopSucceeds)
+		b := newFixture(t, stopSucceeds)
 		defer b.Close()
 		until := b.now().Add(2700 * time.Millisecond)
 		b.Renew(until, false)
@@ -55,7 +55,7 @@ func TestEndsAtTheInstant(t *testing.T) {
 
 func TestWithin(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		b := newBench(t, stopSucceeds)
+		b := newFixture(t, stopSucceeds)
 		defer b.Close()
 		begun := false
 		work := func(ctx context.Context) error {
@@ -87,7 +87,7 @@ func TestWithin(t *testing.T) {
 }
 
 // A lease may expire on the clock just before the timer fires, especially after the process was paused.
-func TestWithinLooksAtTheClock(t *testing.T) {
+func TestWithinChecksTheClock(t *testing.T) {
 	now := hold.Instant(100)
 	f := &Fence{clock: func() hold.Instant { return now }, armed: true, until: 100}
 	err := f.Within(t.Context(), func(context.Context) error { t.Error("begun"); return nil })
@@ -96,10 +96,10 @@ func TestWithinLooksAtTheClock(t *testing.T) {
 	}
 }
 
-func TestShutDoesNotWaitForEver(t *testing.T) {
+func TestShutTimesOut(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
-		b := newBench(t, func(context.Context) error { <-release; return nil })
+		b := newFixture(t, func(context.Context) error { <-release; return nil })
 		b.Renew(0, true)
 		before := time.Now()
 		if err := b.Shut(t.Context()); err == nil || time.Since(before) > 2*budget {
@@ -119,7 +119,7 @@ func TestShutDoesNotWaitForEver(t *testing.T) {
 func TestFailedStopIsTriedAgain(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		var works atomic.Bool
-		b := newBench(t, func(context.Context) error {
+		b := newFixture(t, func(context.Context) error {
 			if works.Load() {
 				return nil
 			}
@@ -140,9 +140,9 @@ func TestFailedStopIsTriedAgain(t *testing.T) {
 	})
 }
 
-func TestRenewalEndsTheTries(t *testing.T) {
+func TestRenewalCancelsRetries(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		b := newBench(t, func(context.Context) error { return errors.New("disk does not answer") })
+		b := newFixture(t, func(context.Context) error { return errors.New("disk does not answer") })
 		defer b.Close()
 		_ = b.Shut(t.Context())
 		b.Renew(0, true)

@@ -153,14 +153,14 @@ const (
 
 // target is the desired state of one service, and how much of it the kernel has applied.
 type target struct {
-	service Service
-	right   Right
-	readers bool
-	number  uint64 // of the latest Open, OpenForReads or Shut
-	done    uint64 // the latest number applied by the kernel
-	owed    bool   // the kernel may still have an element without a valid lease
-	endless bool   // the kernel may have an element without expiry
-	fresh   bool   // rules not installed yet
+	service   Service
+	right     Right
+	readers   bool
+	number    uint64 // of the latest Open, OpenForReads or Shut
+	done      uint64 // the latest number applied by the kernel
+	needsShut bool   // the kernel may still have an element without a valid lease
+	endless   bool   // the kernel may have an element without expiry
+	fresh     bool   // rules not installed yet
 }
 
 func (w *target) isLive(now hold.Instant) bool { return w.right.Endless || w.right.Until > now }
@@ -193,25 +193,25 @@ type Kernel struct {
 	o     KernelOptions
 	rules ruleset
 
-	mu       sync.Mutex
-	targets  map[string]*target
-	going    map[string]uint64 // instances to release, with the generation that releases them
-	shape    uint64            // counts changes of the services
-	arranged uint64            // the installed generation
-	err      error             // of the latest pass
-	failing  hold.Instant      // when the failures began
-	busy     hold.Instant      // start of the current pass; 0: none
-	stats    KernelStats
-	turned   chan struct{} // closed at the end of a pass
+	mu           sync.Mutex
+	targets      map[string]*target
+	releasing    map[string]uint64 // instances to release, with the generation that releases them
+	generation   uint64            // counts changes of the services
+	installed    uint64            // the installed generation
+	err          error             // of the latest pass
+	failingSince hold.Instant      // when the failures began
+	busySince    hold.Instant      // start of the current pass; 0: none
+	stats        KernelStats
+	passDone     chan struct{} // closed at the end of a pass
 
 	wake  chan struct{}
 	done  chan struct{}
 	ended sync.WaitGroup
 
 	checked hold.Instant // owned by run
-	suspect bool         // owned by run: check the rules in the next pass
+	recheck bool         // owned by run: check the rules in the next pass
 	lost    bool         // owned by run: the rules were changed externally and are not restored yet
-	told    bool         // owned by run: a persistent failure was logged
+	warned  bool         // owned by run: a persistent failure was logged
 }
 
 // Shown is the state of one instance, read from the kernel.
@@ -264,19 +264,19 @@ func (k *Kernel) Guard(s Service, r Right) error {
 	w := k.targets[s.Name]
 	switch {
 	case w == nil:
-		_, going := k.going[s.Name] // its old rules may still be installed and open
+		_, releasing := k.releasing[s.Name] // its old rules may still be installed and open
 		k.targets[s.Name] = &target{
-			service: s, right: r, owed: r != Right{} || going, endless: r.Endless || going, fresh: true,
+			service: s, right: r, needsShut: r != Right{} || releasing, endless: r.Endless || releasing, fresh: true,
 		}
-		delete(k.going, s.Name)
-		k.shape++
+		delete(k.releasing, s.Name)
+		k.generation++
 	case !sameService(w.service, s):
 		w.service = s
-		k.shape++
+		k.generation++
 	}
-	shape := k.shape
+	generation := k.generation
 	k.mu.Unlock()
-	err = k.waitUntil(guardTimeout, "its rules are not installed", func() bool { return k.arranged >= shape })
+	err = k.waitUntil(guardTimeout, "its rules are not installed", func() bool { return k.installed >= generation })
 	if err != nil {
 		return fmt.Errorf("instance %s: %w", s.Name, err)
 	}
@@ -321,7 +321,7 @@ func (k *Kernel) requestState(name string, r Right, readers bool) (number uint64
 	if w == nil {
 		return 0, false
 	}
-	w.right, w.readers, w.owed = r, readers, true
+	w.right, w.readers, w.needsShut = r, readers, true
 	w.endless = w.endless || r.Endless
 	w.number++
 	k.wakeLoop()
@@ -356,11 +356,11 @@ func (k *Kernel) Shut(name string) error {
 func (k *Kernel) LetGo(name string) error {
 	k.mu.Lock()
 	delete(k.targets, name)
-	k.shape++
-	shape := k.shape
-	k.going[name] = shape
+	k.generation++
+	generation := k.generation
+	k.releasing[name] = generation
 	k.mu.Unlock()
-	err := k.waitUntil(guardTimeout, "its rules are still installed", func() bool { return k.arranged >= shape })
+	err := k.waitUntil(guardTimeout, "its rules are still installed", func() bool { return k.installed >= generation })
 	if err != nil {
 		return fmt.Errorf("instance %s: %w", name, err)
 	}
@@ -373,11 +373,11 @@ func (k *Kernel) Healthy() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	now := k.o.Clock()
-	if k.err == nil && k.busy != 0 && now.Sub(k.busy) >= hold.FenceTime {
+	if k.err == nil && k.busySince != 0 && now.Sub(k.busySince) >= hold.FenceTime {
 		return fmt.Errorf("the kernel has not answered for %v; another program may be changing a large ruleset",
-			now.Sub(k.busy).Round(time.Millisecond))
+			now.Sub(k.busySince).Round(time.Millisecond))
 	}
-	if k.err != nil && now.Sub(k.failing) < hold.FenceTime {
+	if k.err != nil && now.Sub(k.failingSince) < hold.FenceTime {
 		return nil
 	}
 	return k.err
@@ -404,14 +404,14 @@ func (k *Kernel) waitUntil(timeout time.Duration, unmet string, met func() bool)
 	defer timer.Stop()
 	for {
 		k.mu.Lock()
-		ok, turned, err := met(), k.turned, k.err
+		ok, passDone, err := met(), k.passDone, k.err
 		k.mu.Unlock()
 		if ok {
 			return nil
 		}
 		k.wakeLoop()
 		select {
-		case <-turned:
+		case <-passDone:
 		case <-timer.C:
 			if err == nil {
 				err = fmt.Errorf("the kernel has not answered within %v", timeout)

@@ -21,7 +21,7 @@ const (
 	askChain, replyChain        = "agent_ask", "agent_heard"
 	agent4, agent6              = "agent4", "agent6"
 	// agentConnTimeout exceeds the longest idle time of an agent's connection.
-	agentLife = time.Minute
+	agentConnTimeout = time.Minute
 )
 
 // agentChains pass the agent's own connections: in and out for a local database, ask and reply for the partner's.
@@ -32,7 +32,7 @@ func (w *writer) writeAgentChains(in content) (agentChains, error) {
 		w.emptyChain(agentInChain), w.emptyChain(agentOutChain), w.emptyChain(askChain), w.emptyChain(replyChain),
 	}
 	for _, f := range ipFamilies(agent4, agent6) {
-		set, err := w.addClientSet(in, f, agentLife)
+		set, err := w.addClientSet(in, f, agentConnTimeout)
 		if err != nil {
 			return own, err
 		}
@@ -49,7 +49,7 @@ func (w *writer) writeAgentChains(in content) (agentChains, error) {
 }
 
 // matchLocal matches packets from this host.
-func fromHere() []expr.Any {
+func matchLocal() []expr.Any {
 	loopback := make([]byte, unix.IFNAMSIZ)
 	copy(loopback, "lo")
 	return []expr.Any{

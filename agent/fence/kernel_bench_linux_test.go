@@ -8,7 +8,7 @@ import (
 
 // BenchmarkKernelRenewal measures the time from Open to the kernel's response: two transactions.
 func BenchmarkKernelRenewal(b *testing.B) {
-	w := newWorld(b)
+	w := newTestNetwork(b)
 	k := w.openKernel(w.kernelOptions())
 	mustGuard(b, k, w.newService("main"))
 	for b.Loop() {
@@ -21,7 +21,7 @@ func BenchmarkKernelRenewal(b *testing.B) {
 // stream.
 func BenchmarkKernelTraffic(b *testing.B) {
 	for name, fenced := range map[string]bool{"without": false, "with": true} {
-		w := newWorld(b)
+		w := newTestNetwork(b)
 		w.host.startServer(servicePort)
 		if fenced {
 			k := w.openKernel(w.kernelOptions())

@@ -9,7 +9,7 @@ import (
 
 // An instance is bounded only after the kernel has confirmed that no element without expiry remains.
 func TestKernelBounded(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *kernelBench) {
+	inBubble(t, func(t *testing.T, b *kernelFixture) {
 		see := func(when string, want bool) {
 			t.Helper()
 			if got := b.Bounded("main"); got != want {
@@ -57,8 +57,8 @@ func TestKernelBounded(t *testing.T) {
 }
 
 // If Guard and LetGo are called while the kernel fails, the latest call wins.
-func TestKernelGuardAndLetGoTryOn(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *kernelBench) {
+func TestKernelGuardAndLetGoRetry(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *kernelFixture) {
 		b.rules.failCall("arrange", errors.New("bad kernel"))
 		b.rules.failCall("shut", errors.New("no such set"))
 		other := Service{Name: "other", Port: 3}
@@ -92,8 +92,8 @@ func TestKernelGuardAndLetGoTryOn(t *testing.T) {
 }
 
 // Rules that cannot be installed yet must not keep other instances' ports open.
-func TestKernelShutsBesideWhatIsNotArranged(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *kernelBench) {
+func TestKernelShutsDespiteFailedInstall(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *kernelFixture) {
 		b.Open("main", Right{Endless: true})
 		synctest.Wait()
 		b.rules.failCall("arrange", errors.New("bad kernel"))

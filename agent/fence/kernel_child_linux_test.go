@@ -19,10 +19,10 @@ import (
 )
 
 // childEnv makes the test binary act as an agent. Its value is "namespace lifetime step".
-const childOf = "WITNESSD_FENCE_CHILD"
+const childEnv = "WITNESSD_FENCE_CHILD"
 
 func TestMain(m *testing.M) {
-	if what := os.Getenv(childOf); what != "" {
+	if what := os.Getenv(childEnv); what != "" {
 		if err := runChild(what); err != nil {
 			fmt.Println(err)
 			os.Exit(1)
@@ -53,7 +53,7 @@ func runChild(what string) error {
 		return err
 	}
 	defer f.Close()
-	w := &world{partner: &space{ip4: netip.MustParseAddr("10.77.0.2"), ip6: netip.MustParseAddr("fd77::2")}}
+	w := &testNetwork{partner: &testHost{ip4: netip.MustParseAddr("10.77.0.2"), ip6: netip.MustParseAddr("fd77::2")}}
 	armed := make(chan struct{})
 	var stops atomic.Int32
 	o := KernelOptions{
@@ -88,11 +88,11 @@ func runChild(what string) error {
 	return k.Close()
 }
 
-// childAgent starts a child on the fenced host.
-func (w *world) agentOfTest(life time.Duration, step string) *exec.Cmd {
+// startChildAgent starts a child on the fenced host.
+func (w *testNetwork) startChildAgent(life time.Duration, step string) *exec.Cmd {
 	w.t.Helper()
 	c := exec.Command(os.Args[0])
-	c.Env = append(os.Environ(), fmt.Sprintf("%s=%s %v %s", childOf, w.host.name, life, step))
+	c.Env = append(os.Environ(), fmt.Sprintf("%s=%s %v %s", childEnv, w.host.name, life, step))
 	c.Stdout, c.Stderr = w.t.Output(), w.t.Output()
 	if err := c.Start(); err != nil {
 		w.t.Fatal(err)
@@ -110,10 +110,10 @@ func TestKernelStoppedInRenewal(t *testing.T) {
 	for _, step := range []string{"before token", "token", "clock read", "ready", "sent"} {
 		t.Run(step, func(t *testing.T) {
 			const life = 2 * time.Second
-			w := newWorld(t)
+			w := newTestNetwork(t)
 			w.host.startServer(servicePort)
 			begun := now()
-			agent := w.agentOfTest(life, strings.ReplaceAll(step, " ", "_"))
+			agent := w.startChildAgent(life, strings.ReplaceAll(step, " ", "_"))
 			eventually(t, "stopped", func() bool { return standstill.Is(t, agent.Process.Pid) })
 			if step == "sent" {
 				w.openUntil(begun.Add(life))
@@ -153,9 +153,9 @@ func TestKernelStoppedInRenewal(t *testing.T) {
 // After the agent is killed, the port closes on expiry. A restart before then takes over without a gap.
 func TestKernelAgentKilled(t *testing.T) {
 	const life = 3 * time.Second // longer than an agent on a busy machine takes to renew, or to start
-	w := newWorld(t)
+	w := newTestNetwork(t)
 	w.host.startServer(servicePort)
-	agent := w.agentOfTest(life, "none")
+	agent := w.startChildAgent(life, "none")
 	eventually(t, "open", func() bool {
 		return w.client.canReach(w.host.addrPort(servicePort)) && newNetRules(table, int(w.host.file.Fd())).isOpen()
 	})
@@ -181,11 +181,11 @@ func TestKernelAgentKilled(t *testing.T) {
 		_ = agent.Wait()
 	}
 	kill()
-	agent = w.agentOfTest(life, "none")
+	agent = w.startChildAgent(life, "none")
 	mustTalk()
 	kill()
 	killed := now()
-	lastWord(t, c, killed.Add(life))
+	measureCutDelay(t, c, killed.Add(life))
 	if w.client.canReach(w.host.addrPort(servicePort)) {
 		t.Error("open after expiry")
 	}

@@ -11,10 +11,10 @@ import (
 
 // element is a change to a set element.
 type element struct {
-	set  string
-	key  []byte        // nil: all elements
-	left time.Duration // 0: no expiry
-	gone bool          // delete instead of add
+	set    string
+	key    []byte        // nil: all elements
+	left   time.Duration // 0: no expiry
+	remove bool          // delete instead of add
 }
 
 // changeElements applies the changes atomically. Renewals call it twice per second, so it bypasses package
@@ -79,7 +79,7 @@ func (r *netRules) encodeBatch(list []element) ([]byte, error) {
 			return nil, err
 		}
 		kind, flags := unix.NFT_MSG_NEWSETELEM, netlink.Create
-		if e.gone {
+		if e.remove {
 			kind, flags = unix.NFT_MSG_DELSETELEM, 0
 		}
 		if n == len(list)-1 {

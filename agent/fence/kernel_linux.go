@@ -24,7 +24,7 @@ const (
 	tokenSet = "token"
 	// receiveBufferSize fits the responses to a transaction for several hundred instances. Responses that do not
 	// fit are lost.
-	buffer = 4 << 20
+	receiveBufferSize = 4 << 20
 	// netlinkTimeout covers lost responses. The kernel works during the send, so a response is either ready or
 	// never comes.
 	netlinkTimeout = time.Second
@@ -37,11 +37,11 @@ type netRules struct {
 	at     func(step string)
 	buffer int
 
-	conn   *nftables.Conn // nil: not open
-	socket *netlink.Conn  // underlies conn
-	token  uint32
-	made   []ruleID // created by installRules
-	watch  *watch
+	conn      *nftables.Conn // nil: not open
+	socket    *netlink.Conn  // underlies conn
+	token     uint32
+	installed []ruleID // created by installRules
+	watch     *watch
 }
 
 func openRuleset(o KernelOptions) (ruleset, error) {
@@ -60,7 +60,7 @@ func openRuleset(o KernelOptions) (ruleset, error) {
 func newNetRules(table string, netns int) *netRules {
 	return &netRules{
 		table: &nftables.Table{Name: table, Family: nftables.TableFamilyINet}, netns: netns,
-		at: func(string) {}, buffer: buffer, token: rand.Uint32(),
+		at: func(string) {}, buffer: receiveBufferSize, token: rand.Uint32(),
 	}
 }
 
@@ -73,7 +73,7 @@ func (r *netRules) open() error {
 	conn, err := nftables.New(nftables.AsLasting(), nftables.WithNetNSFd(r.netns),
 		nftables.WithSockOptions(func(s *netlink.Conn) error {
 			socket = s
-			return errors.Join(s.SetReadBuffer(r.buffer), s.SetWriteBuffer(buffer))
+			return errors.Join(s.SetReadBuffer(r.buffer), s.SetWriteBuffer(receiveBufferSize))
 		}))
 	if err != nil {
 		if socket != nil {
@@ -170,7 +170,7 @@ func (r *netRules) renew(states func() []state) error {
 		return err
 	}
 	r.at("token")
-	list := []element{{set: tokenSet, key: r.tokenKey(), gone: true}}
+	list := []element{{set: tokenSet, key: r.tokenKey(), remove: true}}
 	for _, s := range states() {
 		list = append(list, flushElements(s.service)...)
 		for _, p := range s.elements() {
@@ -225,7 +225,7 @@ func (r *netRules) tokenKey() []byte { return binary.NativeEndian.AppendUint32(n
 // flushElements empties the service's sets.
 func flushElements(s Service) (list []element) {
 	for _, name := range setNames(s) {
-		list = append(list, element{set: name, gone: true})
+		list = append(list, element{set: name, remove: true})
 	}
 	return list
 }
@@ -461,9 +461,9 @@ func (r *netRules) installRules(makePlan func() plan) error {
 	case err != nil:
 		return err
 	}
-	r.made, err = r.ruleIDs()
-	if err == nil && len(r.made) != count {
-		err = fmt.Errorf("%w: %d rules of %d", errLost, len(r.made), count)
+	r.installed, err = r.ruleIDs()
+	if err == nil && len(r.installed) != count {
+		err = fmt.Errorf("%w: %d rules of %d", errLost, len(r.installed), count)
 	}
 	return err
 }

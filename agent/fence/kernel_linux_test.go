@@ -24,12 +24,12 @@ import (
 
 // Checks which clients can connect while a port is closed, open, open for readers, and released.
 func TestKernelWhoPasses(t *testing.T) {
-	w := newWorld(t)
+	w := newTestNetwork(t)
 	w.host.startServer(servicePort)
 	k := w.openKernel(w.kernelOptions())
 	local := netip.MustParseAddr("127.0.0.1")
 	everybody := map[string]struct {
-		from *space
+		from *testHost
 		to   netip.Addr
 	}{
 		"client, IPv4": {w.client, w.host.ip4}, "client, IPv6": {w.client, w.host.ip6},
@@ -62,7 +62,7 @@ func TestKernelWhoPasses(t *testing.T) {
 		k.Open("main", r)
 		eventually(t, "open", func() bool { return w.client.canReach(w.host.addrPort(servicePort)) })
 	}
-	open(Right{Until: now().Add(enough)})
+	open(Right{Until: now().Add(waitTimeout)})
 	see("open", true)
 	mustShut(t, k, "main")
 	see("shut", false)
@@ -70,7 +70,7 @@ func TestKernelWhoPasses(t *testing.T) {
 	see("open without expiry", true)
 	mustShut(t, k, "main")
 	see("shut again", false)
-	k.OpenForReads("main", now().Add(enough))
+	k.OpenForReads("main", now().Add(waitTimeout))
 	eventually(t, "open", func() bool { return w.client.canReach(w.host.addrPort(servicePort)) })
 	see("open for reads", true)
 	mustShut(t, k, "main")
@@ -81,10 +81,10 @@ func TestKernelWhoPasses(t *testing.T) {
 }
 
 // retryRequest repeats a request until the kernel has applied it, however busy this machine is.
-func retryRequest(t testing.TB, order func() error) {
+func retryRequest(t testing.TB, request func() error) {
 	t.Helper()
 	eventually(t, "the request is applied", func() bool {
-		err := order()
+		err := request()
 		if err != nil && !errors.Is(err, ErrTryingOn) {
 			t.Fatal(err)
 		}
@@ -110,12 +110,12 @@ func expectHealthy(t testing.TB, k *Kernel) {
 
 // slack is how late a cut may be. It is a guarantee, not a measurement: [tokenLife] plus the kernel's tick
 // rounding.
-const slack = leftLate
+const slack = leftoverTolerance
 
 // openAndConnect opens main, connects a client, and only then gives main a lease that ends soon.
-func (w *world) openAndConnect(k *Kernel, right time.Duration) (*net.TCPConn, hold.Instant) {
+func (w *testNetwork) openAndConnect(k *Kernel, right time.Duration) (*net.TCPConn, hold.Instant) {
 	w.t.Helper()
-	openFor(w.t, k, enough)
+	openFor(w.t, k, waitTimeout)
 	c, err := w.client.dial(w.host.addrPort(servicePort))
 	if err != nil {
 		w.t.Fatal(err)
@@ -140,7 +140,7 @@ func awaitSettled(t testing.TB, k *Kernel, name string) {
 	w := k.targets[name]
 	number := w.number
 	k.mu.Unlock()
-	if err := k.waitUntil(enough, "not applied", func() bool { return w.done >= number }); err != nil {
+	if err := k.waitUntil(waitTimeout, "not applied", func() bool { return w.done >= number }); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -153,7 +153,7 @@ func TestKernelCutsByItself(t *testing.T) {
 	t.Parallel()
 	for name, local := range map[string]bool{"from another host": false, "on lo": true} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
+			w := newTestNetwork(t)
 			srv := w.host.startServer(servicePort)
 			k := w.openKernel(w.kernelOptions())
 			mustGuard(t, k, w.newService("main"))
@@ -161,7 +161,7 @@ func TestKernelCutsByItself(t *testing.T) {
 			if local {
 				from, to = w.host, netip.MustParseAddrPort("127.0.0.1:5432")
 			}
-			openFor(t, k, enough)
+			openFor(t, k, waitTimeout)
 			var conns []*net.TCPConn
 			for range 4 {
 				c, err := from.dial(to)
@@ -195,14 +195,14 @@ func TestKernelCutsByItself(t *testing.T) {
 
 // untilCut exchanges messages until the connection is cut, which must happen at lease expiry.
 func untilCut(t *testing.T, c net.Conn, until hold.Instant) {
-	if d := lastWord(t, c, until); d < -slack {
+	if d := measureCutDelay(t, c, until); d < -slack {
 		t.Errorf("cut %v before expiry", -d)
 	}
 }
 
 // measureCutDelay exchanges messages until the connection is cut, which must happen by lease expiry, and returns
 // how late it saw the cut.
-func lastWord(t *testing.T, c net.Conn, until hold.Instant) time.Duration {
+func measureCutDelay(t *testing.T, c net.Conn, until hold.Instant) time.Duration {
 	for {
 		sent := now()
 		err := roundTrip(c)
@@ -228,7 +228,7 @@ func streamUntil(t *testing.T, srv, c net.Conn, until hold.Instant) {
 			time.Sleep(time.Millisecond)
 		}
 	}()
-	_ = c.SetReadDeadline(time.Now().Add(enough))
+	_ = c.SetReadDeadline(time.Now().Add(waitTimeout))
 	var last hold.Instant
 	for {
 		var b [8]byte
@@ -250,9 +250,9 @@ func streamUntil(t *testing.T, srv, c net.Conn, until hold.Instant) {
 // the server must get a reset.
 func lateAnswer(t *testing.T, srv, c net.Conn) {
 	t.Helper()
-	_ = srv.SetWriteDeadline(time.Now().Add(enough))
+	_ = srv.SetWriteDeadline(time.Now().Add(waitTimeout))
 	go func() { _, _ = srv.Write(make([]byte, 100_000)) }() // more than the network accepts at once
-	_ = c.SetReadDeadline(time.Now().Add(enough))
+	_ = c.SetReadDeadline(time.Now().Add(waitTimeout))
 	n, err := c.Read(make([]byte, 100))
 	if n > 0 || !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("the client of a late answer got %d bytes, %v; want a reset", n, err)
@@ -265,11 +265,11 @@ func lateAnswer(t *testing.T, srv, c net.Conn) {
 
 // Under traffic, no connection is cut while the lease is renewed, and all are cut once the port is shut.
 func TestKernelUnderTraffic(t *testing.T) {
-	w := newWorld(t)
+	w := newTestNetwork(t)
 	w.host.startServer(servicePort)
 	k := w.openKernel(w.kernelOptions())
 	mustGuard(t, k, w.newService("main"))
-	openFor(t, k, enough)
+	openFor(t, k, waitTimeout)
 	var all sync.WaitGroup
 	var words, lastSent atomic.Int64
 	var shutting atomic.Bool
@@ -297,7 +297,7 @@ func TestKernelUnderTraffic(t *testing.T) {
 	}
 	renewals := 0
 	for end := time.Now().Add(3 * time.Second); time.Now().Before(end); renewals++ {
-		openFor(t, k, enough)
+		openFor(t, k, waitTimeout)
 		time.Sleep(time.Millisecond)
 	}
 	shutting.Store(true)
@@ -314,7 +314,7 @@ func TestKernelUnderTraffic(t *testing.T) {
 // Once this host accepts writes, its clients must not reach the partner's database through the replication
 // exemption.
 func TestKernelClientsOnTheHost(t *testing.T) {
-	w := newWorld(t)
+	w := newTestNetwork(t)
 	srv := w.partner.startServer(partnerPort)
 	k := w.openKernel(w.kernelOptions())
 	mustGuard(t, k, w.newService("main"))
@@ -324,7 +324,7 @@ func TestKernelClientsOnTheHost(t *testing.T) {
 			if _, _, no := unix.RawSyscall(unix.SYS_SETRESUID, uid, uid, uid); no != 0 {
 				return no
 			}
-			c, err = net.DialTimeout("tcp", netip.AddrPortFrom(to, partnerPort).String(), enough)
+			c, err = net.DialTimeout("tcp", netip.AddrPortFrom(to, partnerPort).String(), waitTimeout)
 			return err
 		})
 		if err != nil {
@@ -369,7 +369,7 @@ func TestKernelClientsOnTheHost(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer asked.Close()
-	openFor(t, k, enough)
+	openFor(t, k, waitTimeout)
 	see("open", false)
 	if err := roundTrip(asked); err != nil {
 		t.Errorf("a connection that the agent had to the partner's database before this host was opened: %v", err)
@@ -382,7 +382,7 @@ func TestKernelClientsOnTheHost(t *testing.T) {
 	if err := roundTrip(waiter); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("a local client is still connected to the partner's database: %v, want a reset", err)
 	}
-	k.OpenForReads("main", now().Add(enough))
+	k.OpenForReads("main", now().Add(waitTimeout))
 	awaitSettled(t, k, "main")
 	see("open for reads", true)
 	k.Open("main", Right{Endless: true})
@@ -393,8 +393,8 @@ func TestKernelClientsOnTheHost(t *testing.T) {
 }
 
 // Changes to the service apply immediately, and cut no connection under a valid lease.
-func TestKernelGuardsAnew(t *testing.T) {
-	w := newWorld(t)
+func TestKernelServiceChanges(t *testing.T) {
+	w := newTestNetwork(t)
 	w.host.startServer(servicePort)
 	k := w.openKernel(w.kernelOptions())
 	s := w.newService("main")
@@ -403,7 +403,7 @@ func TestKernelGuardsAnew(t *testing.T) {
 	if w.partner.canReach(w.host.addrPort(servicePort)) {
 		t.Error("a partner that is not known passes")
 	}
-	openFor(t, k, enough)
+	openFor(t, k, waitTimeout)
 	c, err := w.client.dial(w.host.addrPort(servicePort))
 	if err != nil {
 		t.Fatal(err)
@@ -432,7 +432,7 @@ func TestKernelGuardsAnew(t *testing.T) {
 }
 
 func TestKernelCannotFence(t *testing.T) {
-	w := newWorld(t)
+	w := newTestNetwork(t)
 	k := w.openKernel(w.kernelOptions())
 	s := w.newService("main")
 	for name, p := range map[string]netip.Addr{
@@ -467,7 +467,7 @@ func TestKernelFlushedByOthers(t *testing.T) {
 		"sleep": nil,
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
+			w := newTestNetwork(t)
 			w.host.startServer(servicePort)
 			k := w.openKernel(w.kernelOptions())
 			other := w.newService("closed")
@@ -495,7 +495,7 @@ func TestKernelFlushedByOthers(t *testing.T) {
 }
 
 // editRuleset modifies the ruleset of the fenced host.
-func (w *world) editRuleset(act func(c *nftables.Conn)) {
+func (w *testNetwork) editRuleset(act func(c *nftables.Conn)) {
 	w.t.Helper()
 	c, err := nftables.New(nftables.WithNetNSFd(int(w.host.file.Fd())))
 	if err != nil {
@@ -514,7 +514,7 @@ func TestKernelReplacesAnotherLayout(t *testing.T) {
 		set old { type inet_service; elements = { 6000 } }
 		chain input { type filter hook input priority -10; policy accept; tcp dport @old reject with tcp reset; }
 	}`
-	w := newWorld(t)
+	w := newTestNetwork(t)
 	w.host.startServer(servicePort)
 	closed := w.newService("closed")
 	closed.Port = 6000
@@ -551,7 +551,7 @@ func TestKernelReplacesAnotherLayout(t *testing.T) {
 // A restart takes over the previous run's elements unchanged, regardless of its own state. Instances that it does
 // not know can be released.
 func TestKernelTakesOver(t *testing.T) {
-	w := newWorld(t)
+	w := newTestNetwork(t)
 	w.host.startServer(servicePort)
 	gone := w.newService("gone")
 	gone.Port = 6000
@@ -586,7 +586,7 @@ func TestKernelTakesOver(t *testing.T) {
 
 // The kernel is slow, or its answers are lost: nothing opens late, and the next attempt works.
 func TestKernelSlow(t *testing.T) {
-	w := newWorld(t)
+	w := newTestNetwork(t)
 	w.host.startServer(servicePort)
 	o := w.kernelOptions()
 	var armed atomic.Bool
@@ -602,7 +602,7 @@ func TestKernelSlow(t *testing.T) {
 	k := w.openKernel(o)
 	mustGuard(t, k, w.newService("main"))
 	armed.Store(true)
-	openFor(t, k, enough)
+	openFor(t, k, waitTimeout)
 	if k.Stats().Late == 0 {
 		t.Error("a late renewal was not counted")
 	}
@@ -610,9 +610,9 @@ func TestKernelSlow(t *testing.T) {
 		t.Error("the second attempt did not open")
 	}
 	// The lease expires with the attempt, however late this machine starts it.
-	spent.Store(int64(2 * enough))
+	spent.Store(int64(2 * waitTimeout))
 	armed.Store(true)
-	openFor(t, k, enough)
+	openFor(t, k, waitTimeout)
 	if armed.Load() {
 		t.Error("closed without an attempt to open, so the test is inconclusive")
 	}
@@ -622,25 +622,25 @@ func TestKernelSlow(t *testing.T) {
 }
 
 func TestKernelAnswersLost(t *testing.T) {
-	w := newWorld(t)
+	w := newTestNetwork(t)
 	w.host.startServer(servicePort)
 	o := w.kernelOptions()
-	var rules *deaf
+	var rules *lossyRules
 	o.dial = func(o KernelOptions) (ruleset, error) {
 		r, err := openRuleset(o)
-		rules = &deaf{netRules: r.(*netRules)}
+		rules = &lossyRules{netRules: r.(*netRules)}
 		return rules, err
 	}
 	k := w.openKernel(o)
 	mustGuard(t, k, w.newService("main"))
-	openFor(t, k, enough)
+	openFor(t, k, waitTimeout)
 	rules.next.Store(true)
 	mustShut(t, k, "main")
 	if w.client.canReach(w.host.addrPort(servicePort)) {
 		t.Error("open although it was shut")
 	}
 	rules.next.Store(true)
-	openFor(t, k, enough)
+	openFor(t, k, waitTimeout)
 	if !w.client.canReach(w.host.addrPort(servicePort)) {
 		t.Error("closed although it was opened")
 	}
@@ -650,23 +650,23 @@ func TestKernelAnswersLost(t *testing.T) {
 }
 
 // lossyRules loses the response to the next request.
-type deaf struct {
+type lossyRules struct {
 	*netRules
 	next atomic.Bool
 	lost atomic.Int32
 }
 
-func (d *deaf) shut(services []Service) error {
+func (d *lossyRules) shut(services []Service) error {
 	return d.interceptCall(func() error { return d.netRules.shut(services) })
 }
 
-func (d *deaf) renew(states func() []state) error {
+func (d *lossyRules) renew(states func() []state) error {
 	return d.interceptCall(func() error { return d.netRules.renew(states) })
 }
 
-func (d *deaf) interceptCall(order func() error) error {
+func (d *lossyRules) interceptCall(request func() error) error {
 	if !d.next.CompareAndSwap(true, false) {
-		return order()
+		return request()
 	}
 	if err := d.open(); err != nil {
 		return err
@@ -683,7 +683,7 @@ func (d *deaf) interceptCall(order func() error) error {
 	if err = errors.Join(err, failed); err != nil {
 		return err
 	}
-	err = order()
+	err = request()
 	if err != nil {
 		d.lost.Add(1)
 	}
@@ -691,7 +691,7 @@ func (d *deaf) interceptCall(order func() error) error {
 }
 
 func TestKernelShowAndRemove(t *testing.T) {
-	w := newWorld(t)
+	w := newTestNetwork(t)
 	w.host.startServer(servicePort)
 	o := w.kernelOptions()
 	rules := func() *netRules { return newNetRules(table, o.netns) }
@@ -712,8 +712,8 @@ func TestKernelShowAndRemove(t *testing.T) {
 		mustGuard(t, k, s)
 	}
 	k.Open("endless", Right{Endless: true})
-	k.Open("main", Right{Until: now().Add(enough)})
-	k.OpenForReads("reads", now().Add(enough))
+	k.Open("main", Right{Until: now().Add(waitTimeout)})
+	k.OpenForReads("reads", now().Add(waitTimeout))
 	for _, name := range []string{"endless", "main", "reads"} {
 		awaitSettled(t, k, name)
 	}
@@ -722,15 +722,15 @@ func TestKernelShowAndRemove(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range got {
-		if d := got[i].Left; d > 0 && d <= enough {
-			got[i].Left = enough
+		if d := got[i].Left; d > 0 && d <= waitTimeout {
+			got[i].Left = waitTimeout
 		}
 	}
 	want := []Shown{
 		{Instance: "closed", Port: 6000},
 		{Instance: "endless", Port: 6001, Open: true, Endless: true},
-		{Instance: "main", Port: 6002, Open: true, Left: enough},
-		{Instance: "reads", Port: 6003, Open: true, Readers: true, Left: enough},
+		{Instance: "main", Port: 6002, Open: true, Left: waitTimeout},
+		{Instance: "reads", Port: 6003, Open: true, Readers: true, Left: waitTimeout},
 		{Instance: "un_usual name", Port: 6004},
 	}
 	if !slices.Equal(got, want) {
@@ -748,7 +748,7 @@ func TestKernelShowAndRemove(t *testing.T) {
 }
 
 func TestTryKernel(t *testing.T) {
-	w := newWorld(t)
+	w := newTestNetwork(t)
 	err := w.host.runInside(func() error { return TryKernel(t.Context(), table) })
 	if err != nil {
 		t.Error(err)

@@ -25,7 +25,7 @@ import (
 )
 
 // testHost is a network namespace with its own addresses.
-type space struct {
+type testHost struct {
 	t    testing.TB
 	name string
 	file *os.File
@@ -34,12 +34,12 @@ type space struct {
 }
 
 // testNetwork connects the fenced host, its partner and a client.
-type world struct {
+type testNetwork struct {
 	t                     testing.TB
-	host, partner, client *space
+	host, partner, client *testHost
 }
 
-var worlds atomic.Int32
+var networkCount atomic.Int32
 
 const (
 	servicePort = 5432
@@ -48,7 +48,7 @@ const (
 )
 
 // newTestNetwork creates isolated namespaces, so the test can run in parallel.
-func newWorld(t testing.TB) *world {
+func newTestNetwork(t testing.TB) *testNetwork {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: network namespaces and nftables")
@@ -56,19 +56,19 @@ func newWorld(t testing.TB) *world {
 	if t, ok := t.(*testing.T); ok {
 		t.Parallel()
 	}
-	prefix := fmt.Sprintf("wfk%d-%d", os.Getpid(), worlds.Add(1))
-	w := &world{t: t}
-	w.client = newSpace(t, prefix+"c", 3)
+	prefix := fmt.Sprintf("wfk%d-%d", os.Getpid(), networkCount.Add(1))
+	w := &testNetwork{t: t}
+	w.client = newTestHost(t, prefix+"c", 3)
 	runCommand(t, "ip", "-n", w.client.name, "link", "add", "br0", "type", "bridge")
 	w.client.setUp("br0")
-	w.host, w.partner = newSpace(t, prefix+"h", 1), newSpace(t, prefix+"p", 2)
-	for i, s := range []*space{w.host, w.partner} {
+	w.host, w.partner = newTestHost(t, prefix+"h", 1), newTestHost(t, prefix+"p", 2)
+	for i, s := range []*testHost{w.host, w.partner} {
 		end := fmt.Sprintf("v%d", i)
 		runCommand(t, "ip", "link", "add", end, "netns", w.client.name, "type", "veth", "peer", "name", "eth0", "netns", s.name)
 		runCommand(t, "ip", "-n", w.client.name, "link", "set", end, "master", "br0", "up")
 		s.setUp("eth0")
 	}
-	for _, from := range []*space{w.client, w.partner} {
+	for _, from := range []*testHost{w.client, w.partner} {
 		for _, to := range []netip.Addr{w.host.ip4, w.host.ip6} {
 			// A new link loses packets for up to a second.
 			eventually(t, "the network is up", func() bool {
@@ -83,7 +83,7 @@ func newWorld(t testing.TB) *world {
 	return w
 }
 
-func newSpace(t testing.TB, name string, number int) *space {
+func newTestHost(t testing.TB, name string, number int) *testHost {
 	t.Helper()
 	runCommand(t, "ip", "netns", "add", name)
 	t.Cleanup(func() { runCommand(t, "ip", "netns", "del", name) })
@@ -93,13 +93,13 @@ func newSpace(t testing.TB, name string, number int) *space {
 	}
 	t.Cleanup(func() { _ = f.Close() })
 	runCommand(t, "ip", "-n", name, "link", "set", "lo", "up")
-	return &space{
+	return &testHost{
 		t: t, name: name, file: f, ip4: netip.MustParseAddr(fmt.Sprintf("10.77.0.%d", number)),
 		ip6: netip.MustParseAddr(fmt.Sprintf("fd77::%d", number)),
 	}
 }
 
-func (s *space) setUp(device string) {
+func (s *testHost) setUp(device string) {
 	runCommand(s.t, "ip", "-n", s.name, "addr", "add", s.ip4.String()+"/24", "dev", device)
 	runCommand(s.t, "ip", "-n", s.name, "addr", "add", s.ip6.String()+"/64", "dev", device, "nodad")
 	runCommand(s.t, "ip", "-n", s.name, "link", "set", device, "up")
@@ -115,7 +115,7 @@ func runCommand(t testing.TB, command ...string) string {
 }
 
 // runInside runs work on a thread in the namespace. Sockets that it creates stay there.
-func (s *space) runInside(work func() error) error {
+func (s *testHost) runInside(work func() error) error {
 	done := make(chan error)
 	go func() {
 		runtime.LockOSThread() // and never unlocked: the thread ends with the goroutine
@@ -128,11 +128,11 @@ func (s *space) runInside(work func() error) error {
 	return <-done
 }
 
-func (s *space) dial(address netip.AddrPort) (*net.TCPConn, error) {
-	return s.dialWithin(enough, address)
+func (s *testHost) dial(address netip.AddrPort) (*net.TCPConn, error) {
+	return s.dialWithin(waitTimeout, address)
 }
 
-func (s *space) dialWithin(d time.Duration, address netip.AddrPort) (*net.TCPConn, error) {
+func (s *testHost) dialWithin(d time.Duration, address netip.AddrPort) (*net.TCPConn, error) {
 	var c net.Conn
 	err := s.runInside(func() (err error) {
 		// A keepalive would trigger the reset that a client must get without sending anything.
@@ -152,7 +152,7 @@ type server struct {
 	conns []net.Conn
 }
 
-func (s *space) startServer(port uint16) *server {
+func (s *testHost) startServer(port uint16) *server {
 	s.t.Helper()
 	srv := &server{}
 	err := s.runInside(func() (err error) {
@@ -209,7 +209,7 @@ func (s *server) stop() {
 // now is the lease clock of these tests.
 func now() hold.Instant { return clock.Boot[hold.Instant]() }
 
-func (w *world) newService(name string) Service {
+func (w *testNetwork) newService(name string) Service {
 	return Service{
 		Name: name, Port: servicePort, Partners: []netip.Addr{w.partner.ip4, w.partner.ip6}, PartnerPort: partnerPort,
 		User: databaseUser,
@@ -218,7 +218,7 @@ func (w *world) newService(name string) Service {
 
 const databaseUser = 777
 
-func (w *world) kernelOptions() KernelOptions {
+func (w *testNetwork) kernelOptions() KernelOptions {
 	return KernelOptions{
 		Table: table, Clock: now, Logger: slog.New(slog.NewTextHandler(w.t.Output(), nil)), seams: seams{
 			netns:     int(w.host.file.Fd()),
@@ -227,7 +227,7 @@ func (w *world) kernelOptions() KernelOptions {
 	}
 }
 
-func (w *world) openKernel(o KernelOptions) *Kernel {
+func (w *testNetwork) openKernel(o KernelOptions) *Kernel {
 	w.t.Helper()
 	k, err := OpenKernel(w.t.Context(), o)
 	if err != nil {
@@ -248,24 +248,24 @@ func (k *Kernel) close() error {
 }
 
 // addrPort returns the service's address on a host.
-func (s *space) addrPort(port uint16) netip.AddrPort { return netip.AddrPortFrom(s.ip4, port) }
+func (s *testHost) addrPort(port uint16) netip.AddrPort { return netip.AddrPortFrom(s.ip4, port) }
 
 // waitTimeout bounds the wait for expected events, even on a busy machine. It is also the length of leases that
 // should not expire during a test.
-const enough = time.Minute
+const waitTimeout = time.Minute
 
 // eventually waits until a condition holds, or fails the test.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	for end := time.Now().Add(enough); !ok(); time.Sleep(2 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); !ok(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("not within %v: %s", enough, what)
+			t.Fatalf("not within %v: %s", waitTimeout, what)
 		}
 	}
 }
 
 // canReach reports whether a client on the host can exchange data with the address.
-func (s *space) canReach(address netip.AddrPort) bool {
+func (s *testHost) canReach(address netip.AddrPort) bool {
 	c, err := s.dial(address)
 	if err != nil {
 		if !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, syscall.ECONNRESET) {
@@ -279,6 +279,6 @@ func (s *space) canReach(address netip.AddrPort) bool {
 
 // roundTrip sends something and waits for the echo.
 func roundTrip(c net.Conn) error {
-	_ = c.SetDeadline(time.Now().Add(enough))
+	_ = c.SetDeadline(time.Now().Add(waitTimeout))
 	return ping(c)
 }

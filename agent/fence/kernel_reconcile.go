@@ -26,7 +26,7 @@ func (k *Kernel) run() {
 				time.Sleep(retryDelay)
 			}
 		case <-k.rules.changes():
-			k.suspect = true
+			k.recheck = true
 		case <-k.done:
 			return
 		}
@@ -37,9 +37,9 @@ func (k *Kernel) run() {
 func (k *Kernel) reconcile() error {
 	err := k.shutDue()
 	now := k.o.Clock()
-	if err == nil && (k.suspect || now.Sub(k.checked) >= checkInterval) {
+	if err == nil && (k.recheck || now.Sub(k.checked) >= checkInterval) {
 		err = k.rules.checkIntact()
-		k.checked, k.suspect = now, err != nil
+		k.checked, k.recheck = now, err != nil
 	}
 	if err != nil || k.needsInstall() {
 		lost := err
@@ -52,7 +52,7 @@ func (k *Kernel) reconcile() error {
 		err = k.openDue()
 	}
 	if err != nil {
-		k.suspect = true
+		k.recheck = true
 	}
 	return err
 }
@@ -69,7 +69,7 @@ func (k *Kernel) nextWakeup(err error) hold.Instant {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, w := range k.targets {
-		if w.owed && !w.right.Endless {
+		if w.needsShut && !w.right.Endless {
 			next = min(next, w.right.Until)
 		}
 		if w.done != w.number && w.isLive(now) {
@@ -83,7 +83,7 @@ func (k *Kernel) nextWakeup(err error) hold.Instant {
 func (k *Kernel) beginPass() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.busy = k.o.Clock()
+	k.busySince = k.o.Clock()
 }
 
 // finishPass records the result of reconcile and logs persistent failures.
@@ -92,25 +92,25 @@ func (k *Kernel) finishPass(err error) {
 	defer k.mu.Unlock()
 	switch now := k.o.Clock(); {
 	case err == nil:
-		if k.told {
+		if k.warned {
 			k.o.Logger.InfoContext(k.ctx, "kernel fence works again")
 		}
-		k.told = false
+		k.warned = false
 	case k.err == nil:
-		k.failing = now
-	case !k.told && now.Sub(k.failing) >= hold.FenceTime:
-		k.told = true
+		k.failingSince = now
+	case !k.warned && now.Sub(k.failingSince) >= hold.FenceTime:
+		k.warned = true
 		k.o.Logger.ErrorContext(k.ctx, "cannot update the kernel fence; retrying", "error", err)
 	}
-	k.err, k.busy = err, 0
-	close(k.turned)
-	k.turned = make(chan struct{})
+	k.err, k.busySince = err, 0
+	close(k.passDone)
+	k.passDone = make(chan struct{})
 }
 
 func (k *Kernel) needsInstall() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.arranged != k.shape
+	return k.installed != k.generation
 }
 
 // reportLost reports an external rule change, if any, once, however many passes the repair takes.
@@ -145,7 +145,7 @@ func (k *Kernel) shutSome(fresh bool) error {
 	var due []Service
 	k.mu.Lock()
 	for _, w := range k.targets {
-		if w.fresh == fresh && w.owed && !w.isLive(now) {
+		if w.fresh == fresh && w.needsShut && !w.isLive(now) {
 			due = append(due, w.service)
 			numbers[w] = w.number
 		}
@@ -161,7 +161,7 @@ func (k *Kernel) shutSome(fresh bool) error {
 	defer k.mu.Unlock()
 	for w, n := range numbers {
 		if w.number == n {
-			w.done, w.owed, w.endless = n, false, false
+			w.done, w.needsShut, w.endless = n, false, false
 		} else {
 			// A later request has arrived, but callers waiting for this close are satisfied.
 			w.done = max(w.done, n)
@@ -172,15 +172,15 @@ func (k *Kernel) shutSome(fresh bool) error {
 
 // installRules updates the kernel's rules to match the services.
 func (k *Kernel) installRules() error {
-	var shape uint64
+	var generation uint64
 	numbers := map[*target]uint64{}
 	err := k.rules.installRules(func() plan {
 		now := k.o.Clock()
 		k.o.at("clock read")
 		k.mu.Lock()
 		defer k.mu.Unlock()
-		shape = k.shape
-		p := plan{letGo: slices.Collect(maps.Keys(k.going))}
+		generation = k.generation
+		p := plan{letGo: slices.Collect(maps.Keys(k.releasing))}
 		for _, w := range k.targets {
 			p.states = append(p.states, w.stateAt(now))
 			numbers[w] = w.number
@@ -192,8 +192,8 @@ func (k *Kernel) installRules() error {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.arranged = shape
-	maps.DeleteFunc(k.going, func(_ string, since uint64) bool { return since <= shape })
+	k.installed = generation
+	maps.DeleteFunc(k.releasing, func(_ string, since uint64) bool { return since <= generation })
 	for w, n := range numbers {
 		if w.fresh && w.number == n {
 			w.endless = w.right.Endless

@@ -41,7 +41,7 @@ func (r *netRules) writeTable(c *nftables.Conn, in content, p plan) (int, error)
 	c.AddTable(r.table)
 	token := w.timedSet(tokenSet, nftables.TypeMark)
 	token.Timeout = tokenLife
-	sets := []string{tokenSet, told4, told6, agent4, agent6}
+	sets := []string{tokenSet, resetSet4, resetSet6, agent4, agent6}
 	chains := []string{
 		layout, inputChain, outputChain, forwardChain, resetChain, agentInChain, agentOutChain, askChain, replyChain,
 	}
@@ -53,7 +53,7 @@ func (r *netRules) writeTable(c *nftables.Conn, in content, p plan) (int, error)
 		w.baseChain(inputChain, nftables.ChainHookInput), w.baseChain(outputChain, nftables.ChainHookOutput),
 		w.baseChain(forwardChain, nftables.ChainHookForward),
 	}
-	tell, err := w.writeResetChain(in)
+	resetClient, err := w.writeResetChain(in)
 	if err != nil {
 		return 0, err
 	}
@@ -68,7 +68,7 @@ func (r *netRules) writeTable(c *nftables.Conn, in content, p plan) (int, error)
 		if err := w.writeElements(in, s); err != nil {
 			return 0, err
 		}
-		w.writeService(b, tell, own, s.service)
+		w.writeService(b, resetClient, own, s.service)
 	}
 	// Known instances come first, so that leftover rules under a former name do not cut their clients.
 	keptSets, keptChains := w.keepUnknown(b, in, known)
@@ -101,7 +101,7 @@ func (w *writer) writeElements(in content, s state) error {
 
 // leftoverTolerance is how long an element from an earlier process may outlast the same lease: [tokenLife] plus
 // the kernel's tick rounding.
-const leftLate = tokenLife + 50*time.Millisecond
+const leftoverTolerance = tokenLife + 50*time.Millisecond
 
 // replaces reports whether an element left by an earlier process would outlast the known lease. Elements that
 // expire in time are kept, because each reinsertion extends them slightly.
@@ -110,7 +110,7 @@ func (s state) replaces(in content) bool {
 		e, open := in.open[name]
 		switch {
 		case !open, s.endless:
-		case e.left == 0, s.timed && e.left > s.left+leftLate:
+		case e.left == 0, s.timed && e.left > s.left+leftoverTolerance:
 			return true
 		}
 	}
@@ -165,15 +165,15 @@ func (w *writer) addSet(set *nftables.Set, in content) error {
 
 // removeUnused deletes unused objects. Rules go first, because they refer to chains and sets.
 func (w *writer) removeUnused(in content, chains, sets []string) {
-	var going []*nftables.Chain
+	var releasing []*nftables.Chain
 	for _, name := range in.chains {
 		if !slices.Contains(chains, name) {
 			c := &nftables.Chain{Table: w.table, Name: name}
 			w.FlushChain(c)
-			going = append(going, c)
+			releasing = append(releasing, c)
 		}
 	}
-	for _, c := range going {
+	for _, c := range releasing {
 		w.DelChain(c)
 	}
 	for _, name := range in.sets {
@@ -216,9 +216,9 @@ func (w *writer) emptyChain(name string) *nftables.Chain {
 }
 
 // writeService writes the rules of one instance.
-func (w *writer) writeService(b bases, tell *nftables.Chain, own agentChains, s Service) {
+func (w *writer) writeService(b bases, resetClient *nftables.Chain, own agentChains, s Service) {
 	in, out := w.emptyChain(inChain(s)), w.emptyChain(outChain(s))
-	w.addRule(in, fromHere(), matchAgentMark(), jumpTo(own.in))
+	w.addRule(in, matchLocal(), matchAgentMark(), jumpTo(own.in))
 	w.addRule(out, jumpTo(own.out))
 	input, output, forward := w.instanceChain(b.input, s), w.instanceChain(b.output, s), w.instanceChain(b.forward, s)
 	for _, address := range anyAddress(s.Addresses) {
@@ -245,7 +245,7 @@ func (w *writer) writeService(b bases, tell *nftables.Chain, own agentChains, s 
 	w.writeVerdicts(in, s, toPort, matchSource)
 	w.addRule(in, reject())
 	w.writeVerdicts(out, s, fromPort, matchDest)
-	w.addRule(out, jumpTo(tell))
+	w.addRule(out, jumpTo(resetClient))
 }
 
 // writeVerdicts writes the rules that accept packets between a client and the database. Outbound packets are
@@ -265,10 +265,10 @@ func (w *writer) writeVerdicts(c *nftables.Chain, s Service, port uint32, peer f
 
 // The chain that resets a client and then the database, and the sets of clients already reset.
 const (
-	resetChain   = "tell"
-	told4, told6 = "told4", "told6"
+	resetChain           = "tell"
+	resetSet4, resetSet6 = "told4", "told6"
 	// resetClientTimeout exceeds the time until the database retransmits unacknowledged data.
-	toldLife = 5 * time.Second
+	resetClientTimeout = 5 * time.Second
 )
 
 // writeResetChain writes the chain for packets from a fenced database. A plain reject would notify only the
@@ -277,8 +277,8 @@ const (
 // side.
 func (w *writer) writeResetChain(in content) (*nftables.Chain, error) {
 	c := w.emptyChain(resetChain)
-	for _, f := range ipFamilies(told4, told6) {
-		set, err := w.addClientSet(in, f, toldLife)
+	for _, f := range ipFamilies(resetSet4, resetSet6) {
+		set, err := w.addClientSet(in, f, resetClientTimeout)
 		if err != nil {
 			return nil, err
 		}

@@ -29,8 +29,8 @@ func OpenKernel(ctx context.Context, o KernelOptions) (_ *Kernel, err error) {
 		return nil, fmt.Errorf("kernel fence: read the addresses of this host: %w", err)
 	}
 	k := &Kernel{
-		ctx: context.WithoutCancel(ctx), o: o, targets: map[string]*target{}, going: map[string]uint64{}, shape: 1,
-		turned: make(chan struct{}), wake: make(chan struct{}, 1), done: make(chan struct{}),
+		ctx: context.WithoutCancel(ctx), o: o, targets: map[string]*target{}, releasing: map[string]uint64{}, generation: 1,
+		passDone: make(chan struct{}), wake: make(chan struct{}, 1), done: make(chan struct{}),
 	}
 	if k.rules, err = o.dial(o); err != nil {
 		return nil, fmt.Errorf("kernel fence: %w", err)
@@ -88,7 +88,7 @@ func (k *Kernel) initTargets(own []netip.Addr, left []Shown) {
 		}
 		if err == nil {
 			k.targets[service.Name] = &target{
-				service: service, right: s.Right, owed: s.Right != Right{}, endless: true, fresh: true,
+				service: service, right: s.Right, needsShut: s.Right != Right{}, endless: true, fresh: true,
 			}
 		}
 	}
@@ -103,13 +103,13 @@ func (k *Kernel) initTargets(own []netip.Addr, left []Shown) {
 }
 
 // maxNameLength leaves room for a prefix within the kernel's limit on set names.
-const longestName = 200
+const maxNameLength = 200
 
 // checkService fails if the kernel cannot fence a service. All addresses must be normalized.
 func checkService(s Service, own []netip.Addr) error {
 	switch {
-	case s.Name == "" || len(s.Name) > longestName || strings.ContainsRune(s.Name, 0):
-		return fmt.Errorf("the name of the instance (%q) must have 1 to %d bytes", s.Name, longestName)
+	case s.Name == "" || len(s.Name) > maxNameLength || strings.ContainsRune(s.Name, 0):
+		return fmt.Errorf("the name of the instance (%q) must have 1 to %d bytes", s.Name, maxNameLength)
 	case s.Port == 0:
 		return errors.New("the port where the database listens is not known")
 	}

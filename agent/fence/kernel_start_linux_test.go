@@ -12,9 +12,9 @@ import (
 )
 
 // leaveEndless simulates an earlier run that leaves the port open without expiry.
-func leaveEndless(t *testing.T) *world {
+func leaveEndless(t *testing.T) *testNetwork {
 	t.Helper()
-	w := newWorld(t)
+	w := newTestNetwork(t)
 	w.host.startServer(servicePort)
 	k := w.openKernel(w.kernelOptions())
 	mustGuard(t, k, w.newService("main"))
@@ -33,7 +33,7 @@ func leaveEndless(t *testing.T) *world {
 }
 
 // A leftover opening without expiry is limited to the lease known at startup.
-func TestKernelStartEndsWhatHadNoEnd(t *testing.T) {
+func TestKernelStartBoundsEndlessOpening(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		right time.Duration // 0: none
@@ -68,7 +68,7 @@ func TestKernelStartEndsWhatHadNoEnd(t *testing.T) {
 }
 
 // openUntil checks that the port is open, unless the lease has already expired on a busy machine.
-func (w *world) openUntil(end hold.Instant) {
+func (w *testNetwork) openUntil(end hold.Instant) {
 	w.t.Helper()
 	if !w.client.canReach(w.host.addrPort(servicePort)) && now() < end {
 		w.t.Error("closed before the lease expired")
@@ -97,7 +97,7 @@ func TestKernelStartWithoutAnInstance(t *testing.T) {
 
 // When an endless lease becomes a timed one, the kernel must confirm that before the pair is armed.
 func TestKernelOpenNowBoundsTheRight(t *testing.T) {
-	w := newWorld(t)
+	w := newTestNetwork(t)
 	w.host.startServer(servicePort)
 	k := w.openKernel(w.kernelOptions())
 	mustGuard(t, k, w.newService("main"))
@@ -121,7 +121,7 @@ func TestKernelOpenNowBoundsTheRight(t *testing.T) {
 // Traffic forwarded by the new primary's host, such as a container's, must not use the replication exemption
 // either.
 func TestKernelForwardedByThePartner(t *testing.T) {
-	w := newWorld(t)
+	w := newTestNetwork(t)
 	w.host.startServer(servicePort)
 	mustGuard(t, w.openKernel(w.kernelOptions()), w.newService("main"))
 	container := w.behindPartner()
@@ -139,7 +139,7 @@ func TestKernelForwardedByThePartner(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = k.close() })
 	mustGuard(t, k, s)
-	k.Open("main", Right{Until: now().Add(enough)})
+	k.Open("main", Right{Until: now().Add(waitTimeout)})
 	awaitSettled(t, k, "main")
 	if container.canReach(w.host.addrPort(servicePort)) {
 		t.Error("a container on the new primary's host reaches the old primary")
@@ -147,9 +147,9 @@ func TestKernelForwardedByThePartner(t *testing.T) {
 }
 
 // behindPartner creates a network behind NAT on the partner's host.
-func (w *world) behindPartner() *space {
+func (w *testNetwork) behindPartner() *testHost {
 	w.t.Helper()
-	c := newSpace(w.t, w.partner.name+"x", 9)
+	c := newTestHost(w.t, w.partner.name+"x", 9)
 	partner := w.partner.name
 	runCommand(w.t, "ip", "link", "add", "cont", "netns", partner, "type", "veth", "peer", "name", "eth0", "netns", c.name)
 	runCommand(w.t, "ip", "-n", partner, "addr", "add", "172.30.0.1/24", "dev", "cont")

@@ -17,16 +17,16 @@ import (
 
 // fakeRules stands in for the kernel's packet filter, with virtual time.
 type fakeRules struct {
-	mu       sync.Mutex
-	now      func() hold.Instant
-	opened   map[string]hold.Instant // until when the kernel lets clients in
-	calls    []string
-	fail     map[string]error // by call
-	token    func()           // between the token and the states
-	sent     func()           // between the states and the kernel's work
-	arranged []string
-	letGo    []string
-	unknown  string // has no sets: closing it fails
+	mu        sync.Mutex
+	now       func() hold.Instant
+	opened    map[string]hold.Instant // until when the kernel lets clients in
+	calls     []string
+	fail      map[string]error // by call
+	token     func()           // between the token and the states
+	sent      func()           // between the states and the kernel's work
+	installed []string
+	letGo     []string
+	unknown   string // has no sets: closing it fails
 }
 
 func (r *fakeRules) recordCall(name string) error {
@@ -96,9 +96,9 @@ func (r *fakeRules) installRules(makePlan func() plan) error {
 	r.sent()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.arranged, r.letGo = nil, p.letGo
+	r.installed, r.letGo = nil, p.letGo
 	for _, s := range p.states {
-		r.arranged = append(r.arranged, s.service.Name)
+		r.installed = append(r.installed, s.service.Name)
 	}
 	return nil
 }
@@ -116,17 +116,17 @@ func (r *fakeRules) openUntil(name string) hold.Instant {
 }
 
 // kernelFixture is a Kernel over fakeRules, with one instance, in virtual time.
-type kernelBench struct {
+type kernelFixture struct {
 	*Kernel
 	rules *fakeRules
 	slept atomic.Int64 // time in suspend, which only the lease clock counts
 	start time.Time
 }
 
-func inBubble(t *testing.T, test func(t *testing.T, b *kernelBench)) {
+func inBubble(t *testing.T, test func(t *testing.T, b *kernelFixture)) {
 	t.Helper()
 	virtualtime.Test(t, func(t *testing.T) {
-		b := &kernelBench{start: time.Now(), rules: &fakeRules{
+		b := &kernelFixture{start: time.Now(), rules: &fakeRules{
 			opened: map[string]hold.Instant{}, fail: map[string]error{}, token: func() {}, sent: func() {},
 		}}
 		b.rules.now = b.now
@@ -152,7 +152,7 @@ func inBubble(t *testing.T, test func(t *testing.T, b *kernelBench)) {
 	})
 }
 
-func (b *kernelBench) now() hold.Instant {
+func (b *kernelFixture) now() hold.Instant {
 	return hold.Instant(int64(time.Since(b.start))+b.slept.Load()) + 1
 }
 
@@ -165,15 +165,15 @@ func TestKernelTokenFits(t *testing.T) {
 }
 
 func TestKernelLeavesOutWhatItCannotFence(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *kernelBench) {
-		if got := strings.Join(b.rules.arranged, ","); got != "main" {
+	inBubble(t, func(t *testing.T, b *kernelFixture) {
+		if got := strings.Join(b.rules.installed, ","); got != "main" {
 			t.Errorf("fenced: %s, want main", got)
 		}
 	})
 }
 
 func TestKernelRenewsAndCloses(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *kernelBench) {
+	inBubble(t, func(t *testing.T, b *kernelFixture) {
 		until := b.now().Add(time.Second)
 		b.Open("main", Right{Until: until})
 		b.Open("nobody", Right{Endless: true})
@@ -203,7 +203,7 @@ func TestKernelRenewsAndCloses(t *testing.T) {
 
 // A shorter lease replaces a longer one.
 func TestKernelShortens(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *kernelBench) {
+	inBubble(t, func(t *testing.T, b *kernelFixture) {
 		b.Open("main", Right{Endless: true})
 		synctest.Wait()
 		until := b.now().Add(time.Second)
@@ -217,7 +217,7 @@ func TestKernelShortens(t *testing.T) {
 
 // While the kernel is slow, the latest request wins, each is applied once, and Shut has priority.
 func TestKernelCoalesces(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *kernelBench) {
+	inBubble(t, func(t *testing.T, b *kernelFixture) {
 		release := make(chan struct{})
 		b.rules.sent = func() { <-release }
 		for i := range 100 {
@@ -251,7 +251,7 @@ func TestKernelCoalesces(t *testing.T) {
 
 // The process is paused between adding the token and reading the clock, and Shut is called meanwhile.
 func TestKernelShutBetweenTokenAndClock(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *kernelBench) {
+	inBubble(t, func(t *testing.T, b *kernelFixture) {
 		b.rules.token = func() {
 			b.rules.token = func() {}
 			_ = b.Shut("main")
@@ -264,8 +264,8 @@ func TestKernelShutBetweenTokenAndClock(t *testing.T) {
 	})
 }
 
-func TestKernelFailsAndTriesOn(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *kernelBench) {
+func TestKernelRetriesFailures(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *kernelFixture) {
 		b.Open("main", Right{Endless: true})
 		synctest.Wait()
 		bad := errors.New("bad kernel")
@@ -301,15 +301,15 @@ func TestKernelFailsAndTriesOn(t *testing.T) {
 }
 
 // maxResumeDelay is how late a polling fence notices that the host was suspended.
-const longestLate = 100 * time.Millisecond
+const maxResumeDelay = 100 * time.Millisecond
 
 // The host is suspended, which the kernel's timeouts do not count.
 func TestKernelAfterSleep(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *kernelBench) {
+	inBubble(t, func(t *testing.T, b *kernelFixture) {
 		b.Open("main", Right{Until: b.now().Add(10 * time.Second)})
 		synctest.Wait()
 		b.slept.Store(int64(time.Minute))
-		time.Sleep(longestLate)
+		time.Sleep(maxResumeDelay)
 		synctest.Wait()
 		if got := b.rules.openUntil("main"); got != 0 {
 			t.Error("still open after a suspend")
@@ -319,14 +319,14 @@ func TestKernelAfterSleep(t *testing.T) {
 
 // The host is suspended, or the clock jumps, between reading the clock and the kernel's transaction.
 func TestKernelSleepsInRenewal(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *kernelBench) {
+	inBubble(t, func(t *testing.T, b *kernelFixture) {
 		b.rules.sent = func() {
 			b.rules.sent = func() {}
 			b.slept.Store(int64(10 * time.Second))
 		}
 		until := b.now().Add(30 * time.Second)
 		b.Open("main", Right{Until: until})
-		time.Sleep(longestLate)
+		time.Sleep(maxResumeDelay)
 		synctest.Wait()
 		if got := b.rules.openUntil("main"); got != until {
 			t.Errorf("open until %v, want %v", got, until)
@@ -334,8 +334,8 @@ func TestKernelSleepsInRenewal(t *testing.T) {
 	})
 }
 
-func TestKernelLooksAfterItsRules(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *kernelBench) {
+func TestKernelRestoresItsRules(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *kernelFixture) {
 		time.Sleep(10 * checkInterval)
 		if n := b.rules.countCalls("intact"); n < 9 || n > 11 {
 			t.Errorf("checked %d times in %v", n, 10*checkInterval)
@@ -358,10 +358,10 @@ func TestKernelLooksAfterItsRules(t *testing.T) {
 }
 
 func TestKernelGuardWaitsForTheKernel(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *kernelBench) {
+	inBubble(t, func(t *testing.T, b *kernelFixture) {
 		b.rules.failCall("arrange", errors.New("bad kernel"))
 		other := Service{Name: "other", Port: 3}
-		if err := b.Guard(other, Right{}); err == nil || strings.Contains(strings.Join(b.rules.arranged, ","), "other") {
+		if err := b.Guard(other, Right{}); err == nil || strings.Contains(strings.Join(b.rules.installed, ","), "other") {
 			t.Errorf("guard: %v", err)
 		}
 		b.rules.failCall("arrange", nil)
@@ -372,8 +372,8 @@ func TestKernelGuardWaitsForTheKernel(t *testing.T) {
 		if err := b.Guard(other, Right{}); err != nil || b.rules.countCalls("arrange") != n {
 			t.Errorf("guarded again: %v, %d changes", err, b.rules.countCalls("arrange")-n)
 		}
-		if err := b.LetGo("other"); err != nil || strings.Join(b.rules.arranged, ",") != "main" {
-			t.Errorf("let go: %v, %v", err, b.rules.arranged)
+		if err := b.LetGo("other"); err != nil || strings.Join(b.rules.installed, ",") != "main" {
+			t.Errorf("let go: %v, %v", err, b.rules.installed)
 		}
 	})
 }

@@ -90,7 +90,7 @@ func (r *netRules) checkIntact() error {
 	if err != nil {
 		return err
 	}
-	if !slices.Equal(now, r.made) {
+	if !slices.Equal(now, r.installed) {
 		return fmt.Errorf("%w: rules of the table %s differ", errLost, r.table.Name)
 	}
 	return nil

@@ -30,8 +30,8 @@ const (
 // connections during promotion, and its backlog may be full.
 const (
 	dialTimeout  = 2 * time.Second
-	firstBackOff = 5 * time.Millisecond
-	lastBackOff  = 250 * time.Millisecond
+	minDialDelay = 5 * time.Millisecond
+	maxDialDelay = 250 * time.Millisecond
 )
 
 // admitClient identifies, routes and connects a new client, and hands it to a carrier. It runs on its own
@@ -94,9 +94,9 @@ func (g *Gate) connectClient(ctx context.Context, n pendingClient) (p *relay, re
 	defer cancel(nil)
 	timeout := time.NewTimer(g.o.Wait)
 	defer timeout.Stop()
-	attend := disconnectWatcher{conn: n.conn, left: func() { cancel(errLeft) }}
+	attend := disconnectWatcher{conn: n.conn, left: func() { cancel(errClientGone) }}
 	defer attend.stop()
-	pause := firstBackOff
+	pause := minDialDelay
 	for tries := 0; ; tries++ {
 		w, changed := g.currentRoute(n.fromGate)
 		var again <-chan time.Time
@@ -106,17 +106,17 @@ func (g *Gate) connectClient(ctx context.Context, n pendingClient) (p *relay, re
 				return p, ""
 			}
 			again = time.After(pause)
-			pause = min(2*pause, lastBackOff)
+			pause = min(2*pause, maxDialDelay)
 		}
 		attend.watch()
 		select {
 		case <-again:
 		case <-changed:
-			pause = firstBackOff
+			pause = minDialDelay
 		case <-timeout.C:
 			return nil, refusedNoRoute
 		case <-ctx.Done():
-			if errors.Is(context.Cause(ctx), errLeft) {
+			if errors.Is(context.Cause(ctx), errClientGone) {
 				return nil, clientGone
 			}
 			return nil, refusedNoRoute
@@ -125,7 +125,7 @@ func (g *Gate) connectClient(ctx context.Context, n pendingClient) (p *relay, re
 }
 
 // errClientGone cancels the work for a client that has disconnected.
-var errLeft = errors.New("the client disconnected")
+var errClientGone = errors.New("the client disconnected")
 
 // dial makes one connection attempt, which is canceled if the route ends.
 func (g *Gate) dial(ctx context.Context, n pendingClient, w *activeRoute) (*relay, error) {
@@ -159,7 +159,7 @@ func (g *Gate) dial(ctx context.Context, n pendingClient, w *activeRoute) (*rela
 	if !w.local {
 		tunePartner(server)
 	}
-	return &relay{way: w, client: n.conn, server: server, first: first}, nil
+	return &relay{route: w, client: n.conn, server: server, first: first}, nil
 }
 
 // dialTCP is the default dialer.
@@ -200,7 +200,7 @@ func (a *disconnectWatcher) watch() {
 	a.ended = make(chan struct{})
 	go func() {
 		defer close(a.ended)
-		if untilGone(a.conn) {
+		if awaitDisconnect(a.conn) {
 			a.left()
 		}
 	}()

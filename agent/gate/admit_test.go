@@ -130,7 +130,7 @@ func TestDatabaseComesLater(t *testing.T) {
 
 // A dial to an unresponsive database is canceled at lease expiry, before its own timeout, and the client goes to
 // the next primary.
-func TestRightEndsWhileDialing(t *testing.T) {
+func TestLeaseExpiresWhileDialing(t *testing.T) {
 	other := newHouse(t, false, nil)
 	other.routeLocal(time.Minute)
 	var h *testGate
@@ -251,7 +251,7 @@ func TestOutOfDescriptors(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	poor := &poor{Listener: l, failures: 3}
+	poor := &exhaustedListener{Listener: l, failures: 3}
 	served := make(chan error, 1)
 	go func() { served <- g.Serve(t.Context(), poor) }()
 	c := dial(t, l.Addr().String())
@@ -265,12 +265,12 @@ func TestOutOfDescriptors(t *testing.T) {
 }
 
 // exhaustedListener fails as if the process had run out of file descriptors.
-type poor struct {
+type exhaustedListener struct {
 	net.Listener
 	failures int
 }
 
-func (p *poor) Accept() (net.Conn, error) {
+func (p *exhaustedListener) Accept() (net.Conn, error) {
 	if p.failures > 0 {
 		p.failures--
 		return nil, os.NewSyscallError("accept4", syscall.EMFILE)

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// BenchmarkCarry is what the gate costs beside a direct connection: for small messages that are answered, and for a
-// stream both ways.
+// BenchmarkCarry compares the gate with a direct connection, for round trips of small messages and for a
+// bidirectional stream.
 //
 //	go test ./agent/gate -run NONE -bench Carry
 func BenchmarkCarry(b *testing.B) {
@@ -31,18 +31,18 @@ func BenchmarkCarry(b *testing.B) {
 	}()
 	clock := clockFrom(time.Now())
 	g := New(Options{Clock: clock, Database: echo.Addr().String(), Wait: waitTimeout, Dial: dialAsGate(false)})
-	door, err := net.Listen("tcp", "127.0.0.1:0")
+	gateListener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		b.Fatal(err)
 	}
-	go func() { _ = g.Serve(b.Context(), door) }()
+	go func() { _ = g.Serve(b.Context(), gateListener) }()
 	g.Route(Route{Local: true, Until: clock().Add(time.Hour), PartnerHosts: loopbackAddrs()})
 	for _, size := range []struct {
 		name  string
 		bytes int
 	}{{"message", 100}, {"stream", 4 << 20}} {
-		for _, way := range []struct{ name, address string }{{"direct", echo.Addr().String()}, {"gate", door.Addr().String()}} {
-			b.Run(size.name+"/"+way.name, func(b *testing.B) { thereAndBack(b, way.address, size.bytes) })
+		for _, target := range []struct{ name, address string }{{"direct", echo.Addr().String()}, {"gate", gateListener.Addr().String()}} {
+			b.Run(size.name+"/"+target.name, func(b *testing.B) { thereAndBack(b, target.address, size.bytes) })
 		}
 	}
 }

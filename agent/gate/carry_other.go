@@ -5,13 +5,13 @@ package gate
 import "net"
 
 // newCarriers returns only the portable carrier, because splice and epoll are specific to Linux.
-func newCarriers(g *Gate) ([]carrier, error) { return []carrier{newPlain(g)}, nil }
+func newCarriers(g *Gate) ([]carrier, error) { return []carrier{newCopyCarrier(g)}, nil }
 
 // blockSize is the size of the copy buffer.
 const blockSize = 32 << 10
 
 // awaitDisconnect cannot detect a disconnect without reading on this system. It is noticed once forwarding starts.
-func untilGone(net.Conn) bool { return false }
+func awaitDisconnect(net.Conn) bool { return false }
 
 // tunePartner is a no-op, because its socket option is specific to Linux.
 func tunePartner(net.Conn) {}

@@ -27,7 +27,7 @@ import (
 // TestMain lets the test binary run as a gate process.
 func TestMain(m *testing.M) {
 	if database := os.Getenv("GATE_TEST_DATABASE"); database != "" {
-		if err := serveAlone(database, os.Getenv("GATE_TEST_CLOCK")); err != nil {
+		if err := runChildGate(database, os.Getenv("GATE_TEST_CLOCK")); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
@@ -37,11 +37,11 @@ func TestMain(m *testing.M) {
 }
 
 // childLeaseExpiry is when the child gate's lease expires.
-const rightEnds = 1000
+const childLeaseExpiry = 1000
 
 // runChildGate runs a gate with a single lease and prints its address. The test advances its clock through a
 // shared file.
-func serveAlone(database, clockFile string) error {
+func runChildGate(database, clockFile string) error {
 	now, err := sharedClock(clockFile)
 	if err != nil {
 		return err
@@ -53,7 +53,7 @@ func serveAlone(database, clockFile string) error {
 	g := New(Options{Instance: "alone", Wait: waitTimeout, Database: database, Clock: func() hold.Instant {
 		return hold.Instant(now.Load())
 	}})
-	g.Route(Route{Local: true, Until: rightEnds})
+	g.Route(Route{Local: true, Until: childLeaseExpiry})
 	fmt.Println(l.Addr())
 	return g.Serve(context.Background(), l)
 }
@@ -117,7 +117,7 @@ func startChild(t *testing.T, database string) *child {
 func (c *child) freeze(t *testing.T) (thaw func()) {
 	t.Helper()
 	standstill.Stop(t, c.Process.Pid)
-	c.now.Store(rightEnds)
+	c.now.Store(childLeaseExpiry)
 	return func() {
 		if err := c.Process.Signal(syscall.SIGCONT); err != nil {
 			t.Fatal(err)

@@ -17,7 +17,7 @@ const (
 )
 
 // loopRelay is a relay handled by an epoll loop.
-type line struct {
+type loopRelay struct {
 	*relay
 	ends   [2]socket // indexed by clientEnd, serverEnd
 	flows  [2]flow   // indexed by source end
@@ -33,7 +33,7 @@ const (
 // socket is one end of a relay, with its epoll state.
 type socket struct {
 	fd       int // -1: closed
-	line     *line
+	relay    *loopRelay
 	readable bool
 	writable bool
 	lastRead bool // the peer has shut down: read until EOF, no further event will come
@@ -42,20 +42,20 @@ type socket struct {
 
 // flow is one direction of a relay.
 type flow struct {
-	block  []byte // backing buffer of rest; usually nil
-	rest   []byte // read and not yet written
-	lent   bool   // rest points into the loop's block, until the end of the turn
-	pipe   *pipe  // held while streaming
-	piped  int    // bytes in pipe
-	stream bool   // the last read was large
-	ended  bool   // the source reached EOF
-	shut   bool   // the EOF was forwarded
+	block    []byte // backing buffer of rest; usually nil
+	rest     []byte // read and not yet written
+	borrowed bool   // rest points into the loop's block, until the end of the turn
+	pipe     *pipe  // held while streaming
+	piped    int    // bytes in pipe
+	stream   bool   // the last read was large
+	ended    bool   // the source reached EOF
+	shut     bool   // the EOF was forwarded
 }
 
-func newLine(p *relay, client, server int) *line {
-	n := &line{relay: p}
-	n.ends[clientEnd] = socket{fd: client, line: n, readable: true, writable: true}
-	n.ends[serverEnd] = socket{fd: server, line: n, readable: true, writable: true}
+func newLoopRelay(p *relay, client, server int) *loopRelay {
+	n := &loopRelay{relay: p}
+	n.ends[clientEnd] = socket{fd: client, relay: n, readable: true, writable: true}
+	n.ends[serverEnd] = socket{fd: server, relay: n, readable: true, writable: true}
 	n.flows[clientEnd].rest = p.first
 	p.client, p.server, p.first = nil, nil, nil // only their descriptors remain
 	return n
@@ -70,14 +70,14 @@ func (s *socket) recordEvents(events uint32) {
 }
 
 // serveRelay forwards a relay's available data, up to turnSize in each direction.
-func (l *loop) serveLine(n *line) {
+func (l *loop) serveRelay(n *loopRelay) {
 	for i := range n.flows {
 		if n.ends[i].broken {
 			l.close(n, broken)
 			return
 		}
 		more, how := l.moveBytes(n, i)
-		if how != goOn {
+		if how != stillOpen {
 			l.close(n, how)
 			return
 		}
@@ -93,18 +93,18 @@ func (l *loop) serveLine(n *line) {
 
 // moveBytes forwards data from one end until a socket would block or the turn is used up. In the latter case more
 // is true.
-func (l *loop) moveBytes(n *line, end int) (more bool, how ending) {
+func (l *loop) moveBytes(n *loopRelay, end int) (more bool, how closeReason) {
 	f, from, to := &n.flows[end], &n.ends[end], &n.ends[1-end]
 	for moved := 0; moved < turnSize; {
 		switch {
 		case f.hasPending():
 			if !to.writable {
 				l.savePending(f)
-				return false, goOn
+				return false, stillOpen
 			}
 			// The process may be paused between this check and the call in writeOnce. Only the data of that one call
 			// is then delivered late.
-			if !n.way.isOpen(l.gate.o.Clock) {
+			if !n.route.isOpen(l.gate.o.Clock) {
 				return false, cutOff
 			}
 			sent, err := f.writeOnce(to)
@@ -115,12 +115,12 @@ func (l *loop) moveBytes(n *line, end int) (more bool, how ending) {
 			l.countBytes(end, sent)
 		case f.ended:
 			l.releaseBuffers(f)
-			return false, f.passEnd(to)
+			return false, f.forwardEOF(to)
 		case !to.writable:
-			return false, goOn
+			return false, stillOpen
 		case !from.readable:
 			l.releaseBuffers(f)
-			return false, goOn
+			return false, stillOpen
 		default:
 			if err := l.readOnce(f, from); err != nil {
 				return false, broken
@@ -128,7 +128,7 @@ func (l *loop) moveBytes(n *line, end int) (more bool, how ending) {
 		}
 	}
 	l.savePending(f)
-	return true, goOn
+	return true, stillOpen
 }
 
 func (f *flow) hasPending() bool { return len(f.rest) > 0 || f.piped > 0 }
@@ -150,7 +150,7 @@ func (l *loop) readOnce(f *flow, from *socket) error {
 		f.ended = true
 		return nil
 	}
-	f.rest, f.lent = l.block[:got], true
+	f.rest, f.borrowed = l.block[:got], true
 	f.stream = got == len(l.block)
 	// A short read has drained the socket, and new data will raise an event. An EOF that is already pending will
 	// not.
@@ -208,26 +208,26 @@ func (f *flow) writeOnce(to *socket) (sent int, err error) {
 }
 
 // forwardEOF half-closes the other side, which may still respond.
-func (f *flow) passEnd(to *socket) ending {
+func (f *flow) forwardEOF(to *socket) closeReason {
 	if f.shut {
-		return goOn
+		return stillOpen
 	}
 	if err := unix.Shutdown(to.fd, unix.SHUT_WR); err != nil {
 		return broken
 	}
 	f.shut = true
-	return goOn
+	return stillOpen
 }
 
 // savePending moves unwritten data from the loop's block, which the next relay needs, to the flow's own block. A
 // flow with a slow reader therefore holds one block or pipe, and stops reading.
 func (l *loop) savePending(f *flow) {
-	if !f.lent || len(f.rest) == 0 {
+	if !f.borrowed || len(f.rest) == 0 {
 		return
 	}
 	f.block = l.takeBlock()
 	f.rest = f.block[:copy(f.block, f.rest)]
-	f.lent = false
+	f.borrowed = false
 }
 
 // releaseBuffers releases the flow's block and pipe. An idle relay holds no buffers.

@@ -62,17 +62,17 @@ type Gate struct {
 
 	mu       sync.Mutex // never held across a blocking call
 	route    Route
-	way      *activeRoute  // the route for new connections; nil: they wait
+	active   *activeRoute  // the route for new connections; nil: they wait
 	changed  chan struct{} // closed when the active route changes
 	carriers []carrier     // while Serve runs
 
-	wake    chan struct{}   // notifies watchExpiry that the lease may expire earlier
-	next    atomic.Uint64   // round-robin counter for carriers
-	clients atomic.Int64    // open client connections, including waiting ones
-	waiting atomic.Int64    // clients that have no connection to a database yet
-	passing [2]atomic.Int64 // relays by destination
-	cuts    atomic.Uint64
-	admits  sync.WaitGroup // goroutines of admitClient
+	wake        chan struct{}   // notifies watchExpiry that the lease may expire earlier
+	next        atomic.Uint64   // round-robin counter for carriers
+	clients     atomic.Int64    // open client connections, including waiting ones
+	waiting     atomic.Int64    // clients that have no connection to a database yet
+	relayCounts [2]atomic.Int64 // relays by destination
+	cuts        atomic.Uint64
+	admits      sync.WaitGroup // goroutines of admitClient
 }
 
 // New creates a gate without starting it.
@@ -151,22 +151,22 @@ func (g *Gate) stopCarriers() {
 
 // Backoff after a failed accept. File descriptors may be exhausted until other connections close.
 const (
-	shortestPause = 10 * time.Millisecond
-	longestPause  = time.Second
+	minAcceptDelay = 10 * time.Millisecond
+	maxAcceptDelay = time.Second
 )
 
 // acceptLoop runs until ctx ends. It fails if the listener is closed externally.
 func (g *Gate) acceptLoop(ctx context.Context, l net.Listener) error {
-	pause := shortestPause
+	pause := minAcceptDelay
 	for {
 		c, err := l.Accept()
 		switch {
 		case err == nil:
-			pause = shortestPause
+			pause = minAcceptDelay
 			g.startAdmission(ctx, c)
 			continue
 		case ctx.Err() != nil:
-			return nil //nolint:nilerr // it was told to end
+			return nil //nolint:nilerr // a requested shutdown
 		case errors.Is(err, net.ErrClosed):
 			return err
 		}
@@ -175,7 +175,7 @@ func (g *Gate) acceptLoop(ctx context.Context, l net.Listener) error {
 		case <-time.After(pause):
 		case <-ctx.Done():
 		}
-		pause = min(2*pause, longestPause)
+		pause = min(2*pause, maxAcceptDelay)
 	}
 }
 
@@ -195,7 +195,7 @@ func (g *Gate) startAdmission(ctx context.Context, c net.Conn) {
 
 // startRelay hands a connected client to a carrier.
 func (g *Gate) startRelay(p *relay) {
-	g.passing[p.way.destination()].Add(1)
+	g.relayCounts[p.route.destination()].Add(1)
 	g.mu.Lock()
 	carriers := g.carriers
 	g.mu.Unlock()
@@ -208,7 +208,7 @@ func (g *Gate) startRelay(p *relay) {
 
 // relayEnded is called once per relay by its carrier, after both sockets are closed.
 func (g *Gate) relayEnded(p *relay, cut bool) {
-	g.passing[p.way.destination()].Add(-1)
+	g.relayCounts[p.route.destination()].Add(-1)
 	g.clients.Add(-1)
 	if cut {
 		g.cuts.Add(1)

@@ -22,7 +22,7 @@ func newCarriers(g *Gate) ([]carrier, error) {
 		}
 		carriers = append(carriers, l)
 	}
-	return append(carriers, newPlain(g)), nil
+	return append(carriers, newCopyCarrier(g)), nil
 }
 
 // loop is an epoll thread that relays many connections without blocking on any. Unless noted, only its goroutine
@@ -31,14 +31,14 @@ func newCarriers(g *Gate) ([]carrier, error) {
 // Events are edge-triggered: the loop remembers readiness until a call shows that it has ended. So a message
 // costs one wait, one read and one write.
 type loop struct {
-	gate  *Gate
-	epoll int
-	bell  int // an eventfd that wakes the loop
+	gate   *Gate
+	epoll  int
+	wakeFD int // an eventfd that wakes the loop
 
 	sockets []*socket // by descriptor
-	all     map[*line]struct{}
-	unready []*line // reused: see serveReady
-	ready   []*line // relays with data left after their turn
+	all     map[*loopRelay]struct{}
+	unready []*loopRelay // reused: see serveReady
+	ready   []*loopRelay // relays with data left after their turn
 
 	block  []byte   // shared read buffer
 	blocks [][]byte // spare blocks, for partial writes
@@ -46,17 +46,17 @@ type loop struct {
 
 	up, down atomic.Uint64
 
-	mu     sync.Mutex
-	orders []order
-	closed bool
-	ended  sync.WaitGroup
+	mu       sync.Mutex
+	commands []command
+	closed   bool
+	ended    sync.WaitGroup
 }
 
 // command is a request to a loop: add a relay, cut a route, or stop.
-type order struct {
-	line *line
-	way  *activeRoute
-	stop bool
+type command struct {
+	relay *loopRelay
+	route *activeRoute
+	stop  bool
 }
 
 func newLoop(g *Gate) (*loop, error) {
@@ -69,7 +69,7 @@ func newLoop(g *Gate) (*loop, error) {
 		_ = unix.Close(epoll)
 		return nil, fmt.Errorf("create an eventfd: %w", err)
 	}
-	l := &loop{gate: g, epoll: epoll, bell: bell, all: map[*line]struct{}{}, block: make([]byte, blockSize)}
+	l := &loop{gate: g, epoll: epoll, wakeFD: bell, all: map[*loopRelay]struct{}{}, block: make([]byte, blockSize)}
 	event := unix.EpollEvent{Events: unix.EPOLLIN | unix.EPOLLET, Fd: int32(bell)}
 	if err := unix.EpollCtl(epoll, unix.EPOLL_CTL_ADD, bell, &event); err != nil {
 		l.closeDescriptors()
@@ -92,41 +92,41 @@ func (l *loop) startRelay(p *relay) bool {
 	}
 	_ = p.client.Close()
 	_ = p.server.Close()
-	l.sendCommand(order{line: newLine(p, client, server)})
+	l.sendCommand(command{relay: newLoopRelay(p, client, server)})
 	return true
 }
 
 // cutRoute implements carrier.
-func (l *loop) cutRoute(w *activeRoute) { l.sendCommand(order{way: w}) }
+func (l *loop) cutRoute(w *activeRoute) { l.sendCommand(command{route: w}) }
 
 func (l *loop) stop() {
-	l.sendCommand(order{stop: true})
+	l.sendCommand(command{stop: true})
 	l.ended.Wait()
 }
 
 func (l *loop) byteCounts() (toServers, toClients uint64) { return l.up.Load(), l.down.Load() }
 
 // sendCommand may be called from any goroutine.
-func (l *loop) sendCommand(o order) {
+func (l *loop) sendCommand(o command) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
 		return
 	}
-	l.orders = append(l.orders, o)
-	if len(l.orders) == 1 {
-		_, _ = unix.Write(l.bell, []byte{1, 0, 0, 0, 0, 0, 0, 0})
+	l.commands = append(l.commands, o)
+	if len(l.commands) == 1 {
+		_, _ = unix.Write(l.wakeFD, []byte{1, 0, 0, 0, 0, 0, 0, 0})
 	}
 }
 
 // maxEvents is the number of sockets served between two checks for commands.
-const eventsAtOnce = 128
+const maxEvents = 128
 
 func (l *loop) run() {
 	// A dedicated thread keeps its CPU caches warm.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	var events [eventsAtOnce]unix.EpollEvent
+	var events [maxEvents]unix.EpollEvent
 	for {
 		n, err := eventsNow(l.epoll, events[:])
 		if n == 0 && err == nil && len(l.ready) == 0 {
@@ -138,13 +138,13 @@ func (l *loop) run() {
 		}
 		rung := false
 		for i := range max(n, 0) {
-			if int(events[i].Fd) == l.bell {
+			if int(events[i].Fd) == l.wakeFD {
 				rung = true
 				continue
 			}
 			if s := l.sockets[events[i].Fd]; s != nil { // nil: closed by an earlier event
 				s.recordEvents(events[i].Events)
-				l.serveLine(s.line)
+				l.serveRelay(s.relay)
 			}
 		}
 		l.serveReady()
@@ -160,7 +160,7 @@ func (l *loop) serveReady() {
 	for _, n := range l.unready {
 		n.queued = false
 		if !n.closed {
-			l.serveLine(n)
+			l.serveRelay(n)
 		}
 	}
 	clear(l.unready)
@@ -169,18 +169,18 @@ func (l *loop) serveReady() {
 // runCommands runs the queued commands in order. It returns false once the loop has stopped.
 func (l *loop) runCommands() bool {
 	var bell [8]byte
-	_, _ = unix.Read(l.bell, bell[:])
+	_, _ = unix.Read(l.wakeFD, bell[:])
 	l.mu.Lock()
-	orders := l.orders
-	l.orders = nil
+	commands := l.commands
+	l.commands = nil
 	l.mu.Unlock()
 	stop := false
-	for _, o := range orders {
+	for _, o := range commands {
 		switch {
-		case o.line != nil:
-			l.addLine(o.line)
-		case o.way != nil:
-			l.cutAll(func(n *line) bool { return n.way == o.way })
+		case o.relay != nil:
+			l.addRelay(o.relay)
+		case o.route != nil:
+			l.cutAll(func(n *loopRelay) bool { return n.route == o.route })
 		case o.stop:
 			stop = true
 		}
@@ -190,13 +190,13 @@ func (l *loop) runCommands() bool {
 	}
 	l.mu.Lock()
 	l.closed = true // only cuts can still arrive
-	rest := l.orders
-	l.orders = nil
+	rest := l.commands
+	l.commands = nil
 	l.mu.Unlock()
-	l.cutAll(func(*line) bool { return true })
+	l.cutAll(func(*loopRelay) bool { return true })
 	for _, o := range rest {
-		if o.line != nil {
-			l.close(o.line, cutOff)
+		if o.relay != nil {
+			l.close(o.relay, cutOff)
 		}
 	}
 	l.closeDescriptors()
@@ -206,7 +206,7 @@ func (l *loop) runCommands() bool {
 // closeDescriptors closes the loop's own descriptors.
 func (l *loop) closeDescriptors() {
 	_ = unix.Close(l.epoll)
-	_ = unix.Close(l.bell)
+	_ = unix.Close(l.wakeFD)
 	for _, p := range l.pipes {
 		p.close()
 	}
@@ -214,15 +214,15 @@ func (l *loop) closeDescriptors() {
 }
 
 // addRelay starts forwarding for a relay.
-func (l *loop) addLine(n *line) {
-	if !n.way.isOpen(l.gate.o.Clock) {
+func (l *loop) addRelay(n *loopRelay) {
+	if !n.route.isOpen(l.gate.o.Clock) {
 		l.close(n, cutOff)
 		return
 	}
 	for i := range n.ends {
 		s := &n.ends[i]
 		if s.fd >= len(l.sockets) {
-			l.sockets = append(l.sockets, make([]*socket, s.fd+1-len(l.sockets)+eventsAtOnce)...)
+			l.sockets = append(l.sockets, make([]*socket, s.fd+1-len(l.sockets)+maxEvents)...)
 		}
 		l.sockets[s.fd] = s
 		event := unix.EpollEvent{
@@ -234,13 +234,13 @@ func (l *loop) addLine(n *line) {
 		}
 	}
 	l.all[n] = struct{}{}
-	l.serveLine(n)
+	l.serveRelay(n)
 }
 
 // cutAll resets relays. Client sockets go first, because no response may reach a client; the database side is not
 // urgent.
-func (l *loop) cutAll(which func(*line) bool) {
-	var doomed []*line
+func (l *loop) cutAll(which func(*loopRelay) bool) {
+	var doomed []*loopRelay
 	for n := range l.all {
 		if which(n) {
 			doomed = append(doomed, n)
@@ -255,19 +255,19 @@ func (l *loop) cutAll(which func(*line) bool) {
 }
 
 // closeReason is the reason why a relay is closed.
-type ending int
+type closeReason int
 
 // The reasons for closing a relay.
 
 const (
-	goOn     ending = iota // still open
-	finished               // both sides reached EOF
-	broken                 // one side failed: the other is reset
-	cutOff                 // its route ended
+	stillOpen closeReason = iota // still open
+	finished                     // both sides reached EOF
+	broken                       // one side failed: the other is reset
+	cutOff                       // its route ended
 )
 
 // close closes a relay.
-func (l *loop) close(n *line, how ending) {
+func (l *loop) close(n *loopRelay, how closeReason) {
 	if n.closed {
 		return
 	}
@@ -281,7 +281,7 @@ func (l *loop) close(n *line, how ending) {
 }
 
 // hangUp closes one socket, once.
-func (l *loop) hangUp(s *socket, how ending) {
+func (l *loop) hangUp(s *socket, how closeReason) {
 	if s.fd < 0 {
 		return
 	}
@@ -297,7 +297,7 @@ func (l *loop) hangUp(s *socket, how ending) {
 }
 
 // maxSpares limits the blocks and pipes that a loop keeps for reuse.
-const spares = 16
+const maxSpares = 16
 
 func (l *loop) takeBlock() []byte {
 	if n := len(l.blocks); n > 0 {
@@ -309,7 +309,7 @@ func (l *loop) takeBlock() []byte {
 }
 
 func (l *loop) giveBlock(b []byte) {
-	if len(l.blocks) < spares {
+	if len(l.blocks) < maxSpares {
 		l.blocks = append(l.blocks, b[:blockSize])
 	}
 }

@@ -20,8 +20,8 @@ type Stats struct {
 // Stats returns the current counters.
 func (g *Gate) Stats() Stats {
 	s := Stats{
-		Waiting: int(g.waiting.Load()), Local: int(g.passing[toLocal].Load()),
-		Partner: int(g.passing[toPartner].Load()), Cuts: g.cuts.Load(),
+		Waiting: int(g.waiting.Load()), Local: int(g.relayCounts[toLocal].Load()),
+		Partner: int(g.relayCounts[toPartner].Load()), Cuts: g.cuts.Load(),
 	}
 	g.mu.Lock()
 	carriers := g.carriers

@@ -34,7 +34,7 @@ func (l *loop) takePipe() *pipe {
 }
 
 func (l *loop) givePipe(p *pipe) {
-	if len(l.pipes) < spares {
+	if len(l.pipes) < maxSpares {
 		l.pipes = append(l.pipes, p)
 		return
 	}

@@ -27,7 +27,7 @@ const (
 const (
 	signatureTimeout = time.Second
 	headerTimeout    = 2 * time.Second
-	longestHeader    = 1024
+	maxHeaderLength  = 1024
 )
 
 // buildPreamble returns the bytes to send to the server before relaying.
@@ -55,8 +55,8 @@ var errNoClient = errors.New("the PROXY header from the partner's gate has no cl
 // data.
 func (n *pendingClient) readGateHeader() error {
 	defer n.conn.SetReadDeadline(time.Time{}) //nolint:errcheck // a broken connection is found by its reader
-	r := bufio.NewReaderSize(n.conn, longestHeader)
-	h := headerIn(n.conn, r)
+	r := bufio.NewReaderSize(n.conn, maxHeaderLength)
+	h := peekHeader(n.conn, r)
 	if h != nil && isGate(h) {
 		client, to, ok := h.TCPAddrs()
 		if h.Command != proxyproto.PROXY || !ok {
@@ -78,7 +78,7 @@ func (n *pendingClient) readGateHeader() error {
 }
 
 // peekHeader returns the PROXY header at the start of r, or nil if there is none. It consumes no input.
-func headerIn(c net.Conn, r *bufio.Reader) *proxyproto.Header {
+func peekHeader(c net.Conn, r *bufio.Reader) *proxyproto.Header {
 	_ = c.SetReadDeadline(clock.Now().Add(signatureTimeout))
 	// Byte by byte, because a client may send less than a signature and then wait.
 	for have := 0; have < len(proxyproto.SIGV2); {
@@ -98,7 +98,7 @@ func headerIn(c net.Conn, r *bufio.Reader) *proxyproto.Header {
 	if err != nil {
 		return nil
 	}
-	h, err := proxyproto.Read(bufio.NewReaderSize(bytes.NewReader(b), longestHeader))
+	h, err := proxyproto.Read(bufio.NewReaderSize(bytes.NewReader(b), maxHeaderLength))
 	if err != nil {
 		return nil
 	}

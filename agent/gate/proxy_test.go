@@ -17,14 +17,14 @@ import (
 func TestProxyProtocol(t *testing.T) {
 	forEachCarrier(t, func(t *testing.T, plain bool) {
 		for _, host := range []string{"127.0.0.1", "::1"} {
-			for _, way := range []string{"local", "partner"} {
-				t.Run(host+" "+way, func(t *testing.T) {
+			for _, active := range []string{"local", "partner"} {
+				t.Run(host+" "+active, func(t *testing.T) {
 					proxied := func(o *Options) { o.ProxyProtocol = true }
 					front, primary := newHouseOn(t, host, plain, nil), newHouseOn(t, host, plain, proxied)
 					arrivals := primary.db.acceptedConns()
 					primary.routeLocal(time.Minute)
 					front.routeToPartner(primary)
-					if way == "local" {
+					if active == "local" {
 						front = primary
 					}
 					c := front.dial()
@@ -124,7 +124,7 @@ func gateHello(t testing.TB, greet string, command proxyproto.ProtocolVersionAnd
 // TestHeaderDetection checks which first bytes reach the database, from the partner's host and from others.
 func TestHeaderDetection(t *testing.T) {
 	const sslRequest = "\x00\x00\x00\x08\x04\xd2\x16\x2f"
-	gateSays := string(gateHello(t, gateGreet+"x", proxyproto.PROXY))
+	gateHeader := string(gateHello(t, gateGreet+"x", proxyproto.PROXY))
 	otherSays := string(gateHello(t, "", proxyproto.PROXY))
 	tests := []struct {
 		name  string
@@ -132,19 +132,19 @@ func TestHeaderDetection(t *testing.T) {
 		parts []string
 		want  string
 	}{
-		{"the gate", true, []string{gateSays, "hello"}, "hello"},
-		{"the gate, in one packet with the client", true, []string{gateSays + "hello"}, "hello"},
-		{"the gate, in pieces", true, []string{gateSays[:5], gateSays[5:14], gateSays[14:30], gateSays[30:], "hello"}, "hello"},
+		{"the gate", true, []string{gateHeader, "hello"}, "hello"},
+		{"the gate, in one packet with the client", true, []string{gateHeader + "hello"}, "hello"},
+		{"the gate, in pieces", true, []string{gateHeader[:5], gateHeader[5:14], gateHeader[14:30], gateHeader[30:], "hello"}, "hello"},
 		{"another proxy's header", true, []string{otherSays, "hello"}, otherSays + "hello"},
 		{"a gate header of another version", true, []string{string(gateHello(t, "witness-gate 2 x", proxyproto.PROXY))},
 			string(gateHello(t, "witness-gate 2 x", proxyproto.PROXY))},
 		{"a header of version 1", true, []string{"PROXY TCP4 1.2.3.4 1.2.3.5 1 2\r\n"}, "PROXY TCP4 1.2.3.4 1.2.3.5 1 2\r\n"},
 		{"a client that waits for an answer", true, []string{sslRequest}, sslRequest},
-		{"only a prefix", true, []string{gateSays[:5]}, gateSays[:5]},
-		{"a header with an end only", true, []string{gateSays[:13]}, gateSays[:13]},
+		{"only a prefix", true, []string{gateHeader[:5]}, gateHeader[:5]},
+		{"a header with an end only", true, []string{gateHeader[:13]}, gateHeader[:13]},
 		{"a long header", true, []string{otherSays[:14] + "\xff\xff" + strings.Repeat("x", 3000)},
 			otherSays[:14] + "\xff\xff" + strings.Repeat("x", 3000)},
-		{"a gate's header from elsewhere", false, []string{gateSays, "hello"}, gateSays + "hello"},
+		{"a gate's header from elsewhere", false, []string{gateHeader, "hello"}, gateHeader + "hello"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -181,9 +181,9 @@ func TestHeaderDetection(t *testing.T) {
 // TestHeaderDetectionDoesNotWait: a complete header, or bytes that cannot be one, need no timeout.
 func TestHeaderDetectionDoesNotWait(t *testing.T) {
 	const sslRequest = "\x00\x00\x00\x08\x04\xd2\x16\x2f"
-	gateSays := string(gateHello(t, gateGreet+"x", proxyproto.PROXY))
+	gateHeader := string(gateHello(t, gateGreet+"x", proxyproto.PROXY))
 	for _, parts := range [][]string{
-		{sslRequest}, {gateSays}, {gateSays[:5], gateSays[5:14], gateSays[14:30], gateSays[30:]},
+		{sslRequest}, {gateHeader}, {gateHeader[:5], gateHeader[5:14], gateHeader[14:30], gateHeader[30:]},
 	} {
 		ours, theirs := net.Pipe()
 		go func() {
@@ -191,7 +191,7 @@ func TestHeaderDetectionDoesNotWait(t *testing.T) {
 				_, _ = io.WriteString(theirs, p)
 			}
 		}()
-		n := pendingClient{conn: timeless{ours}}
+		n := pendingClient{conn: noDeadlineConn{ours}}
 		if err := n.readGateHeader(); err != nil || n.fromGate == (parts[0] == sslRequest) {
 			t.Errorf("%q: a gate: %t, %v", parts, n.fromGate, err)
 		}
@@ -200,9 +200,9 @@ func TestHeaderDetectionDoesNotWait(t *testing.T) {
 }
 
 // noDeadlineConn ignores deadlines.
-type timeless struct{ net.Conn }
+type noDeadlineConn struct{ net.Conn }
 
-func (timeless) SetReadDeadline(time.Time) error { return nil }
+func (noDeadlineConn) SetReadDeadline(time.Time) error { return nil }
 
 func dialFromGateHost(t *testing.T, address string) *net.TCPConn {
 	t.Helper()
@@ -244,16 +244,16 @@ func TestGateWithoutClient(t *testing.T) {
 }
 
 // Any input from the partner's host that is not a gate header must be preserved byte for byte as client data.
-func FuzzHear(f *testing.F) {
+func FuzzGateHeader(f *testing.F) {
 	f.Add(gateHello(f, gateGreet+"x", proxyproto.PROXY))
 	f.Add(gateHello(f, "", proxyproto.PROXY))
 	f.Add(gateHello(f, gateGreet+"x", proxyproto.LOCAL))
 	f.Add([]byte("PROXY TCP4 1.2.3.4 1.2.3.5 1 2\r\n"))
 	f.Add([]byte("\x00\x00\x00\x08\x04\xd2\x16\x2f"))
-	f.Fuzz(func(t *testing.T, said []byte) {
+	f.Fuzz(func(t *testing.T, input []byte) {
 		ours, theirs := net.Pipe()
 		go func() {
-			_, _ = theirs.Write(said)
+			_, _ = theirs.Write(input)
 			_ = theirs.Close()
 		}()
 		n := pendingClient{conn: ours}
@@ -263,15 +263,15 @@ func FuzzHear(f *testing.F) {
 		got := append(bytes.Clone(n.first), rest...)
 		switch {
 		case err != nil:
-			if !bytes.HasPrefix(said, proxyproto.SIGV2) {
-				t.Errorf("%q: %v", said, err)
+			if !bytes.HasPrefix(input, proxyproto.SIGV2) {
+				t.Errorf("%q: %v", input, err)
 			}
 		case n.fromGate:
-			if !bytes.HasSuffix(said, got) || !bytes.Contains(said[:len(said)-len(got)], []byte(gateGreet)) {
-				t.Errorf("%q: parsed as a gate header, with %q left", said, got)
+			if !bytes.HasSuffix(input, got) || !bytes.Contains(input[:len(input)-len(got)], []byte(gateGreet)) {
+				t.Errorf("%q: parsed as a gate header, with %q left", input, got)
 			}
-		case !bytes.Equal(got, said):
-			t.Errorf("%q became %q", said, got)
+		case !bytes.Equal(got, input):
+			t.Errorf("%q became %q", input, got)
 		}
 	})
 }

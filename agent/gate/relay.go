@@ -4,7 +4,7 @@ import "net"
 
 // relay is a client connection and its upstream connection.
 type relay struct {
-	way    *activeRoute
+	route  *activeRoute
 	client net.Conn
 	server net.Conn
 	// first is sent to the server before relaying starts: a PROXY header, and the bytes read while looking for one.

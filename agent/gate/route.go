@@ -133,8 +133,8 @@ func (w *activeRoute) metricLabel() string {
 func (g *Gate) Route(r Route) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.way != nil && r.goal() == g.way.goal {
-		if ok, earlier := g.way.renew(r.expiresAt(), g.o.Clock); ok {
+	if g.active != nil && r.goal() == g.active.goal {
+		if ok, earlier := g.active.renew(r.expiresAt(), g.o.Clock); ok {
 			if earlier {
 				g.wakeWatcher()
 			}
@@ -155,11 +155,11 @@ func (g *Gate) Route(r Route) {
 
 // switchRouteLocked replaces the active route. It does not wait until the old connections are cut.
 func (g *Gate) switchRouteLocked(w *activeRoute) {
-	old := g.way
+	old := g.active
 	if old == nil && w == nil {
 		return
 	}
-	g.way = w
+	g.active = w
 	if old != nil {
 		old.close()
 		for _, c := range g.carriers {
@@ -176,7 +176,7 @@ func (g *Gate) switchRouteLocked(w *activeRoute) {
 func (g *Gate) currentRoute(fromGate bool) (*activeRoute, <-chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	w := g.way
+	w := g.active
 	if w != nil && (fromGate && !w.local || !w.isOpen(g.o.Clock)) {
 		w = nil
 	}
@@ -190,13 +190,13 @@ func (g *Gate) isPartner(a netip.Addr) bool {
 	return slices.Contains(g.route.PartnerHosts, a)
 }
 
-// longestSleep bounds a sleep, because Go's timers do not count suspend and the boot-time clock does.
-const longestSleep = 100 * time.Millisecond
+// maxSleep bounds a sleep, because Go's timers do not count suspend and the boot-time clock does.
+const maxSleep = 100 * time.Millisecond
 
 // watchExpiry is the gate's own timer: it cuts the connections to the local database when the lease ends without a
 // renewal, whatever the rest of the agent does.
 func (g *Gate) watchExpiry(ctx context.Context) {
-	timer := time.NewTimer(longestSleep)
+	timer := time.NewTimer(maxSleep)
 	defer timer.Stop()
 	for {
 		timer.Reset(g.expireRoute(ctx))
@@ -212,24 +212,24 @@ func (g *Gate) watchExpiry(ctx context.Context) {
 // expireRoute closes an expired route and returns the delay until the next check.
 func (g *Gate) expireRoute(ctx context.Context) time.Duration {
 	g.mu.Lock()
-	w := g.way
+	w := g.active
 	if w == nil {
 		g.mu.Unlock()
-		return longestSleep
+		return maxSleep
 	}
 	now := g.o.Clock()
 	if !w.closeIfExpired(now) {
 		g.mu.Unlock()
 		if until := w.until.Load(); until != endless && until != over {
-			return min(max(hold.Instant(until).Sub(now), 0), longestSleep)
+			return min(max(hold.Instant(until).Sub(now), 0), maxSleep)
 		}
-		return longestSleep
+		return maxSleep
 	}
 	g.switchRouteLocked(nil)
 	g.mu.Unlock()
 	g.o.Logger.WarnContext(ctx, "write lease expired: the gate has cut the connections to the database",
 		"instance", g.o.Instance)
-	return longestSleep
+	return maxSleep
 }
 
 func (g *Gate) wakeWatcher() {

@@ -10,7 +10,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-func TestWay(t *testing.T) {
+func TestActiveRoute(t *testing.T) {
 	now := hold.Instant(1000)
 	clock := func() hold.Instant { return now }
 	w := newActiveRoute(Route{Local: true, Until: 1010})
@@ -130,7 +130,7 @@ func TestCut(t *testing.T) {
 }
 
 // An earlier expiry must wake the timer, which would otherwise check only after [maxSleep].
-func TestTimerHearsOfAnEarlierEnd(t *testing.T) {
+func TestEarlierExpiryWakesTimer(t *testing.T) {
 	now := hold.Instant(1000)
 	g := New(Options{Clock: func() hold.Instant { return now }})
 	for _, r := range []Route{
@@ -142,11 +142,11 @@ func TestTimerHearsOfAnEarlierEnd(t *testing.T) {
 		default:
 			t.Errorf("not woken for %+v", r)
 		}
-		if got, want := g.expireRoute(t.Context()), min(r.Until.Sub(now), longestSleep); got != want {
+		if got, want := g.expireRoute(t.Context()), min(r.Until.Sub(now), maxSleep); got != want {
 			t.Errorf("with %+v it sleeps for %v, want %v", r, got, want)
 		}
 	}
-	if now = now.Add(5 * time.Millisecond); g.expireRoute(t.Context()) != longestSleep || g.way != nil {
+	if now = now.Add(5 * time.Millisecond); g.expireRoute(t.Context()) != maxSleep || g.active != nil {
 		t.Error("the lease did not expire on time")
 	}
 }
@@ -172,7 +172,7 @@ func TestClockBeforeTransfer(t *testing.T) {
 					toServer = opaque{toServer}
 				}
 				g.clients.Add(1)
-				g.startRelay(&relay{way: w, client: gateSide, server: toServer})
+				g.startRelay(&relay{route: w, client: gateSide, server: toServer})
 				server := nextConn(t, arrivals)
 				talk := func(from, to net.Conn) {
 					if _, err := io.WriteString(from, "in time"); err != nil {

@@ -10,7 +10,7 @@ import (
 
 // awaitDisconnect returns true when the peer closes the connection, or false at the read deadline. It reads
 // nothing, because the client's first bytes are for the database.
-func untilGone(c net.Conn) bool {
+func awaitDisconnect(c net.Conn) bool {
 	s, ok := c.(syscall.Conn)
 	if !ok {
 		return false

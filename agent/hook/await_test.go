@@ -11,7 +11,7 @@ import (
 func TestAwait(t *testing.T) {
 	script := "touch $0/asked; " + waitScript("go") + "touch $0/told"
 	releasing := Hook{On: []Name{Releasing}, Command: []string{"/bin/sh", "-c", script, "DIR"}}
-	b := newBenchOf(t, releasing, Hook{Command: []string{"/bin/sh", "-c", "touch $0/all", "DIR"}})
+	b := newFixtureWithHooks(t, releasing, Hook{Command: []string{"/bin/sh", "-c", "touch $0/all", "DIR"}})
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -31,7 +31,7 @@ func TestAwait(t *testing.T) {
 	}
 	short, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
-	newBenchOf(t, Hook{On: []Name{Releasing}, Command: []string{"/bin/sleep", "60"}}).Await(short, newEvent("main", Releasing, 7))
+	newFixtureWithHooks(t, Hook{On: []Name{Releasing}, Command: []string{"/bin/sleep", "60"}}).Await(short, newEvent("main", Releasing, 7))
 	b.Await(t.Context(), newEvent("main", Primary, 8)) // an event that matches only the other hook
 	b.awaitFile("all")
 }

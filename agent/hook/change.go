@@ -57,8 +57,8 @@ func Begin(epoch uint64, primary, serving bool) State {
 }
 
 // Changes compares the emitted state with the observed one, and returns the events to emit, in order.
-func Changes(told State, now Seen) (State, []Change) {
-	s := told
+func Changes(emitted State, now Seen) (State, []Change) {
+	s := emitted
 	if s.Role == "" {
 		s.Role = RoleNone
 	}
@@ -69,19 +69,19 @@ func Changes(told State, now Seen) (State, []Change) {
 		s.Found = 0
 	}
 	var changes []Change
-	tell := func(name Name, role string) {
+	emit := func(name Name, role string) {
 		changes = append(changes, Change{Name: name, Role: role, OldRole: s.Role})
 		s.Role = role
 	}
 	if !now.Serving && s.Role == RolePrimary {
-		tell(Fenced, RoleNone)
+		emit(Fenced, RoleNone)
 	}
 	if now.Serving && s.Role != RolePrimary {
-		tell(Primary, RolePrimary)
+		emit(Primary, RolePrimary)
 	}
 	if now.Following && !now.Primary && now.Epoch > s.Followed {
 		s.Followed = now.Epoch
-		tell(Mirror, RoleMirror)
+		emit(Mirror, RoleMirror)
 	}
 	return s, changes
 }

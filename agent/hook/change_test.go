@@ -44,18 +44,18 @@ func TestChanges(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			s := tt.start
-			var told []string
+			var emitted []string
 			for _, seen := range tt.seen {
 				var changes []Change
 				s, changes = Changes(s, seen)
 				for _, c := range changes {
-					told = append(told, fmt.Sprintf("%s>%s", c.OldRole, c.Name))
+					emitted = append(emitted, fmt.Sprintf("%s>%s", c.OldRole, c.Name))
 					if want := map[Name]string{Primary: RolePrimary, Mirror: RoleMirror, Fenced: RoleNone}[c.Name]; c.Role != want {
 						t.Errorf("after %s the role is %s", c.Name, c.Role)
 					}
 				}
 			}
-			if got := strings.Join(told, " "); got != tt.want {
+			if got := strings.Join(emitted, " "); got != tt.want {
 				t.Errorf("emitted %q, want %q", got, tt.want)
 			}
 		})

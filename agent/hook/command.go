@@ -100,9 +100,9 @@ func deleteEmpty(list []string) []string {
 
 // tail keeps the last bytes written to it. An unkillable command may still write while it is read.
 type tail struct {
-	mu   sync.Mutex
-	kept []byte
-	more bool // earlier output was dropped
+	mu        sync.Mutex
+	kept      []byte
+	truncated bool // earlier output was dropped
 }
 
 // Write implements io.Writer. It never fails, so that long output cannot kill a command.
@@ -111,7 +111,7 @@ func (t *tail) Write(p []byte) (int, error) {
 	defer t.mu.Unlock()
 	t.kept = append(t.kept, p[max(0, len(p)-keptOutput):]...)
 	if over := len(t.kept) - keptOutput; over > 0 || len(p) > keptOutput {
-		t.kept, t.more = bytes.Clone(t.kept[max(0, over):]), true
+		t.kept, t.truncated = bytes.Clone(t.kept[max(0, over):]), true
 	}
 	return len(p), nil
 }
@@ -121,7 +121,7 @@ func (t *tail) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := strings.Join(strings.Fields(strings.ToValidUTF8(string(t.kept), "�")), " ")
-	if t.more {
+	if t.truncated {
 		s = "..." + s
 	}
 	return s

@@ -15,7 +15,7 @@ import (
 // to the agent's group do not reach it. Its standard input is /dev/null, and it inherits none of the agent's
 // files.
 func newCommand(words []string) *exec.Cmd {
-	//nolint:noctx // Its end is waitOrKill's: a context would end its first process only.
+	//nolint:noctx // waitOrKill terminates it; a context would not kill its children.
 	cmd := exec.Command(words[0], words[1:]...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	return cmd
@@ -23,7 +23,7 @@ func newCommand(words []string) *exec.Cmd {
 
 // setCloseOnExec marks all descriptors above standard error close-on-exec. Go already does so for the files that
 // it opens; this covers those that the agent inherited. It has no effect on old kernels.
-func keepFilesFromCommands() {
+func setCloseOnExec() {
 	const (
 		closeRange = 436 // the system call number, the same on all architectures
 		markThem   = 0x4 // CLOSE_RANGE_CLOEXEC

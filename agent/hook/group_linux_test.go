@@ -48,7 +48,7 @@ func TestTimeLimit(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			const limit = time.Second
-			b := newBenchOf(t, Hook{Timeout: limit,
+			b := newFixtureWithHooks(t, Hook{Timeout: limit,
 				Command: []string{"/bin/sh", "-c", "began() { echo $$ > $0/pid; touch $0/began; }; " + tt.script, "DIR"}})
 			times, end := make(chan time.Duration, 3), make(chan time.Time)
 			b.after = func(d time.Duration) <-chan time.Time { times <- d; return end }
@@ -86,7 +86,7 @@ func TestTimeLimit(t *testing.T) {
 
 // A successful command that leaves a background process does not block the runner, and that process is not killed.
 func TestLeftBehind(t *testing.T) {
-	b := newBench(t, `sleep 600 & echo $! > $0/pid; echo started`, "echo next")
+	b := newFixture(t, `sleep 600 & echo $! > $0/pid; echo started`, "echo next")
 	b.Run(newEvent("main", Primary, 1))
 	done := b.awaitResults(2)
 	pid := mustAtoi(t, b.file("pid"))
@@ -114,7 +114,7 @@ func TestInheritsNoFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	b := newBenchOf(t, Hook{Command: []string{"/bin/sh", "-c", `for f in /proc/self/fd/*; do readlink $f; done; pwd`}})
+	b := newFixtureWithHooks(t, Hook{Command: []string{"/bin/sh", "-c", `for f in /proc/self/fd/*; do readlink $f; done; pwd`}})
 	b.Run(newEvent("main", Primary, 1))
 	got := strings.Fields(b.awaitResults(1)[0].Detail)
 	// Standard input, the pipe twice, and the directory; nothing else.
@@ -130,13 +130,13 @@ func TestInheritsNoFiles(t *testing.T) {
 }
 
 // Hooks do not inherit the agent's CPU priority and OOM protection.
-func TestLikeOthers(t *testing.T) {
+func TestPriorityIsReset(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("raising the priority requires root")
 	}
 	raisePriority(t, -5, "500") // even root may be denied a negative score
 	// The runner resets both after the hook has started, the OOM score last.
-	b := newBench(t, `while grep -q 500 /proc/$$/oom_score_adj; do sleep 0.01; done
+	b := newFixture(t, `while grep -q 500 /proc/$$/oom_score_adj; do sleep 0.01; done
 		cat /proc/$$/oom_score_adj; cut -d' ' -f19 /proc/$$/stat; ps -o pgid= -p $$; echo $$`)
 	b.Run(newEvent("main", Primary, 1))
 	got := strings.Fields(b.awaitResults(1)[0].Detail)

@@ -10,11 +10,11 @@ import (
 
 // newCommand prepares a command. This system has no process groups that can be killed together.
 func newCommand(words []string) *exec.Cmd {
-	//nolint:noctx // Its end is waitOrKill's.
+	//nolint:noctx // waitOrKill terminates it.
 	return exec.Command(words[0], words[1:]...)
 }
 
-func keepFilesFromCommands() {}
+func setCloseOnExec() {}
 
 // waitOrKill waits for a command and kills it at its timeout. cut is the reason for the kill, or empty.
 func (r *Runner) waitOrKill(cmd *exec.Cmd, limit time.Duration) (cut string, err error) {

@@ -108,7 +108,7 @@ func New(ctx context.Context, options Options) *Runner {
 	if r.options.Logger == nil {
 		r.options.Logger = slog.New(slog.DiscardHandler)
 	}
-	keepFilesFromCommands()
+	setCloseOnExec()
 	r.closing, r.close = context.WithCancel(context.WithoutCancel(ctx))
 	return r
 }
@@ -158,7 +158,7 @@ func (r *Runner) enqueue(next job) (dropped job, gone bool) {
 	if r.closed {
 		return job{}, false
 	}
-	q := r.queueOf(next.event.Instance, next.event.PairID)
+	q := r.queueLocked(next.event.Instance, next.event.PairID)
 	next.sequence = r.sequence + 1
 	q.waiting = append(q.waiting, next)
 	r.sequence += uint64(len(next.hooks))
@@ -256,7 +256,7 @@ func (r *Runner) storeResult(result Result) {
 // ignored.
 func (r *Runner) Record(result Result) {
 	r.mu.Lock()
-	r.queueOf(result.Instance, result.PairID)
+	r.queueLocked(result.Instance, result.PairID)
 	r.sequence++
 	result.Sequence = r.sequence
 	closed := r.closed
@@ -271,7 +271,7 @@ func (r *Runner) Record(result Result) {
 }
 
 // queueLocked returns an instance's queue. The caller holds mu.
-func (r *Runner) queueOf(instance, pair string) *queue {
+func (r *Runner) queueLocked(instance, pair string) *queue {
 	q := r.instances[instance]
 	if q == nil {
 		q = &queue{}

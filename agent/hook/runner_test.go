@@ -13,7 +13,7 @@ import (
 )
 
 // fixture is a runner that records its results.
-type bench struct {
+type fixture struct {
 	*Runner
 	t   *testing.T
 	dir string
@@ -24,16 +24,16 @@ type bench struct {
 }
 
 // newFixture creates a runner of shell commands. $0 is the test's temporary directory.
-func newBench(t *testing.T, scripts ...string) *bench {
+func newFixture(t *testing.T, scripts ...string) *fixture {
 	var hooks []Hook
 	for _, s := range scripts {
 		hooks = append(hooks, Hook{Command: []string{"/bin/sh", "-c", s, "DIR"}})
 	}
-	return newBenchOf(t, hooks...)
+	return newFixtureWithHooks(t, hooks...)
 }
 
-func newBenchOf(t *testing.T, hooks ...Hook) *bench {
-	b := &bench{t: t, dir: t.TempDir(), news: make(chan struct{}, 1)}
+func newFixtureWithHooks(t *testing.T, hooks ...Hook) *fixture {
+	b := &fixture{t: t, dir: t.TempDir(), news: make(chan struct{}, 1)}
 	for _, h := range hooks {
 		if at := slices.Index(h.Command, "DIR"); at >= 0 {
 			h.Command[at] = b.dir
@@ -53,12 +53,12 @@ func newBenchOf(t *testing.T, hooks ...Hook) *bench {
 }
 
 // waitTimeout bounds the wait for expected events, even on a busy machine.
-const enough = time.Minute
+const waitTimeout = time.Minute
 
 // awaitResults waits for the given number of results and returns them.
-func (b *bench) awaitResults(n int) []Result {
+func (b *fixture) awaitResults(n int) []Result {
 	b.t.Helper()
-	late := time.After(enough)
+	late := time.After(waitTimeout)
 	for {
 		b.mu.Lock()
 		done := slices.Clone(b.done)
@@ -74,7 +74,7 @@ func (b *bench) awaitResults(n int) []Result {
 	}
 }
 
-func (b *bench) file(name string) string {
+func (b *fixture) file(name string) string {
 	raw, err := os.ReadFile(filepath.Join(b.dir, name))
 	if err != nil {
 		b.t.Error(err)
@@ -83,7 +83,7 @@ func (b *bench) file(name string) string {
 }
 
 // awaitFile waits until a command has created a file.
-func (b *bench) awaitFile(name string) {
+func (b *fixture) awaitFile(name string) {
 	b.t.Helper()
 	eventually(b.t, "a command has created "+name, func() bool {
 		_, err := os.Stat(filepath.Join(b.dir, name))
@@ -93,14 +93,14 @@ func (b *bench) awaitFile(name string) {
 
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for end := time.Now().Add(enough); !ok(); time.Sleep(5 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); !ok(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("not within %v: %s", enough, what)
+			t.Fatalf("not within %v: %s", waitTimeout, what)
 		}
 	}
 }
 
-func (b *bench) createFile(name string) {
+func (b *fixture) createFile(name string) {
 	if err := os.WriteFile(filepath.Join(b.dir, name), nil, 0o600); err != nil {
 		b.t.Fatal(err)
 	}
@@ -138,7 +138,7 @@ func TestEnvironment(t *testing.T) {
 func TestEnvironmentOfACommand(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", "/run/systemd/notify")
 	t.Setenv("TZ", "UTC")
-	b := newBenchOf(t, Hook{Command: []string{"/usr/bin/env"}})
+	b := newFixtureWithHooks(t, Hook{Command: []string{"/usr/bin/env"}})
 	b.Run(newEvent("main", Primary, 7))
 	got := b.awaitResults(1)[0]
 	if !got.OK || !strings.Contains(got.Detail, "WITNESS_EPOCH=7") || !strings.Contains(got.Detail, "TZ=UTC") ||
@@ -165,14 +165,14 @@ func TestResults(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			b := newBench(t, tt.script)
+			b := newFixture(t, tt.script)
 			b.Run(newEvent("main", Mirror, 1))
 			if got := b.awaitResults(1)[0]; got.OK != tt.ok || got.Detail != tt.detail {
 				t.Errorf("%+v", got)
 			}
 		})
 	}
-	b := newBenchOf(t, Hook{Command: []string{"/nowhere/program"}})
+	b := newFixtureWithHooks(t, Hook{Command: []string{"/nowhere/program"}})
 	b.Run(newEvent("main", Mirror, 1))
 	if got := b.awaitResults(1)[0]; got.OK || !strings.HasPrefix(got.Detail, "not started: ") {
 		t.Errorf("%+v", got)
@@ -181,7 +181,7 @@ func TestResults(t *testing.T) {
 
 // The tail of a long output is kept, in order.
 func TestEndOfTheOutputIsKept(t *testing.T) {
-	b := newBench(t, `i=0; while test $i -lt 20000; do echo "line $i"; i=$((i+1)); done; echo last words; exit 1`)
+	b := newFixture(t, `i=0; while test $i -lt 20000; do echo "line $i"; i=$((i+1)); done; echo last words; exit 1`)
 	b.Run(newEvent("main", Mirror, 1))
 	got := b.awaitResults(1)[0].Detail
 	if !strings.HasPrefix(got, "exit status 1: ...") || !strings.HasSuffix(got, "line 19998 line 19999 last words") ||
@@ -201,7 +201,7 @@ func TestEndOfTheOutputIsKept(t *testing.T) {
 func TestOrder(t *testing.T) {
 	slow := `sleep 0.05; echo "$WITNESS_EVENT $WITNESS_EPOCH $WITNESS_SEQUENCE slow" >> $0/log`
 	quick := `echo "$WITNESS_EVENT $WITNESS_EPOCH $WITNESS_SEQUENCE quick" >> $0/log`
-	b := newBench(t, slow, quick)
+	b := newFixture(t, slow, quick)
 	b.Run(newEvent("main", Fenced, 4))
 	b.Run(newEvent("main", Mirror, 5))
 	b.Run(newEvent("main", Primary, 6))
@@ -218,8 +218,8 @@ func TestOrder(t *testing.T) {
 }
 
 // Hooks of different instances run concurrently. Here each waits for the other to start.
-func TestSideBySide(t *testing.T) {
-	b := newBench(t, "touch $0/$WITNESS_INSTANCE; "+waitScript("a")+waitScript("b"))
+func TestInstancesRunConcurrently(t *testing.T) {
+	b := newFixture(t, "touch $0/$WITNESS_INSTANCE; "+waitScript("a")+waitScript("b"))
 	b.Run(newEvent("a", Primary, 1))
 	b.Run(newEvent("b", Primary, 1))
 	for _, r := range b.awaitResults(2) {
@@ -231,7 +231,7 @@ func TestSideBySide(t *testing.T) {
 
 func TestWhichHooksRun(t *testing.T) {
 	command := []string{"/bin/true"}
-	b := newBenchOf(t,
+	b := newFixtureWithHooks(t,
 		Hook{On: []Name{Primary}, Command: []string{"/bin/echo", "primary only"}},
 		Hook{Instances: []string{"other"}, Command: []string{"/bin/echo", "other only"}},
 		Hook{On: []Name{Fenced, Primary}, Instances: []string{"main"}, Command: []string{"/bin/echo", "both"}},
@@ -252,7 +252,7 @@ func TestWhichHooksRun(t *testing.T) {
 // TestNeverBlocks: Run never waits for hooks, and the newest event is delivered. The first hook exits only after
 // all events are queued.
 func TestNeverBlocks(t *testing.T) {
-	b := newBench(t, "echo $WITNESS_EPOCH >> $0/log; touch $0/began; "+waitScript("go"), "true")
+	b := newFixture(t, "echo $WITNESS_EPOCH >> $0/log; touch $0/began; "+waitScript("go"), "true")
 	b.Run(newEvent("main", Primary, 1))
 	b.awaitFile("began")
 	const events = 1000
@@ -290,7 +290,7 @@ func TestNeverBlocks(t *testing.T) {
 }
 
 func TestUnconfirmed(t *testing.T) {
-	b := newBench(t, "true")
+	b := newFixture(t, "true")
 	if got := b.Unconfirmed("main", 5); got != nil {
 		t.Errorf("before anything ran: %+v", got)
 	}
@@ -337,7 +337,7 @@ func TestUnconfirmed(t *testing.T) {
 // Close drops queued commands, terminates the running one, and runs nothing afterwards. The command exits on
 // SIGTERM, so no SIGKILL is needed.
 func TestClose(t *testing.T) {
-	b := newBench(t, "touch $0/began; sleep 600", "touch $0/second")
+	b := newFixture(t, "touch $0/began; sleep 600", "touch $0/second")
 	b.after = func(time.Duration) <-chan time.Time { return nil }
 	b.Run(newEvent("main", Primary, 1))
 	b.Run(newEvent("main", Fenced, 1))
@@ -355,7 +355,7 @@ func TestClose(t *testing.T) {
 
 // A result stored with Record awaits confirmation like a command's result.
 func TestRecord(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.Record(Result{Event: "rescue", Instance: "main", PairID: "p1", Command: "SET WITNESS OFF", OK: true})
 	b.Record(Result{Event: "rescue", Instance: "main", PairID: "p1", Command: "SET WITNESS = spare"})
 	got := b.Unconfirmed("main", 4)

@@ -109,22 +109,22 @@ type Poolers struct {
 	log    *slog.Logger
 	// markerPath names a file that exists while the poolers may be paused. It survives a reboot, as a remote
 	// PgBouncer does.
-	note string
+	markerPath string
 
-	mu       sync.Mutex
-	held     bool               // an agent may have paused the poolers and not resumed them
-	unsure   bool               // a PAUSE got no response and may take effect late
-	resuming bool               // Resume is in progress
-	stop     context.CancelFunc // cancels the Resume in progress
-	running  sync.WaitGroup
+	mu           sync.Mutex
+	held         bool               // an agent may have paused the poolers and not resumed them
+	pausePending bool               // a PAUSE got no response and may take effect late
+	resuming     bool               // Resume is in progress
+	stop         context.CancelFunc // cancels the Resume in progress
+	running      sync.WaitGroup
 }
 
 // New returns the poolers of an instance, which work until ctx ends. The file at markerPath records a PAUSE by an
 // earlier run. Without it, a PAUSE is considered manual and left alone.
-func New(ctx context.Context, c Config, note string, log *slog.Logger) *Poolers {
-	p := &Poolers{ctx: ctx, config: c, log: log, note: note, stop: func() {}}
-	if _, err := os.Stat(note); err == nil && len(c.Consoles) > 0 {
-		p.held, p.unsure = true, true
+func New(ctx context.Context, c Config, markerPath string, log *slog.Logger) *Poolers {
+	p := &Poolers{ctx: ctx, config: c, log: log, markerPath: markerPath, stop: func() {}}
+	if _, err := os.Stat(markerPath); err == nil && len(c.Consoles) > 0 {
+		p.held, p.pausePending = true, true
 	}
 	return p
 }
@@ -137,7 +137,7 @@ func (p *Poolers) Pause(ctx context.Context) {
 	}
 	p.Close() // a pending Resume must not undo this PAUSE
 	p.mu.Lock()
-	p.held, p.unsure = true, true
+	p.held, p.pausePending = true, true
 	p.mu.Unlock()
 	p.writeMarker(ctx, true)
 	began := clock.Now()
@@ -156,7 +156,7 @@ func (p *Poolers) Pause(ctx context.Context) {
 	}
 	all.Wait()
 	p.mu.Lock()
-	p.unsure = failed.Load()
+	p.pausePending = failed.Load()
 	p.mu.Unlock()
 	p.log.InfoContext(ctx, "PgBouncer paused", "took", clock.Since(began).Round(time.Millisecond))
 }
@@ -175,7 +175,7 @@ func (p *Poolers) Suspect(ctx context.Context) {
 
 // writeMarker makes the agent's next run resume the poolers.
 func (p *Poolers) writeMarker(ctx context.Context, sync bool) {
-	if err := safefile.Replace(p.note, nil, sync); err != nil {
+	if err := safefile.Replace(p.markerPath, nil, sync); err != nil {
 		p.log.WarnContext(ctx, "cannot record the PAUSE: if this agent exits now, its next start will not resume PgBouncer",
 			"error", err)
 	}
@@ -199,8 +199,8 @@ func (p *Poolers) Resume() {
 	ctx, p.stop = context.WithCancel(p.ctx)
 	p.resuming = true
 	late := time.Duration(0)
-	if p.unsure {
-		late = lateTime
+	if p.pausePending {
+		late = latePauseTimeout
 	}
 	p.running.Go(func() {
 		var all sync.WaitGroup
@@ -219,7 +219,7 @@ func (p *Poolers) finishResume(ctx context.Context) {
 		return // canceled, or paused again
 	}
 	p.held, p.resuming = false, false
-	if err := safefile.Remove(p.note); err != nil {
+	if err := safefile.Remove(p.markerPath); err != nil {
 		p.log.WarnContext(ctx, "cannot remove the PAUSE marker: the next start of this agent may undo a manual PAUSE of "+
 			"PgBouncer",
 			"error", err)
@@ -233,7 +233,7 @@ const (
 	// maxRetryDelay caps the backoff, which keeps a rejected host from flooding PgBouncer's log.
 	maxRetryDelay = 5 * time.Second
 	// latePauseTimeout is how long an unanswered PAUSE may still take effect.
-	lateTime = 3 * time.Second
+	latePauseTimeout = 3 * time.Second
 )
 
 // resumeTarget retries RESUME until it succeeds, and keeps repeating it for the duration late.
@@ -255,7 +255,8 @@ func (p *Poolers) resumeTarget(ctx context.Context, t target, late time.Duration
 			continue
 		}
 		if !failed && ctx.Err() == nil {
-			p.log.WarnContext(ctx, "PgBouncer RESUME failed, clients may still wait; retrying", "console", ConsoleAddress(t.console),
+			p.log.WarnContext(ctx, "PgBouncer RESUME failed, clients may still wait; retrying",
+				"console", ConsoleAddress(t.console),
 				"database", t.database, "error", err)
 		}
 		if failed {
@@ -294,12 +295,12 @@ func (p *Poolers) targets(yield func(target) bool) {
 }
 
 // sendCommand sends a command on a separate connection, because PAUSE blocks until it completes.
-func (t target) sendCommand(ctx context.Context, order string) error {
-	_, err := execConsole(ctx, t.console, order+` "`+strings.ReplaceAll(t.database, `"`, `""`)+`"`)
+func (t target) sendCommand(ctx context.Context, command string) error {
+	_, err := execConsole(ctx, t.console, command+` "`+strings.ReplaceAll(t.database, `"`, `""`)+`"`)
 	return err
 }
 
-func execConsole(ctx context.Context, console, order string) ([]*pgconn.Result, error) {
+func execConsole(ctx context.Context, console, command string) ([]*pgconn.Result, error) {
 	config, err := parse(console)
 	if err != nil {
 		return nil, err
@@ -310,12 +311,12 @@ func execConsole(ctx context.Context, console, order string) ([]*pgconn.Result, 
 		return nil, fmt.Errorf("connect to PgBouncer's console: %w", err)
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	results, err := conn.Exec(ctx, order).ReadAll()
+	results, err := conn.Exec(ctx, command).ReadAll()
 	if err != nil && ctx.Err() != nil {
 		err = errors.New("no answer in time") // the connection reports only that it was closed
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", order, err)
+		return nil, fmt.Errorf("%s: %w", command, err)
 	}
 	return results, nil
 }

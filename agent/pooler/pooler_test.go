@@ -115,9 +115,9 @@ func (b *bouncer) eventually(what string, is func() bool) {
 }
 
 // execCommand runs a console command as an operator would.
-func (b *bouncer) execCommand(order string) {
+func (b *bouncer) execCommand(command string) {
 	b.t.Helper()
-	if _, err := execConsole(b.t.Context(), b.consoleDSN(), order+` "Payroll"`); err != nil {
+	if _, err := execConsole(b.t.Context(), b.consoleDSN(), command+` "Payroll"`); err != nil {
 		b.t.Fatal(err)
 	}
 }
@@ -127,13 +127,13 @@ func (b *bouncer) newPoolers() *Poolers {
 }
 
 // poolersWithMarker returns the Poolers of a restarted agent with the given marker file.
-func (b *bouncer) poolersWithMarker(note, console string) *Poolers {
+func (b *bouncer) poolersWithMarker(markerPath, console string) *Poolers {
 	c := Default()
 	c.Consoles, c.Databases = []string{console}, []string{"Payroll"}
 	if err := c.Validate(); err != nil {
 		b.t.Fatal(err)
 	}
-	p := New(b.t.Context(), c, note, slog.New(slog.DiscardHandler))
+	p := New(b.t.Context(), c, markerPath, slog.New(slog.DiscardHandler))
 	b.t.Cleanup(p.Close)
 	return p
 }
@@ -160,14 +160,14 @@ func TestPauseAndResume(t *testing.T) {
 // A restarted agent undoes its own earlier PAUSE, but not a manual one.
 func TestRestart(t *testing.T) {
 	b := newBouncer(t)
-	note := filepath.Join(t.TempDir(), "held")
-	b.poolersWithMarker(note, b.consoleDSN()).Pause(t.Context())
-	next := b.poolersWithMarker(note, b.consoleDSN())
+	markerPath := filepath.Join(t.TempDir(), "held")
+	b.poolersWithMarker(markerPath, b.consoleDSN()).Pause(t.Context())
+	next := b.poolersWithMarker(markerPath, b.consoleDSN())
 	next.Resume()
 	b.eventually("the pooler is resumed", func() bool { return b.pausedState() == "0" })
 	next.running.Wait()
 	b.execCommand("PAUSE")
-	last := b.poolersWithMarker(note, b.consoleDSN())
+	last := b.poolersWithMarker(markerPath, b.consoleDSN())
 	last.Resume()
 	if last.running.Wait(); last.Hold() || b.pausedState() != "1" {
 		t.Error("a manual PAUSE was undone")
@@ -177,11 +177,11 @@ func TestRestart(t *testing.T) {
 // An unanswered PAUSE may take effect after the RESUME.
 func TestLatePause(t *testing.T) {
 	b := newBouncer(t)
-	note := filepath.Join(t.TempDir(), "held")
-	if err := os.WriteFile(note, nil, 0o600); err != nil {
+	markerPath := filepath.Join(t.TempDir(), "held")
+	if err := os.WriteFile(markerPath, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	p := b.poolersWithMarker(note, b.consoleDSN())
+	p := b.poolersWithMarker(markerPath, b.consoleDSN())
 	p.Resume()
 	time.Sleep(2 * retryDelay)
 	b.execCommand("PAUSE")
@@ -197,7 +197,7 @@ func TestPauseIsAborted(t *testing.T) {
 	}
 	defer listener.Close()
 	ended := make(chan error, 1)
-	go func() { ended <- withhold(listener, b.address) }()
+	go func() { ended <- proxyDroppingPause(listener, b.address) }()
 	p := b.poolersWithMarker(filepath.Join(t.TempDir(), "held"), "user=witness sslmode=disable host=127.0.0.1 port="+
 		strings.TrimPrefix(listener.Addr().String(), "127.0.0.1:"))
 	p.Pause(t.Context())
@@ -213,7 +213,7 @@ func TestPauseIsAborted(t *testing.T) {
 
 // proxyDroppingPause forwards one connection to address, but drops the PAUSE command. It reports how the client
 // closed the connection.
-func withhold(listener net.Listener, address string) error {
+func proxyDroppingPause(listener net.Listener, address string) error {
 	client, err := listener.Accept()
 	if err != nil {
 		return err
@@ -257,7 +257,7 @@ func TestCheck(t *testing.T) {
 }
 
 // An unreachable PgBouncer delays Pause by at most Wait, and gets the RESUME when it is back.
-func TestAway(t *testing.T) {
+func TestUnreachablePooler(t *testing.T) {
 	b := newBouncer(t)
 	p := b.newPoolers()
 	if err := b.process.Process.Signal(syscall.SIGSTOP); err != nil {

@@ -52,7 +52,7 @@ type network interface {
 type binding struct {
 	address   netip.Prefix
 	link      net.Interface
-	there     bool // the interface has the address
+	present   bool // the interface has the address
 	permanent bool // without expiry: it was configured by hand
 	dynamic   bool // from DHCP or a router
 }
@@ -70,27 +70,27 @@ type Keeper struct {
 	ctx context.Context // for logging
 	o   Options
 
-	mu      sync.Mutex
-	right   hold.Renew
-	free    bool // add no address, and keep existing ones
-	asked   uint64
-	done    uint64          // the latest request applied by the kernel
-	turned  chan struct{}   // closed at the end of a pass
-	pair    map[string]bool // addresses once held by either host: any other owner is the partner
-	endless bool            // an address may outlive a lease
-	shown   []Address
+	mu        sync.Mutex
+	right     hold.Renew
+	free      bool // add no address, and keep existing ones
+	requested uint64
+	done      uint64          // the latest request applied by the kernel
+	passDone  chan struct{}   // closed at the end of a pass
+	pair      map[string]bool // addresses once held by either host: any other owner is the partner
+	endless   bool            // an address may outlive a lease
+	shown     []Address
 
-	holdings []*holding // owned by run
-	wake     chan struct{}
-	quit     chan struct{}
-	ended    sync.WaitGroup
+	addresses []*addressState // owned by run
+	wake      chan struct{}
+	quit      chan struct{}
+	ended     sync.WaitGroup
 }
 
 // addressState is the state of one address. It is owned by the keeper's goroutine.
-type holding struct {
+type addressState struct {
 	address          netip.Prefix
-	mine             bool // it may be on this host
-	hosts            bool // part of the host's own configuration; never modified
+	held             bool // it may be on this host
+	hostOwned        bool // part of the host's own configuration; never modified
 	endless          bool // its last lifetime was set for a standalone primary
 	announcements    int  // sent since the address was added
 	nextAnnouncement hold.Instant
@@ -107,9 +107,9 @@ const (
 
 // announceAfter returns the delay after each announcement. The former owner may still answer for a second after
 // its lease, so announcements repeat past that, and then periodically to correct neighbor caches.
-func announceAfter(told int) time.Duration {
+func announceAfter(sent int) time.Duration {
 	pauses := []time.Duration{200 * time.Millisecond, time.Second, 2 * time.Second, time.Minute}
-	return pauses[min(told, len(pauses))-1]
+	return pauses[min(sent, len(pauses))-1]
 }
 
 // Open starts managing the addresses. It leaves the host's own addresses alone, because they may be needed to
@@ -128,24 +128,24 @@ func Open(ctx context.Context, o Options) *Keeper {
 		o.network = hostNetwork{name: o.Interface}
 	}
 	k := &Keeper{
-		ctx: context.WithoutCancel(ctx), o: o, right: o.Found, free: o.Free, turned: make(chan struct{}),
+		ctx: context.WithoutCancel(ctx), o: o, right: o.Found, free: o.Free, passDone: make(chan struct{}),
 		pair: map[string]bool{}, wake: make(chan struct{}, 1), quit: make(chan struct{}),
 	}
 	if o.Free {
 		k.right = hold.Renew{Endless: true}
 	}
 	for _, a := range o.Addresses {
-		h := &holding{address: a, shown: Address{Address: a.Addr().String()}}
+		h := &addressState{address: a, shown: Address{Address: a.Addr().String()}}
 		p, err := o.network.findAddress(a)
 		switch {
-		case err != nil || !p.there:
+		case err != nil || !p.present:
 		case k.isHostAddress(p):
-			h.hosts = true
+			h.hostOwned = true
 		default: // The address may still have a long lifetime.
-			h.mine, h.endless, k.endless, k.pair[h.shown.Address] = true, true, true, true
+			h.held, h.endless, k.endless, k.pair[h.shown.Address] = true, true, true, true
 			h.shown.Interface = p.link.Name
 		}
-		k.holdings = append(k.holdings, h)
+		k.addresses = append(k.addresses, h)
 		k.shown = append(k.shown, h.shown)
 	}
 	if err := o.network.watchRemovals(k.quit, k.wakeLoop); err != nil {
@@ -193,13 +193,13 @@ func (k *Keeper) LetGo() {
 
 // requestLocked submits the desired state to the goroutine. The caller holds mu.
 func (k *Keeper) requestLocked(r hold.Renew, free bool) (number uint64) {
-	if len(k.holdings) == 0 {
+	if len(k.addresses) == 0 {
 		return 0
 	}
 	k.right, k.free = r, free
-	k.asked++
+	k.requested++
 	k.wakeLoop()
-	return k.asked
+	return k.requested
 }
 
 // Bounded reports whether the addresses are certain to expire with the lease, even without the agent.
@@ -259,13 +259,13 @@ func (k *Keeper) awaitApplied(number uint64) error {
 	defer timeout.Stop()
 	for {
 		k.mu.Lock()
-		ok, turned := k.done >= number, k.turned
+		ok, passDone := k.done >= number, k.passDone
 		k.mu.Unlock()
 		if ok {
 			return nil
 		}
 		select {
-		case <-turned:
+		case <-passDone:
 		case <-timeout.C:
 			return fmt.Errorf("virtual addresses: the kernel has not applied the change within %v, retrying", applyTimeout)
 		case <-k.quit:
@@ -291,12 +291,12 @@ func (k *Keeper) run() {
 // reconcile applies the desired state and returns when to run next.
 func (k *Keeper) reconcile() hold.Instant {
 	k.mu.Lock()
-	number := k.asked
+	number := k.requested
 	k.mu.Unlock()
 	next, failed := hold.Never, false
-	for _, h := range k.holdings {
+	for _, h := range k.addresses {
 		err := k.reconcileAddress(h)
-		if err != nil && !h.hosts {
+		if err != nil && !h.hostOwned {
 			failed = true
 			h.next = k.o.Clock().Add(retryDelay)
 		}
@@ -306,20 +306,20 @@ func (k *Keeper) reconcile() hold.Instant {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.endless = false
-	for i, h := range k.holdings {
+	for i, h := range k.addresses {
 		k.shown[i] = h.shown
 		k.endless = k.endless || h.endless
 	}
 	if !failed {
 		k.done = number
 	}
-	close(k.turned)
-	k.turned = make(chan struct{})
+	close(k.passDone)
+	k.passDone = make(chan struct{})
 	return next
 }
 
 // recordError records an address's error, and logs it if it changed.
-func (k *Keeper) recordError(h *holding, err error) {
+func (k *Keeper) recordError(h *addressState, err error) {
 	trouble := ""
 	if err != nil {
 		trouble = err.Error()
@@ -348,22 +348,22 @@ func (k *Keeper) isHostAddress(p binding) bool {
 }
 
 // reconcileAddress applies the desired state of one address.
-func (k *Keeper) reconcileAddress(h *holding) error {
-	if !k.hasLease() && !h.hosts {
+func (k *Keeper) reconcileAddress(h *addressState) error {
+	if !k.hasLease() && !h.hostOwned {
 		return k.releaseAddress(h)
 	}
 	p, err := k.o.network.findAddress(h.address)
 	if err != nil {
 		return err
 	}
-	if h.hosts = k.isHostAddress(p); h.hosts {
-		h.mine, h.endless, h.next, h.shown.Interface = false, false, k.o.Clock().Add(soleRefreshInterval), ""
+	if h.hostOwned = k.isHostAddress(p); h.hostOwned {
+		h.held, h.endless, h.next, h.shown.Interface = false, false, k.o.Clock().Add(soleRefreshInterval), ""
 		return hostAddressError(p)
 	}
 	if !k.hasLease() {
 		return k.releaseAddress(h)
 	}
-	if !p.there {
+	if !p.present {
 		if may, err := k.mayTake(h, p); !may {
 			return err
 		}
@@ -377,9 +377,9 @@ func (k *Keeper) reconcileAddress(h *holding) error {
 		h.next = right.Until
 		return nil
 	}
-	h.mine, h.endless = true, h.endless || right.Endless
+	h.held, h.endless = true, h.endless || right.Endless
 	if err := k.o.network.putAddress(p, life); err != nil {
-		h.mine, h.endless = p.there, p.there && h.endless // a pair may arm although neither host has the address
+		h.held, h.endless = p.present, p.present && h.endless // a pair may arm although neither host has the address
 		return fmt.Errorf("add it to %s: %w", p.link.Name, err)
 	}
 	h.endless = right.Endless
@@ -391,19 +391,19 @@ func (k *Keeper) reconcileAddress(h *holding) error {
 	}
 	h.shown.Interface = p.link.Name
 	h.next = nextRefresh(right, now, life)
-	if !p.there {
+	if !p.present {
 		h.announcements, h.nextAnnouncement = 0, now
 	}
 	return k.announceAddress(h, p, now)
 }
 
 // mayTake reports whether a missing address may be added.
-func (k *Keeper) mayTake(h *holding, p binding) (bool, error) {
+func (k *Keeper) mayTake(h *addressState, p binding) (bool, error) {
 	k.mu.Lock()
 	free, ours := k.free, k.pair[h.shown.Address]
 	k.mu.Unlock()
 	if free {
-		h.mine, h.endless, h.next, h.shown.Interface = false, false, hold.Never, ""
+		h.held, h.endless, h.next, h.shown.Interface = false, false, hold.Never, ""
 		return false, nil
 	}
 	if ours {
@@ -422,7 +422,7 @@ func (k *Keeper) mayTake(h *holding, p binding) (bool, error) {
 }
 
 // announceAddress sends an announcement if one is due.
-func (k *Keeper) announceAddress(h *holding, p binding, now hold.Instant) error {
+func (k *Keeper) announceAddress(h *addressState, p binding, now hold.Instant) error {
 	k.mu.Lock()
 	k.pair[h.shown.Address] = true
 	k.mu.Unlock()
@@ -438,21 +438,21 @@ func (k *Keeper) announceAddress(h *holding, p binding, now hold.Instant) error 
 }
 
 // releaseAddress removes an address from this host.
-func (k *Keeper) releaseAddress(h *holding) error {
+func (k *Keeper) releaseAddress(h *addressState) error {
 	h.next = hold.Never
-	if !h.mine {
+	if !h.held {
 		return nil
 	}
 	p, err := k.o.network.findAddress(h.address)
 	if err != nil {
 		return err
 	}
-	if p.there {
+	if p.present {
 		if err := k.o.network.removeAddress(p); err != nil {
 			return fmt.Errorf("remove it from %s: %w", p.link.Name, err)
 		}
 		k.o.Logger.InfoContext(k.ctx, "virtual address removed", "address", h.shown.Address, "interface", p.link.Name)
 	}
-	h.mine, h.endless, h.shown.Interface = false, false, ""
+	h.held, h.endless, h.shown.Interface = false, false, ""
 	return nil
 }

@@ -17,30 +17,32 @@ import (
 // fakeNetwork simulates a kernel that expires addresses, and neighbors that may answer probes.
 type fakeNetwork struct {
 	mu sync.Mutex
-	world
+	networkState
 }
 
 // networkState is the state that the test and the keeper modify.
-type world struct {
+type networkState struct {
 	began     time.Time
 	until     time.Time // when the address expires; zero: absent
 	permanent bool
 	dynamic   bool
 	other     net.HardwareAddr // answers for the address
 	broken    error            // of put and remove
-	lives     []time.Duration  // in the order in which they were set
+	lifetimes []time.Duration  // in the order in which they were set
 	queries   int
 	lost      func()
 	announced []time.Duration // since the beginning
 	stops     time.Duration   // simulated process pause before the next put
 }
 
-func (n *world) hasAddress() bool { return n.permanent || n.dynamic || time.Now().Before(n.until) }
+func (n *networkState) hasAddress() bool {
+	return n.permanent || n.dynamic || time.Now().Before(n.until)
+}
 
 func (n *fakeNetwork) findAddress(a netip.Prefix) (binding, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return binding{address: a, link: net.Interface{Name: "eth0"}, there: n.hasAddress(), permanent: n.permanent,
+	return binding{address: a, link: net.Interface{Name: "eth0"}, present: n.hasAddress(), permanent: n.permanent,
 		dynamic: n.dynamic}, nil
 }
 
@@ -54,7 +56,7 @@ func (n *fakeNetwork) putAddress(_ binding, life time.Duration) error {
 	defer n.mu.Unlock()
 	if n.broken == nil {
 		n.permanent, n.until = false, time.Now().Add(life)
-		n.lives = append(n.lives, life)
+		n.lifetimes = append(n.lifetimes, life)
 	}
 	return n.broken
 }
@@ -93,50 +95,50 @@ func (n *fakeNetwork) watchRemovals(_ <-chan struct{}, lost func()) error {
 const address = "10.0.0.9"
 
 // fixture is a keeper of one address in virtual time.
-type bench struct {
+type fixture struct {
 	*Keeper
 	network *fakeNetwork
 	began   time.Time
 }
 
 // kernelState returns the network's state once the keeper is idle.
-func (b bench) kernelState() world {
+func (b fixture) kernelState() networkState {
 	synctest.Wait()
 	b.network.mu.Lock()
 	defer b.network.mu.Unlock()
-	return b.network.world
+	return b.network.networkState
 }
 
-func (b bench) hasAddress() bool {
+func (b fixture) hasAddress() bool {
 	w := b.kernelState()
 	return w.hasAddress()
 }
 
 // changeNetwork simulates an external change to the network.
-func (b bench) changeNetwork(how func(w *world)) {
+func (b fixture) changeNetwork(how func(w *networkState)) {
 	b.network.mu.Lock()
 	defer b.network.mu.Unlock()
-	how(&b.network.world)
+	how(&b.network.networkState)
 }
 
-func (b bench) now() hold.Instant { return hold.Instant(time.Hour).Add(time.Since(b.began)) }
+func (b fixture) now() hold.Instant { return hold.Instant(time.Hour).Add(time.Since(b.began)) }
 
-func (b bench) newLease(left time.Duration) hold.Renew {
+func (b fixture) newLease(left time.Duration) hold.Renew {
 	return hold.Renew{Epoch: 1, Until: b.now().Add(left)}
 }
 
 // renewFor grants a lease of 2.7 s every 500 ms, for the given duration.
-func (b bench) renewFor(d time.Duration) {
+func (b fixture) renewFor(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(500 * time.Millisecond) {
 		b.Extend(b.newLease(2700 * time.Millisecond))
 	}
 }
 
-func withKeeper(t *testing.T, n *fakeNetwork, o Options, test func(t *testing.T, b bench)) {
+func withKeeper(t *testing.T, n *fakeNetwork, o Options, test func(t *testing.T, b fixture)) {
 	t.Helper()
 	virtualtime.Test(t, func(t *testing.T) {
 		n.began = time.Now()
-		b := bench{network: n, began: n.began}
+		b := fixture{network: n, began: n.began}
 		o.Clock, o.network = b.now, n
 		o.Addresses = []netip.Prefix{netip.MustParsePrefix(address + "/32")}
 		b.Keeper = Open(t.Context(), o)
@@ -146,8 +148,8 @@ func withKeeper(t *testing.T, n *fakeNetwork, o Options, test func(t *testing.T,
 }
 
 // The address is present while the lease is renewed, and is removed on expiry.
-func TestEndsWithTheRight(t *testing.T) {
-	withKeeper(t, &fakeNetwork{}, Options{}, func(t *testing.T, b bench) {
+func TestExpiresWithTheLease(t *testing.T) {
+	withKeeper(t, &fakeNetwork{}, Options{}, func(t *testing.T, b fixture) {
 		if time.Sleep(time.Minute); b.hasAddress() {
 			t.Fatal("added without a lease")
 		}
@@ -169,7 +171,7 @@ func TestEndsWithTheRight(t *testing.T) {
 func TestEndsWithoutTheAgent(t *testing.T) {
 	for _, millis := range []int{750, 2700, 3100, 3400, 11500} {
 		lease := time.Duration(millis) * time.Millisecond
-		withKeeper(t, &fakeNetwork{}, Options{}, func(t *testing.T, b bench) {
+		withKeeper(t, &fakeNetwork{}, Options{}, func(t *testing.T, b fixture) {
 			right := b.newLease(lease)
 			b.Extend(right)
 			time.Sleep(150 * time.Millisecond) // after the duplicate address probe
@@ -183,12 +185,12 @@ func TestEndsWithoutTheAgent(t *testing.T) {
 
 // A standalone primary gets a long but finite lifetime, which is shortened before the pair is armed.
 func TestSoleRight(t *testing.T) {
-	withKeeper(t, &fakeNetwork{}, Options{}, func(t *testing.T, b bench) {
+	withKeeper(t, &fakeNetwork{}, Options{}, func(t *testing.T, b fixture) {
 		b.Extend(hold.Renew{Epoch: 1, Endless: true})
 		if time.Sleep(2 * time.Hour); !b.hasAddress() || b.Bounded() {
 			t.Errorf("after two hours: present %t, bounded %t", b.hasAddress(), b.Bounded())
 		}
-		if left := time.Until(b.kernelState().until); left > soleLife || left < soleLife-2*soleRefreshInterval {
+		if left := time.Until(b.kernelState().until); left > soleLifetime || left < soleLifetime-2*soleRefreshInterval {
 			t.Errorf("it would stay for %v without its agent", left)
 		}
 		b.Extend(b.newLease(3 * time.Second))
@@ -200,17 +202,17 @@ func TestSoleRight(t *testing.T) {
 
 // Drop removes the address immediately, and retries on failure.
 func TestDrop(t *testing.T) {
-	withKeeper(t, &fakeNetwork{}, Options{}, func(t *testing.T, b bench) {
+	withKeeper(t, &fakeNetwork{}, Options{}, func(t *testing.T, b fixture) {
 		b.renewFor(time.Second)
 		if err := b.Drop(); err != nil || b.hasAddress() {
 			t.Errorf("dropped: %v, present %t", err, b.hasAddress())
 		}
 		b.renewFor(time.Second)
-		b.changeNetwork(func(w *world) { w.broken = errors.New("busy") })
+		b.changeNetwork(func(w *networkState) { w.broken = errors.New("busy") })
 		if err := b.Drop(); err == nil {
 			t.Error("no error although the address is still present")
 		}
-		b.changeNetwork(func(w *world) { w.broken = nil })
+		b.changeNetwork(func(w *networkState) { w.broken = nil })
 		if time.Sleep(retryDelay); b.hasAddress() {
 			t.Error("the removal was not retried")
 		}
@@ -221,17 +223,17 @@ func TestDrop(t *testing.T) {
 // briefly.
 func TestOthersAnswer(t *testing.T) {
 	stranger := net.HardwareAddr{2, 0, 0, 0, 0, 1}
-	withKeeper(t, &fakeNetwork{world: world{other: stranger}}, Options{}, func(t *testing.T, b bench) {
+	withKeeper(t, &fakeNetwork{networkState: networkState{other: stranger}}, Options{}, func(t *testing.T, b fixture) {
 		b.renewFor(5 * time.Second)
 		if trouble := b.Show()[0].Trouble; b.hasAddress() || !strings.Contains(trouble, stranger.String()) {
 			t.Errorf("present %t, trouble %q", b.hasAddress(), trouble)
 		}
-		b.changeNetwork(func(w *world) { w.other = nil })
+		b.changeNetwork(func(w *networkState) { w.other = nil })
 		if b.renewFor(2 * time.Second); !b.hasAddress() || b.Show()[0].Trouble != "" {
 			t.Error("not added after the other owner disappeared")
 		}
 	})
-	withKeeper(t, &fakeNetwork{world: world{other: stranger}}, Options{}, func(t *testing.T, b bench) {
+	withKeeper(t, &fakeNetwork{networkState: networkState{other: stranger}}, Options{}, func(t *testing.T, b fixture) {
 		b.HeldByPartner([]string{address, "10.0.0.10"})
 		b.Extend(b.newLease(3 * time.Second))
 		if time.Sleep(time.Millisecond); !b.hasAddress() || b.kernelState().queries > 0 {
@@ -244,13 +246,13 @@ func TestOthersAnswer(t *testing.T) {
 // An address is announced immediately, again once the former owner must have lost it, and then every minute. It
 // is also announced when it is restored after an external removal.
 func TestAnnounces(t *testing.T) {
-	withKeeper(t, &fakeNetwork{}, Options{}, func(t *testing.T, b bench) {
+	withKeeper(t, &fakeNetwork{}, Options{}, func(t *testing.T, b fixture) {
 		b.renewFor(4 * time.Minute)
 		if n := len(b.kernelState().announced); n < 6 || n > 8 || b.kernelState().announced[0] > 110*time.Millisecond {
 			t.Errorf("announced %v", b.kernelState().announced)
 		}
 		before := len(b.kernelState().announced)
-		b.changeNetwork(func(w *world) { w.until = time.Time{} })
+		b.changeNetwork(func(w *networkState) { w.until = time.Time{} })
 		if b.renewFor(time.Second); !b.hasAddress() || len(b.kernelState().announced) == before {
 			t.Errorf("after an external removal: present %t, announced %d times",
 				b.hasAddress(), len(b.kernelState().announced)-before)
@@ -261,12 +263,12 @@ func TestAnnounces(t *testing.T) {
 // An agent that is paused while adding the address, and resumes after lease expiry, removes it without announcing
 // it.
 func TestStoppedMeanwhile(t *testing.T) {
-	withKeeper(t, &fakeNetwork{world: world{stops: time.Minute}}, Options{}, func(t *testing.T, b bench) {
+	withKeeper(t, &fakeNetwork{networkState: networkState{stops: time.Minute}}, Options{}, func(t *testing.T, b fixture) {
 		b.Extend(b.newLease(3 * time.Second))
 		time.Sleep(time.Minute + time.Second)
-		if b.hasAddress() || len(b.kernelState().announced) > 0 || len(b.kernelState().lives) != 1 {
+		if b.hasAddress() || len(b.kernelState().announced) > 0 || len(b.kernelState().lifetimes) != 1 {
 			t.Errorf("present %t, announced %v, put %d times",
-				b.hasAddress(), b.kernelState().announced, len(b.kernelState().lives))
+				b.hasAddress(), b.kernelState().announced, len(b.kernelState().lifetimes))
 		}
 	})
 }
@@ -274,9 +276,11 @@ func TestStoppedMeanwhile(t *testing.T) {
 // At startup an existing address is kept with a lease, removed without one, and left alone if the instance is not
 // in a pair.
 func TestStart(t *testing.T) {
-	found := func() *fakeNetwork { return &fakeNetwork{world: world{until: time.Now().AddDate(100, 0, 0)}} }
+	found := func() *fakeNetwork {
+		return &fakeNetwork{networkState: networkState{until: time.Now().AddDate(100, 0, 0)}}
+	}
 	lasting := hold.Renew{Epoch: 1, Until: hold.Instant(time.Hour + 2*time.Second)}
-	withKeeper(t, found(), Options{Found: lasting}, func(t *testing.T, b bench) {
+	withKeeper(t, found(), Options{Found: lasting}, func(t *testing.T, b fixture) {
 		if time.Sleep(time.Second); !b.hasAddress() || b.kernelState().queries > 0 {
 			t.Errorf("with a valid lease: present %t, probed %d times", b.hasAddress(), b.kernelState().queries)
 		}
@@ -284,18 +288,18 @@ func TestStart(t *testing.T) {
 			t.Error("the address outlived the lease found at startup")
 		}
 	})
-	withKeeper(t, found(), Options{}, func(t *testing.T, b bench) {
+	withKeeper(t, found(), Options{}, func(t *testing.T, b fixture) {
 		if time.Sleep(time.Millisecond); b.hasAddress() {
 			t.Error("present without a lease")
 		}
 	})
 	free := Options{Free: true}
-	withKeeper(t, found(), free, func(t *testing.T, b bench) {
+	withKeeper(t, found(), free, func(t *testing.T, b fixture) {
 		if time.Sleep(time.Hour); !b.hasAddress() {
 			t.Error("removed from an instance without a pair")
 		}
 	})
-	withKeeper(t, &fakeNetwork{}, free, func(t *testing.T, b bench) {
+	withKeeper(t, &fakeNetwork{}, free, func(t *testing.T, b fixture) {
 		if time.Sleep(time.Hour); b.hasAddress() {
 			t.Error("added for an instance without a pair")
 		}
@@ -304,19 +308,19 @@ func TestStart(t *testing.T) {
 
 // An address from the host's own configuration is left alone until it is removed from there.
 func TestHostsOwn(t *testing.T) {
-	for _, n := range []*fakeNetwork{{world: world{dynamic: true}}, {world: world{permanent: true}}} {
-		withKeeper(t, n, Options{}, func(t *testing.T, b bench) {
+	for _, n := range []*fakeNetwork{{networkState: networkState{dynamic: true}}, {networkState: networkState{permanent: true}}} {
+		withKeeper(t, n, Options{}, func(t *testing.T, b fixture) {
 			if b.kernelState().dynamic {
 				b.renewFor(5 * time.Second)
 			}
 			time.Sleep(5 * time.Second)
-			if trouble := b.Show()[0].Trouble; len(b.kernelState().lives) > 0 || !strings.Contains(trouble, "ip address del") {
-				t.Errorf("lifetimes %v, trouble %q", b.kernelState().lives, trouble)
+			if trouble := b.Show()[0].Trouble; len(b.kernelState().lifetimes) > 0 || !strings.Contains(trouble, "ip address del") {
+				t.Errorf("lifetimes %v, trouble %q", b.kernelState().lifetimes, trouble)
 			}
 			if err := b.Drop(); err != nil || !b.hasAddress() {
 				t.Errorf("after expiry: present %t, %v", b.hasAddress(), err)
 			}
-			b.changeNetwork(func(w *world) { w.permanent, w.dynamic = false, false })
+			b.changeNetwork(func(w *networkState) { w.permanent, w.dynamic = false, false })
 			if b.renewFor(2 * time.Second); !b.hasAddress() || b.Show()[0].Trouble != "" {
 				t.Error("not added once it was free")
 			}
@@ -326,7 +330,7 @@ func TestHostsOwn(t *testing.T) {
 
 // An address that the kernel rejects does not prevent arming.
 func TestRefusedByTheKernel(t *testing.T) {
-	withKeeper(t, &fakeNetwork{world: world{broken: errors.New("permission denied")}}, Options{}, func(t *testing.T, b bench) {
+	withKeeper(t, &fakeNetwork{networkState: networkState{broken: errors.New("permission denied")}}, Options{}, func(t *testing.T, b fixture) {
 		b.Extend(hold.Renew{Epoch: 1, Endless: true})
 		time.Sleep(time.Second)
 		b.Extend(b.newLease(3 * time.Second))
@@ -338,10 +342,10 @@ func TestRefusedByTheKernel(t *testing.T) {
 
 // An address that is removed externally from a standalone primary is restored immediately.
 func TestTakenAway(t *testing.T) {
-	withKeeper(t, &fakeNetwork{}, Options{}, func(t *testing.T, b bench) {
+	withKeeper(t, &fakeNetwork{}, Options{}, func(t *testing.T, b fixture) {
 		b.Extend(hold.Renew{Epoch: 1, Endless: true})
 		time.Sleep(5 * time.Second)
-		b.changeNetwork(func(w *world) { w.until = time.Time{} })
+		b.changeNetwork(func(w *networkState) { w.until = time.Time{} })
 		b.kernelState().lost()
 		if time.Sleep(time.Millisecond); !b.hasAddress() {
 			t.Error("the address was not restored")

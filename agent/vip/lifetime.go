@@ -7,27 +7,27 @@ import (
 )
 
 const (
-	// soleLife is the address lifetime of a primary that needs no lease. It is long, so that a dead agent does not
+	// soleLifetime is the address lifetime of a primary that needs no lease. It is long, so that a dead agent does not
 	// soon cut off a healthy primary, but finite, because an operator may force a failover away from an
 	// unreachable host.
-	soleLife = 10 * time.Minute
+	soleLifetime = 10 * time.Minute
 	// soleRefreshInterval is how often that lifetime is refreshed.
 	soleRefreshInterval = time.Minute
 	// minRemaining is the least remaining lease time for which an address is extended. The kernel's minimum
 	// lifetime is one second.
-	shortest = 500 * time.Millisecond
+	minRemaining = 500 * time.Millisecond
 	// refreshMargin is how long before expiry an address is refreshed if its lifetime is shorter than the lease.
-	early = 250 * time.Millisecond
+	refreshMargin = 250 * time.Millisecond
 )
 
 // lifetime returns the address lifetime to set now, or 0 if too little of the lease is left. It rounds to
 // seconds, so the address expires at most half a second after r.Until, which is about the end of the lease.
 func lifetime(r hold.Renew, now hold.Instant) time.Duration {
 	if r.Endless {
-		return soleLife
+		return soleLifetime
 	}
 	left := r.Until.Sub(now)
-	if left < shortest {
+	if left < minRemaining {
 		return 0
 	}
 	return max(time.Second, left.Round(time.Second))
@@ -39,7 +39,7 @@ func nextRefresh(r hold.Renew, given hold.Instant, life time.Duration) hold.Inst
 		return given.Add(soleRefreshInterval)
 	}
 	if end := given.Add(life); end < r.Until {
-		return end.Add(-early)
+		return end.Add(-refreshMargin)
 	}
 	return r.Until
 }

@@ -17,13 +17,13 @@ type Location struct {
 func Locate(address netip.Prefix, interfaceName string) (Location, error) {
 	host := hostNetwork{name: interfaceName}
 	p, err := host.findAddress(address)
-	w := Location{Interface: p.link.Name, Here: p.there}
+	w := Location{Interface: p.link.Name, Here: p.present}
 	switch {
 	case err != nil:
 		return w, err
 	case p.permanent, p.dynamic:
 		return w, hostAddressError(p)
-	case !p.there:
+	case !p.present:
 		w.Other, err = host.probeOwner(p)
 	}
 	return w, err

@@ -38,7 +38,7 @@ func (n hostNetwork) findAddress(address netip.Prefix) (binding, error) {
 		bits, _ := a.Mask.Size()
 		subnet := netip.PrefixFrom(ip.Unmap(), bits)
 		if subnet.Addr() == address.Addr() {
-			p.address, p.there, p.permanent = subnet, true, uint32(a.ValidLft) == forever
+			p.address, p.present, p.permanent = subnet, true, uint32(a.ValidLft) == forever
 			p.dynamic = !p.permanent && a.PreferedLft > 0
 			index = a.LinkIndex
 			break
@@ -113,7 +113,7 @@ const (
 )
 
 func (hostNetwork) probeOwner(p binding) (net.HardwareAddr, error) {
-	if !p.hasNeighbours() {
+	if !p.hasNeighbors() {
 		return nil, nil
 	}
 	question := askARP
@@ -130,7 +130,7 @@ func (hostNetwork) probeOwner(p binding) (net.HardwareAddr, error) {
 }
 
 // hasNeighbors is false for tunnels and the loopback interface.
-func (p binding) hasNeighbours() bool {
+func (p binding) hasNeighbors() bool {
 	return len(p.link.HardwareAddr) > 0 && p.link.Flags&net.FlagLoopback == 0
 }
 
@@ -186,7 +186,7 @@ func askND(p binding) (net.HardwareAddr, error) {
 
 func (hostNetwork) announceAddress(p binding) error {
 	switch {
-	case !p.hasNeighbours():
+	case !p.hasNeighbors():
 		return nil
 	case p.address.Addr().Is6():
 		return announceND(p)

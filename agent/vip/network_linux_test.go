@@ -21,10 +21,10 @@ import (
 
 // childEnv makes the test binary act as an agent. Its value is "lifetime partner", where partner means that the
 // partner is known to have held the addresses.
-const childOf = "WITNESSD_VIP_CHILD"
+const childEnv = "WITNESSD_VIP_CHILD"
 
 func TestMain(m *testing.M) {
-	if what := os.Getenv(childOf); what != "" {
+	if what := os.Getenv(childEnv); what != "" {
 		if err := runChild(what); err != nil {
 			fmt.Println(err)
 			os.Exit(1)
@@ -94,7 +94,7 @@ func newLab(t *testing.T) lab {
 		l.runIP(fmt.Sprintf("-n %s link set %s up", space, device))
 		l.runIP(fmt.Sprintf("-n %s link set lo up", space))
 	}
-	l.eventually("the network is up", func() bool { return l.mac("10.77.0.2") != "" && l.mac("fd77::3") != "" })
+	l.eventually("the network is up", func() bool { return l.resolveMAC("10.77.0.2") != "" && l.resolveMAC("fd77::3") != "" })
 	// Until then an interface has no source address for neighbor discovery.
 	l.eventually("link-local addresses", func() bool {
 		return !strings.Contains(l.runIP("-n "+l.a+" addr")+l.runIP("-n "+l.b+" addr"), "tentative")
@@ -121,7 +121,7 @@ func (l lab) eventually(what string, is func() bool) {
 }
 
 // resolveMAC returns the MAC address to which the client resolves an address now, or "".
-func (l lab) mac(address string) string {
+func (l lab) resolveMAC(address string) string {
 	for range 20 {
 		_ = exec.Command("ip", "netns", "exec", l.client, "bash", "-c", "echo >/dev/udp/"+address+"/9").Run()
 		if mac := l.neighborEntry(address); mac != "" {
@@ -156,7 +156,7 @@ func (l lab) countAddresses(space string) int {
 func (l lab) startAgent(space, what string) (*exec.Cmd, *bufio.Scanner) {
 	l.t.Helper()
 	c := exec.Command("ip", "netns", "exec", space, os.Args[0])
-	c.Env = append(os.Environ(), childOf+"="+what)
+	c.Env = append(os.Environ(), childEnv+"="+what)
 	out, err := c.StdoutPipe()
 	if err != nil {
 		l.t.Fatal(err)
@@ -183,7 +183,7 @@ func TestAgentGone(t *testing.T) {
 			agent, _ := l.startAgent(l.a, life.String())
 			l.eventually("a has the addresses", func() bool { return l.countAddresses(l.a) == 2 })
 			for _, address := range []string{virtual4, virtual6} {
-				if got := l.mac(address); got != l.macOf(l.a) {
+				if got := l.resolveMAC(address); got != l.macOf(l.a) {
 					t.Errorf("%s is at %q, want a", address, got)
 				}
 			}
@@ -217,14 +217,14 @@ func TestTaken(t *testing.T) {
 	l := newLab(t)
 	l.runIP("-n " + l.client + " addr add " + virtual4 + "/32 dev eth0")
 	l.runIP("-n " + l.client + " addr add " + virtual6 + "/128 dev eth0 nodad")
-	_, says := l.startAgent(l.a, "3s")
-	for says.Scan() && strings.Count(says.Text(), l.macOf(l.client)) != 2 {
-		t.Log(says.Text())
+	_, output := l.startAgent(l.a, "3s")
+	for output.Scan() && strings.Count(output.Text(), l.macOf(l.client)) != 2 {
+		t.Log(output.Text())
 	}
 	if l.countAddresses(l.a) != 0 {
 		t.Error("taken from another machine")
 	}
-	if err := says.Err(); err != nil {
+	if err := output.Err(); err != nil {
 		t.Error(err)
 	}
 }

@@ -21,8 +21,8 @@ import (
 // DefaultDeviceTimeout is the time after which an unfed device reboots the host.
 const DefaultDeviceTimeout = 10 * time.Second
 
-// feeds is how often a watchdog is fed within its timeout. One feed may be lost, and another late.
-const feeds = 4
+// feedsPerTimeout is how often a watchdog is fed within its timeout. One feed may be lost, and another late.
+const feedsPerTimeout = 4
 
 // statusInterval limits how often the status is sent to systemd.
 const statusInterval = time.Second
@@ -48,11 +48,11 @@ type Watchdog struct {
 
 // target is one watchdog to feed.
 type target struct {
-	name  string
-	every time.Duration
-	limit time.Duration // 0: not known
-	feed  func() error
-	stop  func() error // for a clean shutdown
+	name     string
+	interval time.Duration
+	limit    time.Duration // 0: not known
+	feed     func() error
+	stop     func() error // for a clean shutdown
 
 	begun  bool
 	fed    time.Duration
@@ -88,7 +88,7 @@ func (w *Watchdog) openSystemd() error {
 	}
 	if limit > 0 {
 		w.targets = append(w.targets, &target{
-			name: "systemd", limit: limit, every: limit / feeds, stop: func() error { return nil },
+			name: "systemd", limit: limit, interval: limit / feedsPerTimeout, stop: func() error { return nil },
 			feed: func() error { return w.systemd.send(daemon.SdNotifyWatchdog) },
 		})
 	}
@@ -108,11 +108,12 @@ func (w *Watchdog) openDevice(options Options) error {
 		return fmt.Errorf("the host is not restarted when the agent hangs: %w", err)
 	}
 	limit, err := d.setTimeout(timeout)
-	every := timeout / feeds
+	every := timeout / feedsPerTimeout
 	if limit > 0 {
-		every = limit / feeds
+		every = limit / feedsPerTimeout
 	}
-	w.targets = append(w.targets, &target{name: options.Device, limit: limit, every: every, feed: d.feed, stop: d.disarm})
+	w.targets = append(w.targets,
+		&target{name: options.Device, limit: limit, interval: every, feed: d.feed, stop: d.disarm})
 	if err != nil {
 		return fmt.Errorf("it is not known when %s restarts the host: %w", options.Device, err)
 	}
@@ -123,7 +124,7 @@ func (w *Watchdog) openDevice(options Options) error {
 // at most once per statusInterval.
 func (w *Watchdog) Turn(ctx context.Context, now time.Duration, status func() string) {
 	for _, m := range w.targets {
-		if m.begun && now-m.fed < m.every {
+		if m.begun && now-m.fed < m.interval {
 			continue
 		}
 		m.begun, m.fed = true, now
@@ -144,19 +145,19 @@ func (w *Watchdog) Turn(ctx context.Context, now time.Duration, status func() st
 func (w *Watchdog) Next() time.Duration {
 	next := time.Duration(math.MaxInt64)
 	for _, m := range w.targets {
-		next = min(next, m.fed+m.every)
+		next = min(next, m.fed+m.interval)
 	}
 	return next
 }
 
 // recordFailure counts a failure. It logs only the first, because failures repeat every quarter of a timeout.
-func (w *Watchdog) recordFailure(ctx context.Context, err error, name string, told *bool) {
+func (w *Watchdog) recordFailure(ctx context.Context, err error, name string, logged *bool) {
 	if err == nil {
 		return
 	}
 	w.failures.Add(1)
-	if !*told {
-		*told = true
+	if !*logged {
+		*logged = true
 		w.log.ErrorContext(ctx, "watchdog not fed", "watchdog", name, "error", err)
 	}
 }
@@ -183,7 +184,7 @@ func (w *Watchdog) ExtendStop() {
 	}
 	extend := fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", stopExtension.Microseconds())
 	w.targets = append(w.targets, &target{
-		name: "systemd's stop timeout", every: stopExtension / feeds, stop: func() error { return nil },
+		name: "systemd's stop timeout", interval: stopExtension / feedsPerTimeout, stop: func() error { return nil },
 		feed: func() error { return w.systemd.send(extend) },
 	})
 }

@@ -26,7 +26,7 @@ type supervisor struct {
 }
 
 // newSupervisor sets the environment that systemd gives a service. A limit of 0 disables the watchdog.
-func supervise(t *testing.T, name string, limit time.Duration) *supervisor {
+func newSupervisor(t *testing.T, name string, limit time.Duration) *supervisor {
 	t.Helper()
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: name, Net: "unixgram"})
 	if err != nil {
@@ -79,9 +79,9 @@ func open(t *testing.T, o Options) *Watchdog {
 
 func status(text string) func() string { return func() string { return text } }
 
-func TestWhatSystemdHears(t *testing.T) {
+func TestSystemdNotifications(t *testing.T) {
 	for _, name := range []string{socketOf(t), "@witness-watchdog-test-" + strconv.Itoa(os.Getpid())} {
-		s := supervise(t, name, 2*time.Second)
+		s := newSupervisor(t, name, 2*time.Second)
 		w := open(t, Options{})
 		if got := w.Limit(); got != 2*time.Second {
 			t.Errorf("limit %v", got)
@@ -99,7 +99,7 @@ func TestWhatSystemdHears(t *testing.T) {
 // A running loop feeds four times per timeout, however fast it iterates. A stuck loop does not feed, even while
 // other goroutines run.
 func TestFedByTheLoopOnly(t *testing.T) {
-	s := supervise(t, socketOf(t), 2*time.Second)
+	s := newSupervisor(t, socketOf(t), 2*time.Second)
 	w := open(t, Options{})
 	virtualtime.Test(t, func(t *testing.T) {
 		turning, stop := context.WithCancel(t.Context())
@@ -140,8 +140,8 @@ func TestFedByTheLoopOnly(t *testing.T) {
 	})
 }
 
-func TestStatusIsToldAtMostOnceASecond(t *testing.T) {
-	s := supervise(t, socketOf(t), 0)
+func TestStatusIsRateLimited(t *testing.T) {
+	s := newSupervisor(t, socketOf(t), 0)
 	w := open(t, Options{})
 	if w.Limit() != 0 {
 		t.Errorf("limit %v without a watchdog", w.Limit())
@@ -160,7 +160,7 @@ func TestStatusIsToldAtMostOnceASecond(t *testing.T) {
 
 // TestChildrenDoNotFeed: a database or a hook that inherits the socket could keep a dead agent looking alive.
 func TestChildrenDoNotFeed(t *testing.T) {
-	supervise(t, socketOf(t), time.Second)
+	newSupervisor(t, socketOf(t), time.Second)
 	open(t, Options{})
 	out, err := exec.CommandContext(t.Context(), "/usr/bin/env").Output()
 	if err != nil {
@@ -175,7 +175,7 @@ func TestChildrenDoNotFeed(t *testing.T) {
 
 // Watchdog settings meant for the parent process are ignored.
 func TestForAnotherProcess(t *testing.T) {
-	supervise(t, socketOf(t), time.Second)
+	newSupervisor(t, socketOf(t), time.Second)
 	t.Setenv("WATCHDOG_PID", "1")
 	if w := open(t, Options{}); w.Limit() != 0 {
 		t.Errorf("limit %v", w.Limit())
@@ -197,7 +197,7 @@ func TestWithoutSystemd(t *testing.T) {
 
 func TestOddEnvironment(t *testing.T) {
 	for _, env := range [][2]string{{"NOTIFY_SOCKET", "vsock:2:1234"}, {"WATCHDOG_USEC", "soon"}, {"WATCHDOG_USEC", "-1"}} {
-		supervise(t, socketOf(t), time.Second)
+		newSupervisor(t, socketOf(t), time.Second)
 		t.Setenv(env[0], env[1])
 		w, err := Open(Options{})
 		if err == nil || w == nil || w.Limit() != 0 {
@@ -210,7 +210,7 @@ func TestOddEnvironment(t *testing.T) {
 
 // Failures are counted each time and logged once. A full or missing socket must not block the loop, which would
 // hang this test.
-func TestNobodyListens(t *testing.T) {
+func TestNotifyFailure(t *testing.T) {
 	tests := map[string]func(s *supervisor, w *Watchdog){
 		"gone": func(s *supervisor, _ *Watchdog) { _ = s.conn.Close() },
 		"full": func(_ *supervisor, w *Watchdog) {
@@ -221,7 +221,7 @@ func TestNobodyListens(t *testing.T) {
 	}
 	for name, spoil := range tests {
 		t.Run(name, func(t *testing.T) {
-			s := supervise(t, socketOf(t), time.Second)
+			s := newSupervisor(t, socketOf(t), time.Second)
 			var log bytes.Buffer
 			w := open(t, Options{Logger: slog.New(slog.NewTextHandler(&log, nil))})
 			spoil(s, w)
@@ -294,7 +294,7 @@ func TestCrashLeavesTheDeviceArmed(t *testing.T) {
 }
 
 func TestNoDevice(t *testing.T) {
-	s := supervise(t, socketOf(t), time.Second)
+	s := newSupervisor(t, socketOf(t), time.Second)
 	w, err := Open(Options{Device: filepath.Join(t.TempDir(), "none")})
 	if err == nil || !strings.Contains(err.Error(), "the host is not restarted when the agent hangs") {
 		t.Errorf("%v", err)
@@ -307,13 +307,13 @@ func TestNoDevice(t *testing.T) {
 
 // Only a loop iteration extends the stop timeout, so an agent that hangs during shutdown is killed.
 func TestExtendStop(t *testing.T) {
-	s := supervise(t, socketOf(t), 0)
+	s := newSupervisor(t, socketOf(t), 0)
 	w := open(t, Options{})
 	w.ExtendStop()
 	if got := s.readMessages(); len(got) > 0 {
 		t.Errorf("sent without a call of Turn: %q", got)
 	}
-	for _, now := range []time.Duration{time.Hour, time.Hour + stopExtension/feeds} {
+	for _, now := range []time.Duration{time.Hour, time.Hour + stopExtension/feedsPerTimeout} {
 		w.Turn(t.Context(), now, func() string { return "" })
 		if got := strings.Join(s.readMessages(), " "); !strings.Contains(got, "EXTEND_TIMEOUT_USEC=2000000") {
 			t.Errorf("at %v: %q", now, got)

@@ -70,14 +70,14 @@ type Listener struct {
 	net.Listener
 	o Options
 
-	accepted chan accepted
-	closing  chan struct{}
-	over     chan struct{} // signals a finished handshake; capacity 1
-	cpus     cpuSlots
-	work     sync.WaitGroup // the accept loop and the handshakes
+	accepted      chan accepted
+	closing       chan struct{}
+	handshakeDone chan struct{} // signals a finished handshake; capacity 1
+	cpus          cpuSlots
+	work          sync.WaitGroup // the accept loop and the handshakes
 
 	mu         sync.Mutex
-	begun      bool
+	started    bool
 	closed     bool
 	rejections reporter
 	handshakes connections
@@ -95,20 +95,20 @@ func Listen(l net.Listener, o Options) *Listener {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
 	return &Listener{Listener: l, o: o, accepted: make(chan accepted), closing: make(chan struct{}),
-		over: make(chan struct{}, 1), cpus: newCPUSlots(), rejections: reporter{turned: o.Turned, log: o.Log}}
+		handshakeDone: make(chan struct{}, 1), cpus: newCPUSlots(), rejections: reporter{onReject: o.Turned, log: o.Log}}
 }
 
 // Conn is an admitted connection.
 type Conn struct {
 	net.Conn
-	Info  identity.Info // Info.Peer is zero if the peer sent no certificate
-	leave func()
-	away  func(why string, err error)
+	Info    identity.Info // Info.Peer is zero if the peer sent no certificate
+	release func()
+	reject  func(why string, err error)
 }
 
 // Close implements net.Conn.
 func (g *Conn) Close() error {
-	g.leave()
+	g.release()
 	return g.Conn.Close()
 }
 
@@ -116,8 +116,8 @@ func (g *Conn) Close() error {
 // no connections.
 func (l *Listener) Accept() (net.Conn, error) {
 	l.mu.Lock()
-	if !l.begun && !l.closed {
-		l.begun = true
+	if !l.started && !l.closed {
+		l.started = true
 		l.work.Go(l.acceptLoop)
 	}
 	l.mu.Unlock()
@@ -163,20 +163,20 @@ func (l *Listener) startHandshake(bare net.Conn) {
 }
 
 // runHandshake authenticates and admits a peer.
-func (l *Listener) runHandshake(raw *silenceConn, shaking *entry) {
+func (l *Listener) runHandshake(raw *idleConn, shaking *entry) {
 	limits := l.o.Limits
 	if l.o.Late != nil {
 		time.Sleep(min(l.o.Late()/6, maxLateDelay))
 	}
 	conn, info, err := l.o.Identity.Server(raw, limits.Shake, l.o.Accept, l.o.Protocols...)
 	raw.releaseCPU()
-	there := l.removeConn(&l.handshakes, shaking)
+	present := l.removeConn(&l.handshakes, shaking)
 	select {
-	case l.over <- struct{}{}:
+	case l.handshakeDone <- struct{}{}:
 	default:
 	}
 	if err != nil {
-		if there { // otherwise it was counted on eviction
+		if present { // otherwise it was counted on eviction
 			l.reportRejection(raw, FailedHandshake, err)
 		}
 		return
@@ -184,31 +184,31 @@ func (l *Listener) runHandshake(raw *silenceConn, shaking *entry) {
 	if host := info.Peer.Name; info.Peer.Kind == identity.Host && l.o.Sent != nil {
 		raw.sent = func() { l.o.Sent(host) }
 	}
-	raw.in.Store(true)
+	raw.admitted.Store(true)
 	open := &entry{raw: raw, idle: raw.age, quotas: []quota{{info.Peer.URI().String(), limits.OpenOf(info.Peer)}}}
 	if info.Peer.IsZero() {
 		open.quotas = addressQuotas(raw.RemoteAddr(), limits.OpenOf(info.Peer), limits.Strangers)
 	}
-	if !there || !l.admitConn(&l.open, open, 0, Connections) {
+	if !present || !l.admitConn(&l.open, open, 0, Connections) {
 		_ = conn.Close()
 		return
 	}
-	g := &Conn{Conn: conn, Info: info, leave: func() { l.removeConn(&l.open, open) },
-		away: func(why string, err error) { l.reportRejection(raw, why, err) }}
+	g := &Conn{Conn: conn, Info: info, release: func() { l.removeConn(&l.open, open) },
+		reject: func(why string, err error) { l.reportRejection(raw, why, err) }}
 	if !l.deliverAccepted(accepted{conn: g}) {
 		_ = errors.Join(raw.Close(), g.Close()) // no close_notify: the peer may not be reading
 	}
 }
 
 // admitConn adds a connection and closes those that it evicts, or closes it if there is no room.
-func (l *Listener) admitConn(c *connections, e *entry, chance time.Duration, why string) bool {
+func (l *Listener) admitConn(c *connections, e *entry, minIdle time.Duration, why string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
 		_ = e.raw.Close() // Close has not seen it
 		return false
 	}
-	out, ok := c.addAndEvict(e, clock.Now(), chance)
+	out, ok := c.addAndEvict(e, clock.Now(), minIdle)
 	if !ok {
 		out = append(out, e)
 	}
@@ -220,7 +220,7 @@ func (l *Listener) admitConn(c *connections, e *entry, chance time.Duration, why
 }
 
 // removeConn returns false if the connection was already evicted.
-func (l *Listener) removeConn(c *connections, e *entry) (there bool) {
+func (l *Listener) removeConn(c *connections, e *entry) (present bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return c.remove(e)

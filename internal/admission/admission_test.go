@@ -18,34 +18,34 @@ import (
 // testListener is a loopback listener with low limits.
 type testListener struct {
 	*testing.T
-	house identitytest.House
-	l     *admission.Listener
+	ca identitytest.House
+	l  *admission.Listener
 
-	late   atomic.Int64
-	sent   atomic.Int64
-	mu     sync.Mutex
-	turned []string
+	late     atomic.Int64
+	sent     atomic.Int64
+	mu       sync.Mutex
+	rejected []string
 }
 
-func newPorch(t *testing.T) *testListener {
-	return newPorchFor(t, 2, 10*time.Second)
+func newTestListener(t *testing.T) *testListener {
+	return newListenerWithLimits(t, 2, 10*time.Second)
 }
 
 // newListenerWithLimits sets the number of concurrent handshakes and their timeout. A peer can be evicted after
 // idling for a twentieth of the timeout.
-func newPorchFor(t *testing.T, shakes int, shake time.Duration) *testListener {
+func newListenerWithLimits(t *testing.T, shakes int, shake time.Duration) *testListener {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &testListener{T: t, house: identitytest.New(t, "house")}
+	p := &testListener{T: t, ca: identitytest.New(t, "house")}
 	p.l = admission.Listen(l, admission.Options{
-		Identity: p.house.Keeper(identity.Node, "n1"), Sent: func(string) { p.sent.Add(1) },
+		Identity: p.ca.Keeper(identity.Node, "n1"), Sent: func(string) { p.sent.Add(1) },
 		Late: func() time.Duration { return time.Duration(p.late.Load()) },
 		Turned: func(why string) {
 			p.mu.Lock()
 			defer p.mu.Unlock()
-			p.turned = append(p.turned, why)
+			p.rejected = append(p.rejected, why)
 		},
 		Limits: admission.Limits{
 			Shake: shake, Chance: shake / 20, ShakesOfOne: shakes, Shakes: 5 * shakes, Strangers: 10,
@@ -67,7 +67,7 @@ func (p *testListener) takeRejections(what string, want ...string) {
 	var turned []string
 	for end := time.Now().Add(5 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		p.mu.Lock()
-		turned = slices.Clone(p.turned)
+		turned = slices.Clone(p.rejected)
 		p.mu.Unlock()
 		if len(turned) >= len(want) {
 			break
@@ -78,7 +78,7 @@ func (p *testListener) takeRejections(what string, want ...string) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.turned = nil
+	p.rejected = nil
 }
 
 func (p *testListener) dialRaw() net.Conn {
@@ -113,7 +113,7 @@ func isClosed(c net.Conn) bool {
 }
 
 func TestHandshakes(t *testing.T) {
-	p := newPorch(t)
+	p := newTestListener(t)
 	go func() { _, _ = p.l.Accept() }() // the first call starts the accept loop
 	silent := []net.Conn{p.dialRaw(), p.dialRaw(), p.dialRaw()}
 	p.takeRejections("a third at once", admission.Handshakes)
@@ -137,26 +137,26 @@ func TestHandshakes(t *testing.T) {
 
 // New connections are still admitted, one at a time, while existing ones keep the machine busy.
 func TestBusy(t *testing.T) {
-	p := newPorchFor(t, 10, 10*time.Second)
+	p := newListenerWithLimits(t, 10, 10*time.Second)
 	p.late.Store(int64(150 * time.Millisecond))
 	begun := time.Now()
 	for range 4 {
-		p.connectAs(p.house.Keeper(identity.Host, "db1"))
+		p.connectAs(p.ca.Keeper(identity.Host, "db1"))
 	}
 	if took := time.Since(begun); took < 90*time.Millisecond {
 		t.Errorf("four were admitted in %v", took)
 	}
 }
 
-func TestGuests(t *testing.T) {
-	p := newPorch(t)
-	db1 := p.house.Keeper(identity.Host, "db1")
+func TestConnectionLimits(t *testing.T) {
+	p := newTestListener(t)
+	db1 := p.ca.Keeper(identity.Host, "db1")
 	oldest, guest := p.connectAs(db1)
 	if guest.Info.Peer.Name != "db1" {
 		t.Errorf("peer is %v", guest.Info.Peer)
 	}
 	_, second := p.connectAs(db1)
-	p.connectAs(p.house.Keeper(identity.Host, "db2"))
+	p.connectAs(p.ca.Keeper(identity.Host, "db2"))
 	p.takeRejections("two of one identity, one of another")
 	_ = second.Close()
 	p.connectAs(db1)
@@ -170,12 +170,12 @@ func TestGuests(t *testing.T) {
 	p.takeRejections("no TLS", admission.FailedHandshake)
 }
 
-// TestReunion: in a reconnect storm on a slow machine, far more peers connect than can handshake at once. All
+// TestReconnectStorm: in a reconnect storm on a slow machine, far more peers connect than can handshake at once. All
 // must succeed on their first connection, because retries would delay the rest.
-func TestReunion(t *testing.T) {
-	p := newPorchFor(t, 256, time.Minute)
+func TestReconnectStorm(t *testing.T) {
+	p := newListenerWithLimits(t, 256, time.Minute)
 	go p.serve()
-	db1 := p.house.Keeper(identity.Host, "db1")
+	db1 := p.ca.Keeper(identity.Host, "db1")
 	var coming sync.WaitGroup
 	for range 400 {
 		coming.Go(func() {
@@ -189,13 +189,13 @@ func TestReunion(t *testing.T) {
 }
 
 // Idle peers delay others only briefly, even if they fill all handshake slots.
-func TestSilentCrowd(t *testing.T) {
-	p := newPorchFor(t, 256, 10*time.Second)
+func TestIdlePeers(t *testing.T) {
+	p := newListenerWithLimits(t, 256, 10*time.Second)
 	go p.serve()
 	for range admission.ServedAtOnce() {
 		p.dialRaw()
 	}
-	if err := p.tryConnect(p.house.Keeper(identity.Host, "db1"), 3*time.Second); err != nil {
+	if err := p.tryConnect(p.ca.Keeper(identity.Host, "db1"), 3*time.Second); err != nil {
 		t.Error(err)
 	}
 }
@@ -228,9 +228,9 @@ func (p *testListener) tryConnect(who *identity.Keeper, timeout time.Duration) e
 
 // A peer may queue for a CPU slot for longer than the handshake timeout and still be admitted. A peer that
 // disconnects while queued is skipped.
-func TestTurns(t *testing.T) {
+func TestCPUSlots(t *testing.T) {
 	const shake = 300 * time.Millisecond
-	p := newPorchFor(t, 2, shake)
+	p := newListenerWithLimits(t, 2, shake)
 	free := p.l.Occupy()
 	admitted := make(chan string, 2)
 	go func() {
@@ -240,12 +240,12 @@ func TestTurns(t *testing.T) {
 	}()
 	hello := make(chan struct{}, 2)
 	for _, name := range []string{"db1", "db2"} {
-		raw := &heard{Conn: p.dialRaw(), said: hello}
+		raw := &signalingConn{Conn: p.dialRaw(), signal: hello}
 		timeout := 10 * time.Second
 		if name == "db1" {
 			timeout = shake
 		}
-		who := p.house.Keeper(identity.Host, name)
+		who := p.ca.Keeper(identity.Host, name)
 		done := make(chan error, 1)
 		go func() {
 			_, err := who.Client(raw, timeout, identity.Only(identity.Node))
@@ -271,15 +271,15 @@ func TestTurns(t *testing.T) {
 }
 
 // signalingConn signals when data is sent.
-type heard struct {
+type signalingConn struct {
 	net.Conn
-	said chan<- struct{}
+	signal chan<- struct{}
 }
 
-func (h *heard) Write(b []byte) (int, error) {
+func (h *signalingConn) Write(b []byte) (int, error) {
 	n, err := h.Conn.Write(b)
 	select {
-	case h.said <- struct{}{}:
+	case h.signal <- struct{}{}:
 	default:
 	}
 	return n, err
@@ -288,9 +288,9 @@ func (h *heard) Write(b []byte) (int, error) {
 // Messages from nodes and users must not queue behind thousands of heartbeats.
 func TestOnlyHostsAreHeldUp(t *testing.T) {
 	for kind, want := range map[identity.Kind]int64{identity.Host: 1, identity.Node: 0} {
-		p := newPorch(t)
-		there, here := p.connectAs(p.house.Keeper(kind, "x"))
-		if _, err := there.Write([]byte{1}); err != nil {
+		p := newTestListener(t)
+		present, here := p.connectAs(p.ca.Keeper(kind, "x"))
+		if _, err := present.Write([]byte{1}); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := here.Read(make([]byte, 1)); err != nil || p.sent.Load() != want {

@@ -10,7 +10,7 @@ import (
 
 // connections indexes connections by quota name.
 type connections struct {
-	of map[string][]*entry
+	byQuota map[string][]*entry
 }
 
 // entry is a tracked connection.
@@ -28,14 +28,14 @@ type quota struct {
 
 // addAndEvict adds a connection and returns those to evict. It rejects the new connection instead if one of them
 // has been idle for less than minIdle.
-func (c *connections) addAndEvict(e *entry, now time.Time, chance time.Duration) (out []*entry, ok bool) {
+func (c *connections) addAndEvict(e *entry, now time.Time, minIdle time.Duration) (out []*entry, ok bool) {
 	for _, p := range e.quotas {
-		there := c.of[p.name]
-		if len(there) < p.limit {
+		present := c.byQuota[p.name]
+		if len(present) < p.limit {
 			continue
 		}
-		last := slices.MaxFunc(there, func(a, b *entry) int { return cmp.Compare(a.idle(now), b.idle(now)) })
-		if last.idle(now) < chance {
+		last := slices.MaxFunc(present, func(a, b *entry) int { return cmp.Compare(a.idle(now), b.idle(now)) })
+		if last.idle(now) < minIdle {
 			return nil, false
 		}
 		if !slices.Contains(out, last) {
@@ -45,33 +45,33 @@ func (c *connections) addAndEvict(e *entry, now time.Time, chance time.Duration)
 	for _, other := range out {
 		c.remove(other)
 	}
-	if c.of == nil {
-		c.of = make(map[string][]*entry)
+	if c.byQuota == nil {
+		c.byQuota = make(map[string][]*entry)
 	}
 	for _, p := range e.quotas {
-		c.of[p.name] = append(c.of[p.name], e)
+		c.byQuota[p.name] = append(c.byQuota[p.name], e)
 	}
 	return out, true
 }
 
 // remove removes a connection and reports whether it was present.
-func (c *connections) remove(e *entry) (there bool) {
+func (c *connections) remove(e *entry) (present bool) {
 	for _, p := range e.quotas {
-		all := c.of[p.name]
+		all := c.byQuota[p.name]
 		i := slices.Index(all, e)
 		if i < 0 {
 			continue
 		}
-		there = true
-		if c.of[p.name] = slices.Delete(all, i, i+1); len(all) == 1 {
-			delete(c.of, p.name)
+		present = true
+		if c.byQuota[p.name] = slices.Delete(all, i, i+1); len(all) == 1 {
+			delete(c.byQuota, p.name)
 		}
 	}
-	return there
+	return present
 }
 
 func (c *connections) forEach(do func(*entry)) {
-	for _, all := range c.of {
+	for _, all := range c.byQuota {
 		for _, e := range all {
 			do(e)
 		}

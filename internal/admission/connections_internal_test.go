@@ -9,7 +9,7 @@ import (
 // At a limit the oldest connection is evicted if it has been idle long enough. Otherwise the new one is rejected.
 func TestConnections(t *testing.T) {
 	var c connections
-	there := map[string]*entry{}
+	present := map[string]*entry{}
 	for _, step := range []struct {
 		at     int // seconds
 		name   string
@@ -28,14 +28,14 @@ func TestConnections(t *testing.T) {
 	} {
 		came := time.Unix(int64(step.at), 0)
 		e := &entry{quotas: step.places, idle: func(now time.Time) time.Duration { return now.Sub(came) }}
-		there[step.name] = e
+		present[step.name] = e
 		out, ok := c.addAndEvict(e, came, 5*time.Second)
 		if !ok {
 			out = []*entry{e}
 		}
 		var names []string
 		for _, o := range out {
-			for name, e := range there {
+			for name, e := range present {
 				if e == o {
 					names = append(names, name)
 				}
@@ -46,12 +46,12 @@ func TestConnections(t *testing.T) {
 		}
 	}
 	for name, want := range map[string]bool{"a1": false, "a3": false, "b3": true, "c1": true, "d1": true} {
-		if c.remove(there[name]) != want {
+		if c.remove(present[name]) != want {
 			t.Errorf("%s present: %t", name, !want)
 		}
 	}
-	if len(c.of) > 0 {
-		t.Errorf("%v is left", c.of)
+	if len(c.byQuota) > 0 {
+		t.Errorf("%v is left", c.byQuota)
 	}
 }
 

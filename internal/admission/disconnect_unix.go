@@ -12,7 +12,7 @@ import (
 
 // hasDisconnected reports whether the peer has closed the connection and all its data has been read. It consumes
 // no data and does not block.
-func hasLeft(c net.Conn) bool {
+func hasDisconnected(c net.Conn) bool {
 	s, ok := c.(syscall.Conn)
 	if !ok {
 		return false

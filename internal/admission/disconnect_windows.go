@@ -3,4 +3,4 @@ package admission
 import "net"
 
 // hasDisconnected cannot detect a disconnect on Windows.
-func hasLeft(net.Conn) bool { return false }
+func hasDisconnected(net.Conn) bool { return false }

@@ -62,7 +62,7 @@ func (c *frameWatcher) Write(b []byte) (int, error) {
 		c.rest, rest = c.rest-n, rest[n:]
 		if c.rest == 0 {
 			if why, err := parseRefusal(c.start); err != nil {
-				c.away(why, err)
+				c.reject(why, err)
 			}
 			c.start = c.start[:0]
 		}

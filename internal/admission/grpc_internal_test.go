@@ -17,8 +17,8 @@ type sink struct {
 
 func (s *sink) Write(b []byte) (int, error) { return s.got.Write(b) }
 
-// TestConversation writes frames in pieces of every size, as gRPC's buffer may cut them.
-func TestConversation(t *testing.T) {
+// TestFrameWatcher writes frames in pieces of every size, as gRPC's buffer may cut them.
+func TestFrameWatcher(t *testing.T) {
 	var frames bytes.Buffer
 	f := http2.NewFramer(&frames, nil)
 	for _, err := range []error{
@@ -39,7 +39,7 @@ func TestConversation(t *testing.T) {
 	for size := 1; size <= frames.Len(); size++ {
 		var turned []string
 		to := &sink{}
-		c := &frameWatcher{Conn: &Conn{Conn: to, away: func(why string, _ error) { turned = append(turned, why) }}}
+		c := &frameWatcher{Conn: &Conn{Conn: to, reject: func(why string, _ error) { turned = append(turned, why) }}}
 		for piece := range slices.Chunk(frames.Bytes(), size) {
 			if n, err := c.Write(piece); n != len(piece) || err != nil {
 				t.Fatalf("write of %d: %d, %v", len(piece), n, err)

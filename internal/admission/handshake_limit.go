@@ -19,7 +19,7 @@ func (l *Listener) waitForHandshakeSlot() bool {
 	silence := l.o.Limits.Chance / 4
 	for l.activeHandshakes(silence) >= handshakesPerCPU*runtime.GOMAXPROCS(0) {
 		select {
-		case <-l.over:
+		case <-l.handshakeDone:
 		case <-time.After(silence / 4):
 		case <-l.closing:
 			return false
@@ -33,7 +33,7 @@ func (l *Listener) activeHandshakes(silence time.Duration) (n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	at := clock.Now()
-	for _, e := range l.handshakes.of[""] {
+	for _, e := range l.handshakes.byQuota[""] {
 		if e.idle(at) < silence {
 			n++
 		}
@@ -47,11 +47,11 @@ type cpuSlots chan struct{}
 
 func newCPUSlots() cpuSlots { return make(cpuSlots, max(1, runtime.GOMAXPROCS(0)/2)) }
 
-var errLeft = errors.New("the peer disconnected while its handshake was queued")
+var errDisconnected = errors.New("the peer disconnected while its handshake was queued")
 
 // acquireCPU waits for a slot. It fails if the peer has disconnected meanwhile, so that queued peers do not wait
 // for useless work.
-func (c *silenceConn) acquireCPU() error {
+func (c *idleConn) acquireCPU() error {
 	began := clock.Now()
 	c.cpus <- struct{}{}
 	c.holdsCPU = true
@@ -60,13 +60,13 @@ func (c *silenceConn) acquireCPU() error {
 			return err
 		}
 	}
-	if hasLeft(c.Conn) {
-		return errLeft
+	if hasDisconnected(c.Conn) {
+		return errDisconnected
 	}
 	return nil
 }
 
-func (c *silenceConn) releaseCPU() {
+func (c *idleConn) releaseCPU() {
 	if c.holdsCPU {
 		c.holdsCPU = false
 		<-c.cpus
@@ -74,8 +74,8 @@ func (c *silenceConn) releaseCPU() {
 }
 
 // SetDeadline implements net.Conn.
-func (c *silenceConn) SetDeadline(t time.Time) error {
-	if !c.in.Load() {
+func (c *idleConn) SetDeadline(t time.Time) error {
+	if !c.admitted.Load() {
 		c.deadline = t
 	}
 	return c.Conn.SetDeadline(t)

@@ -17,12 +17,12 @@ const Web = "http"
 
 // Limits of the HTTP server. Responses are small, so timeouts are short.
 const (
-	webRead    = 2 * time.Second
-	webWrite   = 10 * time.Second
-	webIdle    = time.Minute
-	webHeaders = 16 << 10
-	webOfOne   = 512 // connections from one address
-	webOfAll   = 1024
+	webReadTimeout        = 2 * time.Second
+	webWriteTimeout       = 10 * time.Second
+	webIdleTimeout        = time.Minute
+	webMaxHeaderBytes     = 16 << 10
+	webMaxConnsPerAddress = 512 // connections from one address
+	webMaxConns           = 1024
 )
 
 // NewHTTPServer returns a plain HTTP server for metrics, health and role endpoints. Clients are unauthenticated, so
@@ -32,46 +32,48 @@ func NewHTTPServer(h http.Handler, turned func(why string), log *slog.Logger) *h
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	v := &webConns{there: make(map[net.Conn]*webConn), tell: reporter{turned: turned, log: log}}
+	v := &webConns{byConn: make(map[net.Conn]*webConn), rejections: reporter{onReject: turned, log: log}}
 	return &http.Server{
 		Handler: v.wrapHandler(h), ConnContext: v.onConnect, ConnState: v.onStateChange,
-		ReadTimeout: webRead, WriteTimeout: webWrite, IdleTimeout: webIdle, MaxHeaderBytes: webHeaders,
+		ReadTimeout: webReadTimeout, WriteTimeout: webWriteTimeout, IdleTimeout: webIdleTimeout,
+		MaxHeaderBytes: webMaxHeaderBytes,
 	}
 }
 
 type webConns struct {
-	mu    sync.Mutex
-	open  connections
-	there map[net.Conn]*webConn
-	tell  reporter
+	mu         sync.Mutex
+	open       connections
+	byConn     map[net.Conn]*webConn
+	rejections reporter
 }
 
 // webConn is a connection to the HTTP server. It is guarded by webConns.mu.
 type webConn struct {
 	entry
-	since    time.Time // accept time, or time of the last response
-	answered bool      // a request is in progress
+	since     time.Time // accept time, or time of the last response
+	inRequest bool      // a request is in progress
 }
 
-type visitorKey struct{}
+type webConnKey struct{}
 
 // onConnect is called for each connection before it is served.
 func (v *webConns) onConnect(ctx context.Context, raw net.Conn) context.Context {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	one := &webConn{since: clock.Now()}
-	one.entry = entry{raw: raw, quotas: addressQuotas(raw.RemoteAddr(), webOfOne, webOfAll), idle: one.idleTime}
+	one.entry = entry{raw: raw, quotas: addressQuotas(raw.RemoteAddr(), webMaxConnsPerAddress, webMaxConns),
+		idle: one.idleTime}
 	out, _ := v.open.addAndEvict(&one.entry, one.since, 0)
-	v.there[raw] = one
+	v.byConn[raw] = one
 	for _, other := range out {
 		_ = other.raw.Close() // its goroutine gets an error
-		v.tell.reportRejection(other.raw, Web, fmt.Errorf("%s: %w", other.quotas[0].name, errTooManyConns))
+		v.rejections.reportRejection(other.raw, Web, fmt.Errorf("%s: %w", other.quotas[0].name, errTooManyConns))
 	}
-	return context.WithValue(ctx, visitorKey{}, one)
+	return context.WithValue(ctx, webConnKey{}, one)
 }
 
 func (v *webConn) idleTime(at time.Time) time.Duration {
-	if v.answered {
+	if v.inRequest {
 		return 0
 	}
 	return at.Sub(v.since)
@@ -83,15 +85,15 @@ func (v *webConns) onStateChange(raw net.Conn, state http.ConnState) {
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if one := v.there[raw]; one != nil {
+	if one := v.byConn[raw]; one != nil {
 		v.open.remove(&one.entry)
-		delete(v.there, raw)
+		delete(v.byConn, raw)
 	}
 }
 
 func (v *webConns) wrapHandler(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if one, ok := r.Context().Value(visitorKey{}).(*webConn); ok {
+		if one, ok := r.Context().Value(webConnKey{}).(*webConn); ok {
 			v.setActive(one, true)
 			defer v.setActive(one, false)
 		}
@@ -102,5 +104,5 @@ func (v *webConns) wrapHandler(h http.Handler) http.Handler {
 func (v *webConns) setActive(one *webConn, yes bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	one.answered, one.since = yes, clock.Now()
+	one.inRequest, one.since = yes, clock.Now()
 }

@@ -21,7 +21,7 @@ import (
 // reading the child's output.
 func TestSession(t *testing.T) {
 	if what := os.Getenv("SESSION_TEST"); what != "" {
-		os.Exit(child(what))
+		os.Exit(runChild(what))
 	}
 	// Installing a handler gives children the default disposition, even if the tests run under nohup.
 	hangUps := make(chan os.Signal, 1)
@@ -64,7 +64,7 @@ func TestSession(t *testing.T) {
 }
 
 // runChild returns 3 if it noticed the end of its session, and 4 otherwise.
-func child(what string) int {
+func runChild(what string) int {
 	ctx := context.Background()
 	if what == "within" {
 		ctx = hangup.CancelOnHangup(ctx)

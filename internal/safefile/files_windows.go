@@ -30,8 +30,8 @@ func Read(path string) ([]byte, error) {
 
 const (
 	// renameTries bounds the retries while another process, such as a virus scanner, has the file open.
-	renameTries = 20
-	renamePause = 5 * time.Millisecond
+	renameTries      = 20
+	renameRetryDelay = 5 * time.Millisecond
 )
 
 // rename replaces a file and waits until the change is on disk, because Windows cannot sync a directory.
@@ -49,7 +49,7 @@ func rename(from, to string) error {
 		if !errors.Is(err, windows.ERROR_ACCESS_DENIED) && !errors.Is(err, windows.ERROR_SHARING_VIOLATION) {
 			break
 		}
-		time.Sleep(renamePause)
+		time.Sleep(renameRetryDelay)
 	}
 	return err
 }

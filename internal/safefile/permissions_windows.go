@@ -16,7 +16,8 @@ import (
 const DataDir = `C:\ProgramData\witnessd`
 
 // PermissionRemedy is the remedy for files that other users can read.
-const PermissionRemedy = "witness-agent service install gives " + DataDir + " to administrators and the agent's account " +
+const PermissionRemedy = "witness-agent service install gives " + DataDir +
+	" to administrators and the agent's account " +
 	"only; for another directory see icacls"
 
 // RestrictDataDir creates the agent's directory and restricts it and its contents to SYSTEM, administrators and

@@ -89,7 +89,7 @@ func TestErrorsNameLineKeyAndRemedy(t *testing.T) {
 	}
 }
 
-func numbered(n int, format string) string {
+func repeatNumbered(n int, format string) string {
 	var b strings.Builder
 	for i := range n {
 		fmt.Fprintf(&b, format, i, i+1)
@@ -109,8 +109,8 @@ func TestLimits(t *testing.T) {
 		"dashes":              {repeat("- ", 40_000), "16 levels"},
 		"explicit keys":       {repeat("? ", 40_000), "16 levels"},
 		"keys on one line":    {repeat("a: ", 40_000), "16 levels"},
-		"keys":                {"map:\n" + numbered(20_000, "  k%d: %d\n"), "1000 keys"},
-		"keys in braces":      {"map: {" + numbered(20_000, "k%d: %d, ") + "}", "1000 keys"},
+		"keys":                {"map:\n" + repeatNumbered(20_000, "  k%d: %d\n"), "1000 keys"},
+		"keys in braces":      {"map: {" + repeatNumbered(20_000, "k%d: %d, ") + "}", "1000 keys"},
 		"long key":            {repeat("k", 500_000) + ": [" + repeat("a, ", 10_000) + "]", "128 bytes"},
 		"items":               {"list: [" + repeat("a,", 90_000) + "]", "20000 keys and values"},
 		"long list":           {"items: [" + repeat("{},", 19_000) + "]", "5000 items"},
@@ -119,15 +119,15 @@ func TestLimits(t *testing.T) {
 		"tabs":                {`text: "` + repeat("\t", 1_000_000) + `a"`, "<< or tabs"},
 		"tags":                {"text: " + repeat("!a ", 40_000), "1000 anchors"},
 		"alias bomb": {
-			"x: &a0 [a, a]\n" + numbered(30, "k%[2]d: &a%[2]d [*a%[1]d, *a%[1]d]\n"), "values, with aliases expanded",
+			"x: &a0 [a, a]\n" + repeatNumbered(30, "k%[2]d: &a%[2]d [*a%[1]d, *a%[1]d]\n"), "values, with aliases expanded",
 		},
 		"merge bomb": {
-			"items:\n- &a0 {}\n" + numbered(30, "- &a%[2]d {<<: [*a%[1]d, *a%[1]d]}\n"), "values, with aliases expanded",
+			"items:\n- &a0 {}\n" + repeatNumbered(30, "- &a%[2]d {<<: [*a%[1]d, *a%[1]d]}\n"), "values, with aliases expanded",
 		},
 		"aliases of a long text": {"list: [&a " + repeat("x", 500_000) + repeat(", *a", 900) + "]", "1 MiB, with aliases"},
 
 		"allowed: comments":   {repeat("# -------- ok: [a] --\n", 45_000) + "text: a", ""},
-		"allowed: keys":       {"items:\n" + repeat("- map:\n"+numbered(1000, "    k%d: %d\n"), 9), ""},
+		"allowed: keys":       {"items:\n" + repeat("- map:\n"+repeatNumbered(1000, "    k%d: %d\n"), 9), ""},
 		"allowed: no values":  {"items:\n" + repeat("- text:\n", 4000), ""},
 		"allowed: items":      {"list: [" + repeat("\ufffd, ", 4_900) + "a]", ""},
 		"allowed: long text":  {"text: " + repeat("x ", 500_000), ""},
@@ -167,7 +167,7 @@ func TestReadRefusesLargeFiles(t *testing.T) {
 
 func TestProblemsFitOnAScreen(t *testing.T) {
 	problems := []string{"host (" + strings.Repeat("x", 100_000) + ") must be shorter"}
-	got := textfile.JoinProblems(append(problems, strings.Fields(numbered(500, "%d-%d "))...)).Error()
+	got := textfile.JoinProblems(append(problems, strings.Fields(repeatNumbered(500, "%d-%d "))...)).Error()
 	if len(got) > 1000 || !strings.Contains(got, "must be shorter; 0-1") || !strings.HasSuffix(got, "and 481 more") {
 		t.Errorf("got %.2000s", got)
 	}

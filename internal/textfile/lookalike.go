@@ -18,15 +18,15 @@ const (
 )
 
 // sourceText is the text of a configuration file.
-type typed struct {
+type sourceText struct {
 	lines   []string
 	invalid []bool // lines with invalid UTF-8
 	tokens  token.Tokens
 }
 
 // newSourceText requires text with LF line endings.
-func newTyped(text string) typed {
-	t := typed{lines: strings.Split(text, "\n"), tokens: lexer.Tokenize(text)}
+func newSourceText(text string) sourceText {
+	t := sourceText{lines: strings.Split(text, "\n"), tokens: lexer.Tokenize(text)}
 	for _, line := range t.lines {
 		t.invalid = append(t.invalid, !utf8.ValidString(line))
 	}
@@ -36,7 +36,7 @@ func newTyped(text string) typed {
 // checkLookalikes finds characters that YAML would silently misread: invalid UTF-8, which it replaces, and
 // typographic quotes and spaces, which become part of the value. Comments are ignored, and quoted values are
 // taken as intended.
-func (t typed) checkLookalikes() error {
+func (t sourceText) checkLookalikes() error {
 	for _, one := range t.tokens {
 		if one.Type == token.CommentType {
 			continue
@@ -64,7 +64,7 @@ func (t typed) checkLookalikes() error {
 }
 
 // explainError finds the character, if any, that probably caused an error on a line.
-func (t typed) explainError(line int, syntax bool) error {
+func (t sourceText) explainError(line int, syntax bool) error {
 	if syntax {
 		if bad := t.checkLineStarts(line); bad != nil {
 			return bad
@@ -93,7 +93,7 @@ func (t typed) explainError(line int, syntax bool) error {
 }
 
 // checkLineStarts looks for invalid characters at the start of each line, up to the line after an error.
-func (t typed) checkLineStarts(line int) error {
+func (t sourceText) checkLineStarts(line int) error {
 	for n, text := range t.lines[:min(line+1, len(t.lines))] {
 		rest := strings.TrimLeft(text, " \t")
 		tab := strings.IndexByte(text[:len(text)-len(rest)], '\t')
@@ -160,14 +160,14 @@ func errorAt(at *token.Token, format string, args ...any) positionError {
 }
 
 // onInvalidLine reports whether one of a token's lines is not UTF-8.
-func (t typed) onInvalidLine(one *token.Token) bool {
+func (t sourceText) onInvalidLine(one *token.Token) bool {
 	first := min(max(one.Position.Line, 1), len(t.lines))
 	last := min(first+strings.Count(one.Origin, "\n"), len(t.lines))
 	return slices.Contains(t.invalid[first-1:last], true)
 }
 
 // errorAtRune returns an error at the first occurrence of a character, searching from the start of a token.
-func (t typed) errorAtRune(one *token.Token, r rune, what string) error {
+func (t sourceText) errorAtRune(one *token.Token, r rune, what string) error {
 	from := one.Position.Column
 	for n := max(one.Position.Line, 1); n <= len(t.lines); n++ {
 		column := 0

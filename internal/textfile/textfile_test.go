@@ -16,23 +16,23 @@ import (
 
 // The encodings in which programs save text.
 var (
-	littleEndian = func(s string) []byte { return wide(binary.LittleEndian, "\ufeff"+s) }
-	bigEndian    = func(s string) []byte { return wide(binary.BigEndian, "\ufeff"+s) }
+	littleEndian = func(s string) []byte { return encodeUTF16(binary.LittleEndian, "\ufeff"+s) }
+	bigEndian    = func(s string) []byte { return encodeUTF16(binary.BigEndian, "\ufeff"+s) }
 	savedAs      = map[string]func(string) []byte{
 		"Linux editor":             func(s string) []byte { return []byte(s) },
-		"PowerShell 5, Out-File":   func(s string) []byte { return littleEndian(crlf(s)) },
-		"Notepad, Unicode":         func(s string) []byte { return littleEndian(crlf(s)) },
-		"Notepad, big endian":      func(s string) []byte { return bigEndian(crlf(s)) },
-		"Notepad, UTF-8 with BOM":  func(s string) []byte { return []byte("\ufeff" + crlf(s)) },
-		"Notepad, UTF-8":           func(s string) []byte { return []byte(crlf(s)) },
+		"PowerShell 5, Out-File":   func(s string) []byte { return littleEndian(toCRLF(s)) },
+		"Notepad, Unicode":         func(s string) []byte { return littleEndian(toCRLF(s)) },
+		"Notepad, big endian":      func(s string) []byte { return bigEndian(toCRLF(s)) },
+		"Notepad, UTF-8 with BOM":  func(s string) []byte { return []byte("\ufeff" + toCRLF(s)) },
+		"Notepad, UTF-8":           func(s string) []byte { return []byte(toCRLF(s)) },
 		"classic Mac editor":       func(s string) []byte { return []byte(strings.ReplaceAll(s, "\n", "\r")) },
 		"PowerShell 5, -NoNewline": func(s string) []byte { return littleEndian(strings.TrimSuffix(s, "\n")) },
 	}
 )
 
-func crlf(s string) string { return strings.ReplaceAll(s, "\n", "\r\n") }
+func toCRLF(s string) string { return strings.ReplaceAll(s, "\n", "\r\n") }
 
-func wide(order binary.AppendByteOrder, s string) []byte {
+func encodeUTF16(order binary.AppendByteOrder, s string) []byte {
 	var raw []byte
 	for _, unit := range utf16.Encode([]rune(s)) {
 		raw = order.AppendUint16(raw, unit)
@@ -102,7 +102,7 @@ func TestMistyped(t *testing.T) {
 }
 
 // Look-alike characters in comments, in quotes and inside a value are taken as intended.
-func TestMeant(t *testing.T) {
+func TestIntendedLookalikes(t *testing.T) {
 	for name, c := range map[string]struct{ text, want string }{
 		"comment":            {"host: a # “x”\u00a0\n# \xe9 \u200b\n", "a"},
 		"between quotes":     {"host: \"“a\u00a0”\"\n", "“a\u00a0”"},

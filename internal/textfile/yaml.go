@@ -22,7 +22,7 @@ func DecodeYAML(raw []byte, into any) error {
 	if err := checkText(plain); err != nil {
 		return err
 	}
-	text := newTyped(plain)
+	text := newSourceText(plain)
 	if err := checkTokens(text.tokens); err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func DecodeYAML(raw []byte, into any) error {
 }
 
 // parse returns the only document of the file, or io.EOF.
-func (t typed) parse() (ast.Node, error) {
+func (t sourceText) parse() (ast.Node, error) {
 	file, err := parser.Parse(t.tokens, 0)
 	if syntax, ok := errors.AsType[yaml.Error](err); ok && syntax.GetToken() != nil {
 		if bad := t.explainError(syntax.GetToken().Position.Line, true); bad != nil {
@@ -85,7 +85,7 @@ func EncodeYAML(value any) (string, error) {
 		if err != nil {
 			return nil, err
 		}
-		if bad := newTyped(string(plain)).checkLookalikes(); bad != nil {
+		if bad := newSourceText(string(plain)).checkLookalikes(); bad != nil {
 			plain = []byte(strconv.QuoteToASCII(s))
 		}
 		return plain, nil

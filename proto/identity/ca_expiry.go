@@ -52,7 +52,7 @@ func (c CAExpiry) Remedy() string {
 
 // CAExpiry returns the CA certificate that expires first among those that new connections depend on: the chain of this
 // identity's own certificate, and the trusted certificates that its peers' chains end in. False: none is known.
-func (k *Keeper) CAExpiry() (CAExpiry, bool) { return k.now.Load().chains.earliestExpiry() }
+func (k *Keeper) CAExpiry() (CAExpiry, bool) { return k.current.Load().chains.earliestExpiry() }
 
 // CAWarning returns the current warning and remedy for [Keeper.CAExpiry], or "" if there is none.
 func (k *Keeper) CAWarning() string {

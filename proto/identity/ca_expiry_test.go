@@ -15,7 +15,7 @@ import (
 const day = 24 * hour
 
 // withLifetime reissues b's certificate with the same key, a start ten years ago, and another expiry.
-func (b *branch) withLifetime(t *testing.T, issuer *branch, left time.Duration) *branch {
+func (b *testCA) withLifetime(t *testing.T, issuer *testCA, left time.Duration) *testCA {
 	t.Helper()
 	template := *b.cert
 	template.NotBefore, template.NotAfter = time.Now().AddDate(-10, 0, 0), time.Now().Add(left)
@@ -27,10 +27,10 @@ func (b *branch) withLifetime(t *testing.T, issuer *branch, left time.Duration) 
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &branch{cert, b.key}
+	return &testCA{cert, b.key}
 }
 
-func joinPEM(all ...*branch) (raw []byte) {
+func joinPEM(all ...*testCA) (raw []byte) {
 	for _, b := range all {
 		raw = slices.Concat(raw, certPEM(b))
 	}
@@ -38,30 +38,30 @@ func joinPEM(all ...*branch) (raw []byte) {
 }
 
 func TestCAExpiry(t *testing.T) {
-	root, other := (*branch)(nil).sign(t, caTemplate("root")), (*branch)(nil).sign(t, caTemplate("other"))
+	root, other := (*testCA)(nil).sign(t, caTemplate("root")), (*testCA)(nil).sign(t, caTemplate("other"))
 	middle := root.sign(t, caTemplate("middle"))
-	rootFor := func(left time.Duration) *branch { return root.withLifetime(t, root, left) }
-	middleFor := func(left time.Duration) *branch { return middle.withLifetime(t, root, left) }
+	rootFor := func(left time.Duration) *testCA { return root.withLifetime(t, root, left) }
+	middleFor := func(left time.Duration) *testCA { return middle.withLifetime(t, root, left) }
 	const long = 1000 * day
 	for name, c := range map[string]struct {
-		chain, trusted []*branch
+		chain, trusted []*testCA
 		want           []string
 	}{
-		"nothing expires soon": {[]*branch{middleFor(long)}, []*branch{rootFor(long)}, nil},
-		"root": {[]*branch{middleFor(long)}, []*branch{rootFor(80 * day)},
+		"nothing expires soon": {[]*testCA{middleFor(long)}, []*testCA{rootFor(long)}, nil},
+		"root": {[]*testCA{middleFor(long)}, []*testCA{rootFor(80 * day)},
 			[]string{`the root CA certificate "root" in `, "ca.crt expires on", "every node, host and user"}},
-		"intermediate": {[]*branch{middleFor(day)}, []*branch{rootFor(long)},
+		"intermediate": {[]*testCA{middleFor(day)}, []*testCA{rootFor(long)},
 			[]string{`the intermediate CA certificate "middle" in `, "tls.crt expires on", "renewed intermediate"}},
-		"trusted intermediate": {nil, []*branch{middleFor(day)}, []string{`"middle"`, "ca.crt expires on"}},
-		"expired":              {[]*branch{middleFor(long)}, []*branch{rootFor(-day)}, []string{"ca.crt expired on"}},
-		"own root not trusted": {[]*branch{middleFor(day)}, []*branch{other}, []string{`"middle"`}},
-		"renewed beside old":   {[]*branch{middleFor(long)}, []*branch{rootFor(day), rootFor(long)}, nil},
-		"old root in own file": {[]*branch{middleFor(long), rootFor(day)}, []*branch{rootFor(long)}, nil},
-		"unused root":          {[]*branch{middleFor(long)}, []*branch{other, rootFor(long)}, nil},
+		"trusted intermediate": {nil, []*testCA{middleFor(day)}, []string{`"middle"`, "ca.crt expires on"}},
+		"expired":              {[]*testCA{middleFor(long)}, []*testCA{rootFor(-day)}, []string{"ca.crt expired on"}},
+		"own root not trusted": {[]*testCA{middleFor(day)}, []*testCA{other}, []string{`"middle"`}},
+		"renewed beside old":   {[]*testCA{middleFor(long)}, []*testCA{rootFor(day), rootFor(long)}, nil},
+		"old root in own file": {[]*testCA{middleFor(long), rootFor(day)}, []*testCA{rootFor(long)}, nil},
+		"unused root":          {[]*testCA{middleFor(long)}, []*testCA{other, rootFor(long)}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, leaf := middle.writeFiles(t, root, "witness://house/host/db1")
-			writeTestFile(t, f.Cert, joinPEM(append([]*branch{leaf}, c.chain...)...))
+			writeTestFile(t, f.Cert, joinPEM(append([]*testCA{leaf}, c.chain...)...))
 			writeTestFile(t, f.CA, joinPEM(c.trusted...))
 			k := identitytest.Open(t, f, identity.Host)
 			got := k.CAWarning()
@@ -79,9 +79,9 @@ func TestCAExpiry(t *testing.T) {
 // A node's own chain is fine, but its copy of the hosts' root is expiring.
 func TestCAExpiryOfPeers(t *testing.T) {
 	var files []identity.Files
-	var roots []*branch
+	var roots []*testCA
 	for _, who := range []string{"node/n1", "host/db1"} {
-		root := (*branch)(nil).sign(t, caTemplate("root of "+who))
+		root := (*testCA)(nil).sign(t, caTemplate("root of "+who))
 		root = root.withLifetime(t, root, 1000*day)
 		f, _ := root.sign(t, caTemplate("middle")).withLifetime(t, root, 1000*day).writeFiles(t, root, "witness://house/"+who)
 		files, roots = append(files, f), append(roots, root)

@@ -111,8 +111,8 @@ func (e enrolling) verifyNode(chain []*x509.Certificate) error {
 // lifetime. The issuer must be the built-in CA, and the key must be in a separate file, because renewal replaces
 // the certificate file.
 func (k *Keeper) Renewable() (due time.Time, ok bool) {
-	m := k.now.Load()
-	if !ofWitness(m.issuer) || k.files.Cert == k.files.Key {
+	m := k.current.Load()
+	if !isBuiltinCA(m.issuer) || k.files.Cert == k.files.Key {
 		return time.Time{}, false
 	}
 	leaf := m.pair.Leaf
@@ -122,14 +122,14 @@ func (k *Keeper) Renewable() (due time.Time, ok bool) {
 // Superseded reports whether a CA rotation is in progress and the local certificate is still from the old CA.
 // Removing the old CA from the peers' CA files would lock this process out.
 func (k *Keeper) Superseded() bool {
-	m := k.now.Load()
-	return ofWitness(m.issuer) && slices.ContainsFunc(m.signers, func(a *x509.Certificate) bool {
-		return a.IsCA && ofWitness(a) && a.NotBefore.After(m.issuer.NotBefore)
+	m := k.current.Load()
+	return isBuiltinCA(m.issuer) && slices.ContainsFunc(m.signers, func(a *x509.Certificate) bool {
+		return a.IsCA && isBuiltinCA(a) && a.NotBefore.After(m.issuer.NotBefore)
 	})
 }
 
 // isBuiltinCA reports whether a is a built-in CA. Several external CAs may be trusted permanently.
-func ofWitness(a *x509.Certificate) bool {
+func isBuiltinCA(a *x509.Certificate) bool {
 	return a != nil && slices.ContainsFunc(a.URIs, func(u *url.URL) bool {
 		return u.Scheme == Scheme && u.Path == "/authority"
 	})
@@ -137,7 +137,7 @@ func ofWitness(a *x509.Certificate) bool {
 
 // Key returns the local private key.
 func (k *Keeper) Key() (crypto.Signer, error) {
-	key, ok := k.now.Load().pair.PrivateKey.(crypto.Signer)
+	key, ok := k.current.Load().pair.PrivateKey.(crypto.Signer)
 	if !ok {
 		return nil, errors.New("the key cannot sign")
 	}
@@ -146,7 +146,7 @@ func (k *Keeper) Key() (crypto.Signer, error) {
 
 // InPlace returns an error if the certificate and key files differ from those in use, which means that they are
 // being replaced.
-func (k *Keeper) InPlace() error { return k.files.checkUnchanged(k.now.Load()) }
+func (k *Keeper) InPlace() error { return k.files.checkUnchanged(k.current.Load()) }
 
 func (f Files) checkUnchanged(m *material) error {
 	there, err := f.loadKeyPair()
@@ -168,14 +168,14 @@ type Renewal struct {
 
 // Renew begins a renewal. It fails if the files differ from those in use.
 func (k *Keeper) Renew() (Renewal, error) {
-	r := Renewal{k, k.now.Load()}
+	r := Renewal{k, k.current.Load()}
 	return r, k.files.checkUnchanged(r.former)
 }
 
 // Check verifies that a certificate has the local identity and key and a trusted issuer. It also fails if the
 // current certificate was replaced since the renewal began.
 func (r Renewal) Check(certificate []byte) error {
-	m := r.keeper.now.Load()
+	m := r.keeper.current.Load()
 	if !bytes.Equal(m.pair.Certificate[0], r.former.pair.Certificate[0]) {
 		return fmt.Errorf("%s was replaced meanwhile, and was left unchanged", r.keeper.files.Cert)
 	}

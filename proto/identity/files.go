@@ -197,8 +197,8 @@ func (m *material) verifyChainAt(leaf *x509.Certificate, o x509.VerifyOptions) e
 	if err != nil {
 		return err
 	}
-	for _, way := range verified {
-		if !m.revoked.revokesAny(way, m.signers) {
+	for _, path := range verified {
+		if !m.revoked.revokesAny(path, m.signers) {
 			return nil
 		}
 	}

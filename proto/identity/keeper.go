@@ -22,12 +22,12 @@ import (
 // restart. Open connections survive the expiry of their certificate, because a date must not stop a primary. They
 // are closed if it is revoked or its CA is no longer trusted.
 type Keeper struct {
-	files Files
-	log   *slog.Logger
-	now   atomic.Pointer[material]
+	files   Files
+	log     *slog.Logger
+	current atomic.Pointer[material]
 	// The problems found by the last reload, and whether they keep a file from being used.
-	bad    atomic.Pointer[string]
-	broken atomic.Bool
+	problems atomic.Pointer[string]
+	broken   atomic.Bool
 
 	reading sync.Mutex // serializes reloads
 
@@ -50,9 +50,9 @@ func Open(f Files, kind Kind, log *slog.Logger) (*Keeper, error) {
 	}
 	k := &Keeper{files: f, log: log, open: map[*conn]struct{}{}}
 	m.revoked, err = f.readCRLs(m.signers, nil)
-	k.now.Store(m)
+	k.current.Store(m)
 	if news := k.recordProblems(f.checkNotWritable(), err); news != "" {
-		log.Error(notInOrder, "error", news)
+		log.Error(fileProblemMessage, "error", news)
 	}
 	if err := k.OutOfDate(); err != nil {
 		log.Error("no new connection can be made", "error", err)
@@ -61,13 +61,13 @@ func Open(f Files, kind Kind, log *slog.Logger) (*Keeper, error) {
 }
 
 // Self returns the local identity. It never changes: Reload rejects a certificate with another identity.
-func (k *Keeper) Self() Identity { return k.now.Load().self }
+func (k *Keeper) Self() Identity { return k.current.Load().self }
 
 // Authorities returns the currently trusted CA certificates as PEM.
-func (k *Keeper) Authorities() []byte { return k.now.Load().trusted }
+func (k *Keeper) Authorities() []byte { return k.current.Load().trusted }
 
 // Expires returns when the current certificate expires.
-func (k *Keeper) Expires() time.Time { return k.now.Load().pair.Leaf.NotAfter }
+func (k *Keeper) Expires() time.Time { return k.current.Load().pair.Leaf.NotAfter }
 
 // How long before expiry a certificate should have been replaced. A host's certificate may renew automatically,
 // starting ten days before expiry for a lifetime of one month.
@@ -80,7 +80,7 @@ const (
 // left, because our agent renews at a third. For a lifetime of days it is a twelfth, because Vault's agent renews
 // at a tenth.
 func (k *Keeper) RenewBy() time.Time {
-	m := k.now.Load()
+	m := k.current.Load()
 	if m.self.Kind == Host {
 		return renewBy(m.pair.Leaf, lastWeek)
 	}
@@ -99,10 +99,10 @@ func renewBy(c *x509.Certificate, before time.Duration) time.Time {
 // OutOfDate returns an error if, by the local clock, peers would refuse the local certificate: it has expired or
 // is not yet valid, or a CA in its chain has expired.
 func (k *Keeper) OutOfDate() error {
-	if ca := k.now.Load().chains.own; ca != nil && clock.Now().After(ca.Expires) {
+	if ca := k.current.Load().chains.own; ca != nil && clock.Now().After(ca.Expires) {
 		return fmt.Errorf("%s: %s", ca.Warning(clock.Now()), ca.Remedy())
 	}
-	if err := outOfDate(k.now.Load().pair.Leaf); err != nil {
+	if err := outOfDate(k.current.Load().pair.Leaf); err != nil {
 		return fmt.Errorf("the certificate %s of %v %w", k.files.Cert, k.Self(), err)
 	}
 	return nil
@@ -111,7 +111,7 @@ func (k *Keeper) OutOfDate() error {
 // Trouble describes the files that could not be loaded or that other users can write. It is empty if there are
 // none.
 func (k *Keeper) Trouble() string {
-	if bad := k.bad.Load(); bad != nil {
+	if bad := k.problems.Load(); bad != nil {
 		return *bad
 	}
 	return ""
@@ -120,7 +120,7 @@ func (k *Keeper) Trouble() string {
 // Broken reports whether a file could not be loaded. The next start may then fail, or accept revoked certificates.
 func (k *Keeper) Broken() bool { return k.broken.Load() }
 
-const notInOrder = "problem with certificate files"
+const fileProblemMessage = "problem with certificate files"
 
 // recordProblems stores the text for Trouble, and returns it if it changed. open names writable files; faults are
 // load errors.
@@ -136,7 +136,7 @@ func (k *Keeper) recordProblems(open error, faults ...error) (news string) {
 	if text != k.Trouble() {
 		news = text
 	}
-	k.bad.Store(&text)
+	k.problems.Store(&text)
 	return news
 }
 
@@ -150,8 +150,8 @@ func (k *Keeper) Keep(ctx context.Context, every time.Duration, others ...func(c
 			return
 		case <-ticker.C:
 			k.Reload(ctx)
-			for _, look := range others {
-				look(ctx)
+			for _, check := range others {
+				check(ctx)
 			}
 		}
 	}
@@ -162,7 +162,7 @@ func (k *Keeper) Keep(ctx context.Context, every time.Duration, others ...func(c
 func (k *Keeper) Reload(ctx context.Context) {
 	k.reading.Lock()
 	defer k.reading.Unlock()
-	old := k.now.Load()
+	old := k.current.Load()
 	next, bad := k.readReplacement(old)
 	if bad != nil {
 		bad = fmt.Errorf("%w; the previous certificate, key and CAs remain in use", bad)
@@ -171,13 +171,13 @@ func (k *Keeper) Reload(ctx context.Context) {
 	var lost error
 	next.revoked, lost = k.files.readCRLs(next.signers, old.revoked)
 	if news := k.recordProblems(k.files.checkNotWritable(), bad, lost); news != "" {
-		k.log.ErrorContext(ctx, notInOrder, "error", news)
+		k.log.ErrorContext(ctx, fileProblemMessage, "error", news)
 	}
 	replaced := next.sum != old.sum
 	if !replaced && maps.EqualFunc(next.revoked, old.revoked, func(_, _ *revocations) bool { return true }) {
 		return
 	}
-	k.now.Store(next)
+	k.current.Store(next)
 	if replaced {
 		k.log.InfoContext(ctx, "certificates replaced", "identity", next.self.URI().String(),
 			"expires", next.pair.Leaf.NotAfter)
@@ -257,7 +257,7 @@ var errOtherWitness = errors.New("it belongs to another witness")
 // verifyPeer does all checks of a peer in a handshake. Host names are not verified: addresses may move, and a DNS
 // name does not prove an identity.
 func (k *Keeper) verifyPeer(chain []*x509.Certificate, use x509.ExtKeyUsage, accept Accept) error {
-	m := k.now.Load()
+	m := k.current.Load()
 	if err := m.verifyChain(chain, use, true); err != nil {
 		return err
 	}
@@ -276,9 +276,9 @@ func (k *Keeper) verifyPeer(chain []*x509.Certificate, use x509.ExtKeyUsage, acc
 func (k *Keeper) tlsConfig(use x509.ExtKeyUsage, accept Accept, protocols []string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: protocols, SessionTicketsDisabled: true,
-		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &k.now.Load().pair, nil },
+		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &k.current.Load().pair, nil },
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			return &k.now.Load().pair, nil
+			return &k.current.Load().pair, nil
 		},
 		ClientAuth: tls.RequireAnyClientCert,
 		// The chain is verified below, against the currently trusted CAs. crypto/tls would keep using the CAs from
@@ -352,7 +352,7 @@ type conn struct {
 func (k *Keeper) runHandshake(t *tls.Conn, use x509.ExtKeyUsage, protocols []string, handshake func() error) (
 	*conn, Info, error,
 ) {
-	trusted := k.now.Load()
+	trusted := k.current.Load()
 	if err := handshake(); err != nil {
 		return nil, Info{}, errors.Join(k.explainRefusal(err), t.NetConn().Close())
 	}
@@ -373,9 +373,9 @@ func (k *Keeper) runHandshake(t *tls.Conn, use x509.ExtKeyUsage, protocols []str
 	k.mu.Lock()
 	k.open[c] = struct{}{}
 	k.mu.Unlock()
-	k.now.Load().chains.addPeer(c.chain)
+	k.current.Load().chains.addPeer(c.chain)
 	// A reload during the handshake has missed this connection.
-	if m := k.now.Load(); m != trusted {
+	if m := k.current.Load(); m != trusted {
 		if err := m.verifyChain(c.chain, use, false); err != nil {
 			return nil, Info{}, errors.Join(err, c.Close())
 		}

@@ -55,15 +55,15 @@ func (o *Obstacle) Err() error {
 func (o *Obstacle) Noting(
 	who credentials.TransportCredentials, judge func(error) error,
 ) credentials.TransportCredentials {
-	return noting{who, func(err error) { o.Note(judge(err)) }}
+	return recordingCredentials{who, func(err error) { o.Note(judge(err)) }}
 }
 
-type noting struct {
+type recordingCredentials struct {
 	credentials.TransportCredentials
 	failed func(error)
 }
 
-func (n noting) ClientHandshake(
+func (n recordingCredentials) ClientHandshake(
 	ctx context.Context, authority string, raw net.Conn,
 ) (net.Conn, credentials.AuthInfo, error) {
 	c, info, err := n.TransportCredentials.ClientHandshake(ctx, authority, raw)
@@ -74,8 +74,8 @@ func (n noting) ClientHandshake(
 	return &alertConn{c, n.failed}, info, nil
 }
 
-func (n noting) Clone() credentials.TransportCredentials {
-	return noting{n.TransportCredentials.Clone(), n.failed}
+func (n recordingCredentials) Clone() credentials.TransportCredentials {
+	return recordingCredentials{n.TransportCredentials.Clone(), n.failed}
 }
 
 // alertConn watches for a late rejection: in TLS 1.3 the server checks the client's certificate after the client

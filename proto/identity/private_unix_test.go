@@ -19,10 +19,10 @@ func TestOpenFiles(t *testing.T) {
 	home := identitytest.New(t, "house")
 	dir := func(f identity.Files) string { return filepath.Dir(f.CA) }
 	for _, tt := range []struct {
-		name          string
-		change        func(identity.Files) error
-		root          bool // requires root
-		refused, told string
+		name             string
+		change           func(identity.Files) error
+		root             bool // requires root
+		refused, warning string
 	}{
 		{"as created", func(identity.Files) error { return nil }, false, "", ""},
 		{"files that others may read", func(f identity.Files) error { return os.Chmod(f.CA, 0o644) }, false, "", ""},
@@ -66,8 +66,8 @@ func TestOpenFiles(t *testing.T) {
 			if k.Broken() {
 				t.Error("loaded files are reported as broken")
 			}
-			if got := k.Trouble(); !strings.Contains(got, tt.told) || tt.told == "" && got != "" {
-				t.Errorf("got %q, want %q", got, tt.told)
+			if got := k.Trouble(); !strings.Contains(got, tt.warning) || tt.warning == "" && got != "" {
+				t.Errorf("got %q, want %q", got, tt.warning)
 			}
 		})
 	}

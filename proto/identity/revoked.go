@@ -132,11 +132,11 @@ func checkNoCRLLost(former, next revoked, signers []*x509.Certificate) error {
 
 // revokesAny reports whether a certificate of the chain is on the CRL of its issuer, which must be in the chain
 // or in signers.
-func (r revoked) revokesAny(way, signers []*x509.Certificate) bool {
-	for _, c := range way {
+func (r revoked) revokesAny(path, signers []*x509.Certificate) bool {
+	for _, c := range path {
 		for _, list := range r {
 			if list.serials[string(c.SerialNumber.Bytes())] && bytes.Equal(list.RawIssuer, c.RawIssuer) &&
-				slices.ContainsFunc(slices.Concat(way, signers), func(a *x509.Certificate) bool {
+				slices.ContainsFunc(slices.Concat(path, signers), func(a *x509.Certificate) bool {
 					return namesIssuer(list.RevocationList, a) && list.CheckSignatureFrom(a) == nil
 				}) {
 				return true

@@ -100,7 +100,7 @@ func TestRevokedInHandshake(t *testing.T) {
 
 // During a CA rotation, each CA's revocations apply as long as it is trusted. Afterwards the old CA's CRL causes
 // no warning.
-func TestListsInChange(t *testing.T) {
+func TestCRLsDuringRotation(t *testing.T) {
 	old, home := identitytest.New(t, "house"), identitytest.New(t, "house")
 	db1 := identity.Identity{Kind: identity.Host, Name: "db1"}
 	stolen := old.Files(db1, hour)
@@ -110,7 +110,7 @@ func TestListsInChange(t *testing.T) {
 	identitytest.Trust(f, old, home)
 	writeTestFile(t, f.Revoked, old.Revoked(stolen.Cert))
 	node := identitytest.Open(t, f, identity.Node)
-	look := func(step, trouble, refusal string) {
+	check := func(step, trouble, refusal string) {
 		t.Helper()
 		node.Reload(t.Context())
 		if got := node.Trouble(); !strings.Contains(got, trouble) || trouble == "" && got != "" {
@@ -120,33 +120,33 @@ func TestListsInChange(t *testing.T) {
 			t.Errorf("%s: %q, want %q", step, got, refusal)
 		}
 	}
-	look("the old CA's CRL", "", "revoked")
+	check("the old CA's CRL", "", "revoked")
 	writeTestFile(t, f.Revoked, home.Revoked())
-	look("replaced by the new CA's CRL", "is still trusted", "revoked")
+	check("replaced by the new CA's CRL", "is still trusted", "revoked")
 	writeTestFile(t, f.Revoked, append(home.Revoked(), old.Revoked(stolen.Cert)...))
-	look("both", "", "revoked")
+	check("both", "", "revoked")
 	identitytest.Trust(f, home)
-	look("the old CA is no longer trusted, but its CRL remains", "", "unknown authority")
+	check("the old CA is no longer trusted, but its CRL remains", "", "unknown authority")
 	writeTestFile(t, f.Revoked, old.Revoked(stolen.Cert))
 	node = identitytest.Open(t, f, identity.Node)
-	look("the same at startup", "", "unknown authority")
+	check("the same at startup", "", "unknown authority")
 }
 
 // testCA is a CA in a corporate-style hierarchy with intermediates.
-type branch struct {
+type testCA struct {
 	cert *x509.Certificate
 	key  crypto.Signer
 }
 
 // sign issues a certificate from b, or a self-signed one.
-func (b *branch) sign(t *testing.T, template *x509.Certificate) *branch {
+func (b *testCA) sign(t *testing.T, template *x509.Certificate) *testCA {
 	t.Helper()
 	key, err := authority.NewKey()
 	if err != nil {
 		t.Fatal(err)
 	}
 	if b == nil {
-		b = &branch{template, key}
+		b = &testCA{template, key}
 	}
 	serial, err := rand.Int(rand.Reader, big.NewInt(1<<62))
 	if err != nil {
@@ -162,7 +162,7 @@ func (b *branch) sign(t *testing.T, template *x509.Certificate) *branch {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &branch{cert, key}
+	return &testCA{cert, key}
 }
 
 func caTemplate(name string) *x509.Certificate {
@@ -171,7 +171,7 @@ func caTemplate(name string) *x509.Certificate {
 }
 
 // writeFiles writes the files of an identity issued by b, which root has issued.
-func (b *branch) writeFiles(t *testing.T, root *branch, text string) (identity.Files, *branch) {
+func (b *testCA) writeFiles(t *testing.T, root *testCA, text string) (identity.Files, *testCA) {
 	t.Helper()
 	u, err := url.Parse(text)
 	if err != nil {
@@ -192,11 +192,11 @@ func (b *branch) writeFiles(t *testing.T, root *branch, text string) (identity.F
 	return f, leaf
 }
 
-func certPEM(b *branch) []byte {
+func certPEM(b *testCA) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: b.cert.Raw})
 }
 
-func (b *branch) revoke(t *testing.T, of ...*branch) []byte {
+func (b *testCA) revoke(t *testing.T, of ...*testCA) []byte {
 	t.Helper()
 	list := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: time.Now(), NextUpdate: time.Now().Add(hour)}
 	for _, o := range of {
@@ -212,10 +212,10 @@ func (b *branch) revoke(t *testing.T, of ...*branch) []byte {
 
 // The CRL of an intermediate CA applies, both for the local and for a peer's intermediate.
 func TestIntermediateLists(t *testing.T) {
-	root := (*branch)(nil).sign(t, caTemplate("root"))
+	root := (*testCA)(nil).sign(t, caTemplate("root"))
 	ours, theirs := root.sign(t, caTemplate("ours")), root.sign(t, caTemplate("theirs"))
 	f, _ := ours.writeFiles(t, root, "witness://house/node/n1")
-	for _, issuer := range []*branch{ours, theirs} {
+	for _, issuer := range []*testCA{ours, theirs} {
 		hostFiles, leaf := issuer.writeFiles(t, root, "witness://house/host/db1")
 		host := identitytest.Open(t, hostFiles, identity.Host)
 		writeTestFile(t, f.Revoked, slices.Concat(ours.revoke(t), theirs.revoke(t)))
@@ -280,7 +280,7 @@ func TestOwnDates(t *testing.T) {
 }
 
 // A CRL next to ca.crt applies without configuration, and its disappearance is reported.
-func TestListBesideAuthorities(t *testing.T) {
+func TestDefaultCRLPath(t *testing.T) {
 	home := identitytest.New(t, "house")
 	stolen := home.Files(identity.Identity{Kind: identity.Host, Name: "db1"}, hour)
 	f := home.Files(identity.Identity{Kind: identity.Node, Name: "n1"}, hour)

@@ -21,16 +21,16 @@ type half struct {
 	network *Network
 	link    link
 	server  string     // the address that was dialed, in the half that leads there
-	moved   *sync.Cond // wakes all waiters on data, deadlines, cuts and closes
+	changed *sync.Cond // wakes all waiters on data, deadlines, cuts and closes
 
 	queue []segment
 	held  int // bytes in queue
 
-	closed  bool // the writer has closed; the reader drains the queue
-	gone    bool // the reader has closed; writes are discarded
-	reset   bool
-	reading deadlineTimer
-	writing deadlineTimer
+	closed       bool // the writer has closed; the reader drains the queue
+	readerClosed bool // the reader has closed; writes are discarded
+	reset        bool
+	reading      deadlineTimer
+	writing      deadlineTimer
 }
 
 // segment is the data of one Write, with its earliest arrival time.
@@ -43,7 +43,7 @@ type segment struct {
 const window = 1 << 20
 
 func newHalf(n *Network, l link) *half {
-	return &half{network: n, link: l, moved: sync.NewCond(&n.mu)}
+	return &half{network: n, link: l, changed: sync.NewCond(&n.mu)}
 }
 
 func (c *conn) Read(p []byte) (int, error) {
@@ -60,7 +60,7 @@ func (h *half) read(p []byte) (int, error) {
 	for {
 		cut := h.network.isCut(h.link) || h.network.blocked[h.server]
 		switch {
-		case h.gone:
+		case h.readerClosed:
 			return 0, net.ErrClosed
 		case h.reading.hasPassed():
 			return 0, os.ErrDeadlineExceeded
@@ -73,12 +73,12 @@ func (h *half) read(p []byte) (int, error) {
 				h.queue = h.queue[1:]
 			}
 			h.held -= n
-			h.moved.Broadcast()
+			h.changed.Broadcast()
 			return n, nil
 		case len(h.queue) == 0 && h.closed:
 			return 0, io.EOF
 		}
-		h.moved.Wait()
+		h.changed.Wait()
 	}
 }
 
@@ -102,15 +102,15 @@ func (h *half) write(p []byte) (sent int, err error) {
 			return sent, os.ErrDeadlineExceeded
 		case h.reset && reachable:
 			return sent, syscall.ECONNRESET
-		case h.gone && reachable:
+		case h.readerClosed && reachable:
 			return sent, syscall.EPIPE
 		}
 		n := min(len(p), window-h.held)
 		if n == 0 {
-			h.moved.Wait()
+			h.changed.Wait()
 			continue
 		}
-		if !h.gone && !h.reset {
+		if !h.readerClosed && !h.reset {
 			h.queueSegment(p[:n])
 		}
 		sent, p = sent+n, p[n:]
@@ -125,13 +125,13 @@ func (h *half) queueSegment(p []byte) {
 	if h.network.latency > 0 {
 		time.AfterFunc(h.network.latency, h.wakeWaiters)
 	}
-	h.moved.Broadcast()
+	h.changed.Broadcast()
 }
 
 func (h *half) wakeWaiters() {
 	h.network.mu.Lock()
 	defer h.network.mu.Unlock()
-	h.moved.Broadcast()
+	h.changed.Broadcast()
 }
 
 // Close closes both directions. The peer reads the data in flight, then EOF.
@@ -141,9 +141,9 @@ func (c *conn) Close() error {
 	defer n.mu.Unlock()
 	delete(n.conns, c)
 	c.out.closed = true
-	c.in.gone, c.in.queue, c.in.held = true, nil, 0
+	c.in.readerClosed, c.in.queue, c.in.held = true, nil, 0
 	for _, h := range []*half{c.in, c.out} {
-		h.moved.Broadcast()
+		h.changed.Broadcast()
 	}
 	c.in.reading.stop()
 	c.out.writing.stop()
@@ -193,5 +193,5 @@ func (d *deadlineTimer) set(t time.Time, h *half) {
 	if !t.IsZero() {
 		d.timer = time.AfterFunc(time.Until(t), h.wakeWaiters)
 	}
-	h.moved.Broadcast()
+	h.changed.Broadcast()
 }

@@ -99,7 +99,7 @@ func (n *Network) applyChange(change func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for c := range n.conns {
-		defer c.in.moved.Broadcast()
+		defer c.in.changed.Broadcast()
 	}
 	change()
 	n.wakeWaiters()

@@ -33,7 +33,7 @@ func TestConn(t *testing.T) {
 }
 
 // connPair returns both ends of a connection from a to b.
-func pair(t *testing.T, n *raftstoretest.Network) (a, b net.Conn) {
+func connPair(t *testing.T, n *raftstoretest.Network) (a, b net.Conn) {
 	t.Helper()
 	l, err := n.Host("b").Listen(1)
 	if err != nil {
@@ -50,9 +50,9 @@ func pair(t *testing.T, n *raftstoretest.Network) (a, b net.Conn) {
 }
 
 // timedRead reads once and returns the data and the elapsed virtual time.
-func arrival(c net.Conn, patience time.Duration) (string, time.Duration, error) {
+func timedRead(c net.Conn, timeout time.Duration) (string, time.Duration, error) {
 	began := time.Now()
-	_ = c.SetReadDeadline(began.Add(patience))
+	_ = c.SetReadDeadline(began.Add(timeout))
 	p := make([]byte, 64)
 	n, err := c.Read(p)
 	return string(p[:n]), time.Since(began), err
@@ -67,34 +67,34 @@ func TestNetwork(t *testing.T) {
 	}
 	tests := map[string]func(t *testing.T, n *raftstoretest.Network){
 		"a cut buffers data until it heals": func(t *testing.T, n *raftstoretest.Network) {
-			a, b := pair(t, n)
+			a, b := connPair(t, n)
 			n.Cut("a", "b")
 			send(t, a, "late")
-			if _, _, err := arrival(b, time.Second); !errors.Is(err, os.ErrDeadlineExceeded) {
+			if _, _, err := timedRead(b, time.Second); !errors.Is(err, os.ErrDeadlineExceeded) {
 				t.Fatalf("read across a cut: %v", err)
 			}
 			time.AfterFunc(3*time.Second, func() { n.Heal("a", "b") })
-			if got, after, err := arrival(b, time.Minute); got != "late" || after != 3*time.Second {
+			if got, after, err := timedRead(b, time.Minute); got != "late" || after != 3*time.Second {
 				t.Fatalf("got %q after %v, %v", got, after, err)
 			}
 		},
 		"a cut has one direction": func(t *testing.T, n *raftstoretest.Network) {
-			a, b := pair(t, n)
+			a, b := connPair(t, n)
 			n.Cut("a", "b")
 			send(t, b, "back")
-			if got, _, err := arrival(a, time.Second); got != "back" {
+			if got, _, err := timedRead(a, time.Second); got != "back" {
 				t.Fatalf("got %q, %v", got, err)
 			}
 		},
 		"EOF does not cross a cut": func(t *testing.T, n *raftstoretest.Network) {
-			a, b := pair(t, n)
+			a, b := connPair(t, n)
 			n.Isolate("a")
 			_ = a.Close()
-			if _, _, err := arrival(b, time.Second); !errors.Is(err, os.ErrDeadlineExceeded) {
+			if _, _, err := timedRead(b, time.Second); !errors.Is(err, os.ErrDeadlineExceeded) {
 				t.Fatalf("read: %v", err)
 			}
 			n.Rejoin("a")
-			if _, _, err := arrival(b, time.Second); !errors.Is(err, io.EOF) {
+			if _, _, err := timedRead(b, time.Second); !errors.Is(err, io.EOF) {
 				t.Fatalf("read: %v", err)
 			}
 			if _, err := b.Write([]byte("x")); !errors.Is(err, syscall.EPIPE) {
@@ -125,10 +125,10 @@ func TestNetwork(t *testing.T) {
 			}
 		},
 		"latency": func(t *testing.T, n *raftstoretest.Network) {
-			a, b := pair(t, n)
+			a, b := connPair(t, n)
 			n.SetLatency(20 * time.Millisecond)
 			send(t, a, "one")
-			if got, after, err := arrival(b, time.Second); got != "one" || after != 20*time.Millisecond {
+			if got, after, err := timedRead(b, time.Second); got != "one" || after != 20*time.Millisecond {
 				t.Fatalf("got %q after %v, %v", got, after, err)
 			}
 			began := time.Now()
@@ -137,10 +137,10 @@ func TestNetwork(t *testing.T) {
 			}
 		},
 		"a reset breaks both ends and drops data in flight": func(t *testing.T, n *raftstoretest.Network) {
-			a, b := pair(t, n)
+			a, b := connPair(t, n)
 			send(t, a, "lost")
 			n.Reset("b")
-			if got, _, err := arrival(b, time.Second); !errors.Is(err, syscall.ECONNRESET) {
+			if got, _, err := timedRead(b, time.Second); !errors.Is(err, syscall.ECONNRESET) {
 				t.Fatalf("read: %q, %v", got, err)
 			}
 			if _, err := a.Write([]byte("x")); !errors.Is(err, syscall.ECONNRESET) {
@@ -148,7 +148,7 @@ func TestNetwork(t *testing.T) {
 			}
 		},
 		"a writer waits when the other end does not read": func(t *testing.T, n *raftstoretest.Network) {
-			a, b := pair(t, n)
+			a, b := connPair(t, n)
 			_ = a.SetWriteDeadline(time.Now().Add(time.Second))
 			if _, err := a.Write(make([]byte, 2<<20)); !errors.Is(err, os.ErrDeadlineExceeded) {
 				t.Fatalf("write: %v", err)

@@ -28,11 +28,11 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-func house() *authority.Authority { return must(authority.New("house", time.Now(), 1000*hour)) }
+func newTestCA() *authority.Authority { return must(authority.New("house", time.Now(), 1000*hour)) }
 
 // A CA keeps the other trusted CAs, regardless of their order in the file, and includes them in its bundle.
 func TestTrust(t *testing.T) {
-	old, home := house(), house()
+	old, home := newTestCA(), newTestCA()
 	key := must(home.KeyPEM())
 	if err := home.Trust(must(identity.Certificates(slices.Concat(old.CertPEM(), home.CertPEM(), old.CertPEM())))...); err != nil {
 		t.Fatal(err)
@@ -61,7 +61,7 @@ func TestTrust(t *testing.T) {
 
 // A certificate can be revoked by serial number alone, and is listed only once.
 func TestRevokeSerials(t *testing.T) {
-	home := house()
+	home := newTestCA()
 	list := must(home.RevokeSerials(nil, time.Now(), big.NewInt(7)))
 	list = must(home.RevokeSerials(list, time.Now(), big.NewInt(9), big.NewInt(7)))
 	block, _ := pem.Decode(list)
@@ -79,12 +79,12 @@ func TestRevokeSerials(t *testing.T) {
 	}
 }
 
-// newCSR returns a CSR whose signature need not be checked.
-func request(key crypto.Signer) []byte { return must(authority.Request(key, "db1")) }
+// newCSR returns a CSR for the key.
+func newCSR(key crypto.Signer) []byte { return must(authority.Request(key, "db1")) }
 
 func TestRequestedKey(t *testing.T) {
 	key := must(authority.NewKey())
-	if got := must(authority.RequestedKey(request(key))); !got.(interface{ Equal(crypto.PublicKey) bool }).Equal(key.Public()) {
+	if got := must(authority.RequestedKey(newCSR(key))); !got.(interface{ Equal(crypto.PublicKey) bool }).Equal(key.Public()) {
 		t.Error("another key")
 	}
 	for _, c := range []struct {
@@ -92,9 +92,9 @@ func TestRequestedKey(t *testing.T) {
 		raw  []byte
 		want string
 	}{
-		{"a weak key", request(must(rsa.GenerateKey(rand.Reader, 1024))), "RSA of 2048"},
-		{"a key that takes seconds to verify", huge(), "RSA of 2048"},
-		{"no request", house().CertPEM(), "CERTIFICATE REQUEST"},
+		{"a weak key", newCSR(must(rsa.GenerateKey(rand.Reader, 1024))), "RSA of 2048"},
+		{"a key that takes seconds to verify", hugeKeyCSR(), "RSA of 2048"},
+		{"no request", newTestCA().CertPEM(), "CERTIFICATE REQUEST"},
 	} {
 		start := time.Now()
 		_, err := authority.RequestedKey(c.raw)
@@ -105,7 +105,7 @@ func TestRequestedKey(t *testing.T) {
 }
 
 // hugeKeyCSR returns a CSR for a 100,000-bit key, with a bogus signature.
-func huge() []byte {
+func hugeKeyCSR() []byte {
 	n := new(big.Int).Lsh(big.NewInt(1), 100_000)
 	public := must(x509.MarshalPKIXPublicKey(&rsa.PublicKey{N: n.Add(n, big.NewInt(1)), E: 1<<31 - 1}))
 	type info struct {
@@ -129,10 +129,10 @@ func huge() []byte {
 
 // FuzzRequestedKey parses arbitrary input as the CSR of an enrolling or renewing host.
 func FuzzRequestedKey(f *testing.F) {
-	good := request(must(authority.NewKey()))
+	good := newCSR(must(authority.NewKey()))
 	f.Add(good)
 	f.Add(good[:len(good)/2])
-	f.Add(house().CertPEM())
+	f.Add(newTestCA().CertPEM())
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		key, err := authority.RequestedKey(raw)
 		if (key == nil) != (err != nil) {
@@ -143,10 +143,10 @@ func FuzzRequestedKey(f *testing.F) {
 
 // FuzzFiles parses arbitrary input as a CA's files.
 func FuzzFiles(f *testing.F) {
-	a := house()
+	a := newTestCA()
 	key := must(a.KeyPEM())
 	f.Add(a.CertPEM(), key, must(a.Revoke(nil, time.Now())))
-	f.Add(append(house().CertPEM(), a.CertPEM()...), key, []byte{})
+	f.Add(append(newTestCA().CertPEM(), a.CertPEM()...), key, []byte{})
 	f.Fuzz(func(t *testing.T, cert, key, list []byte) {
 		if a, err := authority.Read(cert, key); (a == nil) != (err != nil) {
 			t.Errorf("%v, %v", a, err)

@@ -36,12 +36,12 @@ type testGate struct {
 }
 
 // carrierMode selects the carrier for a test.
-type carriage struct {
+type carrierMode struct {
 	name  string
 	plain bool
 }
 
-func carrierModes() []carriage { return []carriage{{"fast", false}, {"plain", true}} }
+func carrierModes() []carrierMode { return []carrierMode{{"fast", false}, {"plain", true}} }
 
 // forEachCarrier runs a test with the system's carriers and with the copyCarrier.
 func forEachCarrier(t *testing.T, f func(t *testing.T, plain bool)) {

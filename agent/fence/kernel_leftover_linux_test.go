@@ -12,8 +12,8 @@ import (
 
 // If a restart omits an instance, its lease expires normally, and a warning explains how to remove its rules.
 // They survive changes to other instances' rules.
-func TestKernelLeftRunsOut(t *testing.T) {
-	w := newWorld(t)
+func TestKernelLeftoverExpires(t *testing.T) {
+	w := newTestNetwork(t)
 	w.host.startServer(servicePort)
 	k := w.openKernel(w.kernelOptions())
 	mustGuard(t, k, w.newService("main"))
@@ -21,13 +21,13 @@ func TestKernelLeftRunsOut(t *testing.T) {
 	if err := k.close(); err != nil {
 		t.Fatal(err)
 	}
-	var said strings.Builder
+	var output strings.Builder
 	o := w.kernelOptions()
-	o.Logger = slog.New(slog.NewTextHandler(&said, nil))
+	o.Logger = slog.New(slog.NewTextHandler(&output, nil))
 	k = w.openKernel(o)
 	for _, part := range []string{"level=WARN", "instance=main", "port=5432", "witness-agent fence remove"} {
-		if !strings.Contains(said.String(), part) {
-			t.Errorf("startup logged %q, want it to contain %q", said.String(), part)
+		if !strings.Contains(output.String(), part) {
+			t.Errorf("startup logged %q, want it to contain %q", output.String(), part)
 		}
 	}
 	other := w.newService("other")
@@ -38,7 +38,7 @@ func TestKernelLeftRunsOut(t *testing.T) {
 		t.Error("replication is cut")
 	}
 	mustGuard(t, k, w.newService("main"))
-	openFor(t, k, enough)
+	openFor(t, k, waitTimeout)
 	if !w.client.canReach(w.host.addrPort(servicePort)) {
 		t.Error("a leftover instance cannot be fenced again")
 	}
@@ -47,11 +47,11 @@ func TestKernelLeftRunsOut(t *testing.T) {
 
 // A leftover opening that outlasts the lease known at startup is shortened to that lease.
 func TestKernelStartShortens(t *testing.T) {
-	w := newWorld(t)
+	w := newTestNetwork(t)
 	w.host.startServer(servicePort)
 	k := w.openKernel(w.kernelOptions())
 	mustGuard(t, k, w.newService("main"))
-	openFor(t, k, enough)
+	openFor(t, k, waitTimeout)
 	c, err := w.client.dial(w.host.addrPort(servicePort))
 	if err != nil {
 		t.Fatal(err)
@@ -70,8 +70,8 @@ func TestKernelStartShortens(t *testing.T) {
 }
 
 // Installing rules under a valid lease cuts no connections.
-func TestKernelGuardBehindARight(t *testing.T) {
-	w := newWorld(t)
+func TestKernelGuardUnderLease(t *testing.T) {
+	w := newTestNetwork(t)
 	w.host.startServer(servicePort)
 	k := w.openKernel(w.kernelOptions())
 	c, err := w.client.dial(w.host.addrPort(servicePort))
@@ -94,7 +94,7 @@ func TestKernelGuardBehindARight(t *testing.T) {
 // If the partner's address becomes local, the existing rules stay installed and keep following Open and Shut,
 // also after a restart.
 func TestKernelPartnerMovesHere(t *testing.T) {
-	w := newWorld(t)
+	w := newTestNetwork(t)
 	w.host.startServer(servicePort)
 	k := w.openKernel(w.kernelOptions())
 	mustGuard(t, k, w.newService("main"))
@@ -105,7 +105,7 @@ func TestKernelPartnerMovesHere(t *testing.T) {
 		if err := k.Guard(moved, Right{}); !errors.Is(err, ErrPartnerHere) || errors.Is(err, ErrTryingOn) {
 			t.Errorf("%v, want %v", err, ErrPartnerHere)
 		}
-		openFor(t, k, enough)
+		openFor(t, k, waitTimeout)
 		if !w.client.canReach(w.host.addrPort(servicePort)) {
 			t.Error("closed although it was opened")
 		}
@@ -137,7 +137,7 @@ func TestKernelPartnerMovesHere(t *testing.T) {
 
 // If the host's addresses cannot be read, the partner cannot be distinguished from clients.
 func TestKernelAddressesUnreadable(t *testing.T) {
-	w := newWorld(t)
+	w := newTestNetwork(t)
 	bad := errors.New("no addresses")
 	o := w.kernelOptions()
 	o.addresses = func() ([]netip.Addr, error) { return nil, bad }

@@ -32,7 +32,7 @@ var calls = map[string][]string{
 
 // exemptions lists the functions below agent/ and cmd/witness-agent that open connections without this package.
 // The value explains why the local fence does not affect them, or why it must.
-var passing = map[string]string{
+var exemptions = map[string]string{
 	"agent.BreakGlass":                                                 "a Unix socket",
 	"agent/engine/demo/kv":                                             "is the database, and its clients",
 	"agent/engine/demo.listener":                                       "a Unix socket",
@@ -40,7 +40,7 @@ var passing = map[string]string{
 	"agent/engine/mariadb.drillClient":                                 "plays a client that the fence must cut off",
 	"agent/engine/mariadb/internal/sqlconn.Open":                       "its sockets come from its dialer",
 	"agent/engine/sqlserver.connector":                                 "its sockets come from its dialer",
-	"agent/fence.netRules.try":                                         "plays a client that the fence must cut off",
+	"agent/fence.netRules.runSelfTest":                                 "plays a client that the fence must cut off",
 	"agent/gate.dialTCP":                                               "is for clients, so it must end with the lease",
 	"agent/engine/postgres/internal/drilltable.Client":                 "plays a client that the fence must cut off",
 	"agent/engine/demo.drillClient":                                    "plays a client that the fence must cut off",
@@ -56,8 +56,8 @@ var passing = map[string]string{
 // any client's, so the agent could not check whether the partner's database has caught up.
 func TestEveryConnection(t *testing.T) {
 	used := map[string]bool{}
-	for _, c := range connections(t, "../..", "agent", "cmd/witness-agent", "internal/agentcmd", "internal/engines") {
-		switch by := c.excused(); {
+	for _, c := range findConnections(t, "../..", "agent", "cmd/witness-agent", "internal/agentcmd", "internal/engines") {
+		switch by := c.findExemption(); {
 		case c.marked:
 		case by != "":
 			used[by] = true
@@ -66,7 +66,7 @@ func TestEveryConnection(t *testing.T) {
 				"exemption", c.at, c.function, c.call)
 		}
 	}
-	for by := range maps.Keys(passing) {
+	for by := range maps.Keys(exemptions) {
 		if !used[by] {
 			t.Errorf("%s no longer opens a connection: remove its exemption", by)
 		}
@@ -75,7 +75,7 @@ func TestEveryConnection(t *testing.T) {
 
 // TestConnectionsAreFound checks the scanner against known call sites in testdata.
 func TestConnectionsAreFound(t *testing.T) {
-	found := connections(t, "testdata", "planted")
+	found := findConnections(t, "testdata", "planted")
 	var got []string
 	for _, c := range found {
 		if !c.marked {
@@ -97,8 +97,8 @@ type connection struct {
 }
 
 // findExemption returns the matching key of exemptions.
-func (c connection) excused() string {
-	for by := range maps.Keys(passing) {
+func (c connection) findExemption() string {
+	for by := range maps.Keys(exemptions) {
 		if c.function == by || strings.HasPrefix(c.function, by+".") || strings.HasPrefix(c.function, by+"/") {
 			return by
 		}
@@ -106,7 +106,7 @@ func (c connection) excused() string {
 	return ""
 }
 
-func connections(t *testing.T, root string, dirs ...string) []connection {
+func findConnections(t *testing.T, root string, dirs ...string) []connection {
 	t.Helper()
 	var all []connection
 	for _, dir := range dirs {

@@ -10,12 +10,12 @@ import (
 
 // idleConn wraps a connection below TLS and tracks how long the peer has been idle. On a busy machine a
 // legitimate handshake may be slow, but rarely because of the peer.
-type silenceConn struct {
+type idleConn struct {
 	net.Conn
-	begun  time.Time
-	silent atomic.Int64 // start of the pending read, in nanoseconds since begun; negative: none
-	in     atomic.Bool  // the handshake is over, so idle time is not tracked
-	sent   func()       // see Options; set before in
+	begun     time.Time
+	readStart atomic.Int64 // start of the pending read, in nanoseconds since begun; negative: none
+	admitted  atomic.Bool  // the handshake is over, so idle time is not tracked
+	sent      func()       // see Options; set before in
 
 	// Owned by the goroutine of the handshake.
 	cpus     cpuSlots
@@ -23,13 +23,13 @@ type silenceConn struct {
 	deadline time.Time
 }
 
-func newSilenceConn(raw net.Conn, cpus cpuSlots) *silenceConn {
-	return &silenceConn{Conn: raw, begun: clock.Now(), cpus: cpus}
+func newSilenceConn(raw net.Conn, cpus cpuSlots) *idleConn {
+	return &idleConn{Conn: raw, begun: clock.Now(), cpus: cpus}
 }
 
 // Read implements net.Conn.
-func (c *silenceConn) Read(b []byte) (int, error) {
-	if c.in.Load() {
+func (c *idleConn) Read(b []byte) (int, error) {
+	if c.admitted.Load() {
 		n, err := c.Conn.Read(b)
 		if c.sent != nil && n < len(b) { // delay a long message only once, at its end
 			c.sent()
@@ -37,9 +37,9 @@ func (c *silenceConn) Read(b []byte) (int, error) {
 		return n, err
 	}
 	c.releaseCPU()
-	c.silent.Store(int64(clock.Since(c.begun)))
+	c.readStart.Store(int64(clock.Since(c.begun)))
 	n, err := c.Conn.Read(b)
-	c.silent.Store(-1)
+	c.readStart.Store(-1)
 	if err != nil {
 		return n, err
 	}
@@ -47,16 +47,16 @@ func (c *silenceConn) Read(b []byte) (int, error) {
 }
 
 // Write implements net.Conn. It acquires no new slot, because the handshake next waits for a response.
-func (c *silenceConn) Write(b []byte) (int, error) {
-	if !c.in.Load() {
+func (c *idleConn) Write(b []byte) (int, error) {
+	if !c.admitted.Load() {
 		c.releaseCPU()
 	}
 	return c.Conn.Write(b)
 }
 
 // idleTime returns how long the pending read has been blocked.
-func (c *silenceConn) idleTime(at time.Time) time.Duration {
-	since := c.silent.Load()
+func (c *idleConn) idleTime(at time.Time) time.Duration {
+	since := c.readStart.Load()
 	if since < 0 {
 		return 0
 	}
@@ -64,4 +64,4 @@ func (c *silenceConn) idleTime(at time.Time) time.Duration {
 }
 
 // age returns the time since the connection was accepted.
-func (c *silenceConn) age(at time.Time) time.Duration { return at.Sub(c.begun) }
+func (c *idleConn) age(at time.Time) time.Duration { return at.Sub(c.begun) }

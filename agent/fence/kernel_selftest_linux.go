@@ -17,7 +17,7 @@ import (
 )
 
 // selfTestOpenTimeout is how long the spare port stays open in the self-test.
-const tryLife = 300 * time.Millisecond
+const selfTestOpenTimeout = 300 * time.Millisecond
 
 var errBusy = errors.New("this host was so busy that the port had closed again before it was used")
 
@@ -38,9 +38,9 @@ func tryKernel(ctx context.Context, r *netRules) error {
 	go serveEcho(listener)
 	local := netip.MustParseAddrPort(listener.Addr().String())
 	s := Service{Name: "trial", Addresses: []netip.Addr{local.Addr()}, Port: local.Port()}
-	err = r.try(ctx, s, local.String())
+	err = r.runSelfTest(ctx, s, local.String())
 	for try := 1; try < startTries && (errors.Is(err, errTokenOut) || errors.Is(err, errBusy)); try++ {
-		err = r.try(ctx, s, local.String())
+		err = r.runSelfTest(ctx, s, local.String())
 	}
 	if errors.Is(err, ErrNoTables) || errors.Is(err, ErrNotPermitted) {
 		return fmt.Errorf("test the kernel fence: %w", errors.Join(err, r.dropConn()))
@@ -63,7 +63,7 @@ func serveEcho(l net.Listener) {
 }
 
 // runSelfTest verifies that a connection works while the port is open, and is cut on expiry.
-func (r *netRules) try(ctx context.Context, s Service, address string) error {
+func (r *netRules) runSelfTest(ctx context.Context, s Service, address string) error {
 	err := r.installRules(func() plan { return plan{states: []state{{service: s}}} })
 	if err != nil {
 		return fmt.Errorf("install the rules: %w", err)
@@ -72,8 +72,8 @@ func (r *netRules) try(ctx context.Context, s Service, address string) error {
 	if c, err := dialer.DialContext(ctx, "tcp4", address); err == nil {
 		return fmt.Errorf("a closed port lets a client in: %w", errors.Join(ErrDoesNotCut, c.Close()))
 	}
-	closes := clock.Boot[hold.Instant]().Add(tryLife - shortestOpening)
-	if err := r.renew(func() []state { return []state{{service: s, left: tryLife}} }); err != nil {
+	closes := clock.Boot[hold.Instant]().Add(selfTestOpenTimeout - shortestOpening)
+	if err := r.renew(func() []state { return []state{{service: s, left: selfTestOpenTimeout}} }); err != nil {
 		return fmt.Errorf("open the port: %w", err)
 	}
 	refused := func(err error) error {
@@ -89,10 +89,10 @@ func (r *netRules) try(ctx context.Context, s Service, address string) error {
 	}
 	defer c.Close()
 	// A lost packet must not make reads hang.
-	late := time.AfterFunc(tryLife+time.Second, func() { _ = c.Close() })
+	late := time.AfterFunc(selfTestOpenTimeout+time.Second, func() { _ = c.Close() })
 	defer late.Stop()
 	const every = 20 * time.Millisecond
-	for spent := time.Duration(0); spent < 2*tryLife; spent += every {
+	for spent := time.Duration(0); spent < 2*selfTestOpenTimeout; spent += every {
 		if err := ping(c); err != nil && spent == 0 {
 			return fmt.Errorf("send through the open port: %w", refused(err))
 		} else if err != nil {
@@ -104,7 +104,8 @@ func (r *netRules) try(ctx context.Context, s Service, address string) error {
 		case <-time.After(every):
 		}
 	}
-	return fmt.Errorf("a connection was still open %v after it should have been cut: %w", tryLife, ErrDoesNotCut)
+	return fmt.Errorf("a connection was still open %v after it should have been cut: %w",
+		selfTestOpenTimeout, ErrDoesNotCut)
 }
 
 func ping(c net.Conn) error {

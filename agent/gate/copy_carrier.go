@@ -9,36 +9,36 @@ import (
 )
 
 // copyCarrier copies data with two goroutines per relay. It supports any connection on any system.
-type plain struct {
+type copyCarrier struct {
 	gate *Gate
 
 	up, down atomic.Uint64
 
-	mu    sync.Mutex
-	all   map[*relay]*trip
-	trips sync.WaitGroup
+	mu      sync.Mutex
+	all     map[*relay]*copyRelay
+	running sync.WaitGroup
 }
 
 // copyRelay is a relay handled by a copyCarrier.
-type trip struct {
+type copyRelay struct {
 	*relay
 	once sync.Once
 	cut  bool // by the gate, because the route ended
 }
 
-func newPlain(g *Gate) *plain { return &plain{gate: g, all: map[*relay]*trip{}} }
+func newCopyCarrier(g *Gate) *copyCarrier { return &copyCarrier{gate: g, all: map[*relay]*copyRelay{}} }
 
-func (c *plain) startRelay(p *relay) bool {
-	t := &trip{relay: p}
+func (c *copyCarrier) startRelay(p *relay) bool {
+	t := &copyRelay{relay: p}
 	c.mu.Lock()
 	c.all[p] = t
 	// Checked under mu: if the route closes later, cutRoute finds the relay in the map.
-	open := p.way.isOpen(c.gate.o.Clock)
+	open := p.route.isOpen(c.gate.o.Clock)
 	c.mu.Unlock()
 	if !open {
 		t.reset(true)
 	}
-	c.trips.Go(func() {
+	c.running.Go(func() {
 		var back sync.WaitGroup
 		back.Go(func() { c.copyStream(t, p.client, p.server, &c.down) })
 		if c.writeIfOpen(t, p.server, p.first, &c.up) {
@@ -56,7 +56,7 @@ func (c *plain) startRelay(p *relay) bool {
 }
 
 // copyStream copies one direction until EOF, and forwards the EOF.
-func (c *plain) copyStream(t *trip, to, from net.Conn, count *atomic.Uint64) {
+func (c *copyCarrier) copyStream(t *copyRelay, to, from net.Conn, count *atomic.Uint64) {
 	buf := make([]byte, blockSize)
 	for {
 		n, err := from.Read(buf)
@@ -76,12 +76,12 @@ func (c *plain) copyStream(t *trip, to, from net.Conn, count *atomic.Uint64) {
 }
 
 // writeIfOpen writes if the route is open. If the route is closed or the write fails, it resets both connections.
-func (c *plain) writeIfOpen(t *trip, to net.Conn, b []byte, count *atomic.Uint64) bool {
+func (c *copyCarrier) writeIfOpen(t *copyRelay, to net.Conn, b []byte, count *atomic.Uint64) bool {
 	if len(b) == 0 {
 		return true
 	}
 	// The process may be paused between this check and the write. Only b is then delivered late.
-	open := t.way.isOpen(c.gate.o.Clock)
+	open := t.route.isOpen(c.gate.o.Clock)
 	if open {
 		if _, err := to.Write(b); err == nil {
 			count.Add(uint64(len(b)))
@@ -92,7 +92,7 @@ func (c *plain) writeIfOpen(t *trip, to net.Conn, b []byte, count *atomic.Uint64
 	return false
 }
 
-func (t *trip) reset(cut bool) {
+func (t *copyRelay) reset(cut bool) {
 	t.once.Do(func() {
 		t.cut = cut
 		resetConn(t.client)
@@ -100,30 +100,30 @@ func (t *trip) reset(cut bool) {
 	})
 }
 
-func (t *trip) close() {
+func (t *copyRelay) close() {
 	t.once.Do(func() {
 		_ = t.client.Close()
 		_ = t.server.Close()
 	})
 }
 
-func (c *plain) cutRoute(w *activeRoute) {
+func (c *copyCarrier) cutRoute(w *activeRoute) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, t := range c.all {
-		if t.way == w {
+		if t.route == w {
 			t.reset(true)
 		}
 	}
 }
 
-func (c *plain) byteCounts() (toServers, toClients uint64) { return c.up.Load(), c.down.Load() }
+func (c *copyCarrier) byteCounts() (toServers, toClients uint64) { return c.up.Load(), c.down.Load() }
 
-func (c *plain) stop() {
+func (c *copyCarrier) stop() {
 	c.mu.Lock()
 	for _, t := range c.all {
 		t.reset(true)
 	}
 	c.mu.Unlock()
-	c.trips.Wait()
+	c.running.Wait()
 }

@@ -16,7 +16,8 @@ const replaceNodeAdvice = "this node must not start on it. If a quorum of the ot
 // enableTLSAdvice explains how to move a node from --insecure to TLS.
 const enableTLSAdvice = "this node must not start on it with TLS. If the other nodes have always had TLS, " +
 	"move its data directory away and start it again; " +
-	"if the whole group was without, take a backup of it and restore that. See docs/operations.md, From --insecure to TLS"
+	"if the whole group ran without TLS, take a backup of it and restore that. " +
+	"See docs/guides/certificates.md, From --insecure to TLS"
 
 func damagedFile(path string, err error) error {
 	return fmt.Errorf("%s is %w (%w): %s", path, ErrDamaged, err, replaceNodeAdvice)

@@ -26,12 +26,12 @@ type contact struct {
 }
 
 // recordResult records the outcome of a message to a peer that was sent at sentAt.
-func (c *contacts) recordResult(peer raft.ServerID, asked time.Time, failure error) {
+func (c *contacts) recordResult(peer raft.ServerID, sentAt time.Time, failure error) {
 	c.mu.Lock()
 	before := c.peers[peer]
 	after := contact{answeredAt: before.answeredAt, sentAt: before.sentAt, lost: true}
 	if failure == nil {
-		after.answeredAt, after.sentAt, after.lost = clock.Now(), asked, false
+		after.answeredAt, after.sentAt, after.lost = clock.Now(), sentAt, false
 	}
 	c.peers[peer] = after
 	c.mu.Unlock()

@@ -45,6 +45,8 @@ func (a *Agent) handleAnswer(ctx context.Context, answer link.Answer) error {
 	return nil
 }
 
+// handlePairAnswer finds the pair's instance, joining the pair if it is new, and passes p.Says, a
+// [hold.WitnessResponse], to hold.Step. sent is when the heartbeat was sent (rule R1).
 func (a *Agent) handlePairAnswer(ctx context.Context, p link.PairAnswer, sent hold.Instant) error {
 	i := a.byPair(p.Pair)
 	if i != nil && !p.Mute && i.name != p.Instance {
@@ -81,7 +83,7 @@ func (a *Agent) handlePairAnswer(ctx context.Context, p link.PairAnswer, sent ho
 	}
 	a.hooks.Confirm(i.name, p.HooksRecorded)
 	if p.Mute || i.state.File.Duplicate {
-		return nil // R11: a mute answer carries no information
+		return nil // R11: the witness withheld the pair's state, or this host is a clone
 	}
 	i.shared.setDesired(p.Pair, p.Shared)
 	i.drill.applyOrder(ctx, p, sent, a.clock())

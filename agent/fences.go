@@ -154,7 +154,8 @@ func (i *instance) mayArm() bool {
 	return i.vip.Bounded() && (!i.kernel.on.Load() || i.kernel.fence.Bounded(i.name))
 }
 
-// stopNow fences by every available means, fastest first. It runs on the fence's goroutines.
+// stopNow fences by every available means, fastest first. It is the callback of [fence.Fence], and runs on its
+// goroutines when the lease expires or fenceInstance calls Shut.
 func (i *instance) stopNow(ctx context.Context) error {
 	i.closing.Store(true)
 	i.extend.stopRenewing()

@@ -38,7 +38,7 @@ type heartbeatState struct {
 	linked         hold.Instant // last send to partners; extra reports to the witness must not delay the next
 	reply          hold.PartnerMessage
 	unknown        map[string]unknownPair // pairs that name an instance this agent does not have
-	keepReporting  bool                   // as if urgent, see followInterval
+	keepReporting  bool                   // report as often as an urgent host; see followInterval
 	warnedUnpaired bool                   // warnIfUnpaired has logged its warning
 	refused        map[string]string      // by endpoint: why the session is refused
 }
@@ -134,6 +134,8 @@ func (a *Agent) nextSendTime(now hold.Instant) hold.Instant {
 	return min(b.schedule.Next(a.reportCadence(now)), b.linked.Add(a.heartbeatInterval()))
 }
 
+// sendWitness sends one heartbeat without waiting. The answer returns through link.WitnessOptions.OnAnswer as a
+// witnessAnswer event, which the loop passes to handleAnswer.
 func (a *Agent) sendWitness(now hold.Instant, cadence reporting.Cadence) {
 	b := &a.heartbeat
 	if b.sent == nil {
@@ -240,7 +242,7 @@ func (a *Agent) sendPartners(now hold.Instant) {
 			a.peers[host] = p
 		}
 		p.sequence++
-		p.sent[p.sequence] = now // R1, as above
+		p.sent[p.sequence] = now // R1: the lease counts from before the request is sent
 		forgetOld(p.sent, p.sequence)
 		a.partners.Send(host, p.sequence, list)
 	}

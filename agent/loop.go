@@ -218,7 +218,8 @@ func (a *Agent) byPair(pair string) *instance {
 	return nil
 }
 
-// step runs hold.Step and applies its actions until none remain. An error means that the agent is no longer safe.
+// step runs hold.Step and applies its actions, then follows up with at most ticksToSettle ticks until no action
+// results. An error means that the agent is no longer safe.
 func (a *Agent) step(ctx context.Context, i *instance, ev hold.Event) error {
 	switch e := ev.(type) {
 	case hold.EngineObserved:

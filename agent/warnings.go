@@ -33,7 +33,8 @@ type hostWarnings struct {
 	logged      []hold.Warning // all warnings, as of the last change that was logged
 }
 
-// refreshWarnings recomputes the agent's own warnings, logs new ones, and reports whether any have changed.
+// refreshWarnings recomputes the agent's own warnings. It logs new warnings, including the engine's, and reports
+// whether any have changed. It does not modify seen: withWarnings merges the two lists.
 func (h *hostWarnings) refreshWarnings(
 	ctx context.Context, managed bool, seen *hold.Observation, started, now hold.Instant,
 ) bool {

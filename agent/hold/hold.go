@@ -71,7 +71,7 @@ type State struct {
 	restart     string      // as in WitnessResponse.Restart
 	asyncRun    string      // the run in which commits were last released
 	mirrorOK    Instant
-	prepared    string // the run for which OpPromote has set up the restart gate and held commits
+	prepared    string // the database run for which OpPromote has succeeded; cleared by closeGate
 	op          Op     // the running operation
 	opID        uint64
 	opBegan     Instant

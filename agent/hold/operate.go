@@ -112,6 +112,8 @@ func (s *State) nextOp(now Instant) Op {
 // start it until the pair is resumed, but the operator may.
 func (s *State) leftAlone() bool { return s.stopped && !s.automatic }
 
+// nextPrimaryOp returns the next operation of a primary that may serve. OpPromote also starts a stopped database, and
+// prepares one that is already a primary.
 func (s *State) nextPrimaryOp(now Instant) Op {
 	e := s.engine
 	switch {
@@ -180,8 +182,9 @@ func (s *State) nextMirrorOp(now Instant) Op {
 	return OpFollow
 }
 
-// handleEngineExited handles a database exit that the agent did not cause. A leased primary whose mirror was
-// attached releases its epoch, because a failover is quicker. Otherwise the database is restarted in place.
+// handleEngineExited handles a database exit that the agent did not cause. A leased primary whose mirror can take
+// over releases its epoch, because a failover is quicker. Without a witness lease it may first wait for one; see
+// considerCrashRelease. Otherwise the database is restarted in place.
 func (s *State) handleEngineExited(e EngineExited, now Instant, o *out) {
 	was := s.engine
 	if was.Role == RoleNone && e.Run != "" && e.Run == s.lastRunning.Run {

@@ -1,6 +1,7 @@
 package hold
 
-// handleWitnessResponse applies the record and the lease in a response from the witness.
+// handleWitnessResponse applies the record and the lease in a response from the witness. It only stores the
+// lease; updateFence emits the [Renew] later in the same [Step].
 func (s *State) handleWitnessResponse(e WitnessResponse, now Instant, o *out) {
 	if s.File.Duplicate {
 		return
@@ -122,7 +123,8 @@ func (s *State) enterEpoch(epoch Epoch, primary, mirror string, override bool, n
 	}
 }
 
-// passGate opens the restart gate if the answered request was sent after the gate was closed (rule R10).
+// passGate opens the restart gate if the answered request was sent after the gate was closed (rule R10). The
+// restart gate is a condition of [State.ServeUntil], unrelated to the TCP proxy in agent/gate.
 func (s *State) passGate(sent Instant) {
 	if sent >= s.gateClosedAt {
 		s.gatePassed = true

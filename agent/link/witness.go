@@ -126,7 +126,8 @@ type Answer struct {
 	Removed  []string // IDs of pairs to forget; the only signal that a pair was removed
 	// ReportInterval is how often to report while no pair is urgent. 0 means the policies' heartbeat interval.
 	ReportInterval time.Duration
-	// Slower and Rest are as in the message. The agent follows ReportInterval instead.
+	// Slower and Rest are the load controls of earlier releases. The agent reads Slower only if ReportInterval is
+	// 0.
 	Slower int
 	Rest   bool
 }

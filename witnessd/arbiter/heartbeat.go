@@ -27,7 +27,8 @@ type receivedHeartbeat struct {
 	Heartbeat
 }
 
-// Heartbeat implements Session.
+// Heartbeat implements Session. It timestamps the heartbeat and hands it to the loop, where enqueueArrivals and
+// then dequeueHeartbeat pick it up.
 func (s *session) Heartbeat(hb Heartbeat) bool {
 	t := s.term
 	// R1, R2: take the timestamp before the mark, so that the confirming round starts after the receipt.

@@ -137,8 +137,8 @@ func procedureOf(c *ledger.Change) string {
 	return ""
 }
 
-// stepPair runs pair.Step and executes its actions. It is the only place where a watch changes. For a confirmed
-// heartbeat it returns the answer.
+// stepPair runs [pair.StepLimited] through the work queue and executes its actions. It is the only place where a
+// pair.Watch changes. For a confirmed heartbeat it returns the answer.
 func (t *Term) stepPair(ps *pairState, ev pair.Event) (answer pair.Answer) {
 	waited := ps.watch.Waiting()
 	actions := t.queue.Step(ps, ps.record, &ps.watch, ev, t.now)

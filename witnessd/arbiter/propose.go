@@ -44,7 +44,8 @@ func (t *Term) proposeCommand(ps *pairState, p pair.Propose) {
 		if t.hosts[b.To] != t.reporter { // else the answer to this heartbeat waits for the promotion
 			t.nudgeHost(b.To) // its next heartbeat comes while this is recorded
 		}
-		// An older node would forget the last cost at a drill's promotion without a toll.
+		// Omit the Toll (the failover's cost) if an older node could not read it. Omit it for a drill too, unless
+		// an older node would then forget the last cost.
 		if !t.Ledger.SupportsSharedConfig() || t.Ledger.SupportsOutages() && ps.record.MeasuredByDrill() {
 			b.Toll = nil
 			c.Body = b

@@ -41,7 +41,7 @@ type Term struct {
 	ctx    context.Context
 	done   chan struct{} // closed when the term is closed
 
-	arrivals chan *session // with a heartbeat that is not in the queue yet, each once
+	arrivals chan *session // sessions whose heartbeat is not in the queue yet, each at most once
 	calls    chan func()
 	outcomes chan proposalOutcome
 	watch    *ledger.Watch
@@ -66,11 +66,11 @@ type Term struct {
 	nextOverloadLog pair.Instant
 	timers          timerHeap
 	waiting         []*pendingRequest
-	oldestMark      uint64 // lower bound of their marks; saves scanning them in every iteration
-	held            bool   // one of them waits for a change; see waitsForChange
-	urgentMark      uint64 // of the latest urgent one
+	oldestMark      uint64 // lower bound of the marks in waiting; saves a scan in every iteration
+	held            bool   // a confirmed request waits for a change; see waitsForChange
+	urgentMark      uint64 // mark of the latest urgent request
 	hurriedMark     uint64 // urgentMark at the last call of Log.Hurry
-	// adminCalls counts the admin calls among them.
+	// adminCalls counts the admin calls in waiting.
 	adminCalls int
 	// allPairs caches the snapshot of all pairs during one confirmation round.
 	allPairs []PairSnapshot

@@ -195,7 +195,8 @@ func (r *Record) applyExpose(b Expose) (Fact, *Refusal) {
 	return r.newFact(FactExposed, b.Host, "%s serves alone: %s", b.Host, b.Cause), nil
 }
 
-// applyPromote leaves the right unchanged: the new primary holds commits until it has exposed (rule R8).
+// applyPromote swaps the roles, raises the epoch and puts the procedure at StepPromote; an automatic failover
+// gets its procedure here. The right is unchanged: the new primary holds commits until it has exposed (rule R8).
 func (r *Record) applyPromote(b Promote, at int64) (Fact, *Refusal) {
 	switch {
 	case r.Stage != StageReady:

@@ -3,7 +3,7 @@ package pair
 import "fmt"
 
 // ReadinessVerdict checks whether the pair would survive the loss of a host: rule R5 would allow a failover, and
-// the readiness checks of both hosts pass. It is for display. The leader decides by [FailoverVerdict] alone,
+// neither host reports a NotReady warning. It is for display. The leader decides by rule R5 alone (mayFailOver),
 // because a safe attempt is better than none.
 func ReadinessVerdict(r Record, w Watch, now Instant) Verdict {
 	q := checklist{verdict: FailoverVerdict(r, w, now)}

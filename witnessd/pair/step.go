@@ -192,7 +192,7 @@ func firstLease(whole, left time.Duration) time.Duration {
 
 // answerHeartbeat builds the response to a heartbeat once leadership is confirmed, and grants a lease if the
 // rules allow. It checks the conditions now, not on receipt, because a change may have been decided in between
-// (rule R3).
+// (rule R3). The arbiter's method of the same name collects these responses for all pairs of a host.
 func answerHeartbeat(r Record, w Watch, e Confirmed) (Watch, []Action) {
 	if a, refused := refuseIncarnation(r, &w, e); refused {
 		return w, []Action{a}
@@ -324,6 +324,8 @@ func awaitsAdoption(r Record, w Watch) bool {
 	return false
 }
 
+// decideReady proposes the next command for a pair in StageReady, a failover before any other. The stage means that
+// the pair has formed, not that it passes [ReadinessVerdict].
 func decideReady(r Record, w Watch, now Instant) (Watch, []Action) {
 	if mayFailOver(r, w, now) {
 		return propose(r, w, planPromotion(r, w, now), 0, nil)

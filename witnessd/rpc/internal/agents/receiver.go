@@ -41,6 +41,8 @@ func (r *receiver) run() {
 	}
 }
 
+// handleHeartbeat validates a heartbeat and passes it to the leader's [arbiter.Session], directly or through a relay.
+// The answer returns through the session's outbox; see runSender.
 func (r *receiver) handleHeartbeat(m *witnessv1.Heartbeat) error {
 	if m == nil {
 		return apierr.BadRequest("", "a session accepts only heartbeats after the hello")

@@ -170,6 +170,8 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 	}}, nil
 }
 
+// toEngine extracts what package pair decides on. For each effect of a warning it keeps only the most severe text;
+// the full list reaches clients through pair.Report.Shown and [DisplayReport].
 func toEngine(m *witnessv1.EngineState) pair.Engine {
 	warning := m.GetWarning()
 	if m.GetOnlyKept() {

@@ -286,7 +286,7 @@ func (a *Agent) startSessions(ctx context.Context, listener net.Listener) {
 		OnAnswer: func(partner string, seq uint64, says []hold.PartnerMessage) {
 			a.post(partnerAnswer{partner: partner, seq: seq, says: says})
 		},
-		OnAsk: a.askLoop, OnTurnedAway: a.metrics.CountRejection, OnState: a.logPartnerState,
+		OnAsk: a.postPartnerRequest, OnTurnedAway: a.metrics.CountRejection, OnState: a.logPartnerState,
 		OnStranger: func(partner string) { a.post(notPartner{partner}) }, OnDescribe: compare.describeInstance,
 		OnPassword: compare.replicationPassword,
 	})

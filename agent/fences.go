@@ -137,8 +137,8 @@ func (a *Agent) updateKernelRules(ctx context.Context, i *instance) {
 	k.installRules(ctx, a.kernelService(i.config, i.state.File.Peer), &i.state, a.clock())
 }
 
-// admitClients passes a renewed write lease to the engine, the virtual IPs and the kernel fence.
-func (i *instance) admitClients(ctx context.Context, r hold.Renew) {
+// propagateLease passes a renewed write lease to the engine, the virtual IPs and the kernel fence.
+func (i *instance) propagateLease(ctx context.Context, r hold.Renew) {
 	i.closing.Store(false)
 	if aware, ok := i.engine.(engine.LeaseAware); ok {
 		aware.SetLease(i.state.File.Timing.Lease)

@@ -80,8 +80,8 @@ func (a *Agent) postAndWait(ctx context.Context, name string, ev hold.Event) err
 	}
 }
 
-// askLoop passes a partner's request to the loop and waits for the response. It runs on gRPC's goroutine.
-func (a *Agent) askLoop(ctx context.Context, from string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error) {
+// postPartnerRequest passes a partner's request to the loop and waits for the response. It runs on gRPC's goroutine.
+func (a *Agent) postPartnerRequest(ctx context.Context, from string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error) {
 	reply := make(chan []hold.PartnerMessage, 1)
 	select {
 	case a.events <- partnerRequest{from: from, says: says, reply: reply}:
@@ -288,7 +288,7 @@ func (a *Agent) applyAction(ctx context.Context, i *instance, action hold.Action
 			return fmt.Errorf("%w: %w", ErrUnsafe, err)
 		}
 		i.fence.Renew(act.Until, act.Endless)
-		i.admitClients(ctx, act)
+		i.propagateLease(ctx, act)
 	case hold.Fence:
 		a.fenceInstance(ctx, i, act.Why)
 	case hold.Do:

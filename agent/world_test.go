@@ -34,7 +34,7 @@ import (
 type world struct {
 	t     *testing.T
 	began time.Time
-	house *identitytest.House // nil: no authentication
+	house *identitytest.CA // nil: no authentication
 
 	mu        sync.Mutex
 	listeners map[string]*bufconn.Listener
@@ -50,7 +50,7 @@ type world struct {
 	partner   func(host string) *witnessv1.Member
 }
 
-func newWorld(t *testing.T, nodes int, house *identitytest.House) *world {
+func newWorld(t *testing.T, nodes int, house *identitytest.CA) *world {
 	t.Helper()
 	w := &world{
 		t: t, began: time.Now(), house: house, partner: partnerOf, policy: testPolicy(),

@@ -25,7 +25,7 @@ import (
 // testPKI issues certificates from one CA, with one revocation list.
 type testPKI struct {
 	t       *testing.T
-	house   identitytest.House
+	house   identitytest.CA
 	valid   time.Duration            // applies to certificates issued from now on
 	revoked string                   // the revocation list
 	signs   witnessd.AuthorityConfig // of every node

@@ -34,7 +34,7 @@ import (
 // fakeSigner is a node that signs certificates.
 type fakeSigner struct {
 	witnessv1.UnimplementedEnrollServiceServer
-	house  identitytest.House
+	house  identitytest.CA
 	trusts []byte // CA certificates
 	before func() // is called before it answers
 	asked  atomic.Int32

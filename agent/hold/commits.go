@@ -24,7 +24,7 @@ const keepUpObservations = 2
 // handleObservation stores an observation of the database and advances the syncProof.
 func (s *State) handleObservation(e Observation, now Instant) {
 	former := s.engine
-	if s.engineOK && e.Began < former.Began {
+	if s.engineObserved && e.Began < former.Began {
 		return
 	}
 	if e.Refused != "" && e.Role == RolePrimary {
@@ -34,7 +34,7 @@ func (s *State) handleObservation(e Observation, now Instant) {
 	if former.Refused != "" && e.Refused == "" {
 		s.retryAt = 0 // logins work again, so retry immediately
 	}
-	s.engine, s.engineOK, s.vanished = e, true, former.Running && !e.Running
+	s.engine, s.engineObserved, s.vanished = e, true, former.Running && !e.Running
 	if e.Running && e.Role != RoleNone {
 		s.lastRunning, s.stopped = e, false
 	}
@@ -44,28 +44,28 @@ func (s *State) handleObservation(e Observation, now Instant) {
 	}
 	if s.mark != (Mark{}) && !(e.Running && e.Role == RolePrimary) {
 		// R10: the mark covers only a primary that has kept running.
-		s.closeGate(now)
+		s.closeRestartGate(now)
 	}
 	if e.Following {
 		s.followSeen = e.Began
 	}
 	if e.Role != RolePrimary {
-		s.proof, s.mirrorOK = syncProof{notUntil: s.proof.notUntil}, now
+		s.proof, s.mirrorCaughtUpAt = syncProof{notUntil: s.proof.notUntil}, now
 		return
 	}
 	h := &s.proof
 	switch keeps := e.MirrorAttached && former.Run == e.Run && e.MirrorFlushed >= former.Position; {
 	case e.Refused != "":
 		// Without a login the proof cannot advance, but it stays valid.
-		s.mirrorOK, h.keepsUp = max(s.mirrorOK, s.peerFollows), 0
+		s.mirrorCaughtUpAt, h.keepsUp = max(s.mirrorCaughtUpAt, s.peerFollows), 0
 		return
 	case keeps:
-		s.mirrorOK = e.Began
+		s.mirrorCaughtUpAt = e.Began
 		h.keepsUp++
 	default:
 		// Time without observations does not count against the mirror.
 		unseen := e.Began.Sub(max(former.Began, s.Started)) - maxCheckInterval
-		s.mirrorOK = min(e.Began, s.mirrorOK.Add(max(0, unseen)))
+		s.mirrorCaughtUpAt = min(e.Began, s.mirrorCaughtUpAt.Add(max(0, unseen)))
 		h.keepsUp = 0
 	}
 	switch {
@@ -82,7 +82,7 @@ func (s *State) handleObservation(e Observation, now Instant) {
 // mirrorLost reports whether the mirror has lagged for the mirror timeout. It measures up to the latest
 // observation, not up to now, because nothing is known about the mirror in between.
 func (s *State) mirrorLost() bool {
-	return s.engine.Began.Sub(s.mirrorOK) >= s.File.Timing.MirrorTimeout
+	return s.engine.Began.Sub(s.mirrorCaughtUpAt) >= s.File.Timing.MirrorTimeout
 }
 
 // updateRequest decides whether to request arming or exposure (rule R8).
@@ -135,7 +135,7 @@ func (s *State) chooseRequest(now Instant) Request {
 		return RequestExpose
 	case s.engine.Role == RolePrimary && s.mirrorLost():
 		s.requestWhy = fmt.Sprintf("mirror has confirmed nothing for %v",
-			s.engine.Began.Sub(s.mirrorOK).Round(100*time.Millisecond))
+			s.engine.Began.Sub(s.mirrorCaughtUpAt).Round(100*time.Millisecond))
 		return RequestExpose
 	}
 	return RequestNone

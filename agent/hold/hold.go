@@ -63,22 +63,22 @@ type State struct {
 	peerFollows        Instant // when the partner last reported that it is replicating
 	peerPlans          peerPlans
 
-	engine      Observation
-	engineOK    bool        // an observation was made in this start
-	lastRunning Observation // latest observation of a running database; cleared when it is fenced or exits
-	vanished    bool        // the database has just been found stopped; EngineExited may still follow
-	stopped     bool        // an operator stopped the database, and it has not been started since
-	restart     string      // as in WitnessResponse.Restart
-	asyncRun    string      // the run in which commits were last released
-	mirrorOK    Instant
-	prepared    string // the database run for which OpPromote has succeeded; cleared by closeGate
-	op          Op     // the running operation
-	opID        uint64
-	opBegan     Instant
-	failedOp    Op      // the operation that failed last
-	retryAt     Instant // earliest time to retry failedOp
-	backoff     backoff // consecutive failures with the same cause
-	failures    int     // failures of OpPromote in this epoch
+	engine           Observation
+	engineObserved   bool        // an observation was made in this start
+	lastRunning      Observation // latest observation of a running database; cleared when it is fenced or exits
+	vanished         bool        // the database has just been found stopped; EngineExited may still follow
+	stopped          bool        // an operator stopped the database, and it has not been started since
+	restart          string      // as in WitnessResponse.Restart
+	asyncRun         string      // the run in which commits were last released
+	mirrorCaughtUpAt Instant
+	prepared         string // the database run for which OpPromote has succeeded; cleared by closeRestartGate
+	op               Op     // the running operation
+	opID             uint64
+	opBegan          Instant
+	failedOp         Op      // the operation that failed last
+	retryAt          Instant // earliest time to retry failedOp
+	backoff          backoff // consecutive failures with the same cause
+	failures         int     // failures of OpPromote in this epoch
 	// followedEpoch is the epoch in which OpFollow last succeeded. followSeen is when replication was last
 	// observed.
 	followedEpoch Epoch
@@ -111,7 +111,7 @@ type Mark struct {
 
 // New returns the state of an agent that has just started. known is set if an epoch file was found.
 func New(self string, file File, known bool, mark Mark, now Instant) State {
-	s := State{Self: self, Started: now, File: file, Known: known, gateClosedAt: now, mark: mark, mirrorOK: now}
+	s := State{Self: self, Started: now, File: file, Known: known, gateClosedAt: now, mark: mark, mirrorCaughtUpAt: now}
 	if known && file.Epoch > 0 && !(file.Primary == self && mark.Epoch == file.Epoch) {
 		// R7: a restarted agent assumes that it had just granted a lease. The exception is a mark for the file's
 		// epoch, which proves that this host has served that epoch and so has already waited out its promise.
@@ -225,7 +225,7 @@ func (s *State) ServeUntil(now Instant) (until Instant, endless, ok bool) {
 		until, endless, ok = m.Until, m.Endless, true
 	}
 	// R7: a mirror that was told to promote waits until its own promise has run out.
-	if now < s.promise || !s.gateOpen(now) {
+	if now < s.promise || !s.restartGateOpen(now) {
 		return until, endless, ok
 	}
 	if s.trustedSole() {
@@ -237,9 +237,9 @@ func (s *State) ServeUntil(now Instant) (until Instant, endless, ok bool) {
 	return until, endless, ok
 }
 
-// gateOpen reports whether this start may act on a right: it has received a response (rule R10), and the witness
+// restartGateOpen reports whether this start may act on a right: it has received a response (rule R10), and the witness
 // does not suspect it of being a copy (rule R17). A break glass waives both conditions (rule R18).
-func (s *State) gateOpen(now Instant) bool {
+func (s *State) restartGateOpen(now Instant) bool {
 	return s.gatePassed && now >= s.claim.blocked || s.isOverridden()
 }
 
@@ -256,7 +256,7 @@ func (s *State) holderDeadline(sent Instant, lease time.Duration) Instant {
 
 // updateFence renews or triggers the fence. It must run before any action that depends on the fence's state.
 func (s *State) updateFence(now Instant, o *out) {
-	own := s.gateOpen(now) && now >= s.promise && (s.trustedSole() || now < s.leaseEnd())
+	own := s.restartGateOpen(now) && now >= s.promise && (s.trustedSole() || now < s.leaseEnd())
 	if own && (s.haveRecord || !s.mark.Endless || s.isOverridden()) {
 		// This start has its own right, so the previous start's mark is no longer needed. An endless mark is not
 		// traded for a partner's lease, because only the witness can end a sole right.
@@ -270,7 +270,7 @@ func (s *State) updateFence(now Instant, o *out) {
 			s.renewed = r
 			o.add(r)
 		}
-	case s.allowed || s.engineOK && s.engine.Running && s.engine.Role == RolePrimary && s.File.Epoch > 0:
+	case s.allowed || s.engineObserved && s.engine.Running && s.engine.Role == RolePrimary && s.File.Epoch > 0:
 		// While the pair is forming (epoch 0), the agent leaves a serving database alone.
 		s.fenceNow("no write lease for epoch "+fmt.Sprint(s.File.Epoch), now, o)
 	}
@@ -282,7 +282,7 @@ func (s *State) updateFence(now Instant, o *out) {
 func (s *State) fenceNow(why string, now Instant, o *out) {
 	s.cancelOp(o)
 	o.add(Fence{Why: why})
-	s.closeGate(now)
+	s.closeRestartGate(now)
 	s.resetAfterFence(now)
 }
 
@@ -301,7 +301,7 @@ func (s *State) cancelOp(o *out) {
 	}
 }
 
-func (s *State) closeGate(now Instant) {
+func (s *State) closeRestartGate(now Instant) {
 	s.gateClosedAt, s.gatePassed, s.prepared = now, false, ""
 	s.mark = Mark{}
 }
@@ -309,7 +309,7 @@ func (s *State) closeGate(now Instant) {
 // handleFenced records that the fence has stopped service on its own timer.
 func (s *State) handleFenced(e Fenced, now Instant, o *out) {
 	s.cancelOp(o)
-	s.closeGate(now)
+	s.closeRestartGate(now)
 	s.resetAfterFence(now)
 	o.note(true, "fenced: %s", e.Why)
 }
@@ -380,6 +380,6 @@ func (s *State) handleForget(o *out) {
 	}
 	*s = State{
 		Self: s.Self, Incarnation: s.Incarnation, Started: s.Started, TermHeard: s.TermHeard,
-		engine: s.engine, engineOK: s.engineOK,
+		engine: s.engine, engineObserved: s.engineObserved,
 	}
 }

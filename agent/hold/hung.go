@@ -130,7 +130,7 @@ func (s *State) restartablePrimary(now Instant) bool {
 // immediately. A mirror without a primary may hold the last copy of the data, and a foreign database must not be
 // touched.
 func (s *State) restartableMirror(now Instant) bool {
-	return s.File.Primary != s.Self && (s.engine.Running || !s.engineOK) && !s.foreign &&
+	return s.File.Primary != s.Self && (s.engine.Running || !s.engineObserved) && !s.foreign &&
 		s.File.Peer.ServiceAddress != "" && s.partnerReachable(now) && s.peerRole == RolePrimary
 }
 

@@ -117,7 +117,7 @@ func (s *State) leftAlone() bool { return s.stopped && !s.automatic }
 func (s *State) nextPrimaryOp(now Instant) Op {
 	e := s.engine
 	switch {
-	case !s.engineOK:
+	case !s.engineObserved:
 		return OpNone
 	case s.mark != Mark{}:
 		// R10: a mark only keeps a serving database open. It does not permit starting or changing anything.
@@ -164,7 +164,7 @@ func (s *State) nextMirrorOp(now Instant) Op {
 	e := s.engine
 	running := e.Running && e.Role == RoleMirror
 	switch {
-	case s.foreign || !s.engineOK || s.File.Peer.ServiceAddress == "":
+	case s.foreign || !s.engineObserved || s.File.Peer.ServiceAddress == "":
 		return OpNone
 	case !s.incarnationAccepted():
 		return OpNone // a copy of the mirror would acknowledge commits that the mirror lacks
@@ -213,7 +213,7 @@ func (s *State) handleEngineExited(e EngineExited, now Instant, o *out) {
 	case replaceable && s.hasWitnessLease(now):
 		s.beginRelease(false, "the database crashed", o)
 	default:
-		s.closeGate(now)
+		s.closeRestartGate(now)
 		s.backOffAfterCrash(e, OpPromote, now)
 		if replaceable && s.witnessExpected(now) {
 			s.crashWaitUntil = now.Add(s.File.Timing.Lease)

@@ -21,7 +21,7 @@ func (s *State) handlePartnerResponse(e PartnerResponse, now Instant, o *out) {
 	if msg.Lease <= 0 || !s.isPrimary() || msg.Epoch != s.File.Epoch || e.Host != s.File.Mirror {
 		return
 	}
-	s.passGate(e.Sent)
+	s.passRestartGate(e.Sent)
 	s.partnerLease = max(s.partnerLease, s.holderDeadline(e.Sent, msg.Lease))
 }
 

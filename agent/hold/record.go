@@ -37,7 +37,7 @@ func (s *State) handleWitnessResponse(e WitnessResponse, now Instant, o *out) {
 	if !s.isPrimary() || e.Primary != s.Self {
 		return
 	}
-	s.passGate(e.Sent)
+	s.passRestartGate(e.Sent)
 	if e.Lease > 0 {
 		s.witnessLease = max(s.witnessLease, s.holderDeadline(e.Sent, e.Lease))
 	}
@@ -113,7 +113,7 @@ func (s *State) enterEpoch(epoch Epoch, primary, mirror string, override bool, n
 	}
 	if primary == s.Self && epoch > 0 {
 		// R8: a new primary exposes at once, before it commits alone.
-		s.exposeNow, s.mirrorOK = true, now
+		s.exposeNow, s.mirrorCaughtUpAt = true, now
 		o.note(false, "this host is primary of epoch %d", epoch)
 		return
 	}
@@ -123,9 +123,9 @@ func (s *State) enterEpoch(epoch Epoch, primary, mirror string, override bool, n
 	}
 }
 
-// passGate opens the restart gate if the answered request was sent after the gate was closed (rule R10). The
+// passRestartGate opens the restart gate if the answered request was sent after the gate was closed (rule R10). The
 // restart gate is a condition of [State.ServeUntil], unrelated to the TCP proxy in agent/gate.
-func (s *State) passGate(sent Instant) {
+func (s *State) passRestartGate(sent Instant) {
 	if sent >= s.gateClosedAt {
 		s.gatePassed = true
 	}

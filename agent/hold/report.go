@@ -58,7 +58,7 @@ func (s State) Report(now Instant) Report {
 	if endless {
 		r.ServesFor = -1
 	}
-	if !s.engineOK && r.Complaint == "" {
+	if !s.engineObserved && r.Complaint == "" {
 		// This start has not observed the database yet, so the witness must not decide on r.Engine.
 		r.Complaint = "the database has not answered yet"
 	}

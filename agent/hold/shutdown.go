@@ -49,7 +49,7 @@ func (s *State) ShutdownDone(now Instant) bool {
 	case !d.begun || !s.Known || s.File.Epoch == 0 || s.unmanaged || s.foreign:
 		return true // the database is not the agent's to stop
 	case s.mayBeCopy():
-		return s.engineOK && !s.engine.Running && s.op == OpNone
+		return s.engineObserved && !s.engine.Running && s.op == OpNone
 	case !d.stopped || s.release.begun:
 		return false
 	}
@@ -109,7 +109,7 @@ func (s *State) waitsBeforeStop(now Instant) bool {
 	case !s.isPrimary():
 		// An interrupted rewind would cost a clone.
 		return s.op == OpFollow || s.File.Primary != s.Self && s.primaryNeedsMirror(now)
-	case !s.haveRecord || !s.engineOK || s.op == OpPromote:
+	case !s.haveRecord || !s.engineObserved || s.op == OpPromote:
 		return true
 	case !s.isServing(now) || s.partnerShuttingDown(now):
 		return false

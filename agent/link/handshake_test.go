@@ -21,12 +21,12 @@ func TestWhoDoesNotTakeWhom(t *testing.T) {
 	host := func(name string) identity.Identity { return identity.Identity{Kind: identity.Host, Name: name} }
 	for _, tt := range []struct {
 		name           string
-		caller, called func(t *testing.T, house identitytest.House) *identity.Keeper // nil: valid defaults
+		caller, called func(t *testing.T, house identitytest.CA) *identity.Keeper // nil: valid defaults
 		reason, want   string
 	}{
 		{
 			name: "the client's certificate has expired",
-			caller: func(t *testing.T, house identitytest.House) *identity.Keeper {
+			caller: func(t *testing.T, house identitytest.CA) *identity.Keeper {
 				k := identitytest.Open(t, house.Files(host("db1"), time.Minute), identity.Host)
 				time.Sleep(2 * time.Minute)
 				return k
@@ -36,7 +36,7 @@ func TestWhoDoesNotTakeWhom(t *testing.T) {
 		},
 		{
 			name: "the client's CA is not trusted",
-			caller: func(t *testing.T, house identitytest.House) *identity.Keeper {
+			caller: func(t *testing.T, house identitytest.CA) *identity.Keeper {
 				f := identitytest.New(t, "house").Files(host("db1"), time.Hour)
 				identitytest.Trust(f, house)
 				return identitytest.Open(t, f, identity.Host)
@@ -45,21 +45,21 @@ func TestWhoDoesNotTakeWhom(t *testing.T) {
 		},
 		{
 			name: "the server's CA is not trusted",
-			called: func(t *testing.T, _ identitytest.House) *identity.Keeper {
+			called: func(t *testing.T, _ identitytest.CA) *identity.Keeper {
 				return identitytest.New(t, "house").Keeper(identity.Host, "db2")
 			},
 			reason: link.ReasonTLS, want: "certificate signed by unknown authority",
 		},
 		{
 			name: "wrong host",
-			called: func(_ *testing.T, house identitytest.House) *identity.Keeper {
+			called: func(_ *testing.T, house identitytest.CA) *identity.Keeper {
 				return house.Keeper(identity.Host, "db3")
 			},
 			reason: link.ReasonTLS, want: "host db3 is there, not host db2",
 		},
 		{
 			name:   "started with --insecure",
-			called: func(*testing.T, identitytest.House) *identity.Keeper { return nil },
+			called: func(*testing.T, identitytest.CA) *identity.Keeper { return nil },
 			reason: link.ReasonTLS, want: "first record does not look like a TLS handshake",
 		},
 	} {
@@ -67,7 +67,7 @@ func TestWhoDoesNotTakeWhom(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
 				n, house := newNetwork(), identitytest.New(t, "house")
 				who := map[string]*identity.Keeper{}
-				for name, make := range map[string]func(*testing.T, identitytest.House) *identity.Keeper{
+				for name, make := range map[string]func(*testing.T, identitytest.CA) *identity.Keeper{
 					"db1": tt.caller, "db2": tt.called,
 				} {
 					if who[name] = nil; make == nil {

@@ -28,7 +28,7 @@ func (w *Witness) setLeaderLocked(leader string) {
 			if s != w.preferred {
 				w.missed = 0 // it has not been sent a heartbeat yet
 			}
-			w.preferred, w.strayed = s, time.Time{}
+			w.preferred, w.viaFollowerSince = s, time.Time{}
 		case changed:
 			w.preferred = nil // the former leader may have vanished without closing its connection
 			w.deferDialLocked(redialDelay)
@@ -38,23 +38,23 @@ func (w *Witness) setLeaderLocked(leader string) {
 
 // routeLocked returns the session for a heartbeat; nil means all of them.
 func (w *Witness) routeLocked(h *Heartbeat, overdue bool) *session {
-	if overdue && w.answered == w.known {
+	if overdue && w.answered == w.answeredAtLastSend {
 		if w.missed++; w.missed >= maxUnansweredRetries {
 			w.dialIfUnansweredLocked(h.needsLease())
 		}
 	}
-	w.known = w.answered
+	w.answeredAtLastSend = w.answered
 	// After a long interval the preferred session may have died unnoticed, and a primary has no time to find out.
 	if overdue || w.preferred == nil || w.idle && h.needsLease() {
 		return nil
 	}
 	switch {
 	case w.preferred.node == w.leader || w.leader == "":
-		w.strayed = time.Time{}
-	case w.strayed.IsZero():
-		w.strayed = clock.Now()
-	case clock.Now().Sub(w.strayed) > followerRouteTimeout:
-		w.strayed = clock.Now()
+		w.viaFollowerSince = time.Time{}
+	case w.viaFollowerSince.IsZero():
+		w.viaFollowerSince = clock.Now()
+	case clock.Now().Sub(w.viaFollowerSince) > followerRouteTimeout:
+		w.viaFollowerSince = clock.Now()
 		w.setLeaderLocked(w.leader)
 	}
 	return w.preferred

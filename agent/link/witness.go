@@ -146,14 +146,14 @@ type Witness struct {
 	sessions map[string]*session // by endpoint
 	// preferred is the live session that first delivered the newest answer, or the leader's if it delivered that
 	// answer too. If nil, heartbeats use all sessions.
-	preferred *session
-	answered  uint64    // sequence of the newest answer
-	known     uint64    // answered at the time of the last Send
-	sent      uint64    // the newest passed to Send
-	idle      bool      // Heartbeat.isIdle of the last Send
-	leader    string    // the last reported leader; empty if none
-	strayed   time.Time // since when a non-leader is preferred, or zero
-	missed    int       // heartbeats in a row without an answer
+	preferred          *session
+	answered           uint64    // sequence of the newest answer
+	answeredAtLastSend uint64    // answered at the time of the last Send
+	sent               uint64    // the newest passed to Send
+	idle               bool      // Heartbeat.isIdle of the last Send
+	leader             string    // the last reported leader; empty if none
+	viaFollowerSince   time.Time // since when a non-leader is preferred, or zero
+	missed             int       // heartbeats in a row without an answer
 
 	reportInterval time.Duration // the latest from the witness
 	noDialUntil    time.Time     // applies while a session is up

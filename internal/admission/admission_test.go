@@ -18,7 +18,7 @@ import (
 // testListener is a loopback listener with low limits.
 type testListener struct {
 	*testing.T
-	ca identitytest.House
+	ca identitytest.CA
 	l  *admission.Listener
 
 	late     atomic.Int64

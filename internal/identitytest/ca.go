@@ -12,42 +12,42 @@ import (
 	"github.com/witnessd/witnessd/proto/identity/authority"
 )
 
-// House is a test CA for one witness. Any error fails the test.
-type House struct {
+// CA is a test CA for one witness. Any error fails the test.
+type CA struct {
 	*authority.Authority
 	t     testing.TB
 	begin time.Time // start of validity of issued certificates; zero: the time of issue
 }
 
 // New creates a CA that outlasts any test, and is old enough to have issued expired certificates.
-func New(t testing.TB, witness string) House {
+func New(t testing.TB, witness string) CA {
 	t.Helper()
 	return newHouse(t, witness, time.Now().Add(-10*24*time.Hour))
 }
 
 // Successor returns a new CA to rotate to.
-func (h House) Successor() House {
+func (h CA) Successor() CA {
 	h.t.Helper()
 	return newHouse(h.t, h.Witness(), time.Now())
 }
 
-func newHouse(t testing.TB, witness string, begin time.Time) House {
+func newHouse(t testing.TB, witness string, begin time.Time) CA {
 	t.Helper()
 	a, err := authority.New(witness, begin, 100_000*time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return House{Authority: a, t: t}
+	return CA{Authority: a, t: t}
 }
 
 // At returns a copy that issues certificates valid from begin.
-func (h House) At(begin time.Time) House {
+func (h CA) At(begin time.Time) CA {
 	h.begin = begin
 	return h
 }
 
 // Files issues a certificate into a new directory, with an empty CRL. who.Witness defaults to the CA's witness.
-func (h House) Files(who identity.Identity, valid time.Duration) identity.Files {
+func (h CA) Files(who identity.Identity, valid time.Duration) identity.Files {
 	h.t.Helper()
 	dir := h.t.TempDir()
 	f := identity.Files{
@@ -64,7 +64,7 @@ func (h House) Files(who identity.Identity, valid time.Duration) identity.Files 
 }
 
 // Replace overwrites the files with a new certificate and key.
-func (h House) Replace(f identity.Files, who identity.Identity, valid time.Duration) {
+func (h CA) Replace(f identity.Files, who identity.Identity, valid time.Duration) {
 	h.t.Helper()
 	if who.Witness == "" {
 		who.Witness = h.Witness()
@@ -90,7 +90,7 @@ func (h House) Replace(f identity.Files, who identity.Identity, valid time.Durat
 }
 
 // Trust makes an identity trust exactly these CAs.
-func Trust(f identity.Files, houses ...House) {
+func Trust(f identity.Files, houses ...CA) {
 	var all []byte
 	for _, h := range houses {
 		h.t.Helper()
@@ -100,7 +100,7 @@ func Trust(f identity.Files, houses ...House) {
 }
 
 // Revoked returns a CRL that revokes the certificates in these files.
-func (h House) Revoked(files ...string) []byte {
+func (h CA) Revoked(files ...string) []byte {
 	h.t.Helper()
 	var certs []*x509.Certificate
 	for _, f := range files {
@@ -132,7 +132,7 @@ func Open(t testing.TB, f identity.Files, kind identity.Kind) *identity.Keeper {
 }
 
 // Keeper returns a Keeper with a new certificate that is valid for a year.
-func (h House) Keeper(kind identity.Kind, name string) *identity.Keeper {
+func (h CA) Keeper(kind identity.Kind, name string) *identity.Keeper {
 	h.t.Helper()
 	who := identity.Identity{Kind: kind, Name: name}
 	if kind == identity.User {
@@ -141,7 +141,7 @@ func (h House) Keeper(kind identity.Kind, name string) *identity.Keeper {
 	return Open(h.t, h.Files(who, 365*24*time.Hour), kind)
 }
 
-func (h House) put(path string, raw []byte) {
+func (h CA) put(path string, raw []byte) {
 	h.t.Helper()
 	if err := os.WriteFile(path, raw, 0o600); err != nil {
 		h.t.Fatal(err)

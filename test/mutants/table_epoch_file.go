@@ -4,7 +4,7 @@ package main
 func epochFileMutants() []mutant {
 	return []mutant{
 		{"promise-not-kept", "R7", "The witness already waited for the promise to expire before it promoted.",
-			oneEdit(holdFile, "if now < s.promise || !s.gateOpen(now) {", "if !s.gateOpen(now) {"),
+			oneEdit(holdFile, "if now < s.promise || !s.restartGateOpen(now) {", "if !s.restartGateOpen(now) {"),
 			[]command{sim()}},
 		{"promise-lost-on-restart", "R7", "A restarted agent has no outstanding promise.",
 			oneEdit(holdFile, "s.promise, s.promiseOf = now.Add(file.Longest), file.Epoch", "s.promiseOf = file.Epoch"),

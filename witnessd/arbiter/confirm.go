@@ -84,7 +84,7 @@ func (t *Term) answerConfirmed() bool {
 		return true
 	}
 	// Marks are taken concurrently, so the queue is only roughly sorted.
-	t.oldestMark, t.held = math.MaxUint64, false
+	t.oldestMark, t.answerAwaitsChange = math.MaxUint64, false
 	var ready []*pendingRequest
 	t.waiting = slices.DeleteFunc(t.waiting, func(q *pendingRequest) bool {
 		switch {
@@ -92,7 +92,7 @@ func (t *Term) answerConfirmed() bool {
 			t.oldestMark = min(t.oldestMark, q.mark)
 			return false
 		case t.waitsForChange(q): // checked again after the next change, and with every later request
-			t.held = true
+			t.answerAwaitsChange = true
 			return false
 		}
 		ready = append(ready, q)
@@ -109,14 +109,14 @@ func (t *Term) answerConfirmed() bool {
 			continue
 		}
 		q.session.unconfirmed--
-		t.answerHeartbeat(q)
+		t.sendAnswer(q)
 	}
 	t.allPairs = nil
 	return true
 }
 
-// answerHeartbeat sends an agent the records of its pairs and the leases that can be granted now.
-func (t *Term) answerHeartbeat(q *pendingRequest) {
+// sendAnswer sends an agent the records of its pairs and the leases that can be granted now.
+func (t *Term) sendAnswer(q *pendingRequest) {
 	h, host := q.session.host, q.session.agent.Host
 	incarnation := q.session.agent.Incarnation
 	active := h.agent.ID == q.session.agent.ID && h.agent.Start == q.session.agent.Start

@@ -113,7 +113,7 @@ func (t *Term) applyChange(c *ledger.Change) {
 		t.releaseClaims(ps)
 	}
 	ps.record, ps.drops, ps.dropAt, ps.unknownSince = new(c.After), 0, 0, 0
-	if t.held { // an answer may be waiting for this change
+	if t.answerAwaitsChange { // an answer may be waiting for this change
 		t.oldestMark = 0
 	}
 	t.addPair(ps)

@@ -69,8 +69,8 @@ func (t *Term) Present(ctx context.Context) (map[pair.HostID]bool, error) {
 
 // catchUp applies queued ledger changes, so that a read reflects everything applied so far.
 func (t *Term) catchUp() {
-	for range len(t.watch.Changes()) {
-		if c, ok := <-t.watch.Changes(); ok {
+	for range len(t.ledgerWatch.Changes()) {
+		if c, ok := <-t.ledgerWatch.Changes(); ok {
 			t.applyChange(c)
 		}
 	}

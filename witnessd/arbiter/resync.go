@@ -8,7 +8,7 @@ import (
 // a new term (rule R4). Its earlier reports and leases belong to an outdated record, and so do its proposals,
 // because every command names the revision that it is based on.
 func (t *Term) resyncLedger() {
-	t.watch = t.Ledger.Watch(t.ctx) // before reading, so that no change is missed
+	t.ledgerWatch = t.Ledger.Watch(t.ctx) // before reading, so that no change is missed
 	records := t.Ledger.Pairs()
 	t.updateNow()
 	t.Logger.Warn("too many changes at once; reloading all pairs", "term", uint64(t.number), "pairs", len(records))
@@ -44,7 +44,7 @@ func (t *Term) resyncLedger() {
 // dropMissedProposal clears a pending proposal whose commit the term has missed. This applies to notes, which leave the
 // revision unchanged. Otherwise the pair would wait forever and decide nothing.
 func (t *Term) dropMissedProposal(ps *pairState) {
-	if ps.applied != 0 && ps.applied <= t.watch.Index() && ps.watch.Pending.Active {
+	if ps.applied != 0 && ps.applied <= t.ledgerWatch.Index() && ps.watch.Pending.Active {
 		t.stepPair(ps, pair.Dropped{})
 	}
 }

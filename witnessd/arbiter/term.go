@@ -41,11 +41,11 @@ type Term struct {
 	ctx    context.Context
 	done   chan struct{} // closed when the term is closed
 
-	arrivals chan *session // sessions whose heartbeat is not in the queue yet, each at most once
-	calls    chan func()
-	outcomes chan proposalOutcome
-	watch    *ledger.Watch
-	work     sync.WaitGroup // proposals and fencing commands
+	arrivals    chan *session // sessions whose heartbeat is not in the queue yet, each at most once
+	calls       chan func()
+	outcomes    chan proposalOutcome
+	ledgerWatch *ledger.Watch
+	work        sync.WaitGroup // proposals and fencing commands
 
 	// The loop owns all fields below.
 
@@ -62,14 +62,14 @@ type Term struct {
 	queue       *workqueue.Queue[*session, *pairState]
 	// pairedHosts counts the hosts that are in a pair. It follows from the ledger, so a new leader knows the report
 	// interval that its predecessor has named.
-	pairedHosts     int
-	nextOverloadLog pair.Instant
-	timers          timerHeap
-	waiting         []*pendingRequest
-	oldestMark      uint64 // lower bound of the marks in waiting; saves a scan in every iteration
-	held            bool   // a confirmed request waits for a change; see waitsForChange
-	urgentMark      uint64 // mark of the latest urgent request
-	hurriedMark     uint64 // urgentMark at the last call of Log.Hurry
+	pairedHosts        int
+	nextOverloadLog    pair.Instant
+	timers             timerHeap
+	waiting            []*pendingRequest
+	oldestMark         uint64 // lower bound of the marks in waiting; saves a scan in every iteration
+	answerAwaitsChange bool   // a confirmed request waits for a change; see waitsForChange
+	urgentMark         uint64 // mark of the latest urgent request
+	hurriedMark        uint64 // urgentMark at the last call of Log.Hurry
 	// adminCalls counts the admin calls in waiting.
 	adminCalls int
 	// allPairs caches the snapshot of all pairs during one confirmation round.
@@ -100,7 +100,7 @@ func newTerm(ctx context.Context, options Options, number pair.Term) *Term {
 		campaigns: campaigns{watches: make(map[string]campaign.Watch), proposed: make(map[string]bool)},
 	}
 	// Watch before reading, so that no change is missed.
-	t.watch = options.Ledger.Watch(ctx)
+	t.ledgerWatch = options.Ledger.Watch(ctx)
 	records := options.Ledger.Pairs()
 	// R4: this instant is after the barrier of the term was applied.
 	t.updateNow()
@@ -155,14 +155,14 @@ func (t *Term) run() error {
 		select {
 		case <-t.ctx.Done():
 			return nil
-		case c, ok := <-t.watch.Changes():
+		case c, ok := <-t.ledgerWatch.Changes():
 			if !ok {
 				if err := t.handleWatchEnd(); err != nil || t.ctx.Err() != nil {
 					return err
 				}
 				continue
 			}
-			doBatch(c, t.watch.Changes(), t.applyChange)
+			doBatch(c, t.ledgerWatch.Changes(), t.applyChange)
 		case s := <-arrivals:
 			t.enqueueArrivals(s)
 			t.runQueue()
@@ -214,7 +214,7 @@ func (t *Term) confirmChanged() <-chan struct{} {
 
 // handleWatchEnd handles the end of the ledger watch. If the watch only fell behind, the term resyncs and continues.
 func (t *Term) handleWatchEnd() error {
-	switch err := t.watch.Err(); {
+	switch err := t.ledgerWatch.Err(); {
 	case errors.Is(err, ledger.ErrLagged):
 		t.resyncLedger()
 		return nil

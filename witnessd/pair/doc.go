@@ -10,7 +10,7 @@
 // where the code enforces them.
 //
 // To follow a heartbeat, read handleReport and then answerHeartbeat, which grants leases. To follow a failover,
-// read decideReady, [FailoverVerdict] and applyPromote. A switchover passes through handleAdminCall,
+// read decideFormed, [FailoverVerdict] and applyPromote. A switchover passes through handleAdminCall,
 // planSwitchover and advanceProcedure.
 //
 // The package does not know which node leads, does not confirm leadership (raftstore and arbiter enforce rule

@@ -81,7 +81,7 @@ func handleReport(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 	w.Seen[i] = LastReport{
 		Report: e.Report, At: e.Receipt, Heard: true, Slower: e.Slower, due: nextReportDue(&e.Report, e.Receipt),
 	}
-	w = trackIdle(r, w, e)
+	w = trackNotServing(r, w, e)
 	w, acts := trackRelease(r, w, e)
 	if p, ok := requestedCommand(r, w, e.Report); ok && !w.Pending.Active && agentAhead(r, w) == "" {
 		w, acts = propose(r, w, p, 0, acts)
@@ -113,8 +113,8 @@ func trackRelease(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 	return w, []Action{Nudge{Host: r.Mirror}}
 }
 
-// trackIdle records since when the primary's agent has been reporting while its database does not serve.
-func trackIdle(r Record, w Watch, e *ReportReceived) Watch {
+// trackNotServing records since when the primary's agent has been reporting while its database does not serve.
+func trackNotServing(r Record, w Watch, e *ReportReceived) Watch {
 	switch {
 	case e.Report.Host != r.Primary:
 	case e.Report.Serving:
@@ -172,10 +172,10 @@ func agentAhead(r Record, w Watch) string {
 	return ""
 }
 
-// newPrimary reports whether a host is the primary of an epoch that it does not know yet. The response that
+// isUninformedPrimary reports whether a host is the primary of an epoch that it does not know yet. The response that
 // notifies it includes a firstLease, which already counts as granted (rule R4). That saves a round trip while
 // clients are waiting.
-func newPrimary(r Record, w Watch, h HostID) bool {
+func isUninformedPrimary(r Record, w Watch, h HostID) bool {
 	reported, _, hasReport := w.SeenOf(r, h, 0)
 	return hasReport && r.Stage == StageReady && h == r.Primary && reported.Epoch < r.Epoch
 }
@@ -204,7 +204,7 @@ func answerHeartbeat(r Record, w Watch, e Confirmed) (Watch, []Action) {
 		a.Mute, a.Refused = true, ReasonRestored
 	case agentAhead(r, w) != "":
 		a.Mute, a.Refused = true, ReasonAhead
-	case !e.AskLease && !newPrimary(r, w, e.Host):
+	case !e.AskLease && !isUninformedPrimary(r, w, e.Host):
 	case r.Stage != StageReady:
 		a.Refused = ReasonForming
 	case e.Host != r.Primary:
@@ -304,7 +304,7 @@ func decideNext(r Record, w Watch, now Instant) (Watch, []Action) {
 		}
 		return w, nil
 	case StageReady:
-		return decideReady(r, w, now)
+		return decideFormed(r, w, now)
 	default:
 		return w, nil
 	}
@@ -324,9 +324,9 @@ func awaitsAdoption(r Record, w Watch) bool {
 	return false
 }
 
-// decideReady proposes the next command for a pair in StageReady, a failover before any other. The stage means that
+// decideFormed proposes the next command for a pair in StageReady, a failover before any other. The stage means that
 // the pair has formed, not that it passes [ReadinessVerdict].
-func decideReady(r Record, w Watch, now Instant) (Watch, []Action) {
+func decideFormed(r Record, w Watch, now Instant) (Watch, []Action) {
 	if mayFailOver(r, w, now) {
 		return propose(r, w, planPromotion(r, w, now), 0, nil)
 	}

@@ -32,7 +32,7 @@ import (
 
 // tlsServer is a server on a real socket with TLS.
 type tlsServer struct {
-	identitytest.House
+	identitytest.CA
 	t       *testing.T
 	address string
 
@@ -42,7 +42,7 @@ type tlsServer struct {
 
 func newTLSServer(t *testing.T) *tlsServer {
 	t.Helper()
-	h := &tlsServer{House: identitytest.New(t, "house"), t: t, turned: map[string]int{}}
+	h := &tlsServer{CA: identitytest.New(t, "house"), t: t, turned: map[string]int{}}
 	term := &quickTerm{ledger: ledger.New(), done: make(chan struct{})}
 	o := term.serverOptions()
 	o.Identity = h.Keeper(identity.Node, "n1")

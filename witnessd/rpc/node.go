@@ -28,7 +28,7 @@ type (
 )
 
 // MaxResponseBytes is the size limit of a forwarded response, in bytes.
-const MaxResponseBytes = backend.MaxAnswer
+const MaxResponseBytes = backend.MaxResponseBytes
 
 // RejectionReasons lists the reasons with which Options.RejectionReasons can be called.
 func RejectionReasons() []string { return apierr.RejectionLabels() }

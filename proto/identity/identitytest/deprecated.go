@@ -15,7 +15,7 @@ import (
 
 // Types of release 0.2.0.
 type (
-	House = identitytest.House
+	House = identitytest.CA
 )
 
 // Behind calls [identitytest.Behind].

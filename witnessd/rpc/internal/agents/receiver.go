@@ -32,7 +32,7 @@ func (r *receiver) run() {
 	for {
 		m, err := r.stream.Recv()
 		if err == nil {
-			err = r.handleHeartbeat(m.GetHeartbeat())
+			err = r.routeHeartbeat(m.GetHeartbeat())
 		}
 		if err != nil {
 			r.session.closeWith(err)
@@ -41,9 +41,9 @@ func (r *receiver) run() {
 	}
 }
 
-// handleHeartbeat validates a heartbeat and passes it to the leader's [arbiter.Session], directly or through a relay.
+// routeHeartbeat validates a heartbeat and passes it to the leader's [arbiter.Session], directly or through a relay.
 // The answer returns through the session's outbox; see runSender.
-func (r *receiver) handleHeartbeat(m *witnessv1.Heartbeat) error {
+func (r *receiver) routeHeartbeat(m *witnessv1.Heartbeat) error {
 	if m == nil {
 		return apierr.BadRequest("", "a session accepts only heartbeats after the hello")
 	}

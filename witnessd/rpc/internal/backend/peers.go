@@ -61,9 +61,9 @@ func classifyHandshakeError(err error) error {
 	return err
 }
 
-// MaxAnswer is the size limit of a forwarded response, in bytes. It fits tens of thousands of pairs and matches
+// MaxResponseBytes is the size limit of a forwarded response, in bytes. It fits tens of thousands of pairs and matches
 // witnessctl's limit.
-const MaxAnswer = 64 << 20
+const MaxResponseBytes = 64 << 20
 
 // connectTimeout limits connection setup with a reachable node. The handshake may be queued behind those of many
 // agents, and a new attempt would go to the back of that queue.
@@ -121,7 +121,7 @@ func (p *PeerPool) getOrCreate(address string) (*peerConn, error) {
 		}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: limits.KeepaliveInterval,
 			Timeout: limits.KeepaliveInterval / 5, PermitWithoutStream: true}),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(MaxAnswer)),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(MaxResponseBytes)),
 	)
 	if err != nil {
 		return nil, err

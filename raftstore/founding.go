@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -58,9 +57,7 @@ func (s *Store) runFounding(ctx context.Context, first []Server) {
 	delay := 2 * s.timing.Election
 	began, logged := clock.Now(), ""
 	for ; s.identity.get().Empty; delay = s.timing.Commit {
-		select {
-		case <-time.After(delay):
-		case <-ctx.Done():
+		if clock.Sleep(ctx, delay) != nil {
 			return
 		}
 		founders, waiting := s.findFounders(ctx, first)

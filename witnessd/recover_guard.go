@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
+	"github.com/witnessd/witnessd/internal/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/raftstore"
@@ -145,10 +146,8 @@ func (n *Node) stopIfDuplicate(ctx context.Context, probe nodeProbe) {
 			n.onFault(errors.Join(errors.New(reason), err))
 			return
 		}
-		select {
-		case <-ctx.Done():
+		if clock.Sleep(ctx, duplicateInterval) != nil {
 			return
-		case <-time.After(duplicateInterval):
 		}
 	}
 }

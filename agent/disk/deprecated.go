@@ -14,13 +14,13 @@ const (
 	HowClosed = safefile.PermissionRemedy
 )
 
-// CheckClosed calls [safefile.CheckClosed].
+// CheckClosed calls [safefile.CheckPrivate].
 func CheckClosed(what string, path string) error { return safefile.CheckPrivate(what, path) }
 
-// CheckOwn calls [safefile.CheckOwn].
+// CheckOwn calls [safefile.CheckPrivateAndOwned].
 func CheckOwn(what string, path string) error { return safefile.CheckPrivateAndOwned(what, path) }
 
-// CloseDir calls [safefile.CloseDir].
+// CloseDir calls [safefile.RestrictDir].
 func CloseDir(key string, dir string, mend bool) (open []string, err error) {
 	return safefile.RestrictDir(key, dir, mend)
 }
@@ -28,7 +28,7 @@ func CloseDir(key string, dir string, mend bool) (open []string, err error) {
 // Lock calls [safefile.Lock].
 func Lock(path string) (*os.File, error) { return safefile.Lock(path) }
 
-// Locked calls [safefile.Locked].
+// Locked calls [safefile.IsLocked].
 func Locked(path string) bool { return safefile.IsLocked(path) }
 
 // MakeDir calls [safefile.MakeDir].

@@ -9,11 +9,11 @@ import (
 	"github.com/witnessd/witnessd/internal/hangup"
 )
 
-// Outlive calls [hangup.Outlive].
+// Outlive calls [hangup.Ignore].
 func Outlive() { hangup.Ignore() }
 
-// Unread calls [hangup.Unread].
+// Unread calls [hangup.IgnoreBrokenPipe].
 func Unread() (stop func()) { return hangup.IgnoreBrokenPipe() }
 
-// Within calls [hangup.Within].
+// Within calls [hangup.CancelOnHangup].
 func Within(ctx context.Context) context.Context { return hangup.CancelOnHangup(ctx) }

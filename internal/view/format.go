@@ -173,6 +173,10 @@ func formatSize(n uint64, engine string) string {
 	if engine != enginePostgres {
 		return strconv.FormatUint(n, 10) + " entries"
 	}
+	return formatBytes(n)
+}
+
+func formatBytes(n uint64) string {
 	units := []string{"B", "kB", "MB", "GB", "TB"}
 	f, i := float64(n), 0
 	for f >= 1024 && i < len(units)-1 {

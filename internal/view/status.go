@@ -297,7 +297,7 @@ func Disks(s *witnessv1.GetStatusResponse) []table.Cell {
 		if !n.GetReachable() || n.GetDiskFree() == 0 {
 			continue
 		}
-		c := table.Cell{Text: n.GetId() + ": " + formatSize(n.GetDiskFree(), enginePostgres) + " free on its disk"}
+		c := table.Cell{Text: n.GetId() + ": " + formatBytes(n.GetDiskFree()) + " free on its disk"}
 		if n.GetDiskFree() < minDiskFree {
 			c.Style = table.Bad
 		}

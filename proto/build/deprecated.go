@@ -18,5 +18,5 @@ func Line(program string) string { return version.Line(program) }
 // Platform calls [version.Platform].
 func Platform() string { return version.Platform() }
 
-// This calls [version.This].
+// This calls [version.Current].
 func This() Build { return version.Current() }

@@ -7,6 +7,7 @@ package copies
 
 import (
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 )
 
 // Types of release 0.2.0.
@@ -15,10 +16,10 @@ type (
 	Place  = copies.DataDir
 )
 
-// GlobEscape calls [copies.GlobEscape].
-func GlobEscape(name string) string { return copies.GlobEscape(name) }
+// GlobEscape calls [fsutil.GlobEscape].
+func GlobEscape(name string) string { return fsutil.GlobEscape(name) }
 
-// MountPoint calls [copies.MountPoint].
+// MountPoint calls [copies.IsMountPoint].
 func MountPoint(name string) (bool, error) { return copies.IsMountPoint(name) }
 
 // Rename calls [copies.Rename].
@@ -27,5 +28,5 @@ func Rename(from string, to string) error { return copies.Rename(from, to) }
 // Resolve calls [copies.Resolve].
 func Resolve(dir string) (string, error) { return copies.Resolve(dir) }
 
-// Stamp calls [copies.Stamp].
+// Stamp calls [copies.Timestamp].
 func Stamp() string { return copies.Timestamp() }

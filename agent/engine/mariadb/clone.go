@@ -15,6 +15,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/internal/clock"
 )
@@ -196,7 +197,7 @@ func (f *rejoin) swapDataDir(ctx context.Context) error {
 // finishSwap completes a swap that a crash interrupted after the old data directory was moved away.
 func (e *Engine) finishSwap() error {
 	empty, err := instance.IsEmptyDir(e.cfg.DataDir)
-	if err != nil || !empty || !instance.Exists(e.cfg.DataDir+instance.ClonedSuffix) {
+	if err != nil || !empty || !fsutil.Exists(e.cfg.DataDir+instance.ClonedSuffix) {
 		return err
 	}
 	e.log.Info("completing an interrupted swap of the data directory")

@@ -22,6 +22,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // While the primary needs a lease, its mirror has every acknowledged commit and may be promoted. That is no longer true
@@ -207,11 +208,7 @@ func writeJSON(name string, value any) error {
 	if err != nil {
 		return err
 	}
-	draft := name + ".draft"
-	if err := os.WriteFile(draft, append(text, '\n'), 0o600); err != nil {
-		return err
-	}
-	return os.Rename(draft, name)
+	return safefile.Replace(name, append(text, '\n'), false)
 }
 
 // clearHighWater is called after a clone or rewind, and when the instance leaves its pair.
@@ -351,9 +348,7 @@ func (e *Engine) checkHighWater(ctx context.Context, r *postmaster.Run) error {
 		if replayed {
 			return fmt.Errorf("%w: %s", engine.ErrNoData, why)
 		}
-		select {
-		case <-time.After(replayPollInterval):
-		case <-ctx.Done():
+		if clock.Sleep(ctx, replayPollInterval) != nil {
 			return fmt.Errorf("wait for the standby to replay its WAL: %w", context.Cause(ctx))
 		}
 	}

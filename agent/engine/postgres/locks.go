@@ -13,8 +13,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
 )
 
 // dropStaleLocks removes a killed server's lock files if another program has reused their PID. PostgreSQL would mistake

@@ -23,6 +23,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // The agent holds and releases commits by rewriting a file and reloading the server. Two things that have nothing to
@@ -267,10 +268,7 @@ func (e *Engine) noteConfigRows(ctx context.Context, r *postmaster.Run, files ch
 		e.health.expireLogin()
 	}
 	if name := e.inst.StateFile(".settings"); save && name != "" {
-		err := os.WriteFile(name+".draft", []byte(valid), 0o600)
-		if err == nil {
-			err = os.Rename(name+".draft", name)
-		}
+		err := safefile.Replace(name, []byte(valid), false)
 		if err != nil {
 			e.log.WarnContext(ctx, "could not save the last valid settings for the agent's next start", slog.Any("error", err))
 		}

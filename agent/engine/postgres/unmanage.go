@@ -19,9 +19,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/copies"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
@@ -109,7 +108,7 @@ const slotNames = `select slot_name from pg_replication_slots
 // gone.
 func (e *Engine) dropSlots(ctx context.Context, r *postmaster.Run) error {
 	if r == nil {
-		found, err := filepath.Glob(copies.GlobEscape(e.inst.Path("pg_replslot")) + "/witness_*")
+		found, err := filepath.Glob(fsutil.GlobEscape(e.inst.Path("pg_replslot")) + "/witness_*")
 		for _, slot := range found {
 			e.log.WarnContext(ctx, "a stopped server's slot cannot be dropped and would retain WAL until the disk is full; "+
 				"start it and run pg_drop_replication_slot", slog.String("slot", filepath.Base(slot)))

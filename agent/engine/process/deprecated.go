@@ -20,13 +20,13 @@ type (
 	Watcher = process.Watcher
 )
 
-// AwaitEnd calls [process.AwaitEnd].
+// AwaitEnd calls [process.AwaitExit].
 func AwaitEnd(all []Process, limit time.Duration) error { return process.AwaitExit(all, limit) }
 
-// Boot calls [process.Boot].
+// Boot calls [process.BootID].
 func Boot() (string, error) { return process.BootID() }
 
-// Leaving calls [process.Leaving].
+// Leaving calls [process.IsExiting].
 func Leaving(pid int) bool { return process.IsExiting(pid) }
 
 // NewRun calls [process.NewRun].
@@ -38,8 +38,8 @@ func NewWatcher() (*Watcher, error) { return process.NewWatcher() }
 // Read calls [process.Read].
 func Read(pid int) (Process, error) { return process.Read(pid) }
 
-// Take calls [process.Take].
+// Take calls [process.Open].
 func Take(pid int) (*Handle, error) { return process.Open(pid) }
 
-// Urgently calls [process.Urgently].
+// Urgently calls [process.WithRealtimePriority].
 func Urgently(work func() error) error { return process.WithRealtimePriority(work) }

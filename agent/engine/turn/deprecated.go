@@ -16,5 +16,5 @@ type (
 // New calls [turn.New].
 func New() *Turn { return turn.New() }
 
-// NewLooks calls [turn.NewLooks].
+// NewLooks calls [turn.NewHealthChecks].
 func NewLooks() Looks { return turn.NewHealthChecks() }

@@ -32,7 +32,7 @@ const (
 	Web             = admission.Web
 )
 
-// Inside calls [admission.Inside].
+// Inside calls [admission.ServerCredentials].
 func Inside() credentials.TransportCredentials { return admission.ServerCredentials() }
 
 // Listen calls [admission.Listen].
@@ -41,7 +41,7 @@ func Listen(l net.Listener, o Options) *Listener { return admission.Listen(l, o)
 // NetworkOf calls [admission.NetworkOf].
 func NetworkOf(from string) string { return admission.NetworkOf(from) }
 
-// NewWeb calls [admission.NewWeb].
+// NewWeb calls [admission.NewHTTPServer].
 func NewWeb(h http.Handler, turned func(why string), log *slog.Logger) *http.Server {
 	return admission.NewHTTPServer(h, turned, log)
 }

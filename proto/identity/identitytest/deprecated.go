@@ -18,7 +18,7 @@ type (
 	House = identitytest.CA
 )
 
-// Behind calls [identitytest.Behind].
+// Behind calls [identitytest.WrapListener].
 func Behind(l net.Listener, k *identity.Keeper, accept identity.Accept) (net.Listener, grpc.ServerOption) {
 	return identitytest.WrapListener(l, k, accept)
 }

@@ -10,10 +10,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/safefile"
@@ -58,17 +58,12 @@ func (p DataDir) AsideName() string {
 
 // Kept returns the data directories that earlier rejoins saved, oldest first.
 func (p DataDir) Kept() ([]string, error) {
-	found, err := filepath.Glob(GlobEscape(p.Dir+divergedInfix) + "*")
+	found, err := filepath.Glob(fsutil.GlobEscape(p.Dir+divergedInfix) + "*")
 	if err != nil {
 		return nil, fmt.Errorf("list replaced data directories: %w", err)
 	}
 	slices.Sort(found)
 	return found, nil
-}
-
-// GlobEscape returns a glob pattern that matches only name.
-func GlobEscape(name string) string {
-	return strings.NewReplacer(`*`, `\*`, `?`, `\?`, `[`, `\[`, `\`, `\\`).Replace(name)
 }
 
 // Rename moves a directory durably. Unlike os.Rename, it can replace an empty directory.

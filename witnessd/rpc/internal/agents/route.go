@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/internal/limits"
@@ -136,10 +137,8 @@ func (a *Service) maintainPeers(ctx context.Context) {
 		}
 		a.Peers.Retain(there)
 		a.relays.Retain(there)
-		select {
-		case <-ctx.Done():
+		if clock.Sleep(ctx, peerCheckInterval) != nil {
 			return
-		case <-time.After(peerCheckInterval):
 		}
 	}
 }

@@ -9,11 +9,12 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 )
 
 // Files returns the numbered files of a binlog, oldest first.
 func Files(base string) ([]string, error) {
-	found, err := filepath.Glob(GlobEscape(base) + ".[0-9]*")
+	found, err := filepath.Glob(fsutil.GlobEscape(base) + ".[0-9]*")
 	if err != nil {
 		return nil, fmt.Errorf("list the binlog files: %w", err)
 	}
@@ -28,11 +29,6 @@ func Files(base string) ([]string, error) {
 		return strings.Compare(a, b)
 	})
 	return found, nil
-}
-
-// GlobEscape quotes the characters that are special to filepath.Glob.
-func GlobEscape(name string) string {
-	return strings.NewReplacer(`*`, `\*`, `?`, `\?`, `[`, `\[`, `\`, `\\`).Replace(name)
 }
 
 // FindMissing finds the transactions in files (oldest first) that other lacks. It returns the position before them,

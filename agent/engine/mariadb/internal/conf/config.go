@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 )
 
@@ -165,7 +166,7 @@ func (c Config) validatePaths() (problems []error) {
 		case key.path == "":
 		case !filepath.IsAbs(key.path):
 			problems = append(problems, fmt.Errorf("%s (%q) must be an absolute path", key.name, key.path))
-		case IsInside(c.DataDir, key.path):
+		case fsutil.IsWithin(c.DataDir, key.path):
 			problems = append(problems, fmt.Errorf("%s (%q) must not be inside data_dir: a clone would replace it",
 				key.name, key.path))
 		}
@@ -206,12 +207,6 @@ func (c Config) validateSettings() (problems []error) {
 		}
 	}
 	return problems
-}
-
-// IsInside reports whether path is dir or below it.
-func IsInside(dir, path string) bool {
-	rel, err := filepath.Rel(dir, path)
-	return err == nil && rel != ".." && !strings.HasPrefix(rel, "../")
 }
 
 // ParseRate parses a rate in bytes per second ("100M", "800k", "1G"). Empty yields 0, which means no limit.

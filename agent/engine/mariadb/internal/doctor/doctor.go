@@ -16,6 +16,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/internal/unit"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/backup"
@@ -106,7 +107,7 @@ func (x *examiner) checkData() {
 	case engine.DataPresent:
 		x.Good("data", "a database is in %s", x.cfg.DataDir)
 	case engine.DataEmpty:
-		if !instance.Exists(x.cfg.DataDir) {
+		if !fsutil.Exists(x.cfg.DataDir) {
 			x.Weak("data", "correct data_dir if this host has a database", "%s does not exist: a clone would be created there",
 				x.cfg.DataDir)
 			break

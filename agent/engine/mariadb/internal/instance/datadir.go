@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 )
 
 // Path returns the path of a file in the data directory.
@@ -42,23 +42,17 @@ const (
 	DivergedInfix = ".diverged-" // replaced, kept for its transactions
 )
 
-// Exists reports whether a path exists, without following a symbolic link.
-func Exists(name string) bool {
-	_, err := os.Lstat(name)
-	return err == nil
-}
-
 // DataState classifies the data directory. If it holds no usable database, the string explains why.
 func (in *Instance) DataState() (engine.Data, string) {
 	empty, err := IsEmptyDir(in.cfg.DataDir)
 	switch {
 	case err != nil:
 		return engine.DataUnknown, err.Error()
-	case empty && (Exists(in.cfg.DataDir+CloningSuffix) || Exists(in.cfg.DataDir+ClonedSuffix)):
+	case empty && (fsutil.Exists(in.cfg.DataDir+CloningSuffix) || fsutil.Exists(in.cfg.DataDir+ClonedSuffix)):
 		return engine.DataIncomplete, "a clone did not finish; it restarts when the primary is available"
 	case empty:
 		return engine.DataEmpty, "the data directory is empty"
-	case !Exists(in.Path("ibdata1")) || !Exists(in.Path("mysql")):
+	case !fsutil.Exists(in.Path("ibdata1")) || !fsutil.Exists(in.Path("mysql")):
 		return engine.DataUnknown, in.cfg.DataDir + " is neither empty nor a MariaDB data directory; empty it, or change " +
 			"data_dir"
 	default:
@@ -112,7 +106,7 @@ func (in *Instance) ExternalDataDirs(set map[string]string) (found []string) {
 		if value, own := in.cfg.Settings[name]; own {
 			dir = value
 		}
-		if filepath.IsAbs(dir) && !conf.IsInside(in.cfg.DataDir, dir) {
+		if filepath.IsAbs(dir) && !fsutil.IsWithin(in.cfg.DataDir, dir) {
 			found = append(found, name+" = "+dir)
 		}
 	}

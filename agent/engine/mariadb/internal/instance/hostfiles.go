@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 )
 
 // KeepHostFiles links the host's own certificates, keys and configuration from the data directory into a clone that is
@@ -30,7 +30,7 @@ func (in *Instance) KeepHostFiles(clone string, set map[string]string) error {
 		}
 		inside := strings.TrimPrefix(name, from+"/")
 		if !hasHostExtension(name) && !slices.ContainsFunc(named, func(p string) bool {
-			return conf.IsInside(p, in.Path(inside))
+			return fsutil.IsWithin(p, in.Path(inside))
 		}) {
 			return nil
 		}
@@ -42,7 +42,7 @@ func (in *Instance) KeepHostFiles(clone string, set map[string]string) error {
 		}
 		return parent.Link(name, filepath.Join(to, inside))
 	})
-	if err != nil && Exists(in.cfg.DataDir) {
+	if err != nil && fsutil.Exists(in.cfg.DataDir) {
 		return fmt.Errorf("keep this host's own files: %w", err)
 	}
 	return nil
@@ -61,7 +61,7 @@ func (in *Instance) namedFiles(set map[string]string) (paths []string) {
 		"des_key_file", "gssapi_keytab_path", "file_key_management_filename", "file_key_management_filekey",
 	} {
 		for _, value := range []string{set[name], in.cfg.Settings[name]} {
-			if path := filepath.Clean(in.Resolve(strings.TrimPrefix(value, "FILE:"))); !conf.IsInside(path, in.cfg.DataDir) {
+			if path := filepath.Clean(in.Resolve(strings.TrimPrefix(value, "FILE:"))); !fsutil.IsWithin(path, in.cfg.DataDir) {
 				paths = append(paths, path)
 			}
 		}

@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
@@ -72,7 +72,7 @@ func (in *Instance) optionStamp() string {
 		for line := range strings.Lines(string(text)) {
 			line = strings.TrimSpace(line)
 			if dir, ok := strings.CutPrefix(line, "!includedir"); ok {
-				found, _ := filepath.Glob(binlog.GlobEscape(strings.TrimSpace(dir)) + "/*.cnf") // The pattern is valid.
+				found, _ := filepath.Glob(fsutil.GlobEscape(strings.TrimSpace(dir)) + "/*.cnf") // The pattern is valid.
 				queue = append(queue, found...)
 			} else if file, ok := strings.CutPrefix(line, "!include"); ok {
 				queue = append(queue, strings.TrimSpace(file))

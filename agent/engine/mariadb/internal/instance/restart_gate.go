@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 )
@@ -146,7 +147,7 @@ func (in *Instance) checkEffective(ctx context.Context, wanted []conf.Setting) e
 	if err != nil {
 		// The server cannot start now, and it will read the gate again once the files are fixed.
 		own, _ := os.ReadFile(in.cfg.ConfigFile) // An unreadable file does not have the line.
-		if Exists(name) && (include == "" || withoutLine(string(own), include) != string(own)) {
+		if fsutil.Exists(name) && (include == "" || withoutLine(string(own), include) != string(own)) {
 			return nil
 		}
 		return err

@@ -13,8 +13,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/copies"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // A data directory on its own disk looks empty or missing while that disk is unmounted. Treating it as a new host would
@@ -53,10 +53,7 @@ func (in *Instance) SaveMounts() {
 		return
 	}
 	if err == nil {
-		err = os.WriteFile(name+".draft", want, 0o600)
-	}
-	if err == nil {
-		err = os.Rename(name+".draft", name)
+		err = safefile.Replace(name, want, false)
 	}
 	if err != nil {
 		in.Log.Warn("could not record the data's mount points", slog.Any("error", err))
@@ -66,7 +63,7 @@ func (in *Instance) SaveMounts() {
 // DataDirs returns the data directory and the targets of its tablespace and pg_wal links.
 func (in *Instance) DataDirs() []string {
 	dirs := []string{in.Cfg.DataDir}
-	links, _ := filepath.Glob(copies.GlobEscape(in.Path("pg_tblspc")) + "/*")
+	links, _ := filepath.Glob(fsutil.GlobEscape(in.Path("pg_tblspc")) + "/*")
 	for _, link := range append(links, in.Path("pg_wal")) {
 		if target, err := os.Readlink(link); err == nil && filepath.IsAbs(target) {
 			dirs = append(dirs, target)
@@ -111,7 +108,7 @@ func (in *Instance) CheckTablespaceMounts() error {
 	}
 	for _, target := range links {
 		// Even an empty tablespace has a subdirectory for the version.
-		if found, _ := filepath.Glob(copies.GlobEscape(target) + "/PG_*"); len(found) > 0 {
+		if found, _ := filepath.Glob(fsutil.GlobEscape(target) + "/PG_*"); len(found) > 0 {
 			continue
 		}
 		if err := in.CheckMounted(); err != nil {

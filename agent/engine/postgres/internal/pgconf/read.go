@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/copies"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 )
 
 // ReadFiles returns the settings in configuration files and their includes. The last value wins.
@@ -38,7 +38,7 @@ func readConfig(name string, found map[string]string, depth int) {
 		case "include", "include_if_exists":
 			readConfig(path, found, depth+1)
 		case "include_dir":
-			files, _ := filepath.Glob(copies.GlobEscape(path) + "/*.conf") // Sorted, as PostgreSQL reads them.
+			files, _ := filepath.Glob(fsutil.GlobEscape(path) + "/*.conf") // Sorted, as PostgreSQL reads them.
 			for _, file := range files {
 				if !strings.HasPrefix(filepath.Base(file), ".") {
 					readConfig(file, found, depth+1)

@@ -17,8 +17,8 @@ AGAINST  ?= proto/released.binpb.gz
 # The commits of the releases that the working tree must be able to replace.
 RELEASES ?= a9c8f81 99bc989
 SEEDS    ?= 20000
-# The matrix resumes from this file. It is named after the commit, so that a page never mixes in results of older code.
-RESULTS  ?= bin/failure-matrix-$(shell git rev-parse --short HEAD).json
+# The matrix resumes from this file. Its name is a hash of the source, so that a page never mixes in results of older code.
+RESULTS  ?= bin/failure-matrix-$(shell git ls-files '*.go' go.mod | xargs cat | cksum | cut -d' ' -f1).json
 SEED     ?=
 AGENTS   ?= 1000
 SQLSERVER ?= 2022

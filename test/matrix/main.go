@@ -24,7 +24,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -95,9 +94,9 @@ func runFaults(ctx context.Context) error {
 	flag.StringVar(&o.profile, "profile", "", "timing profile of the rows that name none; empty: default")
 	flag.StringVar(&o.logs, "logs", "", "directory for the logs of failed runs; empty: none")
 	flag.StringVar(&o.programs, "programs", "", "directory of the programs to run; empty: those of this module are built")
+	flag.StringVar(&o.note, "note", "", "a sentence for the page, about the conditions of the measurement")
 	flag.BoolVar(&o.keep, "keep", false, "leave logs and data behind")
 	flag.Parse()
-	o.seed = cmp.Or(o.seed, uint64(time.Now().UnixMilli()%1e9))
 	if *list {
 		printRows(os.Stdout, o.engine)
 		return nil
@@ -133,6 +132,7 @@ type options struct {
 	json, doc string // files; empty: none
 	logs      string // directory; empty: none
 	programs  string // directory; empty: built
+	note      string
 	keep      bool
 }
 
@@ -226,10 +226,10 @@ func measure(ctx context.Context, o options) error {
 		}
 		m.results = before
 	}
-	if len(m.results.Runs) > 0 && m.results.engine() != o.engine {
-		return fmt.Errorf("%s has results of %s: use another file for %s", o.json, m.results.engine(), o.engine)
+	if err := m.results.adoptOptions(o, uint64(time.Now().UnixMilli()%1e9)); err != nil {
+		return fmt.Errorf("cannot resume from %s: %w; use another file", o.json, err)
 	}
-	m.results.Engine = o.engine
+	m.options.seed = m.results.Seed
 	if len(m.results.Runs) == 0 {
 		var err error
 		if m.results.Machine, err = thisMachine(); err != nil {
@@ -259,12 +259,17 @@ func (m *matrix) runAll(ctx context.Context) error {
 		}
 	}
 	work := remainingWork(m.options, m.results)
+	unmeasurable := map[string]bool{}
 	for _, next := range work.runs {
 		if ctx.Err() != nil {
 			break
 		}
+		if unmeasurable[next.row.flag] {
+			continue
+		}
 		if err := m.runRow(ctx, next.row, fmt.Sprintf("%d/%d", next.number, m.options.runs)); err != nil {
 			add(fmt.Errorf("%s, run %d: %w", next.row.flag, next.number, err))
+			unmeasurable[next.row.flag] = true
 		}
 	}
 	if work.firstRandom < m.options.random && ctx.Err() == nil {

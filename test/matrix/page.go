@@ -31,6 +31,9 @@ func renderPage(all results) string {
 	fmt.Fprintf(&b, "What happens to a pair of %s servers in each fault. Measured %s, in %d runs on a machine with %d "+
 		"cores\nand an fsync time of %.1f ms. Timing is the default unless a row names a profile. Times are in seconds: "+
 		"median / longest.\n\n", servers, first, len(all.Runs), all.Machine.Cores, all.Machine.FsyncMS)
+	if all.Note != "" {
+		b.WriteString(all.Note + "\n\n")
+	}
 	b.WriteString(tableOf(all))
 	b.WriteString(unmeasuredList(all))
 	b.WriteString(failureList(all))

@@ -18,6 +18,14 @@ type results struct {
 	Machine machine      `json:"machine"`
 	Runs    []result     `json:"runs"`
 	Drawn   []drawResult `json:"drawn,omitempty"`
+
+	// The options that a resumed measurement must share.
+	Profile  string        `json:"profile,omitempty"`
+	Programs string        `json:"programs,omitempty"`
+	Seed     uint64        `json:"seed,omitempty"`
+	Soak     time.Duration `json:"soak,omitempty"`
+
+	Note string `json:"note,omitempty"` // printed on the page
 }
 
 // engine returns the engine; older files omit it and mean PostgreSQL.

@@ -1,5 +1,10 @@
 package main
 
+import (
+	"cmp"
+	"fmt"
+)
+
 // work is the part of a command's measurements that has no saved result yet.
 type work struct {
 	runs        []plannedRun
@@ -53,4 +58,21 @@ func (o *options) resultName(r row) string {
 		return r.whileBusy().flag
 	}
 	return r.flag
+}
+
+// adoptOptions records the options that results depend on. It refuses options that contradict saved results, which
+// would otherwise pass for measurements that were never made.
+func (r *results) adoptOptions(o options, defaultSeed uint64) error {
+	switch {
+	case len(r.Runs)+len(r.Drawn) == 0:
+	case r.engine() != o.engine || r.Profile != o.profile || r.Programs != o.programs:
+		return fmt.Errorf("it has results of -engine %s -profile %q -programs %q", r.engine(), r.Profile, r.Programs)
+	case o.seed != 0 && o.seed != r.Seed:
+		return fmt.Errorf("it has results of -seed %d", r.Seed)
+	case o.soak != 0 && r.Soak != 0 && o.soak != r.Soak:
+		return fmt.Errorf("it has results of -soak %v", r.Soak)
+	}
+	r.Engine, r.Profile, r.Programs = o.engine, o.profile, o.programs
+	r.Seed, r.Soak, r.Note = cmp.Or(o.seed, r.Seed, defaultSeed), cmp.Or(o.soak, r.Soak), cmp.Or(o.note, r.Note)
+	return nil
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -51,5 +52,18 @@ func TestResumeKeepsFailure(t *testing.T) {
 	}
 	if err := measure(t.Context(), o); err == nil || !strings.Contains(err.Error(), "lost 1") {
 		t.Errorf("got %v, want the lost row of the saved run", err)
+	}
+}
+
+func TestResumeRefusesOtherOptions(t *testing.T) {
+	saved := results{Runs: []result{{Row: soakRow}}, Seed: 7, Soak: time.Minute}
+	for _, o := range []options{{engine: onMariaDB}, {profile: "fast"}, {programs: "old"}, {seed: 8}, {soak: time.Hour}} {
+		o.engine = cmp.Or(o.engine, onPostgres)
+		if saved.adoptOptions(o, 1) == nil {
+			t.Errorf("%+v was accepted", o)
+		}
+	}
+	if err := saved.adoptOptions(options{engine: onPostgres}, 1); err != nil || saved.Seed != 7 {
+		t.Errorf("got seed %d and error %v, want the saved seed", saved.Seed, err)
 	}
 }

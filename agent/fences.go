@@ -199,7 +199,7 @@ func (a *Agent) fenceLevel(i *instance) (fence.Level, string) {
 	limit, timing := a.watchdog.Limit(), i.state.File.Timing
 	switch {
 	case a.opts.StartGuard != nil && a.guarded.Load():
-		return fence.LevelWatchdog, note + "; a second process ends service when the agent does not"
+		return fence.LevelWatchdog, note + "; a watchdog process fences the database if the agent fails to"
 	case limit == 0:
 		note += "; watchdog: not enabled (systemd's WatchdogSec)"
 	case !a.atEnd:

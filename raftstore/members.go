@@ -286,7 +286,7 @@ func (s *Store) undoAddition(ctx context.Context, id string, wasMember bool, why
 	if !errors.Is(why, ErrBehind) {
 		return why
 	}
-	return fmt.Errorf("%w; it was taken out again", why)
+	return fmt.Errorf("%w; it was removed again", why)
 }
 
 // awaitAllMembers waits up to one RPC timeout until every member has the entry at index. In raft v1.8.0 a member

@@ -138,7 +138,7 @@ func TestAddServerThatDoesNotCatchUp(t *testing.T) {
 		defer cancel()
 		err := l.AddServer(ctx, testServer("d"))
 		wantError(t, err, raftstore.ErrBehind)
-		if ctx.Err() != nil || !strings.Contains(err.Error(), "taken out again") {
+		if ctx.Err() != nil || !strings.Contains(err.Error(), "removed again") {
 			t.Errorf("error %v, context %v", err, ctx.Err())
 		}
 		if got := l.Servers(); len(got) != 3 {

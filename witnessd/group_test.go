@@ -136,7 +136,7 @@ func TestAddNodeThatIsNotThere(t *testing.T) {
 		long := ctx
 		ctx, cancel = context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
-		refused("slow disk", "NODE_BEHIND", "it was taken out again; find out why", 2*time.Second)
+		refused("slow disk", "NODE_BEHIND", "it was removed again; find out why", 2*time.Second)
 		time.Sleep(time.Second)
 		ctx = long
 		if _, err = w.witnessClient(by).AddNode(ctx, add); err != nil {

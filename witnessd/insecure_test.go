@@ -45,7 +45,7 @@ func TestInsecureDirectory(t *testing.T) {
 	}
 }
 
-// TestFromInsecureToTLS follows docs/operations.md: a backup of a witness without TLS is restored with TLS, and
+// TestFromInsecureToTLS follows docs/guides/certificates.md: a backup of a witness without TLS is restored with TLS, and
 // its pairs are managed as before.
 func TestFromInsecureToTLS(t *testing.T) {
 	backup := takeBackup(t)
@@ -87,7 +87,7 @@ func TestStatusNamesInsecureNode(t *testing.T) {
 		c := w.nodeConfig(one)
 		c.Insecure = true
 		w.run(one, c)
-		w.waitUntil("the node speaks no TLS", 10*time.Second, shows(true))
+		w.waitUntil("the node does not use TLS", 10*time.Second, shows(true))
 		w.stop(one)
 		w.waitUntil("the node is down again", 10*time.Second, shows(false))
 	})

@@ -124,7 +124,7 @@ func TestDocumentedSecret(t *testing.T) {
 	}
 	secret := filepath.Join(t.TempDir(), "pager.secret")
 	for n, place := range [][2]string{
-		{"../docs/operations.md", "| install "}, {"../docs/reference/security.md", ">> /etc/witnessd/pager.secret"},
+		{"../docs/guides/monitoring.md", "| install "}, {"../docs/guides/monitoring.md", ">> /etc/witnessd/pager.secret"},
 	} {
 		text, err := os.ReadFile(place[0])
 		if err != nil {

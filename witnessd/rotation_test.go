@@ -43,7 +43,7 @@ func (w *world) certSerial(id string) string {
 	return c.ConnectionState().PeerCertificates[0].SerialNumber.String()
 }
 
-// TestRotation replaces the nodes' certificates, then the CA and all certificates, as in docs/reference/security.md.
+// TestRotation replaces the nodes' certificates, then the CA and all certificates, as in docs/guides/certificates.md.
 // Meanwhile agents hold leases, one of them through a follower. No lease is lost, and new certificates alone end
 // no session.
 func TestRotation(t *testing.T) {

@@ -70,7 +70,7 @@ func checkWritable(c config.Config, t identity.Token) (trusted bool, err error) 
 	}
 	switch {
 	case there(c.TLS.Cert):
-		return false, fmt.Errorf("%s is there already: keep it, or move key and certificate away", c.TLS.Cert)
+		return false, fmt.Errorf("%s already exists: keep it, or move the key and certificate away", c.TLS.Cert)
 	case there(c.TLS.Key):
 		return false, fmt.Errorf("the key %s already exists without a certificate, probably from an interrupted "+
 			"enrollment: remove it", c.TLS.Key)

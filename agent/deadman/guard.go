@@ -103,7 +103,7 @@ func KeepGuard(ctx context.Context, c config.Config, start func() error, guarded
 		guarded.Store(there)
 		if !there {
 			if err := start(); err != nil {
-				log.ErrorContext(ctx, "no guard: a killed or frozen agent does not fence", "error", err)
+				log.ErrorContext(ctx, "no watchdog process: a killed or frozen agent does not fence", "error", err)
 			}
 		}
 		if clock.Sleep(ctx, guardRestartInterval) != nil {

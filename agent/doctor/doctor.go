@@ -108,7 +108,7 @@ func (f Finding) withWarning(detail, do string) Finding {
 // checkCertificate reads the files as the next start of the agent does.
 func checkCertificate(c config.Config) Finding {
 	f := Finding{Check: "certificate", Result: Good}
-	const do = "get a certificate with witness-agent enroll or witnessctl certs host (docs/reference/security.md); " +
+	const do = "get a certificate with witness-agent enroll or witnessctl certs host (docs/guides/certificates.md); " +
 		"the agent needs one to start"
 	k, err := identity.Open(c.TLS, identity.Host, nil)
 	if err != nil {

@@ -76,7 +76,7 @@ func TestDoctorGreetsOthers(t *testing.T) {
 		},
 		{
 			name: "a node with --insecure", files: good, node: startHealthServer(t, nil, nil, up), want: Bad,
-			detail: "speaks no TLS",
+			detail: "does not use TLS",
 			do:     "without --insecure",
 		},
 		{

@@ -55,7 +55,7 @@ func TestWhoDoesNotTakeWhom(t *testing.T) {
 			called: func(_ *testing.T, house identitytest.CA) *identity.Keeper {
 				return house.Keeper(identity.Host, "db3")
 			},
-			reason: link.ReasonTLS, want: "host db3 is there, not host db2",
+			reason: link.ReasonTLS, want: "the peer is host db3, not host db2",
 		},
 		{
 			name:   "started with --insecure",

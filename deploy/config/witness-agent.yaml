@@ -23,7 +23,7 @@ witness:
   endpoints: ["witness1:7401", "witness2:7401", "witness3:7401"]
 
 # This host's identity: a certificate for witness://WITNESS/host/db1, its key (mode 0600) and the trusted CAs. Issue
-# them with `witnessctl certs` or your own CA: see docs/reference/security.md. Replaced files take effect within seconds, without
+# them with `witnessctl certs` or your own CA: see docs/guides/certificates.md. Replaced files take effect within seconds, without
 # a restart. The agent does not start without them.
 tls:
   cert: /etc/witnessd/tls/tls.crt
@@ -68,7 +68,7 @@ fence:
 #     instances: [main]             # empty: all
 #     command: [/usr/local/bin/role-changed, --quiet]
 #     timeout: 30s
-# docs/operations.md lists their environment variables. Their results are recorded in the pair's events.
+# docs/guides/hooks.md lists their environment variables. Their results are recorded in the pair's events.
 hooks: []
 
 # Scripts that `witnessctl fleet run NAME` runs once on this host while it has no primary. An operator can choose only

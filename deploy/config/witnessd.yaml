@@ -54,7 +54,7 @@ http:
   console: false
 
 # This node's identity: a certificate for witness://WITNESS/node/n1, its key (mode 0600) and the trusted CAs. Issue them
-# with `witnessctl certs` or your own CA: see docs/reference/security.md. Replaced files take effect within seconds, without a
+# with `witnessctl certs` or your own CA: see docs/guides/certificates.md. Replaced files take effect within seconds, without a
 # restart. The node does not start without them.
 tls:
   cert: /etc/witnessd/tls/tls.crt

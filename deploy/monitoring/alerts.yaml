@@ -13,7 +13,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          do: "Replace the certificate files (docs/reference/security.md); no restart is needed. After expiry, open connections keep working but new ones fail. On an agent, the log shows why renewal failed."
+          do: "Replace the certificate files (docs/guides/certificates.md); no restart is needed. After expiry, open connections keep working but new ones fail. On an agent, the log shows why renewal failed."
       - alert: WitnessCertificateExpired
         expr: >-
           (witnessd_certificate_expires_seconds - time() < 0 and witnessd_certificate_expires_seconds > 0)
@@ -30,13 +30,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A CA certificate that {{ $labels.instance }} depends on expires in {{ $value | humanizeDuration }}"
-          do: "witnessctl status (nodes) and pair show (hosts) name it and its file. Renew the CA certificate or change to a new CA (docs/reference/security.md); a new certificate from the same CA does not help."
+          do: "witnessctl status (nodes) and pair show (hosts) name it and its file. Renew the CA certificate or change to a new CA (docs/guides/certificates.md); a new certificate from the same CA does not help."
       - alert: WitnessCAExpired
         expr: (witnessd_ca_expires_seconds > 0) < time() or (witness_agent_ca_expires_seconds > 0) < time()
         labels: {severity: critical}
         annotations:
           summary: "A CA certificate that {{ $labels.instance }} depends on has expired: new connections fail"
-          do: "Replace it now (docs/reference/security.md): a primary whose agent or nodes restart loses its lease."
+          do: "Replace it now (docs/guides/certificates.md): a primary whose agent or nodes restart loses its lease."
       - alert: WitnessCertificateTrouble
         expr: witnessd_certificate_trouble == 1 or witness_agent_certificate_trouble == 1
         for: 1m # the files may briefly mismatch while they are being replaced
@@ -56,7 +56,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} runs with --insecure and accepts unauthenticated requests"
-          do: "Unless this is a test system, enable TLS: docs/operations.md, from --insecure to TLS."
+          do: "Unless this is a test system, enable TLS: docs/guides/certificates.md, from --insecure to TLS."
       - alert: WitnessTurnsAway
         expr: >-
           increase(witnessd_turned_away_total[10m]) > 20

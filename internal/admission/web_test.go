@@ -20,11 +20,11 @@ func TestWeb(t *testing.T) {
 	}
 	const connections = 600
 	var turned atomic.Int64
-	asked, crowded := make(chan struct{}), make(chan struct{})
+	asked, saturated := make(chan struct{}), make(chan struct{})
 	server := admission.NewHTTPServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/slow" {
 			close(asked)
-			<-crowded
+			<-saturated
 		}
 		_, _ = io.WriteString(w, "ok")
 	}), func(why string) {
@@ -70,7 +70,7 @@ func TestWeb(t *testing.T) {
 		time.Sleep(time.Millisecond)
 	}
 	get("/")
-	close(crowded)
+	close(saturated)
 	<-slow
 	if turned.Load() < connections-512 {
 		t.Errorf("%d of %d were rejected", turned.Load(), connections)

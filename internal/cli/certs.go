@@ -21,7 +21,7 @@ func (r *runner) certsCommand() *cobra.Command {
 	cmd := groupCommand("certs", "issue and revoke certificates offline",
 		`Issue certificates for nodes, hosts and users with a built-in certificate authority (CA). These commands
 work offline and write only to the CA directory. Keep that directory on a separate machine: anyone with ca.key
-can impersonate any node, host or user. To use your own CA instead, see docs/reference/security.md.
+can impersonate any node, host or user. To use your own CA instead, see docs/guides/certificates.md.
 
 Each node, host and user gets a directory with tls.crt, tls.key and ca.crt. Copy these files to
 /etc/witnessd/tls on a node or host, or to ~/.config/witnessctl for a user.`,

@@ -33,7 +33,7 @@ func (r *runner) repeatInsecureWarning() {
 }
 
 // loadCredentials loads the user's certificate, and warns if it or the CA expires soon.
-func (r *runner) loadCredentials(s *settings) (credentials.TransportCredentials, error) {
+func (r *runner) loadCredentials(s *Settings) (credentials.TransportCredentials, error) {
 	if r.credentials != nil {
 		return r.credentials, nil
 	}

@@ -37,7 +37,7 @@ func FuzzSettings(f *testing.F) {
 		}}}
 		s, err := r.loadSettings()
 		if err != nil {
-			var into settings
+			var into Settings
 			if inText := yaml.Unmarshal(raw, &into) != nil; inText && !position.MatchString(err.Error()) {
 				t.Fatalf("error without a position: %v", err)
 			}

@@ -25,7 +25,7 @@ import (
 type runner struct {
 	environment
 	globals  globalFlags
-	settings *settings         // loaded on first use
+	settings *Settings         // loaded on first use
 	nodes    *client.Client    // created on first use
 	who      identity.Identity // from the client certificate; zero if there is none
 	progress *progress

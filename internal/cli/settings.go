@@ -41,8 +41,8 @@ const (
 	outputYAML  = "yaml"
 )
 
-// settings is the effective configuration. Flags override the environment, which overrides the file.
-type settings struct {
+// Settings is the effective configuration. Flags override the environment, which overrides the file.
+type Settings struct {
 	Endpoints []string      `yaml:"endpoints"`
 	Timeout   time.Duration `yaml:"timeout"`
 	Output    string        `yaml:"output"`
@@ -84,11 +84,11 @@ func (g *globalFlags) defineFlags(flags *pflag.FlagSet) {
 }
 
 // loadSettings merges file, environment and flags, and caches the result.
-func (r *runner) loadSettings() (*settings, error) {
+func (r *runner) loadSettings() (*Settings, error) {
 	if r.settings != nil {
 		return r.settings, nil
 	}
-	s := &settings{Timeout: defaultTimeout, Output: outputTable, Color: true}
+	s := &Settings{Timeout: defaultTimeout, Output: outputTable, Color: true}
 	if err := r.loadFile(s); err != nil {
 		return nil, err
 	}
@@ -141,7 +141,7 @@ func (r *runner) configDir() string {
 }
 
 // loadFile reads the configuration file and rejects unknown keys.
-func (r *runner) loadFile(s *settings) error {
+func (r *runner) loadFile(s *Settings) error {
 	path := cmp.Or(r.globals.config, r.getenv(envConfig))
 	asked := path != ""
 	if !asked {

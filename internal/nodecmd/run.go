@@ -41,7 +41,7 @@ causes no downtime: restart one node at a time, and wait until it is back.
 SIGHUP is ignored. Certificates and revocation lists are reloaded automatically; configuration changes need a restart.
 
 A data directory that was created with --insecure can only be opened with --insecure, and vice versa. To move a witness
-to TLS, see docs/operations.md.`,
+to TLS, see docs/guides/certificates.md.`,
 		Args: usageArgs(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			hangup.Ignore()

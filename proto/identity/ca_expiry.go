@@ -44,10 +44,10 @@ func (c CAExpiry) Warning(at time.Time) string {
 func (c CAExpiry) Remedy() string {
 	if c.Root {
 		return "renew the CA certificate and copy it to every node, host and user, or change to a new CA " +
-			"(docs/reference/security.md); a new certificate from the same CA does not help"
+			"(docs/guides/certificates.md); a new certificate from the same CA does not help"
 	}
 	return "put the renewed intermediate certificate into that file, or get a certificate from its successor " +
-		"(docs/reference/security.md)"
+		"(docs/guides/certificates.md)"
 }
 
 // CAExpiry returns the CA certificate that expires first among those that new connections depend on: the chain of this

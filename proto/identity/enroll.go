@@ -43,7 +43,7 @@ func (t Token) Hash() [sha256.Size]byte { return sha256.Sum256([]byte(t.Secret))
 // ParseToken parses a token. Its errors never quote the input.
 func ParseToken(s string) (Token, error) {
 	parts := strings.Split(strings.TrimSpace(s), ".")
-	bad := errors.New("this is not a whole token: copy it again, or make a new one with witnessctl token create")
+	bad := errors.New("the token is incomplete: copy it again, or create a new one with witnessctl token create")
 	if len(parts) != 4 || parts[0] != tokenMark || parts[1] == "" || parts[2] == "" || len(s) > 512 {
 		return Token{}, bad
 	}

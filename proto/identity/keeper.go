@@ -247,7 +247,7 @@ func Named(kind Kind, name string) Accept {
 		if i.Kind == kind && i.Name == name {
 			return nil
 		}
-		return fmt.Errorf("%v is there, not %s %s", i, kind, name)
+		return fmt.Errorf("the peer is %v, not %s %s", i, kind, name)
 	}
 }
 

@@ -42,7 +42,7 @@ func TestObstacle(t *testing.T) {
 	}{
 		{"the host waits", "n1", read, itself, "remote error: tls: bad certificate"},
 		{"the host sends", "n1", write, itself, "remote error: tls: bad certificate"},
-		{"the host refuses", "n2", nil, itself, "node n1 is there, not node n2"},
+		{"the host refuses", "n2", nil, itself, "the peer is node n1, not node n2"},
 		{"the error is ignored", "n1", read, func(error) error { return nil }, "a later error"},
 	} {
 		raw, err := net.Dial("tcp", listener.Addr().String())

@@ -18,7 +18,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 
-// checkRestore replaces all nodes from a backup taken under load, following docs/operations.md. Every node must
+// checkRestore replaces all nodes from a backup taken under load, following docs/guides/recovery.md. Every node must
 // then have the backup's pairs. A corrupt backup must be rejected and leave no files.
 func (w *witness) checkRestore(ctx context.Context, t *testing.T, backup []byte) {
 	then := ledger.New()

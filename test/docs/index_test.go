@@ -45,6 +45,7 @@ func buildIndex(t *testing.T) *index {
 	}
 	x.addKeys("", reflect.TypeFor[witnessd.Config]())
 	x.addKeys("", reflect.TypeFor[config.Config]())
+	x.addKeys("", reflect.TypeFor[cli.Settings]())
 	tree := os.DirFS("../..")
 	err := fs.WalkDir(tree, ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil {

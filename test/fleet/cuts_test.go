@@ -64,7 +64,7 @@ func TestCablesAndCuts(t *testing.T) {
 			l.must(a.dropTraffic(b))
 			l.expectAll("what a sends to b is lost", false, true)
 			l.must(a.restoreTraffic(b))
-			l.expectAll("mended", true, true)
+			l.expectAll("repaired", true, true)
 			l.must(a.setLinkDown())
 			l.expectAll("unplugged", false, false)
 			l.must(a.setLinkUp())
@@ -128,5 +128,5 @@ func TestOneWayLoss(t *testing.T) {
 	l.must(b.dropTraffic(a))
 	both("what b sends to a is lost", true, false)
 	l.must(b.restoreTraffic(a))
-	both("mended", true, true)
+	both("repaired", true, true)
 }

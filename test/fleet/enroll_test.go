@@ -67,8 +67,8 @@ func TestEnroll(t *testing.T) {
 	other, good := token("other"), token("fresh")
 	stranger := good[:len(good)-8] + "AAAAAAAA" // another CA
 	for _, bad := range []struct{ what, token, want string }{
-		{"no token", "", "not a whole token"},
-		{"half a token", good[:len(good)/2], "not a whole token"},
+		{"no token", "", "token is incomplete"},
+		{"half a token", good[:len(good)/2], "token is incomplete"},
 		{"another host's token", other, "TOKEN_WRONG_HOST"},
 		{"a token for another witness", stranger, "another CA"},
 	} {
@@ -83,7 +83,7 @@ func TestEnroll(t *testing.T) {
 	if out, err := enroll(good); err != nil || !strings.Contains(out, "witness://fleet/host/fresh") {
 		t.Fatalf("%v: %s", err, out)
 	}
-	if out, err := enroll(other); err == nil || !strings.Contains(out, "is there already") {
+	if out, err := enroll(other); err == nil || !strings.Contains(out, "already exists") {
 		t.Errorf("enrolled twice: %v: %s", err, out)
 	}
 	// The documented procedure for a new key keeps the CA certificate.

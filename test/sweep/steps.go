@@ -20,7 +20,7 @@ const (
 const (
 	// stepRetryDelay is how much longer an outage may be when a required step fails once.
 	stepRetryDelay = 3 * time.Second
-	// switchoverOutage is the time without writes that docs/internals/testing.md wants for a switchover on a busy machine.
+	// switchoverOutage is the time without writes that the failure matrix allows for a switchover on a busy machine.
 	switchoverOutage = 1500 * time.Millisecond
 )
 

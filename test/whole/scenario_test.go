@@ -44,7 +44,7 @@ func runScenario(t *testing.T, scene func(p *scenarioRun)) {
 	p.before = w.untilArmed("sales", time.Second)
 	p.from = w.now()
 	scene(p)
-	p.logf("mended")
+	p.logf("repaired")
 	p.clearFaults()
 	w.untilArmed("sales", 30*time.Second)
 	p.checkRecovered()

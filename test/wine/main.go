@@ -366,7 +366,7 @@ func (b *winePrefix) waitForGuard(ctx context.Context) error {
 	defer cancel()
 	for {
 		text, err := get(ctx, "http://127.0.0.1:17413/health")
-		if err == nil && strings.Contains(text, "a second process ends service") {
+		if err == nil && strings.Contains(text, "a watchdog process fences") {
 			return nil
 		}
 		if clock.Sleep(ctx, 200*time.Millisecond) != nil {

@@ -285,7 +285,7 @@ func TestDoctorTwice(t *testing.T) {
 	check(t, appendText(a.inst.Path(doctor.NeedsName), "max_wal_senders = 1 # mine\nwork_mem = '8MB'\n"))
 	check(t, os.WriteFile(a.inst.Path("pg_hba.conf"), hba, 0o600))
 	a.mustExec("select pg_reload_conf()")
-	eventually(t, "mended", func() error {
+	eventually(t, "repaired", func() error {
 		for _, m := range a.applyFixes("", false) {
 			if m.Err != nil {
 				return m.Err

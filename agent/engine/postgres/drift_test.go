@@ -165,7 +165,7 @@ func TestHostsDiffer(t *testing.T) {
 			t.Errorf("%+v", w)
 		}
 		runRemedy(t, found[0])
-		await("mended: "+way.name, none)
+		await("repaired: "+way.name, none)
 	}
 	hba, err := os.ReadFile(a.etc + "/pg_hba.conf")
 	check(t, err)

@@ -35,14 +35,14 @@ func explainHandshake(err error) error {
 	}
 	if _, plain := errors.AsType[tls.RecordHeaderError](err); plain {
 		return &TLSError{
-			fmt.Errorf("it speaks no TLS: was it started with --insecure? (%w)", err),
+			fmt.Errorf("it does not use TLS: was it started with --insecure? (%w)", err),
 			"start it without --insecure, or fix the address if something else listens there",
 		}
 	}
 	return &TLSError{
 		fmt.Errorf("this host rejected the peer's certificate: %w", err),
 		"check the address, and that both sides have the current ca.crt and a certificate from that CA " +
-			"(docs/reference/security.md, Rotation)",
+			"(docs/guides/certificates.md)",
 	}
 }
 

@@ -93,7 +93,7 @@ type AsOf struct {
 	Leader string `protobuf:"bytes,2,opt,name=leader,proto3" json:"leader,omitempty"`
 	// The term of that node.
 	Term uint64 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
-	// Index of the last log entry that is in the answer.
+	// Index of the last Raft log entry that the response reflects.
 	Index uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
 	// The response comes from one node's local state. It may miss recent changes, and only the leader has agent reports.
 	Stale bool `protobuf:"varint,5,opt,name=stale,proto3" json:"stale,omitempty"`
@@ -228,7 +228,7 @@ type Pair struct {
 	FailoverReady bool `protobuf:"varint,19,opt,name=failover_ready,json=failoverReady,proto3" json:"failover_ready,omitempty"`
 	// The first failed precondition for failover; absent if there is none, and in a stale response.
 	FailoverBlocked *Precondition `protobuf:"bytes,20,opt,name=failover_blocked,json=failoverBlocked,proto3" json:"failover_blocked,omitempty"`
-	// How long the primary may still hold a lease of the witness, by the leader's clock; zero: it holds none.
+	// How long the primary may still hold a lease from the witness, by the leader's clock; zero: it holds none.
 	LeaseLeft *durationpb.Duration `protobuf:"bytes,21,opt,name=lease_left,json=leaseLeft,proto3" json:"lease_left,omitempty"`
 	// Source and freshness of the response.
 	AsOf *AsOf `protobuf:"bytes,22,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"`
@@ -605,7 +605,7 @@ type Cost struct {
 	Loss *durationpb.Duration `protobuf:"bytes,8,opt,name=loss,proto3" json:"loss,omitempty"`
 	// loss may be understated, because the primary's reports were incomplete.
 	LossMore bool `protobuf:"varint,9,opt,name=loss_more,json=lossMore,proto3" json:"loss_more,omitempty"`
-	// How much of the old primary's log was lost: PostgreSQL: bytes, demo: entries; zero: nothing, or unknown.
+	// Amount of the old primary's log that was lost (PostgreSQL: bytes of WAL, demo: entries); zero: none, or unknown.
 	Log           uint64 `protobuf:"varint,10,opt,name=log,proto3" json:"log,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -824,7 +824,7 @@ func (x *SetLabelsResponse) GetPair() *Pair {
 // PauseNote records who paused automatic failover, and why.
 type PauseNote struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Who.
+	// The requester.
 	By string `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
 	// The reason given by the requester.
 	Reason        string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -881,7 +881,7 @@ type HostState struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The host's name.
 	Host string `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
-	// This leader has received a report of the host on this pair.
+	// This leader has received a report on this pair from the host.
 	Heard bool `protobuf:"varint,2,opt,name=heard,proto3" json:"heard,omitempty"`
 	// The host counts as reachable: its report is at most one lease old, or the next report is not yet overdue.
 	Fresh bool `protobuf:"varint,3,opt,name=fresh,proto3" json:"fresh,omitempty"`
@@ -1555,7 +1555,7 @@ type WatchPairsResponse struct {
 	Reset_ bool `protobuf:"varint,1,opt,name=reset,proto3" json:"reset,omitempty"`
 	// The full view, a change, or a refresh is complete with this message.
 	Complete bool `protobuf:"varint,2,opt,name=complete,proto3" json:"complete,omitempty"`
-	// New, changed or refreshed pairs, each whole.
+	// New, changed or refreshed pairs, each in full.
 	Pairs []*Pair `protobuf:"bytes,3,rep,name=pairs,proto3" json:"pairs,omitempty"`
 	// Ids of pairs that were removed.
 	Removed []string `protobuf:"bytes,4,rep,name=removed,proto3" json:"removed,omitempty"`
@@ -1676,7 +1676,7 @@ func (x *ExplainPairRequest) GetPair() string {
 	return ""
 }
 
-// ExplainPairResponse has a verdict forevery decision that applies to the pair.
+// ExplainPairResponse has a verdict for every decision that applies to the pair.
 type ExplainPairResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The pair at the same moment.
@@ -2129,7 +2129,7 @@ type SwitchoverRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name or id of the pair.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
-	// Host that is to be primary; empty: the mirror.
+	// The host to promote; empty: the mirror.
 	Target string `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"`
 	// Revision that the pair must still have; zero skips the check.
 	ExpectedRevision uint64 `protobuf:"varint,3,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
@@ -2290,7 +2290,7 @@ type ForceFailoverRequest struct {
 	ExpectedRevision uint64 `protobuf:"varint,3,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
 	// Commits that the mirror lacks may be lost.
 	AcceptLoss bool `protobuf:"varint,4,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
-	// The operator states that this host, the primary, is off or cut from its clients; empty: not stated.
+	// The operator states that this host, the primary, is off or cut off from its clients; empty: not stated.
 	HostOff string `protobuf:"bytes,5,opt,name=host_off,json=hostOff,proto3" json:"host_off,omitempty"`
 	// The requester, recorded in the history.
 	By string `protobuf:"bytes,6,opt,name=by,proto3" json:"by,omitempty"`
@@ -2836,9 +2836,9 @@ type ConfigureRequest struct {
 	Set []*Setting `protobuf:"bytes,2,rep,name=set,proto3" json:"set,omitempty"`
 	// Settings to revert to each host's own configuration.
 	Unset []string `protobuf:"bytes,3,rep,name=unset,proto3" json:"unset,omitempty"`
-	// pg_hba.conf rules to append.
+	// Client authentication rules to append (PostgreSQL: pg_hba.conf lines).
 	Allow []string `protobuf:"bytes,4,rep,name=allow,proto3" json:"allow,omitempty"`
-	// pg_hba.conf rules to remove.
+	// Client authentication rules to remove.
 	Disallow []string `protobuf:"bytes,5,rep,name=disallow,proto3" json:"disallow,omitempty"`
 	// Revision that the pair must still have; zero skips the check.
 	ExpectedRevision uint64 `protobuf:"varint,6,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
@@ -3079,7 +3079,7 @@ type RestartResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The current state of the pair.
 	Pair *Pair `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
-	// Id to watch.
+	// Id of the procedure, for WatchProcedure.
 	Procedure     string `protobuf:"bytes,2,opt,name=procedure,proto3" json:"procedure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3134,7 +3134,7 @@ type ReplaceMirrorRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name or id of the pair.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
-	// Host and instance of the new mirror, as its agent calls them.
+	// Host and instance of the new mirror, as in its agent's configuration.
 	Member *Member `protobuf:"bytes,2,opt,name=member,proto3" json:"member,omitempty"`
 	// Revision that the pair must still have; zero skips the check.
 	ExpectedRevision uint64 `protobuf:"varint,3,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
@@ -3666,9 +3666,9 @@ type StartDrillRequest struct {
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	// The kind of drill.
 	Degree DrillDegree `protobuf:"varint,2,opt,name=degree,proto3,enum=witness.v1.DrillDegree" json:"degree,omitempty"`
-	// Refuse if the pair has changed since.
+	// Revision that the pair must still have; zero skips the check.
 	ExpectedRevision uint64 `protobuf:"varint,3,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
-	// Refuse if the epoch has changed since.
+	// Epoch that the pair must still have; zero skips the check.
 	ExpectedEpoch uint64 `protobuf:"varint,4,opt,name=expected_epoch,json=expectedEpoch,proto3" json:"expected_epoch,omitempty"`
 	// The requester, recorded in the history.
 	By string `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"`
@@ -3755,7 +3755,7 @@ type StartDrillResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The drill's id.
 	Drill string `protobuf:"bytes,1,opt,name=drill,proto3" json:"drill,omitempty"`
-	// The pair after it began.
+	// The pair after the drill started.
 	Pair          *Pair `protobuf:"bytes,2,opt,name=pair,proto3" json:"pair,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3812,7 +3812,7 @@ type StopDrillRequest struct {
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	// The requester, recorded in the history.
 	By string `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
-	// Refuse if the pair has changed since.
+	// Revision that the pair must still have; zero skips the check.
 	ExpectedRevision uint64 `protobuf:"varint,3,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -3872,7 +3872,7 @@ func (x *StopDrillRequest) GetExpectedRevision() uint64 {
 // StopDrillResponse returns the pair.
 type StopDrillResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The pair after the order.
+	// The pair after the request.
 	Pair          *Pair `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4222,12 +4222,13 @@ type Event struct {
 	// The request as JSON, with long strings truncated. At the end of a drill, a change of primary or an outage: the
 	// measured figures, as JSON.
 	Request string `protobuf:"bytes,14,opt,name=request,proto3" json:"request,omitempty"`
-	// The pair's revision that the change was decided on; zero: no pair that was there is concerned.
+	// The pair's revision that the change was decided on; zero: the change concerns no existing pair.
 	BasedOn uint64 `protobuf:"varint,15,opt,name=based_on,json=basedOn,proto3" json:"based_on,omitempty"`
 	// OK, the reason for a rejection, STARTED (a membership change not yet made, or settings that the hosts have yet to
 	// accept) or OUTCOME_UNKNOWN (the caller canceled, or the leader was lost, during the call).
 	Outcome string `protobuf:"bytes,16,opt,name=outcome,proto3" json:"outcome,omitempty"`
-	// Hash chain over all events up to this one, as defined in docs/security.md. Empty: recorded by an older release.
+	// Hash chain over all events up to this one, as defined in docs/reference/security.md. Empty: recorded by an older
+	// release.
 	Hash          []byte `protobuf:"bytes,17,opt,name=hash,proto3" json:"hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4389,15 +4390,15 @@ type ListEventsRequest struct {
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	// Only events with a higher sequence, the first `limit` of them; absent: the newest `limit`.
 	After *uint64 `protobuf:"varint,2,opt,name=after,proto3,oneof" json:"after,omitempty"`
-	// How many at most; zero: 100.
+	// Maximum number of events; zero: 100.
 	Limit uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Respond immediately from this node's local state.
 	Stale bool `protobuf:"varint,4,opt,name=stale,proto3" json:"stale,omitempty"`
 	// Return only the long-term history, which is kept for years: changes of primary, their causes and impact, and
 	// operator changes. Sequences then have gaps. Nodes of earlier releases return all kinds of events.
 	Lasting bool `protobuf:"varint,5,opt,name=lasting,proto3" json:"lasting,omitempty"`
-	// Of the lasting events, only those that end a failover, an outage or a drill. A node of an earlier release ignores
-	// it.
+	// From the long-term history, return only the events that end a failover, an outage or a drill. Nodes of earlier
+	// releases ignore this field.
 	Incidents     bool `protobuf:"varint,6,opt,name=incidents,proto3" json:"incidents,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

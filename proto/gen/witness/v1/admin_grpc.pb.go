@@ -68,7 +68,7 @@ type AdminServiceClient interface {
 	CreatePair(ctx context.Context, in *CreatePairRequest, opts ...grpc.CallOption) (*CreatePairResponse, error)
 	// GetPair returns one pair. A removed pair can be looked up only by id.
 	GetPair(ctx context.Context, in *GetPairRequest, opts ...grpc.CallOption) (*GetPairResponse, error)
-	// ListPairs returns all pairs that are not removed, by name.
+	// ListPairs returns all pairs that are not removed, sorted by name.
 	ListPairs(ctx context.Context, in *ListPairsRequest, opts ...grpc.CallOption) (*ListPairsResponse, error)
 	// WatchPairs streams all pairs, then every change, and the agents' reports at least once a second. With 3,000 agents
 	// or more, changes are sent once a second and reports at an interval of one second per 1,000 agents. Both intervals
@@ -88,8 +88,8 @@ type AdminServiceClient interface {
 	Resume(ctx context.Context, in *ResumeRequest, opts ...grpc.CallOption) (*ResumeResponse, error)
 	// SetPolicy changes the timing of a pair.
 	SetPolicy(ctx context.Context, in *SetPolicyRequest, opts ...grpc.CallOption) (*SetPolicyResponse, error)
-	// Configure changes settings and pg_hba.conf rules on both hosts and reloads their configuration. Wait for the pair's
-	// shared.trial to clear to learn whether the change was accepted.
+	// Configure changes settings and client authentication rules on both hosts and reloads their configuration. Wait for
+	// the pair's shared.trial to clear to learn whether the change was accepted.
 	Configure(ctx context.Context, in *ConfigureRequest, opts ...grpc.CallOption) (*ConfigureResponse, error)
 	// Restart performs a rolling restart of both databases: the mirror first, with a switchover in between.
 	Restart(ctx context.Context, in *RestartRequest, opts ...grpc.CallOption) (*RestartResponse, error)
@@ -481,7 +481,7 @@ type AdminServiceServer interface {
 	CreatePair(context.Context, *CreatePairRequest) (*CreatePairResponse, error)
 	// GetPair returns one pair. A removed pair can be looked up only by id.
 	GetPair(context.Context, *GetPairRequest) (*GetPairResponse, error)
-	// ListPairs returns all pairs that are not removed, by name.
+	// ListPairs returns all pairs that are not removed, sorted by name.
 	ListPairs(context.Context, *ListPairsRequest) (*ListPairsResponse, error)
 	// WatchPairs streams all pairs, then every change, and the agents' reports at least once a second. With 3,000 agents
 	// or more, changes are sent once a second and reports at an interval of one second per 1,000 agents. Both intervals
@@ -501,8 +501,8 @@ type AdminServiceServer interface {
 	Resume(context.Context, *ResumeRequest) (*ResumeResponse, error)
 	// SetPolicy changes the timing of a pair.
 	SetPolicy(context.Context, *SetPolicyRequest) (*SetPolicyResponse, error)
-	// Configure changes settings and pg_hba.conf rules on both hosts and reloads their configuration. Wait for the pair's
-	// shared.trial to clear to learn whether the change was accepted.
+	// Configure changes settings and client authentication rules on both hosts and reloads their configuration. Wait for
+	// the pair's shared.trial to clear to learn whether the change was accepted.
 	Configure(context.Context, *ConfigureRequest) (*ConfigureResponse, error)
 	// Restart performs a rolling restart of both databases: the mirror first, with a switchover in between.
 	Restart(context.Context, *RestartRequest) (*RestartResponse, error)

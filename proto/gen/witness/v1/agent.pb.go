@@ -275,14 +275,14 @@ type Hello struct {
 	AgentId string `protobuf:"bytes,2,opt,name=agent_id,json=agentId,proto3" json:"agent_id,omitempty"`
 	// Identifies this run of the agent.
 	Start string `protobuf:"bytes,3,opt,name=start,proto3" json:"start,omitempty"`
-	// Version of the agent's program, for display.
+	// The agent's version, for display.
 	Version string `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
 	// Where the agent's own HTTP endpoints are, for display; may be empty.
 	HttpAddress string `protobuf:"bytes,5,opt,name=http_address,json=httpAddress,proto3" json:"http_address,omitempty"`
 	// The agent supports Answer.same.
 	ReadsSame bool `protobuf:"varint,6,opt,name=reads_same,json=readsSame,proto3" json:"reads_same,omitempty"`
-	// Identifies this boot of this machine: a copy of the host's disk has the same agent_id, and differs in this. Empty:
-	// the agent is of an earlier release.
+	// Identifies this boot of this machine. A copy of the host's disk has the same agent_id but another incarnation.
+	// Empty for agents of earlier releases.
 	Incarnation string `protobuf:"bytes,40,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// The IP address that the agent connects from. The node fills it in.
 	Address       string `protobuf:"bytes,41,opt,name=address,proto3" json:"address,omitempty"`
@@ -755,7 +755,7 @@ type PairReport struct {
 	Released uint64 `protobuf:"varint,8,opt,name=released,proto3" json:"released,omitempty"`
 	// The release confirmed that the mirror has all commits.
 	ReleasedEverything bool `protobuf:"varint,9,opt,name=released_everything,json=releasedEverything,proto3" json:"released_everything,omitempty"`
-	// Highest epoch that the partner told this host it had released.
+	// Highest epoch that the partner has reported to this host as released.
 	PartnerReleased uint64 `protobuf:"varint,10,opt,name=partner_released,json=partnerReleased,proto3" json:"partner_released,omitempty"`
 	// That release confirmed that the mirror has all commits.
 	PartnerReleasedEverything bool `protobuf:"varint,11,opt,name=partner_released_everything,json=partnerReleasedEverything,proto3" json:"partner_released_everything,omitempty"`
@@ -789,7 +789,7 @@ type PairReport struct {
 	FenceNote string `protobuf:"bytes,25,opt,name=fence_note,json=fenceNote,proto3" json:"fence_note,omitempty"`
 	// A watchdog kills the agent or resets the host if the agent hangs.
 	Watchdog bool `protobuf:"varint,26,opt,name=watchdog,proto3" json:"watchdog,omitempty"`
-	// Hooks that ended and that the witness has not confirmed, oldest first; at most a few at a time.
+	// Finished hooks that the witness has not acknowledged, oldest first; at most a few at a time.
 	Hooks []*HookResult `protobuf:"bytes,27,rep,name=hooks,proto3" json:"hooks,omitempty"`
 	// Result of applying the shared configuration; absent: the engine or the agent's release does not support it.
 	Shared *SharedState `protobuf:"bytes,28,opt,name=shared,proto3" json:"shared,omitempty"`
@@ -797,7 +797,7 @@ type PairReport struct {
 	Addresses []*VirtualAddress `protobuf:"bytes,29,rep,name=addresses,proto3" json:"addresses,omitempty"`
 	// The host's part in drills; absent: its agent is older.
 	Drill *DrillState `protobuf:"bytes,30,opt,name=drill,proto3" json:"drill,omitempty"`
-	// The program that the host ran last for a campaign; absent: none, or the agent is older.
+	// The script that the host last ran for a campaign; absent: none, or the agent is older.
 	Program *ProgramState `protobuf:"bytes,31,opt,name=program,proto3" json:"program,omitempty"`
 	// The host is shutting down.
 	ShuttingDown bool `protobuf:"varint,32,opt,name=shutting_down,json=shuttingDown,proto3" json:"shutting_down,omitempty"`
@@ -1154,7 +1154,7 @@ type ProgramOrder struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The campaign's id. An agent runs a script at most once per campaign.
 	Campaign string `protobuf:"bytes,1,opt,name=campaign,proto3" json:"campaign,omitempty"`
-	// The program's name.
+	// The script's name.
 	Program       string `protobuf:"bytes,2,opt,name=program,proto3" json:"program,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1204,7 +1204,7 @@ func (x *ProgramOrder) GetProgram() string {
 	return ""
 }
 
-// ProgramState is the progress of a program.
+// ProgramState is the progress of a script.
 type ProgramState struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The request being executed.
@@ -1449,7 +1449,7 @@ type Answer struct {
 	Sequence uint64 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	// The leader's term.
 	Term uint64 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
-	// One for each pair that names the host, also those that the heartbeat did not mention.
+	// One for each pair that names the host, including those that the heartbeat did not mention.
 	Pairs []*PairAnswer `protobuf:"bytes,3,rep,name=pairs,proto3" json:"pairs,omitempty"`
 	// Pairs of the heartbeat that were removed, or that name another host instead: the agent forgets their ids.
 	Removed []string `protobuf:"bytes,4,rep,name=removed,proto3" json:"removed,omitempty"`
@@ -1601,9 +1601,9 @@ type PairAnswer struct {
 	Restart string `protobuf:"bytes,21,opt,name=restart,proto3" json:"restart,omitempty"`
 	// The host's task in the current drill; absent: none.
 	Drill *DrillOrder `protobuf:"bytes,30,opt,name=drill,proto3" json:"drill,omitempty"`
-	// The program that the host must run now; absent: none.
+	// The script that the host must run now; absent: none.
 	Run *ProgramOrder `protobuf:"bytes,31,opt,name=run,proto3" json:"run,omitempty"`
-	// The mirror's host was drained and may be switched off: the primary is to release commits, and not to arm.
+	// The mirror's host was drained and may be switched off: the primary must release commits and must not arm.
 	MirrorDrained bool `protobuf:"varint,32,opt,name=mirror_drained,json=mirrorDrained,proto3" json:"mirror_drained,omitempty"`
 	// If refused is DUPLICATE_HOST: how long ago the host's other incarnation is proven to have run; absent: no proof.
 	IncumbentAge *durationpb.Duration `protobuf:"bytes,40,opt,name=incumbent_age,json=incumbentAge,proto3" json:"incumbent_age,omitempty"`

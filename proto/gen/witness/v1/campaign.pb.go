@@ -157,7 +157,7 @@ type CampaignOrder struct {
 	Where []string `protobuf:"bytes,2,rep,name=where,proto3" json:"where,omitempty"`
 	// Restart: names or ids of pairs.
 	Pairs []string `protobuf:"bytes,3,rep,name=pairs,proto3" json:"pairs,omitempty"`
-	// Run: the program, by its name in the agents' configurations.
+	// Run: the script, by its name in the agents' configurations.
 	Program string `protobuf:"bytes,4,opt,name=program,proto3" json:"program,omitempty"`
 	// Maximum number of pairs that the campaign leaves without a ready mirror at a time; zero: 4.
 	AtOnce uint32 `protobuf:"varint,5,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
@@ -251,7 +251,7 @@ type Campaign struct {
 	Title string `protobuf:"bytes,3,opt,name=title,proto3" json:"title,omitempty"`
 	// Drain, undrain: the hosts.
 	Hosts []string `protobuf:"bytes,4,rep,name=hosts,proto3" json:"hosts,omitempty"`
-	// Run: the program.
+	// Run: the script.
 	Program string `protobuf:"bytes,5,opt,name=program,proto3" json:"program,omitempty"`
 	// Maximum number of pairs that the campaign leaves without a ready mirror at a time.
 	AtOnce uint32 `protobuf:"varint,6,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
@@ -379,15 +379,15 @@ func (x *Campaign) GetOutcome() *CampaignOutcome {
 // CampaignStep is a campaign's work on one pair or host.
 type CampaignStep struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the pair; empty: a program runs on the host.
+	// Name of the pair; empty: a script runs on the host.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
-	// The host that its primary leaves or comes back to, or that the program runs on.
+	// The host that the pair's primary leaves or returns to, or that the script runs on.
 	Host string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
 	// The step's state.
 	State CampaignState `protobuf:"varint,3,opt,name=state,proto3,enum=witness.v1.CampaignState" json:"state,omitempty"`
 	// Machine-readable reason why the step failed, was skipped or cannot start.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Human-readable reason, or how the program ended.
+	// Human-readable reason, or the script's result.
 	Detail string `protobuf:"bytes,5,opt,name=detail,proto3" json:"detail,omitempty"`
 	// Suggested remedy.
 	Do            string `protobuf:"bytes,6,opt,name=do,proto3" json:"do,omitempty"`
@@ -681,7 +681,7 @@ func (x *ExplainCampaignRequest) GetOrder() *CampaignOrder {
 // ExplainCampaignResponse returns the plan. Nothing is started.
 type ExplainCampaignResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The campaign as it would begin. A step that cannot begin now is "left", with the reason.
+	// The campaign as it would begin. A step that cannot begin now has CAMPAIGN_STATE_LEFT and a reason.
 	Campaign      *Campaign `protobuf:"bytes,1,opt,name=campaign,proto3" json:"campaign,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -86,7 +86,7 @@ const (
 	DrillStep_DRILL_STEP_WRITER DrillStep = 1
 	// The mirror is primary.
 	DrillStep_DRILL_STEP_AWAY DrillStep = 2
-	// The former primary is its mirror, and could take over.
+	// The former primary has rejoined as the mirror and could take over.
 	DrillStep_DRILL_STEP_RETURN DrillStep = 3
 	// The former primary is primary again.
 	DrillStep_DRILL_STEP_HOME DrillStep = 4
@@ -211,11 +211,11 @@ type DrillWindow struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The kind of drill.
 	Degree DrillDegree `protobuf:"varint,1,opt,name=degree,proto3,enum=witness.v1.DrillDegree" json:"degree,omitempty"`
-	// The day on which the window opens, 1 is Monday.
+	// The day on which the window opens; 1 is Monday.
 	Day uint32 `protobuf:"varint,2,opt,name=day,proto3" json:"day,omitempty"`
 	// The minute of the day at which it opens.
 	From uint32 `protobuf:"varint,3,opt,name=from,proto3" json:"from,omitempty"`
-	// The minute at which it closes; of the next day, if that is before from.
+	// The minute at which it closes; a value below `from` means the next day.
 	To            uint32 `protobuf:"varint,4,opt,name=to,proto3" json:"to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -33,7 +33,8 @@ const (
 	Participation_PARTICIPATION_ACTIVE Participation = 1
 	// It does not answer the leader's Raft messages.
 	Participation_PARTICIPATION_DISCONNECTED Participation = 2
-	// Its data directory is empty. It has no vote until a leader admits it, or until all first nodes have met.
+	// Its data directory is empty. It has no vote until a leader admits it, or until all initial nodes have reached each
+	// other.
 	Participation_PARTICIPATION_EMPTY Participation = 3
 	// It started with an empty data directory, and has no vote until it has received the leader's log.
 	Participation_PARTICIPATION_CATCHING_UP Participation = 4
@@ -353,7 +354,7 @@ type NodeStatus struct {
 	Reachable bool `protobuf:"varint,6,opt,name=reachable,proto3" json:"reachable,omitempty"`
 	// Time since its last contact with the leader; absent: never, or this response is not the leader's.
 	LastContact *durationpb.Duration `protobuf:"bytes,7,opt,name=last_contact,json=lastContact,proto3" json:"last_contact,omitempty"`
-	// Version of its program.
+	// The node's version.
 	Version string `protobuf:"bytes,8,opt,name=version,proto3" json:"version,omitempty"`
 	// How long it has been running.
 	Uptime *durationpb.Duration `protobuf:"bytes,9,opt,name=uptime,proto3" json:"uptime,omitempty"`
@@ -924,7 +925,7 @@ func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
 // TransferLeadershipRequest requests another leader.
 type TransferLeadershipRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The node that is to lead; empty: whichever has the newest log.
+	// The node to transfer the leadership to; empty: whichever has the newest log.
 	To            string `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

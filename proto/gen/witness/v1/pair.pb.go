@@ -82,7 +82,7 @@ func (Right) EnumDescriptor() ([]byte, []int) {
 type Mode int32
 
 const (
-	// Unspecified; create reads it as automatic.
+	// Unspecified; CreatePair treats it as automatic.
 	Mode_MODE_UNSPECIFIED Mode = 0
 	// The witness fails over automatically.
 	Mode_MODE_AUTOMATIC Mode = 1
@@ -402,7 +402,7 @@ type Procedure struct {
 	Step ProcedureStep `protobuf:"varint,3,opt,name=step,proto3,enum=witness.v1.ProcedureStep" json:"step,omitempty"`
 	// The epoch that it ends.
 	Epoch uint64 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// The host that is to be primary.
+	// The intended primary.
 	Target string `protobuf:"bytes,5,opt,name=target,proto3" json:"target,omitempty"`
 	// Timeout of the current step.
 	Timeout *durationpb.Duration `protobuf:"bytes,6,opt,name=timeout,proto3" json:"timeout,omitempty"`

@@ -205,7 +205,7 @@ type PartnerSays struct {
 	ShuttingDown bool `protobuf:"varint,16,opt,name=shutting_down,json=shuttingDown,proto3" json:"shutting_down,omitempty"`
 	// The sender is the primary, and its commits no longer wait for a mirror that is drained or shutting down.
 	MirrorOptional bool `protobuf:"varint,17,opt,name=mirror_optional,json=mirrorOptional,proto3" json:"mirror_optional,omitempty"`
-	// Identifies this boot of the sender's machine; empty: its agent is of an earlier release.
+	// Identifies this boot of the sender's machine; empty for agents of earlier releases.
 	Incarnation string `protobuf:"bytes,40,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// That incarnation was accepted before, by the witness or by its partner.
 	Established bool `protobuf:"varint,41,opt,name=established,proto3" json:"established,omitempty"`

@@ -161,7 +161,7 @@ const (
 	Stage_STAGE_UNSPECIFIED Stage = 0
 	// Waiting for both agents (rule R16).
 	Stage_STAGE_FORMING Stage = 1
-	// Working.
+	// Operational.
 	Stage_STAGE_READY Stage = 2
 	// Waiting for both agents' files after a restore (rule R15).
 	Stage_STAGE_RESTORED Stage = 3
@@ -541,7 +541,7 @@ const (
 	DrillStep_DRILL_STEP_WRITER DrillStep = 1
 	// The mirror is primary.
 	DrillStep_DRILL_STEP_AWAY DrillStep = 2
-	// The former primary is its mirror, and could take over.
+	// The former primary has rejoined as the mirror and could take over.
 	DrillStep_DRILL_STEP_RETURN DrillStep = 3
 	// The former primary is primary again.
 	DrillStep_DRILL_STEP_HOME DrillStep = 4
@@ -804,7 +804,7 @@ type Entry_SetNode struct {
 }
 
 type Entry_RemoveNode struct {
-	// A witness node is taken out.
+	// A witness node is removed.
 	RemoveNode *RemoveNode `protobuf:"bytes,4,opt,name=remove_node,json=removeNode,proto3,oneof"`
 }
 
@@ -819,7 +819,7 @@ type Entry_Delivered struct {
 }
 
 type Entry_SetLabels struct {
-	// A pair gets other labels. Since level 2.
+	// Replaces a pair's labels. Since level 2.
 	SetLabels *SetLabels `protobuf:"bytes,8,opt,name=set_labels,json=setLabels,proto3,oneof"`
 }
 
@@ -1274,7 +1274,7 @@ type PairCommand_Note struct {
 }
 
 type PairCommand_Share struct {
-	// Changes the shared settings and pg_hba.conf rules. Since level 3.
+	// Changes the shared settings and client authentication rules. Since level 3.
 	Share *Share `protobuf:"bytes,27,opt,name=share,proto3,oneof"`
 }
 
@@ -2127,7 +2127,7 @@ type StepProcedure struct {
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The current step; a new leader resumes here.
 	Step ProcedureStep `protobuf:"varint,2,opt,name=step,proto3,enum=witnesslog.v1.ProcedureStep" json:"step,omitempty"`
-	// How long the step may last; a new leader counts it again from its own start.
+	// Timeout of the step; a new leader restarts it.
 	TimeoutNs int64 `protobuf:"varint,3,opt,name=timeout_ns,json=timeoutNs,proto3" json:"timeout_ns,omitempty"`
 	// The reason, recorded in the history.
 	Cause         string `protobuf:"bytes,4,opt,name=cause,proto3" json:"cause,omitempty"`
@@ -2198,7 +2198,7 @@ type EndProcedure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The procedure's id; each node rejects a mismatch.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Whether it succeeded: a client that waits on the id asks any node.
+	// Whether it succeeded; stored because a waiting client may ask any node.
 	Done bool `protobuf:"varint,2,opt,name=done,proto3" json:"done,omitempty"`
 	// Stable, machine-readable failure reason.
 	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -2513,12 +2513,13 @@ func (x *Note) GetToll() *Toll {
 	return nil
 }
 
-// Share changes the settings and pg_hba.conf rules of both hosts. The change is provisional until SettleShared.
+// Share changes the settings and client authentication rules of both hosts. The change is provisional until
+// SettleShared.
 type Share struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// All settings from now on, sorted by name.
 	Settings []*Setting `protobuf:"bytes,1,rep,name=settings,proto3" json:"settings,omitempty"`
-	// All pg_hba.conf rules from now on, in their order.
+	// All client authentication rules from now on, in order.
 	Logins []*Login `protobuf:"bytes,2,rep,name=logins,proto3" json:"logins,omitempty"`
 	// The operator, for the history.
 	By            string `protobuf:"bytes,3,opt,name=by,proto3" json:"by,omitempty"`
@@ -2632,16 +2633,16 @@ func (x *SettleShared) GetCause() string {
 	return ""
 }
 
-// DrillWindow is when a pair is drilled once a week, in UTC.
+// DrillWindow is the weekly window for automatic drills, in UTC.
 type DrillWindow struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The kind of drill.
 	Degree DrillDegree `protobuf:"varint,1,opt,name=degree,proto3,enum=witnesslog.v1.DrillDegree" json:"degree,omitempty"`
-	// The day on which the window opens, 1 is Monday.
+	// The day on which the window opens; 1 is Monday.
 	Day uint32 `protobuf:"varint,2,opt,name=day,proto3" json:"day,omitempty"`
 	// The minute of the day at which it opens.
 	From uint32 `protobuf:"varint,3,opt,name=from,proto3" json:"from,omitempty"`
-	// The minute at which it closes; of the next day, if that is before from.
+	// The minute at which it closes; a value below `from` means the next day.
 	To            uint32 `protobuf:"varint,4,opt,name=to,proto3" json:"to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3086,7 +3087,7 @@ type Shared struct {
 	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	// Settings of the database, sorted by name.
 	Settings []*Setting `protobuf:"bytes,2,rep,name=settings,proto3" json:"settings,omitempty"`
-	// pg_hba.conf rules, in their order.
+	// Client authentication rules, in order.
 	Logins        []*Login `protobuf:"bytes,3,rep,name=logins,proto3" json:"logins,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3198,7 +3199,7 @@ func (x *Setting) GetValue() string {
 	return ""
 }
 
-// Login is one pg_hba.conf rule.
+// Login is one client authentication rule.
 type Login struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The rule as the database reads it; for PostgreSQL, a line of pg_hba.conf.
@@ -3247,8 +3248,8 @@ func (x *Login) GetRule() string {
 // Restore opens a new generation: every pair waits for its agents' files (rule R15).
 type Restore struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The new generation, the high part of every revision from now on, so that none of them was seen before.
-	// 0 stands for the one after the present: the entry can be written before the backup is read.
+	// The new generation. It is the high part of every later revision, so that no revision is reused. 0 means the next
+	// generation, which lets the entry be written before the backup is read.
 	Generation uint64 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
 	// The wall clock of the restore; stored so that every node has the same history.
 	AtMs          int64 `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
@@ -3303,7 +3304,7 @@ func (x *Restore) GetAtMs() int64 {
 // SetNode adds a witness node, or changes its addresses.
 type SetNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The current state of the node.
+	// The node with its new addresses.
 	Node          *Node `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3395,7 +3396,7 @@ func (x *RemoveNode) GetId() string {
 // Raise records that every node supports a format level, so entries of that level may be proposed.
 type Raise struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The level; it never falls.
+	// The level; it never decreases.
 	Level         uint32 `protobuf:"varint,1,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3617,7 +3618,7 @@ type CreateToken struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The token.
 	Token *Token `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
-	// The leader's wall clock: what has expired by it is dropped, on every node alike.
+	// The leader's wall clock; every node drops the tokens that have expired by this time.
 	AtMs          int64 `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3667,16 +3668,16 @@ func (x *CreateToken) GetAtMs() int64 {
 	return 0
 }
 
-// UseToken uses a token up.
+// UseToken consumes a token.
 type UseToken struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The token's id.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// SHA-256 of the secret that was shown; each node compares it.
+	// SHA-256 of the presented secret; each node compares it.
 	Hash []byte `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`
-	// The host that asks; each node rejects another's token.
+	// The enrolling host; each node rejects a token issued for another host.
 	Host string `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
-	// The leader's wall clock: each node rejects a token that has expired by it.
+	// The leader's wall clock; each node rejects a token that has expired by this time.
 	AtMs          int64 `protobuf:"varint,4,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3892,9 +3893,9 @@ type Audit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The leader's wall clock at the answer; stored so that every node has the same history.
 	AtMs int64 `protobuf:"varint,1,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
-	// The pair's id; empty: the change is of the witness itself, or the pair was not found.
+	// The pair's id; empty: the change concerns the witness itself, or the pair was not found.
 	Pair string `protobuf:"bytes,2,opt,name=pair,proto3" json:"pair,omitempty"`
-	// The pair as the caller called it: the pair may be gone.
+	// The pair as named by the caller; stored because the pair may no longer exist.
 	PairName string `protobuf:"bytes,3,opt,name=pair_name,json=pairName,proto3" json:"pair_name,omitempty"`
 	// The caller's identity, from its certificate.
 	By string `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`
@@ -4061,9 +4062,9 @@ type Campaign struct {
 	Kind CampaignKind `protobuf:"varint,2,opt,name=kind,proto3,enum=witnesslog.v1.CampaignKind" json:"kind,omitempty"`
 	// The hosts to drain or undrain.
 	Hosts []*CampaignHost `protobuf:"bytes,3,rep,name=hosts,proto3" json:"hosts,omitempty"`
-	// What the operator named instead of hosts, KEY=VALUE; empty: hosts.
+	// The topology label (KEY=VALUE) that selected the hosts; empty: the operator named the hosts.
 	Place string `protobuf:"bytes,4,opt,name=place,proto3" json:"place,omitempty"`
-	// The program that it runs, by its name in the agents' configurations.
+	// The script to run, by its name in the agents' configurations.
 	Program string `protobuf:"bytes,5,opt,name=program,proto3" json:"program,omitempty"`
 	// Maximum number of pairs that the campaign leaves without a mirror at a time.
 	AtOnce uint64 `protobuf:"varint,6,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
@@ -4237,13 +4238,13 @@ func (x *CampaignHost) GetHost() string {
 // CampaignStep is a campaign's work on one pair or host.
 type CampaignStep struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The pair's id; empty: a program runs on the host.
+	// The pair's id; empty: a script runs on the host.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
-	// The host that the primary leaves or goes back to, or that the program runs on.
+	// The host that the primary leaves or returns to, or that the script runs on.
 	Host string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
 	// The step's state.
 	State CampaignState `protobuf:"varint,3,opt,name=state,proto3,enum=witnesslog.v1.CampaignState" json:"state,omitempty"`
-	// Why it failed or was left, by the stable name that clients switch on.
+	// Stable, machine-readable reason why the step failed or was skipped.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Human-readable reason.
 	Detail        string `protobuf:"bytes,5,opt,name=detail,proto3" json:"detail,omitempty"`
@@ -4394,7 +4395,7 @@ type StepCampaign struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The campaign's id.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// The current state of the step.
+	// The new state of the step.
 	Step          *CampaignStep `protobuf:"bytes,2,opt,name=step,proto3" json:"step,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4508,8 +4509,8 @@ func (x *EndCampaign) GetLeft() []*CampaignStep {
 	return nil
 }
 
-// Node is one witness node. The list is durable because any node must be able to name all of them to an
-// agent or a client, also when the others are down.
+// Node is one witness node. The list is durable because any node must be able to send it to an agent or a client, even
+// when the others are down.
 type Node struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node's name in the Raft configuration.
@@ -4584,9 +4585,9 @@ type Member struct {
 	LinkAddress string `protobuf:"bytes,3,opt,name=link_address,json=linkAddress,proto3" json:"link_address,omitempty"`
 	// host:port of the database, for replication and for the partner's proxy.
 	ServiceAddress string `protobuf:"bytes,4,opt,name=service_address,json=serviceAddress,proto3" json:"service_address,omitempty"`
-	// The kind of database: both copies must be of one kind, also when one host is away.
+	// The kind of database; both copies must be of the same kind, even when one host is down.
 	Engine string `protobuf:"bytes,5,opt,name=engine,proto3" json:"engine,omitempty"`
-	// The identity of the database: a host that comes back with another database must be recognised.
+	// The identity of the database, to detect a host that returns with a different database.
 	SystemId string `protobuf:"bytes,6,opt,name=system_id,json=systemId,proto3" json:"system_id,omitempty"`
 	// Topology labels as KEY=VALUE, sorted and comma-separated. Stored so that a prediction for the loss of a site
 	// includes hosts that are already down. Since level 3.
@@ -4688,9 +4689,9 @@ type Policy struct {
 	GuardNs int64 `protobuf:"varint,4,opt,name=guard_ns,json=guardNs,proto3" json:"guard_ns,omitempty"`
 	// Maximum time that commits wait for an unreachable mirror.
 	MirrorTimeoutNs int64 `protobuf:"varint,5,opt,name=mirror_timeout_ns,json=mirrorTimeoutNs,proto3" json:"mirror_timeout_ns,omitempty"`
-	// How long a primary may take to release: a resumed procedure keeps to it.
+	// How long a primary may take to release; it also applies to a resumed procedure.
 	ReleaseTimeoutNs int64 `protobuf:"varint,6,opt,name=release_timeout_ns,json=releaseTimeoutNs,proto3" json:"release_timeout_ns,omitempty"`
-	// How long a new primary may take to accept writes: a resumed procedure keeps to it.
+	// How long a new primary may take to accept writes; it also applies to a resumed procedure.
 	PromoteTimeoutNs int64 `protobuf:"varint,7,opt,name=promote_timeout_ns,json=promoteTimeoutNs,proto3" json:"promote_timeout_ns,omitempty"`
 	// Recovery time objective; stored so that all nodes agree on when it was missed. 0: 5 minutes. Since level 3.
 	RtoNs int64 `protobuf:"varint,8,opt,name=rto_ns,json=rtoNs,proto3" json:"rto_ns,omitempty"`
@@ -4860,13 +4861,13 @@ func (x *Pause) GetReason() string {
 // Procedure is an operation in progress, stored so that a new leader can resume it (rule R13).
 type Procedure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The id that clients wait on, over any change of leader.
+	// The id that clients wait on; stable across leader changes.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The type of operation.
 	Kind ProcedureKind `protobuf:"varint,2,opt,name=kind,proto3,enum=witnesslog.v1.ProcedureKind" json:"kind,omitempty"`
 	// The current step: the place where a new leader resumes.
 	Step ProcedureStep `protobuf:"varint,3,opt,name=step,proto3,enum=witnesslog.v1.ProcedureStep" json:"step,omitempty"`
-	// The epoch that it ends: a late step for another epoch is refused by it.
+	// The epoch that it ends; used to reject a late step for another epoch.
 	Epoch uint64 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// The host that is to accept writes when it is done.
 	Target string `protobuf:"bytes,5,opt,name=target,proto3" json:"target,omitempty"`
@@ -5131,7 +5132,7 @@ type Pair struct {
 	Pause *Pause `protobuf:"bytes,11,opt,name=pause,proto3" json:"pause,omitempty"`
 	// The timing that the agents were sent.
 	Policy *Policy `protobuf:"bytes,12,opt,name=policy,proto3" json:"policy,omitempty"`
-	// The longest lease that may be outstanding: a new leader's grace is as long (rules R4, R12).
+	// The longest lease that may be outstanding, and thus a new leader's grace period (rules R4, R12).
 	LongestLeaseNs int64 `protobuf:"varint,13,opt,name=longest_lease_ns,json=longestLeaseNs,proto3" json:"longest_lease_ns,omitempty"`
 	// The operation in progress; absent if none.
 	Procedure *Procedure `protobuf:"bytes,14,opt,name=procedure,proto3" json:"procedure,omitempty"`
@@ -5149,7 +5150,7 @@ type Pair struct {
 	Cost *Cost `protobuf:"bytes,20,opt,name=cost,proto3" json:"cost,omitempty"`
 	// The drill in progress; absent if none is. Since level 4.
 	Drill *Drill `protobuf:"bytes,21,opt,name=drill,proto3" json:"drill,omitempty"`
-	// When the last drill began: a leader must not begin this week's once more. Since level 4.
+	// When the last drill began, so that a new leader does not repeat this week's drill. Since level 4.
 	DrilledMs int64 `protobuf:"varint,22,opt,name=drilled_ms,json=drilledMs,proto3" json:"drilled_ms,omitempty"`
 	// The last finished drill succeeded. Since level 4.
 	DrillDone     bool `protobuf:"varint,23,opt,name=drill_done,json=drillDone,proto3" json:"drill_done,omitempty"`
@@ -5351,7 +5352,7 @@ func (x *Pair) GetDrillDone() bool {
 // Event is one history entry. The history is stored so that it survives the loss of the leader.
 type Event struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its number over all pairs, without gaps: a client that was cut off asks for what came after it.
+	// Sequence number across all pairs, without gaps, so that a disconnected client can resume.
 	Sequence uint64 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	// The leader's wall-clock time; never earlier than that of the previous event.
 	AtMs int64 `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
@@ -5361,7 +5362,7 @@ type Event struct {
 	Pair string `protobuf:"bytes,4,opt,name=pair,proto3" json:"pair,omitempty"`
 	// The pair's name at the time; names can be reused after a removal.
 	PairName string `protobuf:"bytes,5,opt,name=pair_name,json=pairName,proto3" json:"pair_name,omitempty"`
-	// The revision that the record had afterwards, so that the line can be matched with a command.
+	// The revision that the record had afterwards, so that the event can be matched with a command.
 	Revision uint64 `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The epoch that the record had afterwards.
 	Epoch uint64 `protobuf:"varint,7,opt,name=epoch,proto3" json:"epoch,omitempty"`
@@ -5369,11 +5370,11 @@ type Event struct {
 	Host string `protobuf:"bytes,8,opt,name=host,proto3" json:"host,omitempty"`
 	// The procedure that it belongs to, if any.
 	Procedure string `protobuf:"bytes,9,opt,name=procedure,proto3" json:"procedure,omitempty"`
-	// Human-readable reason: it cannot be worked out later.
+	// Human-readable reason; stored because it cannot be reconstructed later.
 	Cause string `protobuf:"bytes,10,opt,name=cause,proto3" json:"cause,omitempty"`
 	// The operator who asked; empty for the witness itself.
 	By string `protobuf:"bytes,11,opt,name=by,proto3" json:"by,omitempty"`
-	// What was asked; only of an audit entry.
+	// The request; set only for an audit entry.
 	Asked *Asked `protobuf:"bytes,12,opt,name=asked,proto3" json:"asked,omitempty"`
 	// The chain up to this event (package chain); durable because an export is compared with it. Absent before level 2.
 	Hash          []byte `protobuf:"bytes,13,opt,name=hash,proto3" json:"hash,omitempty"`
@@ -5720,7 +5721,7 @@ type SnapshotHeader struct {
 	LastSequence uint64 `protobuf:"varint,3,opt,name=last_sequence,json=lastSequence,proto3" json:"last_sequence,omitempty"`
 	// The time of the last event, so that the history never goes backwards.
 	LastAtMs int64 `protobuf:"varint,4,opt,name=last_at_ms,json=lastAtMs,proto3" json:"last_at_ms,omitempty"`
-	// The level that every node reads, see Raise.
+	// The format level that every node supports; see Raise.
 	Level uint32 `protobuf:"varint,5,opt,name=level,proto3" json:"level,omitempty"`
 	// Hash of the last event, so that the chain continues even if no events are retained. Absent before level 2.
 	Head          []byte `protobuf:"bytes,6,opt,name=head,proto3" json:"head,omitempty"`

@@ -81,7 +81,9 @@ func (a *Agent) postAndWait(ctx context.Context, name string, ev hold.Event) err
 }
 
 // postPartnerRequest passes a partner's request to the loop and waits for the response. It runs on gRPC's goroutine.
-func (a *Agent) postPartnerRequest(ctx context.Context, from string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error) {
+func (a *Agent) postPartnerRequest(
+	ctx context.Context, from string, says []hold.PartnerMessage,
+) ([]hold.PartnerMessage, error) {
 	reply := make(chan []hold.PartnerMessage, 1)
 	select {
 	case a.events <- partnerRequest{from: from, says: says, reply: reply}:

@@ -106,7 +106,7 @@ func (n *Node) raiseFormatLevel(ctx context.Context) {
 			return
 		case len(outdated) == 0:
 			if _, err := n.store.Propose(ctx, ledger.EncodeRaise(ledger.Level)); err == nil {
-				n.log.InfoContext(ctx, "Raft log format upgraded: every node supports it", "log_level", ledger.Level)
+				n.log.InfoContext(ctx, "raft log format upgraded: every node supports it", "log_level", ledger.Level)
 				return
 			}
 		case checks%levelWarnEvery == levelWarnAfter:

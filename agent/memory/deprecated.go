@@ -7,14 +7,20 @@ import (
 	"github.com/witnessd/witnessd/agent/state"
 )
 
-// Types of release 0.2.0.
-type (
-	EpochFile   = state.EpochFile
-	MarkFile    = state.MarkFile
-	Memory      = state.Store
-	Silence     = state.Silence
-	SilenceFile = state.SilenceFile
-)
+// EpochFile is [state.EpochFile].
+type EpochFile = state.EpochFile
+
+// MarkFile is [state.MarkFile].
+type MarkFile = state.MarkFile
+
+// Memory is [state.Store].
+type Memory = state.Store
+
+// Silence is [state.Silence].
+type Silence = state.Silence
+
+// SilenceFile is [state.SilenceFile].
+type SilenceFile = state.SilenceFile
 
 // In calls [state.In].
 func In(stateDir string, runDir string) Memory { return state.In(stateDir, runDir) }

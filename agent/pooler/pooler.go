@@ -149,7 +149,7 @@ func (p *Poolers) Pause(ctx context.Context) {
 		all.Go(func() {
 			if err := t.sendCommand(ctx, "PAUSE"); err != nil {
 				failed.Store(true)
-				p.log.WarnContext(ctx, "PgBouncer PAUSE incomplete; clients in a transaction will be disconnected",
+				p.log.WarnContext(ctx, "pgbouncer PAUSE incomplete; clients in a transaction will be disconnected",
 					"console", ConsoleAddress(t.console), "database", t.database, "error", err)
 			}
 		})
@@ -158,7 +158,7 @@ func (p *Poolers) Pause(ctx context.Context) {
 	p.mu.Lock()
 	p.pausePending = failed.Load()
 	p.mu.Unlock()
-	p.log.InfoContext(ctx, "PgBouncer paused", "took", clock.Since(began).Round(time.Millisecond))
+	p.log.InfoContext(ctx, "pgbouncer paused", "took", clock.Since(began).Round(time.Millisecond))
 }
 
 // Suspect records that the partner's agent may have paused the poolers, so this agent must resume them too.
@@ -255,7 +255,7 @@ func (p *Poolers) resumeTarget(ctx context.Context, t target, late time.Duration
 			continue
 		}
 		if !failed && ctx.Err() == nil {
-			p.log.WarnContext(ctx, "PgBouncer RESUME failed, clients may still wait; retrying",
+			p.log.WarnContext(ctx, "pgbouncer RESUME failed, clients may still wait; retrying",
 				"console", ConsoleAddress(t.console),
 				"database", t.database, "error", err)
 		}

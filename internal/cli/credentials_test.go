@@ -87,7 +87,6 @@ func TestHandshakeErrors(t *testing.T) {
 
 // TestUserCertificateExpiry checks the single early warning, and its renewal command.
 func TestUserCertificateExpiry(t *testing.T) {
-	const day = 24 * time.Hour
 	house := identitytest.New(t, "house")
 	nodes := secureNodes(t, house.Keeper(identity.Node, "n1"))
 	ann := identity.Identity{Kind: identity.User, Name: "ann", Role: identity.Operator, Labels: []string{"team=payroll"}}

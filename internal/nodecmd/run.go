@@ -71,5 +71,5 @@ to TLS, see docs/guides/certificates.md.`,
 // exitOnFault exits without closing anything, because closing would wait for the hung disk.
 func exitOnFault(err error) {
 	fmt.Fprintln(os.Stderr, "witnessd: this node cannot continue:", err)
-	os.Exit(exitDisk)
+	os.Exit(exitDisk) //nolint:forbidigo // an orderly shutdown could hang on the failed disk
 }

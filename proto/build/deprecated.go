@@ -7,10 +7,8 @@ import (
 	"github.com/witnessd/witnessd/internal/version"
 )
 
-// Types of release 0.2.0.
-type (
-	Build = version.Build
-)
+// Build is [version.Build].
+type Build = version.Build
 
 // Line calls [version.Line].
 func Line(program string) string { return version.Line(program) }

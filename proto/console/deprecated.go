@@ -7,11 +7,11 @@ import (
 	"github.com/witnessd/witnessd/internal/console"
 )
 
-// Types of release 0.2.0.
-type (
-	Console = console.Console
-	Options = console.Options
-)
+// Console is [console.Console].
+type Console = console.Console
+
+// Options is [console.Options].
+type Options = console.Options
 
 // New calls [console.New].
 func New(o Options) *Console { return console.New(o) }

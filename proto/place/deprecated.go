@@ -7,11 +7,11 @@ import (
 	"github.com/witnessd/witnessd/internal/place"
 )
 
-// Types of release 0.2.0.
-type (
-	Name  = place.Name
-	Place = place.Place
-)
+// Name is [place.Name].
+type Name = place.Name
+
+// Place is [place.Place].
+type Place = place.Place
 
 // Constants of release 0.2.0.
 const (

@@ -12,20 +12,38 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Types of release 0.2.0.
-type (
-	Choice      = view.Choice
-	Database    = view.Database
-	DrillReport = output.DrillReport
-	Drilled     = output.DrillResult
-	Fact        = view.Fact
-	Host        = view.Host
-	Level       = view.Level
-	Rehearsal   = view.Rehearsal
-	Remark      = view.Remark
-	State       = view.State
-	View        = view.View
-)
+// Choice is [view.Choice].
+type Choice = view.Choice
+
+// Database is [view.Database].
+type Database = view.Database
+
+// DrillReport is [output.DrillReport].
+type DrillReport = output.DrillReport
+
+// Drilled is [output.DrillResult].
+type Drilled = output.DrillResult
+
+// Fact is [view.Fact].
+type Fact = view.Fact
+
+// Host is [view.Host].
+type Host = view.Host
+
+// Level is [view.Level].
+type Level = view.Level
+
+// Rehearsal is [view.Rehearsal].
+type Rehearsal = view.Rehearsal
+
+// Remark is [view.Remark].
+type Remark = view.Remark
+
+// State is [view.State].
+type State = view.State
+
+// View is [view.View].
+type View = view.View
 
 // Constants of release 0.2.0.
 const (

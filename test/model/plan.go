@@ -45,7 +45,8 @@ var horizons = map[string]horizon{
 	"claim.partnerAlive": oneLease,
 	"State.witnessLease": gone, "State.partnerLease": gone, "State.promise": gone, "State.retryAt": gone,
 	"syncProof.notUntil": gone, "Mark.Until": gone, "Renew.Until": gone,
-	"State.partnerSeen": oneLease, "State.orderAt": oneLease, "State.mirrorCaughtUpAt": oneLease, "State.Started": oneLease,
+	"State.partnerSeen": oneLease, "State.orderAt": oneLease, "State.mirrorCaughtUpAt": oneLease,
+	"State.Started":    oneLease,
 	"State.followSeen": message, "State.termSent": message, "State.gateClosedAt": message, "syncProof.since": message,
 }
 

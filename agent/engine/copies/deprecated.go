@@ -10,11 +10,11 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 )
 
-// Types of release 0.2.0.
-type (
-	Clones = copies.Clones
-	Place  = copies.DataDir
-)
+// Clones is [copies.Clones].
+type Clones = copies.Clones
+
+// Place is [copies.Place].
+type Place = copies.Place
 
 // GlobEscape calls [fsutil.GlobEscape].
 func GlobEscape(name string) string { return fsutil.GlobEscape(name) }

@@ -108,13 +108,13 @@ func (f *rejoin) checkClone(ctx context.Context, why string) (map[string]string,
 	return set, f.cloneHistory().May(why)
 }
 
-func (e *Engine) siblingDirs() copies.DataDir {
-	return copies.DataDir{Dir: e.cfg.DataDir, User: e.user}
+func (e *Engine) siblingDirs() copies.Place {
+	return copies.Place{Dir: e.cfg.DataDir, User: e.user}
 }
 
 // cloneHistory returns the record of clone attempts from this primary.
 func (f *rejoin) cloneHistory() copies.Clones {
-	return copies.Clones{DataDir: f.siblingDirs(), Primary: f.peer.Host, Log: f.log}
+	return copies.Clones{Place: f.siblingDirs(), Primary: f.peer.Host, Log: f.log}
 }
 
 // prepareBackup makes a backup consistent and records the position from which it will replicate.

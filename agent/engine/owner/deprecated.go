@@ -11,11 +11,11 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 )
 
-// Types of release 0.2.0.
-type (
-	Files = owner.Files
-	User  = owner.User
-)
+// Files is [owner.Files].
+type Files = owner.Files
+
+// User is [owner.User].
+type User = owner.User
 
 // Lookup calls [owner.Lookup].
 func Lookup(name string, database string) (User, error) { return owner.Lookup(name, database) }

@@ -41,7 +41,7 @@ func (e *Engine) stripRecoverySettings(ctx context.Context) error {
 	if err := files.Write(pgconf.AutoConf, kept, 0o600, true); err != nil {
 		return err
 	}
-	e.log.InfoContext(ctx, "removed from "+pgconf.AutoConf+": the agent manages a standby's recovery settings",
+	e.log.InfoContext(ctx, "removed from postgresql.auto.conf: the agent manages a standby's recovery settings",
 		slog.String("settings", strings.Join(taken, "; ")))
 	return nil
 }
@@ -67,7 +67,7 @@ func (e *Engine) resetRecovery(ctx context.Context, r *postmaster.Run, ask sqlco
 			return fmt.Errorf("reset %s, which a start without the agent would obey: %w", name, err)
 		}
 		reset = true
-		e.log.InfoContext(ctx, "reset in "+pgconf.AutoConf+": the agent manages a standby's recovery settings",
+		e.log.InfoContext(ctx, "reset in postgresql.auto.conf: the agent manages a standby's recovery settings",
 			slog.String("setting", name))
 	}
 	if reset {

@@ -297,5 +297,5 @@ func (e *Engine) finishSwap() error {
 
 // cloneHistory returns the record of clones from this primary.
 func (f *follower) cloneHistory() copies.Clones {
-	return copies.Clones{DataDir: f.inst.Beside(), Primary: f.peer.Host, Log: f.log}
+	return copies.Clones{Place: f.inst.Beside(), Primary: f.peer.Host, Log: f.log}
 }

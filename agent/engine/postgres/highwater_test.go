@@ -75,7 +75,7 @@ func TestLevel(t *testing.T) {
 		want    bool
 	}{
 		{"a", pgwal.Point{Timeline: 1, At: 0x80}, 0x100, 0, false},
-		// the goal stays: a busy primary is always ahead
+		// The goal stays: a busy primary is always ahead.
 		{"a", pgwal.Point{Timeline: 1, At: 0x90}, 0x120, time.Second, false},
 		{"a", pgwal.Point{Timeline: 1, At: 0x100}, 0x140, 2 * time.Second, false},
 		{"a", pgwal.Point{Timeline: 1, At: 0x110}, 0x180, 3 * time.Second, false},

@@ -12,13 +12,17 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
-// Types of release 0.2.0.
-type (
-	Handle  = process.Handle
-	Process = process.Process
-	Run     = process.Run
-	Watcher = process.Watcher
-)
+// Handle is [process.Handle].
+type Handle = process.Handle
+
+// Process is [process.Process].
+type Process = process.Process
+
+// Run is [process.Run].
+type Run = process.Run
+
+// Watcher is [process.Watcher].
+type Watcher = process.Watcher
 
 // AwaitEnd calls [process.AwaitExit].
 func AwaitEnd(all []Process, limit time.Duration) error { return process.AwaitExit(all, limit) }

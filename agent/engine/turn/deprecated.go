@@ -7,11 +7,11 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/turn"
 )
 
-// Types of release 0.2.0.
-type (
-	Looks = turn.HealthChecks
-	Turn  = turn.Turn
-)
+// Looks is [turn.HealthChecks].
+type Looks = turn.HealthChecks
+
+// Turn is [turn.Turn].
+type Turn = turn.Turn
 
 // New calls [turn.New].
 func New() *Turn { return turn.New() }

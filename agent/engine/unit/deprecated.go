@@ -7,10 +7,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/unit"
 )
 
-// Types of release 0.2.0.
-type (
-	Condition = unit.Condition
-)
+// Condition is [unit.Condition].
+type Condition = unit.Condition
 
 // Constants of release 0.2.0.
 const (

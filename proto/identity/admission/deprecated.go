@@ -13,13 +13,17 @@ import (
 	"github.com/witnessd/witnessd/internal/admission"
 )
 
-// Types of release 0.2.0.
-type (
-	Conn     = admission.Conn
-	Limits   = admission.Limits
-	Listener = admission.Listener
-	Options  = admission.Options
-)
+// Conn is [admission.Conn].
+type Conn = admission.Conn
+
+// Limits is [admission.Limits].
+type Limits = admission.Limits
+
+// Listener is [admission.Listener].
+type Listener = admission.Listener
+
+// Options is [admission.Options].
+type Options = admission.Options
 
 // Constants of release 0.2.0.
 const (

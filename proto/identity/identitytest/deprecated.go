@@ -13,10 +13,8 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// Types of release 0.2.0.
-type (
-	House = identitytest.CA
-)
+// House is [identitytest.CA].
+type House = identitytest.CA
 
 // Behind calls [identitytest.WrapListener].
 func Behind(l net.Listener, k *identity.Keeper, accept identity.Accept) (net.Listener, grpc.ServerOption) {

@@ -7,14 +7,20 @@ import (
 	"github.com/witnessd/witnessd/internal/view/table"
 )
 
-// Types of release 0.2.0.
-type (
-	Cell   = table.Cell
-	Column = table.Column
-	Screen = table.Screen
-	Style  = table.Style
-	Table  = table.Table
-)
+// Cell is [table.Cell].
+type Cell = table.Cell
+
+// Column is [table.Column].
+type Column = table.Column
+
+// Screen is [table.Screen].
+type Screen = table.Screen
+
+// Style is [table.Style].
+type Style = table.Style
+
+// Table is [table.Table].
+type Table = table.Table
 
 // Constants of release 0.2.0.
 const (

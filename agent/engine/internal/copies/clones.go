@@ -44,7 +44,7 @@ func (c cloneHistory) nextAllowed() time.Time {
 
 // Clones limits repeated clones from one primary: each finding that the data is unusable causes at most one clone.
 type Clones struct {
-	DataDir
+	Place
 	Primary string // its host
 	Log     *slog.Logger
 }

@@ -25,7 +25,7 @@ func TestClones(t *testing.T) {
 		}
 	}
 	c := Clones{
-		DataDir: DataDir{Dir: filepath.Join(t.TempDir(), "data"), User: owner.User{UID: os.Getuid(), GID: os.Getgid()}},
+		Place:   Place{Dir: filepath.Join(t.TempDir(), "data"), User: owner.User{UID: os.Getuid(), GID: os.Getgid()}},
 		Primary: "a", Log: slog.New(slog.DiscardHandler),
 	}
 	may := func(why string) {

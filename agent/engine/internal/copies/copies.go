@@ -19,8 +19,8 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// DataDir is a data directory and its owner. Its methods manage the files next to that directory.
-type DataDir struct {
+// Place is a data directory and its owner. Its methods manage the files next to that directory.
+type Place struct {
 	Dir  string // the data directory
 	User owner.User
 }
@@ -46,7 +46,7 @@ func Resolve(dir string) (string, error) {
 func Timestamp() string { return clock.Now().UTC().Format("20060102T150405.000Z") }
 
 // AsideName returns an unused name for a replaced data directory, even if two have the same timestamp.
-func (p DataDir) AsideName() string {
+func (p Place) AsideName() string {
 	name := p.Dir + divergedInfix + Timestamp()
 	for {
 		if _, err := os.Lstat(name); err != nil {
@@ -57,7 +57,7 @@ func (p DataDir) AsideName() string {
 }
 
 // Kept returns the data directories that earlier rejoins saved, oldest first.
-func (p DataDir) Kept() ([]string, error) {
+func (p Place) Kept() ([]string, error) {
 	found, err := filepath.Glob(fsutil.GlobEscape(p.Dir+divergedInfix) + "*")
 	if err != nil {
 		return nil, fmt.Errorf("list replaced data directories: %w", err)
@@ -94,7 +94,7 @@ func IsMountPoint(name string) (bool, error) {
 
 // WriteBeside replaces a JSON file next to the data directory. The database user may own the parent directory, so
 // a symlink there must not redirect a root agent's write.
-func (p DataDir) WriteBeside(suffix string, value any) error {
+func (p Place) WriteBeside(suffix string, value any) error {
 	text, err := json.Marshal(value)
 	if err != nil {
 		return err
@@ -108,7 +108,7 @@ func (p DataDir) WriteBeside(suffix string, value any) error {
 }
 
 // AppendBeside adds a line to a file beside the data directory.
-func (p DataDir) AppendBeside(suffix, line string) error {
+func (p Place) AppendBeside(suffix, line string) error {
 	f, err := os.OpenFile(p.Dir+suffix, os.O_CREATE|os.O_APPEND|os.O_WRONLY|unix.O_NOFOLLOW, 0o600)
 	if err != nil {
 		return err

@@ -24,16 +24,16 @@ func DirSize(ctx context.Context, dir string) (uint64, error) {
 	return sum, err
 }
 
-// shortage is a disk without enough room.
-type shortage struct {
+// Shortage is a disk without enough room.
+type Shortage struct {
 	Dir        string
 	Need, Free int64
 }
 
 // FindShortage returns a disk with too little free space, or nil. Directories on one disk are summed. With vague, only
 // the total of all disks is checked.
-func FindShortage(needs map[string]int64, vague bool) (*shortage, error) {
-	disks := map[uint64]*shortage{}
+func FindShortage(needs map[string]int64, vague bool) (*Shortage, error) {
+	disks := map[uint64]*Shortage{}
 	for dir, need := range needs {
 		var at unix.Stat_t
 		if err := unix.Stat(dir, &at); err != nil {
@@ -45,12 +45,12 @@ func FindShortage(needs map[string]int64, vague bool) (*shortage, error) {
 		}
 		disk := disks[at.Dev]
 		if disk == nil {
-			disk = &shortage{Dir: dir, Free: free}
+			disk = &Shortage{Dir: dir, Free: free}
 			disks[at.Dev] = disk
 		}
 		disk.Need += need
 	}
-	all := &shortage{}
+	all := &Shortage{}
 	for _, disk := range disks {
 		if disk.Need > disk.Free && !vague {
 			return disk, nil

@@ -83,12 +83,13 @@ type problem struct {
 }
 
 const (
+	// CodeLockedOut marks a mirror that would refuse a client which the primary accepts.
 	CodeLockedOut          = "clients_locked_out"
 	codeCertificateExpired = "certificate_expired"
 )
 
-// difference is something that clients would notice if the other host served them.
-type difference struct {
+// Difference is something that clients would notice if the other host served them.
+type Difference struct {
 	Name    string // in a few words, for lists
 	Code    string
 	What    string
@@ -99,7 +100,7 @@ type difference struct {
 }
 
 // Advice returns the remedy and the command in one, for a reader on the given host.
-func (d difference) Advice(reader string) string {
+func (d Difference) Advice(reader string) string {
 	command := d.command
 	if command != "" && d.Host != "" && d.Host != reader {
 		command = "on " + d.Host + ": " + command
@@ -112,9 +113,9 @@ func (d difference) Advice(reader string) string {
 
 // compareHosts returns the differences that clients would notice after a failover. The primary is the reference,
 // because clients depend on its behavior. Both hosts compute the same result.
-func compareHosts(serves, follows Description) []difference {
-	var all []difference
-	add := func(d ...difference) { all = append(all, d...) }
+func compareHosts(serves, follows Description) []Difference {
+	var all []Difference
+	add := func(d ...Difference) { all = append(all, d...) }
 	for _, d := range follows.LocalProblems() {
 		// Clients that verify certificates depend on a valid one.
 		if d.Code == codeCertificateExpired && !slices.ContainsFunc(serves.Troubles, func(t problem) bool {
@@ -137,18 +138,18 @@ func compareHosts(serves, follows Description) []difference {
 }
 
 // LocalProblems returns the problems of one host that do not depend on its partner.
-func (d Description) LocalProblems() []difference {
-	var all []difference
+func (d Description) LocalProblems() []Difference {
+	var all []Difference
 	for _, t := range d.Troubles {
 		if t.Code == "" {
 			t.Code, t.Remedy = "hosts_differ", "on "+d.Host+": "+t.Do
 		}
-		all = append(all, difference{
+		all = append(all, Difference{
 			Name: t.Name, Code: t.Code, What: "on " + d.Host + " " + t.What, remedy: t.Remedy, command: t.Command, Host: d.Host,
 		})
 	}
 	if names := d.waitForRestart(); len(names) > 0 {
-		all = append(all, difference{
+		all = append(all, Difference{
 			Name: "restart pending", Code: "restart_pending", command: d.restartCommand(),
 			What: fmt.Sprintf("%s needs a server restart to apply %s", d.Host, instance.JoinFew(names)),
 		})
@@ -157,16 +158,16 @@ func (d Description) LocalProblems() []difference {
 }
 
 // compareLibraries finds libraries that the mirror lacks, which would otherwise go unnoticed until a client needs one.
-func compareLibraries(serves, follows Description) []difference {
+func compareLibraries(serves, follows Description) []Difference {
 	if follows.Installed == nil {
 		return nil
 	}
-	var all []difference
+	var all []Difference
 	for _, need := range serves.Needs {
 		if slices.Contains(follows.Installed, need.File) {
 			continue
 		}
-		d := difference{
+		d := Difference{
 			Name: "library " + need.File, Code: "library_missing", Host: follows.Host,
 			What: fmt.Sprintf("%s has no library %s, which %s needs", follows.Host, need.File, need.Of),
 		}
@@ -182,7 +183,7 @@ func compareLibraries(serves, follows Description) []difference {
 
 // compareCollations finds missing locales, and collation versions whose sort order could invalidate the other host's
 // indexes.
-func compareCollations(serves, follows Description) []difference {
+func compareCollations(serves, follows Description) []Difference {
 	locales, made, versions := map[string][]string{}, map[string]bool{}, map[[3]string][]string{}
 	for _, name := range slices.Sorted(maps.Keys(follows.Collations)) {
 		here := follows.Collations[name]
@@ -195,9 +196,9 @@ func compareCollations(serves, follows Description) []difference {
 			versions[key] = append(versions[key], name)
 		}
 	}
-	var all []difference
+	var all []Difference
 	for _, locale := range slices.Sorted(maps.Keys(locales)) {
-		d := difference{
+		d := Difference{
 			Name: "locale " + locale, Code: CodeLockedOut,
 			command: follows.restartCommand(), // The server sees only the locales that existed at its start.
 			What: fmt.Sprintf("%s does not have the locale %s, without which no client can connect to %s", follows.Host, locale,
@@ -210,7 +211,7 @@ func compareCollations(serves, follows Description) []difference {
 	}
 	order := func(a, b [3]string) int { return slices.Compare(a[:], b[:]) }
 	for _, key := range slices.SortedFunc(maps.Keys(versions), order) {
-		all = append(all, difference{
+		all = append(all, Difference{
 			Name: "collation " + key[0], Code: "collation_differs",
 			remedy: "run the same operating system release and updates on both hosts",
 			What: fmt.Sprintf("%s sorts text by %s %s and %s by %s in %s, so that indexes on text may miss rows after a "+
@@ -221,7 +222,7 @@ func compareCollations(serves, follows Description) []difference {
 }
 
 // compareVersions reports different minor versions, because the older one lacks bug fixes.
-func compareVersions(serves, follows Description) []difference {
+func compareVersions(serves, follows Description) []Difference {
 	major, a := versionOf(serves.Version)
 	other, b := versionOf(follows.Version)
 	if a == b || major != other {
@@ -231,7 +232,7 @@ func compareVersions(serves, follows Description) []difference {
 	if a < b {
 		older = serves
 	}
-	d := difference{
+	d := Difference{
 		Name: "version", minor: true, Host: older.Host,
 		What: fmt.Sprintf("%s runs PostgreSQL %s, %s runs %s", serves.Host, serves.Version, follows.Host, follows.Version),
 	}
@@ -240,7 +241,7 @@ func compareVersions(serves, follows Description) []difference {
 	} else {
 		d.remedy = "install the newer one on " + older.Host
 	}
-	return []difference{d}
+	return []Difference{d}
 }
 
 func versionOf(text string) (major, minor int) {

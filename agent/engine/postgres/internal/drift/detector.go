@@ -140,7 +140,7 @@ func partnerDescription(partner engine.Partner) (d Description, ok bool) {
 }
 
 // FindDifferences compares an instance with its partner's. It works on either host.
-func FindDifferences(own Description, partner engine.Partner) []difference {
+func FindDifferences(own Description, partner engine.Partner) []Difference {
 	other, ok := partnerDescription(partner)
 	if !ok {
 		return nil
@@ -148,7 +148,7 @@ func FindDifferences(own Description, partner engine.Partner) []difference {
 	own.Host, own.Pair = partner.Self, partner.Pair
 	if own.Mirror && other.Mirror {
 		// The partner has described itself before its promotion, and "pair restart" has restarted it since.
-		return slices.DeleteFunc(compareHosts(other, own), func(d difference) bool { return EndsWithRestart(d.Code) })
+		return slices.DeleteFunc(compareHosts(other, own), func(d Difference) bool { return EndsWithRestart(d.Code) })
 	}
 	if own.Mirror {
 		return compareHosts(other, own)
@@ -168,7 +168,7 @@ const (
 
 // asWarnings converts differences, the critical ones first. Clients of the previous release recognize a difference by
 // the start of its text.
-func asWarnings(all []difference, partner engine.Partner) []engine.Warning {
+func asWarnings(all []Difference, partner engine.Partner) []engine.Warning {
 	prefix := "differs from " + partner.Host + ": "
 	var critical, others []engine.Warning
 	for _, d := range all {

@@ -51,14 +51,14 @@ func neededVariables(names []string, commands string) []string {
 	})
 }
 
-func compareEnvironments(serves, follows Description) []difference {
+func compareEnvironments(serves, follows Description) []Difference {
 	missing := slices.DeleteFunc(slices.Clone(serves.NeededVariables), func(name string) bool {
 		return slices.Contains(follows.Variables, name)
 	})
 	if len(missing) == 0 || follows.Variables == nil {
 		return nil
 	}
-	return []difference{{
+	return []Difference{{
 		Name: "environment", Code: "environment_differs",
 		What: fmt.Sprintf("the server on %s lacks the environment variables %s, which commands such as archive_command "+
 			"may need after a failover", follows.Host, instance.JoinFew(missing)),

@@ -122,12 +122,12 @@ func clientRules(d Description) []authRule {
 //
 // Both hosts should accept any client that either accepts, because after a switchover it is the primary that lacks the
 // rule. For rules that reject clients, the primary is the reference.
-func compareRules(serves, follows Description) []difference {
+func compareRules(serves, follows Description) []Difference {
 	var lockouts []lockout
 	if primary, mirror := serves.inForce(), follows.inForce(); primary.Rules != nil && mirror.Rules != nil {
 		lockouts = findLockouts(primary, mirror)
 	}
-	var all []difference
+	var all []Difference
 	if serves.Rules != nil && follows.Rules != nil {
 		all = compareRuleFiles(serves, follows, lockouts)
 	}
@@ -144,7 +144,7 @@ func compareRules(serves, follows Description) []difference {
 	if follows.LoadedRules == nil && serves.LoadedRules != nil {
 		stale = serves
 	}
-	return append(all, difference{
+	return append(all, Difference{
 		Name: "loaded pg_hba.conf rules",
 		Code: CodeLockedOut, What: refusal, command: stale.Place.Reload(), Host: stale.Host,
 		remedy: "make sure that pg_hba.conf of " + stale.Host + " is right, and reload it",
@@ -160,7 +160,7 @@ func (d Description) inForce() Description {
 }
 
 // compareRuleFiles returns what to change on the mirror, and then what to change on the primary.
-func compareRuleFiles(serves, follows Description, lockouts []lockout) []difference {
+func compareRuleFiles(serves, follows Description, lockouts []lockout) []Difference {
 	want, have := clientRules(serves), clientRules(follows)
 	same := sameRules(want, have, serves, follows)
 	at, back := pairUp(len(want), len(have), same)
@@ -190,7 +190,7 @@ func compareRuleFiles(serves, follows Description, lockouts []lockout) []differe
 			lacks = append(lacks, have[j].lackedBy(serves, follows))
 		}
 	}
-	var all []difference
+	var all []Difference
 	if len(here) > 0 {
 		e := edit{from: want, to: have, source: serves, target: follows,
 			common: commonSubsequence(len(want), len(have), same)}
@@ -307,8 +307,8 @@ type edit struct {
 	drop           func(to int) bool // the rule is commented out
 }
 
-func (e edit) difference(found []string) difference {
-	d := difference{Name: "pg_hba.conf of " + e.target.Host, Code: "hba_differs", What: instance.JoinFew(found),
+func (e edit) difference(found []string) Difference {
+	d := Difference{Name: "pg_hba.conf of " + e.target.Host, Code: "hba_differs", What: instance.JoinFew(found),
 		Host: e.target.Host}
 	scripts := map[string]string{}
 	var files []string
@@ -400,7 +400,7 @@ func commonSubsequence(first, second int, same func(i, j int) bool) []int {
 }
 
 // comparePartnerRule checks that the current primary could replicate from the mirror after a failover.
-func comparePartnerRule(serves, follows Description) []difference {
+func comparePartnerRule(serves, follows Description) []Difference {
 	if follows.Rules == nil || follows.Role == "" {
 		return nil
 	}
@@ -419,7 +419,7 @@ func comparePartnerRule(serves, follows Description) []difference {
 			if admitted, unsure := pgconf.Admits(rules, database, follows.Role, ip); admitted || unsure {
 				continue
 			}
-			return []difference{{
+			return []Difference{{
 				Name: "replication from " + serves.Host, Code: "replication_rule_missing",
 				command: "witness-agent doctor --fix", Host: follows.Host,
 				What: fmt.Sprintf("pg_hba.conf of %s does not allow %s from %s (%s) to %s, so %s cannot replicate after a "+
@@ -442,8 +442,8 @@ func (m userMap) String() string {
 }
 
 // compareMaps finds pg_ident.conf lines that one host lacks. Their order has no effect.
-func compareMaps(serves, follows Description) []difference {
-	var all []difference
+func compareMaps(serves, follows Description) []Difference {
+	var all []Difference
 	for _, pair := range [][2]Description{{follows, serves}, {serves, follows}} {
 		d, lines := pair[0], missingMaps(pair[0], pair[1])
 		if len(lines) == 0 {
@@ -459,7 +459,7 @@ func compareMaps(serves, follows Description) []difference {
 		}) {
 			code = CodeLockedOut
 		}
-		all = append(all, difference{
+		all = append(all, Difference{
 			Name: "pg_ident.conf of " + d.Host, Code: code, Host: d.Host,
 			What:    fmt.Sprintf("pg_ident.conf of %s lacks %s", d.Host, instance.JoinFew(quoteAll(lines))),
 			command: strings.Join(words, " ") + " >> " + instance.ShellWord(d.Place.Ident) + " && " + d.Place.Reload(),

@@ -142,7 +142,7 @@ func (c *Detector) prependLines(file, from string, lines []string) (restore func
 // rulesToCopy returns the primary's rules, preceded by those of the mirror's own that the agents depend on; none if the
 // mirror already has every rule.
 func rulesToCopy(primary, own Description) []string {
-	if !slices.ContainsFunc(compareRules(primary, own), func(d difference) bool { return d.Host == own.Host }) {
+	if !slices.ContainsFunc(compareRules(primary, own), func(d Difference) bool { return d.Host == own.Host }) {
 		return nil
 	}
 	var lines []string

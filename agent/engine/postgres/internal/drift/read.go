@@ -64,7 +64,7 @@ type reader struct {
 }
 
 func (r *reader) addProblem(t problem) {
-	t.Do = difference{remedy: t.Remedy, command: t.Command}.Advice("")
+	t.Do = Difference{remedy: t.Remedy, command: t.Command}.Advice("")
 	r.d.Troubles = append(r.d.Troubles, t)
 }
 

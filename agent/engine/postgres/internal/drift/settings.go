@@ -50,11 +50,11 @@ func memorySettings() []string {
 }
 
 // compareSettings compares the values in effect, because a promotion does not restart the server.
-func compareSettings(serves, follows Description) []difference {
+func compareSettings(serves, follows Description) []Difference {
 	if serves.Settings == nil || follows.Settings == nil {
 		return nil
 	}
-	var all []difference
+	var all []Difference
 	for _, name := range slices.Sorted(maps.Keys(union(serves.Settings, follows.Settings))) {
 		want, known := serves.Settings[name]
 		have, here := follows.Settings[name]
@@ -73,8 +73,8 @@ func compareSettings(serves, follows Description) []difference {
 	return all
 }
 
-func otherValue(name string, want, have SettingValue, known bool, serves, follows Description) difference {
-	d := difference{Name: name, Code: "setting_differs", Host: follows.Host}
+func otherValue(name string, want, have SettingValue, known bool, serves, follows Description) Difference {
+	d := Difference{Name: name, Code: "setting_differs", Host: follows.Host}
 	if name == "ssl" && want.Now == "on" {
 		d.Code = CodeLockedOut // This locks out clients that use sslmode=require or hostssl rules.
 	}
@@ -181,7 +181,7 @@ func (v SettingValue) suffix() string {
 }
 
 // higherOf reports a setting that the agent raises at start because the standby's value is below the primary's.
-func higherOf(name string, serves, follows Description) []difference {
+func higherOf(name string, serves, follows Description) []Difference {
 	want, have := serves.Settings[name], follows.Settings[name]
 	reported := have.Now
 	if have.Next != "" {
@@ -192,7 +192,7 @@ func higherOf(name string, serves, follows Description) []difference {
 	if err != nil || errOwn != nil || own >= need {
 		return nil
 	}
-	return []difference{{
+	return []Difference{{
 		Name: name, minor: true, command: follows.Place.Set(name, have.File, want.Now), Host: follows.Host,
 		What: fmt.Sprintf("%s is %d on %s and %d in the files of %s, which the agent starts with the higher one, %d: a "+
 			"standby cannot run with a lower value than its primary", name, need, serves.Host, own, follows.Host, need),
@@ -200,14 +200,14 @@ func higherOf(name string, serves, follows Description) []difference {
 }
 
 // lessMemory reports a memory setting that is at least four times lower on the mirror. Hosts need not be equal.
-func lessMemory(name string, serves, follows Description) []difference {
+func lessMemory(name string, serves, follows Description) []Difference {
 	want, have := serves.Settings[name], follows.Settings[name]
 	there, err := strconv.Atoi(want.Now)
 	here, errHere := strconv.Atoi(have.Now)
 	if err != nil || errHere != nil || here <= 0 || there < 4*here || want.Unit != have.Unit {
 		return nil
 	}
-	return []difference{{
+	return []Difference{{
 		Name: name, minor: true, command: follows.Place.Set(name, have.File, want.Now), Host: follows.Host,
 		remedy: "if the host has that much memory, raise it",
 		What: fmt.Sprintf("%s is %d times as much on %s as on %s: after a failover clients may be slower", name, there/here,

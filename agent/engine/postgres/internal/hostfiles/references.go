@@ -13,9 +13,9 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 )
 
-// configRefs are the paths inside the data directory that the configuration refers to. They come from the files and not
+// ConfigRefs are the paths inside the data directory that the configuration refers to. They come from the files and not
 // from the server, which may be unable to start.
-type configRefs struct {
+type ConfigRefs struct {
 	home string // the data directory as the configuration names it
 	dir  string // where that directory is now
 
@@ -26,8 +26,8 @@ type configRefs struct {
 }
 
 // ConfigReferences follows this host's configuration through a data directory, which may have been moved to dir.
-func ConfigReferences(e *instance.Instance, dir string) *configRefs {
-	c := &configRefs{home: e.Cfg.DataDir, dir: dir, named: map[string]bool{}, visited: map[string]bool{}}
+func ConfigReferences(e *instance.Instance, dir string) *ConfigRefs {
+	c := &ConfigRefs{home: e.Cfg.DataDir, dir: dir, named: map[string]bool{}, visited: map[string]bool{}}
 	base := filepath.Dir(e.AdminFile())
 	c.logins = map[string]string{
 		"hba_file": filepath.Join(base, "pg_hba.conf"), "ident_file": filepath.Join(base, "pg_ident.conf"),
@@ -46,7 +46,7 @@ func ConfigReferences(e *instance.Instance, dir string) *configRefs {
 	return c
 }
 
-func (c *configRefs) has(name string) bool {
+func (c *ConfigRefs) has(name string) bool {
 	return c.named[name] || c.named[filepath.Dir(name)+"/"] || slices.Contains(c.Included, name)
 }
 
@@ -59,7 +59,7 @@ func resolvePath(base, path string) string {
 
 // relativePath returns a path relative to the data directory, if it lies there. The configuration may name that
 // directory through a link.
-func (c *configRefs) relativePath(path string) (string, bool) {
+func (c *ConfigRefs) relativePath(path string) (string, bool) {
 	for dir := path; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		target, _ := os.Readlink(dir)
 		if target != "" && resolvePath(filepath.Dir(dir), target) == c.home || fsutil.SameFile(dir, c.home) {
@@ -71,21 +71,21 @@ func (c *configRefs) relativePath(path string) (string, bool) {
 }
 
 // currentPath maps a path to its location after the data directory was moved.
-func (c *configRefs) currentPath(path string) string {
+func (c *ConfigRefs) currentPath(path string) string {
 	if rel, ok := c.relativePath(path); ok {
 		return filepath.Join(c.dir, rel)
 	}
 	return path
 }
 
-func (c *configRefs) addPath(path string) {
+func (c *ConfigRefs) addPath(path string) {
 	if rel, ok := c.relativePath(path); ok {
 		c.named[rel] = true
 	}
 }
 
 // scanFile passes each line of a configuration file to handle, with the file's directory.
-func (c *configRefs) scanFile(file string, handle func(base, line string)) {
+func (c *ConfigRefs) scanFile(file string, handle func(base, line string)) {
 	if c.visited[file] {
 		return
 	}
@@ -103,7 +103,7 @@ func (c *configRefs) scanFile(file string, handle func(base, line string)) {
 }
 
 // followInclude follows an include directive and reports whether key is one.
-func (c *configRefs) followInclude(key, path string, handle func(base, line string)) bool {
+func (c *ConfigRefs) followInclude(key, path string, handle func(base, line string)) bool {
 	switch key {
 	case "include", "include_if_exists":
 		c.scanFile(path, handle)
@@ -120,7 +120,7 @@ func (c *configRefs) followInclude(key, path string, handle func(base, line stri
 	return true
 }
 
-func (c *configRefs) settingLine(base, line string) {
+func (c *ConfigRefs) settingLine(base, line string) {
 	if key, value := pgconf.ParseLine(line); value != "" &&
 		!c.followInclude(key, resolvePath(base, value), c.settingLine) {
 		c.addSetting(key, value)
@@ -129,7 +129,7 @@ func (c *configRefs) settingLine(base, line string) {
 
 // addSetting takes every word of a value for a possible file name, which also covers extensions and the scripts that
 // commands run. Words that name no file have no effect.
-func (c *configRefs) addSetting(key, value string) {
+func (c *ConfigRefs) addSetting(key, value string) {
 	path := resolvePath(c.home, value)
 	switch key {
 	case "hba_file", "ident_file":
@@ -147,7 +147,7 @@ func (c *configRefs) addSetting(key, value string) {
 }
 
 // loginLine handles a line of pg_hba.conf or pg_ident.conf, in which @name stands for a file of names.
-func (c *configRefs) loginLine(base, line string) {
+func (c *ConfigRefs) loginLine(base, line string) {
 	fields := pgconf.HBAFields(line)
 	if len(fields) == 2 && c.followInclude(fields[0], resolvePath(base, strings.Trim(fields[1], `"`)), c.loginLine) {
 		return

@@ -46,8 +46,8 @@ func (in *Instance) WasAdopted(r *postmaster.Run) bool {
 }
 
 // Beside gives access to the files beside the data directory.
-func (in *Instance) Beside() copies.DataDir {
-	return copies.DataDir{Dir: in.Cfg.DataDir, User: in.User}
+func (in *Instance) Beside() copies.Place {
+	return copies.Place{Dir: in.Cfg.DataDir, User: in.User}
 }
 
 // ReadControl runs pg_controldata, which knows its version's format. The result is cached until the file changes,

@@ -3,8 +3,8 @@ package pgconf
 // RequiredSettings lists the settings that must be at least as high on a standby as on the primary that wrote the WAL.
 // With less, the standby does not start, or pauses replay and cannot be promoted. pg_control has its own names for
 // them.
-func RequiredSettings() [RequiredCount]requiredSetting {
-	return [RequiredCount]requiredSetting{
+func RequiredSettings() [RequiredCount]RequiredSetting {
+	return [RequiredCount]RequiredSetting{
 		{"max_connections", "max_connections setting", "100"},
 		{"max_worker_processes", "max_worker_processes setting", "8"},
 		{"max_wal_senders", "max_wal_senders setting", "10"},
@@ -16,5 +16,5 @@ func RequiredSettings() [RequiredCount]requiredSetting {
 // RequiredCount is the number of RequiredSettings.
 const RequiredCount = 5
 
-// requiredSetting holds a setting's name, its label in pg_controldata's output and its default.
-type requiredSetting struct{ Name, Label, Unset string }
+// RequiredSetting holds a setting's name, its label in pg_controldata's output and its default.
+type RequiredSetting struct{ Name, Label, Unset string }

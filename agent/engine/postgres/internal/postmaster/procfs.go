@@ -27,16 +27,16 @@ func InDataDir(pid int, dataDir string) bool {
 	return err == nil && cwd == dataDir
 }
 
-// processes holds the live processes of an instance.
-type processes struct {
+// Processes holds the live processes of an instance.
+type Processes struct {
 	Masters  []process.Process // postmasters, and servers that run without one
 	Children []process.Process
 }
 
-func (f processes) All() []process.Process { return append(slices.Clip(f.Masters), f.Children...) }
+func (f Processes) All() []process.Process { return append(slices.Clip(f.Masters), f.Children...) }
 
 // Orphans are children that outlived their postmaster.
-func (f processes) Orphans() []process.Process {
+func (f Processes) Orphans() []process.Process {
 	alive := map[int]bool{}
 	for _, p := range f.All() {
 		alive[p.PID] = true
@@ -45,15 +45,15 @@ func (f processes) Orphans() []process.Process {
 }
 
 // ServerProcesses finds all living processes of the instance.
-func ServerProcesses(dataDir string) (processes, error) {
+func ServerProcesses(dataDir string) (Processes, error) {
 	proc, err := os.Open("/proc")
 	if err != nil {
-		return processes{}, fmt.Errorf("list processes: %w", err)
+		return Processes{}, fmt.Errorf("list processes: %w", err)
 	}
 	defer proc.Close()
 	names, err := proc.Readdirnames(-1)
 	if err != nil {
-		return processes{}, fmt.Errorf("list processes: %w", err)
+		return Processes{}, fmt.Errorf("list processes: %w", err)
 	}
 	var all []process.Process
 	mine := map[int]bool{}
@@ -69,7 +69,7 @@ func ServerProcesses(dataDir string) (processes, error) {
 		mine[pid] = true
 		all = append(all, p)
 	}
-	var f processes
+	var f Processes
 	for _, p := range all {
 		// Reading a title accesses the process's memory, which is slow while it is busy.
 		if mine[p.Parent] || hasChildTitle(p.PID) {
@@ -82,13 +82,13 @@ func ServerProcesses(dataDir string) (processes, error) {
 }
 
 // withoutUpgrade leaves out pg_upgrade's server and its children.
-func (f processes) withoutUpgrade() processes {
+func (f Processes) withoutUpgrade() Processes {
 	i := slices.IndexFunc(f.Masters, func(p process.Process) bool { return StartedByUpgrade(p.PID) })
 	if i < 0 {
 		return f
 	}
 	upgrade := f.Masters[i].PID
-	return processes{
+	return Processes{
 		Masters:  slices.Delete(f.Masters, i, i+1),
 		Children: slices.DeleteFunc(f.Children, func(p process.Process) bool { return p.Parent == upgrade }),
 	}

@@ -111,8 +111,8 @@ func NewRun(pid int, managed bool, child *os.Process) (*Run, error) {
 	return &Run{Run: r, Managed: managed, Own: child != nil}, nil
 }
 
-// pidFile is the content of postmaster.pid.
-type pidFile struct {
+// PidFileContents is the content of postmaster.pid.
+type PidFileContents struct {
 	PID       int
 	Port      uint16
 	SocketDir string
@@ -121,19 +121,19 @@ type pidFile struct {
 }
 
 // ReadPidFile parses postmaster.pid. It returns fs.ErrNotExist if the file is missing or names no postmaster.
-func ReadPidFile(dataDir string) (pidFile, error) {
+func ReadPidFile(dataDir string) (PidFileContents, error) {
 	text, err := os.ReadFile(filepath.Join(dataDir, "postmaster.pid"))
 	if err != nil {
-		return pidFile{}, fmt.Errorf("look for a running server: %w", err)
+		return PidFileContents{}, fmt.Errorf("look for a running server: %w", err)
 	}
 	lines := strings.Split(string(text), "\n")
 	pid, err := strconv.Atoi(strings.TrimSpace(lines[0]))
 	if err != nil || pid <= 0 {
 		// The file is being written, or was left by a single-user server (negative PID).
-		return pidFile{}, fmt.Errorf("look for a running server: postmaster.pid contains %q: %w",
+		return PidFileContents{}, fmt.Errorf("look for a running server: postmaster.pid contains %q: %w",
 			lines[0], fs.ErrNotExist)
 	}
-	file := pidFile{PID: pid, ShmID: -1}
+	file := PidFileContents{PID: pid, ShmID: -1}
 	if len(lines) > 4 {
 		port, _ := strconv.ParseUint(lines[3], 10, 16)
 		file.Port, file.SocketDir = uint16(port), lines[4]

@@ -37,6 +37,7 @@ func (u UnusableError) Error() string {
 	return "the server cannot start any session: " + u.Cause.Error()
 }
 
+// Is makes an unusable server count as hung.
 func (UnusableError) Is(target error) bool { return target == engine.ErrHung }
 
 // ServerFault reports whether a login failed because of the server's storage or shared memory, and thus for every

@@ -38,6 +38,7 @@ func DSN(params map[string]string) string {
 func QuoteName(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
 
 var (
+	// ErrNotTaken means that a changed setting is not in effect.
 	ErrNotTaken   = errors.New("the server has not applied the setting")
 	ErrUnloadable = errors.New("the server cannot reload its configuration")
 )

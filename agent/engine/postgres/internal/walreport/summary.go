@@ -17,9 +17,10 @@ import (
 // whole directory.
 
 const (
-	DumpTimeout = 10 * time.Second // bounds pg_waldump, during which the pair has no mirror
-	tailListed  = 1000             // transactions in the summary
-	tailShown   = 50               // transactions in the text
+	// DumpTimeout bounds pg_waldump, during which the pair has no mirror.
+	DumpTimeout = 10 * time.Second
+	tailListed  = 1000 // transactions in the summary
+	tailShown   = 50   // transactions in the text
 	SummaryFile = "summary.json"
 	ReadmeFile  = "README.txt"
 )

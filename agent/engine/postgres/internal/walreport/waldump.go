@@ -54,19 +54,19 @@ const (
 // relationsListed bounds the list of changed files.
 const relationsListed = 1000
 
-// dump accumulates the output of pg_waldump.
-type dump struct {
+// Dump accumulates the output of pg_waldump.
+type Dump struct {
 	records      int
 	transactions map[uint64]*transaction
 	relations    map[string]bool
 }
 
 // NewDump returns an empty Dump.
-func NewDump() *dump {
-	return &dump{transactions: map[uint64]*transaction{}, relations: map[string]bool{}}
+func NewDump() *Dump {
+	return &Dump{transactions: map[uint64]*transaction{}, relations: map[string]bool{}}
 }
 
-func (d *dump) transactionOf(xid uint64) *transaction {
+func (d *Dump) transactionOf(xid uint64) *transaction {
 	t := d.transactions[xid]
 	if t == nil {
 		t = &transaction{XID: xid, Outcome: outcomeUnfinished}
@@ -77,7 +77,7 @@ func (d *dump) transactionOf(xid uint64) *transaction {
 
 // Line takes one record: "rmgr: Transaction len (rec/tot): 34/ 34, tx: 735, lsn: 0/0152E5A8, prev 0/0152E570,
 // desc: COMMIT 2026-11-23 22:12:01.123456 UTC". Anything else is passed over.
-func (d *dump) Line(text string) {
+func (d *Dump) Line(text string) {
 	rest, ok := strings.CutPrefix(text, "rmgr: ")
 	if !ok {
 		return
@@ -125,7 +125,7 @@ func preparedXID(desc string, writer uint64) uint64 {
 }
 
 // recordOutcome handles a commit, abort or prepare record.
-func (d *dump) recordOutcome(t *transaction, desc string) {
+func (d *Dump) recordOutcome(t *transaction, desc string) {
 	verb, rest, _ := strings.Cut(desc, " ")
 	if strings.HasSuffix(verb, "_PREPARED") {
 		_, rest, _ = strings.Cut(rest, ": ")
@@ -157,7 +157,7 @@ func (d *dump) recordOutcome(t *transaction, desc string) {
 }
 
 // Fill copies the accumulated results into a summary.
-func (d *dump) Fill(s *Summary) {
+func (d *Dump) Fill(s *Summary) {
 	s.Records = d.records
 	maps.DeleteFunc(d.transactions, func(_ uint64, t *transaction) bool { return t.isProbe() })
 	for _, xid := range slices.Sorted(maps.Keys(d.transactions)) {

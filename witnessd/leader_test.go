@@ -53,8 +53,8 @@ func TestMissingNodeIsNamed(t *testing.T) {
 			t.Errorf("%d warnings in a minute, want 1: %v", len(warned), warned)
 		}
 		w.net.HealAll()
-		w.waitUntil("Raft log format upgraded", 10*time.Second, func() bool {
-			return len(logged.linesWith("Raft log format upgraded: every node supports it")) == 1
+		w.waitUntil("raft log format upgraded", 10*time.Second, func() bool {
+			return len(logged.linesWith("raft log format upgraded: every node supports it")) == 1
 		})
 	})
 }

@@ -33,6 +33,7 @@ type Processes struct {
 	Children []process.Process
 }
 
+// All returns the postmasters and their children.
 func (f Processes) All() []process.Process { return append(slices.Clip(f.Masters), f.Children...) }
 
 // Orphans are children that outlived their postmaster.

@@ -163,6 +163,9 @@ func formatSeconds(ms int64) string {
 func unmeasuredList(all results) string {
 	var names []string
 	for _, r := range renderedRows(all.engine()) {
+		if name, busy := strings.CutSuffix(r.flag, "-busy"); busy && !slices.Contains(strings.Split(busyRows, ","), name) {
+			continue // measured only on request
+		}
 		if r.unfit == "" && len(all.forRow(r.flag)) == 0 {
 			names = append(names, r.flag)
 		}

@@ -49,7 +49,7 @@ func TestReadOnlyConsole(t *testing.T) {
 		c.HTTP.Console = true
 		w.run(follower, c)
 		time.Sleep(5 * time.Second)
-		if code, page := get(follower, "/"); code != http.StatusOK || !strings.Contains(page, "3 of 3 voting nodes answer") {
+		if code, page := get(follower, "/"); code != http.StatusOK || !strings.Contains(page, "3 of 3 voting nodes are up") {
 			t.Errorf("status %d:\n%s", code, page)
 		}
 		if code, _ := get("evil.example", "/"); code != http.StatusMisdirectedRequest {
@@ -59,7 +59,7 @@ func TestReadOnlyConsole(t *testing.T) {
 			t.Errorf("metrics: status %d", code)
 		}
 
-		if code, page := get(follower, "/campaigns"); code != http.StatusOK || !strings.Contains(page, "No campaign is under way") {
+		if code, page := get(follower, "/campaigns"); code != http.StatusOK || !strings.Contains(page, "No campaign is in progress") {
 			t.Errorf("campaigns: status %d:\n%s", code, page)
 		}
 		if code, _ := get(follower, "/hosts/a/drain"); code != http.StatusNotFound {

@@ -35,7 +35,7 @@ var calls = map[string][]string{
 var exemptions = map[string]string{
 	"agent.BreakGlass":                                                 "a Unix socket",
 	"agent/engine/demo/kv":                                             "is the database, and its clients",
-	"agent/engine/demo.listener":                                       "a Unix socket",
+	"agent/engine/demo.listenerPID":                                    "a Unix socket",
 	"agent/engine/sqlserver/sqlservertest":                             "is for tests",
 	"agent/engine/mariadb.drillClient":                                 "plays a client that the fence must cut off",
 	"agent/engine/mariadb/internal/sqlconn.Open":                       "its sockets come from its dialer",

@@ -93,7 +93,7 @@ func TestDoctorGreetsOthers(t *testing.T) {
 		},
 		{
 			name: "another host at the partner's address", files: good,
-			partner: startHealthServer(t, house.Keeper(identity.Host, "db3"), hosts, up), want: Bad, detail: "host db3 is there",
+			partner: startHealthServer(t, house.Keeper(identity.Host, "db3"), hosts, up), want: Bad, detail: "the peer is host db3",
 			do: "address",
 		},
 	} {

@@ -140,7 +140,8 @@ func (c *pageCheck) checkSpan(span string) {
 		word := m[1] + m[2]
 		// The source may spell a metric without its namespace.
 		short := strings.TrimPrefix(strings.TrimPrefix(word, "witnessd_"), "witness_agent_")
-		c.require(c.words[word] || c.words[short] || slices.Contains(foreignWords, word), "identifier "+word)
+		c.require(c.words[word] || c.words[short] || c.words[strings.TrimPrefix(word, "witnessd_pair_")] ||
+			slices.Contains(foreignWords, word), "identifier "+word)
 	}
 }
 

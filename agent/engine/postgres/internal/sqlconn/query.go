@@ -39,7 +39,8 @@ func QuoteName(name string) string { return `"` + strings.ReplaceAll(name, `"`, 
 
 var (
 	// ErrNotTaken means that a changed setting is not in effect.
-	ErrNotTaken   = errors.New("the server has not applied the setting")
+	ErrNotTaken = errors.New("the server has not applied the setting")
+	// ErrUnloadable means that the server cannot reload its configuration files.
 	ErrUnloadable = errors.New("the server cannot reload its configuration")
 )
 

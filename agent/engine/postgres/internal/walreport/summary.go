@@ -16,6 +16,7 @@ import (
 // primary, that WAL may hold the only copy of acknowledged transactions. A rewind saves the segments; a clone saves the
 // whole directory.
 
+// Limits and file names of a report on discarded WAL.
 const (
 	// DumpTimeout bounds pg_waldump, during which the pair has no mirror.
 	DumpTimeout = 10 * time.Second

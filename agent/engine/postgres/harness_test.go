@@ -405,6 +405,14 @@ func (h *host) crashServer() {
 	h.t.Helper()
 	h.signalPostmaster(unix.SIGKILL)
 	check(h.t, h.killServer(timeoutContext(h.t, eventTimeout), 0))
+	// A dying process can vanish from the scan before its exit is reported. A start would then wait for the old server.
+	eventually(h.t, "the engine sees the exit", func() error {
+		r, err := h.currentRun()
+		if r != nil {
+			return fmt.Errorf("process %d is still the current server", r.PID)
+		}
+		return err
+	})
 }
 
 // signalPostmaster signals the postmaster and returns its PID.

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/windows/svc/eventlog"
 	"golang.org/x/sys/windows/svc/mgr"
 
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/safefile"
 	"github.com/witnessd/witnessd/internal/textfile"
 )
@@ -159,7 +160,7 @@ func stopService(s *mgr.Service) error {
 	if err != nil && !errors.Is(err, windows.ERROR_SERVICE_NOT_ACTIVE) {
 		return err
 	}
-	for until := time.Now().Add(stopTimeout); time.Now().Before(until); time.Sleep(100 * time.Millisecond) {
+	for until := clock.Now().Add(stopTimeout); clock.Now().Before(until); time.Sleep(100 * time.Millisecond) {
 		st, err := s.Query()
 		if err != nil || st.State == svc.Stopped {
 			return err

@@ -42,6 +42,15 @@ func (d *disk) writeBlock(name string) error {
 	return f.Sync()
 }
 
+func fillerSize(t *testing.T, d *disk) int64 {
+	t.Helper()
+	info, err := d.full.file.Stat()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return info.Size()
+}
+
 func TestFullDisk(t *testing.T) {
 	d := diskOf(t)
 	for range 100 {
@@ -55,11 +64,22 @@ func TestFullDisk(t *testing.T) {
 	if err := d.writeBlock("new"); !errors.Is(err, unix.ENOSPC) {
 		t.Errorf("writing to a full disk: %v", err)
 	}
+	before := fillerSize(t, d)
 	if err := os.Remove(filepath.Join(d.at, "old")); err != nil {
 		t.Fatal(err)
 	}
-	time.Sleep(5 * fillInterval)
-	if err := d.writeBlock("new"); !errors.Is(err, unix.ENOSPC) {
+	// Writing earlier would race with the filler. The margin is for blocks that ext4 uses for metadata.
+	const margin = 10
+	for start := time.Now(); fillerSize(t, d) < before+(100-margin)*8192; time.Sleep(fillInterval) {
+		if time.Since(start) > time.Minute {
+			t.Fatal("the filler did not take the space of a removed file")
+		}
+	}
+	var err error
+	for i := 0; i < 2*margin && err == nil; i++ {
+		err = d.writeBlock("new")
+	}
+	if !errors.Is(err, unix.ENOSPC) {
 		t.Errorf("writing to a full disk from which something was removed: %v", err)
 	}
 	d.stopFilling()

@@ -96,7 +96,12 @@ func TestEachCheckFailsWhenItsStepWould(t *testing.T) {
 			}
 			h.engine.Client.KeepConnections(false) // as after a minute without commands
 			_, step, _ := strings.Cut(c.code, "_")
-			h.mustFail(t, c.call, "step "+step)
+			want := "step " + step
+			if step == "state_file" {
+				// If the partner is slow to answer, force_service runs and is the first step to write the file.
+				want = "write state file"
+			}
+			h.mustFail(t, c.call, want)
 		})
 	}
 }

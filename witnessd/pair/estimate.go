@@ -33,7 +33,7 @@ func EstimateOf(r Record, w Watch, now Instant, blocked *Precondition) Estimate 
 	default:
 		e.Outage = DurationEstimate{AtLeast: downtimeSoFar(r, w, now), Open: "there would be no failover: " + blocked.Detail}
 	}
-	lost, open := estimateLoss(r, w)
+	lost, open := estimateLossAt(r, w, now)
 	e.Loss = DurationEstimate{AtLeast: lost, Open: open.text(r)}
 	return e
 }
@@ -110,10 +110,12 @@ func estimateOutage(r Record, w Watch, now Instant) time.Duration {
 type uncertainty int
 
 const (
-	certain          uncertainty = iota
-	noPrimaryReport              // the primary has not reported to this leader
-	lagNotReported               // the primary does not report its mirror's lag
-	lagPredatesAgent             // the lag began before the primary's agent started
+	certain           uncertainty = iota
+	noPrimaryReport               // the primary has not reported to this leader
+	lagNotReported                // the primary does not report its mirror's lag
+	lagPredatesAgent              // the lag began before the primary's agent started
+	mayCommitAlone                // a standalone primary may have committed without its mirror since its last report
+	staleMirrorReport             // the mirror's copy is not confirmed by a fresh report
 )
 
 func (d uncertainty) text(r Record) string {
@@ -124,6 +126,10 @@ func (d uncertainty) text(r Record) string {
 		return fmt.Sprintf("%s does not report the replication lag of %s", r.Primary, r.Mirror)
 	case lagPredatesAgent:
 		return fmt.Sprintf("%s had fallen behind before the agent of %s started", r.Mirror, r.Primary)
+	case mayCommitAlone:
+		return fmt.Sprintf("%s may have committed alone since its last report", r.Primary)
+	case staleMirrorReport:
+		return fmt.Sprintf("%s is not reporting", r.Mirror)
 	default:
 		return ""
 	}
@@ -147,14 +153,31 @@ func estimateLoss(r Record, w Watch) (time.Duration, uncertainty) {
 		return m.LossBound, certain
 	case !p.Heard:
 		return 0, noPrimaryReport
-	case p.Report.Engine.Commits == "held":
+	case p.Report.Engine.Commits == "held" && w.epochReleased(r):
 		return 0, certain
+	case p.Report.Engine.Commits == "held":
+		return 0, mayCommitAlone // a standalone primary releases commits without asking the witness
 	case p.Report.Engine.Lacks == 0:
 		return 0, lagNotReported
 	case p.Report.Engine.LacksMore:
 		return p.Report.Engine.Lacks, lagPredatesAgent
 	}
 	return p.Report.Engine.Lacks, certain
+}
+
+// estimateLossAt is estimateLoss with the age of the reports taken into account. A standalone primary keeps accepting
+// writes while it is unreachable, so only a fresh report bounds the loss. A loss of zero also needs the mirror's copy.
+func estimateLossAt(r Record, w Watch, now Instant) (time.Duration, uncertainty) {
+	lost, open := estimateLoss(r, w)
+	switch {
+	case open != certain && open != mayCommitAlone:
+		return lost, open
+	case r.Right == RightSole && !w.epochReleased(r) && !w.Fresh(r, r.Primary, now):
+		return lost, mayCommitAlone
+	case lost == 0 && !w.Fresh(r, r.Mirror, now):
+		return 0, staleMirrorReport
+	}
+	return lost, certain
 }
 
 // risk debounces the warning that a failover would miss a target. over is the current state, since is when that

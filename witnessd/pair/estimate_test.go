@@ -73,6 +73,56 @@ func TestEstimate(t *testing.T) {
 	}
 }
 
+// TestLossNeedsAFreshReport checks that the loss is open once the report that it is based on is stale.
+func TestLossNeedsAFreshReport(t *testing.T) {
+	for _, test := range []struct {
+		name      string
+		to        func(l *leader)
+		reporting pair.HostID
+		loss      time.Duration
+		open      string
+	}{
+		{"paused, primary unreachable", (*leader).pauseSynchronous, "b", 0, "a may have committed alone since its last report"},
+		{"exposed, primary unreachable", func(l *leader) { l.applyCommand(pair.Expose{Host: "a"}); l.reportLag(time.Minute) },
+			"b", time.Minute, "a may have committed alone since its last report"},
+		{"armed, mirror unreachable", func(*leader) {}, "a", 0, "b is not reporting"},
+		{"armed, primary unreachable", func(*leader) {}, "b", 0, ""},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			l := armedLeader(t)
+			test.to(l)
+			l.after(2 * time.Second)
+			l.sendReports(test.reporting)
+			got := pair.EstimateOf(l.r, l.w, l.now.Add(2*time.Second), nil).Loss
+			if want := (pair.DurationEstimate{AtLeast: test.loss, Open: test.open}); got != want {
+				t.Errorf("got %+v, want %+v", got, want)
+			}
+		})
+	}
+}
+
+// pauseSynchronous pauses the pair while commits still wait for the mirror.
+func (l *leader) pauseSynchronous() {
+	l.applyCommand(pair.SetMode{Mode: pair.ModeManual})
+	l.sendReport("a", func(r *pair.Report) { r.Engine.Commits = "held" })
+}
+
+// TestCostOfForceWhilePaused checks that the loss is unknown if a synchronous standalone primary never stepped down.
+func TestCostOfForceWhilePaused(t *testing.T) {
+	l := armedLeader(t)
+	l.pauseSynchronous()
+	for d := time.Duration(0); d < time.Minute; d += 500 * ms {
+		l.at(d)
+		if d == 10*time.Second {
+			l.mustSubmit(pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "a"})
+		}
+		l.sendReport("b", func(r *pair.Report) { r.Promise, r.HearsPartner = 0, false })
+	}
+	if c := l.r.Cost; c == nil || c.Loss != 0 || !c.LossMore {
+		t.Errorf("cost is %+v, want an unknown loss", c)
+	}
+}
+
 // TestCost measures a failover whose new primary serves in time, and one whose procedure was given up before.
 func TestCost(t *testing.T) {
 	for _, test := range []struct {

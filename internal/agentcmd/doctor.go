@@ -44,7 +44,8 @@ With --fix, doctor first applies safe fixes and prints each change:
 
 It may reload a server but never restarts one. --fix --dry-run only prints the changes.
 
-Exit codes: 0 no errors (warnings are allowed), 1 a check found an error, 2 wrong usage or configuration.`,
+Exit codes: 0 no errors (warnings are allowed), 1 a check found an error or a flag is unknown,
+2 wrong configuration or other wrong usage.`,
 	}, func(cmd *cobra.Command, c config.Config) error {
 		return flags.runChecks(hangup.CancelOnHangup(cmd.Context()), cmd.OutOrStdout(), c)
 	})

@@ -55,7 +55,7 @@ func Command() *cobra.Command {
 		Long: `witness-agent runs on every database host. It renews write leases with the witness, sets up replication,
 promotes or stops the database, and cuts clients off (fences) when a write lease expires.
 
-Exit codes: 0 success, 1 failure, 2 wrong usage or configuration,
+Exit codes: 0 success, 1 failure or an unknown command or flag, 2 wrong configuration or other wrong usage,
 70 the agent's own disk failed and its databases were fenced.`,
 		Version:       version.Line("witness-agent"),
 		SilenceUsage:  true,

@@ -18,7 +18,7 @@ func FailoverRemedy(p *witnessv1.Pair) string {
 		return "" // the witness's leader has just changed
 	case p.GetProcedure() != nil:
 		return "wait for it to finish: witnessctl pair watch " + name
-	case sole && !findHost(p, p.GetPrimary()).GetFresh():
+	case (sole || !m.GetFresh()) && !findHost(p, p.GetPrimary()).GetFresh():
 		return lostPrimaryRemedy(p)
 	case p.GetMode() != witnessv1.Mode_MODE_AUTOMATIC:
 		return "witnessctl pair resume " + name
@@ -41,8 +41,8 @@ func FailoverRemedy(p *witnessv1.Pair) string {
 	}
 }
 
-// lostPrimaryRemedy is for an unreachable standalone primary. Such a pair cannot fail over automatically in any
-// mode, so resuming it would not help.
+// lostPrimaryRemedy is for an unreachable primary that is standalone or has no reachable mirror. Such a pair cannot
+// fail over automatically in any mode, so resuming it would not help.
 func lostPrimaryRemedy(p *witnessv1.Pair) string {
 	primary, m := p.GetPrimary(), findHost(p, p.GetMirror())
 	switch {

@@ -34,6 +34,14 @@ func TestReplicationLagInSeconds(t *testing.T) {
 	}
 }
 
+func TestRemedyNamesBothUnreachableHosts(t *testing.T) {
+	p := nodetest.Pair("sales", nodetest.Blocked("MIRROR_SILENT", "db2 has not reported"))
+	p.Hosts[0].Fresh, p.Hosts[1].Fresh = false, false
+	if got, want := FailoverRemedy(p), "start db1 and its agent; db2 is unreachable too"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestSummaryKeepsCriticalWarnings(t *testing.T) {
 	p := nodetest.Pair("sales")
 	e := p.GetHosts()[1].GetReport().GetEngine()

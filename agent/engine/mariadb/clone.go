@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
@@ -57,6 +58,11 @@ func (f *rejoin) clone(ctx context.Context, why string) error {
 		return fmt.Errorf("clone %s: %w", f.peer.Host, err)
 	}
 	if err := f.inst.KeepHostFiles(dir, set); err != nil {
+		return fmt.Errorf("clone %s: %w", f.peer.Host, err)
+	}
+	// The backup tools leave files such as table definitions unsynced, and the server never syncs files that it only
+	// reads. A power loss would empty them.
+	if err := copies.SyncTree(dir); err != nil {
 		return fmt.Errorf("clone %s: %w", f.peer.Host, err)
 	}
 	if err := copies.Rename(dir, whole); err != nil {
@@ -137,6 +143,9 @@ func (f *rejoin) prepareBackup(ctx context.Context, dir string) error {
 		Fresh: true})
 }
 
+// backupPositionTimeout bounds the query for a backup's position, for which the primary scans one binlog file.
+const backupPositionTimeout = 5 * time.Minute
+
 // backupPosition returns the last GTIDs in a backup. The primary derives them from file and offset, because
 // mariadb-backup records gtid_current_pos, which may include transactions that are not in the primary's binlog.
 func (f *rejoin) backupPosition(ctx context.Context, dir string) (string, error) {
@@ -160,6 +169,8 @@ func (f *rejoin) backupPosition(ctx context.Context, dir string) (string, error)
 		return "", err
 	}
 	defer s.Close()
+	ctx, cancel := context.WithTimeout(ctx, backupPositionTimeout)
+	defer cancel()
 	found, err := s.QueryRow(ctx, "select binlog_gtid_pos(?, ?) as position", filepath.Base(fields[0]), offset)
 	if err == nil && found["position"] == "" {
 		err = fmt.Errorf("the primary no longer has %s; keep binary logs for longer (binlog_expire_logs_seconds)", fields[0])

@@ -119,7 +119,7 @@ func (e *Engine) awaitBacklog(ctx context.Context, mirror *sqlconn.Session) erro
 	defer cancel()
 	var first binlog.Position // A count misses one long transaction, so everything received by now must be applied.
 	for {
-		at, err := mirror.ReplicaStatus(ctx)
+		at, applied, err := queryBacklog(ctx, mirror)
 		if err != nil {
 			return fmt.Errorf("query the mirror: %w", err)
 		}
@@ -129,10 +129,6 @@ func (e *Engine) awaitBacklog(ctx context.Context, mirror *sqlconn.Session) erro
 		if !at.Receiving || !at.Applying {
 			return fmt.Errorf("the mirror is not replicating: %s", at.LastError)
 		}
-		applied, err := mirror.AppliedPosition(ctx)
-		if err != nil {
-			return fmt.Errorf("query the mirror: %w", err)
-		}
 		left := at.Received.AheadOf(applied)
 		if applied.Covers(first) && enoughApplied(left, clock.Since(began)) {
 			return nil
@@ -141,6 +137,19 @@ func (e *Engine) awaitBacklog(ctx context.Context, mirror *sqlconn.Session) erro
 			return fmt.Errorf("the mirror has %d transactions to apply, and clients would wait for that: %w", left, err)
 		}
 	}
+}
+
+// queryBacklog returns the mirror's replication status and applied position. The timeout is short because commits wait
+// for a lost mirror until the handover fails.
+func queryBacklog(ctx context.Context, mirror *sqlconn.Session) (sqlconn.ReplicaStatus, binlog.Position, error) {
+	ctx, cancel := context.WithTimeout(ctx, instance.PartnerTimeout)
+	defer cancel()
+	at, err := mirror.ReplicaStatus(ctx)
+	if err != nil {
+		return at, nil, err
+	}
+	applied, err := mirror.AppliedPosition(ctx)
+	return at, applied, err
 }
 
 // drain blocks new writes, terminates client sessions, and waits until the mirror has received everything.

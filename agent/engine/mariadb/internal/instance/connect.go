@@ -119,6 +119,9 @@ func (in *Instance) LogIn(ctx context.Context, address, password string) (*sqlco
 // ConnectPartner logs in to the partner's server. If the local password is missing or rejected, it fetches the password
 // from the partner's agent and saves it.
 func (in *Instance) ConnectPartner(ctx context.Context, peer engine.Peer) (*sqlconn.Session, error) {
+	// The driver bounds only the TCP connect, which succeeds even if the server hangs.
+	ctx, cancel := context.WithTimeoutCause(ctx, PartnerTimeout, errors.New("timed out"))
+	defer cancel()
 	password, err := in.ReplicationPassword()
 	if err != nil && !errors.Is(err, ErrNoPassword) {
 		return nil, err

@@ -100,7 +100,8 @@ func (f *rejoin) follow(ctx context.Context) error {
 		return err
 	}
 	r, err = f.startReadOnly(ctx, r)
-	if errors.Is(err, errInconsistent) {
+	if errors.Is(err, errInconsistent) || errors.Is(err, errDamaged) {
+		f.tailDir = "" // Keep the saved transactions: the failed start may have truncated the binlog.
 		return f.clone(ctx, err.Error())
 	}
 	if err != nil {

@@ -213,5 +213,8 @@ func (e *Engine) ensureRunning(ctx context.Context, truncate bool) (*process.Run
 		r.Asked.Store(true)
 		err = errors.Join(err, r.Send(unix.SIGKILL))
 	}
+	if err != nil && ctx.Err() == nil && !r.Alive() && damageMessage.MatchString(e.logSince()) {
+		err = fmt.Errorf("%w: %w", errDamaged, err)
+	}
 	return r, err
 }

@@ -154,7 +154,12 @@ func (f *rejoin) isReplicating(ctx context.Context) (bool, error) {
 
 // queryPrimary reads the primary's system ID and GTID state.
 func (f *rejoin) queryPrimary(ctx context.Context) error {
-	f.reportProgress(engine.Progress{Step: "attach", Detail: "asks " + f.peer.Host + " for its position"})
+	// A step in State makes the mirror unpromotable, so it is set only once the primary has responded. Otherwise waiting
+	// for a hung or lost primary would block the failover.
+	step := engine.Progress{Step: "attach", Detail: "asks " + f.peer.Host + " for its position"}
+	if f.progress != nil {
+		f.progress(step)
+	}
 	ctx, cancel := context.WithTimeoutCause(ctx, instance.PartnerTimeout, errors.New("timed out"))
 	defer cancel()
 	s, err := f.inst.ConnectPartner(ctx, f.peer)
@@ -184,6 +189,7 @@ func (f *rejoin) queryPrimary(ctx context.Context) error {
 	case f.up.readOnly:
 		return fmt.Errorf("the server on %s is read-only, so it is not the primary yet", f.peer.Host)
 	}
+	f.setStep(step.String())
 	return nil
 }
 

@@ -377,3 +377,14 @@ func TestDiesAgain(t *testing.T) {
 		}
 	})
 }
+
+// TestHangIsReported checks that reports carry the length of a hang until the database responds again.
+func TestHangIsReported(t *testing.T) {
+	a := leasedPrimary(t)
+	if a.hangFor(2 * lease); a.report().HungFor != 2*lease {
+		t.Errorf("hung for %v, want %v", a.report().HungFor, 2*lease)
+	}
+	if a.observeEngine(); a.report().HungFor != 0 {
+		t.Errorf("hung for %v after a response", a.report().HungFor)
+	}
+}

@@ -34,6 +34,8 @@ type Report struct {
 	PartnerIncarnation        string // the partner's incarnation, if seen within a lease
 	PartnerUnknown            bool   // this agent has just started and has had no contact with the partner yet
 	Challenge                 uint64 // as in WitnessResponse
+	// HungFor is how long the database has not responded or has completed no commit.
+	HungFor time.Duration
 	// Calm is the opposite of [State.Urgent].
 	Calm bool
 }
@@ -54,6 +56,7 @@ func (s State) Report(now Instant) Report {
 		ShuttingDown: s.shutdown.begun, AskSwitchover: s.asksSwitchover(now), MirrorOptional: s.mirrorOptional(now),
 		Override: s.File.Override, Duplicate: s.File.Duplicate, Established: s.claim.established,
 		PartnerIncarnation: s.recentPartner(now), PartnerUnknown: s.partnerUnknown(now), Challenge: s.claim.challenge,
+		HungFor: s.hung.silence,
 	}
 	if endless {
 		r.ServesFor = -1

@@ -71,6 +71,7 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 		Challenge:                 p.Challenge,
 		Override:                  p.Override,
 		Urgent:                    p.isUrgent(),
+		HungFor:                   wire.EncodeDuration(p.HungFor),
 	}
 }
 

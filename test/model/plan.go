@@ -88,6 +88,7 @@ var ignoredFields = map[string]bool{
 	observationType + ".Shown": true, "Report.Shown": true,
 	"Engine.ServeIn": true, "Engine.NotPromotable": true,
 	"Record.Cost": true, "Policy.Targets": true, "Watch.served": true, "Watch.risks": true, // cost accounting
+	"Report.HungFor": true, "Watch.hungFor": true, // likewise
 	"Report.Address": true, "Watch.duplicates": true, "Watch.refusedAt": true,
 	"Report.Urgent": true, // no host announces a long interval here
 	// No check fails here.

@@ -32,7 +32,7 @@ func Report(from Sender, r hold.Report) pair.Report {
 		MirrorOptional: r.MirrorOptional, Urgent: r.Known && !r.Calm,
 		Incarnation: from.Incarnation, Established: r.Established, Duplicate: r.Duplicate,
 		PartnerIncarnation: r.PartnerIncarnation, Override: r.Override,
-		PartnerUnknown: r.PartnerUnknown, Challenge: pair.Instant(r.Challenge),
+		PartnerUnknown: r.PartnerUnknown, Challenge: pair.Instant(r.Challenge), HungFor: r.HungFor,
 		Engine: pair.Engine{
 			SystemID: r.Engine.SystemID, Timeline: r.Engine.Timeline, Position: r.Engine.Position,
 			Following: r.Engine.Following, Promotable: r.Engine.Promotable,

@@ -32,7 +32,7 @@ type Cost struct {
 
 // tollSoFar returns the downtime and the loss at the moment a promotion is decided.
 func tollSoFar(r Record, w Watch, now Instant) *Toll {
-	t := &Toll{Outage: now.Sub(w.unservedSince(r)), OutageMore: w.lastServed(r) == 0}
+	t := &Toll{Outage: now.Sub(w.outageStart(r)), OutageMore: w.lastServed(r) == 0}
 	lost, open := estimateLoss(r, w)
 	if lost > 0 && open == certain && r.Right == RightSole {
 		lost += w.lastReport(r, r.Primary).Report.Interval // the primary may have committed this long after its last report

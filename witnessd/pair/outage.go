@@ -51,7 +51,7 @@ func trackOutage(r Record, w Watch, e *ReportReceived) Watch {
 	o.partnerLost = false
 	restarted := o.run != "" && report.Engine.Run != "" && report.Engine.Run != o.run
 	if !o.open && (!report.Serving || restarted) {
-		o.open, o.since, o.more = true, later(w.unservedSince(r), o.alive), w.lastServed(r) == 0
+		o.open, o.since, o.more = true, later(w.outageStart(r), o.alive), w.lastServed(r) == 0
 		// A pair that has never armed may still be on its way to its first service.
 		o.expected = o.expected || o.more && r.Epoch == 1 && r.Right == RightSole
 	}
@@ -63,6 +63,10 @@ func trackOutage(r Record, w Watch, e *ReportReceived) Watch {
 	}
 	return w
 }
+
+// outageStart returns when clients could last write. A hung primary is reported as serving until its agent stops it, so
+// the hang is added to the outage.
+func (w *Watch) outageStart(r Record) Instant { return w.unservedSince(r).Add(-w.hungFor) }
 
 // causeUnexplained stands until a later report shows a better cause.
 const causeUnexplained = "it did not accept writes"

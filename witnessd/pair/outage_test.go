@@ -60,6 +60,20 @@ func TestOutages(t *testing.T) {
 			l.advanceTime(time.Second, reportFrom)
 			l.reportRun("2", true)
 		}, time.Second, "stepped down"},
+		{"restart of a hung database", formedLeader, func(l *leader, reportFrom func(pair.HostID)) {
+			l.after(9 * time.Second)
+			l.sendReport("a", func(r *pair.Report) { r.Engine.Run, r.HungFor = "1", 9*time.Second })
+			l.reportRun("", false)
+			l.advanceTime(time.Second, reportFrom)
+			l.reportRun("2", true)
+		}, 10 * time.Second, "restarted"},
+		{"restart after a hang has ended", formedLeader, func(l *leader, reportFrom func(pair.HostID)) {
+			l.sendReport("a", func(r *pair.Report) { r.Engine.Run, r.HungFor = "1", 5*time.Second })
+			l.reportRun("1", true)
+			l.reportRun("", false)
+			l.advanceTime(time.Second, reportFrom)
+			l.reportRun("2", true)
+		}, time.Second, "restarted"},
 		{"cut off from the witness only", armedLeader, func(l *leader, reportFrom func(pair.HostID)) {
 			l.advanceTime(time.Minute, reportFrom)
 			l.reportRun("1", true)

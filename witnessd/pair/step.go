@@ -118,7 +118,7 @@ func trackNotServing(r Record, w Watch, e *ReportReceived) Watch {
 	switch {
 	case e.Report.Host != r.Primary:
 	case e.Report.Serving:
-		w.idle = false
+		w.idle, w.hungFor = false, e.Report.HungFor
 	case !w.idle:
 		w.idle, w.idleSince = true, e.Receipt
 	}

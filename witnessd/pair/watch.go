@@ -56,6 +56,8 @@ type Watch struct {
 	served    Instant // when a former primary, or the present one before it went idle, could last serve; 0: not known
 	outage    outageWatch
 	risks     [2]risk // for the RTO and the RPO
+	// hungFor is Report.HungFor of the last report in which a primary was serving.
+	hungFor time.Duration
 
 	step  stepClock
 	drill drillClock

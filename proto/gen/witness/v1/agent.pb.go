@@ -820,7 +820,9 @@ type PairReport struct {
 	// Repeated from the latest answer.
 	Challenge uint64 `protobuf:"varint,45,opt,name=challenge,proto3" json:"challenge,omitempty"`
 	// Clients depend on the witness's answer, or soon will: for example, the partner has missed a heartbeat.
-	Urgent        bool `protobuf:"varint,46,opt,name=urgent,proto3" json:"urgent,omitempty"`
+	Urgent bool `protobuf:"varint,46,opt,name=urgent,proto3" json:"urgent,omitempty"`
+	// How long the database has not responded or has completed no commit; unset if it is healthy. Counts as downtime.
+	HungFor       *durationpb.Duration `protobuf:"bytes,47,opt,name=hung_for,json=hungFor,proto3" json:"hung_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1147,6 +1149,13 @@ func (x *PairReport) GetUrgent() bool {
 		return x.Urgent
 	}
 	return false
+}
+
+func (x *PairReport) GetHungFor() *durationpb.Duration {
+	if x != nil {
+		return x.HungFor
+	}
+	return nil
 }
 
 // ProgramOrder asks a host to run a script listed in its agent's configuration.
@@ -1887,7 +1896,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"serves_for\x18\x02 \x01(\x12R\tservesFor\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\x04R\bposition\x12%\n" +
 	"\x0emirror_flushed\x18\x04 \x01(\x04R\rmirrorFlushed\x12\x1a\n" +
-	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\xfc\f\n" +
+	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\xb2\r\n" +
 	"\n" +
 	"PairReport\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12*\n" +
@@ -1937,7 +1946,8 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\boverride\x18+ \x01(\bR\boverride\x12'\n" +
 	"\x0fpartner_unknown\x18, \x01(\bR\x0epartnerUnknown\x12\x1c\n" +
 	"\tchallenge\x18- \x01(\x04R\tchallenge\x12\x16\n" +
-	"\x06urgent\x18. \x01(\bR\x06urgent\"D\n" +
+	"\x06urgent\x18. \x01(\bR\x06urgent\x124\n" +
+	"\bhung_for\x18/ \x01(\v2\x19.google.protobuf.DurationR\ahungFor\"D\n" +
 	"\fProgramOrder\x12\x1a\n" +
 	"\bcampaign\x18\x01 \x01(\tR\bcampaign\x12\x18\n" +
 	"\aprogram\x18\x02 \x01(\tR\aprogram\"|\n" +
@@ -2075,29 +2085,30 @@ var file_witness_v1_agent_proto_depIdxs = []int32{
 	12, // 18: witness.v1.PairReport.addresses:type_name -> witness.v1.VirtualAddress
 	20, // 19: witness.v1.PairReport.drill:type_name -> witness.v1.DrillState
 	11, // 20: witness.v1.PairReport.program:type_name -> witness.v1.ProgramState
-	10, // 21: witness.v1.ProgramState.order:type_name -> witness.v1.ProgramOrder
-	16, // 22: witness.v1.HookResult.took:type_name -> google.protobuf.Duration
-	15, // 23: witness.v1.Answer.pairs:type_name -> witness.v1.PairAnswer
-	16, // 24: witness.v1.Answer.report_interval:type_name -> google.protobuf.Duration
-	21, // 25: witness.v1.PairAnswer.stage:type_name -> witness.v1.Stage
-	22, // 26: witness.v1.PairAnswer.right:type_name -> witness.v1.Right
-	23, // 27: witness.v1.PairAnswer.mode:type_name -> witness.v1.Mode
-	24, // 28: witness.v1.PairAnswer.policy:type_name -> witness.v1.Policy
-	16, // 29: witness.v1.PairAnswer.longest_lease:type_name -> google.protobuf.Duration
-	25, // 30: witness.v1.PairAnswer.procedure:type_name -> witness.v1.Procedure
-	17, // 31: witness.v1.PairAnswer.partner:type_name -> witness.v1.Member
-	16, // 32: witness.v1.PairAnswer.lease:type_name -> google.protobuf.Duration
-	26, // 33: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
-	27, // 34: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
-	10, // 35: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
-	16, // 36: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
-	1,  // 37: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
-	2,  // 38: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
-	38, // [38:39] is the sub-list for method output_type
-	37, // [37:38] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	16, // 21: witness.v1.PairReport.hung_for:type_name -> google.protobuf.Duration
+	10, // 22: witness.v1.ProgramState.order:type_name -> witness.v1.ProgramOrder
+	16, // 23: witness.v1.HookResult.took:type_name -> google.protobuf.Duration
+	15, // 24: witness.v1.Answer.pairs:type_name -> witness.v1.PairAnswer
+	16, // 25: witness.v1.Answer.report_interval:type_name -> google.protobuf.Duration
+	21, // 26: witness.v1.PairAnswer.stage:type_name -> witness.v1.Stage
+	22, // 27: witness.v1.PairAnswer.right:type_name -> witness.v1.Right
+	23, // 28: witness.v1.PairAnswer.mode:type_name -> witness.v1.Mode
+	24, // 29: witness.v1.PairAnswer.policy:type_name -> witness.v1.Policy
+	16, // 30: witness.v1.PairAnswer.longest_lease:type_name -> google.protobuf.Duration
+	25, // 31: witness.v1.PairAnswer.procedure:type_name -> witness.v1.Procedure
+	17, // 32: witness.v1.PairAnswer.partner:type_name -> witness.v1.Member
+	16, // 33: witness.v1.PairAnswer.lease:type_name -> google.protobuf.Duration
+	26, // 34: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
+	27, // 35: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
+	10, // 36: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
+	16, // 37: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
+	1,  // 38: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
+	2,  // 39: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
+	39, // [39:40] is the sub-list for method output_type
+	38, // [38:39] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_agent_proto_init() }

@@ -164,6 +164,7 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 		PartnerIncarnation:        m.GetPartnerIncarnation(),
 		Override:                  m.GetOverride(),
 		PartnerUnknown:            m.GetPartnerUnknown(),
+		HungFor:                   max(0, m.GetHungFor().AsDuration()),
 		Challenge:                 pair.Instant(m.GetChallenge()),
 		Urgent:                    m.GetUrgent(),
 		Shown:                     m,

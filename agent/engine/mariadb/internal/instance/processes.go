@@ -12,8 +12,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
-// IsServer reports whether a process is a MariaDB server whose working directory is dataDir. It reads only /proc, never
-// a disk that may hang.
+// IsServer reports whether a process is a MariaDB server whose working directory is dataDir.
 func IsServer(pid int, dataDir string) bool {
 	proc := "/proc/" + strconv.Itoa(pid)
 	exe, err := os.Readlink(proc + "/exe")
@@ -25,8 +24,7 @@ func IsServer(pid int, dataDir string) bool {
 	default:
 		return false
 	}
-	cwd, err := os.Readlink(proc + "/cwd")
-	return err == nil && cwd == dataDir
+	return process.WorksIn(pid, dataDir)
 }
 
 // FindServers returns the live server processes for dataDir. A second one can exist only briefly, because it cannot

@@ -16,15 +16,14 @@ import (
 )
 
 // InDataDir reports whether a process belongs to the instance. Every server process, even an orphan, has the data
-// directory as its working directory. Only /proc is read, because the data disk may hang.
+// directory as its working directory.
 func InDataDir(pid int, dataDir string) bool {
 	proc := "/proc/" + strconv.Itoa(pid)
 	exe, err := os.Readlink(proc + "/exe")
 	if err != nil || filepath.Base(strings.TrimSuffix(exe, " (deleted)")) != "postgres" {
 		return false
 	}
-	cwd, err := os.Readlink(proc + "/cwd")
-	return err == nil && cwd == dataDir
+	return process.WorksIn(pid, dataDir)
 }
 
 // Processes holds the live processes of an instance.

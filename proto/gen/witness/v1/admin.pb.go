@@ -252,7 +252,21 @@ type Pair struct {
 	DrillDone bool `protobuf:"varint,32,opt,name=drill_done,json=drillDone,proto3" json:"drill_done,omitempty"`
 	// FATE_MOVES if the primary accepts writes and the pair would survive the loss of either host; otherwise the adverse
 	// prediction, as in ListPredictions. Absent in a stale response and from nodes of earlier releases.
-	NextFault     *Prediction `protobuf:"bytes,33,opt,name=next_fault,json=nextFault,proto3" json:"next_fault,omitempty"`
+	NextFault *Prediction `protobuf:"bytes,33,opt,name=next_fault,json=nextFault,proto3" json:"next_fault,omitempty"`
+	// The replicas. They are not in members or hosts.
+	Replicas []*ReplicaState `protobuf:"bytes,34,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	// The replica that takes over if primary and mirror are lost; empty: the pair is not site-armed.
+	SiteStandby string `protobuf:"bytes,35,opt,name=site_standby,json=siteStandby,proto3" json:"site_standby,omitempty"`
+	// The site standby would take over now.
+	SiteFailoverReady bool `protobuf:"varint,36,opt,name=site_failover_ready,json=siteFailoverReady,proto3" json:"site_failover_ready,omitempty"`
+	// Why it would not; absent if site failover is off, or if the response is stale.
+	SiteFailoverBlocked *Precondition `protobuf:"bytes,37,opt,name=site_failover_blocked,json=siteFailoverBlocked,proto3" json:"site_failover_blocked,omitempty"`
+	// The spare that would replace a lost mirror now; empty: none.
+	NextSpare string `protobuf:"bytes,38,opt,name=next_spare,json=nextSpare,proto3" json:"next_spare,omitempty"`
+	// How long until next_spare replaces the mirror; absent while the mirror replicates.
+	SpareIn *durationpb.Duration `protobuf:"bytes,39,opt,name=spare_in,json=spareIn,proto3" json:"spare_in,omitempty"`
+	// The pair is strict, and its primary reports that commits wait for a mirror.
+	CommitsWait   bool `protobuf:"varint,40,opt,name=commits_wait,json=commitsWait,proto3" json:"commits_wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -509,6 +523,55 @@ func (x *Pair) GetNextFault() *Prediction {
 		return x.NextFault
 	}
 	return nil
+}
+
+func (x *Pair) GetReplicas() []*ReplicaState {
+	if x != nil {
+		return x.Replicas
+	}
+	return nil
+}
+
+func (x *Pair) GetSiteStandby() string {
+	if x != nil {
+		return x.SiteStandby
+	}
+	return ""
+}
+
+func (x *Pair) GetSiteFailoverReady() bool {
+	if x != nil {
+		return x.SiteFailoverReady
+	}
+	return false
+}
+
+func (x *Pair) GetSiteFailoverBlocked() *Precondition {
+	if x != nil {
+		return x.SiteFailoverBlocked
+	}
+	return nil
+}
+
+func (x *Pair) GetNextSpare() string {
+	if x != nil {
+		return x.NextSpare
+	}
+	return ""
+}
+
+func (x *Pair) GetSpareIn() *durationpb.Duration {
+	if x != nil {
+		return x.SpareIn
+	}
+	return nil
+}
+
+func (x *Pair) GetCommitsWait() bool {
+	if x != nil {
+		return x.CommitsWait
+	}
+	return false
 }
 
 // Estimate is the expected impact of losing the primary's host now. policy.rto and policy.rpo are the targets.
@@ -2991,8 +3054,10 @@ type RestartRequest struct {
 	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Restart although the mirror, which becomes primary, reports a critical warning.
 	AcceptWarnings bool `protobuf:"varint,7,opt,name=accept_warnings,json=acceptWarnings,proto3" json:"accept_warnings,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Restart only this replica's database.
+	Replica       string `protobuf:"bytes,8,opt,name=replica,proto3" json:"replica,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestartRequest) Reset() {
@@ -3072,6 +3137,13 @@ func (x *RestartRequest) GetAcceptWarnings() bool {
 		return x.AcceptWarnings
 	}
 	return false
+}
+
+func (x *RestartRequest) GetReplica() string {
+	if x != nil {
+		return x.Replica
+	}
+	return ""
 }
 
 // RestartResponse confirms that the operation has begun.
@@ -3215,7 +3287,9 @@ func (x *ReplaceMirrorRequest) GetBy() string {
 type ReplaceMirrorResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The current state of the pair.
-	Pair          *Pair `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
+	Pair *Pair `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
+	// The id of the exchange, if the new mirror is one of the replicas; otherwise the change is complete.
+	Procedure     string `protobuf:"bytes,2,opt,name=procedure,proto3" json:"procedure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3255,6 +3329,13 @@ func (x *ReplaceMirrorResponse) GetPair() *Pair {
 		return x.Pair
 	}
 	return nil
+}
+
+func (x *ReplaceMirrorResponse) GetProcedure() string {
+	if x != nil {
+		return x.Procedure
+	}
+	return ""
 }
 
 // RemovePairRequest removes a pair from the witness.
@@ -4668,6 +4749,672 @@ func (x *WatchEventsResponse) GetThrough() uint64 {
 	return 0
 }
 
+// ReplicaState is a replica and what the leader knows of it.
+type ReplicaState struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The replica as recorded.
+	Replica *Replica `protobuf:"bytes,1,opt,name=replica,proto3" json:"replica,omitempty"`
+	// Its last report; absent if the response is stale.
+	Host *HostState `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
+	// It is reporting, and replicates from the current primary.
+	Replicating bool `protobuf:"varint,3,opt,name=replicating,proto3" json:"replicating,omitempty"`
+	// How much it has yet to apply, in the units of EngineState.position; absent: unknown.
+	Behind *uint64 `protobuf:"varint,4,opt,name=behind,proto3,oneof" json:"behind,omitempty"`
+	// Readers see every commit that is older than this, as of its last report; absent: unknown.
+	Lag *durationpb.Duration `protobuf:"bytes,5,opt,name=lag,proto3" json:"lag,omitempty"`
+	// It could become the mirror now.
+	Usable bool `protobuf:"varint,6,opt,name=usable,proto3" json:"usable,omitempty"`
+	// Why it could not.
+	Blocked       *Precondition `protobuf:"bytes,7,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplicaState) Reset() {
+	*x = ReplicaState{}
+	mi := &file_witness_v1_admin_proto_msgTypes[61]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplicaState) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplicaState) ProtoMessage() {}
+
+func (x *ReplicaState) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[61]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplicaState.ProtoReflect.Descriptor instead.
+func (*ReplicaState) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{61}
+}
+
+func (x *ReplicaState) GetReplica() *Replica {
+	if x != nil {
+		return x.Replica
+	}
+	return nil
+}
+
+func (x *ReplicaState) GetHost() *HostState {
+	if x != nil {
+		return x.Host
+	}
+	return nil
+}
+
+func (x *ReplicaState) GetReplicating() bool {
+	if x != nil {
+		return x.Replicating
+	}
+	return false
+}
+
+func (x *ReplicaState) GetBehind() uint64 {
+	if x != nil && x.Behind != nil {
+		return *x.Behind
+	}
+	return 0
+}
+
+func (x *ReplicaState) GetLag() *durationpb.Duration {
+	if x != nil {
+		return x.Lag
+	}
+	return nil
+}
+
+func (x *ReplicaState) GetUsable() bool {
+	if x != nil {
+		return x.Usable
+	}
+	return false
+}
+
+func (x *ReplicaState) GetBlocked() *Precondition {
+	if x != nil {
+		return x.Blocked
+	}
+	return nil
+}
+
+// SetReplicaRequest adds or changes a replica.
+type SetReplicaRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The pair's name or id.
+	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
+	// The host, optionally its instance, and the options.
+	Replica *Replica `protobuf:"bytes,2,opt,name=replica,proto3" json:"replica,omitempty"`
+	// Refuse unless the pair has this revision; zero: any.
+	ExpectedRevision uint64 `protobuf:"varint,3,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
+	// The requester, recorded in the history.
+	By            string `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetReplicaRequest) Reset() {
+	*x = SetReplicaRequest{}
+	mi := &file_witness_v1_admin_proto_msgTypes[62]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetReplicaRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetReplicaRequest) ProtoMessage() {}
+
+func (x *SetReplicaRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[62]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetReplicaRequest.ProtoReflect.Descriptor instead.
+func (*SetReplicaRequest) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{62}
+}
+
+func (x *SetReplicaRequest) GetPair() string {
+	if x != nil {
+		return x.Pair
+	}
+	return ""
+}
+
+func (x *SetReplicaRequest) GetReplica() *Replica {
+	if x != nil {
+		return x.Replica
+	}
+	return nil
+}
+
+func (x *SetReplicaRequest) GetExpectedRevision() uint64 {
+	if x != nil {
+		return x.ExpectedRevision
+	}
+	return 0
+}
+
+func (x *SetReplicaRequest) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+// SetReplicaResponse returns the changed pair.
+type SetReplicaResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The pair.
+	Pair          *Pair `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetReplicaResponse) Reset() {
+	*x = SetReplicaResponse{}
+	mi := &file_witness_v1_admin_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetReplicaResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetReplicaResponse) ProtoMessage() {}
+
+func (x *SetReplicaResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetReplicaResponse.ProtoReflect.Descriptor instead.
+func (*SetReplicaResponse) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *SetReplicaResponse) GetPair() *Pair {
+	if x != nil {
+		return x.Pair
+	}
+	return nil
+}
+
+// RemoveReplicaRequest names a replica.
+type RemoveReplicaRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The pair's name or id.
+	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
+	// The replica's host.
+	Host string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
+	// Refuse unless the pair has this revision; zero: any.
+	ExpectedRevision uint64 `protobuf:"varint,3,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
+	// The requester, recorded in the history.
+	By            string `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveReplicaRequest) Reset() {
+	*x = RemoveReplicaRequest{}
+	mi := &file_witness_v1_admin_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveReplicaRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveReplicaRequest) ProtoMessage() {}
+
+func (x *RemoveReplicaRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveReplicaRequest.ProtoReflect.Descriptor instead.
+func (*RemoveReplicaRequest) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{64}
+}
+
+func (x *RemoveReplicaRequest) GetPair() string {
+	if x != nil {
+		return x.Pair
+	}
+	return ""
+}
+
+func (x *RemoveReplicaRequest) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *RemoveReplicaRequest) GetExpectedRevision() uint64 {
+	if x != nil {
+		return x.ExpectedRevision
+	}
+	return 0
+}
+
+func (x *RemoveReplicaRequest) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+// RemoveReplicaResponse returns the changed pair.
+type RemoveReplicaResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The pair.
+	Pair          *Pair `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveReplicaResponse) Reset() {
+	*x = RemoveReplicaResponse{}
+	mi := &file_witness_v1_admin_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveReplicaResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveReplicaResponse) ProtoMessage() {}
+
+func (x *RemoveReplicaResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveReplicaResponse.ProtoReflect.Descriptor instead.
+func (*RemoveReplicaResponse) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{65}
+}
+
+func (x *RemoveReplicaResponse) GetPair() *Pair {
+	if x != nil {
+		return x.Pair
+	}
+	return nil
+}
+
+// ExplainPromotionRequest names a replica.
+type ExplainPromotionRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The pair's name or id.
+	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
+	// The replica's host.
+	Target        string `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExplainPromotionRequest) Reset() {
+	*x = ExplainPromotionRequest{}
+	mi := &file_witness_v1_admin_proto_msgTypes[66]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExplainPromotionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExplainPromotionRequest) ProtoMessage() {}
+
+func (x *ExplainPromotionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[66]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExplainPromotionRequest.ProtoReflect.Descriptor instead.
+func (*ExplainPromotionRequest) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{66}
+}
+
+func (x *ExplainPromotionRequest) GetPair() string {
+	if x != nil {
+		return x.Pair
+	}
+	return ""
+}
+
+func (x *ExplainPromotionRequest) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
+}
+
+// ExplainPromotionResponse describes the promotion of a replica.
+type ExplainPromotionResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The pair.
+	Pair *Pair `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
+	// The new mirror.
+	Mirror string `protobuf:"bytes,2,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	// A replica that has more than the target; empty: none.
+	Further string `protobuf:"bytes,3,opt,name=further,proto3" json:"further,omitempty"`
+	// The hosts that must be confirmed to be off, unless a fencing command cuts them off.
+	Unreachable []string `protobuf:"bytes,4,rep,name=unreachable,proto3" json:"unreachable,omitempty"`
+	// The least time span of commits that would be lost.
+	Loss *durationpb.Duration `protobuf:"bytes,5,opt,name=loss,proto3" json:"loss,omitempty"`
+	// The least loss in the units of EngineState.position.
+	Log uint64 `protobuf:"varint,6,opt,name=log,proto3" json:"log,omitempty"`
+	// The longest time span of commits that would be lost; absent: there is no bound.
+	LossLimit *durationpb.Duration `protobuf:"bytes,7,opt,name=loss_limit,json=lossLimit,proto3" json:"loss_limit,omitempty"`
+	// Why the promotion would be refused even with every confirmation; absent: it would not.
+	Blocked       *Precondition `protobuf:"bytes,8,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExplainPromotionResponse) Reset() {
+	*x = ExplainPromotionResponse{}
+	mi := &file_witness_v1_admin_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExplainPromotionResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExplainPromotionResponse) ProtoMessage() {}
+
+func (x *ExplainPromotionResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExplainPromotionResponse.ProtoReflect.Descriptor instead.
+func (*ExplainPromotionResponse) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{67}
+}
+
+func (x *ExplainPromotionResponse) GetPair() *Pair {
+	if x != nil {
+		return x.Pair
+	}
+	return nil
+}
+
+func (x *ExplainPromotionResponse) GetMirror() string {
+	if x != nil {
+		return x.Mirror
+	}
+	return ""
+}
+
+func (x *ExplainPromotionResponse) GetFurther() string {
+	if x != nil {
+		return x.Further
+	}
+	return ""
+}
+
+func (x *ExplainPromotionResponse) GetUnreachable() []string {
+	if x != nil {
+		return x.Unreachable
+	}
+	return nil
+}
+
+func (x *ExplainPromotionResponse) GetLoss() *durationpb.Duration {
+	if x != nil {
+		return x.Loss
+	}
+	return nil
+}
+
+func (x *ExplainPromotionResponse) GetLog() uint64 {
+	if x != nil {
+		return x.Log
+	}
+	return 0
+}
+
+func (x *ExplainPromotionResponse) GetLossLimit() *durationpb.Duration {
+	if x != nil {
+		return x.LossLimit
+	}
+	return nil
+}
+
+func (x *ExplainPromotionResponse) GetBlocked() *Precondition {
+	if x != nil {
+		return x.Blocked
+	}
+	return nil
+}
+
+// PromoteReplicaRequest forces the promotion of a replica.
+type PromoteReplicaRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The pair's name or id.
+	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
+	// The replica's host.
+	Target string `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"`
+	// The pair's current epoch; required.
+	ExpectedEpoch uint64 `protobuf:"varint,3,opt,name=expected_epoch,json=expectedEpoch,proto3" json:"expected_epoch,omitempty"`
+	// The operator accepts that commits may be lost; required.
+	AcceptLoss bool `protobuf:"varint,4,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
+	// The hosts that the operator confirms to be off.
+	HostsOff []string `protobuf:"bytes,5,rep,name=hosts_off,json=hostsOff,proto3" json:"hosts_off,omitempty"`
+	// Refuse unless the pair has this revision; zero: any.
+	ExpectedRevision uint64 `protobuf:"varint,6,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
+	// The requester, recorded in the history.
+	By string `protobuf:"bytes,7,opt,name=by,proto3" json:"by,omitempty"`
+	// The reason, recorded in the history.
+	Reason        string `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PromoteReplicaRequest) Reset() {
+	*x = PromoteReplicaRequest{}
+	mi := &file_witness_v1_admin_proto_msgTypes[68]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PromoteReplicaRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PromoteReplicaRequest) ProtoMessage() {}
+
+func (x *PromoteReplicaRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[68]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PromoteReplicaRequest.ProtoReflect.Descriptor instead.
+func (*PromoteReplicaRequest) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{68}
+}
+
+func (x *PromoteReplicaRequest) GetPair() string {
+	if x != nil {
+		return x.Pair
+	}
+	return ""
+}
+
+func (x *PromoteReplicaRequest) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
+}
+
+func (x *PromoteReplicaRequest) GetExpectedEpoch() uint64 {
+	if x != nil {
+		return x.ExpectedEpoch
+	}
+	return 0
+}
+
+func (x *PromoteReplicaRequest) GetAcceptLoss() bool {
+	if x != nil {
+		return x.AcceptLoss
+	}
+	return false
+}
+
+func (x *PromoteReplicaRequest) GetHostsOff() []string {
+	if x != nil {
+		return x.HostsOff
+	}
+	return nil
+}
+
+func (x *PromoteReplicaRequest) GetExpectedRevision() uint64 {
+	if x != nil {
+		return x.ExpectedRevision
+	}
+	return 0
+}
+
+func (x *PromoteReplicaRequest) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *PromoteReplicaRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+// PromoteReplicaResponse confirms that the promotion has begun.
+type PromoteReplicaResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The procedure's id.
+	Procedure string `protobuf:"bytes,1,opt,name=procedure,proto3" json:"procedure,omitempty"`
+	// The pair.
+	Pair          *Pair `protobuf:"bytes,2,opt,name=pair,proto3" json:"pair,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PromoteReplicaResponse) Reset() {
+	*x = PromoteReplicaResponse{}
+	mi := &file_witness_v1_admin_proto_msgTypes[69]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PromoteReplicaResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PromoteReplicaResponse) ProtoMessage() {}
+
+func (x *PromoteReplicaResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[69]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PromoteReplicaResponse.ProtoReflect.Descriptor instead.
+func (*PromoteReplicaResponse) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{69}
+}
+
+func (x *PromoteReplicaResponse) GetProcedure() string {
+	if x != nil {
+		return x.Procedure
+	}
+	return ""
+}
+
+func (x *PromoteReplicaResponse) GetPair() *Pair {
+	if x != nil {
+		return x.Pair
+	}
+	return nil
+}
+
 var File_witness_v1_admin_proto protoreflect.FileDescriptor
 
 const file_witness_v1_admin_proto_rawDesc = "" +
@@ -4681,8 +5428,7 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05stale\x18\x05 \x01(\bR\x05stale\x12+\n" +
 	"\x03age\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12*\n" +
-	"\x02at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\xc3\n" +
-	"\n" +
+	"\x02at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\x92\r\n" +
 	"\x04Pair\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12'\n" +
@@ -4719,7 +5465,15 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"drill_done\x18  \x01(\bR\tdrillDone\x125\n" +
 	"\n" +
-	"next_fault\x18! \x01(\v2\x16.witness.v1.PredictionR\tnextFault\"\xaa\x01\n" +
+	"next_fault\x18! \x01(\v2\x16.witness.v1.PredictionR\tnextFault\x124\n" +
+	"\breplicas\x18\" \x03(\v2\x18.witness.v1.ReplicaStateR\breplicas\x12!\n" +
+	"\fsite_standby\x18# \x01(\tR\vsiteStandby\x12.\n" +
+	"\x13site_failover_ready\x18$ \x01(\bR\x11siteFailoverReady\x12L\n" +
+	"\x15site_failover_blocked\x18% \x01(\v2\x18.witness.v1.PreconditionR\x13siteFailoverBlocked\x12\x1d\n" +
+	"\n" +
+	"next_spare\x18& \x01(\tR\tnextSpare\x124\n" +
+	"\bspare_in\x18' \x01(\v2\x19.google.protobuf.DurationR\aspareIn\x12!\n" +
+	"\fcommits_wait\x18( \x01(\bR\vcommitsWait\"\xaa\x01\n" +
 	"\bEstimate\x121\n" +
 	"\x06outage\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06outage\x12\x1f\n" +
 	"\voutage_open\x18\x02 \x01(\tR\n" +
@@ -4889,7 +5643,7 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x11expected_revision\x18\x06 \x01(\x04R\x10expectedRevision\x12\x0e\n" +
 	"\x02by\x18\a \x01(\tR\x02by\"9\n" +
 	"\x11ConfigureResponse\x12$\n" +
-	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\"\xe7\x01\n" +
+	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\"\x81\x02\n" +
 	"\x0eRestartRequest\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x1c\n" +
 	"\tinterrupt\x18\x02 \x01(\bR\tinterrupt\x12+\n" +
@@ -4897,7 +5651,8 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x0eexpected_epoch\x18\x04 \x01(\x04R\rexpectedEpoch\x12\x0e\n" +
 	"\x02by\x18\x05 \x01(\tR\x02by\x12\x16\n" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\x12'\n" +
-	"\x0faccept_warnings\x18\a \x01(\bR\x0eacceptWarnings\"U\n" +
+	"\x0faccept_warnings\x18\a \x01(\bR\x0eacceptWarnings\x12\x18\n" +
+	"\areplica\x18\b \x01(\tR\areplica\"U\n" +
 	"\x0fRestartResponse\x12$\n" +
 	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\x12\x1c\n" +
 	"\tprocedure\x18\x02 \x01(\tR\tprocedure\"\xba\x01\n" +
@@ -4906,9 +5661,10 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x06member\x18\x02 \x01(\v2\x12.witness.v1.MemberR\x06member\x12+\n" +
 	"\x11expected_revision\x18\x03 \x01(\x04R\x10expectedRevision\x12%\n" +
 	"\x0eexpected_epoch\x18\x04 \x01(\x04R\rexpectedEpoch\x12\x0e\n" +
-	"\x02by\x18\x05 \x01(\tR\x02by\"=\n" +
+	"\x02by\x18\x05 \x01(\tR\x02by\"[\n" +
 	"\x15ReplaceMirrorResponse\x12$\n" +
-	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\"\xbe\x01\n" +
+	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\x12\x1c\n" +
+	"\tprocedure\x18\x02 \x01(\tR\tprocedure\"\xbe\x01\n" +
 	"\x11RemovePairRequest\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x19\n" +
 	"\bhost_off\x18\x02 \x01(\tR\ahostOff\x12+\n" +
@@ -5005,14 +5761,63 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x13WatchEventsResponse\x12)\n" +
 	"\x06events\x18\x01 \x03(\v2\x11.witness.v1.EventR\x06events\x12\x16\n" +
 	"\x06missed\x18\x02 \x01(\bR\x06missed\x12\x18\n" +
-	"\athrough\x18\x03 \x01(\x04R\athrough*^\n" +
+	"\athrough\x18\x03 \x01(\x04R\athrough\"\xab\x02\n" +
+	"\fReplicaState\x12-\n" +
+	"\areplica\x18\x01 \x01(\v2\x13.witness.v1.ReplicaR\areplica\x12)\n" +
+	"\x04host\x18\x02 \x01(\v2\x15.witness.v1.HostStateR\x04host\x12 \n" +
+	"\vreplicating\x18\x03 \x01(\bR\vreplicating\x12\x1b\n" +
+	"\x06behind\x18\x04 \x01(\x04H\x00R\x06behind\x88\x01\x01\x12+\n" +
+	"\x03lag\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x03lag\x12\x16\n" +
+	"\x06usable\x18\x06 \x01(\bR\x06usable\x122\n" +
+	"\ablocked\x18\a \x01(\v2\x18.witness.v1.PreconditionR\ablockedB\t\n" +
+	"\a_behind\"\x93\x01\n" +
+	"\x11SetReplicaRequest\x12\x12\n" +
+	"\x04pair\x18\x01 \x01(\tR\x04pair\x12-\n" +
+	"\areplica\x18\x02 \x01(\v2\x13.witness.v1.ReplicaR\areplica\x12+\n" +
+	"\x11expected_revision\x18\x03 \x01(\x04R\x10expectedRevision\x12\x0e\n" +
+	"\x02by\x18\x04 \x01(\tR\x02by\":\n" +
+	"\x12SetReplicaResponse\x12$\n" +
+	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\"{\n" +
+	"\x14RemoveReplicaRequest\x12\x12\n" +
+	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x12\n" +
+	"\x04host\x18\x02 \x01(\tR\x04host\x12+\n" +
+	"\x11expected_revision\x18\x03 \x01(\x04R\x10expectedRevision\x12\x0e\n" +
+	"\x02by\x18\x04 \x01(\tR\x02by\"=\n" +
+	"\x15RemoveReplicaResponse\x12$\n" +
+	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\"E\n" +
+	"\x17ExplainPromotionRequest\x12\x12\n" +
+	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x16\n" +
+	"\x06target\x18\x02 \x01(\tR\x06target\"\xc3\x02\n" +
+	"\x18ExplainPromotionResponse\x12$\n" +
+	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\x12\x16\n" +
+	"\x06mirror\x18\x02 \x01(\tR\x06mirror\x12\x18\n" +
+	"\afurther\x18\x03 \x01(\tR\afurther\x12 \n" +
+	"\vunreachable\x18\x04 \x03(\tR\vunreachable\x12-\n" +
+	"\x04loss\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x04loss\x12\x10\n" +
+	"\x03log\x18\x06 \x01(\x04R\x03log\x128\n" +
+	"\n" +
+	"loss_limit\x18\a \x01(\v2\x19.google.protobuf.DurationR\tlossLimit\x122\n" +
+	"\ablocked\x18\b \x01(\v2\x18.witness.v1.PreconditionR\ablocked\"\xfd\x01\n" +
+	"\x15PromoteReplicaRequest\x12\x12\n" +
+	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x16\n" +
+	"\x06target\x18\x02 \x01(\tR\x06target\x12%\n" +
+	"\x0eexpected_epoch\x18\x03 \x01(\x04R\rexpectedEpoch\x12\x1f\n" +
+	"\vaccept_loss\x18\x04 \x01(\bR\n" +
+	"acceptLoss\x12\x1b\n" +
+	"\thosts_off\x18\x05 \x03(\tR\bhostsOff\x12+\n" +
+	"\x11expected_revision\x18\x06 \x01(\x04R\x10expectedRevision\x12\x0e\n" +
+	"\x02by\x18\a \x01(\tR\x02by\x12\x16\n" +
+	"\x06reason\x18\b \x01(\tR\x06reason\"\\\n" +
+	"\x16PromoteReplicaResponse\x12\x1c\n" +
+	"\tprocedure\x18\x01 \x01(\tR\tprocedure\x12$\n" +
+	"\x04pair\x18\x02 \x01(\v2\x10.witness.v1.PairR\x04pair*^\n" +
 	"\x04Fate\x12\x14\n" +
 	"\x10FATE_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tFATE_DOWN\x10\x01\x12\x10\n" +
 	"\fFATE_UNKNOWN\x10\x02\x12\x0e\n" +
 	"\n" +
 	"FATE_MOVES\x10\x03\x12\x0f\n" +
-	"\vFATE_SERVES\x10\x042\xff\x11\n" +
+	"\vFATE_SERVES\x10\x042\xda\x14\n" +
 	"\fAdminService\x12K\n" +
 	"\n" +
 	"CreatePair\x12\x1d.witness.v1.CreatePairRequest\x1a\x1e.witness.v1.CreatePairResponse\x12B\n" +
@@ -5031,6 +5836,11 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\tConfigure\x12\x1c.witness.v1.ConfigureRequest\x1a\x1d.witness.v1.ConfigureResponse\x12B\n" +
 	"\aRestart\x12\x1a.witness.v1.RestartRequest\x1a\x1b.witness.v1.RestartResponse\x12T\n" +
 	"\rReplaceMirror\x12 .witness.v1.ReplaceMirrorRequest\x1a!.witness.v1.ReplaceMirrorResponse\x12K\n" +
+	"\n" +
+	"SetReplica\x12\x1d.witness.v1.SetReplicaRequest\x1a\x1e.witness.v1.SetReplicaResponse\x12T\n" +
+	"\rRemoveReplica\x12 .witness.v1.RemoveReplicaRequest\x1a!.witness.v1.RemoveReplicaResponse\x12]\n" +
+	"\x10ExplainPromotion\x12#.witness.v1.ExplainPromotionRequest\x1a$.witness.v1.ExplainPromotionResponse\x12W\n" +
+	"\x0ePromoteReplica\x12!.witness.v1.PromoteReplicaRequest\x1a\".witness.v1.PromoteReplicaResponse\x12K\n" +
 	"\n" +
 	"RemovePair\x12\x1d.witness.v1.RemovePairRequest\x1a\x1e.witness.v1.RemovePairResponse\x12H\n" +
 	"\tSetLabels\x12\x1c.witness.v1.SetLabelsRequest\x1a\x1d.witness.v1.SetLabelsResponse\x12H\n" +
@@ -5067,250 +5877,283 @@ func file_witness_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_witness_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_witness_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
+var file_witness_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
 var file_witness_v1_admin_proto_goTypes = []any{
-	(Fate)(0),                       // 0: witness.v1.Fate
-	(*AsOf)(nil),                    // 1: witness.v1.AsOf
-	(*Pair)(nil),                    // 2: witness.v1.Pair
-	(*Estimate)(nil),                // 3: witness.v1.Estimate
-	(*Cost)(nil),                    // 4: witness.v1.Cost
-	(*SetLabelsRequest)(nil),        // 5: witness.v1.SetLabelsRequest
-	(*SetLabelsResponse)(nil),       // 6: witness.v1.SetLabelsResponse
-	(*PauseNote)(nil),               // 7: witness.v1.PauseNote
-	(*HostState)(nil),               // 8: witness.v1.HostState
-	(*DuplicateHost)(nil),           // 9: witness.v1.DuplicateHost
-	(*Arrival)(nil),                 // 10: witness.v1.Arrival
-	(*CreatePairRequest)(nil),       // 11: witness.v1.CreatePairRequest
-	(*CreatePairResponse)(nil),      // 12: witness.v1.CreatePairResponse
-	(*GetPairRequest)(nil),          // 13: witness.v1.GetPairRequest
-	(*GetPairResponse)(nil),         // 14: witness.v1.GetPairResponse
-	(*ListPairsRequest)(nil),        // 15: witness.v1.ListPairsRequest
-	(*ListPairsResponse)(nil),       // 16: witness.v1.ListPairsResponse
-	(*WatchPairsRequest)(nil),       // 17: witness.v1.WatchPairsRequest
-	(*WatchPairsResponse)(nil),      // 18: witness.v1.WatchPairsResponse
-	(*ExplainPairRequest)(nil),      // 19: witness.v1.ExplainPairRequest
-	(*ExplainPairResponse)(nil),     // 20: witness.v1.ExplainPairResponse
-	(*Verdict)(nil),                 // 21: witness.v1.Verdict
-	(*Precondition)(nil),            // 22: witness.v1.Precondition
-	(*ListPredictionsRequest)(nil),  // 23: witness.v1.ListPredictionsRequest
-	(*ListPredictionsResponse)(nil), // 24: witness.v1.ListPredictionsResponse
-	(*Prediction)(nil),              // 25: witness.v1.Prediction
-	(*SwitchoverRequest)(nil),       // 26: witness.v1.SwitchoverRequest
-	(*SwitchoverResponse)(nil),      // 27: witness.v1.SwitchoverResponse
-	(*ForceFailoverRequest)(nil),    // 28: witness.v1.ForceFailoverRequest
-	(*ForceFailoverResponse)(nil),   // 29: witness.v1.ForceFailoverResponse
-	(*PauseRequest)(nil),            // 30: witness.v1.PauseRequest
-	(*PauseResponse)(nil),           // 31: witness.v1.PauseResponse
-	(*ResumeRequest)(nil),           // 32: witness.v1.ResumeRequest
-	(*ResumeResponse)(nil),          // 33: witness.v1.ResumeResponse
-	(*SetPolicyRequest)(nil),        // 34: witness.v1.SetPolicyRequest
-	(*SetPolicyResponse)(nil),       // 35: witness.v1.SetPolicyResponse
-	(*ConfigureRequest)(nil),        // 36: witness.v1.ConfigureRequest
-	(*ConfigureResponse)(nil),       // 37: witness.v1.ConfigureResponse
-	(*RestartRequest)(nil),          // 38: witness.v1.RestartRequest
-	(*RestartResponse)(nil),         // 39: witness.v1.RestartResponse
-	(*ReplaceMirrorRequest)(nil),    // 40: witness.v1.ReplaceMirrorRequest
-	(*ReplaceMirrorResponse)(nil),   // 41: witness.v1.ReplaceMirrorResponse
-	(*RemovePairRequest)(nil),       // 42: witness.v1.RemovePairRequest
-	(*RemovePairResponse)(nil),      // 43: witness.v1.RemovePairResponse
-	(*AdoptPairRequest)(nil),        // 44: witness.v1.AdoptPairRequest
-	(*AdoptPairResponse)(nil),       // 45: witness.v1.AdoptPairResponse
-	(*ExplainDrillRequest)(nil),     // 46: witness.v1.ExplainDrillRequest
-	(*ExplainDrillResponse)(nil),    // 47: witness.v1.ExplainDrillResponse
-	(*StartDrillRequest)(nil),       // 48: witness.v1.StartDrillRequest
-	(*StartDrillResponse)(nil),      // 49: witness.v1.StartDrillResponse
-	(*StopDrillRequest)(nil),        // 50: witness.v1.StopDrillRequest
-	(*StopDrillResponse)(nil),       // 51: witness.v1.StopDrillResponse
-	(*GetProcedureRequest)(nil),     // 52: witness.v1.GetProcedureRequest
-	(*GetProcedureResponse)(nil),    // 53: witness.v1.GetProcedureResponse
-	(*WatchProcedureRequest)(nil),   // 54: witness.v1.WatchProcedureRequest
-	(*WatchProcedureResponse)(nil),  // 55: witness.v1.WatchProcedureResponse
-	(*ProcedureState)(nil),          // 56: witness.v1.ProcedureState
-	(*Event)(nil),                   // 57: witness.v1.Event
-	(*ListEventsRequest)(nil),       // 58: witness.v1.ListEventsRequest
-	(*ListEventsResponse)(nil),      // 59: witness.v1.ListEventsResponse
-	(*WatchEventsRequest)(nil),      // 60: witness.v1.WatchEventsRequest
-	(*WatchEventsResponse)(nil),     // 61: witness.v1.WatchEventsResponse
-	(*durationpb.Duration)(nil),     // 62: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),   // 63: google.protobuf.Timestamp
-	(Stage)(0),                      // 64: witness.v1.Stage
-	(*Member)(nil),                  // 65: witness.v1.Member
-	(Right)(0),                      // 66: witness.v1.Right
-	(Mode)(0),                       // 67: witness.v1.Mode
-	(*Policy)(nil),                  // 68: witness.v1.Policy
-	(*Procedure)(nil),               // 69: witness.v1.Procedure
-	(*Outcome)(nil),                 // 70: witness.v1.Outcome
-	(*Shared)(nil),                  // 71: witness.v1.Shared
-	(*HostDrain)(nil),               // 72: witness.v1.HostDrain
-	(*Drill)(nil),                   // 73: witness.v1.Drill
-	(ProcedureKind)(0),              // 74: witness.v1.ProcedureKind
-	(*PairReport)(nil),              // 75: witness.v1.PairReport
-	(*Hello)(nil),                   // 76: witness.v1.Hello
-	(*GetStatusResponse)(nil),       // 77: witness.v1.GetStatusResponse
-	(*Setting)(nil),                 // 78: witness.v1.Setting
-	(DrillDegree)(0),                // 79: witness.v1.DrillDegree
-	(*ExplainCampaignRequest)(nil),  // 80: witness.v1.ExplainCampaignRequest
-	(*StartCampaignRequest)(nil),    // 81: witness.v1.StartCampaignRequest
-	(*StopCampaignRequest)(nil),     // 82: witness.v1.StopCampaignRequest
-	(*ListCampaignsRequest)(nil),    // 83: witness.v1.ListCampaignsRequest
-	(*WatchCampaignRequest)(nil),    // 84: witness.v1.WatchCampaignRequest
-	(*ExplainCampaignResponse)(nil), // 85: witness.v1.ExplainCampaignResponse
-	(*StartCampaignResponse)(nil),   // 86: witness.v1.StartCampaignResponse
-	(*StopCampaignResponse)(nil),    // 87: witness.v1.StopCampaignResponse
-	(*ListCampaignsResponse)(nil),   // 88: witness.v1.ListCampaignsResponse
-	(*WatchCampaignResponse)(nil),   // 89: witness.v1.WatchCampaignResponse
+	(Fate)(0),                        // 0: witness.v1.Fate
+	(*AsOf)(nil),                     // 1: witness.v1.AsOf
+	(*Pair)(nil),                     // 2: witness.v1.Pair
+	(*Estimate)(nil),                 // 3: witness.v1.Estimate
+	(*Cost)(nil),                     // 4: witness.v1.Cost
+	(*SetLabelsRequest)(nil),         // 5: witness.v1.SetLabelsRequest
+	(*SetLabelsResponse)(nil),        // 6: witness.v1.SetLabelsResponse
+	(*PauseNote)(nil),                // 7: witness.v1.PauseNote
+	(*HostState)(nil),                // 8: witness.v1.HostState
+	(*DuplicateHost)(nil),            // 9: witness.v1.DuplicateHost
+	(*Arrival)(nil),                  // 10: witness.v1.Arrival
+	(*CreatePairRequest)(nil),        // 11: witness.v1.CreatePairRequest
+	(*CreatePairResponse)(nil),       // 12: witness.v1.CreatePairResponse
+	(*GetPairRequest)(nil),           // 13: witness.v1.GetPairRequest
+	(*GetPairResponse)(nil),          // 14: witness.v1.GetPairResponse
+	(*ListPairsRequest)(nil),         // 15: witness.v1.ListPairsRequest
+	(*ListPairsResponse)(nil),        // 16: witness.v1.ListPairsResponse
+	(*WatchPairsRequest)(nil),        // 17: witness.v1.WatchPairsRequest
+	(*WatchPairsResponse)(nil),       // 18: witness.v1.WatchPairsResponse
+	(*ExplainPairRequest)(nil),       // 19: witness.v1.ExplainPairRequest
+	(*ExplainPairResponse)(nil),      // 20: witness.v1.ExplainPairResponse
+	(*Verdict)(nil),                  // 21: witness.v1.Verdict
+	(*Precondition)(nil),             // 22: witness.v1.Precondition
+	(*ListPredictionsRequest)(nil),   // 23: witness.v1.ListPredictionsRequest
+	(*ListPredictionsResponse)(nil),  // 24: witness.v1.ListPredictionsResponse
+	(*Prediction)(nil),               // 25: witness.v1.Prediction
+	(*SwitchoverRequest)(nil),        // 26: witness.v1.SwitchoverRequest
+	(*SwitchoverResponse)(nil),       // 27: witness.v1.SwitchoverResponse
+	(*ForceFailoverRequest)(nil),     // 28: witness.v1.ForceFailoverRequest
+	(*ForceFailoverResponse)(nil),    // 29: witness.v1.ForceFailoverResponse
+	(*PauseRequest)(nil),             // 30: witness.v1.PauseRequest
+	(*PauseResponse)(nil),            // 31: witness.v1.PauseResponse
+	(*ResumeRequest)(nil),            // 32: witness.v1.ResumeRequest
+	(*ResumeResponse)(nil),           // 33: witness.v1.ResumeResponse
+	(*SetPolicyRequest)(nil),         // 34: witness.v1.SetPolicyRequest
+	(*SetPolicyResponse)(nil),        // 35: witness.v1.SetPolicyResponse
+	(*ConfigureRequest)(nil),         // 36: witness.v1.ConfigureRequest
+	(*ConfigureResponse)(nil),        // 37: witness.v1.ConfigureResponse
+	(*RestartRequest)(nil),           // 38: witness.v1.RestartRequest
+	(*RestartResponse)(nil),          // 39: witness.v1.RestartResponse
+	(*ReplaceMirrorRequest)(nil),     // 40: witness.v1.ReplaceMirrorRequest
+	(*ReplaceMirrorResponse)(nil),    // 41: witness.v1.ReplaceMirrorResponse
+	(*RemovePairRequest)(nil),        // 42: witness.v1.RemovePairRequest
+	(*RemovePairResponse)(nil),       // 43: witness.v1.RemovePairResponse
+	(*AdoptPairRequest)(nil),         // 44: witness.v1.AdoptPairRequest
+	(*AdoptPairResponse)(nil),        // 45: witness.v1.AdoptPairResponse
+	(*ExplainDrillRequest)(nil),      // 46: witness.v1.ExplainDrillRequest
+	(*ExplainDrillResponse)(nil),     // 47: witness.v1.ExplainDrillResponse
+	(*StartDrillRequest)(nil),        // 48: witness.v1.StartDrillRequest
+	(*StartDrillResponse)(nil),       // 49: witness.v1.StartDrillResponse
+	(*StopDrillRequest)(nil),         // 50: witness.v1.StopDrillRequest
+	(*StopDrillResponse)(nil),        // 51: witness.v1.StopDrillResponse
+	(*GetProcedureRequest)(nil),      // 52: witness.v1.GetProcedureRequest
+	(*GetProcedureResponse)(nil),     // 53: witness.v1.GetProcedureResponse
+	(*WatchProcedureRequest)(nil),    // 54: witness.v1.WatchProcedureRequest
+	(*WatchProcedureResponse)(nil),   // 55: witness.v1.WatchProcedureResponse
+	(*ProcedureState)(nil),           // 56: witness.v1.ProcedureState
+	(*Event)(nil),                    // 57: witness.v1.Event
+	(*ListEventsRequest)(nil),        // 58: witness.v1.ListEventsRequest
+	(*ListEventsResponse)(nil),       // 59: witness.v1.ListEventsResponse
+	(*WatchEventsRequest)(nil),       // 60: witness.v1.WatchEventsRequest
+	(*WatchEventsResponse)(nil),      // 61: witness.v1.WatchEventsResponse
+	(*ReplicaState)(nil),             // 62: witness.v1.ReplicaState
+	(*SetReplicaRequest)(nil),        // 63: witness.v1.SetReplicaRequest
+	(*SetReplicaResponse)(nil),       // 64: witness.v1.SetReplicaResponse
+	(*RemoveReplicaRequest)(nil),     // 65: witness.v1.RemoveReplicaRequest
+	(*RemoveReplicaResponse)(nil),    // 66: witness.v1.RemoveReplicaResponse
+	(*ExplainPromotionRequest)(nil),  // 67: witness.v1.ExplainPromotionRequest
+	(*ExplainPromotionResponse)(nil), // 68: witness.v1.ExplainPromotionResponse
+	(*PromoteReplicaRequest)(nil),    // 69: witness.v1.PromoteReplicaRequest
+	(*PromoteReplicaResponse)(nil),   // 70: witness.v1.PromoteReplicaResponse
+	(*durationpb.Duration)(nil),      // 71: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),    // 72: google.protobuf.Timestamp
+	(Stage)(0),                       // 73: witness.v1.Stage
+	(*Member)(nil),                   // 74: witness.v1.Member
+	(Right)(0),                       // 75: witness.v1.Right
+	(Mode)(0),                        // 76: witness.v1.Mode
+	(*Policy)(nil),                   // 77: witness.v1.Policy
+	(*Procedure)(nil),                // 78: witness.v1.Procedure
+	(*Outcome)(nil),                  // 79: witness.v1.Outcome
+	(*Shared)(nil),                   // 80: witness.v1.Shared
+	(*HostDrain)(nil),                // 81: witness.v1.HostDrain
+	(*Drill)(nil),                    // 82: witness.v1.Drill
+	(ProcedureKind)(0),               // 83: witness.v1.ProcedureKind
+	(*PairReport)(nil),               // 84: witness.v1.PairReport
+	(*Hello)(nil),                    // 85: witness.v1.Hello
+	(*GetStatusResponse)(nil),        // 86: witness.v1.GetStatusResponse
+	(*Setting)(nil),                  // 87: witness.v1.Setting
+	(DrillDegree)(0),                 // 88: witness.v1.DrillDegree
+	(*Replica)(nil),                  // 89: witness.v1.Replica
+	(*ExplainCampaignRequest)(nil),   // 90: witness.v1.ExplainCampaignRequest
+	(*StartCampaignRequest)(nil),     // 91: witness.v1.StartCampaignRequest
+	(*StopCampaignRequest)(nil),      // 92: witness.v1.StopCampaignRequest
+	(*ListCampaignsRequest)(nil),     // 93: witness.v1.ListCampaignsRequest
+	(*WatchCampaignRequest)(nil),     // 94: witness.v1.WatchCampaignRequest
+	(*ExplainCampaignResponse)(nil),  // 95: witness.v1.ExplainCampaignResponse
+	(*StartCampaignResponse)(nil),    // 96: witness.v1.StartCampaignResponse
+	(*StopCampaignResponse)(nil),     // 97: witness.v1.StopCampaignResponse
+	(*ListCampaignsResponse)(nil),    // 98: witness.v1.ListCampaignsResponse
+	(*WatchCampaignResponse)(nil),    // 99: witness.v1.WatchCampaignResponse
 }
 var file_witness_v1_admin_proto_depIdxs = []int32{
-	62,  // 0: witness.v1.AsOf.age:type_name -> google.protobuf.Duration
-	63,  // 1: witness.v1.AsOf.at:type_name -> google.protobuf.Timestamp
-	64,  // 2: witness.v1.Pair.stage:type_name -> witness.v1.Stage
-	65,  // 3: witness.v1.Pair.members:type_name -> witness.v1.Member
-	66,  // 4: witness.v1.Pair.right:type_name -> witness.v1.Right
-	67,  // 5: witness.v1.Pair.mode:type_name -> witness.v1.Mode
+	71,  // 0: witness.v1.AsOf.age:type_name -> google.protobuf.Duration
+	72,  // 1: witness.v1.AsOf.at:type_name -> google.protobuf.Timestamp
+	73,  // 2: witness.v1.Pair.stage:type_name -> witness.v1.Stage
+	74,  // 3: witness.v1.Pair.members:type_name -> witness.v1.Member
+	75,  // 4: witness.v1.Pair.right:type_name -> witness.v1.Right
+	76,  // 5: witness.v1.Pair.mode:type_name -> witness.v1.Mode
 	7,   // 6: witness.v1.Pair.pause:type_name -> witness.v1.PauseNote
-	68,  // 7: witness.v1.Pair.policy:type_name -> witness.v1.Policy
-	62,  // 8: witness.v1.Pair.longest_lease:type_name -> google.protobuf.Duration
-	69,  // 9: witness.v1.Pair.procedure:type_name -> witness.v1.Procedure
-	70,  // 10: witness.v1.Pair.last:type_name -> witness.v1.Outcome
-	63,  // 11: witness.v1.Pair.changed:type_name -> google.protobuf.Timestamp
-	63,  // 12: witness.v1.Pair.epoch_changed:type_name -> google.protobuf.Timestamp
+	77,  // 7: witness.v1.Pair.policy:type_name -> witness.v1.Policy
+	71,  // 8: witness.v1.Pair.longest_lease:type_name -> google.protobuf.Duration
+	78,  // 9: witness.v1.Pair.procedure:type_name -> witness.v1.Procedure
+	79,  // 10: witness.v1.Pair.last:type_name -> witness.v1.Outcome
+	72,  // 11: witness.v1.Pair.changed:type_name -> google.protobuf.Timestamp
+	72,  // 12: witness.v1.Pair.epoch_changed:type_name -> google.protobuf.Timestamp
 	8,   // 13: witness.v1.Pair.hosts:type_name -> witness.v1.HostState
 	22,  // 14: witness.v1.Pair.failover_blocked:type_name -> witness.v1.Precondition
-	62,  // 15: witness.v1.Pair.lease_left:type_name -> google.protobuf.Duration
+	71,  // 15: witness.v1.Pair.lease_left:type_name -> google.protobuf.Duration
 	1,   // 16: witness.v1.Pair.as_of:type_name -> witness.v1.AsOf
-	71,  // 17: witness.v1.Pair.shared:type_name -> witness.v1.Shared
+	80,  // 17: witness.v1.Pair.shared:type_name -> witness.v1.Shared
 	3,   // 18: witness.v1.Pair.estimate:type_name -> witness.v1.Estimate
 	4,   // 19: witness.v1.Pair.cost:type_name -> witness.v1.Cost
-	72,  // 20: witness.v1.Pair.drained:type_name -> witness.v1.HostDrain
-	73,  // 21: witness.v1.Pair.drill:type_name -> witness.v1.Drill
-	63,  // 22: witness.v1.Pair.drilled:type_name -> google.protobuf.Timestamp
+	81,  // 20: witness.v1.Pair.drained:type_name -> witness.v1.HostDrain
+	82,  // 21: witness.v1.Pair.drill:type_name -> witness.v1.Drill
+	72,  // 22: witness.v1.Pair.drilled:type_name -> google.protobuf.Timestamp
 	25,  // 23: witness.v1.Pair.next_fault:type_name -> witness.v1.Prediction
-	62,  // 24: witness.v1.Estimate.outage:type_name -> google.protobuf.Duration
-	62,  // 25: witness.v1.Estimate.loss:type_name -> google.protobuf.Duration
-	74,  // 26: witness.v1.Cost.kind:type_name -> witness.v1.ProcedureKind
-	63,  // 27: witness.v1.Cost.at:type_name -> google.protobuf.Timestamp
-	62,  // 28: witness.v1.Cost.outage:type_name -> google.protobuf.Duration
-	62,  // 29: witness.v1.Cost.loss:type_name -> google.protobuf.Duration
-	2,   // 30: witness.v1.SetLabelsResponse.pair:type_name -> witness.v1.Pair
-	62,  // 31: witness.v1.HostState.age:type_name -> google.protobuf.Duration
-	75,  // 32: witness.v1.HostState.report:type_name -> witness.v1.PairReport
-	76,  // 33: witness.v1.HostState.agent:type_name -> witness.v1.Hello
-	10,  // 34: witness.v1.HostState.arrival:type_name -> witness.v1.Arrival
-	9,   // 35: witness.v1.HostState.duplicate:type_name -> witness.v1.DuplicateHost
-	63,  // 36: witness.v1.Arrival.certified:type_name -> google.protobuf.Timestamp
-	63,  // 37: witness.v1.Arrival.token_expires:type_name -> google.protobuf.Timestamp
-	65,  // 38: witness.v1.CreatePairRequest.members:type_name -> witness.v1.Member
-	67,  // 39: witness.v1.CreatePairRequest.mode:type_name -> witness.v1.Mode
-	68,  // 40: witness.v1.CreatePairRequest.policy:type_name -> witness.v1.Policy
-	2,   // 41: witness.v1.CreatePairResponse.pair:type_name -> witness.v1.Pair
-	2,   // 42: witness.v1.GetPairResponse.pair:type_name -> witness.v1.Pair
-	77,  // 43: witness.v1.GetPairResponse.witness:type_name -> witness.v1.GetStatusResponse
-	2,   // 44: witness.v1.ListPairsResponse.pairs:type_name -> witness.v1.Pair
-	1,   // 45: witness.v1.ListPairsResponse.as_of:type_name -> witness.v1.AsOf
-	2,   // 46: witness.v1.WatchPairsResponse.pairs:type_name -> witness.v1.Pair
-	1,   // 47: witness.v1.WatchPairsResponse.as_of:type_name -> witness.v1.AsOf
-	2,   // 48: witness.v1.ExplainPairResponse.pair:type_name -> witness.v1.Pair
-	21,  // 49: witness.v1.ExplainPairResponse.verdicts:type_name -> witness.v1.Verdict
-	22,  // 50: witness.v1.Verdict.preconditions:type_name -> witness.v1.Precondition
-	25,  // 51: witness.v1.ListPredictionsResponse.pairs:type_name -> witness.v1.Prediction
-	1,   // 52: witness.v1.ListPredictionsResponse.as_of:type_name -> witness.v1.AsOf
-	0,   // 53: witness.v1.Prediction.fate:type_name -> witness.v1.Fate
-	62,  // 54: witness.v1.Prediction.outage:type_name -> google.protobuf.Duration
-	2,   // 55: witness.v1.SwitchoverResponse.pair:type_name -> witness.v1.Pair
-	2,   // 56: witness.v1.ForceFailoverResponse.pair:type_name -> witness.v1.Pair
-	67,  // 57: witness.v1.PauseRequest.mode:type_name -> witness.v1.Mode
-	2,   // 58: witness.v1.PauseResponse.pair:type_name -> witness.v1.Pair
-	2,   // 59: witness.v1.ResumeResponse.pair:type_name -> witness.v1.Pair
-	68,  // 60: witness.v1.SetPolicyRequest.policy:type_name -> witness.v1.Policy
-	2,   // 61: witness.v1.SetPolicyResponse.pair:type_name -> witness.v1.Pair
-	78,  // 62: witness.v1.ConfigureRequest.set:type_name -> witness.v1.Setting
-	2,   // 63: witness.v1.ConfigureResponse.pair:type_name -> witness.v1.Pair
-	2,   // 64: witness.v1.RestartResponse.pair:type_name -> witness.v1.Pair
-	65,  // 65: witness.v1.ReplaceMirrorRequest.member:type_name -> witness.v1.Member
-	2,   // 66: witness.v1.ReplaceMirrorResponse.pair:type_name -> witness.v1.Pair
-	2,   // 67: witness.v1.RemovePairResponse.pair:type_name -> witness.v1.Pair
-	2,   // 68: witness.v1.AdoptPairResponse.pair:type_name -> witness.v1.Pair
-	79,  // 69: witness.v1.ExplainDrillRequest.degree:type_name -> witness.v1.DrillDegree
-	2,   // 70: witness.v1.ExplainDrillResponse.pair:type_name -> witness.v1.Pair
-	21,  // 71: witness.v1.ExplainDrillResponse.verdict:type_name -> witness.v1.Verdict
-	62,  // 72: witness.v1.ExplainDrillResponse.away:type_name -> google.protobuf.Duration
-	62,  // 73: witness.v1.ExplainDrillResponse.home:type_name -> google.protobuf.Duration
-	62,  // 74: witness.v1.ExplainDrillResponse.silence:type_name -> google.protobuf.Duration
-	79,  // 75: witness.v1.StartDrillRequest.degree:type_name -> witness.v1.DrillDegree
-	2,   // 76: witness.v1.StartDrillResponse.pair:type_name -> witness.v1.Pair
-	2,   // 77: witness.v1.StopDrillResponse.pair:type_name -> witness.v1.Pair
-	56,  // 78: witness.v1.GetProcedureResponse.state:type_name -> witness.v1.ProcedureState
-	56,  // 79: witness.v1.WatchProcedureResponse.state:type_name -> witness.v1.ProcedureState
-	69,  // 80: witness.v1.ProcedureState.procedure:type_name -> witness.v1.Procedure
-	70,  // 81: witness.v1.ProcedureState.outcome:type_name -> witness.v1.Outcome
-	1,   // 82: witness.v1.ProcedureState.as_of:type_name -> witness.v1.AsOf
-	63,  // 83: witness.v1.Event.at:type_name -> google.protobuf.Timestamp
-	57,  // 84: witness.v1.ListEventsResponse.events:type_name -> witness.v1.Event
-	1,   // 85: witness.v1.ListEventsResponse.as_of:type_name -> witness.v1.AsOf
-	57,  // 86: witness.v1.WatchEventsResponse.events:type_name -> witness.v1.Event
-	11,  // 87: witness.v1.AdminService.CreatePair:input_type -> witness.v1.CreatePairRequest
-	13,  // 88: witness.v1.AdminService.GetPair:input_type -> witness.v1.GetPairRequest
-	15,  // 89: witness.v1.AdminService.ListPairs:input_type -> witness.v1.ListPairsRequest
-	17,  // 90: witness.v1.AdminService.WatchPairs:input_type -> witness.v1.WatchPairsRequest
-	19,  // 91: witness.v1.AdminService.ExplainPair:input_type -> witness.v1.ExplainPairRequest
-	23,  // 92: witness.v1.AdminService.ListPredictions:input_type -> witness.v1.ListPredictionsRequest
-	26,  // 93: witness.v1.AdminService.Switchover:input_type -> witness.v1.SwitchoverRequest
-	28,  // 94: witness.v1.AdminService.ForceFailover:input_type -> witness.v1.ForceFailoverRequest
-	30,  // 95: witness.v1.AdminService.Pause:input_type -> witness.v1.PauseRequest
-	32,  // 96: witness.v1.AdminService.Resume:input_type -> witness.v1.ResumeRequest
-	34,  // 97: witness.v1.AdminService.SetPolicy:input_type -> witness.v1.SetPolicyRequest
-	36,  // 98: witness.v1.AdminService.Configure:input_type -> witness.v1.ConfigureRequest
-	38,  // 99: witness.v1.AdminService.Restart:input_type -> witness.v1.RestartRequest
-	40,  // 100: witness.v1.AdminService.ReplaceMirror:input_type -> witness.v1.ReplaceMirrorRequest
-	42,  // 101: witness.v1.AdminService.RemovePair:input_type -> witness.v1.RemovePairRequest
-	5,   // 102: witness.v1.AdminService.SetLabels:input_type -> witness.v1.SetLabelsRequest
-	44,  // 103: witness.v1.AdminService.AdoptPair:input_type -> witness.v1.AdoptPairRequest
-	52,  // 104: witness.v1.AdminService.GetProcedure:input_type -> witness.v1.GetProcedureRequest
-	54,  // 105: witness.v1.AdminService.WatchProcedure:input_type -> witness.v1.WatchProcedureRequest
-	80,  // 106: witness.v1.AdminService.ExplainCampaign:input_type -> witness.v1.ExplainCampaignRequest
-	81,  // 107: witness.v1.AdminService.StartCampaign:input_type -> witness.v1.StartCampaignRequest
-	82,  // 108: witness.v1.AdminService.StopCampaign:input_type -> witness.v1.StopCampaignRequest
-	83,  // 109: witness.v1.AdminService.ListCampaigns:input_type -> witness.v1.ListCampaignsRequest
-	84,  // 110: witness.v1.AdminService.WatchCampaign:input_type -> witness.v1.WatchCampaignRequest
-	46,  // 111: witness.v1.AdminService.ExplainDrill:input_type -> witness.v1.ExplainDrillRequest
-	48,  // 112: witness.v1.AdminService.StartDrill:input_type -> witness.v1.StartDrillRequest
-	50,  // 113: witness.v1.AdminService.StopDrill:input_type -> witness.v1.StopDrillRequest
-	58,  // 114: witness.v1.AdminService.ListEvents:input_type -> witness.v1.ListEventsRequest
-	60,  // 115: witness.v1.AdminService.WatchEvents:input_type -> witness.v1.WatchEventsRequest
-	12,  // 116: witness.v1.AdminService.CreatePair:output_type -> witness.v1.CreatePairResponse
-	14,  // 117: witness.v1.AdminService.GetPair:output_type -> witness.v1.GetPairResponse
-	16,  // 118: witness.v1.AdminService.ListPairs:output_type -> witness.v1.ListPairsResponse
-	18,  // 119: witness.v1.AdminService.WatchPairs:output_type -> witness.v1.WatchPairsResponse
-	20,  // 120: witness.v1.AdminService.ExplainPair:output_type -> witness.v1.ExplainPairResponse
-	24,  // 121: witness.v1.AdminService.ListPredictions:output_type -> witness.v1.ListPredictionsResponse
-	27,  // 122: witness.v1.AdminService.Switchover:output_type -> witness.v1.SwitchoverResponse
-	29,  // 123: witness.v1.AdminService.ForceFailover:output_type -> witness.v1.ForceFailoverResponse
-	31,  // 124: witness.v1.AdminService.Pause:output_type -> witness.v1.PauseResponse
-	33,  // 125: witness.v1.AdminService.Resume:output_type -> witness.v1.ResumeResponse
-	35,  // 126: witness.v1.AdminService.SetPolicy:output_type -> witness.v1.SetPolicyResponse
-	37,  // 127: witness.v1.AdminService.Configure:output_type -> witness.v1.ConfigureResponse
-	39,  // 128: witness.v1.AdminService.Restart:output_type -> witness.v1.RestartResponse
-	41,  // 129: witness.v1.AdminService.ReplaceMirror:output_type -> witness.v1.ReplaceMirrorResponse
-	43,  // 130: witness.v1.AdminService.RemovePair:output_type -> witness.v1.RemovePairResponse
-	6,   // 131: witness.v1.AdminService.SetLabels:output_type -> witness.v1.SetLabelsResponse
-	45,  // 132: witness.v1.AdminService.AdoptPair:output_type -> witness.v1.AdoptPairResponse
-	53,  // 133: witness.v1.AdminService.GetProcedure:output_type -> witness.v1.GetProcedureResponse
-	55,  // 134: witness.v1.AdminService.WatchProcedure:output_type -> witness.v1.WatchProcedureResponse
-	85,  // 135: witness.v1.AdminService.ExplainCampaign:output_type -> witness.v1.ExplainCampaignResponse
-	86,  // 136: witness.v1.AdminService.StartCampaign:output_type -> witness.v1.StartCampaignResponse
-	87,  // 137: witness.v1.AdminService.StopCampaign:output_type -> witness.v1.StopCampaignResponse
-	88,  // 138: witness.v1.AdminService.ListCampaigns:output_type -> witness.v1.ListCampaignsResponse
-	89,  // 139: witness.v1.AdminService.WatchCampaign:output_type -> witness.v1.WatchCampaignResponse
-	47,  // 140: witness.v1.AdminService.ExplainDrill:output_type -> witness.v1.ExplainDrillResponse
-	49,  // 141: witness.v1.AdminService.StartDrill:output_type -> witness.v1.StartDrillResponse
-	51,  // 142: witness.v1.AdminService.StopDrill:output_type -> witness.v1.StopDrillResponse
-	59,  // 143: witness.v1.AdminService.ListEvents:output_type -> witness.v1.ListEventsResponse
-	61,  // 144: witness.v1.AdminService.WatchEvents:output_type -> witness.v1.WatchEventsResponse
-	116, // [116:145] is the sub-list for method output_type
-	87,  // [87:116] is the sub-list for method input_type
-	87,  // [87:87] is the sub-list for extension type_name
-	87,  // [87:87] is the sub-list for extension extendee
-	0,   // [0:87] is the sub-list for field type_name
+	62,  // 24: witness.v1.Pair.replicas:type_name -> witness.v1.ReplicaState
+	22,  // 25: witness.v1.Pair.site_failover_blocked:type_name -> witness.v1.Precondition
+	71,  // 26: witness.v1.Pair.spare_in:type_name -> google.protobuf.Duration
+	71,  // 27: witness.v1.Estimate.outage:type_name -> google.protobuf.Duration
+	71,  // 28: witness.v1.Estimate.loss:type_name -> google.protobuf.Duration
+	83,  // 29: witness.v1.Cost.kind:type_name -> witness.v1.ProcedureKind
+	72,  // 30: witness.v1.Cost.at:type_name -> google.protobuf.Timestamp
+	71,  // 31: witness.v1.Cost.outage:type_name -> google.protobuf.Duration
+	71,  // 32: witness.v1.Cost.loss:type_name -> google.protobuf.Duration
+	2,   // 33: witness.v1.SetLabelsResponse.pair:type_name -> witness.v1.Pair
+	71,  // 34: witness.v1.HostState.age:type_name -> google.protobuf.Duration
+	84,  // 35: witness.v1.HostState.report:type_name -> witness.v1.PairReport
+	85,  // 36: witness.v1.HostState.agent:type_name -> witness.v1.Hello
+	10,  // 37: witness.v1.HostState.arrival:type_name -> witness.v1.Arrival
+	9,   // 38: witness.v1.HostState.duplicate:type_name -> witness.v1.DuplicateHost
+	72,  // 39: witness.v1.Arrival.certified:type_name -> google.protobuf.Timestamp
+	72,  // 40: witness.v1.Arrival.token_expires:type_name -> google.protobuf.Timestamp
+	74,  // 41: witness.v1.CreatePairRequest.members:type_name -> witness.v1.Member
+	76,  // 42: witness.v1.CreatePairRequest.mode:type_name -> witness.v1.Mode
+	77,  // 43: witness.v1.CreatePairRequest.policy:type_name -> witness.v1.Policy
+	2,   // 44: witness.v1.CreatePairResponse.pair:type_name -> witness.v1.Pair
+	2,   // 45: witness.v1.GetPairResponse.pair:type_name -> witness.v1.Pair
+	86,  // 46: witness.v1.GetPairResponse.witness:type_name -> witness.v1.GetStatusResponse
+	2,   // 47: witness.v1.ListPairsResponse.pairs:type_name -> witness.v1.Pair
+	1,   // 48: witness.v1.ListPairsResponse.as_of:type_name -> witness.v1.AsOf
+	2,   // 49: witness.v1.WatchPairsResponse.pairs:type_name -> witness.v1.Pair
+	1,   // 50: witness.v1.WatchPairsResponse.as_of:type_name -> witness.v1.AsOf
+	2,   // 51: witness.v1.ExplainPairResponse.pair:type_name -> witness.v1.Pair
+	21,  // 52: witness.v1.ExplainPairResponse.verdicts:type_name -> witness.v1.Verdict
+	22,  // 53: witness.v1.Verdict.preconditions:type_name -> witness.v1.Precondition
+	25,  // 54: witness.v1.ListPredictionsResponse.pairs:type_name -> witness.v1.Prediction
+	1,   // 55: witness.v1.ListPredictionsResponse.as_of:type_name -> witness.v1.AsOf
+	0,   // 56: witness.v1.Prediction.fate:type_name -> witness.v1.Fate
+	71,  // 57: witness.v1.Prediction.outage:type_name -> google.protobuf.Duration
+	2,   // 58: witness.v1.SwitchoverResponse.pair:type_name -> witness.v1.Pair
+	2,   // 59: witness.v1.ForceFailoverResponse.pair:type_name -> witness.v1.Pair
+	76,  // 60: witness.v1.PauseRequest.mode:type_name -> witness.v1.Mode
+	2,   // 61: witness.v1.PauseResponse.pair:type_name -> witness.v1.Pair
+	2,   // 62: witness.v1.ResumeResponse.pair:type_name -> witness.v1.Pair
+	77,  // 63: witness.v1.SetPolicyRequest.policy:type_name -> witness.v1.Policy
+	2,   // 64: witness.v1.SetPolicyResponse.pair:type_name -> witness.v1.Pair
+	87,  // 65: witness.v1.ConfigureRequest.set:type_name -> witness.v1.Setting
+	2,   // 66: witness.v1.ConfigureResponse.pair:type_name -> witness.v1.Pair
+	2,   // 67: witness.v1.RestartResponse.pair:type_name -> witness.v1.Pair
+	74,  // 68: witness.v1.ReplaceMirrorRequest.member:type_name -> witness.v1.Member
+	2,   // 69: witness.v1.ReplaceMirrorResponse.pair:type_name -> witness.v1.Pair
+	2,   // 70: witness.v1.RemovePairResponse.pair:type_name -> witness.v1.Pair
+	2,   // 71: witness.v1.AdoptPairResponse.pair:type_name -> witness.v1.Pair
+	88,  // 72: witness.v1.ExplainDrillRequest.degree:type_name -> witness.v1.DrillDegree
+	2,   // 73: witness.v1.ExplainDrillResponse.pair:type_name -> witness.v1.Pair
+	21,  // 74: witness.v1.ExplainDrillResponse.verdict:type_name -> witness.v1.Verdict
+	71,  // 75: witness.v1.ExplainDrillResponse.away:type_name -> google.protobuf.Duration
+	71,  // 76: witness.v1.ExplainDrillResponse.home:type_name -> google.protobuf.Duration
+	71,  // 77: witness.v1.ExplainDrillResponse.silence:type_name -> google.protobuf.Duration
+	88,  // 78: witness.v1.StartDrillRequest.degree:type_name -> witness.v1.DrillDegree
+	2,   // 79: witness.v1.StartDrillResponse.pair:type_name -> witness.v1.Pair
+	2,   // 80: witness.v1.StopDrillResponse.pair:type_name -> witness.v1.Pair
+	56,  // 81: witness.v1.GetProcedureResponse.state:type_name -> witness.v1.ProcedureState
+	56,  // 82: witness.v1.WatchProcedureResponse.state:type_name -> witness.v1.ProcedureState
+	78,  // 83: witness.v1.ProcedureState.procedure:type_name -> witness.v1.Procedure
+	79,  // 84: witness.v1.ProcedureState.outcome:type_name -> witness.v1.Outcome
+	1,   // 85: witness.v1.ProcedureState.as_of:type_name -> witness.v1.AsOf
+	72,  // 86: witness.v1.Event.at:type_name -> google.protobuf.Timestamp
+	57,  // 87: witness.v1.ListEventsResponse.events:type_name -> witness.v1.Event
+	1,   // 88: witness.v1.ListEventsResponse.as_of:type_name -> witness.v1.AsOf
+	57,  // 89: witness.v1.WatchEventsResponse.events:type_name -> witness.v1.Event
+	89,  // 90: witness.v1.ReplicaState.replica:type_name -> witness.v1.Replica
+	8,   // 91: witness.v1.ReplicaState.host:type_name -> witness.v1.HostState
+	71,  // 92: witness.v1.ReplicaState.lag:type_name -> google.protobuf.Duration
+	22,  // 93: witness.v1.ReplicaState.blocked:type_name -> witness.v1.Precondition
+	89,  // 94: witness.v1.SetReplicaRequest.replica:type_name -> witness.v1.Replica
+	2,   // 95: witness.v1.SetReplicaResponse.pair:type_name -> witness.v1.Pair
+	2,   // 96: witness.v1.RemoveReplicaResponse.pair:type_name -> witness.v1.Pair
+	2,   // 97: witness.v1.ExplainPromotionResponse.pair:type_name -> witness.v1.Pair
+	71,  // 98: witness.v1.ExplainPromotionResponse.loss:type_name -> google.protobuf.Duration
+	71,  // 99: witness.v1.ExplainPromotionResponse.loss_limit:type_name -> google.protobuf.Duration
+	22,  // 100: witness.v1.ExplainPromotionResponse.blocked:type_name -> witness.v1.Precondition
+	2,   // 101: witness.v1.PromoteReplicaResponse.pair:type_name -> witness.v1.Pair
+	11,  // 102: witness.v1.AdminService.CreatePair:input_type -> witness.v1.CreatePairRequest
+	13,  // 103: witness.v1.AdminService.GetPair:input_type -> witness.v1.GetPairRequest
+	15,  // 104: witness.v1.AdminService.ListPairs:input_type -> witness.v1.ListPairsRequest
+	17,  // 105: witness.v1.AdminService.WatchPairs:input_type -> witness.v1.WatchPairsRequest
+	19,  // 106: witness.v1.AdminService.ExplainPair:input_type -> witness.v1.ExplainPairRequest
+	23,  // 107: witness.v1.AdminService.ListPredictions:input_type -> witness.v1.ListPredictionsRequest
+	26,  // 108: witness.v1.AdminService.Switchover:input_type -> witness.v1.SwitchoverRequest
+	28,  // 109: witness.v1.AdminService.ForceFailover:input_type -> witness.v1.ForceFailoverRequest
+	30,  // 110: witness.v1.AdminService.Pause:input_type -> witness.v1.PauseRequest
+	32,  // 111: witness.v1.AdminService.Resume:input_type -> witness.v1.ResumeRequest
+	34,  // 112: witness.v1.AdminService.SetPolicy:input_type -> witness.v1.SetPolicyRequest
+	36,  // 113: witness.v1.AdminService.Configure:input_type -> witness.v1.ConfigureRequest
+	38,  // 114: witness.v1.AdminService.Restart:input_type -> witness.v1.RestartRequest
+	40,  // 115: witness.v1.AdminService.ReplaceMirror:input_type -> witness.v1.ReplaceMirrorRequest
+	63,  // 116: witness.v1.AdminService.SetReplica:input_type -> witness.v1.SetReplicaRequest
+	65,  // 117: witness.v1.AdminService.RemoveReplica:input_type -> witness.v1.RemoveReplicaRequest
+	67,  // 118: witness.v1.AdminService.ExplainPromotion:input_type -> witness.v1.ExplainPromotionRequest
+	69,  // 119: witness.v1.AdminService.PromoteReplica:input_type -> witness.v1.PromoteReplicaRequest
+	42,  // 120: witness.v1.AdminService.RemovePair:input_type -> witness.v1.RemovePairRequest
+	5,   // 121: witness.v1.AdminService.SetLabels:input_type -> witness.v1.SetLabelsRequest
+	44,  // 122: witness.v1.AdminService.AdoptPair:input_type -> witness.v1.AdoptPairRequest
+	52,  // 123: witness.v1.AdminService.GetProcedure:input_type -> witness.v1.GetProcedureRequest
+	54,  // 124: witness.v1.AdminService.WatchProcedure:input_type -> witness.v1.WatchProcedureRequest
+	90,  // 125: witness.v1.AdminService.ExplainCampaign:input_type -> witness.v1.ExplainCampaignRequest
+	91,  // 126: witness.v1.AdminService.StartCampaign:input_type -> witness.v1.StartCampaignRequest
+	92,  // 127: witness.v1.AdminService.StopCampaign:input_type -> witness.v1.StopCampaignRequest
+	93,  // 128: witness.v1.AdminService.ListCampaigns:input_type -> witness.v1.ListCampaignsRequest
+	94,  // 129: witness.v1.AdminService.WatchCampaign:input_type -> witness.v1.WatchCampaignRequest
+	46,  // 130: witness.v1.AdminService.ExplainDrill:input_type -> witness.v1.ExplainDrillRequest
+	48,  // 131: witness.v1.AdminService.StartDrill:input_type -> witness.v1.StartDrillRequest
+	50,  // 132: witness.v1.AdminService.StopDrill:input_type -> witness.v1.StopDrillRequest
+	58,  // 133: witness.v1.AdminService.ListEvents:input_type -> witness.v1.ListEventsRequest
+	60,  // 134: witness.v1.AdminService.WatchEvents:input_type -> witness.v1.WatchEventsRequest
+	12,  // 135: witness.v1.AdminService.CreatePair:output_type -> witness.v1.CreatePairResponse
+	14,  // 136: witness.v1.AdminService.GetPair:output_type -> witness.v1.GetPairResponse
+	16,  // 137: witness.v1.AdminService.ListPairs:output_type -> witness.v1.ListPairsResponse
+	18,  // 138: witness.v1.AdminService.WatchPairs:output_type -> witness.v1.WatchPairsResponse
+	20,  // 139: witness.v1.AdminService.ExplainPair:output_type -> witness.v1.ExplainPairResponse
+	24,  // 140: witness.v1.AdminService.ListPredictions:output_type -> witness.v1.ListPredictionsResponse
+	27,  // 141: witness.v1.AdminService.Switchover:output_type -> witness.v1.SwitchoverResponse
+	29,  // 142: witness.v1.AdminService.ForceFailover:output_type -> witness.v1.ForceFailoverResponse
+	31,  // 143: witness.v1.AdminService.Pause:output_type -> witness.v1.PauseResponse
+	33,  // 144: witness.v1.AdminService.Resume:output_type -> witness.v1.ResumeResponse
+	35,  // 145: witness.v1.AdminService.SetPolicy:output_type -> witness.v1.SetPolicyResponse
+	37,  // 146: witness.v1.AdminService.Configure:output_type -> witness.v1.ConfigureResponse
+	39,  // 147: witness.v1.AdminService.Restart:output_type -> witness.v1.RestartResponse
+	41,  // 148: witness.v1.AdminService.ReplaceMirror:output_type -> witness.v1.ReplaceMirrorResponse
+	64,  // 149: witness.v1.AdminService.SetReplica:output_type -> witness.v1.SetReplicaResponse
+	66,  // 150: witness.v1.AdminService.RemoveReplica:output_type -> witness.v1.RemoveReplicaResponse
+	68,  // 151: witness.v1.AdminService.ExplainPromotion:output_type -> witness.v1.ExplainPromotionResponse
+	70,  // 152: witness.v1.AdminService.PromoteReplica:output_type -> witness.v1.PromoteReplicaResponse
+	43,  // 153: witness.v1.AdminService.RemovePair:output_type -> witness.v1.RemovePairResponse
+	6,   // 154: witness.v1.AdminService.SetLabels:output_type -> witness.v1.SetLabelsResponse
+	45,  // 155: witness.v1.AdminService.AdoptPair:output_type -> witness.v1.AdoptPairResponse
+	53,  // 156: witness.v1.AdminService.GetProcedure:output_type -> witness.v1.GetProcedureResponse
+	55,  // 157: witness.v1.AdminService.WatchProcedure:output_type -> witness.v1.WatchProcedureResponse
+	95,  // 158: witness.v1.AdminService.ExplainCampaign:output_type -> witness.v1.ExplainCampaignResponse
+	96,  // 159: witness.v1.AdminService.StartCampaign:output_type -> witness.v1.StartCampaignResponse
+	97,  // 160: witness.v1.AdminService.StopCampaign:output_type -> witness.v1.StopCampaignResponse
+	98,  // 161: witness.v1.AdminService.ListCampaigns:output_type -> witness.v1.ListCampaignsResponse
+	99,  // 162: witness.v1.AdminService.WatchCampaign:output_type -> witness.v1.WatchCampaignResponse
+	47,  // 163: witness.v1.AdminService.ExplainDrill:output_type -> witness.v1.ExplainDrillResponse
+	49,  // 164: witness.v1.AdminService.StartDrill:output_type -> witness.v1.StartDrillResponse
+	51,  // 165: witness.v1.AdminService.StopDrill:output_type -> witness.v1.StopDrillResponse
+	59,  // 166: witness.v1.AdminService.ListEvents:output_type -> witness.v1.ListEventsResponse
+	61,  // 167: witness.v1.AdminService.WatchEvents:output_type -> witness.v1.WatchEventsResponse
+	135, // [135:168] is the sub-list for method output_type
+	102, // [102:135] is the sub-list for method input_type
+	102, // [102:102] is the sub-list for extension type_name
+	102, // [102:102] is the sub-list for extension extendee
+	0,   // [0:102] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_admin_proto_init() }
@@ -5325,13 +6168,14 @@ func file_witness_v1_admin_proto_init() {
 	file_witness_v1_pair_proto_init()
 	file_witness_v1_admin_proto_msgTypes[57].OneofWrappers = []any{}
 	file_witness_v1_admin_proto_msgTypes[59].OneofWrappers = []any{}
+	file_witness_v1_admin_proto_msgTypes[61].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_admin_proto_rawDesc), len(file_witness_v1_admin_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   61,
+			NumMessages:   70,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

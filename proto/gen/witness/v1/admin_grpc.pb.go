@@ -19,35 +19,39 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	AdminService_CreatePair_FullMethodName      = "/witness.v1.AdminService/CreatePair"
-	AdminService_GetPair_FullMethodName         = "/witness.v1.AdminService/GetPair"
-	AdminService_ListPairs_FullMethodName       = "/witness.v1.AdminService/ListPairs"
-	AdminService_WatchPairs_FullMethodName      = "/witness.v1.AdminService/WatchPairs"
-	AdminService_ExplainPair_FullMethodName     = "/witness.v1.AdminService/ExplainPair"
-	AdminService_ListPredictions_FullMethodName = "/witness.v1.AdminService/ListPredictions"
-	AdminService_Switchover_FullMethodName      = "/witness.v1.AdminService/Switchover"
-	AdminService_ForceFailover_FullMethodName   = "/witness.v1.AdminService/ForceFailover"
-	AdminService_Pause_FullMethodName           = "/witness.v1.AdminService/Pause"
-	AdminService_Resume_FullMethodName          = "/witness.v1.AdminService/Resume"
-	AdminService_SetPolicy_FullMethodName       = "/witness.v1.AdminService/SetPolicy"
-	AdminService_Configure_FullMethodName       = "/witness.v1.AdminService/Configure"
-	AdminService_Restart_FullMethodName         = "/witness.v1.AdminService/Restart"
-	AdminService_ReplaceMirror_FullMethodName   = "/witness.v1.AdminService/ReplaceMirror"
-	AdminService_RemovePair_FullMethodName      = "/witness.v1.AdminService/RemovePair"
-	AdminService_SetLabels_FullMethodName       = "/witness.v1.AdminService/SetLabels"
-	AdminService_AdoptPair_FullMethodName       = "/witness.v1.AdminService/AdoptPair"
-	AdminService_GetProcedure_FullMethodName    = "/witness.v1.AdminService/GetProcedure"
-	AdminService_WatchProcedure_FullMethodName  = "/witness.v1.AdminService/WatchProcedure"
-	AdminService_ExplainCampaign_FullMethodName = "/witness.v1.AdminService/ExplainCampaign"
-	AdminService_StartCampaign_FullMethodName   = "/witness.v1.AdminService/StartCampaign"
-	AdminService_StopCampaign_FullMethodName    = "/witness.v1.AdminService/StopCampaign"
-	AdminService_ListCampaigns_FullMethodName   = "/witness.v1.AdminService/ListCampaigns"
-	AdminService_WatchCampaign_FullMethodName   = "/witness.v1.AdminService/WatchCampaign"
-	AdminService_ExplainDrill_FullMethodName    = "/witness.v1.AdminService/ExplainDrill"
-	AdminService_StartDrill_FullMethodName      = "/witness.v1.AdminService/StartDrill"
-	AdminService_StopDrill_FullMethodName       = "/witness.v1.AdminService/StopDrill"
-	AdminService_ListEvents_FullMethodName      = "/witness.v1.AdminService/ListEvents"
-	AdminService_WatchEvents_FullMethodName     = "/witness.v1.AdminService/WatchEvents"
+	AdminService_CreatePair_FullMethodName       = "/witness.v1.AdminService/CreatePair"
+	AdminService_GetPair_FullMethodName          = "/witness.v1.AdminService/GetPair"
+	AdminService_ListPairs_FullMethodName        = "/witness.v1.AdminService/ListPairs"
+	AdminService_WatchPairs_FullMethodName       = "/witness.v1.AdminService/WatchPairs"
+	AdminService_ExplainPair_FullMethodName      = "/witness.v1.AdminService/ExplainPair"
+	AdminService_ListPredictions_FullMethodName  = "/witness.v1.AdminService/ListPredictions"
+	AdminService_Switchover_FullMethodName       = "/witness.v1.AdminService/Switchover"
+	AdminService_ForceFailover_FullMethodName    = "/witness.v1.AdminService/ForceFailover"
+	AdminService_Pause_FullMethodName            = "/witness.v1.AdminService/Pause"
+	AdminService_Resume_FullMethodName           = "/witness.v1.AdminService/Resume"
+	AdminService_SetPolicy_FullMethodName        = "/witness.v1.AdminService/SetPolicy"
+	AdminService_Configure_FullMethodName        = "/witness.v1.AdminService/Configure"
+	AdminService_Restart_FullMethodName          = "/witness.v1.AdminService/Restart"
+	AdminService_ReplaceMirror_FullMethodName    = "/witness.v1.AdminService/ReplaceMirror"
+	AdminService_SetReplica_FullMethodName       = "/witness.v1.AdminService/SetReplica"
+	AdminService_RemoveReplica_FullMethodName    = "/witness.v1.AdminService/RemoveReplica"
+	AdminService_ExplainPromotion_FullMethodName = "/witness.v1.AdminService/ExplainPromotion"
+	AdminService_PromoteReplica_FullMethodName   = "/witness.v1.AdminService/PromoteReplica"
+	AdminService_RemovePair_FullMethodName       = "/witness.v1.AdminService/RemovePair"
+	AdminService_SetLabels_FullMethodName        = "/witness.v1.AdminService/SetLabels"
+	AdminService_AdoptPair_FullMethodName        = "/witness.v1.AdminService/AdoptPair"
+	AdminService_GetProcedure_FullMethodName     = "/witness.v1.AdminService/GetProcedure"
+	AdminService_WatchProcedure_FullMethodName   = "/witness.v1.AdminService/WatchProcedure"
+	AdminService_ExplainCampaign_FullMethodName  = "/witness.v1.AdminService/ExplainCampaign"
+	AdminService_StartCampaign_FullMethodName    = "/witness.v1.AdminService/StartCampaign"
+	AdminService_StopCampaign_FullMethodName     = "/witness.v1.AdminService/StopCampaign"
+	AdminService_ListCampaigns_FullMethodName    = "/witness.v1.AdminService/ListCampaigns"
+	AdminService_WatchCampaign_FullMethodName    = "/witness.v1.AdminService/WatchCampaign"
+	AdminService_ExplainDrill_FullMethodName     = "/witness.v1.AdminService/ExplainDrill"
+	AdminService_StartDrill_FullMethodName       = "/witness.v1.AdminService/StartDrill"
+	AdminService_StopDrill_FullMethodName        = "/witness.v1.AdminService/StopDrill"
+	AdminService_ListEvents_FullMethodName       = "/witness.v1.AdminService/ListEvents"
+	AdminService_WatchEvents_FullMethodName      = "/witness.v1.AdminService/WatchEvents"
 )
 
 // AdminServiceClient is the client API for AdminService service.
@@ -95,6 +99,14 @@ type AdminServiceClient interface {
 	Restart(ctx context.Context, in *RestartRequest, opts ...grpc.CallOption) (*RestartResponse, error)
 	// ReplaceMirror replaces the mirror with another host.
 	ReplaceMirror(ctx context.Context, in *ReplaceMirrorRequest, opts ...grpc.CallOption) (*ReplaceMirrorResponse, error)
+	// SetReplica adds a replica, or changes the options of an existing one.
+	SetReplica(ctx context.Context, in *SetReplicaRequest, opts ...grpc.CallOption) (*SetReplicaResponse, error)
+	// RemoveReplica removes a replica. Its agent stops the database and keeps the data.
+	RemoveReplica(ctx context.Context, in *RemoveReplicaRequest, opts ...grpc.CallOption) (*RemoveReplicaResponse, error)
+	// ExplainPromotion describes what PromoteReplica would do and lose. Nothing is changed.
+	ExplainPromotion(ctx context.Context, in *ExplainPromotionRequest, opts ...grpc.CallOption) (*ExplainPromotionResponse, error)
+	// PromoteReplica makes a replica the primary by force. Commits may be lost.
+	PromoteReplica(ctx context.Context, in *PromoteReplicaRequest, opts ...grpc.CallOption) (*PromoteReplicaResponse, error)
 	// RemovePair removes the pair. Its primary keeps running; the agent stops a PostgreSQL or MariaDB mirror and keeps
 	// its data.
 	RemovePair(ctx context.Context, in *RemovePairRequest, opts ...grpc.CallOption) (*RemovePairResponse, error)
@@ -280,6 +292,46 @@ func (c *adminServiceClient) ReplaceMirror(ctx context.Context, in *ReplaceMirro
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReplaceMirrorResponse)
 	err := c.cc.Invoke(ctx, AdminService_ReplaceMirror_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) SetReplica(ctx context.Context, in *SetReplicaRequest, opts ...grpc.CallOption) (*SetReplicaResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetReplicaResponse)
+	err := c.cc.Invoke(ctx, AdminService_SetReplica_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) RemoveReplica(ctx context.Context, in *RemoveReplicaRequest, opts ...grpc.CallOption) (*RemoveReplicaResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RemoveReplicaResponse)
+	err := c.cc.Invoke(ctx, AdminService_RemoveReplica_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) ExplainPromotion(ctx context.Context, in *ExplainPromotionRequest, opts ...grpc.CallOption) (*ExplainPromotionResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ExplainPromotionResponse)
+	err := c.cc.Invoke(ctx, AdminService_ExplainPromotion_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) PromoteReplica(ctx context.Context, in *PromoteReplicaRequest, opts ...grpc.CallOption) (*PromoteReplicaResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PromoteReplicaResponse)
+	err := c.cc.Invoke(ctx, AdminService_PromoteReplica_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -508,6 +560,14 @@ type AdminServiceServer interface {
 	Restart(context.Context, *RestartRequest) (*RestartResponse, error)
 	// ReplaceMirror replaces the mirror with another host.
 	ReplaceMirror(context.Context, *ReplaceMirrorRequest) (*ReplaceMirrorResponse, error)
+	// SetReplica adds a replica, or changes the options of an existing one.
+	SetReplica(context.Context, *SetReplicaRequest) (*SetReplicaResponse, error)
+	// RemoveReplica removes a replica. Its agent stops the database and keeps the data.
+	RemoveReplica(context.Context, *RemoveReplicaRequest) (*RemoveReplicaResponse, error)
+	// ExplainPromotion describes what PromoteReplica would do and lose. Nothing is changed.
+	ExplainPromotion(context.Context, *ExplainPromotionRequest) (*ExplainPromotionResponse, error)
+	// PromoteReplica makes a replica the primary by force. Commits may be lost.
+	PromoteReplica(context.Context, *PromoteReplicaRequest) (*PromoteReplicaResponse, error)
 	// RemovePair removes the pair. Its primary keeps running; the agent stops a PostgreSQL or MariaDB mirror and keeps
 	// its data.
 	RemovePair(context.Context, *RemovePairRequest) (*RemovePairResponse, error)
@@ -591,6 +651,18 @@ func (UnimplementedAdminServiceServer) Restart(context.Context, *RestartRequest)
 }
 func (UnimplementedAdminServiceServer) ReplaceMirror(context.Context, *ReplaceMirrorRequest) (*ReplaceMirrorResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReplaceMirror not implemented")
+}
+func (UnimplementedAdminServiceServer) SetReplica(context.Context, *SetReplicaRequest) (*SetReplicaResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetReplica not implemented")
+}
+func (UnimplementedAdminServiceServer) RemoveReplica(context.Context, *RemoveReplicaRequest) (*RemoveReplicaResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemoveReplica not implemented")
+}
+func (UnimplementedAdminServiceServer) ExplainPromotion(context.Context, *ExplainPromotionRequest) (*ExplainPromotionResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ExplainPromotion not implemented")
+}
+func (UnimplementedAdminServiceServer) PromoteReplica(context.Context, *PromoteReplicaRequest) (*PromoteReplicaResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PromoteReplica not implemented")
 }
 func (UnimplementedAdminServiceServer) RemovePair(context.Context, *RemovePairRequest) (*RemovePairResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemovePair not implemented")
@@ -903,6 +975,78 @@ func _AdminService_ReplaceMirror_Handler(srv interface{}, ctx context.Context, d
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_SetReplica_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetReplicaRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).SetReplica(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_SetReplica_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).SetReplica(ctx, req.(*SetReplicaRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_RemoveReplica_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RemoveReplicaRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).RemoveReplica(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_RemoveReplica_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).RemoveReplica(ctx, req.(*RemoveReplicaRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_ExplainPromotion_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ExplainPromotionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ExplainPromotion(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ExplainPromotion_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ExplainPromotion(ctx, req.(*ExplainPromotionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_PromoteReplica_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PromoteReplicaRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).PromoteReplica(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_PromoteReplica_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).PromoteReplica(ctx, req.(*PromoteReplicaRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_RemovePair_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RemovePairRequest)
 	if err := dec(in); err != nil {
@@ -1210,6 +1354,22 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReplaceMirror",
 			Handler:    _AdminService_ReplaceMirror_Handler,
+		},
+		{
+			MethodName: "SetReplica",
+			Handler:    _AdminService_SetReplica_Handler,
+		},
+		{
+			MethodName: "RemoveReplica",
+			Handler:    _AdminService_RemoveReplica_Handler,
+		},
+		{
+			MethodName: "ExplainPromotion",
+			Handler:    _AdminService_ExplainPromotion_Handler,
+		},
+		{
+			MethodName: "PromoteReplica",
+			Handler:    _AdminService_PromoteReplica_Handler,
 		},
 		{
 			MethodName: "RemovePair",

@@ -75,6 +75,59 @@ func (Request) EnumDescriptor() ([]byte, []int) {
 	return file_witness_v1_agent_proto_rawDescGZIP(), []int{0}
 }
 
+// SiteRequest is a change to the site standby that the primary's agent requests.
+type SiteRequest int32
+
+const (
+	// Nothing.
+	SiteRequest_SITE_REQUEST_UNSPECIFIED SiteRequest = 0
+	// Name the site standby.
+	SiteRequest_SITE_REQUEST_ARM SiteRequest = 1
+	// Do without one.
+	SiteRequest_SITE_REQUEST_DISARM SiteRequest = 2
+)
+
+// Enum value maps for SiteRequest.
+var (
+	SiteRequest_name = map[int32]string{
+		0: "SITE_REQUEST_UNSPECIFIED",
+		1: "SITE_REQUEST_ARM",
+		2: "SITE_REQUEST_DISARM",
+	}
+	SiteRequest_value = map[string]int32{
+		"SITE_REQUEST_UNSPECIFIED": 0,
+		"SITE_REQUEST_ARM":         1,
+		"SITE_REQUEST_DISARM":      2,
+	}
+)
+
+func (x SiteRequest) Enum() *SiteRequest {
+	p := new(SiteRequest)
+	*p = x
+	return p
+}
+
+func (x SiteRequest) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (SiteRequest) Descriptor() protoreflect.EnumDescriptor {
+	return file_witness_v1_agent_proto_enumTypes[1].Descriptor()
+}
+
+func (SiteRequest) Type() protoreflect.EnumType {
+	return &file_witness_v1_agent_proto_enumTypes[1]
+}
+
+func (x SiteRequest) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use SiteRequest.Descriptor instead.
+func (SiteRequest) EnumDescriptor() ([]byte, []int) {
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{1}
+}
+
 // SessionRequest is a message from an agent.
 type SessionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -822,7 +875,31 @@ type PairReport struct {
 	// Clients depend on the witness's answer, or soon will: for example, the partner has missed a heartbeat.
 	Urgent bool `protobuf:"varint,46,opt,name=urgent,proto3" json:"urgent,omitempty"`
 	// How long the database has not responded or has completed no commit; unset if it is healthy. Counts as downtime.
-	HungFor       *durationpb.Duration `protobuf:"bytes,47,opt,name=hung_for,json=hungFor,proto3" json:"hung_for,omitempty"`
+	HungFor *durationpb.Duration `protobuf:"bytes,47,opt,name=hung_for,json=hungFor,proto3" json:"hung_for,omitempty"`
+	// The agent supports replicas and strict pairs. Agents of earlier releases do not.
+	KnowsReplicas bool `protobuf:"varint,48,opt,name=knows_replicas,json=knowsReplicas,proto3" json:"knows_replicas,omitempty"`
+	// Primary: it relies on RIGHT_SOLE, and has not asked to arm.
+	Sole bool `protobuf:"varint,49,opt,name=sole,proto3" json:"sole,omitempty"`
+	// Primary of a strict pair: commits wait, because no mirror acknowledges them.
+	CommitsWait bool `protobuf:"varint,50,opt,name=commits_wait,json=commitsWait,proto3" json:"commits_wait,omitempty"`
+	// The mirror in the epoch file, if that lists replicas.
+	EpochMirror string `protobuf:"bytes,51,opt,name=epoch_mirror,json=epochMirror,proto3" json:"epoch_mirror,omitempty"`
+	// All hosts in such an epoch file, in any role, without their addresses.
+	EpochHosts []*Replica `protobuf:"bytes,52,rep,name=epoch_hosts,json=epochHosts,proto3" json:"epoch_hosts,omitempty"`
+	// The latest epoch in which this copy was the primary, or was compared with it and replicated.
+	Followed uint64 `protobuf:"varint,53,opt,name=followed,proto3" json:"followed,omitempty"`
+	// Replica: the primary's last known position in the epoch; zero: unknown.
+	PrimaryPosition uint64 `protobuf:"varint,54,opt,name=primary_position,json=primaryPosition,proto3" json:"primary_position,omitempty"`
+	// Replica: how far it is behind.
+	Lag *ReplicaLag `protobuf:"bytes,55,opt,name=lag,proto3" json:"lag,omitempty"`
+	// A watchdog stops the database within one lease if the agent hangs.
+	StopsIfFrozen bool `protobuf:"varint,56,opt,name=stops_if_frozen,json=stopsIfFrozen,proto3" json:"stops_if_frozen,omitempty"`
+	// The requested change to the site standby, for request_revision.
+	SiteRequest SiteRequest `protobuf:"varint,57,opt,name=site_request,json=siteRequest,proto3,enum=witness.v1.SiteRequest" json:"site_request,omitempty"`
+	// The host that SITE_REQUEST_ARM names.
+	SiteStandby string `protobuf:"bytes,58,opt,name=site_standby,json=siteStandby,proto3" json:"site_standby,omitempty"`
+	// Replica: time left on the last site lease that it granted.
+	SitePromise   *durationpb.Duration `protobuf:"bytes,59,opt,name=site_promise,json=sitePromise,proto3" json:"site_promise,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1154,6 +1231,90 @@ func (x *PairReport) GetUrgent() bool {
 func (x *PairReport) GetHungFor() *durationpb.Duration {
 	if x != nil {
 		return x.HungFor
+	}
+	return nil
+}
+
+func (x *PairReport) GetKnowsReplicas() bool {
+	if x != nil {
+		return x.KnowsReplicas
+	}
+	return false
+}
+
+func (x *PairReport) GetSole() bool {
+	if x != nil {
+		return x.Sole
+	}
+	return false
+}
+
+func (x *PairReport) GetCommitsWait() bool {
+	if x != nil {
+		return x.CommitsWait
+	}
+	return false
+}
+
+func (x *PairReport) GetEpochMirror() string {
+	if x != nil {
+		return x.EpochMirror
+	}
+	return ""
+}
+
+func (x *PairReport) GetEpochHosts() []*Replica {
+	if x != nil {
+		return x.EpochHosts
+	}
+	return nil
+}
+
+func (x *PairReport) GetFollowed() uint64 {
+	if x != nil {
+		return x.Followed
+	}
+	return 0
+}
+
+func (x *PairReport) GetPrimaryPosition() uint64 {
+	if x != nil {
+		return x.PrimaryPosition
+	}
+	return 0
+}
+
+func (x *PairReport) GetLag() *ReplicaLag {
+	if x != nil {
+		return x.Lag
+	}
+	return nil
+}
+
+func (x *PairReport) GetStopsIfFrozen() bool {
+	if x != nil {
+		return x.StopsIfFrozen
+	}
+	return false
+}
+
+func (x *PairReport) GetSiteRequest() SiteRequest {
+	if x != nil {
+		return x.SiteRequest
+	}
+	return SiteRequest_SITE_REQUEST_UNSPECIFIED
+}
+
+func (x *PairReport) GetSiteStandby() string {
+	if x != nil {
+		return x.SiteStandby
+	}
+	return ""
+}
+
+func (x *PairReport) GetSitePromise() *durationpb.Duration {
+	if x != nil {
+		return x.SitePromise
 	}
 	return nil
 }
@@ -1620,7 +1781,13 @@ type PairAnswer struct {
 	PartnerIncarnation string `protobuf:"bytes,41,opt,name=partner_incarnation,json=partnerIncarnation,proto3" json:"partner_incarnation,omitempty"`
 	// For the host to repeat in its reports, as proof that it still runs while another machine claims its name; zero:
 	// none.
-	Challenge     uint64 `protobuf:"varint,42,opt,name=challenge,proto3" json:"challenge,omitempty"`
+	Challenge uint64 `protobuf:"varint,42,opt,name=challenge,proto3" json:"challenge,omitempty"`
+	// All hosts of a pair that has replicas. Primary and mirror count as spares. A replica's partner is the primary.
+	Hosts []*Replica `protobuf:"bytes,43,rep,name=hosts,proto3" json:"hosts,omitempty"`
+	// The site standby if site_armed is set, and otherwise the replica that the primary may name as one.
+	SiteStandby string `protobuf:"bytes,44,opt,name=site_standby,json=siteStandby,proto3" json:"site_standby,omitempty"`
+	// The primary needs a site lease.
+	SiteArmed     bool `protobuf:"varint,45,opt,name=site_armed,json=siteArmed,proto3" json:"site_armed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1844,6 +2011,91 @@ func (x *PairAnswer) GetChallenge() uint64 {
 	return 0
 }
 
+func (x *PairAnswer) GetHosts() []*Replica {
+	if x != nil {
+		return x.Hosts
+	}
+	return nil
+}
+
+func (x *PairAnswer) GetSiteStandby() string {
+	if x != nil {
+		return x.SiteStandby
+	}
+	return ""
+}
+
+func (x *PairAnswer) GetSiteArmed() bool {
+	if x != nil {
+		return x.SiteArmed
+	}
+	return false
+}
+
+// ReplicaLag holds ages at the time of a replica's report, on its own clock. An absent age is unknown.
+type ReplicaLag struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Readers see every commit that is older than this.
+	Replayed *durationpb.Duration `protobuf:"bytes,1,opt,name=replayed,proto3" json:"replayed,omitempty"`
+	// The oldest commit that it is known to lack on disk is at least this old; also absent if there is none.
+	Missing *durationpb.Duration `protobuf:"bytes,2,opt,name=missing,proto3" json:"missing,omitempty"`
+	// Time since the primary's agent last reported to it that it accepts writes.
+	Contact       *durationpb.Duration `protobuf:"bytes,3,opt,name=contact,proto3" json:"contact,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplicaLag) Reset() {
+	*x = ReplicaLag{}
+	mi := &file_witness_v1_agent_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplicaLag) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplicaLag) ProtoMessage() {}
+
+func (x *ReplicaLag) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_agent_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplicaLag.ProtoReflect.Descriptor instead.
+func (*ReplicaLag) Descriptor() ([]byte, []int) {
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *ReplicaLag) GetReplayed() *durationpb.Duration {
+	if x != nil {
+		return x.Replayed
+	}
+	return nil
+}
+
+func (x *ReplicaLag) GetMissing() *durationpb.Duration {
+	if x != nil {
+		return x.Missing
+	}
+	return nil
+}
+
+func (x *ReplicaLag) GetContact() *durationpb.Duration {
+	if x != nil {
+		return x.Contact
+	}
+	return nil
+}
+
 var File_witness_v1_agent_proto protoreflect.FileDescriptor
 
 const file_witness_v1_agent_proto_rawDesc = "" +
@@ -1896,7 +2148,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"serves_for\x18\x02 \x01(\x12R\tservesFor\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\x04R\bposition\x12%\n" +
 	"\x0emirror_flushed\x18\x04 \x01(\x04R\rmirrorFlushed\x12\x1a\n" +
-	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\xb2\r\n" +
+	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\x9f\x11\n" +
 	"\n" +
 	"PairReport\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12*\n" +
@@ -1947,7 +2199,20 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\x0fpartner_unknown\x18, \x01(\bR\x0epartnerUnknown\x12\x1c\n" +
 	"\tchallenge\x18- \x01(\x04R\tchallenge\x12\x16\n" +
 	"\x06urgent\x18. \x01(\bR\x06urgent\x124\n" +
-	"\bhung_for\x18/ \x01(\v2\x19.google.protobuf.DurationR\ahungFor\"D\n" +
+	"\bhung_for\x18/ \x01(\v2\x19.google.protobuf.DurationR\ahungFor\x12%\n" +
+	"\x0eknows_replicas\x180 \x01(\bR\rknowsReplicas\x12\x12\n" +
+	"\x04sole\x181 \x01(\bR\x04sole\x12!\n" +
+	"\fcommits_wait\x182 \x01(\bR\vcommitsWait\x12!\n" +
+	"\fepoch_mirror\x183 \x01(\tR\vepochMirror\x124\n" +
+	"\vepoch_hosts\x184 \x03(\v2\x13.witness.v1.ReplicaR\n" +
+	"epochHosts\x12\x1a\n" +
+	"\bfollowed\x185 \x01(\x04R\bfollowed\x12)\n" +
+	"\x10primary_position\x186 \x01(\x04R\x0fprimaryPosition\x12(\n" +
+	"\x03lag\x187 \x01(\v2\x16.witness.v1.ReplicaLagR\x03lag\x12&\n" +
+	"\x0fstops_if_frozen\x188 \x01(\bR\rstopsIfFrozen\x12:\n" +
+	"\fsite_request\x189 \x01(\x0e2\x17.witness.v1.SiteRequestR\vsiteRequest\x12!\n" +
+	"\fsite_standby\x18: \x01(\tR\vsiteStandby\x12<\n" +
+	"\fsite_promise\x18; \x01(\v2\x19.google.protobuf.DurationR\vsitePromise\"D\n" +
 	"\fProgramOrder\x12\x1a\n" +
 	"\bcampaign\x18\x01 \x01(\tR\bcampaign\x12\x18\n" +
 	"\aprogram\x18\x02 \x01(\tR\aprogram\"|\n" +
@@ -1977,7 +2242,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\x04same\x18\x05 \x01(\bR\x04same\x12\x16\n" +
 	"\x06slower\x18\x06 \x01(\rR\x06slower\x12\x12\n" +
 	"\x04rest\x18\a \x01(\bR\x04rest\x12B\n" +
-	"\x0freport_interval\x18\b \x01(\v2\x19.google.protobuf.DurationR\x0ereportInterval\"\xf3\a\n" +
+	"\x0freport_interval\x18\b \x01(\v2\x19.google.protobuf.DurationR\x0ereportInterval\"\xe0\b\n" +
 	"\n" +
 	"PairAnswer\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x12\n" +
@@ -2007,11 +2272,24 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\x0emirror_drained\x18  \x01(\bR\rmirrorDrained\x12>\n" +
 	"\rincumbent_age\x18( \x01(\v2\x19.google.protobuf.DurationR\fincumbentAge\x12/\n" +
 	"\x13partner_incarnation\x18) \x01(\tR\x12partnerIncarnation\x12\x1c\n" +
-	"\tchallenge\x18* \x01(\x04R\tchallenge*G\n" +
+	"\tchallenge\x18* \x01(\x04R\tchallenge\x12)\n" +
+	"\x05hosts\x18+ \x03(\v2\x13.witness.v1.ReplicaR\x05hosts\x12!\n" +
+	"\fsite_standby\x18, \x01(\tR\vsiteStandby\x12\x1d\n" +
+	"\n" +
+	"site_armed\x18- \x01(\bR\tsiteArmed\"\xad\x01\n" +
+	"\n" +
+	"ReplicaLag\x125\n" +
+	"\breplayed\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\breplayed\x123\n" +
+	"\amissing\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\amissing\x123\n" +
+	"\acontact\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\acontact*G\n" +
 	"\aRequest\x12\x17\n" +
 	"\x13REQUEST_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vREQUEST_ARM\x10\x01\x12\x12\n" +
-	"\x0eREQUEST_EXPOSE\x10\x022V\n" +
+	"\x0eREQUEST_EXPOSE\x10\x02*Z\n" +
+	"\vSiteRequest\x12\x1c\n" +
+	"\x18SITE_REQUEST_UNSPECIFIED\x10\x00\x12\x14\n" +
+	"\x10SITE_REQUEST_ARM\x10\x01\x12\x17\n" +
+	"\x13SITE_REQUEST_DISARM\x10\x022V\n" +
 	"\fAgentService\x12F\n" +
 	"\aSession\x12\x1a.witness.v1.SessionRequest\x1a\x1b.witness.v1.SessionResponse(\x010\x01B\xa2\x01\n" +
 	"\x0ecom.witness.v1B\n" +
@@ -2031,84 +2309,95 @@ func file_witness_v1_agent_proto_rawDescGZIP() []byte {
 	return file_witness_v1_agent_proto_rawDescData
 }
 
-var file_witness_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_witness_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_witness_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_witness_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_witness_v1_agent_proto_goTypes = []any{
 	(Request)(0),                // 0: witness.v1.Request
-	(*SessionRequest)(nil),      // 1: witness.v1.SessionRequest
-	(*SessionResponse)(nil),     // 2: witness.v1.SessionResponse
-	(*Hello)(nil),               // 3: witness.v1.Hello
-	(*Welcome)(nil),             // 4: witness.v1.Welcome
-	(*WitnessNode)(nil),         // 5: witness.v1.WitnessNode
-	(*Nudge)(nil),               // 6: witness.v1.Nudge
-	(*Heartbeat)(nil),           // 7: witness.v1.Heartbeat
-	(*Pulse)(nil),               // 8: witness.v1.Pulse
-	(*PairReport)(nil),          // 9: witness.v1.PairReport
-	(*ProgramOrder)(nil),        // 10: witness.v1.ProgramOrder
-	(*ProgramState)(nil),        // 11: witness.v1.ProgramState
-	(*VirtualAddress)(nil),      // 12: witness.v1.VirtualAddress
-	(*HookResult)(nil),          // 13: witness.v1.HookResult
-	(*Answer)(nil),              // 14: witness.v1.Answer
-	(*PairAnswer)(nil),          // 15: witness.v1.PairAnswer
-	(*durationpb.Duration)(nil), // 16: google.protobuf.Duration
-	(*Member)(nil),              // 17: witness.v1.Member
-	(*EngineState)(nil),         // 18: witness.v1.EngineState
-	(*SharedState)(nil),         // 19: witness.v1.SharedState
-	(*DrillState)(nil),          // 20: witness.v1.DrillState
-	(Stage)(0),                  // 21: witness.v1.Stage
-	(Right)(0),                  // 22: witness.v1.Right
-	(Mode)(0),                   // 23: witness.v1.Mode
-	(*Policy)(nil),              // 24: witness.v1.Policy
-	(*Procedure)(nil),           // 25: witness.v1.Procedure
-	(*Shared)(nil),              // 26: witness.v1.Shared
-	(*DrillOrder)(nil),          // 27: witness.v1.DrillOrder
+	(SiteRequest)(0),            // 1: witness.v1.SiteRequest
+	(*SessionRequest)(nil),      // 2: witness.v1.SessionRequest
+	(*SessionResponse)(nil),     // 3: witness.v1.SessionResponse
+	(*Hello)(nil),               // 4: witness.v1.Hello
+	(*Welcome)(nil),             // 5: witness.v1.Welcome
+	(*WitnessNode)(nil),         // 6: witness.v1.WitnessNode
+	(*Nudge)(nil),               // 7: witness.v1.Nudge
+	(*Heartbeat)(nil),           // 8: witness.v1.Heartbeat
+	(*Pulse)(nil),               // 9: witness.v1.Pulse
+	(*PairReport)(nil),          // 10: witness.v1.PairReport
+	(*ProgramOrder)(nil),        // 11: witness.v1.ProgramOrder
+	(*ProgramState)(nil),        // 12: witness.v1.ProgramState
+	(*VirtualAddress)(nil),      // 13: witness.v1.VirtualAddress
+	(*HookResult)(nil),          // 14: witness.v1.HookResult
+	(*Answer)(nil),              // 15: witness.v1.Answer
+	(*PairAnswer)(nil),          // 16: witness.v1.PairAnswer
+	(*ReplicaLag)(nil),          // 17: witness.v1.ReplicaLag
+	(*durationpb.Duration)(nil), // 18: google.protobuf.Duration
+	(*Member)(nil),              // 19: witness.v1.Member
+	(*EngineState)(nil),         // 20: witness.v1.EngineState
+	(*SharedState)(nil),         // 21: witness.v1.SharedState
+	(*DrillState)(nil),          // 22: witness.v1.DrillState
+	(*Replica)(nil),             // 23: witness.v1.Replica
+	(Stage)(0),                  // 24: witness.v1.Stage
+	(Right)(0),                  // 25: witness.v1.Right
+	(Mode)(0),                   // 26: witness.v1.Mode
+	(*Policy)(nil),              // 27: witness.v1.Policy
+	(*Procedure)(nil),           // 28: witness.v1.Procedure
+	(*Shared)(nil),              // 29: witness.v1.Shared
+	(*DrillOrder)(nil),          // 30: witness.v1.DrillOrder
 }
 var file_witness_v1_agent_proto_depIdxs = []int32{
-	3,  // 0: witness.v1.SessionRequest.hello:type_name -> witness.v1.Hello
-	7,  // 1: witness.v1.SessionRequest.heartbeat:type_name -> witness.v1.Heartbeat
-	4,  // 2: witness.v1.SessionResponse.welcome:type_name -> witness.v1.Welcome
-	14, // 3: witness.v1.SessionResponse.answer:type_name -> witness.v1.Answer
-	6,  // 4: witness.v1.SessionResponse.nudge:type_name -> witness.v1.Nudge
-	5,  // 5: witness.v1.Welcome.nodes:type_name -> witness.v1.WitnessNode
-	16, // 6: witness.v1.Welcome.report_interval:type_name -> google.protobuf.Duration
-	9,  // 7: witness.v1.Heartbeat.pairs:type_name -> witness.v1.PairReport
-	8,  // 8: witness.v1.Heartbeat.same:type_name -> witness.v1.Pulse
-	16, // 9: witness.v1.Heartbeat.report_interval:type_name -> google.protobuf.Duration
-	17, // 10: witness.v1.PairReport.member:type_name -> witness.v1.Member
-	16, // 11: witness.v1.PairReport.longest_lease:type_name -> google.protobuf.Duration
+	4,  // 0: witness.v1.SessionRequest.hello:type_name -> witness.v1.Hello
+	8,  // 1: witness.v1.SessionRequest.heartbeat:type_name -> witness.v1.Heartbeat
+	5,  // 2: witness.v1.SessionResponse.welcome:type_name -> witness.v1.Welcome
+	15, // 3: witness.v1.SessionResponse.answer:type_name -> witness.v1.Answer
+	7,  // 4: witness.v1.SessionResponse.nudge:type_name -> witness.v1.Nudge
+	6,  // 5: witness.v1.Welcome.nodes:type_name -> witness.v1.WitnessNode
+	18, // 6: witness.v1.Welcome.report_interval:type_name -> google.protobuf.Duration
+	10, // 7: witness.v1.Heartbeat.pairs:type_name -> witness.v1.PairReport
+	9,  // 8: witness.v1.Heartbeat.same:type_name -> witness.v1.Pulse
+	18, // 9: witness.v1.Heartbeat.report_interval:type_name -> google.protobuf.Duration
+	19, // 10: witness.v1.PairReport.member:type_name -> witness.v1.Member
+	18, // 11: witness.v1.PairReport.longest_lease:type_name -> google.protobuf.Duration
 	0,  // 12: witness.v1.PairReport.request:type_name -> witness.v1.Request
-	16, // 13: witness.v1.PairReport.promise:type_name -> google.protobuf.Duration
-	16, // 14: witness.v1.PairReport.serves_for:type_name -> google.protobuf.Duration
-	18, // 15: witness.v1.PairReport.engine:type_name -> witness.v1.EngineState
-	13, // 16: witness.v1.PairReport.hooks:type_name -> witness.v1.HookResult
-	19, // 17: witness.v1.PairReport.shared:type_name -> witness.v1.SharedState
-	12, // 18: witness.v1.PairReport.addresses:type_name -> witness.v1.VirtualAddress
-	20, // 19: witness.v1.PairReport.drill:type_name -> witness.v1.DrillState
-	11, // 20: witness.v1.PairReport.program:type_name -> witness.v1.ProgramState
-	16, // 21: witness.v1.PairReport.hung_for:type_name -> google.protobuf.Duration
-	10, // 22: witness.v1.ProgramState.order:type_name -> witness.v1.ProgramOrder
-	16, // 23: witness.v1.HookResult.took:type_name -> google.protobuf.Duration
-	15, // 24: witness.v1.Answer.pairs:type_name -> witness.v1.PairAnswer
-	16, // 25: witness.v1.Answer.report_interval:type_name -> google.protobuf.Duration
-	21, // 26: witness.v1.PairAnswer.stage:type_name -> witness.v1.Stage
-	22, // 27: witness.v1.PairAnswer.right:type_name -> witness.v1.Right
-	23, // 28: witness.v1.PairAnswer.mode:type_name -> witness.v1.Mode
-	24, // 29: witness.v1.PairAnswer.policy:type_name -> witness.v1.Policy
-	16, // 30: witness.v1.PairAnswer.longest_lease:type_name -> google.protobuf.Duration
-	25, // 31: witness.v1.PairAnswer.procedure:type_name -> witness.v1.Procedure
-	17, // 32: witness.v1.PairAnswer.partner:type_name -> witness.v1.Member
-	16, // 33: witness.v1.PairAnswer.lease:type_name -> google.protobuf.Duration
-	26, // 34: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
-	27, // 35: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
-	10, // 36: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
-	16, // 37: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
-	1,  // 38: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
-	2,  // 39: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
-	39, // [39:40] is the sub-list for method output_type
-	38, // [38:39] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	18, // 13: witness.v1.PairReport.promise:type_name -> google.protobuf.Duration
+	18, // 14: witness.v1.PairReport.serves_for:type_name -> google.protobuf.Duration
+	20, // 15: witness.v1.PairReport.engine:type_name -> witness.v1.EngineState
+	14, // 16: witness.v1.PairReport.hooks:type_name -> witness.v1.HookResult
+	21, // 17: witness.v1.PairReport.shared:type_name -> witness.v1.SharedState
+	13, // 18: witness.v1.PairReport.addresses:type_name -> witness.v1.VirtualAddress
+	22, // 19: witness.v1.PairReport.drill:type_name -> witness.v1.DrillState
+	12, // 20: witness.v1.PairReport.program:type_name -> witness.v1.ProgramState
+	18, // 21: witness.v1.PairReport.hung_for:type_name -> google.protobuf.Duration
+	23, // 22: witness.v1.PairReport.epoch_hosts:type_name -> witness.v1.Replica
+	17, // 23: witness.v1.PairReport.lag:type_name -> witness.v1.ReplicaLag
+	1,  // 24: witness.v1.PairReport.site_request:type_name -> witness.v1.SiteRequest
+	18, // 25: witness.v1.PairReport.site_promise:type_name -> google.protobuf.Duration
+	11, // 26: witness.v1.ProgramState.order:type_name -> witness.v1.ProgramOrder
+	18, // 27: witness.v1.HookResult.took:type_name -> google.protobuf.Duration
+	16, // 28: witness.v1.Answer.pairs:type_name -> witness.v1.PairAnswer
+	18, // 29: witness.v1.Answer.report_interval:type_name -> google.protobuf.Duration
+	24, // 30: witness.v1.PairAnswer.stage:type_name -> witness.v1.Stage
+	25, // 31: witness.v1.PairAnswer.right:type_name -> witness.v1.Right
+	26, // 32: witness.v1.PairAnswer.mode:type_name -> witness.v1.Mode
+	27, // 33: witness.v1.PairAnswer.policy:type_name -> witness.v1.Policy
+	18, // 34: witness.v1.PairAnswer.longest_lease:type_name -> google.protobuf.Duration
+	28, // 35: witness.v1.PairAnswer.procedure:type_name -> witness.v1.Procedure
+	19, // 36: witness.v1.PairAnswer.partner:type_name -> witness.v1.Member
+	18, // 37: witness.v1.PairAnswer.lease:type_name -> google.protobuf.Duration
+	29, // 38: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
+	30, // 39: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
+	11, // 40: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
+	18, // 41: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
+	23, // 42: witness.v1.PairAnswer.hosts:type_name -> witness.v1.Replica
+	18, // 43: witness.v1.ReplicaLag.replayed:type_name -> google.protobuf.Duration
+	18, // 44: witness.v1.ReplicaLag.missing:type_name -> google.protobuf.Duration
+	18, // 45: witness.v1.ReplicaLag.contact:type_name -> google.protobuf.Duration
+	2,  // 46: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
+	3,  // 47: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
+	47, // [47:48] is the sub-list for method output_type
+	46, // [46:47] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_agent_proto_init() }
@@ -2132,8 +2421,8 @@ func file_witness_v1_agent_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_agent_proto_rawDesc), len(file_witness_v1_agent_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   15,
+			NumEnums:      2,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -36,6 +36,11 @@ const (
 	CampaignKind_CAMPAIGN_KIND_RESTART CampaignKind = 3
 	// Runs a script on each host while it has no primary.
 	CampaignKind_CAMPAIGN_KIND_RUN CampaignKind = 4
+	// Moves primaries to replicas without loss: the replica becomes the mirror, takes over, and gets a mirror in its
+	// site.
+	CampaignKind_CAMPAIGN_KIND_SITE_SWITCH CampaignKind = 5
+	// Promotes replicas by force, for all pairs of a lost site.
+	CampaignKind_CAMPAIGN_KIND_SITE_FAILOVER CampaignKind = 6
 )
 
 // Enum value maps for CampaignKind.
@@ -46,13 +51,17 @@ var (
 		2: "CAMPAIGN_KIND_UNDRAIN",
 		3: "CAMPAIGN_KIND_RESTART",
 		4: "CAMPAIGN_KIND_RUN",
+		5: "CAMPAIGN_KIND_SITE_SWITCH",
+		6: "CAMPAIGN_KIND_SITE_FAILOVER",
 	}
 	CampaignKind_value = map[string]int32{
-		"CAMPAIGN_KIND_UNSPECIFIED": 0,
-		"CAMPAIGN_KIND_DRAIN":       1,
-		"CAMPAIGN_KIND_UNDRAIN":     2,
-		"CAMPAIGN_KIND_RESTART":     3,
-		"CAMPAIGN_KIND_RUN":         4,
+		"CAMPAIGN_KIND_UNSPECIFIED":   0,
+		"CAMPAIGN_KIND_DRAIN":         1,
+		"CAMPAIGN_KIND_UNDRAIN":       2,
+		"CAMPAIGN_KIND_RESTART":       3,
+		"CAMPAIGN_KIND_RUN":           4,
+		"CAMPAIGN_KIND_SITE_SWITCH":   5,
+		"CAMPAIGN_KIND_SITE_FAILOVER": 6,
 	}
 )
 
@@ -162,7 +171,14 @@ type CampaignOrder struct {
 	// Maximum number of pairs that the campaign leaves without a ready mirror at a time; zero: 4.
 	AtOnce uint32 `protobuf:"varint,5,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
 	// Undrain: allow primaries on the hosts again, but do not move any back.
-	Stay          bool `protobuf:"varint,6,opt,name=stay,proto3" json:"stay,omitempty"`
+	Stay bool `protobuf:"varint,6,opt,name=stay,proto3" json:"stay,omitempty"`
+	// Site switch, site failover: selects the target hosts, like where. The pairs are those in pairs, or those whose
+	// primary matches where.
+	To string `protobuf:"bytes,7,opt,name=to,proto3" json:"to,omitempty"`
+	// Site failover: the operator accepts that commits may be lost.
+	AcceptLoss bool `protobuf:"varint,8,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
+	// Site failover: the site whose hosts the operator confirms to be off.
+	SiteOff       string `protobuf:"bytes,9,opt,name=site_off,json=siteOff,proto3" json:"site_off,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -237,6 +253,27 @@ func (x *CampaignOrder) GetStay() bool {
 		return x.Stay
 	}
 	return false
+}
+
+func (x *CampaignOrder) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+func (x *CampaignOrder) GetAcceptLoss() bool {
+	if x != nil {
+		return x.AcceptLoss
+	}
+	return false
+}
+
+func (x *CampaignOrder) GetSiteOff() string {
+	if x != nil {
+		return x.SiteOff
+	}
+	return ""
 }
 
 // Campaign is a rolling operation that the witness runs on many pairs, a few at a time. It survives leader changes and
@@ -1142,14 +1179,18 @@ var File_witness_v1_campaign_proto protoreflect.FileDescriptor
 const file_witness_v1_campaign_proto_rawDesc = "" +
 	"\n" +
 	"\x19witness/v1/campaign.proto\x12\n" +
-	"witness.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb0\x01\n" +
+	"witness.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xfc\x01\n" +
 	"\rCampaignOrder\x12,\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x18.witness.v1.CampaignKindR\x04kind\x12\x14\n" +
 	"\x05where\x18\x02 \x03(\tR\x05where\x12\x14\n" +
 	"\x05pairs\x18\x03 \x03(\tR\x05pairs\x12\x18\n" +
 	"\aprogram\x18\x04 \x01(\tR\aprogram\x12\x17\n" +
 	"\aat_once\x18\x05 \x01(\rR\x06atOnce\x12\x12\n" +
-	"\x04stay\x18\x06 \x01(\bR\x04stay\"\xec\x02\n" +
+	"\x04stay\x18\x06 \x01(\bR\x04stay\x12\x0e\n" +
+	"\x02to\x18\a \x01(\tR\x02to\x12\x1f\n" +
+	"\vaccept_loss\x18\b \x01(\bR\n" +
+	"acceptLoss\x12\x19\n" +
+	"\bsite_off\x18\t \x01(\tR\asiteOff\"\xec\x02\n" +
 	"\bCampaign\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12,\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x18.witness.v1.CampaignKindR\x04kind\x12\x14\n" +
@@ -1206,13 +1247,15 @@ const file_witness_v1_campaign_proto_rawDesc = "" +
 	"\x14WatchCampaignRequest\x12\x1a\n" +
 	"\bcampaign\x18\x01 \x01(\tR\bcampaign\"I\n" +
 	"\x15WatchCampaignResponse\x120\n" +
-	"\bcampaign\x18\x01 \x01(\v2\x14.witness.v1.CampaignR\bcampaign*\x93\x01\n" +
+	"\bcampaign\x18\x01 \x01(\v2\x14.witness.v1.CampaignR\bcampaign*\xd3\x01\n" +
 	"\fCampaignKind\x12\x1d\n" +
 	"\x19CAMPAIGN_KIND_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13CAMPAIGN_KIND_DRAIN\x10\x01\x12\x19\n" +
 	"\x15CAMPAIGN_KIND_UNDRAIN\x10\x02\x12\x19\n" +
 	"\x15CAMPAIGN_KIND_RESTART\x10\x03\x12\x15\n" +
-	"\x11CAMPAIGN_KIND_RUN\x10\x04*\xb2\x01\n" +
+	"\x11CAMPAIGN_KIND_RUN\x10\x04\x12\x1d\n" +
+	"\x19CAMPAIGN_KIND_SITE_SWITCH\x10\x05\x12\x1f\n" +
+	"\x1bCAMPAIGN_KIND_SITE_FAILOVER\x10\x06*\xb2\x01\n" +
 	"\rCampaignState\x12\x1e\n" +
 	"\x1aCAMPAIGN_STATE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16CAMPAIGN_STATE_WAITING\x10\x01\x12\x18\n" +

@@ -214,6 +214,12 @@ const (
 	ProcedureKind_PROCEDURE_KIND_REMOVE ProcedureKind = 5
 	// Both databases restart, one after the other.
 	ProcedureKind_PROCEDURE_KIND_RESTART ProcedureKind = 6
+	// A replica becomes the mirror, and the mirror a spare.
+	ProcedureKind_PROCEDURE_KIND_EXCHANGE ProcedureKind = 7
+	// Promotion of a replica that an operator forced.
+	ProcedureKind_PROCEDURE_KIND_FORCED_REPLICA ProcedureKind = 8
+	// Automatic promotion of the site standby.
+	ProcedureKind_PROCEDURE_KIND_SITE_FAILOVER ProcedureKind = 9
 )
 
 // Enum value maps for ProcedureKind.
@@ -226,15 +232,21 @@ var (
 		4: "PROCEDURE_KIND_REINSTATE",
 		5: "PROCEDURE_KIND_REMOVE",
 		6: "PROCEDURE_KIND_RESTART",
+		7: "PROCEDURE_KIND_EXCHANGE",
+		8: "PROCEDURE_KIND_FORCED_REPLICA",
+		9: "PROCEDURE_KIND_SITE_FAILOVER",
 	}
 	ProcedureKind_value = map[string]int32{
-		"PROCEDURE_KIND_UNSPECIFIED": 0,
-		"PROCEDURE_KIND_FAILOVER":    1,
-		"PROCEDURE_KIND_SWITCHOVER":  2,
-		"PROCEDURE_KIND_FORCED":      3,
-		"PROCEDURE_KIND_REINSTATE":   4,
-		"PROCEDURE_KIND_REMOVE":      5,
-		"PROCEDURE_KIND_RESTART":     6,
+		"PROCEDURE_KIND_UNSPECIFIED":    0,
+		"PROCEDURE_KIND_FAILOVER":       1,
+		"PROCEDURE_KIND_SWITCHOVER":     2,
+		"PROCEDURE_KIND_FORCED":         3,
+		"PROCEDURE_KIND_REINSTATE":      4,
+		"PROCEDURE_KIND_REMOVE":         5,
+		"PROCEDURE_KIND_RESTART":        6,
+		"PROCEDURE_KIND_EXCHANGE":       7,
+		"PROCEDURE_KIND_FORCED_REPLICA": 8,
+		"PROCEDURE_KIND_SITE_FAILOVER":  9,
 	}
 )
 
@@ -283,6 +295,8 @@ const (
 	ProcedureStep_PROCEDURE_STEP_UNMANAGE ProcedureStep = 5
 	// The mirror's database restarts and resumes replication.
 	ProcedureStep_PROCEDURE_STEP_RESTART ProcedureStep = 6
+	// The primary exposes the pair.
+	ProcedureStep_PROCEDURE_STEP_EXPOSE ProcedureStep = 7
 )
 
 // Enum value maps for ProcedureStep.
@@ -295,6 +309,7 @@ var (
 		4: "PROCEDURE_STEP_PROMOTE",
 		5: "PROCEDURE_STEP_UNMANAGE",
 		6: "PROCEDURE_STEP_RESTART",
+		7: "PROCEDURE_STEP_EXPOSE",
 	}
 	ProcedureStep_value = map[string]int32{
 		"PROCEDURE_STEP_UNSPECIFIED": 0,
@@ -304,6 +319,7 @@ var (
 		"PROCEDURE_STEP_PROMOTE":     4,
 		"PROCEDURE_STEP_UNMANAGE":    5,
 		"PROCEDURE_STEP_RESTART":     6,
+		"PROCEDURE_STEP_EXPOSE":      7,
 	}
 )
 
@@ -415,7 +431,9 @@ type Procedure struct {
 	// The reason given by the requester.
 	Reason string `protobuf:"bytes,10,opt,name=reason,proto3" json:"reason,omitempty"`
 	// When it started, by the leader's wall clock.
-	Started       *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=started,proto3" json:"started,omitempty"`
+	Started *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=started,proto3" json:"started,omitempty"`
+	// The hosts that the promotion of a replica takes to be off.
+	HostsOff      []string `protobuf:"bytes,12,rep,name=hosts_off,json=hostsOff,proto3" json:"hosts_off,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -527,6 +545,13 @@ func (x *Procedure) GetStarted() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *Procedure) GetHostsOff() []string {
+	if x != nil {
+		return x.HostsOff
+	}
+	return nil
+}
+
 // Outcome is the result of a procedure.
 type Outcome struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -631,7 +656,15 @@ type Policy struct {
 	// Recovery point objective: the acceptable time span of lost acknowledged commits. It affects no decision.
 	Rpo *durationpb.Duration `protobuf:"bytes,9,opt,name=rpo,proto3" json:"rpo,omitempty"`
 	// Window for automatic drills. Absent in a response: none; absent in a request: unchanged.
-	Drills        *DrillWindow `protobuf:"bytes,20,opt,name=drills,proto3" json:"drills,omitempty"`
+	Drills *DrillWindow `protobuf:"bytes,20,opt,name=drills,proto3" json:"drills,omitempty"`
+	// Commits wait for a mirror however long that takes. Absent in a response: false; in a request: unchanged.
+	Strict *bool `protobuf:"varint,21,opt,name=strict,proto3,oneof" json:"strict,omitempty"`
+	// How long the mirror may be gone before a spare replaces it; negative: forever; zero: five minutes. Absent in a
+	// response: zero; in a request: unchanged.
+	SpareAfter *durationpb.Duration `protobuf:"bytes,22,opt,name=spare_after,json=spareAfter,proto3" json:"spare_after,omitempty"`
+	// The most that an automatic site failover may lose; zero: there is none. Absent in a response: zero; in a request:
+	// unchanged.
+	SiteFailover  *durationpb.Duration `protobuf:"bytes,23,opt,name=site_failover,json=siteFailover,proto3" json:"site_failover,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -732,6 +765,27 @@ func (x *Policy) GetRpo() *durationpb.Duration {
 func (x *Policy) GetDrills() *DrillWindow {
 	if x != nil {
 		return x.Drills
+	}
+	return nil
+}
+
+func (x *Policy) GetStrict() bool {
+	if x != nil && x.Strict != nil {
+		return *x.Strict
+	}
+	return false
+}
+
+func (x *Policy) GetSpareAfter() *durationpb.Duration {
+	if x != nil {
+		return x.SpareAfter
+	}
+	return nil
+}
+
+func (x *Policy) GetSiteFailover() *durationpb.Duration {
+	if x != nil {
+		return x.SiteFailover
 	}
 	return nil
 }
@@ -892,6 +946,16 @@ type EngineState struct {
 	Warnings []*Warning `protobuf:"bytes,31,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// The database server's version, such as 17.2; empty: unknown, or the agent is older.
 	ServerVersion string `protobuf:"bytes,32,opt,name=server_version,json=serverVersion,proto3" json:"server_version,omitempty"`
+	// How many replicas the instance could feed as the primary.
+	MaxReplicas uint32 `protobuf:"varint,33,opt,name=max_replicas,json=maxReplicas,proto3" json:"max_replicas,omitempty"`
+	// Why it could not feed more.
+	ReplicaLimit string `protobuf:"bytes,34,opt,name=replica_limit,json=replicaLimit,proto3" json:"replica_limit,omitempty"`
+	// Primary with replicas: the oldest position that any host still needs; zero: unknown.
+	Retain uint64 `protobuf:"varint,35,opt,name=retain,proto3" json:"retain,omitempty"`
+	// Replica: it is known to be unable to acknowledge commits.
+	Async bool `protobuf:"varint,36,opt,name=async,proto3" json:"async,omitempty"`
+	// Primary: it is not ready for replicas to connect.
+	ReplicasWait  bool `protobuf:"varint,37,opt,name=replicas_wait,json=replicasWait,proto3" json:"replicas_wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1106,6 +1170,41 @@ func (x *EngineState) GetServerVersion() string {
 		return x.ServerVersion
 	}
 	return ""
+}
+
+func (x *EngineState) GetMaxReplicas() uint32 {
+	if x != nil {
+		return x.MaxReplicas
+	}
+	return 0
+}
+
+func (x *EngineState) GetReplicaLimit() string {
+	if x != nil {
+		return x.ReplicaLimit
+	}
+	return ""
+}
+
+func (x *EngineState) GetRetain() uint64 {
+	if x != nil {
+		return x.Retain
+	}
+	return 0
+}
+
+func (x *EngineState) GetAsync() bool {
+	if x != nil {
+		return x.Async
+	}
+	return false
+}
+
+func (x *EngineState) GetReplicasWait() bool {
+	if x != nil {
+		return x.ReplicasWait
+	}
+	return false
 }
 
 // Warning is one thing that an operator should fix. No warning prevents an automatic failover.
@@ -1518,12 +1617,76 @@ func (x *DatabaseState) GetDetail() string {
 	return ""
 }
 
+// Replica is an asynchronous copy without a vote.
+type Replica struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The host and its instance.
+	Member *Member `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
+	// The witness may make it the mirror or the site standby.
+	Spare bool `protobuf:"varint,2,opt,name=spare,proto3" json:"spare,omitempty"`
+	// How long it waits before it applies a commit.
+	Delay         *durationpb.Duration `protobuf:"bytes,3,opt,name=delay,proto3" json:"delay,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Replica) Reset() {
+	*x = Replica{}
+	mi := &file_witness_v1_pair_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Replica) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Replica) ProtoMessage() {}
+
+func (x *Replica) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_pair_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Replica.ProtoReflect.Descriptor instead.
+func (*Replica) Descriptor() ([]byte, []int) {
+	return file_witness_v1_pair_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *Replica) GetMember() *Member {
+	if x != nil {
+		return x.Member
+	}
+	return nil
+}
+
+func (x *Replica) GetSpare() bool {
+	if x != nil {
+		return x.Spare
+	}
+	return false
+}
+
+func (x *Replica) GetDelay() *durationpb.Duration {
+	if x != nil {
+		return x.Delay
+	}
+	return nil
+}
+
 var File_witness_v1_pair_proto protoreflect.FileDescriptor
 
 const file_witness_v1_pair_proto_rawDesc = "" +
 	"\n" +
 	"\x15witness/v1/pair.proto\x12\n" +
-	"witness.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16witness/v1/drill.proto\"\xf6\x02\n" +
+	"witness.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16witness/v1/drill.proto\"\x93\x03\n" +
 	"\tProcedure\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12-\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x19.witness.v1.ProcedureKindR\x04kind\x12-\n" +
@@ -1537,13 +1700,14 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x02by\x18\t \x01(\tR\x02by\x12\x16\n" +
 	"\x06reason\x18\n" +
 	" \x01(\tR\x06reason\x124\n" +
-	"\astarted\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\astarted\"\xb4\x01\n" +
+	"\astarted\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\astarted\x12\x1b\n" +
+	"\thosts_off\x18\f \x03(\tR\bhostsOff\"\xb4\x01\n" +
 	"\aOutcome\x123\n" +
 	"\tprocedure\x18\x01 \x01(\v2\x15.witness.v1.ProcedureR\tprocedure\x12\x12\n" +
 	"\x04done\x18\x02 \x01(\bR\x04done\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x16\n" +
 	"\x06detail\x18\x04 \x01(\tR\x06detail\x120\n" +
-	"\x05ended\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05ended\"\x92\x04\n" +
+	"\x05ended\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05ended\"\xb6\x05\n" +
 	"\x06Policy\x12\x18\n" +
 	"\aprofile\x18\x01 \x01(\tR\aprofile\x127\n" +
 	"\theartbeat\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\theartbeat\x12/\n" +
@@ -1554,7 +1718,12 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x0fpromote_timeout\x18\a \x01(\v2\x19.google.protobuf.DurationR\x0epromoteTimeout\x12+\n" +
 	"\x03rto\x18\b \x01(\v2\x19.google.protobuf.DurationR\x03rto\x12+\n" +
 	"\x03rpo\x18\t \x01(\v2\x19.google.protobuf.DurationR\x03rpo\x12/\n" +
-	"\x06drills\x18\x14 \x01(\v2\x17.witness.v1.DrillWindowR\x06drills\"\xcf\x01\n" +
+	"\x06drills\x18\x14 \x01(\v2\x17.witness.v1.DrillWindowR\x06drills\x12\x1b\n" +
+	"\x06strict\x18\x15 \x01(\bH\x00R\x06strict\x88\x01\x01\x12:\n" +
+	"\vspare_after\x18\x16 \x01(\v2\x19.google.protobuf.DurationR\n" +
+	"spareAfter\x12>\n" +
+	"\rsite_failover\x18\x17 \x01(\v2\x19.google.protobuf.DurationR\fsiteFailoverB\t\n" +
+	"\a_strict\"\xcf\x01\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1a\n" +
 	"\binstance\x18\x02 \x01(\tR\binstance\x12!\n" +
@@ -1562,7 +1731,7 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x0fservice_address\x18\x04 \x01(\tR\x0eserviceAddress\x12\x16\n" +
 	"\x06engine\x18\x05 \x01(\tR\x06engine\x12\x1b\n" +
 	"\tsystem_id\x18\x06 \x01(\tR\bsystemId\x12\x14\n" +
-	"\x05place\x18\a \x03(\tR\x05place\"\x8b\a\n" +
+	"\x05place\x18\a \x03(\tR\x05place\"\xa6\b\n" +
 	"\vEngineState\x12\x18\n" +
 	"\arunning\x18\x01 \x01(\bR\arunning\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x1b\n" +
@@ -1594,7 +1763,12 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"lacks_more\x18\x17 \x01(\bR\tlacksMore\x12\x1b\n" +
 	"\tonly_kept\x18\x1e \x01(\bR\bonlyKept\x12/\n" +
 	"\bwarnings\x18\x1f \x03(\v2\x13.witness.v1.WarningR\bwarnings\x12%\n" +
-	"\x0eserver_version\x18  \x01(\tR\rserverVersion\"\xbd\x02\n" +
+	"\x0eserver_version\x18  \x01(\tR\rserverVersion\x12!\n" +
+	"\fmax_replicas\x18! \x01(\rR\vmaxReplicas\x12#\n" +
+	"\rreplica_limit\x18\" \x01(\tR\freplicaLimit\x12\x16\n" +
+	"\x06retain\x18# \x01(\x04R\x06retain\x12\x14\n" +
+	"\x05async\x18$ \x01(\bR\x05async\x12#\n" +
+	"\rreplicas_wait\x18% \x01(\bR\freplicasWait\"\xbd\x02\n" +
 	"\aWarning\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x120\n" +
 	"\bseverity\x18\x02 \x01(\x0e2\x14.witness.v1.SeverityR\bseverity\x12\x12\n" +
@@ -1625,7 +1799,11 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x04sets\x18\x02 \x03(\tR\x04sets\x12\x12\n" +
 	"\x04role\x18\x03 \x01(\tR\x04role\x12\x16\n" +
 	"\x06status\x18\x04 \x01(\tR\x06status\x12\x16\n" +
-	"\x06detail\x18\x05 \x01(\tR\x06detail*@\n" +
+	"\x06detail\x18\x05 \x01(\tR\x06detail\"|\n" +
+	"\aReplica\x12*\n" +
+	"\x06member\x18\x01 \x01(\v2\x12.witness.v1.MemberR\x06member\x12\x14\n" +
+	"\x05spare\x18\x02 \x01(\bR\x05spare\x12/\n" +
+	"\x05delay\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x05delay*@\n" +
 	"\x05Right\x12\x15\n" +
 	"\x11RIGHT_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -1641,7 +1819,7 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\rSTAGE_FORMING\x10\x01\x12\x0f\n" +
 	"\vSTAGE_READY\x10\x02\x12\x12\n" +
 	"\x0eSTAGE_RESTORED\x10\x03\x12\x11\n" +
-	"\rSTAGE_REMOVED\x10\x04*\xdb\x01\n" +
+	"\rSTAGE_REMOVED\x10\x04*\xbd\x02\n" +
 	"\rProcedureKind\x12\x1e\n" +
 	"\x1aPROCEDURE_KIND_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17PROCEDURE_KIND_FAILOVER\x10\x01\x12\x1d\n" +
@@ -1649,7 +1827,10 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x15PROCEDURE_KIND_FORCED\x10\x03\x12\x1c\n" +
 	"\x18PROCEDURE_KIND_REINSTATE\x10\x04\x12\x19\n" +
 	"\x15PROCEDURE_KIND_REMOVE\x10\x05\x12\x1a\n" +
-	"\x16PROCEDURE_KIND_RESTART\x10\x06*\xd7\x01\n" +
+	"\x16PROCEDURE_KIND_RESTART\x10\x06\x12\x1b\n" +
+	"\x17PROCEDURE_KIND_EXCHANGE\x10\a\x12!\n" +
+	"\x1dPROCEDURE_KIND_FORCED_REPLICA\x10\b\x12 \n" +
+	"\x1cPROCEDURE_KIND_SITE_FAILOVER\x10\t*\xf2\x01\n" +
 	"\rProcedureStep\x12\x1e\n" +
 	"\x1aPROCEDURE_STEP_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16PROCEDURE_STEP_RELEASE\x10\x01\x12\x1b\n" +
@@ -1657,7 +1838,8 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x14PROCEDURE_STEP_FENCE\x10\x03\x12\x1a\n" +
 	"\x16PROCEDURE_STEP_PROMOTE\x10\x04\x12\x1b\n" +
 	"\x17PROCEDURE_STEP_UNMANAGE\x10\x05\x12\x1a\n" +
-	"\x16PROCEDURE_STEP_RESTART\x10\x06*f\n" +
+	"\x16PROCEDURE_STEP_RESTART\x10\x06\x12\x19\n" +
+	"\x15PROCEDURE_STEP_EXPOSE\x10\a*f\n" +
 	"\bSeverity\x12\x18\n" +
 	"\x14SEVERITY_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fSEVERITY_NOTICE\x10\x01\x12\x14\n" +
@@ -1680,7 +1862,7 @@ func file_witness_v1_pair_proto_rawDescGZIP() []byte {
 }
 
 var file_witness_v1_pair_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_witness_v1_pair_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_witness_v1_pair_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_witness_v1_pair_proto_goTypes = []any{
 	(Right)(0),                    // 0: witness.v1.Right
 	(Mode)(0),                     // 1: witness.v1.Mode
@@ -1698,38 +1880,43 @@ var file_witness_v1_pair_proto_goTypes = []any{
 	(*Setting)(nil),               // 13: witness.v1.Setting
 	(*SharedState)(nil),           // 14: witness.v1.SharedState
 	(*DatabaseState)(nil),         // 15: witness.v1.DatabaseState
-	(*durationpb.Duration)(nil),   // 16: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 17: google.protobuf.Timestamp
-	(*DrillWindow)(nil),           // 18: witness.v1.DrillWindow
+	(*Replica)(nil),               // 16: witness.v1.Replica
+	(*durationpb.Duration)(nil),   // 17: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 18: google.protobuf.Timestamp
+	(*DrillWindow)(nil),           // 19: witness.v1.DrillWindow
 }
 var file_witness_v1_pair_proto_depIdxs = []int32{
 	3,  // 0: witness.v1.Procedure.kind:type_name -> witness.v1.ProcedureKind
 	4,  // 1: witness.v1.Procedure.step:type_name -> witness.v1.ProcedureStep
-	16, // 2: witness.v1.Procedure.timeout:type_name -> google.protobuf.Duration
-	17, // 3: witness.v1.Procedure.started:type_name -> google.protobuf.Timestamp
+	17, // 2: witness.v1.Procedure.timeout:type_name -> google.protobuf.Duration
+	18, // 3: witness.v1.Procedure.started:type_name -> google.protobuf.Timestamp
 	6,  // 4: witness.v1.Outcome.procedure:type_name -> witness.v1.Procedure
-	17, // 5: witness.v1.Outcome.ended:type_name -> google.protobuf.Timestamp
-	16, // 6: witness.v1.Policy.heartbeat:type_name -> google.protobuf.Duration
-	16, // 7: witness.v1.Policy.lease:type_name -> google.protobuf.Duration
-	16, // 8: witness.v1.Policy.guard:type_name -> google.protobuf.Duration
-	16, // 9: witness.v1.Policy.mirror_timeout:type_name -> google.protobuf.Duration
-	16, // 10: witness.v1.Policy.release_timeout:type_name -> google.protobuf.Duration
-	16, // 11: witness.v1.Policy.promote_timeout:type_name -> google.protobuf.Duration
-	16, // 12: witness.v1.Policy.rto:type_name -> google.protobuf.Duration
-	16, // 13: witness.v1.Policy.rpo:type_name -> google.protobuf.Duration
-	18, // 14: witness.v1.Policy.drills:type_name -> witness.v1.DrillWindow
-	16, // 15: witness.v1.EngineState.loss_bound:type_name -> google.protobuf.Duration
-	16, // 16: witness.v1.EngineState.serve_in:type_name -> google.protobuf.Duration
-	15, // 17: witness.v1.EngineState.databases:type_name -> witness.v1.DatabaseState
-	16, // 18: witness.v1.EngineState.lacks:type_name -> google.protobuf.Duration
-	11, // 19: witness.v1.EngineState.warnings:type_name -> witness.v1.Warning
-	5,  // 20: witness.v1.Warning.severity:type_name -> witness.v1.Severity
-	13, // 21: witness.v1.Shared.settings:type_name -> witness.v1.Setting
-	22, // [22:22] is the sub-list for method output_type
-	22, // [22:22] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	18, // 5: witness.v1.Outcome.ended:type_name -> google.protobuf.Timestamp
+	17, // 6: witness.v1.Policy.heartbeat:type_name -> google.protobuf.Duration
+	17, // 7: witness.v1.Policy.lease:type_name -> google.protobuf.Duration
+	17, // 8: witness.v1.Policy.guard:type_name -> google.protobuf.Duration
+	17, // 9: witness.v1.Policy.mirror_timeout:type_name -> google.protobuf.Duration
+	17, // 10: witness.v1.Policy.release_timeout:type_name -> google.protobuf.Duration
+	17, // 11: witness.v1.Policy.promote_timeout:type_name -> google.protobuf.Duration
+	17, // 12: witness.v1.Policy.rto:type_name -> google.protobuf.Duration
+	17, // 13: witness.v1.Policy.rpo:type_name -> google.protobuf.Duration
+	19, // 14: witness.v1.Policy.drills:type_name -> witness.v1.DrillWindow
+	17, // 15: witness.v1.Policy.spare_after:type_name -> google.protobuf.Duration
+	17, // 16: witness.v1.Policy.site_failover:type_name -> google.protobuf.Duration
+	17, // 17: witness.v1.EngineState.loss_bound:type_name -> google.protobuf.Duration
+	17, // 18: witness.v1.EngineState.serve_in:type_name -> google.protobuf.Duration
+	15, // 19: witness.v1.EngineState.databases:type_name -> witness.v1.DatabaseState
+	17, // 20: witness.v1.EngineState.lacks:type_name -> google.protobuf.Duration
+	11, // 21: witness.v1.EngineState.warnings:type_name -> witness.v1.Warning
+	5,  // 22: witness.v1.Warning.severity:type_name -> witness.v1.Severity
+	13, // 23: witness.v1.Shared.settings:type_name -> witness.v1.Setting
+	9,  // 24: witness.v1.Replica.member:type_name -> witness.v1.Member
+	17, // 25: witness.v1.Replica.delay:type_name -> google.protobuf.Duration
+	26, // [26:26] is the sub-list for method output_type
+	26, // [26:26] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_pair_proto_init() }
@@ -1738,13 +1925,14 @@ func file_witness_v1_pair_proto_init() {
 		return
 	}
 	file_witness_v1_drill_proto_init()
+	file_witness_v1_pair_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_pair_proto_rawDesc), len(file_witness_v1_pair_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

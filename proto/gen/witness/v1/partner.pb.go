@@ -214,7 +214,15 @@ type PartnerSays struct {
 	// The epoch was begun by an operator on its primary's host (break glass), not by the witness.
 	Override bool `protobuf:"varint,43,opt,name=override,proto3" json:"override,omitempty"`
 	// The witness refuses the sender's incarnation.
-	Contested     bool `protobuf:"varint,44,opt,name=contested,proto3" json:"contested,omitempty"`
+	Contested bool `protobuf:"varint,44,opt,name=contested,proto3" json:"contested,omitempty"`
+	// The epoch's mirror; empty if the sender knows of no replicas.
+	Mirror string `protobuf:"bytes,45,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	// Request: the host that is asked for a site lease.
+	AskSiteLease string `protobuf:"bytes,46,opt,name=ask_site_lease,json=askSiteLease,proto3" json:"ask_site_lease,omitempty"`
+	// Response: the site lease granted for the epoch; zero: none.
+	SiteLease *durationpb.Duration `protobuf:"bytes,47,opt,name=site_lease,json=siteLease,proto3" json:"site_lease,omitempty"`
+	// How old the state in engine was when the message was sent.
+	EngineAge     *durationpb.Duration `protobuf:"bytes,48,opt,name=engine_age,json=engineAge,proto3" json:"engine_age,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -401,6 +409,34 @@ func (x *PartnerSays) GetContested() bool {
 		return x.Contested
 	}
 	return false
+}
+
+func (x *PartnerSays) GetMirror() string {
+	if x != nil {
+		return x.Mirror
+	}
+	return ""
+}
+
+func (x *PartnerSays) GetAskSiteLease() string {
+	if x != nil {
+		return x.AskSiteLease
+	}
+	return ""
+}
+
+func (x *PartnerSays) GetSiteLease() *durationpb.Duration {
+	if x != nil {
+		return x.SiteLease
+	}
+	return nil
+}
+
+func (x *PartnerSays) GetEngineAge() *durationpb.Duration {
+	if x != nil {
+		return x.EngineAge
+	}
+	return nil
 }
 
 // DescribeRequest requests the description of one pair's instance.
@@ -620,7 +656,7 @@ const file_witness_v1_partner_proto_rawDesc = "" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\tR\x05start\x12\x1a\n" +
 	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12-\n" +
-	"\x05pairs\x18\x04 \x03(\v2\x17.witness.v1.PartnerSaysR\x05pairs\"\x9f\x06\n" +
+	"\x05pairs\x18\x04 \x03(\v2\x17.witness.v1.PartnerSaysR\x05pairs\"\xd1\a\n" +
 	"\vPartnerSays\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x18\n" +
@@ -644,7 +680,13 @@ const file_witness_v1_partner_proto_rawDesc = "" +
 	"\vestablished\x18) \x01(\bR\vestablished\x12>\n" +
 	"\rincumbent_age\x18* \x01(\v2\x19.google.protobuf.DurationR\fincumbentAge\x12\x1a\n" +
 	"\boverride\x18+ \x01(\bR\boverride\x12\x1c\n" +
-	"\tcontested\x18, \x01(\bR\tcontested\";\n" +
+	"\tcontested\x18, \x01(\bR\tcontested\x12\x16\n" +
+	"\x06mirror\x18- \x01(\tR\x06mirror\x12$\n" +
+	"\x0eask_site_lease\x18. \x01(\tR\faskSiteLease\x128\n" +
+	"\n" +
+	"site_lease\x18/ \x01(\v2\x19.google.protobuf.DurationR\tsiteLease\x128\n" +
+	"\n" +
+	"engine_age\x180 \x01(\v2\x19.google.protobuf.DurationR\tengineAge\";\n" +
 	"\x0fDescribeRequest\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x14\n" +
 	"\x05known\x18\x02 \x01(\fR\x05known\"J\n" +
@@ -688,23 +730,25 @@ var file_witness_v1_partner_proto_goTypes = []any{
 	(*EngineState)(nil),         // 8: witness.v1.EngineState
 }
 var file_witness_v1_partner_proto_depIdxs = []int32{
-	2, // 0: witness.v1.LinkRequest.pairs:type_name -> witness.v1.PartnerSays
-	2, // 1: witness.v1.LinkResponse.pairs:type_name -> witness.v1.PartnerSays
-	7, // 2: witness.v1.PartnerSays.longest_lease:type_name -> google.protobuf.Duration
-	7, // 3: witness.v1.PartnerSays.lease:type_name -> google.protobuf.Duration
-	8, // 4: witness.v1.PartnerSays.engine:type_name -> witness.v1.EngineState
-	7, // 5: witness.v1.PartnerSays.incumbent_age:type_name -> google.protobuf.Duration
-	0, // 6: witness.v1.PartnerService.Link:input_type -> witness.v1.LinkRequest
-	3, // 7: witness.v1.PartnerService.Describe:input_type -> witness.v1.DescribeRequest
-	5, // 8: witness.v1.PartnerService.Password:input_type -> witness.v1.PasswordRequest
-	1, // 9: witness.v1.PartnerService.Link:output_type -> witness.v1.LinkResponse
-	4, // 10: witness.v1.PartnerService.Describe:output_type -> witness.v1.DescribeResponse
-	6, // 11: witness.v1.PartnerService.Password:output_type -> witness.v1.PasswordResponse
-	9, // [9:12] is the sub-list for method output_type
-	6, // [6:9] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	2,  // 0: witness.v1.LinkRequest.pairs:type_name -> witness.v1.PartnerSays
+	2,  // 1: witness.v1.LinkResponse.pairs:type_name -> witness.v1.PartnerSays
+	7,  // 2: witness.v1.PartnerSays.longest_lease:type_name -> google.protobuf.Duration
+	7,  // 3: witness.v1.PartnerSays.lease:type_name -> google.protobuf.Duration
+	8,  // 4: witness.v1.PartnerSays.engine:type_name -> witness.v1.EngineState
+	7,  // 5: witness.v1.PartnerSays.incumbent_age:type_name -> google.protobuf.Duration
+	7,  // 6: witness.v1.PartnerSays.site_lease:type_name -> google.protobuf.Duration
+	7,  // 7: witness.v1.PartnerSays.engine_age:type_name -> google.protobuf.Duration
+	0,  // 8: witness.v1.PartnerService.Link:input_type -> witness.v1.LinkRequest
+	3,  // 9: witness.v1.PartnerService.Describe:input_type -> witness.v1.DescribeRequest
+	5,  // 10: witness.v1.PartnerService.Password:input_type -> witness.v1.PasswordRequest
+	1,  // 11: witness.v1.PartnerService.Link:output_type -> witness.v1.LinkResponse
+	4,  // 12: witness.v1.PartnerService.Describe:output_type -> witness.v1.DescribeResponse
+	6,  // 13: witness.v1.PartnerService.Password:output_type -> witness.v1.PasswordResponse
+	11, // [11:14] is the sub-list for method output_type
+	8,  // [8:11] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_partner_proto_init() }

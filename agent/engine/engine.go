@@ -109,6 +109,8 @@ type State struct {
 	Watched bool
 	// RefusesClients is true if a primary rejects clients on its own. Step has the reason.
 	RefusesClients bool
+	// ReplicasWait is true while a new primary is not ready for replicas to connect.
+	ReplicasWait bool
 
 	// Shown is displayed to users unchanged.
 	hold.Shown
@@ -120,7 +122,7 @@ type DatabaseState = hold.Database
 // Peer is the other host's instance of the same pair.
 type Peer struct {
 	Pair     string // pair id
-	Mirror   string // HOST=INSTANCE of the mirror: this instance or the partner's
+	Mirror   string // HOST=INSTANCE of the receiving side: this instance or the partner's
 	Host     string // partner host's name
 	Address  string // host:port where the partner's instance serves its engine protocol
 	SystemID string // of the partner's database, "" when not known yet
@@ -134,6 +136,22 @@ type Peer struct {
 	// error aborts the handover and the database keeps running. An engine that does not call it is assumed to
 	// terminate sessions immediately.
 	BeforeStop func(ctx context.Context) error
+
+	// KeepReleased tells Promote that the running primary only gets another mirror. Commits should not wait for any
+	// host afterwards, and no client should notice. An engine that ignores it pauses commits until ReleaseCommits.
+	KeepReleased bool
+
+	// The remaining fields are for the Follow of a [Replicator].
+
+	// Async makes the instance a replica, which never acknowledges a commit and applies each one after Delay. A
+	// streaming instance changes between replica and mirror without a restart.
+	Async bool
+	Delay time.Duration
+	// Verify requires a comparison with the primary's history even if the instance is streaming, because a diverged
+	// standby can appear to stream. An instance that has not diverged keeps running.
+	Verify bool
+	// OnDiverged, if not nil, is called after Follow has saved commits that the primary lacks.
+	OnDiverged func(Divergence)
 }
 
 // Receiver returns a unique name for the mirror's replication connection, so that neither another pair's mirror nor a

@@ -154,6 +154,8 @@ func (s *State) wantHeld(now Instant) bool {
 		return true
 	}
 	switch {
+	case s.strict && s.order != OrderUnmanage && !s.isOverridden():
+		return true // R26
 	case s.order == OrderUnmanage, s.mirrorLeaves(now) != "":
 		return false
 	case s.engine.Refused != "":
@@ -163,4 +165,9 @@ func (s *State) wantHeld(now Instant) bool {
 	default:
 		return s.proof.keepsUp >= keepUpObservations && now >= s.proof.notUntil
 	}
+}
+
+// commitsWait reports whether a strict pair's commits are blocked because no mirror acknowledges them.
+func (s *State) commitsWait(now Instant) bool {
+	return s.strict && s.isServing(now) && s.wantHeld(now) && (!s.engine.MirrorAttached || s.mirrorLost())
 }

@@ -37,6 +37,10 @@ type WitnessResponse struct {
 	Challenge uint64
 	// ReportInterval is how often a host reports while it is not urgent; 0: at every heartbeat.
 	ReportInterval time.Duration
+
+	Hosts  *Roster // nil if the pair has no replicas; a replica's Peer is the primary
+	Strict bool    // commits are never released (rule R26)
+	Site   SiteOrder
 }
 
 // Contested reports that the witness refuses this incarnation because another incarnation holds the host's name.
@@ -151,6 +155,14 @@ type Do struct {
 	// InPlace marks an OpHandOver that only stops the database, with no other host taking over. Hooks and poolers
 	// are not notified.
 	InPlace bool
+	// KeepReleased marks an OpPromote that only introduces another mirror to a serving primary with a sole right.
+	// Commits need not wait for that mirror.
+	KeepReleased bool
+	// Async marks the OpFollow of a replica, which must not acknowledge commits and applies them after Delay.
+	Async bool
+	Delay time.Duration
+	// Verify marks an OpFollow that must compare the copy with the primary's history even if it is streaming.
+	Verify bool
 }
 
 // SendWitness sends a heartbeat to the witness immediately.

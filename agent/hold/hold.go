@@ -99,6 +99,15 @@ type State struct {
 
 	sentToWitness witnessTrigger // the state that last triggered an immediate heartbeat
 	sentToPartner partnerTrigger
+
+	witnessAnswered bool   // in this boot (rule R22)
+	strict          bool   // as in WitnessResponse
+	prepareAgain    bool   // a serving primary needs another OpPromote: its mirror has changed, or commits must wait
+	opEpoch         Epoch  // the epoch in which the running operation began
+	opKeepsReleased bool   // as in Do.KeepReleased
+	peerEpoch       Epoch  // in the partner's last message
+	primaryPosition uint64 // replica: the primary's last known position in this epoch
+	site            siteState
 }
 
 // Mark is the fence deadline that the agent's previous start left behind (rule R10). A database that is already
@@ -118,6 +127,7 @@ func New(self string, file File, known bool, mark Mark, now Instant) State {
 		s.promise, s.promiseOf = now.Add(file.Longest), file.Epoch
 	}
 	s.claim.established = mark.Epoch > 0
+	s.site = newSiteState(self, file, mark, now)
 	if s.isOverridden() {
 		s.right = RightSole
 	}
@@ -170,7 +180,9 @@ func Step(s State, ev Event, now Instant) (State, []Action) {
 		s.beginOverride(now, o)
 		s.updateFence(now, o)
 		s.updateRequest(now, o)
+		s.updateSiteRequest(now, o)
 		s.updateFence(now, o)
+		s.saveFollowed(o)
 		s.driveEngine(now, o)
 	}
 	// Compare with what was last sent, not with the state before this event: promises and leases also expire
@@ -215,6 +227,20 @@ func (s *State) trustedSole() bool {
 
 // ServeUntil reports whether this host may admit clients at now, and until when. No other code decides this.
 func (s *State) ServeUntil(now Instant) (until Instant, endless, ok bool) {
+	until, endless, ok = s.rightUntil(now)
+	switch {
+	case !ok || !s.needsSiteLease():
+		return until, endless, ok
+	case now >= s.site.lease: // R23
+		return 0, false, false
+	case endless:
+		return s.site.lease, false, true
+	}
+	return min(until, s.site.lease), false, true
+}
+
+// rightUntil is ServeUntil without the site lease.
+func (s *State) rightUntil(now Instant) (until Instant, endless, ok bool) {
 	if !s.isPrimary() || s.release.begun && !s.handingOver() {
 		return 0, false, false
 	}
@@ -326,13 +352,16 @@ type witnessTrigger struct {
 	request                      Request
 	complaint                    string
 	term                         uint64
+	siteRequest                  SiteRequest
+	sitePromised, commitsWait    bool
 }
 
 func (s *State) currentWitnessTrigger(now Instant) witnessTrigger {
 	return witnessTrigger{
 		epoch: s.File.Epoch, released: s.File.Released, partnerOver: s.partnerReleased, revision: s.File.Revision,
 		promised: now < s.promise, serving: s.takesWrites(now), unmanaged: s.unmanaged,
-		promotable: s.engine.Promotable, following: s.engine.Following,
+		promotable: s.engine.Promotable, following: s.isFollowing(),
+		siteRequest: s.site.request, sitePromised: now < s.site.promise, commitsWait: s.commitsWait(now),
 		shuttingDown: s.shutdown.begun, asksSwitchover: s.asksSwitchover(now), mirrorOptional: s.mirrorOptional(now),
 		request: s.request, complaint: s.problemText(), term: s.TermHeard, duplicate: s.File.Duplicate,
 	}
@@ -343,11 +372,13 @@ type partnerTrigger struct {
 	epoch, released, asked       Epoch
 	role                         Role
 	shuttingDown, mirrorOptional bool
+	replicasWait                 bool
 }
 
 func (s *State) currentPartnerTrigger(now Instant) partnerTrigger {
 	return partnerTrigger{
 		epoch: s.File.Epoch, released: s.File.Released, asked: s.releaseAsked(), role: s.engine.Role,
+		replicasWait: s.engine.ReplicasWait,
 		shuttingDown: s.shutdown.begun, mirrorOptional: s.mirrorOptional(now),
 	}
 }

@@ -80,6 +80,9 @@ func (e Contested) ProvesCopy(since Instant) bool {
 
 // incarnationAccepted reports whether the witness or the partner has accepted this incarnation as the host.
 func (s *State) incarnationAccepted() bool {
+	if s.IsReplica() {
+		return s.witnessAnswered // the primary checks only its mirror's incarnation
+	}
 	return s.Incarnation == "" || s.claim.established || s.partnerMet
 }
 

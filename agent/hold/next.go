@@ -16,6 +16,7 @@ func (s *State) Next(now Instant) Instant {
 		s.mark.Until, s.promise, s.witnessLease, s.partnerLease, s.leaseEnd().Add(-s.File.Timing.Heartbeat),
 		s.nextShutdownDeadline(now), s.crashWaitUntil, s.partnerLeaseOverdue(),
 		s.proof.notUntil, s.claim.blocked, s.overrideAt, s.retryAt, s.followSeen.Add(reattachTimeout),
+		s.site.promise, s.site.lease, s.siteDisarmDue(),
 		// These stay valid for one lease, inclusive.
 		s.orderAt.Add(lease + 1), s.partnerSeen.Add(lease + 1), s.termSent.Add(lease + 1),
 	} {

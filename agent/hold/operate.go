@@ -44,7 +44,7 @@ func (s *State) driveEngine(now Instant, o *out) {
 
 // isHealthy reports whether the database is serving as the primary or replicating as the mirror.
 func (s *State) isHealthy(now Instant) bool {
-	return s.isServing(now) || s.File.Primary != s.Self && s.engine.Following && !s.foreign
+	return s.isServing(now) || s.File.Primary != s.Self && s.isFollowing() && !s.foreign
 }
 
 func (s *State) startOp(op Op, o *out) {
@@ -57,10 +57,16 @@ func (s *State) startOp(op Op, o *out) {
 		// Commits may stop waiting at any moment now, so the next arm request needs a new proof.
 		s.proof = syncProof{notUntil: s.proof.notUntil}
 	}
-	o.add(Do{
-		Op: op, ID: s.opID, Peer: s.File.Peer, Alone: op == OpPromote && s.exposeNow,
-		InPlace: op == OpHandOver && !s.release.begun,
-	})
+	do := Do{Op: op, ID: s.opID, Peer: s.File.Peer, InPlace: op == OpHandOver && !s.release.begun}
+	if op == OpPromote {
+		do.Alone = s.exposeNow || s.prepareAgain
+		do.KeepReleased = s.prepareAgain && s.prepared != "" && s.prepared == s.engine.Run && s.trustedSole() && !s.strict
+	}
+	if op == OpFollow && (s.File.Hosts != nil || s.IsReplica()) {
+		do.Async, do.Delay, do.Verify = s.IsReplica(), s.File.delayOf(s.Self), s.File.Followed != s.File.Epoch
+	}
+	s.opEpoch, s.opKeepsReleased = s.File.Epoch, do.KeepReleased
+	o.add(do)
 }
 
 // mayPreempt reports whether op may cancel the running operation. Stops and role changes may; OpHold must wait.
@@ -130,7 +136,7 @@ func (s *State) nextPrimaryOp(now Instant) Op {
 		return OpNone // wait to learn whether it crashed, in which case a failover may be quicker
 	case e.Refused != "" && (e.Role == RolePrimary || s.right == RightSole || s.failures >= promoteAttempts):
 		return s.nextOpWithoutLogin(now)
-	case !e.Running || e.Role != RolePrimary || s.prepared != e.Run:
+	case !e.Running || e.Role != RolePrimary || s.prepared != e.Run || s.prepareAgain:
 		return OpPromote
 	case s.wantHeld(now):
 		if proved := e.Commits == CommitsHeld && s.proof.run == e.Run; !proved && e.MirrorAttached {
@@ -174,6 +180,8 @@ func (s *State) nextMirrorOp(now Instant) Op {
 		return OpNone // leave it running until the agent can log in
 	case running && s.restart != "" && s.restart == e.Run:
 		return OpStop // OpFollow then starts it again
+	case s.IsReplica() && !s.primaryAdmitsReplica(now):
+		return OpNone
 	case s.partnerReachable(now) && s.peerRole == RoleMirror:
 		return OpNone // there is no primary to replicate from; the partner reports when that changes
 	case running && s.followedEpoch == s.File.Epoch && (e.Following || now.Sub(s.followSeen) < reattachTimeout):
@@ -243,6 +251,7 @@ func (s *State) handleEngineDone(e EngineDone, now Instant, o *out) {
 	case OpNone:
 	case OpPromote:
 		s.prepared, s.failures = e.Engine.Run, 0
+		s.prepareAgain = s.opKeepsReleased && s.strict // the pair has become strict meanwhile
 	case OpHold:
 		s.proof.run, s.proof.since, s.proof.based, s.proof.synced = e.Engine.Run, e.Engine.Began, false, false
 		s.asyncRun = ""
@@ -250,7 +259,9 @@ func (s *State) handleEngineDone(e EngineDone, now Instant, o *out) {
 		s.proof = syncProof{notUntil: now.Add(s.File.Timing.MirrorTimeout)}
 		s.asyncRun = e.Engine.Run
 	case OpFollow:
-		s.followedEpoch = s.File.Epoch
+		if s.File.Hosts == nil || s.opEpoch == s.File.Epoch { // with replicas, the role may have changed meanwhile
+			s.followedEpoch = s.File.Epoch
+		}
 	case OpLetGo:
 		s.unmanaged = true
 	case OpHandOver, OpStop:

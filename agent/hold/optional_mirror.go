@@ -8,11 +8,12 @@ type peerPlans struct {
 	shuttingDown   bool
 	mirrorOptional bool // see PartnerMessage.MirrorOptional
 	alone          bool // its database is a primary that acknowledges commits alone
+	replicasWait   bool // see Observation.ReplicasWait
 }
 
 func plansOf(msg PartnerMessage) peerPlans {
 	return peerPlans{
-		shuttingDown: msg.ShuttingDown, mirrorOptional: msg.MirrorOptional,
+		shuttingDown: msg.ShuttingDown, mirrorOptional: msg.MirrorOptional, replicasWait: msg.Engine.ReplicasWait,
 		alone: msg.Engine.Role == RolePrimary && msg.Engine.Commits == CommitsAlone,
 	}
 }
@@ -28,6 +29,10 @@ func (s *State) partnerShuttingDown(now Instant) bool {
 func (s *State) mirrorLeaves(now Instant) string {
 	switch {
 	case s.shutdown.begun && !s.trustedSole():
+		return ""
+	case s.order == OrderExpose:
+		return " is being replaced"
+	case s.strict:
 		return ""
 	case s.partnerShuttingDown(now):
 		return " is shutting down"

@@ -24,6 +24,8 @@ func (s *State) OverrideRefusal(now Instant) string {
 		return ""
 	case s.File.Duplicate:
 		return DuplicateMessage
+	case s.IsReplica():
+		return "this host is a replica, which only the witness can promote; see docs/guides/recovery.md"
 	case s.witnessReachable(now) || now < s.claim.blocked:
 		return "the witness answers; use witnessctl pair explain, and witnessctl pair failover if it is needed"
 	case s.partnerMet && now.Sub(s.partnerSeen) <= s.File.Longest:
@@ -34,6 +36,18 @@ func (s *State) OverrideRefusal(now Instant) string {
 		return "this host's copy cannot be promoted: " + s.engine.NotPromotable
 	}
 	return ""
+}
+
+// OverrideHosts returns the hosts that the operator must confirm to be off: the partner and the spares. The witness
+// may have promoted any of them while this host was cut off.
+func (s *State) OverrideHosts() []string {
+	hosts := []string{s.File.Peer.Host}
+	for _, h := range s.File.Hosts.All() {
+		if h.Spare && s.isThirdHost(h.Host) {
+			hosts = append(hosts, h.Host)
+		}
+	}
+	return hosts
 }
 
 // scheduleOverride accepts a break glass. The override starts only after the partner's last report has expired at
@@ -63,8 +77,10 @@ func (s *State) beginOverride(now Instant, o *out) {
 	}
 	s.overrideAt = 0
 	step := Epoch(overrideEpochs)
-	if s.Self > s.File.Peer.Host {
-		step *= 2 // if both hosts were overridden, their epochs must differ, so that one gives way at first contact
+	for _, host := range s.OverrideHosts() {
+		if s.Self > host {
+			step += overrideEpochs // if two hosts were overridden, their epochs must differ, so that one gives way
+		}
 	}
 	s.enterEpoch(s.File.Epoch+step, s.Self, s.File.Peer.Host, true, now, o)
 	s.stopped = false
@@ -78,6 +94,9 @@ func (s *State) waitsForWitness(msg PartnerMessage, now Instant) bool {
 		// This epoch is the witness's adoption of the override. Relayed by the partner it carries no right, and
 		// would fence the host.
 		return msg.Primary == s.Self
+	}
+	if msg.Override && msg.Mirror != "" && s.witnessReachable(now) {
+		return true // that host may have become a replica long ago
 	}
 	// This host serves with the witness's consent, so the partner's break glass was a mistake or is weeks old.
 	// Stepping down would lose the newer data.

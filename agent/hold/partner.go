@@ -2,7 +2,9 @@ package hold
 
 // handlePartnerResponse handles the partner's response, which may carry a lease or a later epoch.
 func (s *State) handlePartnerResponse(e PartnerResponse, now Instant, o *out) {
+	s.learnFromThirdHost(e.Host, e.Says, now, o)
 	if !s.Known || e.Host != s.File.Peer.Host {
+		s.handleSiteLease(e)
 		return
 	}
 	msg := e.Says
@@ -12,7 +14,9 @@ func (s *State) handlePartnerResponse(e PartnerResponse, now Instant, o *out) {
 	if s.File.Duplicate || !s.FromPartner(msg, now) {
 		return
 	}
-	s.applyPartnerMessage(msg, now, o)
+	if s.applyPartnerMessage(msg, now, o); e.Host != s.File.Peer.Host {
+		return // its epoch gave this host another partner
+	}
 	s.claim.partnerAlive = max(s.claim.partnerAlive, e.Sent)
 	if msg.Epoch > 0 {
 		s.acceptedByPartner()
@@ -21,12 +25,18 @@ func (s *State) handlePartnerResponse(e PartnerResponse, now Instant, o *out) {
 	if msg.Lease <= 0 || !s.isPrimary() || msg.Epoch != s.File.Epoch || e.Host != s.File.Mirror {
 		return
 	}
-	s.passRestartGate(e.Sent)
+	if s.partnerMayOpen(msg) {
+		s.passRestartGate(e.Sent)
+	}
 	s.partnerLease = max(s.partnerLease, s.holderDeadline(e.Sent, msg.Lease))
 }
 
 // handlePartnerRequest answers the partner's heartbeat, and grants a lease if the rules allow.
 func (s *State) handlePartnerRequest(e PartnerRequest, now Instant, o *out) {
+	if s.learnFromThirdHost(e.Host, e.Says, now, o); s.isThirdHost(e.Host) {
+		o.add(ReplyPartner{Says: s.buildReply()})
+		return
+	}
 	if !s.Known || e.Host != s.File.Peer.Host {
 		o.add(ReplyPartner{Says: PartnerMessage{Pair: e.Says.Pair, Refused: "NO_EPOCH_FILE"}})
 		return
@@ -39,8 +49,8 @@ func (s *State) handlePartnerRequest(e PartnerRequest, now Instant, o *out) {
 		return
 	}
 	s.applyPartnerMessage(e.Says, now, o)
-	reply := s.buildPartnerMessage()
-	reply.AskLease = false
+	reply := s.buildReply()
+	reply.SiteLease = s.grantSiteLease(e, now)
 	if e.Says.AskLease {
 		reply.Refused = s.leaseRefusal(e)
 		if reply.Refused == "" {
@@ -81,24 +91,16 @@ func (s *State) applyPartnerMessage(msg PartnerMessage, now Instant, o *out) {
 	if msg.Engine.Role == RolePrimary && s.peerRole != RolePrimary && s.failedOp == OpFollow {
 		s.retryAt = 0 // OpFollow was waiting for a primary
 	}
-	s.peerRole, s.peerPromotable = msg.Engine.Role, msg.Engine.Promotable
+	s.peerRole, s.peerPromotable, s.peerEpoch = msg.Engine.Role, msg.Engine.Promotable, msg.Epoch
 	s.peerPlans = plansOf(msg)
 	if msg.Engine.Following {
 		s.peerFollows = now
 	}
-	if msg.Epoch > s.File.Epoch && msg.Primary != "" && !s.formingHere(msg) && !s.waitsForWitness(msg, now) {
-		mirror := s.Self
-		if msg.Primary == s.Self {
-			mirror = s.File.Peer.Host
-		}
-		s.enterEpoch(msg.Epoch, msg.Primary, mirror, msg.Override, now, o)
-		// Do not copy the partner's revision. The witness assumes that a host which reports a revision also has
-		// that revision's policy (R12).
-		if msg.Longest > s.File.Longest {
-			s.File.Longest = msg.Longest
-			s.saveFile(o)
-		}
+	from := s.File.Peer.Host
+	if s.learnEpoch(from, msg, now, o); from != s.File.Peer.Host {
+		return
 	}
+	s.notePrimaryPosition(msg)
 	if msg.Released > 0 && msg.Released == s.File.Epoch && s.File.Primary == s.File.Peer.Host {
 		s.notePartnerRelease(msg.Released, msg.ReleasedEverything, now)
 	}
@@ -108,6 +110,35 @@ func (s *State) applyPartnerMessage(msg PartnerMessage, now Instant, o *out) {
 			o.note(true, "the partner relays an operator's request to step down from epoch %d", msg.ReleaseAsked)
 		}
 		s.order, s.orderEpoch, s.orderAt = OrderRelease, msg.ReleaseAsked, now
+	}
+}
+
+// learnEpoch enters a later epoch that another host's agent knows.
+func (s *State) learnEpoch(from string, msg PartnerMessage, now Instant, o *out) {
+	if msg.Epoch <= s.File.Epoch || msg.Primary == "" || s.formingHere(msg) || s.waitsForWitness(msg, now) {
+		return
+	}
+	mirror := msg.Mirror
+	switch {
+	case mirror != "":
+	case msg.Primary == from:
+		mirror = s.Self
+	default:
+		mirror = from
+	}
+	if msg.Primary == s.Self && (from != mirror || from != s.File.Peer.Host) {
+		return // R19: the sender could grant no lease in that epoch, so entering it would end a sole right
+	}
+	if msg.Primary != s.Self && msg.Primary != from && s.File.Hosts == nil {
+		s.forgetPartner() // the primary is a host that was added while this one was away
+		s.File.Peer = Peer{Host: msg.Primary}
+	}
+	s.enterEpoch(msg.Epoch, msg.Primary, mirror, msg.Override, now, o)
+	// Do not copy the partner's revision. The witness assumes that a host which reports a revision also has
+	// that revision's policy (R12).
+	if msg.Longest > s.File.Longest {
+		s.File.Longest = msg.Longest
+		s.saveFile(o)
 	}
 }
 
@@ -129,8 +160,15 @@ func (s *State) buildPartnerMessage() PartnerMessage {
 		AskLease: s.wantsLease(), ReleaseAsked: s.releaseAsked(), Engine: s.reportedEngine(),
 		ShuttingDown: s.shutdown.begun, MirrorOptional: s.sentToPartner.mirrorOptional, // as of the last Step
 		Override: s.File.Override, Incarnation: s.Incarnation, Established: s.claim.established,
-		Contested: s.mayBeCopy(),
+		Contested: s.mayBeCopy(), Mirror: s.File.statedMirror(), AskSiteLease: s.siteLeaseWanted(),
 	}
+}
+
+// buildReply returns this host's state without its own requests.
+func (s *State) buildReply() PartnerMessage {
+	reply := s.buildPartnerMessage()
+	reply.AskLease, reply.AskSiteLease = false, ""
+	return reply
 }
 
 // partnerCanTakeOver reports whether the partner could be promoted, as far as this host knows. Releasing the

@@ -18,13 +18,13 @@ func (s *State) handleWitnessResponse(e WitnessResponse, now Instant, o *out) {
 		s.handleFirstResponse(e)
 	}
 	if e.Epoch > s.File.Epoch || !s.Known {
-		s.enterEpoch(e.Epoch, e.Primary, e.Mirror, false, now, o)
+		s.enterRecordedEpoch(e, now, o)
 	}
 	// R8: ignore a lower revision, which comes from a delayed response.
 	if e.Revision >= s.File.Revision {
-		s.applyRecord(e, o)
+		s.applyRecord(e, now, o)
 	}
-	s.haveRecord = true
+	s.haveRecord, s.witnessAnswered = true, true
 	if e.Released == s.File.Epoch && s.isPrimary() {
 		s.recoverLostRelease(o)
 	}
@@ -40,6 +40,26 @@ func (s *State) handleWitnessResponse(e WitnessResponse, now Instant, o *out) {
 	s.passRestartGate(e.Sent)
 	if e.Lease > 0 {
 		s.witnessLease = max(s.witnessLease, s.holderDeadline(e.Sent, e.Lease))
+	}
+}
+
+// enterRecordedEpoch enters the epoch in the witness's response.
+func (s *State) enterRecordedEpoch(e WitnessResponse, now Instant, o *out) {
+	// A primary that only gets another mirror keeps serving, so that no client is cut off.
+	prepared, keepsServing := s.prepared, s.isServing(now) && !s.release.begun && e.Epoch == s.File.Epoch+1 &&
+		e.Primary == s.Self && e.Right == RightSole
+	if e.Hosts != nil {
+		s.File.Hosts = s.File.Hosts.updated(e.Hosts)
+	}
+	if !s.Known {
+		s.assumeSiteRequest(e)
+	}
+	s.enterEpoch(e.Epoch, e.Primary, e.Mirror, false, now, o)
+	if e.Sent >= s.termSent {
+		s.acceptedByWitness(e) // again, for the new partner
+	}
+	if keepsServing {
+		s.prepared, s.prepareAgain = prepared, true
 	}
 }
 
@@ -59,7 +79,7 @@ func (s *State) handleFirstResponse(e WitnessResponse) {
 }
 
 // applyRecord copies the record into the state, and saves the epoch file before anything acts on it.
-func (s *State) applyRecord(e WitnessResponse, o *out) {
+func (s *State) applyRecord(e WitnessResponse, now Instant, o *out) {
 	f := s.File
 	f.Name, f.Revision, f.Longest, f.Timing = e.Name, e.Revision, e.Longest, e.Timing
 	if e.Peer.Host != "" {
@@ -68,9 +88,19 @@ func (s *State) applyRecord(e WitnessResponse, o *out) {
 		}
 		f.Peer = e.Peer
 	}
+	f.Hosts, f.Site = f.Hosts.updated(e.Hosts), s.applySiteOrder(e, now)
+	if h, listed := f.Hosts.Find(f.Peer.Host); listed {
+		f.Peer = h.Peer
+	} else {
+		f.Followed = 0
+	}
 	if f.Epoch == e.Epoch {
 		f.Primary, f.Mirror = e.Primary, e.Mirror
 	}
+	if s.File.delayOf(s.Self) != f.delayOf(s.Self) {
+		s.followedEpoch, s.opEpoch = 0, 0 // the next OpFollow applies it
+	}
+	s.prepareAgain, s.strict = s.prepareAgain || e.Strict && !s.strict, e.Strict
 	if f != s.File || !s.Known {
 		s.File = f
 		s.saveFile(o)
@@ -95,6 +125,13 @@ func (s *State) enterEpoch(epoch Epoch, primary, mirror string, override bool, n
 		s.fenceNow("a later epoch names another primary", now, o)
 	}
 	s.stopped = s.stopped && (primary != s.Self || s.File.Primary == s.Self) // a new primary must start
+	if s.File.Hosts != nil {
+		s.assignRoles(epoch, primary, mirror, o)
+	}
+	if s.Known { // every epoch begins without a site standby
+		s.File.Site, s.site = SiteFile{Limit: s.File.Site.Limit}, siteState{promise: s.site.promise}
+	}
+	s.primaryPosition = 0
 	s.File.Epoch, s.File.Primary, s.File.Mirror, s.File.Override = epoch, primary, mirror, override
 	s.saveFile(o)
 	s.witnessLease, s.partnerLease = 0, 0

@@ -98,7 +98,10 @@ func (s *State) handingOver() bool {
 }
 
 // wantsLease reports whether this host asks for leases.
-func (s *State) wantsLease() bool { return s.isPrimary() && (!s.release.begun || s.handingOver()) }
+// Without its site lease it does not, so that the mirror can take over.
+func (s *State) wantsLease() bool {
+	return s.isPrimary() && !s.site.expired && (!s.release.begun || s.handingOver())
+}
 
 // recoverLostRelease records a release that the witness knows of but the epoch file lacks, because the file was
 // lost (rule R9).

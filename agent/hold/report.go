@@ -38,6 +38,18 @@ type Report struct {
 	HungFor time.Duration
 	// Calm is the opposite of [State.Urgent].
 	Calm bool
+
+	// Hosts and Followed are as in File. Mirror is as in PartnerMessage.
+	Hosts           *Roster
+	Mirror          string
+	Followed        Epoch
+	PrimaryPosition uint64 // replica: the primary's last known position in Epoch; 0: unknown
+	Sole            bool   // primary: it relies on a sole right, and has not asked to arm
+	CommitsWait     bool   // primary of a strict pair: no mirror acknowledges commits
+
+	SiteRequest SiteRequest   // for RequestRevision
+	SiteStandby string        // the host that SiteRequestArm names
+	SitePromise time.Duration // replica: time left on the last site lease that it granted
 }
 
 // Report returns the report to send at now. Call it only after all actions of the last Step have been executed.
@@ -57,6 +69,9 @@ func (s State) Report(now Instant) Report {
 		Override: s.File.Override, Duplicate: s.File.Duplicate, Established: s.claim.established,
 		PartnerIncarnation: s.recentPartner(now), PartnerUnknown: s.partnerUnknown(now), Challenge: s.claim.challenge,
 		HungFor: s.hung.silence,
+		Hosts:   s.File.Hosts, Mirror: s.File.statedMirror(), Followed: s.File.Followed, PrimaryPosition: s.primaryPosition,
+		Sole: s.isPrimary() && s.trustedSole(), CommitsWait: s.commitsWait(now),
+		SiteRequest: s.site.request, SiteStandby: s.File.Site.Standby, SitePromise: max(0, s.site.promise.Sub(now)),
 	}
 	if endless {
 		r.ServesFor = -1
@@ -91,6 +106,8 @@ type Status struct {
 	Complaint   string
 	Op          Op
 	Engine      Observation
+	Replica     bool // this host is neither primary nor mirror
+	CommitsWait bool // as in Report
 }
 
 // Status returns the status at now.
@@ -98,8 +115,8 @@ func (s State) Status(now Instant) Status {
 	r := s.Report(now)
 	return Status{
 		Pair: s.File.Pair, Name: s.File.Name, Peer: s.File.Peer, Managed: s.Known && s.File.Epoch > 0, Epoch: s.File.Epoch,
-		Primary: s.isPrimary(), Serving: s.isServing(now), HandingOver: s.release.begun, Following: s.engine.Following,
-		Right: s.right, ServesFor: r.ServesFor,
+		Primary: s.isPrimary(), Serving: s.isServing(now), HandingOver: s.release.begun, Following: s.isFollowing(),
+		Right: s.right, ServesFor: r.ServesFor, Replica: s.IsReplica(), CommitsWait: r.CommitsWait,
 		Complaint: s.problemText(), Op: s.op, Engine: s.engine,
 	}
 }

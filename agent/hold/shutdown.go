@@ -122,7 +122,7 @@ func (s *State) waitsBeforeStop(now Instant) bool {
 // primaryNeedsMirror reports whether the partner's commits may wait for this mirror. A primary that is shutting down
 // needs it to the end, for its leases and so that both copies are equal.
 func (s *State) primaryNeedsMirror(now Instant) bool {
-	return s.partnerReachable(now) && s.peerRole == RolePrimary &&
+	return !s.IsReplica() && s.partnerReachable(now) && s.peerRole == RolePrimary &&
 		(!s.peerPlans.mirrorOptional || s.peerPlans.shuttingDown)
 }
 
@@ -177,6 +177,7 @@ func (s *State) stopsForShutdown() bool {
 // host that is shutting down to take over, and every release understands "not promotable".
 func (s *State) reportedEngine() Observation {
 	e := s.engine
+	e.Following = s.isFollowing()
 	if s.shutdown.begun {
 		e.Promotable, e.NotPromotable = false, "its host is shutting down"
 	}

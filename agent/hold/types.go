@@ -66,6 +66,7 @@ const (
 	OrderRelease        // forced failover: stop and release, with every commit on the mirror if possible
 	OrderWithhold       // forced failover without a release: grant no lease, let the others expire
 	OrderUnmanage       // removal: stop managing the instance
+	OrderExpose         // exchange of the mirror: expose, and do not arm
 )
 
 // Request is a change to the right that the primary requests from the witness (rule R8).
@@ -160,6 +161,12 @@ type File struct {
 	Override bool
 	// Duplicate is set if this machine was found to be a copy of the host (rule R17).
 	Duplicate bool
+
+	// The remaining fields are zero for a pair without replicas.
+	Hosts *Roster
+	// Followed is the latest epoch in which this copy was the primary, or was compared with it and replicated.
+	Followed Epoch
+	Site     SiteFile
 }
 
 // Observation is the result of one health check of the database. This host, its partner and the witness decide on
@@ -192,6 +199,8 @@ type Observation struct {
 	// RefusesClients is set if a primary rejects clients by its own decision. The host then reports that it is not
 	// serving, and the witness fails an armed pair over if that persists. The agent itself takes no action.
 	RefusesClients bool
+	// ReplicasWait is set while a new primary is not ready for replicas to connect.
+	ReplicasWait bool
 
 	Shown
 }
@@ -217,6 +226,14 @@ type Shown struct {
 	// Databases lists, in order, the instance's databases that fail over together. It is empty for engines that
 	// replicate the whole instance.
 	Databases []Database
+
+	// MaxReplicas is how many replicas this instance could feed as the primary. ReplicaLimit explains why not more.
+	MaxReplicas  int
+	ReplicaLimit string
+	// Retain is, on a primary with replicas, the oldest position that any host still needs; 0: unknown.
+	Retain uint64
+	// Async is set on a replica that is known to be unable to acknowledge commits.
+	Async bool
 }
 
 // Database is one database of an instance, described in its engine's terms.
@@ -253,4 +270,9 @@ type PartnerMessage struct {
 	Established  bool          // that incarnation was accepted before
 	Contested    bool          // the witness refuses that incarnation
 	IncumbentAge time.Duration // response with RefusedDuplicate: as in Contested
+
+	Mirror       string        // the mirror of Epoch; empty if the sender knows of no replicas
+	AskSiteLease string        // request: the host that is asked for a site lease (rule R23)
+	SiteLease    time.Duration // response: granted for Epoch
+	EngineAge    time.Duration // age of Engine when the message was sent; not used here
 }

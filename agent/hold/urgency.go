@@ -6,8 +6,10 @@ import "time"
 // witness lease. Any other reports at the leader's interval, and a primary then serves on its mirror's lease alone.
 func (s *State) Urgent(now Instant) bool {
 	switch {
-	case s.order != OrderNone, s.request != RequestNone, s.shutdown.begun, s.mayBeCopy(),
-		max(s.File.Released, s.partnerReleased) >= s.File.Epoch:
+	case s.IsReplica():
+		return s.mayBeCopy() // nothing waits for a replica, and the witness polls one that it needs
+	case s.order != OrderNone, s.request != RequestNone, s.site.request != SiteRequestNone, s.shutdown.begun,
+		s.mayBeCopy(), max(s.File.Released, s.partnerReleased) >= s.File.Epoch:
 		return true
 	case !s.isPrimary():
 		return !s.partnerReachable(now) || now >= s.partnerLeaseOverdue()

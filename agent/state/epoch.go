@@ -43,6 +43,9 @@ type epochContent struct {
 	Peer               hold.Peer     `json:"peer"`
 	Override           bool          `json:"override,omitempty"`
 	Duplicate          bool          `json:"duplicate,omitempty"`
+	Hosts              *hold.Roster  `json:"hosts,omitempty"`
+	Followed           hold.Epoch    `json:"followed,omitempty"`
+	Site               hold.SiteFile `json:"site,omitzero"`
 }
 
 const epochFormat = 1

@@ -28,6 +28,7 @@ func (r Record) Apply(c Command, entry Term) (Record, []Fact, error) {
 	if refusal != nil {
 		return r, nil, refusal
 	}
+	next.dropSiteStandby(&r)
 	if _, note := c.Body.(Note); !note {
 		next.Revision++
 		next.Changed = max(r.Changed, c.At)
@@ -129,7 +130,7 @@ func (r *Record) applyBody(c Command) (Fact, *Refusal) {
 		}
 		return r.newFact(b.Kind, host, "%s", b.Cause), nil
 	default:
-		panic(fmt.Sprintf("pair: command %T is not known to this version: upgrade this node", c.Body))
+		return r.applyReplicaBody(c)
 	}
 }
 
@@ -149,12 +150,16 @@ func (r *Record) applyCreate(id ID, b Create) (Fact, *Refusal) {
 }
 
 func (r *Record) applyAnnounce(b Announce) (Fact, *Refusal) {
-	i := r.memberIndex(b.Member.Host)
-	if i < 0 || r.Members[i].Instance != b.Member.Instance {
+	if known, ok := r.Host(b.Member.Host); !ok || known.Instance != b.Member.Instance {
 		return Fact{}, refuse(ReasonBadSpec, "", "host %s instance %s is not a member of pair %s",
 			b.Member.Host, b.Member.Instance, r.Name)
 	}
-	r.Members[i] = b.Member
+	if c, ok := r.Replicas.Find(b.Member.Host); ok {
+		c.Member = b.Member
+		r.Replicas = r.Replicas.withReplica(c)
+	} else {
+		r.Members[r.memberIndex(b.Member.Host)] = b.Member
+	}
 	return r.newFact(FactAnnounced, b.Member.Host, "%s announced %s at %s", b.Member.Host,
 		b.Member.Engine, b.Member.ServiceAddress), nil
 }
@@ -256,7 +261,7 @@ func (r *Record) setPolicy(b SetPolicy) (Fact, *Refusal) {
 	if bad := b.Policy.Validate(); len(bad) > 0 {
 		return Fact{}, refuse(ReasonBadSpec, "", "%s", bad[0])
 	}
-	before, drills := r.Policy.Targets, r.Policy.Drills
+	before, drills, protection := r.Policy.Targets, r.Policy.Drills, r.Policy.Protection
 	r.Policy = b.Policy
 	r.LongestLease = max(r.LongestLease, b.Policy.Lease)
 	f := r.newFact(FactPolicyChanged, r.Primary, "profile is now %s (lease %v)", b.Policy.Profile, b.Policy.Lease)
@@ -265,6 +270,9 @@ func (r *Record) setPolicy(b SetPolicy) (Fact, *Refusal) {
 	}
 	if drills != b.Policy.Drills {
 		f.Cause += fmt.Sprintf(", drills %v", b.Policy.Drills)
+	}
+	if protection != b.Policy.Protection {
+		f.Cause += ", " + b.Policy.describeSettings()
 	}
 	f.By = b.By
 	return f, nil
@@ -285,7 +293,7 @@ func (r *Record) startProcedure(b StartProcedure) (Fact, *Refusal) {
 		return Fact{}, refuse(ReasonForming, "", "pair %s is %v", r.Name, r.Stage)
 	case r.Procedure != nil:
 		return Fact{}, r.refuseBusy()
-	case p.Kind < KindFailover || p.Kind > KindRestart || p.Step < StepRelease || p.Step > StepRestart:
+	case p.Kind < KindFailover || p.Kind > KindSiteFailover || p.Step < StepRelease || p.Step > StepExpose:
 		return Fact{}, refuse(ReasonBadSpec, "", "procedure is not valid")
 	case p.Epoch != r.Epoch:
 		return Fact{}, refuse(ReasonStaleEpoch, "reload the pair and retry",
@@ -341,6 +349,8 @@ func (r *Record) replaceMirror(b ReplaceMirror) (Fact, *Refusal) {
 	case r.Right != RightSole:
 		return Fact{}, refuse(ReasonRightSole, "pause the pair first",
 			"the hosts of pair %s can be changed only while it is not armed (right: sole)", r.Name)
+	case r.IsReplica(b.Member.Host):
+		return Fact{}, refuse(ReasonBadSpec, "", "%s is a replica", b.Member.Host)
 	case b.Member.Host == r.Primary:
 		return Fact{}, refuse(ReasonBadSpec, "name another host", "%s is the primary", b.Member.Host)
 	case !validName(string(b.Member.Host)) || !validName(b.Member.Instance):
@@ -392,11 +402,11 @@ func (r *Record) applyRestore(b Restore) (Fact, *Refusal) {
 }
 
 func (r *Record) applyAdopt(b Adopt) (Fact, *Refusal) {
-	if r.Stage != StageRestored && r.Stage != StageForming || r.memberIndex(b.Primary) < 0 || b.Epoch <= r.Epoch {
+	if r.Stage != StageRestored && r.Stage != StageForming || !r.hasHost(b.Primary) || b.Epoch <= r.Epoch {
 		return Fact{}, refuse(ReasonRestored, "", "pair %s cannot adopt epoch %d of %s", r.Name, b.Epoch, b.Primary)
 	}
 	r.Stage, r.Epoch, r.Right, r.Procedure = StageReady, b.Epoch, RightSole, nil
-	r.Primary, r.Mirror = b.Primary, r.Partner(b.Primary)
+	r.adoptRoles(b)
 	return r.newFact(FactAdopted, b.Primary, "after the restore %s is primary: %s", b.Primary, b.Cause), nil
 }
 
@@ -428,6 +438,9 @@ func CheckSpec(b Create) *Refusal {
 	case b.Primary != a.Host && b.Primary != z.Host:
 		return refuse(ReasonBadSpec, "name one of the two hosts as primary", "primary %q is neither %s nor %s",
 			b.Primary, a.Host, z.Host)
+	case b.Policy.Strict || b.Policy.SiteLimit != 0:
+		return refuse(ReasonBadSpec, "create the pair first, then use witnessctl pair set",
+			"a new pair cannot be strict or have site failover")
 	case b.Mode < ModeAutomatic || b.Mode > ModeObserve:
 		return refuse(ReasonBadSpec, "", "mode is not valid")
 	}

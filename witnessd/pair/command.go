@@ -110,6 +110,9 @@ type Adopt struct {
 	Cause   string
 	// Override adopts an epoch that a host started by break glass. It is allowed in any stage (rule R18).
 	Override bool
+	// If Mirror is not empty, it and Replicas are the other hosts of that epoch (rule R25).
+	Mirror   HostID
+	Replicas *Replicas
 }
 
 // Note adds a fact to the history (observe mode, suspended decisions, hooks, outages). It changes nothing that
@@ -153,6 +156,44 @@ type EndDrill struct {
 	Measured string
 }
 
+// SetReplica adds a replica, or changes Spare and Delay of an existing one.
+type SetReplica struct {
+	Replica Replica
+	By      string
+}
+
+// RemoveReplica removes a replica.
+type RemoveReplica struct {
+	Host HostID
+	By   string
+}
+
+// ExchangeMirror makes a replica the mirror and the mirror a spare, in a new epoch (rule R20). It completes a
+// procedure of KindExchange, if one is under way.
+type ExchangeMirror struct {
+	Host  HostID
+	Cause string
+}
+
+// PromoteReplica makes the procedure's target the primary of a new epoch, with a sole right (rules R21, R24).
+type PromoteReplica struct {
+	To, Mirror HostID
+	Cause      string
+	Toll       *Toll
+}
+
+// ArmSite names the site standby, at the primary's own request (rule R23).
+type ArmSite struct{ Standby HostID }
+
+// DisarmSite frees the primary from the site lease, and forbids a site failover.
+type DisarmSite struct{ Cause string }
+
+func (SetReplica) isBody()     {}
+func (RemoveReplica) isBody()  {}
+func (ExchangeMirror) isBody() {}
+func (PromoteReplica) isBody() {}
+func (ArmSite) isBody()        {}
+func (DisarmSite) isBody()     {}
 func (Create) isBody()         {}
 func (Announce) isBody()       {}
 func (Begin) isBody()          {}
@@ -181,7 +222,7 @@ func (EndDrill) isBody()       {}
 // command and its outcome (rule R3).
 func MovesEpoch(b Body) bool {
 	switch b.(type) {
-	case Begin, Promote, Reinstate, ReplaceMirror, Remove, Adopt:
+	case Begin, Promote, Reinstate, ReplaceMirror, Remove, Adopt, ExchangeMirror, PromoteReplica:
 		return true
 	default:
 		return false

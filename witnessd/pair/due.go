@@ -10,7 +10,7 @@ const Never = Instant(math.MaxInt64)
 // compares with the current time must be listed here; TestNothingHappensBeforeItIsDue finds omissions.
 func Due(r Record, w Watch, now Instant) Instant {
 	next := Never
-	for _, at := range [...]Instant{
+	deadlines := []Instant{
 		w.LeaseUntil,
 		w.Seen[0].freshUntil(&r.Policy), w.Seen[1].freshUntil(&r.Policy), w.Since.Add(w.InitialInterval),
 		w.Seen[0].nextNudge(&r.Policy), w.Seen[1].nextNudge(&r.Policy), w.slot.until,
@@ -21,7 +21,13 @@ func Due(r Record, w Watch, now Instant) Instant {
 		w.step.Since.Add(r.Policy.ReleaseTimeout), w.stepDeadline(r), w.drillDeadline(r), w.earliestFailback(r),
 		adoptionDue(r, w), w.downDue(r), w.idleSince.Add(r.Policy.Lease),
 		w.unservedSince(r).Add(r.Policy.RTO), w.rtoDeadline(r), w.risks[0].nextDeadline(), w.risks[1].nextDeadline(),
-	} {
+	}
+	for i := range w.replicas {
+		s := &w.replicas[i].seen
+		deadlines = append(deadlines, s.freshUntil(&r.Policy), s.nextNudge(&r.Policy),
+			w.SpareDue(r), w.Since.Add(r.LongestLease))
+	}
+	for _, at := range deadlines {
 		switch { // some deadlines are inclusive, others exclusive
 		case at > now:
 			next = min(next, at)
@@ -44,7 +50,7 @@ func (w *Watch) stepDeadline(r Record) Instant {
 // agent.
 func adoptionDue(r Record, w Watch) Instant {
 	longest := r.LongestLease
-	for _, s := range w.Seen {
+	for s := range w.allReports {
 		longest = max(longest, s.Report.LongestLease)
 	}
 	return w.Since.Add(longest)

@@ -153,6 +153,8 @@ func estimateLoss(r Record, w Watch) (time.Duration, uncertainty) {
 		return m.LossBound, certain
 	case !p.Heard:
 		return 0, noPrimaryReport
+	case r.Policy.Strict:
+		return 0, lagNotReported // commits wait even for a new mirror that lacks earlier ones
 	case p.Report.Engine.Commits == "held" && w.epochReleased(r):
 		return 0, certain
 	case p.Report.Engine.Commits == "held":

@@ -114,6 +114,8 @@ type RestartRequest struct {
 	Reason    string
 	// AcceptWarnings is as in SwitchoverRequest.
 	AcceptWarnings bool
+	// Replica restarts only that replica's database.
+	Replica HostID
 }
 
 // DrillRequest asks for a drill.
@@ -136,6 +138,38 @@ type WaiveEpochFileRequest struct {
 // CommandRequest asks for a command that needs no procedure: pause, resume, policy, another mirror.
 type CommandRequest struct{ Body Body }
 
+// AddReplicaRequest adds a replica, or changes the options of an existing one.
+type AddReplicaRequest struct {
+	Replica Replica
+	Report  *Report // what the host's agent currently reports of that instance; nil: nothing
+	By      string
+}
+
+// ExchangeRequest makes a replica the mirror (rule R20).
+type ExchangeRequest struct {
+	Host     HostID
+	Campaign string // see Procedure
+	By       string
+	Reason   string
+}
+
+// PromoteReplicaRequest forces the promotion of a replica (rule R21). Its fields are as in ForcedFailoverRequest, but
+// concern both members.
+type PromoteReplicaRequest struct {
+	Target     HostID
+	AcceptLoss bool
+	HostsOff   []HostID
+	CanFence   bool
+	Spared     string
+	Limits     []string
+	Campaign   string
+	By         string
+	Reason     string
+}
+
+func (AddReplicaRequest) isAdminRequest()     {}
+func (ExchangeRequest) isAdminRequest()       {}
+func (PromoteReplicaRequest) isAdminRequest() {}
 func (SwitchoverRequest) isAdminRequest()     {}
 func (ForcedFailoverRequest) isAdminRequest() {}
 func (RemoveRequest) isAdminRequest()         {}
@@ -163,6 +197,8 @@ type Answer struct {
 	PartnerIncarnation string
 	// Challenge is a value that the host must echo to prove that it still runs; 0: no proof is needed.
 	Challenge Instant
+	// SiteCandidate is as returned by [SiteCandidate], for the primary only.
+	SiteCandidate HostID
 }
 
 // Propose puts a command into the log. Token is not zero if an operator waits for the outcome.

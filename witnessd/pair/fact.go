@@ -48,6 +48,15 @@ const (
 	FactOutage FactKind = "OUTAGE"
 	// FactPrimaryDown reports that the primary has been down for 10 s or two leases, without a failover.
 	FactPrimaryDown FactKind = "PRIMARY_DOWN"
+	// Facts about replicas and sites.
+
+	FactReplicaSet     FactKind = "REPLICA_SET"
+	FactReplicaRemoved FactKind = "REPLICA_REMOVED"
+	FactSiteArmed      FactKind = "SITE_ARMED"
+	FactSiteDisarmed   FactKind = "SITE_DISARMED"
+	// FactCommitsSaved reports the commits that only a rejoining host had, and where it has saved them.
+	FactCommitsSaved FactKind = "COMMITS_SAVED"
+
 	// Campaign facts belong to no pair.
 	FactCampaignStarted FactKind = "CAMPAIGN_STARTED"
 	FactCampaignDone    FactKind = "CAMPAIGN_DONE"
@@ -68,6 +77,7 @@ func FactKinds() []FactKind {
 		FactDrillFailed, FactCampaignStarted, FactCampaignDone, FactCampaignFailed, FactChange, FactChangeRefused,
 		FactDuplicateHost, FactBreakGlass,
 		FactOutage, FactPrimaryDown,
+		FactReplicaSet, FactReplicaRemoved, FactSiteArmed, FactSiteDisarmed, FactCommitsSaved,
 	}
 }
 

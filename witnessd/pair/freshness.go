@@ -77,23 +77,33 @@ func (s *LastReport) nextNudge(p *Policy) Instant {
 
 // pollHosts adds a nudge for each host whose report is due or needed, unless acts has one.
 func (w *Watch) pollHosts(r *Record, refresh bool, now Instant, acts []Action) []Action {
+	needed := refresh || r.Procedure != nil || r.Drill != nil || overrideOf(*r, w) != nil
+	siteAlarm := r.SiteStandby != "" && w.Fresh(*r, r.SiteStandby, now) &&
+		!w.lastReport(*r, r.SiteStandby).Report.HearsPartner
 	for i := range w.Seen {
-		s, partner := &w.Seen[i], &w.Seen[1-i]
-		if s.due == 0 {
-			continue
-		}
+		partner := &w.Seen[1-i]
 		partnerUrgent := partner.Report.Urgent && now <= partner.freshUntil(&r.Policy)
-		changing := r.Procedure != nil || r.Drill != nil || overrideOf(*r, w) != nil
-		if refresh || partnerUrgent || changing || s.Report.Revision < r.Revision {
-			s.due = min(s.due, later(now, s.At.Add(pollInterval(&r.Policy))))
-		}
-		if at := s.nextNudge(&r.Policy); at == 0 || now < at {
-			continue
-		}
-		s.nudgedAt = now
-		if nudge := Action(Nudge{Host: r.Members[i].Host}); !slices.Contains(acts, nudge) {
-			acts = append(acts, nudge)
-		}
+		acts = w.Seen[i].pollHost(r, needed || partnerUrgent || siteAlarm, now, acts)
+	}
+	for i := range w.replicas {
+		acts = w.replicas[i].seen.pollHost(r, needed, now, acts)
+	}
+	return acts
+}
+
+func (s *LastReport) pollHost(r *Record, needed bool, now Instant, acts []Action) []Action {
+	if s.due == 0 {
+		return acts
+	}
+	if needed || s.Report.Revision < r.Revision {
+		s.due = min(s.due, later(now, s.At.Add(pollInterval(&r.Policy))))
+	}
+	if at := s.nextNudge(&r.Policy); at == 0 || now < at {
+		return acts
+	}
+	s.nudgedAt = now
+	if nudge := Action(Nudge{Host: s.Report.Host}); !slices.Contains(acts, nudge) {
+		acts = append(acts, nudge)
 	}
 	return acts
 }

@@ -2,6 +2,7 @@ package pair
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -27,9 +28,8 @@ const (
 // hookProgress tracks which hook results are in the history. It is lost with the term, so the next leader may
 // record an unconfirmed result twice, but never misses one.
 type hookProgress struct {
-	recorded [2]hookMark // indexed like Record.Members
-	noting   bool        // a note for the hook identified by member and mark is pending
-	member   int
+	recorded []hookMark // at most one per host
+	noting   bool       // a note for the hook identified by mark is pending
 	mark     hookMark
 	// usedUntil is the state of the rate limit: each recorded hook advances it by hookInterval.
 	usedUntil Instant
@@ -37,6 +37,7 @@ type hookProgress struct {
 
 // hookMark identifies the last recorded hook of one start of an agent.
 type hookMark struct {
+	host     HostID
 	start    string
 	sequence uint64
 }
@@ -44,13 +45,12 @@ type hookMark struct {
 // handleHooks proposes a note for the oldest unrecorded hook. As with any command, nothing else is decided until
 // its outcome is known.
 func handleHooks(r Record, w Watch, e HooksReported, now Instant) (Watch, []Action) {
-	i := r.memberIndex(e.Host)
 	// A watch-only pair stays in StageForming, but its agents' actions still belong in the history.
 	told := r.Stage == StageReady || r.Stage == StageForming
-	if i < 0 || !told || w.Pending.Active || agentAhead(r, w) != "" {
+	if !told || w.Pending.Active || agentAhead(r, w) != "" {
 		return w, nil
 	}
-	if s := w.Seen[i]; !s.Heard || s.Report.Start != e.Start {
+	if s := w.lastReport(r, e.Host); !s.Heard || s.Report.Start != e.Start {
 		return w, nil // the agent has restarted since
 	}
 	var h hookProgress
@@ -65,7 +65,7 @@ func handleHooks(r Record, w Watch, e HooksReported, now Instant) (Watch, []Acti
 		if hook.Sequence <= done {
 			continue
 		}
-		h.noting, h.member, h.mark = true, i, hookMark{start: e.Start, sequence: hook.Sequence}
+		h.noting, h.mark = true, hookMark{host: e.Host, start: e.Start, sequence: hook.Sequence}
 		h.usedUntil = later(h.usedUntil, now).Add(hookInterval)
 		w.hooks = &h
 		return propose(r, w, hook.toNote(e.Host), 0, nil)
@@ -77,6 +77,9 @@ func handleHooks(r Record, w Watch, e HooksReported, now Instant) (Watch, []Acti
 func (h Hook) toNote(on HostID) Note {
 	if h.Event == eventRescue {
 		return h.toRescueNote(on)
+	}
+	if h.Event == eventDiverged {
+		return Note{Kind: FactCommitsSaved, Host: on, Cause: fmt.Sprintf("%s has rejoined: %s", on, h.Detail)}
 	}
 	n := Note{Kind: FactHookDone, Host: on}
 	ended := "done"
@@ -90,6 +93,9 @@ func (h Hook) toNote(on HostID) Note {
 	}
 	return n
 }
+
+// eventDiverged marks the report of commits that a rejoining host has saved.
+const eventDiverged = "diverged"
 
 // eventRescue marks an action that an agent took on its own for a watch-only instance.
 const eventRescue = "rescue"
@@ -114,19 +120,22 @@ func hookApplied(r Record, w Watch, n Note) (Watch, []Action) {
 		return w, nil
 	}
 	switch n.Kind {
-	case FactHookDone, FactHookFailed, FactRescued, FactRescueFailed:
+	case FactHookDone, FactHookFailed, FactRescued, FactRescueFailed, FactCommitsSaved:
 	default:
 		return w, nil
 	}
 	h := *w.hooks
-	h.recorded[h.member], h.noting = h.mark, false
+	others := slices.DeleteFunc(slices.Clone(h.recorded), func(m hookMark) bool {
+		return m.host == h.mark.host || !r.hasHost(m.host)
+	})
+	h.recorded, h.noting = append(others, h.mark), false
 	w.hooks = &h
 	var nudges []Action
 	if w.lastReport(r, r.Primary).Report.Request != RequestNone {
 		nudges = append(nudges, Nudge{Host: r.Primary})
 	}
-	if n.Host == r.Mirror {
-		nudges = append(nudges, Nudge{Host: r.Mirror})
+	if n.Host == r.Mirror || r.IsReplica(n.Host) {
+		nudges = append(nudges, Nudge{Host: n.Host})
 	}
 	return w, nudges
 }
@@ -142,23 +151,16 @@ func hookDropped(w Watch) Watch {
 	return w
 }
 
-// forgetHooks resets the progress of a member whose host was replaced.
-func forgetHooks(w Watch, place int) Watch {
-	if w.hooks == nil {
-		return w
-	}
-	h := *w.hooks
-	h.recorded[place] = hookMark{}
-	w.hooks = &h
-	return w
-}
-
 // HooksRecorded returns the highest hook sequence that this leader has recorded for the given start of a host's
 // agent.
 func (w *Watch) HooksRecorded(r Record, host HostID, start string) uint64 {
-	i := r.memberIndex(host)
-	if i < 0 || w.hooks == nil || w.hooks.recorded[i].start != start {
+	if w.hooks == nil || !r.hasHost(host) {
 		return 0
 	}
-	return w.hooks.recorded[i].sequence
+	for _, m := range w.hooks.recorded {
+		if m.host == host && m.start == start {
+			return m.sequence
+		}
+	}
+	return 0
 }

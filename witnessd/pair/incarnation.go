@@ -25,9 +25,9 @@ type challenge struct{ sent, answered Instant }
 
 // trackChallenge records the echo in an admitted report. It must run before the report is stored.
 func trackChallenge(r Record, w *Watch, rep *Report) {
-	i := r.memberIndex(rep.Host)
-	switch c := &w.challenges[i]; {
-	case rep.Incarnation != w.Seen[i].Report.Incarnation:
+	h := w.hostState(&r, rep.Host)
+	switch c := h.challenge; {
+	case rep.Incarnation != h.seen.Report.Incarnation:
 		*c = challenge{}
 	case rep.Challenge == c.sent:
 		c.answered = c.sent
@@ -106,20 +106,17 @@ func refuseIncarnation(r Record, w *Watch, e Confirmed) (Answer, bool) {
 }
 
 func (w *Watch) challengeOf(r Record, h HostID) challenge {
-	if i := r.memberIndex(h); i >= 0 {
-		return w.challenges[i]
-	}
-	return challenge{}
+	return *w.hostState(&r, h).challenge
 }
 
 // handleDuplicate handles a report that was not admitted. It challenges the incumbent, and records an event once
 // the refused machine has concluded that it is a copy.
 func handleDuplicate(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 	rep := &e.Report
-	own, d := w.lastReport(r, rep.Host), &w.duplicates[r.memberIndex(rep.Host)]
-	c := &w.challenges[r.memberIndex(rep.Host)]
+	h := w.hostState(&r, rep.Host)
+	own, d, c := h.seen, h.duplicate, h.challenge
 	if !rep.Duplicate {
-		w.refusedAt[r.memberIndex(rep.Host)] = e.Receipt
+		*h.refusedAt = e.Receipt
 		if c.sent == c.answered {
 			c.sent = e.Receipt
 		}
@@ -152,16 +149,15 @@ func (w *Watch) awaitsAdmission(r Record, h HostID, now Instant) bool {
 // Recording the event twice is better than losing it.
 func duplicateDropped(w Watch) Watch {
 	w.duplicates[0].noted, w.duplicates[1].noted = false, false
+	for i := range w.replicas {
+		w.replicas[i].duplicate.noted = false
+	}
 	return w
 }
 
 // DuplicateOf returns the second machine that runs under a host's name, if there is one.
 func (w *Watch) DuplicateOf(r Record, h HostID, now Instant) (Duplicate, bool) {
-	i := r.memberIndex(h)
-	if i < 0 {
-		return Duplicate{}, false
-	}
-	d := w.duplicates[i]
+	d := *w.hostState(&r, h).duplicate
 	return d, d.incarnation != "" && now.Sub(d.reportedAt) <= time.Duration(duplicateLeases)*r.LongestLease
 }
 

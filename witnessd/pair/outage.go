@@ -116,7 +116,7 @@ func (o *outageWatch) closingNote(r Record, now Instant) Note {
 // note was pending.
 func outageApplied(r Record, w Watch, body Body) (Watch, []Action) {
 	switch b := body.(type) {
-	case Begin, Adopt, Promote:
+	case Begin, Adopt, Promote, PromoteReplica:
 		w.outage = outageWatch{expected: true, ended: w.outage.ended}
 		if a, ok := b.(Adopt); ok && a.Override {
 			w.outage.ended = Note{} // recorded after the break glass, it would become the last cost

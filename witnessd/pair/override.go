@@ -6,9 +6,9 @@ import "fmt"
 // Either host may report that epoch.
 func overrideOf(r Record, w *Watch) *Report {
 	var best *Report
-	for i := range w.Seen {
-		rep := &w.Seen[i].Report
-		if rep.Override && rep.Epoch > r.Epoch && r.memberIndex(rep.EpochPrimary) >= 0 &&
+	for s := range w.allReports {
+		rep := &s.Report
+		if rep.Override && rep.Epoch > r.Epoch && r.hasHost(rep.EpochPrimary) &&
 			(best == nil || rep.Epoch > best.Epoch) {
 			best = rep
 		}
@@ -20,7 +20,7 @@ func overrideOf(r Record, w *Watch) *Report {
 // lease to wait for. But if the partner is serving as the recorded primary, the operator's confirmation was wrong
 // or is outdated, and the partner stays primary: the overridden host may come back from repair weeks later.
 func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action) {
-	host, partner := rep.EpochPrimary, r.Partner(rep.EpochPrimary)
+	host, partner := rep.EpochPrimary, r.PeerOf(rep.EpochPrimary)
 	a := Adopt{Epoch: rep.Epoch + 1, Primary: host, Override: true, Cause: fmt.Sprintf(
 		"%s is primary: it served alone after an operator confirmed that %s was off", host, partner)}
 	// A report from before this term may have waited in a relay since the partner was switched off.
@@ -38,7 +38,7 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 
 // adoptOverride records a break-glass epoch and marks any running procedure as failed.
 func (r *Record) adoptOverride(b Adopt, at int64) (Fact, *Refusal) {
-	if r.memberIndex(b.Primary) < 0 || b.Epoch <= r.Epoch {
+	if !r.hasHost(b.Primary) || b.Epoch <= r.Epoch {
 		return Fact{}, StaleRevision(*r, r.Revision)
 	}
 	if r.Procedure != nil {
@@ -46,6 +46,6 @@ func (r *Record) adoptOverride(b Adopt, at int64) (Fact, *Refusal) {
 	}
 	r.Cost = nil // this incident was not measured, and an earlier cost would be mistaken for its cost
 	r.Stage, r.Epoch, r.Right, r.Procedure = StageReady, b.Epoch, RightSole, nil
-	r.Primary, r.Mirror = b.Primary, r.Partner(b.Primary)
+	r.adoptRoles(b)
 	return r.newFact(FactBreakGlass, b.Primary, "break glass: %s", b.Cause), nil
 }

@@ -1,6 +1,7 @@
 package pair
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 )
@@ -25,7 +26,32 @@ type Policy struct {
 
 	Targets
 	Drills Window
+	Protection
 }
+
+// Protection holds the settings for the loss of a mirror or a site. The zero value is the default.
+type Protection struct {
+	// Strict makes commits wait for a mirror however long that takes (rule R26).
+	Strict bool
+	// SpareAfter is how long the mirror may be gone before a spare replaces it; 0: DefaultSpareAfter; SpareOff: forever.
+	SpareAfter time.Duration
+	// SiteLimit is the most that an automatic site failover may lose; 0: there is none (rule R23).
+	SiteLimit time.Duration
+}
+
+// Values and limits of Protection.
+const (
+	DefaultSpareAfter = 5 * time.Minute
+	SpareOff          = time.Duration(-1)
+	MaximumSpareAfter = 30 * 24 * time.Hour
+	MinimumSiteLimit  = 15 * time.Second
+	MaximumSiteLimit  = 5 * time.Minute
+	// siteLimitLeases leaves a primary time to disarm: the last lease of the limit is reserved for its watchdog.
+	siteLimitLeases = 5
+)
+
+// SpareTimeout returns SpareAfter with the default filled in.
+func (p Protection) SpareTimeout() time.Duration { return cmp.Or(p.SpareAfter, DefaultSpareAfter) }
 
 // Targets are a pair's recovery objectives. Missing one causes an event, but affects no decision.
 type Targets struct {
@@ -54,7 +80,7 @@ func timingProfiles() map[string]Policy {
 // ProfileOf returns the name of the timing profile that has these durations, if there is one.
 func ProfileOf(p Policy) (string, bool) {
 	for name, profile := range timingProfiles() {
-		p.Profile, p.Targets, p.Drills = name, profile.Targets, profile.Drills
+		p.Profile, p.Targets, p.Drills, p.Protection = name, profile.Targets, profile.Drills, Protection{}
 		if p == profile {
 			return name, true
 		}
@@ -108,7 +134,23 @@ func (p Policy) Validate() []string {
 	check(p.RTO >= p.Lease, "rto (%v) must be at least lease (%v): a failover waits for the lease to expire",
 		p.RTO, p.Lease)
 	check(p.RPO >= time.Second, "rpo (%v) must be at least 1s", p.RPO)
+	check(p.SpareAfter == SpareOff || p.SpareTimeout() >= p.Lease && p.SpareAfter <= MaximumSpareAfter,
+		"spare-after (%v) must be off, or between the lease (%v) and 30 days", p.SpareAfter, p.Lease)
+	if p.SiteLimit != 0 {
+		check(p.SiteLimit >= MinimumSiteLimit && p.SiteLimit <= MaximumSiteLimit,
+			"site-failover (%v) must be off, or between %v and %v", p.SiteLimit, MinimumSiteLimit, MaximumSiteLimit)
+		check(p.SiteLimit >= siteLimitLeases*p.Lease, "site-failover (%v) must be at least %d leases of %v",
+			p.SiteLimit, siteLimitLeases, p.Lease)
+		check(p.SiteLimit <= p.RPO, "site-failover (%v) must not exceed the rpo (%v)", p.SiteLimit, p.RPO)
+	}
 	wrong := p.Drills.validate()
 	check(wrong == "", "%s", wrong)
 	return bad
+}
+
+// describeSettings is stored in the history; see [Record.Apply].
+func (p Protection) describeSettings() string {
+	return fmt.Sprintf("strict %s, spare after %s, site failover %s", either(p.Strict, "on", "off"),
+		either(p.SpareAfter == SpareOff, "off", p.SpareTimeout().String()),
+		either(p.SiteLimit == 0, "off", p.SiteLimit.String()))
 }

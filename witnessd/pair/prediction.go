@@ -39,6 +39,7 @@ type Prediction struct {
 	Outage time.Duration // FateMoves: the expected write downtime
 	Reason Reason        // FateDown, FateUnknown: why
 	Detail string        // explanation for display; empty if the pair is unaffected
+	To     HostID        // FateMoves: the replica that takes over; empty: the mirror does
 }
 
 // electionTime is how long the witness may be without a leader when it loses one (docs/reference/timing.md).
@@ -47,7 +48,7 @@ const electionTime = 700 * time.Millisecond
 // Predict returns what would happen to a pair if the loss occurred now. It uses the checks that the leader would
 // then use: whether the mirror may be promoted ([FailoverVerdict]), and who can grant the primary a lease.
 func Predict(r Record, w Watch, now Instant, l Lost) Prediction {
-	p := predictFromReports(r, w, now, l)
+	p := predictWithReplicas(r, w, now, l, predictFromReports(r, w, now, l))
 	if p.Fate == FateDown && !l.Hosts[r.Mirror] && w.awaitsAdmission(r, r.Mirror, now) {
 		return unknownFate(ReasonGrace, fmt.Sprintf("%s has just rebooted and will be admitted within one lease", r.Mirror))
 	}
@@ -62,7 +63,7 @@ func predictFromReports(r Record, w Watch, now Instant, l Lost) Prediction {
 	_, asked := requestedCommand(r, w, p.Report)
 	switch {
 	case l.Hosts[r.Primary] && l.Hosts[r.Mirror]:
-		return Prediction{Fate: FateDown, Reason: ReasonHostsLost, Detail: "both hosts are lost"}
+		return predictSiteLoss(r, w, now, l)
 	case r.Stage != StageReady:
 		return unknownFate(ReasonForming, stageText(r, w, now))
 	case w.Pending.Active, r.Procedure != nil:

@@ -1,6 +1,7 @@
 package pair
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 )
@@ -26,18 +27,24 @@ func handleAdminCall(r Record, w Watch, e AdminCall, now Instant) (Watch, []Acti
 		body, bad = planDrill(r, w, wish, now)
 	case StopDrillRequest:
 		body, bad = planDrillStop(r, wish)
+	case AddReplicaRequest:
+		body, bad = planReplica(r, w, wish)
+	case ExchangeRequest:
+		body, bad = planExchange(r, w, wish, now)
+	case PromoteReplicaRequest:
+		body, bad = planForcedReplica(r, w, wish, now)
 	case WaiveEpochFileRequest:
 		return waiveEpochFile(r, w, e.Token, wish)
 	case CommandRequest:
-		if isNoOp(r, wish.Body) {
-			return w, []Action{Reply{Token: e.Token}}
-		}
-		body, bad = wish.Body, validateBody(wish.Body)
+		body, bad = wish.Body, cmp.Or(validateBody(wish.Body), checkReplicaCommand(r, &w, wish.Body))
 	default:
 		panic(fmt.Sprintf("pair: unknown admin request %T", wish))
 	}
 	if bad != nil {
 		return w, []Action{Reply{Token: e.Token, Refusal: bad}}
+	}
+	if isNoOp(r, body) {
+		return w, []Action{Reply{Token: e.Token}}
 	}
 	return propose(r, w, body, e.Token, nil)
 }
@@ -49,6 +56,9 @@ func isNoOp(r Record, b Body) bool {
 		return r.Mode == b.Mode && r.Pause == b.Pause
 	case SetPolicy:
 		return r.Policy == b.Policy
+	case SetReplica:
+		c, exists := r.Replicas.Find(b.Replica.Host)
+		return exists && c.Spare == b.Replica.Spare && c.Delay == b.Replica.Delay
 	default:
 		return false
 	}
@@ -95,6 +105,9 @@ func planSwitchover(r Record, w Watch, req SwitchoverRequest, now Instant) (Body
 	if target == r.Primary {
 		return nil, refuse(ReasonAlreadyPrimary, "nothing needs to be done",
 			"%s is already the primary of pair %s", target, r.Name)
+	}
+	if r.IsReplica(target) {
+		return nil, refuse(ReasonBadSpec, "make it the mirror first", "%s is a replica of pair %s", target, r.Name)
 	}
 	if target != r.Mirror {
 		return nil, refuse(ReasonBadSpec, fmt.Sprintf("specify the mirror, %s, or omit the host", r.Mirror),
@@ -174,9 +187,8 @@ func planRemoval(r Record, w Watch, req RemoveRequest, now Instant) (Body, *Refu
 // waiveEpochFile lets a restored pair proceed without an epoch file that an operator confirms to be permanently
 // lost.
 func waiveEpochFile(r Record, w Watch, token uint64, req WaiveEpochFileRequest) (Watch, []Action) {
-	i := r.memberIndex(req.Host)
 	switch {
-	case i < 0:
+	case !r.hasHost(req.Host):
 		return w, []Action{Reply{Token: token, Refusal: refuse(ReasonBadSpec,
 			fmt.Sprintf("name %s or %s", r.Members[0].Host, r.Members[1].Host), "%s is not a host of pair %s",
 			req.Host, r.Name)}}
@@ -184,7 +196,7 @@ func waiveEpochFile(r Record, w Watch, token uint64, req WaiveEpochFileRequest) 
 		return w, []Action{Reply{Token: token, Refusal: refuse(ReasonBadSpec, "", "pair %s is not waiting for epoch files",
 			r.Name)}}
 	}
-	w.waived[i] = true
+	*w.hostState(&r, req.Host).waived = true
 	return w, []Action{Reply{Token: token}}
 }
 
@@ -207,7 +219,7 @@ func trackProcedureStep(r Record, w Watch, now Instant) Watch {
 	p := r.Procedure
 	if w.step.ID != p.ID || w.step.Step != p.Step {
 		w.step = stepClock{ID: p.ID, Step: p.Step, Since: now}
-		w.fence.asked, w.fence.done, w.fence.ok, w.fence.why = false, false, false, ""
+		w.fence = fenceProgress{}
 	}
 	return w
 }
@@ -217,7 +229,17 @@ func trackProcedureStep(r Record, w Watch, now Instant) Watch {
 func advanceProcedure(r Record, w Watch, now Instant) (Watch, []Action) {
 	p := *r.Procedure
 	late := now.Sub(w.step.Since) >= p.Timeout
+	switch {
+	case r.SiteLeasesWithheld():
+		return advanceSiteFailover(r, w, now, late)
+	case r.promotesReplica():
+		return advanceForcedReplica(r, w, now, late)
+	case r.SiteStandby != "" && maySiteFailOver(r, &w, now):
+		return proposeEnd(r, w, false, ReasonHostsLost, "both hosts are unreachable")
+	}
 	switch p.Step {
+	case StepExpose:
+		return advanceExchange(r, w, now, late)
 	case StepPromote:
 		return advancePromotion(r, w, now, late)
 	case StepUnmanage:

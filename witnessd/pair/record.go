@@ -37,6 +37,9 @@ type Procedure struct {
 	AcceptLoss bool
 	// HostOff is the host that the operator has confirmed, by name, to be off or isolated from its clients (R14).
 	HostOff HostID
+	// Off lists the members that the promotion of a replica takes to be off, and Fence those of them that the operator
+	// has left to the fencing command (R21).
+	Off, Fence []HostID
 	// Limits are the labels that a pair must have for the operator to have rights on it; empty: all pairs.
 	Limits []string
 	// Run identifies the run of the target's database that a restart must stop.
@@ -86,6 +89,10 @@ type Record struct {
 	Changed int64
 	// EpochChanged is the wall-clock time, in milliseconds, at which the present epoch was committed.
 	EpochChanged int64
+
+	Replicas *Replicas
+	// SiteStandby is the replica whose site lease the primary needs; empty: the pair is not site-armed (rule R23).
+	SiteStandby HostID
 }
 
 // Member returns the half of the pair on that host.

@@ -12,6 +12,23 @@ const (
 	RequestExpose
 )
 
+// SiteRequest is a change to the site standby that a primary's agent requests (rule R23).
+type SiteRequest int
+
+// The site requests.
+const (
+	SiteRequestNone SiteRequest = iota
+	SiteRequestArm
+	SiteRequestDisarm
+)
+
+// ReplicaLag holds ages at the time of a replica's report, on its own clock. Zero means unknown.
+type ReplicaLag struct {
+	Replayed time.Duration // readers see every commit that is older than this
+	Missing  time.Duration // the oldest commit that it is known to lack on disk is at least this old; 0 also if none
+	Contact  time.Duration // since the primary's agent last reported to it that it serves
+}
+
 // Engine is the part of a database instance's state, as observed by its agent, that verdicts depend on.
 type Engine struct {
 	SystemID string
@@ -38,6 +55,10 @@ type Engine struct {
 	SwitchoverBlocked string // a failed check of what a switchover needs
 	RestartBlocked    string // why the database would not start again
 	Critical          string // a critical warning
+
+	// MaxReplicas is how many replicas the instance could feed. ReplicaLimit explains why not more.
+	MaxReplicas  int
+	ReplicaLimit string
 }
 
 // isAheadOf reports whether the instance has changes that another copy of its database lacks. It returns false if
@@ -110,6 +131,25 @@ type Report struct {
 	AskSwitchover      bool // primary: because its host is shutting down
 	ReadsMirrorDrained bool // the agent releases commits for a drained mirror; those of earlier releases do not
 	MirrorOptional     bool // primary: commits are released because the mirror's host is drained or shutting down
+
+	KnowsReplicas bool // the agent supports replicas and strict pairs; those of earlier releases do not
+	Sole          bool // primary: it relies on a sole right, and has not asked to arm
+	CommitsWait   bool // primary of a strict pair: no mirror acknowledges commits
+	Drained       bool // replica: its host is drained; the leader fills this in
+
+	// The epoch file of a pair with replicas. EpochHosts lists all hosts, in any role (rule R25).
+	EpochMirror HostID
+	EpochHosts  *Replicas
+	Followed    Epoch // the latest epoch in which the copy was the primary, or was compared with it and replicated
+
+	PrimaryPosition uint64 // replica: the primary's last known position in Epoch; 0: unknown
+	Lag             ReplicaLag
+
+	// Site failover (rule R23).
+	StopsIfFrozen bool          // a watchdog stops the database within one lease if the agent hangs
+	SiteRequest   SiteRequest   // for RequestRevision
+	SiteStandby   HostID        // the host that SiteRequestArm names
+	SitePromise   time.Duration // replica: time left on the last site lease that it granted
 
 	// Shown is the host's full report in the caller's own format, for display. This package never reads it, so
 	// display-only data needs no field above.

@@ -1,6 +1,9 @@
 package pair
 
-import "fmt"
+import (
+	"cmp"
+	"fmt"
+)
 
 // A restart applies settings that take effect only at startup. First the mirror's database restarts and resumes
 // replication. Then a switchover promotes it, and the former primary restarts as the new mirror. The record
@@ -11,8 +14,11 @@ func planRestart(r Record, w Watch, req RestartRequest, now Instant) (Body, *Ref
 	if req.Interrupt {
 		target = r.Primary
 	}
+	target = cmp.Or(req.Replica, target)
 	s := w.lastReport(r, target)
 	switch {
+	case req.Replica != "" && !r.IsReplica(target):
+		return nil, r.refuseNoReplica(target)
 	case r.Stage != StageReady:
 		return nil, refuse(ReasonForming, "", "pair %s is %v", r.Name, r.Stage)
 	case r.Procedure != nil:
@@ -27,7 +33,7 @@ func planRestart(r Record, w Watch, req RestartRequest, now Instant) (Body, *Ref
 			"%s: %s", target,
 			s.Report.Engine.RestartBlocked)
 	}
-	if bad := switchoverRefusal(r, w, now, req.AcceptWarnings); bad != nil && !req.Interrupt {
+	if bad := switchoverRefusal(r, w, now, req.AcceptWarnings); bad != nil && target == r.Mirror {
 		if w.lastReport(r, r.Primary).Report.Engine.RestartBlocked == "" {
 			bad.Do += "; --interrupt restarts the primary's database in place, with write downtime"
 		}
@@ -49,6 +55,8 @@ func advanceRestart(r Record, w Watch, now Instant, late bool) (Watch, []Action)
 		return proposeEnd(r, w, false, ReasonStaleEpoch, "the epoch has changed")
 	case p.Target == r.Primary && restarted && s.Report.Serving:
 		return proposeEnd(r, w, true, ReasonNone, fmt.Sprintf("%s serves again, in epoch %d", p.Target, r.Epoch))
+	case r.IsReplica(p.Target) && restarted && s.Report.Engine.Following:
+		return proposeEnd(r, w, true, ReasonNone, fmt.Sprintf("replica %s has restarted and is replicating", p.Target))
 	case w.epochReleased(r):
 		return proposeEnd(r, w, false, ReasonReleased, fmt.Sprintf("%s stepped down from epoch %d", r.Primary, r.Epoch))
 	case w.isUnreachable(r, r.Primary, now) && now >= w.LeaseUntil:

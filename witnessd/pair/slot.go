@@ -36,14 +36,18 @@ func priorityOf(r *Record, b Body) Priority {
 	if r.Procedure != nil {
 		return PriorityNone
 	}
-	switch b.(type) {
+	switch b := b.(type) {
 	case Expose:
 		if r.Right == RightLeased { // a sole primary could repeat its request forever and occupy the slots
 			return PriorityExposure
 		}
 	case Promote:
 		return PriorityPromotion
-	case Begin, Arm:
+	case StartProcedure:
+		if b.Procedure.Kind == KindSiteFailover {
+			return PriorityPromotion
+		}
+	case Begin, Arm, ArmSite, ExchangeMirror:
 		return PriorityRoutine
 	}
 	return PriorityNone

@@ -2,6 +2,7 @@ package pair
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -20,7 +21,7 @@ func StepLimited(r Record, w Watch, ev Event, now Instant, slotAvailable bool) (
 	if e, ok := ev.(Confirmed); ok {
 		return answerHeartbeat(r, w, e)
 	}
-	w.slot.available = slotAvailable
+	w.slot.available, w.replicas = slotAvailable, slices.Clone(w.replicas)
 	w, acts := handleEvent(r, w, ev, now)
 	w.slot.available = false
 	w.releaseSlotIfDone(&r, now)
@@ -64,23 +65,29 @@ func handleEvent(r Record, w Watch, ev Event, now Instant) (Watch, []Action) {
 // handleReport stores a host's report and proposes the change that it requests. It ignores hosts that are not
 // members, which the RPC layer has already answered.
 func handleReport(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
-	i := r.memberIndex(e.Report.Host)
-	if i < 0 || r.Stage == StageRemoved {
+	if !r.hasHost(e.Report.Host) || r.Stage == StageRemoved {
 		return w, nil
 	}
 	if !Admits(r, &w, &e.Report, e.Receipt) {
 		return handleDuplicate(r, w, e)
 	}
 	// A delayed report must not replace a newer one.
-	if last := w.Seen[i].Report; last.Start == e.Report.Start && e.Report.Sequence <= last.Sequence {
+	seen := w.lastReport(r, e.Report.Host)
+	if last := seen.Report; last.Start == e.Report.Start && e.Report.Sequence <= last.Sequence {
 		return w, nil
 	}
 	trackChallenge(r, &w, &e.Report)
-	w.served = max(w.served, servedBefore(r, w.Seen[i], e), w.servedBetweenReports(r, e))
-	w = trackOutage(r, w, e)
-	w.Seen[i] = LastReport{
+	latest := LastReport{
 		Report: e.Report, At: e.Receipt, Heard: true, Slower: e.Slower, due: nextReportDue(&e.Report, e.Receipt),
 	}
+	if r.IsReplica(e.Report.Host) {
+		*seen = latest
+		return announceReplica(r, w, &e.Report)
+	}
+	w.served = max(w.served, servedBefore(r, *seen, e), w.servedBetweenReports(r, e))
+	w = trackOutage(r, w, e)
+	*seen = latest
+	trackMirror(&r, &w, e)
 	w = trackNotServing(r, w, e)
 	w, acts := trackRelease(r, w, e)
 	if p, ok := requestedCommand(r, w, e.Report); ok && !w.Pending.Active && agentAhead(r, w) == "" {
@@ -129,6 +136,9 @@ func trackNotServing(r Record, w Watch, e *ReportReceived) Watch {
 // record's current revision, because the agent trusts a sole right only above the revision of its last arm
 // request (rule R8).
 func requestedCommand(r Record, w Watch, rep Report) (Body, bool) {
+	if b, ok := requestedSiteCommand(&r, &rep); ok {
+		return b, true
+	}
 	if rep.Request == RequestNone || r.Stage != StageReady || rep.Host != r.Primary ||
 		rep.Epoch != r.Epoch || rep.RequestRevision != r.Revision || w.epochReleased(r) {
 		return nil, false
@@ -142,7 +152,7 @@ func requestedCommand(r Record, w Watch, rep Report) (Body, bool) {
 
 // changedMember returns the details that the host announces, and whether the record must be updated with them.
 func changedMember(r Record, rep Report) (Member, bool) {
-	known, _ := r.Member(rep.Host)
+	known, _ := r.Host(rep.Host)
 	m := rep.Member
 	if m.Instance != known.Instance || m.LinkAddress == "" || known.LinkAddress == "" && rep.Epoch != r.Epoch {
 		return Member{}, false
@@ -160,7 +170,7 @@ func agentAhead(r Record, w Watch) string {
 	if r.Stage != StageReady {
 		return ""
 	}
-	for _, s := range w.Seen {
+	for s := range w.allReports {
 		if !s.Heard {
 			continue
 		}
@@ -198,12 +208,17 @@ func answerHeartbeat(r Record, w Watch, e Confirmed) (Watch, []Action) {
 		return w, []Action{a}
 	}
 	a := Answer{Host: e.Host}
-	a.PartnerIncarnation, a.Challenge = incumbentOf(r, &w, r.Partner(e.Host), e.Receipt), w.challengeOf(r, e.Host).sent
+	a.PartnerIncarnation, a.Challenge = incumbentOf(r, &w, r.PeerOf(e.Host), e.Receipt), w.challengeOf(r, e.Host).sent
+	if r.Policy.SiteLimit > 0 && e.Host == r.Primary {
+		a.SiteCandidate = SiteCandidate(r, w, e.Receipt)
+	}
 	switch {
 	case awaitsAdoption(r, w):
 		a.Mute, a.Refused = true, ReasonRestored
 	case agentAhead(r, w) != "":
 		a.Mute, a.Refused = true, ReasonAhead
+	case r.isPresumedOff(e.Host):
+		a.Mute, a.Refused = true, ReasonWithheld
 	case !e.AskLease && !isUninformedPrimary(r, w, e.Host):
 	case r.Stage != StageReady:
 		a.Refused = ReasonForming
@@ -237,7 +252,7 @@ func handleApplied(r Record, w Watch, e Applied, now Instant) (Watch, []Action) 
 	if _, restored := e.Body.(Restore); restored {
 		// R15: earlier reports and elapsed waits belong to the history that the restore has replaced.
 		w = NewWatchWithInterval(r, w.Term, now, w.InitialInterval)
-		return w, []Action{Nudge{Host: r.Primary}, Nudge{Host: r.Mirror}}
+		return w, nudgeAll(&r)
 	}
 	w.Pending = Pending{}
 	if r.Epoch != e.Before.Epoch {
@@ -250,11 +265,11 @@ func handleApplied(r Record, w Watch, e Applied, now Instant) (Watch, []Action) 
 			w.served = now // the time before the pair was ready is no outage
 		}
 	}
-	for i := range r.Members {
-		if r.Members[i].Host != e.Before.Members[i].Host {
-			w.Seen[i], w.duplicates[i] = LastReport{}, Duplicate{}
-			w = forgetHooks(w, i)
-		}
+	if r.Replicas != nil && (r.Epoch != e.Before.Epoch || e.Before.Replicas == nil) {
+		w.mirrorFollowed = now
+	}
+	if r.Replicas != e.Before.Replicas || r.Members != e.Before.Members {
+		w = followRoles(&e.Before, &r, w)
 	}
 	w, nudges := outageApplied(r, w, e.Body)
 	if note, ok := e.Body.(Note); ok {
@@ -262,7 +277,16 @@ func handleApplied(r Record, w Watch, e Applied, now Instant) (Watch, []Action) 
 		return w, append(nudges, more...)
 	}
 	w = hookDropped(w)
-	return w, []Action{Nudge{Host: r.Primary}, Nudge{Host: r.Mirror}}
+	return w, nudgeAll(&r)
+}
+
+// nudgeAll asks every host of the pair for a report.
+func nudgeAll(r *Record) []Action {
+	acts := []Action{Nudge{Host: r.Primary}, Nudge{Host: r.Mirror}}
+	for _, c := range r.Replicas.All() {
+		acts = append(acts, Nudge{Host: c.Host})
+	}
+	return acts
 }
 
 // propose emits a command and marks it pending in the same step (rule R3). It does nothing if the command must
@@ -294,6 +318,9 @@ func decideNext(r Record, w Watch, now Instant) (Watch, []Action) {
 	switch r.Stage {
 	case StageForming, StageRestored:
 		if awaitsAdoption(r, w) {
+			if c, ok := unlistedHost(r, &w); ok {
+				return propose(r, w, SetReplica{Replica: c}, 0, nil)
+			}
 			if a, v := planAdoption(r, w, now); v.OK() {
 				return propose(r, w, a, 0, nil)
 			}
@@ -347,6 +374,9 @@ func decideFormed(r Record, w Watch, now Instant) (Watch, []Action) {
 	}
 	if p, ok := planStuckPrimaryFailover(r, w, now); ok {
 		return propose(r, w, StartProcedure{Procedure: p}, 0, nil)
+	}
+	if b, ok := decideReplicas(r, w, now); ok {
+		return propose(r, w, b, 0, nil)
 	}
 	if b := advanceDrill(r, w, now); b != nil {
 		return propose(r, w, b, 0, nil)

@@ -117,12 +117,21 @@ const (
 	KindRemove
 	// KindRestart restarts a database. The restart of a mirror is followed by a switchover.
 	KindRestart
+	// KindExchange makes a replica the mirror (rule R20).
+	KindExchange
+	// KindForcedReplica promotes a replica at an operator's request (rule R21).
+	KindForcedReplica
+	// KindSiteFailover promotes the site standby automatically (rule R24).
+	KindSiteFailover
 )
 
 // String names the kind. The names enter the hash chain (see measuredCost in package ledger) and must never
 // change.
 func (k ProcedureKind) String() string {
-	return enumName([]string{"failover", "switchover", "forced failover", "reinstate", "remove", "restart"}, int(k))
+	return enumName([]string{
+		"failover", "switchover", "forced failover", "reinstate", "remove", "restart", "mirror exchange",
+		"forced promotion", "site failover",
+	}, int(k))
 }
 
 // ProcedureStep is what a procedure waits for.
@@ -142,11 +151,13 @@ const (
 	StepUnmanage
 	// StepRestart waits for the target's database to restart.
 	StepRestart
+	// StepExpose waits for the primary to rely on a sole right (rule R20).
+	StepExpose
 )
 
 // String names the step.
 func (s ProcedureStep) String() string {
-	return enumName([]string{"release", "withhold", "fence", "promote", "unmanage", "restart"}, int(s))
+	return enumName([]string{"release", "withhold", "fence", "promote", "unmanage", "restart", "expose"}, int(s))
 }
 
 // enumName returns the name of an enum value. Enums start at 1, so that the zero value is never valid.

@@ -2,6 +2,7 @@ package pair
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -230,7 +231,14 @@ func Explain(r Record, w Watch, now Instant) []Verdict {
 		}
 		return []Verdict{FormVerdict(r, w, now)}
 	case StageReady:
-		return []Verdict{ReadinessVerdict(r, w, now), SwitchoverVerdict(r, w, now), FenceVerdict(r, w, now)}
+		list := []Verdict{ReadinessVerdict(r, w, now), SwitchoverVerdict(r, w, now), FenceVerdict(r, w, now)}
+		if slices.ContainsFunc(r.Replicas.All(), func(c Replica) bool { return c.Spare }) {
+			list = append(list, SpareVerdict(r, w, now))
+		}
+		if r.Policy.SiteLimit > 0 {
+			list = append(list, SiteVerdict(r, w, now))
+		}
+		return list
 	default:
 		return nil
 	}

@@ -1,6 +1,9 @@
 package pair
 
-import "fmt"
+import (
+	"cmp"
+	"fmt"
+)
 
 // FormVerdict is rule R16 for a new pair. Its first epoch is committed only when both agents report that they
 // hold no right and no promise under another pair id, and their data is compatible.
@@ -84,11 +87,11 @@ func planAdoption(r Record, w Watch, now Instant) (Adopt, Verdict) {
 	q := newChecklist(QuestionAdopt, "may the restored pair be adopted?")
 	epoch, primary, longest := r.Epoch, r.Primary, r.LongestLease
 	gap := Epoch(0)
-	for i, m := range r.Members {
-		s := w.Seen[i]
-		q.require(s.Heard && s.Report.FileKnown || w.waived[i],
+	for _, m := range r.Hosts() {
+		s, waived := *w.lastReport(r, m.Host), *w.hostState(&r, m.Host).waived
+		q.require(s.Heard && s.Report.FileKnown || waived,
 			string(m.Host)+" has reported its epoch file", ReasonFileMissing, func() string {
-				return fmt.Sprintf("%s: %s", m.Host, fileText(s, w.waived[i]))
+				return fmt.Sprintf("%s: %s", m.Host, fileText(s, waived))
 			})
 		if !s.Heard || !s.Report.FileKnown {
 			gap = waivedEpochGap
@@ -103,12 +106,40 @@ func planAdoption(r Record, w Watch, now Instant) (Adopt, Verdict) {
 	q.require(waited >= longest, "one longest lease has passed", ReasonGrace, func() string {
 		return fmt.Sprintf("%v of %v passed", round(waited), longest)
 	})
-	q.require(r.memberIndex(primary) >= 0, "the primary is a member of the pair", ReasonHostConflict, func() string {
+	q.require(r.hasHost(primary), "the primary is a member of the pair", ReasonHostConflict, func() string {
 		return fmt.Sprintf("the primary of epoch %d is %s, but the restored pair consists of %s and %s", epoch, primary,
 			r.Members[0].Host, r.Members[1].Host)
 	})
 	cause := fmt.Sprintf("highest epoch reported is %d of %s", epoch, primary)
-	return Adopt{Epoch: epoch + gap + 1, Primary: primary, Cause: cause}, q.verdict
+	a := Adopt{Epoch: epoch + gap + 1, Primary: primary, Cause: cause}
+	if rep := newestFile(&w); rep.Epoch == epoch && rep.EpochHosts != nil {
+		a.Mirror, a.Replicas = rep.EpochMirror, rep.EpochHosts.withoutHost(primary).withoutHost(rep.EpochMirror)
+	}
+	return a, q.verdict
+}
+
+// newestFile returns the report of the epoch file with the highest epoch and revision.
+func newestFile(w *Watch) *Report {
+	best := &w.Seen[0].Report
+	for s := range w.allReports {
+		if cmp.Or(cmp.Compare(s.Report.Epoch, best.Epoch), cmp.Compare(s.Report.Revision, best.Revision)) > 0 {
+			best = &s.Report
+		}
+	}
+	return best
+}
+
+// unlistedHost is rule R25. It returns a host that an epoch file names and the restored record lacks. That host may
+// have become the primary since the backup, so it is added, and the adoption waits for it like for any other.
+func unlistedHost(r Record, w *Watch) (Replica, bool) {
+	for s := range w.allReports {
+		for _, c := range s.Report.EpochHosts.All() {
+			if s.Report.Epoch >= r.Epoch && !r.hasHost(c.Host) {
+				return c, true
+			}
+		}
+	}
+	return Replica{}, false
 }
 
 func busyText(s LastReport) string {

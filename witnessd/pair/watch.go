@@ -28,6 +28,13 @@ type stepClock struct {
 	Since Instant
 }
 
+// fenceProgress tracks the fencing command of a procedure's StepFence.
+type fenceProgress struct {
+	asked, done, ok bool
+	why             string
+	hosts           int // how many hosts of Procedure.Fence were cut off
+}
+
 // Watch is the leader's volatile state for one pair: reports, lease deadlines and timers. It is not replicated
 // and must be discarded with the term, because another leader may have granted leases since (rule R4).
 type Watch struct {
@@ -62,12 +69,8 @@ type Watch struct {
 	step  stepClock
 	drill drillClock
 	// fence is the outcome of the fencing command of a procedure's StepFence.
-	fence struct {
-		asked bool
-		done  bool
-		ok    bool
-		why   string
-	}
+	fence fenceProgress
+
 	// agreed is set while both epoch files hold the record's revision. agreedSince is when that began (R12).
 	agreed      bool
 	agreedSince Instant
@@ -78,6 +81,10 @@ type Watch struct {
 	waived     [2]bool // an operator has waived this host's epoch file (R15)
 	// hooks is nil until a hook is reported. It is never changed in place.
 	hooks *hookProgress
+
+	// replicas is ordered like Record.Replicas. Each step works on its own copy, because a Watch is passed by value.
+	replicas       []replicaWatch
+	mirrorFollowed Instant // see SpareDue
 }
 
 // NewWatch returns a pair's watch at the start of a term. It has no reports, and assumes that the previous leader
@@ -88,15 +95,17 @@ func NewWatch(r Record, term Term, now Instant) Watch {
 
 // NewWatchWithInterval is [NewWatch] for a witness whose hosts report at the given interval.
 func NewWatchWithInterval(r Record, term Term, now Instant, interval time.Duration) Watch {
-	return Watch{Term: term, Since: now, InitialInterval: interval, LeaseUntil: now.Add(r.LongestLease)}
+	w := Watch{Term: term, Since: now, InitialInterval: interval, LeaseUntil: now.Add(r.LongestLease)}
+	w.replicas = newReplicaWatches(&r)
+	return w
 }
 
-// lastReport returns a host's latest report, which is empty if the host is not a member.
+// lastReport returns a host's latest report, which is empty if the pair has no such host.
 func (w *Watch) lastReport(r Record, h HostID) *LastReport {
 	if i := r.memberIndex(h); i >= 0 {
 		return &w.Seen[i]
 	}
-	return &LastReport{}
+	return w.hostState(&r, h).seen
 }
 
 // epochReleased reports whether the primary has released the current epoch.

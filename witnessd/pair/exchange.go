@@ -1,0 +1,131 @@
+package pair
+
+import "fmt"
+
+// Rule R20: the mirror and a replica change places. That is a replacement of the mirror (rule R16), after which the
+// primary arms the pair as usual (rule R8).
+
+// planExchange starts an operator's exchange. The procedure first has the primary expose the pair.
+func planExchange(r Record, w Watch, req ExchangeRequest, now Instant) (Body, *Refusal) {
+	_, serves := servingReport(r, &w, now)
+	switch {
+	case r.Stage != StageReady:
+		return nil, refuse(ReasonForming, "", "pair %s is %v", r.Name, r.Stage)
+	case r.Procedure != nil:
+		return nil, r.refuseBusy()
+	case r.Drill != nil:
+		return nil, refuse(ReasonDrillUnderWay, "wait for it to finish", "a drill of pair %s is under way", r.Name)
+	case !r.IsReplica(req.Host):
+		return nil, r.refuseNoReplica(req.Host)
+	case !serves:
+		return nil, refuse(ReasonNotServing, "see witnessctl pair explain "+r.Name, "%s is not known to accept writes",
+			r.Primary)
+	}
+	if bad := ReplicaVerdict(r, w, req.Host, now).Refusal(); bad != nil {
+		bad.Do = "see witnessctl pair show " + r.Name
+		return nil, bad
+	}
+	return StartProcedure{Procedure: Procedure{
+		ID: r.procedureID(), Kind: KindExchange, Step: StepExpose, Epoch: r.Epoch, Target: req.Host,
+		Timeout: 2 * r.Policy.Lease, Campaign: req.Campaign, By: req.By, Reason: req.Reason,
+	}}, nil
+}
+
+// advanceExchange waits until the primary relies on a sole right. The loss of the primary ends the procedure
+// immediately, so that it does not block a failover.
+func advanceExchange(r Record, w Watch, now Instant, late bool) (Watch, []Action) {
+	p := r.Procedure
+	switch {
+	case w.epochReleased(r):
+		return proposeEnd(r, w, false, ReasonReleased, fmt.Sprintf("%s has stepped down", r.Primary))
+	case now >= w.LeaseUntil && w.isUnreachable(r, r.Primary, now):
+		return proposeEnd(r, w, false, ReasonPrimarySilent, fmt.Sprintf("%s has become unreachable", r.Primary))
+	case mayExchange(r, w, p.Target, now):
+		return propose(r, w, ExchangeMirror{Host: p.Target, Cause: orElse(p.Reason, "requested by an operator")}, 0, nil)
+	case !late:
+		return w, nil
+	}
+	if bad := ReplicaVerdict(r, w, p.Target, now).Refusal(); bad != nil {
+		return proposeEnd(r, w, false, bad.Reason, bad.Detail)
+	}
+	return proposeEnd(r, w, false, ReasonTimedOut,
+		fmt.Sprintf("%s and %s did not both confirm within %v", r.Primary, p.Target, p.Timeout))
+}
+
+// mayExchange requires a primary that no longer depends on the old mirror's leases, and a replica that has the current
+// policy, because it will grant leases (rule R12).
+func mayExchange(r Record, w Watch, h HostID, now Instant) bool {
+	p, serves := servingReport(r, &w, now)
+	return r.Right == RightSole && serves && p.Sole && w.knowsRecord(r, r.Primary) && !w.epochReleased(r) &&
+		w.knowsRecord(r, h) && ReplicaUsable(r, w, h, now)
+}
+
+// NextSpare returns the spare that would replace a lost mirror now, or "". It is in the mirror's site, or else in the
+// primary's, so that commits never begin to cross sites by themselves.
+func NextSpare(r Record, w Watch, now Instant) HostID { return nextSpare(r, w, now, nil) }
+
+func nextSpare(r Record, w Watch, now Instant, lost map[HostID]bool) HostID {
+	if r.Replicas == nil || r.Mode != ModeAutomatic || r.Policy.SpareAfter == SpareOff {
+		return ""
+	}
+	for _, site := range [...]string{r.SiteOf(r.Mirror), r.SiteOf(r.Primary)} {
+		for _, c := range r.Replicas.All() {
+			if c.Spare && c.Place.Site() == site && !lost[c.Host] && ReplicaUsable(r, w, c.Host, now) {
+				return c.Host
+			}
+		}
+	}
+	return ""
+}
+
+// SpareDue returns when the mirror will have stopped replicating for the policy's time, as far as this leader has
+// seen in this epoch.
+func (w *Watch) SpareDue(r Record) Instant {
+	return later(w.Since, w.mirrorFollowed).Add(r.Policy.SpareTimeout())
+}
+
+// trackMirror records until when the mirror is known to replicate.
+func trackMirror(r *Record, w *Watch, e *ReportReceived) {
+	if r.Replicas != nil && e.Report.Host == r.Mirror && e.Report.Engine.Following {
+		w.mirrorFollowed = e.Receipt.Add(e.Report.Interval)
+	}
+}
+
+// planSpare returns the exchange that replaces a mirror which has been gone for too long.
+func planSpare(r Record, w Watch, now Instant) (Body, bool) {
+	if r.Right == RightLeased || r.Drill != nil || now < w.SpareDue(r) ||
+		w.Fresh(r, r.Mirror, now) && w.lastReport(r, r.Mirror).Report.Engine.Following {
+		return nil, false
+	}
+	h := NextSpare(r, w, now)
+	if h == "" || !mayExchange(r, w, h, now) {
+		return nil, false
+	}
+	return ExchangeMirror{Host: h, Cause: fmt.Sprintf("%s has not replicated for %v", r.Mirror, r.Policy.SpareTimeout())},
+		true
+}
+
+// SpareVerdict checks whether a spare would replace the mirror if that were lost.
+func SpareVerdict(r Record, w Watch, now Instant) Verdict {
+	q := newChecklist(QuestionSpare, fmt.Sprintf("would a spare replace %s if it were lost now?", r.Mirror))
+	q.require(r.Mode == ModeAutomatic, "mode is automatic", ReasonNotAutomatic, func() string {
+		return fmt.Sprintf("mode is %v", r.Mode)
+	})
+	on := r.Policy.SpareAfter != SpareOff
+	q.require(on, "spares are used", ReasonNoSpare, func() string {
+		return "spare-after is " + either(on, r.Policy.SpareTimeout().String(), "off")
+	})
+	h := NextSpare(r, w, now)
+	for _, c := range r.Replicas.All() {
+		if site := c.Place.Site(); h == "" && c.Spare && (site == r.SiteOf(r.Mirror) || site == r.SiteOf(r.Primary)) {
+			h = c.Host // to explain why it is not usable
+		}
+	}
+	q.require(h != "", "a spare is in the site of the mirror or the primary", ReasonNoSpare, func() string {
+		return orElse(string(h), "no spare") + " is in the site of the mirror or the primary"
+	})
+	if h != "" {
+		q.checkReplica(r, &w, h, now)
+	}
+	return q.verdict
+}

@@ -1,0 +1,62 @@
+package pair
+
+import (
+	"fmt"
+	"time"
+)
+
+// predictSiteLoss handles the case in which both members are lost.
+func predictSiteLoss(r Record, w Watch, now Instant, l Lost) Prediction {
+	down := Prediction{Fate: FateDown, Reason: ReasonHostsLost, Detail: "both hosts are lost"}
+	if r.Replicas == nil || l.Witness {
+		return down
+	}
+	if h := r.SiteStandby; h != "" && !l.Hosts[h] && SiteVerdict(r, w, now).Ready() {
+		if r.Procedure != nil || w.Pending.Active {
+			return unknownFate(ReasonProcedureUnderWay, underWay(r, w))
+		}
+		return Prediction{
+			Fate: FateMoves, To: h, Outage: r.Policy.SiteLimit + w.lastReport(r, h).Report.Engine.ServeIn + time.Second,
+			Detail: fmt.Sprintf("site failover to %s, which loses at most %v of commits", h, r.Policy.SiteLimit),
+		}
+	}
+	if h := FurthestReplica(r, w, now, func(c Replica) bool { return !l.Hosts[c.Host] }); h != "" {
+		down.Detail += fmt.Sprintf("; replica %s could be promoted by force", h)
+		if lag := w.lastReport(r, h).Report.Lag.Replayed; lag > 0 {
+			down.Detail += fmt.Sprintf(", and is up to %v behind", round(lag))
+		}
+	}
+	return down
+}
+
+// predictWithReplicas corrects a prediction for what a site lease, a strict policy and a spare change.
+func predictWithReplicas(r Record, w Watch, now Instant, l Lost, p Prediction) Prediction {
+	if p.Fate != FateServes && p.Fate != FateMoves {
+		return p
+	}
+	if h := r.SiteStandby; l.Witness && h != "" && (l.Hosts[h] || !ReplicaUsable(r, w, h, now)) {
+		return Prediction{Fate: FateDown, Reason: ReasonWitnessLost, Detail: fmt.Sprintf(
+			"%s stops within %v: site failover makes it need %s or the witness", r.Primary, r.Policy.SiteLimit, h)}
+	}
+	alone := l.Hosts[r.Mirror] || p.Fate == FateMoves || w.lastReport(r, r.Primary).Report.CommitsWait
+	if p.To != "" {
+		alone = l.Hosts[PlanReplicaPromotion(r, w, p.To, now).Mirror]
+	}
+	if !alone {
+		return p
+	}
+	relief := ""
+	if spare := nextSpare(r, w, now, l.Hosts); spare != "" && !l.Witness && p.To == "" {
+		relief = fmt.Sprintf("spare %s becomes the mirror after %v", spare, r.Policy.SpareTimeout())
+	}
+	switch {
+	case r.Policy.Strict:
+		return Prediction{Fate: FateDown, Reason: ReasonStrict,
+			Detail: "the pair is strict, so commits wait until " + orElse(relief, "it has a mirror again")}
+	case relief != "" && p.Detail != "":
+		p.Detail += "; " + relief
+	case relief != "":
+		p.Detail = relief
+	}
+	return p
+}

@@ -1,0 +1,251 @@
+package pair
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// Rule R19: a replica has no vote. Its reports are kept apart from Watch.Seen, so no decision about the primary and
+// the mirror can depend on them.
+
+// replicaWatch is the leader's volatile state for one replica. Its fields are as in Watch.
+type replicaWatch struct {
+	host      HostID
+	seen      LastReport
+	duplicate Duplicate
+	challenge challenge
+	refusedAt Instant
+	waived    bool
+}
+
+// hostWatch points to the state of one host in a Watch, whatever its role.
+type hostWatch struct {
+	seen      *LastReport
+	duplicate *Duplicate
+	challenge *challenge
+	refusedAt *Instant
+	waived    *bool
+}
+
+func (c *replicaWatch) toPointers() hostWatch {
+	return hostWatch{&c.seen, &c.duplicate, &c.challenge, &c.refusedAt, &c.waived}
+}
+
+func (h hostWatch) copyFrom(from hostWatch) {
+	*h.seen, *h.duplicate, *h.challenge = *from.seen, *from.duplicate, *from.challenge
+	*h.refusedAt, *h.waived = *from.refusedAt, *from.waived
+}
+
+// hostState returns a host's state, which is empty if the pair has no such host.
+func (w *Watch) hostState(r *Record, h HostID) hostWatch {
+	if i := r.memberIndex(h); i >= 0 {
+		return hostWatch{&w.Seen[i], &w.duplicates[i], &w.challenges[i], &w.refusedAt[i], &w.waived[i]}
+	}
+	for i := range w.replicas {
+		if w.replicas[i].host == h {
+			return w.replicas[i].toPointers()
+		}
+	}
+	return new(replicaWatch).toPointers()
+}
+
+func newReplicaWatches(r *Record) (list []replicaWatch) {
+	for _, c := range r.Replicas.All() {
+		list = append(list, replicaWatch{host: c.Host})
+	}
+	return list
+}
+
+// followRoles moves each host's state to its place in the new record, and drops that of hosts that have left.
+func followRoles(before, r *Record, w Watch) Watch {
+	next := w
+	next.replicas = newReplicaWatches(r)
+	for _, m := range r.Hosts() {
+		next.hostState(r, m.Host).copyFrom(w.hostState(before, m.Host))
+	}
+	return next
+}
+
+// allReports yields the last report of every host.
+func (w *Watch) allReports(yield func(*LastReport) bool) {
+	if !yield(&w.Seen[0]) || !yield(&w.Seen[1]) {
+		return
+	}
+	for i := range w.replicas {
+		if !yield(&w.replicas[i].seen) {
+			return
+		}
+	}
+}
+
+// announceReplica records a replica's addresses while the pair has nothing else to record, because each revision
+// makes the primary repeat its requests. The first announcement also proves that the primary has learned of the
+// replica, and so keeps rule R22.
+func announceReplica(r Record, w Watch, rep *Report) (Watch, []Action) {
+	known, _ := r.Host(rep.Host)
+	p := &w.lastReport(r, r.Primary).Report
+	m, changed := changedMember(r, *rep)
+	if !changed || w.Pending.Active || r.Procedure != nil || p.Request == RequestExpose || agentAhead(r, w) != "" ||
+		known.ServiceAddress == "" && r.Stage == StageReady && p.Revision != r.Revision {
+		return w, nil
+	}
+	return propose(r, w, Announce{Member: m}, 0, nil)
+}
+
+// planReplica adds a replica, or changes the options of an existing one.
+func planReplica(r Record, w Watch, req AddReplicaRequest) (Body, *Refusal) {
+	c := req.Replica
+	b := SetReplica{Replica: Replica{Member: Member{Host: c.Host, Instance: c.Instance}, Spare: c.Spare, Delay: c.Delay},
+		By: req.By}
+	if r.Stage != StageReady {
+		return nil, refuse(ReasonForming, "wait until it is ready", "pair %s is %v", r.Name, r.Stage)
+	}
+	next := r
+	if _, bad := next.setReplica(b); bad != nil || r.IsReplica(c.Host) {
+		return b, bad
+	}
+	count := len(next.Replicas.All())
+	if bad := checkMembersSupport(r, &w, count); bad != nil {
+		return nil, bad
+	}
+	primary, _ := r.Member(r.Primary)
+	switch rep := req.Report; {
+	case rep == nil:
+		return nil, refuse(ReasonHostSilent, "set the host up and start its agent first",
+			"no agent on %s reports an instance named %s", c.Host, c.Instance)
+	case !rep.KnowsReplicas:
+		return nil, refuseOldAgent(c.Host)
+	case rep.Member.Engine != primary.Engine:
+		return nil, refuse(ReasonBadSpec, "name another host", "%s runs %s, but pair %s runs %s", c.Host,
+			rep.Member.Engine, r.Name, primary.Engine)
+	case rep.Engine.SystemID != "" && rep.Engine.SystemID != primary.SystemID:
+		return nil, refuse(ReasonForeignData, "empty its data directory, or name another host",
+			"%s holds another database (%s); nothing was touched", c.Host, rep.Engine.SystemID)
+	}
+	return b, nil
+}
+
+// checkMembersSupport requires that both members could feed that many replicas. An older agent would drop their
+// slots and ignore rule R22. A mirror that has not reported was checked when the first replica was added.
+func checkMembersSupport(r Record, w *Watch, replicas int) *Refusal {
+	for _, h := range [...]HostID{r.Primary, r.Mirror} {
+		switch s := w.lastReport(r, h); {
+		case !s.Heard && (h == r.Primary || r.Replicas == nil):
+			return refuse(ReasonHostSilent, "bring its agent back, or replace the mirror first",
+				"%s has not reported whether its agent supports replicas", h)
+		case !s.Heard:
+		case !s.Report.KnowsReplicas:
+			return refuseOldAgent(h)
+		case h == r.Mirror && s.Report.Engine.Run == "":
+			// A stopped database cannot state its limits, and this is when a spare is needed most.
+		case s.Report.Engine.MaxReplicas < replicas:
+			return refuse(ReasonNoReplicaSupport, "", "%s: %s", h,
+				orElse(s.Report.Engine.ReplicaLimit, "its database has not reported how many replicas it can feed"))
+		}
+	}
+	return nil
+}
+
+func refuseOldAgent(h HostID) *Refusal {
+	return refuse(ReasonNoReplicaSupport, "upgrade it first",
+		"the agent on %s is too old for replicas and strict pairs", h)
+}
+
+// checkReplicaCommand makes the checks of an operator's command that concern replicas.
+func checkReplicaCommand(r Record, w *Watch, body Body) *Refusal {
+	switch b := body.(type) {
+	case ReplaceMirror:
+		if b.Member.Host != r.Mirror && (r.Replicas != nil || r.Policy.Strict) {
+			return refuse(ReasonBadSpec,
+				fmt.Sprintf("run witnessctl replica add %s --host %s, and repeat this when it has caught up",
+					r.Name, b.Member.Host),
+				"the mirror of pair %s can be replaced only by one of its replicas", r.Name)
+		}
+	case SetPolicy:
+		if b.Policy.SiteLimit > 0 && r.Policy.SiteLimit == 0 && !slices.ContainsFunc(r.Replicas.All(), r.isRemoteSpare) {
+			return refuse(ReasonBadSpec, "set place.site in each agent's configuration, and add a spare in a second site",
+				"pair %s has no spare in another site than its primary and its mirror", r.Name)
+		}
+		if b.Policy.Strict && !r.Policy.Strict {
+			return checkMembersSupport(r, w, 1)
+		}
+	}
+	return nil
+}
+
+// A replica that is further behind than this would make commits wait while it catches up. The first limit is in the
+// engine's units, which for PostgreSQL is one WAL segment.
+const (
+	maxSpareBehind = 16 << 20
+	maxSpareLag    = 30 * time.Second
+)
+
+// ReplicaVerdict checks whether a replica could become the mirror now.
+func ReplicaVerdict(r Record, w Watch, h HostID, now Instant) Verdict {
+	q := newChecklist(QuestionExchange, fmt.Sprintf("could %s become the mirror now?", h))
+	q.checkReplica(r, &w, h, now)
+	return q.verdict
+}
+
+// ReplicaUsable is ReplicaVerdict without the text.
+func ReplicaUsable(r Record, w Watch, h HostID, now Instant) bool {
+	q := checklist{brief: true}
+	q.checkReplica(r, &w, h, now)
+	return !q.failed
+}
+
+func (q *checklist) checkReplica(r Record, w *Watch, h HostID, now Instant) {
+	if !q.checkPromotableReplica(r, w, h, now) {
+		return
+	}
+	rep := &w.lastReport(r, h).Report
+	follows := rep.Engine.Following && rep.Followed == r.Epoch
+	q.require(follows, "replica is replicating", ReasonNotFollowing, func() string {
+		return fmt.Sprintf("%s %s from %s", h, either(follows, "is replicating", "is not replicating"), r.Primary)
+	})
+	known := rep.HearsPartner && rep.PrimaryPosition > 0
+	near := rep.PrimaryPosition <= rep.Engine.Position+maxSpareBehind && rep.Lag.Replayed <= maxSpareLag
+	q.require(known && near, "replica has caught up", ReasonReplicaBehind, func() string {
+		if !known {
+			return fmt.Sprintf("the lag of %s is unknown, because it cannot reach the agent of %s", h, r.Primary)
+		}
+		return fmt.Sprintf("%s is %s 16 MB or %v behind", h, either(near, "not more than", "more than"), maxSpareLag)
+	})
+	q.require(!rep.Drained, "replica is not drained", ReasonNotPromotable, func() string {
+		return fmt.Sprintf("%s is %s", h, either(rep.Drained, "drained", "not drained"))
+	})
+}
+
+// checkPromotableReplica adds what every use of a replica requires, and returns whether its report is fresh.
+func (q *checklist) checkPromotableReplica(r Record, w *Watch, h HostID, now Instant) bool {
+	c, _ := r.Replicas.Find(h)
+	q.require(c.Delay == 0, "replica is not delayed", ReasonNotPromotable, func() string {
+		return fmt.Sprintf("%s applies commits with a delay of %v", h, c.Delay)
+	})
+	if !q.requireFresh(r, *w, h, now) {
+		return false
+	}
+	s := w.lastReport(r, h)
+	joined := c.ServiceAddress != "" && s.Report.Followed > 0
+	q.require(joined, "replica has joined the pair", ReasonNotFollowing, func() string {
+		return fmt.Sprintf("%s has %s from this pair", h, either(joined, "replicated", "never replicated"))
+	})
+	q.require(s.Report.Engine.Promotable, "replica can be promoted", ReasonNotPromotable, func() string {
+		return fmt.Sprintf("%s %s", h, promotableText(*s))
+	})
+	return true
+}
+
+// knowsRecord reports whether a host's last report was made after it had received the current record from this leader.
+func (w *Watch) knowsRecord(r Record, h HostID) bool {
+	rep := &w.lastReport(r, h).Report
+	return rep.TermHeard == w.Term && rep.Epoch == r.Epoch && rep.Revision == r.Revision
+}
+
+func either(condition bool, yes, no string) string {
+	if condition {
+		return yes
+	}
+	return no
+}

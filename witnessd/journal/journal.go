@@ -110,8 +110,13 @@ func levelsByKind() map[pair.FactKind]slog.Level {
 		pair.FactCampaignStarted: slog.LevelInfo, pair.FactCampaignDone: slog.LevelInfo,
 		pair.FactCampaignFailed: slog.LevelError,
 		pair.FactDrillStarted:   slog.LevelInfo, pair.FactDrillStepped: slog.LevelInfo, pair.FactDrillDone: slog.LevelInfo,
-		pair.FactDrillFailed:   slog.LevelError,
-		pair.FactChange:        slog.LevelInfo,
-		pair.FactChangeRefused: slog.LevelWarn,
+		pair.FactDrillFailed:    slog.LevelError,
+		pair.FactChange:         slog.LevelInfo,
+		pair.FactChangeRefused:  slog.LevelWarn,
+		pair.FactReplicaSet:     slog.LevelInfo,
+		pair.FactReplicaRemoved: slog.LevelInfo,
+		pair.FactSiteArmed:      slog.LevelInfo,
+		pair.FactSiteDisarmed:   slog.LevelWarn,
+		pair.FactCommitsSaved:   slog.LevelWarn,
 	}
 }

@@ -189,6 +189,7 @@ func fromCommand(c pair.Command) *logv1.PairCommand {
 	case pair.Adopt:
 		m.Body = &logv1.PairCommand_Adopt{Adopt: &logv1.Adopt{
 			Epoch: uint64(b.Epoch), Primary: string(b.Primary), Cause: b.Cause, Override: b.Override,
+			Mirror: string(b.Mirror), Replicas: fromReplicas(b.Replicas),
 		}}
 	case pair.Note:
 		m.Body = &logv1.PairCommand_Note{Note: &logv1.Note{
@@ -200,7 +201,7 @@ func fromCommand(c pair.Command) *logv1.PairCommand {
 	return m
 }
 
-// fromSettings is the second half of fromCommand: mode, policy and procedures.
+// fromSettings is the second part of fromCommand: mode, policy and procedures.
 func fromSettings(m *logv1.PairCommand, body pair.Body) {
 	switch b := body.(type) {
 	case pair.SetMode:
@@ -243,7 +244,7 @@ func fromSettings(m *logv1.PairCommand, body pair.Body) {
 	case pair.Restore:
 		panic("ledger: a restore applies to the whole witness: use EncodeRestore")
 	default:
-		panic(fmt.Sprintf("ledger: command %T has no number in the log format", body))
+		fromReplicaCommand(m, body)
 	}
 }
 
@@ -285,6 +286,7 @@ func (d *decoder) decodeBody(m *logv1.PairCommand) pair.Body {
 		return pair.Adopt{
 			Epoch: pair.Epoch(b.Adopt.GetEpoch()), Primary: pair.HostID(b.Adopt.GetPrimary()),
 			Cause: b.Adopt.GetCause(), Override: b.Adopt.GetOverride(),
+			Mirror: pair.HostID(b.Adopt.GetMirror()), Replicas: toReplicas(b.Adopt.GetReplicas()),
 		}
 	case *logv1.PairCommand_Note:
 		return pair.Note{
@@ -296,7 +298,7 @@ func (d *decoder) decodeBody(m *logv1.PairCommand) pair.Body {
 	}
 }
 
-// decodeSettings is the second half of decodeBody: mode, policy and procedures.
+// decodeSettings is the second part of decodeBody: mode, policy and procedures.
 func (d *decoder) decodeSettings(m *logv1.PairCommand) pair.Body {
 	switch b := m.GetBody().(type) {
 	case *logv1.PairCommand_SetMode:
@@ -339,8 +341,7 @@ func (d *decoder) decodeSettings(m *logv1.PairCommand) pair.Body {
 			Measured: b.EndDrill.GetMeasured(),
 		}
 	default:
-		d.fail("command for pair %s without a body that this release knows", m.GetPair())
-		return nil
+		return d.decodeReplicaCommand(m)
 	}
 }
 

@@ -18,6 +18,7 @@ func fromRecord(r pair.Record) *logv1.Pair {
 		ChangedMs: r.Changed, EpochChangedMs: r.EpochChanged,
 		Shared: fromShared(r.Shared), Former: fromShared(r.Former), Cost: fromCost(r.Cost),
 		Drill: fromDrill(r.Drill), DrilledMs: r.Drilled, DrillDone: r.DrillDone,
+		Replicas: fromReplicas(r.Replicas), SiteStandby: string(r.SiteStandby),
 	}
 	if p := r.Procedure; p != nil {
 		m.Procedure = fromProcedure(*p)
@@ -43,7 +44,7 @@ func (d *decoder) decodeRecord(m *logv1.Pair) pair.Record {
 		Changed:      m.GetChangedMs(), EpochChanged: m.GetEpochChangedMs(),
 		Shared: toShared(m.GetShared()), Former: toShared(m.GetFormer()), Cost: d.decodeCost(m.GetCost()),
 		Drill: d.decodeDrill(m.GetDrill()), Drilled: m.GetDrilledMs(),
-		DrillDone: m.GetDrillDone(),
+		DrillDone: m.GetDrillDone(), Replicas: toReplicas(m.GetReplicas()), SiteStandby: pair.HostID(m.GetSiteStandby()),
 	}
 	if m.GetProcedure() != nil {
 		p := d.decodeProcedure(m.GetProcedure())
@@ -98,6 +99,7 @@ func fromProcedure(p pair.Procedure) *logv1.Procedure {
 		Epoch: uint64(p.Epoch), Target: string(p.Target), TimeoutNs: int64(p.Timeout),
 		AcceptLoss: p.AcceptLoss, HostOff: string(p.HostOff), Limits: fromTexts(p.Limits),
 		By: p.By, Reason: p.Reason, StartedMs: p.Started, Run: p.Run, Campaign: p.Campaign,
+		Off: fromHosts(p.Off), Fence: fromHosts(p.Fence),
 	}
 }
 
@@ -108,7 +110,7 @@ func (d *decoder) decodeProcedure(m *logv1.Procedure) pair.Procedure {
 		Timeout: time.Duration(m.GetTimeoutNs()), AcceptLoss: m.GetAcceptLoss(),
 		HostOff: pair.HostID(m.GetHostOff()), Limits: toTexts(m.GetLimits()),
 		By: m.GetBy(), Reason: m.GetReason(), Started: m.GetStartedMs(), Run: m.GetRun(),
-		Campaign: m.GetCampaign(),
+		Campaign: m.GetCampaign(), Off: toHosts(m.GetOff()), Fence: toHosts(m.GetFence()),
 	}
 }
 
@@ -147,6 +149,7 @@ func fromPolicy(p pair.Policy) *logv1.Policy {
 		RtoNs:            fromTarget(p.RTO, pair.DefaultTargets().RTO),
 		RpoNs:            fromTarget(p.RPO, pair.DefaultTargets().RPO),
 		Drills:           fromWindow(p.Drills),
+		Strict:           p.Strict, SpareAfterNs: int64(p.SpareAfter), SiteLimitNs: int64(p.SiteLimit),
 	}
 }
 
@@ -162,6 +165,9 @@ func (d *decoder) decodePolicy(m *logv1.Policy) pair.Policy {
 			RPO: cmp.Or(time.Duration(m.GetRpoNs()), pair.DefaultTargets().RPO),
 		},
 		Drills: d.decodeWindow(m.GetDrills()),
+		Protection: pair.Protection{
+			Strict: m.GetStrict(), SpareAfter: time.Duration(m.GetSpareAfterNs()), SiteLimit: time.Duration(m.GetSiteLimitNs()),
+		},
 	}
 }
 

@@ -28,6 +28,8 @@ func allBodies() []pair.Body {
 		pair.EndProcedure{}, pair.ReplaceMirror{}, pair.Remove{}, pair.Adopt{}, pair.Note{},
 		pair.Share{}, pair.SettleShared{},
 		pair.StartDrill{}, pair.StepDrill{}, pair.EndDrill{},
+		pair.SetReplica{}, pair.RemoveReplica{}, pair.ExchangeMirror{}, pair.PromoteReplica{}, pair.ArmSite{},
+		pair.DisarmSite{},
 	}
 }
 
@@ -54,6 +56,10 @@ func makeConfig() rapid.MakeConfig {
 		}),
 		reflect.TypeFor[[]pair.Setting](): rapid.Map(rapid.SliceOfN(rapid.Make[pair.Setting](), 0, 3),
 			func(all []pair.Setting) any { return append([]pair.Setting(nil), all...) }),
+		reflect.TypeFor[[]pair.HostID](): rapid.Map(rapid.SliceOfN(rapid.Make[pair.HostID](), 0, 3),
+			func(all []pair.HostID) any { return append([]pair.HostID(nil), all...) }),
+		reflect.TypeFor[*pair.Replicas](): rapid.Map(rapid.SliceOfN(rapid.Make[pair.Replica](), 0, 3),
+			func(all []pair.Replica) any { return pair.NewReplicas(all) }),
 	}}
 }
 
@@ -100,6 +106,8 @@ func TestRoundTrip(t *testing.T) {
 		bodyGenerator[pair.EndProcedure](cfg), bodyGenerator[pair.ReplaceMirror](cfg), bodyGenerator[pair.Remove](cfg), bodyGenerator[pair.Adopt](cfg),
 		bodyGenerator[pair.Note](cfg), bodyGenerator[pair.Share](cfg), bodyGenerator[pair.SettleShared](cfg),
 		bodyGenerator[pair.StartDrill](cfg), bodyGenerator[pair.StepDrill](cfg), bodyGenerator[pair.EndDrill](cfg),
+		bodyGenerator[pair.SetReplica](cfg), bodyGenerator[pair.RemoveReplica](cfg), bodyGenerator[pair.ExchangeMirror](cfg),
+		bodyGenerator[pair.PromoteReplica](cfg), bodyGenerator[pair.ArmSite](cfg), bodyGenerator[pair.DisarmSite](cfg),
 	} {
 		t.Run(reflect.TypeOf(b.Example()).Name(), func(t *testing.T) {
 			rapid.Check(t, func(t *rapid.T) {

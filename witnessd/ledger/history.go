@@ -36,7 +36,8 @@ func isLongTerm(f pair.Fact) bool {
 	case pair.FactCreated, pair.FactPromoted, pair.FactReinstated, pair.FactModeChanged, pair.FactPolicyChanged,
 		pair.FactProcedureDone, pair.FactProcedureFailed, pair.FactMirrorReplaced, pair.FactRemoved, pair.FactRestored,
 		pair.FactAdopted, pair.FactRescued, pair.FactRescueFailed, pair.FactShared, pair.FactTargetMissed, pair.FactChange,
-		pair.FactCampaignDone, pair.FactCampaignFailed, pair.FactOutage, pair.FactBreakGlass:
+		pair.FactCampaignDone, pair.FactCampaignFailed, pair.FactOutage, pair.FactBreakGlass, pair.FactReplicaSet,
+		pair.FactReplicaRemoved, pair.FactCommitsSaved:
 		return !pair.OfDrill(f.Procedure)
 	default:
 		return false

@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -36,7 +37,8 @@ func endsIncident(f pair.Fact) bool {
 	case pair.FactOutage, pair.FactBreakGlass, pair.FactDrillDone, pair.FactDrillFailed:
 		return true
 	case pair.FactProcedureDone, pair.FactProcedureFailed:
-		return strings.HasPrefix(f.Cause, pair.KindFailover.String()) || strings.HasPrefix(f.Cause, pair.KindForced.String())
+		kinds := []pair.ProcedureKind{pair.KindFailover, pair.KindForced, pair.KindForcedReplica, pair.KindSiteFailover}
+		return slices.ContainsFunc(kinds, func(k pair.ProcedureKind) bool { return strings.HasPrefix(f.Cause, k.String()) })
 	default:
 		return false
 	}

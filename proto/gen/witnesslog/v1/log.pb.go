@@ -232,6 +232,12 @@ const (
 	ProcedureKind_PROCEDURE_KIND_REMOVE ProcedureKind = 5
 	// Both databases restart, one after the other. Since level 3.
 	ProcedureKind_PROCEDURE_KIND_RESTART ProcedureKind = 6
+	// A replica becomes the mirror. Since level 6.
+	ProcedureKind_PROCEDURE_KIND_MIRROR_EXCHANGE ProcedureKind = 7
+	// An operator promotes a replica. Since level 6.
+	ProcedureKind_PROCEDURE_KIND_FORCED_PROMOTION ProcedureKind = 8
+	// The witness promotes the site standby. Since level 6.
+	ProcedureKind_PROCEDURE_KIND_SITE_FAILOVER ProcedureKind = 9
 )
 
 // Enum value maps for ProcedureKind.
@@ -244,15 +250,21 @@ var (
 		4: "PROCEDURE_KIND_REINSTATE",
 		5: "PROCEDURE_KIND_REMOVE",
 		6: "PROCEDURE_KIND_RESTART",
+		7: "PROCEDURE_KIND_MIRROR_EXCHANGE",
+		8: "PROCEDURE_KIND_FORCED_PROMOTION",
+		9: "PROCEDURE_KIND_SITE_FAILOVER",
 	}
 	ProcedureKind_value = map[string]int32{
-		"PROCEDURE_KIND_UNSPECIFIED":     0,
-		"PROCEDURE_KIND_FAILOVER":        1,
-		"PROCEDURE_KIND_SWITCHOVER":      2,
-		"PROCEDURE_KIND_FORCED_FAILOVER": 3,
-		"PROCEDURE_KIND_REINSTATE":       4,
-		"PROCEDURE_KIND_REMOVE":          5,
-		"PROCEDURE_KIND_RESTART":         6,
+		"PROCEDURE_KIND_UNSPECIFIED":      0,
+		"PROCEDURE_KIND_FAILOVER":         1,
+		"PROCEDURE_KIND_SWITCHOVER":       2,
+		"PROCEDURE_KIND_FORCED_FAILOVER":  3,
+		"PROCEDURE_KIND_REINSTATE":        4,
+		"PROCEDURE_KIND_REMOVE":           5,
+		"PROCEDURE_KIND_RESTART":          6,
+		"PROCEDURE_KIND_MIRROR_EXCHANGE":  7,
+		"PROCEDURE_KIND_FORCED_PROMOTION": 8,
+		"PROCEDURE_KIND_SITE_FAILOVER":    9,
 	}
 )
 
@@ -301,6 +313,8 @@ const (
 	ProcedureStep_PROCEDURE_STEP_UNMANAGE ProcedureStep = 5
 	// The mirror's database restarts and resumes replication. Since level 3.
 	ProcedureStep_PROCEDURE_STEP_RESTART ProcedureStep = 6
+	// The primary exposes the pair. Since level 6.
+	ProcedureStep_PROCEDURE_STEP_EXPOSE ProcedureStep = 7
 )
 
 // Enum value maps for ProcedureStep.
@@ -313,6 +327,7 @@ var (
 		4: "PROCEDURE_STEP_PROMOTE",
 		5: "PROCEDURE_STEP_UNMANAGE",
 		6: "PROCEDURE_STEP_RESTART",
+		7: "PROCEDURE_STEP_EXPOSE",
 	}
 	ProcedureStep_value = map[string]int32{
 		"PROCEDURE_STEP_UNSPECIFIED": 0,
@@ -322,6 +337,7 @@ var (
 		"PROCEDURE_STEP_PROMOTE":     4,
 		"PROCEDURE_STEP_UNMANAGE":    5,
 		"PROCEDURE_STEP_RESTART":     6,
+		"PROCEDURE_STEP_EXPOSE":      7,
 	}
 )
 
@@ -916,6 +932,12 @@ type PairCommand struct {
 	//	*PairCommand_StartDrill
 	//	*PairCommand_StepDrill
 	//	*PairCommand_EndDrill
+	//	*PairCommand_SetReplica
+	//	*PairCommand_RemoveReplica
+	//	*PairCommand_ExchangeMirror
+	//	*PairCommand_PromoteReplica
+	//	*PairCommand_ArmSite
+	//	*PairCommand_DisarmSite
 	Body          isPairCommand_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1184,6 +1206,60 @@ func (x *PairCommand) GetEndDrill() *EndDrill {
 	return nil
 }
 
+func (x *PairCommand) GetSetReplica() *SetReplica {
+	if x != nil {
+		if x, ok := x.Body.(*PairCommand_SetReplica); ok {
+			return x.SetReplica
+		}
+	}
+	return nil
+}
+
+func (x *PairCommand) GetRemoveReplica() *RemoveReplica {
+	if x != nil {
+		if x, ok := x.Body.(*PairCommand_RemoveReplica); ok {
+			return x.RemoveReplica
+		}
+	}
+	return nil
+}
+
+func (x *PairCommand) GetExchangeMirror() *ExchangeMirror {
+	if x != nil {
+		if x, ok := x.Body.(*PairCommand_ExchangeMirror); ok {
+			return x.ExchangeMirror
+		}
+	}
+	return nil
+}
+
+func (x *PairCommand) GetPromoteReplica() *PromoteReplica {
+	if x != nil {
+		if x, ok := x.Body.(*PairCommand_PromoteReplica); ok {
+			return x.PromoteReplica
+		}
+	}
+	return nil
+}
+
+func (x *PairCommand) GetArmSite() *ArmSite {
+	if x != nil {
+		if x, ok := x.Body.(*PairCommand_ArmSite); ok {
+			return x.ArmSite
+		}
+	}
+	return nil
+}
+
+func (x *PairCommand) GetDisarmSite() *DisarmSite {
+	if x != nil {
+		if x, ok := x.Body.(*PairCommand_DisarmSite); ok {
+			return x.DisarmSite
+		}
+	}
+	return nil
+}
+
 type isPairCommand_Body interface {
 	isPairCommand_Body()
 }
@@ -1298,6 +1374,36 @@ type PairCommand_EndDrill struct {
 	EndDrill *EndDrill `protobuf:"bytes,31,opt,name=end_drill,json=endDrill,proto3,oneof"`
 }
 
+type PairCommand_SetReplica struct {
+	// Adds or changes a replica. Since level 6.
+	SetReplica *SetReplica `protobuf:"bytes,32,opt,name=set_replica,json=setReplica,proto3,oneof"`
+}
+
+type PairCommand_RemoveReplica struct {
+	// Removes a replica. Since level 6.
+	RemoveReplica *RemoveReplica `protobuf:"bytes,33,opt,name=remove_replica,json=removeReplica,proto3,oneof"`
+}
+
+type PairCommand_ExchangeMirror struct {
+	// A replica becomes the mirror. Since level 6.
+	ExchangeMirror *ExchangeMirror `protobuf:"bytes,34,opt,name=exchange_mirror,json=exchangeMirror,proto3,oneof"`
+}
+
+type PairCommand_PromoteReplica struct {
+	// A replica becomes primary. Since level 6.
+	PromoteReplica *PromoteReplica `protobuf:"bytes,35,opt,name=promote_replica,json=promoteReplica,proto3,oneof"`
+}
+
+type PairCommand_ArmSite struct {
+	// Names the site standby. Since level 6.
+	ArmSite *ArmSite `protobuf:"bytes,36,opt,name=arm_site,json=armSite,proto3,oneof"`
+}
+
+type PairCommand_DisarmSite struct {
+	// Clears the site standby. Since level 6.
+	DisarmSite *DisarmSite `protobuf:"bytes,37,opt,name=disarm_site,json=disarmSite,proto3,oneof"`
+}
+
 func (*PairCommand_Create) isPairCommand_Body() {}
 
 func (*PairCommand_Announce) isPairCommand_Body() {}
@@ -1341,6 +1447,18 @@ func (*PairCommand_StartDrill) isPairCommand_Body() {}
 func (*PairCommand_StepDrill) isPairCommand_Body() {}
 
 func (*PairCommand_EndDrill) isPairCommand_Body() {}
+
+func (*PairCommand_SetReplica) isPairCommand_Body() {}
+
+func (*PairCommand_RemoveReplica) isPairCommand_Body() {}
+
+func (*PairCommand_ExchangeMirror) isPairCommand_Body() {}
+
+func (*PairCommand_PromoteReplica) isPairCommand_Body() {}
+
+func (*PairCommand_ArmSite) isPairCommand_Body() {}
+
+func (*PairCommand_DisarmSite) isPairCommand_Body() {}
 
 // Create creates a pair.
 type Create struct {
@@ -2377,7 +2495,11 @@ type Adopt struct {
 	// The evidence for the decision, for the history.
 	Cause string `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
 	// An operator started the epoch on the host (rule R18). Since level 5.
-	Override      bool `protobuf:"varint,40,opt,name=override,proto3" json:"override,omitempty"`
+	Override bool `protobuf:"varint,40,opt,name=override,proto3" json:"override,omitempty"`
+	// The mirror of that epoch, if its file lists replicas (rule R25). Since level 6.
+	Mirror string `protobuf:"bytes,41,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	// The replicas of that epoch. Since level 6.
+	Replicas      []*Replica `protobuf:"bytes,42,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2440,6 +2562,414 @@ func (x *Adopt) GetOverride() bool {
 	return false
 }
 
+func (x *Adopt) GetMirror() string {
+	if x != nil {
+		return x.Mirror
+	}
+	return ""
+}
+
+func (x *Adopt) GetReplicas() []*Replica {
+	if x != nil {
+		return x.Replicas
+	}
+	return nil
+}
+
+// Replica is an asynchronous copy without a vote (rule R19). Since level 6.
+type Replica struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The host and its instance.
+	Member *Member `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
+	// The witness may make it the mirror or the site standby.
+	Spare bool `protobuf:"varint,2,opt,name=spare,proto3" json:"spare,omitempty"`
+	// How long it waits before it applies a commit.
+	DelayNs       int64 `protobuf:"varint,3,opt,name=delay_ns,json=delayNs,proto3" json:"delay_ns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Replica) Reset() {
+	*x = Replica{}
+	mi := &file_witnesslog_v1_log_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Replica) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Replica) ProtoMessage() {}
+
+func (x *Replica) ProtoReflect() protoreflect.Message {
+	mi := &file_witnesslog_v1_log_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Replica.ProtoReflect.Descriptor instead.
+func (*Replica) Descriptor() ([]byte, []int) {
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *Replica) GetMember() *Member {
+	if x != nil {
+		return x.Member
+	}
+	return nil
+}
+
+func (x *Replica) GetSpare() bool {
+	if x != nil {
+		return x.Spare
+	}
+	return false
+}
+
+func (x *Replica) GetDelayNs() int64 {
+	if x != nil {
+		return x.DelayNs
+	}
+	return 0
+}
+
+// SetReplica adds a replica, or changes the options of an existing one.
+type SetReplica struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The replica.
+	Replica *Replica `protobuf:"bytes,1,opt,name=replica,proto3" json:"replica,omitempty"`
+	// The operator, for the history.
+	By            string `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetReplica) Reset() {
+	*x = SetReplica{}
+	mi := &file_witnesslog_v1_log_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetReplica) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetReplica) ProtoMessage() {}
+
+func (x *SetReplica) ProtoReflect() protoreflect.Message {
+	mi := &file_witnesslog_v1_log_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetReplica.ProtoReflect.Descriptor instead.
+func (*SetReplica) Descriptor() ([]byte, []int) {
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *SetReplica) GetReplica() *Replica {
+	if x != nil {
+		return x.Replica
+	}
+	return nil
+}
+
+func (x *SetReplica) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+// RemoveReplica removes a replica.
+type RemoveReplica struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The replica's host.
+	Host string `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
+	// The operator, for the history.
+	By            string `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveReplica) Reset() {
+	*x = RemoveReplica{}
+	mi := &file_witnesslog_v1_log_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveReplica) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveReplica) ProtoMessage() {}
+
+func (x *RemoveReplica) ProtoReflect() protoreflect.Message {
+	mi := &file_witnesslog_v1_log_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveReplica.ProtoReflect.Descriptor instead.
+func (*RemoveReplica) Descriptor() ([]byte, []int) {
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *RemoveReplica) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *RemoveReplica) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+// ExchangeMirror makes a replica the mirror and the mirror a spare, in a new epoch (rule R20).
+type ExchangeMirror struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The new mirror; each node rejects it unless it is a replica.
+	Host string `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
+	// The reason, recorded in the history.
+	Cause         string `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExchangeMirror) Reset() {
+	*x = ExchangeMirror{}
+	mi := &file_witnesslog_v1_log_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExchangeMirror) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExchangeMirror) ProtoMessage() {}
+
+func (x *ExchangeMirror) ProtoReflect() protoreflect.Message {
+	mi := &file_witnesslog_v1_log_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExchangeMirror.ProtoReflect.Descriptor instead.
+func (*ExchangeMirror) Descriptor() ([]byte, []int) {
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *ExchangeMirror) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *ExchangeMirror) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+// PromoteReplica makes a replica the primary in a new epoch (rules R21, R24).
+type PromoteReplica struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The new primary; each node rejects it unless it is the target of the procedure.
+	To string `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"`
+	// The new mirror.
+	Mirror string `protobuf:"bytes,2,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	// The reason, recorded in the history.
+	Cause string `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
+	// The impact up to the decision, which cannot be reconstructed later.
+	Toll          *Toll `protobuf:"bytes,4,opt,name=toll,proto3" json:"toll,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PromoteReplica) Reset() {
+	*x = PromoteReplica{}
+	mi := &file_witnesslog_v1_log_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PromoteReplica) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PromoteReplica) ProtoMessage() {}
+
+func (x *PromoteReplica) ProtoReflect() protoreflect.Message {
+	mi := &file_witnesslog_v1_log_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PromoteReplica.ProtoReflect.Descriptor instead.
+func (*PromoteReplica) Descriptor() ([]byte, []int) {
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *PromoteReplica) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+func (x *PromoteReplica) GetMirror() string {
+	if x != nil {
+		return x.Mirror
+	}
+	return ""
+}
+
+func (x *PromoteReplica) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *PromoteReplica) GetToll() *Toll {
+	if x != nil {
+		return x.Toll
+	}
+	return nil
+}
+
+// ArmSite names the site standby (rule R23).
+type ArmSite struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The replica whose site lease the primary needs from now on.
+	Standby       string `protobuf:"bytes,1,opt,name=standby,proto3" json:"standby,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ArmSite) Reset() {
+	*x = ArmSite{}
+	mi := &file_witnesslog_v1_log_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ArmSite) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ArmSite) ProtoMessage() {}
+
+func (x *ArmSite) ProtoReflect() protoreflect.Message {
+	mi := &file_witnesslog_v1_log_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ArmSite.ProtoReflect.Descriptor instead.
+func (*ArmSite) Descriptor() ([]byte, []int) {
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *ArmSite) GetStandby() string {
+	if x != nil {
+		return x.Standby
+	}
+	return ""
+}
+
+// DisarmSite frees the primary from the site lease, and forbids a site failover (rule R23).
+type DisarmSite struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The reason, recorded in the history.
+	Cause         string `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DisarmSite) Reset() {
+	*x = DisarmSite{}
+	mi := &file_witnesslog_v1_log_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DisarmSite) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DisarmSite) ProtoMessage() {}
+
+func (x *DisarmSite) ProtoReflect() protoreflect.Message {
+	mi := &file_witnesslog_v1_log_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DisarmSite.ProtoReflect.Descriptor instead.
+func (*DisarmSite) Descriptor() ([]byte, []int) {
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *DisarmSite) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
 // Note appends an event to the history. It affects no decision.
 type Note struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2457,7 +2987,7 @@ type Note struct {
 
 func (x *Note) Reset() {
 	*x = Note{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[20]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2469,7 +2999,7 @@ func (x *Note) String() string {
 func (*Note) ProtoMessage() {}
 
 func (x *Note) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[20]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2482,7 +3012,7 @@ func (x *Note) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Note.ProtoReflect.Descriptor instead.
 func (*Note) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Note) GetKind() string {
@@ -2529,7 +3059,7 @@ type Share struct {
 
 func (x *Share) Reset() {
 	*x = Share{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[21]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2541,7 +3071,7 @@ func (x *Share) String() string {
 func (*Share) ProtoMessage() {}
 
 func (x *Share) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[21]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2554,7 +3084,7 @@ func (x *Share) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Share.ProtoReflect.Descriptor instead.
 func (*Share) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Share) GetSettings() []*Setting {
@@ -2591,7 +3121,7 @@ type SettleShared struct {
 
 func (x *SettleShared) Reset() {
 	*x = SettleShared{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[22]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2603,7 +3133,7 @@ func (x *SettleShared) String() string {
 func (*SettleShared) ProtoMessage() {}
 
 func (x *SettleShared) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[22]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2616,7 +3146,7 @@ func (x *SettleShared) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleShared.ProtoReflect.Descriptor instead.
 func (*SettleShared) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SettleShared) GetKeep() bool {
@@ -2650,7 +3180,7 @@ type DrillWindow struct {
 
 func (x *DrillWindow) Reset() {
 	*x = DrillWindow{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[23]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2662,7 +3192,7 @@ func (x *DrillWindow) String() string {
 func (*DrillWindow) ProtoMessage() {}
 
 func (x *DrillWindow) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[23]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2675,7 +3205,7 @@ func (x *DrillWindow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillWindow.ProtoReflect.Descriptor instead.
 func (*DrillWindow) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DrillWindow) GetDegree() DrillDegree {
@@ -2735,7 +3265,7 @@ type Drill struct {
 
 func (x *Drill) Reset() {
 	*x = Drill{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[24]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2747,7 +3277,7 @@ func (x *Drill) String() string {
 func (*Drill) ProtoMessage() {}
 
 func (x *Drill) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[24]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2760,7 +3290,7 @@ func (x *Drill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drill.ProtoReflect.Descriptor instead.
 func (*Drill) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Drill) GetId() string {
@@ -2846,7 +3376,7 @@ type Trouble struct {
 
 func (x *Trouble) Reset() {
 	*x = Trouble{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[25]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2858,7 +3388,7 @@ func (x *Trouble) String() string {
 func (*Trouble) ProtoMessage() {}
 
 func (x *Trouble) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[25]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2871,7 +3401,7 @@ func (x *Trouble) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trouble.ProtoReflect.Descriptor instead.
 func (*Trouble) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Trouble) GetReason() string {
@@ -2899,7 +3429,7 @@ type StartDrill struct {
 
 func (x *StartDrill) Reset() {
 	*x = StartDrill{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[26]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2911,7 +3441,7 @@ func (x *StartDrill) String() string {
 func (*StartDrill) ProtoMessage() {}
 
 func (x *StartDrill) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[26]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2924,7 +3454,7 @@ func (x *StartDrill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartDrill.ProtoReflect.Descriptor instead.
 func (*StartDrill) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *StartDrill) GetDrill() *Drill {
@@ -2951,7 +3481,7 @@ type StepDrill struct {
 
 func (x *StepDrill) Reset() {
 	*x = StepDrill{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[27]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2963,7 +3493,7 @@ func (x *StepDrill) String() string {
 func (*StepDrill) ProtoMessage() {}
 
 func (x *StepDrill) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[27]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2976,7 +3506,7 @@ func (x *StepDrill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepDrill.ProtoReflect.Descriptor instead.
 func (*StepDrill) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *StepDrill) GetId() string {
@@ -3024,7 +3554,7 @@ type EndDrill struct {
 
 func (x *EndDrill) Reset() {
 	*x = EndDrill{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[28]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3036,7 +3566,7 @@ func (x *EndDrill) String() string {
 func (*EndDrill) ProtoMessage() {}
 
 func (x *EndDrill) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[28]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3049,7 +3579,7 @@ func (x *EndDrill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndDrill.ProtoReflect.Descriptor instead.
 func (*EndDrill) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *EndDrill) GetId() string {
@@ -3095,7 +3625,7 @@ type Shared struct {
 
 func (x *Shared) Reset() {
 	*x = Shared{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[29]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3107,7 +3637,7 @@ func (x *Shared) String() string {
 func (*Shared) ProtoMessage() {}
 
 func (x *Shared) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[29]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3120,7 +3650,7 @@ func (x *Shared) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shared.ProtoReflect.Descriptor instead.
 func (*Shared) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Shared) GetRevision() uint64 {
@@ -3157,7 +3687,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[30]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3169,7 +3699,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[30]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3182,7 +3712,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Setting) GetName() string {
@@ -3210,7 +3740,7 @@ type Login struct {
 
 func (x *Login) Reset() {
 	*x = Login{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[31]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3222,7 +3752,7 @@ func (x *Login) String() string {
 func (*Login) ProtoMessage() {}
 
 func (x *Login) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[31]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3235,7 +3765,7 @@ func (x *Login) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Login.ProtoReflect.Descriptor instead.
 func (*Login) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Login) GetRule() string {
@@ -3259,7 +3789,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[32]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3271,7 +3801,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[32]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3284,7 +3814,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Restore) GetGeneration() uint64 {
@@ -3312,7 +3842,7 @@ type SetNode struct {
 
 func (x *SetNode) Reset() {
 	*x = SetNode{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[33]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3324,7 +3854,7 @@ func (x *SetNode) String() string {
 func (*SetNode) ProtoMessage() {}
 
 func (x *SetNode) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[33]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3337,7 +3867,7 @@ func (x *SetNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetNode.ProtoReflect.Descriptor instead.
 func (*SetNode) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SetNode) GetNode() *Node {
@@ -3358,7 +3888,7 @@ type RemoveNode struct {
 
 func (x *RemoveNode) Reset() {
 	*x = RemoveNode{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[34]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3370,7 +3900,7 @@ func (x *RemoveNode) String() string {
 func (*RemoveNode) ProtoMessage() {}
 
 func (x *RemoveNode) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[34]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3383,7 +3913,7 @@ func (x *RemoveNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNode.ProtoReflect.Descriptor instead.
 func (*RemoveNode) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RemoveNode) GetId() string {
@@ -3404,7 +3934,7 @@ type Raise struct {
 
 func (x *Raise) Reset() {
 	*x = Raise{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[35]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3416,7 +3946,7 @@ func (x *Raise) String() string {
 func (*Raise) ProtoMessage() {}
 
 func (x *Raise) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[35]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3429,7 +3959,7 @@ func (x *Raise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Raise.ProtoReflect.Descriptor instead.
 func (*Raise) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Raise) GetLevel() uint32 {
@@ -3450,7 +3980,7 @@ type Delivered struct {
 
 func (x *Delivered) Reset() {
 	*x = Delivered{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[36]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3462,7 +3992,7 @@ func (x *Delivered) String() string {
 func (*Delivered) ProtoMessage() {}
 
 func (x *Delivered) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[36]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3475,7 +4005,7 @@ func (x *Delivered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivered.ProtoReflect.Descriptor instead.
 func (*Delivered) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Delivered) GetCursors() []*Cursor {
@@ -3498,7 +4028,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[37]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3510,7 +4040,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[37]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3523,7 +4053,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Cursor) GetWebhook() string {
@@ -3557,7 +4087,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[38]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3569,7 +4099,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[38]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3582,7 +4112,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Token) GetId() string {
@@ -3626,7 +4156,7 @@ type CreateToken struct {
 
 func (x *CreateToken) Reset() {
 	*x = CreateToken{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[39]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3638,7 +4168,7 @@ func (x *CreateToken) String() string {
 func (*CreateToken) ProtoMessage() {}
 
 func (x *CreateToken) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[39]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3651,7 +4181,7 @@ func (x *CreateToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateToken.ProtoReflect.Descriptor instead.
 func (*CreateToken) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *CreateToken) GetToken() *Token {
@@ -3685,7 +4215,7 @@ type UseToken struct {
 
 func (x *UseToken) Reset() {
 	*x = UseToken{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[40]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3697,7 +4227,7 @@ func (x *UseToken) String() string {
 func (*UseToken) ProtoMessage() {}
 
 func (x *UseToken) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[40]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3710,7 +4240,7 @@ func (x *UseToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseToken.ProtoReflect.Descriptor instead.
 func (*UseToken) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *UseToken) GetId() string {
@@ -3752,7 +4282,7 @@ type RevokeToken struct {
 
 func (x *RevokeToken) Reset() {
 	*x = RevokeToken{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[41]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3764,7 +4294,7 @@ func (x *RevokeToken) String() string {
 func (*RevokeToken) ProtoMessage() {}
 
 func (x *RevokeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[41]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3777,7 +4307,7 @@ func (x *RevokeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeToken.ProtoReflect.Descriptor instead.
 func (*RevokeToken) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RevokeToken) GetId() string {
@@ -3800,7 +4330,7 @@ type SetLabels struct {
 
 func (x *SetLabels) Reset() {
 	*x = SetLabels{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[42]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3812,7 +4342,7 @@ func (x *SetLabels) String() string {
 func (*SetLabels) ProtoMessage() {}
 
 func (x *SetLabels) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[42]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3825,7 +4355,7 @@ func (x *SetLabels) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLabels.ProtoReflect.Descriptor instead.
 func (*SetLabels) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SetLabels) GetPair() string {
@@ -3853,7 +4383,7 @@ type Label struct {
 
 func (x *Label) Reset() {
 	*x = Label{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[43]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3865,7 +4395,7 @@ func (x *Label) String() string {
 func (*Label) ProtoMessage() {}
 
 func (x *Label) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[43]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3878,7 +4408,7 @@ func (x *Label) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Label.ProtoReflect.Descriptor instead.
 func (*Label) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Label) GetText() string {
@@ -3907,7 +4437,7 @@ type Audit struct {
 
 func (x *Audit) Reset() {
 	*x = Audit{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[44]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3919,7 +4449,7 @@ func (x *Audit) String() string {
 func (*Audit) ProtoMessage() {}
 
 func (x *Audit) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[44]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3932,7 +4462,7 @@ func (x *Audit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Audit.ProtoReflect.Descriptor instead.
 func (*Audit) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Audit) GetAtMs() int64 {
@@ -3989,7 +4519,7 @@ type Asked struct {
 
 func (x *Asked) Reset() {
 	*x = Asked{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[45]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4001,7 +4531,7 @@ func (x *Asked) String() string {
 func (*Asked) ProtoMessage() {}
 
 func (x *Asked) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[45]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4014,7 +4544,7 @@ func (x *Asked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Asked.ProtoReflect.Descriptor instead.
 func (*Asked) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Asked) GetCall() string {
@@ -4084,7 +4614,7 @@ type Campaign struct {
 
 func (x *Campaign) Reset() {
 	*x = Campaign{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[46]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4096,7 +4626,7 @@ func (x *Campaign) String() string {
 func (*Campaign) ProtoMessage() {}
 
 func (x *Campaign) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[46]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4109,7 +4639,7 @@ func (x *Campaign) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Campaign.ProtoReflect.Descriptor instead.
 func (*Campaign) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Campaign) GetId() string {
@@ -4200,7 +4730,7 @@ type CampaignHost struct {
 
 func (x *CampaignHost) Reset() {
 	*x = CampaignHost{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[47]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4212,7 +4742,7 @@ func (x *CampaignHost) String() string {
 func (*CampaignHost) ProtoMessage() {}
 
 func (x *CampaignHost) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[47]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4225,7 +4755,7 @@ func (x *CampaignHost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CampaignHost.ProtoReflect.Descriptor instead.
 func (*CampaignHost) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CampaignHost) GetHost() string {
@@ -4254,7 +4784,7 @@ type CampaignStep struct {
 
 func (x *CampaignStep) Reset() {
 	*x = CampaignStep{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[48]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4266,7 +4796,7 @@ func (x *CampaignStep) String() string {
 func (*CampaignStep) ProtoMessage() {}
 
 func (x *CampaignStep) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[48]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4279,7 +4809,7 @@ func (x *CampaignStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CampaignStep.ProtoReflect.Descriptor instead.
 func (*CampaignStep) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *CampaignStep) GetPair() string {
@@ -4334,7 +4864,7 @@ type CampaignOutcome struct {
 
 func (x *CampaignOutcome) Reset() {
 	*x = CampaignOutcome{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[49]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4346,7 +4876,7 @@ func (x *CampaignOutcome) String() string {
 func (*CampaignOutcome) ProtoMessage() {}
 
 func (x *CampaignOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[49]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4359,7 +4889,7 @@ func (x *CampaignOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CampaignOutcome.ProtoReflect.Descriptor instead.
 func (*CampaignOutcome) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *CampaignOutcome) GetDone() bool {
@@ -4403,7 +4933,7 @@ type StepCampaign struct {
 
 func (x *StepCampaign) Reset() {
 	*x = StepCampaign{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[50]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4415,7 +4945,7 @@ func (x *StepCampaign) String() string {
 func (*StepCampaign) ProtoMessage() {}
 
 func (x *StepCampaign) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[50]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4428,7 +4958,7 @@ func (x *StepCampaign) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepCampaign.ProtoReflect.Descriptor instead.
 func (*StepCampaign) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *StepCampaign) GetId() string {
@@ -4460,7 +4990,7 @@ type EndCampaign struct {
 
 func (x *EndCampaign) Reset() {
 	*x = EndCampaign{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[51]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4472,7 +5002,7 @@ func (x *EndCampaign) String() string {
 func (*EndCampaign) ProtoMessage() {}
 
 func (x *EndCampaign) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[51]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4485,7 +5015,7 @@ func (x *EndCampaign) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndCampaign.ProtoReflect.Descriptor instead.
 func (*EndCampaign) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *EndCampaign) GetId() string {
@@ -4525,7 +5055,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[52]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4537,7 +5067,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[52]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4550,7 +5080,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Node) GetId() string {
@@ -4598,7 +5128,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[53]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4610,7 +5140,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[53]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4623,7 +5153,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Member) GetHost() string {
@@ -4698,14 +5228,20 @@ type Policy struct {
 	// Recovery point objective; stored for the same reason. 0: 5 minutes. Since level 3.
 	RpoNs int64 `protobuf:"varint,9,opt,name=rpo_ns,json=rpoNs,proto3" json:"rpo_ns,omitempty"`
 	// When the witness runs automatic drills; absent: never. Since level 4.
-	Drills        *DrillWindow `protobuf:"bytes,10,opt,name=drills,proto3" json:"drills,omitempty"`
+	Drills *DrillWindow `protobuf:"bytes,10,opt,name=drills,proto3" json:"drills,omitempty"`
+	// Commits wait for a mirror however long that takes (rule R26). Since level 6.
+	Strict bool `protobuf:"varint,11,opt,name=strict,proto3" json:"strict,omitempty"`
+	// How long the mirror may be gone before a spare replaces it. 0: 5 minutes; -1: forever. Since level 6.
+	SpareAfterNs int64 `protobuf:"varint,12,opt,name=spare_after_ns,json=spareAfterNs,proto3" json:"spare_after_ns,omitempty"`
+	// The most that an automatic site failover may lose. 0: there is none. Since level 6.
+	SiteLimitNs   int64 `protobuf:"varint,13,opt,name=site_limit_ns,json=siteLimitNs,proto3" json:"site_limit_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Policy) Reset() {
 	*x = Policy{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[54]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4717,7 +5253,7 @@ func (x *Policy) String() string {
 func (*Policy) ProtoMessage() {}
 
 func (x *Policy) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[54]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4730,7 +5266,7 @@ func (x *Policy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Policy.ProtoReflect.Descriptor instead.
 func (*Policy) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Policy) GetProfile() string {
@@ -4803,6 +5339,27 @@ func (x *Policy) GetDrills() *DrillWindow {
 	return nil
 }
 
+func (x *Policy) GetStrict() bool {
+	if x != nil {
+		return x.Strict
+	}
+	return false
+}
+
+func (x *Policy) GetSpareAfterNs() int64 {
+	if x != nil {
+		return x.SpareAfterNs
+	}
+	return 0
+}
+
+func (x *Policy) GetSiteLimitNs() int64 {
+	if x != nil {
+		return x.SiteLimitNs
+	}
+	return 0
+}
+
 // Pause records who paused automatic failover, and why.
 type Pause struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4816,7 +5373,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[55]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4828,7 +5385,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[55]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4841,7 +5398,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Pause) GetBy() string {
@@ -4890,14 +5447,18 @@ type Procedure struct {
 	Run string `protobuf:"bytes,13,opt,name=run,proto3" json:"run,omitempty"`
 	// The campaign that this procedure is a step of. One entry completes both the procedure and the step, so no leader
 	// repeats the step. Since level 4.
-	Campaign      string `protobuf:"bytes,14,opt,name=campaign,proto3" json:"campaign,omitempty"`
+	Campaign string `protobuf:"bytes,14,opt,name=campaign,proto3" json:"campaign,omitempty"`
+	// The members that the promotion of a replica takes to be off (rule R21). Since level 6.
+	Off []*Host `protobuf:"bytes,15,rep,name=off,proto3" json:"off,omitempty"`
+	// Those of them that the fencing command must cut off. Since level 6.
+	Fence         []*Host `protobuf:"bytes,16,rep,name=fence,proto3" json:"fence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Procedure) Reset() {
 	*x = Procedure{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[56]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4909,7 +5470,7 @@ func (x *Procedure) String() string {
 func (*Procedure) ProtoMessage() {}
 
 func (x *Procedure) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[56]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4922,7 +5483,7 @@ func (x *Procedure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Procedure.ProtoReflect.Descriptor instead.
 func (*Procedure) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Procedure) GetId() string {
@@ -5023,6 +5584,66 @@ func (x *Procedure) GetCampaign() string {
 	return ""
 }
 
+func (x *Procedure) GetOff() []*Host {
+	if x != nil {
+		return x.Off
+	}
+	return nil
+}
+
+func (x *Procedure) GetFence() []*Host {
+	if x != nil {
+		return x.Fence
+	}
+	return nil
+}
+
+// Host is one host in a list.
+type Host struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its name.
+	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Host) Reset() {
+	*x = Host{}
+	mi := &file_witnesslog_v1_log_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Host) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Host) ProtoMessage() {}
+
+func (x *Host) ProtoReflect() protoreflect.Message {
+	mi := &file_witnesslog_v1_log_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Host.ProtoReflect.Descriptor instead.
+func (*Host) Descriptor() ([]byte, []int) {
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{64}
+}
+
+func (x *Host) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
 // Outcome is the result of the last procedure, kept so that a client which lost its connection still learns it.
 type Outcome struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5042,7 +5663,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[57]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5054,7 +5675,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[57]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5067,7 +5688,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Outcome) GetProcedure() *Procedure {
@@ -5153,14 +5774,18 @@ type Pair struct {
 	// When the last drill began, so that a new leader does not repeat this week's drill. Since level 4.
 	DrilledMs int64 `protobuf:"varint,22,opt,name=drilled_ms,json=drilledMs,proto3" json:"drilled_ms,omitempty"`
 	// The last finished drill succeeded. Since level 4.
-	DrillDone     bool `protobuf:"varint,23,opt,name=drill_done,json=drillDone,proto3" json:"drill_done,omitempty"`
+	DrillDone bool `protobuf:"varint,23,opt,name=drill_done,json=drillDone,proto3" json:"drill_done,omitempty"`
+	// The replicas, in the order in which spares are chosen. Since level 6.
+	Replicas []*Replica `protobuf:"bytes,24,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	// The replica whose site lease the primary needs; only it may be promoted automatically. Since level 6.
+	SiteStandby   string `protobuf:"bytes,25,opt,name=site_standby,json=siteStandby,proto3" json:"site_standby,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Pair) Reset() {
 	*x = Pair{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[58]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5172,7 +5797,7 @@ func (x *Pair) String() string {
 func (*Pair) ProtoMessage() {}
 
 func (x *Pair) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[58]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5185,7 +5810,7 @@ func (x *Pair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pair.ProtoReflect.Descriptor instead.
 func (*Pair) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Pair) GetId() string {
@@ -5349,6 +5974,20 @@ func (x *Pair) GetDrillDone() bool {
 	return false
 }
 
+func (x *Pair) GetReplicas() []*Replica {
+	if x != nil {
+		return x.Replicas
+	}
+	return nil
+}
+
+func (x *Pair) GetSiteStandby() string {
+	if x != nil {
+		return x.SiteStandby
+	}
+	return ""
+}
+
 // Event is one history entry. The history is stored so that it survives the loss of the leader.
 type Event struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5384,7 +6023,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[59]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5396,7 +6035,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[59]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5409,7 +6048,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Event) GetSequence() uint64 {
@@ -5527,7 +6166,7 @@ type SnapshotPart struct {
 
 func (x *SnapshotPart) Reset() {
 	*x = SnapshotPart{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[60]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5539,7 +6178,7 @@ func (x *SnapshotPart) String() string {
 func (*SnapshotPart) ProtoMessage() {}
 
 func (x *SnapshotPart) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[60]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5552,7 +6191,7 @@ func (x *SnapshotPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPart.ProtoReflect.Descriptor instead.
 func (*SnapshotPart) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SnapshotPart) GetPart() isSnapshotPart_Part {
@@ -5731,7 +6370,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[61]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5743,7 +6382,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[61]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5756,7 +6395,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SnapshotHeader) GetAppliedIndex() uint64 {
@@ -5812,7 +6451,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_witnesslog_v1_log_proto_msgTypes[62]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5824,7 +6463,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_witnesslog_v1_log_proto_msgTypes[62]
+	mi := &file_witnesslog_v1_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5837,7 +6476,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{62}
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *SnapshotEnd) GetParts() uint64 {
@@ -5870,8 +6509,7 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\rstep_campaign\x18\r \x01(\v2\x1b.witnesslog.v1.StepCampaignH\x00R\fstepCampaign\x12?\n" +
 	"\fend_campaign\x18\x0e \x01(\v2\x1a.witnesslog.v1.EndCampaignH\x00R\vendCampaign\x12*\n" +
 	"\x05audit\x18\a \x01(\v2\x14.witnesslog.v1.AuditR\x05auditB\x06\n" +
-	"\x04body\"\xc8\n" +
-	"\n" +
+	"\x04body\"\xd4\r\n" +
 	"\vPairCommand\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x12\n" +
@@ -5902,7 +6540,15 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"startDrill\x129\n" +
 	"\n" +
 	"step_drill\x18\x1e \x01(\v2\x18.witnesslog.v1.StepDrillH\x00R\tstepDrill\x126\n" +
-	"\tend_drill\x18\x1f \x01(\v2\x17.witnesslog.v1.EndDrillH\x00R\bendDrillB\x06\n" +
+	"\tend_drill\x18\x1f \x01(\v2\x17.witnesslog.v1.EndDrillH\x00R\bendDrill\x12<\n" +
+	"\vset_replica\x18  \x01(\v2\x19.witnesslog.v1.SetReplicaH\x00R\n" +
+	"setReplica\x12E\n" +
+	"\x0eremove_replica\x18! \x01(\v2\x1c.witnesslog.v1.RemoveReplicaH\x00R\rremoveReplica\x12H\n" +
+	"\x0fexchange_mirror\x18\" \x01(\v2\x1d.witnesslog.v1.ExchangeMirrorH\x00R\x0eexchangeMirror\x12H\n" +
+	"\x0fpromote_replica\x18# \x01(\v2\x1d.witnesslog.v1.PromoteReplicaH\x00R\x0epromoteReplica\x123\n" +
+	"\barm_site\x18$ \x01(\v2\x16.witnesslog.v1.ArmSiteH\x00R\aarmSite\x12<\n" +
+	"\vdisarm_site\x18% \x01(\v2\x19.witnesslog.v1.DisarmSiteH\x00R\n" +
+	"disarmSiteB\x06\n" +
 	"\x04body\"\xcf\x01\n" +
 	"\x06Create\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12/\n" +
@@ -5966,12 +6612,38 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x06member\x18\x01 \x01(\v2\x15.witnesslog.v1.MemberR\x06member\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\"\x1e\n" +
 	"\x06Remove\x12\x14\n" +
-	"\x05cause\x18\x01 \x01(\tR\x05cause\"i\n" +
+	"\x05cause\x18\x01 \x01(\tR\x05cause\"\xb5\x01\n" +
 	"\x05Adopt\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x18\n" +
 	"\aprimary\x18\x02 \x01(\tR\aprimary\x12\x14\n" +
 	"\x05cause\x18\x03 \x01(\tR\x05cause\x12\x1a\n" +
-	"\boverride\x18( \x01(\bR\boverride\"m\n" +
+	"\boverride\x18( \x01(\bR\boverride\x12\x16\n" +
+	"\x06mirror\x18) \x01(\tR\x06mirror\x122\n" +
+	"\breplicas\x18* \x03(\v2\x16.witnesslog.v1.ReplicaR\breplicas\"i\n" +
+	"\aReplica\x12-\n" +
+	"\x06member\x18\x01 \x01(\v2\x15.witnesslog.v1.MemberR\x06member\x12\x14\n" +
+	"\x05spare\x18\x02 \x01(\bR\x05spare\x12\x19\n" +
+	"\bdelay_ns\x18\x03 \x01(\x03R\adelayNs\"N\n" +
+	"\n" +
+	"SetReplica\x120\n" +
+	"\areplica\x18\x01 \x01(\v2\x16.witnesslog.v1.ReplicaR\areplica\x12\x0e\n" +
+	"\x02by\x18\x02 \x01(\tR\x02by\"3\n" +
+	"\rRemoveReplica\x12\x12\n" +
+	"\x04host\x18\x01 \x01(\tR\x04host\x12\x0e\n" +
+	"\x02by\x18\x02 \x01(\tR\x02by\":\n" +
+	"\x0eExchangeMirror\x12\x12\n" +
+	"\x04host\x18\x01 \x01(\tR\x04host\x12\x14\n" +
+	"\x05cause\x18\x02 \x01(\tR\x05cause\"w\n" +
+	"\x0ePromoteReplica\x12\x0e\n" +
+	"\x02to\x18\x01 \x01(\tR\x02to\x12\x16\n" +
+	"\x06mirror\x18\x02 \x01(\tR\x06mirror\x12\x14\n" +
+	"\x05cause\x18\x03 \x01(\tR\x05cause\x12'\n" +
+	"\x04toll\x18\x04 \x01(\v2\x13.witnesslog.v1.TollR\x04toll\"#\n" +
+	"\aArmSite\x12\x18\n" +
+	"\astandby\x18\x01 \x01(\tR\astandby\"\"\n" +
+	"\n" +
+	"DisarmSite\x12\x14\n" +
+	"\x05cause\x18\x01 \x01(\tR\x05cause\"m\n" +
 	"\x04Note\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x12\n" +
@@ -6123,7 +6795,7 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x0fservice_address\x18\x04 \x01(\tR\x0eserviceAddress\x12\x16\n" +
 	"\x06engine\x18\x05 \x01(\tR\x06engine\x12\x1b\n" +
 	"\tsystem_id\x18\x06 \x01(\tR\bsystemId\x12\x14\n" +
-	"\x05place\x18\a \x01(\tR\x05place\"\xe5\x02\n" +
+	"\x05place\x18\a \x01(\tR\x05place\"\xc7\x03\n" +
 	"\x06Policy\x12\x18\n" +
 	"\aprofile\x18\x01 \x01(\tR\aprofile\x12!\n" +
 	"\fheartbeat_ns\x18\x02 \x01(\x03R\vheartbeatNs\x12\x19\n" +
@@ -6135,10 +6807,13 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x06rto_ns\x18\b \x01(\x03R\x05rtoNs\x12\x15\n" +
 	"\x06rpo_ns\x18\t \x01(\x03R\x05rpoNs\x122\n" +
 	"\x06drills\x18\n" +
-	" \x01(\v2\x1a.witnesslog.v1.DrillWindowR\x06drills\"/\n" +
+	" \x01(\v2\x1a.witnesslog.v1.DrillWindowR\x06drills\x12\x16\n" +
+	"\x06strict\x18\v \x01(\bR\x06strict\x12$\n" +
+	"\x0espare_after_ns\x18\f \x01(\x03R\fspareAfterNs\x12\"\n" +
+	"\rsite_limit_ns\x18\r \x01(\x03R\vsiteLimitNs\"/\n" +
 	"\x05Pause\x12\x0e\n" +
 	"\x02by\x18\x01 \x01(\tR\x02by\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xab\x03\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xfd\x03\n" +
 	"\tProcedure\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1c.witnesslog.v1.ProcedureKindR\x04kind\x120\n" +
@@ -6157,13 +6832,17 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"started_ms\x18\v \x01(\x03R\tstartedMs\x12,\n" +
 	"\x06limits\x18\f \x03(\v2\x14.witnesslog.v1.LabelR\x06limits\x12\x10\n" +
 	"\x03run\x18\r \x01(\tR\x03run\x12\x1a\n" +
-	"\bcampaign\x18\x0e \x01(\tR\bcampaign\"\xa0\x01\n" +
+	"\bcampaign\x18\x0e \x01(\tR\bcampaign\x12%\n" +
+	"\x03off\x18\x0f \x03(\v2\x13.witnesslog.v1.HostR\x03off\x12)\n" +
+	"\x05fence\x18\x10 \x03(\v2\x13.witnesslog.v1.HostR\x05fence\"\x1a\n" +
+	"\x04Host\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xa0\x01\n" +
 	"\aOutcome\x126\n" +
 	"\tprocedure\x18\x01 \x01(\v2\x18.witnesslog.v1.ProcedureR\tprocedure\x12\x12\n" +
 	"\x04done\x18\x02 \x01(\bR\x04done\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x16\n" +
 	"\x06detail\x18\x04 \x01(\tR\x06detail\x12\x19\n" +
-	"\bended_ms\x18\x05 \x01(\x03R\aendedMs\"\xe3\x06\n" +
+	"\bended_ms\x18\x05 \x01(\x03R\aendedMs\"\xba\a\n" +
 	"\x04Pair\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12*\n" +
@@ -6191,7 +6870,9 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"drilled_ms\x18\x16 \x01(\x03R\tdrilledMs\x12\x1d\n" +
 	"\n" +
-	"drill_done\x18\x17 \x01(\bR\tdrillDone\"\xc7\x02\n" +
+	"drill_done\x18\x17 \x01(\bR\tdrillDone\x122\n" +
+	"\breplicas\x18\x18 \x03(\v2\x16.witnesslog.v1.ReplicaR\breplicas\x12!\n" +
+	"\fsite_standby\x18\x19 \x01(\tR\vsiteStandby\"\xc7\x02\n" +
 	"\x05Event\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x12\n" +
@@ -6245,7 +6926,7 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\rSTAGE_FORMING\x10\x01\x12\x0f\n" +
 	"\vSTAGE_READY\x10\x02\x12\x12\n" +
 	"\x0eSTAGE_RESTORED\x10\x03\x12\x11\n" +
-	"\rSTAGE_REMOVED\x10\x04*\xe4\x01\n" +
+	"\rSTAGE_REMOVED\x10\x04*\xcf\x02\n" +
 	"\rProcedureKind\x12\x1e\n" +
 	"\x1aPROCEDURE_KIND_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17PROCEDURE_KIND_FAILOVER\x10\x01\x12\x1d\n" +
@@ -6253,7 +6934,10 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x1ePROCEDURE_KIND_FORCED_FAILOVER\x10\x03\x12\x1c\n" +
 	"\x18PROCEDURE_KIND_REINSTATE\x10\x04\x12\x19\n" +
 	"\x15PROCEDURE_KIND_REMOVE\x10\x05\x12\x1a\n" +
-	"\x16PROCEDURE_KIND_RESTART\x10\x06*\xd7\x01\n" +
+	"\x16PROCEDURE_KIND_RESTART\x10\x06\x12\"\n" +
+	"\x1ePROCEDURE_KIND_MIRROR_EXCHANGE\x10\a\x12#\n" +
+	"\x1fPROCEDURE_KIND_FORCED_PROMOTION\x10\b\x12 \n" +
+	"\x1cPROCEDURE_KIND_SITE_FAILOVER\x10\t*\xf2\x01\n" +
 	"\rProcedureStep\x12\x1e\n" +
 	"\x1aPROCEDURE_STEP_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16PROCEDURE_STEP_RELEASE\x10\x01\x12\x1b\n" +
@@ -6261,7 +6945,8 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x14PROCEDURE_STEP_FENCE\x10\x03\x12\x1a\n" +
 	"\x16PROCEDURE_STEP_PROMOTE\x10\x04\x12\x1b\n" +
 	"\x17PROCEDURE_STEP_UNMANAGE\x10\x05\x12\x1a\n" +
-	"\x16PROCEDURE_STEP_RESTART\x10\x06*\x93\x01\n" +
+	"\x16PROCEDURE_STEP_RESTART\x10\x06\x12\x19\n" +
+	"\x15PROCEDURE_STEP_EXPOSE\x10\a*\x93\x01\n" +
 	"\fCampaignKind\x12\x1d\n" +
 	"\x19CAMPAIGN_KIND_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13CAMPAIGN_KIND_DRAIN\x10\x01\x12\x19\n" +
@@ -6301,7 +6986,7 @@ func file_witnesslog_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_witnesslog_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_witnesslog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
+var file_witnesslog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
 var file_witnesslog_v1_log_proto_goTypes = []any{
 	(Right)(0),              // 0: witnesslog.v1.Right
 	(Mode)(0),               // 1: witnesslog.v1.Mode
@@ -6332,65 +7017,73 @@ var file_witnesslog_v1_log_proto_goTypes = []any{
 	(*ReplaceMirror)(nil),   // 26: witnesslog.v1.ReplaceMirror
 	(*Remove)(nil),          // 27: witnesslog.v1.Remove
 	(*Adopt)(nil),           // 28: witnesslog.v1.Adopt
-	(*Note)(nil),            // 29: witnesslog.v1.Note
-	(*Share)(nil),           // 30: witnesslog.v1.Share
-	(*SettleShared)(nil),    // 31: witnesslog.v1.SettleShared
-	(*DrillWindow)(nil),     // 32: witnesslog.v1.DrillWindow
-	(*Drill)(nil),           // 33: witnesslog.v1.Drill
-	(*Trouble)(nil),         // 34: witnesslog.v1.Trouble
-	(*StartDrill)(nil),      // 35: witnesslog.v1.StartDrill
-	(*StepDrill)(nil),       // 36: witnesslog.v1.StepDrill
-	(*EndDrill)(nil),        // 37: witnesslog.v1.EndDrill
-	(*Shared)(nil),          // 38: witnesslog.v1.Shared
-	(*Setting)(nil),         // 39: witnesslog.v1.Setting
-	(*Login)(nil),           // 40: witnesslog.v1.Login
-	(*Restore)(nil),         // 41: witnesslog.v1.Restore
-	(*SetNode)(nil),         // 42: witnesslog.v1.SetNode
-	(*RemoveNode)(nil),      // 43: witnesslog.v1.RemoveNode
-	(*Raise)(nil),           // 44: witnesslog.v1.Raise
-	(*Delivered)(nil),       // 45: witnesslog.v1.Delivered
-	(*Cursor)(nil),          // 46: witnesslog.v1.Cursor
-	(*Token)(nil),           // 47: witnesslog.v1.Token
-	(*CreateToken)(nil),     // 48: witnesslog.v1.CreateToken
-	(*UseToken)(nil),        // 49: witnesslog.v1.UseToken
-	(*RevokeToken)(nil),     // 50: witnesslog.v1.RevokeToken
-	(*SetLabels)(nil),       // 51: witnesslog.v1.SetLabels
-	(*Label)(nil),           // 52: witnesslog.v1.Label
-	(*Audit)(nil),           // 53: witnesslog.v1.Audit
-	(*Asked)(nil),           // 54: witnesslog.v1.Asked
-	(*Campaign)(nil),        // 55: witnesslog.v1.Campaign
-	(*CampaignHost)(nil),    // 56: witnesslog.v1.CampaignHost
-	(*CampaignStep)(nil),    // 57: witnesslog.v1.CampaignStep
-	(*CampaignOutcome)(nil), // 58: witnesslog.v1.CampaignOutcome
-	(*StepCampaign)(nil),    // 59: witnesslog.v1.StepCampaign
-	(*EndCampaign)(nil),     // 60: witnesslog.v1.EndCampaign
-	(*Node)(nil),            // 61: witnesslog.v1.Node
-	(*Member)(nil),          // 62: witnesslog.v1.Member
-	(*Policy)(nil),          // 63: witnesslog.v1.Policy
-	(*Pause)(nil),           // 64: witnesslog.v1.Pause
-	(*Procedure)(nil),       // 65: witnesslog.v1.Procedure
-	(*Outcome)(nil),         // 66: witnesslog.v1.Outcome
-	(*Pair)(nil),            // 67: witnesslog.v1.Pair
-	(*Event)(nil),           // 68: witnesslog.v1.Event
-	(*SnapshotPart)(nil),    // 69: witnesslog.v1.SnapshotPart
-	(*SnapshotHeader)(nil),  // 70: witnesslog.v1.SnapshotHeader
-	(*SnapshotEnd)(nil),     // 71: witnesslog.v1.SnapshotEnd
+	(*Replica)(nil),         // 29: witnesslog.v1.Replica
+	(*SetReplica)(nil),      // 30: witnesslog.v1.SetReplica
+	(*RemoveReplica)(nil),   // 31: witnesslog.v1.RemoveReplica
+	(*ExchangeMirror)(nil),  // 32: witnesslog.v1.ExchangeMirror
+	(*PromoteReplica)(nil),  // 33: witnesslog.v1.PromoteReplica
+	(*ArmSite)(nil),         // 34: witnesslog.v1.ArmSite
+	(*DisarmSite)(nil),      // 35: witnesslog.v1.DisarmSite
+	(*Note)(nil),            // 36: witnesslog.v1.Note
+	(*Share)(nil),           // 37: witnesslog.v1.Share
+	(*SettleShared)(nil),    // 38: witnesslog.v1.SettleShared
+	(*DrillWindow)(nil),     // 39: witnesslog.v1.DrillWindow
+	(*Drill)(nil),           // 40: witnesslog.v1.Drill
+	(*Trouble)(nil),         // 41: witnesslog.v1.Trouble
+	(*StartDrill)(nil),      // 42: witnesslog.v1.StartDrill
+	(*StepDrill)(nil),       // 43: witnesslog.v1.StepDrill
+	(*EndDrill)(nil),        // 44: witnesslog.v1.EndDrill
+	(*Shared)(nil),          // 45: witnesslog.v1.Shared
+	(*Setting)(nil),         // 46: witnesslog.v1.Setting
+	(*Login)(nil),           // 47: witnesslog.v1.Login
+	(*Restore)(nil),         // 48: witnesslog.v1.Restore
+	(*SetNode)(nil),         // 49: witnesslog.v1.SetNode
+	(*RemoveNode)(nil),      // 50: witnesslog.v1.RemoveNode
+	(*Raise)(nil),           // 51: witnesslog.v1.Raise
+	(*Delivered)(nil),       // 52: witnesslog.v1.Delivered
+	(*Cursor)(nil),          // 53: witnesslog.v1.Cursor
+	(*Token)(nil),           // 54: witnesslog.v1.Token
+	(*CreateToken)(nil),     // 55: witnesslog.v1.CreateToken
+	(*UseToken)(nil),        // 56: witnesslog.v1.UseToken
+	(*RevokeToken)(nil),     // 57: witnesslog.v1.RevokeToken
+	(*SetLabels)(nil),       // 58: witnesslog.v1.SetLabels
+	(*Label)(nil),           // 59: witnesslog.v1.Label
+	(*Audit)(nil),           // 60: witnesslog.v1.Audit
+	(*Asked)(nil),           // 61: witnesslog.v1.Asked
+	(*Campaign)(nil),        // 62: witnesslog.v1.Campaign
+	(*CampaignHost)(nil),    // 63: witnesslog.v1.CampaignHost
+	(*CampaignStep)(nil),    // 64: witnesslog.v1.CampaignStep
+	(*CampaignOutcome)(nil), // 65: witnesslog.v1.CampaignOutcome
+	(*StepCampaign)(nil),    // 66: witnesslog.v1.StepCampaign
+	(*EndCampaign)(nil),     // 67: witnesslog.v1.EndCampaign
+	(*Node)(nil),            // 68: witnesslog.v1.Node
+	(*Member)(nil),          // 69: witnesslog.v1.Member
+	(*Policy)(nil),          // 70: witnesslog.v1.Policy
+	(*Pause)(nil),           // 71: witnesslog.v1.Pause
+	(*Procedure)(nil),       // 72: witnesslog.v1.Procedure
+	(*Host)(nil),            // 73: witnesslog.v1.Host
+	(*Outcome)(nil),         // 74: witnesslog.v1.Outcome
+	(*Pair)(nil),            // 75: witnesslog.v1.Pair
+	(*Event)(nil),           // 76: witnesslog.v1.Event
+	(*SnapshotPart)(nil),    // 77: witnesslog.v1.SnapshotPart
+	(*SnapshotHeader)(nil),  // 78: witnesslog.v1.SnapshotHeader
+	(*SnapshotEnd)(nil),     // 79: witnesslog.v1.SnapshotEnd
 }
 var file_witnesslog_v1_log_proto_depIdxs = []int32{
 	10,  // 0: witnesslog.v1.Entry.command:type_name -> witnesslog.v1.PairCommand
-	41,  // 1: witnesslog.v1.Entry.restore:type_name -> witnesslog.v1.Restore
-	42,  // 2: witnesslog.v1.Entry.set_node:type_name -> witnesslog.v1.SetNode
-	43,  // 3: witnesslog.v1.Entry.remove_node:type_name -> witnesslog.v1.RemoveNode
-	44,  // 4: witnesslog.v1.Entry.raise:type_name -> witnesslog.v1.Raise
-	45,  // 5: witnesslog.v1.Entry.delivered:type_name -> witnesslog.v1.Delivered
-	51,  // 6: witnesslog.v1.Entry.set_labels:type_name -> witnesslog.v1.SetLabels
-	48,  // 7: witnesslog.v1.Entry.create_token:type_name -> witnesslog.v1.CreateToken
-	49,  // 8: witnesslog.v1.Entry.use_token:type_name -> witnesslog.v1.UseToken
-	50,  // 9: witnesslog.v1.Entry.revoke_token:type_name -> witnesslog.v1.RevokeToken
-	55,  // 10: witnesslog.v1.Entry.start_campaign:type_name -> witnesslog.v1.Campaign
-	59,  // 11: witnesslog.v1.Entry.step_campaign:type_name -> witnesslog.v1.StepCampaign
-	60,  // 12: witnesslog.v1.Entry.end_campaign:type_name -> witnesslog.v1.EndCampaign
-	53,  // 13: witnesslog.v1.Entry.audit:type_name -> witnesslog.v1.Audit
+	48,  // 1: witnesslog.v1.Entry.restore:type_name -> witnesslog.v1.Restore
+	49,  // 2: witnesslog.v1.Entry.set_node:type_name -> witnesslog.v1.SetNode
+	50,  // 3: witnesslog.v1.Entry.remove_node:type_name -> witnesslog.v1.RemoveNode
+	51,  // 4: witnesslog.v1.Entry.raise:type_name -> witnesslog.v1.Raise
+	52,  // 5: witnesslog.v1.Entry.delivered:type_name -> witnesslog.v1.Delivered
+	58,  // 6: witnesslog.v1.Entry.set_labels:type_name -> witnesslog.v1.SetLabels
+	55,  // 7: witnesslog.v1.Entry.create_token:type_name -> witnesslog.v1.CreateToken
+	56,  // 8: witnesslog.v1.Entry.use_token:type_name -> witnesslog.v1.UseToken
+	57,  // 9: witnesslog.v1.Entry.revoke_token:type_name -> witnesslog.v1.RevokeToken
+	62,  // 10: witnesslog.v1.Entry.start_campaign:type_name -> witnesslog.v1.Campaign
+	66,  // 11: witnesslog.v1.Entry.step_campaign:type_name -> witnesslog.v1.StepCampaign
+	67,  // 12: witnesslog.v1.Entry.end_campaign:type_name -> witnesslog.v1.EndCampaign
+	60,  // 13: witnesslog.v1.Entry.audit:type_name -> witnesslog.v1.Audit
 	11,  // 14: witnesslog.v1.PairCommand.create:type_name -> witnesslog.v1.Create
 	12,  // 15: witnesslog.v1.PairCommand.announce:type_name -> witnesslog.v1.Announce
 	13,  // 16: witnesslog.v1.PairCommand.begin:type_name -> witnesslog.v1.Begin
@@ -6407,82 +7100,95 @@ var file_witnesslog_v1_log_proto_depIdxs = []int32{
 	26,  // 27: witnesslog.v1.PairCommand.replace_mirror:type_name -> witnesslog.v1.ReplaceMirror
 	27,  // 28: witnesslog.v1.PairCommand.remove:type_name -> witnesslog.v1.Remove
 	28,  // 29: witnesslog.v1.PairCommand.adopt:type_name -> witnesslog.v1.Adopt
-	29,  // 30: witnesslog.v1.PairCommand.note:type_name -> witnesslog.v1.Note
-	30,  // 31: witnesslog.v1.PairCommand.share:type_name -> witnesslog.v1.Share
-	31,  // 32: witnesslog.v1.PairCommand.settle_shared:type_name -> witnesslog.v1.SettleShared
-	35,  // 33: witnesslog.v1.PairCommand.start_drill:type_name -> witnesslog.v1.StartDrill
-	36,  // 34: witnesslog.v1.PairCommand.step_drill:type_name -> witnesslog.v1.StepDrill
-	37,  // 35: witnesslog.v1.PairCommand.end_drill:type_name -> witnesslog.v1.EndDrill
-	62,  // 36: witnesslog.v1.Create.members:type_name -> witnesslog.v1.Member
-	1,   // 37: witnesslog.v1.Create.mode:type_name -> witnesslog.v1.Mode
-	63,  // 38: witnesslog.v1.Create.policy:type_name -> witnesslog.v1.Policy
-	62,  // 39: witnesslog.v1.Announce.member:type_name -> witnesslog.v1.Member
-	17,  // 40: witnesslog.v1.Promote.toll:type_name -> witnesslog.v1.Toll
-	3,   // 41: witnesslog.v1.Cost.kind:type_name -> witnesslog.v1.ProcedureKind
-	17,  // 42: witnesslog.v1.Cost.toll:type_name -> witnesslog.v1.Toll
-	1,   // 43: witnesslog.v1.SetMode.mode:type_name -> witnesslog.v1.Mode
-	64,  // 44: witnesslog.v1.SetMode.pause:type_name -> witnesslog.v1.Pause
-	63,  // 45: witnesslog.v1.SetPolicy.policy:type_name -> witnesslog.v1.Policy
-	65,  // 46: witnesslog.v1.StartProcedure.procedure:type_name -> witnesslog.v1.Procedure
-	4,   // 47: witnesslog.v1.StepProcedure.step:type_name -> witnesslog.v1.ProcedureStep
-	62,  // 48: witnesslog.v1.ReplaceMirror.member:type_name -> witnesslog.v1.Member
-	17,  // 49: witnesslog.v1.Note.toll:type_name -> witnesslog.v1.Toll
-	39,  // 50: witnesslog.v1.Share.settings:type_name -> witnesslog.v1.Setting
-	40,  // 51: witnesslog.v1.Share.logins:type_name -> witnesslog.v1.Login
-	7,   // 52: witnesslog.v1.DrillWindow.degree:type_name -> witnesslog.v1.DrillDegree
-	7,   // 53: witnesslog.v1.Drill.degree:type_name -> witnesslog.v1.DrillDegree
-	8,   // 54: witnesslog.v1.Drill.step:type_name -> witnesslog.v1.DrillStep
-	34,  // 55: witnesslog.v1.Drill.trouble:type_name -> witnesslog.v1.Trouble
-	33,  // 56: witnesslog.v1.StartDrill.drill:type_name -> witnesslog.v1.Drill
-	8,   // 57: witnesslog.v1.StepDrill.step:type_name -> witnesslog.v1.DrillStep
-	34,  // 58: witnesslog.v1.StepDrill.trouble:type_name -> witnesslog.v1.Trouble
-	39,  // 59: witnesslog.v1.Shared.settings:type_name -> witnesslog.v1.Setting
-	40,  // 60: witnesslog.v1.Shared.logins:type_name -> witnesslog.v1.Login
-	61,  // 61: witnesslog.v1.SetNode.node:type_name -> witnesslog.v1.Node
-	46,  // 62: witnesslog.v1.Delivered.cursors:type_name -> witnesslog.v1.Cursor
-	47,  // 63: witnesslog.v1.CreateToken.token:type_name -> witnesslog.v1.Token
-	52,  // 64: witnesslog.v1.SetLabels.labels:type_name -> witnesslog.v1.Label
-	54,  // 65: witnesslog.v1.Audit.asked:type_name -> witnesslog.v1.Asked
-	5,   // 66: witnesslog.v1.Campaign.kind:type_name -> witnesslog.v1.CampaignKind
-	56,  // 67: witnesslog.v1.Campaign.hosts:type_name -> witnesslog.v1.CampaignHost
-	57,  // 68: witnesslog.v1.Campaign.steps:type_name -> witnesslog.v1.CampaignStep
-	58,  // 69: witnesslog.v1.Campaign.outcome:type_name -> witnesslog.v1.CampaignOutcome
-	6,   // 70: witnesslog.v1.CampaignStep.state:type_name -> witnesslog.v1.CampaignState
-	57,  // 71: witnesslog.v1.StepCampaign.step:type_name -> witnesslog.v1.CampaignStep
-	58,  // 72: witnesslog.v1.EndCampaign.outcome:type_name -> witnesslog.v1.CampaignOutcome
-	57,  // 73: witnesslog.v1.EndCampaign.left:type_name -> witnesslog.v1.CampaignStep
-	32,  // 74: witnesslog.v1.Policy.drills:type_name -> witnesslog.v1.DrillWindow
-	3,   // 75: witnesslog.v1.Procedure.kind:type_name -> witnesslog.v1.ProcedureKind
-	4,   // 76: witnesslog.v1.Procedure.step:type_name -> witnesslog.v1.ProcedureStep
-	52,  // 77: witnesslog.v1.Procedure.limits:type_name -> witnesslog.v1.Label
-	65,  // 78: witnesslog.v1.Outcome.procedure:type_name -> witnesslog.v1.Procedure
-	2,   // 79: witnesslog.v1.Pair.stage:type_name -> witnesslog.v1.Stage
-	62,  // 80: witnesslog.v1.Pair.members:type_name -> witnesslog.v1.Member
-	0,   // 81: witnesslog.v1.Pair.right:type_name -> witnesslog.v1.Right
-	1,   // 82: witnesslog.v1.Pair.mode:type_name -> witnesslog.v1.Mode
-	64,  // 83: witnesslog.v1.Pair.pause:type_name -> witnesslog.v1.Pause
-	63,  // 84: witnesslog.v1.Pair.policy:type_name -> witnesslog.v1.Policy
-	65,  // 85: witnesslog.v1.Pair.procedure:type_name -> witnesslog.v1.Procedure
-	66,  // 86: witnesslog.v1.Pair.last:type_name -> witnesslog.v1.Outcome
-	38,  // 87: witnesslog.v1.Pair.shared:type_name -> witnesslog.v1.Shared
-	38,  // 88: witnesslog.v1.Pair.former:type_name -> witnesslog.v1.Shared
-	18,  // 89: witnesslog.v1.Pair.cost:type_name -> witnesslog.v1.Cost
-	33,  // 90: witnesslog.v1.Pair.drill:type_name -> witnesslog.v1.Drill
-	54,  // 91: witnesslog.v1.Event.asked:type_name -> witnesslog.v1.Asked
-	70,  // 92: witnesslog.v1.SnapshotPart.header:type_name -> witnesslog.v1.SnapshotHeader
-	61,  // 93: witnesslog.v1.SnapshotPart.node:type_name -> witnesslog.v1.Node
-	67,  // 94: witnesslog.v1.SnapshotPart.pair:type_name -> witnesslog.v1.Pair
-	68,  // 95: witnesslog.v1.SnapshotPart.event:type_name -> witnesslog.v1.Event
-	71,  // 96: witnesslog.v1.SnapshotPart.end:type_name -> witnesslog.v1.SnapshotEnd
-	46,  // 97: witnesslog.v1.SnapshotPart.cursor:type_name -> witnesslog.v1.Cursor
-	51,  // 98: witnesslog.v1.SnapshotPart.labels:type_name -> witnesslog.v1.SetLabels
-	47,  // 99: witnesslog.v1.SnapshotPart.token:type_name -> witnesslog.v1.Token
-	55,  // 100: witnesslog.v1.SnapshotPart.campaign:type_name -> witnesslog.v1.Campaign
-	101, // [101:101] is the sub-list for method output_type
-	101, // [101:101] is the sub-list for method input_type
-	101, // [101:101] is the sub-list for extension type_name
-	101, // [101:101] is the sub-list for extension extendee
-	0,   // [0:101] is the sub-list for field type_name
+	36,  // 30: witnesslog.v1.PairCommand.note:type_name -> witnesslog.v1.Note
+	37,  // 31: witnesslog.v1.PairCommand.share:type_name -> witnesslog.v1.Share
+	38,  // 32: witnesslog.v1.PairCommand.settle_shared:type_name -> witnesslog.v1.SettleShared
+	42,  // 33: witnesslog.v1.PairCommand.start_drill:type_name -> witnesslog.v1.StartDrill
+	43,  // 34: witnesslog.v1.PairCommand.step_drill:type_name -> witnesslog.v1.StepDrill
+	44,  // 35: witnesslog.v1.PairCommand.end_drill:type_name -> witnesslog.v1.EndDrill
+	30,  // 36: witnesslog.v1.PairCommand.set_replica:type_name -> witnesslog.v1.SetReplica
+	31,  // 37: witnesslog.v1.PairCommand.remove_replica:type_name -> witnesslog.v1.RemoveReplica
+	32,  // 38: witnesslog.v1.PairCommand.exchange_mirror:type_name -> witnesslog.v1.ExchangeMirror
+	33,  // 39: witnesslog.v1.PairCommand.promote_replica:type_name -> witnesslog.v1.PromoteReplica
+	34,  // 40: witnesslog.v1.PairCommand.arm_site:type_name -> witnesslog.v1.ArmSite
+	35,  // 41: witnesslog.v1.PairCommand.disarm_site:type_name -> witnesslog.v1.DisarmSite
+	69,  // 42: witnesslog.v1.Create.members:type_name -> witnesslog.v1.Member
+	1,   // 43: witnesslog.v1.Create.mode:type_name -> witnesslog.v1.Mode
+	70,  // 44: witnesslog.v1.Create.policy:type_name -> witnesslog.v1.Policy
+	69,  // 45: witnesslog.v1.Announce.member:type_name -> witnesslog.v1.Member
+	17,  // 46: witnesslog.v1.Promote.toll:type_name -> witnesslog.v1.Toll
+	3,   // 47: witnesslog.v1.Cost.kind:type_name -> witnesslog.v1.ProcedureKind
+	17,  // 48: witnesslog.v1.Cost.toll:type_name -> witnesslog.v1.Toll
+	1,   // 49: witnesslog.v1.SetMode.mode:type_name -> witnesslog.v1.Mode
+	71,  // 50: witnesslog.v1.SetMode.pause:type_name -> witnesslog.v1.Pause
+	70,  // 51: witnesslog.v1.SetPolicy.policy:type_name -> witnesslog.v1.Policy
+	72,  // 52: witnesslog.v1.StartProcedure.procedure:type_name -> witnesslog.v1.Procedure
+	4,   // 53: witnesslog.v1.StepProcedure.step:type_name -> witnesslog.v1.ProcedureStep
+	69,  // 54: witnesslog.v1.ReplaceMirror.member:type_name -> witnesslog.v1.Member
+	29,  // 55: witnesslog.v1.Adopt.replicas:type_name -> witnesslog.v1.Replica
+	69,  // 56: witnesslog.v1.Replica.member:type_name -> witnesslog.v1.Member
+	29,  // 57: witnesslog.v1.SetReplica.replica:type_name -> witnesslog.v1.Replica
+	17,  // 58: witnesslog.v1.PromoteReplica.toll:type_name -> witnesslog.v1.Toll
+	17,  // 59: witnesslog.v1.Note.toll:type_name -> witnesslog.v1.Toll
+	46,  // 60: witnesslog.v1.Share.settings:type_name -> witnesslog.v1.Setting
+	47,  // 61: witnesslog.v1.Share.logins:type_name -> witnesslog.v1.Login
+	7,   // 62: witnesslog.v1.DrillWindow.degree:type_name -> witnesslog.v1.DrillDegree
+	7,   // 63: witnesslog.v1.Drill.degree:type_name -> witnesslog.v1.DrillDegree
+	8,   // 64: witnesslog.v1.Drill.step:type_name -> witnesslog.v1.DrillStep
+	41,  // 65: witnesslog.v1.Drill.trouble:type_name -> witnesslog.v1.Trouble
+	40,  // 66: witnesslog.v1.StartDrill.drill:type_name -> witnesslog.v1.Drill
+	8,   // 67: witnesslog.v1.StepDrill.step:type_name -> witnesslog.v1.DrillStep
+	41,  // 68: witnesslog.v1.StepDrill.trouble:type_name -> witnesslog.v1.Trouble
+	46,  // 69: witnesslog.v1.Shared.settings:type_name -> witnesslog.v1.Setting
+	47,  // 70: witnesslog.v1.Shared.logins:type_name -> witnesslog.v1.Login
+	68,  // 71: witnesslog.v1.SetNode.node:type_name -> witnesslog.v1.Node
+	53,  // 72: witnesslog.v1.Delivered.cursors:type_name -> witnesslog.v1.Cursor
+	54,  // 73: witnesslog.v1.CreateToken.token:type_name -> witnesslog.v1.Token
+	59,  // 74: witnesslog.v1.SetLabels.labels:type_name -> witnesslog.v1.Label
+	61,  // 75: witnesslog.v1.Audit.asked:type_name -> witnesslog.v1.Asked
+	5,   // 76: witnesslog.v1.Campaign.kind:type_name -> witnesslog.v1.CampaignKind
+	63,  // 77: witnesslog.v1.Campaign.hosts:type_name -> witnesslog.v1.CampaignHost
+	64,  // 78: witnesslog.v1.Campaign.steps:type_name -> witnesslog.v1.CampaignStep
+	65,  // 79: witnesslog.v1.Campaign.outcome:type_name -> witnesslog.v1.CampaignOutcome
+	6,   // 80: witnesslog.v1.CampaignStep.state:type_name -> witnesslog.v1.CampaignState
+	64,  // 81: witnesslog.v1.StepCampaign.step:type_name -> witnesslog.v1.CampaignStep
+	65,  // 82: witnesslog.v1.EndCampaign.outcome:type_name -> witnesslog.v1.CampaignOutcome
+	64,  // 83: witnesslog.v1.EndCampaign.left:type_name -> witnesslog.v1.CampaignStep
+	39,  // 84: witnesslog.v1.Policy.drills:type_name -> witnesslog.v1.DrillWindow
+	3,   // 85: witnesslog.v1.Procedure.kind:type_name -> witnesslog.v1.ProcedureKind
+	4,   // 86: witnesslog.v1.Procedure.step:type_name -> witnesslog.v1.ProcedureStep
+	59,  // 87: witnesslog.v1.Procedure.limits:type_name -> witnesslog.v1.Label
+	73,  // 88: witnesslog.v1.Procedure.off:type_name -> witnesslog.v1.Host
+	73,  // 89: witnesslog.v1.Procedure.fence:type_name -> witnesslog.v1.Host
+	72,  // 90: witnesslog.v1.Outcome.procedure:type_name -> witnesslog.v1.Procedure
+	2,   // 91: witnesslog.v1.Pair.stage:type_name -> witnesslog.v1.Stage
+	69,  // 92: witnesslog.v1.Pair.members:type_name -> witnesslog.v1.Member
+	0,   // 93: witnesslog.v1.Pair.right:type_name -> witnesslog.v1.Right
+	1,   // 94: witnesslog.v1.Pair.mode:type_name -> witnesslog.v1.Mode
+	71,  // 95: witnesslog.v1.Pair.pause:type_name -> witnesslog.v1.Pause
+	70,  // 96: witnesslog.v1.Pair.policy:type_name -> witnesslog.v1.Policy
+	72,  // 97: witnesslog.v1.Pair.procedure:type_name -> witnesslog.v1.Procedure
+	74,  // 98: witnesslog.v1.Pair.last:type_name -> witnesslog.v1.Outcome
+	45,  // 99: witnesslog.v1.Pair.shared:type_name -> witnesslog.v1.Shared
+	45,  // 100: witnesslog.v1.Pair.former:type_name -> witnesslog.v1.Shared
+	18,  // 101: witnesslog.v1.Pair.cost:type_name -> witnesslog.v1.Cost
+	40,  // 102: witnesslog.v1.Pair.drill:type_name -> witnesslog.v1.Drill
+	29,  // 103: witnesslog.v1.Pair.replicas:type_name -> witnesslog.v1.Replica
+	61,  // 104: witnesslog.v1.Event.asked:type_name -> witnesslog.v1.Asked
+	78,  // 105: witnesslog.v1.SnapshotPart.header:type_name -> witnesslog.v1.SnapshotHeader
+	68,  // 106: witnesslog.v1.SnapshotPart.node:type_name -> witnesslog.v1.Node
+	75,  // 107: witnesslog.v1.SnapshotPart.pair:type_name -> witnesslog.v1.Pair
+	76,  // 108: witnesslog.v1.SnapshotPart.event:type_name -> witnesslog.v1.Event
+	79,  // 109: witnesslog.v1.SnapshotPart.end:type_name -> witnesslog.v1.SnapshotEnd
+	53,  // 110: witnesslog.v1.SnapshotPart.cursor:type_name -> witnesslog.v1.Cursor
+	58,  // 111: witnesslog.v1.SnapshotPart.labels:type_name -> witnesslog.v1.SetLabels
+	54,  // 112: witnesslog.v1.SnapshotPart.token:type_name -> witnesslog.v1.Token
+	62,  // 113: witnesslog.v1.SnapshotPart.campaign:type_name -> witnesslog.v1.Campaign
+	114, // [114:114] is the sub-list for method output_type
+	114, // [114:114] is the sub-list for method input_type
+	114, // [114:114] is the sub-list for extension type_name
+	114, // [114:114] is the sub-list for extension extendee
+	0,   // [0:114] is the sub-list for field type_name
 }
 
 func init() { file_witnesslog_v1_log_proto_init() }
@@ -6528,8 +7234,14 @@ func file_witnesslog_v1_log_proto_init() {
 		(*PairCommand_StartDrill)(nil),
 		(*PairCommand_StepDrill)(nil),
 		(*PairCommand_EndDrill)(nil),
+		(*PairCommand_SetReplica)(nil),
+		(*PairCommand_RemoveReplica)(nil),
+		(*PairCommand_ExchangeMirror)(nil),
+		(*PairCommand_PromoteReplica)(nil),
+		(*PairCommand_ArmSite)(nil),
+		(*PairCommand_DisarmSite)(nil),
 	}
-	file_witnesslog_v1_log_proto_msgTypes[60].OneofWrappers = []any{
+	file_witnesslog_v1_log_proto_msgTypes[68].OneofWrappers = []any{
 		(*SnapshotPart_Header)(nil),
 		(*SnapshotPart_Node)(nil),
 		(*SnapshotPart_Pair)(nil),
@@ -6546,7 +7258,7 @@ func file_witnesslog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witnesslog_v1_log_proto_rawDesc), len(file_witnesslog_v1_log_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   63,
+			NumMessages:   71,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -51,7 +51,8 @@ func changeOf(e *witnessv1.Event) (change, bool) {
 		return change{number: e.GetSequence()}, true
 	case "CREATED":
 		return change{pair: e.GetPair()}, true
-	case "MODE_CHANGED", "POLICY_CHANGED", "PROCEDURE_STARTED", "MIRROR_REPLACED", "CONFIGURATION_SHARED", "DRILL_STARTED":
+	case "MODE_CHANGED", "POLICY_CHANGED", "PROCEDURE_STARTED", "MIRROR_REPLACED", "CONFIGURATION_SHARED", "DRILL_STARTED",
+		"REPLICA_SET", "REPLICA_REMOVED":
 		return change{e.GetPair(), e.GetRevision()}, e.GetBy() != ""
 	default:
 		return change{}, false
@@ -66,7 +67,7 @@ func causedBy(audit *witnessv1.Event) change {
 	case "CreatePair":
 		return change{pair: audit.GetPair()}
 	case "Pause", "Resume", "SetPolicy", "Switchover", "ForceFailover", "RemovePair", "ReplaceMirror", "Configure",
-		"Restart", "StartDrill":
+		"Restart", "StartDrill", "SetReplica", "RemoveReplica", "PromoteReplica":
 		if audit.GetRevision() > audit.GetBasedOn() { // else it has changed nothing
 			return change{audit.GetPair(), audit.GetBasedOn() + 1}
 		}

@@ -31,6 +31,9 @@ func RehearsalOf(d *witnessv1.ExplainDrillResponse) Rehearsal {
 			"until %s has rejoined, %s has no standby", Duration(d.GetAway().AsDuration()),
 			Duration(d.GetHome().AsDuration()), primary, mirror),
 	}
+	if d.GetPair().GetPolicy().GetStrict() {
+		r.Cost += ", and commits wait because the pair is strict"
+	}
 	if silence := d.GetSilence().AsDuration(); silence > 0 {
 		r.How = "with " + primary + "'s plug pulled"
 		r.Steps[1] = fmt.Sprintf("the agent of %s stops reporting on the pair for %s, as if the host had failed; its "+

@@ -88,7 +88,8 @@ func EventStyle(kind string) table.Style {
 	switch kind {
 	case "PROMOTED", "REINSTATED", "ADOPTED":
 		return table.Strong
-	case "EXPOSED", "WOULD_FAIL_OVER", "TARGET_AT_RISK", "MODE_CHANGED", "CHANGE_REFUSED":
+	case "EXPOSED", "WOULD_FAIL_OVER", "TARGET_AT_RISK", "MODE_CHANGED", "CHANGE_REFUSED", "SITE_DISARMED",
+		"COMMITS_SAVED":
 		return table.Warn
 	case "PROCEDURE_FAILED", drillFailed, "DUPLICATE_HOST", "BREAK_GLASS",
 		"DECISIONS_SUSPENDED", "RESTORED", "HOOK_FAILED", "TARGET_MISSED",

@@ -17,6 +17,9 @@ func (v View) Explain(e *witnessv1.ExplainPairResponse) string {
 	if len(e.GetVerdicts()) > 0 {
 		b.WriteString(v.renderVerdict(p) + "\n" + v.renderTargets(p))
 	}
+	for _, f := range Safeguards(p) {
+		b.WriteString(v.renderParagraph(f.Name+": "+f.Cells[0].Text, "  ", f.Cells[0].Style))
+	}
 	if Awaited(p) {
 		b.WriteString("\n" + v.Arrivals(p))
 	}
@@ -45,6 +48,8 @@ func Answer(q *witnessv1.Verdict) table.Cell {
 	switch {
 	case q.GetOk():
 		return table.Cell{Text: "yes", Style: table.Good}
+	case q.GetReady() && q.GetAsked() == "SITE_FAILOVER":
+		return table.Cell{Text: "yes, once the site lease expires", Style: table.Good}
 	case q.GetReady():
 		return table.Cell{Text: "yes, once the primary's leases expire", Style: table.Good}
 	case OnlyCriticalWarning(q):

@@ -6,6 +6,7 @@ package view
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -62,6 +63,10 @@ func Kind(k witnessv1.ProcedureKind) string {
 		return "removal"
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_RESTART:
 		return "restart"
+	case witnessv1.ProcedureKind_PROCEDURE_KIND_EXCHANGE:
+		return "mirror exchange"
+	case witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED_REPLICA:
+		return "forced promotion"
 	default:
 		return enumWord(k.String(), "PROCEDURE_KIND_")
 	}
@@ -74,7 +79,7 @@ func procedureTitle(q *witnessv1.Procedure) string {
 		return "procedure"
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_REMOVE:
 		return Kind(q.GetKind())
-	case witnessv1.ProcedureKind_PROCEDURE_KIND_REINSTATE:
+	case witnessv1.ProcedureKind_PROCEDURE_KIND_REINSTATE, witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED_REPLICA:
 		return Kind(q.GetKind()) + " of " + q.GetTarget()
 	default:
 		return Kind(q.GetKind()) + " to " + q.GetTarget()
@@ -119,6 +124,11 @@ func joinLimited(names []string, many int) string {
 		text += fmt.Sprintf(" and %d more", more)
 	}
 	return text
+}
+
+// joinClauses joins the texts that are not empty with semicolons.
+func joinClauses(texts ...string) string {
+	return strings.Join(slices.DeleteFunc(texts, func(text string) bool { return text == "" }), "; ")
 }
 
 // Duration formats a duration compactly, with less precision as it grows.
@@ -168,12 +178,19 @@ func (v View) formatTimeAgo(t *timestamppb.Timestamp, now *witnessv1.AsOf) strin
 	return fmt.Sprintf("%s (%s ago)", v.formatTime(t), Duration(ago))
 }
 
-// formatSize formats the distance between two replication positions in the engine's unit.
-func formatSize(n uint64, engine string) string {
-	if engine != enginePostgres {
-		return strconv.FormatUint(n, 10) + " entries"
+// formatSize formats the distance between two replication positions in the unit of a pair's engine. A MariaDB pair
+// without replicas keeps the released word for its transactions.
+func formatSize(p *witnessv1.Pair, n uint64) string {
+	switch engine := findMember(p, p.GetPrimary()).GetEngine(); {
+	case engine == enginePostgres:
+		return formatBytes(n)
+	case engine != engineMariaDB || len(p.GetReplicas()) == 0:
+		return fmt.Sprintf("%d entries", n)
+	case n == 1:
+		return "1 transaction"
+	default:
+		return fmt.Sprintf("%d transactions", n)
 	}
-	return formatBytes(n)
 }
 
 func formatBytes(n uint64) string {
@@ -188,7 +205,10 @@ func formatBytes(n uint64) string {
 	return fmt.Sprintf("%.1f %s", f, units[i])
 }
 
-const enginePostgres = "postgres"
+const (
+	enginePostgres = "postgres"
+	engineMariaDB  = "mariadb"
+)
 
 // formatPosition formats a timeline and replication position in the engine's notation.
 func formatPosition(e *witnessv1.EngineState, engine string) string {

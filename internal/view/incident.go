@@ -52,7 +52,9 @@ func incidentKind(e *witnessv1.Event) string {
 			return output.IncidentDrill
 		}
 	case "PROCEDURE_DONE", "PROCEDURE_FAILED":
-		for _, kind := range []string{output.IncidentFailover, output.IncidentForced} {
+		for _, kind := range []string{
+			output.IncidentFailover, output.IncidentForced, output.IncidentForcedPromotion, output.IncidentSiteFailover,
+		} {
 			if strings.HasPrefix(e.GetCause(), kind) && !OfDrill(e.GetProcedure()) {
 				return kind
 			}

@@ -57,7 +57,8 @@ func (v View) renderRows(pairs []*witnessv1.Pair, oneLine bool) string {
 		{Title: "MODE", Drop: 4}, {Title: "LAG", Right: true}, {Title: "AGE", Right: true, Drop: 1},
 		{Title: "NOTE", Min: 16, Good: 30},
 	}}
-	for _, p := range sortByRank(pairs) {
+	pairs = sortByRank(pairs)
+	for _, p := range pairs {
 		s := StateOf(p)
 		s.Note = table.Cut(s.Note, noteWidth)
 		t.Rows = append(t.Rows, []table.Cell{
@@ -66,6 +67,13 @@ func (v View) renderRows(pairs []*witnessv1.Pair, oneLine bool) string {
 			{Text: strconv.FormatUint(p.GetEpoch(), 10)}, {Text: leaseRequirement(p.GetRight())},
 			{Text: Mode(p.GetMode())}, {Text: Lag(p)}, {Text: oldestReportAge(p)}, {Text: s.Note},
 		})
+	}
+	if slices.ContainsFunc(pairs, func(p *witnessv1.Pair) bool { return len(p.GetReplicas()) > 0 }) {
+		const afterMirror = 5
+		t.Columns = slices.Insert(t.Columns, afterMirror, table.Column{Title: "REPLICAS", Right: true, Drop: 1})
+		for i, p := range pairs {
+			t.Rows[i] = slices.Insert(t.Rows[i], afterMirror, replicaCount(p))
+		}
 	}
 	if !oneLine {
 		t = t.Beside(v.Screen)
@@ -199,17 +207,21 @@ func isResuming(p *witnessv1.Pair, o *witnessv1.Outcome) bool {
 		primary.GetFresh() && !primary.GetReport().GetServing() && primary.GetReport().GetComplaint() == ""
 }
 
-// isAttaching reports whether a pair is only waiting for its new mirror after a change of primary.
+// isAttaching reports whether a pair is only waiting for its new mirror after a change of roles.
 func isAttaching(p *witnessv1.Pair, o *witnessv1.Outcome) bool {
+	target := p.GetPrimary()
 	switch o.GetProcedure().GetKind() {
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_SWITCHOVER, witnessv1.ProcedureKind_PROCEDURE_KIND_FAILOVER,
-		witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED:
+		witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED, witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED_REPLICA,
+		witnessv1.ProcedureKind_PROCEDURE_KIND_SITE_FAILOVER:
+	case witnessv1.ProcedureKind_PROCEDURE_KIND_EXCHANGE:
+		target = p.GetMirror()
 	default:
 		return false
 	}
 	// A slow promotion ends long after the epoch has changed.
 	young := isRecent(p.GetEpochChanged(), p.GetAsOf()) || isRecent(o.GetEnded(), p.GetAsOf())
-	if !o.GetDone() || !young || o.GetProcedure().GetTarget() != p.GetPrimary() ||
+	if !o.GetDone() || !young || o.GetProcedure().GetTarget() != target ||
 		p.GetStage() != witnessv1.Stage_STAGE_READY || p.GetMode() != witnessv1.Mode_MODE_AUTOMATIC ||
 		p.GetProcedure() != nil || p.GetFailoverReady() || !findHost(p, p.GetMirror()).GetFresh() {
 		return false
@@ -227,7 +239,8 @@ func isRecent(t *timestamppb.Timestamp, now *witnessv1.AsOf) bool {
 // the note, whose ages and lag change constantly.
 func ChangeKey(p *witnessv1.Pair) string {
 	return fmt.Sprint(StateOf(p).Word, p.GetPrimary(), p.GetMirror(), p.GetEpoch(), p.GetRight(), p.GetMode(),
-		p.GetProcedure().GetStep(), progressKey(findHost(p, p.GetMirror()).GetReport().GetEngine().GetStep()))
+		p.GetProcedure().GetStep(), progressKey(findHost(p, p.GetMirror()).GetReport().GetEngine().GetStep()),
+		replicaChangeKey(p))
 }
 
 // progressKey reduces a step such as "clone 45 % (1.2 of 2.6 GB, ...)" to its name and progress in tenths.

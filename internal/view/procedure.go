@@ -30,6 +30,7 @@ func (v View) Procedure(s *witnessv1.ProcedureState) string {
 		row("started", v.formatTimeAgo(q.GetStarted(), s.GetAsOf()))
 	}
 	row("requested by", strings.TrimSuffix(q.GetBy()+": "+q.GetReason(), ": "))
+	row("hosts off", strings.Join(q.GetHostsOff(), ", "))
 	if o := s.GetOutcome(); o != nil {
 		row("ended", v.formatTimeAgo(o.GetEnded(), s.GetAsOf()))
 		row("outcome", OutcomeText(o))
@@ -63,8 +64,14 @@ func stepMeaning(s *witnessv1.ProcedureState) string {
 	q := s.GetProcedure()
 	switch q.GetStep() {
 	case witnessv1.ProcedureStep_PROCEDURE_STEP_RELEASE:
+		if off := q.GetHostsOff(); len(off) > 0 {
+			return "waiting until no host can accept writes; taken to be off: " + strings.Join(off, ", ")
+		}
 		return fmt.Sprintf("the primary stops and releases epoch %d", q.GetEpoch())
 	case witnessv1.ProcedureStep_PROCEDURE_STEP_WITHHOLD:
+		if q.GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_SITE_FAILOVER {
+			return q.GetTarget() + " confirms that its last site lease has expired"
+		}
 		return "waiting for the primary's leases to expire"
 	case witnessv1.ProcedureStep_PROCEDURE_STEP_FENCE:
 		return "the fencing command isolates the old primary"
@@ -74,6 +81,8 @@ func stepMeaning(s *witnessv1.ProcedureState) string {
 		return q.GetTarget() + " stops managing its instance"
 	case witnessv1.ProcedureStep_PROCEDURE_STEP_RESTART:
 		return "the database of " + q.GetTarget() + " restarts"
+	case witnessv1.ProcedureStep_PROCEDURE_STEP_EXPOSE:
+		return "the primary stops relying on the old mirror"
 	default:
 		return "a step that this version of witnessctl does not know"
 	}

@@ -13,7 +13,7 @@ import (
 // Protected reports whether a pair is known to accept writes now, and to survive the loss of either host.
 func Protected(p *witnessv1.Pair) bool {
 	if next := p.GetNextFault(); next != nil {
-		return !Unserved(next)
+		return !Unserved(next) && !CommitsWait(p)
 	}
 	return p.GetFailoverReady() && Serves(p) && p.GetDrill() == nil // a node of an earlier release
 }
@@ -25,6 +25,8 @@ func Unprotected(p *witnessv1.Pair) string {
 		return ""
 	case p.GetAsOf().GetStale():
 		return "the data is stale"
+	case CommitsWait(p):
+		return waitingText
 	case !p.GetFailoverReady():
 		return Blocked(p)
 	case p.GetNextFault() == nil && Serves(p):

@@ -6,14 +6,17 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// FailoverRemedy returns how to restore automatic failover, or "" if it works or no remedy is known.
+// FailoverRemedy returns how to restore commits or automatic failover, or "" if they work or no remedy is known.
 func FailoverRemedy(p *witnessv1.Pair) string {
-	name, mirror := p.GetName(), p.GetMirror()
-	m, e := findHost(p, mirror), findHost(p, mirror).GetReport().GetEngine()
+	name, m := p.GetName(), findHost(p, p.GetMirror())
 	sole := p.GetRight() == witnessv1.Right_RIGHT_SOLE
 	switch {
+	case CommitsWait(p) && p.GetProcedure() == nil:
+		return waitingRemedy(p)
 	case p.GetFailoverReady(), p.GetAsOf().GetStale(), p.GetStage() != witnessv1.Stage_STAGE_READY:
 		return ""
+	case lostSiteRemedy(p) != "":
+		return lostSiteRemedy(p)
 	case !m.GetHeard() && !findHost(p, p.GetPrimary()).GetHeard():
 		return "" // the witness's leader has just changed
 	case p.GetProcedure() != nil:
@@ -24,6 +27,18 @@ func FailoverRemedy(p *witnessv1.Pair) string {
 		return "witnessctl pair resume " + name
 	case checkFailed(p):
 		return checkRemedy(p)
+	case mirrorRemedy(p) == "":
+		return ""
+	}
+	return joinClauses(mirrorRemedy(p), exchangeRemedy(p))
+}
+
+// mirrorRemedy returns how to make the mirror a synchronous standby again, or "" if it is one.
+func mirrorRemedy(p *witnessv1.Pair) string {
+	name, mirror := p.GetName(), p.GetMirror()
+	m, e := findHost(p, mirror), findHost(p, mirror).GetReport().GetEngine()
+	sole := p.GetRight() == witnessv1.Right_RIGHT_SOLE
+	switch {
 	case !m.GetFresh():
 		return "start " + mirror + " and its agent; if they are running, run witness-agent doctor on that host"
 	case sole && (e.GetStep() != "" || e.GetFollowing()):
@@ -46,10 +61,12 @@ func FailoverRemedy(p *witnessv1.Pair) string {
 func lostPrimaryRemedy(p *witnessv1.Pair) string {
 	primary, m := p.GetPrimary(), findHost(p, p.GetMirror())
 	switch {
+	case primaryContact(p) != "":
+		return fmt.Sprintf("repair the connection from %s to the witness: %s still reaches it", primary, primaryContact(p))
 	case !m.GetFresh():
 		return fmt.Sprintf("start %s and its agent; %s is unreachable too", primary, p.GetMirror())
-	case m.GetReport().GetHearsPartner():
-		return fmt.Sprintf("repair the connection from %s to the witness: %s still reaches it", primary, p.GetMirror())
+	case betterReplicaRemedy(p) != "":
+		return betterReplicaRemedy(p)
 	}
 	return fmt.Sprintf("bring %s back; or, if it is off and the commits that %s lacks may be lost: witnessctl pair "+
 		"failover %s --force --epoch %d --accept-loss --host-off %s", primary, p.GetMirror(), p.GetName(), p.GetEpoch(),

@@ -133,8 +133,13 @@ func (v View) renderOutages(list []output.Incident) string {
 			result.Style = table.Bad
 		}
 		lost := ms(i.LossMs, i.LossMore)
-		if i.Kind == output.IncidentBreakGlass {
+		switch {
+		case i.Kind == output.IncidentBreakGlass, i.Kind == output.IncidentForcedPromotion && i.LossMs == 0:
 			lost.Text = "not known"
+		case i.Kind == output.IncidentForcedPromotion:
+			lost.Text = "at least " + lost.Text
+		case i.Kind == output.IncidentSiteFailover && i.Measured:
+			lost.Text = "at most " + lost.Text
 		}
 		if total += i.OutageMs; !i.Measured || i.OutageMore {
 			least = "at least "

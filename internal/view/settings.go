@@ -16,13 +16,19 @@ func (v View) Shared(p *witnessv1.Pair) string {
 		b.WriteString(v.Screen.Paint(table.Wrap(table.Clean(text), v.Screen.Width, "  "), style) + "\n")
 	}
 	list := sharedSettings(p)
-	add("for both hosts of "+p.GetName()+": "+orNothing(list), table.Plain)
-	for _, h := range p.GetHosts() {
-		c := appliedCell(p, h)
-		add(h.GetHost()+": "+c.Text, c.Style)
-		if waits := pendingRestartCell(p, h).Text; waits != "" {
-			add(h.GetHost()+": restart pending for "+waits+"; see witnessctl pair restart", table.Warn)
+	add("for "+bothOrAll(p)+" hosts of "+p.GetName()+": "+orNothing(list), table.Plain)
+	for _, h := range AllHosts(p) {
+		name, c := h.GetHost(), appliedCell(p, h)
+		if FindReplica(p, name) != nil {
+			name = "replica " + name
 		}
+		add(name+": "+c.Text, c.Style)
+		if waits := pendingRestartCell(p, h).Text; waits != "" {
+			add(name+": restart pending for "+waits+"; see witnessctl pair restart", table.Warn)
+		}
+	}
+	if CommitsWait(p) {
+		add(waitingText, table.Bad)
 	}
 	return b.String()
 }

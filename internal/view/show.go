@@ -21,10 +21,11 @@ func (v View) Show(p *witnessv1.Pair) string {
 		taken := utf8.RuneCountInString(p.GetName() + "  " + s.Word)
 		b.WriteString(table.Behind(taken, ": "+s.Note, v.Screen.Width))
 	}
-	b.WriteString("\n" + v.renderFacts(v.Record(p)) + "\n")
+	b.WriteString("\n" + v.renderFacts(append(v.Record(p), Safeguards(p)...)) + "\n")
 	if len(p.GetHosts()) > 0 {
 		b.WriteString(v.renderHosts(p) + "\n")
 	}
+	b.WriteString(v.renderReplicas(p))
 	if text := v.Remedies(p); text != "" {
 		b.WriteString(text + "\n")
 	}
@@ -69,6 +70,9 @@ func (v View) Record(p *witnessv1.Pair) []Fact {
 	}
 	row("primary", describeMember(p, p.GetPrimary()))
 	row("mirror", describeMember(p, p.GetMirror()))
+	for _, c := range p.GetReplicas() {
+		row("replica", describeMember(p, ReplicaHost(c)))
+	}
 	epoch := "none yet"
 	if p.GetEpoch() > 0 {
 		epoch = fmt.Sprintf("%d since %s", p.GetEpoch(), v.formatTimeAgo(p.GetEpochChanged(), now))
@@ -77,6 +81,8 @@ func (v View) Record(p *witnessv1.Pair) []Fact {
 	right := leaseRequirement(p.GetRight()) + " (" + Right(p.GetRight()) + ")"
 	switch {
 	case p.GetStage() != witnessv1.Stage_STAGE_READY:
+	case p.GetRight() == witnessv1.Right_RIGHT_SOLE && p.GetPolicy().GetStrict():
+		right += ": the mirror is never promoted automatically"
 	case p.GetRight() == witnessv1.Right_RIGHT_SOLE:
 		right += ": " + p.GetPrimary() + " runs standalone, and the mirror is never promoted automatically"
 	case !now.GetStale():
@@ -140,6 +146,7 @@ func policyText(p *witnessv1.Pair) string {
 	text := fmt.Sprintf("%s: heartbeat %s, lease %s, guard %s, mirror timeout %s, release timeout %s, promote timeout %s",
 		q.GetProfile(), formatSetting(q.GetHeartbeat()), formatSetting(q.GetLease()), formatSetting(q.GetGuard()),
 		formatSetting(q.GetMirrorTimeout()), formatSetting(q.GetReleaseTimeout()), formatSetting(q.GetPromoteTimeout()))
+	text += safeguardSettings(p)
 	if q.GetDrills() != nil {
 		text += ", drilled " + Window(q.GetDrills())
 	}

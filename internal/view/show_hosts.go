@@ -162,6 +162,9 @@ func servingCell(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	if is != (h.GetHost() == p.GetPrimary()) {
 		c.Style = table.Warn
 	}
+	if h.GetReport().GetCommitsWait() {
+		c = table.Cell{Text: "no: commits wait", Style: table.Bad}
+	}
 	if !h.GetFresh() { // Any lease may have expired since, and the database's state is unknown.
 		c = table.Cell{Text: "unknown (was: " + c.Text + ")", Style: table.Warn}
 	}
@@ -201,6 +204,8 @@ func commitsCell(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	switch {
 	case h.GetHost() != p.GetPrimary():
 		return table.Cell{}
+	case h.GetReport().GetCommitsWait():
+		return table.Cell{Text: "waiting for a mirror", Style: table.Bad}
 	case e.GetCommits() == commitsHeld:
 		return table.Cell{Text: commitMode(e)}
 	case e.GetMirrorAttached():

@@ -34,7 +34,7 @@ type State struct {
 func StateOf(p *witnessv1.Pair) State {
 	s := stateOf(p)
 	// A copy of a host is named in every state, and first, because lists cut long notes.
-	for _, h := range p.GetHosts() {
+	for _, h := range AllHosts(p) {
 		if note := duplicateNote(h); note != "" && !describesDuplicate(s.Note, h) {
 			s.Level, s.Note = min(s.Level, Attention), strings.TrimSuffix(h.GetHost()+": "+note+"; "+s.Note, "; ")
 		}
@@ -70,7 +70,8 @@ func stateOf(p *witnessv1.Pair) State {
 		return State{"forming", Attention,
 			cmp.Or(firstHostError(p), silent, p.GetFailoverBlocked().GetDetail(), "waiting for both agents")}
 	case witnessv1.Stage_STAGE_RESTORED:
-		return State{"restored", Problem, cmp.Or(firstOverdueHost(p), "waiting for the epoch files of both agents")}
+		return State{"restored", Problem,
+			cmp.Or(firstOverdueHost(p), "waiting for the epoch files of "+bothOrAll(p)+" agents")}
 	case witnessv1.Stage_STAGE_REMOVED:
 		return State{"removed", Attention, p.GetLast().GetDetail()}
 	default:
@@ -105,10 +106,15 @@ func watchedState(p *witnessv1.Pair) (State, bool) {
 // outageState returns a state and true unless the recorded primary is the only host that accepts writes. A running
 // procedure explains a missing primary, but not a second one.
 func outageState(p *witnessv1.Pair) (State, bool) {
-	primary, mirror := findHost(p, p.GetPrimary()), findHost(p, p.GetMirror())
+	primary := findHost(p, p.GetPrimary())
+	for _, h := range AllHosts(p) {
+		if h != primary && primary.GetReport().GetServing() && standbyAcceptsWrites(p, h) {
+			return State{"TWO PRIMARIES", Split, h.GetHost() + " also reports that it accepts writes"}, true
+		}
+	}
 	switch {
-	case primary.GetReport().GetServing() && mirrorAcceptsWrites(p, mirror):
-		return State{"TWO PRIMARIES", Split, mirror.GetHost() + " also reports that it accepts writes"}, true
+	case CommitsWait(p):
+		return waitingState(p), true
 	case p.GetProcedure() != nil:
 		return State{}, false
 	case !primary.GetFresh():
@@ -125,14 +131,14 @@ func outageState(p *witnessv1.Pair) (State, bool) {
 	}
 }
 
-// mirrorAcceptsWrites considers only a report from the current epoch. An older one may be from the time when that host
+// standbyAcceptsWrites considers only a report from the current epoch. An older one may be from the time when that host
 // was primary.
-func mirrorAcceptsWrites(p *witnessv1.Pair, mirror *witnessv1.HostState) bool {
-	if !mirror.GetFresh() || !mirror.GetReport().GetServing() || p.GetEpochChanged() == nil {
+func standbyAcceptsWrites(p *witnessv1.Pair, h *witnessv1.HostState) bool {
+	if !h.GetFresh() || !h.GetReport().GetServing() || p.GetEpochChanged() == nil {
 		return false
 	}
 	epochAge := p.GetAsOf().GetAt().AsTime().Sub(p.GetEpochChanged().AsTime())
-	return mirror.GetAge().AsDuration() < epochAge-time.Second
+	return h.GetAge().AsDuration() < epochAge-time.Second
 }
 
 // recordedState derives the state from the record and, for an armed pair, from its blockers and warnings.
@@ -146,7 +152,7 @@ func recordedState(p *witnessv1.Pair) State {
 	case p.GetMode() == witnessv1.Mode_MODE_MANUAL:
 		return State{"paused", Attention, pausedBy(p)}
 	case p.GetRight() != witnessv1.Right_RIGHT_LEASED:
-		return State{"exposed", Problem, cmp.Or(plannedExposure(p), exposureCause(p))}
+		return State{"exposed", Problem, joinClauses(cmp.Or(plannedExposure(p), exposureCause(p)), spareCountdown(p))}
 	case !stale && !p.GetFailoverReady():
 		return State{"not ready", Problem, Blocked(p)}
 	case !stale && Critical(p) != "":
@@ -159,6 +165,8 @@ func recordedState(p *witnessv1.Pair) State {
 		return State{"armed", Attention, worstWarning(p)}
 	case drainNote(p) != "":
 		return State{"armed", Attention, drainNote(p)}
+	case !stale && replicaTrouble(p) != "":
+		return State{"armed", Attention, replicaTrouble(p)}
 	case sharedPlaceNote(p) != "":
 		return State{"armed", Attention, sharedPlaceNote(p)}
 	default:
@@ -180,6 +188,10 @@ func procedureState(k witnessv1.ProcedureKind) string {
 		return "removing"
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_RESTART:
 		return "restarting"
+	case witnessv1.ProcedureKind_PROCEDURE_KIND_EXCHANGE:
+		return "replacing mirror"
+	case witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED_REPLICA, witnessv1.ProcedureKind_PROCEDURE_KIND_SITE_FAILOVER:
+		return Kind(k)
 	default:
 		return "changing"
 	}
@@ -200,7 +212,7 @@ func findHost(p *witnessv1.Pair, name string) *witnessv1.HostState {
 			return h
 		}
 	}
-	return nil
+	return FindReplica(p, name).GetHost()
 }
 
 func findMember(p *witnessv1.Pair, name string) *witnessv1.Member {
@@ -209,7 +221,15 @@ func findMember(p *witnessv1.Pair, name string) *witnessv1.Member {
 			return m
 		}
 	}
-	return nil
+	return FindReplica(p, name).GetReplica().GetMember()
+}
+
+// bothOrAll returns the word for every host of a pair.
+func bothOrAll(p *witnessv1.Pair) string {
+	if len(p.GetReplicas()) > 0 {
+		return "all"
+	}
+	return "both"
 }
 
 // firstHostError returns the first error that a host reports, or "".
@@ -223,7 +243,7 @@ func firstHostError(p *witnessv1.Pair) string {
 }
 
 func firstOverdueHost(p *witnessv1.Pair) string {
-	for _, h := range p.GetHosts() {
+	for _, h := range AllHosts(p) {
 		if !h.GetFresh() {
 			return overdueText(h, h.GetHost())
 		}
@@ -231,8 +251,11 @@ func firstOverdueHost(p *witnessv1.Pair) string {
 	return ""
 }
 
-// blockedSuffix returns a clause that explains what blocks a failover, or "".
+// blockedSuffix returns a clause that explains what blocks a failover or replaces it, or "".
 func blockedSuffix(p *witnessv1.Pair) string {
+	if p.GetSiteFailoverReady() && !findHost(p, p.GetMirror()).GetFresh() {
+		return "; " + p.GetSiteStandby() + " takes over if the site lease expires"
+	}
 	if p.GetFailoverReady() || p.GetFailoverBlocked() == nil || checkFailed(p) {
 		return ""
 	}
@@ -247,13 +270,17 @@ func Blocked(p *witnessv1.Pair) string {
 	if b.GetReason() == reasonNotAutomatic && p.GetMode() == witnessv1.Mode_MODE_MANUAL {
 		return "the pair is paused" // older nodes word this differently
 	}
+	return blockedText(b)
+}
+
+func blockedText(b *witnessv1.Precondition) string {
 	return cmp.Or(b.GetDetail(), b.GetReason(), "the witness gives no reason")
 }
 
-// Serves reports whether the recorded primary accepts writes.
+// Serves reports whether the recorded primary accepts writes and commits them.
 func Serves(p *witnessv1.Pair) bool {
 	h := findHost(p, p.GetPrimary())
-	return h.GetFresh() && h.GetReport().GetServing() && h.GetReport().GetEpoch() == p.GetEpoch()
+	return h.GetFresh() && h.GetReport().GetServing() && h.GetReport().GetEpoch() == p.GetEpoch() && !CommitsWait(p)
 }
 
 // checkFailed reports whether only a readiness check has failed. A failover would still be attempted.
@@ -299,12 +326,12 @@ func Lag(p *witnessv1.Pair) string {
 		return "?"
 	case !e.GetMirrorAttached():
 		return "detached"
-	case e.GetCommits() == commitsHeld:
+	case e.GetCommits() == commitsHeld && !CommitsWait(p):
 		return "synced"
 	case e.GetPosition() <= e.GetMirrorFlushed():
 		return "caught up"
 	default:
-		return formatSize(e.GetPosition()-e.GetMirrorFlushed(), findMember(p, p.GetPrimary()).GetEngine())
+		return formatSize(p, e.GetPosition()-e.GetMirrorFlushed())
 	}
 }
 
@@ -337,5 +364,5 @@ func Loss(p *witnessv1.Pair) string {
 	e, m := h.GetReport().GetEngine(), findHost(p, p.GetMirror()).GetReport().GetEngine()
 	behind := max(e.GetPosition(), m.GetPosition()) - m.GetPosition()
 	return text + fmt.Sprintf("%s when %s last reported %s ago, plus any later commits",
-		formatSize(behind, findMember(p, p.GetPrimary()).GetEngine()), p.GetPrimary(), Duration(h.GetAge().AsDuration()))
+		formatSize(p, behind), p.GetPrimary(), Duration(h.GetAge().AsDuration()))
 }

@@ -29,6 +29,7 @@ func (v View) Summary(p *witnessv1.Pair) string {
 		text += table.Behind(len(p.GetName()+"  "+s.Word), ": "+s.Note, v.Screen.Width)
 	}
 	text += "\n" + v.renderFacts(v.summaryFacts(p, s)) + v.renderConnectionString(ConnectionString(p)) + "\n"
+	text += v.renderReplicas(p)
 	if warnings := v.renderTopWarnings(p); warnings != "" {
 		text += warnings + "\n"
 	}
@@ -53,6 +54,7 @@ func (v View) summaryFacts(p *witnessv1.Pair, s State) []Fact {
 	rows.addCell("failover", failoverStatus(p))
 	rows.addText("what to do", FailoverRemedy(p))
 	rows.addCell("replication", Replication(p))
+	rows = append(rows, Safeguards(p)...)
 	if p.GetPolicy().GetRto() != nil && p.GetEstimate() != nil {
 		if p.GetFailoverReady() {
 			rows.addText("RTO", rtoText(p))
@@ -76,6 +78,9 @@ func (v View) summaryFacts(p *witnessv1.Pair, s State) []Fact {
 	}
 	for _, h := range p.GetHosts() {
 		rows.addHostNotes(p, h, s.Note+FailoverRemedy(p))
+	}
+	for _, c := range p.GetReplicas() {
+		rows.addHostNotes(p, c.GetHost(), c.GetHost().GetReport().GetComplaint()) // its own row has the error
 	}
 	rows.addText("connect", connectHint(p))
 	return rows
@@ -119,6 +124,8 @@ func memberStatus(p *witnessv1.Pair, name string) table.Cell {
 		state, style = "reports the role "+cmp.Or(e.GetRole(), "none"), table.Plain
 	case primary && Serves(p):
 		state, style = "accepts writes", table.Plain
+	case primary && CommitsWait(p):
+		state = "commits wait"
 	case primary:
 		state = "accepts no writes"
 	case h.GetReport().GetServing():
@@ -128,6 +135,9 @@ func memberStatus(p *witnessv1.Pair, name string) table.Cell {
 	}
 	if e.GetTimeline() > 0 {
 		state += ", " + formatPosition(e, findMember(p, name).GetEngine())
+	}
+	if site := siteOf(p, name); site != "" && len(p.GetReplicas()) > 0 {
+		name += " (" + site + ")"
 	}
 	return table.Cell{Text: name + ", " + state, Style: style}
 }
@@ -157,7 +167,7 @@ func Replication(p *witnessv1.Pair) table.Cell {
 		return table.Cell{Text: "lag unknown: no current data from the primary", Style: table.Warn}
 	}
 	distance := func(from, to uint64) string {
-		return formatSize(max(from, to)-from, findMember(p, p.GetPrimary()).GetEngine())
+		return formatSize(p, max(from, to)-from)
 	}
 	synchronous := e.GetMirrorAttached() && e.GetCommits() == commitsHeld && p.GetRight() == witnessv1.Right_RIGHT_LEASED
 	hasPosition := e.GetMirrorAttached() && e.GetMirrorFlushed() > 0
@@ -201,11 +211,15 @@ func softwareText(p *witnessv1.Pair) string {
 		versions(primary.GetAgent().GetVersion(), mirror.GetAgent().GetVersion()))
 }
 
-// ConnectionString returns the libpq connection string of a PostgreSQL pair. It returns "" for other engines, if an
-// address is unknown, or if clients must use the gates, whose ports the API does not carry.
+// ConnectionString returns the libpq connection string of a PostgreSQL pair, with every host that can become its
+// primary. It returns "" for other engines, if the address of the primary or the mirror is unknown, or if clients must
+// use the gates, whose ports the API does not carry.
 func ConnectionString(p *witnessv1.Pair) string {
 	var hosts, ports []string
-	for _, m := range p.GetMembers() {
+	for _, m := range AllMembers(p) {
+		if c := FindReplica(p, m.GetHost()); c != nil && (isDelayed(c) || m.GetServiceAddress() == "") {
+			continue
+		}
 		host, port, err := net.SplitHostPort(m.GetServiceAddress())
 		if err != nil || m.GetEngine() != enginePostgres {
 			return ""
@@ -216,7 +230,10 @@ func ConnectionString(p *witnessv1.Pair) string {
 		return ""
 	}
 	text := "host=" + strings.Join(hosts, ",")
-	if list := strings.Join(slices.Compact(ports), ","); list != "5432" {
+	if slices.Min(ports) == slices.Max(ports) { // libpq takes one port, or one for each host
+		ports = ports[:1]
+	}
+	if list := strings.Join(ports, ","); list != "5432" {
 		text += " port=" + list
 	}
 	return text + " " + libpqOptions
@@ -241,8 +258,8 @@ func (v View) renderConnectionString(text string) string {
 }
 
 func requiresGate(p *witnessv1.Pair) bool {
-	return slices.ContainsFunc(p.GetHosts(), func(h *witnessv1.HostState) bool {
-		return h.GetReport().GetFenceLevel() == "gate"
+	return slices.ContainsFunc(AllHosts(p), func(h *witnessv1.HostState) bool {
+		return h.GetReport().GetFenceLevel() == "gate" && !isDelayed(FindReplica(p, h.GetHost()))
 	})
 }
 

@@ -56,19 +56,27 @@ func (v View) renderTargets(p *witnessv1.Pair) string {
 	return v.renderParagraph("RTO "+rtoText(p), "", table.Plain) + v.renderParagraph("RPO "+rpoText(p), "", table.Plain)
 }
 
+// CostTitle names a change of primary and its target.
+func CostTitle(c *witnessv1.Cost) string {
+	return procedureTitle(&witnessv1.Procedure{Kind: c.GetKind(), Target: c.GetTo()})
+}
+
 // lastOutageText describes the last change of primary or outage, and its impact.
 func (v View) lastOutageText(p *witnessv1.Pair) string {
 	c := p.GetCost()
-	what := Kind(c.GetKind()) + " to " + c.GetTo()
+	what := CostTitle(c)
 	if c.GetProcedure() == "" {
 		what = "outage of " + c.GetTo() + " without a failover"
 	}
 	return what + " " + v.formatTimeAgo(c.GetAt(), p.GetAsOf()) + ": " + Impact(p)
 }
 
-func lossText(c *witnessv1.Cost, engine string) string {
+func lossText(p *witnessv1.Pair) string {
+	c := p.GetCost()
 	text := "at most " + Duration(c.GetLoss().AsDuration()) + " of commits lost"
 	switch {
+	case PromotesReplica(c.GetKind()):
+		return promotionLoss(p)
 	case c.GetLoss().AsDuration() == 0 && !c.GetLossMore():
 		return "nothing lost"
 	case c.GetLoss().AsDuration() == 0:
@@ -77,7 +85,7 @@ func lossText(c *witnessv1.Cost, engine string) string {
 		text = "more than " + Duration(c.GetLoss().AsDuration()) + " of commits lost"
 	}
 	if c.GetLog() > 0 {
-		text += " (" + formatSize(c.GetLog(), engine) + " not replicated)"
+		text += " (" + formatSize(p, c.GetLog()) + " not replicated)"
 	}
 	return text
 }
@@ -92,5 +100,5 @@ func Impact(p *witnessv1.Pair) string {
 	if !c.GetServed() {
 		text += " before it, and " + c.GetTo() + " accepts no writes yet"
 	}
-	return text + ", " + lossText(c, findMember(p, c.GetTo()).GetEngine())
+	return text + ", " + lossText(p)
 }

@@ -44,7 +44,8 @@ func TestLost(t *testing.T) {
 		"at most 40s of commits lost":        {Loss: durationpb.New(40 * time.Second)},
 		"more than 40s of commits lost (5 k": {Loss: durationpb.New(40 * time.Second), LossMore: true, Log: 5000},
 	} {
-		if got := lossText(c, enginePostgres); !strings.HasPrefix(strings.ReplaceAll(got, "4.9 k", "5 k"), want) {
+		p := &witnessv1.Pair{Cost: c, Primary: "db1", Members: []*witnessv1.Member{{Host: "db1", Engine: enginePostgres}}}
+		if got := lossText(p); !strings.HasPrefix(strings.ReplaceAll(got, "4.9 k", "5 k"), want) {
 			t.Errorf("%v: got %q, want %q", c, got, want)
 		}
 	}

@@ -45,7 +45,7 @@ func (m Remark) Style() table.Style {
 // Remarks formats the warnings of the reachable hosts, most severe first.
 func Remarks(p *witnessv1.Pair) []Remark {
 	var list []Remark
-	for _, w := range currentWarnings(p) {
+	for _, w := range currentWarnings(AllHosts(p)) {
 		what := w.GetText()
 		if w.GetRemedy() != "" {
 			what += "; " + w.GetRemedy()
@@ -66,9 +66,9 @@ func Remarks(p *witnessv1.Pair) []Remark {
 }
 
 // currentWarnings returns the warnings of the reachable hosts, most severe first.
-func currentWarnings(p *witnessv1.Pair) []*witnessv1.Warning {
+func currentWarnings(hosts []*witnessv1.HostState) []*witnessv1.Warning {
 	var list []*witnessv1.Warning
-	for _, h := range p.GetHosts() {
+	for _, h := range hosts {
 		if h.GetFresh() {
 			list = append(list, HostWarnings(h)...)
 		}
@@ -88,17 +88,19 @@ func HostWarnings(h *witnessv1.HostState) []*witnessv1.Warning {
 	}}
 }
 
-// Critical is the first critical warning of a pair with its host's name; "" if it has none.
+// Critical is the first critical warning of primary or mirror with the host's name, or "". A replica's does not
+// endanger a failover.
 func Critical(p *witnessv1.Pair) string {
-	if list := currentWarnings(p); len(list) > 0 && list[0].GetSeverity() == witnessv1.Severity_SEVERITY_CRITICAL {
+	list := currentWarnings(p.GetHosts())
+	if len(list) > 0 && list[0].GetSeverity() == witnessv1.Severity_SEVERITY_CRITICAL {
 		return worstWarning(p)
 	}
 	return ""
 }
 
-// worstWarning returns a pair's most severe warning with its host's name, or "".
+// worstWarning returns the most severe warning of primary or mirror with the host's name, or "".
 func worstWarning(p *witnessv1.Pair) string {
-	if list := currentWarnings(p); len(list) > 0 {
+	if list := currentWarnings(p.GetHosts()); len(list) > 0 {
 		return list[0].GetHost() + ": " + list[0].GetText()
 	}
 	return ""

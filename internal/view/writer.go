@@ -19,6 +19,8 @@ func Writer(p *witnessv1.Pair) table.Cell {
 			Text:  "unknown: " + overdueText(h, name) + ", and stops accepting writes when its lease expires",
 			Style: table.Bad,
 		}
+	case CommitsWait(p):
+		return table.Cell{Text: "none: " + name + " is primary, but " + waitingText, Style: table.Bad}
 	case !h.GetReport().GetServing():
 		return table.Cell{Text: "none: " + name + " is primary, but accepts no writes", Style: table.Bad}
 	case sole:

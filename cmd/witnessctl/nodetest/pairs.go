@@ -96,6 +96,12 @@ func Silent(host string, age time.Duration) func(*witnessv1.Pair) {
 				h.Fresh, h.Age, h.Agent = false, durationpb.New(age), nil
 			}
 		}
+		for _, c := range p.GetReplicas() {
+			if h := c.GetHost(); h.GetHost() == host {
+				h.Fresh, h.Age, h.Agent = false, durationpb.New(age), nil
+				stopReplica(p, c, "HOST_SILENT", host+" has not reported for "+age.String())
+			}
+		}
 	}
 }
 
@@ -156,5 +162,9 @@ func Procedure(kind witnessv1.ProcedureKind, step witnessv1.ProcedureStep) *witn
 // Recorded reduces a pair to the replicated record, as in a stale read.
 func Recorded(p *witnessv1.Pair) {
 	p.Hosts, p.FailoverReady, p.FailoverBlocked, p.LeaseLeft, p.AsOf = nil, false, nil, nil, Stale()
-	p.Estimate = nil
+	p.Estimate, p.NextSpare, p.SpareIn, p.CommitsWait = nil, "", nil, false
+	p.SiteFailoverReady, p.SiteFailoverBlocked = false, nil
+	for i, c := range p.GetReplicas() {
+		p.Replicas[i] = &witnessv1.ReplicaState{Replica: c.GetReplica()}
+	}
 }

@@ -46,6 +46,10 @@ const (
 	IncidentDrill    = "drill"  // a failover that a drill has caused
 	// IncidentBreakGlass has no figures: it happened while the witness was unreachable.
 	IncidentBreakGlass = "break glass"
+	// IncidentForcedPromotion is the promotion of a replica by an operator. Its loss is a lower bound.
+	IncidentForcedPromotion = "forced promotion"
+	// IncidentSiteFailover is the automatic promotion of a replica. Its loss is an upper bound.
+	IncidentSiteFailover = "site failover"
 )
 
 // Incident is a failover, or an outage without one, as the event at its end records it.

@@ -1,0 +1,115 @@
+package view
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/internal/view/table"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// PromotesReplica reports whether a kind of procedure makes a replica the primary, and so may lose commits.
+func PromotesReplica(k witnessv1.ProcedureKind) bool {
+	return k == witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED_REPLICA ||
+		k == witnessv1.ProcedureKind_PROCEDURE_KIND_SITE_FAILOVER
+}
+
+// Promotion shows what the forced promotion of a replica would do and lose.
+func (v View) Promotion(a *witnessv1.ExplainPromotionResponse, target string) string {
+	p := a.GetPair()
+	var rows factList
+	rows.addCell("data loss", table.Cell{Text: expectedLoss(a, target), Style: table.Bad})
+	if a.GetFurther() != "" {
+		rows.addCell("better choice", table.Cell{Style: table.Warn,
+			Text: fmt.Sprintf("%[1]s has commits that %[2]s lacks: consider --to %[1]s", a.GetFurther(), target)})
+	}
+	mirror := table.Cell{Text: a.GetMirror()}
+	if !findHost(p, a.GetMirror()).GetFresh() {
+		effect := "there is no automatic failover"
+		if p.GetPolicy().GetStrict() {
+			effect = waitingText
+		}
+		mirror = table.Cell{Text: a.GetMirror() + ", which is unreachable; until it returns, " + effect, Style: table.Warn}
+	}
+	rows.addCell("new mirror", mirror)
+	if hosts := a.GetUnreachable(); len(hosts) > 0 {
+		rows.addText("must be off", strings.Join(hosts, " and ")+"; a host that still reaches clients causes split brain")
+	}
+	return v.renderParagraph("if "+target+" became the primary of "+p.GetName()+" now:", "", table.Plain) +
+		v.renderFacts(rows)
+}
+
+// PromotionPlan shows the dry run of a promotion, with the command that starts it or the reason against it.
+func (v View) PromotionPlan(a *witnessv1.ExplainPromotionResponse, target string) string {
+	p := a.GetPair()
+	text := v.renderHeader(p.GetAsOf()) + "\n\n" + v.renderTitle(p, StateOf(p)) + "\n" + v.Promotion(a, target) +
+		v.Beforehand(p, target) + "\n"
+	if b := a.GetBlocked(); b != nil {
+		text += v.renderParagraph("it would be refused: "+b.GetDetail()+" ("+b.GetReason()+")", "  ", table.Bad)
+		if Serves(p) && FindReplica(p, target).GetUsable() {
+			text += "to move the primary without loss:\n" +
+				commandLine("witnessctl pair switchover "+p.GetName()+" --to "+target)
+		}
+		return text
+	}
+	command := fmt.Sprintf("witnessctl pair failover %s --to %s --force --epoch %d --accept-loss", p.GetName(), target,
+		p.GetEpoch())
+	return text + v.renderParagraph("this was a dry run; to promote "+target+":", "", table.Plain) +
+		commandLine(strings.Join(append([]string{command}, a.GetUnreachable()...), " --host-off "))
+}
+
+// expectedLoss gives the bounds of a promotion's loss. The lower one rests on the primary's last known position, so
+// zero never means that nothing is lost.
+func expectedLoss(a *witnessv1.ExplainPromotionResponse, target string) string {
+	p := a.GetPair()
+	text := leastLoss(p, a.GetLoss().AsDuration(), a.GetLog())
+	if text == "" {
+		text = "unknown: " + target + " may lack what "
+	} else {
+		text += ", plus what "
+	}
+	text += p.GetPrimary() + " committed after its last known position"
+	if limit := a.GetLossLimit(); limit.AsDuration() > 0 {
+		text += "; at most " + formatSetting(limit) + " of commits in all"
+	}
+	return text
+}
+
+// leastLoss formats a lower bound in time and size, or returns "" if both are zero. It never rounds the time up.
+func leastLoss(p *witnessv1.Pair, span time.Duration, size uint64) string {
+	switch span = span.Truncate(time.Millisecond); {
+	case span > 0 && size > 0:
+		return fmt.Sprintf("at least %v of commits (%s)", span, formatSize(p, size))
+	case span > 0:
+		return fmt.Sprintf("at least %v of commits", span)
+	case size > 0:
+		return "at least " + formatSize(p, size)
+	}
+	return ""
+}
+
+// promotionLoss is lossText for the promotion of a replica, whose size is always a lower bound.
+func promotionLoss(p *witnessv1.Pair) string {
+	c := p.GetCost()
+	if c.GetLossMore() {
+		return cmp.Or(leastLoss(p, c.GetLoss().AsDuration(), c.GetLog()), "an unknown number of commits") + " lost"
+	}
+	text := "at most " + c.GetLoss().AsDuration().String() + " of commits lost"
+	if c.GetLog() > 0 {
+		text += " (" + leastLoss(p, 0, c.GetLog()) + ")"
+	}
+	return text
+}
+
+// PromotionResult states what a procedure has lost by promoting a replica, and where the exact figure will appear.
+// It returns "" unless that promotion is the pair's last change of primary.
+func (v View) PromotionResult(p *witnessv1.Pair, procedure string) string {
+	if c := p.GetCost(); c.GetProcedure() != procedure || !PromotesReplica(c.GetKind()) {
+		return ""
+	}
+	return v.renderParagraph("impact: "+Impact(p), "  ", table.Warn) +
+		v.renderParagraph("when the old primary rejoins, it saves the lost commits, and the event COMMITS_SAVED gives the "+
+			"exact figure:", "  ", table.Plain) + commandLine("witnessctl events --pair "+p.GetName())
+}

@@ -1,0 +1,157 @@
+package view
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/witnessd/witnessd/internal/view/table"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// defaultSpareDelay is what a zero Policy.spare_after stands for.
+const defaultSpareDelay = 5 * time.Minute
+
+const waitingText = "commits wait for a mirror, because the pair is strict"
+
+// CommitsWait reports whether a strict pair's primary is known to complete no commit, because it has no mirror.
+func CommitsWait(p *witnessv1.Pair) bool {
+	return p.GetCommitsWait() && findHost(p, p.GetPrimary()).GetFresh()
+}
+
+// waitingState is the state of a pair whose commits wait.
+func waitingState(p *witnessv1.Pair) State {
+	cause := joinClauses(exposureCause(p), spareCountdown(p))
+	if q := p.GetProcedure(); q != nil {
+		cause = stepText(q)
+	}
+	return State{"commits wait", Outage, "the pair is strict and has no synchronous standby: " + cause}
+}
+
+// spareDelay returns how long the mirror may be gone before a spare replaces it; negative: forever.
+func spareDelay(p *witnessv1.Pair) time.Duration {
+	return cmp.Or(p.GetPolicy().GetSpareAfter().AsDuration(), defaultSpareDelay)
+}
+
+func siteLimit(p *witnessv1.Pair) time.Duration { return p.GetPolicy().GetSiteFailover().AsDuration() }
+
+// Safeguards returns a row for each of strict commits, spares and site failover, if the pair has a use for it.
+func Safeguards(p *witnessv1.Pair) []Fact {
+	var rows factList
+	rows.addCell("strict", strictStatus(p))
+	rows.addCell("spare", spareStatus(p))
+	rows.addCell("site failover", siteStatus(p))
+	return rows
+}
+
+func strictStatus(p *witnessv1.Pair) table.Cell {
+	switch {
+	case CommitsWait(p):
+		return table.Cell{Text: "COMMITS WAIT until a mirror acknowledges them", Style: table.Bad}
+	case p.GetPolicy().GetStrict():
+		return table.Cell{Text: "on: writes would stop without a mirror"}
+	}
+	return table.Cell{}
+}
+
+func spareStatus(p *witnessv1.Pair) table.Cell {
+	switch {
+	case !slices.ContainsFunc(p.GetReplicas(), isSpare):
+		return table.Cell{}
+	case spareDelay(p) < 0:
+		return table.Cell{Text: "off: only an operator replaces the mirror"}
+	case p.GetAsOf().GetStale():
+		return table.Cell{Text: "unknown: the data is stale", Style: table.Warn}
+	case p.GetMode() != witnessv1.Mode_MODE_AUTOMATIC:
+		return table.Cell{Text: "not used while automatic failover is off", Style: table.Warn}
+	case spareCountdown(p) != "":
+		return table.Cell{Text: spareCountdown(p), Style: table.Warn}
+	case p.GetNextSpare() != "":
+		return table.Cell{Style: table.Good,
+			Text: fmt.Sprintf("ready: %s would replace a lost mirror after %v", p.GetNextSpare(), spareDelay(p))}
+	}
+	for _, c := range p.GetReplicas() {
+		if isSpare(c) && !isRemote(p, c) {
+			return table.Cell{Text: "NOT ready: " + blockedText(c.GetBlocked()), Style: table.Warn}
+		}
+	}
+	return table.Cell{Text: "none in the site of the primary or the mirror"}
+}
+
+// spareCountdown says when a spare replaces a mirror that does not replicate, or returns "" if none will.
+func spareCountdown(p *witnessv1.Pair) string {
+	switch left := p.GetSpareIn().AsDuration(); {
+	case p.GetNextSpare() == "" || p.GetSpareIn() == nil:
+		return ""
+	case left <= 0:
+		return p.GetNextSpare() + " is due to become the mirror"
+	default:
+		return p.GetNextSpare() + " becomes the mirror in " + Duration(left)
+	}
+}
+
+// isRemote reports whether a replica is in another site than both primary and mirror.
+func isRemote(p *witnessv1.Pair, c *witnessv1.ReplicaState) bool {
+	site := siteOf(p, ReplicaHost(c))
+	return site != siteOf(p, p.GetPrimary()) && site != siteOf(p, p.GetMirror())
+}
+
+func siteStatus(p *witnessv1.Pair) table.Cell {
+	candidate := func(c *witnessv1.ReplicaState) bool { return isSpare(c) && isRemote(p, c) }
+	switch {
+	case siteLimit(p) == 0 && slices.ContainsFunc(p.GetReplicas(), candidate):
+		return table.Cell{Text: "off: only an operator promotes a replica"}
+	case siteLimit(p) == 0:
+		return table.Cell{}
+	case p.GetAsOf().GetStale():
+		return table.Cell{Text: "unknown: the data is stale", Style: table.Warn}
+	case !p.GetSiteFailoverReady():
+		return table.Cell{Text: "NOT possible: " + blockedText(p.GetSiteFailoverBlocked()), Style: table.Bad}
+	}
+	return table.Cell{Style: table.Good,
+		Text: fmt.Sprintf("ready: %s would take over, and lose at most %v of commits", p.GetSiteStandby(), siteLimit(p))}
+}
+
+// safeguardSettings continues a policy's text with the settings that are in use or differ from their defaults.
+func safeguardSettings(p *witnessv1.Pair) (text string) {
+	if p.GetPolicy().GetStrict() {
+		text += ", strict"
+	}
+	if d := spareDelay(p); d < 0 {
+		text += ", spare after off"
+	} else if d != defaultSpareDelay || slices.ContainsFunc(p.GetReplicas(), isSpare) {
+		text += ", spare after " + d.String()
+	}
+	if siteLimit(p) > 0 {
+		text += ", site failover " + siteLimit(p).String()
+	}
+	return text
+}
+
+// FirstReplicaCost states what a pair gives up by having replicas (rule R22).
+func (v View) FirstReplicaCost(p *witnessv1.Pair) string {
+	return v.renderParagraph("note: now that "+p.GetName()+" has a replica, a primary that reboots accepts writes only "+
+		"after it has reached the witness. Its mirror is no longer enough, because a replica may have been promoted "+
+		"meanwhile.", "  ", table.Warn)
+}
+
+// PolicyCost states what a pair gives up for the safeguards that a change has turned on (rules R23 and R26).
+func (v View) PolicyCost(p *witnessv1.Pair, change *witnessv1.Policy) (text string) {
+	if change.GetStrict() {
+		relief := "No spare is ready, so a lost host stops writes until it returns or you intervene."
+		if p.GetNextSpare() != "" {
+			relief = fmt.Sprintf("A lost host stops writes until it returns, or until spare %s replaces it after %v "+
+				"(--spare-after).", p.GetNextSpare(), spareDelay(p))
+		}
+		text += v.renderParagraph("note: commits now wait whenever there is no synchronous standby, also after a failover "+
+			"and while the mirror restarts. "+relief, "  ", table.Warn)
+	}
+	if limit := change.GetSiteFailover().AsDuration(); limit > 0 {
+		text += v.renderParagraph(fmt.Sprintf("note: a site failover takes about %[1]v, and loses up to %[1]v of "+
+			"acknowledged commits. A primary that reaches neither the witness nor its site standby now stops within %[1]v, "+
+			"even if its mirror is healthy. To wait until this is in effect:", limit), "  ", table.Warn) +
+			commandLine("witnessctl pair wait "+p.GetName()+" --site-armed")
+	}
+	return text
+}

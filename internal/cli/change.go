@@ -31,6 +31,7 @@ type startedProcedure struct {
 	id       string
 	pair     *witnessv1.Pair // its state before the procedure
 	kind     witnessv1.ProcedureKind
+	target   string        // tells procedures of one kind and epoch apart; empty: any
 	response proto.Message // nil if the response was lost and the procedure was looked up
 }
 
@@ -55,7 +56,7 @@ func (r *runner) startProcedure(
 	}
 	for _, q := range []*witnessv1.Procedure{now.GetPair().GetProcedure(), now.GetPair().GetLast().GetProcedure()} {
 		if q.GetKind() == b.kind && q.GetEpoch() == b.pair.GetEpoch() && q.GetBy() == r.globals.by &&
-			q.GetReason() == reason {
+			q.GetReason() == reason && (b.target == "" || q.GetTarget() == b.target) {
 			b.id = q.GetId()
 			return b, nil
 		}

@@ -96,22 +96,29 @@ func (r *runner) completePair(
 func (r *runner) completeHost(
 	cmd *cobra.Command, args []string, prefix string,
 ) ([]cobra.Completion, cobra.ShellCompDirective) {
+	return r.suggestHosts(cmd, args, prefix, false), cobra.ShellCompDirectiveNoFileComp
+}
+
+// completeReplica offers the replicas of the pair that was named.
+func (r *runner) completeReplica(
+	cmd *cobra.Command, args []string, prefix string,
+) ([]cobra.Completion, cobra.ShellCompDirective) {
+	return r.suggestHosts(cmd, args, prefix, true), cobra.ShellCompDirectiveNoFileComp
+}
+
+func (r *runner) suggestHosts(cmd *cobra.Command, args []string, prefix string, onlyReplicas bool) []cobra.Completion {
 	var found []cobra.Completion
 	for _, p := range r.listPairsQuickly(cmd) {
 		if len(args) == 0 || args[0] != p.GetName() && args[0] != p.GetId() {
 			continue
 		}
-		for _, m := range p.GetMembers() {
-			if strings.HasPrefix(m.GetHost(), prefix) {
-				role := "mirror"
-				if m.GetHost() == p.GetPrimary() {
-					role = "primary"
-				}
-				found = append(found, cobra.CompletionWithDesc(m.GetHost(), role))
+		for _, m := range view.AllMembers(p) {
+			if host := m.GetHost(); strings.HasPrefix(host, prefix) && (!onlyReplicas || view.FindReplica(p, host) != nil) {
+				found = append(found, cobra.CompletionWithDesc(host, view.Role(p, host)))
 			}
 		}
 	}
-	return found, cobra.ShellCompDirectiveNoFileComp
+	return found
 }
 
 // completeProcedure offers the running procedures, then the last finished one of each pair.

@@ -30,13 +30,18 @@ func (r *runner) withHostOffPrompt(
 		return b, err
 	}
 	r.progress.printNote(refusal.Detail)
-	*confirmed, err = r.promptForHost(ctx,
-		fmt.Sprintf("Is %s powered off, or isolated from its clients? If not, there will be "+
-			"two primaries.\nType its name to confirm, or press Enter to cancel: ", host), host)
+	*confirmed, err = r.promptHostOff(ctx, host)
 	if err != nil {
 		return b, err
 	}
 	return start()
+}
+
+// promptHostOff fails unless the user confirms that a host is off.
+func (r *runner) promptHostOff(ctx context.Context, host string) (string, error) {
+	return r.promptForHost(ctx,
+		fmt.Sprintf("Is %s powered off, or isolated from its clients? If not, there will be "+
+			"two primaries.\nType its name to confirm, or press Enter to cancel: ", host), host)
 }
 
 // promptForHost prints a question and fails unless the user types the host's name.

@@ -1,11 +1,13 @@
 package cli
 
 import (
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/witnessd/witnessd/client"
 	"github.com/witnessd/witnessd/internal/cli/usage"
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -46,6 +48,19 @@ func (e *expectedState) retryReasons() []string {
 		return nil
 	}
 	return []string{"STALE_REVISION"}
+}
+
+// checkPair applies the flags to a pair that was just read, for an operation whose requests cannot carry them.
+func (e *expectedState) checkPair(p *witnessv1.Pair) error {
+	switch {
+	case e.epoch != 0 && e.epoch != p.GetEpoch():
+		return &client.RefusalError{Reason: "STALE_EPOCH",
+			Detail: fmt.Sprintf("the epoch of pair %s is %d, not %d", p.GetName(), p.GetEpoch(), e.epoch)}
+	case e.revision != 0 && uint64(e.revision) != p.GetRevision():
+		return &client.RefusalError{Reason: "STALE_REVISION", Detail: fmt.Sprintf("the revision of pair %s is %s, not %s",
+			p.GetName(), view.Revision(p.GetRevision()), &e.revision)}
+	}
+	return nil
 }
 
 // revision is a flag value such as 12 or 1.5.

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/internal/cli/usage"
+	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -15,10 +16,11 @@ func (r *runner) pairAdopt() *cobra.Command {
 	var e expectedState
 	cmd := &cobra.Command{
 		Use: "adopt NAME --host HOST", Short: "confirm after a restore that a host has lost its epoch file",
-		Long: `After a restore of the witness, each pair waits until both agents have reported their epoch files, which
+		Long: `After a restore of the witness, each pair waits until all its agents have reported their epoch files, which
 record the last known primary. Use this command if a host or its file is permanently lost. You confirm that
 the host accepts no writes, and will not come back as primary with its old state. Name it with --host, or type
-its name at the prompt.`,
+its name at the prompt. Replicas count too, because one may have been promoted since the backup. Repeat the
+command for each lost host.`,
 		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
@@ -52,7 +54,7 @@ func (r *runner) confirmLostEpochFile(ctx context.Context, name string) (string,
 		return "", err
 	}
 	var missing []string
-	for _, h := range a.GetPair().GetHosts() {
+	for _, h := range view.AllHosts(a.GetPair()) {
 		if !h.GetReport().GetFileKnown() {
 			missing = append(missing, h.GetHost())
 		}

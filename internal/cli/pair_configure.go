@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -24,7 +25,7 @@ func (r *runner) pairConfigure() *cobra.Command {
 		Long: `Change database settings and pg_hba.conf rules on both hosts. Changes that need only a reload are in
 effect when the command returns. Settings that need a restart are listed: see "witnessctl pair restart". If
 either host rejects any part, the whole change is rolled back. An unreachable host applies the change when it
-returns.
+returns. Replicas get the change too; one that rejects it is reported, but rolls nothing back.
 
 PostgreSQL: a setting overrides postgresql.conf, as with ALTER SYSTEM; --unset restores the previous value. A
 rule is appended to pg_hba.conf, after each host's own rules. The command warns if another setting or rule
@@ -104,6 +105,9 @@ func (r *runner) configurePair(
 	}
 	stop()
 	refused := p.GetShared().GetRevision() != asked
+	if !refused && !noWait {
+		p, _ = r.pollPair(ctx, p, replicaConfigureTimeout, isReplicaConfiguring)
+	}
 	err = r.printResponse(&witnessv1.ConfigureResponse{Pair: p}, func(v view.View) string {
 		if refused {
 			return "" // The earlier settings, which both hosts have, would read like a success.
@@ -114,6 +118,16 @@ func (r *runner) configurePair(
 		return &rolledBackError{r.rollbackCause(ctx, p)}
 	}
 	return err
+}
+
+// replicaConfigureTimeout limits the wait for replicas, which the witness's trial period does not cover.
+const replicaConfigureTimeout = 5 * time.Second
+
+// isReplicaConfiguring reports whether a running replica has yet to report on the current shared settings.
+func isReplicaConfiguring(p *witnessv1.Pair) bool {
+	return slices.ContainsFunc(p.GetReplicas(), func(c *witnessv1.ReplicaState) bool {
+		return c.GetReplicating() && c.GetHost().GetReport().GetShared().GetRevision() != p.GetShared().GetRevision()
+	})
 }
 
 // rolledBackError means that a host rejected a configuration change, and both hosts rolled it back.

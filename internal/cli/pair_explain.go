@@ -15,7 +15,8 @@ func (r *runner) pairExplain() *cobra.Command {
 		Use: "explain NAME", Short: "explain whether a pair would fail over",
 		Long: `List the preconditions of each decision that the witness could make for a pair now, with their current
 values and limits. Critical warnings come first. Other warnings, including configuration drift between the
-hosts, come last.
+hosts, come last. Replicas, spares and site failover do not affect --exit-code; a strict pair whose commits
+wait counts as accepting no writes.
 
   pass   met
   wait   not met while the primary is healthy; it will be when the primary is lost
@@ -44,7 +45,7 @@ hosts, come last.
 // isReady reports whether the first verdict, which for a running pair is automatic failover, is positive. A pair
 // that would fail over but accepts no writes is not ready.
 func isReady(a *witnessv1.ExplainPairResponse) bool {
-	if a.GetPair().GetFailoverReady() && !view.Protected(a.GetPair()) {
+	if view.CommitsWait(a.GetPair()) || a.GetPair().GetFailoverReady() && !view.Protected(a.GetPair()) {
 		return false
 	}
 	return len(a.GetVerdicts()) > 0 && a.GetVerdicts()[0].GetReady()

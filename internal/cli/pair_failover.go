@@ -11,13 +11,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func (r *runner) pairFailover() *cobra.Command {
-	q := &witnessv1.ForceFailoverRequest{}
-	var e expectedState
-	var force, noWait bool
-	cmd := &cobra.Command{
-		Use: "failover NAME --force --epoch N", Short: "force a failover, at the risk of data loss",
-		Long: `Promote the mirror although the witness would not do so automatically. If both hosts are up, use
+const failoverHelp = `Promote the mirror although the witness would not do so automatically. If both hosts are up, use
 switchover instead, which loses no data.
 
 --epoch is the epoch that pair show prints, a counter that rises with each promotion. If it has changed,
@@ -30,20 +24,36 @@ respond:
     accept writes. Confirm that it is powered off or isolated from its clients, at the prompt or with
     --host-off HOST, unless the witness has a fencing command that succeeds.
 
-A wrong confirmation causes split brain: two primaries. There is no prompt if stdin is not a terminal.`,
-		Example: `  witnessctl pair failover sales --force --epoch 7 --accept-loss --host-off db1 --reason "db1 burnt down"`,
-		Args:    exactArgs("NAME"), ValidArgsFunction: r.completePair,
+--to promotes a replica instead, when the mirror is lost too. Start with --dry-run, which prints the least
+that would be lost, any replica that has more, and the command to run; it exits with 3 if that would be
+refused. The promotion always needs --accept-loss, and a confirmation for both the primary and the mirror if
+they are unreachable. They rejoin as standbys, and the event COMMITS_SAVED then gives the exact loss.
+
+A wrong confirmation causes split brain: two primaries. There is no prompt if stdin is not a terminal.`
+
+func (r *runner) pairFailover() *cobra.Command {
+	q := &witnessv1.PromoteReplicaRequest{}
+	var e expectedState
+	var force, dry, noWait bool
+	cmd := &cobra.Command{
+		Use: "failover NAME --force --epoch N", Short: "force a failover, at the risk of data loss",
+		Long: failoverHelp,
+		Example: `  witnessctl pair failover sales --force --epoch 7 --accept-loss --host-off db1 --reason "db1 burnt down"
+  witnessctl pair failover sales --to db3 --dry-run
+  witnessctl pair failover sales --to db3 --force --epoch 7 --accept-loss --host-off db1 --host-off db2`,
+		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
 		switch {
+		case dry:
+			return r.dryRunPromotion(ctx, args[0], q.GetTarget())
 		case !force:
 			return usage.Errorf("a forced failover needs --force; if both hosts are up, use: witnessctl pair switchover %s",
 				args[0])
 		case q.GetExpectedEpoch() == 0:
 			return usage.Errorf("a forced failover needs --epoch with the current epoch: see witnessctl pair show %s", args[0])
 		}
-		q.ExpectedRevision = uint64(e.revision)
-		b, err := r.forceFailover(ctx, args[0], q, &e)
+		b, err := r.startFailover(ctx, args[0], q, &e)
 		if err != nil {
 			return err
 		}
@@ -52,26 +62,47 @@ A wrong confirmation causes split brain: two primaries. There is no prompt if st
 	flags := cmd.Flags()
 	flags.BoolVar(&force, "force", false, "confirm the forced failover (required)")
 	flags.Uint64Var(&q.ExpectedEpoch, "epoch", 0, "the pair's `epoch`, from pair show (required)")
-	flags.BoolVar(&q.AcceptLoss, "accept-loss", false, "accept the loss of commits that the mirror lacks")
-	flags.StringVar(&q.HostOff, "host-off", "", "confirm that this `host`, the primary, is powered off or isolated")
+	flags.BoolVar(&q.AcceptLoss, "accept-loss", false, "accept the loss of commits that the new primary lacks")
+	flags.StringArrayVar(&q.HostsOff, "host-off", nil,
+		"confirm that this `host` is powered off or isolated (repeatable with --to)")
+	flags.StringVar(&q.Target, "to", "", "the new primary `host` (default: the mirror)")
+	flags.BoolVar(&dry, "dry-run", false, "show what promoting the replica would lose, and change nothing")
 	reasonFlag(flags, &q.Reason)
 	noWaitFlag(flags, &noWait)
 	flags.Var(&e.revision, "expect-revision", "refuse if the pair's `revision` has changed")
 	registerCompletion(cmd, "host-off", r.completeHost)
+	registerCompletion(cmd, "to", r.completeReplica)
 	return cmd
 }
 
-// forceFailover requests a forced failover. The user is prompted only if the witness demands it, because only the
-// witness knows whether the primary responds and whether a fencing command exists.
-func (r *runner) forceFailover(
-	ctx context.Context, name string, q *witnessv1.ForceFailoverRequest, e *expectedState,
+// startFailover promotes the request's target, which is the mirror unless it names another host.
+func (r *runner) startFailover(
+	ctx context.Context, name string, q *witnessv1.PromoteReplicaRequest, e *expectedState,
 ) (startedProcedure, error) {
 	a, err := r.getPair(ctx, name, false)
 	if err != nil {
 		return startedProcedure{}, err
 	}
 	p := a.GetPair()
-	q.Pair, q.By = p.GetId(), r.globals.by
+	q.Pair, q.By, q.ExpectedRevision = p.GetId(), r.globals.by, uint64(e.revision)
+	if q.GetTarget() != "" && q.GetTarget() != p.GetMirror() {
+		return r.promoteReplica(ctx, q, e)
+	}
+	toMirror := &witnessv1.ForceFailoverRequest{
+		Pair: q.GetPair(), ExpectedEpoch: q.GetExpectedEpoch(), ExpectedRevision: q.GetExpectedRevision(),
+		AcceptLoss: q.GetAcceptLoss(), By: q.GetBy(), Reason: q.GetReason(),
+	}
+	if off := q.GetHostsOff(); len(off) > 0 {
+		toMirror.HostOff = off[len(off)-1] // as with any flag that takes one value
+	}
+	return r.forceFailover(ctx, p, toMirror, e)
+}
+
+// forceFailover requests a forced failover. The user is prompted only if the witness demands it, because only the
+// witness knows whether the primary responds and whether a fencing command exists.
+func (r *runner) forceFailover(
+	ctx context.Context, p *witnessv1.Pair, q *witnessv1.ForceFailoverRequest, e *expectedState,
+) (startedProcedure, error) {
 	if q.GetAcceptLoss() {
 		if err := r.printInfo("%s\n", view.Loss(p)); err != nil {
 			return startedProcedure{}, err

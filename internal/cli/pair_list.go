@@ -19,12 +19,14 @@ STATE is the most serious condition of a pair:
   TWO PRIMARIES        split brain: both hosts accept writes; stop one now
   no primary serving   the primary's agent is reporting, but clients cannot write
   primary unreachable  the primary's agent is not reporting to the witness
-  restored             the witness was restored and is waiting for both agents' epoch files
+  commits wait         the pair is strict and has no synchronous standby, so clients cannot commit
+  restored             the witness was restored and is waiting for the agents' epoch files
   exposed              running without a synchronous standby, so no automatic failover
   not ready            something blocks a failover: see pair explain
   at risk              would fail over, but a host has a critical warning
   forming              new, and waiting for both agents
-  failing over, switching over, forced failover, reinstating, removing
+  failing over, switching over, forced failover, forced promotion, site failover, replacing mirror,
+  reinstating, restarting, removing
                        a procedure is in progress
   paused, observing    automatic failover is turned off
   watched              only monitored: the witness does not manage its failover
@@ -32,7 +34,8 @@ STATE is the most serious condition of a pair:
 
 EPOCH rises with each promotion. LEASE shows whether the primary needs a write lease; a standalone primary
 needs none. LAG is the replication lag; synced means that commits wait for the mirror. AGE is the age of the
-older of the two hosts' reports. A "!" after a host means that its report is overdue.`,
+older of the two hosts' reports. A "!" after a host means that its report is overdue. REPLICAS, shown if
+there are any, is how many of them replicate.`,
 		Args: exactArgs(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	cmd.RunE = r.runE(func(ctx context.Context, _ []string) error {

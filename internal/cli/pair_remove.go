@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
@@ -21,7 +22,7 @@ func (r *runner) pairRemove() *cobra.Command {
 PostgreSQL or MariaDB server, now or when its host returns, so that no client reads stale data. No data is
 deleted. The pair's id is never reused. A SQL Server availability group needs another cluster manager
 afterwards: nothing promotes it after a restart, and only a running agent renews its write lease beyond 7
-days.
+days. Replicas are stopped like the mirror.
 
 The command returns when the primary's agent has stopped managing its instance. If that agent is unreachable,
 confirm that its host is off, at the prompt or with --host-off.`,
@@ -39,7 +40,7 @@ confirm that its host is off, at the prompt or with --host-off.`,
 		if err := r.finishProcedure(ctx, b, noWait); err != nil || noWait {
 			return err
 		}
-		note := formerMirrorNote(b.pair)
+		note := formerMirrorNote(b.pair) + formerReplicasNote(b.pair)
 		if note == "" {
 			return nil
 		}
@@ -72,4 +73,16 @@ func (r *runner) removePair(
 			return a.GetProcedure(), a, err
 		})
 	})
+}
+
+// formerReplicasNote continues formerMirrorNote for a removed pair's replicas.
+func formerReplicasNote(p *witnessv1.Pair) string {
+	var hosts []string
+	for _, c := range p.GetReplicas() {
+		hosts = append(hosts, view.ReplicaHost(c))
+	}
+	if len(hosts) == 0 {
+		return ""
+	}
+	return "each replica is stopped too, and keeps its data: " + strings.Join(hosts, ", ") + "\n"
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/witnessd/witnessd/client"
 	"github.com/witnessd/witnessd/internal/cli/usage"
@@ -19,6 +20,7 @@ func (r *runner) pairReplaceMirror() *cobra.Command {
 	q := &witnessv1.ReplaceMirrorRequest{}
 	var e expectedState
 	var host string
+	var noWait bool
 	cmd := &cobra.Command{
 		Use: "replace-mirror NAME --host HOST[=INSTANCE]", Short: "replace the mirror with another host",
 		Long: `Replace the mirror with another host. The pair must be paused or exposed. The new mirror is cloned from
@@ -27,7 +29,10 @@ the primary. INSTANCE defaults as in "pair create".
 The old mirror leaves the pair. Its agent stops its PostgreSQL or MariaDB server, now or when its host
 returns, so that no client reads stale data. Its data is kept, and it can join a pair again.
 
-Prepare the new host first, with "witness-agent setup --mirror --partner PRIMARY".`,
+Prepare the new host first, with "witness-agent setup --mirror --partner PRIMARY".
+
+If HOST is a replica, it changes places with the mirror, which becomes a spare. That needs no pause and no
+clone. A pair that is strict or has replicas accepts only a replica: use "witnessctl replica add" first.`,
 		Example: `  witnessctl pair pause sales --reason "new mirror"
   witnessctl pair replace-mirror sales --host db3
   witnessctl pair resume sales && witnessctl pair wait sales --armed`,
@@ -47,6 +52,9 @@ Prepare the new host first, with "witness-agent setup --mirror --partner PRIMARY
 		}
 		q.Pair, q.By = p.GetId(), r.globals.by
 		q.ExpectedRevision, q.ExpectedEpoch = uint64(e.revision), cmp.Or(e.epoch, p.GetEpoch())
+		if view.FindReplica(p, q.GetMember().GetHost()) != nil {
+			return r.exchangeMirror(ctx, p, q, &e, noWait)
+		}
 		b, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ReplaceMirror, q, e.retryReasons()...)
 		if refusal, ok := errors.AsType[*client.RefusalError](err); ok && refusal.OutcomeUnknown {
 			// The refusal may mean that the earlier attempt was accepted. The record shows whether it was.
@@ -68,9 +76,25 @@ Prepare the new host first, with "witness-agent setup --mirror --partner PRIMARY
 		return r.printInfo("%s", formerMirrorNote(p))
 	})
 	cmd.Flags().StringVar(&host, "host", "", "the new mirror, as `HOST[=INSTANCE]`")
+	cmd.Flags().BoolVar(&noWait, "no-wait", false, "start the exchange with a replica and return immediately")
 	e.defineFlags(cmd.Flags())
-	registerCompletion(cmd, "host", cobra.NoFileCompletions)
+	registerCompletion(cmd, "host", r.completeReplica)
 	return cmd
+}
+
+// exchangeMirror makes a replica the mirror, which takes a procedure.
+func (r *runner) exchangeMirror(
+	ctx context.Context, p *witnessv1.Pair, q *witnessv1.ReplaceMirrorRequest, e *expectedState, noWait bool,
+) error {
+	b := startedProcedure{pair: p, kind: witnessv1.ProcedureKind_PROCEDURE_KIND_EXCHANGE, target: q.GetMember().GetHost()}
+	b, err := r.startProcedure(ctx, b, "", func() (string, proto.Message, error) {
+		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ReplaceMirror, q, e.retryReasons()...)
+		return a.GetProcedure(), a, err
+	})
+	if err != nil {
+		return err
+	}
+	return r.finishProcedure(ctx, b, noWait)
 }
 
 // sameMember reports whether m names the pair's present mirror.

@@ -17,7 +17,7 @@ func (r *runner) pairShow() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "show NAME", Short: "show a pair's primary, failover readiness and lag",
 		Long: `Show a pair's primary and mirror, whether it would fail over now, its replication lag, how to connect,
-and its warnings. --verbose shows leases, timeouts, shared settings and each host's full report.
+its replicas and warnings. --verbose shows leases, timeouts, shared settings and each host's full report.
 
 A pair with several databases (SQL Server) has a row for each with --verbose. --databases shows only these
 rows, --set only those of a set in the agents' configuration, and --exclude omits some.`,

@@ -8,6 +8,8 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/witnessd/witnessd/client"
+	"github.com/witnessd/witnessd/internal/cli/usage"
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -24,9 +26,14 @@ are shown first. A critical warning, such as a missing pg_hba.conf rule, must be
 with --accept-warnings.
 
 Each step is printed as it happens. The switchover runs in the witness, and continues if you interrupt this
-command or a node fails.`,
-		Example: `  witnessctl pair switchover sales --reason "patch db1"`,
-		Args:    exactArgs("NAME"), ValidArgsFunction: r.completePair,
+command or a node fails.
+
+If --to names a replica, this is a planned site switch, which runs as a campaign (see "witnessctl fleet"): the
+replica becomes the mirror and takes over, and then a spare in its site becomes its mirror. Commits cross sites
+meanwhile, and keep doing so if there is no such spare.`,
+		Example: `  witnessctl pair switchover sales --reason "patch db1"
+  witnessctl pair switchover sales --to db3 --dry-run`,
+		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
 		a, err := r.getPair(ctx, args[0], false)
@@ -34,6 +41,16 @@ command or a node fails.`,
 			return err
 		}
 		p := a.GetPair()
+		if view.FindReplica(p, q.GetTarget()) != nil {
+			if err := e.checkPair(p); err != nil {
+				return err
+			}
+			return r.switchToReplica(ctx, p, q, &campaignOptions{reason: q.GetReason(), dry: dry, noWait: noWait})
+		}
+		if dry && q.GetTarget() != "" && q.GetTarget() != p.GetMirror() && len(p.GetReplicas()) > 0 {
+			return &client.RefusalError{Reason: "BAD_SPEC", Remedy: "see witnessctl pair show " + p.GetName(),
+				Detail: q.GetTarget() + " is neither the mirror nor a replica of pair " + p.GetName()}
+		}
 		if dry {
 			return r.dryRunSwitchover(ctx, p.GetId(), q.GetAcceptWarnings())
 		}
@@ -62,6 +79,30 @@ command or a node fails.`,
 	e.defineFlags(cmd.Flags())
 	registerCompletion(cmd, "to", r.completeHost)
 	return cmd
+}
+
+// switchToReplica runs a site switch of one pair, and prints the pair's new state.
+func (r *runner) switchToReplica(
+	ctx context.Context, p *witnessv1.Pair, q *witnessv1.SwitchoverRequest, o *campaignOptions,
+) error {
+	if q.GetAcceptWarnings() {
+		return &usage.Error{Text: "--accept-warnings does not apply to a replica",
+			Remedy: "make it the mirror first: witnessctl pair replace-mirror " + p.GetName() + " --host " + q.GetTarget()}
+	}
+	if err := r.printInfo("%s", r.newView().Beforehand(p, q.GetTarget())); err != nil {
+		return err
+	}
+	o.order = &witnessv1.CampaignOrder{
+		Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_SITE_SWITCH, Pairs: []string{p.GetId()}, To: "host=" + q.GetTarget(),
+		AtOnce: 1,
+	}
+	c, err := r.runCampaign(ctx, o)
+	if c.GetOutcome() != nil {
+		if now, readErr := r.getPair(ctx, p.GetId(), false); readErr == nil {
+			return cmp.Or(err, r.printInfo("now %s\n", view.Line(now.GetPair())))
+		}
+	}
+	return err
 }
 
 // dryRunSwitchover prints the preconditions of a switchover, and what it would move.

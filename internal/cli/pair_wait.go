@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -27,10 +28,14 @@ func (r *runner) pairWait() *cobra.Command {
 	w := &pairWaiter{run: r}
 	limit := defaultWaitTimeout
 	cmd := &cobra.Command{
-		Use: "wait NAME --armed|--serving", Short: "wait until a pair is armed or accepts writes",
+		Use:   "wait NAME --armed|--serving|--site-armed|--replica HOST",
+		Short: "wait until a pair is armed or accepts writes",
 		Long: `Wait until a pair accepts writes (--serving), or until it would also survive the loss of either host, as
 "what-if" predicts it (--armed). Only reports that the hosts send after the wait has started count. State
-changes are printed meanwhile.
+changes are printed meanwhile. A strict pair does not accept writes while its commits wait.
+
+--site-armed waits until the site standby would take over. --replica waits until that replica could become the
+mirror or, if it is delayed, until it replicates. If you give several conditions, all must hold.
 
 The exit code is 0 on success, 3 on timeout, and 4 if the witness was unreachable at the end.`,
 		Example: `  witnessctl pair create sales --host db1 --host db2 && witnessctl pair wait sales --armed --for 1h
@@ -41,12 +46,18 @@ The exit code is 0 on success, 3 on timeout, and 4 if the witness was unreachabl
 		if limit <= 0 {
 			return usage.Errorf("--for %v must be positive", limit)
 		}
+		if cmd.Flags().Changed("replica") && w.replica == "" {
+			return usage.Errorf("--replica needs a host")
+		}
 		return w.wait(ctx, args[0], limit)
 	})
 	cmd.Flags().BoolVar(&w.armed, "armed", false, "wait until the pair accepts writes and would survive the loss of "+
 		"either host")
 	cmd.Flags().BoolVar(&w.serving, "serving", false, "wait until the pair accepts writes")
-	cmd.MarkFlagsOneRequired("armed", "serving")
+	cmd.Flags().BoolVar(&w.siteArmed, "site-armed", false, "wait until the pair would survive the loss of its site")
+	cmd.Flags().StringVar(&w.replica, "replica", "", "wait until the replica on this `host` has caught up")
+	registerCompletion(cmd, "replica", r.completeReplica)
+	cmd.MarkFlagsOneRequired("armed", "serving", "site-armed", "replica")
 	cmd.Flags().DurationVar(&limit, "for", limit, "maximum `duration` of the wait")
 	return cmd
 }
@@ -54,7 +65,8 @@ The exit code is 0 on success, 3 on timeout, and 4 if the witness was unreachabl
 // pairWaiter waits for a pair to reach a state.
 type pairWaiter struct {
 	run                         *runner
-	armed, serving              bool
+	replica                     string
+	armed, serving, siteArmed   bool
 	last                        *witnessv1.Pair // nil until the first response
 	firstResponse, lastResponse time.Time       // times of the first and the latest response
 	polled                      bool
@@ -80,7 +92,7 @@ func (w *pairWaiter) wait(ctx context.Context, name string, limit time.Duration)
 		})
 	switch {
 	case err == nil:
-		line := func(view.View) string { return view.Line(w.last) + "\n" }
+		line := func(view.View) string { return w.describeState() + "\n" }
 		return w.run.printResponse(&witnessv1.GetPairResponse{Pair: w.last}, line)
 	case ctx.Err() != nil || !errors.Is(until.Err(), context.DeadlineExceeded):
 		return err
@@ -92,20 +104,43 @@ func (w *pairWaiter) wait(ctx context.Context, name string, limit time.Duration)
 		return &client.UnavailableError{Attempts: []client.Attempt{{Endpoint: "the witness", Detail: why}}}
 	default:
 		return &waitTimeoutError{what: fmt.Sprintf("not %s within %s", w.wantedState(), view.Duration(limit)),
-			why: view.Line(w.last)}
+			why: w.describeState()}
 	}
 }
 
 // wantedState names the awaited state.
 func (w *pairWaiter) wantedState() string {
-	switch {
-	case w.armed && w.serving:
-		return "armed and serving"
-	case w.armed:
-		return "armed"
-	default:
-		return "serving"
+	var names []string
+	add := func(wanted bool, name string) {
+		if wanted {
+			names = append(names, name)
+		}
 	}
+	add(w.armed, "armed")
+	add(w.serving, "serving")
+	add(w.siteArmed, "site-armed")
+	add(w.replica != "", "caught up")
+	return strings.Join(names, " and ")
+}
+
+// describeState describes the replica if only that is awaited, and otherwise the pair.
+func (w *pairWaiter) describeState() string {
+	if w.armed || w.serving || w.siteArmed {
+		return view.Line(w.last)
+	}
+	return view.ReplicaLine(w.last, w.replica)
+}
+
+// findObstacle returns why waiting is pointless, or "".
+func (w *pairWaiter) findObstacle() string {
+	switch {
+	case w.last.GetAsOf().GetStale():
+	case w.replica != "" && (!hasHost(w.last, w.replica) || w.replica == w.last.GetPrimary()):
+		return w.replica + " is not a replica of " + w.last.GetName()
+	case w.siteArmed && w.last.GetPolicy().GetSiteFailover().AsDuration() == 0:
+		return "site failover is off"
+	}
+	return ""
 }
 
 // handleUpdate reports whether the wait is over, and prints the pair's state when it changes.
@@ -119,12 +154,15 @@ func (w *pairWaiter) handleUpdate(ctx context.Context, m *witnessv1.WatchPairsRe
 	}
 	for _, p := range m.GetPairs() {
 		w.last = p
+		if why := w.findObstacle(); why != "" {
+			return true, &waitTimeoutError{what: "not " + w.wantedState(), why: why}
+		}
 		if w.confirmState(ctx) {
 			return true, nil
 		}
 		if change := view.ChangeKey(w.last); change != w.shown && ctx.Err() == nil {
 			w.shown = change
-			w.run.progress.printNote(view.Line(w.last))
+			w.run.progress.printNote(w.describeState())
 		}
 	}
 	return false, nil
@@ -135,7 +173,7 @@ func (w *pairWaiter) handleUpdate(ctx context.Context, m *witnessv1.WatchPairsRe
 func (w *pairWaiter) confirmState(ctx context.Context) bool {
 	// Messages of the watch queue up while it polls, and then seem newer than they are.
 	for current := !w.polled; w.hasWantedState(); current = true {
-		if current && !slices.ContainsFunc(w.last.GetHosts(), w.predatesWait) {
+		if current && !slices.ContainsFunc(view.AllHosts(w.last), w.predatesWait) {
 			return true
 		}
 		if clock.Sleep(ctx, confirmInterval) != nil {
@@ -152,10 +190,15 @@ func (w *pairWaiter) confirmState(ctx context.Context) bool {
 }
 
 func (w *pairWaiter) hasWantedState() bool {
-	return (!w.armed || view.Protected(w.last)) && (!w.serving || view.Serves(w.last))
+	return (!w.armed || view.Protected(w.last)) && (!w.serving || view.Serves(w.last)) &&
+		(!w.siteArmed || w.last.GetSiteFailoverReady() && view.Serves(w.last)) &&
+		(w.replica == "" || view.CaughtUp(w.last, w.replica))
 }
 
 // predatesWait reports whether a report that the wanted state rests on is older than the wait.
 func (w *pairWaiter) predatesWait(h *witnessv1.HostState) bool {
-	return (w.armed || h.GetHost() == w.last.GetPrimary()) && h.GetAge().AsDuration() > w.lastResponse.Sub(w.firstResponse)
+	host := h.GetHost()
+	needed := host == w.last.GetPrimary() || host == w.replica || w.armed && host == w.last.GetMirror() ||
+		w.siteArmed && host == w.last.GetSiteStandby()
+	return needed && h.GetAge().AsDuration() > w.lastResponse.Sub(w.firstResponse)
 }

@@ -1,9 +1,13 @@
 package cli
 
 import (
+	"cmp"
+	"errors"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -57,5 +61,55 @@ func (t *policyFlags) duration(name string) *durationpb.Duration {
 	if d := *t.durations[name]; d != 0 {
 		return durationpb.New(d)
 	}
+	return nil
+}
+
+// safeguardFlags holds the policy flags that only an existing pair accepts.
+type safeguardFlags struct {
+	flags                    *pflag.FlagSet
+	strict                   bool
+	spareAfter, siteFailover durationOrOff
+}
+
+func (s *safeguardFlags) defineFlags(flags *pflag.FlagSet) {
+	s.flags, s.spareAfter.off = flags, -time.Nanosecond
+	flags.BoolVar(&s.strict, "strict", false, "never commit without a synchronous standby; --strict=false undoes it")
+	flags.Var(&s.spareAfter, "spare-after", "`duration` after which a spare replaces a lost mirror, or off (5m for a "+
+		"new pair)")
+	flags.Var(&s.siteFailover, "site-failover", "loss limit of an automatic site failover: a `duration` from 15s to 5m, "+
+		"or off (off for a new pair)")
+}
+
+// addToPolicy adds the given flags to a policy. A nil policy stays nil if there are none.
+func (s *safeguardFlags) addToPolicy(p *witnessv1.Policy) *witnessv1.Policy {
+	if !slices.ContainsFunc([]string{"strict", "spare-after", "site-failover"}, s.flags.Changed) {
+		return p
+	}
+	p = cmp.Or(p, &witnessv1.Policy{})
+	p.SpareAfter, p.SiteFailover = s.spareAfter.value, s.siteFailover.value
+	if s.flags.Changed("strict") {
+		p.Strict = &s.strict
+	}
+	return p
+}
+
+// durationOrOff is a flag value such as 30s or off. It rejects zero, which could be meant as "immediately".
+type durationOrOff struct {
+	text  string
+	off   time.Duration        // how the API encodes off
+	value *durationpb.Duration // nil if the flag was not given
+}
+
+func (v *durationOrOff) String() string { return v.text }
+func (v *durationOrOff) Type() string   { return "duration" }
+func (v *durationOrOff) Set(text string) error {
+	d, err := time.ParseDuration(text)
+	switch {
+	case text == "off":
+		d = v.off
+	case err != nil || d <= 0:
+		return errors.New("use a positive duration such as 30s, or off")
+	}
+	v.text, v.value = text, durationpb.New(d)
 	return nil
 }

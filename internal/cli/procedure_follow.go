@@ -19,7 +19,7 @@ const (
 	procedureWatchTimeout = time.Minute
 )
 
-// procedureWatcher holds the state of followProcedure.
+// procedureWatcher holds the state of watchProcedure.
 type procedureWatcher struct {
 	run     *runner
 	what    string
@@ -31,12 +31,25 @@ type procedureWatcher struct {
 	last    *witnessv1.WatchProcedureResponse
 }
 
-// followProcedure prints the steps of a procedure until it finishes, and reconnects if a node fails. started means
-// that the procedure is known to exist, so that a refusal concerns only the watch.
+// followProcedure is watchProcedure, followed by the command's result.
 func (r *runner) followProcedure(ctx context.Context, id, what string, started bool) error {
+	w, err := r.watchProcedure(ctx, id, what, started)
+	switch {
+	case err != nil:
+		return err
+	case !w.outcome.GetDone():
+		return errors.Join(w.printResult(ctx), &notDoneError{w.outcome})
+	default:
+		return w.printResult(ctx)
+	}
+}
+
+// watchProcedure prints the steps of a procedure until it finishes, and reconnects if a node fails. started means
+// that the procedure is known to exist, so that a refusal concerns only the watch.
+func (r *runner) watchProcedure(ctx context.Context, id, what string, started bool) (*procedureWatcher, error) {
 	nodes, err := r.apiClient()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	w := &procedureWatcher{run: r, what: what, start: clock.Now()}
 	text := "waiting for the witness"
@@ -49,17 +62,13 @@ func (r *runner) followProcedure(ctx context.Context, id, what string, started b
 			Handle: w.handleUpdate,
 		})
 	stop()
-	switch {
-	case err != nil:
-		if refusal, ok := errors.AsType[*client.RefusalError](err); ok && !started && !w.shown {
-			return refusal // there is no such procedure
-		}
-		return &watchLostError{what: what, resumeCommand: "witnessctl procedure wait " + id, err: err}
-	case !w.outcome.GetDone():
-		return errors.Join(w.printResult(ctx), &notDoneError{w.outcome})
-	default:
-		return w.printResult(ctx)
+	if err == nil {
+		return w, nil
 	}
+	if refusal, ok := errors.AsType[*client.RefusalError](err); ok && !started && !w.shown {
+		return nil, refusal // there is no such procedure
+	}
+	return nil, &watchLostError{what: what, resumeCommand: "witnessctl procedure wait " + id, err: err}
 }
 
 // handleUpdate prints a new step or the outcome.
@@ -87,8 +96,12 @@ func (w *procedureWatcher) handleUpdate(m *witnessv1.WatchProcedureResponse) (do
 // printResult prints the final message as JSON or YAML, or else the pair's new state. Failing to read the pair is not
 // an error, because the procedure has finished.
 func (w *procedureWatcher) printResult(ctx context.Context) error {
+	q := view.ProcedureOf(w.last.GetState())
 	if w.run.settings.Output != outputTable {
-		return w.run.printResponse(w.last, nil)
+		// The loss of a replica's promotion is stated in every format.
+		if err := w.run.printResponse(w.last, nil); err != nil || !view.PromotesReplica(q.GetKind()) {
+			return err
+		}
 	}
 	pair := w.last.GetState().GetPair()
 	if w.outcome.GetProcedure().GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_REMOVE && w.outcome.GetDone() {
@@ -99,5 +112,11 @@ func (w *procedureWatcher) printResult(ctx context.Context) error {
 		w.run.progress.printNote(fmt.Sprintf("cannot read the pair's current state: %v", err))
 		return nil
 	}
-	return w.run.write("now " + view.LineAfterProcedure(now.GetPair(), w.outcome) + "\n")
+	p := now.GetPair()
+	if q.GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_EXCHANGE && w.outcome.GetDone() {
+		// Until the primary has reported in the new epoch, its report describes the old mirror.
+		p, _ = w.run.pollPair(ctx, p, arrivalTimeout, func(p *witnessv1.Pair) bool { return !view.Serves(p) })
+	}
+	return w.run.printInfo("now %s\n%s", view.LineAfterProcedure(p, w.outcome),
+		w.run.newView().PromotionResult(p, q.GetId()))
 }

@@ -93,6 +93,16 @@ func pairAdvice(reason, pair string) string {
 		return "fence the old primary manually, then retry with --host-off HOST"
 	case "LOSS_NOT_EXCLUDED":
 		return "wait for the primary, or accept the loss: witnessctl pair failover " + pair + " --accept-loss ..."
+	case "REPLICA_BEHIND":
+		return "wait until it has caught up: witnessctl replica list " + pair
+	case "REPLICAS_NOT_SUPPORTED":
+		return "see the requirements in docs/guides/replicas.md"
+	case "MIRROR_CAN_TAKE_OVER":
+		return "let the mirror take over instead; " + explain
+	case "STRICT_WITHOUT_MIRROR":
+		return "see witnessctl pair show " + pair
+	case reasonCriticalWarning:
+		return "fix the cause, or add --accept-warnings"
 	case "ONLY_WATCHED":
 		return "for automatic failover, configure another engine for the instance (docs/reference/sql-server.md)"
 	case "GROUP_CHANGE":

@@ -36,8 +36,8 @@ func (r *runner) rootCommand() *cobra.Command {
 		return missingSubcommand(cmd, args)
 	}
 	r.globals.defineFlags(cmd.PersistentFlags())
-	cmd.AddCommand(r.pairCommand(), r.hostCommand(), r.fleetCommand(), r.procedureCommand(), r.eventsCommand(),
-		r.reportCommand(), r.statusCommand(), r.whatIf(),
+	cmd.AddCommand(r.pairCommand(), r.replicaCommand(), r.hostCommand(), r.fleetCommand(), r.procedureCommand(),
+		r.eventsCommand(), r.reportCommand(), r.statusCommand(), r.whatIf(),
 		r.consoleCommand(), r.nodeCommand(), r.snapshotCommand(), r.witnessCommand(), r.certsCommand(), r.tokenCommand(),
 		r.versionCommand())
 	registerCompletion(cmd, "output", cobra.FixedCompletions([]string{outputTable, outputJSON, outputYAML},

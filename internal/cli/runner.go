@@ -86,7 +86,7 @@ func (r *runner) runE(do commandFunc) func(*cobra.Command, []string) error {
 		what := strings.TrimPrefix(cmd.CommandPath(), program+" ")
 		a := &commandError{what: strings.Join(append([]string{what}, args...), " "), err: err}
 		switch parent := cmd.Parent(); {
-		case parent != nil && parent.Name() == "pair" && len(args) > 0:
+		case parent != nil && (parent.Name() == "pair" || parent.Name() == "replica") && len(args) > 0:
 			a.about.pair = args[0]
 		case parent != nil && parent.Name() == "node":
 			a.about.nodes = true

@@ -22,9 +22,10 @@ func (r *runner) whatIf() *cobra.Command {
 WHAT is host=NAME, node=NAME, or a location such as site=north or rack=4, which selects all hosts and nodes
 with that label under "place" in their configuration. If several sites have a rack 4, write site=north/rack=4.
 
-  stays down  no writes until a failed machine returns or an operator intervenes
+  stays down  no writes until a failed machine returns or an operator intervenes; also a strict
+              pair whose commits would wait
   unknown     the witness lacks current information, or an operation is in progress
-  fails over  the mirror takes over; AFTER is the write downtime
+  fails over  the mirror or the site standby takes over; AFTER is the write downtime
   stays up    the primary keeps accepting writes
 
 Unaffected pairs are only counted, and long lists are shortened; -o json has all pairs.`,
@@ -61,7 +62,7 @@ func (r *runner) completeLost(
 ) ([]cobra.Completion, cobra.ShellCompDirective) {
 	var found []cobra.Completion
 	for _, p := range r.listPairsQuickly(cmd) {
-		for _, m := range p.GetMembers() {
+		for _, m := range view.AllMembers(p) {
 			found = append(append(found, "host="+m.GetHost()), m.GetPlace()...)
 		}
 	}

@@ -113,6 +113,9 @@ func planSwitchover(ctx context.Context, c *Console, d *confirmData) error {
 	d.Effect = fmt.Sprintf("%s steps down once %s has every commit, so no data is lost. Clients are disconnected "+
 		"and cannot write for about a second. If the switchover fails, %s stays primary.",
 		p.GetPrimary(), p.GetMirror(), p.GetPrimary())
+	if p.GetPolicy().GetStrict() {
+		d.Effect += " The pair is strict, so commits also wait until " + p.GetPrimary() + " has rejoined as the mirror."
+	}
 	for _, m := range view.Remarks(p) {
 		if m.Host == d.Target {
 			d.Remarks = append(d.Remarks, m)

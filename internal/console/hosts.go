@@ -28,7 +28,7 @@ type hostSummary struct {
 func summarizeHosts(pairs []*entry) []*hostSummary {
 	all := map[string]*hostSummary{}
 	for _, e := range pairs {
-		for _, m := range e.GetMembers() {
+		for _, m := range view.AllMembers(e.Pair) {
 			one := all[m.GetHost()]
 			if one == nil {
 				one = &hostSummary{Host: view.Host{Name: m.GetHost()}}
@@ -63,7 +63,7 @@ func (m *hostSummary) addPair(e *entry) {
 	if e.Unprotected() {
 		m.Unprotected++
 	}
-	for _, h := range e.GetHosts() {
+	for _, h := range view.AllHosts(e.Pair) {
 		if h.GetHost() != m.Name {
 			continue
 		}
@@ -167,7 +167,7 @@ func (m *hostSummary) groupMessages() []hostMessage {
 		list[i].Pairs = append(list[i].Pairs, pair)
 	}
 	for _, e := range m.entries {
-		for _, h := range e.GetHosts() {
+		for _, h := range view.AllHosts(e.Pair) {
 			if h.GetHost() == m.Name {
 				r := h.GetReport()
 				add(e.GetName(), r.GetComplaint(), table.Bad)

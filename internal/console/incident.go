@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/witnessd/witnessd/cmd/witnessctl/output"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -27,6 +28,7 @@ type incidentRecord struct {
 	cost   *witnessv1.Cost // nil if a later change of primary has replaced it
 	events []*witnessv1.Event
 	before []*witnessv1.Event // the pair's events in the preceding leadUpInterval
+	saved  []*witnessv1.Event // what rejoining hosts saved after the promotion of a replica
 }
 
 // leadUpInterval is how far before a failover events are considered relevant.
@@ -64,7 +66,32 @@ func (c *Console) loadIncident(r *http.Request) (*incidentRecord, error) {
 			a.before = append(a.before, one)
 		}
 	}
+	if a.promotesReplica() {
+		a.saved = savedCommits(events, a.decisionEvent())
+	}
 	return a, nil
+}
+
+// savedCommits returns the COMMITS_SAVED events between a promotion and the next. Later ones may belong to either.
+func savedCommits(events []*witnessv1.Event, promotion *witnessv1.Event) (saved []*witnessv1.Event) {
+	for _, e := range events[slices.Index(events, promotion)+1:] {
+		switch e.GetKind() {
+		case "PROMOTED":
+			return saved
+		case "COMMITS_SAVED":
+			saved = append(saved, e)
+		}
+	}
+	return saved
+}
+
+// hasKind reports whether the incident is of a kind. Stored events name it only at the start of their text.
+func (a *incidentRecord) hasKind(kind string) bool {
+	return slices.ContainsFunc(a.events, func(e *witnessv1.Event) bool { return strings.HasPrefix(e.GetCause(), kind) })
+}
+
+func (a *incidentRecord) promotesReplica() bool {
+	return a.hasKind(output.IncidentForcedPromotion) || a.hasKind(output.IncidentSiteFailover)
 }
 
 type incidentData struct {
@@ -76,6 +103,8 @@ type incidentData struct {
 	By       string // who detected the failure
 	Rule     string
 	Cost     string
+	Lossy    bool // a replica was promoted
+	Saved    []event
 	Before   []event
 	Steps    []event
 }
@@ -93,7 +122,11 @@ func (c *Console) incidentPage(r *http.Request) (page, error) {
 	decision := a.decisionEvent()
 	d.Decision, d.Rule = c.eventRows([]*witnessv1.Event{decision})[0], promotionRule(a, decision)
 	d.At, d.What = c.formatTime(decision.GetAt().AsTime()), decision.GetHost()+" became primary of "+d.Pair
-	d.By, d.Cost = detectedBy(decision), a.impactText()
+	d.By, d.Cost = detectedBy(a, decision), a.impactText()
+	d.Lossy, d.Saved = a.promotesReplica() && decision.GetKind() == "PROMOTED", c.eventRows(a.saved)
+	if a.promotesReplica() && !d.Lossy {
+		d.What = "No replica of " + d.Pair + " was promoted"
+	}
 	return page{Template: "incident", Title: "Incident of " + d.Pair, Data: d}, nil
 }
 
@@ -126,8 +159,13 @@ func steppedDown(decision *witnessv1.Event) bool {
 }
 
 // detectedBy names the source of the evidence for the promotion.
-func detectedBy(decision *witnessv1.Event) string {
-	if steppedDown(decision) {
+func detectedBy(a *incidentRecord, decision *witnessv1.Event) string {
+	switch {
+	case a.hasKind(output.IncidentForcedPromotion):
+		return "an operator"
+	case a.hasKind(output.IncidentSiteFailover):
+		return "the witness, and the agent of " + decision.GetHost() + ", whose site lease to the old primary had expired"
+	case steppedDown(decision):
 		return "the old primary's agent, which notified the witness"
 	}
 	return "the witness, and the agent of " + decision.GetHost() + ", whose lease to the old primary had expired"
@@ -135,11 +173,16 @@ func detectedBy(decision *witnessv1.Event) string {
 
 // promotionRule names the rule of docs/internals/rules.md that allowed the promotion.
 func promotionRule(a *incidentRecord, decision *witnessv1.Event) string {
-	force := func(e *witnessv1.Event) bool { return strings.HasPrefix(e.GetCause(), "forced ") }
 	switch {
+	case decision.GetKind() != "PROMOTED" && a.promotesReplica():
+		return "none: the replica was not promoted"
 	case decision.GetKind() != "PROMOTED":
 		return "none: the mirror was not promoted"
-	case slices.ContainsFunc(a.events, force):
+	case a.hasKind(output.IncidentForcedPromotion):
+		return "R21: an operator promoted a replica, after primary and mirror had stepped down or were confirmed to be off"
+	case a.hasKind(output.IncidentSiteFailover):
+		return "R24: primary and mirror were unreachable, and the last site lease had expired"
+	case a.hasKind(output.IncidentForced):
 		return "R14: an operator forced the failover, after the primary had been asked to step down"
 	case steppedDown(decision):
 		return "R9 and R5: the old primary stepped down irrevocably, and the mirror could be promoted"
@@ -168,6 +211,9 @@ func (c *Console) incidentJSON(w http.ResponseWriter, r *http.Request) {
 		return all
 	}
 	out["before"], out["events"] = list(a.before), list(a.events)
+	if a.promotesReplica() {
+		out["saved"] = list(a.saved)
+	}
 	decision := a.decisionEvent()
 	out["rule"] = promotionRule(a, decision)
 	if a.cost != nil {

@@ -82,14 +82,14 @@ func (c *Console) incidentRows(p *snapshot, h history, after time.Time) []incide
 	for _, e := range p.pairs {
 		k, q := e.GetCost(), e.GetPolicy()
 		unplanned := k.GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_FAILOVER ||
-			k.GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED
+			k.GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED || view.PromotesReplica(k.GetKind())
 		drill := k.GetProcedure()[:max(0, strings.LastIndexByte(k.GetProcedure(), '-'))]
 		if !unplanned || listed[k.GetProcedure()] || view.OfDrill(drill) && listed[drill] {
 			continue
 		}
 		rows = append(rows, incidentRow{
 			Pair: e.GetName(), Path: incidentPath(k.GetProcedure(), e.GetName()), at: k.GetAt().AsTime(),
-			What: view.Kind(k.GetKind()) + " to " + k.GetTo(), Cost: view.Impact(e.Pair),
+			What: view.CostTitle(k), Cost: view.Impact(e.Pair),
 			Missed: k.GetOutage().AsDuration() > q.GetRto().AsDuration() || k.GetLoss().AsDuration() > q.GetRpo().AsDuration(),
 		})
 	}
@@ -112,6 +112,8 @@ func recordedIncident(i output.Incident) incidentRow {
 	case output.IncidentBreakGlass:
 		r.What, r.Path = i.Kind, ""
 		r.Cost = "outage and loss unknown; " + strings.TrimPrefix(r.Cost, i.Kind+": ")
+	case output.IncidentForcedPromotion:
+		r.What = i.Kind + " of " + i.Host
 	case output.IncidentDrill:
 		r.What, r.Path = "drill: failover from "+i.Host, ""
 	}

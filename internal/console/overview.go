@@ -19,6 +19,7 @@ type row struct {
 	Name, Word, Note, Since string
 	Class                   string
 	Primary, Mirror         hostName
+	Replicas                []hostName
 }
 
 // hostName is a host of a pair, and whether it is unreachable.
@@ -33,14 +34,26 @@ func (c *Console) pairRows(list []*entry) []row {
 		rows = append(rows, row{
 			Name: e.GetName(), Word: e.State.Word, Class: c.trustedClass(e.State.Style()),
 			Note: table.Clean(e.State.Note), Since: stateDuration(e),
-			Primary: hostNameOf(e, e.GetPrimary()), Mirror: hostNameOf(e, e.GetMirror()),
+			Primary: hostNameOf(e, e.GetPrimary()), Mirror: hostNameOf(e, e.GetMirror()), Replicas: replicaNames(e),
 		})
 	}
 	return rows
 }
 
+func replicaNames(e *entry) (names []hostName) {
+	for _, c := range e.GetReplicas() {
+		names = append(names, hostNameOf(e, view.ReplicaHost(c)))
+	}
+	return names
+}
+
+// anyReplicas reports whether a list needs a column for replicas.
+func anyReplicas(rows []row) bool {
+	return slices.ContainsFunc(rows, func(r row) bool { return len(r.Replicas) > 0 })
+}
+
 func hostNameOf(e *entry, name string) hostName {
-	for _, h := range e.GetHosts() {
+	for _, h := range view.AllHosts(e.Pair) {
 		if h.GetHost() == name {
 			return hostName{name, !h.GetFresh()}
 		}

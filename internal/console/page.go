@@ -70,11 +70,12 @@ func parsePages(class func(table.Style) string) pages {
 
 func templateFuncs(class func(table.Style) string) template.FuncMap {
 	return template.FuncMap{
-		"class":     class,
-		"count":     formatCount,
-		"pairs":     func(n int) string { return plural(n, "pair", "pairs") },
-		"campaigns": func(n int) string { return plural(n, "campaign", "campaigns") },
-		"clean":     table.Clean,
+		"class":       class,
+		"count":       formatCount,
+		"pairs":       func(n int) string { return plural(n, "pair", "pairs") },
+		"campaigns":   func(n int) string { return plural(n, "campaign", "campaigns") },
+		"clean":       table.Clean,
+		"anyReplicas": anyReplicas,
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -13,26 +15,28 @@ import (
 
 type pairData struct {
 	row
-	Writer      table.Cell
-	Failover    table.Cell
-	Replication table.Cell
-	Connect     string
-	Why         string
-	Do          string   // how to restore automatic failover
-	Drill       string   // the running drill
-	Blockers    []string // details of the failed preconditions
-	Remarks     []view.Remark
-	Fences      []string
-	Titles      []table.Cell
-	Hosts       []view.Fact
-	Databases   []view.Database
-	Epochs      []epoch
-	Events      []event
-	Record      []view.Fact
-	Questions   []question
-	Trouble     string // why part of the page is missing
-	Paused      bool
-	Busy        bool
+	Writer       table.Cell
+	Failover     table.Cell
+	Replication  table.Cell
+	Safeguards   []view.Fact
+	ReplicaTable table.Table
+	Connect      string
+	Why          string
+	Do           string   // how to restore automatic failover
+	Drill        string   // the running drill
+	Blockers     []string // details of the failed preconditions
+	Remarks      []view.Remark
+	Fences       []string
+	Titles       []table.Cell
+	Hosts        []view.Fact
+	Databases    []view.Database
+	Epochs       []epoch
+	Events       []event
+	Record       []view.Fact
+	Questions    []question
+	Trouble      string // why part of the page is missing
+	Paused       bool
+	Busy         bool
 }
 
 // question is a verdict of ExplainPair, ready for display.
@@ -98,6 +102,7 @@ func (c *Console) pairPage(r *http.Request) (page, error) {
 	if !c.cachedSnapshot().isCurrent() {
 		d.Replication = table.Cell{Text: "unknown: the data is stale", Style: table.Bad}
 	}
+	d.setReplicas(p, c.cachedSnapshot())
 	d.Do = view.FailoverRemedy(p)
 	d.Remarks, d.Fences, d.Record = view.Remarks(p), view.FenceWarnings(p), c.view.Record(p)
 	if lines := view.Hosts(p); len(p.GetHosts()) > 0 {
@@ -117,6 +122,18 @@ func (c *Console) pairPage(r *http.Request) (page, error) {
 	}
 	d.Epochs, d.Events = c.epochRows(p, events), c.eventRows(events)
 	return page{Template: "pair", Title: p.GetName(), Data: d}, nil
+}
+
+// setReplicas adds the replicas and safeguards. Once updates have stopped, it shows only their record.
+func (d *pairData) setReplicas(p *witnessv1.Pair, seen *snapshot) {
+	if !seen.isCurrent() {
+		p = proto.CloneOf(p)
+		p.AsOf = &witnessv1.AsOf{Stale: true}
+		for _, c := range p.GetReplicas() {
+			c.Host = nil
+		}
+	}
+	d.Safeguards, d.ReplicaTable = view.Safeguards(p), view.Replicas(p)
 }
 
 // isEmptyRow reports whether no host has a value in a row.
@@ -166,7 +183,7 @@ func (c *Console) epochRows(p *witnessv1.Pair, events []*witnessv1.Event) []epoc
 		case "FORMED", "PROMOTED", "REINSTATED", "ADOPTED", "MIRROR_REPLACED":
 			one := epoch{Number: e.GetEpoch(), Host: e.GetHost(), From: c.formatTime(e.GetAt().AsTime()), Cause: e.GetCause()}
 			if e.GetKind() == "MIRROR_REPLACED" {
-				one.Host = p.GetPrimary()
+				one.Host = unchangedPrimary(p, list, events)
 			}
 			if e.GetKind() == "PROMOTED" && e.GetProcedure() != "" {
 				one.Incident = incidentPath(e.GetProcedure(), p.GetName())
@@ -183,6 +200,18 @@ func (c *Console) epochRows(p *witnessv1.Pair, events []*witnessv1.Event) []epoc
 	}
 	slices.Reverse(list)
 	return list
+}
+
+// unchangedPrimary returns the primary of an epoch that only replaced the mirror, given the epochs before it. If the
+// history begins there, it is known only if the primary has not changed since.
+func unchangedPrimary(p *witnessv1.Pair, before []epoch, events []*witnessv1.Event) string {
+	switch {
+	case len(before) > 0:
+		return before[len(before)-1].Host
+	case slices.ContainsFunc(events, func(e *witnessv1.Event) bool { return e.GetKind() == "PROMOTED" }):
+		return "unknown"
+	}
+	return p.GetPrimary()
 }
 
 // event is one line of the history.

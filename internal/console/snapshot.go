@@ -71,11 +71,14 @@ func newEntry(p *witnessv1.Pair, before *entry) *entry {
 		return e
 	}
 	e.tags = []string{"state=" + strings.ReplaceAll(strings.ToLower(e.State.Word), " ", "-")}
-	for _, m := range p.GetMembers() {
+	for _, m := range view.AllMembers(p) {
 		e.tags = append(append(e.tags, "host="+m.GetHost()), m.GetPlace()...)
 		if m.GetEngine() != "" {
 			e.tags = append(e.tags, "engine="+m.GetEngine())
 		}
+	}
+	for _, c := range p.GetReplicas() {
+		e.tags = append(e.tags, "replica="+view.ReplicaHost(c))
 	}
 	e.tags = append(e.tags, p.GetLabels()...)
 	slices.Sort(e.tags)

@@ -11,7 +11,8 @@
 //
 // A call is retried as long as it is known to have changed nothing. If a request for a change was sent and its
 // response was lost, the call fails with OutcomeUnknown set: sending it again could, for example, switch a pair over
-// twice. The [Idempotent] option allows that retry.
+// twice. The [Idempotent] option allows that retry. It is safe for SetReplica, and for a request that names the
+// expected epoch and ends it, such as PromoteReplica.
 //
 // # Errors
 //
@@ -25,6 +26,6 @@
 //
 // # Watches
 //
-// [Client.WatchPairs], [Client.WatchEvents] and [Client.WaitProcedure] continue on another node when theirs fails or
-// stops sending. [Watch] does the same for any other stream.
+// [Client.WatchPairs], [Client.WatchEvents], [Client.WaitProcedure] and [Client.WaitCampaign] continue on another node
+// when theirs fails or stops sending. [Watch] does the same for any other stream.
 package client

@@ -13,7 +13,7 @@ import (
 
 // afterRestore lists the next steps. Their order matters: an old node that restarts in between still has the old
 // history.
-const afterRestore = `restored %d pairs into %s, generation %d
+const afterRestore = `restored %d %s into %s, generation %d
 next:
   1. On every other node: systemctl disable --now witnessd, and move its data directory away. With its old data it
      would resume the old witness.
@@ -75,7 +75,11 @@ expired and both agents have reported their state; see "witnessctl pair explain"
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), afterRestore, r.Pairs, c.DataDir, r.Generation, c.Node)
+			noun := "pairs"
+			if r.Pairs == 1 {
+				noun = "pair"
+			}
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), afterRestore, r.Pairs, noun, c.DataDir, r.Generation, c.Node)
 			return err
 		},
 	}

@@ -56,7 +56,7 @@ func inspectData(dir string) (kv.Status, error) {
 	return st, err
 }
 
-// Follow makes demodb a mirror of the peer and returns once it has caught up.
+// Follow makes demodb a mirror or a replica of the peer and returns once it has caught up.
 func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(engine.Progress)) error {
 	return e.runCall(ctx, "follow "+peer.Host, func(ctx context.Context) error {
 		if peer.Pair == "" || peer.Address == "" {
@@ -71,16 +71,19 @@ func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(eng
 		if err != nil {
 			return err
 		}
-		if up := st.Upstream; !up.Follows || up.Address != peer.Address || up.Receiver != peer.Receiver() {
+		if peer.Verify || !followsPeer(st.Upstream, peer) { // every new connection compares the logs
 			_, err := kv.SendOrder(ctx, e.socketPath(), kv.Order{
 				Do: kv.Follow, Address: peer.Address, Receiver: peer.Receiver(), System: peer.SystemID,
-				Copy: e.cfg.Rejoin.AllowClone, Keep: e.cfg.Rejoin.KeepDiverged,
+				Copy: e.cfg.Rejoin.AllowClone, Keep: e.cfg.Rejoin.KeepDiverged, Async: peer.Async, Delay: peer.Delay,
 			})
 			if err != nil {
 				return err
 			}
 		}
-		return e.awaitStreaming(ctx, p, progress)
+		if err := e.awaitStreaming(ctx, p, progress); err != nil || peer.OnDiverged == nil {
+			return err
+		}
+		return e.reportSaved(ctx, p, peer.OnDiverged)
 	})
 }
 
@@ -141,7 +144,7 @@ func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
 		if _, _, err := e.ensureRunning(ctx, peer); err != nil {
 			return err
 		}
-		return e.sendOrder(ctx, kv.Order{Do: kv.Promote, Receiver: peer.Receiver()})
+		return e.sendOrder(ctx, kv.Order{Do: kv.Promote, Receiver: peer.Receiver(), KeepReleased: peer.KeepReleased})
 	})
 }
 

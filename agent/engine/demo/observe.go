@@ -35,6 +35,7 @@ func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 // stateOf converts demodb's status. p is nil if demodb is stopped.
 func stateOf(p *serverRun, st kv.Status) engine.State {
 	s := engine.State{Data: dataOf(st.Data), SystemID: st.System, Position: positionOf(st)}
+	s.MaxReplicas = maxReplicas
 	if st.Data == kv.DataPresent {
 		s.Promotable = true
 	} else {
@@ -46,7 +47,8 @@ func stateOf(p *serverRun, st kv.Status) engine.State {
 	s.Running, s.Run = true, p.ID
 	if !st.Primary {
 		s.Role, s.Following = engine.RoleMirror, st.Upstream.Follows
-		s.Replayed = s.Position // a mirror applies changes as soon as it has flushed them
+		s.Replayed = engine.Position{Timeline: st.Timeline, Offset: uint64(st.End - st.Unapplied)}
+		s.Async = st.Upstream.Async
 		if st.Upstream.Address != "" && !s.Following {
 			s.Step = stepOf(st)
 		}

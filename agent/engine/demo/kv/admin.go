@@ -20,6 +20,10 @@ type Order struct {
 	System   string `json:"system,omitempty"`  // the database that is expected there; empty: any
 	Copy     bool   `json:"copy,omitempty"`    // a copy may replace data that cannot follow
 	Keep     bool   `json:"keep,omitempty"`    // keep the replaced log
+
+	Async        bool          `json:"async,omitempty"`         // follow as a replica, which releases no commit
+	Delay        time.Duration `json:"delay,omitempty"`         // hide each commit from readers for this long
+	KeepReleased bool          `json:"keep_released,omitempty"` // a running primary only gets another receiver
 }
 
 // Verb is the type of an [Order].
@@ -33,6 +37,8 @@ const (
 	Release   Verb = "release" // commit without the mirror, including waiting commits
 	Follow    Verb = "follow"  // replicate from an upstream; later responses show the progress
 	Drain     Verb = "drain"   // reject writes and wait until the receiver has caught up
+
+	ForgetSaved Verb = "forget-saved" // clear Status.Saved
 )
 
 // Status is a snapshot of a server's state.
@@ -48,6 +54,9 @@ type Status struct {
 	Mirror   int64    `json:"mirror"` // the receiver's flushed offset; -1 if it is disconnected
 	Upstream Upstream `json:"upstream"`
 	Refused  string   `json:"refused,omitempty"` // why the order failed
+
+	Unapplied int64 `json:"unapplied,omitempty"` // bytes before End that a delayed replica hides from readers
+	Saved     Saved `json:"saved,omitzero"`      // by the last full copy
 }
 
 // ErrRefused means that the server rejected an order.
@@ -99,9 +108,10 @@ func (s *server) status() Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	st := Status{PID: os.Getpid(), Listen: s.Listen, Data: DataEmpty, Primary: s.primary, Held: s.held,
-		Mirror: s.mirrorOffsetLocked(), Upstream: s.upstream}
+		Mirror: s.mirrorOffsetLocked(), Upstream: s.upstream, Saved: s.saved}
 	if s.log != nil {
 		st.Data, st.System, st.Timeline, st.End = DataPresent, s.log.system, s.log.timeline, s.log.end
+		st.Unapplied = st.End - s.visibleLogLocked().end
 	} else if _, err := os.Stat(filepath.Join(s.Dir, copyFile)); err == nil {
 		st.Data = DataIncomplete
 	}
@@ -116,13 +126,16 @@ func (s *server) executeOrder(ctx context.Context, o Order) error {
 	defer s.ordering.Unlock()
 	switch o.Do {
 	case Promote:
-		return s.promote(o.Receiver)
+		return s.promote(o)
 	case Hold:
 		return s.asPrimary(func() { s.held, s.receiver = true, o.Receiver })
 	case Release:
 		return s.asPrimary(func() { s.held = false })
 	case Follow:
 		return s.beginFollowing(o)
+	case ForgetSaved:
+		s.updateState(func() { s.saved = Saved{} })
+		return nil
 	case Drain:
 		var end int64
 		err := s.asPrimary(func() { s.drains, s.receiver, end = true, o.Receiver, s.log.end })
@@ -150,7 +163,7 @@ func (s *server) asPrimary(do func()) error {
 
 // promote makes the server the primary. Once replication has stopped, the log holds everything that was
 // acknowledged to the old primary.
-func (s *server) promote(receiver string) error {
+func (s *server) promote(o Order) error {
 	s.stopFollowing()
 	var err error
 	s.updateState(func() {
@@ -158,7 +171,7 @@ func (s *server) promote(receiver string) error {
 			err = errors.New("the data is missing or incomplete")
 			return
 		}
-		s.held, s.receiver = true, receiver
+		s.held, s.receiver = !s.primary || !o.KeepReleased, o.Receiver
 		if !s.primary {
 			err = s.writeLogLocked(s.log, []byte(linePromote+"\n"))
 			s.primary = err == nil
@@ -182,7 +195,9 @@ func (s *server) beginFollowing(o Order) error {
 		return errors.New("a primary must restart to become a mirror")
 	}
 	s.stopFollowing()
-	s.updateState(func() { s.upstream = Upstream{Address: o.Address, Receiver: o.Receiver} })
+	s.updateState(func() {
+		s.upstream = Upstream{Address: o.Address, Receiver: o.Receiver, Async: o.Async, Delay: o.Delay}
+	})
 	ctx, cancel := context.WithCancel(s.ctx)
 	ended := make(chan struct{})
 	go func() {

@@ -15,8 +15,8 @@ func (s *server) serveClient(conn net.Conn) {
 	lines := bufio.NewScanner(conn)
 	for lines.Scan() {
 		verb, rest, _ := strings.Cut(lines.Text(), " ")
-		if verb == helloVerb {
-			err := s.serveMirror(conn, lines, rest)
+		if verb == helloVerb || verb == replicaVerb {
+			err := s.serveMirror(conn, lines, rest, verb == replicaVerb)
 			s.Logger.Info("mirror disconnected", "remote", conn.RemoteAddr(), "error", err)
 			return
 		}
@@ -40,10 +40,7 @@ func (s *server) handleCommand(verb, rest string) (string, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var values map[string]string
-	if s.log != nil {
-		values = s.log.values
-	}
+	values := s.visibleLogLocked().values
 	switch verb {
 	case "GET":
 		if value, ok := values[rest]; ok {

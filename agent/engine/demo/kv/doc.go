@@ -5,6 +5,8 @@
 //   - A server always starts as a mirror, and rejects writes until it is promoted through its admin socket. Permission
 //     to commit without the mirror also ends with the process.
 //   - A mirror whose log is not a prefix of the primary's gets a full copy, and has no data until that is complete.
+//   - A replica is a mirror that releases no commit. With a delay, it hides recent commits from readers until the
+//     process exits.
 //
 // The protocol is line-based, so netcat works as a client:
 //

@@ -37,6 +37,7 @@ type changeLog struct {
 	end      int64
 	system   string
 	timeline uint64 // counts promotions
+	dated    bool   // each commit follows a record of its time
 	values   map[string]string
 }
 
@@ -45,6 +46,7 @@ const (
 	lineSystem  = "demodb"
 	linePromote = "promote"
 	lineSet     = "set"
+	lineTime    = "time"
 )
 
 // openLog opens and replays a log. It truncates a partial last line, which was never acknowledged.
@@ -80,6 +82,8 @@ func (c *changeLog) applyLines(lines []byte) error {
 			c.system = rest
 		case linePromote:
 			c.timeline++
+		case lineTime:
+			c.dated = true
 		case lineSet:
 			if key, value, _ := strings.Cut(rest, " "); value == "" {
 				delete(c.values, key)

@@ -20,8 +20,10 @@ import (
 // The replication protocol. A mirror dials its primary and sends "MIRROR name system end digest". The primary
 // responds with "STREAM system end" followed by its log from the mirror's end, with COPY if the mirror's log is
 // not a prefix of its own, or with ERR. The mirror acknowledges each flush with a line that holds the offset.
+// A replica sends REPLICA instead of MIRROR, and its acknowledgments are ignored.
 const (
 	helloVerb   = "MIRROR"
+	replicaVerb = "REPLICA"
 	helloFormat = "%q %q %d %q"
 	streamVerb  = "STREAM"
 	copyVerb    = "COPY"
@@ -31,7 +33,7 @@ const (
 type mirror struct{ end int64 }
 
 // serveMirror streams the log to a mirror until the connection closes.
-func (s *server) serveMirror(conn net.Conn, lines *bufio.Scanner, hello string) error {
+func (s *server) serveMirror(conn net.Conn, lines *bufio.Scanner, hello string, async bool) error {
 	var name, system, digest string
 	m := &mirror{}
 	if _, err := fmt.Sscanf(hello, helloFormat, &name, &system, &m.end, &digest); err != nil {
@@ -53,11 +55,18 @@ func (s *server) serveMirror(conn net.Conn, lines *bufio.Scanner, hello string) 
 		_, err := fmt.Fprintf(conn, "%s %q %d\n", copyVerb, log.system, end)
 		return err
 	}
+	if async {
+		if err := s.enableCommitTimes(); err != nil {
+			return err
+		}
+	}
 	if _, err := fmt.Fprintf(conn, "%s %q %d\n", streamVerb, log.system, end); err != nil {
 		return err
 	}
 	sent := m.end
-	s.updateState(func() { s.mirrors[name] = m })
+	if !async {
+		s.updateState(func() { s.mirrors[name] = m })
+	}
 	ctx, gone := context.WithCancelCause(s.ctx)
 	defer gone(nil)
 	go func() {
@@ -103,6 +112,9 @@ type Upstream struct {
 	// Foreign and NeedsCopy are permanent failures.
 	Foreign   bool
 	NeedsCopy bool
+	// Async and Delay are as in the [Order].
+	Async bool
+	Delay time.Duration
 }
 
 // errPermanent marks an error that a retry cannot fix.
@@ -147,11 +159,7 @@ func (s *server) connectUpstream(ctx context.Context, o Order, fullCopy *bool) e
 	if log == nil || *fullCopy {
 		log = &changeLog{}
 	}
-	digest, err := log.hashPrefix(log.end)
-	if err != nil {
-		return err
-	}
-	if _, err := fmt.Fprintf(conn, helloVerb+" "+helloFormat+"\n", o.Receiver, log.system, log.end, digest); err != nil {
+	if err := sendHello(conn, o, log); err != nil {
 		return err
 	}
 	in := bufio.NewReader(conn)
@@ -194,6 +202,20 @@ func (s *server) connectUpstream(ctx context.Context, o Order, fullCopy *bool) e
 	return s.receiveLog(conn, in, log, total)
 }
 
+// sendHello asks the upstream for what follows the log.
+func sendHello(conn net.Conn, o Order, log *changeLog) error {
+	digest, err := log.hashPrefix(log.end)
+	if err != nil {
+		return err
+	}
+	verb := helloVerb
+	if o.Async {
+		verb = replicaVerb
+	}
+	_, err = fmt.Fprintf(conn, "%s "+helloFormat+"\n", verb, o.Receiver, log.system, log.end, digest)
+	return err
+}
+
 // beginCopy removes or renames the log before a full copy. The server has no data until the copy is complete,
 // even after a crash.
 func (s *server) beginCopy(keep bool) (*changeLog, error) {
@@ -211,7 +233,8 @@ func (s *server) beginCopy(keep bool) (*changeLog, error) {
 		s.log = nil
 		if keep {
 			name := fmt.Sprintf("%s%d-%d.log", asidePrefix, timeline, end)
-			err = errors.Join(err, os.Rename(old, filepath.Join(s.Dir, name)))
+			s.aside = filepath.Join(s.Dir, name)
+			err = errors.Join(err, os.Rename(old, s.aside))
 		} else {
 			err = errors.Join(err, os.Remove(old))
 		}
@@ -220,6 +243,17 @@ func (s *server) beginCopy(keep bool) (*changeLog, error) {
 		return nil, errors.Join(err, log.file.Close())
 	}
 	return log, nil
+}
+
+// finishCopyLocked makes a complete copy the log, and counts the commits that only the replaced log has.
+func (s *server) finishCopyLocked(log *changeLog) error {
+	path := filepath.Join(s.Dir, logFile)
+	err := errors.Join(os.Rename(filepath.Join(s.Dir, copyFile), path), safefile.SyncDir(s.Dir))
+	if err == nil && s.aside != "" {
+		s.saved, err = compareLogs(s.aside, path)
+	}
+	s.log, s.aside = log, ""
+	return err
 }
 
 // receiveLog flushes, applies and acknowledges complete lines until the connection closes.
@@ -234,8 +268,7 @@ func (s *server) receiveLog(conn net.Conn, in io.Reader, log *changeLog, total i
 				waiting = bytes.Clone(waiting[whole:])
 			}
 			if err == nil && s.log == nil && log.end >= total {
-				err = errors.Join(os.Rename(filepath.Join(s.Dir, copyFile), filepath.Join(s.Dir, logFile)), safefile.SyncDir(s.Dir))
-				s.log = log
+				err = s.finishCopyLocked(log)
 			}
 			s.upstream.Done, s.upstream.Total, s.upstream.Follows = log.end, total, s.log != nil && log.end >= total
 		})

@@ -38,6 +38,9 @@ type server struct {
 	receiver string
 	mirrors  map[string]*mirror
 	upstream Upstream
+	delayed  *changeLog // what readers of a delayed replica see; nil until one has read
+	aside    string     // the log that the running full copy replaces; empty: none was kept
+	saved    Saved
 }
 
 // Run serves until ctx is done or a fatal error occurs.
@@ -140,7 +143,11 @@ func (s *server) setKey(key, value string) error {
 	end, err := int64(0), errReadOnly
 	s.updateState(func() {
 		if s.primary && !s.drains {
-			err = s.writeLogLocked(s.log, []byte(lineSet+" "+key+" "+value+"\n"))
+			lines := lineSet + " " + key + " " + value + "\n"
+			if s.log.dated {
+				lines = timeLine() + lines
+			}
+			err = s.writeLogLocked(s.log, []byte(lines))
 			end = s.log.end
 		}
 	})

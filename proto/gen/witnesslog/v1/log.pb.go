@@ -382,6 +382,10 @@ const (
 	CampaignKind_CAMPAIGN_KIND_RESTART CampaignKind = 3
 	// Runs a script on each host while it has no primary.
 	CampaignKind_CAMPAIGN_KIND_RUN CampaignKind = 4
+	// Moves primaries to another site without loss. Since level 6.
+	CampaignKind_CAMPAIGN_KIND_SITE_SWITCH CampaignKind = 5
+	// Promotes replicas by force, for all pairs of a lost site. Since level 6.
+	CampaignKind_CAMPAIGN_KIND_SITE_FAILOVER CampaignKind = 6
 )
 
 // Enum value maps for CampaignKind.
@@ -392,13 +396,17 @@ var (
 		2: "CAMPAIGN_KIND_UNDRAIN",
 		3: "CAMPAIGN_KIND_RESTART",
 		4: "CAMPAIGN_KIND_RUN",
+		5: "CAMPAIGN_KIND_SITE_SWITCH",
+		6: "CAMPAIGN_KIND_SITE_FAILOVER",
 	}
 	CampaignKind_value = map[string]int32{
-		"CAMPAIGN_KIND_UNSPECIFIED": 0,
-		"CAMPAIGN_KIND_DRAIN":       1,
-		"CAMPAIGN_KIND_UNDRAIN":     2,
-		"CAMPAIGN_KIND_RESTART":     3,
-		"CAMPAIGN_KIND_RUN":         4,
+		"CAMPAIGN_KIND_UNSPECIFIED":   0,
+		"CAMPAIGN_KIND_DRAIN":         1,
+		"CAMPAIGN_KIND_UNDRAIN":       2,
+		"CAMPAIGN_KIND_RESTART":       3,
+		"CAMPAIGN_KIND_RUN":           4,
+		"CAMPAIGN_KIND_SITE_SWITCH":   5,
+		"CAMPAIGN_KIND_SITE_FAILOVER": 6,
 	}
 )
 
@@ -4607,7 +4615,11 @@ type Campaign struct {
 	// The steps and their states.
 	Steps []*CampaignStep `protobuf:"bytes,10,rep,name=steps,proto3" json:"steps,omitempty"`
 	// The outcome; absent while it is in progress.
-	Outcome       *CampaignOutcome `protobuf:"bytes,11,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	Outcome *CampaignOutcome `protobuf:"bytes,11,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	// Site switch, site failover: the selector of the target hosts. Since level 6.
+	To string `protobuf:"bytes,12,opt,name=to,proto3" json:"to,omitempty"`
+	// Site failover: the site (KEY=VALUE) whose hosts the operator has confirmed to be off. Since level 6.
+	SiteOff       string `protobuf:"bytes,13,opt,name=site_off,json=siteOff,proto3" json:"site_off,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4719,6 +4731,20 @@ func (x *Campaign) GetOutcome() *CampaignOutcome {
 	return nil
 }
 
+func (x *Campaign) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+func (x *Campaign) GetSiteOff() string {
+	if x != nil {
+		return x.SiteOff
+	}
+	return ""
+}
+
 // CampaignHost is one host of a campaign.
 type CampaignHost struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4777,7 +4803,13 @@ type CampaignStep struct {
 	// Stable, machine-readable reason why the step failed or was skipped.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Human-readable reason.
-	Detail        string `protobuf:"bytes,5,opt,name=detail,proto3" json:"detail,omitempty"`
+	Detail string `protobuf:"bytes,5,opt,name=detail,proto3" json:"detail,omitempty"`
+	// The epoch in which the campaign expects the pair; zero: any. Since level 6.
+	Epoch uint64 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// Site failover: the least that the promotion has lost. Since level 6.
+	Toll *Toll `protobuf:"bytes,7,opt,name=toll,proto3" json:"toll,omitempty"`
+	// The step restarts only the replica on the host. Since level 6.
+	Replica       bool `protobuf:"varint,8,opt,name=replica,proto3" json:"replica,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4845,6 +4877,27 @@ func (x *CampaignStep) GetDetail() string {
 		return x.Detail
 	}
 	return ""
+}
+
+func (x *CampaignStep) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *CampaignStep) GetToll() *Toll {
+	if x != nil {
+		return x.Toll
+	}
+	return nil
+}
+
+func (x *CampaignStep) GetReplica() bool {
+	if x != nil {
+		return x.Replica
+	}
+	return false
 }
 
 // CampaignOutcome is the result of a campaign.
@@ -6748,7 +6801,7 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x18\n" +
 	"\arequest\x18\x03 \x01(\tR\arequest\x12\x19\n" +
 	"\bbased_on\x18\x04 \x01(\x04R\abasedOn\x12\x18\n" +
-	"\aoutcome\x18\x05 \x01(\tR\aoutcome\"\xfb\x02\n" +
+	"\aoutcome\x18\x05 \x01(\tR\aoutcome\"\xa6\x03\n" +
 	"\bCampaign\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12/\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1b.witnesslog.v1.CampaignKindR\x04kind\x121\n" +
@@ -6762,15 +6815,20 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"started_ms\x18\t \x01(\x03R\tstartedMs\x121\n" +
 	"\x05steps\x18\n" +
 	" \x03(\v2\x1b.witnesslog.v1.CampaignStepR\x05steps\x128\n" +
-	"\aoutcome\x18\v \x01(\v2\x1e.witnesslog.v1.CampaignOutcomeR\aoutcome\"\"\n" +
+	"\aoutcome\x18\v \x01(\v2\x1e.witnesslog.v1.CampaignOutcomeR\aoutcome\x12\x0e\n" +
+	"\x02to\x18\f \x01(\tR\x02to\x12\x19\n" +
+	"\bsite_off\x18\r \x01(\tR\asiteOff\"\"\n" +
 	"\fCampaignHost\x12\x12\n" +
-	"\x04host\x18\x01 \x01(\tR\x04host\"\x9a\x01\n" +
+	"\x04host\x18\x01 \x01(\tR\x04host\"\xf3\x01\n" +
 	"\fCampaignStep\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x122\n" +
 	"\x05state\x18\x03 \x01(\x0e2\x1c.witnesslog.v1.CampaignStateR\x05state\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x16\n" +
-	"\x06detail\x18\x05 \x01(\tR\x06detail\"p\n" +
+	"\x06detail\x18\x05 \x01(\tR\x06detail\x12\x14\n" +
+	"\x05epoch\x18\x06 \x01(\x04R\x05epoch\x12'\n" +
+	"\x04toll\x18\a \x01(\v2\x13.witnesslog.v1.TollR\x04toll\x12\x18\n" +
+	"\areplica\x18\b \x01(\bR\areplica\"p\n" +
 	"\x0fCampaignOutcome\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\bR\x04done\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x16\n" +
@@ -6946,13 +7004,15 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x16PROCEDURE_STEP_PROMOTE\x10\x04\x12\x1b\n" +
 	"\x17PROCEDURE_STEP_UNMANAGE\x10\x05\x12\x1a\n" +
 	"\x16PROCEDURE_STEP_RESTART\x10\x06\x12\x19\n" +
-	"\x15PROCEDURE_STEP_EXPOSE\x10\a*\x93\x01\n" +
+	"\x15PROCEDURE_STEP_EXPOSE\x10\a*\xd3\x01\n" +
 	"\fCampaignKind\x12\x1d\n" +
 	"\x19CAMPAIGN_KIND_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13CAMPAIGN_KIND_DRAIN\x10\x01\x12\x19\n" +
 	"\x15CAMPAIGN_KIND_UNDRAIN\x10\x02\x12\x19\n" +
 	"\x15CAMPAIGN_KIND_RESTART\x10\x03\x12\x15\n" +
-	"\x11CAMPAIGN_KIND_RUN\x10\x04*\xb2\x01\n" +
+	"\x11CAMPAIGN_KIND_RUN\x10\x04\x12\x1d\n" +
+	"\x19CAMPAIGN_KIND_SITE_SWITCH\x10\x05\x12\x1f\n" +
+	"\x1bCAMPAIGN_KIND_SITE_FAILOVER\x10\x06*\xb2\x01\n" +
 	"\rCampaignState\x12\x1e\n" +
 	"\x1aCAMPAIGN_STATE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16CAMPAIGN_STATE_WAITING\x10\x01\x12\x18\n" +
@@ -7151,44 +7211,45 @@ var file_witnesslog_v1_log_proto_depIdxs = []int32{
 	64,  // 78: witnesslog.v1.Campaign.steps:type_name -> witnesslog.v1.CampaignStep
 	65,  // 79: witnesslog.v1.Campaign.outcome:type_name -> witnesslog.v1.CampaignOutcome
 	6,   // 80: witnesslog.v1.CampaignStep.state:type_name -> witnesslog.v1.CampaignState
-	64,  // 81: witnesslog.v1.StepCampaign.step:type_name -> witnesslog.v1.CampaignStep
-	65,  // 82: witnesslog.v1.EndCampaign.outcome:type_name -> witnesslog.v1.CampaignOutcome
-	64,  // 83: witnesslog.v1.EndCampaign.left:type_name -> witnesslog.v1.CampaignStep
-	39,  // 84: witnesslog.v1.Policy.drills:type_name -> witnesslog.v1.DrillWindow
-	3,   // 85: witnesslog.v1.Procedure.kind:type_name -> witnesslog.v1.ProcedureKind
-	4,   // 86: witnesslog.v1.Procedure.step:type_name -> witnesslog.v1.ProcedureStep
-	59,  // 87: witnesslog.v1.Procedure.limits:type_name -> witnesslog.v1.Label
-	73,  // 88: witnesslog.v1.Procedure.off:type_name -> witnesslog.v1.Host
-	73,  // 89: witnesslog.v1.Procedure.fence:type_name -> witnesslog.v1.Host
-	72,  // 90: witnesslog.v1.Outcome.procedure:type_name -> witnesslog.v1.Procedure
-	2,   // 91: witnesslog.v1.Pair.stage:type_name -> witnesslog.v1.Stage
-	69,  // 92: witnesslog.v1.Pair.members:type_name -> witnesslog.v1.Member
-	0,   // 93: witnesslog.v1.Pair.right:type_name -> witnesslog.v1.Right
-	1,   // 94: witnesslog.v1.Pair.mode:type_name -> witnesslog.v1.Mode
-	71,  // 95: witnesslog.v1.Pair.pause:type_name -> witnesslog.v1.Pause
-	70,  // 96: witnesslog.v1.Pair.policy:type_name -> witnesslog.v1.Policy
-	72,  // 97: witnesslog.v1.Pair.procedure:type_name -> witnesslog.v1.Procedure
-	74,  // 98: witnesslog.v1.Pair.last:type_name -> witnesslog.v1.Outcome
-	45,  // 99: witnesslog.v1.Pair.shared:type_name -> witnesslog.v1.Shared
-	45,  // 100: witnesslog.v1.Pair.former:type_name -> witnesslog.v1.Shared
-	18,  // 101: witnesslog.v1.Pair.cost:type_name -> witnesslog.v1.Cost
-	40,  // 102: witnesslog.v1.Pair.drill:type_name -> witnesslog.v1.Drill
-	29,  // 103: witnesslog.v1.Pair.replicas:type_name -> witnesslog.v1.Replica
-	61,  // 104: witnesslog.v1.Event.asked:type_name -> witnesslog.v1.Asked
-	78,  // 105: witnesslog.v1.SnapshotPart.header:type_name -> witnesslog.v1.SnapshotHeader
-	68,  // 106: witnesslog.v1.SnapshotPart.node:type_name -> witnesslog.v1.Node
-	75,  // 107: witnesslog.v1.SnapshotPart.pair:type_name -> witnesslog.v1.Pair
-	76,  // 108: witnesslog.v1.SnapshotPart.event:type_name -> witnesslog.v1.Event
-	79,  // 109: witnesslog.v1.SnapshotPart.end:type_name -> witnesslog.v1.SnapshotEnd
-	53,  // 110: witnesslog.v1.SnapshotPart.cursor:type_name -> witnesslog.v1.Cursor
-	58,  // 111: witnesslog.v1.SnapshotPart.labels:type_name -> witnesslog.v1.SetLabels
-	54,  // 112: witnesslog.v1.SnapshotPart.token:type_name -> witnesslog.v1.Token
-	62,  // 113: witnesslog.v1.SnapshotPart.campaign:type_name -> witnesslog.v1.Campaign
-	114, // [114:114] is the sub-list for method output_type
-	114, // [114:114] is the sub-list for method input_type
-	114, // [114:114] is the sub-list for extension type_name
-	114, // [114:114] is the sub-list for extension extendee
-	0,   // [0:114] is the sub-list for field type_name
+	17,  // 81: witnesslog.v1.CampaignStep.toll:type_name -> witnesslog.v1.Toll
+	64,  // 82: witnesslog.v1.StepCampaign.step:type_name -> witnesslog.v1.CampaignStep
+	65,  // 83: witnesslog.v1.EndCampaign.outcome:type_name -> witnesslog.v1.CampaignOutcome
+	64,  // 84: witnesslog.v1.EndCampaign.left:type_name -> witnesslog.v1.CampaignStep
+	39,  // 85: witnesslog.v1.Policy.drills:type_name -> witnesslog.v1.DrillWindow
+	3,   // 86: witnesslog.v1.Procedure.kind:type_name -> witnesslog.v1.ProcedureKind
+	4,   // 87: witnesslog.v1.Procedure.step:type_name -> witnesslog.v1.ProcedureStep
+	59,  // 88: witnesslog.v1.Procedure.limits:type_name -> witnesslog.v1.Label
+	73,  // 89: witnesslog.v1.Procedure.off:type_name -> witnesslog.v1.Host
+	73,  // 90: witnesslog.v1.Procedure.fence:type_name -> witnesslog.v1.Host
+	72,  // 91: witnesslog.v1.Outcome.procedure:type_name -> witnesslog.v1.Procedure
+	2,   // 92: witnesslog.v1.Pair.stage:type_name -> witnesslog.v1.Stage
+	69,  // 93: witnesslog.v1.Pair.members:type_name -> witnesslog.v1.Member
+	0,   // 94: witnesslog.v1.Pair.right:type_name -> witnesslog.v1.Right
+	1,   // 95: witnesslog.v1.Pair.mode:type_name -> witnesslog.v1.Mode
+	71,  // 96: witnesslog.v1.Pair.pause:type_name -> witnesslog.v1.Pause
+	70,  // 97: witnesslog.v1.Pair.policy:type_name -> witnesslog.v1.Policy
+	72,  // 98: witnesslog.v1.Pair.procedure:type_name -> witnesslog.v1.Procedure
+	74,  // 99: witnesslog.v1.Pair.last:type_name -> witnesslog.v1.Outcome
+	45,  // 100: witnesslog.v1.Pair.shared:type_name -> witnesslog.v1.Shared
+	45,  // 101: witnesslog.v1.Pair.former:type_name -> witnesslog.v1.Shared
+	18,  // 102: witnesslog.v1.Pair.cost:type_name -> witnesslog.v1.Cost
+	40,  // 103: witnesslog.v1.Pair.drill:type_name -> witnesslog.v1.Drill
+	29,  // 104: witnesslog.v1.Pair.replicas:type_name -> witnesslog.v1.Replica
+	61,  // 105: witnesslog.v1.Event.asked:type_name -> witnesslog.v1.Asked
+	78,  // 106: witnesslog.v1.SnapshotPart.header:type_name -> witnesslog.v1.SnapshotHeader
+	68,  // 107: witnesslog.v1.SnapshotPart.node:type_name -> witnesslog.v1.Node
+	75,  // 108: witnesslog.v1.SnapshotPart.pair:type_name -> witnesslog.v1.Pair
+	76,  // 109: witnesslog.v1.SnapshotPart.event:type_name -> witnesslog.v1.Event
+	79,  // 110: witnesslog.v1.SnapshotPart.end:type_name -> witnesslog.v1.SnapshotEnd
+	53,  // 111: witnesslog.v1.SnapshotPart.cursor:type_name -> witnesslog.v1.Cursor
+	58,  // 112: witnesslog.v1.SnapshotPart.labels:type_name -> witnesslog.v1.SetLabels
+	54,  // 113: witnesslog.v1.SnapshotPart.token:type_name -> witnesslog.v1.Token
+	62,  // 114: witnesslog.v1.SnapshotPart.campaign:type_name -> witnesslog.v1.Campaign
+	115, // [115:115] is the sub-list for method output_type
+	115, // [115:115] is the sub-list for method input_type
+	115, // [115:115] is the sub-list for extension type_name
+	115, // [115:115] is the sub-list for extension extendee
+	0,   // [0:115] is the sub-list for field type_name
 }
 
 func init() { file_witnesslog_v1_log_proto_init() }

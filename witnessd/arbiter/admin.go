@@ -131,21 +131,28 @@ func (t *Term) handleAdminRequest(call *adminCall, a AdminRequest) {
 }
 
 // prepareRequest checks and completes a request with state outside its pair: other pairs, drains and the configuration.
-func (t *Term) prepareRequest(ps *pairState, a *AdminRequest) *pair.Refusal {
+func (t *Term) prepareRequest(ps *pairState, a *AdminRequest) (bad *pair.Refusal) {
 	switch wish := a.Wish.(type) {
 	case pair.SwitchoverRequest:
 		return CheckNotDrained(t.Ledger, ps.record.Mirror)
 	case pair.RestartRequest:
-		if !wish.Interrupt {
+		if !wish.Interrupt && wish.Replica == "" {
 			return CheckNotDrained(t.Ledger, ps.record.Mirror)
 		}
 	case pair.ForcedFailoverRequest:
 		wish.Limits = a.Limits
 		if t.Fence != nil {
-			wish.Spared = t.fenceDenialReason(ps, a.Limits)
+			wish.Spared = t.fenceDenialReason(ps.record.Primary, a.Limits)
 			wish.CanFence = wish.Spared == ""
 		}
 		a.Wish = wish
+	case pair.AddReplicaRequest:
+		a.Wish, bad = t.prepareReplica(ps, wish)
+		return bad
+	case pair.ExchangeRequest:
+		return CheckNotDrained(t.Ledger, wish.Host)
+	case pair.PromoteReplicaRequest:
+		a.Wish = t.preparePromotion(ps, wish, a.Limits)
 	case pair.DrillRequest:
 		return t.reserveDrill(ps)
 	case pair.CommandRequest:

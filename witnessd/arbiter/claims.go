@@ -55,7 +55,8 @@ func (t *Term) claimInstance(ps *pairState, m pair.Member) *pair.Refusal {
 	if bad := t.checkInstanceFree(m, ps.record.Name); bad != nil {
 		return bad
 	}
-	if p := (instanceKey{m.Host, m.Instance}); t.claims[p] == "" {
+	// While another change is pending, the request will be refused, and must not replace the claim of that change.
+	if p := (instanceKey{m.Host, m.Instance}); t.claims[p] == "" && !ps.watch.Pending.Active {
 		t.claims[p], ps.claimed = ps.record.Name, p
 	}
 	return nil

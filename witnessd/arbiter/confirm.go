@@ -135,13 +135,14 @@ func (t *Term) sendAnswer(q *pendingRequest) {
 		decision := t.stepPair(ps, pair.Confirmed{
 			Host: host, Incarnation: incarnation, Receipt: q.receipt, AskLease: slices.Contains(q.leaseRequests, ps.record.ID),
 		})
-		report := &ps.watch.Seen[ps.memberIndex(host)].Report
+		report, _, _ := ps.watch.SeenOf(*ps.record, host, t.now)
 		a.Pairs = append(a.Pairs, PairAnswer{
 			Record: ps.record, Lease: decision.Lease, Refused: decision.Refused, Mute: decision.Mute,
 			Released:      ps.watch.Released,
 			HooksRecorded: ps.watch.HooksRecorded(*ps.record, host, q.session.agent.Start),
 			Shared:        report.Shared.Revision, Run: run, MirrorDrained: t.mirrorDrained(ps),
 			IncumbentAge: decision.IncumbentAge, PartnerIncarnation: decision.PartnerIncarnation, Challenge: decision.Challenge,
+			SiteCandidate: decision.SiteCandidate,
 		})
 	}
 	for _, id := range q.unmatchedPairs {
@@ -157,7 +158,7 @@ func (t *Term) sendAnswer(q *pendingRequest) {
 // witness may have lost in a restore.
 func (t *Term) hostLeftPair(id pair.ID, h pair.HostID) bool {
 	if ps := t.pairs[id]; ps != nil {
-		_, member := ps.record.Member(h)
+		_, member := ps.record.Host(h)
 		return !member && ps.record.Stage == pair.StageReady
 	}
 	r, ok := t.Ledger.Pair(id)

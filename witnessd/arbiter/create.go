@@ -1,6 +1,7 @@
 package arbiter
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -59,7 +60,7 @@ func (t *Term) fillInstances(spec *pair.Create, existing *pairState) *pair.Refus
 	for i := range spec.Members {
 		m := &spec.Members[i]
 		if existing != nil && m.Instance == "" {
-			known, _ := existing.record.Member(m.Host)
+			known, _ := existing.record.Host(m.Host)
 			m.Instance = known.Instance
 		}
 		if bad := t.chooseInstance(m); bad != nil {
@@ -73,13 +74,16 @@ func (t *Term) fillInstances(spec *pair.Create, existing *pairState) *pair.Refus
 // compared, so that create stays idempotent.
 func checkSameSpec(r pair.Record, spec pair.Create) *pair.Refusal {
 	for _, m := range spec.Members {
-		if known, ok := r.Member(m.Host); !ok || known.Instance != m.Instance {
+		if known, ok := r.Host(m.Host); !ok || known.Instance != m.Instance {
 			a, b := r.Members[0], r.Members[1]
 			return &pair.Refusal{Reason: pair.ReasonNameTaken, Do: "choose another name, or remove that pair first",
 				Detail: fmt.Sprintf("pair %s already exists, with instance %s on %s and %s on %s",
 					r.Name, a.Instance, a.Host, b.Instance, b.Host)}
 		}
 	}
+	// These can be set only after the creation, or were not specified.
+	spec.Policy.Strict, spec.Policy.SiteLimit = r.Policy.Strict, r.Policy.SiteLimit
+	spec.Policy.SpareAfter = cmp.Or(spec.Policy.SpareAfter, r.Policy.SpareAfter)
 	if r.Policy != spec.Policy {
 		return &pair.Refusal{Reason: pair.ReasonNameTaken, Do: "change its policy instead",
 			Detail: fmt.Sprintf("pair %s exists with another policy (profile %s)", r.Name, r.Policy.Profile)}

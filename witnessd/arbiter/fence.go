@@ -8,9 +8,8 @@ import (
 )
 
 // fenceDenialReason returns why a caller with these labels may not run the fencing command, or "" if it may. The
-// command cuts the primary's host off from the clients of all its pairs.
-func (t *Term) fenceDenialReason(ps *pairState, limits []string) string {
-	host := ps.record.Primary
+// command cuts the host off from the clients of all its pairs.
+func (t *Term) fenceDenialReason(host pair.HostID, limits []string) string {
 	for _, other := range t.ensureHost(host).pairs {
 		if !t.Ledger.HasLabels(other.record.ID, limits) {
 			return fmt.Sprintf("the fencing command is not run, because it would also cut %s off for a pair without %s; it "+
@@ -28,7 +27,7 @@ func (t *Term) startFence(ps *pairState, f pair.RunFence) {
 	case t.Fence == nil || procedure == nil:
 		done.Detail = "no fencing command is configured"
 	default:
-		done.Detail = t.fenceDenialReason(ps, procedure.Limits)
+		done.Detail = t.fenceDenialReason(f.Host, procedure.Limits)
 	}
 	if done.Detail != "" {
 		t.work.Go(func() { t.reportFenceDone(id, done) })

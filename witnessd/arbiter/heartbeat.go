@@ -82,9 +82,9 @@ func (t *Term) quotaTime() time.Time { return time.Unix(0, int64(t.now)) }
 // are stripped and the agent repeats them later. A request to expose always passes, because clients wait for it (rule
 // R8).
 func (t *Term) applyReport(ps *pairState, report pair.Report, r *Report, receipt pair.Instant) {
-	quota := ps.changeQuotas[ps.memberIndex(report.Host)]
+	quota := ps.changeQuotas[report.Host]
 	withinQuota := quota.TokensAt(t.quotaTime()) >= 1
-	known, _ := ps.record.Member(report.Host)
+	known, _ := ps.record.Host(report.Host)
 	if !withinQuota {
 		report.Member = known
 		if report.Request == pair.RequestArm {
@@ -95,11 +95,15 @@ func (t *Term) applyReport(ps *pairState, report pair.Report, r *Report, receipt
 		report.Member.Place = known.Place // a node of an older release could not read it in the log
 	}
 	report.Override = report.Override && t.Ledger.SupportsOverrides() // until then the host is ahead, and keeps running
+	if ps.record.Replicas != nil {
+		_, report.Drained = t.Ledger.Drain(report.Host)
+	}
 	before := ps.proposal
 	t.reportEvent = pair.ReportReceived{Report: report, Receipt: receipt}
 	t.stepPair(ps, &t.reportEvent)
 	changes := report.Request == pair.RequestArm || report.Member != known
-	admitted := ps.watch.Seen[ps.memberIndex(report.Host)].Report.Start == report.Start
+	stored, _, _ := ps.watch.SeenOf(*ps.record, report.Host, t.now)
+	admitted := stored.Start == report.Start
 	if withinQuota && admitted && len(r.Hooks) > 0 && r.Pair == ps.record.ID {
 		t.stepPair(ps, pair.HooksReported{Host: report.Host, Start: report.Start, Hooks: r.Hooks})
 		changes = true
@@ -107,14 +111,6 @@ func (t *Term) applyReport(ps *pairState, report pair.Report, r *Report, receipt
 	if changes && ps.proposal != before {
 		quota.AllowN(t.quotaTime(), 1)
 	}
-}
-
-// memberIndex returns a host's index in the record's members.
-func (ps *pairState) memberIndex(h pair.HostID) int {
-	if ps.record.Members[0].Host == h {
-		return 0
-	}
-	return 1
 }
 
 // dequeueHeartbeat handles the latest heartbeat of a queued session, or defers it if the host is over its rate limit.
@@ -194,10 +190,8 @@ func (h *host) findPair(id pair.HostID, r *Report) *pairState {
 		}
 	}
 	for _, ps := range h.pairs {
-		for _, m := range ps.record.Members {
-			if m.Host == id && m.Instance == r.Said.Member.Instance {
-				return ps
-			}
+		if m, ok := ps.record.Host(id); ok && m.Instance == r.Said.Member.Instance {
+			return ps
 		}
 	}
 	return nil

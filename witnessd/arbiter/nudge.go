@@ -22,7 +22,8 @@ func (t *Term) needsNudge(ps *pairState, id pair.HostID) bool {
 	if h == nil || h == t.reporter || slices.ContainsFunc(h.sessions, func(s *session) bool { return s.unconfirmed > 0 }) {
 		return false
 	}
-	return !ps.watch.Seen[ps.memberIndex(id)].Heard || ps.watch.Fresh(*ps.record, id, t.now)
+	_, _, reported := ps.watch.SeenOf(*ps.record, id, t.now)
+	return !reported || ps.watch.Fresh(*ps.record, id, t.now)
 }
 
 // recordsNote reports whether an event is the commit of a note. A note leaves the revision as it is, so only a nudge

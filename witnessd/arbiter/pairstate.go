@@ -1,6 +1,7 @@
 package arbiter
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -38,7 +39,7 @@ type pairState struct {
 	dropAt pair.Instant
 	drops  int
 	// changeQuotas limit the changes that each host may request; see minChangeInterval.
-	changeQuotas [2]*rate.Limiter
+	changeQuotas map[pair.HostID]*rate.Limiter
 }
 
 const (
@@ -49,11 +50,16 @@ const (
 
 // newPairState begins to watch a pair whose hosts may take one report interval to report.
 func (t *Term) newPairState(r pair.Record, interval time.Duration) *pairState {
-	ps := &pairState{record: &r, watch: pair.NewWatchWithInterval(r, t.number, t.now, interval), timerAt: pair.Never}
-	for i := range ps.changeQuotas {
-		ps.changeQuotas[i] = rate.NewLimiter(rate.Every(minChangeInterval), changeBurst)
+	return &pairState{record: &r, watch: pair.NewWatchWithInterval(r, t.number, t.now, interval), timerAt: pair.Never}
+}
+
+// updateQuotas gives each host of the record a change quota, which it keeps in any role.
+func (ps *pairState) updateQuotas() {
+	former := ps.changeQuotas
+	ps.changeQuotas = make(map[pair.HostID]*rate.Limiter)
+	for _, m := range ps.record.Hosts() {
+		ps.changeQuotas[m.Host] = cmp.Or(former[m.Host], rate.NewLimiter(rate.Every(minChangeInterval), changeBurst))
 	}
-	return ps
 }
 
 // addPair adds a pair to the term's indexes.
@@ -61,14 +67,15 @@ func (t *Term) addPair(ps *pairState) {
 	t.pairs[ps.record.ID] = ps
 	t.names[ps.record.Name] = ps
 	t.indexHosts(ps)
-	for _, m := range ps.record.Members {
+	ps.updateQuotas()
+	for _, m := range ps.record.Hosts() {
 		t.claims[instanceKey{m.Host, m.Instance}] = ps.record.Name
 	}
 }
 
 // indexHosts adds a pair to its hosts. Entries for hosts without an agent are small and bounded by the number of pairs.
 func (t *Term) indexHosts(ps *pairState) {
-	for _, m := range ps.record.Members {
+	for _, m := range ps.record.Hosts() {
 		h := t.ensureHost(m.Host)
 		if len(h.pairs) == 0 {
 			t.pairedHosts++
@@ -79,7 +86,7 @@ func (t *Term) indexHosts(ps *pairState) {
 
 // unindexHosts removes a pair from the hosts and instance claims of record r.
 func (t *Term) unindexHosts(ps *pairState, r pair.Record) {
-	for _, m := range r.Members {
+	for _, m := range r.Hosts() {
 		if h := t.hosts[m.Host]; h != nil && len(h.pairs) > 0 {
 			if h.pairs = withoutPair(h.pairs, ps); len(h.pairs) == 0 {
 				t.pairedHosts--
@@ -120,8 +127,11 @@ func (t *Term) applyChange(c *ledger.Change) {
 	waiter := ps.waiter
 	ps.waiter = nil
 	t.stepPair(ps, pair.Applied{Before: c.Before, Body: c.Body})
-	if create, ok := c.Body.(pair.Create); ok {
-		waiter = t.takeCreateCall(create.Name)
+	switch b := c.Body.(type) {
+	case pair.Create:
+		waiter = t.takeCreateCall(b.Name)
+	case pair.RemoveReplica:
+		t.nudgeHost(b.Host) // the pair nudges only its remaining hosts
 	}
 	waiter.sendReply(Reply{Live: t.snapshotPair(ps), Procedure: procedureOf(c), Created: c.Before.ID == ""}, nil)
 	if c.After.Stage == pair.StageRemoved {

@@ -57,6 +57,10 @@ func (t *Term) proposeCommand(ps *pairState, p pair.Propose) {
 	}
 	ps.proposal++
 	ps.applied = 0
+	if needsReplicaSupport(c.Body) && !t.Ledger.SupportsReplicas() {
+		t.deferUnsupported(ps)
+		return
+	}
 	t.submitEntry(proposalOutcome{pair: c.Pair, proposal: ps.proposal}, ledger.EncodeCommand(c))
 }
 

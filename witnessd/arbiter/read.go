@@ -15,6 +15,8 @@ type PairSnapshot struct {
 	Now    pair.Instant
 	// Agents are the hosts' active agents, in the order of the record's members; zero if not connected.
 	Agents [2]Agent
+	// ReplicaAgents are those of the record's replicas, by host.
+	ReplicaAgents map[pair.HostID]Agent
 }
 
 // Look returns the pair with this name or id, or all pairs sorted by name if nameOrID is empty. The result
@@ -94,11 +96,23 @@ func (t *Term) snapshotAllPairs() []PairSnapshot {
 func (t *Term) snapshotPair(ps *pairState) PairSnapshot {
 	l := PairSnapshot{Record: *ps.record, Watch: ps.watch, Now: t.now}
 	for i, m := range ps.record.Members {
-		if h := t.hosts[m.Host]; h != nil && len(h.sessions) > 0 {
-			l.Agents[i] = h.agent
+		l.Agents[i] = t.connectedAgent(m.Host)
+	}
+	if replicas := ps.record.Replicas.All(); replicas != nil {
+		l.ReplicaAgents = make(map[pair.HostID]Agent, len(replicas))
+		for _, c := range replicas {
+			l.ReplicaAgents[c.Host] = t.connectedAgent(c.Host)
 		}
 	}
 	return l
+}
+
+// connectedAgent returns a host's active agent, or zero if it has no session.
+func (t *Term) connectedAgent(id pair.HostID) Agent {
+	if h := t.hosts[id]; h != nil && len(h.sessions) > 0 {
+		return h.agent
+	}
+	return Agent{}
 }
 
 // States lists the possible results of State.

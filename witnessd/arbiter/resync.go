@@ -35,8 +35,9 @@ func (t *Term) resyncLedger() {
 		}
 		t.addPair(ps)
 		t.scheduleTimer(ps)
-		t.nudgeHost(r.Primary)
-		t.nudgeHost(r.Mirror)
+		for _, m := range r.Hosts() {
+			t.nudgeHost(m.Host)
+		}
 		t.takeCreateCall(r.Name).sendReply(Reply{Live: t.snapshotPair(ps), Created: true}, nil)
 	}
 }

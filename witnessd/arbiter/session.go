@@ -73,10 +73,11 @@ type PairAnswer struct {
 	Run    ProgramOrder // zero: no program is to run on the host
 	// MirrorDrained asks the primary to release commits and not to arm.
 	MirrorDrained bool
-	// IncumbentAge, PartnerIncarnation and Challenge are those of [pair.Answer].
+	// IncumbentAge, PartnerIncarnation, Challenge and SiteCandidate are those of [pair.Answer].
 	IncumbentAge       time.Duration
 	PartnerIncarnation string
 	Challenge          pair.Instant
+	SiteCandidate      pair.HostID
 }
 
 // Answer answers one heartbeat.

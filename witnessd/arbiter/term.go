@@ -116,7 +116,9 @@ func newTerm(ctx context.Context, options Options, number pair.Term) *Term {
 func countHosts(records []pair.Record) int {
 	hosts := make(map[pair.HostID]bool)
 	for i := range records {
-		hosts[records[i].Members[0].Host], hosts[records[i].Members[1].Host] = true, true
+		for _, m := range records[i].Hosts() {
+			hosts[m.Host] = true
+		}
 	}
 	return len(hosts)
 }

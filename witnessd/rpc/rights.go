@@ -51,17 +51,18 @@ func rightsTable() map[string]right {
 		witnessv1.RelayService_Relay_FullMethodName:   {kind: identity.Node},
 
 		// Reads.
-		witnessv1.AdminService_GetPair_FullMethodName:         viewer(scopePair),
-		witnessv1.AdminService_ListPairs_FullMethodName:       viewer(scopeAnswer),
-		witnessv1.AdminService_WatchPairs_FullMethodName:      viewer(scopeAnswer),
-		witnessv1.AdminService_ExplainPair_FullMethodName:     viewer(scopePair),
-		witnessv1.AdminService_ListPredictions_FullMethodName: viewer(scopeAnswer),
-		witnessv1.AdminService_GetProcedure_FullMethodName:    viewer(scopeAnswer),
-		witnessv1.AdminService_WatchProcedure_FullMethodName:  viewer(scopeAnswer),
-		witnessv1.AdminService_ListEvents_FullMethodName:      viewer(scopeAnswer),
-		witnessv1.AdminService_WatchEvents_FullMethodName:     viewer(scopeAnswer),
-		witnessv1.WitnessService_GetStatus_FullMethodName:     viewer(scopeNone),
-		witnessv1.AdminService_ExplainDrill_FullMethodName:    viewer(scopePair),
+		witnessv1.AdminService_GetPair_FullMethodName:          viewer(scopePair),
+		witnessv1.AdminService_ListPairs_FullMethodName:        viewer(scopeAnswer),
+		witnessv1.AdminService_WatchPairs_FullMethodName:       viewer(scopeAnswer),
+		witnessv1.AdminService_ExplainPair_FullMethodName:      viewer(scopePair),
+		witnessv1.AdminService_ListPredictions_FullMethodName:  viewer(scopeAnswer),
+		witnessv1.AdminService_GetProcedure_FullMethodName:     viewer(scopeAnswer),
+		witnessv1.AdminService_WatchProcedure_FullMethodName:   viewer(scopeAnswer),
+		witnessv1.AdminService_ListEvents_FullMethodName:       viewer(scopeAnswer),
+		witnessv1.AdminService_WatchEvents_FullMethodName:      viewer(scopeAnswer),
+		witnessv1.WitnessService_GetStatus_FullMethodName:      viewer(scopeNone),
+		witnessv1.AdminService_ExplainDrill_FullMethodName:     viewer(scopePair),
+		witnessv1.AdminService_ExplainPromotion_FullMethodName: viewer(scopePair),
 
 		// Campaigns act on hosts, which can have pairs with any label.
 		witnessv1.AdminService_ExplainCampaign_FullMethodName: viewer(scopeWitness),
@@ -79,11 +80,14 @@ func rightsTable() map[string]right {
 		witnessv1.AdminService_StopDrill_FullMethodName:  operator,
 
 		// Changes to which pairs are managed and how, or that can lose commits.
-		witnessv1.AdminService_CreatePair_FullMethodName:    admin(scopeWitness),
-		witnessv1.AdminService_ForceFailover_FullMethodName: admin(scopePair),
-		witnessv1.AdminService_SetPolicy_FullMethodName:     admin(scopePair),
-		witnessv1.AdminService_Configure_FullMethodName:     admin(scopePair),
-		// The replacement host has no labels that show who owns it.
+		witnessv1.AdminService_CreatePair_FullMethodName:     admin(scopeWitness),
+		witnessv1.AdminService_ForceFailover_FullMethodName:  admin(scopePair),
+		witnessv1.AdminService_SetPolicy_FullMethodName:      admin(scopePair),
+		witnessv1.AdminService_Configure_FullMethodName:      admin(scopePair),
+		witnessv1.AdminService_PromoteReplica_FullMethodName: admin(scopePair),
+		witnessv1.AdminService_RemoveReplica_FullMethodName:  admin(scopePair),
+		// A new host has no labels that show who owns it.
+		witnessv1.AdminService_SetReplica_FullMethodName:    admin(scopeWitness),
 		witnessv1.AdminService_ReplaceMirror_FullMethodName: admin(scopeWitness),
 		witnessv1.AdminService_RemovePair_FullMethodName:    admin(scopePair),
 		witnessv1.AdminService_AdoptPair_FullMethodName:     admin(scopePair),

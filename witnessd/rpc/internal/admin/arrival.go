@@ -129,7 +129,7 @@ func (s *Service) collectKnownHosts(ctx context.Context) map[string]*knownHost {
 		}
 	}
 	for r := range s.Ledger.All() {
-		for _, m := range r.Members {
+		for _, m := range r.Hosts() {
 			if m.Engine != "" {
 				a := of(string(m.Host))
 				a.pair, a.name = r.ID, r.Name

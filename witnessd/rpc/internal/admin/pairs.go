@@ -241,10 +241,8 @@ func (s *Service) Switchover(
 func (s *Service) ForceFailover(
 	ctx context.Context, req *witnessv1.ForceFailoverRequest,
 ) (*witnessv1.ForceFailoverResponse, error) {
-	if req.GetExpectedEpoch() == 0 {
-		return nil, s.Refuse(&pair.Refusal{Reason: pair.ReasonBadSpec,
-			Detail: "a forced failover must specify the current epoch",
-			Do:     "get the pair and pass its epoch as the expected epoch"}, req.GetPair())
+	if bad := requireEpoch(req.GetExpectedEpoch()); bad != nil {
+		return nil, s.Refuse(bad, req.GetPair())
 	}
 	m, procedure, err := s.submitChange(ctx, req, pair.Record{}, pair.ForcedFailoverRequest{
 		AcceptLoss: req.GetAcceptLoss(), HostOff: pair.HostID(req.GetHostOff()),
@@ -254,6 +252,15 @@ func (s *Service) ForceFailover(
 		return nil, err
 	}
 	return &witnessv1.ForceFailoverResponse{Pair: m, Procedure: procedure}, nil
+}
+
+// requireEpoch refuses a forced failover without an expected epoch, because a retry could depose the next primary.
+func requireEpoch(expected uint64) *pair.Refusal {
+	if expected != 0 {
+		return nil
+	}
+	return &pair.Refusal{Reason: pair.ReasonBadSpec, Detail: "a forced failover must specify the current epoch",
+		Do: "get the pair and pass its epoch as the expected epoch"}
 }
 
 // Pause turns automatic failover off for a pair.
@@ -291,6 +298,9 @@ func (s *Service) SetPolicy(
 		policy, bad := convert.ToPolicy(r.Policy, req.GetPolicy())
 		if bad == nil {
 			bad = s.checkPolicySupport(policy)
+		}
+		if bad == nil && policy.SiteLimit > 0 && r.Policy.SiteLimit == 0 {
+			bad = checkSiteQuorum(r, s.queryNodes(ctx))
 		}
 		return pair.SetPolicy{Policy: policy, By: req.GetBy()}, bad
 	})
@@ -335,25 +345,36 @@ func (s *Service) updateRecord(
 	return nil, s.ToStatus(arbiter.ErrBusy, name)
 }
 
-// ReplaceMirror replaces the pair's mirror with another host.
+// ReplaceMirror replaces the pair's mirror with another host, or starts its exchange with a replica (rule R20).
 func (s *Service) ReplaceMirror(
 	ctx context.Context, req *witnessv1.ReplaceMirrorRequest,
 ) (*witnessv1.ReplaceMirrorResponse, error) {
 	member := convert.ToMemberSpec(req.GetMember())
-	bad := limits.CheckName("host name", string(member.Host))
-	if bad == nil && member.Instance != "" { // the leader chooses the instance if it is omitted
-		bad = limits.CheckName("instance name", member.Instance)
-	}
-	if bad != nil {
+	if bad := checkMemberSpec(member); bad != nil {
 		return nil, s.Refuse(bad, req.GetPair())
 	}
-	m, _, err := s.submitChange(ctx, req, pair.Record{}, pair.CommandRequest{
-		Body: pair.ReplaceMirror{Member: member, By: req.GetBy()},
-	})
+	var wish pair.AdminRequest = pair.CommandRequest{Body: pair.ReplaceMirror{Member: member, By: req.GetBy()}}
+	r, _ := s.FindRecord(req.GetPair()) // if the host's role changes meanwhile, either request is refused
+	if c, ok := r.Replicas.Find(member.Host); ok {
+		if member.Instance != "" && member.Instance != c.Instance {
+			return nil, s.Refuse(&pair.Refusal{Reason: pair.ReasonBadSpec, Do: "omit the instance",
+				Detail: fmt.Sprintf("the replica on %s is instance %s, not %s", c.Host, c.Instance, member.Instance)}, r.Name)
+		}
+		wish = pair.ExchangeRequest{Host: c.Host, By: req.GetBy()}
+	}
+	m, procedure, err := s.submitChange(ctx, req, pair.Record{}, wish)
 	if err != nil {
 		return nil, err
 	}
-	return &witnessv1.ReplaceMirrorResponse{Pair: s.addArrivals(ctx, m)}, nil
+	return &witnessv1.ReplaceMirrorResponse{Pair: s.addArrivals(ctx, m), Procedure: procedure}, nil
+}
+
+// checkMemberSpec refuses invalid names. The leader chooses the instance if it is omitted.
+func checkMemberSpec(m pair.Member) *pair.Refusal {
+	if bad := limits.CheckName("host name", string(m.Host)); bad != nil || m.Instance == "" {
+		return bad
+	}
+	return limits.CheckName("instance name", m.Instance)
 }
 
 // RemovePair stops managing a pair.
@@ -395,9 +416,11 @@ func (s *Service) stalePairMessage(r pair.Record) *witnessv1.Pair {
 	return m
 }
 
-// checkPolicySupport refuses custom targets and drill windows until every node can read them.
+// checkPolicySupport refuses the settings of later format levels until every node can read them.
 func (s *Service) checkPolicySupport(p pair.Policy) *pair.Refusal {
 	switch {
+	case p.Protection != (pair.Protection{}):
+		return s.checkReplicaSupport()
 	case p.Drills != (pair.Window{}) && !s.Ledger.SupportsDrills():
 		return apierr.RequireSupport(false, "drills")
 	case p.Targets == pair.DefaultTargets():

@@ -2,9 +2,11 @@ package admin
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/witnessd/internal/apierr"
 	"github.com/witnessd/witnessd/witnessd/pair"
 	"github.com/witnessd/witnessd/witnessd/rpc/internal/convert"
 )
@@ -42,4 +44,36 @@ func sharedPlaces(nodes []*witnessv1.NodeStatus) []*witnessv1.SharedPlace {
 		}
 	}
 	return shared
+}
+
+// checkSiteQuorum refuses site failover unless the witness survives the loss of each site that takes part in it.
+// Without a quorum, the loss of the primary's site promotes no host, and that of the standby's stops the primary.
+func checkSiteQuorum(r pair.Record, nodes []*witnessv1.NodeStatus) *pair.Refusal {
+	voters, bySite := 0, map[string]int{}
+	for _, n := range nodes {
+		site := convert.ToPlace(n.GetPlace()).Site()
+		switch {
+		case !n.GetVoter():
+			continue
+		case !n.GetReachable():
+			return &pair.Refusal{Reason: apierr.ReasonNodeUnreachable, Do: "start that node, and retry",
+				Detail: "site failover depends on the site of every node, and " + n.GetId() + " is unreachable"}
+		case site == "":
+			return &pair.Refusal{Reason: pair.ReasonBadSpec, Do: "set place.site in each node's configuration",
+				Detail: "site failover depends on the site of every node, and " + n.GetId() + " has none"}
+		}
+		voters++
+		bySite[site]++
+	}
+	for _, m := range r.Hosts() {
+		if c, isReplica := r.Replicas.Find(m.Host); isReplica && !c.Spare {
+			continue
+		}
+		if site := m.Place.Site(); voters-bySite[site] <= voters/2 {
+			return &pair.Refusal{Reason: pair.ReasonWitnessLost, Do: "move a node to a third site, or fail over by command",
+				Detail: fmt.Sprintf("the witness would lose its quorum with %s, which has %d of its %d voters", site,
+					bySite[site], voters)}
+		}
+	}
+	return nil
 }

@@ -53,15 +53,23 @@ func (s *Service) ListPredictions(
 	}
 	var members []pair.Member
 	for _, live := range all {
-		members = append(members, l.Members(live.Record)...)
+		for _, member := range live.Record.Hosts() {
+			if l.Hosts[member.Host] {
+				members = append(members, member)
+			}
+		}
 	}
 	loss := pair.LoseNodes(toNodes(nodes), named, members)
 	m.Nodes, m.VotersLeft, m.VotersNeeded = loss.Nodes, uint32(loss.Left), uint32(loss.Needed)
 	l.Leader, l.Witness = loss.Leader, loss.QuorumLost()
 	for _, live := range all {
 		p := convert.FromPrediction(live.Record, pair.Predict(live.Record, live.Watch, live.Now, l))
-		if c, drained := s.Ledger.Drain(live.Record.Mirror); drained && p.GetFate() == witnessv1.Fate_FATE_MOVES {
-			p.Detail = string(live.Record.Mirror) + " is drained (" + c.Why() + "), but still takes over"
+		if c, drained := s.Ledger.Drain(pair.HostID(p.GetHost())); drained && p.GetFate() == witnessv1.Fate_FATE_MOVES {
+			note := p.GetHost() + " is drained (" + c.Why() + "), but still takes over"
+			if live.Record.Replicas != nil && p.GetDetail() != "" { // it names the spare, or the loss
+				note += "; " + p.GetDetail()
+			}
+			p.Detail = note
 		}
 		m.Pairs = append(m.Pairs, p)
 	}

@@ -2,6 +2,8 @@ package admin
 
 import (
 	"context"
+	"slices"
+	"strings"
 
 	"google.golang.org/grpc"
 
@@ -110,7 +112,12 @@ func waitsFor(l arbiter.PairSnapshot, id string) string {
 	if p == nil || p.ID != id {
 		return ""
 	}
+	if (p.Kind == pair.KindForcedReplica || p.Kind == pair.KindSiteFailover) && p.Step != pair.StepPromote {
+		return replicaPromotionWaitsFor(r)
+	}
 	switch p.Step {
+	case pair.StepExpose:
+		return string(r.Primary) + " stops depending on " + string(r.Mirror)
 	case pair.StepRelease:
 		return string(r.Primary) + " stops and steps down"
 	case pair.StepWithhold:
@@ -125,5 +132,19 @@ func waitsFor(l arbiter.PairSnapshot, id string) string {
 		return "the database of " + string(p.Target) + " restarts"
 	default:
 		return p.Step.String()
+	}
+}
+
+// replicaPromotionWaitsFor is waitsFor until a replica is promoted.
+func replicaPromotionWaitsFor(r pair.Record) string {
+	switch p := r.Procedure; {
+	case p.Kind == pair.KindSiteFailover:
+		return string(p.Target) + " confirms that it grants no more site leases"
+	case p.Step == pair.StepFence:
+		return "the fencing command cuts " + strings.Join(convert.FromHostIDs(p.Fence), " and ") + " off"
+	case slices.Contains(p.Off, r.Primary):
+		return "the leases of " + string(r.Primary) + " expire, and the remaining hosts confirm"
+	default:
+		return string(r.Primary) + " stops and steps down"
 	}
 }

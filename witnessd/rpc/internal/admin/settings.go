@@ -30,13 +30,14 @@ func (s *Service) Configure(
 	return &witnessv1.ConfigureResponse{Pair: m}, nil
 }
 
-// Restart restarts both databases of a pair.
+// Restart restarts both databases of a pair, or one of its replicas.
 func (s *Service) Restart(ctx context.Context, req *witnessv1.RestartRequest) (*witnessv1.RestartResponse, error) {
 	if bad := apierr.RequireSupport(s.Ledger.SupportsSharedConfig(), "pair restart"); bad != nil {
 		return nil, s.Refuse(bad, req.GetPair())
 	}
 	m, procedure, err := s.submitChange(ctx, req, pair.Record{}, pair.RestartRequest{
 		Interrupt: req.GetInterrupt(), By: req.GetBy(), Reason: req.GetReason(), AcceptWarnings: req.GetAcceptWarnings(),
+		Replica: pair.HostID(req.GetReplica()),
 	})
 	if err != nil {
 		return nil, err

@@ -190,7 +190,7 @@ func (s *Service) certWarnings(ctx context.Context) []string {
 	}
 	hosts := make(map[string]bool)
 	for _, l := range s.visiblePairs(ctx, all) {
-		for _, m := range l.Record.Members {
+		for _, m := range l.Record.Hosts() {
 			if report, _, reported := l.Watch.SeenOf(l.Record, m.Host, l.Now); reported &&
 				convert.DisplayReport(l.Record.ID, report).GetEngine().GetCertWarning() {
 				hosts[string(m.Host)] = true

@@ -1,6 +1,8 @@
 package convert
 
 import (
+	"cmp"
+
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -71,9 +73,10 @@ func ToHeartbeat(m *witnessv1.Heartbeat) (arbiter.Heartbeat, *pair.Refusal) {
 }
 
 // needsLease reports whether r comes from a primary that stops accepting writes unless the witness renews its
-// lease.
+// lease, or frees it from its site lease (rule R23).
 func needsLease(r *witnessv1.PairReport) bool {
-	return r.GetAskLease() && r.GetServesFor().AsDuration() >= 0 && (r.GetUrgent() || !r.GetHearsPartner())
+	return r.GetSiteRequest() == witnessv1.SiteRequest_SITE_REQUEST_DISARM ||
+		r.GetAskLease() && r.GetServesFor().AsDuration() >= 0 && (r.GetUrgent() || !r.GetHearsPartner())
 }
 
 // DisplayReport returns a host's report for display. It uses the original message, so new fields pass through the
@@ -104,22 +107,34 @@ func fillZeroDurations(m *witnessv1.PairReport) {
 	}
 }
 
-// toReport converts and sanitizes a report. Host, start, sequence and term come later from the session and
-// heartbeat.
-func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
+// checkReport refuses unknown requests and oversized identifiers.
+func checkReport(m *witnessv1.PairReport) *pair.Refusal {
 	if _, known := witnessv1.Request_name[int32(m.GetRequest())]; !known {
-		return arbiter.Report{}, apierr.BadRequest("upgrade the witness", "unknown request %d", m.GetRequest())
+		return apierr.BadRequest("upgrade the witness", "unknown request %d", m.GetRequest())
+	}
+	if _, known := witnessv1.SiteRequest_name[int32(m.GetSiteRequest())]; !known {
+		return apierr.BadRequest("upgrade the witness", "unknown site request %d", m.GetSiteRequest())
 	}
 	for what, s := range map[string]string{
 		"pair id": m.GetPair(), "epoch's primary": m.GetEpochPrimary(), "host": m.GetMember().GetHost(),
 		"instance": m.GetMember().GetInstance(), "link address": m.GetMember().GetLinkAddress(),
 		"service address": m.GetMember().GetServiceAddress(), "engine": m.GetMember().GetEngine(),
 		"system id": m.GetMember().GetSystemId(), "fence level": m.GetFenceLevel(),
-		"partner's incarnation": m.GetPartnerIncarnation(),
+		"partner's incarnation": m.GetPartnerIncarnation(), "epoch's mirror": m.GetEpochMirror(),
+		"site standby": m.GetSiteStandby(),
 	} {
 		if bad := limits.CheckLength(what, s, limits.IDBytes); bad != nil {
-			return arbiter.Report{}, bad
+			return bad
 		}
+	}
+	return checkEpochHosts(m.GetEpochHosts())
+}
+
+// toReport converts and sanitizes a report. Host, start, sequence and term come later from the session and
+// heartbeat.
+func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
+	if bad := checkReport(m); bad != nil {
+		return arbiter.Report{}, bad
 	}
 	if place.Check(m.GetMember().GetPlace()) != nil {
 		m.Member.Place = nil // no failover depends on it, so keep the rest of the report
@@ -167,6 +182,18 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 		HungFor:                   max(0, m.GetHungFor().AsDuration()),
 		Challenge:                 pair.Instant(m.GetChallenge()),
 		Urgent:                    m.GetUrgent(),
+		KnowsReplicas:             m.GetKnowsReplicas(),
+		Sole:                      m.GetSole(),
+		CommitsWait:               m.GetCommitsWait(),
+		EpochMirror:               pair.HostID(m.GetEpochMirror()),
+		EpochHosts:                toEpochHosts(m.GetEpochHosts()),
+		Followed:                  pair.Epoch(m.GetFollowed()),
+		PrimaryPosition:           m.GetPrimaryPosition(),
+		Lag:                       toReplicaLag(m.GetLag()),
+		StopsIfFrozen:             m.GetStopsIfFrozen(),
+		SiteRequest:               pair.SiteRequest(m.GetSiteRequest()),
+		SiteStandby:               pair.HostID(m.GetSiteStandby()),
+		SitePromise:               m.GetSitePromise().AsDuration(),
 		Shown:                     m,
 	}}, nil
 }
@@ -185,6 +212,7 @@ func toEngine(m *witnessv1.EngineState) pair.Engine {
 		NeedsRelease: m.GetNeedsRelease(), ServeIn: max(0, m.GetServeIn().AsDuration()), Watched: m.GetWatched(),
 		Run: m.GetRun(), Commits: m.GetCommits(), Lacks: max(0, m.GetLacks().AsDuration()),
 		LacksMore: m.GetLacksMore(), Warning: warning,
+		MaxReplicas: int(m.GetMaxReplicas()), ReplicaLimit: m.GetReplicaLimit(),
 		NotReady:          firstWarning(m, (*witnessv1.Warning).GetNotReady),
 		SwitchoverBlocked: firstWarning(m, (*witnessv1.Warning).GetBlocksSwitchover),
 		RestartBlocked:    firstWarning(m, (*witnessv1.Warning).GetBlocksRestart),
@@ -237,8 +265,8 @@ func FromAnswer(host pair.HostID, a arbiter.Answer) *witnessv1.Answer {
 
 func fromPairAnswer(host pair.HostID, p arbiter.PairAnswer) *witnessv1.PairAnswer {
 	r := *p.Record
-	own, _ := r.Member(host)
-	partner, _ := r.Member(r.Partner(host))
+	own, _ := r.Host(host)
+	partner, _ := r.Member(r.PeerOf(host))
 	m := &witnessv1.PairAnswer{
 		Pair: string(r.ID), Name: r.Name, Instance: own.Instance, Mute: p.Mute, Refused: string(p.Refused),
 	}
@@ -262,6 +290,8 @@ func fromPairAnswer(host pair.HostID, p arbiter.PairAnswer) *witnessv1.PairAnswe
 		m.Shared = fromShared(r)
 	}
 	m.Partner, m.PartnerIncarnation, m.Challenge = fromMember(partner), p.PartnerIncarnation, uint64(p.Challenge)
+	m.Hosts = fromAllHosts(&r)
+	m.SiteStandby, m.SiteArmed = string(cmp.Or(r.SiteStandby, p.SiteCandidate)), r.SiteStandby != ""
 	m.Lease = durationpb.New(p.Lease)
 	m.Released = uint64(p.Released)
 	m.HooksRecorded, m.MirrorDrained = p.HooksRecorded, p.MirrorDrained

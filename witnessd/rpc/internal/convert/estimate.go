@@ -1,6 +1,8 @@
 package convert
 
 import (
+	"cmp"
+
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -32,7 +34,7 @@ func FromPrediction(r pair.Record, p pair.Prediction) *witnessv1.Prediction {
 	case pair.FateServes:
 		m.Host = string(r.Primary)
 	case pair.FateMoves:
-		m.Host, m.Outage = string(r.Mirror), durationpb.New(p.Outage)
+		m.Host, m.Outage = string(cmp.Or(p.To, r.Mirror)), durationpb.New(p.Outage)
 	case pair.FateDown, pair.FateUnknown:
 	}
 	return m

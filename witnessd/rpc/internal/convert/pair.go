@@ -26,7 +26,7 @@ func Timestamp(ms int64) *timestamppb.Timestamp {
 }
 
 func fromPolicy(p pair.Policy) *witnessv1.Policy {
-	return &witnessv1.Policy{
+	m := &witnessv1.Policy{
 		Profile:        p.Profile,
 		Heartbeat:      durationpb.New(p.Heartbeat),
 		Lease:          durationpb.New(p.Lease),
@@ -37,7 +37,13 @@ func fromPolicy(p pair.Policy) *witnessv1.Policy {
 		Rto:            durationpb.New(p.RTO),
 		Rpo:            durationpb.New(p.RPO),
 		Drills:         fromWindow(p.Drills),
+		SpareAfter:     optionalDuration(p.SpareAfter),
+		SiteFailover:   optionalDuration(p.SiteLimit),
 	}
+	if p.Strict {
+		m.Strict = new(true)
+	}
+	return m
 }
 
 // CustomProfile is the profile name of a policy that matches no predefined profile.
@@ -52,7 +58,10 @@ func ToPolicy(base pair.Policy, m *witnessv1.Policy) (pair.Policy, *pair.Refusal
 			return p, &pair.Refusal{Reason: pair.ReasonBadSpec, Do: "choose a profile: fast, default or patient",
 				Detail: fmt.Sprintf("there is no timing profile %q", limits.TruncateText(name))}
 		}
-		p.Targets, p.Drills = base.Targets, base.Drills
+		p.Targets, p.Drills, p.Protection = base.Targets, base.Drills, base.Protection
+	}
+	if m != nil && m.Strict != nil {
+		p.Strict = m.GetStrict()
 	}
 	if w := m.GetDrills(); w != nil {
 		p.Drills = toWindow(w)
@@ -64,10 +73,14 @@ func ToPolicy(base pair.Policy, m *witnessv1.Policy) (pair.Policy, *pair.Refusal
 		{&p.Heartbeat, m.GetHeartbeat()}, {&p.Lease, m.GetLease()}, {&p.Guard, m.GetGuard()},
 		{&p.MirrorTimeout, m.GetMirrorTimeout()}, {&p.ReleaseTimeout, m.GetReleaseTimeout()},
 		{&p.PromoteTimeout, m.GetPromoteTimeout()}, {&p.RTO, m.GetRto()}, {&p.RPO, m.GetRpo()},
+		{&p.SpareAfter, m.GetSpareAfter()}, {&p.SiteLimit, m.GetSiteFailover()},
 	} {
 		if field.is != nil {
 			*field.of = field.is.AsDuration()
 		}
+	}
+	if p.SpareAfter < 0 {
+		p.SpareAfter = pair.SpareOff
 	}
 	p.Profile = CustomProfile
 	if name, known := pair.ProfileOf(p); known {
@@ -119,7 +132,7 @@ func FromProcedure(p *pair.Procedure) *witnessv1.Procedure {
 		Id: p.ID, Kind: witnessv1.ProcedureKind(p.Kind), Step: witnessv1.ProcedureStep(p.Step),
 		Epoch: uint64(p.Epoch), Target: string(p.Target), Timeout: durationpb.New(p.Timeout),
 		AcceptLoss: p.AcceptLoss, HostOff: string(p.HostOff), By: p.By, Reason: p.Reason,
-		Started: Timestamp(p.Started),
+		Started: Timestamp(p.Started), HostsOff: FromHostIDs(p.Off),
 	}
 }
 
@@ -171,7 +184,10 @@ func FromRecord(r pair.Record) *witnessv1.Pair {
 		Procedure: FromProcedure(r.Procedure), Last: FromOutcome(r.Last),
 		Changed: Timestamp(r.Changed), EpochChanged: Timestamp(r.EpochChanged), Shared: fromShared(r),
 		Cost: fromCost(r.Cost), SharedPlaces: r.SharedPlaces(), Drill: fromDrill(r.Drill),
-		Drilled: Timestamp(r.Drilled), DrillDone: r.DrillDone,
+		Drilled: Timestamp(r.Drilled), DrillDone: r.DrillDone, SiteStandby: string(r.SiteStandby),
+	}
+	for _, c := range r.Replicas.All() {
+		m.Replicas = append(m.Replicas, &witnessv1.ReplicaState{Replica: fromReplica(c)})
 	}
 	if r.Mode != pair.ModeAutomatic {
 		m.Pause = &witnessv1.PauseNote{By: r.Pause.By, Reason: r.Pause.Reason}
@@ -186,6 +202,9 @@ func FromLive(l arbiter.PairSnapshot, asOf *witnessv1.AsOf) *witnessv1.Pair {
 	for i, member := range l.Record.Members {
 		m.Hosts = append(m.Hosts, fromSeen(l, member.Host, l.Agents[i]))
 	}
+	for _, c := range m.GetReplicas() {
+		addReplicaState(c, l)
+	}
 	m.LeaseLeft = durationpb.New(max(0, l.Watch.LeaseUntil.Sub(l.Now)))
 	blocked := pair.FailoverBlocker(l.Record, l.Watch, l.Now)
 	if m.FailoverReady = blocked == nil; blocked != nil {
@@ -194,6 +213,7 @@ func FromLive(l arbiter.PairSnapshot, asOf *witnessv1.AsOf) *witnessv1.Pair {
 	m.NextFault = FromPrediction(l.Record, pair.PredictNextFault(l.Record, l.Watch, l.Now))
 	if l.Record.Stage == pair.StageReady {
 		m.Estimate = fromEstimate(pair.EstimateOf(l.Record, l.Watch, l.Now, blocked))
+		addProtection(m, l)
 	} else {
 		m.LeaseLeft = nil
 	}

@@ -144,6 +144,9 @@ func (s *State) chooseRequest(now Instant) Request {
 // mayArm reports whether the primary may request arming. The syncProof must be complete, and the host must hold a
 // lease, or the request would fence it.
 func (s *State) mayArm(now Instant) bool {
+	if s.File.Hosts != nil && s.peerEpoch > s.File.Epoch {
+		return false // the partner has become a replica, and will renew no lease
+	}
 	return s.automatic && s.order == OrderNone && s.proof.synced && !s.mirrorLost() && s.engine.Refused == "" &&
 		s.mirrorLeaves(now) == "" && !s.isOverridden() && s.isServing(now) && s.File.Timing.Heartbeat < s.leaseEnd().Sub(now)
 }

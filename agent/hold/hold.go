@@ -105,8 +105,11 @@ type State struct {
 	prepareAgain    bool   // a serving primary needs another OpPromote: its mirror has changed, or commits must wait
 	opEpoch         Epoch  // the epoch in which the running operation began
 	opKeepsReleased bool   // as in Do.KeepReleased
+	opAsync         bool   // as in Do.Async
 	peerEpoch       Epoch  // in the partner's last message
 	primaryPosition uint64 // replica: the primary's last known position in this epoch
+	spareHost       string // the spare that last sent a message, at spareSeen
+	spareSeen       Instant
 	site            siteState
 }
 

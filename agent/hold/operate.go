@@ -65,7 +65,7 @@ func (s *State) startOp(op Op, o *out) {
 	if op == OpFollow && (s.File.Hosts != nil || s.IsReplica()) {
 		do.Async, do.Delay, do.Verify = s.IsReplica(), s.File.delayOf(s.Self), s.File.Followed != s.File.Epoch
 	}
-	s.opEpoch, s.opKeepsReleased = s.File.Epoch, do.KeepReleased
+	s.opEpoch, s.opKeepsReleased, s.opAsync = s.File.Epoch, do.KeepReleased, do.Async
 	o.add(do)
 }
 
@@ -259,7 +259,7 @@ func (s *State) handleEngineDone(e EngineDone, now Instant, o *out) {
 		s.proof = syncProof{notUntil: now.Add(s.File.Timing.MirrorTimeout)}
 		s.asyncRun = e.Engine.Run
 	case OpFollow:
-		if s.File.Hosts == nil || s.opEpoch == s.File.Epoch { // with replicas, the role may have changed meanwhile
+		if s.File.Hosts == nil && !s.opAsync || s.opEpoch == s.File.Epoch { // otherwise the role may have changed
 			s.followedEpoch = s.File.Epoch
 		}
 	case OpLetGo:

@@ -30,6 +30,9 @@ func (s *State) OverrideRefusal(now Instant) string {
 		return "the witness answers; use witnessctl pair explain, and witnessctl pair failover if it is needed"
 	case s.partnerMet && now.Sub(s.partnerSeen) <= s.File.Longest:
 		return fmt.Sprintf("the agent of %s answers, so that host is not off; switch it off first", partner)
+	case s.spareHost != "" && now.Sub(s.spareSeen) <= s.File.Longest:
+		return fmt.Sprintf("the agent of spare %s answers, and the witness may promote it; switch that host off first",
+			s.spareHost)
 	case now.Sub(s.Started) <= s.File.Longest || !s.engineObserved:
 		return "the agent has only just started and does not know yet which peers are reachable; retry in a few seconds"
 	case s.File.Primary != s.Self && !s.engine.Promotable:

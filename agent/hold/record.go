@@ -100,7 +100,10 @@ func (s *State) applyRecord(e WitnessResponse, now Instant, o *out) {
 	if s.File.delayOf(s.Self) != f.delayOf(s.Self) {
 		s.followedEpoch, s.opEpoch = 0, 0 // the next OpFollow applies it
 	}
-	s.prepareAgain, s.strict = s.prepareAgain || e.Strict && !s.strict, e.Strict
+	if e.Strict && (!s.strict || s.order == OrderUnmanage && e.Ask != OrderUnmanage) {
+		s.prepareAgain = true // commits may be released, and OpHold needs a mirror
+	}
+	s.strict = e.Strict
 	if f != s.File || !s.Known {
 		s.File = f
 		s.saveFile(o)

@@ -98,6 +98,9 @@ func (s *State) isThirdHost(name string) bool {
 // learnFromThirdHost takes a later epoch from a host that is not the partner. It may become the partner by that.
 func (s *State) learnFromThirdHost(from string, msg PartnerMessage, now Instant, o *out) {
 	if s.Known && !s.File.Duplicate && s.isThirdHost(from) && !msg.Contested {
+		if h, _ := s.File.Hosts.Find(from); h.Spare {
+			s.spareHost, s.spareSeen = from, now
+		}
 		s.learnEpoch(from, msg, now, o)
 	}
 }

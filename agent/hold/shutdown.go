@@ -120,10 +120,11 @@ func (s *State) waitsBeforeStop(now Instant) bool {
 }
 
 // primaryNeedsMirror reports whether the partner's commits may wait for this mirror. A primary that is shutting down
-// needs it to the end, for its leases and so that both copies are equal.
+// needs it to the end, for its leases and so that both copies are equal. A strict primary never releases commits, so
+// waiting for that is pointless.
 func (s *State) primaryNeedsMirror(now Instant) bool {
 	return !s.IsReplica() && s.partnerReachable(now) && s.peerRole == RolePrimary &&
-		(!s.peerPlans.mirrorOptional || s.peerPlans.shuttingDown)
+		(!s.peerPlans.mirrorOptional && !s.strict || s.peerPlans.shuttingDown)
 }
 
 func (s *State) noSwitchoverReason(now Instant) string {

@@ -88,8 +88,11 @@ func (s *State) applySiteOrder(e WitnessResponse, now Instant) SiteFile {
 	if order.Limit != f.Limit || granter != s.site.granter {
 		s.site = siteState{promise: s.site.promise, granter: granter}
 	}
-	if order.Armed && s.site.request == SiteRequestArm {
+	switch {
+	case order.Armed && s.site.request == SiteRequestArm:
 		s.site.request = SiteRequestNone
+	case !order.Armed && f.Standby != "" && s.site.request == SiteRequestNone:
+		s.site.request = SiteRequestArm // the previous start's request may have been lost
 	}
 	f.Limit, f.Withheld = order.Limit, order.Withheld
 	return f

@@ -91,6 +91,18 @@ func trackMirror(r *Record, w *Watch, e *ReportReceived) {
 	}
 }
 
+// updateSpareTimer restarts the wait for a spare in each epoch. An armed pair's exposure dates the loss of the mirror
+// better than its reports, which may be rare or may have stopped long before.
+func updateSpareTimer(r *Record, w *Watch, e *Applied, now Instant) {
+	switch _, exposed := e.Body.(Expose); {
+	case r.Replicas == nil:
+	case r.Epoch != e.Before.Epoch || e.Before.Replicas == nil:
+		w.mirrorFollowed = now
+	case exposed && e.Before.Right == RightLeased:
+		w.mirrorFollowed = min(now, later(w.mirrorFollowed, now.Add(-r.Policy.MirrorTimeout)))
+	}
+}
+
 // planSpare returns the exchange that replaces a mirror which has been gone for too long.
 func planSpare(r Record, w Watch, now Instant) (Body, bool) {
 	if r.Right == RightLeased || r.Drill != nil || now < w.SpareDue(r) ||

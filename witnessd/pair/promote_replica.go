@@ -237,6 +237,13 @@ func advanceFencingAll(r Record, w Watch, late bool) (Watch, []Action) {
 
 // isPresumedOff reports whether a promotion relies on a host being off. If that host boots, an answer would open its
 // database (rule R22), and the next leader would not know of it.
-func (r *Record) isPresumedOff(h HostID) bool {
-	return r.promotesReplica() && slices.Contains(r.Procedure.Off, h)
+// As in rule R3, that holds from the moment of the proposal.
+func (w *Watch) isPresumedOff(r *Record, h HostID) bool {
+	return w.Pending.presumesOff && !r.IsReplica(h) || r.promotesReplica() && slices.Contains(r.Procedure.Off, h)
+}
+
+// presumesOff reports whether a command starts a procedure that relies on a member being off.
+func presumesOff(b Body) bool {
+	start, _ := b.(StartProcedure)
+	return len(start.Procedure.Off) > 0
 }

@@ -39,10 +39,10 @@ func MirrorIsOptional(r Record, w Watch, now Instant) bool {
 }
 
 // AwaitsCommitRelease reports whether the primary will release commits for a drained mirror and has not yet. An agent
-// of an earlier release never does, so nothing is awaited from it.
+// of an earlier release never does, nor does that of a strict pair, so nothing is awaited from them.
 func AwaitsCommitRelease(r Record, w Watch, now Instant) bool {
 	p, serves := servingReport(r, &w, now)
-	return serves && p.ReadsMirrorDrained && !MirrorIsOptional(r, w, now)
+	return serves && p.ReadsMirrorDrained && !r.Policy.Strict && !MirrorIsOptional(r, w, now)
 }
 
 // SettledForDrain reports whether a pair whose mirror is on a drained host is as a drain leaves it: the mirror

@@ -61,12 +61,17 @@ func SiteCandidate(r Record, w Watch, now Instant) HostID {
 	if r.Policy.SiteLimit == 0 || r.SiteStandby != "" || !w.lastReport(r, r.Primary).Report.StopsIfFrozen {
 		return r.SiteStandby
 	}
+	var lagging HostID // too far behind for the primary to arm, so chosen only if there is no other
 	for _, c := range r.Replicas.All() {
-		if r.mayBeSiteStandby(c.Host) && ReplicaUsable(r, w, c.Host, now) {
+		switch {
+		case !r.mayBeSiteStandby(c.Host) || !ReplicaUsable(r, w, c.Host, now):
+		case w.lastReport(r, c.Host).Report.Lag.Missing <= r.Policy.SiteLimit/8:
 			return c.Host
+		case lagging == "":
+			lagging = c.Host
 		}
 	}
-	return ""
+	return lagging
 }
 
 // requestedSiteCommand converts the primary's site request into a command. Disarming goes before its other request,

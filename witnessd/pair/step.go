@@ -217,7 +217,7 @@ func answerHeartbeat(r Record, w Watch, e Confirmed) (Watch, []Action) {
 		a.Mute, a.Refused = true, ReasonRestored
 	case agentAhead(r, w) != "":
 		a.Mute, a.Refused = true, ReasonAhead
-	case r.isPresumedOff(e.Host):
+	case w.isPresumedOff(&r, e.Host):
 		a.Mute, a.Refused = true, ReasonWithheld
 	case !e.AskLease && !isUninformedPrimary(r, w, e.Host):
 	case r.Stage != StageReady:
@@ -265,9 +265,7 @@ func handleApplied(r Record, w Watch, e Applied, now Instant) (Watch, []Action) 
 			w.served = now // the time before the pair was ready is no outage
 		}
 	}
-	if r.Replicas != nil && (r.Epoch != e.Before.Epoch || e.Before.Replicas == nil) {
-		w.mirrorFollowed = now
-	}
+	updateSpareTimer(&r, &w, &e, now)
 	if r.Replicas != e.Before.Replicas || r.Members != e.Before.Members {
 		w = followRoles(&e.Before, &r, w)
 	}
@@ -295,7 +293,7 @@ func propose(r Record, w Watch, b Body, token uint64, acts []Action) (Watch, []A
 	if !w.slot.acquire(&r, b) {
 		return w, acts
 	}
-	w.Pending = Pending{Active: true, MovesEpoch: MovesEpoch(b)}
+	w.Pending = Pending{Active: true, MovesEpoch: MovesEpoch(b), presumesOff: presumesOff(b)}
 	c := Command{Pair: r.ID, Revision: r.Revision, Term: w.Term, Body: b}
 	return w, append(acts, Propose{Command: c, Token: token})
 }

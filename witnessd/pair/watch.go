@@ -19,6 +19,8 @@ type LastReport struct {
 type Pending struct {
 	Active     bool
 	MovesEpoch bool // rule R3: no lease while this is set
+	// presumesOff is set if the command starts a forced promotion of a replica; see isPresumedOff.
+	presumesOff bool
 }
 
 // stepClock times a procedure's step on the current leader's clock (rule R13).

@@ -74,6 +74,7 @@ func (t *Term) proposeCampaignEntry(c campaign.Campaign, entry []byte) {
 // observeCampaign collects the current state of the pairs and hosts that a campaign affects.
 func (t *Term) observeCampaign(c campaign.Campaign) campaign.FleetView {
 	s := campaign.FleetView{Now: t.now, Programs: map[pair.HostID]campaign.Program{}}
+	s.Pairs = make([]campaign.Pair, 0, len(c.Steps))
 	seen := map[pair.ID]bool{}
 	add := func(ps *pairState) {
 		if ps != nil && !seen[ps.record.ID] {
@@ -117,7 +118,7 @@ func (t *Term) drainedHosts() (members []pair.Member) {
 		}
 		m := pair.Member{Host: id}
 		if h := t.hosts[id]; h != nil && len(h.pairs) > 0 {
-			m, _ = h.pairs[0].record.Member(id)
+			m, _ = h.pairs[0].record.Host(id)
 		}
 		members = append(members, m)
 	}

@@ -1,6 +1,7 @@
 package campaign
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -12,15 +13,17 @@ type Kind int
 
 // The kinds of campaigns.
 const (
-	Drain   Kind = iota + 1 // move primaries off hosts, and block planned moves to those hosts
-	Undrain                 // move back the primaries that drains have moved
-	Restart                 // restart both databases of each pair
-	Run                     // run a script on each host while it has no primary
+	Drain        Kind = iota + 1 // move primaries off hosts, and block planned moves to those hosts
+	Undrain                      // move back the primaries that drains have moved
+	Restart                      // restart both databases of each pair
+	Run                          // run a script on each host while it has no primary
+	SiteSwitch                   // move pairs to another site without loss
+	SiteFailover                 // promote replicas by force after the loss of a site
 )
 
 // String names the kind.
 func (k Kind) String() string {
-	return enumName([]string{"drain", "undrain", "restart", "run"}, int(k))
+	return enumName([]string{"drain", "undrain", "restart", "run", "site switch", "site failover"}, int(k))
 }
 
 // State is the progress of a step.
@@ -50,11 +53,18 @@ func enumName(words []string, i int) string {
 // Step is a campaign's work on one pair or on one host.
 type Step struct {
 	Pair pair.ID // empty if the step runs a script on the host
-	// Host is the host that the primary leaves or returns to, or on which the script runs.
+	// Host is the host that the primary leaves or returns to, or on which the script runs. In a site switch or
+	// failover it is the new primary, and empty while there is none.
 	Host   pair.HostID
 	State  State
 	Reason pair.Reason // why it failed or was left
 	Detail string      // explanation for display
+	// Epoch is the epoch in which the campaign expects the pair: for a site failover that of the plan, and otherwise
+	// the one between two procedures of the same step.
+	Epoch pair.Epoch
+	Toll  *pair.Toll // of a site failover's promotion
+	// Replica is set if the step restarts only the replica on Host. Its failure is only a warning.
+	Replica bool
 }
 
 // Outcome is how a campaign ended.
@@ -86,6 +96,8 @@ type Campaign struct {
 	Hosts   []pair.HostID // for Drain and Undrain
 	Place   string        // the KEY=VALUE location that selected Hosts, if any
 	Program string        // for Run: the script's name in the agents' configurations
+	To      string        // for SiteSwitch and SiteFailover: the selector of the target hosts
+	SiteOff string        // for SiteFailover: the KEY=VALUE site that the operator has confirmed to be off
 	// AtOnce limits how many pairs the campaign may leave without a ready mirror at the same time.
 	AtOnce  int
 	By      string
@@ -101,6 +113,12 @@ func (c Campaign) UnderWay() bool { return c.Outcome == nil }
 // Follow updates a pair's step when a procedure of this campaign starts or ends. It runs during the ledger's
 // Apply, so the text that it stores is replicated state and must not be reworded.
 func (c Campaign) Follow(before, after pair.Record) Campaign {
+	if c.Kind.MovesSite() {
+		if step, changed := c.FollowSite(before, after); changed {
+			return c.Move(step)
+		}
+		return c
+	}
 	if p := after.Procedure; p != nil && p.Campaign == c.ID && before.Procedure == nil {
 		step, i := Step{Pair: after.ID, Host: before.Primary}, c.findStep(after.ID, Waiting)
 		if i >= 0 {
@@ -117,33 +135,74 @@ func (c Campaign) Follow(before, after pair.Record) Campaign {
 	if i < 0 {
 		return c
 	}
-	step := c.Steps[i]
-	switch last := after.Last; {
-	case last == nil || last.Procedure.ID != p.ID: // the witness was restored
-		step.State, step.Detail = Failed, "how it ended is not known"
-	case last.Done:
-		step.State = Done
-	default:
-		step.State, step.Reason, step.Detail = Failed, last.Reason, last.Detail
+	step := c.Steps[i].withOutcome(p.ID, after.Last)
+	if p.Kind == pair.KindExchange && step.State == Done { // an undrain's switchover is still to come
+		step.State, step.Epoch = Waiting, after.Epoch
+		if !c.UnderWay() {
+			step.State = Left
+		}
 	}
 	return c.withStep(i, step)
 }
 
+// withOutcome ends a step as its procedure has ended.
+func (s Step) withOutcome(procedure string, last *pair.Outcome) Step {
+	switch {
+	case last == nil || last.Procedure.ID != procedure: // the witness was restored
+		s.State, s.Detail = Failed, "how it ended is not known"
+	case last.Done:
+		s.State = Done
+	default:
+		s.State, s.Reason, s.Detail = Failed, last.Reason, last.Detail
+	}
+	return s
+}
+
 // Move updates a step that is not a pair's procedure, such as a script on a host.
 func (c Campaign) Move(step Step) Campaign {
-	i := slices.IndexFunc(c.Steps, func(s Step) bool { return s.Pair == step.Pair && s.Host == step.Host })
-	return c.withStep(i, step)
+	key := c.keyOf(step)
+	return c.withStep(slices.IndexFunc(c.Steps, func(s Step) bool { return c.keyOf(s) == key }), step)
+}
+
+// MoveAll is Move for one step after the other, but copies the steps exactly once.
+func (c Campaign) MoveAll(steps []Step) Campaign {
+	c.Steps = slices.Clone(c.Steps)
+	index := make(map[stepKey]int, len(c.Steps))
+	for i, step := range slices.Backward(c.Steps) {
+		index[c.keyOf(step)] = i
+	}
+	for _, step := range steps {
+		if i, known := index[c.keyOf(step)]; known {
+			c.Steps[i] = step
+		} else {
+			index[c.keyOf(step)] = len(c.Steps)
+			c.Steps = append(c.Steps, step)
+		}
+	}
+	return c
+}
+
+// stepKey identifies a step within its campaign.
+type stepKey struct {
+	pair pair.ID
+	host pair.HostID
+}
+
+func (c Campaign) keyOf(s Step) stepKey {
+	if c.Kind.MovesSite() {
+		return stepKey{pair: s.Pair}
+	}
+	return stepKey{s.Pair, s.Host}
 }
 
 // End ends the campaign. Steps that are still waiting become Done if it succeeded, because they needed no work,
 // and Left otherwise.
 func (c Campaign) End(o Outcome, left []Step) Campaign {
-	for _, step := range left {
-		c = c.Move(step)
-	}
-	c.Steps = slices.Clone(c.Steps)
+	c = c.MoveAll(left)
 	for i := range c.Steps {
 		switch s := &c.Steps[i]; {
+		case s.State == Begun && c.Kind == SiteSwitch: // its remaining procedures never start
+			s.State = Left
 		case s.State != Waiting:
 		case o.Done:
 			s.State = Done
@@ -155,7 +214,7 @@ func (c Campaign) End(o Outcome, left []Step) Campaign {
 	return c
 }
 
-// findStep returns the index of the pair's step in the given state, or -1.
+// findStep returns the index of the pair's first step in the given state, or -1. A pair's steps run in their order.
 func (c Campaign) findStep(id pair.ID, state State) int {
 	return slices.IndexFunc(c.Steps, func(s Step) bool { return s.Pair == id && s.State == state })
 }
@@ -187,9 +246,20 @@ func (c Campaign) Title() string {
 		return fmt.Sprintf("%v of %s", c.Kind, where)
 	case Run:
 		return fmt.Sprintf("run of %s", c.Program)
+	case SiteSwitch, SiteFailover:
+		return fmt.Sprintf("%v of %s to %s", c.Kind, cmp.Or(c.Place, countText(len(c.Steps), "pair")), c.targetText())
 	default:
-		return fmt.Sprintf("%v of %s", c.Kind, countText(len(c.Steps), "pair"))
+		return fmt.Sprintf("%v of %s", c.Kind, countText(c.countSteps(func(s *Step) bool { return !s.Replica }), "pair"))
 	}
+}
+
+func (c Campaign) countSteps(counts func(*Step) bool) (n int) {
+	for i := range c.Steps {
+		if counts(&c.Steps[i]) {
+			n++
+		}
+	}
+	return n
 }
 
 // Why describes who requested the campaign, and why.
@@ -211,7 +281,7 @@ func Drained(all []Campaign) map[pair.HostID]Campaign {
 				drained[host] = c
 			case Undrain:
 				delete(drained, host)
-			case Restart, Run:
+			case Restart, Run, SiteSwitch, SiteFailover:
 			}
 		}
 		for _, s := range c.Steps {

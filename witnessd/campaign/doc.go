@@ -1,5 +1,5 @@
 // Package campaign decides the next steps of a rolling operation on many pairs: draining hosts, moving primaries
-// back, restarting a fleet, or running a script on each host.
+// back, restarting a fleet, running a script on each host, or moving pairs to another site.
 //
 // A [Campaign] is the replicated state. [Next] takes the campaign and the leader's [FleetView], and returns the
 // steps to start. A pair's step is an ordinary operator's request. The resulting procedure carries the campaign's

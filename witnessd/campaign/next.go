@@ -1,6 +1,7 @@
 package campaign
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -49,7 +50,7 @@ type FleetView struct {
 // Watch is the leader's volatile state for a campaign.
 type Watch struct {
 	begun bool
-	since pair.Instant // when the campaign last made progress
+	since pair.Instant // when the campaign last made progress; for a site failover, when this leader first saw it
 	// checking is set when only the safety check is left. checkingSince is when that began.
 	checking      bool
 	checkingSince pair.Instant
@@ -67,8 +68,8 @@ type Submit struct {
 // Refresh asks a pair for recent reports of its hosts.
 type Refresh struct{ Pair pair.ID }
 
-// Move records the progress of a script on a host. The start is recorded before the agent is told, so that no
-// leader runs the script twice.
+// Move records progress that no procedure marks, such as that of a script on a host. The start is recorded before the
+// agent is told, so that no leader runs the script twice.
 type Move struct{ Step Step }
 
 // Finish ends the campaign.
@@ -88,17 +89,29 @@ type progress struct {
 	moving      int    // pairs with a change in progress
 	unprotected []Pair // moved, but without a ready mirror yet
 	failed      []Step
+	halfway     int         // how many of the first pairs in todo are between an exchange and their switchover
+	replica     pair.HostID // see awaitedReplica
 }
 
 // Next returns the actions to take now. After the first failed step it starts nothing more, and it ends the
-// campaign once the running steps have finished.
+// campaign once the running steps have finished. A site failover is the exception.
 func Next(c Campaign, w Watch, s FleetView) (Watch, []Action) {
-	host, program := c.currentHost()
-	v := c.measureProgress(s, host)
-	if !w.begun || v.moving > 0 {
+	if !w.begun {
 		w.begun, w.since = true, s.Now
 	}
-	idle := v.moving == 0 && len(v.todo) == 0 && len(v.unprotected) == 0
+	switch c.Kind {
+	case SiteSwitch:
+		return c.nextSiteSwitch(w, s)
+	case SiteFailover:
+		return c.nextSiteFailover(w, s)
+	case Drain, Undrain, Restart, Run:
+	}
+	host, program := c.currentHost()
+	v := c.measureProgress(s, host)
+	if v.moving > 0 {
+		w.since = s.Now
+	}
+	idle := v.moving == 0 && len(v.todo) == 0 && len(v.unprotected) == 0 && v.replica == ""
 	if checking := idle && program != Begun; checking != w.checking {
 		w.checking, w.checkingSince = checking, s.Now
 	}
@@ -109,20 +122,7 @@ func Next(c Campaign, w Watch, s FleetView) (Watch, []Action) {
 		return w, []Action{Finish{Outcome: Outcome{Reason: ReasonStepFailed, Detail: c.whatFailed(v.failed[0], s)}}}
 	}
 	waited := s.Now.Sub(w.since)
-	var acts []Action
-	for _, p := range v.todo {
-		if v.moving+len(v.unprotected)+len(acts) >= c.AtOnce {
-			break
-		}
-		switch {
-		case !pair.MaySwitchOver(p.Record, p.Watch, s.Now) || c.Refusal(p, s.Now) != nil:
-		case p.Watch.ReportsCurrent(p.Record, s.Now):
-			acts = append(acts, Submit{Pair: p.Record.ID, Wish: c.adminRequest()})
-		default:
-			acts = append(acts, Refresh{Pair: p.Record.ID})
-		}
-	}
-	switch {
+	switch acts := c.startSteps(v, s.Now); {
 	case len(acts) > 0:
 		w.since = s.Now
 		return w, acts
@@ -136,6 +136,35 @@ func Next(c Campaign, w Watch, s FleetView) (Watch, []Action) {
 		return w, nil
 	}
 	return w, []Action{c.finishNotReady(v, s)}
+}
+
+// startSteps returns the actions for as many pairs as AtOnce allows.
+func (c Campaign) startSteps(v progress, now pair.Instant) (acts []Action) {
+	occupied := v.moving + len(v.unprotected) + v.halfway
+	for i, p := range v.todo {
+		if i >= v.halfway && occupied >= c.AtOnce || v.replica != "" {
+			break
+		}
+		if act := c.startStep(p, now); act != nil {
+			acts, occupied = append(acts, act), occupied+1
+		}
+	}
+	return acts
+}
+
+// startStep returns the action that starts a pair's next step, or nil if the pair is not ready.
+func (c Campaign) startStep(p Pair, now pair.Instant) Action {
+	replica := c.returningReplica(p.Record)
+	switch {
+	case replica == "" && !pair.MaySwitchOver(p.Record, p.Watch, now), c.Refusal(p, now) != nil:
+		return nil
+	case replica != "":
+		return submitWhenCurrent(p, c.exchangeRequest(replica), now)
+	}
+	if i := c.findStep(p.Record.ID, Waiting); i >= 0 && c.Steps[i].Replica {
+		return c.restartReplica(p, c.Steps[i], now)
+	}
+	return submitWhenCurrent(p, c.adminRequest(), now)
 }
 
 // proceedIfSafe ends the campaign, or starts its program on the next host, once every pair would keep serving without
@@ -180,18 +209,21 @@ func (c Campaign) measureProgress(s FleetView, current pair.HostID) (v progress)
 	steps := make(map[pair.ID][]Step, len(c.Steps))
 	for _, step := range c.Steps {
 		steps[step.Pair] = append(steps[step.Pair], step)
-		if step.State == Failed {
+		if step.State == Failed && !step.Replica {
 			v.failed = append(v.failed, step)
 		}
 	}
 	for _, p := range s.Pairs {
+		v.replica = cmp.Or(v.replica, awaitedReplica(p, steps[""], s.Now))
 		pairSteps := steps[p.Record.ID]
-		taken := slices.ContainsFunc(pairSteps, func(s Step) bool { return s.State == Done })
+		taken := slices.ContainsFunc(pairSteps, func(s Step) bool { return s.State == Done && !s.Replica })
 		under := p.Record.Procedure != nil && p.Record.Procedure.Campaign == c.ID ||
 			slices.ContainsFunc(pairSteps, func(s Step) bool { return s.State == Begun })
 		switch wanted := c.needsStep(p.Record, pairSteps, current); {
 		case under, wanted && p.Watch.Pending.Active, c.primaryArriving(p.Record, current):
 			v.moving++
+		case wanted && slices.ContainsFunc(pairSteps, func(s Step) bool { return s.Epoch != 0 }):
+			v.todo, v.halfway = slices.Insert(v.todo, 0, p), v.halfway+1
 		case wanted:
 			v.todo = append(v.todo, p)
 		case (taken || current != "" && hasMember(p.Record, current)) && !c.hasRecovered(p, s.Now):
@@ -210,7 +242,7 @@ func (c Campaign) needsStep(r pair.Record, pairSteps []Step, current pair.HostID
 	case Run:
 		return r.Primary == current
 	case Undrain:
-		return waits >= 0 && r.Mirror == pairSteps[waits].Host
+		return waits >= 0 && r.Primary != pairSteps[waits].Host && mayReturn(r, pairSteps[waits].Host)
 	default:
 		return waits >= 0
 	}
@@ -237,49 +269,24 @@ func armedOrPaused(r pair.Record) bool { return r.Armed() || r.Mode != pair.Mode
 // hasRecovered reports whether the campaign can stop waiting for a pair that it has touched. A drained host is
 // about to go away, so its failed readiness checks must not block the drain.
 func (c Campaign) hasRecovered(p Pair, now pair.Instant) bool {
-	switch {
-	case c.Kind == Drain:
-		return armedOrPaused(p.Record) || pair.SettledForDrain(p.Record, p.Watch, now) // only an older agent arms now
-	case p.Record.Mode != pair.ModeAutomatic:
-		return pair.PredictUninterrupted(p.Record, p.Watch, now, pair.Lost{}).Fate == pair.FateServes
+	if c.Kind == Drain { // only a strict pair or an older agent arms now
+		return armedOrPaused(p.Record) || pair.SettledForDrain(p.Record, p.Watch, now)
 	}
-	return pair.PredictNextFault(p.Record, p.Watch, now).Fate == pair.FateMoves
+	return checkProtected(p, now) == nil
 }
 
-func (c Campaign) adminRequest() pair.AdminRequest {
-	reason := c.Title()
-	if c.Reason != "" {
-		reason += ": " + c.Reason
-	}
-	if c.Kind == Restart {
-		return pair.RestartRequest{Campaign: c.ID, By: c.By, Reason: reason}
-	}
-	return pair.SwitchoverRequest{Campaign: c.ID, By: c.By, Reason: reason}
-}
-
-// Refusal returns why a pair's step cannot start now, or nil.
-func (c Campaign) Refusal(p Pair, now pair.Instant) *pair.Refusal {
+// checkProtected requires that the pair accepts writes and, unless it is paused, would fail over.
+func checkProtected(p Pair, now pair.Instant) *pair.Refusal {
 	r := p.Record
-	cameBack := func(s Step) bool { return s.Pair == r.ID && s.Host == r.Primary && s.State == Done }
-	switch {
-	case p.Drained:
-		return &pair.Refusal{Reason: ReasonDrained, Detail: fmt.Sprintf("its mirror %s is drained too", r.Mirror),
-			Do: "undrain " + string(r.Mirror)}
-	case c.Kind != Restart && slices.ContainsFunc(c.Steps, cameBack):
-		return &pair.Refusal{Reason: ReasonCameBack, Do: "see witnessctl events " + r.Name,
-			Detail: fmt.Sprintf("its primary was moved off %s, but a failover moved it back", r.Primary)}
+	got, want := pair.PredictUninterrupted(r, p.Watch, now, pair.Lost{}), pair.FateServes
+	if got.Fate == want && r.Mode == pair.ModeAutomatic {
+		r.Policy.Strict = false // that commits would wait after the next fault is the policy's purpose
+		got, want = pair.PredictNextFault(r, p.Watch, now), pair.FateMoves
 	}
-	_, acts := pair.Step(r, p.Watch, pair.AdminCall{Wish: c.adminRequest()}, now)
-	for _, a := range acts {
-		if reply, ok := a.(pair.Reply); ok && reply.Refusal != nil {
-			return reply.Refusal
-		}
+	if got.Fate == want {
+		return nil
 	}
-	if !armedOrPaused(r) { // clients would have to wait for the mirror to catch up
-		return &pair.Refusal{Reason: pair.ReasonExposed, Do: "see witnessctl pair explain " + r.Name,
-			Detail: fmt.Sprintf("its mirror %s is not synchronized yet", r.Mirror)}
-	}
-	return nil
+	return &pair.Refusal{Reason: got.Reason, Detail: got.Detail, Do: "see witnessctl pair explain " + r.Name}
 }
 
 // runOn starts the script on a host without primaries, and waits for its result.
@@ -312,11 +319,12 @@ func (c Campaign) finishNotReady(v progress, s FleetView) Finish {
 	var why []string
 	for _, p := range v.todo[:min(len(v.todo), maxLeftSteps)] {
 		step := Step{Pair: p.Record.ID, Host: p.Record.Primary, State: Left}
-		if i := slices.IndexFunc(c.Steps, func(s Step) bool { return s.Pair == step.Pair && s.State == Waiting }); i >= 0 {
+		waits := func(s Step) bool { return s.Pair == step.Pair && s.State == Waiting && !s.Replica }
+		if i := slices.IndexFunc(c.Steps, waits); i >= 0 {
 			step.Host = c.Steps[i].Host
 		}
 		if bad := c.Refusal(p, s.Now); bad != nil {
-			step.Reason, step.Detail = bad.Reason, bad.Detail[:min(len(bad.Detail), maxReasonBytes)]
+			step = step.withRefusal(Left, bad)
 		}
 		f.Left = append(f.Left, step)
 	}
@@ -325,6 +333,9 @@ func (c Campaign) finishNotReady(v progress, s FleetView) Finish {
 	}
 	if len(v.unprotected) > 0 {
 		why = append(why, joinNames(v.unprotected)+" cannot fail over yet")
+	}
+	if v.replica != "" {
+		why = append(why, fmt.Sprintf("a replica on %s does not replicate after the program", v.replica))
 	}
 	f.Outcome.Detail = strings.Join(why, "; ")
 	return f
@@ -343,7 +354,7 @@ func (c Campaign) whatWasDone() string {
 	pairs, hosts := 0, 0
 	for _, s := range c.Steps {
 		switch {
-		case s.State != Done:
+		case s.State != Done, s.Replica:
 		case s.Pair == "":
 			hosts++
 		default:
@@ -356,7 +367,13 @@ func (c Campaign) whatWasDone() string {
 	case Undrain:
 		return "back: " + countText(pairs, "pair")
 	case Restart:
-		return "restarted: " + countText(pairs, "pair")
+		text := "restarted: " + countText(pairs, "pair")
+		if n := c.countSteps(func(s *Step) bool { return s.Replica && s.State == Failed }); n > 0 {
+			text += "; warning: " + countText(n, "replica") + " did not restart"
+		}
+		return text
+	case SiteSwitch:
+		return fmt.Sprintf("switched: %d of %s", pairs, countText(len(c.Steps), "pair"))
 	default:
 		return "it ran on " + countText(hosts, "host")
 	}

@@ -12,12 +12,14 @@ import (
 // Order is an operator's request for a campaign.
 type Order struct {
 	Kind    Kind
-	Hosts   []pair.HostID // Drain, Undrain, Run
+	Hosts   []pair.HostID // all kinds but Restart
 	Place   string        // the location that selected Hosts, if any
-	Pairs   []pair.ID     // Restart
+	Pairs   []pair.ID     // Restart; SiteSwitch and SiteFailover, instead of Hosts
 	Program string        // Run
 	AtOnce  int
 	Stay    bool // Undrain: do not move primaries back
+	// To and SiteOff are as in Campaign.
+	To, SiteOff string
 }
 
 // Plan builds the campaign for an order. records holds all pairs, and earlier holds all retained campaigns.
@@ -32,21 +34,33 @@ func Plan(o Order, records []pair.Record, earlier []Campaign) (Campaign, *pair.R
 		}
 	case Undrain:
 		return c.planUndrain(o, records, earlier)
+	case SiteSwitch, SiteFailover:
+		var s FleetView
+		for _, r := range records {
+			s.Pairs = append(s.Pairs, Pair{Record: r})
+		}
+		return PlanSite(o, s)
 	case Restart:
 		for _, r := range records {
 			if slices.Contains(o.Pairs, r.ID) {
+				// Replicas go first: PostgreSQL stops replaying if some of its limits are lower than the primary's.
+				for _, x := range r.Replicas.All() {
+					c.Steps = append(c.Steps, Step{Pair: r.ID, Host: x.Host, State: Waiting, Replica: true})
+				}
 				c.Steps = append(c.Steps, Step{Pair: r.ID, Host: r.Primary, State: Waiting})
 			}
 		}
 	case Run:
 		// Hosts with the fewest primaries go first, so that mirrors are done before their primaries move to them.
-		primaries := map[pair.HostID]int{}
+		// Hosts that have only replicas precede them all.
+		primaries, isMember := map[pair.HostID]int{}, map[pair.HostID]int{}
 		for _, r := range records {
 			primaries[r.Primary]++
+			isMember[r.Primary], isMember[r.Mirror] = 1, 1
 		}
 		c.Hosts = nil
 		for _, h := range slices.SortedFunc(slices.Values(o.Hosts), func(a, b pair.HostID) int {
-			return cmp.Or(cmp.Compare(primaries[a], primaries[b]), cmp.Compare(a, b))
+			return cmp.Or(cmp.Compare(primaries[a], primaries[b]), cmp.Compare(isMember[a], isMember[b]), cmp.Compare(a, b))
 		}) {
 			c.Steps = append(c.Steps, Step{Host: h, State: Waiting})
 		}
@@ -62,7 +76,7 @@ func (c Campaign) planUndrain(o Order, records []pair.Record, earlier []Campaign
 		moved := Moved(earlier, host)
 		known = known || len(moved) > 0 || drained[host].Kind == Drain
 		for _, r := range records {
-			if !o.Stay && hasMember(r, host) && slices.Contains(moved, r.ID) {
+			if !o.Stay && mayReturn(r, host) && slices.Contains(moved, r.ID) {
 				c.Steps = append(c.Steps, Step{Pair: r.ID, Host: host, State: Waiting})
 			}
 		}
@@ -74,10 +88,11 @@ func (c Campaign) planUndrain(o Order, records []pair.Record, earlier []Campaign
 	return c, nil
 }
 
-// Conflict returns a refusal if a running campaign works on the same hosts or restarts the same pairs.
+// Conflict returns a refusal if a running campaign works on the same hosts or the same pairs. Nothing holds up a
+// site failover.
 func (c Campaign) Conflict(all []Campaign) *pair.Refusal {
 	for _, other := range all {
-		if !other.UnderWay() || (c.Kind == Restart) != (other.Kind == Restart) {
+		if !other.UnderWay() || c.Kind == SiteFailover || c.Kind.selectsPairs() != other.Kind.selectsPairs() {
 			continue
 		}
 		theirs := other.affectedIDs()
@@ -92,7 +107,9 @@ func (c Campaign) Conflict(all []Campaign) *pair.Refusal {
 	return nil
 }
 
-// affectedIDs returns the hosts that a campaign empties or fills, or the pairs that it restarts.
+func (k Kind) selectsPairs() bool { return k == Restart || k.MovesSite() }
+
+// affectedIDs returns the hosts that a campaign empties or fills, or the pairs that it restarts or moves.
 func (c Campaign) affectedIDs() map[string]bool {
 	all := map[string]bool{}
 	for _, h := range c.Hosts {
@@ -100,7 +117,7 @@ func (c Campaign) affectedIDs() map[string]bool {
 	}
 	for _, s := range c.Steps {
 		switch {
-		case c.Kind == Restart:
+		case c.Kind.selectsPairs():
 			all[string(s.Pair)] = true
 		case s.Pair == "":
 			all[string(s.Host)] = true

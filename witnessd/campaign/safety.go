@@ -25,7 +25,7 @@ func Risks(hosts []pair.HostID, s FleetView, since pair.Instant) (risks []Step) 
 	}
 	members := slices.Clone(s.Drained)
 	for _, p := range s.Pairs {
-		members = append(members, lost.Members(p.Record)...)
+		members = append(members, lostHosts(p.Record, lost)...)
 	}
 	nodes := pair.LoseNodes(s.Nodes, nil, members)
 	lost.Leader, lost.Witness = nodes.Leader, nodes.QuorumLost()
@@ -34,7 +34,7 @@ func Risks(hosts []pair.HostID, s FleetView, since pair.Instant) (risks []Step) 
 	}
 	for _, p := range s.Pairs {
 		r := p.Record
-		if len(lost.Members(r)) == 0 {
+		if len(lostHosts(r, lost)) == 0 {
 			continue
 		}
 		prediction := pair.PredictUninterrupted(r, p.Watch, s.Now, lost)
@@ -50,6 +50,11 @@ func Risks(hosts []pair.HostID, s FleetView, since pair.Instant) (risks []Step) 
 		}
 	}
 	return risks
+}
+
+// lostHosts returns a pair's lost hosts in any role.
+func lostHosts(r pair.Record, lost pair.Lost) []pair.Member {
+	return slices.DeleteFunc(r.Hosts(), func(m pair.Member) bool { return !lost.Hosts[m.Host] })
 }
 
 // refreshAtRisk requests new reports for the pairs whose risk may be due to an outdated report.
@@ -72,7 +77,14 @@ func (c Campaign) RisksAfter(s FleetView) []Step {
 	for _, step := range c.Steps {
 		moved[step.Pair] = true
 	}
-	return slices.DeleteFunc(Risks(c.Hosts, s, 0), func(risk Step) bool { return moved[risk.Pair] })
+	risks := slices.DeleteFunc(Risks(c.Hosts, s, 0), func(risk Step) bool { return moved[risk.Pair] })
+	for _, p := range s.Pairs {
+		if r := p.Record; moved[r.ID] && r.Policy.Strict {
+			risks = append(risks, Step{Pair: r.ID, Host: r.Mirror, State: Left, Reason: pair.ReasonStrict,
+				Detail: fmt.Sprintf("the pair is strict, so commits would wait for %s as its mirror", r.Primary)})
+		}
+	}
+	return risks
 }
 
 func quorumText(l pair.NodeLoss) string {

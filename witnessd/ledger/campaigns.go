@@ -52,9 +52,10 @@ func (s *state) startCampaign(c campaign.Campaign) (Result, []*Change) {
 		return e != nil && e.record.Stage != pair.StageRemoved
 	})
 	switch {
-	case c.Kind < campaign.Drain || c.Kind > campaign.Run || c.ID == "" || c.AtOnce < 1 || s.findCampaign(c.ID) >= 0:
+	case c.Kind < campaign.Drain || c.Kind > campaign.SiteFailover || c.ID == "" || c.AtOnce < 1,
+		c.Kind == campaign.SiteFailover && c.SiteOff == "", s.findCampaign(c.ID) >= 0:
 		return Result{Refusal: &pair.Refusal{Reason: pair.ReasonBadSpec, Detail: "the campaign is not valid"}}, nil
-	case len(kept) >= campaign.MaxRetained && c.Kind != campaign.Undrain:
+	case len(kept) >= campaign.MaxRetained && c.Kind != campaign.Undrain && c.Kind != campaign.SiteFailover:
 		return Result{Refusal: &pair.Refusal{Reason: campaign.ReasonTooMany,
 			Detail: fmt.Sprintf("too many campaigns are retained (%d)",
 				len(kept)), Do: "undrain hosts that have been drained for a " +
@@ -165,7 +166,7 @@ func fromCampaign(c campaign.Campaign) *logv1.Campaign {
 	m := &logv1.Campaign{
 		Id: c.ID, Kind: fromEnum[logv1.CampaignKind](c.Kind, logv1.CampaignKind_name), Place: c.Place, Program: c.Program,
 		AtOnce: uint64(c.AtOnce), By: c.By, Reason: c.Reason, StartedMs: c.Started, Steps: fromCampaignSteps(c.Steps),
-		Outcome: fromCampaignOutcome(c.Outcome),
+		Outcome: fromCampaignOutcome(c.Outcome), To: c.To, SiteOff: c.SiteOff,
 	}
 	for _, h := range c.Hosts {
 		m.Hosts = append(m.Hosts, &logv1.CampaignHost{Host: string(h)})
@@ -177,7 +178,7 @@ func (d *decoder) decodeCampaign(m *logv1.Campaign) campaign.Campaign {
 	c := campaign.Campaign{
 		ID: m.GetId(), Kind: toEnum[campaign.Kind](d, m.GetKind(), logv1.CampaignKind_name), Place: m.GetPlace(),
 		Program: m.GetProgram(), AtOnce: int(m.GetAtOnce()), By: m.GetBy(), Reason: m.GetReason(),
-		Started: m.GetStartedMs(), Steps: d.decodeCampaignSteps(m.GetSteps()),
+		Started: m.GetStartedMs(), Steps: d.decodeCampaignSteps(m.GetSteps()), To: m.GetTo(), SiteOff: m.GetSiteOff(),
 	}
 	for _, h := range m.GetHosts() {
 		c.Hosts = append(c.Hosts, pair.HostID(h.GetHost()))
@@ -207,6 +208,7 @@ func fromCampaignStep(s campaign.Step) *logv1.CampaignStep {
 	return &logv1.CampaignStep{
 		Pair: string(s.Pair), Host: string(s.Host),
 		State: fromEnum[logv1.CampaignState](s.State, logv1.CampaignState_name), Reason: string(s.Reason), Detail: s.Detail,
+		Epoch: uint64(s.Epoch), Toll: fromToll(s.Toll), Replica: s.Replica,
 	}
 }
 
@@ -215,6 +217,7 @@ func (d *decoder) decodeCampaignStep(m *logv1.CampaignStep) campaign.Step {
 		Pair: pair.ID(m.GetPair()), Host: pair.HostID(m.GetHost()),
 		State:  toEnum[campaign.State](d, m.GetState(), logv1.CampaignState_name),
 		Reason: pair.Reason(m.GetReason()), Detail: m.GetDetail(),
+		Epoch: pair.Epoch(m.GetEpoch()), Toll: toToll(m.GetToll()), Replica: m.GetReplica(),
 	}
 }
 

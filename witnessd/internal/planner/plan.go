@@ -4,9 +4,7 @@ package planner
 
 import (
 	"cmp"
-	"maps"
 	"slices"
-	"strings"
 
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/campaign"
@@ -27,10 +25,12 @@ const (
 type Request struct {
 	Kind    campaign.Kind
 	Where   []string // host selectors, as for SelectMachines
-	Pairs   []string // names or ids, for a restart
+	Pairs   []string // names or ids, for a restart or instead of Where for a site switch or failover
 	Program string
 	AtOnce  int // 0 means DefaultAtOnce
 	Stay    bool
+	To      string // selects the targets of a site switch or failover
+	SiteOff string // the lost site of a site failover, with or without "site="
 }
 
 // Plan returns the campaign that a request would start, given the leader's view of all pairs.
@@ -44,15 +44,24 @@ func Plan(l *ledger.Ledger, req Request, all []arbiter.PairSnapshot) (campaign.C
 	if bad != nil {
 		return campaign.Campaign{}, bad
 	}
-	records := make([]pair.Record, len(all))
-	for i, live := range all {
-		records[i] = live.Record
-	}
-	c, bad := campaign.Plan(order, records, earlier)
+	c, bad := planOrder(l, order, all, earlier)
 	if bad == nil && len(c.Steps) > maxSteps {
 		bad = apierr.BadRequest("select fewer pairs", "the campaign has %d steps; the limit is %d", len(c.Steps), maxSteps)
 	}
 	return c, bad
+}
+
+func planOrder(
+	l *ledger.Ledger, order campaign.Order, all []arbiter.PairSnapshot, earlier []campaign.Campaign,
+) (campaign.Campaign, *pair.Refusal) {
+	if order.Kind.MovesSite() {
+		return campaign.PlanSite(order, observeFleet(l, all, nil))
+	}
+	records := make([]pair.Record, len(all))
+	for i, live := range all {
+		records[i] = live.Record
+	}
+	return campaign.Plan(order, records, earlier)
 }
 
 // DryRun returns the planned campaign, with the risks of a drain appended as steps. blocked holds, by index, why steps
@@ -61,13 +70,18 @@ func DryRun(
 	l *ledger.Ledger, c campaign.Campaign, all []arbiter.PairSnapshot, nodes []pair.Node,
 ) (_ campaign.Campaign, blocked map[int]*pair.Refusal) {
 	planned := c.Steps
+	c.Steps = slices.Clone(planned)
 	if c.Kind == campaign.Drain {
-		c.Steps = append(slices.Clip(planned), c.RisksAfter(observeFleet(l, all, nodes))...)
+		c.Steps = append(c.Steps, c.RisksAfter(observeFleet(l, all, nodes))...)
 	}
 	blocked = map[int]*pair.Refusal{}
+	index := make(map[pair.ID]int, len(all))
+	for j := range all {
+		index[all[j].Record.ID] = j
+	}
 	for i, step := range planned {
-		j := slices.IndexFunc(all, func(live arbiter.PairSnapshot) bool { return live.Record.ID == step.Pair })
-		if j < 0 {
+		j, isPair := index[step.Pair]
+		if !isPair {
 			continue // the step is about a host
 		}
 		live := all[j]
@@ -75,19 +89,20 @@ func DryRun(
 		selected := slices.Contains(c.Hosts, live.Record.Mirror)
 		drained = c.Kind == campaign.Drain && selected || drained && !(c.Kind == campaign.Undrain && selected)
 		p := campaign.Pair{Record: live.Record, Watch: live.Watch, Drained: drained}
-		if bad := c.Refusal(p, live.Now); bad != nil {
+		shown, bad := c.Preview(p, step, live.Now)
+		if c.Steps[i] = shown; bad != nil {
 			blocked[i] = bad
 		}
 	}
 	return c, blocked
 }
 
-// observeFleet collects the pairs, nodes and drained hosts for the safety check of a drain.
+// observeFleet collects the pairs, nodes and drained hosts.
 func observeFleet(l *ledger.Ledger, all []arbiter.PairSnapshot, nodes []pair.Node) campaign.FleetView {
-	fleet := campaign.FleetView{Nodes: nodes}
+	fleet := campaign.FleetView{Nodes: nodes, Pairs: make([]campaign.Pair, 0, len(all))}
 	for _, live := range all {
 		fleet.Pairs, fleet.Now = append(fleet.Pairs, campaign.Pair{Record: live.Record, Watch: live.Watch}), live.Now
-		for _, member := range live.Record.Members {
+		for _, member := range live.Record.Hosts() {
 			if other, drained := l.Drain(member.Host); drained && other.Kind == campaign.Drain {
 				fleet.Drained = append(fleet.Drained, member)
 			}
@@ -112,19 +127,19 @@ func resolveOrder(req Request, all []arbiter.PairSnapshot) (campaign.Order, *pai
 		Place: campaign.PlaceOf(req.Where), Stay: req.Stay,
 	}
 	switch {
-	case o.Kind < campaign.Drain || o.Kind > campaign.Run:
+	case o.Kind < campaign.Drain || o.Kind > campaign.SiteFailover:
 		return o, apierr.BadRequest("", "the campaign kind is missing or unknown")
 	case o.AtOnce > maxAtOnce:
 		return o, apierr.BadRequest("", "%d pairs at once; the limit is %d", o.AtOnce, maxAtOnce)
 	case o.Kind == campaign.Run && limits.CheckName("program", o.Program) != nil:
 		return o, limits.CheckName("program", o.Program)
+	case o.Kind.MovesSite():
+		return resolveSites(o, req, all)
 	case o.Kind == campaign.Restart:
 		return resolvePairs(o, req.Pairs, all)
 	}
-	hosts, bad := SelectMachines(req.Where, all, nil)
-	for _, name := range slices.Sorted(maps.Keys(hosts)) {
-		o.Hosts = append(o.Hosts, pair.HostID(strings.TrimPrefix(name, HostPrefix)))
-	}
+	hosts, bad := selectHosts(req.Where, all)
+	o.Hosts = hosts
 	return o, bad
 }
 

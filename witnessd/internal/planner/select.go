@@ -34,8 +34,8 @@ func SelectMachines(
 	}
 	places, machines := map[string]pair.Place{}, map[string][]string{} // by machine; machines by KEY=VALUE
 	add := func(name string, place []string) {
-		if _, known := places[name]; known {
-			return // a host of several pairs
+		if known, ok := places[name]; ok && (len(place) == 0 || known != pair.Place(name)) {
+			return // a host of several pairs; a record lacks the place until the host has announced it
 		}
 		texts := append([]string{name}, place...)
 		places[name] = pair.Place(strings.Join(texts, ","))
@@ -44,7 +44,7 @@ func SelectMachines(
 		}
 	}
 	for _, l := range all {
-		for _, m := range l.Record.Members {
+		for _, m := range l.Record.Hosts() {
 			add(HostPrefix+string(m.Host), m.Place.Texts())
 		}
 	}
@@ -72,6 +72,15 @@ func SelectMachines(
 		}
 	}
 	return found, nil
+}
+
+// selectHosts resolves selectors to a sorted list of hosts.
+func selectHosts(selectors []string, all []arbiter.PairSnapshot) (hosts []pair.HostID, _ *pair.Refusal) {
+	found, bad := SelectMachines(selectors, all, nil)
+	for _, name := range slices.Sorted(maps.Keys(found)) {
+		hosts = append(hosts, pair.HostID(strings.TrimPrefix(name, HostPrefix)))
+	}
+	return hosts, bad
 }
 
 // unknownPlace refuses a selector without a match, and suggests known values of the same key.

@@ -9,6 +9,7 @@ package witnessv1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
@@ -162,9 +163,9 @@ type CampaignOrder struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// What to do.
 	Kind CampaignKind `protobuf:"varint,1,opt,name=kind,proto3,enum=witness.v1.CampaignKind" json:"kind,omitempty"`
-	// Drain, undrain, run: host selectors, either host=NAME or a topology label such as site=north.
+	// All kinds but restart: host selectors, either host=NAME or a topology label such as site=north.
 	Where []string `protobuf:"bytes,2,rep,name=where,proto3" json:"where,omitempty"`
-	// Restart: names or ids of pairs.
+	// Restart, site switch, site failover: names or ids of pairs.
 	Pairs []string `protobuf:"bytes,3,rep,name=pairs,proto3" json:"pairs,omitempty"`
 	// Run: the script, by its name in the agents' configurations.
 	Program string `protobuf:"bytes,4,opt,name=program,proto3" json:"program,omitempty"`
@@ -177,7 +178,8 @@ type CampaignOrder struct {
 	To string `protobuf:"bytes,7,opt,name=to,proto3" json:"to,omitempty"`
 	// Site failover: the operator accepts that commits may be lost.
 	AcceptLoss bool `protobuf:"varint,8,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
-	// Site failover: the site whose hosts the operator confirms to be off.
+	// Site failover: the site whose hosts the operator confirms to be off, as north or site=north. Starting one needs
+	// both confirmations and the admin role; a dry run does not.
 	SiteOff       string `protobuf:"bytes,9,opt,name=site_off,json=siteOff,proto3" json:"site_off,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -277,7 +279,7 @@ func (x *CampaignOrder) GetSiteOff() string {
 }
 
 // Campaign is a rolling operation that the witness runs on many pairs, a few at a time. It survives leader changes and
-// starts no further steps after the first failure.
+// starts no further steps after the first failure. A site failover runs all steps at once, whatever fails.
 type Campaign struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Unique id, never reused.
@@ -418,7 +420,8 @@ type CampaignStep struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the pair; empty: a script runs on the host.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
-	// The host that the pair's primary leaves or returns to, or that the script runs on.
+	// The host that the pair's primary leaves or returns to, or that the script runs on. Site switch, site failover:
+	// the new primary; empty while there is none.
 	Host string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
 	// The step's state.
 	State CampaignState `protobuf:"varint,3,opt,name=state,proto3,enum=witness.v1.CampaignState" json:"state,omitempty"`
@@ -427,7 +430,11 @@ type CampaignStep struct {
 	// Human-readable reason, or the script's result.
 	Detail string `protobuf:"bytes,5,opt,name=detail,proto3" json:"detail,omitempty"`
 	// Suggested remedy.
-	Do            string `protobuf:"bytes,6,opt,name=do,proto3" json:"do,omitempty"`
+	Do string `protobuf:"bytes,6,opt,name=do,proto3" json:"do,omitempty"`
+	// Site failover: what the promotion has lost or, in a plan, would lose; absent if there is no promotion.
+	Loss *CampaignLoss `protobuf:"bytes,7,opt,name=loss,proto3,oneof" json:"loss,omitempty"`
+	// The step restarts only the replica on the host. Its failure does not fail the campaign.
+	Replica       *bool `protobuf:"varint,8,opt,name=replica,proto3,oneof" json:"replica,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -504,6 +511,84 @@ func (x *CampaignStep) GetDo() string {
 	return ""
 }
 
+func (x *CampaignStep) GetLoss() *CampaignLoss {
+	if x != nil {
+		return x.Loss
+	}
+	return nil
+}
+
+func (x *CampaignStep) GetReplica() bool {
+	if x != nil && x.Replica != nil {
+		return *x.Replica
+	}
+	return false
+}
+
+// CampaignLoss is a lower bound of the commits that a replica lacks, from the primary's last known position.
+type CampaignLoss struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Their time span.
+	Time *durationpb.Duration `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
+	// Their size in the units of EngineState.position.
+	Log uint64 `protobuf:"varint,2,opt,name=log,proto3" json:"log,omitempty"`
+	// The pair's engine, which determines those units.
+	Engine        string `protobuf:"bytes,3,opt,name=engine,proto3" json:"engine,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CampaignLoss) Reset() {
+	*x = CampaignLoss{}
+	mi := &file_witness_v1_campaign_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CampaignLoss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CampaignLoss) ProtoMessage() {}
+
+func (x *CampaignLoss) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_campaign_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CampaignLoss.ProtoReflect.Descriptor instead.
+func (*CampaignLoss) Descriptor() ([]byte, []int) {
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *CampaignLoss) GetTime() *durationpb.Duration {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *CampaignLoss) GetLog() uint64 {
+	if x != nil {
+		return x.Log
+	}
+	return 0
+}
+
+func (x *CampaignLoss) GetEngine() string {
+	if x != nil {
+		return x.Engine
+	}
+	return ""
+}
+
 // CampaignOutcome is the result of a campaign.
 type CampaignOutcome struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -521,7 +606,7 @@ type CampaignOutcome struct {
 
 func (x *CampaignOutcome) Reset() {
 	*x = CampaignOutcome{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[3]
+	mi := &file_witness_v1_campaign_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -533,7 +618,7 @@ func (x *CampaignOutcome) String() string {
 func (*CampaignOutcome) ProtoMessage() {}
 
 func (x *CampaignOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[3]
+	mi := &file_witness_v1_campaign_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -546,7 +631,7 @@ func (x *CampaignOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CampaignOutcome.ProtoReflect.Descriptor instead.
 func (*CampaignOutcome) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{3}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *CampaignOutcome) GetDone() bool {
@@ -599,7 +684,7 @@ type HostDrain struct {
 
 func (x *HostDrain) Reset() {
 	*x = HostDrain{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[4]
+	mi := &file_witness_v1_campaign_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -611,7 +696,7 @@ func (x *HostDrain) String() string {
 func (*HostDrain) ProtoMessage() {}
 
 func (x *HostDrain) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[4]
+	mi := &file_witness_v1_campaign_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -624,7 +709,7 @@ func (x *HostDrain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostDrain.ProtoReflect.Descriptor instead.
 func (*HostDrain) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{4}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *HostDrain) GetHost() string {
@@ -680,7 +765,7 @@ type ExplainCampaignRequest struct {
 
 func (x *ExplainCampaignRequest) Reset() {
 	*x = ExplainCampaignRequest{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[5]
+	mi := &file_witness_v1_campaign_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -692,7 +777,7 @@ func (x *ExplainCampaignRequest) String() string {
 func (*ExplainCampaignRequest) ProtoMessage() {}
 
 func (x *ExplainCampaignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[5]
+	mi := &file_witness_v1_campaign_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -705,7 +790,7 @@ func (x *ExplainCampaignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainCampaignRequest.ProtoReflect.Descriptor instead.
 func (*ExplainCampaignRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{5}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ExplainCampaignRequest) GetOrder() *CampaignOrder {
@@ -726,7 +811,7 @@ type ExplainCampaignResponse struct {
 
 func (x *ExplainCampaignResponse) Reset() {
 	*x = ExplainCampaignResponse{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[6]
+	mi := &file_witness_v1_campaign_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -738,7 +823,7 @@ func (x *ExplainCampaignResponse) String() string {
 func (*ExplainCampaignResponse) ProtoMessage() {}
 
 func (x *ExplainCampaignResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[6]
+	mi := &file_witness_v1_campaign_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -751,7 +836,7 @@ func (x *ExplainCampaignResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainCampaignResponse.ProtoReflect.Descriptor instead.
 func (*ExplainCampaignResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{6}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ExplainCampaignResponse) GetCampaign() *Campaign {
@@ -776,7 +861,7 @@ type StartCampaignRequest struct {
 
 func (x *StartCampaignRequest) Reset() {
 	*x = StartCampaignRequest{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[7]
+	mi := &file_witness_v1_campaign_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -788,7 +873,7 @@ func (x *StartCampaignRequest) String() string {
 func (*StartCampaignRequest) ProtoMessage() {}
 
 func (x *StartCampaignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[7]
+	mi := &file_witness_v1_campaign_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -801,7 +886,7 @@ func (x *StartCampaignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartCampaignRequest.ProtoReflect.Descriptor instead.
 func (*StartCampaignRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{7}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *StartCampaignRequest) GetOrder() *CampaignOrder {
@@ -836,7 +921,7 @@ type StartCampaignResponse struct {
 
 func (x *StartCampaignResponse) Reset() {
 	*x = StartCampaignResponse{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[8]
+	mi := &file_witness_v1_campaign_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -848,7 +933,7 @@ func (x *StartCampaignResponse) String() string {
 func (*StartCampaignResponse) ProtoMessage() {}
 
 func (x *StartCampaignResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[8]
+	mi := &file_witness_v1_campaign_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -861,7 +946,7 @@ func (x *StartCampaignResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartCampaignResponse.ProtoReflect.Descriptor instead.
 func (*StartCampaignResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{8}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *StartCampaignResponse) GetCampaign() *Campaign {
@@ -884,7 +969,7 @@ type StopCampaignRequest struct {
 
 func (x *StopCampaignRequest) Reset() {
 	*x = StopCampaignRequest{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[9]
+	mi := &file_witness_v1_campaign_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -896,7 +981,7 @@ func (x *StopCampaignRequest) String() string {
 func (*StopCampaignRequest) ProtoMessage() {}
 
 func (x *StopCampaignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[9]
+	mi := &file_witness_v1_campaign_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -909,7 +994,7 @@ func (x *StopCampaignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopCampaignRequest.ProtoReflect.Descriptor instead.
 func (*StopCampaignRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{9}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *StopCampaignRequest) GetCampaign() string {
@@ -937,7 +1022,7 @@ type StopCampaignResponse struct {
 
 func (x *StopCampaignResponse) Reset() {
 	*x = StopCampaignResponse{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[10]
+	mi := &file_witness_v1_campaign_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -949,7 +1034,7 @@ func (x *StopCampaignResponse) String() string {
 func (*StopCampaignResponse) ProtoMessage() {}
 
 func (x *StopCampaignResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[10]
+	mi := &file_witness_v1_campaign_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -962,7 +1047,7 @@ func (x *StopCampaignResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopCampaignResponse.ProtoReflect.Descriptor instead.
 func (*StopCampaignResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{10}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *StopCampaignResponse) GetCampaign() *Campaign {
@@ -983,7 +1068,7 @@ type ListCampaignsRequest struct {
 
 func (x *ListCampaignsRequest) Reset() {
 	*x = ListCampaignsRequest{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[11]
+	mi := &file_witness_v1_campaign_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -995,7 +1080,7 @@ func (x *ListCampaignsRequest) String() string {
 func (*ListCampaignsRequest) ProtoMessage() {}
 
 func (x *ListCampaignsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[11]
+	mi := &file_witness_v1_campaign_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1008,7 +1093,7 @@ func (x *ListCampaignsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCampaignsRequest.ProtoReflect.Descriptor instead.
 func (*ListCampaignsRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{11}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListCampaignsRequest) GetCampaign() string {
@@ -1033,7 +1118,7 @@ type ListCampaignsResponse struct {
 
 func (x *ListCampaignsResponse) Reset() {
 	*x = ListCampaignsResponse{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[12]
+	mi := &file_witness_v1_campaign_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1045,7 +1130,7 @@ func (x *ListCampaignsResponse) String() string {
 func (*ListCampaignsResponse) ProtoMessage() {}
 
 func (x *ListCampaignsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[12]
+	mi := &file_witness_v1_campaign_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1058,7 +1143,7 @@ func (x *ListCampaignsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCampaignsResponse.ProtoReflect.Descriptor instead.
 func (*ListCampaignsResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{12}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListCampaignsResponse) GetCampaigns() []*Campaign {
@@ -1093,7 +1178,7 @@ type WatchCampaignRequest struct {
 
 func (x *WatchCampaignRequest) Reset() {
 	*x = WatchCampaignRequest{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[13]
+	mi := &file_witness_v1_campaign_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1105,7 +1190,7 @@ func (x *WatchCampaignRequest) String() string {
 func (*WatchCampaignRequest) ProtoMessage() {}
 
 func (x *WatchCampaignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[13]
+	mi := &file_witness_v1_campaign_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1118,7 +1203,7 @@ func (x *WatchCampaignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchCampaignRequest.ProtoReflect.Descriptor instead.
 func (*WatchCampaignRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{13}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *WatchCampaignRequest) GetCampaign() string {
@@ -1139,7 +1224,7 @@ type WatchCampaignResponse struct {
 
 func (x *WatchCampaignResponse) Reset() {
 	*x = WatchCampaignResponse{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[14]
+	mi := &file_witness_v1_campaign_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1151,7 +1236,7 @@ func (x *WatchCampaignResponse) String() string {
 func (*WatchCampaignResponse) ProtoMessage() {}
 
 func (x *WatchCampaignResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[14]
+	mi := &file_witness_v1_campaign_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1164,7 +1249,7 @@ func (x *WatchCampaignResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchCampaignResponse.ProtoReflect.Descriptor instead.
 func (*WatchCampaignResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{14}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *WatchCampaignResponse) GetCampaign() *Campaign {
@@ -1179,7 +1264,7 @@ var File_witness_v1_campaign_proto protoreflect.FileDescriptor
 const file_witness_v1_campaign_proto_rawDesc = "" +
 	"\n" +
 	"\x19witness/v1/campaign.proto\x12\n" +
-	"witness.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xfc\x01\n" +
+	"witness.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xfc\x01\n" +
 	"\rCampaignOrder\x12,\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x18.witness.v1.CampaignKindR\x04kind\x12\x14\n" +
 	"\x05where\x18\x02 \x03(\tR\x05where\x12\x14\n" +
@@ -1203,14 +1288,23 @@ const file_witness_v1_campaign_proto_rawDesc = "" +
 	"\astarted\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\astarted\x12.\n" +
 	"\x05steps\x18\n" +
 	" \x03(\v2\x18.witness.v1.CampaignStepR\x05steps\x125\n" +
-	"\aoutcome\x18\v \x01(\v2\x1b.witness.v1.CampaignOutcomeR\aoutcome\"\xa7\x01\n" +
+	"\aoutcome\x18\v \x01(\v2\x1b.witness.v1.CampaignOutcomeR\aoutcome\"\x8e\x02\n" +
 	"\fCampaignStep\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12/\n" +
 	"\x05state\x18\x03 \x01(\x0e2\x19.witness.v1.CampaignStateR\x05state\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x16\n" +
 	"\x06detail\x18\x05 \x01(\tR\x06detail\x12\x0e\n" +
-	"\x02do\x18\x06 \x01(\tR\x02do\"\x87\x01\n" +
+	"\x02do\x18\x06 \x01(\tR\x02do\x121\n" +
+	"\x04loss\x18\a \x01(\v2\x18.witness.v1.CampaignLossH\x00R\x04loss\x88\x01\x01\x12\x1d\n" +
+	"\areplica\x18\b \x01(\bH\x01R\areplica\x88\x01\x01B\a\n" +
+	"\x05_lossB\n" +
+	"\n" +
+	"\b_replica\"g\n" +
+	"\fCampaignLoss\x12-\n" +
+	"\x04time\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x04time\x12\x10\n" +
+	"\x03log\x18\x02 \x01(\x04R\x03log\x12\x16\n" +
+	"\x06engine\x18\x03 \x01(\tR\x06engine\"\x87\x01\n" +
 	"\x0fCampaignOutcome\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\bR\x04done\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x16\n" +
@@ -1280,50 +1374,54 @@ func file_witness_v1_campaign_proto_rawDescGZIP() []byte {
 }
 
 var file_witness_v1_campaign_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_witness_v1_campaign_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_witness_v1_campaign_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_witness_v1_campaign_proto_goTypes = []any{
 	(CampaignKind)(0),               // 0: witness.v1.CampaignKind
 	(CampaignState)(0),              // 1: witness.v1.CampaignState
 	(*CampaignOrder)(nil),           // 2: witness.v1.CampaignOrder
 	(*Campaign)(nil),                // 3: witness.v1.Campaign
 	(*CampaignStep)(nil),            // 4: witness.v1.CampaignStep
-	(*CampaignOutcome)(nil),         // 5: witness.v1.CampaignOutcome
-	(*HostDrain)(nil),               // 6: witness.v1.HostDrain
-	(*ExplainCampaignRequest)(nil),  // 7: witness.v1.ExplainCampaignRequest
-	(*ExplainCampaignResponse)(nil), // 8: witness.v1.ExplainCampaignResponse
-	(*StartCampaignRequest)(nil),    // 9: witness.v1.StartCampaignRequest
-	(*StartCampaignResponse)(nil),   // 10: witness.v1.StartCampaignResponse
-	(*StopCampaignRequest)(nil),     // 11: witness.v1.StopCampaignRequest
-	(*StopCampaignResponse)(nil),    // 12: witness.v1.StopCampaignResponse
-	(*ListCampaignsRequest)(nil),    // 13: witness.v1.ListCampaignsRequest
-	(*ListCampaignsResponse)(nil),   // 14: witness.v1.ListCampaignsResponse
-	(*WatchCampaignRequest)(nil),    // 15: witness.v1.WatchCampaignRequest
-	(*WatchCampaignResponse)(nil),   // 16: witness.v1.WatchCampaignResponse
-	(*timestamppb.Timestamp)(nil),   // 17: google.protobuf.Timestamp
+	(*CampaignLoss)(nil),            // 5: witness.v1.CampaignLoss
+	(*CampaignOutcome)(nil),         // 6: witness.v1.CampaignOutcome
+	(*HostDrain)(nil),               // 7: witness.v1.HostDrain
+	(*ExplainCampaignRequest)(nil),  // 8: witness.v1.ExplainCampaignRequest
+	(*ExplainCampaignResponse)(nil), // 9: witness.v1.ExplainCampaignResponse
+	(*StartCampaignRequest)(nil),    // 10: witness.v1.StartCampaignRequest
+	(*StartCampaignResponse)(nil),   // 11: witness.v1.StartCampaignResponse
+	(*StopCampaignRequest)(nil),     // 12: witness.v1.StopCampaignRequest
+	(*StopCampaignResponse)(nil),    // 13: witness.v1.StopCampaignResponse
+	(*ListCampaignsRequest)(nil),    // 14: witness.v1.ListCampaignsRequest
+	(*ListCampaignsResponse)(nil),   // 15: witness.v1.ListCampaignsResponse
+	(*WatchCampaignRequest)(nil),    // 16: witness.v1.WatchCampaignRequest
+	(*WatchCampaignResponse)(nil),   // 17: witness.v1.WatchCampaignResponse
+	(*timestamppb.Timestamp)(nil),   // 18: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),     // 19: google.protobuf.Duration
 }
 var file_witness_v1_campaign_proto_depIdxs = []int32{
 	0,  // 0: witness.v1.CampaignOrder.kind:type_name -> witness.v1.CampaignKind
 	0,  // 1: witness.v1.Campaign.kind:type_name -> witness.v1.CampaignKind
-	17, // 2: witness.v1.Campaign.started:type_name -> google.protobuf.Timestamp
+	18, // 2: witness.v1.Campaign.started:type_name -> google.protobuf.Timestamp
 	4,  // 3: witness.v1.Campaign.steps:type_name -> witness.v1.CampaignStep
-	5,  // 4: witness.v1.Campaign.outcome:type_name -> witness.v1.CampaignOutcome
+	6,  // 4: witness.v1.Campaign.outcome:type_name -> witness.v1.CampaignOutcome
 	1,  // 5: witness.v1.CampaignStep.state:type_name -> witness.v1.CampaignState
-	17, // 6: witness.v1.CampaignOutcome.ended:type_name -> google.protobuf.Timestamp
-	17, // 7: witness.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
-	17, // 8: witness.v1.HostDrain.commits_released_until:type_name -> google.protobuf.Timestamp
-	2,  // 9: witness.v1.ExplainCampaignRequest.order:type_name -> witness.v1.CampaignOrder
-	3,  // 10: witness.v1.ExplainCampaignResponse.campaign:type_name -> witness.v1.Campaign
-	2,  // 11: witness.v1.StartCampaignRequest.order:type_name -> witness.v1.CampaignOrder
-	3,  // 12: witness.v1.StartCampaignResponse.campaign:type_name -> witness.v1.Campaign
-	3,  // 13: witness.v1.StopCampaignResponse.campaign:type_name -> witness.v1.Campaign
-	3,  // 14: witness.v1.ListCampaignsResponse.campaigns:type_name -> witness.v1.Campaign
-	6,  // 15: witness.v1.ListCampaignsResponse.drained:type_name -> witness.v1.HostDrain
-	3,  // 16: witness.v1.WatchCampaignResponse.campaign:type_name -> witness.v1.Campaign
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	5,  // 6: witness.v1.CampaignStep.loss:type_name -> witness.v1.CampaignLoss
+	19, // 7: witness.v1.CampaignLoss.time:type_name -> google.protobuf.Duration
+	18, // 8: witness.v1.CampaignOutcome.ended:type_name -> google.protobuf.Timestamp
+	18, // 9: witness.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
+	18, // 10: witness.v1.HostDrain.commits_released_until:type_name -> google.protobuf.Timestamp
+	2,  // 11: witness.v1.ExplainCampaignRequest.order:type_name -> witness.v1.CampaignOrder
+	3,  // 12: witness.v1.ExplainCampaignResponse.campaign:type_name -> witness.v1.Campaign
+	2,  // 13: witness.v1.StartCampaignRequest.order:type_name -> witness.v1.CampaignOrder
+	3,  // 14: witness.v1.StartCampaignResponse.campaign:type_name -> witness.v1.Campaign
+	3,  // 15: witness.v1.StopCampaignResponse.campaign:type_name -> witness.v1.Campaign
+	3,  // 16: witness.v1.ListCampaignsResponse.campaigns:type_name -> witness.v1.Campaign
+	7,  // 17: witness.v1.ListCampaignsResponse.drained:type_name -> witness.v1.HostDrain
+	3,  // 18: witness.v1.WatchCampaignResponse.campaign:type_name -> witness.v1.Campaign
+	19, // [19:19] is the sub-list for method output_type
+	19, // [19:19] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_campaign_proto_init() }
@@ -1331,13 +1429,14 @@ func file_witness_v1_campaign_proto_init() {
 	if File_witness_v1_campaign_proto != nil {
 		return
 	}
+	file_witness_v1_campaign_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_campaign_proto_rawDesc), len(file_witness_v1_campaign_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -8,8 +8,10 @@ import (
 	"strings"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/internal/apierr"
@@ -17,6 +19,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/internal/planner"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
+	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
 	"github.com/witnessd/witnessd/witnessd/rpc/internal/convert"
 )
 
@@ -45,16 +48,36 @@ func (s *Service) StartCampaign(
 	if err := s.checkByAndReason(req.GetBy(), req.GetReason()); err != nil {
 		return nil, err
 	}
+	if bad := s.checkSiteFailover(ctx, req.GetOrder()); bad != nil {
+		return nil, s.Refuse(bad, "")
+	}
 	c, _, err := s.planCampaign(ctx, req.GetOrder())
 	if err != nil {
 		return nil, err
 	}
-	c.ID = c.Kind.String() + "-" + strings.ToLower(rand.Text()[:8])
+	c.ID = strings.ReplaceAll(c.Kind.String(), " ", "-") + "-" + strings.ToLower(rand.Text()[:8])
 	c.By, c.Reason, c.Started = req.GetBy(), req.GetReason(), s.Wall()
 	if err := s.audit.Commit(ctx, nil, ledger.EncodeStartCampaign(c)); err != nil {
 		return nil, s.ToStatus(err, "")
 	}
 	return &witnessv1.StartCampaignResponse{Campaign: s.campaignMessage(c)}, nil
+}
+
+// checkSiteFailover requires the role and the confirmations of a forced failover from an order that can lose commits.
+func (s *Service) checkSiteFailover(ctx context.Context, m *witnessv1.CampaignOrder) *pair.Refusal {
+	switch caller := backend.CallerOf(ctx); {
+	case m.GetKind() != witnessv1.CampaignKind_CAMPAIGN_KIND_SITE_FAILOVER:
+	case s.Identity != nil && !caller.Identity.Role.Includes(identity.Admin):
+		return s.Deny(ctx, caller, witnessv1.AdminService_StartCampaign_FullMethodName,
+			caller.Identity.String()+" needs role "+string(identity.Admin)+" for a site failover")
+	case !m.GetAcceptLoss():
+		return &pair.Refusal{Reason: pair.ReasonLossNotAccepted, Detail: "replicas may lack acknowledged commits",
+			Do: "add --accept-loss if you accept that; --dry-run estimates the loss"}
+	case m.GetSiteOff() == "":
+		return &pair.Refusal{Reason: pair.ReasonHostOffUnconfirmed, Detail: "the site may still be serving clients",
+			Do: "make sure that its hosts are off or isolated from their clients, then add --site-off SITE"}
+	}
+	return nil
 }
 
 // StopCampaign ends a campaign early.
@@ -166,13 +189,17 @@ func (s *Service) planCampaign(
 	if bad := apierr.RequireSupport(s.Ledger.SupportsDrills(), "campaigns"); bad != nil {
 		return campaign.Campaign{}, nil, s.Refuse(bad, "")
 	}
+	kind := campaign.Kind(m.GetKind())
+	if bad := apierr.RequireSupport(!kind.MovesSite() || s.Ledger.SupportsReplicas(), "replicas"); bad != nil {
+		return campaign.Campaign{}, nil, s.Refuse(bad, "")
+	}
 	all, err := s.readPairs(ctx, "")
 	if err != nil {
 		return campaign.Campaign{}, nil, err
 	}
 	c, bad := planner.Plan(s.Ledger, planner.Request{
-		Kind: campaign.Kind(m.GetKind()), Where: m.GetWhere(), Pairs: m.GetPairs(), Program: m.GetProgram(),
-		AtOnce: int(m.GetAtOnce()), Stay: m.GetStay(),
+		Kind: kind, Where: m.GetWhere(), Pairs: m.GetPairs(), Program: m.GetProgram(),
+		AtOnce: int(m.GetAtOnce()), Stay: m.GetStay(), To: m.GetTo(), SiteOff: m.GetSiteOff(),
 	}, all)
 	if bad != nil {
 		return c, nil, s.Refuse(bad, "")
@@ -189,11 +216,7 @@ func (s *Service) campaignMessage(c campaign.Campaign) *witnessv1.Campaign {
 		m.Hosts = append(m.Hosts, string(h))
 	}
 	for _, step := range c.Steps {
-		r, _ := s.Ledger.Pair(step.Pair)
-		m.Steps = append(m.Steps, &witnessv1.CampaignStep{
-			Pair: r.Name, Host: string(step.Host), State: witnessv1.CampaignState(step.State), Reason: string(step.Reason),
-			Detail: step.Detail,
-		})
+		m.Steps = append(m.Steps, s.stepMessage(c, step))
 	}
 	if o := c.Outcome; o != nil {
 		m.Outcome = &witnessv1.CampaignOutcome{Done: o.Done, Reason: string(o.Reason), Detail: o.Detail,
@@ -202,9 +225,25 @@ func (s *Service) campaignMessage(c campaign.Campaign) *witnessv1.Campaign {
 	return m
 }
 
+func (s *Service) stepMessage(c campaign.Campaign, step campaign.Step) *witnessv1.CampaignStep {
+	r, _ := s.Ledger.Pair(step.Pair)
+	m := &witnessv1.CampaignStep{
+		Pair: r.Name, Host: string(step.Host), State: witnessv1.CampaignState(step.State), Reason: string(step.Reason),
+		Detail: step.Detail, Do: c.Remedy(step, r),
+	}
+	if step.Replica {
+		m.Replica = new(true)
+	}
+	if t := step.Toll; t != nil {
+		primary, _ := r.Member(r.Primary)
+		m.Loss = &witnessv1.CampaignLoss{Time: durationpb.New(t.Loss), Log: t.Log, Engine: primary.Engine}
+	}
+	return m
+}
+
 // hostDrains returns the drains of a pair's hosts.
 func (s *Service) hostDrains(r pair.Record) (drained []*witnessv1.HostDrain) {
-	for _, m := range r.Members {
+	for _, m := range r.Hosts() {
 		if c, ok := s.Ledger.Drain(m.Host); ok {
 			drained = append(drained, convert.FromDrain(m.Host, c))
 		}

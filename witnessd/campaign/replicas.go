@@ -1,0 +1,75 @@
+package campaign
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+// checkReplicating requires a fresh report that a host replicates in the current epoch.
+func checkReplicating(p Pair, host pair.HostID, now pair.Instant) *pair.Refusal {
+	r := p.Record
+	rep, _, _ := p.Watch.SeenOf(r, host, now)
+	compared := r.Replicas == nil || rep.Followed == r.Epoch
+	if p.Watch.Fresh(r, host, now) && rep.Epoch == r.Epoch && rep.Engine.Following && compared {
+		return nil
+	}
+	return &pair.Refusal{Reason: pair.ReasonNotFollowing, Do: "see witnessctl pair show " + r.Name,
+		Detail: fmt.Sprintf("%s is not known to replicate from %s", host, r.Primary)}
+}
+
+// awaitsFirstReport reports whether a host that a new leader knows nothing of may yet be healthy.
+func awaitsFirstReport(p Pair, host pair.HostID, now pair.Instant) bool {
+	_, _, reported := p.Watch.SeenOf(p.Record, host, now)
+	return !reported && now.Sub(p.Watch.Since) < max(p.Watch.InitialInterval, p.Record.Policy.Lease)
+}
+
+// restartReplica starts a replica's step, or fails it at once: no replica may hold up its pair.
+func (c Campaign) restartReplica(p Pair, step Step, now pair.Instant) Action {
+	request := c.restartRequest(step.Host)
+	if awaitsFirstReport(p, step.Host, now) {
+		return Refresh{Pair: step.Pair}
+	}
+	if bad := checkRequest(p, request, now); bad != nil {
+		return Move{step.withRefusal(Failed, bad)}
+	}
+	return Submit{Pair: step.Pair, Wish: request}
+}
+
+// mayReturn reports whether an undrain moves a pair's primary back to a host. A spare may have replaced that host as
+// the mirror meanwhile. A pair that has left the host's site altogether stays where it is.
+func mayReturn(r pair.Record, host pair.HostID) bool {
+	x, _ := r.Replicas.Find(host)
+	site := x.Place.Site()
+	return hasMember(r, host) || x.Spare && (site == r.SiteOf(r.Primary) || site == r.SiteOf(r.Mirror))
+}
+
+// returningReplica returns the replica to which an undrain has yet to move the pair's primary, or "".
+func (c Campaign) returningReplica(r pair.Record) pair.HostID {
+	if c.Kind != Undrain || r.Replicas == nil {
+		return ""
+	}
+	if i := c.findStep(r.ID, Waiting); i >= 0 && r.IsReplica(c.Steps[i].Host) {
+		return c.Steps[i].Host
+	}
+	return ""
+}
+
+// awaitedReplica returns the host on which the script ran last if the pair's replica there has not resumed, or "".
+// Otherwise a run could take all replicas from their readers, or carry a bad upgrade on to the mirror.
+func awaitedReplica(p Pair, hostSteps []Step, now pair.Instant) pair.HostID {
+	if p.Record.Replicas == nil {
+		return ""
+	}
+	for _, step := range slices.Backward(hostSteps) {
+		if step.State != Done {
+			continue
+		}
+		if p.Record.IsReplica(step.Host) && checkReplicating(p, step.Host, now) != nil {
+			return step.Host
+		}
+		break
+	}
+	return ""
+}

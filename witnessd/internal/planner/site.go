@@ -1,0 +1,43 @@
+package planner
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/campaign"
+	"github.com/witnessd/witnessd/witnessd/internal/apierr"
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+// resolveSites validates the pairs, the targets and the lost site of a site switch or a site failover.
+func resolveSites(o campaign.Order, req Request, all []arbiter.PairSnapshot) (_ campaign.Order, bad *pair.Refusal) {
+	switch {
+	case req.To == "":
+		return o, apierr.BadRequest("specify it, such as --to site=south", "the target is missing")
+	case len(req.Pairs) > 0 && len(req.Where) > 0:
+		return o, apierr.BadRequest("specify one or the other", "both pairs and hosts were specified")
+	case len(req.Pairs) > 0:
+		o, bad = resolvePairs(o, req.Pairs, all)
+	default:
+		o.Hosts, bad = selectHosts(req.Where, all)
+	}
+	if bad != nil {
+		return o, bad
+	}
+	var off []pair.HostID
+	if o.Kind == campaign.SiteFailover && req.SiteOff != "" {
+		o.SiteOff = "site=" + strings.TrimPrefix(req.SiteOff, "site=")
+		if off, bad = selectHosts([]string{o.SiteOff}, all); bad != nil {
+			return o, bad
+		}
+	}
+	targets, bad := selectHosts([]string{req.To}, all)
+	for _, host := range slices.Concat(o.Hosts, off) {
+		if _, both := slices.BinarySearch(targets, host); both {
+			return o, apierr.BadRequest("specify another target", "the target includes %s, which the pairs are to leave", host)
+		}
+	}
+	o.To = req.To
+	return o, bad
+}

@@ -18,7 +18,8 @@ func (r *runner) fleetCommand() *cobra.Command {
 	return groupCommand("fleet", "run and monitor rolling operations on many pairs or hosts",
 		"A campaign is a rolling operation on many pairs or hosts. The witness runs it a few pairs at a time, and "+
 			"starts\nno further step after the first failure. \"host drain\" and \"host undrain\" are campaigns too.",
-		r.fleetRestart(), r.fleetRun(), r.fleetList(), r.fleetShow(), r.fleetWait(), r.fleetStop())
+		r.fleetRestart(), r.fleetRun(), r.fleetSwitchover(), r.fleetFailover(),
+		r.fleetList(), r.fleetShow(), r.fleetWait(), r.fleetStop())
 }
 
 // campaignOptions holds the arguments and flags of a command that starts a campaign.
@@ -30,6 +31,10 @@ type campaignOptions struct {
 
 func (o *campaignOptions) defineFlags(flags *pflag.FlagSet) {
 	flags.Uint32Var(&o.order.AtOnce, "at-once", 4, "maximum `number` of pairs that are without a ready mirror at once")
+	o.defineCommonFlags(flags)
+}
+
+func (o *campaignOptions) defineCommonFlags(flags *pflag.FlagSet) {
 	reasonFlag(flags, &o.reason)
 	flags.BoolVar(&o.dry, "dry-run", false, "show the plan and any blocked steps, and change nothing")
 	flags.BoolVar(&o.noWait, "no-wait", false, "start the campaign and return immediately")
@@ -41,7 +46,8 @@ func (r *runner) fleetRestart() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "restart PATTERN...", Short: "restart the databases of many pairs",
 		Long: `Do a rolling restart of each pair whose name matches a pattern (* matches anything). As with "pair
-restart", the mirror restarts first, then the pair switches over, then the former primary restarts.`,
+restart", the mirror restarts first, then the pair switches over, then the former primary restarts.
+Replicas restart before all that, one at a time. A replica that does not restart only causes a warning.`,
 		Example: `  witnessctl fleet restart '*' --pending --reason "shared_buffers"
   witnessctl fleet restart 'test-*' --dry-run`,
 		Args: atLeastOneArg("PATTERN"), ValidArgsFunction: r.completePair,
@@ -67,9 +73,9 @@ func (r *runner) fleetRun() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "run PROGRAM HOST|PLACE...", Short: "run a configured script on hosts, one at a time",
 		Long: `Run a script, such as a minor upgrade, on one host at a time while that host has no primary. Hosts with
-mirrors go first. The witness waits until all pairs of a host can fail over again, and then moves the
-primaries off the next host. PROGRAM must be listed under "programs" in each agent's configuration: no command
-line is sent to a host.
+only replicas go first, then those with mirrors. The witness waits until all pairs of a host can fail over
+again and its replicas replicate, and then moves the primaries off the next host. PROGRAM must be listed
+under "programs" in each agent's configuration: no command line is sent to a host.
 
 If the script fails on one host, it does not run on the rest.`,
 		Example: `  witnessctl fleet run minor-upgrade db1 db2 --reason "PostgreSQL 17.6"
@@ -114,7 +120,7 @@ func matchPairs(pairs []*witnessv1.Pair, patterns []string, pending bool) ([]str
 }
 
 func waitsForRestart(p *witnessv1.Pair) bool {
-	return slices.ContainsFunc(p.GetHosts(), func(h *witnessv1.HostState) bool {
+	return slices.ContainsFunc(view.AllHosts(p), func(h *witnessv1.HostState) bool {
 		return len(h.GetReport().GetShared().GetRestartPending()) > 0
 	})
 }

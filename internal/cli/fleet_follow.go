@@ -53,8 +53,8 @@ func (r *runner) runCampaign(ctx context.Context, o *campaignOptions) (*witnessv
 type campaignWatcher struct {
 	run     *runner
 	start   time.Time
-	printed map[string]witnessv1.CampaignState // by pair and host
-	status  atomic.Pointer[string]             // text of the progress line
+	printed map[string]string      // the last line, by pair and host
+	status  atomic.Pointer[string] // text of the progress line
 	last    *witnessv1.Campaign
 }
 
@@ -64,7 +64,7 @@ func (r *runner) followCampaign(ctx context.Context, id string, started bool) (*
 	if err != nil {
 		return nil, err
 	}
-	f := &campaignWatcher{run: r, start: clock.Now(), printed: map[string]witnessv1.CampaignState{}}
+	f := &campaignWatcher{run: r, start: clock.Now(), printed: map[string]string{}}
 	text := "waiting for the witness"
 	f.status.Store(&text)
 	stop := r.progress.start(func() string { return *f.status.Load() })
@@ -93,7 +93,7 @@ func (r *runner) followCampaign(ctx context.Context, id string, started bool) (*
 	return f.last, err
 }
 
-// handleUpdate prints the steps whose state has changed.
+// handleUpdate prints the steps whose description has changed.
 func (f *campaignWatcher) handleUpdate(m *witnessv1.WatchCampaignResponse) (done bool, err error) {
 	c := m.GetCampaign()
 	f.last = c
@@ -101,12 +101,12 @@ func (f *campaignWatcher) handleUpdate(m *witnessv1.WatchCampaignResponse) (done
 	f.status.Store(&now)
 	elapsed := view.Elapsed(clock.Since(f.start))
 	for _, s := range c.GetSteps() {
-		subject := s.GetPair() + "@" + s.GetHost()
-		if f.printed[subject] == s.GetState() {
+		subject, text := s.GetPair()+"@"+s.GetHost(), view.CampaignStep(c, s)
+		if f.printed[subject] == text {
 			continue
 		}
-		f.printed[subject] = s.GetState()
-		if text := view.CampaignStep(c, s); text != "" {
+		f.printed[subject] = text
+		if text != "" {
 			if err := f.run.printInfo("%s  %s\n", elapsed, text); err != nil {
 				return true, err
 			}

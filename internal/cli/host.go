@@ -13,7 +13,7 @@ import (
 
 func (r *runner) hostCommand() *cobra.Command {
 	return groupCommand("host", "list hosts, and drain them for maintenance",
-		"A host is a database machine with an agent. It runs the primary or the mirror of each of its pairs.",
+		"A host is a database machine with an agent. It runs the primary, the mirror or a replica of each of its pairs.",
 		r.hostList(), r.hostDrain(), r.hostUndrain())
 }
 
@@ -52,6 +52,9 @@ hosts stays up without them, and the witness would keep its quorum. Otherwise, o
 A host stays drained until "host undrain": no switchover or restart moves a primary to it. Replication to its
 mirrors becomes asynchronous, so even powering it off delays no client. Those pairs cannot fail over until
 "host undrain", or for one hour. Then they arm again, and a failover may go to the drained host.
+
+A drained replica keeps replicating, but is not used as a spare. A strict pair's commits always wait for its
+mirror, so that host is safe only after "pair replace-mirror".
 
 The drain runs in the witness. It continues if you interrupt this command or the leader fails. To stop it,
 use "fleet stop".`,

@@ -37,11 +37,15 @@ func (v View) Plan(c *witnessv1.Campaign) string {
 	for _, s := range c.GetSteps() {
 		if s.GetState() == witnessv1.CampaignState_CAMPAIGN_STATE_LEFT {
 			left++
-		} else {
+		} else if !isReplicaWarning(s) {
 			ready++
 		}
 	}
-	head := fmt.Sprintf("%s, %d at once: %d can start now, %d cannot", c.GetTitle(), c.GetAtOnce(), ready, left)
+	atOnce := fmt.Sprint(c.GetAtOnce())
+	if c.GetKind() == witnessv1.CampaignKind_CAMPAIGN_KIND_SITE_FAILOVER {
+		atOnce = "all"
+	}
+	head := fmt.Sprintf("%s, %s at once: %d can start now, %d cannot", c.GetTitle(), atOnce, ready, left)
 	if len(c.GetSteps()) == 0 {
 		head = c.GetTitle() + ": no primary has to move"
 	}
@@ -118,17 +122,48 @@ func Steps(c *witnessv1.Campaign) table.Table {
 	slices.SortStableFunc(steps, func(a, b *witnessv1.CampaignStep) int { return cmp.Compare(b.GetState(), a.GetState()) })
 	for _, s := range steps {
 		style := table.Plain
-		if s.GetState() >= witnessv1.CampaignState_CAMPAIGN_STATE_FAILED {
+		if isReplicaWarning(s) {
+			style = table.Warn
+		} else if s.GetState() >= witnessv1.CampaignState_CAMPAIGN_STATE_FAILED {
 			style = table.Bad
 		}
-		why := s.GetDetail()
-		if s.GetDo() != "" {
-			why += "; " + s.GetDo()
-		}
-		t.Rows = append(t.Rows, []table.Cell{{Text: cmp.Or(s.GetPair(), "-")}, {Text: s.GetHost()},
-			{Text: stepWord(c, s), Style: style}, {Text: why}})
+		t.Rows = append(t.Rows, []table.Cell{{Text: cmp.Or(s.GetPair(), "-")}, {Text: cmp.Or(s.GetHost(), "-")},
+			{Text: stepWord(c, s), Style: style}, {Text: stepDetail(c, s, s.GetDo())}})
 	}
 	return t
+}
+
+// isReplicaWarning reports whether a replica has not restarted or, in a plan, could not.
+func isReplicaWarning(s *witnessv1.CampaignStep) bool { return s.GetReplica() && s.GetDetail() != "" }
+
+// stepDetail joins a step's loss, its detail and a remedy.
+func stepDetail(c *witnessv1.Campaign, s *witnessv1.CampaignStep, remedy string) string {
+	parts := []string{stepLoss(c, s.GetLoss()), s.GetDetail(), remedy}
+	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), "; ")
+}
+
+// stepLoss describes what a forced promotion loses. Commits after the primary's last message are unknown, so it never
+// claims that nothing is lost.
+func stepLoss(c *witnessv1.Campaign, loss *witnessv1.CampaignLoss) string {
+	verb, size := "lost", fmt.Sprintf("%d entries", loss.GetLog())
+	switch loss.GetEngine() {
+	case enginePostgres:
+		size = formatBytes(loss.GetLog())
+	case engineMariaDB:
+		size = fmt.Sprintf("%d transactions", loss.GetLog())
+	}
+	if c.GetId() == "" {
+		verb = "would lose"
+	}
+	switch span := loss.GetTime().AsDuration(); {
+	case loss == nil:
+		return ""
+	case span > 0:
+		return fmt.Sprintf("%s at least %s of commits (%s)", verb, Duration(span), size)
+	case loss.GetLog() > 0:
+		return verb + " at least " + size
+	}
+	return "no known loss, but the last commits may be missing"
 }
 
 func (v View) renderUnlessEmpty(t table.Table) string {
@@ -141,11 +176,14 @@ func (v View) renderUnlessEmpty(t table.Table) string {
 // Trouble lists the steps of a campaign that failed or were skipped.
 func (v View) Trouble(c *witnessv1.Campaign) string {
 	t := Steps(c)
-	t.Rows = slices.DeleteFunc(t.Rows, func(row []table.Cell) bool { return row[2].Style != table.Bad })
+	t.Rows = slices.DeleteFunc(t.Rows, func(row []table.Cell) bool { return row[2].Style == table.Plain })
 	return v.renderUnlessEmpty(t)
 }
 
 func stepWord(c *witnessv1.Campaign, s *witnessv1.CampaignStep) string {
+	if isReplicaWarning(s) {
+		return "warning"
+	}
 	if c.GetId() == "" { // a plan
 		if s.GetState() == witnessv1.CampaignState_CAMPAIGN_STATE_LEFT {
 			return "cannot start"
@@ -169,22 +207,37 @@ func CampaignStep(c *witnessv1.Campaign, s *witnessv1.CampaignStep) string {
 		did = "is back on " + s.GetHost()
 	case witnessv1.CampaignKind_CAMPAIGN_KIND_RESTART:
 		did = "was restarted"
+	case witnessv1.CampaignKind_CAMPAIGN_KIND_SITE_SWITCH:
+		did = "has switched"
+	case witnessv1.CampaignKind_CAMPAIGN_KIND_SITE_FAILOVER:
+		if did = "was left alone"; s.GetLoss() != nil {
+			did = "failed over to " + s.GetHost()
+		}
 	default:
 		did = "moved off " + s.GetHost()
+	}
+	if s.GetReplica() {
+		subject = "replica " + s.GetHost() + " of " + subject
 	}
 	if subject == "" {
 		subject, did = s.GetHost(), "has finished "+c.GetProgram()
 	}
 	switch s.GetState() {
 	case witnessv1.CampaignState_CAMPAIGN_STATE_DONE:
-		return strings.TrimSuffix(subject+" "+did+": "+s.GetDetail(), ": ")
+		return strings.TrimSuffix(subject+" "+did+": "+stepDetail(c, s, ""), ": ")
 	case witnessv1.CampaignState_CAMPAIGN_STATE_BEGUN:
 		if s.GetPair() == "" {
 			return c.GetProgram() + " is running on " + subject
 		}
+		if c.GetKind() == witnessv1.CampaignKind_CAMPAIGN_KIND_SITE_SWITCH {
+			return subject + " is switching: " + s.GetDetail()
+		}
 		return ""
 	case witnessv1.CampaignState_CAMPAIGN_STATE_FAILED:
-		return subject + " failed: " + s.GetDetail()
+		if s.GetReplica() {
+			return "warning: " + subject + " did not restart: " + s.GetDetail()
+		}
+		return subject + " failed: " + stepDetail(c, s, "")
 	default:
 		return ""
 	}

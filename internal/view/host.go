@@ -16,6 +16,7 @@ type Host struct {
 	Name               string
 	Place              []string
 	Primaries, Mirrors int
+	Replicas           int
 	// Silent is set if the agent's report is overdue for at least one pair.
 	Silent bool
 	Heard  bool          // the current leader has received a report
@@ -28,9 +29,12 @@ type Host struct {
 
 // Add includes a pair in the summary.
 func (h *Host) Add(p *witnessv1.Pair) {
-	if p.GetPrimary() == h.Name {
+	switch {
+	case FindReplica(p, h.Name) != nil:
+		h.Replicas++
+	case p.GetPrimary() == h.Name:
 		h.Primaries++
-	} else {
+	default:
 		h.Mirrors++
 	}
 	h.Place = findMember(p, h.Name).GetPlace()
@@ -90,6 +94,9 @@ func HostsOf(pairs []*witnessv1.Pair, more *witnessv1.ListCampaignsResponse) []*
 	for _, p := range pairs {
 		of(p.GetPrimary()).Add(p)
 		of(p.GetMirror()).Add(p)
+		for _, replica := range p.GetReplicas() {
+			of(ReplicaHost(replica)).Add(p)
+		}
 	}
 	for _, d := range more.GetDrained() {
 		of(d.GetHost()).Drained = "drained" + drainedBy(d)
@@ -112,7 +119,7 @@ func (h *Host) Note() table.Cell {
 	switch {
 	case h.Silent || h.duplicate != "":
 		c.Style = table.Bad
-	case h.Drained == "" && h.Primaries+h.Mirrors == 0:
+	case h.Drained == "" && h.Primaries+h.Mirrors+h.Replicas == 0:
 		return table.Cell{Text: "in no pair"}
 	}
 	return c
@@ -130,6 +137,13 @@ func (v View) HostList(hosts []*Host) string {
 	for _, h := range hosts {
 		t.Rows = append(t.Rows, []table.Cell{{Text: h.Name}, {Text: fmt.Sprint(h.Primaries)}, {Text: fmt.Sprint(h.Mirrors)},
 			{Text: strings.Join(h.Place, " ")}, h.Note()})
+	}
+	if slices.ContainsFunc(hosts, func(h *Host) bool { return h.Replicas > 0 }) {
+		const column = 3
+		t.Columns = slices.Insert(t.Columns, column, table.Column{Title: "REPLICAS", Right: true})
+		for i, h := range hosts {
+			t.Rows[i] = slices.Insert(t.Rows[i], column, table.Cell{Text: fmt.Sprint(h.Replicas)})
+		}
 	}
 	return t.Render(v.Screen)
 }

@@ -2,6 +2,7 @@ package view
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -52,4 +53,25 @@ func drainCost(pairs []*witnessv1.Pair) (text string) {
 			joinLimited(waiting, maxListed))
 	}
 	return text
+}
+
+func hasReplicaOn(p *witnessv1.Pair, hosts []string) bool {
+	return slices.ContainsFunc(p.GetReplicas(), func(replica *witnessv1.ReplicaState) bool {
+		return slices.Contains(hosts, ReplicaHost(replica))
+	})
+}
+
+// replicaDrainCost describes how a successful drain affects the pairs that have replicas on the drained hosts.
+func replicaDrainCost(hosts []string, pairs []*witnessv1.Pair) string {
+	var names []string
+	for _, p := range pairs {
+		if hasReplicaOn(p, hosts) {
+			names = append(names, p.GetName())
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return "; replicas of " + joinLimited(names, maxListed) + " there will disconnect their readers, and are not used " +
+		"as spares until you undrain it"
 }

@@ -51,7 +51,8 @@ func RebootRisks(hosts []string, pairs []*witnessv1.Pair, lost *witnessv1.ListPr
 		switch prediction := predictions[p.GetName()]; {
 		case slices.Contains(hosts, p.GetPrimary()):
 			primaries = append(primaries, p.GetName()+" on "+p.GetPrimary())
-		case slices.Contains(hosts, p.GetMirror()) && prediction.GetFate() != witnessv1.Fate_FATE_SERVES:
+		case (slices.Contains(hosts, p.GetMirror()) || hasReplicaOn(p, hosts)) &&
+			prediction.GetFate() != witnessv1.Fate_FATE_SERVES:
 			risks = append(risks, fmt.Sprintf("%s may stop serving (%s)", p.GetName(),
 				cmp.Or(prediction.GetDetail(), "it has just changed")))
 		}
@@ -73,7 +74,7 @@ func (v View) Reboot(hosts []string, pairs []*witnessv1.Pair, risks []string) st
 		return !slices.Contains(hosts, p.GetMirror())
 	})
 	text := "a reboot of " + where + " is safe: no primary is there, and every pair would keep serving" +
-		drainCost(mirrored)
+		drainCost(mirrored) + replicaDrainCost(hosts, pairs)
 	undrain := "afterwards: witnessctl host undrain " + strings.Join(hosts[:min(len(hosts), 3)], " ")
 	return v.renderParagraph(text, "", table.Good) + v.renderParagraph(undrain, "", table.Plain)
 }

@@ -33,10 +33,14 @@ func Report(from Sender, r hold.Report) pair.Report {
 		Incarnation: from.Incarnation, Established: r.Established, Duplicate: r.Duplicate,
 		PartnerIncarnation: r.PartnerIncarnation, Override: r.Override,
 		PartnerUnknown: r.PartnerUnknown, Challenge: pair.Instant(r.Challenge), HungFor: r.HungFor,
+		KnowsReplicas: true, Sole: r.Sole, CommitsWait: r.CommitsWait, EpochMirror: pair.HostID(r.Mirror),
+		EpochHosts: convertRoster(r.Hosts), Followed: pair.Epoch(r.Followed), PrimaryPosition: r.PrimaryPosition,
+		SiteRequest: pair.SiteRequest(r.SiteRequest), SiteStandby: pair.HostID(r.SiteStandby), SitePromise: r.SitePromise,
 		Engine: pair.Engine{
 			SystemID: r.Engine.SystemID, Timeline: r.Engine.Timeline, Position: r.Engine.Position,
 			Following: r.Engine.Following, Promotable: r.Engine.Promotable,
 			NotPromotable: r.Engine.NotPromotable, LossBound: r.Engine.LossBound, NeedsRelease: r.Engine.NeedsRelease,
+			MaxReplicas: r.Engine.MaxReplicas,
 		},
 		Member: from.Member,
 	}
@@ -45,17 +49,19 @@ func Report(from Sender, r hold.Report) pair.Report {
 // Answer converts the witness's response for an agent, which adds the request time itself. released is the
 // highest epoch that the leader knows to be released.
 func Answer(to string, r pair.Record, term pair.Term, a pair.Answer, released pair.Epoch) hold.WitnessResponse {
-	peer, _ := r.Member(r.Partner(pair.HostID(to)))
+	peer, _ := r.Member(r.PeerOf(pair.HostID(to)))
 	msg := hold.WitnessResponse{
 		Term: uint64(term), Forming: r.Stage == pair.StageForming, Revision: hold.Revision(r.Revision),
 		Epoch: hold.Epoch(r.Epoch), Primary: string(r.Primary), Mirror: string(r.Mirror),
 		Right: hold.RightSole, Automatic: r.Mode == pair.ModeAutomatic, Longest: r.LongestLease, Name: r.Name,
 		Timing: hold.Timing{Heartbeat: r.Policy.Heartbeat, Lease: r.Policy.Lease, Guard: r.Policy.Guard,
 			MirrorTimeout: r.Policy.MirrorTimeout},
-		Peer: hold.Peer{Host: string(peer.Host), Instance: peer.Instance, LinkAddress: peer.LinkAddress,
-			ServiceAddress: peer.ServiceAddress, SystemID: peer.SystemID},
+		Peer:  convertMember(peer),
 		Lease: a.Lease, Refused: string(a.Refused), Released: hold.Epoch(released),
 		PartnerIncarnation: a.PartnerIncarnation, Challenge: uint64(a.Challenge),
+		Hosts: buildRoster(&r), Strict: r.Policy.Strict,
+		Site: hold.SiteOrder{Limit: r.Policy.SiteLimit, Standby: string(a.SiteCandidate), Armed: r.SiteStandby != "",
+			Withheld: r.SiteLeasesWithheld()},
 	}
 	if r.Right == pair.RightLeased {
 		msg.Right = hold.RightLeased
@@ -80,9 +86,40 @@ func procedureAsk(p pair.Procedure) hold.Order {
 		return hold.OrderRelease
 	case p.Kind == pair.KindForced && p.Step == pair.StepWithhold:
 		return hold.OrderWithhold
+	case p.Kind == pair.KindForcedReplica && (p.Step == pair.StepRelease || p.Step == pair.StepFence):
+		return hold.OrderRelease
+	case p.Kind == pair.KindExchange && p.Step == pair.StepExpose:
+		return hold.OrderExpose
 	case p.Kind == pair.KindRemove && p.Step == pair.StepUnmanage:
 		return hold.OrderUnmanage
 	default:
 		return hold.OrderNone
 	}
+}
+
+func convertMember(m pair.Member) hold.Peer {
+	return hold.Peer{Host: string(m.Host), Instance: m.Instance, LinkAddress: m.LinkAddress,
+		ServiceAddress: m.ServiceAddress, SystemID: m.SystemID}
+}
+
+// buildRoster lists all hosts of a pair with replicas. The members count as spares.
+func buildRoster(r *pair.Record) *hold.Roster {
+	if r.Replicas == nil {
+		return nil
+	}
+	var roster hold.Roster
+	for _, m := range r.Hosts() {
+		c, replica := r.Replicas.Find(m.Host)
+		roster = append(roster, hold.Host{Peer: convertMember(m), Spare: c.Spare || !replica, Delay: c.Delay})
+	}
+	return &roster
+}
+
+func convertRoster(roster *hold.Roster) *pair.Replicas {
+	var list []pair.Replica
+	for _, h := range roster.All() {
+		member := pair.Member{Host: pair.HostID(h.Host), Instance: h.Instance}
+		list = append(list, pair.Replica{Member: member, Spare: h.Spare, Delay: h.Delay})
+	}
+	return pair.NewReplicas(list)
 }

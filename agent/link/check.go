@@ -35,9 +35,7 @@ func checkPairState(s hold.WitnessResponse) error {
 	t := s.Timing
 	err := cmp.Or(
 		wire.CheckOptionalName("the primary", s.Primary), wire.CheckOptionalName("the mirror", s.Mirror),
-		wire.CheckOptionalName("the partner's host", s.Peer.Host),
-		wire.CheckOptionalName("the partner's instance", s.Peer.Instance),
-		wire.CheckOptionalName("the partner's system id", s.Peer.SystemID),
+		checkPeer(s.Peer), checkSiteOrder(s.Site),
 		wire.CheckLength("lease", s.Lease), wire.CheckLength("longest lease", s.Longest),
 		wire.CheckLength("policy: heartbeat", t.Heartbeat), wire.CheckLength("policy: lease", t.Lease),
 		wire.CheckLength("policy: guard", t.Guard), wire.CheckLength("policy: mirror timeout", t.MirrorTimeout),
@@ -45,8 +43,6 @@ func checkPairState(s hold.WitnessResponse) error {
 	switch {
 	case err != nil:
 		return err
-	case len(s.Peer.LinkAddress) > wire.MaxAddress || len(s.Peer.ServiceAddress) > wire.MaxAddress:
-		return wire.Malformed("address of more than %d bytes", wire.MaxAddress)
 	case s.Forming != (s.Epoch == 0):
 		return wire.Malformed("epoch %d while forming is %t", s.Epoch, s.Forming)
 	case s.Epoch > 0 && s.Primary == "":
@@ -57,7 +53,17 @@ func checkPairState(s hold.WitnessResponse) error {
 	case s.Longest == 0 || s.Lease > s.Longest:
 		return wire.Malformed("lease of %v, the longest is %v", s.Lease, s.Longest)
 	}
-	return nil
+	return checkRoster(s)
+}
+
+func checkPeer(p hold.Peer) error {
+	if len(p.LinkAddress) > wire.MaxAddress || len(p.ServiceAddress) > wire.MaxAddress {
+		return wire.Malformed("address of more than %d bytes", wire.MaxAddress)
+	}
+	return cmp.Or(
+		wire.CheckOptionalName("the partner's host", p.Host),
+		wire.CheckOptionalName("the partner's instance", p.Instance),
+		wire.CheckOptionalName("the partner's system id", p.SystemID))
 }
 
 // unknownValue returns the error for an enum value from a newer witness.

@@ -72,6 +72,18 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 		Override:                  p.Override,
 		Urgent:                    p.isUrgent(),
 		HungFor:                   wire.EncodeDuration(p.HungFor),
+		KnowsReplicas:             true,
+		Sole:                      p.Sole,
+		CommitsWait:               p.CommitsWait,
+		EpochMirror:               wire.ToUTF8(p.Mirror),
+		EpochHosts:                encodeRoster(p.Hosts),
+		Followed:                  uint64(p.Followed),
+		PrimaryPosition:           p.PrimaryPosition,
+		Lag:                       encodeLag(p.Lag),
+		StopsIfFrozen:             p.StopsIfFrozen,
+		SiteRequest:               encodeSiteRequest(p.SiteRequest),
+		SiteStandby:               wire.ToUTF8(p.SiteStandby),
+		SitePromise:               wire.EncodeDuration(p.SitePromise),
 	}
 }
 
@@ -218,6 +230,7 @@ func decodePairState(m *witnessv1.PairAnswer) (hold.WitnessResponse, error) {
 	says.Lease, says.Released = m.GetLease().AsDuration(), hold.Epoch(m.GetReleased())
 	says.Restart, says.MirrorDrained = m.GetRestart(), m.GetMirrorDrained()
 	says.PartnerIncarnation, says.Challenge = m.GetPartnerIncarnation(), m.GetChallenge()
+	says.Hosts, says.Strict, says.Site = decodeRoster(m.GetHosts()), m.GetPolicy().GetStrict(), decodeSiteOrder(m)
 	return says, checkPairState(says)
 }
 
@@ -268,7 +281,8 @@ func askOf(kind witnessv1.ProcedureKind, step witnessv1.ProcedureStep) (hold.Ord
 	switch step {
 	case witnessv1.ProcedureStep_PROCEDURE_STEP_RELEASE, witnessv1.ProcedureStep_PROCEDURE_STEP_WITHHOLD,
 		witnessv1.ProcedureStep_PROCEDURE_STEP_FENCE, witnessv1.ProcedureStep_PROCEDURE_STEP_PROMOTE,
-		witnessv1.ProcedureStep_PROCEDURE_STEP_UNMANAGE, witnessv1.ProcedureStep_PROCEDURE_STEP_RESTART:
+		witnessv1.ProcedureStep_PROCEDURE_STEP_UNMANAGE, witnessv1.ProcedureStep_PROCEDURE_STEP_RESTART,
+		witnessv1.ProcedureStep_PROCEDURE_STEP_EXPOSE:
 	default:
 		return hold.OrderNone, unknownValue("procedure step", step)
 	}
@@ -279,6 +293,15 @@ func askOf(kind witnessv1.ProcedureKind, step witnessv1.ProcedureStep) (hold.Ord
 		}
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED:
 		return askForced(step), nil
+	case witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED_REPLICA:
+		if askForced(step) == hold.OrderRelease {
+			return hold.OrderRelease, nil
+		}
+	case witnessv1.ProcedureKind_PROCEDURE_KIND_EXCHANGE:
+		if step == witnessv1.ProcedureStep_PROCEDURE_STEP_EXPOSE {
+			return hold.OrderExpose, nil
+		}
+	case witnessv1.ProcedureKind_PROCEDURE_KIND_SITE_FAILOVER: // see decodeSiteOrder
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_REMOVE:
 		if step == witnessv1.ProcedureStep_PROCEDURE_STEP_UNMANAGE {
 			return hold.OrderUnmanage, nil

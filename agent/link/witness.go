@@ -62,6 +62,9 @@ type PairReport struct {
 	// Addresses are the instance's virtual IPs.
 	Addresses []vip.Address
 	Program   ProgramState
+
+	Lag           ReplicaLag
+	StopsIfFrozen bool // a watchdog stops the database within one lease if the agent hangs
 }
 
 // ProgramOrder asks for a program by its name in this host's configuration. It is run once for each campaign.

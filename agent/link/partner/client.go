@@ -95,6 +95,7 @@ func (c *partnerClient) runStream(
 
 	c.setOut(out)
 	defer c.setOut(nil)
+	c.partners.options.OnOpen(c.host)
 	for {
 		message, err := stream.Recv()
 		if err != nil {

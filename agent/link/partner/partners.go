@@ -39,6 +39,8 @@ type Options struct {
 	// OnState is called when a link's state changes. Node is the partner host, and Endpoint is its address. A link
 	// is up after its first response. May be nil.
 	OnState func(wire.SessionState)
+	// OnOpen is called when a link starts to accept requests. Earlier ones were dropped. May be nil.
+	OnOpen func(partner string)
 	// OnStranger is called each time a partner refuses a link because it does not yet, or no longer, know a pair
 	// with this host. May be nil.
 	OnStranger func(partner string)
@@ -90,6 +92,9 @@ func NewPartners(o Options) *Partners {
 	}
 	if o.OnPassword == nil {
 		o.OnPassword = func(string, string) string { return "" }
+	}
+	if o.OnOpen == nil {
+		o.OnOpen = func(string) {}
 	}
 	if o.OnStranger == nil {
 		o.OnStranger = func(string) {}

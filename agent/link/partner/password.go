@@ -4,17 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/witnessd/witnessd/agent/link/internal/wire"
+	"github.com/witnessd/witnessd/internal/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 // Password fetches the replication password from a partner. The password never appears in errors or logs.
 func (p *Partners) Password(ctx context.Context, host, pair string) (string, error) {
-	conn := p.linkTo(host)
+	conn := p.awaitLink(ctx, host)
 	if conn == nil {
 		return "", fmt.Errorf("ask the agent of %s for the replication password: %w", host, errNoLink)
 	}
@@ -28,6 +31,23 @@ func (p *Partners) Password(ctx context.Context, host, pair string) (string, err
 		return "", fmt.Errorf("ask the agent of %s for the replication password: %w", host, err)
 	}
 	return string(m.GetPassword()), nil
+}
+
+const (
+	linkWaitTimeout  = time.Second
+	linkPollInterval = 10 * time.Millisecond
+)
+
+// awaitLink is like linkTo, but waits for a moment. A replica starts to follow a new primary while its link to that
+// host is still being opened.
+func (p *Partners) awaitLink(ctx context.Context, host string) grpc.ClientConnInterface {
+	ctx, cancel := context.WithTimeout(ctx, linkWaitTimeout)
+	defer cancel()
+	for {
+		if conn := p.linkTo(host); conn != nil || clock.Sleep(ctx, linkPollInterval) != nil {
+			return conn
+		}
+	}
 }
 
 // Password serves authenticated partners only.

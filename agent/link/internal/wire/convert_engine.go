@@ -35,6 +35,11 @@ func EngineState(e hold.Observation) *witnessv1.EngineState {
 		Lacks:          EncodeDuration(e.Lacks),
 		LacksMore:      e.LacksMore,
 		ServerVersion:  LimitText(e.ServerVersion),
+		MaxReplicas:    uint32(max(0, e.MaxReplicas)),
+		ReplicaLimit:   LimitText(e.ReplicaLimit),
+		Retain:         e.Retain,
+		Async:          e.Async,
+		ReplicasWait:   e.ReplicasWait,
 	}
 }
 
@@ -69,12 +74,14 @@ func engineOf(m *witnessv1.EngineState) hold.Observation {
 		LossBound:      m.GetLossBound().AsDuration(),
 		NeedsRelease:   m.GetNeedsRelease(),
 		Watched:        m.GetWatched(),
+		ReplicasWait:   m.GetReplicasWait(),
 		Shown: hold.Shown{
 			ServerVersion: LimitText(m.GetServerVersion()),
 			NotPromotable: LimitText(m.GetNotPromotable()), Step: LimitText(m.GetStep()), Warning: LimitText(m.GetWarning()),
 			CertWarning: m.GetCertWarning(), ServeIn: m.GetServeIn().AsDuration(), Databases: databasesOf(m.GetDatabases()),
 			Lacks: m.GetLacks().AsDuration(), LacksMore: m.GetLacksMore(), OnlyKept: m.GetOnlyKept(),
-			Warnings: warningsOf(m.GetWarnings()),
+			Warnings: warningsOf(m.GetWarnings()), Retain: m.GetRetain(), Async: m.GetAsync(),
+			MaxReplicas: int(m.GetMaxReplicas()), ReplicaLimit: LimitText(m.GetReplicaLimit()),
 		},
 	}
 }

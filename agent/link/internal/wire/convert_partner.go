@@ -37,6 +37,10 @@ func EncodePartnerPairs(list []hold.PartnerMessage) []*witnessv1.PartnerSays {
 			Contested:          s.Contested,
 			IncumbentAge:       EncodeDuration(s.IncumbentAge),
 			Override:           s.Override,
+			Mirror:             ToUTF8(s.Mirror),
+			AskSiteLease:       ToUTF8(s.AskSiteLease),
+			SiteLease:          EncodeDuration(s.SiteLease),
+			EngineAge:          EncodeDuration(s.EngineAge),
 		}
 	}
 	return out
@@ -69,6 +73,10 @@ func DecodePartnerPairs(list []*witnessv1.PartnerSays) []hold.PartnerMessage {
 			Contested:          m.GetContested(),
 			IncumbentAge:       m.GetIncumbentAge().AsDuration(),
 			Override:           m.GetOverride(),
+			Mirror:             m.GetMirror(),
+			AskSiteLease:       m.GetAskSiteLease(),
+			SiteLease:          m.GetSiteLease().AsDuration(),
+			EngineAge:          m.GetEngineAge().AsDuration(),
 		}
 	}
 	return out
@@ -99,9 +107,12 @@ func CheckPairs(list []*witnessv1.PartnerSays) error {
 		err := cmp.Or(
 			CheckName("the pair's id", m.GetPair()),
 			CheckOptionalName("the primary", m.GetPrimary()),
+			CheckOptionalName("the mirror", m.GetMirror()),
+			CheckOptionalName("the site standby", m.GetAskSiteLease()),
 			CheckOptionalName("the system id", m.GetEngine().GetSystemId()),
 			CheckLength("longest lease", m.GetLongestLease().AsDuration()),
 			CheckLength("lease", m.GetLease().AsDuration()),
+			CheckLength("site lease", m.GetSiteLease().AsDuration()),
 		)
 		if err != nil {
 			return err

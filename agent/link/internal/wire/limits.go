@@ -14,6 +14,7 @@ const (
 	MaxMessage = 4 << 20 // bytes of one message
 	MaxPairs   = 10_000  // in one message
 	MaxNodes   = 16      // learned from one Welcome
+	MaxHosts   = 64      // of one pair; the witness itself allows 10
 	MaxName    = 128     // bytes of a name or an id; the witness itself allows 63
 	MaxAddress = 300     // bytes of host:port; a DNS name has at most 253
 	MaxText    = 1024    // bytes of human-readable text; longer text is truncated

@@ -48,7 +48,12 @@ type epochContent struct {
 	Site               hold.SiteFile `json:"site,omitzero"`
 }
 
-const epochFormat = 1
+// A file has rosterFormat only while its pair has replicas. An older agent must refuse such a file, because it would
+// ignore rules R22 and R23, but it can still read the files of all other pairs.
+const (
+	epochFormat  = 1
+	rosterFormat = 2
+)
 
 // Load reads the file; known is false if there is none. A corrupt file is an error: treating it as missing would
 // make the agent forget which epochs it has released.
@@ -64,9 +69,9 @@ func (f EpochFile) Load() (file hold.File, known bool, err error) {
 	if err := json.Unmarshal(raw, &stored); err != nil {
 		return hold.File{}, false, f.damagedError(err.Error())
 	}
-	if stored.Format != epochFormat {
+	if stored.Format != epochFormat && stored.Format != rosterFormat {
 		return hold.File{}, false, fmt.Errorf("epoch file %s has format %d, this agent knows %d: upgrade the agent",
-			f.path, stored.Format, epochFormat)
+			f.path, stored.Format, rosterFormat)
 	}
 	if hashHex(stored.File) != stored.Sum {
 		return hold.File{}, false, f.damagedError("checksum mismatch")
@@ -89,7 +94,11 @@ func (f EpochFile) Save(file hold.File) error {
 	if err != nil {
 		return fmt.Errorf("encode epoch file: %w", err)
 	}
-	raw, err := json.Marshal(storedEpoch{Format: epochFormat, File: content, Sum: hashHex(content)})
+	format := epochFormat
+	if file.Hosts != nil {
+		format = rosterFormat
+	}
+	raw, err := json.Marshal(storedEpoch{Format: format, File: content, Sum: hashHex(content)})
 	if err != nil {
 		return fmt.Errorf("encode epoch file: %w", err)
 	}
@@ -118,8 +127,8 @@ func (f EpochFile) CheckSave() (full bool, err error) {
 
 const checkSuffix = ".check"
 
-// spareSize fits any epoch file, because names and addresses are limited to a few hundred bytes each.
-const spareSize = 4 << 10
+// spareSize fits any epoch file: a pair has at most ten hosts, whose names and addresses take at most 1 KB each.
+const spareSize = 16 << 10
 
 // replaceEvenIfFull falls back on the file's reserved space, and reports whether it had to.
 func replaceEvenIfFull(path string, content []byte, durable bool) (full bool, err error) {

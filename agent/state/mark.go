@@ -61,15 +61,28 @@ func (m MarkFile) Clear() error {
 func (m MarkFile) stoppedPath() string { return strings.TrimSuffix(m.path, ".mark") + ".stopped" }
 
 // WasStopped reports whether the previous agent process recorded a manual stop of the database.
-func (m MarkFile) WasStopped() bool {
-	raw, err := safefile.Read(m.stoppedPath())
+func (m MarkFile) WasStopped() bool { return m.hasFlag(m.stoppedPath()) }
+
+// NoteStopped records or clears a manual stop.
+func (m MarkFile) NoteStopped(is bool) error { return m.setFlag(m.stoppedPath(), is) }
+
+func (m MarkFile) answeredPath() string { return strings.TrimSuffix(m.path, ".mark") + ".answered" }
+
+// WasAnswered reports whether the witness has answered an earlier agent process during this boot (rule R22).
+func (m MarkFile) WasAnswered() bool { return m.hasFlag(m.answeredPath()) }
+
+// NoteAnswered records or clears that the witness has answered.
+func (m MarkFile) NoteAnswered(is bool) error { return m.setFlag(m.answeredPath(), is) }
+
+// hasFlag reports whether setFlag has set a flag during this boot.
+func (m MarkFile) hasFlag(path string) bool {
+	raw, err := safefile.Read(path)
 	return err == nil && m.boot != "" && string(raw) == m.boot
 }
 
-// NoteStopped records or clears a manual stop.
-func (m MarkFile) NoteStopped(is bool) error {
+func (m MarkFile) setFlag(path string, is bool) error {
 	if is {
-		return safefile.Replace(m.stoppedPath(), []byte(m.boot), false)
+		return safefile.Replace(path, []byte(m.boot), false)
 	}
-	return safefile.Remove(m.stoppedPath())
+	return safefile.Remove(path)
 }

@@ -114,6 +114,8 @@ func (a *Agent) forgetPair(ctx context.Context, pair string) error {
 		i.log.WarnContext(ctx, "could not clear a removed pair's lease expiry", "error", err)
 	}
 	i.setManaged(false)
+	i.topology.setFile(hold.File{})
+	i.replay = replayLag{}
 	i.pools.Resume() // nothing else would resume them
 	i.shared.setDesired("", nil)
 	a.heartbeat.sendPartners = true // the former partner may no longer connect
@@ -191,13 +193,25 @@ func (a *Agent) handlePartnerAnswer(ctx context.Context, e partnerAnswer) error 
 	delete(p.sent, e.seq)
 	for _, says := range e.says {
 		if i := a.byPair(says.Pair); i != nil && !i.drill.isSilent(a.clock()) {
-			i.recordPartnerStatus(e.partner, says, a.clock())
 			if err := a.step(ctx, i, hold.PartnerResponse{Sent: sent, Host: e.partner, Says: says}); err != nil {
 				return err
+			}
+			if now := a.clock(); i.recordPartnerStatus(e.partner, says, now) && i.peer.acceptsClients(i.pairFile()) {
+				i.replay.addResponse(says, sent, now)
 			}
 		}
 	}
 	return nil
+}
+
+// handleLinkOpened sends a heartbeat at once if the host belongs to a pair with replicas. Such links are opened after a
+// change of roles, when a replica is waiting to follow.
+func (a *Agent) handleLinkOpened(host string) {
+	for _, i := range a.instances {
+		if _, listed := i.state.File.Hosts.Find(host); listed {
+			a.heartbeat.sendPartners = true
+		}
+	}
 }
 
 // handleNotPartner records that the partner's agent is alive but knows no pair with this host. This happens to a
@@ -224,11 +238,11 @@ func (a *Agent) handlePartnerRequest(ctx context.Context, e partnerRequest) erro
 		if i == nil || i.drill.isSilent(a.clock()) {
 			continue
 		}
-		i.recordPartnerStatus(e.from, says, a.clock())
 		a.heartbeat.reply = hold.PartnerMessage{}
 		if err := a.step(ctx, i, hold.PartnerRequest{Host: e.from, Says: says}); err != nil {
 			return err
 		}
+		i.recordPartnerStatus(e.from, says, a.clock())
 		if a.heartbeat.reply.Pair != "" {
 			answers = append(answers, i.addRoutingInfo(a.heartbeat.reply, a.clock()))
 		}

@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,12 +24,14 @@ import (
 type BreakGlassRequest struct {
 	Instance string // may be empty if the host has only one
 	// PartnerOff is the partner's name, typed by an operator to confirm that it is off. If empty, nothing changes.
+	// The names of all spares must be given too, separated by commas.
 	PartnerOff string
 }
 
 // BreakGlassStatus is the agent's answer.
 type BreakGlassStatus struct {
 	Instance, Pair, Partner string
+	Spares                  string // further hosts that must be off, separated by commas
 	Primary                 bool   // the host is the primary, as far as it knows
 	Refusal                 string // why break glass is refused; empty if it is allowed
 	Broken                  bool   // break glass is active, and the witness has not recorded it yet
@@ -131,23 +134,36 @@ func (a *Agent) breakGlass(ctx context.Context, e breakGlassEvent) error {
 		e.reply <- BreakGlassStatus{Refusal: "name one of this host's instances: " + strings.Join(names, ", ")}
 		return nil
 	}
-	partner, refusal := i.state.File.Peer.Host, i.state.OverrideRefusal(a.clock())
-	switch {
-	case refusal != "" || e.PartnerOff == "":
-	case e.PartnerOff != partner:
-		refusal = fmt.Sprintf("the partner is %s, not %q", partner, e.PartnerOff)
-	default:
+	hosts, refusal := i.state.OverrideHosts(), i.state.OverrideRefusal(a.clock())
+	if refusal == "" && e.PartnerOff != "" {
+		refusal = checkConfirmation(e.PartnerOff, hosts)
+	}
+	if refusal == "" && e.PartnerOff != "" {
 		if err := a.step(ctx, i, hold.Override{}); err != nil {
 			return err
 		}
 	}
 	st := i.state.Status(a.clock())
 	e.reply <- BreakGlassStatus{
-		Instance: i.name, Pair: st.Name, Partner: partner, Primary: st.Primary, Refusal: refusal,
+		Instance: i.name, Pair: st.Name, Partner: hosts[0], Spares: strings.Join(hosts[1:], ","),
+		Primary: st.Primary, Refusal: refusal,
 		Broken: st.Primary && i.state.File.Override || i.state.OverridePending(),
 		Writable: st.Serving && st.Op == hold.OpNone && !i.state.OverridePending() &&
 			(st.Engine.Commits != hold.CommitsHeld || st.Engine.MirrorAttached),
 		Problem: st.Complaint,
 	}
 	return nil
+}
+
+// checkConfirmation returns a refusal unless the operator has typed exactly these hosts, in any order.
+func checkConfirmation(typed string, hosts []string) string {
+	names := strings.FieldsSeq(strings.ReplaceAll(typed, ",", " "))
+	switch {
+	case slices.Equal(slices.Sorted(names), slices.Sorted(slices.Values(hosts))):
+		return ""
+	case len(hosts) == 1:
+		return fmt.Sprintf("the partner is %s, not %q", hosts[0], typed)
+	}
+	return fmt.Sprintf("the partner and every spare must be off, because any of them may have been promoted: "+
+		"confirm %s, not %q", strings.Join(hosts, ","), typed)
 }

@@ -87,8 +87,15 @@ func (x *comparer) replicationPassword(partner, pair string) string {
 // unauthenticated and matches any peer.
 func (x *comparer) findShared(partner, pair string) (engine.Engine, hold.Peer) {
 	for _, i := range x.instances {
-		if file, ok := i.loadPair(); ok && file.Pair == pair && (partner == "" || partner == file.Peer.Host) {
+		file, ok := i.loadPair()
+		if !ok || file.Pair != pair {
+			continue
+		}
+		if partner == "" || partner == file.Peer.Host {
 			return i.engine, file.Peer
+		}
+		if h, listed := file.Hosts.Find(partner); listed {
+			return i.engine, h.Peer
 		}
 	}
 	return nil, hold.Peer{}

@@ -196,20 +196,30 @@ func (a *Agent) fenceLevel(i *instance) (fence.Level, string) {
 	if i.config.Gate.Exclusive && a.config.Fence.Level != config.FenceEngine {
 		return fence.LevelGate, note
 	}
+	if problem := a.checkWatchdog(i); problem != "" {
+		return fence.LevelEngine, note + "; watchdog: " + problem
+	}
+	if a.hasGuard() {
+		note += "; a watchdog process fences the database if the agent fails to"
+	}
+	return fence.LevelWatchdog, note
+}
+
+func (a *Agent) hasGuard() bool { return a.opts.StartGuard != nil && a.guarded.Load() }
+
+// checkWatchdog returns why no watchdog would stop the database within one lease if the agent hung, or "" if one would.
+func (a *Agent) checkWatchdog(i *instance) string {
 	limit, timing := a.watchdog.Limit(), i.state.File.Timing
 	switch {
-	case a.opts.StartGuard != nil && a.guarded.Load():
-		return fence.LevelWatchdog, note + "; a watchdog process fences the database if the agent fails to"
+	case a.hasGuard():
 	case limit == 0:
-		note += "; watchdog: not enabled (systemd's WatchdogSec)"
+		return "not enabled (systemd's WatchdogSec)"
 	case !a.atEnd:
-		note += "; watchdog: the unit lacks ExecStopPost with witness-agent fence at-end"
+		return "the unit lacks ExecStopPost with witness-agent fence at-end"
 	case i.managed && limit+atEndMargin > timing.Lease-timing.Guard:
-		note += fmt.Sprintf("; watchdog: its timeout of %v is too long for a lease of %v", limit, timing.Lease)
-	default:
-		return fence.LevelWatchdog, note
+		return fmt.Sprintf("its timeout of %v is too long for a lease of %v", limit, timing.Lease)
 	}
-	return fence.LevelEngine, note
+	return ""
 }
 
 // kernelStats returns the counters for the metrics.

@@ -19,6 +19,7 @@ type gateRouter struct {
 	dns     *dnsCache
 	gate    *gate.Gate // nil if none
 	address string     // where the partner's gate connects; empty if none
+	partner string     // the gate to which clients were last routed; empty if none
 }
 
 // routeInput is the state that determines a gate's destination.
@@ -26,6 +27,8 @@ type routeInput struct {
 	local, partner           bool          // which host accepts new clients
 	servesFor                time.Duration // time left on the local write lease; negative if none is needed
 	partnerLink, partnerGate string        // the partner's addresses
+	others                   []string      // further addresses whose hosts' gates may connect
+	unpaired                 bool          // the instance is in no pair
 }
 
 // openGate creates the instance's gate. The caller runs its Serve method.
@@ -50,12 +53,20 @@ func (r *gateRouter) updateRoute(in routeInput, now hold.Instant) {
 	if in.local {
 		route.Local, route.Endless, route.Until = true, in.servesFor < 0, now.Add(in.servesFor)
 	}
-	linkHost, _ := splitHostPort(in.partnerLink)
-	gateHost, _ := splitHostPort(in.partnerGate)
-	route.PartnerHosts = r.dns.cachedAddresses(linkHost, gateHost)
-	if in.partner {
-		route.Partner = in.partnerGate
+	var hosts []string
+	for _, address := range append([]string{in.partnerLink, in.partnerGate}, in.others...) {
+		host, _ := splitHostPort(address)
+		hosts = append(hosts, host)
 	}
+	route.PartnerHosts = r.dns.cachedAddresses(hosts...)
+	switch {
+	case in.partner:
+		route.Partner = in.partnerGate
+	case in.unpaired:
+		// The clients of a replaced mirror may finish. The primary's gate cuts them when its lease ends.
+		route.Partner, route.Draining = r.partner, true
+	}
+	r.partner = route.Partner
 	r.gate.Route(route)
 }
 

@@ -9,31 +9,47 @@ import (
 
 // partnerStatus is the part of the partner's latest message that affects client routing. The loop owns it.
 type partnerStatus struct {
-	engine  hold.Observation
-	at      hold.Instant // when it was received; 0: never
-	epoch   hold.Epoch
-	gate    string // address of the partner's gate
-	serving bool   // the partner accepts writes
+	engine   hold.Observation
+	at       hold.Instant // when it was received; 0: never
+	epoch    hold.Epoch
+	gate     string       // address of the partner's gate
+	serving  bool         // the partner accepts writes
+	servedAt hold.Instant // when it last reported that; 0: never
 }
 
-// acceptsClients reports whether new clients should be routed to the partner. file is nil without a pair.
+// acceptsClients reports whether new clients should be routed to the partner. file is nil without a pair. A primary
+// keeps serving into the epoch that replaces its mirror, and this host may learn of that epoch first.
 func (p *partnerStatus) acceptsClients(file *hold.File) bool {
-	return file != nil && file.Primary == file.Peer.Host && p.serving && p.epoch == file.Epoch
+	return file != nil && file.Primary == file.Peer.Host && p.serving &&
+		(p.epoch == file.Epoch || p.epoch+1 == file.Epoch)
 }
 
-// recordPartnerStatus saves the partner's message for gates and HTTP endpoints. No lease depends on it.
-func (i *instance) recordPartnerStatus(from string, says hold.PartnerMessage, now hold.Instant) {
-	if from == i.state.File.Peer.Host && i.state.FromPartner(says, now) {
-		i.peer = partnerStatus{
-			engine: says.Engine, at: now, epoch: says.Epoch, gate: says.GateAddress, serving: says.Serving,
+// recordPartnerStatus saves another host's message for the engine, gates and HTTP endpoints, and reports whether it
+// came from the partner. It follows the step, which may make the sender the partner. No lease depends on it.
+func (i *instance) recordPartnerStatus(from string, says hold.PartnerMessage, now hold.Instant) bool {
+	if from != i.state.File.Peer.Host {
+		if !says.Contested {
+			i.topology.recordMessage(from, says)
 		}
-		i.vip.HeldByPartner(says.Addresses)
+		return false
 	}
+	if !i.state.FromPartner(says, now) {
+		return false
+	}
+	i.topology.recordMessage(from, says)
+	p := &i.peer
+	p.engine, p.at, p.epoch, p.gate, p.serving = says.Engine, now, says.Epoch, says.GateAddress, says.Serving
+	if says.Serving {
+		p.servedAt = now
+	}
+	i.vip.HeldByPartner(says.Addresses)
+	return true
 }
 
 // addRoutingInfo adds the fields that the partner's gate needs to an outgoing message.
 func (i *instance) addRoutingInfo(says hold.PartnerMessage, now hold.Instant) hold.PartnerMessage {
 	says.GateAddress = i.router.address
+	says.EngineAge = max(1, now.Sub(says.Engine.Began))
 	says.Engine.Warnings = nil // the partner has no use for them
 	says.Serving, says.Addresses = i.acceptsClients(i.state.Status(now)), i.vip.Held()
 	return says

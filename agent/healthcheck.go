@@ -138,6 +138,9 @@ func (i *instance) observeEngine(ctx context.Context, clock func() hold.Instant)
 	}
 	e := toObservation(st, began)
 	e.Lacks, e.LacksMore = i.lag.addSample(e)
+	if _, ok := i.engine.(engine.Replicator); !ok {
+		e.ReplicaLimit = explainNoReplicas(i.engine.Kind())
+	}
 	e.Step = cmp.Or(i.step.get(), e.Step)
 	return e, nil
 }
@@ -150,7 +153,7 @@ func toObservation(st engine.State, began hold.Instant) hold.Observation {
 		Replayed: st.Replayed.Offset, MirrorAttached: st.Mirror.Attached, MirrorFlushed: st.Mirror.Flushed.Offset,
 		Following: st.Following, Writable: st.Writable, Promotable: st.Promotable && st.Data != engine.DataIncomplete,
 		Refused: engine.OneLine(st.Refused), Stalled: st.Stalled, LossBound: st.LossBound, NeedsRelease: st.NeedsRelease,
-		Watched: st.Watched, RefusesClients: st.RefusesClients, Shown: st.Shown,
+		Watched: st.Watched, RefusesClients: st.RefusesClients, ReplicasWait: st.ReplicasWait, Shown: st.Shown,
 	}
 	e.Warnings, e.Warning, e.OnlyKept = engineWarnings(st), "", false
 	e.Databases = slices.Clone(st.Databases)

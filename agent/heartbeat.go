@@ -88,10 +88,10 @@ func (a *Agent) reportCadence(now hold.Instant) (c reporting.Cadence) {
 // sameState reports whether a report has no changes for the witness. Hook results are resent until they are
 // recorded.
 func sameState(a, b link.PairReport) bool {
-	if !a.SameState(&b.Report) || a.Pair != b.Pair || len(b.Hooks) > 0 {
+	if !a.SameState(&b.Report) || a.Pair != b.Pair || len(b.Hooks) > 0 || summarizeReplica(&a) != summarizeReplica(&b) {
 		return false
 	}
-	a.Report, b.Report = hold.Report{}, hold.Report{}
+	a.Report, b.Report, a.Lag = hold.Report{}, hold.Report{}, b.Lag
 	return reflect.DeepEqual(a, b) // also covers fields that are added later
 }
 
@@ -173,13 +173,19 @@ func (a *Agent) buildReports(now hold.Instant) []link.PairReport {
 			Member: a.describeMember(i), FenceLevel: string(level), FenceNote: note, Watchdog: a.watchdog.Limit() > 0,
 			Hooks: i.hooks.unconfirmedResults(i.pairFile()), Shared: i.shared.currentState(), Addresses: i.vip.Show(),
 			Drill:   i.drill.State(),
-			Program: a.programs.currentState(),
+			Program: a.programs.currentState(), StopsIfFrozen: a.checkWatchdog(i) == "",
 		}
 		r.Engine = i.state.Report(now).Engine
 		if i.managed {
 			r.Report = i.state.Report(now)
 			if r.Request == hold.RequestArm && !i.mayArm() {
 				r.Request = hold.RequestNone // retried with the next heartbeat
+			}
+			if r.SiteRequest == hold.SiteRequestArm && !i.mayArm() {
+				r.SiteRequest = hold.SiteRequestNone
+			}
+			if i.state.IsReplica() {
+				r.Lag = i.measureLag(&r.Engine, now)
 			}
 		} else {
 			r.Engine, r.Duplicate = i.lastSeen, a.isCopy
@@ -214,15 +220,20 @@ func (a *Agent) describeMember(i *instance) link.Member {
 	}
 }
 
-// partnerAddresses returns the link address of each partner host. An address is empty while unknown; that partner
-// may still connect to this host.
+// partnerAddresses returns the link address of each host that shares a pair with this one. The address is empty if it
+// is unknown, or if this host has nothing to send there; that host may still connect to this one.
 func (a *Agent) partnerAddresses() map[string]string {
 	addresses := map[string]string{}
+	add := func(host, address string) { addresses[host] = cmp.Or(address, addresses[host]) }
 	for _, i := range a.instances {
-		if peer := i.state.File.Peer; i.managed && peer.Host != "" {
-			addresses[peer.Host] = cmp.Or(peer.LinkAddress, addresses[peer.Host])
+		for _, h := range i.state.File.Hosts.All() {
+			add(h.Host, "")
+		}
+		for _, peer := range i.state.Callees() {
+			add(peer.Host, peer.LinkAddress)
 		}
 	}
+	delete(addresses, a.config.Host)
 	return addresses
 }
 
@@ -230,8 +241,14 @@ func (a *Agent) partnerAddresses() map[string]string {
 func (a *Agent) sendPartners(now hold.Instant) {
 	says := map[string][]hold.PartnerMessage{}
 	for _, i := range a.instances {
-		if peer := i.state.File.Peer; i.managed && !i.drill.isSilent(now) && peer.LinkAddress != "" && peer.Host != "" {
-			says[peer.Host] = append(says[peer.Host], i.addRoutingInfo(i.state.PartnerMessage(), now))
+		if !i.managed || i.drill.isSilent(now) {
+			continue
+		}
+		message := i.addRoutingInfo(i.state.PartnerMessage(), now)
+		for _, peer := range i.state.Callees() {
+			if peer.LinkAddress != "" {
+				says[peer.Host] = append(says[peer.Host], message)
+			}
 		}
 	}
 	a.partners.SetPeers(a.partnerAddresses())

@@ -62,6 +62,9 @@ type hookNotifier struct {
 func (h *hookNotifier) restoreState(file hold.File, mark hold.Mark, now hold.Instant) {
 	serving := mark.Epoch == file.Epoch && (mark.Endless || mark.Until > now)
 	h.notified = hook.Begin(uint64(file.Epoch), file.Primary == h.host, serving)
+	if h.notified.Role == hook.RoleMirror && file.Hosts != nil && file.Mirror != h.host {
+		h.notified.Role = hook.RoleReplica
+	}
 }
 
 // notifyChanges starts the hooks for each role change. It does not wait for them.
@@ -72,7 +75,7 @@ func (h *hookNotifier) notifyChanges(file *hold.File, st hold.Status) {
 	}
 	next, changes := hook.Changes(h.notified, hook.Seen{
 		Epoch: uint64(st.Epoch), Primary: file.Primary == h.host, Serving: st.Serving,
-		Following: st.Following,
+		Following: st.Following, Replica: st.Replica,
 	})
 	h.notified = next
 	for _, c := range changes {
@@ -126,6 +129,38 @@ func (h *hookNotifier) recordRescue(ctx context.Context, file *hold.File, act en
 		Event: rescueEvent, Epoch: uint64(file.Epoch), Instance: h.instance, PairID: file.Pair,
 		Command: engine.OneLine(act.What), OK: act.Err == nil, Detail: detail, Took: act.Took,
 	})
+}
+
+// divergedEvent marks, in the pair's history, that a rejoin has saved commits which the primary lacks.
+const divergedEvent = "diverged"
+
+// newDivergenceRecorder returns the [engine.Peer.OnDiverged] of a pair that has replicas, and nil for other pairs. The
+// operation's goroutine calls the result.
+func (h *hookNotifier) newDivergenceRecorder(file *hold.File) func(engine.Divergence) {
+	if file.Hosts == nil {
+		return nil
+	}
+	pair, epoch := file.Pair, uint64(file.Epoch)
+	return func(d engine.Divergence) {
+		detail := describeDivergence(d)
+		h.log.Warn("this copy had diverged", "detail", detail)
+		h.runner.Record(hook.Result{
+			Event: divergedEvent, Epoch: epoch, Instance: h.instance, PairID: pair, Command: "rejoin", OK: true, Detail: detail,
+		})
+	}
+}
+
+// describeDivergence returns a clause whose subject is the host.
+func describeDivergence(d engine.Divergence) string {
+	commits := fmt.Sprintf("%d commits", d.Commits)
+	size := fmt.Sprintf("%d bytes over %.1f s", d.Bytes, d.Span.Seconds())
+	switch {
+	case d.Commits < 0:
+		commits, size = "an unknown number of commits", fmt.Sprintf("%d bytes", d.Bytes)
+	case d.Commits == 1:
+		commits = "1 commit"
+	}
+	return engine.OneLine(fmt.Sprintf("saved %s that the primary lacks (%s) in %s", commits, size, d.SavedIn))
 }
 
 // beforeRelease returns a function that runs the releasing hooks and waits for them. The loop calls

@@ -52,6 +52,8 @@ type instance struct {
 
 	state     hold.State
 	peer      partnerStatus
+	topology  topology
+	replay    replayLag
 	accepting bool       // acceptsClients in the previous loop iteration
 	begun     hold.Epoch // the latest epoch seen by resumePoolers
 	managed   bool       // a pair is known for this instance
@@ -106,18 +108,9 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 		return nil, fmt.Errorf("the witness manages failover for this instance's pair %s, but engine %s only monitors: "+
 			"remove the pair, or choose another engine", file.Name, c.Engine)
 	}
-	now := a.clock()
+	i.topology.setFile(file)
 	if known {
-		mark := i.mark.Load()
-		i.state, i.managed = hold.New(a.config.Host, file, true, mark, now), true
-		i.state.Incarnation = a.incarnation
-		if i.mark.WasStopped() {
-			i.state = i.state.Stopped()
-		}
-		i.begun, i.marked = file.Epoch, mark
-		i.file.Reserve()
-		i.hooks.restoreState(file, mark, now)
-		a.updateKernelRules(ctx, i)
+		a.restoreInstance(ctx, i, file)
 	}
 	if aware, ok := eng.(engine.PairAware); ok && known && file.Epoch == 0 {
 		aware.SetPaired(false) // The pair is still forming, so the engine must behave as it did before the restart.
@@ -145,6 +138,23 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 	return i, nil
 }
 
+// restoreInstance continues with the state that the previous agent process left.
+func (a *Agent) restoreInstance(ctx context.Context, i *instance, file hold.File) {
+	mark, now := i.mark.Load(), a.clock()
+	i.state, i.managed = hold.New(a.config.Host, file, true, mark, now), true
+	i.state.Incarnation = a.incarnation
+	if i.mark.WasStopped() {
+		i.state = i.state.Stopped()
+	}
+	if i.mark.WasAnswered() {
+		i.state = i.state.Answered()
+	}
+	i.begun, i.marked = file.Epoch, mark
+	i.file.Reserve()
+	i.hooks.restoreState(file, mark, now)
+	a.updateKernelRules(ctx, i)
+}
+
 // initComponents gives the instance's components their dependencies. None refers back to the agent or the instance.
 func (a *Agent) initComponents(i *instance) {
 	reportNow := func() { a.post(nudge{}) }
@@ -156,6 +166,7 @@ func (a *Agent) initComponents(i *instance) {
 	i.reach = newPartnerProbe(i.engine, a.opts.Dial, i.askPassword, reportNow)
 	i.former = newFormerMirror(i.engine, a.store.Retired(i.name), i.log)
 	i.units = newPackageUnits(i.engine, i.log)
+	i.topology = newTopology(a.config.Host, i.engine)
 	i.router = gateRouter{dns: a.names}
 	i.vip = virtualIPs{log: i.log, clock: a.clock, newAlarm: a.newAlarm}
 	i.kernel = kernelRules{name: i.name, table: a.config.Fence.Table, log: i.log, fence: a.kernel}

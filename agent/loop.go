@@ -40,6 +40,7 @@ type (
 		seq     uint64
 		says    []hold.PartnerMessage
 	}
+	linkOpened     struct{ partner string }
 	notPartner     struct{ partner string }
 	partnerRequest struct {
 		from  string
@@ -191,6 +192,8 @@ func (a *Agent) handleEvent(ctx context.Context, ev event) error {
 		i.hooks.recordRescue(ctx, i.pairFile(), e.act)
 	case partnerAnswer:
 		return a.handlePartnerAnswer(ctx, e)
+	case linkOpened:
+		a.handleLinkOpened(e.partner)
 	case notPartner:
 		return a.handleNotPartner(ctx, e.partner)
 	case partnerRequest:
@@ -252,7 +255,8 @@ func (a *Agent) step(ctx context.Context, i *instance, ev hold.Event) error {
 // stepOnce runs one step and reports whether it produced actions.
 func (a *Agent) stepOnce(ctx context.Context, i *instance, ev hold.Event) (did bool, err error) {
 	var actions []hold.Action
-	peer, stopped := i.state.File.Peer, i.state.LeftStopped()
+	peer, hosts := i.state.File.Peer, i.state.File.Hosts
+	stopped, answered := i.state.LeftStopped(), i.state.WitnessAnswered()
 	i.state, actions = hold.Step(i.state, ev, a.clock())
 	if is := i.state.LeftStopped(); is != stopped {
 		if err := i.mark.NoteStopped(is); err != nil {
@@ -260,12 +264,22 @@ func (a *Agent) stepOnce(ctx context.Context, i *instance, ev hold.Event) (did b
 				"error", err)
 		}
 	}
-	if i.state.File.Peer != peer {
+	if i.state.File.Peer.Host != peer.Host {
+		i.peer = partnerStatus{}
+	}
+	if i.state.File.Peer != peer || i.state.File.Hosts != hosts {
 		a.heartbeat.sendPartners = true // accept and dial the new partner
 	}
 	for _, action := range actions {
 		if err := a.applyAction(ctx, i, action); err != nil {
 			return true, err
+		}
+	}
+	// R22: after the actions, so that a restarted agent never finds the note without the epoch that the answer brought.
+	if is := i.state.WitnessAnswered(); is != answered {
+		if err := i.mark.NoteAnswered(is); err != nil {
+			i.log.WarnContext(ctx, "could not record the witness's answer; a restarted agent may have to wait for another",
+				"error", err)
 		}
 	}
 	return len(actions) > 0, nil
@@ -281,6 +295,7 @@ func (a *Agent) applyAction(ctx context.Context, i *instance, action hold.Action
 		if act.File.Duplicate {
 			a.markCopy(ctx)
 		}
+		i.topology.setFile(act.File)
 		a.updateKernelRules(ctx, i)
 		if act.File.Epoch > 0 && act.File.Primary != i.state.Self {
 			i.vip.dropAddresses(ctx) // they may predate the pair
@@ -328,7 +343,8 @@ func (a *Agent) propagateState(ctx context.Context, now hold.Instant) {
 		}
 		i.router.updateRoute(routeInput{
 			local: i.acceptsClients(st), partner: i.peer.acceptsClients(i.pairFile()), servesFor: st.ServesFor,
-			partnerLink: i.state.File.Peer.LinkAddress, partnerGate: i.peer.gate,
+			partnerLink: i.state.File.Peer.LinkAddress, partnerGate: i.peer.gate, others: i.topology.listGateSources(),
+			unpaired: !i.managed,
 		}, now)
 		i.hooks.notifyChanges(i.pairFile(), st)
 		i.reach.setTarget(i.reachTarget(st, now))

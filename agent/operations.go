@@ -118,8 +118,9 @@ func (i *instance) startOperation(ctx context.Context, do hold.Do, pair string, 
 	}
 	i.ops <- operation{ctx: opCtx, id: do.ID, op: do.Op, inPlace: do.InPlace, notice: notice, peer: engine.Peer{
 		Pair: pair, Mirror: mirror, Host: do.Peer.Host, Address: do.Peer.ServiceAddress, SystemID: do.Peer.SystemID,
-		Alone:    do.Alone,
-		Lease:    max(i.state.File.Longest, i.state.File.Timing.Lease),
-		Password: func(ctx context.Context) (string, error) { return i.askPassword(ctx, do.Peer.Host, pair) },
+		Alone: do.Alone, KeepReleased: do.KeepReleased, Async: do.Async, Delay: do.Delay, Verify: do.Verify,
+		OnDiverged: i.hooks.newDivergenceRecorder(&i.state.File),
+		Lease:      max(i.state.File.Longest, i.state.File.Timing.Lease),
+		Password:   func(ctx context.Context) (string, error) { return i.askPassword(ctx, do.Peer.Host, pair) },
 	}}
 }

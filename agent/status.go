@@ -37,6 +37,10 @@ func (a *Agent) buildStatus(i *instance, now hold.Instant) httpapi.InstanceStatu
 	st.Status.Engine = i.warnings.withWarnings(st.Status.Engine)
 	st.Until = now.Add(st.Status.ServesFor)
 	st.Lease = i.state.File.Timing.Lease
+	st.ReplayedUntil = i.replayedUntil(&st.Status.Engine, st.Status.Following)
+	if self, listed := i.state.File.Hosts.Find(i.state.Self); listed {
+		st.HasReplicas, st.Delay = true, self.Delay
+	}
 	return st
 }
 

@@ -19,7 +19,7 @@ func (c *Config) normalizeEnums() {
 	for _, h := range c.Hooks {
 		for n, on := range h.On {
 			h.On[n] = hook.Name(textfile.MatchWord(string(on), string(hook.Primary), string(hook.Mirror), string(hook.Fenced),
-				string(hook.Releasing)))
+				string(hook.Replica), string(hook.Releasing)))
 		}
 	}
 	for n := range c.Instances {

@@ -123,8 +123,8 @@ func parseNetwork(s string) (netip.Prefix, error) {
 func validateHook(h hook.Hook, i int, check checker) {
 	where := fmt.Sprintf("hooks[%d]", i)
 	for _, on := range h.On {
-		check(slices.Contains([]hook.Name{hook.Primary, hook.Mirror, hook.Fenced, hook.Releasing}, on),
-			"%s.on: %q must be primary, mirror, fenced or releasing", where, on)
+		check(slices.Contains([]hook.Name{hook.Primary, hook.Mirror, hook.Replica, hook.Fenced, hook.Releasing}, on),
+			"%s.on: %q must be primary, mirror, replica, fenced or releasing", where, on)
 	}
 	check(len(h.Command) > 0 && filepath.IsAbs(h.Command[0]), "%s.command must begin with an absolute path", where)
 	check(h.Timeout >= 0 && h.Timeout <= time.Hour, "%s.timeout (%v) must be 0 to 1h", where, h.Timeout)

@@ -23,6 +23,8 @@ type Route struct {
 	Partner string
 	// PartnerHosts are the addresses from which the partner's gate may connect.
 	PartnerHosts []netip.Addr
+	// Draining keeps the established connections, but routes no new client.
+	Draining bool
 }
 
 // goal is the part of a route whose change ends connections.
@@ -133,11 +135,12 @@ func (w *activeRoute) metricLabel() string {
 func (g *Gate) Route(r Route) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.active != nil && r.goal() == g.active.goal {
+	if g.active != nil && r.goal() == g.active.goal && (r.Draining || !g.route.Draining) {
 		if ok, earlier := g.active.renew(r.expiresAt(), g.o.Clock); ok {
 			if earlier {
 				g.wakeWatcher()
 			}
+			g.route.Draining = r.Draining
 			if !slices.Equal(r.PartnerHosts, g.route.PartnerHosts) {
 				g.route.PartnerHosts = slices.Clone(r.PartnerHosts)
 			}
@@ -177,7 +180,7 @@ func (g *Gate) currentRoute(fromGate bool) (*activeRoute, <-chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	w := g.active
-	if w != nil && (fromGate && !w.local || !w.isOpen(g.o.Clock)) {
+	if w != nil && (g.route.Draining || fromGate && !w.local || !w.isOpen(g.o.Clock)) {
 		w = nil
 	}
 	return w, g.changed

@@ -7,6 +7,7 @@ type Name string
 const (
 	Primary Name = "primary" // the instance now accepts writes
 	Mirror  Name = "mirror"  // the instance now replicates from its partner
+	Replica Name = "replica" // the instance now replicates from the primary, but is not its mirror
 	Fenced  Name = "fenced"  // the instance no longer accepts writes
 	// Releasing precedes a planned role change, while the instance still accepts writes. Only hooks that list it
 	// explicitly receive it.
@@ -18,12 +19,13 @@ type Seen struct {
 	Epoch     uint64
 	Primary   bool // this host is the recorded primary of Epoch
 	Serving   bool // accepts writes
-	Following bool // replicates as a mirror
+	Following bool // replicates from the primary
+	Replica   bool // this host is neither the primary nor the mirror of Epoch
 }
 
 // State records the events already emitted for an instance. The zero value means none.
 type State struct {
-	Role     string // after the last event: primary, mirror or none
+	Role     string // after the last event: primary, mirror, replica or none
 	Followed uint64 // the last epoch in which it was seen replicating
 	// Found is the epoch in which the previous run left the instance accepting writes. It is 0 if there is none,
 	// or once this run has observed whether that continues.
@@ -34,6 +36,7 @@ type State struct {
 const (
 	RolePrimary = "primary"
 	RoleMirror  = "mirror"
+	RoleReplica = "replica"
 	RoleNone    = "none"
 )
 
@@ -81,7 +84,11 @@ func Changes(emitted State, now Seen) (State, []Change) {
 	}
 	if now.Following && !now.Primary && now.Epoch > s.Followed {
 		s.Followed = now.Epoch
-		emit(Mirror, RoleMirror)
+		if now.Replica {
+			emit(Replica, RoleReplica)
+		} else {
+			emit(Mirror, RoleMirror)
+		}
 	}
 	return s, changes
 }

@@ -32,7 +32,8 @@ surviving host, primary or mirror, while its agent runs. It refuses while the wi
 
 You must type the partner's name. By that you state that the partner is switched off, and that it will stay off until
 the witness has recorded this (a BREAK_GLASS event). If that is not true, both hosts may accept writes, and the
-partner's are discarded from the database when the two meet.
+partner's are discarded from the database when the two meet. If the pair has spares, the same applies to each of them:
+type all names, separated by commas. A replica refuses this command.
 
 The host keeps serving across restarts and reboots, and tells the witness and the partner at first contact.
 The command exits with 0 when clients can commit. You may repeat it.`,
@@ -74,8 +75,12 @@ func breakGlass(cmd *cobra.Command, runDir string, req agent.BreakGlassRequest) 
 	}
 	_, _ = fmt.Fprint(cmd.ErrOrStderr(), breakGlassRisks(st))
 	if req.PartnerOff == "" {
-		_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "Type %s to state that it is off, and will stay off until the witness has "+
-			"recorded this: ", st.Partner)
+		subject := "it is"
+		if st.Spares != "" {
+			subject = "they are"
+		}
+		_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "Type %s to state that %s off, and will stay off until the witness has "+
+			"recorded this: ", listHostsOff(st), subject)
 		if req.PartnerOff = readLine(cmd.Context(), cmd.InOrStdin()); req.PartnerOff == "" {
 			return "", errors.New("break glass not confirmed, nothing was changed")
 		}
@@ -84,12 +89,21 @@ func breakGlass(cmd *cobra.Command, runDir string, req agent.BreakGlassRequest) 
 	return st.Instance, err
 }
 
+// listHostsOff returns the hosts that must be off, as the operator types them.
+func listHostsOff(st agent.BreakGlassStatus) string {
+	return strings.TrimSuffix(st.Partner+","+st.Spares, ",")
+}
+
 func breakGlassRisks(st agent.BreakGlassStatus) string {
 	loss := fmt.Sprintf("This host is the mirror of %[1]s. If %[2]s was running without a synchronous standby, the "+
 		"commits that it acknowledged alone are lost.", st.Pair, st.Partner)
 	if st.Primary {
 		loss = fmt.Sprintf("This host is the last primary of %[1]s that it knows of. If %[2]s has taken over since, the "+
 			"commits that it acknowledged are lost.", st.Pair, st.Partner)
+	}
+	if st.Spares != "" {
+		loss += fmt.Sprintf("\nThe witness may also have promoted a spare (%s). Its commits are then lost too, and it "+
+			"accepts writes unless it is off.", st.Spares)
 	}
 	return fmt.Sprintf("%s\nIf a witness node still runs, it has the last recorded state: "+
 		"witnessctl pair show %s --stale\n"+
@@ -125,7 +139,7 @@ func awaitWritable(ctx context.Context, out io.Writer, runDir, instance string, 
 				"the agent restarted before it took effect, or the witness or the partner responded; run this command again"))
 		case st.Writable:
 			_, err := fmt.Fprintf(out, "%s accepts writes on this host, without a standby.\nKeep %s off until the witness is "+
-				"back and witnessctl events shows BREAK_GLASS for %[1]s.\n", st.Pair, st.Partner)
+				"back and witnessctl events shows BREAK_GLASS for %[1]s.\n", st.Pair, listHostsOff(st))
 			return err
 		case clock.Sleep(waiting, writablePollInterval) != nil:
 			return fmt.Errorf("the host may now run standalone, but its database does not accept writes yet: %s; the agent "+

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"fmt"
 	"math/big"
 	"strings"
@@ -33,14 +34,55 @@ func (st InstanceStatus) lagBytes(now hold.Instant) (lag uint64, known bool) {
 	return primary.Position - mine.Replayed, true
 }
 
-// lagLimit is how far behind a mirror may be. The zero value sets no limit.
-type lagLimit struct {
-	bytes uint64
-	set   bool
+// lagTime returns an upper bound for the age of the data that readers see. It grows while the primary's agent is
+// unreachable.
+func (st InstanceStatus) lagTime(now hold.Instant) (lag time.Duration, known bool) {
+	if !st.isFollowing() || st.ReplayedUntil == 0 {
+		return 0, false
+	}
+	return now.Sub(st.ReplayedUntil), true
 }
 
-// allowsLag reports whether a lag is within the limit. An unknown lag exceeds any limit.
+// lagLimit is how far behind a mirror or a replica may be. The zero value sets no limit.
+type lagLimit struct {
+	bytes uint64
+	set   bool          // bytes is a limit
+	age   time.Duration // 0: no limit
+}
+
+// allowsLag reports whether a lag is within the limit in bytes. An unknown lag exceeds any limit.
 func (l lagLimit) allowsLag(lag uint64, known bool) bool { return !l.set || known && lag <= l.bytes }
+
+// isWithin reports whether the database replicates within the limit. A delayed replica needs a limit in time above its
+// delay. It would otherwise enter a pool of current copies whenever little is written.
+func (st InstanceStatus) isWithin(l lagLimit, now hold.Instant) bool {
+	if !st.isFollowing() || !l.allowsLag(st.lagBytes(now)) {
+		return false
+	}
+	if l.age == 0 {
+		return st.Delay == 0
+	}
+	lag, known := st.lagTime(now)
+	return known && lag <= l.age && st.Delay < l.age
+}
+
+// parseLimits reads the values of the lag parameter. The first limit in bytes and the first in time both apply.
+func parseLimits(values []string) (limit lagLimit, err error) {
+	for _, s := range values {
+		if age, err := time.ParseDuration(s); err == nil && age > 0 {
+			limit.age = cmp.Or(limit.age, age)
+			continue
+		}
+		size, err := parseLag(s)
+		if err != nil {
+			return lagLimit{}, err
+		}
+		if !limit.set {
+			limit.bytes, limit.set = size.bytes, true
+		}
+	}
+	return limit, nil
+}
 
 // parseLag reads bytes, with or without a unit: 1048576, 1MB (a million bytes), 16MiB.
 func parseLag(s string) (lagLimit, error) {
@@ -63,5 +105,6 @@ func parseLag(s string) (lagLimit, error) {
 			return lagLimit{bytes: n.Uint64(), set: true}, nil
 		}
 	}
-	return lagLimit{}, fmt.Errorf("lag (%.40q) must be bytes, with or without a unit: 1048576, 1MB, 16MiB", s)
+	return lagLimit{}, fmt.Errorf(
+		"lag (%.40q) must be bytes, with or without a unit: 1048576, 1MB, 16MiB; or a positive time: 5s", s)
 }

@@ -76,6 +76,7 @@ type statusMetrics struct {
 	load  func() *Snapshot
 
 	serving, following, epoch, right, fence, watchdog, warning, warnings, lag *prometheus.Desc
+	replica, lagTime, commitsWait                                             *prometheus.Desc
 }
 
 func newStatusMetrics(clock func() hold.Instant, load func() *Snapshot) *statusMetrics {
@@ -94,6 +95,10 @@ func newStatusMetrics(clock func() hold.Instant, load func() *Snapshot) *statusM
 		warning:   desc("warning", "1 if the instance has a warning: see pair show."),
 		warnings:  desc("warning_info", "1 for each code and severity of the instance's warnings.", "code", "severity"),
 		lag:       desc("lag_bytes", "Replay lag of this mirror behind the primary's WAL or binlog. Absent while unknown."),
+
+		replica:     desc("replica", "1 if this host is a replica. Absent if the pair has none."),
+		lagTime:     desc("lag_seconds", "Replay lag in time, at most. Absent while unknown, or without replicas."),
+		commitsWait: desc("commits_wait", "1 while the commits of a strict pair wait for a mirror. Absent otherwise."),
 	}
 }
 
@@ -101,6 +106,7 @@ func newStatusMetrics(clock func() hold.Instant, load func() *Snapshot) *statusM
 func (m *statusMetrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		m.serving, m.following, m.epoch, m.right, m.fence, m.watchdog, m.warning, m.warnings, m.lag,
+		m.replica, m.lagTime, m.commitsWait,
 	} {
 		ch <- d
 	}
@@ -138,6 +144,15 @@ func (m *statusMetrics) Collect(ch chan<- prometheus.Metric) {
 		}
 		if lag, known := st.lagBytes(now); known {
 			gauge(m.lag, float64(lag))
+		}
+		if st.HasReplicas {
+			gauge(m.replica, boolToFloat(st.Status.Replica))
+		}
+		if lag, known := st.lagTime(now); known && st.HasReplicas {
+			gauge(m.lagTime, lag.Seconds())
+		}
+		if st.Status.CommitsWait {
+			gauge(m.commitsWait, 1)
 		}
 	}
 }

@@ -15,7 +15,7 @@ func (st InstanceStatus) IsServing(now hold.Instant) bool {
 	return st.Status.Serving && !st.Status.HandingOver && !st.Stopping && (endless || left > 0)
 }
 
-// isFollowing reports whether the database is a replicating mirror.
+// isFollowing reports whether the database is a replicating mirror or replica.
 func (st InstanceStatus) isFollowing() bool {
 	s := st.Status
 	return s.Managed && !s.Primary && s.Following && s.Engine.Running && s.Engine.Role == hold.RoleMirror
@@ -29,12 +29,12 @@ type endpoint struct {
 }
 
 func listEndpoints() []endpoint {
-	replica := func(st InstanceStatus, now hold.Instant, limit lagLimit) bool {
-		return st.isFollowing() && limit.allowsLag(st.lagBytes(now))
-	}
+	replica := func(st InstanceStatus, now hold.Instant, limit lagLimit) bool { return st.isWithin(limit, now) }
 	return []endpoint{
 		{path: "primary", is: func(st InstanceStatus, now hold.Instant, _ lagLimit) bool { return st.IsServing(now) }},
-		{path: "mirror", is: func(st InstanceStatus, _ hold.Instant, _ lagLimit) bool { return st.isFollowing() }},
+		{path: "mirror", is: func(st InstanceStatus, _ hold.Instant, _ lagLimit) bool {
+			return st.isFollowing() && !st.Status.Replica
+		}},
 		{path: "replica", lag: true, is: replica},
 		{path: "health", is: func(st InstanceStatus, now hold.Instant, _ lagLimit) bool {
 			return st.IsServing(now) || st.isFollowing()
@@ -82,12 +82,16 @@ func (r roles) newHandler(q endpoint) http.HandlerFunc {
 		var limit lagLimit
 		if lag, given := req.URL.Query()["lag"]; given && q.lag {
 			var err error
-			if limit, err = parseLag(lag[0]); err != nil {
+			if limit, err = parseLimits(lag); err != nil {
 				http.Error(w, err.Error(), http.StatusBadRequest)
 				return
 			}
 		}
-		writeResponse(w, req, q.is(st, now, limit) && snap.isFresh(now), st.buildPage(now, snap))
+		body := st.buildPage(now, snap)
+		if lag, known := st.lagTime(now); known && (st.HasReplicas || limit.age > 0) {
+			body.LagSeconds = new(lag.Round(time.Millisecond).Seconds())
+		}
+		writeResponse(w, req, q.is(st, now, limit) && snap.isFresh(now), body)
 	}
 }
 
@@ -136,6 +140,10 @@ type page struct {
 	Commits     string   `json:"commits"`
 	Operation   string   `json:"operation"`
 	Lag         *uint64  `json:"lag_bytes,omitempty"` // omitted if unknown or not a mirror
+	LagSeconds  *float64 `json:"lag_seconds,omitempty"`
+	Replica     bool     `json:"replica,omitempty"`
+	Delay       float64  `json:"delay_seconds,omitempty"`
+	CommitsWait bool     `json:"commits_wait,omitempty"`
 	Gate        string   `json:"gate,omitempty"`
 	Fence       string   `json:"fence_level"`
 	FenceNote   string   `json:"fence_note,omitempty"`
@@ -156,6 +164,7 @@ func (st InstanceStatus) buildPage(now hold.Instant, snap *Snapshot) page {
 		HandingOver: s.HandingOver, Following: s.Following, Promotable: s.Engine.Promotable, Right: s.Right.String(),
 		ServesFor: lasts, Role: s.Engine.Role.String(), Commits: s.Engine.Commits.String(), Operation: s.Op.String(),
 		Gate: st.Gate, Fence: st.Fence, FenceNote: st.FenceNote, Watchdog: st.Watchdog, Complaint: s.Complaint,
+		Replica: s.Replica, Delay: st.Delay.Seconds(), CommitsWait: s.CommitsWait,
 		Troubles: snap.Problems, AgeMillis: now.Sub(snap.At).Milliseconds(),
 	}
 	if lag, known := st.lagBytes(now); known {

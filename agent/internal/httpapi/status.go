@@ -34,6 +34,10 @@ type InstanceStatus struct {
 
 	Peer   hold.Observation // the partner's latest report of its database
 	PeerAt hold.Instant     // when Peer was received; 0: never
+
+	ReplayedUntil hold.Instant  // readers see every commit before this instant; 0: unknown
+	HasReplicas   bool          // the pair has replicas
+	Delay         time.Duration // how long this replica waits before it applies a commit
 }
 
 // isFresh reports whether the loop has published recently.
@@ -78,6 +82,8 @@ func (st InstanceStatus) statusLine(now hold.Instant) string {
 		return "instance " + st.Name + ": not in a pair"
 	}
 	switch {
+	case st.IsServing(now) && st.Status.CommitsWait:
+		return fmt.Sprintf("%s: primary, commits wait for a mirror (strict), fence %s", name, st.Fence)
 	case st.IsServing(now):
 		lasts := "accepting writes (leased)" // no duration, which would update systemd every second
 		if _, endless := st.remainingLease(now); endless {
@@ -85,10 +91,20 @@ func (st InstanceStatus) statusLine(now hold.Instant) string {
 		}
 		return fmt.Sprintf("%s: primary, %s, fence %s", name, lasts, st.Fence)
 	case st.isFollowing():
-		return name + ": mirror, replicating"
+		return name + ": " + st.describeCopy() + ", replicating"
 	case st.Status.Primary:
 		return name + ": recorded as primary, not accepting writes"
 	default:
-		return name + ": mirror, not replicating"
+		return name + ": " + st.describeCopy() + ", not replicating"
 	}
+}
+
+func (st InstanceStatus) describeCopy() string {
+	switch {
+	case !st.Status.Replica:
+		return "mirror"
+	case st.Delay > 0:
+		return fmt.Sprintf("replica, delayed by %v", st.Delay)
+	}
+	return "replica"
 }

@@ -1,0 +1,132 @@
+package agent
+
+import (
+	"slices"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/link"
+)
+
+// replayLag measures a mirror's or a replica's lag in time, without comparing clocks. It notes when the primary was at
+// each position that its agent reports. Once that position is replayed, the data are no older than that instant.
+//
+// Samples outlive a change of primary, or a delayed replica's lag would be unknown for as long as its delay. The zero
+// value is ready. The loop owns it.
+type replayLag struct {
+	samples []primarySample // by ascending position
+}
+
+// primarySample is a position of the primary, with instants on this host's clock.
+type primarySample struct {
+	timeline, position uint64
+	covers             hold.Instant // every commit before this instant is at or below the position
+	received           hold.Instant // the primary had reached the position by this instant
+}
+
+// maxPrimarySamples bounds memory. A lag that spans more heartbeats than this is overstated by up to 1 %.
+const maxPrimarySamples = 256
+
+// addResponse records the primary's response to a request that was sent at sent. A host that does not accept writes
+// may have been replaced, and an agent of an earlier release does not state the age of its position.
+func (l *replayLag) addResponse(says hold.PartnerMessage, sent, now hold.Instant) {
+	e := &says.Engine
+	if !says.Serving || says.EngineAge <= 0 || says.EngineAge >= time.Duration(sent) || e.Timeline == 0 {
+		return
+	}
+	s := primarySample{timeline: e.Timeline, position: e.Position, covers: sent.Add(-says.EngineAge), received: now}
+	// An idle primary repeats its position, and a new one may lack the end of its predecessor's WAL.
+	n := len(l.samples)
+	for ; n > 0 && l.samples[n-1].position >= s.position; n-- {
+		if old := l.samples[n-1]; old.position == s.position {
+			s.received = old.received
+		}
+	}
+	if l.samples = append(l.samples[:n], s); len(l.samples) > maxPrimarySamples {
+		l.dropDensestSample()
+	}
+}
+
+// dropDensestSample drops the sample whose neighbors are closest in time, which keeps the rest evenly spaced.
+func (l *replayLag) dropDensestSample() {
+	gap := func(n int) time.Duration { return l.samples[n+1].covers.Sub(l.samples[n-1].covers) }
+	densest := 1
+	for n := 2; n < len(l.samples)-1; n++ {
+		if gap(n) < gap(densest) {
+			densest = n
+		}
+	}
+	l.samples = slices.Delete(l.samples, densest, densest+1)
+}
+
+func (s primarySample) isReplayed(e *hold.Observation) bool {
+	return e.Role == hold.RoleMirror && e.Timeline >= s.timeline && e.Replayed >= s.position
+}
+
+// advanceReplay drops the samples that the database has passed, and returns an instant before which its readers see
+// every commit; 0: unknown.
+func (l *replayLag) advanceReplay(e *hold.Observation) hold.Instant {
+	for len(l.samples) > 1 && l.samples[1].isReplayed(e) {
+		l.samples = l.samples[1:]
+	}
+	if len(l.samples) == 0 || !l.samples[0].isReplayed(e) {
+		return 0
+	}
+	return l.samples[0].covers
+}
+
+// findMissing returns an instant by which the primary had written something that the database lacks on disk; 0: none
+// is known.
+func (l *replayLag) findMissing(e *hold.Observation) hold.Instant {
+	for _, s := range l.samples {
+		if e.Timeline > 0 && s.position > e.Position {
+			return s.received
+		}
+	}
+	return 0
+}
+
+// replayedUntil returns an instant before which this host's readers see every commit; 0: unknown. The positions of a
+// copy that may have diverged prove nothing.
+func (i *instance) replayedUntil(e *hold.Observation, following bool) hold.Instant {
+	if f := &i.state.File; !following && f.Followed != f.Epoch {
+		return 0
+	}
+	return i.replay.advanceReplay(e)
+}
+
+// measureLag returns a replica's lag for its report.
+func (i *instance) measureLag(e *hold.Observation, now hold.Instant) link.ReplicaLag {
+	age := func(t hold.Instant) time.Duration {
+		if t == 0 {
+			return 0
+		}
+		return max(1, now.Sub(t))
+	}
+	return link.ReplicaLag{
+		Replayed: age(i.replayedUntil(e, e.Following)), Missing: age(i.replay.findMissing(e)), Contact: age(i.peer.servedAt),
+	}
+}
+
+// The witness does not use a spare that is further behind than this, in the engine's units and in time.
+const (
+	maxSpareBehind = 16 << 20
+	maxSpareLag    = 30 * time.Second
+)
+
+// replicaState is what the witness concludes from a report's figures about replicas. Only a change of this is worth an
+// early report, because the figures themselves change all the time.
+type replicaState struct {
+	lagKnown, positionKnown, near, contact bool
+	followed                               hold.Epoch
+	maxReplicas                            int
+}
+
+func summarizeReplica(r *link.PairReport) replicaState {
+	return replicaState{
+		lagKnown: r.Lag.Replayed > 0, positionKnown: r.PrimaryPosition > 0,
+		near:     r.PrimaryPosition <= r.Engine.Position+maxSpareBehind && r.Lag.Replayed <= maxSpareLag,
+		contact:  r.Lag.Contact > 0 && r.Lag.Contact <= r.Longest,
+		followed: r.Followed, maxReplicas: r.Engine.MaxReplicas,
+	}
+}

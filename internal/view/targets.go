@@ -14,6 +14,9 @@ func rtoText(p *witnessv1.Pair) string {
 	if e != nil {
 		text = estimateText(target, e.GetOutage(), e.GetOutageOpen(), "a failover now would take about ")
 	}
+	if e != nil && e.GetOutageOpen() == "" && p.GetPolicy().GetStrict() {
+		text += "; commits would then wait for a new mirror"
+	}
 	return text + " (target " + target.AsDuration().String() + ")"
 }
 

@@ -30,7 +30,7 @@ func TestCompletion(t *testing.T) {
 		{"pair list ''", ""},
 		{"pair re", "reload\treload the database configuration on both hosts|" +
 			"remove\tremove a pair; its primary keeps running|" +
-			"replace-mirror\treplace the mirror with another host|restart\trestart both databases, one at a time|" +
+			"replace-mirror\treplace the mirror with another host|restart\trestart a pair's databases, one at a time|" +
 			"resume\tturn automatic failover back on"},
 	}
 	for _, tt := range tests {

@@ -8,7 +8,7 @@ import (
 )
 
 // database models one copy of the data, with the operations of agent/engine. It stores only the writes that are
-// not yet on both copies.
+// not yet on all copies.
 type database struct {
 	data      bool // a usable copy
 	running   bool
@@ -20,6 +20,8 @@ type database struct {
 	run       int
 	log       []uint8 // ids of writes; never changed in place
 	settled   int     // how many writes in log no client is waiting for
+	peer      side    // a primary's synchronous standby, or a standby's upstream
+	behind    bool    // it lacks writes that mergeWrites has dropped
 }
 
 func (d *database) kill() {
@@ -36,10 +38,25 @@ func (d *database) startByItself() {
 // cutOff disconnects all clients. Their pending commits are never acknowledged.
 func (d *database) cutOff() { d.settled, d.opened = len(d.log), false }
 
-// isReplicating reports whether the partner's database receives the changes of x.
-func (s *state) isReplicating(x side) bool {
-	p, m := &s.hosts[x].db, &s.partner(x).db
-	return p.running && p.primary && m.running && m.following && s.cuts&(aToB|bToA) == 0 && isPrefix(m.log, p.log)
+// isReplicating reports whether the mirror's database receives the changes of x.
+func (s *state) isReplicating(x side) bool { return s.isStreaming(x, s.hosts[x].db.peer) }
+
+func (s *state) isStreaming(from, to side) bool {
+	p, m := &s.hosts[from].db, &s.hosts[to].db
+	return p.running && p.primary && m.running && m.following && m.peer == from && s.connected(from, to) &&
+		isPrefix(m.log, p.log)
+}
+
+// awaitsWrites reports whether a standby would receive something now.
+func (s *state) awaitsWrites(from, to side) bool {
+	return to < s.count && !s.stall && s.isStreaming(from, to) && len(s.hosts[to].db.log) < len(s.hosts[from].db.log)
+}
+
+func (s *state) positionOf(d *database) uint64 {
+	if d.behind {
+		return 1
+	}
+	return s.written + uint64(len(d.log))
 }
 
 // isPrefix reports whether one log is a prefix of the other.
@@ -50,7 +67,7 @@ func isPrefix(part, whole []uint8) bool {
 func (s *state) observeEngine(x side) hold.Observation {
 	d := &s.hosts[x].db
 	e := hold.Observation{Began: s.hostNow(), Running: d.running, Run: strconv.Itoa(d.run),
-		Position: s.written + uint64(len(d.log)), Promotable: d.data}
+		Timeline: 1, Position: s.positionOf(d), Promotable: d.data}
 	if d.data {
 		e.SystemID = "x"
 	} else {
@@ -59,14 +76,14 @@ func (s *state) observeEngine(x side) hold.Observation {
 	if !d.running {
 		return e
 	}
-	e.Role, e.Following = hold.RoleMirror, d.following && s.isReplicating(x.other())
+	e.Role, e.Following = hold.RoleMirror, s.isStreaming(d.peer, x)
 	if d.primary {
 		e.Role, e.Following, e.Commits = hold.RolePrimary, false, hold.CommitsAlone
 		if d.held {
 			e.Commits = hold.CommitsHeld
 		}
 		if s.isReplicating(x) {
-			e.MirrorAttached, e.MirrorFlushed = true, s.written+uint64(len(s.partner(x).db.log))
+			e.MirrorAttached, e.MirrorFlushed = true, s.positionOf(&s.partner(x).db)
 		}
 	}
 	return e
@@ -82,10 +99,14 @@ func (s *state) isOpen(x side) bool {
 // runClients writes to every open primary and collects acknowledgments. It checks for two primaries (G1) and for
 // commits that a new primary lacks (G2).
 func (s *state) runClients() {
-	if s.isOpen(a) && s.isOpen(b) {
-		s.violate("G1: both hosts are open")
+	for x := range s.count {
+		for y := range x {
+			if s.isOpen(x) && s.isOpen(y) {
+				s.violate("G1: %v and %v are both open", y, x)
+			}
+		}
 	}
-	for x := range side(both) {
+	for x := range s.count {
 		if d := &s.hosts[x].db; !d.running || !d.primary || s.isQuiescent(x) {
 			continue
 		}
@@ -98,12 +119,16 @@ func (s *state) runClients() {
 			h.db.opened = true
 			s.checkOpened(h)
 		}
-		if !h.db.draining && len(h.db.log) < maxLog {
+		if !h.db.draining && len(h.db.log) < s.logLimit(x) {
 			h.db.log = append(slices.Clip(h.db.log), s.freshWrite())
 		}
 		s.flushLog(x)
 	}
 	s.forgetShared()
+	if s.count > third {
+		s.mergeWrites()
+		s.checkReplicaInvariants()
+	}
 }
 
 // isQuiescent reports whether runClients would change nothing on this primary.
@@ -112,8 +137,8 @@ func (s *state) isQuiescent(x side) bool {
 	if !s.isOpen(x) {
 		return !d.opened && d.settled == len(d.log)
 	}
-	full := d.draining || len(d.log) == maxLog
-	behind := s.isReplicating(x) && !s.stall && len(s.partner(x).db.log) < len(d.log)
+	full := d.draining || len(d.log) >= s.logLimit(x)
+	behind := s.awaitsWrites(x, a) || s.awaitsWrites(x, b) || s.awaitsWrites(x, third)
 	return d.opened && full && d.settled == len(d.log) && !behind
 }
 
@@ -137,7 +162,7 @@ func (s *state) missingWrites(x side) uint32 {
 // freshWrite returns an unused write id.
 func (s *state) freshWrite() uint8 {
 	used := s.acked
-	for _, h := range s.hosts {
+	for _, h := range s.hosts[:s.count] {
 		for _, id := range h.db.log {
 			used |= 1 << id
 		}
@@ -154,8 +179,11 @@ func (s *state) freshWrite() uint8 {
 func (s *state) flushLog(x side) {
 	h := s.mutableHost(x)
 	n := h.db.settled
-	if s.isReplicating(x) && !s.stall && len(s.partner(x).db.log) < len(h.db.log) {
-		s.mutableHost(x.other()).db.log = h.db.log
+	for y := range s.count {
+		if s.awaitsWrites(x, y) {
+			d := &s.mutableHost(y).db
+			d.log, d.behind = h.db.log, false
+		}
 	}
 	switch {
 	case !s.isOpen(x):
@@ -172,12 +200,10 @@ func (s *state) flushLog(x side) {
 	h.db.settled = n
 }
 
-// forgetShared drops the common prefix of both logs, which can no longer be lost.
+// forgetShared drops the common prefix of all logs, which can no longer be lost.
 func (s *state) forgetShared() {
-	la, lb := s.hosts[a].db.log, s.hosts[b].db.log
-	n := 0
-	for n < min(len(la), len(lb)) && la[n] == lb[n] &&
-		n < s.hosts[a].db.settledWrites() && n < s.hosts[b].db.settledWrites() {
+	la, n := s.hosts[a].db.log, 0
+	for n < len(la) && s.settledCopies(la[:n+1]) == int(s.count) {
 		n++
 	}
 	if n == 0 {
@@ -187,11 +213,21 @@ func (s *state) forgetShared() {
 		s.acked &^= 1 << id
 		s.forgiven &^= 1 << id
 	}
-	for x := range side(both) {
+	for x := range s.count {
 		d := &s.mutableHost(x).db
 		d.log, d.settled = slices.Clone(d.log[n:]), max(0, d.settled-n)
 	}
 	s.written += uint64(n)
+}
+
+// settledCopies counts the logs that begin with these writes, and in which no client waits for them.
+func (s *state) settledCopies(writes []uint8) (n int) {
+	for _, h := range s.hosts[:s.count] {
+		if isPrefix(writes, h.db.log) && len(writes) <= h.db.settledWrites() {
+			n++
+		}
+	}
+	return n
 }
 
 // settledWrites returns how many writes of the log no client is waiting for.
@@ -214,13 +250,14 @@ func (s *state) opBlocked(x side, do hold.Do) bool {
 }
 
 // executeOp applies the effect of an engine operation.
-func (s *state) executeOp(x side, op hold.Op) (failure string, everything bool) {
+func (s *state) executeOp(x side, do hold.Do) (failure string, everything bool) {
 	h := s.mutableHost(x)
 	d, p := &h.db, &s.partner(x).db
-	switch op {
+	switch do.Op {
 	case hold.OpNone, hold.OpLetGo:
 	case hold.OpFollow:
-		if s.cuts&(aToB|bToA) != 0 || !p.running || !p.primary {
+		from := sideOf(do.Peer.Host)
+		if p = &s.hosts[from].db; !s.connected(x, from) || !p.running || !p.primary {
 			return "partner's database cannot be reached", false
 		}
 		if !d.running {
@@ -228,8 +265,9 @@ func (s *state) executeOp(x side, op hold.Op) (failure string, everything bool) 
 		}
 		d.running, d.primary, d.following, d.held, d.data, d.opened, d.draining = true, false, true, true, true, false, false
 		if !isPrefix(d.log, p.log) {
-			d.log = p.log
+			d.log, d.behind = p.log, false
 		}
+		d.peer = from
 		d.settled = len(d.log)
 	case hold.OpPromote:
 		if !d.data {
@@ -241,7 +279,8 @@ func (s *state) executeOp(x side, op hold.Op) (failure string, everything bool) 
 		if !d.primary {
 			d.settled, d.opened = len(d.log), false
 		}
-		d.running, d.primary, d.following, d.held, d.draining = true, true, false, true, false
+		d.running, d.primary, d.following, d.held, d.draining = true, true, false, !do.KeepReleased, false
+		d.peer, d.behind = sideOf(do.Peer.Host), false
 	case hold.OpHold:
 		d.held = true
 	case hold.OpReleaseCommits:

@@ -31,6 +31,7 @@ func (e *encoder) fingerprint(s *state) uint64 {
 	e.putInt(int64(s.faults))
 	e.putInt(int64(s.off))
 	e.putBool(s.stall)
+	e.putInstant(uint64(s.lackingSince), far)
 	e.putBool(s.glassBroken)
 	if e.putBool(s.clone != nil); s.clone != nil {
 		e.putStruct(&s.clone.state)
@@ -38,7 +39,7 @@ func (e *encoder) fingerprint(s *state) uint64 {
 	e.putLeader(s.leader)
 	e.putLeader(s.stale)
 	ids := e.numberWrites()
-	for _, h := range s.hosts {
+	for _, h := range s.hosts[:s.count] {
 		e.putHost(h, ids)
 	}
 	e.putWriteSet(s.acked, ids)
@@ -80,11 +81,12 @@ func (e *encoder) putHost(h *host, ids *numbering) {
 	e.run, e.start = h.db.run, h.start
 	d := &h.db
 	for _, v := range []bool{h.alive, h.frozen, h.managed, h.known, h.endless, d.data, d.running, d.primary, d.following,
-		d.held, d.opened, d.draining} {
+		d.held, d.opened, d.draining, d.behind, h.answered} {
 		e.putBool(v)
 	}
 	e.putInstant(uint64(h.fence), oneLease)
 	e.putInt(int64(h.boots))
+	e.buf = append(e.buf, byte(d.peer))
 	e.putInt(int64(d.settled))
 	e.putInt(int64(len(d.log)))
 	for _, id := range d.log {
@@ -111,7 +113,7 @@ type numbering [32]int8
 func (e *encoder) numberWrites() *numbering {
 	e.numbers = numbering{}
 	next := int8(1)
-	for _, h := range e.s.hosts {
+	for _, h := range e.s.hosts[:e.s.count] {
 		for _, id := range h.db.log {
 			if e.numbers[id] == 0 {
 				e.numbers[id] = next
@@ -139,7 +141,7 @@ func (e *encoder) putWriteSet(set uint32, ids *numbering) {
 func (e *encoder) putItem(i *item) {
 	h := e.s.hosts[i.host]
 	e.run, e.start = h.db.run, h.start
-	e.buf = append(e.buf, byte(i.kind), byte(i.host))
+	e.buf = append(e.buf, byte(i.kind), byte(i.host), byte(i.to))
 	e.putInstant(uint64(i.born), message)
 	e.putBool(i.twice)
 	e.putBool(i.asks)
@@ -165,7 +167,7 @@ func (e *encoder) putItem(i *item) {
 		}
 		e.putStruct(i.answer)
 	case reply:
-		e.run = e.s.hosts[i.host.other()].db.run
+		e.run = e.s.hosts[i.to].db.run
 		e.putStruct(i.partnerMsg)
 	case asking:
 		e.putStruct(i.partnerMsg)
@@ -263,6 +265,12 @@ func (e *encoder) putFields(p []field, at unsafe.Pointer) {
 			s := *(*string)(v)
 			e.putBool(s == "")
 			e.putBool(e.s.record.Procedure != nil && e.s.record.Procedure.ID == s)
+		case slice:
+			elements := *(*[]byte)(v) // only the address and the length are used
+			e.buf = append(e.buf, byte(len(elements)))
+			for n := range elements {
+				e.putFields(f.deep, unsafe.Add(unsafe.Pointer(unsafe.SliceData(elements)), uintptr(n)*f.size))
+			}
 		case pointer:
 			to := *(*unsafe.Pointer)(v)
 			e.putBool(to != nil)

@@ -251,7 +251,7 @@ func (s *state) endFaults() {
 		}
 	}
 	s.late = nil
-	for x := range side(both) {
+	for x := range s.count {
 		switch h := s.hosts[x]; {
 		case h.frozen:
 			s.thawAgent(x)
@@ -279,14 +279,14 @@ func (s *state) drainQueue() {
 
 // actAsOperator does what a waiting pair needs from an operator: it resumes the pair and waives lost epoch files.
 func (s *state) actAsOperator() {
-	for x := range side(both) {
+	for x := range s.count {
 		if !s.hosts[x].alive && s.off != int8(x) {
 			s.startAgent(x) // it was kept off until the witness had been told
 		}
 	}
 	switch {
 	case s.record.Stage == pair.StageRestored:
-		for x := range side(both) {
+		for x := range s.count {
 			if h := s.hosts[x]; !h.known || h.file.Epoch == 0 {
 				s.stepLeader(pair.AdminCall{Wish: pair.WaiveEpochFileRequest{Host: hostID(x), By: "op"}})
 			}
@@ -305,6 +305,11 @@ func (s *state) isHealthy() bool {
 	if s.missingWrites(p) != 0 {
 		s.violate("G2: acknowledged writes are lost")
 		return false
+	}
+	for _, c := range s.record.Replicas.All() {
+		if !s.isStreaming(p, sideOf(string(c.Host))) {
+			return false
+		}
 	}
 	return s.isReplicating(p) && s.hosts[p].db.held
 }

@@ -21,7 +21,7 @@ func allFamilies() []*family {
 	links := append(slices.Clone(whole), single...)
 	every := []string{"armed", "exposed", "forming", "isolated", "witness-cut", "mirror-cut", "witness-lost", "promoted",
 		"released", "shortened", "paused", "restored"}
-	return []*family{
+	return append([]*family{
 		{name: "all", about: "everything", budget: 1, cuts: links, starts: every,
 			verbs: []verb{cut, delay, double, dieFirst, dieThen, failOp, election, outlived, noQuorum, stop, restart, forgets,
 				crash, reboot, freeze, lag, osStart, switchover, force, forceLoss, forceOff, pause, resume, shorter, longer,
@@ -56,5 +56,5 @@ func allFamilies() []*family {
 			starts: []string{"primary-overridden", "mirror-overridden"},
 			verbs: []verb{cut, delay, double, dieFirst, dieThen, failOp, election, outlived, restart, reboot, crash, freeze,
 				restore}},
-	}
+	}, replicaFamilies()...)
 }

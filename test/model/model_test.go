@@ -81,7 +81,7 @@ func TestFieldsExist(t *testing.T) {
 	var walk func(reflect.Type)
 	walk = func(u reflect.Type) {
 		switch u.Kind() {
-		case reflect.Pointer, reflect.Array:
+		case reflect.Pointer, reflect.Array, reflect.Slice:
 			walk(u.Elem())
 		case reflect.Struct:
 			for f := range u.Fields() {

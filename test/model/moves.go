@@ -51,6 +51,8 @@ const (
 	force
 	forceLoss
 	forceOff
+	exchange     // the replica becomes the mirror
+	forceReplica // both members are switched off, and the replica is promoted
 	pause
 	resume
 	shorter // a policy with a shorter lease
@@ -66,6 +68,8 @@ type family struct {
 	budget int
 	verbs  []verb
 	cuts   []uint8
+	// onlyReplica limits faults to the third host, and requires that the pair does not notice them.
+	onlyReplica bool
 }
 
 var words = map[verb]string{
@@ -77,6 +81,7 @@ var words = map[verb]string{
 	forceOff:  "OPERATOR: FORCED FAILOVER, LOSS ACCEPTED, THE PRIMARY'S HOST IS OFF AND STAYS OFF",
 	pause:     "OPERATOR: PAUSE", resume: "OPERATOR: RESUME", shorter: "OPERATOR: A SHORTER LEASE",
 	longer: "OPERATOR: A LONGER LEASE", restore: "THE WITNESS IS RESTORED FROM A BACKUP",
+	exchange: "OPERATOR: THE REPLICA BECOMES THE MIRROR", forceReplica: "OPERATOR: BOTH HOSTS OFF, PROMOTE THE REPLICA",
 }
 
 var hostWords = map[verb]string{
@@ -114,7 +119,7 @@ func (m move) describe(s *state) string {
 }
 
 func linkNames(bits uint8) string {
-	names := [...]string{"a>witness", "b>witness", "witness>a", "witness>b", "a>b", "b>a"}
+	names := [...]string{"a>witness", "b>witness", "witness>a", "witness>b", "a>b", "b>a", "c-witness", "c-hosts"}
 	var out []string
 	for k, n := range names {
 		if bits&(1<<k) != 0 {
@@ -152,8 +157,8 @@ func (f *family) appendMoves(s *state, out []move) []move {
 				}
 			}
 		case stop, restart, forgets, crash, reboot, freeze, osStart, cloned, breakGlass:
-			for x := range side(both) {
-				if s.isEnabled(v, x) {
+			for x := range s.count {
+				if s.isEnabled(v, x) && (x == third || !f.onlyReplica) {
 					out = append(out, move{v, uint8(x)})
 				}
 			}
@@ -219,10 +224,10 @@ func (s *state) appendRecoveries(out []move) []move {
 	if s.cuts != 0 {
 		out = append(out, move{what: heal})
 	}
-	if s.hosts[a].frozen || s.hosts[b].frozen {
+	if slices.ContainsFunc(s.hosts[:s.count], func(h *host) bool { return h.frozen }) {
 		out = append(out, move{what: wake})
 	}
-	for x := range side(both) {
+	for x := range s.count {
 		if !s.hosts[x].alive && s.off != int8(x) {
 			out = append(out, move{bootUp, uint8(x)})
 		}
@@ -258,7 +263,7 @@ func (s *state) isEnabled(v verb, x side) bool {
 		return false // see appendItemFaults
 	case lag:
 		return !s.stall
-	case switchover, force, forceLoss, forceOff:
+	case switchover, force, forceLoss, forceOff, exchange, forceReplica:
 		return s.leader != nil && s.record.Procedure == nil && s.record.Stage == pair.StageReady
 	case pause:
 		return s.leader != nil && s.record.Mode == pair.ModeAutomatic
@@ -286,6 +291,9 @@ func (f *family) stateAfter(s *state, m move) *state {
 		return nil
 	}
 	n.finishMove()
+	if f.onlyReplica && !(n.isOpen(a) && n.record.Armed() && n.isReplicating(a)) {
+		n.violate("R19: a fault of the replica has affected the pair")
+	}
 	return n
 }
 
@@ -355,7 +363,7 @@ func (s *state) applyMove(m move) bool {
 	case heal:
 		s.cuts = 0
 	case wake:
-		for x := range side(both) {
+		for x := range s.count {
 			if s.hosts[x].frozen {
 				s.thawAgent(x)
 			}

@@ -17,6 +17,10 @@ func (s *state) submitRequest(v verb) {
 		s.stepLeader(pair.AdminCall{Wish: pair.ForcedFailoverRequest{By: "op", AcceptLoss: true}})
 	case forceOff:
 		s.forceOff()
+	case exchange:
+		s.stepLeader(pair.AdminCall{Wish: pair.ExchangeRequest{Host: s.replicaHost(), By: "op"}})
+	case forceReplica:
+		s.forceReplica()
 	case pause:
 		body(pair.SetMode{Mode: pair.ModeManual})
 	case resume:

@@ -46,6 +46,7 @@ var horizons = map[string]horizon{
 	"State.witnessLease": gone, "State.partnerLease": gone, "State.promise": gone, "State.retryAt": gone,
 	"syncProof.notUntil": gone, "Mark.Until": gone, "Renew.Until": gone,
 	"State.partnerSeen": oneLease, "State.orderAt": oneLease, "State.mirrorCaughtUpAt": oneLease,
+	"siteState.promise": gone, "siteState.lease": gone, "Watch.mirrorFollowed": oneLease,
 	"State.Started":    oneLease,
 	"State.followSeen": message, "State.termSent": message, "State.gateClosedAt": message, "syncProof.since": message,
 }
@@ -66,6 +67,7 @@ const (
 	startNumber // of an agent
 	procedure
 	pointer
+	slice
 	omitted
 )
 
@@ -74,7 +76,7 @@ type field struct {
 	size    uintptr
 	measure measure
 	horizon horizon
-	deep    []field // of a pointer
+	deep    []field // of a pointer, or of the elements of a slice, whose size is that of one element
 }
 
 // ignoredFields lists, as "Type.field", the fields that affect no decision and the counters that are encoded
@@ -90,6 +92,7 @@ var ignoredFields = map[string]bool{
 	"Record.Cost": true, "Policy.Targets": true, "Watch.served": true, "Watch.risks": true, // cost accounting
 	"Report.HungFor": true, "Watch.hungFor": true, // likewise
 	"Report.Address": true, "Watch.duplicates": true, "Watch.refusedAt": true,
+	"replicaWatch.duplicate": true, "replicaWatch.refusedAt": true,
 	"Report.Urgent": true, // no host announces a long interval here
 	// No check fails here.
 	"Engine.NotReady": true, "Engine.SwitchoverBlocked": true, "Engine.RestartBlocked": true, "Engine.Critical": true,
@@ -131,6 +134,8 @@ func appendPlan(p []field, t reflect.Type, at uintptr, of, name string) []field 
 			p = appendPlan(p, f.Type, at+f.Offset, t.Name(), f.Name)
 		}
 		return p
+	case reflect.Slice:
+		return append(p, field{offset: at, size: t.Elem().Size(), measure: slice, deep: appendPlan(nil, t.Elem(), 0, "", "")})
 	case reflect.Array:
 		for k := range t.Len() {
 			p = appendPlan(p, t.Elem(), at+uintptr(k)*t.Elem().Size(), "", "")
@@ -161,7 +166,7 @@ func measureOf(t reflect.Type, name string) measure {
 		return term
 	case "Challenge", "challenge":
 		return instant
-	case "Position", "MirrorFlushed", "baseline":
+	case "Position", "MirrorFlushed", "baseline", "position", "PrimaryPosition", "primaryPosition":
 		return position
 	case "keepsUp", "failures":
 		return few

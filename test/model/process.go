@@ -37,7 +37,7 @@ func (s *state) processItem(i *item, d crashPoint) bool {
 			s.deferUntilThaw(i.host, i)
 			return d == survives
 		}
-		return s.stepAgent(i.host, hold.PartnerResponse{Sent: i.sent, Host: i.host.other().String(), Says: *i.partnerMsg}, d)
+		return s.stepAgent(i.host, hold.PartnerResponse{Sent: i.sent, Host: i.to.String(), Says: *i.partnerMsg}, d)
 	case exit:
 		if s.hosts[i.host].start != i.start {
 			return d == survives
@@ -70,7 +70,7 @@ func (s *state) answerReport(i *item) {
 		record = l.record
 	}
 	h := s.hosts[i.host]
-	if _, isMember := record.Member(hostID(i.host)); record.Stage == pair.StageRemoved || !isMember {
+	if _, isMember := record.Host(hostID(i.host)); record.Stage == pair.StageRemoved || !isMember {
 		return
 	}
 	next := *l
@@ -162,6 +162,9 @@ func (s *state) applyCommand(i *item, entry pair.Term) (refused bool) {
 	if after.Epoch < before.Epoch || after.Revision < before.Revision {
 		s.violate("epoch or revision went back")
 	}
+	if promoted, ok := i.propose.Command.Body.(pair.PromoteReplica); ok {
+		s.forgiven |= s.missingWrites(sideOf(string(promoted.To))) // checkReplicaInvariants bounds an automatic loss
+	}
 	body, ok := i.propose.Command.Body.(pair.Promote)
 	if !ok {
 		return false
@@ -225,7 +228,7 @@ func (s *state) deliverWitnessResponse(i *item, d crashPoint) bool {
 
 // deliverPartnerRequest delivers a partner heartbeat to the other agent.
 func (s *state) deliverPartnerRequest(i *item, d crashPoint) bool {
-	x := i.host.other()
+	x := i.to
 	if h := s.hosts[x]; !h.alive || !h.managed {
 		return d == survives
 	} else if h.frozen {
@@ -234,7 +237,7 @@ func (s *state) deliverPartnerRequest(i *item, d crashPoint) bool {
 	}
 	req := hold.PartnerRequest{Host: i.host.String(), Says: *i.partnerMsg}
 	return s.stepAgentWithReply(x, req, d, func(r hold.PartnerMessage) {
-		s.enqueueItem(&item{kind: reply, host: i.host, start: i.start, sent: i.sent, partnerMsg: &r})
+		s.enqueueItem(&item{kind: reply, host: i.host, to: x, start: i.start, sent: i.sent, partnerMsg: &r})
 	})
 }
 
@@ -252,7 +255,7 @@ func (s *state) finishOp(i *item, d crashPoint) bool {
 			return d == survives
 		}
 		end = &hold.EngineDone{Op: i.do.Op, ID: i.do.ID}
-		end.Err, end.Everything = s.executeOp(i.host, i.do.Op)
+		end.Err, end.Everything = s.executeOp(i.host, i.do)
 		end.Engine = s.observeEngine(i.host)
 	}
 	if !current {
@@ -315,6 +318,7 @@ func (s *state) stepAgentWithReply(x side, ev hold.Event, d crashPoint, replies 
 			s.logf("%v: %s", x, act.Text)
 		}
 	}
+	h.answered = h.answered || h.state.WitnessAnswered()
 	if beat {
 		s.sendHeartbeat(x)
 	}
@@ -335,7 +339,7 @@ func (s *state) saveFile(h *host, f hold.File) {
 func (s *state) advanceTime() {
 	s.now += step
 	s.moves = 0
-	for x := range side(both) {
+	for x := range s.count {
 		if h := s.hosts[x]; h.fence != 0 && !h.endless && s.hostNow() >= h.fence.Add(guard) {
 			h = s.mutableHost(x)
 			h.fence = 0
@@ -346,7 +350,7 @@ func (s *state) advanceTime() {
 	}
 	s.stepLeader(pair.Tick{})
 	s.sendCloneHeartbeats()
-	for x := range side(both) {
+	for x := range s.count {
 		s.stepAgent(x, hold.EngineObserved{Engine: s.observeEngine(x)}, survives)
 		s.stepAgent(x, hold.Tick{}, survives)
 		s.sendHeartbeat(x)

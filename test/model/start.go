@@ -1,8 +1,6 @@
 package main
 
 import (
-	"fmt"
-
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -58,7 +56,7 @@ func startState(name string) *state {
 		s.backup = &[]pair.Record{*s.backup}[0]
 		s.restoreWitness()
 	default:
-		panic(fmt.Sprintf("model: no start state %q", name))
+		s.startWithReplica(name)
 	}
 	if s.violation != "" {
 		panic("model: " + s.violation)

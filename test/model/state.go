@@ -28,24 +28,21 @@ func policy(lease time.Duration) pair.Policy {
 		ReleaseTimeout: 4 * step, PromoteTimeout: 6 * step}
 }
 
-// side is one of the two hosts.
+// side is one of the hosts. The third exists only in start states with a replica.
 type side uint8
 
 const (
 	a side = iota
 	b
-	both = 2
+	third
+	maxHosts = 3
 )
 
+// other returns the partner in a pair without a replica.
 func (x side) other() side    { return 1 - x }
-func (x side) String() string { return [...]string{"a", "b"}[x] }
+func (x side) String() string { return [...]string{"a", "b", "c"}[x] }
 
-func sideOf(h string) side {
-	if h == "b" {
-		return b
-	}
-	return a
-}
+func sideOf(h string) side { return side(h[0] - 'a') }
 
 // The directed links, as bits of state.cuts.
 const (
@@ -55,14 +52,23 @@ const (
 	witnessToB
 	aToB
 	bToA
-	allLinks = 1<<iota - 1
+	thirdWitness // both directions
+	thirdHosts   // both directions, to a and b
 )
 
-func toWitness(x side) uint8   { return aToWitness << x }
-func fromWitness(x side) uint8 { return witnessToA << x }
-func toPartner(x side) uint8   { return aToB << x }
+func toWitness(x side) uint8   { return [...]uint8{aToWitness, bToWitness, thirdWitness}[x] }
+func fromWitness(x side) uint8 { return [...]uint8{witnessToA, witnessToB, thirdWitness}[x] }
 
-// state is one instant of the witness, the two hosts and the messages in flight. An explored state is never
+func linkOf(from, to side) uint8 {
+	if from == third || to == third {
+		return thirdHosts
+	}
+	return aToB << from
+}
+
+func (s *state) connected(x, y side) bool { return s.cuts&(linkOf(x, y)|linkOf(y, x)) == 0 }
+
+// state is one instant of the witness, the hosts and the messages in flight. An explored state is never
 // modified, and its successors share the unchanged parts.
 type state struct {
 	now    time.Duration
@@ -70,8 +76,9 @@ type state struct {
 	leader *leaderState // nil: no quorum
 	stale  *leaderState // deposed, and does not know it yet
 	term   pair.Term
-	hosts  [both]*host
-	owned  [both]bool // hosts that this state may still change in place
+	hosts  [maxHosts]*host
+	count  side           // of hosts
+	owned  [maxHosts]bool // hosts that this state may still change in place
 
 	queue []*item // what happens at this instant, in order
 	late  []*item // delayed items, which may arrive at any time or never
@@ -89,6 +96,9 @@ type state struct {
 	acked    uint32 // acknowledged writes that are not on both copies
 	forgiven uint32 // writes whose loss an operator has accepted
 	written  uint64 // writes that both copies have
+
+	// lackingSince is since when the site standby has lacked an acknowledged write; 0: it lacks none.
+	lackingSince time.Duration
 
 	violation string
 	note      func(format string, args ...any) // only in a replay
@@ -118,8 +128,9 @@ type host struct {
 	endless  bool
 	op       hold.Do // the running operation
 	// waiting holds the first item of each kind that arrived while the agent was frozen.
-	waiting [exit + 1]*item
-	db      database
+	waiting  [exit + 1]*item
+	db       database
+	answered bool // the witness has answered in this boot
 }
 
 // kind is the type of an item.
@@ -154,6 +165,7 @@ type item struct {
 	do         hold.Do
 	end        *hold.EngineDone // the result, if the operation has finished
 	twice      bool             // a duplicate of an item that was already delivered
+	to         side             // the recipient of a partner request
 }
 
 func (i *item) String() string {
@@ -169,7 +181,7 @@ func (i *item) String() string {
 		return fmt.Sprintf("answer to %v (revision %d, epoch %d, lease %v)", i.host, i.answer.Revision, i.answer.Epoch,
 			i.answer.Lease)
 	case asking:
-		return fmt.Sprintf("partner heartbeat of %v", i.host)
+		return fmt.Sprintf("partner heartbeat of %v to %v", i.host, i.to)
 	case reply:
 		return fmt.Sprintf("partner's answer to %v (epoch %d, lease %v)", i.host, i.partnerMsg.Epoch, i.partnerMsg.Lease)
 	case commit:
@@ -185,7 +197,7 @@ func (i *item) String() string {
 // successor returns a shallow copy to apply a move to.
 func (s *state) successor() *state {
 	n := *s
-	n.owned = [both]bool{}
+	n.owned = [maxHosts]bool{}
 	n.queue, n.late = slices.Clone(s.queue), slices.Clone(s.late)
 	return &n
 }
@@ -227,18 +239,20 @@ func (s *state) enqueueItem(i *item) {
 			return
 		}
 	case asking:
-		if s.cuts&toPartner(i.host) != 0 {
+		if s.cuts&linkOf(i.host, i.to) != 0 {
 			return
 		}
 	case reply:
-		if s.cuts&toPartner(i.host.other()) != 0 {
+		if s.cuts&linkOf(i.to, i.host) != 0 {
 			return
 		}
 	case confirm, commit, done, exit:
 	}
 	if i.kind == report || i.kind == asking {
 		// A heartbeat that has not left the host yet is replaced by the current one.
-		s.queue = slices.DeleteFunc(s.queue, func(o *item) bool { return o.kind == i.kind && o.host == i.host })
+		s.queue = slices.DeleteFunc(s.queue, func(o *item) bool {
+			return o.kind == i.kind && o.host == i.host && o.to == i.to
+		})
 	}
 	s.queue = append(s.queue, i)
 }
@@ -268,14 +282,14 @@ func newState() *state {
 		panic(err)
 	}
 	record.Policy, record.LongestLease = policy(lease), lease
-	s := &state{now: origin, record: &record, backup: &record, off: -1, written: 1000}
-	for x := range side(both) {
-		s.hosts[x] = &host{side: x, db: database{data: x == a, held: true, run: 1}}
+	s := &state{now: origin, record: &record, backup: &record, off: -1, count: 2, written: 1000}
+	for x := range s.count {
+		s.hosts[x] = &host{side: x, db: database{data: x == a, held: true, run: 1, peer: x.other()}}
 		s.owned[x] = true
 	}
 	s.mutableHost(a).db.running = true
 	s.electLeader(false)
-	for x := range side(both) {
+	for x := range s.count {
 		s.startAgent(x)
 	}
 	return s
@@ -289,6 +303,9 @@ func (s *state) startAgent(x side) {
 	h.state, h.op = hold.State{}, hold.Do{}
 	if h.known {
 		h.state = hold.New(x.String(), h.file, true, h.mark, s.hostNow())
+	}
+	if h.answered {
+		h.state = h.state.Answered()
 	}
 	h.state.Incarnation = h.incarnation()
 }
@@ -316,6 +333,7 @@ func (s *state) loseHost(x side) {
 	h := s.mutableHost(x)
 	h.db.kill()
 	h.mark, h.fence, h.endless = hold.Mark{}, 0, false
+	h.answered = false
 	h.boots++
 }
 
@@ -338,7 +356,8 @@ func (s *state) deferUntilThaw(x side, i *item) {
 	}
 }
 
-func (s *state) partner(x side) *host { return s.hosts[x.other()] }
+// partner returns the host that the database of x waits for or replicates from.
+func (s *state) partner(x side) *host { return s.hosts[s.hosts[x].db.peer] }
 
 // sendHeartbeat sends a heartbeat to the witness.
 func (s *state) sendHeartbeat(x side) {
@@ -352,17 +371,20 @@ func (s *state) sendHeartbeat(x side) {
 		content = h.state.Report(s.hostNow())
 	}
 	r := wire.Report(wire.Sender{Host: x.String(), Start: strconv.Itoa(h.start), Sequence: h.sequence,
-		Incarnation: h.incarnation(), TermHeard: h.state.TermHeard, Member: memberOf(x)}, content)
+		Incarnation: h.incarnation(), TermHeard: h.state.TermHeard, Member: s.placedMember(x)}, content)
+	r.KnowsReplicas, r.StopsIfFrozen = true, true
 	r.Member.SystemID = content.Engine.SystemID
 	s.enqueueItem(&item{kind: report, host: x, start: h.start, sent: s.hostNow(), asks: r.AskLease, report: &r})
 }
 
-// beatPartner sends a heartbeat to the partner.
+// beatPartner sends a heartbeat to the partner and the replica.
 func (s *state) beatPartner(x side) {
 	h := s.hosts[x]
-	if !h.alive || h.frozen || !h.managed || h.state.File.Peer.Host == "" {
+	if !h.alive || h.frozen || !h.managed {
 		return
 	}
 	msg := h.state.PartnerMessage()
-	s.enqueueItem(&item{kind: asking, host: x, start: h.start, sent: s.hostNow(), partnerMsg: &msg})
+	for _, to := range h.state.Callees() {
+		s.enqueueItem(&item{kind: asking, host: x, to: sideOf(to.Host), start: h.start, sent: s.hostNow(), partnerMsg: &msg})
+	}
 }

@@ -25,7 +25,7 @@ func (t *tracer) writeMove(s *state, m move) {
 // writeState adds a line with the record and the hosts' states if they have changed.
 func (t *tracer) writeState(s *state) {
 	var hosts []string
-	for x := range side(both) {
+	for x := range s.count {
 		h := s.hosts[x]
 		word := "closed"
 		if s.isOpen(x) {

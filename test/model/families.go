@@ -6,7 +6,9 @@ import "slices"
 // also explores combinations of faults, and `make nightly` allows one more fault.
 func quickSubset() map[string][]string {
 	return map[string][]string{
-		"all": {"armed", "forming", "exposed", "promoted", "witness-cut", "shortened", "paused", "restored"},
+		"all":    {"armed", "forming", "exposed", "promoted", "witness-cut", "shortened", "paused", "restored"},
+		"spares": {"spare"},
+		"sites":  {"site-armed"},
 	}
 }
 

@@ -123,3 +123,10 @@ func TestCalledWrongly(t *testing.T) {
 		t.Errorf("exit status %d, %q", code, out.String())
 	}
 }
+
+// TestPolicyChangesApply guards against a policy that Validate refuses, which would make its moves do nothing.
+func TestPolicyChangesApply(t *testing.T) {
+	if r := startState("shortened").record; r.Policy.Lease != lease || r.LongestLease != 2*lease {
+		t.Errorf("lease %v, longest lease %v", r.Policy.Lease, r.LongestLease)
+	}
+}

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"time"
+
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -26,14 +28,21 @@ func (s *state) submitRequest(v verb) {
 	case resume:
 		body(pair.SetMode{Mode: pair.ModeAutomatic})
 	case shorter:
-		body(pair.SetPolicy{Policy: policy(lease)})
+		body(pair.SetPolicy{Policy: validPolicy(lease)})
 	case longer:
-		body(pair.SetPolicy{Policy: policy(2 * lease)})
+		body(pair.SetPolicy{Policy: validPolicy(2 * lease)})
 	case restore:
 		s.restoreWitness()
 	default:
 		panic("model: not a move")
 	}
+}
+
+// validPolicy returns a policy that SetPolicy accepts. Heartbeats are still sent once per step.
+func validPolicy(lease time.Duration) pair.Policy {
+	p := policy(lease)
+	p.Heartbeat, p.Targets = step*2/3, pair.DefaultTargets()
+	return p
 }
 
 // forceOff models an operator who switches the primary's host off, confirms that in a forced failover, and keeps

@@ -82,8 +82,9 @@ func (e *Engine) observeBacklog(
 ) error {
 	b, t := &e.backlog, clock.Now()
 	left, applied := int64(state.Position.Offset)-int64(state.Replayed.Offset), state.Replayed.Offset
-	locked := false
-	if left > 0 && applied == b.applied {
+	delayed := at.Replica && at.Delay > 0
+	locked := delayed // A promotion ends this wait too.
+	if !delayed && left > 0 && applied == b.applied {
 		var err error
 		if locked, err = e.applierLocked(ctx, r); err != nil {
 			return err
@@ -93,6 +94,7 @@ func (e *Engine) observeBacklog(
 	b.update(left, applied, locked || !at.Applying, t)
 	state.ServeIn = b.estimate(left, at.PendingBytes, t)
 	switch {
+	case delayed:
 	case b.stalledFor(t) > applierStallTimeout:
 		warn(state, engine.Warning{
 			Code: "applier_stalled", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,

@@ -13,15 +13,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/dial"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/backup"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
@@ -150,66 +147,8 @@ func (f *rejoin) extractBackup(ctx context.Context, conn io.Reader, size int64, 
 // progressInterval is the time between progress reports.
 const progressInterval = time.Second
 
-// backupRequests ensures that a primary serves each request once, and one at a time.
-type backupRequests struct {
-	mu       sync.Mutex
-	underway bool
-	seen     map[string]bool // secrets of served requests, which linger in the process list
-}
-
-// tryClaim claims a request. It returns false if the request was already served or another is in progress.
-func (l *backupRequests) tryClaim(secret string) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.underway || l.seen[secret] {
-		return false
-	}
-	if l.seen == nil {
-		l.seen = map[string]bool{}
-	}
-	l.underway, l.seen[secret] = true, true
-	return true
-}
-
-func (l *backupRequests) releaseClaim() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.underway = false
-}
-
-// serveBackupRequests starts sending a backup if the mirror has requested one. It does not wait for the transfer.
-func (e *Engine) serveBackupRequests(ctx context.Context, r *process.Run) error {
-	all, err := e.pollConn.Query(ctx, "show full processlist")
-	for _, found := range all {
-		if wanted, ok := backup.ParseRequest(found["info"]); ok && found["user"] == e.cfg.ReplicationUser &&
-			e.backups.tryClaim(wanted.Secret) && !e.startBackup(ctx, r, wanted) {
-			e.backups.releaseClaim()
-		}
-	}
-	return err
-}
-
-// startBackup starts a transfer, unless the request comes from a host other than the mirror.
-func (e *Engine) startBackup(ctx context.Context, r *process.Run, wanted backup.Request) bool {
-	if known := e.currentPeer().Address; known != "" && known != wanted.Address {
-		e.log.WarnContext(ctx, "ignoring a backup request from a host that is not the mirror",
-			slog.String("address", wanted.Address), slog.String("mirror", known))
-		return false
-	}
-	return e.runInBackground(ctx, r, func(ctx context.Context) {
-		defer e.backups.releaseClaim()
-		began := clock.Now()
-		e.log.InfoContext(ctx, "sending a backup to the mirror", slog.String("address", wanted.Address))
-		if err := e.streamBackup(ctx, wanted); err != nil {
-			e.log.WarnContext(ctx, "failed to send a backup to the mirror", slog.Any("error", err))
-			return
-		}
-		e.log.InfoContext(ctx, "sent a backup to the mirror", slog.Duration("took", clock.Since(began)))
-	})
-}
-
 // streamBackup sends a backup of the running server.
-func (e *Engine) streamBackup(ctx context.Context, wanted backup.Request) error {
+func (e *Engine) streamBackup(ctx context.Context, wanted backup.Request, t *transfer) error {
 	plain, err := dial.Context(ctx, "tcp", wanted.Address)
 	if err != nil {
 		return err
@@ -234,6 +173,9 @@ func (e *Engine) streamBackup(ctx context.Context, wanted backup.Request) error 
 	if err := backup.WriteFrame(conn, text); err != nil {
 		return err
 	}
+	// The server allows one backup at a time. The receiver has the header, so it waits.
+	e.backups.running.Lock()
+	defer e.backups.running.Unlock()
 	cmd, err := e.inst.ClientCommand(ctx, instance.BackupProgram,
 		append(e.inst.OptionArgs(), "--backup", "--stream=mbstream",
 			"--datadir="+e.cfg.DataDir, "--socket="+e.cfg.Socket, "--user="+e.cfg.User)...)
@@ -250,7 +192,7 @@ func (e *Engine) streamBackup(ctx context.Context, wanted backup.Request) error 
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	sent := backup.Send(ctx, conn, out, wanted.Rate)
+	sent := backup.Send(ctx, watchedWriter{conn, t}, out, wanted.Rate)
 	if sent != nil {
 		_ = cmd.Cancel() // Otherwise it would block on the pipe.
 	}

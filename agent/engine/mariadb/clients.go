@@ -13,19 +13,14 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// isAgent reports whether a process list row is a persistent session of this agent, or a session of its partner.
+// isAgent reports whether a process list row is a persistent session of this agent, or a session of another host.
 func (e *Engine) isAgent(r *process.Run, found sqlconn.Row) bool {
-	return found["user"] == e.cfg.ReplicationUser || found.IsOneOf(r, e.keptSessions()...)
+	return e.accounts().Contains(found["user"]) || found.IsOneOf(r, e.keptSessions()...)
 }
 
 // terminateClients terminates the client sessions that chosen selects.
 func (e *Engine) terminateClients(ctx context.Context, chosen func(sqlconn.Row) bool) error {
-	all, err := e.killConn.ProcessList(ctx)
-	for _, found := range all {
-		if err == nil && found.IsClient() && chosen(found) {
-			err = e.killConn.Kill(ctx, found["id"])
-		}
-	}
+	_, err := e.killConn.KillWhere(ctx, func(found sqlconn.Row) bool { return found.IsClient() && chosen(found) })
 	if err != nil {
 		return fmt.Errorf("terminate client sessions: %w", err)
 	}

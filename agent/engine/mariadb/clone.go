@@ -138,9 +138,11 @@ func (f *rejoin) prepareBackup(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	return f.inst.WriteMetaIn(dir, instance.Meta{SystemID: f.up.systemID, Role: instance.WasMirror, Behind: true,
-		Begin: begin,
-		Fresh: true})
+	was := f.inst.ReadMeta() // Former mirrors know this host, whatever data it has.
+	return f.inst.WriteMetaIn(dir, instance.Meta{
+		SystemID: f.up.systemID, Role: instance.WasMirror, Behind: true, Begin: begin, Fresh: true,
+		Partner: was.Partner, Mirror: was.Mirror, Dedicated: was.Dedicated,
+	})
 }
 
 // backupPositionTimeout bounds the query for a backup's position, for which the primary scans one binlog file.

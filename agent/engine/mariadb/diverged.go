@@ -19,6 +19,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -45,6 +46,8 @@ type summary struct {
 	Rows       map[string]int `json:"rows,omitempty"`
 	Directory  string         `json:"directory,omitempty"`
 	Incomplete string         `json:"incomplete,omitempty"` // why not all of it was read
+
+	clients engine.Divergence // the transactions that are not the agent's own
 }
 
 // onlyCopy reports whether the saved data may be the only copy of an acknowledged transaction. The agent never deletes
@@ -76,12 +79,9 @@ func (f *rejoin) saveDiverged(ctx context.Context) error {
 	if was.Binlog == "" || err != nil {
 		return err
 	}
-	before, found, rest, err := binlog.FindMissing(files, f.up.history)
+	missing, err := f.countDiverged(was, files, &s)
 	if err != nil {
-		s.Incomplete, rest = err.Error(), files
-	}
-	if s.Transactions = len(found); len(found) > 0 {
-		s.From, s.To = found[0].String(), found[len(found)-1].String()
+		s.Incomplete, missing.Files = err.Error(), files
 	}
 	if s.onlyCopy() {
 		f.reportProgress(engine.Progress{Step: "keep-aside", Detail: "saving diverged transactions"})
@@ -89,13 +89,50 @@ func (f *rejoin) saveDiverged(ctx context.Context) error {
 		if err := errors.Join(os.Mkdir(s.Directory, 0o700), os.Lchown(s.Directory, f.user.UID, f.user.GID)); err != nil {
 			return fmt.Errorf("save %d transactions that only this host has: %w", s.Transactions, err)
 		}
-		if err := f.writeStatements(ctx, s.Directory, before, rest, &s); err != nil {
+		if err := f.writeStatements(ctx, s.Directory, missing.Before, missing.Files, &s); err != nil {
 			return errors.Join(fmt.Errorf("save %d transactions that only this host has: %w", s.Transactions, err),
 				os.RemoveAll(s.Directory))
 		}
 	}
 	f.tailDir = s.Directory
 	return f.recordDiscarded(ctx, s)
+}
+
+// countDiverged finds the transactions in a binlog that the primary lacks, and describes them in s.
+func (f *rejoin) countDiverged(was instance.Meta, files []string, s *summary) (missing binlog.Missing, err error) {
+	if was.Written { // Replicated transactions may follow a local one.
+		missing, err = binlog.FindMissing(files, f.up.history)
+	} else {
+		missing, err = binlog.FindDiverged(files, f.up.history, f.up.applied)
+	}
+	if found := missing.Transactions; len(found) > 0 {
+		s.Transactions, s.From, s.To = len(found), found[0].String(), found[len(found)-1].String()
+	}
+	s.clients = missing.Measure(sqlconn.Schema)
+	s.Acknowledged = s.Acknowledged || (s.clients.Commits > 0 || err != nil) && f.mayFollowReplica(was)
+	return missing, err
+}
+
+// mayFollowReplica reports whether a replica may have been promoted since this host last took part. That loses even
+// commits which the mirror has acknowledged. Only a primary that was directly succeeded by its mirror can rule it out.
+func (f *rejoin) mayFollowReplica(was instance.Meta) bool {
+	t := f.currentTopology()
+	succeeded := was.Role == instance.WasPrimary && t.Epoch == was.Epoch+1 &&
+		strings.HasPrefix(was.Mirror, f.peer.Host+"=")
+	return (len(t.Hosts) > 0 || was.Epoch > 0) && !succeeded
+}
+
+// reportDiverged passes the last saved transactions to the agent. A rejoin may save the same ones twice: before it
+// truncates the binlog, and before it clones.
+func (f *rejoin) reportDiverged() {
+	s := f.saved
+	if f.peer.OnDiverged == nil || s.Transactions == 0 && !s.onlyCopy() {
+		return
+	}
+	if s.clients.SavedIn = s.Directory; s.Transactions == 0 {
+		s.clients.Commits = -1
+	}
+	f.peer.OnDiverged(s.clients)
 }
 
 // summarizeReplaced writes a summary of the diverged transactions into a replaced data directory.
@@ -111,22 +148,23 @@ func (f *rejoin) summarizeReplaced(ctx context.Context, dir string) {
 	if err == nil && (base == "" || len(files) == 0) {
 		err = errors.New("its binary log was not found")
 	}
-	var before binlog.Position
-	var found []binlog.GTID
+	var missing binlog.Missing
 	if err == nil {
-		before, found, files, err = binlog.FindMissing(files, f.up.history)
+		missing, err = f.countDiverged(was, files, &s)
 	}
-	if s.Transactions = len(found); len(found) > 0 {
+	if s.Transactions > 0 {
 		// Commits on a mirror do not wait, so a client's write there was acknowledged.
 		s.Acknowledged = s.Acknowledged || was.Written
-		s.From, s.To = found[0].String(), found[len(found)-1].String()
-		err = errors.Join(err, f.writeStatements(ctx, dir, before, files, &s))
+		err = f.writeStatements(ctx, dir, missing.Before, missing.Files, &s)
 	}
 	if err != nil {
 		s.Incomplete = err.Error()
 	}
+	tail := f.saved
 	err = f.recordDiscarded(ctx, s)
-	if err == nil && s.Incomplete == "" && f.tailDir != "" {
+	if tail.clients.Commits > s.clients.Commits {
+		f.saved = tail // The truncation has removed commits that may have been acknowledged.
+	} else if err == nil && s.Incomplete == "" && f.tailDir != "" {
 		err = os.RemoveAll(f.tailDir) // The replaced directory contains the same transactions.
 	}
 	if err != nil {
@@ -183,6 +221,7 @@ func (f *rejoin) recordDiscarded(ctx context.Context, s summary) error {
 	if s.Directory == "" {
 		return err
 	}
+	f.saved = s
 	files, open := owner.Open(s.Directory, f.user)
 	if open != nil {
 		return errors.Join(err, open)

@@ -18,6 +18,11 @@
 // A mirror acknowledges a transaction once it is in the relay log, but START SLAVE deletes that log after a
 // restart. The engine therefore always has the server apply the relay log first (relay.go).
 //
+// # Replicas
+//
+// A replica is a mirror that does not acknowledge, and shares the mirror's code. The server cannot tell receivers
+// apart, so the primary keeps former mirrors out by their accounts (admission.go).
+//
 // # Readiness
 //
 // Promotion, release and handover are plans (promote.go, release.go, handover.go). Each required step has a

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
+	"os"
 	"slices"
 	"time"
 
@@ -21,6 +23,9 @@ import (
 
 // dumpStallTimeout is how long commits may wait while the mirror receives nothing and still counts as attached.
 const dumpStallTimeout = 2 * time.Second
+
+// acknowledgmentDelay is how long they wait before the engine checks whether the mirror has them already.
+const acknowledgmentDelay = 200 * time.Millisecond
 
 // dumpWatch tracks the binlog dump thread. Only the health check uses it, and those never overlap.
 type dumpWatch struct {
@@ -46,7 +51,8 @@ func (e *Engine) detectBinlogReset(ctx context.Context, r *process.Run, logged b
 	// The mirror's position then lies in a gap of the log, which the server refuses in gtid_strict_mode.
 	const gap = 1_000_000
 	e.inNewSession(ctx, r, "skip the numbers of the deleted log", func(ctx context.Context, s *sqlconn.Session) error {
-		return errors.Join(e.killDumps(ctx, s, all), s.Exec(ctx, "set session gtid_seq_no = ?", before[0].Sequence+gap),
+		return errors.Join(killDumps(ctx, s, all, e.accounts().Contains),
+			s.Exec(ctx, "set session gtid_seq_no = ?", before[0].Sequence+gap),
 			s.TouchRow(ctx, sqlconn.RowReset, ""))
 	})
 }
@@ -58,25 +64,63 @@ func (e *Engine) dumpStuck(
 ) bool {
 	// A new connection starts with the full limit.
 	w, progress := &e.dump,
-		fmt.Sprint(mirror.ReadTo, status.Acknowledged, sqlconn.BinlogReadersIn(all, e.cfg.ReplicationUser).Own)
+		fmt.Sprint(mirror.ReadTo, status.Acknowledged, sqlconn.BinlogReadersIn(all, e.accounts()).Own)
 	if progress != w.progress || !slices.ContainsFunc(all, sqlconn.Row.WaitsForMirror) || !mirror.Receiving {
 		w.progress, w.since = progress, clock.Now()
 	}
+	if clock.Since(w.since) >= acknowledgmentDelay && mirror.Acknowledging && !mirror.Replica {
+		if err := e.repeatAcknowledgment(ctx, mirror); err != nil {
+			e.log.WarnContext(ctx, "commits may wait although the mirror has them", slog.Any("error", err))
+		}
+	}
 	// One large event shows no progress until it has arrived.
 	if clock.Since(w.since) < dumpStallTimeout || slices.ContainsFunc(all, func(s sqlconn.Row) bool {
-		return s.IsBinlogDump() && s["user"] == e.cfg.ReplicationUser && s["state"] == "Writing to net"
+		return s.IsBinlogDump() && e.accounts().IsMirror(s["user"]) && s["state"] == "Writing to net"
 	}) {
 		return false
 	}
 	e.inNewSession(ctx, r, "close the mirror's connection", func(ctx context.Context, s *sqlconn.Session) error {
-		return e.killDumps(ctx, s, all)
+		return killDumps(ctx, s, all, e.accounts().IsMirror)
 	})
 	return true
 }
 
-func (e *Engine) killDumps(ctx context.Context, s *sqlconn.Session, all []sqlconn.Row) (err error) {
+// repeatAcknowledgment completes the waiting commits if the mirror has the whole binlog. A mirror acknowledges only
+// what arrives on its present connection, but may have received those commits earlier, as a replica. Later commits
+// queue behind them without reaching the binlog, so a strict pair would wait forever.
+func (e *Engine) repeatAcknowledgment(ctx context.Context, mirror sqlconn.ReplicaStatus) error {
+	ctx, cancel := context.WithTimeout(ctx, quickQueryTimeout)
+	defer cancel()
+	files, err := binlog.Files(e.inst.ReadMeta().Binlog)
+	if err != nil || len(files) == 0 {
+		return err
+	}
+	last, err := os.Stat(files[len(files)-1])
+	if err != nil {
+		return err
+	}
+	// Read after the size, the position includes every transaction in those bytes.
+	found, err := e.pollConn.QueryRow(ctx, "select @@global.gtid_binlog_pos as position")
+	if err != nil {
+		return err
+	}
+	logged, err := binlog.ParsePosition(found["position"])
+	if err != nil || len(logged) == 0 {
+		return err
+	}
+	for domain, g := range logged {
+		if mirror.Received[domain] != g {
+			return nil
+		}
+	}
+	e.log.InfoContext(ctx, "completing commits that the mirror has received", slog.String("position", logged.String()))
+	return e.inst.Acknowledge(ctx, last.Name(), uint32(min(last.Size(), math.MaxUint32)))
+}
+
+// killDumps terminates the dump threads whose accounts chosen selects.
+func killDumps(ctx context.Context, s *sqlconn.Session, all []sqlconn.Row, chosen func(user string) bool) (err error) {
 	for _, found := range all {
-		if found.IsBinlogDump() && found["user"] == e.cfg.ReplicationUser {
+		if found.IsBinlogDump() && chosen(found["user"]) {
 			err = errors.Join(err, s.Kill(ctx, found["id"]))
 		}
 	}

@@ -53,6 +53,7 @@ type Engine struct {
 	allowed      sync.Map // statement of checkAllowed -> the connection on which it was tried
 	settingsSeen runSettingsSeen
 	unpaired     atomic.Bool
+	promoted     atomic.Pointer[process.Run] // the run that this agent has made the primary; nil in any other role
 
 	runMu   sync.Mutex        // held while a server becomes the current run
 	polls   turn.HealthChecks // serializes Observe
@@ -60,13 +61,14 @@ type Engine struct {
 	workers sync.WaitGroup
 	logFrom atomic.Int64 // offset in the server log at the last start
 
-	mu      sync.Mutex // guards what follows; never held while waiting
-	closed  bool
-	current *process.Run
-	peer    engine.Peer
-	proof   proof
-	probe   probe
-	step    string // what a long Follow is doing
+	mu       sync.Mutex // guards what follows; never held while waiting
+	closed   bool
+	current  *process.Run
+	peer     engine.Peer
+	topology engine.Topology
+	proof    proof
+	probe    probe
+	step     string // what a long Follow is doing
 
 	mirror            mirrorPoller
 	binlogEnd         binlog.EndCache // used only by Observe
@@ -76,6 +78,7 @@ type Engine struct {
 	health            health
 	storage           storageWatch
 	backups           backupRequests
+	admission         admission
 	notices           notices
 }
 

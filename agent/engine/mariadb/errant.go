@@ -52,11 +52,11 @@ func (e *Engine) discardErrant(ctx context.Context, relay binlog.Relay) error {
 	if err != nil {
 		return err
 	}
-	before, own, files, err := binlog.FindMissing(files, replicated)
-	if err != nil || len(own) == 0 {
+	own, err := binlog.FindMissing(files, replicated)
+	if err != nil || len(own.Transactions) == 0 {
 		return err
 	}
-	text, err := e.decodeBinlog(ctx, before, files)
+	text, err := e.decodeBinlog(ctx, own.Before, own.Files)
 	if err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (e *Engine) discardErrant(ctx context.Context, relay binlog.Relay) error {
 			e.inst.UpdateMeta(func(n *instance.Meta) { n.Written = true }))
 	}
 	e.log.WarnContext(ctx, "statements that change no rows were run on this mirror; its binary log is reset",
-		slog.Int("transactions", len(own)), slog.String("first", own[0].String()))
+		slog.Int("transactions", len(own.Transactions)), slog.String("first", own.Transactions[0].String()))
 	if err := e.resetBinlog(ctx); err != nil {
 		return err
 	}
@@ -87,7 +87,7 @@ func (e *Engine) resetBinlog(ctx context.Context) error {
 		if err := e.adminConn.Kill(ctx, found["id"]); err != nil {
 			return err
 		}
-		if found["user"] != e.cfg.ReplicationUser {
+		if !e.accounts().Contains(found["user"]) {
 			readers = append(readers, found.ClientName())
 		}
 	}

@@ -31,7 +31,14 @@ func (f *rejoin) recordSourceFilter(ctx context.Context) error {
 		return err
 	}
 	defer s.Close()
+	if f.peer.Async {
+		ctx, cancel = context.WithTimeoutCause(ctx, quickQueryTimeout, errLogBusy)
+		defer cancel()
+	}
 	filters, err := s.BinlogFilters(ctx)
+	if errors.Is(err, errLogBusy) {
+		return nil // Commits may be waiting for this replica to become the mirror, which asks again.
+	}
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -24,12 +25,13 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// Follow makes the instance a running mirror of its peer. It resumes replication if possible, and otherwise
-// clones.
+// Follow makes the instance a running mirror or replica of its peer. It resumes replication if possible, and
+// otherwise clones.
 func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(engine.Progress)) error {
 	e.setPeer(peer)
 	f := &rejoin{Engine: e, peer: peer, progress: progress}
 	defer f.setStep("")
+	defer f.reportDiverged()
 	return e.turn.Call(ctx, "follow "+peer.Host, f.follow)
 }
 
@@ -41,16 +43,10 @@ type rejoin struct {
 	up       upstream
 	// tailDir is where diverged transactions were saved before the binlog was truncated, if any were.
 	tailDir string
+	// saved describes the directory that was saved last.
+	saved summary
 	// retrying is true if the applier restarts at a transaction on which it has failed before.
 	retrying bool
-}
-
-// upstream is the state that the primary reported.
-type upstream struct {
-	systemID string
-	position binlog.Position
-	history  binlog.History
-	readOnly bool // read_only is on
 }
 
 // reportProgress reports a step, and shows it in State.
@@ -74,8 +70,10 @@ func (f *rejoin) follow(ctx context.Context) error {
 		return err
 	}
 	if r != nil {
-		if done, err := f.isReplicating(ctx); err != nil || done {
+		if done, err := f.isReplicating(ctx); err != nil {
 			return err
+		} else if done {
+			return f.recordPartner(f.peer.Host, "")
 		}
 		if r, err = f.killIfSpaceFreed(ctx, r); err != nil {
 			return err
@@ -132,65 +130,6 @@ func (f *rejoin) killIfSpaceFreed(ctx context.Context, r *process.Run) (*process
 		return nil, err
 	}
 	return nil, f.awaitReaped(ctx)
-}
-
-// isReplicating reports whether the running server already replicates from this peer.
-func (f *rejoin) isReplicating(ctx context.Context) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, quickQueryTimeout)
-	defer cancel()
-	now, err := f.adminConn.ReplicaStatus(ctx)
-	if errors.Is(err, sqlconn.ErrNotReady) || errors.Is(err, context.DeadlineExceeded) {
-		return false, nil
-	}
-	if err != nil || now.Address != f.peer.Address {
-		return false, err
-	}
-	found, err := f.adminConn.QueryRow(ctx, "select @@global.rpl_semi_sync_master_enabled as held, "+sqlconn.ErrantColumns)
-	// Deciding whether a filter was removed requires querying the primary.
-	was := f.inst.ReadMeta()
-	return err == nil && now.IsReplicating(found) && was.Role == instance.WasMirror && !was.Behind &&
-		was.Filtered == "", err
-}
-
-// queryPrimary reads the primary's system ID and GTID state.
-func (f *rejoin) queryPrimary(ctx context.Context) error {
-	// A step in State makes the mirror unpromotable, so it is set only once the primary has responded. Otherwise waiting
-	// for a hung or lost primary would block the failover.
-	step := engine.Progress{Step: "attach", Detail: "asks " + f.peer.Host + " for its position"}
-	if f.progress != nil {
-		f.progress(step)
-	}
-	ctx, cancel := context.WithTimeoutCause(ctx, instance.PartnerTimeout, errors.New("timed out"))
-	defer cancel()
-	s, err := f.inst.ConnectPartner(ctx, f.peer)
-	if err != nil {
-		return err
-	}
-	defer s.Close()
-	f.up.systemID, err = s.SystemID(ctx)
-	if err != nil {
-		return fmt.Errorf("query %s: %w", f.peer.Host, err)
-	}
-	found, err := s.QueryRow(ctx, `select @@global.gtid_binlog_pos as position, @@global.gtid_binlog_state as history,
-		`+sqlconn.ReadOnlyColumn)
-	if err != nil {
-		return fmt.Errorf("query %s: %w", f.peer.Host, err)
-	}
-	f.up.readOnly = found["closed"] == "1"
-	if f.up.position, err = binlog.ParsePosition(found["position"]); err != nil {
-		return fmt.Errorf("query %s: %w", f.peer.Host, err)
-	}
-	if f.up.history, err = binlog.ParseHistory(found["history"]); err != nil {
-		return fmt.Errorf("query %s: %w", f.peer.Host, err)
-	}
-	switch {
-	case f.up.systemID == "":
-		return fmt.Errorf("the database on %s is not initialized for a pair yet", f.peer.Host)
-	case f.up.readOnly:
-		return fmt.Errorf("the server on %s is read-only, so it is not the primary yet", f.peer.Host)
-	}
-	f.setStep(step.String())
-	return nil
 }
 
 // checkSystemID returns engine.ErrForeign unless the local data has the primary's system ID.
@@ -304,12 +243,19 @@ func (f *rejoin) setClonePosition(ctx context.Context) error {
 
 // startReplication starts replication from the current position, or clones if this host has diverged from the primary.
 func (f *rejoin) startReplication(ctx context.Context, r *process.Run) error {
+	// First, so that a replica keeps streaming until it can become the mirror.
+	user, err := f.awaitAdmission(ctx)
+	if err != nil {
+		return err
+	}
 	keep := f.keepReceived
 	switch was := f.inst.ReadMeta(); {
 	case was.Begin != "":
 		keep = f.setClonePosition
 	case f.rebootedUnsynced(was):
 		keep = f.resetLogs
+	case f.peer.Delay > 0:
+		keep = f.discardReceived
 	}
 	if err := keep(ctx); err != nil {
 		return err
@@ -325,7 +271,8 @@ func (f *rejoin) startReplication(ctx context.Context, r *process.Run) error {
 	if why != "" {
 		return f.clone(ctx, why)
 	}
-	if err := errors.Join(f.enforceSettings(ctx, r), f.restoreLimits(ctx, f.adminConn)); err != nil {
+	err = errors.Join(f.enforceSettings(ctx, r), f.restoreLimits(ctx, f.adminConn), f.prepareRole(ctx, r))
+	if err != nil {
 		return err
 	}
 	if err := f.adminConn.ExecAll(ctx,
@@ -333,7 +280,7 @@ func (f *rejoin) startReplication(ctx context.Context, r *process.Run) error {
 		// A server ID that no primary has used identifies local writes.
 		"set global server_id = "+conf.NewServerID(),
 		"set global rpl_semi_sync_master_enabled = off",
-		"set global rpl_semi_sync_slave_enabled = on",
+		"set global rpl_semi_sync_slave_enabled = "+strconv.FormatBool(!f.peer.Async),
 		"set global sync_relay_log = "+conf.SyncRelayLog(f.cfg.MirrorSync),
 		applierSettings,
 	); err != nil {
@@ -342,7 +289,7 @@ func (f *rejoin) startReplication(ctx context.Context, r *process.Run) error {
 	if err := f.relaxDurability(ctx); err != nil {
 		return err
 	}
-	if err := f.changeMaster(ctx, f.peer); err != nil {
+	if err := f.changeMaster(ctx, f.peer, user); err != nil {
 		return err
 	}
 	// The mirror acknowledges commits from here on, but a promotion would not apply them until its role is
@@ -357,6 +304,20 @@ func (f *rejoin) startReplication(ctx context.Context, r *process.Run) error {
 		return err
 	}
 	return f.awaitCatchUp(ctx)
+}
+
+// prepareRole updates the accounts for a later promotion, and keeps a replica asynchronous after a manual start.
+func (f *rejoin) prepareRole(ctx context.Context, r *process.Run) error {
+	if err := f.recordPartner(f.peer.Host, ""); err != nil {
+		return err
+	}
+	if err := f.updateAccounts(ctx, r, f.adminConn, admitReplicas); err != nil {
+		f.log.WarnContext(ctx, "could not update the replication accounts; a promotion will", slog.Any("error", err))
+	}
+	if f.peer.Async {
+		return f.inst.EnsureGate(ctx) // The file of an earlier release turns acknowledgments on.
+	}
+	return nil
 }
 
 // cloneReason sets the replication start position and returns why a clone is needed, or "" if it is not.
@@ -430,6 +391,17 @@ func (f *rejoin) keepReceived(ctx context.Context) error {
 	return f.adminConn.ResetReplica(ctx)
 }
 
+// discardReceived deletes a delayed replica's relay log, because applying it would cancel the delay.
+func (f *rejoin) discardReceived(ctx context.Context) error {
+	if err := f.adminConn.ResetReplica(ctx); err != nil || f.inst.ReadMeta().Role != instance.WasMirror {
+		return err
+	}
+	if err := f.discardErrant(ctx, binlog.Relay{}); !errors.Is(err, errWritten) { // cloneReason reports that.
+		return err
+	}
+	return nil
+}
+
 const (
 	// replicaConnectTimeout bounds the mirror's attempt to connect to the primary.
 	replicaConnectTimeout = 15 * time.Second
@@ -439,9 +411,9 @@ const (
 )
 
 // awaitCatchUp waits until the mirror has received everything up to the primary's last queried position. If the applier
-// has failed before or has never run, it also waits until that is applied.
+// has failed before or has never run, it also waits until that is applied, except on a delayed replica.
 func (f *rejoin) awaitCatchUp(ctx context.Context) error {
-	proven := !f.retrying && !f.inst.ReadMeta().Fresh
+	proven := f.peer.Delay > 0 || !f.retrying && !f.inst.ReadMeta().Fresh
 	deadline, before := clock.Now().Add(replicaConnectTimeout), int64(0)
 	for {
 		at, err := f.adminConn.ReplicaStatus(ctx)

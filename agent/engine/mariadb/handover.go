@@ -242,6 +242,7 @@ func (e *Engine) stopDrained(ctx context.Context, r *process.Run) error {
 	if err := e.adminConn.ExecAll(ctx, "set global innodb_fast_shutdown = 2"); err != nil {
 		return err
 	}
+	e.disconnectReplicas(ctx) // As in shutDown.
 	r.Asked.Store(true)
 	if err := r.Send(unix.SIGTERM); err != nil {
 		return err

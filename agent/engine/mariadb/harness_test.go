@@ -154,7 +154,7 @@ func (h *host) openEngine() {
 // asPeer is this host as its partner knows it.
 func (h *host) asPeer() engine.Peer {
 	return engine.Peer{
-		Pair: "Sales-DB", Mirror: "mirror", Host: h.name, Address: h.Address(),
+		Pair: "Sales-DB", Mirror: h.name + "=db", Host: h.name, Address: h.Address(),
 		Password: func(context.Context) (string, error) { return h.Engine.Password(""), nil },
 	}
 }
@@ -178,9 +178,16 @@ func (h *host) becomePrimary(partner *host) {
 // becomeMirror makes the host the partner's mirror and returns the steps that it took.
 func (h *host) becomeMirror(partner *host) string {
 	h.t.Helper()
+	return h.followWith(partner, partner.asPeer())
+}
+
+// followWith is becomeMirror with the options in peer.
+func (h *host) followWith(partner *host, peer engine.Peer) string {
+	h.t.Helper()
+	peer.Mirror = h.asPeer().Mirror
 	defer partner.startPolling()()
 	var steps []string
-	check(h.t, h.Follow(timeoutContext(h.t, eventTimeout), partner.asPeer(), func(p engine.Progress) {
+	check(h.t, h.Follow(timeoutContext(h.t, eventTimeout), peer, func(p engine.Progress) {
 		if len(steps) == 0 || steps[len(steps)-1] != p.Step {
 			steps = append(steps, p.Step)
 		}

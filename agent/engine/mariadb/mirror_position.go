@@ -21,6 +21,7 @@ type mirrorPoller struct {
 	address  string
 	underway chan struct{} // closed when the query in flight returns; nil if there is none
 	last     sqlconn.ReplicaStatus
+	source   string // the address that last describes
 
 	confirming time.Time // used only by queryMirror; see PollReplica
 }
@@ -37,6 +38,9 @@ func (p *mirrorPoller) pollStatus(
 	ctx context.Context, e *Engine, r *process.Run, address string,
 ) sqlconn.ReplicaStatus {
 	p.mu.Lock()
+	if p.source != address {
+		p.source, p.last = address, sqlconn.ReplicaStatus{}
+	}
 	underway, waited := p.underway, p.underway != nil
 	if !waited {
 		underway = make(chan struct{})
@@ -56,7 +60,9 @@ func (p *mirrorPoller) pollStatus(
 		if err != nil {
 			answer.Received = p.last.Received
 		}
-		p.last, p.underway = answer, nil
+		if p.underway = nil; p.source == address { // Otherwise a former mirror has answered.
+			p.last = answer
+		}
 		close(underway)
 	}) {
 		return sqlconn.ReplicaStatus{}
@@ -81,7 +87,7 @@ func (p *mirrorPoller) queryMirror(ctx context.Context, e *Engine, address strin
 	s := p.session
 	if s != nil && p.address != address {
 		s.Close()
-		s = nil
+		s, p.confirming = nil, time.Time{}
 	}
 	p.mu.Unlock()
 	if s == nil {
@@ -89,7 +95,7 @@ func (p *mirrorPoller) queryMirror(ctx context.Context, e *Engine, address strin
 		if err != nil {
 			return sqlconn.ReplicaStatus{}, err
 		}
-		if s, err = e.inst.OpenRemote(address, password); err != nil {
+		if s, err = e.inst.OpenRemote(address, e.cfg.ReplicationUser, password); err != nil {
 			return sqlconn.ReplicaStatus{}, err
 		}
 		p.mu.Lock()
@@ -103,7 +109,7 @@ func (p *mirrorPoller) queryMirror(ctx context.Context, e *Engine, address strin
 
 // mirrorAddress returns the mirror's address from the witness's record, or else from SHOW SLAVE HOSTS.
 func (e *Engine) mirrorAddress(ctx context.Context) (string, error) {
-	if known := e.currentPeer().Address; known != "" {
+	if known := e.currentMirror().Address; known != "" || e.hasReplicas() {
 		return known, nil
 	}
 	hosts, err := e.pollConn.Query(ctx, "show slave hosts")

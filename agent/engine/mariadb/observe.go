@@ -31,6 +31,7 @@ func (e *Engine) observeOnce(ctx context.Context) (engine.State, error) {
 		defer e.disconnect()
 	}
 	state := engine.State{}
+	state.MaxReplicas, state.ReplicaLimit = maxReplicas, replicaLimit
 	e.mu.Lock()
 	state.Step = e.step
 	e.mu.Unlock()
@@ -175,7 +176,10 @@ func (e *Engine) observeMirror(ctx context.Context, r *process.Run, found sqlcon
 	state.Position.Offset = max(state.Position.Offset, at.Received.ToEngine().Offset)
 	state.Position.Timeline, state.Replayed.Timeline = term, term
 	// A mirror that receives but does not apply is useless, so the agent must call Follow again.
-	state.Following = at.IsReplicating(found) && e.inst.ReadMeta().Role == instance.WasMirror
+	state.Following = at.IsReplicating(found) && at.HasRole(e.wantedRole()) && e.inst.ReadMeta().Role == instance.WasMirror
+	if state.Async = at.Replica && !at.Acknowledging; at.Replica && sqlconn.HasErrantTransactions(found) {
+		state.Position.Timeline = 0 // The offset counts local transactions, so it must not confirm a site lease.
+	}
 	// A statement that was run on this mirror stops the applier too, and a promotion repairs that (discardErrant).
 	if at.HasDiverged() && at.ApplyCode != sqlconn.CodeOutOfOrder {
 		state.NotPromotable = "its applier has stopped: " + at.ApplyError
@@ -201,7 +205,7 @@ func (e *Engine) observePrimary(ctx context.Context, r *process.Run, found sqlco
 		return nil
 	}
 	e.detectBinlogReset(ctx, r, last, all)
-	who := sqlconn.BinlogReadersIn(all, e.cfg.ReplicationUser)
+	e.observeAdmission(ctx, r, state)
 	if slices.ContainsFunc(all, func(s sqlconn.Row) bool { return strings.Contains(s["info"], backup.RequestMark) }) {
 		if err := e.serveBackupRequests(ctx, r); err != nil {
 			return err
@@ -212,7 +216,24 @@ func (e *Engine) observePrimary(ctx context.Context, r *process.Run, found sqlco
 		return err
 	}
 	state.Commits = e.commitMode(r, found, status)
-	if why := who.DescribeForeign(status.Clients); why != "" {
+	if err := e.observeBackups(ctx, r, status, all, state); err != nil {
+		return err
+	}
+	return e.observeReceivers(ctx, r, status, all, state)
+}
+
+// observeReceivers fills in the mirror's state, and reports any other replica that could acknowledge commits.
+func (e *Engine) observeReceivers(
+	ctx context.Context, r *process.Run, status sqlconn.SemiSyncStatus, all []sqlconn.Row, state *engine.State,
+) (err error) {
+	who := sqlconn.BinlogReadersIn(all, e.accounts())
+	why := who.DescribeForeign(status.Clients)
+	if why != "" { // The mirror may have connected between the two queries.
+		if why, err = e.pollConn.FindForeign(ctx, e.accounts()); err != nil {
+			return err
+		}
+	}
+	if why != "" {
 		state.Commits = engine.CommitsUnknown
 		warn(state, engine.Warning{
 			Code: "foreign_semi_sync_replica", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
@@ -228,10 +249,12 @@ func (e *Engine) observePrimary(ctx context.Context, r *process.Run, found sqlco
 		return err
 	}
 	at := e.mirror.pollStatus(ctx, e, r, address)
-	flushed := engine.Position{Timeline: term, Offset: at.Received.ToEngine().Offset}
+	flushed := engine.Position{Timeline: state.Position.Timeline, Offset: at.Received.ToEngine().Offset}
 	state.Mirror = engine.MirrorStatus{
 		// A mirror that receives but does not acknowledge would block commits forever.
-		Attached: at.Receiving && at.Acknowledging && (found["held"] != "1" || status.Clients > 0), Flushed: flushed,
+		Attached: at.Receiving && at.Acknowledging && !at.Replica &&
+			(state.Commits == engine.CommitsAlone || status.Clients > 0),
+		Flushed: flushed,
 	}
 	if e.dumpStuck(ctx, r, at, status, all) {
 		state.Mirror.Attached = false
@@ -266,7 +289,7 @@ func (e *Engine) commitMode(r *process.Run, found sqlconn.Row, status sqlconn.Se
 		return engine.CommitsAlone
 	case found["timeout"] != conf.MaxSemiSyncTimeout, found["wait_point"] != "AFTER_SYNC", found["wait_alone"] != "1":
 		return engine.CommitsUnknown
-	case proved.run != r.ID, proved.alone != status.Async:
+	case proved.run != r.ID, proved.alone != status.Async, proved.mirror != e.accounts():
 		return engine.CommitsUnknown
 	}
 	return engine.CommitsHeld

@@ -6,8 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
@@ -29,31 +27,20 @@ func (e *Engine) ProbePartner(ctx context.Context, peer engine.Peer) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", engine.ErrLoginRefused, err)
 	}
-	s, err := e.inst.LogIn(ctx, peer.Address, password)
-	if sqlconn.IsLoginError(err) {
+	accounts := e.accounts()
+	err = e.inst.CheckStreaming(ctx, peer.Address, accounts.Shared, password)
+	// A server that requires dedicated accounts admits its mirror only as the primary, but replicas at any time.
+	if errors.Is(err, instance.ErrNoStreaming) &&
+		e.inst.CheckStreaming(ctx, peer.Address, accounts.Replica(), password) == nil {
+		return nil
+	}
+	if isNotAdmitted(err) {
 		return fmt.Errorf("%w: %w", engine.ErrLoginRefused, err)
 	}
-	if err != nil {
-		return err
-	}
-	defer s.Close()
-	grants, err := s.Query(ctx, "show grants")
-	if err != nil {
-		return fmt.Errorf("read the privileges of %s at %s: %w", e.cfg.ReplicationUser, peer.Address, err)
-	}
-	if !slices.ContainsFunc(grants, allowsReplication) {
-		return fmt.Errorf("%w: %s lacks the privilege REPLICATION SLAVE at %s", engine.ErrLoginRefused,
-			e.cfg.ReplicationUser, peer.Address)
-	}
-	return nil
+	return err
 }
 
-func allowsReplication(grant sqlconn.Row) bool {
-	for _, text := range grant {
-		privileges, _, global := strings.Cut(text, " ON *.* TO ")
-		if global && (strings.Contains(privileges+",", "REPLICATION SLAVE,") || privileges == "GRANT ALL PRIVILEGES") {
-			return true
-		}
-	}
-	return false
+// isNotAdmitted reports whether a server has refused an account's login or its request for the binlog.
+func isNotAdmitted(err error) bool {
+	return sqlconn.IsLoginError(err) || errors.Is(err, instance.ErrNoStreaming)
 }

@@ -25,6 +25,8 @@ type promotion struct {
 	run *process.Run
 	// serving is true if the server already accepts writes. It is then adopted without disturbing its clients.
 	serving bool
+	// keepReleased is true if a serving primary only gets another mirror, and commits must not wait for it yet.
+	keepReleased bool
 	// stopEvicting stops terminating client sessions; nil if that has not started.
 	stopEvicting func()
 }
@@ -77,7 +79,7 @@ func (e *Engine) newPromotePlan() *emergency.Plan[*promotion] {
 func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
 	e.setPeer(peer)
 	return e.turn.Call(ctx, "promote", func(ctx context.Context) error {
-		began, p := clock.Now(), &promotion{}
+		began, p := clock.Now(), &promotion{keepReleased: peer.KeepReleased}
 		e.inst.Manage()
 		e.afterPromote.stop(ctx)
 		defer p.endEviction()
@@ -93,6 +95,8 @@ func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
 
 // finishPromotion starts the deferred steps.
 func (e *Engine) finishPromotion(ctx context.Context, r *process.Run) {
+	e.promoted.Store(r)
+	e.startAdmission(ctx, r)
 	e.afterPromote.start(ctx, e, r, func(ctx context.Context) { e.promotePlan.RunDeferred(ctx, &promotion{run: r}) })
 }
 
@@ -182,7 +186,7 @@ func (e *Engine) checkApply(ctx context.Context, _ *promotion) error {
 	if _, err := e.inst.RelayFiles(found["name"]); err != nil {
 		return err
 	}
-	if found["encrypted"] == "1" && (!at.Applying || at.Delayed) {
+	if found["encrypted"] == "1" && (!at.Applying || at.Delay > 0) {
 		return fmt.Errorf("the applier is stopped or delayed, and with encrypt_binlog %w", binlog.ErrEncrypted)
 	}
 	return e.checkDirectory("the relay log", filepath.Dir(e.inst.Resolve(found["name"])))
@@ -210,6 +214,7 @@ func (e *Engine) beginTerm(ctx context.Context, p *promotion) error {
 			"set global rpl_semi_sync_slave_enabled = off"); err != nil {
 			return err
 		}
+		e.disconnectReplicas(ctx) // They read the ID, which is their timeline, only when they connect.
 		e.healthConn.Disconnect()
 		if !e.probeConn.InUse() {
 			if err := e.probeConn.ExecAll(ctx, "set session server_id = "+id); err != nil {
@@ -270,10 +275,15 @@ func (e *Engine) checkHold(ctx context.Context, _ *promotion) error {
 
 // holdOrWarn makes commits wait for the mirror. The promotion still succeeds if another replica could acknowledge them,
 // a backup locks a writable primary, or a filter drops the probe commit. Commits then do not count as held, and State
-// reports why.
+// reports why. A server does not begin to accept writes while a former mirror can connect.
 func (e *Engine) holdOrWarn(ctx context.Context, p *promotion) error {
+	if p.serving && p.keepReleased {
+		mirror := e.currentMirror()
+		return errors.Join(e.stopHolding(ctx, p.run), e.recordPartner(mirror.Host, mirror.Mirror))
+	}
 	err := e.enableSemiSync(ctx, p.run, p.stopEvicting == nil)
-	if errors.Is(err, errForeignReplica) || errors.Is(err, errLocked) || errors.Is(err, errNotHeld) && e.filtersLog(ctx) {
+	if errors.Is(err, errForeignReplica) || errors.Is(err, errLocked) || errors.Is(err, errFormerMirror) && p.serving ||
+		errors.Is(err, errNotHeld) && e.filtersLog(ctx) {
 		e.log.ErrorContext(ctx, "commits not proven to wait for the mirror", slog.Any("error", err))
 		return nil
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -41,8 +42,8 @@ func (e *Engine) awaitApplied(ctx context.Context, received binlog.Position) err
 // errNotApplying means that the mirror's applier has stopped.
 var errNotApplying = errors.New("the mirror's applier has stopped")
 
-// changeMaster configures replication from peer.
-func (e *Engine) changeMaster(ctx context.Context, peer engine.Peer) error {
+// changeMaster configures replication from peer, with the account user.
+func (e *Engine) changeMaster(ctx context.Context, peer engine.Peer, user string) error {
 	host, port, err := net.SplitHostPort(peer.Address)
 	if err != nil {
 		return fmt.Errorf("the primary's address (%q) must be host:port: %w", peer.Address, err)
@@ -56,8 +57,8 @@ func (e *Engine) changeMaster(ctx context.Context, peer engine.Peer) error {
 		return err
 	}
 	text := "change master to master_host = ?, master_port = ?, master_user = ?, master_password = ?, " +
-		"master_connect_retry = 1, master_heartbeat_period = 1, master_use_gtid = slave_pos"
-	values := []any{host, number, e.cfg.ReplicationUser, password}
+		"master_connect_retry = 1, master_heartbeat_period = 1, master_use_gtid = slave_pos, master_delay = ?"
+	values := []any{host, number, user, password, sqlconn.DelaySeconds(peer.Delay)}
 	if t := e.cfg.ReplicationTLS; t.CA != "" {
 		text += ", master_ssl = 1, master_ssl_verify_server_cert = 1, master_ssl_ca = ?, master_ssl_cert = ?, " +
 			"master_ssl_key = ?"

@@ -25,7 +25,7 @@ func (e *Engine) finishReplication(ctx context.Context) error {
 	if role := e.inst.ReadMeta().Role; !was.Applying && (role == instance.WasPrimary || role == instance.HandedOver) {
 		return nil // The promotion completed, and only ResetReplica was interrupted.
 	}
-	if was.Applying && was.ByGTID && !was.Delayed {
+	if was.Applying && was.ByGTID && was.Delay == 0 {
 		if err := e.killIOThread(ctx); err != nil {
 			return err
 		}

@@ -89,6 +89,10 @@ func (e *Engine) prepareAccountOf(ctx context.Context, s *sqlconn.Session, host,
 	if found["same"] == "1" {
 		return nil
 	}
+	privileges := "replica monitor, binlog monitor"
+	if !e.inst.ReadMeta().Dedicated {
+		privileges += ", replication slave"
+	}
 	// Set the password last, because a matching password marks the account as complete. The mirror needs SELECT to
 	// read the system ID, and the primary uses this account to poll the mirror's position.
 	for _, one := range []struct {
@@ -96,7 +100,7 @@ func (e *Engine) prepareAccountOf(ctx context.Context, s *sqlconn.Session, host,
 		values []any
 	}{
 		{"create user if not exists ?@? identified by ?", []any{user, host, instance.NewPassword()}},
-		{"grant replication slave, replica monitor, binlog monitor on *.* to ?@?", []any{user, host}},
+		{"grant " + privileges + " on *.* to ?@?", []any{user, host}},
 		{"grant select on " + sqlconn.Schema + ".* to ?@?", []any{user, host}},
 		{"alter user ?@? identified by ? password expire never", []any{user, host, password}},
 	} {

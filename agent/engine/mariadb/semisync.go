@@ -12,6 +12,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/clock"
@@ -23,8 +24,11 @@ import (
 // proof holds the server's counters from the moment that commits were verified to wait. If a counter has grown since,
 // a commit completed without the mirror: its wait was killed, or semi-synchronous replication was disabled.
 type proof struct {
-	run   string
-	alone sqlconn.AsyncCounters
+	run    string
+	alone  sqlconn.AsyncCounters
+	mirror conf.Accounts // all other mirrors were excluded
+	// abandoned is true if the engine has ended the wait of its own commit.
+	abandoned bool
 }
 
 // HoldCommits makes the primary hold commits for the peer.
@@ -61,6 +65,10 @@ func (e *Engine) enableSemiSync(ctx context.Context, r *process.Run, failIfLocke
 	if err := e.adminConn.ExecAll(ctx, "set global rpl_semi_sync_master_enabled = on"); err != nil {
 		return err
 	}
+	mirror := e.accounts()
+	if err := e.updateAccounts(ctx, r, e.adminConn, admitNobody); err != nil {
+		return fmt.Errorf("%w: %w", errFormerMirror, err)
+	}
 	if err := e.checkReceivers(ctx); err != nil {
 		return err
 	}
@@ -77,7 +85,7 @@ func (e *Engine) enableSemiSync(ctx context.Context, r *process.Run, failIfLocke
 			return fmt.Errorf("verify that commits wait for the mirror: %w", err)
 		}
 		if held {
-			e.recordProof(r, before)
+			e.recordProof(r, before, mirror)
 			return nil
 		}
 		if !earlier { // An earlier probe may have been acknowledged before the counters were read.
@@ -115,10 +123,10 @@ func (e *Engine) watchProbe(
 	}
 }
 
-func (e *Engine) recordProof(r *process.Run, seen sqlconn.SemiSyncStatus) {
+func (e *Engine) recordProof(r *process.Run, seen sqlconn.SemiSyncStatus, mirror conf.Accounts) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.proof = proof{run: r.ID, alone: seen.Async}
+	e.proof = proof{run: r.ID, alone: seen.Async, mirror: mirror}
 }
 
 // probe tracks the probe commit. It is left waiting until the mirror connects or commits are released, because
@@ -134,7 +142,7 @@ func (e *Engine) recordConfirmed(ctx context.Context, r *process.Run) error {
 	e.mu.Lock()
 	proved := e.proof
 	e.mu.Unlock()
-	if proved.run != "" && (proved.run != r.ID || proved.alone != status.Async) {
+	if proved.abandoned || proved.run != "" && (proved.run != r.ID || proved.alone != status.Async) {
 		return nil
 	}
 	found, err := e.probeConn.QueryRow(ctx, "select @@global.rpl_semi_sync_master_enabled as held")
@@ -177,19 +185,15 @@ func (e *Engine) hasWaitingCommit(ctx context.Context) (bool, error) {
 // errForeignReplica means that another replica could acknowledge commits instead of the mirror.
 var errForeignReplica = errors.New("another replica could acknowledge commits instead of the mirror")
 
+// errFormerMirror means that the replication accounts could not be restricted to the mirror.
+var errFormerMirror = errors.New("a former mirror could still acknowledge commits")
+
 // checkReceivers fails if acknowledgments may come from another replica. The server accepts them from any
 // semi-synchronous replica, even one that has received nothing.
 func (e *Engine) checkReceivers(ctx context.Context) error {
-	found, err := e.adminConn.BinlogReaders(ctx, e.cfg.ReplicationUser)
-	if err != nil {
-		return err
-	}
-	status, err := e.adminConn.SemiSyncStatus(ctx)
-	if err != nil {
-		return err
-	}
-	if why := found.DescribeForeign(status.Clients); why != "" {
+	why, err := e.adminConn.FindForeign(ctx, e.accounts())
+	if why != "" {
 		return fmt.Errorf("%w: %s", errForeignReplica, why)
 	}
-	return nil
+	return err
 }

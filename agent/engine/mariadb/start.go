@@ -94,7 +94,7 @@ func (e *Engine) serverCommand(set map[string]string, truncate bool) (*exec.Cmd,
 		args = append(args, s.Arg())
 	}
 	if truncate {
-		args = append(args, "--init-rpl-role=SLAVE")
+		args = append(args, "--init-rpl-role=SLAVE", "--rpl_semi_sync_slave_enabled=ON")
 	}
 	//nolint:noctx // The server outlives every context of the agent.
 	cmd := exec.Command(file, args...)

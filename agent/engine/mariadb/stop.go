@@ -93,6 +93,7 @@ func (e *Engine) shutDown(ctx context.Context, r *process.Run) error {
 	r.Asked.Store(true)
 	ctx, cancel := context.WithTimeoutCause(ctx, stopTimeout, errStillThere)
 	defer cancel()
+	e.disconnectReplicas(ctx) // A shutdown waits for the dump thread of a replica that does not read.
 	signal := unix.SIGTERM
 	if waits, err := e.checkWaitingCommits(ctx); err != nil || waits {
 		e.log.InfoContext(ctx, "killing the server: commits are waiting for the mirror, or it does not respond",

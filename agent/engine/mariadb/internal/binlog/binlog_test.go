@@ -100,8 +100,17 @@ func TestPurgedDomain(t *testing.T) {
 
 func TestMissingSkipsSharedFiles(t *testing.T) {
 	files := []string{writeLog(t, nil, GTID{0, 1, 1}), writeLog(t, []GTID{{0, 1, 1}}, GTID{0, 1, 2}, GTID{0, 2, 3})}
-	_, found, rest, err := FindMissing(files, History{{0, 1}: 2})
-	if err != nil || len(found) != 1 || !slices.Equal(rest, files[1:]) {
-		t.Errorf("%v in %v: %v", found, rest, err)
+	m, err := FindMissing(files, History{{0, 1}: 2})
+	if err != nil || len(m.Transactions) != 1 || !slices.Equal(m.Files, files[1:]) {
+		t.Errorf("%+v: %v", m, err)
+	}
+}
+
+// TestDivergedFromClone checks that terms which precede a clone's binlog do not count as lost.
+func TestDivergedFromClone(t *testing.T) {
+	files := []string{writeLog(t, nil, GTID{0, 1, 1}, GTID{0, 2, 2}, GTID{0, 2, 3})}
+	m, err := FindDiverged(files, History{{0, 3}: 9}, Position{0: {0, 2, 2}})
+	if err != nil || len(m.Transactions) != 1 || m.Before.String() != "0-2-2" {
+		t.Errorf("%+v: %v", m, err)
 	}
 }

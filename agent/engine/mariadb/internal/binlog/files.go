@@ -3,10 +3,12 @@ package binlog
 import (
 	"fmt"
 	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
@@ -31,31 +33,78 @@ func Files(base string) ([]string, error) {
 	return found, nil
 }
 
-// FindMissing finds the transactions in files (oldest first) that other lacks. It returns the position before them,
-// their GTIDs, and the files from the first of them on.
-func FindMissing(files []string, other History) (before Position, found []GTID, rest []string, err error) {
+// Missing is the part of a binlog that another server lacks.
+type Missing struct {
+	Before       Position // the position before Transactions
+	Transactions []Transaction
+	Files        []string // from the first of them on
+	shared       Position // the last transactions that both have
+}
+
+// FindMissing finds the transactions in files (oldest first) that other lacks.
+func FindMissing(files []string, other History) (Missing, error) {
+	m := Missing{shared: Position{}}
 	for i, name := range slices.Backward(files) {
 		here, shared := Position{}, true
-		var more []GTID
+		var more []Transaction
 		err := scanTransactions([]string{name}, func(begin Position) {
 			maps.Copy(here, begin)
 			shared = other.HasAll(begin)
 		}, func(t Transaction) {
 			if !other.Has(t.GTID) {
-				more = append(more, t.GTID)
-			} else if len(more) == 0 {
+				more = append(more, t)
+				return
+			}
+			m.shared.Advance(t.GTID)
+			if len(more) == 0 {
 				here.Advance(t.GTID)
 			}
 		})
 		if err != nil {
-			return nil, nil, nil, err
+			return Missing{}, err
 		}
-		before, found, rest = here, append(more, found...), files[i:]
+		m.Before, m.Transactions, m.Files = here, append(more, m.Transactions...), files[i:]
 		if shared {
 			break
 		}
 	}
-	return before, found, rest, nil
+	return m, nil
+}
+
+// FindDiverged is FindMissing for a server whose binlog may begin late, as a clone's does. That server also has what
+// it has applied, and everything before a transaction that both have.
+func FindDiverged(files []string, logged History, applied Position) (Missing, error) {
+	other := History{}
+	maps.Copy(other, logged)
+	for _, g := range applied {
+		other.add(g)
+	}
+	m, err := FindMissing(files, other)
+	inherited := false
+	for _, t := range m.Transactions {
+		if t.Sequence < m.shared[t.Domain].Sequence {
+			other.add(t.GTID)
+			inherited = true
+		}
+	}
+	if inherited {
+		return FindMissing(files, other)
+	}
+	return m, err
+}
+
+// Measure counts the transactions, except those on the tables of the schema own.
+func (m Missing) Measure(own string) (d engine.Divergence) {
+	first, last := uint32(math.MaxUint32), uint32(0)
+	for _, t := range m.Transactions {
+		if t.Schema != own {
+			first, last = min(first, t.Time), max(last, t.Time)
+			d.Commits++
+			d.Bytes += uint64(t.End.Offset - t.Start.Offset)
+			d.Span = time.Duration(last-first) * time.Second
+		}
+	}
+	return d
 }
 
 // EndCache caches the end position of a stopped server's binlog, because finding it reads the last file.

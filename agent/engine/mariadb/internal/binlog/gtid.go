@@ -109,10 +109,14 @@ func ParseHistory(text string) (History, error) {
 	all, err := parseGTIDs(text)
 	found := History{}
 	for _, g := range all {
-		from := Source{g.Domain, g.Server}
-		found[from] = max(found[from], g.Sequence)
+		found.add(g)
 	}
 	return found, err
+}
+
+func (h History) add(g GTID) {
+	from := Source{g.Domain, g.Server}
+	h[from] = max(h[from], g.Sequence)
 }
 
 // Has reports whether the binlog contains g.

@@ -12,13 +12,14 @@ import (
 	"slices"
 )
 
-// This file scans binlogs and relay logs without a running server. It decodes only GTIDs and transaction
-// boundaries.
+// This file scans binlogs and relay logs without a running server. It decodes only GTIDs, transaction
+// boundaries and database names.
 
 // Types of events (enum Log_event_type).
 const (
 	eventQuery     = 2
 	eventXID       = 16
+	eventTableMap  = 19
 	eventGTID      = 162
 	eventGTIDList  = 163
 	eventEncrypted = 164
@@ -63,6 +64,8 @@ type Location struct {
 type Transaction struct {
 	GTID
 	Start, End Location
+	Time       uint32 // of the commit on the primary, in Unix seconds
+	Schema     string // of the first table whose rows it changes
 	// afterFragment is true if an incomplete transaction precedes it.
 	afterFragment bool
 }
@@ -138,7 +141,9 @@ func (s *logScanner) scanEvents(index int, in *bufio.Reader) error {
 				Domain: binary.LittleEndian.Uint32(body[8:]), Server: binary.LittleEndian.Uint32(head[5:]),
 				Sequence: binary.LittleEndian.Uint64(body),
 			}}
-			s.flags = body[12]
+			s.open.Time, s.flags = binary.LittleEndian.Uint32(head[:]), body[12]
+		case kind == eventTableMap && s.open != nil && s.open.Schema == "":
+			s.open.Schema = parseSchema(body)
 		case s.open != nil && s.isLastEvent(kind, body):
 			s.open.End = at
 			s.each(*s.open)
@@ -163,7 +168,8 @@ func readBody(in *bufio.Reader, kind byte, length int) (body []byte, err error) 
 	switch {
 	case length < 0:
 		err = io.EOF
-	case kind == eventGTID || kind == eventGTIDList || kind == eventQuery && length <= maxCommitQuerySize:
+	case kind == eventGTID, kind == eventGTIDList, kind == eventTableMap,
+		kind == eventQuery && length <= maxCommitQuerySize:
 		body = make([]byte, length)
 		_, err = io.ReadFull(in, body)
 	default:
@@ -191,6 +197,13 @@ func endsTransaction(body []byte) bool {
 		}
 	}
 	return false
+}
+
+// parseSchema returns the database name in a table map event.
+func parseSchema(body []byte) string {
+	const start = 9 // table ID 6, flags 2, length of the name 1
+	name, _, _ := bytes.Cut(body[min(start, len(body)):], []byte{0})
+	return string(name)
 }
 
 // parseGTIDList decodes a GTID list event, which holds the position at the start of a file.

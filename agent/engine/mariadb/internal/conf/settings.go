@@ -38,7 +38,8 @@ func FixedSettings() []Setting {
 		{"rpl_semi_sync_master_wait_point", "AFTER_SYNC"},
 		{"rpl_semi_sync_master_timeout", MaxSemiSyncTimeout},
 		{"rpl_semi_sync_master_wait_no_slave", "ON"},
-		{"rpl_semi_sync_slave_enabled", "ON"},
+		// Only Follow lets a server acknowledge commits, and only as the mirror.
+		{"rpl_semi_sync_slave_enabled", "OFF"},
 		// The relay log must survive a restart.
 		{"relay_log_recovery", "OFF"},
 		{"relay_log_purge", "ON"},

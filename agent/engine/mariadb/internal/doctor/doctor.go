@@ -211,7 +211,7 @@ func (x *examiner) checkServer(ctx context.Context, p process.Process) {
 	}
 	role := "primary"
 	if found["closed"] == "1" {
-		role = "mirror"
+		role = x.checkReplica(ctx)
 	}
 	x.Good("server", "runs as %s, version %s", role, found["version"])
 	x.Good("connection", "%s can log in over the socket", found["me"])
@@ -230,6 +230,23 @@ func (x *examiner) checkServer(ctx context.Context, p process.Process) {
 	x.checkDurability(ctx, role == "primary")
 }
 
+// checkReplica returns the role of a read-only server, and reports a replica that acknowledges commits.
+func (x *examiner) checkReplica(ctx context.Context) (role string) {
+	const name = "replication"
+	at, err := x.conn.ReplicaStatus(ctx)
+	if err != nil {
+		x.Weak(name, "see the message", "%v", err)
+	}
+	if !at.Replica {
+		return "mirror"
+	}
+	if at.Acknowledging {
+		x.Bad(name, "set rpl_semi_sync_slave_enabled = OFF and restart the I/O thread",
+			"this replica acknowledges commits, which only the mirror may")
+	}
+	return "replica"
+}
+
 // checkDurability reports tables, accounts and replicas that undermine the guarantee against data loss.
 func (x *examiner) checkDurability(ctx context.Context, primary bool) {
 	const name = "promise"
@@ -243,11 +260,9 @@ func (x *examiner) checkDurability(ctx context.Context, primary bool) {
 		x.Weak(name, w.Remedy, "%s", w.Text)
 	}
 	if primary {
-		who, err := x.conn.BinlogReaders(ctx, x.cfg.ReplicationUser)
-		status, errStatus := x.conn.SemiSyncStatus(ctx)
-		if err = errors.Join(err, errStatus); err != nil {
+		if why, err := x.conn.FindForeign(ctx, conf.Accounts{Shared: x.cfg.ReplicationUser}); err != nil {
 			x.Bad(name, "see the message", "%v", err)
-		} else if why := who.DescribeForeign(status.Clients); why != "" {
+		} else if why != "" {
 			x.Bad(name, "see the message", "%s", why)
 		}
 	}

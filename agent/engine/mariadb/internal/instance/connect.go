@@ -23,7 +23,10 @@ const PartnerTimeout = 3 * time.Second
 
 // OpenLocal returns a session on the local socket. If the account is named after the instance's OS user, it connects as
 // that user, for unix_socket authentication.
-func (in *Instance) OpenLocal() (s *sqlconn.Session, err error) {
+func (in *Instance) OpenLocal() (*sqlconn.Session, error) { return in.openLocal(func(net.Conn) {}) }
+
+// openLocal is OpenLocal, and passes each new connection to connected.
+func (in *Instance) openLocal(connected func(net.Conn)) (s *sqlconn.Session, err error) {
 	cfg := mysql.NewConfig()
 	cfg.User, cfg.Net, cfg.Addr = in.cfg.User, "unix", in.cfg.Socket
 	connect := dial.Context
@@ -40,6 +43,7 @@ func (in *Instance) OpenLocal() (s *sqlconn.Session, err error) {
 			return nil, errors.Join(err, conn.Close())
 		}
 		s.SetServerPID(pid)
+		connected(conn)
 		return conn, nil
 	}
 	if in.cfg.PasswordFile != "" {
@@ -86,10 +90,10 @@ func (in *Instance) serverAt(conn net.Conn) (int, error) {
 		"of its own", sqlconn.ErrNotReady, who.Pid, in.cfg.Socket, in.cfg.DataDir)
 }
 
-// OpenRemote returns a TCP session that uses the replication account.
-func (in *Instance) OpenRemote(address, password string) (*sqlconn.Session, error) {
+// OpenRemote returns a TCP session for one of the replication accounts.
+func (in *Instance) OpenRemote(address, user, password string) (*sqlconn.Session, error) {
 	cfg := mysql.NewConfig()
-	cfg.User, cfg.Passwd, cfg.Net, cfg.Addr = in.cfg.ReplicationUser, password, "tcp", address
+	cfg.User, cfg.Passwd, cfg.Net, cfg.Addr = user, password, "tcp", address
 	cfg.DialFunc = dial.Context
 	cfg.Timeout = PartnerTimeout
 	var err error
@@ -101,7 +105,29 @@ func (in *Instance) OpenRemote(address, password string) (*sqlconn.Session, erro
 
 // LogIn connects to a server as the replication account.
 func (in *Instance) LogIn(ctx context.Context, address, password string) (*sqlconn.Session, error) {
-	s, err := in.OpenRemote(address, password)
+	return in.logInAs(ctx, address, in.cfg.ReplicationUser, password)
+}
+
+// ErrNoStreaming means that an account can log in, but may not read the binlog.
+var ErrNoStreaming = errors.New("lacks the privilege REPLICATION SLAVE")
+
+// CheckStreaming fails unless user could replicate from the server at address.
+func (in *Instance) CheckStreaming(ctx context.Context, address, user, password string) error {
+	s, err := in.logInAs(ctx, address, user, password)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	if allowed, err := s.MayStream(ctx); err != nil {
+		return fmt.Errorf("read the privileges of %s at %s: %w", user, address, err)
+	} else if !allowed {
+		return fmt.Errorf("%s %w at %s", user, ErrNoStreaming, address)
+	}
+	return nil
+}
+
+func (in *Instance) logInAs(ctx context.Context, address, user, password string) (*sqlconn.Session, error) {
+	s, err := in.OpenRemote(address, user, password)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +137,7 @@ func (in *Instance) LogIn(ctx context.Context, address, password string) (*sqlco
 		if sqlconn.HasCode(err, sqlconn.CodeDenied, sqlconn.CodeInsecure) && in.cfg.ReplicationTLS.CA == "" {
 			err = fmt.Errorf("%w; if the server has require_secure_transport = ON, set replication_tls", err)
 		}
-		return nil, fmt.Errorf("connect to %s as %s: %w", address, in.cfg.ReplicationUser, err)
+		return nil, fmt.Errorf("connect to %s as %s: %w", address, user, err)
 	}
 	return s, nil
 }

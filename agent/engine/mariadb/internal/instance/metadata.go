@@ -53,6 +53,14 @@ type Meta struct {
 	Fresh bool `json:"fresh,omitempty"`
 	// Events is what a new primary has yet to do for scheduled events: eventsAll, eventsScheduler or nothing.
 	Events string `json:"events,omitempty"`
+	// Partner is the host that this one last replicated from or had as its mirror.
+	Partner string `json:"partner,omitempty"`
+	// Mirror (HOST=INSTANCE) and Epoch are from this host's last term as the primary. Epoch is 0 without replicas.
+	Mirror string `json:"mirror,omitempty"`
+	Epoch  uint64 `json:"epoch,omitempty"`
+	// Dedicated is true once a second host may regard itself as this one's mirror. From then on a mirror streams only
+	// with its dedicated account.
+	Dedicated bool `json:"dedicated,omitempty"`
 }
 
 // Values of Meta.Role.

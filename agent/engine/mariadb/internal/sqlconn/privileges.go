@@ -11,9 +11,10 @@ import (
 
 // Bits of a global privilege in mysql.global_priv.
 const (
-	privilegeSuper         = 1 << 15
-	privilegeReadOnlyAdmin = 1 << 33
-	privilegeBinlogAdmin   = 1 << 36
+	privilegeSuper            = 1 << 15
+	privilegeReplicationSlave = 1 << 19
+	privilegeReadOnlyAdmin    = 1 << 33
+	privilegeBinlogAdmin      = 1 << 36
 )
 
 // account is a user, or a role if it has no host.

@@ -24,6 +24,18 @@ func (s *Session) Kill(ctx context.Context, id string) error {
 	return nil
 }
 
+// KillWhere terminates the sessions that chosen selects, and returns them.
+func (s *Session) KillWhere(ctx context.Context, chosen func(Row) bool) ([]Row, error) {
+	all, err := s.ProcessList(ctx)
+	all = slices.DeleteFunc(all, func(r Row) bool { return !chosen(r) })
+	for _, found := range all {
+		if err := s.Kill(ctx, found["id"]); err != nil {
+			return nil, err
+		}
+	}
+	return all, err
+}
+
 // IsBinlogDump reports whether a session of the process list sends the binary log to a replica.
 func (r Row) IsBinlogDump() bool { return strings.HasPrefix(r["command"], "Binlog Dump") }
 
@@ -62,6 +74,15 @@ func (r Row) WaitsForLock() bool {
 	state := r["state"]
 	return strings.HasPrefix(state, "Waiting") &&
 		(strings.HasSuffix(state, " lock") || strings.HasSuffix(state, "table flush"))
+}
+
+// WaitsForBackup reports whether a session waits for a backup's lock, or is a backup that waits to take it.
+func (r Row) WaitsForBackup() bool { return r["state"] == "Waiting for backup lock" }
+
+// MayCommit reports whether a session could be in the middle of a commit.
+func (r Row) MayCommit() bool {
+	return r["command"] != "Sleep" && r["command"] != "Daemon" && !r.IsBinlogDump() && !r.WaitsForLock() &&
+		r["state"] != "Waiting for work from SQL thread"
 }
 
 // AllAppliersLocked reports whether every applier thread that has work waits for a lock. If one is running, the others

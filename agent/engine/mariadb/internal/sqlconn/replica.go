@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -19,6 +20,7 @@ import (
 type ReplicaStatus struct {
 	Configured    bool
 	Address       string // of the configured primary
+	Replica       bool   // it streams with the account of asynchronous replicas
 	Receiving     bool
 	Applying      bool
 	ByGTID        bool            // false while the engine replays the relay log; received is then not known
@@ -30,10 +32,10 @@ type ReplicaStatus struct {
 	// ApplyCode and ApplyError are the applier's last error.
 	ApplyCode    int
 	ApplyError   string
-	Delayed      bool     // by MASTER_DELAY
-	ReadTo       string   // file and offset in the primary's log
-	PendingBytes int64    // received and not applied; an upper bound
-	Filters      []string // those that CHANGE MASTER has set
+	Delay        time.Duration // MASTER_DELAY
+	ReadTo       string        // file and offset in the primary's log
+	PendingBytes int64         // received and not applied; an upper bound
+	Filters      []string      // those that CHANGE MASTER has set
 }
 
 // ReplicaStatus returns the server's replication status.
@@ -55,7 +57,8 @@ func (s *Session) PollReplica(ctx context.Context, confirmed *time.Time) (Replic
 	if found["master_host"] == "" {
 		return ReplicaStatus{}, nil
 	}
-	if found["slave_io_running"] != "Yes" || clock.Since(*confirmed) >= confirmingMaxAge {
+	replica := conf.IsReplicaAccount(found["master_user"])
+	if replica || found["slave_io_running"] != "Yes" || clock.Since(*confirmed) >= confirmingMaxAge {
 		status, err := s.QueryRow(ctx, "show global status like 'Rpl_semi_sync_slave_status'")
 		if err != nil {
 			return ReplicaStatus{}, fmt.Errorf("query the replication status: %w", err)
@@ -72,7 +75,7 @@ func (s *Session) PollReplica(ctx context.Context, confirmed *time.Time) (Replic
 		Receiving:     found["slave_io_running"] == "Yes",
 		Applying:      found["slave_sql_running"] == "Yes",
 		ApplyError:    found["last_sql_error"],
-		Delayed:       found["sql_delay"] != "0",
+		Replica:       replica,
 		ReadTo:        found["master_log_file"] + ":" + found["read_master_log_pos"],
 		Filters: NonEmpty(found, "replicate_ignore_server_ids", "replicate_do_domain_ids",
 			"replicate_ignore_domain_ids"),
@@ -81,6 +84,7 @@ func (s *Session) PollReplica(ctx context.Context, confirmed *time.Time) (Replic
 		n, _ := strconv.ParseInt(found[column], 10, 64) // The values are always numeric.
 		return n
 	}
+	r.Delay = time.Duration(number("sql_delay")) * time.Second
 	r.ApplyCode, r.PendingBytes = int(number("last_sql_errno")), number("relay_log_space")-number("relay_log_pos")
 	if found["master_log_file"] == found["relay_master_log_file"] {
 		r.PendingBytes = min(r.PendingBytes, number("read_master_log_pos")-number("exec_master_log_pos"))
@@ -107,11 +111,20 @@ func (s *Session) AppliedPosition(ctx context.Context) (binlog.Position, error) 
 	return binlog.ParsePosition(found["applied"])
 }
 
-// IsReplicating reports whether the mirror receives, acknowledges and applies. variables has ErrantColumns and held: an
-// applier that holds commits waits forever for a mirror of its own.
+// IsReplicating reports whether the server receives and applies, and acknowledges unless it is a replica. variables has
+// ErrantColumns and held: an applier that holds commits waits forever for a mirror of its own.
 func (r ReplicaStatus) IsReplicating(variables Row) bool {
-	return r.Receiving && r.Applying && r.Acknowledging && variables["held"] == "0" && !HasErrantTransactions(variables)
+	return r.Receiving && r.Applying && r.Acknowledging != r.Replica && variables["held"] == "0" &&
+		!HasErrantTransactions(variables)
 }
+
+// HasRole reports whether replication is configured for the mirror or, with async, for a replica with that delay.
+func (r ReplicaStatus) HasRole(async bool, delay time.Duration) bool {
+	return r.Replica == async && (!async || DelaySeconds(r.Delay) == DelaySeconds(delay))
+}
+
+// DelaySeconds rounds a delay up to the unit of MASTER_DELAY.
+func DelaySeconds(delay time.Duration) int64 { return int64((delay + time.Second - 1) / time.Second) }
 
 // HasDiverged reports whether the applier has stopped on an error that neither a retry nor a setting can fix.
 func (r ReplicaStatus) HasDiverged() bool {

@@ -3,10 +3,13 @@
 package sqlconn
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
 	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 )
 
 // AsyncCounters are the server's counts of commits that completed without the mirror.
@@ -42,25 +45,28 @@ func (s *Session) SemiSyncStatus(ctx context.Context) (SemiSyncStatus, error) {
 
 // BinlogReaders lists the clients that stream the primary's binlog.
 type BinlogReaders struct {
-	Own    []string // host:port, with the pair's account
-	Others []string // user at host:port
+	Own    []string // host:port, with the mirror's account
+	Others []string // user at host:port, the pair's asynchronous replicas included
 }
 
-// BinlogReaders lists the connected replicas. user is the replication account.
-func (s *Session) BinlogReaders(ctx context.Context, user string) (BinlogReaders, error) {
-	all, err := s.ProcessList(ctx)
-	if err != nil {
-		return BinlogReaders{}, fmt.Errorf("list the binlog readers: %w", err)
+// FindForeign returns DescribeForeign for the present readers. It counts before and after it lists them, so that a
+// mirror which connects or disconnects in between does not cast suspicion on an asynchronous replica.
+func (s *Session) FindForeign(ctx context.Context, accounts conf.Accounts) (string, error) {
+	before, errBefore := s.SemiSyncStatus(ctx)
+	all, errList := s.ProcessList(ctx)
+	after, errAfter := s.SemiSyncStatus(ctx)
+	if err := cmp.Or(errBefore, errList, errAfter); err != nil {
+		return "", fmt.Errorf("list the binlog readers: %w", err)
 	}
-	return BinlogReadersIn(all, user), nil
+	return BinlogReadersIn(all, accounts).DescribeForeign(min(before.Clients, after.Clients)), nil
 }
 
-// BinlogReadersIn splits the binlog readers into those with the pair's replication account and all others.
-func BinlogReadersIn(sessions []Row, user string) (r BinlogReaders) {
+// BinlogReadersIn splits the binlog readers into those with the mirror's account and all others.
+func BinlogReadersIn(sessions []Row, accounts conf.Accounts) (r BinlogReaders) {
 	for _, found := range sessions {
 		switch {
-		case !strings.HasPrefix(found["command"], "Binlog Dump"):
-		case found["user"] == user:
+		case !found.IsBinlogDump():
+		case accounts.IsMirror(found["user"]):
 			r.Own = append(r.Own, found["host"])
 		default:
 			r.Others = append(r.Others, found["user"]+" at "+found["host"])

@@ -1,0 +1,129 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/clock"
+)
+
+// upstream is the state that the primary reported.
+type upstream struct {
+	systemID string
+	position binlog.Position
+	history  binlog.History
+	applied  binlog.Position // by replication, before it became the primary
+	readOnly bool            // read_only is on
+}
+
+// isReplicating reports whether the running server already replicates from this peer, in the wanted role.
+func (f *rejoin) isReplicating(ctx context.Context) (bool, error) {
+	quick, cancel := context.WithTimeout(ctx, quickQueryTimeout)
+	defer cancel()
+	now, err := f.adminConn.ReplicaStatus(quick)
+	if errors.Is(err, sqlconn.ErrNotReady) || errors.Is(err, context.DeadlineExceeded) {
+		return false, nil
+	}
+	if err != nil || now.Address != f.peer.Address || !now.HasRole(f.peer.Async, f.peer.Delay) {
+		return false, err
+	}
+	found, err := f.adminConn.QueryRow(quick,
+		"select @@global.rpl_semi_sync_master_enabled as held, "+sqlconn.ErrantColumns)
+	// Deciding whether a filter was removed requires querying the primary.
+	was := f.inst.ReadMeta()
+	if err != nil || !now.IsReplicating(found) || was.Role != instance.WasMirror || was.Behind || was.Filtered != "" {
+		return false, err
+	}
+	if !f.peer.Verify {
+		return true, nil
+	}
+	err = f.queryPrimary(ctx)
+	return err == nil && was.SystemID == f.up.systemID && f.up.history.HasAll(now.Received), err
+}
+
+// queryPrimary reads the primary's system ID and GTID state.
+func (f *rejoin) queryPrimary(ctx context.Context) error {
+	// A step in State makes the mirror unpromotable, so it is set only once the primary has responded. Otherwise waiting
+	// for a hung or lost primary would block the failover.
+	step := engine.Progress{Step: "attach", Detail: "asks " + f.peer.Host + " for its position"}
+	if f.progress != nil {
+		f.progress(step)
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, instance.PartnerTimeout, errors.New("timed out"))
+	defer cancel()
+	s, err := f.inst.ConnectPartner(ctx, f.peer)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	f.up.systemID, err = s.SystemID(ctx)
+	if err != nil {
+		return fmt.Errorf("query %s: %w", f.peer.Host, err)
+	}
+	found, err := s.QueryRow(ctx, `select @@global.gtid_binlog_pos as position, @@global.gtid_binlog_state as history,
+		@@global.gtid_slave_pos as applied, `+sqlconn.ReadOnlyColumn)
+	if err != nil {
+		return fmt.Errorf("query %s: %w", f.peer.Host, err)
+	}
+	f.up.readOnly = found["closed"] == "1"
+	if f.up.position, err = binlog.ParsePosition(found["position"]); err != nil {
+		return fmt.Errorf("query %s: %w", f.peer.Host, err)
+	}
+	if f.up.applied, err = binlog.ParsePosition(found["applied"]); err != nil {
+		return fmt.Errorf("query %s: %w", f.peer.Host, err)
+	}
+	if f.up.history, err = binlog.ParseHistory(found["history"]); err != nil {
+		return fmt.Errorf("query %s: %w", f.peer.Host, err)
+	}
+	switch {
+	case f.up.systemID == "":
+		return fmt.Errorf("the database on %s is not initialized for a pair yet", f.peer.Host)
+	case f.up.readOnly:
+		return fmt.Errorf("the server on %s is read-only, so it is not the primary yet", f.peer.Host)
+	}
+	f.setStep(step.String())
+	return nil
+}
+
+// admissionPollInterval is the time between two logins at a primary that has not admitted this host yet.
+const admissionPollInterval = 100 * time.Millisecond
+
+// awaitAdmission returns the account with which this host streams, once the primary admits it; see admission.go.
+func (f *rejoin) awaitAdmission(ctx context.Context) (string, error) {
+	password, err := f.inst.ReplicationPassword()
+	if err != nil {
+		return "", err
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, instance.PartnerTimeout, errors.New("timed out"))
+	defer cancel()
+	accounts := f.accountsFor(f.peer)
+	user := accounts.Mirror()
+	var errShared error
+	if f.peer.Async {
+		user = accounts.Replica()
+	} else if !f.hasReplicas() {
+		errShared = f.inst.CheckStreaming(ctx, f.peer.Address, accounts.Shared, password)
+		if !errors.Is(errShared, instance.ErrNoStreaming) {
+			return accounts.Shared, errShared
+		}
+	}
+	err = f.inst.CheckStreaming(ctx, f.peer.Address, user, password)
+	for refusal := err; isNotAdmitted(err); {
+		if clock.Sleep(ctx, admissionPollInterval) == nil {
+			err = f.inst.CheckStreaming(ctx, f.peer.Address, user, password)
+		}
+		if ctx.Err() != nil {
+			return "", fmt.Errorf("%s has not admitted this host in its role; see that host's warnings: %w", f.peer.Host,
+				errors.Join(errShared, refusal))
+		}
+	}
+	return user, err
+}

@@ -50,7 +50,8 @@ func (w *Watch) stepDeadline(r Record) Instant {
 // agent.
 func adoptionDue(r Record, w Watch) Instant {
 	longest := r.LongestLease
-	for s := range w.allReports {
+	for i := range w.hostCount() {
+		s := w.reportAt(i)
 		longest = max(longest, s.Report.LongestLease)
 	}
 	return w.Since.Add(longest)

@@ -6,7 +6,8 @@ import "fmt"
 // Either host may report that epoch.
 func overrideOf(r Record, w *Watch) *Report {
 	var best *Report
-	for s := range w.allReports {
+	for i := range w.hostCount() {
+		s := w.reportAt(i)
 		rep := &s.Report
 		if rep.Override && rep.Epoch > r.Epoch && r.hasHost(rep.EpochPrimary) &&
 			(best == nil || rep.Epoch > best.Epoch) {

@@ -69,7 +69,8 @@ func compareProgress(a, b *Report) int {
 // because the leader may have been lost with the primary.
 func replicaToll(r Record, w *Watch, target HostID, now Instant) Toll {
 	served, end := w.lastServed(r), uint64(0)
-	for s := range w.allReports {
+	for i := range w.hostCount() {
+		s := w.reportAt(i)
 		if rep := &s.Report; rep.Epoch == r.Epoch && rep.Followed == r.Epoch {
 			end = max(end, rep.Engine.Position, rep.PrimaryPosition)
 			if rep.Lag.Contact > 0 {

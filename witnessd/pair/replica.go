@@ -67,16 +67,16 @@ func followRoles(before, r *Record, w Watch) Watch {
 	return next
 }
 
-// allReports yields the last report of every host.
-func (w *Watch) allReports(yield func(*LastReport) bool) {
-	if !yield(&w.Seen[0]) || !yield(&w.Seen[1]) {
-		return
+// hostCount returns the number of hosts in any role.
+func (w *Watch) hostCount() int { return len(w.Seen) + len(w.replicas) }
+
+// reportAt returns the last report of the host with that index, members first. An iterator would move the Watch to the
+// heap several times in each step.
+func (w *Watch) reportAt(i int) *LastReport {
+	if i < len(w.Seen) {
+		return &w.Seen[i]
 	}
-	for i := range w.replicas {
-		if !yield(&w.replicas[i].seen) {
-			return
-		}
-	}
+	return &w.replicas[i-len(w.Seen)].seen
 }
 
 // announceReplica records a replica's addresses while the pair has nothing else to record, because each revision
@@ -162,6 +162,9 @@ func checkReplicaCommand(r Record, w *Watch, body Body) *Refusal {
 					r.Name, b.Member.Host),
 				"the mirror of pair %s can be replaced only by one of its replicas", r.Name)
 		}
+	case RemoveReplica:
+		_, bad := r.removeReplica(b) // on a copy
+		return bad
 	case SetPolicy:
 		if b.Policy.SiteLimit > 0 && r.Policy.SiteLimit == 0 && !slices.ContainsFunc(r.Replicas.All(), r.isRemoteSpare) {
 			return refuse(ReasonBadSpec, "set place.site in each agent's configuration, and add a spare in a second site",

@@ -170,7 +170,8 @@ func agentAhead(r Record, w Watch) string {
 	if r.Stage != StageReady {
 		return ""
 	}
-	for s := range w.allReports {
+	for i := range w.hostCount() {
+		s := w.reportAt(i)
 		if !s.Heard {
 			continue
 		}

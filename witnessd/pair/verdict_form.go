@@ -121,7 +121,8 @@ func planAdoption(r Record, w Watch, now Instant) (Adopt, Verdict) {
 // newestFile returns the report of the epoch file with the highest epoch and revision.
 func newestFile(w *Watch) *Report {
 	best := &w.Seen[0].Report
-	for s := range w.allReports {
+	for i := range w.hostCount() {
+		s := w.reportAt(i)
 		if cmp.Or(cmp.Compare(s.Report.Epoch, best.Epoch), cmp.Compare(s.Report.Revision, best.Revision)) > 0 {
 			best = &s.Report
 		}
@@ -132,7 +133,8 @@ func newestFile(w *Watch) *Report {
 // unlistedHost is rule R25. It returns a host that an epoch file names and the restored record lacks. That host may
 // have become the primary since the backup, so it is added, and the adoption waits for it like for any other.
 func unlistedHost(r Record, w *Watch) (Replica, bool) {
-	for s := range w.allReports {
+	for i := range w.hostCount() {
+		s := w.reportAt(i)
 		for _, c := range s.Report.EpochHosts.All() {
 			if s.Report.Epoch >= r.Epoch && !r.hasHost(c.Host) {
 				return c, true

@@ -142,7 +142,7 @@ const (
 func (r Record) DrillTaskOf(h HostID) DrillTask {
 	d := r.Drill
 	switch {
-	case d == nil:
+	case d == nil, r.IsReplica(h):
 		return TaskNone
 	case h == d.Writer && d.Step == DrillWriter:
 		return TaskWrite

@@ -12,9 +12,9 @@ type Lost struct {
 	Leader, Witness bool
 }
 
-// Members returns the members of a pair whose hosts are lost.
+// Members returns the members and replicas of a pair whose hosts are lost.
 func (l Lost) Members(r Record) (lost []Member) {
-	for _, m := range r.Members {
+	for _, m := range r.Hosts() {
 		if l.Hosts[m.Host] {
 			lost = append(lost, m)
 		}
@@ -100,7 +100,9 @@ func PredictUninterrupted(r Record, w Watch, now Instant, l Lost) Prediction {
 
 // PredictNextFault checks that the pair serves now and would survive the loss of either host. It returns the
 // first prediction that fails this check, or else the prediction for the loss of the primary, which is FateMoves.
+// A strict pair's commits wait after any such loss by its owner's choice, so that counts only if they wait now.
 func PredictNextFault(r Record, w Watch, now Instant) Prediction {
+	r.Policy.Strict = r.Policy.Strict && w.lastReport(r, r.Primary).Report.CommitsWait
 	if p := PredictUninterrupted(r, w, now, Lost{Hosts: map[HostID]bool{r.Mirror: true}}); p.Fate != FateServes {
 		return p
 	}

@@ -127,11 +127,12 @@ func (s *State) handleSiteLease(e PartnerResponse) {
 		return
 	}
 	for _, sample := range [...]siteSample{site.sample, s.latestSample()} {
-		if sample.at != 0 && msg.Engine.Timeline >= sample.timeline && msg.Engine.Position >= sample.position {
+		if sample.at != 0 && msg.Engine.Timeline == sample.timeline && msg.Engine.Position >= sample.position {
 			site.confirmed = max(site.confirmed, sample.at)
 		}
 	}
-	if site.sample.at <= site.confirmed {
+	// Timelines have no order: MariaDB picks a random one at each start of the primary.
+	if site.sample.at <= site.confirmed || site.sample.timeline != s.engine.Timeline {
 		site.sample = s.latestSample()
 	}
 	if site.confirmed != 0 {

@@ -1,0 +1,106 @@
+package hold_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/hold"
+)
+
+const siteLimit = 15 * time.Second
+
+// withSiteStandby adds the spare s, and proposes it as the site standby.
+func withSiteStandby(r *hold.WitnessResponse) {
+	r.Hosts, r.Site = &hold.Roster{}, hold.SiteOrder{Limit: siteLimit, Standby: "s"}
+	for _, name := range []string{"a", "b", "s"} {
+		*r.Hosts = append(*r.Hosts, hold.Host{Peer: hold.Peer{Host: name, ServiceAddress: "db"}, Spare: true})
+	}
+}
+
+func askSiteLease(m *hold.PartnerMessage) { m.AskSiteLease, m.Engine.Role = "s", hold.RolePrimary }
+
+// joiningReplica returns host s while its first OpFollow is running.
+func joiningReplica(t *testing.T) *agent {
+	t.Helper()
+	s := startWithoutFile(t, "s")
+	s.observeEngine()
+	s.witnessResponds(withSiteStandby)
+	if reply := s.partnerRequests(askSiteLease); reply.SiteLease != 0 || !s.do.Async || !s.do.Verify {
+		t.Fatalf("before it was compared, it grants %v and runs %+v", reply.SiteLease, s.do)
+	}
+	return s
+}
+
+func TestSiteLeaseRefusals(t *testing.T) {
+	restart := func(s *agent) { s.s = hold.New("s", s.disk, true, hold.Mark{}, s.now) }
+	for name, change := range map[string]func(*agent, *hold.PartnerMessage){
+		"another host is asked": func(_ *agent, m *hold.PartnerMessage) { m.AskSiteLease = "t" },
+		"earlier epoch":         func(_ *agent, m *hold.PartnerMessage) { m.Epoch-- },
+		"rebooted":              func(s *agent, _ *hold.PartnerMessage) { restart(s) },
+		"withheld before a restart": func(s *agent, _ *hold.PartnerMessage) {
+			s.witnessResponds(withSiteStandby, nextRevision, func(r *hold.WitnessResponse) { r.Site.Withheld = true })
+			restart(s)
+			s.s = s.s.Answered()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := joiningReplica(t)
+			s.finishOp()
+			if reply := s.partnerRequests(askSiteLease); reply.SiteLease != siteLimit || reply.Lease != 0 {
+				t.Fatalf("granted a site lease of %v and a lease of %v", reply.SiteLease, reply.Lease)
+			}
+			if reply := s.partnerRequests(askSiteLease, func(m *hold.PartnerMessage) { change(s, m) }); reply.SiteLease != 0 {
+				t.Errorf("granted %v", reply.SiteLease)
+			}
+		})
+	}
+}
+
+func TestReplicaRefusesBreakGlass(t *testing.T) {
+	s := joiningReplica(t)
+	if why := s.s.OverrideRefusal(s.now.Add(time.Hour)); !strings.Contains(why, "is a replica") {
+		t.Errorf("refusal: %q", why)
+	}
+}
+
+func TestLastReplicaBecomesMirrorWhileJoining(t *testing.T) {
+	s := joiningReplica(t)
+	s.witnessResponds(newEpoch("a"), func(r *hold.WitnessResponse) { r.Mirror = "s" })
+	if s.finishOp(); s.do.Op != hold.OpFollow || s.do.Async {
+		t.Errorf("runs %+v, want a synchronous OpFollow", s.do)
+	}
+}
+
+// tickUntil ticks only when Next asks for it, and returns the time until the condition held.
+func (a *agent) tickUntil(ok func() bool) time.Duration {
+	a.t.Helper()
+	for !ok() {
+		if a.now = a.s.Next(a.now); a.now == hold.Never {
+			a.t.Fatal("no deadline is left")
+		}
+		a.step(hold.Tick{})
+	}
+	return a.now.Sub(a.base)
+}
+
+func TestSiteDeadlines(t *testing.T) {
+	const length = siteLimit - lease
+	a := solePrimary(t)
+	a.witnessResponds(withSoleRight, withSiteStandby, nextRevision)
+	a.observeEngine(func(e *hold.Observation) { e.Timeline = 1 })
+	a.partnerGrants(a.now, func(r *hold.PartnerResponse) { r.Host, r.Says.SiteLease, r.Says.Engine = "s", siteLimit, a.engine })
+	if got := a.report().SiteRequest; got != hold.SiteRequestArm || a.fence.Endless {
+		t.Fatalf("requests %v with the fence at %+v", got, a.fence)
+	}
+	disarms := a.tickUntil(func() bool { return a.report().SiteRequest == hold.SiteRequestDisarm })
+	stops := a.tickUntil(func() bool { return a.fences > 0 })
+	if want := length - hold.FenceTime - length/50; stops != want || disarms != want-length/2 {
+		t.Errorf("disarms after %v and stops after %v, want %v and %v", disarms, stops, want-length/2, want)
+	}
+
+	s := joiningReplica(t)
+	if got := s.tickUntil(func() bool { return s.report().SitePromise == 0 }); got != siteLimit {
+		t.Errorf("the promise ends after %v, want %v", got, siteLimit)
+	}
+}

@@ -17,6 +17,7 @@ type agent struct {
 	e       *env
 	name    string
 	address string // on the network; a copy of the host has another one
+	site    string // empty in a world without sites
 	boots   int    // how often the machine was lost: each boot is another incarnation
 	clones  int    // how many copies were made of it
 	alive   bool
@@ -89,7 +90,7 @@ func (a *agent) powerOff() {
 	a.killAgent()
 	for _, h := range a.parts {
 		h.db.kill()
-		h.mark = hold.Mark{}
+		h.mark, h.answered = hold.Mark{}, false
 		h.fenceAt, h.endless = 0, false
 	}
 	a.boots++
@@ -258,7 +259,7 @@ func (a *agent) beatPartners() {
 	for _, p := range a.e.agents {
 		var words []partnerMessage
 		for _, h := range a.parts {
-			if p != a && h.managed && !h.isMuted() && h.state.File.Peer.Host == p.name {
+			if p != a && h.managed && !h.isMuted() && h.callsHost(p.name) {
 				words = append(words, partnerMessage{h, h.state.PartnerMessage()})
 			}
 		}
@@ -266,6 +267,10 @@ func (a *agent) beatPartners() {
 			a.askPartner(p, words)
 		}
 	}
+}
+
+func (h *host) callsHost(name string) bool {
+	return slices.ContainsFunc(h.state.Callees(), func(p hold.Peer) bool { return p.Host == name })
 }
 
 func (a *agent) askPartner(p *agent, words []partnerMessage) {
@@ -279,6 +284,7 @@ func (a *agent) askPartner(p *agent, words []partnerMessage) {
 			for i := range words {
 				if h := words[i].h.w.hosts[p.name]; h != nil && h.managed && !h.isMuted() {
 					h.replies = nil
+					h.measureLag(&words[i].msg)
 					h.step(hold.PartnerRequest{Host: a.name, Says: words[i].msg})
 					if h.replies != nil {
 						replies = append(replies, partnerMessage{words[i].h, *h.replies})
@@ -298,7 +304,7 @@ func (a *agent) askPartner(p *agent, words []partnerMessage) {
 func (a *agent) handlePartnerReplies(partner string, replies []partnerMessage, sent hold.Instant) {
 	for i := range replies {
 		if h := replies[i].h; !h.isMuted() {
-			if replies[i].msg.Epoch > 0 {
+			if replies[i].msg.Epoch > 0 && partner == h.file.Peer.Host {
 				h.partnerAnswered = max(h.partnerAnswered, a.e.now-a.toWorldTime(a.now().Sub(sent)))
 			}
 			h.step(hold.PartnerResponse{Sent: sent, Host: partner, Says: replies[i].msg})

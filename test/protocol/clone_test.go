@@ -14,7 +14,7 @@ import (
 func (a *agent) bootClone() *agent {
 	c := newAgent(a.e, a.name)
 	a.clones++
-	c.address, c.kernel, c.boots = a.name+"'", a.kernel, 1000*a.clones
+	c.address, c.site, c.kernel, c.boots = a.name+"'", a.site, a.kernel, 1000*a.clones
 	for _, h := range a.parts {
 		part := &host{agent: c, w: h.w, slow: 1, file: h.file, known: h.known}
 		part.db = &database{h: part, run: 1, held: true, system: h.db.system, data: h.db.data, log: slices.Clone(h.db.log)}
@@ -36,7 +36,7 @@ func (a *agent) isRecognizable() bool {
 	e := a.e
 	for _, h := range a.parts {
 		recent := func(at time.Duration) bool { return e.now-at < min(h.file.Timing.Lease, h.w.record.Policy.Lease)/2 }
-		_, member := h.w.record.Member(h.id())
+		_, member := h.w.record.Host(h.id())
 		partner := h.w.hosts[h.file.Peer.Host]
 		switch {
 		case !a.alive || !h.known || !member || h.file.Epoch == 0 || partner == nil:

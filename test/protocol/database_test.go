@@ -35,6 +35,8 @@ type database struct {
 	// promotion requires the primary's release.
 	bound  time.Duration
 	strict bool
+
+	replication
 }
 
 // attachedMirror returns the copy that is receiving this primary's changes, or nil.
@@ -44,7 +46,10 @@ func (d *database) attachedMirror() *database {
 		return nil
 	}
 	m := p.db
-	if !m.running || !m.following || m.hung || m.upstream != d.h.name || !m.isPrefixOf(d) {
+	if !m.running || !m.following || m.hung || m.upstream != d.h.name {
+		return nil
+	}
+	if diverged := !m.isPrefixOf(d); diverged != m.async { // see replication
 		return nil
 	}
 	return m
@@ -88,6 +93,9 @@ func (d *database) observeState() hold.Observation {
 			e.Commits = hold.CommitsHeld
 		}
 	}
+	if d.h.w.sites {
+		d.observeReplication(&e)
+	}
 	if d.refuses {
 		e = hold.Observation{
 			Began: e.Began, Running: true, Run: e.Run, Role: e.Role, SystemID: e.SystemID,
@@ -126,7 +134,11 @@ func (d *database) flush() {
 	if m == nil && d.bound > 0 && d.held && d.isOpen() {
 		d.held, d.h.w.aloneAt = false, d.h.w.now
 	}
-	if m != nil && d.h.w.now >= m.stalled {
+	if d.h.w.sites {
+		d.feedReplicas()
+	}
+	if m != nil && !m.async && d.h.w.now >= m.stalled {
+		m.timeline = d.timeline
 		m.log = slices.Clip(d.log) // shares memory; an append to either reallocates or writes past the other's end
 	}
 	switch {
@@ -136,7 +148,7 @@ func (d *database) flush() {
 	case !d.held:
 		n = len(d.log)
 	case m != nil && !d.alone:
-		n = max(n, len(m.log))
+		n = max(n, min(len(m.log), len(d.log)))
 	}
 	for _, id := range d.log[d.done:n] {
 		d.h.w.ack(id, d.h.name)
@@ -177,9 +189,9 @@ func (d *database) opBlocked(op hold.Op, peer string) bool {
 }
 
 // beginOp starts an operation. A clone or a rewind makes the copy unusable until it finishes.
-func (d *database) beginOp(op hold.Op, peer string) {
-	p := d.h.w.hosts[peer]
-	if op != hold.OpFollow || p == nil || !d.canReach(p) || d.isForeign(p.db) || d.data && d.isPrefixOf(p.db) {
+func (d *database) beginOp(do hold.Do) {
+	p := d.h.w.hosts[do.Peer.Host]
+	if do.Op != hold.OpFollow || p == nil || !d.canReach(p) || d.isForeign(p.db) || !d.needsRebuild(do, p.db) {
 		return
 	}
 	d.kill()
@@ -193,7 +205,8 @@ func (d *database) canReach(p *host) bool {
 func (d *database) isForeign(other *database) bool { return d.data && d.system != other.system }
 
 // executeOp applies the effect of an operation.
-func (d *database) executeOp(op hold.Op, peer string, alone bool) (failure string, everything, foreign bool) {
+func (d *database) executeOp(do hold.Do) (failure string, everything, foreign bool) {
+	op, peer := do.Op, do.Peer.Host
 	p := d.h.w.hosts[peer]
 	if d.refuses && (op == hold.OpFollow || op == hold.OpPromote || op == hold.OpHold) {
 		return "the login is refused", false, false
@@ -210,10 +223,11 @@ func (d *database) executeOp(op hold.Op, peer string, alone bool) (failure strin
 		if !d.running {
 			d.run++
 		}
-		d.running, d.primary, d.following, d.upstream, d.held = true, false, true, peer, true
-		if !d.data || !d.isPrefixOf(p.db) {
-			d.log = slices.Clip(p.db.log)
+		if d.needsRebuild(do, p.db) {
+			d.rebuildFrom(p.db)
 		}
+		d.running, d.primary, d.following, d.upstream, d.held = true, false, true, peer, true
+		d.async, d.delay = do.Async, do.Delay
 		d.data, d.system, d.done = true, p.db.system, len(d.log)
 	case hold.OpPromote:
 		if !d.data {
@@ -222,9 +236,9 @@ func (d *database) executeOp(op hold.Op, peer string, alone bool) (failure strin
 		if !d.running {
 			d.run++
 		}
-		alone = alone && !d.primary
+		alone, released := do.Alone && !d.primary, do.KeepReleased && d.primary
 		d.promote(peer)
-		d.alone = alone
+		d.alone, d.held = alone, !released
 	case hold.OpHold:
 		d.held, d.peer, d.alone = true, peer, false
 	case hold.OpReleaseCommits:
@@ -242,8 +256,12 @@ func (d *database) executeOp(op hold.Op, peer string, alone bool) (failure strin
 
 // promote makes it the primary, with commits held for the peer.
 func (d *database) promote(peer string) {
+	if d.upstream != "" {
+		d.upstream, d.async, d.slotsAt = "", false, d.h.w.now+slotDelay
+	}
 	if !d.primary {
 		d.done, d.opened = len(d.log), false
+		d.timeline = uint64(d.h.w.seq) * 7919 % 100_003
 	}
 	d.running, d.primary, d.following, d.held, d.peer, d.draining, d.alone = true, true, false, true, peer, false, false
 }

@@ -3,6 +3,6 @@
 // leader changes, and a network whose links can be cut in each direction.
 //
 // Scenarios use one pair and exact times, with one file per topic. TestRandomFaults runs random fault schedules
-// on several pairs. The production code makes every decision; the simulation only delivers messages, advances
-// time and checks the guarantees.
+// on several pairs, and TestRandomSiteFaults on a pair with five hosts in two sites. The production code makes every
+// decision; the simulation only delivers messages, advances time and checks the guarantees.
 package protocol

@@ -23,6 +23,9 @@ type burst struct {
 
 // drawFault draws a fault from the theme or from the common faults.
 func (s *schedule) drawFault(r *rand.Rand) fault {
+	if s.pairs[0].sites && r.IntN(3) == 0 {
+		return drawWeighted(s, siteFaults(), r)
+	}
 	tables := map[theme][][]kind{
 		plain: nil, engines: {engineThemeFaults()}, changes: {changeThemeFaults()}, restores: {restoreThemeFaults()},
 		enginesChanges: {engineThemeFaults(), changeThemeFaults()}, enginesRestores: {engineThemeFaults(), restoreThemeFaults()},

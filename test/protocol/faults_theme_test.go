@@ -102,7 +102,7 @@ func loseMarks(s *schedule, r *rand.Rand) fault {
 	a, restart := s.anyAgent(r), r.IntN(2) == 0
 	return fault{what: fmt.Sprintf("lose marks of %s, restart its agent: %t", a.name, restart), do: func(*schedule) {
 		for _, h := range a.parts {
-			h.mark = hold.Mark{}
+			h.mark, h.answered = hold.Mark{}, false
 		}
 		if restart {
 			a.restart()
@@ -113,7 +113,9 @@ func loseMarks(s *schedule, r *rand.Rand) fault {
 func changePolicy(s *schedule, r *rand.Rand) fault {
 	w, name := s.anyPair(r), []string{"fast", "default", "patient"}[r.IntN(3)]
 	return fault{what: "profile of " + w.record.Name + " becomes " + name, do: func(s *schedule) {
-		s.submitRequest(w, pair.CommandRequest{Body: pair.SetPolicy{Policy: w.profile(name)}})
+		policy := w.profile(name)
+		policy.Protection = w.record.Policy.Protection
+		s.submitRequest(w, pair.CommandRequest{Body: pair.SetPolicy{Policy: policy}})
 	}}
 }
 

@@ -24,14 +24,18 @@ type host struct {
 	file  hold.File // on disk
 	known bool
 	mark  hold.Mark
+	// answered means that the witness has answered in this boot. Like the mark, it survives a restart of the agent.
+	answered bool
 
-	db      *database
-	fenceAt hold.Instant // 0: none
-	endless bool
-	timed   bool // the fence's timer runs
-	replies *hold.PartnerMessage
-	promise grant // the longest lease that it has granted as a mirror
-	part    part
+	db        *database
+	fenceAt   hold.Instant // 0: none
+	endless   bool
+	timed     bool // the fence's timer runs
+	replies   *hold.PartnerMessage
+	promise   grant // the longest lease that it has granted as a mirror
+	part      part
+	meter     lagMeter
+	idleUntil hold.Instant // see checkNext
 	// Send times of the last requests that the witness and the partner have answered since the agent started.
 	witnessAnswered, partnerAnswered time.Duration
 
@@ -69,7 +73,10 @@ func (h *host) handleAgentStart() {
 	if h.known {
 		h.state = hold.New(h.name, h.file, true, h.mark, h.now())
 	}
-	h.state.Incarnation = h.incarnation()
+	if h.answered {
+		h.state = h.state.Answered()
+	}
+	h.state.Incarnation, h.meter, h.idleUntil = h.incarnation(), lagMeter{}, 0
 	h.witnessAnswered, h.partnerAnswered = -time.Hour, -time.Hour
 }
 
@@ -160,6 +167,10 @@ func (h *host) step(ev hold.Event) {
 	}
 	var acts []hold.Action
 	h.state, acts = hold.Step(h.state, ev, h.now())
+	if h.w.sites {
+		h.answered = h.state.WitnessAnswered()
+		h.checkNext(ev, acts)
+	}
 	for _, a := range acts {
 		switch a := a.(type) {
 		case hold.Save:
@@ -233,6 +244,7 @@ func (h *host) startOp(do hold.Do) {
 	}
 	number, start, peer := h.opNumber, h.start, do.Peer.Host
 	h.w.logf("%s: %v begins", h.name, do.Op)
+	h.w.checkFollow(h, do)
 	current := func() bool { return h.start == start && h.opNumber == number }
 	var finish func()
 	finish = func() {
@@ -245,28 +257,28 @@ func (h *host) startOp(do hold.Do) {
 		}
 		h.opNumber++
 		h.op = hold.Do{}
-		h.step(h.finishOp(do, peer))
+		h.step(h.finishOp(do))
 	}
 	length := time.Duration(h.slow * h.w.engineTime() * float64(opDuration(do.Op)))
 	h.w.after(length/2, func() {
 		if current() {
-			h.db.beginOp(do.Op, peer)
+			h.db.beginOp(do)
 		}
 	})
 	h.w.after(length, finish)
 }
 
-func (h *host) finishOp(do hold.Do, peer string) hold.EngineDone {
+func (h *host) finishOp(do hold.Do) hold.EngineDone {
 	done := hold.EngineDone{Op: do.Op, ID: do.ID}
 	if h.fail[do.Op] > 0 {
 		h.fail[do.Op]--
 		done.Err = "it failed"
 		if h.late != nil && h.late() {
-			h.db.executeOp(do.Op, peer, do.Alone)
+			h.db.executeOp(do)
 		}
 		return done
 	}
-	done.Err, done.Everything, done.Foreign = h.db.executeOp(do.Op, peer, do.Alone)
+	done.Err, done.Everything, done.Foreign = h.db.executeOp(do)
 	done.Engine = h.db.observeState()
 	if h.db.hung {
 		done.Err = "the database does not answer"
@@ -282,7 +294,7 @@ func (h *host) cancelOp() {
 	if op.Op == hold.OpNone || h.late == nil || !h.late() || h.db.opBlocked(op.Op, op.Peer.Host) {
 		return
 	}
-	h.db.executeOp(op.Op, op.Peer.Host, op.Alone)
+	h.db.executeOp(op)
 }
 
 func (h *host) witnessResponse(r *pair.Record, l *leader, a pair.Answer) hold.WitnessResponse {
@@ -304,6 +316,9 @@ func (h *host) convertReport(r hold.Report) pair.Report {
 	if h.w.fleet != nil {
 		report.Drill, report.Member.Place = h.part.report, pair.Place("site="+h.name)
 		report.Drill.Knows = true
+	}
+	if h.w.sites {
+		h.addReplicaFields(&report)
 	}
 	if h.editReport != nil {
 		h.editReport(&report)

@@ -36,7 +36,8 @@ type leader struct {
 	*leadership
 	watch pair.Watch
 	// record is what it had applied when it was deposed.
-	record pair.Record
+	record    pair.Record
+	idleUntil pair.Instant // see checkDue
 }
 
 type proposal struct {
@@ -189,7 +190,11 @@ func (w *world) step(l *leader, ev pair.Event) {
 		return
 	}
 	record := w.recordOf(l)
-	for _, a := range l.work.Step(w, &record, &l.watch, ev, l.instant()) {
+	acts := l.work.Step(w, &record, &l.watch, ev, l.instant())
+	if w.sites {
+		w.checkDue(l, &record, ev, acts)
+	}
+	for _, a := range acts {
 		w.executeAction(l, a)
 	}
 	l.runQueue()
@@ -402,7 +407,7 @@ func (r *leadership) answerHeartbeat(a *agent, reports []hostReport, receipt pai
 func (w *world) answerReport(l *leader, s *hostReport, receipt pair.Instant, sent hold.Instant) (answer, bool) {
 	t := answer{h: s.h}
 	record := w.recordOf(l)
-	_, member := record.Member(pair.HostID(s.h.name))
+	_, member := record.Host(s.h.id())
 	if record.Stage == pair.StageRemoved || !member {
 		t.forget = true
 		return t, s.r.FileKnown && record.Stage != pair.StageRestored

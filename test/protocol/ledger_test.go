@@ -10,15 +10,16 @@ import (
 
 // ledger records what the guarantees are checked against: acknowledged writes, releases and leases.
 type ledger struct {
-	wrote       int
-	acked       []ack               // in the order in which they were acknowledged
-	ids         []int               // the same, in order of the writes
-	forgiven    map[int]bool        // writes whose loss an operator has accepted
-	aloneAt     time.Duration       // when an engine last stopped holding commits by itself
-	withinBound int                 // the forgiven writes that are within the engine's stated bound
-	asIs        bool                // the record's past is unknown to the simulation, so G2 is not checked
-	released    map[pair.Epoch]bool // by its primary; true: with everything on the mirror
-	lease       grant               // the longest that the witness has granted for the newest epoch
+	wrote         int
+	acked         []ack               // in the order in which they were acknowledged
+	ids           []int               // the same, in order of the writes
+	forgiven      map[int]bool        // writes whose loss an operator has accepted
+	aloneAt       time.Duration       // when an engine last stopped holding commits by itself
+	withinBound   int                 // the forgiven writes that are within the engine's stated bound
+	asIs          bool                // the record's past is unknown to the simulation, so G2 is not checked
+	released      map[pair.Epoch]bool // by its primary; true: with everything on the mirror
+	lease         grant               // the longest that the witness has granted for the newest epoch
+	strictInForce bool                // see trackStrict
 }
 
 // grant is a lease with its expiry on the simulation's clock.
@@ -44,6 +45,9 @@ type ack struct {
 }
 
 func (w *world) ack(id int, host string) {
+	if w.sites {
+		w.checkAck(id, w.hosts[host])
+	}
 	w.acked = append(w.acked, ack{id: id, host: host, at: w.now})
 	if n := len(w.ids); n == 0 || w.ids[n-1] < id {
 		w.ids = append(w.ids, id)
@@ -93,10 +97,14 @@ func (w *world) checkApplied(before, after pair.Record, body pair.Body) {
 	if w.fleet != nil {
 		w.fleet.trackChange(before, after)
 	}
+	if w.sites {
+		w.checkReplicaCommand(&before, body)
+	}
 	if after.Epoch < before.Epoch || after.Revision < before.Revision {
 		w.violate("epoch or revision went back")
 	}
-	if g := w.lease; after.Primary != before.Primary && g.epoch == before.Epoch && !w.grantExpired(g) {
+	moved := after.Primary != before.Primary && !before.SiteLeasesWithheld() // there the site lease has expired
+	if g := w.lease; moved && g.epoch == before.Epoch && !w.grantExpired(g) {
 		// Not yet two primaries, but nothing prevents them.
 		w.violate("epoch %d moves the right while a lease of epoch %d runs until %v", after.Epoch, g.epoch, g.until)
 	}
@@ -111,7 +119,7 @@ func (w *world) checkApplied(before, after pair.Record, body pair.Body) {
 			w.acceptLoss(w.missingWrites(db))
 		}
 	case pair.Adopt:
-		for _, m := range after.Members {
+		for _, m := range after.Hosts() {
 			if f := w.hosts[string(m.Host)].file; pair.Epoch(f.Epoch) >= after.Epoch {
 				w.violate("epoch %d was adopted, and %s remembers epoch %d", after.Epoch, m.Host, f.Epoch)
 			}
@@ -165,7 +173,7 @@ func (w *world) checkPromiseKept(h *host) {
 // granter's clock (rule R1).
 func (w *world) checkRenew(h *host, r hold.Renew) {
 	epoch := pair.Epoch(r.Epoch)
-	if r.Endless || epoch < w.lease.epoch {
+	if r.Endless || epoch < w.lease.epoch || w.sites && h.mayEndWithSiteLease() {
 		return
 	}
 	ends := w.now + h.toWorldTime(r.Until.Sub(h.now()))
@@ -216,4 +224,9 @@ func (w *world) longestGap(from time.Duration) time.Duration {
 		}
 	}
 	return max(longest, w.now-last)
+}
+
+// mayEndWithSiteLease reports whether the host's deadline may be that of a site lease, on top of a sole right.
+func (h *host) mayEndWithSiteLease() bool {
+	return h.state.File.Site.Standby != "" && h.state.Status(h.now()).Right != hold.RightLeased
 }

@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"sync/atomic"
 	"testing"
@@ -11,10 +12,13 @@ import (
 
 // TestPredictions puts pairs into random states, predicts the effect of losing hosts, the leader or the whole
 // witness, injects that loss, and compares the prediction with the outcome.
-func TestPredictions(t *testing.T) {
+func TestPredictions(t *testing.T) { checkPredictions(t, max(1, *seeds/5), newSchedule) }
+
+func checkPredictions(t *testing.T, many int, draw func(seed uint64, traced bool) *schedule) {
+	t.Helper()
 	var predicted [pair.FateServes + 1]atomic.Int64
-	failOnViolation(t, playAll(t, max(1, *seeds/5), func(seed uint64, trace bool) Outcome {
-		s := newSchedule(seed, trace)
+	failOnViolation(t, playAll(t, many, func(seed uint64, trace bool) Outcome {
+		s := draw(seed, trace)
 		return s.outcomeOf(seed, func() {
 			for _, p := range s.predictAndLose(rand.New(rand.NewPCG(seed, 3))) {
 				predicted[p.Fate].Add(1)
@@ -34,6 +38,7 @@ func (s *schedule) playPartOfPlan(r *rand.Rand) {
 	s.chance = chance{rhythm: s.rhythm, ticks: s.ticks, turns: s.turns}
 	s.startAll()
 	s.runUntil(20*time.Second, s.isSettled)
+	s.addReplicas()
 	s.backUp()
 	for _, f := range s.plan[:r.IntN(len(s.plan))] {
 		s.logf("*** %s", f.what)
@@ -95,8 +100,11 @@ func (w *world) checkPrediction(r pair.Record, predicted pair.Prediction, at tim
 	case pair.FateServes:
 		want = string(r.Primary)
 	case pair.FateMoves:
-		want = string(r.Mirror)
+		want = string(cmp.Or(predicted.To, r.Mirror))
 	case pair.FateDown:
+		if predicted.Reason == pair.ReasonStrict && w.record.Members != r.Members {
+			return // a spare has ended the wait, as the prediction says
+		}
 	case pair.FateUnknown:
 		return
 	}

@@ -84,13 +84,17 @@ func (s *schedule) outcomeOf(seed uint64, play func()) (o Outcome) {
 	return o
 }
 
-func newSchedule(seed uint64, traced bool) *schedule {
-	r := rand.New(rand.NewPCG(seed, 1))
+func newEmptySchedule(seed uint64, traced bool) *schedule {
 	e := newEnv()
 	e.tracing = traced
-	s := &schedule{
+	return &schedule{
 		env: e, r: rand.New(rand.NewPCG(seed, 2)), about: theme(seed % uint64(themes)), off: map[string]*world{},
 	}
+}
+
+func newSchedule(seed uint64, traced bool) *schedule {
+	r := rand.New(rand.NewPCG(seed, 1))
+	s := newEmptySchedule(seed, traced)
 	s.layOut(r)
 	s.randomizeTiming(r)
 	s.drawPlan(r)
@@ -191,6 +195,7 @@ func (s *schedule) playPlan(without []bool) {
 	s.delay, s.double, s.drop, s.stray = nil, nil, nil, nil
 	s.startAll()
 	s.runUntil(20*time.Second, s.isSettled)
+	s.addReplicas()
 	s.chance = calm
 	s.backUp()
 	for i, f := range s.plan {
@@ -205,6 +210,9 @@ func (s *schedule) playPlan(without []bool) {
 		}
 	}
 	s.recoverAll()
+	if w := s.pairs[0]; w.sites && s.fleet == nil && len(s.faults) == 0 {
+		s.waitForReplicas(w)
+	}
 	if s.fleet != nil && len(s.faults) == 0 {
 		s.fleet.waitFleetIdle()
 	}
@@ -269,6 +277,9 @@ func (s *schedule) recoverAll() {
 			a.boot()
 		}
 	}
+	if w := s.pairs[0]; w.sites && s.fleet == nil {
+		s.recoverMembers(w)
+	}
 	s.run(4 * time.Second)
 	if s.fleet != nil && slices.ContainsFunc(s.fleet.all, campaign.Campaign.UnderWay) {
 		s.fleet.waitFleetIdle() // a drain keeps pairs exposed while it waits, which may be for minutes
@@ -291,6 +302,9 @@ func (s *schedule) recoverAll() {
 
 // actAsOperator resumes a paused pair, and forces a failover if a sole primary has lost its data.
 func (s *schedule) actAsOperator(w *world) {
+	if w.sites {
+		s.actAsSiteOperator(w)
+	}
 	switch {
 	case w.record.Procedure != nil || w.record.Stage != pair.StageReady:
 	case w.record.Right == pair.RightSole && !w.primary().db.data:

@@ -15,6 +15,7 @@ type world struct {
 	hosts  map[string]*host
 	parts  []*host // the same, by name
 	copies []*host // of hosts, on other machines
+	sites  bool    // see layOutSites
 	record pair.Record
 	leader *leader // nil: no quorum
 	tokens map[uint64]func(*pair.Refusal)
@@ -121,6 +122,9 @@ func (w *world) writeInterval() time.Duration {
 
 // write simulates a client on each host that writes continuously.
 func (w *world) write() {
+	if w.sites {
+		w.trackStrict()
+	}
 	for _, h := range w.parts {
 		if d := h.db; d.isOpen() && !d.opened {
 			d.opened = true

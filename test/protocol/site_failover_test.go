@@ -1,0 +1,308 @@
+package protocol
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/reporting"
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+// wantSiteFailover cuts the north off. The invariants check that a stops first, and that the loss is within the limit.
+func (w *world) wantSiteFailover(t *testing.T) {
+	t.Helper()
+	from := w.now
+	w.isolateHosts(north...)
+	w.run(siteLimit + 5*time.Second)
+	w.servedBy(t, "s", from, siteLimit+2*time.Second)
+	w.wantRoles(t, "s", "t")
+	w.wantRecovery(t)
+}
+
+// TestSiteFailover checks rule R24.
+func TestSiteFailover(t *testing.T) {
+	runSiteScenarios(t, pair.Protection{SiteLimit: siteLimit}, []scenario{
+		{"armed site cut off: its primary stops first", func(t *testing.T, w *world) { w.wantSiteFailover(t) }},
+		{"exposed site cut off: its primary stops first", func(t *testing.T, w *world) {
+			w.loseMirror(t)
+			w.wantSiteFailover(t)
+		}},
+		{"at the longest report interval", func(t *testing.T, w *world) {
+			w.useLongInterval(t)
+			w.wantSiteFailover(t)
+		}},
+		{"agent freezes at the last moment: its watchdog has a lease of time", func(t *testing.T, w *world) {
+			a := w.hosts["a"]
+			w.isolateHosts(north...)
+			w.waitFor(t, siteLimit, "a is about to stop", func() bool { return a.fenceAt.Sub(a.now()) < 2*tick })
+			a.freeze()
+			w.after(w.record.Policy.Lease+hold.FenceTime, a.db.kill)
+			if w.waitFor(t, siteLimit, "s serves", w.hosts["s"].db.isOpen); a.db.running {
+				t.Error("programs on the mirror's host can still write on a")
+			}
+		}},
+		{"standby grants again after it reported no promise", func(t *testing.T, w *world) {
+			a := w.hosts["a"]
+			w.isolateHosts(north...)
+			request := hold.PartnerRequest{Host: "a", Says: a.state.PartnerMessage()}
+			waitForProposal[pair.StartProcedure](t, w)
+			w.hosts["s"].step(request) // delayed in the network
+			w.wantNoWrites(t, siteLimit)
+			waitForProposal[pair.PromoteReplica](t, w)
+			if w.hosts["s"].step(request); w.hosts["s"].replies.SiteLease > 0 {
+				t.Error("s grants a site lease while it is being promoted")
+			}
+			w.run(time.Second)
+			w.wantRoles(t, "s", "t")
+		}},
+		{"standby restarts: waits for the promise that it may have given", func(t *testing.T, w *world) {
+			w.after(time.Millisecond, w.hosts["s"].restart)
+			w.wantSiteFailover(t)
+		}},
+		{"standby loses its epoch file: no other spare is promoted", func(t *testing.T, w *world) {
+			w.isolateHosts(north...)
+			w.hosts["s"].loseFile()
+			w.hosts["s"].restart()
+			w.run(3 * siteLimit)
+			w.wantRoles(t, "a", "b")
+			w.wantRecovery(t)
+		}},
+		{"primary returns just before the promotion: nothing is lost", func(t *testing.T, w *world) {
+			w.isolateHosts(north...)
+			waitForProposal[pair.StartProcedure](t, w)
+			w.heal("a", "w")
+			w.hosts["a"].sendHeartbeat()
+			w.run(2 * time.Second)
+			w.wantRecovery(t)
+			w.wantRoles(t, "a", "b")
+		}},
+		{"primary returns during the promotion: it stays closed", func(t *testing.T, w *world) {
+			w.isolateHosts(north...)
+			waitForProposal[pair.PromoteReplica](t, w)
+			w.heal("a", "w")
+			w.hosts["a"].sendHeartbeat()
+			w.wantRecovery(t)
+			w.wantRoles(t, "s", "t")
+		}},
+		{"primary reaches only its mirror: the mirror takes over without loss", func(t *testing.T, w *world) {
+			w.cutBetween([]string{"a"}, "c", "s", "t", "w")
+			w.run(siteLimit + 5*time.Second)
+			w.wantRoles(t, "b", "a")
+			w.wantRecovery(t)
+		}},
+		{"exposed primary lost while its mirror reports: an operator decides", func(t *testing.T, w *world) {
+			w.cut("a", "b")
+			w.run(5 * time.Second)
+			w.powerOffHosts("a")
+			w.wantNoWrites(t, 2*siteLimit)
+		}},
+		{"new primary lost before it is site-armed: no site failover", func(t *testing.T, w *world) {
+			w.powerOffHosts("a")
+			w.waitFor(t, 5*time.Second, "b serves", w.hosts["b"].db.isOpen)
+			w.powerOffHosts("b")
+			w.wantNoWrites(t, 2*siteLimit)
+			if no := pair.SiteVerdict(w.record, w.leader.watch, w.witnessNow()).Refusal(); no.Reason != pair.ReasonNotSiteArmed {
+				t.Errorf("explained with %v", no)
+			}
+		}},
+		{"standby becomes the mirror: its site promise delays no failover", func(t *testing.T, w *world) {
+			w.mustSubmit(t, pair.ExchangeRequest{Host: "s"})
+			w.wantRecovery(t)
+			from := w.now
+			w.powerOffHosts("a")
+			w.run(5 * time.Second)
+			w.servedBy(t, "s", from, 3500*time.Millisecond)
+		}},
+		{"leader lost with the site: the next one states the loss", func(t *testing.T, w *world) {
+			w.hosts["s"].db.trails, w.hosts["t"].db.trails = 200, 200
+			w.run(5 * time.Second)
+			w.powerOffHosts(north...)
+			w.electLeader(election)
+			w.wantSiteFailover(t)
+			if c := w.record.Cost; c.Log < 100 || c.Log > uint64(len(w.forgiven)) || c.Loss != siteLimit || c.Outage < siteLimit {
+				t.Errorf("stated %+v; %d writes are lost", c.Toll, len(w.forgiven))
+			}
+		}},
+		{"site lost during a switchover", func(t *testing.T, w *world) {
+			w.mustSubmit(t, pair.SwitchoverRequest{})
+			w.wantSiteFailover(t)
+		}},
+	})
+}
+
+// TestSiteLease checks rule R23 for a pair that is site-armed.
+func TestSiteLease(t *testing.T) {
+	runSiteScenarios(t, pair.Protection{SiteLimit: siteLimit}, []scenario{
+		{"only the link, the other site or the witness fails: no commit waits", func(t *testing.T, w *world) {
+			from := w.now
+			for _, w.reportInterval = range []time.Duration{0, reporting.MaxInterval} {
+				for _, fault := range []func(){
+					func() { w.cutBetween(north, south...) }, func() { w.powerOffHosts(south...) }, w.loseWitness,
+				} {
+					fault()
+					w.run(siteLimit + 5*time.Second)
+					w.electLeader(0)
+					w.wantRecovery(t)
+				}
+			}
+			w.wantSteady(t, from, 1)
+		}},
+		{"witness and standby lost: stops as predicted, until the witness is back", func(t *testing.T, w *world) {
+			lost := pair.Lost{Witness: true, Hosts: map[pair.HostID]bool{"s": true, "t": true}}
+			if p := pair.Predict(w.record, w.leader.watch, w.witnessNow(), lost); p.Fate != pair.FateDown {
+				t.Errorf("predicted %+v", p)
+			}
+			w.loseWitness()
+			w.powerOffHosts(south...)
+			w.run(siteLimit)
+			w.wantNoWrites(t, 5*time.Second)
+			w.electLeader(0)
+			w.run(2 * time.Second)
+			w.servedBy(t, "a", w.now-time.Second, stall)
+		}},
+		{"standby answers but receives nothing: the loss stays within the limit", func(t *testing.T, w *world) {
+			w.hosts["s"].db.stalled = time.Hour
+			w.cutBetween(north, "w")
+			w.run(8 * time.Second)
+			w.wantSiteFailover(t)
+		}},
+		{"standby stalls: another spare takes its place", func(t *testing.T, w *world) {
+			from := w.now
+			w.hosts["s"].db.stalled = time.Hour
+			w.waitFor(t, siteLimit, "t is the site standby", func() bool { return w.record.SiteStandby == "t" })
+			w.wantSteady(t, from, 1)
+		}},
+		{"agents restart without the witness: the primary serves on", func(t *testing.T, w *world) {
+			from := w.now
+			w.loseWitness()
+			for _, name := range []string{"a", "s"} {
+				w.hosts[name].restart()
+				w.run(siteLimit)
+			}
+			w.wantSteady(t, from, 1)
+		}},
+		{"database restarts in place on another timeline: the site lease goes on", func(t *testing.T, w *world) {
+			w.hosts["s"].db.trails = 100
+			w.loseMirror(t)
+			w.hosts["a"].crash()
+			if w.runUntil(siteLimit, func() bool { return w.record.SiteStandby != "s" }) {
+				t.Error("disarmed")
+			}
+		}},
+		{"primary loses its epoch file", func(t *testing.T, w *world) {
+			w.hosts["a"].loseFile()
+			w.hosts["a"].restart()
+			w.run(5 * time.Second)
+			w.wantRecovery(t)
+			w.wantSiteFailover(t)
+		}},
+		{"paused: the primary needs neither the witness nor the standby", func(t *testing.T, w *world) {
+			from := w.now
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.run(time.Second)
+			w.isolateHosts(north...)
+			w.run(2 * siteLimit)
+			w.wantSteady(t, from, 1)
+		}},
+		{"break glass is refused while a spare answers", func(t *testing.T, w *world) {
+			w.cut("a", "w")
+			w.powerOffHosts("b")
+			w.run(5 * time.Second)
+			w.hosts["a"].step(hold.Override{})
+			w.run(2 * siteLimit)
+			if w.hosts["a"].file.Override {
+				t.Error("a serves alone, although the witness may promote s")
+			}
+		}},
+	})
+}
+
+// TestSiteArming checks that the primary is bound from the moment it asks to arm (rule R23).
+func TestSiteArming(t *testing.T) {
+	// askToArm returns an answer that a had not received when it asked. It receives no later one.
+	askToArm := func(t *testing.T, w *world) hold.WitnessResponse {
+		t.Helper()
+		w.mustSubmit(t, w.protectionRequest(pair.Protection{SiteLimit: siteLimit}))
+		waitForProposal[pair.ArmSite](t, w)
+		w.isolateHosts(north...)
+		return w.hosts["a"].witnessResponse(&w.record, w.leader, pair.Answer{})
+	}
+	runSiteScenarios(t, pair.Protection{}, []scenario{
+		{"the answer is lost", func(t *testing.T, w *world) {
+			askToArm(t, w)
+			w.wantSiteFailover(t)
+		}},
+		{"an older answer arrives", func(t *testing.T, w *world) {
+			w.hosts["a"].step(askToArm(t, w))
+			w.wantSiteFailover(t)
+		}},
+		{"the agent restarts", func(t *testing.T, w *world) {
+			askToArm(t, w)
+			w.hosts["a"].restart()
+			w.wantSiteFailover(t)
+		}},
+		{"the epoch file is lost while the request is being committed", func(t *testing.T, w *world) {
+			a, older := w.hosts["a"], askToArm(t, w)
+			a.loseFile()
+			a.restart()
+			older.Sent = a.now()
+			a.handleAnswer(answer{response: older})
+			w.wantSiteFailover(t)
+		}},
+		{"the request is lost, and the agent restarts: it asks again", func(t *testing.T, w *world) {
+			a := w.hosts["a"]
+			link := a.linkAddress
+			a.editReport = func(r *pair.Report) { r.SiteRequest = pair.SiteRequestNone }
+			w.mustSubmit(t, w.protectionRequest(pair.Protection{SiteLimit: siteLimit}))
+			w.waitFor(t, siteLimit, "a asks to arm", func() bool { return a.file.Site.Standby != "" })
+			w.cut("a", "w")
+			a.restart()
+			a.editReport, a.linkAddress = nil, link // nothing else raises the revision
+			w.run(2 * time.Second)
+			w.wantRecovery(t)
+		}},
+		{"no watchdog: not armed", func(t *testing.T, w *world) {
+			w.hosts["a"].editReport = func(r *pair.Report) { r.StopsIfFrozen = false }
+			w.mustSubmit(t, w.protectionRequest(pair.Protection{SiteLimit: siteLimit}))
+			if w.runUntil(siteLimit, func() bool { return w.record.SiteStandby != "" }) {
+				t.Error("site-armed")
+			}
+		}},
+	})
+}
+
+// TestSiteDisarmNeedsNoSlot loses the second site of several pairs while the leader has no slot free, as in a fleet of
+// thousands. Each pair must be disarmed before its primary stops.
+func TestSiteDisarmNeedsNoSlot(t *testing.T) {
+	e := newEnv()
+	for range 20 {
+		newPair(e, "a", "b", pair.DefaultPolicy()).layOutSites()
+	}
+	e.rhythm, e.ticks = 40*time.Millisecond, func() time.Duration { return 100 * time.Millisecond }
+	e.startAll()
+	e.run(8 * time.Second)
+	for _, w := range e.pairs {
+		w.mustSubmit(t, w.replicaRequest("s", true, 0))
+	}
+	e.run(3 * time.Second)
+	for _, w := range e.pairs {
+		w.mustSubmit(t, w.protectionRequest(pair.Protection{SiteLimit: siteLimit}))
+	}
+	e.run(5 * time.Second)
+	if slices.ContainsFunc(e.pairs, func(w *world) bool { return w.record.SiteStandby == "" }) {
+		t.Fatal("a pair is not site-armed")
+	}
+	from := e.now
+	e.slots, e.reportInterval = 0, reporting.MaxInterval
+	e.electLeader(election)
+	e.agentOf("s").powerOff()
+	e.run(siteLimit)
+	for _, w := range e.pairs {
+		w.wantSteady(t, from, 1)
+	}
+	if len(e.faults) > 0 {
+		t.Errorf("violations: %v", e.faults)
+	}
+}

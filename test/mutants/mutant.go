@@ -24,7 +24,7 @@ type mutant struct {
 type edit struct{ file, old, new string }
 
 // lastRule is the number of the last rule of the protocol.
-const lastRule = 18
+const lastRule = 26
 
 // checkTable returns an error if the table no longer matches the code, or if a rule has no mutant.
 func checkTable(all []mutant) error {

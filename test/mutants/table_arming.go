@@ -20,9 +20,9 @@ func armingMutants() []mutant {
 			"The last response to arrive is the newest, and the file keeps the highest revision.",
 			[]edit{
 				{recordFile, `	if e.Revision >= s.File.Revision {
-		s.applyRecord(e, o)
+		s.applyRecord(e, now, o)
 	}
-`, `	s.applyRecord(e, o)
+`, `	s.applyRecord(e, now, o)
 `},
 				{recordFile,
 					"= e.Name, e.Revision, e.Longest, e.Timing",

@@ -58,10 +58,8 @@ func epochFileMutants() []mutant {
 		{"lease-from-non-partner", "R7 R16", "Any host that responds on the link is the partner.",
 			[]edit{
 				{partnerFile, " || e.Host != s.File.Mirror {", " {"},
-				{partnerFile, `func (s *State) handlePartnerResponse(e PartnerResponse, now Instant, o *out) {
-	if !s.Known || e.Host != s.File.Peer.Host {`,
-					`func (s *State) handlePartnerResponse(e PartnerResponse, now Instant, o *out) {
-	if !s.Known {`},
+				{partnerFile, " || e.Host != s.File.Peer.Host {\n		s.handleSiteLease(e)", " {\n		s.handleSiteLease(e)"},
+				{partnerFile, "(msg, now, o); e.Host != s.File.Peer.Host {", "(msg, now, o); false {"},
 			},
 			[]command{scenario("TestMutantsOfPromises")}},
 		{"lower-epoch-accepted", "R7 R11 R15", "The witness is more reliable than the epoch file.",

@@ -110,6 +110,6 @@ func (v View) PromotionResult(p *witnessv1.Pair, procedure string) string {
 		return ""
 	}
 	return v.renderParagraph("impact: "+Impact(p), "  ", table.Warn) +
-		v.renderParagraph("when the old primary rejoins, it saves the lost commits, and the event COMMITS_SAVED gives the "+
-			"exact figure:", "  ", table.Plain) + commandLine("witnessctl events --pair "+p.GetName())
+		v.renderParagraph("if commits were lost, the old primary saves them when it rejoins, and the event "+
+			"COMMITS_SAVED gives the exact figure:", "  ", table.Plain) + commandLine("witnessctl events --pair "+p.GetName())
 }

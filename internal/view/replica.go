@@ -106,7 +106,7 @@ func replicaStatus(p *witnessv1.Pair, c *witnessv1.ReplicaState) (state table.Ce
 		state, detail = table.Cell{Text: "replicating", Style: table.Warn}, c.GetBlocked().GetDetail()
 	case c.GetReplicating():
 		state = table.Cell{Text: "replicating"}
-	case e.GetStep() != "":
+	case e.GetStep() != "" && findHost(p, p.GetPrimary()).GetFresh(): // without a primary it only retries
 		state, detail = table.Cell{Text: "joining", Style: table.Warn}, e.GetStep()
 	case !e.GetRunning():
 		state = table.Cell{Text: "not running", Style: table.Bad}

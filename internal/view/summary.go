@@ -80,7 +80,9 @@ func (v View) summaryFacts(p *witnessv1.Pair, s State) []Fact {
 		rows.addHostNotes(p, h, s.Note+FailoverRemedy(p))
 	}
 	for _, c := range p.GetReplicas() {
-		rows.addHostNotes(p, c.GetHost(), c.GetHost().GetReport().GetComplaint()) // its own row has the error
+		// A replica's error is in its own row, and its fencing note usually repeats the primary's.
+		shown := c.GetHost().GetReport().GetComplaint() + findHost(p, p.GetPrimary()).GetReport().GetFenceNote()
+		rows.addHostNotes(p, c.GetHost(), shown)
 	}
 	rows.addText("connect", connectHint(p))
 	return rows

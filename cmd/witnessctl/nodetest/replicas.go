@@ -69,6 +69,7 @@ func SiteLost(p *witnessv1.Pair) {
 	for _, c := range p.GetReplicas() {
 		r := c.GetHost().GetReport()
 		r.HearsPartner, r.Engine.Following, c.Behind, c.Lag = false, false, nil, durationpb.New(21*time.Second)
+		r.Engine.Step = "catch-up"
 		stopReplica(p, c, "MIRROR_NOT_FOLLOWING", c.GetHost().GetHost()+" is not replicating from db1")
 	}
 	for _, host := range []string{"db1", "db2", "db5", "rep1"} {

@@ -3,6 +3,7 @@
 package mariadb
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -31,9 +32,16 @@ type backupRequests struct {
 	running sync.Mutex // held while mariadb-backup runs
 
 	mu        sync.Mutex
-	seen      map[string]bool // secrets of served requests, which linger in the process list
-	transfers []*transfer     // running or queued
+	seen      map[string]requestState // by secret; requests linger in the process list
+	transfers []*transfer             // running or queued
 }
+
+type requestState int
+
+const (
+	requestIgnored requestState = iota + 1 // for now: this agent may be about to learn of the host
+	requestServed
+)
 
 // transfer is the sending of one backup.
 type transfer struct {
@@ -55,16 +63,18 @@ func (w watchedWriter) Write(p []byte) (int, error) {
 	return w.to.Write(p)
 }
 
-// tryClaim claims a request. It returns false if the request was already served.
-func (l *backupRequests) tryClaim(secret string) bool {
+// markRequest advances a request to a state. It returns false if the request had reached it before.
+func (l *backupRequests) markRequest(secret string, state requestState) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.seen == nil {
-		l.seen = map[string]bool{}
+	if l.seen[secret] >= state {
+		return false
 	}
-	served := l.seen[secret]
-	l.seen[secret] = true
-	return !served
+	if l.seen == nil {
+		l.seen = map[string]requestState{}
+	}
+	l.seen[secret] = state
+	return true
 }
 
 // addTransfer lists a transfer until remove is called. One to the mirror cancels all others.
@@ -115,13 +125,12 @@ func (e *Engine) startBackup(ctx context.Context, r *process.Run, wanted backup.
 	toMirror := mirror == wanted.Address || mirror == "" && len(hosts) == 0
 	log := e.log.With(slog.String("address", wanted.Address))
 	if !toMirror && !slices.ContainsFunc(hosts, func(h engine.Host) bool { return h.ServiceAddress == wanted.Address }) {
-		// The request stays unclaimed, because this agent may be about to learn of the host.
-		if e.backups.tryClaim("warning " + wanted.Secret) {
+		if e.backups.markRequest(wanted.Secret, requestIgnored) {
 			log.WarnContext(ctx, "ignoring a backup request from a host that is neither the mirror nor a replica")
 		}
 		return
 	}
-	if !e.backups.tryClaim(wanted.Secret) {
+	if !e.backups.markRequest(wanted.Secret, requestServed) {
 		return
 	}
 	e.runInBackground(ctx, r, func(ctx context.Context) {
@@ -131,7 +140,7 @@ func (e *Engine) startBackup(ctx context.Context, r *process.Run, wanted backup.
 		defer e.backups.addTransfer(t)()
 		log.InfoContext(ctx, "sending a backup")
 		if err := e.streamBackup(ctx, wanted, t); err != nil {
-			log.WarnContext(ctx, "failed to send a backup", slog.Any("error", errors.Join(context.Cause(ctx), err)))
+			log.WarnContext(ctx, "failed to send a backup", slog.Any("error", cmp.Or(context.Cause(ctx), err)))
 			return
 		}
 		log.InfoContext(ctx, "sent a backup", slog.Duration("took", clock.Since(began)))

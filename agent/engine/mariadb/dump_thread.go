@@ -69,7 +69,7 @@ func (e *Engine) dumpStuck(
 		w.progress, w.since = progress, clock.Now()
 	}
 	if clock.Since(w.since) >= acknowledgmentDelay && mirror.Acknowledging && !mirror.Replica {
-		if err := e.repeatAcknowledgment(ctx, mirror); err != nil {
+		if err := e.repeatAcknowledgment(ctx, mirror); err != nil && ctx.Err() == nil {
 			e.log.WarnContext(ctx, "commits may wait although the mirror has them", slog.Any("error", err))
 		}
 	}

@@ -131,6 +131,15 @@ func (h *host) awaitCommits(commits ...<-chan error) {
 	}
 }
 
+// examine returns the findings of doctor as text.
+func (h *host) examine(partner *host) string {
+	h.t.Helper()
+	x, err := NewExaminer(h.cfg, h.log)
+	check(h.t, err)
+	defer x.Close()
+	return fmt.Sprint(x.Examine(h.t.Context(), engine.Partner{Address: partner.Address()}))
+}
+
 func hasWarning(s engine.State, code string) bool {
 	return slices.ContainsFunc(s.Warnings, func(w engine.Warning) bool { return w.Code == code })
 }
@@ -154,12 +163,20 @@ func TestOnlyMirrorAcknowledges(t *testing.T) {
 	r.assignRoles(a, c)
 	a.becomePrimary(c)
 	b.assertExcluded(a)
+	behind, err := b.adminConn.ReplicaStatus(t.Context())
+	check(t, err)
+	check(t, a.repeatAcknowledgment(t.Context(), behind))
+	a.startWaitingCommit("insert into shop.t values (3, 'queued')")
 	assertWaiting(t, first)
 	r.rejoinInPlace(c) // It has the waiting commits already, so it does not acknowledge them.
 	a.awaitCommits(first, second)
 	a.holdFor(c)
+	check(t, a.inst.Acknowledge(timeoutContext(t, eventTimeout), "witness-bin.000001", 4)) // It returns by itself.
 	r.rejoinInPlace(b)
 	check(t, b.ProbePartner(t.Context(), a.asPeer()))
+	if got := a.examine(b) + b.examine(a); strings.Contains(got, "acknowledge") || !strings.Contains(got, "as replica") {
+		t.Errorf("doctor: %s", got)
+	}
 
 	// The next exchange happens while the primary's agent is down and the mirror is connected.
 	check(t, a.Engine.Close())
@@ -216,6 +233,60 @@ func TestCloneBlocked(t *testing.T) {
 	assertWaiting(t, commit)
 	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	a.awaitCommits(commit, followed)
+}
+
+// TestReplicaCloneYields: a replica's clone is canceled if it stalls while it holds a lock, or keeps a new mirror out.
+func TestReplicaCloneYields(t *testing.T) {
+	t.Parallel()
+	a, b := newLonePrimary(t)
+	c, d := a.newSibling("c"), a.newSibling("d")
+	r := &roster{hosts: []*host{a, b, c, d}}
+	r.assignRoles(a, b)
+	a.awaitState("admits replicas", func(s engine.State) bool { return !s.ReplicasWait })
+	peer, followed, frozen := a.asPeer(), make(chan error, 1), make(chan struct{})
+	peer.Async = true
+	follow := func() {
+		followed <- c.Follow(t.Context(), peer, func(p engine.Progress) {
+			if p.Done > 0 {
+				<-frozen
+			}
+		})
+	}
+	go follow()
+	a.awaitState("sends a backup", func(engine.State) bool { return strings.Contains(c.mustObserve().Step, "%") })
+	stop := a.startPolling()
+	check(t, a.openClient("").ExecAll(timeoutContext(t, transferStallTimeout/2), "backup stage start", "backup stage end"))
+	stop()
+	close(frozen)
+	if err := <-followed; err == nil {
+		t.Fatal("a canceled clone has succeeded")
+	}
+
+	go follow()
+	a.awaitState("warns", func(s engine.State) bool { return hasWarning(s, "clone_blocked") })
+	r.assignRoles(a, d)
+	a.becomePrimary(d)
+	a.awaitState("admits the mirror", func(engine.State) bool {
+		return a.inst.CheckStreaming(t.Context(), a.Address(), a.accounts().Mirror(), a.Password("")) == nil
+	})
+	if err := <-followed; err == nil {
+		t.Error("a clone has finished while a commit waits")
+	}
+}
+
+// TestAccountsInheritTLS: the added accounts are no way around the TLS requirements of the replication account.
+func TestAccountsInheritTLS(t *testing.T) {
+	t.Parallel()
+	a, b := newLonePrimary(t)
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
+	a.mustExec("alter user witness_replication require issuer '/CN=ca' subject '/CN=db'")
+	(&roster{hosts: []*host{a, b, a.newSibling("c")}}).assignRoles(a, b)
+	a.awaitState("admits replicas", func(s engine.State) bool { return !s.ReplicasWait })
+	for _, user := range []string{a.accounts().Mirror(), a.accounts().Replica()} {
+		if got := a.queryValue("show create user '" + user + "'"); !strings.Contains(got, "'/CN=ca' SUBJECT '/CN=db'") {
+			t.Error(got)
+		}
+	}
 }
 
 // TestReplicaFollowsPrimary: a frozen replica does not hold up a switchover and needs no clone afterwards. One that is
@@ -298,7 +369,7 @@ func TestDelayedReplica(t *testing.T) {
 
 	c.mustExec("stop slave io_thread", "set global rpl_semi_sync_slave_enabled = on", "start slave io_thread")
 	a.awaitState("notices", func(s engine.State) bool { return hasWarning(s, "foreign_semi_sync_replica") })
-	if got := c.mustObserve(); got.Following || got.Async {
+	if got := c.mustObserve(); got.Following || got.Async || !strings.Contains(c.examine(a), "replica acknowledges") {
 		t.Errorf("a replica that acknowledges: %+v", got)
 	}
 	r.rejoinInPlace(c)

@@ -117,18 +117,15 @@ func (h *Host) ServerLog() string {
 	return string(text)
 }
 
-// Wipe deletes the database of a host without power.
+// Wipe deletes the PostgreSQL or MariaDB database of a host without power.
 func (h *Host) Wipe() error {
-	k, err := h.requirePostgres()
-	if err != nil {
-		return err
-	}
-	entries, err := os.ReadDir(k.dataDir())
+	data := filepath.Join(h.dataDir(), "data")
+	entries, err := os.ReadDir(data)
 	if err != nil {
 		return fmt.Errorf("delete the data of %s: %w", h.Name, err)
 	}
 	for _, e := range entries {
-		if err := os.RemoveAll(filepath.Join(k.dataDir(), e.Name())); err != nil {
+		if err := os.RemoveAll(filepath.Join(data, e.Name())); err != nil {
 			return fmt.Errorf("delete the data of %s: %w", h.Name, err)
 		}
 	}

@@ -3,7 +3,6 @@ package fleet
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -95,17 +94,10 @@ func (c *Clients) Silences(from time.Time) []Silence {
 
 // Lost reads every row from the host and counts the acknowledged ones that are missing.
 func (c *Clients) Lost(ctx context.Context, h *Host) (int, error) {
-	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
-	defer cancel()
 	answers := c.Answers()
-	conn, err := h.engine.connect(ctx)
+	found, err := h.Rows(ctx)
 	if err != nil {
-		return 0, fmt.Errorf("connect to %s to count rows: %w", h.Name, err)
-	}
-	defer conn.close()
-	found, err := conn.readRows(ctx)
-	if err != nil {
-		return 0, fmt.Errorf("count rows at %s: %w", h.Name, err)
+		return 0, err
 	}
 	lost := 0
 	for _, a := range answers {

@@ -160,7 +160,7 @@ func (c *cable) forwardFrames(from, to int) {
 // forwardFrame sends, delays or drops one frame.
 func (c *cable) forwardFrame(frame []byte, to int, late *delayQueue) {
 	l := c.line.Load()
-	if l.Loss > 0 && rand.Float64() < l.Loss {
+	if l.Loss > 0 && rand.Float64() < l.Loss || c.site.Load().dropsFrame(frame) {
 		return
 	}
 	delay := l.Delay + c.site.Load().frameDelay(frame)

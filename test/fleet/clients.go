@@ -91,6 +91,9 @@ type Clients struct {
 	cancel context.CancelFunc
 	ended  sync.WaitGroup
 
+	paused   atomic.Bool
+	inFlight atomic.Int32 // statements
+
 	mu       sync.Mutex
 	answers  []Answer
 	losses   []Loss
@@ -165,7 +168,7 @@ func (p *Pair) Writers() []*Client {
 // with any engine.
 func (p *Pair) PerHostWriters() []*Client {
 	var list []*Client
-	for _, h := range p.Hosts {
+	for _, h := range p.AllHosts() {
 		list = append(list, &Client{Work: Commits, To: []string{h.Database}, Name: h.Name})
 	}
 	return list
@@ -224,6 +227,24 @@ func (p *Pair) clientsTable(ctx context.Context, primary *Host) error {
 func (c *Clients) Stop() {
 	c.cancel()
 	c.ended.Wait()
+}
+
+// Pause keeps the clients from sending statements until Resume. Their sessions stay open.
+func (c *Clients) Pause() { c.paused.Store(true) }
+
+// Resume undoes Pause.
+func (c *Clients) Resume() { c.paused.Store(false) }
+
+// InFlight returns how many statements await a response.
+func (c *Clients) InFlight() int { return int(c.inFlight.Load()) }
+
+// beginStatement waits for the end of a pause. It counts the statement first, so that none is sent after InFlight has
+// returned 0 during a pause.
+func (c *Clients) beginStatement(ctx context.Context) {
+	for c.inFlight.Add(1); c.paused.Load() && ctx.Err() == nil; c.inFlight.Add(1) {
+		c.inFlight.Add(-1)
+		_ = clock.Sleep(ctx, retryDelay)
+	}
 }
 
 // session is one connection of a client.
@@ -296,10 +317,12 @@ func (c *Clients) runStatements(ctx context.Context, client *Client, s *session,
 	// A session that connects late sends one statement even if it is parked by then: a resumed old primary must
 	// not answer it.
 	for first := true; ctx.Err() == nil && (first || !s.parked.Load()); first = false {
+		c.beginStatement(ctx)
 		sent := time.Now()
 		until := sent.Add(answerTimeout)
 		s.busy.Store(&until)
 		a, err := c.runStatement(ctx, conn, client)
+		c.inFlight.Add(-1)
 		s.busy.Store(nil)
 		if errors.Is(err, errRefused) {
 			// A mirror rejects a commit but keeps the session open.
@@ -341,7 +364,7 @@ func (c *Clients) Refusals(client *Client) int {
 
 // connect opens a session to the client's addresses or, if the engine has no queryKit, to the host that it names.
 func (c *Clients) connect(ctx context.Context, client *Client) (closer, error) {
-	for _, h := range c.pair.Hosts {
+	for _, h := range c.pair.AllHosts() {
 		if k, ok := h.engine.(queryKit); ok {
 			return k.openSession(ctx, client)
 		}
@@ -377,7 +400,7 @@ func (c *Clients) runStatement(ctx context.Context, with closer, client *Client)
 		return Answer{}, fmt.Errorf("unexpected answer %q to %q", row, sql)
 	}
 	a.Primary = row[0] == "f"
-	for _, h := range c.pair.Hosts {
+	for _, h := range c.pair.AllHosts() {
 		if strings.HasPrefix(row[1], h.dir+string(filepath.Separator)) {
 			a.Host = h.Name
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/witnessd/witnessd/proto/identity"
@@ -28,6 +29,9 @@ func (f *Fleet) nodeConfig(n *Node) (string, error) {
 	cert, key := f.certs.caFiles()
 	fmt.Fprintf(&b, "authority: {cert: %q, key: %q}\n", cert, key)
 	fmt.Fprintf(&b, "node: %s\ndata_dir: %s\n", n.ID, filepath.Join(n.dir, "data"))
+	if f.opts.NodeSites != nil {
+		fmt.Fprintf(&b, "place: {site: %s}\n", f.opts.NodeSites[slices.Index(f.Nodes, n)])
+	}
 	fmt.Fprintf(&b, "raft: {listen: %q, profile: %s}\n", n.Raft, cmp.Or(f.opts.RaftProfile, "local"))
 	fmt.Fprintf(&b, "api: {listen: %q}\nhttp: {listen: %q}\n", n.API, n.HTTP)
 	fmt.Fprintf(&b, "log: {level: %s}\nnodes:\n", f.logLevel())
@@ -50,6 +54,9 @@ func (f *Fleet) agentConfig(h *Host, name string) (string, error) {
 		state = filepath.Join(h.dataDir(), "state")
 	}
 	fmt.Fprintf(&b, "host: %s\nstate_dir: %s\nrun_dir: %s\n", name, state, filepath.Join(h.dir, "run"))
+	if h.Made.Site != "" {
+		fmt.Fprintf(&b, "place: {site: %s}\n", h.Made.Site)
+	}
 	fmt.Fprintf(&b, "witness:\n  endpoints: [%s]\n", strings.Join(f.Endpoints(), ", "))
 	fmt.Fprintf(&b, "link: {listen: %q, advertise: %q}\nhttp: {listen: %q}\n", h.Link, h.Link, h.HTTP)
 	fmt.Fprintf(&b, "log: {level: %s}\n", f.logLevel())

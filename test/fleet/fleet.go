@@ -1,6 +1,6 @@
 // Package fleet runs a whole system of real processes: three witness nodes and, for each pair, two hosts with an
-// agent and a database each. `make demo` and `make matrix` are built on it: faults are real signals to real
-// processes.
+// agent and a database each, or more in [TwoSites]. `make demo` and `make matrix` are built on it: faults are real
+// signals to real processes.
 //
 // A "host" is a directory, a set of ports and the processes that work in that directory. Optionally it is also a
 // network namespace, with its own address and link and a supervisor for its agent. All files are below one
@@ -15,6 +15,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -28,6 +29,8 @@ type Options struct {
 	// Made holds the setup of pairs by name; other pairs get the zero value.
 	Made  map[string]Setup
 	Nodes int
+	// NodeSites holds each node's place.site; nil: they have none.
+	NodeSites []string
 	// RaftProfile is the nodes' raft.profile; empty: local.
 	RaftProfile string
 	Log         io.Writer // progress messages
@@ -104,6 +107,8 @@ type Fleet struct {
 type Pair struct {
 	Name  string
 	Hosts [2]*Host
+	// Replicas are the hosts that began as replicas. Any host may have any role later.
+	Replicas []*Host
 	// Scale is pgbench's scale factor, for the first call of Pgbench. 0: 10.
 	Scale int
 
@@ -111,6 +116,9 @@ type Pair struct {
 	benching sync.Mutex
 	benched  bool // pgbench's tables exist
 }
+
+// AllHosts returns Hosts and Replicas.
+func (p *Pair) AllHosts() []*Host { return slices.Concat(p.Hosts[:], p.Replicas) }
 
 // Start builds the programs and brings the whole system up until every pair exists. It does not wait for the
 // pairs to be armed.
@@ -305,15 +313,23 @@ func (f *Fleet) AddPair(ctx context.Context, name string, made Setup) (*Pair, er
 	if err := f.addHosts(p, made); err != nil {
 		return nil, err
 	}
-	if err := f.makeDatabases(ctx, p); err != nil {
-		return nil, errors.Join(err, f.Retire(p))
-	}
-	for _, h := range p.Hosts {
-		if err := h.Start(); err != nil {
-			return nil, err
-		}
+	if err := f.startHosts(ctx, p); err != nil {
+		return nil, err
 	}
 	return p, f.createPair(ctx, p)
+}
+
+// startHosts creates the database and starts all agents.
+func (f *Fleet) startHosts(ctx context.Context, p *Pair) error {
+	if err := f.makeDatabases(ctx, p); err != nil {
+		return errors.Join(err, f.Retire(p))
+	}
+	for _, h := range p.AllHosts() {
+		if err := h.Start(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // addHosts creates a pair's hosts and adds the pair to the fleet.
@@ -342,7 +358,7 @@ func (f *Fleet) addHosts(p *Pair, made Setup) error {
 // Retire kills a pair's hosts and deletes their files.
 func (f *Fleet) Retire(p *Pair) error {
 	var errs []error
-	for _, h := range p.Hosts {
+	for _, h := range p.AllHosts() {
 		h.Kill()
 		if !f.opts.Keep {
 			errs = append(errs, h.closeDisks(), os.RemoveAll(h.dir))

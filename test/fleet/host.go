@@ -38,7 +38,8 @@ type Host struct {
 	space      *namespace
 	process    *process      // on the machine's own network
 	supervisor *supervisor   // in a namespace
-	poweredOff bool          // in a namespace: without power
+	poweredOff bool          // from Kill to Start
+	rebooted   bool          // it has a boot ID of its own
 	clock      *steppedClock // nil: the machine's
 	disk, wal  *disk         // for data and WAL; nil: the fleet's
 	fleet      *Fleet
@@ -138,13 +139,21 @@ func (h *Host) agentProgram(args ...string) program {
 		p.before = []string{"setpriv", "--bounding-set", "-net_admin", "--inh-caps", "-net_admin"}
 	}
 	if h.Made.TwoAddresses {
-		p.before = append(h.ownNames(), p.before...)
+		p.before = append(withOwnFile(h.hostsFile(), "/etc/hosts"), p.before...)
+	}
+	if h.rebooted && h.space != nil {
+		p.before = append(withOwnFile(h.bootIDFile(), "/proc/sys/kernel/random/boot_id"), p.before...)
 	}
 	return p
 }
 
 // Start starts the host's agent, which starts the database.
 func (h *Host) Start() error {
+	if h.poweredOff && h.Made.Site != "" {
+		if err := h.beginBoot(); err != nil {
+			return fmt.Errorf("boot %s: %w", h.Name, err)
+		}
+	}
 	if h.space != nil {
 		if h.poweredOff {
 			if err := h.space.powerOn(); err != nil {
@@ -160,7 +169,7 @@ func (h *Host) Start() error {
 	if err != nil {
 		return fmt.Errorf("start agent of %s: %w", h.Name, err)
 	}
-	h.process = p
+	h.process, h.poweredOff = p, false
 	return nil
 }
 
@@ -170,11 +179,15 @@ func (h *Host) Kill() {
 		h.powerCut()
 		return
 	}
+	h.poweredOff = true
 	h.process.signal(syscall.SIGKILL)
 	killBelow(h.dir)
 	h.process.kill()
 	killBelow(h.dir)
 }
+
+// IsOff reports whether the host is between Kill and Start.
+func (h *Host) IsOff() bool { return h.poweredOff }
 
 // powerCut discards all of the host's state except its disk.
 func (h *Host) powerCut() {

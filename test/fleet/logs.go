@@ -22,7 +22,7 @@ func (f *Fleet) SaveLogs(dir string, p *Pair) error {
 	for _, n := range f.Nodes {
 		write(n.ID, n.Logs(all))
 	}
-	for _, h := range p.Hosts {
+	for _, h := range p.AllHosts() {
 		write(h.Name, h.Logs(all))
 		write(h.Name+".database", h.ServerLog())
 	}

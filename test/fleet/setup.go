@@ -35,6 +35,8 @@ type Setup struct {
 
 	// The remaining fields also work with MariaDB.
 
+	// Site is the host's place.site. For a host that has one, Start after Kill looks like a new boot.
+	Site string
 	// Template is a stopped server's data directory, which is copied instead of initializing a new one.
 	Template string
 	// Separate keeps each [Directory] apart from the others on both hosts. PostgreSQL's configuration is apart only with
@@ -221,11 +223,6 @@ func (p *Pair) makeArchive() error {
 }
 
 func (h *Host) hostsFile() string { return filepath.Join(h.dir, "hosts") }
-
-// ownNames starts a program whose /etc/hosts is the host's own.
-func (h *Host) ownNames() []string {
-	return []string{"unshare", "-m", "sh", "-c", `mount --bind "$0" /etc/hosts && exec "$@"`, h.hostsFile()}
-}
 
 // HasServer reports whether there is a server on the host's data, or was until it was killed.
 func (h *Host) HasServer() bool {

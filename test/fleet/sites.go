@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -18,8 +20,9 @@ type Site struct {
 
 // site describes the site of a cable's machine.
 type site struct {
-	away time.Duration
-	near map[[6]byte]bool // by Ethernet address
+	away     time.Duration
+	near     map[[6]byte]bool // by Ethernet address
+	isolated atomic.Bool
 }
 
 // Spread assigns machines to sites. Outside clients have no delay to any site. It needs Options.Lines.
@@ -48,6 +51,38 @@ func (s Site) Cut(other Site) error { return s.forEachLink(other, (*namespace).d
 
 // Restore undoes Cut.
 func (s Site) Restore(other Site) error { return s.forEachLink(other, (*namespace).restoreTraffic) }
+
+// SetIsolated drops all traffic between this site and the others, or ends that. Unlike Cut, it outlasts a reboot.
+// Outside clients still reach the site. It needs Spread.
+func (s Site) SetIsolated(isolated bool) { s.listMachines()[0].site.isolated.Store(isolated) }
+
+// Kill cuts the power of the site's hosts and kills its nodes.
+func (s Site) Kill() {
+	var all sync.WaitGroup
+	for _, h := range s.Hosts {
+		all.Go(h.Kill)
+	}
+	for _, n := range s.Nodes {
+		all.Go(n.Kill)
+	}
+	all.Wait()
+}
+
+// Start starts the site's machines that are off.
+func (s Site) Start() error {
+	var errs []error
+	for _, n := range s.Nodes {
+		if n.Ended() {
+			errs = append(errs, n.Start())
+		}
+	}
+	for _, h := range s.Hosts {
+		if h.poweredOff {
+			errs = append(errs, h.Start())
+		}
+	}
+	return errors.Join(errs...)
+}
 
 func (s Site) forEachLink(other Site, do func(from, to *namespace) error) error {
 	var errs []error
@@ -92,4 +127,15 @@ func (s *site) frameDelay(frame []byte) time.Duration {
 		return 0
 	}
 	return s.away
+}
+
+// dropsFrame reports whether a frame crosses the border of an isolated site. The site's own broadcasts pass, because
+// its machines need ARP to find each other.
+func (s *site) dropsFrame(frame []byte) bool {
+	if s == nil || !s.isolated.Load() || len(frame) < frameHeader+12 {
+		return false
+	}
+	to, from := [6]byte(frame[frameHeader:]), [6]byte(frame[frameHeader+6:])
+	broadcast := to[0]&1 != 0
+	return !s.near[from] || !s.near[to] && !broadcast
 }

@@ -1,0 +1,26 @@
+package fleet
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+)
+
+// beginBoot makes the next start of a host look like a new boot: its run directory is empty and, in a namespace, its
+// programs read another boot ID. Otherwise the agent would take a power cut for its own restart.
+func (h *Host) beginBoot() error {
+	var id [16]byte
+	_, _ = rand.Read(id[:]) // never fails
+	text := fmt.Appendf(nil, "%x-%x-%x-%x-%x\n", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
+	h.rebooted = true
+	return errors.Join(os.RemoveAll(h.Path(RunDir)), os.WriteFile(h.bootIDFile(), text, 0o644))
+}
+
+func (h *Host) bootIDFile() string { return filepath.Join(h.dir, "boot_id") }
+
+// withOwnFile returns a wrapper command whose program, and no other, sees the file own in place of path.
+func withOwnFile(own, path string) []string {
+	return []string{"unshare", "-m", "sh", "-c", `mount --bind "$0" ` + path + ` && exec "$@"`, own}
+}

@@ -1,0 +1,60 @@
+package fleet
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// Rows returns the clients' rows that a reader sees on the host.
+func (h *Host) Rows(ctx context.Context) (map[int64]bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+	defer cancel()
+	conn, err := h.engine.connect(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("connect to %s to count rows: %w", h.Name, err)
+	}
+	defer conn.close()
+	found, err := conn.readRows(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("count rows at %s: %w", h.Name, err)
+	}
+	return found, nil
+}
+
+// CopyID identifies the host's copy of the database. It changes with every clone, and not with a rewind.
+func (h *Host) CopyID() (string, error) {
+	path := filepath.Join(h.dataDir(), "data")
+	if k, ok := h.engine.(*demoKit); ok {
+		path = filepath.Join(k.dataDir(), "changes.log")
+	}
+	var stat unix.Statx_t
+	if err := unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_INO|unix.STATX_BTIME, &stat); err != nil {
+		return "", fmt.Errorf("identify the copy of %s: %w", h.Name, err)
+	}
+	return fmt.Sprint(stat.Ino, stat.Btime), nil // an inode number alone may be reused
+}
+
+// RotateLog begins a new WAL segment or binlog file. PostgreSQL then deletes the WAL that no slot retains. MariaDB has
+// no slots, and deletes its old binlogs only if expire is set.
+func (h *Host) RotateLog(ctx context.Context, expire bool) error {
+	k, ok := h.engine.(*mariadbKit)
+	if !ok {
+		_, err := h.SQL(ctx, "select pg_switch_wal() where not pg_is_in_recovery(); checkpoint")
+		return err
+	}
+	sql := "FLUSH LOCAL BINARY LOGS"
+	if expire {
+		sql += "; PURGE BINARY LOGS BEFORE NOW()"
+	}
+	out, err := exec.CommandContext(ctx, filepath.Join(k.base, "bin", "mariadb"), "--no-defaults",
+		"--socket="+k.socketPath(), "--execute="+sql).CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("rotate the binlog of %s: %w: %s", h.Name, err, out)
+	}
+	return nil
+}

@@ -32,7 +32,7 @@ FUZZTIME ?= 3s
 .DEFAULT_GOAL := help
 .PHONY: help generate generate-check breaking go-api lint format test build release systemd alerts faults matrix matrix-mariadb sweep sweep-sample demo \
 	sites drivers compat model sim mutants fuzz browser nightly check windows wine tools bench-scale lint-containers \
-	sqlserver-conformance sqlserver-systemd
+	sqlserver-conformance sqlserver-systemd demo-sites matrix-replicas
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  %-21s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -126,6 +126,12 @@ matrix-mariadb: ## the same on MariaDB, without drawn combinations (root; hours)
 	go run ./test/matrix -engine mariadb -runs=$(RUNS) -random 100 -soak 30m -json $(RESULTS:.json=-mariadb.json) \
 		-doc docs/reference/failure-matrix-mariadb.md
 
+REPLICAS = go run ./test/matrix replicas -random 100 -slack $(SLACK) $(if $(SEED),-seed $(SEED)) -logs bin/replicas-logs \
+	-json $(RESULTS:.json=-replicas.json) -doc docs/reference/failure-matrix-replicas.md
+matrix-replicas: ## spares and a second site: every row and 100 random faults on both engines (root; over an hour; resumes); writes docs/reference/failure-matrix-replicas.md
+	mkdir -p $(dir $(RESULTS))
+	$(REPLICAS) -engine postgres; postgres=$$?; $(REPLICAS) -engine mariadb && exit $$postgres
+
 # Delete the results to start again. SWEEP takes more flags, such as -retry-failed or -parts steps.
 sweep: ENGINE = postgres
 sweep: ## every setting's values, broken directories and failing steps; resumes from bin/sweep-ENGINE.jsonl (root; ENGINE=postgres|mariadb; 15 min)
@@ -138,6 +144,9 @@ sweep-sample: ## a sample of the sweep on both engines, side by side (root; abou
 
 demo: ## three nodes, two pairs, five faults, one after the other (ENGINE=demo|postgres|mariadb|sqlserver-mirroring|sqlserver-ag)
 	go run ./test/matrix -demo $(ENGINE) -slack $(SLACK)
+
+demo-sites: ## five hosts in two sites: a spare steps in, a site is lost and comes back (ENGINE=demo|postgres|mariadb)
+	go run ./test/matrix replicas -demo -engine $(ENGINE) -slack $(SLACK)
 
 sites: ## a witness and a pair over sites that are 50, 100 and 200 ms apart: latency and failover times (root; 40 min)
 	go run ./test/matrix sites
@@ -154,7 +163,7 @@ model: ## model-check a pair under every sequence of a few faults (over 10 min o
 	go run ./test/model
 
 sim: ## random schedules of faults over several pairs (SEEDS=20000), or one of them with its trace (SEED=n); about 3 min
-	go test ./test/protocol -run '^Test(RandomFaults|Predictions|CampaignsAndDrills|SafeDrains)$$' -count=1 -timeout 2h -v $(if $(SEED),-seed $(SEED),-seeds $(SEEDS))
+	go test ./test/protocol -run '^Test(RandomFaults|Predictions|CampaignsAndDrills|SafeDrains|RandomSiteFaults|SitePredictions)$$' -count=1 -timeout 2h -v $(if $(SEED),-seed $(SEED),-seeds $(SEEDS))
 
 bench-scale: ## CPU, memory and latency with many hosts: agents with TLS, three nodes, on loopback (AGENTS=1000; about 5 min)
 	go run ./test/scale -agents $(AGENTS)
@@ -167,7 +176,7 @@ fuzz: ## every fuzz target, one after the other (FUZZTIME=3s each; about 4 min)
 
 nightly: ## the full versions of the suites that CI samples (hours)
 	go run ./test/model -more 1 -states 20000000
-	go test ./test/protocol -run '^Test(RandomFaults|Predictions|CampaignsAndDrills|SafeDrains)$$' -timeout 5h -seeds 200000
+	go test ./test/protocol -run '^Test(RandomFaults|Predictions|CampaignsAndDrills|SafeDrains|RandomSiteFaults|SitePredictions)$$' -timeout 5h -seeds 200000
 	go test ./test/fleet -run '^TestLaboratory$$' -timeout 30m
 	go test ./test/fleet -run '^Test(RefusedSQLServerLogin|SQLServerLogDiskFails)$$' -refused-for 20s -fail-log-disk -timeout 30m
 	go test ./internal/sqlserver/transcript/transcripttest -run '^TestReplayConformance$$' -all-checks -timeout 30m
@@ -185,11 +194,12 @@ nightly: ## the full versions of the suites that CI samples (hours)
 	go test ./deploy/sqlserver -run OnFakes -fakes -timeout 30m
 	deploy/ci/install-wine && $(MAKE) --no-print-directory wine
 	for e in postgres mariadb sqlserver-mirroring sqlserver-ag; do $(MAKE) --no-print-directory demo ENGINE=$$e || exit 1; done
+	$(MAKE) --no-print-directory demo-sites SLACK=2
 	for v in 17 18; do POSTGRES_MAJOR=$$v go test -timeout 30m ./agent/engine/postgres || exit 1; done
 	MARIADB_VERSION=11.8 go test -timeout 30m ./agent/engine/mariadb
 	rm -f bin/sweep-*.jsonl
 	for e in postgres mariadb; do $(MAKE) --no-print-directory sweep ENGINE=$$e SLACK=2 SEED=$$(date +%Y%m%d) || exit 1; done
-	$(MAKE) --no-print-directory matrix matrix-mariadb
+	$(MAKE) --no-print-directory matrix matrix-mariadb matrix-replicas
 
 check: ## everything CI does, in the same order
 	.ci/run

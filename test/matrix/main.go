@@ -15,11 +15,12 @@
 // median is above its limit (a single run: twice the limit, under load three times), the decision differs from the
 // documented one, or a pair that reported ready did not fail over.
 //
-// Four modes measure other things on the same test fleet. Each has its own -h:
+// Five modes measure other things on the same test fleet. Each has its own -h:
 //
 //	go run ./test/matrix drain     write downtime while a host with many primaries is drained
 //	go run ./test/matrix drills    the accuracy of what drills report
 //	go run ./test/matrix idle      CPU and memory of an idle pair
+//	go run ./test/matrix replicas  a pair with spares in two sites
 //	go run ./test/matrix sites     a witness and a pair across distant sites
 package main
 
@@ -40,6 +41,7 @@ import (
 	"github.com/witnessd/witnessd/test/matrix/internal/drain"
 	"github.com/witnessd/witnessd/test/matrix/internal/drills"
 	"github.com/witnessd/witnessd/test/matrix/internal/idle"
+	"github.com/witnessd/witnessd/test/matrix/internal/replicas"
 	"github.com/witnessd/witnessd/test/matrix/internal/sites"
 )
 
@@ -59,7 +61,7 @@ func runMode(ctx context.Context, args []string) error {
 		return runFaults(ctx)
 	}
 	modes := map[string]func(context.Context, []string) error{
-		"drain": drain.Run, "drills": drills.Run, "idle": idle.Run, "sites": sites.Run,
+		"drain": drain.Run, "drills": drills.Run, "idle": idle.Run, "replicas": replicas.Run, "sites": sites.Run,
 	}
 	mode, ok := modes[args[0]]
 	if !ok {

@@ -13,7 +13,7 @@ import (
 func (l *Ledger) Campaigns() []campaign.Campaign {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return l.state.campaigns
+	return l.state.currentCampaigns()
 }
 
 // Drain returns the campaign that has drained a host, or false if the host is not drained.
@@ -47,6 +47,7 @@ func EncodeEndCampaign(id string, o campaign.Outcome, left []campaign.Step) []by
 }
 
 func (s *state) startCampaign(c campaign.Campaign) (Result, []*Change) {
+	s.flushSteps()
 	kept := campaign.Prune(s.campaigns, func(id pair.ID) bool {
 		e := s.pairs[id]
 		return e != nil && e.record.Stage != pair.StageRemoved
@@ -71,7 +72,11 @@ func (s *state) startCampaign(c campaign.Campaign) (Result, []*Change) {
 
 func (s *state) moveCampaign(id string, step campaign.Step) Result {
 	i, refusal := s.findRunningCampaign(id)
-	if refusal == nil {
+	switch {
+	case refusal != nil:
+	case s.campaigns[i].Kind == campaign.SiteFailover:
+		s.queueStep(id, step)
+	default:
 		s.putCampaign(i, s.campaigns[i].Move(step))
 		s.drained = campaign.Drained(s.campaigns)
 	}
@@ -83,6 +88,7 @@ func (s *state) endCampaign(id string, o campaign.Outcome, left []campaign.Step)
 	if refusal != nil {
 		return Result{Refusal: refusal}, nil
 	}
+	s.flushSteps()
 	s.putCampaign(i, s.campaigns[i].End(o, left))
 	s.drained = campaign.Drained(s.campaigns)
 	kind := pair.FactCampaignFailed
@@ -134,7 +140,13 @@ func (s *state) updateCampaignStep(before, after pair.Record) {
 	if p == nil || p.Campaign == "" {
 		return
 	}
-	if i := s.findCampaign(p.Campaign); i >= 0 {
+	switch i := s.findCampaign(p.Campaign); {
+	case i < 0:
+	case s.campaigns[i].Kind == campaign.SiteFailover:
+		if step, changed := s.campaigns[i].FollowSite(before, after); changed {
+			s.queueStep(p.Campaign, step)
+		}
+	default:
 		s.putCampaign(i, s.campaigns[i].Follow(before, after))
 	}
 }

@@ -17,6 +17,7 @@ func (l *Ledger) Snapshot() (func(io.Writer) error, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.state.shared = true
+	l.state.flushSteps()
 	frozen := l.state
 	return frozen.writeSnapshot, nil
 }

@@ -56,6 +56,8 @@ type state struct {
 	drained    map[pair.HostID]campaign.Campaign // derived from campaigns
 	level      uint32                            // see [Ledger.Level]
 	history    history
+
+	pendingSteps []pendingStep // not shared with readers or snapshots
 }
 
 // entry is a pair or its tombstone, with its retained events.

@@ -50,6 +50,9 @@ func (t *Term) runCampaignAction(c campaign.Campaign, act campaign.Action) {
 		if ps := t.pairs[a.Pair]; ps != nil {
 			t.stepPair(ps, pair.AdminCall{Wish: a.Wish})
 		}
+		if c.Kind == campaign.SiteFailover { // more pairs may be waiting for the next round, and their clients with them
+			t.campaigns.nextCheck = min(t.campaigns.nextCheck, t.now+campaignInterval)
+		}
 	case campaign.Refresh:
 		if ps := t.pairs[a.Pair]; ps != nil {
 			t.stepPair(ps, pair.Refresh{})

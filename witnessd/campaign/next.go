@@ -280,7 +280,6 @@ func checkProtected(p Pair, now pair.Instant) *pair.Refusal {
 	r := p.Record
 	got, want := pair.PredictUninterrupted(r, p.Watch, now, pair.Lost{}), pair.FateServes
 	if got.Fate == want && r.Mode == pair.ModeAutomatic {
-		r.Policy.Strict = false // that commits would wait after the next fault is the policy's purpose
 		got, want = pair.PredictNextFault(r, p.Watch, now), pair.FateMoves
 	}
 	if got.Fate == want {

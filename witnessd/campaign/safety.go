@@ -25,7 +25,7 @@ func Risks(hosts []pair.HostID, s FleetView, since pair.Instant) (risks []Step) 
 	}
 	members := slices.Clone(s.Drained)
 	for _, p := range s.Pairs {
-		members = append(members, lostHosts(p.Record, lost)...)
+		members = append(members, lost.Members(p.Record)...)
 	}
 	nodes := pair.LoseNodes(s.Nodes, nil, members)
 	lost.Leader, lost.Witness = nodes.Leader, nodes.QuorumLost()
@@ -34,7 +34,7 @@ func Risks(hosts []pair.HostID, s FleetView, since pair.Instant) (risks []Step) 
 	}
 	for _, p := range s.Pairs {
 		r := p.Record
-		if len(lostHosts(r, lost)) == 0 {
+		if len(lost.Members(r)) == 0 {
 			continue
 		}
 		prediction := pair.PredictUninterrupted(r, p.Watch, s.Now, lost)
@@ -50,11 +50,6 @@ func Risks(hosts []pair.HostID, s FleetView, since pair.Instant) (risks []Step) 
 		}
 	}
 	return risks
-}
-
-// lostHosts returns a pair's lost hosts in any role.
-func lostHosts(r pair.Record, lost pair.Lost) []pair.Member {
-	return slices.DeleteFunc(r.Hosts(), func(m pair.Member) bool { return !lost.Hosts[m.Host] })
 }
 
 // refreshAtRisk requests new reports for the pairs whose risk may be due to an outdated report.

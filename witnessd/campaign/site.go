@@ -59,7 +59,8 @@ func (c Campaign) refuseNoTarget(r pair.Record) *pair.Refusal {
 }
 
 // FollowSite is the part of [Campaign.Follow] for a site switch or a site failover. It returns the pair's new step, or
-// false if no procedure of this campaign has started or ended. Its texts are replicated state too.
+// false if no procedure of this campaign has started or ended. Its texts are replicated state too. For a site
+// failover it does not read c.Steps, so a caller may collect the results for [Campaign.MoveAll].
 func (c Campaign) FollowSite(before, after pair.Record) (Step, bool) {
 	p := cmp.Or(before.Procedure, after.Procedure)
 	if p == nil || p.Campaign != c.ID || before.Procedure != nil && after.Procedure != nil {

@@ -15,10 +15,14 @@ import (
 // hosts may need to report. It is short, because the confirmation that a site is off ages.
 const promotionTimeout = 15 * time.Second
 
+// maxPromotionsPerRound lets the leader renew the leases of other pairs between rounds. It is no limit on the
+// promotions in progress.
+const maxPromotionsPerRound = 500
+
 // nextSiteFailover is [Next] for a site failover.
 func (c Campaign) nextSiteFailover(w Watch, s FleetView) (Watch, []Action) {
 	var acts []Action
-	index, open := c.indexSteps(), false
+	index, open, started := c.indexSteps(), false, 0
 	for i := range s.Pairs {
 		p := &s.Pairs[i]
 		j, selected := index[p.Record.ID]
@@ -29,8 +33,14 @@ func (c Campaign) nextSiteFailover(w Watch, s FleetView) (Watch, []Action) {
 		if c.Steps[j].State == Begun || p.Watch.Pending.Active {
 			continue
 		}
-		if act := c.advancePromotion(*p, c.Steps[j], s.Now.Sub(w.since), s.Now); act != nil {
+		act := c.advancePromotion(*p, c.Steps[j], s.Now.Sub(w.since), s.Now)
+		if act != nil {
 			acts = append(acts, act)
+		}
+		if _, starts := act.(Submit); starts {
+			if started++; started == maxPromotionsPerRound {
+				break
+			}
 		}
 	}
 	if open {

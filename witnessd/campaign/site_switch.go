@@ -149,7 +149,10 @@ func (c Campaign) nextSiteSwitch(w Watch, s FleetView) (Watch, []Action) {
 			c.advanceSwitch(&v, *p, step, s.Now)
 		case step.State == Begun: // a spare that is down must not hold up the other pairs
 			queued = slices.Insert(queued, 0, p)
-		case failed < 0:
+		case failed >= 0:
+		case s.Now.Sub(w.since) < readyTimeout && isTargetUnready(p, step.Host, s.Now):
+			v.timeout = max(v.timeout, readyTimeout)
+		default:
 			queued = append(queued, p)
 		}
 	}
@@ -174,6 +177,14 @@ func (c Campaign) nextSiteSwitch(w Watch, s FleetView) (Watch, []Action) {
 		f.Outcome = Outcome{Done: true, Detail: done}
 	}
 	return w, []Action{f}
+}
+
+// isTargetUnready is a check without text, for the thousands of pairs that wait if the target site is down.
+func isTargetUnready(p *Pair, target pair.HostID, now pair.Instant) bool {
+	if target == p.Record.Mirror {
+		return !pair.MaySwitchOver(p.Record, p.Watch, now)
+	}
+	return p.Record.IsReplica(target) && !pair.ReplicaUsable(p.Record, p.Watch, target, now)
 }
 
 // advanceSwitch adds an idle pair's next action to the round, and reports whether that starts a procedure.

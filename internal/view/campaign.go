@@ -145,25 +145,20 @@ func stepDetail(c *witnessv1.Campaign, s *witnessv1.CampaignStep, remedy string)
 // stepLoss describes what a forced promotion loses. Commits after the primary's last message are unknown, so it never
 // claims that nothing is lost.
 func stepLoss(c *witnessv1.Campaign, loss *witnessv1.CampaignLoss) string {
-	verb, size := "lost", fmt.Sprintf("%d entries", loss.GetLog())
-	switch loss.GetEngine() {
-	case enginePostgres:
-		size = formatBytes(loss.GetLog())
-	case engineMariaDB:
-		size = fmt.Sprintf("%d transactions", loss.GetLog())
+	// leastLoss takes its unit from a pair with replicas.
+	units := &witnessv1.Pair{
+		Members: []*witnessv1.Member{{Engine: loss.GetEngine()}}, Replicas: []*witnessv1.ReplicaState{{}},
 	}
-	if c.GetId() == "" {
-		verb = "would lose"
-	}
-	switch span := loss.GetTime().AsDuration(); {
+	switch least := leastLoss(units, loss.GetTime().AsDuration(), loss.GetLog()); {
 	case loss == nil:
 		return ""
-	case span > 0:
-		return fmt.Sprintf("%s at least %s of commits (%s)", verb, Duration(span), size)
-	case loss.GetLog() > 0:
-		return verb + " at least " + size
+	case least == "":
+		return "no known loss, but the last commits may be missing"
+	case c.GetId() == "": // a plan
+		return "would lose " + least
+	default:
+		return "lost " + least
 	}
-	return "no known loss, but the last commits may be missing"
 }
 
 func (v View) renderUnlessEmpty(t table.Table) string {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
@@ -171,23 +170,4 @@ func (c *catchUp) step(ctx context.Context, log *slog.Logger, run string, at, en
 	return c.meter.Measure(c.distance.progress(at, max(at, end)), clock.Now()).String()
 }
 
-func (e *Engine) sampleReplay() postmaster.Replaying {
-	found, err := postmaster.ServerProcesses(e.cfg.DataDir)
-	if err != nil {
-		return postmaster.Replaying{}
-	}
-	var r postmaster.Replaying
-	for _, p := range found.Children {
-		text := strings.TrimSpace(postmaster.ProcessTitle(p.PID))
-		if place, ok := strings.CutPrefix(text, "walreceiver"); ok {
-			place, r.Receives = strings.CutPrefix(place, " streaming")
-			r.Received, _ = pgwal.ParseLSN(strings.TrimSpace(place))
-		}
-		if rest, ok := strings.CutPrefix(text, "startup"); ok {
-			verb, segment, _ := strings.Cut(strings.TrimSpace(rest), " ")
-			r.Segment, r.Waits = strings.TrimPrefix(segment, "for "), verb == "waiting"
-			r.Measure(p.PID)
-		}
-	}
-	return r
-}
+func (e *Engine) sampleReplay() postmaster.Replaying { return postmaster.SampleReplay(e.cfg.DataDir) }

@@ -67,6 +67,15 @@ func (f *follower) summarizeReplaced(ctx context.Context, dir string) {
 		f.log.WarnContext(ctx, "could not write the summary of the discarded WAL", slog.Any("error", err))
 	}
 	f.recordDiscarded(ctx, "clone", s)
+	f.reportDivergence()
+}
+
+// reportDivergence reports the saved commits when they have left the data directory. A rewind that fails before that
+// is repeated or replaced by a clone, and would count them twice.
+func (f *follower) reportDivergence() {
+	if d := f.saved.Divergence(); d.Commits != 0 && f.peer.OnDiverged != nil {
+		f.peer.OnDiverged(d)
+	}
 }
 
 // readTail lists the transactions in the diverged WAL.
@@ -78,6 +87,7 @@ func (f *follower) readTail(ctx context.Context, wal string, what walreport.Dive
 	for _, part := range what.Spans() {
 		err := f.inst.StreamTool(ctx, dump.Line, "pg_waldump", walreport.DumpArgs(wal, part, what.SegmentSize)...)
 		if err != nil && (ctx.Err() != nil || !strings.Contains(err.Error(), "error in WAL record")) {
+			s.Uncounted = true
 			s.MarkIncomplete("could not read all transactions of timeline %d: %v", part.Timeline, err)
 		}
 	}
@@ -158,6 +168,7 @@ func (f *follower) writeSummary(dir string, s walreport.Summary, how string) err
 
 // recordDiscarded records discarded WAL in the agent's log, in the progress, and in a file beside the data directory.
 func (f *follower) recordDiscarded(ctx context.Context, step string, s walreport.Summary) {
+	f.saved = s
 	f.log.WarnContext(ctx, "discarding WAL that the primary does not have", slog.String("by", step),
 		slog.String("from", s.From),
 		slog.String("to", s.To), slog.Uint64("timeline", uint64(s.Timeline)), slog.Uint64("bytes", s.Bytes),

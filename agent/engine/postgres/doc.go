@@ -32,5 +32,5 @@
 //
 //   - pgwal, pgconf, sqlconn, postmaster, walreport and fsutil handle formats, connections and processes;
 //   - instance combines them with one instance's configuration;
-//   - checks, doctor, drift, settings, setup, hostfiles and drilltable are features built on instance.
+//   - checks, doctor, drift, settings, setup, slots, replicas, hostfiles and drilltable are built on instance.
 package postgres

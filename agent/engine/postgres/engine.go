@@ -19,6 +19,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/replicas"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
 
@@ -87,11 +88,13 @@ type Engine struct {
 	checkCache checkCache
 	highWater  highWaterState
 
-	drift *drift.Detector // compares this instance with the partner's
+	drift    *drift.Detector // compares this instance with the partner's
+	replicas *replicas.Keeper
 
 	// These belong to the call that holds the turn.
 	earlyCrash earlyCrash
 	faults     faults
+	applyDelay time.Duration // for the next start
 }
 
 // New returns an engine for an instance. It changes nothing on disk or in a running server, because an agent that
@@ -118,7 +121,7 @@ func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
 	}
 	e := &Engine{
 		inst: inst, cfg: &inst.Cfg, log: logger, user: inst.User,
-		checker: &checks.Checker{Instance: inst}, drift: drift.New(inst),
+		checker: &checks.Checker{Instance: inst}, drift: drift.New(inst), replicas: replicas.New(inst),
 		turn:    turn.New(),
 		polls:   turn.NewHealthChecks(),
 		closing: make(chan struct{}),
@@ -235,6 +238,7 @@ func (e *Engine) runExclusive(ctx context.Context, doing string, work func(conte
 // setReceiver stores and returns the mirror's application_name, by which Observe finds its WAL sender.
 func (e *Engine) setReceiver(peer engine.Peer) string {
 	name := pgconf.ReceiverName(peer.Pair, peer.Mirror)
+	e.replicas.SetPeer(peer)
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.receiver = name

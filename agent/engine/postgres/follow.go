@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"sync"
 	"time"
 
@@ -25,7 +24,7 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// Follow makes the instance a running mirror of its peer. It tries streaming, then pg_rewind, then pg_basebackup.
+// Follow makes the instance a mirror or replica of its peer. It tries streaming, then pg_rewind, then pg_basebackup.
 func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(engine.Progress)) error {
 	f := &follower{Engine: e, peer: peer, receiver: e.setReceiver(peer), progress: progress}
 	return e.runExclusive(ctx, "follow "+peer.Host, f.follow)
@@ -44,6 +43,8 @@ type follower struct {
 	end pgwal.Point
 	// lost is the diverged WAL, or nil before the histories are compared.
 	lost *walreport.Divergence
+	// saved describes the diverged WAL once it is saved.
+	saved walreport.Summary
 
 	progressMu sync.Mutex // guards meter, which tool output and a ticker both update
 	meter      engine.Meter
@@ -90,6 +91,9 @@ func (f *follower) reportPeriodically(ctx context.Context, what func() engine.Pr
 func (f *follower) follow(ctx context.Context) error {
 	var err error
 	if f.conninfo, err = f.inst.ReceiverConninfo(ctx, f.peer.Address, f.receiver); err != nil {
+		return err
+	}
+	if err := f.setApplyDelay(ctx); err != nil {
 		return err
 	}
 	if r, err := f.alreadyStreaming(ctx); err != nil {
@@ -174,6 +178,9 @@ func (f *follower) alreadyStreaming(ctx context.Context) (*postmaster.Run, error
 		return nil, f.restartRaised(ctx, r, same, why)
 	}
 	if same && rows[0].Bool(2) {
+		if verified, err := f.verifyHistory(ctx, r); !verified {
+			return nil, err
+		}
 		return r, nil
 	}
 	if err := f.resumeReplay(ctx, r); err != nil {
@@ -243,11 +250,17 @@ func (f *follower) rejoin(ctx context.Context, up *sqlconn.Upstream) error {
 	if err != nil {
 		return err
 	}
+	if err := f.detach(ctx, r); err != nil {
+		return err
+	}
 	if err := f.awaitLocalReplay(ctx, r); err != nil {
 		return err
 	}
 	own, segmentSize, err := f.localHistory(ctx, r)
 	if err != nil {
+		return err
+	}
+	if err := f.trimPartialRecord(ctx, r, own); err != nil {
 		return err
 	}
 	// Refresh, because this host may have received more WAL since.
@@ -273,6 +286,9 @@ func (f *follower) rejoin(ctx context.Context, up *sqlconn.Upstream) error {
 	case err != nil:
 		return err
 	case !rel.Diverged:
+		if r, err = f.dropAbandonedWAL(ctx, r, up.History); err != nil {
+			return err
+		}
 		return f.attach(ctx, r)
 	case rel.SameTimeline:
 		return f.clonePrimary(ctx, "this host has WAL that the primary does not have on the same timeline")
@@ -351,15 +367,7 @@ func (f *follower) localHistory(ctx context.Context, r *postmaster.Run) (pgwal.H
 	if err != nil {
 		return nil, 0, err
 	}
-	history := ""
-	if id.End.Timeline > 1 {
-		text, err := os.ReadFile(f.inst.Path("pg_wal/" + pgwal.HistoryName(id.End.Timeline)))
-		if err != nil {
-			return nil, 0, fmt.Errorf("read the timeline history: %w", err)
-		}
-		history = string(text)
-	}
-	own, err := pgwal.ParseHistory(history, id.End)
+	own, err := f.readHistory(id.End)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -405,6 +413,9 @@ func (f *follower) awaitStreaming(ctx context.Context, r *postmaster.Run) error 
 		f.clearHighWater()
 	}
 	if err := files.Remove(pgconf.IncompleteFile); err != nil {
+		return err
+	}
+	if err := f.awaitDelayedWAL(ctx, r); err != nil {
 		return err
 	}
 	if err := f.awaitChanges(ctx, r); err != nil {

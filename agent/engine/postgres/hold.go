@@ -16,6 +16,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/slots"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/clock"
 )
@@ -124,7 +125,7 @@ func (e *Engine) dropFormer(ctx context.Context, ask sqlconn.QueryFunc, receiver
 func (e *Engine) dropFormerSlots(ctx context.Context, ask sqlconn.QueryFunc, receiver string) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, formerSlotTimeout, errors.New("its WAL receiver keeps reconnecting"))
 	defer cancel()
-	return e.dropSlotsThat(ctx, ask, func(slot string) bool { return slot != receiver && pgconf.SamePair(slot, receiver) })
+	return slots.Drop(ctx, ask, func(slot string) bool { return e.replicas.IsFormer(slot, receiver) })
 }
 
 // restoreCommits restores synchronous_standby_names after a failed change.
@@ -200,38 +201,12 @@ func (e *Engine) proveHold(
 
 // retainWAL creates the mirror's replication slot, dropping a former mirror's if none is free.
 func (e *Engine) retainWAL(ctx context.Context, ask sqlconn.QueryFunc, receiver string) error {
-	err := e.createSlot(ctx, ask, receiver)
+	err := slots.Create(ctx, ask, receiver)
 	if sqlconn.HasCode(err, sqlconn.CodeNoSlotLeft) {
 		e.dropFormer(ctx, ask, receiver)
-		err = e.createSlot(ctx, ask, receiver)
+		err = slots.Create(ctx, ask, receiver)
 	}
 	return err
-}
-
-// createSlot creates the named replication slot.
-func (e *Engine) createSlot(ctx context.Context, ask sqlconn.QueryFunc, name string) error {
-	// An invalidated slot may keep its restart_lsn although its WAL is gone.
-	rows, err := ask(ctx,
-		"select coalesce(wal_status, 'lost') <> 'lost' from pg_replication_slots where slot_name = $1", name)
-	if err != nil {
-		return err
-	}
-	if len(rows) > 0 && rows[0].Bool(0) {
-		return nil
-	}
-	if len(rows) > 0 {
-		if _, err := ask(ctx, "select pg_drop_replication_slot($1)", name); err != nil {
-			return fmt.Errorf("drop the lost slot %s: %w", name, err)
-		}
-	}
-	_, err = ask(ctx, "select pg_create_physical_replication_slot($1, true)", name)
-	if sqlconn.HasCode(err, sqlconn.CodeNoSlotLeft) {
-		return fmt.Errorf("create the slot %s: %w; drop an unused slot, or raise max_replication_slots", name, err)
-	}
-	if err != nil && !sqlconn.HasCode(err, sqlconn.CodeDuplicate) {
-		return fmt.Errorf("create the slot %s: %w", name, err)
-	}
-	return nil
 }
 
 // probe commits on a dedicated connection to test whether commits wait.

@@ -43,7 +43,9 @@ select r.recovering,
 	case when r.recovering then pg_get_wal_replay_pause_state() <> 'not paused' end,
 	(select replay_lsn from pg_stat_get_wal_senders() s where s.pid = m.pid),
 	extract(epoch from current_setting('pre_auth_delay')::interval)::int,
-	split_part(current_setting('server_version'), ' ', 1)
+	split_part(current_setting('server_version'), ' ', 1),
+	current_setting('recovery_min_apply_delay') <> '0',
+	` + replicasSQL + `
 from (select pg_is_in_recovery() as recovering offset 0) r
 left join lateral (
 	select count(*) = 1 and bool_and(own and state <> 'stopping') as attached,
@@ -172,10 +174,13 @@ func (e *Engine) observeServer(ctx context.Context, r *postmaster.Run, state *en
 		return err
 	}
 	state.Position = pgwal.Point{Timeline: timeline, At: at}.Position()
-	if row.Bool(0) {
+	if state.Role = engine.RolePrimary; row.Bool(0) {
+		state.Role = engine.RoleMirror
+	}
+	e.observeReplicas(ctx, r, row[18:], state)
+	if state.Role == engine.RoleMirror {
 		return e.observeStandby(ctx, r, row, pgwal.Point{Timeline: timeline, At: at}, state)
 	}
-	state.Role = engine.RolePrimary
 	if proof.receiver != receiver {
 		proof = holdProof{} // The proof is for a former mirror.
 	}
@@ -200,7 +205,6 @@ func (e *Engine) observeServer(ctx context.Context, r *postmaster.Run, state *en
 func (e *Engine) observeStandby(
 	ctx context.Context, r *postmaster.Run, row sqlconn.Row, end pgwal.Point, state *engine.State,
 ) error {
-	state.Role = engine.RoleMirror
 	state.Following = row.Bool(5)
 	replayed, err := pgwal.ParseLSN(row.Text(8))
 	if err != nil {
@@ -215,6 +219,9 @@ func (e *Engine) observeStandby(
 		return err
 	}
 	replay := replaySample{replayed: replayed, received: end.At, fresh: row.Bool(12), paused: row.Bool(13)}
+	if r.Managed && row.Bool(17) {
+		replay.received, replay.fresh = replayed, false // A delayed replica's backlog is intended.
+	}
 	if err := e.observeReplay(ctx, r, replay, state); err != nil {
 		return err
 	}

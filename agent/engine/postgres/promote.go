@@ -38,6 +38,10 @@ func (e *Engine) newPromotePlan() *plan {
 		emergency.Deferred("create_slot", func(ctx context.Context, a *attempt) error {
 			return e.retainWAL(ctx, e.warningConn.Bind(a.run), e.currentReceiver())
 		}),
+		emergency.Deferred("replica_slots", func(ctx context.Context, a *attempt) error {
+			e.replicas.PreparePrimary(ctx, a.run, e.warningConn.Bind(a.run))
+			return nil
+		}),
 		emergency.Deferred("drop_former_slots", func(ctx context.Context, a *attempt) error {
 			return e.dropFormerSlots(ctx, e.warningConn.Bind(a.run), e.currentReceiver())
 		}),
@@ -53,6 +57,7 @@ func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
 	defer e.promoting.Add(-1)
 	return e.runExclusive(ctx, "promote", func(ctx context.Context) error {
 		began := clock.Now()
+		e.applyDelay = 0
 		err := e.promotePlan.Run(ctx, a)
 		a.stopTerminating()
 		if err != nil {
@@ -134,10 +139,18 @@ func (e *Engine) checkReplay(ctx context.Context, a *attempt) error {
 // why.
 func (e *Engine) holdAfterPromotion(ctx context.Context, a *attempt) error {
 	if a.wasStandby && a.peer.Alone {
-		return nil // The server has held all commits since its start, and ReleaseCommits comes next.
+		return nil // The server has held all commits since its start. ReleaseCommits or HoldCommits comes next.
+	}
+	if a.peer.KeepReleased && !a.wasStandby {
+		return e.runRelease(ctx, &attempt{run: a.run})
 	}
 	err := e.holdForReceiver(ctx, a.run, a.receiver)
 	harmless := errors.Is(err, errDuplicateReceiver)
+	if harmless && a.peer.Alone { // Commits may have been released, and those of a strict pair must wait.
+		if err := e.applySettings(ctx, a.run, pgconf.RunSettings{Commits: pgconf.HeldForNobody}); err != nil {
+			return err
+		}
+	}
 	if errors.Is(err, sqlconn.ErrUnloadable) {
 		held, _ := e.standbyNames(ctx, a.run)
 		harmless = held == pgconf.HeldFor(a.receiver) // The agent was restarted, and the server holds commits as before.

@@ -4,6 +4,7 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -18,7 +19,7 @@ import (
 
 var _ engine.Retirer = (*Engine)(nil)
 
-// Retire stops a former mirror. The restart gate stays, so its next start is a standby again.
+// Retire stops a former mirror or replica. The restart gate stays, so its next start is a standby again.
 func (e *Engine) Retire(ctx context.Context, peer engine.Peer) (stopped bool, err error) {
 	err = e.runExclusive(ctx, "stop the former mirror", func(ctx context.Context) error {
 		r, err := e.currentRun()
@@ -34,6 +35,9 @@ func (e *Engine) Retire(ctx context.Context, peer engine.Peer) (stopped bool, er
 				return err
 			}
 			stopped = true
+		}
+		if err := errors.Join(e.replicas.Stop(ctx), e.dropKeepSlot(ctx)); err != nil {
+			return err
 		}
 		if peer.Address == "" {
 			return nil
@@ -88,6 +92,9 @@ func FreeFormerMirror(ctx context.Context, cfg Config, report func(string)) erro
 		return fmt.Errorf("%s holds no complete database: %s", e.cfg.DataDir, why)
 	}
 	if err := safefile.Remove(e.inst.Path(pgconf.AgentDir + "/" + pgconf.CopyNotice)); err != nil {
+		return err
+	}
+	if err := e.dropKeepSlot(ctx); err != nil {
 		return err
 	}
 	if err := FreeCopy(e.cfg.DataDir, e.cfg.ConfigFile, report); err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/hostfiles"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
@@ -39,7 +40,7 @@ func (f *follower) rewind(ctx context.Context, r *postmaster.Run) error {
 		return err
 	}
 	// pg_rewind needs a cleanly stopped target.
-	if err := f.stopServer(ctx, r); err != nil {
+	if err := f.stopAtReplayEnd(ctx, r); err != nil {
 		return err
 	}
 	if err := f.saveTail(ctx); err != nil {
@@ -65,11 +66,13 @@ func (f *follower) rewind(ctx context.Context, r *postmaster.Run) error {
 	}
 	if changed, err := f.rewindDirectory(ctx, dir); err != nil {
 		if changed {
+			f.reportDivergence()
 			return fmt.Errorf("%w: %w", errNoRewind, err)
 		}
 		err = errors.Join(err, copies.Rename(dir, f.cfg.DataDir))
 		return f.classifyRewindError(ctx, err)
 	}
+	f.reportDivergence()
 	if err := f.prepareCopy(dir, "rewind"); err != nil {
 		return err
 	}
@@ -121,6 +124,10 @@ func (f *follower) classifyRewindError(ctx context.Context, err error) error {
 // that pg_rewind would get wrong.
 func (f *follower) preparePartner(ctx context.Context) error {
 	conn, err := f.inst.DialPartner(ctx, f.peer.Address, f.cfg.Database, false)
+	if sqlconn.HasCode(err, sqlconn.CodeTooMany) && !f.peer.Async && f.partnerHoldsCommits(ctx) {
+		// No connection will be free until this mirror streams. A clone needs only WAL senders.
+		return fmt.Errorf("%w: commits that wait for this mirror use all connections: %w", errNoRewind, err)
+	}
 	if err != nil {
 		return err
 	}
@@ -140,6 +147,17 @@ func (f *follower) preparePartner(ctx context.Context) error {
 		return err
 	}
 	return nil
+}
+
+// partnerHoldsCommits reports whether the primary's commits are known to wait for a mirror.
+func (f *follower) partnerHoldsCommits(ctx context.Context) bool {
+	up, err := f.connectUpstream(ctx, f.peer)
+	if err != nil {
+		return false
+	}
+	defer up.Close(ctx)
+	row, err := sqlconn.Command(ctx, up.Conn, "SHOW synchronous_standby_names", 1)
+	return err == nil && row.Text(0) != pgconf.NotHeld
 }
 
 // runRewind runs pg_rewind, which changes the directory only after it has finished its analysis.

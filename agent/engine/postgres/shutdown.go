@@ -41,6 +41,8 @@ const (
 	handoverExitTimeout = 2 * time.Second
 	// terminateInterval is how often SIGTERM is repeated.
 	terminateInterval = 500 * time.Millisecond
+	// senderTerminateInterval replaces it for WAL senders, so that a frozen replica adds no write downtime.
+	senderTerminateInterval = 10 * time.Millisecond
 	// controlPollInterval is how often pg_control is read.
 	controlPollInterval = 2 * time.Millisecond
 )
@@ -67,7 +69,10 @@ func (e *Engine) shutDown(ctx context.Context, r *postmaster.Run, flushed bool) 
 		return err
 	}
 	// Only after the shutdown request, or a receiver could reconnect.
-	e.terminateBackends(ctx, all, func(b backend) bool { return b.isSender && !b.isMirror })
+	otherSender := func(b backend) bool { return b.isSender && !b.isMirror }
+	e.terminateBackends(ctx, all, otherSender)
+	senders := time.NewTicker(senderTerminateInterval)
+	defer senders.Stop()
 	ticker := time.NewTicker(controlPollInterval)
 	defer ticker.Stop()
 	again := time.NewTicker(terminateInterval)
@@ -84,6 +89,8 @@ func (e *Engine) shutDown(ctx context.Context, r *postmaster.Run, flushed bool) 
 			// A session that got the first signal between two writes sends its client an error, and blocks forever if the client
 			// does not read. A second signal interrupts that.
 			e.terminateBackends(ctx, all, func(b backend) bool { return !b.isMirror })
+		case <-senders.C:
+			e.terminateBackends(ctx, all, otherSender)
 		case <-timeout.C:
 			// The mirror's sender also waits for a checkpoint that was under way.
 			holdsUp := func(b backend) bool { return (flushed || !b.isMirror) && b.isAlive() }

@@ -19,19 +19,20 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/slots"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
 // dropOwnSlots drops the slots that a mirror has from its time as primary: its former mirror's, which would retain WAL
 // until the disk is full, and stale logical ones. PostgreSQL 15 does not support logical slots on a standby and may
 // exit because of one. From 17 on, a slot with the same name blocks slot synchronization. Slots created on the standby,
-// as 16 allows, stay.
+// as 16 allows, stay, and so does the keep slot.
 func (e *Engine) dropOwnSlots(ctx context.Context, r *postmaster.Run) error {
 	rows, err := e.actionConn.Query(ctx, r,
 		`select slot_name, pg_drop_replication_slot(slot_name) from pg_replication_slots s
-		where not active and case slot_type when 'physical' then slot_name like 'witness\_%' else
+		where not active and case slot_type when 'physical' then slot_name like 'witness\_%' and slot_name <> $1 else
 			coalesce((to_jsonb(s) ->> 'failover')::bool and not (to_jsonb(s) ->> 'synced')::bool,
-				current_setting('server_version_num')::int < 160000) end`)
+				current_setting('server_version_num')::int < 160000) end`, slots.Keep)
 	if err != nil {
 		return fmt.Errorf("drop the slots of a former primary: %w", err)
 	}
@@ -70,15 +71,15 @@ func (e *Engine) ensureSlotBound(files *owner.Files) error {
 
 // adjustSlotBound adjusts the limit to the WAL disk's free space. It skips small changes, because each reload is
 // logged.
-func (e *Engine) adjustSlotBound(ctx context.Context, r *postmaster.Run, slots []checks.SlotState) error {
-	if r == nil || !r.Managed || len(slots) == 0 || slots[0].Disk == 0 {
+func (e *Engine) adjustSlotBound(ctx context.Context, r *postmaster.Run, list []checks.SlotState) error {
+	if r == nil || !r.Managed || len(list) == 0 || list[0].Disk == 0 {
 		return nil
 	}
 	held := int64(0)
-	for _, s := range slots {
+	for _, s := range list {
 		held = max(held, s.Held)
 	}
-	bound := slotBound(slots[0].Free, held, slots[0].Between)
+	bound := slotBound(list[0].Free, held, list[0].Between)
 	files, err := owner.Open(e.cfg.DataDir, e.user)
 	if err != nil {
 		return err
@@ -107,20 +108,20 @@ func (e *Engine) adjustSlotBound(ctx context.Context, r *postmaster.Run, slots [
 	return r.Send(unix.SIGHUP)
 }
 
-// slotWarnings covers the slots that keep a primary's WAL for its mirror and for former ones.
+// slotWarnings covers the slots that keep WAL for the pair's other hosts and for former ones.
 func (e *Engine) slotWarnings(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) ([]engine.Warning, error) {
-	slots, err := e.listSlots(ctx, ask)
+	list, err := e.listSlots(ctx, ask)
 	if err != nil {
 		return nil, err
 	}
 	var all []engine.Warning
-	if err := e.adjustSlotBound(ctx, r, slots); err != nil {
+	if err := e.adjustSlotBound(ctx, r, list); err != nil {
 		all = append(all, engine.Warning{
 			Code: "slot_limit_stale", Severity: engine.SeverityWarning, Remedy: "free some space in the data directory",
 			Text: "max_slot_wal_keep_size could not be adjusted to the free disk space: " + err.Error(),
 		})
 	}
-	for _, s := range slots {
+	for _, s := range list {
 		w := s.Warning()
 		if w.Code == checks.CodeFormerSlot {
 			w.Command, w.CommandHost = e.dropSlotCommand(s.Name), e.inst.HostName()
@@ -136,18 +137,19 @@ func (e *Engine) dropSlotCommand(name string) string {
 	return e.inst.Location("", "").Psql("select pg_drop_replication_slot(" + sqlconn.QuoteSQL(name) + ")")
 }
 
-// listSlots returns the mirrors' slots, the current mirror's first.
+// listSlots returns a primary's slots for other hosts, the mirror's first, or a standby's keep slot.
 func (e *Engine) listSlots(ctx context.Context, ask sqlconn.QueryFunc) ([]checks.SlotState, error) {
 	e.mu.Lock()
 	receiver := e.receiver
 	e.mu.Unlock()
 	rows, err := ask(ctx, `select slot_name, coalesce(wal_status, ''), active,
-			coalesce(pg_wal_lsn_diff(pg_current_wal_lsn(), restart_lsn), 0)::bigint,
+			coalesce(case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_lsn() end
+				- restart_lsn, 0)::bigint,
 			(select setting from pg_settings where name = 'max_slot_wal_keep_size'),
 			(select setting from pg_settings where name = 'max_wal_size')
 		from pg_replication_slots
-		where slot_name like 'witness\_%' and slot_type = 'physical' and not pg_is_in_recovery()
-		order by slot_name <> $1, slot_name`, receiver)
+		where slot_name like 'witness\_%' and slot_type = 'physical' and pg_is_in_recovery() = (slot_name = $2)
+		order by slot_name <> $1, slot_name`, receiver, slots.Keep)
 	if err != nil {
 		return nil, err
 	}
@@ -171,7 +173,10 @@ func (e *Engine) listSlots(ctx context.Context, ask sqlconn.QueryFunc) ([]checks
 			Name: row.Text(0), Status: row.Text(1), Active: row.Bool(2), Held: held, Bound: megabytes << 20,
 			Between: 2 * between << 20, // WAL exceeds max_wal_size during a slow checkpoint
 		}
-		s.Former = receiver != "" && s.Name != receiver && pgconf.SamePair(s.Name, receiver)
+		s.Former, s.Keep = e.replicas.IsFormer(s.Name, receiver), s.Name == slots.Keep
+		if s.Name != receiver {
+			s.Replica = e.replicas.HostOf(s.Name)
+		}
 		if known {
 			s.Disk, s.Free = int64(disk.Blocks)*disk.Frsize, int64(disk.Bavail)*disk.Frsize
 		}

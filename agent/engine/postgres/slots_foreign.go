@@ -11,13 +11,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgproto3"
-
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/slots"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/clock"
 )
@@ -60,7 +58,7 @@ func (e *Engine) foreignSlotWarnings(
 		case pinned && !physical:
 			text += ". With hot_standby_feedback it keeps vacuum from cleaning the primary's system catalogs"
 		case pinned:
-			if err := e.releaseSlotXmin(ctx, r, name); err != nil {
+			if err := slots.ReleaseXmin(ctx, e.inst, r, name); err != nil {
 				text += ". It may hold back vacuum on the primary, and releasing its xmin failed: " + engine.OneLine(err.Error())
 			}
 		}
@@ -71,44 +69,6 @@ func (e *Engine) foreignSlotWarnings(
 		})
 	}
 	return checks.LimitWarnings(all, "slots on this mirror are unused; see pg_replication_slots"), nil
-}
-
-// releaseSlotXmin clears a physical slot's xmin and leaves its WAL position alone. No SQL function does that, so it
-// attaches to the slot and sends the feedback of a standby that needs no old rows.
-func (e *Engine) releaseSlotXmin(ctx context.Context, r *postmaster.Run, slot string) error {
-	conn, err := e.inst.DialLocal(ctx, r, sqlconn.AgentName, map[string]string{"replication": "true"})
-	if err != nil {
-		return err
-	}
-	defer sqlconn.CloseConn(ctx, conn)
-	id, err := sqlconn.Identify(ctx, conn)
-	if err != nil {
-		return err
-	}
-	send := func(messages ...pgproto3.FrontendMessage) error {
-		for _, m := range messages {
-			conn.Frontend().Send(m)
-		}
-		return conn.Frontend().Flush()
-	}
-	err = send(&pgproto3.Query{String: fmt.Sprintf("START_REPLICATION SLOT %s PHYSICAL %v", sqlconn.QuoteName(slot),
-		id.End.At)})
-	for err == nil {
-		var message pgproto3.BackendMessage
-		message, err = conn.ReceiveMessage(ctx)
-		switch m := message.(type) {
-		case *pgproto3.ErrorResponse:
-			return pgconn.ErrorResponseToPgError(m)
-		case *pgproto3.CopyBothResponse:
-			// 'h', a timestamp, then xmin and catalog_xmin with their epochs: all zero.
-			feedback := append([]byte{'h'}, make([]byte, 8+4*4)...)
-			err = send(&pgproto3.CopyData{Data: feedback}, &pgproto3.CopyDone{})
-		case *pgproto3.ReadyForQuery:
-			e.log.InfoContext(ctx, "xmin of an unused slot released", slog.String("slot", slot))
-			return nil
-		}
-	}
-	return err
 }
 
 // logForeignSlots names the slots that a rewind is about to remove, as it does with all slots.

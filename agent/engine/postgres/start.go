@@ -211,6 +211,9 @@ func (e *Engine) serverArgs(more []pgconf.Setting) []string {
 	for _, s := range slices.Concat(config, e.inst.ListenSettings(), pgconf.FixedSettings(), pgconf.RecoverySettings()) {
 		args = append(args, "-c", s.Name+"="+s.Value)
 	}
+	if e.applyDelay > 0 { // The last value wins.
+		args = append(args, "-c", fmt.Sprint("recovery_min_apply_delay=", e.applyDelay.Milliseconds()))
+	}
 	return args
 }
 

@@ -11,7 +11,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -23,6 +22,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/slots"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
@@ -52,6 +52,9 @@ func (e *Engine) LetGo(ctx context.Context) error {
 		if err := e.stopDeferred(ctx); err != nil {
 			return err
 		}
+		if err := e.replicas.Stop(ctx); err != nil {
+			return err
+		}
 		e.clearHighWater() // Any later data belongs to another pair, or to none.
 		r, primary, err := e.lastRole(ctx)
 		if err != nil {
@@ -59,7 +62,7 @@ func (e *Engine) LetGo(ctx context.Context) error {
 		}
 		if !primary {
 			e.log.InfoContext(ctx, "the server is not a primary; nothing was changed")
-			return nil
+			return e.dropKeepSlot(ctx)
 		}
 		if r != nil && r.Governed() {
 			if err := e.runRelease(ctx, &attempt{run: r, lettingGo: true}); err != nil {
@@ -100,10 +103,6 @@ func (e *Engine) lastRole(ctx context.Context) (r *postmaster.Run, primary bool,
 	return nil, err == nil && c.LastPrimary() && !fsutil.Exists(e.inst.Path("backup_label")), err
 }
 
-// slotNames lists the mirror's slots, including those of earlier pairs.
-const slotNames = `select slot_name from pg_replication_slots
-	where slot_name like 'witness\_%' and slot_type = 'physical'`
-
 // dropSlots drops the mirrors' replication slots. An attached mirror holds its slot, and reconnects until the slot is
 // gone.
 func (e *Engine) dropSlots(ctx context.Context, r *postmaster.Run) error {
@@ -117,43 +116,7 @@ func (e *Engine) dropSlots(ctx context.Context, r *postmaster.Run) error {
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, 5*time.Second, errors.New("its WAL receiver keeps reconnecting"))
 	defer cancel()
-	return e.dropSlotsThat(ctx, e.actionConn.Bind(r), func(string) bool { return true })
-}
-
-// dropSlotsThat drops the mirror slots that match the predicate.
-func (e *Engine) dropSlotsThat(ctx context.Context, ask sqlconn.QueryFunc, unwanted func(name string) bool) error {
-	for {
-		rows, err := ask(ctx, slotNames)
-		if err != nil {
-			return err
-		}
-		rows = slices.DeleteFunc(rows, func(row sqlconn.Row) bool { return !unwanted(row.Text(0)) })
-		if len(rows) == 0 {
-			return nil
-		}
-		for _, row := range rows {
-			if err := dropSlot(ctx, ask, row.Text(0)); err != nil {
-				return err
-			}
-		}
-		if err := postmaster.Pause(ctx); err != nil {
-			return fmt.Errorf("drop the mirror's slots: %w", err)
-		}
-	}
-}
-
-// dropSlot terminates a slot's sender and drops the slot. If the slot is still in use, the caller retries. It does not
-// wait for the sender's exit: PostgreSQL polls for that every 100 ms, and the receiver reconnects sooner.
-func dropSlot(ctx context.Context, ask sqlconn.QueryFunc, name string) error {
-	_, err := ask(ctx, `select pg_terminate_backend(active_pid)
-		from pg_replication_slots where slot_name = $1 and active_pid is not null`, name)
-	if err == nil {
-		_, err = ask(ctx, "select pg_drop_replication_slot($1)", name)
-	}
-	if err != nil && !sqlconn.HasCode(err, sqlconn.CodeInUse) && !sqlconn.HasCode(err, sqlconn.CodeUndefined) {
-		return fmt.Errorf("drop the slot %s: %w", name, err)
-	}
-	return nil
+	return slots.Drop(ctx, e.actionConn.Bind(r), func(string) bool { return true })
 }
 
 // removeGate removes the restart gate; r is the running primary, or nil. Fence interrupts it between steps and then

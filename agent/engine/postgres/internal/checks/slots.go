@@ -22,16 +22,18 @@ const (
 // removal yet.
 const slotFormer = 1 << 30
 
-// SlotState describes a mirror's replication slot on the primary.
+// SlotState describes one of the agent's replication slots.
 type SlotState struct {
-	Name   string
-	Former bool   // the slot belongs to a replaced mirror
-	Status string // reserved, extended, unreserved, lost
-	Active bool
-	Held   int64 // bytes of WAL
-	Bound  int64 // bytes; negative: none
-	Disk   int64 // size of the WAL disk in bytes; 0: not known
-	Free   int64
+	Name    string
+	Former  bool   // the slot belongs to a replaced mirror
+	Replica string // the replica that the slot belongs to, if any
+	Keep    bool   // the slot is a standby's keep slot
+	Status  string // reserved, extended, unreserved, lost
+	Active  bool
+	Held    int64 // bytes of WAL
+	Bound   int64 // bytes; negative: none
+	Disk    int64 // size of the WAL disk in bytes; 0: not known
+	Free    int64
 	// Between is how much WAL may be written from one checkpoint to the next.
 	Between int64
 }
@@ -57,6 +59,12 @@ func (s SlotState) Warning() engine.Warning {
 	}
 	keeps := fmt.Sprintf("slot %s keeps %s of WAL for the mirror, %s", s.Name, engine.Bytes(s.Held), who)
 	switch {
+	case s.Replica != "":
+		return s.replicaWarning()
+	case s.Keep && (s.Bound < 0 || s.tooMuch()):
+		return warn("slot_limit_unsafe", "lower it, or remove it from the configuration so that the agent chooses it",
+			"max_slot_wal_keep_size%s does not fit the WAL disk: a long outage of another host would fill it", s.boundText())
+	case s.Keep:
 	case s.Former && s.Held < slotFormer:
 	case s.Former:
 		return warn(CodeFormerSlot, "stop the database there, then drop the slot",
@@ -82,6 +90,25 @@ func (s SlotState) Warning() engine.Warning {
 			"to be cloned again", keeps, 100*float64(s.Held)/float64(max(1, s.Bound)), s.boundText())
 	}
 	return engine.Warning{}
+}
+
+// replicaWarning returns at most a notice, because a replica must not hold up the pair's drills. The mirror's slot
+// reports an unsafe limit.
+func (s SlotState) replicaWarning() engine.Warning {
+	w := engine.Warning{Severity: engine.SeverityNotice, Remedy: "bring the replica back, or remove it"}
+	switch {
+	case s.Status == "lost":
+		w.Code = "replica_slot_lost"
+		w.Text = fmt.Sprintf("replica %s fell behind by more than max_slot_wal_keep_size%s, and is cloned again when it "+
+			"comes back", s.Replica, s.boundText())
+	case s.Bound >= 0 && float64(s.Held) > slotShare*float64(s.Bound):
+		w.Code = "replica_slot_retains_wal"
+		w.Text = fmt.Sprintf("replica %s is behind by more than %.0f %% of max_slot_wal_keep_size%s, beyond which it has "+
+			"to be cloned again", s.Replica, 100*slotShare, s.boundText())
+	default:
+		return engine.Warning{}
+	}
+	return w
 }
 
 func (s SlotState) boundText() string {

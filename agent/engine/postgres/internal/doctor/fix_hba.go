@@ -93,20 +93,11 @@ func (m *fixer) hbaLacks(ctx context.Context, partner string) (lacks []string, w
 		return lacks, errors.Join(wrong, fmt.Errorf("find the partner's address: %w", err))
 	}
 	for _, ip := range addresses {
-		bits := "/128"
-		if ip.To4() != nil {
-			bits = "/32"
-		}
 		for _, database := range []string{"replication", m.Cfg.Database} {
 			if admitted, unsure := pgconf.Admits(rules, database, m.Cfg.ReplicationUser, ip); admitted || unsure {
 				continue
 			}
-			name := database
-			if database != "replication" {
-				name = sqlconn.QuoteName(database)
-			}
-			lacks = append(lacks,
-				m.hbaType()+" "+name+" "+sqlconn.QuoteName(m.Cfg.ReplicationUser)+" "+ip.String()+bits+" "+m.hbaMethod())
+			lacks = append(lacks, m.ReplicationRule(database, ip))
 		}
 	}
 	return lacks, wrong
@@ -114,21 +105,6 @@ func (m *fixer) hbaLacks(ctx context.Context, partner string) (lacks []string, w
 
 // HbaKept is the suffix of the pg_hba.conf backup taken before the first change.
 const HbaKept = ".before-witness-agent"
-
-// hbaType and hbaMethod depend on how the partner connects.
-func (m *fixer) hbaType() string {
-	if mode := m.Cfg.ReplicationTLS["sslmode"]; mode == "require" || strings.HasPrefix(mode, "verify-") {
-		return "hostssl"
-	}
-	return "host"
-}
-
-func (m *fixer) hbaMethod() string {
-	if m.Cfg.ReplicationPassfile == "" && m.Cfg.ReplicationTLS["sslcert"] != "" {
-		return "cert"
-	}
-	return "scram-sha-256"
-}
 
 func (m *fixer) addHBA(ctx context.Context, file string, add []string) error {
 	text, err := os.ReadFile(file)

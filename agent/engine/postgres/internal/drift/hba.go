@@ -30,7 +30,7 @@ type authRule struct {
 	Line      int      `json:"line"`
 	// Text is the rule as the file has it, where String would lose something, such as quotes. Never set with Secret.
 	Text   string `json:"text,omitempty"`
-	Shared bool   `json:"shared,omitempty"` // set for both hosts by witnessctl pair configure
+	Shared bool   `json:"shared,omitempty"` // written by each agent: for pair configure, or for a replica
 
 	prefix netip.Prefix // the network, parsed once by clientRules; invalid for names
 }

@@ -200,7 +200,7 @@ func parsedRules(lines []fileLine) []authRule {
 			files[l.File] = strings.Split(string(text), "\n")
 		}
 		line := continuedLine(files[l.File], l.Line)
-		rule.Shared = strings.HasSuffix(line, pgconf.SharedMark)
+		rule.Shared = strings.HasSuffix(line, pgconf.SharedMark) || strings.Contains(line, pgconf.HostMark)
 		if text := portableRule(rule, pgconf.HBAFields(line)); text != rule.String() {
 			rule.Text = text
 		}

@@ -125,3 +125,22 @@ func (in *Instance) DialPartnerWith(
 	in.PreferAddress(host, conn.Conn().RemoteAddr())
 	return conn, nil
 }
+
+// ReplicationRule returns the pg_hba.conf rule that admits another host, which connects the way this one does.
+func (in *Instance) ReplicationRule(database string, from net.IP) string {
+	kind, bits, method := "host", "/128", "scram-sha-256"
+	if mode := in.Cfg.ReplicationTLS["sslmode"]; mode == "require" || strings.HasPrefix(mode, "verify-") {
+		kind = "hostssl"
+	}
+	if database != "replication" {
+		database = sqlconn.QuoteName(database)
+	}
+	if from.To4() != nil {
+		bits = "/32"
+	}
+	if in.Cfg.ReplicationPassfile == "" && in.Cfg.ReplicationTLS["sslcert"] != "" {
+		method = "cert"
+	}
+	role := sqlconn.QuoteName(in.Cfg.ReplicationUser)
+	return strings.Join([]string{kind, database, role, from.String() + bits, method}, " ")
+}

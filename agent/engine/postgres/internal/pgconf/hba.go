@@ -88,6 +88,9 @@ func HBAFields(line string) []string {
 // SharedMark ends each line of pg_hba.conf that was set for both hosts.
 const SharedMark = "# witness: for both hosts, by witnessctl pair configure"
 
+// HostMark, followed by a host's name, ends each line of pg_hba.conf that lets a host of a pair with replicas in.
+const HostMark = "# witness-agent: while the pair includes "
+
 // Includes reports whether r certainly matches every connection that other matches.
 func (r HBARule) Includes(other HBARule) bool {
 	all := func(mine, theirs []string) bool {

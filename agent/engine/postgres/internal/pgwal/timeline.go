@@ -2,6 +2,7 @@ package pgwal
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -116,6 +117,13 @@ func (l History) Holds(m Mark) bool {
 		}
 	}
 	return false
+}
+
+// Continues reports whether this history includes every promotion of the other one.
+func (l History) Continues(other History) bool {
+	return len(other) <= len(l) && slices.EqualFunc(l[:len(other)], other, func(a, b Span) bool {
+		return a.Timeline == b.Timeline && a.Begin == b.Begin
+	})
 }
 
 // Passes reports whether p is on this history, whose last timeline is still growing.

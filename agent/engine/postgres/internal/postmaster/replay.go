@@ -74,3 +74,25 @@ func (r Replaying) String() string {
 		return "the server replays its local WAL, at " + r.Segment
 	}
 }
+
+// SampleReplay reads the progress of a standby from its process titles, so it needs no connection.
+func SampleReplay(dataDir string) Replaying {
+	found, err := ServerProcesses(dataDir)
+	if err != nil {
+		return Replaying{}
+	}
+	var r Replaying
+	for _, p := range found.Children {
+		text := strings.TrimSpace(ProcessTitle(p.PID))
+		if place, ok := strings.CutPrefix(text, "walreceiver"); ok {
+			place, r.Receives = strings.CutPrefix(place, " streaming")
+			r.Received, _ = pgwal.ParseLSN(strings.TrimSpace(place))
+		}
+		if rest, ok := strings.CutPrefix(text, "startup"); ok {
+			verb, segment, _ := strings.Cut(strings.TrimSpace(rest), " ")
+			r.Segment, r.Waits = strings.TrimPrefix(segment, "for "), verb == "waiting"
+			r.Measure(p.PID)
+		}
+	}
+	return r
+}

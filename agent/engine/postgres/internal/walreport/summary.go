@@ -79,6 +79,18 @@ type Summary struct {
 	Transactions []transaction `json:"transactions"`
 	// Relations are the files that were changed, as tablespace/database/filenode.
 	Relations []string `json:"relations"`
+
+	Uncounted bool          `json:"-"` // some WAL could not be read, so Committed is only a lower bound
+	Span      time.Duration `json:"-"` // from the first commit to the last
+}
+
+// Divergence returns the figures for the statement of loss.
+func (s Summary) Divergence() engine.Divergence {
+	d := engine.Divergence{Commits: int64(s.Committed), Bytes: s.Bytes, Span: s.Span, SavedIn: s.Directory}
+	if s.Uncounted {
+		d.Commits = -1
+	}
+	return d
 }
 
 // MarkIncomplete adds a reason why the summary is incomplete.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
@@ -160,17 +161,24 @@ func (d *Dump) recordOutcome(t *transaction, desc string) {
 func (d *Dump) Fill(s *Summary) {
 	s.Records = d.records
 	maps.DeleteFunc(d.transactions, func(_ uint64, t *transaction) bool { return t.isProbe() })
+	var commits []time.Time
 	for _, xid := range slices.Sorted(maps.Keys(d.transactions)) {
 		t := d.transactions[xid]
 		switch t.Outcome {
 		case OutcomeCommitted:
 			s.Committed++
+			if at, err := time.Parse(time.DateTime+" MST", t.Time); err == nil {
+				commits = append(commits, at)
+			}
 		case outcomeUnfinished, outcomePrepared:
 			s.Unfinished++
 		}
 		if len(s.Transactions) < tailListed {
 			s.Transactions = append(s.Transactions, *t)
 		}
+	}
+	if len(commits) > 0 {
+		s.Span = slices.MaxFunc(commits, time.Time.Compare).Sub(slices.MinFunc(commits, time.Time.Compare))
 	}
 	if n := len(d.transactions); n > tailListed {
 		s.MarkIncomplete("%d transactions are counted and not listed", n-tailListed)

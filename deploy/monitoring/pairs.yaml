@@ -19,7 +19,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Split brain: both hosts of pair {{ $labels.pair }} report that they accept writes"
+          summary: "Split brain: two hosts of pair {{ $labels.pair }} report that they accept writes"
           do: "Disconnect clients from the host that witnessctl pair show {{ $labels.pair }} does not list as primary. Keep its data: it may hold the only copy of some commits."
       - alert: WitnessPairNotReady
         expr: >-
@@ -63,6 +63,49 @@ groups:
         annotations:
           summary: "The agent on {{ $labels.host }} (pair {{ $labels.pair }}) has been unreachable for 5 minutes"
           do: "Check that the host is up, then check systemctl status witness-agent and the agent's log. witness-agent doctor tests connectivity to the nodes."
+  - name: witness-replicas
+    rules:
+      - alert: WitnessCommitsWait
+        expr: max by (job, pair) (last_over_time(witnessd_pair_commits_wait[30s])) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Commits on strict pair {{ $labels.pair }} are waiting, because it has no synchronous standby"
+          do: "Bring the mirror back, or make a replica the mirror: witnessctl pair replace-mirror {{ $labels.pair }} --host REPLICA. To commit with one copy instead, turn strict off: witnessctl pair set --help."
+      - alert: WitnessReplicaNotReplicating
+        expr: max by (job, pair, host) (max_over_time(witnessd_pair_replica_replicating[1m])) == 0
+        for: 14m
+        labels: {severity: warning}
+        annotations:
+          summary: "Replica {{ $labels.host }} of pair {{ $labels.pair }} has been unreachable or not replicating for 15 minutes"
+          do: "witnessctl pair show {{ $labels.pair }} reports the reason, or the progress of its clone. If the host is gone for good: witnessctl replica remove {{ $labels.pair }} --host {{ $labels.host }}."
+      - alert: WitnessReplicaLag
+        expr: >-
+          max by (job, pair, host) (last_over_time(witnessd_pair_replica_lag_seconds[1m])
+          - last_over_time(witnessd_pair_replica_delay_seconds[1m])) > 300
+          and on (job, pair, host) max_over_time(witnessd_pair_replica_replicating[1m]) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Replica {{ $labels.host }} of pair {{ $labels.pair }} lags by {{ $value | humanizeDuration }}, not counting a configured delay"
+          do: "Check for long queries, paused replay, a slow disk or a slow network link: witnessctl pair show {{ $labels.pair }}."
+      - alert: WitnessNoUsableSpare
+        expr: max by (job, pair) (max_over_time(witnessd_pair_spare_ready[1m])) == 0
+        for: 29m
+        labels: {severity: warning}
+        annotations:
+          summary: "For 30 minutes, no spare of pair {{ $labels.pair }} has been ready to replace its mirror"
+          do: "witnessctl pair explain {{ $labels.pair }} shows the reason. Fix the spare, or add one: witnessctl replica add {{ $labels.pair }} --host HOST --spare."
+      - alert: WitnessSiteFailoverNotReady
+        # A paused pair has its own alert.
+        expr: >-
+          max by (job, pair) (max_over_time(witnessd_pair_site_failover_ready[1m])) == 0
+          unless on (job, pair) witnessd_pair_failover_blocked_info{reason="MODE_NOT_AUTOMATIC"}
+        for: 14m
+        labels: {severity: warning}
+        annotations:
+          summary: "For 15 minutes, pair {{ $labels.pair }} has not been ready to fail over to its other site"
+          do: "witnessctl pair explain {{ $labels.pair }} shows the reason. Usually the spare in the other site is unreachable or lags."
   - name: witness-targets
     rules:
       - alert: WitnessRPOAtRisk

@@ -243,3 +243,49 @@ tests:
             exp_annotations:
               summary: "Two machines run as host db1 of pair sales: the original at 192.0.2.1, and a copy at 192.0.2.9"
               do: "The copy is fenced. Switch it off, or disable its agent: docs/reference/fencing.md, copies of a host."
+
+  - name: one replica is down during a leader change, one lags, and one is delayed on purpose
+    interval: 15s
+    input_series:
+      - {series: 'witnessd_pair_replica_replicating{job="w", instance="n1", pair="sales", host="down"}', values: "0x30 stale"}
+      - {series: 'witnessd_pair_replica_replicating{job="w", instance="n2", pair="sales", host="down"}', values: "_x32 0x50"}
+      - {series: 'witnessd_pair_replica_lag_seconds{job="w", instance="n1", pair="sales", host="down"}', values: "900x80"}
+      - {series: 'witnessd_pair_replica_delay_seconds{job="w", instance="n1", pair="sales", host="down"}', values: "0x80"}
+      - {series: 'witnessd_pair_replica_replicating{job="w", instance="n1", pair="sales", host="slow"}', values: "1x80"}
+      - {series: 'witnessd_pair_replica_lag_seconds{job="w", instance="n1", pair="sales", host="slow"}', values: "400x80"}
+      - {series: 'witnessd_pair_replica_delay_seconds{job="w", instance="n1", pair="sales", host="slow"}', values: "0x80"}
+      - {series: 'witnessd_pair_replica_replicating{job="w", instance="n1", pair="sales", host="delayed"}', values: "1x80"}
+      - {series: 'witnessd_pair_replica_lag_seconds{job="w", instance="n1", pair="sales", host="delayed"}', values: "3610x80"}
+      - {series: 'witnessd_pair_replica_delay_seconds{job="w", instance="n1", pair="sales", host="delayed"}', values: "3600x80"}
+    promql_expr_test:
+      - expr: 'sum by (alertname, pair, host) (ALERTS{alertstate="firing", alertname!="WitnessNoLeader"})'
+        eval_time: 4m
+        exp_samples: []
+      - expr: 'sum by (alertname, pair, host) (ALERTS{alertstate="firing", alertname!="WitnessNoLeader"})'
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{alertname="WitnessReplicaNotReplicating", pair="sales", host="down"}', value: 1}
+          - {labels: '{alertname="WitnessReplicaLag", pair="sales", host="slow"}', value: 1}
+
+  - name: a pair without a mirror, a spare and a site standby alerts, but a brief wait and a pause do not
+    interval: 15s
+    input_series:
+      - {series: 'witnessd_pair_commits_wait{job="w", instance="n1", pair="sales"}', values: "1x130"}
+      - {series: 'witnessd_pair_spare_ready{job="w", instance="n1", pair="sales"}', values: "0x130"}
+      - {series: 'witnessd_pair_site_failover_ready{job="w", instance="n1", pair="sales"}', values: "0x130"}
+      - {series: 'witnessd_pair_commits_wait{job="w", instance="n1", pair="fine"}', values: "0x4 1x2 0x130"}
+      - {series: 'witnessd_pair_spare_ready{job="w", instance="n1", pair="fine"}', values: "1x130"}
+      - {series: 'witnessd_pair_site_failover_ready{job="w", instance="n1", pair="fine"}', values: "1x130"}
+      - {series: 'witnessd_pair_site_failover_ready{job="w", instance="n1", pair="paused"}', values: "0x130"}
+      - {series: 'witnessd_pair_failover_blocked_info{job="w", instance="n1", pair="paused", reason="MODE_NOT_AUTOMATIC"}', values: "1x130"}
+    promql_expr_test:
+      - expr: 'sum by (alertname, pair, host) (ALERTS{alertstate="firing", alertname!="WitnessNoLeader"})'
+        eval_time: 105s
+        exp_samples:
+          - {labels: '{alertname="WitnessCommitsWait", pair="sales"}', value: 1}
+      - expr: 'sum by (alertname, pair, host) (ALERTS{alertstate="firing", alertname!="WitnessNoLeader"})'
+        eval_time: 31m
+        exp_samples:
+          - {labels: '{alertname="WitnessCommitsWait", pair="sales"}', value: 1}
+          - {labels: '{alertname="WitnessNoUsableSpare", pair="sales"}', value: 1}
+          - {labels: '{alertname="WitnessSiteFailoverNotReady", pair="sales"}', value: 1}

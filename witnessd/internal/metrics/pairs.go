@@ -34,6 +34,8 @@ type pairMetrics struct {
 	primary, reporting, serving, fence, restart *family // of each of its hosts
 	warning                                     *family // of each of their warnings
 	duplicate                                   *family // of a host that has a copy
+
+	replicas replicaMetrics
 }
 
 // family is the series of one gauge.
@@ -97,6 +99,7 @@ func newPairMetrics() *pairMetrics {
 			"Settings that need a database restart, according to the host's last report."),
 		warning:   desc("host_warning_info", "1 for each code and severity of the warnings that a reporting host has."),
 		duplicate: desc("host_duplicate_info", "1 while a second machine runs under the host's name, with both addresses."),
+		replicas:  newReplicaMetrics(desc),
 	}
 	m.all = all
 	return m
@@ -123,6 +126,10 @@ func gatherPairs(ctx context.Context, s *rpc.Server) []*dto.MetricFamily {
 		m.addPair(name, p)
 		for _, h := range p.GetHosts() {
 			m.addHost(name, p, h)
+		}
+		m.addProtection(name, p)
+		for _, c := range p.GetReplicas() {
+			m.addReplica(name, c)
 		}
 	}
 	return slices.DeleteFunc(m.all, func(f *dto.MetricFamily) bool { return len(f.GetMetric()) == 0 })
@@ -187,6 +194,12 @@ func (m *pairMetrics) addHost(name *dto.LabelPair, p *witnessv1.Pair, h *witness
 		m.serving.add(boolValue(h.GetReport().GetServing()), labels)
 		m.addWarnings(name, host, h.GetReport().GetEngine().GetWarnings())
 	}
+	m.addMachine(labels, h)
+}
+
+// addMachine adds what does not depend on a host's role. The labels are host and pair.
+func (m *pairMetrics) addMachine(labels []*dto.LabelPair, h *witnessv1.HostState) {
+	host, name := labels[0], labels[1]
 	if d := h.GetDuplicate(); d != nil {
 		m.duplicate.add(1, []*dto.LabelPair{
 			newLabel("address", d.GetIncumbentAddress()), newLabel("copy_address", d.GetAddress()), host, name,

@@ -40,7 +40,7 @@ func TestDashboard(t *testing.T) {
 			return strings.Contains(after, "\nwitnessd_pair_promotion_outage_seconds{")
 		})
 	})
-	ask := startPrometheus(t, before, after)
+	ask := startPrometheus(t, before, after, scrapeReplicaMetrics(t))
 	for title, expressions := range dashboardQueries(t) {
 		for _, e := range expressions {
 			answer, err := ask(e)

@@ -93,6 +93,7 @@ func (w *world) reportAsDuplicate(t *testing.T, host, node string) {
 // TestPairMetrics scrapes all nodes before and after a failover. Exactly one exports the pairs, with correct
 // values.
 func TestPairMetrics(t *testing.T) {
+	withReplicas := scrapeReplicaMetrics(t)
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)
 		a.updateReport(func(r *witnessv1.PairReport) {
@@ -138,7 +139,8 @@ func TestPairMetrics(t *testing.T) {
 		if !regexp.MustCompile(`\nwitnessd_pair_host_duplicate_info\{address="\S+",copy_address="\S+",host="a"`).MatchString(before) {
 			t.Error("no series names a and its copy")
 		}
-		for _, absent := range []string{"witnessd_pair_promotion_", "witnessd_pair_failover_blocked_info{"} {
+		for _, absent := range []string{"witnessd_pair_promotion_", "witnessd_pair_failover_blocked_info{",
+			"witnessd_pair_replica_", "witnessd_pair_spare_", "witnessd_pair_site_", "witnessd_pair_commits_wait"} {
 			if strings.Contains(before, "\n"+absent) {
 				t.Errorf("%s is there before any failover", absent)
 			}
@@ -182,7 +184,7 @@ func TestPairMetrics(t *testing.T) {
 			`witnessd_pair_promotion_timestamp_seconds{pair="sales"}`: promoted, outage: v,
 			`witnessd_pair_promotion_loss_seconds{pair="sales"}`: 0,
 		})
-		checkMonitoredMetrics(t, before+after)
+		checkMonitoredMetrics(t, before+after+withReplicas)
 	})
 }
 

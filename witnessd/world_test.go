@@ -406,16 +406,7 @@ func (h *host) nextHeartbeat() *witnessv1.Heartbeat {
 	// Sequences follow the virtual clock, so they increase across all sessions of one start.
 	return &witnessv1.Heartbeat{
 		Sequence: uint64(time.Since(h.w.start)) + 1, TermHeard: h.term,
-		Pairs: []*witnessv1.PairReport{{
-			Pair: h.pairReport.GetPair(), Member: h.pairReport.GetMember(), FileKnown: h.pairReport.GetFileKnown(),
-			Epoch: h.pairReport.GetEpoch(), EpochPrimary: h.pairReport.GetEpochPrimary(), Revision: h.pairReport.GetRevision(),
-			LongestLease: h.pairReport.GetLongestLease(), Released: h.pairReport.GetReleased(),
-			ReleasedEverything: h.pairReport.GetReleasedEverything(), AskLease: h.pairReport.GetAskLease(),
-			Request: h.pairReport.GetRequest(), RequestRevision: h.pairReport.GetRequestRevision(),
-			Promise: h.pairReport.GetPromise(), Serving: h.pairReport.GetServing(), Unmanaged: h.pairReport.GetUnmanaged(),
-			FenceLevel: h.pairReport.GetFenceLevel(), Engine: proto.CloneOf(h.pairReport.GetEngine()), Hooks: h.pairReport.GetHooks(),
-			Drill: h.pairReport.GetDrill(),
-		}},
+		Pairs: []*witnessv1.PairReport{proto.CloneOf(h.pairReport)},
 	}
 }
 
@@ -445,6 +436,9 @@ func (h *host) handleAnswer(a *witnessv1.Answer, sent time.Time) {
 	s.Request, s.RequestRevision = witnessv1.Request_REQUEST_UNSPECIFIED, 0
 	if p.GetLease().AsDuration() > 0 {
 		h.leases, h.leased = h.leases+1, sent
+	}
+	if len(p.GetHosts()) > 0 {
+		followReplicaOrders(s, p)
 	}
 	switch step := p.GetProcedure().GetStep(); {
 	case primary && step == witnessv1.ProcedureStep_PROCEDURE_STEP_RELEASE:

@@ -21,7 +21,8 @@ var add = flag.String("add", "", "write golden files of this release into testda
 
 // Each directory of testdata holds a log and its snapshot, as one release wrote them. Every later release must read
 // them, because users who upgrade have such files: a directory is never changed or removed. writeLifeCycle,
-// writeSharedConfig, writeCampaigns and writeDrills produce the log, so add a new body there first, and then run
+// writeSharedConfig, writeCampaigns, writeDrills and writeReplicas produce the log, so add a new body there first, and
+// then run
 //
 //	go test ./witnessd/ledger -run TestGoldenFiles -add v2
 const (
@@ -154,6 +155,7 @@ func writeGolden(t *testing.T, dir string) {
 	n.writeSharedConfig()
 	n.writeCampaigns()
 	n.writeDrills()
+	n.writeReplicas()
 	var out []byte
 	for _, e := range n.log {
 		out = binary.AppendUvarint(out, e.index)

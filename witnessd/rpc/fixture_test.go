@@ -104,7 +104,7 @@ func (c *quickTerm) seedPairs(f testing.TB) []byte {
 	c.watches = make(map[pair.ID]pair.Watch)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, name := range []string{"sales", "forming", "gone", "busy"} {
+	for _, name := range []string{"sales", "forming", "gone", "busy", "copies"} {
 		spec := pair.Create{Name: name, Primary: "a", Mode: pair.ModeAutomatic, Policy: pair.DefaultPolicy(),
 			Members: [2]pair.Member{{Host: "a", Instance: name}, {Host: "b", Instance: name}}}
 		id := pair.ID("id-" + name)
@@ -114,6 +114,8 @@ func (c *quickTerm) seedPairs(f testing.TB) []byte {
 			bodies = bodies[:1]
 		case "gone":
 			bodies = []pair.Body{spec, pair.Remove{Cause: "test"}}
+		case "copies":
+			bodies = append(bodies, pair.SetReplica{Replica: pair.Replica{Member: pair.Member{Host: "c", Instance: name}}})
 		case "busy":
 			bodies = append(bodies, pair.StartProcedure{Procedure: pair.Procedure{ID: "p1", Kind: pair.KindSwitchover,
 				Step: pair.StepRelease, Epoch: 1, Target: "b", Timeout: time.Minute}})
@@ -142,6 +144,13 @@ func (c *quickTerm) applyCommand(id pair.ID, body pair.Body) ledger.Result {
 	}
 	entry := ledger.EncodeCommand(pair.Command{Pair: id, Revision: revision, Term: 1, At: 1_700_000_000_000, Body: body})
 	return c.ledger.Apply(c.ledger.AppliedIndex()+1, 1, entry).(ledger.Result)
+}
+
+// raiseLevel enables the features of all format levels.
+func (c *quickTerm) raiseLevel() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.ledger.Apply(c.ledger.AppliedIndex()+1, 1, ledger.EncodeRaise(ledger.Level))
 }
 
 func (c *quickTerm) currentTerm() (Term, <-chan struct{}) { return c, c.done }
@@ -257,7 +266,7 @@ func (s quickSession) Heartbeat(hb arbiter.Heartbeat) bool {
 	a := arbiter.Answer{Sequence: hb.Sequence, Term: 1}
 	for _, sent := range hb.Reports {
 		r, err := s.term.findPair(string(sent.Pair))
-		if _, member := r.Member(s.agent.Host); err != nil || !member {
+		if _, member := r.Host(s.agent.Host); err != nil || !member {
 			a.Removed = append(a.Removed, sent.Pair)
 			continue
 		}

@@ -39,6 +39,7 @@ var long = strings.Repeat("ü", 32<<10)
 func seedRequests() map[string][]proto.Message {
 	all := changeSeeds()
 	maps.Copy(all, readSeeds())
+	maps.Copy(all, replicaSeeds())
 	maps.Copy(all, witnessSeeds())
 	maps.Copy(all, campaignSeeds())
 	return all
@@ -85,11 +86,14 @@ func changeSeeds() map[string][]proto.Message {
 			&witnessv1.ConfigureRequest{},
 		},
 		"AdminService.Restart": {
+			&witnessv1.RestartRequest{Pair: "copies", Replica: long},
 			&witnessv1.RestartRequest{Pair: "sales", By: "ann", Reason: long},
 			&witnessv1.RestartRequest{Pair: "sales", Interrupt: true, ExpectedRevision: 3, ExpectedEpoch: 1},
 		},
 		"AdminService.ReplaceMirror": {
 			&witnessv1.ReplaceMirrorRequest{Pair: "sales", Member: members[0]},
+			&witnessv1.ReplaceMirrorRequest{Pair: "copies", Member: members[0]},
+			&witnessv1.ReplaceMirrorRequest{Pair: "copies", Member: &witnessv1.Member{Host: "c"}},
 			&witnessv1.ReplaceMirrorRequest{Pair: "sales", Member: &witnessv1.Member{Host: long, Instance: long}},
 		},
 		"AdminService.RemovePair": {
@@ -115,6 +119,32 @@ func changeSeeds() map[string][]proto.Message {
 		},
 		"AdminService.AdoptPair": {
 			&witnessv1.AdoptPairRequest{Pair: "sales", Host: "a"}, &witnessv1.AdoptPairRequest{Pair: "sales", Host: long},
+		},
+	}
+}
+
+// replicaSeeds returns the calls that concern replicas.
+func replicaSeeds() map[string][]proto.Message {
+	c := &witnessv1.Member{Host: "c", Instance: "copies"}
+	return map[string][]proto.Message{
+		"AdminService.SetReplica": {
+			&witnessv1.SetReplicaRequest{Pair: "copies", Replica: &witnessv1.Replica{Member: c, Spare: true}, By: "ann"},
+			&witnessv1.SetReplicaRequest{Pair: "copies", Replica: &witnessv1.Replica{Member: c, Delay: durationpb.New(-1)}},
+			&witnessv1.SetReplicaRequest{Pair: "sales", Replica: &witnessv1.Replica{Member: &witnessv1.Member{Host: long}}},
+			&witnessv1.SetReplicaRequest{},
+		},
+		"AdminService.RemoveReplica": {
+			&witnessv1.RemoveReplicaRequest{Pair: "copies", Host: "c"}, &witnessv1.RemoveReplicaRequest{Pair: "sales", Host: "a"},
+			&witnessv1.RemoveReplicaRequest{Pair: "copies", Host: long},
+		},
+		"AdminService.ExplainPromotion": {
+			&witnessv1.ExplainPromotionRequest{Pair: "copies", Target: "c"},
+			&witnessv1.ExplainPromotionRequest{Pair: "id-gone", Target: long},
+		},
+		"AdminService.PromoteReplica": {
+			&witnessv1.PromoteReplicaRequest{Pair: "copies", Target: "c", ExpectedEpoch: 1, AcceptLoss: true, HostsOff: []string{"a", long}},
+			&witnessv1.PromoteReplicaRequest{Pair: "copies", Target: "c", ExpectedEpoch: 1, HostsOff: make([]string, 1000)},
+			&witnessv1.PromoteReplicaRequest{Pair: "sales", Target: long},
 		},
 	}
 }
@@ -255,6 +285,7 @@ func FuzzCall(f *testing.F) {
 			return
 		}
 		b.reset(t)
+		b.term.raiseLevel()
 		before := b.term.ledger.Pairs()
 		began := time.Now()
 		err = b.call(method, request)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -85,6 +86,28 @@ func TestPolicyOvertaken(t *testing.T) {
 		}
 		if got := now().Policy; apierr.ReasonOf(err) != c.reason || (c.what != "the revision to come" && got != want) {
 			t.Errorf("%s: refused as %q (%v), policy %+v; want %q, %+v", c.what, apierr.ReasonOf(err), err, got, c.reason, want)
+		}
+	}
+}
+
+// TestReplicasNeedEveryNode: an older node would stop at these changes.
+func TestReplicasNeedEveryNode(t *testing.T) {
+	b := newBench(t)
+	policy := &witnessv1.Policy{SpareAfter: durationpb.New(time.Minute)}
+	members := []*witnessv1.Member{{Host: "c", Instance: "copies"}, {Host: "d", Instance: "db"}}
+	for method, request := range map[string]proto.Message{
+		"SetReplica":    &witnessv1.SetReplicaRequest{Pair: "copies", Replica: &witnessv1.Replica{Member: members[0], Spare: true}},
+		"RemoveReplica": &witnessv1.RemoveReplicaRequest{Pair: "copies", Host: "c"},
+		"SetPolicy":     &witnessv1.SetPolicyRequest{Pair: "sales", Policy: policy},
+		"CreatePair":    &witnessv1.CreatePairRequest{Name: "crm", Members: members, Primary: "c", Policy: policy},
+	} {
+		b.reset(t)
+		if err := b.call("/witness.v1.AdminService/"+method, request); apierr.ReasonOf(err) != apierr.ReasonNodeBehind {
+			t.Errorf("%s before the upgrade: %v", method, err)
+		}
+		b.term.raiseLevel()
+		if err := b.call("/witness.v1.AdminService/"+method, request); err != nil {
+			t.Errorf("%s after the upgrade: %v", method, err)
 		}
 	}
 }

@@ -45,6 +45,7 @@ func TestWhoNeedsALease(t *testing.T) {
 		"older agent without a partner": {&witnessv1.PairReport{AskLease: true}, true},
 		"sole primary":                  {&witnessv1.PairReport{AskLease: true, ServesFor: durationpb.New(-1)}, false},
 		"mirror":                        {&witnessv1.PairReport{Urgent: true}, false},
+		"its site standby is lost":      {&witnessv1.PairReport{SiteRequest: witnessv1.SiteRequest_SITE_REQUEST_DISARM}, true},
 	} {
 		hb, bad := ToHeartbeat(&witnessv1.Heartbeat{Pairs: []*witnessv1.PairReport{test.report}})
 		if bad != nil || hb.NeedsLease != test.want {

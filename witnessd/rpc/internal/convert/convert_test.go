@@ -54,7 +54,7 @@ func fillValue(v reflect.Value, r *rand.Rand) {
 		v.SetUint(1 + r.Uint64N(255))
 	case reflect.Uint64:
 		v.SetUint(1 + r.Uint64N(1e15))
-	case reflect.Interface: // the original report message
+	case reflect.Interface, reflect.Map: // the original report message; the agents of replicas
 	default:
 		panic("no value for " + v.Type().String())
 	}
@@ -131,7 +131,9 @@ func TestEveryFieldIsConverted(t *testing.T) {
 		"pair": {FromLive(live, asOf), []string{"Pair.failover_ready", "Precondition.ok", "Precondition.primary_loss",
 			"PairReport.hooks", "Pair.labels", "Pair.drained", "HostState.arrival", "Hello.reads_same",
 			"HostState.duplicate",
-			"Prediction.host", "Prediction.outage"}},
+			"Prediction.host", "Prediction.outage",
+			// These need reports from replicas; see TestReplicaState and the tests of package witnessd.
+			"Pair.replicas", "Pair.site_failover_ready", "Pair.next_spare", "Pair.spare_in"}},
 		"answer": {FromAnswer("here", answer), []string{"PairAnswer.mute", "PairAnswer.restart", "Answer.same",
 			"DrillOrder.silence"}},
 		"verdict": {FromVerdict(verdict), nil},
@@ -158,6 +160,7 @@ func TestReports(t *testing.T) {
 	// These are the session's and the heartbeat's.
 	got.Said.Host, got.Said.Start, got.Said.Sequence, got.Said.TermHeard = "a", "1", 1, 1
 	got.Said.Incarnation, got.Said.Address, got.Said.Interval = "i", "192.0.2.1", time.Second
+	got.Said.Drained = true // the leader's
 	if names := zeroFields(reflect.ValueOf(got), "Report"); len(names) > 0 {
 		t.Errorf("%v are not converted", names)
 	}
@@ -224,6 +227,8 @@ func fillMessage(m protoreflect.Message) {
 			v = protoreflect.ValueOfEnum(1)
 		case f.Kind() == protoreflect.Int32Kind:
 			v = protoreflect.ValueOfInt32(5)
+		case f.Kind() == protoreflect.Uint32Kind:
+			v = protoreflect.ValueOfUint32(5)
 		case f.Kind() == protoreflect.Int64Kind:
 			v = protoreflect.ValueOfInt64(5)
 		default:
@@ -292,7 +297,8 @@ func TestEnumsHaveTheSameNumbers(t *testing.T) {
 			if n == 0 {
 				continue
 			}
-			if got != want && got != want+"_FAILOVER" {
+			aliases := map[string]string{"EXCHANGE": "MIRROR_EXCHANGE", "FORCED_REPLICA": "FORCED_PROMOTION"}
+			if got != want && got != aliases[want] && got != want+"_FAILOVER" {
 				t.Errorf("%s is %q in package pair", name, word(int(n)))
 			}
 		}
@@ -309,6 +315,10 @@ func TestEnumsHaveTheSameNumbers(t *testing.T) {
 		witnessv1.Request_REQUEST_EXPOSE != witnessv1.Request(pair.RequestExpose) || len(witnessv1.Request_name) != 3 {
 		t.Error("requests have other numbers in package pair")
 	}
+	if witnessv1.SiteRequest_SITE_REQUEST_ARM != witnessv1.SiteRequest(pair.SiteRequestArm) ||
+		witnessv1.SiteRequest_SITE_REQUEST_DISARM != witnessv1.SiteRequest(pair.SiteRequestDisarm) {
+		t.Error("site requests have other numbers in package pair")
+	}
 }
 
 func TestPolicy(t *testing.T) {
@@ -317,6 +327,10 @@ func TestPolicy(t *testing.T) {
 	custom.Profile, custom.Lease = "custom", 4*time.Second
 	guarded := custom
 	guarded.Guard = time.Second
+	protected, spareOff := pair.DefaultPolicy(), fast
+	protected.Protection = pair.Protection{Strict: true, SpareAfter: time.Minute, SiteLimit: time.Minute}
+	protectedFast := fast
+	protectedFast.Protection, spareOff.SpareAfter = protected.Protection, pair.SpareOff
 	seconds := func(n int) *durationpb.Duration { return durationpb.New(time.Duration(n) * time.Second) }
 	for name, tt := range map[string]struct {
 		base pair.Policy
@@ -330,6 +344,10 @@ func TestPolicy(t *testing.T) {
 		"what was custom stays":   {custom, &witnessv1.Policy{Profile: "custom"}, custom},
 		"what is a profile again": {pair.DefaultPolicy(), &witnessv1.Policy{Lease: seconds(3)}, pair.DefaultPolicy()},
 		"explicitly custom":       {custom, &witnessv1.Policy{Profile: "custom", Guard: seconds(1)}, guarded},
+		"protection stays":        {protected, &witnessv1.Policy{Profile: "fast"}, protectedFast},
+		"protection off": {
+			protectedFast, &witnessv1.Policy{Strict: new(false), SpareAfter: seconds(-1), SiteFailover: seconds(0)}, spareOff,
+		},
 	} {
 		if got, bad := ToPolicy(tt.base, tt.is); bad != nil || got != tt.want {
 			t.Errorf("%s: got %+v, %v\nwant %+v", name, got, bad, tt.want)

@@ -81,17 +81,21 @@ func (b *commitChecker) longestGap(from, to time.Duration) time.Duration {
 // startClients writes sequentially to every host of the pair, without knowing which is primary.
 func (b *commitChecker) startClients(pace time.Duration, running *sync.WaitGroup, stop <-chan struct{}) {
 	for _, d := range b.copies {
-		running.Go(func() {
-			ticker := time.NewTicker(pace)
-			defer ticker.Stop()
-			for {
-				select {
-				case <-stop:
-					return
-				case <-ticker.C:
-					d.write()
-				}
-			}
-		})
+		d.startClient(pace, running, stop)
 	}
+}
+
+func (d *database) startClient(pace time.Duration, running *sync.WaitGroup, stop <-chan struct{}) {
+	running.Go(func() {
+		ticker := time.NewTicker(pace)
+		defer ticker.Stop()
+		for {
+			select {
+			case <-stop:
+				return
+			case <-ticker.C:
+				d.write()
+			}
+		}
+	})
 }

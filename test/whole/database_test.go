@@ -200,6 +200,7 @@ func (d *database) mirrorHas() int {
 // currentState returns the result of a health check. Called with world.mu held.
 func (d *database) currentState() engine.State {
 	st := engine.State{Running: d.running, Data: engine.DataEmpty, SystemID: d.system}
+	st.MaxReplicas = 8
 	if d.data {
 		st.Data, st.Promotable = engine.DataPresent, true
 	} else {

@@ -20,7 +20,10 @@ const (
 // memoryEngine is the engine.Engine of a database in memory.
 type memoryEngine struct{ d *database }
 
-var _ engine.Engine = memoryEngine{}
+var (
+	_ engine.Engine     = memoryEngine{}
+	_ engine.Replicator = memoryEngine{}
+)
 
 func (e memoryEngine) Kind() string              { return "memory" }
 func (e memoryEngine) Address() string           { return e.d.address }
@@ -73,8 +76,8 @@ func (e memoryEngine) Follow(ctx context.Context, peer engine.Peer, _ func(engin
 			d.stopProcess("demoted")
 		}
 		d.start()
-		if r := d.receiver; r == nil || r.upstream != peer.Address {
-			d.startFollowing(peer.Address)
+		if r := d.receiver; r == nil || r.upstream != peer.Address || r.async != peer.Async {
+			d.startFollowing(peer.Address, peer.Async)
 		}
 		return nil
 	})
@@ -171,3 +174,6 @@ func (e memoryEngine) Fence(context.Context) error {
 }
 
 func (e memoryEngine) LetGo(context.Context) error { return nil }
+
+// SetTopology has nothing to do, because every copy keeps its whole log.
+func (e memoryEngine) SetTopology(engine.Topology) {}

@@ -22,6 +22,7 @@ type hello struct {
 	System string // empty: no data
 	Eras   []era
 	Length int
+	Async  bool // it is a replica
 }
 
 // changes is a primary's message. The first also has the rewind point and the log's identity.
@@ -115,7 +116,7 @@ func (d *database) serveMirror(f *feed) {
 	}
 }
 
-// admitMirror accepts a mirror as the synchronous standby, or rejects it.
+// admitMirror accepts a mirror as the synchronous standby, accepts a replica, or rejects either.
 func (d *database) admitMirror(f *feed, h hello) changes {
 	d.w.mu.Lock()
 	defer d.w.mu.Unlock()
@@ -126,7 +127,9 @@ func (d *database) admitMirror(f *feed, h hello) changes {
 		return changes{Refused: "foreign"}
 	}
 	f.from, f.sent = h.Host, d.commonPrefix(h.Eras, h.Length)
-	d.feed = f
+	if !h.Async {
+		d.feed = f
+	}
 	f.kick()
 	return changes{System: d.system, Eras: d.eras, Keep: f.sent}
 }
@@ -161,16 +164,17 @@ func (d *database) streamLog(f *feed, out *gob.Encoder, ended <-chan struct{}) {
 // receiver is the mirror's side. It keeps reconnecting until it is stopped.
 type receiver struct {
 	upstream string
+	async    bool   // as in hello
 	live     bool   // changes stream in
 	refused  string // by the upstream, at the last try
 	stop     context.CancelFunc
 }
 
 // startFollowing begins to receive from an upstream. Called with world.mu held.
-func (d *database) startFollowing(upstream string) {
+func (d *database) startFollowing(upstream string, async bool) {
 	d.stopFollowing()
 	ctx, stop := context.WithCancel(context.Background())
-	r := &receiver{upstream: upstream, stop: stop}
+	r := &receiver{upstream: upstream, async: async, stop: stop}
 	d.receiver = r
 	d.tasks.Go(func() {
 		for ctx.Err() == nil {
@@ -204,7 +208,7 @@ func (d *database) receiveLog(ctx context.Context, r *receiver) {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	d.w.mu.Lock()
-	h := hello{Host: d.name, Eras: d.eras, Length: len(d.log)}
+	h := hello{Host: d.name, Eras: d.eras, Length: len(d.log), Async: r.async}
 	if d.data {
 		h.System = d.system
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -38,9 +39,17 @@ func (n *node) writeReplicas() {
 		pair.PromoteReplica{To: "south1", Mirror: "south2", Cause: "the north is lost", Toll: &pair.Toll{Loss: 30 * time.Second}},
 		pair.EndProcedure{ID: "p8", Done: true},
 		pair.Note{Kind: pair.FactCommitsSaved, Host: "alpha", Cause: "alpha has rejoined"},
+	} {
+		n.mustApply(id, body)
+	}
+	n.applyEntry(EncodeStartCampaign(campaign.Campaign{
+		ID: "failover-1", Kind: campaign.SiteFailover, To: "site=north", SiteOff: "site=south", AtOnce: 4, By: "bob",
+		Steps: []campaign.Step{{Pair: id, Host: "alpha", State: campaign.Waiting, Epoch: 3}},
+	}))
+	for _, body := range []pair.Body{
 		pair.StartProcedure{Procedure: pair.Procedure{
 			ID: "p9", Kind: pair.KindForcedReplica, Step: pair.StepFence, Epoch: 3, Target: "alpha", AcceptLoss: true,
-			Off: []pair.HostID{"south1", "south2"}, Fence: []pair.HostID{"south2"}, By: "bob",
+			Off: []pair.HostID{"south1", "south2"}, Fence: []pair.HostID{"south2"}, Campaign: "failover-1", By: "bob",
 		}},
 		pair.PromoteReplica{To: "alpha", Mirror: "beta", Cause: "the south is off", Toll: &pair.Toll{Log: 4711, LossMore: true}},
 		pair.EndProcedure{ID: "p9", Done: true},
@@ -48,6 +57,7 @@ func (n *node) writeReplicas() {
 	} {
 		n.mustApply(id, body)
 	}
+	n.applyEntry(EncodeEndCampaign("failover-1", campaign.Outcome{Done: true}, nil))
 
 	n.mustApply("id-adopted", create("adopted"))
 	n.mustApply("id-adopted", pair.SetReplica{Replica: pair.Replica{Member: member("gamma")}})

@@ -40,6 +40,7 @@ func newTwoSites(t *testing.T) *twoSites {
 	for _, h := range []*host{w.a, w.b, w.c, w.s} {
 		h.updateReport(func(r *witnessv1.PairReport) {
 			r.KnowsReplicas, r.StopsIfFrozen, r.HearsPartner = true, true, true
+			r.Member.SystemId = r.GetEngine().GetSystemId()
 			r.Engine.MaxReplicas, r.Engine.Run, r.Engine.Position, r.Engine.Replayed = 8, "1", 4500, 4000
 			r.PrimaryPosition, r.Lag = 5000, &witnessv1.ReplicaLag{Replayed: seconds(2)}
 		})

@@ -39,6 +39,7 @@ func (c *leader) addSpare(o *arbiter.Term, host pair.HostID) error {
 
 func supportReplicas(r *pair.Report) {
 	r.KnowsReplicas, r.Engine.MaxReplicas, r.Followed = true, pair.MaximumReplicas, 1
+	r.Member.SystemID = r.Engine.SystemID
 }
 
 // newPairWithSpare is newArmedPair with a usable spare on host s.

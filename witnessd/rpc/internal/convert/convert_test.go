@@ -135,7 +135,8 @@ func TestEveryFieldIsConverted(t *testing.T) {
 			// These need reports from replicas; see TestReplicaState and the tests of package witnessd.
 			"Pair.replicas", "Pair.site_failover_ready", "Pair.next_spare", "Pair.spare_in"}},
 		"answer": {FromAnswer("here", answer), []string{"PairAnswer.mute", "PairAnswer.restart", "Answer.same",
-			"DrillOrder.silence"}},
+			"DrillOrder.silence", "Replica.delay"}},
+		"replica": {fromReplica(newFilled[pair.Replica](r)), nil},
 		"verdict": {FromVerdict(verdict), nil},
 		"event":   {FromEvent(newFilled[ledger.Event](r)), nil},
 		"hello":   {FromAgent(newFilled[arbiter.Agent](r)), []string{"Hello.reads_same"}},

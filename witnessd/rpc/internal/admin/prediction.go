@@ -53,11 +53,7 @@ func (s *Service) ListPredictions(
 	}
 	var members []pair.Member
 	for _, live := range all {
-		for _, member := range live.Record.Hosts() {
-			if l.Hosts[member.Host] {
-				members = append(members, member)
-			}
-		}
+		members = append(members, l.Members(live.Record)...)
 	}
 	loss := pair.LoseNodes(toNodes(nodes), named, members)
 	m.Nodes, m.VotersLeft, m.VotersNeeded = loss.Nodes, uint32(loss.Left), uint32(loss.Needed)

@@ -35,6 +35,9 @@ type Service struct {
 	Partners    []netip.Addr // addresses of the partner's host, which replication comes from
 	PartnerPort uint16       // where the partner's database listens; 0: not known
 	User        uint32       // the uid that the database runs as
+	// Barred are further databases that this host's programs must not reach while it accepts writes, because their fences
+	// may still admit this host as a partner. They get no exemption here. Addresses of this host are ignored.
+	Barred []netip.AddrPort
 }
 
 // Right is a write lease: clients are admitted until it expires. The zero value admits none.
@@ -225,7 +228,15 @@ type Shown struct {
 }
 
 // normalizeService returns the service with its addresses sorted and in their on-the-wire form.
-func normalizeService(s Service) Service {
+func normalizeService(s Service, own []netip.Addr) Service {
+	var barred []netip.AddrPort
+	for _, b := range s.Barred {
+		if a := b.Addr().Unmap().WithZone(""); a.IsValid() && !isHere(a, own) {
+			barred = append(barred, netip.AddrPortFrom(a, b.Port()))
+		}
+	}
+	slices.SortFunc(barred, netip.AddrPort.Compare)
+	s.Barred = slices.Compact(barred)
 	s.Addresses, s.Partners = plainAddresses(s.Addresses), plainAddresses(s.Partners)
 	return s
 }
@@ -241,7 +252,7 @@ func plainAddresses(list []netip.Addr) []netip.Addr {
 
 func sameService(a, b Service) bool {
 	return a.Port == b.Port && a.PartnerPort == b.PartnerPort && a.User == b.User &&
-		slices.Equal(a.Addresses, b.Addresses) && slices.Equal(a.Partners, b.Partners)
+		slices.Equal(a.Addresses, b.Addresses) && slices.Equal(a.Partners, b.Partners) && slices.Equal(a.Barred, b.Barred)
 }
 
 // Guard installs the instance's rules. After it returns, the port is closed except as Open allows. An instance
@@ -256,7 +267,7 @@ func (k *Kernel) Guard(s Service, r Right) error {
 	if err != nil {
 		return fmt.Errorf("instance %s: read the addresses of this host: %w", s.Name, err)
 	}
-	s = normalizeService(s)
+	s = normalizeService(s, own)
 	if err := checkService(s, own); err != nil {
 		return fmt.Errorf("instance %s: %w", s.Name, err)
 	}

@@ -76,7 +76,7 @@ func (o KernelOptions) withDefaults() KernelOptions {
 // port closed, and only the administrator knows whether they should.
 func (k *Kernel) initTargets(own []netip.Addr, left []Shown) {
 	for _, s := range k.o.Services {
-		service := normalizeService(s.Service)
+		service := normalizeService(s.Service, own)
 		err := checkService(service, own)
 		if err != nil {
 			k.o.Logger.WarnContext(k.ctx, "instance not fenced by the kernel", "instance", service.Name, "error", err)

@@ -12,6 +12,10 @@ func (h host) checkAddresses(i config.Instance) []Finding {
 	var found []Finding
 	file, known, _ := h.store.Epoch(i.Name).Load() // checkEpochFiles reports errors
 	mirror := known && file.Epoch > 0 && file.Primary != h.config.Host
+	role := "the mirror"
+	if file.Hosts != nil && file.Mirror != h.config.Host {
+		role = "a replica"
+	}
 	for _, a := range i.VIP.Prefixes() {
 		f := Finding{Check: fmt.Sprintf("virtual address %v of %s", a.Addr(), i.Name), Result: Good}
 		where, err := vip.Locate(a, i.VIP.Interface)
@@ -19,7 +23,7 @@ func (h host) checkAddresses(i config.Instance) []Finding {
 		case err != nil:
 			f = f.withError(err, "fix this error; until then the agent cannot use the address")
 		case where.Here && mirror:
-			f = f.withWarning("on "+where.Interface+", though this host is the mirror",
+			f = f.withWarning("on "+where.Interface+", though this host is "+role,
 				"start the agent, which removes the address")
 		case where.Here:
 			f.Detail = "on " + where.Interface

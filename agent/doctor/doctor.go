@@ -17,6 +17,7 @@ import (
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/fence"
+	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/state"
 	"github.com/witnessd/witnessd/internal/safefile"
 	"github.com/witnessd/witnessd/proto/identity"
@@ -158,11 +159,31 @@ func (h host) checkEpochFiles() []Finding {
 		case !known:
 			f.Detail = "none: the instance is not in a pair yet"
 		default:
-			f.Detail = fmt.Sprintf("pair %s, epoch %d, primary %s", file.Name, file.Epoch, file.Primary)
+			f.Detail = fmt.Sprintf("pair %s, epoch %d, primary %s", file.Name, file.Epoch, file.Primary) + describeReplicas(file)
 		}
 		found = append(found, f)
 	}
 	return found
+}
+
+// describeReplicas continues the description of an epoch file. It is empty for a pair without replicas.
+func describeReplicas(file hold.File) string {
+	var replicas []string
+	for _, h := range file.Hosts.All() {
+		switch {
+		case h.Host == file.Primary || h.Host == file.Mirror:
+		case h.Spare:
+			replicas = append(replicas, "spare "+h.Host)
+		case h.Delay > 0:
+			replicas = append(replicas, fmt.Sprintf("replica %s (delayed by %v)", h.Host, h.Delay))
+		default:
+			replicas = append(replicas, "replica "+h.Host)
+		}
+	}
+	if len(replicas) == 0 {
+		return ""
+	}
+	return ", mirror " + file.Mirror + ", " + strings.Join(replicas, ", ")
 }
 
 // checkKernel tests the kernel fence.

@@ -33,13 +33,19 @@ func (h host) checkPeers(ctx context.Context) []Finding {
 	return found
 }
 
-// partnersOnFile returns the partners' link addresses from the epoch files, by host.
+// partnersOnFile returns the partners' link addresses from the epoch files, by host. With replicas, any host of
+// the pair may become the partner.
 func (h host) partnersOnFile() map[string]string {
 	partners := map[string]string{}
 	for _, i := range h.config.Instances {
 		file, known, err := h.store.Epoch(i.Name).Load()
 		if err == nil && known && file.Peer.Host != "" && file.Peer.LinkAddress != "" {
 			partners[file.Peer.Host] = file.Peer.LinkAddress
+		}
+		for _, other := range file.Hosts.All() {
+			if other.Host != h.config.Host && other.LinkAddress != "" {
+				partners[other.Host] = other.LinkAddress
+			}
 		}
 	}
 	return partners

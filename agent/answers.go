@@ -115,6 +115,7 @@ func (a *Agent) forgetPair(ctx context.Context, pair string) error {
 	}
 	i.setManaged(false)
 	i.topology.setFile(hold.File{})
+	i.barred.setFile(hold.File{}, a.clock())
 	i.replay = replayLag{}
 	i.pools.Resume() // nothing else would resume them
 	i.shared.setDesired("", nil)

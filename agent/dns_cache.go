@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
@@ -86,6 +87,13 @@ func (n *dnsCache) cachedAddresses(hosts ...string) []netip.Addr {
 	}
 	slices.SortFunc(all, netip.Addr.Compare)
 	return slices.Compact(all)
+}
+
+// resolvePeer returns the known addresses of another host, and its database's port.
+func (n *dnsCache) resolvePeer(p hold.Peer) ([]netip.Addr, uint16) {
+	link, _ := splitHostPort(p.LinkAddress)
+	service, port := splitHostPort(p.ServiceAddress)
+	return n.cachedAddresses(link, service), port
 }
 
 // run resolves names until ctx is canceled.

@@ -91,7 +91,7 @@ func (a *Agent) loadServices() ([]fence.StartService, error) {
 		if !known || file.Epoch == 0 {
 			continue
 		}
-		s := fence.StartService{Service: a.kernelService(c, file.Peer)}
+		s := fence.StartService{Service: a.kernelService(c, a.loadBarredHosts(c.Name, file))}
 		if m := a.store.Mark(c.Name).Load(); m.Epoch == file.Epoch && file.Primary == a.config.Host {
 			s.Right = fence.Right{Until: m.Until, Endless: m.Endless}
 		}
@@ -100,18 +100,22 @@ func (a *Agent) loadServices() ([]fence.StartService, error) {
 	return list, nil
 }
 
-// kernelService describes an instance to the kernel fence. Unresolved names are omitted until a later call.
-func (a *Agent) kernelService(c config.Instance, peer hold.Peer) fence.Service {
+// kernelService describes an instance to the kernel fence. Unresolved names are omitted until a later call. Replicas
+// get no exemption, which would admit every program on their hosts: they stream only while clients are admitted.
+func (a *Agent) kernelService(c config.Instance, barred *barredHosts) fence.Service {
 	s := fence.Service{Name: c.Name, User: a.users[c.Name]}
 	host, port := splitHostPort(c.Listen())
 	s.Port = port
 	if ip, err := netip.ParseAddr(host); err == nil && !ip.IsUnspecified() {
 		s.Addresses = []netip.Addr{ip.Unmap()}
 	}
-	link, _ := splitHostPort(peer.LinkAddress)
-	served, partnerPort := splitHostPort(peer.ServiceAddress)
-	s.PartnerPort = partnerPort
-	s.Partners = a.names.cachedAddresses(link, served)
+	s.Partners, s.PartnerPort = a.names.resolvePeer(barred.file.Peer)
+	for _, p := range barred.listPeers() {
+		addresses, port := a.names.resolvePeer(p)
+		for _, ip := range addresses {
+			s.Barred = append(s.Barred, netip.AddrPortFrom(ip, port))
+		}
+	}
 	return s
 }
 
@@ -134,7 +138,7 @@ func (a *Agent) updateKernelRules(ctx context.Context, i *instance) {
 	if k.fence == nil || !i.managed || i.state.File.Epoch == 0 {
 		return
 	}
-	k.installRules(ctx, a.kernelService(i.config, i.state.File.Peer), &i.state, a.clock())
+	k.installRules(ctx, a.kernelService(i.config, i.barred), &i.state, a.clock())
 }
 
 // propagateLease passes a renewed write lease to the engine, the virtual IPs and the kernel fence.

@@ -33,7 +33,8 @@ func (i *instance) recordPartnerStatus(from string, says hold.PartnerMessage, no
 		}
 		return false
 	}
-	if !i.state.FromPartner(says, now) {
+	// A bare refusal, as to a mirror that was just replaced, does not mean that the primary has stopped serving.
+	if !i.state.FromPartner(says, now) || says.Epoch == 0 && says.Refused != "" {
 		return false
 	}
 	i.topology.recordMessage(from, says)

@@ -78,7 +78,8 @@ func (i *instance) handOver(op operation) (everything bool, err error) {
 // unable to reach PgBouncer. A manual PAUSE is left in place.
 func (i *instance) resumePoolers(ctx context.Context, st hold.Status) {
 	if file := i.state.File; i.managed && file.Epoch != i.begun {
-		if i.begun = file.Epoch; file.Epoch > 1 && file.Primary == i.state.Self {
+		// A primary that serves from the start of an epoch has only got another mirror.
+		if i.begun = file.Epoch; file.Epoch > 1 && file.Primary == i.state.Self && !st.Serving {
 			i.pools.Suspect(ctx)
 		}
 	}
@@ -89,5 +90,6 @@ func (i *instance) resumePoolers(ctx context.Context, st hold.Status) {
 
 // hasServingPrimary reports whether resumed PgBouncer clients would find a primary.
 func (i *instance) hasServingPrimary(st hold.Status) bool {
-	return i.acceptsClients(st) && !i.hasReachedStage(st, holding) || i.peer.acceptsClients(i.pairFile())
+	return i.acceptsClients(st) && !i.hasReachedStage(st, holding) ||
+		i.peer.acceptsClients(i.pairFile()) && i.peer.epoch == i.state.File.Epoch
 }

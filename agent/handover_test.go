@@ -126,3 +126,17 @@ func TestHookBeforeRelease(t *testing.T) {
 		t.Errorf("before the stop the hook had written %q: %v", output, err)
 	}
 }
+
+func TestManualPauseSurvivesAChangeOfMirror(t *testing.T) {
+	for _, keptServing := range []bool{false, true} {
+		i := &instance{managed: true, begun: 1}
+		i.state.Self, i.state.File = "db1", hold.File{Epoch: 2, Primary: "db1"}
+		i.pools = pooler.New(t.Context(), pooler.Config{Consoles: []string{"host=" + t.TempDir()}},
+			filepath.Join(t.TempDir(), "held"), slog.New(slog.DiscardHandler))
+		i.closing.Store(true) // so that a RESUME stays pending
+		if i.resumePoolers(t.Context(), hold.Status{Serving: keptServing}); i.pools.Hold() == keptServing {
+			t.Errorf("kept serving: %t; RESUME pending: %t", keptServing, i.pools.Hold())
+		}
+		i.pools.Close()
+	}
+}

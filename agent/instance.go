@@ -28,6 +28,7 @@ type instance struct {
 	engine engine.Engine
 	fence  *fence.Fence
 	kernel kernelRules
+	barred *barredHosts
 	router gateRouter
 	vip    virtualIPs      // goroutine-safe
 	pools  *pooler.Poolers // goroutine-safe
@@ -109,6 +110,7 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 			"remove the pair, or choose another engine", file.Name, c.Engine)
 	}
 	i.topology.setFile(file)
+	i.barred = a.loadBarredHosts(name, file)
 	if known {
 		a.restoreInstance(ctx, i, file)
 	}

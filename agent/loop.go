@@ -185,6 +185,10 @@ func (a *Agent) handleEvent(ctx context.Context, ev event) error {
 		for _, i := range a.instances {
 			a.updateKernelRules(ctx, i)
 		}
+	case departureOver:
+		i := a.findInstance(e.instance)
+		i.barred.dropDeparted(e.host)
+		a.updateKernelRules(ctx, i)
 	case breakGlassEvent:
 		return a.breakGlass(ctx, e)
 	case rescueStep:
@@ -289,6 +293,7 @@ func (a *Agent) stepOnce(ctx context.Context, i *instance, ev hold.Event) (did b
 func (a *Agent) applyAction(ctx context.Context, i *instance, action hold.Action) error {
 	switch act := action.(type) {
 	case hold.Save:
+		i.barred.setFile(i.state.File, a.clock()) // the step's last file, so that the rules change only once
 		if err := i.file.Save(act.File); err != nil {
 			return fmt.Errorf("%w: %w", ErrUnsafe, err)
 		}
@@ -359,6 +364,7 @@ func (a *Agent) propagateState(ctx context.Context, now hold.Instant) {
 			a.heartbeat.sendPartners = true // clients wait at the partner's gate
 		}
 		i.resumePoolers(ctx, st)
+		a.reviewBarredHosts(ctx, i, st, now)
 	}
 }
 

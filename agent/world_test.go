@@ -48,6 +48,8 @@ type world struct {
 	// procedure is the running operation of every pair, or nil.
 	procedure *witnessv1.Procedure
 	partner   func(host string) *witnessv1.Member
+	// By host: it gets no answers; it has left all pairs.
+	unanswered, departed map[string]bool
 }
 
 func newWorld(t *testing.T, nodes int, house *identitytest.CA) *world {
@@ -182,16 +184,21 @@ func (n *fakeNode) buildAnswer(host string, hb *witnessv1.Heartbeat) *witnessv1.
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
 	n.heartbeats = append(n.heartbeats, hb)
-	if n.silent {
+	if n.silent || n.w.unanswered[host] {
 		return nil
 	}
 	a := &witnessv1.Answer{Sequence: hb.GetSequence(), Term: n.term, Removed: n.removed}
 	for _, r := range n.w.pairs {
+		if n.w.departed[host] {
+			a.Removed = append(a.Removed, r.GetPair())
+			continue
+		}
 		a.Pairs = append(a.Pairs, &witnessv1.PairAnswer{
 			Pair: r.GetPair(), Name: r.GetPair(), Instance: r.GetInstance(), Stage: witnessv1.Stage_STAGE_READY,
 			Revision: r.GetRevision(), Epoch: r.GetEpoch(), Primary: r.GetPrimary(), Mirror: r.GetMirror(),
 			Right: r.GetRight(), Mode: r.GetMode(), Policy: n.w.policy,
 			LongestLease: durationpb.New(3 * time.Second), Partner: n.w.partner(host), Procedure: n.w.procedure,
+			Hosts: r.GetHosts(), SiteStandby: r.GetSiteStandby(),
 		})
 		if !n.noLease && r.GetPrimary() == host {
 			a.Pairs[len(a.Pairs)-1].Lease = durationpb.New(3 * time.Second)
@@ -378,7 +385,8 @@ type testHost struct {
 	tls        identity.Files
 	log        *slog.Logger // nil: the test's own, if it is verbose
 	db         *fakeDB
-	kernel     *fakeKernel // nil: none
+	kernel     *fakeKernel                    // nil: none
+	customize  func(*config.Config, *Options) // may be nil
 	agent      *Agent
 	cancel     context.CancelFunc
 	ended      chan error
@@ -413,12 +421,16 @@ func (h *testHost) start() {
 	if logger == nil && testing.Verbose() {
 		logger = slog.New(slog.NewTextHandler(h.w.t.Output(), nil)).With("host", h.name)
 	}
-	var err error
-	h.agent, err = New(c, Options{
+	options := Options{
 		Clock: h.w.clock, Dial: h.w.dial, Listen: h.w.listen, Logger: logger,
 		Engines: map[string]engine.Engine{"main": h.db}, Kernel: h.kernel.open,
 		Lookup: func(context.Context, string) ([]netip.Addr, error) { return []netip.Addr{partnerAddr}, nil },
-	})
+	}
+	if h.customize != nil {
+		h.customize(&c, &options)
+	}
+	var err error
+	h.agent, err = New(c, options)
 	if err != nil {
 		h.w.t.Fatal(err)
 	}

@@ -61,3 +61,14 @@ func TestChanges(t *testing.T) {
 		})
 	}
 }
+
+func TestMirrorAndReplicaChangePlaces(t *testing.T) {
+	state := Begin(1, false, false)
+	for n, want := range []Change{{Replica, RoleReplica, RoleMirror}, {Mirror, RoleMirror, RoleReplica}} {
+		var got []Change
+		state, got = Changes(state, Seen{Epoch: uint64(n + 2), Following: true, Replica: want.Name == Replica})
+		if len(got) != 1 || got[0] != want {
+			t.Errorf("got %v, want %v", got, want)
+		}
+	}
+}

@@ -41,6 +41,8 @@ var notTaken = map[string]string{
 	"witness.v1.Procedure.by":           "display only",
 	"witness.v1.Procedure.reason":       "display only",
 	"witness.v1.Procedure.started":      "display only",
+	"witness.v1.Policy.spare_after":     "the witness uses spares",
+	"witness.v1.Procedure.hosts_off":    "the witness evaluates it",
 	"witness.v1.Shared.trial":           "the witness fails back by itself",
 }
 
@@ -54,6 +56,9 @@ func fillFields(v reflect.Value) {
 	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
 		fillFields(v.Index(0))
+	case reflect.Pointer:
+		v.Set(reflect.New(v.Type().Elem()))
+		fillFields(v.Elem())
 	case reflect.String:
 		v.SetString("x")
 	case reflect.Bool:
@@ -94,6 +99,7 @@ func TestHeartbeatIsWhole(t *testing.T) {
 	m := heartbeatRequest(h).GetHeartbeat()
 	m.Same = []*witnessv1.Pulse{pulse.Extract(m.GetPairs()[0])} // only agents of an earlier release send it
 	m.GetPairs()[0].GetEngine().GetWarnings()[0].Host = "filled in by the witness"
+	m.GetPairs()[0].GetEpochHosts()[0].Member = m.GetPairs()[0].GetMember() // sent without addresses
 	if forgotten := unsetFields(m.ProtoReflect()); len(forgotten) > 0 {
 		t.Errorf("not converted: %v", forgotten)
 	}
@@ -170,6 +176,7 @@ func TestNoFieldOfTheRecordIsForgotten(t *testing.T) {
 	}
 	visitLeaves(reflect.ValueOf(got.Pairs[0].Says), "", func(field string, v reflect.Value) {
 		known := field != "Sent" && field != "Forming" // the sender's own; and this pair is ready
+		known = known && field != "Site.Withheld"      // excludes an order; see TestAsks
 		if v.IsZero() == known {
 			t.Errorf("%s is %v", field, v)
 		}
@@ -187,6 +194,7 @@ func goodAnswer() *witnessv1.PairAnswer {
 			Lease: durationpb.New(3 * time.Second), Guard: durationpb.New(300 * time.Millisecond),
 			MirrorTimeout:  durationpb.New(2 * time.Second),
 			ReleaseTimeout: durationpb.New(time.Minute), PromoteTimeout: durationpb.New(time.Minute),
+			Strict: new(true), SiteFailover: durationpb.New(30 * time.Second),
 		},
 		LongestLease: durationpb.New(5 * time.Second),
 		Procedure: &witnessv1.Procedure{
@@ -198,7 +206,11 @@ func goodAnswer() *witnessv1.PairAnswer {
 			Engine: "postgres", SystemId: "77",
 		},
 		Lease: durationpb.New(3 * time.Second), Refused: "NO", Released: 3, Restart: "run", MirrorDrained: true,
-		PartnerIncarnation: "boot", Challenge: 5,
+		PartnerIncarnation: "boot", Challenge: 5, SiteStandby: "db3", SiteArmed: true,
+		Hosts: []*witnessv1.Replica{
+			{Member: &witnessv1.Member{Host: "db1"}}, {Member: &witnessv1.Member{Host: "db2"}},
+			{Member: &witnessv1.Member{Host: "db3"}, Spare: true},
+		},
 		Shared: &witnessv1.Shared{Revision: 8, Logins: []string{"host all all all md5"}},
 		Run:    &witnessv1.ProgramOrder{Campaign: "run-1", Program: "upgrade"},
 	}
@@ -351,11 +363,14 @@ func TestEndlessRight(t *testing.T) {
 // TestAsks lists every request that an operation makes of the hosts. Unlisted steps request nothing.
 func TestAsks(t *testing.T) {
 	want := map[string]hold.Order{
-		"SWITCHOVER RELEASE": hold.OrderHandOver,
-		"FORCED RELEASE":     hold.OrderRelease,
-		"FORCED FENCE":       hold.OrderRelease,
-		"FORCED WITHHOLD":    hold.OrderWithhold,
-		"REMOVE UNMANAGE":    hold.OrderUnmanage,
+		"SWITCHOVER RELEASE":     hold.OrderHandOver,
+		"FORCED RELEASE":         hold.OrderRelease,
+		"FORCED FENCE":           hold.OrderRelease,
+		"FORCED WITHHOLD":        hold.OrderWithhold,
+		"REMOVE UNMANAGE":        hold.OrderUnmanage,
+		"EXCHANGE EXPOSE":        hold.OrderExpose,
+		"FORCED_REPLICA RELEASE": hold.OrderRelease,
+		"FORCED_REPLICA FENCE":   hold.OrderRelease,
 	}
 	for kind := range witnessv1.ProcedureKind_name {
 		for step := range witnessv1.ProcedureStep_name {
@@ -366,6 +381,10 @@ func TestAsks(t *testing.T) {
 			}
 			name := strings.TrimPrefix(k.String(), "PROCEDURE_KIND_") + " " +
 				strings.TrimPrefix(s.String(), "PROCEDURE_STEP_")
+			site := decodeSiteOrder(&witnessv1.PairAnswer{Procedure: &witnessv1.Procedure{Kind: k, Step: s}})
+			if site.Withheld != (name == "SITE_FAILOVER WITHHOLD") {
+				t.Errorf("%s withholds site leases: %t", name, site.Withheld)
+			}
 			if got != want[name] || epoch != 6 {
 				t.Errorf("%s asks %v of epoch %d, want %v of 6", name, got, epoch, want[name])
 			}
@@ -398,7 +417,13 @@ func TestMute(t *testing.T) {
 		{"forming with an epoch", func(m *witnessv1.PairAnswer) { m.Stage = 1 }, "epoch 4 while forming is true"},
 		{"ready without an epoch", func(m *witnessv1.PairAnswer) { m.Epoch = 0 }, "epoch 0 while forming is false"},
 		{"no primary", func(m *witnessv1.PairAnswer) { m.Primary = "" }, "epoch 4 has no primary"},
-		{"no policy", func(m *witnessv1.PairAnswer) { m.Policy = nil }, "policy with heartbeat 0s"},
+		{"a host without a name", func(m *witnessv1.PairAnswer) { m.Hosts[2].Member = nil }, "name is empty"},
+		{"a host twice", func(m *witnessv1.PairAnswer) { m.Hosts[2] = m.Hosts[1] }, "db2 is listed twice"},
+		{"hosts without the primary", func(m *witnessv1.PairAnswer) { m.Hosts = m.Hosts[1:] }, "lacks the primary"},
+		{"too many hosts", func(m *witnessv1.PairAnswer) { m.Hosts = make([]*witnessv1.Replica, 65) }, "65 hosts"},
+		{"a negative delay", func(m *witnessv1.PairAnswer) { m.Hosts[2].Delay = durationpb.New(-1) }, "delay is -1ns"},
+		{"site-armed without a standby", func(m *witnessv1.PairAnswer) { m.SiteStandby = "" }, "site-armed without"},
+		{"no policy", func(m *witnessv1.PairAnswer) { m.Policy, m.SiteArmed = nil, false }, "policy with heartbeat 0s"},
 		{"no guard", func(m *witnessv1.PairAnswer) { m.Policy.Guard = nil }, "guard 0s"},
 		{
 			"a guard as long as the lease",

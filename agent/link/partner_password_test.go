@@ -3,6 +3,7 @@ package link_test
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -42,6 +43,21 @@ func TestPassword(t *testing.T) {
 		defer a.end()
 		if got, err := a.Password(t.Context(), "db2", "p-1"); err == nil || got != "" {
 			t.Errorf("an unauthenticated caller got %q", got)
+		}
+	})
+}
+
+func TestPasswordWaitsForANewLink(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		n, house := newNetwork(), identitytest.New(t, "house")
+		a := newHostAs(t, n, "db1", house.Keeper(identity.Host, "db1"))
+		defer a.end()
+		b := newHostAs(t, n, "db2", house.Keeper(identity.Host, "db2"))
+		defer b.end()
+		b.SetPeers(map[string]string{"db1": ""})
+		time.AfterFunc(100*time.Millisecond, func() { a.SetPeers(map[string]string{"db2": b.address}) })
+		if got, err := a.Password(t.Context(), "db2", "p-1"); err != nil || got != "db1 of p-1" {
+			t.Errorf("got %q, %v", got, err)
 		}
 	})
 }

@@ -44,7 +44,7 @@ func TestDamagedEpochFile(t *testing.T) {
 		"empty":     func([]byte) []byte { return nil },
 		"truncated": func(b []byte) []byte { return b[:len(b)/2] },
 		"changed":   func(b []byte) []byte { return []byte(strings.Replace(string(b), `"epoch":7`, `"epoch":5`, 1)) },
-		"newer":     func(b []byte) []byte { return []byte(strings.Replace(string(b), `"format":1`, `"format":2`, 1)) },
+		"newer":     func(b []byte) []byte { return []byte(strings.Replace(string(b), `"format":1`, `"format":3`, 1)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := EpochFile{path: filepath.Join(t.TempDir(), "main.epoch")}

@@ -4,6 +4,7 @@ import (
 	"flag"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -17,7 +18,7 @@ var add = flag.String("add", "", "write golden epoch files of this release into 
 // there to these values: upgraded hosts have such files, and an agent that misread one could break a lease that it
 // has granted. Golden files are only ever added, never changed or removed:
 //
-//	go test ./agent/state -run TestGoldenEpochFiles -add v2
+//	go test ./agent/state -run TestGoldenEpochFiles -add v3
 func goldenFiles() map[string]hold.File {
 	primary := hold.File{
 		Pair: "2f0c1a52-6c1b-4d4e-9c55-0c8f3a7f1b11", Name: "payroll", Epoch: 7, Primary: "db1", Mirror: "db2",
@@ -34,8 +35,17 @@ func goldenFiles() map[string]hold.File {
 	released.Released, released.ReleasedEverything = 7, true
 	behind := primary
 	behind.Released = 5
+	replicas := primary
+	replicas.Hosts = &hold.Roster{
+		{Peer: hold.Peer{Host: "db1", Instance: "main"}, Spare: true}, {Peer: primary.Peer, Spare: true},
+		{Peer: hold.Peer{Host: "db3", Instance: "main"}, Spare: true},
+		{Peer: hold.Peer{Host: "db4", Instance: "late"}, Delay: time.Hour},
+	}
+	replicas.Followed = 7
+	replicas.Site = hold.SiteFile{Limit: 30 * time.Second, Withheld: true, Standby: "db3", Asked: 1<<40 + 40}
 	return map[string]hold.File{
-		"primary.epoch": primary, "released.epoch": released, "behind.epoch": behind,
+		"replicas.epoch": replicas,
+		"primary.epoch":  primary, "released.epoch": released, "behind.epoch": behind,
 		"forming.epoch": {Pair: "id", Name: "new", Revision: 1, Longest: 3 * time.Second},
 	}
 }
@@ -68,7 +78,7 @@ func TestGoldenEpochFiles(t *testing.T) {
 				continue
 			}
 			got, known, err := (EpochFile{path: path}).Load()
-			if err != nil || !known || got != want {
+			if err != nil || !known || !reflect.DeepEqual(got, want) {
 				t.Errorf("%s holds %+v (known %v, error %v), want %+v", path, got, known, err, want)
 			}
 		}

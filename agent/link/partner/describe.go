@@ -73,6 +73,21 @@ func Describe(
 	return found, nil
 }
 
+// HasLeft reports whether the agent at an address confirms that it shares no pair with this host. That agent may belong
+// to any host, because the address may have been reused.
+func (p *Partners) HasLeft(ctx context.Context, address, pair string) bool {
+	who := p.options.Identity.Dialer(identity.Only(identity.Host))
+	err := wire.CallOnce(ctx, address, p.options.Dial, who, func(ctx context.Context, c *grpc.ClientConn) error {
+		_, err := fetchDescription(ctx, c, pair, Description{})
+		return err
+	})
+	if err == nil {
+		return false
+	}
+	reason, _, _ := wire.ClassifyError(err)
+	return reason == wire.ReasonNotPartner
+}
+
 func fetchDescription(
 	ctx context.Context, conn grpc.ClientConnInterface, pair string, known Description,
 ) (Description, error) {

@@ -152,7 +152,7 @@ func (s *setup) selectMirror(c config.Config) (config.Instance, error) {
 
 // vacateMirror clears the data directory for a clone of the partner, unless the instance is already in a pair.
 func (s *setup) vacateMirror(ctx context.Context, c config.Config, partner string) ([]engine.Fix, error) {
-	if !s.mirror {
+	if !s.mirror && !s.replica {
 		return nil, nil
 	}
 	i, err := s.selectMirror(c)
@@ -194,12 +194,18 @@ func applyFixes(ctx context.Context, c config.Config, partner string) (done []en
 
 // runDoctor runs the doctor, and prints what is left for the administrator.
 func (s *setup) runDoctor(ctx context.Context, c config.Config, partner string) error {
+	options := doctor.Options{Fix: true, Partners: map[string]string{"": partner}}
+	return s.printOutcome(c.Host, doctor.Examine(ctx, c, options))
+}
+
+// printOutcome prints the findings that matter and the next step. It fails if the host is not ready.
+func (s *setup) printOutcome(host string, found []doctor.Finding) error {
 	var left []doctor.Finding
 	bad, alone := false, false
-	for _, f := range doctor.Examine(ctx, c, doctor.Options{Fix: true, Partners: map[string]string{"": partner}}) {
+	for _, f := range found {
 		switch {
 		case strings.HasSuffix(f.Check, ": partner") && f.Result != doctor.Good && !s.mirror:
-			alone = true // Expected until the partner is set up.
+			alone = true // Expected until the partner is set up, or until it admits a replica that was added.
 		case f.Result != doctor.Good:
 			left = append(left, f)
 			bad = bad || f.Result == doctor.Bad
@@ -214,7 +220,10 @@ func (s *setup) runDoctor(ctx context.Context, c config.Config, partner string) 
 		return errors.New("this host is not ready: fix the checks marked \"error\", then repeat this command")
 	}
 	s.printLine("this host is ready")
-	if alone {
+	switch {
+	case s.replica:
+		s.printLine("next: witnessctl replica add PAIR --host %s --wait, with --spare if it may replace the mirror", host)
+	case alone:
 		s.printLine("next: prepare %s with this command, --mirror and a token of its own", s.partner)
 	}
 	return nil

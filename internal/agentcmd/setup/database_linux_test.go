@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/config"
+	"github.com/witnessd/witnessd/agent/doctor"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/mariadb"
 	"github.com/witnessd/witnessd/agent/engine/postgres"
@@ -191,5 +192,25 @@ func TestSetupPrintsChanges(t *testing.T) {
 	s.verbose = true
 	if s.printChanges(done); !strings.Contains(out.String(), "grant rights: grant b") {
 		t.Errorf("with --verbose:\n%s", out)
+	}
+}
+
+func TestSetupOfAReplica(t *testing.T) {
+	s, out := newSetup(t, "")
+	s.replica = true
+	refused := []doctor.Finding{{Check: "main: partner", Result: doctor.Bad}}
+	if err := s.printOutcome("db3", refused); err != nil || !strings.Contains(out.String(), "replica add PAIR --host db3") {
+		t.Errorf("before the primary admits it: %v\n%s", err, out)
+	}
+	if _, err := s.vacateMirror(t.Context(), config.Config{}, "db1:5432"); !cmdio.IsUsageError(err) {
+		t.Errorf("no data directory was selected for the clone: %v", err)
+	}
+	s.sql.engine = "sqlserver"
+	if err := s.run(t.Context()); !cmdio.IsUsageError(err) || !strings.Contains(err.Error(), "only a primary and its") {
+		t.Errorf("SQL Server: %v", err)
+	}
+	s.mirror = true
+	if err := s.run(t.Context()); !cmdio.IsUsageError(err) || !strings.Contains(err.Error(), "--mirror or --replica") {
+		t.Errorf("both flags: %v", err)
 	}
 }

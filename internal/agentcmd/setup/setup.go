@@ -31,7 +31,7 @@ import (
 type setup struct {
 	path, host, address, dataDir, partner, tokenFile string
 	witness                                          []string
-	mirror, setAside, start, verbose                 bool
+	mirror, replica, setAside, start, verbose        bool
 	wrote                                            bool // this run created the configuration
 
 	sql sqlServerFlags
@@ -68,6 +68,9 @@ such as the one that Debian's package creates, is stopped and moved to DATA_DIR.
 cluster has user databases, tables or roles, setup stops unless you pass --set-aside. Setup never moves
 MariaDB data; it prints the commands to do so.
 
+--replica does the same for a further copy of an existing pair, whose primary is the --partner. Then add the
+host with "witnessctl replica add". SQL Server has no replicas.
+
 For SQL Server, setup creates the agent's login. It needs an administrator's login once and does not store
 it. It chooses the engine from the existing availability groups or mirroring sessions. If there are none, it
 prints the T-SQL to create them and the commands for the other hosts. --mirror only marks the second host
@@ -77,6 +80,7 @@ On a terminal, setup prompts for missing values. It is safe to repeat: it keeps 
 certificate and paired database.`,
 		Example: `  witnessctl token create --host db1 | ssh root@db1 witness-agent setup --witness w1,w2,w3 --partner db2
   witnessctl token create --host db2 | ssh root@db2 witness-agent setup --witness w1,w2,w3 --partner db1 --mirror
+  witnessctl token create --host db3 | ssh root@db3 witness-agent setup --witness w1,w2,w3 --partner db1 --replica
   witness-agent setup --witness w1,w2,w3 --partner sql2 --token-file token \
     --configuration-replica sql3 --trust-server-certificate`,
 		Args: cobra.NoArgs,
@@ -98,7 +102,9 @@ certificate and paired database.`,
 		"(default: as --host)")
 	flags.StringVar(&s.dataDir, "data-dir", "", "data `directory`, if this host has several databases")
 	flags.BoolVar(&s.mirror, "mirror", false, "make this host the mirror of its partner")
-	flags.BoolVar(&s.setAside, "set-aside", false, "with --mirror: move the cluster away even if it has user data")
+	flags.BoolVar(&s.replica, "replica", false, "prepare this host as a replica or spare of its partner's pair")
+	flags.BoolVar(&s.setAside, "set-aside", false,
+		"with --mirror or --replica: move the cluster away even if it has user data")
 	flags.BoolVar(&s.start, "start", true, "enable and start the agent when the host is ready")
 	flags.BoolVar(&s.verbose, "verbose", false, "print the statement or file of each change")
 	flags.StringVar(&s.tokenFile, "token-file", "", "`file` with the token (default: standard input)")
@@ -107,7 +113,12 @@ certificate and paired database.`,
 }
 
 func (s *setup) run(ctx context.Context) error {
-	if s.meansSQLServer() {
+	switch sqlServer := s.meansSQLServer(); {
+	case s.replica && s.mirror:
+		return cmdio.UsageError(errors.New("a host is either the mirror or a replica; pass --mirror or --replica"))
+	case s.replica && sqlServer:
+		return cmdio.UsageError(errors.New("--replica: a SQL Server pair has only a primary and its mirror"))
+	case sqlServer:
 		return s.runSQLServer(ctx)
 	}
 	if len(s.sql.given) > 0 {

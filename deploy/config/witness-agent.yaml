@@ -58,13 +58,13 @@ fence:
   level: auto # auto, kernel, gate, engine
   # The agent's nftables table. Nothing else may modify it, so two agents on one host need different tables.
   table: witness_agent
-  # Let clients through the kernel fence to read from a replicating mirror (hot standby).
+  # Let clients through the kernel fence to read from a replicating mirror or replica (hot standby).
   mirror_reads: true
   # A watchdog device that restarts the host when this agent hangs, such as /dev/watchdog; empty: none.
   watchdog_device: ""
 
 # Commands that run when an instance's role changes, in this form:
-#   - on: [primary, mirror, fenced] # empty: these three; "releasing" comes before a switchover, which waits for it
+#   - on: [primary, mirror, replica, fenced] # empty: these four; "releasing" precedes a switchover, which waits
 #     instances: [main]             # empty: all
 #     command: [/usr/local/bin/role-changed, --quiet]
 #     timeout: 30s

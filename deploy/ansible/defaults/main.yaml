@@ -13,8 +13,13 @@ witnessd_authority: "{{ playbook_dir }}/witness-ca"
 witnessd_pair: ""
 witnessd_mirror: false
 
+# Per database host: whether it is a replica instead, whether that may replace the mirror, and its apply delay.
+witnessd_replica: false
+witnessd_spare: false
+witnessd_delay: 0s
+
 # Extra options for witness-agent setup, such as --data-dir or --set-aside.
 witnessd_setup_options: []
 
-# How long to wait for a new pair to be armed. Allow time for a full copy of the database.
+# How long to wait for a new pair to be armed, or a replica to catch up. Allow time for a full copy of the database.
 witnessd_wait: 1h

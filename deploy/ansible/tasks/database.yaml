@@ -17,7 +17,8 @@
 - name: Set up the host
   ansible.builtin.command:
     argv: "{{ ['witness-agent', 'setup', '--host', inventory_hostname, '--witness', groups[witnessd_nodes] | join(','),
-      '--partner', witnessd_partner] + (['--mirror'] if witnessd_mirror else []) + witnessd_setup_options }}"
+      '--partner', witnessd_partner] + (['--mirror'] if witnessd_mirror else [])
+      + (['--replica'] if witnessd_replica else []) + witnessd_setup_options }}"
     stdin: "{{ witnessd_token.stdout | default('') }}"
   register: witnessd_setup
   changed_when: witnessd_setup.stdout is search('wrote|enrolled|fixed ')

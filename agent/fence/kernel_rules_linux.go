@@ -225,46 +225,48 @@ func (w *writer) writeService(b bases, resetClient *nftables.Chain, own agentCha
 		w.addRule(input, matchDest(address), tcpPort(toPort, s.Port), jumpTo(in))
 		w.addRule(output, matchSource(address), tcpPort(fromPort, s.Port), jumpTo(out))
 	}
-	chains := bases{input, output, forward}
 	if s.PartnerPort != 0 {
+		// The partner's fence admits this host's address for replication. Once this host is primary, local clients
+		// must not use that exemption or receive late responses. Inbound packets have a socket owner only with
+		// early demux, the kernel's default. Forwarded traffic (containers, virtual machines) may also use this
+		// host's address, and never comes from its database.
 		for _, p := range s.Partners {
-			w.barDatabase(chains, own, p, s.User, func(at uint32) []expr.Any {
-				return slices.Concat(matchTCP(), loadPort(at), lookupSet(awaySet(s)))
-			})
+			w.addRule(input, matchSource(p), matchTCP(), jumpTo(own.reply))
+			w.addRule(output, matchDest(p), matchTCP(), matchAgentMark(), jumpTo(own.ask))
+			for range lookups {
+				away := lookupSet(awaySet(s))
+				w.addRule(input, matchSource(p), matchTCP(), loadPort(fromPort), away, notUser(s.User), reject())
+				w.addRule(output, matchDest(p), matchTCP(), loadPort(toPort), away, notUser(s.User), reject())
+				w.addRule(forward, matchSource(p), matchTCP(), loadPort(fromPort), away, reject())
+				w.addRule(forward, matchDest(p), matchTCP(), loadPort(toPort), away, reject())
+			}
 		}
 	}
-	for _, p := range s.Barred {
-		w.barDatabase(chains, own, p.Addr(), s.User, func(at uint32) []expr.Any {
-			return slices.Concat(tcpPort(at, p.Port()), matchOpen(s))
-		})
-	}
+	w.writeBarred(output, forward, s)
 	w.writeVerdicts(in, s, toPort, matchSource)
 	w.addRule(in, reject())
 	w.writeVerdicts(out, s, fromPort, matchDest)
 	w.addRule(out, jumpTo(resetClient))
 }
 
-// barDatabase keeps local clients from another host's database. port matches that database's port at an offset, but
-// only while this host is primary.
-//
-// The partner's fence admits this host's address for replication. Once this host is primary, local clients must not use
-// that exemption or receive late responses. Inbound packets have a socket owner only with early demux, the kernel's
-// default. Forwarded traffic (containers, virtual machines) may also use this host's address, and never comes from its
-// database.
-func (w *writer) barDatabase(c bases, own agentChains, p netip.Addr, user uint32, port func(at uint32) []expr.Any) {
-	w.addRule(c.input, matchSource(p), matchTCP(), jumpTo(own.reply))
-	w.addRule(c.output, matchDest(p), matchTCP(), matchAgentMark(), jumpTo(own.ask))
-	for range lookups {
-		w.addRule(c.input, matchSource(p), port(fromPort), notUser(user), reject())
-		w.addRule(c.output, matchDest(p), port(toPort), notUser(user), reject())
-		w.addRule(c.forward, matchSource(p), port(fromPort), reject())
-		w.addRule(c.forward, matchDest(p), port(toPort), reject())
+// writeBarred ends the instance's chains with the rules for [Service.Barred]. They reject only requests, which takes
+// two rules for each address: the whole table must be installed within tokenLife.
+func (w *writer) writeBarred(output, forward *nftables.Chain, s Service) {
+	if len(s.Barred) == 0 {
+		return
 	}
-}
-
-// matchOpen matches any packet while the service is open for writes.
-func matchOpen(s Service) []expr.Any {
-	return append([]expr.Any{&expr.Immediate{Register: 1, Data: portBytes(s.Port)}}, lookupSet(openSet(s))...)
+	closed := []expr.Any{&expr.Immediate{Register: 1, Data: portBytes(s.Port)}}
+	for range lookups {
+		closed = append(closed, &expr.Lookup{SourceRegister: 1, SetName: openSet(s), Invert: true})
+	}
+	skip := []expr.Any{&expr.Verdict{Kind: expr.VerdictReturn}}
+	w.addRule(output, matchAgentMark(), skip)
+	w.addRule(output, closed, skip)
+	w.addRule(forward, closed, skip)
+	for _, p := range s.Barred {
+		w.addRule(output, matchDest(p.Addr()), tcpPort(toPort, p.Port()), notUser(s.User), reject())
+		w.addRule(forward, matchDest(p.Addr()), tcpPort(toPort, p.Port()), reject())
+	}
 }
 
 // writeVerdicts writes the rules that accept packets between a client and the database. Outbound packets are

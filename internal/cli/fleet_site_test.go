@@ -85,9 +85,11 @@ func TestMaintenanceOfReplicas(t *testing.T) {
 		c.expect("fleet restart sales", exitDone, "warning: replica db3 of sales did not restart: too slow")
 
 		playCampaign(t, c, `kind: CAMPAIGN_KIND_DRAIN hosts: "db3" `, `outcome {done: true}`)
-		c.Say("ListPredictions", parseText(t, &witnessv1.ListPredictionsResponse{}, `pairs {pair: "sales" fate: FATE_SERVES}`))
+		c.Say("ListPredictions",
+			parseText(t, &witnessv1.ListPredictionsResponse{}, `pairs {pair: "sales" fate: FATE_SERVES}`))
 		c.expect("host drain db3", exitDone, "is safe", "readers")
-		c.Say("ListPredictions", parseText(t, &witnessv1.ListPredictionsResponse{}, `pairs {pair: "sales" fate: FATE_DOWN}`))
+		c.Say("ListPredictions",
+			parseText(t, &witnessv1.ListPredictionsResponse{}, `pairs {pair: "sales" fate: FATE_DOWN}`))
 		c.expect("host drain db3", exitNotDone, "do NOT reboot db3")
 	})
 }

@@ -277,15 +277,21 @@ func (c Campaign) hasRecovered(p Pair, now pair.Instant) bool {
 
 // checkProtected requires that the pair accepts writes and, unless it is paused, would fail over.
 func checkProtected(p Pair, now pair.Instant) *pair.Refusal {
-	r := p.Record
-	got, want := pair.PredictUninterrupted(r, p.Watch, now, pair.Lost{}), pair.FateServes
-	if got.Fate == want && r.Mode == pair.ModeAutomatic {
-		got, want = pair.PredictNextFault(r, p.Watch, now), pair.FateMoves
+	if p.Record.Mode != pair.ModeAutomatic {
+		return checkServing(p, now)
 	}
+	return checkFate(pair.PredictNextFault(p.Record, p.Watch, now), pair.FateMoves)
+}
+
+func checkServing(p Pair, now pair.Instant) *pair.Refusal {
+	return checkFate(pair.PredictUninterrupted(p.Record, p.Watch, now, pair.Lost{}), pair.FateServes)
+}
+
+func checkFate(got pair.Prediction, want pair.Fate) *pair.Refusal {
 	if got.Fate == want {
 		return nil
 	}
-	return &pair.Refusal{Reason: got.Reason, Detail: got.Detail, Do: "see witnessctl pair explain " + r.Name}
+	return &pair.Refusal{Reason: got.Reason, Detail: got.Detail}
 }
 
 // runOn starts the script on a host without primaries, and waits for its result.

@@ -80,16 +80,16 @@ func (c Campaign) advancePromotion(p Pair, step Step, waited time.Duration, now 
 func (c Campaign) leaveAlone(p Pair, step Step, late bool, now pair.Instant) Action {
 	r := p.Record
 	step.Host = r.Primary
-	switch fate := pair.PredictUninterrupted(r, p.Watch, now, pair.Lost{}); {
+	switch bad := checkServing(p, now); {
 	case c.isSiteOff(r, r.Primary):
 		return Move{step.withRefusal(Failed, &pair.Refusal{Reason: pair.ReasonStaleEpoch,
 			Detail: fmt.Sprintf("its epoch has changed from %d to %d, with primary %s", step.Epoch, r.Epoch, r.Primary)})}
-	case fate.Fate == pair.FateServes:
+	case bad == nil:
 		step.State, step.Detail = Done, fmt.Sprintf("it has already moved to %s", r.Primary)
 		return Move{step}
 	case late && r.Procedure == nil:
-		return Move{step.withRefusal(Failed, &pair.Refusal{Reason: fate.Reason,
-			Detail: fmt.Sprintf("it has already moved to %s, but %s", r.Primary, fate.Detail)})}
+		return Move{step.withRefusal(Failed, &pair.Refusal{Reason: bad.Reason,
+			Detail: fmt.Sprintf("it has already moved to %s, but %s", r.Primary, bad.Detail)})}
 	}
 	return nil
 }

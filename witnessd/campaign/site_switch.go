@@ -72,7 +72,7 @@ func (c Campaign) planSwitch(p Pair, target pair.HostID, now pair.Instant) (pair
 		if p.Drained && pair.SettledForDrain(r, p.Watch, now) {
 			return nil, nil
 		}
-		return nil, cmp.Or(checkReplicating(p, r.Mirror, now), checkProtected(p, now))
+		return nil, cmp.Or(checkServing(p, now), checkReplicating(p, r.Mirror, now), checkProtected(p, now))
 	case r.Mirror:
 		if p.Drained {
 			return nil, &pair.Refusal{Reason: ReasonDrained, Detail: fmt.Sprintf("%s is drained", target),
@@ -91,6 +91,8 @@ func (c Campaign) followSwitch(step Step, r pair.Record) (Step, bool) {
 	}
 	step.Host, step.Epoch = c.Steps[i].Host, r.Epoch
 	switch {
+	case step.State == Failed && c.UnderWay():
+		return step, true // a failover may follow, so the roles are added at the end
 	case step.State == Failed:
 	case c.UnderWay():
 		step.State = Begun
@@ -122,6 +124,7 @@ type switchRound struct {
 	acts     []Action
 	busy     bool          // a pair's change is in progress
 	occupied int           // the pairs that count against AtOnce
+	failed   []Step        // with the current roles of their pairs
 	blocked  []Step        // as they would be left if the campaign ended now
 	timeout  time.Duration // how long to wait for those
 }
@@ -136,10 +139,13 @@ func (c Campaign) nextSiteSwitch(w Watch, s FleetView) (Watch, []Action) {
 	for i := range s.Pairs {
 		p := &s.Pairs[i]
 		j, selected := index[p.Record.ID]
-		if !selected || c.Steps[j].State > Begun {
+		if !selected || c.Steps[j].State == Done {
 			continue
 		}
 		switch r, step := &p.Record, c.Steps[j]; {
+		case step.State == Failed:
+			v.busy = v.busy || r.Procedure != nil || p.Watch.Pending.Active
+			v.failed = append(v.failed, step.withRoles(*r))
 		case r.Procedure != nil && r.Procedure.Campaign == c.ID:
 			v.busy, v.occupied, w.since = true, v.occupied+1, s.Now
 		case p.Watch.Pending.Active:
@@ -167,16 +173,25 @@ func (c Campaign) nextSiteSwitch(w Watch, s FleetView) (Watch, []Action) {
 	if len(v.acts) > 0 || v.busy || s.Now.Sub(w.since) < v.timeout {
 		return w, v.acts
 	}
-	f := Finish{Left: v.blocked[:min(len(v.blocked), maxLeftSteps)]}
-	switch done := c.whatWasDone(); {
-	case failed >= 0:
-		f.Outcome = Outcome{Reason: ReasonStepFailed, Detail: c.whatFailed(c.Steps[failed], s) + "; " + done}
-	case len(v.blocked) > 0:
-		f.Outcome = Outcome{Reason: ReasonNotReady, Detail: c.whatFailed(v.blocked[0], s) + "; " + done}
-	default:
-		f.Outcome = Outcome{Done: true, Detail: done}
+	if failed >= 0 && len(v.failed) == 0 { // the pair has been removed
+		v.failed = []Step{c.Steps[failed]}
 	}
-	return w, []Action{f}
+	return w, []Action{c.finishSiteSwitch(v, s)}
+}
+
+// finishSiteSwitch ends a site switch that has nothing left to wait for.
+func (c Campaign) finishSiteSwitch(v switchRound, s FleetView) Finish {
+	left, reason := slices.Concat(v.failed, v.blocked), ReasonNotReady
+	if len(left) == 0 {
+		return Finish{Outcome: Outcome{Done: true, Detail: c.whatWasDone()}}
+	}
+	if len(v.failed) > 0 {
+		reason = ReasonStepFailed
+	}
+	return Finish{
+		Outcome: Outcome{Reason: reason, Detail: c.whatFailed(left[0], s) + "; " + c.whatWasDone()},
+		Left:    left[:min(len(left), maxLeftSteps)],
+	}
 }
 
 // isTargetUnready is a check without text, for the thousands of pairs that wait if the target site is down.
@@ -194,7 +209,7 @@ func (c Campaign) advanceSwitch(v *switchRound, p Pair, step Step, now pair.Inst
 	case step.State == Begun && r.Epoch > step.Epoch && r.Primary != step.Host:
 		// Starting over could move the primary back and forth for as long as the target keeps failing.
 		bad = &pair.Refusal{Reason: pair.ReasonStaleEpoch, Detail: "a failover or another change has intervened"}
-		v.acts = append(v.acts, Move{step.withRefusal(Failed, bad).withRoles(r)})
+		v.acts = append(v.acts, Move{step.withRefusal(Failed, bad)})
 	case bad != nil:
 		v.blocked = append(v.blocked, step.withRefusal(Left, bad).withRoles(r))
 		if r.Primary == step.Host && checkProtected(p, now) != nil {

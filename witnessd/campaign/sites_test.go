@@ -72,7 +72,7 @@ func (f *sites) buildReport(r pair.Record, h pair.HostID) pair.Report {
 	rep := pair.Report{
 		Host: h, Sequence: uint64(f.now), TermHeard: f.term, Epoch: r.Epoch, Revision: r.Revision, Followed: r.Epoch,
 		RequestRevision: r.Revision, HearsPartner: linked, PrimaryPosition: 1000, Serving: h == r.Primary,
-		Sole:   r.Right == pair.RightSole,
+		Sole: r.Right == pair.RightSole, Lag: pair.ReplicaLag{Replayed: time.Second},
 		Engine: pair.Engine{Following: linked && h != r.Primary, Promotable: true, Position: 1000, Run: fmt.Sprint(f.now)},
 	}
 	_, rep.Drained = campaign.Drained(append(f.all, f.c))[h]
@@ -103,7 +103,8 @@ func (f *sites) stepPair(p *campaign.Pair, ev pair.Event) {
 
 func (f *sites) applyCommand(p *campaign.Pair, body pair.Body) {
 	before := p.Record
-	after, _, err := before.Apply(pair.Command{Pair: before.ID, Revision: before.Revision, Term: f.term, Body: body}, f.term)
+	command := pair.Command{Pair: before.ID, Revision: before.Revision, Term: f.term, Body: body}
+	after, _, err := before.Apply(command, f.term)
 	if err != nil {
 		f.t.Fatalf("%T: %v", body, err)
 	}

@@ -3,6 +3,8 @@
 package wire
 
 import (
+	"time"
+
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -42,6 +44,7 @@ func Report(from Sender, r hold.Report) pair.Report {
 			NotPromotable: r.Engine.NotPromotable, LossBound: r.Engine.LossBound, NeedsRelease: r.Engine.NeedsRelease,
 			MaxReplicas: r.Engine.MaxReplicas,
 		},
+		Lag:    pair.ReplicaLag{Replayed: time.Millisecond}, // measured outside package hold
 		Member: from.Member,
 	}
 }

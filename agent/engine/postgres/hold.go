@@ -110,6 +110,20 @@ func (e *Engine) holdForReceiver(ctx context.Context, r *postmaster.Run, receive
 	return err
 }
 
+// holdForNobody returns once a commit waits that no receiver can acknowledge.
+func (e *Engine) holdForNobody(ctx context.Context, r *postmaster.Run) error {
+	coming := e.openProbe(ctx, r)
+	defer coming.close(ctx)
+	if err := e.applySettings(ctx, r, pgconf.RunSettings{Commits: pgconf.HeldForNobody}); err != nil {
+		return err
+	}
+	p, err := coming.await()
+	if err != nil {
+		return err
+	}
+	return p.awaitWaiting(ctx)
+}
+
 // formerSlotTimeout bounds the wait for a former mirror to disconnect, which may delay a new primary.
 const formerSlotTimeout = 500 * time.Millisecond
 

@@ -147,7 +147,7 @@ func (e *Engine) holdAfterPromotion(ctx context.Context, a *attempt) error {
 	err := e.holdForReceiver(ctx, a.run, a.receiver)
 	harmless := errors.Is(err, errDuplicateReceiver)
 	if harmless && a.peer.Alone { // Commits may have been released, and those of a strict pair must wait.
-		if err := e.applySettings(ctx, a.run, pgconf.RunSettings{Commits: pgconf.HeldForNobody}); err != nil {
+		if err := e.holdForNobody(ctx, a.run); err != nil {
 			return err
 		}
 	}

@@ -164,10 +164,18 @@ func TestReplicaAheadOfNewPrimary(t *testing.T) {
 	c.awaitState("the new timeline's history", func(engine.State) bool {
 		return fsutil.Exists(c.inst.Path("pg_wal/" + pgwal.HistoryName(3)))
 	})
+	f := &follower{Engine: c.Engine, peer: g.upstreamOf(c)} // It streams for a moment after each reconnect.
+	if verified, err := f.verifyHistory(timeoutContext(t, eventTimeout), mustRun(t, c)); verified || err != nil {
+		t.Errorf("verifyHistory of a diverged replica = %v, %v", verified, err)
+	}
 	g.follow(c, "rewind")
 	g.wantSaved(c, 1)
 	g.awaitCount("2", c)
-	b.awaitPairReady()
+	probed := b.observeState().Position
+	b.awaitState("a probe that commits without a stall", func(s engine.State) bool {
+		return s.Position != probed && s.Stalled == 0
+	})
+	g.awaitValue(b, "select count(*) from pg_stat_activity where wait_event = 'SyncRep'", "1")
 
 	// Waiting clients leave no connection for pg_rewind.
 	b.exhaustConnections("witness_replication")
@@ -181,6 +189,19 @@ func TestReplicaAheadOfNewPrimary(t *testing.T) {
 	g.releaseCommits()
 	g.promote(b, a)
 	b.mustWait(insertSQL)
+}
+
+// TestStrictWithDuplicateReceiver makes a pair strict while its commits cannot be held for the mirror's name.
+func TestStrictWithDuplicateReceiver(t *testing.T) {
+	startLongTest(t)
+	a, b := newHosts(t)
+	a.becomePrimary(b)
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
+	a.startDuplicateReceiver()
+	peer := b.asPeer()
+	peer.Alone = true
+	check(t, a.Promote(timeoutContext(t, eventTimeout), peer))
+	a.mustWait("create table t (n int)")
 }
 
 // TestPromoteReplica promotes replica s after the first site has failed over and was then lost.
@@ -304,7 +325,7 @@ func TestReplicaRules(t *testing.T) {
 	g.exchange(c)
 	g.hosts = []*host{a, c}
 	g.awaitSlots(a, c.slot())
-	g.awaitValue(a, "select count(*) from pg_hba_file_rules", "4")
+	g.awaitValue(a, "select count(*) from pg_hba_file_rules", "6")
 	text, err := os.ReadFile(file)
 	check(t, err)
 	if !strings.HasPrefix(string(text), own) || strings.Count(string(text), pgconf.HostMark+`"c"`) != 2 {

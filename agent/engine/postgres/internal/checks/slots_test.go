@@ -29,3 +29,22 @@ func TestSlotWarning(t *testing.T) {
 		}
 	}
 }
+
+func TestReplicaSlotWarnings(t *testing.T) {
+	for _, c := range []struct {
+		slot SlotState
+		want string
+	}{
+		{SlotState{Replica: "db3", Held: 1 << 30, Bound: 8 << 30}, ""},
+		{SlotState{Replica: "db3", Held: 7 << 30, Bound: 8 << 30}, "replica_slot_retains_wal"},
+		{SlotState{Replica: "db3", Held: 7 << 30, Bound: -1}, ""},
+		{SlotState{Replica: "db3", Status: "lost", Bound: 8 << 30}, "replica_slot_lost"},
+		{SlotState{Keep: true, Held: 7 << 30, Bound: 8 << 30}, ""},
+		{SlotState{Keep: true, Bound: -1}, "slot_limit_unsafe"},
+		{SlotState{Keep: true, Bound: 8 << 30, Disk: 10 << 30, Free: 1 << 30}, "slot_limit_unsafe"},
+	} {
+		if got := c.slot.Warning(); got.Code != c.want {
+			t.Errorf("%+v: got %+v, want %q", c.slot, got, c.want)
+		}
+	}
+}

@@ -25,6 +25,8 @@ const lookupTimeout = time.Second
 // updateRules makes pg_hba.conf admit the replication role from these hosts, and removes the rules that it added for
 // others. New rules are appended, so the administrator's take precedence.
 func (k *Keeper) updateRules(ctx context.Context, ask sqlconn.QueryFunc, hosts []member) error {
+	// As the doctor requires, because a clone may inherit the file.
+	hosts = append(slices.Clip(hosts), member{host: "this host", address: k.inst.Cfg.Advertise})
 	addresses, unresolved := resolveHosts(ctx, hosts)
 	k.inst.HBALock.Lock()
 	defer k.inst.HBALock.Unlock()
